@@ -1,0 +1,215 @@
+//go:build unix
+
+package clients_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"testing"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/clients"
+	"github.com/lockd/lockd/internal/view"
+)
+
+// The test binary is its own driver, so the race detector and planted bugs reach the client in it.
+func TestMain(m *testing.M) {
+	if len(os.Args) == 2 && os.Args[1] == "driver" {
+		new(goDriver).run()
+		return
+	}
+	m.Run()
+}
+
+func TestGo(t *testing.T) {
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("GORACE", "halt_on_error=1")
+	clients.Run(t, self, "driver")
+}
+
+type goDriver struct {
+	client *client.Client
+	holds  sync.Map // *client.Lock or *client.Lease, by the id of the request
+}
+
+func (d *goDriver) run() {
+	cancels := map[int]context.CancelFunc{}
+	for requests := json.NewDecoder(os.Stdin); ; {
+		var r clients.Request
+		if requests.Decode(&r) != nil {
+			return
+		}
+		switch r.Op {
+		case "connect":
+			var err error
+			d.client, err = client.New(client.Config{Endpoints: r.Endpoints, TTL: ttl(r), Identity: r.Identity, Credential: []byte(r.Credential)})
+			write(r, clients.Answer{}, err)
+		case "cancel":
+			cancels[r.Of]()
+			write(r, clients.Answer{}, nil)
+		default:
+			ctx, cancel := context.WithCancel(context.Background())
+			cancels[r.ID] = cancel
+			go func() {
+				a, err := d.do(ctx, r)
+				write(r, a, err)
+			}()
+		}
+	}
+}
+
+func write(r clients.Request, a clients.Answer, err error) {
+	a.ID = r.ID
+	if err != nil {
+		a.Error, a.Message = view.TroubleOf(err).Code, err.Error()
+	}
+	if errors.Is(err, client.ErrClosed) {
+		a.Error = "closed"
+	} else if errors.Is(err, context.Canceled) {
+		a.Error = "cancelled"
+	}
+	if err := json.NewEncoder(os.Stdout).Encode(a); err != nil {
+		panic(err)
+	}
+}
+
+func ttl(r clients.Request) time.Duration { return time.Duration(r.TTLMillis) * time.Millisecond }
+
+func options(r clients.Request) []client.Option {
+	opts := []client.Option{client.Value([]byte(r.Value)), client.Priority(r.Priority)}
+	if r.Shared {
+		opts = append(opts, client.Shared())
+	}
+	if r.Slots > 0 {
+		opts = append(opts, client.Slots(r.Slots), client.SlotCount(r.Count))
+	}
+	if r.WaitMillis != nil {
+		opts = append(opts, client.MaxWait(time.Duration(*r.WaitMillis)*time.Millisecond))
+	}
+	return opts
+}
+
+func (d *goDriver) do(ctx context.Context, r clients.Request) (none clients.Answer, _ error) {
+	switch r.Op {
+	case "close":
+		return none, d.client.Close(ctx)
+	case "lock":
+		l, err := d.client.LockAll(ctx, r.Names, options(r)...)
+		if err != nil {
+			return none, err
+		}
+		return d.keepLock(r, l), nil
+	case "campaign":
+		l, err := d.client.Campaign(ctx, r.Name, []byte(r.Value))
+		if err != nil {
+			return none, err
+		}
+		return d.keepLock(r, l.Lock), nil
+	case "lease":
+		l, err := d.client.AcquireLease(ctx, r.Name, ttl(r), options(r)...)
+		return d.keepLease(r, l, err)
+	case "adopt":
+		ref, err := client.ParseLeaseRef(r.Ref)
+		return d.keepLease(r, d.client.Lease(ref), err)
+	case "check":
+		check, err := d.client.CheckToken(ctx, r.Name, r.Token)
+		return clients.Answer{Validity: check.Validity.String()}, err
+	case "leader":
+		l, err := d.client.Leader(ctx, r.Name)
+		if errors.Is(err, client.ErrNoLeader) {
+			return none, nil
+		}
+		return clients.Answer{Token: l.Token, Value: string(l.Value), Identity: l.Identity}, err
+	case "observe":
+		for l, err := range d.client.Observe(ctx, r.Name) {
+			if err != nil {
+				return none, err
+			}
+			write(r, clients.Answer{Event: "leader", Token: l.Token, Value: string(l.Value), Identity: l.Identity}, nil)
+		}
+		return none, nil
+	case "watch":
+		return none, d.watch(ctx, r)
+	}
+	return d.useHold(ctx, r)
+}
+
+func (d *goDriver) useHold(ctx context.Context, r clients.Request) (none clients.Answer, _ error) {
+	hold, _ := d.holds.Load(r.Of)
+	switch l := hold.(type) {
+	case *client.Lock:
+		switch r.Op {
+		case "held":
+			return clients.Answer{Held: l.Err() == nil}, nil
+		case "set_value":
+			return none, l.SetValue(ctx, []byte(r.Value))
+		case "release":
+			return none, l.Unlock(ctx)
+		}
+	case *client.Lease:
+		switch r.Op {
+		case "held":
+			return clients.Answer{Held: l.Err() == nil}, nil
+		case "renew":
+			return none, l.Renew(ctx, ttl(r))
+		case "take":
+			next, err := l.HandOn(ctx, ttl(r))
+			return d.keepLease(r, next, err)
+		case "release":
+			return none, l.Release(ctx)
+		}
+	}
+	return none, fmt.Errorf("no op %q for %T", r.Op, hold)
+}
+
+func (d *goDriver) keepLock(r clients.Request, l *client.Lock) clients.Answer {
+	d.holds.Store(r.ID, l)
+	context.AfterFunc(l.Context(), func() {
+		if cause := context.Cause(l.Context()); errors.Is(cause, client.ErrLockLost) {
+			write(r, clients.Answer{Event: "lost"}, cause)
+		}
+	})
+	return clients.Answer{Token: l.Token(), Floor: l.Floor(), Previous: l.Previous().How.String(), Slot: l.Slot()}
+}
+
+func (d *goDriver) keepLease(r clients.Request, l *client.Lease, err error) (clients.Answer, error) {
+	if err != nil {
+		return clients.Answer{}, err
+	}
+	d.holds.Store(r.ID, l)
+	return clients.Answer{Token: l.Token(), Ref: l.Ref().String()}, nil
+}
+
+func (d *goDriver) watch(ctx context.Context, r clients.Request) error {
+	var opts []client.WatchOption
+	if r.Prefix {
+		opts = append(opts, client.Prefix())
+	}
+	if r.Current {
+		opts = append(opts, client.Current())
+	}
+	if r.After != "" {
+		revision, err := client.ParseRevision(r.After)
+		if err != nil {
+			return err
+		}
+		opts = append(opts, client.After(revision))
+	}
+	for e, err := range d.client.Watch(ctx, r.Name, opts...) {
+		if err != nil {
+			return err
+		}
+		write(r, clients.Answer{
+			Event: "change", Kind: e.Kind.String(), Name: e.Name, Token: e.Token, How: e.How.String(), Value: string(e.Value), Revision: e.Revision.String(),
+		}, nil)
+	}
+	return nil
+}

@@ -1,0 +1,46 @@
+package clients
+
+// Request is a line that a driver reads. The package comment says which fields each op has.
+type Request struct {
+	ID         int      `json:"id"`
+	Op         string   `json:"op"`
+	Of         int      `json:"of,omitempty"`
+	Endpoints  []string `json:"endpoints,omitempty"`
+	TTLMillis  int64    `json:"ttl_ms,omitempty"`
+	Identity   string   `json:"identity,omitempty"`
+	Credential string   `json:"credential,omitempty"`
+	Name       string   `json:"name,omitempty"`
+	Names      []string `json:"names,omitempty"`
+	Shared     bool     `json:"shared,omitempty"`
+	Slots      int      `json:"slots,omitempty"`
+	Count      int      `json:"count,omitempty"`
+	Priority   int      `json:"priority,omitempty"`
+	Value      string   `json:"value,omitempty"`
+	WaitMillis *int     `json:"wait_ms,omitempty"`
+	Ref        string   `json:"ref,omitempty"`
+	Token      uint64   `json:"token,omitempty"`
+	Prefix     bool     `json:"prefix,omitempty"`
+	Current    bool     `json:"current,omitempty"`
+	After      string   `json:"after,omitempty"`
+}
+
+// Answer is a line that a driver writes: an answer, or an event if Event is set.
+type Answer struct {
+	ID       int    `json:"id"`
+	Event    string `json:"event,omitempty"`
+	Error    string `json:"error,omitempty"`
+	Message  string `json:"message,omitempty"`
+	Token    uint64 `json:"token,omitempty"`
+	Floor    uint64 `json:"floor,omitempty"`
+	Previous string `json:"previous,omitempty"`
+	Slot     int    `json:"slot,omitempty"`
+	Ref      string `json:"ref,omitempty"`
+	Held     bool   `json:"held,omitempty"`
+	Validity string `json:"validity,omitempty"`
+	Value    string `json:"value,omitempty"`
+	Identity string `json:"identity,omitempty"`
+	Kind     string `json:"kind,omitempty"`
+	Name     string `json:"name,omitempty"`
+	How      string `json:"how,omitempty"`
+	Revision string `json:"revision,omitempty"`
+}
