@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
@@ -171,7 +170,7 @@ func unreached(err error) *trouble {
 	switch {
 	case unknown:
 		return &hostUnknown
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case errors.Is(err, errRefused):
 		return &nobodyListens
 	}
 	return &notReached

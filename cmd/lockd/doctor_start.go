@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/netip"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/lockd/lockd/lockd"
@@ -65,14 +64,14 @@ func (f *findings) bind(ctx context.Context, name, flag, at string) {
 	switch {
 	case err == nil:
 		f.ok("ports", "this node", "%s port %s is free", name, at)
-	case errors.Is(err, syscall.EADDRINUSE):
+	case errors.Is(err, errAddressInUse):
 		whose := "somebody who does not take connections has it"
 		if conn, err := (&net.Dialer{Timeout: knockTime}).DialContext(ctx, "tcp", here(at)); err == nil {
 			_ = conn.Close() // it was only tried
 			whose = "another process answers there"
 		}
 		f.problem("ports", "this node", "stop the other process (see: ss -ltnup), or choose another port with "+flag, "%s port %s is taken: %s", name, at, whose)
-	case errors.Is(err, syscall.EADDRNOTAVAIL):
+	case errors.Is(err, errAddressUnknown):
 		f.problem("ports", "this node", "name an address of this machine (see: ip address) with "+flag, "%s port %s: this machine has no such address", name, at)
 	default:
 		f.problem("ports", "this node", "choose another address with "+flag, "%s port %s: %v", name, at, err)
@@ -127,7 +126,7 @@ func (f *findings) door(name, port, at string, err error) {
 	switch {
 	case err == nil:
 		f.ok("ports", name, "%s port %s answers", port, at)
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case errors.Is(err, errRefused):
 		f.ok("ports", name, "%s port %s can be reached, and nobody listens there yet", port, at)
 	case unknown:
 		f.problem("ports", name, "look at the name, and at the name service", "%s port %s: %v", port, at, err)

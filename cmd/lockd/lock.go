@@ -130,7 +130,7 @@ func (c *call) demand() (*demand, error) {
 		if len(d.argv) > 0 {
 			return nil, c.usage("-c STRING and -- COMMAND exclude each other")
 		}
-		d.argv = []string{"/bin/sh", "-c", f.String("command")}
+		d.argv = shellCommand(f.String("command"))
 	}
 	if f.IsSet("wait") && d.wait <= 0 {
 		d.try = true

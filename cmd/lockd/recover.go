@@ -48,6 +48,9 @@ lockd cluster recover --data-dir /var/lib/lockd --yes`,
 var errNotRecovered = errors.New("nothing was changed")
 
 func (c *call) recoverCluster(ctx context.Context) error {
+	if err := checkDataDirSupport(); err != nil {
+		return err
+	}
 	settings, err := loadSettings("", c.flags, func(string) bool { return true })
 	if err != nil {
 		return c.usage("%v", err)

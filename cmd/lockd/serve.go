@@ -87,12 +87,12 @@ func serve(ctx context.Context, c *call) error {
 	}
 	err = d.run(ctx, config)
 	switch {
-	case errors.Is(err, syscall.EADDRINUSE):
+	case errors.Is(err, errAddressInUse):
 		return &failure{
 			code: exitFailure, err: err,
 			hint: "another process listens there, perhaps another lockd (see: ss -ltnup); stop it, or choose another port: lockd help serve",
 		}
-	case errors.Is(err, syscall.EADDRNOTAVAIL):
+	case errors.Is(err, errAddressUnknown):
 		return &failure{code: exitFailure, err: err, hint: "name an address of this machine (see: ip address)"}
 	}
 	return err

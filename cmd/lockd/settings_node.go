@@ -85,6 +85,9 @@ func (l *loaded) config() (lockd.Config, error) {
 		c.ListenGossip = lockd.Off
 	}
 	var errs []error
+	if !l.Dev {
+		errs = append(errs, checkDataDirSupport())
+	}
 	if l.GossipKeyFile != "" {
 		key, err := textfile.Read(l.GossipKeyFile)
 		if err != nil {
