@@ -38,7 +38,11 @@ _lockd() {
 		_files
 	fi
 }
-compdef _lockd lockd
+if [[ $funcstack[1] == _lockd ]]; then # loaded from $fpath by the first completion
+	_lockd "$@"
+else
+	compdef _lockd lockd
+fi
 `
 
 const fishCompletion = `# lockd completion for fish: lockd completion fish | source

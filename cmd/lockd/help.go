@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -18,31 +19,86 @@ const (
 	everyCommand   = "Flags of every command (-e, -o, TLS, ...): lockd help"
 )
 
-// printHelp explains the command at the end of a path, or the program.
-func printHelp(w io.Writer, app *cli.App, path []string) {
-	commands, title, flags := app.Commands, app.Name+" - "+app.Usage, app.Flags
-	usage, description := app.UsageText, app.Description
-	for i, name := range path {
-		for _, c := range commands {
-			if c.HasName(name) {
-				title = strings.Join(append([]string{app.Name}, path[:i+1]...), " ") + " - " + c.Usage
-				commands, flags, usage, description = c.Subcommands, c.Flags, c.UsageText, c.Description
-				break
-			}
+// commandHelp is what the help and the man page say about a command.
+type commandHelp struct {
+	summary, usage, description, examples string
+	commands, flags                       []helpItem
+}
+
+// helpItem is a command or a flag in a list.
+type helpItem struct{ category, term, text string }
+
+// helpOf returns the help of the command at the end of a path, or of the program.
+func helpOf(app *cli.App, path []string) commandHelp {
+	c := &cli.Command{Usage: app.Usage, UsageText: app.UsageText, Description: app.Description, Subcommands: app.Commands, Flags: app.Flags}
+	for _, name := range path {
+		c = cmp.Or(c.Command(name), c)
+	}
+	description, examples, _ := strings.Cut(c.Description, "Examples:")
+	h := commandHelp{summary: c.Usage, usage: c.UsageText, description: strings.TrimSpace(description), examples: strings.TrimSpace(examples)}
+	for _, sub := range c.VisibleCommands() {
+		h.commands = append(h.commands, helpItem{sub.Category, sub.Name, sub.Usage})
+	}
+	for _, f := range c.Flags {
+		d, ok := f.(cli.DocGenerationFlag)
+		if v, canHide := f.(cli.VisibleFlag); ok && (!canHide || v.IsVisible()) {
+			h.flags = append(h.flags, flagHelp(d))
 		}
 	}
-	fmt.Fprintf(w, "%s\n\nUsage:\n%s\n", title, indent(usage))
-	if prose, _, _ := strings.Cut(description, "Examples:"); prose != "" {
-		fmt.Fprintf(w, "\n%s\n", strings.TrimSpace(prose))
+	return h
+}
+
+func flagHelp(f cli.DocGenerationFlag) helpItem {
+	var spelled []string
+	for _, name := range slices.Backward(f.Names()) { // the short one first
+		spelled = append(spelled, dashes(name))
 	}
-	printCommands(w, commands)
-	printFlags(w, "Flags", flags)
-	if _, examples, ok := strings.Cut(description, "Examples:"); ok {
-		fmt.Fprintf(w, "\nExamples:\n%s\n", indent(strings.TrimSpace(examples)))
+	item := helpItem{term: strings.Join(spelled, ", "), text: f.GetUsage()}
+	if c, ok := f.(cli.CategorizableFlag); ok {
+		item.category = c.GetCategory()
+	}
+	if before, placeholder, ok := strings.Cut(item.text, "`"); ok {
+		placeholder, after, _ := strings.Cut(placeholder, "`")
+		item.term, item.text = item.term+" "+placeholder, before+placeholder+after
+	}
+	if d := defaultOf(f); d != "" {
+		item.text += " (default " + d + ")"
+	}
+	for _, env := range f.GetEnvVars() {
+		item.text += " [$" + env + "]"
+	}
+	return item
+}
+
+// printHelp explains the command at the end of a path, or the program.
+func printHelp(w io.Writer, app *cli.App, path []string) {
+	h := helpOf(app, path)
+	fmt.Fprintf(w, "%s - %s\n\nUsage:\n%s\n", strings.Join(append([]string{app.Name}, path...), " "), h.summary, indent(h.usage))
+	if h.description != "" {
+		fmt.Fprintf(w, "\n%s\n", h.description)
+	}
+	for i, c := range h.commands {
+		if beginsCategory(h.commands, i) {
+			fmt.Fprintf(w, "\n%s:\n", orElse(c.category, "Commands"))
+		}
+		fmt.Fprintf(w, "  %-14s %s\n", c.term, c.text)
+	}
+	for i, f := range h.flags {
+		if beginsCategory(h.flags, i) {
+			fmt.Fprintf(w, "\n%s:\n", orElse(f.category, "Flags"))
+		}
+		printFlag(w, f)
+	}
+	if h.examples != "" {
+		fmt.Fprintf(w, "\nExamples:\n%s\n", indent(h.examples))
 	}
 	if len(path) > 0 {
 		fmt.Fprintln(w, "\n"+everyCommand)
 	}
+}
+
+func beginsCategory(items []helpItem, i int) bool {
+	return i == 0 || items[i].category != items[i-1].category
 }
 
 func indent(text string) string {
@@ -55,57 +111,13 @@ func indent(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-func printCommands(w io.Writer, commands []*cli.Command) {
-	var category string
-	for i, c := range commands {
-		if c.Hidden {
-			continue
-		}
-		if i == 0 || c.Category != category {
-			category = c.Category
-			fmt.Fprintf(w, "\n%s:\n", orElse(category, "Commands"))
-		}
-		fmt.Fprintf(w, "  %-14s %s\n", c.Name, c.Usage)
-	}
-}
-
-func printFlags(w io.Writer, title string, flags []cli.Flag) {
-	category := "-"
-	for _, f := range flags {
-		d, ok := f.(cli.DocGenerationFlag)
-		if v, visible := f.(cli.VisibleFlag); !ok || visible && !v.IsVisible() {
-			continue
-		}
-		if c, ok := f.(cli.CategorizableFlag); ok && c.GetCategory() != category {
-			category = c.GetCategory()
-			fmt.Fprintf(w, "\n%s:\n", orElse(category, title))
-		}
-		printFlag(w, f.Names(), d)
-	}
-}
-
-func printFlag(w io.Writer, names []string, f cli.DocGenerationFlag) {
-	var spelled []string
-	for _, name := range slices.Backward(names) { // the short one first
-		spelled = append(spelled, dashes(name))
-	}
-	head, usage := strings.Join(spelled, ", "), f.GetUsage()
-	if before, placeholder, ok := strings.Cut(usage, "`"); ok {
-		placeholder, after, _ := strings.Cut(placeholder, "`")
-		head, usage = head+" "+placeholder, before+placeholder+after
-	}
-	if d := defaultOf(f); d != "" {
-		usage += " (default " + d + ")"
-	}
-	for _, env := range f.GetEnvVars() {
-		usage += " [$" + env + "]"
-	}
-	lines := wrap(usage, defaultColumns-helpIndent)
+func printFlag(w io.Writer, f helpItem) {
+	head := f.term
 	if len(head)+2 >= helpIndent {
 		fmt.Fprintf(w, "  %s\n", head)
 		head = ""
 	}
-	for _, line := range lines {
+	for _, line := range wrap(f.text, defaultColumns-helpIndent) {
 		fmt.Fprintf(w, "  %-*s%s\n", helpIndent-2, head, line)
 		head = ""
 	}

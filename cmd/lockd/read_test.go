@@ -89,7 +89,7 @@ func TestReaders(t *testing.T) {
 		{"session list", "the-test", 0, "host id identity index pid ttl_ms"},
 		{"session show " + l.Session().ID().String(), "the-test", 0, "host id identity index pid ttl_ms"},
 		{"status", "leader", 0, "address agent applied budgets cluster_version commit locks name role sessions term"},
-		{"version", "lockd ", 0, "go platform version"},
+		{"version", "lockd ", 0, "commit formats go platform version"},
 	} {
 		out, errs, code := runProcess(t, endpoint, strings.Fields(test.args)...)
 		if code != test.code || errs != "" || !strings.Contains(out, test.says) || test.says == "" && out != "" {

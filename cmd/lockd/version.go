@@ -3,46 +3,107 @@ package main
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/lockd/lockd/internal/nodestore"
+	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/lockd/locktable"
 )
 
 func (p *program) versionCommand() *cli.Command {
 	return &cli.Command{
-		Name: "version", Category: groupOther, Usage: "print the version", UsageText: "lockd version",
-		Description: "Examples:\nlockd version\nlockd version -o json",
-		Action: p.action(func(_ context.Context, c *call) error {
-			if _, err := c.args(); err != nil {
-				return err
-			}
-			if c.json {
-				return c.printJSON(struct {
-					Version  string `json:"version"`
-					Go       string `json:"go"`
-					Platform string `json:"platform"`
-				}{version(), runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH})
-			}
-			_, err := fmt.Fprintf(c.out, "lockd %s (%s, %s/%s)\n", version(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
-			return err
-		}),
+		Name: "version", Category: groupOther, Usage: "print the version, the commit and the formats", UsageText: "lockd version",
+		Description: `The formats are the versions that this build supports: of the client protocol,
+of the cluster, and of the data directory.
+
+Examples:
+lockd version
+lockd version -o json`,
+		Action: p.action(showVersion),
 	}
 }
 
-// version returns what the Go tool knows of the source this program was built from.
-func version() string {
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return "unknown"
+// buildShown describes a build of lockd.
+type buildShown struct {
+	Version  string `json:"version"`
+	Commit   string `json:"commit"` // empty if the Go tool did not record it
+	Go       string `json:"go"`
+	Platform string `json:"platform"`
+	Formats  struct {
+		Protocol versionRange `json:"protocol"`
+		Cluster  versionRange `json:"cluster_version"`
+		DataDir  versionRange `json:"data_directory"`
+	} `json:"formats"`
+}
+
+type versionRange struct {
+	Min int `json:"min"`
+	Max int `json:"max"`
+}
+
+func (r versionRange) String() string {
+	if r.Min == r.Max {
+		return fmt.Sprint(r.Min)
 	}
-	if v := info.Main.Version; v != "" && v != "(devel)" {
-		return v
+	return fmt.Sprintf("%d-%d", r.Min, r.Max)
+}
+
+func showVersion(_ context.Context, c *call) error {
+	if _, err := c.args(); err != nil {
+		return err
 	}
-	for _, s := range info.Settings {
-		if s.Key == "vcs.revision" && len(s.Value) >= 12 {
-			return "devel-" + s.Value[:12]
+	b := describeBuild(buildInfo())
+	if c.json {
+		return c.printJSON(b)
+	}
+	// One line, because scripts take its second word.
+	_, err := fmt.Fprintf(c.out, "lockd %s (%s, %s) commit %.12s, protocol %s, cluster version %s, data directory %s\n",
+		b.Version, b.Go, b.Platform, orElse(b.Commit, "unknown"), b.Formats.Protocol, b.Formats.Cluster, b.Formats.DataDir)
+	return err
+}
+
+// pseudoVersion finds the commit in the version that "go install" gives to a commit without a tag.
+var pseudoVersion = regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{12})$`)
+
+func describeBuild(info *debug.BuildInfo) buildShown {
+	b := buildShown{
+		Version: info.Main.Version, Commit: buildSetting(info, "vcs.revision"),
+		Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
+	}
+	if m := pseudoVersion.FindStringSubmatch(b.Version); m != nil {
+		b.Commit = orElse(b.Commit, m[1])
+	}
+	if b.Version == "" || b.Version == "(devel)" {
+		b.Version = "devel"
+		if b.Commit != "" {
+			b.Version = fmt.Sprintf("devel-%.12s", b.Commit)
 		}
 	}
-	return "devel"
+	b.Formats.Protocol = versionRange{wire.VersionMin, wire.VersionMax}
+	b.Formats.Cluster = versionRange{locktable.VersionFirst, locktable.VersionMax}
+	b.Formats.DataDir = versionRange{1, nodestore.IdentityFormat}
+	return b
+}
+
+func version() string { return describeBuild(buildInfo()).Version }
+
+// buildInfo returns what the Go tool recorded about the source of this program.
+func buildInfo() *debug.BuildInfo {
+	if info, ok := debug.ReadBuildInfo(); ok {
+		return info
+	}
+	return new(debug.BuildInfo)
+}
+
+func buildSetting(info *debug.BuildInfo, key string) string {
+	for _, s := range info.Settings {
+		if s.Key == key {
+			return s.Value
+		}
+	}
+	return ""
 }

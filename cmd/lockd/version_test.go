@@ -1,0 +1,33 @@
+package main
+
+import (
+	"regexp"
+	"runtime/debug"
+	"testing"
+)
+
+func TestDescribeBuild(t *testing.T) {
+	const commit = "0123456789abcdef0123456789abcdef01234567"
+	for _, c := range []struct{ module, revision, version, commit string }{
+		{"v1.2.3", commit, "v1.2.3", commit},
+		{"v1.2.3", "", "v1.2.3", ""},
+		{"v0.0.0-20260102030405-0123456789ab", "", "v0.0.0-20260102030405-0123456789ab", commit[:12]},
+		{"v1.2.4-0.20260102030405-0123456789ab", "", "v1.2.4-0.20260102030405-0123456789ab", commit[:12]},
+		{"(devel)", commit, "devel-0123456789ab", commit},
+		{"", "", "devel", ""},
+	} {
+		got := describeBuild(&debug.BuildInfo{
+			Main: debug.Module{Version: c.module}, Settings: []debug.BuildSetting{{Key: "vcs.revision", Value: c.revision}},
+		})
+		if got.Version != c.version || got.Commit != c.commit {
+			t.Errorf("%+v: version %q, commit %q", c, got.Version, got.Commit)
+		}
+	}
+}
+
+func TestVersionIsOneLine(t *testing.T) {
+	want := regexp.MustCompile(`^lockd \S+ \(.+\) commit \w+, protocol 1\S*, cluster version 1-\d+, data directory 1\S*\n$`)
+	if out, errs, _ := runHere(t, "--version"); !want.MatchString(out) {
+		t.Errorf("got %q, %s", out, errs)
+	}
+}
