@@ -257,6 +257,21 @@ failover: ## lose the leader in three ways beside etcd, on hosts of their own: K
 bench-growth: ## how cost grows, lockd beside etcd: tables and docs/growth.svg, a quarter of an hour; GROWTHFLAGS=-quick
 	cd bench && $(GO) run ./locks -growth ../docs/growth.svg $(GROWTHFLAGS)
 
+## Releases.
+
+.PHONY: release
+release: bin/nfpm ## archives, packages, images and SBOMs of the last commit: VERSION=1.2.3 PLATFORMS=linux/amd64 OUT=bin/release
+	$(GO) build -C packaging -o ../bin/make-release ./cmd/release
+	bin/make-release -version '$(VERSION)' -platforms '$(PLATFORMS)' -out '$(or $(OUT),bin/release)' $(RELEASEFLAGS)
+
+.PHONY: test-install
+test-install: bin/nfpm ## build a release, install it and the clients in every way, and take a lock with each: SHORT=1; needs root
+	cd packaging && $(GO) test -count=1 -timeout=$(TIMEOUT) ./cmd/release
+	packaging/test/install.sh $(if $(SHORT),--short)
+
+bin/nfpm: packaging/go.mod packaging/go.sum
+	$(GO) build -C packaging -o ../$@ github.com/goreleaser/nfpm/v2/cmd/nfpm
+
 .PHONY: clean
 clean: ## remove what was built
 	rm -rf bin

@@ -1,0 +1,107 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"debug/buildinfo"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+// source is a clean checkout in which the version is a tag. From the tag the Go tool writes version, commit and time into the program.
+type source struct {
+	dir, version, commit string
+	time                 time.Time // of the commit, and so of every file in the release
+}
+
+// checkOut copies the last commit of a repository into dir. It does not change the repository.
+func checkOut(ctx context.Context, repository, dir, version string) (source, error) {
+	head, err := output(ctx, repository, nil, "git", "log", "-1", "--no-show-signature", "--format=%H %ct")
+	if err != nil {
+		return source{}, err
+	}
+	s := source{dir: dir, version: version}
+	var seconds int64
+	if _, err := fmt.Sscan(head, &s.commit, &seconds); err != nil {
+		return source{}, fmt.Errorf("read the last commit from %q: %w", head, err)
+	}
+	s.time = time.Unix(seconds, 0).UTC()
+	tagged, err := output(ctx, repository, nil, "git", "rev-list", "-1", "--ignore-missing", "refs/tags/v"+version, "--")
+	if err != nil {
+		return source{}, err
+	}
+	if tagged != "" && tagged != s.commit {
+		return source{}, fmt.Errorf("v%s is the tag of another commit: check it out, or choose a new version", version)
+	}
+	for _, args := range [][]string{
+		{"clone", "--shared", "--no-tags", "--no-checkout", "--config=core.autocrlf=false", ".", dir},
+		{"-C", dir, "checkout", "--detach", s.commit},
+		{"-C", dir, "update-ref", "refs/tags/v" + version, s.commit},
+	} {
+		if _, err := output(ctx, repository, nil, "git", args...); err != nil {
+			return source{}, err
+		}
+	}
+	return s, nil
+}
+
+// binary is lockd, compiled for one platform.
+type binary struct {
+	platform
+	path string
+	data []byte
+	info *buildinfo.BuildInfo
+}
+
+// compile builds lockd in a directory of its own below dir.
+func (s source) compile(ctx context.Context, p platform, dir string, quick bool) (b binary, err error) {
+	b = binary{platform: p, path: filepath.Join(dir, p.OS+"_"+p.Arch, "lockd")}
+	if p.OS == "windows" {
+		b.path += ".exe"
+	}
+	args := []string{"build", "-buildvcs=true", "-o", b.path}
+	if quick {
+		args = append(args, "-ldflags=-s -w -buildid=quick") // without -trimpath the id would depend on the directory
+	} else {
+		args = append(args, "-ldflags=-s -w", "-trimpath", "-gcflags=all=-dwarf=false")
+	}
+	if _, err := s.goTool(ctx, p, append(args, "./cmd/lockd")...); err != nil {
+		return b, err
+	}
+	if b.data, err = os.ReadFile(b.path); err != nil {
+		return b, err
+	}
+	if b.info, err = buildinfo.Read(bytes.NewReader(b.data)); err != nil {
+		return b, fmt.Errorf("read the build information of %s: %w", b.path, err)
+	}
+	if m := b.info.Main; m.Version != "v"+s.version {
+		return b, fmt.Errorf("the Go tool does not accept v%s as a version of the module %s: it recorded %s", s.version, m.Path, m.Version)
+	}
+	return b, nil
+}
+
+// goTool runs the Go tool without those settings of the user that would change the program.
+func (s source) goTool(ctx context.Context, p platform, args ...string) (string, error) {
+	return output(ctx, s.dir, []string{
+		"GOOS=" + p.OS, "GOARCH=" + p.Arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0",
+		"GOFLAGS=-mod=readonly", "GOWORK=off", "GOEXPERIMENT=", "GOFIPS140=off",
+	}, "go", args...)
+}
+
+// output runs a program with additional variables, and returns what it prints, trimmed.
+func output(ctx context.Context, dir string, env []string, program string, args ...string) (string, error) {
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Dir, cmd.Stderr = dir, &stderr
+	cmd.Env = slices.Concat(cmd.Environ(), env)
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w\n%s%s", cmd, err, out, &stderr)
+	}
+	return strings.TrimSpace(string(out)), nil
+}

@@ -1,0 +1,44 @@
+# The deb and the rpm. cmd/release runs nfpm in a directory with the files of one platform, and sets the variables.
+name: lockd
+version: ${VERSION}
+arch: ${GOARCH}
+section: net
+maintainer: The lockd maintainers
+license: Apache-2.0
+description: |-
+  distributed lock and leader-election service
+  lockd grants named locks, leases and leaderships, each with a fencing token.
+  One program is the daemon and the command line.
+
+contents:
+  - {src: lockd, dst: /usr/bin/lockd}
+  - {src: systemd/lockd.service, dst: /usr/lib/systemd/system/lockd.service}
+  - {src: systemd/sysusers.conf, dst: /usr/lib/sysusers.d/lockd.conf}
+  - {src: systemd/tmpfiles.conf, dst: /usr/lib/tmpfiles.d/lockd.conf}
+  - {dst: /etc/lockd, type: dir, file_info: {mode: 0750, group: lockd}}
+  - {src: systemd/lockd.env, dst: /etc/lockd/lockd.env, type: config|noreplace, file_info: {mode: 0640, group: lockd}}
+  - {dst: /var/lib/lockd, type: dir, file_info: {mode: 0750, owner: lockd, group: lockd}}
+  - {src: man/man1/*, dst: /usr/share/man/man1/}
+  - {src: completions/lockd.bash, dst: /usr/share/bash-completion/completions/lockd}
+  - {src: completions/lockd.fish, dst: /usr/share/fish/vendor_completions.d/lockd.fish}
+  - {src: completions/lockd.zsh, dst: /usr/share/zsh/vendor-completions/_lockd, packager: deb}
+  - {src: completions/lockd.zsh, dst: /usr/share/zsh/site-functions/_lockd, packager: rpm}
+  - {dst: /usr/share/doc/lockd, type: dir}
+  - {src: LICENSES, dst: /usr/share/doc/lockd/copyright}
+
+scripts:
+  preinstall: scripts/preinstall.sh
+  postinstall: scripts/postinstall.sh
+  preremove: scripts/preremove.sh
+  postremove: scripts/postremove.sh
+
+# preinstall.sh needs useradd, and the unit reloads with /bin/kill.
+deb:
+  predepends: [passwd]
+rpm:
+  buildhost: localhost # the default is the name of the machine, which would change the bytes
+overrides:
+  deb:
+    depends: [procps]
+  rpm:
+    depends: [/bin/sh, /usr/sbin/useradd, /usr/bin/kill]
