@@ -53,7 +53,10 @@ type Tree struct {
 }
 
 // unread are directories with nothing of ours to read: products of the build, and samples that are bad on purpose.
-var unread = []string{".git", ".cache", "bin", "data", "internal/test/lint/testdata", "internal/test/mutants/testdata"}
+var unread = []string{
+	".git", ".cache", "bin", "data", "node_modules", "client/typescript/build", "client/typescript/dist",
+	"internal/test/lint/testdata", "internal/test/mutants/testdata",
+}
 
 // Load reads every text file below root. A Go file that does not parse is an error.
 func Load(root string) (*Tree, error) {

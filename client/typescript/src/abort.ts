@@ -1,0 +1,73 @@
+import { setMaxListeners } from "node:events";
+
+/** setTimeout fires at once for a longer delay. */
+const MAX_TIMER = 2 ** 31 - 1;
+
+/** Calls the listener when the signal aborts, or now if it has. */
+export function onAbort(signal: AbortSignal | undefined, listener: () => void): Disposable {
+  if (signal?.aborted) listener();
+  else signal?.addEventListener("abort", listener, { once: true });
+  return { [Symbol.dispose]: () => signal?.removeEventListener("abort", listener) };
+}
+
+/** An AbortController that follows other signals until it is disposed. AbortSignal.any leaks with long-lived signals on Node 20. */
+export class Scope extends AbortController implements Disposable {
+  readonly #listeners: Disposable[];
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(...parents: (AbortSignal | undefined)[]) {
+    super();
+    setMaxListeners(0, this.signal);
+    this.#listeners = parents.map((parent) => onAbort(parent, () => this.abort(parent?.reason)));
+  }
+
+  /** Calls the function after a delay, unless the scope is disposed first. A scope has one timer. */
+  after(delay: number, callback: () => void): void {
+    clearTimeout(this.#timer);
+    this.#timer = delay > MAX_TIMER ? setTimeout(() => this.after(delay - MAX_TIMER, callback), MAX_TIMER) : setTimeout(callback, delay);
+  }
+
+  [Symbol.dispose](): void {
+    clearTimeout(this.#timer);
+    for (const listener of this.#listeners) listener[Symbol.dispose]();
+  }
+}
+
+export interface Deferred<T> {
+  promise: Promise<T>;
+  resolve(value: T): void;
+  reject(reason: unknown): void;
+}
+
+/** Promise.withResolvers, which Node 20 lacks. */
+export function deferred<T = void>(): Deferred<T> {
+  let resolve: (value: T) => void = ignore;
+  let reject: (reason: unknown) => void = ignore;
+  const promise = new Promise<T>((...settlers) => {
+    [resolve, reject] = settlers;
+  });
+  return { promise, resolve, reject };
+}
+
+/** Waits for the promise until the signal aborts. The work behind the promise goes on. */
+export async function abortable<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  const result = deferred<T>();
+  using _ = onAbort(signal, () => result.reject(signal?.reason));
+  promise.then(result.resolve, result.reject);
+  return await result.promise;
+}
+
+/** Sleeps for the delay, or until `wake` settles. It rejects when the signal aborts. */
+export async function sleep(delay: number, signal: AbortSignal | undefined, wake?: Promise<unknown>): Promise<void> {
+  const done = deferred<unknown>();
+  const timer = setTimeout(done.resolve, delay);
+  wake?.then(done.resolve, done.resolve);
+  await abortable(done.promise, signal).finally(() => clearTimeout(timer));
+}
+
+/** The pause before a retry: 25 ms, doubled up to 800 ms, with jitter. */
+export function backoff(attempt: number): number {
+  return 25 * 2 ** Math.min(attempt, 5) * (1 + Math.random() / 4);
+}
+
+export function ignore(): void {}

@@ -1,0 +1,68 @@
+import net from "node:net";
+import tls from "node:tls";
+import { ignore } from "./abort.js";
+import { parseEndpoint } from "./config.js";
+import { LockdError, messageOf, wireError } from "./errors.js";
+import type { Value } from "./msgpack.js";
+import { type Fields, frame, type Message, NO_ID, readMessages, Type } from "./wire.js";
+
+const CONNECT_TIMEOUT = 5000;
+/** A node that takes over the clients of another one can be slow to welcome them. */
+const WELCOME_TIMEOUT = 30_000;
+
+/** One socket to one node. */
+export class Connection {
+  readonly endpoint: string;
+  /** Changes when the cluster is restored. Known after the handshake. */
+  incarnation: Buffer = NO_ID;
+  readonly #socket: net.Socket;
+  readonly #messages: AsyncGenerator<Message, void>;
+
+  constructor(endpoint: string, secure: tls.ConnectionOptions | undefined) {
+    const { host, port } = parseEndpoint(endpoint);
+    const servername = secure?.servername ?? (net.isIP(host) ? undefined : host);
+    const socket = secure ? tls.connect({ ...secure, host, port, servername }) : net.connect({ host, port });
+    socket.setNoDelay().setTimeout(CONNECT_TIMEOUT);
+    socket.on("connect", () => socket.setTimeout(0));
+    socket.on("timeout", () => socket.destroy(new Error("connect timed out")));
+    socket.on("error", ignore); // read reports it
+    this.endpoint = endpoint;
+    this.#socket = socket;
+    this.#messages = readMessages(socket);
+  }
+
+  /** Sends Hello and returns Welcome. */
+  async handshake(cluster: Buffer, incarnation: Buffer, credential: Buffer): Promise<Fields> {
+    this.send(Type.Hello, ["lockd", 1, 1, 1, cluster, incarnation, "lockd-typescript/1", credential, 0, 0, 0, false]);
+    try {
+      const { type, fields } = await this.read(WELCOME_TIMEOUT);
+      if (type !== Type.Welcome) throw new Error("this is not the client port of lockd");
+      this.incarnation = fields.bytes(2);
+      return fields;
+    } catch (cause) {
+      if (cause instanceof LockdError) throw cause;
+      const untrusted = this.#socket instanceof tls.TLSSocket && this.#socket.authorizationError;
+      const alert = cause instanceof Error && "code" in cause && /^(ERR_SSL_|EPROTO$)/.test(String(cause.code));
+      if (untrusted || alert) throw new LockdError("tls", messageOf(cause).trim(), { cause });
+      if (this.#socket.readableEnded) throw new Error("the node closed the connection at once: does it need TLS?", { cause });
+      throw cause;
+    }
+  }
+
+  send(type: number, fields: readonly Value[]): void {
+    if (this.#socket.writable) this.#socket.write(frame(type, fields));
+  }
+
+  /** Returns the next message. It rejects when the connection ends, with a LockdError if the node said why. */
+  async read(timeout?: number): Promise<Message> {
+    const timer = timeout && setTimeout(() => this.#socket.destroy(new Error("the node does not answer")), timeout);
+    const { value } = await this.#messages.next().finally(() => clearTimeout(timer));
+    if (!value) throw new Error("the node closed the connection");
+    if (value.type === Type.Goodbye) throw wireError(value.fields.number(0), value.fields.string(1));
+    return value;
+  }
+
+  close(): void {
+    this.#socket.destroy();
+  }
+}

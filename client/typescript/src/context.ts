@@ -1,0 +1,105 @@
+import { hostname } from "node:os";
+import { abortable, ignore, Scope, sleep } from "./abort.js";
+import { Clock } from "./clock.js";
+import type { Config } from "./config.js";
+import { Dialer } from "./dialer.js";
+import { LockdError } from "./errors.js";
+import { encode, type Value } from "./msgpack.js";
+import { Session } from "./session.js";
+import { Telemetry } from "./telemetry.js";
+import { type Answer, Transport } from "./transport.js";
+
+export interface CallOptions {
+  /** Aborts the call, which then rejects with the reason of the signal. */
+  signal?: AbortSignal | undefined;
+}
+
+/** What a client shares with its locks, leases and watches. */
+export class Context {
+  readonly config: Config;
+  readonly clock: Clock = new Clock();
+  readonly telemetry: Telemetry = new Telemetry();
+  readonly dialer: Dialer;
+  readonly transport: Transport;
+  readonly #closing = new Scope();
+  readonly #background = new Set<Promise<unknown>>();
+  #session: Session | undefined;
+  #opening: Promise<void> | undefined;
+  #lastOwner = 0;
+
+  constructor(config: Config) {
+    this.config = config;
+    this.dialer = new Dialer(config);
+    this.transport = new Transport(this.dialer, this.clock, config.patience);
+  }
+
+  /** Aborts when the client begins to close. */
+  get closing(): AbortSignal {
+    return this.#closing.signal;
+  }
+
+  /** Returns the living session, and opens one if there is none. */
+  async session(signal: AbortSignal): Promise<Session> {
+    while (!this.#session?.check()) {
+      signal.throwIfAborted();
+      this.#opening ??= this.#open();
+      await abortable(this.#opening, signal);
+    }
+    return this.#session;
+  }
+
+  async #open(): Promise<void> {
+    try {
+      await this.#session?.closed; // Until then, the new session would find the locks of the old one taken.
+      this.#session = await Session.open(this);
+    } finally {
+      this.#opening = undefined;
+    }
+  }
+
+  newOwner(): number {
+    return ++this.#lastOwner;
+  }
+
+  metadata(trace?: Buffer): Buffer {
+    return encode([this.config.identity, hostname(), process.pid, trace ?? null]);
+  }
+
+  /** Limits a call by its signal, the life of the client and the timeout. The time it may `wait` adds to that, once a node was reached. */
+  scope(signal: AbortSignal | undefined, wait = 0): Scope {
+    const scope = new Scope(signal, this.closing);
+    const timeOut = () => scope.abort(this.transport.unavailable());
+    scope.after(this.config.timeout, () => scope.after(this.dialer.everConnected ? wait : 0, timeOut));
+    return scope;
+  }
+
+  /** Sends a request that needs no session. */
+  async request(type: number, fields: Value[], signal?: AbortSignal): Promise<Answer> {
+    using scope = this.scope(signal);
+    return await this.transport.request({ type, trace: this.telemetry.currentTrace(), fields: () => fields }, scope.signal);
+  }
+
+  /** Registers work that close waits for, even if its caller has left. */
+  background<T>(work: Promise<T>): Promise<T> {
+    const done: Promise<unknown> = work.catch(ignore).then(() => this.#background.delete(done));
+    this.#background.add(done);
+    return work;
+  }
+
+  /** Waits for work that cannot be taken back. If the caller gives up, the work goes on in the background. */
+  async finish<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+    using scope = this.scope(signal);
+    return await abortable(this.background(work), scope.signal);
+  }
+
+  async close(): Promise<void> {
+    this.#closing.abort(new LockdError("closed", "the client is closed"));
+    // After a TTL the cluster frees the locks by itself.
+    await sleep(Math.min(this.config.timeout, this.config.ttl), undefined, this.#drain());
+    this.transport.close(this.closing.reason);
+  }
+
+  async #drain(): Promise<void> {
+    while (this.#background.size > 0) await Promise.all(this.#background);
+  }
+}

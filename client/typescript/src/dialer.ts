@@ -1,0 +1,118 @@
+import { backoff, onAbort, Scope, sleep } from "./abort.js";
+import type { Config } from "./config.js";
+import { Connection } from "./connection.js";
+import { hasCode, LockdError, messageOf } from "./errors.js";
+import { type Fields, NO_ID } from "./wire.js";
+
+/** Knows the nodes of the cluster, and finds one that answers. */
+export class Dialer {
+  /** Whether a node has ever welcomed this client. Until then, a failure is most likely a wrong setting. */
+  everConnected = false;
+  readonly #config: Config;
+  #cluster = NO_ID;
+  #incarnation = NO_ID;
+  /** The least recently tried comes first. */
+  #endpoints: Set<string>;
+  readonly #errors = new Map<string, unknown>();
+
+  constructor(config: Config) {
+    this.#config = config;
+    this.#endpoints = new Set(shuffled(config.endpoints));
+  }
+
+  get endpoints(): string[] {
+    return [...this.#endpoints];
+  }
+
+  /** Why the last attempt at each endpoint failed. */
+  get problems(): string[] {
+    return [...this.#errors].map(([endpoint, error]) => `${endpoint}: ${messageOf(error)}`);
+  }
+
+  /** Takes the list of nodes that the cluster has sent. */
+  learn(nodes: Fields[]): void {
+    const known = new Set([...this.#config.endpoints, ...shuffled(nodes.map((node) => node.string(2)).filter(Boolean))]);
+    this.#endpoints = new Set([...this.endpoints.filter((endpoint) => known.has(endpoint)), ...known]);
+    for (const endpoint of this.#errors.keys()) if (!known.has(endpoint)) this.#errors.delete(endpoint);
+  }
+
+  /** Tries the nodes in turn, `avoid` last, until one answers or they refuse for good. A slow attempt goes on beside the next ones. */
+  async dial(signal: AbortSignal, avoid?: string): Promise<Connection> {
+    using race = new Scope(signal);
+    const pending = new Set<string>();
+    let winner: Connection | undefined;
+    const attempt = async (endpoint: string): Promise<void> => {
+      pending.add(endpoint);
+      const connection = await this.#connect(endpoint, race.signal);
+      pending.delete(endpoint);
+      if (race.signal.aborted) {
+        connection?.close();
+      } else if (connection) {
+        winner = connection;
+        race.abort();
+      }
+    };
+    if (avoid) this.#moveToEnd(avoid);
+    try {
+      for (let round = 0; ; round++) {
+        for (const endpoint of this.endpoints) {
+          race.signal.throwIfAborted();
+          if (!pending.has(endpoint)) await sleep(this.#config.patience / 2, race.signal, attempt(endpoint));
+        }
+        // A session that only waits ends after a second without a connection, so the pauses stay well below that.
+        await sleep(backoff(round) / 2, race.signal);
+        if (pending.size === 0) this.#handleRefusals();
+      }
+    } catch (error) {
+      if (winner) return winner;
+      throw error;
+    }
+  }
+
+  async #connect(endpoint: string, signal: AbortSignal): Promise<Connection | undefined> {
+    this.#moveToEnd(endpoint);
+    let connection: Connection | undefined;
+    try {
+      connection = new Connection(endpoint, this.#config.tls);
+      using _ = onAbort(signal, () => connection?.close());
+      const welcome = await connection.handshake(this.#cluster, this.#incarnation, this.#config.credential);
+      this.#cluster = welcome.bytes(1);
+      this.#incarnation = connection.incarnation;
+      this.learn(welcome.structs(8));
+      this.#moveToEnd(endpoint);
+      this.#errors.delete(endpoint);
+      this.everConnected = true;
+      return connection;
+    } catch (error) {
+      connection?.close();
+      if (!signal.aborted) this.#errors.set(endpoint, error);
+      return undefined;
+    }
+  }
+
+  /** After a round in which all nodes failed, throws if another round cannot help. */
+  #handleRefusals(): void {
+    const errors = [...this.#errors.values()];
+    if (errors.some((error) => hasCode(error, "wrong-cluster"))) {
+      // The cluster was restored or replaced: start again from the configured endpoints.
+      this.#cluster = this.#incarnation = NO_ID;
+      this.learn([]);
+      return;
+    }
+    const refusals = errors.filter((error) => error instanceof LockdError).filter(({ code }) => code !== "unavailable");
+    const [cause] = refusals;
+    if (cause && (!this.everConnected || refusals.length === errors.length)) {
+      throw new LockdError(cause.code, this.problems.join("; "), { cause });
+    }
+  }
+
+  #moveToEnd(endpoint: string): void {
+    if (this.#endpoints.delete(endpoint)) this.#endpoints.add(endpoint);
+  }
+}
+
+function shuffled(items: string[]): string[] {
+  const result: string[] = [];
+  for (const item of items) result.splice(Math.floor(Math.random() * (result.length + 1)), 0, item);
+  return result;
+}

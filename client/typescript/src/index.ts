@@ -1,0 +1,13 @@
+/// <reference lib="esnext.disposable" preserve="true" />
+
+export type { LeaseOptions, LockOptions } from "./acquire.js";
+export { Client } from "./client.js";
+export type { ClientOptions, SessionState } from "./config.js";
+export type { CallOptions } from "./context.js";
+export type { CampaignOptions } from "./election.js";
+export { type ErrorCode, LockBrokenError, LockdError, LockLostError } from "./errors.js";
+export type { Hold } from "./hold.js";
+export type { Lease } from "./lease.js";
+export type { Lock } from "./lock.js";
+export type { Ending, Holder, LockInfo, LockSummary, Mode, Requester, TokenCheck, Waiter } from "./views.js";
+export type { WatchEvent, WatchOptions } from "./watch.js";

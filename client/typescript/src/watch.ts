@@ -1,0 +1,194 @@
+import { backoff, onAbort, sleep } from "./abort.js";
+import type { Connection } from "./connection.js";
+import type { CallOptions, Context } from "./context.js";
+import { hasCode, LockdError, wireError } from "./errors.js";
+import { checkName, checkPrefix, invalid } from "./validate.js";
+import { type Ending, type Holder, readEnding, readMode, readRequester, type Waiter } from "./views.js";
+import { type Fields, type Message, NO_ID, Type } from "./wire.js";
+
+/** A node that hears from the leader sends something every 3 s. */
+const MAX_SILENCE = 8000;
+const LAST_PLACE = 2n ** 64n - 1n;
+const GAVE_UP: Record<number, string> = { 6: "timed out", 7: "cancelled", 12: "session ended" };
+
+export interface WatchOptions extends CallOptions {
+  /** Watches all locks whose names begin with the name. */
+  prefix?: boolean | undefined;
+  /** Begins with the current state: resync, the holders and waiters, current. */
+  current?: boolean | undefined;
+  /** Continues after the event with this revision. */
+  after?: string | undefined;
+  /** Called once when the watch is in force. It misses nothing that happens from then on. */
+  onStart?: (() => void) | undefined;
+}
+
+interface Change {
+  name: string;
+  revision: string;
+  at: Date;
+  /** True if this is part of the state that follows a resync, and not news. */
+  current: boolean;
+  /** In such a state: how many more holders and waiters the lock has than are listed. */
+  more: number;
+}
+
+/** After resync, forget what you know. The state follows as granted and waiting events, and current ends it. */
+export type WatchEvent =
+  | { kind: "resync"; revision: string }
+  | { kind: "current"; revision: string }
+  | (Change & Holder & { kind: "granted" })
+  | (Change & Holder & { kind: "value" })
+  | (Change & Holder & { kind: "breaking"; by: string; reason: string; until: Date })
+  | (Change & Holder & { kind: "ended"; how: Ending; by: string; reason: string })
+  | (Change & Waiter & { kind: "waiting" })
+  | (Change & Waiter & { kind: "gave-up"; reason: string })
+  | (Change & { kind: "slots"; slots: number });
+
+interface Revision {
+  incarnation: Buffer;
+  index: number;
+  /** 0 stands for the end of the index. */
+  place: number;
+}
+
+function formatRevision({ incarnation, index, place }: Revision): string {
+  return `${incarnation.toString("hex")}-${index}${place ? `.${place}` : ""}`;
+}
+
+function parseRevision(text: string): Revision {
+  const [, incarnation, index, place = 0] = /^\s*([\da-f]{32})-(\d{1,16})(?:\.(\d{1,16}))?\s*$/i.exec(text) ?? [];
+  if (!incarnation) throw invalid("after", text, "the revision of an event");
+  return { incarnation: Buffer.from(incarnation, "hex"), index: Number(index), place: Number(place) };
+}
+
+/** Follows locks on a connection of its own, and resumes on another node when that fails. */
+export class Watcher {
+  readonly #context: Context;
+  readonly #name: string;
+  readonly #options: WatchOptions;
+  #revision: Revision;
+  /** True until the whole state has arrived. A new connection then asks for it again. */
+  #needsState: boolean;
+  #started = false;
+  #failures = 0;
+  /** The wall-clock time at which cluster time was 0. */
+  #epoch = 0;
+
+  constructor(context: Context, name: string, options: WatchOptions) {
+    this.#context = context;
+    this.#name = options.prefix ? checkPrefix(name) : checkName(name);
+    this.#options = options;
+    this.#revision = options.after === undefined ? { incarnation: NO_ID, index: 0, place: 0 } : parseRevision(options.after);
+    this.#needsState = Boolean(options.current);
+  }
+
+  async *events(): AsyncGenerator<WatchEvent, void> {
+    const { dialer } = this.#context;
+    using scope = this.#context.scope(this.#options.signal, Infinity);
+    let connection: Connection | undefined;
+    using _ = onAbort(scope.signal, () => connection?.close());
+    for (;;) {
+      connection = await dialer.dial(scope.signal, connection?.endpoint);
+      try {
+        yield* this.#follow(connection, scope.signal);
+      } catch (error) {
+        scope.signal.throwIfAborted();
+        // During an upgrade, another node may know how to watch.
+        const tryOthers = hasCode(error, "unsupported") && (this.#started || this.#failures < dialer.endpoints.length);
+        if (error instanceof LockdError && error.code !== "unavailable" && !tryOthers) throw error;
+      } finally {
+        connection.close();
+      }
+      await sleep(backoff(this.#failures++), scope.signal);
+    }
+  }
+
+  async *#follow(connection: Connection, signal: AbortSignal): AsyncGenerator<WatchEvent, void> {
+    const { incarnation, index, place } = this.#revision;
+    const trace = this.#context.telemetry.currentTrace() ?? null;
+    const prefix = Boolean(this.#options.prefix);
+    connection.send(Type.Watch, [1, trace, this.#name, prefix, this.#needsState, incarnation, index, place || LAST_PLACE]);
+    for (;;) {
+      signal.throwIfAborted();
+      const event = this.#receive(await connection.read(MAX_SILENCE), connection.incarnation);
+      if (event) yield event;
+    }
+  }
+
+  #receive({ type, fields }: Message, incarnation: Buffer): WatchEvent | undefined {
+    switch (type) {
+      case Type.Failure:
+        throw wireError(fields.number(1), fields.string(4));
+      case Type.Nodes:
+        this.#context.dialer.learn(fields.structs(1));
+        break;
+      case Type.Reply:
+        if (this.#revision.index === 0 && !this.#needsState) this.#revision = { incarnation, index: fields.number(1), place: 0 };
+        if (!this.#started) queueMicrotask(() => this.#options.onStart?.());
+        this.#epoch = Date.now() - fields.milliseconds(2);
+        this.#started = true;
+        this.#failures = 0;
+        break;
+      case Type.Resync:
+        this.#needsState = true;
+        return { kind: "resync", revision: formatRevision({ incarnation, index: fields.number(1), place: 0 }) };
+      case Type.Changed:
+        return this.#changed(fields, { incarnation, index: fields.number(1), place: fields.number(2) });
+    }
+    return undefined;
+  }
+
+  #changed(message: Fields, revision: Revision): WatchEvent | undefined {
+    const epoch = Date.now() - message.milliseconds(3);
+    const isHeartbeat = message.number(0) === 0;
+    if (!isHeartbeat) {
+      this.#revision = revision;
+      this.#epoch = Math.min(this.#epoch, epoch); // No event lies in the future.
+      return readEvent(message, revision, this.#epoch);
+    }
+    this.#epoch = epoch;
+    // A node that lags must not move the revision back.
+    if (revision.index >= this.#revision.index || !revision.incarnation.equals(this.#revision.incarnation)) this.#revision = revision;
+    if (!this.#needsState) return undefined;
+    this.#needsState = false;
+    return { kind: "current", revision: formatRevision(this.#revision) };
+  }
+}
+
+function readEvent(message: Fields, revision: Revision, epoch: number): WatchEvent | undefined {
+  const date = (position: number) => new Date(epoch + message.milliseconds(position));
+  const change = {
+    name: message.string(4),
+    revision: formatRevision(revision),
+    at: date(3),
+    current: revision.place === 0,
+    more: message.number(19),
+  };
+  const waiter = {
+    ...change,
+    ...readRequester(message.bytes(14)),
+    mode: readMode(message.number(7)),
+    since: date(8),
+    value: message.bytes(13),
+  };
+  const holder = { ...waiter, token: message.number(9) };
+  const operator = { by: message.string(16), reason: message.string(17) };
+  switch (message.number(0)) {
+    case 1:
+      return { kind: "granted", ...holder };
+    case 2:
+      return { kind: "ended", ...holder, ...operator, how: readEnding(message.number(11)) };
+    case 3:
+      return { kind: "waiting", ...waiter };
+    case 4:
+      return { kind: "gave-up", ...waiter, reason: GAVE_UP[message.number(12)] ?? "unknown" };
+    case 5:
+      return { kind: "value", ...holder };
+    case 6:
+      return { kind: "breaking", ...holder, ...operator, until: date(18) };
+    case 7:
+      return { kind: "slots", ...change, slots: message.number(15) };
+    default:
+      return undefined; // A kind of a later release.
+  }
+}

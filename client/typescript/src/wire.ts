@@ -1,0 +1,126 @@
+// Frames, message types and codes, as client/messages.md defines them.
+
+import { decode, encode, type Value } from "./msgpack.js";
+
+export const Type = {
+  Hello: 0x01,
+  Welcome: 0x02,
+  Goodbye: 0x03,
+  KeepAlive: 0x04,
+  KeepAliveAnswer: 0x05,
+  Open: 0x10,
+  Close: 0x11,
+  Acquire: 0x12,
+  Release: 0x13,
+  Cancel: 0x14,
+  SetValue: 0x15,
+  RenewLease: 0x16,
+  ReleaseLease: 0x17,
+  TakeLease: 0x18,
+  Ready: 0x1c,
+  CheckTokens: 0x20,
+  Get: 0x21,
+  List: 0x22,
+  Watch: 0x28,
+  WaitOver: 0x40,
+  Revoked: 0x41,
+  SessionEnded: 0x42,
+  Changed: 0x43,
+  Resync: 0x44,
+  Nodes: 0x45,
+  Nominated: 0x47,
+  Reply: 0x80,
+  Failure: 0x81,
+} as const;
+
+export const Code = {
+  OK: 1,
+  Granted: 2,
+  Reentered: 3,
+  Queued: 4,
+  Gone: 9,
+  SessionUnknown: 12,
+  Embargo: 16,
+  Overloaded: 107,
+  DiskFull: 108,
+} as const;
+
+export const NO_ID: Buffer = Buffer.alloc(16);
+export const FOREVER: bigint = 2n ** 63n - 1n;
+
+const MAX_FRAME = 1 << 20;
+
+export function nanoseconds(milliseconds: number): number {
+  return Math.ceil(milliseconds * 1e6);
+}
+
+/** The fields of a message or a struct, by position. A missing field reads as zero; one of another type throws. */
+export class Fields {
+  readonly #values: readonly Value[];
+
+  constructor(value: Value) {
+    this.#values = Array.isArray(value) ? value : mismatch("an array");
+  }
+
+  number(position: number): number {
+    const value = this.#values[position] ?? 0;
+    return typeof value === "number" ? value : mismatch("a number");
+  }
+
+  milliseconds(position: number): number {
+    return this.number(position) / 1e6;
+  }
+
+  boolean(position: number): boolean {
+    const value = this.#values[position] ?? false;
+    return typeof value === "boolean" ? value : mismatch("a boolean");
+  }
+
+  string(position: number): string {
+    const value = this.#values[position] ?? "";
+    return typeof value === "string" ? value : mismatch("a string");
+  }
+
+  bytes(position: number): Buffer {
+    const value = this.#values[position] ?? Buffer.alloc(0);
+    return Buffer.isBuffer(value) ? value : mismatch("bytes");
+  }
+
+  struct(position: number): Fields {
+    return new Fields(this.#values[position] ?? []);
+  }
+
+  structs(position: number): Fields[] {
+    return this.struct(position).#values.map((value) => new Fields(value));
+  }
+}
+
+function mismatch(expected: string): never {
+  throw new Error(`malformed message: expected ${expected}`);
+}
+
+export interface Message {
+  type: number;
+  fields: Fields;
+}
+
+export function frame(type: number, fields: readonly Value[]): Buffer {
+  const bytes = Buffer.concat([Uint8Array.of(0, 0, 0, 0, type), encode(fields)]);
+  bytes.writeUInt32BE(bytes.length - 4);
+  return bytes;
+}
+
+/** Splits a byte stream into messages. It reads no more of the stream than its consumer asks for. */
+export async function* readMessages(stream: AsyncIterable<Buffer>): AsyncGenerator<Message, void> {
+  let buffer: Buffer = Buffer.alloc(0);
+  for await (const chunk of stream) {
+    buffer = Buffer.concat([buffer, chunk]);
+    while (buffer.length >= 4) {
+      const length = buffer.readUInt32BE();
+      if (length < 2 || length > MAX_FRAME) throw new Error("this is not the client port of lockd, or it needs TLS");
+      if (buffer.length < 4 + length) break;
+      yield { type: buffer.readUInt8(4), fields: new Fields(decode(buffer.subarray(5, 4 + length))) };
+      buffer = buffer.subarray(4 + length);
+    }
+  }
+}
