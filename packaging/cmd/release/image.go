@@ -107,7 +107,9 @@ func containerConfig(s source) object {
 
 func directory(name string) file { return file{name: name, mode: 0o755} }
 
-func blob(data []byte) file { return regularFile(fmt.Sprintf("blobs/sha256/%x", sha256.Sum256(data)), data) }
+func blob(data []byte) file {
+	return regularFile(fmt.Sprintf("blobs/sha256/%x", sha256.Sum256(data)), data)
+}
 
 func digest(data []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(data)) }
 

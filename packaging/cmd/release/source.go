@@ -66,7 +66,8 @@ func (s source) compile(ctx context.Context, p platform, dir string, quick bool)
 	}
 	args := []string{"build", "-buildvcs=true", "-o", b.path}
 	if quick {
-		args = append(args, "-ldflags=-s -w -buildid=quick") // without -trimpath the id would depend on the directory
+		// Without -trimpath the dependencies come from the ordinary build cache, but the build id would depend on the directory.
+		args = append(args, "-ldflags=-s -w -buildid=quick", "-gcflags=./...=-N -l -dwarf=false")
 	} else {
 		args = append(args, "-ldflags=-s -w", "-trimpath", "-gcflags=all=-dwarf=false")
 	}
