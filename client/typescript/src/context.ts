@@ -4,6 +4,7 @@ import { Clock } from "./clock.js";
 import type { Config } from "./config.js";
 import { Dialer } from "./dialer.js";
 import { LockdError } from "./errors.js";
+import { LeaseRegistry } from "./lease-registry.js";
 import { encode, type Value } from "./msgpack.js";
 import { Session } from "./session.js";
 import { Telemetry } from "./telemetry.js";
@@ -19,6 +20,7 @@ export class Context {
   readonly config: Config;
   readonly clock: Clock = new Clock();
   readonly telemetry: Telemetry = new Telemetry();
+  readonly leases: LeaseRegistry = new LeaseRegistry();
   readonly dialer: Dialer;
   readonly transport: Transport;
   readonly #closing = new Scope();

@@ -109,7 +109,7 @@ export abstract class BaseHold implements Hold {
   }
 
   /** Ends the hold for its holder. The first reason counts. */
-  protected end(reason: LockdError): void {
+  end(reason: LockdError): void {
     if (this.#endReason) return;
     this.#endReason = reason;
     clearTimeout(this.#timer);

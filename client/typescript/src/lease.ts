@@ -2,7 +2,7 @@ import { randomBytes } from "node:crypto";
 import { backoff, ignore, sleep } from "./abort.js";
 import { margin, reach } from "./clock.js";
 import type { CallOptions, Context } from "./context.js";
-import { hasCode, LockLostError } from "./errors.js";
+import { hasCode, LockdError, LockLostError } from "./errors.js";
 import { BaseHold, type Hold, type Names } from "./hold.js";
 import { checkName, checkTTL, invalid } from "./validate.js";
 import { checkOutcome, type Grant, getRequest, readGrant, readLeaseToken } from "./views.js";
@@ -37,6 +37,7 @@ export class TimedLease extends BaseHold implements Lease {
     this.#ref = [this.name, id, this.token];
     this.#ttl = ttl;
     this.#validUntil = sent + reach(ttl);
+    context.leases.add(this);
   }
 
   get ref(): string {
@@ -100,10 +101,12 @@ export async function newLease(context: Context, names: Names, grant: Grant, id:
 }
 
 export async function takeLease(context: Context, ref: Ref, ttl: number, signal: AbortSignal): Promise<Lease> {
-  const [name] = ref;
+  signal.throwIfAborted();
+  const [name, , token] = ref;
   const id = randomBytes(16);
   const trace = context.telemetry.currentTrace();
   const fields = [...ref, id, nanoseconds(checkTTL("ttl", ttl)), context.metadata(trace)];
+  context.leases.end(token, new LockdError("released", `the lease of ${name} was taken over`));
   const firstSent = context.clock.now();
   for (let attempt = 0; ; attempt++) {
     const outcome = (await context.transport.request({ type: Type.TakeLease, trace, fields: () => fields }, signal)).fields.struct(3);
@@ -115,6 +118,8 @@ export async function takeLease(context: Context, ref: Ref, ttl: number, signal:
 
 /** Repeats the release until the cluster answers or the client has closed. */
 export async function releaseLease(context: Context, ref: Ref): Promise<void> {
+  const [name, , token] = ref;
+  context.leases.end(token, new LockdError("released", `${name} was released`));
   let copies = 0;
   const fields = () => {
     copies++;
@@ -123,7 +128,7 @@ export async function releaseLease(context: Context, ref: Ref): Promise<void> {
   const answer = await context.transport.request({ type: Type.ReleaseLease, trace: context.telemetry.currentTrace(), fields });
   const outcome = answer.fields.struct(3);
   const releasedByOtherCopy = copies > 1 && outcome.number(0) === Code.Gone;
-  if (!releasedByOtherCopy) checkOutcome(outcome, ref[0]);
+  if (!releasedByOtherCopy) checkOutcome(outcome, name);
 }
 
 /** Releases a lease that may have been granted while the session that asked for it ended. */

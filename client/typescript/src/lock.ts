@@ -51,10 +51,6 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     this.watchDeadline();
   }
 
-  ended(reason: LockdError): void {
-    this.end(reason);
-  }
-
   protected override get validUntil(): number {
     return Math.min(this.#session.validUntil, this.#revocation?.until ?? Infinity);
   }

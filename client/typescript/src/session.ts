@@ -35,7 +35,7 @@ export interface Revocation {
 export interface HoldListener {
   token: number;
   revoked(revocation: Revocation): void;
-  ended(reason: LockdError): void;
+  end(reason: LockdError): void;
 }
 
 /** One life of a session: it sends KeepAlives and knows until when its locks are held. Once ended, it stays ended. */
@@ -226,7 +226,7 @@ export class Session implements Listener {
     const close = Promise.resolve().then(() => transport.request({ type: Type.Close, fields: () => [this.life] }));
     this.closed = this.#context.background(close).catch(ignore);
     this.#ended.abort(reason);
-    for (const hold of this.#holds) hold.ended(reason);
+    for (const hold of this.#holds) hold.end(reason);
   }
 
   #report(state: SessionState): void {

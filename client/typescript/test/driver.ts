@@ -1,0 +1,116 @@
+// The driver for the scenarios of internal/test/clients, whose doc.go defines these lines.
+
+import assert from "node:assert/strict";
+import { createInterface } from "node:readline";
+import { Client, type Hold, type Holder, type Lease, type Lock, LockdError, LockLostError } from "lockd";
+
+interface Request {
+  id: number;
+  op: string;
+  of: number;
+  endpoints: string[];
+  identity: string;
+  name: string;
+  names: string[];
+  ref: string;
+  token: number;
+  ttl_ms: number;
+  value: string;
+  after?: string;
+  count?: number;
+  credential?: string;
+  current?: boolean;
+  prefix?: boolean;
+  priority?: number;
+  shared?: boolean;
+  slots?: number;
+  wait_ms?: number;
+}
+
+let client: Client;
+const calls = new Map<number, AbortController>();
+const locks = new Map<number, Lock>();
+const leases = new Map<number, Lease>();
+const refs = new Map<number, string>();
+
+function write(line: object): void {
+  console.log(JSON.stringify(line));
+}
+
+function find<T>(map: Map<number, T>, id: number): T {
+  return map.get(id) ?? assert.fail(`request ${id} made no such hold`);
+}
+
+function holdOf(id: number): Hold | undefined {
+  return locks.get(id) ?? leases.get(id);
+}
+
+function keepLock(id: number, lock: Lock): object {
+  locks.set(id, lock);
+  lock.signal.addEventListener("abort", () => {
+    if (lock.signal.reason instanceof LockLostError) write({ id, event: "lost", error: lock.signal.reason.code });
+  });
+  return { token: lock.token, floor: lock.floor, previous: lock.previous.how, slot: lock.slot };
+}
+
+function keepLease(id: number, lease: Lease): object {
+  leases.set(id, lease);
+  refs.set(id, lease.ref);
+  return { token: lease.token, ref: lease.ref };
+}
+
+function describe(leader: Holder | undefined): object {
+  return { token: leader?.token, value: leader?.value.toString(), identity: leader?.identity };
+}
+
+const operations: Record<string, (request: Request, signal: AbortSignal) => unknown> = {
+  connect({ endpoints, ttl_ms, identity, credential }) {
+    client = new Client({ endpoints, ttl: ttl_ms, identity, credential, onSession: (state) => console.error("session", state) });
+  },
+  close: () => client.close(),
+  lock: async (r, signal) => keepLock(r.id, await client.lock(r.names, { ...r, wait: r.wait_ms, signal })),
+  async campaign({ id, name, value }, signal) {
+    const term = await client.campaign(name, { value, signal }).next();
+    return keepLock(id, term.value ?? assert.fail("the campaign has ended"));
+  },
+  lease: async (r, signal) => keepLease(r.id, await client.lease(r.name, { ttl: r.ttl_ms, wait: r.wait_ms, signal })),
+  adopt: (r) => void refs.set(r.id, r.ref),
+  async renew({ of, ttl_ms: ttl }) {
+    if (leases.has(of)) await find(leases, of).renew({ ttl });
+    else keepLease(of, await client.renewLease(find(refs, of), { ttl }));
+  },
+  take: async (r) => keepLease(r.id, await client.takeLease(find(refs, r.of), { ttl: r.ttl_ms })),
+  held: (r) => ({ held: holdOf(r.of)?.held }),
+  set_value: (r) => find(locks, r.of).setValue(r.value),
+  release: (r) => holdOf(r.of)?.release() ?? client.releaseLease(find(refs, r.of)),
+  cancel: (r) => calls.get(r.of)?.abort(),
+  check: async (r) => ({ validity: (await client.checkToken(r.name, r.token)).validity }),
+  leader: async (r) => describe(await client.leader(r.name)),
+  async observe({ id, name }, signal) {
+    for await (const leader of client.observe(name, { signal })) write({ id, event: "leader", ...describe(leader) });
+  },
+  async watch({ id, name, prefix, current, after }, signal) {
+    for await (const event of client.watch(name, { prefix, current, after, signal })) {
+      write({ ...event, id, event: "change", value: "value" in event ? event.value.toString() : "" });
+    }
+  },
+};
+
+async function answer(request: Request): Promise<void> {
+  const { id, op } = request;
+  const call = new AbortController();
+  calls.set(id, call);
+  try {
+    const operation = operations[op] ?? assert.fail(`unknown op ${op}`);
+    write(Object.assign({ id }, await operation(request, call.signal)));
+  } catch (error) {
+    if (error instanceof LockdError) write({ id, error: error.code, message: error.message });
+    else if (error === call.signal.reason) write({ id, error: "cancelled" });
+    else throw error;
+  } finally {
+    calls.delete(id);
+  }
+}
+
+for await (const line of createInterface({ input: process.stdin })) void answer(JSON.parse(line));
+process.exit();

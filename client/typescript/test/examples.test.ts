@@ -1,0 +1,66 @@
+import assert from "node:assert/strict";
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { createInterface } from "node:readline";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { Client } from "lockd";
+
+function path(example: string): string {
+  return fileURLToPath(new URL(`../../../examples/${example}/main.js`, import.meta.url));
+}
+
+async function run(example: string, ...args: string[]): Promise<string> {
+  return (await promisify(execFile)(process.execPath, [path(example), ...args], { timeout: 120_000 })).stdout;
+}
+
+/** Starts an example that runs until it is stopped. */
+function start(example: string, ...args: string[]) {
+  const child = spawn(process.execPath, [path(example), ...args], { stdio: ["ignore", "pipe", "inherit"], timeout: 120_000 });
+  const exited = once(child, "exit");
+  const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
+  const stop = async (): Promise<unknown> => {
+    child.kill();
+    return (await exited)[0];
+  };
+  return { stop, line: async () => String((await lines.next()).value), [Symbol.asyncDispose]: async () => void (await stop()) };
+}
+
+test("mutex", async () => {
+  assert.match(await run("mutex"), /^holding orders\/settle with token (\d+)\nsettled the orders with token \1\n$/);
+});
+
+test("semaphore", async () => {
+  await using client = new Client({ ttl: 120_000 });
+  await client.lock("licenses/render", { slots: 3, count: 2 });
+  assert.equal(await run("semaphore"), "rendering with license 2\n");
+});
+
+test("lease", async () => {
+  const ref = await run("lease", "begin");
+  assert.match(await run("lease", "finish", ref), /^finishing with token \d+/);
+  await assert.rejects(run("lease", "finish", ref), /the lease has ended/);
+});
+
+test("fencing", async () => {
+  assert.match(await run("fencing"), /accepted\n.*accepted\n.*refused\n.*stale\n$/);
+});
+
+test("elect", async () => {
+  await using a = start("elect", "a");
+  assert.match(await a.line(), /^a leads/);
+  await using b = start("elect", "b");
+  assert.equal(await a.stop(), 0);
+  assert.match(await b.line(), /^b leads/);
+});
+
+test("watch", async () => {
+  await using client = new Client({ ttl: 120_000, identity: "worker" });
+  const lock = await client.lock("jobs/a");
+  await using watch = start("watch");
+  assert.equal(await watch.line(), "worker works on jobs/a");
+  assert.equal(await watch.line(), "1 jobs at work");
+  await lock.release();
+  assert.equal(await watch.line(), "jobs/a released; 0 jobs at work");
+});

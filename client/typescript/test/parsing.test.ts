@@ -1,0 +1,49 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { Readable } from "node:stream";
+import { test } from "node:test";
+import { resolveConfig } from "../src/config.js";
+import { decode, encode } from "../src/msgpack.js";
+import { FOREVER, readMessages } from "../src/wire.js";
+
+// The tests run in client/typescript.
+const examples = readFileSync("../messages.md", "utf8").matchAll(/^```\r?\n([\da-f]{8} +length.*?)^```/gms);
+const frames = Array.from(examples, ([, lines = ""]) => Buffer.from(lines.replace(/ .*|\s/g, ""), "hex"));
+
+test("the frames of the specification are read byte by byte", async () => {
+  assert(frames.length > 30);
+  const types: number[] = [];
+  for await (const { type } of readMessages(Readable.from(Array.from(Buffer.concat(frames), (byte) => Buffer.of(byte))))) types.push(type);
+  assert.deepEqual(
+    types,
+    frames.map((frame) => frame[4]),
+  );
+});
+
+test("their bodies encode to the same bytes, and no truncated one decodes", () => {
+  for (const body of frames.map((frame) => frame.subarray(5))) {
+    const rounded = body.includes(encode(FOREVER));
+    if (!rounded) assert.deepEqual(encode(decode(body)), body);
+    for (let length = 0; length < body.length; length++) assert.throws(() => decode(body.subarray(0, length)), /truncated/);
+  }
+});
+
+test("values survive at the edges of each width", () => {
+  for (const n of [0, 15, 16, 31, 32, 127, 128, 255, 256, 65535, 65536]) {
+    const value = [n, n * 65536, Number.MAX_SAFE_INTEGER - n, "x".repeat(n), Buffer.alloc(n), Array(n).fill(true)];
+    assert.deepEqual(decode(encode(value)), value);
+  }
+});
+
+test("malformed input is refused", async () => {
+  for (const hex of ["ddffffffff", "c6ffffffff", "0000", "c1", `${"91".repeat(9)}00`])
+    assert.throws(() => decode(Buffer.from(hex, "hex")), /msgpack/);
+  await assert.rejects(readMessages(Readable.from(Buffer.from("HTTP/1.1 400"))).next(), /not the client port/);
+});
+
+test("settings are read as people type them", () => {
+  assert.deepEqual(resolveConfig({ endpoints: " a, b:1 ,::1,[::1]:2,\r\n" }).endpoints, ["a:7400", "b:1", "[::1]:7400", "[::1]:2"]);
+  assert.equal(resolveConfig({ credential: "\ufeffsecret\r\n" }).credential.toString(), "secret");
+  for (const endpoints of ["", "http://a:1", "a:0", "a:70000", "a:b"]) assert.throws(() => resolveConfig({ endpoints }), /host:port/);
+  assert.throws(() => resolveConfig({ ttl: 15 }), /ttl is 15: expected milliseconds/);
+});

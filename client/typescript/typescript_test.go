@@ -1,0 +1,112 @@
+//go:build unix
+
+package typescript_test
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/internal/test/clients"
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
+)
+
+const tsc = "../../node_modules/.bin/tsc"
+
+func TestTypeScript(t *testing.T) {
+	tests := build(t)
+	t.Run("scenarios", func(t *testing.T) {
+		t.Parallel()
+		clients.Run(t, "node", filepath.Join(tests, "driver.js"))
+	})
+	t.Run("node", func(t *testing.T) {
+		t.Parallel()
+		env := startNodeWithTLS(t)
+		for _, name := range []string{"parsing", "client", "examples"} {
+			t.Run(name, func(t *testing.T) { run(t, env, "node", "--test-reporter=spec", filepath.Join(tests, name+".test.js")) })
+		}
+	})
+}
+
+// build compiles a copy of the package, with tests and examples, and returns the directory of the compiled tests.
+func build(t *testing.T) string {
+	t.Helper()
+	for _, program := range []string{"node", tsc} {
+		if _, err := exec.LookPath(program); err != nil {
+			if os.Getenv("CI") == "true" {
+				t.Fatal(err)
+			}
+			t.Skipf("this test needs Node.js, and npm ci in the root of the repository: %v", err)
+		}
+	}
+	modules, err := filepath.Abs("../../node_modules")
+	check(t, err)
+	manifest, err := os.ReadFile("../../package.json")
+	check(t, err)
+	root := t.TempDir()
+	check(t, os.WriteFile(filepath.Join(root, "package.json"), manifest, 0o600))
+	check(t, os.Symlink(modules, filepath.Join(root, "node_modules")))
+	trackSources(t)
+	run(t, nil, tsc, "-p", "tsconfig.dist.json", "--outDir", filepath.Join(root, "client", "typescript", "dist"))
+	run(t, nil, tsc, "--outDir", filepath.Join(root, "build"))
+	return filepath.Join(root, "build", "client", "typescript", "test")
+}
+
+// trackSources lists the sources, so that go test does not reuse a result from before they changed.
+func trackSources(t *testing.T) {
+	t.Helper()
+	for _, pattern := range []string{"*.json", "src/*.ts", "test/*.ts", "../../examples/*/*.ts"} {
+		_, err := filepath.Glob(pattern)
+		check(t, err)
+	}
+}
+
+// startNodeWithTLS starts a node that asks for a client certificate, and returns the variables by which a client reaches it.
+func startNodeWithTLS(t *testing.T) []string {
+	t.Helper()
+	donor := httptest.NewTLSServer(nil) // only for its self-signed certificate
+	donor.Close()
+	cert := donor.TLS.Certificates[0]
+	key, err := x509.MarshalPKCS8PrivateKey(cert.PrivateKey)
+	check(t, err)
+	certFile, keyFile := filepath.Join(t.TempDir(), "cert.pem"), filepath.Join(t.TempDir(), "key.pem")
+	check(t, errors.Join(
+		os.WriteFile(certFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Certificate[0]}), 0o600),
+		os.WriteFile(keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600),
+	))
+	cluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) {
+		c.ClientTLS = &tls.Config{Certificates: []tls.Certificate{cert}, ClientAuth: tls.RequireAnyClientCert, MinVersion: tls.VersionTLS13}
+	})
+	return []string{
+		"LOCKD_ENDPOINTS=" + strings.Join(cluster.Endpoints(), ","), "LOCKD_SERVER_NAME=" + donor.Certificate().DNSNames[0],
+		"LOCKD_CACERT=" + certFile, "LOCKD_CERT=" + certFile, "LOCKD_KEY=" + keyFile,
+	}
+}
+
+// run fails unless the program succeeds and exits by itself, which a leaked socket or timer would prevent.
+func run(t *testing.T, env []string, program string, args ...string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Env = append(os.Environ(), env...)
+	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
+	check(t, cmd.Run())
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

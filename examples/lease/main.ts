@@ -1,0 +1,21 @@
+// Passes a hold from one process to the next. "begin" prints a reference, and "finish REFERENCE" takes the lease over.
+//
+//   npm ci && npm run build
+//   LOCKD_ENDPOINTS=127.0.0.1:7400 node client/typescript/build/examples/lease/main.js begin
+
+import { Client } from "lockd";
+
+const [command, ref] = process.argv.slice(2);
+await using client = new Client();
+
+if (command === "begin") {
+  // No `await using` here: the lease has to outlive this process.
+  const lease = await client.lease("import/2026", { ttl: 600_000 });
+  console.log(lease.ref);
+} else if (command === "finish" && ref) {
+  await using lease = await client.takeLease(ref, { ttl: 60_000 });
+  console.log(`finishing with token ${lease.token}`);
+} else {
+  console.error("usage: begin, or finish REFERENCE");
+  process.exitCode = 2;
+}

@@ -1,0 +1,19 @@
+// Runs a piece of work under a lock, so that only one process does it at a time.
+//
+//   npm ci && npm run build
+//   LOCKD_ENDPOINTS=127.0.0.1:7400 node client/typescript/build/examples/mutex/main.js
+
+import { setTimeout } from "node:timers/promises";
+import { Client } from "lockd";
+
+await using client = new Client();
+await using lock = await client.lock("orders/settle");
+console.log(`holding ${lock.name} with token ${lock.token}`);
+if (lock.previous.how === "expired") console.log("the last holder died: its work may be half done");
+await settle(lock.token, lock.signal);
+
+/** Stands for your work. It stops when the signal aborts, and sends the token with every write. */
+async function settle(token: number, signal: AbortSignal): Promise<void> {
+  await setTimeout(100, undefined, { signal });
+  console.log(`settled the orders with token ${token}`);
+}

@@ -1,0 +1,18 @@
+// Lets at most three processes use a license at a time.
+//
+//   npm ci && npm run build
+//   LOCKD_ENDPOINTS=127.0.0.1:7400 node client/typescript/build/examples/semaphore/main.js
+
+import { setTimeout } from "node:timers/promises";
+import { Client } from "lockd";
+
+await using client = new Client();
+await using license = await client.tryLock("licenses/render", { slots: 3, wait: 30_000 });
+
+if (license) {
+  console.log(`rendering with license ${license.slot}`);
+  await setTimeout(100, undefined, { signal: license.signal }); // Stands for your work.
+} else {
+  console.error("all three licenses have been in use for half a minute");
+  process.exitCode = 1;
+}
