@@ -8,14 +8,11 @@
 //     above the token of every writer before them. The floor of a writer is its token.
 //   - slots: no number tells who was overtaken. Ask the cluster about each new holder.
 //
-// [Gate] does the first two in memory, [Holders] the third; both have a Middleware for HTTP handlers. In SQL the first two are one condition:
+// [Gate] does the first two in memory, [Holders] the third; both have a Middleware for HTTP handlers.
+// For an exclusive lock, [WithFile] keeps the highest token in a file, and [Object] in object storage.
 //
-//	ALTER TABLE report ADD COLUMN fence BIGINT NOT NULL DEFAULT 0;
-//
-//	UPDATE report SET body = $1, fence = GREATEST(fence, $floor)
-//	 WHERE id = $2 AND fence <= $token;
-//
-// No row updated means: the token is too old, and its holder must stop. Tokens fit BIGINT and, below 2^53, JSON numbers.
+// Guard reads too: until a resource has seen the new holder's token, the old holder can change what the new one has just read.
+// docs/use-fencing.md has the same checks for SQL and the shell.
 //
 // [client.Lock.Floor]: https://pkg.go.dev/github.com/lockd/lockd/client/go#Lock.Floor
 package guard

@@ -20,25 +20,45 @@ func SetHeader(h http.Header, floor, token uint64) {
 
 // Middleware hands on to next only requests whose token the gate admits for the resource that the request is about. Others are
 // answered with 428 (no token), 400 (not a number) or 412 (stale). Two requests that were admitted may run at the same time: next has to
-// order them itself, or check the token again beside its data.
+// order them itself, or check the token again beside its data. SerialMiddleware orders them.
 func (g *Gate) Middleware(resource func(*http.Request) string, next http.Handler) http.Handler {
 	return middleware(next, func(r *http.Request, floor, token uint64) error { return g.Admit(resource(r), floor, token) })
 }
 
+// SerialMiddleware is Middleware that runs the requests for one resource one at a time, as Do does. Give the server a ReadTimeout and a
+// WriteTimeout, or a client that is paused within its request keeps the others waiting.
+func (g *Gate) SerialMiddleware(resource func(*http.Request) string, next http.Handler) http.Handler {
+	return fenced(func(w http.ResponseWriter, r *http.Request, floor, token uint64) error {
+		return g.Do(r.Context(), resource(r), floor, token, func() error {
+			next.ServeHTTP(w, r)
+			return nil
+		})
+	})
+}
+
 func middleware(next http.Handler, admit func(r *http.Request, floor, token uint64) error) http.Handler {
+	return fenced(func(w http.ResponseWriter, r *http.Request, floor, token uint64) error {
+		err := admit(r, floor, token)
+		if err == nil {
+			next.ServeHTTP(w, r)
+		}
+		return err
+	})
+}
+
+// fenced passes the hold that a request names to serve, and answers the request itself if that fails.
+func fenced(serve func(w http.ResponseWriter, r *http.Request, floor, token uint64) error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		floor, token, status, err := hold(r.Header)
 		if err == nil {
-			status, err = http.StatusPreconditionFailed, admit(r, floor, token)
+			status, err = http.StatusPreconditionFailed, serve(w, r, floor, token)
 			if !errors.Is(err, ErrStale) {
 				status = http.StatusServiceUnavailable
 			}
 		}
 		if err != nil {
 			http.Error(w, err.Error(), status)
-			return
 		}
-		next.ServeHTTP(w, r)
 	})
 }
 

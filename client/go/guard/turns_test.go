@@ -1,0 +1,56 @@
+package guard_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockd/lockd/client/go/guard"
+)
+
+func TestNextHolderWaitsForAdmittedWrite(t *testing.T) {
+	var gate guard.Gate
+	path := filepath.Join(t.TempDir(), "fence")
+	for name, do := range map[string]func(context.Context, uint64, func() error) error{
+		"gate": func(ctx context.Context, token uint64, use func() error) error {
+			return gate.Do(ctx, "a", token, token, use)
+		},
+		"file": func(ctx context.Context, token uint64, use func() error) error {
+			return guard.WithFile(ctx, path, token, use)
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			refused := func() error { return errors.New("it ran") }
+			next := make(chan error, 1)
+			err := do(t.Context(), 9, func() error {
+				go func() { next <- do(t.Context(), 10, func() error { return io.EOF }) }()
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				return do(ctx, 11, refused)
+			})
+			if !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("%s: beside a write: %v", name, err)
+			}
+			if err := <-next; !errors.Is(err, io.EOF) {
+				t.Errorf("%s: after the write: %v", name, err)
+			}
+			if err := do(t.Context(), 9, refused); !errors.Is(err, guard.ErrStale) {
+				t.Errorf("%s: the old holder: %v", name, err)
+			}
+		})
+	}
+}
+
+func TestGateDoWaitsOnlyForItsResource(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var gate guard.Gate
+		other := func() error { return gate.Do(t.Context(), "b", 1, 1, func() error { return nil }) }
+		if err := gate.Do(t.Context(), "a", 2, 2, other); err != nil {
+			t.Error(err)
+		}
+	})
+}
