@@ -3,16 +3,26 @@ package metrics
 import (
 	"cmp"
 	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"go.opentelemetry.io/otel/metric"
+
 	"github.com/lockd/lockd/internal/access"
+	"github.com/lockd/lockd/internal/audit"
+	"github.com/lockd/lockd/internal/certs"
 	"github.com/lockd/lockd/internal/replica"
 	"github.com/lockd/lockd/internal/server"
 	"github.com/lockd/lockd/internal/test/page"
@@ -65,6 +75,32 @@ func everything(t *testing.T, m *Metrics) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = stop() })
+}
+
+// sameMeter puts the instruments of other packages on the page of a meter.
+type sameMeter struct {
+	metric.MeterProvider
+	meter metric.Meter
+}
+
+func (s sameMeter) Meter(string, ...metric.MeterOption) metric.Meter { return s.meter }
+
+// observeOptional adds the instruments of a node with a certificate and an audit log.
+func observeOptional(t *testing.T, provider metric.MeterProvider) {
+	t.Helper()
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	template := &x509.Certificate{NotAfter: time.Now().Add(time.Hour)}
+	certificate, certificateErr := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	private, keyErr := x509.MarshalPKCS8PrivateKey(key)
+	both := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})...)
+	file := filepath.Join(t.TempDir(), "node.pem")
+	if err := errors.Join(certificateErr, keyErr, os.WriteFile(file, both, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	store, err := certs.Open(certs.Options{Cert: file, Key: file})
+	if err := errors.Join(err, certs.Observe(provider, map[string]*certs.Store{"client": store}), new(audit.Log).Observe(provider)); err != nil {
+		t.Fatal(err)
+	}
 }
 
 var (
@@ -120,6 +156,7 @@ func metricsTable(page string) string {
 func TestMetricsAreDocumented(t *testing.T) {
 	m, read := meters(t)
 	everything(t, m)
+	observeOptional(t, sameMeter{meter: m.meter})
 	table := metricsTable(read())
 	if !strings.Contains(table, "`lockd_locks`") { // an instrument that panics leaves all of them out
 		t.Fatalf("the node shows no metrics:\n%s", table)

@@ -1,0 +1,173 @@
+# For "promtool test rules". A series has one value a minute. Each alert is silent in one minute, and fires in the next.
+rule_files: [../../../packaging/monitoring/rules.yaml]
+evaluation_interval: 1m
+tests:
+  - name: the leader of another cluster does not count
+    interval: 1m
+    input_series:
+      - {series: 'up{job="lockd", instance="a"}', values: 1x30}
+      - {series: 'lockd_raft_is_leader{job="lockd", instance="a"}', values: 1 0 1 1 1 0x25}
+      - {series: 'up{job="lockd-eu", instance="a"}', values: 1x30}
+      - {series: 'lockd_raft_is_leader{job="lockd-eu", instance="a"}', values: 1x30}
+      - {series: 'up{job="web", instance="a"}', values: 1x30}
+    promql_expr_test:
+      - {eval_time: 5m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdNoLeader", alertstate="firing"})'}
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{job="lockd"}', value: 1}]}
+
+  - name: all nodes are down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="lockd", instance="a"}', values: 1x4 0x25}
+      - {series: 'lockd_raft_is_leader{job="lockd", instance="a"}', values: 1x4 stale}
+    promql_expr_test:
+      - {eval_time: 5m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdNoLeader", alertstate="firing"})'}
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{job="lockd"}', value: 1}]}
+
+  - name: the last target is gone
+    interval: 1m
+    input_series:
+      - {series: 'up{job="lockd", instance="a"}', values: 1x4 stale}
+      - {series: 'up{job="web", instance="a"}', values: 1x30}
+    promql_expr_test:
+      - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdNotScraped", alertstate="firing"})'}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{}', value: 1}]}
+
+  - name: a restart is no outage
+    interval: 1m
+    input_series:
+      - {series: 'up{job="lockd", instance="a"}', values: 1x4 0x25}
+      - {series: 'up{job="lockd", instance="b"}', values: 1x7 0 0 0 1x10}
+      - {series: 'up{job="web", instance="a"}', values: 0x30}
+    promql_expr_test:
+      - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdNodeDown", alertstate="firing"})'}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
+
+  - name: a pod is gone
+    interval: 1m
+    input_series:
+      - {series: 'up{job="lockd", instance="a"}', values: 1x30}
+      - {series: 'up{job="lockd", instance="b"}', values: 1x30}
+      - {series: 'up{job="lockd", instance="c"}', values: 1x4 stale}
+      - {series: 'lockd_raft_follower_lag{job="lockd", instance="a", lockd_node_name="b"}', values: 0x30}
+      - {series: 'lockd_raft_follower_lag{job="lockd", instance="a", lockd_node_name="c"}', values: 0x30}
+    promql_expr_test:
+      - {eval_time: 14m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdMemberMissing", alertstate="firing"})'}
+      - {eval_time: 15m, expr: *firing, exp_samples: [{labels: '{job="lockd"}', value: 1}]}
+
+  - name: a node loses the leader, and then hangs
+    interval: 1m
+    input_series:
+      - {series: 'up{job="lockd", instance="a"}', values: 1x30}
+      - {series: 'lockd_raft_is_leader{job="lockd", instance="a"}', values: 1x30}
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="a"}', values: 1x30}
+      - {series: 'up{job="lockd", instance="b"}', values: 1x30}
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="b"}', values: 1x4 0 0 stale}
+      - {series: 'up{job="web", instance="a"}', values: 1x30}
+    promql_expr_test:
+      - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdNodeCutOff", alertstate="firing"})'}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="b"}', value: 1}]}
+
+  - name: elections add up over nodes, without handovers
+    interval: 1m
+    input_series:
+      - {series: 'lockd_raft_elections_won_total{job="lockd", instance="a", lockd_cause="transfer"}', values: 0+1x30}
+      - {series: 'lockd_raft_elections_won_total{job="lockd", instance="a", lockd_cause="timeout"}', values: 0x15 1 2x14}
+      - {series: 'lockd_raft_elections_won_total{job="lockd", instance="b", lockd_cause="silence"}', values: 0x15 1x4 2x9}
+    promql_expr_test:
+      - {eval_time: 21m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdFrequentElections", alertstate="firing"})'}
+      - {eval_time: 22m, expr: *firing, exp_samples: [{labels: '{job="lockd"}', value: 1}]}
+
+  - name: the lag outlasts a change of leader
+    interval: 1m
+    input_series:
+      - {series: 'lockd_raft_follower_lag{job="lockd", instance="a", lockd_node_name="c"}', values: 900x4 2000 2000 stale}
+      - {series: 'lockd_raft_follower_lag{job="lockd", instance="b", lockd_node_name="c"}', values: _x7 2000x20}
+    promql_expr_test:
+      - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdFollowerBehind", alertstate="firing"})'}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{job="lockd", lockd_node_name="c"}', value: 1}]}
+
+  - name: one of two disks is slow
+    interval: 1m
+    input_series:
+      - {series: 'lockd_raft_fsync_duration_seconds_bucket{job="lockd", instance="a", le="0.1"}', values: 0+980x30}
+      - {series: 'lockd_raft_fsync_duration_seconds_bucket{job="lockd", instance="a", le="0.25"}', values: 0+1000x30}
+      - {series: 'lockd_raft_fsync_duration_seconds_bucket{job="lockd", instance="a", le="+Inf"}', values: 0+1000x30}
+      - {series: 'lockd_raft_fsync_duration_seconds_bucket{job="lockd", instance="b", le="0.1"}', values: 0+995x30}
+      - {series: 'lockd_raft_fsync_duration_seconds_bucket{job="lockd", instance="b", le="0.25"}', values: 0+1000x30}
+      - {series: 'lockd_raft_fsync_duration_seconds_bucket{job="lockd", instance="b", le="+Inf"}', values: 0+1000x30}
+    promql_expr_test:
+      - {eval_time: 10m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdSlowDisk", alertstate="firing"})'}
+      - {eval_time: 11m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
+
+  - name: the state grows
+    interval: 1m
+    input_series:
+      - {series: 'lockd_disk_free_bytes{job="lockd", instance="a"}', values: 2000000000x30}
+      - {series: 'lockd_state_size_bytes{job="lockd", instance="a"}', values: 180000000x4 190000000x25}
+    promql_expr_test:
+      - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdLowDiskSpace", alertstate="firing"})'}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
+
+  - name: a budget without a limit is never full
+    interval: 1m
+    input_series:
+      - {series: 'lockd_budget_used{job="lockd", instance="a", lockd_budget="state"}', values: 80x4 81x25}
+      - {series: 'lockd_budget_limit{job="lockd", instance="a", lockd_budget="state"}', values: 100x30}
+      - {series: 'lockd_budget_used{job="lockd", instance="a", lockd_budget="buffers"}', values: 5x30}
+      - {series: 'lockd_budget_limit{job="lockd", instance="a", lockd_budget="buffers"}', values: 0x30}
+    promql_expr_test:
+      - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdBudgetNearlyFull", alertstate="firing"})'}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a", lockd_budget="state"}', value: 1}]}
+
+  - name: an identity nears its quota
+    interval: 1m
+    input_series:
+      - {series: 'lockd_identity_used{job="lockd", instance="a", lockd_identity="shop", lockd_quota="holds"}', values: 90x4 91x25}
+      - {series: 'lockd_identity_limit{job="lockd", instance="a", lockd_identity="shop", lockd_quota="holds"}', values: 100x30}
+    promql_expr_test:
+      - {eval_time: 19m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdQuotaNearlyFull", alertstate="firing"})'}
+      - {eval_time: 20m, expr: *firing, exp_samples: [{labels: '{job="lockd", lockd_identity="shop", lockd_quota="holds"}', value: 1}]}
+
+  - name: mistakes of clients do not count
+    interval: 1m
+    input_series:
+      - {series: 'rpc_server_call_duration_seconds_count{job="lockd", instance="a", rpc_system_name="lockd", error_type="FORBIDDEN"}', values: 0+9x30}
+      - {series: 'rpc_server_call_duration_seconds_count{job="lockd", instance="a", rpc_system_name="lockd", error_type="STATE_FULL"}', values: _x4 1+1x25}
+    promql_expr_test:
+      - {eval_time: 5m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdFull", alertstate="firing"})'}
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{job="lockd", error_type="STATE_FULL"}', value: 1}]}
+
+  - name: a burst passes
+    interval: 1m
+    input_series:
+      - {series: 'lockd_overloaded_total{job="lockd", instance="a"}', values: 1+1x30}
+      - {series: 'lockd_overloaded_total{job="lockd", instance="b"}', values: 1 900x29}
+    promql_expr_test:
+      - {eval_time: 10m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdOverloaded", alertstate="firing"})'}
+      - {eval_time: 11m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
+
+  - name: one crash passes
+    interval: 1m
+    input_series:
+      - {series: 'lockd_session_expired_total{job="lockd", instance="a"}', values: 1+1x30}
+      - {series: 'lockd_session_expired_total{job="lockd-eu", instance="a"}', values: 1 50x29}
+    promql_expr_test:
+      - {eval_time: 15m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdSessionsExpiring", alertstate="firing"})'}
+      - {eval_time: 16m, expr: *firing, exp_samples: [{labels: '{job="lockd"}', value: 1}]}
+
+  - name: two ports share a certificate
+    interval: 1m
+    input_series:
+      - {series: 'lockd_tls_cert_expiry_seconds{job="lockd", instance="a", lockd_port="client"}', values: 605040-60x30}
+      - {series: 'lockd_tls_cert_expiry_seconds{job="lockd", instance="a", lockd_port="raft"}', values: 605040-60x30}
+    promql_expr_test:
+      - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdCertificateExpiring", alertstate="firing"})'}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
+
+  - name: a restart resets the counter
+    interval: 1m
+    input_series:
+      - {series: 'lockd_audit_lost_total{job="lockd", instance="a"}', values: 7 7 0 0 0 1x25}
+    promql_expr_test:
+      - {eval_time: 5m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdAuditRecordsLost", alertstate="firing"})'}
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
