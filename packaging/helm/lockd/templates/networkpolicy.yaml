@@ -1,0 +1,22 @@
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "lockd.name" . }}
+  labels: {{ include "lockd.labels" . }}
+spec:
+  podSelector:
+    matchLabels: {{ include "lockd.labels" . }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 7400}, {port: 7401}, {port: 7402}, {port: 7402, protocol: UDP}]
+      from:
+        - podSelector:
+            matchLabels: {{ include "lockd.labels" . }}
+    {{- with .Values.allow.clients }}
+    - ports: [{port: 7400}]
+      from: {{- toYaml . | nindent 8 }}
+    {{- end }}
+    {{- with .Values.allow.http }}
+    - ports: [{port: 7403}]
+      from: {{- toYaml . | nindent 8 }}
+    {{- end }}

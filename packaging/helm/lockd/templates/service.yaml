@@ -1,0 +1,14 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "lockd.name" . }}
+  labels: {{ include "lockd.labels" . }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # the pods must find each other before they are ready
+  selector: {{ include "lockd.labels" . }}
+  ports:
+    - {name: client, port: 7400}
+    {{- if .Values.allow.http }}
+    - {name: http, port: 7403}
+    {{- end }}

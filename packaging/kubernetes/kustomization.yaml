@@ -1,0 +1,5 @@
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources: [lockd.yaml]
+images:
+  - {name: lockd, newName: lockd, newTag: dev} # name your image here

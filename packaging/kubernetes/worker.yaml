@@ -1,0 +1,20 @@
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: scheduler}
+spec:
+  replicas: 2
+  selector:
+    matchLabels: {app: scheduler}
+  template:
+    metadata:
+      labels: {app: scheduler}
+    spec:
+      terminationGracePeriodSeconds: 30
+      securityContext: {runAsUser: 65532, runAsGroup: 65532}
+      containers:
+        - name: scheduler
+          image: scheduler:dev # your program, and /usr/bin/lockd
+          command: [lockd, elect, scheduler, --value, $(POD_NAME), --, /app/scheduler]
+          env:
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: LOCKD_ENDPOINTS, value: "lockd-0.lockd:7400,lockd-1.lockd:7400,lockd-2.lockd:7400"}
