@@ -1,3 +1,2 @@
-// Package python tests small.py, which client/README.md shows, and the client in the directory lockd, which was written from that page and
-// client/messages.md alone, against real nodes. There is no Go to import.
+// Package python runs the tests of the Python client, of small.py and of the examples in Python against real nodes. There is no Go to import.
 package python

@@ -1,93 +1,82 @@
+//go:build unix
+
 package python_test
 
 import (
-	"bufio"
-	"io"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"net/http/httptest"
 	"os"
 	"os/exec"
-	"slices"
-	"strings"
+	"path/filepath"
+	"regexp"
 	"testing"
 
+	"github.com/lockd/lockd/internal/test/clients"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
-const interpreter = "/usr/bin/python3"
-
-// needMsgpack sees to the interpreter's module: with CI=true it is installed or the test fails, elsewhere the test is skipped without.
-func needMsgpack(t *testing.T) {
+// python returns the first python3 on the PATH that has the modules.
+func python(t *testing.T, modules string) string {
 	t.Helper()
-	missing := func() error { return exec.CommandContext(t.Context(), interpreter, "-c", "import msgpack").Run() }
-	if missing() != nil && os.Getenv("CI") == "true" {
-		if out, err := exec.CommandContext(t.Context(), "sh", "install.sh").CombinedOutput(); err != nil {
-			t.Fatalf("install.sh: %v\n%s", err, out)
+	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
+		program := filepath.Join(dir, "python3")
+		if exec.CommandContext(t.Context(), program, "-c", "import "+modules).Run() == nil {
+			return program
 		}
 	}
-	if err := missing(); err != nil {
-		const help = "%s with Debian's python3-msgpack is missing (%v): run client/python/install.sh"
-		if os.Getenv("CI") == "true" {
-			t.Fatalf(help, interpreter, err)
-		}
-		t.Skipf(help, interpreter, err)
+	const missing = "no python3 on the PATH has %s: see client/python/README.md"
+	if os.Getenv("CI") != "true" {
+		t.Skipf(missing, modules)
+	}
+	t.Fatalf(missing, modules)
+	return ""
+}
+
+func TestScenarios(t *testing.T) {
+	t.Parallel()
+	clients.Run(t, python(t, "msgpack"), "-B", "-m", "tests.driver")
+}
+
+// TestPython runs what the scenarios cannot show.
+func TestPython(t *testing.T) {
+	t.Parallel()
+	for _, module := range []string{"blocking", "async", "settings", "session", "small", "examples"} {
+		t.Run(module, func(t *testing.T) { unittest(t, python(t, "msgpack"), module, nil) })
 	}
 }
 
-// TestClientWrittenFromTheSpecification runs exercise.py, whose client was written from client/README.md alone, against three nodes.
-// The node that it is connected to ends as in a crash on the way.
-func TestClientWrittenFromTheSpecification(t *testing.T) {
-	exercise(t, 3, "exercise.py",
-		"acquired ", "kept alive past its TTL", "released", "a try is refused, and a wait ends at its limit", "waited, and was granted when the holder released", "gave a wait up",
-		"held several at once, and shared one", "took a lease, handed it on, and waited for one", "lost: ",
-		"was told how the hold before it ended", "connected to ", "lost its connection, and went on over another node", "done")
+func TestTelemetry(t *testing.T) {
+	unittest(t, python(t, "msgpack, opentelemetry.sdk"), "telemetry", nil)
 }
 
-// TestSmallClient runs exercise_small.py: level 1 of client/README.md makes a client that holds locks, and knows when it has lost them.
-func TestSmallClient(t *testing.T) {
-	exercise(t, 1, "exercise_small.py",
-		"a lock is held, and refused to others", "it was kept past its TTL, and granted to the next when it was released",
-		"a session was closed, and held nothing any more", "lost: ", "connected to ", "lost: ", "done")
-}
-
-// exercise runs a script against so many nodes, and requires that it says these lines, or what begins so. The node that it says it is
-// connected to is ended.
-func exercise(t *testing.T, nodes int, script string, wants ...string) {
-	t.Helper()
-	needMsgpack(t)
-	cluster := testcluster.Start(t, nodes, func(_ int, c *lockd.Config) { c.Memory, c.DataDir = true, "" })
-	endpoints := cluster.Endpoints()
-	cmd := exec.CommandContext(t.Context(), interpreter, append([]string{"-B", script}, endpoints...)...)
-	errors := new(strings.Builder)
-	cmd.Stderr = errors
-	stdin, err := cmd.StdinPipe()
+func TestTLS(t *testing.T) {
+	server := httptest.NewTLSServer(nil) // for its certificate, which names 127.0.0.1 and example.com
+	server.Close()
+	key, err := x509.MarshalPKCS8PrivateKey(server.TLS.Certificates[0].PrivateKey)
 	if err != nil {
 		t.Fatal(err)
 	}
-	stdout, err := cmd.StdoutPipe()
-	if err != nil {
+	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	file := filepath.Join(t.TempDir(), "all.pem")
+	if err := os.WriteFile(file, append(certificate, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	var said []string
-	for lines := bufio.NewScanner(stdout); lines.Scan(); {
-		line := lines.Text()
-		said = append(said, line)
-		if address, ok := strings.CutPrefix(line, "connected to "); ok {
-			cluster.Crash(slices.Index(endpoints, address))
-			if _, err := io.WriteString(stdin, "go on\n"); err != nil {
-				t.Error(err)
-			}
-		}
-	}
-	if err := cmd.Wait(); err != nil {
-		t.Fatalf("%s: %v, after saying\n%s\nand\n%s", script, err, strings.Join(said, "\n"), errors)
-	}
-	for _, want := range wants {
-		if len(said) == 0 || !strings.HasPrefix(said[0], want) {
-			t.Fatalf("%s said %q where %q was expected", script, said, want)
-		}
-		said = said[1:]
+	t.Setenv("TEST_PEM", file)
+	config := &tls.Config{MinVersion: tls.VersionTLS13, Certificates: server.TLS.Certificates, ClientAuth: tls.RequireAnyClientCert}
+	unittest(t, python(t, "msgpack"), "tls", config)
+}
+
+// unittest runs tests/test_MODULE.py against a node of its own. An error in the client's thread fails it too, and so does a leak.
+func unittest(t *testing.T, program, module string, config *tls.Config) {
+	t.Helper()
+	cluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Memory, c.DataDir, c.ClientTLS = true, "", config })
+	cmd := exec.CommandContext(t.Context(), program, "-B", "-m", "unittest", "-v", "tests.test_"+module)
+	cmd.Env = append(os.Environ(), "LOCKD_ENDPOINTS="+cluster.Endpoints()[0])
+	out, err := cmd.CombinedOutput()
+	if err != nil || regexp.MustCompile(`Traceback|ResourceWarning|RuntimeWarning|Ran 0 tests`).Match(out) {
+		t.Fatalf("%v\n%s", err, out)
 	}
 }

@@ -1,15 +1,73 @@
-"""A client for lockd, written from client/README.md and client/messages.md alone. Sections of the former are named in brackets.
+"""Distributed locks, leases and leader election with lockd.
 
-    with lockd.Session(["127.0.0.1:7400"], ttl=15) as session:
-        hold = session.acquire("jobs/nightly")
-        ... session.valid() ... hold.token ...
-        session.release(hold)
+    with lockd.Client() as client, client.lock("jobs/nightly") as lock:
+        settle(lock.token)
 
-A Session is one life of a session [Sessions]. It has one connection, and another one when that breaks [Another node]. Its methods
-block, and may be called by several threads at once. When it is lost they raise Lost; open another one then. Seconds at the surface
-are nanoseconds inside. Needs Debian's python3-msgpack.
+AsyncClient is the same for asyncio.
 """
 
-from .holds import Hold, Lease, Lost
+from ._async import Acquiring, AsyncClient, AsyncLeasedLock, AsyncLock, AsyncWatch
+from ._base import LockOptions
+from ._blocking import Client, LeasedLock, Lock, Watch
+from ._views import Event, Holder, TokenCheck
+from .errors import (
+    Broken,
+    Closed,
+    Deadlock,
+    Error,
+    Forbidden,
+    Invalid,
+    Lost,
+    NotAcquired,
+    NotHeld,
+    Refused,
+    Unauthenticated,
+    Unavailable,
+    WrongKind,
+)
+from .holds import Hold, Lease
 from .session import Session
-from .wire import BROKEN, CLOSED, EXCLUSIVE, EXPIRED, FREE, HANDED_ON, RELEASED, SHARED, SLOT, STALE, VALID, Refused
+from .wire import BROKEN, CLOSED, EXCLUSIVE, EXPIRED, FREE, HANDED_ON, RELEASED, SHARED, SLOT, STALE, VALID
+
+__all__ = [
+    "BROKEN",
+    "CLOSED",
+    "EXCLUSIVE",
+    "EXPIRED",
+    "FREE",
+    "HANDED_ON",
+    "RELEASED",
+    "SHARED",
+    "SLOT",
+    "STALE",
+    "VALID",
+    "Acquiring",
+    "AsyncClient",
+    "AsyncLeasedLock",
+    "AsyncLock",
+    "AsyncWatch",
+    "Broken",
+    "Client",
+    "Closed",
+    "Deadlock",
+    "Error",
+    "Event",
+    "Forbidden",
+    "Hold",
+    "Holder",
+    "Invalid",
+    "Lease",
+    "LeasedLock",
+    "Lock",
+    "LockOptions",
+    "Lost",
+    "NotAcquired",
+    "NotHeld",
+    "Refused",
+    "Session",
+    "TokenCheck",
+    "Unauthenticated",
+    "Unavailable",
+    "Watch",
+    "WrongKind",
+]

@@ -1,34 +1,34 @@
-"""What a session holds, and for how long."""
+"""What a Session holds."""
 
-from .wire import SECOND, now
+from __future__ import annotations
 
+from collections.abc import Sequence
 
-def validity(span):
-    """How long a confirmation reaches, and the margin in it [Level 1]."""
-    margin = min(span // 10, SECOND)
-    return span // 100 * 99 - margin, margin
-
-
-class Lost(Exception):
-    """The session is over, and with it all it held."""
+from .errors import Lost as Lost
+from .wire import SECOND, Fields, now
 
 
 class Hold:
-    """A lock, or several, that this session holds."""
+    """A lock, or several, that a Session holds."""
 
-    def __init__(self, names, outcome):
-        self.names, self.token, self.floor, self.behind = names, outcome[1], outcome[2], outcome[5]
-        self.how_previous, self.token_previous = outcome[6][:2]
-        self.revoked = None  # how somebody else ended it
+    def __init__(self, names: Sequence[str], outcome: Fields) -> None:
+        self.names = names
+        self.token: int = outcome[1]
+        self.floor: int = outcome[2]
+        self.behind: int = outcome[5]
+        self.how_previous: int = outcome[6][0]
+        self.token_previous: int = outcome[6][1]
+        self.revoked: int | None = None  # how somebody else ended it
 
 
 class Lease(Hold):
-    """A hold with a time of its own, which outlives its session [Leases]."""
+    """A hold with a time of its own, which outlives its Session."""
 
-    def __init__(self, names, outcome, lease):
+    def __init__(self, names: Sequence[str], outcome: Fields, lease: bytes) -> None:
         super().__init__(names, outcome)
-        self.id, self.until = lease, 0  # until: of the clock of wire.now()
+        self.id = lease
+        self.until = 0  # by wire.now()
 
-    def valid(self):
+    def valid(self) -> float:
         """How many seconds longer it is held, if it is not renewed and not taken over."""
         return max(self.until - now(), 0) / SECOND

@@ -1,0 +1,236 @@
+"""The operations of a client. They run in its own event loop, for blocking and async callers alike."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import itertools
+import os
+import re
+import weakref
+from collections.abc import Callable
+from typing import NamedTuple
+
+from . import _telemetry, wire
+from ._channel import Call, Channel
+from ._config import Config
+from ._grant import Grant, accepted, margin, reach
+from ._life import Life, lease_grant
+from ._link import Directory
+from ._request import Request
+from ._tasks import Tasks, time_limit
+from ._views import VALIDITIES, Holder, TokenCheck, read_holders, word
+from .errors import Error, Lost, NotHeld, Unavailable, invalid
+from .wire import Fields
+
+CLOSED = "the client is closed"
+_HOLDERS_LINKED = 10
+
+
+class LeaseRef(NamedTuple):
+    name: str
+    id: bytes
+    token: int
+
+    @classmethod
+    def of(cls, grant: Grant) -> LeaseRef:
+        return cls(grant.names[0], grant.lease, grant.token)
+
+    @classmethod
+    def parse(cls, text: str) -> LeaseRef:
+        match = re.fullmatch(r"\s*([0-9a-fA-F]{32})\.([0-9]{1,19})\.([^\r\n]+)\s*", text)
+        if not match:
+            raise invalid(f"{text!r} is no lease reference (ID.TOKEN.NAME)")
+        return cls(match[3], bytes.fromhex(match[1]), int(match[2]))
+
+    def __str__(self) -> str:
+        return f"{self.id.hex()}.{self.token}.{self.name}"
+
+
+class Engine:
+    def __init__(self, config: Config) -> None:
+        self.config = config
+        self.directory = Directory(config)
+        self.channel = Channel(config, self.directory)
+        self.calls = Tasks()  # of the application; close cancels them
+        self.chores = Tasks()  # that give something back; close waits for them
+        self._opening: asyncio.Lock | None = None
+        self._owners = itertools.count(1 << 32)  # above those that the caller of a Session picks
+        self._leases: weakref.WeakSet[Grant] = weakref.WeakSet()
+        self._heirs: dict[LeaseRef, bytes] = {}  # the new ids of takeovers without an answer
+
+    def limit(self, wait: int = 0) -> contextlib.AbstractContextManager[None]:
+        """Raises Unavailable if the block takes longer than the wait and the timeout together."""
+        seconds = wait / wire.SECOND + self.config.timeout
+
+        def error() -> Error:
+            problem = self.directory.problem or self.channel.problem or f"no word from {', '.join(self.config.endpoints)}"
+            return Unavailable(f"lockd did not answer within {seconds:g} s: {problem}")
+
+        return time_limit(None if wait == wire.FOREVER else seconds, error)
+
+    async def life(self) -> Life:
+        """Returns the session, and opens one if there is none."""
+        self._opening = self._opening or asyncio.Lock()  # Python 3.9 ties it to the loop in which it is made
+        async with self._opening:
+            while not ((life := self.channel.life) and life.alive()):
+                await Life.open(self.config, self.channel, self.chores)
+            return life
+
+    async def close(self) -> None:
+        for grant in list(self._leases):
+            grant.end(Lost(CLOSED))
+        self.calls.cancel()
+        if self.channel.life:
+            self.channel.life.end(CLOSED)
+        with contextlib.suppress(Unavailable), self.limit():
+            await self.calls.join()
+            await self.chores.join()
+
+    # Locks.
+
+    async def acquire(self, request: Request) -> Grant:
+        """Waits for the grant. When the session is lost meanwhile, it asks again in a new one."""
+        with self.limit(request.wait):
+            while True:
+                life = await self.life()
+                try:
+                    grant = await self.acquire_in(life, request)
+                except Lost:
+                    if request.parent:
+                        raise
+                    await life.close_at_cluster()  # or a try might fail at its own earlier grant
+                else:
+                    _telemetry.granted(grant)
+                    return grant
+
+    async def acquire_in(self, life: Life, request: Request, give_up: float | None = None) -> Grant:
+        if not request.names:
+            raise invalid("name at least one lock")
+        trace = _telemetry.trace_context()
+        request = dataclasses.replace(
+            request,
+            owner=request.owner or next(self._owners),
+            lease=os.urandom(16) if request.lease_ttl else wire.NOBODY,
+            metadata=self.config.metadata(trace) if trace or request.lease_ttl else None,
+        )
+        wire.check_sendable(request.fields())
+        queued = asyncio.Event()
+        linking = self.calls.start(self._link_to_holders(request.names[0], queued)) if _telemetry.recording() else None
+        try:
+            grant = await life.acquire(request, queued.set, give_up)
+        finally:
+            if linking:
+                linking.cancel()
+        return await self._fresh(grant, request.lease_ttl) if request.lease_ttl else grant
+
+    async def _link_to_holders(self, name: str, queued: asyncio.Event) -> None:
+        await queued.wait()
+        if lock := await self.get(name, _HOLDERS_LINKED):
+            _telemetry.blocked_by(lock[7] or [])
+
+    async def release(self, grant: Grant) -> None:
+        await self.chores.run(self._release(grant))
+
+    def give_back(self, grant: Grant) -> None:
+        """Releases a grant for which nobody waits any more."""
+        self.chores.start(self._release(grant))
+
+    async def _release(self, grant: Grant) -> None:
+        grant.end_by_release()
+        if grant.lease != wire.NOBODY:
+            await self.release_lease(LeaseRef.of(grant))
+        elif (life := self.channel.life) and grant in life.grants:
+            life.grants.remove(grant)
+            with contextlib.suppress(Lost):  # the end of the session releases it too
+                accepted(grant.names[0], await life.command(wire.RELEASE, [grant.names[0], grant.token]))
+
+    async def set_value(self, grant: Grant, value: bytes) -> None:
+        await self.command(await self.life(), wire.SET_VALUE, [grant.names[0], grant.token, grant.lease, value])
+
+    async def command(self, life: Life, kind: int, fields: Fields) -> None:
+        accepted(fields[0], await self.chores.run(life.command(kind, fields)))
+
+    # Leases.
+
+    async def renew_lease(self, ref: LeaseRef, ttl: int) -> Grant:
+        outcome, sent = await self.renew(ref, ttl)
+        outcome[1] = ref.token
+        return self._watched(lease_grant((ref.name,), outcome, ref.id, sent, ttl), ttl)
+
+    async def renew(self, ref: LeaseRef, ttl: int) -> tuple[Fields, int]:
+        """Returns the outcome, and the time from which the TTL counts."""
+        call = _call(wire.RENEW_LEASE, [*ref, ttl])
+        try:
+            return accepted(ref.name, await self.channel.ask(call)), call.answered_sent
+        except NotHeld:
+            self._each_lease(ref, lambda grant: grant.end(Lost("the lease is gone")))
+            raise
+
+    async def extend(self, grant: Grant, ttl: int) -> None:
+        _, sent = await self.renew(LeaseRef.of(grant), ttl)
+        grant.deadline.extend(sent + reach(ttl))
+        if error := grant.error():
+            raise error
+
+    async def take_lease(self, ref: LeaseRef, ttl: int) -> Grant:
+        # A caller who tries again after a timeout gets what the first try was granted, at a time that nobody knows.
+        earlier = self._heirs.pop(ref, None)
+        heir = earlier or os.urandom(16)
+        call = _call(wire.TAKE_LEASE, [*ref, heir, ttl, self.config.metadata(_telemetry.trace_context())])
+        self._each_lease(ref, Grant.end_by_release)
+        try:
+            outcome = accepted(ref.name, await self.channel.ask(call))
+        except asyncio.CancelledError:
+            self._heirs[ref] = heir
+            raise
+        return await self._fresh(lease_grant((ref.name,), outcome, heir, -ttl if earlier else call.first_sent, ttl), ttl)
+
+    async def release_lease(self, ref: LeaseRef) -> None:
+        self._each_lease(ref, Grant.end_by_release)
+        call = _call(wire.RELEASE_LEASE, [*ref])
+        reply = await self.chores.run(self.channel.ask(call))
+        if reply[3][0] != wire.GONE or call.copies == 1:  # else an earlier copy has released it
+            accepted(ref.name, reply)
+
+    async def _fresh(self, grant: Grant, ttl: int) -> Grant:
+        """A new lease counts from when it was first asked for. If that was long ago, this renews it."""
+        try:
+            if grant.deadline.left() < reach(ttl) - margin(ttl):
+                _, sent = await self.renew(LeaseRef.of(grant), ttl)
+                grant = lease_grant(grant.names, grant.outcome, grant.lease, sent, ttl)
+        except (Error, asyncio.CancelledError):
+            self.give_back(grant)
+            raise
+        return self._watched(grant, ttl)
+
+    def _watched(self, grant: Grant, ttl: int) -> Grant:
+        self._leases.add(grant)
+        grant.deadline.watch(ttl, grant.ended, grant.expire)
+        return grant
+
+    def _each_lease(self, ref: LeaseRef, action: Callable[[Grant], None]) -> None:
+        for grant in [grant for grant in self._leases if grant.lease == ref.id]:
+            action(grant)
+
+    # Reads.
+
+    async def check(self, *tokens: tuple[str, int]) -> list[TokenCheck]:
+        checks = (await self.channel.ask(_call(wire.CHECK_TOKENS, [tokens])))[3]
+        return [TokenCheck(word(VALIDITIES, check[0]), check[1], check[2]) for check in checks or []]
+
+    async def get(self, name: str, most: int) -> Fields | None:
+        found, lock = (await self.channel.ask(_call(wire.GET, [False, name, most])))[4:6]
+        return list(lock) if found else None
+
+    async def holders(self, name: str) -> list[Holder]:
+        return read_holders(await self.get(name, wire.ENTRIES_MAX))
+
+    async def leader(self, name: str) -> Holder | None:
+        return next((holder for holder in await self.holders(name) if holder.mode == "exclusive"), None)
+
+
+def _call(kind: int, fields: Fields) -> Call:
+    wire.check_sendable(fields)
+    return Call(kind, lambda: fields)

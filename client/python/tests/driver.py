@@ -1,0 +1,146 @@
+"""Lets the scenarios of internal/test/clients drive AsyncClient. The doc.go there describes the lines."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import sys
+from typing import Any, cast
+
+import lockd
+
+Line = dict[str, Any]
+
+ERRORS = {
+    lockd.NotAcquired: "not-acquired",
+    lockd.WrongKind: "wrong-kind",
+    lockd.Invalid: "invalid",
+    lockd.NotHeld: "not-held",
+    lockd.Lost: "lost",
+    lockd.Broken: "broken",
+    lockd.Unauthenticated: "unauthenticated",
+    lockd.Forbidden: "forbidden",
+    lockd.Closed: "closed",
+}
+
+
+def write(request: Line, **fields: object) -> None:
+    print(json.dumps({"id": request["id"], **fields}, default=bytes.decode), flush=True)
+
+
+def answer(request: Line, task: asyncio.Task[Line | None]) -> None:
+    try:
+        write(request, **task.result() or {})
+    except asyncio.CancelledError:
+        write(request, error="cancelled")
+    except lockd.Error as error:
+        write(request, error=ERRORS.get(type(error), "other"), message=str(error))
+
+
+def options(request: Line) -> lockd.LockOptions:
+    given = {key: request[key] for key in ("shared", "slots", "count", "priority", "value") if key in request}
+    if "wait_ms" in request:
+        given["wait"] = request["wait_ms"] / 1000
+    return cast(lockd.LockOptions, given)
+
+
+def pick(source: object, *names: str) -> Line:
+    return {name: getattr(source, name, None) for name in names}
+
+
+class Driver:
+    """Has a method for each op."""
+
+    def __init__(self) -> None:
+        self.tasks: dict[int, asyncio.Task[Line | None]] = {}
+        self.locks: dict[int, lockd.AsyncLock] = {}
+        self.refs: dict[int, str] = {}
+        self.campaigns: list[object] = []  # one that is dropped resigns
+
+    def start(self, request: Line) -> None:
+        task = self.tasks[request["id"]] = asyncio.create_task(getattr(self, request["op"])(request))
+        task.add_done_callback(lambda _: answer(request, task))
+
+    def keep(self, request: Line, lock: lockd.AsyncLock) -> Line:
+        self.locks[request["id"]] = lock
+        if isinstance(lock, lockd.AsyncLeasedLock):
+            self.refs[request["id"]] = lock.ref
+        lock.on_lost(lambda lost: write(request, event="lost", error=ERRORS[type(lost)], message=str(lost)))
+        return pick(lock, "token", "floor", "previous", "slot", "ref")
+
+    async def connect(self, request: Line) -> None:
+        self.client = lockd.AsyncClient(
+            request["endpoints"],
+            ttl=request["ttl_ms"] / 1000,
+            identity=request["identity"],
+            credential=request.get("credential"),
+            timeout=120,
+        )
+
+    async def close(self, _: Line) -> None:
+        await self.client.aclose()
+
+    async def lock(self, request: Line) -> Line:
+        return self.keep(request, await self.client.lock(*request["names"], **options(request)))
+
+    async def campaign(self, request: Line) -> Line:
+        terms = self.client.campaign(request["name"], request["value"])
+        self.campaigns.append(terms)
+        return self.keep(request, await terms.__anext__())
+
+    async def lease(self, request: Line) -> Line:
+        return self.keep(request, await self.client.lease(request["name"], ttl=request["ttl_ms"] / 1000, **options(request)))
+
+    async def adopt(self, request: Line) -> None:
+        self.refs[request["id"]] = request["ref"]
+
+    async def renew(self, request: Line) -> None:
+        of, ttl = request["of"], request["ttl_ms"] / 1000
+        if isinstance(lease := self.locks.get(of), lockd.AsyncLeasedLock):
+            await lease.renew(ttl)
+        else:
+            self.locks[of] = await self.client.renew_lease(self.refs[of], ttl)
+
+    async def take(self, request: Line) -> Line:
+        return self.keep(request, await self.client.take_lease(self.refs[request["of"]], request["ttl_ms"] / 1000))
+
+    async def held(self, request: Line) -> Line:
+        return {"held": self.locks[request["of"]].held}
+
+    async def set_value(self, request: Line) -> None:
+        await self.locks[request["of"]].set_value(request["value"])
+
+    async def release(self, request: Line) -> None:
+        if request["of"] in self.locks:
+            await self.locks[request["of"]].release()
+        else:
+            await self.client.release_lease(self.refs[request["of"]])
+
+    async def cancel(self, request: Line) -> None:
+        self.tasks[request["of"]].cancel()
+
+    async def check(self, request: Line) -> Line:
+        return pick(await self.client.check_token(request["name"], request["token"]), "validity")
+
+    async def leader(self, request: Line) -> Line:
+        return pick(await self.client.leader(request["name"]), "token", "value", "identity")
+
+    async def observe(self, request: Line) -> None:
+        async with self.client.observe(request["name"]) as leaders:
+            async for leader in leaders:
+                write(request, event="leader", **pick(leader, "token", "value", "identity"))
+
+    async def watch(self, request: Line) -> None:
+        given = {key: request[key] for key in ("prefix", "current", "after") if key in request}
+        async with self.client.watch(request["name"], **given) as events:
+            async for event in events:
+                write(request, event="change", **pick(event, "kind", "name", "token", "how", "value", "revision"))
+
+
+async def main() -> None:
+    driver = Driver()
+    while line := await asyncio.to_thread(sys.stdin.buffer.readline):
+        driver.start(json.loads(line))
+
+
+asyncio.run(main())

@@ -1,0 +1,76 @@
+"""Runs examples/*/main.py, and the programs in the README."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.support import PATIENCE, ClientTest, break_hold, until, waiters
+
+PACKAGE = Path(__file__).parents[1]
+
+
+class ExamplesTest(ClientTest):
+    def start(self, example: str, *arguments: str) -> subprocess.Popen[str]:
+        signal.signal(signal.SIGINT, signal.default_int_handler)  # an ignored signal would be inherited
+        command = [sys.executable, "-B", str(PACKAGE.parents[1] / "examples" / example / "main.py"), *arguments]
+        process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env={**os.environ, "PYTHONPATH": str(PACKAGE)})
+        self.addCleanup(process.__exit__, None, None, None)
+        self.addCleanup(process.kill)
+        return process
+
+    def output(self, process: subprocess.Popen[str]) -> str:
+        output, _ = process.communicate(timeout=PATIENCE)
+        self.assertEqual(process.returncode, 0)
+        return output
+
+    def line(self, process: subprocess.Popen[str], start: str) -> str:
+        assert process.stdout
+        return next(line for line in process.stdout if line.startswith(start)).strip()
+
+    def test_mutex(self) -> None:
+        with self.client.lock("orders/settle"):
+            process = self.start("mutex")
+            until(lambda: waiters("orders/settle"))
+        self.assertRegex(self.output(process), r"with token (\d+)\nsettling order 1 with token \1")
+
+    def test_semaphore(self) -> None:
+        slots = [self.client.lock("licenses/render", slots=3) for _ in range(3)]
+        process = self.start("semaphore")
+        until(lambda: waiters("licenses/render"))
+        slots[1].release()
+        self.assertIn("got a license, 0 wait", self.output(process))
+
+    def test_lease(self) -> None:
+        reference = self.output(self.start("lease", "begin"))
+        self.assertEqual(len(self.client.holders("import/2026")), 1)
+        self.assertIn("finishing with token", self.output(self.start("lease", "finish", reference)))
+        self.assertEqual(self.client.holders("import/2026"), [])
+
+    def test_fencing(self) -> None:
+        self.assertRegex(self.output(self.start("fencing")), r"stored\n.*stored\n.*refused\nthe cluster says: stale")
+
+    def test_elect(self) -> None:
+        process = self.start("elect", "--name", "a")
+        break_hold("scheduler", int(self.line(process, "a leads, term").split()[-1]), grace=0)
+        self.assertIn("stuck", self.line(process, "a leads no more"))
+        self.line(process, "a leads, term")
+        process.send_signal(signal.SIGINT)
+        self.output(process)
+        self.assertIsNone(self.client.leader("scheduler"))
+
+    def test_watch(self) -> None:
+        with self.client.lock("jobs/a"):
+            process = self.start("watch")
+            self.assertEqual(self.line(process, ""), "1 jobs at work")
+        self.assertRegex(self.line(process, ""), "jobs/a ended: .*; 0 jobs at work")
+
+    def test_readme(self) -> None:
+        programs = re.findall(r"```python\n(import .*?)```", (PACKAGE / "README.md").read_text("utf-8"), re.DOTALL)
+        self.assertEqual(len(programs), 2)
+        for program in programs:
+            self.assertRegex(subprocess.check_output([sys.executable, "-Bc", program], cwd=PACKAGE, text=True), r"token \d+")

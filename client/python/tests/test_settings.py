@@ -1,0 +1,40 @@
+import os
+import socket
+import tempfile
+import unittest
+from unittest import mock
+
+import lockd
+from lockd._config import host_and_port, read_credential, read_endpoints
+
+
+class SettingsTest(unittest.TestCase):
+    def test_endpoints_as_people_type_them(self) -> None:
+        with mock.patch.dict(os.environ, LOCKD_ENDPOINTS=" a:1, b ,[::1]:2,[::1],\r\n"):
+            addresses = [host_and_port(endpoint) for endpoint in read_endpoints(None)]
+        self.assertEqual(addresses, [("a", 1), ("b", 7400), ("::1", 2), ("::1", 7400)])
+        for wrong in ("http://a:1", "a:b", "a:70000", "a:", "::1", ""):
+            self.assertRaisesRegex(lockd.Invalid, "endpoint", lockd.Client, wrong)
+
+    def test_credential_file_from_an_editor(self) -> None:
+        with tempfile.NamedTemporaryFile(buffering=0) as file, mock.patch.dict(os.environ, LOCKD_CREDENTIAL_FILE=file.name):
+            file.write("secret\r\n".encode("utf-8-sig"))
+            self.assertEqual(read_credential(None), b"secret")
+
+    def test_errors_name_the_variable(self) -> None:
+        for name in ("LOCKD_TLS", "LOCKD_CACERT", "LOCKD_CERT", "LOCKD_CREDENTIAL_FILE"):
+            with mock.patch.dict(os.environ, {name: "missing"}):
+                self.assertRaisesRegex(lockd.Invalid, name, lockd.Client)
+
+    def test_ttl_out_of_bounds(self) -> None:
+        with lockd.Client(ttl=0.5) as client:
+            self.assertRaisesRegex(lockd.Invalid, "(?i)ttl", client.lock, "a")
+
+    def test_no_node_answers(self) -> None:
+        with socket.socket() as unused:
+            unused.bind(("127.0.0.1", 0))
+            address = f"127.0.0.1:{unused.getsockname()[1]}"
+            with lockd.Client(address, timeout=0.05) as client:
+                self.assertRaisesRegex(lockd.Unavailable, address, client.lock, "a", wait=0)
+                self.assertRaisesRegex(lockd.Unavailable, address, client.leader, "a")
+                self.assertRaisesRegex(lockd.Unavailable, address, client.watch("a").__enter__)

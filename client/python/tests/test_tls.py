@@ -1,0 +1,24 @@
+import os
+import ssl
+import unittest
+from unittest import mock
+
+import lockd
+from tests.support import PATIENCE
+
+PEM = os.environ["TEST_PEM"]  # a certificate that is its own authority, and its key
+
+
+class TLSTest(unittest.TestCase):
+    def test_from_the_environment(self) -> None:
+        variables = {"LOCKD_CACERT": PEM, "LOCKD_CERT": PEM, "LOCKD_KEY": PEM, "LOCKD_SERVER_NAME": "example.com"}
+        with mock.patch.dict(os.environ, variables), lockd.Client(timeout=PATIENCE) as client, client.watch("a") as events:
+            self.assertEqual(client.lock("a").token, next(events).token)
+
+    def test_unknown_authority(self) -> None:
+        with lockd.Client(tls=True) as client:
+            self.assertRaisesRegex(lockd.Unauthenticated, "certificate", client.lock, "a")
+
+    def test_wrong_name(self) -> None:
+        with lockd.Client(tls=ssl.create_default_context(cafile=PEM), server_name="other.test") as client:
+            self.assertRaisesRegex(lockd.Unauthenticated, "other.test", client.lock, "a")

@@ -1,0 +1,35 @@
+"""Keeps one active worker among replicas. Start it several times, and kill the one that leads.
+
+LOCKD_ENDPOINTS=127.0.0.1:7400 python3 examples/elect/main.py --name worker-a
+"""
+
+import argparse
+import asyncio
+import contextlib
+
+import lockd
+
+
+async def main(name: str) -> None:
+    async with lockd.AsyncClient(identity=name, ttl=10) as client:
+        async for term in client.campaign("scheduler", value=f"{name}.example.org:8080"):
+            try:
+                async with term:  # cancels the work before another replica can lead
+                    print(f"{name} leads, term {term.token}", flush=True)
+                    await schedule(term.token)
+            except lockd.Lost as lost:
+                print(f"{name} leads no more: {lost}", flush=True)
+
+
+async def schedule(term: int) -> None:
+    """Stands for your work."""
+    while True:
+        await asyncio.sleep(1)
+        print("scheduling, each write with term", term, flush=True)
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--name", default="worker", help="name of this replica")
+    with contextlib.suppress(KeyboardInterrupt):
+        asyncio.run(main(parser.parse_args().name))
