@@ -40,6 +40,9 @@ func loadSettings(file string, flags flagged, given func(name string) bool) (*lo
 		if !flags.IsSet(s.name) {
 			continue
 		}
+		if s.name == "data-dir" && !given(s.name) && given("dev") && flags.Bool("dev") {
+			continue // the flag wins over the variable, which the image always sets
+		}
 		l.from[s.name] = s.variable()
 		if given(s.name) {
 			l.from[s.name] = "flag --" + s.name

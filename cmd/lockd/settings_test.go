@@ -263,3 +263,14 @@ func TestSizes(t *testing.T) {
 		}
 	}
 }
+
+func TestDevFlagWinsOverDataDirVariable(t *testing.T) {
+	t.Setenv("LOCKD_DATA_DIR", "/var/lib/lockd")
+	if _, errs, code := runHere(t, "serve", "--check-config", "--dev"); code != 0 {
+		t.Errorf("with the flag: code %d, %s", code, errs)
+	}
+	t.Setenv("LOCKD_DEV", "true")
+	if _, errs, _ := runHere(t, "serve", "--check-config"); !strings.Contains(errs, "exclude each other") {
+		t.Errorf("with two variables: %q", errs)
+	}
+}
