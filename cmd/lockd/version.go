@@ -60,8 +60,7 @@ func showVersion(_ context.Context, c *call) error {
 	if c.json {
 		return c.printJSON(b)
 	}
-	// One line, because scripts take its second word.
-	_, err := fmt.Fprintf(c.out, "lockd %s (%s, %s) commit %.12s, protocol %s, cluster version %s, data directory %s\n",
+	_, err := fmt.Fprintf(c.out, "lockd %s (%s, %s)\n  commit   %s\n  formats  protocol %s, cluster version %s, data directory %s\n",
 		b.Version, b.Go, b.Platform, orElse(b.Commit, "unknown"), b.Formats.Protocol, b.Formats.Cluster, b.Formats.DataDir)
 	return err
 }
