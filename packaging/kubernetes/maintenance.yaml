@@ -17,6 +17,7 @@ spec:
       args: [serve, --dev] # keeps the pod alive and leaves the volume alone; the image has no sleep
       env:
         - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+        - {name: LOCKD_DATA_DIR, value: ""} # --dev refuses one that the image sets
         - {name: LOCKD_NAME, value: lockd-0}
         - {name: LOCKD_CLUSTER_NAME, value: lockd.$(POD_NAMESPACE)}
       securityContext:
