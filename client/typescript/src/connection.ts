@@ -50,7 +50,13 @@ export class Connection {
   }
 
   send(type: number, fields: readonly Value[]): void {
-    if (this.#socket.writable) this.#socket.write(frame(type, fields));
+    const socket = this.#socket;
+    if (!socket.writable) return;
+    if (!socket.writableCorked) {
+      socket.cork(); // The frames of one tick share one system call.
+      process.nextTick(() => socket.uncork());
+    }
+    socket.write(frame(type, fields));
   }
 
   /** Returns the next message. It rejects when the connection ends, with a LockdError if the node said why. */
