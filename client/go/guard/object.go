@@ -111,15 +111,15 @@ func (o Object) get(ctx context.Context) (version, error) {
 }
 
 func (o Object) put(ctx context.Context, etag string, token uint64, data []byte) error {
-	body := fmt.Appendf(nil, "%s%d\n%s", fencePrefix, token, data)
-	if len(body) > maxObjectBytes {
+	line := fmt.Appendf(nil, "%s%d\n", fencePrefix, token)
+	if len(line)+len(data) > maxObjectBytes {
 		return errTooLarge
 	}
 	condition := http.Header{"If-Match": {etag}}
 	if etag == "" {
 		condition = http.Header{"If-None-Match": {"*"}}
 	}
-	r, err := o.send(ctx, http.MethodPut, condition, body)
+	r, err := o.send(ctx, http.MethodPut, condition, append(line, data...))
 	if err != nil {
 		return err
 	}
