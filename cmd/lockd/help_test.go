@@ -102,7 +102,7 @@ func TestExamplesAreCommands(t *testing.T) {
 func readExamples(app *cli.App, script string) (n int, err error) {
 	for line := range strings.Lines(strings.ReplaceAll(script, "\\\n", " ")) {
 		m := lockdCommand.FindStringSubmatch(line)
-		if m == nil {
+		if m == nil || strings.HasPrefix(line, "helm ") { // there "lockd" names a release
 			continue
 		}
 		n++
