@@ -48,6 +48,7 @@ export class Client implements AsyncDisposable {
   /** Runs the function under a lock, and releases the lock after it. It rejects if the lock was lost in between. */
   async withLock<T>(names: string | readonly string[], work: (lock: Lock) => T | Promise<T>, options: LockOptions = {}): Promise<T> {
     await using lock = await this.lock(names, options);
+    lock.signal.throwIfAborted();
     const result = await work(lock);
     if (!hasCode(lock.signal.reason, "released")) lock.signal.throwIfAborted();
     return result;
@@ -63,7 +64,7 @@ export class Client implements AsyncDisposable {
     return await renewLease(this.#context, parseRef(ref), ttl, signal);
   }
 
-  /** Takes a lease over, with a new token and a new reference. A call that aborts or times out may still have ended the old one. */
+  /** Takes a lease over, with a new token and a new reference. After an abort or a timeout, call it again: it may have worked. */
   async takeLease(ref: string, { ttl, signal }: CallOptions & { ttl: number }): Promise<Lease> {
     using scope = this.#context.scope(signal);
     return await takeLease(this.#context, parseRef(ref), ttl, scope.signal);

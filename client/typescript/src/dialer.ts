@@ -40,6 +40,7 @@ export class Dialer {
   async dial(signal: AbortSignal, avoid?: string): Promise<Connection> {
     using race = new Scope(signal);
     const pending = new Set<string>();
+    const failed = new Set<string>();
     let winner: Connection | undefined;
     const attempt = async (endpoint: string): Promise<void> => {
       pending.add(endpoint);
@@ -50,6 +51,8 @@ export class Dialer {
       } else if (connection) {
         winner = connection;
         race.abort();
+      } else {
+        failed.add(endpoint);
       }
     };
     if (avoid) this.#moveToEnd(avoid);
@@ -61,7 +64,11 @@ export class Dialer {
         }
         // A session that only waits ends after a second without a connection, so the pauses stay well below that.
         await sleep(backoff(round) / 2, race.signal);
-        if (pending.size === 0) this.#handleRefusals();
+        // Attempts at silent nodes overlap, so there may never be a moment without one.
+        if (this.endpoints.every((endpoint) => failed.has(endpoint))) {
+          failed.clear();
+          this.#handleRefusals();
+        }
       }
     } catch (error) {
       if (winner) return winner;
@@ -90,7 +97,7 @@ export class Dialer {
     }
   }
 
-  /** After a round in which all nodes failed, throws if another round cannot help. */
+  /** Once all nodes have failed, throws if another round cannot help. */
   #handleRefusals(): void {
     const errors = [...this.#errors.values()];
     if (errors.some((error) => hasCode(error, "wrong-cluster"))) {

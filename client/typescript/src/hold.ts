@@ -12,7 +12,7 @@ export interface Hold extends AsyncDisposable {
   readonly names: readonly string[];
   /** The fencing token. Send it with every write. */
   readonly token: number;
-  /** The token of the last exclusive grant. A resource refuses tokens below the highest floor that it has seen. */
+  /** The lowest token that may still hold beside this one. A resource refuses tokens below the highest floor that it has seen. */
   readonly floor: number;
   /** How the hold before this one ended. */
   readonly previous: { readonly how: Ending; readonly token: number };

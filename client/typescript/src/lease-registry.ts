@@ -7,6 +7,8 @@ interface Entry {
 
 /** Finds the leases of a client by token. It refers to them weakly, because a program may leave a lease to another one. */
 export class LeaseRegistry {
+  /** The new ids of takeovers that got no answer, by the id of the old lease. Only a repeat with that id finds the grant. */
+  readonly unansweredTakeovers: Map<string, Buffer> = new Map();
   readonly #byToken = new Map<number, Set<WeakRef<Entry>>>();
   readonly #collected = new FinalizationRegistry<[number, WeakRef<Entry>]>(([token, ref]) => {
     const refs = this.#byToken.get(token);

@@ -6,7 +6,7 @@ import { hasCode, LockdError, LockLostError } from "./errors.js";
 import { BaseHold, type Hold, type Names } from "./hold.js";
 import { checkName, checkTTL, invalid } from "./validate.js";
 import { checkOutcome, type Grant, getRequest, readGrant, readLeaseToken } from "./views.js";
-import { Code, nanoseconds, Type } from "./wire.js";
+import { Code, type Fields, nanoseconds, Type } from "./wire.js";
 
 /** A hold that ends at a deadline and outlives its client. Nothing renews it but `renew`. */
 export interface Lease extends Hold {
@@ -102,16 +102,29 @@ export async function newLease(context: Context, names: Names, grant: Grant, id:
 
 export async function takeLease(context: Context, ref: Ref, ttl: number, signal: AbortSignal): Promise<Lease> {
   signal.throwIfAborted();
-  const [name, , token] = ref;
-  const id = randomBytes(16);
-  const trace = context.telemetry.currentTrace();
-  const fields = [...ref, id, nanoseconds(checkTTL("ttl", ttl)), context.metadata(trace)];
+  checkTTL("ttl", ttl);
+  const [name, oldId, token] = ref;
+  const unanswered = context.leases.unansweredTakeovers;
+  const key = oldId.toString("hex");
+  const earlier = unanswered.get(key);
+  unanswered.delete(key); // Two calls at once must not get the same grant.
+  const id = earlier ?? randomBytes(16);
   context.leases.end(token, new LockdError("released", `the lease of ${name} was taken over`));
-  const firstSent = context.clock.now();
+  // The earlier call may have asked for another TTL, so a repeat always renews.
+  const firstSent = earlier ? -Infinity : context.clock.now();
+  const outcome = await sendTakeover(context, ref, id, ttl, signal).catch((error: unknown) => {
+    if ((signal.aborted || earlier) && !unanswered.has(key)) unanswered.set(key, id);
+    throw error;
+  });
+  return await newLease(context, [name], readGrant(checkOutcome(outcome, name)), id, ttl, firstSent);
+}
+
+async function sendTakeover(context: Context, ref: Ref, id: Buffer, ttl: number, signal: AbortSignal): Promise<Fields> {
+  const trace = context.telemetry.currentTrace();
+  const fields = [...ref, id, nanoseconds(ttl), context.metadata(trace)];
   for (let attempt = 0; ; attempt++) {
     const outcome = (await context.transport.request({ type: Type.TakeLease, trace, fields: () => fields }, signal)).fields.struct(3);
-    if (outcome.number(0) !== Code.Embargo)
-      return await newLease(context, [name], readGrant(checkOutcome(outcome, name)), id, ttl, firstSent);
+    if (outcome.number(0) !== Code.Embargo) return outcome;
     await sleep(backoff(attempt), signal);
   }
 }

@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { Readable } from "node:stream";
 import { test } from "node:test";
 import { resolveConfig } from "../src/config.js";
@@ -46,4 +48,22 @@ test("settings are read as people type them", () => {
   assert.equal(resolveConfig({ credential: "\ufeffsecret\r\n" }).credential.toString(), "secret");
   for (const endpoints of ["", "http://a:1", "a:0", "a:70000", "a:b"]) assert.throws(() => resolveConfig({ endpoints }), /host:port/);
   assert.throws(() => resolveConfig({ ttl: 15 }), /ttl is 15: expected milliseconds/);
+});
+
+test("LOCKD_CREDENTIAL_FILE is read as editors write it, unless the option is given", (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "lockd-"));
+  const file = join(directory, "credential");
+  process.env.LOCKD_CREDENTIAL_FILE = file;
+  t.after(() => {
+    delete process.env.LOCKD_CREDENTIAL_FILE;
+    rmSync(directory, { recursive: true });
+  });
+  assert.throws(() => resolveConfig({}), /LOCKD_CREDENTIAL_FILE: ENOENT/);
+  assert.equal(resolveConfig({ credential: "given" }).credential.toString(), "given");
+  for (const encoding of ["utf8", "utf16le"] as const) {
+    writeFileSync(file, "\ufeffsecret\r\n", encoding);
+    assert.equal(resolveConfig({}).credential.toString(), "secret");
+  }
+  writeFileSync(file, "\n");
+  assert.throws(() => resolveConfig({}), /not empty/);
 });

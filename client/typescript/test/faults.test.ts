@@ -1,0 +1,107 @@
+// Schedules that need a hand inside the client. typescript_test.go starts the node.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
+import { type TestContext, test } from "node:test";
+import { type Deferred, deferred } from "../src/abort.js";
+import { Acquisition } from "../src/acquire.js";
+import { Client } from "../src/client.js";
+import { resolveConfig } from "../src/config.js";
+import { Connection } from "../src/connection.js";
+import { Context } from "../src/context.js";
+import { Dialer } from "../src/dialer.js";
+import { LockdError } from "../src/errors.js";
+import { Code, Fields, NO_ID, Type } from "../src/wire.js";
+
+const TTL = 600_000;
+const PATIENCE = 60_000;
+const NOMINATE = 0x1b;
+const SUCCESSOR_READY = 0x48;
+
+async function listen(t: TestContext): Promise<string> {
+  const server = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
+  t.after(() => server.close());
+  await once(server, "listening");
+  return `127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+function newContext(t: TestContext, grace?: number): Context {
+  const context = new Context(resolveConfig({ ttl: TTL, grace }));
+  t.after(() => context.close());
+  return context;
+}
+
+test("a recovered cluster is found while two of its old nodes are silent", async (t) => {
+  const endpoints = [await listen(t), await listen(t), await listen(t)];
+  let cluster = Buffer.alloc(16, 1);
+  let silent: Deferred<Fields> | undefined;
+  t.mock.method(Connection.prototype, "handshake", async function (this: Connection, named: Buffer) {
+    if (this.endpoint !== endpoints[0]) {
+      silent?.reject(new Error("connect timed out")); // The attempts at the silent nodes always overlap.
+      silent = deferred();
+      return await silent.promise;
+    }
+    if (!named.equals(NO_ID) && !named.equals(cluster)) throw new LockdError("wrong-cluster", "recovered");
+    return new Fields([1, cluster]);
+  });
+  const dialer = new Dialer({ ...resolveConfig({ endpoints, tls: false }), patience: 2 });
+  const signal = AbortSignal.timeout(PATIENCE);
+  (await dialer.dial(signal)).close();
+  cluster = Buffer.alloc(16, 2);
+  const connection = await dialer.dial(signal);
+  connection.close();
+  assert.equal(connection.endpoint, endpoints[0]);
+});
+
+test("a takeover that was aborted can be repeated", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const old = await client.lease(t.name, { ttl: TTL });
+  const stop = new AbortController();
+  const aborted = client.takeLease(old.ref, { ttl: TTL, signal: stop.signal });
+  stop.abort();
+  await assert.rejects(aborted, { name: "AbortError" });
+  await using taken = await client.takeLease(old.ref, { ttl: 2 * TTL });
+  assert.equal((await client.leader(t.name))?.token, taken.token);
+  await assert.rejects(client.takeLease(old.ref, { ttl: TTL }), { code: "not-held" });
+});
+
+test("withLock starts no work under a lock that is lost already", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const context = newContext(t);
+  const lock = await new Acquisition(context, t.name, {}).lock();
+  (await context.session(context.closing)).lose("between the grant and the work");
+  t.mock.method(client, "lock", async () => lock);
+  const work = t.mock.fn();
+  await assert.rejects(client.withLock(t.name, work), { code: "lost" });
+  assert.equal(work.mock.callCount(), 0);
+});
+
+test("a grace goes to the cluster, and shortens the validity", async (t) => {
+  const send = t.mock.method(Connection.prototype, "send");
+  await using lock = await new Acquisition(newContext(t, PATIENCE), t.name, {}).lock();
+  const open = send.mock.calls.find((call) => call.arguments[0] === Type.Open);
+  assert.deepEqual(open?.arguments[1].slice(3, 5), [TTL * 1e6, PATIENCE * 1e6]);
+  assert(lock.held && lock.remaining < PATIENCE);
+});
+
+test("a waiter that is nominated says that it is ready", { timeout: PATIENCE }, async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const context = newContext(t);
+  const lock = await new Acquisition(context, t.name, {}).lock();
+  const session = await context.session(context.closing);
+  const [queued, ready] = [deferred<number>(), deferred<number>()];
+  context.transport.listener = {
+    connected: (connection) => session.connected(connection),
+    received: (connection, message) => {
+      if (message.type === SUCCESSOR_READY) ready.resolve(message.fields.number(2));
+      session.received(connection, message);
+    },
+  };
+  const waiting = client.lock(t.name, { onQueued: queued.resolve });
+  await queued.promise;
+  assert.equal((await session.commands.run(NOMINATE, [t.name, lock.token, 0, 0])).number(0), Code.OK);
+  assert.equal(await ready.promise, lock.token);
+  await lock.release();
+  assert((await waiting).token > lock.token);
+});
