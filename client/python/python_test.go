@@ -43,7 +43,7 @@ func TestScenarios(t *testing.T) {
 // TestPython runs what the scenarios cannot show.
 func TestPython(t *testing.T) {
 	t.Parallel()
-	for _, module := range []string{"blocking", "async", "settings", "session", "small", "examples"} {
+	for _, module := range []string{"blocking", "async", "faults", "settings", "session", "small", "examples"} {
 		t.Run(module, func(t *testing.T) { unittest(t, python(t, "msgpack"), module, nil) })
 	}
 }

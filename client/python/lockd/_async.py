@@ -76,7 +76,7 @@ class AsyncLock(BaseLock):
             return
         if not self._ended:
             self._ended = asyncio.Event()
-            notify(self._grant.ended, self._ended.set)
+            notify(self._watch_end(), self._ended.set)
         await self._ended.wait()
 
     def on_lost(self, callback: Callable[[Lost], object]) -> None:
@@ -84,7 +84,7 @@ class AsyncLock(BaseLock):
         if lost := self.lost:
             asyncio.get_running_loop().call_soon(callback, lost)
         else:
-            notify(self._grant.ended, lambda: self.lost and callback(self.lost))
+            notify(self._watch_end(), lambda: self.lost and callback(self.lost))
 
     def on_breaking(self, callback: Callable[[Broken], object]) -> None:
         """Calls back in the running event loop when an operator breaks the hold, so that the work can end within the grace."""

@@ -7,6 +7,7 @@ import os
 import ssl
 import threading
 from collections.abc import Iterable, Iterator
+from concurrent.futures import Future
 from typing import TypedDict
 
 from . import _config, _telemetry, wire
@@ -17,7 +18,7 @@ from ._request import Request, lease_nanoseconds, to_bytes, wait_nanoseconds
 from ._views import HOWS, Event, Holder, How, word
 from ._watch import Cursor, Feed, Leaders
 from ._worker import Job, Worker
-from .errors import Broken, Error, Lost, NotHeld, Unavailable, invalid
+from .errors import Broken, Closed, Error, Lost, NotHeld, Unavailable, invalid
 from .wire import nanoseconds
 
 _IDENTITY_MAX, _CREDENTIAL_MAX = 1024, 8192
@@ -68,7 +69,7 @@ class BaseLock:
 
     @property
     def floor(self) -> int:
-        """The token of the last exclusive grant. A resource refuses tokens below the highest floor that it has seen."""
+        """The lowest token that may still hold beside this one. A resource refuses tokens below the highest floor seen."""
         return int(self._grant.outcome[2])
 
     @property
@@ -114,6 +115,15 @@ class BaseLock:
         if error := self._grant.error():
             raise error
 
+    def _watch_end(self) -> Future[Error]:
+        """Returns the future of the end. The timer of a lease starts only here, so that a dropped lease can be collected."""
+        grant = self._grant
+        if ttl := grant.unwatched_ttl:
+            grant.unwatched_ttl = 0
+            with contextlib.suppress(Closed):  # closing ends it too
+                self._worker.soon(lambda: grant.deadline.watch(ttl, grant.ended, grant.expire))
+        return grant.ended
+
     def _set_value(self, value: str | bytes) -> Job[None]:
         self.check()
         return Job.limited(self._worker, lambda engine: engine.set_value(self._grant, to_bytes(value)))
@@ -125,14 +135,15 @@ class BaseLock:
     @contextlib.contextmanager
     def _releasing(self) -> Iterator[Job[None] | None]:
         """Ends the hold here, and yields the job that tells the cluster, if one is needed."""
-        if self._grant.inherited or isinstance(self._grant.error(), NotHeld) or not self._once.acquire(blocking=False):
+        if self._grant.inherited or not self._once.acquire(blocking=False):
             yield None
             return
+        ended_by_ref = isinstance(self._grant.error(), NotHeld)  # that request may have been refused
         self._grant.end_by_release()
         try:
             yield Job.limited(self._worker, lambda engine: engine.release(self._grant))
         except Error:
-            if not self.lost:
+            if not self.lost and not ended_by_ref:
                 raise
         finally:
             self._record()

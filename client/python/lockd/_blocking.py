@@ -47,7 +47,7 @@ class Lock(BaseLock):
     def wait_ended(self, timeout: float | None = None) -> bool:
         """Waits until the hold is lost or released, at most for the timeout. Returns whether it is."""
         if self.held:
-            concurrent.futures.wait([self._grant.ended], timeout)
+            concurrent.futures.wait([self._watch_end()], timeout)
         return not self.held
 
     def on_lost(self, callback: Callable[[Lost], object]) -> None:
@@ -58,7 +58,7 @@ class Lock(BaseLock):
                 _in_thread(callback, lost)
 
         if self.held:
-            self._grant.ended.add_done_callback(ended)
+            self._watch_end().add_done_callback(ended)
         else:
             ended(None)
 

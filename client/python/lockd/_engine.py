@@ -100,7 +100,8 @@ class Engine:
                 except Lost:
                     if request.parent:
                         raise
-                    await life.close_at_cluster()  # or a try might fail at its own earlier grant
+                    # Or a try might fail at its own earlier grant. As a chore, its time limit cannot swallow a cancellation.
+                    await self.chores.run(life.close_at_cluster())
                 else:
                     _telemetry.granted(grant)
                     return grant
@@ -157,7 +158,7 @@ class Engine:
     async def renew_lease(self, ref: LeaseRef, ttl: int) -> Grant:
         outcome, sent = await self.renew(ref, ttl)
         outcome[1] = ref.token
-        return self._watched(lease_grant((ref.name,), outcome, ref.id, sent, ttl), ttl)
+        return self._registered(lease_grant((ref.name,), outcome, ref.id, sent, ttl), ttl)
 
     async def renew(self, ref: LeaseRef, ttl: int) -> tuple[Fields, int]:
         """Returns the outcome, and the time from which the TTL counts."""
@@ -203,11 +204,11 @@ class Engine:
         except (Error, asyncio.CancelledError):
             self.give_back(grant)
             raise
-        return self._watched(grant, ttl)
+        return self._registered(grant, ttl)
 
-    def _watched(self, grant: Grant, ttl: int) -> Grant:
+    def _registered(self, grant: Grant, ttl: int) -> Grant:
         self._leases.add(grant)
-        grant.deadline.watch(ttl, grant.ended, grant.expire)
+        grant.unwatched_ttl = ttl
         return grant
 
     def _each_lease(self, ref: LeaseRef, action: Callable[[Grant], None]) -> None:

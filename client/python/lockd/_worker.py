@@ -6,10 +6,11 @@ import asyncio
 import contextlib
 import os
 import selectors
+import socket
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future, wait
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from ._config import Config
 from ._engine import CLOSED, Engine
@@ -19,6 +20,25 @@ T = TypeVar("T")
 
 _running: set[Worker] = set()
 _inherited: list[Worker] = []  # from the parent of a fork; kept, so that nothing of them is finalized
+
+
+class _Loop(asyncio.SelectorEventLoop):
+    async def getaddrinfo(self, host: bytes | str | None, port: bytes | str | int | None, **options: int) -> Any:
+        """Resolves without the loop's thread pool, which takes no work once the main thread has ended."""
+        found: Future[Any] = Future()
+
+        def resolve() -> None:
+            try:
+                found.set_result(socket.getaddrinfo(host, port, **options))
+            except Exception as error:
+                found.set_exception(error)
+
+        try:
+            threading.Thread(target=resolve, name="lockd resolver", daemon=True).start()
+        except RuntimeError:  # some versions of Python start no thread by then
+            resolve()
+        await completion(found)
+        return found.result()
 
 
 class Worker:
@@ -43,7 +63,7 @@ class Worker:
                 raise Closed(CLOSED)
             if not self._loop:
                 # Not epoll: the child of a fork would share it, and could change what the parent listens to.
-                self._loop = asyncio.SelectorEventLoop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
+                self._loop = _Loop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
                 _running.add(self)
                 threading.Thread(target=self._run, args=(self._loop,), name="lockd", daemon=True).start()
             self._loop.call_soon_threadsafe(action)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import concurrent.futures
+import hashlib
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -40,8 +42,9 @@ class Session:
                 raise Lost(str(error)) from error
             raise
         self._life.ended.add_done_callback(lambda _: self._worker.close())
-        self.id: bytes = self._life.name[0]
         self.index: int = self._life.name[1]
+        # The public id, by which a program finds its own holds in get. See Private ids in client/README.md.
+        self.id = b"publ" + self.index.to_bytes(8, "big") + hashlib.sha256(self._life.name[0]).digest()[:4]
 
     def __enter__(self) -> Self:
         return self
@@ -148,7 +151,8 @@ class Session:
     def close(self) -> None:
         """Ends the session and releases all it holds."""
         if not self.lost:  # else the cluster is being told
-            self._worker.close().result()
+            # With a limit: in a signal handler, the interrupted code may hold a mutex that the worker needs.
+            concurrent.futures.wait([self._worker.close()], self._worker.engine.config.timeout)
 
     def _run(self, work: Callable[[Engine], Awaitable[T]]) -> T:
         if self.lost:

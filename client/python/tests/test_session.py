@@ -79,3 +79,14 @@ class SessionTest(unittest.TestCase):
     def test_ttl_out_of_bounds(self) -> None:
         with self.refused(15):
             lockd.Session([NODE], ttl=0.5)
+
+    def test_finds_itself_among_the_holders(self) -> None:
+        self.first.acquire(self.name)
+        self.assertEqual((self.first.get(self.name) or {})["holders"][0][1], [self.first.id, self.first.index])
+
+    def test_close_in_a_signal_handler_returns(self) -> None:
+        session = lockd.Session([NODE], ttl=1)
+        with session._life.ended._condition:  # the signal has interrupted valid
+            session.close()
+        until(lambda: session.lost)
+        self.assertRaises(lockd.Lost, session.get, self.name)

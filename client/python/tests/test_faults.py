@@ -1,0 +1,91 @@
+"""Rare schedules, and programs of an unusual shape."""
+
+import asyncio
+import contextlib
+import gc
+import queue
+import subprocess
+import sys
+import threading
+import weakref
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+import lockd
+from lockd._life import Life
+from tests.support import NODE, PATIENCE, ClientTest, suspended, until
+
+AFTER_MAIN = """
+import socket, sys, threading, lockd
+
+host, port = sys.argv[1].split(":")
+resolve = socket.getaddrinfo
+socket.getaddrinfo = lambda _, *rest, **options: resolve(host, *rest, **options)
+client = lockd.Client("node.invalid:" + port, timeout=float(sys.argv[2]))
+client.holders("a")
+
+def work():
+    threading.main_thread().join()
+    with client, client.watch("a"):  # needs a new connection
+        print("connected")
+
+threading.Thread(target=work).start()
+"""
+
+
+class FaultsTest(ClientTest):
+    def test_names_resolve_after_the_main_thread_has_ended(self) -> None:
+        output = subprocess.check_output([sys.executable, "-B", "-c", AFTER_MAIN, NODE, str(PATIENCE)], text=True)
+        self.assertEqual(output, "connected\n")
+
+    def test_lease_is_released_after_a_refused_takeover(self) -> None:
+        with self.client.lease(self.name, ttl=600) as lease:
+            self.assertRaises(lockd.Invalid, self.client.take_lease, lease.ref, 0.001)
+        self.assertEqual(self.client.holders(self.name), [])
+
+    def test_release_after_a_takeover_does_nothing(self) -> None:
+        with self.client.lease(self.name, ttl=600) as lease:
+            taken = self.client.take_lease(lease.ref, 600)
+        self.assertTrue(self.client.check_token(self.name, taken.token))
+
+    def test_dropped_lease_is_forgotten(self) -> None:
+        grant = weakref.ref(self.client.lease(self.name, ttl=600)._grant)
+        self.client.holders(self.name)  # the client's thread has gone on
+        gc.collect()
+        self.assertIsNone(grant())
+
+    def test_dropped_lease_still_calls_back(self) -> None:
+        losses: queue.Queue[lockd.Lost] = queue.Queue()
+        self.client.lease(self.name, ttl=600).on_lost(losses.put)
+        self.client.holders(self.name)
+        gc.collect()
+        with suspended(600):
+            self.assertIn("ran out", str(losses.get(timeout=PATIENCE)))
+
+    def test_cancellation_at_the_time_limit_of_close_counts(self) -> None:
+        closing = threading.Semaphore(0)
+        closed: list[asyncio.Event] = []
+
+        async def close_at_cluster(_: Life) -> None:
+            """Takes a cancellation for its own time limit, as it does when both come in one turn."""
+            closed.append(asyncio.Event())
+            closing.release()
+            with contextlib.suppress(asyncio.CancelledError):
+                await closed[-1].wait()
+
+        def cancel() -> None:
+            worker.engine.calls.cancel()
+            for event in closed:
+                event.set()
+
+        worker = self.client._worker
+        with self.other.lock(self.name), mock.patch.object(Life, "close_at_cluster", close_at_cluster):
+            waiter = ThreadPoolExecutor().submit(self.client.lock, self.name, shared=True)
+            until(lambda: worker.engine.channel.life)
+            life = worker.engine.channel.life
+            assert life
+            worker.soon(lambda: life.end("lost"))
+            for _ in ("the end of the session", "the waiter"):
+                self.assertTrue(closing.acquire(timeout=PATIENCE))
+            worker.soon(cancel)
+        self.assertIsInstance(waiter.exception(PATIENCE), lockd.Closed)
