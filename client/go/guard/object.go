@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 )
@@ -150,6 +151,9 @@ func (o Object) send(ctx context.Context, method string, header http.Header, bod
 		o.Do = http.DefaultClient.Do
 	}
 	r, err := o.Do(request)
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		failed.URL = o.name()
+	}
 	if err != nil {
 		return response{}, err
 	}

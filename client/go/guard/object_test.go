@@ -51,3 +51,11 @@ func TestObjectTooLarge(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestObjectHidesTheSignatureWhenTheConnectionBreaks(t *testing.T) {
+	store := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	defer store.Close()
+	if _, err := (guard.Object{URL: store.URL + "/a?signature"}).Read(t.Context(), 1); err == nil || strings.Contains(err.Error(), "signature") {
+		t.Errorf("got %v", err)
+	}
+}
