@@ -30,6 +30,7 @@ tmp=$(mktemp -d)
 trap 'rm -rf --one-file-system "$tmp"' EXIT
 remote=$tmp/lockd.git
 git init --quiet --bare --initial-branch=main "$remote"
+git -C "$remote" config uploadpack.allowFilter true # pip clones with a filter; if a shallow repository ignores it, git 2.39 forks without end
 git -C "$remote" fetch --quiet --update-shallow --no-tags "$checkout" HEAD:main
 commit=$(git -C "$remote" rev-parse HEAD)
 files=$tmp/build/lockd_${VERSION}_linux_$arch
