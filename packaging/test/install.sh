@@ -28,10 +28,14 @@ checkout=$(git -C "$here" rev-parse --show-toplevel)
 arch=$(go env GOHOSTARCH)
 tmp=$(mktemp -d)
 trap 'rm -rf --one-file-system "$tmp"' EXIT
+
+# The repository gets the files of the last commit, but not its history, which may be shallow.
+# When pip clones a shallow repository, git 2.39 forks without end.
 remote=$tmp/lockd.git
-git init --quiet --bare --initial-branch=main "$remote"
-git -C "$remote" config uploadpack.allowFilter true # pip clones with a filter; if a shallow repository ignores it, git 2.39 forks without end
-git -C "$remote" fetch --quiet --update-shallow --no-tags "$checkout" HEAD:main
+git init --quiet --initial-branch=main "$remote"
+git -C "$checkout" archive HEAD | tar -x -C "$remote"
+git -C "$remote" add --force .
+git -C "$remote" -c user.name=test -c user.email=test@example.org commit --quiet --no-gpg-sign --message=test
 commit=$(git -C "$remote" rev-parse HEAD)
 files=$tmp/build/lockd_${VERSION}_linux_$arch
 PATH=$tmp/archive:$PATH
