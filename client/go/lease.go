@@ -212,7 +212,7 @@ func (l *Lease) Ref() LeaseRef { return l.ref }
 // Token returns the fencing token.
 func (l *Lease) Token() uint64 { return l.ref.Token }
 
-// Floor returns the token of the last exclusive grant; 0 if the lease was not acquired here.
+// Floor returns the lowest token held at the last grant; 0 if the lease was not acquired here.
 func (l *Lease) Floor() uint64 { return l.floor }
 
 // Previous returns how the hold before this one ended.

@@ -51,7 +51,7 @@ type NamedToken struct {
 type Check struct {
 	Validity Validity
 	Newest   uint64 // newest token of the name, 0 if it has none
-	Floor    uint64 // token of the last exclusive grant
+	Floor    uint64 // lowest token held at the last grant
 }
 
 // Person says who holds a lock, waits for it, or has a session, in its own words.
@@ -105,7 +105,7 @@ type LockInfo struct {
 	Fixed   bool // their number was changed by SetSlots
 	Held    int  // how many holds keep others out
 	Waiting int
-	Floor   uint64 // token of the last exclusive grant
+	Floor   uint64 // lowest token held at the last grant
 	Newest  uint64 // newest token
 	Last    Previous
 	Holders []Holder      // the first of them, by token

@@ -63,7 +63,7 @@ func (v Validity) String() string { return nameAt(int(v), "", "valid", "stale", 
 type Check struct {
 	Validity Validity // 1: valid, a living holder has it; 2: stale, others hold the lock; 3: free, nobody holds it
 	Newest   uint64   // newest token granted of the name, as far as it is known; 0 if there is no such lock
-	Floor    uint64   // token of the last exclusive grant
+	Floor    uint64   // lowest token held at the last grant
 }
 
 // Obstacle is what keeps a request for a lock from being granted.

@@ -97,7 +97,7 @@ type Lock struct {
 	Limit   uint32   // its slots; 0: a read-write lock
 	Held    uint64   // how many holds keep others out
 	Queue   uint64   // how many wait
-	Floor   uint64   // token of the last exclusive grant
+	Floor   uint64   // lowest token held at the last grant
 	Newest  uint64   // newest token
 	Last    Ending   // how the last hold that ended did so
 	Holders []Holder `wire:"1000"`     // the first of them, by token

@@ -59,7 +59,7 @@ export interface TokenCheck {
   validity: (typeof VALIDITIES)[number];
   /** The newest token of the lock, or 0 if the lock is not in use. */
   newest: number;
-  /** The token of the last exclusive grant. */
+  /** The lowest token held at the last grant. */
   floor: number;
 }
 
