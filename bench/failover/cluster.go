@@ -84,7 +84,7 @@ func (c *cluster) run(ctx context.Context, n *node) error {
 	if n.log != nil {
 		cmd.Stderr = n.log
 	}
-	p, err := rig.Launch(cmd)
+	p, err := rig.Launch(cmd, false)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", n.name, err)
 	}

@@ -31,6 +31,7 @@ type order struct {
 	Warmup    time.Duration
 	Window    time.Duration // measured
 	Profile   profile
+	Apart     bool // each process has a scheduling group of its own
 }
 
 // findings are what it found; each work sets the fields that it is about.
@@ -39,6 +40,7 @@ type findings struct {
 	CPU      time.Duration // of the servers, in the window
 	Own      time.Duration // CPU time of the clients, in the window
 	Others   time.Duration // CPU time of all that is not measured here, in the window
+	Switches int64         // of threads of the servers, in the window
 	P50, P99 time.Duration // of a pair
 	Grants   []uint64      // of each client, in the window
 	Tries    []try
@@ -89,7 +91,7 @@ func employ(ctx context.Context, o order) (_ *clients, first findings, err error
 	}
 	outRead, outWrite := io.Pipe()
 	cmd.Stdout = outWrite
-	p, err := rig.Launch(cmd)
+	p, err := rig.Launch(cmd, o.Apart)
 	if err != nil {
 		return nil, first, err
 	}

@@ -28,6 +28,7 @@ type cluster struct {
 	program string
 	dir     string // removed by close
 	nodes   []*node
+	apart   bool // each process has a scheduling group of its own
 }
 
 // build compiles the servers into dir, or finds them, and returns the programs by the names of their systems.
@@ -53,12 +54,12 @@ func build(ctx context.Context, picked []system, dir string) (map[string]string,
 func nodeName(i int) string { return fmt.Sprint("n", i+1) }
 
 // startCluster starts a fresh cluster and returns when it has a leader that all nodes know.
-func startCluster(ctx context.Context, s system, program, parent string, size int) (_ *cluster, err error) {
+func startCluster(ctx context.Context, s system, program, parent string, size int, apart bool) (_ *cluster, err error) {
 	dir, err := os.MkdirTemp(parent, "lockd-bench-")
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{system: s, program: program, dir: dir, nodes: make([]*node, size)}
+	c := &cluster{system: s, program: program, dir: dir, nodes: make([]*node, size), apart: apart}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.close())
@@ -88,7 +89,7 @@ func (c *cluster) start(ctx context.Context) error {
 		if n.process != nil {
 			continue
 		}
-		p, err := rig.Launch(exec.CommandContext(ctx, c.program, c.system.args(c.nodes, i)...))
+		p, err := rig.Launch(exec.CommandContext(ctx, c.program, c.system.args(c.nodes, i)...), c.apart)
 		if err != nil {
 			return fmt.Errorf("start %s: %w", n.name, err)
 		}

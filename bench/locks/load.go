@@ -185,12 +185,16 @@ func watch(ctx context.Context, o order, from, to time.Time) (f findings, err er
 	}
 	f.Window = time.Since(began)
 	after, err := useOf(o.Servers)
+	f.Switches = after.switches - before.switches
 	f.CPU, f.Own, f.Others = after.servers-before.servers, after.clients-before.clients, max(0, after.others-before.others)
 	return f, err
 }
 
-// use is CPU time.
-type use struct{ servers, clients, others time.Duration }
+// use is what was used so far: CPU time, and how often it went from thread to thread.
+type use struct {
+	servers, clients, others time.Duration
+	switches                 int64 // between the threads of the servers
+}
 
 // useOf returns what the servers have used so far, and what everything has used but them and this process.
 func useOf(servers []int) (u use, err error) {
@@ -198,6 +202,9 @@ func useOf(servers []int) (u use, err error) {
 		return u, err
 	}
 	if u.clients, err = rig.ProcessTime(os.Getpid()); err != nil {
+		return u, err
+	}
+	if u.switches, err = rig.Switches(servers...); err != nil {
 		return u, err
 	}
 	all, err := rig.MachineTime()

@@ -86,6 +86,7 @@ func parse(args []string) (p plan, out files, err error) {
 	sessions := flags.Int("sessions", 0, "sessions that only live")
 	locks := flags.Int("locks", 0, "locks that are held")
 	flags.DurationVar(&p.patience, "patience", 0, "how long to wait for an idle machine before each trial")
+	flags.BoolVar(&p.apart, "apart", false, "give each process a scheduling group of its own, as systemd and containers do")
 	flags.StringVar(&p.dir, "dir", "", "where data lies while it is needed; default the directory for temporary files")
 	flags.StringVar(&out.json, "json", "", "write everything measured to this file")
 	flags.StringVar(&out.growth, "growth", "", "measure instead how cost grows, in a quarter of an hour, and draw it into this file")

@@ -25,6 +25,7 @@ type plan struct {
 	limit    time.Duration // of one trial
 	dir      string
 	profile  profile
+	apart    bool // each process has a scheduling group of its own
 }
 
 // measurement is one trial of one system in one round.
@@ -93,12 +94,12 @@ func (p plan) once(ctx context.Context, round int, t trial, s system, program st
 	if err := rig.AwaitQuiet(ctx, p.patience); err != nil {
 		return nil, err
 	}
-	c, err := startCluster(ctx, s, program, p.dir, cmp.Or(t.size, nodes))
+	c, err := startCluster(ctx, s, program, p.dir, cmp.Or(t.size, nodes), p.apart)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
-	o := order{System: s.name, TTL: 15 * time.Second, Warmup: p.scale.Warmup, Window: p.scale.Window, Servers: c.pids()}
+	o := order{System: s.name, TTL: 15 * time.Second, Warmup: p.scale.Warmup, Window: p.scale.Window, Servers: c.pids(), Apart: p.apart}
 	o.Endpoints, o.Pprof = c.addresses()
 	if p.profile.Dir != "" && s.name == systems[0].name {
 		o.Profile = p.profile

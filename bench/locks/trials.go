@@ -54,7 +54,7 @@ func pairsTrial(clients int) func(context.Context, *cluster, scale, order) (figu
 		at := func(name string) string { return fmt.Sprint(name, clients) }
 		return figures{
 			at("rate"): found["rate"], at("p50-"): found["p50"], at("p99-"): found["p99"],
-			at("cpu"): found["cpu"], at("clients"): found["own"], at("others"): found["others"],
+			at("cpu"): found["cpu"], at("clients"): found["own"], at("others"): found["others"], at("switches"): found["switches"],
 		}, err
 	}
 }
@@ -69,7 +69,7 @@ func pairsOf(ctx context.Context, o order) (figures, error) {
 	pairs := total(f.Grants)
 	return figures{
 		"rate": pairs / f.Window.Seconds(), "p50": millis(f.P50), "p99": millis(f.P99),
-		"cpu": f.CPU.Seconds() / pairs * 1000, "own": f.Own.Seconds() / pairs * 1000, "others": f.Others.Seconds() / f.Window.Seconds(),
+		"cpu": f.CPU.Seconds() / pairs * 1000, "own": f.Own.Seconds() / pairs * 1000, "others": f.Others.Seconds() / f.Window.Seconds(), "switches": float64(f.Switches) / pairs,
 	}, nil
 }
 

@@ -2,8 +2,10 @@ package rig
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -126,4 +128,35 @@ func RefuseMemory(dir string) error {
 		return fmt.Errorf("%s is in memory, where a flush costs nothing: use -dir", dir)
 	}
 	return nil
+}
+
+// Switches returns how often the threads of the processes have given up a CPU or were taken from it. Threads that have ended are not in it.
+func Switches(pids ...int) (sum int64, err error) {
+	for _, pid := range pids {
+		files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid))
+		if err != nil {
+			return 0, err
+		}
+		for _, file := range files {
+			b, err := os.ReadFile(file)
+			if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
+				continue // the thread has ended
+			}
+			if err != nil {
+				return 0, err
+			}
+			for line := range strings.Lines(string(b)) {
+				name, value, _ := strings.Cut(line, ":")
+				if !strings.HasSuffix(name, "voluntary_ctxt_switches") {
+					continue
+				}
+				n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
+				if err != nil {
+					return 0, fmt.Errorf("%s: %w", file, err)
+				}
+				sum += n
+			}
+		}
+	}
+	return sum, nil
 }

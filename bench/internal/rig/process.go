@@ -21,15 +21,16 @@ type Process struct {
 }
 
 // Launch starts a command, which runs until it ends, Kill is called or its context ends. The end of what it says on its standard error
-// is kept, also if it is written elsewhere too.
-func Launch(cmd *exec.Cmd) (*Process, error) {
+// is kept, also if it is written elsewhere too. With apart it gets a session of its own, and so a share of the CPUs of its own where
+// /proc/sys/kernel/sched_autogroup_enabled is 1, as a service of systemd or a container has.
+func Launch(cmd *exec.Cmd, apart bool) (*Process, error) {
 	p := &Process{cmd: cmd, done: make(chan struct{})}
 	if cmd.Stderr == nil {
 		cmd.Stderr = &p.said
 	} else {
 		cmd.Stderr = io.MultiWriter(&p.said, cmd.Stderr)
 	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setsid: apart}
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}

@@ -44,7 +44,7 @@ func TestProcessesAreMeasured(t *testing.T) {
 }
 
 func TestProcessesEndWhenTheyAreKilled(t *testing.T) {
-	p, err := Launch(exec.CommandContext(t.Context(), "sleep", "60"))
+	p, err := Launch(exec.CommandContext(t.Context(), "sleep", "60"), false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +73,7 @@ func TestLastWordsAreKept(t *testing.T) {
 }
 
 func TestStoppedProcessesStandStill(t *testing.T) {
-	p, err := Launch(exec.CommandContext(t.Context(), "sleep", "60"))
+	p, err := Launch(exec.CommandContext(t.Context(), "sleep", "60"), false)
 	if err != nil {
 		t.Fatal(err)
 	}
