@@ -60,7 +60,8 @@ func showVersion(_ context.Context, c *call) error {
 	if c.json {
 		return c.printJSON(b)
 	}
-	_, err := fmt.Fprintf(c.out, "lockd %s (%s, %s)\n  commit   %s\n  formats  protocol %s, cluster version %s, data directory %s\n",
+	// One line, as scripts cut the version out of it.
+	_, err := fmt.Fprintf(c.out, "lockd %s (%s, %s) commit %s, protocol %s, cluster version %s, data directory %s\n",
 		b.Version, b.Go, b.Platform, orElse(b.Commit, "unknown"), b.Formats.Protocol, b.Formats.Cluster, b.Formats.DataDir)
 	return err
 }

@@ -57,7 +57,7 @@ step_build() {
 
 step_archive() {
 	tar -xzf "$files.tar.gz"
-	expect "lockd v$VERSION * commit   ${commit:0:12}*" lockd version
+	expect "lockd v$VERSION * commit ${commit:0:12}*" lockd version
 	gunzip man/man1/*
 	expect '' mandoc -T lint -W warning man/man1/*
 	expect "$(sha256sum lockd)" jq -r '.metadata.component.hashes[0].content + "  lockd"' "$files.cdx.json"
@@ -95,7 +95,7 @@ step_go_install() {
 		GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=url.file://$remote.insteadOf GIT_CONFIG_VALUE_0=https://$module \
 		go install ${short:+-n} -trimpath -gcflags=all=-dwarf=false "$module/cmd/lockd@latest" # these flags reuse the build of the release
 	if [[ ! $short ]]; then
-		expect "lockd v* commit   ${commit:0:12}*" ./lockd version
+		expect "lockd v* commit ${commit:0:12}*" ./lockd version
 		PATH=$PWD:$PATH isolated job.sh
 	fi
 }
