@@ -38,7 +38,7 @@ help: ## list the targets
 ## Style and rules.
 
 .PHONY: check
-check: format vet lint tidy rules portable api page ## format, vet, lint, go.mod, the house rules, released interfaces and the page
+check: format vet lint tidy rules portable api page clients ## format, vet, lint, go.mod, the house rules, released interfaces, the page and the clients
 
 .PHONY: format
 format: $(LINT) # what is not formatted is printed; `make fix` mends it
@@ -85,16 +85,17 @@ api: bin/apidiff ## compare the exported Go API with that of the released commit
 bin/apidiff: tools/go.mod tools/go.sum
 	$(GO) build -modfile=tools/go.mod -o $@ golang.org/x/exp/cmd/apidiff
 
-# The only tool that comes from npm. Nothing that is built needs it.
-TYPESCRIPT := typescript@7.1.2
+# with-npm runs $(1) if `npm ci` has installed the tools that package.json names.
+with-npm = if [ -d node_modules ]; then $(1); else echo '$@: scripts are not checked; run npm ci first'; [ "$${CI:-}" != true ]; fi
 
 .PHONY: page
-page: ## check the types in the scripts of the page, where there is npm
-	@if command -v npm >/dev/null; then \
-		echo 'tsc -p internal/page'; npm exec --yes --package=$(TYPESCRIPT) -- tsc -p internal/page; \
-	else \
-		echo 'there is no npm: the types in the scripts of the page are not checked'; \
-	fi
+page: ## check the types in the scripts of the page
+	@$(call with-npm,node_modules/.bin/tsc -p internal/page)
+
+.PHONY: clients
+clients: ## check types, lint and format of the Python and TypeScript clients
+	client/python/check.sh
+	@$(call with-npm,npm run --silent check)
 
 # The linter is pinned by tools/go.mod and built from source: no download of a binary, no version of somebody's machine.
 .PHONY: tools
@@ -106,6 +107,7 @@ $(LINT): tools/go.mod tools/go.sum
 .PHONY: manual
 manual: ## write the generated parts of docs/ and of the protocol anew, from the code
 	REWRITE=1 $(GO) test -count=1 -run '(Page|AreDocumented|Specification)$$' ./cmd/lockd ./lockd ./internal/metrics ./internal/wire
+	cd integrations && REWRITE=1 $(GO) test -count=1 -run 'Generated$$' ./kubernetes ./monitoring
 
 .PHONY: build
 build: ## compile everything, the tests included
@@ -120,7 +122,7 @@ test: ## all tests
 
 # One processor for each test: in Go 1.25 and 1.26 all timers of a bubble share one state of the detector, and two threads in it at
 # once end the process. The detector looks at the order of events, which one processor shows as well.
-UNRACED := internal/test/(lint|mutants|model|rolling|endurance|browser)|lockd/locktable|session|internal/(history|incarnation)|client/python|examples/.*
+UNRACED := internal/test/(lint|mutants|model|rolling|endurance|browser)|lockd/locktable|session|internal/(history|incarnation)|client/(python|typescript)|examples/.*
 .PHONY: race
 race: export CGO_ENABLED := 1
 race: ## the tests under the race detector, with few seeds; not those of code without goroutines, nor those that run other programs
