@@ -276,7 +276,7 @@ func (d *driver) consider(now time.Duration, sl *connection, n *wire.Nodes) {
 func (d *driver) fromWire(sl *connection, m wire.Message) clientcore.Message {
 	switch m := m.(type) {
 	case *wire.KeepAliveAnswer:
-		return clientcore.KeepAliveAnswer{Life: m.Life, Number: m.Number, Code: keepAliveVerdicts[m.Verdict], Cluster: m.Clock}
+		return clientcore.KeepAliveAnswer{Life: m.Life, Number: m.Number, Code: keepAliveVerdicts[m.Verdict], Cluster: m.Clock, Cycle: m.Cycle}
 	case *wire.Reply:
 		asked := sl.pending[m.ID]
 		delete(sl.pending, m.ID)

@@ -42,6 +42,7 @@ type KeepAliveAnswer struct {
 	Number  uint64
 	Code    Code // Done, Retry (not renewed, which is not expired) or SessionUnknown
 	Cluster time.Duration
+	Cycle   time.Duration // in which the node takes KeepAlives; 0: it gives no advice
 }
 
 // Request is one mutating request, the same in every repeat but for Acked, which may have grown.

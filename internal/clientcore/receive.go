@@ -118,6 +118,9 @@ func (c *Core) keepAliveAnswered(s ConnID, a KeepAliveAnswer) {
 		if ok {
 			c.took(c.now - k.at)
 		}
+		if ok && a.Number == c.validity.number {
+			c.align(a.Cycle)
+		}
 		switch {
 		case !ok:
 		case k.slot == c.links.primary:
@@ -126,6 +129,14 @@ func (c *Core) keepAliveAnswered(s ConnID, a KeepAliveAnswer) {
 			c.prefer(k.slot)
 		}
 	default: // not renewed, which is not expired: a later one may be
+	}
+}
+
+// align moves the next KeepAlive to the middle of a cycle of the node, which has just begun one. So the KeepAlives of all its clients arrive
+// together. It never moves to later, and by no more than a quarter of the wait.
+func (c *Core) align(cycle time.Duration) {
+	if wait := c.beatAt - c.now; cycle > 0 && cycle <= wait/4 {
+		c.beatAt -= (wait - cycle/2) % cycle
 	}
 }
 

@@ -9,6 +9,10 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
+// adviseFrom is the number of KeepAlives in one batch from which on their clients are advised to send the next ones together. To wake up for
+// a KeepAlive costs a node more than to answer it.
+const adviseFrom = 16
+
 // held are answers that wait for an entry to be applied.
 type held struct {
 	index   uint64
@@ -70,12 +74,16 @@ func (k *keepAlives) answered(over *link, m *wire.DigestAnswer) {
 		return
 	}
 	h := held{index: m.Index, asked: sent.sent, answers: make([]answer, 0, len(m.Confirmations))}
+	var cycle time.Duration
+	if len(m.Confirmations) >= adviseFrom {
+		cycle = digestEvery
+	}
 	for _, c := range m.Confirmations {
 		if known, ok := sent.keepAlives[c.Life]; ok && known.number == c.Number {
 			delete(sent.keepAlives, c.Life)
 			k.open--
 			h.answers = append(h.answers, answer{known.from, wire.KeepAliveAnswer{
-				Life: c.Life, Number: c.Number, Verdict: c.Verdict, Index: m.Index, Clock: m.Clock,
+				Life: c.Life, Number: c.Number, Verdict: c.Verdict, Index: m.Index, Clock: m.Clock, Cycle: cycle,
 			}})
 		}
 	}

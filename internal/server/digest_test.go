@@ -81,6 +81,9 @@ func TestDigests(t *testing.T) {
 				for range 51 {
 					a := next[*wire.KeepAliveAnswer](c)
 					answered[a.Life] = a.Number
+					if want := time.Duration(a.Number-1) * 100 * time.Millisecond; a.Cycle != want { // advice only for the batch of 50
+						t.Errorf("the answer to KeepAlive %d advises a cycle of %v, want %v", a.Number, a.Cycle, want)
+					}
 				}
 				c.quiet(time.Second)
 				if fmt.Sprint(sizes) != "[1 50]" {

@@ -56,4 +56,6 @@ type KeepAliveAnswer struct {
 	Verdict Verdict       // 1: renewed, 2: not renewed, 3: ended
 	Index   uint64        // read index of the round that confirmed it
 	Clock   time.Duration // cluster time
+
+	Cycle time.Duration `optional:"true"` // advice: send the next KeepAlive a whole number of cycles and a half after this answer; 0: none
 }
