@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/lockd/lockd/internal/socket"
 	"github.com/lockd/lockd/internal/wire"
 )
 
@@ -141,7 +142,7 @@ func (l *link) greet(ctx context.Context, d *directory) error {
 	if _, err := l.conn.Write(hello); err != nil {
 		return err
 	}
-	l.reader = wire.NewReader(l.conn, wire.FrameMax) // a Welcome that names many nodes is long
+	l.reader = wire.NewReader(socket.NewReader(l.conn), wire.FrameMax) // a Welcome that names many nodes is long
 	m, err := l.reader.Read()
 	if err != nil {
 		return err

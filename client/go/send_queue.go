@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/socket"
 	"github.com/lockd/lockd/internal/wire"
 )
 
@@ -25,7 +26,16 @@ var errFull = errors.New("the node does not read: too much is waiting to be sent
 
 // directWriter is a connection that can take what it has room for without waiting, be it nothing.
 type directWriter interface {
-	WritePrompt(b []byte) (n int, err error)
+	TryWrite(b []byte) (n int, err error)
+}
+
+// directOf returns how to write to a connection without waiting, nil if there is no way to.
+func directOf(conn net.Conn) directWriter {
+	if w := socket.NewWriter(conn); w != nil {
+		return w
+	}
+	w, _ := conn.(directWriter)
+	return w
 }
 
 // sendQueue holds the frames that a connection is to send, so that who sends never waits for the network. KeepAlives go first.
@@ -77,7 +87,7 @@ func (q *sendQueue) flush(crowd bool) {
 		if b == nil {
 			return
 		}
-		n, err := q.quick.WritePrompt(b)
+		n, err := q.quick.TryWrite(b)
 		if q.wrote(b, n, err); n < len(b) {
 			break
 		}

@@ -19,7 +19,7 @@ type narrow struct {
 	sent   bytes.Buffer
 }
 
-func (c *narrow) WritePrompt(b []byte) (int, error) {
+func (c *narrow) TryWrite(b []byte) (int, error) {
 	if f := c.during; f != nil {
 		c.during = nil
 		f()

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"io"
 	"time"
 
 	"github.com/lockd/lockd/internal/wire"
@@ -9,6 +10,7 @@ import (
 // source is what the Reader of a stream reads: the connection, with the deadline of what is awaited.
 type source struct {
 	s     *stream
+	conn  io.Reader
 	idle  time.Duration // without a frame, after which the connection is closed; 0: never
 	hello bool          // Hello has been accepted: its deadline is over
 	timed bool          // the deadline of the present frame is set
@@ -29,7 +31,7 @@ func (s *source) Read(p []byte) (int, error) {
 	if left { // looked at behind the deadline: finish sets another one
 		return 0, errLeft
 	}
-	return s.s.net.Read(p)
+	return s.conn.Read(p)
 }
 
 // arm sets the deadline for the rest of a frame once, and one for the time between frames now and then.

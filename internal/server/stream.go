@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/socket"
 	"github.com/lockd/lockd/internal/wire"
 )
 
@@ -40,7 +41,7 @@ func (e *closeError) Error() string { return e.code.String() + ": " + e.text }
 // Urgent frames overtake bulk, and no others: among themselves both keep their order.
 type stream struct {
 	net    net.Conn
-	direct *directWriter // nil: to write may block
+	direct *socket.Writer // nil: to write may block
 	in     *wire.Reader
 	source source
 	limits *Limits
@@ -73,8 +74,8 @@ type stream struct {
 
 // newStream returns a stream that counts in memory, unless that is nil.
 func newStream(c net.Conn, workers *workers, limits *Limits, buffers *buffers) *stream {
-	s := &stream{net: c, workers: workers, direct: newDirectWriter(c), limits: limits, buffers: buffers, done: make(chan struct{})}
-	s.source.s, s.source.idle, s.run = s, limits.IdleTimeout, s.write
+	s := &stream{net: c, workers: workers, direct: socket.NewWriter(c), limits: limits, buffers: buffers, done: make(chan struct{})}
+	s.source, s.run = source{s: s, conn: socket.NewReader(c), idle: limits.IdleTimeout}, s.write
 	s.in = wire.NewReader(&s.source, wire.HelloMax)
 	return s
 }
@@ -264,7 +265,7 @@ func (s *stream) attend() {
 		if piece = s.advance(piece); len(piece) == 0 {
 			return
 		}
-		n, err := s.direct.write(piece)
+		n, err := s.direct.TryWrite(piece)
 		if err != nil {
 			s.giveUp(err)
 			return

@@ -59,8 +59,8 @@ func (c *conn) Write(b []byte) (int, error) {
 	}
 }
 
-// WritePrompt writes as much of b as there is room for, and waits for nothing: what a TCP socket offers through its descriptor.
-func (c *conn) WritePrompt(b []byte) (n int, err error) {
+// TryWrite writes as much of b as there is room for, and waits for nothing: what a TCP socket offers through its descriptor.
+func (c *conn) TryWrite(b []byte) (n int, err error) {
 	if isClosed(c.writing.passed()) {
 		return 0, c.error("write", os.ErrDeadlineExceeded)
 	}
