@@ -18,8 +18,8 @@
 // writes whatever is queued with one system call. Queues are bounded in messages and bytes. When the log queue is full
 // the newest message is dropped, since what is queued before it is still an unbroken prefix that the follower can use;
 // when the urgent queue is full the oldest half is dropped, since newer heartbeats and votes supersede older ones. A lane
-// without a connection keeps a little for the moment it has one. Send only queues: writing from Send itself when the
-// lane is idle was measured to save about a tenth of a round trip, and would put the system call into the sender's loop.
+// without a connection keeps a little for the moment it has one. Without TLS, Send itself writes a small batch to
+// an idle connection, as far as the socket takes it at once: that costs less than to wake the goroutine.
 //
 // # Snapshots
 //
@@ -35,6 +35,6 @@
 // # Concurrency
 //
 // A Transport has one goroutine that accepts, one for each accepted connection, two for each peer it sends to. Close
-// returns when all have ended. No mutex is held during I/O, so everything works in a testing/synctest bubble with an
+// returns when all have ended. No mutex is held while I/O waits, so everything works in a testing/synctest bubble with an
 // injected Listener and Dial.
 package tcp

@@ -187,6 +187,7 @@ type link struct {
 	net.Conn
 	socket net.Conn
 	turn   chan struct{}
+	rest   []byte // of a batch that the socket took in part: the next turn writes it first
 
 	mu    sync.Mutex // guards the field below
 	cause error
@@ -235,7 +236,22 @@ func (k *link) send(b []byte, patience time.Duration) error {
 	}
 	defer func() { <-k.turn }()
 	_ = k.SetWriteDeadline(time.Now().Add(patience))
+	if err := k.writeRest(); err != nil {
+		return err
+	}
 	_, err := k.Conn.Write(b)
+	return err
+}
+
+// writeRest completes the last batch. The caller has the turn.
+func (k *link) writeRest() error {
+	if k.rest == nil {
+		return nil
+	}
+	n, err := k.Conn.Write(k.rest)
+	if k.rest = k.rest[n:]; len(k.rest) == 0 {
+		k.rest = nil
+	}
 	return err
 }
 

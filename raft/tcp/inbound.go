@@ -9,6 +9,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/lockd/lockd/internal/socket"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -40,7 +41,7 @@ func (c *inbound) dismiss(cause error) {
 func (t *Transport) accept(ctx context.Context) {
 	const minPause, maxPause = 5 * time.Millisecond, time.Second
 	for pause := minPause; ; {
-		socket, err := t.listener.Accept()
+		conn, err := t.listener.Accept()
 		if err != nil {
 			if ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 				return
@@ -58,23 +59,23 @@ func (t *Transport) accept(ctx context.Context) {
 		pause = minPause
 		select {
 		case t.handshakes <- struct{}{}:
-			t.wg.Go(func() { t.serve(ctx, socket) })
+			t.wg.Go(func() { t.serve(ctx, conn) })
 		default:
-			t.logRefusal(ctx, socket, hello{}, refuse(CodeBusy, "%d handshakes are going on", maxHandshakes))
-			_ = socket.Close()
+			t.logRefusal(ctx, conn, hello{}, refuse(CodeBusy, "%d handshakes are going on", maxHandshakes))
+			_ = conn.Close()
 		}
 	}
 }
 
 // serve talks to whoever dialed us, until the connection or ctx ends.
-func (t *Transport) serve(ctx context.Context, socket net.Conn) {
-	k := newLink(socket)
+func (t *Transport) serve(ctx context.Context, conn net.Conn) {
+	k := newLink(conn)
 	stop := context.AfterFunc(ctx, func() { k.fail(ErrClosed) })
 	defer stop()
 	defer k.fail(nil)
-	tuneSocket(socket, t.o.Limits.Write)
+	tuneSocket(conn, t.o.Limits.Write)
 	if t.o.TLS != nil {
-		k.Conn = tls.Server(socket, t.o.TLS)
+		k.Conn = tls.Server(conn, t.o.TLS)
 	}
 	_ = k.SetDeadline(time.Now().Add(t.o.Limits.Handshake))
 	c, h, err := t.meet(ctx, k)
@@ -85,7 +86,7 @@ func (t *Transport) serve(ctx context.Context, socket net.Conn) {
 			refusal = refuse(CodeBad, "%v", err)
 		}
 		if ctx.Err() == nil {
-			t.logRefusal(ctx, socket, h, refusal)
+			t.logRefusal(ctx, conn, h, refusal)
 			linger(k)
 		}
 		return
@@ -101,7 +102,7 @@ func (t *Transport) serve(ctx context.Context, socket net.Conn) {
 		linger(k)
 	case forAsk:
 		if err := t.answerAsk(ctx, k, h); err != nil && ctx.Err() == nil {
-			t.log.Warn("a question was not answered", "remote", socket.RemoteAddr().String(), "from", h.from.String(), "error", err.Error())
+			t.log.Warn("a question was not answered", "remote", conn.RemoteAddr().String(), "from", h.from.String(), "error", err.Error())
 		}
 		<-t.asks
 		linger(k)
@@ -125,11 +126,11 @@ func linger(k *link) {
 	_, _ = io.CopyN(io.Discard, k, lingerBytes)
 }
 
-func (t *Transport) logRefusal(ctx context.Context, socket net.Conn, h hello, r *RefusedError) {
+func (t *Transport) logRefusal(ctx context.Context, conn net.Conn, h hello, r *RefusedError) {
 	t.stats.refusals.Add(1)
 	if hushed, ok := t.refusals.allow(r.Code, time.Now()); ok {
 		t.log.Log(ctx, r.Code.level(), "refused a connection", "address", t.addressOf(h.from), "peer", h.from.String(),
-			"remote", socket.RemoteAddr().String(), "code", int(r.Code), "reason", r.Reason, "more_like_this", hushed)
+			"remote", conn.RemoteAddr().String(), "code", int(r.Code), "reason", r.Reason, "more_like_this", hushed)
 	}
 }
 
@@ -344,7 +345,7 @@ func (t *Transport) listen(ctx context.Context, c *inbound) {
 // deliver reads messages and hands over together what has arrived together.
 func (t *Transport) deliver(c *inbound) error {
 	handler := t.started()
-	r := newFrameReader(c, readBuffer, maxFrameBytes)
+	r := newFrameReader(socket.NewReader(c.Conn), readBuffer, maxFrameBytes)
 	var batch []raft.Message
 	var offset int64
 	for {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
-	"net"
 	"sync"
 	"syscall"
 	"time"
@@ -40,16 +39,14 @@ type lane struct {
 	// The fields below belong to run.
 	random *rand.Rand
 	hush   limiter
-	batch  []raft.Message
-	out    batchWriter
 
-	mu        sync.Mutex // guards the fields below
-	connected bool
-	urgent    queue
-	logs      queue
+	mu     sync.Mutex // guards the fields below
+	sender *sender    // nil without a connection
+	urgent queue
+	logs   queue
 }
 
-// push queues messages for the peer.
+// push queues messages for the peer, and writes them if that is quick.
 func (l *lane) push(ms []raft.Message) {
 	var droppedLog, droppedUrgent int
 	l.mu.Lock()
@@ -63,6 +60,7 @@ func (l *lane) push(ms []raft.Message) {
 			droppedLog += l.pushLog(m)
 		}
 	}
+	s := l.sender
 	l.mu.Unlock()
 	if droppedLog > 0 {
 		l.t.stats.droppedLog.Add(uint64(droppedLog))
@@ -70,12 +68,14 @@ func (l *lane) push(ms []raft.Message) {
 	if droppedUrgent > 0 {
 		l.t.stats.droppedUrgent.Add(uint64(droppedUrgent))
 	}
-	signal(l.wake)
+	if s == nil || !s.tryWrite() {
+		signal(l.wake)
+	}
 }
 
 func (l *lane) pushUrgent(m *raft.Message) (dropped int) {
 	limit := l.t.o.Limits.UrgentMessages
-	if !l.connected {
+	if l.sender == nil {
 		limit = min(limit, idleMessages)
 	}
 	if l.urgent.len() >= limit {
@@ -88,7 +88,7 @@ func (l *lane) pushUrgent(m *raft.Message) (dropped int) {
 
 func (l *lane) pushLog(m *raft.Message) (dropped int) {
 	messages, bytes := l.t.o.Limits.LogMessages, l.t.o.Limits.LogBytes
-	if !l.connected {
+	if l.sender == nil {
 		messages, bytes = min(messages, idleMessages), min(bytes, idleBytes)
 	}
 	size := messageBytes(m)
@@ -99,10 +99,14 @@ func (l *lane) pushLog(m *raft.Message) (dropped int) {
 	return 0
 }
 
-// take moves what is to be written next into batch, urgent messages first.
-func (l *lane) take(batch []raft.Message) []raft.Message {
+// take moves what is to be written next into batch, urgent messages first. It moves nothing if limit bytes or more are queued. The second
+// result says whether the queues are empty now.
+func (l *lane) take(batch []raft.Message, limit int) (_ []raft.Message, all bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.urgent.bytes+l.logs.bytes >= limit {
+		return batch, false
+	}
 	for bytes := 0; len(batch) < flushMessage && bytes < flushBytes; {
 		q := &l.urgent
 		if q.len() == 0 {
@@ -114,16 +118,16 @@ func (l *lane) take(batch []raft.Message) []raft.Message {
 		m, size := q.pop()
 		batch, bytes = append(batch, m), bytes+size
 	}
-	return batch
+	return batch, l.urgent.len()+l.logs.len() == 0
 }
 
-// setConnected switches between the limits. What is queued of log traffic dies with a connection: the peer's process
+// setSender switches between the limits. What is queued of log traffic dies with a connection: the peer's process
 // may have ended, and the leader has to ask again where its log ends.
-func (l *lane) setConnected(connected bool) {
+func (l *lane) setSender(s *sender) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.connected = connected
-	if !connected {
+	l.sender = s
+	if s == nil {
 		l.t.stats.droppedLog.Add(uint64(l.logs.len()))
 		l.logs.dropOldest(l.logs.len())
 		if extra := l.urgent.len() - idleMessages; extra > 0 {
@@ -212,15 +216,16 @@ func (l *lane) carry(ctx context.Context, k *link) {
 	defer stop()
 	l.log.Info("connected to peer")
 	l.hush = limiter{}
-	l.setConnected(true)
+	s := newSender(l, k)
+	l.setSender(s)
 	gone := make(chan struct{})
 	go func() {
 		defer close(gone)
 		k.fail(l.watch(k))
 	}()
-	k.fail(l.write(k, gone))
+	k.fail(s.run(gone))
 	<-gone
-	l.setConnected(false)
+	l.setSender(nil)
 	cause := k.failure()
 	if ctx.Err() != nil {
 		return
@@ -251,88 +256,6 @@ func (l *lane) watch(k *link) error {
 			l.log.Error("peer sent what nobody sends this way", "frame_type", int(f.kind))
 			return errFrame
 		}
-	}
-}
-
-// write is the only one to send messages on k; its result is nil when the connection ended otherwise.
-func (l *lane) write(k *link, gone <-chan struct{}) error {
-	for {
-		l.batch = l.take(l.batch[:0])
-		if len(l.batch) == 0 {
-			select {
-			case <-l.wake:
-				continue
-			case <-gone:
-				return nil
-			}
-		}
-		for i := range l.batch {
-			if err := l.out.add(&l.batch[i]); err != nil {
-				l.log.Error("dropped a message that cannot be sent", "error", err.Error())
-			}
-		}
-		n := len(l.batch)
-		clear(l.batch)
-		if err := l.out.flush(k, l.t.o.Limits.Write); err != nil {
-			return err
-		}
-		l.t.stats.sent.Add(uint64(n))
-	}
-}
-
-// batchWriter encodes messages into one buffer and writes it at once. Large entries are not copied: one writev gathers
-// them from where they lie.
-type batchWriter struct {
-	buf  []byte
-	cut  int         // buf up to here is in vec
-	vec  net.Buffers // pieces of buf and entries
-	rest net.Buffers // what WriteTo eats
-}
-
-const keepBytes = 1 << 20 // of a buffer between batches
-
-func (w *batchWriter) add(m *raft.Message) error {
-	if n := messageBytes(m); n > maxFrameBytes {
-		return errors.New("raft/tcp: message is too large for a frame")
-	}
-	a, ok := m.Body.(raft.Append)
-	if !ok {
-		b, err := appendMessage(w.buf, m)
-		w.buf = b
-		return err
-	}
-	w.buf = appendAppend(w.buf, m.Term, &a)
-	for _, e := range a.Entries {
-		if e.Size() < largeEntry {
-			w.buf = append(w.buf, e.Bytes()...)
-			continue
-		}
-		w.vec = append(w.vec, w.buf[w.cut:len(w.buf):len(w.buf)], e.Bytes())
-		w.cut = len(w.buf)
-	}
-	return nil
-}
-
-func (w *batchWriter) flush(k *link, patience time.Duration) error {
-	defer w.reset()
-	k.turn <- struct{}{}
-	defer func() { <-k.turn }()
-	_ = k.SetWriteDeadline(time.Now().Add(patience))
-	if len(w.vec) == 0 {
-		_, err := k.Conn.Write(w.buf)
-		return err
-	}
-	w.vec = append(w.vec, w.buf[w.cut:])
-	w.rest = w.vec
-	_, err := w.rest.WriteTo(k.Conn)
-	return err
-}
-
-func (w *batchWriter) reset() {
-	clear(w.vec)
-	w.vec, w.rest, w.cut, w.buf = w.vec[:0], nil, 0, w.buf[:0]
-	if cap(w.buf) > keepBytes {
-		w.buf = nil
 	}
 }
 

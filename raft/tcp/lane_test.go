@@ -74,13 +74,13 @@ func TestTrap58LogTrafficIsDroppedFirst(t *testing.T) {
 
 // TestUrgentQueueKeepsTheNewest: a peer that was stopped for long gets what matters now, not what mattered then.
 func TestUrgentQueueKeepsTheNewest(t *testing.T) {
-	l := &lane{t: &Transport{o: Options{Self: peerA}}, wake: make(chan struct{}, 1), connected: true}
+	l := &lane{t: &Transport{o: Options{Self: peerA}}, wake: make(chan struct{}, 1), sender: &sender{}}
 	l.t.o.Limits = Limits{LogMessages: 10, LogBytes: 10, UrgentMessages: 100}
 	const sent = 10_000
 	for round := range uint64(sent) {
 		l.push([]raft.Message{{From: peerA, To: peerB, Body: raft.Heartbeat{Round: round}}})
 	}
-	got := l.take(nil)
+	got, _ := l.take(nil, flushBytes)
 	if len(got) < 50 || len(got) > 100 {
 		t.Fatalf("%d messages are kept, want 50 to 100", len(got))
 	}
