@@ -51,7 +51,8 @@ type Node struct {
 	opt    NodeOptions
 	start  time.Time
 	inbox  inbox
-	engine *Engine // owned by the loop
+	engine *Engine
+	idle   chan *turns // has them while no turn is in progress
 	events eventQueue
 
 	disk, apply, read lane
@@ -77,7 +78,7 @@ func Start(o NodeOptions) (*Node, error) {
 	if o.Core.FirstRound == 0 {
 		o.Core.FirstRound = rand.Uint64() >> 1
 	}
-	n := &Node{opt: o, start: time.Now(), stop: make(chan struct{}), done: make(chan struct{})}
+	n := &Node{opt: o, start: time.Now(), idle: make(chan *turns, 1), stop: make(chan struct{}), done: make(chan struct{})}
 	n.inbox.wake = make(chan struct{}, 1)
 	n.engine, err = NewEngine(0, o.Core, o.Engine, state, o.Machine.Mark())
 	if err != nil {
@@ -137,7 +138,7 @@ func (n *Node) Propose(ctx context.Context, p Proposal) (Result, error) {
 
 // Waiter is told what became of a proposal that was submitted.
 type Waiter interface {
-	// Proposed is called once, with what Propose would have returned. The node's loop calls it, so it must not block: it hands on
+	// Proposed is called once, with what Propose would have returned. The node waits for it, so it must not block: it hands on
 	// what it is told.
 	Proposed(r Result, err error)
 }

@@ -2,7 +2,9 @@ package raft_test
 
 import (
 	"maps"
+	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -106,4 +108,81 @@ func TestProposalsDoNotWaitForADiskThatStandsStill(t *testing.T) {
 		close(disk.gate)
 		c.close()
 	})
+}
+
+const writeTime = time.Millisecond
+
+// steadyDisk takes writeTime for each write, and counts them.
+type steadyDisk struct {
+	raft.Storage
+
+	writes *atomic.Int64
+}
+
+func (d steadyDisk) Write(ws []raft.Write) error {
+	d.writes.Add(1)
+	<-time.After(writeTime)
+	return d.Storage.Write(ws)
+}
+
+// proposeInLoops lets callers propose 200 times each, with a pause before each proposal. It returns the mean size of a batch, and the mean
+// time to an answer in units of writeTime.
+func proposeInLoops(t *testing.T, callers int, pause func(*rand.Rand) time.Duration) (batch, latency float64) {
+	t.Helper()
+	const each = 200
+	var writes, waited atomic.Int64
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.members[0].storage = func(s raft.Storage) raft.Storage { return steadyDisk{s, &writes} }
+		c.startAll()
+		m := c.leader()
+		mustPropose(t, m, "first")
+		writes.Store(0)
+		var wg sync.WaitGroup
+		for i := range callers {
+			wg.Go(func() {
+				random := rand.New(rand.NewPCG(1, uint64(i)))
+				for range each {
+					time.Sleep(pause(random))
+					began := time.Now()
+					if _, err := m.node.Propose(t.Context(), raft.Proposal{Data: []byte("x")}); err != nil {
+						t.Error(err)
+					}
+					waited.Add(int64(time.Since(began)))
+				}
+			})
+		}
+		wg.Wait()
+		c.close()
+	})
+	all := float64(callers * each)
+	return all / float64(writes.Load()), float64(waited.Load()) / float64(writeTime) / all
+}
+
+func shortPause(r *rand.Rand) time.Duration { return time.Duration(r.Int64N(int64(writeTime / 4))) }
+
+func TestCallerAloneWaitsForNobody(t *testing.T) {
+	if _, latency := proposeInLoops(t, 1, shortPause); latency != 1 {
+		t.Errorf("a proposal takes as long as %.2f writes, want 1", latency)
+	}
+}
+
+// Without the wait, callers fall into two groups that take turns.
+func TestCallersWhoProposeAgainShareOneWrite(t *testing.T) {
+	if batch, latency := proposeInLoops(t, 16, shortPause); batch < 15 || latency > 1.25 {
+		t.Errorf("%.1f of 16 callers share a write, and each waits for %.2f writes; want at least 15, and at most 1.25", batch, latency)
+	}
+}
+
+// Behind a disk that is always busy a proposal waits for 1.5 writes in any case.
+func TestRandomCallersHardlyWait(t *testing.T) {
+	const callers = 100
+	for _, perWrite := range []float64{0.1, 0.5, 1, 2, 5} {
+		pause := func(r *rand.Rand) time.Duration {
+			return time.Duration(r.ExpFloat64() * callers / perWrite * float64(writeTime))
+		}
+		if _, latency := proposeInLoops(t, callers, pause); latency > 1.75 {
+			t.Errorf("at %v proposals in the time of a write, each waits for %.2f writes, want at most 1.75", perWrite, latency)
+		}
+	}
 }

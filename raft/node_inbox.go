@@ -12,22 +12,23 @@ const (
 	maxGathered       = 1 << 20 // bytes of proposals that wait for each other
 )
 
-// inbox gathers what comes in for the loop; the loop takes all of it at once.
+// inbox gathers what comes in for the loop; a turn takes all of it at once, but proposals may stay to form a batch.
 type inbox struct {
 	wake chan struct{} // has room for one
 
-	mu     sync.Mutex // guards the fields below
-	closed bool
-	next   inputs
-	bytes  int // of next.proposals
+	mu        sync.Mutex // guards the fields below
+	closed    bool
+	next      inputs
+	proposals []*Request
+	bytes     int // of proposals
+	enough    int // the first proposal wakes the loop, and the one that makes so many
 }
 
 // inputs are what one turn of the loop takes in.
 type inputs struct {
-	messages  []Message
-	proposals []*Request
-	reads     []*Request
-	calls     []call
+	messages []Message
+	reads    []*Request
+	calls    []call
 }
 
 // call is code for the loop to run. If the node closes first, drop is called instead, unless it is nil.
@@ -56,15 +57,18 @@ func (b *inbox) receive(ms []Message) {
 func (b *inbox) propose(r *Request) error {
 	b.mu.Lock()
 	err := b.accepts()
-	if err == nil && len(b.next.proposals) >= maxInboxProposals && !r.Proposal.Own {
+	if err == nil && len(b.proposals) >= maxInboxProposals && !r.Proposal.Own {
 		err = ErrBusy
 	}
 	if err == nil {
-		b.next.proposals = append(b.next.proposals, r)
+		b.proposals = append(b.proposals, r)
 		b.bytes += len(r.Proposal.Data)
 	}
+	wake := len(b.proposals) == 1 || len(b.proposals) == b.enough || b.bytes >= maxGathered
 	b.mu.Unlock()
-	b.signal()
+	if wake {
+		b.signal()
+	}
 	return err
 }
 
@@ -81,13 +85,18 @@ func (b *inbox) read(r *Request) error {
 
 // call lets the loop run c. On an error neither of its functions is called.
 func (b *inbox) call(c call) error {
+	defer b.signal()
+	return b.add(c)
+}
+
+// add is call without waking the loop.
+func (b *inbox) add(c call) error {
 	b.mu.Lock()
+	defer b.mu.Unlock()
 	err := b.accepts()
 	if err == nil {
 		b.next.calls = append(b.next.calls, c)
 	}
-	b.mu.Unlock()
-	b.signal()
 	return err
 }
 
@@ -106,36 +115,36 @@ func (b *inbox) signal() {
 	}
 }
 
-// take swaps what has gathered for the emptied lists of the turn before. Proposals stay if they are to gather more; but no more than
-// so many bytes of them.
-func (b *inbox) take(old inputs, gather bool) inputs {
+// take swaps what has gathered for the emptied lists of the turn before.
+func (b *inbox) take(old inputs) inputs {
 	clear(old.messages)
-	clear(old.proposals)
 	clear(old.reads)
 	clear(old.calls)
 	b.mu.Lock()
+	defer b.mu.Unlock()
 	in := b.next
-	b.next = inputs{old.messages[:0], old.proposals[:0], old.reads[:0], old.calls[:0]}
-	if gather && b.bytes < maxGathered {
-		b.next.proposals, in.proposals = in.proposals, b.next.proposals
-	} else {
-		b.bytes = 0
-	}
-	b.mu.Unlock()
+	b.next = inputs{old.messages[:0], old.reads[:0], old.calls[:0]}
 	return in
+}
+
+// waiting returns the number and the size of the proposals, and asks for a wake-up when there are enough.
+func (b *inbox) waiting(enough int) (proposals, bytes int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.enough = enough
+	return len(b.proposals), b.bytes
 }
 
 // takeProposals is take for the proposals alone.
 func (b *inbox) takeProposals(old []*Request) []*Request {
-	clear(old)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	list := b.next.proposals
-	b.next.proposals, b.bytes = old[:0], 0
+	list := b.proposals
+	b.proposals, b.bytes = old[:0], 0
 	return list
 }
 
-// close refuses all that comes later and returns what was not taken.
+// close refuses all that comes later and returns the inputs that were not taken.
 func (b *inbox) close() inputs {
 	b.mu.Lock()
 	defer b.mu.Unlock()

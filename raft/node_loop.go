@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"runtime"
 	"time"
 )
@@ -11,49 +12,81 @@ import (
 // slowWrite is when a write to the log is worth telling.
 const slowWrite = 500 * time.Millisecond
 
-// loop owns the engine; ctx ends the streams it starts. It runs no code of the user's but
-// Waiter.Proposed, and never waits for anything but its inbox and the time.
+// turns is the state between two turns of the engine. It belongs to the goroutine that has taken it out of Node.idle, and so does the engine.
+type turns struct {
+	in        inputs
+	proposals []*Request
+	batch     batcher
+	timer     *time.Timer
+	armed     time.Duration // when timer fires
+}
+
+// loop takes a turn whenever there is input or a deadline; ctx ends the streams that turns start.
 func (n *Node) loop(ctx context.Context) {
 	defer close(n.done)
 	defer n.shut()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	var in inputs
-	var armed time.Duration // when timer fires
+	t := &turns{timer: timer}
 	for n.engine.fatal == nil {
+		busy := n.engine.unanswered() > 0
+		n.idle <- t
 		select {
 		case <-n.stop:
+			<-n.idle
 			return
 		case <-n.inbox.wake:
 		case <-timer.C:
 		}
-		if n.engine.busy() {
+		if busy {
 			runtime.Gosched() // those who were just answered are about to propose again: one batch instead of many
 		}
-		gather := n.engine.gathers(n.now())
-		in = n.inbox.take(in, gather)
-		now := n.now() // after the messages were taken: none of them may count as later than it came
-		n.feed(in, now)
-		if gather && !n.engine.gathers(now) {
-			in.proposals = n.inbox.takeProposals(in.proposals)
-			n.propose(in.proposals, now)
-		}
-		if now >= n.engine.Deadline() {
-			n.engine.Wake(now)
-		}
-		n.do(ctx, n.engine.Turn(now))
-		if gather && !n.engine.gathers(now) {
-			n.inbox.signal() // leadership is over, and nothing else may wake who waits to hear that
-		}
-		if due := n.engine.Deadline(); due < armed || now >= armed {
-			armed = min(due, now+time.Hour)
-			timer.Reset(armed - now)
-		}
+		n.turn(ctx, <-n.idle)
 	}
 	err := n.engine.fatal
 	n.err.Store(&err)
 	n.events.failed(err)
 	n.cancel(err)
+}
+
+// finish is report for the jobs that every entry needs. If no turn is in progress, the lane takes one itself instead of waking the loop.
+func (n *Node) finish(ctx context.Context, f func(*Engine, time.Duration)) {
+	select {
+	case t := <-n.idle:
+		_ = n.inbox.add(call{run: f}) // only the loop closes the inbox, and then keeps t
+		if n.turn(ctx, t); n.engine.fatal != nil {
+			n.inbox.signal()
+		}
+		n.idle <- t
+	default:
+		n.report(f)
+	}
+}
+
+// turn passes the inbox to the engine and hands out the work. It runs no code of the user's but Waiter.Proposed, and never waits.
+func (n *Node) turn(ctx context.Context, t *turns) {
+	if n.engine.fatal != nil {
+		return
+	}
+	t.in = n.inbox.take(t.in)
+	now := n.now() // after the messages were taken: none of them may count as later than it came
+	unanswered := n.engine.unanswered()
+	n.feed(t.in, now)
+	if unanswered > 0 && n.engine.unanswered() == 0 {
+		waiting, _ := n.inbox.waiting(t.batch.want)
+		t.batch.answered(now, waiting+unanswered)
+	}
+	if now >= n.batchDue(t, now) {
+		n.propose(t, now)
+	}
+	if now >= n.engine.Deadline() {
+		n.engine.Wake(now)
+	}
+	n.do(ctx, n.engine.Turn(now))
+	if due := min(n.engine.Deadline(), n.batchDue(t, now)); due < t.armed || now >= t.armed {
+		t.armed = min(due, now+time.Hour)
+		t.timer.Reset(t.armed - now)
+	}
 }
 
 func (n *Node) now() time.Duration { return time.Since(n.start) }
@@ -63,15 +96,31 @@ func (n *Node) feed(in inputs, now time.Duration) {
 	for _, c := range in.calls {
 		c.run(n.engine, now)
 	}
-	n.propose(in.proposals, now)
 	for _, r := range in.reads {
 		n.engine.Read(now, r)
 	}
 }
 
-func (n *Node) propose(list []*Request, now time.Duration) {
-	for _, r := range list {
+// batchDue returns when the proposals in the inbox go to the engine.
+func (n *Node) batchDue(t *turns, now time.Duration) time.Duration {
+	waiting, bytes := n.inbox.waiting(t.batch.want)
+	switch {
+	case waiting == 0:
+		return math.MaxInt64
+	case bytes >= maxGathered || n.engine.at.Role != Leader:
+		return now
+	}
+	return max(t.batch.due(now, waiting), n.engine.diskDue())
+}
+
+func (n *Node) propose(t *turns, now time.Duration) {
+	t.proposals = n.inbox.takeProposals(t.proposals)
+	for _, r := range t.proposals {
 		n.engine.Propose(now, r)
+	}
+	clear(t.proposals)
+	if n.engine.unanswered() > 0 {
+		t.batch.begin(now)
 	}
 }
 
@@ -82,13 +131,13 @@ func (n *Node) do(ctx context.Context, w Work) {
 	}
 	switch {
 	case len(w.Write) > 0:
-		n.disk.jobs <- func() { n.write(w.Write, w.Idle) }
+		n.disk.jobs <- func() { n.write(ctx, w.Write, w.Idle) }
 	case w.Compact > 0:
 		n.disk.jobs <- func() { n.compact(w.Compact) }
 	}
 	switch {
 	case w.Apply.Last > 0:
-		n.apply.jobs <- func() { n.applyEntries(w.Apply) }
+		n.apply.jobs <- func() { n.applyEntries(ctx, w.Apply) }
 	case w.Install != nil:
 		n.apply.jobs <- func() { n.commitInstall(w.Install) }
 	}
@@ -123,7 +172,7 @@ func (n *Node) answer(done []*Request) {
 func (n *Node) shut() {
 	closed := n.closedBy(ErrClosed)
 	in := n.inbox.close()
-	for _, r := range append(in.proposals, in.reads...) {
+	for _, r := range append(n.inbox.takeProposals(nil), in.reads...) {
 		r.Err = closed
 		n.answer([]*Request{r})
 	}
@@ -142,7 +191,7 @@ func (n *Node) shut() {
 	n.read.close()
 }
 
-func (n *Node) write(ws []Write, idle bool) {
+func (n *Node) write(ctx context.Context, ws []Write, idle bool) {
 	var err error
 	if !idle {
 		began := time.Now()
@@ -166,7 +215,7 @@ func (n *Node) write(ws []Write, idle bool) {
 	if n.refused {
 		durable = n.opt.Machine.Mark().Index // what the machine no longer needs can make room
 	}
-	n.report(func(e *Engine, now time.Duration) {
+	n.finish(ctx, func(e *Engine, now time.Duration) {
 		e.Durable(durable)
 		e.WriteDone(now, err)
 	})
@@ -180,7 +229,7 @@ func (n *Node) compact(upTo Index) {
 // report tells the loop; a node that has closed needs to know nothing.
 func (n *Node) report(f func(*Engine, time.Duration)) { _ = n.inbox.call(call{run: f}) }
 
-func (n *Node) applyEntries(job ApplyJob) {
+func (n *Node) applyEntries(ctx context.Context, job ApplyJob) {
 	entries := job.Entries
 	if entries == nil {
 		var err error
@@ -200,7 +249,7 @@ func (n *Node) applyEntries(job ApplyJob) {
 		return
 	}
 	durable := n.opt.Machine.Mark().Index
-	n.report(func(e *Engine, _ time.Duration) {
+	n.finish(ctx, func(e *Engine, _ time.Duration) {
 		e.Durable(durable)
 		e.ApplyDone(entries, batch.Results)
 	})

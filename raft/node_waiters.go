@@ -78,19 +78,18 @@ func (e *Engine) abandon(reason error) ([]*Request, Installation) {
 	return append(e.waiters.queue, reads...), made
 }
 
-// busy reports whether proposals are on their way.
-func (e *Engine) busy() bool { return len(e.waiters.queue) > 0 }
+// unanswered returns how many proposals are in the log and have no answer yet.
+func (e *Engine) unanswered() int { return len(e.waiters.queue) }
 
-// gathers reports whether proposals had better wait for the disk: what comes until it is free shares its next write, and one message
+// diskDue returns until when proposals had better wait for the disk: what comes until it is free shares its next write, and one message
 // to each peer, and is hardly applied later, as what is not on this node's disk is not applied here. A disk that takes long is not
-// waited for: the peers can write meanwhile. With a fixed delay instead, a client that is alone would wait for nothing.
-func (e *Engine) gathers(now time.Duration) bool {
+// waited for: the peers can write meanwhile.
+func (e *Engine) diskDue() time.Duration {
 	const most = 20 * time.Millisecond
-	if !e.diskBusy || e.at.Role != Leader {
-		return false
+	if began, writing := e.core.log.oldestWrite(); writing && e.diskBusy {
+		return began + most
 	}
-	began, writing := e.core.log.oldestWrite()
-	return writing && now < began+most
+	return 0
 }
 
 // waiters are the requests whose entries are in the log, in its order.

@@ -56,7 +56,7 @@ const (
 	pauseFactor       = 3    // a leader that was silent and came back may be silent for so many times as long
 	pauseMemory       = 60   // in units of ElectionTimeout
 
-	newsDelay = 200 * time.Microsecond // how long a commit waits for an Append to carry its news
+	newsDelay = time.Millisecond // how long a commit waits for an Append to carry its news
 )
 
 func (o Options) withDefaults() (Options, error) {
