@@ -3,6 +3,7 @@ package server_test
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,15 +11,10 @@ import (
 	"github.com/lockd/lockd/internal/wire"
 )
 
-// placeOf returns where in the log, from a place on, the command stands that names a lock.
-func (w *world) placeOf(name string, from int) int {
+// placeOf returns how many commands the leader was given before the first one that names a lock. The log of these tests does not keep that order.
+func (w *world) placeOf(name string) int {
 	return get(w, func() int {
-		for i, data := range w.entries[from:] {
-			if bytes.Contains(data, []byte(name)) {
-				return i
-			}
-		}
-		return -1
+		return slices.IndexFunc(w.nodes[0].data, func(data []byte) bool { return bytes.Contains(data, []byte(name)) })
 	})
 }
 
@@ -26,14 +22,14 @@ func (w *world) placeOf(name string, from int) int {
 func (w *world) beforeModest(modest *client, life wire.Life) int {
 	w.t.Helper()
 	synctest.Wait()
+	opened := get(w, func() int { return len(w.entries) })
 	modest.send(modest.acquire(life, 1, 0, "modest"))
 	synctest.Wait()
-	before := get(w, func() int { return len(w.entries) })
 	w.set(func() { w.nodes[0].stuck = false })
 	if o := modest.reply(); o.Code != wire.Granted {
 		w.t.Errorf("%+v", o)
 	}
-	return w.placeOf("modest", before)
+	return w.placeOf("modest") - opened
 }
 
 // One connection with very much under way makes others wait for a little of it, on the leader and on another node.
