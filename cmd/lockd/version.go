@@ -61,7 +61,7 @@ func showVersion(_ context.Context, c *call) error {
 		return c.printJSON(b)
 	}
 	// One line, as scripts cut the version out of it.
-	_, err := fmt.Fprintf(c.out, "lockd %s (%s, %s) commit %s, protocol %s, cluster version %s, data directory %s\n",
+	_, err := fmt.Fprintf(c.out, "lockd %s (%s, %s) commit %.12s, formats %s/%s/%s\n",
 		b.Version, b.Go, b.Platform, orElse(b.Commit, "unknown"), b.Formats.Protocol, b.Formats.Cluster, b.Formats.DataDir)
 	return err
 }

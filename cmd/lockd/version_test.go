@@ -26,7 +26,7 @@ func TestDescribeBuild(t *testing.T) {
 }
 
 func TestVersionText(t *testing.T) {
-	want := regexp.MustCompile(`^lockd \S+ \(.+\) commit \w+, protocol 1\S*, cluster version 1-\d+, data directory 1\S*\n$`)
+	want := regexp.MustCompile(`^lockd \S+ \(.+\) commit \w+, formats 1\S*/1-\d+/1\S*\n$`)
 	if out, errs, _ := runHere(t, "--version"); !want.MatchString(out) {
 		t.Errorf("got %q, %s", out, errs)
 	}
