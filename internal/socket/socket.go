@@ -75,7 +75,11 @@ func (w *Writer) TryWrite(b []byte) (int, error) {
 	return w.n, os.NewSyscallError("write", w.err)
 }
 
-type reader struct{ call }
+type reader struct {
+	call
+
+	conn net.Conn
+}
 
 // NewReader returns a reader that behaves like c, deadlines included. One goroutine uses it at a time.
 func NewReader(c net.Conn) io.Reader {
@@ -83,7 +87,7 @@ func NewReader(c net.Conn) io.Reader {
 	if raw == nil {
 		return c
 	}
-	r := &reader{call{raw: raw}}
+	r := &reader{call{raw: raw}, c}
 	r.try = func(fd uintptr) bool { return r.do(read, fd) }
 	return r
 }
@@ -94,9 +98,9 @@ func (r *reader) Read(b []byte) (int, error) {
 	r.b = nil
 	switch {
 	case err != nil:
-		return 0, err
+		return r.conn.Read(b) // closed, or past its deadline: it fails in its own words
 	case r.err != nil:
-		return 0, &net.OpError{Op: "read", Net: "tcp", Err: r.err}
+		return 0, &net.OpError{Op: "read", Net: "tcp", Source: r.conn.LocalAddr(), Addr: r.conn.RemoteAddr(), Err: os.NewSyscallError("read", r.err)}
 	case r.n == 0 && len(b) > 0:
 		return 0, io.EOF
 	}

@@ -27,7 +27,7 @@ func connect(t *testing.T) (near net.Conn, far *net.TCPConn) {
 	t.Helper()
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	must(t, err)
-	defer listener.Close()
+	defer func() { _ = listener.Close() }()
 	near, err = new(net.Dialer).DialContext(t.Context(), "tcp", listener.Addr().String())
 	must(t, err)
 	far, err = listener.AcceptTCP()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"net"
+	"os"
 	"slices"
 	"time"
 
@@ -72,8 +73,11 @@ func (s *sender) tryWrite() bool {
 	if len(s.out.buf) == 0 {
 		return all
 	}
-	// After an error run tries again with a new deadline, and ends the connection if it fails too.
-	if n, _ := s.direct.TryWrite(s.out.buf); n < len(s.out.buf) {
+	n, err := s.direct.TryWrite(s.out.buf)
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) { // run sets a new deadline
+		s.link.blame(err)
+	}
+	if n < len(s.out.buf) {
 		s.link.rest = slices.Clone(s.out.buf[n:])
 		return false
 	}

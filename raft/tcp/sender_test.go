@@ -17,7 +17,7 @@ func loopback(t *testing.T) (near, far net.Conn) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer listener.Close()
+	defer func() { _ = listener.Close() }()
 	if near, err = new(net.Dialer).DialContext(t.Context(), "tcp", listener.Addr().String()); err == nil {
 		far, err = listener.Accept()
 	}
