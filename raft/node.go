@@ -53,6 +53,7 @@ type Node struct {
 	inbox  inbox
 	engine *Engine
 	idle   chan *turns // has them while no turn is in progress
+	busy   atomic.Bool // proposals were unanswered after the last turn
 	events eventQueue
 
 	disk, apply, read lane

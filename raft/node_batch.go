@@ -13,7 +13,8 @@ const (
 //
 // A caller that gets an answer often proposes again at once. So proposals wait until the last batch is answered, and then until as many
 // new ones have come as it had, but no longer than twice the time it took. A caller that is alone never waits. When waits run out, because callers come
-// at random or peers are far away, more and more batches go without one.
+// at random or peers are far away, more and more batches go without one. But callers that come at random and fill a batch in time cannot
+// be told from those who propose again: they wait too, and the nodes do less work.
 type batcher struct {
 	began  time.Duration // of the last batch
 	want   int           // so many proposals end the wait

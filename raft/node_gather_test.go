@@ -112,16 +112,15 @@ func TestProposalsDoNotWaitForADiskThatStandsStill(t *testing.T) {
 
 const writeTime = time.Millisecond
 
-// steadyDisk takes writeTime for each write, and counts them.
-type steadyDisk struct {
+// hookedDisk calls before ahead of each write.
+type hookedDisk struct {
 	raft.Storage
 
-	writes *atomic.Int64
+	before func()
 }
 
-func (d steadyDisk) Write(ws []raft.Write) error {
-	d.writes.Add(1)
-	<-time.After(writeTime)
+func (d hookedDisk) Write(ws []raft.Write) error {
+	d.before()
 	return d.Storage.Write(ws)
 }
 
@@ -133,7 +132,8 @@ func proposeInLoops(t *testing.T, callers int, pause func(*rand.Rand) time.Durat
 	var writes, waited atomic.Int64
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.members[0].storage = func(s raft.Storage) raft.Storage { return steadyDisk{s, &writes} }
+		write := func() { writes.Add(1); time.Sleep(writeTime) }
+		c.members[0].storage = func(s raft.Storage) raft.Storage { return hookedDisk{s, write} }
 		c.startAll()
 		m := c.leader()
 		mustPropose(t, m, "first")
@@ -174,15 +174,15 @@ func TestCallersWhoProposeAgainShareOneWrite(t *testing.T) {
 	}
 }
 
-// Behind a disk that is always busy a proposal waits for 1.5 writes in any case.
-func TestRandomCallersHardlyWait(t *testing.T) {
-	const callers = 100
-	for _, perWrite := range []float64{0.1, 0.5, 1, 2, 5} {
+// Behind a disk that is always busy a proposal waits for 1.5 writes in any case. The worst rate is one that just fills a batch in time.
+func TestRandomCallersWaitLittle(t *testing.T) {
+	for perWrite, most := range map[float64]float64{0.1: 1.15, 1: 1.55, 5: 1.75, 14: 2.5, 40: 1.75} {
+		callers := 20 + 10*perWrite
 		pause := func(r *rand.Rand) time.Duration {
 			return time.Duration(r.ExpFloat64() * callers / perWrite * float64(writeTime))
 		}
-		if _, latency := proposeInLoops(t, callers, pause); latency > 1.75 {
-			t.Errorf("at %v proposals in the time of a write, each waits for %.2f writes, want at most 1.75", perWrite, latency)
+		if _, latency := proposeInLoops(t, int(callers), pause); latency > most {
+			t.Errorf("at %v proposals in the time of a write, each waits for %.2f writes, want at most %v", perWrite, latency, most)
 		}
 	}
 }

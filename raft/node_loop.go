@@ -29,16 +29,17 @@ func (n *Node) loop(ctx context.Context) {
 	defer timer.Stop()
 	t := &turns{timer: timer}
 	for n.engine.fatal == nil {
-		busy := n.engine.unanswered() > 0
 		n.idle <- t
 		select {
 		case <-n.stop:
-			<-n.idle
-			return
+			if <-n.idle; n.engine.fatal == nil {
+				return
+			}
+			continue // a lane's turn has failed first
 		case <-n.inbox.wake:
 		case <-timer.C:
 		}
-		if busy {
+		if n.busy.Load() {
 			runtime.Gosched() // those who were just answered are about to propose again: one batch instead of many
 		}
 		n.turn(ctx, <-n.idle)
@@ -83,6 +84,7 @@ func (n *Node) turn(ctx context.Context, t *turns) {
 		n.engine.Wake(now)
 	}
 	n.do(ctx, n.engine.Turn(now))
+	n.busy.Store(n.engine.unanswered() > 0)
 	if due := min(n.engine.Deadline(), n.batchDue(t, now)); due < t.armed || now >= t.armed {
 		t.armed = min(due, now+time.Hour)
 		t.timer.Reset(t.armed - now)
