@@ -40,7 +40,7 @@ func rows(s scale) []row {
 		{"p50-64", "p50 of a pair there, ms", none, false, 0, 2},
 		{"p99-64", "p99 of a pair there, ms", "≤ 10", false, 10, 2},
 		{"cpu64", "server CPU s per 1,000 pairs there", "≤ 0.10, goal 0.05", false, 0.10, 3},
-		{"switches64", "switches of the servers' threads for a pair there", none, false, 0, 2},
+		{"switches64", "context switches of the servers for a pair there", none, false, 0, 2},
 		{"clients64", "client CPU s per 1,000 pairs there", none, false, 0, 3},
 		{"others64", "CPUs that others used meanwhile", none, false, 0, 1},
 		{"hand-overs16", "hand-overs/s of one lock, 16 waiters", "≥ 1,800, goal 2,500", true, 1800, 0},
@@ -118,7 +118,7 @@ func (r report) printRow(w io.Writer, row row, picked []system) {
 		fmt.Fprintf(&cells, " **%.*f**%s | %.*f to %.*f |", row.digits, rig.Median(list), mark, row.digits, list[0], row.digits, list[len(list)-1])
 	}
 	if measured {
-		fmt.Fprintf(w, "| %s | %s |%s %s |\n", row.what, row.goal, &cells, r.ratio(row, picked))
+		fmt.Fprintf(w, "| %s | %s |%s %s |\n", row.what, row.goal, &cells, r.ratios(row, picked))
 	}
 }
 
@@ -134,13 +134,20 @@ func (r row) mark(figure float64) string {
 	}
 }
 
-// ratio tells how many times better ours is than the other.
-func (r report) ratio(row row, picked []system) string {
-	const others = 2
-	if len(picked) != others || picked[0].name != systems[0].name {
+// ratios tells how many times better ours is than each of the others.
+func (r report) ratios(row row, picked []system) string {
+	if picked[0].name != systems[0].name {
 		return ""
 	}
-	ours, theirs := r.of(picked[0].name, row.key), r.of(picked[1].name, row.key)
+	var list []string
+	for _, other := range picked[1:] {
+		list = append(list, r.ratio(row, other))
+	}
+	return strings.Join(list, ", ")
+}
+
+func (r report) ratio(row row, other system) string {
+	ours, theirs := r.of(systems[0].name, row.key), r.of(other.name, row.key)
 	var a, b []float64
 	for round := range r.Rounds + 1 {
 		x, has := ours[round]
