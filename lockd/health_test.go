@@ -48,3 +48,20 @@ func TestHealth(t *testing.T) {
 		}
 	})
 }
+
+// A new leader counts the silence of each member from its election. That must not make a dead member look healthy.
+func TestNewLeaderCallsNoDeadMemberHealthy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.StartBubble(t, 3)
+		time.Sleep(5 * time.Second)
+		h, err := c.Server(0).Health(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		lost := slices.IndexFunc(h.Servers, func(s lockd.ServerHealth) bool { return s.Name == h.Leader })
+		c.Crash(lost)
+		if h, err = c.Server((lost + 1) % 3).Health(t.Context()); err != nil || h.Healthy != 2 || h.Servers[lost].Fit {
+			t.Errorf("the first report after the leader's death: %+v, %v", h, err)
+		}
+	})
+}

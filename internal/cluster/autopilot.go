@@ -66,13 +66,17 @@ func (w *autopilot) turn(ctx context.Context, now time.Time) error {
 	if err != nil || s.Role != raft.Leader || !s.Ready || s.Config.Joint() || !s.Transfer.IsZero() {
 		return err
 	}
-	if s.Term != w.leader {
+	first := s.Term != w.leader
+	if first {
 		w.leader, w.since, w.seen = s.Term, now, map[raft.PeerID]*observation{}
 	}
 	members := w.n.members()
 	servers := w.observe(now, s, members)
 	advice := membership.Advise(w.n.Policy, now.Sub(w.since), servers)
-	w.n.findings.set(s.Term, servers, members, w.n.relays(s.Config), advice)
+	// A new leader counts silence from its election, so a dead member looks healthy until the second turn.
+	if !first || !slices.ContainsFunc(s.Peers, func(p raft.PeerStatus) bool { return p.Match == 0 }) {
+		w.n.findings.set(s.Term, servers, members, w.n.relays(s.Config), advice)
+	}
 	if one, err := w.changeAddress(ctx, s); one || err != nil {
 		return err
 	}

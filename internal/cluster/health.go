@@ -77,7 +77,7 @@ func (f *findings) server(s membership.Server, p membership.Policy) peers.Server
 }
 
 // healthWait is how long a request for the health waits for a leader that knows it: after an election that takes a moment.
-const healthWait = 1500 * time.Millisecond
+const healthWait = 2 * time.Second
 
 // Health returns how the nodes of the cluster are, as its leader sees them.
 func (n *Node) Health(ctx context.Context) (*peers.ClusterHealth, error) {
