@@ -131,9 +131,7 @@ func newVolume(t *testing.T, c *cluster) {
 	c.stop(lost.Name, syscall.SIGKILL)
 	delete(c.claims, "data-"+lost.Name)
 	c.reconcile()
-	if c.awaitHealthy().Servers[0].ID == lost.ID {
-		t.Error("the empty pod votes as the member that was lost")
-	}
+	c.awaitHealthy(lost.ID)
 	c.evict(c.names()[1]) // the majority needs the new member now
 	c.findLease(lost.Name)
 

@@ -62,7 +62,7 @@ func (c *cluster) evict(name string) {
 	equal(c.t, "exit code of "+name, c.stop(name, syscall.SIGTERM), 0)
 }
 
-// rollOut scales the set, and then replaces its old pods from the last to the first. It does not wait for minReadySeconds.
+// rollOut scales the set, and then replaces its old pods from the last to the first. It ignores the delays of probes.
 func (c *cluster) rollOut(next *manifests, evict func(name string)) {
 	c.t.Helper()
 	old := c.names()
@@ -90,8 +90,9 @@ func (c *cluster) lockd(pod, command string) string {
 	return out
 }
 
-// awaitHealthy waits until each pod is a healthy voter, and the cluster has no other member.
-func (c *cluster) awaitHealthy() (h peers.ClusterHealth) {
+// awaitHealthy waits until each pod is a healthy voter, and the cluster has no other member. A member still looks healthy for a
+// second after its death, so the caller names the ids of those that must be gone.
+func (c *cluster) awaitHealthy(gone ...string) (h peers.ClusterHealth) {
 	c.t.Helper()
 	c.await(func() error {
 		out, err := c.try(c.names()[0], "cluster health -o json")
@@ -99,6 +100,9 @@ func (c *cluster) awaitHealthy() (h peers.ClusterHealth) {
 			return err
 		}
 		check.OK(c.t, json.Unmarshal([]byte(out), &h))
+		if slices.ContainsFunc(h.Servers, func(s peers.ServerHealth) bool { return slices.Contains(gone, s.ID) }) {
+			return fmt.Errorf("want no member with an id of %v: %s", gone, out)
+		}
 		if n := len(c.names()); h.Healthy != n || len(h.Servers) != n {
 			return fmt.Errorf("want %d voters: %s", n, out)
 		}
