@@ -11,10 +11,10 @@ import (
 )
 
 // startChild runs a program with the standard streams of this one.
-func startChild(path string, argv, env []string) (*child, error) {
-	tree, err := proctree.Start(proctree.Command{Path: path, Args: argv, Env: env})
+func startChild(what proctree.Command) (*child, error) {
+	tree, err := proctree.Start(what)
 	if err != nil {
-		return nil, notStarted(argv[0], err)
+		return nil, notStarted(what.Args[0], err)
 	}
 	return &child{processes: tree, events: tree.Events, pid: tree.PID, terminal: -1}, nil
 }

@@ -13,8 +13,8 @@ import (
 )
 
 // startChild runs a program with the standard streams of this one. What went wrong has the exit code that shells use for it.
-func startChild(path string, argv, env []string) (*child, error) {
-	what, terminal := proctree.Command{Path: path, Args: argv, Env: env}, -1
+func startChild(what proctree.Command) (*child, error) {
+	terminal := -1
 	for _, f := range []*os.File{os.Stdout, os.Stdin} { // a pager reads the terminal though its standard input is something else
 		if fd := int(f.Fd()); foreground(fd) {
 			what.Terminal, terminal = f, fd
@@ -22,7 +22,7 @@ func startChild(path string, argv, env []string) (*child, error) {
 	}
 	tree, err := proctree.Start(what)
 	if err != nil {
-		return nil, notStarted(argv[0], err)
+		return nil, notStarted(what.Args[0], err)
 	}
 	if terminal >= 0 {
 		signal.Ignore(syscall.SIGTTOU) // this program is in the background of its terminal now

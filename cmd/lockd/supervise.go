@@ -66,7 +66,7 @@ type ended struct {
 
 // run runs the command to its end.
 func (s *supervisor) run(path string, argv, env []string) (ended, error) {
-	c, err := startChild(path, argv, env)
+	c, err := startChild(proctree.Command{Path: path, Args: argv, Env: env, Deadline: s.deadline(s.hold.ValidUntil())})
 	if err != nil {
 		return ended{}, err
 	}
@@ -128,8 +128,13 @@ func (s *supervisor) check() time.Duration {
 	return max(min(left-s.stopTime, left/4), time.Millisecond)
 }
 
+// deadline returns when to kill a command whose lock is valid until then.
+func (s *supervisor) deadline(until time.Time) time.Time {
+	return until.Add(-min(killLead, s.stopTime/2))
+}
+
 func (s *supervisor) killBefore(until time.Time) {
-	if at := until.Add(-min(killLead, s.stopTime/2)); !at.Equal(s.killAt) {
+	if at := s.deadline(until); !at.Equal(s.killAt) {
 		s.killAt = at
 		s.child.KillIn(time.Until(at))
 	}

@@ -3,6 +3,7 @@ package proctree
 import (
 	"os"
 	"syscall"
+	"time"
 )
 
 // Command is a program to run with the standard streams of this one.
@@ -11,6 +12,10 @@ type Command struct {
 	Args     []string // with the name of the program as the first of them
 	Env      []string
 	Terminal *os.File // the standard input or output, if that is a terminal that the command is to have
+
+	// Deadline is the first time at which everything is killed, see Tree.KillIn; zero: none. It holds even if this program is stopped
+	// before Start returns.
+	Deadline time.Time
 }
 
 // What is a kind of Event.

@@ -27,6 +27,9 @@ func Start(c Command) (*Tree, error) {
 	t := &Tree{Events: events, PID: process.Pid, process: process}
 	t.kill = time.AfterFunc(time.Hour, t.Kill)
 	t.kill.Stop()
+	if !c.Deadline.IsZero() {
+		t.KillIn(time.Until(c.Deadline))
+	}
 	go func() {
 		defer close(events)
 		e := Event{What: Ended, Code: 1}

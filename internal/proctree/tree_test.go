@@ -34,13 +34,13 @@ func TestMain(m *testing.M) {
 	if text == "" {
 		os.Exit(m.Run())
 	}
+	stop := make(chan os.Signal, 1)
+	signal.Notify(stop, syscall.SIGTERM)
 	tree, err := proctree.Start(proctree.Command{Path: "/bin/sh", Args: []string{"sh", "-c", text}, Env: os.Environ()})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	stop := make(chan os.Signal, 1)
-	signal.Notify(stop, syscall.SIGTERM)
 	for {
 		select {
 		case e := <-tree.Events:
@@ -198,6 +198,17 @@ func TestKillIn(t *testing.T) {
 	tree.KillIn(time.Hour)
 	tree.KillIn(time.Millisecond)
 	gone(t, lines)
+	if e := next(t, tree.Events); e.Code != 128+9 {
+		t.Errorf("%+v", e)
+	}
+}
+
+// The deadline needs no order after the start: the program may be stopped before it can give one.
+func TestDeadline(t *testing.T) {
+	tree, err := proctree.Start(proctree.Command{Path: "/bin/sh", Args: []string{"sh", "-c", "sleep 10"}, Env: os.Environ(), Deadline: time.Now()})
+	if err != nil {
+		t.Fatal(err)
+	}
 	if e := next(t, tree.Events); e.Code != 128+9 {
 		t.Errorf("%+v", e)
 	}

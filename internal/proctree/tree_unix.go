@@ -67,6 +67,10 @@ func startGuardian(c Command) (*Tree, error) {
 	if err != nil {
 		return nil, err
 	}
+	t := &Tree{orders: ours}
+	if !c.Deadline.IsZero() {
+		t.KillIn(time.Until(c.Deadline))
+	}
 	adoptOrphans() // should the guardian be killed, they are ours
 	attr := &os.ProcAttr{Env: c.Env, Files: []*os.File{os.Stdin, os.Stdout, os.Stderr}, Sys: &syscall.SysProcAttr{Setpgid: true}}
 	wakeWithoutParent(attr.Sys)
@@ -74,13 +78,13 @@ func startGuardian(c Command) (*Tree, error) {
 	if c.Terminal != nil {
 		terminal = int(c.Terminal.Fd())
 	}
-	process, err := os.StartProcess(program, append([]string{guardianName, strconv.Itoa(theirs), strconv.Itoa(terminal), c.Path}, c.Args...), attr)
+	t.guardian, err = os.StartProcess(program, append([]string{guardianName, strconv.Itoa(theirs), strconv.Itoa(terminal), c.Path}, c.Args...), attr)
 	_ = syscall.Close(theirs)
 	if err != nil {
 		_ = ours.Close()
 		return nil, err
 	}
-	return &Tree{guardian: process, orders: ours}, nil
+	return t, nil
 }
 
 // connection returns two ends of a connection. Theirs is inherited by the next program that is started, under the same number: the
@@ -142,7 +146,15 @@ func (t *Tree) stayAwake() {
 }
 
 // KillIn ends everything after a time, unless it is called again before that. So everything ends too when this program hangs or is stopped.
-func (t *Tree) KillIn(d time.Duration) { t.order(orderKillIn, int(max(d, 0).Milliseconds())) }
+func (t *Tree) KillIn(d time.Duration) {
+	// It writes once and never waits: a guardian that is stopped with the command does not read. A short write deadline would not do,
+	// because it can pass before the write begins.
+	if raw, err := t.orders.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) {
+			_, _ = syscall.Write(int(fd), fmt.Appendf(nil, orderLine, orderKillIn, max(d, 0).Milliseconds()))
+		})
+	}
+}
 
 // Leave lets what the command has left behind go on without a guardian.
 func (t *Tree) Leave() { t.order(orderLeave, 0) }
@@ -154,14 +166,9 @@ const (
 
 // order tells the guardian what to do. One that does not listen is killed, and watch does the rest.
 func (t *Tree) order(what string, n int) {
-	limit := answerTime
-	if what == orderKillIn {
-		limit = time.Millisecond // it is repeated: what is stopped together with the command need not hear it
-	} else {
-		_ = t.guardian.Signal(syscall.SIGCONT)
-	}
-	_ = t.orders.SetWriteDeadline(time.Now().Add(limit))
-	if _, err := fmt.Fprintf(t.orders, orderLine, what, n); errors.Is(err, os.ErrDeadlineExceeded) && what != orderKillIn {
+	_ = t.guardian.Signal(syscall.SIGCONT)
+	_ = t.orders.SetWriteDeadline(time.Now().Add(answerTime))
+	if _, err := fmt.Fprintf(t.orders, orderLine, what, n); errors.Is(err, os.ErrDeadlineExceeded) {
 		_ = t.guardian.Kill()
 	}
 }
