@@ -137,7 +137,11 @@ function search() {
 	else location.hash = address;
 }
 
-addEventListener('hashchange', () => { moved = true; go(); });
+addEventListener('hashchange', () => {
+	if (document.activeElement !== find) clearTimeout(typing); // a late search would lead away from the link that was clicked
+	moved = true;
+	go();
+});
 addEventListener('keydown', (e) => {
 	if (e.key !== '/' || e.ctrlKey || e.metaKey || e.altKey || /** @type {Element} */ (e.target).closest('input, select, dialog')) return;
 	e.preventDefault();

@@ -37,6 +37,7 @@ func TestBreak(t *testing.T) {
 	p.awaitText("h1", "All is well")
 	p.shortcut("/")
 	p.press("jobs/ni")
+	p.awaitText("h1", "jobs/ni")
 	p.awaitText("tbody a", "jobs/nightly")
 	p.click("tbody a")
 	p.awaitText("#holders ~ table", "holder")
