@@ -99,7 +99,8 @@ func (c *Cluster) start(with []func(i int, c *lockd.Config)) {
 	c.WaitReady()
 }
 
-// reserve listens on a free port, so that nobody else takes it before the node starts.
+// reserve listens on a free port, so that nobody else takes it before the node starts. A connection to the port stays open until the test
+// ends: the system then gives the port to nobody else while the node is down.
 func (n *node) reserve(t testing.TB) string {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -108,6 +109,15 @@ func (n *node) reserve(t testing.TB) string {
 	}
 	address := l.Addr().String()
 	n.listeners[address] = l
+	dialed, err := new(net.Dialer).DialContext(t.Context(), "tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	accepted, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = errors.Join(dialed.Close(), accepted.Close()) })
 	return address
 }
 
