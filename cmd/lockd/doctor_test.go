@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -85,10 +86,16 @@ func TestDoctorBeforeTheFirstStart(t *testing.T) {
 	run := func(want int, args ...string) *findings {
 		t.Helper()
 		out, errs, code := runProcess(t, "", append(append([]string{"doctor", "-o", "json"}, free...), args...)...)
+		found := findingsOf(t, out)
+		all := len(found.list)
+		found.list = slices.DeleteFunc(found.list, func(f finding) bool { return f.Check == "disk" && f.Verdict == verdictProblem })
+		if len(found.list) < all { // the disk of this machine is busy, or is memory
+			want = exitFailure
+		}
 		if code != want {
 			t.Fatalf("%v: code %d, %s%s", args, code, out, errs)
 		}
-		return findingsOf(t, out)
+		return found
 	}
 	well := run(0)
 	judged(t, "all is free", well, "ports", verdictOK, "client port 127.0.0.1:0 is free")

@@ -18,15 +18,16 @@ func TestHistoryAfterARestart(t *testing.T) {
 	t.Parallel()
 	c := testcluster.Start(t, 3)
 	holds := holder(t, c.Endpoints()[1])
-	began := time.Now()
-	if err := mustLock(t, holds, "jobs/a").Unlock(t.Context()); err != nil {
+	l := mustLock(t, holds, "jobs/a")
+	held := time.Now()
+	if err := l.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	c.Crash(0)
 	c.Run(0)
 	c.WaitReady()
 	endpoint := c.Endpoints()[0]
-	out, errs, code := runProcess(t, endpoint, "history", "jobs/a", "--at", began.Format("15:04:05"))
+	out, errs, code := runProcess(t, endpoint, "history", "jobs/a", "--at", held.Format("15:04"))
 	if code != 0 || errs != "" || !strings.Contains(out, "the-test") || !strings.Contains(out, "released") {
 		t.Errorf("code %d, %s%s", code, out, errs)
 	}

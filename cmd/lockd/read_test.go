@@ -145,8 +145,11 @@ func TestStatusOfThreeNodes(t *testing.T) {
 		t.Errorf("code %d, %s%s", code, out, errs)
 	}
 	c.Crash(2)
-	out, errs, code = runProcess(t, endpoints, "status")
-	if code != 0 || errs != "lockd: n3 cannot be reached; 0 more nodes may fail\n" || !strings.Contains(out, "unreachable") {
+	until(t, "one of the others leads", func() bool {
+		out, errs, code = runProcess(t, endpoints, "status")
+		return code == 0
+	})
+	if errs != "lockd: n3 cannot be reached; 0 more nodes may fail\n" || !strings.Contains(out, "unreachable") {
 		t.Errorf("code %d, %s%s", code, out, errs)
 	}
 }

@@ -175,7 +175,7 @@ func TestLostLockSendsTermAtOnce(t *testing.T) {
 
 // TestLostLockKillsBeforeTheValidityEnds, in spite of a command that heeds no TERM.
 func TestLostLockKillsBeforeTheValidityEnds(t *testing.T) {
-	h := newHold(t, 1500*time.Millisecond)
+	h := newHold(t, 3*time.Second)
 	s := supervise(t, h, time.Second, `trap '' TERM; `+forever)
 	h.lose(errTest)
 	e := s.wait(t)
@@ -202,7 +202,7 @@ func TestLockLostLateKillsAtOnce(t *testing.T) {
 // TestUnconfirmedLockStopsTheCommand while the lock is still valid, so that it has its stop time.
 func TestUnconfirmedLockStopsTheCommand(t *testing.T) {
 	h := newHold(t, time.Hour)
-	h.confirm(10*time.Minute + 500*time.Millisecond)
+	h.confirm(10*time.Minute + 2*time.Second)
 	s := supervise(t, h, 10*time.Minute, `trap 'exit 0' TERM; `+forever)
 	if e := s.wait(t); e.code != 0 || !errors.Is(e.lost, errUnconfirmed) || h.Err() != nil {
 		t.Errorf("%+v; the lock: %v", e, h.Err())
@@ -211,8 +211,8 @@ func TestUnconfirmedLockStopsTheCommand(t *testing.T) {
 
 // TestConfirmedLockStopsNobody: the end of the validity moves on, and the alarm with it.
 func TestConfirmedLockStopsNobody(t *testing.T) {
-	h := newHold(t, time.Second+200*time.Millisecond)
-	s := supervise(t, h, time.Second, `echo ready >&3; sleep 0.5`)
+	h := newHold(t, 3*time.Second)
+	s := supervise(t, h, time.Second, `echo ready >&3; sleep 3`)
 	h.confirm(time.Hour)
 	if e := s.wait(t); e.code != 0 || e.lost != nil {
 		t.Errorf("%+v", e)

@@ -88,7 +88,8 @@ func TestControls(t *testing.T) {
 			t.Errorf("%s: %d controls", view, found)
 		}
 	}
-	for _, view := range [][2]string{{"/", "Overview"}, {"/locks", "Locks"}, {"/sessions", "Sessions"}, {"/locks?in=/etc//", "Locks in /etc//"}, {"/lock/jobs%2Fnightly", "jobs/nightly"}} {
+	// Each step changes the title, by which goTo knows that the view is there.
+	for _, view := range [][2]string{{"/locks", "Locks"}, {"/", "Overview"}, {"/sessions", "Sessions"}, {"/locks?in=/etc//", "Locks in /etc//"}, {"/lock/jobs%2Fnightly", "jobs/nightly"}} {
 		p.goTo(view[0], view[1])
 		named(view[1])
 		all := eval[int](p, `document.activeElement.blur(), [...document.querySelectorAll('a[href], button, input, select, summary')].filter((e) => e.checkVisibility()).length`)

@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 		}
 		defer func() { _ = os.RemoveAll(files) }()
 		options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.Env("TMPDIR="+files), chromedp.Flag("disable-quic", true),
-			chromedp.Flag("disable-component-update", true))
+			chromedp.Flag("disable-component-update", true), chromedp.WSURLReadTimeout(testMost))
 		if os.Geteuid() == 0 {
 			options = append(options, chromedp.NoSandbox) // it does not start otherwise
 		}

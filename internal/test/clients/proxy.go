@@ -81,13 +81,16 @@ func (p *proxy) forward(ctx context.Context, l *link, from, to net.Conn) {
 	defer l.cut()
 	for r := wire.NewReader(from, wire.FrameMax); ; {
 		m, err := r.Read()
-		if err != nil || ctx.Err() != nil {
+		if err != nil {
 			return
 		}
 		p.mu.Lock()
 		p.hideNodes(m)
 		filter := p.filter
 		p.mu.Unlock()
+		if ctx.Err() != nil { // the link was cut, and this filter may be meant for the next one
+			return
+		}
 		if m = filter(l, m); m == nil || l.silent.Load() {
 			continue
 		}

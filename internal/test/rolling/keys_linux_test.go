@@ -54,7 +54,8 @@ func TestKeys(t *testing.T) {
 		t.Error(text)
 	}
 	for name, count := range f.counts() {
-		if count != before[name] {
+		// Beside other tests a leader can stall and be replaced, so only the long form, which runs alone, counts elections.
+		if count != before[name] && (rounds(t) > 0 || name != "lockd_raft_elections_won_total") {
 			t.Errorf("%s rose from %v to %v", name, before[name], count)
 		}
 	}

@@ -318,7 +318,9 @@ func (l *load) watch(ctx context.Context, h *holder) {
 			l.fail("the %s lock %s was lost: %v", h.what, h.name, context.Cause(h.lock.Context()))
 			return
 		case <-ctx.Done():
-			return
+			if h.lock.Context().Err() == nil { // else the loss is still to be reported
+				return
+			}
 		case <-tick.C:
 			h.lowest.Store(min(h.lowest.Load(), int64(time.Until(h.lock.ValidUntil()))))
 		}
