@@ -49,7 +49,6 @@ spec:
   replicas: 3
   podManagementPolicy: Parallel # no pod is ready without the others
   updateStrategy: {type: RollingUpdate}
-  minReadySeconds: 30 # DNS caches forget the old address of a pod before the next one stops
   selector:
     matchLabels: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
   template:
@@ -118,6 +117,9 @@ spec:
             timeoutSeconds: 5
           readinessProbe:
             exec: {command: [lockd, health, --ready]}
+            # DNS caches must forget the old address of a pod before the next one stops.
+            # Some versions of Kubernetes ignore minReadySeconds for parallel pods.
+            initialDelaySeconds: 30
             periodSeconds: 5
             timeoutSeconds: 5
           resources:

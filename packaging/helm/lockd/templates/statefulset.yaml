@@ -15,7 +15,6 @@ spec:
   replicas: {{ .Values.replicas }}
   podManagementPolicy: Parallel # no pod is ready without the others
   updateStrategy: {type: RollingUpdate}
-  minReadySeconds: 30 # DNS caches forget the old address of a pod before the next one stops
   selector:
     matchLabels: {{ $labels }}
   template:
@@ -121,6 +120,9 @@ spec:
             timeoutSeconds: 5
           readinessProbe:
             exec: {command: [lockd, health, --ready]}
+            # DNS caches must forget the old address of a pod before the next one stops.
+            # Some versions of Kubernetes ignore minReadySeconds for parallel pods.
+            initialDelaySeconds: 30
             periodSeconds: 5
             timeoutSeconds: 5
           resources: {{- toYaml .Values.resources | nindent 12 }}
