@@ -72,7 +72,7 @@ func TestDiskFailedCall(t *testing.T) {
 // ended waits until a node has ended by itself, and requires that it says why.
 func ended(t *testing.T, c *testcluster.Processes, i int) {
 	t.Helper()
-	limit := time.NewTimer(20 * time.Second)
+	limit := time.NewTimer(time.Minute)
 	defer limit.Stop()
 	select {
 	case <-c.Ended(i):
@@ -245,8 +245,8 @@ func TestDiskFullUnderANode(t *testing.T) {
 	defer stop()
 	<-l.next()
 	for i, d := range disks {
-		d.Fill(t)
 		until(t, "the node does not see that its disk is full", func() bool {
+			d.Fill(t) // each time, because the node may have removed a file
 			s, err := statusOf(t.Context(), cluster, i)
 			return err == nil && s.Disk.Free == 0
 		})

@@ -67,7 +67,9 @@ func (p plan) options(processes []string, hits map[kind]int64) history.Options {
 	}
 	faults := map[string]int64{}
 	for k := range p.counts() {
-		faults[string(k)] = hits[k]
+		if hits[k] > 0 { // scenario judges the others
+			faults[string(k)] = hits[k]
+		}
 	}
 	return history.Options{
 		Minimum: history.Minimum{

@@ -9,7 +9,7 @@
 // lock, share, campaign and count meanwhile, on names that change every few seconds, so that each name's history stays short. Then
 // everything is healed, and the cluster must come back to life within stated bounds: every node serves, every client is granted one more
 // lock, every queue is empty. The histories and the audits of the nodes are then checked. A violation fails the scenario, and so do a
-// verdict that was not reached, too little traffic, a fault that hit nothing, a process that ended by itself, and anything left behind.
+// verdict that was not reached, too little traffic, many faults that hit nothing, a process that ended by itself, and anything left behind.
 //
 // The seed repeats the plan, not the run: processes and packets have a timing of their own.
 //

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	shortCut     = 4 * time.Second  // each, if no longer one is asked for
+	shortCut     = 6 * time.Second  // each, if no longer one is asked for
 	longCut      = 20 * time.Second // from here on the clients that are cut off have sessions as long as in the scenarios
 	steadyTTL    = 5 * time.Second  // of clients that are never cut off: an election and a new connection fit into it
 	contendLimit = time.Minute      // until locks are held and waited for on both sides

@@ -14,7 +14,7 @@ import (
 )
 
 // registerLimit bounds one exchange with a register.
-const registerLimit = 2 * time.Second
+const registerLimit = 10 * time.Second
 
 // access is a request to a register, one JSON text in a line.
 type access struct {
@@ -73,7 +73,7 @@ func (r *registers) converse(c net.Conn) {
 	in, out := json.NewDecoder(bufio.NewReader(c)), json.NewEncoder(c)
 	host, _, _ := net.SplitHostPort(c.RemoteAddr().String())
 	for {
-		_ = c.SetDeadline(time.Now().Add(5 * registerLimit))
+		_ = c.SetDeadline(time.Now().Add(registerLimit))
 		var a access
 		if err := in.Decode(&a); err != nil {
 			return
