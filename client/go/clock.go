@@ -12,7 +12,7 @@ type clock struct {
 func newClock(suspended func() time.Duration) clock {
 	c := clock{base: time.Now(), asleep: suspended}
 	if c.asleep == nil {
-		c.asleep = platformSuspended
+		c.asleep = platformSuspended()
 	}
 	c.slept = c.asleep()
 	return c
