@@ -219,6 +219,7 @@ func (n *node) join(ctx context.Context) error {
 		Core: raft.Options{
 			ID: self, Seed: uint64(self.Node) ^ self.Incarnation ^ n.boot,
 			Heartbeat: n.config.Heartbeat, ElectionTimeout: n.config.ElectionTimeout, IgnoreHints: n.config.NoFailureHints,
+			CacheBytes: 4 << 20, // about 30,000 entries; a follower that is further behind gets them from the disk
 		},
 		Storage: n.metrics.Storage(in.Log), Transport: n.relays, Machine: n.state,
 		Events: raft.Events{Standing: n.roleChanged, Slow: n.slow, Refused: n.logRefused, Snapshot: n.snapshot},
