@@ -69,3 +69,55 @@ func TestStateBudget(t *testing.T) {
 		}
 	})
 }
+
+// An application that leaks is refused before the state is full, and the others go on.
+func TestLeakLeavesRoomForOthers(t *testing.T) {
+	for name, leak := range map[string]struct{ leases, newSessions bool }{
+		"locks of one session":    {},
+		"leases of one session":   {leases: true},
+		"leases of many sessions": {leases: true, newSessions: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cluster := testcluster.StartBubble(t, 1, func(_ int, c *lockd.Config) { c.MaxState = 1 << 20 })
+				connect := func() *client.Client {
+					c, err := client.New(client.Config{Endpoints: cluster.Endpoints(), Dial: cluster.Net.Host("app").Dial})
+					if err != nil {
+						t.Fatal(err)
+					}
+					t.Cleanup(func() { _ = c.Close(context.WithoutCancel(t.Context())) })
+					return c
+				}
+				leaker, value := connect(), client.Value(make([]byte, 4<<10))
+				var err error
+				for n := 0; err == nil && n < 1000; n++ {
+					if leak.newSessions && n%50 == 0 {
+						leaker = connect()
+					}
+					if leak.leases {
+						_, err = leaker.TryLease(t.Context(), fmt.Sprint("leak/", n), time.Hour, value)
+					} else {
+						_, err = leaker.TryLock(t.Context(), fmt.Sprint("leak/", n), value)
+					}
+				}
+				if !errors.Is(err, client.ErrStateFull) {
+					t.Fatalf("the leak ends with %v", err)
+				}
+				other := connect()
+				if _, err := other.TryLock(t.Context(), "lock"); err != nil {
+					t.Errorf("another client's lock: %v", err)
+				}
+				if _, err := other.TryLease(t.Context(), "lease", time.Hour); (err != nil) != leak.newSessions {
+					t.Errorf("another client's lease: %v", err)
+				}
+				err = nil
+				for n := 0; err == nil && n < 50; n++ {
+					_, err = other.TryLock(t.Context(), fmt.Sprint("lock/", n), value)
+				}
+				if !errors.Is(err, client.ErrStateFull) {
+					t.Errorf("beyond the reserve: %v", err)
+				}
+			})
+		})
+	}
+}

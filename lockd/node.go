@@ -280,11 +280,11 @@ func (n *node) applied(a replica.Applied) {
 func (n *node) leads() bool { return n.role.Now().Role == raft.Leader }
 
 // grow returns why what makes the state grow is refused now.
-func (n *node) grow() error {
+func (n *node) grow(command []byte) error {
 	if !n.leads() {
 		return nil // the leader decides whether there is room
 	}
-	return cmp.Or(n.budget.Grow(), n.disk.Grow())
+	return cmp.Or(n.budget.Grow(command), n.disk.Grow())
 }
 
 func entryOf(a replica.Applied) Entry {

@@ -3,7 +3,6 @@ package budget
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -63,15 +62,6 @@ func (s *State) Note(size uint64) { s.used.Store(size) }
 
 // Weigh takes in the state that there is.
 func (s *State) Weigh() { s.view(func(t *locktable.Table) { s.Note(uint64(t.Size())) }) }
-
-// Grow returns why what makes the state grow is refused now.
-func (s *State) Grow() error {
-	if used := s.used.Load(); used >= s.most {
-		return server.StateFullError(fmt.Sprintf("locks, sessions and waits take %d MiB of memory, and may take %d MiB (--max-state). Release what is not needed; "+
-			"\"lockd status NODE\" shows who takes most, \"lockd ls\" what there is", used>>20, s.most>>20))
-	}
-	return nil
-}
 
 // All returns how full a node is: its state, and what its client port has.
 func (s *State) All(port *server.Server) []Budget {

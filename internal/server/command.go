@@ -73,7 +73,7 @@ func (s *Server) accepts(cmd *command) *verdict {
 	case waiting > int64(s.o.Limits.PendingBytes):
 		return refusal(wire.Overloaded, patience, fmt.Sprintf("commands of %d bytes wait for an answer", waiting))
 	case cmd.order.grows && s.o.Grow != nil:
-		err := s.o.Grow()
+		err := s.o.Grow(cmd.entry.Data)
 		_, full := errors.AsType[StateFullError](err)
 		switch {
 		case err == nil || s.repeats(cmd):

@@ -190,7 +190,7 @@ func verdictOn(r *wire.Result, clock time.Duration) *verdict {
 	case code == wire.DiskFull:
 		v.wait, v.text = diskPatience, "the leader's disk is nearly full"
 	case code == wire.StateFull:
-		v.text = "locks, sessions and waits take all the memory that the leader gives them (--max-state); release what is not needed"
+		v.text = "locks, sessions and waits leave the leader no memory for this request (--max-state); release what is not needed"
 	case code == wire.Overloaded:
 		v.wait, v.text = patience, "too much is waiting for the leader"
 	default:

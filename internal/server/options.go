@@ -71,8 +71,8 @@ type Options struct {
 	VersionHeldBy func() []string
 	// Budgets returns how full the node is, and who takes most of it. It blocks for a second at most. Nil: nobody is told.
 	Budgets func(ctx context.Context) []wire.Budget
-	// Grow returns why what makes the state grow is refused now. Nil: it never is.
-	Grow func() error
+	// Grow returns why an encoded command that makes the state grow is refused now. Nil: none ever is.
+	Grow func(command []byte) error
 
 	// Access returns the rules for clients; whoever changes them calls [Server.AccessChanged]. Nil: everybody may do everything.
 	Access func() *access.Rules

@@ -277,7 +277,7 @@ func (n *node) leads() bool { return get(n.w, func() bool { return n.w.leader ==
 
 func (n *node) Clock() (time.Duration, bool) { return n.w.clock(), n.leads() }
 
-func (n *node) grow() error { return get(n.w, func() error { return n.full }) }
+func (n *node) grow([]byte) error { return get(n.w, func() error { return n.full }) }
 
 func (n *node) Submit(o *leader.Proposal) error {
 	if !n.leads() {

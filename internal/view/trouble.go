@@ -41,7 +41,7 @@ var Troubles = []Trouble{
 	{ExitUnavailable, http.StatusServiceUnavailable, "version", "This program and the nodes are of releases that are too far apart.", "compare them: lockd version, lockd status -o json; then upgrade the older one", client.ErrVersion},
 	{ExitUnavailable, http.StatusInsufficientStorage, "disk-full", "A node has less than `min_free` of free disk. Releases and reads go on.", "free space on the nodes' disks", client.ErrDiskFull},
 	{
-		ExitUnavailable, http.StatusInsufficientStorage, "state-full", "Locks, sessions and waits take all of `max_state`. Releases, renewals and reads go on.",
+		ExitUnavailable, http.StatusInsufficientStorage, "state-full", "Locks, sessions and waits take all or nearly all of `max_state`. Releases, renewals and reads go on.",
 		"see who holds so much: lockd status NODE, lockd ls; or raise --max-state on every node", client.ErrStateFull,
 	},
 	{ExitUnavailable, http.StatusServiceUnavailable, "overloaded", "Requests come faster than they can be answered, or a [limit](limits.md) is reached.", "try again later; on a node, lockd doctor says what is short", client.ErrOverloaded},

@@ -126,6 +126,15 @@ func (t *Table) Session(life session.Life) (terms session.Terms, metadata []byte
 	return c.Terms(), c.Metadata(), true
 }
 
+// SessionTotal returns how many holds, waits and leases a session has; 0 if it is unknown.
+func (t *Table) SessionTotal(life session.Life) int {
+	c := t.sessions.Find(life)
+	if c == nil {
+		return 0
+	}
+	return c.Held.holds + c.Held.waits + c.Held.leases
+}
+
 // Repeats reports whether a command was applied before, so that it is answered as it was then and makes nothing grow. Of a TakeLease it is not
 // known.
 func (t *Table) Repeats(cmd Command) bool {
