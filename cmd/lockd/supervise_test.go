@@ -182,7 +182,7 @@ func TestLostLockKillsBeforeTheValidityEnds(t *testing.T) {
 	if e.code != exitSignal+int(syscall.SIGKILL) || !errors.Is(e.lost, errTest) {
 		t.Errorf("%+v", e)
 	}
-	if lead := h.ValidUntil().Sub(s.killAt) + time.Second; lead <= 0 { // killAt has moved on by a second
+	if lead := h.ValidUntil().Sub(s.killAt); lead <= 0 {
 		t.Errorf("killed %v before the validity ended", lead)
 	}
 	allGone(t, s.lines)

@@ -13,7 +13,7 @@ type Command struct {
 	Env      []string
 	Terminal *os.File // the standard input or output, if that is a terminal that the command is to have
 
-	// Deadline is the first time at which everything is killed, see Tree.KillIn; zero: none. It holds even if this program is stopped
+	// Deadline is when everything is killed, unless Tree.KillIn changes it; zero: none. It holds even if this program is stopped
 	// before Start returns.
 	Deadline time.Time
 }

@@ -62,7 +62,7 @@ const (
 // order is what the program wants done.
 type order struct {
 	what string
-	n    int
+	n    int64
 }
 
 // guard runs a command to its end, and returns the exit code of the guardian, which means nothing.
@@ -191,7 +191,7 @@ func (g *guardian) obey(o order) {
 		g.killAll()
 	case orderKillIn:
 		if !g.killing {
-			g.kill.Reset(time.Duration(o.n) * time.Millisecond)
+			g.kill.Reset(time.Duration(o.n)*time.Millisecond - systemClock())
 		}
 		if p, ok := readProcess(g.command); ok && g.running {
 			g.signal(p, 0) // so that it is known in time if the command cannot be killed

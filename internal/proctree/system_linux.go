@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"unsafe"
 )
 
 // thisProgram returns a path of the running program, also when its file was replaced since it was started.
@@ -145,4 +146,12 @@ func endOrphans(int) {
 		}
 		time.Sleep(pause)
 	}
+}
+
+// systemClock reads a clock that the program shares with its guardian, so that a deadline does not move when the guardian reads it late.
+func systemClock() time.Duration {
+	const clockMonotonic = 1
+	var now syscall.Timespec
+	_, _, _ = syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, clockMonotonic, uintptr(unsafe.Pointer(&now)), 0)
+	return time.Duration(now.Nano())
 }

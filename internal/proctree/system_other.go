@@ -5,6 +5,7 @@ package proctree
 import (
 	"os"
 	"syscall"
+	"time"
 )
 
 func thisProgram() (string, error) { return os.Executable() }
@@ -50,3 +51,6 @@ func endOrphans(group int) { _ = syscall.Kill(-group, syscall.SIGKILL) }
 // What is not a child is not known here.
 func below(int) []process           { return nil }
 func withVariable(string) []process { return nil }
+
+// systemClock stands still: package syscall has no monotonic clock here. A deadline then counts from when the guardian reads it.
+func systemClock() time.Duration { return 0 }

@@ -27,7 +27,7 @@ type Tree struct {
 const (
 	startedLine = "started %d %d\n"     // the pid of the command, or the number of the error
 	eventLine   = "%s %d %d %d %d %q\n" // the fields of an Event
-	orderLine   = "%s %d\n"             // an order, and the signal or the milliseconds that belong to it
+	orderLine   = "%s %d\n"             // an order, and its signal or its time in milliseconds of systemClock
 
 	orderSignal = "signal"
 	orderStop   = "stop"
@@ -151,7 +151,7 @@ func (t *Tree) KillIn(d time.Duration) {
 	// because it can pass before the write begins.
 	if raw, err := t.orders.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
-			_, _ = syscall.Write(int(fd), fmt.Appendf(nil, orderLine, orderKillIn, max(d, 0).Milliseconds()))
+			_, _ = syscall.Write(int(fd), fmt.Appendf(nil, orderLine, orderKillIn, (systemClock()+max(d, 0)).Milliseconds()))
 		})
 	}
 }
