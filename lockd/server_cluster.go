@@ -110,8 +110,8 @@ type ClusterHealth = peers.ClusterHealth
 // ServerHealth is one node, as the leader sees it.
 type ServerHealth = peers.ServerHealth
 
-// Health tells how the nodes of the cluster are, as the leader sees them, which is asked. It fails where no leader is known, and in a
-// leader's first half second.
+// Health tells how the nodes of the cluster are, as the leader sees them, which is asked. It waits up to two seconds for the
+// report of a leader, and then fails.
 func (s *Server) Health(ctx context.Context) (*ClusterHealth, error) {
 	n, err := s.current()
 	if err != nil {

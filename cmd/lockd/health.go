@@ -61,7 +61,7 @@ func clusterHealthCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "health", Usage: "show how many nodes may fail, and how each one is", UsageText: "lockd cluster health [flags]",
 		Description: `Shows what the leader sees; any node can be asked. Exit code 1: a node is not
-well. A failure shows within a second.
+well. The report is up to a second behind.
 
 Examples:
 lockd cluster health

@@ -66,15 +66,15 @@ func (w *autopilot) turn(ctx context.Context, now time.Time) error {
 	if err != nil || s.Role != raft.Leader || !s.Ready || s.Config.Joint() || !s.Transfer.IsZero() {
 		return err
 	}
-	first := s.Term != w.leader
-	if first {
+	if s.Term != w.leader {
 		w.leader, w.since, w.seen = s.Term, now, map[raft.PeerID]*observation{}
 	}
 	members := w.n.members()
 	servers := w.observe(now, s, members)
 	advice := membership.Advise(w.n.Policy, now.Sub(w.since), servers)
-	// A new leader counts silence from its election, so a dead member looks healthy until the second turn.
-	if !first || !slices.ContainsFunc(s.Peers, func(p raft.PeerStatus) bool { return p.Match == 0 }) {
+	// A new leader counts silence from its election, so a member that has not answered yet looks healthy for a turn.
+	unknown := func(p raft.PeerStatus) bool { return p.Match == 0 && s.Now-p.Heard <= autopilotEvery }
+	if now.Sub(w.since) >= autopilotEvery || !slices.ContainsFunc(s.Peers, unknown) {
 		w.n.findings.set(s.Term, servers, members, w.n.relays(s.Config), advice)
 	}
 	if one, err := w.changeAddress(ctx, s); one || err != nil {
