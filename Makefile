@@ -125,6 +125,8 @@ test: ## all tests
 UNRACED := internal/test/(lint|mutants|model|rolling|endurance|browser)|lockd/locktable|session|internal/(history|incarnation)|client/(python|typescript)|examples/.*
 .PHONY: race
 race: export CGO_ENABLED := 1
+# By default each process sleeps for a second when it exits, and the tests start hundreds.
+race: export GORACE ?= atexit_sleep_ms=0
 race: ## the tests under the race detector, with few seeds; not those of code without goroutines, nor those that run other programs
 	$(call seeds,10) $(GO) test -race -cpu=1 -short -shuffle=on -timeout=$(TIMEOUT) \
 		$$($(GO) list ./... | grep -vE '/($(UNRACED))$$')
