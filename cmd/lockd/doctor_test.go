@@ -88,8 +88,10 @@ func TestDoctorBeforeTheFirstStart(t *testing.T) {
 		out, errs, code := runProcess(t, "", append(append([]string{"doctor", "-o", "json"}, free...), args...)...)
 		found := findingsOf(t, out)
 		all := len(found.list)
-		found.list = slices.DeleteFunc(found.list, func(f finding) bool { return f.Check == "disk" && f.Verdict == verdictProblem })
-		if len(found.list) < all { // the disk of this machine is busy, or is memory
+		found.list = slices.DeleteFunc(found.list, func(f finding) bool {
+			return strings.Contains(f.Found, "too slow for a leader") || strings.Contains(f.Found, "is in memory:")
+		})
+		if len(found.list) < all { // the disk of this machine is busy, or is a tmpfs
 			want = exitFailure
 		}
 		if code != want {
