@@ -7,10 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sleepError is by how much two clocks may differ because they are not read at once.
-const sleepError = 100 * time.Microsecond
+// clockTolerance is by how much two clocks may differ because they are not read at once.
+const clockTolerance = 100 * time.Microsecond
 
-// platformSuspended returns a function that tells how long the host has slept since it was started.
+// platformSuspended returns a function that tells how long the host has slept since boot.
 func platformSuspended() func() time.Duration { return (&sleepMeter{read: readClock}).slept }
 
 // sleepMeter compares CLOCK_BOOTTIME, which counts a sleep of the host, with CLOCK_MONOTONIC, which does not.
@@ -29,19 +29,19 @@ type sleepReading struct {
 func (m *sleepMeter) slept() time.Duration {
 	if last := m.last.Load(); last != nil {
 		awake := time.Since(last.at) // first: a pause here then looks like a sleep, and never hides one
-		if (m.read(unix.CLOCK_BOOTTIME) - last.boot - awake).Abs() <= sleepError {
+		if (m.read(unix.CLOCK_BOOTTIME) - last.boot - awake).Abs() <= clockTolerance {
 			return last.slept
 		}
 	}
 	return m.measure()
 }
 
-// measure reads CLOCK_MONOTONIC before and after, which bounds the error. It never tells too much.
+// measure reads CLOCK_MONOTONIC before and after, which bounds the error. It never overestimates the sleep.
 func (m *sleepMeter) measure() (slept time.Duration) {
 	for range 10 {
 		before, boot, after := m.read(unix.CLOCK_MONOTONIC), m.read(unix.CLOCK_BOOTTIME), m.read(unix.CLOCK_MONOTONIC)
 		slept = max(boot-after, 0)
-		if after-before <= sleepError {
+		if after-before <= clockTolerance {
 			m.last.Store(&sleepReading{boot: boot, at: time.Now(), slept: slept})
 			break
 		}

@@ -67,7 +67,7 @@ func (p plan) options(processes []string, hits map[kind]int64) history.Options {
 	}
 	faults := map[string]int64{}
 	for k := range p.counts() {
-		if hits[k] > 0 { // scenario judges the others
+		if hits[k] > 0 { // func scenario checks faults without hits
 			faults[string(k)] = hits[k]
 		}
 	}

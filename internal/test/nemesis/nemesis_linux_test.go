@@ -117,7 +117,7 @@ func scenario(t *testing.T, p plan, all *sum) {
 	if err := errors.Join(recovered, a.logs()); err != nil {
 		t.Error(err)
 	}
-	// One fault can mask another: a node that is cut off writes nothing to its hanging disk. TestNemesis requires hits of every kind.
+	// One fault can mask another: a node that is cut off writes nothing to its hanging disk. A whole block of scenarios needs hits of every kind.
 	for _, f := range c.dull {
 		t.Logf("%s: it has hit nothing", f)
 	}
