@@ -96,8 +96,10 @@ func requestOf(r *wire.Request) locktable.Request {
 // forwardable reports whether another node may send the command, and whether it may make the state grow. What the leader decides
 // on its own account comes from nobody.
 func forwardable(cmd locktable.Command) (grows, ok bool) {
-	switch cmd.(type) {
-	case *locktable.Open, *locktable.Acquire, *locktable.SetValue, *locktable.TakeLease, *locktable.SetSlots:
+	switch c := cmd.(type) {
+	case *locktable.SetSlots:
+		return c.Limit > 0, true
+	case *locktable.Open, *locktable.Acquire, *locktable.SetValue, *locktable.TakeLease:
 		return true, true
 	case *locktable.Close, *locktable.Release, *locktable.Cancel, *locktable.RenewLease, *locktable.ReleaseLease, *locktable.Break,
 		*locktable.Nominate, *locktable.Ready:
