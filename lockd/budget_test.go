@@ -89,7 +89,7 @@ func TestLeakLeavesRoomForOthers(t *testing.T) {
 					return c
 				}
 				leaker, value := connect(), client.Value(make([]byte, 4<<10))
-				var err error
+				early, err := connect().TryLease(t.Context(), "early", time.Hour)
 				for n := 0; err == nil && n < 1000; n++ {
 					if leak.newSessions && n%50 == 0 {
 						leaker = connect()
@@ -102,6 +102,9 @@ func TestLeakLeavesRoomForOthers(t *testing.T) {
 				}
 				if !errors.Is(err, client.ErrStateFull) {
 					t.Fatalf("the leak ends with %v", err)
+				}
+				if _, err := early.HandOn(t.Context(), time.Hour); err != nil {
+					t.Errorf("a lease that only replaces another: %v", err)
 				}
 				other := connect()
 				if _, err := other.TryLock(t.Context(), "lock"); err != nil {

@@ -41,7 +41,7 @@ func (s *State) classify(command []byte) (large, outlives bool) {
 	decoded, _ := locktable.Decode(command) // the server has encoded or checked it
 	var request locktable.Request
 	switch c := decoded.(type) {
-	case *locktable.Open:
+	case *locktable.Open, *locktable.TakeLease: // a lease that is taken only replaces another
 		return false, false
 	case *locktable.Acquire:
 		request, outlives = c.Request, c.LeaseTTL > 0
