@@ -23,6 +23,11 @@ func adoptOrphans() {
 func beGuardian() {
 	adoptOrphans()
 	_ = os.WriteFile("/proc/self/comm", []byte("lock-guardian"), 0)
+	// The first FindProcess probes the kernel with a child that shares this process's memory and runs its signal handlers. That must be
+	// over before the guardian joins the command's process group: there both would catch one Ctrl-C, and it would count as two.
+	if self, err := os.FindProcess(os.Getpid()); err == nil {
+		_ = self.Release()
+	}
 }
 
 // dieWithParent makes the kernel kill a child when the thread that started it ends: for a guardian, the one that lives as long as it does.
