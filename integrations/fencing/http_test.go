@@ -22,6 +22,12 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
+func TestMain(m *testing.M) {
+	// Closing an httptest.Server closes the connections of the default transport, which can fail the request of a parallel test.
+	http.DefaultClient.Transport = new(http.Transport)
+	m.Run()
+}
+
 func startGoService(t *testing.T) string {
 	var value []byte // only the middleware keeps its users apart
 	accounts := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

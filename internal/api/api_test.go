@@ -33,6 +33,9 @@ func beside(t *testing.T, endpoints []string) *client.Client {
 	return c
 }
 
+// httpClient has its own connections: closing an httptest.Server closes those of the default transport, also under a parallel test.
+var httpClient = &http.Client{Transport: new(http.Transport)}
+
 // call sends a request, with headers as pairs. The caller closes the answer's body.
 func (n *node) call(method, path, body string, headers ...string) *http.Response {
 	n.t.Helper()
@@ -46,7 +49,7 @@ func (n *node) call(method, path, body string, headers ...string) *http.Response
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
 	}
-	answer, err := http.DefaultClient.Do(r)
+	answer, err := httpClient.Do(r)
 	if err != nil {
 		n.t.Fatal(err)
 	}

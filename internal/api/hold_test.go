@@ -154,7 +154,7 @@ func TestWhoIsGoneHoldsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.Header.Set("Content-Type", "application/json")
-	if answer, err := http.DefaultClient.Do(r); err == nil {
+	if answer, err := httpClient.Do(r); err == nil {
 		_ = answer.Body.Close()
 		t.Fatalf("answered with %s", answer.Status)
 	}
