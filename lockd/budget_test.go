@@ -80,7 +80,6 @@ func TestLeakLeavesRoomForOthers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cluster := testcluster.StartBubble(t, 1, func(_ int, c *lockd.Config) { c.MaxState = 1 << 20 })
-				time.Sleep(time.Second) // the new cluster raises its version: in the first one, leases do not count for their session
 				connect := func() *client.Client {
 					c, err := client.New(client.Config{Endpoints: cluster.Endpoints(), Dial: cluster.Net.Host("app").Dial})
 					if err != nil {

@@ -130,25 +130,25 @@ func TestARemovedNodeSaysSo(t *testing.T) {
 // others why it has none tells nothing.
 func TestANodeThatWasCutOffSaysSo(t *testing.T) {
 	for _, test := range []struct {
-		cut  time.Duration
-		want []string
+		until time.Duration // from the start of the node, which looks for its leader every ten seconds
+		want  []string
 	}{
-		{cut: time.Minute, want: []string{"no leader", "a leader again"}},
-		{cut: 19 * time.Second},
-		{cut: 20 * time.Second},
+		{until: time.Minute, want: []string{"no leader", "a leader again"}},
+		{until: 20300 * time.Millisecond},
+		{until: 21 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var log bytes.Buffer // its handler takes turns
+			heal := time.After(test.until)
 			c := testcluster.StartBubble(t, 3, func(i int, c *lockd.Config) {
 				if i == 2 {
 					c.Logger = slog.New(slog.NewTextHandler(&log, nil))
 				}
 			})
-			time.Sleep(time.Second)
 			for i := range 2 {
 				c.Net.Cut("n3", c.Name(i))
 			}
-			time.Sleep(test.cut)
+			<-heal
 			for i := range 2 {
 				c.Net.Heal("n3", c.Name(i))
 			}
@@ -162,7 +162,7 @@ func TestANodeThatWasCutOffSaysSo(t *testing.T) {
 				}
 			}
 			if !slices.Equal(told, test.want) {
-				t.Errorf("cut off for %v, it has %q, want %q:\n%s", test.cut, told, test.want, &log)
+				t.Errorf("cut off until %v, it has %q, want %q:\n%s", test.until, told, test.want, &log)
 			}
 		})
 	}

@@ -75,6 +75,9 @@ func StartBubble(t testing.TB, n int, with ...func(i int, c *lockd.Config)) *Clu
 		c.nodes = append(c.nodes, nd)
 	}
 	c.start(with)
+	// A new cluster serves a moment before its followers have connected to the leader, and before it has raised its version. On fake
+	// time a whole test can fit into that moment.
+	time.Sleep(5 * time.Second)
 	return c
 }
 
