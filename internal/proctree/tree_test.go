@@ -248,13 +248,14 @@ func TestSignals(t *testing.T) {
 	if !got["one"] || !got["two"] {
 		t.Error(got)
 	}
-	for _, pid := range []int{guardian, -tree.PID} { // as systemd does
-		if err := syscall.Kill(pid, syscall.SIGUSR2); err != nil {
-			t.Fatal(err)
-		}
+	if err := syscall.Kill(guardian, syscall.SIGUSR2); err != nil { // systemd signals every process
+		t.Fatal(err)
 	}
 	if e := next(t, tree.Events); e.What != proctree.Heard || e.Signal != syscall.SIGUSR2 {
 		t.Errorf("%+v", e)
+	}
+	if err := syscall.Kill(-tree.PID, syscall.SIGUSR2); err != nil {
+		t.Fatal(err)
 	}
 	if e := next(t, tree.Events); e.What != proctree.Ended || e.Code != 6 {
 		t.Errorf("%+v", e)
