@@ -3,8 +3,10 @@ package main
 import (
 	"bytes"
 	"os"
+	"os/signal"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -23,6 +25,12 @@ func TestMain(m *testing.M) {
 	for _, v := range os.Environ() { // what the tester's own cluster needs is not for the tests
 		if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, "LOCKD_") && !slices.Contains(ours, name) {
 			_ = os.Unsetenv(name)
+		}
+	}
+	// Under nohup, or behind & in a script, the tests' commands would inherit these signals as ignored. Caught ones are not inherited.
+	for _, s := range []os.Signal{os.Interrupt, syscall.SIGHUP} {
+		if signal.Ignored(s) && os.Getenv("TEST_IGNORES_HANGUP") == "" {
+			signal.Notify(make(chan os.Signal, 1), s)
 		}
 	}
 	os.Exit(m.Run())
