@@ -53,7 +53,6 @@ func TestHealth(t *testing.T) {
 func TestNewLeaderCallsNoDeadMemberHealthy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
-		time.Sleep(5 * time.Second)
 		h, err := c.Server(0).Health(t.Context())
 		if err != nil {
 			t.Fatal(err)

@@ -72,9 +72,9 @@ func (w *autopilot) turn(ctx context.Context, now time.Time) error {
 	members := w.n.members()
 	servers := w.observe(now, s, members)
 	advice := membership.Advise(w.n.Policy, now.Sub(w.since), servers)
-	// A new leader counts silence from its election, so a member that has not answered yet looks healthy for a turn.
-	unknown := func(p raft.PeerStatus) bool { return p.Match == 0 && s.Now-p.Heard <= autopilotEvery }
-	if now.Sub(w.since) >= autopilotEvery || !slices.ContainsFunc(s.Peers, unknown) {
+	// A new leader gives the members one turn to answer before it reports on them.
+	unheard := func(v membership.Server) bool { return v.Contact < 0 }
+	if now.After(w.since) || !slices.ContainsFunc(servers, unheard) {
 		w.n.findings.set(s.Term, servers, members, w.n.relays(s.Config), advice)
 	}
 	if one, err := w.changeAddress(ctx, s); one || err != nil {
@@ -164,6 +164,10 @@ func (w *autopilot) observe(now time.Time, s raft.Status, members []membership.M
 		}
 		if i := slices.IndexFunc(s.Peers, func(q raft.PeerStatus) bool { return q.ID == p.ID }); i >= 0 {
 			v.Behind = uint64(s.Commit - min(s.Commit, s.Peers[i].Match))
+			// A new leader counts silence from its election, which would make a dead member look healthy at first.
+			if s.Peers[i].Match == 0 && now.Sub(w.since) < w.n.ElectionTimeout+autopilotEvery && w.n.Policy.Fit(v) {
+				v.Contact = -1
+			}
 		}
 		gone := true // without gossip only the leader's contact counts
 		if i := slices.IndexFunc(members, func(m membership.Member) bool { return peers.IDOf(m.Peer) == p.ID }); i >= 0 {
