@@ -73,8 +73,8 @@ func (w *autopilot) turn(ctx context.Context, now time.Time) error {
 	servers := w.observe(now, s, members)
 	advice := membership.Advise(w.n.Policy, now.Sub(w.since), servers)
 	// A new leader gives the members one turn to answer before it reports on them.
-	unheard := func(v membership.Server) bool { return v.Contact < 0 }
-	if now.After(w.since) || !slices.ContainsFunc(servers, unheard) {
+	unheard := func(p raft.PeerStatus) bool { return p.Match == 0 }
+	if now.After(w.since) || !slices.ContainsFunc(s.Peers, unheard) {
 		w.n.findings.set(s.Term, servers, members, w.n.relays(s.Config), advice)
 	}
 	if one, err := w.changeAddress(ctx, s); one || err != nil {
