@@ -2,6 +2,7 @@ package lockd_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -61,6 +62,27 @@ func TestNewLeaderCallsNoDeadMemberHealthy(t *testing.T) {
 		c.Crash(lost)
 		if h, err = c.Server((lost + 1) % 3).Health(t.Context()); err != nil || h.Healthy != 2 || h.Servers[lost].Fit {
 			t.Errorf("the first report after the leader's death: %+v, %v", h, err)
+		}
+	})
+}
+
+// Nor may a new leader count on a dead member when it removes a live one: the cluster would stop.
+func TestNewLeaderKeepsItsMajority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.StartBubble(t, 3)
+		h, err := c.Server(0).Health(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		old := slices.IndexFunc(h.Servers, func(s lockd.ServerHealth) bool { return s.Name == h.Leader })
+		next := (old + 1) % 3
+		c.Crash((old + 2) % 3)
+		if _, err := c.Server(old).Order(t.Context(), lockd.Order{Kind: lockd.OrderTransfer, Node: c.Name(next)}); err != nil {
+			t.Fatal(err)
+		}
+		_, err = c.Server(old).Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: c.Name(old)})
+		if err == nil || !strings.Contains(err.Error(), "it can be forced") {
+			t.Errorf("removing one of the two live nodes: %v", err)
 		}
 	})
 }

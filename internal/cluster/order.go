@@ -61,7 +61,7 @@ func (n *Node) executeAsLeader(ctx context.Context, o peers.Order) (done string,
 			}
 			done, err = n.change(ctx, s, o)
 		}
-		if err != nil && !errors.Is(err, raft.ErrConfigPending) && !errors.Is(err, raft.ErrConfigChanged) {
+		if err != nil && !errors.Is(err, raft.ErrConfigPending) && !errors.Is(err, raft.ErrConfigChanged) && !errors.Is(err, errUnheard) {
 			return "", err
 		}
 		if done != "" && n.Role.Now().Role != raft.Leader {
@@ -140,6 +140,8 @@ func (n *Node) wantsVote(id raft.PeerID) bool {
 	return slices.ContainsFunc(n.Gossip.Members(), func(m membership.Member) bool { return peers.IDOf(m.Peer) == id && !m.NonVoter })
 }
 
+var errUnheard = errors.New("the change needs a voter that has not answered the new leader yet")
+
 // checkQuorum shows the arithmetic of a change that would stop the cluster.
 func (n *Node) checkQuorum(s raft.Status, next raft.Config, force bool) error {
 	before, after := n.voters(s, s.Config.Voters), n.voters(s, next.Voters)
@@ -149,6 +151,12 @@ func (n *Node) checkQuorum(s raft.Status, next raft.Config, force bool) error {
 	}
 	if err != nil && membership.Margin(before) >= 0 && len(after) > 0 {
 		return fmt.Errorf("%w; it can be forced", err)
+	}
+	// A new leader counts silence from its election, so a dead voter looks healthy at first. The change waits if it depends on one that
+	// has acknowledged nothing.
+	s.Peers = slices.DeleteFunc(slices.Clone(s.Peers), func(p raft.PeerStatus) bool { return p.Match == 0 && s.Config.IsVoter(p.ID) })
+	if err == nil && !force && membership.Margin(n.voters(s, next.Voters)) < 0 {
+		return errUnheard
 	}
 	return err
 }
