@@ -122,7 +122,8 @@ func Check(h *History, audits []*Audit, o Options) (*Verdict, error) {
 	r.Entries = int64(len(log))
 	count(h, r)
 	t := gather(h.Frames)
-	if w := replay(log, t, r); w != nil {
+	w := replay(log, t, r)
+	if w != nil {
 		w.answers()
 		w.granted(h.Operations)
 		w.sessions()
@@ -132,7 +133,7 @@ func Check(h *History, audits []*Audit, o Options) (*Verdict, error) {
 	}
 	tokens(claimsOf(h.Operations), r)
 	tokens(claimsIn(t), r)
-	outcomes(t, r)
+	outcomes(t, w, r)
 	order(t, r)
 	validity(h, t, o.Skewed, r)
 	fencing(h.Operations, o.Unfenced, r)

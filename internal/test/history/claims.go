@@ -78,7 +78,7 @@ func tokens(claims []claim, r *report) {
 }
 
 // outcomes checks that every request has one outcome, whatever a client is answered how often.
-func outcomes(t *traffic, r *report) {
+func outcomes(t *traffic, w *witness, r *report) {
 	for _, q := range t.commands {
 		var first *answer
 		for i := range q.answers {
@@ -88,6 +88,7 @@ func outcomes(t *traffic, r *report) {
 			case first == nil:
 				first = a
 			case first.outcome.Code == wire.Reentered && a.outcome.Code == wire.Cancelled: // and left again
+			case q.kind == wire.TypeOpen && w != nil && w.endedBetween(q.id, first.index, a.index): // a late copy opens the id again
 			case first.index != a.index || first.outcome.Code != a.outcome.Code || first.outcome.Token != a.outcome.Token:
 				r.add("one outcome", "a request has two outcomes", q, first, a)
 			}

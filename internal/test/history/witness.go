@@ -97,6 +97,12 @@ func replay(log []Entry, t *traffic, r *report) *witness {
 // all reports whether the log could be followed to its end.
 func (w *witness) all() bool { return w.followed == w.log[len(w.log)-1].Index }
 
+// endedBetween reports whether the session that the earlier of two entries opened had ended by the later one.
+func (w *witness) endedBetween(id session.ID, a, b uint64) bool {
+	e, ok := w.ended[session.Life{ID: id, Index: min(a, b)}]
+	return ok && w.log[e.entry].Index <= max(a, b)
+}
+
 // decode reads the commands, and reports whether all are some.
 func (w *witness) decode() bool {
 	w.commands = make([]locktable.Command, len(w.log))
