@@ -15,7 +15,8 @@ const (
 	VersionFirst    = 1 // of every state that begins, and of those that were written before there were cluster versions
 	VersionSteering = 3 // adds what is in steer.go
 	VersionAccounts = 4 // adds what is in account.go
-	VersionMax      = 4 // the newest that this build applies
+	VersionMinHold  = 5 // adds minimum hold times and records of revoked holds
+	VersionMax      = 5 // the newest that this build applies
 )
 
 // ErrVersion is wrapped by the error for a cluster version above [VersionMax].
