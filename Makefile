@@ -12,11 +12,9 @@ export GOFLAGS     := $(strip $(filter-out -mod=%,$(GOFLAGS)) -mod=readonly)
 # Only the race detector needs a C compiler.
 export CGO_ENABLED := 0
 
-comma := ,
 GO       ?= go
 LINT     := bin/golangci-lint
-FUZZTIME ?= 100000x
-PART     ?= 0/1
+SHUFFLE  ?= on
 TIMEOUT  ?= 10m
 
 # Packages with code that a client imports: they build everywhere.
@@ -117,8 +115,8 @@ build: ## compile everything, the tests included
 ## Tests.
 
 .PHONY: test
-test: ## all tests
-	$(call seeds) $(GO) test -shuffle=on -timeout=$(TIMEOUT) ./...
+test: ## all tests and the committed fuzz corpus, in random order: SHUFFLE=1 fixes the order
+	$(call seeds) $(GO) test -shuffle=$(SHUFFLE) -timeout=$(TIMEOUT) ./...
 
 # One processor for each test: in Go 1.25 and 1.26 all timers of a bubble share one state of the detector, and two threads in it at
 # once end the process. The detector looks at the order of events, which one processor shows as well.
@@ -128,7 +126,7 @@ race: export CGO_ENABLED := 1
 # By default each process sleeps for a second when it exits, and the tests start hundreds.
 race: export GORACE ?= atexit_sleep_ms=0
 race: ## the tests under the race detector, with few seeds; not those of code without goroutines, nor those that run other programs
-	$(call seeds,10) $(GO) test -race -cpu=1 -short -shuffle=on -timeout=$(TIMEOUT) \
+	$(call seeds,10) $(GO) test -race -cpu=1 -short -shuffle=$(SHUFFLE) -timeout=$(TIMEOUT) \
 		$$($(GO) list ./... | grep -vE '/($(UNRACED))$$')
 
 .PHONY: sim
@@ -141,97 +139,14 @@ sim-raft: ## the simulator of raft: SEEDS=200 SEED=1
 	@$(call must-match,^TestSim,./raft/rafttest/)
 	$(call seeds,200) $(GO) test -count=1 -v -run '^TestSim' -timeout=24h ./raft/rafttest/
 
-.PHONY: mutants
-mutants: ## plant every bug of the tables and require a test to find it: PART=0/4 for a quarter
-	$(GO) run ./internal/test/mutants -part $(PART)
-
-.PHONY: fuzz
-fuzz: ## every fuzz target, FUZZTIME=100000x times; a time, as 10s, makes go test fail now and then at its end (go.dev/issue/75804)
-	@targets=$$(grep -rHoE --include='*_test.go' --exclude-dir=testdata $(MODULES:%=--exclude-dir=%) '^func Fuzz[A-Za-z0-9_]+' . \
-		| sed -E 's|/[^/]*:func | |'); \
-	[ -n "$$targets" ] || { echo "no fuzz target found"; exit 1; }; \
-	while read -r dir name; do \
-		echo "$$dir $$name"; \
-		$(GO) test -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) -timeout=$(TIMEOUT) "$$dir" </dev/null; \
-	done <<<"$$targets"
-
-.PHONY: disk
-disk: ## tests on real bad disks, hosts short of time and memory, and hosts cut off; needs root
-	[ "$$(id -u)" = 0 ] || { echo "make disk mounts file systems: run it as root"; exit 1; }
-	@$(call must-match,^TestDisk,./raft/wal/)
-	LOCKD_ROOT=1 $(GO) test -count=1 -v -run '^Test(Disk|Host)' -timeout=$(TIMEOUT) ./raft/... ./internal/checkpoint/ \
-		./internal/test/faultfs/ ./internal/test/testdisk/ ./internal/test/endurance/ ./internal/test/acceptance/ ./internal/test/nemesis/
-
-.PHONY: endurance
-endurance: ## kill all nodes under load, and take their power: KILLS=20 CUTS=10; needs root
-	[ "$$(id -u)" = 0 ] || { echo "make endurance mounts file systems: run it as root"; exit 1; }
-	LOCKD_KILLS=$(or $(KILLS),20) LOCKD_ROOT=1 LOCKD_POWER_CUTS=$(or $(CUTS),10) $(GO) test -count=1 -v -timeout=1h ./internal/test/endurance/
-
-.PHONY: nemesis
-nemesis: ## five nodes and their clients under every fault, on hosts of their own: TIME=30m SEED=1 NODES=9 RACE=-race; needs root
-	[ "$$(id -u)" = 0 ] || { echo "make nemesis makes network namespaces and mounts file systems: run it as root"; exit 1; }
-	$(if $(filter-out 5 9,$(NODES)),$(error NODES is 5 or 9))
-	@$(call must-match,^TestNemesis,./internal/test/nemesis/)
-	overlay=$$($(GO) run ./internal/test/clockskew/cmd bin/_clockskew); \
-	$(if $(RACE),CGO_ENABLED=1) LOCKD_ROOT=1 LOCKD_NEMESIS=$(or $(TIME),30m) $(if $(SEED),LOCKD_SEED=$(SEED)) $(GO) test $(RACE) -count=1 -v \
-		-overlay="$$overlay" -tags=clockskew$(if $(NODES),$(comma)nodes$(NODES)) -run '^TestNemesis' -timeout=24h ./internal/test/nemesis/
-
-.PHONY: partition
-partition: ## cut off a minority of five nodes and its clients, in five ways; nobody may help: TIME=60s each; needs root
-	[ "$$(id -u)" = 0 ] || { echo "make partition makes network namespaces and mounts file systems: run it as root"; exit 1; }
-	@$(call must-match,^TestHostPartition,./internal/test/nemesis/)
-	LOCKD_ROOT=1 LOCKD_PARTITION=$(or $(TIME),60s) $(GO) test -count=1 -v -run '^TestHostPartition' -timeout=24h ./internal/test/nemesis/
-
-.PHONY: day
-day: ## a day of cluster time with a new leader each minute; nothing may grow: HOURS=24 SEED=1
-	@$(call must-match,^TestDayOfLeaders,./internal/test/endurance/)
-	LOCKD_HOURS=$(or $(HOURS),24) $(if $(SEED),LOCKD_SEED=$(SEED)) $(GO) test -count=1 -v -run '^TestDayOfLeaders' -timeout=24h ./internal/test/endurance/
-
-.PHONY: rolling
-rolling: ## restart five nodes in turn, and replace all five by new ones, under load; no request may fail: ROUNDS=3
-	@$(call must-match,^TestReplace,./internal/test/rolling/)
-	LOCKD_ROLLING=$(or $(ROUNDS),3) $(GO) test -count=1 -v -run '^Test(Restart|Replace)' -timeout=2h ./internal/test/rolling/
-
-.PHONY: keys
-keys: ## change the gossip key of five nodes under load, and interrupt it at each step: ROUNDS=5
-	@$(call must-match,^TestKeys,./internal/test/rolling/)
-	LOCKD_ROLLING=$(or $(ROUNDS),5) $(GO) test -count=1 -v -run '^TestKeys' -timeout=2h ./internal/test/rolling/
-
-.PHONY: outage
-outage: ## stop and kill all of five nodes, and start them in any order; a quorum serves within 5 s: ROUNDS=20 SEED=1
-	@$(call must-match,^TestOutage,./internal/test/rolling/)
-	LOCKD_ROLLING=$(or $(ROUNDS),20) $(if $(SEED),LOCKD_SEED=$(SEED)) $(GO) test -count=1 -v -run '^TestOutage' -timeout=2h ./internal/test/rolling/
-
-.PHONY: mixed
-mixed: ## bring five nodes of an older commit to this one under load, back, and up again: OLD=COMMIT; SHORT=1 for three nodes
-	@[ -n "$(OLD)" ] || { echo "make mixed needs a commit: OLD=COMMIT"; exit 1; }
+.PHONY: upgrade
+upgrade: ## upgrade each release to this build under load, and compare their CLIs: SHORT=1 for three nodes; OLD=COMMIT
 	@$(call must-match,^TestMixed,./internal/test/rolling/)
 	LOCKD_OLD='$(OLD)' $(GO) test $(if $(SHORT),-short) -count=1 -v -run '^TestMixed' -timeout=$(TIMEOUT) ./internal/test/rolling/
 
-.PHONY: forming
-forming: ## five nodes form a cluster in each way, amid crashes, cuts and operators: RUNS=200 in bubbles, PROCESSES=20, SEED=1
-	@$(call must-match,^TestFormingRaces$$,./lockd/)
-	@$(call must-match,^TestFormingProcesses$$,./cmd/lockd/)
-	LOCKD_FORMING=$(or $(RUNS),200) $(if $(SEED),LOCKD_SEED=$(SEED)) $(GO) test -count=1 -v -timeout=2h -run '^TestFormingRaces$$' ./lockd/
-	LOCKD_FORMING=$(or $(PROCESSES),20) $(if $(SEED),LOCKD_SEED=$(SEED)) $(GO) test -count=1 -v -timeout=2h -run '^TestFormingProcesses$$' ./cmd/lockd/
-
-.PHONY: havoc
-havoc: ## random faults under whole clusters: RUNS=300 SEED=1
-	LOCKD_RUNS=$(or $(RUNS),300) $(call seeds) $(GO) test -count=1 -v -timeout=2h -run '^Test(Havoc|RollingRestart|RestartStorm|UnreliableNodes)$$' ./internal/test/acceptance/ ./client/go/
-
-.PHONY: acceptance
-acceptance: ## what users of lock services suffer from, at length: RUNS=10000 SESSIONS=4000 PAUSE=30
-	LOCKD_RUNS=$(or $(RUNS),10000) LOCKD_SESSIONS=$(or $(SESSIONS),4000) LOCKD_PAUSE=$(or $(PAUSE),30) \
-		$(GO) test -count=1 -v -timeout=2h -run '^TestField' ./internal/test/acceptance/
-
-.PHONY: busy
-busy: ## three nodes whose processes never rest, with pauses; no hint may change the leader: TIME=10m
-	@$(call must-match,^TestBusy,./internal/test/endurance/)
-	LOCKD_BUSY=$(or $(TIME),10m) $(GO) test -count=1 -v -run '^TestBusy' -timeout=24h ./internal/test/endurance/
-
-.PHONY: snapshot
-snapshot: ## a snapshot of 1 GiB to a new learner while proposals go on
-	LOCKD_SNAPSHOT_BYTES=1073741824 $(GO) test -count=1 -v -run '^TestL10LearnerCatchesUpUnderLoad' -timeout=1h ./raft/
+.PHONY: soak
+soak: ## the random and real-time campaigns: SUITE=nemesis for one, SUITE=list to describe them; some need root
+	@tools/soak.sh $(SUITE)
 
 ## Programs.
 

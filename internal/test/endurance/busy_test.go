@@ -61,7 +61,7 @@ const (
 func TestBusy(t *testing.T) {
 	text := os.Getenv("LOCKD_BUSY")
 	if text == "" {
-		t.Skip("twelve goroutines that never rest would take the processors from the tests beside this one: make busy")
+		t.Skip("twelve goroutines that never rest would take the processors from the tests beside this one: make soak SUITE=busy")
 	}
 	long, err := time.ParseDuration(text)
 	if err != nil || long <= 0 {

@@ -27,11 +27,11 @@ type sum struct {
 func need(t *testing.T) {
 	t.Helper()
 	if os.Getenv("LOCKD_NEMESIS") == "" {
-		t.Skip("LOCKD_NEMESIS is not set: make nemesis runs it, in a binary whose clocks can be moved")
+		t.Skip("LOCKD_NEMESIS is not set: run make soak SUITE=nemesis")
 	}
 	netlab.Need(t)
 	if !clockskew.Enabled {
-		t.Fatal("this binary has only the machine's clock: make nemesis builds it with the tag clockskew and an overlay")
+		t.Fatal("this binary has only the machine's clock: make soak SUITE=nemesis builds it with the tag clockskew and an overlay")
 	}
 }
 
@@ -99,7 +99,7 @@ func scenario(t *testing.T, p plan, all *sum) {
 	var a *arena
 	t.Cleanup(func() { // after all that the arena leaves to be done
 		if t.Failed() {
-			t.Logf("once more: make nemesis TIME=%v SEED=%d\n%s", p.length, p.seed, p)
+			t.Logf("replay: make soak SUITE=nemesis TIME=%v SEED=%d\n%s", p.length, p.seed, p)
 		}
 		if a != nil {
 			if err := mounted(a.disks); err != nil {

@@ -1,0 +1,157 @@
+#!/usr/bin/env bash
+# Runs the random and real-time test campaigns. `make soak` calls it.
+#
+#   soak.sh [SUITE...]    run these suites, or all of them
+#   soak.sh list          describe the suites and their variables
+#
+# Every run uses a new SEED unless one is given. The default sizes keep each suite to a few minutes.
+set -uo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
+self=tools/soak.sh
+export GOTOOLCHAIN=local CGO_ENABLED=0
+go=${GO:-go}
+
+fail() {
+	echo "soak: $*" >&2
+	exit 1
+}
+
+need_root() { ((EUID == 0)) || fail 'this suite mounts file systems or creates network namespaces: run it as root'; }
+
+# run_tests PATTERN PACKAGE... runs the matching tests. Unlike go test, it fails if none match.
+run_tests() {
+	local names
+	names=$("$go" test -list "$1" "${@:2}") || fail "$names"
+	grep -q '^Test' <<<"$names" || fail "no test matches $1 in ${*:2}"
+	"$go" test -count=1 -v -timeout=24h -run "$1" "${@:2}"
+}
+
+suite_random() { # every feature combined, on real nodes with faults and fake time: SEEDS=500
+	LOCKD_SEEDS=${SEEDS:-500} run_tests '^TestRandomWorkload$' ./internal/test/acceptance/
+}
+
+suite_sim() { # the service and Raft simulators: SEEDS=300
+	make sim sim-raft SEEDS="${SEEDS:-300}" SEED="$SEED"
+}
+
+suite_properties() { # the lock table against its reference model, with new cases: RUNS=5000
+	LOCKD_HISTORIES=${RUNS:-5000} RAPID_SEED=$SEED run_tests . ./internal/test/model/
+}
+
+suite_havoc() { # random network faults and restarts on fake time: RUNS=30
+	LOCKD_RUNS=${RUNS:-30} LOCKD_SEEDS=${SEEDS:-} \
+		run_tests '^Test(Havoc|RollingRestart|RestartStorm|UnreliableNodes)$' ./internal/test/acceptance/ ./client/go/
+}
+
+suite_acceptance() { # failures known from other lock services: RUNS=300 SESSIONS=1000 PAUSE=10
+	LOCKD_RUNS=${RUNS:-300} LOCKD_SESSIONS=${SESSIONS:-1000} LOCKD_PAUSE=${PAUSE:-10} \
+		run_tests '^TestField' ./internal/test/acceptance/
+}
+
+suite_mutants() { # every planted bug must fail its test: PART=0/4 for a quarter
+	# The number of seeds that a planted bug needs is counted from the first one.
+	env -u LOCKD_SEED RAPID_SEED=1 "$go" run ./internal/test/mutants -part "${PART:-0/1}"
+}
+
+# FUZZTIME should be a count: with a duration, go test fails at random (go.dev/issue/75804).
+suite_fuzz() { # every fuzz target, with new inputs: FUZZTIME=20000x
+	local targets file name
+	targets=$(git grep -oE '^func Fuzz\w+' -- '*_test.go' ':!*/testdata/*') || fail 'no fuzz target found'
+	while IFS=': ' read -r file _ name; do
+		echo "$file $name"
+		"$go" test -C "${file%/*}" -run '^$' -fuzz "^$name\$" -fuzztime "${FUZZTIME:-20000x}" -timeout=24h </dev/null
+	done <<<"$targets"
+}
+
+suite_disk() { # power cuts; full, failing and slow disks; starved and partitioned hosts; needs root
+	need_root
+	LOCKD_ROOT=1 run_tests '^Test(Disk|Host)' ./raft/... ./internal/checkpoint/ \
+		./internal/test/{faultfs,testdisk,endurance,acceptance,nemesis}/
+}
+
+suite_nemesis() { # nodes and clients on separate hosts under every fault: TIME=3m NODES=9 RACE=-race; needs root
+	need_root
+	[[ ${NODES:-5} == [59] ]] || fail "invalid NODES=$NODES: use 5 or 9"
+	local overlay
+	overlay=$("$go" run ./internal/test/clockskew/cmd bin/_clockskew)
+	[[ -z ${RACE:-} ]] || export CGO_ENABLED=1
+	LOCKD_ROOT=1 LOCKD_NEMESIS=${TIME:-3m} run_tests '^TestNemesis' ${RACE:+"$RACE"} -overlay="$overlay" \
+		-tags="clockskew${NODES:+,nodes$NODES}" ./internal/test/nemesis/
+}
+
+suite_partition() { # five ways to isolate a minority and its clients: TIME=10s each; needs root
+	need_root
+	LOCKD_ROOT=1 LOCKD_PARTITION=${TIME:-10s} run_tests '^TestHostPartition' ./internal/test/nemesis/
+}
+
+suite_endurance() { # kill all nodes under load, and cut their power: KILLS=5 CUTS=3; needs root
+	need_root
+	LOCKD_ROOT=1 LOCKD_KILLS=${KILLS:-5} LOCKD_POWER_CUTS=${CUTS:-3} run_tests . ./internal/test/endurance/
+}
+
+suite_day() { # a new leader every minute of cluster time; no resource may grow: HOURS=4
+	LOCKD_HOURS=${HOURS:-4} run_tests '^TestDayOfLeaders' ./internal/test/endurance/
+}
+
+suite_busy() { # CPU-starved nodes must keep their leader: TIME=30s
+	LOCKD_BUSY=${TIME:-30s} run_tests '^TestBusy' ./internal/test/endurance/
+}
+
+suite_rolling() { # restart and replace five nodes under load; no request may fail: ROUNDS=1
+	LOCKD_ROLLING=${ROUNDS:-1} run_tests '^Test(Restart|Replace)' ./internal/test/rolling/
+}
+
+suite_keys() { # rotate the gossip key under load, interrupted at each step: ROUNDS=1
+	LOCKD_ROLLING=${ROUNDS:-1} run_tests '^TestKeys' ./internal/test/rolling/
+}
+
+suite_outage() { # stop all five nodes and start them in any order: ROUNDS=3
+	LOCKD_ROLLING=${ROUNDS:-3} run_tests '^TestOutage' ./internal/test/rolling/
+}
+
+suite_upgrade() { # upgrade five nodes of each release under load, roll back and upgrade again
+	make upgrade
+}
+
+suite_forming() { # five nodes form a cluster amid crashes and partitions: RUNS=30 on fake time, PROCESSES=3
+	LOCKD_FORMING=${RUNS:-30} run_tests '^TestFormingRaces$' ./lockd/
+	LOCKD_FORMING=${PROCESSES:-3} run_tests '^TestFormingProcesses$' ./cmd/lockd/
+}
+
+suite_snapshot() { # send a 1 GiB snapshot to a new learner under load
+	LOCKD_SNAPSHOT_BYTES=1073741824 run_tests '^TestL10LearnerCatchesUpUnderLoad' ./raft/
+}
+
+suite_integrations() { # Kubernetes manifests, alerts and the fencing examples
+	make integrations
+}
+
+describe() { sed -nE 's/^suite_(\w+)\(\) \{ # /\1\t/p' "$self"; }
+
+case ${1-} in
+list)
+	describe | awk -F '\t' '{ printf "  %-13s %s\n", $1, $2 }'
+	exit
+	;;
+--run) # One suite in a process of its own, in which any failed command ends the suite.
+	set -e
+	"suite_$2"
+	exit
+	;;
+esac
+
+# shellcheck disable=SC2046 # suite names contain no spaces
+(($# > 0)) || set -- $(describe | cut -f1)
+for suite; do
+	declare -F "suite_$suite" >/dev/null || fail "unknown suite \"$suite\" (make soak SUITE=list shows all)"
+done
+
+export SEED=${SEED:-$((RANDOM * 32768 + RANDOM + 1))}
+export LOCKD_SEED=$SEED
+echo "soak: SEED=$SEED"
+source tools/stages.sh
+use_ci_tools
+for suite; do
+	stage "$suite" 0 0 "$self" --run "$suite"
+done
+finish
