@@ -69,7 +69,7 @@ func New(o Options) (*Server, error) {
 	s.keepAlives.init(s)
 	s.workers.init(s)
 	s.tellers.init(s)
-	s.watches.view, s.watches.applied, s.watches.clock = o.State.View, s.applied.Load, s.clockToday
+	s.watches.view, s.watches.clock = o.State.View, s.clockToday
 	s.fresh.began = time.Now().Add(-time.Nanosecond) // so that no later moment is zero
 	return s, nil
 }
@@ -180,9 +180,10 @@ func (s *Server) Applied(a replica.Applied) {
 	s.applied.Store(uint64(a.Index))
 }
 
-// Installed tells that the state was replaced as a whole. What happened to sessions meanwhile cannot be told any more, so the streams of
-// events are broken: clients who named a session are asked to connect again, repeat what they wait for, and so are told. That is simpler than
-// to find the events by comparing the two states.
+// Installed reports that a snapshot has replaced the state. The events in between are lost, so
+// watchers receive a resync and the lock history starts again. Clients with a session or a lease are
+// disconnected; they reconnect and retry their pending requests. That is simpler than deriving the
+// events from a comparison of the two states.
 func (s *Server) Installed() {
 	s.eachClient(func(c *client) {
 		if s.subscriptions.names(c) {
@@ -190,9 +191,12 @@ func (s *Server) Installed() {
 		}
 	})
 	s.noteVersion()
-	s.applied.Store(max(s.applied.Load(), uint64(s.o.State.AppliedIndex())))
+	// State.AppliedIndex advances only after Installed returns, so the index comes from the table.
+	var index uint64
+	s.o.State.View(func(t *locktable.Table) { index, _ = t.Index() })
 	s.past.forget()
-	s.watches.reset(s.applied.Load())
+	s.watches.reset(index)
+	s.applied.Store(index)
 }
 
 // noteVersion looks for the cluster version in the state, which only ever rises.

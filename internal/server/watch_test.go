@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -158,6 +159,41 @@ func TestStatesThatNobodyReads(t *testing.T) {
 		}
 		if served < 1 || served > 4 {
 			t.Errorf("%d of %d megabytes were kept", served, lazy)
+		}
+	})
+}
+
+// TestWatchResyncsToSnapshotIndex follows the order in which the replica installs a snapshot: it
+// replaces the table, calls Installed, and only then advances the applied index. No entry follows.
+func TestWatchResyncsToSnapshotIndex(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 2)
+		holder, watcher, resumed := w.connect(0), w.connect(1), w.connect(1)
+		life := holder.open(1)
+		synctest.Wait()
+		before := watcher.watch(&wire.Watch{Name: "a"})
+		leader, follower := w.nodes[0], w.nodes[1]
+		w.set(func() { follower.held = true })
+		granted := holder.want(holder.acquire(life, 1, 0, "a"), wire.Granted)
+		index := leader.AppliedIndex()
+
+		follower.tableMu.Lock()
+		follower.table = leader.table
+		follower.tableMu.Unlock()
+		follower.front.Installed()
+		w.set(func() { follower.applied = index })
+
+		resumed.watch(&wire.Watch{Name: "a", Index: before, Place: math.MaxUint64})
+		for _, c := range []*client{watcher, resumed} {
+			if m := next[*wire.Resync](c); m.Index != uint64(index) {
+				t.Errorf("resync at index %d, want %d", m.Index, index)
+			}
+			if m := next[*wire.Changed](c); m.Token != granted.Token {
+				t.Errorf("state = %+v, want token %d", m, granted.Token)
+			}
+			if m := next[*wire.Changed](c); m.Kind != wire.AllTold || m.Index != uint64(index) {
+				t.Errorf("end of state = %+v, want index %d", m, index)
+			}
 		}
 	})
 }

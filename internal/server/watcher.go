@@ -146,10 +146,14 @@ func (w *watcher) pass(b []byte, h *eventLog, most int) ([]byte, standing) {
 	return b, underWay
 }
 
-// read takes the next locks of the state. While it looks at the table no entry is applied. So what happened to the locks before them is told first,
-// up to this moment, and from here on what happens to the new ones is told too.
+// read loads the next page of locks for a resync. No entry is applied while it reads the table. It
+// first appends the pending events of the locks already sent, so that all pages are consistent with
+// one index. Later events of the new page are sent as they occur.
 func (w *watcher) read(b []byte, of *watches) []byte {
 	of.view(func(t *locktable.Table) {
+		// The table is ahead of the event log between a snapshot's installation and Installed.
+		index, _ := t.Index()
+		of.log.reach(index)
 		const most = 1 << 30 // it is what has happened since a moment ago
 		var at standing
 		if b, at = w.follow(b, of.log, most); at != atEnd {

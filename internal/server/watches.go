@@ -13,13 +13,12 @@ import (
 // watches knows who watches which locks. It wakes those whom an event concerns, apart from the goroutine that applies entries: so it does not
 // matter to others how many there are.
 type watches struct {
-	most    int // watchers
-	room    int // bytes that one of them is told at a time: so much memory a slow one takes
-	atOnce  int // locks whose state is read in one go
-	log     *eventLog
-	view    func(func(t *locktable.Table)) // lets look at the state, which no entry changes meanwhile
-	applied func() uint64                  // index up to which events are in the log of events
-	clock   func() time.Duration           // cluster time
+	most   int // watchers
+	room   int // bytes that one of them is told at a time: so much memory a slow one takes
+	atOnce int // locks whose state is read in one go
+	log    *eventLog
+	view   func(func(t *locktable.Table)) // lets look at the state, which no entry changes meanwhile
+	clock  func() time.Duration           // cluster time
 
 	begun   chan struct{} // has room for one: somebody watches
 	news    chan struct{} // has room for one: there are events that nobody was woken for
@@ -41,6 +40,13 @@ func newWatches(most int) *watches {
 	return w
 }
 
+// applied returns the index of the last entry that the event log covers.
+func (w *watches) applied() uint64 {
+	w.log.mu.Lock()
+	defer w.log.mu.Unlock()
+	return w.log.last
+}
+
 // publish takes what an entry did, at a cluster time.
 func (w *watches) publish(index uint64, clock time.Duration, events []locktable.Event) {
 	w.log.add(index, clock, events)
@@ -55,7 +61,8 @@ func (w *watches) reset(index uint64) {
 	signal(w.news)
 }
 
-// begin returns the watcher that a request asks for, and behind what it will be told. Nobody wakes it by an event before tell was called.
+// begin returns the watcher for a request and the revision after which its events start. No event
+// wakes the watcher before the first call of tell.
 func (w *watches) begin(ask *wire.Watch, incarnation wire.ID) (*watcher, revision) {
 	one := &watcher{pattern: pattern{ask.Name, ask.Prefix}}
 	one.due.Store(1)
@@ -64,6 +71,8 @@ func (w *watches) begin(ask *wire.Watch, incarnation wire.ID) (*watcher, revisio
 	case ask.State:
 		one.resync = wire.AskedFor
 	case ask.Index == 0:
+	case ask.Incarnation != incarnation && ask.Incarnation == wire.ID{}:
+		one.resync = wire.AskedFor // clients mark the revisions of an unfinished resync this way
 	case ask.Incarnation != incarnation:
 		one.resync = wire.OtherIncarnation
 	default:

@@ -29,7 +29,6 @@ func newCopyOfLog() *copyOfLog {
 	n := &copyOfLog{watches: newWatches(100), table: locktable.NewTable()}
 	n.log.most, n.room, n.atOnce = 12, 200, 2
 	n.view = func(f func(*locktable.Table)) { f(n.table) }
-	n.applied = n.index
 	n.clock = func() time.Duration { return n.table.Clock() }
 	return n
 }
@@ -331,5 +330,33 @@ func TestStateTellsOfOperators(t *testing.T) {
 	slices.Sort(now)
 	if slices.Sort(before); len(now) != 3 || !slices.Equal(now, before) {
 		t.Errorf("the state tells %q, the events %q", now, before)
+	}
+}
+
+// TestResyncDoesNotMixStates replaces the table between two pages of a resync, before the server is
+// notified of the snapshot. The resync must restart instead of completing with parts of both.
+func TestResyncDoesNotMixStates(t *testing.T) {
+	l := &logOfLocks{copyOfLog: newCopyOfLog(), states: []map[string]string{{}}}
+	id := session.ID{1}
+	life := session.Life{ID: id, Index: l.propose(t, &locktable.Open{ID: id, TTL: time.Minute}).Index}
+	for i, name := range namesOfLocks {
+		q := locktable.Request{Session: life, Seq: uint64(i) + 1}
+		l.propose(t, &locktable.Acquire{Request: q, Names: []string{name}, Mode: locktable.Exclusive})
+	}
+	n := newCopyOfLog()
+	n.room = 1
+	n.install(t, l.table)
+	f := &follower{pattern: pattern{prefix: true}, log: l}
+	f.connect(n)
+	for len(f.known) == 0 {
+		f.hear(t)
+	}
+	l.propose(t, &locktable.Release{Request: locktable.Request{Session: life, Seq: 10}, Name: "a", Token: 1})
+	n.table = l.table
+	for f.hear(t) {
+		continue
+	}
+	if f.syncing || f.resyncs != 2 {
+		t.Errorf("syncing = %t after %d resyncs, want false after 2", f.syncing, f.resyncs)
 	}
 }
