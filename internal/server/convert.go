@@ -35,7 +35,7 @@ func orderOf(m wire.Message) (o order, cmd locktable.Command) {
 		return o, &locktable.Acquire{
 			Request: requestOf(&m.Request), Names: m.Names, Mode: m.Mode, Limit: m.Limit, Wait: m.Wait, Owner: m.Owner,
 			Reentrant: m.Reentrant, Delay: m.Delay, LeaseID: m.Lease, LeaseTTL: m.LeaseTTL, Value: m.Value, Metadata: m.Metadata,
-			Priority: m.Priority, Count: m.Count, Parent: m.Parent,
+			Priority: m.Priority, Count: m.Count, Parent: m.Parent, MinHold: m.MinHold,
 		}
 	case *wire.Release:
 		o = ofSession(m.ID, m.Trace, &m.Request, m.Name)

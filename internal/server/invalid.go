@@ -96,6 +96,10 @@ func invalidAcquire(c *locktable.Acquire) string {
 		return fmt.Sprintf("priority: %d is above %d", c.Priority, locktable.PriorityMax)
 	case c.Count > min(c.Limit, locktable.CountMax):
 		return fmt.Sprintf("count: %d is above the limit, %d, or above %d", c.Count, c.Limit, locktable.CountMax)
+	case c.MinHold > locktable.MinHoldMax:
+		return fmt.Sprintf("min_hold: %v exceeds the maximum of %v", c.MinHold, locktable.MinHoldMax)
+	case c.MinHold > 0 && lease:
+		return "min_hold: a lease cannot have a minimum hold time"
 	case c.Reentrant && (len(c.Names) > 1 || lease || slots):
 		return "reentrant: only a single lock can be entered again, and neither a lease nor a slot"
 	case lease && c.LeaseID == session.ID{}:

@@ -25,7 +25,7 @@ func Append(b []byte, m Message) ([]byte, error) {
 		return b, fmt.Errorf("wire: a %T cannot be written", m)
 	}
 	start := len(b)
-	w := pen{b: append(b, 0, 0, 0, 0, byte(m.Type()))}
+	w := pen{b: append(b, 0, 0, 0, 0, byte(frameType(m)))}
 	e.shape.put(&w, reflect.ValueOf(m).UnsafePointer())
 	framed := w.b
 	body := framed[start+headerSize:]
@@ -45,7 +45,7 @@ func Append(b []byte, m Message) ([]byte, error) {
 // Nothing in the message is a part of body. It allocates at most 32 times the length of the body and a constant. It is safe for
 // concurrent use.
 func Decode(t Type, body []byte) (Message, error) {
-	e := registry[t]
+	e := registry[messageType(t)]
 	if e == nil {
 		u := &Unknown{Kind: t}
 		if u.IsRequest() {

@@ -41,6 +41,8 @@ type Acquire struct {
 	Priority uint8  `optional:"true"` // who has a higher one stands before all with a lower one; at most 100
 	Count    uint32 `optional:"true"` // of a slot lock: so many slots at once; 0 is 1
 	Parent   uint64 `optional:"true"` // token of the hold under which this is asked for: if it would wait for that one, it is refused. 0: none
+
+	MinHold time.Duration `optional:"true"` // minimum time the names stay taken; 0: none. If set, send frame type 0x1d
 }
 
 // Release ends the hold with this token, or one level of a re-entered one.

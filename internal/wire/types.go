@@ -74,6 +74,27 @@ const (
 	TypeTopReply     Type = 0x97
 )
 
+// typeAcquireMinHold is the frame type of an [Acquire] with a minimum hold time. Older nodes ignore
+// unknown fields but reject unknown request types, so they cannot grant the lock without the
+// minimum. The body is the same, and the decoded message has type [TypeAcquire].
+const typeAcquireMinHold Type = 0x1d
+
+// frameType returns the type byte of the frame that carries m.
+func frameType(m Message) Type {
+	if a, ok := m.(*Acquire); ok && a.MinHold != 0 {
+		return typeAcquireMinHold
+	}
+	return m.Type()
+}
+
+// messageType returns the type of the message in a frame of type t.
+func messageType(t Type) Type {
+	if t == typeAcquireMinHold {
+		return TypeAcquire
+	}
+	return t
+}
+
 // Message is a pointer to one of the structs of this package that have a Type: the body of one frame.
 type Message interface{ Type() Type }
 

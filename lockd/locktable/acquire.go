@@ -136,6 +136,7 @@ func (t *Table) acquire(a *Acquire) Reply {
 		return t.keep(c, a.Seq, t.enqueue(c, a, t.found))
 	}
 	x := newExtra(t.found, a.Delay, a.LeaseID, a.LeaseTTL, slices.Clone(a.Value), slices.Clone(a.Metadata), newSteering(a.Count, a.Parent))
+	x = t.withMinimum(x, c, a.MinHold)
 	t.waited(t.found[0].name, 0, Granted)
 	return t.keep(c, a.Seq, t.grant(c, a.Owner, a.Mode, t.found, x))
 }
@@ -183,6 +184,7 @@ func (t *Table) refuse(c *client, a *Acquire) (Reply, bool) {
 		if a.Mode != Slot && h != nil {
 			if a.Reentrant && h.mode == a.Mode && len(h.more().rest) == 0 {
 				h.levels++
+				h.extra = t.withMinimum(h.extra, c, a.MinHold)
 				t.touch(h)
 				return Reply{Code: Reentered, Token: h.token, Floor: l.floor()}, true
 			}
@@ -282,6 +284,9 @@ func (c *Acquire) wellFormed() bool {
 		return false
 	}
 	lease := c.LeaseTTL != 0
+	if c.MinHold > MinHoldMax || c.MinHold > 0 && lease {
+		return false
+	}
 	return len(c.Names) > 0 && c.Seq > 0 && (c.Wait <= WaitMax || c.Wait == Forever) && c.Delay <= DelayMax &&
 		(!c.Reentrant || len(c.Names) == 1 && !lease && c.Mode != Slot) &&
 		(!lease || leaseLong(c.LeaseTTL) && c.LeaseID != session.ID{}) &&

@@ -103,10 +103,13 @@ func (t *Table) breakHold(q *Break) Reply {
 		}
 		return r
 	}
-	if q.Now {
-		if h.extra != nil {
-			h.extra.delay = 0
-		}
+	if q.Now && h.extra != nil {
+		h.extra.delay = 0
+	}
+	if h.retained() { // there is no holder to wait for
+		h.steer().broken = &BreakMark{By: q.By, Reason: q.Reason, At: t.clock}
+	}
+	if q.Now || h.retained() {
 		t.endBroken(h)
 		return Reply{Code: OK, Token: q.Token}
 	}
@@ -157,10 +160,11 @@ func (t *Table) finishBreak(q *EndBroken) Reply {
 	return Reply{Code: OK, Token: q.Token}
 }
 
-// endBroken ends a hold that its holder does not end.
+// endBroken ends a broken hold that its holder has not released.
 func (t *Table) endBroken(h *hold) {
 	if h.client != nil {
 		t.revoked(h, Broken)
+		t.recordRevocation(h)
 	}
 	t.end(h, Broken, t.clock)
 	t.promoteFreed()

@@ -31,7 +31,7 @@ type Changes struct {
 	Count       int          // how many records the state has, Meta not counted
 }
 
-// row is a record in memory: *holdings, *hold, *wait, *sharedState or *tombstone.
+// row is a record in memory: *holdings, *hold, *wait, *sharedState, *tombstone or *revocation.
 type row interface {
 	state() *rowState
 	exists() bool
@@ -170,6 +170,8 @@ const (
 	keyWait    byte = 'w' // opening index of the session, seq
 	keyLock    byte = 'l' // name
 	keyMemory  byte = 'e' // name
+
+	keyRevocation byte = 'r' // index of the entry
 )
 
 func appendKey64(b []byte, kind byte, v uint64) []byte {
@@ -204,6 +206,9 @@ func (t *Table) All() Changes {
 	slices.SortFunc(shared, func(a, b *sharedState) int { return strings.Compare(a.lock.name, b.lock.name) })
 	for _, s := range shared {
 		add(s)
+	}
+	for r := range t.revocations.all {
+		add(r)
 	}
 	for m := range t.tombstones.order.all {
 		add(m)

@@ -43,6 +43,7 @@ const (
 	kindReady        kind = 19
 	kindSetSlots     kind = 20
 	kindFor          kind = 21 // an Account, and then the kind and the rest of its command
+	kindAcquireMin   kind = 22 // Acquire with a minimum hold time
 )
 
 // ErrCommand is what [Decode] and [Table.Apply] return for bytes that are no command of a version known here.
@@ -116,8 +117,11 @@ func (d *decoder) decode(data []byte, intern func([]byte) string) (Command, erro
 		return nil, fmt.Errorf("%w: kind %d: %w", ErrCommand, k, err)
 	}
 	cmd.setHeader(head)
-	if more, ok := cmd.(acquireMore); ok {
-		return more.Acquire, nil
+	switch extended := cmd.(type) {
+	case acquireMore:
+		return extended.Acquire, nil
+	case acquireMin:
+		return extended.Acquire, nil
 	}
 	return cmd, nil
 }
@@ -140,6 +144,8 @@ func (d *decoder) command(k kind) body {
 		return &d.acquire
 	case kindAcquireMore:
 		return acquireMore{&d.acquire}
+	case kindAcquireMin:
+		return acquireMin{&d.acquire}
 	case kindRelease:
 		return &d.release
 	case kindCancel:

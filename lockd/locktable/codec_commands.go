@@ -19,6 +19,9 @@ func (*ReleaseLease) kind() kind { return kindReleaseLease }
 func (*TakeLease) kind() kind    { return kindTakeLease }
 
 func (c *Acquire) kind() kind {
+	if c.MinHold > 0 {
+		return kindAcquireMin
+	}
 	if c.hasMore() {
 		return kindAcquireMore
 	}
@@ -114,9 +117,12 @@ func (c *Acquire) appendTo(b []byte) []byte {
 	b = session.AppendDuration(b, c.LeaseTTL)
 	b = session.AppendBytes(b, c.Value)
 	b = session.AppendBytes(b, c.Metadata)
-	if c.hasMore() {
+	if c.hasMore() || c.MinHold > 0 {
 		b = binary.AppendUvarint(append(b, c.Priority), uint64(c.Count))
 		b = binary.AppendUvarint(b, c.Parent)
+	}
+	if c.MinHold > 0 {
+		b = session.AppendDuration(b, c.MinHold)
 	}
 	return b
 }
@@ -134,8 +140,16 @@ func (c acquireMore) read(r *reader) {
 	c.Priority, c.Count, c.Parent = r.Byte(), uint32(r.Uint(SlotsMax)), r.Uint64()
 }
 
+// acquireMin decodes an Acquire with a minimum hold time.
+type acquireMin struct{ *Acquire }
+
+func (c acquireMin) read(r *reader) {
+	acquireMore(c).read(r)
+	c.MinHold = r.Duration()
+}
+
 func (c *Acquire) read(r *reader) {
-	c.Priority, c.Count, c.Parent = 0, 0, 0
+	c.Priority, c.Count, c.Parent, c.MinHold = 0, 0, 0, 0
 	r.request(&c.Request)
 	c.Names = c.Names[:0]
 	for range r.Uint(NamesMax) {

@@ -107,6 +107,10 @@ type Acquire struct {
 	Priority uint8  // who has a higher one stands before all with a lower one; at most PriorityMax
 	Count    uint32 // of a Slot lock: so many slots at once, at most Limit; 0 is 1
 	Parent   uint64 // token of the hold under which this is asked for, by whichever session: it is not released before this one is over. 0: none
+
+	// MinHold is how long the names stay taken after the grant, even if the hold is released or its
+	// session ends sooner. Zero means no minimum. It requires cluster version 5 and a session hold.
+	MinHold time.Duration
 }
 
 // Release ends the hold with this token, or one level of a re-entered one. Name is any of its names.

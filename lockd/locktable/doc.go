@@ -47,9 +47,10 @@
 //
 // # Records
 //
-// The state is a set of records: sessions, holds, waits, and what is known of a lock beyond its holds. [Table.Cut] returns the records that
-// changed since the last Cut, encoded. A [Loader] builds a Table from records. [Table.Hash] is the sum of the hashes of all records, the clock and
-// the counters: it is equal on all nodes at an equal index.
+// The state is a set of records: sessions, holds, waits, revocations and the shared state of locks.
+// [Table.Cut] returns the records that changed since the last Cut, encoded. A [Loader] builds a
+// Table from records. [Table.Hash] is the sum of the hashes of all records, the clock and the
+// counters: it is equal on all nodes at an equal index.
 //
 // # Concurrency
 //

@@ -26,6 +26,9 @@ func (t *Table) endDue(h *hold) {
 	if how == NotEnded {
 		how, _ = t.endOf(h)
 	}
+	if h.retained() {
+		h.extra.delay = 0 // it ran from the end of the session
+	}
 	t.end(h, how, h.extra.until)
 }
 

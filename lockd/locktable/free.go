@@ -13,7 +13,7 @@ func (t *Table) valid(h *hold) bool {
 	return x.nobody == NotEnded && t.now < x.until
 }
 
-// blocks reports whether the hold keeps others out: it is valid, or its lock-delay runs.
+// blocks reports whether the hold is valid, or its lock-delay or minimum has not passed.
 func (t *Table) blocks(h *hold) bool {
 	if t.valid(h) {
 		return true
@@ -22,8 +22,7 @@ func (t *Table) blocks(h *hold) bool {
 	if h.client == nil && x.nobody != NotEnded {
 		return t.now < x.until
 	}
-	how, at := t.endOf(h)
-	return badly(how) && t.now < addUntil(at, x.delay)
+	return t.now < t.takenUntil(h)
 }
 
 // badly reports whether a holder may have left something undone.

@@ -87,7 +87,7 @@ func (t *Table) grant(c *client, owner uint64, mode Mode, locks []*lock, x *extr
 			s.floor = s.holders.first().token
 		}
 	}
-	r.Floor = locks[0].floor()
+	r.Floor = t.floorOf(h, locks[0])
 	t.touch(h)
 	t.tellHold(HoldBegan, h, NotEnded, t.now)
 	t.changed(h)
@@ -121,6 +121,19 @@ func (l *lock) floor() uint64 {
 	return l.sole.token
 }
 
+// floorOf returns the floor to report with a grant that was requested through l. From cluster
+// version 5 on it is the highest floor among the names of the hold, which fences off the earlier
+// writers of every name.
+func (t *Table) floorOf(h *hold, l *lock) uint64 {
+	floor := l.floor()
+	if t.version >= VersionMinHold {
+		for other := range h.locks {
+			floor = max(floor, other.floor())
+		}
+	}
+	return floor
+}
+
 // worse reports whether a next holder has more to fear from a than from b.
 func worse(a, b How) bool {
 	order := [...]uint8{NotEnded: 0, Released: 1, HandedOn: 2, Closed: 3, Broken: 4, Expired: 5, Forgotten: 6}
@@ -143,9 +156,13 @@ func (t *Table) queued(l *lock) (n int) {
 	return n
 }
 
-// end ends a hold as of the cluster time at. If it ended badly and has a lock-delay that is not over, it stays as nobody's hold,
-// in the same mode, in all its locks.
+// end ends a hold as of the cluster time at. A hold whose minimum has not passed is retained
+// instead. A hold that ended badly keeps its names, in the same mode, until its lock-delay is over.
 func (t *Table) end(h *hold, how How, at time.Duration) {
+	if t.mustRetain(h, how, at) {
+		t.retain(h, how)
+		return
+	}
 	x := h.more()
 	t.unalarm(&x.alarm)
 	ofNobody := x.nobody != NotEnded

@@ -11,6 +11,7 @@ const (
 	WaitMax           = 30 * 24 * time.Hour
 	LeaseMin          = time.Second // shortest TTL of a lease
 	LeaseMax          = 30 * 24 * time.Hour
+	MinHoldMax        = LeaseMax      // maximum of Acquire.MinHold
 	SlotsMax          = 1 << 20       // slots of one lock
 	SeenMax           = 64            // waits named as seen in one request
 	ExpireMax         = 250           // lives in one Expire

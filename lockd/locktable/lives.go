@@ -81,6 +81,8 @@ func (t *Table) collect() {
 			t.bury(h)
 		case w != nil:
 			t.dropWait(w)
+		case len(c.Held.revoked) > 0:
+			t.dropOldestRevocation(c)
 		default:
 			c.Held.gone = true
 			t.touch(&c.Held)
@@ -97,6 +99,9 @@ func (t *Table) endOf(h *hold) (How, time.Duration) {
 	if h.client != nil {
 		e := h.client.End()
 		return How(e.How), e.Clock
+	}
+	if h.retained() {
+		return h.steered().retainedAs, h.extra.until
 	}
 	if h.steered().broken != nil {
 		return Broken, h.extra.until // it was not renewed for that

@@ -21,6 +21,8 @@ type Loader struct {
 	table *Table
 	holds []loadedHold
 	waits []loadedWait
+
+	revocations []*revocation
 }
 
 // loadedHold is a hold whose names are not resolved yet.
@@ -90,6 +92,8 @@ func (l *Loader) read(r Record) (row, error) {
 		return l.readWait(key, c)
 	case keyLock:
 		return l.readLock(string(key), c)
+	case keyRevocation:
+		return l.readRevocation(key, c)
 	case keyMemory:
 		return l.readMemory(string(key), c)
 	}
@@ -161,7 +165,7 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 		return nil, err
 	}
 	v := c.Byte()
-	if v < recordVersion || v > holdOwned {
+	if v < recordVersion || v > holdMinimum {
 		return nil, fmt.Errorf("version %d is unknown", v)
 	}
 	loaded := loadedHold{hold: h}
@@ -189,13 +193,10 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 			return nil, session.ErrRange
 		}
 	}
-	if v == holdOwned {
-		name := string(c.Bytes(AccountMax))
-		if name == "" || h.extra == nil || h.extra.ttl == 0 || h.extra.nobody != NotEnded {
-			return nil, session.ErrRange
+	if v >= holdOwned {
+		if err := l.readHoldTail(h, v, &c); err != nil {
+			return nil, err
 		}
-		h.extra.account = l.table.accountNamed(name)
-		l.table.count(h.extra.account, 0, 1, 0)
 	}
 	if err := c.Close(); err != nil {
 		return nil, err
@@ -206,6 +207,29 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 	}
 	l.holds = append(l.holds, loaded)
 	return h, nil
+}
+
+// readHoldTail reads the account and the minimum at the end of a hold record of version v.
+func (l *Loader) readHoldTail(h *hold, v byte, c *session.Cursor) error {
+	if h.extra == nil || h.extra.nobody != NotEnded {
+		return session.ErrRange
+	}
+	lease := h.extra.ttl != 0
+	if name := string(c.Bytes(AccountMax)); name != "" || v == holdOwned {
+		if name == "" || !lease {
+			return session.ErrRange
+		}
+		h.extra.account = l.table.accountNamed(name)
+		l.table.count(h.extra.account, 0, 1, 0)
+	}
+	if v == holdMinimum {
+		s := h.steer()
+		s.minUntil, s.retainedAs = c.Duration(), readHow(c)
+		if lease != h.retained() || lease != (s.minUntil == 0) {
+			return session.ErrRange
+		}
+	}
+	return nil
 }
 
 // slotLast is the highest number that a slot can have: who wants more than there are gets them all the same.
@@ -233,7 +257,7 @@ func (l *Loader) readWait(key []byte, c session.Cursor) (row, error) {
 		return nil, err
 	}
 	v := c.Byte()
-	if v != recordVersion && v != waitSteered {
+	if v < recordVersion || v > waitMinimum {
 		return nil, fmt.Errorf("version %d is unknown", v)
 	}
 	index, priority, x := c.Uint64(), uint8(0), waitExtra{}
@@ -246,8 +270,13 @@ func (l *Loader) readWait(key []byte, c session.Cursor) (row, error) {
 		if loaded.names = readNames(&c); len(loaded.names) == 0 && !c.Failed() {
 			return nil, session.ErrRange
 		}
-		if v == waitSteered {
+		if v >= waitSteered {
 			priority, w.count, x.parent = uint8(c.Uint(PriorityMax)), uint32(c.Uint(SlotsMax)), c.Uint64()
+		}
+		if v == waitMinimum {
+			if x.minHold = c.Duration(); x.ttl != 0 {
+				return nil, session.ErrRange
+			}
 		}
 	}
 	if err := c.Close(); err != nil {
@@ -315,6 +344,9 @@ func (l *Loader) Done(hash session.Hash, count int) (*Table, error) {
 		if err := l.placeWait(w); err != nil {
 			return nil, fmt.Errorf("%w: wait %d of session %d: %w", ErrDamaged, w.seq, w.session, err)
 		}
+	}
+	if err := l.placeRevocations(); err != nil {
+		return nil, err
 	}
 	return t, l.finish()
 }

@@ -57,6 +57,7 @@ type holdings struct {
 	queued              int              // of waits: not decided yet
 	leases              int              // that it acquired and that are still held; they do not end with it
 	bySeq               map[uint64]*wait // decided ones too, until they are seen
+	revoked             []*revocation    // oldest first
 	account             *account         // nil: it belongs to nobody
 	gone                bool
 	row                 rowState
@@ -146,9 +147,10 @@ type wait struct {
 
 // waitExtra is what few waits have.
 type waitExtra struct {
-	lease  session.ID
-	ttl    time.Duration // of the lease; 0 = no lease
-	parent uint64        // see Acquire.Parent
+	lease   session.ID
+	ttl     time.Duration // of the lease; 0 = no lease
+	parent  uint64        // see Acquire.Parent
+	minHold time.Duration // see Acquire.MinHold
 }
 
 var noWaitExtra waitExtra

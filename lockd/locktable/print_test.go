@@ -85,7 +85,7 @@ func (w *world) show(name string) string {
 		case h.Ended != locktable.NotEnded:
 			out += fmt.Sprintf(" nobody: %s, until=%s", h.Ended, h.Until)
 		case h.Until != 0:
-			out += fmt.Sprintf(" lease=%s until=%s", strings.TrimRight(string(h.Lease[:]), "\x00"), h.Until)
+			out += fmt.Sprintf(" lease=%s until=%s", leaseName(h.Lease), h.Until)
 		default:
 			out += fmt.Sprintf(" %s owner=%d", w.name(h.Session), h.Owner)
 		}
@@ -106,6 +106,14 @@ func (w *world) show(name string) string {
 		}
 	}
 	return out
+}
+
+// leaseName returns the name that a script gave to a lease, or the ID that the table derived.
+func leaseName(lease session.ID) string {
+	if name, _, padded := strings.Cut(string(lease[:]), "\x00\x00"); padded {
+		return name
+	}
+	return lease.String()
 }
 
 func modeName(m locktable.Mode) string {

@@ -96,6 +96,9 @@ func (c *chaos) acquire() locktable.Command {
 		if c.pick(3) == 0 {
 			a.Parent = c.token()
 		}
+		if a.LeaseTTL == 0 && c.pick(3) == 0 {
+			a.MinHold = time.Duration(1+c.pick(20)) * time.Second
+		}
 	}
 	return a
 }
@@ -311,6 +314,9 @@ func (h *history) steering() locktable.Command {
 		}
 		if h.one(3) {
 			a.Parent = h.of().token
+		}
+		if a.LeaseTTL == 0 && h.one(3) {
+			a.MinHold = h.seconds(20)
 		}
 		return a
 	}

@@ -37,6 +37,7 @@ const (
 	holdCounted = 2
 	holdSteered = 3
 	holdOwned   = 4
+	holdMinimum = 5 // like holdOwned, but the account may be empty and the minimum follows it
 )
 
 func (h *hold) appendValue(b []byte) []byte {
@@ -51,6 +52,9 @@ func (h *hold) appendValue(b []byte) []byte {
 	}
 	if x.account != nil {
 		version = holdOwned
+	}
+	if s.hasMinimum() {
+		version = holdMinimum
 	}
 	b = append(b, version, byte(h.mode))
 	b = binary.AppendUvarint(b, h.index)
@@ -69,8 +73,15 @@ func (h *hold) appendValue(b []byte) []byte {
 	if version >= holdSteered {
 		b = s.appendTo(binary.AppendUvarint(b, uint64(h.slot)))
 	}
-	if version == holdOwned {
-		b = session.AppendBytes(b, x.account.Name)
+	if version >= holdOwned {
+		name := ""
+		if x.account != nil {
+			name = x.account.Name
+		}
+		b = session.AppendBytes(b, name)
+	}
+	if version == holdMinimum {
+		b = append(session.AppendDuration(b, s.minUntil), byte(s.retainedAs))
 	}
 	return b
 }
@@ -123,16 +134,22 @@ func (w *wait) appendKey(b []byte) []byte {
 // waitSteered is the version of a wait's record that ends with what came with cluster version 3.
 const waitSteered = 2
 
-// steered reports whether the wait has anything of that.
+// waitMinimum is the version that appends the minimum hold time to a waitSteered record.
+const waitMinimum = 3
+
+// steered reports whether the record of the wait needs the fields of waitSteered.
 func (w *wait) steered() bool {
-	return w.outcome.Code == 0 && (priorityOf(w.place) > 0 || w.count > 0 || w.more().parent != 0)
+	return w.outcome.Code == 0 && (priorityOf(w.place) > 0 || w.count > 0 || w.more().parent != 0 || w.more().minHold != 0)
 }
 
 func (w *wait) appendValue(b []byte) []byte {
 	x, steered := w.more(), w.steered()
-	if steered {
+	switch {
+	case steered && x.minHold != 0:
+		b = append(b, waitMinimum)
+	case steered:
 		b = append(b, waitSteered)
-	} else {
+	default:
 		b = append(b, recordVersion)
 	}
 	b = binary.AppendUvarint(b, w.index())
@@ -156,6 +173,9 @@ func (w *wait) appendValue(b []byte) []byte {
 	if steered {
 		b = binary.AppendUvarint(append(b, priorityOf(w.place)), uint64(w.count))
 		b = binary.AppendUvarint(b, x.parent)
+	}
+	if x.minHold != 0 {
+		b = session.AppendDuration(b, x.minHold)
 	}
 	return b
 }

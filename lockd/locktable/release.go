@@ -120,6 +120,7 @@ func (t *Table) undo(c *client, name string, token uint64) {
 	}
 	h := l.holder(token)
 	if h != nil && t.valid(h) && (h.client == c || h.client == nil) {
+		h.dropMinimum()
 		t.end(h, Released, t.clock)
 		t.promoteFreed()
 	}
@@ -225,6 +226,9 @@ func (t *Table) takeLease(q *TakeLease) Reply {
 	locks := slices.Collect(old.locks)
 	x := newExtra(locks, old.extra.delay, q.NewID, q.TTL, old.extra.value, slices.Clone(q.Metadata), newSteering(old.steered().count, 0))
 	x.takenFrom = old.token
+	if t.version >= VersionMinHold {
+		x.inheritSlots(old)
+	}
 	t.unalarm(&old.extra.alarm)
 	t.uncount(old)
 	if x.account = before; q.For != nil {
@@ -266,7 +270,7 @@ func (t *Table) takenBefore(q *TakeLease) Reply {
 		return Reply{Code: Gone}
 	}
 	return Reply{
-		Code: Granted, Index: h.index, Token: h.token, Floor: l.floor(), Deadline: h.extra.until, Slot: h.slot,
+		Code: Granted, Index: h.index, Token: h.token, Floor: t.floorOf(h, l), Deadline: h.extra.until, Slot: h.slot,
 		Previous: Ending{How: HandedOn, Token: q.Token},
 	}
 }

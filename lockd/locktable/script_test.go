@@ -24,13 +24,14 @@ import (
 //	open S [ttl=15s] [grace=2s] [as=S2]
 //	close S · expire S,T [term=1] · tick [term=1] · incarnate [seed=N] [wait=1m]
 //	acquire S 1 X,Y [try|wait=5s] [shared|slots=3] [owner=7] [reentrant] [delay=5s] [lease=L:1m] [value=v] [acked=N] [seen=N,N]
-//	    [priority=5] [count=2] [parent=7]
+//	    [priority=5] [count=2] [parent=7] [min=1m]
 //	release S 2 X token=1 · cancel S 3 target=1 X · value S 4 X token=1 v
 //	renew L X token=1 ttl=1m · unlease L X token=1 · take L X token=1 new=M ttl=1m
 //	break X token=1 [by=me] [reason=why] [grace=30s] [now] · end-broken X token=1 [term=1] · slots X 5
 //	nominate S 5 X token=1 [T 2] · ready T 3 target=2
 //	any command with for=NAME:SESSIONS:HOLDS:WAITS   on behalf of an account, with what it may have, 0 being without limit
 //	accounts                     sessions, holds and waits of each
+//	revocations S · records      the revocations of a session; the number of records
 //	check X token=1 · show X · work · seed wall=2026 [build=2025] [saved=2025] [counter=N]
 //	acquire-many S 1 1000 m/     acquire m/0 … m/999 with the seqs from 1 on
 //	tick-all                     tick until nothing is left
@@ -139,6 +140,14 @@ func (w *world) line(line string) string {
 		c, _ := w.acquire(args{append([]string{"", "", ""}, a.words[1:]...), a.pairs}, locktable.Request{}).(*locktable.Acquire)
 		y := w.table.Why(c)
 		return fmt.Sprintf("%s: %s until=%s elsewhere=%s", line, y.Obstacle, y.Until, strings.Join(y.Elsewhere, ","))
+	case "revocations":
+		for r := range w.table.Revocations(id(a.words[1])) {
+			line += fmt.Sprintf("\n    %s token=%d at=%s @%d", r.Name, r.Token, r.At, r.Index)
+		}
+		return line
+	case "records":
+		_, n := w.table.Hash()
+		return fmt.Sprintf("records: %d", n)
 	case "accounts":
 		return strings.TrimSpace(fmt.Sprint("accounts: ", slices.Collect(w.table.Accounts())))
 	case "work":
@@ -339,6 +348,7 @@ func (w *world) acquire(a args, q locktable.Request) locktable.Command {
 		c.Owner = q.Seq
 	}
 	c.Priority, c.Count, c.Parent = uint8(w.number(a.pairs["priority"])), uint32(w.number(a.pairs["count"])), w.number(a.pairs["parent"])
+	c.MinHold = w.duration(a.pairs["min"], 0)
 	if a.has("try") {
 		c.Wait = 0
 	}

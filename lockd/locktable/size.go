@@ -3,17 +3,18 @@ package locktable
 // What a record takes in memory besides its names and values: its struct, its place in the maps and lines, and what the allocator adds.
 // TestSizeIsThatOfTheHeap compares them with the heap.
 const (
-	memoryOfSession   = 230 // besides its record
-	memoryOfHold      = 132
-	memoryOfExtra     = 176
-	memoryOfAlarm     = 64
-	memoryOfWait      = 430
-	memoryOfPlace     = 140 // of a wait, in the queue of one of its locks
-	memoryOfLock      = 110
-	memoryOfShared    = 290
-	memoryOfTombstone = 170
-	memoryOfSteering  = 112
-	memoryOfParent    = 230 // that it is known among the children of another hold
+	memoryOfSession    = 230 // besides its record
+	memoryOfHold       = 132
+	memoryOfExtra      = 176
+	memoryOfAlarm      = 64
+	memoryOfWait       = 430
+	memoryOfPlace      = 140 // of a wait, in the queue of one of its locks
+	memoryOfLock       = 110
+	memoryOfShared     = 290
+	memoryOfTombstone  = 170
+	memoryOfRevocation = 140
+	memoryOfSteering   = 112
+	memoryOfParent     = 230 // that it is known among the children of another hold
 )
 
 // Size returns about how many bytes of memory the records of the state take. It follows from the records alone, and is the same on every
@@ -67,6 +68,9 @@ func (h *hold) size() (encoded, memory int) {
 		if s.broken != nil {
 			own += 64 + len(s.broken.By) + len(s.broken.Reason)
 		}
+		if s.hasMinimum() {
+			encoded += 16
+		}
 		encoded, memory = encoded+80+own, memory+memoryOfSteering+own
 		if s.parent != 0 {
 			memory += memoryOfParent
@@ -94,6 +98,9 @@ func (w *wait) size() (encoded, memory int) {
 	}
 	if w.steered() {
 		encoded += 32
+		if w.more().minHold != 0 {
+			encoded += 10
+		}
 		if w.more().parent != 0 {
 			memory += memoryOfParent
 		}

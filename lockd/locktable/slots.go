@@ -70,9 +70,22 @@ func (s *sharedState) giveSlots(h *hold) {
 	s.slots.give(h.slotsOf(s.lock))
 }
 
-// numberSlots gives a new hold the lowest numbers of each of its locks.
+// numberSlots gives a new hold the numbers that it inherited, or else the lowest free numbers of
+// each of its locks.
 func (t *Table) numberSlots(h *hold) {
-	var all []uint32
+	all := h.steered().slots
+	if all != nil {
+		h.steer().slots = nil
+	} else {
+		all = t.freeSlots(h)
+	}
+	h.slot = all[0]
+	if len(all) > 1 {
+		h.steer().slots = all
+	}
+}
+
+func (t *Table) freeSlots(h *hold) (all []uint32) {
 	for l := range h.locks {
 		s := t.share(l)
 		if s.slots == nil {
@@ -80,9 +93,19 @@ func (t *Table) numberSlots(h *hold) {
 		}
 		all = append(all, s.slots.next(h.width())...)
 	}
-	h.slot = all[0]
-	if len(all) > 1 {
-		h.steer().slots = all
+	return all
+}
+
+// inheritSlots passes the slot numbers of a lease, if it has any, to the hold that takes it over.
+func (x *extra) inheritSlots(old *hold) {
+	if old.slot == 0 {
+		return
+	}
+	if x.steering == nil {
+		x.steering = &steering{}
+	}
+	for l := range old.locks {
+		x.steering.slots = append(x.steering.slots, old.slotsOf(l)...)
 	}
 }
 

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 )
 
-// steering is what very few holds have: several slots or names of slots, a parent, a break, a successor.
+// steering has the fields that few holds use: slot numbers, a parent, a break, a successor and a
+// minimum hold time.
 type steering struct {
 	count     uint32     // of slots that it has of each lock; 0 is 1
 	slots     []uint32   // their numbers, lock after lock, if there are several
@@ -14,13 +16,19 @@ type steering struct {
 	broken    *BreakMark // nil: nobody has broken it
 	successor uint64     // opening index of the session of the waiter that is to have the locks next; 0 = nobody was nominated
 	waiter    uint64     // seq of its Acquire
+
+	minUntil   time.Duration // cluster time at which the minimum of a session hold passes; 0 means none
+	retainedAs How           // how a retained hold ended; NotEnded if the hold is not retained
 }
 
 var noSteering steering
 
 func (s *steering) isZero() bool {
-	return s.count == 0 && s.slots == nil && s.parent == 0 && s.broken == nil && s.successor == 0
+	return s.count == 0 && s.slots == nil && s.parent == 0 && s.broken == nil && s.successor == 0 && !s.hasMinimum()
 }
+
+// hasMinimum reports whether a field that requires cluster version 5 is set.
+func (s *steering) hasMinimum() bool { return s.minUntil != 0 || s.retainedAs != NotEnded }
 
 // steered returns what there is, to be read.
 func (h *hold) steered() *steering {
@@ -50,7 +58,7 @@ func (w *wait) width() int { return int(max(w.count, 1)) }
 // index returns the entry that queued the wait.
 func (w *wait) index() uint64 { return indexOf(w.place) }
 
-// unsteer lets nobody look for a hold that is over, or that nobody has any more. Its slots stay its own.
+// unsteer clears the state that only applies while a hold has a holder. The hold keeps its slots.
 func (t *Table) unsteer(h *hold) {
 	s := h.extra.steering
 	if s == nil {
@@ -59,6 +67,7 @@ func (t *Table) unsteer(h *hold) {
 	t.children.remove(s.parent, node{hold: h})
 	delete(t.broken, h.token)
 	s.parent, s.broken, s.successor, s.waiter = 0, nil, 0, 0
+	s.minUntil, s.retainedAs = 0, NotEnded
 }
 
 // newSteering returns what a request asks for its hold, nil if that is nothing.

@@ -17,19 +17,20 @@ type Table struct {
 	embargo     time.Duration // nothing is granted before
 	forgot      session.End   // of the sessions that ended with the incarnation before
 
-	sessions   *session.Table[holdings]
-	opened     line[holdings] // the same sessions, by the index at which they were opened
-	locks      map[string]*lock
-	catalog    catalog // the same locks in order
-	alarms     alarms
-	left       line[sharedState] // locks whose waiters may be granted, by sharedState.left
-	tombstones tombstones
-	broken     map[uint64]*hold // holds of sessions that wait for their EndBroken, by token
-	children   children
-	accounts   map[string]*account
-	size       int // see Size
-	holds      int // in locks
-	waits      int // in queues
+	sessions    *session.Table[holdings]
+	opened      line[holdings] // the same sessions, by the index at which they were opened
+	locks       map[string]*lock
+	catalog     catalog // the same locks in order
+	alarms      alarms
+	left        line[sharedState] // locks whose waiters may be granted, by sharedState.left
+	tombstones  tombstones
+	broken      map[uint64]*hold // holds of sessions that wait for their EndBroken, by token
+	revocations line[revocation] // by index
+	children    children
+	accounts    map[string]*account
+	size        int // see Size
+	holds       int // in locks
+	waits       int // in queues
 
 	// While an entry is applied:
 	now      time.Duration // what is due by it counts as fired: the clock, or the time of the alarm that is firing
@@ -124,6 +125,7 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 	// The stamp only moves the clock; what follows is decided by the clock alone.
 	t.clock = max(t.clock, cmd.stamp())
 	t.fireDue()
+	t.pruneRevocations()
 	reply := t.execute(cmd)
 	if reply.Index == 0 {
 		reply.Index = index

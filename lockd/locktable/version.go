@@ -51,6 +51,9 @@ func (t *Table) upgrade(c *Upgrade) Reply {
 
 // Needs returns the cluster version that a command needs.
 func Needs(cmd Command) uint64 {
+	if a, ok := cmd.(*Acquire); ok && a.MinHold > 0 {
+		return VersionMinHold
+	}
 	if cmd.account() != nil {
 		return VersionAccounts
 	}

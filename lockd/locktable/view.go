@@ -233,8 +233,8 @@ func (t *Table) viewHold(list []Holder, l *lock, h *hold) []Holder {
 		v.Session, v.Metadata = h.client.Life(), metadataOf(x.metadata, h.client)
 	}
 	if !t.valid(h) && x.nobody == NotEnded {
-		how, at := t.endOf(h)
-		v.Session, v.Ended, v.Until, v.Value, v.Metadata = session.Life{}, how, addUntil(at, x.delay), nil, nil
+		how, _ := t.endOf(h)
+		v.Session, v.Ended, v.Until, v.Value, v.Metadata = session.Life{}, how, t.takenUntil(h), nil, nil
 	}
 	for l := range h.locks {
 		v.Names = append(v.Names, l.name)

@@ -13,7 +13,7 @@ func (t *Table) enqueue(c *client, a *Acquire, locks []*lock) Reply {
 		place: placeOf(a.Priority, t.index), client: c, seq: a.Seq, owner: a.Owner, locks: slices.Clone(locks), since: t.clock,
 		until: addUntil(t.clock, a.Wait), mode: a.Mode, delay: a.Delay,
 		value: slices.Clone(a.Value), meta: slices.Clone(a.Metadata), count: a.Count,
-		extra: newWaitExtra(waitExtra{lease: a.LeaseID, ttl: a.LeaseTTL, parent: a.Parent}),
+		extra: newWaitExtra(waitExtra{lease: a.LeaseID, ttl: a.LeaseTTL, parent: a.Parent, minHold: a.MinHold}),
 	}
 	r := Reply{Code: Queued, Index: t.index}
 	for _, l := range locks {
@@ -51,6 +51,7 @@ func (t *Table) alarmWait(w *wait) {
 func (t *Table) grantWait(w *wait) {
 	locks := w.locks
 	x := newExtra(locks, w.delay, w.more().lease, w.more().ttl, w.value, w.meta, newSteering(w.count, w.more().parent))
+	x = t.withMinimum(x, w.client, w.more().minHold)
 	t.leaveQueues(w)
 	r := t.grant(w.client, w.owner, w.mode, locks, x)
 	for i := range locks { // its events are the last ones

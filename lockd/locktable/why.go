@@ -57,8 +57,7 @@ func (t *Table) heldUntil(l *lock) Why {
 		if t.valid(h) {
 			why.Obstacle = HeldByOthers
 		} else if x.nobody == NotEnded {
-			_, at := t.endOf(h)
-			until = addUntil(at, x.delay)
+			until = t.takenUntil(h)
 		}
 		if h.client != nil && t.valid(h) {
 			until = Forever // as long as its session lives

@@ -34,7 +34,10 @@ func (m *Model) endsAt(h *hold, at time.Duration) {
 			if h.broken != nil {
 				how = locktable.Broken
 			}
-			m.end(h, cmp.Or(h.nobody, how), at)
+			if h.retainedAs != locktable.NotEnded {
+				h.delay = 0
+			}
+			m.end(h, cmp.Or(h.nobody, h.retainedAs, how), at)
 		}
 	}})
 }

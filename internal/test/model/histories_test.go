@@ -77,8 +77,9 @@ func newHistory(t *rapid.T) *history {
 		lives: []session.Life{{}}, seqs: map[session.Life]uint64{}, tokens: []uint64{0},
 	}
 	h.apply(t, &locktable.Incarnate{Incarnation: [16]byte{1}, Seed: 1000})
-	if roll(t, "old", 3) > 0 {
-		h.apply(t, &locktable.Upgrade{Term: h.term, Version: locktable.VersionMax})
+	const newest = locktable.VersionMax
+	if v := pick(t, "version", []uint64{1, 1, locktable.VersionAccounts, newest, newest, newest, newest}); v > 1 {
+		h.apply(t, &locktable.Upgrade{Term: h.term, Version: v})
 	}
 	for range 3 {
 		h.apply(t, h.open(t))
@@ -96,6 +97,9 @@ func (h *history) step(t *rapid.T) {
 	switch roll(t, "time", 16) {
 	case 15:
 		h.clock += 40 * time.Second
+		if roll(t, "long", 8) == 7 {
+			h.clock += locktable.RevocationRetention - time.Minute
+		}
 	case 11, 12, 13, 14:
 		h.clock += time.Duration(roll(t, "ms", 2501)) * time.Millisecond
 	}
@@ -212,6 +216,7 @@ func (h *history) acquire(t *rapid.T, q locktable.Request) *locktable.Acquire {
 	if roll(t, "more", 30) > 0 == (h.model.Version() >= locktable.VersionSteering) {
 		h.askForMore(t, a)
 	}
+	h.addMinimum(t, a)
 	return a
 }
 
@@ -348,6 +353,11 @@ func (h *history) compare(t *rapid.T, where entry) {
 	}
 	if got, want := slices.Collect(h.table.Lives()), slices.Collect(h.model.Lives()); !slices.Equal(got, want) {
 		t.Fatalf("%v: lives: -model +table\n%s", where, diff(want, got))
+	}
+	for s := range h.model.Lives() {
+		if got, want := slices.Collect(h.table.Revocations(s.Life.ID)), h.model.Revocations(s.Life.ID); !slices.Equal(got, want) {
+			t.Fatalf("%v: revocations: -model +table\n%s", where, diff(want, got))
+		}
 	}
 	if got, want := h.table.Names(""), h.model.Names(); !slices.Equal(got, want) {
 		t.Fatalf("%v: names: %v, not %v", where, got, want)

@@ -43,22 +43,35 @@ func (m *Model) grant(h *hold, leaseTTL time.Duration) locktable.Reply {
 		}
 		r.Behind = max(r.Behind, m.queued(l))
 	}
-	r.Floor, r.Slot = m.locks[h.names[0]].floor, h.slot()
+	r.Floor, r.Slot = m.floor(h, h.names[0]), h.slot()
 	m.changed(h.names)
 	return r
+}
+
+// floor returns the floor to report with a grant that was requested through name.
+func (m *Model) floor(h *hold, name string) uint64 {
+	floor := m.locks[name].floor
+	if m.version >= locktable.VersionMinHold {
+		for _, other := range h.names {
+			floor = max(floor, m.locks[other].floor)
+		}
+	}
+	return floor
 }
 
 func (m *Model) grantWait(w *wait) {
 	m.leaveQueues(w)
 	w.outcome.Code = locktable.Granted
-	m.decide(w, m.grant(holdOf(w.client, w.ask), w.ask.LeaseTTL))
+	m.decide(w, m.grant(m.holdOf(w.client, w.ask), w.ask.LeaseTTL))
 }
 
 // holdOf returns what a request asks for.
-func holdOf(s *client, a *locktable.Acquire) *hold {
-	return &hold{
+func (m *Model) holdOf(s *client, a *locktable.Acquire) *hold {
+	h := &hold{
 		client: s, owner: a.Owner, names: a.Names, mode: a.Mode, delay: a.Delay, lease: a.LeaseID, value: a.Value, count: countOf(a), parent: a.Parent,
 	}
+	m.extendMinimum(h, a.MinHold)
+	return h
 }
 
 // decide ends a wait. How many wait behind a hold is told with the grant only, and not kept, as is its slot.
@@ -87,6 +100,9 @@ func (m *Model) newest(l *lock) uint64 {
 
 // end ends a hold as of the cluster time at. If it ended badly, it stays as nobody's until its lock-delay is over.
 func (m *Model) end(h *hold, how locktable.How, at time.Duration) {
+	if m.retain(h, how, at) {
+		return
+	}
 	if h.broken != nil && !bad(how) {
 		how, h.delay = locktable.Broken, 0 // its own side ended it, as the operator asked
 	}
@@ -102,6 +118,7 @@ func (m *Model) end(h *hold, how locktable.How, at time.Duration) {
 	}
 	if until := sum(at, h.delay); !nobodys && bad(how) && h.delay > 0 && m.now < until {
 		h.client, h.nobody, h.value, h.broken = nil, how, nil, nil
+		h.retainedAs = locktable.NotEnded
 		m.endsAt(h, until)
 	} else {
 		for _, name := range h.names {

@@ -70,9 +70,13 @@ func (m *Model) takeLease(q *locktable.TakeLease) locktable.Reply {
 	for _, name := range old.names {
 		m.locks[name].last = previous
 	}
+	var slots map[string][]uint32
+	if m.version >= locktable.VersionMinHold {
+		slots = old.slots
+	}
 	r := m.grant(&hold{
 		owner: old.owner, names: old.names, mode: old.mode, delay: old.delay, lease: q.NewID, takenFrom: old.token, value: old.value,
-		count: old.count, account: account,
+		count: old.count, account: account, slots: slots,
 	}, q.TTL)
 	r.Previous = previous
 	return r
@@ -84,8 +88,8 @@ func (m *Model) taken(q *locktable.TakeLease, previous locktable.Ending) locktab
 		for _, h := range l.holders {
 			if h.takenFrom == q.Token && h.lease == q.NewID && m.valid(h) {
 				return locktable.Reply{
-					Code: locktable.Granted, Index: h.index, Token: h.token, Floor: l.floor, Deadline: h.until, Previous: previous,
-					Slot: h.slot(),
+					Code: locktable.Granted, Index: h.index, Token: h.token, Floor: m.floor(h, q.Name), Deadline: h.until,
+					Previous: previous, Slot: h.slot(),
 				}
 			}
 		}

@@ -20,8 +20,8 @@ func (m *Model) blocks(h *hold) bool {
 	case m.valid(h):
 		return true
 	case h.client != nil:
-		return bad(h.client.how) && m.now < sum(h.client.at, h.delay)
-	case h.nobody != locktable.NotEnded:
+		return m.now < h.takenUntil()
+	case h.nobody != locktable.NotEnded, h.retainedAs != locktable.NotEnded:
 		return m.now < h.until
 	default:
 		return m.now < sum(h.until, h.delay)

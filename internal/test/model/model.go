@@ -37,6 +37,7 @@ type client struct {
 	results map[uint64]result
 	holds   map[uint64]*hold // by token
 	waits   map[uint64]*wait // by number, decided ones until they are seen
+	revoked []locktable.Revocation
 	account string
 	how     locktable.How // NotEnded while it lives
 	at      time.Duration // of the end
@@ -82,6 +83,8 @@ type hold struct {
 	parent       uint64              // token
 	broken       *locktable.BreakMark
 	successor    *wait
+	minUntil     time.Duration // end of the minimum hold time of a session hold
+	retainedAs   locktable.How // how the session hold ended, if this lease only enforces its minimum
 }
 
 type wait struct {
@@ -132,6 +135,9 @@ func (m *Model) Apply(index, term uint64, cmd locktable.Command, stamp time.Dura
 	m.fireDue()
 	reply := locktable.Reply{Code: locktable.Invalid}
 	known := m.version >= locktable.VersionSteering || !steers(cmd)
+	if a, ok := cmd.(*locktable.Acquire); ok && a.MinHold > 0 && m.version < locktable.VersionMinHold {
+		known = false
+	}
 	if known && (m.version >= locktable.VersionAccounts || locktable.Needs(cmd) < locktable.VersionAccounts) {
 		reply = m.execute(cmd)
 	}

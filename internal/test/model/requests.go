@@ -127,7 +127,7 @@ func (m *Model) acquire(a *locktable.Acquire) locktable.Reply {
 	if !admitted {
 		return m.keep(s, a.Seq, m.enqueue(w))
 	}
-	return m.keep(s, a.Seq, m.grant(holdOf(s, a), a.LeaseTTL))
+	return m.keep(s, a.Seq, m.grant(m.holdOf(s, a), a.LeaseTTL))
 }
 
 func validName(name string) bool {
@@ -145,6 +145,8 @@ func wellFormed(a *locktable.Acquire) bool {
 	case len(a.Names) == 0, a.Seq == 0, a.Wait > locktable.WaitMax && a.Wait != locktable.Forever, a.Delay > locktable.DelayMax:
 		return false
 	case a.Mode < locktable.Exclusive || a.Mode > locktable.Slot, slots != (a.Limit > 0), a.Limit > locktable.SlotsMax, a.Count > min(a.Limit, locktable.CountMax):
+		return false
+	case a.MinHold > locktable.MinHoldMax, lease && a.MinHold > 0:
 		return false
 	case lease && (!leaseTTL(a.LeaseTTL) || a.LeaseID == session.ID{}), a.Reentrant && (len(a.Names) > 1 || lease || slots):
 		return false
@@ -172,6 +174,7 @@ func (m *Model) refused(s *client, a *locktable.Acquire) (locktable.Reply, bool)
 			}
 			if a.Reentrant && h.mode == a.Mode && len(h.names) == 1 {
 				h.levels++
+				m.extendMinimum(h, a.MinHold)
 				return locktable.Reply{Code: locktable.Reentered, Token: h.token, Floor: l.floor}, true
 			}
 			return locktable.Reply{Code: locktable.AlreadyHeld, Token: h.token}, true
@@ -294,6 +297,7 @@ func (m *Model) cancel(q *locktable.Cancel) locktable.Reply {
 	case locktable.Granted:
 		m.settle(q.Name)
 		if h := m.hold(q.Name, reply.Token); h != nil && m.valid(h) && (h.client == s || h.client == nil) {
+			h.minUntil = 0
 			m.giveBack(h)
 		}
 	case locktable.Reentered:

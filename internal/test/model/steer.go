@@ -60,6 +60,8 @@ func (m *Model) breakHold(q *locktable.Break) locktable.Reply {
 	case q.Now:
 		h.delay = 0
 		m.breakNow(h)
+	case h.retainedAs != locktable.NotEnded:
+		m.breakNow(h)
 	case h.broken == nil || sum(m.clock, q.Grace) < sum(h.broken.At, h.broken.Grace):
 		h.broken = &locktable.BreakMark{By: q.By, Reason: q.Reason, Grace: q.Grace, At: m.clock}
 		for _, name := range h.names {
@@ -83,6 +85,11 @@ func (m *Model) endBroken(q *locktable.EndBroken) locktable.Reply {
 func (m *Model) breakNow(h *hold) {
 	if h.client != nil {
 		m.revoked(h, locktable.Broken)
+		if m.version >= locktable.VersionMinHold {
+			h.client.revoked = append(h.client.revoked, locktable.Revocation{
+				Session: h.client.Life, Name: h.names[0], Token: h.token, Index: m.index, At: m.clock,
+			})
+		}
 	}
 	m.end(h, locktable.Broken, m.clock)
 	m.promoteFreed()

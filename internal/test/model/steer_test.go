@@ -36,6 +36,21 @@ func (h *history) askForMore(t *rapid.T, a *locktable.Acquire) {
 	}
 }
 
+// addMinimum adds a minimum hold time to a third of the requests that may have one, and to a few
+// that may not.
+func (h *history) addMinimum(t *rapid.T, a *locktable.Acquire) {
+	oneIn := 3
+	if h.model.Version() < locktable.VersionMinHold || a.LeaseTTL > 0 {
+		oneIn = 60
+	}
+	if roll(t, "minimum", oneIn) == 1 {
+		a.MinHold = pick(t, "min hold", []time.Duration{time.Second, 3 * time.Second, 10 * time.Second, time.Minute})
+		if roll(t, "too long", 40) == 39 {
+			a.MinHold = locktable.MinHoldMax + 1
+		}
+	}
+}
+
 // steer draws a command that steers a lock, or that its holder and its waiters answer with. Most of the time it means somebody who is there.
 func (h *history) steer(t *rapid.T) locktable.Command {
 	name := h.name(t)
@@ -166,6 +181,20 @@ var steering = map[string]shown{
 	"the next holder hears of the break": func(_ *history, _ locktable.Command, reply locktable.Reply, _ []locktable.Effect) bool {
 		return reply.Previous.How == locktable.Broken
 	},
+
+	"a released hold is retained": func(h *history, cmd locktable.Command, reply locktable.Reply, _ []locktable.Effect) bool {
+		c, ok := cmd.(*locktable.Release)
+		if !ok || reply.Code != locktable.OK {
+			return false
+		}
+		view, _ := h.model.Lock(c.Name)
+		return slices.ContainsFunc(view.Holders, func(v locktable.Holder) bool {
+			return v.Token == c.Token && v.Lease != session.ID{}
+		})
+	},
+	"a retained hold of a closed session ends": withEffect(func(e locktable.Effect) bool {
+		return e.Kind == locktable.Revoked && e.How == locktable.Closed
+	}),
 
 	"a successor is nominated":         answered[*locktable.Nominate](locktable.OK),
 	"nobody can be nominated":          answered[*locktable.Nominate](locktable.Gone),

@@ -81,7 +81,7 @@ func viewHold(h *hold, of string) locktable.Holder {
 	if h.client != nil && h.client.how == locktable.NotEnded {
 		v.Session = h.client.Life
 	} else if h.client != nil {
-		v.Ended, v.Until, v.Value = h.client.how, sum(h.client.at, h.delay), nil
+		v.Ended, v.Until, v.Value = h.client.how, h.takenUntil(), nil
 	}
 	return v
 }
@@ -92,6 +92,17 @@ func (m *Model) Hold(token uint64) []string {
 		return h.names
 	}
 	return nil
+}
+
+// Revocations returns the unexpired revocations of a live session, oldest first.
+func (m *Model) Revocations(id session.ID) []locktable.Revocation {
+	s := m.living[id]
+	if s == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(s.revoked), func(r locktable.Revocation) bool {
+		return m.clock >= r.At+locktable.RevocationRetention
+	})
 }
 
 // CheckToken says what a token of a name is worth.

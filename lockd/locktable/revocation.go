@@ -1,0 +1,152 @@
+package locktable
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/session"
+)
+
+// RevocationRetention is how long, in cluster time, a [Revocation] is kept while its session lives.
+//
+// A node sends a session's revocations before it confirms a keepalive. One TTL after a revocation
+// was committed, the client has therefore either received it or lost its session. The retention is
+// much longer than the maximum TTL because it counts from the entry's stamp, and keepalives are
+// still confirmed between the stamp and the commit.
+const RevocationRetention = 3 * session.TTLMax
+
+// revocationsPerEntry is the maximum number of expired revocations that one entry removes. An entry
+// adds at most one.
+const revocationsPerEntry = 8
+
+// Revocation records that a break ended a hold of a session that is still alive.
+type Revocation struct {
+	Session session.Life
+	Name    string // the first name of the hold
+	Token   uint64
+	Index   uint64        // the entry that ended the hold
+	At      time.Duration // cluster time of that entry
+}
+
+// Expired reports whether [RevocationRetention] has passed at the given cluster time.
+func (r Revocation) Expired(clock time.Duration) bool { return clock-r.At >= RevocationRetention }
+
+// revocation is the stored form of a Revocation.
+type revocation struct {
+	Revocation
+	gone bool
+	row  rowState
+}
+
+// Revocations iterates over the unexpired revocations of a live session, oldest first. They are
+// recorded from cluster version 5 on.
+func (t *Table) Revocations(id session.ID) iter.Seq[Revocation] {
+	return func(yield func(Revocation) bool) {
+		c := t.sessions.Named(id)
+		if c == nil {
+			return
+		}
+		for _, r := range c.Held.revoked {
+			if !r.Expired(t.clock) && !yield(r.Revocation) {
+				return
+			}
+		}
+	}
+}
+
+// recordRevocation records that the current entry ends a session hold.
+func (t *Table) recordRevocation(h *hold) {
+	if t.version < VersionMinHold {
+		return
+	}
+	r := &revocation{Revocation: Revocation{
+		Session: h.client.Life(), Name: h.lock.name, Token: h.token, Index: t.index, At: t.clock,
+	}}
+	t.addRevocation(h.client, r)
+	t.touch(r)
+}
+
+func (t *Table) addRevocation(c *client, r *revocation) {
+	c.Held.revoked = append(c.Held.revoked, r)
+	t.revocations.push(r.Index, r)
+}
+
+// pruneRevocations removes expired revocations. They have no alarm, so they do not cause ticks in
+// an idle cluster.
+func (t *Table) pruneRevocations() {
+	for range revocationsPerEntry {
+		r := t.revocations.first()
+		if r == nil || !r.Expired(t.clock) {
+			return
+		}
+		t.dropOldestRevocation(t.sessions.At(r.Session.Index))
+	}
+}
+
+func (t *Table) dropOldestRevocation(c *client) {
+	r := c.Held.revoked[0]
+	c.Held.revoked[0] = nil
+	if c.Held.revoked = c.Held.revoked[1:]; len(c.Held.revoked) == 0 {
+		c.Held.revoked = nil
+	}
+	t.revocations.remove(r.Index)
+	r.gone = true
+	t.touch(r)
+}
+
+func (r *revocation) state() *rowState { return &r.row }
+func (r *revocation) exists() bool     { return !r.gone }
+
+func (r *revocation) appendKey(b []byte) []byte { return appendKey64(b, keyRevocation, r.Index) }
+
+func (r *revocation) appendValue(b []byte) []byte {
+	b = binary.AppendUvarint(append(b, recordVersion), r.Session.Index)
+	b = binary.AppendUvarint(b, r.Token)
+	return session.AppendBytes(session.AppendDuration(b, r.At), r.Name)
+}
+
+func (r *revocation) size() (encoded, memory int) {
+	encoded = 48 + len(r.Name)
+	if r.gone {
+		return encoded, 0
+	}
+	return encoded, memoryOfRevocation + len(r.Name)
+}
+
+func (l *Loader) readRevocation(key []byte, c session.Cursor) (row, error) {
+	r := &revocation{}
+	if err := numbers(key, &r.Index); err != nil {
+		return nil, err
+	}
+	if err := version(&c); err != nil {
+		return nil, err
+	}
+	r.Session.Index, r.Token, r.At, r.Name = c.Uint64(), c.Uint64(), c.Duration(), string(c.Bytes(NameMax))
+	if err := c.Close(); err != nil {
+		return nil, err
+	}
+	l.revocations = append(l.revocations, r)
+	return r, nil
+}
+
+// placeRevocations attaches the loaded revocations to their sessions.
+func (l *Loader) placeRevocations() error {
+	slices.SortFunc(l.revocations, func(a, b *revocation) int { return cmp.Compare(a.Index, b.Index) })
+	var previous uint64
+	for _, r := range l.revocations {
+		c := l.table.sessions.At(r.Session.Index)
+		switch {
+		case c == nil:
+			return fmt.Errorf("%w: revocation %d: %w", ErrDamaged, r.Index, errNoSession)
+		case r.Index <= previous || r.Index > l.table.index:
+			return fmt.Errorf("%w: revocation %d: %w", ErrDamaged, r.Index, session.ErrRange)
+		}
+		previous, r.Session = r.Index, c.Life()
+		l.table.addRevocation(c, r)
+	}
+	return nil
+}
