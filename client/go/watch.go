@@ -36,7 +36,10 @@ const (
 	EventCurrent = locks.AllTold
 )
 
-// Revision says up to where a watch was told. It is the same on every node.
+// Revision is a position in the stream of events. It is valid on every node.
+//
+// From EventResync until just before EventCurrent, revisions have a zero Incarnation. The state is
+// incomplete at those positions, so a watch that resumes from one starts the resync again.
 type Revision struct {
 	Incarnation [16]byte // of the cluster: another one after a restore
 	Index       uint64   // of the log
@@ -108,12 +111,16 @@ func Prefix() WatchOption { return func(w *watch) { w.ask.Prefix = true } }
 // Current begins with how the locks are: EventResync, their holders and waiters, EventCurrent.
 func Current() WatchOption { return func(w *watch) { w.ask.State = true } }
 
-// After goes on behind an event.
+// After resumes a watch after the event with revision r. It has no effect together with Current.
 func After(r Revision) WatchOption { return func(w *watch) { w.at = r } }
 
 // OnBegun is called once, as soon as the watch is in force: whoever reads a lock from then on misses nothing that happens to it afterwards. The watch goes on
 // when f returns.
 func OnBegun(f func()) WatchOption { return func(w *watch) { w.onBegun = f } }
+
+// OnStartRevision is like OnBegun, and passes f the revision at which the watch starts. A program
+// that stops before its first event can resume from that revision with After.
+func OnStartRevision(f func(Revision)) WatchOption { return func(w *watch) { w.onStart = f } }
 
 const (
 	opWatch   = "watch"
@@ -135,6 +142,7 @@ type watch struct {
 	steady  bool // the present connection was of use
 	begun   bool // one was
 	onBegun func()
+	onStart func(Revision)
 }
 
 // Watch yields what happens to a lock from now on, in the order of the log, each event once, until ctx ends. An error ends it. It goes on over
@@ -219,7 +227,7 @@ func (w *watch) follow(ctx context.Context, l *link) error {
 	return nil
 }
 
-// take takes a message.
+// take handles a message from the node.
 func (w *watch) take(m wire.Message, l *link) error {
 	switch m := m.(type) {
 	case *wire.Goodbye:
@@ -232,17 +240,11 @@ func (w *watch) take(m wire.Message, l *link) error {
 	case *wire.Nodes:
 		w.c.dir.told(m)
 	case *wire.Reply:
-		w.tell(m.Clock)
-		if w.at.Index == 0 && !w.ask.State {
-			w.at = Revision{Incarnation: l.welcome.Incarnation, Index: m.Index, Place: math.MaxUint64}
-		}
-		if !w.begun && w.onBegun != nil {
-			w.onBegun()
-		}
-		w.steady, w.begun = true, true
+		w.accepted(m, l.welcome.Incarnation)
 	case *wire.Resync:
-		w.syncing, w.ask.State = true, true // until all of it is told, a new connection begins anew
-		e := Event{Kind: EventResync, Revision: Revision{l.welcome.Incarnation, m.Index, math.MaxUint64}, At: time.Now()}
+		w.syncing, w.ask.State = true, true // until the state is complete, a new connection requests it again
+		w.at = Revision{Index: m.Index, Place: math.MaxUint64}
+		e := Event{Kind: EventResync, Revision: w.at, At: time.Now()}
 		if m.Reason != wire.AskedFor {
 			e.Reason = m.Reason.String()
 		}
@@ -253,6 +255,25 @@ func (w *watch) take(m wire.Message, l *link) error {
 	return nil
 }
 
+// accepted handles the node's reply to the watch request.
+func (w *watch) accepted(m *wire.Reply, incarnation wire.ID) {
+	w.tell(m.Clock)
+	switch {
+	case w.ask.State:
+		w.at = Revision{Index: m.Index, Place: math.MaxUint64}
+	case w.at.Index == 0:
+		w.at = Revision{Incarnation: incarnation, Index: m.Index, Place: math.MaxUint64}
+	}
+	if !w.begun && w.onBegun != nil {
+		w.onBegun()
+	}
+	if !w.begun && w.onStart != nil {
+		w.onStart(w.at)
+	}
+	w.steady, w.begun = true, true
+}
+
+// changed handles an event or a progress notification.
 func (w *watch) changed(m *wire.Changed, incarnation wire.ID) {
 	at := Revision{incarnation, m.Index, m.Place}
 	if m.Place == 0 {
@@ -271,6 +292,9 @@ func (w *watch) changed(m *wire.Changed, incarnation wire.ID) {
 	}
 	if m.Place != 0 && w.clock.Add(m.Clock).After(time.Now()) { // the node had not heard how late it is
 		w.tell(m.Clock)
+	}
+	if w.syncing {
+		at.Incarnation = wire.ID{} // see Revision
 	}
 	e := Event{
 		Kind: m.Kind, Name: m.Name, Revision: at, At: w.clock.Add(m.Clock), Current: m.Place == 0, Person: person(m.Metadata),

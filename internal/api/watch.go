@@ -12,7 +12,7 @@ import (
 
 const commentEvery = 15 * time.Second // so that proxies keep the connection, and a caller who is gone is noticed
 
-// watched returns what a request wants to watch.
+// watched returns the lock name or prefix and the watch options of a request.
 func (q *request) watched() (name string, options []client.WatchOption, err error) {
 	p := q.parameters("prefix", "name", "after", "current")
 	if p.err != nil {
@@ -24,12 +24,13 @@ func (q *request) watched() (name string, options []client.WatchOption, err erro
 	if !p.Has("name") {
 		options = append(options, client.Prefix())
 	}
-	if p.Has("current") {
-		options = append(options, client.Current())
-	}
-	after := p.Get("after")
-	if last := q.r.Header.Get("Last-Event-ID"); last != "" { // a browser that connects again sends it with the old parameters
-		after = last
+	// An EventSource reconnects to its original URL, so Last-Event-ID overrides after and current.
+	after := q.r.Header.Get("Last-Event-ID")
+	if after == "" {
+		after = p.Get("after")
+		if p.Has("current") {
+			options = append(options, client.Current())
+		}
 	}
 	if after != "" {
 		r, err := client.ParseRevision(after)
@@ -41,7 +42,8 @@ func (q *request) watched() (name string, options []client.WatchOption, err erro
 	return p.Get("name") + p.Get("prefix"), options, nil
 }
 
-// watch sends what happens to locks as server-sent events. It answers when the watch is in force: what the caller reads afterwards misses nothing.
+// watch streams lock events as server-sent events. It responds once the watch has started, so a
+// caller that reads a lock afterward misses no change to it.
 func (a *API) watch(q *request) (*answer, error) {
 	name, options, err := q.watched()
 	if err != nil {
@@ -67,14 +69,14 @@ func (a *API) watch(q *request) (*answer, error) {
 		if begun.err != nil {
 			return nil, begun.err
 		}
+		q.stream(ctx, begun.event.Revision, events)
+		return &answer{done: true}, nil
 	case <-time.After(answerMost):
 		return nil, client.ErrUnavailable
 	}
-	q.stream(ctx, events)
-	return &answer{done: true}, nil
 }
 
-// follow passes on what a watch yields, and before that, that it has begun.
+// follow sends the start revision of a watch to events, and then everything that the watch yields.
 func (q *request) follow(ctx context.Context, name string, options []client.WatchOption, events chan<- told) {
 	tell := func(t told) (taken bool) {
 		select {
@@ -84,7 +86,9 @@ func (q *request) follow(ctx context.Context, name string, options []client.Watc
 			return false
 		}
 	}
-	options = append(options, client.OnBegun(func() { tell(told{}) }))
+	options = append(options, client.OnStartRevision(func(r client.Revision) {
+		tell(told{event: client.Event{Revision: r}})
+	}))
 	for e, err := range q.gateway.Watch(ctx, name, options...) {
 		if !tell(told{e, err}) {
 			return
@@ -92,14 +96,15 @@ func (q *request) follow(ctx context.Context, name string, options []client.Watc
 	}
 }
 
-// told is what a watch yields; nothing: that it has begun.
+// told is an event or an error of a watch. The first event contains only the start revision.
 type told struct {
 	event client.Event
 	err   error
 }
 
-// stream sends events until there are no more, or the caller is gone.
-func (q *request) stream(ctx context.Context, events <-chan told) {
+// stream writes events until the watch ends or the caller disconnects. The first block has an ID and
+// no data: it dispatches no event, but lets an EventSource resume before it has received one.
+func (q *request) stream(ctx context.Context, start client.Revision, events <-chan told) {
 	control := http.NewResponseController(q.w)
 	send := func(format string, args ...any) bool {
 		_ = control.SetWriteDeadline(time.Now().Add(answerMost))
@@ -109,7 +114,7 @@ func (q *request) stream(ctx context.Context, events <-chan told) {
 	q.w.Header().Set("Content-Type", "text/event-stream")
 	comment := time.NewTicker(commentEvery)
 	defer comment.Stop()
-	for open := send(": lockd\n\n"); open; {
+	for open := send(": lockd\nid: %s\n\n", start); open; {
 		select {
 		case t, more := <-events:
 			if !more {

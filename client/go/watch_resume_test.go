@@ -1,0 +1,59 @@
+//go:build unix
+
+package client_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+)
+
+// TestResumeInsideResyncRestartsIt resumes from the revision of each event of a resync.
+func TestResumeInsideResyncRestartsIt(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, w *world) {
+		c := w.client("a")
+		mustLock(t, c, "a")
+		mustLock(t, c, "b")
+		watch := func(option client.WatchOption) <-chan client.Event {
+			events := watching(t, c, "", client.Prefix(), option)
+			time.Sleep(time.Second)
+			return events
+		}
+		state, events := take(watch(client.Current())), watch(client.Current())
+		if len(state) != 4 {
+			t.Fatalf("state = %q, want 4 events", state)
+		}
+		for range state {
+			e, want := <-events, state
+			if e.Kind == client.EventCurrent {
+				want = nil
+			}
+			revision := got[client.Revision](t)(client.ParseRevision(e.Revision.String()))
+			if lines := take(watch(client.After(revision))); !slices.Equal(lines, want) {
+				t.Errorf("after %v %s: got %q, want %q", e.Kind, e.Name, lines, want)
+			}
+		}
+	})
+}
+
+// TestResyncReplacesFutureRevision starts from an index that the cluster has not reached. The watch
+// must drop that index, or it would skip the events up to it after a reconnect.
+func TestResyncReplacesFutureRevision(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, w *world) {
+		c := w.client("a")
+		var start client.Revision
+		plain := watching(t, c, "a", client.OnStartRevision(func(r client.Revision) { start = r }))
+		time.Sleep(time.Second)
+		take(plain)
+		future := start
+		future.Index += 1000
+		events := watching(t, c, "a", client.After(future))
+		time.Sleep(time.Second)
+		<-events
+		if e := <-events; e.Kind != client.EventCurrent || e.Revision != start {
+			t.Errorf("got %v at %v, want current at %v", e.Kind, e.Revision, start)
+		}
+	})
+}
