@@ -220,7 +220,7 @@ func (s *subscriptions) publish(applied replica.Applied) {
 func breaking(life session.Life, name string, token uint64, b locktable.BreakMark, index uint64, clock time.Duration) wire.Message {
 	return &wire.Revoked{
 		Life: life, Name: name, Token: token, How: locktable.Broken, Index: index, Clock: clock,
-		Pending: true, Grace: b.Grace, By: b.By, Reason: b.Reason,
+		Pending: true, Grace: max(b.At+b.Grace-clock, 0), By: b.By, Reason: b.Reason,
 	}
 }
 

@@ -411,6 +411,8 @@ func (l *Loader) placeWait(loaded loadedWait) error {
 			return errNoLock
 		}
 		w.locks = append(w.locks, k)
+	}
+	for _, k := range w.locks { // enqueue needs the complete list
 		k.shared.enqueue(w)
 	}
 	w.client.Held.queued++

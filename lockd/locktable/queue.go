@@ -21,6 +21,7 @@ type level struct {
 	line[wait]
 	writers line[wait] // the exclusive ones among them
 	ranks   ranks      // nil while the line is short
+	index   *waitIndex // for deadlock detection; nil if the level is empty
 }
 
 // ranksMin is up to how many items of a line are counted one by one.
@@ -146,6 +147,7 @@ func (q *queue) behind(n int) *wait {
 
 func (q *level) push(w *wait) {
 	q.line.push(w.place, w)
+	q.index = q.index.add(w)
 	if w.mode == Exclusive {
 		q.writers.push(w.place, w)
 	}
@@ -159,6 +161,7 @@ func (q *level) push(w *wait) {
 
 func (q *level) remove(w *wait) {
 	at, closed := q.line.remove(w.place)
+	q.index = q.index.remove(w)
 	if w.mode == Exclusive {
 		q.writers.remove(w.place)
 	}
