@@ -146,6 +146,10 @@ type Config struct {
 	Relay          Relay // when the leader reaches members by way of others; default RelayAuto
 	Limits         Limits
 
+	// LogRetention is the number of applied log entries kept for lagging nodes. A node that is
+	// further behind receives a snapshot. Zero or less means 100,000.
+	LogRetention int
+
 	// Ready is called once, when the node knows a leader and serves.
 	Ready func(Addresses)
 

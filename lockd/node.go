@@ -221,6 +221,7 @@ func (n *node) join(ctx context.Context) error {
 			Heartbeat: n.config.Heartbeat, ElectionTimeout: n.config.ElectionTimeout, IgnoreHints: n.config.NoFailureHints,
 			CacheBytes: 4 << 20, // about 30,000 entries; a follower that is further behind gets them from the disk
 		},
+		Engine:  raft.EngineOptions{KeepEntries: max(n.config.LogRetention, 0)},
 		Storage: n.metrics.Storage(in.Log), Transport: n.relays, Machine: n.state,
 		Events: raft.Events{Standing: n.roleChanged, Slow: n.slow, Refused: n.logRefused, Snapshot: n.snapshot},
 	})
