@@ -66,25 +66,46 @@ func (v *visitor) identify(s *Server) (rules *access.Rules, err error) {
 	return rules, nil
 }
 
-// right is what a request needs.
+// right is the permission that a request needs.
 type right struct {
-	verb access.Verb // empty: nothing
-	any  bool        // it is about no lock: the verb for any will do
+	verb  access.Verb // empty if the request needs none
+	scope scope
 }
 
-// rights are those of all requests; what is not here needs Admin. Whoever knows the secrets of a hold may end it, whatever the rules say now. What tells of
-// all locks names none, and so needs the verb for all.
+// scope is the set of locks on which a request needs its verb.
+type scope uint8
+
+const (
+	namedLocks scope = iota // each name or prefix in the request; all locks if it has none
+	wholeHold               // each name of the hold that the request identifies by name and token
+	anyLock                 // at least one lock
+)
+
+// rights lists every request type. A type that is missing needs Admin. The requests that end a hold
+// need no verb: the secret session or lease ID authorizes them, even after the rules have changed.
 var rights = map[wire.Type]right{
 	wire.TypeRelease: {}, wire.TypeCancel: {}, wire.TypeClose: {}, wire.TypeReleaseLease: {}, wire.TypeStatus: {},
 
-	wire.TypeOpen: {access.Hold, true}, wire.TypeKeepAlive: {access.Hold, true}, wire.TypeReady: {access.Hold, true},
-	wire.TypeAcquire: {verb: access.Hold}, wire.TypeSetValue: {verb: access.Hold}, wire.TypeNominate: {verb: access.Hold},
-	wire.TypeRenewLease: {verb: access.Hold}, wire.TypeTakeLease: {verb: access.Hold},
-	wire.TypeBreak: {verb: access.Break}, wire.TypeSetSlots: {verb: access.Break},
+	wire.TypeOpen:       {access.Hold, anyLock},
+	wire.TypeKeepAlive:  {access.Hold, anyLock},
+	wire.TypeReady:      {access.Hold, anyLock},
+	wire.TypeAcquire:    {access.Hold, namedLocks},
+	wire.TypeSetValue:   {access.Hold, wholeHold},
+	wire.TypeNominate:   {access.Hold, wholeHold},
+	wire.TypeRenewLease: {access.Hold, wholeHold},
+	wire.TypeTakeLease:  {access.Hold, wholeHold},
 
-	wire.TypeWatch: {verb: access.Watch},
-	wire.TypeGet:   {verb: access.See}, wire.TypeHistory: {verb: access.See}, wire.TypeList: {verb: access.See}, wire.TypeCheckTokens: {verb: access.See},
-	wire.TypeGetSession: {verb: access.See}, wire.TypeListSessions: {verb: access.See}, wire.TypeTop: {verb: access.See},
+	wire.TypeBreak:    {access.Break, wholeHold},
+	wire.TypeSetSlots: {access.Break, namedLocks},
+
+	wire.TypeWatch:        {access.Watch, namedLocks},
+	wire.TypeGet:          {access.See, namedLocks},
+	wire.TypeHistory:      {access.See, namedLocks},
+	wire.TypeList:         {access.See, namedLocks},
+	wire.TypeCheckTokens:  {access.See, namedLocks},
+	wire.TypeGetSession:   {access.See, namedLocks},
+	wire.TypeListSessions: {access.See, namedLocks},
+	wire.TypeTop:          {access.See, namedLocks},
 }
 
 // namesIn returns the locks that a request is about, or what the names of all of them begin with; first is the one that it names first.
@@ -104,7 +125,8 @@ func namesIn(m wire.Message, first string) []string {
 	return []string{first}
 }
 
-// allows returns why a client may not send a message, which names this lock first; nil if it may.
+// allows checks the names in a request against the rules, and returns a rejection or nil. First is
+// the first name in the request. The other names of a hold are checked by authorize.
 func (c *client) allows(m wire.Message, first string) *verdict {
 	rules, err := c.identify(c.server)
 	if err != nil {
@@ -122,7 +144,7 @@ func (c *client) allows(m wire.Message, first string) *verdict {
 	}
 	who := c.who.Load()
 	names := namesIn(m, first)
-	if need.any || len(names) == 0 {
+	if need.scope == anyLock || len(names) == 0 {
 		if !who.Somewhere(need.verb) {
 			return forbidden(who, need.verb, "")
 		}
@@ -225,15 +247,16 @@ func (q *query) seen(names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !maySee(q.who, name) })
 }
 
-// hide takes out of a lock what who asks may not know: the other locks of a hold or a wait that he may not see, and the ids of leases, unless he may end
-// those anyway. Whoever knows an id can renew and release the lease, so its fingerprint is shown.
+// hide removes the names that the caller may not see from a lock's holders and waiters. A lease ID
+// allows releasing the lease, so it is replaced by its fingerprint unless the caller may break
+// every name of the lease.
 func (q *query) hide(l *wire.Lock) {
 	if q.who == nil {
 		return
 	}
-	_, breaks := q.who.May(access.Break, l.Name)
 	for i := range l.Holders {
 		h := &l.Holders[i]
+		breaks := mayAll(q.who, access.Break, h.Names...)
 		h.Names = q.seen(h.Names)
 		if !breaks && h.Lease != (wire.ID{}) {
 			h.Lease = h.Lease.Fingerprint()

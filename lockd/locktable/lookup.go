@@ -1,0 +1,65 @@
+package locktable
+
+import "github.com/lockd/lockd/session"
+
+// HoldNames returns all names of the hold that has this token and includes this name. It returns
+// nil if there is no such hold. The names of a hold never change.
+func (t *Table) HoldNames(name string, token uint64) []string {
+	l := t.locks[name]
+	if l == nil {
+		return nil
+	}
+	h := l.holder(token)
+	if h == nil {
+		return nil
+	}
+	var names []string
+	for l := range h.locks {
+		names = append(names, l.name)
+	}
+	return names
+}
+
+// NewestHolder returns the token of the newest valid hold on a lock, or 0 if there is none.
+func (t *Table) NewestHolder(name string) uint64 {
+	if l := t.locks[name]; l != nil {
+		return t.newestHolder(l)
+	}
+	return 0
+}
+
+// Lease describes a valid lease and the request that acquired it.
+type Lease struct {
+	Holder
+	Count    int    // number of slots held in each lock; 1 in the other modes
+	Limit    uint32 // number of slots of the lock; 0 for a read-write lock
+	AnyLimit bool   // SetSlots has set Limit, so requests may specify any number of slots
+	Acquirer uint64 // index of the session that acquired the lease; 0 if unknown
+	Last     Ending // how the most recently ended hold on the lock ended
+}
+
+// Leases returns the valid leases on a lock that have this ID, oldest first. Unlike [Table.Lock],
+// it examines every holder. Clients choose lease IDs, so there can be more than one result.
+func (t *Table) Leases(name string, id session.ID) []Lease {
+	l := t.locks[name]
+	if l == nil || id == (session.ID{}) {
+		return nil
+	}
+	var leases []Lease
+	add := func(h *hold, last Ending) {
+		if x := h.more(); x.lease == id && t.valid(h) {
+			leases = append(leases, Lease{
+				Holder: t.viewHold(nil, l, h)[0], Count: h.width(), Limit: l.limit, AnyLimit: l.fixed || l.lapses,
+				Acquirer: x.acquirer, Last: last,
+			})
+		}
+	}
+	if l.shared == nil {
+		add(l.sole, Ending{})
+		return leases
+	}
+	for h := range l.shared.holders.all {
+		add(h, l.shared.last)
+	}
+	return leases
+}
