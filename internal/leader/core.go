@@ -28,6 +28,8 @@ type Core struct {
 	broken   []brokenHold              // by token
 	ending   int                       // EndBrokens on their way
 	looked   time.Duration             // when it was looked which of them are gone
+
+	proposedBreaks []time.Duration // when each Break in flight was stamped, oldest first
 }
 
 // NewCore begins a leadership of a term.
@@ -56,7 +58,7 @@ func (c *Core) End() {
 func (c *Core) serve(now time.Duration, table *locktable.Table) {
 	c.keeper.Start(now, table.Clock(), table.Lives())
 	for b := range table.Breaking() {
-		c.breaks(now, b)
+		c.breaks(now, b, remainingGrace(table, b))
 	}
 	c.served = true
 }
@@ -76,7 +78,7 @@ func (c *Core) Applied(now time.Duration, a replica.Applied) {
 			c.keeper.Ended(e.Session)
 		case locktable.Breaking:
 			if b, ok := a.Table.BrokenHold(e.Token); ok {
-				c.breaks(now, b)
+				c.breaks(now, b, b.Grace)
 			}
 		}
 	}
@@ -126,7 +128,10 @@ func (c *Core) Decide(now time.Duration, applied raft.Position, table *locktable
 		d.Began = true
 		_, d.Sessions, _ = table.Len()
 	}
-	d.Output = c.keeper.Output(now, uint64(applied.Index), table.Work())
+	d.Output = c.keeper.Output(now, uint64(applied.Index), c.work(table))
+	if c.breakOverdue(now) {
+		d.Round = 0 // the Keeper requests it again
+	}
 	d.Deserted = slices.DeleteFunc(slices.Clone(d.Deserted), func(life session.Life) bool {
 		return table.Version() == locktable.VersionFirst || !table.OnlyWaits(life)
 	})

@@ -24,20 +24,21 @@ type world struct {
 	table   *locktable.Table
 	index   raft.Index
 
-	mu        sync.Mutex // guards the fields below
-	role      raft.Role
-	term      raft.Term
-	refuse    error         // of proposals
-	silent    bool          // reads are not answered
-	readDelay time.Duration // of each read
-	viewDelay time.Duration // of each View
-	asked     []raft.Proposal
-	askedAt   []time.Duration
-	reads     int
-	transfers int
-	answers   []session.Answer
-	clocks    []time.Duration
-	began     time.Time
+	mu          sync.Mutex // guards the fields below
+	role        raft.Role
+	term        raft.Term
+	refuse      error         // of proposals
+	silent      bool          // reads are not answered
+	readDelay   time.Duration // of each read
+	viewDelay   time.Duration // of each View
+	submitDelay time.Duration // between Submit and the commit
+	asked       []raft.Proposal
+	askedAt     []time.Duration
+	reads       int
+	transfers   int
+	answers     []session.Answer
+	clocks      []time.Duration
+	began       time.Time
 }
 
 func newWorld(t *testing.T) *world {
@@ -129,7 +130,8 @@ func (w *world) Propose(ctx context.Context, p raft.Proposal) (raft.Result, erro
 }
 
 func (w *world) Submit(p raft.Proposal, to raft.Waiter) error {
-	go func() { to.Proposed(w.Propose(w.t.Context(), p)) }()
+	delay := get(w, func() time.Duration { return w.submitDelay })
+	time.AfterFunc(delay, func() { to.Proposed(w.Propose(w.t.Context(), p)) })
 	return nil
 }
 

@@ -27,9 +27,10 @@ type Proposal struct {
 	// Stamped is when Submit has stamped it.
 	Stamped time.Time
 
-	leader *Leader // nil: it was submitted elsewhere
-	done   raft.Result
-	err    error
+	leader  *Leader // nil: it was submitted elsewhere
+	breakIn *Core   // the term that tracks this Break; nil for other commands
+	done    raft.Result
+	err     error
 }
 
 var _ raft.Waiter = (*Proposal)(nil)
@@ -52,14 +53,35 @@ func (l *Leader) Submit(p *Proposal) error {
 		return nil
 	}
 	p.Stamped = time.Now()
-	stamp := core.Stamp(p.Stamped.Sub(l.start))
+	now := p.Stamped.Sub(l.start)
+	stamp := core.Stamp(now)
+	if locktable.IsBreak(p.Data) {
+		p.breakIn = core
+		core.BreakProposed(now)
+	}
 	l.mu.Unlock()
 	locktable.SetStamp(p.Data, stamp)
-	return l.o.Raft.Submit(raft.Proposal{Term: core.term, Data: p.Data}, p)
+	err := l.o.Raft.Submit(raft.Proposal{Term: core.term, Data: p.Data}, p)
+	if err != nil {
+		p.untrackBreak()
+	}
+	return err
+}
+
+// untrackBreak records that the proposal, if it is a Break, is no longer in flight.
+func (p *Proposal) untrackBreak() {
+	if p.breakIn == nil {
+		return
+	}
+	p.leader.mu.Lock()
+	defer p.leader.mu.Unlock()
+	p.breakIn.BreakDecided(p.Stamped.Sub(p.leader.start))
+	p.breakIn = nil
 }
 
 // Proposed implements raft.Waiter.
 func (p *Proposal) Proposed(done raft.Result, err error) {
+	p.untrackBreak()
 	p.done, p.err = done, err
 	p.Then.Decided()
 }

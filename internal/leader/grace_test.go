@@ -1,0 +1,107 @@
+package leader_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/raft"
+	"github.com/lockd/lockd/session"
+)
+
+// holder is a session that holds the lock "a" and sends keepalives.
+type holder struct {
+	*world
+	life   session.Life
+	token  uint64
+	number uint64
+}
+
+func newHolder(t *testing.T, version uint64) *holder {
+	t.Helper()
+	w := newWorld(t)
+	w.lead(1)
+	if err := w.leader.Upgrade(t.Context(), 1, version); err != nil {
+		t.Fatal(err)
+	}
+	h := &holder{world: w, life: w.open(1, 0)}
+	h.token = h.submit(&locktable.Acquire{
+		Request: locktable.Request{Session: h.life, Seq: 1}, Names: []string{"a"}, Mode: locktable.Exclusive,
+	}).Token
+	return h
+}
+
+func (h *holder) submit(cmd locktable.Command) locktable.Reply {
+	res, err := propose(h.leader, locktable.Encode(cmd))
+	if err != nil {
+		h.t.Error(err)
+		return locktable.Reply{}
+	}
+	return res.Outcome.Reply
+}
+
+// keepAliveUntil sends keepalives until the given time, or until the hold ends.
+func (h *holder) keepAliveUntil(end time.Duration) {
+	for h.since() < end && h.holds("a", h.token) {
+		h.number++
+		h.leader.KeepAlive([]session.KeepAlive{{Life: h.life, Number: h.number}})
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
+func TestNewLeaderWaitsForRemainingGrace(t *testing.T) {
+	const grace = 6 * ttl
+	for name, c := range map[string]struct {
+		version   uint64
+		elections []time.Duration
+		want      time.Duration
+	}{
+		"grace remains":       {locktable.VersionMax, []time.Duration{2 * ttl, 4 * ttl}, grace},
+		"less than a TTL":     {locktable.VersionMax, []time.Duration{grace - ttl/2}, grace + ttl/2},
+		"old cluster version": {locktable.VersionAccounts, []time.Duration{2 * ttl}, 2*ttl + grace},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHolder(t, c.version)
+				h.submit(&locktable.Break{Name: "a", Token: h.token, Grace: grace})
+				for i, at := range c.elections {
+					h.keepAliveUntil(at)
+					h.depose(raft.Term(2*i + 2))
+					h.lead(raft.Term(2*i + 3))
+				}
+				h.keepAliveUntil(3 * grace)
+				// Each election loses the cluster time since the last tick, at most a second.
+				late := time.Duration(len(c.elections)+1) * time.Second
+				if took := h.since(); took < c.want || took > c.want+late {
+					t.Errorf("the hold ended after %v, want %v to %v", took, c.want, c.want+late)
+				}
+			})
+		})
+	}
+}
+
+// TestSlowBreakDoesNotShortenGrace delays the commit of a break. The holder counts its grace from
+// the last keepalive that was confirmed without the break, and a new leader must wait that long.
+func TestSlowBreakDoesNotShortenGrace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const grace, delay = 6 * ttl, ttl / 2
+		h := newHolder(t, locktable.VersionMax)
+		h.set(func() { h.submitDelay = delay })
+		go h.submit(&locktable.Break{Name: "a", Token: h.token, Grace: grace})
+		h.keepAliveUntil(delay - 100*time.Millisecond)
+		last := get(h.world, func() uint64 { return h.answers[len(h.answers)-1].Number })
+		deadline := time.Duration(last-1)*100*time.Millisecond + grace
+
+		h.keepAliveUntil(2 * ttl)
+		if resumed := get(h.world, func() uint64 { return h.answers[len(h.answers)-1].Number }); resumed != h.number {
+			t.Errorf("keepalive %d is the last one confirmed after the commit, want %d", resumed, h.number)
+		}
+		h.depose(2)
+		h.lead(3)
+		h.keepAliveUntil(3 * grace)
+		if took := h.since(); took < deadline {
+			t.Errorf("the hold ended after %v, before the holder's deadline of %v", took, deadline)
+		}
+	})
+}
