@@ -19,11 +19,13 @@ type client struct {
 	inFlight atomic.Int32
 	guest    bool // beyond the limit of clients, or of its identity: it may only read; used by the reader alone
 
-	lane        lane             // guarded by the fair queue
-	connectedAs string           // the identity for which the connection counts, "": none; guarded by the loads
-	topics      map[topic]uint64 // what was named here, with the index of a life if it is known; guarded by the subscriptions
-	leases      int              // of topics; guarded by the subscriptions
-	gone        bool             // guarded by the subscriptions
+	lane        lane                   // guarded by the fair queue
+	connectedAs string                 // the identity for which the connection counts, "": none; guarded by the loads
+	topics      map[topic]subscription // guarded by the subscriptions
+	leases      int                    // of topics; guarded by the subscriptions
+	gone        bool                   // guarded by the subscriptions
+
+	sentBreak atomic.Bool // a break of a session hold was queued; set before it is queued
 
 	reads, views *turns // made by the reader when they are first needed
 
@@ -272,16 +274,24 @@ func (c *client) answer(cmd *command, v *verdict) {
 	if v.outcome.Code == wire.Invalid && v.text == "" { // the lock table has found it
 		v = refusal(wire.Invalid, 0, "seq, target or name: another request of the session has it")
 	}
-	var m wire.Message
 	if v.outcome.Code.Failed() || v.outcome.Code == wire.Invalid { // only a Failure has a text
-		m = v.failure(cmd.order.id)
+		c.send(v.failure(cmd.order.id))
 	} else {
 		c.hear(cmd, v)
 		c.hideCycle(v.outcome.Cycle)
-		m = &wire.Reply{ID: cmd.order.id, Index: v.index, Clock: v.clock, Outcome: v.outcome}
+		c.sendReply(cmd, &wire.Reply{ID: cmd.order.id, Index: v.index, Clock: v.clock, Outcome: v.outcome})
 	}
-	c.send(m)
 	c.server.answered()
+}
+
+// sendReply queues the response to a command that the log has decided.
+func (c *client) sendReply(cmd *command, r *wire.Reply) {
+	granted := r.Outcome.Code == wire.Granted || r.Outcome.Code == wire.Reentered
+	if cmd.kind == wire.TypeAcquire && granted && r.Outcome.Deadline == 0 {
+		c.sendGrant(cmd.order.topic.session, r)
+		return
+	}
+	c.send(r)
 }
 
 // hear begins, or ends, to listen for what an outcome names.

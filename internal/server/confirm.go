@@ -144,11 +144,15 @@ func (k *keepAlives) run(ctx context.Context) {
 	}
 }
 
-// deliver gives clients their answers. A session that has ended is nobody's any more.
+// deliver sends keepalive responses and unsubscribes from sessions that have ended. It drops a
+// renewal for a connection that may have missed a break; the client's next keepalive resubscribes.
 func (k *keepAlives) deliver(h held) {
 	k.server.fresh.note(h.asked)
 	for i := range h.answers {
 		a := &h.answers[i]
+		if a.Verdict == wire.Renewed && !k.server.subscriptions.synced(a.to, a.Life.ID) {
+			continue
+		}
 		a.to.tell(&a.KeepAliveAnswer)
 		if a.Verdict == wire.Ended {
 			k.server.subscriptions.unsubscribe(a.to, topic{session: a.Life.ID})

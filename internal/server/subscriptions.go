@@ -27,6 +27,13 @@ type subscriptions struct {
 
 	mu      sync.Mutex // guards the fields below, and topics of every client
 	clients map[topic]subscribers
+	local   localRevocations
+}
+
+// subscription is the state of one topic on one connection.
+type subscription struct {
+	index  uint64 // of the session's life; zero if it is unknown
+	synced bool   // the earlier breaks of the session have been sent
 }
 
 // subscribers are the connections that named a topic: hardly ever more than one.
@@ -72,25 +79,15 @@ func (c *client) subscribe(t topic, index uint64) bool {
 	return named
 }
 
-// tellBreaks tells a connection that is new to a session which of its holds are broken. Whoever was told over another connection may not have heard
-// of it, and no KeepAlive may be answered before that.
-func (c *client) tellBreaks(id wire.ID) {
-	c.server.o.State.View(func(t *locktable.Table) {
-		index, _ := t.Index()
-		for b := range t.BrokenOf(id) {
-			c.tell(breaking(b.Session, b.Name, b.Token, b.BreakMark, index, t.Clock()))
-		}
-	})
-}
-
 // add notes that the connection named a topic, and reports whether that is new.
 func (s *subscriptions) add(c *client, t topic, index uint64) (named, fresh bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known, ok := c.topics[t]
 	if ok {
-		if index != 0 && index != known {
-			c.topics[t] = index
+		if index != 0 && index != known.index {
+			known.index = index
+			c.topics[t] = known
 		}
 		return true, false
 	}
@@ -101,9 +98,9 @@ func (s *subscriptions) add(c *client, t topic, index uint64) (named, fresh bool
 		c.leases++
 	}
 	if c.topics == nil {
-		c.topics = make(map[topic]uint64, 1)
+		c.topics = make(map[topic]subscription, 1)
 	}
-	c.topics[t] = index
+	c.topics[t] = subscription{index: index}
 	l := s.clients[t]
 	if l.first == nil {
 		l.first = c
@@ -146,11 +143,11 @@ func (s *subscriptions) remove(c *client, t topic) {
 func (s *subscriptions) close(c *client) (alone, shared []session.Life) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for t, index := range c.topics {
+	for t, sub := range c.topics {
 		s.remove(c, t)
-		life := session.Life{ID: t.session, Index: index}
+		life := session.Life{ID: t.session, Index: sub.index}
 		switch _, others := s.clients[t]; {
-		case index == 0:
+		case sub.index == 0:
 		case others:
 			shared = append(shared, life)
 		default:
@@ -184,6 +181,7 @@ func (s *subscriptions) sessions(c *client) (ids []wire.ID) {
 func (s *subscriptions) publish(applied replica.Applied) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.local.record(applied)
 	if len(s.clients) == 0 {
 		return
 	}
@@ -197,6 +195,9 @@ func (s *subscriptions) publish(applied replica.Applied) {
 		if e.Kind != locktable.Revoked || e.How != locktable.Released { // who released a lease knows
 			event := eventOf(applied, e)
 			l.each(func(c *client) {
+				if t.token == 0 && event.Type() == wire.TypeRevoked {
+					c.sentBreak.Store(true)
+				}
 				if t.token == 0 || c.sees(e.Name) { // anybody can guess a token
 					c.tell(event)
 				}
@@ -226,7 +227,7 @@ func breaking(life session.Life, name string, token uint64, b locktable.BreakMar
 
 // ended forgets a session that has ended, unless another life of its id was named since.
 func (s *subscriptions) ended(c *client, t topic, index uint64) {
-	if known := c.topics[t]; known == index || known == 0 {
+	if known := c.topics[t].index; known == index || known == 0 {
 		delete(c.topics, t)
 		s.remove(c, t)
 	}
