@@ -68,14 +68,15 @@ func (c *client) auditOutcome(record *Audited, v *verdict) {
 
 // auditCommand emits the outcome of a command. A queued Acquire gets a second record from auditWait.
 func (c *client) auditCommand(cmd *command, v *verdict) {
-	if c.server.o.Events.Audit == nil {
+	if cmd.order.audit == nil {
 		return
 	}
+	cmd.order.audit.Trace = cmd.order.trace // set by this node if the client sent none
 	result := *v
 	if cmd.order.reason != "" {
 		result.text = cmd.order.reason
 	}
-	c.auditOutcome(&Audited{Type: cmd.kind, Name: cmd.order.name, Token: cmd.order.token, Trace: cmd.order.trace}, &result)
+	c.auditOutcome(cmd.order.audit, &result)
 }
 
 // denies rejects a request that the rules do not allow for the names in it, and reports whether it

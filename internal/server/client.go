@@ -158,7 +158,8 @@ func (c *client) handle(ctx context.Context, m wire.Message) error {
 		return foreign(m.Type())
 	}
 	if o, cmd := orderOf(m); cmd != nil {
-		if !c.denies(m, o.id, o.name) {
+		var ok bool
+		if o.audit, ok = c.authorize(ctx, m, &o); ok {
 			c.order(ctx, m.Type(), o, cmd)
 		}
 	} else if q, ok := queryOf(m); ok && !c.denies(m, q.id, q.name) {

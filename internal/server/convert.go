@@ -15,6 +15,7 @@ type order struct {
 	name   string            // the first lock that it names
 	token  uint64            // of the hold that it is about
 	reason string            // why, for people
+	audit  *Audited          // audit record without the outcome; nil if auditing is off
 	grows  bool              // it may make the state grow: the others go on when the disk is nearly full
 }
 
