@@ -39,6 +39,7 @@ type Get struct {
 	Mode  Mode         `optional:"true"` // not 0: tell too what would keep a request of this mode from being granted now
 	Limit uint32       `optional:"true"` // slots of that request; 0: a read-write lock
 	Life  Life         `optional:"true"` // of a session, with its public id: if it waits for the lock, that is the request that is meant
+	Lease ID           `optional:"true"` // not zero: return only the holders with this lease ID. Older nodes ignore it
 }
 
 // Why tells what would keep a request that came now from being granted.
