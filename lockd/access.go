@@ -34,13 +34,25 @@ func (s *Server) ReloadAccess() error {
 	return nil
 }
 
-// handler is the HTTP port. Once others reach it, the rules count for it too.
+// handler returns the handler of the HTTP port. With access rules, only a local request to a port
+// that trusts loopback is exempt from them. The API below /v1 applies the rules to every request.
 func (n *node) handler() http.Handler {
 	h := n.admin()
-	if n.access != nil && !n.httpIsPrivate() {
-		h = admin.Guard(h, n.authorize)
+	if n.access != nil {
+		open, guarded, trusting := h, admin.Guard(h, n.authorize), n.trustsLoopback()
+		h = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if trusting && admin.FromHere(r) {
+				open.ServeHTTP(w, r)
+			} else {
+				guarded.ServeHTTP(w, r)
+			}
+		})
 	}
-	return n.auditHTTP(admin.Browsers(n.withAPI(h), n.isNamed))
+	h = n.auditHTTP(admin.Browsers(n.withAPI(h), n.isNamed))
+	if n.config.NoLoopbackTrust {
+		h = admin.DistrustLoopback(h)
+	}
+	return h
 }
 
 // rules returns the rules in force.
@@ -70,18 +82,19 @@ func (n *node) openAccess() (err error) {
 	return nil
 }
 
-// httpTLS returns the TLS of the HTTP port, which has some where it asks for credentials; else nil.
+// httpTLS returns the TLS configuration of the HTTP port, or nil. The port uses TLS if the client
+// port does and every admin request needs a credential or certificate.
 func (n *node) httpTLS() *tls.Config {
-	if n.access == nil || n.config.ClientTLS == nil || n.httpIsPrivate() {
+	if n.access == nil || n.config.ClientTLS == nil || n.trustsLoopback() {
 		return nil
 	}
 	return optionalCertificates(n.config.ClientTLS)
 }
 
-// httpIsPrivate reports whether only this machine reaches the HTTP port.
-func (n *node) httpIsPrivate() bool {
+// trustsLoopback reports whether the HTTP port listens only on loopback and trusts local requests.
+func (n *node) trustsLoopback() bool {
 	at, err := netip.ParseAddrPort(n.http.Addr().String())
-	return err == nil && at.Addr().Unmap().IsLoopback()
+	return err == nil && at.Addr().Unmap().IsLoopback() && !n.config.NoLoopbackTrust
 }
 
 // optionalCertificates returns the configuration for clients who may come without a certificate: probes have none, and others may have a credential.

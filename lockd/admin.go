@@ -45,14 +45,17 @@ func (n *node) admin() http.Handler {
 		return OrderDone{"the cluster was created"}, n.init(ctx)
 	})
 	admin.Handle(mux, "/cluster/join", func(ctx context.Context, o JoinOrder) (OrderDone, error) {
+		auditAdmin(ctx, AuditDetails{Node: o.Seed})
 		done, err := n.seekAt(ctx, o.Seed)
 		return OrderDone{done}, err
 	})
 	admin.Handle(mux, "/cluster/order", func(ctx context.Context, o Order) (OrderDone, error) {
+		auditAdmin(ctx, AuditDetails{Action: string(o.Kind), Node: o.Node, Force: o.Force})
 		done, err := n.order(ctx, o)
 		return OrderDone{done}, err
 	})
 	admin.Handle(mux, "/keyring", func(ctx context.Context, o KeyOrder) (OrderDone, error) {
+		auditAdmin(ctx, AuditDetails{Action: string(o.Kind)}) // without the key, which is a secret
 		return OrderDone{"all nodes have followed"}, n.rotate(ctx, o)
 	})
 	// It changes nothing, but keeps the disk and the others busy.

@@ -14,6 +14,8 @@ import (
 	"github.com/lockd/lockd/internal/api"
 	"github.com/lockd/lockd/internal/history"
 	"github.com/lockd/lockd/internal/server"
+	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/session"
 )
 
 // openAPI makes the HTTP API, which asks this node for those who come over the HTTP port.
@@ -29,31 +31,16 @@ func (n *node) openAPI() {
 		Connect: func(ctx context.Context, from net.Addr, names []string) (net.Conn, error) {
 			return n.clients.Connect(ctx, from, names)
 		},
-		Timeline:  func(name string) ([]history.Minute, time.Duration) { return n.clients.Timeline(name) },
-		MayChange: admin.FromHere, Proof: n.proof, Cluster: func(ctx context.Context) (any, error) { return n.clusterKnown(ctx) }, TracerProvider: n.config.TracerProvider,
+		Timeline: func(name string) ([]history.Minute, time.Duration) { return n.clients.Timeline(name) },
+		Leases: func(ctx context.Context, name string, id session.ID) ([]locktable.Lease, error) {
+			return n.clients.Leases(ctx, name, id)
+		},
+		MayChange: admin.FromHere, Proof: n.proof, Cluster: n.clusterReport, TracerProvider: n.config.TracerProvider,
 	}
 	if n.access != nil {
 		o.Identify = n.identify
 	}
 	n.api = api.New(o)
-}
-
-// clusterKnown is what a node knows of its cluster.
-type clusterKnown struct {
-	Status NodeStatus     `json:"status"`
-	Gossip []GossipMember `json:"gossip"`
-	Health *ClusterHealth `json:"health"` // null: no leader tells
-}
-
-func (n *node) clusterKnown(ctx context.Context) (c clusterKnown, err error) {
-	if c.Status, err = n.status(ctx); err != nil {
-		return c, err
-	}
-	c.Gossip = append([]GossipMember{}, n.gossipMembers()...)
-	if c.Health, err = n.health(ctx); err != nil {
-		c.Health = nil // the status tells that there is no leader
-	}
-	return c, nil
 }
 
 // proof returns the names in the certificate that came with an HTTP request. Where the client port lets nobody in without a certificate, the API takes a

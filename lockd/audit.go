@@ -1,7 +1,9 @@
 package lockd
 
 import (
+	"context"
 	"net/http"
+	"regexp"
 	"strings"
 	"time"
 
@@ -11,23 +13,41 @@ import (
 	"github.com/lockd/lockd/internal/server"
 )
 
-// AuditRecord is something that a client has changed, or was not allowed to do.
+// AuditRecord describes a change that a client requested, or a request that was denied. It never
+// contains a lease ID, a private session ID, a credential or a key.
 type AuditRecord struct {
 	Time     time.Time `json:"time"`
-	Identity string    `json:"identity,omitempty"` // by the access rules; empty: there are none
-	Address  string    `json:"address"`            // of the client
-	Request  string    `json:"request"`            // of the protocol, such as Acquire, or method and path on the HTTP port
-	Lock     string    `json:"lock,omitempty"`     // the first of them
+	Identity string    `json:"identity,omitempty"` // authenticated identity; empty without access rules
+	Address  string    `json:"address"`            // network address of the client
+	Request  string    `json:"request"`            // protocol request such as Acquire, or HTTP method and path
+	Lock     string    `json:"lock,omitempty"`     // first lock in the request
 	Token    uint64    `json:"token,omitempty"`
 	Outcome  string    `json:"outcome"`
-	Reason   string    `json:"reason,omitempty"` // of a refusal, or of whoever breaks a lock
+	Reason   string    `json:"reason,omitempty"` // reason for a rejection, or the operator's reason for a break
 	Trace    string    `json:"trace_id,omitempty"`
+
+	// AuditDetails is never nil in a record from a node. The pointer keeps AuditRecord comparable.
+	*AuditDetails
 }
 
-// audited passes on what a client has done.
+// AuditDetails lists the locks and options of an audited request.
+type AuditDetails struct {
+	Locks []string `json:"locks,omitempty"` // all affected locks
+	AuditOptions
+
+	Action string `json:"action,omitempty"` // kind of a cluster or keyring command, such as remove
+	Node   string `json:"node,omitempty"`   // node or seed address that a cluster command refers to
+	Force  bool   `json:"force,omitempty"`  // the cluster command overrides the quorum check
+}
+
+// AuditOptions are the options of an audited protocol request; docs/security.md lists them.
+type AuditOptions = server.AuditOptions
+
+// audited passes a record from the client port to Config.Audit.
 func (n *node) audited(a server.Audited) {
 	r := AuditRecord{
-		Time: time.Now(), Identity: a.Who, Address: a.Address, Request: a.Type.String(), Lock: a.Name, Token: a.Token, Outcome: a.Code.String(), Reason: a.Text,
+		Time: time.Now(), Identity: a.Who, Address: a.Address, Request: a.Type.String(), Lock: a.Name, Token: a.Token,
+		Outcome: a.Code.String(), Reason: a.Text, AuditDetails: &AuditDetails{Locks: a.Names, AuditOptions: a.Options},
 	}
 	if len(a.Trace) >= len(trace.TraceID{}) {
 		r.Trace = trace.TraceID(a.Trace[:len(trace.TraceID{})]).String()
@@ -35,18 +55,23 @@ func (n *node) audited(a server.Audited) {
 	n.config.Audit(r)
 }
 
-// auditHTTP tells of orders, and of what was refused.
+// auditHTTP audits admin commands and denied requests. The client port audits changes made via the API.
 func (n *node) auditHTTP(h http.Handler) http.Handler {
 	if n.config.Audit == nil {
 		return h
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		answer := &answered{ResponseWriter: w, status: http.StatusOK}
-		h.ServeHTTP(answer, r)
-		if denied := answer.status == http.StatusUnauthorized || answer.status == http.StatusForbidden; (r.Method != http.MethodPost || strings.HasPrefix(r.URL.Path, api.Prefix)) && !denied { // the client port tells what was done over the API
+		answer, details := &answered{ResponseWriter: w, status: http.StatusOK}, &AuditDetails{}
+		h.ServeHTTP(answer, r.WithContext(context.WithValue(r.Context(), auditDetailsKey{}, details)))
+		denied := answer.status == http.StatusUnauthorized || answer.status == http.StatusForbidden
+		command := r.Method == http.MethodPost && !strings.HasPrefix(r.URL.Path, api.Prefix)
+		if !denied && !command {
 			return
 		}
-		record := AuditRecord{Time: time.Now(), Address: r.RemoteAddr, Request: r.Method + " " + r.URL.Path, Outcome: http.StatusText(answer.status)}
+		record := AuditRecord{
+			Time: time.Now(), Address: r.RemoteAddr, Request: r.Method + " " + redactPath(r.URL.Path),
+			Outcome: http.StatusText(answer.status), AuditDetails: details,
+		}
 		if n.access != nil {
 			if who, err := n.identify(r); err == nil {
 				record.Identity = who.Name
@@ -54,6 +79,29 @@ func (n *node) auditHTTP(h http.Handler) http.Handler {
 		}
 		n.config.Audit(record)
 	})
+}
+
+type auditDetailsKey struct{}
+
+// auditAdmin sets the details in the audit record of the HTTP request that ctx belongs to.
+func auditAdmin(ctx context.Context, details AuditDetails) {
+	if d, ok := ctx.Value(auditDetailsKey{}).(*AuditDetails); ok {
+		*d = details
+	}
+}
+
+var (
+	leaseReference = regexp.MustCompile(`[[:xdigit:]]{32}(\.[0-9]+\.)`)
+	hexadecimalID  = regexp.MustCompile(`[[:xdigit:]]{20,}`) // longer than any token
+)
+
+// redactPath removes lease IDs from a URL path, including a mistyped one that matches no route. A
+// lock name can contain a hash, so only complete lease references are removed from lock paths.
+func redactPath(path string) string {
+	if strings.HasPrefix(path, api.Prefix+"locks/") {
+		return leaseReference.ReplaceAllString(path, "REDACTED$1")
+	}
+	return hexadecimalID.ReplaceAllString(path, "REDACTED")
 }
 
 // answered notes the status of an answer.

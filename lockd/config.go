@@ -116,6 +116,9 @@ type Config struct {
 	// AccessFile says who may do what; see docs/security.md. All nodes of a cluster want the same one. Server.ReloadAccess reads it again. Empty:
 	// everybody who reaches the node may do everything.
 	AccessFile string
+	// NoLoopbackTrust makes the HTTP port treat loopback requests like remote ones. Set it if a
+	// reverse proxy on this host forwards to the port. Admin requests then need AccessFile.
+	NoLoopbackTrust bool
 
 	Logger         *slog.Logger         // nil: nothing is logged
 	TracerProvider trace.TracerProvider // nil: no spans

@@ -37,6 +37,7 @@ type settings struct {
 
 	TLSCert, TLSKey, TLSCA, TLSClientCA string
 	AccessFile                          string
+	NoLoopbackTrust                     bool
 
 	LogLevel, LogFormat string
 	Audit               string
@@ -123,6 +124,10 @@ func everySetting() []setting {
 		{"tls-ca", ofTLS, "`FILE` of the authorities of the nodes' certificates, PEM; turns TLS between nodes on", false, func(s *settings) any { return &s.TLSCA }},
 		{"tls-client-ca", ofTLS, "`FILE` of the authorities of the clients' certificates (and the nodes'); clients must have one then", false, func(s *settings) any { return &s.TLSClientCA }},
 		{"access-file", ofTLS, "`FILE` that says who may do what, YAML, the same on all nodes; without it everybody may do everything", false, func(s *settings) any { return &s.AccessFile }},
+		{
+			"no-loopback-trust", ofTLS, "treat loopback HTTP requests as remote; set it behind a reverse proxy", false,
+			func(s *settings) any { return &s.NoLoopbackTrust },
+		},
 
 		{"log-level", ofWatch, "`LEVEL`: debug, info, warn or error", true, func(s *settings) any { return &s.LogLevel }},
 		{"log-format", ofWatch, "`FORMAT`: text or json", false, func(s *settings) any { return &s.LogFormat }},

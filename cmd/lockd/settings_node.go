@@ -71,7 +71,8 @@ func (l *loaded) config() (lockd.Config, error) {
 		LeaveOnTerminate: l.LeaveOnTerminate, Zone: l.Zone, ListenGossip: l.ListenGossip, AdvertiseGossip: l.AdvertiseGossip,
 		GossipProfile: membership.Profile(l.GossipProfile),
 		Pprof:         l.Pprof, LockClasses: l.LockClasses, MinFree: cmp.Or(uint64(l.MinFree), 1), TokenFloor: l.TokenFloor, NoWait: l.NoWait,
-		AccessFile: l.AccessFile, MaxClusterVersion: l.MaxClusterVersion, MaxState: uint64(l.MaxState),
+		AccessFile: l.AccessFile, NoLoopbackTrust: l.NoLoopbackTrust,
+		MaxClusterVersion: l.MaxClusterVersion, MaxState: uint64(l.MaxState),
 		DrainTimeout: cmp.Or(l.DrainTimeout, 1), Heartbeat: l.Heartbeat, ElectionTimeout: l.ElectionTimeout, NoFailureHints: l.NoFailureHints, Relay: lockd.Relay(l.Relay),
 		Limits: lockd.Limits{
 			Connections: l.MaxConnections, InFlight: l.MaxInFlight, QueueBytes: int(l.MaxQueue),

@@ -7,7 +7,6 @@ import (
 	"io"
 	"mime"
 	"net/http"
-	"net/netip"
 	"time"
 
 	"github.com/lockd/lockd/internal/peers"
@@ -18,6 +17,10 @@ const (
 	httpBodyMax  = 16 << 10
 	httpOrderMax = 30 * time.Second // for an order to be followed; how it ended can still be told then
 )
+
+// untrusted is the error for an admin request that is neither local nor authorized by a [Guard].
+const untrusted = "without access rules, this is for the node's own machine only, over a loopback address " +
+	"(no proxy, no --no-loopback-trust); start the node with --access-file"
 
 // Report shows at a path what get returns, as JSON.
 func Report[T any](mux *http.ServeMux, path string, get func(ctx context.Context) (T, error)) {
@@ -38,7 +41,7 @@ func Report[T any](mux *http.ServeMux, path string, get func(ctx context.Context
 func Handle[T, R any](mux *http.ServeMux, path string, do func(ctx context.Context, what T) (R, error)) {
 	mux.HandleFunc("POST "+path, within(httpOrderMax+httpAnswerTimeout, func(w http.ResponseWriter, r *http.Request) {
 		if !mayOrder(r) {
-			http.Error(w, "this is for the node's own machine only, over a loopback address", http.StatusForbidden)
+			http.Error(w, untrusted, http.StatusForbidden)
 			return
 		}
 		if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || kind != "application/json" {
@@ -64,22 +67,6 @@ func Handle[T, R any](mux *http.ServeMux, path string, do func(ctx context.Conte
 			http.Error(w, err.Error(), http.StatusConflict)
 		}
 	}))
-}
-
-// FromHere reports whether a request came over a loopback address, to a loopback name, and was not passed on by a proxy that says so.
-func FromHere(r *http.Request) bool {
-	for _, passedOn := range []string{"Forwarded", "X-Forwarded-For", "Via"} {
-		if r.Header.Get(passedOn) != "" {
-			return false
-		}
-	}
-	remote, err := netip.ParseAddrPort(r.RemoteAddr)
-	if err != nil || !remote.Addr().Unmap().IsLoopback() {
-		return false
-	}
-	host := nameIn(r.Host)
-	at, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && at.IsLoopback()
 }
 
 func writeJSON(w http.ResponseWriter, v any) {

@@ -16,6 +16,8 @@ import (
 	"github.com/lockd/lockd/internal/access"
 	"github.com/lockd/lockd/internal/history"
 	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/session"
 )
 
 // Prefix is that of the paths that an API serves.
@@ -50,8 +52,10 @@ type Options struct {
 	Identify func(r *http.Request) (*access.Identity, error)
 	// Timeline returns what happened in each minute of the last hour to a lock, or to all without a name, oldest first, and how much of the last one is over.
 	Timeline func(name string) (minutes []history.Minute, last time.Duration)
-	// Cluster returns what the node knows of its cluster, to be shown as JSON.
-	Cluster func(ctx context.Context) (any, error)
+	// Cluster returns the JSON view of the cluster that an identity may read. Who is nil without rules.
+	Cluster func(ctx context.Context, who *access.Identity) (any, error)
+	// Leases returns the valid leases on a lock that have this ID, oldest first. The read is linearizable.
+	Leases func(ctx context.Context, name string, id session.ID) ([]locktable.Lease, error)
 
 	TracerProvider trace.TracerProvider // nil: no spans
 }

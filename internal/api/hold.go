@@ -35,17 +35,22 @@ type demand struct {
 	id client.LeaseID // of ID
 }
 
-// check refuses what no client could ask for; the client refuses the rest.
+// check validates the fields that a retry compares, and those that the client does not validate.
+// Errors omit the ID, which is a secret.
 func (d *demand) check() error {
 	d.TTL = cmp.Or(d.TTL, span(ttlUsual))
 	id, err := hex.DecodeString(d.ID)
 	switch {
 	case d.ID != "" && (err != nil || len(id) != len(d.id) || client.LeaseID(id) == client.LeaseID{}):
-		return invalid("id %q is not 32 hexadecimal digits, drawn at random", d.ID)
+		return invalid("id must be 32 random hexadecimal digits")
 	case d.Wait < 0 || d.Wait > span(waitMost):
 		return invalid("a wait of %v; 0 to %v are possible", time.Duration(d.Wait), waitMost)
 	case d.Shared && d.Slots != 0:
 		return invalid("shared and slots exclude each other")
+	case d.Count < 0 || d.Count > max(d.Slots, 0):
+		return invalid("count %d is not between 0 and slots (%d)", d.Count, d.Slots)
+	case d.Slots < 0:
+		return invalid("slots %d is negative", d.Slots)
 	case len(d.Identity) > identityMost:
 		return invalid("the identity has %d bytes; %d are the most", len(d.Identity), identityMost)
 	}
@@ -114,7 +119,7 @@ func (a *API) acquire(q *request) (*answer, error) {
 	var g *granted
 	var err error
 	if d.ID != "" {
-		g, err = q.acquireOnce(ctx, &d)
+		g, err = a.acquireOnce(ctx, q, &d)
 	} else {
 		g, err = q.acquireNew(ctx, &d)
 	}
@@ -136,7 +141,8 @@ func (q *request) identity() string {
 type granted struct {
 	*client.Lease
 	previous client.How
-	slot     int // -1: none
+	slot     int  // -1: none
+	own      bool // this request acquired it, rather than another copy with the same ID
 }
 
 // acquireNew acquires a lease that nobody else knows of.
@@ -149,7 +155,7 @@ func (q *request) acquireNew(ctx context.Context, d *demand, more ...client.Opti
 	if err != nil {
 		return nil, err
 	}
-	return &granted{l, l.Previous().How, l.Slot()}, nil
+	return &granted{Lease: l, previous: l.Previous().How, slot: l.Slot(), own: true}, nil
 }
 
 // tell answers with a lease. One that nobody else knows of is given back if its caller is gone.
@@ -189,8 +195,8 @@ func (q *request) refused(ctx context.Context, d *demand, err error) error {
 // lease returns the lease in the path.
 func (q *request) lease() (*client.Lease, error) {
 	ref, err := client.ParseLeaseRef(q.name)
-	if err != nil {
-		return nil, err
+	if err != nil { // the message must not repeat the secret ID
+		return nil, invalid("invalid lease reference: use the url that was returned with the lease")
 	}
 	return q.gateway.Lease(ref), nil
 }

@@ -3,43 +3,86 @@ package api
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/access"
+	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
 
-// lookEvery is how often a request that waits looks whether a copy of it was granted the lock.
+// lookEvery is how often a waiting request checks whether a copy of it was granted the lock.
 const lookEvery = time.Second
 
-// acquireOnce acquires the lease with the id that the caller has drawn. He may have sent the request before, over this node or another one, and not have got the answer;
-// that copy may still wait. What holds:
+// codeIDMismatch is the problem code for an idempotency key that belongs to a different request.
+const codeIDMismatch = "id-mismatch"
+
+// errDuplicate reports that a grant was released because another copy has an older lease.
+var errDuplicate = errors.New("another copy of the request was granted first")
+
+// acquireOnce acquires a lease whose ID is the caller's idempotency key. Other copies of the request
+// may have been sent to any node, and may still be waiting. The rules are:
 //
-//   - All copies ask for a lease with the same id. Each looks for it first, and then again and again while it waits. If it is there, that is the answer: the same hold with the
-//     same token, renewed.
-//   - Such a lease is never given back, since another copy may have told the caller of it. It ends when he releases it, or with its TTL. So a copy whose caller is gone ends
-//     its wait, but no lease that the wait may have become at that moment: it closes the session that it waits in, and leases outlive their sessions.
-//   - Two copies that wait for a shared hold or a slot at one time may get one each. The one that the caller does not know ends with its TTL.
-//   - A copy that arrives after the lease was released acquires the lock anew.
-func (q *request) acquireOnce(ctx context.Context, d *demand) (*granted, error) {
+//   - Each copy looks for the lease first, and periodically while it waits. The response is always
+//     the oldest valid lease with the ID, renewed, or an error if its request was different.
+//   - That lease is never released here, because another copy may have returned it. A copy whose
+//     caller is gone closes its session, which ends the wait but not a lease.
+//   - Concurrent copies for a shared lock or a slot can each be granted. A copy that finds an older
+//     lease releases its own before it responds. No caller can have received the newer one.
+//   - A copy that arrives after the lease was released acquires the lock again.
+func (a *API) acquireOnce(ctx context.Context, q *request, d *demand) (*granted, error) {
+	if err := q.may(access.Hold, q.name); err != nil { // the lookup bypasses the client port
+		return nil, err
+	}
 	for {
-		if g, err := q.found(ctx, d); g != nil || err != nil {
+		if g, err := a.findLease(ctx, q, d); g != nil || err != nil {
 			return g, err
 		}
-		g, err := q.acquireOrFind(ctx, d)
-		if !errors.Is(err, client.ErrSessionExpired) || ctx.Err() != nil {
+		g, err := a.acquireInSession(ctx, q, d)
+		if errors.Is(err, errDuplicate) && ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		if !errors.Is(err, client.ErrSessionExpired) && !errors.Is(err, errDuplicate) || ctx.Err() != nil {
 			return g, err
 		}
 	}
 }
 
-// acquireOrFind asks for the lease in a session of its own, and meanwhile looks for it.
-func (q *request) acquireOrFind(ctx context.Context, d *demand) (*granted, error) {
+// acquireInSession requests the lease in a new session. Afterward it closes the session, even if ctx
+// has ended, and releases the session's lease if it is a duplicate.
+func (a *API) acquireInSession(ctx context.Context, q *request, d *demand) (*granted, error) {
 	s, err := q.gateway.NewSession(ctx, client.SessionConfig{})
 	if err != nil {
 		return nil, err
 	}
+	index, _ := session.ID(s.ID()).PublicIndex()
+	g, err := a.acquireOrFind(ctx, q, d, s)
+	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerMost)
+	defer cancel()
+	_ = s.Close(cleanup) // otherwise it expires
+	if !d.Shared && d.Slots == 0 {
+		return g, err // an exclusive lease has no duplicates
+	}
+	leases, _ := a.o.Leases(cleanup, q.name, session.ID(d.id)) // on failure a duplicate ends with its TTL
+	for _, l := range leases[min(1, len(leases)):] {
+		returned := g != nil && g.own && g.Token() == l.Token
+		if !returned && (index == 0 || l.Acquirer != index) {
+			continue
+		}
+		_ = q.gateway.Lease(client.LeaseRef{Name: q.name, ID: d.id, Token: l.Token}).Release(cleanup) // likewise
+		if returned {
+			return nil, errDuplicate
+		}
+	}
+	return g, err
+}
+
+// acquireOrFind requests the lease in a session, and checks for another copy's lease while it waits.
+func (a *API) acquireOrFind(ctx context.Context, q *request, d *demand, s *client.Session) (*granted, error) {
 	type result struct {
 		lease *granted
 		err   error
@@ -53,61 +96,76 @@ func (q *request) acquireOrFind(ctx context.Context, d *demand) (*granted, error
 	defer func() {
 		cancel()
 		<-asked
-		over, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerMost)
-		defer cancel()
-		_ = s.Close(over) // else it expires
 	}()
 	look := time.NewTicker(lookEvery)
 	defer look.Stop()
 	for {
 		select {
 		case r := <-asked:
-			asked <- r // for the end
-			if errors.Is(r.err, client.ErrNotAcquired) {
-				if g, err := q.found(ctx, d); g != nil || err != nil {
+			asked <- r // for the deferred receive
+			if errors.Is(r.err, client.ErrNotAcquired) || errors.Is(r.err, client.ErrWrongKind) {
+				if g, err := a.findLease(ctx, q, d); g != nil || err != nil {
 					return g, err
 				}
 			}
 			return r.lease, r.err
 		case <-look.C:
 			asking, cancel := context.WithTimeout(ctx, lookEvery)
-			g, err := q.found(asking, d)
+			g, err := a.findLease(asking, q, d)
 			cancel()
-			if err == nil && g != nil { // else it is looked for again
-				return g, nil
+			if g != nil || err != nil && problemOf(err).Code == codeIDMismatch { // other errors are retried
+				return g, err
 			}
 		}
 	}
 }
 
-// found returns the lease if it is there, renewed; nil if it is not.
-func (q *request) found(ctx context.Context, d *demand) (*granted, error) {
-	info, err := q.gateway.Get(ctx, q.name, client.Most(toldMost))
-	if errors.Is(err, client.ErrNotFound) {
-		return nil, nil //nolint:nilnil // this is an answer
-	}
+// findLease renews and returns the oldest lease with the request's ID, or nil if there is none.
+func (a *API) findLease(ctx context.Context, q *request, d *demand) (*granted, error) {
+	leases, err := a.o.Leases(ctx, q.name, session.ID(d.id))
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: %w", client.ErrUnavailable, err)
 	}
-	hidden := client.LeaseID(session.ID(d.id).Fingerprint()) // where there are access rules
-	i := slices.IndexFunc(info.Holders, func(h client.Holder) bool {
-		return h.Ended == client.HowUnknown && (h.Lease == d.id || h.Lease == hidden)
-	})
-	if i < 0 {
-		return nil, nil //nolint:nilnil // the same
+	for _, found := range leases {
+		if difference := d.differsFrom(&found); difference != "" {
+			return nil, &problem{
+				Status: http.StatusUnprocessableEntity, Code: codeIDMismatch, Exit: view.ExitUsage,
+				Detail: fmt.Sprintf("the id belongs to a different request for %q: %s", q.name, difference),
+				Hint:   "generate a new id for each request",
+			}
+		}
+		l := q.gateway.Lease(client.LeaseRef{Name: q.name, ID: d.id, Token: found.Token})
+		if err := l.Renew(ctx, time.Duration(d.TTL)); errors.Is(err, client.ErrNotHeld) {
+			continue // it has just ended
+		} else if err != nil {
+			return nil, err
+		}
+		g := &granted{Lease: l, previous: found.Last.How, slot: -1}
+		if len(found.Slots) > 0 {
+			g.slot = int(slices.Min(found.Slots))
+		}
+		return g, nil
 	}
-	h := info.Holders[i]
-	l := q.gateway.Lease(client.LeaseRef{Name: q.name, ID: d.id, Token: h.Token})
-	err = l.Renew(ctx, time.Duration(d.TTL))
-	if errors.Is(err, client.ErrNotHeld) { // it has just ended
-		return nil, nil //nolint:nilnil // the same
+	return nil, nil //nolint:nilnil // a missing lease is not an error
+}
+
+// differsFrom describes how a lease differs from the request. It returns "" if they match.
+func (d *demand) differsFrom(l *locktable.Lease) string {
+	mode := locktable.Exclusive
+	if d.Shared {
+		mode = locktable.Shared
+	} else if d.Slots != 0 {
+		mode = locktable.Slot
 	}
-	if err != nil {
-		return nil, err
+	switch {
+	case len(l.Names) != 1:
+		return "its lease includes other locks"
+	case l.Mode != mode:
+		return fmt.Sprintf("its mode is %v, not %v", l.Mode, mode)
+	case int(l.Limit) != d.Slots && !l.AnyLimit:
+		return fmt.Sprintf("its slots value is %d, not %d", l.Limit, d.Slots)
+	case l.Count != max(d.Count, 1):
+		return fmt.Sprintf("its count is %d, not %d", l.Count, max(d.Count, 1))
 	}
-	slot := -1
-	if len(h.Slots) > 0 {
-		slot = slices.Min(h.Slots)
-	}
-	return &granted{l, info.Last.How, slot}, nil
+	return ""
 }

@@ -146,12 +146,12 @@ func (a *API) cluster(q *request) (*answer, error) {
 	if err := q.parameters().err; err != nil {
 		return nil, err
 	}
-	if q.who != nil && !q.who.Somewhere(access.See) {
+	if q.who != nil && !q.who.Somewhere(access.See) && !q.who.Somewhere(access.Admin) {
 		return nil, q.may(access.See, "")
 	}
 	ctx, cancel := q.ctx()
 	defer cancel()
-	known, err := a.o.Cluster(ctx)
+	known, err := a.o.Cluster(ctx, q.who)
 	if err != nil {
 		return nil, err
 	}

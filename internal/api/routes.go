@@ -40,7 +40,8 @@ func change(do func(a *API, q *request) (*answer, error)) func(a *API, q *reques
 		if q.who == nil && !a.o.MayChange(q.r) {
 			return nil, &problem{
 				Status: http.StatusForbidden, Code: "forbidden", Exit: view.ExitDenied,
-				Detail: "without access rules, locks are changed over HTTP from the node's own machine only; start the nodes with --access-file",
+				Detail: "without access rules, only a trusted loopback request may change locks over HTTP " +
+					"(no proxy, no --no-loopback-trust); start the nodes with --access-file",
 			}
 		}
 		return do(a, q)

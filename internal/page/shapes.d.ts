@@ -93,13 +93,13 @@ export interface Cluster {
     node: string;
     version: string;
     leader: string;
-    nodes: { name: string; id: string; voter: boolean }[];
+    nodes: { name: string; id?: string; voter: boolean }[];
     grants_in_ms?: number;
     locks: number;
-    holds: number;
-    waiters: number;
+    holds?: number;
+    waiters?: number;
     sessions: number;
-    disk: { free_bytes: number; full: boolean };
+    disk?: { free_bytes: number; full: boolean };
   };
   gossip: { name: string; id: string; status: string; build?: string }[];
   health: {
@@ -108,6 +108,7 @@ export interface Cluster {
     margin: number;
     servers: { id: string; role: string; fit: boolean; behind: number; silent_ms: number }[];
   } | null;
+  restricted?: boolean;
 }
 
 export interface Me {

@@ -14,11 +14,11 @@ import { table } from './parts.js';
  * @param {Cluster} cluster
  * @returns {Finding[]}
  */
-function findings({ status, gossip, health }) {
+function findings({ status, gossip, health, restricted }) {
 	/** @type {[boolean, Finding][]} */
 	const all = [
-		[!health, { bad: true, found: 'No leader is known: no lock can be granted or released.', remedy: 'More than half of the voters must run and reach each other. On a node, lockd doctor says what is wrong.' }],
-		[status.disk.full, { bad: true, found: `The disk of ${status.node} is full: it takes nothing new.`, remedy: 'Make room on it.' }],
+		[restricted ? !status.leader : !health, { bad: true, found: 'No leader is known: no lock can be granted or released.', remedy: 'More than half of the voters must run and reach each other. On a node, lockd doctor says what is wrong.' }],
+		[Boolean(status.disk?.full), { bad: true, found: `The disk of ${status.node} is full: it takes nothing new.`, remedy: 'Make room on it.' }],
 	];
 	const { voters = 0, margin = 0, servers = [] } = health ?? {};
 	const unfit = servers.filter((s) => !s.fit).map((s) => status.nodes.find((n) => n.id === s.id)?.name ?? s.id);
@@ -38,12 +38,13 @@ export function health(cluster) {
 	const wrong = findings(cluster);
 	const bad = wrong.some((f) => f.bad);
 	return [
-		h('h1', { tabindex: -1, class: bad ? 'bad' : wrong.length ? 'warn' : 'well' }, bad ? 'Something is wrong' : wrong.length ? 'It works, with a warning' : 'All is well'),
+		h('h1', { tabindex: -1, class: bad ? 'bad' : wrong.length ? 'warn' : 'well' }, bad ? 'Something is wrong' : wrong.length ? 'It works, with a warning' : cluster.restricted ? 'The cluster has a leader' : 'All is well'),
+		cluster.restricted && h('p', { class: 'lead' }, 'Node health needs the admin right.'),
 		known && h('p', { class: 'lead' }, known.voters === 1 ? 'One node, on its own.'
 			: `${number(known.healthy_voters)} of ${number(known.voters)} voters are well; ${known.margin < 0 ? 'too few to decide anything.' : `${known.margin ? `${number(known.margin)} more` : 'no other'} may fail.`}`),
 		wrong.length > 0 && h('ul', { class: 'findings' }, wrong.map((f) => h('li', { class: f.bad ? 'bad' : 'warn' }, user(f.found), h('p', {}, f.remedy)))),
 		h('dl', { class: 'facts' }, Object.entries({ Locks: status.locks, Holds: status.holds, Waiting: status.waiters, Sessions: status.sessions })
-			.map(([name, n]) => h('div', {}, h('dt', {}, name), h('dd', {}, number(n))))),
+			.flatMap(([name, n]) => (n === undefined ? [] : h('div', {}, h('dt', {}, name), h('dd', {}, number(n)))))),
 	];
 }
 
@@ -67,6 +68,7 @@ function nodesOf({ status, gossip, health }) {
 /** @param {Cluster} cluster */
 export function nodes(cluster) {
 	const { status } = cluster;
+	const free = status.disk?.free_bytes ?? 0;
 	return h('section', { 'aria-labelledby': 'nodes' },
 		h('h2', { id: 'nodes' }, 'Nodes'),
 		table('Nodes of the cluster', [{ title: 'Node' }, { title: 'Role' }, { title: 'State' }, { title: 'Behind', number: true }, { title: 'Version', wide: true }],
@@ -74,5 +76,5 @@ export function nodes(cluster) {
 				key: n.name,
 				cells: [user(n.name), n.role, h('span', { class: !n.fit && 'bad' }, n.state), n.behind === undefined ? '–' : n.behind ? count(n.behind, 'entry', 'entries') : '0', user(n.build || '–')],
 			}))),
-		h('p', { class: 'note' }, 'This page comes from ', user(status.node), status.disk.free_bytes > 0 && `, whose disk has ${bytes(status.disk.free_bytes)} free`, '.'));
+		h('p', { class: 'note' }, 'This page comes from ', user(status.node), free > 0 && `, whose disk has ${bytes(free)} free`, '.'));
 }

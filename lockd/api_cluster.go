@@ -1,0 +1,70 @@
+package lockd
+
+import (
+	"context"
+
+	"github.com/lockd/lockd/internal/access"
+)
+
+// clusterReport is the response of /v1/cluster.
+type clusterReport struct {
+	Status     any            `json:"status"` // NodeStatus, or publicStatus if Restricted
+	Gossip     []GossipMember `json:"gossip"`
+	Health     *ClusterHealth `json:"health"`               // null without a leader, or if Restricted
+	Restricted bool           `json:"restricted,omitempty"` // the caller lacks the admin right
+}
+
+// publicStatus is the part of NodeStatus that is also available without the admin right, from the
+// client port or /metrics. It lists its fields so that a new field of NodeStatus stays private.
+type publicStatus struct {
+	Node           string       `json:"node"`
+	Version        string       `json:"version"`
+	Role           string       `json:"role"`
+	Term           uint64       `json:"term"`
+	Leader         string       `json:"leader"`
+	Nodes          []publicNode `json:"nodes"`
+	GrantsIn       int64        `json:"grants_in_ms,omitempty"`
+	Locks          int          `json:"locks"`
+	Sessions       int          `json:"sessions"`
+	Holds          *int         `json:"holds,omitempty"`   // only for a caller who may see all locks
+	Waiters        *int         `json:"waiters,omitempty"` // likewise
+	ClusterVersion uint64       `json:"cluster_version"`
+}
+
+type publicNode struct {
+	Name   string `json:"name"`
+	Client string `json:"client"`
+	Voter  bool   `json:"voter"`
+}
+
+// clusterReport returns what an identity may read about the cluster. Who is nil without access rules.
+func (n *node) clusterReport(ctx context.Context, who *access.Identity) (any, error) {
+	status, err := n.status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	report := clusterReport{Status: status, Gossip: []GossipMember{}}
+	if who != nil && !who.Somewhere(access.Admin) {
+		report.Status, report.Restricted = publicStatusOf(&status, who), true
+		return report, nil
+	}
+	report.Gossip = append(report.Gossip, n.gossipMembers()...)
+	if health, err := n.health(ctx); err == nil { // otherwise the status shows that there is no leader
+		report.Health = health
+	}
+	return report, nil
+}
+
+func publicStatusOf(s *NodeStatus, who *access.Identity) publicStatus {
+	p := publicStatus{
+		Node: s.Node, Version: s.Version, Role: s.Role, Term: s.Term, Leader: s.Leader, Nodes: []publicNode{},
+		GrantsIn: s.GrantsIn, Locks: s.Locks, Sessions: s.Sessions, ClusterVersion: s.ClusterVersion,
+	}
+	if _, all := who.May(access.See, ""); all {
+		p.Holds, p.Waiters = &s.Holds, &s.Waiters
+	}
+	for _, n := range s.Nodes {
+		p.Nodes = append(p.Nodes, publicNode{Name: n.Name, Client: n.Client, Voter: n.Voter})
+	}
+	return p
+}
