@@ -56,7 +56,7 @@ type KeyID [8]byte
 func ParseKeyID(text string) (id KeyID, err error) {
 	b, err := hex.DecodeString(text)
 	if err != nil || len(b) != len(id) {
-		return KeyID{}, fmt.Errorf("%q does not name a key: its name has %d hexadecimal digits", text, 2*len(id))
+		return KeyID{}, fmt.Errorf("invalid key ID: expected %d hexadecimal digits", 2*len(id)) // text may be the key itself
 	}
 	return KeyID(b), nil
 }
