@@ -18,6 +18,7 @@ type AuditOptions struct {
 	TTL       int64  `json:"ttl_ms,omitempty"`  // TTL of the lease or session
 	Wait      int64  `json:"wait_ms,omitempty"` // maximum wait; -1 means unlimited
 	LockDelay int64  `json:"lock_delay_ms,omitempty"`
+	MinHold   int64  `json:"min_hold_ms,omitempty"`
 
 	Grace       int64  `json:"grace_ms,omitempty"` // grace period of a break or session
 	Now         bool   `json:"now,omitempty"`      // the break has no grace period
@@ -68,7 +69,7 @@ func acquireOptions(m *wire.Acquire) AuditOptions {
 	o := AuditOptions{
 		Session: m.Request.Life.Index, Mode: m.Mode.String(), Slots: m.Limit, Count: m.Count, Priority: m.Priority,
 		Reentrant: m.Reentrant, Parent: m.Parent, Lease: m.LeaseTTL != 0, TTL: m.LeaseTTL.Milliseconds(),
-		Wait: m.Wait.Milliseconds(), LockDelay: m.Delay.Milliseconds(),
+		Wait: m.Wait.Milliseconds(), LockDelay: m.Delay.Milliseconds(), MinHold: m.MinHold.Milliseconds(),
 	}
 	if m.Wait == wire.Forever {
 		o.Wait = -1
