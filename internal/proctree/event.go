@@ -13,6 +13,10 @@ type Command struct {
 	Env      []string
 	Terminal *os.File // the standard input or output, if that is a terminal that the command is to have
 
+	// UntilLast declares that the caller waits for all descendants, not only for the command. See
+	// Awaited.
+	UntilLast bool
+
 	// Deadline is when everything is killed, unless Tree.KillIn changes it; zero: none. It holds even if this program is stopped
 	// before Start returns.
 	Deadline time.Time
@@ -24,7 +28,8 @@ type What string
 // The kinds of events.
 const (
 	Stopped   What = "stopped"   // a signal stopped the command; it goes on later
-	Heard     What = "heard"     // a signal reached the command, and was not sent by Signal
+	Heard     What = "heard"     // the command's parent received a signal; see Tree.Relay
+	Broadcast What = "broadcast" // the process group that has the terminal received a signal
 	Forbidden What = "forbidden" // the system does not let a process be ended
 	Ended     What = "ended"     // the command has ended; what it started may still run, until the events end
 )
@@ -33,7 +38,7 @@ const (
 type Event struct {
 	What   What
 	Code   int            // of Ended, as a shell tells it
-	Signal syscall.Signal // of Heard
+	Signal syscall.Signal // of Heard and Broadcast
 	Left   int            // of Ended: how many processes still run
 	PID    int            // of one of them, or of the one that is Forbidden
 	Name   string         // of its program

@@ -18,14 +18,21 @@ import (
 // guardianName is the name by which the program is started to be a guardian.
 const guardianName = "(guardian)"
 
-const noTerminal = -1
+const (
+	guardianArgs = 5 // number of arguments before those of the command, including the name
+	listenerArgs = 3
+	noTerminal   = -1
+	signalBuffer = 100
+)
 
 // A guardian never comes to main. Packages are made ready in the order of their paths, so most of what the program needs, and a guardian
 // does not, is left out.
 func init() { //nolint:gochecknoinits // see above
-	const given = 4 // words before those of the command
-	if len(os.Args) > given && os.Args[0] == guardianName {
-		os.Exit(guard(os.Args[1:given], os.Args[given:])) //nolint:forbidigo // likewise
+	if len(os.Args) > guardianArgs && os.Args[0] == guardianName {
+		os.Exit(guard(os.Args[1:guardianArgs], os.Args[guardianArgs:])) //nolint:forbidigo // likewise
+	}
+	if len(os.Args) == listenerArgs && os.Args[0] == listenerName {
+		os.Exit(runListener(os.Args[1], os.Args[2])) //nolint:forbidigo // likewise
 	}
 }
 
@@ -38,6 +45,9 @@ type guardian struct {
 	command int  // its pid, and the number of its process group
 	inside  bool // the guardian is in that group too
 	running bool // the command has not been reaped
+
+	listener   int                 // pid of the listener, 0 if there is none
+	broadcasts chan syscall.Signal // signals that the listener reports
 
 	heard map[syscall.Signal]time.Time // when somebody sent a signal to the group, or to all processes
 	sent  map[syscall.Signal]time.Time // when the guardian sent one to its own group, and will hear it
@@ -71,21 +81,16 @@ func guard(given, args []string) int {
 	terminal, _ := strconv.Atoi(given[1])
 	syscall.CloseOnExec(connection)
 	g := &guardian{
-		program: os.NewFile(uintptr(connection), "program"), signals: make(chan os.Signal, 100),
-		heard: map[syscall.Signal]time.Time{}, sent: map[syscall.Signal]time.Time{}, due: make(chan syscall.Signal, 100),
+		program: os.NewFile(uintptr(connection), "program"), signals: make(chan os.Signal, signalBuffer),
+		broadcasts: make(chan syscall.Signal, signalBuffer),
+		heard:      map[syscall.Signal]time.Time{}, sent: map[syscall.Signal]time.Time{}, due: make(chan syscall.Signal, 100),
 		settled: time.NewTimer(0), kill: time.NewTimer(0), pause: time.Millisecond, forbidden: map[int]bool{},
 	}
 	g.settled.Stop()
 	g.kill.Stop()
 	beGuardian()
 	signal.Notify(g.signals, syscall.SIGCHLD)
-	for _, s := range []os.Signal{
-		syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH,
-	} {
-		if !signal.Ignored(s) { // as under nohup(1), and the command is to inherit that
-			signal.Notify(g.signals, s)
-		}
-	}
+	notifyForwarded(g.signals)
 	var failed syscall.Errno
 	var err error
 	if g.command, err = execute(given[2], args, terminal); err != nil && !errors.As(err, &failed) {
@@ -96,12 +101,23 @@ func guard(given, args []string) int {
 		return 1
 	}
 	g.running = true
-	if terminal != noTerminal { // to hear Ctrl-C, and not to be stopped by Ctrl-Z
-		signal.Notify(g.signals, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
-		g.inside = syscall.Setpgid(0, g.command) == nil
+	if terminal != noTerminal {
+		g.startListener()
 	}
 	g.run()
 	return 0
+}
+
+// notifyForwarded subscribes c to the signals that are forwarded to a command. A signal that is
+// ignored, as under nohup(1), stays ignored so that the command inherits that.
+func notifyForwarded(c chan<- os.Signal) {
+	for _, s := range []os.Signal{
+		syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH,
+	} {
+		if !signal.Ignored(s) {
+			signal.Notify(c, s)
+		}
+	}
 }
 
 // execute starts the command as the leader of a process group. A file that the system cannot execute and that is text is a script for
@@ -149,11 +165,13 @@ func (g *guardian) run() {
 				g.obey(o)
 			}
 		case s := <-g.signals:
-			if s != syscall.SIGCHLD {
-				g.hear(s)
+			if number, _ := s.(syscall.Signal); number != syscall.SIGCHLD {
+				g.hear(number, g.inside)
 			} else if g.reap() {
 				return
 			}
+		case s := <-g.broadcasts:
+			g.hear(s, true)
 		case s := <-g.due:
 			g.handOn(s)
 		case <-g.settled.C:
@@ -180,6 +198,9 @@ func (g *guardian) obey(o order) {
 	switch o.what {
 	case orderSignal:
 		time.AfterFunc(otherTime, func() { g.due <- syscall.Signal(o.n) })
+	case orderRelay:
+		delete(g.heard, syscall.Signal(o.n))
+		g.handOn(syscall.Signal(o.n))
 	case orderStop:
 		g.stopping = true
 		g.signalAll(syscall.SIGTERM)
@@ -227,7 +248,7 @@ func (g *guardian) signalGroup(s syscall.Signal) bool {
 	if !g.inside && !g.running {
 		return false
 	}
-	if g.inside {
+	if g.inside || g.listener != 0 {
 		g.sent[s] = time.Now()
 	}
 	_ = syscall.Kill(-g.command, s)
@@ -269,15 +290,19 @@ func (g *guardian) leaveGroup() {
 	}
 }
 
-// hear tells of a signal that somebody else sent.
-func (g *guardian) hear(caught os.Signal) {
-	s, _ := caught.(syscall.Signal) // every signal is one
-	if time.Since(g.sent[s]) < echoTime {
+// hear reports a signal that the guardian did not send itself. If broadcast is true, the signal was
+// received by a member of the command's process group.
+func (g *guardian) hear(s syscall.Signal, broadcast bool) {
+	if broadcast && time.Since(g.sent[s]) < echoTime {
 		delete(g.sent, s)
 		return
 	}
 	g.heard[s] = time.Now()
-	g.tell(Event{What: Heard, Signal: s})
+	if broadcast {
+		g.tell(Event{What: Broadcast, Signal: s})
+	} else {
+		g.tell(Event{What: Heard, Signal: s})
+	}
 }
 
 // reap takes note of what has ended or was stopped, and reports whether nothing is left to be done.
@@ -291,6 +316,8 @@ func (g *guardian) reap() (over bool) {
 			return g.childless()
 		case pid == 0:
 			return false
+		case pid == g.listener && !status.Stopped():
+			g.listener = 0
 		case pid != g.command:
 		case status.Stopped():
 			g.tell(Event{What: Stopped})
@@ -302,6 +329,7 @@ func (g *guardian) reap() (over bool) {
 
 func (g *guardian) commandEnded(status syscall.WaitStatus) {
 	g.running = false
+	g.replaceListener()
 	g.end = &Event{What: Ended, Code: status.ExitStatus()}
 	if status.Signaled() {
 		g.end.Code = signalled + int(status.Signal())

@@ -19,10 +19,17 @@ func adoptOrphans() {
 	_, _, _ = syscall.RawSyscall(syscall.SYS_PRCTL, setChildSubreaper, 1, 0)
 }
 
-// beGuardian makes this process a guardian. Its name is not that of lockd, so that killall(1) and pkill(1) do not kill both at once.
+// guardianProcessName differs from the program's name, so that killall(1) and pkill(1) do not kill
+// both at once.
+const guardianProcessName = "lock-guardian"
+
+// nameProcess sets the name that ps(1) shows for this process.
+func nameProcess(name string) { _ = os.WriteFile("/proc/self/comm", []byte(name), 0) }
+
+// beGuardian makes this process the parent of all orphans below it.
 func beGuardian() {
 	adoptOrphans()
-	_ = os.WriteFile("/proc/self/comm", []byte("lock-guardian"), 0)
+	nameProcess(guardianProcessName)
 	// The first FindProcess probes the kernel with a child that shares this process's memory and runs its signal handlers. That must be
 	// over before the guardian joins the command's process group: there both would catch one Ctrl-C, and it would count as two.
 	if self, err := os.FindProcess(os.Getpid()); err == nil {
@@ -38,8 +45,11 @@ func wakeWithoutParent(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIG
 
 // process is one that runs.
 type process struct {
-	pid, parent, group int
-	name, started      string
+	pid, parent, group, session int
+	name, started               string
+	running                     bool   // it is runnable or in uninterruptible sleep
+	faults                      string // its page fault count, which every fork changes
+	ignored                     uint64 // bit n-1 is set if signal n is ignored
 }
 
 // readProcess reads what the kernel tells of a process, see proc_pid_stat(5).
@@ -53,14 +63,17 @@ func readProcess(pid int) (p process, ok bool) {
 	if end < 0 {
 		return p, false
 	}
-	const parent, group, started = 1, 2, 19
+	const parent, group, session, faults, started, ignored = 1, 2, 3, 7, 19, 30
 	fields := strings.Fields(named[end+1:])
-	if len(fields) <= started || fields[0] == "Z" {
+	if len(fields) <= ignored || fields[0] == "Z" {
 		return p, false
 	}
-	p = process{pid: pid, name: named[:end], started: fields[started]}
+	p = process{pid: pid, name: named[:end], started: fields[started], faults: fields[faults]}
+	p.running = fields[0] == "R" || fields[0] == "D"
 	p.parent, _ = strconv.Atoi(fields[parent])
 	p.group, _ = strconv.Atoi(fields[group])
+	p.session, _ = strconv.Atoi(fields[session])
+	p.ignored, _ = strconv.ParseUint(fields[ignored], 10, 64)
 	return p, true
 }
 

@@ -45,6 +45,9 @@ func Start(c Command) (*Tree, error) {
 // Signal does nothing: a console sends its interrupts to the command itself.
 func (t *Tree) Signal(syscall.Signal) {}
 
+// Relay does nothing: there are no Heard events on this system.
+func (t *Tree) Relay(syscall.Signal) {}
+
 // Stop kills the command: there is no gentler way.
 func (t *Tree) Stop() { t.Kill() }
 

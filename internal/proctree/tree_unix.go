@@ -30,6 +30,7 @@ const (
 	orderLine   = "%s %d\n"             // an order, and its signal or its time in milliseconds of systemClock
 
 	orderSignal = "signal"
+	orderRelay  = "relay"
 	orderStop   = "stop"
 	orderKill   = "kill"
 	orderKillIn = "kill-in"
@@ -78,7 +79,8 @@ func startGuardian(c Command) (*Tree, error) {
 	if c.Terminal != nil {
 		terminal = int(c.Terminal.Fd())
 	}
-	t.guardian, err = os.StartProcess(program, append([]string{guardianName, strconv.Itoa(theirs), strconv.Itoa(terminal), c.Path}, c.Args...), attr)
+	args := []string{guardianName, strconv.Itoa(theirs), strconv.Itoa(terminal), c.Path, strconv.FormatBool(c.UntilLast)}
+	t.guardian, err = os.StartProcess(program, append(args, c.Args...), attr)
 	_ = syscall.Close(theirs)
 	if err != nil {
 		_ = ours.Close()
@@ -123,6 +125,11 @@ func (t *Tree) watch(said *bufio.Reader, events chan<- Event) {
 
 // Signal sends a signal to the process group of the command, unless whoever sent it to this program has sent it there too.
 func (t *Tree) Signal(s syscall.Signal) { t.order(orderSignal, int(s)) }
+
+// Relay sends the signal of a Heard event to the process group of the command. Call it if this
+// program did not receive the signal too, which means that the sender addressed only the command's
+// parent, as in "kill $PPID".
+func (t *Tree) Relay(s syscall.Signal) { t.order(orderRelay, int(s)) }
 
 // Stop asks everything to end, also what is stopped.
 func (t *Tree) Stop() {

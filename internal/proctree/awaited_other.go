@@ -1,0 +1,19 @@
+//go:build !linux
+
+package proctree
+
+import (
+	"os"
+	"os/signal"
+)
+
+// Awaited reports, for each of the given number of enclosing trees, whether the tree cannot finish
+// before the calling process exits. This system does not reveal what the ancestors are blocked on,
+// so the process counts as awaited unless a shell started it with "&".
+func Awaited(trees int) []bool {
+	result := make([]bool, trees)
+	for i := range result {
+		result[i] = !signal.Ignored(os.Interrupt)
+	}
+	return result
+}

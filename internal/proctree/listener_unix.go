@@ -1,0 +1,88 @@
+//go:build unix
+
+package proctree
+
+import (
+	"io"
+	"os"
+	"os/signal"
+	"strconv"
+	"syscall"
+)
+
+// listenerName is the name under which the program is started as a listener.
+//
+// A listener is a member of the process group of a command that has the terminal, and reports the
+// signals that the group receives, such as Ctrl-C. The guardian cannot do that itself while the
+// command runs: as a member, it could not distinguish them from signals sent to the command's parent.
+const listenerName = "(listener)"
+
+// runListener joins a process group and writes one byte per signal to the guardian. It returns the
+// listener's exit code when the guardian closes the connection.
+func runListener(connection, group string) int {
+	fd, _ := strconv.Atoi(connection) // startListener formatted both numbers
+	pgid, _ := strconv.Atoi(group)
+	guardian := os.NewFile(uintptr(fd), "guardian")
+	nameProcess("lock-listener")
+	signals := make(chan os.Signal, signalBuffer)
+	notifyForwarded(signals)
+	signal.Ignore(syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
+	if syscall.Setpgid(0, pgid) != nil {
+		return 1 // the command has already exited
+	}
+	go func() {
+		for s := range signals {
+			number, _ := s.(syscall.Signal)
+			_, _ = guardian.Write([]byte{byte(number)})
+		}
+	}()
+	_, _ = io.Copy(io.Discard, guardian)
+	return 0
+}
+
+// startListener starts a listener for the command's process group. If that fails, the terminal's
+// signals still reach the command, but they are not reported.
+func (g *guardian) startListener() {
+	program, err := thisProgram()
+	if err != nil {
+		return
+	}
+	ours, theirs, err := connection()
+	if err != nil {
+		return
+	}
+	attr := &syscall.ProcAttr{Env: os.Environ(), Sys: &syscall.SysProcAttr{}}
+	dieWithParent(attr.Sys)
+	g.listener, err = syscall.ForkExec(program, []string{listenerName, strconv.Itoa(theirs), strconv.Itoa(g.command)}, attr)
+	_ = syscall.Close(theirs)
+	if err != nil {
+		_ = ours.Close()
+		return
+	}
+	go func() {
+		defer func() { _ = ours.Close() }()
+		for number := make([]byte, 1); ; {
+			if _, err := ours.Read(number); err != nil {
+				return
+			}
+			g.broadcasts <- syscall.Signal(number[0])
+		}
+	}()
+}
+
+// replaceListener ends the listener after the command has exited, so that it does not count as a
+// leftover process. The guardian takes its place in the process group.
+func (g *guardian) replaceListener() {
+	if g.listener == 0 {
+		return
+	}
+	signal.Ignore(syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
+	g.inside = !g.killing && syscall.Setpgid(0, g.command) == nil
+	_ = syscall.Kill(g.listener, syscall.SIGKILL)
+	for {
+		if _, err := syscall.Wait4(g.listener, nil, 0, nil); err != syscall.EINTR { //nolint:errorlint // a bare errno
+			break
+		}
+	}
+	g.listener = 0
+}
