@@ -14,6 +14,7 @@ import (
 type child struct {
 	processes
 	events   <-chan proctree.Event
+	relay    func(syscall.Signal) // see proctree.Tree.Relay; nil if there is no guardian
 	pid      int
 	terminal int // descriptor of the terminal that was given to it, -1 for none
 }

@@ -16,7 +16,7 @@ func startChild(what proctree.Command) (*child, error) {
 	if err != nil {
 		return nil, notStarted(what.Args[0], err)
 	}
-	return &child{processes: tree, events: tree.Events, pid: tree.PID, terminal: -1}, nil
+	return &child{processes: tree, events: tree.Events, relay: tree.Relay, pid: tree.PID, terminal: -1}, nil
 }
 
 func (c *child) end() {}
@@ -39,4 +39,4 @@ func lockFor(_ context.Context, c *call, _ *demand) error {
 	return c.usage("--for is not there on this system")
 }
 
-func (c *call) keepFor(*demand, grantedLock, *signals) error { return nil }
+func (c *call) keepFor(*demand, grantedLock, *signals, stopRequests) error { return nil }

@@ -27,7 +27,7 @@ func startChild(what proctree.Command) (*child, error) {
 	if terminal >= 0 {
 		signal.Ignore(syscall.SIGTTOU) // this program is in the background of its terminal now
 	}
-	return &child{processes: tree, events: tree.Events, pid: tree.PID, terminal: terminal}, nil
+	return &child{processes: tree, events: tree.Events, relay: tree.Relay, pid: tree.PID, terminal: terminal}, nil
 }
 
 // end gives the terminal back to this program when the command has ended.

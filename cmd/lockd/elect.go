@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -39,45 +38,21 @@ func (p *program) electCommand() *cli.Command {
 	}
 }
 
-// elect is the command.
+// elect campaigns and leads, and campaigns again after each loss unless --once is set or TERM or INT
+// has arrived.
 func elect(ctx context.Context, c *call) error {
 	d, err := c.demand()
 	if err != nil {
 		return err
 	}
-	once := c.flags.Bool("once")
-	d.yieldAfter = c.flags.Duration("yield-after")
+	d.election, d.yieldAfter = true, c.flags.Duration("yield-after")
 	return c.hold(ctx, d, func(ctx context.Context, cl *client.Client, s *client.Session, caught *signals) error {
 		for {
-			err := c.lead(ctx, cl, s, d, caught)
-			if f, ok := errors.AsType[*failure](err); once || !ok || f.code != exitLost || f.err == nil {
+			err := c.once(ctx, d, cl, s, caught)
+			if f, ok := errors.AsType[*failure](err); !ok || !f.lost || c.terminating || c.flags.Bool("once") {
 				return err
 			}
 			c.say("%v; campaigning again", err)
 		}
 	})
-}
-
-// lead campaigns, and leads for one term.
-func (c *call) lead(ctx context.Context, cl *client.Client, s *client.Session, d *demand, caught *signals) error {
-	ask := func(ctx context.Context) (grantedLock, error) {
-		return d.campaign(ctx, cl, s, []byte(c.flags.String("value")))
-	}
-	return c.once(ctx, d, caught, ask, func(why error) error { return fmt.Errorf("leadership of %q lost: %w", d.names[0], why) })
-}
-
-// campaign asks for the leadership.
-func (d *demand) campaign(ctx context.Context, cl *client.Client, s *client.Session, value []byte) (grantedLock, error) {
-	if d.try {
-		return d.ask(ctx, cl, s) // an election is a lock, and to try is to take it or leave it
-	}
-	options := append(slices.Clone(d.options), client.InSession(s))
-	if d.wait > 0 {
-		options = append(options, client.MaxWait(d.wait))
-	}
-	l, err := cl.Campaign(ctx, d.names[0], value, options...)
-	if err != nil {
-		return nil, err
-	}
-	return l.Lock, nil
 }

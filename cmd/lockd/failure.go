@@ -41,6 +41,7 @@ type failure struct {
 	err  error  // nil: nothing is to be said
 	hint string // what to do next; empty: what the error itself suggests
 	of   *trouble
+	lost bool // the lock was lost; code does not imply that, because -E and commands can use any code
 }
 
 func (f *failure) Error() string {

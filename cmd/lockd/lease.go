@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -95,33 +94,19 @@ func acquireLease(ctx context.Context, c *call) error {
 	}
 	ttl := c.flags.Duration("ttl")
 	return c.hold(ctx, d, func(ctx context.Context, cl *client.Client, s *client.Session, caught *signals) error {
-		waiting, release := caught.ending(ctx)
-		asking, cancel := c.patience(waiting, d)
-		defer cancel()
-		options := append(slices.Clone(d.options), client.InSession(s))
-		if d.wait > 0 {
-			options = append(options, client.MaxWait(d.wait))
-		}
 		acquire := cl.AcquireLease
 		if d.try {
 			acquire = cl.TryLease
 		}
-		l, err := acquire(asking, d.names[0], ttl, options...)
-		c.answered()
-		release()
-		switch signalled := stoppedBy(waiting); {
-		case err == nil:
-			return c.printLease(l, ttl) // also after a signal: the lease is there, and only its reference ends it
-		case signalled != nil:
-			return signalled
-		case errors.Is(context.Cause(asking), errNested):
-			return nested(d.names)
-		case errors.Is(err, client.ErrDeadlock):
-			return deadlocked(d.names, err)
-		case errors.Is(err, client.ErrNotAcquired) || errors.Is(context.Cause(asking), client.ErrNotAcquired):
-			return c.notAcquired(d)
+		var l *client.Lease
+		err := c.acquire(ctx, d, s, caught, func(ctx context.Context, options []client.Option) (err error) {
+			l, err = acquire(ctx, d.names[0], ttl, options...)
+			return err
+		})
+		if l == nil {
+			return err
 		}
-		return err
+		return c.printLease(l, ttl) // even after a signal, because only the reference can release the lease
 	})
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -96,16 +95,14 @@ type demand struct {
 	ttl        time.Duration
 	grace      time.Duration
 	atLeast    time.Duration
-	process    int              // for which the lock is taken, 0: none
-	over       <-chan struct{}  // closed when that has ended
-	silent     bool             // nothing is said once the lock is held
-	session    client.SessionID // what the lock lives in
+	process    int             // for which the lock is taken, 0: none
+	over       <-chan struct{} // closed when that has ended
+	silent     bool            // nothing is said once the lock is held
+	value      []byte
+	election   bool // the lock is a leadership
 	stopTime   time.Duration
 	yieldAfter time.Duration // of a leadership, 0: it is not given to anybody with a higher priority
 }
-
-// yieldTime is how long a command has, at least, to end when somebody else is to lead.
-const yieldTime = 30 * time.Second
 
 // longestTTL is the longest that the cluster gives a session.
 const longestTTL = 10 * time.Minute
@@ -125,6 +122,7 @@ func (c *call) demand() (*demand, error) {
 		try: f.Bool("try"), all: f.Bool("all"), wait: f.Duration("wait"), conflict: f.Int("conflict-exit-code"),
 		ttl: f.Duration("ttl"), grace: f.Duration("grace"), stopTime: f.Duration("stop-time"), atLeast: f.Duration("at-least"), process: f.Int("for"),
 	}
+	d.value = []byte(f.String("value"))
 	d.names, d.argv = splitCommand(f.Args().Slice())
 	if f.IsSet("command") {
 		if len(d.argv) > 0 {
@@ -207,16 +205,13 @@ func (c *call) options() []client.Option {
 	if n := f.Int("priority"); n != 0 {
 		options = append(options, client.Priority(n))
 	}
-	if token := outerToken(); token != 0 && !f.IsSet("wait") {
-		options = append(options, client.Under(token))
-	}
 	if d := f.Duration("lock-delay"); d != 0 {
 		options = append(options, client.LockDelay(d))
 	}
 	if f.IsSet("value") {
 		options = append(options, client.Value([]byte(f.String("value"))))
 	}
-	return append(options, client.OnQueued(c.queued), client.StopOnBreak())
+	return options
 }
 
 // lock is the command.
@@ -233,34 +228,38 @@ func lock(ctx context.Context, c *call) error {
 
 func (c *call) lock(ctx context.Context, d *demand) error {
 	return c.hold(ctx, d, func(ctx context.Context, cl *client.Client, s *client.Session, caught *signals) error {
-		ask := func(ctx context.Context) (grantedLock, error) { return d.ask(ctx, cl, s) }
-		return c.once(ctx, d, caught, ask, func(why error) error {
-			return fmt.Errorf("%s lost while %s ran: %w", view.Quoted(d.names), d.argv[0], why)
-		})
+		return c.once(ctx, d, cl, s, caught)
 	})
 }
 
-// once acquires, runs the command or just holds, and releases. What a loss means to people is for lost to say.
-func (c *call) once(ctx context.Context, d *demand, caught *signals, ask func(context.Context) (grantedLock, error), lost func(error) error) error {
-	l, err := c.acquire(ctx, caught, d, ask)
-	if err != nil {
+// once acquires the lock, runs the command or only holds the lock, and releases it.
+func (c *call) once(ctx context.Context, d *demand, cl *client.Client, s *client.Session, caught *signals) error {
+	stops := newStopRequests()
+	var l grantedLock
+	err := c.acquire(ctx, d, s, caught, func(ctx context.Context, options []client.Option) error {
+		granted, err := d.ask(ctx, cl, append(options, stops.onBreak()))
+		if err == nil {
+			l = granted
+		}
 		return err
+	})
+	if l != nil {
+		defer c.unlock(ctx, d, l)
 	}
-	defer c.unlock(ctx, d, l)
+	if err != nil {
+		return err // also if a signal arrived together with the grant: the command is not started
+	}
+	c.detail("%s acquired, token %d%s", view.Quoted(d.names), l.Token(), after(l.Previous()))
+	if led, ok := l.(*client.Lock); ok && d.yieldAfter > 0 {
+		defer stops.onYield(ctx, d, led)()
+	}
 	if d.process != 0 {
-		return c.keepFor(d, l, caught)
+		return c.keepFor(d, l, caught, stops)
 	}
 	if l, ok := l.(*client.Lock); ok && len(d.argv) == 0 {
-		return c.keep(ctx, caught, l)
+		return c.keep(ctx, caught, l, stops)
 	}
-	e, err := c.supervise(d, l, caught)
-	switch {
-	case err != nil:
-		return err
-	case e.lost != nil:
-		return &failure{code: exitLost, err: lost(e.lost)}
-	}
-	return &failure{code: e.code}
+	return c.supervise(d, l, s, caught, stops)
 }
 
 // hold runs f with an open session and the signals that come from now on.
@@ -301,67 +300,56 @@ func (c *call) openSession(ctx context.Context, caught *signals, cl *client.Clie
 	return s, err
 }
 
-// acquire asks for the lock until it has it, the command line's patience or a signal ends the wait.
+// acquire requests a lock or lease with send until it is granted, --wait has passed or a signal
+// arrives. If a signal arrives together with the grant, it returns the signal's error.
 func (c *call) acquire(
-	ctx context.Context, caught *signals, d *demand, ask func(context.Context) (grantedLock, error),
-) (grantedLock, error) {
+	ctx context.Context, d *demand, s *client.Session, caught *signals, send func(context.Context, []client.Option) error,
+) error {
 	waiting, release := caught.ending(ctx)
-	asking, cancel := c.patience(waiting, d)
-	l, err := ask(asking)
-	c.answered()
+	asking, cancel := d.patience(waiting)
+	err := c.requestLock(asking, d, s, send)
 	gaveUp := errors.Is(context.Cause(asking), client.ErrNotAcquired)
 	cancel()
 	release()
-	signalled := stoppedBy(waiting)
-	switch {
-	case signalled != nil && err == nil: // it came together with the grant: nothing is started any more
-		c.unlock(ctx, d, l)
-		return nil, signalled
-	case signalled != nil:
-		return nil, signalled
-	case err == nil:
-		c.detail("%s acquired, token %d%s", view.Quoted(d.names), l.Token(), after(l.Previous()))
-		return l, nil
-	case errors.Is(context.Cause(asking), errNested):
-		return nil, nested(d.names)
-	case errors.Is(err, client.ErrDeadlock):
-		return nil, deadlocked(d.names, err)
-	case gaveUp || errors.Is(err, client.ErrNotAcquired):
-		return nil, c.notAcquired(d)
+	if signalled := stoppedBy(waiting); signalled != nil {
+		return signalled
 	}
-	return nil, err
+	if _, deadlock := errors.AsType[*failure](err); err == nil || deadlock {
+		return err
+	}
+	if gaveUp || errors.Is(err, client.ErrNotAcquired) {
+		return c.notAcquired(d)
+	}
+	return err
 }
 
-// ask asks for what the command line says.
-func (d *demand) ask(ctx context.Context, cl *client.Client, s *client.Session) (grantedLock, error) {
-	options := append(slices.Clone(d.options), client.InSession(s))
-	if d.wait > 0 {
-		options = append(options, client.MaxWait(d.wait))
-	}
+// ask requests the lock that the command line describes.
+func (d *demand) ask(ctx context.Context, cl *client.Client, options []client.Option) (grantedLock, error) {
 	switch {
 	case d.atLeast > 0 && d.try:
 		return cl.TryLockAtLeast(ctx, d.names[0], d.atLeast, options...)
 	case d.atLeast > 0:
 		return cl.LockAtLeast(ctx, d.names[0], d.atLeast, options...)
-	case d.try && d.all:
-		return cl.TryLockAll(ctx, d.names, options...)
 	case d.try:
-		return cl.TryLock(ctx, d.names[0], options...)
-	case d.all:
-		return cl.LockAll(ctx, d.names, options...)
+		return cl.TryLockAll(ctx, d.names, options...)
+	case d.election:
+		l, err := cl.Campaign(ctx, d.names[0], d.value, options...)
+		if err != nil {
+			return nil, err
+		}
+		return l.Lock, nil
 	default:
-		return cl.Lock(ctx, d.names[0], options...)
+		return cl.LockAll(ctx, d.names, options...)
 	}
 }
 
-// patience bounds a wait by this program's clock too: that of the cluster stands still while it has no leader.
-func (c *call) patience(ctx context.Context, d *demand) (context.Context, context.CancelFunc) {
-	ctx, c.refuse = context.WithCancelCause(ctx)
+// patience also limits the wait by the local clock, because cluster time stops without a leader.
+func (d *demand) patience(ctx context.Context) (context.Context, context.CancelFunc) {
 	if d.wait <= 0 {
 		return context.WithCancel(ctx)
 	}
-	const answer = time.Second // for that of the cluster
-	return context.WithTimeoutCause(ctx, d.wait+answer, client.ErrNotAcquired)
+	const response = time.Second // allowance for the cluster's own timeout response
+	return context.WithTimeoutCause(ctx, d.wait+response, client.ErrNotAcquired)
 }
 
 func (c *call) notAcquired(d *demand) error {
@@ -378,19 +366,25 @@ func (c *call) notAcquired(d *demand) error {
 	}
 }
 
-// keep holds a lock until a signal comes.
-func (c *call) keep(ctx context.Context, caught *signals, l *client.Lock) error {
+// keep prints the grant and holds the lock until a signal or a stop request arrives or it is lost.
+func (c *call) keep(ctx context.Context, caught *signals, l *client.Lock, stops stopRequests) error {
 	if err := c.printGrant(l); err != nil {
 		return err
 	}
 	waiting, release := caught.ending(ctx)
-	defer release()
+	var cause error
 	select {
 	case <-waiting.Done():
-		return nil // as it was meant to end
+	case r := <-stops:
+		cause = r.cause
 	case <-l.Context().Done():
-		return &failure{code: exitLost, err: fmt.Errorf("%s: %w", view.Quoted(l.Names()), context.Cause(l.Context()))}
+		cause = context.Cause(l.Context())
 	}
+	release()
+	if cause == nil || stoppedBy(waiting) != nil {
+		return nil // a signal is the normal way to end
+	}
+	return &failure{code: exitLost, lost: true, err: fmt.Errorf("%s: %w", view.Quoted(l.Names()), cause)}
 }
 
 // unlock releases a lock that this program is done with. If the cluster does not answer, the end of the session does it.
@@ -439,43 +433,24 @@ func after(p client.Previous) string {
 	return ""
 }
 
-// environment returns this program's environment with what a command finds out about its lock.
-func (c *call) environment(ctx context.Context, d *demand, l grantedLock) []string {
-	own := []string{
-		"LOCKD_LOCK=" + strings.Join(d.names, "\n"), // no name holds a line feed
-		fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()),
-		fmt.Sprintf("%s=%s %d", tokensVariable, os.Getenv(tokensVariable), l.Token()),
-		"LOCKD_SESSION=" + d.session.String(),
-		"LOCKD_ENDPOINTS=" + strings.Join(c.endpoints(), ","),
-		fmt.Sprintf("LOCKD_TTL_MS=%d", d.ttl.Milliseconds()),
+// supervise runs the command under the lock and returns its exit code as a *failure.
+func (c *call) supervise(d *demand, l grantedLock, session *client.Session, caught *signals, stops stopRequests) error {
+	s := &supervisor{
+		hold: l, stops: stops, signals: caught, stopTime: d.stopTime, untilLast: c.flags.Bool("until-last"), say: c.say,
 	}
-	if l, ok := l.(*client.Lock); ok && l.Slot() >= 0 {
-		own = append(own, fmt.Sprintf("LOCKD_SLOT=%d", l.Slot()))
+	if led, ok := l.(*client.Lock); ok && d.election {
+		// An error only means that no other candidate is waiting.
+		s.leaving = func() { go func() { _ = led.Nominate(led.Context(), client.Waiter{}) }() }
 	}
-	own = append(own, c.security()...)
-	if parent := traceParent(ctx); parent != "" {
-		own = append(own, traceParentVariable+"="+parent)
+	e, err := s.run(d.path, d.argv, c.environment(l.Context(), d, l, session.ID()))
+	c.terminating = s.terminating
+	switch {
+	case err != nil:
+		return err
+	case e.lost == nil:
+		return &failure{code: e.code}
+	case d.election:
+		return &failure{code: exitLost, lost: true, err: fmt.Errorf("leadership of %q lost: %w", d.names[0], e.lost)}
 	}
-	return replaceEnvironment(os.Environ(), own)
-}
-
-// replaceEnvironment returns inherited variables without those of the same names as the own ones, and with those.
-func replaceEnvironment(inherited, own []string) []string {
-	env := slices.DeleteFunc(slices.Clone(inherited), func(v string) bool {
-		name, _, _ := strings.Cut(v, "=")
-		return name == traceParentVariable || slices.ContainsFunc(own, func(o string) bool { return strings.HasPrefix(o, name+"=") })
-	})
-	return append(env, own...)
-}
-
-// supervise runs the command under the lock.
-func (c *call) supervise(d *demand, l grantedLock, caught *signals) (ended, error) {
-	s := &supervisor{hold: l, signals: caught, stopTime: d.stopTime, untilLast: c.flags.Bool("until-last"), say: c.say}
-	if led, ok := l.(*client.Lock); ok && d.yieldAfter > 0 {
-		y := yieldAfter(led, d.yieldAfter, max(d.stopTime, yieldTime))
-		defer y.cancel(nil)
-		s.hold = y
-		s.leaving = func() { go func() { _ = led.Nominate(y.ctx, client.Waiter{}) }() } // there may be nobody
-	}
-	return s.run(d.path, d.argv, c.environment(l.Context(), d, l))
+	return &failure{code: exitLost, lost: true, err: fmt.Errorf("%s lost while %s ran: %w", view.Quoted(d.names), d.argv[0], e.lost)}
 }

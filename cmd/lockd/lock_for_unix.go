@@ -103,9 +103,9 @@ func (c *call) startKeeper() error {
 	return &failure{code: code}
 }
 
-// keepFor tells of the grant and holds the lock until the process has ended, with all that was started with its token in the environment, or
-// until a signal comes.
-func (c *call) keepFor(d *demand, l grantedLock, caught *signals) error {
+// keepFor prints the token and holds the lock until a signal arrives, or until the process and all
+// processes with the token in their environment have exited.
+func (c *call) keepFor(d *demand, l grantedLock, caught *signals, stops stopRequests) error {
 	if _, err := fmt.Fprintln(c.out, l.Token()); err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (c *call) keepFor(d *demand, l grantedLock, caught *signals) error {
 		return err
 	}
 	running := proctree.Watch(d.process, fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()), d.over)
-	s := &supervisor{hold: l, signals: caught, stopTime: d.stopTime, untilLast: true, released: true, say: c.say}
+	s := &supervisor{hold: l, stops: stops, signals: caught, stopTime: d.stopTime, untilLast: true, released: true, say: c.say}
 	s.watch(&child{processes: running, events: running.Events, terminal: -1})
 	return nil
 }

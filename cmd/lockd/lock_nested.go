@@ -1,45 +1,149 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/proctree"
 	"github.com/lockd/lockd/internal/view"
 )
 
-// tokensVariable tells a command the tokens of all locks that it runs under, separated by blanks.
+// tokensVariable lists the tokens of the locks that a command runs under, outermost first and
+// separated by spaces.
 const tokensVariable = "LOCKD_TOKENS"
 
-// errNested ends the wait for a lock that is held by the command which waits.
-var errNested = errors.New("it is held by the command that asks for it")
+const (
+	// maxEnclosing limits tokensVariable, which otherwise grows with each job that queues a follow-up.
+	maxEnclosing = 64
+	// awaitedInterval is how often a background request checks whether its command now waits for it.
+	awaitedInterval = 300 * time.Millisecond
+)
 
-// holdsItself reports whether a wait would last until this program has ended, because it runs under the lock that it asks for. A wait
-// with a limit ends anyway, and a slot may be left by others.
-func (c *call) holdsItself(holders []client.Holder) bool {
-	own := strings.Fields(os.Getenv(tokensVariable))
-	ours := func(h client.Holder) bool { return slices.Contains(own, strconv.FormatUint(h.Token, 10)) }
-	if c.flags.IsSet("wait") || !slices.ContainsFunc(holders, ours) {
+var (
+	// errNested ends the wait for a lock whose holder is waiting for this process.
+	errNested = errors.New("the lock is held by the command that requests it")
+	// errAwaited ends a background request so that it can be sent again with its parent lock.
+	errAwaited = errors.New("the enclosing command now waits for this process")
+)
+
+// enclosingTokens returns the tokens of the locks that this process was started under, innermost
+// first.
+func enclosingTokens() []uint64 {
+	var tokens []uint64
+	for _, field := range slices.Backward(strings.Fields(os.Getenv(tokensVariable))) {
+		if token, err := strconv.ParseUint(field, 10, 64); err == nil {
+			tokens = append(tokens, token)
+		}
+	}
+	return tokens
+}
+
+// tokenList returns the value of tokensVariable for a command that runs under token.
+func tokenList(token uint64) string {
+	list := os.Getenv(tokensVariable)
+	if fields := strings.Fields(list); len(fields) >= maxEnclosing {
+		list = " " + strings.Join(fields[len(fields)-maxEnclosing+1:], " ")
+	}
+	return fmt.Sprintf("%s %d", list, token)
+}
+
+// blockedTokens returns the enclosing locks that cannot be released before this process exits.
+func blockedTokens(enclosing []uint64) []uint64 {
+	var tokens []uint64
+	for i, awaited := range proctree.Awaited(len(enclosing)) {
+		if awaited {
+			tokens = append(tokens, enclosing[i])
+		}
+	}
+	return tokens
+}
+
+// requestLock calls send, which requests a lock with the given options, and returns its error.
+//
+// If this process runs under a lock whose command waits for it, that lock is the request's parent, so
+// that a deadlock is reported. A background process has no parent lock and simply queues, which lets
+// a job schedule its own follow-up. If the command starts to wait for it later, the request is
+// canceled and sent again. A request with --wait always ends, so it has no parent lock.
+func (c *call) requestLock(
+	ctx context.Context, d *demand, s *client.Session, send func(context.Context, []client.Option) error,
+) error {
+	var enclosing []uint64
+	if !c.flags.IsSet("wait") {
+		enclosing = enclosingTokens()
+	}
+	for blocked := blockedTokens(enclosing); ; {
+		attempt, cancel := context.WithCancelCause(ctx)
+		options := append(slices.Clone(d.options), client.InSession(s), client.OnQueued(func(q client.Queued) {
+			if c.heldBy(blocked, q.Holders) {
+				cancel(errNested)
+				return
+			}
+			if c.heldBy(enclosing, q.Holders) {
+				c.say("waiting until the enclosing command releases %s; it must not wait for this process", view.Quoted(d.names))
+			}
+			c.queued(q)
+		}))
+		if d.wait > 0 {
+			options = append(options, client.MaxWait(d.wait))
+		}
+		if len(blocked) > 0 {
+			options = append(options, client.Under(blocked[0]))
+		}
+		var monitor sync.WaitGroup
+		var later []uint64
+		monitor.Go(func() {
+			if later = awaitMoreBlocked(attempt, enclosing, len(blocked)); later != nil {
+				cancel(errAwaited)
+			}
+		})
+		err := send(attempt, options)
+		c.answered()
+		cancel(nil)
+		monitor.Wait()
+		switch cause := context.Cause(attempt); {
+		case err == nil:
+			return nil
+		case errors.Is(cause, errNested):
+			return nested(d.names)
+		case errors.Is(err, client.ErrDeadlock):
+			return deadlocked(d.names, err)
+		case !errors.Is(cause, errAwaited):
+			return err
+		}
+		blocked = later
+	}
+}
+
+// awaitMoreBlocked returns the blocked enclosing locks once there are more than known of them in
+// two consecutive checks. It returns nil if ctx ends first or all of them are blocked already.
+func awaitMoreBlocked(ctx context.Context, enclosing []uint64, known int) []uint64 {
+	var previous []uint64
+	for known < len(enclosing) && paused(ctx, awaitedInterval) {
+		blocked := blockedTokens(enclosing)
+		if len(blocked) > known && slices.Equal(blocked, previous) {
+			return blocked
+		}
+		previous = blocked
+	}
+	return nil
+}
+
+// heldBy reports whether a queued request cannot be granted until one of tokens is released. A
+// request for a slot can also be granted when any other holder leaves.
+func (c *call) heldBy(tokens []uint64, holders []client.Holder) bool {
+	ours := func(h client.Holder) bool { return slices.Contains(tokens, h.Token) }
+	if !slices.ContainsFunc(holders, ours) {
 		return false
 	}
 	return !c.flags.IsSet("slots") || !slices.ContainsFunc(holders, func(h client.Holder) bool { return !ours(h) })
-}
-
-// outerToken returns the token of the innermost lock that this program runs under, 0 if there is none.
-func outerToken() uint64 {
-	own := strings.Fields(os.Getenv(tokensVariable))
-	if len(own) == 0 {
-		return 0
-	}
-	token, err := strconv.ParseUint(own[len(own)-1], 10, 64)
-	if err != nil {
-		return 0
-	}
-	return token
 }
 
 // deadlocked tells with whom a request would wait for ever.

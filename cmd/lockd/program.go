@@ -28,11 +28,11 @@ type call struct {
 	given          []string // names of the flags on the command line; others may be set by the environment
 	json           bool
 	quiet, verbose bool
-	connected      bool                    // it has tried to speak to the cluster
-	refuse         context.CancelCauseFunc // ends a wait that can have no end
-	tellWait       func() (stop func())    // begins to tell what a request waits for
-	waitOver       func()                  // ends that; nil: it has not begun
-	unheard        bool                    // the cluster did not answer when something was given back: it will not be waited for once more
+	connected      bool                 // it has tried to speak to the cluster
+	terminating    bool                 // TERM or INT arrived while the command ran
+	tellWait       func() (stop func()) // begins to tell what a request waits for
+	waitOver       func()               // ends that; nil: it has not begun
+	unheard        bool                 // the cluster did not answer when something was given back: it will not be waited for once more
 }
 
 // Groups of commands in the help.

@@ -27,8 +27,9 @@ func catchSignals(which ...os.Signal) *signals {
 // stop leaves the signals to what they usually do.
 func (s *signals) stop() { signal.Stop(s.c) }
 
-// ending returns a context that ends, with a *signalError as its cause, when a signal comes that ends a program. After the function
-// it returns was called, the signals can be read from c again.
+// ending returns a context that is canceled with a *signalError when a signal that ends a wait
+// arrives. After the returned function has been called, each such signal is either the context's
+// cause or can be read from c.
 func (s *signals) ending(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	done := make(chan struct{})
@@ -39,6 +40,9 @@ func (s *signals) ending(ctx context.Context) (context.Context, func()) {
 			case sig := <-s.c:
 				if number, ok := sig.(syscall.Signal); ok && endsWait(sig) {
 					cancel(&signalError{number})
+					if stoppedBy(ctx) == nil { // ctx ended first
+						s.putBack(sig)
+					}
 					return
 				}
 			case <-ctx.Done():
@@ -51,6 +55,18 @@ func (s *signals) ending(ctx context.Context) (context.Context, func()) {
 		<-done
 	}
 }
+
+// putBack returns a signal to c for the next reader.
+func (s *signals) putBack(sig os.Signal) {
+	select {
+	case s.c <- sig:
+	default:
+	}
+}
+
+// terminates reports whether a signal asks the program to exit. Other signals, such as HUP, may only
+// ask a command to reload.
+func terminates(sig os.Signal) bool { return sig == syscall.SIGTERM || sig == os.Interrupt }
 
 // untilSignal returns a context that ends with the first signal that asks the program to stop. The second one ends the program.
 func untilSignal(ctx context.Context) (context.Context, func()) {

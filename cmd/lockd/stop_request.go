@@ -2,50 +2,43 @@ package main
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
 )
 
-// yielding is a leadership that ends for the command when a candidate with a higher priority is to lead: with the end of the command it is
-// handed over.
-type yielding struct {
-	*client.Lock
-	ctx    context.Context //nolint:containedctx // it is what Context returns
-	cancel context.CancelCauseFunc
-	stop   time.Duration // for the command to end
-	until  time.Time     // of that; read when ctx has ended
+// yieldTime is the minimum time that a command has to exit when it yields to another candidate.
+const yieldTime = 30 * time.Second
+
+// stopRequest asks a holder to finish while it still holds the lock.
+type stopRequest struct {
+	cause error
+	until time.Time // deadline for the holder; zero if only the lock's validity limits it
 }
 
-// yieldAfter begins to look for such a candidate once the leadership has lasted for a while.
-func yieldAfter(l *client.Lock, after, stop time.Duration) *yielding {
-	y := &yielding{Lock: l, stop: stop}
-	y.ctx, y.cancel = context.WithCancelCause(l.Context())
-	go func() {
-		if l.Yield(y.ctx, after) == nil {
-			y.until = time.Now().Add(stop)
-			y.cancel(client.ErrYielded)
+// stopRequests carries the stop requests for one grant: at most one break and one yield.
+type stopRequests chan stopRequest
+
+func newStopRequests() stopRequests { return make(stopRequests, 2) }
+
+// onBreak returns the option that turns a graceful break into a stop request.
+func (r stopRequests) onBreak() client.Option {
+	return client.OnBreak(func(e *client.BrokenError) { r <- stopRequest{cause: e} })
+}
+
+// onYield sends a stop request when the leader has led for d.yieldAfter and a candidate with a higher
+// priority is waiting. The returned function stops checking for such a candidate.
+func (r stopRequests) onYield(ctx context.Context, d *demand, l *client.Lock) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var checking sync.WaitGroup
+	checking.Go(func() {
+		if l.Yield(ctx, d.yieldAfter) == nil {
+			r <- stopRequest{cause: client.ErrYielded, until: time.Now().Add(max(d.stopTime, yieldTime))}
 		}
-	}()
-	return y
-}
-
-// Context ends with the leadership, or when it is to be handed over.
-func (y *yielding) Context() context.Context { return y.ctx }
-
-// Err returns why it has ended.
-func (y *yielding) Err() error {
-	if err := y.Lock.Err(); err != nil {
-		return err
+	})
+	return func() {
+		cancel()
+		checking.Wait()
 	}
-	return context.Cause(y.ctx)
-}
-
-// ValidUntil returns until when the command may run.
-func (y *yielding) ValidUntil() time.Time {
-	until := y.Lock.ValidUntil()
-	if y.ctx.Err() != nil && !y.until.IsZero() && y.until.Before(until) {
-		return y.until
-	}
-	return until
 }

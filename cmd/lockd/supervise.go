@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"syscall"
 	"time"
 
@@ -20,30 +19,38 @@ type hold interface {
 	ValidUntil() time.Time    // moves forwards while the cluster confirms it
 }
 
-// supervisor runs a command for as long as a lock is held and not longer.
+// supervisor runs a command for as long as a lock is held, and no longer.
 //
-// The command is asked to end (TERM) as soon as the lock is lost, or when its validity is about to end because the
-// cluster has not confirmed it, and is killed before the validity ends, with all that it started. So it is dead before anybody else can
-// hold the lock. The guardian of the command knows that time too, should this program be stopped or killed.
+// The command and its descendants receive TERM when the lock is lost, when its validity is about to
+// end because the cluster has not confirmed it, or when a stop request arrives. They receive KILL
+// before the validity ends, and at most stopTime after a loss. The command's guardian also has that
+// deadline, in case this program is stopped or killed.
 type supervisor struct {
 	hold      hold
+	stops     stopRequests
 	signals   *signals
 	stopTime  time.Duration // from TERM to the end of the validity
-	untilLast bool          // the lock is held until what the command started has ended too
-	released  bool          // signals end the hold, and are not for the command
+	untilLast bool          // hold the lock until the command's descendants have exited too
+	released  bool          // signals release the lock instead of being forwarded
 	say       func(format string, args ...any)
-	leaving   func() // called when the command is asked to end from outside; nil: nobody wants to know
+	leaving   func() // called before the first TERM or INT is forwarded; may be nil
 
 	child     *child
-	killAt    time.Time // what the guardian knows
-	lost      error     // why the command was asked to end
-	ended     *ended    // nil as long as it runs
-	forbidden bool      // the system does not let all of it be ended
+	killAt    time.Time // the guardian's deadline
+	final     bool      // killAt no longer follows the lock's validity
+	stopBy    time.Time // deadline of a stop request, zero if there is none
+	lost      error     // why the command was stopped, nil if it was not
+	ended     *ended    // nil while the command runs
+	forbidden bool      // some process cannot be signaled
 
-	arrived    []os.Signal // signals that this program got, and has not handed on
-	settled    *time.Timer // when it does
-	interrupts int
-	typed      time.Time // when Ctrl-C was typed last
+	terminating bool                    // TERM or INT has arrived
+	received    map[os.Signal]time.Time // when this program last received each signal
+	arrived     []os.Signal             // received and not yet forwarded
+	settled     *time.Timer             // fires when arrived is to be forwarded
+	heard       []os.Signal             // received by the guardian and not yet relayed
+	relayDue    *time.Timer             // fires when heard is to be relayed
+	interrupts  int
+	typed       time.Time // when Ctrl-C was last typed
 }
 
 // errUnconfirmed is why a command is stopped before its lock is lost.
@@ -54,6 +61,10 @@ const (
 	killLead = 500 * time.Millisecond
 	// settleTime is for how long the same signal is the same event: timeout(1) signals lockd, and then its process group.
 	settleTime = 20 * time.Millisecond
+	// relayTime is how long a signal to the guardian waits for the same signal to reach this program.
+	relayTime = 100 * time.Millisecond
+	// sameEventTime is the period within which a signal to both processes counts as one event.
+	sameEventTime = 500 * time.Millisecond
 	// insistTime is within how long Ctrl-C must be typed again to kill the command.
 	insistTime = 3 * time.Second
 )
@@ -66,19 +77,22 @@ type ended struct {
 
 // run runs the command to its end.
 func (s *supervisor) run(path string, argv, env []string) (ended, error) {
-	c, err := startChild(proctree.Command{Path: path, Args: argv, Env: env, Deadline: s.deadline(s.hold.ValidUntil())})
+	s.killAt = s.deadline(s.hold.ValidUntil())
+	c, err := startChild(proctree.Command{Path: path, Args: argv, Env: env, UntilLast: s.untilLast, Deadline: s.killAt})
 	if err != nil {
 		return ended{}, err
 	}
 	return s.watch(c), nil
 }
 
-// watch stays with a command to its end.
+// watch supervises a running command until it has ended.
 func (s *supervisor) watch(c *child) ended {
 	s.child = c
 	defer c.end()
-	s.settled = time.NewTimer(0)
+	s.received = map[os.Signal]time.Time{}
+	s.settled, s.relayDue = time.NewTimer(0), time.NewTimer(0)
 	s.settled.Stop()
+	s.relayDue.Stop()
 	alarm := time.NewTimer(s.check())
 	defer alarm.Stop()
 	held := s.hold.Context().Done()
@@ -90,42 +104,57 @@ func (s *supervisor) watch(c *child) ended {
 			}
 		case sig := <-s.signals.c:
 			if s.released && endsWait(sig) {
-				s.child.Leave()
+				s.leave()
 				return ended{}
 			}
-			if s.arrived = append(s.arrived, sig); len(s.arrived) == 1 {
-				s.settled.Reset(settleTime)
-			}
+			s.receive(sig)
 		case <-s.settled.C:
 			s.forward()
+		case <-s.relayDue.C:
+			s.relay()
+		case r := <-s.stops:
+			s.stopBy = earliest(s.stopBy, r.until)
+			s.stop(r.cause)
 		case <-held:
-			held = nil
-			s.giveUp(s.hold.Err())
+			held = nil // check handles the loss
 		case <-alarm.C:
 		}
 		alarm.Reset(s.check())
 	}
 }
 
-// check stops the command if the validity is about to end, else tells the guardian until when it may run. It returns when to look again.
+// check aborts the command if the lock is lost or about to be, and otherwise extends the guardian's
+// deadline. It returns the time until the next check.
 func (s *supervisor) check() time.Duration {
 	const never = time.Hour
-	if s.lost != nil {
-		until := s.hold.ValidUntil()
-		if !errors.Is(s.lost, client.ErrBroken) && !errors.Is(s.lost, client.ErrYielded) || time.Now().After(until) {
-			return never // the guardian does the rest
-		}
-		s.killBefore(until) // the cluster goes on confirming the lock, up to the end of the grace
-		return max(time.Until(until)/4, time.Millisecond)
+	if s.final {
+		return never
 	}
-	until := s.hold.ValidUntil()
+	until := s.hold.ValidUntil() // before Err, because a loss also changes ValidUntil
+	if err := s.hold.Err(); err != nil {
+		s.abort(err)
+		return never
+	}
+	until = earliest(until, s.stopBy)
 	left := time.Until(until)
+	if s.lost != nil { // after a stop request the lock is still held, up to the end of the grace period
+		s.killBefore(until)
+		return max(left/4, settleTime)
+	}
 	if left <= s.stopTime {
-		s.giveUp(errUnconfirmed)
+		s.abort(errUnconfirmed)
 		return never
 	}
 	s.killBefore(until)
 	return max(min(left-s.stopTime, left/4), time.Millisecond)
+}
+
+// earliest returns the earlier of two deadlines. The zero time means no deadline.
+func earliest(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
 }
 
 // deadline returns when to kill a command whose lock is valid until then.
@@ -140,20 +169,52 @@ func (s *supervisor) killBefore(until time.Time) {
 	}
 }
 
-// giveUp asks the command to end. There is no way back: the guardian kills it before the validity ends.
-func (s *supervisor) giveUp(why error) {
-	if s.lost != nil {
+// stop sends TERM to the command, unless it was stopped before or has finished.
+func (s *supervisor) stop(why error) {
+	if s.lost != nil || s.finished() {
 		return
-	}
-	if why == nil {
-		why = context.Cause(s.hold.Context())
 	}
 	s.lost = why
 	if s.ended == nil {
-		s.say("%v; the command is stopped", why)
+		s.say("%v; the command is being stopped", why)
 	}
 	s.child.Stop()
-	s.killBefore(s.hold.ValidUntil())
+}
+
+// finished reports whether the lock is no longer needed although the events have not ended yet.
+func (s *supervisor) finished() bool { return s.ended != nil && !s.untilLast && s.lost == nil }
+
+// abort stops the command after a loss and fixes the time of KILL: at most stopTime from now, and
+// before the validity ends.
+func (s *supervisor) abort(why error) {
+	s.final = true
+	if s.finished() {
+		return
+	}
+	s.stop(why)
+	until := s.hold.ValidUntil()
+	if errors.Is(why, client.ErrBroken) {
+		// After "break --now" the lock is already free, so the command keeps its time to clean up.
+		until = time.Time{}
+		if broken, ok := errors.AsType[*client.BrokenError](why); ok {
+			until = broken.Until
+		}
+	}
+	at := s.deadline(earliest(until, time.Now().Add(s.stopTime)))
+	if !errors.Is(why, errUnconfirmed) {
+		at = earliest(at, s.killAt)
+	}
+	s.killAt = at
+	s.child.KillIn(time.Until(at))
+}
+
+// leave stops supervising the processes. If they were being stopped, it kills them, because nothing
+// would do so later.
+func (s *supervisor) leave() {
+	if s.lost != nil {
+		s.child.Kill()
+	}
+	s.child.Leave()
 }
 
 // learn takes note of what happened to the command, and reports whether there is nothing left to wait for.
@@ -162,7 +223,9 @@ func (s *supervisor) learn(e proctree.Event) (done bool) {
 	case proctree.Stopped:
 		s.pause()
 	case proctree.Heard:
-		if e.Signal == syscall.SIGINT && s.child.readsLines() {
+		s.hear(e.Signal)
+	case proctree.Broadcast:
+		if e.Signal == syscall.SIGINT {
 			s.interrupted()
 		}
 	case proctree.Forbidden:
@@ -181,6 +244,9 @@ func (s *supervisor) end(e proctree.Event) {
 		s.lost = err
 		s.child.Kill()
 	}
+	if s.lost != nil && e.Code == exitSignal+int(syscall.SIGKILL) && !time.Now().Add(settleTime).Before(s.killAt) {
+		s.say("the command did not exit in time and was killed")
+	}
 	if e.Left == 0 || s.lost != nil {
 		return
 	}
@@ -196,37 +262,6 @@ func (s *supervisor) end(e proctree.Event) {
 	s.child.Leave()
 }
 
-// forward hands on what has arrived. Who interrupts twice means it.
-func (s *supervisor) forward() {
-	arrived := s.arrived
-	s.arrived = nil
-	for i, sig := range arrived {
-		if slices.Contains(arrived[:i], sig) {
-			continue
-		}
-		if sig == os.Interrupt {
-			if s.interrupts++; s.interrupts > 1 {
-				s.child.Kill()
-				return
-			}
-		}
-		if s.leaving != nil && endsWait(sig) {
-			s.leaving()
-			s.leaving = nil
-		}
-		s.child.Signal(number(sig))
-	}
-}
-
-// interrupted is called when Ctrl-C has reached a command that does not read by itself what is typed. Typed twice it kills one that goes on.
-func (s *supervisor) interrupted() {
-	now := time.Now()
-	if now.Sub(s.typed) < insistTime {
-		s.child.Kill()
-	}
-	s.typed = now
-}
-
 // pause lets the user's shell go on while the command is suspended. The lock is not renewed meanwhile: if it was lost, the command
 // does not get to run another instruction.
 func (s *supervisor) pause() {
@@ -235,7 +270,7 @@ func (s *supervisor) pause() {
 	}
 	if err := s.hold.Err(); err != nil {
 		s.child.Kill()
-		s.giveUp(err)
+		s.abort(err)
 		return
 	}
 	s.child.resume()

@@ -13,8 +13,8 @@ import (
 // escaping is a command whose work is done by a process in a session of its own that heeds nothing. It tells its pid.
 const escaping = `setsid sh -c 'trap "" TERM HUP INT; echo $$ >&3; i=0; while [ $((i+=1)) -lt 2000 ]; do sleep 0.05; done' & wait`
 
-// guarded waits until the guardian hears what is typed.
-const guarded = `until grep -q "^$PPID (.*) . [0-9]* $$ " /proc/$PPID/stat; do :; done; `
+// guarded waits until the listener has joined the command's process group.
+const guarded = `until grep -qs "(lock-listener) . $PPID $$ " /proc/[0-9]*/stat; do sleep 0.01; done; `
 
 // TestLockHolderThatIsKilledOrStopped: when the next one holds the lock, nothing of the command before it works any more.
 func TestLockHolderThatIsKilledOrStopped(t *testing.T) {

@@ -16,12 +16,8 @@ const (
 	waitLoggedAfter = 10 * time.Second // elsewhere, once: a short wait is not worth a mail of cron
 )
 
-// queued tells who stands before a request.
+// queued reports the holders and the queue position of a waiting request.
 func (c *call) queued(q client.Queued) {
-	if c.holdsItself(q.Holders) {
-		c.refuse(errNested)
-		return
-	}
 	holders := "held"
 	if len(q.Holders) > 0 {
 		holders = "held by " + view.HoldersOf(q.Holders, len(q.Holders))
