@@ -5,6 +5,7 @@ package python_test
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"embed"
 	"encoding/pem"
 	"net/http/httptest"
 	"os"
@@ -35,9 +36,21 @@ func python(t *testing.T, modules string) string {
 	return ""
 }
 
+// The scenarios run embedded sources, so that the test cache and planted bugs apply to them.
+//
+//go:embed lockd/*.py tests/driver.py
+var sources embed.FS
+
 func TestScenarios(t *testing.T) {
 	t.Parallel()
-	clients.Run(t, python(t, "msgpack"), "-B", "-m", "tests.driver")
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, sources); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Rename(filepath.Join(dir, "tests", "driver.py"), filepath.Join(dir, "driver.py")); err != nil {
+		t.Fatal(err)
+	}
+	clients.Run(t, python(t, "msgpack"), "-B", filepath.Join(dir, "driver.py"))
 }
 
 // TestPython runs what the scenarios cannot show.

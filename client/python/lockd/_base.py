@@ -44,7 +44,7 @@ class LockOptions(TypedDict, total=False):
     parent: BaseLock | None
     """The lock under which this one is asked for. A request that would wait for it raises Deadlock."""
     reentrant: bool
-    """With parent: enter the lock again if the parent holds it."""
+    """With parent: re-enter the lock if the parent or one of its ancestors holds it."""
 
 
 class BaseLock:
@@ -69,7 +69,10 @@ class BaseLock:
 
     @property
     def floor(self) -> int:
-        """The lowest token that may still hold beside this one. A resource refuses tokens below the highest floor seen."""
+        """The lowest token that can still hold the lock; with several names, the highest floor.
+
+        A resource rejects tokens below the highest floor that it has received.
+        """
         return int(self._grant.outcome[2])
 
     @property
@@ -152,14 +155,17 @@ class BaseLock:
 
     @contextlib.contextmanager
     def _leaving(self, raised: BaseException | None) -> Iterator[None]:
-        """Surrounds the release at the end of a with block. It hides no exception of the block."""
+        """Wraps the release at the end of a with block. An exception of the block has priority."""
         try:
             yield
         except Unavailable as error:
             log.warning("the release of %s goes on in the background: %s", self.names[0], error)
-        except Error:
-            if raised is None:
-                raise
+        except Error as error:
+            if raised is not None:
+                return
+            if isinstance(error, NotHeld) and self._grant.lease == wire.NOBODY:
+                raise Lost(f"{self.names[0]}: the hold ended before its release") from error
+            raise
 
 
 class BaseLease(BaseLock):
@@ -226,12 +232,12 @@ class BaseClient:
         parent = options.get("parent")
         if parent:
             parent.check()
+        ancestors = (parent._grant, *parent._grant.ancestors) if parent else ()
         return Request(
             names=names,
             mode=wire.SLOT if "slots" in options else wire.SHARED if options.get("shared") else wire.EXCLUSIVE,
             limit=options.get("slots", 0),
             wait=wait_nanoseconds(options.get("wait")),
-            owner=parent._grant.owner if parent and parent._worker is self._worker else 0,
             reentrant=options.get("reentrant", False),
             delay=nanoseconds("delay", options.get("delay", 0)),
             lease_ttl=0 if ttl is None else lease_nanoseconds(ttl),
@@ -239,6 +245,7 @@ class BaseClient:
             priority=options.get("priority", 0),
             count=options.get("count", 0),
             parent=parent.token if parent else 0,
+            ancestors=tuple(grant for grant in ancestors if not grant.error()),
         )
 
     def _renew_lease(self, ref: str, ttl: float) -> Job[Grant]:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 class Call:
     """A request until it is answered. fields returns what follows its id and trace, as it is to be sent now."""
 
-    def __init__(self, kind: int, fields: Callable[[], Fields], on_queued: Callable[[], None] = lambda: None) -> None:
+    def __init__(self, kind: int, fields: Callable[[], Fields], on_queued: Callable[[Fields], None] = lambda _: None) -> None:
         self.kind, self.fields, self.on_queued = kind, fields, on_queued
         self.trace = _telemetry.trace_context()
         self.answer: asyncio.Future[Fields | Error] = asyncio.get_running_loop().create_future()
@@ -174,7 +174,7 @@ class Channel:
             self.trust(link)
         if kind == wire.REPLY and fields[3][0] == wire.QUEUED:
             self._repeat_after(call, link, None)
-            call.on_queued()
+            call.on_queued(fields[3])
         else:
             call.answered_sent = sent
             call.finish(fields)

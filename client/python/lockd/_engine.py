@@ -8,20 +8,19 @@ import dataclasses
 import itertools
 import os
 import re
-import weakref
-from collections.abc import Callable
 from typing import NamedTuple
 
 from . import _telemetry, wire
 from ._channel import Call, Channel
 from ._config import Config
 from ._grant import Grant, accepted, margin, reach
+from ._leases import LeaseRegistry
 from ._life import Life, lease_grant
 from ._link import Directory
 from ._request import Request
 from ._tasks import Tasks, time_limit
 from ._views import VALIDITIES, Holder, TokenCheck, read_holders, word
-from .errors import Error, Lost, NotHeld, Unavailable, invalid
+from .errors import Deadlock, Error, Lost, NotAcquired, NotHeld, Unavailable, invalid, refusal
 from .wire import Fields
 
 CLOSED = "the client is closed"
@@ -57,7 +56,7 @@ class Engine:
         self.chores = Tasks()  # that give something back; close waits for them
         self._opening: asyncio.Lock | None = None
         self._owners = itertools.count(1 << 32)  # above those that the caller of a Session picks
-        self._leases: weakref.WeakSet[Grant] = weakref.WeakSet()
+        self._leases = LeaseRegistry()
         self._heirs: dict[LeaseRef, bytes] = {}  # the new ids of takeovers without an answer
 
     def limit(self, wait: int = 0) -> contextlib.AbstractContextManager[None]:
@@ -79,8 +78,7 @@ class Engine:
             return life
 
     async def close(self) -> None:
-        for grant in list(self._leases):
-            grant.end(Lost(CLOSED))
+        self._leases.end_all(Lost(CLOSED))
         self.calls.cancel()
         if self.channel.life:
             self.channel.life.end(CLOSED)
@@ -91,20 +89,44 @@ class Engine:
     # Locks.
 
     async def acquire(self, request: Request) -> Grant:
-        """Waits for the grant. When the session is lost meanwhile, it asks again in a new one."""
+        """Waits for the grant. If the session is lost meanwhile, it retries in a new session."""
         with self.limit(request.wait):
             while True:
                 life = await self.life()
                 try:
-                    grant = await self.acquire_in(life, request)
+                    grant = await self._reenter(life, request) or await self.acquire_in(life, request)
                 except Lost:
                     if request.parent:
                         raise
                     # Or a try might fail at its own earlier grant. As a chore, its time limit cannot swallow a cancellation.
                     await self.chores.run(life.close_at_cluster())
                 else:
+                    grant.ancestors = request.ancestors
                     _telemetry.granted(grant)
                     return grant
+
+    async def _reenter(self, life: Life, request: Request) -> Grant | None:
+        """Re-enters the lock if an ancestor holds it, and otherwise returns None.
+
+        Only a re-entry shares an owner with another hold, so siblings exclude each other.
+        """
+        holders = (
+            grant
+            for grant in request.ancestors
+            if grant in life.grants and grant.mode != wire.SLOT and set(grant.names) & set(request.names) and not grant.error()
+        )
+        if request.mode == wire.SLOT or not (ancestor := next(holders, None)):
+            return None
+        if not request.reentrant or request.mode != ancestor.mode or len(ancestor.names) > 1:
+            raise refusal(wire.ALREADY_HELD, f"{', '.join(request.names)}: already held")
+        # The ancestor's hold can end while the request is in flight.
+        with contextlib.suppress(NotAcquired, Deadlock):
+            grant = await self.acquire_in(life, dataclasses.replace(request, owner=ancestor.owner, wait=0))
+            if grant.token == ancestor.token:
+                return grant
+            with contextlib.suppress(NotHeld):
+                await self.release(grant)  # a sibling may have entered this new hold too
+        return None
 
     async def acquire_in(self, life: Life, request: Request, give_up: float | None = None) -> Grant:
         if not request.names:
@@ -164,9 +186,10 @@ class Engine:
         """Returns the outcome, and the time from which the TTL counts."""
         call = _call(wire.RENEW_LEASE, [*ref, ttl])
         try:
-            return accepted(ref.name, await self.channel.ask(call)), call.answered_sent
+            with self._leases.renewing(ref.name, ref.id):
+                return accepted(ref.name, await self.channel.ask(call)), call.answered_sent
         except NotHeld:
-            self._each_lease(ref, lambda grant: grant.end(Lost("the lease is gone")))
+            self._leases.end(ref.id, Lost("the lease is gone"))
             raise
 
     async def extend(self, grant: Grant, ttl: int) -> None:
@@ -180,18 +203,23 @@ class Engine:
         earlier = self._heirs.pop(ref, None)
         heir = earlier or os.urandom(16)
         call = _call(wire.TAKE_LEASE, [*ref, heir, ttl, self.config.metadata(_telemetry.trace_context())])
-        self._each_lease(ref, Grant.end_by_release)
         try:
-            outcome = accepted(ref.name, await self.channel.ask(call))
+            with self._leases.ending(ref.id):
+                outcome = accepted(ref.name, await self.channel.ask(call))
         except asyncio.CancelledError:
             self._heirs[ref] = heir
             raise
         return await self._fresh(lease_grant((ref.name,), outcome, heir, -ttl if earlier else call.first_sent, ttl), ttl)
 
     async def release_lease(self, ref: LeaseRef) -> None:
-        self._each_lease(ref, Grant.end_by_release)
         call = _call(wire.RELEASE_LEASE, [*ref])
-        reply = await self.chores.run(self.channel.ask(call))
+
+        async def release() -> Fields:
+            with self._leases.ending(ref.id):
+                return await self.channel.ask(call)
+
+        with self._leases.ending(ref.id):  # the chore starts later, and can outlast this call
+            reply = await self.chores.run(release())
         if reply[3][0] != wire.GONE or call.copies == 1:  # else an earlier copy has released it
             accepted(ref.name, reply)
 
@@ -210,10 +238,6 @@ class Engine:
         self._leases.add(grant)
         grant.unwatched_ttl = ttl
         return grant
-
-    def _each_lease(self, ref: LeaseRef, action: Callable[[Grant], None]) -> None:
-        for grant in [grant for grant in self._leases if grant.lease == ref.id]:
-            action(grant)
 
     # Reads.
 

@@ -69,6 +69,8 @@ class Grant:
         self.ended: Future[Error] = Future()  # with Lost, or with NotHeld after a release
         self.breaking: Future[Broken] = Future()
         self.grace: Deadline | None = None  # of a hold that an operator breaks
+        self.mode = wire.EXCLUSIVE
+        self.ancestors: tuple[Grant, ...] = ()  # the enclosing holds, innermost first
         self.unwatched_ttl = 0  # of a lease, until somebody waits for its end
         self._pid = os.getpid()
 

@@ -17,6 +17,7 @@ from ._grant import Deadline, Grant, accepted, margin, reach
 from ._ledger import Ledger
 from ._link import Link, log
 from ._request import Request
+from ._revocations import Revocations
 from ._tasks import Tasks, time_limit
 from .errors import Broken, Error, Lost, Refused, Unavailable, refusal
 from .wire import Fields
@@ -44,7 +45,7 @@ class Life:
         self._incarnation = next((link.incarnation for link in channel.links), None)
         self._ledger = Ledger()
         self._calls: dict[int, Call] = {}  # by seq
-        self._revocations: dict[int, Deadline] = {}  # by token; they may overtake the grant
+        self._revocations = Revocations()
         self._confirmed_sent, self._confirmed_cluster_time = sent, cluster_time  # what the deadline rests on
         self._beat_number = 0
         self._beats: dict[int, int] = {}  # when the unconfirmed KeepAlives were sent
@@ -97,10 +98,13 @@ class Life:
             self._ledger.settle(seq)
 
     async def acquire(self, request: Request, on_queued: Callable[[], None], give_up: float | None) -> Grant:
-        """Waits for the grant. Whatever else ends the call, the request leaves nothing behind."""
+        """Waits for the grant. On any error it cancels the request, which releases a grant."""
         seq = await self._ledger.next_seq()
 
-        def queued() -> None:
+        def queued(outcome: Fields) -> None:
+            if error := request.ignored(outcome):
+                call.finish(error)
+                return
             self._ledger.settle(seq)
             self._beat_within(_WAITING_BEAT_SECONDS)
             on_queued()
@@ -109,6 +113,8 @@ class Life:
         try:
             with time_limit(give_up, Unavailable):
                 reply = await self._ask(seq, call)
+            if error := request.ignored(reply[3]):
+                raise error
         except asyncio.CancelledError:
             self._chores.start(self._cancel(seq, request))
             raise
@@ -126,9 +132,10 @@ class Life:
         if request.lease_ttl:
             return lease_grant(request.names, outcome, request.lease, call.first_sent, request.lease_ttl)
         grant = Grant(request.names, outcome, self.deadline, request.owner, wire.NOBODY)
-        self.grants.add(grant)
-        if grace := self._revocations.get(grant.token):
+        grant.mode = request.mode
+        if grace := self._revocations.find(grant.token, self.grants):
             grant.revoke(grace, self._config.span)
+        self.grants.add(grant)
         return grant
 
     async def _ask(self, seq: int, call: Call) -> Fields:
@@ -235,13 +242,12 @@ class Life:
         return self._confirmed_cluster_time > 0 and gain > margin(self._config.span) + passed // 100
 
     def _revoke(self, token: int, pending: bool = False, grace: int = 0, by: str = "", reason: str = "") -> None:
-        # A node tells of a break before it answers a later KeepAlive, so the last confirmed one was sent before the break.
+        # A node sends a revocation before it confirms a later KeepAlive, so the last confirmed
+        # KeepAlive was sent before the break.
         until = min(wire.now() + grace, self._confirmed_sent + reach(max(grace, self._config.ttl))) if pending else 0
-        if token in self._revocations and self._revocations[token].until <= until:
-            return
-        if len(self._revocations) >= wire.WINDOW:
-            del self._revocations[next(iter(self._revocations))]
-        self._revocations[token] = deadline = Deadline(until, Broken(by, reason))
+        deadline = Deadline(until, Broken(by, reason))
+        self._revocations.add(token, deadline)
+        self._revocations.trim(self.grants, len(self._calls))
         for grant in self.grants:
             if grant.token == token:
                 grant.revoke(deadline, self._config.span)

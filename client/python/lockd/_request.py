@@ -5,8 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from . import wire
-from .errors import invalid
+from ._grant import Grant
+from .errors import Refused, invalid, refusal
 from .wire import Fields
+
+_SLOT_FIELD = 7  # of an outcome; nodes that ignore count and priority do not send it
 
 
 def to_bytes(value: str | bytes) -> bytes:
@@ -41,6 +44,7 @@ class Request:
     priority: int = 0
     count: int = 0
     parent: int = 0
+    ancestors: tuple[Grant, ...] = ()  # the parent and the holds that enclose it, innermost first
     made: int = field(default_factory=wire.now)
 
     def fields(self) -> Fields:
@@ -50,3 +54,19 @@ class Request:
             *(self.names, self.mode, self.limit, wait, self.owner, self.reentrant, self.delay),
             *(self.lease, self.lease_ttl, self.value, self.metadata, self.priority, self.count, self.parent),
         ]
+
+    def ignored(self, outcome: Fields) -> Refused | None:
+        """Returns an error if a node granted or queued the request but ignored part of it.
+
+        The parent is exempt: it only enables deadlock detection, and does not affect the grant.
+        """
+        if outcome[0] not in (wire.GRANTED, wire.QUEUED):
+            return None
+        old_node = len(outcome) <= _SLOT_FIELD
+        if self.count > 1 and (old_node or (outcome[0] == wire.GRANTED and not outcome[_SLOT_FIELD])):
+            option = "count"
+        elif self.priority and old_node:
+            option = "priority"
+        else:
+            return None
+        return refusal(wire.UNSUPPORTED, f"{self.names[0]}: the node does not support {option}: upgrade it")

@@ -58,10 +58,13 @@ class Cursor:
             self._at = Revision(incarnation, fields[1], _LAST_PLACE)
         elif kind == wire.RESYNC:
             self._syncing = self._needs_state = True
-            return Event("resync", str(Revision(incarnation, fields[1], _LAST_PLACE)))
+            # No cluster has this incarnation, so resuming from an incomplete state resyncs again.
+            self._at = Revision(wire.NOBODY, max(fields[1], 1), _LAST_PLACE)
+            return Event("resync", str(self._at))
         elif kind == wire.CHANGED:
             change, index, place = fields[:3]
-            if change or index >= self._at.log_index or incarnation != self._at.incarnation:
+            caught_up = index >= self._at.log_index or incarnation != self._at.incarnation
+            if (change and not self._syncing) or (not change and caught_up):
                 self._at = Revision(incarnation, index, place or _LAST_PLACE)
             if 0 < change < len(KINDS):
                 return _event(str(self._at), fields)

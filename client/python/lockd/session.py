@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import concurrent.futures
 import hashlib
+import weakref
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -14,7 +15,7 @@ from ._grant import Grant, reach
 from ._request import Request, lease_nanoseconds, wait_nanoseconds
 from ._views import VALIDITIES
 from ._worker import Job, Worker
-from .errors import Closed, Lost, Refused
+from .errors import Closed, Lost, NotHeld, Refused
 from .holds import Hold, Lease
 from .wire import SECOND, nanoseconds
 
@@ -33,6 +34,7 @@ class Session:
         config = Config(read_endpoints(endpoints), nanoseconds("ttl", ttl), nanoseconds("grace", grace), identity, timeout=ttl)
         self._worker = Worker(config)
         self._holds: dict[int, tuple[Hold, list[Grant]]] = {}  # by token, with a grant for each level; the worker's alone
+        self._leases: weakref.WeakSet[Lease] = weakref.WeakSet()  # used only in the worker's thread
         try:
             self._life = Job(self._worker, Engine.life).result()
         except BaseException as error:
@@ -123,19 +125,42 @@ class Session:
     def lease(self, *names: str, ttl: float, wait: float | None = 0, timeout: float | None = None, value: bytes = b"") -> Lease:
         """Acquires a lease of ttl seconds, which outlives the session."""
         request = Request(names, wait=wait_nanoseconds(wait), lease_ttl=lease_nanoseconds(ttl), value=value)
-        return _lease(self._run(lambda engine: engine.acquire_in(self._life, request, timeout)))
+
+        async def acquire(engine: Engine) -> Lease:
+            return self._lease(await engine.acquire_in(self._life, request, timeout))
+
+        return self._run(acquire)
 
     def renew(self, lease: Lease, ttl: float) -> None:
         span = lease_nanoseconds(ttl)
-        _, sent = self._run(lambda engine: engine.renew(_ref(lease), span))
-        lease.until = max(lease.until, sent + reach(span))
+
+        async def renew(engine: Engine) -> None:
+            try:
+                _, sent = await engine.renew(_ref(lease), span)
+            except NotHeld:
+                self._invalidate(lease)
+                raise
+            lease.until = max(lease.until, sent + reach(span))
+            self._leases.add(lease)
+
+        self._run(renew)
 
     def release_lease(self, lease: Lease) -> None:
-        self._run(lambda engine: engine.release_lease(_ref(lease)))
+        async def release(engine: Engine) -> None:
+            self._invalidate(lease)
+            await engine.release_lease(_ref(lease))
+
+        self._run(release)
 
     def take(self, lease: Lease, ttl: float) -> Lease:
-        """Takes a lease over, with a new token and a new id. It uses only names, id and token of the old one."""
-        taken = _lease(self._run(lambda engine: engine.take_lease(_ref(lease), lease_nanoseconds(ttl))))
+        """Takes a lease over, with a new token and ID. It reads only names, id and token."""
+        span = lease_nanoseconds(ttl)
+
+        async def take(engine: Engine) -> Lease:
+            self._invalidate(lease)
+            return self._lease(await engine.take_lease(_ref(lease), span))
+
+        taken = self._run(take)
         taken.names = lease.names
         return taken
 
@@ -154,6 +179,18 @@ class Session:
             # With a limit: in a signal handler, the interrupted code may hold a mutex that the worker needs.
             concurrent.futures.wait([self._worker.close()], self._worker.engine.config.timeout)
 
+    def _lease(self, grant: Grant) -> Lease:
+        lease = Lease(grant.names, grant.outcome, grant.lease)
+        lease.until = grant.deadline.until
+        self._leases.add(lease)
+        return lease
+
+    def _invalidate(self, lease: Lease) -> None:
+        """Ends the validity of a lease and of its copies in this session."""
+        for copy in [lease, *self._leases]:
+            if copy.id == lease.id:
+                copy.until = 0
+
     def _run(self, work: Callable[[Engine], Awaitable[T]]) -> T:
         if self.lost:
             raise Lost(self.lost)
@@ -165,9 +202,3 @@ class Session:
 
 def _ref(lease: Lease) -> LeaseRef:
     return LeaseRef(lease.names[0], lease.id, lease.token)
-
-
-def _lease(grant: Grant) -> Lease:
-    lease = Lease(grant.names, grant.outcome, grant.lease)
-    lease.until = grant.deadline.until
-    return lease

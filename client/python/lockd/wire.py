@@ -24,6 +24,7 @@ RENEWED, ENDED = 1, 3  # verdicts on a KeepAlive
 VALID, STALE, FREE = 1, 2, 3  # what CheckTokens says
 RELEASED, CLOSED, EXPIRED, BROKEN, HANDED_ON = 1, 2, 3, 4, 5  # how a hold ended
 OK, GRANTED, REENTERED, QUEUED, CANCELLED, NOT_HELD, GONE, SESSION_UNKNOWN = 1, 2, 3, 4, 7, 8, 9, 12
+ALREADY_HELD = 10
 UNSUPPORTED, WRONG_CLUSTER, UNAUTHENTICATED = 101, 104, 105
 ELSEWHERE = range(109, 114)  # failures after which another node is tried
 REPEAT = range(107, 114)  # all failures after which a request is repeated

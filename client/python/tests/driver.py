@@ -22,6 +22,7 @@ ERRORS = {
     lockd.Forbidden: "forbidden",
     lockd.Closed: "closed",
 }
+CODES = {10: "already-held", 101: "unsupported"}
 
 
 def write(request: Line, **fields: object) -> None:
@@ -34,14 +35,8 @@ def answer(request: Line, task: asyncio.Task[Line | None]) -> None:
     except asyncio.CancelledError:
         write(request, error="cancelled")
     except lockd.Error as error:
-        write(request, error=ERRORS.get(type(error), "other"), message=str(error))
-
-
-def options(request: Line) -> lockd.LockOptions:
-    given = {key: request[key] for key in ("shared", "slots", "count", "priority", "value") if key in request}
-    if "wait_ms" in request:
-        given["wait"] = request["wait_ms"] / 1000
-    return cast(lockd.LockOptions, given)
+        word = CODES.get(getattr(error, "code", 0)) or ERRORS.get(type(error), "other")
+        write(request, error=word, message=str(error))
 
 
 def pick(source: object, *names: str) -> Line:
@@ -55,10 +50,20 @@ class Driver:
         self.tasks: dict[int, asyncio.Task[Line | None]] = {}
         self.locks: dict[int, lockd.AsyncLock] = {}
         self.refs: dict[int, str] = {}
+        self.finished: dict[int, asyncio.Event] = {}  # ends the body of a with request
         self.campaigns: list[object] = []  # one that is dropped resigns
 
+    def options(self, request: Line) -> lockd.LockOptions:
+        given = {key: request[key] for key in ("shared", "slots", "count", "priority", "value", "reentrant") if key in request}
+        if "wait_ms" in request:
+            given["wait"] = request["wait_ms"] / 1000
+        if "parent" in request:
+            given["parent"] = self.locks[request["parent"]]
+        return cast(lockd.LockOptions, given)
+
     def start(self, request: Line) -> None:
-        task = self.tasks[request["id"]] = asyncio.create_task(getattr(self, request["op"])(request))
+        op = "with_lock" if request["op"] == "with" else request["op"]
+        task = self.tasks[request["id"]] = asyncio.create_task(getattr(self, op)(request))
         task.add_done_callback(lambda _: answer(request, task))
 
     def keep(self, request: Line, lock: lockd.AsyncLock) -> Line:
@@ -81,7 +86,16 @@ class Driver:
         await self.client.aclose()
 
     async def lock(self, request: Line) -> Line:
-        return self.keep(request, await self.client.lock(*request["names"], **options(request)))
+        return self.keep(request, await self.client.lock(*request["names"], **self.options(request)))
+
+    async def with_lock(self, request: Line) -> None:
+        finished = self.finished[request["id"]] = asyncio.Event()
+        async with self.client.lock(request["name"]) as lock:
+            write(request, event="entered", token=lock.token)
+            await finished.wait()
+
+    async def finish(self, request: Line) -> None:
+        self.finished[request["of"]].set()
 
     async def campaign(self, request: Line) -> Line:
         terms = self.client.campaign(request["name"], request["value"])
@@ -89,7 +103,8 @@ class Driver:
         return self.keep(request, await terms.__anext__())
 
     async def lease(self, request: Line) -> Line:
-        return self.keep(request, await self.client.lease(request["name"], ttl=request["ttl_ms"] / 1000, **options(request)))
+        ttl = request["ttl_ms"] / 1000
+        return self.keep(request, await self.client.lease(request["name"], ttl=ttl, **self.options(request)))
 
     async def adopt(self, request: Line) -> None:
         self.refs[request["id"]] = request["ref"]
@@ -105,7 +120,8 @@ class Driver:
         return self.keep(request, await self.client.take_lease(self.refs[request["of"]], request["ttl_ms"] / 1000))
 
     async def held(self, request: Line) -> Line:
-        return {"held": self.locks[request["of"]].held}
+        lock = self.locks[request["of"]]
+        return {"held": lock.held, "valid": lock.valid_for > 0}
 
     async def set_value(self, request: Line) -> None:
         await self.locks[request["of"]].set_value(request["value"])

@@ -19,6 +19,12 @@ class BlockingTest(ClientTest):
         self.assertRaises(lockd.NotHeld, lock.check)
         lock.release()
 
+    def test_with_reports_a_close(self) -> None:
+        lock, lease = self.client.lock(self.name), self.other.lease(self.name + "/lease", ttl=600)
+        for client, hold in ((self.client, lock), (self.other, lease)):
+            with self.assertRaisesRegex(lockd.Lost, "closed"), hold:
+                client.close()
+
     def test_threads_take_turns(self) -> None:
         tokens = []
 

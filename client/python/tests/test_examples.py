@@ -12,12 +12,16 @@ from pathlib import Path
 from tests.support import PATIENCE, ClientTest, break_hold, until, waiters
 
 PACKAGE = Path(__file__).parents[1]
+README_PROGRAMS = re.findall(r"```python\n(import .*?)```", (PACKAGE / "README.md").read_text("utf-8"), re.DOTALL)
 
 
 class ExamplesTest(ClientTest):
     def start(self, example: str, *arguments: str) -> subprocess.Popen[str]:
+        return self.python(str(PACKAGE.parents[1] / "examples" / example / "main.py"), *arguments)
+
+    def python(self, *arguments: str) -> subprocess.Popen[str]:
         signal.signal(signal.SIGINT, signal.default_int_handler)  # an ignored signal would be inherited
-        command = [sys.executable, "-B", str(PACKAGE.parents[1] / "examples" / example / "main.py"), *arguments]
+        command = [sys.executable, "-B", *arguments]
         process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env={**os.environ, "PYTHONPATH": str(PACKAGE)})
         self.addCleanup(process.__exit__, None, None, None)
         self.addCleanup(process.kill)
@@ -70,7 +74,17 @@ class ExamplesTest(ClientTest):
         self.assertRegex(self.line(process, ""), "jobs/a ended: .*; 0 jobs at work")
 
     def test_readme(self) -> None:
-        programs = re.findall(r"```python\n(import .*?)```", (PACKAGE / "README.md").read_text("utf-8"), re.DOTALL)
+        programs = [program for program in README_PROGRAMS if "SIGTERM" not in program]
         self.assertEqual(len(programs), 2)
         for program in programs:
             self.assertRegex(subprocess.check_output([sys.executable, "-Bc", program], cwd=PACKAGE, text=True), r"token \d+")
+
+    def test_readme_programs_release_on_sigterm(self) -> None:
+        programs = [program for program in README_PROGRAMS if "SIGTERM" in program]
+        self.assertEqual(len(programs), 2)
+        for program in programs:
+            process = self.python("-c", program)
+            self.line(process, "working with token")
+            process.terminate()
+            self.output(process)
+            self.assertEqual(self.client.holders("scheduler"), [])

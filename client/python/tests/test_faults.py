@@ -12,7 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import lockd
+from lockd._grant import Deadline
 from lockd._life import Life
+from lockd._revocations import SPARE, Revocations
 from tests.support import NODE, PATIENCE, ClientTest, suspended, until
 
 AFTER_MAIN = """
@@ -47,6 +49,20 @@ class FaultsTest(ClientTest):
         with self.client.lease(self.name, ttl=600) as lease:
             taken = self.client.take_lease(lease.ref, 600)
         self.assertTrue(self.client.check_token(self.name, taken.token))
+
+    def test_revocations_are_bounded_and_never_dropped(self) -> None:
+        grants = [self.client.lock(self.name + suffix)._grant for suffix in ("/intact", "/broken")]
+        intact, broken = (grant.token for grant in grants)
+        revocations, deadline = Revocations(), Deadline(1, lockd.Broken("oncall", "stuck"))
+        tokens = range(broken, broken + 3 * SPARE)
+        for token in tokens:
+            revocations.add(token, deadline)
+            revocations.trim(grants, pending=1)
+        self.assertLessEqual(len(revocations._deadlines), SPARE + 3)
+        self.assertTrue(all(revocations.find(token, grants) for token in tokens))
+        self.assertIs(revocations.find(broken, grants), deadline)
+        self.assertIsNone(revocations.find(intact, grants))
+        self.assertIsNone(revocations.find(tokens.stop, grants))
 
     def test_dropped_lease_is_forgotten(self) -> None:
         grant = weakref.ref(self.client.lease(self.name, ttl=600)._grant)

@@ -60,6 +60,18 @@ class SessionTest(unittest.TestCase):
         self.first.release_lease(taken)
         self.assertEqual(self.first.check((self.name, taken.token)), [lockd.FREE])
 
+    def test_validity_of_a_lease_stops_when_it_ends(self) -> None:
+        lease = self.first.lease(self.name, ttl=600)
+        copy = pickle.loads(pickle.dumps(lease))
+        taken = self.first.take(copy, ttl=600)
+        self.assertEqual((lease.valid(), copy.valid()), (0, 0))
+        copy = pickle.loads(pickle.dumps(taken))
+        self.second.release_lease(copy)
+        self.assertEqual(copy.valid(), 0)
+        with self.refused(9):
+            self.first.renew(taken, ttl=600)
+        self.assertEqual(taken.valid(), 0)
+
     def test_revoked(self) -> None:
         hold = self.first.acquire(self.name)
         break_hold(self.name, hold.token, grace=300)

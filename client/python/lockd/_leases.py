@@ -1,0 +1,56 @@
+"""Tracks the leases of a client, so that ending one by reference ends every local copy."""
+
+from __future__ import annotations
+
+import contextlib
+import weakref
+from collections.abc import Iterator
+
+from . import wire
+from ._grant import Grant
+from .errors import Error, refusal
+
+
+class LeaseRegistry:
+    """Refers to grants weakly, because a program may leave a lease to another process."""
+
+    def __init__(self) -> None:
+        self._grants: weakref.WeakSet[Grant] = weakref.WeakSet()
+        self._ending: list[bytes] = []  # the lease ID of each pending release or takeover
+        self._renewing: dict[object, bytes] = {}  # pending renewals that no such request overlaps
+
+    def add(self, grant: Grant) -> None:
+        self._grants.add(grant)
+
+    def end(self, lease: bytes, error: Error) -> None:
+        for grant in [grant for grant in self._grants if grant.lease == lease]:
+            grant.end(error)
+
+    def end_all(self, error: Error) -> None:
+        for grant in list(self._grants):
+            grant.end(error)
+
+    @contextlib.contextmanager
+    def ending(self, lease: bytes) -> Iterator[None]:
+        """Wraps a release or takeover. The local lease ends first, as the response may be lost."""
+        for grant in [grant for grant in self._grants if grant.lease == lease]:
+            grant.end_by_release()
+        self._renewing = {key: other for key, other in self._renewing.items() if other != lease}
+        self._ending.append(lease)
+        try:
+            yield
+        finally:
+            self._ending.remove(lease)
+
+    @contextlib.contextmanager
+    def renewing(self, name: str, lease: bytes) -> Iterator[None]:
+        """Wraps a renewal, and raises NotHeld if a release or takeover overlaps it."""
+        key = object()
+        if lease not in self._ending:
+            self._renewing[key] = lease
+        try:
+            yield
+            if key not in self._renewing:
+                raise refusal(wire.GONE, f"{name}: released or taken over during the renewal")
+        finally:
+            self._renewing.pop(key, None)

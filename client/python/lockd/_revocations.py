@@ -1,0 +1,44 @@
+"""Stores the revocations of a session, which can arrive before the grants that they revoke."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from ._grant import Deadline, Grant
+from .errors import Broken
+
+SPARE = 1024  # revocations stored in addition to one for each hold and each pending request
+
+
+class Revocations:
+    """Maps tokens to the deadlines at which their holders must stop.
+
+    The size is bounded by evicting the lowest tokens. A grant that arrives later with an evicted
+    or lower token counts as revoked, so an eviction never leaves a revoked hold valid.
+    """
+
+    def __init__(self) -> None:
+        self._deadlines: dict[int, Deadline] = {}
+        self._highest_evicted = 0
+
+    def add(self, token: int, deadline: Deadline) -> None:
+        """Stores the deadline unless the token already has an earlier one."""
+        if token not in self._deadlines or deadline.until < self._deadlines[token].until:
+            self._deadlines[token] = deadline
+
+    def trim(self, grants: Collection[Grant], pending: int) -> None:
+        """Evicts old revocations, except those of the grants."""
+        if len(self._deadlines) <= len(grants) + pending + SPARE:
+            return
+        unclaimed = sorted(self._deadlines.keys() - {grant.token for grant in grants})
+        for token in unclaimed[: -(pending + SPARE // 2)]:
+            del self._deadlines[token]
+            self._highest_evicted = max(self._highest_evicted, token)
+
+    def find(self, token: int, grants: Collection[Grant]) -> Deadline | None:
+        """Returns the deadline of a new grant. It may re-enter one of the existing grants."""
+        if token in self._deadlines:
+            return self._deadlines[token]
+        if token <= self._highest_evicted and all(grant.token != token for grant in grants):
+            return Deadline(0, Broken("", "the grant arrived after too many revocations"))
+        return None
