@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"embed"
 	"encoding/pem"
 	"errors"
 	"net/http/httptest"
@@ -22,6 +23,11 @@ import (
 )
 
 const tsc = "../../node_modules/.bin/tsc"
+
+// The tests compile embedded sources, so that the test cache and planted bugs apply to them.
+//
+//go:embed README.md tsconfig*.json src/*.ts test/*.ts
+var sources embed.FS
 
 func TestTypeScript(t *testing.T) {
 	tests := build(t)
@@ -56,19 +62,12 @@ func build(t *testing.T) string {
 	root := t.TempDir()
 	check(t, os.WriteFile(filepath.Join(root, "package.json"), manifest, 0o600))
 	check(t, os.Symlink(modules, filepath.Join(root, "node_modules")))
-	trackSources(t)
-	run(t, nil, tsc, "-p", "tsconfig.dist.json", "--outDir", filepath.Join(root, "client", "typescript", "dist"))
-	run(t, nil, tsc, "--outDir", filepath.Join(root, "build"))
+	dir := filepath.Join(root, "client", "typescript")
+	check(t, os.CopyFS(dir, sources))
+	check(t, os.CopyFS(filepath.Join(root, "examples"), os.DirFS("../../examples")))
+	run(t, nil, tsc, "-p", filepath.Join(dir, "tsconfig.dist.json"))
+	run(t, nil, tsc, "-p", dir, "--outDir", filepath.Join(root, "build"))
 	return filepath.Join(root, "build", "client", "typescript", "test")
-}
-
-// trackSources lists the sources, so that go test does not reuse a result from before they changed.
-func trackSources(t *testing.T) {
-	t.Helper()
-	for _, pattern := range []string{"*.json", "src/*.ts", "test/*.ts", "../../examples/*/*.ts"} {
-		_, err := filepath.Glob(pattern)
-		check(t, err)
-	}
 }
 
 // startNodeWithTLS starts a node that asks for a client certificate, and returns the variables by which a client reaches it.

@@ -2,7 +2,7 @@ import { Acquisition, type LeaseOptions, type LockOptions } from "./acquire.js";
 import { type ClientOptions, resolveConfig } from "./config.js";
 import { type CallOptions, Context } from "./context.js";
 import { type CampaignOptions, campaign, leaders } from "./election.js";
-import { hasCode } from "./errors.js";
+import { hasCode, LockLostError } from "./errors.js";
 import { type Lease, parseRef, releaseLease, renewLease, takeLease } from "./lease.js";
 import type { Lock } from "./lock.js";
 import { checkInteger, checkName, checkPrefix } from "./validate.js";
@@ -45,12 +45,20 @@ export class Client implements AsyncDisposable {
     }
   }
 
-  /** Runs the function under a lock, and releases the lock after it. It rejects if the lock was lost in between. */
+  /**
+   * Runs the function under a lock, and then releases the lock. It rejects if the lock was lost or
+   * the client was closed while the function ran.
+   */
   async withLock<T>(names: string | readonly string[], work: (lock: Lock) => T | Promise<T>, options: LockOptions = {}): Promise<T> {
     await using lock = await this.lock(names, options);
     lock.signal.throwIfAborted();
     const result = await work(lock);
-    if (!hasCode(lock.signal.reason, "released")) lock.signal.throwIfAborted();
+    if (hasCode(lock.signal.reason, "released")) return result;
+    lock.signal.throwIfAborted();
+    // A revocation may still be in flight. Other errors of the release do not affect the result.
+    await lock.release().catch((error: unknown) => {
+      if (hasCode(error, "not-held")) throw new LockLostError(`the hold of ${lock.name} ended before its release`);
+    });
     return result;
   }
 

@@ -12,6 +12,8 @@ export interface AcquireCommand {
   /** The fields after `request`. Called for each copy. */
   fields(): Value[];
   onQueued(ahead: number): void;
+  /** Returns an error if the outcome shows that the node ignored part of the request. */
+  ignored(outcome: Fields): Error | undefined;
 }
 
 /** Runs the commands of one session, each exactly once. All reject with the session's reason when it ends. */
@@ -26,8 +28,9 @@ export class Commands {
     this.#transport = transport;
   }
 
-  get waiting(): boolean {
-    return this.#waits.size > 0;
+  /** The number of Acquire requests that have no final outcome yet. */
+  get pending(): number {
+    return this.#waits.size;
   }
 
   /** Runs any command but Acquire, and returns its outcome. */
@@ -35,15 +38,18 @@ export class Commands {
     return await this.#runAs(await this.#sequence.next(this.#session.signal), { type, trace, fields: () => fields });
   }
 
-  /** Returns the final outcome of an Acquire. If the signal aborts, it rejects once the cluster has withdrawn the request. */
-  async acquire({ name, trace, fields, onQueued }: AcquireCommand, signal: AbortSignal): Promise<Fields> {
+  /**
+   * Returns the final outcome of an Acquire. If the signal aborts or the node ignored part of the
+   * request, it cancels the request, which releases a grant, and then rejects.
+   */
+  async acquire({ name, trace, fields, onQueued, ignored }: AcquireCommand, signal: AbortSignal): Promise<Fields> {
     using scope = new Scope(this.#session.signal, signal);
     const seq = await this.#sequence.next(scope.signal);
     const waitOver = deferred<Fields>();
     this.#waits.set(seq, waitOver.resolve);
     const isQueued = (reply: Fields): boolean => {
       const outcome = reply.struct(3);
-      if (outcome.number(0) !== Code.Queued) return false;
+      if (outcome.number(0) !== Code.Queued || ignored(outcome)) return false;
       this.#sequence.acknowledge(seq);
       onQueued(outcome.number(4));
       return true;
@@ -54,6 +60,8 @@ export class Commands {
         waitOver.promise,
       ]);
       this.#session.throwIfEnded(outcome);
+      const error = ignored(outcome);
+      if (error) throw error;
       return outcome;
     } catch (error) {
       // A refusal speaks of one copy only. Unless the request itself is invalid, another copy may have been granted.

@@ -12,7 +12,10 @@ export interface Hold extends AsyncDisposable {
   readonly names: readonly string[];
   /** The fencing token. Send it with every write. */
   readonly token: number;
-  /** The lowest token that may still hold beside this one. A resource refuses tokens below the highest floor that it has seen. */
+  /**
+   * The lowest token that can still hold the lock; with several names, the highest floor. A
+   * resource rejects tokens below the highest floor that it has received.
+   */
   readonly floor: number;
   /** How the hold before this one ended. */
   readonly previous: { readonly how: Ending; readonly token: number };
@@ -43,6 +46,7 @@ export abstract class BaseHold implements Hold {
   readonly slot: number | undefined;
   readonly #context: Context;
   readonly #controller = new Scope();
+  #ancestors: readonly BaseHold[] = [];
   #endReason: LockdError | undefined;
   #released: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
@@ -67,6 +71,15 @@ export abstract class BaseHold implements Hold {
   // A getter, so that logging a hold does not print the configuration with its credential.
   protected get context(): Context {
     return this.#context;
+  }
+
+  /** Returns this hold and the holds that enclose it, innermost first, without the ended ones. */
+  lineage(): BaseHold[] {
+    return [this, ...this.#ancestors].filter((hold) => hold.held);
+  }
+
+  setAncestors(ancestors: readonly BaseHold[]): void {
+    this.#ancestors = ancestors;
   }
 
   get signal(): AbortSignal {

@@ -1,4 +1,4 @@
-import type { LockdError } from "./errors.js";
+import { LockdError } from "./errors.js";
 
 interface Entry {
   token: number;
@@ -10,6 +10,10 @@ export class LeaseRegistry {
   /** The new ids of takeovers that got no answer, by the id of the old lease. Only a repeat with that id finds the grant. */
   readonly unansweredTakeovers: Map<string, Buffer> = new Map();
   readonly #byToken = new Map<number, Set<WeakRef<Entry>>>();
+  /** The token of each pending release or takeover. */
+  readonly #ending = new Set<{ token: number }>();
+  /** The pending renewals that no release or takeover overlaps. */
+  readonly #renewing = new Set<{ token: number }>();
   readonly #collected = new FinalizationRegistry<[number, WeakRef<Entry>]>(([token, ref]) => {
     const refs = this.#byToken.get(token);
     if (refs?.delete(ref) && refs.size === 0) this.#byToken.delete(token);
@@ -24,5 +28,31 @@ export class LeaseRegistry {
 
   end(token: number, reason: LockdError): void {
     for (const ref of this.#byToken.get(token) ?? []) ref.deref()?.end(reason);
+  }
+
+  /** Sends a release or takeover. The local lease ends first, because the response may be lost. */
+  async ending<T>(token: number, reason: LockdError, send: () => Promise<T>): Promise<T> {
+    const request = { token };
+    this.#ending.add(request);
+    for (const renewal of this.#renewing) if (renewal.token === token) this.#renewing.delete(renewal);
+    this.end(token, reason);
+    try {
+      return await send();
+    } finally {
+      this.#ending.delete(request);
+    }
+  }
+
+  /** Sends a renewal, and rejects with not-held if a release or takeover overlaps it. */
+  async renewing<T>(token: number, send: () => Promise<T>): Promise<T> {
+    const renewal = { token };
+    if (![...this.#ending].some((request) => request.token === token)) this.#renewing.add(renewal);
+    try {
+      const result = await send();
+      if (this.#renewing.has(renewal)) return result;
+      throw new LockdError("not-held", "the lease was released or taken over during the renewal");
+    } finally {
+      this.#renewing.delete(renewal);
+    }
   }
 }

@@ -2,7 +2,7 @@ import { randomBytes } from "node:crypto";
 import { backoff, ignore, sleep } from "./abort.js";
 import { margin, reach } from "./clock.js";
 import type { CallOptions, Context } from "./context.js";
-import { hasCode, LockdError, LockLostError } from "./errors.js";
+import { LockdError, LockLostError } from "./errors.js";
 import { BaseHold, type Hold, type Names } from "./hold.js";
 import { checkName, checkTTL, invalid } from "./validate.js";
 import { checkOutcome, type Grant, getRequest, readGrant, readLeaseToken } from "./views.js";
@@ -53,14 +53,9 @@ export class TimedLease extends BaseHold implements Lease {
 
   async renew({ ttl = this.#ttl, signal }: CallOptions & { ttl?: number | undefined } = {}): Promise<void> {
     this.throwIfEnded();
-    try {
-      const { sent } = await sendRenewal(this.context, this.#ref, ttl, signal);
-      this.throwIfEnded();
-      this.#validUntil = Math.max(this.#validUntil, sent + reach(ttl));
-    } catch (error) {
-      if (hasCode(error, "not-held")) this.end(new LockLostError(`the lease of ${this.name} has ended`));
-      throw error;
-    }
+    const { sent } = await sendRenewal(this.context, this.#ref, ttl, signal);
+    this.throwIfEnded();
+    this.#validUntil = Math.max(this.#validUntil, sent + reach(ttl));
   }
 
   protected override get validUntil(): number {
@@ -77,9 +72,12 @@ export class TimedLease extends BaseHold implements Lease {
 }
 
 async function sendRenewal(context: Context, ref: Ref, ttl: number, signal?: AbortSignal): Promise<{ grant: Grant; sent: number }> {
-  const { fields, sent } = await context.request(Type.RenewLease, [...ref, nanoseconds(checkTTL("ttl", ttl))], signal);
   const [name, , token] = ref;
-  return { grant: { ...readGrant(checkOutcome(fields.struct(3), name)), token }, sent };
+  const request = [...ref, nanoseconds(checkTTL("ttl", ttl))];
+  const { fields, sent } = await context.leases.renewing(token, () => context.request(Type.RenewLease, request, signal));
+  const outcome = fields.struct(3);
+  if (outcome.number(0) === Code.Gone) context.leases.end(token, new LockLostError(`the lease of ${name} has ended`));
+  return { grant: { ...readGrant(checkOutcome(outcome, name)), token }, sent };
 }
 
 export async function renewLease(context: Context, ref: Ref, ttl: number, signal?: AbortSignal): Promise<Lease> {
@@ -109,10 +107,11 @@ export async function takeLease(context: Context, ref: Ref, ttl: number, signal:
   const earlier = unanswered.get(key);
   unanswered.delete(key); // Two calls at once must not get the same grant.
   const id = earlier ?? randomBytes(16);
-  context.leases.end(token, new LockdError("released", `the lease of ${name} was taken over`));
+  const reason = new LockdError("released", `the lease of ${name} was taken over`);
   // The earlier call may have asked for another TTL, so a repeat always renews.
   const firstSent = earlier ? -Infinity : context.clock.now();
-  const outcome = await sendTakeover(context, ref, id, ttl, signal).catch((error: unknown) => {
+  const response = context.leases.ending(token, reason, () => sendTakeover(context, ref, id, ttl, signal));
+  const outcome = await response.catch((error: unknown) => {
     if ((signal.aborted || earlier) && !unanswered.has(key)) unanswered.set(key, id);
     throw error;
   });
@@ -132,13 +131,13 @@ async function sendTakeover(context: Context, ref: Ref, id: Buffer, ttl: number,
 /** Repeats the release until the cluster answers or the client has closed. */
 export async function releaseLease(context: Context, ref: Ref): Promise<void> {
   const [name, , token] = ref;
-  context.leases.end(token, new LockdError("released", `${name} was released`));
   let copies = 0;
   const fields = () => {
     copies++;
     return ref;
   };
-  const answer = await context.transport.request({ type: Type.ReleaseLease, trace: context.telemetry.currentTrace(), fields });
+  const send = () => context.transport.request({ type: Type.ReleaseLease, trace: context.telemetry.currentTrace(), fields });
+  const answer = await context.leases.ending(token, new LockdError("released", `${name} was released`), send);
   const outcome = answer.fields.struct(3);
   const releasedByOtherCopy = copies > 1 && outcome.number(0) === Code.Gone;
   if (!releasedByOtherCopy) checkOutcome(outcome, name);

@@ -1,9 +1,10 @@
 import type { CallOptions, Context } from "./context.js";
 import type { LockdError } from "./errors.js";
 import { BaseHold, type Hold, type Names } from "./hold.js";
-import type { HoldListener, Revocation, Session } from "./session.js";
+import type { Revocation } from "./revocations.js";
+import type { HoldListener, Session } from "./session.js";
 import { checkBytes } from "./validate.js";
-import { checkOutcome, type Grant } from "./views.js";
+import { checkOutcome, type Grant, type Mode } from "./views.js";
 import { NO_ID, Type } from "./wire.js";
 
 /** A hold that lasts until it is released, or until the session of its client ends. */
@@ -14,14 +15,20 @@ export interface Lock extends Hold {
   setValue(value: string | Uint8Array, options?: CallOptions): Promise<void>;
 }
 
+/** Identifies a lock's requester within its session. Only a re-entry shares it with another lock. */
+export interface Owner {
+  id: number;
+  mode: Mode;
+}
+
 export class SessionLock extends BaseHold implements Lock, HoldListener {
   readonly #session: Session;
-  readonly #owner: number;
+  readonly #owner: Owner;
   readonly #breaking = new AbortController();
   readonly #endSpan: (reason: unknown) => void;
   #revocation: Revocation | undefined;
 
-  constructor(context: Context, names: Names, grant: Grant, session: Session, owner: number) {
+  constructor(context: Context, names: Names, grant: Grant, session: Session, owner: Owner) {
     super(context, names, grant);
     this.#session = session;
     this.#owner = owner;
@@ -33,8 +40,8 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     return this.#breaking.signal;
   }
 
-  /** The owner as which a nested request in that session asks. */
-  ownerIn(session: Session): number | undefined {
+  /** Returns the owner of this lock if it belongs to the session. */
+  ownerIn(session: Session): Owner | undefined {
     return session === this.#session ? this.#owner : undefined;
   }
 

@@ -6,6 +6,7 @@ import type { SessionState } from "./config.js";
 import type { Connection } from "./connection.js";
 import type { Context } from "./context.js";
 import { LockBrokenError, type LockdError, LockLostError } from "./errors.js";
+import { type Revocation, Revocations } from "./revocations.js";
 import type { Answer, Listener } from "./transport.js";
 import { checkOutcome } from "./views.js";
 import { Code, type Fields, type Message, nanoseconds, Type } from "./wire.js";
@@ -14,7 +15,6 @@ const RENEWED = 1;
 const ENDED = 3;
 /** The longest time between KeepAlives while the session waits for a lock. Only they show that its node has gone silent. */
 const WAITING_INTERVAL = 500;
-const MAX_REVOCATIONS = 4096;
 
 /** The position of the cluster time in each message that begins with the life of a session. */
 const CLUSTER_TIME: Record<number, number> = {
@@ -25,14 +25,9 @@ const CLUSTER_TIME: Record<number, number> = {
   [Type.Nominated]: 4,
 };
 
-export interface Revocation {
-  error: LockBrokenError;
-  /** When the holder has to stop. */
-  until: number;
-}
-
 /** What a session tells a lock that is held in it. */
 export interface HoldListener {
+  name: string;
   token: number;
   revoked(revocation: Revocation): void;
   end(reason: LockdError): void;
@@ -49,8 +44,7 @@ export class Session implements Listener {
   readonly #ended = new Scope();
   readonly #timer: NodeJS.Timeout;
   readonly #holds = new Set<HoldListener>();
-  /** By token. They are kept because one can overtake the answer that grants its hold. */
-  readonly #revocations = new Map<number, Revocation>();
+  readonly #revocations = new Revocations();
   /** The send times of unconfirmed KeepAlives, by number. */
   readonly #keepAlives = new Map<number, number>();
   #lastNumber = 0;
@@ -106,8 +100,8 @@ export class Session implements Listener {
   }
 
   addHold(hold: HoldListener): void {
+    const revocation = this.#revocations.find(hold.name, hold.token, this.#holds);
     this.#holds.add(hold);
-    const revocation = this.#revocations.get(hold.token);
     if (revocation) hold.revoked(revocation);
   }
 
@@ -166,7 +160,7 @@ export class Session implements Listener {
     if (!this.check()) return;
     const { clock, config, transport } = this.#context;
     const now = clock.now();
-    const interval = Math.min(config.span / 6, this.commands.waiting ? WAITING_INTERVAL : Infinity);
+    const interval = Math.min(config.span / 6, this.commands.pending > 0 ? WAITING_INTERVAL : Infinity);
     if (now - this.#lastKeepAlive >= interval) {
       this.#lastKeepAlive = now;
       for (const connection of transport.connections) this.#sendKeepAlive(connection);
@@ -207,11 +201,9 @@ export class Session implements Listener {
     const grace = message.boolean(6) ? message.milliseconds(7) : 0;
     // The last confirmed KeepAlive was sent before the break, so the time that the cluster waits began after it.
     const until = Math.min(clock.now() + grace, this.#confirmed.sent + reach(Math.max(grace, config.ttl)));
-    if (until >= (this.#revocations.get(token)?.until ?? Infinity)) return;
     const revocation = { until, error: new LockBrokenError(message.string(1), message.string(8), message.string(9)) };
-    this.#revocations.set(token, revocation);
-    const [oldest = token] = this.#revocations.keys();
-    if (this.#revocations.size > MAX_REVOCATIONS) this.#revocations.delete(oldest);
+    this.#revocations.add(token, revocation);
+    this.#revocations.trim(this.#holds, this.commands.pending);
     for (const hold of this.#holds) if (hold.token === token) hold.revoked(revocation);
   }
 

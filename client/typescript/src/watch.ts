@@ -131,7 +131,9 @@ export class Watcher {
         break;
       case Type.Resync:
         this.#needsState = true;
-        return { kind: "resync", revision: formatRevision({ incarnation, index: fields.number(1), place: 0 }) };
+        // No cluster has this incarnation, so resuming from an incomplete state resyncs again.
+        this.#revision = { incarnation: NO_ID, index: Math.max(fields.number(1), 1), place: 0 };
+        return { kind: "resync", revision: formatRevision(this.#revision) };
       case Type.Changed:
         return this.#changed(fields, { incarnation, index: fields.number(1), place: fields.number(2) });
     }
@@ -142,9 +144,9 @@ export class Watcher {
     const epoch = Date.now() - message.milliseconds(3);
     const isHeartbeat = message.number(0) === 0;
     if (!isHeartbeat) {
-      this.#revision = revision;
+      if (!this.#needsState) this.#revision = revision;
       this.#epoch = Math.min(this.#epoch, epoch); // No event lies in the future.
-      return readEvent(message, revision, this.#epoch);
+      return readEvent(message, this.#revision, this.#epoch);
     }
     this.#epoch = epoch;
     // A node that lags must not move the revision back.
@@ -161,7 +163,7 @@ function readEvent(message: Fields, revision: Revision, epoch: number): WatchEve
     name: message.string(4),
     revision: formatRevision(revision),
     at: date(3),
-    current: revision.place === 0,
+    current: message.number(2) === 0,
     more: message.number(19),
   };
   const waiter = {

@@ -39,6 +39,7 @@ export const Code = {
   Reentered: 3,
   Queued: 4,
   Gone: 9,
+  AlreadyHeld: 10,
   SessionUnknown: 12,
   Embargo: 16,
   Overloaded: 107,
@@ -60,6 +61,10 @@ export class Fields {
 
   constructor(value: Value) {
     this.#values = Array.isArray(value) ? value : mismatch("an array");
+  }
+
+  has(position: number): boolean {
+    return position < this.#values.length;
   }
 
   number(position: number): number {

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
-import { Client, type Hold, type Holder, type Lease, type Lock, LockdError, LockLostError } from "lockd";
+import { Client, type Hold, type Holder, type Lease, type Lock, LockdError, LockLostError, type LockOptions } from "lockd";
 
 interface Request {
   id: number;
@@ -20,8 +20,10 @@ interface Request {
   count?: number;
   credential?: string;
   current?: boolean;
+  parent?: number;
   prefix?: boolean;
   priority?: number;
+  reentrant?: boolean;
   shared?: boolean;
   slots?: number;
   wait_ms?: number;
@@ -31,6 +33,8 @@ let client: Client;
 const calls = new Map<number, AbortController>();
 const locks = new Map<number, Lock>();
 const leases = new Map<number, Lease>();
+/** Ends the function of a with request. */
+const finishers = new Map<number, () => void>();
 const refs = new Map<number, string>();
 
 function write(line: object): void {
@@ -43,6 +47,12 @@ function find<T>(map: Map<number, T>, id: number): T {
 
 function holdOf(id: number): Hold | undefined {
   return locks.get(id) ?? leases.get(id);
+}
+
+function options(r: Request, signal: AbortSignal): LockOptions {
+  const { shared, slots, count, priority, value, reentrant } = r;
+  const parent = r.parent ? find(locks, r.parent) : undefined;
+  return { shared, slots, count, priority, value, reentrant, parent, wait: r.wait_ms, signal };
 }
 
 function keepLock(id: number, lock: Lock): object {
@@ -68,19 +78,25 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
     client = new Client({ endpoints, ttl: ttl_ms, identity, credential, onSession: (state) => console.error("session", state) });
   },
   close: () => client.close(),
-  lock: async (r, signal) => keepLock(r.id, await client.lock(r.names, { ...r, wait: r.wait_ms, signal })),
+  lock: async (r, signal) => keepLock(r.id, await client.lock(r.names, options(r, signal))),
+  with: ({ id, name }) =>
+    client.withLock(name, async ({ token }) => {
+      write({ id, event: "entered", token });
+      await new Promise<void>((resolve) => finishers.set(id, resolve));
+    }),
+  finish: (r) => find(finishers, r.of)(),
   async campaign({ id, name, value }, signal) {
     const term = await client.campaign(name, { value, signal }).next();
     return keepLock(id, term.value ?? assert.fail("the campaign has ended"));
   },
-  lease: async (r, signal) => keepLease(r.id, await client.lease(r.name, { ttl: r.ttl_ms, wait: r.wait_ms, signal })),
+  lease: async (r, signal) => keepLease(r.id, await client.lease(r.name, { ...options(r, signal), ttl: r.ttl_ms })),
   adopt: (r) => void refs.set(r.id, r.ref),
   async renew({ of, ttl_ms: ttl }) {
     if (leases.has(of)) await find(leases, of).renew({ ttl });
     else keepLease(of, await client.renewLease(find(refs, of), { ttl }));
   },
   take: async (r) => keepLease(r.id, await client.takeLease(find(refs, r.of), { ttl: r.ttl_ms })),
-  held: (r) => ({ held: holdOf(r.of)?.held }),
+  held: (r) => ({ held: holdOf(r.of)?.held, valid: Boolean(holdOf(r.of)?.remaining) }),
   set_value: (r) => find(locks, r.of).setValue(r.value),
   release: (r) => holdOf(r.of)?.release() ?? client.releaseLease(find(refs, r.of)),
   cancel: (r) => calls.get(r.of)?.abort(),

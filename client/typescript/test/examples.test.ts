@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
@@ -17,7 +18,11 @@ async function run(example: string, ...args: string[]): Promise<string> {
 
 /** Starts an example that runs until it is stopped. */
 function start(example: string, ...args: string[]) {
-  const child = spawn(process.execPath, [path(example), ...args], { stdio: ["ignore", "pipe", "inherit"], timeout: 120_000 });
+  return startNode(path(example), ...args);
+}
+
+function startNode(...args: string[]) {
+  const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"], timeout: 120_000 });
   const exited = once(child, "exit");
   const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
   const stop = async (): Promise<unknown> => {
@@ -63,4 +68,15 @@ test("watch", async () => {
   assert.equal(await watch.line(), "1 jobs at work");
   await lock.release();
   assert.equal(await watch.line(), "jobs/a released; 0 jobs at work");
+});
+
+test("the election in the README resigns on SIGTERM", async () => {
+  const entry = import.meta.resolve("lockd");
+  const readme = readFileSync(new URL("../README.md", entry), "utf8");
+  const program = /```js\n(import [^`]*SIGTERM[^`]*)```/.exec(readme)?.[1] ?? assert.fail("the README has no such program");
+  await using client = new Client({ ttl: 120_000 });
+  await using leader = startNode("--input-type=module", "--eval", program.replace('"lockd"', JSON.stringify(entry)));
+  assert.match(await leader.line(), /^working with token/);
+  assert.equal(await leader.stop(), 0);
+  assert.equal(await client.leader("scheduler"), undefined);
 });

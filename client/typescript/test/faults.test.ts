@@ -11,7 +11,8 @@ import { resolveConfig } from "../src/config.js";
 import { Connection } from "../src/connection.js";
 import { Context } from "../src/context.js";
 import { Dialer } from "../src/dialer.js";
-import { LockdError } from "../src/errors.js";
+import { LockBrokenError, LockdError } from "../src/errors.js";
+import { Revocations, SPARE_REVOCATIONS } from "../src/revocations.js";
 import { Code, Fields, NO_ID, Type } from "../src/wire.js";
 
 const TTL = 600_000;
@@ -104,4 +105,21 @@ test("a waiter that is nominated says that it is ready", { timeout: PATIENCE }, 
   assert.equal(await ready.promise, lock.token);
   await lock.release();
   assert((await waiting).token > lock.token);
+});
+
+test("old revocations are evicted, but their grants stay revoked", () => {
+  const [intact, broken, last] = [1, 2, 3 * SPARE_REVOCATIONS];
+  const holds = new Set([{ token: intact }, { token: broken }]);
+  const revocations = new Revocations();
+  const revocation = { until: 1, error: new LockBrokenError("a", "oncall", "stuck") };
+  for (let token = broken; token <= last; token++) {
+    revocations.add(token, revocation);
+    revocations.trim(holds, 1);
+  }
+  const found = Array.from({ length: last - 1 }, (_, i) => revocations.find("a", broken + i, holds));
+  assert(found.every((each) => each && each.until <= revocation.until));
+  assert(found.filter((each) => each === revocation).length <= SPARE_REVOCATIONS + 3);
+  assert.equal(found[0], revocation);
+  assert.equal(revocations.find("a", intact, holds), undefined);
+  assert.equal(revocations.find("a", last + 1, holds), undefined);
 });

@@ -1,0 +1,46 @@
+import { LockBrokenError } from "./errors.js";
+
+/** How many revocations are stored in addition to one for each hold and each pending request. */
+export const SPARE_REVOCATIONS = 1024;
+
+export interface Revocation {
+  error: LockBrokenError;
+  /** When the holder has to stop. */
+  until: number;
+}
+
+type Holds = ReadonlySet<{ token: number }>;
+
+/**
+ * Stores the revocations of a session, which can arrive before the grants that they revoke.
+ *
+ * The size is bounded by evicting the lowest tokens. A grant that arrives later with an evicted or
+ * lower token counts as revoked, so an eviction never leaves a revoked hold valid.
+ */
+export class Revocations {
+  readonly #byToken = new Map<number, Revocation>();
+  #highestEvicted = 0;
+
+  /** Stores the revocation unless the token already has an earlier one. */
+  add(token: number, revocation: Revocation): void {
+    if (revocation.until < (this.#byToken.get(token)?.until ?? Infinity)) this.#byToken.set(token, revocation);
+  }
+
+  /** Evicts old revocations, except those of the holds. */
+  trim(holds: Holds, pending: number): void {
+    if (this.#byToken.size <= holds.size + pending + SPARE_REVOCATIONS) return;
+    const held = new Set(Array.from(holds, (hold) => hold.token));
+    const unclaimed = [...this.#byToken.keys()].filter((token) => !held.has(token)).sort((a, b) => a - b);
+    for (const token of unclaimed.slice(0, -(pending + SPARE_REVOCATIONS / 2))) {
+      this.#byToken.delete(token);
+      this.#highestEvicted = Math.max(this.#highestEvicted, token);
+    }
+  }
+
+  /** Returns the revocation of a new grant. The grant may re-enter one of the existing holds. */
+  find(name: string, token: number, holds: Holds): Revocation | undefined {
+    const stored = this.#byToken.get(token);
+    if (stored || token > this.#highestEvicted || [...holds].some((hold) => hold.token === token)) return stored;
+    return { until: -Infinity, error: new LockBrokenError(name, "", "the grant arrived after too many revocations") };
+  }
+}
