@@ -184,3 +184,26 @@ func TestAuditHasAllNamesAndOptions(t *testing.T) {
 		}
 	})
 }
+
+func TestGetFindsALeaseBeyondTheHolderLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := partialWorld(t)
+		a := w.as("a")
+		var token uint64
+		for id := range byte(3) {
+			m := a.acquire(a.private(id+1), 1, 0, "x")
+			m.Mode, m.Lease, m.LeaseTTL = wire.Shared, wire.ID{id + 1}, time.Hour
+			token = a.want(m, wire.Granted).Token
+		}
+		for id, want := range map[wire.ID][]uint64{{3}: {token}, {4}: nil} {
+			a.send(&wire.Get{ID: a.next(), Name: "x", Most: 1, Lease: id})
+			var got []uint64
+			for _, h := range next[*wire.LockReply](a).Lock.Holders {
+				got = append(got, h.Token)
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("lease %v: tokens %d, want %d", id, got, want)
+			}
+		}
+	})
+}

@@ -45,7 +45,8 @@ func checkTokens(t *locktable.Table, ask *wire.CheckTokens) []wire.Check {
 	return checks
 }
 
-// getLock returns a lock with as many of its holders, and then of its waiters, as fit.
+// getLock returns a lock with as many of its holders, and then of its waiters, as fit in a response.
+// If the request has a lease ID, the holders are only the valid leases with that ID.
 func getLock(t *locktable.Table, ask *wire.Get) (lock wire.Lock, found bool) {
 	v, found := t.Lock(ask.Name, int(min(ask.Most, wire.MostMax)))
 	if !found {
@@ -54,6 +55,12 @@ func getLock(t *locktable.Table, ask *wire.Get) (lock wire.Lock, found bool) {
 	lock = wire.Lock{
 		Name: v.Name, Limit: v.Limit, Held: uint64(max(v.Held, 0)), Queue: uint64(max(v.Queue, 0)), Floor: v.Floor, Newest: v.Newest,
 		Last: v.Last, Fixed: v.Fixed,
+	}
+	if ask.Lease != (wire.ID{}) {
+		v.Holders = nil
+		for _, l := range t.Leases(ask.Name, ask.Lease) {
+			v.Holders = append(v.Holders, l.Holder)
+		}
 	}
 	room := budget(replyBytes)
 	v.Holders = v.Holders[:min(len(v.Holders), int(min(ask.Most, wire.MostMax)))] // the table tells an only holder unasked
