@@ -73,12 +73,9 @@ rules: # the house rules, and tables of mutants that still fit the source
 portable:
 	for os in darwin windows; do CGO_ENABLED=0 GOOS=$$os $(GO) vet $(CLIENT); done
 
-# The first commit whose interfaces are promised to users.
-RELEASED := 041f25d
-
 .PHONY: api
-api: bin/apidiff ## compare the exported Go API with that of the released commit
-	tools/api.sh $(RELEASED)
+api: bin/apidiff ## compare the exported Go API with that of every release
+	tools/api.sh
 
 bin/apidiff: tools/go.mod tools/go.sum
 	$(GO) build -modfile=tools/go.mod -o $@ golang.org/x/exp/cmd/apidiff
@@ -140,9 +137,9 @@ sim-raft: ## the simulator of raft: SEEDS=200 SEED=1
 	$(call seeds,200) $(GO) test -count=1 -v -run '^TestSim' -timeout=24h ./raft/rafttest/
 
 .PHONY: upgrade
-upgrade: ## upgrade each release to this build under load, and compare their CLIs: SHORT=1 for three nodes; OLD=COMMIT
+upgrade: ## upgrade each release to this build under load, roll back and upgrade again: SHORT=1 for three nodes; OLD=COMMIT
 	@$(call must-match,^TestMixed,./internal/test/rolling/)
-	LOCKD_OLD='$(OLD)' $(GO) test $(if $(SHORT),-short) -count=1 -v -run '^TestMixed' -timeout=$(TIMEOUT) ./internal/test/rolling/
+	LOCKD_OLD='$(or $(OLD),releases)' $(GO) test $(if $(SHORT),-short) -count=1 -v -run '^TestMixed' -timeout=$(TIMEOUT) ./internal/test/rolling/
 
 .PHONY: soak
 soak: ## the random and real-time campaigns: SUITE=nemesis for one, SUITE=list to describe them; some need root

@@ -151,12 +151,12 @@ func (r *runner) overlay(dir string, i int, m mutant) (string, error) {
 
 func (r *runner) test(ctx context.Context, m mutant, overlay string) (outcome, string) {
 	args := []string{"test", "-count=1", "-vet=off", "-timeout=" + testTimeout.String()}
-	if overlay != "" {
-		args = append(args, "-overlay="+overlay)
-	}
 	cmd := exec.CommandContext(ctx, "go", append(args, m.test[2:]...)...)
 	cmd.Dir = r.root
 	cmd.Env = os.Environ()
+	if overlay != "" { // Unlike a flag, GOFLAGS also applies to the programs that the test builds.
+		cmd.Env = append(cmd.Env, "GOFLAGS="+strings.TrimSpace(os.Getenv("GOFLAGS")+" -overlay="+overlay))
+	}
 	if m.seeds > 0 {
 		cmd.Env = append(cmd.Env, "LOCKD_SEEDS="+strconv.Itoa(m.seeds))
 	}
