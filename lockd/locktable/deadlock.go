@@ -6,13 +6,17 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// This file finds out whether a request would wait for ever.
+// This file detects requests that would wait forever.
 //
-// A request waits for the holders that keep it from being granted, and for the waiters before it that do. A hold is not released before everything
-// that was asked for under it is over: its children. There is a deadlock where that leads back to the request. For slots it is not enough: one holder
-// that can go on may free a slot. Then it is worked out who can go on at all.
+// A request depends on the conflicting holders of its locks and on the conflicting waiters ahead of
+// it. A hold depends on its children: the holds and waits that name it as their parent. A request is
+// deadlocked if its dependencies lead back to it. With slots a cycle is not sufficient, because any
+// holder that can proceed may free a slot, so the search also determines which nodes are stuck.
+//
+// The search in this file serves cluster versions 3 and 4 and must keep their results. It does not
+// add to Cost.Steps, which would change what else an entry has room for. Later versions use cycle.go.
 
-// edgesMax bounds how many dependencies are looked at. Beyond it the request waits, and leases, limits of waits or people end it.
+// edgesMax limits the dependencies that a search follows. Beyond it, the request is queued.
 const edgesMax = 10_000
 
 // node is a wait or a hold.
@@ -45,37 +49,67 @@ type dependency struct {
 	at   *lock // where a wait depends on it; nil: a hold depends on its child
 }
 
-// closesCycle returns how a request would wait for itself, nil if it would not. It can only if it is made under a lock, or overtakes somebody: of any
-// other nobody depends on it yet.
+// closesCycle returns the cycle that queuing the request would close, or nil. Other requests can
+// depend on a new one only if it has a parent or overtakes them.
 func (t *Table) closesCycle(c *client, a *Acquire) []Waits {
-	if a.Priority == 0 && (a.Parent == 0 || t.nobodyWaitsFor(c, a.Parent)) {
+	if a.Parent == 0 && len(t.children) == 0 {
+		return nil // waits depend only on earlier waits and on holds, so a cycle needs a parent
+	}
+	if !t.overtakes(a.Priority) && t.parentUncontended(c, a.Parent) {
 		return nil
 	}
-	return (&deadlocks{t: t, request: &wait{
-		place: placeOf(a.Priority, t.index), client: c, seq: a.Seq, owner: a.Owner, locks: t.found, mode: a.Mode, count: a.Count,
-		extra: newWaitExtra(waitExtra{parent: a.Parent}), meta: a.Metadata,
-	}}).find()
+	if t.version >= VersionMinHold {
+		return (&cycleSearch{t: t, request: t.pendingWait(c, a)}).find()
+	}
+	return (&deadlocks{t: t, request: t.pendingWait(c, a)}).find()
 }
 
-// nobodyWaitsFor reports whether it is plain that nobody waits for a hold of the session, neither for those under which it was asked for nor with the
-// names that were found. So it is nearly always, and then it does not matter how many the request will wait for. It looks at the newest holds only.
-func (t *Table) nobodyWaitsFor(c *client, token uint64) bool {
+// overtakes reports whether a new request of this priority would be ahead of a waiter in t.found.
+func (t *Table) overtakes(priority uint8) bool {
+	return priority > 0 && slices.ContainsFunc(t.found, func(l *lock) bool {
+		return l != nil && l.shared != nil && l.shared.queue.after(placeOf(priority, t.index)) != nil
+	})
+}
+
+// parentUncontended is nobodyWaitsFor with the limit and the step accounting of the cluster version.
+func (t *Table) parentUncontended(c *client, parent uint64) bool {
+	if t.version < VersionMinHold {
+		uncontended, _ := t.nobodyWaitsFor(c, parent, EntryRecordsMax)
+		return uncontended
+	}
+	uncontended, steps := t.nobodyWaitsFor(c, parent, maxParentScan)
+	t.cost.Steps += steps
+	return uncontended
+}
+
+// pendingWait returns the wait that the request would be for t.found, without queuing it.
+func (t *Table) pendingWait(c *client, a *Acquire) *wait {
+	return &wait{
+		place: placeOf(a.Priority, t.index), client: c, seq: a.Seq, owner: a.Owner, locks: t.found, mode: a.Mode,
+		count: a.Count, extra: newWaitExtra(waitExtra{parent: a.Parent}), meta: a.Metadata,
+	}
+}
+
+// nobodyWaitsFor reports whether the session's hold with this token and all its ancestors have no
+// waiters and hold none of t.found. That is the usual case, and it rules out a cycle through the
+// parent. It checks at most limit of the newest holds, and returns the number of steps taken.
+func (t *Table) nobodyWaitsFor(c *client, token uint64, limit int) (uncontended bool, steps int) {
 	h := c.Held.lastHold
 	for n := 0; token != 0; n++ {
-		if h == nil || h.token < token || n == EntryRecordsMax {
-			return false
+		if h == nil || h.token < token || n == limit {
+			return false, steps
 		}
-		if h.token == token {
+		if steps++; h.token == token {
 			for l := range h.locks {
-				if l.shared != nil && l.shared.queue.len() > 0 || slices.Contains(t.found, l) {
-					return false
+				if steps++; l.shared != nil && l.shared.queue.len() > 0 || slices.Contains(t.found, l) {
+					return false, steps
 				}
 			}
 			token = h.steered().parent
 		}
 		h = h.prev
 	}
-	return true
+	return true, steps
 }
 
 // find returns how the request waits for itself.
@@ -90,7 +124,7 @@ func (d *deadlocks) find() []Waits {
 	if last < 0 {
 		return nil
 	}
-	return d.cycle(last)
+	return cycleThrough(d.request, d.order, last)
 }
 
 // search follows the dependencies until they lead back to the request, and returns the last one. It returns -1 if they do not, or there are too many.
@@ -161,7 +195,8 @@ func (d *deadlocks) follow(from int, w *wait) {
 	}
 }
 
-// blockers iterates over those who keep a wait from one of its locks, and how many slots they have or want.
+// blockers iterates over the holds and waits that block w at one of its locks, with their widths. It
+// does not visit the readers ahead of a reader, because edgesMax would not limit that work.
 func (d *deadlocks) blockers(w *wait, l *lock) func(yield func(node, int) bool) {
 	return func(yield func(node, int) bool) {
 		excludes := func(mode Mode) bool { return w.mode != Shared || mode == Exclusive }
@@ -170,19 +205,25 @@ func (d *deadlocks) blockers(w *wait, l *lock) func(yield func(node, int) bool) 
 			return
 		}
 		for h := range l.shared.holders.all {
-			if excludes(h.mode) && !yield(node{hold: h}, h.width()) {
+			if !excludes(h.mode) {
+				break // all holders are readers
+			}
+			if !yield(node{hold: h}, h.width()) {
 				return
 			}
 		}
 		if r := d.request; !d.queued && r != w && r.place < w.place && excludes(r.mode) && r.waitsFor(l) && !yield(node{wait: r}, r.width()) {
 			return
 		}
-		for before := range l.shared.queue.all {
-			if before.place >= w.place {
-				return
+		for level := range l.shared.queue.levels {
+			conflicting := &level.line
+			if w.mode == Shared {
+				conflicting = &level.writers
 			}
-			if excludes(before.mode) && !yield(node{wait: before}, before.width()) {
-				return
+			for before := range conflicting.all {
+				if before.place >= w.place || !yield(node{wait: before}, before.width()) {
+					return
+				}
 			}
 		}
 	}
@@ -254,16 +295,16 @@ func (d *deadlocks) stays(n node) bool {
 	return false
 }
 
-// cycle tells it from the request on: who waits, and for which lock.
-func (d *deadlocks) cycle(last int) (steps []Waits) {
-	for i := last; i >= 0; i = d.order[i].from {
-		at := d.order[i]
+// cycleThrough returns the waits on the path from the request to order[last], in that order.
+func cycleThrough(request *wait, order []dependency, last int) (steps []Waits) {
+	for i := last; i >= 0; i = order[i].from {
+		at := order[i]
 		if at.at == nil {
 			continue
 		}
-		w := d.request
+		w := request
 		if at.from >= 0 {
-			w = d.order[at.from].wait
+			w = order[at.from].wait
 		}
 		steps = append(steps, Waits{Session: w.client.Life(), Owner: w.owner, Name: at.at.name, Metadata: metadataOf(w.meta, w.client)})
 	}
@@ -271,8 +312,12 @@ func (d *deadlocks) cycle(last int) (steps []Waits) {
 	return steps
 }
 
-// blockedByLimit returns how one of its waiters waits for itself with the number of slots that a lock has now, nil if none does.
+// blockedByLimit returns a cycle that one of the lock's waiters is on with the current number of
+// slots, or nil.
 func (t *Table) blockedByLimit(l *lock) []Waits {
+	if t.version >= VersionMinHold {
+		return t.cycleAtLimit(l)
+	}
 	edges := 0
 	for w := range l.shared.queue.all {
 		d := &deadlocks{t: t, request: w, queued: true, edges: edges}

@@ -143,3 +143,41 @@ func (b *busy) costs() []measured {
 	b.measure("close a session", &locktable.Close{Session: life}, locktable.OK)
 	return b.all
 }
+
+// TestCostWithPrioritiesDoesNotGrow measures requests that need a deadlock search: they overtake a
+// waiter or have a contended parent, and stand behind n waiters of their own priority.
+func TestCostWithPrioritiesDoesNotGrow(t *testing.T) {
+	for name, c := range map[string]struct{ holder, waiter locktable.Acquire }{
+		"writers":                {exclusiveOn("hot"), exclusiveOn("hot")},
+		"readers":                {exclusiveOn("hot"), sharedOn("hot")},
+		"writers behind readers": {sharedOn("hot"), exclusiveOn("hot")},
+		"slots":                  {slotsOn(1, 1, "hot"), slotsOn(1, 1, "hot")},
+		"several slots":          {slotsOn(2, 2, "hot"), slotsOn(2, 2, "hot")},
+	} {
+		costs := func(n int) []locktable.Cost {
+			r := newRun(t)
+			parent := r.waitFor(exclusiveOn("parent"), locktable.Granted)
+			r.waitFor(exclusiveOn("parent"), locktable.Queued)
+			r.waitFor(childOf(parent, exclusiveOn("child")), locktable.Granted)
+			r.waitFor(c.holder, locktable.Granted)
+			for i := 0; c.holder.Mode == locktable.Shared && i < n; i++ {
+				r.waitFor(c.holder, locktable.Granted)
+			}
+			r.waitFor(c.waiter, locktable.Queued)
+			urgent := c.waiter
+			urgent.Priority = 1
+			for range n {
+				r.waitFor(urgent, locktable.Queued)
+			}
+			plain := r.table.Cost()
+			r.waitFor(childOf(parent, urgent), locktable.Queued)
+			return []locktable.Cost{plain, r.table.Cost()}
+		}
+		few, many := costs(100), costs(1000)
+		for i := range few {
+			if few[i].Steps == 0 || grown(few[i], many[i], 1) {
+				t.Errorf("%s, request %d: %+v behind 100 waiters, %+v behind 1000", name, i, few[i], many[i])
+			}
+		}
+	}
+}

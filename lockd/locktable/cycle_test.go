@@ -1,0 +1,134 @@
+package locktable_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// waitFor applies an Acquire that waits without a limit, in a new session.
+func (r *run) waitFor(a locktable.Acquire, want locktable.Code) locktable.Reply {
+	r.t.Helper()
+	a.Request, a.Wait = r.request(r.open()), locktable.Forever
+	reply := r.apply(&a).Reply
+	r.want(reply.Code, want)
+	if steps := r.table.Cost().Steps; steps > locktable.EntryStepsMax {
+		r.t.Fatalf("entry %d took %d steps", r.index, steps)
+	}
+	return reply
+}
+
+func exclusiveOn(names ...string) locktable.Acquire {
+	return locktable.Acquire{Names: names, Mode: locktable.Exclusive}
+}
+
+func sharedOn(names ...string) locktable.Acquire {
+	return locktable.Acquire{Names: names, Mode: locktable.Shared}
+}
+
+func slotsOn(limit, count uint32, names ...string) locktable.Acquire {
+	return locktable.Acquire{Names: names, Mode: locktable.Slot, Limit: limit, Count: count}
+}
+
+func childOf(parent locktable.Reply, a locktable.Acquire) locktable.Acquire {
+	a.Parent = parent.Token
+	return a
+}
+
+func runAtVersion(t *testing.T, version uint64) *run {
+	t.Helper()
+	r := newReleasedRun(t)
+	r.apply(&locktable.Upgrade{Term: 1, Version: version})
+	return r
+}
+
+// closeCycle builds a cycle of two requests through the lock "a" and a queue of n waiters.
+func (r *run) closeCycle(holder, waiter locktable.Acquire, n int, want locktable.Code) locktable.Cost {
+	r.t.Helper()
+	a, b := r.waitFor(holder, locktable.Granted), r.waitFor(exclusiveOn("b"), locktable.Granted)
+	for range n {
+		r.waitFor(waiter, locktable.Queued)
+	}
+	r.waitFor(childOf(a, exclusiveOn("b")), locktable.Queued)
+	r.waitFor(childOf(b, waiter), want)
+	return r.table.Cost()
+}
+
+func TestDeadlockIsFoundBehindAnyQueue(t *testing.T) {
+	for name, c := range map[string][2]locktable.Acquire{
+		"writers":       {exclusiveOn("a"), exclusiveOn("a")},
+		"readers":       {exclusiveOn("a"), sharedOn("a")},
+		"several names": {exclusiveOn("a"), exclusiveOn("a", "c")},
+		"one slot":      {slotsOn(1, 1, "a"), slotsOn(1, 1, "a")},
+		"several slots": {slotsOn(3, 2, "a"), slotsOn(3, 2, "a")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			few := newRun(t).closeCycle(c[0], c[1], 10, locktable.Deadlock)
+			many := newRun(t).closeCycle(c[0], c[1], 1000, locktable.Deadlock)
+			if few.Steps == 0 || many.Steps != few.Steps {
+				t.Errorf("%d steps behind 10 waiters and %d behind 1000, want equal and nonzero", few.Steps, many.Steps)
+			}
+		})
+	}
+}
+
+// TestOldVersionsKeepTheirDeadlockSearch checks results that nodes of release 0.2.0 must agree with:
+// the search counts no steps, and it misses a deadlock on slots behind a long queue.
+func TestOldVersionsKeepTheirDeadlockSearch(t *testing.T) {
+	slot := slotsOn(1, 1, "a")
+	for _, version := range []uint64{locktable.VersionSteering, locktable.VersionAccounts} {
+		for n, want := range map[int]locktable.Code{100: locktable.Deadlock, 320: locktable.Queued} {
+			if cost := runAtVersion(t, version).closeCycle(slot, slot, n, want); cost.Steps != 0 {
+				t.Errorf("version %d, %d waiters: %d steps, want 0", version, n, cost.Steps)
+			}
+		}
+	}
+}
+
+// TestDeadlockThroughOtherWaiters covers cycles that depend on a waiter ahead of the request.
+func TestDeadlockThroughOtherWaiters(t *testing.T) {
+	type requests = []locktable.Acquire
+	for name, c := range map[string]struct {
+		holder  locktable.Acquire // its child waits for "b", the parent of the request
+		waiters requests
+		request locktable.Acquire
+		want    locktable.Code
+	}{
+		"reader behind a writer": {sharedOn("a"), requests{exclusiveOn("a")}, sharedOn("a"), locktable.Deadlock},
+		"several names":          {exclusiveOn("a"), requests{exclusiveOn("a", "c")}, exclusiveOn("c"), locktable.Deadlock},
+		"behind a wide waiter":   {slotsOn(2, 1, "a"), requests{slotsOn(2, 2, "a")}, slotsOn(2, 1, "a"), locktable.Deadlock},
+		"a slot becomes free":    {slotsOn(2, 1, "a"), requests{slotsOn(2, 1, "a")}, slotsOn(2, 1, "a"), locktable.Queued},
+	} {
+		for _, version := range []uint64{locktable.VersionAccounts, locktable.VersionMax} {
+			t.Run(fmt.Sprint(name, "/", version), func(t *testing.T) {
+				r := runAtVersion(t, version)
+				a, b := r.waitFor(c.holder, locktable.Granted), r.waitFor(exclusiveOn("b"), locktable.Granted)
+				if c.holder.Mode == locktable.Slot {
+					r.waitFor(c.holder, locktable.Granted)
+				}
+				for _, w := range c.waiters {
+					r.waitFor(w, locktable.Queued)
+				}
+				r.waitFor(childOf(a, exclusiveOn("b")), locktable.Queued)
+				r.waitFor(childOf(b, c.request), c.want)
+			})
+		}
+	}
+}
+
+// TestDeadlockSearchStopsAtItsBudget searches a graph that is larger than one entry may visit.
+func TestDeadlockSearchStopsAtItsBudget(t *testing.T) {
+	r := newRun(t)
+	r.waitFor(exclusiveOn("a"), locktable.Granted)
+	parent := r.waitFor(exclusiveOn("b"), locktable.Granted)
+	r.waitFor(exclusiveOn("b"), locktable.Queued)
+	wide := exclusiveOn(append(names("n/", 0, locktable.NamesMax-1), "a")...)
+	for range 300 {
+		r.waitFor(wide, locktable.Queued)
+	}
+	r.waitFor(childOf(parent, exclusiveOn("a")), locktable.Queued)
+	if steps := r.table.Cost().Steps; steps < locktable.EntryStepsMax/2 {
+		t.Errorf("the search took %d steps, too few to reach its budget", steps)
+	}
+}
