@@ -21,7 +21,12 @@ if TYPE_CHECKING:
 class Call:
     """A request until it is answered. fields returns what follows its id and trace, as it is to be sent now."""
 
-    def __init__(self, kind: int, fields: Callable[[], Fields], on_queued: Callable[[Fields], None] = lambda _: None) -> None:
+    def __init__(
+        self,
+        kind: int,
+        fields: Callable[[], Fields],
+        on_queued: Callable[[Fields], None] = lambda _: None,
+    ) -> None:
         self.kind, self.fields, self.on_queued = kind, fields, on_queued
         self.trace = _telemetry.trace_context()
         self.answer: asyncio.Future[Fields | Error] = asyncio.get_running_loop().create_future()

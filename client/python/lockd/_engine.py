@@ -110,11 +110,8 @@ class Engine:
 
         Only a re-entry shares an owner with another hold, so siblings exclude each other.
         """
-        holders = (
-            grant
-            for grant in request.ancestors
-            if grant in life.grants and grant.mode != wire.SLOT and set(grant.names) & set(request.names) and not grant.error()
-        )
+        held = (grant for grant in request.ancestors if grant in life.grants and not grant.error())
+        holders = (grant for grant in held if grant.mode != wire.SLOT and set(grant.names) & set(request.names))
         if request.mode == wire.SLOT or not (ancestor := next(holders, None)):
             return None
         if not request.reentrant or request.mode != ancestor.mode or len(ancestor.names) > 1:
@@ -218,7 +215,7 @@ class Engine:
             with self._leases.ending(ref.id):
                 return await self.channel.ask(call)
 
-        with self._leases.ending(ref.id):  # the chore starts later, and can outlast this call
+        with self._leases.ending(ref.id):  # the task starts later, and can outlast this call
             reply = await self.chores.run(release())
         if reply[3][0] != wire.GONE or call.copies == 1:  # else an earlier copy has released it
             accepted(ref.name, reply)

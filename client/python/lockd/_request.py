@@ -60,7 +60,7 @@ class Request:
 
         The parent is exempt: it only enables deadlock detection, and does not affect the grant.
         """
-        if outcome[0] not in (wire.GRANTED, wire.QUEUED):
+        if outcome[0] not in (wire.GRANTED, wire.REENTERED, wire.QUEUED):
             return None
         old_node = len(outcome) <= _SLOT_FIELD
         if self.count > 1 and (old_node or (outcome[0] == wire.GRANTED and not outcome[_SLOT_FIELD])):

@@ -27,7 +27,7 @@ class Revocations:
             self._deadlines[token] = deadline
 
     def trim(self, grants: Collection[Grant], pending: int) -> None:
-        """Evicts old revocations, except those of the grants."""
+        """Evicts old revocations, but none that belongs to an existing grant."""
         if len(self._deadlines) <= len(grants) + pending + SPARE:
             return
         unclaimed = sorted(self._deadlines.keys() - {grant.token for grant in grants})

@@ -54,7 +54,8 @@ class Driver:
         self.campaigns: list[object] = []  # one that is dropped resigns
 
     def options(self, request: Line) -> lockd.LockOptions:
-        given = {key: request[key] for key in ("shared", "slots", "count", "priority", "value", "reentrant") if key in request}
+        keys = ("shared", "slots", "count", "priority", "value", "reentrant")
+        given = {key: request[key] for key in keys if key in request}
         if "wait_ms" in request:
             given["wait"] = request["wait_ms"] / 1000
         if "parent" in request:

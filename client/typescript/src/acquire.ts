@@ -194,7 +194,7 @@ export class Acquisition {
    */
   #ignored(outcome: Fields): LockdError | undefined {
     const { count = 0, priority = 0 } = this.#options;
-    const granted = outcome.number(0) === Code.Granted;
+    const granted = outcome.number(0) === Code.Granted || outcome.number(0) === Code.Reentered;
     if (!granted && outcome.number(0) !== Code.Queued) return undefined;
     const oldNode = !outcome.has(SLOT_FIELD);
     const unsupported = (option: string) =>

@@ -74,7 +74,8 @@ export class TimedLease extends BaseHold implements Lease {
 async function sendRenewal(context: Context, ref: Ref, ttl: number, signal?: AbortSignal): Promise<{ grant: Grant; sent: number }> {
   const [name, , token] = ref;
   const request = [...ref, nanoseconds(checkTTL("ttl", ttl))];
-  const { fields, sent } = await context.leases.renewing(token, () => context.request(Type.RenewLease, request, signal));
+  const send = () => context.request(Type.RenewLease, request, signal);
+  const { fields, sent } = await context.leases.renewing(token, send);
   const outcome = fields.struct(3);
   if (outcome.number(0) === Code.Gone) context.leases.end(token, new LockLostError(`the lease of ${name} has ended`));
   return { grant: { ...readGrant(checkOutcome(outcome, name)), token }, sent };
@@ -136,7 +137,8 @@ export async function releaseLease(context: Context, ref: Ref): Promise<void> {
     copies++;
     return ref;
   };
-  const send = () => context.transport.request({ type: Type.ReleaseLease, trace: context.telemetry.currentTrace(), fields });
+  const trace = context.telemetry.currentTrace();
+  const send = () => context.transport.request({ type: Type.ReleaseLease, trace, fields });
   const answer = await context.leases.ending(token, new LockdError("released", `${name} was released`), send);
   const outcome = answer.fields.struct(3);
   const releasedByOtherCopy = copies > 1 && outcome.number(0) === Code.Gone;

@@ -15,7 +15,7 @@ export interface Lock extends Hold {
   setValue(value: string | Uint8Array, options?: CallOptions): Promise<void>;
 }
 
-/** Identifies a lock's requester within its session. Only a re-entry shares it with another lock. */
+/** Identifies a requester within its session. Two locks share an owner only after a re-entry. */
 export interface Owner {
   id: number;
   mode: Mode;

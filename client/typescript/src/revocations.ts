@@ -26,7 +26,7 @@ export class Revocations {
     if (revocation.until < (this.#byToken.get(token)?.until ?? Infinity)) this.#byToken.set(token, revocation);
   }
 
-  /** Evicts old revocations, except those of the holds. */
+  /** Evicts old revocations, but none that belongs to an existing hold. */
   trim(holds: Holds, pending: number): void {
     if (this.#byToken.size <= holds.size + pending + SPARE_REVOCATIONS) return;
     const held = new Set(Array.from(holds, (hold) => hold.token));

@@ -73,7 +73,8 @@ test("watch", async () => {
 test("the election in the README resigns on SIGTERM", async () => {
   const entry = import.meta.resolve("lockd");
   const readme = readFileSync(new URL("../README.md", entry), "utf8");
-  const program = /```js\n(import [^`]*SIGTERM[^`]*)```/.exec(readme)?.[1] ?? assert.fail("the README has no such program");
+  const program = /```js\n(import [^`]*SIGTERM[^`]*)```/.exec(readme)?.[1];
+  assert(program, "the README has no such program");
   await using client = new Client({ ttl: 120_000 });
   await using leader = startNode("--input-type=module", "--eval", program.replace('"lockd"', JSON.stringify(entry)));
   assert.match(await leader.line(), /^working with token/);
