@@ -37,7 +37,7 @@ type publicNode struct {
 	Voter  bool   `json:"voter"`
 }
 
-// clusterReport returns what an identity may read about the cluster. Who is nil without access rules.
+// clusterReport returns the cluster data that an identity may read, or all of it if who is nil.
 func (n *node) clusterReport(ctx context.Context, who *access.Identity) (any, error) {
 	status, err := n.status(ctx)
 	if err != nil {

@@ -52,7 +52,7 @@ type Options struct {
 	Identify func(r *http.Request) (*access.Identity, error)
 	// Timeline returns what happened in each minute of the last hour to a lock, or to all without a name, oldest first, and how much of the last one is over.
 	Timeline func(name string) (minutes []history.Minute, last time.Duration)
-	// Cluster returns the JSON view of the cluster that an identity may read. Who is nil without rules.
+	// Cluster returns the cluster data that an identity may read, or all of it if who is nil.
 	Cluster func(ctx context.Context, who *access.Identity) (any, error)
 	// Leases returns the valid leases on a lock that have this ID, oldest first. The read is linearizable.
 	Leases func(ctx context.Context, name string, id session.ID) ([]locktable.Lease, error)

@@ -30,7 +30,7 @@ func partialWorld(t *testing.T, with ...func(*server.Options)) *world {
 	return w
 }
 
-// leaseAll acquires a lease whose ID is that of the session, which is how requests refers to it.
+// leaseAll acquires a lease that reuses the session ID, as the requests helper expects.
 func (c *client) leaseAll(life wire.Life, seq uint64, names ...string) uint64 {
 	c.t.Helper()
 	m := c.acquire(life, seq, 0, names...)
