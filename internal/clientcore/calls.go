@@ -126,6 +126,9 @@ func (l *ledger) finish(core *Core, c *call, code Code, body any) {
 
 // drop forgets a call.
 func (l *ledger) drop(c *call) {
+	if r := l.revocations[c.heldToken()]; r != nil {
+		r.matched, r.lastCall = true, l.last // any call so far may have re-entered the hold
+	}
 	l.put(c, over)
 	delete(l.byID, c.id)
 	if c.seq != 0 {
@@ -194,11 +197,10 @@ func (l *ledger) granted(core *Core, c *call, a Answer) {
 		l.giveBack(core, c)
 		return
 	}
-	core.emit(Acquired{Call: c.id, Token: a.Token, Body: a.Body})
-	for _, r := range l.revocations {
-		if r.Token == c.token {
-			l.revoke(core, c, r)
-		}
+	r := l.revocations[c.token]
+	core.emit(Acquired{Call: c.id, Token: a.Token, Revoked: r != nil, Body: a.Body})
+	if r != nil {
+		l.revoke(core, c, r)
 	}
 }
 

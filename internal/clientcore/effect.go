@@ -50,9 +50,10 @@ type (
 	// Acquired tells that a call holds its lock, as long as the session is valid; or has got its lease, and that is
 	// all there is of this call.
 	Acquired struct {
-		Call  CallID
-		Token uint64
-		Body  any
+		Call    CallID
+		Token   uint64
+		Revoked bool // a revocation overtook the grant; Breaking or Ended follows
+		Body    any
 	}
 
 	// Finished tells the outcome of a call that holds nothing.
@@ -101,10 +102,11 @@ type LossCause uint8
 
 // The causes of a loss.
 const (
-	_            LossCause = iota
-	LossValidity           // ValidUntil passed without a confirmation
-	LossUnknown            // the cluster said that the life has ended
-	LossClock              // cluster time gained so much that the own clock must have stood still
+	_               LossCause = iota
+	LossValidity              // ValidUntil passed without a confirmation
+	LossUnknown               // the cluster said that the life has ended
+	LossClock                 // cluster time gained so much that the own clock must have stood still
+	LossRevocations           // too many revocations could not be matched to a grant
 )
 
 // String returns the cause in words.
@@ -116,6 +118,8 @@ func (c LossCause) String() string {
 		return "unknown"
 	case LossClock:
 		return "clock"
+	case LossRevocations:
+		return "revocations"
 	default:
 		return "?"
 	}

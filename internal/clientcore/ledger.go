@@ -33,12 +33,16 @@ type ledger struct {
 	unanswered  []*call             // in the order in which they were sent first; answered ones until the next repeat
 	due         time.Duration       // no request is to be repeated before
 	dueSet      bool
-	broken      []*call // held, and to end at a time
-	revocations []revocation
+	broken      []*call                // held, and to end at a time
+	revocations map[uint64]*revocation // by token
+	pruneAt     int                    // number of revocations that triggers the next prune
 }
 
 func newLedger() ledger {
-	return ledger{byID: map[CallID]*call{}, bySeq: map[uint64]*call{}, above: map[uint64]struct{}{}}
+	return ledger{
+		byID: map[CallID]*call{}, bySeq: map[uint64]*call{}, above: map[uint64]struct{}{},
+		revocations: map[uint64]*revocation{},
+	}
 }
 
 // turn sends what waits for a number, and repeats what is due.
@@ -266,7 +270,8 @@ func (l *ledger) lose(core *Core) {
 		}
 	}
 	l.backlog, l.cancels, l.gone = next, nil, 0
-	l.seq, l.acked, l.seen, l.unanswered, l.dueSet, l.broken, l.revocations = 0, 0, nil, nil, false, nil, nil
+	l.seq, l.acked, l.seen, l.unanswered, l.dueSet, l.broken, l.pruneAt = 0, 0, nil, nil, false, nil, 0
+	clear(l.revocations)
 	clear(l.above)
 }
 

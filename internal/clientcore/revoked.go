@@ -1,53 +1,102 @@
 package clientcore
 
 import (
+	"maps"
+	"math"
 	"slices"
 	"time"
 )
 
-// revocationsMost is how many ends of holds are remembered.
-const revocationsMost = 64
+const (
+	// pruneMin is the number of revocations below which none is pruned.
+	pruneMin = 64
 
-// revocation is that somebody else ends a hold. It is remembered, as it may overtake the answer that tells of the grant, or of another level of the
-// hold.
+	// unmatchedMax is how many revocations of tokens that were never granted may remain after
+	// pruning, beyond one per outstanding request. Dropping one could leave two holders, so the
+	// session ends instead.
+	unmatchedMax = 1 << 16
+)
+
+// revocation records that the cluster has ended a hold or will end it. It can arrive before the
+// response that grants or re-enters the hold, so it is kept while a request could still be
+// granted its token.
 type revocation struct {
 	Revoked
-	until time.Duration // of one that is pending: the hold ends by then
+	until    time.Duration // when a pending revocation ends the hold
+	lastCall CallID        // later calls cannot be granted the token
+	matched  bool          // the token was granted to a call, so only a re-entry can receive it again
 }
 
-// revoked takes the end of a hold. It may be told several times: over each new connection, and when the cluster has ended what was pending.
+// revoked handles a revocation. Nodes repeat it on each new connection and when a pending break
+// takes effect.
 func (l *ledger) revoked(core *Core, m Revoked) {
-	r := revocation{m, core.now}
+	until := core.now
 	if m.Pending {
-		r.until = core.validity.graceOver(core.now, m.Grace, core.cfg.TTL)
+		until = core.validity.graceOver(core.now, m.Grace, core.cfg.TTL)
 	}
-	i := slices.IndexFunc(l.revocations, func(known revocation) bool { return known.Token == m.Token })
+	r := l.revocations[m.Token]
 	switch {
-	case i < 0:
-		if len(l.revocations) == revocationsMost {
-			l.revocations = l.revocations[1:]
-		}
-		l.revocations = append(l.revocations, r)
-	case m.Pending && l.revocations[i].until <= r.until:
+	case r == nil:
+		r = &revocation{lastCall: l.last}
+		l.revocations[m.Token] = r
+	case !r.Pending, m.Pending && r.until <= until:
 		return
-	default:
-		l.revocations[i] = r
 	}
+	r.Revoked, r.until = m, until
 	for _, c := range l.inOrder() {
 		if c.token == m.Token {
 			l.revoke(core, c, r)
 		}
 	}
+	if len(l.revocations) > max(l.pruneAt, pruneMin) && l.prune() > unmatchedMax+l.asked+l.waits {
+		core.lose(LossRevocations)
+	}
 }
 
-// revoke ends the hold of a call, or tells when it ends. Each level of a hold is a call of its own.
-func (l *ledger) revoke(core *Core, c *call, r revocation) {
+// prune deletes the revocations that no call can need, and returns how many of the remaining ones
+// are unmatched.
+func (l *ledger) prune() (unmatched int) {
+	inUse := make(map[uint64]bool)
+	oldest, oldestUnqueued := CallID(math.MaxUint64), CallID(math.MaxUint64)
+	for _, c := range l.byID {
+		switch {
+		case c.heldToken() != 0:
+			inUse[c.heldToken()] = true
+		case !c.acquires():
+		case c.state == queued: // a re-entry is never queued
+			oldest = min(oldest, c.id)
+		default:
+			oldest, oldestUnqueued = min(oldest, c.id), min(oldestUnqueued, c.id)
+		}
+	}
+	maps.DeleteFunc(l.revocations, func(token uint64, r *revocation) bool {
+		switch {
+		case inUse[token]:
+			return false
+		case r.matched:
+			return r.lastCall < oldestUnqueued
+		case r.lastCall < oldest:
+			return true
+		}
+		unmatched++
+		return false
+	})
+	l.pruneAt = 2 * len(l.revocations)
+	return unmatched
+}
+
+// heldToken returns the token that the call holds or is releasing, or 0.
+func (c *call) heldToken() uint64 { return max(c.token, c.op.Token) }
+
+// revoke ends the hold of a call, or reports when it will end. Each level of a re-entered hold is
+// a separate call.
+func (l *ledger) revoke(core *Core, c *call, r *revocation) {
+	r.matched = true
 	switch {
 	case c.state != held:
 	case !r.Pending:
 		l.drop(c)
 		core.emit(Ended{Call: c.id, Token: c.token, Body: r.Body}) // also of one that was to be released: that is of no use any more
-	case c.until != 0 && c.until <= r.until: // it is told again, and the revocation of the first time is forgotten
 	default:
 		if c.until == 0 {
 			l.broken = append(l.broken, c)

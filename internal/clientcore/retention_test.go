@@ -1,0 +1,121 @@
+package clientcore
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+// revocationFixture is an open session whose requests are numbered in the order of the calls.
+type revocationFixture struct {
+	*Core
+	t *testing.T
+}
+
+func newRevocationFixture(t *testing.T) revocationFixture {
+	t.Helper()
+	core, err := New(Config{TTL: 10 * time.Second})
+	if err != nil {
+		t.Fatal(err)
+	}
+	core.Connected(0, 0)
+	core.Receive(0, 0, OpenAnswer{Code: Done, Index: 1})
+	return revocationFixture{core, t}
+}
+
+// request sends an acquire and returns its sequence number.
+func (f revocationFixture) request(kind OpKind) uint64 {
+	f.t.Helper()
+	if _, err := f.Do(0, Op{Kind: kind}); err != nil {
+		f.t.Fatal(err)
+	}
+	return f.calls.seq
+}
+
+func (f revocationFixture) respond(seq uint64, code Code, token uint64) {
+	f.Receive(0, 0, Answer{Life: f.life, Seq: seq, Code: code, Token: token})
+}
+
+func (f revocationFixture) revoke(token uint64, pending bool) {
+	f.Receive(0, 0, Revoked{Life: f.life, Token: token, Pending: pending, Grace: time.Second})
+}
+
+// revokedGrants counts the grants that were reported as broken or ended.
+func (f revocationFixture) revokedGrants() (n int) {
+	for _, e := range f.Output() {
+		switch e.(type) {
+		case Breaking, Ended:
+			n++
+		}
+	}
+	return n
+}
+
+func TestRevocationsThatOvertakeGrantsAreKept(t *testing.T) {
+	const waits = 300
+	for _, pending := range []bool{false, true} {
+		f := newRevocationFixture(t)
+		for range waits {
+			f.respond(f.request(OpAcquire), Queued, 0)
+		}
+		for token := range uint64(waits) {
+			f.revoke(token+1, pending)
+		}
+		for seq := range uint64(waits) {
+			f.respond(seq+1, Granted, seq+1)
+		}
+		if n := f.revokedGrants(); n != waits {
+			t.Errorf("pending=%v: %d of %d grants were revoked", pending, n, waits)
+		}
+	}
+}
+
+func TestRevocationReachesReentryAfterRelease(t *testing.T) {
+	f := newRevocationFixture(t)
+	f.respond(f.request(OpTry), Granted, 1)
+	f.revoke(1, true)
+	reentry := f.request(OpTry)
+	if _, err := f.Release(0, 1); err != nil {
+		t.Fatal(err)
+	}
+	f.respond(f.calls.seq, Done, 0)
+	for token := range uint64(4 * pruneMin) {
+		f.revoke(token+2, false)
+	}
+	f.Output()
+	f.respond(reentry, Granted, 1)
+	if f.revokedGrants() != 1 {
+		t.Error("the re-entered hold was not reported as broken")
+	}
+}
+
+func TestRevocationsArePruned(t *testing.T) {
+	f := newRevocationFixture(t)
+	for token := range uint64(10 * pruneMin) { // no request is outstanding
+		f.revoke(token+1, false)
+	}
+	f.respond(f.request(OpAcquire), Queued, 0) // a long wait does not retain the revocations of other holds
+	for token := range uint64(10 * pruneMin) {
+		f.respond(f.request(OpTry), Granted, token+1000)
+		f.revoke(token+1000, false)
+	}
+	if n := len(f.calls.revocations); n > pruneMin {
+		t.Errorf("%d revocations are retained, want at most %d", n, pruneMin)
+	}
+}
+
+func TestTooManyUnmatchedRevocationsEndTheSession(t *testing.T) {
+	f := newRevocationFixture(t)
+	f.respond(f.request(OpAcquire), Queued, 0)
+	life := f.life
+	for token := uint64(1); token <= 2*unmatchedMax && f.life == life; token++ {
+		f.revoke(token, false)
+	}
+	lost := slices.ContainsFunc(f.Output(), func(e Effect) bool {
+		l, ok := e.(Lost)
+		return ok && l.Cause == LossRevocations
+	})
+	if !lost || len(f.calls.revocations) != 0 {
+		t.Errorf("lost = %v with %d revocations retained", lost, len(f.calls.revocations))
+	}
+}
