@@ -28,6 +28,7 @@ type Reader struct {
 	from, to int   // buf[from:to] has arrived and was not taken yet
 	awaited  int   // bytes without which there is nothing to take
 	err      error // after which the stream cannot be trusted
+	legacy   bool  // see LegacyOutcome
 }
 
 // NewReader returns a Reader of frames of at most that many bytes, type and body: [HelloMax] before the other side is known.
@@ -72,6 +73,7 @@ func (r *Reader) Read() (Message, error) {
 		id, _ := RequestID(frame[headerSize:])
 		err = &BodyError{Type: Type(frame[4]), ID: id, Err: err}
 	}
+	r.legacy = err == nil && hasLegacyOutcome(Type(frame[4]), frame[headerSize:])
 	r.taken(size)
 	return m, err
 }
