@@ -23,6 +23,8 @@ const (
 	valueMax    = 64 << 10
 	identityMax = 1024
 	priorityMax = 100
+	leaseMin    = time.Second
+	leaseMax    = 30 * 24 * time.Hour
 )
 
 // Lock waits until it holds the lock, first come first served, or until ctx ends; ctx does not bound the hold.
@@ -55,6 +57,9 @@ func (c *Client) acquireLock(ctx context.Context, op string, names []string, wai
 		return nil, err
 	}
 	r := c.acquire(ctx, d)
+	if d.atLeast && errors.Is(r.err, ErrUnsupported) {
+		return c.lockWithLease(ctx, d)
+	}
 	return r.lock, r.err
 }
 
@@ -105,6 +110,10 @@ func (d *demand) check(c *Client) error {
 		return fmt.Errorf("%w: a MaxWait of %v", ErrInvalid, d.ask.Wait)
 	case d.ask.Delay < 0:
 		return fmt.Errorf("%w: a LockDelay of %v", ErrInvalid, d.ask.Delay)
+	case d.atLeast && d.op == opLease:
+		return fmt.Errorf("%w: AtLeast does not apply to a lease", ErrInvalid)
+	case d.atLeast && (d.ask.MinHold <= 0 || d.ask.MinHold > leaseMax):
+		return fmt.Errorf("%w: AtLeast(%v) must be positive and at most %v", ErrInvalid, d.ask.MinHold, leaseMax)
 	case len(d.ask.Value) > valueMax:
 		return tooLong("value", len(d.ask.Value), valueMax)
 	case d.session != nil && d.session.c != c:
@@ -134,13 +143,13 @@ func checkName(name string) error {
 	return nil
 }
 
-// acquire asks for what is demanded, and waits for it if that is wanted.
-func (c *Client) acquire(ctx context.Context, d *demand) result {
+// acquireAs sends the request with the given owner and waits for its outcome.
+func (c *Client) acquireAs(ctx context.Context, d *demand, owner uint64) result {
 	caller := ctx
 	ctx, span := c.telemetry.startWait(ctx, d)
 	began := time.Now()
 	ask := d.ask
-	ask.Owner, ask.Trace = d.session.ownerOf(ctx), traceOf(ctx)
+	ask.Owner, ask.Trace = owner, traceOf(ctx)
 	if token, held := TokenFrom(ctx); held {
 		ask.Parent = token
 	}
@@ -163,14 +172,6 @@ func (c *Client) acquire(ctx context.Context, d *demand) result {
 	watched()
 	c.telemetry.endWait(ctx, span, d, time.Since(began), r)
 	return r
-}
-
-// ownerOf returns the owner that a call with ctx asks as: that of the hold that ctx belongs to, or a fresh one.
-func (s *Session) ownerOf(ctx context.Context) uint64 {
-	if h, ok := ctx.Value(heldKey{}).(held); ok && h.session == s {
-		return h.owner
-	}
-	return s.owners.Add(1)
 }
 
 // watchQueue tells the caller, and the trace, what a request waits for, if anybody wants to know. The function it returns ends
@@ -204,8 +205,9 @@ func (c *Client) watchQueue(ctx context.Context, d *demand, q *call, span trace.
 	}
 }
 
-// WithLock runs fn under the lock. Its ctx is the lock's: it ends when the lock may be lost or the caller's ctx ends.
-// The error of fn and that of Unlock are joined; when the lock was lost meanwhile, the error is an ErrLockLost first of all.
+// WithLock runs fn under the lock. The ctx of fn ends when the lock may be lost or the caller's ctx
+// ends. WithLock joins the errors of fn and Unlock. If the lock ended while fn ran, the error is an
+// ErrLockLost, unless fn called Unlock itself. After Close, the error is also an ErrClosed.
 func (c *Client) WithLock(ctx context.Context, name string, fn func(context.Context, *Lock) error, opts ...Option) error {
 	l, err := c.Lock(ctx, name, opts...)
 	if err != nil {
@@ -221,15 +223,12 @@ func (c *Client) under(ctx context.Context, l *Lock, fn func(context.Context) er
 	defer func() {
 		stop()
 		cancel(ErrReleased)
-		lost := l.Err()
-		if errors.Is(lost, ErrReleased) {
-			lost = nil // fn did it
-		}
+		lost := l.loss()
 		late, done := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.RequestTimeout)
 		defer done()
 		unlocked := l.Unlock(late)
 		if lost != nil {
-			err = errors.Join(unlocked, err) // which says so
+			err = errors.Join(&Error{Op: opUnlock, Name: l.Name(), Known: true, Err: lost}, err)
 		} else {
 			err = errors.Join(err, unlocked)
 		}

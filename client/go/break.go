@@ -55,11 +55,15 @@ func (c *Client) Break(ctx context.Context, name string, token uint64, o BreakOp
 		o.By = c.cfg.Identity
 	}
 	m := wire.Break{Trace: traceOf(ctx), Name: name, Token: token, By: o.By, Reason: o.Reason, Grace: o.Grace, Now: o.Now}
-	return c.steer(ctx, opBreak, name, func(id uint64) wire.Message {
+	err := c.steer(ctx, opBreak, name, func(id uint64) wire.Message {
 		m := m
 		m.ID = id
 		return &m
 	})
+	if o.Now && (err == nil || !asError(err).Known) { // the lease may be one of this client
+		c.leases.revoked(&wire.Revoked{Token: token, How: HowBroken, By: o.By, Reason: o.Reason})
+	}
+	return err
 }
 
 // SetSlots changes how many slots a lock has, also while it is in use. From then on it does not matter what Slots says. Who has a slot keeps it.
@@ -92,16 +96,16 @@ type breakNotice struct {
 	until time.Duration // by the clock's real time
 }
 
-// breaking tells a hold that somebody breaks it.
-func (d *driver) breaking(l *Lock, e clientcore.Breaking) {
-	cause, until := brokenBy(e.Body), e.Until+d.missed
-	cause.Until = d.c.clock.at(until)
+// breaking records that a graceful break ends the hold at until, by the clock's real time.
+func (l *Lock) breaking(cause *BrokenError, until time.Duration) {
+	c := l.session.c
+	cause.Until = c.clock.at(until)
 	again := l.broken.Swap(&breakNotice{cause: cause, until: until}) != nil
 	if l.steering.or().stopOnBreak {
-		l.end(cause)
+		l.interrupt(cause)
 	}
 	if f := l.steering.or().onBreak; f != nil && !again {
-		d.c.start(func(context.Context) { f(cause) })
+		c.start(func(context.Context) { f(cause) })
 	}
 }
 
@@ -122,11 +126,15 @@ func (d *driver) endedBy(l *Lock, e clientcore.Ended) {
 		l.end(b.cause)
 		return
 	}
-	if cause := brokenBy(e.Body); cause.By+cause.Reason != "" {
-		l.end(cause)
-		return
+	l.end(revocationCause(e.Body))
+}
+
+// revocationCause returns the error for a hold that a revocation has ended.
+func revocationCause(body any) error {
+	if cause := brokenBy(body); cause.By+cause.Reason != "" {
+		return cause
 	}
-	l.end(ErrBroken)
+	return ErrBroken
 }
 
 // DeadlockError says how a request would have waited for itself. It is ErrDeadlock, and ErrNotAcquired: whoever can do without the lock after a while can

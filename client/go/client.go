@@ -19,6 +19,7 @@ type Client struct {
 	log       *slog.Logger
 	dir       *directory
 	pool      pool
+	leases    leaseHandles
 	telemetry *telemetry
 	host      string
 

@@ -111,7 +111,7 @@ func (d *driver) tend(ctx context.Context, sl *connection) {
 // slack is how long a session that needs a connection can wait for one thing: a quarter of what is left of its validity, or what is given if
 // there is none.
 func (d *driver) slack(otherwise time.Duration) time.Duration {
-	if until := d.s.ValidUntil(); !until.IsZero() {
+	if until := d.s.confirmedUntil(); !until.IsZero() {
 		return min(max(time.Until(until)/4, slackMin), slackMax)
 	}
 	return otherwise
@@ -200,6 +200,9 @@ func (d *driver) unwritable(s clientcore.ConnID, msg clientcore.Message, err *wi
 func (d *driver) receive(now time.Duration, sl *connection, l *link, m wire.Message) {
 	if d.connections[sl.number] != sl || sl.link != l {
 		return
+	}
+	if l.reader.LegacyOutcome() {
+		d.rejectIgnored(now, sl, m)
 	}
 	if n, ok := m.(*wire.Nodes); ok {
 		d.c.dir.told(n)
@@ -302,6 +305,7 @@ func (d *driver) fromWire(sl *connection, m wire.Message) clientcore.Message {
 			Life: m.Life, Seq: m.Seq, Code: code, Token: m.Outcome.Token, Cluster: m.Clock, Body: body,
 		}
 	case *wire.Revoked:
+		d.c.leases.revoked(m)
 		return clientcore.Revoked{Life: m.Life, Token: m.Token, Pending: m.Pending, Grace: m.Grace, Cluster: m.Clock, Body: m}
 	case *wire.Nominated:
 		d.nominated(m)

@@ -1,9 +1,19 @@
 // Package client is the Go client of lockd.
 //
+//	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+//	defer stop()
 //	c, err := client.New(client.Config{Endpoints: []string{"127.0.0.1:7400"}})
-//	l, err := c.Lock(ctx, "jobs/nightly")           // waits in the queue; ctx bounds the wait only
-//	defer l.Unlock(context.WithoutCancel(ctx))
-//	run(l.Context(), l.Token())                     // the Context ends, with its cause, when the lock may be lost
+//	if err != nil {
+//		return err
+//	}
+//	defer func() {
+//		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+//		defer cancel()
+//		c.Close(ctx)
+//	}()
+//	return c.WithLock(ctx, "jobs/nightly", func(ctx context.Context, l *client.Lock) error {
+//		return run(ctx, l.Token()) // ctx ends on a signal, or when the lock may be lost
+//	})
 //
 // # Holding a lock
 //
@@ -24,9 +34,9 @@
 // A [Session] is what the cluster watches. One KeepAlive keeps it, and any number of locks in it. A Client has a default session, opened with the
 // first lock.
 //
-// Each call asks as an owner of its own, so two goroutines compete like two programs. A call whose context comes from a [Lock.Context] asks as the
-// owner of that lock. If it asks for the same lock, it gets [ErrAlreadyHeld] instead of waiting for itself, or enters the lock again with
-// [Reentrant].
+// Concurrent calls compete like separate programs, even if their contexts derive from the same
+// [Lock.Context]. A call that requests a name which one of its enclosing locks still holds would
+// wait for itself. It returns [ErrAlreadyHeld] instead, or enters the lock again with [Reentrant].
 //
 // # Watching
 //

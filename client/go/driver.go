@@ -35,6 +35,7 @@ type driver struct {
 
 	calls       map[clientcore.CallID]*call
 	holds       map[clientcore.CallID]*Lock
+	leased      map[*Lock]struct{}       // locks that are backed by a lease
 	successors  map[uint64]chan struct{} // by token: have room for one; the waiter that gets the lock next is ready
 	openers     []*call                  // wait for a life
 	connections [2]*connection           // nil: not wanted
@@ -61,8 +62,8 @@ func newDriver(s *Session) (*driver, error) {
 	d := &driver{
 		s: s, c: s.c, core: m, over: err != nil, life: s.life, metadata: s.c.metadata(s.cfg.Identity, nil),
 		calls: make(map[clientcore.CallID]*call), holds: make(map[clientcore.CallID]*Lock),
-		successors: make(map[uint64]chan struct{}),
-		timer:      time.NewTimer(time.Hour), wakeAt: math.MaxInt64,
+		successors: make(map[uint64]chan struct{}), leased: make(map[*Lock]struct{}),
+		timer: time.NewTimer(time.Hour), wakeAt: math.MaxInt64,
 	}
 	return d, err
 }
@@ -178,9 +179,7 @@ func (d *driver) end() {
 	for _, q := range d.openers {
 		q.fail(asError(reason))
 	}
-	for _, l := range d.holds {
-		l.end(ErrReleased)
-	}
+	d.closeHolds()
 	d.s.end(reason)
 	d.c.mu.Lock()
 	delete(d.c.sessions, d.s)
@@ -219,7 +218,7 @@ func (d *driver) effect(now time.Duration, e clientcore.Effect) {
 		d.finished(now, e)
 	case clientcore.Breaking:
 		if l := d.holds[e.Call]; l != nil {
-			d.breaking(l, e)
+			l.breaking(brokenBy(e.Body), e.Until+d.missed)
 		}
 	case clientcore.Ended:
 		if l := d.holds[e.Call]; l != nil {
@@ -354,6 +353,10 @@ func (d *driver) acquired(now time.Duration, e clientcore.Acquired) {
 	}
 	l := newLock(d.s, q, out)
 	d.holds[e.Call] = l
+	if e.Revoked { // the caller must not see the lock before the revocation is applied
+		d.later = append(d.later, func(*driver, time.Duration) { q.finish(result{lock: l, outcome: *out}) })
+		return
+	}
 	q.finish(result{lock: l, outcome: *out})
 }
 
@@ -425,12 +428,22 @@ func (d *driver) close(now time.Duration) {
 	}
 	d.closing = true
 	d.s.over.Store(true)
-	for _, l := range d.holds {
-		l.end(ErrReleased)
-	}
-	clear(d.holds)
+	d.closeHolds()
 	d.life.cancel(ErrReleased)
 	d.core.Close(now)
+}
+
+// closeHolds ends the session's validity and every lock in it.
+func (d *driver) closeHolds() {
+	now := time.Now()
+	d.s.closedAt.CompareAndSwap(nil, &now)
+	for _, l := range d.holds {
+		l.close()
+	}
+	for l := range d.leased {
+		l.close()
+	}
+	clear(d.holds)
 }
 
 // troubled takes that no node was reached. If all of them refused for good and nothing is held, the callers are told.

@@ -118,7 +118,7 @@ func (c *Client) lead(ctx context.Context, l *Leadership, cb Callbacks) error {
 		ctx, stop := l.yielding(ctx)
 		defer stop()
 		result = cb.Lead(ctx, l)
-		lost = l.Err()
+		lost = l.loss()
 		return nil
 	})
 	if cb.Lost != nil {

@@ -20,6 +20,9 @@ func (l *Lock) Nominate(ctx context.Context, to Waiter) error {
 	if err := l.Err(); err != nil {
 		return (&Error{Known: true, Err: err}).of(opNominate, l.Name())
 	}
+	if l.leased != nil {
+		return &Error{Code: uint16(wire.Unsupported), Op: opNominate, Name: l.Name(), Known: true, Err: errNeedsMinHold}
+	}
 	q := newCall(opNominate, l.Name())
 	m := wire.Nominate{Trace: traceOf(ctx), Name: l.Name(), Token: l.token, Successor: to.SessionIndex, Waiter: to.Seq}
 	q.change = func(id uint64, r wire.Request) wire.Message {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -54,6 +55,7 @@ type Lease struct {
 	floor    uint64
 	previous Previous
 	slot     int
+	behind   int
 	ctx      *checked
 	cancel   context.CancelCauseFunc
 
@@ -63,7 +65,9 @@ type Lease struct {
 	watched bool          // somebody has ctx, and may wait for its end
 	timer   *time.Timer   // for the end of ctx, if it is watched
 	ended   bool
-	next    LeaseID // that HandOn has asked for, without an answer; else zero
+	ceiling time.Duration                                 // renewals do not extend until beyond it; 0 means no limit
+	onBreak func(cause *BrokenError, grace time.Duration) // nil unless the lease backs a Lock
+	next    LeaseID                                       // that HandOn has asked for, without an answer; else zero
 }
 
 // The names of lease operations in errors.
@@ -93,7 +97,12 @@ func (c *Client) acquireLease(ctx context.Context, name string, ttl, wait time.D
 	if ttl <= 0 {
 		return nil, &Error{Code: uint16(wire.Invalid), Op: opLease, Name: name, Known: true, Err: fmt.Errorf("%w: a TTL of %v", ErrInvalid, ttl)}
 	}
-	id := newLeaseID(ctx)
+	return c.requestLease(ctx, d, ttl)
+}
+
+// requestLease acquires a lease, and retries in the next session if the current one is lost.
+func (c *Client) requestLease(ctx context.Context, d *demand, ttl time.Duration) (*Lease, error) {
+	name, id := d.ask.Names[0], newLeaseID(ctx)
 	d.ask.Lease, d.ask.LeaseTTL = wire.ID(id), ttl
 	began, whole := time.Now(), d.ask.Wait
 	for {
@@ -111,44 +120,48 @@ func (c *Client) acquireLease(ctx context.Context, name string, ttl, wait time.D
 			continue
 		}
 		ref := LeaseRef{Name: name, ID: id}
-		floor, err := c.leftBehind(ctx, r.life, &ref)
+		out, err := c.leftBehind(ctx, r.life, &ref)
 		if err != nil {
 			c.giveBack(ref, r.life, ttl)
 			return nil, err
 		}
 		if ref.Token != 0 {
-			return c.granted(ctx, ref, ttl, result{outcome: wire.Outcome{Floor: floor}, waited: true})
+			return c.granted(ctx, ref, ttl, result{outcome: out, waited: true})
 		}
 	}
 }
 
-// leftBehind looks for a lease that was asked for in a life that is lost, and sets its token. The grant outlives the session; none can
-// follow when the cluster has ended that too.
-func (c *Client) leftBehind(ctx context.Context, life SessionID, ref *LeaseRef) (floor uint64, err error) {
+// leftBehind looks for a lease that was requested in a lost session. If there is one, it sets the
+// token in ref and returns the floor and slot. It first waits until the cluster has ended the session,
+// because no grant can follow after that.
+func (c *Client) leftBehind(ctx context.Context, life SessionID, ref *LeaseRef) (out wire.Outcome, err error) {
 	for attempt := 0; ; attempt++ {
 		if _, err := c.SessionInfo(ctx, life); errors.Is(err, ErrNotFound) {
 			break
 		} else if err != nil {
-			return 0, err
+			return out, err
 		}
 		pause(ctx, attempt, retryPause, retryPauseMax)
 	}
 	info, err := c.Get(ctx, ref.Name, Most(wire.MostMax))
 	if err != nil && !errors.Is(err, ErrNotFound) {
-		return 0, err
+		return out, err
 	}
 	for _, h := range info.Holders {
 		if h.Lease == ref.ID || h.Lease == LeaseID(wire.ID(ref.ID).Fingerprint()) { // a node with access rules does not show the id
-			ref.Token = h.Token
+			ref.Token, out.Floor = h.Token, info.Floor
+			if len(h.Slots) > 0 {
+				out.Slot = uint32(h.Slots[0] + 1)
+			}
 		}
 	}
-	return info.Floor, nil
+	return out, nil
 }
 
 // granted returns a new lease. After a wait nobody knows how long ago the grant was: then a renewal tells until when it lasts.
 func (c *Client) granted(ctx context.Context, ref LeaseRef, ttl time.Duration, r result) (*Lease, error) {
 	l := c.newLease(ctx, ref, Previous(r.outcome.Previous), r.outcome.Floor)
-	l.slot = int(r.outcome.Slot) - 1
+	l.slot, l.behind = int(r.outcome.Slot)-1, int(r.outcome.Behind)
 	if !r.waited {
 		l.extend(r.first, ttl)
 		return l, nil
@@ -186,6 +199,7 @@ func (c *Client) giveBack(ref LeaseRef, life SessionID, ttl time.Duration) {
 			_, _ = c.leftBehind(ctx, life, &ref)
 		}
 		if ref.Token != 0 {
+			defer c.leases.release(ref)()
 			_, _ = c.ask(ctx, releaseLease(ref))
 		}
 	})
@@ -203,6 +217,7 @@ func (c *Client) newLease(values context.Context, ref LeaseRef, previous Previou
 	l := &Lease{c: c, ref: ref, floor: floor, previous: previous, slot: -1}
 	ctx, cancel := context.WithCancelCause(held{token: ref.Token}.within(values))
 	l.ctx, l.cancel = &checked{Context: ctx, err: l.Err}, cancel
+	c.leases.add(l)
 	return l
 }
 
@@ -238,14 +253,19 @@ func (l *Lease) watch() {
 	}
 }
 
-// ValidUntil returns until when the lease is held for certain; the zero time if that is not known.
+// ValidUntil returns the time until which the lease is certainly held, or the zero time if that is
+// unknown. After the lease has ended, it returns the time of the end.
 func (l *Lease) ValidUntil() time.Time {
+	if until := l.validity(); until != 0 {
+		return l.c.clock.at(until)
+	}
+	return time.Time{}
+}
+
+func (l *Lease) validity() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.until == 0 {
-		return time.Time{}
-	}
-	return l.c.clock.at(l.until)
+	return l.until
 }
 
 // Err returns nil while the lease is held, by the clock at this moment, or its validity is not known; else why it is not.
@@ -270,23 +290,54 @@ func (l *Lease) stop(cause error) {
 	if l.ended {
 		return
 	}
-	l.ended = true
+	l.ended, l.until = true, min(l.until, l.c.clock.real())
 	l.cancel(cause)
 	if l.timer != nil {
 		l.timer.Stop()
 	}
 }
 
-// extend moves the validity to what a confirmation of something sent at a time carries, only ever forwards. See client/README.md,
-// Leases.
+// extend advances the validity after the cluster has confirmed a request that was sent at the given
+// time. See client/README.md, Leases.
 func (l *Lease) extend(sent, ttl time.Duration) {
-	margin := marginOf(ttl)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if until := sent + ttl/100*99 - margin; until > l.until {
-		l.until, l.look = until, margin
+	until := sent + leaseReach(ttl)
+	switch {
+	case l.ended:
+		until = cmp.Or(l.until, sent)
+	case l.ceiling != 0:
+		until = min(until, l.ceiling)
+	}
+	if until > l.until {
+		l.until, l.look = until, marginOf(ttl)
 	}
 	l.watch()
+}
+
+// leaseReach returns how long a lease is valid after its request was sent, allowing for clock drift.
+func leaseReach(ttl time.Duration) time.Duration { return ttl/100*99 - marginOf(ttl) }
+
+// limit makes the lease end no later than until, by the clock's real time.
+func (l *Lease) limit(until time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ceiling, l.until = until, min(l.until, until)
+	if l.timer != nil && !l.ended {
+		l.timer.Reset(l.nap())
+	}
+}
+
+// attemptMin is the minimum timeout of an attempt to renew, release or take over a lease.
+const attemptMin = 100 * time.Millisecond
+
+// attemptTimeout returns the timeout of a request's first attempt. It leaves time to try other nodes
+// within span and within the remaining validity.
+func (l *Lease) attemptTimeout(span time.Duration) time.Duration {
+	if left := l.validity() - l.c.clock.real(); left > 0 {
+		span = min(span, left)
+	}
+	return max(span/8, attemptMin)
 }
 
 // nap is how long until the end has to be looked at; mu is held.
@@ -310,6 +361,7 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 	trace := traceOf(ctx)
 	m, err := l.c.ask(ctx, &query{
 		op: opRenew, name: l.ref.Name, changes: true, sent: func(at time.Duration) { sent = at },
+		timeout: l.attemptTimeout(ttl),
 		request: func(id uint64) wire.Message {
 			return &wire.RenewLease{ID: id, Trace: trace, Name: l.ref.Name, Lease: wire.ID(l.ref.ID), Token: l.ref.Token, TTL: ttl}
 		},
@@ -321,9 +373,19 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 	case err == nil:
 		l.extend(sent, ttl)
 	case errors.Is(err, ErrNotHeld):
-		l.over(ErrLockLost)
+		l.gone()
 	}
 	return err
+}
+
+// gone ends the handles to a lease that the cluster no longer has. A handle with another name is
+// unaffected, because the name in the request may have been wrong.
+func (l *Lease) gone() {
+	for _, other := range l.c.leases.withToken(l.ref.Token) {
+		if other.ref == l.ref {
+			other.over(ErrLockLost)
+		}
+	}
 }
 
 func (l *Lease) over(cause error) {
@@ -332,14 +394,17 @@ func (l *Lease) over(cause error) {
 	l.stop(cause)
 }
 
-// Release ends the lease. It may be repeated. It waits until the cluster has confirmed it or ctx ends; the release goes on in the background
-// then. ErrNotHeld: it was gone already.
+// Release ends the lease. Every Lease of this client with the same reference ends before the request
+// is sent. Release may be repeated. It waits until the cluster confirms the release or ctx ends, and
+// in that case continues in the background. It returns ErrNotHeld if the lease was already gone.
 func (l *Lease) Release(ctx context.Context) error {
 	over := ctx.Err() != nil
-	l.over(ErrReleased)
+	timeout := l.attemptTimeout(leaseMax)
+	defer l.c.leases.release(l.ref)()
 	ctx, cancel := l.c.outlast(ctx, over)
 	defer cancel()
 	q := releaseLease(l.ref)
+	q.timeout = timeout
 	m, err := l.c.ask(ctx, q)
 	if err != nil {
 		if ctx.Err() != nil {
@@ -359,15 +424,30 @@ func releaseLease(ref LeaseRef) *query {
 	}}
 }
 
-// HandOn takes the lease over: a grant with a new id and a new token, that lasts ttl from now. The old reference is worth nothing
-// afterwards. ErrNotHeld: it is gone. When the outcome is not known, call it again: it returns what the first call was granted.
+// HandOn takes the lease over. It returns a lease with a new ID and token that lasts ttl from now,
+// or ErrNotHeld if the lease is gone. If the outcome is unknown, call HandOn again: it returns what
+// the first call was granted.
+//
+// Every Lease of this client with the old reference ends before the request is sent, because the new
+// lease may be shorter. If the cluster rejects the request, [Client.Lease] returns a new handle.
 func (l *Lease) HandOn(ctx context.Context, ttl time.Duration) (*Lease, error) {
+	if err := context.Cause(ctx); err != nil {
+		return nil, &Error{Op: opHandOn, Name: l.ref.Name, Known: true, Err: err}
+	}
+	if ttl < leaseMin || ttl > leaseMax {
+		err := fmt.Errorf("%w: TTL %v is not between %v and %v", ErrInvalid, ttl, leaseMin, leaseMax)
+		return nil, &Error{Code: uint16(wire.Invalid), Op: opHandOn, Name: l.ref.Name, Known: true, Err: err}
+	}
+	timeout := l.attemptTimeout(ttl)
+	defer l.c.leases.release(l.ref)()
+	ctx, cancel := l.c.outlast(ctx, false)
+	defer cancel()
 	first := time.Duration(-1)
 	id, again := l.heir(ctx)
 	trace := traceOf(ctx)
 	metadata := l.c.metadataIn(ctx, l.c.cfg.Identity, trace)
 	m, err := l.c.ask(ctx, &query{
-		op: opHandOn, name: l.ref.Name, changes: true,
+		op: opHandOn, name: l.ref.Name, changes: true, timeout: timeout,
 		sent: func(at time.Duration) {
 			if first < 0 {
 				first = at
@@ -388,12 +468,8 @@ func (l *Lease) HandOn(ctx context.Context, ttl time.Duration) (*Lease, error) {
 	l.mu.Unlock()
 	out, err := outcomeOf(m, opHandOn, l.ref.Name)
 	if err != nil {
-		if errors.Is(err, ErrNotHeld) {
-			l.over(ErrLockLost)
-		}
 		return nil, err
 	}
-	l.over(ErrReleased)
 	return l.c.granted(ctx, LeaseRef{Name: l.ref.Name, ID: id, Token: out.Token}, ttl, result{outcome: *out, first: first, waited: again})
 }
 

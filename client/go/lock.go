@@ -15,11 +15,13 @@ import (
 // Lock is a hold. It is safe for concurrent use.
 type Lock struct {
 	session *Session
-	life    *life
+	life    *life       // nil if leased is set
+	leased  *leasedLock // nil unless a lease backs the lock
 	call    clientcore.CallID
 	seq     uint64 // of the request that acquired it
 
 	names    []string
+	mode     wire.Mode
 	token    uint64
 	floor    uint64
 	previous Previous
@@ -34,9 +36,12 @@ type Lock struct {
 	ended  atomic.Bool
 	broken atomic.Pointer[breakNotice] // nil: nobody breaks it
 
-	mu      sync.Mutex // guards all below
-	cause   error      // why it has ended
-	ctx     *checked   // nil before Context
+	mu      sync.Mutex    // guards all below
+	cause   error         // why it has ended
+	closed  bool          // the cause is that the session was closed
+	over    bool          // the hold has ended; with StopOnBreak, cause is set earlier
+	until   time.Duration // the final validity, by the clock's real time
+	ctx     *checked      // nil before Context
 	cancel  context.CancelCauseFunc
 	release *call // nil before Unlock
 }
@@ -52,21 +57,22 @@ func newLock(s *Session, q *call, out *wire.Outcome) *Lock {
 	return &Lock{
 		session: s, life: q.life, call: q.id, seq: q.seq, names: q.acquire.Names, token: out.Token, floor: out.Floor,
 		previous: Previous(out.Previous), slot: int(out.Slot) - 1, priority: int(q.acquire.Priority), behind: int(out.Behind), granted: time.Now(),
-		owner: q.acquire.Owner, values: q.values, steering: q.steering,
+		mode: q.acquire.Mode, owner: q.acquire.Owner, values: q.values, steering: q.steering,
 	}
 }
 
-// held is what a context knows of the hold that it belongs to.
+// held identifies the hold that a context belongs to.
 type held struct {
-	token   uint64
-	owner   uint64
-	session *Session
+	token uint64
+	lock  *Lock           // nil for a lease
+	outer context.Context // the context that the hold was requested with
 }
 
 type heldKey struct{}
 
 // within returns a context with the values of ctx, without its end, that belongs to the hold.
 func (h held) within(ctx context.Context) context.Context {
+	h.outer = ctx
 	return context.WithValue(context.WithoutCancel(ctx), heldKey{}, h)
 }
 
@@ -100,17 +106,23 @@ func (l *Lock) Names() []string { return slices.Clone(l.names) }
 // Token returns the fencing token: it rises with every grant in the cluster.
 func (l *Lock) Token() uint64 { return l.token }
 
-// Floor returns the lowest token that may still write beside this one, of an exclusive lock its own: a resource refuses what is below the
-// highest floor it has seen. Of several names it is that of the first; Client.CheckToken tells the others. Slots have none: see package guard.
+// Floor returns the lowest token that may still write alongside this one; for an exclusive lock, that
+// is its own token. A resource rejects tokens below the highest floor it has seen. Slots have no
+// floor: see package guard.
+//
+// With several names, Floor is the highest of their floors. That fences the earlier writers of every
+// name, but can also reject an older reader that still holds one of them. Below cluster version 5, it
+// is the floor of the first name. [Client.CheckToken] returns the exact floor of one name.
 func (l *Lock) Floor() uint64 { return l.floor }
 
 // Context ends when the lock may be lost, or is unlocked. Its cause is ErrReleased, or an ErrLockLost such as ErrSessionExpired.
-// It has the values of the context that the lock was asked for with, not its deadline, and marks calls made with it as the owner's.
+// It has the values of the context that the lock was requested with, but not its deadline. Requests
+// made with it are nested under the lock.
 func (l *Lock) Context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ctx == nil {
-		ctx, cancel := context.WithCancelCause(held{token: l.token, owner: l.owner, session: l.session}.within(l.values))
+		ctx, cancel := context.WithCancelCause(held{token: l.token, lock: l}.within(l.values))
 		l.ctx, l.cancel = &checked{Context: ctx, err: l.Err}, cancel
 		if l.cause != nil {
 			cancel(l.cause)
@@ -122,13 +134,7 @@ func (l *Lock) Context() context.Context {
 // Err returns nil while the lock is held, by the clock at this moment, else why not.
 func (l *Lock) Err() error {
 	if !l.ended.Load() {
-		now := l.session.c.clock.real()
-		if b := l.broken.Load(); b != nil && now >= b.until {
-			l.end(b.cause)
-		}
-		if int64(now) >= l.life.until.Load() {
-			l.end(ErrSessionExpired)
-		}
+		l.expire()
 	}
 	if !l.ended.Load() {
 		return nil
@@ -138,8 +144,72 @@ func (l *Lock) Err() error {
 	return l.cause
 }
 
-// end ends the hold, for whoever uses it. The first cause counts.
+// expire ends the hold if its validity has passed.
+func (l *Lock) expire() {
+	now := l.session.c.clock.real()
+	if b := l.broken.Load(); b != nil && now >= b.until {
+		l.end(b.cause)
+	}
+	if l.leased != nil {
+		if err := l.leased.loss(); err != nil {
+			l.end(err)
+		}
+	} else if int64(now) >= l.life.until.Load() {
+		l.end(ErrSessionExpired)
+	}
+}
+
+// held reports whether the hold is still valid. With StopOnBreak, it outlasts its Context.
+func (l *Lock) held() bool {
+	l.expire()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !l.over
+}
+
+// loss returns an ErrLockLost if anything other than Unlock has ended the lock, or else nil.
+func (l *Lock) loss() error {
+	err := l.Err()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case !errors.Is(err, ErrReleased):
+		return err
+	case l.closed:
+		return joined(ErrLockLost, ErrClosed)
+	case l.release == nil: // its lease was released by reference
+		return joined(ErrLockLost, ErrReleased)
+	}
+	return nil
+}
+
+// close ends the hold because its session is closed.
+func (l *Lock) close() {
+	l.mu.Lock()
+	l.closed = l.closed || l.cause == nil
+	l.mu.Unlock()
+	l.end(ErrReleased)
+}
+
+// end ends the hold locally: it stops ValidUntil and cancels the Context.
 func (l *Lock) end(cause error) {
+	until := l.validity()
+	if !errors.Is(cause, ErrSessionExpired) {
+		until = min(until, l.session.c.clock.real())
+	}
+	l.mu.Lock()
+	if !l.over {
+		l.over, l.until = true, until
+	}
+	l.mu.Unlock()
+	l.interrupt(cause)
+	if l.leased != nil {
+		l.leased.lease.over(cause)
+	}
+}
+
+// interrupt cancels the Context and makes Err return cause. The first cause counts.
+func (l *Lock) interrupt(cause error) {
 	l.mu.Lock()
 	if l.cause != nil {
 		l.mu.Unlock()
@@ -155,13 +225,31 @@ func (l *Lock) end(cause error) {
 	l.session.c.telemetry.held(l, cause)
 }
 
-// ValidUntil returns until when the lock is held if nothing more is heard of the cluster. It has a monotonic reading.
+// ValidUntil returns the time until which the lock is held without further confirmation from the
+// cluster. It stops advancing when the hold ends: it is then the time of the end or, if the session
+// was lost, the last confirmed validity. With StopOnBreak, the hold outlasts its Context until Unlock
+// or the end of the grace period. The result has a monotonic reading.
 func (l *Lock) ValidUntil() time.Time {
-	until := time.Duration(l.life.until.Load())
+	until := l.validity()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.over {
+		until = l.until
+	}
+	return l.session.c.clock.at(until)
+}
+
+// validity returns the end of the validity of a hold that has not ended, by the clock's real time.
+func (l *Lock) validity() (until time.Duration) {
+	if l.leased != nil {
+		until = l.leased.lease.validity()
+	} else {
+		until = time.Duration(l.life.until.Load())
+	}
 	if b := l.broken.Load(); b != nil {
 		until = min(until, b.until)
 	}
-	return l.session.c.clock.at(until)
+	return until
 }
 
 // Slot returns the number of the slot, from 0: the lowest that was free. Of several slots it is the lowest. -1: it has none, or the cluster numbers
@@ -197,25 +285,35 @@ func (l *Lock) unlock() *call {
 	if !first {
 		return q
 	}
-	switch err := l.Err(); {
+	err := l.Err()
+	l.end(ErrReleased)
+	switch {
 	case errors.Is(err, ErrReleased): // with its session
 		q.finish(result{})
 	case err != nil:
 		q.fail(&Error{Known: true, Err: err})
 		if errors.Is(err, ErrBroken) { // others need not wait for its grace
-			l.session.driver.turn(func(d *driver, now time.Duration) { d.release(now, newCall(opUnlock, l.Name()), l) })
+			l.sendRelease(newCall(opUnlock, l.Name()))
 		}
 	default:
-		l.end(ErrReleased)
-		now, ok := l.session.driver.enter()
-		if !ok {
-			q.finish(result{}) // the session was closed, and everything with it
-			return q
-		}
-		l.session.driver.release(now, q, l)
-		l.session.driver.leave(now)
+		l.sendRelease(q)
 	}
 	return q
+}
+
+// sendRelease releases a hold that has ended locally, and reports the result to q.
+func (l *Lock) sendRelease(q *call) {
+	if l.leased != nil {
+		l.leased.unlock(q)
+		return
+	}
+	now, ok := l.session.driver.enter()
+	if !ok {
+		q.finish(result{}) // the session was closed, and everything with it
+		return
+	}
+	l.session.driver.release(now, q, l)
+	l.session.driver.leave(now)
 }
 
 // releasing returns the call that releases the hold, and whether it is to be begun.
@@ -240,6 +338,9 @@ func (l *Lock) SetValue(ctx context.Context, value []byte) error {
 		return q.result.err
 	}
 	m := wire.SetValue{Trace: traceOf(ctx), Name: l.Name(), Token: l.token, Value: slices.Clone(value)}
+	if l.leased != nil {
+		m.Lease = wire.ID(l.leased.lease.ref.ID)
+	}
 	q.change = func(id uint64, r wire.Request) wire.Message {
 		m.ID, m.Request = id, r
 		return &m

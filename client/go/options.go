@@ -25,8 +25,8 @@ func Slots(limit int) Option {
 // MaxWait bounds the wait at the cluster too: when d has passed, ErrNotAcquired is returned.
 func MaxWait(d time.Duration) Option { return func(o *demand) { o.ask.Wait = d } }
 
-// Reentrant lets the owner of a lock, a call whose ctx comes from its Lock.Context, enter it again. Each entry is left by its own
-// Unlock.
+// Reentrant lets a call enter a lock again if its ctx derives from the Context of that lock and the
+// lock is still held. Each entry needs its own Unlock. Any other call waits as usual.
 func Reentrant() Option { return func(d *demand) { d.ask.Reentrant = true } }
 
 // LockDelay keeps the name taken for d, at most a minute, if the hold ends because its session expired, so that what the
@@ -102,9 +102,10 @@ type Queued struct {
 type demand struct {
 	op       string
 	ask      wire.Acquire
-	slots    int // of ask, not checked yet
-	count    int // the same
-	priority int // the same
+	slots    int  // of ask, not checked yet
+	count    int  // the same
+	priority int  // the same
+	atLeast  bool // AtLeast was given
 	session  *Session
 	onQueued func(Queued)
 	steering *steering

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,22 +50,26 @@ func newExchange(l *link) *exchange {
 	return &exchange{link: l, broken: make(chan struct{}), waiting: make(map[uint64]chan wire.Message)}
 }
 
-// serve hands out answers until the connection breaks or ctx ends.
-func (ex *exchange) serve(ctx context.Context, d *directory) {
+// serve dispatches responses and lease revocations until the connection breaks or ctx ends.
+func (ex *exchange) serve(ctx context.Context, c *Client) {
 	defer close(ex.broken)
 	err := ex.run(ctx, func(m wire.Message) {
-		if n, ok := m.(*wire.Nodes); ok {
-			d.told(n)
+		switch m := m.(type) {
+		case *wire.Nodes:
+			c.dir.told(m)
+		case *wire.Revoked:
+			c.leases.revoked(m)
+		default:
+			ex.take(m)
 		}
-		ex.take(m)
 	})
 	if ctx.Err() == nil {
-		d.outcome(ex.endpoint, err)
+		c.dir.outcome(ex.endpoint, err)
 	}
 }
 
-// get returns the connection, or makes one.
-func (p *pool) get(ctx context.Context) (*exchange, error) {
+// get returns the connection, or makes one. For slow, see directory.connect.
+func (p *pool) get(ctx context.Context, slow time.Duration) (*exchange, error) {
 	p.mu.Lock()
 	if p.current != nil {
 		defer p.mu.Unlock()
@@ -75,7 +80,7 @@ func (p *pool) get(ctx context.Context) (*exchange, error) {
 		d = &dialing{done: make(chan struct{})}
 		p.dialing = d
 		avoid := p.avoid
-		if !p.c.start(func(ctx context.Context) { p.connect(ctx, d, avoid) }) {
+		if !p.c.start(func(ctx context.Context) { p.connect(ctx, d, avoid, slow) }) {
 			p.dialing = nil
 			p.mu.Unlock()
 			return nil, ErrClosed
@@ -91,8 +96,8 @@ func (p *pool) get(ctx context.Context) (*exchange, error) {
 }
 
 // connect makes the connection that d waits for, and runs it.
-func (p *pool) connect(ctx context.Context, d *dialing, avoid uint64) {
-	l, err := p.c.dir.connect(visiting(ctx), avoid, welcomeSlow)
+func (p *pool) connect(ctx context.Context, d *dialing, avoid uint64, slow time.Duration) {
+	l, err := p.c.dir.connect(visiting(ctx), avoid, slow)
 	var ex *exchange
 	if err == nil {
 		ex = newExchange(l)
@@ -106,7 +111,7 @@ func (p *pool) connect(ctx context.Context, d *dialing, avoid uint64) {
 	if ex == nil {
 		return
 	}
-	ex.serve(ctx, p.c.dir)
+	ex.serve(ctx, p.c)
 	p.drop(ex)
 }
 
@@ -220,6 +225,10 @@ type query struct {
 	request  func(id uint64) wire.Message
 	sent     func(attempt time.Duration) // called before each attempt with the clock's real time; may be nil
 
+	// timeout limits the next attempt if it is not 0 and is below Config.RequestTimeout. It doubles
+	// after each attempt that times out, so that a slow cluster can still respond.
+	timeout time.Duration
+
 	tries   int
 	unknown bool   // an attempt may have arrived, and nobody knows what became of it
 	last    *Error // what a node said last
@@ -254,12 +263,13 @@ func (c *Client) ask(ctx context.Context, q *query) (wire.Message, error) {
 
 // attempt makes one attempt. Without an answer it tells how long to wait before the next.
 func (c *Client) attempt(ctx context.Context, q *query) (m wire.Message, wait time.Duration) {
-	ex, err := c.pool.get(ctx)
+	timeout := min(cmp.Or(q.timeout, c.cfg.RequestTimeout), c.cfg.RequestTimeout)
+	ex, err := c.pool.get(ctx, min(cmp.Or(q.timeout/2, welcomeSlow), welcomeSlow))
 	if err != nil {
 		q.err = err
 		return nil, 0
 	}
-	patient, cancel := context.WithTimeoutCause(ctx, c.cfg.RequestTimeout, errSilent)
+	patient, cancel := context.WithTimeoutCause(ctx, timeout, errSilent)
 	defer cancel()
 	if q.sent != nil {
 		q.sent(c.clock.real())
@@ -269,6 +279,10 @@ func (c *Client) attempt(ctx context.Context, q *query) (m wire.Message, wait ti
 		q.err, q.last, q.unknown = err, nil, q.unknown || sent
 		if ctx.Err() == nil {
 			c.pool.retire(ex)
+		}
+		if q.timeout != 0 && errors.Is(err, errSilent) {
+			q.timeout = 2 * timeout
+			c.dir.outcome(ex.endpoint, err) // later connections prefer other nodes
 		}
 		return nil, 0
 	}

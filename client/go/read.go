@@ -246,7 +246,7 @@ func (c *Client) askNode(ctx context.Context, op, endpoint string, request func(
 	}
 	ex := newExchange(l)
 	ended := make(chan struct{})
-	if !c.start(func(context.Context) { defer close(ended); ex.serve(ctx, c.dir) }) {
+	if !c.start(func(context.Context) { defer close(ended); ex.serve(ctx, c) }) {
 		l.close()
 		return nil, (&Error{Known: true, Err: ErrClosed}).of(op, endpoint)
 	}

@@ -56,6 +56,8 @@ type Session struct {
 	owners atomic.Uint64 // the last one that was drawn
 	over   atomic.Bool   // it is refused, closing or ended: nothing begins in it any more
 
+	closedAt atomic.Pointer[time.Time] // nil until the session is closed
+
 	mu     sync.Mutex // guards all below
 	life   *life      // the present one, or the one to come
 	heard  map[*listener]struct{}
@@ -211,8 +213,18 @@ func (s *Session) ID() SessionID {
 // Context ends when the present life is lost or the session is closed. While it is not open, it is that of the life to come.
 func (s *Session) Context() context.Context { return s.present().ctx }
 
-// ValidUntil returns until when everything held in it is held, the zero time while it is not open.
+// ValidUntil returns the time until which the session's locks are held, or the zero time while the
+// session is not open. After Close, it is no later than the time of that call.
 func (s *Session) ValidUntil() time.Time {
+	until := s.confirmedUntil()
+	if closed := s.closedAt.Load(); closed != nil && closed.Before(until) {
+		return *closed
+	}
+	return until
+}
+
+// confirmedUntil is ValidUntil without regard to Close.
+func (s *Session) confirmedUntil() time.Time {
 	if l := s.present(); isClosed(l.opened) {
 		return s.c.clock.at(time.Duration(l.until.Load()))
 	}

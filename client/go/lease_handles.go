@@ -1,0 +1,122 @@
+package client
+
+import (
+	"runtime"
+	"sync"
+	"time"
+	"weak"
+
+	"github.com/lockd/lockd/internal/wire"
+)
+
+// leaseHandles tracks the Lease values of a client, so that all handles to one lease end together.
+// It does not keep a handle from being garbage collected. It is safe for concurrent use.
+type leaseHandles struct {
+	mu        sync.Mutex // guards the fields below
+	byToken   map[uint64]map[weak.Pointer[Lease]]struct{}
+	releasing map[leaseKey]int // number of release and takeover requests in flight
+}
+
+// leaseKey identifies a lease under any of its names.
+type leaseKey struct {
+	id    LeaseID
+	token uint64
+}
+
+func (r LeaseRef) key() leaseKey { return leaseKey{r.ID, r.Token} }
+
+// add registers a new handle. It ends the handle if the lease is being released.
+func (h *leaseHandles) add(l *Lease) {
+	p, token := weak.Make(l), l.ref.Token
+	runtime.AddCleanup(l, func(p weak.Pointer[Lease]) { h.remove(token, p) }, p)
+	h.mu.Lock()
+	if h.byToken == nil {
+		h.byToken = make(map[uint64]map[weak.Pointer[Lease]]struct{})
+	}
+	if h.byToken[token] == nil {
+		h.byToken[token] = make(map[weak.Pointer[Lease]]struct{})
+	}
+	h.byToken[token][p] = struct{}{}
+	releasing := h.releasing[l.ref.key()] > 0
+	h.mu.Unlock()
+	if releasing {
+		l.over(ErrReleased)
+	}
+}
+
+func (h *leaseHandles) remove(token uint64, p weak.Pointer[Lease]) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if delete(h.byToken[token], p); len(h.byToken[token]) == 0 {
+		delete(h.byToken, token)
+	}
+}
+
+// withToken returns the handles that have the token.
+func (h *leaseHandles) withToken(token uint64) (handles []*Lease) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for p := range h.byToken[token] {
+		if l := p.Value(); l != nil {
+			handles = append(handles, l)
+		}
+	}
+	return handles
+}
+
+// end ends every handle to the lease.
+func (h *leaseHandles) end(ref LeaseRef, cause error) {
+	for _, l := range h.withToken(ref.Token) {
+		if l.ref.ID == ref.ID {
+			l.over(cause)
+		}
+	}
+}
+
+// release ends every handle to the lease, and every handle that is created until done is called.
+// Call it before sending a request that gives up the lease: the response may be lost.
+func (h *leaseHandles) release(ref LeaseRef) (done func()) {
+	key := ref.key()
+	h.mu.Lock()
+	if h.releasing == nil {
+		h.releasing = make(map[leaseKey]int)
+	}
+	h.releasing[key]++
+	h.mu.Unlock()
+	h.end(ref, ErrReleased)
+	return func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if h.releasing[key]--; h.releasing[key] == 0 {
+			delete(h.releasing, key)
+		}
+	}
+}
+
+// revoked applies a revocation to the handles of a lease. Nodes send these on a best-effort basis.
+func (h *leaseHandles) revoked(m *wire.Revoked) {
+	if m.Life != (wire.Life{}) {
+		return // the hold belongs to a session
+	}
+	for _, l := range h.withToken(m.Token) {
+		switch {
+		case m.Pending:
+			l.breaking(brokenBy(m), m.Grace)
+		case m.How == HowExpired:
+			l.over(errLeaseOver)
+		default:
+			l.over(revocationCause(m))
+		}
+	}
+}
+
+// breaking reports a graceful break to the lock that the lease backs, if any. A plain lease stays
+// valid until it expires.
+func (l *Lease) breaking(cause *BrokenError, grace time.Duration) {
+	l.mu.Lock()
+	notify := l.onBreak
+	l.mu.Unlock()
+	if notify != nil {
+		notify(cause, grace)
+	}
+}

@@ -1,0 +1,128 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// errNeedsMinHold is the error for operations that a lease-backed lock does not support.
+var errNeedsMinHold = fmt.Errorf("%w: with AtLeast, this requires cluster version 5", ErrUnsupported)
+
+// renewalsPerTTL is how often a lease-backed lock is renewed within the session's TTL.
+const renewalsPerTTL = 5
+
+// leasedLock backs a Lock with a lease. It implements AtLeast below cluster version 5.
+type leasedLock struct {
+	lock    *Lock
+	lease   *Lease
+	ttl     time.Duration // of each renewal
+	free    time.Duration // when the minimum hold time ends, by the clock's real time
+	stopped chan struct{} // closed when renewals have stopped
+}
+
+// lockWithLease acquires a lease for the minimum hold time and returns it as a Lock.
+func (c *Client) lockWithLease(ctx context.Context, d *demand) (*Lock, error) {
+	s, minHold := d.session, d.ask.MinHold
+	ttl, first := s.cfg.TTL, max(minHold, s.cfg.TTL)
+	d.ask.MinHold, d.ask.Reentrant = 0, false
+	lease, err := c.requestLease(ctx, d, first)
+	if err != nil {
+		return nil, err
+	}
+	l := &Lock{
+		session: s, names: d.ask.Names, mode: d.ask.Mode, token: lease.Token(), floor: lease.floor,
+		previous: lease.previous, slot: lease.slot, priority: d.priority, behind: lease.behind,
+		granted: time.Now(), values: ctx, steering: d.steering,
+	}
+	now := c.clock.real()
+	h := &leasedLock{lock: l, lease: lease, ttl: ttl, free: now + minHold, stopped: make(chan struct{})}
+	l.leased = h
+
+	// Like a session lock, the lock is valid for one TTL after the last confirmation. That bounds
+	// the time for which a disconnected holder misses a break.
+	lease.mu.Lock()
+	lease.until, lease.look = min(lease.until, now+leaseReach(ttl)), marginOf(ttl)
+	lease.onBreak = h.breaking
+	lease.mu.Unlock()
+
+	started := false
+	s.driver.turn(func(d *driver, _ time.Duration) {
+		if started = !d.closing && c.start(func(context.Context) { h.renew() }); started {
+			d.leased[l] = struct{}{}
+		}
+	})
+	if !started {
+		c.giveBack(lease.ref, SessionID{}, first)
+		return nil, &Error{Op: d.op, Name: l.Name(), Known: true, Err: ErrClosed}
+	}
+	return l, nil
+}
+
+// renew renews the lease until it ends, and then ends the lock. A renewal also detects a break whose
+// notification was lost.
+func (h *leasedLock) renew() {
+	defer close(h.stopped)
+	ctx := h.lease.Context()
+	for {
+		if sleep(ctx, h.ttl/renewalsPerTTL); ctx.Err() != nil {
+			break
+		}
+		err := h.lease.Renew(ctx, h.ttl)
+		if errors.Is(err, ErrBroken) && h.lock.broken.Load() == nil {
+			h.breaking(&BrokenError{}, time.Until(h.lease.ValidUntil()))
+		}
+	}
+	h.lock.expire()
+	h.lock.session.driver.turn(func(d *driver, _ time.Duration) { delete(d.leased, h.lock) })
+}
+
+// breaking limits the lock to the grace period of a break.
+func (h *leasedLock) breaking(cause *BrokenError, grace time.Duration) {
+	until := h.lease.c.clock.real() + grace
+	if b := h.lock.broken.Load(); b == nil || until < b.until {
+		h.lock.breaking(cause, until)
+		h.lease.limit(until)
+	}
+}
+
+// loss returns why the lease has ended, or nil.
+func (h *leasedLock) loss() error {
+	err := h.lease.Err()
+	if b := h.lock.broken.Load(); b != nil && errors.Is(err, ErrLockLost) {
+		return b.cause
+	}
+	return err
+}
+
+// unlock gives up the lease in the background and reports the result to q. The lock has ended.
+func (h *leasedLock) unlock(q *call) {
+	started := h.lease.c.start(func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, leaseGiveBack)
+		defer cancel()
+		<-h.stopped
+		q.finish(result{err: h.giveUp(ctx)})
+	})
+	if !started {
+		q.finish(result{})
+	}
+}
+
+// giveUp makes the lease end with the minimum hold time, or at once if that is over or the hold is
+// being broken.
+func (h *leasedLock) giveUp(ctx context.Context) error {
+	left := h.free - h.lease.c.clock.real()
+	switch {
+	case left <= 0 || h.lock.broken.Load() != nil:
+		return h.lease.Release(ctx)
+	case left >= h.ttl:
+		return nil // no renewal has extended the lease
+	}
+	// A renewal cannot shorten a lease, but a takeover can.
+	_, err := h.lease.HandOn(ctx, max(left, leaseMin))
+	if errors.Is(err, ErrBroken) {
+		return h.lease.Release(ctx)
+	}
+	return err
+}

@@ -1,0 +1,154 @@
+//go:build unix
+
+package client_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/wire"
+)
+
+// withoutMinHold returns a client whose nodes reject a minimum hold time, as older nodes do.
+func (w *world) withoutMinHold(host string, with ...func(*client.Config)) *client.Client {
+	c, p := w.proxied(host, with...)
+	p.rejectMinHold()
+	return c
+}
+
+func (p *proxy) rejectMinHold() {
+	p.set(func() {
+		p.up = func(m wire.Message) (toNode, toClient []wire.Message) {
+			if a, ok := m.(*wire.Acquire); ok && a.MinHold != 0 {
+				return nil, []wire.Message{&wire.Failure{ID: a.ID, Code: wire.Unsupported, Known: true}}
+			}
+			return []wire.Message{m}, nil
+		}
+	})
+}
+
+// withAndWithoutMinHold runs f for both implementations of AtLeast.
+func withAndWithoutMinHold(t *testing.T, nodes int, f func(t *testing.T, w *world, c *client.Client)) {
+	t.Helper()
+	shortTTL := func(c *client.Config) { c.TTL = 6 * time.Second }
+	t.Run("session", func(t *testing.T) {
+		bubble(t, nodes, func(t *testing.T, w *world) { f(t, w, w.client("a", shortTTL)) })
+	})
+	t.Run("lease", func(t *testing.T) {
+		bubble(t, nodes, func(t *testing.T, w *world) { f(t, w, w.withoutMinHold("a", shortTTL)) })
+	})
+}
+
+func TestAtLeastKeepsTheNamesTaken(t *testing.T) {
+	withAndWithoutMinHold(t, 1, func(t *testing.T, w *world, c *client.Client) {
+		b, ctx := w.client("b"), t.Context()
+		for _, test := range []struct{ atLeast, work time.Duration }{
+			{20 * time.Second, time.Second},
+			{20 * time.Second, 18 * time.Second},
+			{2 * time.Second, 0},
+			{2 * time.Second, 20 * time.Second},
+		} {
+			l := got[*client.Lock](t)(c.LockAll(ctx, []string{"x", "y"}, client.AtLeast(test.atLeast)))
+			time.Sleep(test.work)
+			must(t, l.SetValue(ctx, []byte("v")))
+			must(t, l.Unlock(ctx))
+			if left := test.atLeast - test.work; left > 0 {
+				time.Sleep(left - 500*time.Millisecond)
+				if _, err := b.TryLock(ctx, "y"); !errors.Is(err, client.ErrNotAcquired) {
+					t.Fatalf("%v: before the minimum has passed: %v", test, err)
+				}
+				time.Sleep(2 * time.Second)
+			}
+			must(t, got[*client.Lock](t)(b.TryLock(ctx, "y")).Unlock(ctx))
+		}
+	})
+}
+
+func TestAtLeastWithSlotsAndBreak(t *testing.T) {
+	withAndWithoutMinHold(t, 1, func(t *testing.T, w *world, c *client.Client) {
+		b, ctx := w.client("b"), t.Context()
+		mustLock(t, b, "pool", client.Slots(2))
+		notified := make(chan *client.BrokenError, 1)
+		l := got[*client.PeriodLock](t)(c.LockAtLeast(ctx, "pool", time.Hour, client.Slots(2),
+			client.OnBreak(func(e *client.BrokenError) { notified <- e })))
+		if l.Slot() != 1 {
+			t.Errorf("slot %d, want 1", l.Slot())
+		}
+		must(t, b.Break(ctx, "pool", l.Token(), client.BreakOptions{By: "operator", Grace: time.Minute}))
+		if e := <-notified; e.By != "operator" || l.Err() != nil {
+			t.Errorf("notified of %v, Err = %v", e, l.Err())
+		}
+		if err := l.Unlock(ctx); err != nil {
+			t.Errorf("Unlock within the grace period: %v", err)
+		}
+		must(t, errOf(b.TryLock(ctx, "pool", client.Slots(2))))
+	})
+}
+
+func TestAtLeastSurvivesOneHungNode(t *testing.T) {
+	for hung := range 3 {
+		withAndWithoutMinHold(t, 3, func(t *testing.T, w *world, c *client.Client) {
+			l := mustLock(t, c, "x", client.AtLeast(time.Second))
+			time.Sleep(5 * time.Second)
+			for _, other := range []string{"a", w.Name((hung + 1) % 3), w.Name((hung + 2) % 3)} {
+				w.Net.Cut(other, w.Name(hung))
+			}
+			time.Sleep(15 * time.Second)
+			if err := l.Err(); err != nil {
+				t.Errorf("node %d hangs: %v", hung, err)
+			}
+		})
+	}
+}
+
+func TestLeasedLockDetectsABreakWithoutNotification(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, w *world) {
+		c, p := w.proxied("a")
+		p.rejectMinHold()
+		p.drop(wire.TypeRevoked)
+		l := mustLock(t, c, "x", client.AtLeast(time.Hour))
+		if err := l.Nominate(t.Context(), client.Waiter{}); !errors.Is(err, client.ErrUnsupported) {
+			t.Errorf("Nominate: %v", err)
+		}
+		if _, err := c.Lock(l.Context(), "x"); !errors.Is(err, client.ErrAlreadyHeld) {
+			t.Errorf("nested request: %v", err)
+		}
+		must(t, w.client("b").Break(t.Context(), "x", l.Token(), client.BreakOptions{Now: true}))
+		time.Sleep(client.DefaultTTL / 2)
+		if !errors.Is(l.Err(), client.ErrLockLost) {
+			t.Errorf("connected holder: %v", l.Err())
+		}
+
+		l = mustLock(t, c, "y", client.AtLeast(time.Hour))
+		w.cut("a")
+		time.Sleep(client.DefaultTTL)
+		if !errors.Is(l.Err(), client.ErrLockLost) {
+			t.Errorf("disconnected holder: %v", l.Err())
+		}
+		w.heal("a")
+	})
+}
+
+func TestAtLeastIsAnOrdinaryHold(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, w *world) {
+		a, b, ctx := w.client("a"), w.client("b"), t.Context()
+		l := mustLock(t, a, "x", client.AtLeast(2*time.Second), client.LockDelay(time.Minute))
+		must(t, l.Unlock(ctx))
+		next := mustLock(t, b, "x", client.AtLeast(time.Hour), client.MaxWait(10*time.Second))
+		if next.Previous().How != client.HowReleased {
+			t.Errorf("a clean run is recorded as %v", next.Previous().How)
+		}
+
+		successor := make(chan error)
+		go func() { successor <- errOf(a.Lock(ctx, "x", client.MaxWait(time.Minute))) }()
+		time.Sleep(time.Second)
+		must(t, next.HandOver(ctx, client.Waiter{}, time.Second))
+		must(t, <-successor)
+
+		if _, err := a.TryLease(ctx, "y", time.Minute, client.AtLeast(time.Minute)); !errors.Is(err, client.ErrInvalid) {
+			t.Errorf("AtLeast with a lease: %v", err)
+		}
+	})
+}
