@@ -120,6 +120,6 @@ func (s *Server) Leases(ctx context.Context, name string, id wire.ID) (leases []
 	if v := s.readIndex(ctx); v != nil {
 		return nil, fmt.Errorf("look up lease: %s", v.text)
 	}
-	s.o.State.View(func(t *locktable.Table) { leases = t.Leases(name, id) })
+	s.o.State.View(func(t *locktable.Table) { leases = t.LeasesByID(name, id) })
 	return leases, nil
 }

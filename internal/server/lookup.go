@@ -58,7 +58,7 @@ func getLock(t *locktable.Table, ask *wire.Get) (lock wire.Lock, found bool) {
 	}
 	if ask.Lease != (wire.ID{}) {
 		v.Holders = nil
-		for _, l := range t.Leases(ask.Name, ask.Lease) {
+		for _, l := range t.LeasesByID(ask.Name, ask.Lease) {
 			v.Holders = append(v.Holders, l.Holder)
 		}
 	}

@@ -38,9 +38,9 @@ type Lease struct {
 	Last     Ending // how the most recently ended hold on the lock ended
 }
 
-// Leases returns the valid leases on a lock that have this ID, oldest first. Unlike [Table.Lock],
+// LeasesByID returns the valid leases on a lock with this ID, oldest first. Unlike [Table.Lock],
 // it examines every holder. Clients choose lease IDs, so there can be more than one result.
-func (t *Table) Leases(name string, id session.ID) []Lease {
+func (t *Table) LeasesByID(name string, id session.ID) []Lease {
 	l := t.locks[name]
 	if l == nil || id == (session.ID{}) {
 		return nil
