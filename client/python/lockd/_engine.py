@@ -40,7 +40,7 @@ class LeaseRef(NamedTuple):
     def parse(cls, text: str) -> LeaseRef:
         match = re.fullmatch(r"\s*([0-9a-fA-F]{32})\.([0-9]{1,19})\.([^\r\n]+)\s*", text)
         if not match:
-            raise invalid(f"{text!r} is no lease reference (ID.TOKEN.NAME)")
+            raise invalid("invalid lease reference: expected ID.TOKEN.NAME")  # the text may hold a secret
         return cls(match[3], bytes.fromhex(match[1]), int(match[2]))
 
     def __str__(self) -> str:

@@ -167,9 +167,11 @@ class Life:
             self._ledger.settle(seq, wait_ended=True)
 
     async def _release_orphan(self, name: str, lease: bytes) -> None:
-        """Releases a lease that may have been granted unheard: it outlives the session. After Close no grant can follow."""
+        """Releases a lease whose grant may have been lost. No grant can follow the Close."""
         await self._channel.ask(Call(wire.CLOSE, lambda: [self.name]))
-        lock = (await self._channel.ask(Call(wire.GET, lambda: [False, name, wire.ENTRIES_MAX])))[5]
+        # The last field selects the lease. Older nodes ignore it and return other holders too.
+        query = [False, name, wire.ENTRIES_MAX, 0, 0, [bytes(16), 0], lease]
+        lock = (await self._channel.ask(Call(wire.GET, lambda: query)))[5]
         fingerprint = b"publ" + hashlib.sha256(lease).digest()[:12]  # what a node with access rules shows
         if token := next((holder[0] for holder in lock[7] or [] if holder[7] in (lease, fingerprint)), 0):
             await self._channel.ask(Call(wire.RELEASE_LEASE, lambda: [name, lease, token]))

@@ -12,9 +12,11 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import lockd
+from lockd import wire
 from lockd._grant import Deadline
 from lockd._life import Life
 from lockd._revocations import SPARE, Revocations
+from lockd._worker import Job
 from tests.support import NODE, PATIENCE, ClientTest, suspended, until
 
 AFTER_MAIN = """
@@ -63,6 +65,19 @@ class FaultsTest(ClientTest):
         self.assertIs(revocations.find(broken, grants), deadline)
         self.assertIsNone(revocations.find(intact, grants))
         self.assertIsNone(revocations.find(tokens.stop, grants))
+
+    def test_orphan_is_found_beyond_a_truncated_list(self) -> None:
+        kept, orphan = (self.client.lease(self.name, ttl=600, slots=2) for _ in range(2))
+        life = self.client._worker.engine.channel.life
+        assert life
+        with mock.patch.object(wire, "ENTRIES_MAX", 1):
+            Job(self.client._worker, lambda _: life._release_orphan(self.name, orphan._grant.lease)).result()
+        self.assertEqual([holder.token for holder in self.other.holders(self.name)], [kept.token])
+
+    def test_error_omits_the_secret_of_a_bad_reference(self) -> None:
+        with self.assertRaises(lockd.Invalid) as caught:
+            self.client.release_lease("5e" * 16 + ".1")
+        self.assertNotIn("5e5e", str(caught.exception))
 
     def test_dropped_lease_is_forgotten(self) -> None:
         grant = weakref.ref(self.client.lease(self.name, ttl=600)._grant)

@@ -4,9 +4,9 @@ import { margin, reach } from "./clock.js";
 import type { CallOptions, Context } from "./context.js";
 import { LockdError, LockLostError } from "./errors.js";
 import { BaseHold, type Hold, type Names } from "./hold.js";
-import { checkName, checkTTL, invalid } from "./validate.js";
+import { checkName, checkTTL } from "./validate.js";
 import { checkOutcome, type Grant, getRequest, readGrant, readLeaseToken } from "./views.js";
-import { Code, type Fields, nanoseconds, Type } from "./wire.js";
+import { Code, type Fields, NO_ID, nanoseconds, Type } from "./wire.js";
 
 /** A hold that ends at a deadline and outlives its client. Nothing renews it but `renew`. */
 export interface Lease extends Hold {
@@ -22,7 +22,9 @@ type Ref = [name: string, id: Buffer, token: number];
 export function parseRef(text: string): Ref {
   // Blanks at the end belong to the name; a line ending does not.
   const [, id, token, name] = /^\s*([\da-f]{32})\.(\d+)\.(.+?)[\r\n]*$/is.exec(text) ?? [];
-  if (!id || !name || !Number.isSafeInteger(Number(token))) throw invalid("the lease reference", text, "ID.TOKEN.NAME");
+  if (!id || !name || !Number.isSafeInteger(Number(token))) {
+    throw new LockdError("invalid", "invalid lease reference: expected ID.TOKEN.NAME"); // The text may hold a secret.
+  }
   return [checkName(name), Buffer.from(id, "hex"), Number(token)];
 }
 
@@ -147,7 +149,9 @@ export async function releaseLease(context: Context, ref: Ref): Promise<void> {
 
 /** Releases a lease that may have been granted while the session that asked for it ended. */
 export async function releaseOrphan(context: Context, name: string, id: Buffer): Promise<void> {
-  const answer = await context.transport.request({ type: Type.Get, fields: () => getRequest(name) });
+  // The last field selects the lease. Older nodes ignore it and return other holders too.
+  const query = [...getRequest(name), 0, 0, [NO_ID, 0], id];
+  const answer = await context.transport.request({ type: Type.Get, fields: () => query });
   const token = readLeaseToken(answer.fields, id);
   if (token) await releaseLease(context, [name, id, token]).catch(ignore);
 }

@@ -184,6 +184,7 @@ test("wrong arguments are refused, and the session lives on", async (t) => {
   ];
   for (const options of wrong) await assert.rejects(client.lock("a", options), { code: "invalid" });
   await assert.rejects(client.releaseLease("a.1.b"), /ID.TOKEN.NAME/);
+  await assert.rejects(client.releaseLease(`${"5e".repeat(16)}.1`), (error: Error) => !error.message.includes("5e5e"));
   await using patient = new Client({ ttl: HOUR });
   await assert.rejects(patient.lock("a"), { code: "invalid", message: /ttl/i });
   assert(lock.held);
