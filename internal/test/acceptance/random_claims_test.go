@@ -1,0 +1,259 @@
+package acceptance
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+)
+
+const (
+	// endedClaimTime is how long the ValidUntil of an ended hold is monitored.
+	endedClaimTime = 1500 * time.Millisecond
+	// timerSlack is the resolution of the timers that end a hold's context.
+	timerSlack = 2 * time.Millisecond
+)
+
+// validity is the part that locks, leases and HTTP leases have in common. Once Err has returned an
+// error, it never returns nil again.
+type validity interface {
+	Err() error
+	ValidUntil() time.Time
+}
+
+// claim is a hold as a client sees it.
+type claim struct {
+	request
+	hold   validity
+	done   <-chan struct{} // Of the hold's context; nil if it has none.
+	host   string
+	token  uint64
+	slot   int           // Lowest slot number of the first name, or -1.
+	ttl    time.Duration // How long the claim may outlive break --now.
+	parent *claim        // The hold under whose context it was requested.
+
+	// The fields below are guarded by oracle.mu.
+	since      time.Time // When the client received it as valid; zero if it was already invalid.
+	verified   bool
+	disowned   bool
+	ended      time.Time // When an audit first found it invalid.
+	finalUntil time.Time // ValidUntil at that audit.
+}
+
+func (c *claim) String() string {
+	return fmt.Sprintf("%s's %v hold of %v with token %d", c.host, c.mode, c.names, c.token)
+}
+
+// root returns the outermost claim that c has re-entered, or c itself.
+func (c *claim) root() *claim {
+	root := c
+	for p := c.parent; p != nil; p = p.parent {
+		if p.token == c.token {
+			root = p
+		}
+	}
+	return root
+}
+
+// overlap is a set of claims on one name that were valid at the same instant.
+type overlap struct {
+	at     time.Time
+	name   string
+	claims []*claim
+}
+
+// newestToken returns the highest token that a client has received. A request that starts later
+// must be granted a higher one.
+func (o *oracle) newestToken() uint64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.newest
+}
+
+// register starts monitoring a hold that was just returned to a client.
+func (o *oracle) register(c *claim) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.w.trace("client: %v starts", c)
+	reentered := c.root() != c
+	o.w.countIf(reentered, "re-entry")
+	if c.token <= c.floor && !reentered {
+		o.w.fail("token order", c.names[0], "%v was requested after a client had received token %d", c, c.floor)
+	}
+	o.newest = max(o.newest, c.token)
+	o.claims = append(o.claims, c)
+	if c.atLeast > 0 {
+		o.minimums = append(o.minimums, c)
+	}
+	if c.hold.Err() != nil {
+		return
+	}
+	// Every claim that is found valid below was also valid when c was checked above.
+	c.since = time.Now()
+	for _, name := range c.names {
+		if valid := o.validClaims(name); len(valid) > 1 {
+			o.overlaps = append(o.overlaps, overlap{c.since, name, valid})
+		}
+	}
+}
+
+// validClaims returns the valid claims on a name. The caller holds mu.
+func (o *oracle) validClaims(name string) (valid []*claim) {
+	for _, c := range o.claims {
+		if slices.Contains(c.names, name) && c.hold.Err() == nil {
+			valid = append(valid, c)
+		}
+	}
+	return valid
+}
+
+// disown stops monitoring a lease whose holder passes the reference to another program.
+func (o *oracle) disown(c *claim) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.w.trace("client: %v is passed on", c)
+	c.disowned = true
+	o.claims = slices.DeleteFunc(o.claims, func(other *claim) bool { return other == c })
+}
+
+// audit runs all pending checks. All other goroutines must be blocked.
+func (o *oracle) audit() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, overlap := range o.overlaps {
+		o.checkOverlap(overlap)
+	}
+	o.overlaps = nil
+	o.checkOmitted()
+	for _, c := range o.claims {
+		o.checkGrant(c)
+		o.checkValidity(c)
+	}
+	o.claims = slices.DeleteFunc(o.claims, func(c *claim) bool {
+		return !c.ended.IsZero() && time.Since(c.ended) > endedClaimTime
+	})
+	for _, watcher := range o.watchers {
+		watcher.check()
+	}
+}
+
+// checkGrant compares a new claim with the log.
+func (o *oracle) checkGrant(c *claim) {
+	if c.verified {
+		return
+	}
+	c.verified = true
+	g := o.grants[c.token]
+	switch {
+	case g == nil:
+		o.w.fail("wrong grant", c.names[0], "%v is not in the log", c)
+	case g.mode != c.mode || !slices.Equal(slices.Sorted(slices.Values(g.names)), slices.Sorted(slices.Values(c.names))):
+		o.w.fail("wrong grant", c.names[0], "%v is a %v hold of %v in the log", c, g.mode, g.names)
+	default:
+		o.checkLive(c, c.since)
+		o.w.countIf(len(c.names) > 1, "several names")
+		o.w.countIf(c.count > 1, "several slots")
+	}
+}
+
+func (o *oracle) checkValidity(c *claim) {
+	contextOpen := c.done != nil
+	select {
+	case <-c.done:
+		contextOpen = false
+	default:
+	}
+	now, until := time.Now(), c.hold.ValidUntil()
+	if contextOpen && now.Sub(until) > timerSlack {
+		o.w.fail("context", c.names[0], "the context of %v is open %v after ValidUntil", c, now.Sub(until))
+	}
+	switch err := c.hold.Err(); {
+	case err == nil:
+		o.checkLive(c, now)
+	case c.ended.IsZero():
+		c.ended, c.finalUntil = now, until
+		o.w.trace("client: %v has ended: %v", c, err)
+	case until.After(c.finalUntil):
+		o.w.fail("ValidUntil", c.names[0], "ValidUntil of %v advanced by %v after the hold had ended (%v)",
+			c, until.Sub(c.finalUntil), err)
+	}
+}
+
+// checkLive checks that the log had not ended a hold before an instant at which it was valid.
+func (o *oracle) checkLive(c *claim, at time.Time) {
+	g := o.grants[c.token]
+	if g == nil || g.ended.IsZero() || !at.After(g.ended) || g.brokenNow && at.Sub(g.ended) <= c.ttl {
+		return
+	}
+	o.outlived(c, g, at)
+}
+
+func (o *oracle) outlived(c *claim, g *grant, at time.Time) {
+	how := g.how.String()
+	if g.brokenNow {
+		how = "broken with --now"
+	}
+	o.w.fail("valid after "+how, c.names[0], "%v (TTL %v) is valid %v after the log ended it", c, c.ttl, at.Sub(g.ended))
+}
+
+// checkOverlap checks that simultaneous claims are compatible. Claims that were broken with --now
+// are exempt here; checkLive limits how long they last.
+func (o *oracle) checkOverlap(v overlap) {
+	var holders []*claim
+	used, limit := 0, 0
+	for _, c := range v.claims {
+		g := o.grants[c.token]
+		same := func(other *claim) bool {
+			return other.root() == c.root() || c.lease && other.token == c.token && other.mode == c.mode
+		}
+		if g == nil || g.brokenNow && !g.ended.After(v.at) || slices.ContainsFunc(holders, same) {
+			continue
+		}
+		for _, other := range holders {
+			o.checkPair(v.name, other, c)
+		}
+		holders = append(holders, c)
+		used, limit = used+max(c.count, 1), max(limit, g.limits[v.name])
+	}
+	if len(holders) > 1 && holders[0].mode == client.ModeSlot && used > limit {
+		o.w.fail("too many slots", v.name, "%d of %d slots of %s are held: %v", used, limit, v.name, holders)
+	}
+}
+
+func (o *oracle) checkPair(name string, a, b *claim) {
+	switch {
+	case a.mode != b.mode || a.mode == client.ModeExclusive:
+		o.w.fail("two holders", name, "%v and %v are valid at once", a, b)
+	case a.mode == client.ModeShared:
+		o.w.count("readers together")
+	case a.slot >= 0 && a.slot == b.slot && a.names[0] == b.names[0]:
+		o.w.fail("slot number", name, "%v and %v both have slot %d", a, b, a.slot)
+	default:
+		o.w.count("slot holders together")
+	}
+}
+
+// checkMinimumHolds checks that no conflicting hold started within a minimum hold time. A break or
+// a handover cancels the minimum.
+func (o *oracle) checkMinimumHolds() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, c := range o.minimums {
+		g := o.grants[c.token]
+		if g == nil || g.broken || g.handover || c.mode == client.ModeSlot {
+			continue
+		}
+		o.w.count("minimum hold")
+		for _, next := range o.grants {
+			conflicts := next.token > g.token && slices.Contains(next.names, c.names[0]) &&
+				(next.mode != client.ModeShared || g.mode != client.ModeShared)
+			// Cluster time stops without a leader, and an entry can be applied long after its
+			// timestamp. The hold was too short only if both clocks agree.
+			if elapsed := max(next.clock-g.clock, next.began.Sub(g.began)); conflicts && elapsed < c.atLeast {
+				o.w.fail("minimum hold", c.names[0], "token %d was granted %v after %v, whose minimum is %v",
+					next.token, elapsed, c, c.atLeast)
+			}
+		}
+	}
+}

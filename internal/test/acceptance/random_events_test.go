@@ -1,0 +1,165 @@
+package acceptance
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"sort"
+	"strings"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+)
+
+// watchEvent is an event in any interface.
+type watchEvent struct {
+	kind     string
+	name     string
+	token    uint64
+	revision client.Revision
+	current  bool // It describes the state during a resync, not a change.
+}
+
+func (e watchEvent) String() string {
+	return fmt.Sprintf("%d.%d (%s %s, token %d)", e.revision.Index, int64(e.revision.Place), e.name, e.kind, e.token)
+}
+
+// holderSet is the set of holds that a sequence of events leaves.
+type holderSet map[string]bool
+
+func (s holderSet) apply(e watchEvent) {
+	switch e.kind {
+	case client.EventGranted.String():
+		s[fmt.Sprint(e.name, "#", e.token)] = true
+	case client.EventEnded.String():
+		delete(s, fmt.Sprint(e.name, "#", e.token))
+	}
+}
+
+// watchCheck compares the events that one watcher receives with the log.
+type watchCheck struct {
+	oracle  *oracle
+	label   string
+	name    string
+	prefix  bool
+	current bool // The watch starts with the current state.
+
+	// The fields below are guarded by oracle.mu.
+	began      time.Time    // When the watch took effect; zero before.
+	received   []watchEvent // Not checked yet.
+	positioned bool         // next is known.
+	next       int          // Position in oracle.events from which events are due.
+	state      holderSet    // Non-nil during a resync.
+	leader     uint64       // Token that Observe reported last.
+}
+
+func (c *watchCheck) begin() {
+	c.oracle.mu.Lock()
+	defer c.oracle.mu.Unlock()
+	if c.began.IsZero() {
+		c.began = time.Now()
+	}
+}
+
+func (c *watchCheck) receive(e watchEvent) {
+	c.oracle.mu.Lock()
+	defer c.oracle.mu.Unlock()
+	c.received = append(c.received, e)
+}
+
+func (c *watchCheck) observed(token uint64) {
+	c.oracle.mu.Lock()
+	defer c.oracle.mu.Unlock()
+	c.leader = token
+}
+
+func (c *watchCheck) matches(name string) bool {
+	return name == c.name || c.prefix && strings.HasPrefix(name, c.name)
+}
+
+// after returns the position of the first logged event after a revision.
+func (c *watchCheck) after(r client.Revision) int {
+	return sort.Search(len(c.oracle.events), func(i int) bool {
+		at := c.oracle.events[i].revision
+		return cmp.Or(cmp.Compare(at.Index, r.Index), cmp.Compare(at.Place, r.Place)) > 0
+	})
+}
+
+// due returns the position of the next event that the watcher must receive, or the end of the log.
+// A new watcher may also receive older events from a lagging node.
+func (c *watchCheck) due() int {
+	events, i := c.oracle.events, c.next
+	for i < len(events) && (!c.matches(events[i].name) || !c.positioned && !events[i].at.After(c.began)) {
+		i++
+	}
+	return i
+}
+
+// check verifies the events received since the last call. The caller holds oracle.mu.
+func (c *watchCheck) check() {
+	for _, e := range c.received {
+		switch {
+		case e.kind == client.EventResync.String():
+			c.oracle.w.trace("%s: resync at %v", c.label, e)
+			c.state = holderSet{}
+		case e.kind == client.EventCurrent.String():
+			c.checkState(e)
+		case !c.matches(e.name):
+			c.oracle.w.fail("watch event", e.name, "%s of %q received %v", c.label, c.name, e)
+		case c.state != nil:
+			c.state.apply(e)
+		default:
+			c.checkEvent(e)
+		}
+	}
+	c.received = c.received[:0]
+}
+
+func (c *watchCheck) checkEvent(e watchEvent) {
+	w, events := c.oracle.w, c.oracle.events
+	e.revision.Incarnation = [16]byte{}
+	i, due := c.after(e.revision)-1, c.due()
+	switch {
+	case i < 0 || events[i].watchEvent != e:
+		w.fail("watch event", e.name, "%s received %v, which is not in the log", c.label, e)
+	case i > due:
+		w.fail("watch gap", events[due].name, "%s skipped %v and received %v", c.label, events[due].watchEvent, e)
+	case c.positioned && i < due:
+		w.fail("watch repeat", e.name, "%s received %v again", c.label, e)
+	}
+	c.positioned, c.next = true, i+1
+}
+
+// checkState compares the holders that a resync delivered with the log at its final revision.
+func (c *watchCheck) checkState(end watchEvent) {
+	c.positioned, c.next = true, c.after(end.revision)
+	want := holderSet{}
+	for _, e := range c.oracle.events[:c.next] {
+		if c.matches(e.name) {
+			want.apply(e.watchEvent)
+		}
+	}
+	if c.state == nil || !maps.Equal(c.state, want) {
+		c.oracle.w.fail("watch state", c.name, "%s has the holders %v after a resync at %v, want %v",
+			c.label, slices.Sorted(maps.Keys(c.state)), end, slices.Sorted(maps.Keys(want)))
+	}
+	c.state = nil
+}
+
+// behind describes what the watcher lacks once nothing is held, or returns the empty string.
+func (c *watchCheck) behind() string {
+	c.oracle.mu.Lock()
+	defer c.oracle.mu.Unlock()
+	switch due := c.due(); {
+	case c.leader != 0:
+		return fmt.Sprintf("%s still reports token %d as the leader of %s", c.label, c.leader, c.name)
+	case c.began.IsZero():
+		return "" // The watch was forbidden, or it observes an election.
+	case c.state != nil || len(c.received) > 0:
+		return c.label + " did not complete its resync"
+	case due < len(c.oracle.events):
+		return fmt.Sprintf("%s received neither %v nor a resync", c.label, c.oracle.events[due].watchEvent)
+	}
+	return ""
+}

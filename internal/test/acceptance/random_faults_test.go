@@ -1,0 +1,173 @@
+package acceptance
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+)
+
+// A clientFault starts a network fault between a host and all nodes. It returns a function that
+// must run before the host's links are healed.
+type clientFault func(w *world, host string) (end func())
+
+var clientFaults = []choice[clientFault]{
+	{"lost responses", 2, func(w *world, host string) func() {
+		w.eachNode(func(node string) { w.cluster.Net.CutOneWay(node, host) })
+		return func() { w.cluster.Net.Reset(host) }
+	}},
+	{"disconnect", 1, func(w *world, host string) func() {
+		w.eachNode(func(node string) { w.cluster.Net.Cut(node, host) })
+		w.cluster.Net.Reset(host)
+		return func() {}
+	}},
+	{"stalled connections", 1, func(w *world, host string) func() {
+		w.eachNode(func(node string) { w.cluster.Net.Cut(node, host) })
+		return func() {}
+	}},
+	{"connection reset", 1, func(w *world, host string) func() {
+		w.cluster.Net.Reset(host)
+		return func() {}
+	}},
+	{"slow client", 1, func(w *world, host string) func() {
+		w.eachNode(func(node string) { w.cluster.Net.Delay(node, host, 120*time.Millisecond) })
+		return func() { w.eachNode(func(node string) { w.cluster.Net.Delay(node, host, hostLatency) }) }
+	}},
+}
+
+// A nodeFault starts a fault of one node and returns the function that ends it.
+type nodeFault func(ctx context.Context, w *world, node int) (end func())
+
+var nodeFaults = []choice[nodeFault]{
+	{"crash", 2, func(_ context.Context, w *world, node int) func() {
+		w.cluster.Crash(node)
+		return func() { w.cluster.Run(node) }
+	}},
+	{"isolated node", 2, func(_ context.Context, w *world, node int) func() {
+		return w.partition(node, w.nodeNames())
+	}},
+	{"hung node", 2, func(_ context.Context, w *world, node int) func() {
+		peers := w.nodeNames()
+		for _, h := range w.hosts {
+			peers = append(peers, h.host)
+		}
+		return w.partition(node, peers)
+	}},
+	{"restart", 2, func(_ context.Context, w *world, node int) func() {
+		w.cluster.Stop(node)
+		return func() { w.cluster.Run(node) }
+	}},
+	{"one link down", 1, func(_ context.Context, w *world, node int) func() {
+		return w.partition(node, []string{w.cluster.Name((node + 1) % nodeCount)})
+	}},
+	{"slow node", 1, func(_ context.Context, w *world, node int) func() {
+		name := w.cluster.Name(node)
+		w.eachNode(func(peer string) { w.cluster.Net.Delay(name, peer, 100*time.Millisecond) })
+		return func() { w.eachNode(func(peer string) { w.cluster.Net.Delay(name, peer, 0) }) }
+	}},
+	{"leadership transfer", 1, func(ctx context.Context, w *world, _ int) func() {
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_ = w.cluster.Server(w.leaderOr(ctx, 0)).HandOver(ctx) // It fails if the followers lag.
+		return func() {}
+	}},
+	{"power failure", 1, func(_ context.Context, w *world, _ int) func() {
+		for node := range nodeCount {
+			w.cluster.Crash(node)
+		}
+		for node := range nodeCount {
+			w.cluster.Run(node)
+		}
+		return func() {}
+	}},
+}
+
+// lastingFaults is the number of leading entries of nodeFaults that keep one node out of the cluster.
+const lastingFaults = 4
+
+func (w *world) nodeNames() (names []string) {
+	w.eachNode(func(node string) { names = append(names, node) })
+	return names
+}
+
+func (w *world) eachNode(f func(node string)) {
+	for i := range nodeCount {
+		f(w.cluster.Name(i))
+	}
+}
+
+func (w *world) partition(node int, peers []string) (heal func()) {
+	name := w.cluster.Name(node)
+	for _, peer := range peers {
+		w.cluster.Net.Cut(name, peer)
+	}
+	return func() {
+		for _, peer := range peers {
+			w.cluster.Net.Heal(name, peer)
+		}
+	}
+}
+
+// leaderOr returns the leader, or fallback if there is none. All nodes must be running.
+func (w *world) leaderOr(ctx context.Context, fallback int) int {
+	for node := range nodeCount {
+		if status, err := w.cluster.Server(node).Status(ctx); err == nil && status.Role == "leader" {
+			return node
+		}
+	}
+	return fallback
+}
+
+// disturb starts a client fault, which ends in the background. Most faults are shorter than a
+// session's validity, so that the session has to recover from them.
+func (w *world) disturb(ctx context.Context, r *rand.Rand, host string) {
+	fault := choose(w.swarm, r, clientFaults)
+	duration := upTo(r, oneOf(r, 300*time.Millisecond, 700*time.Millisecond, 700*time.Millisecond, 3*time.Second))
+	w.trace("fault: %s at %s for %v", fault.name, host, duration)
+	w.count("fault: " + fault.name)
+	end := fault.value(w, host)
+	w.background.Go(func() {
+		pause(context.WithoutCancel(ctx), duration)
+		end()
+		w.eachNode(func(node string) { w.cluster.Net.Heal(node, host) })
+	})
+}
+
+func (w *world) startNodeFault(ctx context.Context, fault choice[nodeFault], node int) (end func()) {
+	w.trace("fault: %s of n%d", fault.name, node+1)
+	w.count("fault: " + fault.name)
+	undo := fault.value(ctx, w, node)
+	return func() {
+		w.trace("fault: %s of n%d ends", fault.name, node+1)
+		undo()
+	}
+}
+
+// injectFaults injects faults until shortly before the workload ends. It leaves one node out of the
+// cluster and returns the function that brings that node back.
+func (w *world) injectFaults(ctx context.Context, end time.Time) (recoverLast func()) {
+	var clients sync.WaitGroup
+	clients.Go(func() {
+		r := w.swarm.stream("client faults")
+		for pause(ctx, upTo(r, 600*time.Millisecond)) && time.Now().Before(end) {
+			if w.swarm.chance(r, "random client faults") {
+				w.disturb(ctx, r, oneOf(r, w.hosts...).host)
+			}
+		}
+	})
+	defer clients.Wait()
+	r := w.swarm.stream("node faults")
+	for pause(ctx, upTo(r, time.Second)) && time.Until(end) > 2*time.Second {
+		if w.swarm.weight("node faults") > 0 {
+			node := r.IntN(nodeCount)
+			if w.swarm.chance(r, "target the leader") {
+				node = w.leaderOr(ctx, node)
+			}
+			undo := w.startNodeFault(ctx, choose(w.swarm, r, nodeFaults), node)
+			pause(ctx, upTo(r, 2*time.Second))
+			undo()
+		}
+	}
+	w.cluster.WaitReady()
+	return w.startNodeFault(ctx, choose(w.swarm, r, nodeFaults[:lastingFaults]), w.lastFailing)
+}

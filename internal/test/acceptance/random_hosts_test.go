@@ -1,0 +1,110 @@
+package acceptance
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"net"
+	"net/http"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/wire"
+)
+
+const (
+	anyNode     = -1
+	hostLatency = time.Millisecond // One way, between a host and a node.
+)
+
+// appHost is a machine with one Go client and one HTTP client.
+type appHost struct {
+	host   string
+	role   *role
+	ttl    time.Duration
+	node   int // The only node that the host can reach, or anyNode.
+	dial   func(ctx context.Context, address string) (net.Conn, error)
+	client *client.Client
+	http   *http.Client
+}
+
+func (w *world) newHost(t *testing.T, host string, role *role, node int) *appHost {
+	t.Helper()
+	r := w.swarm.stream(host)
+	h := &appHost{host: host, role: role, node: node, ttl: oneOf(r, time.Second, 2*time.Second, 3*time.Second)}
+	network := w.cluster.Net.Host(host)
+	w.eachNode(func(node string) { w.cluster.Net.Delay(node, host, hostLatency) })
+	h.dial = func(ctx context.Context, address string) (net.Conn, error) {
+		if node != anyNode && address != w.cluster.Addresses(node).Client {
+			return nil, syscall.EHOSTUNREACH
+		}
+		conn, err := network.Dial(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		return &tappedConn{Conn: conn, recorder: w.recorder}, nil
+	}
+	h.http = &http.Client{Transport: &http.Transport{
+		DisableKeepAlives: true,
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			return network.Dial(ctx, address)
+		},
+	}}
+	t.Cleanup(h.http.CloseIdleConnections)
+	h.client = dialFrom(t, w.cluster, host, h.ttl, func(c *client.Config) {
+		c.Dial, c.Credential = h.dial, w.credential(role)
+		c.RequestTimeout = oneOf(r, 500*time.Millisecond, 2*time.Second)
+		c.Prefer = oneOf(r, client.PreferLeader, client.PreferLearners)
+		c.Suspended = func() time.Duration { return 0 } // The default reads the real clock.
+		if w.swarm.chance(r, "session grace") {
+			c.Grace = time.Second
+		}
+	})
+	return h
+}
+
+func (w *world) credential(r *role) []byte {
+	if !w.secured {
+		return nil
+	}
+	return []byte(r.name)
+}
+
+// tappedConn counts the frames that a client sends, and the resets that cost it a response.
+type tappedConn struct {
+	net.Conn
+	recorder *recorder
+
+	mu      sync.Mutex // guards the fields below
+	partial []byte     // The start of a frame that has not been written completely.
+	waiting bool       // A request was sent and nothing has been read since.
+}
+
+func (c *tappedConn) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	const lengthSize = 4
+	for c.partial = append(c.partial, b[:n]...); len(c.partial) > lengthSize; {
+		size := lengthSize + int(binary.BigEndian.Uint32(c.partial))
+		if len(c.partial) < size {
+			break
+		}
+		kind := wire.Type(c.partial[lengthSize])
+		c.recorder.count("sent " + kind.String())
+		c.partial, c.waiting = c.partial[size:], c.waiting || isRequest(kind)
+	}
+	return n, err
+}
+
+func (c *tappedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.recorder.countIf(c.waiting && errors.Is(err, syscall.ECONNRESET), "response lost")
+	c.waiting = false
+	return n, err
+}

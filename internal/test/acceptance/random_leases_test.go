@@ -1,0 +1,217 @@
+package acceptance
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/access"
+	"github.com/lockd/lockd/internal/wire"
+)
+
+const maxLeaseTTL = 2 * time.Second
+
+// leaseOffer is a lease that its holder has stopped using and passed on by reference.
+type leaseOffer struct {
+	request
+	ref client.LeaseRef
+}
+
+func (a *actor) leaseTTL() time.Duration { return oneOf(a.rand, time.Second, time.Second, maxLeaseTTL) }
+
+func (a *actor) newID() (id [16]byte) {
+	binary.BigEndian.PutUint64(id[:], a.rand.Uint64()|1)
+	binary.BigEndian.PutUint64(id[8:], a.rand.Uint64())
+	return id
+}
+
+func (a *actor) lease(ctx context.Context) {
+	q := a.newRequest()
+	q.lease = true
+	acquire := a.client.AcquireLease
+	if q.try {
+		acquire = a.client.TryLease
+	}
+	var l *client.Lease
+	acquired := a.acquire(ctx, q, func(ctx context.Context, options ...client.Option) (err error) {
+		l, err = acquire(ctx, q.names[0], a.leaseTTL(), options...)
+		return err
+	})
+	if acquired {
+		a.useLease(ctx, q, l)
+	}
+}
+
+// useLease holds and renews a lease, and then ends it in one of the possible ways.
+func (a *actor) useLease(ctx context.Context, q request, l *client.Lease) {
+	c := a.claim(q, l, l.Slot())
+	a.runChildren(l.Context(), c)
+	a.keep(ctx, c)
+	handle := l
+	byReference := a.chance("by reference")
+	if byReference {
+		handle = a.client.Lease(l.Ref())
+	}
+	if a.chance("renewal") && a.renew(ctx, q, handle) {
+		a.keep(ctx, c)
+	}
+	switch {
+	case a.chance("takeover"):
+		a.takeOver(ctx, q, handle)
+	case a.chance("offer lease"):
+		a.oracle.disown(c)
+		a.offer(leaseOffer{q, l.Ref()})
+	case a.rand.IntN(8) > 0: // Otherwise the lease expires.
+		a.release(ctx, q, func(ctx context.Context) error {
+			err := handle.Release(ctx)
+			a.countIf(err == nil && byReference, "lease released by reference")
+			return err
+		})
+	}
+}
+
+func (a *actor) renew(ctx context.Context, q request, l *client.Lease) bool {
+	err := a.do(ctx, "renew", access.Hold, q.names, func(ctx context.Context) error { return l.Renew(ctx, a.leaseTTL()) })
+	a.countIf(err == nil, "lease renewed")
+	return err == nil
+}
+
+// takeOver replaces a lease with a new one. It retries once if the outcome is unknown.
+func (a *actor) takeOver(ctx context.Context, q request, old *client.Lease) {
+	q.floor = a.oracle.newestToken()
+	var next *client.Lease
+	handOn := func(ctx context.Context) (err error) {
+		next, err = old.HandOn(ctx, a.leaseTTL())
+		return err
+	}
+	err := a.do(ctx, "take over", access.Hold, q.names, handOn)
+	if e, ok := errors.AsType[*client.Error](err); ok && !e.Known {
+		err = a.do(ctx, "take over again", access.Hold, q.names, handOn)
+	}
+	if err != nil {
+		return
+	}
+	if old.Slot() >= 0 && next.Slot() != old.Slot() {
+		a.fail("slot changed", q.names[0], "the takeover of token %d changed slot %d to %d",
+			old.Token(), old.Slot(), next.Slot())
+	}
+	if len(q.names) > 1 {
+		// The slot number belongs to the lease's first name, which the reference may not be.
+		a.release(ctx, q, next.Release)
+		return
+	}
+	a.useLease(ctx, q, next)
+}
+
+// offer makes a lease available to any host. If there are too many offers, the lease expires.
+func (a *actor) offer(o leaseOffer) {
+	select {
+	case a.offers <- o:
+	default:
+	}
+}
+
+// takeOffer renews, takes over or releases a lease that another actor passed on.
+func (a *actor) takeOffer(ctx context.Context) {
+	var o leaseOffer
+	for more := true; more && (o.names == nil || !a.oracle.grantOf(o.ref.Token).ended.IsZero()); {
+		select {
+		case o = <-a.offers:
+		default:
+			more = false
+		}
+	}
+	if o.names == nil {
+		return
+	}
+	o.ref.Name, o.floor = oneOf(a.rand, o.names...), 0
+	l := a.client.Lease(o.ref)
+	switch a.rand.IntN(4) {
+	case 0:
+		a.release(ctx, o.request, l.Release)
+	case 1:
+		if a.renew(ctx, o.request, l) {
+			a.useLease(ctx, o.request, l)
+		}
+	default:
+		a.takeOver(ctx, o.request, l)
+	}
+}
+
+// leaseSeveral acquires a lease on several names and offers it. The Go client has no such call, so
+// it uses the protocol directly, as the Python client does.
+func (a *actor) leaseSeveral(ctx context.Context) {
+	q := a.newRequest()
+	q.lease = true
+	a.addNames(&q)
+	id := a.newID()
+	var token uint64
+	err := a.do(ctx, "acquire raw lease", access.Hold, q.names, func(ctx context.Context) (err error) {
+		metadata, err := (&wire.Metadata{Identity: a.host}).Encode()
+		if err != nil {
+			return err
+		}
+		token, err = a.rawAcquire(ctx, &wire.Acquire{
+			ID: 2, Names: q.names, Mode: q.mode, Limit: uint32(q.limit), Count: uint32(q.count),
+			Lease: id, LeaseTTL: a.leaseTTL(), Metadata: metadata,
+		})
+		return err
+	})
+	if err == nil {
+		a.countIf(len(q.names) > 1, "lease of several names")
+		a.offer(leaseOffer{q, client.LeaseRef{Name: q.names[0], ID: id, Token: token}})
+	}
+}
+
+// rawAcquire sends one acquisition in a new session, which is left to expire.
+func (a *actor) rawAcquire(ctx context.Context, acquire *wire.Acquire) (token uint64, err error) {
+	conn, err := a.dial(ctx, oneOf(a.rand, a.cluster.Endpoints()...))
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = conn.Close() }()
+	deadline, _ := ctx.Deadline()
+	if err := conn.SetDeadline(deadline); err != nil {
+		return 0, err
+	}
+	reader := wire.NewReader(conn, wire.FrameMax)
+	exchange := func(messages ...wire.Message) (*wire.Reply, error) {
+		var frames []byte
+		var err error
+		for _, m := range messages {
+			if frames, err = wire.Append(frames, m); err != nil {
+				return nil, errors.Join(client.ErrInvalid, err)
+			}
+		}
+		for _, err = conn.Write(frames); err == nil; {
+			var m wire.Message
+			switch m, err = reader.Read(); m := m.(type) {
+			case *wire.Reply:
+				return m, nil
+			case *wire.Failure:
+				return nil, errors.New(m.Text)
+			}
+		}
+		return nil, err
+	}
+	session := wire.ID(a.newID()).Private()
+	opened, err := exchange(&wire.Hello{
+		Magic: wire.Magic, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax, Role: wire.RoleClient,
+		Credential: a.credential(a.role),
+	}, &wire.Open{ID: 1, Session: session, TTL: time.Second})
+	if err != nil {
+		return 0, err
+	}
+	acquire.Request = wire.Request{Life: wire.Life{ID: session, Index: opened.Index}, Seq: 1}
+	reply, err := exchange(acquire)
+	if err != nil {
+		return 0, err
+	}
+	if reply.Outcome.Code != wire.Granted {
+		return 0, fmt.Errorf("not granted: %v", reply.Outcome.Code)
+	}
+	return reply.Outcome.Token, nil
+}

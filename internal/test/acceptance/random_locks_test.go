@@ -1,0 +1,238 @@
+package acceptance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/access"
+)
+
+const maxGrace = time.Second
+
+// lock acquires a session lock, uses it and unlocks it.
+func (a *actor) lock(ctx context.Context) {
+	q := a.newRequest()
+	if a.chance("several names") {
+		a.addNames(&q)
+	}
+	var l *client.Lock
+	acquired := a.acquire(ctx, q, func(ctx context.Context, options ...client.Option) (err error) {
+		switch {
+		case len(q.names) > 1 && q.try:
+			l, err = a.client.TryLockAll(ctx, q.names, options...)
+		case len(q.names) > 1:
+			l, err = a.client.LockAll(ctx, q.names, options...)
+		case q.try:
+			l, err = a.client.TryLock(ctx, q.names[0], options...)
+		default:
+			l, err = a.client.Lock(ctx, q.names[0], options...)
+		}
+		return err
+	})
+	if acquired {
+		a.useLock(ctx, q, l)
+		a.release(ctx, q, l.Unlock)
+	}
+}
+
+// useLock does what a holder can do with a lock, which may include handing it over.
+func (a *actor) useLock(ctx context.Context, q request, l *client.Lock) {
+	c := a.claim(q, l, l.Slot())
+	if a.chance("set value") {
+		_ = a.do(ctx, "set value", access.Hold, q.names, func(ctx context.Context) error {
+			return l.SetValue(ctx, fmt.Append(nil, "v", a.rand.IntN(100)))
+		})
+	}
+	a.runChildren(l.Context(), c)
+	a.keep(ctx, c)
+	if q.mode != client.ModeExclusive || c.root() != c || a.oracle.queued(l.Name()) == 0 || a.rand.IntN(3) == 0 {
+		return
+	}
+	_ = a.do(ctx, "hand over", access.Hold, q.names, func(ctx context.Context) error {
+		var successor client.Waiter // The zero Waiter selects the first in the queue.
+		if info, err := a.client.Get(ctx, l.Name()); err == nil && len(info.Waiters) > 1 {
+			successor = oneOf(a.rand, info.Waiters...)
+		}
+		return l.HandOver(ctx, successor, upTo(a.rand, 200*time.Millisecond))
+	})
+}
+
+// release ends a hold. The client must finish the release in the background if the call times out.
+func (a *actor) release(ctx context.Context, q request, f func(context.Context) error) {
+	_ = a.do(context.WithoutCancel(ctx), "release", "", q.names, f)
+}
+
+// runChildren sometimes runs concurrent acquisitions under a hold's context, to a depth of two.
+func (a *actor) runChildren(ctx context.Context, parent *claim) {
+	if parent.parent != nil && parent.parent.parent != nil || !a.chance("children") {
+		return
+	}
+	focus := oneOf(a.rand, parent.names[0], a.pickName(access.Hold))
+	var children sync.WaitGroup
+	for range 1 + a.rand.IntN(2) {
+		child := a.fork()
+		child.parent, child.focus = parent, focus
+		children.Go(func() { choose(a.swarm, child.rand, acquisitions()).value(child, ctx) })
+	}
+	children.Wait()
+}
+
+func (a *actor) lockAtLeast(ctx context.Context) {
+	q := a.newRequest()
+	q.atLeast = time.Second + upTo(a.rand, 500*time.Millisecond)
+	acquire := a.client.LockAtLeast
+	if q.try {
+		acquire = a.client.TryLockAtLeast
+	}
+	var l *client.PeriodLock
+	acquired := a.acquire(ctx, q, func(ctx context.Context, options ...client.Option) (err error) {
+		l, err = acquire(ctx, q.names[0], q.atLeast, options...)
+		return err
+	})
+	if acquired {
+		c := a.claim(q, l, -1)
+		a.runChildren(l.Context(), c)
+		a.keep(ctx, c)
+		a.release(ctx, q, l.Unlock)
+	}
+}
+
+// elect wins an election, with Campaign or with RunElection.
+func (a *actor) elect(ctx context.Context) {
+	q := a.newRequest()
+	if q.mode != client.ModeExclusive {
+		return
+	}
+	lead := func(_ context.Context, l *client.Leadership) error {
+		a.count("elected")
+		a.useLock(ctx, q, l.Lock)
+		return client.ErrStop
+	}
+	a.acquire(ctx, q, func(campaign context.Context, options ...client.Option) error {
+		if a.rand.IntN(2) == 0 {
+			options = append(options, client.YieldAfter(upTo(a.rand, 300*time.Millisecond)))
+			return a.client.RunElection(campaign, q.names[0], client.Callbacks{Lead: lead}, options...)
+		}
+		l, err := a.client.Campaign(campaign, q.names[0], []byte(q.value), options...)
+		if err == nil {
+			_ = lead(ctx, l)
+			a.release(ctx, q, l.Resign)
+		}
+		return err
+	})
+}
+
+// useSession acquires in a new session, and closes it regardless of what it holds or waits for.
+func (a *actor) useSession(ctx context.Context) {
+	child := a.fork()
+	err := a.do(ctx, "open session", "", []string{""}, func(ctx context.Context) (err error) {
+		child.session, err = a.client.NewSession(ctx, client.SessionConfig{})
+		return err
+	})
+	if err != nil {
+		return
+	}
+	var user sync.WaitGroup
+	defer user.Wait()
+	user.Go(func() { choose(a.swarm, child.rand, acquisitions()).value(child, ctx) })
+	pause(ctx, upTo(a.rand, 300*time.Millisecond))
+	_ = a.do(ctx, "close session", "", []string{""}, child.session.Close)
+}
+
+// breakHold breaks a current hold, sometimes while its holder is unreachable.
+func (a *actor) breakHold(ctx context.Context) {
+	name := a.pickName(access.Break)
+	live := a.oracle.liveGrants(name)
+	if len(live) == 0 {
+		return
+	}
+	victim := oneOf(a.rand, live...)
+	if a.chance("fault at the victim") {
+		a.disturb(ctx, a.rand, victim.host)
+	}
+	options := a.breakOptions()
+	if a.chance("HTTP break") {
+		a.httpBreak(ctx, name, victim.token, options)
+		return
+	}
+	// Break also returns nil if a retry finds the hold gone, so the oracle checks the rights.
+	_ = a.do(ctx, "break", "", []string{name}, func(ctx context.Context) error {
+		return a.client.Break(ctx, name, victim.token, options)
+	})
+}
+
+func (a *actor) breakOptions() client.BreakOptions {
+	if a.rand.IntN(2) == 0 {
+		return client.BreakOptions{Reason: a.host, Now: true}
+	}
+	return client.BreakOptions{Reason: a.host, Grace: upTo(a.rand, maxGrace)}
+}
+
+func (a *actor) setSlots(ctx context.Context) {
+	if name := a.pickName(access.Break); isSemaphore(name) {
+		_ = a.do(ctx, "set slots", access.Break, []string{name}, func(ctx context.Context) error {
+			return a.client.SetSlots(ctx, name, a.rand.IntN(6))
+		})
+	}
+}
+
+// burst requests many locks at once while an operator breaks all of them. It is expensive, so each
+// run has at most one.
+func (a *actor) burst(ctx context.Context) {
+	if a.swarm.weight("bursts") == 0 || !a.allowed(a.role, access.Hold, "a/") || a.bursts.Add(1) > 1 {
+		return
+	}
+	names := make([]string, 66+a.rand.IntN(10))
+	operator := a.fork()
+	for _, h := range a.hosts {
+		if h != a.appHost && a.allowed(h.role, access.Break, "a/") {
+			operator.appHost = h
+		}
+	}
+	if a.rand.IntN(4) > 0 {
+		a.disturb(ctx, a.rand, a.host)
+	}
+	var all sync.WaitGroup
+	defer all.Wait()
+	for i := range names {
+		names[i] = fmt.Sprintf("a/burst/%02d", i)
+		holder := a.fork()
+		all.Go(func() { holder.holdInBurst(ctx, names[i]) })
+	}
+	pause(ctx, upTo(a.rand, 50*time.Millisecond))
+	options, breaks := operator.breakOptions(), 0
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	var breakers sync.WaitGroup
+	for _, name := range names {
+		for _, g := range a.oracle.liveGrants(name) {
+			breaks++
+			breakers.Go(func() { _ = operator.client.Break(ctx, name, g.token, options) })
+		}
+	}
+	breakers.Wait()
+	a.countIf(breaks > 64 && ctx.Err() == nil, "burst of revocations")
+}
+
+func (a *actor) holdInBurst(ctx context.Context, name string) {
+	q := request{names: []string{name}, mode: client.ModeExclusive, floor: a.oracle.newestToken()}
+	limit, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	l, err := a.client.Lock(limit, name)
+	if err != nil {
+		if !errors.Is(err, context.DeadlineExceeded) {
+			a.trace("client: %s: acquire %s: error %v", a.host, name, err)
+		}
+		return
+	}
+	c := a.claim(q, l, -1)
+	pause(ctx, 100*time.Millisecond)
+	if a.oracle.grantOf(c.token).broken {
+		a.outstay(ctx, c)
+	}
+	_ = l.Unlock(limit) // It continues in the background after the limit.
+}

@@ -1,0 +1,248 @@
+package acceptance
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/access"
+	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// oracle applies the replicated log to its own lock table and compares the result with the holds
+// that clients claim. It is safe for concurrent use.
+//
+// A node may respond to a client just before it reports the entry here. Checks that need an entry
+// therefore run in audit, when all other goroutines are blocked.
+type oracle struct {
+	w *world
+
+	mu       sync.Mutex // guards the fields below
+	table    *locktable.Table
+	hashes   map[uint64][16]byte // State hash by log index.
+	position [nodeCount]uint64   // Last index applied by each node.
+	events   []logEvent
+	grants   map[uint64]*grant // By token.
+	maxSlots map[string]int    // Highest limit that each semaphore has had.
+
+	claims   []*claim // Claims that are valid or ended recently.
+	overlaps []overlap
+	omitted  []*claim // Valid claims that a read did not report.
+	minimums []*claim // Claims with a minimum hold time.
+	newest   uint64   // Highest token returned to any client.
+	watchers []*watchCheck
+}
+
+// logEvent is an event as watchers must receive it.
+type logEvent struct {
+	watchEvent
+	at time.Time // When the first node applied it.
+}
+
+// grant is a hold according to the log.
+type grant struct {
+	token     uint64
+	host      string
+	names     []string
+	mode      client.Mode
+	lease     client.LeaseID // Zero for a session lock.
+	limits    map[string]int // Slots of each name at the time of the grant.
+	clock     time.Duration  // Cluster time of the grant.
+	began     time.Time
+	ended     time.Time // Zero while it is held.
+	how       client.How
+	broken    bool // A break of either kind was applied.
+	brokenNow bool
+	handover  bool // The holder nominated a successor.
+}
+
+func newOracle(w *world) *oracle {
+	return &oracle{
+		w: w, hashes: map[uint64][16]byte{}, grants: map[uint64]*grant{}, maxSlots: map[string]int{},
+	}
+}
+
+// applied receives every entry that a node applies.
+func (o *oracle) applied(node int, e lockd.Entry) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if last := o.position[node]; last != 0 && e.Index > last+1 {
+		o.w.count("snapshot installed")
+		o.w.trace("fault: n%d skipped from index %d to %d with a snapshot", node+1, last, e.Index)
+	}
+	o.position[node] = e.Index
+	if hash, known := o.hashes[e.Index]; known {
+		if hash != e.Hash {
+			o.w.fail("divergence", "", "n%d has a different state at index %d", node+1, e.Index)
+		}
+		return
+	}
+	o.hashes[e.Index] = e.Hash
+	if err := o.apply(e); err != nil || o.table.Counter() != e.Token {
+		o.w.fail("divergence", "", "replay of index %d reached token %d, want %d: %v",
+			e.Index, o.table.Counter(), e.Token, err)
+	}
+}
+
+func (o *oracle) apply(e lockd.Entry) error {
+	if o.table == nil {
+		// The initial state is not in the log. The first entry is a leader's empty one.
+		o.table = locktable.NewTable()
+		initial := &locktable.Incarnate{Incarnation: [16]byte{1}, Seed: e.Token, Exact: true}
+		_, err := o.table.Apply(e.Index, e.Term, locktable.Encode(initial))
+		return err
+	}
+	if _, term := o.table.Index(); term != e.Term {
+		o.w.count("leader changed")
+		o.w.trace("fault: term %d starts at index %d", e.Term, e.Index)
+	}
+	if len(e.Command) == 0 {
+		return o.table.Skip(e.Index, e.Term)
+	}
+	data := slices.Clone(e.Command)
+	command, err := locktable.Decode(data)
+	if err != nil {
+		return err
+	}
+	result, err := o.table.Apply(e.Index, e.Term, data)
+	if err != nil {
+		return err
+	}
+	o.recordCommand(command, result.Reply)
+	for i := range result.Events {
+		o.recordEvent(&result.Events[i], client.Revision{Index: e.Index, Place: uint64(i + 1)})
+	}
+	return nil
+}
+
+func (o *oracle) recordCommand(command locktable.Command, reply locktable.Reply) {
+	switch c := command.(type) {
+	case *locktable.Break:
+		if g := o.grants[c.Token]; g != nil && reply.Code == locktable.OK {
+			g.broken, g.brokenNow = true, g.brokenNow || c.Now
+			// The workload puts the breaker's host in the reason.
+			o.w.trace("log: %s breaks %v token %d, now %t, grace %v", c.Reason, g.names, c.Token, c.Now, c.Grace)
+			o.w.requireRight(roleOf(c.Reason), access.Break, fmt.Sprint("break of ", g.names), g.names...)
+			o.w.countIf(c.Now, "break now")
+			o.w.countIf(!c.Now, "graceful break")
+		}
+	case *locktable.Nominate:
+		if g := o.grants[c.Token]; g != nil && reply.Code == locktable.OK {
+			g.handover = true
+		}
+	case *locktable.EndBroken:
+		o.w.countIf(reply.Code == locktable.OK, "break enforced")
+	case *locktable.Acquire:
+		if c.Priority > 0 && reply.Code == locktable.Queued {
+			o.w.countIf(reply.Ahead+1 < o.table.Queued(c.Names[0]), "priority overtakes")
+		}
+	}
+}
+
+func (o *oracle) recordEvent(e *locktable.Event, at client.Revision) {
+	kind := client.EventKind(e.Kind)
+	o.events = append(o.events, logEvent{
+		watchEvent{kind: kind.String(), name: e.Name, token: e.Token, revision: at}, time.Now(),
+	})
+	metadata, _ := wire.DecodeMetadata(e.Metadata) // Slot changes have none.
+	host := metadata.Identity
+	o.w.trace("log %d.%d: %s %v token %d, %v, %s", at.Index, at.Place, e.Name, kind, e.Token, e.Mode, host)
+	switch e.Kind {
+	case locktable.HoldBegan:
+		o.w.requireRight(roleOf(host), access.Hold, "a grant", e.Name)
+		o.recordGrant(e, host)
+	case locktable.HoldEnded:
+		o.recordEnd(e)
+	case locktable.WaitBegan:
+		o.w.requireRight(roleOf(host), access.Hold, "a wait", e.Name)
+	case locktable.WaitFailed:
+		o.w.countIf(e.Code == locktable.TimedOut, "wait timed out")
+	case locktable.ValueSet:
+		o.w.count("value")
+	case locktable.SlotsSet:
+		o.w.count("slots changed")
+	default:
+	}
+}
+
+func (o *oracle) recordGrant(e *locktable.Event, host string) {
+	g := o.grants[e.Token]
+	if g == nil {
+		g = &grant{token: e.Token, host: host, mode: e.Mode, limits: map[string]int{}, clock: e.At, began: time.Now()}
+		o.grants[e.Token] = g
+	}
+	g.names = append(slices.Clip(g.names), e.Name)
+	view, _ := o.table.Lock(e.Name, 100)
+	if i := slices.IndexFunc(view.Holders, func(h locktable.Holder) bool { return h.Token == e.Token }); i >= 0 {
+		g.lease = client.LeaseID(view.Holders[i].Lease)
+	}
+	g.limits[e.Name] = int(view.Limit)
+	o.maxSlots[e.Name] = max(o.maxSlots[e.Name], int(view.Limit))
+	if view.Last.How == client.HowHandedOn {
+		// A takeover keeps its slots even if the limit has been lowered since the original grant.
+		g.limits[e.Name] = o.maxSlots[e.Name]
+	}
+}
+
+// recordEnd notes the end of a hold. Its holder must have stopped first, except after break --now.
+func (o *oracle) recordEnd(e *locktable.Event) {
+	if view, _ := o.table.Lock(e.Name, 1); len(view.Holders) > 0 {
+		o.w.countIf(view.Holders[0].Ended == client.HowExpired, "lock-delay")
+	}
+	g := o.grants[e.Token]
+	if !g.ended.IsZero() {
+		return
+	}
+	g.ended, g.how = time.Now(), e.How
+	o.w.count("ended: " + e.How.String())
+	for _, c := range o.claims {
+		if c.token == e.Token && !g.brokenNow && c.hold.Err() == nil {
+			o.outlived(c, g, g.ended)
+		}
+	}
+}
+
+// liveGrants returns the holds of a name that have not ended, oldest first.
+func (o *oracle) liveGrants(name string) (live []grant) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	view, _ := o.table.Lock(name, 10)
+	for _, h := range view.Holders {
+		if g := o.grants[h.Token]; g != nil && g.ended.IsZero() {
+			live = append(live, *g)
+		}
+	}
+	return live
+}
+
+// queued returns the number of waiters for a name.
+func (o *oracle) queued(name string) int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.table.Queued(name)
+}
+
+// grantOf returns a copy of a grant, or the zero grant if the log has not reported it yet.
+func (o *oracle) grantOf(token uint64) grant {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return *cmp.Or(o.grants[token], &grant{})
+}
+
+// leftovers describes a lock that is still held or awaited, if there is one.
+func (o *oracle) leftovers() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, name := range o.table.Names("") {
+		if view, _ := o.table.Lock(name, 1); view.Held+view.Queue > 0 {
+			return fmt.Sprintf("%s has %d holders (newest token %d) and %d waiters after all work has ended",
+				name, view.Held, view.Newest, view.Queue)
+		}
+	}
+	return ""
+}

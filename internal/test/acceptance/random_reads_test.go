@@ -1,0 +1,196 @@
+package acceptance
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/access"
+)
+
+// readOperation reads one name, or all names if global is set.
+type readOperation struct {
+	name   string
+	global bool
+	run    func(a *actor, ctx context.Context, name string) error
+}
+
+var readOperations = []readOperation{
+	{"get", false, (*actor).get},
+	{"get", false, (*actor).get},
+	{"check tokens", false, (*actor).checkTokens},
+	{"why", false, func(a *actor, ctx context.Context, name string) error {
+		why, err := a.client.Why(ctx, name)
+		a.requireRight(a.role, access.See, "why", why.Elsewhere...)
+		a.checkVisible(why.Lock)
+		return err
+	}},
+	{"leader", false, func(a *actor, ctx context.Context, name string) error {
+		_, err := a.client.Leader(ctx, name, client.Stale())
+		return err
+	}},
+	{"history", false, func(a *actor, ctx context.Context, name string) error {
+		history, err := a.client.History(ctx, name)
+		for _, h := range history.Holds {
+			if g := a.oracle.grantOf(h.Token); g.token != 0 && !slices.Contains(g.names, name) {
+				a.fail("wrong read", name, "the history of %s has token %d of %v", name, h.Token, g.names)
+			}
+		}
+		return err
+	}},
+	{"list", false, func(a *actor, ctx context.Context, name string) error {
+		locks, err := collect(a.client.List(ctx, name[:2]))
+		for _, l := range locks {
+			a.requireRight(a.role, access.See, "list", l.Name)
+		}
+		return err
+	}},
+	{"top", true, func(a *actor, ctx context.Context, _ string) error {
+		_, err := a.client.Top(ctx, 5)
+		return err
+	}},
+	{"sessions", true, func(a *actor, ctx context.Context, _ string) error {
+		sessions, err := collect(a.client.Sessions(ctx))
+		if len(sessions) > 0 {
+			_, err = a.client.SessionInfo(ctx, oneOf(a.rand, sessions...).ID)
+		}
+		return err
+	}},
+	{"unknown session", true, func(a *actor, ctx context.Context, _ string) error {
+		info, err := a.client.SessionInfo(ctx, a.newID())
+		if err == nil {
+			a.fail("wrong read", "", "a random session ID returned %v", info.ID)
+		}
+		return err
+	}},
+}
+
+func collect[T any](results iter.Seq2[T, error]) (values []T, err error) {
+	for value, err := range results {
+		if err != nil {
+			return values, err
+		}
+		values = append(values, value)
+	}
+	return values, nil
+}
+
+func (a *actor) read(ctx context.Context) {
+	op, name := oneOf(a.rand, readOperations...), oneOf(a.rand, a.names...)
+	if op.global {
+		name = ""
+	}
+	_ = a.do(ctx, op.name, access.See, []string{name}, func(ctx context.Context) error { return op.run(a, ctx, name) })
+	if a.rand.IntN(8) == 0 {
+		_ = a.do(ctx, "status", "", []string{""}, func(ctx context.Context) error {
+			_, err := a.client.Status(ctx, oneOf(a.rand, a.cluster.Endpoints()...))
+			return err
+		})
+	}
+}
+
+// readWindow brackets a linearizable read of a name. Its result must include every hold that
+// lasted for the whole read, and no hold that had ended before the read.
+type readWindow struct {
+	oracle *oracle
+	start  time.Time
+	before []*claim
+}
+
+func (o *oracle) startRead(name string) readWindow {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return readWindow{o, time.Now(), o.validClaims(name)}
+}
+
+// check verifies the tokens that a completed read reported as held.
+func (r readWindow) check(action, name string, held []uint64) {
+	for _, c := range r.before {
+		// After break --now a claim is valid although the hold has ended. The read may reflect a
+		// break that the oracle has yet to receive, so that case is decided in the next audit.
+		if c.hold.Err() == nil && !slices.Contains(held, c.token) {
+			r.oracle.mu.Lock()
+			r.oracle.omitted = append(r.oracle.omitted, c)
+			r.oracle.mu.Unlock()
+		}
+	}
+	for _, token := range held {
+		if g := r.oracle.grantOf(token); !g.ended.IsZero() && g.ended.Before(r.start) {
+			r.oracle.w.fail("stale read", name, "%s of %s reports token %d, which had ended before", action, name, token)
+		}
+	}
+}
+
+// checkOmitted checks the valid claims that a read did not report. The caller holds mu.
+func (o *oracle) checkOmitted() {
+	for _, c := range o.omitted {
+		if g := o.grants[c.token]; g == nil || !g.brokenNow && !c.disowned {
+			o.w.fail("stale read", c.names[0], "a read omitted %v, which was valid before and after it", c)
+		}
+	}
+	o.omitted = nil
+}
+
+func (a *actor) get(ctx context.Context, name string) error {
+	window := a.oracle.startRead(name)
+	info, err := a.client.Get(ctx, name, client.Most(1000))
+	if err != nil {
+		return err
+	}
+	a.checkVisible(info)
+	var held []uint64
+	for _, h := range info.Holders {
+		if h.Ended == client.HowUnknown {
+			held = append(held, h.Token)
+		}
+	}
+	if len(info.Holders) == info.Held {
+		window.check("Get", name, held)
+	}
+	return nil
+}
+
+func (a *actor) checkTokens(ctx context.Context, name string) error {
+	window := a.oracle.startRead(name)
+	tokens := []uint64{max(a.oracle.newestToken(), 1)}
+	for _, c := range window.before {
+		tokens = append(tokens, c.token)
+	}
+	valid, err := a.client.ValidTokens(ctx, name, tokens)
+	if err == nil {
+		window.check("ValidTokens", name, valid)
+	}
+	return err
+}
+
+// checkVisible checks that a lock's description reveals no forbidden name or lease secret.
+func (a *actor) checkVisible(info client.LockInfo) {
+	for _, w := range info.Waiters {
+		a.requireRight(a.role, access.See, "reading a waiter", w.Names...)
+	}
+	for _, h := range info.Holders {
+		a.requireRight(a.role, access.See, "reading a holder", h.Names...)
+		if g := a.oracle.grantOf(h.Token); h.Lease != (client.LeaseID{}) && h.Lease == g.lease {
+			a.requireRight(a.role, access.Break, fmt.Sprint("reading the lease secret of ", g.names), g.names...)
+		}
+	}
+}
+
+// listLeftovers describes a lock that a client still sees as held or awaited, if there is one.
+func (h *appHost) listLeftovers(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	locks, err := collect(h.client.List(ctx, ""))
+	if err != nil {
+		return fmt.Sprint("the healed cluster does not serve reads: ", err)
+	}
+	for _, l := range locks {
+		if l.Held+l.Waiting > 0 {
+			return fmt.Sprintf("%s is listed with %d holders and %d waiters", l.Name, l.Held, l.Waiting)
+		}
+	}
+	return ""
+}

@@ -1,0 +1,169 @@
+package acceptance
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/internal/wire"
+)
+
+// traceLines is the number of trace lines printed for a failure.
+const traceLines = 60
+
+// recorder collects the trace and the failures of one run. It is safe for concurrent use.
+type recorder struct {
+	start    time.Time
+	coverage *coverage
+
+	mu       sync.Mutex // guards the fields below
+	lines    []traceLine
+	failures []failure
+}
+
+// traceLine is formatted only if it is printed, so its arguments must be immutable.
+type traceLine struct {
+	at     time.Duration
+	format string
+	args   []any
+}
+
+func (l traceLine) String() string {
+	return fmt.Sprintf("%8.3fs %s", l.at.Seconds(), fmt.Sprintf(l.format, l.args...))
+}
+
+type failure struct {
+	kind string
+	name string // The lock that selects the relevant trace lines; empty selects all.
+	line int    // Position in the trace.
+}
+
+func (r *recorder) trace(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.lines = append(r.lines, traceLine{time.Since(r.start), format, args})
+}
+
+// fail records a violation. Only the first of each kind is kept.
+func (r *recorder) fail(kind, name, format string, args ...any) {
+	if r.hasFailed(kind) {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failures = append(r.failures, failure{kind, name, len(r.lines)})
+	r.lines = append(r.lines, traceLine{time.Since(r.start), "VIOLATION (" + kind + "): " + format, args})
+}
+
+func (r *recorder) hasFailed(kind string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.ContainsFunc(r.failures, func(f failure) bool { return f.kind == kind })
+}
+
+// report prints each failure, and the faults and events of its lock that led to the first one.
+func (r *recorder) report(t *testing.T) {
+	t.Helper()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, f := range r.failures {
+		t.Error(r.lines[f.line])
+	}
+	lines, name, limit := r.lines, "", len(r.lines)
+	if os.Getenv("LOCKD_TRACE") == "" {
+		if len(r.failures) == 0 {
+			return
+		}
+		lines, name, limit = lines[:r.failures[0].line+1], r.failures[0].name, traceLines
+	}
+	var shown []string
+	for _, l := range lines {
+		if text := l.String(); strings.Contains(text, name) || strings.HasPrefix(l.format, "fault") {
+			shown = append(shown, text)
+		}
+	}
+	t.Logf("trace:\n%s", strings.Join(shown[max(len(shown)-limit, 0):], "\n"))
+}
+
+// coverage counts what took effect in a batch of seeds. It is safe for concurrent use.
+type coverage struct {
+	mu     sync.Mutex // guards counts
+	counts map[string]int
+}
+
+func (r *recorder) count(effect string) {
+	c := r.coverage
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.counts == nil {
+		c.counts = map[string]int{}
+	}
+	c.counts[effect]++
+}
+
+// countIf counts an effect if it occurred.
+func (r *recorder) countIf(occurred bool, effect string) {
+	if occurred {
+		r.count(effect)
+	}
+}
+
+// expectedEffects lists everything that a batch must exercise. The request types come from the
+// protocol's registry, so a new type fails the test until the workload sends it.
+func expectedEffects() []string {
+	effects := []string{
+		"sent " + wire.TypeKeepAlive.String(),
+		"readers together", "slot holders together", "several slots", "several names", "lease of several names",
+		"priority overtakes", "deadlock", "re-entry", "lock-delay", "value", "wait timed out", "minimum hold",
+		"lease renewed", "lease released by reference", "ended: handed on", "ended: expired", "ended: closed",
+		"successor prepared", "elected", "leader observed", "slots changed",
+		"graceful break", "break enforced", "break now", "break callback", "burst of revocations",
+		"watch event", "watch resumed", "watch resync", "HTTP watch event", "HTTP watch resumed",
+		"HTTP lease", "HTTP id repeated", "HTTP id reused", "forbidden",
+		"response lost", "leader changed", "snapshot installed",
+	}
+	for i := range 256 {
+		kind := wire.Type(i)
+		if registered := !strings.HasPrefix(kind.String(), "type 0x"); registered && isRequest(kind) {
+			effects = append(effects, "sent "+kind.String())
+		}
+	}
+	for _, f := range clientFaults {
+		effects = append(effects, "fault: "+f.name)
+	}
+	for _, f := range nodeFaults {
+		effects = append(effects, "fault: "+f.name)
+	}
+	return effects
+}
+
+func isRequest(kind wire.Type) bool { return (&wire.Unknown{Kind: kind}).IsRequest() }
+
+// check fails if an expected effect never occurred. Small batches may miss some by chance.
+func (c *coverage) check(t *testing.T, first, seeds int) {
+	t.Helper()
+	var summary strings.Builder
+	for _, effect := range slices.Sorted(maps.Keys(c.counts)) {
+		fmt.Fprintf(&summary, "\n%8d %s", c.counts[effect], effect)
+	}
+	if testing.Verbose() {
+		t.Logf("effects in %d seeds:%s", seeds, &summary)
+	}
+	if t.Failed() {
+		return
+	}
+	if includesDefault := first == 1 && seeds >= defaultSeeds; !includesDefault && seeds < coverageSeeds {
+		t.Logf("coverage is checked only for the default seeds, or for at least %d", coverageSeeds)
+		return
+	}
+	for _, effect := range expectedEffects() {
+		if c.counts[effect] == 0 {
+			t.Errorf("%q never occurred in %d seeds", effect, seeds)
+		}
+	}
+}

@@ -1,0 +1,179 @@
+package acceptance
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
+)
+
+const (
+	defaultSeeds  = 50
+	shortSeeds    = 8
+	coverageSeeds = 300 // Enough to exercise everything from any first seed.
+
+	nodeCount    = 3
+	workloadTime = 6 * time.Second  // Fake time during which operations start.
+	settleTime   = 40 * time.Second // Maximum fake time for the cluster to recover and drain.
+	auditPeriod  = 50 * time.Millisecond
+)
+
+// TestRandomWorkload runs real nodes, Go clients and HTTP callers on fake time while the network and
+// the nodes fail. It compares what the clients observe with the replicated log.
+//
+// A seed selects the mix of operations, options and faults. It does not fix the goroutine schedule,
+// so a rare failure may need several runs to recur. LOCKD_SEED is the first seed and LOCKD_SEEDS is
+// the number of seeds. The batch stops after LOCKD_FAILURES failed seeds, by default 3.
+// LOCKD_TRACE=1 prints every seed's complete trace.
+func TestRandomWorkload(t *testing.T) {
+	seeds := defaultSeeds
+	if testing.Short() {
+		seeds = shortSeeds
+	}
+	first, seeds := number(t, "LOCKD_SEED", 1), number(t, "LOCKD_SEEDS", seeds)
+	maxFailures := number(t, "LOCKD_FAILURES", 3)
+	// Each run has a small live heap and allocates quickly, so the default would collect constantly.
+	defer debug.SetGCPercent(debug.SetGCPercent(800))
+	rules := filepath.Join(t.TempDir(), "access.yaml")
+	if err := os.WriteFile(rules, accessRules(), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var total coverage
+	var failed atomic.Int32
+	t.Run("seed", func(t *testing.T) {
+		for seed := first; seed < first+seeds; seed++ {
+			t.Run(fmt.Sprint(seed), func(t *testing.T) {
+				t.Parallel()
+				if int(failed.Load()) >= maxFailures {
+					t.Skip("enough seeds have failed")
+				}
+				t.Cleanup(func() {
+					if t.Failed() {
+						failed.Add(1)
+						t.Logf("replay: make soak SUITE=random SEED=%d SEEDS=1", seed)
+					}
+				})
+				synctest.Test(t, func(t *testing.T) { newWorld(t, swarm(seed), rules, &total).run(t) })
+			})
+		}
+	})
+	total.check(t, first, seeds)
+}
+
+// world is one run: a cluster, its clients and the state of the checks.
+type world struct {
+	*recorder
+	swarm   swarm
+	cluster *testcluster.Cluster
+	secured bool // Access rules are in effect.
+	names   []string
+	hosts   []*appHost
+	oracle  *oracle
+
+	lastFailing int // The node that is out of the cluster when the workload ends.
+
+	offers     chan leaseOffer // Leases that their holders have passed on by reference.
+	bursts     atomic.Int32    // Number of bursts started.
+	background sync.WaitGroup  // Goroutines that end client network faults.
+}
+
+func newWorld(t *testing.T, s swarm, rules string, total *coverage) *world {
+	t.Helper()
+	r := s.stream("world")
+	w := &world{
+		recorder: &recorder{start: time.Now(), coverage: total}, swarm: s, secured: r.IntN(3) > 0,
+		names: s.lockNames(), offers: make(chan leaseOffer, 4), lastFailing: r.IntN(nodeCount),
+	}
+	w.oracle = newOracle(w)
+	t.Cleanup(func() { w.report(t) })
+	retention := oneOf(r, 4, 4, 32, 0)
+	options := []func(int, *lockd.Config){testcluster.BubbleHTTP, func(i int, c *lockd.Config) {
+		c.Heartbeat, c.DrainTimeout, c.LogRetention = 200*time.Millisecond, 3*time.Second, retention
+		c.Applied = func(e lockd.Entry) { w.oracle.applied(i, e) }
+	}}
+	if w.secured {
+		options = append(options, testcluster.BubbleAccess(t, rules))
+	}
+	w.cluster = testcluster.StartBubble(t, nodeCount, options...)
+	for i := range 3 + r.IntN(2) {
+		role := oneOf(r, roles...)
+		if i == 0 {
+			role = adminRole
+		}
+		w.hosts = append(w.hosts, w.newHost(t, fmt.Sprint(role.name, i), role, anyNode))
+	}
+	return w
+}
+
+// run executes the workload, ends all faults and checks the final state.
+func (w *world) run(t *testing.T) {
+	t.Helper()
+	var observers, workers sync.WaitGroup
+	defer observers.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	observers.Go(func() {
+		for pause(ctx, auditPeriod) {
+			synctest.Wait()
+			w.oracle.audit()
+		}
+	})
+	watchers := w.startWatchers(ctx, t, &observers)
+
+	end := time.Now().Add(workloadTime)
+	for _, h := range w.hosts {
+		for i := range 2 {
+			a := &actor{world: w, appHost: h, rand: w.swarm.stream(fmt.Sprint(h.host, "/", i))}
+			workers.Go(func() { a.work(ctx, end) })
+		}
+	}
+	recoverLast := w.injectFaults(ctx, end)
+	workers.Wait()
+	w.background.Wait()
+
+	// One node may stay away until the log is idle. No later entry can then hide a stale watch.
+	w.eventually(ctx, "leftover", w.oracle.leftovers)
+	pause(ctx, time.Second)
+	recoverLast()
+	w.eventually(ctx, "leftover", w.oracle.leftovers)
+	for _, watcher := range watchers {
+		w.eventually(ctx, "watch behind", watcher.behind)
+	}
+	w.eventually(ctx, "leftover", func() string { return w.hosts[0].listLeftovers(ctx) })
+	w.oracle.checkMinimumHolds()
+}
+
+// eventually fails the run unless problem returns the empty string within settleTime.
+func (w *world) eventually(ctx context.Context, kind string, problem func() string) {
+	for deadline := time.Now().Add(settleTime); ; pause(ctx, 2*auditPeriod) {
+		text := problem()
+		if text == "" || w.hasFailed(kind) {
+			return
+		}
+		if time.Now().After(deadline) {
+			w.fail(kind, "", "%s", text)
+			return
+		}
+	}
+}
+
+// pause waits for d of fake time. It returns false if ctx ends first.
+func pause(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,175 @@
+package acceptance
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/access"
+)
+
+// startWatchers starts watchers that run until ctx ends. Two run on hosts of the workload.
+// A third can reach only the node that fails last.
+func (w *world) startWatchers(ctx context.Context, t *testing.T, running *sync.WaitGroup) (checks []*watchCheck) {
+	t.Helper()
+	r := w.swarm.stream("watchers")
+	hosts := []*appHost{
+		oneOf(r, w.hosts...), oneOf(r, w.hosts...), w.newHost(t, adminRole.name+"-watch", adminRole, w.lastFailing),
+	}
+	for i, h := range hosts {
+		a := &actor{world: w, appHost: h, rand: w.swarm.stream(fmt.Sprint("watcher ", i))}
+		c := &watchCheck{oracle: w.oracle, label: fmt.Sprint("watcher ", i, " on ", h.host), name: a.pickName(access.Watch)}
+		follow := oneOf(r, a.watch, a.watchHTTP, a.observe)
+		if r.IntN(2) == 0 {
+			follow = oneOf(r, a.watch, a.watch, a.watchHTTP)
+			c.name, c.prefix = c.name[:oneOf(r, 0, 2, 2)], true
+		}
+		c.current = r.IntN(2) == 0
+		delay := upTo(r, 2*time.Second)
+		running.Go(func() {
+			if pause(ctx, delay) {
+				follow(ctx, c)
+			}
+		})
+		checks = append(checks, c)
+	}
+	w.oracle.mu.Lock()
+	defer w.oracle.mu.Unlock()
+	w.oracle.watchers = checks
+	return checks
+}
+
+// watchFailed checks the error that ended a watch. Only the access rules may end one early.
+func (a *actor) watchFailed(ctx context.Context, c *watchCheck, err error) {
+	forbidden := errors.Is(err, client.ErrForbidden) && !a.allowed(a.role, access.Watch, c.name)
+	if ctx.Err() == nil && !forbidden {
+		a.fail("watch error", "", "%s ended: %v", c.label, err)
+	}
+}
+
+// watch follows a Go watch. It sometimes stops and resumes after the last revision.
+func (a *actor) watch(ctx context.Context, c *watchCheck) {
+	common := []client.WatchOption{client.OnBegun(func() {
+		a.requireRight(a.role, access.Watch, "watch", c.name)
+		c.begin()
+	})}
+	if c.prefix {
+		common = append(common, client.Prefix())
+	}
+	options := common
+	if c.current {
+		options = append(options, client.Current())
+	}
+	for syncing := false; ; pause(ctx, upTo(a.rand, 500*time.Millisecond)) {
+		for e, err := range a.client.Watch(ctx, c.name, options...) {
+			if err != nil {
+				a.watchFailed(ctx, c, err)
+				return
+			}
+			a.count("watch event")
+			c.receive(watchEvent{e.Kind.String(), e.Name, e.Token, e.Revision, e.Current})
+			a.countIf(e.Kind == client.EventResync && e.Reason != "", "watch resync")
+			syncing = e.Kind == client.EventResync || syncing && e.Kind != client.EventCurrent
+			if !syncing && a.rand.IntN(20) == 0 && a.chance("resume watch") {
+				a.count("watch resumed")
+				options = append(common[:len(common):len(common)], client.After(e.Revision))
+				break
+			}
+		}
+	}
+}
+
+// observe follows an election.
+func (a *actor) observe(ctx context.Context, c *watchCheck) {
+	for leader, err := range a.client.Observe(ctx, c.name) {
+		if err != nil {
+			a.watchFailed(ctx, c, err)
+			return
+		}
+		a.requireRight(a.role, access.Watch, "observe", c.name)
+		a.countIf(leader.Token != 0, "leader observed")
+		a.trace("%s: leader of %s is token %d", c.label, c.name, leader.Token)
+		c.observed(leader.Token)
+	}
+}
+
+// watchHTTP follows the event stream as a standard EventSource does.
+func (a *actor) watchHTTP(ctx context.Context, c *watchCheck) {
+	query := url.Values{"name": {c.name}}
+	if c.prefix {
+		query = url.Values{"prefix": {c.name}}
+	}
+	if c.current {
+		query.Set("current", "true")
+	}
+	for lastID := ""; ctx.Err() == nil; pause(ctx, upTo(a.rand, 500*time.Millisecond)) {
+		header := http.Header{}
+		if lastID != "" {
+			header.Set("Last-Event-ID", lastID)
+		}
+		resp, err := a.send(ctx, http.MethodGet, "/v1/watch?"+query.Encode(), nil, header)
+		if errors.Is(err, client.ErrForbidden) || errors.Is(err, client.ErrInvalid) {
+			a.watchFailed(ctx, c, err)
+			return
+		}
+		if err == nil {
+			a.requireRight(a.role, access.Watch, "HTTP watch", c.name)
+			a.countIf(lastID != "", "HTTP watch resumed")
+			a.trace("%s connects with Last-Event-ID %q", c.label, lastID)
+			lastID = a.readStream(bufio.NewReader(resp.Body), c, lastID)
+			_ = resp.Body.Close()
+		}
+	}
+}
+
+// readStream reads server-sent events until the stream fails or the actor drops it at random. It
+// returns the last event ID.
+func (a *actor) readStream(stream *bufio.Reader, c *watchCheck, lastID string) string {
+	fields := map[string]string{}
+	for {
+		line, err := stream.ReadString('\n')
+		if err != nil {
+			return lastID
+		}
+		if line != "\n" {
+			field, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), ":")
+			fields[field] = strings.TrimPrefix(value, " ")
+			continue
+		}
+		c.begin()
+		if id, ok := fields["id"]; ok {
+			lastID = id
+		}
+		if fields["data"] != "" && fields["event"] == "" {
+			a.receiveJSON(c, fields["data"])
+		}
+		clear(fields)
+		if a.rand.IntN(10) == 0 && a.chance("drop event stream") {
+			return lastID
+		}
+	}
+}
+
+func (a *actor) receiveJSON(c *watchCheck, data string) {
+	var e struct {
+		Event, Name, Revision string
+		Token                 uint64
+		Current               bool
+	}
+	err := json.Unmarshal([]byte(data), &e)
+	revision, parseErr := client.ParseRevision(e.Revision)
+	if err = errors.Join(err, parseErr); err != nil {
+		a.fail("watch error", "", "%s received %s: %v", c.label, data, err)
+	}
+	a.count("HTTP watch event")
+	c.receive(watchEvent{e.Event, e.Name, e.Token, revision, e.Current})
+}
