@@ -38,8 +38,8 @@ export function health(cluster) {
 	const wrong = findings(cluster);
 	const bad = wrong.some((f) => f.bad);
 	return [
-		h('h1', { tabindex: -1, class: bad ? 'bad' : wrong.length ? 'warn' : 'well' }, bad ? 'Something is wrong' : wrong.length ? 'It works, with a warning' : cluster.restricted ? 'The cluster has a leader' : 'All is well'),
-		cluster.restricted && h('p', { class: 'lead' }, 'Node health needs the admin right.'),
+		h('h1', { tabindex: -1, class: bad ? 'bad' : wrong.length ? 'warn' : 'well' }, bad ? 'Something is wrong' : wrong.length ? 'It works, with a warning' : 'All is well'),
+		cluster.restricted && h('p', { class: 'lead' }, 'This checks only for a leader. Node health needs the admin right.'),
 		known && h('p', { class: 'lead' }, known.voters === 1 ? 'One node, on its own.'
 			: `${number(known.healthy_voters)} of ${number(known.voters)} voters are well; ${known.margin < 0 ? 'too few to decide anything.' : `${known.margin ? `${number(known.margin)} more` : 'no other'} may fail.`}`),
 		wrong.length > 0 && h('ul', { class: 'findings' }, wrong.map((f) => h('li', { class: f.bad ? 'bad' : 'warn' }, user(f.found), h('p', {}, f.remedy)))),

@@ -47,6 +47,8 @@ func TestSignIn(t *testing.T) {
 	p.await(`document.activeElement.id === 'credential' && document.activeElement.value === ''`)
 	p.press("on call" + kb.Enter)
 	p.awaitText("h1", "All is well")
+	p.awaitText("p.lead", "Node health needs the admin right.")
+	p.awaitText("section[aria-labelledby=nodes] tbody", "leader")
 	p.goTo("/lock/jobs%2Fnightly", "jobs/nightly")
 	p.await(`document.querySelector('td button')`)
 	p.goTo("/lock/deploy", "deploy")
