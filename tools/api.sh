@@ -1,31 +1,52 @@
 #!/usr/bin/env bash
-# Compares the exported API of every package that programs may import with that of a released commit, and fails on a break.
-# Commands, flags, variables and exit codes are checked by TestReleased of cmd/lockd, HTTP routes by TestHTTPPaths of internal/admin.
+# Usage: tools/api.sh [COMMIT...]
+#
+# Compares the exported API of every importable package with that of each commit, and fails on an
+# incompatible change. The default is every release in internal/test/releases/releases.txt.
+# TestReleasedCLI in internal/test/rolling checks the command line, and TestHTTPPaths in
+# internal/admin checks the HTTP routes.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-released=$1
+commits=${*:-$(awk '/^[^#]/ { print $2 }' internal/test/releases/releases.txt)}
+[ -n "$commits" ] || { echo "releases.txt lists no release"; exit 1; }
 apidiff=$PWD/bin/apidiff
 module=$(go list -m)
-old=$(mktemp -d)
-trap 'rm -rf "$old"' EXIT
-git archive "$released" | tar -x -C "$old"
+tmp=$(mktemp -d)
+trap 'rm -rf "$tmp"' EXIT
+status=0
 
-packages=$(cd "$old" && go list -f '{{if ne .Name "main"}}{{.ImportPath}}{{end}}' ./client/... ./lockd/... ./membership/... ./raft/... ./session/... | grep -v /internal/)
-breaks=0
-for package in $packages; do
-	dir=.${package#"$module"}
-	! git diff --quiet "$released" -- "$dir" || continue
-	(cd "$old" && "$apidiff" -w "$old/api" "$package")
-	found=$("$apidiff" -incompatible "$old/api" "$package")
-	# A type that has become an alias of one below internal/ is compared with that one: apidiff takes the two for different types.
+# in_old runs a command in the source tree $old. With -trimpath, the build cache does not depend on
+# the name of that temporary directory.
+in_old() { (cd "$old" && CGO_ENABLED=0 GOFLAGS="$(go env GOFLAGS) -trimpath" "$@"); }
+
+# incompatible prints the incompatible changes of package $1 since the source tree $old.
+incompatible() {
+	local found aliases internal names
+	in_old "$apidiff" -w "$old/api" "$1"
+	found=$("$apidiff" -incompatible "$old/api" "$1")
+	# apidiff reports a type that became an alias of an internal type as changed. Compare such a type
+	# with the internal one instead.
 	aliases=$(sed -nE "s|^- (\w+): changed from \1 to ($module/internal/\w+)\.\1$|\2 \1|p" <<<"$found")
 	for internal in $(cut -d' ' -f1 <<<"$aliases" | sort -u); do
 		names=$(sed -n "s|^$internal ||p" <<<"$aliases" | paste -sd'|')
 		found+=$'\n'$("$apidiff" -incompatible "$old/api" "$internal" | grep -E "^- ($names)[.:]" || true)
 	done
-	found=$(sed -E "s|$module/internal/\w+\.||g" <<<"$found" | grep -vE ' changed from (.*) to \1$' |
-		grep -vxFf <(grep -v '^#' tools/api-accepted.txt) | grep . || true)
-	[ -z "$found" ] || { printf '%s\n%s\n' "$package" "$found"; breaks=1; }
+	sed -E "s|$module/internal/\w+\.||g" <<<"$found" | grep -vE ' changed from (.*) to \1$' |
+		grep -vxFf <(grep -v '^#' tools/api-accepted.txt) | grep . || true
+}
+
+for commit in $commits; do
+	old=$(mktemp -d "$tmp/XXXXXX")
+	git archive "$commit" | tar -x -C "$old"
+	packages=$(in_old go list -f '{{if ne .Name "main"}}{{.ImportPath}}{{end}}' \
+		./client/... ./lockd/... ./membership/... ./raft/... ./session/... | grep -v /internal/)
+	for package in $packages; do
+		! git diff --quiet "$commit" -- ".${package#"$module"}" || continue
+		incompatible "$package" >"$tmp/found"
+		[ -s "$tmp/found" ] || continue
+		echo "$package is incompatible with $commit; keep the old names and mark them deprecated:"
+		cat "$tmp/found"
+		status=1
+	done
 done
-[ "$breaks" = 0 ] || echo "programs written against $released do not compile any more: keep the old names, deprecated"
-exit "$breaks"
+exit "$status"
