@@ -5,10 +5,12 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"crypto/sha256"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,23 +21,50 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/checkpoint"
+	"github.com/lockd/lockd/internal/test/releases"
 	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// oldDirs holds a data directory of each release, NAME.tar.gz, and beside it, NAME.json, what is in it. CONTRIBUTING.md says how the
-// next one is added.
+// oldDirs contains NAME.tar.gz, a data directory, and NAME.json, its expected contents, for each
+// release. CONTRIBUTING.md describes how to add one.
 const oldDirs = "testdata/datadirs"
 
 const oldGossipKey = "bG9ja2QgdGVzdCBrZXksIDMyIGJ5dGVzIGxvbmcuLi4="
 
-// kept is what a data directory holds.
+const oldCredential = "credential of the data directory test"
+
+// kept describes the contents of a data directory.
 type kept struct {
 	Cluster  string
-	Node     string // id of the peer
+	Node     string // peer ID
 	Locks    []client.LockInfo
 	Leases   []client.LeaseRef
 	Sessions []client.SessionID
-	Newest   uint64 // token
+	Newest   uint64 // highest token
+
+	// The remaining fields are empty for releases before cluster version 4.
+	Accounts  map[string]client.Quota // usage by identity
+	Scenarios []string                // name prefixes that were passed to fillQueues
+}
+
+// withAccessRules returns c with access rules, under which the node charges sessions, holds and
+// waits to the account of oldCredential.
+func withAccessRules(t *testing.T, c lockd.Config) lockd.Config {
+	t.Helper()
+	rules := fmt.Sprintf(`identities:
+  billing:
+    credentials: [sha256:%x]
+    may: [{ hold: "", break: "" }]
+    at_most: { holds: 1000, waits: 100, sessions: 100 }
+`, sha256.Sum256([]byte(oldCredential)))
+	c.CheckNode = func(tls.ConnectionState) error { return errors.New("this cluster has only one node") }
+	c.AccessFile = filepath.Join(t.TempDir(), "access.yaml")
+	if err := os.WriteFile(c.AccessFile, []byte(rules), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return c
 }
 
 func oldConfig(dir string) lockd.Config {
@@ -76,7 +105,7 @@ func runNode(t *testing.T, c lockd.Config) (server *lockd.Server, endpoint strin
 	}
 }
 
-// look returns what a cluster holds, but for what changes with time.
+// look returns the state of a cluster, without the values that change over time.
 func look(t *testing.T, server *lockd.Server, c *client.Client, names []string) (k kept) {
 	t.Helper()
 	s, err := server.Status(t.Context())
@@ -91,7 +120,11 @@ func look(t *testing.T, server *lockd.Server, c *client.Client, names []string) 
 		}
 		info.Index, info.Age = 0, 0
 		for i := range info.Holders {
-			info.Holders[i].Since, info.Holders[i].Left = 0, 0
+			h := &info.Holders[i]
+			h.Since, h.Left = 0, 0
+			if h.Broken != nil { // keep the remaining grace period, rounded to hours
+				h.Broken.Until = time.Unix(0, 0).UTC().Add(time.Until(h.Broken.Until).Round(time.Hour))
+			}
 		}
 		for i := range info.Waiters {
 			info.Waiters[i].Since, info.Waiters[i].Left = 0, 0
@@ -106,17 +139,36 @@ func look(t *testing.T, server *lockd.Server, c *client.Client, names []string) 
 		k.Sessions = append(k.Sessions, info.ID)
 	}
 	slices.SortFunc(k.Sessions, func(a, b client.SessionID) int { return bytes.Compare(a[:], b[:]) })
+	k.Accounts = accounts(t, c, server.Addresses().Client)
 	return k
 }
 
-// TestOldDataDirectories opens the data directories of all releases: every lock, lease and session is there, with its token, and works.
-func TestOldDataDirectories(t *testing.T) {
-	archives, err := filepath.Glob(filepath.Join(oldDirs, "*.tar.gz"))
-	if err != nil || len(archives) == 0 {
-		t.Fatalf("no data directory in %s: %v", oldDirs, err)
+// accounts returns the replicated usage of each identity that has any.
+func accounts(t *testing.T, c *client.Client, endpoint string) map[string]client.Quota {
+	t.Helper()
+	status, err := c.Status(t.Context(), endpoint)
+	if err != nil {
+		t.Fatal(err)
 	}
-	for _, archive := range archives {
-		t.Run(filepath.Base(archive), func(t *testing.T) {
+	var all map[string]client.Quota
+	for _, id := range status.Usage.Identities {
+		if id.Has.Sessions+id.Has.Holds == 0 {
+			continue
+		}
+		if all == nil {
+			all = map[string]client.Quota{}
+		}
+		all[id.Name] = client.Quota{Sessions: id.Has.Sessions, Holds: id.Has.Holds, Waits: id.Has.Waits}
+	}
+	return all
+}
+
+// TestOldDataDirectories opens the data directory of each release and verifies that every lock,
+// lease and session is unchanged and usable.
+func TestOldDataDirectories(t *testing.T) {
+	for _, release := range releases.All(t) {
+		t.Run(release.Version, func(t *testing.T) {
+			archive := filepath.Join(oldDirs, release.DataDir+".tar.gz")
 			var want kept
 			b, err := os.ReadFile(strings.TrimSuffix(archive, ".tar.gz") + ".json")
 			if err == nil {
@@ -127,7 +179,8 @@ func TestOldDataDirectories(t *testing.T) {
 			}
 			dir := filepath.Join(t.TempDir(), "data")
 			unpack(t, archive, dir)
-			for range 2 { // as it was written, and as this build has left it
+			checkSnapshot(t, dir, release.ClusterVersion)
+			for range 2 { // as the release wrote it, and as this build left it
 				openOld(t, dir, want)
 			}
 			dir = filepath.Join(t.TempDir(), "data")
@@ -136,7 +189,7 @@ func TestOldDataDirectories(t *testing.T) {
 			if err != nil || len(tables) == 0 {
 				t.Fatalf("the tables of the checkpoint: %v, %v", tables, err)
 			}
-			for _, path := range tables { // the copy and the log bring all
+			for _, path := range tables { // the node must recover from the snapshot and the log
 				if err := os.Remove(path); err != nil {
 					t.Fatal(err)
 				}
@@ -146,11 +199,95 @@ func TestOldDataDirectories(t *testing.T) {
 	}
 }
 
+// recordFormats lists the records that a stored snapshot must contain, by the cluster version that
+// introduced them. Each is the first byte of the key followed by the format number.
+var recordFormats = map[uint64][]string{
+	1: {"s1", "h1", "w1", "l1"},
+	2: {"h2"},
+	3: {"h3", "w2", "l3", "l4", "e1"},
+	4: {"s2", "h4"},
+}
+
+// checkSnapshot verifies that the snapshot in dir contains the record formats of a cluster version,
+// and that decoding and encoding it preserves every byte, including fields that no query returns.
+func checkSnapshot(t *testing.T, dir string, version uint64) {
+	t.Helper()
+	b, err := os.ReadFile(filepath.Join(dir, "state", "kept.snapshot"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var loader *locktable.Loader
+	stored, formats := map[string]string{}, map[string]bool{}
+	head, err := checkpoint.ReadStream(bytes.NewReader(b), func(h checkpoint.Head) (err error) {
+		loader, err = locktable.NewLoader(uint64(h.Index), uint64(h.Term), h.Meta)
+		return err
+	}, func(r checkpoint.Record) error {
+		stored[string(r.Key)] = string(r.Value)
+		formats[fmt.Sprintf("%c%d", r.Key[0], r.Value[0])] = true
+		return loader.Add(locktable.Record{Key: r.Key, Value: r.Value})
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	table, err := loader.Done(head.Hash, head.Count)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if table.Version() != version {
+		t.Errorf("cluster version = %d, want %d", table.Version(), version)
+	}
+	for v := range version {
+		for _, format := range recordFormats[v+1] {
+			if !formats[format] {
+				t.Errorf("the snapshot has no record of format %s", format)
+			}
+		}
+	}
+	encoded := map[string]string{}
+	for _, r := range table.All().Records {
+		encoded[string(r.Key)] = string(r.Value)
+	}
+	if diff := cmp.Diff(stored, encoded); diff != "" {
+		t.Errorf("records differ (-stored +encoded):\n%s", diff)
+	}
+	if version >= locktable.VersionSteering {
+		checkHandover(t, table, "checkpoint/handover")
+	}
+}
+
+// checkHandover releases a stored hold and verifies that its nominee is granted the lock. It works
+// on the table because no client has the stored session.
+func checkHandover(t *testing.T, table *locktable.Table, name string) {
+	t.Helper()
+	before, _ := table.Lock(name, 1)
+	if len(before.Holders) != 1 {
+		t.Fatalf("%s has holders %+v, want one", name, before.Holders)
+	}
+	const seq = 1000 // above every stored request
+	h := before.Holders[0]
+	request := locktable.Request{Session: h.Session, Seq: seq, Acked: seq - 1}
+	entry := locktable.Encode(&locktable.Release{Request: request, Name: name, Token: h.Token})
+	locktable.SetStamp(entry, table.Clock())
+	index, term := table.Index()
+	if _, err := table.Apply(index+1, term, entry); err != nil {
+		t.Fatal(err)
+	}
+	if after, _ := table.Lock(name, 1); len(after.Holders) != 1 || string(after.Holders[0].Value) != "nominee" {
+		t.Errorf("%s has holders %+v after the release, want the nominee", name, after.Holders)
+	}
+}
+
+// openOld starts a node on dir and compares its state with want.
 func openOld(t *testing.T, dir string, want kept) {
 	t.Helper()
-	server, endpoint, crash, _ := runNode(t, oldConfig(dir))
+	config, clientConfig := oldConfig(dir), client.Config{}
+	if want.Accounts != nil {
+		config, clientConfig.Credential = withAccessRules(t, config), []byte(oldCredential)
+	}
+	server, endpoint, crash, _ := runNode(t, config)
 	defer crash()
-	c, err := client.New(client.Config{Endpoints: []string{endpoint}})
+	clientConfig.Endpoints = []string{endpoint}
+	c, err := client.New(clientConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -159,9 +296,9 @@ func openOld(t *testing.T, dir string, want kept) {
 		names = append(names, l.Name)
 	}
 	got := look(t, server, c, names)
-	got.Leases = want.Leases
+	got.Leases, got.Scenarios = want.Leases, want.Scenarios
 	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("what is there is not what was kept (-kept +there):\n%s", diff)
+		t.Errorf("state differs (-stored +opened):\n%s", diff)
 	}
 	for _, l := range want.Locks {
 		for _, h := range l.Holders {
@@ -185,160 +322,28 @@ func openOld(t *testing.T, dir string, want kept) {
 	if lock.Token() <= want.Newest {
 		t.Errorf("token %d is not above %d, which was granted before", lock.Token(), want.Newest)
 	}
+	for _, prefix := range want.Scenarios {
+		checkParent(t, c, prefix)
+	}
 	if err := c.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestWriteDataDirectory writes a data directory by this build, for LOCKD_WRITE_DATADIR=NAME. It never writes over one.
-func TestWriteDataDirectory(t *testing.T) {
-	name := os.Getenv("LOCKD_WRITE_DATADIR")
-	if name == "" {
-		t.Skip("it writes testdata: LOCKD_WRITE_DATADIR=NAME")
-	}
-	dir := filepath.Join(t.TempDir(), "data")
-	begin := func(identity string) (server *lockd.Server, c *client.Client, crash, stop func()) {
-		server, endpoint, crash, stop := runNode(t, oldConfig(dir))
-		c, err := client.New(client.Config{Endpoints: []string{endpoint}, TTL: 10 * time.Minute, Identity: identity})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { // when the node is down: it must not release anything
-			ended, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
-			cancel()
-			_ = c.Close(ended)
-		})
-		return server, c, crash, stop
-	}
-	_, c, _, stop := begin("first")
-	k := fill(t, c)
-	stop() // so that all is in the checkpoint
-	if err := os.Remove(filepath.Join(dir, "state", "kept.snapshot")); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		t.Fatal(err)
-	}
-	server, c, crash, _ := begin("third")
-	awaitKept(t, dir) // with all of it
-	if _, err := c.Lock(t.Context(), "late", client.Value([]byte("after the snapshot"))); err != nil {
-		t.Fatal(err)
-	}
-	names := []string{"exclusive", "shared", "slots", "several/a", "several/b", "queue", "election", "lease", "lease/shared", "late"}
-	now := look(t, server, c, names)
-	now.Leases = k.Leases
-	crash()
-	b, err := json.MarshalIndent(now, "", "  ")
+// checkParent verifies the stored parent of a wait, which only deadlock detection reveals. A child
+// of "parent" waits for "blocker", so the reverse wait closes a cycle.
+func checkParent(t *testing.T, c *client.Client, prefix string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	blocker, err := c.Get(ctx, prefix+"blocker")
 	if err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(oldDirs, name)
-	writeNew(t, path+".json", append(b, '\n'))
-	writeNew(t, path+".tar.gz", pack(t, dir))
-}
-
-// fill takes holds of all kinds, and leaves a queue behind.
-func fill(t *testing.T, c *client.Client) (k kept) {
-	t.Helper()
-	ctx := t.Context()
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+	_, err = c.Lock(ctx, prefix+"parent", client.Under(blocker.Newest))
+	if _, ok := errors.AsType[*client.DeadlockError](err); !ok {
+		t.Errorf("lock %sparent: %v, want a deadlock", prefix, err)
 	}
-	for name, with := range map[string][]client.Option{
-		"exclusive": {client.Value([]byte("a value"))}, "shared": {client.Shared()}, "slots": {client.Slots(3)}, "queue": nil,
-	} {
-		_, err := c.Lock(ctx, name, with...)
-		must(err)
-	}
-	_, err := c.LockAll(ctx, []string{"several/a", "several/b"})
-	must(err)
-	_, err = c.Campaign(ctx, "election", []byte("the leader"))
-	must(err)
-	released, err := c.Lock(ctx, "released") // its token is in no record any more
-	must(err)
-	must(released.Unlock(ctx))
-	for name, with := range map[string][]client.Option{"lease": nil, "lease/shared": {client.Shared()}} {
-		lease, err := c.AcquireLease(ctx, name, 30*24*time.Hour, with...)
-		must(err)
-		k.Leases = append(k.Leases, lease.Ref())
-	}
-	second, err := c.NewSession(ctx, client.SessionConfig{TTL: 10 * time.Minute, Identity: "second"})
-	must(err)
-	queued := make(chan struct{})
-	go func() {
-		_, _ = c.Lock(context.WithoutCancel(ctx), "queue", client.InSession(second), client.OnQueued(func(client.Queued) { close(queued) }))
-	}()
-	<-queued
-	return k
-}
-
-// awaitKept waits until the node has kept a copy of its checkpoint.
-func awaitKept(t *testing.T, dir string) {
-	t.Helper()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		if _, err := os.Stat(filepath.Join(dir, "state", "kept.snapshot")); err == nil {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-t.Context().Done():
-			t.Fatal("no copy was kept")
-		}
-	}
-}
-
-func writeNew(t *testing.T, path string, b []byte) {
-	t.Helper()
-	const most = 200 << 10
-	if len(b) > most {
-		t.Fatalf("%s would have %d bytes, more than %d", path, len(b), most)
-	}
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := f.Write(b); err != nil {
-		t.Fatal(err)
-	}
-	if err := f.Close(); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func pack(t *testing.T, dir string) []byte {
-	t.Helper()
-	var b bytes.Buffer
-	z, err := gzip.NewWriterLevel(&b, gzip.BestCompression)
-	if err != nil {
-		t.Fatal(err)
-	}
-	w := tar.NewWriter(z)
-	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || path == dir {
-			return err
-		}
-		name, err := filepath.Rel(dir, path)
-		if err != nil {
-			return err
-		}
-		if d.IsDir() {
-			return w.WriteHeader(&tar.Header{Name: name + "/", Mode: 0o700, Typeflag: tar.TypeDir})
-		}
-		text, err := os.ReadFile(path)
-		if err == nil {
-			err = w.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(text)), Typeflag: tar.TypeReg})
-		}
-		if err == nil {
-			_, err = w.Write(text)
-		}
-		return err
-	})
-	if err := errors.Join(err, w.Close(), z.Close()); err != nil {
-		t.Fatal(err)
-	}
-	return b.Bytes()
 }
 
 func unpack(t *testing.T, archive, dir string) {
