@@ -46,6 +46,7 @@ class Session:
         self.id = self.seq = 0
         self.answer: tuple[int, list[Any]] | None = None
         self.sent: dict[int, int] = {}
+        self.held: set[int] = set()
         self.revoked: set[int] = set()
         host, port = node.rsplit(":", 1)
         self.link = socket.create_connection((host, int(port)), ttl)
@@ -65,15 +66,18 @@ class Session:
         outcome = self._ask(ACQUIRE, self._request(), [name], 1, 0, wait, 0, False, 0, NO_ID, 0, None, None)[3]
         if outcome[0] != GRANTED:
             raise Refused(outcome[0])
+        self.held.add(outcome[1])
         return int(outcome[1])
 
     def holds(self, token: int) -> bool:
-        return now() < self.until and token not in self.revoked
+        return now() < self.until and token in self.held and token not in self.revoked
 
     def release(self, name: str, token: int) -> None:
+        self.held.discard(token)
         self._ask(RELEASE, self._request(), name, token)
 
     def close(self) -> None:
+        self.held.clear()
         with contextlib.suppress(Lost):  # SessionEnded may come before the answer
             self._ask(CLOSE, self.life)
         self.until = 0

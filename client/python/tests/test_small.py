@@ -20,6 +20,7 @@ class SmallTest(ClientTest):
         waiter = ThreadPoolExecutor().submit(second.acquire, self.name)
         until(lambda: waiters(self.name))
         first.release(self.name, token)
+        self.assertFalse(first.holds(token))
         self.assertTrue(second.holds(waiter.result()))
         second.close()
         self.assertFalse(second.holds(waiter.result()))
