@@ -10,8 +10,8 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// TestGraceContinuesAcrossLeaders restarts the leader twice during a grace period. The hold must end
-// near the end of the grace, and only after the holder has given it up.
+// TestGraceContinuesAcrossLeaders restarts the leader twice during a grace period. The hold must
+// end near the end of the grace, and only after the holder has given it up.
 func TestGraceContinuesAcrossLeaders(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		const grace = 2 * time.Minute

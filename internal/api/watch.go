@@ -54,7 +54,7 @@ func (a *API) watch(q *request) (*answer, error) {
 	}
 	defer a.watches.leave(q.gateway)
 	ctx, cancel := context.WithCancel(q.traced)
-	events := make(chan told)
+	events := make(chan watchItem)
 	go func() {
 		defer close(events)
 		q.follow(ctx, name, options, events)
@@ -77,8 +77,8 @@ func (a *API) watch(q *request) (*answer, error) {
 }
 
 // follow sends the start revision of a watch to events, and then everything that the watch yields.
-func (q *request) follow(ctx context.Context, name string, options []client.WatchOption, events chan<- told) {
-	tell := func(t told) (taken bool) {
+func (q *request) follow(ctx context.Context, name string, options []client.WatchOption, events chan<- watchItem) {
+	send := func(t watchItem) (taken bool) {
 		select {
 		case events <- t:
 			return true
@@ -87,24 +87,24 @@ func (q *request) follow(ctx context.Context, name string, options []client.Watc
 		}
 	}
 	options = append(options, client.OnStartRevision(func(r client.Revision) {
-		tell(told{event: client.Event{Revision: r}})
+		send(watchItem{event: client.Event{Revision: r}})
 	}))
 	for e, err := range q.gateway.Watch(ctx, name, options...) {
-		if !tell(told{e, err}) {
+		if !send(watchItem{e, err}) {
 			return
 		}
 	}
 }
 
-// told is an event or an error of a watch. The first event contains only the start revision.
-type told struct {
+// watchItem is an event or an error of a watch. The first event contains only the start revision.
+type watchItem struct {
 	event client.Event
 	err   error
 }
 
-// stream writes events until the watch ends or the caller disconnects. The first block has an ID and
-// no data: it dispatches no event, but lets an EventSource resume before it has received one.
-func (q *request) stream(ctx context.Context, start client.Revision, events <-chan told) {
+// stream writes events until the watch ends or the caller disconnects. The first block has an ID
+// and no data: it dispatches no event, but lets an EventSource resume before it has received one.
+func (q *request) stream(ctx context.Context, start client.Revision, events <-chan watchItem) {
 	control := http.NewResponseController(q.w)
 	send := func(format string, args ...any) bool {
 		_ = control.SetWriteDeadline(time.Now().Add(answerMost))

@@ -123,7 +123,8 @@ func TestEventSourceResumesAtEveryByte(t *testing.T) {
 					}
 					source.read(t, resumed[source.lastID])
 					if !slices.Equal(source.events, expected) || source.lastID == "" {
-						t.Fatalf("cut after %q:\ngot %q with ID %q, want %q", stream[:cut], source.events, source.lastID, expected)
+						t.Fatalf("cut after %q:\ngot %q with ID %q, want %q",
+							stream[:cut], source.events, source.lastID, expected)
 					}
 				}
 			})

@@ -181,9 +181,9 @@ func (s *Server) Applied(a replica.Applied) {
 }
 
 // Installed reports that a snapshot has replaced the state. The events in between are lost, so
-// watchers receive a resync and the lock history starts again. Clients with a session or a lease are
-// disconnected; they reconnect and retry their pending requests. That is simpler than deriving the
-// events from a comparison of the two states.
+// watchers receive a resync and the lock history starts again. Clients with a session or a lease
+// are disconnected; they reconnect and retry their pending requests. That is simpler than deriving
+// the events from a comparison of the two states.
 func (s *Server) Installed() {
 	s.eachClient(func(c *client) {
 		if s.subscriptions.names(c) {

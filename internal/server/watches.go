@@ -14,7 +14,7 @@ import (
 // matter to others how many there are.
 type watches struct {
 	most   int // watchers
-	room   int // bytes that one of them is told at a time: so much memory a slow one takes
+	room   int // bytes sent to a watcher at a time, which limits the memory of a slow one
 	atOnce int // locks whose state is read in one go
 	log    *eventLog
 	view   func(func(t *locktable.Table)) // lets look at the state, which no entry changes meanwhile
@@ -62,7 +62,7 @@ func (w *watches) reset(index uint64) {
 }
 
 // begin returns the watcher for a request and the revision after which its events start. No event
-// wakes the watcher before the first call of tell.
+// wakes the watcher before its first read.
 func (w *watches) begin(ask *wire.Watch, incarnation wire.ID) (*watcher, revision) {
 	one := &watcher{pattern: pattern{ask.Name, ask.Prefix}}
 	one.due.Store(1)

@@ -10,9 +10,10 @@ import (
 // definition of a deadlock and for the search of earlier versions.
 //
 // The search does not depend on the length of a queue. A waiter for one slot or one lock depends
-// only on nodes that the conflicting waiters behind it depend on too, so the search skips it. It also
-// skips holds without children, which can always be released. Any part of the dependency graph
-// contains only real deadlocks, so the search starts with the smallest part and widens it as needed.
+// only on nodes that the conflicting waiters behind it depend on too, so the search skips it. It
+// also skips holds without children, which can always be released. Any part of the dependency graph
+// contains only real deadlocks, so the search starts with the smallest part and widens it as
+// needed.
 //
 // All work counts toward Cost.Steps. A search that exceeds its budget reports no deadlock.
 
@@ -181,8 +182,8 @@ func (s *cycleSearch) followWait(from int, w *wait) {
 	}
 }
 
-// followReader reaches the exclusive holder of l and the last writer ahead of w. That writer depends
-// on all earlier ones.
+// followReader reaches the exclusive holder of l and the last writer ahead of w. That writer
+// depends on all earlier ones.
 func (s *cycleSearch) followReader(w *wait, l *lock, reach func(node)) {
 	if l.shared == nil {
 		reach(node{hold: l.sole})

@@ -73,8 +73,8 @@ func TestDeadlockIsFoundBehindAnyQueue(t *testing.T) {
 	}
 }
 
-// TestOldVersionsKeepTheirDeadlockSearch checks results that nodes of release 0.2.0 must agree with:
-// the search counts no steps, and it misses a deadlock on slots behind a long queue.
+// TestOldVersionsKeepTheirDeadlockSearch checks results that nodes of release 0.2.0 must agree
+// with: the search counts no steps, and it misses a deadlock on slots behind a long queue.
 func TestOldVersionsKeepTheirDeadlockSearch(t *testing.T) {
 	slot := slotsOn(1, 1, "a")
 	for _, version := range []uint64{locktable.VersionSteering, locktable.VersionAccounts} {
@@ -95,10 +95,18 @@ func TestDeadlockThroughOtherWaiters(t *testing.T) {
 		request locktable.Acquire
 		want    locktable.Code
 	}{
-		"reader behind a writer": {sharedOn("a"), requests{exclusiveOn("a")}, sharedOn("a"), locktable.Deadlock},
-		"several names":          {exclusiveOn("a"), requests{exclusiveOn("a", "c")}, exclusiveOn("c"), locktable.Deadlock},
-		"behind a wide waiter":   {slotsOn(2, 1, "a"), requests{slotsOn(2, 2, "a")}, slotsOn(2, 1, "a"), locktable.Deadlock},
-		"a slot becomes free":    {slotsOn(2, 1, "a"), requests{slotsOn(2, 1, "a")}, slotsOn(2, 1, "a"), locktable.Queued},
+		"reader behind a writer": {
+			sharedOn("a"), requests{exclusiveOn("a")}, sharedOn("a"), locktable.Deadlock,
+		},
+		"several names": {
+			exclusiveOn("a"), requests{exclusiveOn("a", "c")}, exclusiveOn("c"), locktable.Deadlock,
+		},
+		"behind a wide waiter": {
+			slotsOn(2, 1, "a"), requests{slotsOn(2, 2, "a")}, slotsOn(2, 1, "a"), locktable.Deadlock,
+		},
+		"a slot becomes free": {
+			slotsOn(2, 1, "a"), requests{slotsOn(2, 1, "a")}, slotsOn(2, 1, "a"), locktable.Queued,
+		},
 	} {
 		for _, version := range []uint64{locktable.VersionAccounts, locktable.VersionMax} {
 			t.Run(fmt.Sprint(name, "/", version), func(t *testing.T) {

@@ -9,12 +9,13 @@ import (
 // This file detects requests that would wait forever.
 //
 // A request depends on the conflicting holders of its locks and on the conflicting waiters ahead of
-// it. A hold depends on its children: the holds and waits that name it as their parent. A request is
-// deadlocked if its dependencies lead back to it. With slots a cycle is not sufficient, because any
-// holder that can proceed may free a slot, so the search also determines which nodes are stuck.
+// it. A hold depends on its children: the holds and waits that name it as their parent. A request
+// is deadlocked if its dependencies lead back to it. With slots a cycle is not sufficient, because
+// any holder that can proceed may free a slot, so the search also determines which nodes are stuck.
 //
 // The search in this file serves cluster versions 3 and 4 and must keep their results. It does not
-// add to Cost.Steps, which would change what else an entry has room for. Later versions use cycle.go.
+// add to Cost.Steps, which would change what else an entry has room for. Later versions use
+// cycle.go.
 
 // edgesMax limits the dependencies that a search follows. Beyond it, the request is queued.
 const edgesMax = 10_000
@@ -71,7 +72,8 @@ func (t *Table) overtakes(priority uint8) bool {
 	})
 }
 
-// parentUncontended is nobodyWaitsFor with the limit and the step accounting of the cluster version.
+// parentUncontended is nobodyWaitsFor with the limit and the step accounting of the cluster
+// version.
 func (t *Table) parentUncontended(c *client, parent uint64) bool {
 	if t.version < VersionMinHold {
 		uncontended, _ := t.nobodyWaitsFor(c, parent, EntryRecordsMax)
@@ -195,8 +197,8 @@ func (d *deadlocks) follow(from int, w *wait) {
 	}
 }
 
-// blockers iterates over the holds and waits that block w at one of its locks, with their widths. It
-// does not visit the readers ahead of a reader, because edgesMax would not limit that work.
+// blockers iterates over the holds and waits that block w at one of its locks, with their widths.
+// It does not visit the readers ahead of a reader, because edgesMax would not limit that work.
 func (d *deadlocks) blockers(w *wait, l *lock) func(yield func(node, int) bool) {
 	return func(yield func(node, int) bool) {
 		excludes := func(mode Mode) bool { return w.mode != Shared || mode == Exclusive }

@@ -2,8 +2,8 @@ package locktable
 
 import "github.com/lockd/lockd/session"
 
-// IsBreak reports whether data is an encoded [Break]. It reads only the header and does not allocate,
-// so the leader can call it for every proposal.
+// IsBreak reports whether data is an encoded [Break]. It reads only the header and does not
+// allocate, so the leader can call it for every proposal.
 func IsBreak(data []byte) bool {
 	if len(data) < bodyAt {
 		return false
