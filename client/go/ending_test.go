@@ -125,6 +125,24 @@ func TestLeaseEndsBeforeItIsGivenUp(t *testing.T) {
 	}
 }
 
+func TestLeaseStaysEndedWhileAHandOnIsUnresolved(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, w *world) {
+		c, p := w.proxied("a")
+		old := got[*client.Lease](t)(c.AcquireLease(t.Context(), "x", time.Hour))
+		p.drop(wire.TypeReply)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := old.HandOn(ctx, time.Minute); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("HandOn without a response: %v", err)
+		}
+		if c.Lease(old.Ref()).Err() == nil || old.Err() == nil {
+			t.Error("a handle to the old lease is valid")
+		}
+		p.set(func() { p.down = nil })
+		must(t, got[*client.Lease](t)(old.HandOn(t.Context(), time.Minute)).Err())
+	})
+}
+
 func TestHandOnThatIsNotSentKeepsTheLease(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		lease := got[*client.Lease](t)(w.client("a").AcquireLease(t.Context(), "x", time.Hour))

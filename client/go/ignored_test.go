@@ -67,7 +67,7 @@ func TestOptionsThatALegacyNodeIgnoresAreRejected(t *testing.T) {
 		for what, err := range map[string]error{
 			"granted lock":  errOf(c.Lock(ctx, "free", client.Priority(1))),
 			"granted lease": errOf(c.AcquireLease(ctx, "free", time.Hour, client.Priority(1))),
-			"queued lock":   errOf(c.Lock(ctx, "busy", client.Slots(2), client.SlotCount(2), client.MaxWait(time.Minute))),
+			"queued lock":   errOf(c.Lock(ctx, "busy", client.Slots(2), client.SlotCount(2))),
 		} {
 			if !errors.Is(err, client.ErrUnsupported) {
 				t.Errorf("%s: got %v, want ErrUnsupported", what, err)

@@ -32,17 +32,17 @@ func (r LeaseRef) String() string {
 	return r.ID.String() + "." + strconv.FormatUint(r.Token, 10) + "." + r.Name
 }
 
-// ParseLeaseRef reads what LeaseRef.String wrote.
+// ParseLeaseRef parses the output of LeaseRef.String. Its errors omit s, which contains a secret.
 func ParseLeaseRef(s string) (LeaseRef, error) {
 	id, rest, _ := strings.Cut(s, ".")
 	number, name, ok := strings.Cut(rest, ".")
 	raw, err := hex.DecodeString(id)
 	if !ok || err != nil || len(raw) != len(LeaseID{}) || name == "" {
-		return LeaseRef{}, fmt.Errorf("%w: %q is no lease reference (ID.TOKEN.NAME): take the one that came with the lease", ErrInvalid, s)
+		return LeaseRef{}, fmt.Errorf("%w: a lease reference is ID.TOKEN.NAME, as returned with the lease", ErrInvalid)
 	}
 	token, err := strconv.ParseUint(number, 10, 64)
 	if err != nil {
-		return LeaseRef{}, fmt.Errorf("%w: %q, the token of the lease reference %q, is no number", ErrInvalid, number, s)
+		return LeaseRef{}, fmt.Errorf("%w: the token in the lease reference is not a number", ErrInvalid)
 	}
 	return LeaseRef{Name: name, ID: LeaseID(raw), Token: token}, nil
 }
@@ -59,15 +59,16 @@ type Lease struct {
 	ctx      *checked
 	cancel   context.CancelCauseFunc
 
-	mu      sync.Mutex    // guards all below
-	until   time.Duration // of its validity, by the clock's real time; 0: not known
-	look    time.Duration // how often the end is looked at: the host may sleep, and its timers with it
-	watched bool          // somebody has ctx, and may wait for its end
-	timer   *time.Timer   // for the end of ctx, if it is watched
-	ended   bool
-	ceiling time.Duration                                 // renewals do not extend until beyond it; 0 means no limit
-	onBreak func(cause *BrokenError, grace time.Duration) // nil unless the lease backs a Lock
-	next    LeaseID                                       // that HandOn has asked for, without an answer; else zero
+	mu        sync.Mutex    // guards all below
+	until     time.Duration // of its validity, by the clock's real time; 0: not known
+	look      time.Duration // how often the end is looked at: the host may sleep, and its timers with it
+	watched   bool          // somebody has ctx, and may wait for its end
+	timer     *time.Timer   // for the end of ctx, if it is watched
+	ended     bool
+	handingOn bool                                          // a HandOn may still take effect
+	ceiling   time.Duration                                 // renewals do not extend until beyond it; 0 means no limit
+	onBreak   func(cause *BrokenError, grace time.Duration) // nil unless the lease backs a Lock
+	next      LeaseID                                       // that HandOn has asked for, without an answer; else zero
 }
 
 // The names of lease operations in errors.
@@ -132,8 +133,8 @@ func (c *Client) requestLease(ctx context.Context, d *demand, ttl time.Duration)
 }
 
 // leftBehind looks for a lease that was requested in a lost session. If there is one, it sets the
-// token in ref and returns the floor and slot. It first waits until the cluster has ended the session,
-// because no grant can follow after that.
+// token in ref and returns the floor and slot. It first waits until the cluster has ended the
+// session, because no grant can follow after that.
 func (c *Client) leftBehind(ctx context.Context, life SessionID, ref *LeaseRef) (out wire.Outcome, err error) {
 	for attempt := 0; ; attempt++ {
 		if _, err := c.SessionInfo(ctx, life); errors.Is(err, ErrNotFound) {
@@ -143,7 +144,8 @@ func (c *Client) leftBehind(ctx context.Context, life SessionID, ref *LeaseRef) 
 		}
 		pause(ctx, attempt, retryPause, retryPauseMax)
 	}
-	info, err := c.Get(ctx, ref.Name, Most(wire.MostMax))
+	// Older nodes ignore the lease ID and return all holders.
+	info, err := c.Get(ctx, ref.Name, Most(wire.MostMax), func(r *reading) { r.lease = ref.ID })
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return out, err
 	}
@@ -460,12 +462,14 @@ func (l *Lease) HandOn(ctx context.Context, ttl time.Duration) (*Lease, error) {
 			}
 		},
 	})
+	l.mu.Lock()
+	if l.handingOn = err != nil && (l.handingOn || !asError(err).Known); err == nil {
+		l.next = LeaseID{}
+	}
+	l.mu.Unlock()
 	if err != nil {
 		return nil, err
 	}
-	l.mu.Lock()
-	l.next = LeaseID{}
-	l.mu.Unlock()
 	out, err := outcomeOf(m, opHandOn, l.ref.Name)
 	if err != nil {
 		return nil, err

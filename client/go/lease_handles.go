@@ -2,6 +2,7 @@ package client
 
 import (
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 	"weak"
@@ -25,7 +26,7 @@ type leaseKey struct {
 
 func (r LeaseRef) key() leaseKey { return leaseKey{r.ID, r.Token} }
 
-// add registers a new handle. It ends the handle if the lease is being released.
+// add registers a new handle. It ends the handle if the lease is being released or handed on.
 func (h *leaseHandles) add(l *Lease) {
 	p, token := weak.Make(l), l.ref.Token
 	runtime.AddCleanup(l, func(p weak.Pointer[Lease]) { h.remove(token, p) }, p)
@@ -39,7 +40,12 @@ func (h *leaseHandles) add(l *Lease) {
 	h.byToken[token][p] = struct{}{}
 	releasing := h.releasing[l.ref.key()] > 0
 	h.mu.Unlock()
-	if releasing {
+	handingOn := func(other *Lease) bool {
+		other.mu.Lock()
+		defer other.mu.Unlock()
+		return other.handingOn && other.ref.ID == l.ref.ID
+	}
+	if releasing || slices.ContainsFunc(h.withToken(token), handingOn) {
 		l.over(ErrReleased)
 	}
 }

@@ -109,8 +109,8 @@ func (h *leasedLock) unlock(q *call) {
 	}
 }
 
-// giveUp makes the lease end with the minimum hold time, or at once if that is over or the hold is
-// being broken.
+// giveUp makes the lease end with the minimum hold time, or at once if that has passed or the
+// hold is being broken.
 func (h *leasedLock) giveUp(ctx context.Context) error {
 	left := h.free - h.lease.c.clock.real()
 	switch {

@@ -40,8 +40,8 @@ func (c *Client) acquire(ctx context.Context, d *demand) result {
 	return c.acquireAs(ctx, d, d.session.owners.Add(1))
 }
 
-// reenter handles a request for a name that its ancestor holds. It reports false if the cluster
-// ended the ancestor's hold before it applied the request.
+// reenter handles a request for a name that its ancestor holds. It reports false if the ancestor's
+// hold has ended in the cluster and another caller has the lock by now.
 func (c *Client) reenter(ctx context.Context, d *demand, ancestor *Lock) (r result, ok bool) {
 	reject := func(code wire.Code, err error) (result, bool) {
 		return result{err: &Error{Code: uint16(code), Op: d.op, Name: d.ask.Names[0], Known: true, Err: err}}, true
@@ -55,8 +55,8 @@ func (c *Client) reenter(ctx context.Context, d *demand, ancestor *Lock) (r resu
 	try := *d
 	try.ask.Wait = 0 // re-entry never waits
 	r = c.acquireAs(ctx, &try, ancestor.owner)
-	if r.lock != nil && r.lock.token != ancestor.token {
-		r.lock.unlock() // a sibling with the same owner may have entered this new hold too
+	if r.outcome.Code == wire.Reentered && r.lock.token != ancestor.token {
+		r.lock.unlock() // this is the new hold of a sibling that used the same owner
 		return result{}, false
 	}
 	return r, !errors.Is(r.err, ErrNotAcquired) && !errors.Is(r.err, ErrAlreadyHeld)

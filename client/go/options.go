@@ -135,6 +135,7 @@ func (s *steering) or() *steering { return cmp.Or(s, &noSteering) }
 type reading struct {
 	stale bool
 	most  int
+	lease LeaseID // if not zero, Get returns only this lease among the holders
 
 	selects      bool // of a list: by the fields below
 	holder, host string

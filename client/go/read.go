@@ -95,7 +95,7 @@ func (c *Client) ValidTokens(ctx context.Context, name string, tokens []uint64) 
 func (c *Client) Get(ctx context.Context, name string, opts ...ReadOption) (LockInfo, error) {
 	o, trace := readingOf(opts), traceOf(ctx)
 	m, err := c.ask(ctx, &query{op: opGet, name: name, request: func(id uint64) wire.Message {
-		return &wire.Get{ID: id, Trace: trace, Stale: o.stale, Name: name, Most: uint64(o.most)}
+		return &wire.Get{ID: id, Trace: trace, Stale: o.stale, Name: name, Most: uint64(o.most), Lease: wire.ID(o.lease)}
 	}})
 	if err != nil {
 		return LockInfo{}, err
