@@ -58,6 +58,7 @@ func (t *Table) grant(c *client, owner uint64, mode Mode, locks []*lock, x *extr
 		t.count(x.account, 0, 1, 0)
 		r.Deadline = addUntil(t.clock, x.ttl)
 		t.alarmHold(h, r.Deadline)
+		t.noteTakeover(h)
 	} else {
 		c.Held.chain(h)
 		t.countOf(c, 1, 0)
@@ -210,6 +211,7 @@ func (t *Table) leaveToNobody(h *hold, how How, until time.Duration) {
 // uncount lets a lease count no more: for its account, and for its session, if that is still there.
 func (t *Table) uncount(h *hold) {
 	x := h.extra
+	delete(t.takenOver, x.takenFrom)
 	t.count(x.account, 0, -1, 0)
 	x.account = nil
 	if x.acquirer != 0 {

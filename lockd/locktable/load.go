@@ -368,6 +368,7 @@ func (l *Loader) placeHold(loaded loadedHold) error {
 		t.noteBroken(h)
 	} else {
 		t.alarmHold(h, h.extra.until)
+		t.noteTakeover(h)
 		if c := t.sessions.At(h.extra.acquirer); c != nil {
 			c.Held.leases++
 		}

@@ -251,22 +251,21 @@ func (t *Table) takeLease(q *TakeLease) Reply {
 	return r
 }
 
-// takenBefore answers a repeat of a hand-on that was done.
+// noteTakeover indexes a lease that resulted from a takeover, for takenBefore.
+func (t *Table) noteTakeover(h *hold) {
+	if from := h.extra.takenFrom; from != 0 {
+		t.takenOver[from] = h
+	}
+}
+
+// takenBefore returns the reply to a retry of a takeover that succeeded, and Gone otherwise.
 func (t *Table) takenBefore(q *TakeLease) Reply {
 	l := t.locks[q.Name]
 	if l == nil {
 		return Reply{Code: Gone}
 	}
-	of := func(h *hold) bool {
-		x := h.more()
-		return x.takenFrom == q.Token && x.lease == q.NewID && t.valid(h)
-	}
-	h := l.sole
-	if l.shared != nil {
-		for h = l.shared.holders.after(q.Token); h != nil && !of(h); h = l.shared.holders.after(h.token) {
-		}
-	}
-	if h == nil || !of(h) {
+	h := t.takenOver[q.Token]
+	if h == nil || l.holder(h.token) != h || h.extra.lease != q.NewID || !t.valid(h) {
 		return Reply{Code: Gone}
 	}
 	return Reply{

@@ -26,6 +26,7 @@ type Table struct {
 	tombstones  tombstones
 	broken      map[uint64]*hold // holds of sessions that wait for their EndBroken, by token
 	revocations line[revocation] // by index
+	takenOver   map[uint64]*hold // leases by the token that they were taken over from
 	children    children
 	accounts    map[string]*account
 	size        int // see Size
@@ -79,6 +80,7 @@ func NewTable() *Table {
 		version:    VersionFirst,
 		sessions:   session.NewTable[holdings](),
 		locks:      make(map[string]*lock),
+		takenOver:  make(map[uint64]*hold),
 		children:   make(children),
 		accounts:   make(map[string]*account),
 		tombstones: tombstones{byName: make(map[string]*tombstone)},
