@@ -32,6 +32,7 @@ func FuzzStream(f *testing.F) {
 		f.Add(b)
 	}
 	f.Add(all)
+	f.Add(frame(f, &wire.Acquire{Names: []string{"a"}, MinHold: 1}))
 	f.Fuzz(func(t *testing.T, stream []byte) {
 		var messages []wire.Message
 		used := allocated(func() { messages = readAll(t, stream) })

@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
@@ -54,6 +55,25 @@ func TestGoldenBytes(t *testing.T) {
 		}
 	}
 }
+
+// TestMinHoldHasItsOwnFrameType pins the frame that nodes without minimum hold times reject.
+func TestMinHoldHasItsOwnFrameType(t *testing.T) {
+	want := &wire.Acquire{ID: 7, Names: []string{"a"}, Mode: wire.Exclusive, MinHold: time.Second}
+	raw := frame(t, want)
+	if got := hex.EncodeToString(raw); got != minHoldFrame {
+		t.Errorf("got frame %s, want %s", got, minHoldFrame)
+	}
+	got, err := wire.Decode(wire.Type(raw[4]), raw[5:])
+	if err != nil {
+		t.Fatal(err)
+	}
+	if diff := same(want, got); diff != "" || got.Type() != wire.TypeAcquire {
+		t.Errorf("decoded as %v (-want +got):\n%s", got.Type(), diff)
+	}
+}
+
+const minHoldFrame = "000000441ddc001207c09492c41000000000000000000000000000000000000000c091a16101000000c200" +
+	"c4100000000000000000000000000000000000c0c0000000ce3b9aca00"
 
 // TestExamplesOfAll wants an example of every type there is, and of every type once.
 func TestExamplesOfAll(t *testing.T) {

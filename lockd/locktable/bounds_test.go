@@ -202,7 +202,7 @@ func TestLeasesCountForTheirSession(t *testing.T) {
 	}
 	count := func(want int) {
 		t.Helper()
-		if got := r.table.Leases(life); got != want {
+		if got := r.table.LeaseCount(life); got != want {
 			t.Fatalf("after entry %d %d leases count, not %d", r.index, got, want)
 		}
 	}

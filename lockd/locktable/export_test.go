@@ -2,8 +2,8 @@ package locktable
 
 import "github.com/lockd/lockd/session"
 
-// Leases returns how many leases count for a session, and CountLeases lets so many more count, as if they had been acquired.
-func (t *Table) Leases(life session.Life) int         { return t.sessions.Find(life).Held.leases }
+// LeaseCount returns how many leases count for a session. CountLeases adds n to that number.
+func (t *Table) LeaseCount(life session.Life) int     { return t.sessions.Find(life).Held.leases }
 func (t *Table) CountLeases(life session.Life, n int) { t.sessions.Find(life).Held.leases += n }
 
 // Forgotten returns a waiter that every one of its locks admits, and that none of them has left to be looked at: nobody would ever grant it.

@@ -154,6 +154,14 @@ func stateOfEverything(t testing.TB) locktable.Changes {
 	}
 	r.apply(&locktable.Break{Name: "plain", Token: 1, By: "ops", Grace: time.Hour})
 	r.apply(&locktable.SetSlots{Name: "slots", Limit: 8})
+	for _, name := range []string{"minimum", "minimum", "retained", "revoked"} {
+		q = r.request(u)
+		r.apply(&locktable.Acquire{
+			Request: q, Names: []string{name}, Mode: locktable.Exclusive, Owner: q.Seq, Wait: time.Hour, MinHold: time.Hour,
+		})
+	}
+	r.apply(&locktable.Release{Request: r.request(u), Name: "retained", Token: r.table.Counter() - 1})
+	r.apply(&locktable.Break{Name: "revoked", Token: r.table.Counter(), Now: true})
 	d := r.open()
 	q = r.request(d)
 	r.apply(&locktable.Acquire{Request: q, Names: []string{"nobody's"}, Mode: locktable.Exclusive, Delay: time.Minute})

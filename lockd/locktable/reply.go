@@ -62,7 +62,7 @@ type Reply struct {
 	Code     Code
 	Index    uint64        // the entry at which it took effect; for a repeat, that of the first. For Open: the life's index
 	Token    uint64        // of the hold
-	Floor    uint64        // no hold of the name with a lower token was left; a gate refuses whatever is below it
+	Floor    uint64        // a gate rejects lower tokens; for several names the highest floor, from cluster version 5 on
 	Deadline time.Duration // of a lease, in cluster time
 	Slot     uint32        // Granted: number of its slot, from 1; of several the lowest, of several names that of the first. 0: it has none, or an older release granted it
 	Ahead    int           // Queued: waiters before this one, in the longest of its queues; of a lock of slots, how many slots they want. Held: waiters of the first name
