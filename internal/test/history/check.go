@@ -127,6 +127,7 @@ func Check(h *History, audits []*Audit, o Options) (*Verdict, error) {
 		w.answers()
 		w.granted(h.Operations)
 		w.sessions()
+		w.revocations()
 		w.realTime()
 		w.expiry(o)
 		w.partitions(h, audits, o)
@@ -137,7 +138,7 @@ func Check(h *History, audits []*Audit, o Options) (*Verdict, error) {
 	order(t, r)
 	validity(h, t, o.Skewed, r)
 	fencing(h.Operations, o.Unfenced, r)
-	if err := search(h, o, r); err != nil {
+	if err := search(h, t.withMinimum(), o, r); err != nil {
 		return nil, err
 	}
 	enough(o, r)

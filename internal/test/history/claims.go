@@ -180,7 +180,7 @@ func (w *witness) granted(operations []Operation) {
 			}
 		case Release:
 			g, ok := w.grants[o.Token]
-			if !ok || w.model.Hold(o.Token) != nil && !g.entered {
+			if !ok || w.model.Hold(o.Token) != nil && !g.entered && !w.model.Retained(o.Token) {
 				w.r.add("lost", fmt.Sprintf("token %d was released, and by the log it was not", o.Token), o)
 			}
 		}

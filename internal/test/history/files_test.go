@@ -286,7 +286,7 @@ func TestPicture(t *testing.T) {
 		{Process: "a", ID: 3, Kind: Release, Keys: []string{"x"}, Token: 1, Call: 5, Return: 6, Outcome: OK},
 	}}
 	r := &report{kept: map[string]int{}}
-	if err := search(h, Options{Dir: dir}, r); err != nil {
+	if err := search(h, nil, Options{Dir: dir}, r); err != nil {
 		t.Fatal(err)
 	}
 	page, err := os.ReadFile(filepath.Join(dir, "search-1.html"))

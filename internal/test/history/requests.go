@@ -19,6 +19,7 @@ type traffic struct {
 	renewals map[session.Life][]renewal
 	ends     []told // of sessions
 	spans    map[session.ID]time.Duration
+	revoked  map[uint64]int64 // by token: when the end of a session hold was first received
 }
 
 // identity tells commands apart; repeats of one have the same. Commands of sessions have a number, the others what they say.
@@ -84,6 +85,7 @@ type exchange struct {
 // gather puts the frames together, which are in the order of time.
 func gather(frames []Frame) *traffic {
 	t := &traffic{known: map[identity]*request{}, renewals: map[session.Life][]renewal{}, spans: map[session.ID]time.Duration{}}
+	t.revoked = map[uint64]int64{}
 	open := map[exchange]*request{}
 	reads := map[exchange]*reading{}
 	for i := range frames {
@@ -147,6 +149,10 @@ func (t *traffic) answered(f *Frame, open map[exchange]*request, reads map[excha
 		t.read(f, m.ID, m.Index, reads)
 	case *wire.TokensReply:
 		t.read(f, m.ID, m.Index, reads)
+	case *wire.Revoked:
+		if _, again := t.revoked[m.Token]; !again && !m.Pending {
+			t.revoked[m.Token] = f.At
+		}
 	case *wire.SessionEnded:
 		t.ends = append(t.ends, told{f.Process, f.At, life(m.Life), m.How, m.Index})
 	case *wire.KeepAliveAnswer:
@@ -166,6 +172,21 @@ func (t *traffic) read(f *Frame, id, index uint64, reads map[exchange]*reading) 
 		t.reads = append(t.reads, q)
 		delete(reads, exchange{f.Process, f.Conn, id})
 	}
+}
+
+// withMinimum returns the tokens that were granted with a minimum hold time.
+func (t *traffic) withMinimum() map[uint64]bool {
+	tokens := map[uint64]bool{}
+	for _, q := range t.commands {
+		if m, ok := q.message.(*wire.Acquire); ok && m.MinHold > 0 {
+			for _, a := range q.answers {
+				if a.outcome.Code == wire.Granted || a.outcome.Code == wire.Reentered {
+					tokens[a.outcome.Token] = true
+				}
+			}
+		}
+	}
+	return tokens
 }
 
 func life(l wire.Life) session.Life { return session.Life{ID: l.ID, Index: l.Index} }

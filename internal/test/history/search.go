@@ -53,7 +53,9 @@ type lockState struct {
 
 // search looks, lock by lock and from what the client's library told alone, for an order that explains everything. It knows neither the log nor the
 // specification of the service: only that a lock excludes and that its tokens rise.
-func search(h *History, o Options, r *report) error {
+//
+// The holds whose tokens are in withMinimum may end at any time after their release.
+func search(h *History, withMinimum map[uint64]bool, o Options, r *report) error {
 	byKey := map[string][]*Operation{}
 	for i := range h.Operations {
 		switch op := &h.Operations[i]; op.Kind {
@@ -66,6 +68,7 @@ func search(h *History, o Options, r *report) error {
 	}
 	for _, key := range sortedKeys(byKey) {
 		steps, processes := stepsOf(byKey[key], o.Skewed)
+		deferEnds(steps, withMinimum)
 		if len(steps) > searchOperations || processes > searchProcesses {
 			r.TooLong++
 			continue
@@ -93,6 +96,15 @@ func search(h *History, o Options, r *report) error {
 		r.add("search", text, shown...)
 	}
 	return nil
+}
+
+// deferEnds lets the end of each hold with a minimum take effect after its release has returned.
+func deferEnds(steps []porcupine.Operation, withMinimum map[uint64]bool) {
+	for i := range steps {
+		if x, _ := steps[i].Input.(step); x.kind == stepEnd && withMinimum[x.token] {
+			steps[i].Return = forever
+		}
+	}
 }
 
 func picture(path string, info porcupine.LinearizationInfo) error {

@@ -13,7 +13,7 @@ func TestSearchKnowsLateReleases(t *testing.T) {
 			{Process: "a", Kind: Release, Keys: []string{"x"}, Lease: lease, Call: 150, Return: 160, Outcome: OK, Token: 1},
 		}}
 		r := &report{kept: map[string]int{}}
-		if err := search(h, Options{}, r); err != nil {
+		if err := search(h, nil, Options{}, r); err != nil {
 			t.Fatal(err)
 		}
 		if (r.Count == 0) != lease {

@@ -39,6 +39,7 @@ type world struct {
 	resources map[string]*resource
 	blocked   map[identity]*person
 	keys      int
+	minHold   time.Duration // of every second session hold; requires cluster version 5
 }
 
 type resource struct{ highest, value, order uint64 }
@@ -270,7 +271,7 @@ func modeOf(m wire.Mode) Mode { return []Mode{"", Exclusive, Shared, Slot}[m] }
 func commandOf(a *wire.Acquire) *locktable.Acquire {
 	return &locktable.Acquire{
 		Request: requestOf(a.Request), Names: a.Names, Mode: a.Mode, Limit: a.Limit, Wait: a.Wait, Owner: a.Owner,
-		LeaseID: a.Lease, LeaseTTL: a.LeaseTTL,
+		LeaseID: a.Lease, LeaseTTL: a.LeaseTTL, MinHold: a.MinHold,
 	}
 }
 
@@ -293,6 +294,9 @@ func (w *world) ask(p *person) *wire.Acquire {
 		a.Names = []string{"x0", "x1"}
 	case 5:
 		a.Names, a.Lease, a.LeaseTTL = []string{"lease"}, wire.ID{1, byte(w.requests >> 8), byte(w.requests)}, simTTL
+	}
+	if a.LeaseTTL == 0 && a.ID%2 == 0 {
+		a.MinHold = w.minHold
 	}
 	return a
 }

@@ -29,6 +29,7 @@ type witness struct {
 	ended    map[session.Life]end
 	grants   map[uint64]*grant // by token
 	points   []point
+	revoked  []locktable.Revocation // of session holds
 }
 
 // grant is a grant by the log.
@@ -156,6 +157,8 @@ func (w *witness) entry(i int) bool {
 		case locktable.WaitOver:
 			id := identity{kind: wire.TypeAcquire, id: x.Session.ID, index: x.Session.Index, seq: x.Seq}
 			w.outcomes[id] = append(w.outcomes[id], x.Reply)
+		case locktable.Revoked:
+			w.noteRevocation(e.Index, &x)
 		case locktable.Ended:
 			w.ended[x.Session] = end{i, x.How}
 		}

@@ -13,6 +13,12 @@ func (m *Model) extendMinimum(h *hold, minHold time.Duration) {
 	}
 }
 
+// Retained reports whether the hold of a token has ended and only its minimum keeps it.
+func (m *Model) Retained(token uint64) bool {
+	h := m.holds[token]
+	return h != nil && h.retainedAs != locktable.NotEnded
+}
+
 // takenUntil returns how long the hold of a dead session keeps its names taken.
 func (h *hold) takenUntil() time.Duration {
 	until := h.client.at

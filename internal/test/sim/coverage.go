@@ -13,7 +13,7 @@ func Expected() []string {
 		// of programs and their connections
 		"break", "stream stall", "client pause", "suspend", "kill", "leave", "abandoned", "second node", "jeopardy", "session lost",
 		"campaign", "tokens checked", "lease renewed", "lease released", "lease forgotten", "lease ran out", "lease taken over",
-		"lease not taken over", "lease lost",
+		"lease not taken over", "lease lost", "hold retained", "revocation sent on a new connection",
 		// between the nodes
 		"loss", "double", "late", "service message stopped by a cut", "forwarded", "interrupted", "no leader", "no quorum", "disconnected", "deserted waiter",
 		"crowded",

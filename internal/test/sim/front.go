@@ -240,10 +240,19 @@ func (n *server) propose(cmd *command) {
 		n.unserved = append(n.unserved, cmd)
 		return
 	}
-	stamp := r.Stamp(n.node.Clock())
+	now := n.node.Clock()
+	stamp, isBreak := r.Stamp(now), locktable.IsBreak(cmd.data)
+	if isBreak {
+		r.BreakProposed(now)
+	}
 	n.node.After(n.between(0, n.drawn.decideMost), "proposal", func() {
 		locktable.SetStamp(cmd.data, stamp)
-		n.node.Propose(raft.Proposal{Term: r.Term(), Data: cmd.data}, func(q *raft.Request) { n.proposed(cmd, q) })
+		n.node.Propose(raft.Proposal{Term: r.Term(), Data: cmd.data}, func(q *raft.Request) {
+			if isBreak {
+				r.BreakDecided(now)
+			}
+			n.proposed(cmd, q)
+		})
 	})
 }
 

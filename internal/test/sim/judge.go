@@ -28,6 +28,8 @@ type judge struct {
 	broken   map[uint64]bool                // tokens whose hold somebody has asked to break
 	taken    map[uint64]bool                // of those, at once: their holders may believe in them beside the next ones
 
+	revokedAt map[uint64]time.Duration // by token: true time at which a recorded revocation was committed
+
 	settledAt time.Duration // from then on nobody has a reason to lose a session
 	resting   bool          // the workers begin nothing new
 }
@@ -48,7 +50,7 @@ func newJudge(w *world) *judge {
 		w: w, table: locktable.NewTable(), model: model.New(), ended: map[session.Life]locktable.How{},
 		spans: map[session.Life]time.Duration{}, outcomes: map[requestName]locktable.Reply{}, asked: map[requestName]*locktable.Acquire{},
 		renewed: map[session.Life]time.Duration{}, leases: map[uint64]time.Duration{}, broken: map[uint64]bool{},
-		taken: map[uint64]bool{}, settledAt: never,
+		taken: map[uint64]bool{}, revokedAt: map[uint64]time.Duration{}, settledAt: never,
 	}
 }
 
@@ -116,6 +118,7 @@ func (t *judge) goBack(index uint64) {
 		}
 	}
 	clear(t.leases)
+	clear(t.revokedAt)
 }
 
 // compare checks that a node that has applied an entry is in the state that everybody is in (invariant 8).

@@ -21,6 +21,7 @@ func commandOf(r clientcore.Request) locktable.Command {
 		return &locktable.Acquire{
 			Request: head, Names: job.names, Mode: job.mode, Limit: job.limit, Wait: wait, Owner: job.owner, Delay: job.delay,
 			Value: job.value, LeaseID: job.leaseID, LeaseTTL: job.lease, Priority: job.priority, Parent: job.parent,
+			MinHold: job.minHold,
 		}
 	case clientcore.OpRelease:
 		return &locktable.Release{Request: head, Name: job.names[0], Token: r.Op.Token}

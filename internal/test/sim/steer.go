@@ -73,9 +73,13 @@ func (p *program) broken(e clientcore.Effect) {
 	}
 }
 
-// tellBroken tells a connection that is new to a session which of its holds are broken.
+// tellBroken sends a session's revocations and pending breaks to a connection that is new to it.
 func (n *server) tellBroken(c *client, id session.ID) {
 	n.replica.View(func(t *locktable.Table) {
+		for r := range t.Revocations(id) {
+			n.hit("revocation sent on a new connection")
+			c.tell(clientcore.Revoked{Life: clientLife(r.Session), Token: r.Token})
+		}
 		for b := range t.BrokenOf(id) {
 			n.hit("told of a break over a new connection")
 			c.tell(clientcore.Revoked{Life: clientLife(b.Session), Token: b.Token, Pending: true, Grace: b.Grace})
@@ -106,12 +110,22 @@ func (n *server) endBroken(ends []*locktable.EndBroken) {
 // sureOf reports whether a program is sure to have what a token was granted for, and nobody has taken it from it without a word.
 func (t *judge) sureOf(p *program, b *belief) bool { return !t.taken[b.token] && p.sure(b) }
 
+// checkRevoked fails if a program still relies on a hold one TTL after a break ended it.
+func (t *judge) checkRevoked(p *program, b *belief) {
+	if at, ok := t.revokedAt[b.token]; ok && t.w.now > at+t.w.opts.ttl && p.sure(b) {
+		t.w.fail("program %d still holds token %d, which was revoked %v ago", p.id, b.token, t.w.now-at)
+	}
+}
+
 // fit leaves out of a request what needs a newer cluster version than this node knows of. It reports false if nothing is left.
 func (n *server) fit(cmd locktable.Command) bool {
 	var version uint64
 	n.replica.View(func(t *locktable.Table) { version = t.Version() })
 	if a, ok := cmd.(*locktable.Acquire); ok && locktable.Needs(a) > version {
-		a.Priority, a.Parent = 0, 0
+		a.MinHold = 0 // a real client would fall back to a lease
+		if locktable.Needs(a) > version {
+			a.Priority, a.Parent = 0, 0
+		}
 	}
 	return locktable.Needs(cmd) <= version
 }

@@ -42,6 +42,10 @@ func (t *judge) reply(cmd locktable.Command, r locktable.Reply) {
 		if !repeat && r.Code == locktable.Granted {
 			t.granted(name, c, r.Token)
 		}
+	case *locktable.Release:
+		if t.model.Retained(c.Token) {
+			t.w.hit("hold retained")
+		}
 	case *locktable.Cancel:
 		t.cancelled(requestName{q.Session, c.Target}, r)
 	}
@@ -93,8 +97,12 @@ func (t *judge) effect(e locktable.Effect) {
 	}
 }
 
-// revoked checks that no lease runs out early (invariant 7).
+// revoked records when a session hold is revoked, and checks that no lease expires early
+// (invariant 7).
 func (t *judge) revoked(e locktable.Effect) {
+	if e.Session != (session.Life{}) && t.table.Version() >= locktable.VersionMinHold {
+		t.revokedAt[e.Token] = t.w.now
+	}
 	if e.Session != (session.Life{}) || e.How != locktable.Expired {
 		return
 	}
@@ -211,6 +219,7 @@ func (t *judge) beliefs() {
 	}
 	for _, p := range t.w.programs {
 		for _, b := range p.holds {
+			t.checkRevoked(p, b)
 			if t.sureOf(p, b) {
 				there(p, b.token, &b.job)
 			}

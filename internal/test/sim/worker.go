@@ -25,6 +25,7 @@ type job struct {
 	cluster  int // that has granted it
 	priority uint8
 	parent   uint64
+	minHold  time.Duration
 	nominate bool // it is no SetValue, but names the next holder
 }
 
@@ -85,6 +86,9 @@ func (wk *worker) ask(now time.Duration) {
 		wk.job.priority = uint8(w.rand.IntN(3))
 		if len(wk.p.holds) > 0 {
 			wk.job.parent = wk.p.holds[w.rand.IntN(len(wk.p.holds))].token
+		}
+		if wk.job.lease == 0 && w.rand.IntN(3) == 0 {
+			wk.job.minHold = w.between(time.Millisecond, w.opts.ttl)
 		}
 	}
 	wk.job.owner = uint64(wk.number)<<32 | wk.turns
