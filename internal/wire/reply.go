@@ -6,7 +6,7 @@ import "time"
 type Outcome struct {
 	Code     Code          // see the codes below 100
 	Token    uint64        // of the hold
-	Floor    uint64        // lowest token held at the last grant of the name: a gate refuses whatever is below it
+	Floor    uint64        // lowest token held at the last grant; of several names the highest floor. A gate rejects lower tokens
 	Deadline time.Duration // of a lease: its end, in cluster time
 	Ahead    uint64        // Queued: waiters before this one, in the longest of its queues. Held: waiters of the first name
 	Behind   uint64        // Granted: waiters behind it, in all its queues
