@@ -6,11 +6,21 @@ LOCKD_ENDPOINTS=127.0.0.1:7400 python3 examples/elect/main.py --name worker-a
 import argparse
 import asyncio
 import contextlib
+import signal
 
 import lockd
 
 
 async def main(name: str) -> None:
+    """Campaigns until TERM or Ctrl-C. Both cancel the work and resign, so a standby leads immediately."""
+    campaign = asyncio.create_task(lead(name))
+    with contextlib.suppress(NotImplementedError):  # Windows has no TERM
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, campaign.cancel)
+    with contextlib.suppress(asyncio.CancelledError):
+        await campaign
+
+
+async def lead(name: str) -> None:
     async with lockd.AsyncClient(identity=name, ttl=10) as client:
         async for term in client.campaign("scheduler", value=f"{name}.example.org:8080"):
             try:

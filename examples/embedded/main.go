@@ -9,13 +9,14 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"syscall"
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/lockd"
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx, lockd.Config{Memory: true}, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "embedded:", err)

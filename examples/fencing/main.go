@@ -14,6 +14,7 @@ import (
 	"os/signal"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/client/go/guard"
@@ -22,7 +23,7 @@ import (
 func main() {
 	endpoints := flag.String("endpoints", "127.0.0.1:7400", "client addresses of the cluster, separated by commas")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx, strings.Split(*endpoints, ","), os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "fencing:", err)

@@ -3,6 +3,8 @@
 LOCKD_ENDPOINTS=127.0.0.1:7400 python3 examples/fencing/main.py
 """
 
+import signal
+import sys
 import threading
 
 import lockd
@@ -38,4 +40,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # unwinds the with blocks, which release the lock
     main()

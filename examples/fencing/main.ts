@@ -14,13 +14,17 @@ function write(value: string, token: number): "accepted" | "refused" {
   return "accepted";
 }
 
+// Without a handler, a signal would end the process without releasing the lock.
+const stop = new AbortController();
+for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stop.abort());
+
 await using paused = new Client();
-const first = await paused.lock("ledger");
+const first = await paused.lock("ledger", { signal: stop.signal });
 console.log(`first holder: ${write("first", first.token)}`);
 await paused.close(); // Stands for a long pause, in which the session expires.
 
 await using client = new Client();
-await using second = await client.lock("ledger");
+await using second = await client.lock("ledger", { signal: stop.signal });
 console.log(`second holder: ${write("second", second.token)}`);
 console.log(`first holder again: ${write("too late", first.token)}`);
 

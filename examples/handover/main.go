@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
@@ -23,7 +24,7 @@ func main() {
 	endpoints := flag.String("endpoints", "127.0.0.1:7400", "client addresses of the cluster, separated by commas")
 	release := flag.Int("release", 1, "a higher one takes over from a lower one")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx, strings.Split(*endpoints, ","), *release, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "handover:", err)

@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
@@ -22,7 +23,7 @@ import (
 func main() {
 	endpoints := flag.String("endpoints", "127.0.0.1:7400", "client addresses of the cluster, separated by commas")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx, strings.Split(*endpoints, ","), flag.Args(), os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "lease:", err)
@@ -66,5 +67,7 @@ func finish(ctx context.Context, c *client.Client, reference string, out io.Writ
 		return err
 	}
 	fmt.Fprintf(out, "finishing with token %d, above %d\n", lease.Token(), ref.Token)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second) // release even after a signal
+	defer cancel()
 	return lease.Release(ctx)
 }

@@ -5,6 +5,7 @@ python3 examples/lease/main.py begin > lease.txt
 python3 examples/lease/main.py finish "$(cat lease.txt)"
 """
 
+import signal
 import sys
 
 import lockd
@@ -22,4 +23,5 @@ def main(arguments: list[str]) -> None:
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # unwinds the with blocks, which release the lease
     main(sys.argv[1:])

@@ -6,11 +6,15 @@
 import { setTimeout } from "node:timers/promises";
 import { Client } from "lockd";
 
+// Without a handler, a signal would end the process without releasing the lock.
+const stop = new AbortController();
+for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stop.abort());
+
 await using client = new Client();
-await using lock = await client.lock("orders/settle");
+await using lock = await client.lock("orders/settle", { signal: stop.signal });
 console.log(`holding ${lock.name} with token ${lock.token}`);
 if (lock.previous.how === "expired") console.log("the last holder died: its work may be half done");
-await settle(lock.token, lock.signal);
+await settle(lock.token, AbortSignal.any([lock.signal, stop.signal]));
 
 /** Stands for your work. It stops when the signal aborts, and sends the token with every write. */
 async function settle(token: number, signal: AbortSignal): Promise<void> {

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
@@ -20,7 +21,7 @@ import (
 func main() {
 	endpoints := flag.String("endpoints", "127.0.0.1:7400", "client addresses of the cluster, separated by commas")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx, strings.Split(*endpoints, ","), os.Stdout, render); err != nil {
 		fmt.Fprintln(os.Stderr, "semaphore:", err)
@@ -36,15 +37,14 @@ func run(ctx context.Context, endpoints []string, out io.Writer, use func(contex
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 
-	slot, err := c.Lock(ctx, "licenses/render", client.Slots(3), client.MaxWait(30*time.Second))
+	err = c.WithLock(ctx, "licenses/render", func(ctx context.Context, slot *client.Lock) error {
+		fmt.Fprintf(out, "got a license, %d wait for one\n", slot.Behind())
+		return use(ctx) // ctx ends on a signal and when the slot may be lost
+	}, client.Slots(3), client.MaxWait(30*time.Second))
 	if errors.Is(err, client.ErrNotAcquired) {
 		return errors.New("all three licenses have been in use for half a minute")
 	}
-	if err != nil {
-		return err
-	}
-	fmt.Fprintf(out, "got a license, %d wait for one\n", slot.Behind())
-	return errors.Join(use(slot.Context()), slot.Unlock(context.WithoutCancel(ctx)))
+	return err
 }
 
 // render stands for your work.

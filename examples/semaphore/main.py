@@ -3,6 +3,7 @@
 LOCKD_ENDPOINTS=127.0.0.1:7400 python3 examples/semaphore/main.py
 """
 
+import signal
 import sys
 
 import lockd
@@ -18,4 +19,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # unwinds the with blocks, which release the slot
     main()

@@ -6,12 +6,16 @@
 import { setTimeout } from "node:timers/promises";
 import { Client } from "lockd";
 
+// Without a handler, a signal would end the process without releasing the slot.
+const stop = new AbortController();
+for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stop.abort());
+
 await using client = new Client();
-await using license = await client.tryLock("licenses/render", { slots: 3, wait: 30_000 });
+await using license = await client.tryLock("licenses/render", { slots: 3, wait: 30_000, signal: stop.signal });
 
 if (license) {
   console.log(`rendering with license ${license.slot}`);
-  await setTimeout(100, undefined, { signal: license.signal }); // Stands for your work.
+  await setTimeout(100, undefined, { signal: AbortSignal.any([license.signal, stop.signal]) }); // Stands for your work.
 } else {
   console.error("all three licenses have been in use for half a minute");
   process.exitCode = 1;

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"syscall"
 
 	"github.com/lockd/lockd/client/go"
 )
@@ -19,7 +20,7 @@ func main() {
 	endpoints := flag.String("endpoints", "127.0.0.1:7400", "client addresses of the cluster, separated by commas")
 	prefix := flag.String("prefix", "jobs/", "what the names of the locks begin with")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx, strings.Split(*endpoints, ","), *prefix, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "watch:", err)

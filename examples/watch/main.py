@@ -5,6 +5,7 @@ LOCKD_ENDPOINTS=127.0.0.1:7400 python3 examples/watch/main.py --prefix jobs/
 
 import argparse
 import contextlib
+import signal
 
 import lockd
 
@@ -30,5 +31,6 @@ def main(prefix: str) -> None:
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--prefix", default="jobs/", help="what the names of the locks begin with")
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # exit as on Ctrl-C
     with contextlib.suppress(KeyboardInterrupt):
         main(parser.parse_args().prefix)
