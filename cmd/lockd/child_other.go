@@ -7,6 +7,7 @@ import (
 	"os"
 	"syscall"
 
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/proctree"
 )
 
@@ -39,4 +40,4 @@ func lockFor(_ context.Context, c *call, _ *demand) error {
 	return c.usage("--for is not there on this system")
 }
 
-func (c *call) keepFor(*demand, grantedLock, *signals, stopRequests) error { return nil }
+func (c *call) keepFor(*demand, *client.Lock, *signals, stopRequests) error { return nil }

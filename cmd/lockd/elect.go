@@ -11,16 +11,16 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
-const electHelp = `The command lives while this candidate leads. When the leadership is lost, the
-command is stopped as "lockd lock" does it, and the candidate campaigns again,
-unless --once is given. When the command ends by itself, the candidate resigns
-and ends with the command's exit code.
+const electHelp = `The command runs while this candidate is the leader. When the leadership is
+lost, the command is stopped as under "lockd lock" and the candidate campaigns
+again, unless --once is set or lockd has received TERM or INT. When the command
+exits, the candidate resigns and exits with the command's exit code.
 
-LOCKD_TOKEN is the term: send it with every write. Without a command the
-candidate leads until INT or TERM, and prints each term it wins.
+LOCKD_TOKEN is the term: send it with every write. Without a command, lockd
+prints each term that it wins and runs until INT or TERM.
 
 Examples:
-lockd elect scheduler --value $(hostname):8080 -- ./scheduler
+lockd elect scheduler --value "$(hostname):8080" -- ./scheduler
 lockd elect scheduler --once -- ./scheduler
 lockd leader scheduler`
 
@@ -38,8 +38,8 @@ func (p *program) electCommand() *cli.Command {
 	}
 }
 
-// elect campaigns and leads, and campaigns again after each loss unless --once is set or TERM or INT
-// has arrived.
+// elect campaigns and leads, and campaigns again after each loss unless --once is set or TERM or
+// INT has arrived.
 func elect(ctx context.Context, c *call) error {
 	d, err := c.demand()
 	if err != nil {

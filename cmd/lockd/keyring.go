@@ -20,7 +20,7 @@ change the key: install a new one on all nodes, use it, remove the old one.
 Every step needs all nodes of the cluster, and the same step again is safe.
 
 Examples:
-lockd keyring generate > gossip.key
+(umask 077; lockd keyring generate > gossip.key)
 lockd keyring install < gossip.key
 lockd keyring use 1f2e3d4c5b6a7988
 lockd keyring remove 8897a6b5c4d3e2f1`
@@ -48,7 +48,7 @@ func (p *program) keyringCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "generate", Usage: "generate a key", UsageText: "lockd keyring generate",
-				Description: "Prints a new key. Keep it secret.\n\nExamples:\nlockd keyring generate > gossip.key",
+				Description: "Prints a new key. Keep it secret.\n\nExamples:\n(umask 077; lockd keyring generate > gossip.key)",
 				Action:      p.action(generateKey),
 			},
 			{

@@ -16,9 +16,10 @@ const leaseHelp = `A lease holds a lock until a time, without a running program.
 reference can renew it, release it or take it over.
 
 Examples:
-ref=$(lockd lease acquire backups/db --ttl 2h)
-lockd lease renew $ref --ttl 2h
-lockd lease release $ref`
+ref=$(lockd lease acquire backups/db --ttl 2h) || exit
+trap 'lockd lease release "$ref"' EXIT
+trap 'exit 1' HUP INT TERM    # runs the EXIT trap after the current step
+lockd lease renew "$ref" --ttl 2h || exit`
 
 func (p *program) leaseCommand() *cli.Command {
 	ttl := func() cli.Flag {
@@ -37,26 +38,26 @@ func (p *program) leaseCommand() *cli.Command {
 					&cli.DurationFlag{Name: "lock-delay", Usage: "nobody gets it for this `TIME` after it expired"},
 					&cli.StringFlag{Name: "value", Usage: "`TEXT` for all who look at the lock"},
 				}, waitFlags()),
-				Description: "Examples:\nlockd lease acquire backups/db --ttl 2h --try\nlockd lease acquire gpu --slots 4 -o json",
+				Description: "Examples:\nref=$(lockd lease acquire backups/db --ttl 2h --try) || exit\nlockd lease acquire gpu --slots 4 -o json",
 				Action:      p.bare(acquireLease),
 			},
 			{
 				Name: "renew", Usage: "make a lease last longer", UsageText: "lockd lease renew REFERENCE [--ttl TIME]",
-				Flags: []cli.Flag{ttl()}, Description: "Examples:\nlockd lease renew $ref --ttl 2h",
+				Flags: []cli.Flag{ttl()}, Description: "Examples:\nlockd lease renew \"$ref\" --ttl 2h || exit",
 				Action: p.action(renewLease),
 			},
 			{
 				Name: "release", Usage: "end a lease", UsageText: "lockd lease release REFERENCE",
-				Description: "Examples:\nlockd lease release $ref", Action: p.action(releaseLease),
+				Description: "Examples:\nlockd lease release \"$ref\"", Action: p.action(releaseLease),
 			},
 			{
 				Name: "take", Usage: "take a lease over: a new token and a new reference", UsageText: "lockd lease take REFERENCE [--ttl TIME]",
 				Flags: []cli.Flag{ttl()}, Action: p.action(takeLease),
-				Description: "The old reference ends, and the old token is stale. So a job can move to another\nmachine, and what is left of it here can do no harm.\n\nExamples:\nref=$(lockd lease take $ref --ttl 2h)",
+				Description: "The old reference ends, and the old token is stale. So a job can move to another\nmachine, and what is left of it here can do no harm.\n\nExamples:\nnew=$(lockd lease take \"$ref\" --ttl 2h) || exit",
 			},
 			{
 				Name: "show", Usage: "show the lock that a lease holds", UsageText: "lockd lease show REFERENCE",
-				Description: "Examples:\nlockd lease show $ref", Action: p.action(showLease),
+				Description: "Examples:\nlockd lease show \"$ref\"", Action: p.action(showLease),
 			},
 		},
 	}

@@ -14,17 +14,19 @@ import (
 	"github.com/lockd/lockd/internal/view"
 )
 
-const lockHelp = `The command runs while the lock is held, and is dead before anybody else can
-hold it, with all that it started: it gets TERM when the lock is lost, or when
-the cluster has not confirmed it for so long that its validity is about to end,
-and KILL before it ends. If lockd itself is killed, so is the command. Signals
-are handed on to its process group; a second interrupt kills it.
-It finds the fencing token in LOCKD_TOKEN, to be sent with every write, the
-number of its slot, from 0, in LOCKD_SLOT, and LOCKD_LOCK, LOCKD_SESSION,
-LOCKD_ENDPOINTS, LOCKD_TTL_MS, TRACEPARENT beside them.
+const lockHelp = `The command runs while the lock is held. It and its descendants get TERM when
+the lock is lost or about to expire, and KILL at most --stop-time later, before
+another client can acquire the lock. After a graceful break they have the grace
+period instead. If lockd is killed, so is the command. Signals are forwarded to
+its process group; a second interrupt kills it.
 
-Without a command the lock is held until INT or TERM, and the grant is printed.
-With --for it is held in the background, and the token is printed.
+The command's environment contains the fencing token in LOCKD_TOKEN (send it
+with every write), the slot number from 0 in LOCKD_SLOT, and LOCKD_LOCK,
+LOCKD_SESSION, LOCKD_ENDPOINTS, LOCKD_TTL_MS and TRACEPARENT.
+
+Without a command, lockd prints the grant and holds the lock until INT or TERM.
+With --for, it prints the token and holds the lock in the background. Export it
+as LOCKD_TOKEN, so that the lock also covers children that outlive the script.
 
 Exit code: that of the command; 75 not acquired, 76 lost while it ran.
 
@@ -35,7 +37,8 @@ lockd lock jobs/mail --at-least 50s -n -- ./mail.sh     # once a minute
 lockd lock gpu --slots 4 --wait 10m -- ./train.sh       # one of four
 lockd lock config --shared -c 'cat config | ./check'
 lockd lock --all accounts/1 accounts/2 -- ./transfer.sh
-LOCKD_TOKEN=$(lockd lock jobs/nightly --for $$) || exit # for the whole script`
+LOCKD_TOKEN=$(lockd lock jobs/nightly --for $$) || exit # for the whole script
+export LOCKD_TOKEN                                      # and its children`
 
 func (p *program) lockCommand() *cli.Command {
 	return &cli.Command{
@@ -79,139 +82,11 @@ func commandFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "command", Aliases: []string{"c"}, Usage: "run `STRING` with /bin/sh -c"},
 		&cli.BoolFlag{Name: "until-last", Usage: "hold it until all that the command started has ended, as flock does"},
-		&cli.DurationFlag{Name: "stop-time", Usage: "`TIME` between TERM and the end of the validity", DefaultText: "5s, at most a third of ttl or grace"},
+		&cli.DurationFlag{
+			Name: "stop-time", Usage: "maximum `TIME` between TERM and KILL when the lock is lost",
+			DefaultText: "5s, at most a third of ttl or grace",
+		},
 	}
-}
-
-// demand is what a command line asks for.
-type demand struct {
-	names      []string
-	path       string   // of the program to run
-	argv       []string // empty: no command
-	options    []client.Option
-	try, all   bool
-	wait       time.Duration // 0: for ever
-	conflict   int
-	ttl        time.Duration
-	grace      time.Duration
-	atLeast    time.Duration
-	process    int             // for which the lock is taken, 0: none
-	over       <-chan struct{} // closed when that has ended
-	silent     bool            // nothing is said once the lock is held
-	value      []byte
-	election   bool // the lock is a leadership
-	stopTime   time.Duration
-	yieldAfter time.Duration // of a leadership, 0: it is not given to anybody with a higher priority
-}
-
-// longestTTL is the longest that the cluster gives a session.
-const longestTTL = 10 * time.Minute
-
-// silence is how long the lock outlives the last sign of life.
-func (d *demand) silence() time.Duration {
-	if d.grace > 0 {
-		return min(d.ttl, d.grace)
-	}
-	return d.ttl
-}
-
-// demand reads the command line. A command that cannot run is found out now, and not when everybody else waits.
-func (c *call) demand() (*demand, error) {
-	f := c.flags
-	d := &demand{
-		try: f.Bool("try"), all: f.Bool("all"), wait: f.Duration("wait"), conflict: f.Int("conflict-exit-code"),
-		ttl: f.Duration("ttl"), grace: f.Duration("grace"), stopTime: f.Duration("stop-time"), atLeast: f.Duration("at-least"), process: f.Int("for"),
-	}
-	d.value = []byte(f.String("value"))
-	d.names, d.argv = splitCommand(f.Args().Slice())
-	if f.IsSet("command") {
-		if len(d.argv) > 0 {
-			return nil, c.usage("-c STRING and -- COMMAND exclude each other")
-		}
-		d.argv = shellCommand(f.String("command"))
-	}
-	if f.IsSet("wait") && d.wait <= 0 {
-		d.try = true
-	}
-	if d.stopTime == 0 {
-		d.stopTime = min(5*time.Second, d.silence()/3)
-	}
-	if err := c.check(d); err != nil {
-		return nil, err
-	}
-	if f.IsSet("for") && (d.process < 1 || len(d.argv) > 0) {
-		return nil, c.usage("--for takes the number of a process, and no COMMAND beside it")
-	}
-	if len(d.argv) == 0 && slices.Contains(f.Args().Slice(), "--") {
-		return nil, c.usage("COMMAND is missing behind --")
-	}
-	if f.IsSet("at-least") {
-		if err := c.checkAtLeast(d); err != nil {
-			return nil, err
-		}
-	}
-	d.options = c.options()
-	var err error
-	if len(d.argv) > 0 {
-		d.path, err = findProgram(d.argv[0])
-	}
-	return d, err
-}
-
-func (c *call) check(d *demand) error {
-	switch f := c.flags; {
-	case len(d.names) == 0:
-		return c.usage("NAME is missing: it stands before --")
-	case len(d.names) > 1 && !d.all:
-		return c.unexpected(d.names[1], ": put a command behind --, and --all before several names")
-	case f.Bool("shared") && f.IsSet("slots"):
-		return c.usage("--shared and --slots exclude each other")
-	case f.IsSet("slots") && f.Int("slots") < 1:
-		return c.usage("--slots %d: say at least 1", f.Int("slots"))
-	case f.Bool("try") && f.IsSet("wait"):
-		return c.usage("--try and --wait exclude each other")
-	case d.conflict < 0 || d.conflict > 255:
-		return c.usage("--conflict-exit-code %d is not between 0 and 255", d.conflict)
-	case d.ttl < time.Second || d.ttl > longestTTL:
-		return c.usage("--ttl %s is not from 1s to 10m: it says how soon others get the lock when lockd dies", view.Short(d.ttl))
-	case d.stopTime < 0 || d.stopTime > d.silence()/2:
-		return c.usage("--stop-time %v is more than half of --ttl, or --grace, %v", d.stopTime, d.silence())
-	}
-	return nil
-}
-
-// splitCommand divides arguments at the first "--".
-func splitCommand(args []string) (names, argv []string) {
-	i := slices.Index(args, "--")
-	if i < 0 {
-		return args, nil
-	}
-	return args[:i], args[i+1:]
-}
-
-// options returns how the lock is asked for.
-func (c *call) options() []client.Option {
-	var options []client.Option
-	f := c.flags
-	if f.Bool("shared") {
-		options = append(options, client.Shared())
-	}
-	if n := f.Int("slots"); n > 0 {
-		options = append(options, client.Slots(n))
-	}
-	if n := f.Int("take"); n > 0 {
-		options = append(options, client.SlotCount(n))
-	}
-	if n := f.Int("priority"); n != 0 {
-		options = append(options, client.Priority(n))
-	}
-	if d := f.Duration("lock-delay"); d != 0 {
-		options = append(options, client.LockDelay(d))
-	}
-	if f.IsSet("value") {
-		options = append(options, client.Value([]byte(f.String("value"))))
-	}
-	return options
 }
 
 // lock is the command.
@@ -235,12 +110,9 @@ func (c *call) lock(ctx context.Context, d *demand) error {
 // once acquires the lock, runs the command or only holds the lock, and releases it.
 func (c *call) once(ctx context.Context, d *demand, cl *client.Client, s *client.Session, caught *signals) error {
 	stops := newStopRequests()
-	var l grantedLock
-	err := c.acquire(ctx, d, s, caught, func(ctx context.Context, options []client.Option) error {
-		granted, err := d.ask(ctx, cl, append(options, stops.onBreak()))
-		if err == nil {
-			l = granted
-		}
+	var l *client.Lock
+	err := c.acquire(ctx, d, s, caught, func(ctx context.Context, options []client.Option) (err error) {
+		l, err = d.ask(ctx, cl, append(options, stops.onBreak()))
 		return err
 	})
 	if l != nil {
@@ -250,16 +122,16 @@ func (c *call) once(ctx context.Context, d *demand, cl *client.Client, s *client
 		return err // also if a signal arrived together with the grant: the command is not started
 	}
 	c.detail("%s acquired, token %d%s", view.Quoted(d.names), l.Token(), after(l.Previous()))
-	if led, ok := l.(*client.Lock); ok && d.yieldAfter > 0 {
-		defer stops.onYield(ctx, d, led)()
+	if d.yieldAfter > 0 {
+		defer stops.onYield(ctx, d, l)()
 	}
 	if d.process != 0 {
 		return c.keepFor(d, l, caught, stops)
 	}
-	if l, ok := l.(*client.Lock); ok && len(d.argv) == 0 {
+	if len(d.argv) == 0 {
 		return c.keep(ctx, caught, l, stops)
 	}
-	return c.supervise(d, l, s, caught, stops)
+	return c.supervise(d, l, caught, stops)
 }
 
 // hold runs f with an open session and the signals that come from now on.
@@ -324,12 +196,8 @@ func (c *call) acquire(
 }
 
 // ask requests the lock that the command line describes.
-func (d *demand) ask(ctx context.Context, cl *client.Client, options []client.Option) (grantedLock, error) {
+func (d *demand) ask(ctx context.Context, cl *client.Client, options []client.Option) (*client.Lock, error) {
 	switch {
-	case d.atLeast > 0 && d.try:
-		return cl.TryLockAtLeast(ctx, d.names[0], d.atLeast, options...)
-	case d.atLeast > 0:
-		return cl.LockAtLeast(ctx, d.names[0], d.atLeast, options...)
 	case d.try:
 		return cl.TryLockAll(ctx, d.names, options...)
 	case d.election:
@@ -388,7 +256,7 @@ func (c *call) keep(ctx context.Context, caught *signals, l *client.Lock, stops 
 }
 
 // unlock releases a lock that this program is done with. If the cluster does not answer, the end of the session does it.
-func (c *call) unlock(ctx context.Context, d *demand, l grantedLock) {
+func (c *call) unlock(ctx context.Context, d *demand, l *client.Lock) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	lost := l.Err() != nil
@@ -434,15 +302,15 @@ func after(p client.Previous) string {
 }
 
 // supervise runs the command under the lock and returns its exit code as a *failure.
-func (c *call) supervise(d *demand, l grantedLock, session *client.Session, caught *signals, stops stopRequests) error {
+func (c *call) supervise(d *demand, l *client.Lock, caught *signals, stops stopRequests) error {
 	s := &supervisor{
 		hold: l, stops: stops, signals: caught, stopTime: d.stopTime, untilLast: c.flags.Bool("until-last"), say: c.say,
 	}
-	if led, ok := l.(*client.Lock); ok && d.election {
+	if d.election {
 		// An error only means that no other candidate is waiting.
-		s.leaving = func() { go func() { _ = led.Nominate(led.Context(), client.Waiter{}) }() }
+		s.leaving = func() { go func() { _ = l.Nominate(l.Context(), client.Waiter{}) }() }
 	}
-	e, err := s.run(d.path, d.argv, c.environment(l.Context(), d, l, session.ID()))
+	e, err := s.run(d.path, d.argv, c.environment(l.Context(), d, l))
 	c.terminating = s.terminating
 	switch {
 	case err != nil:
@@ -452,5 +320,6 @@ func (c *call) supervise(d *demand, l grantedLock, session *client.Session, caug
 	case d.election:
 		return &failure{code: exitLost, lost: true, err: fmt.Errorf("leadership of %q lost: %w", d.names[0], e.lost)}
 	}
-	return &failure{code: exitLost, lost: true, err: fmt.Errorf("%s lost while %s ran: %w", view.Quoted(d.names), d.argv[0], e.lost)}
+	err = fmt.Errorf("%s lost while %s ran: %w", view.Quoted(d.names), d.argv[0], e.lost)
+	return &failure{code: exitLost, lost: true, err: err}
 }

@@ -14,16 +14,16 @@ import (
 )
 
 // environment returns the inherited environment plus the variables that describe the lock.
-func (c *call) environment(ctx context.Context, d *demand, l grantedLock, session client.SessionID) []string {
+func (c *call) environment(ctx context.Context, d *demand, l *client.Lock) []string {
 	own := []string{
 		"LOCKD_LOCK=" + strings.Join(d.names, "\n"), // names cannot contain a line feed
 		fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()),
 		tokensVariable + "=" + tokenList(l.Token()),
-		"LOCKD_SESSION=" + session.String(),
+		"LOCKD_SESSION=" + l.Session().ID().String(),
 		"LOCKD_ENDPOINTS=" + strings.Join(c.endpoints(), ","),
 		fmt.Sprintf("LOCKD_TTL_MS=%d", d.ttl.Milliseconds()),
 	}
-	if l, ok := l.(*client.Lock); ok && l.Slot() >= 0 {
+	if l.Slot() >= 0 {
 		own = append(own, fmt.Sprintf("LOCKD_SLOT=%d", l.Slot()))
 	}
 	own = append(own, c.security()...)
@@ -37,7 +37,8 @@ func (c *call) environment(ctx context.Context, d *demand, l grantedLock, sessio
 func replaceEnvironment(inherited, own []string) []string {
 	env := slices.DeleteFunc(slices.Clone(inherited), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
-		return name == traceParentVariable || slices.ContainsFunc(own, func(o string) bool { return strings.HasPrefix(o, name+"=") })
+		replaces := func(o string) bool { return strings.HasPrefix(o, name+"=") }
+		return name == traceParentVariable || slices.ContainsFunc(own, replaces)
 	})
 	return append(env, own...)
 }

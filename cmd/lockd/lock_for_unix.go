@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/proctree"
 )
 
@@ -105,7 +106,7 @@ func (c *call) startKeeper() error {
 
 // keepFor prints the token and holds the lock until a signal arrives, or until the process and all
 // processes with the token in their environment have exited.
-func (c *call) keepFor(d *demand, l grantedLock, caught *signals, stops stopRequests) error {
+func (c *call) keepFor(d *demand, l *client.Lock, caught *signals, stops stopRequests) error {
 	if _, err := fmt.Fprintln(c.out, l.Token()); err != nil {
 		return err
 	}
@@ -113,7 +114,9 @@ func (c *call) keepFor(d *demand, l grantedLock, caught *signals, stops stopRequ
 		return err
 	}
 	running := proctree.Watch(d.process, fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()), d.over)
-	s := &supervisor{hold: l, stops: stops, signals: caught, stopTime: d.stopTime, untilLast: true, released: true, say: c.say}
+	s := &supervisor{
+		hold: l, stops: stops, signals: caught, stopTime: d.stopTime, untilLast: true, released: true, say: c.say,
+	}
 	s.watch(&child{processes: running, events: running.Events, terminal: -1})
 	return nil
 }

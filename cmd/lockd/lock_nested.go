@@ -68,9 +68,9 @@ func blockedTokens(enclosing []uint64) []uint64 {
 
 // requestLock calls send, which requests a lock with the given options, and returns its error.
 //
-// If this process runs under a lock whose command waits for it, that lock is the request's parent, so
-// that a deadlock is reported. A background process has no parent lock and simply queues, which lets
-// a job schedule its own follow-up. If the command starts to wait for it later, the request is
+// If this process runs under a lock whose command waits for it, that lock is the request's parent,
+// so that a deadlock is reported. A background process has no parent lock and simply queues, which
+// lets a job schedule its own follow-up. If the command starts to wait for it later, the request is
 // canceled and sent again. A request with --wait always ends, so it has no parent lock.
 func (c *call) requestLock(
 	ctx context.Context, d *demand, s *client.Session, send func(context.Context, []client.Option) error,
@@ -146,7 +146,7 @@ func (c *call) heldBy(tokens []uint64, holders []client.Holder) bool {
 	return !c.flags.IsSet("slots") || !slices.ContainsFunc(holders, func(h client.Holder) bool { return !ours(h) })
 }
 
-// deadlocked tells with whom a request would wait for ever.
+// deadlocked returns the failure for a request that the cluster rejected as a deadlock.
 func deadlocked(names []string, err error) error {
 	d, ok := errors.AsType[*client.DeadlockError](err)
 	if ok && len(d.Cycle) == 1 {

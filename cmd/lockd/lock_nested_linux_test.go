@@ -99,7 +99,8 @@ func TestBackgroundRequestIsNoPartOfADeadlock(t *testing.T) {
 // TestSignalToTheParentOnATerminal reaches the command, and a signal to its group reaches it once.
 func TestSignalToTheParentOnATerminal(t *testing.T) {
 	runsManyCommands(t)
-	_, _, said := onTerminal(t, server(t), `"$0" lock a -- sh -c '`+guarded+`n=0; trap "n=\$((n+1))" TERM; trap "exit \$n" INT
+	_, _, said := onTerminal(t, server(t), `"$0" lock a -- sh -c '`+guarded+`
+		n=0; trap "n=\$((n+1))" TERM; trap "exit \$n" INT
 		kill -TERM 0; kill -INT $PPID; while :; do sleep 0.05; done'; echo "code $?"`)
 	if line := expect(t, said, "code"); !strings.HasSuffix(line, "code 1") {
 		t.Errorf("the shell printed %q", line)

@@ -184,7 +184,7 @@ func within(d time.Duration, never string) string {
 func (p *program) leaderCommand() *cli.Command {
 	return &cli.Command{
 		Name: "leader", Category: groupLook, Usage: "show who leads an election", UsageText: "lockd leader NAME [flags]",
-		Description: "Prints the value that the leader proclaims, or its identity if there is none.\nExit code 1: nobody leads. With --follow it prints a line for each change, an\nempty one when nobody leads.\n\nExamples:\ncurl http://$(lockd leader scheduler)/\nlockd leader scheduler -o json\nlockd leader scheduler --follow | while read -r it; do ./route.sh \"$it\"; done",
+		Description: "Prints the value that the leader proclaims, or its identity if there is none.\nExit code 1: nobody leads. With --follow it prints a line for each change, an\nempty one when nobody leads.\n\nExamples:\naddress=$(lockd leader scheduler) && curl \"http://$address/\"\nlockd leader scheduler -o json\nlockd leader scheduler --follow | while read -r it; do ./route.sh \"$it\"; done",
 		Flags:       []cli.Flag{staleFlag(), &cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "go on, and print every change"}},
 		Action:      p.action(leader),
 	}
@@ -231,7 +231,7 @@ func showLeader(l client.Leader) leaderShown {
 func (p *program) checkTokenCommand() *cli.Command {
 	return &cli.Command{
 		Name: "check-token", Category: groupLook, Usage: "tell whether a fencing token is still valid", UsageText: "lockd check-token NAME TOKEN",
-		Description: "Prints valid, stale (others hold the lock) or free (nobody does). Exit code 0 if\nit is valid, 1 if it is not.\n\nExamples:\nlockd check-token jobs/nightly $LOCKD_TOKEN && ./write.sh",
+		Description: "Prints valid, stale (others hold the lock) or free (nobody does). Exit code 0 if\nit is valid, 1 if it is not. The lock can be lost right after the check, so the\nresource must still check the token of each write.\n\nExamples:\nlockd check-token jobs/nightly \"$LOCKD_TOKEN\" || exit",
 		Action:      p.action(checkToken),
 	}
 }

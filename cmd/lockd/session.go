@@ -17,7 +17,7 @@ import (
 func (p *program) sessionCommand() *cli.Command {
 	return &cli.Command{
 		Name: "session", Category: groupLook, Usage: "list the sessions of the clients, or show one", UsageText: "lockd session COMMAND",
-		Description: "A session is what keeps a client's locks: it expires when the cluster has not\nheard of the client for its TTL.\n\nExamples:\nlockd session list\nlockd session show $LOCKD_SESSION",
+		Description: "A session is what keeps a client's locks: it expires when the cluster has not\nheard of the client for its TTL.\n\nExamples:\nlockd session list\nlockd session show \"$LOCKD_SESSION\"",
 		Subcommands: []*cli.Command{
 			{
 				Name: "list", Usage: "list the living sessions, oldest first", UsageText: "lockd session list [flags]",

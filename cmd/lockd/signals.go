@@ -64,8 +64,8 @@ func (s *signals) putBack(sig os.Signal) {
 	}
 }
 
-// terminates reports whether a signal asks the program to exit. Other signals, such as HUP, may only
-// ask a command to reload.
+// terminates reports whether a signal asks the program to exit. Other signals, such as HUP, may
+// only ask a command to reload.
 func terminates(sig os.Signal) bool { return sig == syscall.SIGTERM || sig == os.Interrupt }
 
 // untilSignal returns a context that ends with the first signal that asks the program to stop. The second one ends the program.

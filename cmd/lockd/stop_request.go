@@ -27,8 +27,8 @@ func (r stopRequests) onBreak() client.Option {
 	return client.OnBreak(func(e *client.BrokenError) { r <- stopRequest{cause: e} })
 }
 
-// onYield sends a stop request when the leader has led for d.yieldAfter and a candidate with a higher
-// priority is waiting. The returned function stops checking for such a candidate.
+// onYield sends a stop request when the leader has led for d.yieldAfter and a candidate with a
+// higher priority is waiting. The returned function stops checking for such a candidate.
 func (r stopRequests) onYield(ctx context.Context, d *demand, l *client.Lock) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var checking sync.WaitGroup

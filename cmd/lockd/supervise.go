@@ -114,7 +114,7 @@ func (s *supervisor) watch(c *child) ended {
 			s.relay()
 		case r := <-s.stops:
 			s.stopBy = earliest(s.stopBy, r.until)
-			s.stop(r.cause)
+			s.stop(r.cause, "")
 		case <-held:
 			held = nil // check handles the loss
 		case <-alarm.C:
@@ -169,14 +169,15 @@ func (s *supervisor) killBefore(until time.Time) {
 	}
 }
 
-// stop sends TERM to the command, unless it was stopped before or has finished.
-func (s *supervisor) stop(why error) {
+// stop sends TERM to the command, unless it was stopped before or has finished. The detail is
+// appended to the message.
+func (s *supervisor) stop(why error, detail string) {
 	if s.lost != nil || s.finished() {
 		return
 	}
 	s.lost = why
 	if s.ended == nil {
-		s.say("%v; the command is being stopped", why)
+		s.say("%v; the command is being stopped%s", why, detail)
 	}
 	s.child.Stop()
 }
@@ -191,7 +192,7 @@ func (s *supervisor) abort(why error) {
 	if s.finished() {
 		return
 	}
-	s.stop(why)
+	s.stop(why, fmt.Sprintf(" (TERM now, KILL within %v)", s.stopTime.Round(time.Millisecond)))
 	until := s.hold.ValidUntil()
 	if errors.Is(why, client.ErrBroken) {
 		// After "break --now" the lock is already free, so the command keeps its time to clean up.

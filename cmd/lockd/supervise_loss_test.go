@@ -72,7 +72,8 @@ func TestBreakNowKillsACommandThatIgnoresTerm(t *testing.T) {
 		{"elect c --once", false},
 	} {
 		args := strings.Fields(test.args)
-		p := command(t, endpoint, append(args, "--ttl", "10m", "--stop-time", "200ms", "-c", opened+`trap '' TERM; `+forever)...)
+		args = append(args, "--ttl", "10m", "--stop-time", "200ms", "-c", opened+`trap '' TERM; `+forever)
+		p := command(t, endpoint, args...)
 		lines := p.withPipe()
 		p.start()
 		expectLine(t, lines, "ready")
@@ -159,8 +160,8 @@ func TestOnlyTermAndIntNominate(t *testing.T) {
 	}
 }
 
-// TestSignalSurvivesTheEndOfAWait: a signal that races with the end of a wait either ends the wait or
-// remains readable.
+// TestSignalSurvivesTheEndOfAWait: a signal that races with the end of a wait either ends the wait
+// or remains readable.
 func TestSignalSurvivesTheEndOfAWait(t *testing.T) {
 	for range 200 {
 		s := &signals{make(chan os.Signal, manySignals)}

@@ -63,8 +63,8 @@ func (s *supervisor) deliver(signals []os.Signal, send func(syscall.Signal)) {
 	}
 }
 
-// interrupted handles a Ctrl-C that the terminal sent to the command. A second one kills the command,
-// unless it edits its own input, as an interactive shell does.
+// interrupted handles a Ctrl-C that the terminal sent to the command. A second one kills the
+// command, unless it edits its own input, as an interactive shell does.
 func (s *supervisor) interrupted() {
 	s.terminating = true
 	if !s.child.readsLines() {

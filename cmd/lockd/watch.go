@@ -31,7 +31,8 @@ _REVISION.
 
 The nodes remember the last 100,000 events. When the watch is further behind,
 it gets the event "resync", then each holder (granted) and waiter (waiting) as
-it is now, then "current". --current begins with that.
+it is now, then "current". --current begins with that. Resuming with --after
+from an event between "resync" and "current" repeats the resync.
 
 Examples:
 lockd watch jobs/nightly
@@ -69,6 +70,9 @@ func watch(ctx context.Context, c *call) error {
 		r, err := client.ParseRevision(text)
 		if err != nil {
 			return c.usage("--after %q is no revision, such as that of an event with -o json", text)
+		}
+		if c.flags.Bool("current") {
+			c.say("warning: --after has no effect together with --current")
 		}
 		options = append(options, client.After(r))
 	}

@@ -9,12 +9,12 @@ import (
 	"syscall"
 )
 
-// Awaited reports, for each of the given number of enclosing trees, innermost first, whether the tree
-// cannot finish before the calling process exits. The value is false if the process runs in the
-// background of the tree or has left it.
+// Awaited reports, for each of the given number of enclosing trees, innermost first, whether the
+// tree cannot finish before the calling process exits. The value is false if the process runs in
+// the background of the tree or has left it.
 //
-// The result is a snapshot of what the ancestors are blocked on, and it can change. Where the kernel
-// does not reveal that, a process counts as awaited unless a shell started it with "&".
+// The result is a snapshot of what the ancestors are blocked on, and it can change. Where the
+// kernel does not reveal that, a process counts as awaited unless a shell started it with "&".
 func Awaited(trees int) []bool {
 	result := make([]bool, trees)
 	child, ok := readProcess(os.Getpid())
@@ -85,9 +85,9 @@ func readsOutput(parent, child process) bool {
 	})
 }
 
-// onlyObstacle reports whether a parent that waits for some child must be waiting for this one. That
-// is so if each other child is a later stage of the same pipeline, or is a background job while
-// this child is not.
+// onlyObstacle reports whether a parent that waits for some child must be waiting for this one.
+// That is so if each other child is a later stage of the same pipeline, or is a background job
+// while this child is not.
 func onlyObstacle(parent, child process) bool {
 	foreground := !child.ignoresInterrupt()
 	others := slices.DeleteFunc(below(parent.pid), func(p process) bool {

@@ -14,7 +14,8 @@ import (
 //
 // A listener is a member of the process group of a command that has the terminal, and reports the
 // signals that the group receives, such as Ctrl-C. The guardian cannot do that itself while the
-// command runs: as a member, it could not distinguish them from signals sent to the command's parent.
+// command runs: as a member, it could not distinguish them from signals sent to the command's
+// parent.
 const listenerName = "(listener)"
 
 // runListener joins a process group and writes one byte per signal to the guardian. It returns the
@@ -53,7 +54,8 @@ func (g *guardian) startListener() {
 	}
 	attr := &syscall.ProcAttr{Env: os.Environ(), Sys: &syscall.SysProcAttr{}}
 	dieWithParent(attr.Sys)
-	g.listener, err = syscall.ForkExec(program, []string{listenerName, strconv.Itoa(theirs), strconv.Itoa(g.command)}, attr)
+	args := []string{listenerName, strconv.Itoa(theirs), strconv.Itoa(g.command)}
+	g.listener, err = syscall.ForkExec(program, args, attr)
 	_ = syscall.Close(theirs)
 	if err != nil {
 		_ = ours.Close()

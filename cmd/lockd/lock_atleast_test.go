@@ -1,0 +1,53 @@
+//go:build unix
+
+package main
+
+import (
+	"strings"
+	"testing"
+
+	client "github.com/lockd/lockd/client/go"
+)
+
+// TestAtLeastIsBrokenLikeAnyLock, immediately or gracefully, and the break ends the minimum too.
+func TestAtLeastIsBrokenLikeAnyLock(t *testing.T) {
+	t.Parallel()
+	endpoint, c := currentServer(t)
+	for name, o := range map[string]client.BreakOptions{"now": {Now: true}, "graceful": {Grace: patience}} {
+		p := command(t, endpoint, "lock", name, "--at-least", "1h", "--ttl", "10m", "-c", opened+forever)
+		lines := p.withPipe()
+		p.start()
+		expectLine(t, lines, "ready")
+		breakHolder(t, c, name, o)
+		if code := p.code(); code != exitLost {
+			t.Errorf("%s: code %d, %s", name, code, p.err.String())
+		}
+		mustLock(t, c, name)
+	}
+}
+
+// TestAtLeastEndsAsARelease after a clean run, so that no lock-delay follows.
+func TestAtLeastEndsAsARelease(t *testing.T) {
+	t.Parallel()
+	endpoint, c := currentServer(t)
+	_, errs, code := runProcess(t, endpoint, "lock", "a", "--at-least", "1s", "--lock-delay", "1m", "--", "true")
+	if code != 0 {
+		t.Fatalf("code %d, %s", code, errs)
+	}
+	l, err := c.Lock(t.Context(), "a", client.MaxWait(patience))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if how := l.Previous().How; how != client.HowReleased {
+		t.Errorf("the previous hold is recorded as %v", how)
+	}
+}
+
+func TestInvalidTakeIsRejected(t *testing.T) {
+	for _, args := range []string{"--take 2", "--slots 2 --take 3", "--slots 2 --take -1"} {
+		_, errs, code := runHere(t, append([]string{"lock", "a"}, strings.Fields(args)...)...)
+		if code != exitUsage || !strings.Contains(errs, "--take") || !strings.Contains(errs, "--slots") {
+			t.Errorf("%s: code %d, %s", args, code, errs)
+		}
+	}
+}

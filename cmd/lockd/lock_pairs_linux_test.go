@@ -1,0 +1,227 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	client "github.com/lockd/lockd/client/go"
+)
+
+// optionRow describes how to set one option of lock or elect and how to observe its effect.
+type optionRow struct {
+	args  string
+	needs string // another option without which this one is meaningless
+
+	// Exactly one of these checks the effect. held inspects an uncontended grant; scenario starts its
+	// own run.
+	held     func(*pairHold) bool
+	scenario func(*pairCase)
+}
+
+// Pseudo-options for the two ways to run.
+const (
+	withCommand    = "COMMAND"
+	withoutCommand = "no COMMAND"
+)
+
+func optionRows() map[string]optionRow {
+	return map[string]optionRow{
+		"shared": {args: "--shared", held: func(h *pairHold) bool { return h.holder.Mode == client.ModeShared }},
+		"slots": {args: "--slots 3", held: func(h *pairHold) bool {
+			return h.lock.Slots == 3 && (h.started == "" || h.started == "slot 0")
+		}},
+		"take":       {args: "--take 2", needs: "slots", held: func(h *pairHold) bool { return len(h.holder.Slots) == 2 }},
+		"all":        {args: "--all", held: func(h *pairHold) bool { return len(h.holder.Names) == 2 }},
+		"priority":   {args: "--priority 7", held: func(h *pairHold) bool { return h.request.Priority == 7 }},
+		"ttl":        {args: "--ttl 9m", held: func(h *pairHold) bool { return h.session.TTL == 9*time.Minute }},
+		"grace":      {args: "--grace 14s", held: func(h *pairHold) bool { return h.session.Grace == 14*time.Second }},
+		"lock-delay": {args: "--lock-delay 40s", held: func(h *pairHold) bool { return h.request.Delay == 40*time.Second }},
+		"value":      {args: "--value v", held: func(h *pairHold) bool { return string(h.holder.Value) == "v" }},
+		"at-least":   {args: "--at-least 1h", held: func(h *pairHold) bool { return h.takenAfterExit }},
+		"command":    {held: func(h *pairHold) bool { return h.started != "" }},
+		"for":        {held: func(h *pairHold) bool { return h.stdout == fmt.Sprintln(h.holder.Token) }},
+
+		"try":                {args: "--try", scenario: func(c *pairCase) { c.contend("others hold it") }},
+		"wait":               {args: "--wait 1h", scenario: func(c *pairCase) { c.contend("others held it for 10ms") }},
+		"conflict-exit-code": {args: "-E 33", scenario: func(c *pairCase) { c.contend("not acquired") }},
+		"until-last":         {args: "--until-last", scenario: (*pairCase).outliveCommand},
+		"stop-time":          {args: "--stop-time 40ms", scenario: (*pairCase).ignoreTerm},
+		"once":               {args: "--once", scenario: (*pairCase).loseOnce},
+		"yield-after":        {args: "--yield-after 200ms", scenario: (*pairCase).yield},
+	}
+}
+
+// optionConflicts lists the rejected combinations, each with the two words that its error contains.
+var optionConflicts = []struct{ a, b, wordA, wordB string }{
+	{"shared", "take", "--shared", "--take"},
+	{"shared", "slots", "--shared", "--slots"},
+	{"try", "wait", "--try", "--wait"},
+	{"command", withCommand, "-c ", "COMMAND"},
+	{"for", "command", "--for", "--command"},
+	{"for", withCommand, "--for", "COMMAND"},
+	{"at-least", withoutCommand, "--at-least", "COMMAND"},
+}
+
+// TestOptionPairs runs lock and elect with each pair of their options, with and without a command.
+// Each combination either shows the effects of both options or is rejected with an error that names
+// the conflict.
+func TestOptionPairs(t *testing.T) {
+	runsManyCommands(t)
+	node := newPairNode(t)
+	rows, unused := optionRows(), optionRows()
+	p := &program{out: io.Discard, err: io.Discard}
+	var cases []*pairCase
+	for _, verb := range []*cli.Command{p.lockCommand(), p.electCommand()} {
+		for i, first := range verb.Flags {
+			a := first.Names()[0]
+			if _, ok := rows[a]; !ok {
+				t.Fatalf("lockd %s --%s has no row in optionRows", verb.Name, a)
+			}
+			delete(unused, a)
+			for _, second := range verb.Flags[:i] {
+				pair := []string{second.Names()[0], a}
+				cases = append(cases,
+					&pairCase{node: node, verb: verb.Name, pair: pair, command: true},
+					&pairCase{node: node, verb: verb.Name, pair: pair})
+			}
+		}
+	}
+	if len(unused) > 0 {
+		t.Errorf("rows without a flag: %v", slices.Collect(maps.Keys(unused)))
+	}
+	// The cases mostly wait, so more of them run concurrently than t.Parallel would allow.
+	const concurrency = 12
+	running := make(chan struct{}, concurrency)
+	var all sync.WaitGroup
+	for _, c := range cases {
+		running <- struct{}{}
+		all.Go(func() {
+			defer func() { <-running }()
+			t.Run(fmt.Sprintf("%s,%s,command=%t", c.verb, strings.Join(c.pair, ","), c.command), c.test)
+		})
+	}
+	all.Wait()
+}
+
+func (c *pairCase) test(t *testing.T) {
+	c.t = t
+	for _, conflict := range optionConflicts {
+		if !c.has(conflict.a) || !c.has(conflict.b) {
+			continue
+		}
+		_, errs, code := runHere(t, c.arguments("a", "true", 1)...)
+		if code != exitUsage || !strings.Contains(errs, conflict.wordA) || !strings.Contains(errs, conflict.wordB) {
+			t.Errorf("want a usage error with %q and %q, got code %d, %s", conflict.wordA, conflict.wordB, code, errs)
+		}
+		return
+	}
+	hold := sync.OnceValue(c.hold)
+	for _, option := range c.pair {
+		if row := optionRows()[option]; row.scenario != nil {
+			row.scenario(c)
+		} else if h := hold(); !row.held(h) {
+			t.Errorf("--%s has no effect: %+v", option, h)
+		}
+	}
+}
+
+// contend requests a lock that another client holds and expects lockd to give up with a message.
+func (c *pairCase) contend(message string) {
+	name := c.newName()
+	mustLock(c.t, c.node.client, name, c.everySlot()...)
+	var extra []string
+	if c.has("wait") {
+		extra = []string{"--wait", "10ms"}
+	} else if !c.has("try") {
+		extra = []string{"--try"}
+	}
+	want := exitNotAcquired
+	if c.has("conflict-exit-code") {
+		want = 33
+	}
+	r := c.start(name, "true", extra...)
+	if code := r.wait(); code != want || !strings.Contains(r.err.String(), message) {
+		c.t.Errorf("want code %d and %q, got code %d, %s", want, message, code, r.err.String())
+	}
+}
+
+// everySlot returns the options of a request that conflicts with the case's request.
+func (c *pairCase) everySlot() []client.Option {
+	if c.has("slots") {
+		return []client.Option{client.Slots(3), client.SlotCount(3)}
+	}
+	return nil
+}
+
+// warnsWithoutCommand checks the warning for an option that only affects a command, if the case has
+// none. It reports whether that applied.
+func (c *pairCase) warnsWithoutCommand(flag string) bool {
+	if !c.has(withoutCommand) {
+		return false
+	}
+	r := c.start(c.newName(), "")
+	r.granted()
+	r.expect("warning: " + flag + " has no effect")
+	return true
+}
+
+// outliveCommand expects the lock to be held while a child of the exited command runs.
+func (c *pairCase) outliveCommand() {
+	if c.warnsWithoutCommand("--until-last") {
+		return
+	}
+	r := c.start(c.newName(), `sh -c 'echo >"$0/started"; read go <"$0/pipe"' "$dir" &
+		until [ -s "$dir/started" ]; do sleep 0.01; done`)
+	h := r.granted()
+	r.expect("the lock is held as long as these run")
+	check, err := c.node.client.CheckToken(c.t.Context(), r.name, h.Token)
+	if err != nil || check.Validity != client.TokenValid {
+		c.t.Errorf("the lock was released: %+v, %v", check, err)
+	}
+}
+
+// ignoreTerm expects a command that ignores TERM to be killed after the stop time.
+func (c *pairCase) ignoreTerm() {
+	if c.warnsWithoutCommand("--stop-time") {
+		return
+	}
+	r := c.start(c.newName(), `trap '' TERM; `+pairScript)
+	r.granted()
+	breakHolder(c.t, c.node.client, r.name, client.BreakOptions{Now: true})
+	r.expect("KILL within 40ms")
+	if c.has("for") {
+		r.wait() // the keeper exits when the process is dead
+	} else {
+		r.expect("was killed")
+	}
+}
+
+// loseOnce expects a candidate to exit after its first loss.
+func (c *pairCase) loseOnce() {
+	r := c.start(c.newName(), pairScript)
+	r.granted()
+	breakHolder(c.t, c.node.client, r.name, client.BreakOptions{Now: true})
+	if code := r.wait(); code != exitLost {
+		c.t.Errorf("code %d, %s", code, r.err.String())
+	}
+}
+
+// yield expects a leader to give way to a candidate with a higher priority.
+func (c *pairCase) yield() {
+	r := c.start(c.newName(), pairScript)
+	until(c.t, "the candidate leads", func() bool { _, held := waiting(c.t, c.node.client, r.name); return held == 1 })
+	// The limit is below the default of --yield-after.
+	_, err := c.node.client.Lock(c.t.Context(), r.name, client.Priority(100), client.MaxWait(25*time.Second))
+	if err != nil {
+		c.t.Errorf("the leader did not yield: %v", err)
+	}
+	r.expect(client.ErrYielded.Error())
+}
