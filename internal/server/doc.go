@@ -22,6 +22,9 @@
 // the events of a session in the order of the log: they are queued as entries are applied, and the answer to a KeepAlive when its read index
 // is. Both go into the connection's urgent queue, which overtakes the answers to requests.
 //
+// Grants of session holds use the urgent queue too, so that a revocation cannot overtake them. A new
+// subscription is first sent the session's breaks and recent revocations; see revocations.go.
+//
 // A snapshot that replaces the state skips events. The server then closes the connections that have named a session, and their clients ask again.
 // Those who watch are told the state.
 //
