@@ -14,7 +14,6 @@ import (
 	"github.com/lockd/lockd/internal/api"
 	"github.com/lockd/lockd/internal/history"
 	"github.com/lockd/lockd/internal/server"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
 
@@ -31,16 +30,27 @@ func (n *node) openAPI() {
 		Connect: func(ctx context.Context, from net.Addr, names []string) (net.Conn, error) {
 			return n.clients.Connect(ctx, from, names)
 		},
-		Timeline: func(name string) ([]history.Minute, time.Duration) { return n.clients.Timeline(name) },
-		Leases: func(ctx context.Context, name string, id session.ID) ([]locktable.Lease, error) {
-			return n.clients.Leases(ctx, name, id)
-		},
-		MayChange: admin.FromHere, Proof: n.proof, Cluster: n.clusterReport, TracerProvider: n.config.TracerProvider,
+		Timeline:  func(name string) ([]history.Minute, time.Duration) { return n.clients.Timeline(name) },
+		MayChange: admin.FromHere, Proof: n.proof, Cluster: n.clusterReport, Leases: n.leases,
+		TracerProvider: n.config.TracerProvider,
 	}
 	if n.access != nil {
 		o.Identify = n.identify
 	}
 	n.api = api.New(o)
+}
+
+// leases implements api.Options.Leases.
+func (n *node) leases(ctx context.Context, name string, id session.ID) ([]api.Lease, error) {
+	found, err := n.clients.Leases(ctx, name, id)
+	var leases []api.Lease
+	for _, l := range found {
+		leases = append(leases, api.Lease{
+			Token: l.Token, Names: l.Names, Mode: l.Mode, Limit: int(l.Limit), AnyLimit: l.AnyLimit, Count: l.Count,
+			Slots: l.Slots, Acquirer: l.Acquirer, Previous: l.Last.How,
+		})
+	}
+	return leases, err
 }
 
 // proof returns the names in the certificate that came with an HTTP request. Where the client port lets nobody in without a certificate, the API takes a

@@ -13,10 +13,10 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
 
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/access"
 	"github.com/lockd/lockd/internal/history"
 	"github.com/lockd/lockd/internal/view"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
 
@@ -55,7 +55,7 @@ type Options struct {
 	// Cluster returns the cluster data that an identity may read, or all of it if who is nil.
 	Cluster func(ctx context.Context, who *access.Identity) (any, error)
 	// Leases returns the valid leases on a lock that have this ID, oldest first. The read is linearizable.
-	Leases func(ctx context.Context, name string, id session.ID) ([]locktable.Lease, error)
+	Leases func(ctx context.Context, name string, id session.ID) ([]Lease, error)
 
 	TracerProvider trace.TracerProvider // nil: no spans
 }
@@ -98,7 +98,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serve answers a request on behalf of its caller.
+// serve authenticates a request, runs its handler and sends the response.
 func (a *API) serve(w http.ResponseWriter, r *http.Request, name string, handle func(*API, *request) (*answer, error)) {
 	q := &request{w: w, r: r, name: name, arrived: time.Now()}
 	control := http.NewResponseController(w)
@@ -114,6 +114,9 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, name string, handle 
 			}
 			return
 		}
+	}
+	if _, isProblem := errors.AsType[*problem](err); !isProblem && r.Context().Err() != nil {
+		err = client.ErrClosed // the node is stopping, or the caller is gone
 	}
 	_ = control.SetWriteDeadline(time.Now().Add(answerMost))
 	refuse(w, problemOf(err))

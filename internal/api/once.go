@@ -11,7 +11,6 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/access"
 	"github.com/lockd/lockd/internal/view"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
 
@@ -23,6 +22,19 @@ const codeIDMismatch = "id-mismatch"
 
 // errDuplicate reports that a grant was released because another copy has an older lease.
 var errDuplicate = errors.New("another copy of the request was granted first")
+
+// Lease describes an existing lease, for comparison with a request that has the same ID.
+type Lease struct {
+	Token    uint64
+	Names    []string
+	Mode     client.Mode
+	Limit    int        // number of slots of the lock; 0 for a read-write lock
+	AnyLimit bool       // an operator has set Limit, so requests may specify any number of slots
+	Count    int        // number of slots held; 1 in the other modes
+	Slots    []uint32   // numbers of those slots, from 0
+	Acquirer uint64     // index of the session that acquired the lease; 0 if unknown
+	Previous client.How // how the most recently ended hold on the lock ended
+}
 
 // acquireOnce acquires a lease whose ID is the caller's idempotency key. Other copies of the request
 // may have been sent to any node, and may still be waiting. The rules are:
@@ -140,7 +152,7 @@ func (a *API) findLease(ctx context.Context, q *request, d *demand) (*granted, e
 		} else if err != nil {
 			return nil, err
 		}
-		g := &granted{Lease: l, previous: found.Last.How, slot: -1}
+		g := &granted{Lease: l, previous: found.Previous, slot: -1}
 		if len(found.Slots) > 0 {
 			g.slot = int(slices.Min(found.Slots))
 		}
@@ -150,19 +162,19 @@ func (a *API) findLease(ctx context.Context, q *request, d *demand) (*granted, e
 }
 
 // differsFrom describes how a lease differs from the request. It returns "" if they match.
-func (d *demand) differsFrom(l *locktable.Lease) string {
-	mode := locktable.Exclusive
+func (d *demand) differsFrom(l *Lease) string {
+	mode := client.ModeExclusive
 	if d.Shared {
-		mode = locktable.Shared
+		mode = client.ModeShared
 	} else if d.Slots != 0 {
-		mode = locktable.Slot
+		mode = client.ModeSlot
 	}
 	switch {
 	case len(l.Names) != 1:
 		return "its lease includes other locks"
 	case l.Mode != mode:
 		return fmt.Sprintf("its mode is %v, not %v", l.Mode, mode)
-	case int(l.Limit) != d.Slots && !l.AnyLimit:
+	case l.Limit != d.Slots && !l.AnyLimit:
 		return fmt.Sprintf("its slots value is %d, not %d", l.Limit, d.Slots)
 	case l.Count != max(d.Count, 1):
 		return fmt.Sprintf("its count is %d, not %d", l.Count, max(d.Count, 1))
