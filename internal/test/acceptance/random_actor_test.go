@@ -43,6 +43,7 @@ func operations() []choice[operation] {
 		{"break", 4, (*actor).breakHold},
 		{"set slots", 1, (*actor).setSlots},
 		{"burst", 1, (*actor).burst},
+		{"crowd", 1, (*actor).crowd},
 		{"read", 4, (*actor).read},
 		{"HTTP read", 1, (*actor).httpRead},
 	}...)
@@ -133,6 +134,9 @@ func (a *actor) newRequest() request {
 		if a.chance("slot count") {
 			q.count = 1 + a.rand.IntN(q.limit)
 		}
+		if q.names[0] == crowdName {
+			q.limit = 2 * crowdSize
+		}
 	case a.chance("shared"):
 		q.mode = client.ModeShared
 	}
@@ -178,7 +182,7 @@ func (a *actor) options(q request) []client.Option {
 		a.count("successor prepared")
 		pause(ctx, preparation)
 	}))
-	reenterable := len(q.names) == 1 && q.mode != client.ModeSlot && !q.lease && q.atLeast == 0
+	reenterable := len(q.names) == 1 && q.mode != client.ModeSlot && !q.lease
 	add(reenterable && a.rand.IntN(3) > 0, client.Reentrant())
 	return options
 }
@@ -229,6 +233,8 @@ func (a *actor) claim(q request, hold goHold, slot int) *claim {
 	}
 	if q.lease {
 		c.ttl = maxLeaseTTL
+	} else {
+		c.hold = &graceAware{validity: hold}
 	}
 	a.oracle.register(c)
 	return c

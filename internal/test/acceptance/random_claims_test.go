@@ -1,8 +1,10 @@
 package acceptance
 
 import (
+	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
@@ -20,6 +22,23 @@ const (
 type validity interface {
 	Err() error
 	ValidUntil() time.Time
+}
+
+// graceAware extends a lock's validity through the grace period of a break. With StopOnBreak, Err
+// reports the break immediately, but the holder may continue its work until ValidUntil.
+type graceAware struct {
+	validity
+	ended atomic.Bool
+}
+
+func (g *graceAware) Err() error {
+	err := g.validity.Err()
+	broken, ok := errors.AsType[*client.BrokenError](err)
+	if err == nil || ok && !broken.Until.IsZero() && !g.ended.Load() && time.Now().Before(g.ValidUntil()) {
+		return nil
+	}
+	g.ended.Store(true)
+	return err
 }
 
 // claim is a hold as a client sees it.
@@ -244,9 +263,13 @@ func (o *oracle) checkMinimumHolds() {
 		if g == nil || g.broken || g.handover || c.mode == client.ModeSlot {
 			continue
 		}
+		// In a legacy cluster, Unlock replaces the lease behind the lock with a shorter one.
+		if successor := o.grants[g.successor]; successor != nil && successor.broken {
+			continue
+		}
 		o.w.count("minimum hold")
 		for _, next := range o.grants {
-			conflicts := next.token > g.token && slices.Contains(next.names, c.names[0]) &&
+			conflicts := next.token > g.token && next.token != g.successor && slices.Contains(next.names, c.names[0]) &&
 				(next.mode != client.ModeShared || g.mode != client.ModeShared)
 			// Cluster time stops without a leader, and an entry can be applied long after its
 			// timestamp. The hold was too short only if both clocks agree.

@@ -121,8 +121,11 @@ func (w *world) leaderOr(ctx context.Context, fallback int) int {
 // disturb starts a client fault, which ends in the background. Most faults are shorter than a
 // session's validity, so that the session has to recover from them.
 func (w *world) disturb(ctx context.Context, r *rand.Rand, host string) {
-	fault := choose(w.swarm, r, clientFaults)
 	duration := upTo(r, oneOf(r, 300*time.Millisecond, 700*time.Millisecond, 700*time.Millisecond, 3*time.Second))
+	w.startClientFault(ctx, choose(w.swarm, r, clientFaults), host, duration)
+}
+
+func (w *world) startClientFault(ctx context.Context, fault choice[clientFault], host string, duration time.Duration) {
 	w.trace("fault: %s at %s for %v", fault.name, host, duration)
 	w.count("fault: " + fault.name)
 	end := fault.value(w, host)

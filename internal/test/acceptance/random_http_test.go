@@ -204,7 +204,7 @@ func (a *actor) httpLease(ctx context.Context) {
 
 // reuseID sends the ID of a granted request again, with the same request or with a different one.
 func (a *actor) reuseID(ctx context.Context, q httpRequest, first *claim, id string) (grants []*httpGrant) {
-	if a.chance("repeat ID") {
+	if a.rand.IntN(2) == 0 {
 		if g, _ := a.post(ctx, q); g != nil {
 			grants = append(grants, g)
 			a.countIf(g.Token == first.token, "HTTP id repeated")

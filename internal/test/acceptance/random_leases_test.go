@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
@@ -12,7 +13,13 @@ import (
 	"github.com/lockd/lockd/internal/wire"
 )
 
-const maxLeaseTTL = 2 * time.Second
+const (
+	maxLeaseTTL = 2 * time.Second
+
+	crowdName      = "a/crowded-sem"
+	crowdSize      = 18
+	crowdValueSize = 64 << 10 // The values of a crowd exceed the size of a frame.
+)
 
 // leaseOffer is a lease that its holder has stopped using and passed on by reference.
 type leaseOffer struct {
@@ -94,7 +101,7 @@ func (a *actor) takeOver(ctx context.Context, q request, old *client.Lease) {
 	if err != nil {
 		return
 	}
-	if old.Slot() >= 0 && next.Slot() != old.Slot() {
+	if !a.legacy && old.Slot() >= 0 && next.Slot() != old.Slot() {
 		a.fail("slot changed", q.names[0], "the takeover of token %d changed slot %d to %d",
 			old.Token(), old.Slot(), next.Slot())
 	}
@@ -104,6 +111,30 @@ func (a *actor) takeOver(ctx context.Context, q request, old *client.Lease) {
 		return
 	}
 	a.useLease(ctx, q, next)
+}
+
+// crowd fills a semaphore with more data than one response can list, and then uses that semaphore.
+// It is expensive, so few runs have one.
+func (a *actor) crowd(ctx context.Context) {
+	if a.swarm.stream("crowds").IntN(6) > 0 || !a.allowed(a.role, access.Hold, crowdName) || a.crowdDone.Swap(true) {
+		return
+	}
+	value := client.Value(make([]byte, crowdValueSize))
+	limit, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	for range crowdSize {
+		if _, err := a.client.TryLease(limit, crowdName, 2*maxLeaseTTL, client.Slots(2*crowdSize), value); err != nil {
+			return
+		}
+	}
+	a.count("crowd")
+	var users sync.WaitGroup
+	for range 4 {
+		user := a.fork()
+		user.focus = crowdName
+		users.Go(func() { oneOf(user.rand, user.httpLease, user.httpLease, user.lease)(ctx) })
+	}
+	users.Wait()
 }
 
 // offer makes a lease available to any host. If there are too many offers, the lease expires.

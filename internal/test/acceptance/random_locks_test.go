@@ -11,7 +11,7 @@ import (
 	"github.com/lockd/lockd/internal/access"
 )
 
-const maxGrace = time.Second
+const maxGrace = 1500 * time.Millisecond
 
 // lock acquires a session lock, uses it and unlocks it.
 func (a *actor) lock(ctx context.Context) {
@@ -19,8 +19,14 @@ func (a *actor) lock(ctx context.Context) {
 	if a.chance("several names") {
 		a.addNames(&q)
 	}
+	if a.chance("minimum hold") && a.rand.IntN(2) == 0 {
+		q.atLeast = upTo(a.rand, time.Second)
+	}
 	var l *client.Lock
 	acquired := a.acquire(ctx, q, func(ctx context.Context, options ...client.Option) (err error) {
+		if q.atLeast > 0 {
+			options = append(options, client.AtLeast(q.atLeast))
+		}
 		switch {
 		case len(q.names) > 1 && q.try:
 			l, err = a.client.TryLockAll(ctx, q.names, options...)
@@ -166,7 +172,8 @@ func (a *actor) breakHold(ctx context.Context) {
 }
 
 func (a *actor) breakOptions() client.BreakOptions {
-	if a.rand.IntN(2) == 0 {
+	// A legacy cluster keeps no durable record of a revocation, so --now has no time bound there.
+	if !a.legacy && a.rand.IntN(2) == 0 {
 		return client.BreakOptions{Reason: a.host, Now: true}
 	}
 	return client.BreakOptions{Reason: a.host, Grace: upTo(a.rand, maxGrace)}
@@ -180,10 +187,13 @@ func (a *actor) setSlots(ctx context.Context) {
 	}
 }
 
-// burst requests many locks at once while an operator breaks all of them. It is expensive, so each
-// run has at most one.
+// burst requests many locks at once while an operator breaks all of them. It is expensive, so few
+// runs have one.
 func (a *actor) burst(ctx context.Context) {
-	if a.swarm.weight("bursts") == 0 || !a.allowed(a.role, access.Hold, "a/") || a.bursts.Add(1) > 1 {
+	if a.client.Session().ID() == (client.SessionID{}) || !a.allowed(a.role, access.Hold, "a/") {
+		return
+	}
+	if a.swarm.stream("bursts").IntN(5) > 1 || a.burstDone.Swap(true) {
 		return
 	}
 	names := make([]string, 66+a.rand.IntN(10))
@@ -194,6 +204,9 @@ func (a *actor) burst(ctx context.Context) {
 		}
 	}
 	if a.rand.IntN(4) > 0 {
+		// Lost responses let the revocations overtake the grants.
+		a.startClientFault(ctx, clientFaults[0], a.host, 100*time.Millisecond+upTo(a.rand, 300*time.Millisecond))
+	} else {
 		a.disturb(ctx, a.rand, a.host)
 	}
 	var all sync.WaitGroup
@@ -203,7 +216,7 @@ func (a *actor) burst(ctx context.Context) {
 		holder := a.fork()
 		all.Go(func() { holder.holdInBurst(ctx, names[i]) })
 	}
-	pause(ctx, upTo(a.rand, 50*time.Millisecond))
+	pause(ctx, 10*time.Millisecond+upTo(a.rand, 50*time.Millisecond))
 	options, breaks := operator.breakOptions(), 0
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -58,7 +58,8 @@ type grant struct {
 	how       client.How
 	broken    bool // A break of either kind was applied.
 	brokenNow bool
-	handover  bool // The holder nominated a successor.
+	successor uint64 // Token of the lease that took this one over.
+	handover  bool   // The holder nominated a successor.
 }
 
 func newOracle(w *world) *oracle {
@@ -134,6 +135,10 @@ func (o *oracle) recordCommand(command locktable.Command, reply locktable.Reply)
 	case *locktable.Nominate:
 		if g := o.grants[c.Token]; g != nil && reply.Code == locktable.OK {
 			g.handover = true
+		}
+	case *locktable.TakeLease:
+		if g := o.grants[c.Token]; g != nil && reply.Code == locktable.Granted {
+			g.successor = reply.Token
 		}
 	case *locktable.EndBroken:
 		o.w.countIf(reply.Code == locktable.OK, "break enforced")

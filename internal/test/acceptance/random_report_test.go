@@ -83,7 +83,7 @@ func (r *recorder) report(t *testing.T) {
 	}
 	var shown []string
 	for _, l := range lines {
-		if text := l.String(); strings.Contains(text, name) || strings.HasPrefix(l.format, "fault") {
+		if text := l.String(); strings.Contains(text, name) || strings.HasPrefix(l.format, "fault:") {
 			shown = append(shown, text)
 		}
 	}
@@ -129,7 +129,8 @@ func expectedEffects() []string {
 	}
 	for i := range 256 {
 		kind := wire.Type(i)
-		if registered := !strings.HasPrefix(kind.String(), "type 0x"); registered && isRequest(kind) {
+		m, _ := wire.Decode(kind, []byte{0x91, 1}) // A body with only a request ID.
+		if _, unknown := m.(*wire.Unknown); !unknown && isRequest(kind) {
 			effects = append(effects, "sent "+kind.String())
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const (
@@ -79,10 +80,14 @@ type world struct {
 	hosts   []*appHost
 	oracle  *oracle
 
+	// legacy keeps the cluster at the previous version, where the client emulates AtLeast.
+	legacy bool
+
 	lastFailing int // The node that is out of the cluster when the workload ends.
 
 	offers     chan leaseOffer // Leases that their holders have passed on by reference.
-	bursts     atomic.Int32    // Number of bursts started.
+	burstDone  atomic.Bool     // The run has had its burst.
+	crowdDone  atomic.Bool     // The run has had its crowd.
 	background sync.WaitGroup  // Goroutines that end client network faults.
 }
 
@@ -92,6 +97,7 @@ func newWorld(t *testing.T, s swarm, rules string, total *coverage) *world {
 	w := &world{
 		recorder: &recorder{start: time.Now(), coverage: total}, swarm: s, secured: r.IntN(3) > 0,
 		names: s.lockNames(), offers: make(chan leaseOffer, 4), lastFailing: r.IntN(nodeCount),
+		legacy: r.IntN(6) == 0,
 	}
 	w.oracle = newOracle(w)
 	t.Cleanup(func() { w.report(t) })
@@ -99,11 +105,15 @@ func newWorld(t *testing.T, s swarm, rules string, total *coverage) *world {
 	options := []func(int, *lockd.Config){testcluster.BubbleHTTP, func(i int, c *lockd.Config) {
 		c.Heartbeat, c.DrainTimeout, c.LogRetention = 200*time.Millisecond, 3*time.Second, retention
 		c.Applied = func(e lockd.Entry) { w.oracle.applied(i, e) }
+		if w.legacy {
+			c.MaxClusterVersion = locktable.VersionAccounts
+		}
 	}}
 	if w.secured {
 		options = append(options, testcluster.BubbleAccess(t, rules))
 	}
 	w.cluster = testcluster.StartBubble(t, nodeCount, options...)
+	w.trace("run: access rules %t, legacy version %t, log retention %d", w.secured, w.legacy, retention)
 	for i := range 3 + r.IntN(2) {
 		role := oneOf(r, roles...)
 		if i == 0 {

@@ -27,17 +27,21 @@ func (w *world) startWatchers(ctx context.Context, t *testing.T, running *sync.W
 	}
 	for i, h := range hosts {
 		a := &actor{world: w, appHost: h, rand: w.swarm.stream(fmt.Sprint("watcher ", i))}
-		c := &watchCheck{oracle: w.oracle, label: fmt.Sprint("watcher ", i, " on ", h.host), name: a.pickName(access.Watch)}
-		follow := oneOf(r, a.watch, a.watchHTTP, a.observe)
-		if r.IntN(2) == 0 {
-			follow = oneOf(r, a.watch, a.watch, a.watchHTTP)
+		followers := map[string]func(context.Context, *watchCheck){
+			"Go watch": a.watch, "HTTP watch": a.watchHTTP, "Observe": a.observe,
+		}
+		kind := oneOf(r, "Go watch", "Go watch", "Go watch", "HTTP watch", "HTTP watch", "Observe")
+		c := &watchCheck{
+			oracle: w.oracle, label: fmt.Sprintf("%s %d on %s", kind, i, h.host), name: a.pickName(access.Watch),
+			current: r.IntN(2) == 0,
+		}
+		if kind != "Observe" && r.IntN(2) == 0 {
 			c.name, c.prefix = c.name[:oneOf(r, 0, 2, 2)], true
 		}
-		c.current = r.IntN(2) == 0
 		delay := upTo(r, 2*time.Second)
 		running.Go(func() {
 			if pause(ctx, delay) {
-				follow(ctx, c)
+				followers[kind](ctx, c)
 			}
 		})
 		checks = append(checks, c)
