@@ -6,55 +6,14 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/internal/test/releases"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 )
-
-// buildOld builds the program as it was at a commit, in a directory of the test's.
-func buildOld(t *testing.T, commit string) (path string) {
-	t.Helper()
-	git := func(args ...string) ([]byte, error) {
-		cmd := exec.CommandContext(t.Context(), "git", args...)
-		var bad bytes.Buffer
-		cmd.Stderr = &bad
-		out, err := cmd.Output()
-		if err != nil {
-			err = fmt.Errorf("git %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(bad.Bytes()))
-		}
-		return out, err
-	}
-	top, err := git("rev-parse", "--show-toplevel")
-	if err != nil {
-		t.Fatal(err)
-	}
-	root := strings.TrimSpace(string(top))
-	if _, err := git("-C", root, "cat-file", "-e", commit+"^{commit}"); err != nil {
-		shallow, _ := git("-C", root, "rev-parse", "--is-shallow-repository")
-		t.Fatalf("the commit %s is not in this repository (a shallow clone: %s; \"git fetch --unshallow\" brings the rest): %v",
-			commit, bytes.TrimSpace(shallow), err)
-	}
-	dir := filepath.Join(t.TempDir(), "source")
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	archive := filepath.Join(dir, "..", "source.tar")
-	if _, err := git("-C", root, "archive", "--output", archive, commit); err != nil {
-		t.Fatal(err)
-	}
-	if out, err := exec.CommandContext(t.Context(), "tar", "-xf", archive, "-C", dir).CombinedOutput(); err != nil {
-		t.Fatalf("unpack the source of %s: %v: %s", commit, err, out)
-	}
-	path = filepath.Join(t.TempDir(), "lockd-old")
-	if err := build(t.Context(), dir, path); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
 
 // gossips reports whether a program knows gossip.
 func gossips(t *testing.T, path string) bool {
@@ -66,15 +25,29 @@ func gossips(t *testing.T, path string) bool {
 	return bytes.Contains(out, []byte("--bootstrap-expect"))
 }
 
-// TestMixed begins a cluster with the program of an older commit, brings all nodes but one to this one's under load, takes them back, and
-// then brings up all. Old and new nodes follow old and new leaders meanwhile, and old and new clients are served. Once the cluster version
-// was raised, the old program is not let in any more, and harms nobody.
+// TestMixed upgrades a cluster under load, rolls it back and upgrades it again, so that old and new
+// nodes follow old and new leaders and serve old and new clients. LOCKD_OLD is the commit to start
+// from, or "releases" for every release.
 func TestMixed(t *testing.T) {
-	commit := os.Getenv("LOCKD_OLD")
-	if commit == "" {
-		t.Skip("it needs an older commit: make mixed OLD=COMMIT")
+	var from []releases.Release
+	switch commit := os.Getenv("LOCKD_OLD"); commit {
+	case "":
+		t.Skip("upgrades real processes for a minute; run make upgrade")
+	case "releases":
+		from = releases.All(t)
+	default:
+		from = []releases.Release{{Version: commit, Commit: commit}}
 	}
-	old := buildOld(t, commit)
+	for _, release := range from {
+		t.Run(release.Version, func(t *testing.T) {
+			t.Parallel()
+			testMixed(t, release)
+		})
+	}
+}
+
+func testMixed(t *testing.T, release releases.Release) {
+	old := programAt(t, release.Commit)
 	size := 5
 	if testing.Short() {
 		size = 3
@@ -88,6 +61,10 @@ func TestMixed(t *testing.T) {
 		x.awaitReady(m)
 	}
 	x.load = startLoad(t, clientsOf(x.machines))
+	if release.ClusterVersion >= locktable.VersionSteering {
+		x.awaitVersion(x.leader(x.machines), release.ClusterVersion)
+		x.load.addVersion3()
+	}
 	x.load.more()
 
 	x.changeFollower(program)
@@ -97,14 +74,19 @@ func TestMixed(t *testing.T) {
 	}
 	x.lead(x.on(program)[0])
 	last := x.on(old)[0]
-	x.await("the cluster names who holds its version back", func() error {
-		var s lockd.NodeStatus
-		err := x.get(x.on(program)[0], "/status", &s)
-		if err == nil && (s.ClusterVersion == locktable.VersionMax || len(s.HeldBackBy) != 1 || !strings.HasPrefix(s.HeldBackBy[0], last.name+": ")) {
-			err = fmt.Errorf("version %d, held back by %q, not by %s", s.ClusterVersion, s.HeldBackBy, last.name)
-		}
-		return err
-	})
+	version := x.awaitHeldBack(last)
+	if release.ClusterVersion != 0 && version != release.ClusterVersion {
+		t.Fatalf("cluster version = %d, want %d", version, release.ClusterVersion)
+	}
+
+	// One node with --max-cluster-version keeps the rollback possible; see docs/upgrade.md.
+	flags := last.flags
+	last.flags = append(slices.Clone(flags), "--max-cluster-version", fmt.Sprint(version))
+	x.change(last, program)
+	last.flags = flags
+	if now := x.awaitHeldBack(last); now != version {
+		t.Fatalf("cluster version = %d despite --max-cluster-version %d", now, version)
+	}
 	x.changeFollower(old)
 	for len(x.on(program)) > 0 {
 		x.change(x.on(program)[0], old)
@@ -120,7 +102,7 @@ func TestMixed(t *testing.T) {
 		x.awaitWell(m)
 	}
 	requests := x.load.finish()
-	t.Logf("from %s: %d changes of a node's program, %d requests", commit, x.changes, requests)
+	t.Logf("%d restarts with another binary, %d requests", x.changes, requests)
 }
 
 // mix is a fleet of two programs.
@@ -176,11 +158,29 @@ func (x *mix) lead(m *machine) {
 	x.load.more()
 }
 
-func (x *mix) awaitVersion(m *machine, version uint64) {
+// awaitHeldBack waits until the leader, which must run the new binary, reports m as the only node
+// that holds the cluster version back. It returns that version.
+func (x *mix) awaitHeldBack(m *machine) uint64 {
 	x.t.Helper()
-	x.await(fmt.Sprintf("%s has cluster version %d", m.name, version), func() error {
+	var s lockd.NodeStatus
+	x.await(m.name+" holds the cluster version back", func() error {
+		s = lockd.NodeStatus{}
+		if err := x.get(x.leader(x.machines), "/status", &s); err != nil {
+			return err
+		}
+		if len(s.HeldBackBy) != 1 || !strings.HasPrefix(s.HeldBackBy[0], m.name+": ") {
+			return fmt.Errorf("version %d, held back by %q", s.ClusterVersion, s.HeldBackBy)
+		}
+		return nil
+	})
+	return s.ClusterVersion
+}
+
+func (f *fleet) awaitVersion(m *machine, version uint64) {
+	f.t.Helper()
+	f.await(fmt.Sprintf("%s has cluster version %d", m.name, version), func() error {
 		var s lockd.NodeStatus
-		err := x.get(m, "/status", &s)
+		err := f.get(m, "/status", &s)
 		if err == nil && s.ClusterVersion != version {
 			err = fmt.Errorf("it has version %d, held back by %q", s.ClusterVersion, s.HeldBackBy)
 		}

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// servingWithin is how soon a cluster serves once the node has been started that makes a quorum; make outage requires it.
+	// servingWithin is how soon a cluster serves once the node has been started that makes a quorum; make soak SUITE=outage requires it.
 	servingWithin = 5 * time.Second
 	// longTTL is of sessions that must outlive the time in which nobody serves.
 	longTTL = time.Minute

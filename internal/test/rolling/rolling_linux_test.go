@@ -60,7 +60,7 @@ func TestRestart(t *testing.T) {
 func TestReplace(t *testing.T) {
 	n, nodes := rounds(t), 5
 	if n == 0 {
-		t.Skip("a new node proves itself for ten seconds before it votes: make rolling")
+		t.Skip("a new node proves itself for ten seconds before it votes: make soak SUITE=rolling")
 	}
 	f := newFleet(t, nodes, true)
 	for _, m := range f.machines {

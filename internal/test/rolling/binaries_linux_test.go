@@ -1,0 +1,50 @@
+package rolling
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync"
+	"testing"
+)
+
+// oldPrograms maps a commit to the function that builds its binary once.
+var oldPrograms sync.Map
+
+// programAt returns the path of the lockd binary of a commit. It is built once per test run.
+func programAt(t *testing.T, commit string) string {
+	t.Helper()
+	ctx := context.WithoutCancel(t.Context()) // other tests use the result too
+	once, _ := oldPrograms.LoadOrStore(commit, sync.OnceValues(func() (string, error) {
+		return buildCommit(ctx, commit)
+	}))
+	path, err := once.(func() (string, error))()
+	if err != nil {
+		t.Fatalf("build %s (a shallow clone needs git fetch --unshallow): %v", commit, err)
+	}
+	return path
+}
+
+// buildCommit builds the binary of a commit next to the current one. With -trimpath, the build
+// cache does not depend on the directory, so later runs and other clones only link.
+func buildCommit(ctx context.Context, commit string) (string, error) {
+	dir, err := os.MkdirTemp(filepath.Dir(program), "old-")
+	if err != nil {
+		return "", err
+	}
+	archive, path := filepath.Join(dir, "source.tar"), filepath.Join(dir, "lockd.bin")
+	for _, args := range [][]string{
+		{"git", "-C", "../../..", "archive", "--output", archive, commit},
+		{"tar", "-xf", archive, "-C", dir},
+		{"go", "build", "-C", dir, "-trimpath", "-buildvcs=false", "-o", path, "./cmd/lockd"},
+	} {
+		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // like a release build
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return "", fmt.Errorf("%s: %w: %s", cmd, err, out)
+		}
+	}
+	return path, nil
+}

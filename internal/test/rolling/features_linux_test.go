@@ -1,0 +1,96 @@
+package rolling
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+)
+
+// addVersion3 adds clients that use priorities, slot numbers, breaks and lease takeovers. The
+// cluster must have version 3 or later.
+func (l *load) addVersion3() {
+	ctx, cancel := context.WithCancel(l.t.Context())
+	end := l.end
+	l.end = func() {
+		cancel()
+		end()
+	}
+	for i := range 3 {
+		c := l.client()
+		l.repeat(ctx, func() { l.slot(ctx, c, i) })
+	}
+	c := l.client()
+	l.repeat(ctx, func() { l.breakHold(ctx, c) })
+	l.repeat(ctx, func() { l.takeOver(ctx, c) })
+}
+
+// slot acquires one of two slots with a priority, and checks that no other holder has its number.
+func (l *load) slot(ctx context.Context, c *client.Client, priority int) {
+	const slots = 2
+	var lock *client.Lock
+	if !l.request(ctx, "lock slot", func(ctx context.Context) (err error) {
+		lock, err = c.Lock(ctx, "numbered", client.Slots(slots), client.Priority(priority))
+		return err
+	}) {
+		return
+	}
+	if lock.Slot() < 0 || lock.Slot() >= slots {
+		l.fail("got slot %d of %d", lock.Slot(), slots)
+	}
+	l.within(lock, fmt.Sprintf("numbered slot %d", lock.Slot()))()
+	l.request(ctx, "unlock", lock.Unlock)
+}
+
+// breakHold breaks its own hold with a grace period, and releases it after the notification.
+func (l *load) breakHold(ctx context.Context, c *client.Client) {
+	const name, reason = "broken", "upgrade test"
+	notified := make(chan string, 1)
+	onBreak := client.OnBreak(func(e *client.BrokenError) {
+		select {
+		case notified <- e.Reason:
+		default:
+		}
+	})
+	var lock *client.Lock
+	if !l.request(ctx, "lock", func(ctx context.Context) (err error) {
+		lock, err = c.Lock(ctx, name, onBreak)
+		return err
+	}) {
+		return
+	}
+	l.request(ctx, "break", func(ctx context.Context) error {
+		if err := c.Break(ctx, name, lock.Token(), client.BreakOptions{Reason: reason, Grace: time.Hour}); err != nil {
+			return err
+		}
+		select {
+		case got := <-notified:
+			if got != reason {
+				return fmt.Errorf("reason = %q, want %q", got, reason)
+			}
+			return nil
+		case <-ctx.Done():
+			return fmt.Errorf("the holder was not notified: %w", ctx.Err())
+		}
+	})
+	l.request(ctx, "unlock", lock.Unlock)
+}
+
+// takeOver acquires a lease, takes it over and releases it.
+func (l *load) takeOver(ctx context.Context, c *client.Client) {
+	l.request(ctx, "take over", func(ctx context.Context) error {
+		first, err := c.AcquireLease(ctx, "lease/taken", time.Minute, client.Slots(2))
+		if err != nil {
+			return err
+		}
+		second, err := first.HandOn(ctx, time.Minute)
+		if err != nil {
+			return err
+		}
+		if second.Token() <= first.Token() {
+			l.fail("token %d of a takeover follows %d", second.Token(), first.Token())
+		}
+		return second.Release(ctx)
+	})
+}
