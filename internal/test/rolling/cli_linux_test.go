@@ -1,0 +1,208 @@
+package rolling
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"os/signal"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"github.com/lockd/lockd/internal/test/releases"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// A binary is a release of lockd or the current build.
+type binary struct {
+	releases.Release
+	path string
+}
+
+// A pairing selects the binaries of one run of a scenario.
+type pairing struct{ cli, server binary }
+
+func (p pairing) String() string { return "cli=" + p.cli.Version + ",server=" + p.server.Version }
+
+// A scenario is a sequence of command lines. It states no expected results: the releases do.
+type scenario struct {
+	name  string
+	run   func(*shell)
+	since string // first release that has these commands; empty for all
+
+	// brokenIn maps a release to the reason why its behavior is wrong. Such a release is left out,
+	// and the other releases define the results.
+	brokenIn map[string]string
+}
+
+// A correction is an intended difference between the CLI of a release and the current one.
+type correction struct {
+	release string
+	step    string // regular expression; empty for every step
+	field   string
+	was     string // regular expression for the part of the value that changes
+	now     string
+	reason  string
+}
+
+const zeroID = "00000000000000000000000000000000"
+
+var corrections = []correction{
+	{
+		release: "0.2.0", field: "$LOCKD_SESSION", was: zeroID, now: ownSession,
+		reason: "0.2.0 never set the session ID",
+	},
+	{
+		release: "0.2.0", step: `^lockd session show \$SESSION$`, field: "exit",
+		was: "exit status 1", now: "exit status 0", reason: "0.2.0 never set the session ID",
+	},
+	{
+		release: "0.1.0", step: "^lockd lock a --ttl 1ms", field: "exit", was: "exit status 1", now: "exit status 2",
+		reason: "a TTL out of range is a usage error, as 0.2.0 already reports it",
+	},
+	{
+		release: "0.2.0", step: `^lockd watch .* \| object( \(run 2\))?$`, field: "json0.revision",
+		was: "[0-9a-f]{32}", now: zeroID,
+		reason: "resuming from an event before \"current\" skipped the remaining state",
+	},
+	{
+		release: "0.2.0", step: `^lockd watch .* \| line( \(run 2\))?$`, field: "stdout",
+		was: "[0-9a-f]{32}-", now: zeroID + "-", reason: "LOCKD_EVENT_REVISION is the same revision",
+	},
+}
+
+// corrected returns the transcript of a release with its corrections applied.
+func corrected(t *testing.T, release string, old transcript) transcript {
+	t.Helper()
+	old = slices.Clone(old)
+	for _, c := range corrections {
+		step, was := regexp.MustCompile(c.step), regexp.MustCompile(c.was)
+		for i, r := range old {
+			if c.release == release && r.field == c.field && step.MatchString(r.step) && was.MatchString(r.value) {
+				old[i].value = was.ReplaceAllLiteralString(r.value, c.now)
+				t.Logf("%s: %s must be %s: %s", r.step, r.field, old[i].value, c.reason)
+			}
+		}
+	}
+	return old
+}
+
+// TestReleasedCLI runs the same command lines with each release and with the current build, and
+// compares exit codes, output for scripts and the environment of commands by value. It also runs
+// each released CLI against the current server, and the current CLI against each released server.
+func TestReleasedCLI(t *testing.T) {
+	// Child processes inherit ignored signals, as under nohup, but not handlers.
+	for _, sig := range []os.Signal{syscall.SIGINT, syscall.SIGHUP} {
+		if signal.Ignored(sig) {
+			signal.Notify(make(chan os.Signal, 1), sig)
+		}
+	}
+	var released []binary
+	for _, r := range releases.All(t) {
+		released = append(released, binary{r, programAt(t, r.Commit)})
+	}
+	var mu sync.Mutex
+	steps, finished := map[string]string{}, 0 // the command lines that ran, by release
+	t.Cleanup(func() {
+		if finished == len(scenarios) && !t.Failed() { // not with a -run filter
+			for _, b := range released {
+				checkCoverage(t, b, "", steps[b.Version])
+			}
+		}
+	})
+	for _, sc := range scenarios {
+		t.Run(sc.name, func(t *testing.T) {
+			t.Parallel()
+			baselines := sc.compare(t, released)
+			mu.Lock()
+			defer mu.Unlock()
+			finished++
+			for version, results := range baselines {
+				for _, r := range results {
+					if r.field == "exit" {
+						steps[version] += r.step + " \n"
+					}
+				}
+			}
+		})
+	}
+}
+
+// compare runs the scenario in every pairing and reports differences from the releases. It returns
+// the transcript of each release.
+func (sc scenario) compare(t *testing.T, released []binary) map[string]transcript {
+	current := binary{releases.Release{Version: "current", ClusterVersion: locktable.VersionMax}, program}
+	if sc.since != "" {
+		released = released[slices.IndexFunc(released, func(b binary) bool { return b.Version == sc.since }):]
+	}
+	released = slices.DeleteFunc(slices.Clone(released), func(b binary) bool {
+		reason, broken := sc.brokenIn[b.Version]
+		if broken {
+			t.Logf("not compared with %s: %s", b.Version, reason)
+		}
+		return broken
+	})
+	pairings := []pairing{{current, current}}
+	for _, old := range released {
+		pairings = append(pairings, pairing{old, old}, pairing{old, current}, pairing{current, old})
+	}
+	transcripts := sc.runAll(t, pairings)
+	if len(transcripts) < len(pairings) {
+		t.Fatal("not every pairing finished")
+	}
+	baselines := map[string]transcript{}
+	for _, old := range released {
+		baseline := transcripts[pairing{old, old}]
+		baselines[old.Version] = baseline
+		want := map[binary]transcript{old: baseline, current: corrected(t, old.Version, baseline)}
+		for _, p := range []pairing{{current, current}, {old, current}, {current, old}} {
+			if found := transcripts[p].differences(want[p.cli]); len(found) > 0 {
+				t.Errorf("%v differs from %s:\n%s", p, old.Version, strings.Join(found, "\n"))
+			}
+		}
+	}
+	return baselines
+}
+
+// runAll runs the scenario in all pairings concurrently, each with its own nodes.
+func (sc scenario) runAll(t *testing.T, pairings []pairing) map[pairing]transcript {
+	var group sync.WaitGroup
+	var mu sync.Mutex
+	transcripts := map[pairing]transcript{}
+	for _, p := range pairings {
+		group.Go(func() {
+			t.Run(p.String(), func(t *testing.T) {
+				s := newShell(t, p)
+				sc.run(s)
+				mu.Lock()
+				defer mu.Unlock()
+				transcripts[p] = s.results
+			})
+		})
+	}
+	group.Wait()
+	return transcripts
+}
+
+// helpCommand matches a line of a help text that lists a subcommand.
+var helpCommand = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*)   *[a-zA-Z]`)
+
+// checkCoverage verifies that steps contains every subcommand of a command of a release.
+func checkCoverage(t *testing.T, b binary, command, steps string) {
+	t.Helper()
+	ctx := context.WithoutCancel(t.Context()) // this runs during cleanup
+	out, err := exec.CommandContext(ctx, b.path, strings.Fields("help "+command)...).Output()
+	if err != nil {
+		t.Fatalf("%s: help %s: %v", b.Version, command, err)
+	}
+	subcommands := helpCommand.FindAllStringSubmatch(string(out), -1)
+	if len(subcommands) == 0 && !strings.Contains(steps, "lockd "+command+" ") {
+		t.Errorf("no scenario runs lockd %s of %s", command, b.Version)
+	}
+	for _, match := range subcommands {
+		checkCoverage(t, b, strings.TrimSpace(command+" "+match[1]), steps)
+	}
+}

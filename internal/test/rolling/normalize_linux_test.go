@@ -1,0 +1,115 @@
+package rolling
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// recordOutput records standard output: each field if it is a sequence of JSON objects or arrays,
+// and otherwise the text.
+func (s *shell) recordOutput(step, out string) {
+	s.t.Helper()
+	if !strings.HasPrefix(out, "{") && !strings.HasPrefix(out, "[") {
+		s.record(step, "stdout", strconv.Quote(out))
+		return
+	}
+	decoder := json.NewDecoder(strings.NewReader(out))
+	decoder.UseNumber()
+	for i := 0; decoder.More(); i++ {
+		var v any
+		if err := decoder.Decode(&v); err != nil {
+			s.t.Fatalf("%s: %v in output %q", step, err, out)
+		}
+		s.recordJSON(step, fmt.Sprintf("json%d", i), v)
+	}
+}
+
+// prose lists the JSON fields that contain messages for humans, which may be reworded.
+var prose = []string{"done", "text", "quorum", "state", "autopilot_why"}
+
+func (s *shell) recordJSON(step, path string, v any) {
+	name := path[strings.LastIndex(path, ".")+1:]
+	if slices.Contains(prose, name) || slices.Contains(s.ignored, name) {
+		s.record(step, path, fmt.Sprintf("<%T>", v))
+		return
+	}
+	switch v := v.(type) {
+	case map[string]any:
+		s.record(step, path, "<object>")
+		for _, name := range slices.Sorted(maps.Keys(v)) {
+			s.recordJSON(step, path+"."+name, v[name])
+		}
+	case []any:
+		s.record(step, path, fmt.Sprintf("<array of %d>", len(v)))
+		for i, element := range v {
+			s.recordJSON(step, fmt.Sprintf("%s[%d]", path, i), element)
+		}
+	case string:
+		s.record(step, path, strconv.Quote(v))
+	case json.Number:
+		s.record(step, path, s.number(name, v))
+	default:
+		s.record(step, path, fmt.Sprint(v))
+	}
+}
+
+// precision is the rounding of times and measured durations. Scenarios use multiples of it and run
+// for much less than half of it.
+const precision = 5 * time.Minute
+
+// number normalizes the value of a numeric JSON field.
+func (s *shell) number(name string, v json.Number) string {
+	n, err := v.Int64()
+	switch {
+	case err != nil:
+	case name == "pid":
+		return s.processName(v.String())
+	case slices.Contains([]string{"index", "commit", "applied"}, name) && n > 0:
+		return "<log index>" // a release may write other internal entries
+	case strings.HasSuffix(name, "_ms") && name != "ttl_ms" && name != "grace_ms":
+		d := time.Duration(n) * time.Millisecond
+		if d >= 0 && d <= time.Since(s.began) {
+			return "<at most the time since the start>"
+		}
+		return fmt.Sprintf("<about %v>", d.Round(precision))
+	}
+	return v.String()
+}
+
+func (s *shell) processName(pid string) string {
+	if i := slices.Index(s.pids, pid); i >= 0 {
+		return fmt.Sprintf("<process %d>", i+1)
+	}
+	return "<unknown process>"
+}
+
+var (
+	timestamp = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)`)
+	revision  = regexp.MustCompile(`\b([0-9a-f]{32})-\d+`)
+)
+
+// record adds a result. It replaces paths, addresses, process IDs and times with their meaning.
+func (s *shell) record(step, field, value string) {
+	value = timestamp.ReplaceAllStringFunc(value, func(text string) string {
+		at, err := time.Parse(time.RFC3339, text)
+		if err != nil {
+			return text
+		}
+		return fmt.Sprintf("<now + %v>", time.Until(at).Round(precision))
+	})
+	value = revision.ReplaceAllString(value, "$1-<log index>")
+	value = strings.ReplaceAll(value, s.dir, "<dir>")
+	for _, m := range s.machines {
+		value = strings.ReplaceAll(value, m.host+":", "<"+m.name+">:")
+	}
+	value = s.identity.ReplaceAllStringFunc(value, func(text string) string {
+		return "<host>:" + s.processName(text[strings.LastIndex(text, ":")+1:])
+	})
+	s.results = append(s.results, result{step, field, value})
+}

@@ -1,0 +1,310 @@
+package rolling
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// A shell runs the command lines of one scenario with one CLI binary against nodes of one server
+// binary, and records the results.
+type shell struct {
+	*fleet
+	pairing
+	version  uint64 // cluster version that serve waits for
+	began    time.Time
+	env      []string
+	identity *regexp.Regexp // matches a default client identity, host:pid
+	pids     []string       // of the recorded processes, in order
+	repeats  map[string]int // by command line
+	ignored  []string       // JSON fields of the current step, of which only the type is recorded
+	results  transcript
+}
+
+// newShell returns a shell whose lockd command is the CLI of p. Its commands go to node n1, which
+// is not started yet.
+func newShell(t *testing.T, p pairing) *shell {
+	t.Helper()
+	host, err := os.Hostname()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &shell{
+		fleet: newFleet(t, 0, false), pairing: p, version: p.server.ClusterVersion, began: time.Now(),
+		repeats: map[string]int{}, identity: regexp.MustCompile(`\b` + regexp.QuoteMeta(host) + `:\d+`),
+	}
+	if err := os.Symlink(p.cli.path, filepath.Join(s.dir, "lockd")); err != nil {
+		t.Fatal(err)
+	}
+	m := s.add("n1")
+	s.env = []string{
+		"PATH=" + s.dir + ":" + os.Getenv("PATH"), "HOME=" + s.dir, "LOCKD_TIMEOUT=1m",
+		"LOCKD_ENDPOINTS=" + m.client(), "LOCKD_HTTP=" + m.http(),
+		"NODE=" + m.client(), "CLOSED=" + m.address("7398"),
+		// A command that saves its environment, prints its token and runs until its input ends.
+		`HOLD=env -0 >env.$LOCKD_TOKEN; echo $LOCKD_TOKEN; read line; exit 0`,
+	}
+	return s
+}
+
+// serve starts a node with additional flags and waits until it has cluster version s.version.
+func (s *shell) serve(m *machine, flags ...string) {
+	s.t.Helper()
+	m.program, m.flags = s.server.path, append(m.flags, flags...)
+	s.fleet.start(m)
+	s.awaitReady(m)
+	if s.version > 1 { // 0.1.0 does not report its version
+		s.awaitVersion(m, s.version)
+	}
+}
+
+// serveInMemory starts n1 as a development node.
+func (s *shell) serveInMemory(flags ...string) {
+	s.t.Helper()
+	m := s.machines[0]
+	m.flags = []string{
+		"--dev", "--name", m.name, "--listen-client", m.client(), "--listen-raft", m.address("7401"),
+		"--listen-http", m.http(),
+	}
+	s.serve(m, flags...)
+}
+
+// set sets a variable for later command lines.
+func (s *shell) set(name, value string) { s.env = append(s.env, name+"="+strings.TrimSpace(value)) }
+
+// write creates a file in the working directory.
+func (s *shell) write(name, text string) {
+	s.t.Helper()
+	if err := os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// variable returns the value of a variable that was set earlier.
+func (s *shell) variable(name string) (value string) {
+	for _, v := range s.env {
+		if rest, ok := strings.CutPrefix(v, name+"="); ok {
+			value = rest
+		}
+	}
+	return value
+}
+
+// step returns a unique name for one run of a command line.
+func (s *shell) step(line string) string {
+	if s.repeats[line]++; s.repeats[line] > 1 {
+		return fmt.Sprintf("%s (run %d)", line, s.repeats[line])
+	}
+	return line
+}
+
+// command prepares a simple shell command. The process has the ID of the command, not of a shell.
+func (s *shell) command(line string) *exec.Cmd {
+	ctx, cancel := context.WithTimeout(s.t.Context(), 2*patience)
+	s.t.Cleanup(cancel)
+	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", "exec "+line)
+	cmd.Dir, cmd.Env = s.dir, s.env
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL} // no terminal
+	return cmd
+}
+
+// A process is a command that runs in the background.
+type process struct {
+	s      *shell
+	step   string
+	cmd    *exec.Cmd
+	stdin  io.Closer
+	stdout *bufio.Reader
+}
+
+// start starts a command in the background.
+func (s *shell) start(line string) *process {
+	s.t.Helper()
+	p := &process{s: s, step: s.step(line), cmd: s.command(line)}
+	check := func(err error) {
+		if err != nil {
+			s.t.Fatalf("%s: %v", line, err)
+		}
+	}
+	stderr, err := os.CreateTemp(s.dir, "stderr")
+	check(err)
+	stdout, err := p.cmd.StdoutPipe()
+	check(err)
+	p.stdin, err = p.cmd.StdinPipe()
+	check(err)
+	p.cmd.Stderr, p.stdout = stderr, bufio.NewReader(stdout)
+	check(p.cmd.Start())
+	check(stderr.Close())
+	s.pids = append(s.pids, strconv.Itoa(p.cmd.Process.Pid))
+	s.t.Cleanup(func() {
+		if p.cmd.ProcessState == nil {
+			_ = p.cmd.Wait() // the end of the test's context kills it
+		}
+		if text := tail(stderr.Name()); s.t.Failed() && text != "" {
+			s.t.Logf("%s: %s", p.step, text)
+		}
+	})
+	return p
+}
+
+// run runs a command and records its exit code and output, which it returns. Of the JSON fields
+// named by ignored, only the type is recorded.
+func (s *shell) run(line string, ignored ...string) string {
+	s.t.Helper()
+	p := s.start(line)
+	_ = p.stdin.Close()
+	out := p.wait()
+	s.ignored = ignored
+	s.recordOutput(p.step, out)
+	s.ignored = nil
+	return out
+}
+
+// exitCodes runs commands whose output is for humans, and records only their exit codes.
+func (s *shell) exitCodes(lines ...string) {
+	s.t.Helper()
+	for _, line := range lines {
+		s.start(line).finish()
+	}
+}
+
+// until repeats a command until it succeeds. It records nothing.
+func (s *shell) until(line string) {
+	s.t.Helper()
+	s.await(line, func() error {
+		if out, err := s.command("sh -c '" + line + "'").CombinedOutput(); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	})
+}
+
+// awaitWaiters waits until a lock has n waiters.
+func (s *shell) awaitWaiters(name string, n int) {
+	s.t.Helper()
+	s.until(fmt.Sprintf(`lockd show %s -o json | grep -q "\"waiting\": *%d"`, name, n))
+}
+
+// hold starts a lock or elect command line with $HOLD as its command, and waits for the grant.
+func (s *shell) hold(line string) *process {
+	s.t.Helper()
+	return s.start(line + ` -c "$HOLD"`).granted()
+}
+
+// ownSession replaces the value of LOCKD_SESSION if show reports it as the holder's session.
+const ownSession = "<session of the holder>"
+
+// granted waits until $HOLD runs, records its environment and sets $TOKEN and $SESSION from it.
+func (p *process) granted() *process {
+	s := p.s
+	s.t.Helper()
+	b, err := os.ReadFile(filepath.Join(s.dir, "env."+p.line()))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	env := map[string]string{}
+	for v := range strings.SplitSeq(strings.TrimSuffix(string(b), "\x00"), "\x00") {
+		name, value, _ := strings.Cut(v, "=")
+		env[name] = value
+	}
+	s.set("TOKEN", env["LOCKD_TOKEN"])
+	s.set("SESSION", env["LOCKD_SESSION"])
+	name, _, _ := strings.Cut(env["LOCKD_LOCK"], "\n")
+	if env["LOCKD_SESSION"] == s.sessionOf(name, env["LOCKD_TOKEN"]) {
+		env["LOCKD_SESSION"] = ownSession
+	}
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		if name != "SESSION" { // copied from an earlier LOCKD_SESSION, which is already recorded
+			s.record(p.step, "$"+name, env[name])
+		}
+	}
+	return p
+}
+
+// sessionOf returns the session that show reports for the hold with a token.
+func (s *shell) sessionOf(name, token string) string {
+	s.t.Helper()
+	var lock struct {
+		Holders []struct {
+			Token   json.Number
+			Session string
+		}
+	}
+	out, err := s.command("lockd show -o json '" + name + "'").Output()
+	if err == nil {
+		err = json.Unmarshal(out, &lock)
+	}
+	for _, h := range lock.Holders {
+		if h.Token.String() == token {
+			return h.Session
+		}
+	}
+	s.t.Fatalf("LOCKD_TOKEN=%s does not hold %s: %s, %v", token, name, out, err)
+	return ""
+}
+
+// line returns the next line of output.
+func (p *process) line() string {
+	p.s.t.Helper()
+	line, err := p.stdout.ReadString('\n')
+	if err != nil {
+		p.s.t.Fatalf("%s: read output: %v", p.step, err)
+	}
+	return strings.TrimSuffix(line, "\n")
+}
+
+// recordLine records the next line of output.
+func (p *process) recordLine() {
+	p.s.t.Helper()
+	p.s.recordOutput(p.s.step(p.step+" | line"), p.line())
+}
+
+// recordObject records the next JSON object of the output, which may span lines.
+func (p *process) recordObject() {
+	p.s.t.Helper()
+	text := p.line()
+	for !json.Valid([]byte(text)) {
+		text += p.line()
+	}
+	p.s.recordOutput(p.s.step(p.step+" | object"), text)
+}
+
+// wait records the exit code and returns the remaining output.
+func (p *process) wait() string {
+	p.s.t.Helper()
+	out, err := io.ReadAll(p.stdout)
+	if waitErr := p.cmd.Wait(); err != nil || p.cmd.ProcessState == nil {
+		p.s.t.Fatalf("%s: %v, %v", p.step, err, waitErr)
+	}
+	p.s.record(p.step, "exit", p.cmd.ProcessState.String())
+	return string(out)
+}
+
+// finish closes the input, which ends $HOLD, and records the exit code.
+func (p *process) finish() {
+	p.s.t.Helper()
+	_ = p.stdin.Close()
+	p.wait()
+}
+
+// stop sends a signal and records the exit code.
+func (p *process) stop(sig syscall.Signal) {
+	p.s.t.Helper()
+	if err := p.cmd.Process.Signal(sig); err != nil {
+		p.s.t.Fatalf("%s: %v", p.step, err)
+	}
+	p.wait()
+}

@@ -1,0 +1,125 @@
+package rolling
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// A transcript lists the results of a scenario in order.
+type transcript []result
+
+// A result is one value that a script can observe, such as an exit code, a JSON field or an
+// environment variable.
+type result struct {
+	step  string // command line, with a number if it is repeated
+	field string
+	value string
+}
+
+// identifier matches the values that are random in each run: node IDs, tokens and other IDs.
+var identifier = regexp.MustCompile(`\b\d+\.[0-9a-f]{12,16}\b|\b[0-9a-f]{12,}\b`)
+
+// differences describes the results of old that are missing or different in t. Additional results
+// in t are allowed.
+//
+// Identifiers are compared by relation. Two places must have the same identifier in t exactly if
+// they have the same identifier in old, and tokens must be in the same order.
+func (t transcript) differences(old transcript) []string {
+	values := map[[2]string]string{}
+	for _, r := range t {
+		values[[2]string{r.step, r.field}] = r.value
+	}
+	var found []string
+	ids := renaming{}
+	for _, r := range old {
+		switch value, ok := values[[2]string{r.step, r.field}]; {
+		case !ok:
+			found = append(found, fmt.Sprintf("%s: %s is missing, was %s", r.step, r.field, r.value))
+		case !ids.matches(r.value, value):
+			found = append(found, fmt.Sprintf("%s: %s is %s, was %s", r.step, r.field, value, r.value))
+		}
+	}
+	return found
+}
+
+// A renaming maps the identifiers of one run to those of another, one to one.
+type renaming map[string]string
+
+// matches reports whether two values are equal apart from consistently renamed identifiers.
+func (r renaming) matches(old, value string) bool {
+	if identifier.ReplaceAllString(old, "\x00") != identifier.ReplaceAllString(value, "\x00") {
+		return false
+	}
+	ids := identifier.FindAllString(value, -1)
+	for i, from := range identifier.FindAllString(old, -1) {
+		if !r.add(from, ids[i]) {
+			return false
+		}
+	}
+	return true
+}
+
+// add records that from is renamed to to, and reports whether that agrees with all earlier pairs.
+func (r renaming) add(from, to string) bool {
+	if known, ok := r[from]; ok {
+		return known == to
+	}
+	if strings.Trim(from, "0") == "" || strings.Trim(to, "0") == "" {
+		return from == to // zeros are not random
+	}
+	if slices.Contains(slices.Collect(maps.Values(r)), to) {
+		return false
+	}
+	for otherFrom, otherTo := range r {
+		if order(from, otherFrom)*order(to, otherTo) < 0 {
+			return false
+		}
+	}
+	r[from] = to
+	return true
+}
+
+// order compares two tokens. It returns 0 if either identifier is not a token.
+func order(a, b string) int {
+	x, errA := strconv.ParseUint(a, 10, 64)
+	y, errB := strconv.ParseUint(b, 10, 64)
+	if errA != nil || errB != nil {
+		return 0
+	}
+	return cmp.Compare(x, y)
+}
+
+func TestTranscriptDifferences(t *testing.T) {
+	const a, b = "aaaaaaaaaaaaaaaa", "bbbbbbbbbbbbbbbb"
+	const low, high = "100000000000001", "100000000000002"
+	of := func(values string) (all transcript) {
+		for i, v := range strings.Fields(values) {
+			all = append(all, result{"step", fmt.Sprint(i), v})
+		}
+		return all
+	}
+	for _, c := range []struct {
+		name, old, now string
+		want           int
+	}{
+		{"renamed", a + " " + a, b + " " + b, 0},
+		{"added", "1", "1 2", 0},
+		{"removed", "1 2", "1", 1},
+		{"changed", "75", "1", 1},
+		{"quoted", low, `"` + low + `"`, 1},
+		{"split", a + " " + a, a + " " + b, 1},
+		{"merged", a + " " + b, a + " " + a, 1},
+		{"zeros", a, "0000000000000000", 1},
+		{"reordered", low + " " + high, high + " " + low, 1},
+	} {
+		if got := of(c.now).differences(of(c.old)); len(got) != c.want {
+			t.Errorf("%s: differences = %q, want %d", c.name, got, c.want)
+		}
+	}
+}
