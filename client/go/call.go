@@ -51,7 +51,7 @@ type result struct {
 	outcome wire.Outcome
 	first   time.Duration // of a lease: when it was asked for first, by the clock's real time
 	waited  bool          // of a lease: nobody knows how long after first it was granted
-	life    SessionID     // of a lease whose outcome is not known: that is lost, and in which it was asked for
+	life    wire.Life     // of a lease whose outcome is not known: that is lost, and in which it was asked for
 	err     error
 }
 

@@ -291,7 +291,7 @@ func (d *driver) awaitOpen(q *call) {
 }
 
 func (d *driver) opened(id clientcore.Life) {
-	d.life.id = publicID(id)
+	d.life.id, d.life.ref = publicID(id), id
 	close(d.life.opened)
 	d.trouble = nil
 	for _, q := range d.openers {
@@ -303,6 +303,9 @@ func (d *driver) opened(id clientcore.Life) {
 
 // lost ends everything that was held in the life that is over.
 func (d *driver) lost(e clientcore.Lost) {
+	if e.Cause != clientcore.LossUnknown { // the last confirmed validity cannot be trusted
+		d.life.until.Store(min(d.life.until.Load(), int64(d.c.clock.real())))
+	}
 	for _, id := range e.Holds {
 		if l := d.holds[id]; l != nil {
 			d.letGo(l)
@@ -342,7 +345,7 @@ func (d *driver) acquired(now time.Duration, e clientcore.Acquired) {
 	}
 	if q.acquire.LeaseTTL > 0 {
 		if q.over && !shares(q.values) {
-			d.c.giveBack(LeaseRef{Name: q.name, ID: LeaseID(q.acquire.Lease), Token: out.Token}, SessionID{}, q.acquire.LeaseTTL)
+			d.c.giveBack(LeaseRef{Name: q.name, ID: LeaseID(q.acquire.Lease), Token: out.Token}, wire.Life{}, q.acquire.LeaseTTL)
 		}
 		q.finish(result{outcome: *out, first: q.first, waited: q.waited})
 		return
@@ -399,10 +402,10 @@ func (d *driver) leaseUnknown(q *call) {
 		return
 	}
 	if q.over || d.closing {
-		d.c.giveBack(LeaseRef{Name: q.name, ID: LeaseID(q.acquire.Lease)}, q.life.id, q.acquire.LeaseTTL)
+		d.c.giveBack(LeaseRef{Name: q.name, ID: LeaseID(q.acquire.Lease)}, q.life.ref, q.acquire.LeaseTTL)
 		return
 	}
-	q.finish(result{life: q.life.id, err: (&Error{Err: ErrSessionExpired}).of(q.op, q.name)})
+	q.finish(result{life: q.life.ref, err: (&Error{Err: ErrSessionExpired}).of(q.op, q.name)})
 }
 
 // release ends a hold, and finishes the call when the cluster has confirmed that.

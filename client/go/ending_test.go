@@ -172,3 +172,19 @@ func TestLeaseEndsOnRevocation(t *testing.T) {
 		}
 	})
 }
+
+func TestLeaseOfALostSessionIsFoundWithoutReadingSessions(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, w *world) {
+		c, p := w.proxied("a")
+		p.refuse(wire.TypeListSessions, 100, wire.Failure{Code: wire.Forbidden, Known: true})
+		holder := mustLock(t, w.client("b"), "x")
+		acquired := make(chan error)
+		go func() { acquired <- errOf(c.AcquireLease(t.Context(), "x", time.Hour)) }()
+		time.Sleep(time.Second)
+		w.cut("a")
+		must(t, holder.Unlock(t.Context()))
+		time.Sleep(2 * client.DefaultTTL)
+		w.heal("a")
+		must(t, <-acquired)
+	})
+}

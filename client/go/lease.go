@@ -117,7 +117,7 @@ func (c *Client) requestLease(ctx context.Context, d *demand, ttl time.Duration)
 		case !errors.Is(r.err, ErrSessionExpired) || ctx.Err() != nil || shares(ctx):
 			return nil, r.err
 		}
-		if r.life == (SessionID{}) { // it was not sent
+		if r.life == (wire.Life{}) { // it was not sent
 			continue
 		}
 		ref := LeaseRef{Name: name, ID: id}
@@ -132,34 +132,6 @@ func (c *Client) requestLease(ctx context.Context, d *demand, ttl time.Duration)
 	}
 }
 
-// leftBehind looks for a lease that was requested in a lost session. If there is one, it sets the
-// token in ref and returns the floor and slot. It first waits until the cluster has ended the
-// session, because no grant can follow after that.
-func (c *Client) leftBehind(ctx context.Context, life SessionID, ref *LeaseRef) (out wire.Outcome, err error) {
-	for attempt := 0; ; attempt++ {
-		if _, err := c.SessionInfo(ctx, life); errors.Is(err, ErrNotFound) {
-			break
-		} else if err != nil {
-			return out, err
-		}
-		pause(ctx, attempt, retryPause, retryPauseMax)
-	}
-	// Older nodes ignore the lease ID and return all holders.
-	info, err := c.Get(ctx, ref.Name, Most(wire.MostMax), func(r *reading) { r.lease = ref.ID })
-	if err != nil && !errors.Is(err, ErrNotFound) {
-		return out, err
-	}
-	for _, h := range info.Holders {
-		if h.Lease == ref.ID || h.Lease == LeaseID(wire.ID(ref.ID).Fingerprint()) { // a node with access rules does not show the id
-			ref.Token, out.Floor = h.Token, info.Floor
-			if len(h.Slots) > 0 {
-				out.Slot = uint32(h.Slots[0] + 1)
-			}
-		}
-	}
-	return out, nil
-}
-
 // granted returns a new lease. After a wait nobody knows how long ago the grant was: then a renewal tells until when it lasts.
 func (c *Client) granted(ctx context.Context, ref LeaseRef, ttl time.Duration, r result) (*Lease, error) {
 	l := c.newLease(ctx, ref, Previous(r.outcome.Previous), r.outcome.Floor)
@@ -170,44 +142,11 @@ func (c *Client) granted(ctx context.Context, ref LeaseRef, ttl time.Duration, r
 	}
 	if err := l.Renew(ctx, ttl); err != nil {
 		if !shares(ctx) {
-			c.giveBack(ref, SessionID{}, ttl)
+			c.giveBack(ref, wire.Life{}, ttl)
 		}
 		return nil, err
 	}
 	return l, nil
-}
-
-// leaseGiveBack is for how long the release of a lease is repeated when nobody waits for it, and its TTL is not known.
-const leaseGiveBack = time.Minute
-
-// giveBack releases, in the background, a lease that nobody waits for any more. If its token is not known, it was asked for in a life that is
-// lost, and may not have been granted. After ttl it has ended by itself.
-func (c *Client) giveBack(ref LeaseRef, life SessionID, ttl time.Duration) {
-	done := make(chan struct{})
-	c.mu.Lock()
-	c.undoing[done] = struct{}{}
-	c.mu.Unlock()
-	end := func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		delete(c.undoing, done)
-		close(done)
-	}
-	started := c.start(func(ctx context.Context) {
-		defer end()
-		ctx, cancel := context.WithTimeout(ctx, ttl)
-		defer cancel()
-		if ref.Token == 0 {
-			_, _ = c.leftBehind(ctx, life, &ref)
-		}
-		if ref.Token != 0 {
-			defer c.leases.release(ref)()
-			_, _ = c.ask(ctx, releaseLease(ref))
-		}
-	})
-	if !started {
-		end()
-	}
 }
 
 // Lease returns a lease that another program acquired, or this one before its restart. Its validity is not known until Renew.
@@ -410,7 +349,7 @@ func (l *Lease) Release(ctx context.Context) error {
 	m, err := l.c.ask(ctx, q)
 	if err != nil {
 		if ctx.Err() != nil {
-			l.c.giveBack(l.ref, SessionID{}, leaseGiveBack)
+			l.c.giveBack(l.ref, wire.Life{}, leaseGiveBack)
 		}
 		return err
 	}

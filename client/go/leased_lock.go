@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/lockd/lockd/internal/wire"
 )
 
 // errNeedsMinHold is the error for operations that a lease-backed lock does not support.
@@ -54,7 +56,7 @@ func (c *Client) lockWithLease(ctx context.Context, d *demand) (*Lock, error) {
 		}
 	})
 	if !started {
-		c.giveBack(lease.ref, SessionID{}, first)
+		c.giveBack(lease.ref, wire.Life{}, first)
 		return nil, &Error{Op: d.op, Name: l.Name(), Known: true, Err: ErrClosed}
 	}
 	return l, nil

@@ -226,9 +226,9 @@ func (l *Lock) interrupt(cause error) {
 }
 
 // ValidUntil returns the time until which the lock is held without further confirmation from the
-// cluster. It stops advancing when the hold ends: it is then the time of the end or, if the session
-// was lost, the last confirmed validity. With StopOnBreak, the hold outlasts its Context until Unlock
-// or the end of the grace period. The result has a monotonic reading.
+// cluster. It stops advancing when the hold ends: it is then the time of the end or, if the cluster
+// reported the end of the session, the last confirmed validity. With StopOnBreak, the hold outlasts
+// its Context until Unlock or the end of the grace period. The result has a monotonic reading.
 func (l *Lock) ValidUntil() time.Time {
 	until := l.validity()
 	l.mu.Lock()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
+	"github.com/lockd/lockd/internal/wire"
 )
 
 // SessionID names one life of a session, to everybody. Nobody can do anything to the session by it.
@@ -67,6 +68,7 @@ type Session struct {
 // life is what others than the driver see of one life of a session.
 type life struct {
 	id     SessionID     // set before opened is closed
+	ref    wire.Life     // contains the secret ID; set with id
 	opened chan struct{} // closed when it can hold locks
 	until  atomic.Int64  // of its validity, by the clock's real time
 	ctx    context.Context

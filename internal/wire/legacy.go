@@ -8,10 +8,10 @@ const legacyOutcomeFields = 7
 // an [Acquire].
 func hasLegacyOutcome(t Type, body []byte) bool {
 	var before int // number of fields before the outcome
-	switch {
-	case t == TypeReply:
+	switch t {
+	case TypeReply:
 		before = 3
-	case t == TypeWaitOver:
+	case TypeWaitOver:
 		before = 4
 	default:
 		return false

@@ -1,0 +1,85 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/lockd/lockd/internal/wire"
+)
+
+// leftBehind looks for a lease that was requested in a lost session. If there is one, it sets the
+// token in ref and returns the floor and slot. It first waits until the cluster has ended the
+// session, because no grant can follow after that.
+func (c *Client) leftBehind(ctx context.Context, life wire.Life, ref *LeaseRef) (out wire.Outcome, err error) {
+	if err := c.awaitSessionEnd(ctx, life, ref.Name); err != nil {
+		return out, err
+	}
+	// Older nodes ignore the lease ID and return all holders.
+	info, err := c.Get(ctx, ref.Name, Most(wire.MostMax), func(r *reading) { r.lease = ref.ID })
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		return out, err
+	}
+	for _, h := range info.Holders {
+		if h.Lease == ref.ID || h.Lease == LeaseID(wire.ID(ref.ID).Fingerprint()) { // a node with access rules does not show the id
+			ref.Token, out.Floor = h.Token, info.Floor
+			if len(h.Slots) > 0 {
+				out.Slot = uint32(h.Slots[0] + 1)
+			}
+		}
+	}
+	return out, nil
+}
+
+// awaitSessionEnd returns when the cluster has ended a session that this client has lost.
+func (c *Client) awaitSessionEnd(ctx context.Context, life wire.Life, name string) error {
+	for attempt := 0; ; attempt++ {
+		_, err := c.SessionInfo(ctx, publicID(life))
+		switch {
+		case errors.Is(err, ErrNotFound):
+			return nil
+		case errors.Is(err, ErrForbidden):
+			// Reading sessions requires permission to see all locks. Closing one requires only its
+			// secret ID, and any reply means that the session has ended.
+			request := func(id uint64) wire.Message { return &wire.Close{ID: id, Life: life} }
+			_, err = c.ask(ctx, &query{op: opLease, name: name, changes: true, frees: true, request: request})
+			return err
+		case err != nil:
+			return err
+		}
+		pause(ctx, attempt, retryPause, retryPauseMax)
+	}
+}
+
+// leaseGiveBack is for how long the release of a lease is repeated when nobody waits for it, and its TTL is not known.
+const leaseGiveBack = time.Minute
+
+// giveBack releases, in the background, a lease that nobody waits for any more. If its token is not known, it was asked for in a life that is
+// lost, and may not have been granted. After ttl it has ended by itself.
+func (c *Client) giveBack(ref LeaseRef, life wire.Life, ttl time.Duration) {
+	done := make(chan struct{})
+	c.mu.Lock()
+	c.undoing[done] = struct{}{}
+	c.mu.Unlock()
+	end := func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.undoing, done)
+		close(done)
+	}
+	started := c.start(func(ctx context.Context) {
+		defer end()
+		ctx, cancel := context.WithTimeout(ctx, ttl)
+		defer cancel()
+		if ref.Token == 0 {
+			_, _ = c.leftBehind(ctx, life, &ref)
+		}
+		if ref.Token != 0 {
+			defer c.leases.release(ref)()
+			_, _ = c.ask(ctx, releaseLease(ref))
+		}
+	})
+	if !started {
+		end()
+	}
+}
