@@ -16,7 +16,7 @@ import (
 //     synced only afterward, and only synced subscriptions receive confirmations.
 //   - A snapshot closes every subscribed connection.
 
-// localRevocations stands in for the revocation records of the lock table below cluster version 5.
+// localRevocations replaces the revocation records of the lock table below cluster version 5.
 // It is lost in a restart and lacks the entries that a snapshot skipped. The zero value is empty.
 type localRevocations struct {
 	bySession map[wire.Life][]locktable.Revocation // oldest first

@@ -28,6 +28,6 @@ func (w *witness) revocations() {
 // node may fail to send it.
 func (w *witness) noteRevocation(index uint64, e *locktable.Effect) {
 	if e.Session != (wire.Life{}) && w.model.Version() >= locktable.VersionMinHold {
-		w.revoked = append(w.revoked, locktable.Revocation{Session: e.Session, Name: e.Name, Token: e.Token, Index: index})
+		w.revoked = append(w.revoked, locktable.Revocation{Session: e.Session, Token: e.Token, Index: index})
 	}
 }
