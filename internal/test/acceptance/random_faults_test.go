@@ -47,7 +47,7 @@ var nodeFaults = []choice[nodeFault]{
 		return w.partition(node, w.nodeNames())
 	}},
 	{"hung node", 2, func(_ context.Context, w *world, node int) func() {
-		peers := w.nodeNames()
+		peers := append(w.nodeNames(), w.pinned.host)
 		for _, h := range w.hosts {
 			peers = append(peers, h.host)
 		}
@@ -151,10 +151,10 @@ func (w *world) startNodeFault(ctx context.Context, fault choice[nodeFault], nod
 func (w *world) injectFaults(ctx context.Context, end time.Time) (recoverLast func()) {
 	var clients sync.WaitGroup
 	clients.Go(func() {
-		r := w.swarm.stream("client faults")
+		r, hosts := w.swarm.stream("client faults"), append([]*appHost{w.pinned}, w.hosts...)
 		for pause(ctx, upTo(r, 600*time.Millisecond)) && time.Now().Before(end) {
 			if w.swarm.chance(r, "random client faults") {
-				w.disturb(ctx, r, oneOf(r, w.hosts...).host)
+				w.disturb(ctx, r, oneOf(r, hosts...).host)
 			}
 		}
 	})
@@ -172,5 +172,5 @@ func (w *world) injectFaults(ctx context.Context, end time.Time) (recoverLast fu
 		}
 	}
 	w.cluster.WaitReady()
-	return w.startNodeFault(ctx, choose(w.swarm, r, nodeFaults[:lastingFaults]), w.lastFailing)
+	return w.startNodeFault(ctx, choose(w.swarm, r, nodeFaults[:lastingFaults]), w.pinned.node)
 }

@@ -83,7 +83,9 @@ type world struct {
 	// legacy keeps the cluster at the previous version, where the client emulates AtLeast.
 	legacy bool
 
-	lastFailing int // The node that is out of the cluster when the workload ends.
+	// pinned runs a watcher that reaches only one node. That node is out of the cluster when the
+	// workload ends.
+	pinned *appHost
 
 	offers     chan leaseOffer // Leases that their holders have passed on by reference.
 	burstDone  atomic.Bool     // The run has had its burst.
@@ -96,7 +98,7 @@ func newWorld(t *testing.T, s swarm, rules string, total *coverage) *world {
 	r := s.stream("world")
 	w := &world{
 		recorder: &recorder{start: time.Now(), coverage: total}, swarm: s, secured: r.IntN(3) > 0,
-		names: s.lockNames(), offers: make(chan leaseOffer, 4), lastFailing: r.IntN(nodeCount),
+		names: s.lockNames(), offers: make(chan leaseOffer, 4),
 		legacy: r.IntN(6) == 0,
 	}
 	w.oracle = newOracle(w)
@@ -121,6 +123,7 @@ func newWorld(t *testing.T, s swarm, rules string, total *coverage) *world {
 		}
 		w.hosts = append(w.hosts, w.newHost(t, fmt.Sprint(role.name, i), role, anyNode))
 	}
+	w.pinned = w.newHost(t, adminRole.name+"-watch", adminRole, r.IntN(nodeCount))
 	return w
 }
 
@@ -137,7 +140,7 @@ func (w *world) run(t *testing.T) {
 			w.oracle.audit()
 		}
 	})
-	watchers := w.startWatchers(ctx, t, &observers)
+	watchers := w.startWatchers(ctx, &observers)
 
 	end := time.Now().Add(workloadTime)
 	for _, h := range w.hosts {

@@ -10,7 +10,6 @@ import (
 	"net/url"
 	"strings"
 	"sync"
-	"testing"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
@@ -18,13 +17,10 @@ import (
 )
 
 // startWatchers starts watchers that run until ctx ends. Two run on hosts of the workload.
-// A third can reach only the node that fails last.
-func (w *world) startWatchers(ctx context.Context, t *testing.T, running *sync.WaitGroup) (checks []*watchCheck) {
-	t.Helper()
+// A third runs on the pinned host.
+func (w *world) startWatchers(ctx context.Context, running *sync.WaitGroup) (checks []*watchCheck) {
 	r := w.swarm.stream("watchers")
-	hosts := []*appHost{
-		oneOf(r, w.hosts...), oneOf(r, w.hosts...), w.newHost(t, adminRole.name+"-watch", adminRole, w.lastFailing),
-	}
+	hosts := []*appHost{oneOf(r, w.hosts...), oneOf(r, w.hosts...), w.pinned}
 	for i, h := range hosts {
 		a := &actor{world: w, appHost: h, rand: w.swarm.stream(fmt.Sprint("watcher ", i))}
 		followers := map[string]func(context.Context, *watchCheck){
