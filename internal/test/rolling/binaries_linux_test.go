@@ -10,20 +10,25 @@ import (
 	"testing"
 )
 
-// oldPrograms maps a commit to the function that builds its binary once.
-var oldPrograms sync.Map
+// oldPrograms maps a commit to the path of its binary.
+var oldPrograms = struct {
+	sync.Mutex
+	paths map[string]string
+}{paths: map[string]string{}}
 
 // programAt returns the path of the lockd binary of a commit. It is built once per test run.
 func programAt(t *testing.T, commit string) string {
 	t.Helper()
-	ctx := context.WithoutCancel(t.Context()) // other tests use the result too
-	once, _ := oldPrograms.LoadOrStore(commit, sync.OnceValues(func() (string, error) {
-		return buildCommit(ctx, commit)
-	}))
-	path, err := once.(func() (string, error))()
+	oldPrograms.Lock()
+	defer oldPrograms.Unlock()
+	if path, ok := oldPrograms.paths[commit]; ok {
+		return path
+	}
+	path, err := buildCommit(t.Context(), commit)
 	if err != nil {
 		t.Fatalf("build %s (a shallow clone needs git fetch --unshallow): %v", commit, err)
 	}
+	oldPrograms.paths[commit] = path
 	return path
 }
 
