@@ -117,7 +117,7 @@ func (q *request) stream(ctx context.Context, start client.Revision, events <-ch
 	for open := send(": lockd\nid: %s\n\n", start); open; {
 		select {
 		case t, more := <-events:
-			if !more {
+			if !more || ctx.Err() != nil { // cancellation is not a failure of the watch
 				return
 			}
 			if t.err != nil {
