@@ -24,13 +24,17 @@
 //	close                                     (closes the client)
 //	lock       names, shared?, slots?,        token, floor, previous, slot (from 0; only read with slots)
 //	           count?, priority?, value?,
+//	           parent?, reentrant?,           (parent is the id of the enclosing lock's request)
 //	           wait_ms? (0: a try; missing: for ever)
+//	with       name                           (runs a function under the with-lock wrapper)
+//	finish     of                             (lets the function of a with request return)
 //	campaign   name, value                    token
 //	lease      name, ttl_ms, wait_ms?         token, ref (ID.TOKEN.NAME, the id in hexadecimal). Nothing renews it but renew
+//	           and the options of lock
 //	adopt      ref                            (makes a lease from its reference, for renew, take and release)
 //	renew      of, ttl_ms
 //	take       of, ttl_ms                     token, ref (takes a lease over; the new lease goes by the id of this request)
-//	held       of                             held (what the client says at this moment of a lock, a leadership or a lease)
+//	held       of                             held, valid (true if validity remains)
 //	set_value  of, value                      (of a lock or a leadership)
 //	release    of                             (of a lock, a leadership or a lease)
 //	cancel     of                             (cancels a lock, campaign, lease, watch or observe; does nothing if that has ended)
@@ -40,17 +44,19 @@
 //	watch      name, prefix?, current?,       (only when it is cancelled or fails)
 //	           after? (a revision)
 //
-// Each lock request asks as an owner of its own. The words for previous and how are unknown, released, closed, expired, broken,
-// "handed on" and forgotten.
+// Lock requests contend with each other unless one re-enters the lock of an ancestor. The words for
+// previous and how are unknown, released, closed, expired, broken, "handed on" and forgotten.
 //
 // The errors are not-acquired (a try, or wait_ms has passed), cancelled, wrong-kind, invalid, not-held (also a lease that is gone),
-// lost, broken, unauthenticated, forbidden and closed. Any other error may have any other word.
+// already-held, unsupported, lost, broken, unauthenticated, forbidden and closed. Any other error
+// may have any other word.
 //
 // # Events
 //
 // A line with "event" is no answer. Its id is that of the request which made the hold or the stream.
 //
 //	{"id":2,"event":"lost","error":"lost"}
+//	{"id":3,"event":"entered","token":7}
 //	{"id":4,"event":"leader","token":7,"value":"v","identity":"me"}
 //	{"id":5,"event":"change","kind":"ended","name":"a","token":7,"how":"released","value":"v","revision":"..."}
 //
@@ -58,4 +64,5 @@
 // else lost. It may also write it for a lease, and after release or close. It writes leader for each item of observe, with token 0 when
 // nobody leads. It writes change for each item of watch. The kinds are granted, ended, waiting, gave-up, value, breaking, slots, resync,
 // and current, which ends the state that follows a resync. A revision is any string that the same driver takes as after.
+// The driver writes entered when the function of a with request starts.
 package clients

@@ -153,9 +153,14 @@ func (d *driver) refused(r Request, want string) {
 	d.fails(d.send(r), want)
 }
 
+// held reports whether the client considers a hold held. An ended hold must have no validity left.
 func (d *driver) held(hold Answer) bool {
 	d.s.Helper()
-	return d.call(Request{Op: "held", Of: hold.ID}).Held
+	a := d.call(Request{Op: "held", Of: hold.ID})
+	if !a.Held && a.Valid {
+		d.s.Fatalf("the hold of request %d has ended, but its validity has not", hold.ID)
+	}
+	return a.Held
 }
 
 func (d *driver) release(hold Answer) {

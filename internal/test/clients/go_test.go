@@ -37,7 +37,7 @@ func TestGo(t *testing.T) {
 
 type goDriver struct {
 	client *client.Client
-	holds  sync.Map // *client.Lock or *client.Lease, by the id of the request
+	holds  sync.Map // by request ID: a *client.Lock, a *client.Lease, or the channel that finish closes
 }
 
 func (d *goDriver) run() {
@@ -56,7 +56,7 @@ func (d *goDriver) run() {
 			cancels[r.Of]()
 			write(r, clients.Answer{}, nil)
 		default:
-			ctx, cancel := context.WithCancel(context.Background())
+			ctx, cancel := context.WithCancel(d.enclosing(r))
 			cancels[r.ID] = cancel
 			go func() {
 				a, err := d.do(ctx, r)
@@ -64,6 +64,15 @@ func (d *goDriver) run() {
 			}()
 		}
 	}
+}
+
+// enclosing returns a context with the values of the request's parent lock, if it has one.
+func (d *goDriver) enclosing(r clients.Request) context.Context {
+	hold, _ := d.holds.Load(r.Parent)
+	if parent, ok := hold.(*client.Lock); ok {
+		return context.WithoutCancel(parent.Context())
+	}
+	return context.Background()
 }
 
 func write(r clients.Request, a clients.Answer, err error) {
@@ -75,6 +84,8 @@ func write(r clients.Request, a clients.Answer, err error) {
 		a.Error = "closed"
 	} else if errors.Is(err, context.Canceled) {
 		a.Error = "cancelled"
+	} else if errors.Is(err, client.ErrAlreadyHeld) {
+		a.Error = "already-held"
 	}
 	if err := json.NewEncoder(os.Stdout).Encode(a); err != nil {
 		panic(err)
@@ -87,6 +98,9 @@ func options(r clients.Request) []client.Option {
 	opts := []client.Option{client.Value([]byte(r.Value)), client.Priority(r.Priority)}
 	if r.Shared {
 		opts = append(opts, client.Shared())
+	}
+	if r.Reentrant {
+		opts = append(opts, client.Reentrant())
 	}
 	if r.Slots > 0 {
 		opts = append(opts, client.Slots(r.Slots), client.SlotCount(r.Count))
@@ -138,17 +152,32 @@ func (d *goDriver) do(ctx context.Context, r clients.Request) (none clients.Answ
 		return none, nil
 	case "watch":
 		return none, d.watch(ctx, r)
+	case "with":
+		return none, d.withLock(ctx, r)
 	}
 	return d.useHold(ctx, r)
+}
+
+func (d *goDriver) withLock(ctx context.Context, r clients.Request) error {
+	return d.client.WithLock(ctx, r.Name, func(_ context.Context, l *client.Lock) error {
+		finished := make(chan struct{})
+		d.holds.Store(r.ID, finished)
+		write(r, clients.Answer{Event: "entered", Token: l.Token()}, nil)
+		<-finished
+		return nil
+	})
 }
 
 func (d *goDriver) useHold(ctx context.Context, r clients.Request) (none clients.Answer, _ error) {
 	hold, _ := d.holds.Load(r.Of)
 	switch l := hold.(type) {
+	case chan struct{}:
+		close(l)
+		return none, nil
 	case *client.Lock:
 		switch r.Op {
 		case "held":
-			return clients.Answer{Held: l.Err() == nil}, nil
+			return clients.Answer{Held: l.Err() == nil, Valid: l.ValidUntil().After(time.Now())}, nil
 		case "set_value":
 			return none, l.SetValue(ctx, []byte(r.Value))
 		case "release":
@@ -157,7 +186,7 @@ func (d *goDriver) useHold(ctx context.Context, r clients.Request) (none clients
 	case *client.Lease:
 		switch r.Op {
 		case "held":
-			return clients.Answer{Held: l.Err() == nil}, nil
+			return clients.Answer{Held: l.Err() == nil, Valid: l.ValidUntil().After(time.Now())}, nil
 		case "renew":
 			return none, l.Renew(ctx, ttl(r))
 		case "take":

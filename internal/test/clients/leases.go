@@ -3,9 +3,11 @@
 package clients
 
 import (
+	"sync/atomic"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/wire"
 )
 
 func leaseOutlivesClient(s *scene) {
@@ -39,4 +41,58 @@ func leaseExpires(s *scene) {
 	d.proxy.set(dropAll)
 	s.rivalLock("a")
 	equal(s, "held beside the next holder", d.held(granted), false)
+}
+
+// sendBlocked sends a takeover or release that the proxy drops, along with its retries, and returns
+// once the client has sent it.
+func (d *driver) sendBlocked(r Request) int {
+	d.s.Helper()
+	var sent atomic.Bool
+	d.proxy.set(func(_ *link, m wire.Message) wire.Message {
+		if m.Type() != wire.TypeTakeLease && m.Type() != wire.TypeReleaseLease {
+			return m
+		}
+		sent.Store(true)
+		return nil
+	})
+	id := d.send(r)
+	d.s.await("the request to "+r.Op, sent.Load)
+	return id
+}
+
+// leaseEndsBeforeRequest requires that a lease ends locally before its takeover or release is sent.
+// Without a response, the client cannot determine whether the request took effect.
+func leaseEndsBeforeRequest(s *scene) {
+	d := s.connect(longTTL)
+	for _, op := range []string{"take", "release"} {
+		for _, how := range []string{"directly", "by reference"} {
+			name := op + " " + how
+			granted := d.call(lease(name, longTTL))
+			target := granted
+			if how == "by reference" {
+				target = d.call(Request{Op: "adopt", Ref: granted.Ref})
+			}
+			pending := d.sendBlocked(Request{Op: op, Of: target.ID, TTLMillis: longTTL.Milliseconds()})
+			equal(s, name+": held", d.held(granted), false)
+			d.proxy.reset(passAll)
+			d.succeeds(pending)
+		}
+	}
+}
+
+// renewalDuringLeaseEnd renews a lease by reference while its takeover or release is in flight. The
+// node accepts the renewal, but the pending request can end the lease at any moment.
+func renewalDuringLeaseEnd(s *scene) {
+	d := s.connect(longTTL)
+	for _, op := range []string{"take", "release"} {
+		granted := d.call(lease(op, longTTL))
+		pending := d.sendBlocked(Request{Op: op, Of: granted.ID, TTLMillis: longTTL.Milliseconds()})
+		adopted := d.call(Request{Op: "adopt", Ref: granted.Ref})
+		renewal := d.send(Request{Op: "renew", Of: adopted.ID, TTLMillis: longTTL.Milliseconds()})
+		if d.next(renewal, "").Error == "" {
+			equal(s, op+": the renewed lease is held", d.held(adopted), false)
+		}
+		d.proxy.reset(passAll)
+		d.succeeds(pending)
+	}
 }

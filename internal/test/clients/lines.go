@@ -15,6 +15,8 @@ type Request struct {
 	Slots      int      `json:"slots,omitempty"`
 	Count      int      `json:"count,omitempty"`
 	Priority   int      `json:"priority,omitempty"`
+	Parent     int      `json:"parent,omitempty"`
+	Reentrant  bool     `json:"reentrant,omitempty"`
 	Value      string   `json:"value,omitempty"`
 	WaitMillis *int     `json:"wait_ms,omitempty"`
 	Ref        string   `json:"ref,omitempty"`
@@ -36,6 +38,7 @@ type Answer struct {
 	Slot     int    `json:"slot,omitempty"`
 	Ref      string `json:"ref,omitempty"`
 	Held     bool   `json:"held,omitempty"`
+	Valid    bool   `json:"valid,omitempty"`
 	Validity string `json:"validity,omitempty"`
 	Value    string `json:"value,omitempty"`
 	Identity string `json:"identity,omitempty"`

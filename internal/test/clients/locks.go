@@ -18,6 +18,7 @@ func exclusive(s *scene) {
 	equal(s, "identity", holder.Identity, identity)
 	equal(s, "value", string(holder.Value), value)
 	equal(s, "held", d.held(first), true)
+	equal(s, "valid", d.call(Request{Op: "held", Of: first.ID}).Valid, true)
 	check := Request{Op: "check", Name: name, Token: first.Token}
 	equal(s, "the holder's token", d.call(check).Validity, "valid")
 

@@ -94,14 +94,29 @@ func (p *proxy) forward(ctx context.Context, l *link, from, to net.Conn) {
 		if m = filter(l, m); m == nil || l.silent.Load() {
 			continue
 		}
-		frame, err := wire.Append(nil, m)
-		if err != nil {
-			return
-		}
-		if _, err := to.Write(frame); err != nil {
+		frame := encode(m)
+		if _, err := to.Write(frame); frame == nil || err != nil {
 			return
 		}
 	}
+}
+
+// frames is a filter result that replaces a message with encoded frames.
+type frames struct {
+	wire.Message
+	encoded []byte
+}
+
+// encode returns the bytes to send for m, or nil if m cannot be encoded.
+func encode(m wire.Message) []byte {
+	if f, ok := m.(frames); ok {
+		return f.encoded
+	}
+	frame, err := wire.Append(nil, m)
+	if err != nil {
+		return nil
+	}
+	return frame
 }
 
 // hideNodes replaces the addresses of nodes with those of the proxy, or the client would go around it. The caller holds mu.

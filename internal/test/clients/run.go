@@ -40,6 +40,17 @@ var scenarios = []struct {
 	{"election", 1, election},
 	{"watch has no gaps", 1, watchHasNoGaps},
 	{"watch resyncs", 1, watchResyncs},
+	{"watch resumes within the state", 1, watchResumesWithinState},
+	{"ignored options", 1, ignoredOptions},
+	{"siblings take turns", 1, siblingsTakeTurns},
+	{"ancestors are reentered", 1, reentersAncestors},
+	{"ended ancestor", 1, endedAncestorIsNotReentered},
+	{"revocations before grants", 1, revocationsBeforeGrants},
+	{"revocation flood", 1, revocationFlood},
+	{"broken while disconnected", 1, brokenWhileDisconnected},
+	{"wrapper reports the end", 1, wrapperReportsEnd},
+	{"lease ends before the request", 1, leaseEndsBeforeRequest},
+	{"renewal during the end of a lease", 1, renewalDuringLeaseEnd},
 	{"credentials", 0, credentials},
 }
 

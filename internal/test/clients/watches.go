@@ -103,3 +103,29 @@ func watchLeavesSilentNode(s *scene) {
 	d.proxy.silence()
 	d.seesHold(watch, "a", s.rivalHold("a"))
 }
+
+// watchResumesWithinState resumes from each revision of a resync. Only the last one may skip the
+// state, because the state is incomplete until then.
+func watchResumesWithinState(s *scene) {
+	d := s.connect(longTTL)
+	a, b := s.rivalLock("w/a"), s.rivalLock("w/b")
+	readState := func(watch int) []string {
+		s.Helper()
+		return []string{
+			d.sees(watch, "resync", "", 0).Revision,
+			d.sees(watch, "granted", "w/a", a.Token()).Revision,
+			d.sees(watch, "granted", "w/b", b.Token()).Revision,
+			d.sees(watch, "current", "", 0).Revision,
+		}
+	}
+	resume := func(revision string) int {
+		return d.send(Request{Op: "watch", Name: "w/", Prefix: true, After: revision})
+	}
+	revisions := readState(d.send(Request{Op: "watch", Name: "w/", Prefix: true, Current: true}))
+	later := s.rivalHold("w/c")
+	last := len(revisions) - 1
+	for _, revision := range revisions[:last] {
+		readState(resume(revision))
+	}
+	d.seesHold(resume(revisions[last]), "w/c", later)
+}

@@ -1,0 +1,74 @@
+//go:build unix
+
+package clients
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/wire"
+)
+
+// oldNode makes the cluster behave like a node of release 0.1.0. That node ignores the optional
+// fields of an Acquire, and its outcomes lack the optional fields.
+func oldNode(_ *link, m wire.Message) wire.Message {
+	switch m := m.(type) {
+	case *wire.Acquire:
+		m.Priority, m.Count, m.Parent = 0, 0, 0
+	case *wire.Reply:
+		return withShortOutcome(m, &m.Outcome)
+	case *wire.WaitOver:
+		return withShortOutcome(m, &m.Outcome)
+	}
+	return m
+}
+
+// withShortOutcome encodes m, whose last field is outcome, without the outcome's slot and cycle.
+func withShortOutcome(m wire.Message, outcome *wire.Outcome) wire.Message {
+	const (
+		arrayOfSeven = 0x97
+		lengthSize   = 4
+		removedSize  = 2 // a zero and a nil
+	)
+	outcome.Slot, outcome.Cycle = 0, nil
+	frame := encode(m)
+	// The code is the first field of the outcome, so changing it locates the array header.
+	outcome.Code++
+	other, header := encode(m), 0
+	for bytes.Equal(frame[header:header+2], other[header:header+2]) {
+		header++
+	}
+	frame[header] = arrayOfSeven
+	frame = frame[:len(frame)-removedSize]
+	binary.BigEndian.PutUint32(frame, uint32(len(frame)-lengthSize))
+	return frames{m, frame}
+}
+
+// ignoredOptions requires that a request fails and leaves nothing behind if the node ignores one
+// of its options, whether the node grants or queues the request.
+func ignoredOptions(s *scene) {
+	d := s.connect(longTTL)
+	kept := d.call(lock("kept"))
+	d.proxy.set(oldNode)
+	ttl := longTTL.Milliseconds()
+	for _, r := range []Request{
+		{Op: "lock", Names: []string{"a"}, Slots: 2, Count: 2},
+		{Op: "lock", Names: []string{"a"}, Slots: 2, Priority: 1},
+		{Op: "lease", Name: "a", TTLMillis: ttl, Slots: 2, Count: 2},
+		{Op: "lease", Name: "a", TTLMillis: ttl, Slots: 2, Priority: 1},
+	} {
+		for _, granted := range []Request{r, try(r)} {
+			d.refused(granted, "unsupported")
+			s.awaitLock("a", 0, 0)
+		}
+		blocker := s.rivalLock("a", client.Slots(2), client.SlotCount(2))
+		d.refused(r, "unsupported")
+		s.awaitLock("a", 1, 0)
+		s.rivalUnlock(blocker)
+	}
+	// These requests mean the same without their optional fields.
+	d.call(Request{Op: "lock", Names: []string{"a"}, Slots: 2, Count: 1})
+	d.call(under(kept, lock("b")))
+	equal(s, "the session's other lock is held", d.held(kept), true)
+}
