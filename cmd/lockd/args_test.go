@@ -73,7 +73,7 @@ func TestWrongUsage(t *testing.T) {
 		{"--prefer voters ls", `unknown nodes "voters" to prefer: say leader or learners`, "lockd help ls"},
 		{"show", "NAME is missing", "lockd help show"},
 		{"check-token a x", `TOKEN "x" is no number`, "lockd help check-token"},
-		{"lease renew nonsense", `invalid: "nonsense" is no lease reference (ID.TOKEN.NAME): take the one that came with the lease`, "lockd help lease renew"},
+		{"lease renew nonsense", `invalid: a lease reference is ID.TOKEN.NAME, as returned with the lease`, "lockd help lease renew"},
 		{"session show 12", `ID "12" is not 32 hexadecimal digits`, "lockd help session show"},
 		{"completion tcsh", `no completion for "tcsh": say bash, zsh or fish`, "lockd help completion"},
 		{"bench --clients 0", "--clients 0 is not between 1 and 10000", "lockd help bench"},

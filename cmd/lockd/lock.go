@@ -250,7 +250,7 @@ func (c *call) keep(ctx context.Context, caught *signals, l *client.Lock, stops 
 	}
 	release()
 	if cause == nil || stoppedBy(waiting) != nil {
-		return nil // a signal is the normal way to end
+		return nil //nolint:nilerr // a signal is the normal way to end
 	}
 	return &failure{code: exitLost, lost: true, err: fmt.Errorf("%s: %w", view.Quoted(l.Names()), cause)}
 }

@@ -3,6 +3,7 @@
 package proctree
 
 import (
+	"errors"
 	"io"
 	"os"
 	"os/signal"
@@ -82,7 +83,7 @@ func (g *guardian) replaceListener() {
 	g.inside = !g.killing && syscall.Setpgid(0, g.command) == nil
 	_ = syscall.Kill(g.listener, syscall.SIGKILL)
 	for {
-		if _, err := syscall.Wait4(g.listener, nil, 0, nil); err != syscall.EINTR { //nolint:errorlint // a bare errno
+		if _, err := syscall.Wait4(g.listener, nil, 0, nil); !errors.Is(err, syscall.EINTR) {
 			break
 		}
 	}
