@@ -55,7 +55,8 @@ func (n *node) audited(a server.Audited) {
 	n.config.Audit(r)
 }
 
-// auditHTTP audits admin commands and denied requests. The client port audits changes made via the API.
+// auditHTTP audits admin commands and denied requests. The client port audits changes made via the
+// API.
 func (n *node) auditHTTP(h http.Handler) http.Handler {
 	if n.config.Audit == nil {
 		return h

@@ -16,8 +16,8 @@ func DistrustLoopback(h http.Handler) http.Handler {
 	})
 }
 
-// FromHere reports whether a request is trusted as local: it comes from a loopback address, its Host
-// is a loopback name, and it has no forwarding header.
+// FromHere reports whether a request is trusted as local: it comes from a loopback address, its
+// Host is a loopback name, and it has no forwarding header.
 //
 // A reverse proxy that adds no header cannot be detected. Use [DistrustLoopback] behind a proxy.
 func FromHere(r *http.Request) bool {

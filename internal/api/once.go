@@ -36,8 +36,8 @@ type Lease struct {
 	Previous client.How // how the most recently ended hold on the lock ended
 }
 
-// acquireOnce acquires a lease whose ID is the caller's idempotency key. Other copies of the request
-// may have been sent to any node, and may still be waiting. The rules are:
+// acquireOnce acquires a lease whose ID is the caller's idempotency key. Other copies of the
+// request may have been sent to any node, and may still be waiting. The rules are:
 //
 //   - Each copy looks for the lease first, and periodically while it waits. The response is always
 //     the oldest valid lease with the ID, renewed, or an error if its request was different.
@@ -64,8 +64,8 @@ func (a *API) acquireOnce(ctx context.Context, q *request, d *demand) (*granted,
 	}
 }
 
-// acquireInSession requests the lease in a new session. Afterward it closes the session, even if ctx
-// has ended, and releases the session's lease if it is a duplicate.
+// acquireInSession requests the lease in a new session. Afterward it closes the session, even if
+// ctx has ended, and releases the session's lease if it is a duplicate.
 func (a *API) acquireInSession(ctx context.Context, q *request, d *demand) (*granted, error) {
 	s, err := q.gateway.NewSession(ctx, client.SessionConfig{})
 	if err != nil {
@@ -93,7 +93,8 @@ func (a *API) acquireInSession(ctx context.Context, q *request, d *demand) (*gra
 	return g, err
 }
 
-// acquireOrFind requests the lease in a session, and checks for another copy's lease while it waits.
+// acquireOrFind requests the lease in a session, and checks for another copy's lease while it
+// waits.
 func (a *API) acquireOrFind(ctx context.Context, q *request, d *demand, s *client.Session) (*granted, error) {
 	type result struct {
 		lease *granted

@@ -14,7 +14,8 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// withRules configures the identities "root", "monitor" and "team". Each name is also the credential.
+// withRules configures the identities "root", "monitor" and "team". Each name is also the
+// credential.
 func withRules(t *testing.T) func(int, *lockd.Config) {
 	t.Helper()
 	text := "identities:\n"
@@ -115,7 +116,8 @@ func TestAuditHasDetailsButNoSecrets(t *testing.T) {
 	n.ask("POST", "/v1/locks/jobs%2Fa", `{}`, &l, "Authorization", "Bearer team")
 	id, _, _ := strings.Cut(l.Lease, ".")
 	const credential, key = "revoked-credential", "c2VjcmV0LWdvc3NpcC1rZXk="
-	for _, path := range []string{l.URL, "/v1/leases/" + id, "/v1/locks/" + strings.TrimPrefix(l.URL, "/v1/leases/"), "/leases/" + l.Lease} {
+	asLock := "/v1/locks/" + strings.TrimPrefix(l.URL, "/v1/leases/")
+	for _, path := range []string{l.URL, "/v1/leases/" + id, asLock, "/leases/" + l.Lease} {
 		for _, method := range []string{"PUT", "DELETE", "POST"} {
 			for _, who := range []string{credential, "monitor"} {
 				_ = n.call(method, path, "", "Authorization", "Bearer "+who, "Via", "proxy").Body.Close()

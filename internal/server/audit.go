@@ -66,7 +66,8 @@ func (c *client) auditOutcome(record *Audited, v *verdict) {
 	c.audit(a)
 }
 
-// auditCommand emits the outcome of a command. A queued Acquire gets a second record from auditWait.
+// auditCommand emits the outcome of a command. A queued Acquire gets a second record from
+// auditWait.
 func (c *client) auditCommand(cmd *command, v *verdict) {
 	if cmd.order.audit == nil {
 		return

@@ -2,8 +2,8 @@ package server
 
 import "github.com/lockd/lockd/internal/wire"
 
-// AuditOptions are the options of an audited request. A field is zero if the request did not set it.
-// Values and metadata are omitted because they can contain application secrets.
+// AuditOptions are the options of an audited request. A field is zero if the request did not set
+// it. Values and metadata are omitted because they can contain application secrets.
 type AuditOptions struct {
 	Session      uint64 `json:"session_index,omitempty"` // log index at which the session was opened
 	RequestToken uint64 `json:"request_token,omitempty"` // token in the request, if the outcome has another
