@@ -72,11 +72,14 @@ func (a *actor) call(ctx context.Context) (context.Context, context.CancelFunc) 
 	if a.chance("fault during a request") && a.rand.IntN(8) == 0 {
 		a.disturb(ctx, a.rand, a.host)
 	}
-	return context.WithTimeout(ctx, upTo(a.rand, oneOf(a.rand, 10*time.Millisecond, time.Second, 2*time.Second, 2*time.Second)))
+	limit := oneOf(a.rand, 10*time.Millisecond, time.Second, 2*time.Second, 2*time.Second)
+	return context.WithTimeout(ctx, upTo(a.rand, limit))
 }
 
-// do runs one request and checks its error against the access rules.
-func (a *actor) do(ctx context.Context, action string, verb access.Verb, names []string, f func(context.Context) error) error {
+// do runs one request and checks its error against the access rules, unless verb is empty.
+func (a *actor) do(
+	ctx context.Context, action string, verb access.Verb, names []string, f func(context.Context) error,
+) error {
 	ctx, cancel := a.call(ctx)
 	defer cancel()
 	err := f(ctx)
@@ -244,7 +247,7 @@ func (a *actor) claim(q request, hold goHold, slot int) *claim {
 // as the client allows, like a job that would not have finished by itself.
 func (a *actor) keep(ctx context.Context, c *claim) {
 	ctx = context.WithoutCancel(ctx)
-	pause(ctx, upTo(a.rand, oneOf(a.rand, 20*time.Millisecond, 200*time.Millisecond, 200*time.Millisecond, time.Second)))
+	pause(ctx, upTo(a.rand, time.Second/oneOf[time.Duration](a.rand, 1, 5, 5, 50)))
 	if a.oracle.grantOf(c.token).broken && a.rand.IntN(4) > 0 {
 		a.outstay(ctx, c)
 	}

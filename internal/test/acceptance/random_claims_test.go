@@ -53,9 +53,6 @@ type claim struct {
 	parent *claim        // The hold under whose context it was requested.
 
 	// The fields below are guarded by oracle.mu.
-	since      time.Time // When the client received it as valid; zero if it was already invalid.
-	verified   bool
-	disowned   bool
 	ended      time.Time // When an audit first found it invalid.
 	finalUntil time.Time // ValidUntil at that audit.
 }
@@ -73,13 +70,6 @@ func (c *claim) root() *claim {
 		}
 	}
 	return root
-}
-
-// overlap is a set of claims on one name that were valid at the same instant.
-type overlap struct {
-	at     time.Time
-	name   string
-	claims []*claim
 }
 
 // newestToken returns the highest token that a client has received. A request that starts later
@@ -105,15 +95,14 @@ func (o *oracle) register(c *claim) {
 	if c.atLeast > 0 {
 		o.minimums = append(o.minimums, c)
 	}
+	o.checkGrant(c)
 	if c.hold.Err() != nil {
 		return
 	}
+	o.checkLive(c)
 	// Every claim that is found valid below was also valid when c was checked above.
-	c.since = time.Now()
 	for _, name := range c.names {
-		if valid := o.validClaims(name); len(valid) > 1 {
-			o.overlaps = append(o.overlaps, overlap{c.since, name, valid})
-		}
+		o.checkOverlap(name, o.validClaims(name))
 	}
 }
 
@@ -132,21 +121,14 @@ func (o *oracle) disown(c *claim) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.w.trace("client: %v is passed on", c)
-	c.disowned = true
 	o.claims = slices.DeleteFunc(o.claims, func(other *claim) bool { return other == c })
 }
 
-// audit runs all pending checks. All other goroutines must be blocked.
+// audit checks every claim and watcher. All other goroutines must be blocked.
 func (o *oracle) audit() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, overlap := range o.overlaps {
-		o.checkOverlap(overlap)
-	}
-	o.overlaps = nil
-	o.checkOmitted()
 	for _, c := range o.claims {
-		o.checkGrant(c)
 		o.checkValidity(c)
 	}
 	o.claims = slices.DeleteFunc(o.claims, func(c *claim) bool {
@@ -159,22 +141,19 @@ func (o *oracle) audit() {
 
 // checkGrant compares a new claim with the log.
 func (o *oracle) checkGrant(c *claim) {
-	if c.verified {
-		return
-	}
-	c.verified = true
 	g := o.grants[c.token]
 	switch {
 	case g == nil:
 		o.w.fail("wrong grant", c.names[0], "%v is not in the log", c)
-	case g.mode != c.mode || !slices.Equal(slices.Sorted(slices.Values(g.names)), slices.Sorted(slices.Values(c.names))):
+	case g.mode != c.mode || !slices.Equal(sorted(g.names), sorted(c.names)):
 		o.w.fail("wrong grant", c.names[0], "%v is a %v hold of %v in the log", c, g.mode, g.names)
 	default:
-		o.checkLive(c, c.since)
 		o.w.countIf(len(c.names) > 1, "several names")
 		o.w.countIf(c.count > 1, "several slots")
 	}
 }
+
+func sorted(names []string) []string { return slices.Sorted(slices.Values(names)) }
 
 func (o *oracle) checkValidity(c *claim) {
 	contextOpen := c.done != nil
@@ -189,7 +168,7 @@ func (o *oracle) checkValidity(c *claim) {
 	}
 	switch err := c.hold.Err(); {
 	case err == nil:
-		o.checkLive(c, now)
+		o.checkLive(c)
 	case c.ended.IsZero():
 		c.ended, c.finalUntil = now, until
 		o.w.trace("client: %v has ended: %v", c, err)
@@ -199,44 +178,41 @@ func (o *oracle) checkValidity(c *claim) {
 	}
 }
 
-// checkLive checks that the log had not ended a hold before an instant at which it was valid.
-func (o *oracle) checkLive(c *claim, at time.Time) {
+// checkLive checks that the log has not ended a valid claim, except by break --now within its TTL.
+func (o *oracle) checkLive(c *claim) {
 	g := o.grants[c.token]
-	if g == nil || g.ended.IsZero() || !at.After(g.ended) || g.brokenNow && at.Sub(g.ended) <= c.ttl {
+	if g == nil || g.ended.IsZero() || g.brokenNow && time.Since(g.ended) <= c.ttl {
 		return
 	}
-	o.outlived(c, g, at)
-}
-
-func (o *oracle) outlived(c *claim, g *grant, at time.Time) {
 	how := g.how.String()
 	if g.brokenNow {
 		how = "broken with --now"
 	}
-	o.w.fail("valid after "+how, c.names[0], "%v (TTL %v) is valid %v after the log ended it", c, c.ttl, at.Sub(g.ended))
+	o.w.fail("valid after "+how, c.names[0], "%v (TTL %v) is valid %v after the log ended it",
+		c, c.ttl, time.Since(g.ended))
 }
 
 // checkOverlap checks that simultaneous claims are compatible. Claims that were broken with --now
 // are exempt here; checkLive limits how long they last.
-func (o *oracle) checkOverlap(v overlap) {
+func (o *oracle) checkOverlap(name string, valid []*claim) {
 	var holders []*claim
 	used, limit := 0, 0
-	for _, c := range v.claims {
+	for _, c := range valid {
 		g := o.grants[c.token]
 		same := func(other *claim) bool {
 			return other.root() == c.root() || c.lease && other.token == c.token && other.mode == c.mode
 		}
-		if g == nil || g.brokenNow && !g.ended.After(v.at) || slices.ContainsFunc(holders, same) {
+		if g == nil || g.brokenNow || slices.ContainsFunc(holders, same) {
 			continue
 		}
 		for _, other := range holders {
-			o.checkPair(v.name, other, c)
+			o.checkPair(name, other, c)
 		}
 		holders = append(holders, c)
-		used, limit = used+max(c.count, 1), max(limit, g.limits[v.name])
+		used, limit = used+max(c.count, 1), max(limit, g.limits[name])
 	}
 	if len(holders) > 1 && holders[0].mode == client.ModeSlot && used > limit {
-		o.w.fail("too many slots", v.name, "%d of %d slots of %s are held: %v", used, limit, v.name, holders)
+		o.w.fail("too many slots", name, "%d of %d slots of %s are held: %v", used, limit, name, holders)
 	}
 }
 

@@ -21,7 +21,7 @@ import (
 func (a *actor) send(ctx context.Context, method, path string, body any, header http.Header) (*http.Response, error) {
 	node := a.node
 	if node == anyNode {
-		node = a.rand.IntN(nodeCount)
+		node = oneOf(a.rand, a.httpNodes...)
 	}
 	var content io.Reader
 	if body != nil {

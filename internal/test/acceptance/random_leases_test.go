@@ -54,7 +54,11 @@ func (a *actor) lease(ctx context.Context) {
 
 // useLease holds and renews a lease, and then ends it in one of the possible ways.
 func (a *actor) useLease(ctx context.Context, q request, l *client.Lease) {
-	c := a.claim(q, l, l.Slot())
+	slot := l.Slot()
+	if len(q.names) > 1 {
+		slot = -1 // The number belongs to only one of the names.
+	}
+	c := a.claim(q, l, slot)
 	a.runChildren(l.Context(), c)
 	a.keep(ctx, c)
 	handle := l
@@ -81,7 +85,9 @@ func (a *actor) useLease(ctx context.Context, q request, l *client.Lease) {
 }
 
 func (a *actor) renew(ctx context.Context, q request, l *client.Lease) bool {
-	err := a.do(ctx, "renew", access.Hold, q.names, func(ctx context.Context) error { return l.Renew(ctx, a.leaseTTL()) })
+	err := a.do(ctx, "renew", access.Hold, q.names, func(ctx context.Context) error {
+		return l.Renew(ctx, a.leaseTTL())
+	})
 	a.countIf(err == nil, "lease renewed")
 	return err == nil
 }
@@ -104,11 +110,6 @@ func (a *actor) takeOver(ctx context.Context, q request, old *client.Lease) {
 	if !a.legacy && old.Slot() >= 0 && next.Slot() != old.Slot() {
 		a.fail("slot changed", q.names[0], "the takeover of token %d changed slot %d to %d",
 			old.Token(), old.Slot(), next.Slot())
-	}
-	if len(q.names) > 1 {
-		// The slot number belongs to the lease's first name, which the reference may not be.
-		a.release(ctx, q, next.Release)
-		return
 	}
 	a.useLease(ctx, q, next)
 }

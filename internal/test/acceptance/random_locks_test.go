@@ -2,7 +2,6 @@ package acceptance
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -77,9 +76,10 @@ func (a *actor) runChildren(ctx context.Context, parent *claim) {
 	if parent.parent != nil && parent.parent.parent != nil || !a.chance("children") {
 		return
 	}
-	focus := oneOf(a.rand, parent.names[0], a.pickName(access.Hold))
+	// The siblings compete for the parent's name, for a contended name or for a quiet one.
+	focus := oneOf(a.rand, parent.names[0], a.pickName(access.Hold), parent.names[0][:2]+"child")
 	var children sync.WaitGroup
-	for range 1 + a.rand.IntN(2) {
+	for range 1 + a.rand.IntN(3) {
 		child := a.fork()
 		child.parent, child.focus = parent, focus
 		children.Go(func() { choose(a.swarm, child.rand, acquisitions()).value(child, ctx) })
@@ -237,9 +237,7 @@ func (a *actor) holdInBurst(ctx context.Context, name string) {
 	defer cancel()
 	l, err := a.client.Lock(limit, name)
 	if err != nil {
-		if !errors.Is(err, context.DeadlineExceeded) {
-			a.trace("client: %s: acquire %s: error %v", a.host, name, err)
-		}
+		a.trace("client: %s: acquire %s: error %v", a.host, name, err)
 		return
 	}
 	c := a.claim(q, l, -1)

@@ -17,8 +17,8 @@ import (
 // oracle applies the replicated log to its own lock table and compares the result with the holds
 // that clients claim. It is safe for concurrent use.
 //
-// A node may respond to a client just before it reports the entry here. Checks that need an entry
-// therefore run in audit, when all other goroutines are blocked.
+// Every response takes hostLatency to reach a client, and fake time advances only when all
+// goroutines are blocked. The oracle therefore has each entry before any client sees its effect.
 type oracle struct {
 	w *world
 
@@ -31,8 +31,6 @@ type oracle struct {
 	maxSlots map[string]int    // Highest limit that each semaphore has had.
 
 	claims   []*claim // Claims that are valid or ended recently.
-	overlaps []overlap
-	omitted  []*claim // Valid claims that a read did not report.
 	minimums []*claim // Claims with a minimum hold time.
 	newest   uint64   // Highest token returned to any client.
 	watchers []*watchCheck
@@ -206,8 +204,8 @@ func (o *oracle) recordEnd(e *locktable.Event) {
 	g.ended, g.how = time.Now(), e.How
 	o.w.count("ended: " + e.How.String())
 	for _, c := range o.claims {
-		if c.token == e.Token && !g.brokenNow && c.hold.Err() == nil {
-			o.outlived(c, g, g.ended)
+		if c.token == e.Token && c.hold.Err() == nil {
+			o.checkLive(c)
 		}
 	}
 }
@@ -232,7 +230,7 @@ func (o *oracle) queued(name string) int {
 	return o.table.Queued(name)
 }
 
-// grantOf returns a copy of a grant, or the zero grant if the log has not reported it yet.
+// grantOf returns a copy of a grant, or the zero grant if the log has none.
 func (o *oracle) grantOf(token uint64) grant {
 	o.mu.Lock()
 	defer o.mu.Unlock()

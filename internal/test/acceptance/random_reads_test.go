@@ -109,12 +109,8 @@ func (o *oracle) startRead(name string) readWindow {
 // check verifies the tokens that a completed read reported as held.
 func (r readWindow) check(action, name string, held []uint64) {
 	for _, c := range r.before {
-		// After break --now a claim is valid although the hold has ended. The read may reflect a
-		// break that the oracle has yet to receive, so that case is decided in the next audit.
-		if c.hold.Err() == nil && !slices.Contains(held, c.token) {
-			r.oracle.mu.Lock()
-			r.oracle.omitted = append(r.oracle.omitted, c)
-			r.oracle.mu.Unlock()
+		if !slices.Contains(held, c.token) && c.hold.Err() == nil && r.oracle.grantOf(c.token).ended.IsZero() {
+			r.oracle.w.fail("stale read", name, "%s omits %v, which was valid before and after it", action, c)
 		}
 	}
 	for _, token := range held {
@@ -122,16 +118,6 @@ func (r readWindow) check(action, name string, held []uint64) {
 			r.oracle.w.fail("stale read", name, "%s of %s reports token %d, which had ended before", action, name, token)
 		}
 	}
-}
-
-// checkOmitted checks the valid claims that a read did not report. The caller holds mu.
-func (o *oracle) checkOmitted() {
-	for _, c := range o.omitted {
-		if g := o.grants[c.token]; g == nil || !g.brokenNow && !c.disowned {
-			o.w.fail("stale read", c.names[0], "a read omitted %v, which was valid before and after it", c)
-		}
-	}
-	o.omitted = nil
 }
 
 func (a *actor) get(ctx context.Context, name string) error {

@@ -86,6 +86,9 @@ type world struct {
 	// pinned runs a watcher that reaches only one node. That node is out of the cluster when the
 	// workload ends.
 	pinned *appHost
+	// httpNodes are the nodes that the other hosts send HTTP requests to. They may exclude the pinned
+	// node, whose API would otherwise write to the log as soon as the node is back.
+	httpNodes []int
 
 	offers     chan leaseOffer // Leases that their holders have passed on by reference.
 	burstDone  atomic.Bool     // The run has had its burst.
@@ -124,6 +127,11 @@ func newWorld(t *testing.T, s swarm, rules string, total *coverage) *world {
 		w.hosts = append(w.hosts, w.newHost(t, fmt.Sprint(role.name, i), role, anyNode))
 	}
 	w.pinned = w.newHost(t, adminRole.name+"-watch", adminRole, r.IntN(nodeCount))
+	for node := range nodeCount {
+		if node != w.pinned.node || r.IntN(3) == 0 {
+			w.httpNodes = append(w.httpNodes, node)
+		}
+	}
 	return w
 }
 
