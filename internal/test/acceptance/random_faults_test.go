@@ -82,7 +82,7 @@ var nodeFaults = []choice[nodeFault]{
 	}},
 }
 
-// lastingFaults is the number of leading entries of nodeFaults that keep one node out of the cluster.
+// lastingFaults is the number of leading nodeFaults that keep one node out of the cluster.
 const lastingFaults = 4
 
 func (w *world) nodeNames() (names []string) {
@@ -96,12 +96,17 @@ func (w *world) eachNode(f func(node string)) {
 	}
 }
 
+// partition cuts a node off from its peers. Depending on the seed, the data in flight either
+// arrives after the partition or is lost with the node's connections.
 func (w *world) partition(node int, peers []string) (heal func()) {
 	name := w.cluster.Name(node)
 	for _, peer := range peers {
 		w.cluster.Net.Cut(name, peer)
 	}
 	return func() {
+		if w.swarm.stream("reset after a partition").IntN(3) > 0 {
+			w.cluster.Net.Reset(name)
+		}
 		for _, peer := range peers {
 			w.cluster.Net.Heal(name, peer)
 		}

@@ -115,7 +115,7 @@ func (r readWindow) check(action, name string, held []uint64) {
 	}
 	for _, token := range held {
 		if g := r.oracle.grantOf(token); !g.ended.IsZero() && g.ended.Before(r.start) {
-			r.oracle.w.fail("stale read", name, "%s of %s reports token %d, which had ended before", action, name, token)
+			r.oracle.w.fail("stale read", name, "%s of %s reports the ended token %d", action, name, token)
 		}
 	}
 }

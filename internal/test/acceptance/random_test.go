@@ -28,8 +28,8 @@ const (
 	auditPeriod  = 50 * time.Millisecond
 )
 
-// TestRandomWorkload runs real nodes, Go clients and HTTP callers on fake time while the network and
-// the nodes fail. It compares what the clients observe with the replicated log.
+// TestRandomWorkload runs real nodes, Go clients and HTTP callers on fake time while the network
+// and the nodes fail. It compares what the clients observe with the replicated log.
 //
 // A seed selects the mix of operations, options and faults. It does not fix the goroutine schedule,
 // so a rare failure may need several runs to recur. LOCKD_SEED is the first seed and LOCKD_SEEDS is
@@ -42,7 +42,7 @@ func TestRandomWorkload(t *testing.T) {
 	}
 	first, seeds := number(t, "LOCKD_SEED", 1), number(t, "LOCKD_SEEDS", seeds)
 	maxFailures := number(t, "LOCKD_FAILURES", 3)
-	// Each run has a small live heap and allocates quickly, so the default would collect constantly.
+	// The live heap is small and allocation is fast, so the default would collect constantly.
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
 	rules := filepath.Join(t.TempDir(), "access.yaml")
 	if err := os.WriteFile(rules, accessRules(), 0o600); err != nil {
@@ -86,8 +86,8 @@ type world struct {
 	// pinned runs a watcher that reaches only one node. That node is out of the cluster when the
 	// workload ends.
 	pinned *appHost
-	// httpNodes are the nodes that the other hosts send HTTP requests to. They may exclude the pinned
-	// node, whose API would otherwise write to the log as soon as the node is back.
+	// httpNodes are the nodes that the other hosts send HTTP requests to. They may exclude the
+	// pinned node, whose API would otherwise write to the log as soon as the node is back.
 	httpNodes []int
 
 	offers     chan leaseOffer // Leases that their holders have passed on by reference.
@@ -106,7 +106,7 @@ func newWorld(t *testing.T, s swarm, rules string, total *coverage) *world {
 	}
 	w.oracle = newOracle(w)
 	t.Cleanup(func() { w.report(t) })
-	retention := oneOf(r, 4, 4, 32, 0)
+	retention := oneOf(r, 4, 4, 4, 32, 0)
 	options := []func(int, *lockd.Config){testcluster.BubbleHTTP, func(i int, c *lockd.Config) {
 		c.Heartbeat, c.DrainTimeout, c.LogRetention = 200*time.Millisecond, 3*time.Second, retention
 		c.Applied = func(e lockd.Entry) { w.oracle.applied(i, e) }

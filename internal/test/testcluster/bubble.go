@@ -13,8 +13,8 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// BubbleHTTP is an option for StartBubble that opens the node's HTTP port. Callers appear to connect
-// from loopback, so they may change locks without access rules.
+// BubbleHTTP is an option for StartBubble that opens the node's HTTP port. Callers appear to
+// connect from loopback, so they may change locks without access rules.
 func BubbleHTTP(_ int, c *lockd.Config) {
 	c.ListenHTTP = c.Name + ":7403"
 	wrapAccepted(c, c.ListenHTTP, func(conn net.Conn) net.Conn { return loopbackConn{conn} })
