@@ -16,6 +16,16 @@ var oldPrograms = struct {
 	paths map[string]string
 }{paths: map[string]string{}}
 
+// needHistory skips the test if git or the commit is unavailable, as in a source archive or a
+// shallow clone. In CI the test fails instead.
+func needHistory(t *testing.T, commit string) {
+	t.Helper()
+	err := exec.CommandContext(t.Context(), "git", "cat-file", "-e", commit+"^{commit}").Run()
+	if err != nil && os.Getenv("CI") != "true" {
+		t.Skipf("commit %s is unavailable; this test needs git and a full clone: %v", commit, err)
+	}
+}
+
 // programAt returns the path of the lockd binary of a commit. It is built once per test run.
 func programAt(t *testing.T, commit string) string {
 	t.Helper()

@@ -102,6 +102,7 @@ func TestReleasedCLI(t *testing.T) {
 	}
 	var released []binary
 	for _, r := range releases.All(t) {
+		needHistory(t, r.Commit)
 		released = append(released, binary{r, programAt(t, r.Commit)})
 	}
 	var mu sync.Mutex
