@@ -51,6 +51,8 @@ type watchCheck struct {
 	positioned bool         // next is known.
 	next       int          // Position in oracle.events from which events are due.
 	state      holderSet    // Non-nil during a resync.
+	stopped    bool         // The watch has ended with an error.
+	observing  bool         // Observe has reported at least once.
 	leader     uint64       // Token that Observe reported last.
 }
 
@@ -71,7 +73,13 @@ func (c *watchCheck) receive(e watchEvent) {
 func (c *watchCheck) observed(token uint64) {
 	c.oracle.mu.Lock()
 	defer c.oracle.mu.Unlock()
-	c.leader = token
+	c.observing, c.leader = true, token
+}
+
+func (c *watchCheck) stop() {
+	c.oracle.mu.Lock()
+	defer c.oracle.mu.Unlock()
+	c.stopped = true
 }
 
 func (c *watchCheck) matches(name string) bool {
@@ -152,10 +160,12 @@ func (c *watchCheck) behind() string {
 	c.oracle.mu.Lock()
 	defer c.oracle.mu.Unlock()
 	switch due := c.due(); {
-	case c.leader != 0:
+	case c.stopped, c.observing && c.leader == 0:
+		return ""
+	case c.observing:
 		return fmt.Sprintf("%s still reports token %d as the leader of %s", c.label, c.leader, c.name)
 	case c.began.IsZero():
-		return "" // The watch was forbidden, or it observes an election.
+		return c.label + " never started"
 	case c.state != nil || len(c.received) > 0:
 		return c.label + " did not complete its resync"
 	case due < len(c.oracle.events):

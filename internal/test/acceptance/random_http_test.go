@@ -239,16 +239,18 @@ func (a *actor) httpBreak(ctx context.Context, name string, token uint64, o clie
 func (a *actor) httpRead(ctx context.Context) {
 	name := oneOf(a.rand, a.names...)
 	path := oneOf(a.rand, lockPath(name), lockPath(name), lockPath(name)+"/history", "/v1/locks?prefix="+name,
-		"/v1/timeline?name="+name, "/v1/tokens:check", "/v1/top", "/v1/sessions")
-	method, body := http.MethodGet, any(nil)
+		"/v1/timeline?name="+name, "/v1/tokens:check", "/v1/top", "/v1/sessions", "/v1/me", "/v1/cluster")
+	method, body, verb := http.MethodGet, any(nil), access.See
 	switch path {
+	case "/v1/me", "/v1/cluster":
+		verb = "" // They are not about a lock.
 	case "/v1/top", "/v1/sessions":
 		name = ""
 	case "/v1/tokens:check":
 		method, body = http.MethodPost, map[string]any{"tokens": []any{map[string]any{"name": name, "token": 1}}}
 	}
 	var lock struct{ Holders, Waiters []struct{ Names []string } }
-	_ = a.do(ctx, "HTTP "+path, access.See, []string{name}, func(ctx context.Context) error {
+	_ = a.do(ctx, "HTTP "+path, verb, []string{name}, func(ctx context.Context) error {
 		return a.exchange(ctx, method, path, body, &lock)
 	})
 	for _, entry := range append(lock.Holders, lock.Waiters...) {

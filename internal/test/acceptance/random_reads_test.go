@@ -42,7 +42,9 @@ var readOperations = []readOperation{
 		return err
 	}},
 	{"list", false, func(a *actor, ctx context.Context, name string) error {
-		locks, err := collect(a.client.List(ctx, name[:2]))
+		option := oneOf(a.rand,
+			client.Stale(), client.AfterName(name), client.HeldBy(a.host), client.HeldFor(time.Second))
+		locks, err := collect(a.client.List(ctx, name[:2], option))
 		for _, l := range locks {
 			a.requireRight(a.role, access.See, "list", l.Name)
 		}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -54,6 +55,7 @@ func (a *actor) watchFailed(ctx context.Context, c *watchCheck, err error) {
 	if ctx.Err() == nil && !forbidden {
 		a.fail("watch error", "", "%s ended: %v", c.label, err)
 	}
+	c.stop()
 }
 
 // watch follows a Go watch. It sometimes stops and resumes after the last revision.
@@ -81,7 +83,7 @@ func (a *actor) watch(ctx context.Context, c *watchCheck) {
 			syncing = e.Kind == client.EventResync || syncing && e.Kind != client.EventCurrent
 			if !syncing && a.rand.IntN(20) == 0 && a.chance("resume watch") {
 				a.count("watch resumed")
-				options = append(common[:len(common):len(common)], client.After(e.Revision))
+				options = append(slices.Clip(common), client.After(e.Revision))
 				break
 			}
 		}
