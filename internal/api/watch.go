@@ -65,7 +65,10 @@ func (a *API) watch(q *request) (*answer, error) {
 		}
 	}()
 	select {
-	case begun := <-events:
+	case begun, ok := <-events:
+		if !ok { // ctx has ended, so follow may have dropped the error
+			return nil, client.ErrClosed
+		}
 		if begun.err != nil {
 			return nil, begun.err
 		}
