@@ -37,7 +37,9 @@ func (c *client) audit(a Audited) {
 func auditRecord(m wire.Message, first string, held []string) *Audited {
 	a := &Audited{Type: m.Type(), Name: first, Names: held, Options: auditOptions(m)}
 	if held == nil {
-		a.Names = slices.DeleteFunc(slices.Clone(namesIn(m, first)), func(name string) bool { return name == "" })
+		names := namesIn(m, first)
+		names = names[:min(len(names), locktable.NamesMax)] // a denied CheckTokens can have 500 KiB of names
+		a.Names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "" })
 		if len(a.Names) > 0 {
 			a.Name = a.Names[0]
 		}

@@ -115,10 +115,13 @@ func mayAll(who *access.Identity, verb access.Verb, names ...string) bool {
 }
 
 // Leases returns the valid leases on a lock that have this ID, oldest first. The read is
-// linearizable. It bypasses the access rules, so the caller must check them.
+// linearizable, and waits for a leader until ctx ends. It bypasses the access rules, so the caller
+// must check them.
 func (s *Server) Leases(ctx context.Context, name string, id wire.ID) (leases []locktable.Lease, err error) {
-	if v := s.readIndex(ctx); v != nil {
-		return nil, fmt.Errorf("look up lease: %s", v.text)
+	for v := s.readIndex(ctx); v != nil; v = s.readIndex(ctx) {
+		if v.outcome.Code != wire.NoLeader || !rest(ctx, v.wait) {
+			return nil, fmt.Errorf("look up lease: %s", v.text)
+		}
 	}
 	s.o.State.View(func(t *locktable.Table) { leases = t.LeasesByID(name, id) })
 	return leases, nil

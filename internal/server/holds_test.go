@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"sync"
@@ -204,6 +205,41 @@ func TestGetFindsALeaseBeyondTheHolderLimit(t *testing.T) {
 			if !slices.Equal(got, want) {
 				t.Errorf("lease %v: tokens %d, want %d", id, got, want)
 			}
+		}
+	})
+}
+
+func TestLeaseLookupOutlastsLeaderWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := partialWorld(t)
+		a := w.as("a")
+		life := a.private(1)
+		w.set(func() { w.nodes[1].held = true })
+		token := a.leaseAll(life, 1, "x")
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		if leases, err := w.nodes[1].front.Leases(ctx, "x", life.ID); err == nil {
+			t.Errorf("a lagging node returned %+v", leases)
+		}
+		time.AfterFunc(5*time.Second, func() { w.set(func() { w.nodes[1].held = false }) })
+		leases, err := w.nodes[1].front.Leases(t.Context(), "x", life.ID)
+		if err != nil || len(leases) != 1 || leases[0].Token != token {
+			t.Errorf("leases %+v, %v; want token %d", leases, err, token)
+		}
+	})
+}
+
+func TestAuditOfDeniedReadIsBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		records := make(chan server.Audited, 1)
+		w := partialWorld(t, func(o *server.Options) { o.Events.Audit = func(a server.Audited) { records <- a } })
+		b := w.as("b")
+		tokens := slices.Repeat([]wire.Token{{Name: "tmp/x", Token: 1}}, wire.TokensMax)
+		tokens[len(tokens)-1].Name = "billing/ledger"
+		b.send(&wire.CheckTokens{ID: b.next(), Tokens: tokens})
+		b.failure()
+		if a := <-records; len(a.Names) != locktable.NamesMax || !strings.Contains(a.Text, "billing/ledger") {
+			t.Errorf("%d names, reason %q", len(a.Names), a.Text)
 		}
 	})
 }
