@@ -44,7 +44,8 @@ type Lease struct {
 //   - That lease is never released here, because another copy may have returned it. A copy whose
 //     caller is gone closes its session, which ends the wait but not a lease.
 //   - Concurrent copies for a shared lock or a slot can each be granted. A copy that finds an older
-//     lease releases its own before it responds. No caller can have received the newer one.
+//     lease releases its own before it responds. A caller can receive the newer one only from a
+//     copy that arrives after the older lease has ended and before that release is applied.
 //   - A copy that arrives after the lease was released acquires the lock again.
 func (a *API) acquireOnce(ctx context.Context, q *request, d *demand) (*granted, error) {
 	if err := q.may(access.Hold, q.name); err != nil { // the lookup bypasses the client port
