@@ -44,7 +44,7 @@ func (s *State) classify(command []byte) (large, outlives bool) {
 	case *locktable.Open, *locktable.TakeLease: // a lease that is taken only replaces another
 		return false, false
 	case *locktable.Acquire:
-		request, outlives = c.Request, c.LeaseTTL > 0
+		request, outlives = c.Request, c.LeaseTTL > 0 || c.MinHold > 0
 	case *locktable.SetValue:
 		request, outlives = c.Request, c.LeaseID != [16]byte{}
 	default:
