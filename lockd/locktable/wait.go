@@ -15,6 +15,9 @@ func (t *Table) enqueue(c *client, a *Acquire, locks []*lock) Reply {
 		value: slices.Clone(a.Value), meta: slices.Clone(a.Metadata), count: a.Count,
 		extra: newWaitExtra(waitExtra{lease: a.LeaseID, ttl: a.LeaseTTL, parent: a.Parent, minHold: a.MinHold}),
 	}
+	if a.MinHold > 0 {
+		w.meta = metadataOf(w.meta, c) // see withMinimum
+	}
 	r := Reply{Code: Queued, Index: t.index}
 	for _, l := range locks {
 		s := t.share(l)
