@@ -81,7 +81,7 @@ func (t *Table) cancel(q *Cancel) Reply {
 		reply = t.keep(c, q.Target, Reply{Code: Cancelled})
 		t.mark = mark
 	}
-	if (reply.Code == Reentered || reply.Code == Granted) && t.version > VersionFirst && c.Held.hasElsewhere(q.Name, reply.Token) {
+	if (reply.Code == Reentered || reply.Code == Granted) && t.version > VersionFirst && t.heldElsewhere(c, q.Name, reply.Token) {
 		return t.keep(c, q.Seq, Reply{Code: Invalid})
 	}
 	if reply.Code == Reentered {
@@ -102,11 +102,15 @@ func isOf(name string, locks iter.Seq[*lock]) bool {
 	return false
 }
 
-// hasElsewhere reports whether the session has a hold of this token that is not of this name. It looks at the newest ones only.
-func (h *holdings) hasElsewhere(name string, token uint64) bool {
-	held := h.lastHold
-	for n := 0; held != nil && held.token > token && n < EntryRecordsMax; n++ {
+// heldElsewhere reports whether the session has a hold with this token that does not include the
+// name. It searches only the newest holds, and counts them as steps from cluster version 5 on.
+func (t *Table) heldElsewhere(c *client, name string, token uint64) bool {
+	held, n := c.Held.lastHold, 0
+	for ; held != nil && held.token > token && n < EntryRecordsMax; n++ {
 		held = held.prev
+	}
+	if t.version >= VersionMinHold {
+		t.cost.Steps += n
 	}
 	return held != nil && held.token == token && !isOf(name, held.locks)
 }
