@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/session"
 )
 
@@ -30,11 +31,20 @@ type brokenHold struct {
 	proposed bool          // its end is on its way
 }
 
-// BreakProposed records that a Break was stamped at the given time. The caller must pass the same
-// time to BreakDecided when the entry has been applied or has failed.
-func (c *Core) BreakProposed(at time.Duration) { c.proposedBreaks = append(c.proposedBreaks, at) }
+// AdmitBreak records that a graceful Break is stamped at the given time. The caller must pass the
+// same time to BreakDecided when the entry has been applied or has failed.
+//
+// It returns [raft.ErrBusy] while an earlier Break is overdue. Otherwise a stream of slow breaks
+// could pause keepalives until every session is lost.
+func (c *Core) AdmitBreak(at time.Duration) error {
+	if c.breakOverdue(at) {
+		return raft.ErrBusy
+	}
+	c.proposedBreaks = append(c.proposedBreaks, at)
+	return nil
+}
 
-// BreakDecided removes the record that BreakProposed made.
+// BreakDecided removes the record that AdmitBreak made.
 func (c *Core) BreakDecided(at time.Duration) {
 	if i := slices.Index(c.proposedBreaks, at); i >= 0 {
 		c.proposedBreaks = slices.Delete(c.proposedBreaks, i, i+1)

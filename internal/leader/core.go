@@ -29,7 +29,7 @@ type Core struct {
 	ending   int                       // EndBrokens on their way
 	looked   time.Duration             // when it was looked which of them are gone
 
-	proposedBreaks []time.Duration // when each Break in flight was stamped, oldest first
+	proposedBreaks []time.Duration // when each graceful Break in flight was stamped, oldest first
 }
 
 // NewCore begins a leadership of a term.

@@ -1,6 +1,7 @@
 package leader_test
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -90,11 +91,11 @@ func TestSlowBreakDoesNotShortenGrace(t *testing.T) {
 		h.set(func() { h.submitDelay = delay })
 		go h.submit(&locktable.Break{Name: "a", Token: h.token, Grace: grace})
 		h.keepAliveUntil(delay - 100*time.Millisecond)
-		last := get(h.world, func() uint64 { return h.answers[len(h.answers)-1].Number })
+		last := h.lastConfirmed()
 		deadline := time.Duration(last-1)*100*time.Millisecond + grace
 
 		h.keepAliveUntil(2 * ttl)
-		if resumed := get(h.world, func() uint64 { return h.answers[len(h.answers)-1].Number }); resumed != h.number {
+		if resumed := h.lastConfirmed(); resumed != h.number {
 			t.Errorf("keepalive %d is the last one confirmed after the commit, want %d", resumed, h.number)
 		}
 		h.depose(2)
@@ -103,5 +104,48 @@ func TestSlowBreakDoesNotShortenGrace(t *testing.T) {
 		if took := h.since(); took < deadline {
 			t.Errorf("the hold ended after %v, before the holder's deadline of %v", took, deadline)
 		}
+	})
+}
+
+// lastConfirmed returns the number of the newest confirmed keepalive.
+func (h *holder) lastConfirmed() uint64 {
+	return get(h.world, func() uint64 { return h.answers[len(h.answers)-1].Number })
+}
+
+// TestSlowBreaksDoNotStarveKeepAlives submits breaks faster than they commit. Keepalives must still
+// be confirmed between the pauses.
+func TestSlowBreaksDoNotStarveKeepAlives(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const delay, interval = time.Second, 100 * time.Millisecond
+		h := newHolder(t, locktable.VersionMax)
+		h.set(func() { h.submitDelay = delay })
+		for h.since() < 10*delay {
+			data := locktable.Encode(&locktable.Break{Name: "other", Token: 1, Grace: time.Minute})
+			go func() {
+				if _, err := propose(h.leader, data); err != nil && !errors.Is(err, raft.ErrBusy) {
+					t.Error(err)
+				}
+			}()
+			h.keepAliveUntil(h.since() + interval)
+			if gap := time.Duration(h.number-h.lastConfirmed()) * interval; gap > 2*delay {
+				t.Errorf("no keepalive was confirmed for %v", gap)
+				break
+			}
+		}
+		time.Sleep(2 * delay) // lets the remaining breaks commit
+	})
+}
+
+func TestSlowImmediateBreakDoesNotPauseKeepAlives(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const delay = 2 * time.Second
+		h := newHolder(t, locktable.VersionMax)
+		h.set(func() { h.submitDelay = delay })
+		go h.submit(&locktable.Break{Name: "other", Token: 1, Now: true})
+		h.keepAliveUntil(delay - 200*time.Millisecond)
+		if last := h.lastConfirmed(); last != h.number {
+			t.Errorf("keepalive %d is the last one confirmed, want %d", last, h.number)
+		}
+		time.Sleep(delay) // lets the break commit
 	})
 }

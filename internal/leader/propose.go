@@ -28,7 +28,7 @@ type Proposal struct {
 	Stamped time.Time
 
 	leader  *Leader // nil: it was submitted elsewhere
-	breakIn *Core   // the term that tracks this Break; nil for other commands
+	breakIn *Core   // the term that tracks this graceful Break; nil for other commands
 	done    raft.Result
 	err     error
 }
@@ -55,9 +55,12 @@ func (l *Leader) Submit(p *Proposal) error {
 	p.Stamped = time.Now()
 	now := p.Stamped.Sub(l.start)
 	stamp := core.Stamp(now)
-	if locktable.IsBreak(p.Data) {
+	if locktable.IsGracefulBreak(p.Data) {
+		if err := core.AdmitBreak(now); err != nil {
+			l.mu.Unlock()
+			return err
+		}
 		p.breakIn = core
-		core.BreakProposed(now)
 	}
 	l.mu.Unlock()
 	locktable.SetStamp(p.Data, stamp)

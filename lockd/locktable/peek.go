@@ -2,9 +2,9 @@ package locktable
 
 import "github.com/lockd/lockd/session"
 
-// IsBreak reports whether data is an encoded [Break]. It reads only the header and does not
-// allocate, so the leader can call it for every proposal.
-func IsBreak(data []byte) bool {
+// IsGracefulBreak reports whether data is an encoded [Break] without Now. For any other kind of
+// command it reads only the header, so the leader can call it for every proposal.
+func IsGracefulBreak(data []byte) bool {
 	if len(data) < bodyAt {
 		return false
 	}
@@ -17,5 +17,10 @@ func IsBreak(data []byte) bool {
 		}
 		k = kind(c.Byte())
 	}
-	return k == kindBreak
+	if k != kindBreak {
+		return false
+	}
+	cmd, _ := Decode(data) // nil if data is malformed
+	b, ok := cmd.(*Break)
+	return ok && !b.Now
 }

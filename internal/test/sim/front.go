@@ -241,9 +241,12 @@ func (n *server) propose(cmd *command) {
 		return
 	}
 	now := n.node.Clock()
-	stamp, isBreak := r.Stamp(now), locktable.IsBreak(cmd.data)
+	stamp, isBreak := r.Stamp(now), locktable.IsGracefulBreak(cmd.data)
 	if isBreak {
-		r.BreakProposed(now)
+		if err := r.AdmitBreak(now); err != nil {
+			n.finish(cmd, verdict{retry: true})
+			return
+		}
 	}
 	n.node.After(n.between(0, n.drawn.decideMost), "proposal", func() {
 		locktable.SetStamp(cmd.data, stamp)
