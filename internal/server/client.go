@@ -25,7 +25,7 @@ type client struct {
 	leases      int                    // of topics; guarded by the subscriptions
 	gone        bool                   // guarded by the subscriptions
 
-	sentBreak atomic.Bool // a break of a session hold was queued; set before it is queued
+	newestBreak atomic.Uint64 // highest token of a session hold whose break was queued; see noteBreak
 
 	reads, views *turns // made by the reader when they are first needed
 

@@ -61,7 +61,7 @@ func (l *localRevocations) prune(t *locktable.Table) {
 
 // breaksOf returns the messages for the recent revocations and the pending breaks of a session. A
 // nonzero token selects one hold. The caller holds mu.
-func (s *subscriptions) breaksOf(t *locktable.Table, id wire.ID, token uint64) (messages []wire.Message) {
+func (s *subscriptions) breaksOf(t *locktable.Table, id wire.ID, token uint64) (messages []*wire.Revoked) {
 	index, _ := t.Index()
 	revoked := func(r locktable.Revocation) {
 		if token == 0 || r.Token == token {
@@ -100,7 +100,7 @@ func (c *client) tellBreaks(id wire.ID) {
 			return
 		}
 		for _, m := range s.breaksOf(t, id, 0) {
-			c.sentBreak.Store(true)
+			c.noteBreak(m.Token)
 			c.tell(m)
 		}
 		sub.synced = true
@@ -127,8 +127,14 @@ func (c *client) sendGrant(id wire.ID, r *wire.Reply) {
 	c.resendBreak(id, r.Outcome.Token)
 }
 
+// noteBreak must be called before the break of a session hold is queued. The caller holds the mutex
+// of the subscriptions.
+func (c *client) noteBreak(token uint64) { c.newestBreak.Store(max(c.newestBreak.Load(), token)) }
+
+// resendBreak sends the break of a hold again, if there is one. Tokens increase, so a new grant
+// needs no search of the session's revocations.
 func (c *client) resendBreak(id wire.ID, token uint64) {
-	if !c.sentBreak.Load() {
+	if token > c.newestBreak.Load() {
 		return
 	}
 	s := c.server.subscriptions

@@ -136,6 +136,23 @@ func TestReplayedGrantOfBrokenHoldIsRevoked(t *testing.T) {
 	}
 }
 
+func TestReplayedGrantIsRevokedAfterBreakOfOlderHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		older := newRevocableHold(t, locktable.VersionMinHold)
+		c, newer := older.holder, *older
+		newer.request = c.acquire(older.life, 2, 0, "c")
+		newer.token = c.want(newer.request, wire.Granted).Token
+		newer.w.propose(locktable.Encode(&locktable.Break{Name: "c", Token: newer.token, Now: true}))
+		newer.wantRevoked(c, false)
+		older.breakNow()
+		older.wantRevoked(c, false) // once for each name
+		older.wantRevoked(c, false)
+
+		c.send(newer.request)
+		newer.wantRevoked(c, false)
+	})
+}
+
 // A request for another life of the same session ID ends the subscription while a keepalive is in
 // flight. The break that follows is not sent, so the confirmation must not be sent either.
 func TestKeepAliveIsNotConfirmedWithoutSubscription(t *testing.T) {

@@ -196,7 +196,7 @@ func (s *subscriptions) publish(applied replica.Applied) {
 			event := eventOf(applied, e)
 			l.each(func(c *client) {
 				if t.token == 0 && event.Type() == wire.TypeRevoked {
-					c.sentBreak.Store(true)
+					c.noteBreak(e.Token)
 				}
 				if t.token == 0 || c.sees(e.Name) { // anybody can guess a token
 					c.tell(event)
@@ -217,8 +217,11 @@ func (s *subscriptions) publish(applied replica.Applied) {
 	}
 }
 
-// breaking tells a holder that its hold is broken. A client of a release that knows nothing of a grace takes it for the end.
-func breaking(life session.Life, name string, token uint64, b locktable.BreakMark, index uint64, clock time.Duration) wire.Message {
+// breaking returns the message for a pending break. A client that does not support grace periods
+// treats it as the end of the hold.
+func breaking(
+	life session.Life, name string, token uint64, b locktable.BreakMark, index uint64, clock time.Duration,
+) *wire.Revoked {
 	return &wire.Revoked{
 		Life: life, Name: name, Token: token, How: locktable.Broken, Index: index, Clock: clock,
 		Pending: true, Grace: max(b.At+b.Grace-clock, 0), By: b.By, Reason: b.Reason,
