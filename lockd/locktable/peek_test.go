@@ -12,7 +12,8 @@ func TestIsGracefulBreak(t *testing.T) {
 		if !locktable.IsGracefulBreak(locktable.Encode(&locktable.Break{Header: header, Name: "a", Token: 1})) {
 			t.Errorf("account %v: a Break is not recognized", account)
 		}
-		if locktable.IsGracefulBreak(locktable.Encode(&locktable.Break{Header: header, Name: "a", Token: 1, Now: true})) {
+		immediate := &locktable.Break{Header: header, Name: "a", Token: 1, Now: true}
+		if locktable.IsGracefulBreak(locktable.Encode(immediate)) {
 			t.Errorf("account %v: an immediate Break is reported as graceful", account)
 		}
 		if locktable.IsGracefulBreak(locktable.Encode(&locktable.SetSlots{Header: header, Name: "a", Limit: 1})) {

@@ -81,7 +81,8 @@ func (t *Table) cancel(q *Cancel) Reply {
 		reply = t.keep(c, q.Target, Reply{Code: Cancelled})
 		t.mark = mark
 	}
-	if (reply.Code == Reentered || reply.Code == Granted) && t.version > VersionFirst && t.heldElsewhere(c, q.Name, reply.Token) {
+	granted := reply.Code == Reentered || reply.Code == Granted
+	if granted && t.version > VersionFirst && t.heldElsewhere(c, q.Name, reply.Token) {
 		return t.keep(c, q.Seq, Reply{Code: Invalid})
 	}
 	if reply.Code == Reentered {
