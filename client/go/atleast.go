@@ -22,6 +22,11 @@ func AtLeast(d time.Duration) Option {
 // PeriodLock is a [Lock] that was acquired with [AtLeast]. It is safe for concurrent use.
 type PeriodLock struct{ *Lock }
 
+// Unlock is [Lock.Unlock]. If the lock was lost, the error is both an ErrLockLost and an ErrNotHeld.
+func (p *PeriodLock) Unlock(ctx context.Context) error {
+	return implying(p.Lock.Unlock(ctx), ErrLockLost, ErrNotHeld)
+}
+
 // LockAtLeast is [Client.Lock] with the option [AtLeast].
 func (c *Client) LockAtLeast(
 	ctx context.Context, name string, atLeast time.Duration, opts ...Option,

@@ -303,15 +303,18 @@ func (d *driver) opened(id clientcore.Life) {
 
 // lost ends everything that was held in the life that is over.
 func (d *driver) lost(e clientcore.Lost) {
-	if e.Cause != clientcore.LossUnknown { // the last confirmed validity cannot be trusted
-		d.life.until.Store(min(d.life.until.Load(), int64(d.c.clock.real())))
+	cause := ErrSessionExpired
+	if e.Cause == clientcore.LossUnknown {
+		cause = ErrSessionEnded
 	}
 	for _, id := range e.Holds {
 		if l := d.holds[id]; l != nil {
 			d.letGo(l)
-			l.end(ErrSessionExpired)
+			l.end(cause)
 		}
 	}
+	// This follows the holds, because Lock.Err would otherwise end them with another cause.
+	d.life.until.Store(min(d.life.until.Load(), int64(d.c.clock.real())))
 	d.c.telemetry.lost(d.s.ctx, len(e.Holds))
 	d.c.log.LogAttrs(d.s.ctx, slog.LevelWarn, "the session is lost, and all it held",
 		slog.String("session", publicID(e.Life).String()), slog.String("cause", e.Cause.String()), slog.Int("holds", len(e.Holds)))

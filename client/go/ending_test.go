@@ -71,6 +71,20 @@ func TestValidUntilStopsWhenTheHoldEnds(t *testing.T) {
 	})
 }
 
+// TestWithLockReportsALossThatOnlyTheReleaseDetects breaks a lock whose revocation never arrives.
+func TestWithLockReportsALossThatOnlyTheReleaseDetects(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, w *world) {
+		c, p := w.proxied("a")
+		p.drop(wire.TypeRevoked)
+		err := c.WithLock(t.Context(), "x", func(ctx context.Context, l *client.Lock) error {
+			return w.client("b").Break(ctx, "x", l.Token(), client.BreakOptions{Now: true})
+		})
+		if !errors.Is(err, client.ErrLockLost) || !errors.Is(err, client.ErrNotHeld) {
+			t.Errorf("WithLock returned %v, want ErrLockLost and ErrNotHeld", err)
+		}
+	})
+}
+
 func TestWithLockReportsClose(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		c, ctx := w.client("a"), t.Context()

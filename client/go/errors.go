@@ -36,6 +36,10 @@ var (
 	// ErrSessionExpired is ErrLockLost too.
 	ErrSessionExpired error = lossError("the session expired")
 
+	// ErrSessionEnded is the ErrSessionExpired of a lock whose session the cluster ended while it was
+	// still valid by the local clock, for example after a restore from a backup.
+	ErrSessionEnded = fmt.Errorf("%w in the cluster", ErrSessionExpired)
+
 	// ErrUnsupported is ErrVersion too: a request of a later release than that of the node.
 	ErrUnsupported error = laterError("the node runs a release that does not know this request")
 
@@ -89,6 +93,16 @@ func (e *Error) Error() string {
 
 // Unwrap returns the reason.
 func (e *Error) Unwrap() error { return e.Err }
+
+// implying returns err, extended to match the sentinel also if it matches the sentinel when.
+func implying(err, when, also error) error {
+	if !errors.Is(err, when) || errors.Is(err, also) {
+		return err
+	}
+	e := *asError(err)
+	e.Err = joined(e.Err, also)
+	return &e
+}
 
 // reason is the sentinel of a code.
 func reason(code wire.Code) error {

@@ -87,6 +87,17 @@ func TestAtLeastWithSlotsAndBreak(t *testing.T) {
 	})
 }
 
+func TestUnlockOfALostPeriodLock(t *testing.T) {
+	withAndWithoutMinHold(t, 1, func(t *testing.T, w *world, c *client.Client) {
+		l := got[*client.PeriodLock](t)(c.LockAtLeast(t.Context(), "x", time.Second))
+		must(t, w.client("b").Break(t.Context(), "x", l.Token(), client.BreakOptions{Now: true}))
+		<-l.Context().Done()
+		if err := l.Unlock(t.Context()); !errors.Is(err, client.ErrLockLost) || !errors.Is(err, client.ErrNotHeld) {
+			t.Errorf("Unlock returned %v, want ErrLockLost and ErrNotHeld", err)
+		}
+	})
+}
+
 func TestAtLeastSurvivesOneHungNode(t *testing.T) {
 	for hung := range 3 {
 		withAndWithoutMinHold(t, 3, func(t *testing.T, w *world, c *client.Client) {

@@ -191,18 +191,15 @@ func (l *Lock) close() {
 	l.end(ErrReleased)
 }
 
-// end ends the hold locally: it stops ValidUntil and cancels the Context.
+// end ends the hold locally: it stops ValidUntil and cancels the Context. ValidUntil and Err change
+// together, so a caller that reads the final validity also gets the cause.
 func (l *Lock) end(cause error) {
-	until := l.validity()
-	if !errors.Is(cause, ErrSessionExpired) {
-		until = min(until, l.session.c.clock.real())
-	}
+	until := min(l.validity(), l.session.c.clock.real())
 	l.mu.Lock()
 	if !l.over {
 		l.over, l.until = true, until
 	}
-	l.mu.Unlock()
-	l.interrupt(cause)
+	l.interruptAndUnlock(cause)
 	if l.leased != nil {
 		l.leased.lease.over(cause)
 	}
@@ -211,6 +208,11 @@ func (l *Lock) end(cause error) {
 // interrupt cancels the Context and makes Err return cause. The first cause counts.
 func (l *Lock) interrupt(cause error) {
 	l.mu.Lock()
+	l.interruptAndUnlock(cause)
+}
+
+// interruptAndUnlock is interrupt for a caller that holds mu. It unlocks mu.
+func (l *Lock) interruptAndUnlock(cause error) {
 	if l.cause != nil {
 		l.mu.Unlock()
 		return
@@ -226,9 +228,9 @@ func (l *Lock) interrupt(cause error) {
 }
 
 // ValidUntil returns the time until which the lock is held without further confirmation from the
-// cluster. It stops advancing when the hold ends: it is then the time of the end or, if the cluster
-// reported the end of the session, the last confirmed validity. With StopOnBreak, the hold outlasts
-// its Context until Unlock or the end of the grace period. The result has a monotonic reading.
+// cluster. After the hold has ended, it returns the time of the end. With StopOnBreak, the hold
+// outlasts its Context until Unlock or the end of the grace period. The result has a monotonic
+// reading.
 func (l *Lock) ValidUntil() time.Time {
 	until := l.validity()
 	l.mu.Lock()
@@ -276,7 +278,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	if !q.ended(ctx) {
 		return &Error{Op: opUnlock, Name: l.Name(), Err: context.Cause(ctx)}
 	}
-	return q.result.err
+	return implying(q.result.err, ErrNotHeld, ErrLockLost)
 }
 
 // unlock begins the release, once.

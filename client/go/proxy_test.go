@@ -279,9 +279,13 @@ func TestSessionEnded(t *testing.T) {
 				return []wire.Message{&wire.SessionEnded{Life: k.Life, How: wire.Broken, Index: 1, Clock: k.Clock}}
 			}
 		})
+		confirmed := l.ValidUntil()
 		<-l.Context().Done()
-		if left := time.Until(l.ValidUntil()); left < time.Second || !errors.Is(l.Err(), client.ErrSessionExpired) {
+		if left := time.Until(confirmed); left < time.Second || !errors.Is(l.Err(), client.ErrSessionExpired) {
 			t.Errorf("%v before the end of its validity: %v", left, l.Err())
+		}
+		if left := time.Until(l.ValidUntil()); left > 0 || !errors.Is(l.Err(), client.ErrSessionEnded) {
+			t.Errorf("after the end: valid for %v, Err = %v", left, l.Err())
 		}
 		must(t, mustLock(t, c, "b").Err())
 	})

@@ -194,8 +194,9 @@ func (s *supervisor) abort(why error) {
 	}
 	s.stop(why, fmt.Sprintf(" (TERM now, KILL within %v)", s.stopTime.Round(time.Millisecond)))
 	until := s.hold.ValidUntil()
-	if errors.Is(why, client.ErrBroken) {
-		// After "break --now" the lock is already free, so the command keeps its time to clean up.
+	if errors.Is(why, client.ErrBroken) || errors.Is(why, client.ErrSessionEnded) {
+		// The cluster has ended the hold ahead of its confirmed validity. The command keeps its time
+		// to clean up, but killAt still limits that time to the last confirmed validity.
 		until = time.Time{}
 		if broken, ok := errors.AsType[*client.BrokenError](why); ok {
 			until = broken.Until

@@ -58,6 +58,18 @@ func TestLossKillsWithinStopTime(t *testing.T) {
 	}
 }
 
+func TestCommandCanCleanUpAfterTheClusterEndsItsSession(t *testing.T) {
+	h := newHold(t, time.Hour)
+	s := supervise(t, h, 10*time.Minute, `trap 'sleep 0.1; exit 3' TERM; `+forever)
+	h.mu.Lock() // the validity and the error change together
+	h.until = time.Now()
+	h.lose(client.ErrSessionEnded)
+	h.mu.Unlock()
+	if e := s.wait(t); e.code != 3 || !errors.Is(e.lost, client.ErrSessionExpired) {
+		t.Errorf("%+v", e)
+	}
+}
+
 // TestBreakNowKillsACommandThatIgnoresTerm also covers a break with a long grace period that is
 // followed by an immediate one.
 func TestBreakNowKillsACommandThatIgnoresTerm(t *testing.T) {
