@@ -47,6 +47,10 @@ class LockOptions(TypedDict, total=False):
     """With parent: re-enter the lock if the parent or one of its ancestors holds it."""
 
 
+class _LostBeforeRelease(Lost, NotHeld):
+    """A loss that only the response to the release revealed."""
+
+
 class BaseLock:
     """A hold. Its properties never block, and any thread may read them."""
 
@@ -164,7 +168,7 @@ class BaseLock:
             if raised is not None:
                 return
             if isinstance(error, NotHeld) and self._grant.lease == wire.NOBODY:
-                raise Lost(f"{self.names[0]}: the hold ended before its release") from error
+                raise _LostBeforeRelease(error.code, f"{self.names[0]}: the hold ended before its release") from error
             raise
 
 

@@ -52,6 +52,13 @@ class FaultsTest(ClientTest):
             taken = self.client.take_lease(lease.ref, 600)
         self.assertTrue(self.client.check_token(self.name, taken.token))
 
+    def test_loss_that_only_the_release_detects(self) -> None:
+        with self.assertRaises(lockd.NotHeld) as caught, self.client.lock(self.name) as lock:
+            life = self.client._worker.engine.channel.life
+            assert life
+            Job(self.client._worker, lambda _: life.command(wire.RELEASE, [self.name, lock.token])).result()
+        self.assertIsInstance(caught.exception, lockd.Lost)
+
     def test_revocations_are_bounded_and_never_dropped(self) -> None:
         grants = [self.client.lock(self.name + suffix)._grant for suffix in ("/intact", "/broken")]
         intact, broken = (grant.token for grant in grants)
