@@ -56,9 +56,9 @@ func tokenList(token uint64) string {
 }
 
 // blockedTokens returns the enclosing locks that cannot be released before this process exits.
-func blockedTokens(enclosing []uint64) []uint64 {
+func blockedTokens(ancestors *proctree.Ancestors, enclosing []uint64) []uint64 {
 	var tokens []uint64
-	for i, awaited := range proctree.Awaited(len(enclosing)) {
+	for i, awaited := range ancestors.Awaited(len(enclosing)) {
 		if awaited {
 			tokens = append(tokens, enclosing[i])
 		}
@@ -79,7 +79,8 @@ func (c *call) requestLock(
 	if !c.flags.IsSet("wait") {
 		enclosing = enclosingTokens()
 	}
-	for blocked := blockedTokens(enclosing); ; {
+	ancestors := new(proctree.Ancestors)
+	for blocked := blockedTokens(ancestors, enclosing); ; {
 		attempt, cancel := context.WithCancelCause(ctx)
 		options := append(slices.Clone(d.options), client.InSession(s), client.OnQueued(func(q client.Queued) {
 			if c.heldBy(blocked, q.Holders) {
@@ -100,7 +101,7 @@ func (c *call) requestLock(
 		var monitor sync.WaitGroup
 		var later []uint64
 		monitor.Go(func() {
-			if later = awaitMoreBlocked(attempt, enclosing, len(blocked)); later != nil {
+			if later = awaitMoreBlocked(attempt, ancestors, enclosing, len(blocked)); later != nil {
 				cancel(errAwaited)
 			}
 		})
@@ -124,10 +125,10 @@ func (c *call) requestLock(
 
 // awaitMoreBlocked returns the blocked enclosing locks once there are more than known of them in
 // two consecutive checks. It returns nil if ctx ends first or all of them are blocked already.
-func awaitMoreBlocked(ctx context.Context, enclosing []uint64, known int) []uint64 {
+func awaitMoreBlocked(ctx context.Context, ancestors *proctree.Ancestors, enclosing []uint64, known int) []uint64 {
 	var previous []uint64
 	for known < len(enclosing) && paused(ctx, awaitedInterval) {
-		blocked := blockedTokens(enclosing)
+		blocked := blockedTokens(ancestors, enclosing)
 		if len(blocked) > known && slices.Equal(blocked, previous) {
 			return blocked
 		}

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -27,6 +28,7 @@ func TestJobQueuesItsOwnFollowUp(t *testing.T) {
 		`(` + followUp + `; :) & cat "$GO"; :`,
 		`(setsid ` + followUp + ` &); cat "$GO" | cat`,
 		followUp + ` & cat "$GO" & wait $!`,
+		`(timeout 100 ` + followUp + ` &); read go <"$GO"`, // an orphan that leads a process group
 	} {
 		gate := fifo(t)
 		p := nestedScript(t, endpoint, script, "a")
@@ -63,6 +65,26 @@ func TestSelfDeadlockIsReported(t *testing.T) {
 		p.withPipe()
 		if p.start().code(); !strings.Contains(p.err.String(), "would wait for itself") {
 			t.Errorf("%s: %s", test.script, p.err.String())
+		}
+	}
+}
+
+// TestSelfDeadlockIsReportedToPython, whose subprocess.run polls if it has a timeout.
+func TestSelfDeadlockIsReportedToPython(t *testing.T) {
+	runsManyCommands(t)
+	if _, err := exec.LookPath("python3"); err != nil {
+		t.Skip("python3 is not installed")
+	}
+	t.Parallel()
+	endpoint := server(t)
+	for _, options := range []string{"timeout=100", "timeout=100, stderr=subprocess.PIPE"} {
+		program := `import subprocess, sys
+result = subprocess.run([sys.argv[1], "lock", "a", "--", "true"], ` + options + `)
+print("inner code", result.returncode)`
+		p := nestedScript(t, endpoint, `python3 -c '`+program+`' "$0"`, "a")
+		p.withPipe()
+		if p.start().code(); p.out.String() != "inner code 1\n" {
+			t.Errorf("%s: %s%s", options, p.out.String(), p.err.String())
 		}
 	}
 }

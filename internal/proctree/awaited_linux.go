@@ -7,15 +7,34 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 )
+
+// pollTime is how long a parent must poll without doing other work before it counts as waiting.
+const pollTime = 2 * time.Second
+
+// Ancestors observes the ancestors of the calling process. The zero value is ready to use.
+type Ancestors struct {
+	last map[int]sample // by process ID
+}
+
+// sample is the state of an ancestor during one call of Awaited.
+type sample struct {
+	hidden       bool      // it slept, and the kernel did not reveal where
+	work         string    // counters that reads, writes, forks and memory growth change
+	sleeps       int       // how often its main thread has gone to sleep
+	pollingSince time.Time // since then it has woken up between all samples and done no work
+}
 
 // Awaited reports, for each of the given number of enclosing trees, innermost first, whether the
 // tree cannot finish before the calling process exits. The value is false if the process runs in
 // the background of the tree or has left it.
 //
-// The result is a snapshot of what the ancestors are blocked on, and it can change. Where the
-// kernel does not reveal that, a process counts as awaited unless a shell started it with "&".
-func Awaited(trees int) []bool {
+// The result is a snapshot of what the ancestors are blocked on, and it can change. Call Awaited a
+// few times per second, because two cases need several calls: a parent that polls for its child,
+// and a kernel that does not reveal what a parent is blocked on. In the latter case a process
+// counts as awaited unless a shell started it with "&".
+func (a *Ancestors) Awaited(trees int) []bool {
 	result := make([]bool, trees)
 	child, ok := readProcess(os.Getpid())
 	blocked, supervisor := true, false
@@ -30,7 +49,7 @@ func Awaited(trees int) []bool {
 			result[tree] = blocked
 			tree++
 		case !supervisor: // the parent of a guardian always waits for it
-			blocked = blocked && waitsFor(parent, child)
+			blocked = blocked && a.waitsFor(parent, child)
 		}
 		child, supervisor = parent, parent.name == guardianProcessName
 	}
@@ -43,46 +62,77 @@ func waitsForAll(guardian process) bool {
 	return len(args) > guardianArgs && args[guardianArgs-1] == strconv.FormatBool(true)
 }
 
-// isCommand distinguishes a guardian's command from the orphans that the guardian has adopted.
+// markCommand keeps the command's directory in /proc open until the guardian exits. See isCommand.
+func markCommand(pid int) {
+	_, _ = syscall.Open(process{pid: pid}.path(""), syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
+}
+
+// isCommand distinguishes a guardian's command from the orphans that the guardian has adopted. An
+// orphan can lead a process group too, as timeout(1) does, so that is only the fallback for the
+// guardian of another user or an earlier release.
 func isCommand(guardian, child process) bool {
+	for _, file := range guardian.files() {
+		if dir, name := filepath.Split(file); dir == "/proc/" {
+			return name == strconv.Itoa(child.pid)
+		}
+	}
 	return child.group == child.pid && child.session == guardian.session
 }
 
+// observe takes a sample of a process and returns it with the previous one.
+func (a *Ancestors) observe(p process, blockedIn string) (now, before sample) {
+	const minSleeps = 2 // between two samples
+	before = a.last[p.pid]
+	now = sample{
+		hidden: !p.running && strings.Trim(blockedIn, "0") == "", work: p.faults + p.read("io"), pollingSince: time.Now(),
+	}
+	_, count, _ := strings.Cut(p.read("status"), "\nvoluntary_ctxt_switches:")
+	count, _, _ = strings.Cut(count, "\n")
+	now.sleeps, _ = strconv.Atoi(strings.TrimSpace(count))
+	if now.work == before.work && now.sleeps-before.sleeps >= minSleeps {
+		now.pollingSince = before.pollingSince
+	}
+	if a.last == nil {
+		a.last = map[int]sample{}
+	}
+	a.last[p.pid] = now
+	return now, before
+}
+
 // waitsFor reports whether parent is blocked until child exits.
-func waitsFor(parent, child process) bool {
+func (a *Ancestors) waitsFor(parent, child process) bool {
 	blockedIn := parent.waitChannels()
+	now, before := a.observe(parent, blockedIn)
 	in := func(functions ...string) bool {
 		return slices.ContainsFunc(functions, func(f string) bool { return strings.Contains(blockedIn, f) })
 	}
 	switch {
 	case parent.running:
 		return false
-	case strings.Trim(blockedIn, "0") == "":
-		return !child.ignoresInterrupt()
-	case in("pipe_read", "pipe_wait", "poll", "select") && readsOutput(parent, child):
+	case now.hidden: // any kernel hides it for a moment when a process falls asleep or wakes up
+		return before.hidden && !child.ignoresInterrupt()
+	case in("pipe_read", "pipe_wait", "poll", "select") && (captures(parent, child, 1) || captures(parent, child, 2)):
 		return true
 	case in("do_wait", "sigsuspend"):
 		return onlyObstacle(parent, child)
 	case in("ep_poll", "epoll"): // an event loop; a detached child has its own session
 		return child.session == parent.session && onlyObstacle(parent, child)
+	case in("nanosleep", "select") && time.Since(now.pollingSince) >= pollTime:
+		return child.session == parent.session && onlyObstacle(parent, child)
 	}
 	return false
 }
 
-// readsOutput reports whether parent captures the standard output of child, as in $(child).
-func readsOutput(parent, child process) bool {
-	out := child.file(1)
+// captures reports whether parent reads what child writes to a descriptor, as in $(child).
+func captures(parent, child process, descriptor int) bool {
+	out := child.file(descriptor)
 	if out == parent.file(1) || out == parent.file(2) {
 		return false // inherited
 	}
 	if strings.HasPrefix(out, "socket:") {
 		return true // the two ends of a socket pair have different names
 	}
-	descriptors, _ := filepath.Glob(parent.path("fd/*"))
-	return strings.HasPrefix(out, "pipe:") && slices.ContainsFunc(descriptors, func(path string) bool {
-		file, _ := os.Readlink(path)
-		return file == out
-	})
+	return strings.HasPrefix(out, "pipe:") && slices.Contains(parent.files(), out)
 }
 
 // onlyObstacle reports whether a parent that waits for some child must be waiting for this one.
@@ -118,6 +168,18 @@ func (p process) read(name string) string {
 func (p process) file(descriptor int) string {
 	name, _ := os.Readlink(p.path("fd/" + strconv.Itoa(descriptor)))
 	return name
+}
+
+// files returns the names of all open files that can be read.
+func (p process) files() []string {
+	var names []string
+	descriptors, _ := filepath.Glob(p.path("fd/*"))
+	for _, path := range descriptors {
+		if name, err := os.Readlink(path); err == nil {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // waitChannels returns the concatenated names of the kernel functions in which the threads sleep.

@@ -7,10 +7,13 @@ import (
 	"os/signal"
 )
 
+// Ancestors observes the ancestors of the calling process. The zero value is ready to use.
+type Ancestors struct{}
+
 // Awaited reports, for each of the given number of enclosing trees, whether the tree cannot finish
 // before the calling process exits. This system does not reveal what the ancestors are blocked on,
 // so the process counts as awaited unless a shell started it with "&".
-func Awaited(trees int) []bool {
+func (*Ancestors) Awaited(trees int) []bool {
 	result := make([]bool, trees)
 	for i := range result {
 		result[i] = !signal.Ignored(os.Interrupt)

@@ -14,7 +14,7 @@ type Command struct {
 	Terminal *os.File // the standard input or output, if that is a terminal that the command is to have
 
 	// UntilLast declares that the caller waits for all descendants, not only for the command. See
-	// Awaited.
+	// Ancestors.Awaited.
 	UntilLast bool
 
 	// Deadline is when everything is killed, unless Tree.KillIn changes it; zero: none. It holds even if this program is stopped

@@ -101,6 +101,7 @@ func guard(given, args []string) int {
 		return 1
 	}
 	g.running = true
+	markCommand(g.command)
 	if terminal != noTerminal {
 		g.startListener()
 	}
