@@ -17,8 +17,9 @@ import (
 const lockHelp = `The command runs while the lock is held. It and its descendants get TERM when
 the lock is lost or about to expire, and KILL at most --stop-time later, before
 another client can acquire the lock. After a graceful break they have the grace
-period instead. If lockd is killed, so is the command. Signals are forwarded to
-its process group; a second interrupt kills it.
+period instead. Only "break --now" frees the lock while they may still run. If
+lockd is killed, so is the command. Signals are forwarded to its process group;
+a second interrupt kills it.
 
 The command's environment contains the fencing token in LOCKD_TOKEN (send it
 with every write), the slot number from 0 in LOCKD_SLOT, and LOCKD_LOCK,
