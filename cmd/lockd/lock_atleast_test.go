@@ -3,6 +3,7 @@
 package main
 
 import (
+	"os"
 	"strings"
 	"testing"
 
@@ -30,16 +31,26 @@ func TestAtLeastIsBrokenLikeAnyLock(t *testing.T) {
 func TestAtLeastEndsAsARelease(t *testing.T) {
 	t.Parallel()
 	endpoint, c := currentServer(t)
-	_, errs, code := runProcess(t, endpoint, "lock", "a", "--at-least", "1s", "--lock-delay", "1m", "--", "true")
-	if code != 0 {
-		t.Fatalf("code %d, %s", code, errs)
-	}
-	l, err := c.Lock(t.Context(), "a", client.MaxWait(patience))
+	gate := fifo(t)
+	script := opened + `echo ready >&3; read go <"` + gate + `"`
+	p := command(t, endpoint, "lock", "a", "--at-least", "2s", "--lock-delay", "1m", "-c", script)
+	lines := p.withPipe()
+	p.start()
+	expectLine(t, lines, "ready")
+	// Only a request that is already queued is told of a release.
+	l, err := c.Lock(t.Context(), "a", client.MaxWait(patience), client.OnQueued(func(client.Queued) {
+		if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
+			t.Error(err)
+		}
+	}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if how := l.Previous().How; how != client.HowReleased {
 		t.Errorf("the previous hold is recorded as %v", how)
+	}
+	if code := p.code(); code != 0 {
+		t.Errorf("code %d, %s", code, p.err.String())
 	}
 }
 

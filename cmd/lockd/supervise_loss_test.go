@@ -189,7 +189,8 @@ func TestSignalSurvivesTheEndOfAWait(t *testing.T) {
 // TestSignalToTheParentReachesTheCommand as if it had been sent to lockd.
 func TestSignalToTheParentReachesTheCommand(t *testing.T) {
 	for _, name := range []string{"TERM", "INT", "HUP", "USR1"} {
-		s := supervise(t, newHold(t, time.Hour), time.Second, `trap 'exit 42' `+name+`; kill -`+name+` $PPID; `+forever)
+		script := `trap 'exit 42' ` + name + `; echo ready >&3; kill -` + name + ` $PPID; ` + forever
+		s := supervise(t, newHold(t, time.Hour), time.Second, script)
 		if e := s.wait(t); e.code != 42 || e.lost != nil {
 			t.Errorf("%s: %+v", name, e)
 		}

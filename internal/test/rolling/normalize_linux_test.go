@@ -74,7 +74,8 @@ func (s *shell) number(name string, v json.Number) string {
 		return "<log index>" // a release may write other internal entries
 	case strings.HasSuffix(name, "_ms") && name != "ttl_ms" && name != "grace_ms":
 		d := time.Duration(n) * time.Millisecond
-		if d >= 0 && d <= time.Since(s.began) {
+		future := slices.Contains([]string{"left_ms", "wait_ms", "expected_ms"}, name)
+		if !future && d >= 0 && d <= time.Since(s.began) {
 			return "<at most the time since the start>"
 		}
 		return fmt.Sprintf("<about %v>", d.Round(precision))
