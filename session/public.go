@@ -26,6 +26,13 @@ func (id ID) Fingerprint() ID {
 	return id
 }
 
+// RetainedLease returns the ID of the lease that enforces the minimum hold time of the session's
+// hold with the given token. It is as hard to guess as the session ID and does not reveal it.
+func (id ID) RetainedLease(token uint64) ID {
+	binary.BigEndian.PutUint64(id[8:], binary.BigEndian.Uint64(id[8:])^token)
+	return id.Fingerprint()
+}
+
 func (id ID) begins(prefix string) bool { return bytes.HasPrefix(id[:], []byte(prefix)) }
 
 // Public returns the id by which others know the session: of a private one its public id, of any other its id.

@@ -56,10 +56,10 @@ func (c *Client) acquireLock(ctx context.Context, op string, names []string, wai
 	if err != nil {
 		return nil, err
 	}
-	r := c.acquire(ctx, d)
-	if d.atLeast && errors.Is(r.err, ErrUnsupported) {
-		return c.lockWithLease(ctx, d)
+	if d.atLeast {
+		return c.lockAtLeast(ctx, d)
 	}
+	r := c.acquire(ctx, d)
 	return r.lock, r.err
 }
 
@@ -159,7 +159,7 @@ func (c *Client) acquireAs(ctx context.Context, d *demand, owner uint64) result 
 	}
 	q := newCall(d.op, ask.Names[0])
 	q.values, q.acquire, q.steering = caller, &ask, d.steering
-	op := clientcore.Op{Kind: clientcore.OpAcquire, Body: q, Lease: lease}
+	op := clientcore.Op{Kind: clientcore.OpAcquire, Body: q, Lease: lease, Retained: d.atLeast && !lease}
 	switch ask.Wait {
 	case 0:
 		op.Kind = clientcore.OpTry

@@ -53,6 +53,8 @@ type result struct {
 	waited  bool          // of a lease: nobody knows how long after first it was granted
 	life    wire.Life     // of a lease whose outcome is not known: that is lost, and in which it was asked for
 	err     error
+
+	undone <-chan struct{} // if not nil, it is closed when a lost session's grant has been released
 }
 
 func newCall(op, name string) *call {

@@ -357,6 +357,9 @@ func (d *driver) acquired(now time.Duration, e clientcore.Acquired) {
 		_, _ = d.core.Release(now, e.Call) // it was granted just now
 		return
 	}
+	if q.acquire.MinHold > 0 {
+		q.life.lastMinHold = max(q.life.lastMinHold, out.Token)
+	}
 	l := newLock(d.s, q, out)
 	d.holds[e.Call] = l
 	if e.Revoked { // the caller must not see the lock before the revocation is applied
@@ -385,6 +388,8 @@ func (d *driver) finished(now time.Duration, e clientcore.Finished) {
 		q.finish(result{})
 	case e.Code == clientcore.SessionLost && q.op == opUnlock:
 		q.fail(&Error{Err: ErrSessionExpired}) // others may have to wait until it has expired
+	case e.Code == clientcore.SessionLost && q.acquire != nil && q.acquire.MinHold > 0:
+		d.minHoldUnknown(q)
 	case e.Code == clientcore.SessionLost && (d.closing || d.refused != nil):
 		d.unwanted(q, nil)
 	case e.Code == clientcore.SessionLost && !q.over && q.acquire != nil && q.acquire.LeaseTTL == 0:

@@ -21,7 +21,7 @@ func (c *Client) leftBehind(ctx context.Context, life wire.Life, ref *LeaseRef) 
 		return out, err
 	}
 	for _, h := range info.Holders {
-		if h.Lease == ref.ID || h.Lease == LeaseID(wire.ID(ref.ID).Fingerprint()) { // a node with access rules does not show the id
+		if ref.ID.shownAs(h.Lease) {
 			ref.Token, out.Floor = h.Token, info.Floor
 			if len(h.Slots) > 0 {
 				out.Slot = uint32(h.Slots[0] + 1)
@@ -29,6 +29,12 @@ func (c *Client) leftBehind(ctx context.Context, life wire.Life, ref *LeaseRef) 
 		}
 	}
 	return out, nil
+}
+
+// shownAs reports whether a read that returned shown refers to id. A node with access rules returns
+// only the fingerprint.
+func (id LeaseID) shownAs(shown LeaseID) bool {
+	return shown == id || shown == LeaseID(wire.ID(id).Fingerprint())
 }
 
 // awaitSessionEnd returns when the cluster has ended a session that this client has lost.
@@ -57,6 +63,20 @@ const leaseGiveBack = time.Minute
 // giveBack releases, in the background, a lease that nobody waits for any more. If its token is not known, it was asked for in a life that is
 // lost, and may not have been granted. After ttl it has ended by itself.
 func (c *Client) giveBack(ref LeaseRef, life wire.Life, ttl time.Duration) {
+	c.undo(ttl, func(ctx context.Context) {
+		if ref.Token == 0 {
+			_, _ = c.leftBehind(ctx, life, &ref)
+		}
+		if ref.Token != 0 {
+			defer c.leases.release(ref)()
+			_, _ = c.ask(ctx, releaseLease(ref))
+		}
+	})
+}
+
+// undo runs f in the background for at most timeout, and makes Close wait for it. The returned
+// channel is closed when f has returned.
+func (c *Client) undo(timeout time.Duration, f func(context.Context)) <-chan struct{} {
 	done := make(chan struct{})
 	c.mu.Lock()
 	c.undoing[done] = struct{}{}
@@ -69,17 +89,12 @@ func (c *Client) giveBack(ref LeaseRef, life wire.Life, ttl time.Duration) {
 	}
 	started := c.start(func(ctx context.Context) {
 		defer end()
-		ctx, cancel := context.WithTimeout(ctx, ttl)
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		if ref.Token == 0 {
-			_, _ = c.leftBehind(ctx, life, &ref)
-		}
-		if ref.Token != 0 {
-			defer c.leases.release(ref)()
-			_, _ = c.ask(ctx, releaseLease(ref))
-		}
+		f(ctx)
 	})
 	if !started {
 		end()
 	}
+	return done
 }

@@ -26,6 +26,9 @@ type leasedLock struct {
 
 // lockWithLease acquires a lease for the minimum hold time and returns it as a Lock.
 func (c *Client) lockWithLease(ctx context.Context, d *demand) (*Lock, error) {
+	if d.ask.Reentrant && ancestorHolding(ctx, d) != nil {
+		return nil, &Error{Code: uint16(wire.Unsupported), Op: d.op, Name: d.ask.Names[0], Known: true, Err: errNeedsMinHold}
+	}
 	s, minHold := d.session, d.ask.MinHold
 	ttl, first := s.cfg.TTL, max(minHold, s.cfg.TTL)
 	d.ask.MinHold, d.ask.Reentrant = 0, false

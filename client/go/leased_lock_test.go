@@ -98,6 +98,53 @@ func TestUnlockOfALostPeriodLock(t *testing.T) {
 	})
 }
 
+// TestAtLeastRecoversAGrantOfALostSession loses the session before the grant arrives. The minimum
+// must not keep the name taken, because no caller has started its work.
+func TestAtLeastRecoversAGrantOfALostSession(t *testing.T) {
+	withAndWithoutMinHold(t, 1, func(t *testing.T, w *world, c *client.Client) {
+		holder := mustLock(t, w.client("b"), "x")
+		acquired := make(chan error)
+		go func() { acquired <- errOf(c.LockAtLeast(t.Context(), "x", time.Hour, client.MaxWait(time.Minute))) }()
+		time.Sleep(time.Second)
+		w.cut("a")
+		must(t, holder.Unlock(t.Context()))
+		time.Sleep(client.DefaultTTL)
+		w.heal("a")
+		must(t, <-acquired)
+	})
+}
+
+func TestTryLockAtLeastRecoversAGrantOfALostSession(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, w *world) {
+		c, p := w.proxied("a")
+		mustLock(t, c, "other")
+		p.drop(wire.TypeReply)
+		acquired := make(chan error)
+		go func() { acquired <- errOf(c.TryLockAtLeast(t.Context(), "x", time.Hour)) }()
+		time.Sleep(time.Second)
+		w.cut("a")
+		time.Sleep(2 * client.DefaultTTL)
+		p.set(func() { p.down = nil })
+		w.heal("a")
+		must(t, <-acquired)
+	})
+}
+
+func TestLostWaitKeepsAnEarlierMinimumOfItsSession(t *testing.T) {
+	withAndWithoutMinHold(t, 1, func(t *testing.T, w *world, c *client.Client) {
+		must(t, mustLock(t, c, "x", client.AtLeast(time.Hour)).Unlock(t.Context()))
+		acquired := make(chan error)
+		go func() { acquired <- errOf(c.LockAtLeast(t.Context(), "x", time.Hour, client.MaxWait(time.Minute))) }()
+		time.Sleep(time.Second)
+		w.cut("a")
+		time.Sleep(client.DefaultTTL)
+		w.heal("a")
+		if err := <-acquired; !errors.Is(err, client.ErrNotAcquired) {
+			t.Errorf("within the minimum of the earlier hold: %v", err)
+		}
+	})
+}
+
 func TestAtLeastSurvivesOneHungNode(t *testing.T) {
 	for hung := range 3 {
 		withAndWithoutMinHold(t, 3, func(t *testing.T, w *world, c *client.Client) {
@@ -125,6 +172,9 @@ func TestLeasedLockDetectsABreakWithoutNotification(t *testing.T) {
 		}
 		if _, err := c.Lock(l.Context(), "x"); !errors.Is(err, client.ErrAlreadyHeld) {
 			t.Errorf("nested request: %v", err)
+		}
+		if _, err := c.LockAtLeast(l.Context(), "x", time.Hour, client.Reentrant()); !errors.Is(err, client.ErrUnsupported) {
+			t.Errorf("re-entry: %v", err)
 		}
 		must(t, w.client("b").Break(t.Context(), "x", l.Token(), client.BreakOptions{Now: true}))
 		time.Sleep(client.DefaultTTL / 2)

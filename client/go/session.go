@@ -73,6 +73,8 @@ type life struct {
 	until  atomic.Int64  // of its validity, by the clock's real time
 	ctx    context.Context
 	cancel context.CancelCauseFunc
+
+	lastMinHold uint64 // highest token received with a minimum hold time; guarded by the driver's mu
 }
 
 // SessionEventKind is what happened to a session.

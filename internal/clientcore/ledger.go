@@ -242,16 +242,16 @@ func (l *ledger) holds() []CallID {
 	return ids
 }
 
-// lose ends the account of a life. Its waits go to the head of the backlog, in their order, to be asked again in the
-// next one; what was never sent stays; of the rest nobody will learn more than that the life has ended. A wait for a lease is of the
-// rest: it may have been granted, and outlives the life.
+// lose resets the ledger after the session is lost. Waits move to the head of the backlog, in order,
+// and are repeated in the next session. Unsent calls stay, and all others finish with SessionLost.
+// So does a wait whose grant would outlive the session, because it may have been granted.
 func (l *ledger) lose(core *Core) {
 	var next []*call
 	for _, c := range l.inOrder() {
 		switch {
 		case c.state == held:
 			l.drop(c)
-		case c.op.Kind == OpAcquire && !c.given && !c.op.Lease:
+		case c.op.Kind == OpAcquire && !c.given && !c.op.Lease && !c.op.Retained:
 			delete(l.bySeq, c.seq)
 			l.put(c, waiting)
 			c.seq, c.awaited = 0, false

@@ -151,4 +151,8 @@ type Op struct {
 	Target uint64        // of OpRelease and OpCancel: the seq of the request that acquired
 	Lease  bool          // of OpAcquire and OpTry: what is granted outlives the session, and is not held here
 	Body   any           // of the caller, handed on untouched
+
+	// Retained means that the grant of an OpAcquire can outlive the session, although it is held here.
+	// The wait is then not repeated after the session is lost.
+	Retained bool
 }

@@ -1,11 +1,6 @@
 package locktable
 
-import (
-	"encoding/binary"
-	"time"
-
-	"github.com/lockd/lockd/session"
-)
+import "time"
 
 // This file implements Acquire.MinHold, which requires cluster version 5.
 //
@@ -68,7 +63,7 @@ func (t *Table) retain(h *hold, how How) {
 	t.unsteer(h)
 	h.client, h.levels = nil, 1
 	x.steering.retainedAs = how
-	x.lease, x.ttl = retainedID(c.Life().ID, h.token), until-h.since
+	x.lease, x.ttl = c.Life().ID.RetainedLease(h.token), until-h.since
 	if !badly(how) {
 		x.delay = 0
 	}
@@ -80,13 +75,6 @@ func (t *Table) retain(h *hold, how How) {
 	}
 	t.alarmHold(h, until)
 	t.touch(h)
-}
-
-// retainedID derives the lease ID of a retained hold. It is as hard to guess as the session ID and
-// does not reveal it.
-func retainedID(id session.ID, token uint64) session.ID {
-	binary.BigEndian.PutUint64(id[8:], binary.BigEndian.Uint64(id[8:])^token)
-	return id.Fingerprint()
 }
 
 // dropMinimum lets the hold end without being retained.
