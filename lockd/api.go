@@ -47,7 +47,7 @@ func (n *node) leases(ctx context.Context, name string, id session.ID) ([]api.Le
 	for _, l := range found {
 		leases = append(leases, api.Lease{
 			Token: l.Token, Names: l.Names, Mode: l.Mode, Limit: int(l.Limit), AnyLimit: l.AnyLimit, Count: l.Count,
-			Slots: l.Slots, Acquirer: l.Acquirer, Previous: l.Last.How,
+			Slots: l.Slots, Previous: l.Last.How,
 		})
 	}
 	return leases, err

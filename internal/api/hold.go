@@ -141,8 +141,7 @@ func (q *request) identity() string {
 type granted struct {
 	*client.Lease
 	previous client.How
-	slot     int  // -1: none
-	own      bool // this request acquired it, rather than another copy with the same ID
+	slot     int // -1: none
 }
 
 // acquireNew acquires a lease that nobody else knows of.
@@ -155,7 +154,7 @@ func (q *request) acquireNew(ctx context.Context, d *demand, more ...client.Opti
 	if err != nil {
 		return nil, err
 	}
-	return &granted{Lease: l, previous: l.Previous().How, slot: l.Slot(), own: true}, nil
+	return &granted{Lease: l, previous: l.Previous().How, slot: l.Slot()}, nil
 }
 
 // tell answers with a lease. One that nobody else knows of is given back if its caller is gone.

@@ -20,9 +20,6 @@ const lookEvery = time.Second
 // codeIDMismatch is the problem code for an idempotency key that belongs to a different request.
 const codeIDMismatch = "id-mismatch"
 
-// errDuplicate reports that a grant was released because another copy has an older lease.
-var errDuplicate = errors.New("another copy of the request was granted first")
-
 // Lease describes an existing lease, for comparison with a request that has the same ID.
 type Lease struct {
 	Token    uint64
@@ -32,65 +29,51 @@ type Lease struct {
 	AnyLimit bool       // an operator has set Limit, so requests may specify any number of slots
 	Count    int        // number of slots held; 1 in the other modes
 	Slots    []uint32   // numbers of those slots, from 0
-	Acquirer uint64     // index of the session that acquired the lease; 0 if unknown
 	Previous client.How // how the most recently ended hold on the lock ended
 }
 
 // acquireOnce acquires a lease whose ID is the caller's idempotency key. Other copies of the
 // request may have been sent to any node, and may still be waiting. The rules are:
 //
-//   - Each copy looks for the lease first, and periodically while it waits. The response is always
-//     the oldest valid lease with the ID, renewed, or an error if its request was different.
-//   - That lease is never released here, because another copy may have returned it. A copy whose
+//   - Each copy looks for the lease first, and periodically while it waits. It responds with the
+//     lease that it finds, renewed, or with an error if that lease's request was different.
+//   - No lease is ever released here, because another copy may have returned it. A copy whose
 //     caller is gone closes its session, which ends the wait but not a lease.
-//   - Concurrent copies for a shared lock or a slot can each be granted. A copy that finds an older
-//     lease releases its own before it responds. A caller can receive the newer one only from a
-//     copy that arrives after the older lease has ended and before that release is applied.
+//   - The lock table rejects a second grant with the same ID, and that copy looks again. Below
+//     cluster version 5, concurrent copies for a shared lock or a slot can each be granted a lease.
+//     A lease that the caller does not use then expires.
 //   - A copy that arrives after the lease was released acquires the lock again.
 func (a *API) acquireOnce(ctx context.Context, q *request, d *demand) (*granted, error) {
 	if err := q.may(access.Hold, q.name); err != nil { // the lookup bypasses the client port
 		return nil, err
 	}
+	attempt, began := *d, time.Now()
 	for {
 		if g, err := a.findLease(ctx, q, d); g != nil || err != nil {
 			return g, err
 		}
-		g, err := a.acquireInSession(ctx, q, d)
-		if errors.Is(err, errDuplicate) && ctx.Err() != nil {
-			return nil, ctx.Err()
-		}
-		if !errors.Is(err, client.ErrSessionExpired) && !errors.Is(err, errDuplicate) || ctx.Err() != nil {
+		g, err := a.acquireInSession(ctx, q, &attempt)
+		if !errors.Is(err, client.ErrSessionExpired) && !errors.Is(err, client.ErrAlreadyHeld) {
 			return g, err
 		}
+		if ctx.Err() != nil { // the lease may exist, so the outcome is unknown
+			return nil, fmt.Errorf("%w: %w", client.ErrUnavailable, ctx.Err())
+		}
+		attempt.Wait = max(d.Wait-span(time.Since(began)), 0)
 	}
 }
 
-// acquireInSession requests the lease in a new session. Afterward it closes the session, even if
-// ctx has ended, and releases the session's lease if it is a duplicate.
+// acquireInSession requests the lease in a new session, and closes the session even if ctx has
+// ended.
 func (a *API) acquireInSession(ctx context.Context, q *request, d *demand) (*granted, error) {
 	s, err := q.gateway.NewSession(ctx, client.SessionConfig{})
 	if err != nil {
 		return nil, err
 	}
-	index, _ := session.ID(s.ID()).PublicIndex()
 	g, err := a.acquireOrFind(ctx, q, d, s)
 	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerMost)
 	defer cancel()
 	_ = s.Close(cleanup) // otherwise it expires
-	if !d.Shared && d.Slots == 0 {
-		return g, err // an exclusive lease has no duplicates
-	}
-	leases, _ := a.o.Leases(cleanup, q.name, session.ID(d.id)) // on failure a duplicate ends with its TTL
-	for _, l := range leases[min(1, len(leases)):] {
-		returned := g != nil && g.own && g.Token() == l.Token
-		if !returned && (index == 0 || l.Acquirer != index) {
-			continue
-		}
-		_ = q.gateway.Lease(client.LeaseRef{Name: q.name, ID: d.id, Token: l.Token}).Release(cleanup) // likewise
-		if returned {
-			return nil, errDuplicate
-		}
-	}
 	return g, err
 }
 

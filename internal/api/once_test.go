@@ -78,7 +78,7 @@ func TestConcurrentCopiesKeepOneLease(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			b := startBubble(t)
 			defer b.end(t)
-			if strings.Contains(options, "wait") { // all copies are then granted by one log entry
+			if strings.Contains(options, "wait") { // all copies are then decided by one log entry
 				writer, err := b.beside.Lock(t.Context(), "a")
 				if err != nil {
 					t.Fatal(err)
@@ -97,11 +97,14 @@ func TestConcurrentCopiesKeepOneLease(t *testing.T) {
 				}
 			}
 			b.wantHolders(t, 1)
+			if info, err := b.beside.Get(t.Context(), "a"); err != nil || info.Newest != tokens[0] {
+				t.Errorf("{%s}: token %d was granted after token %d, %v", options, info.Newest, tokens[0], err)
+			}
 		})
 	}
 }
 
-// TestAbandonedCopyKeepsNoDuplicate cancels one copy at the moment at which both are granted.
+// TestAbandonedCopyKeepsNoDuplicate cancels one copy at the moment at which both are decided.
 func TestAbandonedCopyKeepsNoDuplicate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := startBubble(t)

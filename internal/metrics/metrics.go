@@ -171,7 +171,8 @@ func (m *Metrics) makeSets() {
 			waits: make(map[locktable.Code][]metric.RecordOption),
 			holds: make(map[locktable.How][]metric.RecordOption), lost: make(map[locktable.How][]metric.AddOption),
 		}
-		for _, end := range []locktable.Code{locktable.Granted, locktable.TimedOut, locktable.Cancelled} {
+		ends := []locktable.Code{locktable.Granted, locktable.TimedOut, locktable.Cancelled, locktable.AlreadyHeld}
+		for _, end := range ends {
 			c.waits[end] = []metric.RecordOption{set(of, attribute.String("lockd.wait.end", end.String()))}
 		}
 		for _, end := range []locktable.How{locktable.Released, locktable.Closed, locktable.HandedOn} {

@@ -17,7 +17,7 @@ const (
 	Cancelled      Code = 7  // cancelled before any grant
 	NotHeld        Code = 8  // no such hold of this session: the token is not, or no longer, its own
 	Gone           Code = 9  // no such lease
-	AlreadyHeld    Code = 10 // this owner holds the name, or waits for it, already
+	AlreadyHeld    Code = 10 // the owner already holds or waits for the name, or the lease ID is in use
 	WrongKind      Code = 11 // the lock exists with another kind or limit
 	SessionUnknown Code = 12 // there is no such life (any more)
 	StaleSeq       Code = 13 // the seq was answered and acknowledged before

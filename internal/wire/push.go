@@ -2,7 +2,8 @@ package wire
 
 import "time"
 
-// WaitOver tells how a wait ended: it was granted, timed out, or was cancelled. A repeat of its Acquire is answered with the same.
+// WaitOver reports how a wait ended: granted, timed out, cancelled or already held. A retry of its
+// Acquire returns the same outcome.
 type WaitOver struct {
 	Life    Life          // of the session
 	Seq     uint64        // of the Acquire

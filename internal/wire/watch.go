@@ -40,7 +40,7 @@ type Changed struct {
 	Token    uint64        // of the hold
 	Seq      uint64        // of a wait: that of its Acquire
 	How      How           // how the hold ended
-	Code     Code          // why a wait has failed: timed out, cancelled, or session unknown
+	Code     Code          // why a wait failed: timed out, cancelled, already held or session unknown
 	Value    []byte        `wire:"65536"` // of the hold, as it is or was last, or of the wait
 	Metadata []byte        `wire:"4096"`  // of the hold or the wait, or else of its session
 	Slots    uint32        // of kind 7: how many there are

@@ -121,6 +121,9 @@ func (t *Table) acquire(a *Acquire) Reply {
 		return t.keep(c, a.Seq, reply)
 	}
 	admitted := t.clock >= t.embargo && t.admitsAll(a)
+	if admitted && t.duplicate(t.found, a.LeaseID) {
+		return t.keep(c, a.Seq, Reply{Code: AlreadyHeld})
+	}
 	if !admitted {
 		if reply, refused := t.cannotWait(c, a); refused {
 			return t.keep(c, a.Seq, reply)

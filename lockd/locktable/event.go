@@ -14,7 +14,7 @@ const (
 	HoldBegan  EventKind = 1 // it was granted
 	HoldEnded  EventKind = 2 // How tells how. Its lock-delay may keep the lock taken
 	WaitBegan  EventKind = 3 // a request stands in the queue
-	WaitFailed EventKind = 4 // a request left the queue without a grant. Code: TimedOut, Cancelled, or SessionUnknown if its session has ended
+	WaitFailed EventKind = 4 // a request left the queue. Code: TimedOut, Cancelled, AlreadyHeld or SessionUnknown
 	ValueSet   EventKind = 5 // the holder has replaced its value
 	BreakBegan EventKind = 6 // an operator breaks the hold, which has its grace to end
 	SlotsSet   EventKind = 7 // the number of slots has changed

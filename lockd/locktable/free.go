@@ -190,8 +190,9 @@ func (t *Table) sweep(locks ...*lock) {
 	}
 }
 
-// promote grants to the waiters of a lock from a place on, in their order, until one has to wait. A request for several names that waits
-// for another of them keeps out those behind it that it is in conflict with.
+// promote grants the waiters of a lock in order, starting at a place, until one has to wait. It
+// rejects those that would duplicate a lease ID. A request that still waits for another of its
+// names blocks the conflicting requests behind it.
 func (t *Table) promote(l *lock, from place) {
 	s := l.shared
 	next := s.queue.from(from)
@@ -211,7 +212,12 @@ func (t *Table) promote(l *lock, from place) {
 			return
 		}
 		t.cost.Steps += len(w.locks)
-		if t.waiting(w) && t.admitted(w, l) {
+		if !t.waiting(w) || !t.admitted(w, l) {
+			continue
+		}
+		if t.duplicate(w.locks, w.more().lease) {
+			t.giveUp(w, AlreadyHeld)
+		} else {
 			t.grantWait(w)
 		}
 	}

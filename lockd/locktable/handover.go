@@ -102,7 +102,7 @@ func (t *Table) handOver(h *hold) bool {
 			return false
 		}
 	}
-	if !passes {
+	if !passes || t.duplicate(w.locks, w.more().lease) {
 		return false
 	}
 	t.end(h, HandedOn, t.clock)

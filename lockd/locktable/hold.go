@@ -59,6 +59,7 @@ func (t *Table) grant(c *client, owner uint64, mode Mode, locks []*lock, x *extr
 		r.Deadline = addUntil(t.clock, x.ttl)
 		t.alarmHold(h, r.Deadline)
 		t.noteTakeover(h)
+		t.leaseIDs.add(h, 1)
 	} else {
 		c.Held.chain(h)
 		t.countOf(c, 1, 0)
@@ -208,10 +209,11 @@ func (t *Table) leaveToNobody(h *hold, how How, until time.Duration) {
 	t.touch(h)
 }
 
-// uncount lets a lease count no more: for its account, and for its session, if that is still there.
+// uncount removes a lease from the indexes and from the counts of its account and its session.
 func (t *Table) uncount(h *hold) {
 	x := h.extra
 	delete(t.takenOver, x.takenFrom)
+	t.leaseIDs.add(h, -1)
 	t.count(x.account, 0, -1, 0)
 	x.account = nil
 	if x.acquirer != 0 {

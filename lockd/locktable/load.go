@@ -391,6 +391,7 @@ func (l *Loader) placeHold(loaded loadedHold) error {
 		}
 		k.add(h)
 	}
+	t.leaseIDs.add(h, 1)
 	t.weighAgain(h)
 	t.holds++
 	return nil

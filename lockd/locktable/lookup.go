@@ -34,12 +34,11 @@ type Lease struct {
 	Count    int    // number of slots held in each lock; 1 in the other modes
 	Limit    uint32 // number of slots of the lock; 0 for a read-write lock
 	AnyLimit bool   // SetSlots has set Limit, so requests may specify any number of slots
-	Acquirer uint64 // index of the session that acquired the lease; 0 if unknown
 	Last     Ending // how the most recently ended hold on the lock ended
 }
 
 // LeasesByID returns the valid leases on a lock with this ID, oldest first. Unlike [Table.Lock],
-// it examines every holder. Clients choose lease IDs, so there can be more than one result.
+// it examines every holder. Leases granted before cluster version 5 can share an ID.
 func (t *Table) LeasesByID(name string, id session.ID) []Lease {
 	l := t.locks[name]
 	if l == nil || id == (session.ID{}) {
@@ -47,10 +46,10 @@ func (t *Table) LeasesByID(name string, id session.ID) []Lease {
 	}
 	var leases []Lease
 	add := func(h *hold, last Ending) {
-		if x := h.more(); x.lease == id && t.valid(h) {
+		if h.more().lease == id && t.valid(h) {
 			leases = append(leases, Lease{
 				Holder: t.viewHold(nil, l, h)[0], Count: h.width(), Limit: l.limit, AnyLimit: l.fixed || l.lapses,
-				Acquirer: x.acquirer, Last: last,
+				Last: last,
 			})
 		}
 	}

@@ -73,6 +73,7 @@ func (t *Table) retain(h *hold, how How) {
 		x.account = t.accountNamed(a.Name) // the account of a dead session may have been replaced
 		t.count(x.account, 0, 1, 0)
 	}
+	t.leaseIDs.add(h, 1)
 	t.alarmHold(h, until)
 	t.touch(h)
 }

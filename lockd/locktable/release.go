@@ -224,11 +224,14 @@ func (t *Table) takeLease(q *TakeLease) Reply {
 	if old.steered().broken != nil {
 		return Reply{Code: BeingBroken, Token: old.token, Deadline: old.extra.until}
 	}
+	locks := slices.Collect(old.locks)
+	if t.duplicate(locks, q.NewID) {
+		return Reply{Code: AlreadyHeld}
+	}
 	before := old.extra.account
 	if q.For != nil && (before == nil || before.Name != q.For.Name) && t.accounts[q.For.Name].holdsAsMany(q.For) {
 		return Reply{Code: HoldQuota}
 	}
-	locks := slices.Collect(old.locks)
 	x := newExtra(locks, old.extra.delay, q.NewID, q.TTL, old.extra.value, slices.Clone(q.Metadata), newSteering(old.steered().count, 0))
 	x.takenFrom = old.token
 	if t.version >= VersionMinHold {

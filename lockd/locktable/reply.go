@@ -21,7 +21,7 @@ const (
 	Cancelled      Code = 7  // cancelled before any grant
 	NotHeld        Code = 8  // no such hold of this session: the token is not, or no longer, its own
 	Gone           Code = 9  // no such lease
-	AlreadyHeld    Code = 10 // this owner holds the name, or waits for it, already
+	AlreadyHeld    Code = 10 // the owner already holds or waits for the name, or the lease ID is in use
 	WrongKind      Code = 11 // the lock exists with another kind or limit
 	SessionUnknown Code = 12 // no such life of a session at this index
 	Stale          Code = 13 // the seq was answered and acknowledged before
@@ -77,7 +77,7 @@ type EffectKind uint8
 const (
 	Opened         EffectKind = 1 // a session was opened: tell the Keeper
 	Ended          EffectKind = 2 // a session ended (How): tell the Keeper and the client
-	WaitOver       EffectKind = 3 // the wait (Session, Seq) is decided; Reply is its outcome (Granted, TimedOut, Cancelled)
+	WaitOver       EffectKind = 3 // the wait (Session, Seq) is decided; Reply is its outcome (see Timing.Code)
 	Revoked        EffectKind = 4 // a lease ended (How), or a hold that its holder did not end, while the holder may be there to hear it
 	Changed        EffectKind = 5 // the holders of Name or their values changed
 	Breaking       EffectKind = 6 // an operator breaks a hold: tell its holder, and EndBroken has to follow. See Table.Breaking
@@ -102,7 +102,7 @@ type Effect struct {
 type Timing struct {
 	Name string // the first of its names
 	Took time.Duration
-	Code Code // of a wait: Granted, TimedOut or Cancelled
+	Code Code // of a wait: Granted, TimedOut, Cancelled or AlreadyHeld
 	How  How  // of a hold
 }
 

@@ -13,6 +13,7 @@ const (
 	memoryOfShared     = 290
 	memoryOfTombstone  = 170
 	memoryOfRevocation = 140
+	memoryOfLeaseID    = 56 // per name of a lease in leaseIDs
 	memoryOfSteering   = 112
 	memoryOfParent     = 230 // that it is known among the children of another hold
 )
@@ -54,6 +55,9 @@ func (h *hold) size() (encoded, memory int) {
 		}
 		if x.until > 0 {
 			memory += memoryOfAlarm
+		}
+		if h.indexed() {
+			memory += memoryOfLeaseID * (1 + len(x.rest))
 		}
 		for _, l := range x.rest {
 			encoded += len(l.name) + 2

@@ -99,6 +99,11 @@ func TestSizeIsThatOfTheHeap(t *testing.T) {
 		{"locks held by readers", 20_000, locks(locktable.Shared, 1)},
 		{"locks held eight at once", 20_000, locks(locktable.Exclusive, 8)},
 		{"leases", 20_000, leases(0)},
+		{"shared leases of one lock", 20_000, steered(func(i int, _ uint64) *locktable.Acquire {
+			return &locktable.Acquire{
+				Names: []string{"a"}, Mode: locktable.Shared, LeaseID: id(fmt.Sprint(i)), LeaseTTL: time.Hour,
+			}
+		})},
 		{"leases with values of 1 KB", 10_000, leases(1000)},
 		{"leases with values of 33 KB", 500, leases(33_000)},
 		{"waiters of a session each", 20_000, waiters(20_000, 1)},

@@ -27,6 +27,7 @@ type Table struct {
 	broken      map[uint64]*hold // holds of sessions that wait for their EndBroken, by token
 	revocations line[revocation] // by index
 	takenOver   map[uint64]*hold // leases by the token that they were taken over from
+	leaseIDs    leaseIDs
 	children    children
 	accounts    map[string]*account
 	size        int // see Size
@@ -81,6 +82,7 @@ func NewTable() *Table {
 		sessions:   session.NewTable[holdings](),
 		locks:      make(map[string]*lock),
 		takenOver:  make(map[uint64]*hold),
+		leaseIDs:   make(leaseIDs),
 		children:   make(children),
 		accounts:   make(map[string]*account),
 		tombstones: tombstones{byName: make(map[string]*tombstone)},

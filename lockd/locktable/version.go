@@ -15,7 +15,7 @@ const (
 	VersionFirst    = 1 // of every state that begins, and of those that were written before there were cluster versions
 	VersionSteering = 3 // adds what is in steer.go
 	VersionAccounts = 4 // adds what is in account.go
-	VersionMinHold  = 5 // adds minimum hold times and records of revoked holds
+	VersionMinHold  = 5 // adds minimum hold times, records of revoked holds and unique lease IDs
 	VersionMax      = 5 // the newest that this build applies
 )
 

@@ -101,7 +101,7 @@ func (c *crowd) step(t *rapid.T) string {
 		a.Parent = pick(t, "parent", held).token
 	}
 	if roll(t, "lease", 8) == 7 {
-		a.LeaseID, a.LeaseTTL = session.ID{9}, locktable.LeaseMax
+		a.LeaseID, a.LeaseTTL = session.ID{9, byte(c.seq), byte(c.seq >> 8)}, locktable.LeaseMax
 	}
 	return c.ask(t, &claim{ask: a, index: c.index + 1})
 }

@@ -217,6 +217,7 @@ func (h *history) acquire(t *rapid.T, q locktable.Request) *locktable.Acquire {
 		h.askForMore(t, a)
 	}
 	h.addMinimum(t, a)
+	h.copyLease(t, a)
 	return a
 }
 

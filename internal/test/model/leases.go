@@ -1,6 +1,7 @@
 package model
 
 import (
+	"slices"
 	"time"
 
 	"github.com/lockd/lockd/lockd/locktable"
@@ -16,6 +17,18 @@ func (m *Model) lease(name string, id session.ID, token uint64) *hold {
 		return h
 	}
 	return nil
+}
+
+// duplicate reports whether a grant must be rejected because one of its locks has a lease with this
+// ID.
+func (m *Model) duplicate(names []string, id session.ID) bool {
+	if m.version < locktable.VersionMinHold || id == (session.ID{}) {
+		return false
+	}
+	same := func(h *hold) bool { return h.client == nil && h.nobody == locktable.NotEnded && h.lease == id }
+	return slices.ContainsFunc(names, func(name string) bool {
+		return m.locks[name] != nil && slices.ContainsFunc(m.locks[name].holders, same)
+	})
 }
 
 func (m *Model) renewLease(q *locktable.RenewLease) locktable.Reply {
@@ -58,6 +71,8 @@ func (m *Model) takeLease(q *locktable.TakeLease) locktable.Reply {
 		return locktable.Reply{Code: locktable.Embargo}
 	case old.broken != nil:
 		return locktable.Reply{Code: locktable.BeingBroken, Token: old.token, Deadline: old.until}
+	case m.duplicate(old.names, q.NewID):
+		return locktable.Reply{Code: locktable.AlreadyHeld}
 	}
 	account := old.account
 	if q.For != nil && q.For.Name != account {

@@ -150,10 +150,10 @@ func (m *Model) promoteFreed() {
 
 // serve walks along the queue of a lock.
 func (m *Model) serve(l *lock) {
-	a := m.holding(l)
+	a, shut := m.holding(l), l.shut // rejecting a waiter moves l.shut
 	for i := 0; i < len(l.queue) && !a.admitNobody(l.limit); {
 		w := l.queue[i]
-		if m.waiting(w) && a.admit(w.ask, l.limit) && (m.version < 2 || !w.before(l.shut)) {
+		if m.waiting(w) && a.admit(w.ask, l.limit) && (m.version < 2 || !w.before(shut)) {
 			if m.clock < m.embargo {
 				if !slices.Contains(m.left, l) {
 					m.left, l.shut = append(m.left, l), w.place
@@ -161,6 +161,10 @@ func (m *Model) serve(l *lock) {
 				return
 			}
 			if m.everywhere(w, l) {
+				if m.duplicate(w.ask.Names, w.ask.LeaseID) {
+					m.giveUp(w, locktable.AlreadyHeld) // it leaves the queue
+					continue
+				}
 				m.grantWait(w) // it leaves the queue
 				a.add(w.ask.Mode, countOf(w.ask))
 				continue

@@ -105,6 +105,9 @@ func (m *Model) acquire(a *locktable.Acquire) locktable.Reply {
 		l := m.locks[name]
 		admitted = admitted && (l == nil || m.grants(l, a, at))
 	}
+	if admitted && m.duplicate(a.Names, a.LeaseID) {
+		return m.keep(s, a.Seq, locktable.Reply{Code: locktable.AlreadyHeld})
+	}
 	if !admitted && a.Wait == 0 {
 		r := locktable.Reply{Code: locktable.Held}
 		if l := m.locks[a.Names[0]]; m.clock < m.embargo {

@@ -149,6 +149,9 @@ func (m *Model) handOver(h *hold) bool {
 			return false
 		}
 	}
+	if m.duplicate(w.ask.Names, w.ask.LeaseID) {
+		return false
+	}
 	m.end(h, locktable.HandedOn, m.clock)
 	m.grantWait(w)
 	m.promoteFreed()

@@ -51,6 +51,28 @@ func (h *history) addMinimum(t *rapid.T, a *locktable.Acquire) {
 	}
 }
 
+// copyLease sometimes turns a request into a copy of a recent request for a shared or slot lease,
+// with the same lease ID.
+func (h *history) copyLease(t *rapid.T, a *locktable.Acquire) {
+	if h.model.Version() < locktable.VersionAccounts {
+		return
+	}
+	for _, cmd := range slices.Backward(h.past[max(len(h.past)-10, 0):]) {
+		b, ok := cmd.(*locktable.Acquire)
+		if !ok || b.LeaseTTL == 0 || b.Mode == locktable.Exclusive {
+			continue
+		}
+		if roll(t, "copy", 3) == 2 {
+			a.Mode, a.Limit, a.Count, a.LeaseID, a.LeaseTTL = b.Mode, b.Limit, b.Count, b.LeaseID, b.LeaseTTL
+			a.Reentrant, a.MinHold = false, 0
+			if roll(t, "other names", 3) < 2 {
+				a.Names = b.Names
+			}
+		}
+		return
+	}
+}
+
 // steer draws a command that steers a lock, or that its holder and its waiters answer with. Most of the time it means somebody who is there.
 func (h *history) steer(t *rapid.T) locktable.Command {
 	name := h.name(t)
@@ -194,6 +216,10 @@ var steering = map[string]shown{
 	},
 	"a retained hold of a closed session ends": withEffect(func(e locktable.Effect) bool {
 		return e.Kind == locktable.Revoked && e.How == locktable.Closed
+	}),
+
+	"a queued duplicate is rejected": withEffect(func(e locktable.Effect) bool {
+		return e.Reply.Code == locktable.AlreadyHeld
 	}),
 
 	"a successor is nominated":         answered[*locktable.Nominate](locktable.OK),

@@ -1,0 +1,49 @@
+package locktable
+
+import "github.com/lockd/lockd/session"
+
+// From cluster version 5 on, a lock does not grant a lease whose ID one of its leases already has.
+// The request ends with AlreadyHeld at the point at which it would have been granted. The reply has
+// no token, so the requester cannot mistake the existing lease for its own, and a Cancel of the
+// request does not release that lease.
+
+// leaseKey identifies a lease ID on one lock.
+type leaseKey struct {
+	lock *lock
+	id   session.ID
+}
+
+// leaseIDs counts the leases for each lock and ID. A count can exceed 1, because earlier cluster
+// versions grant duplicates. The index is derived from the holds and is not stored.
+type leaseIDs map[leaseKey]int
+
+// indexed reports whether h belongs in leaseIDs. An exclusive lease does not, because it already
+// prevents every other grant.
+func (h *hold) indexed() bool { return h.mode != Exclusive && h.more().ttl > 0 }
+
+// add adds delta to the count of each lock of h.
+func (ids leaseIDs) add(h *hold, delta int) {
+	if !h.indexed() {
+		return
+	}
+	for l := range h.locks {
+		key := leaseKey{l, h.extra.lease}
+		if ids[key] += delta; ids[key] == 0 {
+			delete(ids, key)
+		}
+	}
+}
+
+// duplicate reports whether a grant of the locks must be rejected because one of them has a lease
+// with this ID. An expired lease counts until its expiry is processed. Locks may contain nil.
+func (t *Table) duplicate(locks []*lock, id session.ID) bool {
+	if t.version < VersionMinHold || id == (session.ID{}) {
+		return false
+	}
+	for _, l := range locks {
+		if t.leaseIDs[leaseKey{l, id}] > 0 {
+			return true
+		}
+	}
+	return false
+}
