@@ -15,7 +15,7 @@ var (
 	ErrLockLost        = errors.New("the lock is lost")                   // its validity ended, or somebody ended it
 	ErrReleased        = errors.New("released")                           // by this program
 	ErrNotHeld         = errors.New("no such hold (any more)")            // Unlock, Renew and so on of what is gone
-	ErrAlreadyHeld     = errors.New("already held by an enclosing lock")  // would wait for itself
+	ErrAlreadyHeld     = errors.New("already held by an enclosing lock")  // or the lease ID is in use
 	ErrWrongKind       = errors.New("the lock is in use with another kind or number of slots")
 	ErrNotFound        = errors.New("not found")
 	ErrNoLeader        = errors.New("nobody leads")                         // Client.Leader

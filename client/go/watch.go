@@ -90,7 +90,7 @@ type Event struct {
 	Since    time.Time // when the hold or the wait began
 	Token    uint64    // of a hold
 	How      How       // EventEnded
-	Reason   string    // EventGaveUp: timed out, cancelled or session unknown. EventResync; EventBreaking, and the end of what was broken
+	Reason   string    // why a wait ended, such as "timed out" or "already held"; the reason of a resync or break
 	By       string    // who breaks the hold, or has
 	Until    time.Time // EventBreaking
 	Slots    int       // EventSlotsSet

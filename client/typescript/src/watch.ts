@@ -9,7 +9,7 @@ import { type Fields, type Message, NO_ID, Type } from "./wire.js";
 /** A node that hears from the leader sends something every 3 s. */
 const MAX_SILENCE = 8000;
 const LAST_PLACE = 2n ** 64n - 1n;
-const GAVE_UP: Record<number, string> = { 6: "timed out", 7: "cancelled", 12: "session ended" };
+const GAVE_UP: Record<number, string> = { 6: "timed out", 7: "cancelled", 10: "already held", 12: "session ended" };
 
 export interface WatchOptions extends CallOptions {
   /** Watches all locks whose names begin with the name. */
