@@ -43,7 +43,7 @@ func TestRandomWorkload(t *testing.T) {
 	first, seeds := number(t, "LOCKD_SEED", 1), number(t, "LOCKD_SEEDS", seeds)
 	maxFailures := number(t, "LOCKD_FAILURES", 3)
 	// The live heap is small and allocation is fast, so the default would collect constantly.
-	defer debug.SetGCPercent(debug.SetGCPercent(800))
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	rules := filepath.Join(t.TempDir(), "access.yaml")
 	if err := os.WriteFile(rules, accessRules(), 0o600); err != nil {
 		t.Fatal(err)
@@ -105,7 +105,12 @@ func newWorld(t *testing.T, s swarm, rules string, total *coverage) *world {
 		legacy: r.IntN(6) == 0,
 	}
 	w.oracle = newOracle(w)
-	t.Cleanup(func() { w.report(t) })
+	t.Cleanup(func() {
+		w.report(t)
+		// A lease's runtime cleanup can reach this world through its client's Dial function. Drop
+		// the leases, or a long batch would retain every world.
+		w.lines, w.oracle.claims, w.oracle.minimums = nil, nil, nil
+	})
 	retention := oneOf(r, 4, 4, 4, 32, 0)
 	options := []func(int, *lockd.Config){testcluster.BubbleHTTP, func(i int, c *lockd.Config) {
 		c.Heartbeat, c.DrainTimeout, c.LogRetention = 200*time.Millisecond, 3*time.Second, retention
