@@ -45,16 +45,17 @@ func (c *Client) lockWithLease(ctx context.Context, d *demand) (*Lock, error) {
 	h := &leasedLock{lock: l, lease: lease, ttl: ttl, free: now + minHold, stopped: make(chan struct{})}
 	l.leased = h
 
-	// Like a session lock, the lock is valid for one TTL after the last confirmation. That bounds
-	// the time for which a disconnected holder misses a break.
+	// Like a session lock, the lock is valid for one TTL after the last confirmed request was sent.
+	// That bounds the time for which a disconnected holder misses a break.
 	lease.mu.Lock()
-	lease.until, lease.look = min(lease.until, now+leaseReach(ttl)), marginOf(ttl)
+	sent := lease.until - leaseReach(first)
+	lease.until, lease.look = sent+leaseReach(ttl), marginOf(ttl)
 	lease.onBreak = h.breaking
 	lease.mu.Unlock()
 
 	started := false
 	s.driver.turn(func(d *driver, _ time.Duration) {
-		if started = !d.closing && c.start(func(context.Context) { h.renew() }); started {
+		if started = !d.closing && c.start(func(context.Context) { h.renew(now - sent) }); started {
 			d.leased[l] = struct{}{}
 		}
 	})
@@ -66,12 +67,13 @@ func (c *Client) lockWithLease(ctx context.Context, d *demand) (*Lock, error) {
 }
 
 // renew renews the lease until it ends, and then ends the lock. A renewal also detects a break whose
-// notification was lost.
-func (h *leasedLock) renew() {
+// notification was lost. The request that granted the lease was sent age ago.
+func (h *leasedLock) renew(age time.Duration) {
 	defer close(h.stopped)
 	ctx := h.lease.Context()
-	for {
-		if sleep(ctx, h.ttl/renewalsPerTTL); ctx.Err() != nil {
+	period := h.ttl / renewalsPerTTL
+	for wait := max(period-age, 0); ; wait = period {
+		if sleep(ctx, wait); ctx.Err() != nil {
 			break
 		}
 		err := h.lease.Renew(ctx, h.ttl)

@@ -213,3 +213,19 @@ func TestAtLeastIsAnOrdinaryHold(t *testing.T) {
 		}
 	})
 }
+
+// TestAtLeastValidityExcludesTheResponseDelay delays the grant. A break can happen during the delay,
+// so the validity must not start when the response arrives. Renewals must then cope with the delay.
+func TestAtLeastValidityExcludesTheResponseDelay(t *testing.T) {
+	withAndWithoutMinHold(t, 1, func(t *testing.T, w *world, c *client.Client) {
+		const delay, ttl = 400 * time.Millisecond, 6 * time.Second
+		mustLock(t, c, "other")
+		w.Net.Delay("a", w.Name(0), delay)
+		l := mustLock(t, c, "x", client.AtLeast(time.Hour))
+		if left, limit := time.Until(l.ValidUntil()), ttl-2*delay; left > limit {
+			t.Errorf("the lock is valid for %v, want at most %v", left, limit)
+		}
+		time.Sleep(2 * ttl)
+		must(t, l.Unlock(t.Context()))
+	})
+}

@@ -22,6 +22,7 @@ type link struct {
 	conn     net.Conn
 	reader   *wire.Reader
 	out      *sendQueue
+	dialTime time.Duration // how long the TCP connect took: an estimate of the round-trip time
 
 	leader uint64 // by the last news that came over it
 }
@@ -77,6 +78,7 @@ func visiting(ctx context.Context) context.Context { return context.WithValue(ct
 
 // open connects to one node and is welcomed. It calls connected, if that is not nil, in between.
 func (d *directory) open(ctx context.Context, endpoint string, connected func()) (*link, error) {
+	start := time.Now()
 	raw, err := d.reach(ctx, endpoint)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", endpoint, err)
@@ -86,7 +88,7 @@ func (d *directory) open(ctx context.Context, endpoint string, connected func())
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, welcomePatience, noAnswer(welcomePatience))
 	defer cancel()
-	l := &link{endpoint: endpoint, raw: raw, conn: raw, out: newSendQueue()}
+	l := &link{endpoint: endpoint, raw: raw, conn: raw, out: newSendQueue(), dialTime: time.Since(start)}
 	stop := context.AfterFunc(ctx, l.close)
 	err = l.greet(ctx, d)
 	if !stop() || err != nil {

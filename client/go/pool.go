@@ -263,11 +263,14 @@ func (c *Client) ask(ctx context.Context, q *query) (wire.Message, error) {
 
 // attempt makes one attempt. Without an answer it tells how long to wait before the next.
 func (c *Client) attempt(ctx context.Context, q *query) (m wire.Message, wait time.Duration) {
-	timeout := min(cmp.Or(q.timeout, c.cfg.RequestTimeout), c.cfg.RequestTimeout)
 	ex, err := c.pool.get(ctx, min(cmp.Or(q.timeout/2, welcomeSlow), welcomeSlow))
 	if err != nil {
 		q.err = err
 		return nil, 0
+	}
+	timeout := c.cfg.RequestTimeout
+	if q.timeout != 0 { // A timeout below the round-trip time would fail on every node.
+		timeout = min(timeout, max(q.timeout, 2*ex.dialTime))
 	}
 	patient, cancel := context.WithTimeoutCause(ctx, timeout, errSilent)
 	defer cancel()
