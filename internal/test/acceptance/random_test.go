@@ -105,12 +105,7 @@ func newWorld(t *testing.T, s swarm, rules string, total *coverage) *world {
 		legacy: r.IntN(6) == 0,
 	}
 	w.oracle = newOracle(w)
-	t.Cleanup(func() {
-		w.report(t)
-		// A lease's runtime cleanup can reach this world through its client's Dial function. Drop
-		// the leases, or a long batch would retain every world.
-		w.lines, w.oracle.claims, w.oracle.minimums = nil, nil, nil
-	})
+	t.Cleanup(func() { w.report(t) })
 	retention := oneOf(r, 4, 4, 4, 32, 0)
 	options := []func(int, *lockd.Config){testcluster.BubbleHTTP, func(i int, c *lockd.Config) {
 		c.Heartbeat, c.DrainTimeout, c.LogRetention = 200*time.Millisecond, 3*time.Second, retention
