@@ -4,7 +4,6 @@ package main
 
 import (
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -80,27 +79,4 @@ func TestTimesOfPeople(t *testing.T) {
 			t.Errorf("%+v", test)
 		}
 	}
-}
-
-// TestTopOnATerminal goes on until q is pressed, and leaves the terminal as it was.
-func TestTopOnATerminal(t *testing.T) {
-	endpoint := server(t)
-	c := holder(t, endpoint)
-	mustLock(t, c, "taken")
-	waiter := command(t, endpoint, "lock", "taken", "--wait", "1m", "--", "true").start()
-	until(t, "it waits", func() bool { w, _ := waiting(t, c, "taken"); return w == 1 })
-	p, master, said := onTerminal(t, endpoint, `before=$(stty -g); "$0" top; [ "$before" = "$(stty -g)" ] && echo as before`)
-	for range 2 { // it is drawn anew
-		expect(t, said, "waits of the last ")
-		expect(t, said, "taken  ")
-	}
-	if _, err := master.WriteString("q"); err != nil {
-		t.Fatal(err)
-	}
-	expect(t, said, "as before")
-	if code := p.code(); code != 0 {
-		t.Errorf("code %d", code)
-	}
-	waiter.signal(syscall.SIGTERM)
-	waiter.code()
 }

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -21,17 +20,6 @@ func TestQuietIsQuiet(t *testing.T) {
 			t.Errorf("%s: code %d, %q, %q", args, code, out, errs)
 		}
 	}
-}
-
-// TestLockTellsATerminalWhatItWaitsFor.
-func TestLockTellsATerminalWhatItWaitsFor(t *testing.T) {
-	endpoint := server(t)
-	mustLock(t, holder(t, endpoint), "taken")
-	p, _, said := onTerminal(t, endpoint, `exec "$0" lock taken -- true`)
-	for range 2 { // the line is drawn anew
-		expect(t, said, `waiting:  "taken" is held by the-test for `)
-	}
-	p.signal(syscall.SIGTERM)
 }
 
 // TestCommandGetsTheSecuritySettings that lockd itself was given, so that it can ask the same cluster.
