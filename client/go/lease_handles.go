@@ -29,7 +29,13 @@ func (r LeaseRef) key() leaseKey { return leaseKey{r.ID, r.Token} }
 // add registers a new handle. It ends the handle if the lease is being released or handed on.
 func (h *leaseHandles) add(l *Lease) {
 	p, token := weak.Make(l), l.ref.Token
-	runtime.AddCleanup(l, func(p weak.Pointer[Lease]) { h.remove(token, p) }, p)
+	// The cleanup must not keep the client alive: the client can reach l, which would then never be
+	// collected.
+	runtime.AddCleanup(l, func(handles weak.Pointer[leaseHandles]) {
+		if h := handles.Value(); h != nil {
+			h.remove(token, p)
+		}
+	}, weak.Make(h))
 	h.mu.Lock()
 	if h.byToken == nil {
 		h.byToken = make(map[uint64]map[weak.Pointer[Lease]]struct{})
