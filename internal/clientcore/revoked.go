@@ -58,8 +58,8 @@ func (l *ledger) revoked(core *Core, m Revoked) {
 func (l *ledger) prune() (unmatched int) {
 	inUse := make(map[uint64]bool)
 	oldest, oldestUnqueued := CallID(math.MaxUint64), CallID(math.MaxUint64)
-	for _, c := range l.byID {
-		switch {
+	for _, id := range slices.Sorted(maps.Keys(l.byID)) {
+		switch c := l.byID[id]; {
 		case c.heldToken() != 0:
 			inUse[c.heldToken()] = true
 		case !c.acquires():
@@ -69,18 +69,15 @@ func (l *ledger) prune() (unmatched int) {
 			oldest, oldestUnqueued = min(oldest, c.id), min(oldestUnqueued, c.id)
 		}
 	}
-	maps.DeleteFunc(l.revocations, func(token uint64, r *revocation) bool {
-		switch {
+	for _, token := range slices.Sorted(maps.Keys(l.revocations)) {
+		switch r := l.revocations[token]; {
 		case inUse[token]:
-			return false
-		case r.matched:
-			return r.lastCall < oldestUnqueued
-		case r.lastCall < oldest:
-			return true
+		case r.matched && r.lastCall < oldestUnqueued, r.lastCall < oldest:
+			delete(l.revocations, token)
+		case !r.matched:
+			unmatched++
 		}
-		unmatched++
-		return false
-	})
+	}
 	l.pruneAt = 2 * len(l.revocations)
 	return unmatched
 }
