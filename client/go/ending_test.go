@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
@@ -27,6 +28,7 @@ func checkEnded(t *testing.T, what string, h hold) {
 		t.Errorf("%s: the hold has ended but is valid for %v", what, time.Until(until))
 	}
 	time.Sleep(10 * time.Second)
+	synctest.Wait()
 	if later := h.ValidUntil(); !later.Equal(until) {
 		t.Errorf("%s: ValidUntil moved by %v after the end", what, later.Sub(until))
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
@@ -27,6 +28,7 @@ func takeTurns(ctx context.Context, t *testing.T, c *client.Client, name string,
 					return errors.New("two tasks hold the exclusive lock")
 				}
 				time.Sleep(time.Second)
+				synctest.Wait()
 				return nil
 			}, opts...)
 			if err != nil {

@@ -48,6 +48,7 @@ func (h *holder) keepAliveUntil(end time.Duration) {
 		h.number++
 		h.leader.KeepAlive([]session.KeepAlive{{Life: h.life, Number: h.number}})
 		time.Sleep(100 * time.Millisecond)
+		synctest.Wait()
 	}
 }
 

@@ -65,15 +65,31 @@ func isLimit(stack []ast.Node) bool {
 	return ok && len(cases.List) > 1
 }
 
-// bubbleMakers returns, for each directory, the functions of its tests that call synctest.Test and are no tests themselves.
+// bubbleMakers returns, for each directory, the test helpers that call synctest.Test, directly or
+// through one other helper.
 func bubbleMakers(t *Tree) map[string][]string {
+	direct := helpers(t, func(_ string, body *ast.BlockStmt) bool { return calls(body, "synctest", "Test") })
+	return helpers(t, func(dir string, body *ast.BlockStmt) bool {
+		for n := range ast.Preorder(body) {
+			if call, ok := n.(*ast.CallExpr); ok {
+				if name, ok := call.Fun.(*ast.Ident); ok && slices.Contains(direct[dir], name.Name) {
+					return true
+				}
+			}
+		}
+		return calls(body, "synctest", "Test")
+	})
+}
+
+// helpers returns, for each directory, the matching functions in test files that are not tests.
+func helpers(t *Tree, match func(dir string, body *ast.BlockStmt) bool) map[string][]string {
 	found := make(map[string][]string)
 	for _, f := range t.Files {
 		if f.Syntax == nil || !f.IsTest() {
 			continue
 		}
 		for _, d := range f.Syntax.Decls {
-			if fn, ok := d.(*ast.FuncDecl); ok && !isTest(fn) && fn.Body != nil && calls(fn.Body, "synctest", "Test") {
+			if fn, ok := d.(*ast.FuncDecl); ok && !isTest(fn) && fn.Body != nil && match(f.Dir(), fn.Body) {
 				found[f.Dir()] = append(found[f.Dir()], fn.Name.Name)
 			}
 		}

@@ -29,14 +29,13 @@ func gossips(t *testing.T, path string) bool {
 // nodes follow old and new leaders and serve old and new clients. LOCKD_OLD is the commit to start
 // from, or "releases" for every release.
 func TestMixed(t *testing.T) {
-	var from []releases.Release
-	switch commit := os.Getenv("LOCKD_OLD"); commit {
-	case "":
+	commit := os.Getenv("LOCKD_OLD")
+	if commit == "" {
 		t.Skip("upgrades real processes for a minute; run make upgrade")
-	case "releases":
+	}
+	from := []releases.Release{{Version: commit, Commit: commit}}
+	if commit == "releases" {
 		from = releases.All(t)
-	default:
-		from = []releases.Release{{Version: commit, Commit: commit}}
 	}
 	for _, release := range from {
 		t.Run(release.Version, func(t *testing.T) {
