@@ -57,11 +57,11 @@ func (c *Client) awaitSessionEnd(ctx context.Context, life wire.Life, name strin
 	}
 }
 
-// leaseGiveBack is for how long the release of a lease is repeated when nobody waits for it, and its TTL is not known.
+// leaseGiveBack is how long the background release of a lease with an unknown TTL is retried.
 const leaseGiveBack = time.Minute
 
-// giveBack releases, in the background, a lease that nobody waits for any more. If its token is not known, it was asked for in a life that is
-// lost, and may not have been granted. After ttl it has ended by itself.
+// giveBack releases an abandoned lease in the background. A zero token means that the lease was
+// requested in a lost session and may not have been granted. Retries stop when ttl has passed.
 func (c *Client) giveBack(ref LeaseRef, life wire.Life, ttl time.Duration) {
 	c.undo(ttl, func(ctx context.Context) {
 		if ref.Token == 0 {

@@ -179,7 +179,7 @@ func (c *call) acquire(
 	ctx context.Context, d *demand, s *client.Session, caught *signals, send func(context.Context, []client.Option) error,
 ) error {
 	waiting, release := caught.ending(ctx)
-	asking, cancel := d.patience(waiting)
+	asking, cancel := d.withWaitTimeout(waiting)
 	err := c.requestLock(asking, d, s, send)
 	gaveUp := errors.Is(context.Cause(asking), client.ErrNotAcquired)
 	cancel()
@@ -212,8 +212,8 @@ func (d *demand) ask(ctx context.Context, cl *client.Client, options []client.Op
 	}
 }
 
-// patience also limits the wait by the local clock, because cluster time stops without a leader.
-func (d *demand) patience(ctx context.Context) (context.Context, context.CancelFunc) {
+// withWaitTimeout also limits the wait by the local clock, because cluster time stops without a leader.
+func (d *demand) withWaitTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if d.wait <= 0 {
 		return context.WithCancel(ctx)
 	}

@@ -37,7 +37,7 @@ func TestAtLeastEndsAsARelease(t *testing.T) {
 	lines := p.withPipe()
 	p.start()
 	expectLine(t, lines, "ready")
-	// Only a request that is already queued is told of a release.
+	// Only a request that is already queued is notified of a release.
 	l, err := c.Lock(t.Context(), "a", client.MaxWait(patience), client.OnQueued(func(client.Queued) {
 		if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
 			t.Error(err)
