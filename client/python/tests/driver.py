@@ -35,7 +35,8 @@ def answer(request: Line, task: asyncio.Task[Line | None]) -> None:
     except asyncio.CancelledError:
         write(request, error="cancelled")
     except lockd.Error as error:
-        word = CODES.get(getattr(error, "code", 0)) or ERRORS.get(type(error), "other")
+        by_class = next((ERRORS[base] for base in type(error).__mro__ if base in ERRORS), "other")
+        word = CODES.get(getattr(error, "code", 0)) or by_class
         write(request, error=word, message=str(error))
 
 

@@ -68,7 +68,7 @@ func isLimit(stack []ast.Node) bool {
 // bubbleMakers returns, for each directory, the test helpers that call synctest.Test, directly or
 // through one other helper.
 func bubbleMakers(t *Tree) map[string][]string {
-	direct := helpers(t, func(_ string, body *ast.BlockStmt) bool { return calls(body, "synctest", "Test") })
+	direct := helpers(t, func(_ string, body *ast.BlockStmt) bool { return callsSynctest(body, "Test") })
 	return helpers(t, func(dir string, body *ast.BlockStmt) bool {
 		for n := range ast.Preorder(body) {
 			if call, ok := n.(*ast.CallExpr); ok {
@@ -77,7 +77,7 @@ func bubbleMakers(t *Tree) map[string][]string {
 				}
 			}
 		}
-		return calls(body, "synctest", "Test")
+		return callsSynctest(body, "Test")
 	})
 }
 
@@ -101,9 +101,9 @@ func inBubble(stack []ast.Node, makers []string) bool {
 	for i, n := range slices.Backward(stack) {
 		switch n := n.(type) {
 		case *ast.FuncDecl:
-			return calls(n.Body, "synctest", "Wait")
+			return callsSynctest(n.Body, "Wait")
 		case *ast.FuncLit:
-			if calls(n.Body, "synctest", "Wait") {
+			if callsSynctest(n.Body, "Wait") {
 				return true
 			}
 			if call, ok := stack[i-1].(*ast.CallExpr); ok {
@@ -119,8 +119,8 @@ func inBubble(stack []ast.Node, makers []string) bool {
 	return false
 }
 
-// calls reports whether pkg.name is called in the body itself, not in a function literal within.
-func calls(body *ast.BlockStmt, pkg, name string) bool {
+// callsSynctest reports whether the body calls synctest.name outside of its function literals.
+func callsSynctest(body *ast.BlockStmt, name string) bool {
 	var found bool
 	ast.Inspect(body, func(n ast.Node) bool {
 		switch n := n.(type) {
@@ -128,7 +128,7 @@ func calls(body *ast.BlockStmt, pkg, name string) bool {
 			return false
 		case *ast.CallExpr:
 			p, f := callee(n)
-			found = found || p == pkg && f == name
+			found = found || p == "synctest" && f == name
 		}
 		return !found
 	})
