@@ -36,8 +36,10 @@ const (
 // A runner runs mutants of one repository.
 type runner struct {
 	root string
-	out  io.Writer
 	jobs int
+
+	mu  sync.Mutex // guards out
+	out io.Writer
 }
 
 type result struct {
@@ -57,24 +59,10 @@ func (r *runner) run(ctx context.Context, mutants []mutant) (err error) {
 		return err
 	}
 	results := make([]result, len(mutants))
-	work := make(chan int)
-	var group sync.WaitGroup
-	var mu sync.Mutex // guards r.out
-	for range r.jobs {
-		group.Go(func() {
-			for i := range work {
-				results[i] = r.plant(ctx, dir, i, mutants[i])
-				mu.Lock()
-				r.print(mutants[i], results[i])
-				mu.Unlock()
-			}
-		})
-	}
-	for i := range mutants {
-		work <- i
-	}
-	close(work)
-	group.Wait()
+	r.each(len(mutants), func(i int) {
+		results[i] = r.plant(ctx, dir, i, mutants[i])
+		r.print(mutants[i], results[i])
+	})
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
@@ -84,36 +72,63 @@ func (r *runner) run(ctx context.Context, mutants []mutant) (err error) {
 			escaped++
 		}
 	}
-	fmt.Fprintf(r.out, "%d mutants, %d caught\n", len(mutants), len(mutants)-escaped)
+	r.printf("%d mutants, %d caught\n", len(mutants), len(mutants)-escaped)
 	if escaped > 0 {
 		return fmt.Errorf("%d of %d mutants were not caught", escaped, len(mutants))
 	}
 	return nil
 }
 
-// clean runs every distinct test once without a mutant: what fails anyway finds nothing. One seed will do, as other tests run many.
+// each calls f for 0 to n-1, with at most r.jobs calls at a time.
+func (r *runner) each(n int, f func(i int)) {
+	work := make(chan int)
+	var group sync.WaitGroup
+	for range r.jobs {
+		group.Go(func() {
+			for i := range work {
+				f(i)
+			}
+		})
+	}
+	for i := range n {
+		work <- i
+	}
+	close(work)
+	group.Wait()
+}
+
+// clean runs every distinct test once without a mutant, because a test that always fails proves
+// nothing. One seed is enough: the regular test runs use more.
 func (r *runner) clean(ctx context.Context, mutants []mutant) error {
-	var seen []string
+	var distinct []mutant
 	for _, m := range mutants {
-		m.seeds = min(m.seeds, 1)
-		key := fmt.Sprint(m.test)
-		if slices.Contains(seen, key) {
-			continue
+		if !slices.ContainsFunc(distinct, func(other mutant) bool { return slices.Equal(other.test, m.test) }) {
+			m.seeds = min(m.seeds, 1)
+			distinct = append(distinct, m)
 		}
-		seen = append(seen, key)
-		start := time.Now()
+	}
+	errs := make([]error, len(distinct))
+	r.each(len(distinct), func(i int) {
+		m, start := distinct[i], time.Now()
 		got, output := r.test(ctx, m, "")
-		if got == survived { // as it should
-			fmt.Fprintf(r.out, "%-10s %6.1fs  %s\n", "clean", time.Since(start).Seconds(), strings.Join(m.test, " "))
-			continue
+		if got == survived { // the test passed
+			r.printf("%-10s %6.1fs  %s\n", "clean", time.Since(start).Seconds(), strings.Join(m.test, " "))
+			return
 		}
 		if got != empty {
 			got = failed
 		}
 		r.print(m, result{got, time.Since(start), output})
-		return fmt.Errorf("%s: mutant %s: its test does not pass without it", m.where, m.name)
-	}
-	return nil
+		errs[i] = fmt.Errorf("%s: mutant %s: its test does not pass without it", m.where, m.name)
+	})
+	return errors.Join(errs...)
+}
+
+// printf writes to the output. It is safe for concurrent use.
+func (r *runner) printf(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	fmt.Fprintf(r.out, format, args...)
 }
 
 // plant runs the test of one mutant with the mutant in place.
@@ -192,13 +207,14 @@ func judge(err error, output string) outcome {
 
 // print writes one line of the table; what escaped also shows the end of its test's output.
 func (r *runner) print(m mutant, res result) {
-	fmt.Fprintf(r.out, "%-10s %6.1fs  %-36s %s\n", res.outcome, res.took.Seconds(), m.name, m.where)
+	line := fmt.Sprintf("%-10s %6.1fs  %-36s %s", res.outcome, res.took.Seconds(), m.name, m.where)
 	if res.outcome == caught || res.outcome == survived {
+		r.printf("%s\n", line)
 		return
 	}
 	const shown = 2000
 	if len(res.output) > shown {
 		res.output = "…" + res.output[len(res.output)-shown:]
 	}
-	fmt.Fprintf(r.out, "%s\n", strings.TrimSpace(res.output))
+	r.printf("%s\n%s\n", line, strings.TrimSpace(res.output))
 }
