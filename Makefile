@@ -36,7 +36,7 @@ help: ## list the targets
 ## Style and rules.
 
 .PHONY: check
-check: format vet lint tidy rules portable api page clients ## format, vet, lint, go.mod, the house rules, released interfaces, the page and the clients
+check: format lint tidy rules portable api page clients ## format, lint (including vet), go.mod, the house rules, released interfaces, the page and the clients
 
 .PHONY: format
 format: $(LINT) # what is not formatted is printed; `make fix` mends it
@@ -46,11 +46,6 @@ format: $(LINT) # what is not formatted is printed; `make fix` mends it
 fix: $(LINT) ## format the source, and apply what the linters can mend
 	$(LINT) fmt
 	$(LINT) run --fix ./...
-
-.PHONY: vet
-vet:
-	$(GO) vet ./...
-	for m in $(MODULES); do (cd $$m && $(GO) vet ./...); done
 
 .PHONY: lint
 lint: $(LINT)
