@@ -63,6 +63,9 @@ func (s *shell) recordJSON(step, path string, v any) {
 // for much less than half of it.
 const precision = 5 * time.Minute
 
+// maxWaiters is the most requests that a scenario queues on one lock at a time.
+const maxWaiters = 2
+
 // number normalizes the value of a numeric JSON field.
 func (s *shell) number(name string, v json.Number) string {
 	n, err := v.Int64()
@@ -75,7 +78,11 @@ func (s *shell) number(name string, v json.Number) string {
 	case strings.HasSuffix(name, "_ms") && name != "ttl_ms" && name != "grace_ms":
 		d := time.Duration(n) * time.Millisecond
 		future := slices.Contains([]string{"left_ms", "wait_ms", "expected_ms"}, name)
-		if !future && d >= 0 && d <= time.Since(s.began) {
+		limit := time.Since(s.began)
+		if name == "waited_ms" { // lockd top adds up the waits of all requests
+			limit *= maxWaiters
+		}
+		if !future && d >= 0 && d <= limit {
 			return "<at most the time since the start>"
 		}
 		return fmt.Sprintf("<about %v>", d.Round(precision))
