@@ -36,26 +36,24 @@ func (c *Client) lockWithLease(ctx context.Context, d *demand) (*Lock, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := lease.shortenValidity(ctx, first, ttl); err != nil {
+		c.giveBack(lease.ref, wire.Life{}, first)
+		return nil, err
+	}
 	l := &Lock{
 		session: s, names: d.ask.Names, mode: d.ask.Mode, token: lease.Token(), floor: lease.floor,
 		previous: lease.previous, slot: lease.slot, priority: d.priority, behind: lease.behind,
 		granted: time.Now(), values: ctx, steering: d.steering,
 	}
-	now := c.clock.real()
-	h := &leasedLock{lock: l, lease: lease, ttl: ttl, free: now + minHold, stopped: make(chan struct{})}
+	h := &leasedLock{lock: l, lease: lease, ttl: ttl, free: c.clock.real() + minHold, stopped: make(chan struct{})}
 	l.leased = h
-
-	// Like a session lock, the lock is valid for one TTL after the last confirmed request was sent.
-	// That bounds the time for which a disconnected holder misses a break.
 	lease.mu.Lock()
-	sent := lease.until - leaseReach(first)
-	lease.until, lease.look = sent+leaseReach(ttl), marginOf(ttl)
 	lease.onBreak = h.breaking
 	lease.mu.Unlock()
 
 	started := false
 	s.driver.turn(func(d *driver, _ time.Duration) {
-		if started = !d.closing && c.start(func(context.Context) { h.renew(now - sent) }); started {
+		if started = !d.closing && c.start(func(context.Context) { h.renew() }); started {
 			d.leased[l] = struct{}{}
 		}
 	})
@@ -66,12 +64,34 @@ func (c *Client) lockWithLease(ctx context.Context, d *demand) (*Lock, error) {
 	return l, nil
 }
 
+// shortenValidity makes a new lease that was requested for the longer time first valid for only ttl
+// after the request was sent, like a session lock. That bounds the time for which a disconnected
+// holder misses a break. If the grant took more than half of ttl, it renews the lease, so that the
+// caller does not receive a lock that is about to expire.
+func (l *Lease) shortenValidity(ctx context.Context, first, ttl time.Duration) error {
+	l.mu.Lock()
+	sent := l.until - leaseReach(first)
+	late := !l.ended && l.c.clock.real()-sent > ttl/2
+	switch {
+	case late:
+		l.until = 0 // unknown until the renewal is confirmed
+	case !l.ended:
+		l.until, l.look = sent+leaseReach(ttl), marginOf(ttl)
+	}
+	l.mu.Unlock()
+	if late {
+		return l.Renew(ctx, ttl)
+	}
+	return nil
+}
+
 // renew renews the lease until it ends, and then ends the lock. A renewal also detects a break whose
-// notification was lost. The request that granted the lease was sent age ago.
-func (h *leasedLock) renew(age time.Duration) {
+// notification was lost.
+func (h *leasedLock) renew() {
 	defer close(h.stopped)
 	ctx := h.lease.Context()
 	period := h.ttl / renewalsPerTTL
+	age := h.lease.c.clock.real() - (h.lease.validity() - leaseReach(h.ttl)) // of the last confirmed request
 	for wait := max(period-age, 0); ; wait = period {
 		if sleep(ctx, wait); ctx.Err() != nil {
 			break

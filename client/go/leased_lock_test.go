@@ -3,7 +3,10 @@
 package client_test
 
 import (
+	"context"
 	"errors"
+	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -227,5 +230,93 @@ func TestAtLeastValidityExcludesTheResponseDelay(t *testing.T) {
 		}
 		time.Sleep(2 * ttl)
 		must(t, l.Unlock(t.Context()))
+	})
+}
+
+// lateLeases is like withoutMinHold, but the first request for a lease succeeds only on a retry
+// after more than one TTL.
+func (w *world) lateLeases(host string) (*client.Client, *proxy) {
+	c, p := w.proxied(host)
+	p.rejectMinHold()
+	p.set(func() {
+		next, overloaded := p.up, true
+		p.up = func(m wire.Message) (toNode, toClient []wire.Message) {
+			if a, ok := m.(*wire.Acquire); ok && a.LeaseTTL != 0 && overloaded {
+				overloaded = false
+				return nil, []wire.Message{&wire.Failure{ID: a.ID, Code: wire.Overloaded, Known: true, Wait: client.DefaultTTL}}
+			}
+			return next(m)
+		}
+	})
+	return c, p
+}
+
+// TestAtLeastIsValidAfterALateGrant checks that the caller receives a usable lock. An expired one
+// would keep the name taken for the minimum although no caller could do the work.
+func TestAtLeastIsValidAfterALateGrant(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, w *world) {
+		c, _ := w.lateLeases("a")
+		l := mustLock(t, c, "x", client.AtLeast(time.Hour))
+		must(t, l.Err())
+		if left := time.Until(l.ValidUntil()); left > client.DefaultTTL {
+			t.Errorf("the lock is valid for %v, want at most the TTL", left)
+		}
+		time.Sleep(2 * client.DefaultTTL)
+		must(t, l.Unlock(t.Context()))
+	})
+}
+
+func TestAtLeastReleasesALateGrantThatItCannotConfirm(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, w *world) {
+		c, p := w.lateLeases("a")
+		p.set(func() {
+			next := p.up
+			p.up = func(m wire.Message) (toNode, toClient []wire.Message) {
+				if m.Type() == wire.TypeRenewLease {
+					return nil, nil
+				}
+				return next(m)
+			}
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 2*client.DefaultTTL)
+		defer cancel()
+		if _, err := c.LockAtLeast(ctx, "x", time.Hour); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("LockAtLeast returned %v, want DeadlineExceeded", err)
+		}
+		mustLock(t, w.client("b"), "x", client.MaxWait(time.Minute))
+	})
+}
+
+// TestSlowDialDoesNotDelayRenewalRetries simulates a slow DNS lookup on a fast network. The retry of
+// a lost renewal must still arrive within the validity.
+func TestSlowDialDoesNotDelayRenewalRetries(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, w *world) {
+		const ttl = 6 * time.Second
+		var cached atomic.Bool
+		c, p := w.proxied("a", func(c *client.Config) {
+			dial := c.Dial
+			c.TTL = ttl
+			c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				if !cached.Swap(true) {
+					time.Sleep(2500 * time.Millisecond)
+				}
+				return dial(ctx, address)
+			}
+		})
+		got[client.Status](t)(c.Status(t.Context(), "")) // opens the connection that renewals use
+		p.rejectMinHold()
+		l := mustLock(t, c, "x", client.AtLeast(time.Hour))
+		dropped := false
+		p.set(func() {
+			p.up = func(m wire.Message) (toNode, toClient []wire.Message) {
+				if m.Type() == wire.TypeRenewLease && !dropped {
+					dropped = true
+					return nil, nil
+				}
+				return []wire.Message{m}, nil
+			}
+		})
+		time.Sleep(2 * ttl)
+		must(t, l.Err())
 	})
 }

@@ -22,7 +22,7 @@ type link struct {
 	conn     net.Conn
 	reader   *wire.Reader
 	out      *sendQueue
-	dialTime time.Duration // how long the TCP connect took: an estimate of the round-trip time
+	rtt      time.Duration // estimated round-trip time
 
 	leader uint64 // by the last news that came over it
 }
@@ -76,25 +76,29 @@ type visit struct{}
 
 func visiting(ctx context.Context) context.Context { return context.WithValue(ctx, visit{}, true) }
 
-// open connects to one node and is welcomed. It calls connected, if that is not nil, in between.
+// open dials a node and performs the handshake. It calls connected, if not nil, between the two.
 func (d *directory) open(ctx context.Context, endpoint string, connected func()) (*link, error) {
 	start := time.Now()
 	raw, err := d.reach(ctx, endpoint)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", endpoint, err)
 	}
+	dialed := time.Now()
 	if connected != nil {
 		connected()
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, welcomePatience, noAnswer(welcomePatience))
 	defer cancel()
-	l := &link{endpoint: endpoint, raw: raw, conn: raw, out: newSendQueue(), dialTime: time.Since(start)}
+	l := &link{endpoint: endpoint, raw: raw, conn: raw, out: newSendQueue()}
 	stop := context.AfterFunc(ctx, l.close)
 	err = l.greet(ctx, d)
 	if !stop() || err != nil {
 		l.close()
 		return nil, fmt.Errorf("connect to %s: %w", endpoint, cmpErr(context.Cause(ctx), err))
 	}
+	// Either step can take much longer than a round trip: the dial includes the DNS lookup, and the
+	// handshake depends on the load of the node.
+	l.rtt = min(dialed.Sub(start), time.Since(dialed))
 	if d.tls == nil {
 		l.out.quick = directOf(raw)
 	}

@@ -270,7 +270,7 @@ func (c *Client) attempt(ctx context.Context, q *query) (m wire.Message, wait ti
 	}
 	timeout := c.cfg.RequestTimeout
 	if q.timeout != 0 { // A timeout below the round-trip time would fail on every node.
-		timeout = min(timeout, max(q.timeout, 2*ex.dialTime))
+		timeout = min(timeout, max(q.timeout, 2*ex.rtt))
 	}
 	patient, cancel := context.WithTimeoutCause(ctx, timeout, errSilent)
 	defer cancel()
