@@ -5,6 +5,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"net"
 	"runtime"
 	"testing"
 	"time"
@@ -328,5 +329,22 @@ func TestLeaseRef(t *testing.T) {
 		if _, err := client.ParseLeaseRef(bad); !errors.Is(err, client.ErrInvalid) {
 			t.Errorf("%q: %v", bad, err)
 		}
+	}
+}
+
+// TestClosedClientWithALeaseIsCollected makes the lease reachable from its client, through the
+// configuration. The cleanup of the lease must not keep that cycle alive.
+func TestClosedClientWithALeaseIsCollected(t *testing.T) {
+	closed := func() weak.Pointer[client.Client] {
+		var l *client.Lease
+		dial := func(context.Context, string) (net.Conn, error) { return nil, l.Err() }
+		c := got[*client.Client](t)(client.New(client.Config{Endpoints: []string{"127.0.0.1:1"}, Dial: dial}))
+		l = c.Lease(client.LeaseRef{Name: "a", Token: 1})
+		must(t, c.Close(t.Context()))
+		return weak.Make(c)
+	}()
+	runtime.GC()
+	if closed.Value() != nil {
+		t.Error("the closed client was not collected")
 	}
 }
