@@ -12,10 +12,10 @@ import (
 // The errors of this package, to be compared with errors.Is. All but ErrStop come inside an *Error, or as the cause of a context.
 var (
 	ErrNotAcquired     = errors.New("not acquired: others hold the lock") // TryLock, MaxWait
-	ErrLockLost        = errors.New("the lock is lost")                   // its validity ended, or somebody ended it
-	ErrReleased        = errors.New("released")                           // by this program
-	ErrNotHeld         = errors.New("no such hold (any more)")            // Unlock, Renew and so on of what is gone
-	ErrAlreadyHeld     = errors.New("already held by an enclosing lock")  // or the lease ID is in use
+	ErrLockLost        = errors.New("the lock is lost")                   // the hold expired or was revoked
+	ErrReleased        = errors.New("released")                           // this program released the hold
+	ErrNotHeld         = errors.New("no such hold (any more)")            // the hold or lease no longer exists
+	ErrAlreadyHeld     = errors.New("already held by an enclosing lock")  // also if the lease ID is in use
 	ErrWrongKind       = errors.New("the lock is in use with another kind or number of slots")
 	ErrNotFound        = errors.New("not found")
 	ErrNoLeader        = errors.New("nobody leads")                         // Client.Leader

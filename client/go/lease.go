@@ -60,15 +60,15 @@ type Lease struct {
 	cancel   context.CancelCauseFunc
 
 	mu        sync.Mutex    // guards all below
-	until     time.Duration // of its validity, by the clock's real time; 0: not known
-	look      time.Duration // how often the end is looked at: the host may sleep, and its timers with it
-	watched   bool          // somebody has ctx, and may wait for its end
-	timer     *time.Timer   // for the end of ctx, if it is watched
+	until     time.Duration // end of the validity, by the clock's real time; 0 if unknown
+	look      time.Duration // interval of expiry checks; timers stop while the host sleeps
+	watched   bool          // Context was called, so ctx must be canceled on expiry
+	timer     *time.Timer   // cancels ctx on expiry; nil unless watched
 	ended     bool
 	handingOn bool                                          // a HandOn may still take effect
 	ceiling   time.Duration                                 // renewals do not extend until beyond it; 0 means no limit
 	onBreak   func(cause *BrokenError, grace time.Duration) // nil unless the lease backs a Lock
-	next      LeaseID                                       // that HandOn has asked for, without an answer; else zero
+	next      LeaseID                                       // new ID of an unconfirmed HandOn; zero if none
 }
 
 // The names of lease operations in errors.
@@ -366,8 +366,8 @@ func releaseLease(ref LeaseRef) *query {
 }
 
 // HandOn takes the lease over. It returns a lease with a new ID and token that lasts ttl from now,
-// or ErrNotHeld if the lease is gone. If the outcome is unknown, call HandOn again: it returns what
-// the first call was granted.
+// or ErrNotHeld if the lease is gone. If the outcome is unknown, call HandOn again. If the first
+// call succeeded, the retry returns the same lease.
 //
 // Every Lease of this client with the old reference ends before the request is sent, because the new
 // lease may be shorter. If the cluster rejects the request, [Client.Lease] returns a new handle.
