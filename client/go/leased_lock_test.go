@@ -243,7 +243,8 @@ func (w *world) lateLeases(host string) (*client.Client, *proxy) {
 		p.up = func(m wire.Message) (toNode, toClient []wire.Message) {
 			if a, ok := m.(*wire.Acquire); ok && a.LeaseTTL != 0 && overloaded {
 				overloaded = false
-				return nil, []wire.Message{&wire.Failure{ID: a.ID, Code: wire.Overloaded, Known: true, Wait: client.DefaultTTL}}
+				busy := &wire.Failure{ID: a.ID, Code: wire.Overloaded, Known: true, Wait: client.DefaultTTL}
+				return nil, []wire.Message{busy}
 			}
 			return next(m)
 		}
@@ -287,8 +288,8 @@ func TestAtLeastReleasesALateGrantThatItCannotConfirm(t *testing.T) {
 	})
 }
 
-// TestSlowDialDoesNotDelayRenewalRetries simulates a slow DNS lookup on a fast network. The retry of
-// a lost renewal must still arrive within the validity.
+// TestSlowDialDoesNotDelayRenewalRetries simulates a slow DNS lookup on a fast network. The retry
+// of a lost renewal must still arrive within the validity.
 func TestSlowDialDoesNotDelayRenewalRetries(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		const ttl = 6 * time.Second
