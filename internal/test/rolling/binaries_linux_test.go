@@ -10,6 +10,9 @@ import (
 	"testing"
 )
 
+// fastLink omits debug information, which takes much of the time of a link.
+const fastLink = "-ldflags=-w"
+
 // oldPrograms maps a commit to the path of its binary.
 var oldPrograms = struct {
 	sync.Mutex
@@ -53,7 +56,7 @@ func buildCommit(ctx context.Context, commit string) (string, error) {
 	for _, args := range [][]string{
 		{"git", "-C", "../../..", "archive", "--output", archive, commit},
 		{"tar", "-xf", archive, "-C", dir},
-		{"go", "build", "-C", dir, "-trimpath", "-buildvcs=false", "-o", path, "./cmd/lockd"},
+		{"go", "build", "-C", dir, "-trimpath", "-buildvcs=false", fastLink, "-o", path, "./cmd/lockd"},
 	} {
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0") // like a release build

@@ -1,7 +1,6 @@
 package rolling
 
 import (
-	"context"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -32,6 +31,7 @@ type scenario struct {
 	name  string
 	run   func(*shell)
 	since string // first release that has these commands; empty for all
+	idle  bool   // most of its time is spent waiting for timers
 
 	// brokenIn maps a release to the reason why its behavior is wrong. Such a release is left out,
 	// and the other releases define the results.
@@ -105,30 +105,33 @@ func TestReleasedCLI(t *testing.T) {
 		needHistory(t, r.Commit)
 		released = append(released, binary{r, programAt(t, r.Commit)})
 	}
-	var mu sync.Mutex
-	steps, finished := map[string]string{}, 0 // the command lines that ran, by release
-	t.Cleanup(func() {
-		if finished == len(scenarios) && !t.Failed() { // not with a -run filter
-			for _, b := range released {
-				checkCoverage(t, b, "", steps[b.Version])
+	// The pairings of one scenario already use the CPUs, so only idle scenarios overlap with others.
+	var busy sync.Mutex
+	var group sync.WaitGroup
+	baselines := make([]map[string]transcript, len(scenarios))
+	for i, sc := range scenarios {
+		group.Go(func() {
+			if !sc.idle {
+				busy.Lock()
+				defer busy.Unlock()
 			}
-		}
-	})
-	for _, sc := range scenarios {
-		t.Run(sc.name, func(t *testing.T) {
-			t.Parallel()
-			baselines := sc.compare(t, released)
-			mu.Lock()
-			defer mu.Unlock()
-			finished++
-			for version, results := range baselines {
-				for _, r := range results {
-					if r.field == "exit" {
-						steps[version] += r.step + " \n"
-					}
+			t.Run(sc.name, func(t *testing.T) { baselines[i] = sc.compare(t, released) })
+		})
+	}
+	group.Wait()
+	if slices.ContainsFunc(baselines, func(b map[string]transcript) bool { return b == nil }) {
+		return // a scenario has failed or was excluded by -run
+	}
+	for _, b := range released {
+		var steps strings.Builder
+		for _, baseline := range baselines {
+			for _, r := range baseline[b.Version] {
+				if r.field == "exit" {
+					steps.WriteString(r.step + " \n")
 				}
 			}
-		})
+		}
+		checkCoverage(t, b, "", steps.String())
 	}
 }
 
@@ -194,8 +197,7 @@ var helpCommand = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*)   *[a-zA-Z]`)
 // checkCoverage verifies that steps contains every subcommand of a command of a release.
 func checkCoverage(t *testing.T, b binary, command, steps string) {
 	t.Helper()
-	ctx := context.WithoutCancel(t.Context()) // this runs during cleanup
-	out, err := exec.CommandContext(ctx, b.path, strings.Fields("help "+command)...).Output()
+	out, err := exec.CommandContext(t.Context(), b.path, strings.Fields("help "+command)...).Output()
 	if err != nil {
 		t.Fatalf("%s: help %s: %v", b.Version, command, err)
 	}

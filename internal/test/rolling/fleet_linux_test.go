@@ -48,7 +48,8 @@ func buildAndRun(m *testing.M) int {
 // build builds the program of the module that a directory is in.
 func build(ctx context.Context, dir, path string) error {
 	// Without version stamps, this build reports the same build name as the releases.
-	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", path, "github.com/lockd/lockd/cmd/lockd")
+	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", fastLink, "-o", path,
+		"github.com/lockd/lockd/cmd/lockd")
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("build lockd in %s: %w\n%s", dir, err, out)

@@ -75,6 +75,8 @@ func (s *shell) number(name string, v json.Number) string {
 		return s.processName(v.String())
 	case slices.Contains([]string{"index", "commit", "applied"}, name) && n > 0:
 		return "<log index>" // a release may write other internal entries
+	case name == "term" && n > 0 && uint64(n) == s.term:
+		return "<term of the node>" // a slow disk causes additional elections
 	case strings.HasSuffix(name, "_ms") && name != "ttl_ms" && name != "grace_ms":
 		d := time.Duration(n) * time.Millisecond
 		future := slices.Contains([]string{"left_ms", "wait_ms", "expected_ms"}, name)

@@ -3,6 +3,9 @@ package rolling
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
+
+	"github.com/lockd/lockd/lockd"
 )
 
 // gossipFlags returns the flags with which a node gossips under a fixed key. It also limits the
@@ -76,9 +79,24 @@ func membershipScenario(s *shell) {
 	s.until("lockd cluster transfer n2")
 	s.until("lockd cluster transfer n1")
 	s.until("lockd cluster demote n2")
-	s.until("lockd cluster members --http $SECOND | grep -q learner")
+	s.awaitStored(first, second) // recover reports the voters in the log on disk
 	s.kill(second)
 	s.run("lockd cluster remove n2 -o json")
 	s.exitCodes("lockd cluster recover --data-dir n2")
 	s.run("lockd cluster recover --data-dir n2 --yes -o json", "term", "bytes")
+}
+
+// awaitStored waits until a follower has acknowledged every committed entry. The follower's own
+// status is not enough, because it reflects an entry before the entry is on disk.
+func (f *fleet) awaitStored(leader, follower *machine) {
+	f.t.Helper()
+	f.await(follower.name+" has stored the log", func() error {
+		var s lockd.NodeStatus
+		err := f.get(leader, "/status", &s)
+		stored := func(n lockd.NodeState) bool { return n.Name == follower.name && n.Match >= s.Commit }
+		if err == nil && !slices.ContainsFunc(s.Nodes, stored) {
+			err = fmt.Errorf("commit index %d, nodes %+v", s.Commit, s.Nodes)
+		}
+		return err
+	})
 }

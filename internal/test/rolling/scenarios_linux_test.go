@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/lockd/lockd/client/go"
 )
 
 var scenarios = []scenario{
@@ -11,11 +13,11 @@ var scenarios = []scenario{
 	{name: "lock", run: lockScenario},
 	{name: "modes", run: modesScenario},
 	{name: "signals", run: signalsScenario},
-	{name: "loss", run: lossScenario},
+	{name: "loss", run: lossScenario, idle: true},
 	{name: "elect", run: electScenario},
 	{name: "lease", run: leaseScenario},
-	{name: "node", run: nodeScenario},
-	{name: "membership", run: membershipScenario},
+	{name: "node", run: nodeScenario, idle: true},
+	{name: "membership", run: membershipScenario, idle: true},
 	{name: "follow-up", run: followUpScenario, brokenIn: map[string]string{
 		"0.2.0": "it reported a follow-up in the background as a deadlock",
 	}},
@@ -146,7 +148,9 @@ func lossScenario(s *shell) {
 	killed := s.start("lockd lock delayed --ttl 10m --grace 3s --lock-delay 1m")
 	killed.line()
 	killed.stop(syscall.SIGKILL)
-	s.until(`lockd show delayed -o json | grep -q ended`)
+	s.awaitLock("delayed", "is in its lock-delay", func(l client.LockInfo) bool {
+		return len(l.Holders) == 1 && l.Holders[0].Ended != client.HowUnknown
+	})
 	s.run("lockd show delayed -o json", "left_ms")
 	s.exitCodes("lockd lock delayed -n -- true")
 

@@ -17,6 +17,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/lockd"
 )
 
 // A shell runs the command lines of one scenario with one CLI binary against nodes of one server
@@ -25,6 +28,7 @@ type shell struct {
 	*fleet
 	pairing
 	version  uint64 // cluster version that serve waits for
+	term     uint64 // of the last node that serve started
 	began    time.Time
 	env      []string
 	identity *regexp.Regexp // matches a default client identity, host:pid
@@ -69,6 +73,9 @@ func (s *shell) serve(m *machine, flags ...string) {
 	if s.version > 1 { // 0.1.0 does not report its version
 		s.awaitVersion(m, s.version)
 	}
+	var status lockd.NodeStatus
+	s.await("the status of "+m.name, func() error { return s.get(m, "/status", &status) })
+	s.term = status.Term
 }
 
 // serveInMemory starts n1 as a development node.
@@ -192,10 +199,29 @@ func (s *shell) until(line string) {
 	})
 }
 
+// awaitLock waits until a lock meets a condition. It polls without starting a process.
+func (s *shell) awaitLock(name, what string, met func(client.LockInfo) bool) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	defer cancel()
+	c, err := client.New(client.Config{Endpoints: clientsOf(s.machines)})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer func() { _ = c.Close(ctx) }() // it has no session to end
+	s.await(name+" "+what, func() error {
+		l, err := c.Get(ctx, name)
+		if err == nil && !met(l) {
+			err = fmt.Errorf("the lock is %+v", l)
+		}
+		return err
+	})
+}
+
 // awaitWaiters waits until a lock has n waiters.
 func (s *shell) awaitWaiters(name string, n int) {
 	s.t.Helper()
-	s.until(fmt.Sprintf(`lockd show %s -o json | grep -q "\"waiting\": *%d"`, name, n))
+	s.awaitLock(name, fmt.Sprintf("has %d waiters", n), func(l client.LockInfo) bool { return l.Waiting == n })
 }
 
 // hold starts a lock or elect command line with $HOLD as its command, and waits for the grant.
