@@ -30,7 +30,7 @@ func TestForExampleCoversChildren(t *testing.T) {
 	p, lines := runExample(t, endpoint, lockHelp, "LOCKD_TOKEN=$(", `sh -c 'echo ready >&3; read go <"`+gate+`"'; :`)
 	expectLine(t, lines, "ready")
 	p.signal(syscall.SIGKILL)
-	defer func() { _ = os.WriteFile(gate, []byte("go\n"), 0) }()
+	defer openGate(t, gate)
 	until(t, "the keeper waits for the child", func() bool {
 		return strings.Contains(p.err.String(), "the lock is held as long as these run")
 	})

@@ -1,19 +1,37 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 )
+
+// selfDeadlock is part of the error for a request that would deadlock with its own command.
+const selfDeadlock = "would wait for itself"
 
 // nestedScript prepares "lockd lock" with a script in which $0 is lockd.
 func nestedScript(t *testing.T, endpoint, script string, args ...string) *process {
 	t.Helper()
 	script = opened + "export " + asProgram + "=1; " + script
 	return command(t, endpoint, slices.Concat([]string{"lock"}, args, []string{"--", "sh", "-c", script, os.Args[0]})...)
+}
+
+// openGate writes a line to a named pipe once a script reads from it.
+func openGate(t *testing.T, gate string) {
+	t.Helper()
+	until(t, "a script reads from the gate", func() bool {
+		f, err := os.OpenFile(gate, os.O_WRONLY|syscall.O_NONBLOCK, 0) // fails without a reader
+		if err != nil {
+			return false
+		}
+		_, err = f.WriteString("go\n")
+		return errors.Join(err, f.Close()) == nil
+	})
 }
 
 // TestJobQueuesItsOwnFollowUp in the background, whatever the job does in the meantime.
@@ -36,9 +54,7 @@ func TestJobQueuesItsOwnFollowUp(t *testing.T) {
 		lines := p.withPipe()
 		p.start()
 		until(t, script+": the follow-up is queued", func() bool { w, _ := waiting(t, c, "a"); return w == 1 })
-		if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
-			t.Fatal(err)
-		}
+		openGate(t, gate)
 		expectLine(t, lines, "second")
 		allGone(t, lines)
 		if code := p.code(); code != 0 {
@@ -51,20 +67,24 @@ func TestJobQueuesItsOwnFollowUp(t *testing.T) {
 func TestSelfDeadlockIsReported(t *testing.T) {
 	runsManyCommands(t)
 	t.Parallel()
-	endpoint := server(t)
-	for _, test := range []struct{ script, flag string }{
-		{script: `exec "$0" lock a -- true`},
-		{script: `"$0" lock a -- true | cat | cat`},
-		{script: `ref=$("$0" lease acquire a)`},
-		{script: `token=$("$0" lock a --for $$)`},
-		{script: `sleep 100 & "$0" elect a -- true; kill $!`},
-		{script: `"$0" lock a -- true & sleep 0.2; wait`},
-		{script: `"$0" lock a -- true &`, flag: "--until-last"},
+	endpoint, _ := currentServer(t)
+	var running []*process
+	for i, test := range []struct{ script, flag string }{
+		{script: `exec "$0" lock $LOCKD_LOCK -- true`},
+		{script: `"$0" lock $LOCKD_LOCK -- true | cat | cat`},
+		{script: `ref=$("$0" lease acquire $LOCKD_LOCK)`},
+		{script: `token=$("$0" lock $LOCKD_LOCK --for $$)`},
+		{script: `sleep 100 & "$0" elect $LOCKD_LOCK -- true; kill $!`},
+		{script: `"$0" lock $LOCKD_LOCK -- true & sleep 0.2; wait`},
+		{script: `"$0" lock $LOCKD_LOCK -- true &`, flag: "--until-last"},
 	} {
-		p := nestedScript(t, endpoint, test.script, strings.Fields("a "+test.flag)...)
+		p := nestedScript(t, endpoint, test.script, strings.Fields(fmt.Sprint(i, " ", test.flag))...)
 		p.withPipe()
-		if p.start().code(); !strings.Contains(p.err.String(), "would wait for itself") {
-			t.Errorf("%s: %s", test.script, p.err.String())
+		running = append(running, p.start())
+	}
+	for _, p := range running {
+		if p.code(); !strings.Contains(p.err.String(), selfDeadlock) {
+			t.Errorf("%q: %s", p.Args[1:], p.err.String())
 		}
 	}
 }
@@ -73,18 +93,26 @@ func TestSelfDeadlockIsReported(t *testing.T) {
 func TestSelfDeadlockIsReportedToPython(t *testing.T) {
 	runsManyCommands(t)
 	if _, err := exec.LookPath("python3"); err != nil {
-		t.Skip("python3 is not installed")
+		if os.Getenv("CI") == "true" {
+			t.Fatal(err)
+		}
+		t.Skipf("this test needs Python: %v", err)
 	}
 	t.Parallel()
-	endpoint := server(t)
-	for _, options := range []string{"timeout=100", "timeout=100, stderr=subprocess.PIPE"} {
+	endpoint, _ := currentServer(t)
+	var running []*process
+	for i, options := range []string{"timeout=100", "timeout=100, stderr=subprocess.PIPE"} {
 		program := `import subprocess, sys
-result = subprocess.run([sys.argv[1], "lock", "a", "--", "true"], ` + options + `)
+result = subprocess.run([sys.argv[1], "lock", sys.argv[2], "--", "true"], ` + options + `)
+print(result.stderr, file=sys.stderr)
 print("inner code", result.returncode)`
-		p := nestedScript(t, endpoint, `python3 -c '`+program+`' "$0"`, "a")
+		p := nestedScript(t, endpoint, `python3 -c '`+program+`' "$0" $LOCKD_LOCK`, fmt.Sprint(i))
 		p.withPipe()
-		if p.start().code(); p.out.String() != "inner code 1\n" {
-			t.Errorf("%s: %s%s", options, p.out.String(), p.err.String())
+		running = append(running, p.start())
+	}
+	for _, p := range running {
+		if p.code(); p.out.String() != "inner code 1\n" || !strings.Contains(p.err.String(), selfDeadlock) {
+			t.Errorf("%q: %s%s", p.Args[1:], p.out.String(), p.err.String())
 		}
 	}
 }
@@ -108,9 +136,7 @@ func TestBackgroundRequestIsNoPartOfADeadlock(t *testing.T) {
 	a.start()
 	for _, step := range [][2]string{{"b", gateB}, {"a", gateA}} {
 		queued(step[0])
-		if err := os.WriteFile(step[1], []byte("go\n"), 0); err != nil {
-			t.Fatal(err)
-		}
+		openGate(t, step[1])
 	}
 	if code := b.code(); code != 0 {
 		t.Errorf("code %d, %s", code, b.err.String())
@@ -119,10 +145,12 @@ func TestBackgroundRequestIsNoPartOfADeadlock(t *testing.T) {
 }
 
 // TestSignalToTheParentOnATerminal reaches the command, and a signal to its group reaches it once.
+// The command exits on a further relayed signal, because a shell runs a pending INT trap before the
+// trap of a duplicate TERM.
 func TestSignalToTheParentOnATerminal(t *testing.T) {
 	runsManyCommands(t)
 	_, _, said := onTerminal(t, server(t), `"$0" lock a -- sh -c '`+guarded+`
-		n=0; trap "n=\$((n+1))" TERM; trap "exit \$n" INT
+		n=0; trap "n=\$((n+1))" TERM; trap "kill -USR1 \$PPID" INT; trap "exit \$n" USR1
 		kill -TERM 0; kill -INT $PPID; while :; do sleep 0.05; done'; echo "code $?"`)
 	if line := expect(t, said, "code"); !strings.HasSuffix(line, "code 1") {
 		t.Errorf("the shell printed %q", line)

@@ -19,7 +19,6 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/wire"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // pairNode is the node that all cases of TestOptionPairs share. It is reached through a proxy that
@@ -50,10 +49,7 @@ func newPairNode(t *testing.T) *pairNode {
 		all.Wait()
 	})
 	n.client = holder(t, n.endpoint)
-	until(t, "the cluster has its newest version", func() bool {
-		s, err := n.client.Status(t.Context(), node)
-		return err == nil && s.ClusterVersion == locktable.VersionMax
-	})
+	awaitNewestVersion(t, n.client, node)
 	return n
 }
 

@@ -19,11 +19,17 @@ func currentServer(t *testing.T) (endpoint string, c *client.Client) {
 	t.Helper()
 	endpoint = server(t)
 	c = holder(t, endpoint)
+	awaitNewestVersion(t, c, endpoint)
+	return endpoint, c
+}
+
+// awaitNewestVersion waits until a node has the highest cluster version.
+func awaitNewestVersion(t *testing.T, c *client.Client, endpoint string) {
+	t.Helper()
 	until(t, "the cluster has its newest version", func() bool {
 		s, err := c.Status(t.Context(), endpoint)
 		return err == nil && s.ClusterVersion == locktable.VersionMax
 	})
-	return endpoint, c
 }
 
 // breakHolder breaks the first hold of a lock.

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestTopOnATerminal goes on until q is pressed, and leaves the terminal as it was.
+// TestTopOnATerminal checks that top runs until q is pressed and then restores the terminal.
 func TestTopOnATerminal(t *testing.T) {
 	endpoint := server(t)
 	c := holder(t, endpoint)
@@ -13,7 +13,7 @@ func TestTopOnATerminal(t *testing.T) {
 	waiter := command(t, endpoint, "lock", "taken", "--wait", "1m", "--", "true").start()
 	until(t, "it waits", func() bool { w, _ := waiting(t, c, "taken"); return w == 1 })
 	p, master, said := onTerminal(t, endpoint, `before=$(stty -g); "$0" top; [ "$before" = "$(stty -g)" ] && echo as before`)
-	for range 2 { // it is drawn anew
+	for range 2 { // the screen is redrawn
 		expect(t, said, "waits of the last ")
 		expect(t, said, "taken  ")
 	}
@@ -28,12 +28,12 @@ func TestTopOnATerminal(t *testing.T) {
 	waiter.code()
 }
 
-// TestLockTellsATerminalWhatItWaitsFor.
+// TestLockTellsATerminalWhatItWaitsFor checks the progress line that names the holder.
 func TestLockTellsATerminalWhatItWaitsFor(t *testing.T) {
 	endpoint := server(t)
 	mustLock(t, holder(t, endpoint), "taken")
 	p, _, said := onTerminal(t, endpoint, `exec "$0" lock taken -- true`)
-	for range 2 { // the line is drawn anew
+	for range 2 { // the line is redrawn
 		expect(t, said, `waiting:  "taken" is held by the-test for `)
 	}
 	p.signal(syscall.SIGTERM)
