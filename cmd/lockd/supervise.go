@@ -47,8 +47,8 @@ type supervisor struct {
 	received    map[os.Signal]time.Time // when this program last received each signal
 	arrived     []os.Signal             // received and not yet forwarded
 	settled     *time.Timer             // fires when arrived is to be forwarded
-	heard       []os.Signal             // received by the guardian and not yet relayed
-	relayDue    *time.Timer             // fires when heard is to be relayed
+	unrelayed   []os.Signal             // received by the guardian and not yet relayed
+	relayDue    *time.Timer             // fires when unrelayed is to be relayed
 	interrupts  int
 	typed       time.Time // when Ctrl-C was last typed
 }
@@ -225,7 +225,7 @@ func (s *supervisor) learn(e proctree.Event) (done bool) {
 	case proctree.Stopped:
 		s.pause()
 	case proctree.Heard:
-		s.hear(e.Signal)
+		s.scheduleRelay(e.Signal)
 	case proctree.Broadcast:
 		if e.Signal == syscall.SIGINT {
 			s.interrupted()

@@ -16,14 +16,14 @@ func (s *supervisor) receive(sig os.Signal) {
 	}
 }
 
-// hear schedules a signal that the guardian received for relaying. The guardian is the command's
+// scheduleRelay queues a signal that the guardian received. The guardian is the command's
 // parent, so "kill $PPID" reaches it instead of this program.
-func (s *supervisor) hear(sig os.Signal) {
+func (s *supervisor) scheduleRelay(sig os.Signal) {
 	s.terminating = s.terminating || terminates(sig)
 	if time.Since(s.received[sig]) < sameEventTime {
 		return
 	}
-	if s.heard = append(s.heard, sig); len(s.heard) == 1 {
+	if s.unrelayed = append(s.unrelayed, sig); len(s.unrelayed) == 1 {
 		s.relayDue.Reset(relayTime)
 	}
 }
@@ -37,10 +37,10 @@ func (s *supervisor) forward() {
 // relay sends the command the signals that only the guardian received. If this program received one
 // too, the sender signaled every process, as systemd does, and the command already has it.
 func (s *supervisor) relay() {
-	s.deliver(slices.DeleteFunc(s.heard, func(sig os.Signal) bool {
+	s.deliver(slices.DeleteFunc(s.unrelayed, func(sig os.Signal) bool {
 		return time.Since(s.received[sig]) < sameEventTime
 	}), s.child.relay)
-	s.heard = nil
+	s.unrelayed = nil
 }
 
 // deliver sends each distinct signal once. A second interrupt kills the command.
