@@ -14,22 +14,31 @@ module=$(go list -m)
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 status=0
+export GOGC=400 # apidiff spends much of its time in the garbage collector
 
 # in_old runs a command in the source tree $old. With -trimpath, the build cache does not depend on
 # the name of that temporary directory.
 in_old() { (cd "$old" && CGO_ENABLED=0 GOFLAGS="$(go env GOFLAGS) -trimpath" "$@"); }
 
+# compare prints the incompatible differences between $old/api and the current package $1. Each
+# package is loaded only once, because apidiff type-checks all of its dependencies from source.
+compare() {
+	local current=$tmp/${1//\//_}
+	[ -f "$current" ] || "$apidiff" -w "$current" "$1" || return
+	"$apidiff" -incompatible "$old/api" "$current"
+}
+
 # incompatible prints the incompatible changes of package $1 since the source tree $old.
 incompatible() {
 	local found aliases internal names
 	in_old "$apidiff" -w "$old/api" "$1"
-	found=$("$apidiff" -incompatible "$old/api" "$1")
+	found=$(compare "$1")
 	# apidiff reports a type that became an alias of an internal type as changed. Compare such a type
 	# with the internal one instead.
 	aliases=$(sed -nE "s|^- (\w+): changed from \1 to ($module/internal/\w+)\.\1$|\2 \1|p" <<<"$found")
 	for internal in $(cut -d' ' -f1 <<<"$aliases" | sort -u); do
 		names=$(sed -n "s|^$internal ||p" <<<"$aliases" | paste -sd'|')
-		found+=$'\n'$("$apidiff" -incompatible "$old/api" "$internal" | grep -E "^- ($names)[.:]" || true)
+		found+=$'\n'$(compare "$internal" | grep -E "^- ($names)[.:]" || true)
 	done
 	sed -E "s|$module/internal/\w+\.||g" <<<"$found" | grep -vE ' changed from (.*) to \1$' |
 		grep -vxFf <(grep -v '^#' tools/api-accepted.txt) | grep . || true
