@@ -14,7 +14,6 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // The tests TestLock… go through what flock(1), consul lock and etcdctl lock do with a command, point by point.
@@ -308,16 +307,11 @@ func TestLockWaitsForItsTurn(t *testing.T) {
 	}
 }
 
-// TestLockModes: readers beside each other, three of three slots, all of several names.
-// TestLockKilledWaiterIsPassedOver: the next one in the queue does not wait for the session of the dead one, which would take ten minutes.
+// TestLockKilledWaiterIsPassedOver checks that the next waiter is granted the lock before the killed
+// waiter's session expires, which would take ten minutes.
 func TestLockKilledWaiterIsPassedOver(t *testing.T) {
 	t.Parallel()
-	endpoint := server(t)
-	c := holder(t, endpoint)
-	until(t, "the cluster has its newest version", func() bool {
-		s, err := c.Status(t.Context(), endpoint)
-		return err == nil && s.ClusterVersion == locktable.VersionMax
-	})
+	endpoint, c := currentServer(t)
 	l := mustLock(t, c, "a")
 	waiters := func(n int) {
 		t.Helper()
