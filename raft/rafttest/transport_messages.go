@@ -205,6 +205,9 @@ func testRemovedPeer(t *transports) {
 	for _, to := range []*transportNode{b, c} {
 		connect(t.T, a, to)
 	}
+	// If b's first dial completed after the removal, a would treat b as a connected, unnamed peer
+	// and deliver messages to it.
+	connect(t.T, b, a)
 	b.tr.SetPeers(nil)
 	a.tr.SetPeers([]raft.Peer{{ID: c.id, Address: c.address}})
 	// Whatever was on its way when the peer was removed comes from before; an address that is used again proves that the
