@@ -132,7 +132,8 @@ func TestWatchTellsTimes(t *testing.T) {
 	})
 }
 
-// TestWatchOutlivesItsNodes crashes each node in turn, and so the one that is watched: every event is told, once, in order.
+// TestWatchOutlivesItsNodes crashes each node in turn, including the one that serves the watch. The
+// watcher must receive every event once and in order.
 func TestWatchOutlivesItsNodes(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a, b := w.client("a"), w.client("b")
@@ -149,8 +150,12 @@ func TestWatchOutlivesItsNodes(t *testing.T) {
 				must(t, l.Unlock(t.Context()))
 				want = append(want, fmt.Sprintf("granted jobs/%d a %d", n%3, l.Token()), fmt.Sprintf("ended jobs/%d a %d released", n%3, l.Token()))
 			}
+			// The watcher must fail over before the next crash. If every node restarted during its
+			// backoff, a resync would be the correct result.
+			time.Sleep(2 * time.Second)
 			w.Run(i)
 			w.WaitReady()
+			time.Sleep(2 * time.Second) // the restarted node catches up
 		}
 		time.Sleep(30 * time.Second)
 		if got := take(events); !slices.Equal(got, want) {
