@@ -16,37 +16,15 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// onItsMachine lets every connection come from the node's own machine.
-type onItsMachine struct{ net.Listener }
-
-func (l onItsMachine) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	return near{c}, err
-}
-
-type near struct{ net.Conn }
-
-func (near) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
-
 // bubbled is a cluster in a synctest bubble, with a client that works beside.
 type bubbled struct {
 	http   http.Client
 	beside *client.Client
 }
 
-func startBubble(t *testing.T) *bubbled {
+func startBubble(t *testing.T, options ...func(int, *lockd.Config)) *bubbled {
 	t.Helper()
-	c := testcluster.StartBubble(t, 3, func(_ int, c *lockd.Config) {
-		c.ListenHTTP = c.Name + ":7403"
-		listen := c.Listen
-		c.Listen = func(ctx context.Context, address string) (net.Listener, error) {
-			l, err := listen(ctx, address)
-			if address == c.ListenHTTP {
-				l = onItsMachine{l}
-			}
-			return l, err
-		}
-	})
+	c := testcluster.StartBubble(t, 3, append(options, testcluster.BubbleHTTP)...)
 	dial := c.Net.Host("client").Dial
 	b := &bubbled{http: http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },

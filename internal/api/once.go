@@ -100,7 +100,9 @@ func (a *API) acquireOrFind(ctx context.Context, q *request, d *demand, s *clien
 		select {
 		case r := <-asked:
 			asked <- r // for the deferred receive
-			if errors.Is(r.err, client.ErrNotAcquired) || errors.Is(r.err, client.ErrWrongKind) {
+			// Another copy's lease can cause each of these errors. ErrForbidden reports a full quota.
+			if errors.Is(r.err, client.ErrNotAcquired) || errors.Is(r.err, client.ErrWrongKind) ||
+				errors.Is(r.err, client.ErrForbidden) {
 				if g, err := a.findLease(ctx, q, d); g != nil || err != nil {
 					return g, err
 				}

@@ -3,6 +3,8 @@ package api_test
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -10,6 +12,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
 // mustAcquire sends a request for the lock "a" that has an idempotency key and the given options.
@@ -20,6 +23,17 @@ func (b *bubbled) mustAcquire(t *testing.T, node, options string) lease {
 		t.Error(err)
 	}
 	return l
+}
+
+func (b *bubbled) mustRelease(t *testing.T, l lease) {
+	t.Helper()
+	ref, err := client.ParseLeaseRef(l.Lease)
+	if err == nil {
+		err = b.beside.Lease(ref).Release(t.Context())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func (b *bubbled) wantHolders(t *testing.T, want int) {
@@ -43,13 +57,7 @@ func TestIDIsBoundToItsRequest(t *testing.T) {
 				}
 			}
 			b.wantHolders(t, 1)
-			ref, err := client.ParseLeaseRef(held.Lease)
-			if err == nil {
-				err = b.beside.Lease(ref).Release(t.Context())
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			b.mustRelease(t, held)
 		}
 	})
 }
@@ -102,6 +110,36 @@ func TestConcurrentCopiesKeepOneLease(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestConcurrentCopiesCountOnceAgainstQuota sends copies of a request that uses up the hold quota.
+func TestConcurrentCopiesCountOnceAgainstQuota(t *testing.T) {
+	rules := filepath.Join(t.TempDir(), "access.yaml")
+	if err := os.WriteFile(rules, []byte("anonymous: { may: { hold: '' }, at_most: { holds: 1 } }"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		b := startBubble(t, testcluster.BubbleAccess(t, rules))
+		defer b.end(t)
+		for range 20 { // the copies do not overlap in every round
+			var leases [6]lease
+			var wg sync.WaitGroup
+			for i := range leases {
+				wg.Go(func() { leases[i] = b.mustAcquire(t, fmt.Sprint("n", i%3+1), `"slots":4,`) })
+			}
+			wg.Wait()
+			for _, l := range leases {
+				if l.Token == 0 || l.Token != leases[0].Token {
+					t.Fatalf("responses: %+v", leases)
+				}
+			}
+			other, err := b.acquire(t.Context(), "n1", `{"slots":4,"id":"9f3c1a7e5b2d48c6a0e47d1b83f6259c"}`)
+			if err != nil || other.Code != "forbidden" {
+				t.Errorf("request with another ID: %+v, %v; want forbidden", other, err)
+			}
+			b.mustRelease(t, leases[0])
+		}
+	})
 }
 
 // TestAbandonedCopyKeepsNoDuplicate cancels one copy at the moment at which both are decided.
