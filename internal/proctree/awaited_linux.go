@@ -62,19 +62,19 @@ func waitsForAll(guardian process) bool {
 	return len(args) > guardianArgs && args[guardianArgs-1] == strconv.FormatBool(true)
 }
 
-// markCommand keeps the command's directory in /proc open until the guardian exits. See isCommand.
-func markCommand(pid int) {
+// markProcess keeps a process's directory in /proc open until the guardian exits. A guardian marks
+// itself before it starts the command, and the command afterward. See isCommand.
+func markProcess(pid int) {
 	_, _ = syscall.Open(process{pid: pid}.path(""), syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
 }
 
 // isCommand distinguishes a guardian's command from the orphans that the guardian has adopted. An
 // orphan can lead a process group too, as timeout(1) does, so that is only the fallback for the
-// guardian of another user or an earlier release.
+// guardian of another user or an earlier release. The result is false while a guardian has marked
+// only itself.
 func isCommand(guardian, child process) bool {
-	for _, file := range guardian.files() {
-		if dir, name := filepath.Split(file); dir == "/proc/" {
-			return name == strconv.Itoa(child.pid)
-		}
+	if files := guardian.files(); slices.Contains(files, filepath.Clean(guardian.path(""))) {
+		return slices.Contains(files, filepath.Clean(child.path("")))
 	}
 	return child.group == child.pid && child.session == guardian.session
 }

@@ -101,7 +101,7 @@ func guard(given, args []string) int {
 		return 1
 	}
 	g.running = true
-	markCommand(g.command)
+	markProcess(g.command)
 	if terminal != noTerminal {
 		g.startListener()
 	}

@@ -30,6 +30,7 @@ func nameProcess(name string) { _ = os.WriteFile("/proc/self/comm", []byte(name)
 func beGuardian() {
 	adoptOrphans()
 	nameProcess(guardianProcessName)
+	markProcess(os.Getpid())
 	// The first FindProcess probes the kernel with a child that shares this process's memory and runs its signal handlers. That must be
 	// over before the guardian joins the command's process group: there both would catch one Ctrl-C, and it would count as two.
 	if self, err := os.FindProcess(os.Getpid()); err == nil {

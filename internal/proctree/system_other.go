@@ -13,7 +13,7 @@ func thisProgram() (string, error) { return os.Executable() }
 // Orphans go to the first process of the system here, and nobody hears of the end of its parent.
 func adoptOrphans()                          {}
 func nameProcess(string)                     {}
-func markCommand(int)                        {}
+func markProcess(int)                        {}
 func beGuardian()                            {}
 func dieWithParent(*syscall.SysProcAttr)     {}
 func wakeWithoutParent(*syscall.SysProcAttr) {}
