@@ -75,11 +75,12 @@ func membershipScenario(s *shell) {
 	)
 	// A change is rejected until the leader has received a heartbeat response from the other node.
 	s.until("lockd cluster promote n2")
-	s.run("lockd cluster members -o json", "gossip")
+	s.until("lockd cluster members -o json | grep -w voter") // either node may be the leader
 	s.until("lockd cluster transfer n2")
 	s.until("lockd cluster transfer n1")
 	s.until("lockd cluster demote n2")
 	s.awaitStored(first, second) // recover reports the voters in the log on disk
+	s.run("lockd cluster members -o json", "gossip")
 	s.kill(second)
 	s.run("lockd cluster remove n2 -o json")
 	s.exitCodes("lockd cluster recover --data-dir n2")
