@@ -64,10 +64,10 @@ func (c *Client) lockWithLease(ctx context.Context, d *demand) (*Lock, error) {
 	return l, nil
 }
 
-// shortenValidity makes a new lease that was requested for the longer time first valid for only ttl
-// after the request was sent, like a session lock. That bounds the time for which a disconnected
-// holder misses a break. If the grant took more than half of ttl, it renews the lease, so that the
-// caller does not receive a lock that is about to expire.
+// shortenValidity limits the validity of a new lease to ttl after its request was sent, as for a
+// session lock. The lease was requested with the TTL first, which may be longer. The limit bounds
+// the time for which a disconnected holder misses a break. If the grant took more than half of ttl,
+// the lease is renewed, so that the caller does not receive a lock that is about to expire.
 func (l *Lease) shortenValidity(ctx context.Context, first, ttl time.Duration) error {
 	l.mu.Lock()
 	sent := l.until - leaseReach(first)
