@@ -238,11 +238,10 @@ func testUnnamedPeer(t *transports) {
 }
 
 func testHints(t *transports) {
-	nodes := t.start(3)
-	a, b, c := nodes[0], nodes[1], nodes[2]
-	// b only sends to a, c only receives from a: each kind of connection tells by itself.
+	// Node b only sends to a, and c only receives from a, so each direction must produce a hint. No
+	// peer is removed beforehand, because closing its connection would produce a hint too.
+	a, b, c := t.add(peerID(1)), t.add(peerID(2)), t.add(peerID(3))
 	b.tr.SetPeers([]raft.Peer{{ID: a.id, Address: a.address}})
-	c.tr.SetPeers(nil)
 	a.tr.SetPeers([]raft.Peer{{ID: c.id, Address: c.address}})
 	connect(t.T, a, c)
 	connect(t.T, b, a)
@@ -259,7 +258,7 @@ func testHints(t *transports) {
 			return false
 		})
 	}
-	for _, node := range nodes {
+	for _, node := range t.nodes {
 		node.mu.Lock()
 		for _, h := range node.hints {
 			if h.Peer != a.id && node != a {
