@@ -29,6 +29,7 @@ func TestClientsKeepNoNodeOut(t *testing.T) {
 			w.dial(0)
 		}
 		w.net.Reset("n2") // its link to the leader has to be made anew
+		synctest.Wait()   // otherwise n2 can forward a request before it detects the reset
 		w.net.Heal("n1", "n2")
 		c := w.connect(1)
 		life := c.open(1)
