@@ -254,13 +254,13 @@ func TestFoundingRefusesOtherConfigurations(t *testing.T) {
 		if err := <-started2; err == nil || !strings.Contains(err.Error(), "another initial cluster") {
 			t.Errorf("with another list: %v", err)
 		}
+		synctest.Wait() // otherwise the first node can probe the third and exit before it is probed
 		third, started3 := c.Node(ctx, t, 2, func(config *barenode.Config) { config.ClusterName = "other" })
 		if err := <-started3; err == nil || !strings.Contains(err.Error(), "check the names and addresses") {
 			t.Errorf("with another name of the cluster: %v", err)
 		}
 		cancel()
-		// If it asks the third one at this very moment, it hears what is wrong too.
-		if err := <-started1; !errors.Is(err, context.Canceled) && !strings.Contains(err.Error(), "check the names and addresses") {
+		if err := <-started1; !errors.Is(err, context.Canceled) {
 			t.Errorf("the first node: %v", err)
 		}
 		barenode.CloseAll(t, first, second, third)
