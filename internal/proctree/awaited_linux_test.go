@@ -7,8 +7,19 @@ import (
 	"testing"
 )
 
-// TestIsCommand uses the test process as a guardian that has not marked its command yet.
+// TestIsCommand checks a guardian before and after it marks its command. The test runs in a child
+// process, because beGuardian changes the process permanently.
 func TestIsCommand(t *testing.T) {
+	const asGuardian = "PROCTREE_GUARDIAN"
+	if os.Getenv(asGuardian) == "" {
+		cmd := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^"+t.Name()+"$")
+		cmd.Env = append(os.Environ(), asGuardian+"=1")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		return
+	}
+	beGuardian()
 	startGroupLeader := func() process {
 		cmd := exec.CommandContext(t.Context(), "sleep", "100")
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -25,7 +36,6 @@ func TestIsCommand(t *testing.T) {
 	guardian, _ := readProcess(os.Getpid())
 	command, orphan := startGroupLeader(), startGroupLeader()
 
-	markProcess(guardian.pid)
 	if isCommand(guardian, orphan) {
 		t.Error("isCommand(orphan) = true before the command is marked")
 	}
