@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"time"
 )
 
 // Client reaches a cluster for any number of callers. It is safe for concurrent use.
@@ -33,6 +34,8 @@ type Client struct {
 	standard *Session       // the default one
 	sessions map[*Session]struct{}
 	undoing  map[chan struct{}]struct{} // closed when a lease that nobody waits for was given back
+
+	unconfirmed map[*Lease]time.Duration // granted leases that no caller has received, with their TTLs
 }
 
 // New returns a client. It does not touch the network.
@@ -55,6 +58,7 @@ func New(cfg Config) (*Client, error) {
 	c := &Client{
 		cfg: cfg, clock: newClock(cfg.Suspended), log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), dir: newDirectory(&cfg),
 		telemetry: instruments, host: host, sessions: make(map[*Session]struct{}), undoing: make(map[chan struct{}]struct{}),
+		unconfirmed: make(map[*Lease]time.Duration),
 	}
 	c.pool.c = c
 	c.life, c.end = context.WithCancelCause(context.Background()) //nolint:forbidigo // a Client outlives every call; Close ends it
@@ -77,6 +81,7 @@ func (c *Client) Close(ctx context.Context) error {
 		all.Go(func() { errs[i] = s.Close(ctx) })
 	}
 	all.Wait()
+	c.releaseUnconfirmed()
 	late := c.undone(ctx)
 	c.mu.Lock()
 	c.ended = true

@@ -140,10 +140,7 @@ func (c *Client) granted(ctx context.Context, ref LeaseRef, ttl time.Duration, r
 		l.extend(r.first, ttl)
 		return l, nil
 	}
-	if err := l.Renew(ctx, ttl); err != nil {
-		if !shares(ctx) {
-			c.giveBack(ref, wire.Life{}, ttl)
-		}
+	if err := l.confirm(ctx, ttl, ttl); err != nil {
 		return nil, err
 	}
 	return l, nil

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"maps"
 	"time"
 
 	"github.com/lockd/lockd/internal/wire"
@@ -54,6 +55,40 @@ func (c *Client) awaitSessionEnd(ctx context.Context, life wire.Life, name strin
 			return err
 		}
 		pause(ctx, attempt, retryPause, retryPauseMax)
+	}
+}
+
+// confirm renews a new lease for ttl before it is returned to the caller. The lease was granted for
+// the time first. It is released if the renewal fails or the client is closed in the meantime.
+func (l *Lease) confirm(ctx context.Context, first, ttl time.Duration) error {
+	if shares(ctx) { // another request with the same ID may have returned the lease
+		return l.Renew(ctx, ttl)
+	}
+	c := l.c
+	c.mu.Lock()
+	c.unconfirmed[l] = first
+	c.mu.Unlock()
+	err := l.Renew(ctx, ttl)
+	if err != nil {
+		c.giveBack(l.ref, wire.Life{}, first)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, ok := c.unconfirmed[l]; !ok {
+		return &Error{Op: opLease, Name: l.ref.Name, Err: ErrClosed}
+	}
+	delete(c.unconfirmed, l)
+	return err
+}
+
+// releaseUnconfirmed starts to release the leases for which confirm has not returned.
+func (c *Client) releaseUnconfirmed() {
+	c.mu.Lock()
+	leases := maps.Clone(c.unconfirmed)
+	clear(c.unconfirmed)
+	c.mu.Unlock()
+	for l, ttl := range leases {
+		c.giveBack(l.ref, wire.Life{}, ttl)
 	}
 }
 

@@ -37,7 +37,6 @@ func (c *Client) lockWithLease(ctx context.Context, d *demand) (*Lock, error) {
 		return nil, err
 	}
 	if err := lease.shortenValidity(ctx, first, ttl); err != nil {
-		c.giveBack(lease.ref, wire.Life{}, first)
 		return nil, err
 	}
 	l := &Lock{
@@ -80,7 +79,7 @@ func (l *Lease) shortenValidity(ctx context.Context, first, ttl time.Duration) e
 	}
 	l.mu.Unlock()
 	if late {
-		return l.Renew(ctx, ttl)
+		return l.confirm(ctx, first, ttl)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -267,18 +268,27 @@ func TestAtLeastIsValidAfterALateGrant(t *testing.T) {
 	})
 }
 
+// dropRenewals discards all lease renewals. The returned channel is closed at the first one.
+func (p *proxy) dropRenewals() <-chan struct{} {
+	dropped := make(chan struct{})
+	report := sync.OnceFunc(func() { close(dropped) })
+	p.set(func() {
+		next := p.up
+		p.up = func(m wire.Message) (toNode, toClient []wire.Message) {
+			if m.Type() == wire.TypeRenewLease {
+				report()
+				return nil, nil
+			}
+			return next(m)
+		}
+	})
+	return dropped
+}
+
 func TestAtLeastReleasesALateGrantThatItCannotConfirm(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		c, p := w.lateLeases("a")
-		p.set(func() {
-			next := p.up
-			p.up = func(m wire.Message) (toNode, toClient []wire.Message) {
-				if m.Type() == wire.TypeRenewLease {
-					return nil, nil
-				}
-				return next(m)
-			}
-		})
+		p.dropRenewals()
 		ctx, cancel := context.WithTimeout(t.Context(), 2*client.DefaultTTL)
 		defer cancel()
 		if _, err := c.LockAtLeast(ctx, "x", time.Hour); !errors.Is(err, context.DeadlineExceeded) {
@@ -286,6 +296,39 @@ func TestAtLeastReleasesALateGrantThatItCannotConfirm(t *testing.T) {
 		}
 		mustLock(t, w.client("b"), "x", client.MaxWait(time.Minute))
 	})
+}
+
+func TestCloseReleasesAnUnconfirmedLease(t *testing.T) {
+	for _, atLeast := range []bool{true, false} {
+		bubble(t, 1, func(t *testing.T, w *world) {
+			c, p := w.lateLeases("a")
+			other := w.client("b")
+			renewing := p.dropRenewals()
+			result := make(chan error, 1)
+			if atLeast {
+				go func() {
+					_, err := c.LockAtLeast(t.Context(), "x", time.Hour)
+					result <- err
+				}()
+			} else { // a lease is renewed after a wait
+				l := mustLock(t, other, "x")
+				go func() {
+					_, err := c.AcquireLease(t.Context(), "x", time.Hour)
+					result <- err
+				}()
+				time.Sleep(2 * client.DefaultTTL)
+				must(t, l.Unlock(t.Context()))
+			}
+			<-renewing
+			must(t, c.Close(t.Context()))
+			if err := <-result; !errors.Is(err, client.ErrClosed) {
+				t.Errorf("atLeast=%v: got %v, want ErrClosed", atLeast, err)
+			}
+			if _, err := other.TryLock(t.Context(), "x"); err != nil {
+				t.Errorf("atLeast=%v: TryLock after Close: %v", atLeast, err)
+			}
+		})
+	}
 }
 
 // TestSlowDialDoesNotDelayRenewalRetries simulates a slow DNS lookup on a fast network. The retry
