@@ -10,7 +10,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"time"
 )
 
 // Client reaches a cluster for any number of callers. It is safe for concurrent use.
@@ -21,6 +20,7 @@ type Client struct {
 	dir       *directory
 	pool      pool
 	leases    leaseHandles
+	unclaimed unclaimedLeases
 	telemetry *telemetry
 	host      string
 
@@ -34,8 +34,6 @@ type Client struct {
 	standard *Session       // the default one
 	sessions map[*Session]struct{}
 	undoing  map[chan struct{}]struct{} // closed when a lease that nobody waits for was given back
-
-	unconfirmed map[*Lease]time.Duration // granted leases that no caller has received, with their TTLs
 }
 
 // New returns a client. It does not touch the network.
@@ -58,7 +56,6 @@ func New(cfg Config) (*Client, error) {
 	c := &Client{
 		cfg: cfg, clock: newClock(cfg.Suspended), log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), dir: newDirectory(&cfg),
 		telemetry: instruments, host: host, sessions: make(map[*Session]struct{}), undoing: make(map[chan struct{}]struct{}),
-		unconfirmed: make(map[*Lease]time.Duration),
 	}
 	c.pool.c = c
 	c.life, c.end = context.WithCancelCause(context.Background()) //nolint:forbidigo // a Client outlives every call; Close ends it
@@ -81,7 +78,9 @@ func (c *Client) Close(ctx context.Context) error {
 		all.Go(func() { errs[i] = s.Close(ctx) })
 	}
 	all.Wait()
-	c.releaseUnconfirmed()
+	for _, lease := range c.unclaimed.close() {
+		c.giveBack(lease.ref, lease.life, lease.ttl)
+	}
 	late := c.undone(ctx)
 	c.mu.Lock()
 	c.ended = true

@@ -347,8 +347,13 @@ func (d *driver) acquired(now time.Duration, e clientcore.Acquired) {
 		q.fail(&Error{Code: uint16(wire.Unsupported), Known: true, Err: ErrUnsupported})
 	}
 	if q.acquire.LeaseTTL > 0 {
-		if q.over && !shares(q.values) {
-			d.c.giveBack(LeaseRef{Name: q.name, ID: LeaseID(q.acquire.Lease), Token: out.Token}, wire.Life{}, q.acquire.LeaseTTL)
+		ref := LeaseRef{Name: q.name, ID: LeaseID(q.acquire.Lease), Token: out.Token}
+		switch {
+		case shares(q.values):
+		case q.over:
+			d.c.giveBack(ref, wire.Life{}, q.acquire.LeaseTTL)
+		default:
+			d.c.unclaimed.add(unclaimedLease{ref: ref, ttl: q.acquire.LeaseTTL})
 		}
 		q.finish(result{outcome: *out, first: q.first, waited: q.waited})
 		return
@@ -409,10 +414,12 @@ func (d *driver) leaseUnknown(q *call) {
 		q.fail(&Error{Err: ErrSessionExpired})
 		return
 	}
+	ref := LeaseRef{Name: q.name, ID: LeaseID(q.acquire.Lease)}
 	if q.over || d.closing {
-		d.c.giveBack(LeaseRef{Name: q.name, ID: LeaseID(q.acquire.Lease)}, q.life.ref, q.acquire.LeaseTTL)
+		d.c.giveBack(ref, q.life.ref, q.acquire.LeaseTTL)
 		return
 	}
+	d.c.unclaimed.add(unclaimedLease{ref: ref, life: q.life.ref, ttl: q.acquire.LeaseTTL})
 	q.finish(result{life: q.life.ref, err: (&Error{Err: ErrSessionExpired}).of(q.op, q.name)})
 }
 

@@ -204,3 +204,22 @@ func TestLeaseOfALostSessionIsFoundWithoutReadingSessions(t *testing.T) {
 		must(t, <-acquired)
 	})
 }
+
+func TestCloseReleasesTheLeaseOfALostSession(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, w *world) {
+		c, other := w.client("a"), w.client("b")
+		holder := mustLock(t, other, "x")
+		acquired := make(chan error)
+		go func() { acquired <- errOf(c.AcquireLease(t.Context(), "x", time.Hour)) }()
+		time.Sleep(time.Second)
+		w.cut("a")
+		must(t, holder.Unlock(t.Context()))
+		time.Sleep(2 * client.DefaultTTL)
+		time.AfterFunc(time.Second, func() { w.heal("a") })
+		must(t, c.Close(t.Context()))
+		if err := <-acquired; !errors.Is(err, client.ErrClosed) {
+			t.Fatalf("AcquireLease returned %v, want ErrClosed", err)
+		}
+		must(t, errOf(other.TryLock(t.Context(), "x")))
+	})
+}

@@ -98,12 +98,22 @@ func (c *Client) acquireLease(ctx context.Context, name string, ttl, wait time.D
 	if ttl <= 0 {
 		return nil, &Error{Code: uint16(wire.Invalid), Op: opLease, Name: name, Known: true, Err: fmt.Errorf("%w: a TTL of %v", ErrInvalid, ttl)}
 	}
-	return c.requestLease(ctx, d, ttl)
+	lease, err := c.requestLease(ctx, d, ttl)
+	if err == nil && !c.unclaimed.remove(lease.ref.ID) {
+		return nil, &Error{Op: opLease, Name: name, Err: ErrClosed}
+	}
+	return lease, err
 }
 
-// requestLease acquires a lease, and retries in the next session if the current one is lost.
-func (c *Client) requestLease(ctx context.Context, d *demand, ttl time.Duration) (*Lease, error) {
+// requestLease acquires a lease, and retries in the next session if the current one is lost. On
+// success, the caller must remove the lease from c.unclaimed.
+func (c *Client) requestLease(ctx context.Context, d *demand, ttl time.Duration) (_ *Lease, err error) {
 	name, id := d.ask.Names[0], newLeaseID(ctx)
+	defer func() {
+		if err != nil && !c.unclaimed.remove(id) && errors.Is(err, ErrNotHeld) {
+			err = &Error{Op: opLease, Name: name, Known: true, Err: ErrClosed} // released by Close
+		}
+	}()
 	d.ask.Lease, d.ask.LeaseTTL = wire.ID(id), ttl
 	began, whole := time.Now(), d.ask.Wait
 	for {
@@ -140,7 +150,10 @@ func (c *Client) granted(ctx context.Context, ref LeaseRef, ttl time.Duration, r
 		l.extend(r.first, ttl)
 		return l, nil
 	}
-	if err := l.confirm(ctx, ttl, ttl); err != nil {
+	if err := l.Renew(ctx, ttl); err != nil {
+		if !shares(ctx) {
+			c.giveBack(ref, wire.Life{}, ttl)
+		}
 		return nil, err
 	}
 	return l, nil

@@ -3,7 +3,7 @@ package client
 import (
 	"context"
 	"errors"
-	"maps"
+	"sync"
 	"time"
 
 	"github.com/lockd/lockd/internal/wire"
@@ -58,38 +58,46 @@ func (c *Client) awaitSessionEnd(ctx context.Context, life wire.Life, name strin
 	}
 }
 
-// confirm renews a new lease for ttl before it is returned to the caller. The lease was granted for
-// the time first. It is released if the renewal fails or the client is closed in the meantime.
-func (l *Lease) confirm(ctx context.Context, first, ttl time.Duration) error {
-	if shares(ctx) { // another request with the same ID may have returned the lease
-		return l.Renew(ctx, ttl)
-	}
-	c := l.c
-	c.mu.Lock()
-	c.unconfirmed[l] = first
-	c.mu.Unlock()
-	err := l.Renew(ctx, ttl)
-	if err != nil {
-		c.giveBack(l.ref, wire.Life{}, first)
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if _, ok := c.unconfirmed[l]; !ok {
-		return &Error{Op: opLease, Name: l.ref.Name, Err: ErrClosed}
-	}
-	delete(c.unconfirmed, l)
-	return err
+// unclaimedLease is a lease that was or may have been granted, and that no caller has received yet.
+// The fields are the arguments of giveBack.
+type unclaimedLease struct {
+	ref  LeaseRef
+	life wire.Life
+	ttl  time.Duration
 }
 
-// releaseUnconfirmed starts to release the leases for which confirm has not returned.
-func (c *Client) releaseUnconfirmed() {
-	c.mu.Lock()
-	leases := maps.Clone(c.unconfirmed)
-	clear(c.unconfirmed)
-	c.mu.Unlock()
-	for l, ttl := range leases {
-		c.giveBack(l.ref, wire.Life{}, ttl)
+// unclaimedLeases is the set of leases that Client.Close must release. A session adds a lease before
+// it completes the request, so the set is complete once all sessions are closed.
+type unclaimedLeases struct {
+	mu     sync.Mutex // guards the fields below
+	byID   map[LeaseID]unclaimedLease
+	closed bool
+}
+
+func (u *unclaimedLeases) add(lease unclaimedLease) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.byID == nil {
+		u.byID = make(map[LeaseID]unclaimedLease)
 	}
+	u.byID[lease.ref.ID] = lease
+}
+
+// remove reports false if the set was closed, in which case the lease must not be used.
+func (u *unclaimedLeases) remove(id LeaseID) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	delete(u.byID, id)
+	return !u.closed
+}
+
+// close empties the set and returns its leases.
+func (u *unclaimedLeases) close() map[LeaseID]unclaimedLease {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	leases := u.byID
+	u.byID, u.closed = nil, true
+	return leases
 }
 
 // leaseGiveBack is how long the background release of a lease with an unknown TTL is retried.

@@ -36,7 +36,9 @@ func (c *Client) lockWithLease(ctx context.Context, d *demand) (*Lock, error) {
 	if err != nil {
 		return nil, err
 	}
+	defer c.unclaimed.remove(lease.ref.ID) // the check of d.closing below detects a concurrent Close
 	if err := lease.shortenValidity(ctx, first, ttl); err != nil {
+		c.giveBack(lease.ref, wire.Life{}, first)
 		return nil, err
 	}
 	l := &Lock{
@@ -79,7 +81,7 @@ func (l *Lease) shortenValidity(ctx context.Context, first, ttl time.Duration) e
 	}
 	l.mu.Unlock()
 	if late {
-		return l.confirm(ctx, first, ttl)
+		return l.Renew(ctx, ttl)
 	}
 	return nil
 }
