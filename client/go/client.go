@@ -78,9 +78,7 @@ func (c *Client) Close(ctx context.Context) error {
 		all.Go(func() { errs[i] = s.Close(ctx) })
 	}
 	all.Wait()
-	for _, lease := range c.unclaimed.close() {
-		c.giveBack(lease.ref, lease.life, lease.ttl)
-	}
+	c.unclaimed.close(c.giveBack)
 	late := c.undone(ctx)
 	c.mu.Lock()
 	c.ended = true

@@ -110,8 +110,8 @@ func (c *Client) acquireLease(ctx context.Context, name string, ttl, wait time.D
 func (c *Client) requestLease(ctx context.Context, d *demand, ttl time.Duration) (_ *Lease, err error) {
 	name, id := d.ask.Names[0], newLeaseID(ctx)
 	defer func() {
-		if err != nil && !c.unclaimed.remove(id) && errors.Is(err, ErrNotHeld) {
-			err = &Error{Op: opLease, Name: name, Known: true, Err: ErrClosed} // released by Close
+		if err != nil {
+			err = c.unclaimed.fail(id, d.op, name, err)
 		}
 	}()
 	d.ask.Lease, d.ask.LeaseTTL = wire.ID(id), ttl
@@ -125,6 +125,9 @@ func (c *Client) requestLease(ctx context.Context, d *demand, ttl time.Duration)
 		case r.err == nil:
 			return c.granted(ctx, LeaseRef{Name: name, ID: id, Token: r.outcome.Token}, ttl, r)
 		case !errors.Is(r.err, ErrSessionExpired) || ctx.Err() != nil || shares(ctx):
+			if r.life != (wire.Life{}) { // the lease may have been granted in a lost session
+				c.giveBack(LeaseRef{Name: name, ID: id}, r.life, ttl)
+			}
 			return nil, r.err
 		}
 		if r.life == (wire.Life{}) { // it was not sent

@@ -91,13 +91,23 @@ func (u *unclaimedLeases) remove(id LeaseID) bool {
 	return !u.closed
 }
 
-// close empties the set and returns its leases.
-func (u *unclaimedLeases) close() map[LeaseID]unclaimedLease {
+// fail removes the lease of a request that failed with err, and returns the error for the caller.
+// That is ErrClosed if a renewal failed because Close had released the lease.
+func (u *unclaimedLeases) fail(id LeaseID, op, name string, err error) error {
+	if !u.remove(id) && errors.Is(err, ErrNotHeld) {
+		return &Error{Op: op, Name: name, Known: true, Err: ErrClosed}
+	}
+	return err
+}
+
+// close empties the set and calls release for each lease. A concurrent call waits for those calls.
+func (u *unclaimedLeases) close(release func(LeaseRef, wire.Life, time.Duration)) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	leases := u.byID
+	for _, lease := range u.byID {
+		release(lease.ref, lease.life, lease.ttl)
+	}
 	u.byID, u.closed = nil, true
-	return leases
 }
 
 // leaseGiveBack is how long the background release of a lease with an unknown TTL is retried.

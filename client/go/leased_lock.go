@@ -36,10 +36,9 @@ func (c *Client) lockWithLease(ctx context.Context, d *demand) (*Lock, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer c.unclaimed.remove(lease.ref.ID) // the check of d.closing below detects a concurrent Close
 	if err := lease.shortenValidity(ctx, first, ttl); err != nil {
 		c.giveBack(lease.ref, wire.Life{}, first)
-		return nil, err
+		return nil, c.unclaimed.fail(lease.ref.ID, d.op, lease.ref.Name, err)
 	}
 	l := &Lock{
 		session: s, names: d.ask.Names, mode: d.ask.Mode, token: lease.Token(), floor: lease.floor,
@@ -56,10 +55,12 @@ func (c *Client) lockWithLease(ctx context.Context, d *demand) (*Lock, error) {
 	s.driver.turn(func(d *driver, _ time.Duration) {
 		if started = !d.closing && c.start(func(context.Context) { h.renew() }); started {
 			d.leased[l] = struct{}{}
+			c.unclaimed.remove(lease.ref.ID) // in this turn, so that Close keeps the minimum hold time
 		}
 	})
 	if !started {
 		c.giveBack(lease.ref, wire.Life{}, first)
+		c.unclaimed.remove(lease.ref.ID)
 		return nil, &Error{Op: d.op, Name: l.Name(), Known: true, Err: ErrClosed}
 	}
 	return l, nil
