@@ -221,7 +221,10 @@ func (d *Disk) mayFlush(s Set) error {
 	if err := s.check(head.Mark); err != nil {
 		return err
 	}
-	return errors.Join(d.room(), d.spare.fill(d.opt.Dir))
+	if err := d.room(); err != nil {
+		return err
+	}
+	return errors.Join(allocateLog(d.files.path(d.used.name)), d.spare.fill(d.opt.Dir))
 }
 
 // Snapshot implements Store.

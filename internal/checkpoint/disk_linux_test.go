@@ -161,3 +161,39 @@ func TestDiskFullAtTheStart(t *testing.T) {
 	checkTidy(t, o.Dir)
 	mustClose(t, d)
 }
+
+// TestDiskFillsAfterTheSpaceCheck simulates another process that fills the disk between the check
+// for free space and the commit. A reserve of one byte lets the check pass.
+func TestDiskFillsAfterTheSpaceCheck(t *testing.T) {
+	disk := testdisk.Ext4(t, 400)
+	o := checkpoint.Options{Dir: filepath.Join(disk.Dir, "state"), Reserve: 1}
+	d, err := checkpoint.Open(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := newModel()
+	m.check(t, d, false)
+	mustFlush(t, d, m.set(1, put("a", "1")))
+
+	remainder := filepath.Join(disk.Dir, "remainder")
+	if err := os.WriteFile(remainder, make([]byte, 16<<10), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	unix.Sync()
+	disk.Fill(t)
+	if err := os.Remove(remainder); err != nil {
+		t.Fatal(err)
+	}
+	unix.Sync()
+	for i := raft.Index(2); i < 20; i++ {
+		mustFlush(t, d, m.set(i, put("a", strings.Repeat("v", 50_000))))
+	}
+
+	disk.Free(t)
+	mustClose(t, d)
+	if d, err = checkpoint.Open(o); err != nil {
+		t.Fatal(err)
+	}
+	m.check(t, d, false)
+	mustClose(t, d)
+}

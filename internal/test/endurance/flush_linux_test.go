@@ -247,6 +247,9 @@ func TestDiskFullUnderANode(t *testing.T) {
 	for i, d := range disks {
 		until(t, "the node does not see that its disk is full", func() bool {
 			d.Fill(t) // each time, because the node may have removed a file
+			if !cluster.Running(i) {
+				t.Fatalf("node %d has ended:\n%s", i, cluster.Log(i))
+			}
 			s, err := statusOf(t.Context(), cluster, i)
 			return err == nil && s.Disk.Free == 0
 		})

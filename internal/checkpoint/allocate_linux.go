@@ -1,0 +1,37 @@
+package checkpoint
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/lockd/lockd/raft"
+)
+
+// allocateLog allocates the disk blocks of the current memtable log of the Badger store in dir. The
+// error wraps raft.ErrDiskFull.
+//
+// Badger maps the log as a sparse file and writes it in its own goroutine. If the disk fills up
+// after the check for free space, a write to an unallocated page kills the process with SIGBUS.
+// That remains possible in a commit that starts a new log, and if the file system does not support
+// allocation or copies on write. The store is consistent after such a crash.
+func allocateLog(dir string) error {
+	entries, _ := os.ReadDir(dir) // other errors are left for the commit to report
+	var newest string
+	for _, e := range entries {
+		if filepath.Ext(e.Name()) == ".mem" && len(e.Name()) >= len(newest) { // sorted, padded numbers
+			newest = e.Name()
+		}
+	}
+	f, err := os.OpenFile(filepath.Join(dir, newest), os.O_WRONLY, 0)
+	if err == nil {
+		const keepSize = 1 // FALLOC_FL_KEEP_SIZE
+		err = errors.Join(syscall.Fallocate(int(f.Fd()), keepSize, 0, 2*memTableBytes), f.Close())
+	}
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		return fmt.Errorf("checkpoint: allocate %s: %w: %w", newest, raft.ErrDiskFull, err)
+	}
+	return nil
+}
