@@ -85,6 +85,37 @@ func TestTrap59HandshakeRefusesStrangers(t *testing.T) {
 	}
 }
 
+func TestExpectedReportsDialersOfAnotherNode(t *testing.T) {
+	predecessor := raft.PeerID{Node: 2, Incarnation: 0xbad}
+	tests := []struct {
+		name  string
+		hello hello
+		want  []Asker
+	}{
+		{"cluster", hello{forMessages, otherCluster, peerA, peerB, 1, "a:1"}, []Asker{{otherCluster, peerA, "a:1"}}},
+		{"peer", hello{forMessages, testCluster, peerA, predecessor, 1, "a:1"}, []Asker{{testCluster, peerA, "a:1"}}},
+		{"match", hello{forMessages, testCluster, peerA, peerB, 1, "a:1"}, nil},
+		{"snapshot", hello{forSnapshot, otherCluster, peerA, peerB, 1, "a:1"}, nil},
+		{"probe", hello{forProbe, otherCluster, peerA, peerB, 1, "a:1"}, nil},
+		{"ask", hello{forAsk, otherCluster, peerA, peerB, 1, "a:1"}, nil},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				net := newPipeNet()
+				var got []Asker
+				b := net.open(t, peerB, func(o *Options) { o.Events.Expected = func(a Asker) { got = append(got, a) } })
+				conn, _ := greet(t, net, b.peer.Address, test.hello.encode())
+				_ = conn.Close()
+				closeAll(t, b)
+				if diff := cmp.Diff(test.want, got); diff != "" {
+					t.Errorf("events (-want +got):\n%s", diff)
+				}
+			})
+		})
+	}
+}
+
 // TestTrap36WipedPeerIsNotThePeer: a node that names an incarnation which is gone is refused, says so, and its messages
 // do not reach the new one.
 func TestTrap36WipedPeerIsNotThePeer(t *testing.T) {

@@ -170,7 +170,7 @@ func (t *Transport) meet(ctx context.Context, k *link) (*inbound, hello, error) 
 	return c, h, err
 }
 
-// check decides whether to talk to who said hello, and counts them in.
+// check validates a hello and registers the connection. It returns nil if the hello is accepted.
 func (t *Transport) check(ctx context.Context, h hello, c *inbound) *RefusedError {
 	switch {
 	case h.purpose == forProbe:
@@ -178,8 +178,10 @@ func (t *Transport) check(ctx context.Context, h hello, c *inbound) *RefusedErro
 	case h.purpose == forAsk:
 		return t.admitAsk()
 	case h.cluster != t.o.Cluster:
+		t.expected(h)
 		return refuse(CodeCluster, "this is cluster %x, not %x", t.o.Cluster, h.cluster)
 	case h.to != t.o.Self:
+		t.expected(h)
 		return refuse(CodeIdentity, "this is node %v, not %v", t.o.Self, h.to)
 	case h.from == t.o.Self && h.boot == t.o.Boot:
 		return refuse(CodeIdentity, "node %v has dialed itself", h.from)
@@ -193,6 +195,13 @@ func (t *Transport) check(ctx context.Context, h hello, c *inbound) *RefusedErro
 		return t.admitStream(h)
 	}
 	return t.admit(ctx, c)
+}
+
+// expected reports a dialer that expects a different node at this address.
+func (t *Transport) expected(h hello) {
+	if h.purpose == forMessages && t.o.Events.Expected != nil {
+		t.o.Events.Expected(Asker{Cluster: h.cluster, ID: h.from, Address: h.reply})
+	}
 }
 
 func (t *Transport) admitStream(h hello) *RefusedError {

@@ -80,6 +80,10 @@ type Events struct {
 	Clone func(Clone)
 	// Refused: a node refused our connection. With CodeClone it holds us for a copy of a process that is alive.
 	Refused func(RefusedError)
+	// Expected is called, also before Start, for each inbound message connection that is refused
+	// because the dialer expects another cluster or another peer at this address. The argument
+	// identifies the dialer. Snapshots, probes and Ask do not trigger it.
+	Expected func(Asker)
 }
 
 // Clone describes two processes with one PeerID.
