@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"iter"
 	"slices"
@@ -204,7 +205,8 @@ func (c *Client) SessionInfo(ctx context.Context, id SessionID, opts ...ReadOpti
 	return sessionInfo(&r.Sessions[0]), nil
 }
 
-// Status asks the node at an endpoint, host:port, how it is, in one attempt. An empty endpoint means any node.
+// Status returns the status of the node at an endpoint, host:port, in one attempt. An empty
+// endpoint selects any node.
 func (c *Client) Status(ctx context.Context, endpoint string) (Status, error) {
 	trace := traceOf(ctx)
 	request := func(id uint64) wire.Message { return &wire.Status{ID: id, Trace: trace} }
@@ -225,13 +227,23 @@ func (c *Client) Status(ctx context.Context, endpoint string) (Status, error) {
 	s := Status{
 		Node: r.Node, Agent: r.Agent, Leader: r.Leader, Term: r.Term, Commit: r.Commit, Applied: r.Index, Locks: r.Locks,
 		Sessions: r.Sessions, Clock: r.Clock, ClusterVersion: r.ClusterVersion, HeldBackBy: strings.Join(r.HeldBackBy, "; "),
-		Usage: usageOf(r),
+		Usage: usageOf(r), HTTP: r.HTTP,
 	}
+	cluster, incarnation := c.dir.identity()
+	s.Cluster, s.Incarnation = hexID(cluster), hexID(incarnation)
 	nodes, _ := c.dir.list()
 	if i := slices.IndexFunc(nodes, func(n wire.Node) bool { return n.ID == r.Node }); i >= 0 {
 		s.Name = nodes[i].Name
 	}
 	return s, nil
+}
+
+// hexID returns an ID in hexadecimal, or an empty string if it is zero.
+func hexID(id wire.ID) string {
+	if id == (wire.ID{}) {
+		return ""
+	}
+	return hex.EncodeToString(id[:])
 }
 
 // askNode asks one node, over a connection of its own.

@@ -164,6 +164,15 @@ type Status struct {
 	HeldBackBy     string
 
 	Usage *Usage // how full the node is; nil if it runs a release that does not tell
+
+	// Cluster and Incarnation identify the node's cluster, in hexadecimal. A restore or recovery
+	// changes the incarnation. Each is empty until the node has received it.
+	Cluster     string
+	Incarnation string
+
+	// HTTP is the listen address of the node's HTTP port, or "off". Its host can be a loopback or
+	// wildcard address. It is empty if the node's release does not report it.
+	HTTP string
 }
 
 // person reads the usual form of metadata. Another form, which is allowed, says nothing here.

@@ -270,6 +270,8 @@ type StatusReply struct {
 	HeldBackBy     []string   `wire:"64,256" optional:"true"` // nodes for which the cluster version is not raised, and why
 	Budgets        []Budget   `wire:"32" optional:"true"`     // how full the node is
 	Identities     []Identity `wire:"1000" optional:"true"`   // what the client has of what access rules allow it; who may see all locks is told of everybody
+
+	HTTP string `wire:"256" optional:"true"` // listen address of the node's HTTP port, or "off"; empty: not reported
 }
 
 // Identity is somebody whom the access rules of a node name.
