@@ -95,6 +95,14 @@ type NodeStatus struct {
 	ClusterVersion uint64   `json:"cluster_version"`
 	HeldBackBy     []string `json:"cluster_version_held_back_by,omitempty"`
 	Waits          string   `json:"waits_for,omitempty"` // of a node without a cluster: why it has none yet
+
+	// Client is the advertised address of the node's client port.
+	Client string `json:"client,omitempty"`
+	// InitialCluster lists the names in Config.InitialCluster while the node has no cluster.
+	InitialCluster []string `json:"initial_cluster,omitempty"`
+	// Conflict describes another running cluster that expects a member at this node's Raft address.
+	// It is empty if there is none.
+	Conflict string `json:"conflict,omitempty"`
 }
 
 // NodeState is one node of the cluster as another one sees it.
@@ -128,7 +136,13 @@ type DiskState struct {
 // status describes the node.
 func (n *node) status(ctx context.Context) (NodeStatus, error) {
 	s := NodeStatus{Node: n.config.Name, Version: version(), Started: n.started, Role: "starting"}
+	if n.hasOpened() {
+		s.Client = n.advertised()
+	}
 	if !n.hasJoined() {
+		for _, m := range n.config.InitialCluster {
+			s.InitialCluster = append(s.InitialCluster, m.Name)
+		}
 		if err := n.waits.get(); err != nil {
 			s.Waits = err.Error()
 		}
