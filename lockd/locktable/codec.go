@@ -44,6 +44,7 @@ const (
 	kindSetSlots     kind = 20
 	kindFor          kind = 21 // an Account, and then the kind and the rest of its command
 	kindAcquireMin   kind = 22 // Acquire with a minimum hold time
+	kindEndEmbargo   kind = 23
 )
 
 // ErrCommand is what [Decode] and [Table.Apply] return for bytes that are no command of a version known here.
@@ -160,6 +161,8 @@ func (d *decoder) command(k kind) body {
 		return &TakeLease{}
 	case kindUpgrade:
 		return &Upgrade{}
+	case kindEndEmbargo:
+		return &EndEmbargo{}
 	}
 	return steeringCommand(k)
 }

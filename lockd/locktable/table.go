@@ -164,6 +164,8 @@ func termOf(cmd Command) uint64 {
 		return max(c.Term, 1)
 	case *EndBroken:
 		return max(c.Term, 1)
+	case *EndEmbargo:
+		return max(c.Term, 1)
 	}
 	return 0
 }
@@ -185,6 +187,8 @@ func (t *Table) execute(cmd Command) Reply {
 		return t.incarnate(c)
 	case *Upgrade:
 		return t.upgrade(c)
+	case *EndEmbargo:
+		return t.endEmbargo()
 	case *Acquire:
 		return t.acquire(c)
 	case *Release:

@@ -15,7 +15,7 @@ const (
 	VersionFirst    = 1 // of every state that begins, and of those that were written before there were cluster versions
 	VersionSteering = 3 // adds what is in steer.go
 	VersionAccounts = 4 // adds what is in account.go
-	VersionMinHold  = 5 // adds minimum hold times, records of revoked holds and unique lease IDs
+	VersionMinHold  = 5 // adds minimum hold times, records of revoked holds, unique lease IDs and EndEmbargo
 	VersionMax      = 5 // the newest that this build applies
 )
 
@@ -52,6 +52,9 @@ func (t *Table) upgrade(c *Upgrade) Reply {
 // Needs returns the cluster version that a command needs.
 func Needs(cmd Command) uint64 {
 	if a, ok := cmd.(*Acquire); ok && a.MinHold > 0 {
+		return VersionMinHold
+	}
+	if _, ok := cmd.(*EndEmbargo); ok {
 		return VersionMinHold
 	}
 	if cmd.account() != nil {

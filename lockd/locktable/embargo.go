@@ -1,0 +1,28 @@
+package locktable
+
+import (
+	"encoding/binary"
+	"time"
+)
+
+// EndEmbargo ends the wait after a restore or recovery, so that locks are granted again. The leader
+// proposes it at an operator's request. It requires cluster version 5, and it is ignored if Term is
+// not the term of its entry. Without an embargo it has the effect of a [Tick].
+type EndEmbargo struct {
+	Header
+	Term uint64
+}
+
+func (*EndEmbargo) kind() kind { return kindEndEmbargo }
+
+func (c *EndEmbargo) appendTo(b []byte) []byte { return binary.AppendUvarint(b, c.Term) }
+
+func (c *EndEmbargo) read(r *reader) { c.Term = r.Uint64() }
+
+// EmbargoLeft returns the cluster time that remains until locks are granted, or zero.
+func (t *Table) EmbargoLeft() time.Duration { return max(t.embargo-t.clock, 0) }
+
+func (t *Table) endEmbargo() Reply {
+	t.embargo = min(t.embargo, t.clock)
+	return t.tick()
+}
