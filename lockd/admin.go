@@ -36,7 +36,8 @@ type OrderDone struct {
 // admin is the HTTP port.
 func (n *node) admin() http.Handler {
 	mux := admin.New(admin.Options{
-		Metrics: n.config.Metrics, Pprof: n.config.Pprof, Ready: n.ready, Save: n.save, Logger: n.log,
+		Metrics: n.config.Metrics, Pprof: n.config.Pprof, Ready: n.ready, Logger: n.log,
+		CatchUp: n.catchUp, Save: n.save,
 		Status: func(ctx context.Context) (any, error) { return n.status(ctx) },
 	})
 	admin.Report(mux, "/gossip", func(context.Context) ([]GossipMember, error) { return n.gossipMembers(), nil })
@@ -54,6 +55,7 @@ func (n *node) admin() http.Handler {
 		done, err := n.order(ctx, o)
 		return OrderDone{done}, err
 	})
+	admin.Handle(mux, "/cluster/end-wait", n.serveEndWait)
 	admin.Handle(mux, "/keyring", func(ctx context.Context, o KeyOrder) (OrderDone, error) {
 		auditAdmin(ctx, AuditDetails{Action: string(o.Kind)}) // without the key, which is a secret
 		return OrderDone{"all nodes have followed"}, n.rotate(ctx, o)

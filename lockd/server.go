@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"sync"
 )
 
@@ -137,14 +136,4 @@ func (s *Server) HandOver(ctx context.Context) error {
 		return errJoining
 	}
 	return n.handOver(ctx)
-}
-
-// SaveSnapshot writes the present state to w, as a stream that Restore takes. It may take seconds; nothing waits for it. After an
-// error what was written is of no use.
-func (s *Server) SaveSnapshot(ctx context.Context, w io.Writer) error {
-	n, err := s.current()
-	if err != nil {
-		return err
-	}
-	return n.save(ctx, w)
 }

@@ -33,7 +33,10 @@ type Options struct {
 	Pprof   bool
 	Status  func(ctx context.Context) (any, error) // is shown as JSON
 	// Ready returns why the node cannot serve; nil when it knows a leader and has applied what it had committed.
-	Ready  func(ctx context.Context) error
+	Ready func(ctx context.Context) error
+	// CatchUp waits until the node has applied every acknowledged change. It has its own timeout.
+	CatchUp func(ctx context.Context) error
+	// Save writes the state that the node has applied.
 	Save   func(ctx context.Context, w io.Writer) error
 	Logger *slog.Logger
 }
@@ -51,7 +54,7 @@ const adminPaths = `lockd
 /ready     200: it knows a leader and serves; 503: why not
 /metrics   for Prometheus
 /status    the node and its cluster, as JSON
-/snapshot  a snapshot of the state, for "lockd snapshot restore"
+/snapshot  a snapshot of the state, for "lockd snapshot restore"; ?stale=true works without a leader
 /gossip    the nodes that this one knows by gossip, as JSON
 /v1/       locks: /v1/openapi.json describes the requests
 
@@ -168,47 +171,4 @@ func (a *port) status(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	writeJSON(w, status)
-}
-
-// snapshot streams a snapshot. An answer that breaks off is no snapshot: the connection is cut then, and the stream has no end.
-func (a *port) snapshot(w http.ResponseWriter, r *http.Request) {
-	select {
-	case a.saving <- struct{}{}:
-		defer func() { <-a.saving }()
-	default:
-		w.Header().Set("Retry-After", "10")
-		unavailable(w, errors.New("another snapshot is being sent; try again when it is over"))
-		return
-	}
-	if r.Method == http.MethodHead {
-		return
-	}
-	to := &stream{w: w}
-	if err := a.o.Save(r.Context(), to); err != nil {
-		a.o.Logger.WarnContext(r.Context(), "a snapshot could not be sent", "to", r.RemoteAddr, "bytes", to.sent, "error", err)
-		if to.sent > 0 {
-			panic(http.ErrAbortHandler) // the only way to tell a reader that has a part of it
-		}
-		http.Error(w, err.Error(), http.StatusInternalServerError)
-		return
-	}
-	a.o.Logger.InfoContext(r.Context(), "snapshot sent", "to", r.RemoteAddr, "bytes", to.sent)
-}
-
-// stream is an answer of unknown length that may take long, as long as its reader goes on.
-type stream struct {
-	w    http.ResponseWriter
-	sent int64
-}
-
-// Write implements io.Writer.
-func (s *stream) Write(b []byte) (int, error) {
-	if s.sent == 0 {
-		s.w.Header().Set("Content-Type", "application/octet-stream")
-		s.w.Header().Set("Content-Disposition", `attachment; filename="lockd.snapshot"`)
-	}
-	extend(s.w, httpAnswerTimeout)
-	n, err := s.w.Write(b)
-	s.sent += int64(n)
-	return n, err
 }

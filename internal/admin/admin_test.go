@@ -28,9 +28,10 @@ func adminOf(change func(*Options)) *http.ServeMux {
 		Status: func(context.Context) (any, error) {
 			return told{Node: "a", Role: "leader"}, nil
 		},
-		Ready:  func(context.Context) error { return nil },
-		Save:   func(_ context.Context, w io.Writer) error { _, err := io.WriteString(w, "a snapshot"); return err },
-		Logger: slog.New(slog.DiscardHandler),
+		Ready:   func(context.Context) error { return nil },
+		CatchUp: func(context.Context) error { return nil },
+		Save:    func(_ context.Context, w io.Writer) error { _, err := io.WriteString(w, "a snapshot"); return err },
+		Logger:  slog.New(slog.DiscardHandler),
 	}
 	if change != nil {
 		change(&o)
@@ -47,6 +48,7 @@ func ask(t *testing.T, h http.Handler, method, path string) *httptest.ResponseRe
 
 func TestHTTPPaths(t *testing.T) {
 	down := errors.New("no leader is known")
+	lagging := func(o *Options) { o.CatchUp = func(context.Context) error { return down } }
 	for _, test := range []struct {
 		method, path string
 		change       func(*Options)
@@ -69,6 +71,13 @@ func TestHTTPPaths(t *testing.T) {
 		{"HEAD", "/snapshot", func(o *Options) {
 			o.Save = func(context.Context, io.Writer) error { panic("a HEAD saves nothing") }
 		}, 200, ""},
+		{"GET", "/snapshot", lagging, 503, "?stale=true"},
+		{"GET", "/snapshot?stale=false", lagging, 503, "no leader is known"},
+		{"GET", "/snapshot?stale=true", lagging, 200, "a snapshot"},
+		{"GET", "/snapshot?stale", lagging, 200, "a snapshot"},
+		{"GET", "/snapshot?stale=maybe", nil, 400, `invalid value "maybe"`},
+		{"GET", "/snapshot?stale=true&stale=false", nil, 400, "repeated"},
+		{"GET", "/snapshot?stael=true", nil, 400, `unknown query parameter "stael"`},
 		{"POST", "/snapshot", nil, 405, "Method Not Allowed"},
 		{"DELETE", "/status", nil, 405, "Method Not Allowed"},
 		{"GET", "/nothing", nil, 404, "not found"},

@@ -1,0 +1,124 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/lockd/lockd/internal/admin"
+	"github.com/lockd/lockd/internal/checkpoint"
+	"github.com/lockd/lockd/lockd"
+)
+
+const (
+	pathSnapshot = "/snapshot"
+	staleHint    = "use another node, or accept missing changes with --stale"
+
+	snapshotStall = time.Minute           // maximum time without data during a transfer
+	appliedPoll   = 20 * time.Millisecond // between status requests to a node that is catching up
+)
+
+// downloadSnapshot copies a snapshot from the node to w and verifies its checksum. It returns the
+// index of the last entry and the size in bytes.
+func (c *call) downloadSnapshot(ctx context.Context, w io.Writer, stale bool) (index uint64, size int64, err error) {
+	path, minIndex := pathSnapshot, uint64(0)
+	if stale {
+		path += "?stale=true"
+	} else if minIndex, err = c.minSnapshotIndex(ctx); err != nil {
+		return 0, 0, err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	response, err := c.request(ctx, http.MethodGet, path, nil)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer func() { _ = response.Body.Close() }() // read only
+	host := response.Request.URL.Host
+	if response.StatusCode != http.StatusOK {
+		why, _ := io.ReadAll(io.LimitReader(response.Body, refusalMax))
+		return 0, 0, fmt.Errorf("get a snapshot from %s: %s: %s", host, response.Status, strings.TrimSpace(string(why)))
+	}
+	if !stale && minIndex == 0 && response.Header.Get(admin.HeaderConsistency) != admin.Linearizable {
+		return 0, 0, &failure{code: exitFailure, hint: staleHint, err: fmt.Errorf("%s: %w", host, lockd.ErrStale)}
+	}
+	t := &transfer{from: response.Body, to: w, bar: c.progress("saving"), abort: cancel}
+	defer t.bar.end()
+	head, err := checkpoint.Verify(bufio.NewReaderSize(t, 256<<10))
+	switch {
+	case t.writeErr != nil:
+		return 0, 0, t.writeErr
+	case err != nil:
+		return 0, 0, fmt.Errorf("the snapshot from %s is incomplete or corrupt after %s: %w", host, megabytes(t.size), err)
+	case uint64(head.Index) < minIndex:
+		err = fmt.Errorf("the snapshot from %s ends at index %d, but %d was committed", host, head.Index, minIndex)
+		return 0, 0, &failure{code: exitFailure, hint: staleHint, err: err}
+	}
+	return uint64(head.Index), t.size, nil
+}
+
+// minSnapshotIndex returns an index that covers every acknowledged change, or zero if the node
+// guarantees a current snapshot itself.
+//
+// Releases up to 0.2.0 send their local state unchecked. Their /ready performs a linearizable read,
+// so the commit index that they report afterward covers every change acknowledged before it.
+func (c *call) minSnapshotIndex(ctx context.Context) (uint64, error) {
+	response, err := c.request(ctx, http.MethodHead, pathSnapshot, nil)
+	if err != nil {
+		return 0, err
+	}
+	_ = response.Body.Close() // empty
+	if response.Header.Get(admin.HeaderConsistency) != "" {
+		return 0, nil
+	}
+	if _, err := c.fetch(ctx, http.MethodGet, pathReady, nil); err != nil {
+		err = fmt.Errorf("%s: %w: %w", response.Request.URL.Host, lockd.ErrStale, err)
+		return 0, &failure{code: exitFailure, hint: staleHint, err: err}
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.timeout())
+	defer cancel()
+	poll := time.NewTicker(appliedPoll)
+	defer poll.Stop()
+	for commit := uint64(0); ; <-poll.C {
+		var s lockd.NodeStatus
+		if err := c.http(ctx, http.MethodGet, "/status", nil, &s); err != nil {
+			return 0, err
+		}
+		if commit == 0 {
+			commit = s.Commit
+		}
+		if s.Applied >= commit {
+			return commit, nil
+		}
+	}
+}
+
+// transfer is a reader that copies the data that it reads to a writer, and shows the progress.
+type transfer struct {
+	from  io.Reader
+	to    io.Writer
+	bar   *progress
+	abort context.CancelCauseFunc // interrupts a read
+
+	size     int64
+	writeErr error
+}
+
+var errStalled = errors.New("the node has sent no data for " + snapshotStall.String())
+
+func (t *transfer) Read(b []byte) (int, error) {
+	stalled := time.AfterFunc(snapshotStall, func() { t.abort(errStalled) })
+	n, err := t.from.Read(b)
+	stalled.Stop()
+	if _, t.writeErr = t.to.Write(b[:n]); t.writeErr != nil {
+		return 0, t.writeErr
+	}
+	t.size += int64(n)
+	t.bar.show(-1, megabytes(t.size))
+	return n, err
+}

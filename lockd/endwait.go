@@ -1,0 +1,107 @@
+package lockd
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/lockd/lockd/internal/cluster"
+	"github.com/lockd/lockd/internal/leader"
+	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// OrderEndWait is the kind of [Order] that [Server.EndWait] sends. It takes no node.
+const OrderEndWait = peers.OrderEndWait
+
+// EndWait ends the wait after a restore or recovery, so that the cluster grants locks, and returns
+// a description of the result. It succeeds without a change if there is no wait. Ending a wait
+// requires cluster version 5.
+//
+// The caller must ensure that no client still relies on a lock or lease of the old cluster.
+func (s *Server) EndWait(ctx context.Context) (string, error) {
+	n, err := s.current()
+	if err != nil {
+		return "", err
+	}
+	return n.endWait(ctx)
+}
+
+func (n *node) endWait(ctx context.Context) (string, error) {
+	if err := n.catchUp(ctx); err != nil {
+		return "", err
+	}
+	// Check here too, because a leader that runs an older release cannot explain the failure.
+	var left time.Duration
+	var err error
+	n.state.View(func(t *locktable.Table) { left, err = t.EmbargoLeft(), leader.CheckEndWait(t) })
+	switch {
+	case err != nil:
+		return "", err
+	case left == 0:
+		return cluster.NoWait, nil
+	}
+	return n.order(ctx, Order{Kind: OrderEndWait})
+}
+
+// serveEndWait handles POST /cluster/end-wait.
+func (n *node) serveEndWait(ctx context.Context, _ struct{}) (OrderDone, error) {
+	auditAdmin(ctx, AuditDetails{Action: string(OrderEndWait)})
+	done, err := n.endWait(ctx)
+	return OrderDone{done}, err
+}
+
+// applyRestoreSettings handles Config.NoWait and Config.TokenFloor on a node of an existing
+// cluster. It ends the wait, and logs a warning about a setting that has no effect.
+func (n *node) applyRestoreSettings(ctx context.Context) {
+	if !n.config.NoWait && n.config.TokenFloor == 0 {
+		return
+	}
+	index, err := n.raft.Read(ctx)
+	if err != nil || n.state.Wait(ctx, index) != nil {
+		return // the node is stopping
+	}
+	var token uint64
+	var left time.Duration
+	n.state.View(func(t *locktable.Table) { token, left = t.Counter(), t.EmbargoLeft() })
+	if token < n.config.TokenFloor {
+		n.log.Warn("--token-floor has no effect on an existing cluster; to raise the tokens, restore a snapshot with it",
+			slog.Uint64("token_floor", n.config.TokenFloor), slog.Uint64("newest_token", token))
+	}
+	switch {
+	case !n.config.NoWait:
+	case left == 0:
+		n.log.Warn("--no-wait is set and no wait remains; remove it, or it also ends the wait of the next restore")
+	default:
+		n.endWaitAtStart(ctx)
+	}
+}
+
+// endWaitAtStart retries endWait until it succeeds or ctx is done. The cluster version may be
+// raised only after the start.
+func (n *node) endWaitAtStart(ctx context.Context) {
+	retry := time.NewTicker(time.Second)
+	defer retry.Stop()
+	for logged := ""; ; {
+		done, err := n.endWait(ctx)
+		if err == nil {
+			n.log.Warn("--no-wait has ended the wait after the restore", slog.String("result", done))
+			if n.config.Audit != nil {
+				n.config.Audit(AuditRecord{
+					Time: time.Now(), Address: n.address, Request: "serve --no-wait", Outcome: "OK",
+					AuditDetails: &AuditDetails{Action: string(OrderEndWait)},
+				})
+			}
+			return
+		}
+		if ctx.Err() == nil && err.Error() != logged {
+			logged = err.Error()
+			n.log.Warn("--no-wait cannot end the wait after the restore yet; retrying", slog.Any("error", err))
+		}
+		select {
+		case <-retry.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package lockd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+)
+
+// ErrStale is wrapped by the error of [Server.SaveSnapshot] if the node cannot confirm that it has
+// every acknowledged change: it was removed, is partitioned or lags, or the cluster has no leader.
+var ErrStale = errors.New("the node cannot confirm that its state is current")
+
+const (
+	catchUpTimeout   = 4 * time.Second // covers a leader election
+	diagnosisTimeout = time.Second     // for finding the reason that there is no leader
+)
+
+// SaveSnapshot writes the state to w, in the format that [Restore] reads. The snapshot includes
+// every change that the cluster acknowledged before the call. If the node cannot confirm that
+// within four seconds, SaveSnapshot writes nothing and returns an error that wraps [ErrStale].
+//
+// The call may take seconds and does not block other requests. After an error, discard the output.
+func (s *Server) SaveSnapshot(ctx context.Context, w io.Writer) error {
+	n, err := s.current()
+	if err != nil {
+		return err
+	}
+	if err := n.catchUp(ctx); err != nil {
+		return err
+	}
+	return n.save(ctx, w)
+}
+
+// SaveStaleSnapshot is like [Server.SaveSnapshot], but writes the local state without contacting
+// the leader. It works without a quorum, and the snapshot may lack any number of changes.
+func (s *Server) SaveStaleSnapshot(ctx context.Context, w io.Writer) error {
+	n, err := s.current()
+	if err != nil {
+		return err
+	}
+	return n.save(ctx, w)
+}
+
+// catchUp waits until the node has applied every entry that was committed before the call.
+func (n *node) catchUp(ctx context.Context) error {
+	if !n.hasJoined() {
+		return fmt.Errorf("%w: %w", ErrStale, errJoining)
+	}
+	limited, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	index, err := n.raft.Read(limited)
+	if err == nil {
+		err = n.state.Wait(limited, index) // Read returns once the entries are queued for the state
+	}
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case limited.Err() == nil:
+		return err
+	case !n.role.Now().Leader.IsZero():
+		return fmt.Errorf("%w: it has not caught up with a confirmed leader within %v", ErrStale, catchUpTimeout)
+	}
+	ctx, cancel = context.WithTimeout(ctx, diagnosisTimeout)
+	defer cancel()
+	return fmt.Errorf("%w: %w", ErrStale, n.cluster.NoLeader(ctx))
+}

@@ -1,0 +1,106 @@
+package lockd_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/checkpoint"
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
+)
+
+// leaseVia acquires a lease via node i and returns the index that the node has applied by then.
+func leaseVia(t *testing.T, c *testcluster.Cluster, i int, name string) uint64 {
+	t.Helper()
+	cl, err := client.New(client.Config{Endpoints: c.Endpoints()[i : i+1], Dial: c.Net.Host("client").Dial})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = cl.Close(context.WithoutCancel(t.Context())) }()
+	if _, err := cl.AcquireLease(t.Context(), name, time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	s, err := c.Server(i).Status(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s.Applied
+}
+
+// snapshotIndex verifies a snapshot and returns the index of its last entry.
+func snapshotIndex(t *testing.T, snapshot *bytes.Buffer) uint64 {
+	t.Helper()
+	head, err := checkpoint.Verify(snapshot)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return uint64(head.Index)
+}
+
+// startLedByFirst starts three nodes in a bubble and makes n1 the leader.
+func startLedByFirst(t *testing.T) *testcluster.Cluster {
+	t.Helper()
+	c := testcluster.StartBubble(t, 3)
+	if _, err := c.Server(0).Order(t.Context(), lockd.Order{Kind: lockd.OrderTransfer, Node: "n1"}); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(time.Second)
+	return c
+}
+
+func TestSaveSnapshotFailsOnStaleNode(t *testing.T) {
+	for _, test := range []struct {
+		name    string
+		node    int
+		removed bool
+	}{{"deposed leader", 0, false}, {"partitioned follower", 2, false}, {"removed node", 2, true}} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := startLedByFirst(t)
+				name := c.Name(test.node)
+				if test.removed {
+					if _, err := c.Server(0).Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: name}); err != nil {
+						t.Fatal(err)
+					}
+				} else {
+					for _, other := range slices.Delete([]string{"n1", "n2", "n3"}, test.node, test.node+1) {
+						c.Net.Cut(name, other)
+					}
+				}
+				acknowledged := leaseVia(t, c, 1, "a")
+
+				var b bytes.Buffer
+				if err := c.Server(test.node).SaveSnapshot(t.Context(), &b); !errors.Is(err, lockd.ErrStale) || b.Len() > 0 {
+					t.Fatalf("SaveSnapshot wrote %d bytes and returned %v, want ErrStale", b.Len(), err)
+				}
+				if err := c.Server(test.node).SaveStaleSnapshot(t.Context(), &b); err != nil {
+					t.Fatal(err)
+				}
+				if index := snapshotIndex(t, &b); index >= acknowledged {
+					t.Errorf("the stale snapshot has index %d, want less than %d", index, acknowledged)
+				}
+			})
+		})
+	}
+}
+
+func TestSaveSnapshotWaitsForLaggingNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startLedByFirst(t)
+		c.Net.Delay("n1", "n3", 100*time.Millisecond)
+		acknowledged := leaseVia(t, c, 0, "a")
+		var b bytes.Buffer
+		if err := c.Server(2).SaveSnapshot(t.Context(), &b); err != nil {
+			t.Fatal(err)
+		}
+		if index := snapshotIndex(t, &b); index < acknowledged {
+			t.Errorf("the snapshot has index %d, want at least %d", index, acknowledged)
+		}
+	})
+}
