@@ -27,7 +27,7 @@ func (v *visitor) prove(conn *stream, hello *wire.Hello) {
 		v.proof.Credential = &hash
 	}
 	switch c := conn.net.(type) {
-	case *tls.Conn:
+	case interface{ ConnectionState() tls.ConnectionState }:
 		v.proof.Names = NamesOf(c.ConnectionState().VerifiedChains)
 	case *inside:
 		v.proof.Names = c.names
