@@ -1,0 +1,216 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/lockd/lockd/internal/access"
+	"github.com/lockd/lockd/internal/certs"
+	"github.com/lockd/lockd/internal/textfile"
+	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/membership"
+)
+
+const setupHelp = `Creates the files for a cluster with mutual TLS, a gossip key, access rules and
+an audit log. It writes only local files: a CA, a client certificate for the
+identity "admin", and an archive NAME.tar for each node. Extract each archive
+as root into /etc/lockd on its machine and start the systemd unit.
+
+IP is the address that the node listens on. Each HOST is an additional DNS name
+or IP address for its certificate. With --join, the nodes are added to a running
+cluster, using the CA, gossip.key and access.yaml in --dir.
+
+Examples:
+lockd setup n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
+lockd setup --join 10.0.0.1,10.0.0.2,10.0.0.3 n4=10.0.0.4`
+
+// Names of the files that "lockd setup" writes for the whole cluster.
+const (
+	adminName     = "admin"
+	gossipKeyFile = "gossip.key"
+	accessFile    = "access.yaml"
+)
+
+const initialRules = `# Access rules. Anything that no rule allows is denied. See: lockd help access
+identities:
+  admin:
+    certificates: [admin]
+    may: [{ hold: "", watch: "", break: "", admin: true }]
+`
+
+func (p *program) setupCommand() *cli.Command {
+	return &cli.Command{
+		Name: "setup", Category: groupOperate, Usage: "create the files for a secure cluster",
+		UsageText: "lockd setup [flags] NAME=IP[,HOST...]...", Description: setupHelp, Action: p.action(setup),
+		Flags: []cli.Flag{
+			&cli.StringSliceFlag{Name: "join", Usage: "gossip addresses of running nodes, `SEED`,..."},
+			hostFlag(), clusterNameFlag("lockd, or the CA's cluster with --join"), daysFlag("365"), dirFlag(),
+			&cli.BoolFlag{Name: "force", Usage: "with --join, replace the existing files of these nodes"},
+		},
+	}
+}
+
+// clusterFiles is the part of a node's archive that is the same on every node.
+type clusterFiles struct {
+	caCert, gossipKey, rules []byte
+
+	seeds  []string
+	expect int // bootstrap_expect; 0 for nodes that join a running cluster
+}
+
+// setupNode is a node and the IP address that it listens on.
+type setupNode struct {
+	nodeSpec
+	ip netip.Addr
+}
+
+// address returns the node's IP address with the port of a default listen address.
+func (n setupNode) address(byDefault string) string {
+	return netip.AddrPortFrom(n.ip, netip.MustParseAddrPort(byDefault).Port()).String()
+}
+
+func setup(_ context.Context, c *call) error {
+	nodes, err := c.setupNodes()
+	if err != nil {
+		return err
+	}
+	b, err := c.newCertBatch()
+	if err != nil {
+		return err
+	}
+	var shared *clusterFiles
+	if c.flags.IsSet("join") {
+		shared, err = b.loadClusterFiles(c.flags.StringSlice("join"))
+	} else {
+		shared, err = b.createClusterFiles(nodes)
+	}
+	if err != nil {
+		return err
+	}
+	for _, node := range nodes {
+		issued, err := b.addNode(node.nodeSpec)
+		if err != nil {
+			return err
+		}
+		archive, err := nodeArchive(node, b.cluster(), issued, shared)
+		if err != nil {
+			return fmt.Errorf("create archive for %s: %w", node.name, err)
+		}
+		b.files = append(b.files, outputFile{
+			Path: b.path(node.name + ".tar"), Kind: "node archive", Secret: true,
+			data: archive, replace: c.flags.Bool("force"),
+		})
+	}
+	if err := b.commit(); err != nil {
+		return err
+	}
+	c.say("on each node, as root: tar -xf NAME.tar -C %s && systemctl enable --now lockd", configDir)
+	return nil
+}
+
+// setupNodes parses the NAME=IP[,HOST...] arguments.
+func (c *call) setupNodes() ([]setupNode, error) {
+	args, err := c.argList("NAME=IP")
+	if err != nil {
+		return nil, err
+	}
+	var nodes []setupNode
+	for _, arg := range args {
+		node := setupNode{nodeSpec: parseNodeSpec(arg)}
+		if len(node.hosts) > 0 {
+			node.ip, _ = netip.ParseAddr(node.hosts[0]) // an error leaves the address invalid
+			node.ip = node.ip.Unmap()
+		}
+		if !node.ip.IsValid() {
+			return nil, c.usage("invalid node %q: use NAME=IP without a port, such as n1=10.0.0.1", arg)
+		}
+		if i := slices.IndexFunc(nodes, func(n setupNode) bool { return n.ip == node.ip }); i >= 0 {
+			return nil, c.usage("nodes %q and %q have the same address %s", nodes[i].name, node.name, node.ip)
+		}
+		nodes = append(nodes, node)
+	}
+	return nodes, nil
+}
+
+// createClusterFiles adds the CA, the gossip key, the access rules and the administrator's files.
+func (b *certBatch) createClusterFiles(nodes []setupNode) (*clusterFiles, error) {
+	if b.flags.Bool("force") {
+		return nil, b.usage("--force requires --join; the CA of an existing cluster is never replaced")
+	}
+	sized := lockd.Config{Name: lockd.DefaultName, Memory: true, BootstrapExpect: len(nodes)}
+	if err := sized.Validate(); err != nil {
+		return nil, b.usage("too many nodes for a new cluster; add the others later with --join (%v)", asWritten(err))
+	}
+	if err := b.createCA(b.now.AddDate(0, 0, max(b.days, defaultCADays))); err != nil {
+		return nil, err
+	}
+	shared := &clusterFiles{
+		caCert: b.files[0].data, gossipKey: []byte(membership.NewKey().String() + "\n"), rules: []byte(initialRules),
+		expect: len(nodes),
+	}
+	var endpoints []string
+	for _, node := range nodes {
+		shared.seeds = append(shared.seeds, node.address(lockd.DefaultListenGossip))
+		endpoints = append(endpoints, node.address(lockd.DefaultListenClient))
+	}
+	dir, err := filepath.Abs(b.dir)
+	if err != nil {
+		return nil, err
+	}
+	b.files = append(b.files,
+		outputFile{Path: b.path(gossipKeyFile), Kind: "gossip key", Secret: true, data: shared.gossipKey},
+		outputFile{Path: b.path(accessFile), Kind: "access rules", data: shared.rules},
+		outputFile{Path: b.path(adminName + ".env"), Kind: "shell variables", data: adminEnv(dir, endpoints)})
+	return shared, b.addClient(adminName)
+}
+
+// loadClusterFiles reads and validates the files of an existing cluster.
+func (b *certBatch) loadClusterFiles(seeds []string) (*clusterFiles, error) {
+	for _, seed := range seeds {
+		if _, err := membership.ParseSeed(seed); err != nil {
+			return nil, b.usage("invalid --join: %v", err)
+		}
+	}
+	if err := b.loadCA(); err != nil {
+		return nil, err
+	}
+	authorities, err := certs.ReadCertificates(b.path(caName + ".pem"))
+	if err != nil {
+		return nil, err
+	}
+	// Encoding the certificates again omits any private key that is stored in the same file.
+	shared := &clusterFiles{seeds: seeds, caCert: certs.Encode(authorities...)}
+	if shared.gossipKey, err = textfile.Read(b.path(gossipKeyFile)); err != nil {
+		return nil, err
+	}
+	if _, err := membership.ParseKey(string(shared.gossipKey)); err != nil {
+		return nil, fmt.Errorf("%s: %w", b.path(gossipKeyFile), err)
+	}
+	if shared.rules, err = textfile.Read(b.path(accessFile)); err != nil {
+		return nil, err
+	}
+	if _, err := access.Parse(shared.rules); err != nil {
+		return nil, fmt.Errorf("%s: %w", b.path(accessFile), err)
+	}
+	return shared, nil
+}
+
+// adminEnv returns a shell script that selects the cluster and the administrator's certificate.
+func adminEnv(dir string, endpoints []string) []byte {
+	script := []byte("# Load this file with the shell's \".\" command to use the cluster as admin.\n")
+	for _, v := range [][2]string{
+		{"LOCKD_ENDPOINTS", strings.Join(endpoints, ",")},
+		{"LOCKD_CACERT", filepath.Join(dir, caName+".pem")},
+		{"LOCKD_CERT", filepath.Join(dir, adminName+".pem")},
+		{"LOCKD_KEY", filepath.Join(dir, adminName+".key")},
+	} {
+		script = fmt.Appendf(script, "export %s='%s'\n", v[0], strings.ReplaceAll(v[1], "'", `'\''`))
+	}
+	return script
+}

@@ -1,0 +1,387 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/lockd/lockd/internal/certs"
+	"github.com/lockd/lockd/lockd"
+)
+
+// Validity periods in days.
+const (
+	defaultCADays   = 1825
+	defaultCertDays = 365
+	maxDays         = 36500
+)
+
+// caName is the base name of the CA's files.
+const caName = "ca"
+
+const tlsHelp = `Creates a certificate authority (CA) and certificates for mutual TLS. These
+commands only read and write local files. Private keys are ECDSA P-256, with
+file mode 0600. To create all files for a new cluster, use lockd setup.
+
+Examples:
+lockd tls ca
+lockd tls node n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
+lockd tls client billing
+lockd tls renew n1.pem billing.pem`
+
+const tlsCAHelp = `Writes ca.pem and ca.key. An existing CA is never replaced. Nodes and clients
+need only ca.pem. Keep ca.key off the nodes: it can issue any certificate.
+
+Examples:
+lockd tls ca
+lockd tls ca --cluster-name prod --days 3650 --dir prod`
+
+const tlsNodeHelp = `Writes NAME.pem and NAME.key for each node. HOST is a DNS name or IP address
+that clients connect to. Each certificate is also valid for NAME, localhost,
+127.0.0.1, ::1 and node.CLUSTER.lockd, which authenticates it to other nodes.
+A node's key gives full control of the cluster. Never give it to a client.
+
+Examples:
+lockd tls node n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
+lockd tls node n4=10.0.0.4,n4.example.com --host locks.example.com`
+
+const tlsClientHelp = `Writes NAME.pem and NAME.key for each client. NAME is the certificate's common
+name; list it under "certificates" in the access file. A client certificate
+cannot be used as a node certificate.
+
+Examples:
+lockd tls client billing oncall
+lockd tls client ci --days 30`
+
+const tlsRenewHelp = `Replaces each certificate FILE with one that has the same key and names and a
+new expiration date. FILE may have expired, and may be the CA's certificate.
+To change the key or the names, use lockd tls node or client with --force.
+
+Examples:
+lockd tls renew n1.pem n2.pem n3.pem
+lockd tls renew ca.pem`
+
+func (p *program) tlsCommand() *cli.Command {
+	const certDays = "365"
+	issuer := func(flags ...cli.Flag) []cli.Flag {
+		return append(flags, dirFlag(),
+			&cli.StringFlag{Name: "ca", Usage: "CA certificate `FILE`; by default ca.pem in --dir"},
+			&cli.StringFlag{Name: "ca-key", Usage: "CA private key `FILE`; by default ca.key next to --ca"})
+	}
+	return &cli.Command{
+		Name: "tls", Category: groupOperate, Usage: "create a CA and certificates", UsageText: "lockd tls COMMAND",
+		Description: tlsHelp,
+		Subcommands: []*cli.Command{
+			{
+				Name: "ca", Usage: "create a certificate authority", UsageText: "lockd tls ca [flags]",
+				Description: tlsCAHelp, Action: p.action(createCA),
+				Flags: []cli.Flag{clusterNameFlag("lockd"), daysFlag("1825"), dirFlag()},
+			},
+			{
+				Name: "node", Usage: "create node certificates", UsageText: "lockd tls node [flags] NAME[=HOST,...]...",
+				Description: tlsNodeHelp, Action: p.action(createNodeCerts),
+				Flags: issuer(hostFlag(), clusterNameFlag("the CA's cluster"), daysFlag(certDays), forceFlag()),
+			},
+			{
+				Name: "client", Usage: "create client certificates", UsageText: "lockd tls client [flags] NAME...",
+				Description: tlsClientHelp, Action: p.action(createClientCerts),
+				Flags: issuer(daysFlag(certDays), forceFlag()),
+			},
+			{
+				Name: "renew", Usage: "extend certificates", UsageText: "lockd tls renew [flags] FILE...",
+				Description: tlsRenewHelp, Action: p.action(renewCerts),
+				Flags: issuer(daysFlag(certDays + ", or 1825 for a CA")),
+			},
+		},
+	}
+}
+
+func dirFlag() cli.Flag {
+	return &cli.StringFlag{Name: "dir", Value: ".", Usage: "`DIRECTORY` of the CA and of new files"}
+}
+
+func daysFlag(byDefault string) cli.Flag {
+	return &cli.StringFlag{Name: "days", Usage: "validity in `DAYS`; by default " + byDefault}
+}
+
+func clusterNameFlag(byDefault string) cli.Flag {
+	return &cli.StringFlag{
+		Name: "cluster-name", EnvVars: []string{"LOCKD_CLUSTER_NAME"},
+		Usage: "`NAME` of the cluster; by default " + byDefault,
+	}
+}
+
+func hostFlag() cli.Flag {
+	return &cli.StringSliceFlag{Name: "host", Usage: "additional DNS names or IP addresses for every node, `HOST`,..."}
+}
+
+func forceFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "force", Usage: "replace existing certificates and keys"}
+}
+
+func createCA(_ context.Context, c *call) error {
+	if _, err := c.args(); err != nil {
+		return err
+	}
+	b, err := c.newCertBatch()
+	if err != nil {
+		return err
+	}
+	if err := b.createCA(b.expiry(defaultCADays)); err != nil {
+		return err
+	}
+	return b.commit()
+}
+
+func createNodeCerts(_ context.Context, c *call) error {
+	return c.issueEach("NAME", func(b *certBatch, arg string) error {
+		_, err := b.addNode(parseNodeSpec(arg))
+		return err
+	})
+}
+
+func createClientCerts(_ context.Context, c *call) error {
+	return c.issueEach("NAME", (*certBatch).addClient)
+}
+
+func renewCerts(_ context.Context, c *call) error { return c.issueEach("FILE", (*certBatch).renew) }
+
+// issueEach loads the CA, calls add for each argument, and writes the resulting files.
+func (c *call) issueEach(argName string, add func(b *certBatch, arg string) error) error {
+	args, err := c.argList(argName)
+	if err != nil {
+		return err
+	}
+	b, err := c.newCertBatch()
+	if err != nil {
+		return err
+	}
+	if err := b.loadCA(); err != nil {
+		return err
+	}
+	for _, arg := range args {
+		if err := add(b, arg); err != nil {
+			return err
+		}
+	}
+	return b.commit()
+}
+
+// argList returns the arguments of a command that takes one or more of the same kind.
+func (c *call) argList(name string) ([]string, error) {
+	args := slices.DeleteFunc(c.flags.Args().Slice(), func(arg string) bool { return arg == "--" })
+	if len(args) == 0 {
+		return nil, c.usage("%s is missing", name)
+	}
+	for _, arg := range args {
+		if strings.IndexAny(arg, "–—") == 0 {
+			return nil, c.unexpected(arg, "")
+		}
+	}
+	return args, nil
+}
+
+// nodeSpec is a NAME[=HOST,...] argument.
+type nodeSpec struct {
+	name  string
+	hosts []string
+}
+
+func parseNodeSpec(arg string) nodeSpec {
+	name, hosts, ok := strings.Cut(arg, "=")
+	if !ok {
+		return nodeSpec{name: name}
+	}
+	return nodeSpec{name: name, hosts: strings.Split(hosts, ",")}
+}
+
+// certBatch collects the files of one command in memory, so that an error writes none of them.
+type certBatch struct {
+	*call
+	dir   string
+	days  int // 0 selects the default for each kind of certificate
+	now   time.Time
+	ca    *certs.Authority
+	newCA bool // the batch creates the CA
+	files []outputFile
+}
+
+// newCertBatch validates the flags that all certificate commands share.
+func (c *call) newCertBatch() (*certBatch, error) {
+	for _, name := range []string{"cacert", "cert", "key"} {
+		if slices.Contains(c.given, name) {
+			return nil, c.usage("--%s is for connecting to a cluster and has no effect on this command", name)
+		}
+	}
+	b := &certBatch{call: c, dir: c.flags.String("dir"), now: time.Now().UTC()}
+	if b.dir == "" {
+		return nil, c.usage("--dir is empty")
+	}
+	if c.flags.IsSet("days") {
+		var err error
+		if b.days, err = strconv.Atoi(c.flags.String("days")); err != nil || b.days < 1 || b.days > maxDays {
+			return nil, c.usage("invalid --days %q: use a number from 1 to %d", c.flags.String("days"), maxDays)
+		}
+	}
+	return b, nil
+}
+
+func (b *certBatch) path(name string) string { return filepath.Join(b.dir, name) }
+
+func (b *certBatch) expiry(defaultDays int) time.Time {
+	return b.now.AddDate(0, 0, cmp.Or(b.days, defaultDays)).Truncate(time.Second)
+}
+
+// cluster returns the cluster name from the flag, the CA or the default, in that order.
+func (b *certBatch) cluster() string {
+	name := b.flags.String("cluster-name")
+	if name == "" && b.ca != nil {
+		name = b.ca.Cluster()
+	}
+	return cmp.Or(name, lockd.DefaultClusterName)
+}
+
+// caFiles returns the paths of the CA's certificate and key.
+func (b *certBatch) caFiles() (cert, key string) {
+	cert = cmp.Or(b.flags.String("ca"), b.path(caName+".pem"))
+	return cert, cmp.Or(b.flags.String("ca-key"), filepath.Join(filepath.Dir(cert), caName+".key"))
+}
+
+func (b *certBatch) loadCA() (err error) {
+	b.ca, err = certs.LoadAuthority(b.caFiles())
+	if errors.Is(err, fs.ErrNotExist) {
+		return &failure{
+			code: exitFailure, err: fmt.Errorf("load CA: %w", err),
+			hint: "use --dir to select the directory of the CA, or create a CA with: lockd tls ca",
+		}
+	}
+	return err
+}
+
+func (b *certBatch) createCA(notAfter time.Time) error {
+	ca, issued, err := certs.NewAuthority(b.cluster(), notAfter)
+	if err != nil {
+		return b.classify(err)
+	}
+	b.ca, b.newCA = ca, true
+	b.addPair(caName, issued, false)
+	return nil
+}
+
+func (b *certBatch) addNode(node nodeSpec) (*certs.Issued, error) {
+	hosts := slices.Concat(node.hosts, b.flags.StringSlice("host"))
+	issued, err := b.ca.IssueNode(b.cluster(), node.name, hosts, b.expiry(defaultCertDays))
+	if err != nil {
+		return nil, b.classify(err)
+	}
+	return issued, b.addLeaf(node.name, issued)
+}
+
+func (b *certBatch) addClient(name string) error {
+	issued, err := b.ca.IssueClient(name, b.expiry(defaultCertDays))
+	if err != nil {
+		return b.classify(err)
+	}
+	return b.addLeaf(name, issued)
+}
+
+// addLeaf adds the files of a node or client. Even --force cannot replace a CA or a gossip key, or
+// reuse the name of a node for a client or the reverse.
+func (b *certBatch) addLeaf(name string, issued *certs.Issued) error {
+	if strings.EqualFold(name, caName) || strings.EqualFold(name+".key", gossipKeyFile) {
+		return b.usage("invalid name %q: the file name %s.key is reserved", name, name)
+	}
+	path := b.path(name + ".pem")
+	if old, err := certs.ReadCertificates(path); err == nil && certKind(old[0]) != certKind(issued.Certificate) {
+		return b.usage("%s is a %s; choose another name", path, certKind(old[0]))
+	}
+	if _, caKey := b.caFiles(); isSamePath(caKey, b.path(name+".key")) {
+		return b.usage("%s is the key of the CA; choose another name", caKey)
+	}
+	b.warnIfShortened(path, issued, defaultCertDays)
+	b.addPair(name, issued, b.flags.Bool("force"))
+	return nil
+}
+
+func (b *certBatch) addPair(name string, issued *certs.Issued, replace bool) {
+	b.files = append(b.files,
+		certFile(b.path(name+".pem"), issued, replace),
+		outputFile{
+			Path: b.path(name + ".key"), Kind: "private key", Secret: true, data: issued.KeyPEM, replace: replace,
+		})
+}
+
+// renew adds a replacement for the first certificate in a file.
+func (b *certBatch) renew(file string) error {
+	old, err := certs.ReadCertificates(file)
+	if err != nil {
+		return err
+	}
+	days := defaultCertDays
+	if old[0].IsCA {
+		days = defaultCADays
+	}
+	issued, err := b.ca.Renew(old[0], b.expiry(days))
+	if err != nil {
+		return fmt.Errorf("renew %s: %w", file, err)
+	}
+	b.warnIfShortened(file, issued, days)
+	renewed := certFile(file, issued, true)
+	if renewed.data, err = certs.ReplaceFirst(file, issued.Certificate); err != nil {
+		return err
+	}
+	renewed.Secret = bytes.Contains(renewed.data, []byte("PRIVATE KEY"))
+	b.files = append(b.files, renewed)
+	return nil
+}
+
+func (b *certBatch) warnIfShortened(file string, issued *certs.Issued, defaultDays int) {
+	if notAfter := issued.Certificate.NotAfter; notAfter.Before(b.expiry(defaultDays)) {
+		b.say("%s expires early, with the CA, on %s", file, notAfter.Format(time.DateOnly))
+	}
+}
+
+// classify turns an invalid name or host into a usage error.
+func (b *certBatch) classify(err error) error {
+	if errors.Is(err, certs.ErrInvalid) {
+		return b.usage("%v", err)
+	}
+	return err
+}
+
+// commit writes the files and lists them on standard output.
+func (b *certBatch) commit() error {
+	if err := writeAll(b.files); errors.Is(err, fs.ErrExist) {
+		hint := "no files were written; use --force to replace the existing ones"
+		if b.newCA {
+			hint = "no files were written; use another --dir for a new CA"
+		}
+		return &failure{code: exitFailure, err: err, hint: hint}
+	} else if err != nil {
+		return err
+	}
+	l := b.list("FILE", "CONTENT", "SECRET", "EXPIRES")
+	for _, f := range b.files {
+		secret, expires := "no", "-"
+		if f.Secret {
+			secret = "yes"
+		}
+		if !f.NotAfter.IsZero() {
+			expires = f.NotAfter.Format(time.DateOnly)
+		}
+		if err := l.add(f, f.Path, f.Kind, secret, expires); err != nil {
+			return err
+		}
+	}
+	return l.end()
+}

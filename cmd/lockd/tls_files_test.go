@@ -1,0 +1,200 @@
+//go:build unix
+
+package main
+
+import (
+	"crypto/tls"
+	"encoding/json"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// generate runs a command with --dir and returns the files that it reports.
+func generate(t *testing.T, dir, command string) []outputFile {
+	t.Helper()
+	out, errs, code := runHere(t, append(strings.Fields(command), "--dir", dir, "-o", "json")...)
+	var files []outputFile
+	if err := json.Unmarshal([]byte(out), &files); code != 0 || err != nil {
+		t.Fatalf("lockd %s: exit code %d, %v: %s", command, code, err, errs)
+	}
+	return files
+}
+
+// dirContents returns the content of every regular file in a directory.
+func dirContents(t *testing.T, dir string) map[string]string {
+	t.Helper()
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	contents := make(map[string]string)
+	for _, entry := range slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return !e.Type().IsRegular() }) {
+		data, err := os.ReadFile(filepath.Join(dir, entry.Name()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		contents[entry.Name()] = string(data)
+	}
+	return contents
+}
+
+func validDays(f outputFile) int { return int(time.Until(f.NotAfter).Round(24*time.Hour).Hours()) / 24 }
+
+func TestTLSCommandsWriteCertificates(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "new", "prod")
+	ca := generate(t, dir, "tls ca --cluster-name prod")
+	nodes := generate(t, dir, "tls node n1=10.0.0.1,n1.example.com n2 --host locks.example.com")
+	clients := generate(t, dir, "tls client billing --days 30")
+	want := []string{
+		"node.prod.lockd", "n1", "n1.example.com", "locks.example.com", "localhost", "10.0.0.1", "127.0.0.1", "::1",
+	}
+	if diff := cmp.Diff(want, nodes[0].Hosts); diff != "" {
+		t.Errorf("hosts of n1 (-want +got):\n%s", diff)
+	}
+	days := []int{validDays(ca[0]), validDays(nodes[2]), validDays(clients[0])}
+	if diff := cmp.Diff([]int{1825, 365, 30}, days); diff != "" {
+		t.Errorf("validity in days (-want +got):\n%s", diff)
+	}
+	for pair := range slices.Chunk(slices.Concat(ca, nodes, clients), 2) {
+		if _, err := tls.LoadX509KeyPair(pair[0].Path, pair[1].Path); err != nil {
+			t.Error(err)
+		}
+		if info, err := os.Stat(pair[1].Path); err != nil || info.Mode() != 0o600 {
+			t.Errorf("%s: %v, %v; want mode 0600", pair[1].Path, info, err)
+		}
+	}
+}
+
+func TestTLSCommandsReplaceOnlyWhatWasRequested(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	generate(t, dir, "setup n1=10.0.0.1")
+	for command, want := range map[string][]string{
+		"tls renew n1.pem ca.pem":                   {"ca.pem", "n1.pem"},
+		"tls client admin --force":                  {"admin.key", "admin.pem"},
+		"setup --join 10.0.0.2 --force n1=10.0.0.1": {"n1.key", "n1.pem", "n1.tar"},
+	} {
+		before := dirContents(t, dir)
+		generate(t, dir, command)
+		var changed []string
+		for name, content := range dirContents(t, dir) {
+			if content != before[name] {
+				changed = append(changed, name)
+			}
+		}
+		slices.Sort(changed)
+		if diff := cmp.Diff(want, changed); diff != "" {
+			t.Errorf("lockd %s: changed files (-want +got):\n%s", command, diff)
+		}
+	}
+}
+
+func TestTLSRenewKeepsKeyInSameFile(t *testing.T) {
+	dir := t.TempDir()
+	generate(t, dir, "tls ca")
+	generate(t, dir, "tls client ci --days 1")
+	files := dirContents(t, dir)
+	combined := writeFile(t, "combined.pem", files["ci.key"]+files["ci.pem"])
+	generate(t, dir, "tls renew "+combined)
+	if pair, err := tls.LoadX509KeyPair(combined, combined); err != nil || time.Until(pair.Leaf.NotAfter).Hours() < 48 {
+		t.Errorf("the file was not renewed, or lost its key: %v", err)
+	}
+	if info, err := os.Stat(combined); err != nil || info.Mode() != 0o600 {
+		t.Errorf("got %v, %v; want mode 0600", info, err)
+	}
+}
+
+func TestTLSCommandErrorsChangeNoFiles(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	generate(t, dir, "setup n1=10.0.0.1")
+	if err := os.Symlink("ca.pem", "link.key"); err != nil {
+		t.Fatal(err)
+	}
+	before := dirContents(t, dir)
+	for _, test := range []struct {
+		command, message string
+		code             int
+	}{
+		{"tls ca", "ca.pem: file already exists", exitFailure},
+		{"tls ca extra", "unexpected argument", exitUsage},
+		{"tls ca --cluster-name a/b", "invalid cluster name", exitUsage},
+		{"tls node", "NAME is missing", exitUsage},
+		{"tls node n2 n1", "use --force", exitFailure},
+		{"tls node n2 N2", "written twice", exitUsage},
+		{"tls node n2 n3=10.0.0.3:7400", "without a port", exitUsage},
+		{"tls node n2=", `invalid host ""`, exitUsage},
+		{"tls node n2 --days 0", "invalid --days", exitUsage},
+		{"tls node n2 --days 1y", "invalid --days", exitUsage},
+		{"tls node n2 --days 36501", "invalid --days", exitUsage},
+		{"tls node n2 —days", "long dash", exitUsage},
+		{"tls node n2 --dir missing", "lockd tls ca", exitFailure},
+		{"tls node n2 --ca n1.pem --ca-key n1.key", "not a CA", exitFailure},
+		{"tls node n2 --key ca.key", "no effect", exitUsage},
+		{"tls node admin --force", "is a client certificate", exitUsage},
+		{"tls client n1 --force", "is a node certificate", exitUsage},
+		{"tls client a node.lockd.lockd", "reserved", exitUsage},
+		{"tls client CA --force", "reserved", exitUsage},
+		{"tls client gossip --force", "reserved", exitUsage},
+		{"tls client link --force", "not a regular file", exitFailure},
+		{"tls client ../a", "invalid name", exitUsage},
+		{"tls renew n1.pem n1.key", "no PEM certificate", exitFailure},
+		{"setup n2=10.0.0.2", "already exists", exitFailure},
+		{"setup n2=10.0.0.2 --force", "--force requires --join", exitUsage},
+		{"setup n2", "use NAME=IP", exitUsage},
+		{"setup n2=n2.example.com", "use NAME=IP", exitUsage},
+		{"setup n2=0.0.0.0", "invalid host", exitUsage},
+		{"setup n2=10.0.0.2 n3=10.0.0.2", "same address", exitUsage},
+		{"setup n2=10.0.0.2 --join n1:0", "invalid --join", exitUsage},
+		{"setup n1=10.0.0.1 --join n2", "use --force", exitFailure},
+	} {
+		out, errs, code := runHere(t, strings.Fields(test.command)...)
+		if code != test.code || out != "" || !strings.Contains(errs, test.message) {
+			t.Errorf("lockd %s: exit code %d, %s%s; want %d, %q", test.command, code, out, errs, test.code, test.message)
+		}
+		if diff := cmp.Diff(before, dirContents(t, dir)); diff != "" {
+			t.Fatalf("lockd %s changed files:\n%s", test.command, diff)
+		}
+	}
+}
+
+func TestWriteAllRollsBackAfterFailedWrite(t *testing.T) {
+	old := writeFile(t, "old", "original")
+	dir := filepath.Dir(old)
+	err := writeAll([]outputFile{
+		{Path: old, data: []byte("replaced"), replace: true},
+		{Path: filepath.Join(dir, "new")},
+		{Path: filepath.Join(dir, "new", "below-a-file")},
+	})
+	if diff := cmp.Diff(map[string]string{"old": "original"}, dirContents(t, dir)); err == nil || diff != "" {
+		t.Errorf("writeAll = %v; files (-want +got):\n%s", err, diff)
+	}
+}
+
+// Python 3.13 applies the same strict checks by default.
+func TestTLSCertificatesPassStrictVerification(t *testing.T) {
+	if _, err := exec.LookPath("openssl"); err != nil {
+		t.Skip("openssl is not installed")
+	}
+	t.Chdir(t.TempDir())
+	generate(t, ".", "setup n1=10.0.0.1")
+	for _, renewed := range []bool{false, true} {
+		if renewed {
+			generate(t, ".", "tls renew ca.pem n1.pem admin.pem")
+		}
+		for _, args := range []string{"sslserver -verify_ip 10.0.0.1 n1.pem", "sslclient n1.pem admin.pem"} {
+			args := strings.Fields("verify -x509_strict -CAfile ca.pem -purpose " + args)
+			if out, err := exec.CommandContext(t.Context(), "openssl", args...).CombinedOutput(); err != nil {
+				t.Errorf("openssl %s (renewed: %t): %v: %s", args, renewed, err, out)
+			}
+		}
+	}
+}
