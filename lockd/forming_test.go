@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/test/memnet"
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -49,14 +49,9 @@ func inWild(t *testing.T, f func(t *testing.T, w *wild)) {
 // add makes node i, which knows those before it.
 func (w *wild) add(with ...func(c *lockd.Config)) *wildNode {
 	i := len(w.nodes)
-	host := w.net.Host(wildHost(i))
-	c := lockd.Config{
-		Name: fmt.Sprintf("n%d", i+1), Memory: true, Disk: &lockd.MemoryDisk{}, TokenFloor: 1 << 30,
-		Listen:       func(_ context.Context, address string) (net.Listener, error) { return host.Listen(address) },
-		ListenPacket: func(_ context.Context, address string) (net.PacketConn, error) { return host.ListenPacket(address) },
-		Dial:         host.Dial,
-		ListenClient: wildHost(i) + ":7400", ListenRaft: wildHost(i) + ":7401", ListenGossip: wildHost(i) + ":7402", ListenHTTP: lockd.Off,
-	}
+	c := testcluster.HostConfig(w.net, wildHost(i))
+	c.Name, c.ListenGossip = fmt.Sprintf("n%d", i+1), wildHost(i)+":7402"
+	c.Memory, c.Disk, c.TokenFloor = true, &lockd.MemoryDisk{}, 1<<30
 	for j := range max(i, 1) {
 		c.Join = append(c.Join, wildHost(j))
 	}

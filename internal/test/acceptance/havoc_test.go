@@ -141,7 +141,7 @@ func havoc(ctx context.Context, c *testcluster.Cluster, dice *rand.Rand, hosts [
 // the end none of them is left behind by anybody.
 func TestHavoc(t *testing.T) {
 	for run := range runs(t, 3) {
-		seed := uint64(number(t, "LOCKD_SEED", 1) + run)
+		seed := uint64(testcluster.EnvInt(t, "LOCKD_SEED", 1) + run)
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 				dice := rand.New(rand.NewPCG(seed, 1))

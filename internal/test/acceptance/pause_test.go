@@ -3,8 +3,6 @@ package acceptance
 import (
 	"context"
 	"fmt"
-	"os"
-	"strconv"
 	"sync"
 	"syscall"
 	"testing"
@@ -13,20 +11,6 @@ import (
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
-
-// number returns what an environment variable asks for, or what every run takes.
-func number(t *testing.T, variable string, usual int) int {
-	t.Helper()
-	text := os.Getenv(variable)
-	if text == "" {
-		return usual
-	}
-	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 {
-		t.Fatalf("%s=%q is not a number", variable, text)
-	}
-	return n
-}
 
 // leader returns which node leads.
 func leader(t *testing.T, c *client.Client, p *testcluster.Processes) int {
@@ -108,8 +92,8 @@ func allHeld(t *testing.T, c *client.Client, held []*client.Lock) {
 // lost. When it goes on it does not serve what it knew before.
 func TestField03LeaderPaused(t *testing.T) {
 	const ttl = 6 * time.Second
-	sessions := number(t, "LOCKD_SESSIONS", 200)
-	pause := time.Duration(number(t, "LOCKD_PAUSE", 8)) * time.Second
+	sessions := testcluster.EnvInt(t, "LOCKD_SESSIONS", 200)
+	pause := time.Duration(testcluster.EnvInt(t, "LOCKD_PAUSE", 8)) * time.Second
 	cluster := testcluster.StartProcesses(t, 3)
 	old := leader(t, open(t, cluster.Endpoints(), ttl), cluster)
 	var others []string

@@ -40,8 +40,8 @@ func TestRandomWorkload(t *testing.T) {
 	if testing.Short() {
 		seeds = shortSeeds
 	}
-	first, seeds := number(t, "LOCKD_SEED", 1), number(t, "LOCKD_SEEDS", seeds)
-	maxFailures := number(t, "LOCKD_FAILURES", 3)
+	first, seeds := testcluster.EnvInt(t, "LOCKD_SEED", 1), testcluster.EnvInt(t, "LOCKD_SEEDS", seeds)
+	maxFailures := testcluster.EnvInt(t, "LOCKD_FAILURES", 3)
 	// The live heap is small and allocation is fast, so the default would collect constantly.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	rules := filepath.Join(t.TempDir(), "access.yaml")

@@ -105,7 +105,7 @@ func TestRestartStorm(t *testing.T) {
 	var operations, crashes int64
 	var took time.Duration
 	for round := range rounds {
-		seed := uint64(number(t, "LOCKD_SEED", 1) + round)
+		seed := uint64(testcluster.EnvInt(t, "LOCKD_SEED", 1) + round)
 		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 			began := time.Now()
 			dice := rand.New(rand.NewPCG(seed, 7))

@@ -26,20 +26,7 @@ func BubbleHTTP(_ int, c *lockd.Config) {
 // so tests can inspect the traffic of clients. Nodes are recognized by their host names.
 func BubbleAccess(t testing.TB, file string) func(int, *lockd.Config) {
 	t.Helper()
-	public, private, err := ed25519.GenerateKey(rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	certificate, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{}, &x509.Certificate{}, public, private)
-	if err != nil {
-		t.Fatal(err)
-	}
-	config := &tls.Config{
-		Certificates:           []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: private}},
-		CurvePreferences:       []tls.CurveID{tls.X25519},
-		SessionTicketsDisabled: true,
-		InsecureSkipVerify:     true, // The in-memory network guarantees the peer's address.
-	}
+	config := BubbleTLS(t)
 	return func(_ int, c *lockd.Config) {
 		c.AccessFile, c.PeerTLS = file, config
 		c.CheckNode = func(tls.ConnectionState) error { return nil }
@@ -50,6 +37,26 @@ func BubbleAccess(t testing.TB, file string) func(int, *lockd.Config) {
 			}
 			return conn
 		})
+	}
+}
+
+// BubbleTLS returns a TLS configuration for both sides of a connection on an in-memory network. It
+// has a self-signed certificate and verifies none.
+func BubbleTLS(t testing.TB) *tls.Config {
+	t.Helper()
+	public, private, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	certificate, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{}, &x509.Certificate{}, public, private)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &tls.Config{
+		Certificates:           []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: private}},
+		CurvePreferences:       []tls.CurveID{tls.X25519},
+		SessionTicketsDisabled: true,
+		InsecureSkipVerify:     true, // The in-memory network guarantees the peer's address.
 	}
 }
 

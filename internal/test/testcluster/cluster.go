@@ -33,10 +33,8 @@ type node struct {
 	mu        sync.Mutex // guards listeners
 	listeners map[string]net.Listener
 
-	server  *lockd.Server // nil while it is down
-	ready   chan lockd.Addresses
-	stop    context.CancelFunc
-	stopped chan error
+	server *Instance // nil while it is down
+	ready  chan lockd.Addresses
 }
 
 // Start runs n nodes and returns when all of them serve. The functions change the configuration of each.
@@ -62,16 +60,10 @@ func StartBubble(t testing.TB, n int, with ...func(i int, c *lockd.Config)) *Clu
 	t.Helper()
 	c := &Cluster{t: t, Net: memnet.New()}
 	for i := range n {
-		nd := &node{}
 		name := fmt.Sprintf("n%d", i+1)
-		host := c.Net.Host(name)
-		nd.config = lockd.Config{
-			Name: name, Memory: true, Disk: &lockd.MemoryDisk{},
-			Listen:       func(_ context.Context, address string) (net.Listener, error) { return host.Listen(address) },
-			Dial:         host.Dial,
-			ListenClient: name + ":7400", ListenRaft: name + ":7401", ListenHTTP: lockd.Off,
-			TokenFloor: 1 << 30, // a bubble's clock stands in 2000, which nobody believes
-		}
+		nd := &node{config: HostConfig(c.Net, name)}
+		nd.config.Name, nd.config.Memory, nd.config.Disk = name, true, &lockd.MemoryDisk{}
+		nd.config.TokenFloor = 1 << 30 // A bubble's clock starts in 2000, too early to derive tokens from.
 		c.nodes = append(c.nodes, nd)
 	}
 	c.start(with)
@@ -140,16 +132,10 @@ func (n *node) listen(ctx context.Context, address string) (net.Listener, error)
 func (c *Cluster) Run(i int) {
 	c.t.Helper()
 	n := c.nodes[i]
-	n.ready, n.stopped = make(chan lockd.Addresses, 1), make(chan error, 1)
+	n.ready = make(chan lockd.Addresses, 1)
 	config := n.config
 	config.Ready = func(a lockd.Addresses) { n.ready <- a }
-	server, err := lockd.New(config)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	ctx, stop := context.WithCancel(context.WithoutCancel(c.t.Context()))
-	n.server, n.stop = server, stop
-	go func() { n.stopped <- server.Run(ctx) }()
+	n.server = Launch(c.t, config)
 }
 
 // WaitReady returns when all nodes that run serve.
@@ -164,9 +150,8 @@ func (c *Cluster) WaitReady() {
 		select {
 		case a := <-n.ready:
 			n.ready <- a
-		case err := <-n.stopped:
-			n.stopped <- err
-			c.t.Fatalf("node %s has stopped: %v", n.config.Name, err)
+		case <-n.server.done:
+			c.t.Fatalf("node %s has stopped: %v", n.config.Name, n.server.err)
 		case <-limit.C:
 			c.t.Fatalf("node %s does not serve after %v", n.config.Name, patience)
 		}
@@ -177,32 +162,18 @@ func (c *Cluster) WaitReady() {
 func (c *Cluster) Stop(i int) {
 	c.t.Helper()
 	n := c.nodes[i]
-	n.stop()
-	if err := c.ended(n); err != nil {
+	if err := n.server.Stop(); err != nil {
 		c.t.Errorf("node %s: %v", n.config.Name, err)
 	}
+	n.server = nil
 }
 
 // Crash ends node i as a crash of its process would.
 func (c *Cluster) Crash(i int) {
 	c.t.Helper()
 	n := c.nodes[i]
-	_ = n.server.Close() // what it would say on the way does not matter
-	n.stop()
-	_ = c.ended(n)
-}
-
-func (c *Cluster) ended(n *node) error {
-	c.t.Helper()
+	n.server.Crash()
 	n.server = nil
-	limit := time.NewTimer(patience)
-	defer limit.Stop()
-	select {
-	case err := <-n.stopped:
-		return err
-	case <-limit.C:
-		return errors.New("does not stop")
-	}
 }
 
 // Name returns the name of node i.
@@ -227,7 +198,12 @@ func (c *Cluster) Endpoints() []string {
 }
 
 // Server returns node i, nil if it is down.
-func (c *Cluster) Server(i int) *lockd.Server { return c.nodes[i].server }
+func (c *Cluster) Server(i int) *lockd.Server {
+	if !c.Running(i) {
+		return nil
+	}
+	return c.nodes[i].server.Server
+}
 
 func (c *Cluster) close() {
 	for i, n := range c.nodes {
