@@ -12,6 +12,9 @@
 // they have those of the handshake, so nobody can speak for another. Of two processes with the same PeerID and different
 // boot numbers (a copied data directory) the second is refused as long as the first one answers.
 //
+// The first byte of an accepted connection shows whether the dialer uses TLS. Both sides therefore
+// report a mismatch as a TLSError, and a node can accept both protocols while TLS is being enabled.
+//
 // # Sending
 //
 // Each peer has a lane: a queue for log traffic, a queue for everything else, which goes first, and one goroutine that

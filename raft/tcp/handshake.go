@@ -50,7 +50,8 @@ const (
 	CodeNotReady Code = 5 // the node has not been started yet
 	CodeBusy     Code = 6 // too many connections
 	CodeBad      Code = 7 // the hello made no sense
-	codes             = 8
+	CodeTLS      Code = 8 // the TLS settings or certificates are incompatible
+	codes             = 9
 )
 
 // level is Info for what each first start of a cluster brings.
@@ -267,7 +268,8 @@ func (k *link) sendAlive() error {
 	return err
 }
 
-// dial connects to address and shakes hands. The error wraps raft.ErrUnreachable or is a *RefusedError.
+// dial connects to address and performs the handshake.
+// The error wraps raft.ErrUnreachable or is a *RefusedError.
 func (t *Transport) dial(ctx context.Context, address string, h hello) (*link, Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.o.Limits.Handshake)
 	defer cancel()
@@ -277,11 +279,11 @@ func (t *Transport) dial(ctx context.Context, address string, h hello) (*link, I
 	}
 	tuneSocket(socket, t.o.Limits.Write)
 	k := newLink(socket)
-	if t.o.TLS != nil {
+	if t.o.TLS != nil && !t.o.DialPlaintext {
 		k.Conn = tls.Client(socket, clientTLS(t.o.TLS, address))
 	}
 	stop := context.AfterFunc(ctx, func() { k.fail(context.Cause(ctx)) })
-	by, err := t.greet(k, h)
+	by, err := t.dialHandshake(k, address, h)
 	if err == nil && !stop() {
 		err = fmt.Errorf("%w: handshake: %w", raft.ErrUnreachable, context.Cause(ctx))
 	}

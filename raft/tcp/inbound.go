@@ -2,7 +2,6 @@ package tcp
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -67,16 +66,13 @@ func (t *Transport) accept(ctx context.Context) {
 	}
 }
 
-// serve talks to whoever dialed us, until the connection or ctx ends.
+// serve handles an accepted connection until the connection or ctx ends.
 func (t *Transport) serve(ctx context.Context, conn net.Conn) {
 	k := newLink(conn)
 	stop := context.AfterFunc(ctx, func() { k.fail(ErrClosed) })
 	defer stop()
 	defer k.fail(nil)
 	tuneSocket(conn, t.o.Limits.Write)
-	if t.o.TLS != nil {
-		k.Conn = tls.Server(conn, t.o.TLS)
-	}
 	_ = k.SetDeadline(time.Now().Add(t.o.Limits.Handshake))
 	c, h, err := t.meet(ctx, k)
 	<-t.handshakes
@@ -119,11 +115,11 @@ func (t *Transport) addressOf(peer raft.PeerID) string {
 	return ""
 }
 
-// linger waits for the other side to hang up: to close with unread bytes would reset the connection and with it what
-// we said last.
+// linger waits for the other side to close. Closing with unread bytes would reset the connection and
+// could discard the last response or TLS alert.
 func linger(k *link) {
 	_ = k.SetReadDeadline(time.Now().Add(time.Second))
-	_, _ = io.CopyN(io.Discard, k, lingerBytes)
+	_, _ = io.CopyN(io.Discard, k.socket, lingerBytes)
 }
 
 func (t *Transport) logRefusal(ctx context.Context, conn net.Conn, h hello, r *RefusedError) {
@@ -134,9 +130,13 @@ func (t *Transport) logRefusal(ctx context.Context, conn net.Conn, h hello, r *R
 	}
 }
 
-// meet shakes hands with who dialed us. A refusal has been told to the other side.
+// meet performs the handshake of an accepted connection and sends the answer, also for a refusal.
 func (t *Transport) meet(ctx context.Context, k *link) (*inbound, hello, error) {
-	body, err := readPreamble(k, maxHelloBytes)
+	r, err := t.negotiate(k)
+	if err != nil {
+		return nil, hello{}, err
+	}
+	body, err := readPreamble(r, maxHelloBytes)
 	var h hello
 	if err == nil {
 		h, err = decodeHello(body)

@@ -185,7 +185,7 @@ func (l *lane) pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// unreachable tells those whom it concerns that a dial failed.
+// unreachable reports a failed dial to the log, the event callbacks and the handler.
 func (l *lane) unreachable(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return
@@ -196,6 +196,9 @@ func (l *lane) unreachable(ctx context.Context, err error) {
 		if l.t.o.Events.Refused != nil {
 			l.t.o.Events.Refused(*refusal)
 		}
+	}
+	if _, ok := errors.AsType[*TLSError](err); ok {
+		kind = CodeTLS
 	}
 	if hushed, ok := l.hush.allow(kind, time.Now()); ok {
 		l.log.Log(ctx, kind.level(), "cannot reach peer", "error", err.Error(), "more_like_this", hushed)

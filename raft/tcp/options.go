@@ -34,6 +34,14 @@ type Options struct {
 	// TLS, if not nil, is used on both sides of every connection: it needs certificates for a server, and RootCAs.
 	// An empty ServerName is replaced by the host that is dialed.
 	TLS *tls.Config
+	// AcceptPlaintext also accepts connections without TLS, which are not authenticated, and
+	// DialPlaintext dials without TLS. They have no effect if TLS is nil. To enable TLS on a running
+	// cluster, restart each node with both, then with AcceptPlaintext, then with neither. A failed
+	// TLS connection is never retried in plaintext.
+	AcceptPlaintext, DialPlaintext bool
+	// Mismatches records the connections that fail because of TLS settings or certificates.
+	// Default: a new log.
+	Mismatches *MismatchLog
 
 	// Answer answers what other nodes ask by Transport.Ask; its error is told to who asked. Several calls may run at a time, before
 	// Start too; ctx ends with the Transport, and after a minute. Nil: this node answers nothing.
@@ -139,6 +147,7 @@ func (o *Options) complete(ctx context.Context) error {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+	o.Mismatches = cmp.Or(o.Mismatches, new(MismatchLog))
 	o.Limits.complete()
 	if o.Listener == nil {
 		listener, err := new(net.ListenConfig).Listen(ctx, "tcp", o.Listen)

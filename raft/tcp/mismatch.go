@@ -1,0 +1,74 @@
+package tcp
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// mismatchTTL is how long a mismatch is reported after its last occurrence. With the default
+	// limits, a peer is dialed several times in that period.
+	mismatchTTL = 5 * time.Second
+	// maxMismatches is the maximum number of entries in a MismatchLog for each direction.
+	maxMismatches = 16
+)
+
+// MismatchLog retains the latest TLSError of each peer for a few seconds. The zero value is ready
+// to use, and all methods are safe for concurrent use.
+type MismatchLog struct {
+	mu sync.Mutex // guards the fields below
+	// The directions are separate so that unauthenticated dialers cannot displace the peers.
+	outbound, inbound map[string]mismatch
+}
+
+type mismatch struct {
+	err *TLSError
+	at  time.Time
+}
+
+func expired(_ string, m mismatch) bool { return time.Since(m.at) > mismatchTTL }
+
+// add records e and returns it.
+func (l *MismatchLog) add(e *TLSError) *TLSError {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.outbound == nil {
+		l.outbound, l.inbound = map[string]mismatch{}, map[string]mismatch{}
+	}
+	entries := l.outbound
+	if e.Inbound {
+		entries = l.inbound
+	}
+	maps.DeleteFunc(entries, expired)
+	if _, ok := entries[e.Address]; ok || len(entries) < maxMismatches {
+		entries[e.Address] = mismatch{e, time.Now()}
+	}
+	return e
+}
+
+// Recent returns the mismatches of the last few seconds, sorted by address. It returns inbound
+// mismatches only if there is no outbound one, because both directions usually fail for the same
+// cause and the dialer has the better diagnosis.
+func (l *MismatchLog) Recent() []*TLSError {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.outbound, expired)
+	maps.DeleteFunc(l.inbound, expired)
+	var list []*TLSError
+	for _, m := range l.outbound {
+		list = append(list, m.err)
+	}
+	if len(list) == 0 {
+		for _, m := range l.inbound {
+			list = append(list, m.err)
+		}
+	}
+	slices.SortFunc(list, func(a, b *TLSError) int { return cmp.Compare(a.Address, b.Address) })
+	return list
+}
+
+// Mismatches returns the log in which the transport records TLS mismatches.
+func (t *Transport) Mismatches() *MismatchLog { return t.o.Mismatches }

@@ -1,0 +1,230 @@
+package tcp
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+
+	"github.com/lockd/lockd/raft"
+)
+
+// A TLS connection starts with a handshake record, and a plaintext connection starts with magic.
+const (
+	tlsHandshakeRecord = 0x16
+	tlsHeaderBytes     = 5 // record type, version and length
+)
+
+// TLS alerts that identify why the peer rejected a certificate (RFC 8446, section 6.2).
+const (
+	alertCertificateExpired tls.AlertError = 45
+	alertUnknownCA          tls.AlertError = 48
+)
+
+// Values of TLSError.Reason.
+const (
+	reasonPeerPlaintext = "the peer does not use TLS, but this node does"
+	reasonPeerTLS       = "the peer uses TLS, but this node does not"
+	reasonDialsPlain    = "the peer connects without TLS, but this node requires TLS"
+	reasonRequiresTLS   = "the peer requires TLS, but this node connects without it"
+	reasonClosed        = "the peer closed the connection during the TLS handshake; it may not use TLS"
+	reasonUnknownCA     = "the peer's certificate is signed by an unknown CA"
+	reasonExpired       = "the peer's certificate has expired or is not valid yet"
+	reasonName          = "the peer's certificate is for another cluster name or host"
+	reasonOwnUnknownCA  = "the peer does not trust the CA of this node's certificate"
+	reasonOwnExpired    = "the peer rejects this node's certificate as expired or not valid yet"
+	reasonOwnName       = "the peer expects a certificate for another cluster name or host"
+	reasonOwnRejected   = "the peer rejects this node's certificate or TLS settings; check the CA and the expiry date"
+	reasonOther         = "the TLS handshake failed"
+)
+
+// TLSError is the error of a connection that failed because the TLS settings or certificates of
+// its two sides are incompatible. A failed dial also wraps raft.ErrUnreachable.
+type TLSError struct {
+	// Address is the dialed address. For an inbound connection it is the address of the peer if
+	// that is known, and otherwise the remote host.
+	Address string
+	// Inbound reports whether the other side dialed. That side is not authenticated.
+	Inbound bool
+	// Reason is one of a few fixed descriptions of the mismatch.
+	Reason string
+	// Err is the underlying error, or nil.
+	Err error
+}
+
+func (e *TLSError) Error() string {
+	text := fmt.Sprintf("TLS mismatch with %s: %s", e.Address, e.Reason)
+	if e.Err != nil {
+		text += " (" + e.Err.Error() + ")"
+	}
+	return text
+}
+
+// Unwrap returns the underlying error.
+func (e *TLSError) Unwrap() error { return e.Err }
+
+// inboundMismatch records a mismatch on an accepted connection. An empty address is replaced by the
+// remote host.
+func (t *Transport) inboundMismatch(k *link, address, reason string, cause error) *RefusedError {
+	if address == "" {
+		address = k.socket.RemoteAddr().String()
+		if host, _, err := net.SplitHostPort(address); err == nil {
+			address = host
+		}
+	}
+	e := t.o.Mismatches.add(&TLSError{Address: address, Inbound: true, Reason: reason, Err: cause})
+	return refuse(CodeTLS, "%v", e)
+}
+
+// replayConn is a connection whose first bytes were already read from the socket.
+type replayConn struct {
+	net.Conn
+	r io.Reader
+}
+
+// Read implements io.Reader.
+func (c *replayConn) Read(b []byte) (int, error) { return c.r.Read(b) }
+
+// negotiate detects whether an accepted connection uses TLS and, if so, completes the handshake. It
+// returns the reader of the hello. The error is a *RefusedError for a mismatch.
+func (t *Transport) negotiate(k *link) (io.Reader, error) {
+	first := make([]byte, 1)
+	if _, err := io.ReadFull(k.socket, first); err != nil {
+		return nil, unexpected(err)
+	}
+	r := io.MultiReader(bytes.NewReader(first), k.socket)
+	switch isTLS := first[0] == tlsHandshakeRecord; {
+	case isTLS && t.o.TLS != nil:
+		return k, t.acceptTLS(k, r)
+	case isTLS:
+		return nil, t.refuseTLS(k, r)
+	case t.o.TLS != nil && !t.o.AcceptPlaintext:
+		return nil, t.refusePlaintext(k, r)
+	}
+	return r, nil
+}
+
+func (t *Transport) acceptTLS(k *link, r io.Reader) error {
+	conn := tls.Server(&replayConn{k.socket, r}, t.o.TLS)
+	k.Conn = conn
+	err := conn.Handshake() //nolint:noctx // the socket has a deadline and is closed with the transport
+	reason := handshakeReason(err)
+	if reason == "" {
+		return err
+	}
+	// A dialer that rejects the name in a certificate sends a generic alert, but its server name
+	// indication shows which name it expects.
+	own, wanted := t.o.TLS.ServerName, conn.ConnectionState().ServerName
+	if reason == reasonOwnRejected && own != "" && wanted != "" && wanted != own {
+		reason, err = reasonOwnName, fmt.Errorf("%.255q instead of %q", wanted, own)
+	}
+	return t.inboundMismatch(k, "", reason, err)
+}
+
+// refuseTLS responds to a TLS handshake in plaintext, which shows the dialer that TLS is off here.
+func (t *Transport) refuseTLS(k *link, r io.Reader) error {
+	var header [tlsHeaderBytes]byte
+	if _, err := io.ReadFull(r, header[:]); err != nil {
+		return unexpected(err)
+	}
+	if _, err := io.CopyN(io.Discard, r, int64(binary.BigEndian.Uint16(header[3:]))); err != nil {
+		return unexpected(err)
+	}
+	refusal := t.inboundMismatch(k, "", reasonPeerTLS, nil)
+	a := answer{code: CodeTLS, reason: "this node does not use TLS"}
+	_, _ = k.Write(a.encode()) // the connection is refused either way
+	return refusal
+}
+
+// refusePlaintext responds to a plaintext hello. The response omits the identity of this node,
+// because the dialer is not authenticated.
+func (t *Transport) refusePlaintext(k *link, r io.Reader) error {
+	body, err := readPreamble(r, maxHelloBytes)
+	if err != nil {
+		return err
+	}
+	h, err := decodeHello(body)
+	if err != nil {
+		return err
+	}
+	refusal := t.inboundMismatch(k, t.addressOf(h.from), reasonDialsPlain, nil)
+	a := answer{code: CodeTLS, reason: "this node requires TLS"}
+	_, _ = k.Write(a.encode()) // the connection is refused either way
+	return refusal
+}
+
+// dialHandshake performs the TLS handshake, if any, and exchanges the hello and its answer.
+func (t *Transport) dialHandshake(k *link, address string, h hello) (Identity, error) {
+	unreachable := func(reason string, cause error) (Identity, error) {
+		if reason != "" {
+			cause = t.o.Mismatches.add(&TLSError{Address: address, Reason: reason, Err: cause})
+		}
+		return Identity{}, fmt.Errorf("%w: handshake: %w", raft.ErrUnreachable, cause)
+	}
+	if conn, ok := k.Conn.(*tls.Conn); ok {
+		err := conn.Handshake() //nolint:noctx // dial closes the socket when its context ends
+		_, isPlaintext := errors.AsType[tls.RecordHeaderError](err)
+		switch {
+		case isPlaintext:
+			return unreachable(reasonPeerPlaintext, nil)
+		case errors.Is(err, io.EOF): // released versions send no response to a TLS handshake
+			return unreachable(reasonClosed, nil)
+		case err != nil:
+			return unreachable(handshakeReason(err), err)
+		}
+	}
+	by, err := t.greet(k, h)
+	if refusal, ok := errors.AsType[*RefusedError](err); ok && refusal.Code == CodeTLS {
+		return unreachable(reasonRequiresTLS, nil)
+	}
+	// In TLS 1.3 the server verifies the dialer's certificate after the dialer's handshake ends.
+	if alert := remoteAlert(err); alert != nil {
+		return unreachable(handshakeReason(alert), alert)
+	}
+	return by, err
+}
+
+// remoteAlert returns the error for a TLS alert from the peer, if err wraps one.
+func remoteAlert(err error) *net.OpError {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
+		return op
+	}
+	return nil
+}
+
+// handshakeReason describes the error of a TLS handshake. It returns "" for nil and for a failure
+// of the network.
+func handshakeReason(err error) string {
+	if alert := remoteAlert(err); alert != nil {
+		switch alert.Err.Error() { // the type of the alert is not exported
+		case alertUnknownCA.Error():
+			return reasonOwnUnknownCA
+		case alertCertificateExpired.Error():
+			return reasonOwnExpired
+		}
+		return reasonOwnRejected
+	}
+	_, isUnknownCA := errors.AsType[x509.UnknownAuthorityError](err)
+	_, isOtherName := errors.AsType[x509.HostnameError](err)
+	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
+	switch {
+	case isUnknownCA:
+		return reasonUnknownCA
+	case isOtherName:
+		return reasonName
+	case isInvalid && invalid.Reason == x509.Expired:
+		return reasonExpired
+	case err == nil || isNetworkError(err):
+		return ""
+	}
+	return reasonOther
+}
+
+func isNetworkError(err error) bool {
+	_, isNet := errors.AsType[net.Error](err)
+	return isNet || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe)
+}

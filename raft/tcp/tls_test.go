@@ -1,0 +1,216 @@
+package tcp
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"math/big"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockd/lockd/internal/test/memnet"
+	"github.com/lockd/lockd/raft"
+)
+
+// tlsPair starts two nodes that dial each other. It uses a buffered network, because both sides of
+// a failing TLS handshake can write at the same time.
+func tlsPair(t *testing.T, changeA, changeB func(*Options)) (a, b *node) {
+	t.Helper()
+	network := memnet.New()
+	open := func(id raft.PeerID, name string, change func(*Options)) *node {
+		host := network.Host(name)
+		listener, err := host.Listen(name + ":1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return newPipeNet().open(t, id, func(o *Options) {
+			o.Listener, o.Dial = listener, host.Dial
+			change(o)
+		})
+	}
+	a, b = open(peerA, "a", changeA), open(peerB, "b", changeB)
+	a.begin(t, b.peer)
+	b.begin(t, a.peer)
+	time.Sleep(3 * time.Second)
+	return a, b
+}
+
+// SelfSigned returns a mutual TLS configuration for 127.0.0.1 that trusts only its own certificate.
+func SelfSigned(t *testing.T) *tls.Config {
+	t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true,
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cert, err := x509.ParseCertificate(der)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pool := x509.NewCertPool()
+	pool.AddCert(cert)
+	return &tls.Config{
+		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
+		RootCAs:      pool, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert,
+	}
+}
+
+// nodeTLS returns a configuration whose server name does not depend on the dialed address.
+func nodeTLS(t *testing.T) *tls.Config {
+	t.Helper()
+	config := SelfSigned(t)
+	config.ServerName = "127.0.0.1"
+	return config
+}
+
+func withTLS(config *tls.Config) func(*Options) { return func(o *Options) { o.TLS = config } }
+
+// wantMismatch checks that a node reports and logs exactly one mismatch.
+func wantMismatch(t *testing.T, nd *node, reason string, inbound bool) {
+	t.Helper()
+	got := nd.Mismatches().Recent()
+	if len(got) != 1 || got[0].Reason != reason || got[0].Inbound != inbound {
+		t.Errorf("node %v reports %v, want %q with Inbound = %t", nd.peer.ID, got, reason, inbound)
+	}
+	if nd.logged("TLS mismatch", reason) == 0 {
+		t.Errorf("node %v did not log %q", nd.peer.ID, reason)
+	}
+}
+
+func TestTLSStages(t *testing.T) {
+	const off, allow, prefer, require = 0, 1, 2, 3
+	for from := range require + 1 {
+		for to := range require + 1 {
+			synctest.Test(t, func(t *testing.T) {
+				config := nodeTLS(t)
+				at := func(stage int) func(*Options) {
+					return func(o *Options) {
+						if stage != off {
+							o.TLS, o.AcceptPlaintext, o.DialPlaintext = config, stage != require, stage == allow
+						}
+					}
+				}
+				a, b := tlsPair(t, at(from), at(to))
+				a.heartbeat(peerB, 1)
+				want := from >= prefer && to != off || from < prefer && to != require
+				if got := len(b.seen()) == 1; got != want {
+					t.Errorf("stage %d to stage %d: delivered = %t, want %t", from, to, got, want)
+				}
+				for _, nd := range []*node{a, b} {
+					adjacent := max(from-to, to-from) <= 1
+					if got := nd.Mismatches().Recent(); (len(got) == 0) != adjacent {
+						t.Errorf("stages %d and %d: node %v reports %v", from, to, nd.peer.ID, got)
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestTLSMismatchIsNamedOnBothSides(t *testing.T) {
+	tests := []struct {
+		name string
+		// change returns the configurations of both nodes, given two equal ones.
+		change           func(a, b *tls.Config) (*tls.Config, *tls.Config)
+		reasonA, reasonB string
+		inboundB         bool
+	}{
+		{
+			name:    "plaintext",
+			change:  func(a, _ *tls.Config) (*tls.Config, *tls.Config) { return a, nil },
+			reasonA: reasonPeerPlaintext, reasonB: reasonRequiresTLS,
+		},
+		{
+			name: "unknown CA",
+			change: func(a, b *tls.Config) (*tls.Config, *tls.Config) {
+				a.RootCAs, a.ClientCAs = x509.NewCertPool(), x509.NewCertPool()
+				return a, b
+			},
+			reasonA: reasonUnknownCA, reasonB: reasonOwnUnknownCA,
+		},
+		{
+			name: "expired",
+			change: func(a, b *tls.Config) (*tls.Config, *tls.Config) {
+				a.Time = func() time.Time { return time.Now().Add(24 * time.Hour) }
+				return a, b
+			},
+			reasonA: reasonExpired, reasonB: reasonOwnExpired,
+		},
+		{
+			name: "name",
+			change: func(a, b *tls.Config) (*tls.Config, *tls.Config) {
+				a.ServerName = "node.other.lockd"
+				return a, b
+			},
+			reasonA: reasonName, reasonB: reasonOwnName, inboundB: true,
+		},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				config := nodeTLS(t)
+				configA, configB := test.change(config, config.Clone())
+				a, b := tlsPair(t, withTLS(configA), withTLS(configB))
+				wantMismatch(t, a, test.reasonA, false)
+				wantMismatch(t, b, test.reasonB, test.inboundB)
+				by, err := a.Probe(t.Context(), b.peer.Address)
+				if _, ok := errors.AsType[*TLSError](err); !ok || !errors.Is(err, raft.ErrUnreachable) {
+					t.Errorf("Probe = %v, %v; want a TLSError that wraps ErrUnreachable", by, err)
+				}
+
+				closeAll(t, b)
+				time.Sleep(2 * mismatchTTL)
+				if got := a.Mismatches().Recent(); len(got) > 0 {
+					t.Errorf("mismatch with a stopped peer is still reported: %v", got)
+				}
+			})
+		})
+	}
+}
+
+func TestPlaintextDialerLearnsNoIdentity(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := newPipeNet()
+		b := network.open(t, peerB, withTLS(nodeTLS(t)))
+		probe := hello{purpose: forProbe, cluster: testCluster, from: peerA, boot: 1}
+		conn, a := greet(t, network, b.peer.Address, probe.encode())
+		_ = conn.Close()
+		if a.code != CodeTLS || a.by.Cluster != [16]byte{} || !a.by.ID.IsZero() || a.by.Boot != 0 {
+			t.Errorf("answer = %+v, want CodeTLS and no identity", a)
+		}
+		wantMismatch(t, b, reasonDialsPlain, true)
+	})
+}
+
+// A released node without TLS reads the start of a TLS handshake and closes the connection.
+func TestSilentCloseOfTLSHandshakeIsNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newPipeNet().open(t, peerA, func(o *Options) {
+			o.TLS = nodeTLS(t)
+			o.Dial = func(context.Context, string) (net.Conn, error) {
+				near, far := net.Pipe()
+				go func() {
+					_, _ = far.Read(make([]byte, lingerBytes))
+					_ = far.Close()
+				}()
+				return near, nil
+			}
+		})
+		a.begin(t, raft.Peer{ID: peerB, Address: "b:1"})
+		synctest.Wait()
+		wantMismatch(t, a, reasonClosed, false)
+	})
+}
