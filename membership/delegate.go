@@ -136,6 +136,9 @@ func (g *Gossip) admit(n *memberlist.Node) (Meta, error) {
 func (g *Gossip) refuse(address, name string, reason error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if _, ok := errors.AsType[mismatchError](reason); ok {
+		g.noteMismatch(Refusal{Address: address, Name: name, Reason: reason, At: time.Now()})
+	}
 	told := g.refused[address]
 	if slices.Contains(told, reason.Error()) || len(g.refusals) >= maxWaiting {
 		return

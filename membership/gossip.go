@@ -109,6 +109,8 @@ type Gossip struct {
 	leaving  map[string]struct{} // who has said goodbye and is not gone yet
 	news     chan struct{}       // closed when members have changed
 	counts   Counts
+
+	mismatches map[string]Refusal // by address; see Mismatches
 }
 
 // maxWaiting bounds what waits for Run; more of the same is dropped.
@@ -141,6 +143,7 @@ func New(o Options) (*Gossip, error) {
 	g := &Gossip{
 		o: o, address: address, timing: timing, self: o.Self, members: map[string]Member{}, refused: map[string][]string{}, leaving: map[string]struct{}{},
 		wake: make(chan struct{}, 1), orders: make(chan order, 16), news: make(chan struct{}),
+		mismatches: map[string]Refusal{},
 	}
 	g.keysTold()
 	if err := g.self.Validate(); err != nil {

@@ -41,7 +41,7 @@ func (h logHandler) WithGroup(string) slog.Handler { return h }
 func (h logHandler) Handle(_ context.Context, r slog.Record) error {
 	l, g := parseLine(r.Message), h.g
 	if from, reason := g.unheard(l.text); reason != nil {
-		g.refuse(from, "", reason)
+		g.refuse(from, "", mismatchError{reason})
 		return nil
 	}
 	g.mu.Lock()

@@ -1,0 +1,47 @@
+package membership
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+)
+
+const (
+	// mismatchTTL is how long a mismatch is reported after its last occurrence. Seeds and failed
+	// members are retried at least twice in that period.
+	mismatchTTL = 3 * rejoinEvery
+	// maxMismatches is the maximum number of addresses for which a mismatch is retained.
+	maxMismatches = 16
+)
+
+// mismatchError is the reason of a Refusal that is caused by different gossip keys or cluster names.
+type mismatchError struct{ error }
+
+func expired(_ string, r Refusal) bool { return time.Since(r.At) > mismatchTTL }
+
+// noteMismatch records a refusal for Mismatches. The caller holds mu.
+func (g *Gossip) noteMismatch(r Refusal) {
+	maps.DeleteFunc(g.mismatches, expired)
+	if _, ok := g.mismatches[r.Address]; ok || len(g.mismatches) < maxMismatches {
+		g.mismatches[r.Address] = r
+	}
+}
+
+// Mismatches returns the nodes that recently failed to gossip with this one because they have
+// another gossip key or cluster name, sorted by address.
+func (g *Gossip) Mismatches() []Refusal {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	maps.DeleteFunc(g.mismatches, expired)
+	for _, m := range g.members { // a node that has joined since then no longer has a mismatch
+		for _, address := range []string{m.Address.String(), m.Address.Addr().String()} {
+			if m.Status == Alive && m.Peer != g.o.Self.Peer && m.Since.After(g.mismatches[address].At) {
+				delete(g.mismatches, address)
+			}
+		}
+	}
+	return slices.SortedFunc(maps.Values(g.mismatches), func(a, b Refusal) int {
+		return cmp.Compare(a.Address, b.Address)
+	})
+}
