@@ -305,6 +305,37 @@ func TestOnlyNodesSpeakOnAPortForNodes(t *testing.T) {
 	}
 }
 
+func TestClientPortAcceptsNodesFromAnotherCA(t *testing.T) {
+	dir := t.TempDir()
+	nodeCA, clientCA := newAuthority(t, "nodes"), newAuthority(t, "clients")
+	nodeFile := write(t, filepath.Join(dir, "nodes.pem"), nodeCA.pem())
+	clientFile := write(t, filepath.Join(dir, "clients.pem"), clientCA.pem())
+	name := certs.NodeName("lockd")
+	cert, key := nodeCA.issue(dir, "node", nil, name)
+	nodes := open(t, certs.Options{Cert: cert, Key: key, CA: nodeFile, Node: name})
+	config := must(open(t, certs.Options{Cert: cert, Key: key, CA: clientFile}).Server(nodes))(t)
+	address, handshakes := server(t, config)
+	client := func(ca *authority) *certs.Store {
+		cert, key := ca.issue(dir, "client", nil)
+		return open(t, certs.Options{Cert: cert, Key: key, CA: nodeFile})
+	}
+	for _, test := range []struct {
+		name     string
+		store    *certs.Store
+		accepted bool
+	}{
+		{"node", nodes, true},
+		{"client from the client CA", client(clientCA), true},
+		{"client from the node CA", client(nodeCA), false},
+		{"client without a certificate", open(t, certs.Options{CA: nodeFile}), false},
+	} {
+		_ = greet(t, test.store.Dialer(nil), address)
+		if err := <-handshakes; (err == nil) != test.accepted {
+			t.Errorf("%s: handshake error %v, want accepted = %t", test.name, err, test.accepted)
+		}
+	}
+}
+
 // TestNodesAreToldFromClients on a port that serves both, whether clients need certificates or not.
 func TestNodesAreToldFromClients(t *testing.T) {
 	dir := t.TempDir()

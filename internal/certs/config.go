@@ -7,14 +7,16 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 )
 
 // handshakeMax bounds the handshake of a Dialer.
 const handshakeMax = 5 * time.Second
 
-// Server returns the configuration of a server. With a CA file clients must have certificates of those authorities. Without one
-// they need none; if nodes is not nil, who comes is asked for one all the same, so that nodes.CheckNode can tell nodes from clients.
+// Server returns the configuration of a server. With a CA file, clients need a certificate from one
+// of its CAs. If nodes is not nil, the server also accepts node certificates from the CAs of nodes.
+// It then requests a certificate even without a CA file, so that nodes.CheckNode can identify nodes.
 func (s *Store) Server(nodes *Store) (*tls.Config, error) {
 	if s.o.Cert == "" {
 		return nil, errors.New("a server needs a certificate and a key")
@@ -24,12 +26,34 @@ func (s *Store) Server(nodes *Store) (*tls.Config, error) {
 		SessionTicketsDisabled: true,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 			config := s.server(nil)
-			if nodes != nil && config.ClientAuth == tls.NoClientCert {
+			switch {
+			case nodes == nil:
+			case config.ClientAuth == tls.NoClientCert:
 				config.ClientAuth, config.ClientCAs = tls.RequestClientCert, nodes.current.Load().authorities
+			default:
+				s.acceptNodes(config, nodes)
 			}
 			return config, nil
 		},
 	}, nil
+}
+
+// acceptNodes extends a configuration that verifies clients to the certificates of nodes, which
+// forward requests over the client port. Other certificates from the CAs of nodes are rejected.
+func (s *Store) acceptNodes(config *tls.Config, nodes *Store) {
+	clientCAs := s.current.Load().roots
+	config.ClientCAs = x509.NewCertPool()
+	for _, ca := range slices.Concat(clientCAs, nodes.current.Load().roots) {
+		config.ClientCAs.AddCert(ca)
+	}
+	isClient := func(chain []*x509.Certificate) bool { return slices.ContainsFunc(clientCAs, chain[len(chain)-1].Equal) }
+	config.VerifyConnection = func(state tls.ConnectionState) error {
+		// ClientAuth determines whether the certificate may be missing.
+		if len(state.PeerCertificates) == 0 || slices.ContainsFunc(state.VerifiedChains, isClient) {
+			return nil
+		}
+		return nodes.CheckNode(state)
+	}
 }
 
 // Peer returns the configuration of both sides of a connection between nodes. Each side must have a certificate of the authorities,
@@ -127,10 +151,22 @@ func (s *Store) verifyNode(state tls.ConnectionState, usage x509.ExtKeyUsage) er
 		return fmt.Errorf("the certificate of %q is no node's: %w", leaf.Subject.CommonName, s.explain(err))
 	}
 	if err := leaf.VerifyHostname(s.o.Node); err != nil {
-		return fmt.Errorf("the certificate of %q is no node's: it lacks the name %s", leaf.Subject.CommonName, s.o.Node)
+		return &nodeNameError{subject: leaf.Subject.CommonName, name: s.o.Node, cause: err}
 	}
 	return nil
 }
+
+// nodeNameError is the error for a valid certificate that lacks the name of the cluster's nodes.
+type nodeNameError struct {
+	subject, name string
+	cause         error // an x509.HostnameError
+}
+
+func (e *nodeNameError) Error() string {
+	return fmt.Sprintf("the certificate of %q is no node's: it lacks the name %s", e.subject, e.name)
+}
+
+func (e *nodeNameError) Unwrap() error { return e.cause }
 
 // explain says where the authorities are from that did not sign a certificate.
 func (s *Store) explain(err error) error {

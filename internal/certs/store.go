@@ -43,6 +43,8 @@ type material struct {
 	certificate *tls.Certificate // nil: none
 	authorities *x509.CertPool   // nil: those of the system
 	seen        stamps
+
+	roots []*x509.Certificate // the contents of authorities
 }
 
 // stamps tell whether files have changed.
@@ -182,19 +184,18 @@ func (m *material) readAuthorities(file string) error {
 		return fmt.Errorf("authorities: %w", err)
 	}
 	m.authorities = x509.NewCertPool()
-	n := 0
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {
 			continue
 		}
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return fmt.Errorf("authorities %s: certificate %d: %w", file, n+1, err)
+			return fmt.Errorf("authorities %s: certificate %d: %w", file, len(m.roots)+1, err)
 		}
 		m.authorities.AddCert(c)
-		n++
+		m.roots = append(m.roots, c)
 	}
-	if n == 0 {
+	if len(m.roots) == 0 {
 		return fmt.Errorf("authorities %s: there is no certificate in it", file)
 	}
 	return nil
