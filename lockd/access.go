@@ -13,6 +13,7 @@ import (
 	"github.com/lockd/lockd/internal/access"
 	"github.com/lockd/lockd/internal/admin"
 	"github.com/lockd/lockd/internal/server"
+	"github.com/lockd/lockd/internal/tlsmux"
 )
 
 // ReloadAccess reads Config.AccessFile again. The new rules hold at once; after an error the old ones do.
@@ -48,11 +49,11 @@ func (n *node) handler() http.Handler {
 			}
 		})
 	}
-	h = n.auditHTTP(admin.Browsers(n.withAPI(h), n.isNamed))
+	h = n.trackInsecureHTTP(n.auditHTTP(admin.Browsers(n.withAPI(h), n.isNamed)))
 	if n.config.NoLoopbackTrust {
 		h = admin.DistrustLoopback(h)
 	}
-	return h
+	return tlsmux.Handler(h)
 }
 
 // rules returns the rules in force.
@@ -82,10 +83,16 @@ func (n *node) openAccess() (err error) {
 	return nil
 }
 
-// httpTLS returns the TLS configuration of the HTTP port, or nil. The port uses TLS if the client
-// port does and every admin request needs a credential or certificate.
+// httpUsesTLS reports whether the HTTP port uses TLS. It does if the client port does and every
+// admin request needs a credential or certificate.
+func (n *node) httpUsesTLS() bool {
+	return n.access != nil && n.config.ClientTLS != nil && !n.trustsLoopback()
+}
+
+// httpTLS returns the TLS configuration of the HTTP server. It returns nil if the port has no TLS
+// or its listener handles TLS.
 func (n *node) httpTLS() *tls.Config {
-	if n.access == nil || n.config.ClientTLS == nil || n.trustsLoopback() {
+	if !n.httpUsesTLS() || n.config.TLSMode.transitional() {
 		return nil
 	}
 	return optionalCertificates(n.config.ClientTLS)
@@ -97,11 +104,15 @@ func (n *node) trustsLoopback() bool {
 	return err == nil && at.Addr().Unmap().IsLoopback() && !n.config.NoLoopbackTrust
 }
 
-// optionalCertificates returns the configuration for clients who may come without a certificate: probes have none, and others may have a credential.
+// optionalCertificates returns a copy of c that also accepts clients without a certificate, such as
+// probes and clients with a credential.
 func optionalCertificates(c *tls.Config) *tls.Config {
 	own := c.Clone()
 	if own.ClientAuth == tls.RequireAndVerifyClientCert {
 		own.ClientAuth = tls.VerifyClientCertIfGiven
+	}
+	if own.ClientAuth == tls.RequireAnyClientCert {
+		own.ClientAuth = tls.RequestClientCert
 	}
 	if now := own.GetConfigForClient; now != nil {
 		own.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -115,8 +126,17 @@ func optionalCertificates(c *tls.Config) *tls.Config {
 	return own
 }
 
-// checkNode returns why the other side of a connection is no node. Where there are rules, it is not believed without a certificate.
+// checkNode returns an error if the peer of a connection must not act as a node. With access rules,
+// a node needs a certificate in every TLS mode.
 func (n *node) checkNode(conn net.Conn) error {
+	if mux, ok := conn.(*tlsmux.Conn); ok {
+		mux.Untrack()
+		if secured := mux.TLS(); secured != nil {
+			conn = secured
+		} else if !n.config.acceptsPlaintextNodes() {
+			return errors.New("this node has access rules and accepts other nodes only by TLS")
+		}
+	}
 	if _, secured := conn.(*tls.Conn); n.access != nil && (n.config.CheckNode == nil || !secured) {
 		return errors.New("this node has access rules and no certificates for nodes, so it cannot have other nodes beside it")
 	}
@@ -130,10 +150,16 @@ func (n *node) identify(r *http.Request) (*access.Identity, error) {
 		hash := access.HashOf([]byte(credential))
 		p.Credential = &hash
 	}
-	if r.TLS != nil {
-		p.Names = server.NamesOf(r.TLS.VerifiedChains)
-	}
+	p.Names = certificateNames(r)
 	return n.access.Rules().Identify(p)
+}
+
+// certificateNames returns the names in the verified client certificate of a request, if any.
+func certificateNames(r *http.Request) []string {
+	if r.TLS == nil {
+		return nil
+	}
+	return server.NamesOf(r.TLS.VerifiedChains)
 }
 
 // authorize returns why whoever sends an HTTP request may not have an answer; known is false if he has not proved to be anybody. Nearly all is for who may

@@ -113,6 +113,9 @@ type Config struct {
 	PeerTLS   *tls.Config // client side of the client port, for node to node; needed with ClientTLS in a cluster of several
 	// CheckNode returns why whoever says on the client port that it is a node is none, by its certificate. Nil: it is believed.
 	CheckNode func(tls.ConnectionState) error
+	// TLSMode relaxes the TLS settings above while TLS is enabled or disabled on a running cluster.
+	// Empty means TLSRequire.
+	TLSMode TLSMode
 	// AccessFile says who may do what; see docs/security.md. All nodes of a cluster want the same one. Server.ReloadAccess reads it again. Empty:
 	// everybody who reaches the node may do everything.
 	AccessFile string
@@ -213,6 +216,7 @@ func (c *Config) Validate() error {
 	if f.AccessFile != "" && f.CheckNode == nil && f.several() {
 		errs = append(errs, errors.New("AccessFile needs certificates of the nodes: without them, every client can say that it is a node, and do everything"))
 	}
+	errs = append(errs, f.checkTLSMode())
 	if f.ClientTLS != nil && f.PeerTLS == nil && f.several() {
 		errs = append(errs, errors.New("PeerTLS is needed with ClientTLS: the nodes talk to each other over the client port"))
 	}

@@ -32,7 +32,7 @@ func (c *Config) policy() membership.Policy {
 // dialPeer connects to the client port of another node.
 func (c *Config) dialPeer(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := c.Dial(ctx, address)
-	if err != nil || c.PeerTLS == nil {
+	if err != nil || c.PeerTLS == nil || c.TLSMode == TLSAllow {
 		return conn, err
 	}
 	own := c.PeerTLS.Clone()

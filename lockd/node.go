@@ -3,6 +3,7 @@ package lockd
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -28,6 +29,7 @@ import (
 	"github.com/lockd/lockd/internal/recovery"
 	"github.com/lockd/lockd/internal/replica"
 	"github.com/lockd/lockd/internal/server"
+	"github.com/lockd/lockd/internal/tlsmux"
 	"github.com/lockd/lockd/internal/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
@@ -61,6 +63,10 @@ type node struct {
 	api          *api.API     // of the HTTP port
 	directory    *peers.Directory
 	gossip       *membership.Gossip // nil: there is none
+
+	clientTLS     *tls.Config // nil if the client port has no TLS or its listener handles TLS
+	insecure      tlsmux.Clients
+	tlsMismatches tcp.MismatchLog
 
 	initRequests bootstrap.Requests
 	participant  *bootstrap.Participant // from join on
@@ -133,6 +139,7 @@ func (n *node) open(ctx context.Context) (err error) {
 	if err := n.openAccess(); err != nil {
 		return err
 	}
+	n.applyTLSMode()
 	n.openAPI()
 	self := wire.Node{ID: uint64(n.id.ID), Name: n.id.Name, Address: n.advertised(), Voter: !n.id.Joins}
 	n.directory = peers.NewDirectory(self, n.id.ClusterName, n.id.Members)
@@ -200,7 +207,9 @@ func (n *node) join(ctx context.Context) error {
 		Participant: n.participant, State: n.state, Logger: n.log,
 		Transport: tcp.Options{
 			Boot: n.boot, Seed: n.boot, Dial: n.config.Dial, TLS: n.config.RaftTLS, Answer: n.answer, Logger: n.log,
-			Events: tcp.Events{Clone: n.sawClone, Refused: n.refused},
+			AcceptPlaintext: n.config.acceptsPlaintextNodes(), DialPlaintext: n.config.TLSMode == TLSAllow,
+			Mismatches: &n.tlsMismatches,
+			Events:     tcp.Events{Clone: n.sawClone, Refused: n.refused},
 		},
 		Listen: n.config.Listen, ListenRaft: n.config.ListenRaft, Advertise: n.advertisedRaft, Client: n.advertised(), Build: version(),
 		Expect: n.config.BootstrapExpect, TokenFloor: n.config.TokenFloor, NoWait: n.config.NoWait, Waits: n.waits.set,
@@ -256,7 +265,7 @@ func (n *node) assemble(in *bootstrap.Result) (err error) {
 		events.Audit = n.audited
 	}
 	n.clients, err = server.New(server.Options{
-		Listener: n.client, TLS: n.config.ClientTLS, Dial: n.config.dialPeer, Cluster: n.clusterIDs,
+		Listener: n.client, TLS: n.clientTLS, Dial: n.config.dialPeer, Cluster: n.clusterIDs,
 		Self: n.directory.Self, Peer: n.id.Peer(), Boot: n.boot, Agent: agent(),
 		State: n.state, Raft: &n.raft, LocalLeader: n.leader, Nodes: n.directory.Nodes, Grow: n.grow, CheckNode: n.checkNode, Access: n.rules(),
 		Budgets:    func(ctx context.Context) []wire.Budget { return n.budget.Tell(ctx, n.clients) },

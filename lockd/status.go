@@ -54,7 +54,7 @@ func (n *node) hasJoined() bool {
 // ready returns why the node cannot serve.
 func (n *node) ready(ctx context.Context) error {
 	if !n.hasJoined() {
-		return errors.Join(errJoining, n.waits.get())
+		return errors.Join(errJoining, n.whyJoining())
 	}
 	if n.role.Now().Leader.IsZero() {
 		return n.cluster.NoLeader(ctx)
@@ -96,6 +96,12 @@ type NodeStatus struct {
 	HeldBackBy     []string `json:"cluster_version_held_back_by,omitempty"`
 	Waits          string   `json:"waits_for,omitempty"` // of a node without a cluster: why it has none yet
 
+	// TLS is set while Config.TLSMode is a transitional mode.
+	TLS *TLSStatus `json:"tls,omitempty"`
+	// Mismatches describes the peers that failed to communicate with this node in the last few
+	// seconds because of their TLS settings, certificates, gossip keys or cluster names.
+	Mismatches []string `json:"mismatches,omitempty"`
+
 	// Client is the advertised address of the node's client port.
 	Client string `json:"client,omitempty"`
 	// InitialCluster lists the names in Config.InitialCluster while the node has no cluster.
@@ -136,6 +142,7 @@ type DiskState struct {
 // status describes the node.
 func (n *node) status(ctx context.Context) (NodeStatus, error) {
 	s := NodeStatus{Node: n.config.Name, Version: version(), Started: n.started, Role: "starting"}
+	s.TLS, s.Mismatches = n.tlsStatus(), n.mismatches()
 	if n.hasOpened() {
 		s.Client = n.advertised()
 	}
@@ -143,7 +150,7 @@ func (n *node) status(ctx context.Context) (NodeStatus, error) {
 		for _, m := range n.config.InitialCluster {
 			s.InitialCluster = append(s.InitialCluster, m.Name)
 		}
-		if err := n.waits.get(); err != nil {
+		if err := n.whyJoining(); err != nil {
 			s.Waits = err.Error()
 		}
 		return s, nil

@@ -36,6 +36,7 @@ type settings struct {
 	GossipKeyFile, GossipProfile                       string
 
 	TLSCert, TLSKey, TLSCA, TLSClientCA string
+	TLSMode                             string
 	AccessFile                          string
 	NoLoopbackTrust                     bool
 
@@ -64,7 +65,7 @@ func defaultSettings() *settings {
 	return &settings{
 		Name: lockd.DefaultName, ClusterName: lockd.DefaultClusterName, DataDir: defaultDataDir,
 		ListenClient: lockd.DefaultListenClient, ListenRaft: lockd.DefaultListenRaft, ListenHTTP: lockd.DefaultListenHTTP,
-		LogLevel: "info", LogFormat: "text",
+		LogLevel: "info", LogFormat: "text", TLSMode: string(lockd.TLSRequire),
 		ListenGossip: lockd.DefaultListenGossip, GossipProfile: string(membership.Default), ReplaceAfter: lockd.DefaultReplaceAfter,
 		MinFree: lockd.DefaultMinFree, DrainTimeout: lockd.DefaultDrainTimeout,
 		Heartbeat: lockd.DefaultHeartbeat, ElectionTimeout: lockd.DefaultElection, Relay: string(lockd.RelayAuto),
@@ -122,7 +123,11 @@ func everySetting() []setting {
 		{"tls-cert", ofTLS, "`FILE` of the node's certificate, PEM; turns TLS on", false, func(s *settings) any { return &s.TLSCert }},
 		{"tls-key", ofTLS, "`FILE` of its key, PEM", false, func(s *settings) any { return &s.TLSKey }},
 		{"tls-ca", ofTLS, "`FILE` of the authorities of the nodes' certificates, PEM; turns TLS between nodes on", false, func(s *settings) any { return &s.TLSCA }},
-		{"tls-client-ca", ofTLS, "`FILE` of the authorities of the clients' certificates (and the nodes'); clients must have one then", false, func(s *settings) any { return &s.TLSClientCA }},
+		{"tls-client-ca", ofTLS, "`FILE` of the authorities of the clients' certificates; clients must have one then", false, func(s *settings) any { return &s.TLSClientCA }},
+		{
+			"tls-mode", ofTLS, "`MODE` for enabling TLS by rolling restarts: allow, prefer, optional-client-cert or require",
+			false, func(s *settings) any { return &s.TLSMode },
+		},
 		{"access-file", ofTLS, "`FILE` that says who may do what, YAML, the same on all nodes; without it everybody may do everything", false, func(s *settings) any { return &s.AccessFile }},
 		{
 			"no-loopback-trust", ofTLS, "treat loopback HTTP requests as remote; set it behind a reverse proxy", false,

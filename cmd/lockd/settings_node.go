@@ -51,8 +51,8 @@ func asWritten(err error) error {
 	for _, s := range everySetting() {
 		var field strings.Builder
 		for word := range strings.SplitSeq(s.name, "-") {
-			if word == "http" {
-				word = "HTTP"
+			if word == "http" || word == "tls" {
+				word = strings.ToUpper(word)
 			}
 			field.WriteString(strings.ToUpper(word[:1]) + word[1:])
 		}
@@ -71,7 +71,7 @@ func (l *loaded) config() (lockd.Config, error) {
 		LeaveOnTerminate: l.LeaveOnTerminate, Zone: l.Zone, ListenGossip: l.ListenGossip, AdvertiseGossip: l.AdvertiseGossip,
 		GossipProfile: membership.Profile(l.GossipProfile),
 		Pprof:         l.Pprof, LockClasses: l.LockClasses, MinFree: cmp.Or(uint64(l.MinFree), 1), TokenFloor: l.TokenFloor, NoWait: l.NoWait,
-		AccessFile: l.AccessFile, NoLoopbackTrust: l.NoLoopbackTrust,
+		AccessFile: l.AccessFile, NoLoopbackTrust: l.NoLoopbackTrust, TLSMode: lockd.TLSMode(l.TLSMode),
 		MaxClusterVersion: l.MaxClusterVersion, MaxState: uint64(l.MaxState),
 		DrainTimeout: cmp.Or(l.DrainTimeout, 1), Heartbeat: l.Heartbeat, ElectionTimeout: l.ElectionTimeout, NoFailureHints: l.NoFailureHints, Relay: lockd.Relay(l.Relay),
 		Limits: lockd.Limits{

@@ -109,7 +109,8 @@ func (n *Node) healthNow(ctx context.Context) (*peers.ClusterHealth, error) {
 // Removed begins the reason that a node gives for not serving after it was removed from its cluster.
 const Removed = "this node was removed from its cluster"
 
-// NoLeader returns why the node knows no leader. Its own log does not tell a node that it was removed, but others lead without it then.
+// NoLeader returns why the node has no leader. It queries the other members, because a removed node
+// cannot detect its removal from its own log.
 func (n *Node) NoLeader(ctx context.Context) error {
 	s, _, err := n.Raft.Status(ctx)
 	if err != nil {
@@ -117,7 +118,8 @@ func (n *Node) NoLeader(ctx context.Context) error {
 	}
 	members := s.Config.Peers()
 	if len(members) == 0 {
-		return fmt.Errorf("no leader has let this node in yet: one must be there, and reach its Raft port, %s", n.Address)
+		err := fmt.Errorf("no leader has let this node in yet: one must be there, and reach its Raft port, %s", n.Address)
+		return n.withMismatches(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, peers.AskTime)
 	defer cancel()
@@ -128,7 +130,7 @@ func (n *Node) NoLeader(ctx context.Context) error {
 			answers <- r.Health
 		}()
 	}
-	err = errors.New("no leader is known: most of the nodes are down, or cannot reach each other")
+	err = errMajorityDown
 	for range members {
 		h := <-answers
 		switch own := n.Self.String(); {
@@ -139,7 +141,7 @@ func (n *Node) NoLeader(ctx context.Context) error {
 			err = fmt.Errorf("%s, which goes on with %s as the leader: stop it, and do not recover it; with an empty directory it can come back as a new node", Removed, h.Leader)
 		}
 	}
-	return err
+	return n.withMismatches(err)
 }
 
 // TellNoLeader logs why this node has no leader, once the reason has lasted for a while, and when there is a leader again.

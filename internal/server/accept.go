@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/tlsmux"
 	"github.com/lockd/lockd/internal/wire"
 )
 
@@ -150,20 +151,33 @@ func (c *hasBegun) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// secure makes the handshake of TLS, if there is any. So many of them run at one time as a second has room for, and those that have to
-// wait get their turn in the order in which they came: if all went on at once, all would be given up by their clients.
+// secure performs the TLS handshake, if the connection uses TLS.
 func (s *Server) secure(ctx context.Context, conn *stream) error {
-	secured, ok := conn.net.(*tls.Conn)
-	if !ok {
-		return nil
-	}
-	raw, ok := secured.NetConn().(*hasBegun)
-	if !ok {
-		return nil
-	}
-	if err := raw.await(); err != nil {
+	switch c := conn.net.(type) {
+	case *tlsmux.Conn:
+		secured, err := c.Detect()
+		if secured != nil {
+			err = s.handshake(ctx, conn, secured)
+		}
+		if err == nil {
+			c.Track()
+		}
 		return err
+	case *tls.Conn:
+		if raw, ok := c.NetConn().(*hasBegun); ok {
+			if err := raw.await(); err != nil {
+				return err
+			}
+			return s.handshake(ctx, conn, c)
+		}
 	}
+	return nil
+}
+
+// handshake runs a TLS handshake whose first byte has arrived. The number of concurrent handshakes
+// is limited to about one second of work, and the others wait in arrival order. Without the limit,
+// all clients of a burst would time out.
+func (s *Server) handshake(ctx context.Context, conn *stream, secured *tls.Conn) error {
 	select {
 	case s.handshakes <- struct{}{}:
 		leave := sync.OnceFunc(func() { <-s.handshakes })

@@ -1,0 +1,44 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lockd/lockd/membership"
+	"github.com/lockd/lockd/raft/tcp"
+)
+
+// Mismatches describes the peers that recently failed to communicate with this node because their
+// TLS settings, certificates, gossip keys or cluster names are incompatible. Gossip may be nil.
+func Mismatches(log *tcp.MismatchLog, gossip *membership.Gossip) []string {
+	var list []string
+	for _, e := range log.Recent() {
+		list = append(list, e.Error())
+	}
+	if gossip != nil {
+		for _, r := range gossip.Mismatches() {
+			list = append(list, fmt.Sprintf("gossip mismatch with %s: %v", r.Address, r.Reason))
+		}
+	}
+	return list
+}
+
+var errMajorityDown = errors.New("no leader is known: most of the nodes are down, or cannot reach each other")
+
+// withMismatches adds the recent mismatches to the reason why the node has no leader. A mismatch
+// with a dialed peer replaces errMajorityDown, because that peer is running. An inbound mismatch
+// does not, because any host can cause one.
+func (n *Node) withMismatches(err error) error {
+	log := n.Transport.Mismatches()
+	text := strings.Join(Mismatches(log, n.Gossip), "; ")
+	isOutbound := func(e *tcp.TLSError) bool { return !e.Inbound }
+	switch {
+	case text == "":
+		return err
+	case errors.Is(err, errMajorityDown) && slices.ContainsFunc(log.Recent(), isOutbound):
+		return errors.New("no leader is known: " + text)
+	}
+	return fmt.Errorf("%w; %s", err, text)
+}

@@ -1,0 +1,153 @@
+package lockd
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"strings"
+
+	"github.com/lockd/lockd/internal/admin"
+	"github.com/lockd/lockd/internal/api"
+	"github.com/lockd/lockd/internal/cluster"
+	"github.com/lockd/lockd/internal/tlsmux"
+)
+
+// TLSMode is a stage of enabling TLS on a running cluster. The nodes go through the stages in the
+// order of the constants, with one rolling restart for each, and in reverse to disable TLS. See
+// docs/enable-tls.md.
+type TLSMode string
+
+const (
+	// TLSAllow accepts TLS and plaintext on every port, and connects to other nodes in plaintext.
+	// It cannot be combined with Config.AccessFile.
+	TLSAllow TLSMode = "allow"
+	// TLSPrefer accepts TLS and plaintext on every port, and connects to other nodes by TLS. With
+	// Config.AccessFile it accepts plaintext only from clients, and never from nodes.
+	TLSPrefer TLSMode = "prefer"
+	// TLSOptionalClientCert requires TLS, but accepts clients without a certificate even if
+	// Config.ClientTLS requires one. The two earlier stages also accept such clients.
+	TLSOptionalClientCert TLSMode = "optional-client-cert"
+	// TLSRequire enforces the TLS configuration of every port. It is the default.
+	TLSRequire TLSMode = "require"
+)
+
+func (m TLSMode) transitional() bool     { return m != "" && m != TLSRequire }
+func (m TLSMode) acceptsPlaintext() bool { return m == TLSAllow || m == TLSPrefer }
+
+// TLSStatus describes a node in a TLSMode other than TLSRequire.
+type TLSStatus struct {
+	Mode TLSMode `json:"mode"`
+	// InsecureClients lists the clients since the node's start that TLSRequire would reject, newest
+	// first. It has at most 64 entries.
+	InsecureClients []InsecureClient `json:"insecure_clients"`
+}
+
+// InsecureClient describes the clients on one host that lack TLS or a required certificate.
+type InsecureClient = tlsmux.Client
+
+func (c *Config) checkTLSMode() error {
+	switch m := c.TLSMode; {
+	case !m.transitional():
+	case !m.acceptsPlaintext() && m != TLSOptionalClientCert:
+		return fmt.Errorf("TLSMode %q is not %s, %s, %s or %s", m, TLSAllow, TLSPrefer, TLSOptionalClientCert, TLSRequire)
+	case c.ClientTLS == nil && c.RaftTLS == nil:
+		return fmt.Errorf("TLSMode %s needs a TLS certificate; remove the setting to run without TLS", m)
+	case m == TLSAllow && c.AccessFile != "":
+		return errors.New("TLSMode allow cannot be combined with AccessFile, which requires TLS between nodes; use prefer")
+	}
+	return nil
+}
+
+// acceptsPlaintextNodes reports whether a peer without TLS may act as a node. A node bypasses the
+// access rules, so it must be authenticated if there are any.
+func (c *Config) acceptsPlaintextNodes() bool {
+	return c.TLSMode.acceptsPlaintext() && c.AccessFile == ""
+}
+
+// applyTLSMode prepares the client and HTTP ports for the TLS mode. In a transitional mode their
+// listeners handle TLS.
+func (n *node) applyTLSMode() {
+	mode := n.config.TLSMode
+	if !mode.transitional() {
+		n.clientTLS = n.config.ClientTLS
+		return
+	}
+	n.log.Warn("TLS is not fully enforced; finish the transition with --tls-mode require",
+		slog.String("tls_mode", string(mode)), slog.Bool("plaintext_clients", mode.acceptsPlaintext()),
+		slog.Bool("plaintext_nodes", n.config.acceptsPlaintextNodes()))
+	if n.config.ClientTLS == nil {
+		return
+	}
+	wrap := func(l net.Listener) net.Listener {
+		return &tlsmux.Listener{
+			Listener: l, TLS: optionalCertificates(n.config.ClientTLS), AcceptPlaintext: mode.acceptsPlaintext(),
+			TrackCertificates: requiresCertificates(n.config.ClientTLS), Clients: &n.insecure,
+		}
+	}
+	n.client = wrap(n.client)
+	if n.http != nil && n.httpUsesTLS() {
+		n.http = wrap(n.http)
+	}
+}
+
+// trackInsecureHTTP records the HTTP requests that TLSRequire would reject. It ignores the health
+// endpoints, because the CLI requests them in plaintext to detect whether the port uses TLS.
+func (n *node) trackInsecureHTTP(h http.Handler) http.Handler {
+	if !n.config.TLSMode.transitional() {
+		return h
+	}
+	usesTLS, wantsCertificates := n.httpUsesTLS(), requiresCertificates(n.config.ClientTLS)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path == "/health" || r.URL.Path == "/ready":
+		case usesTLS && r.TLS == nil:
+			n.insecure.TrackHTTP(r.RemoteAddr, tlsmux.LacksTLS)
+		case wantsCertificates && strings.HasPrefix(r.URL.Path, api.Prefix) && !n.isAuthenticated(r):
+			n.insecure.TrackHTTP(r.RemoteAddr, tlsmux.LacksCertificate)
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// requiresCertificates reports whether a server configuration rejects clients without a certificate.
+func requiresCertificates(c *tls.Config) bool {
+	c = inForce(c)
+	return c != nil && (c.ClientAuth == tls.RequireAnyClientCert || c.ClientAuth == tls.RequireAndVerifyClientCert)
+}
+
+// isAuthenticated reports whether an API request may stand in for a client with a certificate: it
+// has a verified certificate or a credential, or it is local.
+func (n *node) isAuthenticated(r *http.Request) bool {
+	credential := n.access != nil && strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ")
+	return len(certificateNames(r)) > 0 || credential || admin.FromHere(r)
+}
+
+// tlsStatus returns nil unless the node is in a transitional mode.
+func (n *node) tlsStatus() *TLSStatus {
+	if !n.config.TLSMode.transitional() {
+		return nil
+	}
+	return &TLSStatus{Mode: n.config.TLSMode, InsecureClients: n.insecure.List()}
+}
+
+// mismatches describes the peers whose security settings are incompatible with this node's.
+func (n *node) mismatches() []string {
+	if !n.hasOpened() {
+		return nil
+	}
+	return cluster.Mismatches(&n.tlsMismatches, n.gossip)
+}
+
+// whyJoining returns why the node has no cluster yet, or nil if no reason is known.
+func (n *node) whyJoining() error {
+	err := n.waits.get()
+	for _, m := range n.mismatches() {
+		if err == nil || !strings.Contains(err.Error(), m) {
+			err = errors.Join(err, errors.New(m))
+		}
+	}
+	return err
+}
