@@ -173,6 +173,10 @@ type Status struct {
 	// HTTP is the listen address of the node's HTTP port, or "off". Its host can be a loopback or
 	// wildcard address. It is empty if the node's release does not report it.
 	HTTP string
+
+	// GrantsIn is the time until a restored or recovered cluster grants locks. It is zero if the
+	// cluster grants them now, or if the node's release does not report it.
+	GrantsIn time.Duration
 }
 
 // person reads the usual form of metadata. Another form, which is allowed, says nothing here.

@@ -11,16 +11,26 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-const clusterHelp = `The cluster is changed through the HTTP port of a node, on that node's own
-machine. A node joins when it starts with --join, which names the gossip port of
-any node, or later by lockd cluster join. It is a learner first, and votes once
-it has caught up.
+const clusterHelp = `-e or LOCKD_ENDPOINTS selects the cluster, and --http overrides them. Without
+access rules, commands that change the cluster work only on a node's machine.
+
+To add a node, start it with an empty data directory and --join with the address
+of any member, or with the --initial-cluster list extended by the new node. It
+joins as a learner and is promoted once it has caught up. To replace a lost
+node, start an empty one with the same name and its usual flags. The running
+nodes need no restart.
 
 Examples:
-lockd cluster init                 # create one, on one of the waiting nodes
-lockd cluster status
+lockd -e n1,n2,n3 cluster status
 lockd cluster remove n3
 lockd cluster transfer n2`
+
+const removeHelp = `A removed node can return only as a new node, with an empty data directory. To
+replace a node under the same name, do not remove it: start the empty node, and
+the leader removes its predecessor.
+
+Examples:
+lockd cluster remove n3`
 
 func (p *program) clusterCommand() *cli.Command {
 	order := func(name, usage, about string, kind lockd.OrderKind, force bool) *cli.Command {
@@ -43,8 +53,14 @@ func (p *program) clusterCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "init", Usage: "create a cluster on a node that waits for one", UsageText: "lockd cluster init [flags]",
-				Description: "The node is alone in it at first; all others that wait join it.\n\nExamples:\nlockd cluster init --http 127.0.0.1:7403",
-				Flags:       []cli.Flag{httpFlag()}, Action: p.action(initCluster),
+				Description: `Run it once, on a node that was started with --join. The other waiting nodes
+then join the new cluster. Nodes with --initial-cluster or --bootstrap-expect
+create their cluster automatically. The command fails if an endpoint already
+belongs to a cluster.
+
+Examples:
+lockd cluster init`,
+				Flags: []cli.Flag{httpFlag()}, Action: p.action(initCluster),
 			},
 			clusterStatusCommand(p),
 			{
@@ -63,7 +79,7 @@ lockd cluster join n1:7402`,
 				Description: "Shows the members of the cluster, and what gossip knows of them.\n\nExamples:\nlockd cluster members -o json",
 				Flags:       []cli.Flag{httpFlag()}, Action: p.action(listMembers),
 			},
-			order("remove", "take a node out of the cluster", "The node can only come back as a new one, with an empty directory.\n\nExamples:\nlockd cluster remove n3", lockd.OrderRemove, true),
+			order("remove", "take a node out of the cluster", removeHelp, lockd.OrderRemove, true),
 			order("promote", "make a learner a voter", "Examples:\nlockd cluster promote n4", lockd.OrderPromote, false),
 			order("demote", "make a voter a learner", "The leader promotes the node again, unless it was started with --non-voter.\n\nExamples:\nlockd cluster demote n4", lockd.OrderDemote, true),
 			order("transfer", "hand leadership to a voter", "Without NODE it goes to the voter with the longest log.\n\nExamples:\nlockd cluster transfer n2", lockd.OrderTransfer, false),
@@ -76,7 +92,7 @@ func initCluster(ctx context.Context, c *call) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	return c.tell(c.give(ctx, "/cluster/init", struct{}{}))
+	return c.tell(c.change(ctx, toInit, "create a cluster", "/cluster/init", struct{}{}))
 }
 
 func orderCluster(ctx context.Context, c *call, kind lockd.OrderKind) error {
@@ -88,7 +104,11 @@ func orderCluster(ctx context.Context, c *call, kind lockd.OrderKind) error {
 		}
 		o.Node = args[0]
 	}
-	return c.tell(c.give(ctx, "/cluster/order", o))
+	action := string(kind) + " " + o.Node
+	if kind == lockd.OrderTransfer {
+		action = "transfer leadership to " + orElse(o.Node, "any voter")
+	}
+	return c.tell(c.change(ctx, toChange, action, "/cluster/order", o))
 }
 
 // tell says what an order has done.
@@ -119,16 +139,15 @@ func listMembers(ctx context.Context, c *call) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	var s lockd.NodeStatus
-	var gossip []lockd.GossipMember
-	if err := c.http(ctx, http.MethodGet, "/status", nil, &s); err != nil {
+	if err := c.selectToRead(ctx); err != nil {
 		return err
 	}
+	var gossip []lockd.GossipMember
 	if err := c.http(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {
 		return err
 	}
 	l := c.list("node", "ROLE", "raft", "client", "GOSSIP", "ZONE", "BUILD")
-	for _, m := range mergeMembers(s, gossip) {
+	for _, m := range mergeMembers(c.target.status, gossip) {
 		if err := l.add(m, m.Name, m.Role, m.Raft, m.Client, orDash(m.Gossip), orDash(m.Zone), orDash(m.Build)); err != nil {
 			return err
 		}

@@ -18,13 +18,13 @@ import (
 func clusterStatusCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "status", Usage: "show the cluster on one screen, and what is wrong with it", UsageText: "lockd cluster status [flags]",
-		Description: `What any node and its leader know: who leads, how many may fail, how each node
-is, and what to do where something is wrong. Exit code 1: there is a problem,
-not only a warning; 69: the node has no cluster, or the cluster no leader.
+		Description: `Shows the leader, how many nodes may fail, the state of each node, and advice
+for each problem. Exit code 1: there is a problem, such as endpoints that belong
+to different clusters; 69: the node has no cluster, or the cluster no leader.
 
 Examples:
 lockd cluster status
-lockd cluster status --http n1:7403 -o json`,
+lockd -e n1,n2,n3 cluster status -o json`,
 		Flags: []cli.Flag{httpFlag()}, Action: p.action(showCluster),
 	}
 }
@@ -54,12 +54,12 @@ func showCluster(ctx context.Context, c *call) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	var s lockd.NodeStatus
-	var gossip []lockd.GossipMember
-	var h *lockd.ClusterHealth
-	if err := c.http(ctx, http.MethodGet, "/status", nil, &s); err != nil {
+	if err := c.selectNode(ctx, toDiagnose); err != nil {
 		return err
 	}
+	s := c.target.status
+	var gossip []lockd.GossipMember
+	var h *lockd.ClusterHealth
 	if err := c.http(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {
 		return err
 	}
@@ -68,6 +68,11 @@ func showCluster(ctx context.Context, c *call) error {
 		unknown = c.http(ctx, http.MethodGet, "/cluster/health", nil, &h)
 	}
 	shown := clusterOf(s, gossip, h, unknown)
+	split := &findings{}
+	if len(c.probes.inCluster(c.target.id())) > 0 || c.target.waiting() {
+		split.endpoints(c.probes)
+	}
+	shown.Wrong = append(append([]finding{}, split.list...), shown.Wrong...)
 	if err := c.printCluster(shown); err != nil {
 		return err
 	}
@@ -80,14 +85,16 @@ func showCluster(ctx context.Context, c *call) error {
 	return nil
 }
 
-// clusterOf puts together what a node knows, what it hears by gossip, and how its leader finds the others, which nobody may know.
+// clusterOf combines a node's status, its gossip members and the leader's health report. If h is
+// nil, unknown is the reason.
 func clusterOf(s lockd.NodeStatus, gossip []lockd.GossipMember, h *lockd.ClusterHealth, unknown error) clusterShown {
 	shown := clusterShown{Cluster: s.Cluster, Asked: s.Node, Leader: s.Leader, Term: s.Term, Nodes: []serverShown{}, Wrong: []finding{}}
 	f := &findings{}
+	f.otherClusters(s, gossip)
 	switch {
 	case s.Cluster == "":
 		shown.Quorum = "not known"
-		f.problem("cluster", s.Node, "lockd cluster join ADDRESS, or lockd cluster init on one node of a new one", "it has no cluster yet: %s", orDash(s.Waits))
+		f.problem("cluster", s.Node, waitingAdvice(s, gossip), "it has no cluster yet: %s", orDash(s.Waits))
 	case h != nil:
 		shown.Leader, shown.Term, shown.Margin = h.Leader, h.Term, &h.Margin
 		shown.Quorum = quorumOf(h)
@@ -97,6 +104,7 @@ func clusterOf(s lockd.NodeStatus, gossip []lockd.GossipMember, h *lockd.Cluster
 		f.quorum(nil, unknown)
 	}
 	for _, m := range mergeMembers(s, gossip) {
+		foreign := slices.ContainsFunc(gossip, func(g lockd.GossipMember) bool { return g.ID == m.ID && isForeign(s, g) })
 		if m.Role == "none" && m.Gossip != "alive" {
 			continue // it was removed, and is gone
 		}
@@ -104,16 +112,13 @@ func clusterOf(s lockd.NodeStatus, gossip []lockd.GossipMember, h *lockd.Cluster
 			m.Build = s.Version
 		}
 		shown.Nodes = append(shown.Nodes, serverOf(m, h))
-		if m.Name != s.Node {
+		if m.Name != s.Node && !foreign && h != nil { // without a leader, the member list may be outdated
 			f.member(m)
 		}
 	}
 	f.keys(gossip)
 	f.builds(shown.Nodes)
-	if s.GrantsIn > 0 {
-		f.warn("grants", "cluster", "wait: whoever held a lock of the old cluster must notice first that it is gone",
-			"it was restored, and grants nothing for another %s", view.About(time.Duration(s.GrantsIn)*time.Millisecond))
-	}
+	f.grants(s)
 	if s.Disk.Full {
 		f.problem("space", s.Node, "make room: what grows the state is refused", "its disk is full")
 	}
@@ -142,13 +147,71 @@ func serverOf(m memberShown, h *lockd.ClusterHealth) serverShown {
 	return shown
 }
 
-// member tells of those who gossip here and belong to nobody.
+// member reports a node that takes part in gossip and is not a member of the cluster.
 func (f *findings) member(m memberShown) {
 	switch {
 	case m.Role == "joining" && m.Gossip == "alive":
-		f.warn("members", m.Name, "nothing, if it has just been started; else look at its log and at the leader's", "it asks to be let into a cluster")
+		f.warn("members", m.Name, "if it has not just started, check its log and the leader's log", "it is waiting to join")
 	case m.Role == "none" && m.Gossip == "alive":
 		f.warn("members", m.Name, "it was removed: stop it; with an empty directory it can come back as a new node", "running, but not a member")
+	}
+}
+
+// waitingAdvice returns the advice for a node without a cluster. It names "cluster join" and
+// "cluster init" only for a node that accepts them: one with gossip and without a list of members.
+func waitingAdvice(s lockd.NodeStatus, gossip []lockd.GossipMember) string {
+	switch {
+	case slices.ContainsFunc(gossip, func(g lockd.GossipMember) bool { return g.Status == "alive" && g.Cluster != "" }):
+		return "a cluster is running, and its leader admits this node automatically: check that it has a leader, " +
+			"and that the nodes can reach each other's Raft ports"
+	case len(s.InitialCluster) > 0 || len(gossip) == 0:
+		return "for a new cluster, start all listed nodes with the same --initial-cluster; " +
+			"to join a running one, make sure that it has a leader and that this node can reach the Raft port " +
+			"of a member in the list"
+	}
+	return "to join a running cluster: lockd cluster join ADDRESS, with the gossip address of a member; " +
+		"for a new cluster, start as many nodes as --bootstrap-expect requires, or else run lockd cluster init once"
+}
+
+const restoreWaitAdvice = "wait until the old cluster's holders have lost their locks; " +
+	"if all of them have stopped: lockd cluster end-wait"
+
+func restoreWait(ms int64) string {
+	return "the cluster was restored, and grants nothing for another " + view.About(time.Duration(ms)*time.Millisecond)
+}
+
+// grants reports the wait after a restore.
+func (f *findings) grants(s lockd.NodeStatus) {
+	if s.GrantsIn > 0 {
+		f.warn("grants", "cluster", restoreWaitAdvice, "%s", restoreWait(s.GrantsIn))
+	}
+}
+
+// isForeign reports whether a gossip member is running in a cluster other than that of s.
+func isForeign(s lockd.NodeStatus, g lockd.GossipMember) bool {
+	return g.Status == "alive" && s.Cluster != "" && g.Cluster != "" && g.Cluster != s.Cluster
+}
+
+// otherClusters reports the signs of a second cluster that a node has found.
+func (f *findings) otherClusters(s lockd.NodeStatus, gossip []lockd.GossipMember) {
+	const advice = "two clusters can grant the same lock: find out which one is wrong, stop its nodes, " +
+		"and start them with empty data directories and --join with a member of the other"
+	if s.Conflict != "" {
+		f.problem("clusters", s.Node, advice, "%s", s.Conflict)
+	}
+	for _, g := range gossip {
+		if isForeign(s, g) {
+			f.problem("clusters", g.Name, advice, "the gossip member at %s belongs to cluster %s, not to %s",
+				g.Gossip, g.Cluster, s.Cluster)
+		}
+	}
+}
+
+// endpoints reports endpoints that belong to different clusters.
+func (f *findings) endpoints(s survey) {
+	if lines := s.describe(); len(lines) > 1 {
+		f.problem("clusters", "endpoints", strings.ReplaceAll(differentClusters.remedy, "\n", "; "),
+			differentClusters.says, ": "+strings.Join(lines, "; "))
 	}
 }
 
@@ -165,7 +228,7 @@ func (f *findings) builds(nodes []serverShown) {
 	}
 }
 
-// printCluster writes one screen.
+// printCluster prints the cluster, its nodes and its problems.
 func (c *call) printCluster(s clusterShown) error {
 	if c.json {
 		return c.printJSON(s)
@@ -174,7 +237,9 @@ func (c *call) printCluster(s clusterShown) error {
 	if s.Term > 0 {
 		leader += ", term " + strconv.FormatUint(s.Term, 10)
 	}
-	if _, err := fmt.Fprintf(c.out, "cluster  %s\nleader   %s\nquorum   %s\n\n", orDash(s.Cluster), leader, s.Quorum); err != nil {
+	const head = "cluster  %s\nleader   %s\nquorum   %s\nvia      %s (%s)\n\n"
+	_, err := fmt.Fprintf(c.out, head, orDash(s.Cluster), leader, s.Quorum, plain(s.Asked), c.target.address)
+	if err != nil {
 		return err
 	}
 	l := c.list("node", "ROLE", "STATE", "CONTACT", "BEHIND", "GOSSIP", "build")
@@ -214,7 +279,7 @@ func joinCluster(ctx context.Context, c *call) error {
 	if err != nil {
 		return err
 	}
-	done, err := c.give(ctx, "/cluster/join", lockd.JoinOrder{Seed: args[0]})
+	done, err := c.change(ctx, toJoin, "join "+args[0], "/cluster/join", lockd.JoinOrder{Seed: args[0]})
 	if err != nil && strings.Contains(err.Error(), lockd.NobodyMet) {
 		err = &failure{code: exitFailure, err: err, hint: "ADDRESS is the gossip port of a node of the cluster (its --listen-gossip)"}
 	}

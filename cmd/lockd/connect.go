@@ -20,34 +20,41 @@ import (
 
 const defaultPort = "7400"
 
-// connect returns a client as the global flags describe it. It does not touch the network. The functions change its configuration.
+// connect returns a client that is configured by the global flags and then by the given functions.
+// It does not use the network.
 func (c *call) connect(with ...func(*client.Config)) (*client.Client, error) {
 	c.connected = true
-	for _, e := range c.flags.StringSlice("endpoints") {
-		if scheme, rest, ok := strings.Cut(e, "://"); ok {
-			return nil, c.usage("the endpoint %q is not host:port: leave out %s://, and say %s", e, scheme, strings.TrimRight(rest, "/"))
-		}
-	}
-	config := client.Config{Endpoints: c.endpoints(), Prefer: client.Preference(c.flags.String("prefer"))}
-	switch config.Prefer {
-	case "", client.PreferLeader, client.PreferLearners:
-	default:
-		return nil, c.usage("unknown nodes %q to prefer: say %s or %s", config.Prefer, client.PreferLeader, client.PreferLearners)
-	}
-	var err error
-	if config.TLS, err = c.tls(); err != nil {
+	config, err := c.clientConfig()
+	if err != nil {
 		return nil, err
-	}
-	if config.Credential, err = c.credential(); err != nil {
-		return nil, err
-	}
-	if c.verbose {
-		config.Logger = slog.New(slog.NewTextHandler(c.err, nil))
 	}
 	for _, w := range with {
 		w(&config)
 	}
 	return client.New(config)
+}
+
+// clientConfig returns the client configuration that the global flags describe.
+func (c *call) clientConfig() (config client.Config, err error) {
+	for _, e := range c.flags.StringSlice("endpoints") {
+		if scheme, rest, ok := strings.Cut(e, "://"); ok {
+			return config, c.usage("the endpoint %q is not host:port: leave out %s://, and say %s", e, scheme, strings.TrimRight(rest, "/"))
+		}
+	}
+	config = client.Config{Endpoints: c.endpoints(), Prefer: client.Preference(c.flags.String("prefer"))}
+	switch config.Prefer {
+	case "", client.PreferLeader, client.PreferLearners:
+	default:
+		return config, c.usage("unknown nodes %q to prefer: say %s or %s", config.Prefer, client.PreferLeader, client.PreferLearners)
+	}
+	if config.TLS, err = c.tls(); err != nil {
+		return config, err
+	}
+	if c.verbose {
+		config.Logger = slog.New(slog.NewTextHandler(c.err, nil))
+	}
+	config.Credential, err = c.credential()
+	return config, err
 }
 
 // credential returns what proves who calls, nil if no flag names a file with it.

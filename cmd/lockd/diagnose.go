@@ -74,17 +74,24 @@ func unheld(ctx context.Context, cl *client.Client, d *demand, err error) error 
 	return &failure{code: d.conflict, err: fmt.Errorf(freeAgain.says, view.Quoted(d.names)), hint: freeAgain.remedy}
 }
 
-// together makes one error of what was found at several endpoints: each finding once, and below them what to do.
+// together combines the errors of several endpoints, with each message and each hint once. It skips
+// nil errors. The exit code is the first one other than exitUnavailable, if there is one.
 func together(found []error) error {
 	var says, hints []string
 	all := &failure{code: exitUnavailable}
 	for _, err := range found {
-		one, _ := errors.AsType[*failure](err)
-		if !slices.Contains(says, one.Error()) {
-			says = append(says, one.Error())
+		if err == nil {
+			continue
 		}
-		if !slices.Contains(hints, one.hint) {
-			hints = append(hints, one.hint)
+		code, hint := verdict(err)
+		if all.code == exitUnavailable {
+			all.code = code
+		}
+		if text := strings.TrimPrefix(err.Error(), "lockd: "); !slices.Contains(says, text) {
+			says = append(says, text)
+		}
+		if hint != "" && !slices.Contains(hints, hint) {
+			hints = append(hints, hint)
 		}
 	}
 	all.err, all.hint = errors.New(strings.Join(says, "\n")), strings.Join(hints, "\n")

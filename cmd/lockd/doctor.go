@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -14,12 +15,12 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-const doctorHelp = `Looks for what keeps a node or its cluster from working well, and says what to
-do. On the machine of a node that runs it asks that node, which tries every
-other one: ports, gossip by UDP and TCP, clocks, versions, keys, the quorum, and
-its own disk, processors and limits. Where none runs it tries what a first start
-needs, with the settings of "lockd serve". It changes nothing; it writes a
-hundred small records to the disk of the data directory.
+const doctorHelp = `Finds problems of a node and its cluster, and prints advice. A running node
+checks its own disk, processors and limits, and the ports, clocks, versions and
+keys of the other nodes. -e or LOCKD_ENDPOINTS selects the cluster; without them
+the command uses the node of this machine. If no node runs here, it checks what
+a first start with the settings of "lockd serve" needs. It changes nothing, but
+writes a hundred small records to the disk of the data directory.
 
 Exit code 1: there is a problem. Warnings alone end with 0.
 
@@ -28,7 +29,7 @@ lockd doctor
 lockd doctor --config /etc/lockd.yaml
 lockd doctor --data-dir /var/lib/lockd --listen-raft n1:7401 \
 --initial-cluster n1=n1:7401,n2=n2:7401,n3=n3:7401
-lockd doctor --http 127.0.0.1:7413 -o json`
+lockd -e n1,n2,n3 doctor -o json`
 
 func (p *program) doctorCommand() *cli.Command {
 	flags := []cli.Flag{
@@ -94,26 +95,53 @@ func examine(ctx context.Context, c *call) error {
 		return err
 	}
 	f := &findings{}
-	node, err := c.consult(ctx, settings)
+	running, err := c.selectToExamine(ctx, settings)
 	switch {
 	case err != nil:
-		return err
-	case node != nil:
-		c.say("%s runs here: it was asked to look at itself and at the others", node.Node)
-		f.host(node.Host, settings)
-		f.budgets(node)
-		f.certificate(node.CertificateFrom, node.CertificateUntil, time.Now())
-		f.peers(node)
-		f.versions(node)
-		f.rules(node)
-		f.cluster(ctx, c, node.Joined)
+	case running:
+		err = f.node(ctx, c, settings)
 	default:
 		c.say("no node runs here: this is what a first start would find")
-		if err := f.start(ctx, settings); err != nil {
-			return err
+		f.endpoints(c.probes)
+		if c.probes != nil && len(c.probes.clusters()) == 0 {
+			f.warn("clusters", "endpoints", "if the cluster should be running, see: lockd status",
+				"no response from %s", strings.Join(c.endpoints(), ", "))
 		}
+		err = f.start(ctx, settings)
+	}
+	if err != nil {
+		return err
 	}
 	return c.printFindings(f)
+}
+
+// node runs the checks of the selected node.
+func (f *findings) node(ctx context.Context, c *call, settings *loaded) error {
+	node := &lockd.Checkup{}
+	err := c.post(ctx, "/doctor", struct{}{}, node, func() {
+		where := "remotely"
+		if onThisMachine(ctx, c.target.address) {
+			where = "here"
+		}
+		c.say("%s runs %s; checking %s", c.target.status.Node, where, c.target)
+	})
+	if e, ok := errors.AsType[*responseError](err); ok && e.status == http.StatusNotFound {
+		return fmt.Errorf("%s runs a release without lockd doctor", c.target)
+	}
+	if err != nil {
+		return together([]error{c.probes.split(), err})
+	}
+	if len(c.probes.inCluster(c.target.id())) > 0 || c.target.waiting() {
+		f.endpoints(c.probes)
+	}
+	f.host(node.Host, settings)
+	f.budgets(node)
+	f.certificate(node.CertificateFrom, node.CertificateUntil, time.Now())
+	f.peers(node)
+	f.versions(node)
+	f.rules(node)
+	f.cluster(ctx, c, node.Joined)
+	return nil
 }
 
 // configFlag names the file of settings for commands that only look at them.
@@ -131,53 +159,65 @@ func (c *call) settings() (*loaded, error) {
 	return l, nil
 }
 
-// askHere makes --http name the port that the settings give the node of this machine, unless it was given itself.
-func (c *call) askHere(l *loaded) error {
+// hasNodeSettings reports whether the command line or the environment configures a node.
+func (c *call) hasNodeSettings() bool {
+	return c.flags.IsSet("config") || slices.ContainsFunc(everySetting(), func(s setting) bool {
+		return c.flagGiven(s.name) || os.Getenv(s.variable()) != ""
+	})
+}
+
+// selectToExamine selects the node that doctor checks. It returns false if doctor is to check a
+// first start on this machine instead.
+func (c *call) selectToExamine(ctx context.Context, l *loaded) (running bool, err error) {
+	c.local = here(l.ListenHTTP)
 	if c.flags.IsSet("http") {
-		return nil
+		return true, c.selectNode(ctx, toDiagnose)
 	}
-	if l.ListenHTTP == lockd.Off {
-		return errors.New("the node of this machine has no HTTP port: listen_http is off")
+	// Settings on the command line describe this machine's node, whatever the endpoints are.
+	described := c.flagGiven("config") ||
+		slices.ContainsFunc(everySetting(), func(s setting) bool { return c.flagGiven(s.name) })
+	if c.flagGiven("endpoints") && !described {
+		return true, c.selectNode(ctx, toDiagnose)
 	}
-	return c.flags.Set("http", here(l.ListenHTTP))
-}
-
-// consult asks the node of this machine; nil if none runs.
-func (c *call) consult(ctx context.Context, l *loaded) (*lockd.Checkup, error) {
-	named := c.flags.IsSet("http") // then there must be one
-	if !named && l.ListenHTTP == lockd.Off {
-		return nil, nil //nolint:nilnil // there is no way to ask
+	local := parseTarget(c.local)
+	running = l.ListenHTTP != lockd.Off && (c.identify(ctx, local) || !noNodeListens(local.err))
+	if !c.flags.IsSet("endpoints") {
+		c.target = local
+		if running {
+			return true, local.err
+		}
+		return false, nil
 	}
-	if err := c.askHere(l); err != nil {
-		return nil, err
-	}
-	var node lockd.Checkup
-	err := c.http(ctx, http.MethodPost, "/doctor", []byte("{}"), &node)
-	unreached, isFailure := errors.AsType[*failure](err)
+	c.probes = c.survey(ctx, c.endpoints(), c.timeout())
+	listening := slices.ContainsFunc(c.probes, func(p probe) bool { return p.connected })
 	switch {
-	case err == nil:
-		return &node, nil
-	case isFailure && !named && slices.Contains([]*trouble{&noHTTPPort, &notHTTPPort, &hostUnknown, &notReached}, unreached.of):
-		return nil, nil //nolint:nilnil // no node listens there
-	case strings.Contains(err.Error(), "404 page not found"):
-		return nil, fmt.Errorf("the node at %s knows no doctor: it is of an earlier version, or not of lockd", c.flags.String("http"))
+	case !running && (c.hasNodeSettings() || !listening):
+		return false, nil
+	case running && described && local.err != nil:
+		return true, local.err
+	case running && (local.waiting() || described && len(c.probes.clusters()) == 0):
+		c.target = local
+		return true, nil
 	}
-	return nil, err
+	return true, c.selectNode(ctx, toDiagnose)
 }
 
-// cluster asks the node about the cluster as a whole.
+// cluster checks the quorum and the gossip of the selected node's cluster.
 func (f *findings) cluster(ctx context.Context, c *call, joined bool) {
-	if !joined {
-		f.warn("quorum", "cluster", "look at its log: it says whom it waits for; with --join, \"lockd cluster init\" creates one",
-			"the node has not found its cluster yet")
-	} else {
+	var gossip []lockd.GossipMember
+	errGossip := c.http(ctx, http.MethodGet, "/gossip", nil, &gossip)
+	s := c.target.status
+	f.otherClusters(s, gossip)
+	f.grants(s)
+	if joined {
 		var h lockd.ClusterHealth
 		err := c.http(ctx, http.MethodGet, "/cluster/health", nil, &h)
 		f.quorum(&h, err)
+	} else {
+		f.warn("quorum", "cluster", waitingAdvice(s, gossip), "the node has not found its cluster yet: %s", orDash(s.Waits))
 	}
-	var gossip []lockd.GossipMember
-	if err := c.http(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {
-		f.problem("keys", "cluster", "", "%v", err)
+	if errGossip != nil {
+		f.problem("keys", "cluster", "", "%v", errGossip)
 		return
 	}
 	f.keys(gossip)

@@ -292,14 +292,24 @@ func minorsApart(versions []string) (apart int, known bool) {
 	return slices.Max(all) - slices.Min(all), true
 }
 
-// quorum judges how many may fail.
+// Advice about the quorum.
+const (
+	unhealthyAdvice = "look at their logs and restart them; to replace a lost node, start an empty one with the " +
+		"same name and its usual flags; if a node with another name has replaced it: lockd cluster remove NODE"
+	noQuorumAdvice = "start the stopped voters with their data: more than half must run and reach each other; " +
+		"if a majority is lost permanently, see: lockd help cluster recover"
+	addVotersAdvice = "three voters tolerate one failure, and five tolerate two: start empty nodes with --join " +
+		"and the Raft or gossip address of a member"
+)
+
+// quorum reports how many voters may fail. If err is not nil, it is the reason why h is missing.
 func (f *findings) quorum(h *lockd.ClusterHealth, err error) {
-	if err != nil && strings.Contains(err.Error(), lockd.Removed) {
-		f.problem("quorum", "cluster", "", "%v", err)
-		return
-	}
 	if err != nil {
-		f.problem("quorum", "cluster", "more than half of the voters must run and reach each other; for good: lockd help cluster recover", "%v", err)
+		advice := "" // the other errors contain their remedy, and a recovery would create a second cluster
+		if strings.Contains(err.Error(), "no leader is known") {
+			advice = noQuorumAdvice
+		}
+		f.problem("quorum", "cluster", advice, "%v", err)
 		return
 	}
 	found := quorumOf(h)
@@ -311,11 +321,11 @@ func (f *findings) quorum(h *lockd.ClusterHealth, err error) {
 	}
 	switch {
 	case h.Margin < 0:
-		f.problem("quorum", "cluster", "start the others", "%s", found)
+		f.problem("quorum", "cluster", noQuorumAdvice, "%s", found)
 	case len(unwell) > 0:
-		f.problem("quorum", "cluster", "look at their logs; one that is lost for good: lockd cluster remove NODE", "%s; unhealthy: %s", found, strings.Join(unwell, ", "))
+		f.problem("quorum", "cluster", unhealthyAdvice, "%s; unhealthy: %s", found, strings.Join(unwell, ", "))
 	case h.Margin == 0:
-		f.warn("quorum", "cluster", "three voters tolerate the loss of one, five of two: add nodes with --join", "%s", found)
+		f.warn("quorum", "cluster", addVotersAdvice, "%s", found)
 	default:
 		f.ok("quorum", "cluster", "%s", found)
 	}

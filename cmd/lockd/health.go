@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -21,10 +22,12 @@ func (p *program) healthCommand() *cli.Command {
 	}
 	return &cli.Command{
 		Name: "health", Category: groupOperate, Usage: "tell whether the node of this machine lives, for probes", UsageText: "lockd health [flags]",
-		Description: `Checks this node, not its cluster, and needs no other program in a container.
-Restart a node that does not live. Do not restart one that is not ready: it
-waits for its disk or for other nodes. Without --http the settings of "lockd
-serve" say where it is. Exit code 1: no, or no answer.
+		Description: `Checks one node, not its cluster, and needs no other program in a container.
+Restart a node that is not alive. Do not restart one that is not ready: it is
+waiting for its disk or for other nodes. By default the settings of "lockd
+serve" locate the node; -e selects another one. LOCKD_ENDPOINTS applies only if
+the endpoints' cluster has no node on this machine. Exit code 1: the check has
+failed, or the node did not respond.
 
 Examples:
 lockd health
@@ -41,20 +44,78 @@ func tellHealth(ctx context.Context, c *call) error {
 	if err != nil {
 		return err
 	}
-	if err := c.askHere(settings); err != nil {
-		return err
-	}
 	path := pathHealth
 	if c.flags.Bool("ready") {
 		path = pathReady
 	}
-	text, err := c.fetch(ctx, http.MethodGet, path, nil)
+	var text []byte
+	if err = c.selectToCheck(ctx, settings); err == nil {
+		text, err = c.fetch(ctx, http.MethodGet, path, nil)
+	}
 	if err != nil {
 		_, hint := verdict(err)
 		return &failure{code: exitFailure, err: err, hint: hint} // the one code that probes know
 	}
 	_, err = c.out.Write(text)
 	return err
+}
+
+// selectToCheck selects the node for a health check.
+func (c *call) selectToCheck(ctx context.Context, l *loaded) error {
+	c.local = here(l.ListenHTTP)
+	if c.flags.IsSet("http") {
+		return c.selectNode(ctx, toCheck)
+	}
+	if !c.flagGiven("endpoints") && c.checksLocalNode(ctx) {
+		if l.ListenHTTP == lockd.Off {
+			return errors.New("the node of this machine has no HTTP port: listen_http is off")
+		}
+		c.target = parseTarget(c.local)
+		return nil
+	}
+	err := c.selectNode(ctx, toCheck)
+	if err == nil {
+		c.say("checking %s", c.target)
+	}
+	return err
+}
+
+// checksLocalNode reports whether a health check without -e is a probe of this machine's node.
+//
+// A node's environment often contains LOCKD_ENDPOINTS. Its probe must pass while the other nodes are
+// down, and fail while it is down itself. The variable therefore applies only if it names a cluster
+// that has no member at the local address.
+func (c *call) checksLocalNode(ctx context.Context) bool {
+	if !c.flags.IsSet("endpoints") || c.hasNodeSettings() {
+		return true
+	}
+	limit := min(c.timeout(), statusTimeout) / 4 // the probe itself needs the rest
+	local := parseTarget(c.local)
+	identifying, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	if !c.identify(identifying, local) {
+		return !noNodeListens(local.err) || c.expectsLocalNode(ctx)
+	}
+	if !local.waiting() && !c.listsEndpoint(identifying, local) {
+		probes := c.survey(ctx, c.endpoints(), limit)
+		if len(probes.clusters()) > 0 && len(probes.inCluster(local.id())) == 0 {
+			return false
+		}
+	}
+	c.say("checking %s", local)
+	return true
+}
+
+// expectsLocalNode reports whether an endpoint or a member of its cluster is on this machine and
+// does not respond.
+func (c *call) expectsLocalNode(ctx context.Context) bool {
+	c.probes = c.survey(ctx, c.endpoints(), c.timeout())
+	isLocal := func(p probe) bool { return onThisMachine(ctx, p.endpoint) }
+	cluster, _ := c.probes.primary()
+	if cluster == nil || slices.ContainsFunc(c.probes, isLocal) {
+		return cluster != nil && slices.ContainsFunc(c.probes.failed(), isLocal)
+	}
+	return slices.ContainsFunc(c.otherMembers(ctx, cluster), func(a string) bool { return onThisMachine(ctx, a) })
 }
 
 func clusterHealthCommand(p *program) *cli.Command {
@@ -65,13 +126,16 @@ well. The report is up to a second behind.
 
 Examples:
 lockd cluster health
-lockd cluster health --http n1:7403 -o json`,
+lockd -e n1,n2,n3 cluster health -o json`,
 		Flags: []cli.Flag{httpFlag()}, Action: p.action(showHealth),
 	}
 }
 
 func showHealth(ctx context.Context, c *call) error {
 	if _, err := c.args(); err != nil {
+		return err
+	}
+	if err := c.selectToRead(ctx); err != nil {
 		return err
 	}
 	var h lockd.ClusterHealth
@@ -85,7 +149,7 @@ func showHealth(ctx context.Context, c *call) error {
 	if err := c.printHealth(h); err != nil || well {
 		return err
 	}
-	return &failure{code: exitFailure, err: errors.New("not every node is healthy"), hint: "see their logs; one that is lost for good: lockd cluster remove NODE"}
+	return &failure{code: exitFailure, err: errors.New("not every node is healthy"), hint: unhealthyAdvice}
 }
 
 func (c *call) printHealth(h lockd.ClusterHealth) error {

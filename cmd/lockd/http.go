@@ -30,20 +30,52 @@ const refusalMax = 1 << 10
 
 func httpFlag() cli.Flag {
 	return &cli.StringFlag{
-		Name: "http", EnvVars: []string{"LOCKD_HTTP"}, Value: "127.0.0.1:" + defaultHTTPPort, Usage: "HTTP port of a node, `HOST:PORT`; with https:// before it, by TLS only",
+		Name: "http", EnvVars: []string{"LOCKD_HTTP"}, Value: "127.0.0.1:" + defaultHTTPPort,
+		Usage: "HTTP port of a node, `HOST:PORT`; overrides the endpoints; https:// requires TLS",
 	}
 }
 
-// give sends an order to the node's HTTP port.
-func (c *call) give(ctx context.Context, path string, order any) (done lockd.OrderDone, err error) {
-	body, err := json.Marshal(order)
-	if err != nil {
+// responseError is an HTTP response with a status other than 200.
+type responseError struct {
+	status int
+	body   string
+}
+
+func (e *responseError) Error() string { return e.body }
+
+// change selects a node and sends it an admin request. Before that, it prints the action with the
+// cluster and the node.
+func (c *call) change(ctx context.Context, p purpose, action, path string, request any) (lockd.OrderDone, error) {
+	var done lockd.OrderDone
+	if err := c.selectNode(ctx, p); err != nil {
 		return done, err
 	}
-	return done, c.http(ctx, http.MethodPost, path, body, &done)
+	err := c.post(ctx, path, request, &done, func() { c.say("%s: sending the request to %s", action, c.target) })
+	return done, err
 }
 
-// http asks the node's HTTP port, and reads JSON.
+// post sends a request to the selected node and decodes the response. It calls announce before each
+// attempt. It tries the next node only after a 403 response, when the request has had no effect.
+func (c *call) post(ctx context.Context, path string, request, into any, announce func()) error {
+	body, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	for {
+		announce()
+		err := c.http(ctx, http.MethodPost, path, body, into)
+		if e, ok := errors.AsType[*responseError](err); !ok || e.status != http.StatusForbidden {
+			return err
+		}
+		if len(c.spares) == 0 {
+			return localOnly.about(c.target.String(), err)
+		}
+		c.say("%s does not accept the request from this machine", c.target.address)
+		c.target, c.spares = c.spares[0], c.spares[1:]
+	}
+}
+
+// http sends a request to the selected node and decodes the JSON response.
 func (c *call) http(ctx context.Context, method, path string, body []byte, into any) error {
 	text, err := c.fetch(ctx, method, path, body)
 	if err != nil {
@@ -52,11 +84,17 @@ func (c *call) http(ctx context.Context, method, path string, body []byte, into 
 	return json.Unmarshal(text, into)
 }
 
-// fetch asks the node's HTTP port, and returns what it answers with success. A refusal is an error with the node's own words.
+// fetch sends a request to the selected node and returns the response body.
 func (c *call) fetch(ctx context.Context, method, path string, body []byte) ([]byte, error) {
+	return c.fetchFrom(ctx, c.target, method, path, body)
+}
+
+// fetchFrom sends a request to an HTTP port and returns the response body. A status other than 200
+// is a *responseError.
+func (c *call) fetchFrom(ctx context.Context, t *target, method, path string, body []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.answerTime(method))
 	defer cancel()
-	response, err := c.request(ctx, method, path, body)
+	response, err := c.send(ctx, t, method, path, body)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +102,7 @@ func (c *call) fetch(ctx context.Context, method, path string, body []byte) ([]b
 	const longest = 4 << 20
 	text, err := io.ReadAll(io.LimitReader(response.Body, longest))
 	if err == nil && response.StatusCode != http.StatusOK {
-		err = errors.New(strings.TrimSpace(string(text)))
+		err = &responseError{response.StatusCode, strings.TrimSpace(string(text))}
 	}
 	return text, err
 }
@@ -77,10 +115,21 @@ func (c *call) answerTime(method string) time.Duration {
 	return c.timeout()
 }
 
-// request sends a request to the node's HTTP port, with the credential if there is one. It speaks TLS if the port does.
+// request sends a request to the selected node and leaves the response body to the caller. If no
+// node is selected yet, it selects one by the rules for a backup, which are the strictest.
 func (c *call) request(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
-	address, secured := strings.CutPrefix(c.flags.String("http"), "https://")
-	address = withPort(strings.TrimRight(strings.TrimPrefix(address, "http://"), "/"), defaultHTTPPort)
+	if c.target == nil {
+		if err := c.selectNode(ctx, toBackUp); err != nil {
+			return nil, err
+		}
+	}
+	return c.send(ctx, c.target, method, path, body)
+}
+
+// send sends a request to an HTTP port, with the credential if there is one. It uses TLS if the port
+// does.
+func (c *call) send(ctx context.Context, t *target, method, path string, body []byte) (*http.Response, error) {
+	address, secured := t.address, t.tlsOnly
 	request, err := http.NewRequestWithContext(ctx, method, "http://"+address+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, c.usage("--http: %v", err)
@@ -90,7 +139,7 @@ func (c *call) request(ctx context.Context, method, path string, body []byte) (*
 			return nil, unheard(address, err)
 		}
 	}
-	transport := &http.Transport{ResponseHeaderTimeout: c.answerTime(method)} // by no proxy: it is the operator's own port
+	transport := &http.Transport{ResponseHeaderTimeout: c.answerTime(method), DisableKeepAlives: true} // uses no proxy
 	config, err := c.tls()
 	inClear := !secured && (config != nil || err != nil) // though the user has asked for TLS
 	if secured {
@@ -104,7 +153,7 @@ func (c *call) request(ctx context.Context, method, path string, body []byte) (*
 	switch {
 	case path == pathHealth || path == pathReady: // nothing secret is said there, and a probe need not know any authority
 		transport.TLSClientConfig = &tls.Config{InsecureSkipVerify: true} //nolint:gosec // see above
-	case len(credential) > 0 && !inClear:
+	case len(credential) > 0 && !inClear && !t.anonymous:
 		request.Header.Set("Authorization", "Bearer "+string(credential))
 	}
 	response, err := (&http.Client{Transport: transport}).Do(request)

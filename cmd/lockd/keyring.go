@@ -38,7 +38,8 @@ func (p *program) keyringCommand() *cli.Command {
 				if _, err := membership.ParseKeyID(args[0]); err != nil {
 					return c.usage("%v", err)
 				}
-				return c.tell(c.give(ctx, "/keyring", lockd.KeyOrder{Kind: kind, Key: args[0]}))
+				order := lockd.KeyOrder{Kind: kind, Key: args[0]}
+				return c.tell(c.change(ctx, toChange, name+" key "+args[0], "/keyring", order))
 			}),
 		}
 	}
@@ -88,7 +89,8 @@ func installKey(ctx context.Context, c *call) error {
 	if err != nil {
 		return c.usage("standard input: %v", err)
 	}
-	done, err := c.give(ctx, "/keyring", lockd.KeyOrder{Kind: lockd.KeyInstall, Key: k.String()})
+	order := lockd.KeyOrder{Kind: lockd.KeyInstall, Key: k.String()}
+	done, err := c.change(ctx, toChange, "install key "+k.ID().String(), "/keyring", order)
 	done.Done += "; next: lockd keyring use " + k.ID().String()
 	return c.tell(done, err)
 }
@@ -102,6 +104,9 @@ type keysShown struct {
 
 func listKeys(ctx context.Context, c *call) error {
 	if _, err := c.args(); err != nil {
+		return err
+	}
+	if err := c.selectToRead(ctx); err != nil {
 		return err
 	}
 	var gossip []lockd.GossipMember

@@ -33,6 +33,8 @@ type call struct {
 	tellWait       func() (stop func()) // begins to tell what a request waits for
 	waitOver       func()               // ends that; nil: it has not begun
 	unheard        bool                 // the cluster did not answer when something was given back: it will not be waited for once more
+
+	nodeSelection
 }
 
 // Groups of commands in the help.
@@ -149,7 +151,7 @@ func globalFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringSliceFlag{
 			Name: "endpoints", Aliases: []string{"e"}, EnvVars: []string{"LOCKD_ENDPOINTS"},
-			Usage: "client ports of some nodes, `HOST:PORT`,...", Value: cli.NewStringSlice("127.0.0.1:7400"),
+			Usage: "client ports of some nodes, `HOST:PORT`,...; selects the cluster", Value: cli.NewStringSlice("127.0.0.1:7400"),
 		},
 		&cli.StringFlag{
 			Name: "prefer", EnvVars: []string{"LOCKD_PREFER"}, Value: string(client.PreferLeader),

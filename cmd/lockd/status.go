@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/wire"
 )
 
 // statusTimeout is how long one node may take to tell how it is; the others are told without it.
@@ -21,7 +22,7 @@ const statusTimeout = 2 * time.Second
 func (p *program) statusCommand() *cli.Command {
 	return &cli.Command{
 		Name: "status", Category: groupOperate, Usage: "show the state of every node", UsageText: "lockd status [NODE] [flags]",
-		Description: "Asks every node for its own state. FULL is how much is used of what the node has\nleast room for. With NODE it shows each budget of that node, and who takes most.\nExit code 69: no node answered, or there is no leader.\n\nExamples:\nlockd status -e n1,n2,n3\nlockd status n1\nlockd status -o json",
+		Description: "Asks every node for its own state. FULL is how much is used of what the node has\nleast room for. With NODE it shows each budget of that node, and who takes most.\nExit code 69: no node answered, or there is no leader; 1: the endpoints belong\nto different clusters.\n\nExamples:\nlockd status -e n1,n2,n3\nlockd status n1\nlockd status -o json",
 		Action:      p.action(status),
 	}
 }
@@ -42,6 +43,12 @@ type nodeShown struct {
 	Error      string `json:"error,omitempty"`
 
 	Budgets []budgetShown `json:"budgets,omitempty"` // none: a release that does not tell
+
+	Cluster     string `json:"cluster,omitempty"`
+	Incarnation string `json:"incarnation,omitempty"`
+	GrantsIn    int64  `json:"grants_in_ms,omitempty"` // after a restore: time until locks are granted
+
+	foreign bool // a node of another cluster or incarnation has responded at the address
 }
 
 func status(ctx context.Context, c *call) error {
@@ -53,16 +60,58 @@ func status(ctx context.Context, c *call) error {
 		}
 		only = args[0]
 	}
-	return c.ask(ctx, func(ctx context.Context, cl *client.Client) error {
-		nodes, err := cl.Nodes(ctx)
-		if err != nil {
-			return err
+	var probes survey
+	if endpoints := c.endpoints(); len(endpoints) > 1 {
+		probes = c.survey(ctx, endpoints, min(c.timeout(), statusTimeout))
+	}
+	cl, err := c.connect(func(config *client.Config) {
+		if cluster, _ := probes.primary(); cluster != nil {
+			config.Endpoints = cluster.endpoints()
 		}
-		if only != "" && !slices.ContainsFunc(nodes, func(n client.Node) bool { return n.Name == only || n.Address == only }) {
-			return &failure{code: exitFailure, err: fmt.Errorf("the cluster has no node %q", only), hint: "lockd status shows their names"}
-		}
-		return c.printStatus(askAll(ctx, cl, nodes), only)
 	})
+	if err != nil {
+		return err
+	}
+	nodes, err := c.nodeStatuses(ctx, cl, only)
+	if err = errors.Join(err, c.disconnect(ctx, cl)); err == nil {
+		probes = c.addMembers(ctx, probes, nodes)
+		err = c.printStatus(nodes, only)
+	}
+	if split := probes.split(); split != nil {
+		return together([]error{split, err})
+	}
+	return err
+}
+
+// nodeStatuses returns the status of every member. It fails if only is set and names no member.
+func (c *call) nodeStatuses(ctx context.Context, cl *client.Client, only string) ([]nodeShown, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout())
+	defer cancel()
+	nodes, err := cl.Nodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	named := func(n client.Node) bool { return n.Name == only || n.Address == only }
+	if only != "" && !slices.ContainsFunc(nodes, named) {
+		err := fmt.Errorf("the cluster has no node %q", only)
+		return nil, &failure{code: exitFailure, err: err, hint: "lockd status shows their names"}
+	}
+	return askAll(ctx, cl, nodes), nil
+}
+
+// addMembers extends a survey by all members if another cluster has responded at the address of one.
+// Clients connect to the members' addresses as well as to the endpoints.
+func (c *call) addMembers(ctx context.Context, probes survey, nodes []nodeShown) survey {
+	if !slices.ContainsFunc(nodes, func(n nodeShown) bool { return n.foreign }) {
+		return probes
+	}
+	var addresses []string
+	for _, n := range nodes {
+		if (n.Error == "" || n.foreign) && !slices.Contains(probes.endpoints(), n.Address) {
+			addresses = append(addresses, n.Address)
+		}
+	}
+	return append(probes, c.survey(ctx, addresses, statusTimeout)...)
 }
 
 // printStatus shows the nodes, or only one of them in detail.
@@ -95,6 +144,9 @@ func (c *call) printStatus(nodes []nodeShown, only string) error {
 		}
 	}
 	c.sayVersion(nodes)
+	if i := slices.IndexFunc(nodes, func(n nodeShown) bool { return n.Role == "leader" && n.GrantsIn > 0 }); i >= 0 {
+		c.say("%s; %s", restoreWait(nodes[i].GrantsIn), restoreWaitAdvice)
+	}
 	return c.judge(nodes)
 }
 
@@ -128,6 +180,8 @@ func showNode(n client.Node, s client.Status, err error) nodeShown {
 	switch {
 	case err != nil:
 		shown.Role, shown.Error = "unreachable", err.Error()
+		rejection, ok := errors.AsType[*client.Error](err)
+		shown.foreign = ok && rejection.Code == uint16(wire.WrongCluster)
 		return shown
 	case s.Leader == n.ID:
 		shown.Role = "leader"
@@ -136,6 +190,7 @@ func showNode(n client.Node, s client.Status, err error) nodeShown {
 	}
 	shown.Term, shown.Commit, shown.Applied = s.Term, s.Commit, s.Applied
 	shown.Locks, shown.Sessions, shown.Agent = s.Locks, s.Sessions, s.Agent
+	shown.Cluster, shown.Incarnation, shown.GrantsIn = s.Cluster, s.Incarnation, s.GrantsIn.Milliseconds()
 	shown.Version, shown.HeldBackBy, shown.Budgets = s.ClusterVersion, s.HeldBackBy, showBudgets(s.Usage)
 	return shown
 }

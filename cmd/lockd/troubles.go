@@ -27,6 +27,9 @@ func (t *trouble) about(what string, beneath error) error {
 
 const nameClientPort = "name the client port, 7400 unless listen_client says otherwise: -e HOST:7400"
 
+const remoteAdmin = "run the command on the machine of a node; " +
+	"for remote use, start the nodes with --listen-http on a reachable address and --access-file FILE"
+
 // What is wrong with an endpoint.
 var (
 	nobodyListens = trouble{
@@ -86,7 +89,7 @@ var (
 	}
 	cutOff = trouble{
 		exitUnavailable, "%s knows no leader, though the cluster has one", "The node was removed, or the leader cannot reach it.",
-		"name other nodes with -e; on the machine of this one, lockd cluster status says why", nil,
+		"select other nodes with -e; lockd cluster status with only this endpoint shows the reason", nil,
 	}
 	tooSlow = trouble{
 		exitUnavailable, "%s is healthy, and did not answer this in time", "The cluster is overloaded, its disks are slow, or it is electing a leader.",
@@ -104,6 +107,47 @@ var (
 		exitUnavailable, "%s refuses connections: no node has its HTTP port there", "No node runs there, or it still reads its disk, or its HTTP port is on loopback, as by default, or off.",
 		"is lockd running there? --http names the HTTP port of a node (its --listen-http)", nil,
 	}
+	httpOnLoopback = trouble{
+		exitUnavailable, "%s accepts admin requests on its own machine only",
+		"The HTTP port listens on loopback, which is the default.",
+		remoteAdmin, nil,
+	}
+	localOnly = trouble{
+		exitFailure, "%s rejected the request",
+		"Without access rules, the HTTP port accepts changes and `lockd doctor` over loopback only.",
+		remoteAdmin, nil,
+	}
+	httpOff = trouble{
+		exitUnavailable, "%s has no HTTP port", "The node runs with `--listen-http off`.",
+		"select another node with -e, or restart this one with --listen-http ADDRESS", nil,
+	}
+	httpNotReported = trouble{
+		exitUnavailable, "%s does not report its HTTP port, and the default port is unusable",
+		"The node runs release 0.2.0 or earlier, and its HTTP port is on loopback or is not 7403.",
+		"run the command on the machine of a node, or name the port with --http HOST:PORT", nil,
+	}
+	otherNode = trouble{
+		exitUnavailable, "the HTTP port does not belong to the endpoints: it is %s",
+		"A proxy or a port mapping leads to another node.",
+		"name the node's HTTP port with --http HOST:PORT", nil,
+	}
+	waitsForCluster = trouble{
+		exitUnavailable, "%s does not respond, and its HTTP port was not found",
+		"A node does not respond on its client port until it has a cluster. It may also be paused or overloaded.",
+		"run the command on that machine; if the HTTP port is not 7403, name it with --http HOST:PORT", nil,
+	}
+	conflictingHTTP = trouble{
+		exitUsage, "LOCKD_HTTP does not match the endpoints%s",
+		"`-e` is on the command line, and the inherited `LOCKD_HTTP` names a node of another cluster.",
+		"unset LOCKD_HTTP to use the endpoints, or pass --http HOST:PORT to use that node", nil,
+	}
+	differentClusters = trouble{
+		exitFailure, "the endpoints belong to different clusters%s",
+		"The list is wrong, a wiped node has created its own cluster, or a node from before a restore is running. " +
+			"Two clusters with a leader can grant the same lock.",
+		"correct the endpoints, or stop the nodes of the wrong cluster and start them with empty data directories\n" +
+			"to work on one of the clusters, pass only its endpoints with -e", nil,
+	}
 	removed = trouble{
 		exitUnavailable, lockd.Removed,
 		"Somebody ran `lockd cluster remove`, or the leader replaced it. To recover it would make a second cluster, and two could hold one lock.",
@@ -111,7 +155,7 @@ var (
 	}
 	restored = trouble{
 		exitUnavailable, "%s is not granted: the cluster was restored, and grants nothing yet", "Holders of the old cluster must notice first that their locks are gone.",
-		"wait: lockd cluster status says how long", nil,
+		"lockd status shows the remaining time; if all old holders have stopped, lockd cluster end-wait ends it", nil,
 	}
 	freeAgain = trouble{
 		exitNotAcquired, "%s was not acquired in time, and nobody holds it now", "It was just released, or the cluster was restored and grants nothing yet.",
@@ -122,6 +166,8 @@ var (
 // foundTroubles lists those that are found out, in the order of the page.
 var foundTroubles = []*trouble{
 	&nobodyListens, &hostUnknown, &notReached, &silent, &httpPort, &notClientPort, &noHTTPPort, &notHTTPPort, &httpSpeaksNoTLS,
+	&httpOnLoopback, &localOnly, &httpOff, &httpNotReported, &otherNode, &waitsForCluster, &conflictingHTTP,
+	&differentClusters,
 	&wantsTLS, &speaksNoTLS, &otherAuthority, &otherName, &notValidNow, &wantsCertificate,
 	&leaderless, &cutOff, &removed, &tooSlow, &restored, &freeAgain,
 }

@@ -272,6 +272,8 @@ type StatusReply struct {
 	Identities     []Identity `wire:"1000" optional:"true"`   // what the client has of what access rules allow it; who may see all locks is told of everybody
 
 	HTTP string `wire:"256" optional:"true"` // listen address of the node's HTTP port, or "off"; empty: not reported
+
+	GrantsIn time.Duration `optional:"true"` // time until a restored cluster grants locks; 0: it does now
 }
 
 // Identity is somebody whom the access rules of a node name.

@@ -1,0 +1,285 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/lockd"
+)
+
+// clusterID identifies one incarnation of a cluster. Both fields are hexadecimal. The cluster is
+// empty for a node that has none, and the incarnation until the node has received it.
+type clusterID struct{ cluster, incarnation string }
+
+func clusterIDOf(s lockd.NodeStatus) clusterID {
+	if strings.Trim(s.Incarnation, "0") == "" {
+		return clusterID{cluster: s.Cluster}
+	}
+	return clusterID{s.Cluster, s.Incarnation}
+}
+
+// matches reports whether both IDs name the same cluster. An unknown incarnation matches any.
+func (id clusterID) matches(other clusterID) bool {
+	return id.cluster != "" && id.cluster == other.cluster &&
+		(id.incarnation == other.incarnation || id.incarnation == "" || other.incarnation == "")
+}
+
+func (id clusterID) String() string {
+	switch {
+	case id.cluster == "":
+		return "no cluster"
+	case id.incarnation == "":
+		return "cluster " + id.cluster
+	}
+	return "cluster " + id.cluster + ", incarnation " + id.incarnation
+}
+
+// A probe is the result of one status request to a client port.
+type probe struct {
+	endpoint  string
+	connected bool // the TCP connection was established
+	status    client.Status
+	err       error
+}
+
+func (p probe) id() clusterID { return clusterID{p.status.Cluster, p.status.Incarnation} }
+
+// timedOut reports whether the port accepted the connection and sent no response. A node does that
+// until it has a cluster.
+func (p probe) timedOut() bool { return p.connected && errors.Is(p.err, context.DeadlineExceeded) }
+
+// A survey is a list of probes, in the order of their endpoints.
+type survey []probe
+
+// gather calls f concurrently for 0 to n-1 and waits for all calls. Their context ends after limit,
+// or statusTimeout after the first call has returned true, so that one unresponsive node does not
+// delay a command for the whole limit.
+func gather(ctx context.Context, limit time.Duration, n int, f func(ctx context.Context, i int) bool) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	grace := time.AfterFunc(limit, cancel)
+	defer grace.Stop()
+	startGrace := sync.OnceFunc(func() { grace.Reset(statusTimeout) })
+	var calls sync.WaitGroup
+	for i := range n {
+		calls.Go(func() {
+			if f(ctx, i) {
+				startGrace()
+			}
+		})
+	}
+	calls.Wait()
+}
+
+// survey requests the status of every endpoint, and waits no longer than limit.
+func (c *call) survey(ctx context.Context, endpoints []string, limit time.Duration) survey {
+	s := make(survey, len(endpoints))
+	gather(ctx, limit, len(s), func(ctx context.Context, i int) bool {
+		s[i] = c.probe(ctx, endpoints[i])
+		return s[i].err == nil
+	})
+	return s
+}
+
+// probe requests the status of one endpoint. It uses a separate client, because a client rejects
+// every cluster but the first one that it has connected to.
+func (c *call) probe(ctx context.Context, endpoint string) probe {
+	p := probe{endpoint: endpoint}
+	config, err := c.clientConfig()
+	if err != nil {
+		p.err = err
+		return p
+	}
+	var connected atomic.Bool
+	config.Endpoints = []string{endpoint}
+	config.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+		connected.Store(err == nil)
+		return conn, err
+	}
+	cl, err := client.New(config)
+	if err != nil {
+		p.err = err
+		return p
+	}
+	defer func() { _ = c.disconnect(ctx, cl) }() // the client has no session
+	ctx, cancel := context.WithTimeout(ctx, client.DefaultRequestTimeout)
+	defer cancel()
+	p.status, p.err = cl.Status(ctx, endpoint)
+	if p.err != nil && ctx.Err() != nil {
+		p.err = fmt.Errorf("%w: %w", context.DeadlineExceeded, p.err)
+	}
+	p.connected = connected.Load()
+	return p
+}
+
+// otherMembers returns the client addresses of the members of a cluster, except for those in s.
+func (c *call) otherMembers(ctx context.Context, s survey) (addresses []string) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout())
+	defer cancel()
+	cl, err := c.connect(func(config *client.Config) { config.Endpoints = s.endpoints() })
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = c.disconnect(ctx, cl) }() // the client has no session
+	nodes, _ := cl.Nodes(ctx)                    // without the list, only the endpoints are tried
+	for _, n := range nodes {
+		if n.Address != "" && !slices.ContainsFunc(s, func(p probe) bool { return p.status.Node == n.ID }) {
+			addresses = append(addresses, n.Address)
+		}
+	}
+	return addresses
+}
+
+func (s survey) endpoints() (endpoints []string) {
+	for _, p := range s {
+		endpoints = append(endpoints, p.endpoint)
+	}
+	return endpoints
+}
+
+func (s survey) filter(keep func(probe) bool) survey {
+	return slices.DeleteFunc(slices.Clone(s), func(p probe) bool { return !keep(p) })
+}
+
+// failed returns the probes that received no status.
+func (s survey) failed() survey { return s.filter(func(p probe) bool { return p.err != nil }) }
+
+// inCluster returns the probes of the nodes of a cluster.
+func (s survey) inCluster(id clusterID) survey {
+	return s.filter(func(p probe) bool { return p.err == nil && p.id().matches(id) })
+}
+
+// id returns the ID of a group that clusters has returned. It is zero for an empty group.
+func (s survey) id() (id clusterID) {
+	for _, p := range s {
+		id = clusterID{p.status.Cluster, cmp.Or(id.incarnation, p.status.Incarnation)}
+	}
+	return id
+}
+
+func (s survey) hasLeader() bool {
+	return slices.ContainsFunc(s, func(p probe) bool { return p.status.Leader != 0 })
+}
+
+// clusters groups the successful probes by cluster and incarnation.
+func (s survey) clusters() (groups []survey) {
+	for _, p := range s {
+		i := slices.IndexFunc(groups, func(g survey) bool { return g.id().matches(p.id()) })
+		switch {
+		case p.err != nil || p.status.Cluster == "":
+		case i < 0:
+			groups = append(groups, survey{p})
+		default:
+			groups[i] = append(groups[i], p)
+		}
+	}
+	return groups
+}
+
+// primary returns the first cluster that has a leader, or else the first cluster. It is
+// unambiguous if it is the only cluster, or the only one with a leader.
+func (s survey) primary() (group survey, unambiguous bool) {
+	groups := s.clusters()
+	live := slices.DeleteFunc(slices.Clone(groups), func(g survey) bool { return !g.hasLeader() })
+	switch {
+	case len(live) > 0:
+		return live[0], len(live) == 1
+	case len(groups) > 0:
+		return groups[0], len(groups) == 1
+	}
+	return nil, true
+}
+
+// describe returns one line for each cluster, with its endpoints and IDs.
+func (s survey) describe() (lines []string) {
+	for _, g := range s.clusters() {
+		leader := "no leader"
+		if g.hasLeader() {
+			leader = "has a leader"
+		}
+		lines = append(lines, fmt.Sprintf("%s: %s (%s)", strings.Join(g.endpoints(), ", "), g.id(), leader))
+	}
+	return lines
+}
+
+// split returns an error if the endpoints belong to different clusters.
+func (s survey) split() error {
+	if lines := s.describe(); len(lines) > 1 {
+		return differentClusters.about(":\n"+strings.Join(lines, "\n"), nil)
+	}
+	return nil
+}
+
+// explain returns the reason why a probe has failed, with advice.
+func (c *call) explain(ctx context.Context, p probe) error {
+	rejection, fromClient := errors.AsType[*client.Error](p.err)
+	config, err := c.tls()
+	switch {
+	case !fromClient || rejection.Code != 0 || err != nil:
+		return p.err
+	case p.timedOut():
+		return waitsForCluster.about(p.endpoint, nil)
+	}
+	return examinePort(ctx, p.endpoint, config)
+}
+
+func hostOf(address string) string {
+	host, _, _ := net.SplitHostPort(address)
+	return host
+}
+
+func portOf(address string) string {
+	_, port, _ := net.SplitHostPort(address)
+	return port
+}
+
+func isLoopback(host string) bool {
+	ip, err := netip.ParseAddr(host)
+	return host == "localhost" || err == nil && ip.IsLoopback()
+}
+
+// resolve returns the IP addresses of a host, or none if the lookup fails.
+func resolve(ctx context.Context, host string) []netip.Addr {
+	ctx, cancel := context.WithTimeout(ctx, tryingTime)
+	defer cancel()
+	ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	for i := range ips {
+		ips[i] = ips[i].Unmap()
+	}
+	return ips
+}
+
+// sameHost reports whether two hosts are equal or have an IP address in common.
+func sameHost(ctx context.Context, a, b string) bool {
+	if strings.EqualFold(a, b) {
+		return true
+	}
+	ips := resolve(ctx, a)
+	return slices.ContainsFunc(resolve(ctx, b), func(ip netip.Addr) bool { return slices.Contains(ips, ip) })
+}
+
+func sameAddress(ctx context.Context, a, b string) bool {
+	return a != "" && portOf(a) == portOf(b) && sameHost(ctx, hostOf(a), hostOf(b))
+}
+
+// onThisMachine reports whether the host of an address is a loopback or interface address.
+func onThisMachine(ctx context.Context, address string) bool {
+	interfaces, _ := net.InterfaceAddrs() // without them, only loopback addresses count
+	return slices.ContainsFunc(resolve(ctx, hostOf(address)), func(ip netip.Addr) bool {
+		return ip.IsLoopback() || slices.ContainsFunc(interfaces, func(a net.Addr) bool {
+			prefix, err := netip.ParsePrefix(a.String())
+			return err == nil && prefix.Addr() == ip
+		})
+	})
+}
