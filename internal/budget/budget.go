@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"math"
 	"sync/atomic"
 	"time"
 
+	"github.com/lockd/lockd/internal/checkpoint"
 	"github.com/lockd/lockd/internal/host"
 	"github.com/lockd/lockd/internal/server"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -49,6 +51,11 @@ func NewState(most uint64, view func(func(*locktable.Table))) *State {
 	s := &State{view: view, most: cmp.Or(most, defaultMost()), takers: takers{turn: make(chan struct{}, 1)}}
 	s.Weigh()
 	return s
+}
+
+// DefaultFor returns the default state budget of a node whose volume has the given limits.
+func DefaultFor(volume checkpoint.VolumeLimits) uint64 {
+	return min(defaultMost(), cmp.Or(volume.State, math.MaxUint64))
 }
 
 // defaultMost returns the budget of a state where nothing is configured.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockd/lockd/internal/checkpoint"
 	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/internal/wire"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
 )
@@ -62,6 +63,18 @@ func NewDisk(o DiskOptions) *Disk {
 	d := &Disk{DiskOptions: o}
 	d.decide(d.look(), nil)
 	return d
+}
+
+// Exhausted returns a budget named "disk" that is 100% used while the node rejects requests for
+// lack of space, and nil otherwise. Other programs may share the volume, so its usage is not
+// reported before then.
+func (d *Disk) Exhausted() []wire.Budget {
+	if d.Grow() == nil {
+		return nil
+	}
+	size, _ := checkpoint.VolumeSize(d.Dir) // 0 if it is unavailable
+	used := max(size-min(size, d.Left()), 1)
+	return []wire.Budget{{Name: "disk", Used: used, Limit: used}}
 }
 
 // Free returns how many bytes are free.
@@ -170,8 +183,12 @@ func (d *Disk) decide(low bool, others error) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if (refusal == nil) != (d.refusal == nil) {
-		d.Logger.Warn("growth of the state", slog.Bool("refused", refusal != nil), slog.Any("reason", refusal))
+	switch {
+	case refusal != nil && d.refusal == nil:
+		d.Logger.Error("rejecting new locks for lack of disk space; free some space or lower --min-free",
+			slog.Any("reason", refusal))
+	case refusal == nil && d.refusal != nil:
+		d.Logger.Info("accepting new locks again")
 	}
 	d.refusal = refusal
 }

@@ -1,0 +1,80 @@
+package checkpoint
+
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+)
+
+// LargeVolume is the volume size in bytes from which the [VolumeLimits] no longer grow.
+const LargeVolume = 2 << 30
+
+// logBytes is the maximum size of Badger's memtable log: a full memtable and one more transaction.
+const logBytes = memTableBytes + 2<<20
+
+// VolumeLimits are the disk sizes of a node that scale with its data volume. All are in bytes.
+type VolumeLimits struct {
+	MinFree uint64 // default free space below which the node rejects requests that add state
+	Reserve uint64 // free space that a checkpoint write requires; less than MinFree
+	State   uint64 // upper bound of the default state budget; 0 means no bound
+
+	Garbage    int   // size of obsolete checkpoint data that triggers a compaction
+	Segment    int64 // size of a WAL segment
+	LogKept    int   // log retained for lagging followers
+	LogPerCopy int64 // log that a single voter writes between two backup copies of its checkpoint
+}
+
+// LimitsFor returns the limits for the volume that contains dir, which need not exist yet. It
+// returns those of a large volume if dir is empty or the size is unavailable.
+func LimitsFor(dir string) VolumeLimits {
+	size, err := VolumeSize(dir)
+	if err != nil || size == 0 { // some virtual file systems report no size
+		size = LargeVolume
+	}
+	return LimitsOf(size)
+}
+
+// LimitsOf returns the limits for a volume of the given size in bytes.
+func LimitsOf(volume uint64) VolumeLimits {
+	const (
+		mib = 1 << 20
+		// Badger's memtable has a fixed size. A write may need a new log and a table at once.
+		minReserve = logBytes + memTableBytes + 2*mib
+		// overhead is the space that an empty state needs: the minimum free space, the memtable's
+		// log and table, and the WAL.
+		overhead = 48 * mib
+	)
+	size := min(volume, LargeVolume)
+	l := VolumeLimits{
+		MinFree:    max(size/4, minReserve+4*mib),
+		Reserve:    max(size/16, minReserve),
+		Garbage:    int(max(size/64, mib)),
+		Segment:    int64(max(size/128/mib, 1) * mib),
+		LogKept:    int(max(size/32, mib)),
+		LogPerCopy: 256 * mib,
+	}
+	if size < LargeVolume {
+		// The state is on disk up to five times: with its garbage, in a compaction and in two backup
+		// copies. A larger state would leave no space for the compaction that follows its release.
+		l.State = (max(size, overhead+8*mib) - overhead) / 8
+		l.LogPerCopy = int64(l.State)
+	}
+	return l
+}
+
+// VolumeSize returns the size in bytes of the file system that contains dir or, if dir does not
+// exist, its nearest existing parent. The error is errors.ErrUnsupported if the system does not
+// report it.
+func VolumeSize(dir string) (uint64, error) {
+	if dir == "" {
+		return 0, fs.ErrNotExist
+	}
+	for {
+		size, err := volumeSize(dir)
+		parent := filepath.Dir(dir)
+		if !errors.Is(err, fs.ErrNotExist) || parent == dir {
+			return size, err
+		}
+		dir = parent
+	}
+}
