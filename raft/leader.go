@@ -84,12 +84,12 @@ func (l *leader) step(c *Core, m Message) {
 		c.ballot(m, v)
 		return
 	}
-	if r, ok := m.Body.(ReadIndex); ok {
-		l.read(c, readRequest{from: m.From, id: r.Read})
-		return
-	}
 	p := find(l.peers, m.From)
 	if p == nil {
+		return // a node outside the configuration gets neither entries nor read indexes
+	}
+	if r, ok := m.Body.(ReadIndex); ok {
+		l.read(c, readRequest{from: m.From, id: r.Read})
 		return
 	}
 	p.heard = c.now
