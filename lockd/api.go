@@ -22,7 +22,7 @@ func (n *node) openAPI() {
 	o := api.Options{
 		Ready: func() error {
 			if n.hasJoined() {
-				return nil
+				return n.cluster.Removal()
 			}
 			return errJoining
 		},

@@ -86,12 +86,16 @@ func (n *node) serve(ctx, life, serve context.Context, serving *parts, stop cont
 	serving.run(serve, "the watch of the budgets", func(ctx context.Context) error { return n.budget.Watch(ctx, n.clients, n.log) })
 	serving.run(serve, "the watch of the cluster", n.followRole)
 	serving.run(serve, "the watch for a leader", n.cluster.TellNoLeader)
+	serving.run(serve, "the membership check", func(ctx context.Context) error {
+		return n.cluster.WatchRemoval(ctx, n.removalChanged)
+	})
 	if n.isReached() {
 		serving.run(serve, "the watch of the address", n.cluster.AnnounceAddress)
 	}
 	serving.run(serve, "the care of the cluster", n.cluster.Autopilot)
 	serving.run(serve, "the cluster version", n.cluster.RaiseVersion)
 	serving.wg.Go(func() { n.awaitReady(serve) })
+	serving.wg.Go(func() { n.applyRestoreSettings(serve) })
 	serving.wg.Go(func() { n.awaitFailure(serve) })
 
 	select {
@@ -124,15 +128,24 @@ func (n *node) observe() (stop func() error, err error) {
 			show(b.Name, b.Used, b.Limit)
 		}
 	}
-	o.Identities = n.clients.Identities
+	o.Identities, o.Removal = n.clients.Identities, n.cluster.Removal
 	if !n.config.Memory {
-		o.Free = n.disk.Free
+		o.Free, o.MinFree, o.DiskFull = n.disk.Free, n.config.MinFree, n.disk.Grow
 	}
 	return n.metrics.Observe(o)
 }
 
-// followRole logs the changes of the node's role, and keeps the directory at the configuration in force. That a node without a leader asks
-// for votes again and again is no change.
+// removalChanged stops serving clients when the node has been removed, and resumes if removal is nil.
+func (n *node) removalChanged(removal error) {
+	n.clients.SetRemoved(removal)
+	if removal != nil {
+		n.api.Interrupt(removal)
+		n.log.Error("this node is not a member and rejects clients", slog.Any("reason", removal))
+	}
+}
+
+// followRole logs changes of the node's role, except for repeated pre-votes, and passes each new
+// configuration to the parts that depend on it.
 func (n *node) followRole(ctx context.Context) error {
 	var last, logged raft.Standing
 	for {
@@ -146,6 +159,8 @@ func (n *node) followRole(ctx context.Context) error {
 		if at.Config != last.Config {
 			if s, _, err := n.raft.Status(ctx); err == nil {
 				n.directory.SetConfig(s.Config)
+				n.clients.SetMembers(s.Config)
+				n.clients.Announce() // clients stop dialing a removed node
 				n.relayRule.config.Store(&s.Config)
 				if err := n.participant.Admit(s.Config); err != nil {
 					return err

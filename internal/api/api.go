@@ -16,7 +16,6 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/access"
 	"github.com/lockd/lockd/internal/history"
-	"github.com/lockd/lockd/internal/view"
 	"github.com/lockd/lockd/session"
 )
 
@@ -38,7 +37,7 @@ const (
 
 // Options are what an API is made of.
 type Options struct {
-	// Ready returns why the node serves no clients yet.
+	// Ready returns an error while the node does not serve clients.
 	Ready func() error
 	// Address returns where clients are told that this node is.
 	Address func() string
@@ -66,6 +65,8 @@ type API struct {
 	callers callers
 	waits   *places
 	watches *places
+
+	inFlight inFlight
 }
 
 // New returns an API. It serves nobody until Run.
@@ -100,6 +101,8 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // serve authenticates a request, runs its handler and sends the response.
 func (a *API) serve(w http.ResponseWriter, r *http.Request, name string, handle func(*API, *request) (*answer, error)) {
+	r, done := a.inFlight.track(r)
+	defer done()
 	q := &request{w: w, r: r, name: name, arrived: time.Now()}
 	control := http.NewResponseController(w)
 	err := a.admit(q)
@@ -117,6 +120,9 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, name string, handle 
 	}
 	if _, isProblem := errors.AsType[*problem](err); !isProblem && r.Context().Err() != nil {
 		err = client.ErrClosed // the node is stopping, or the caller is gone
+		if interrupted, ok := errors.AsType[*problem](context.Cause(r.Context())); ok {
+			err = interrupted
+		}
 	}
 	_ = control.SetWriteDeadline(time.Now().Add(answerMost))
 	refuse(w, problemOf(err))
@@ -126,7 +132,7 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, name string, handle 
 func (a *API) admit(q *request) (err error) {
 	c := caller{host: hostOf(q.r.RemoteAddr)}
 	if err := a.o.Ready(); err != nil {
-		return &problem{Status: http.StatusServiceUnavailable, Code: "unavailable", Detail: err.Error(), Exit: view.ExitUnavailable}
+		return unavailable(err)
 	}
 	names, err := a.o.Proof(q.r)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/internal/leader"
@@ -38,6 +39,7 @@ type Node struct {
 	findings       findings
 	versions       versions
 	addressChanges addressChanges
+	removal        atomic.Pointer[error] // see Removal
 }
 
 // New returns a node that has joined its cluster.
@@ -47,20 +49,28 @@ func New(o Options) *Node {
 	return n
 }
 
-// Answer answers what other nodes ask the leader.
+// Answer handles a cluster command, a health request or an address announcement from another node.
+// Only the leader executes them, and only for members. Requests are never forwarded, because two
+// nodes may each consider the other the leader.
 func (n *Node) Answer(ctx context.Context, from tcp.Asker, q *peers.Question) (r peers.Reply, err error) {
-	leads := n.Role.Now().Role == raft.Leader // nothing is passed on: two nodes may take each other for the leader
+	member, err := n.isMember(ctx, from)
+	leads := n.Role.Now().Role == raft.Leader
 	switch {
-	case q.Moved != "":
-		return r, n.receiveAddress(ctx, from, q.Moved)
+	case err != nil:
+	case q.Order == nil && q.Moved == "" && !member:
+		r.Health, err = n.healthForNonMember(ctx, from)
 	case q.Order != nil && from.Cluster != n.Cluster:
-		return r, errors.New("orders come from nodes of the same cluster")
+		err = errors.New("orders come from nodes of the same cluster")
+	case leads && !member && from.Cluster == n.Cluster:
+		err = errNotMember
+	case q.Moved != "":
+		err = n.receiveAddress(ctx, from, q.Moved)
 	case q.Order != nil && !leads:
-		return r, errors.New(NotLeading + "; the same order again is safe")
+		err = errors.New(NotLeading + "; the same order again is safe")
 	case q.Order != nil:
 		r.Done, err = n.executeAsLeader(ctx, *q.Order)
 	case !leads:
-		return r, errors.New(NotLeading)
+		err = errors.New(NotLeading)
 	default:
 		r.Health, err = n.Health(ctx)
 	}

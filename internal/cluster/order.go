@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +25,9 @@ func (n *Node) Order(ctx context.Context, o peers.Order) (string, error) {
 }
 
 func (n *Node) executeOnce(ctx context.Context, o peers.Order) (string, error) {
+	if err := n.Removal(); err != nil {
+		return "", err
+	}
 	s, _, err := n.Raft.Status(ctx)
 	if err != nil {
 		return "", err
@@ -75,22 +77,34 @@ func (n *Node) executeAsLeader(ctx context.Context, o peers.Order) (done string,
 	}
 }
 
-// change makes the change that was ordered.
+// change executes a command on the leader and returns a description of the result.
 func (n *Node) change(ctx context.Context, s raft.Status, o peers.Order) (string, error) {
+	if o.Kind == peers.OrderEndWait {
+		return n.endWait(ctx, s, o)
+	}
 	if o.Kind == peers.OrderTransfer && o.Node == "" {
 		return n.transfer(ctx, s, raft.Peer{})
 	}
-	p, err := n.find(s.Config, o.Node)
+	p, err := n.target(s, o)
 	if err != nil {
 		return "", err
 	}
 	if o.Kind == peers.OrderTransfer {
 		return n.transfer(ctx, s, p)
 	}
-	name := n.Directory.Name(p.ID)
+	name := n.nameOf(p.ID)
 	next, done, err := n.wanted(s.Config, p, o.Kind)
 	if err != nil || samePlaces(next, s.Config) {
 		return name + " " + done + " already", err
+	}
+	var out raft.Peer
+	if o.Kind == peers.OrderPromote && !o.Force {
+		if out, err = n.displaced(s, p); err != nil {
+			return "", err
+		}
+	}
+	if !out.ID.IsZero() {
+		next, _, _ = n.wanted(next, out, peers.OrderDemote) // fails only for an unknown kind
 	}
 	if err := n.checkQuorum(s, next, o.Force); err != nil {
 		return "", err
@@ -99,6 +113,11 @@ func (n *Node) change(ctx context.Context, s raft.Status, o peers.Order) (string
 		return "", fmt.Errorf("%s %s: %w", o.Kind, name, err)
 	}
 	done = fmt.Sprintf("%s %s; %d vote", name, done, len(next.Voters))
+	if !out.ID.IsZero() {
+		done += fmt.Sprintf(". The unreachable voter %s was demoted to preserve fault tolerance; "+
+			"if it is lost, run: lockd cluster remove %v", n.nameOf(out.ID), out.ID)
+	}
+	done += n.toleranceWarning(s, next)
 	if o.Kind == peers.OrderDemote && n.wantsVote(p.ID) {
 		done += ". It asks to be a voter, and will be made one again unless it is started as a non-voter"
 	}
@@ -123,7 +142,7 @@ func (n *Node) wanted(c raft.Config, p raft.Peer, kind peers.OrderKind) (next ra
 		return raft.Config{Voters: others(c.Voters), Learners: append(others(c.Learners), p)}, "is a learner", nil
 	case peers.OrderRemove:
 		return raft.Config{Voters: others(c.Voters), Learners: others(c.Learners)}, "is removed", nil
-	case peers.OrderTransfer:
+	case peers.OrderTransfer, peers.OrderEndWait:
 	}
 	return raft.Config{}, "", fmt.Errorf("the order %q is not known", kind)
 }
@@ -181,29 +200,4 @@ func (n *Node) transfer(ctx context.Context, s raft.Status, to raft.Peer) (strin
 		return "", fmt.Errorf("nobody has taken over leadership: %w", err)
 	}
 	return n.Directory.Name(n.Role.Now().Leader) + " leads", nil
-}
-
-// find returns the node of a name, or of an ID.
-func (n *Node) find(c raft.Config, name string) (raft.Peer, error) {
-	var found []raft.Peer
-	var names []string
-	for _, p := range c.Peers() {
-		if p.ID.String() == name {
-			return p, nil
-		}
-		if n.Directory.Name(p.ID) == name {
-			found = append(found, p)
-		}
-		names = append(names, n.Directory.Name(p.ID))
-	}
-	slices.Sort(names)
-	switch len(found) {
-	case 1:
-		return found[0], nil
-	case 0:
-		return raft.Peer{}, fmt.Errorf("%w: %q is none of %s", peers.ErrNode, name, strings.Join(names, ", "))
-	}
-	slices.SortFunc(found, func(a, b raft.Peer) int { return cmp.Compare(a.ID.String(), b.ID.String()) })
-	return raft.Peer{}, fmt.Errorf("%w: %q may be %v at %s or %v at %s: name it by its ID", peers.ErrNode, name, found[0].ID, found[0].Address,
-		found[1].ID, found[1].Address)
 }

@@ -28,6 +28,10 @@ type Observed struct {
 	Gossip *membership.Gossip     // nil: there is none
 	Relays func() (relayed, missed uint64)
 
+	MinFree  uint64       // free bytes below which the node rejects requests that add state
+	DiskFull func() error // returns an error while it rejects them; required if Free is set
+	Removal  func() error // returns an error if the node was removed from its cluster; may be nil
+
 	Budgets func(show func(name string, used, limit uint64))
 	// Identities tells what those have whom the access rules name.
 	Identities func() []server.Identity
@@ -39,6 +43,7 @@ type gauges struct {
 	locks, holds, waiters, sessions, dead     metric.Int64ObservableGauge
 	leads, term, commit, applied, ready, lags metric.Int64ObservableGauge
 	connections, free, used, limit            metric.Int64ObservableGauge
+	minFree, diskFull, removed                metric.Int64ObservableGauge
 	identity, quota                           metric.Int64ObservableGauge
 	elections                                 electionCounters
 	relayed, missed                           metric.Int64ObservableCounter
@@ -67,6 +72,9 @@ func (m *Metrics) Observe(o Observed) (stop func() error, err error) {
 	gauge(&g.lags, "lockd.raft.follower.lag", "{entry}", "Entries that the leader has and a follower is not known to have.")
 	gauge(&g.connections, "lockd.connections", "{connection}", "Connections on the client port.")
 	gauge(&g.free, "lockd.disk.free", "By", "Free space where the data directory is.")
+	gauge(&g.minFree, "lockd.disk.min_free", "By", "Free space below which the node rejects new locks (--min-free).")
+	gauge(&g.diskFull, "lockd.disk.full", "", "1 while the node rejects new locks for lack of disk space.")
+	gauge(&g.removed, "lockd.raft.removed", "", "1 if the node was removed from its cluster. It then omits the gauges of the lock table.")
 	gauge(&g.used, "lockd.budget.used", "", "How much of a budget is used: bytes of state, buffers and commands, else a number.")
 	gauge(&g.limit, "lockd.budget.limit", "", "How much of it there is. What goes beyond is refused, or has to wait.")
 	gauge(&g.identity, "lockd.identity.used", "", "What an identity of the access rules has: sessions, holds, waits, requests in the last second, or connections to this node.")
@@ -81,7 +89,11 @@ func (m *Metrics) Observe(o Observed) (stop func() error, err error) {
 		return nil, fmt.Errorf("lockd: make gauges: %w", err)
 	}
 	registration, err := m.meter.RegisterCallback(func(ctx context.Context, to metric.Observer) error {
-		g.observeTable(to, o)
+		removed := o.Removal != nil && o.Removal() != nil
+		to.ObserveInt64(g.removed, one(removed))
+		if !removed {
+			g.observeTable(to, o)
+		}
 		to.ObserveInt64(g.most, int64(o.Most))
 		relayed, missed := o.Relays()
 		to.ObserveInt64(g.relayed, int64(relayed))
@@ -96,17 +108,24 @@ func (m *Metrics) Observe(o Observed) (stop func() error, err error) {
 		if o.Gossip != nil {
 			g.gossip.observe(to, o.Gossip)
 		}
-		if o.Free != nil {
-			if free, err := o.Free(); err == nil {
-				to.ObserveInt64(g.free, int64(free))
-			}
-		}
+		g.observeDisk(to, o)
 		return g.observeRaft(ctx, to, o)
 	}, k.made...)
 	if err != nil {
 		return nil, fmt.Errorf("lockd: register gauges: %w", err)
 	}
 	return registration.Unregister, nil
+}
+
+func (g *gauges) observeDisk(to metric.Observer, o Observed) {
+	if o.Free == nil {
+		return
+	}
+	if free, err := o.Free(); err == nil {
+		to.ObserveInt64(g.free, int64(free))
+	}
+	to.ObserveInt64(g.minFree, int64(o.MinFree))
+	to.ObserveInt64(g.diskFull, one(o.DiskFull() != nil))
 }
 
 func (g *gauges) observeTable(to metric.Observer, o Observed) {

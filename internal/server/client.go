@@ -38,7 +38,7 @@ var errGoodbye = errors.New("server: the peer said goodbye")
 // noPlace is what clients beyond the limit are told.
 const noPlace = "the node has as many connections as it may; try again in a second, or another node"
 
-// serveClient serves a client until its connection is over.
+// serveClient serves a client until its connection ends. A removed node accepts only visitors.
 func (s *Server) serveClient(ctx context.Context, conn *stream, hello *wire.Hello, guest bool) error {
 	boundSocket(conn.net)
 	c := &client{stream: conn, server: s, guest: guest}
@@ -61,6 +61,10 @@ func (s *Server) serveClient(ctx context.Context, conn *stream, hello *wire.Hell
 	}
 	clock := s.clock()
 	s.mu.Lock()
+	if removed := s.removed.Load(); removed != nil && !hello.Visitor {
+		s.mu.Unlock()
+		return removed
+	}
 	err := conn.push(s.welcoming(hello, clock), true)
 	s.clients[c] = struct{}{} // from here on it is told of changes
 	s.mu.Unlock()
@@ -128,6 +132,9 @@ func foreign(t wire.Type) error {
 
 // handle does what a message asks for. An error ends the connection.
 func (c *client) handle(ctx context.Context, m wire.Message) error {
+	if removed := c.server.removed.Load(); removed != nil && m.Type() != wire.TypeStatus {
+		return removed
+	}
 	if c.guest && !fitsGuest(m) {
 		if !c.server.loads.connect(c, c.who.Load()) || !c.server.admission.Settle(c.stream) {
 			return c.turnAway(m)

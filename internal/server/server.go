@@ -29,6 +29,7 @@ type Server struct {
 	buffers       buffers
 	past          past
 	loads         identityLoads
+	members       members
 
 	wg         sync.WaitGroup // of everything that Run has started
 	handshakes chan struct{}  // has room for those of TLS that go on at one time
@@ -37,9 +38,10 @@ type Server struct {
 	busy       atomic.Int64   // requests that are not answered
 	version    atomic.Uint64  // of the cluster, as it is applied here
 	draining   atomic.Bool
-	inside     chan *inside  // connections from within the process
-	freed      chan struct{} // has room for one: a connection has given its place back
-	quiet      chan struct{} // has room for one: a request was answered, or a connection closed, while draining
+	removed    atomic.Pointer[closeError] // see SetRemoved; written with mu held
+	inside     chan *inside               // connections from within the process
+	freed      chan struct{}              // has room for one: a connection has given its place back
+	quiet      chan struct{}              // has room for one: a request was answered, or a connection closed, while draining
 
 	mu      sync.Mutex // guards the fields below
 	streams map[*stream]struct{}

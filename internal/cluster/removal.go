@@ -1,0 +1,164 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/membership"
+	"github.com/lockd/lockd/raft"
+	"github.com/lockd/lockd/raft/tcp"
+)
+
+// Timing of the membership checks of a node that has no leader.
+const (
+	removalDelay    = 200 * time.Millisecond // before the first check; most elections are shorter
+	removalInterval = time.Second            // between checks, and the timeout of each
+)
+
+// errNotMember is the leader's response to a request from a node outside the configuration.
+var errNotMember = errors.New(Removed + ": the leader accepts requests from members only")
+
+// removedError returns the error of a node whose cluster continues without it.
+func removedError(leader string) error {
+	return fmt.Errorf("%s, whose leader is %s: stop it, and do not recover it; "+
+		"with an empty directory it can join as a new node", Removed, leader)
+}
+
+// Removal returns an error that starts with [Removed] if another node has confirmed that this node
+// is no longer a member. Otherwise it returns nil. It does not block.
+func (n *Node) Removal() error {
+	if err := n.removal.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// WatchRemoval maintains [Node.Removal] until ctx ends, and calls changed with each new value.
+//
+// The leader stops replicating to a node as soon as it appends the removal, so the node's own log
+// never contains it. A node without a leader therefore queries the other nodes. Contact from a
+// leader clears the removal, because a new leader may discard an uncommitted configuration.
+func (n *Node) WatchRemoval(ctx context.Context, changed func(removal error)) error {
+	hasLeader := func(s raft.Standing) bool { return !s.Leader.IsZero() }
+	for round := 0; ctx.Err() == nil; round++ {
+		if removal := n.checkRemoval(ctx, round); removal != nil && !hasLeader(n.Role.Now()) {
+			n.removal.Store(&removal)
+			changed(removal)
+			if n.Role.Wait(ctx, hasLeader) != nil {
+				break
+			}
+			n.removal.Store(nil)
+			changed(nil)
+			n.Logger.Info("this node is a member again and accepts clients")
+		}
+		if n.Role.Await(ctx, removalInterval, hasLeader) != nil {
+			continue
+		}
+		for n.Role.Wait(ctx, func(s raft.Standing) bool { return !hasLeader(s) }) == nil {
+			if n.Role.Await(ctx, removalDelay, hasLeader) != nil {
+				break
+			}
+		}
+	}
+	return nil
+}
+
+// checkRemoval returns the removal error if a node of the same cluster reports a configuration
+// without this node.
+func (n *Node) checkRemoval(ctx context.Context, round int) error {
+	s, _, err := n.Raft.Status(ctx)
+	if err != nil || !s.Leader.IsZero() || len(s.Config.Peers()) == 0 {
+		return nil //nolint:nilerr // the node is stopping, is a member, or has not been admitted yet
+	}
+	ctx, cancel := context.WithTimeout(ctx, removalInterval)
+	defer cancel()
+	var (
+		requests sync.WaitGroup
+		first    sync.Once
+		removal  error
+	)
+	for _, address := range n.witnesses(s.Config, round) {
+		requests.Go(func() {
+			if leader, ok := n.excludedAt(ctx, address); ok {
+				first.Do(func() { removal = removedError(leader) })
+				cancel()
+			}
+		})
+	}
+	requests.Wait()
+	return removal
+}
+
+// witnesses returns the Raft addresses to query in one round: all other voters, and one of the
+// learners and gossip members in rotation. Those matter once all the voters have been replaced.
+func (n *Node) witnesses(c raft.Config, round int) []string {
+	var voters, others []string
+	for _, p := range c.Peers() {
+		switch {
+		case p.ID == n.Self:
+		case c.IsVoter(p.ID):
+			voters = append(voters, p.Address)
+		default:
+			others = append(others, p.Address)
+		}
+	}
+	for _, m := range n.members() {
+		id := peers.IDOf(m.Peer)
+		if m.Status == membership.Alive && m.Cluster == n.Cluster && id != n.Self && !c.Contains(id) {
+			others = append(others, m.Raft)
+		}
+	}
+	if len(others) == 0 {
+		return voters
+	}
+	return append(voters, others[round%len(others)])
+}
+
+// excludedAt reports whether the node at address belongs to this cluster and lists the members
+// without this node. It also returns the name of the leader.
+func (n *Node) excludedAt(ctx context.Context, address string) (leader string, excluded bool) {
+	r, err := peers.Ask(ctx, n.Transport, address, peers.Question{Health: true})
+	isSelf := func(s peers.ServerHealth) bool { return s.ID == n.Self.String() }
+	if err != nil || r.Health == nil || slices.ContainsFunc(r.Health.Servers, isSelf) {
+		return "", false
+	}
+	by, err := n.Transport.Probe(ctx, address)
+	if err != nil || by.Cluster != n.Cluster {
+		n.Logger.Debug("ignored a health report from outside the cluster", slog.String("raft", address))
+		return "", false
+	}
+	return r.Health.Leader, true
+}
+
+// isMember reports whether the sender of a request is in this node's latest configuration.
+func (n *Node) isMember(ctx context.Context, from tcp.Asker) (bool, error) {
+	s, _, err := n.Raft.Status(ctx)
+	return err == nil && from.Cluster == n.Cluster && s.Config.Contains(from.ID), err
+}
+
+// healthForNonMember returns a report that names the leader and lists no servers. Every release
+// interprets its own absence from the list as its removal; an error would look like a lost quorum.
+//
+// Followers respond too, because the removed node may not have the current leader's address. The
+// linearizable read ensures that a lagging node does not report a new member as removed.
+func (n *Node) healthForNonMember(ctx context.Context, from tcp.Asker) (*peers.ClusterHealth, error) {
+	at := n.Role.Now()
+	if at.Leader.IsZero() || from.Cluster != n.Cluster && at.Role != raft.Leader {
+		return nil, errors.New(NotLeading)
+	}
+	ctx, cancel := context.WithTimeout(ctx, removalInterval)
+	defer cancel()
+	if _, err := n.Raft.Read(ctx); err != nil {
+		return nil, fmt.Errorf("%s: %w", NotLeading, err)
+	}
+	if member, err := n.isMember(ctx, from); member || err != nil {
+		return nil, errors.Join(errors.New(NotLeading), err) // the sender retries as a member
+	}
+	return &peers.ClusterHealth{Leader: n.Directory.Name(at.Leader), Term: uint64(at.Term)}, nil
+}
