@@ -131,12 +131,9 @@ func (n *node) rotate(ctx context.Context, o KeyOrder) error {
 	}
 	var required []membership.Peer
 	if n.hasJoined() {
-		s, _, err := n.raft.Status(ctx)
-		if err != nil {
+		var err error
+		if required, err = n.cluster.KeyRecipients(ctx); err != nil {
 			return err
-		}
-		for _, p := range s.Config.Peers() {
-			required = append(required, membership.Peer{Node: uint64(p.ID.Node), Incarnation: p.ID.Incarnation})
 		}
 	}
 	if o.Kind == KeyInstall {

@@ -222,11 +222,17 @@ func (g *Gossip) ready(ctx context.Context, list *memberlist.Memberlist, require
 	}
 }
 
-// everybody returns the members that are alive, if all who are required are among them.
+// everybody returns the live members that take part in a rotation, or an error if a required one is
+// missing. It omits former members of this node's cluster, so that they receive no new key.
 func (g *Gossip) everybody(required []Peer) (alive []Member, err error) {
+	g.mu.Lock()
+	cluster := g.self.Cluster
+	g.mu.Unlock()
+	settled := cluster != ClusterID{} && slices.Contains(required, g.o.Self.Peer)
 	var missing []string
 	for _, m := range g.Members() {
 		switch {
+		case settled && m.Cluster == cluster && !m.Joining && !slices.Contains(required, m.Peer):
 		case m.Status == Alive:
 			alive = append(alive, m)
 		case slices.Contains(required, m.Peer):

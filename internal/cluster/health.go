@@ -103,6 +103,9 @@ func (n *Node) healthNow(ctx context.Context) (*peers.ClusterHealth, error) {
 	if err == nil && r.Health == nil {
 		err = errors.New("the leader does not tell")
 	}
+	if err == nil && len(r.Health.Servers) == 0 { // see healthForNonMember
+		return nil, removedError(r.Health.Leader)
+	}
 	return r.Health, err
 }
 
@@ -112,6 +115,9 @@ const Removed = "this node was removed from its cluster"
 // NoLeader returns why the node has no leader. It queries the other members, because a removed node
 // cannot detect its removal from its own log.
 func (n *Node) NoLeader(ctx context.Context) error {
+	if err := n.Removal(); err != nil {
+		return err
+	}
 	s, _, err := n.Raft.Status(ctx)
 	if err != nil {
 		return err
@@ -155,6 +161,9 @@ func (n *Node) TellNoLeader(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
+		}
+		if n.Removal() != nil {
+			continue // already logged
 		}
 		if leader := n.Role.Now().Leader; !leader.IsZero() {
 			if told != "" {

@@ -27,6 +27,10 @@ type result struct {
 
 // servePeer serves another node until its connection is over.
 func (s *Server) servePeer(conn *stream, hello *wire.Hello) error {
+	if err := s.members.add(conn, hello); err != nil {
+		return err
+	}
+	defer s.members.remove(conn)
 	conn.mu.Lock()
 	conn.limits, conn.source.idle, conn.buffers = &s.nodeLimits, 0, nil
 	conn.mu.Unlock()
