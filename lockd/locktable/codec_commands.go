@@ -83,19 +83,23 @@ func (c *Incarnate) appendTo(b []byte) []byte {
 	if c.Exact {
 		flags |= exactSeed
 	}
+	if c.ResetEmbargo {
+		flags |= resetEmbargo
+	}
 	return session.AppendDuration(append(b, flags), max(c.Wait, 0))
 }
 
 const (
 	waitByDefault = 1 << iota
 	exactSeed
+	resetEmbargo
 )
 
 func (c *Incarnate) read(r *reader) {
 	r.Fixed(c.Incarnation[:])
 	c.Seed = r.Uint64()
-	flags := r.Uint(waitByDefault | exactSeed)
-	c.Wait, c.Exact = r.Duration(), flags&exactSeed != 0
+	flags := r.Uint(waitByDefault | exactSeed | resetEmbargo)
+	c.Wait, c.Exact, c.ResetEmbargo = r.Duration(), flags&exactSeed != 0, flags&resetEmbargo != 0
 	if flags&waitByDefault != 0 {
 		c.Wait = -1
 	}

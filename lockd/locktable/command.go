@@ -85,6 +85,9 @@ type Incarnate struct {
 	Seed        uint64   // from TokenSeed, at most SeedMax
 	Wait        time.Duration
 	Exact       bool // else tokens start 2^42 above the old counter, if that is higher than Seed
+	// ResetEmbargo discards the remaining wait of an earlier incarnation. Otherwise the longer of
+	// the two waits applies.
+	ResetEmbargo bool
 }
 
 // Acquire asks for one lock or for several at once, all or nothing.

@@ -109,7 +109,7 @@ func (t *Table) endOf(h *hold) (How, time.Duration) {
 	return Expired, h.more().until
 }
 
-// incarnate begins an incarnation of the cluster, once: a repeat of the one there is changes nothing.
+// incarnate starts an incarnation of the cluster. Repeating the current one changes nothing.
 func (t *Table) incarnate(q *Incarnate) Reply {
 	if q.Incarnation == [16]byte{} {
 		return Reply{Code: Invalid}
@@ -132,6 +132,9 @@ func (t *Table) incarnate(q *Incarnate) Reply {
 			for terms := range t.sessions.Lives() {
 				wait = max(wait, terms.TTL)
 			}
+		}
+		if q.ResetEmbargo {
+			t.embargo = 0
 		}
 		t.embargo = max(t.embargo, addUntil(t.clock, wait))
 	}

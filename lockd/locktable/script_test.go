@@ -276,11 +276,14 @@ func (w *world) commandOf(a args) locktable.Command {
 		return e
 	case "tick":
 		return &locktable.Tick{Term: w.termOf(a)}
+	case "end-embargo":
+		return &locktable.EndEmbargo{Term: w.termOf(a)}
 	case "upgrade":
 		return &locktable.Upgrade{Term: w.termOf(a), Version: w.number(a.words[1])}
 	case "incarnate":
 		return &locktable.Incarnate{
 			Incarnation: id(a.words[1]), Seed: w.number(a.pairs["seed"]), Wait: w.duration(a.pairs["wait"], -1), Exact: a.has("exact"),
+			ResetEmbargo: a.has("reset"),
 		}
 	case "renew":
 		return &locktable.RenewLease{ID: id(a.words[1]), Name: a.words[2], Token: w.number(a.pairs["token"]), TTL: w.duration(a.pairs["ttl"], 0)}

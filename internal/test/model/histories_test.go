@@ -133,14 +133,18 @@ func (h *history) draw(t *rapid.T) locktable.Command {
 			e.Lives = append(e.Lives, h.life(t))
 		}
 		return e
+	case n < 10:
+		return &locktable.EndEmbargo{Term: h.decidedIn(t)}
 	case n < 15:
 		return &locktable.Tick{Term: h.decidedIn(t)}
 	case n < 16 && roll(t, "upgrade", 4) == 0:
 		return &locktable.Upgrade{Term: h.decidedIn(t), Version: 1 + uint64(roll(t, "version", locktable.VersionMax))}
 	case n < 16:
 		pause := pick(t, "pause", []time.Duration{-1, 0, time.Second})
-		exact := roll(t, "exact", 2) == 1
-		return &locktable.Incarnate{Incarnation: [16]byte{0: byte(roll(t, "incarnation", 9))}, Seed: 5000, Wait: pause, Exact: exact}
+		return &locktable.Incarnate{
+			Incarnation: [16]byte{0: byte(roll(t, "incarnation", 9))}, Seed: 5000, Wait: pause,
+			Exact: roll(t, "exact", 2) == 1, ResetEmbargo: roll(t, "reset", 2) == 1,
+		}
 	case n < 35:
 		return &locktable.Release{Request: h.request(t), Name: h.name(t), Token: h.token(t)}
 	case n < 46:

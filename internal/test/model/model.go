@@ -127,6 +127,8 @@ func (m *Model) Apply(index, term uint64, cmd locktable.Command, stamp time.Dura
 		decided = max(c.Term, 1)
 	case *locktable.EndBroken:
 		decided = max(c.Term, 1)
+	case *locktable.EndEmbargo:
+		decided = max(c.Term, 1)
 	}
 	if decided != term {
 		return locktable.Reply{Code: locktable.Ignored, Index: index}, nil
@@ -174,6 +176,8 @@ func (m *Model) execute(cmd locktable.Command) locktable.Reply {
 			return locktable.Reply{Code: locktable.Ignored}
 		}
 		m.version = max(m.version, c.Version)
+	case *locktable.EndEmbargo:
+		return m.endEmbargo()
 	case *locktable.Incarnate:
 		return m.incarnate(c)
 	case *locktable.Acquire:

@@ -103,7 +103,16 @@ func (m *Model) tick() {
 	m.collect()
 }
 
-// incarnate begins anew with the state of a backup: nobody has a session any more, and for a while nothing is granted.
+func (m *Model) endEmbargo() locktable.Reply {
+	if m.version < locktable.VersionMinHold {
+		return locktable.Reply{Code: locktable.Invalid}
+	}
+	m.embargo = min(m.embargo, m.clock)
+	m.tick()
+	return locktable.Reply{Code: locktable.OK}
+}
+
+// incarnate starts a new cluster from the state of a backup. It ends all sessions and pauses grants.
 func (m *Model) incarnate(c *locktable.Incarnate) locktable.Reply {
 	switch c.Incarnation {
 	case [16]byte{}:
@@ -126,6 +135,9 @@ func (m *Model) incarnate(c *locktable.Incarnate) locktable.Reply {
 			for _, s := range m.living {
 				pause = max(pause, s.TTL)
 			}
+		}
+		if c.ResetEmbargo {
+			m.embargo = 0
 		}
 		m.embargo = max(m.embargo, sum(m.clock, pause))
 	}
