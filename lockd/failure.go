@@ -12,6 +12,7 @@ import (
 	"github.com/lockd/lockd/internal/budget"
 	"github.com/lockd/lockd/internal/checkpoint"
 	"github.com/lockd/lockd/internal/nodestore"
+	"github.com/lockd/lockd/internal/recovery"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/wal"
@@ -73,13 +74,14 @@ func advice(err error, c *Config, others bool) string {
 	return ""
 }
 
-// anew tells how a node begins again that lost its log.
+// anew returns the advice for a node that has lost its log.
 func anew(c *Config, others bool) string {
 	if others {
 		return replacement(c)
 	}
-	return fmt.Sprintf("begin anew with the state that it has saved, which may lack the last moments: \"mv %s %[1]s.aside\", then "+
-		"\"lockd snapshot restore %[1]s.aside --name %s --cluster-name %s --data-dir %[1]s\", and start the node again.", c.DataDir, c.Name, c.ClusterName)
+	return fmt.Sprintf("restore its last checkpoint, which may lack the most recent changes: "+
+		`"lockd snapshot restore %s --replace --name %s --cluster-name %s --data-dir %[1]s", and start the node again.`,
+		recovery.Quote(c.DataDir), recovery.Quote(c.Name), recovery.Quote(c.ClusterName))
 }
 
 // replacement tells how another node takes the place of this one, while the cluster serves.

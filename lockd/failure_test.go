@@ -14,7 +14,7 @@ import (
 // TestAdviceForALostLog: whoever has lost his log begins anew, in the way that his cluster has for it.
 func TestAdviceForALostLog(t *testing.T) {
 	three := []Member{{Name: "n1", Raft: "h:1"}, {Name: "n2", Raft: "h:2"}, {Name: "n3", Raft: "h:3"}}
-	restores := func(help string) bool { return strings.Contains(help, "lockd snapshot restore d.aside --name n2") }
+	restores := func(help string) bool { return strings.Contains(help, "lockd snapshot restore d --replace --name n2") }
 	replaces := func(help string) bool {
 		return strings.Contains(help, "lockd cluster remove n2") && strings.Contains(help, "an empty directory and --join") && !strings.Contains(help, "restore")
 	}

@@ -184,7 +184,7 @@ func TestDamagedLogIsRefusedWithWhatHelps(t *testing.T) {
 	if !errors.Is(err, wal.ErrRetired) {
 		t.Fatalf("a node with a damaged log: %v, want ErrRetired", err)
 	}
-	for _, want := range []string{"mv " + dir, "lockd snapshot restore " + dir + ".aside"} {
+	for _, want := range []string{"lockd snapshot restore " + dir + " --replace", "--data-dir " + dir} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("the error does not name %q:\n%v", want, err)
 		}

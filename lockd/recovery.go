@@ -9,16 +9,21 @@ import (
 	"github.com/lockd/lockd/internal/recovery"
 )
 
-// RestoreOptions say which node is to begin a cluster with the state of a snapshot.
+// RestoreOptions specify the node that starts a new cluster from a snapshot.
 type RestoreOptions = recovery.RestoreOptions
 
-// Restored is what Restore has made ready.
+// Restored is the result of [Restore].
 type Restored = recovery.Restored
 
-// Restore makes the data directory of the first node of a new cluster, which begins with the state of a snapshot: with its leases
-// and its tokens, but without its sessions and what they held. It is offline: the node is started afterwards, the others with empty
-// directories. If the snapshot were restored on each node, a node that is restored once more could vote twice. On an error nothing is left
-// in it.
+// Restore creates the data directory of the first node of a new cluster from a snapshot. The
+// cluster has the snapshot's leases and higher tokens, but none of its sessions or their locks.
+//
+// Restore works offline, on one node. Start that node afterward with its usual configuration, and
+// then the others with empty directories. If the snapshot were restored on every node, a node that
+// is restored a second time could vote twice.
+//
+// Restore needs write access only to DataDir. After a crash, call it again; no node starts from a
+// partly restored directory.
 func Restore(ctx context.Context, o RestoreOptions) (_ Restored, err error) {
 	defer func() {
 		if err != nil {
@@ -43,21 +48,23 @@ type Recovery = recovery.Recovery
 var (
 	// ErrNoRecovery is wrapped by the reasons for which a data directory cannot, or need not, begin a cluster anew.
 	ErrNoRecovery = recovery.ErrNoRecovery
-	// ErrUnplaced is wrapped by the error of a start with a data directory whose recovery was interrupted when the old one had been moved
-	// away and the new one was not in its place yet.
+	// ErrUnplaced is wrapped by the error of a start with a data directory in which a recovery or a
+	// restore was interrupted.
 	ErrUnplaced = recovery.ErrUnplaced
 )
 
-// Recover makes of the data directory of one survivor the first node of a new cluster, after the majority of the old one was lost for
-// good. The node has the state after all entries of its log. Whether the last of them were decided cannot be told, and nobody is left
-// to contradict them; what the others had decided without this node is lost. As after Restore, leases and values stay, all sessions and
-// their holds end, tokens go on far above the old ones, and nothing is granted for a while.
+// Recover turns the data directory of one surviving node into the first node of a new cluster,
+// after the old cluster has permanently lost its majority. The new state includes every entry in
+// the node's log, committed or not; entries that only other nodes had are lost. As after [Restore],
+// leases and values are kept, all sessions and their locks end, tokens continue above the old ones,
+// and nothing is granted during a wait.
 //
-// The new cluster has an id of its own: no node of the old one is let in with its data. Others join it with empty directories. The
-// node is started without an initial cluster.
+// Start the node with its usual configuration, and then the others with empty directories. The new
+// cluster has its own ID, so it admits no node that still has old data.
 //
-// The old directory is only read, and then renamed. After a crash either it is in its place, or it is beside the new one and another
-// Recover puts that in its place. It needs memory for the whole state and room on the disk for another copy of it.
+// Recover needs write access only to DataDir, memory for the whole state, and disk space for a copy
+// of it. The old files are kept; see Recovery.Before. After a crash, either the old node is intact,
+// or no node starts in the directory until another call has completed the recovery.
 func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
 	done, err := recovery.Recover(ctx, o)
 	if err != nil {
@@ -69,8 +76,8 @@ func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
 // SnapshotInfo is what a snapshot says of itself.
 type SnapshotInfo = recovery.SnapshotInfo
 
-// Inspect reads a snapshot, checks all of it, and tells what is in it. It needs memory for the whole state. Path may also be the data directory of a
-// node that is stopped: the state that it has saved is looked into.
+// Inspect verifies a whole snapshot and describes it. It needs memory for the whole state. Path may
+// also be the data directory of a stopped node.
 func Inspect(path string) (SnapshotInfo, error) { return recovery.Inspect(path) }
 
 // InspectFrom is Inspect for a file that is open, or a pipe.

@@ -19,22 +19,24 @@ import (
 func recoverCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "recover", Usage: "recover a cluster that has lost its majority", UsageText: "lockd cluster recover [flags]",
-		Description: `For a cluster that has lost more than half of its voters for good, machines or
-disks. Run it on the survivor that has the most of the log, whose lockd must be
-stopped: it shows how much that is before it asks. It makes of the data
-directory the first node of a new cluster, with all that its log holds. What
-the others had decided without this node is lost.
+		Description: `For a cluster that has permanently lost more than half of its voters. Stop all
+nodes, and run this command on the survivor with the longest log; it shows the
+last entry before it asks for confirmation. The node becomes the first node of a
+new cluster, with every entry in its log. Entries that only other nodes had are
+lost.
 
-All sessions end; leases and values stay, and every new token is above all old
-ones. The old directory stays beside the new one. The other nodes start with
-empty directories and --join. No old node may run.
+All sessions end, leases and values are kept, and every new token is higher than
+all old ones. The old files are kept. Start the node with its usual
+configuration, and then the others with empty data directories. No node may run
+with old data again.
 
 ` + waitHelp + `
 
 Examples:
 lockd cluster recover --data-dir /var/lib/lockd
-lockd cluster recover --data-dir /var/lib/lockd --yes`,
-		Flags: append(settingFlags("data-dir", "token-floor", "no-wait"), waitFlag(), &cli.BoolFlag{Name: "yes", Usage: "do it without asking"}),
+lockd cluster recover --config /etc/lockd/lockd.yaml --yes`,
+		Flags: append(settingFlags("data-dir", "token-floor", "no-wait"), configFlag(), waitFlag(),
+			&cli.BoolFlag{Name: "yes", Usage: "do it without asking"}),
 		Action: p.action(func(ctx context.Context, c *call) error {
 			if _, err := c.args(); err != nil {
 				return err
@@ -51,12 +53,15 @@ func (c *call) recoverCluster(ctx context.Context) error {
 	if err := checkDataDirSupport(); err != nil {
 		return err
 	}
-	settings, err := loadSettings("", c.flags, func(string) bool { return true })
+	settings, err := c.settings()
 	if err != nil {
-		return c.usage("%v", err)
+		return err
 	}
-	options := lockd.RecoverOptions{DataDir: settings.DataDir, TokenFloor: settings.TokenFloor, Confirm: func(r lockd.Recovery) error { return c.confirmRecovery(ctx, r) }}
-	if options.WaitFor, options.NoWait, err = c.waitFor(); err != nil {
+	options := lockd.RecoverOptions{
+		DataDir: settings.DataDir, TokenFloor: settings.TokenFloor,
+		Confirm: func(r lockd.Recovery) error { return c.confirmRecovery(ctx, r) },
+	}
+	if options.WaitFor, options.NoWait, err = c.waitFor(settings.NoWait); err != nil {
 		return err
 	}
 	if c.verbose {
@@ -66,19 +71,17 @@ func (c *call) recoverCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	c.warn(done.Warnings...)
 	if c.json {
 		return c.printJSON(recovered{
 			done.Name, done.ClusterName, options.DataDir, done.Before, append([]string{}, done.Voters...), done.Index, done.Term,
 			done.Locks, done.Token, done.Seed, done.Wait, view.Milliseconds(done.WaitFor),
 		})
 	}
-	c.say("%s is the first node of a new cluster %s now, as of entry %d; tokens above %d", done.Name, done.ClusterName, done.Index, done.Seed)
-	if done.Before != "" {
-		c.say("its old data directory is %s", done.Before)
-	}
-	c.sayWait(done.WaitFor)
-	c.say("start it without --initial-cluster: lockd serve --name %s --data-dir %s --listen-gossip ADDRESS", done.Name, options.DataDir)
-	c.say("start the others with empty directories: lockd serve --name NAME --join ADDRESS")
+	c.say("recovered %s as node %s of a new cluster %q: index %d, tokens above %d",
+		options.DataDir, done.Name, done.ClusterName, done.Index, done.Seed)
+	c.sayWait(done.WaitFor, done.GrantsIn)
+	c.sayNextSteps(done.Name, done.Before)
 	return nil
 }
 
@@ -98,7 +101,7 @@ type recovered struct {
 	WaitFor int64    `json:"wait_ms"`
 }
 
-// confirmRecovery shows what a recovery means, and asks unless that was answered on the command line.
+// confirmRecovery describes the old cluster and requests confirmation, unless --yes is set.
 func (c *call) confirmRecovery(ctx context.Context, r lockd.Recovery) error {
 	vote := "votes"
 	if !r.Votes {
@@ -108,15 +111,16 @@ func (c *call) confirmRecovery(ctx context.Context, r lockd.Recovery) error {
 		return nil
 	}
 	fmt.Fprintf(c.err, `lockd: %s of cluster %s %s
+  cluster  %s
   voters   %s: %d of %d are needed
-  log      to entry %d of term %d, of which the first %d are in the saved state
-  heard    of term %d%s
-If %d of the voters can still run, start them instead: nothing is lost then.
-Else this node's log counts, decided or not. What the others decided after it is
-lost: grants, releases, renewals. No node of the old cluster may run any more.
+  log      ends at entry %d of term %d; the checkpoint ends at entry %d
+  term     %d%s
+If %d of the voters can still run, start them instead, and nothing is lost.
+Recovery keeps this node's whole log, committed or not. Later grants, releases
+and renewals are lost. No node may run with its old data again.
 `,
-		r.Name, r.ClusterName, vote, strings.Join(r.Voters, ", "), r.Needed, len(r.Voters), r.Index, r.Term, r.Checkpoint, r.Heard,
-		newer(r), r.Needed)
+		r.Name, r.ClusterName, vote, r.Cluster, strings.Join(r.Voters, ", "), r.Needed, len(r.Voters),
+		r.Index, r.Term, r.Checkpoint, r.Heard, newer(r), r.Needed)
 	for _, at := range r.Voters {
 		if conn, err := (&net.Dialer{Timeout: tryingTime}).DialContext(ctx, "tcp", at); err == nil {
 			_ = conn.Close() // it was only tried
@@ -129,7 +133,7 @@ lost: grants, releases, renewals. No node of the old cluster may run any more.
 	if !isTerminal(c.in) {
 		return fmt.Errorf("%w: it is to be confirmed, on a terminal or by --yes", errNotRecovered)
 	}
-	fmt.Fprintf(c.err, "Type the name of the cluster to begin it anew: ")
+	fmt.Fprintf(c.err, "Type the name of the cluster to recover it: ")
 	line, err := bufio.NewReader(c.in).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err

@@ -8,12 +8,14 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/internal/view"
 	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/lockd/locktable"
 )
 
 func inspectCommand(p *program) *cli.Command {
@@ -26,63 +28,101 @@ func inspectCommand(p *program) *cli.Command {
 
 func restoreCommand(p *program) *cli.Command {
 	return &cli.Command{
-		Name: "restore", Usage: "begin a new cluster with a saved state", UsageText: "lockd snapshot restore FILE [flags]",
-		Description: `Makes the data directory of the first node of the list. Start that node and then
-the others, with empty directories, as the nodes of a new cluster. FILE may be
-packed by gzip, or the data directory of a node that is stopped; - is standard
-input.
+		Name: "restore", Usage: "start a new cluster from a snapshot", UsageText: "lockd snapshot restore FILE [flags]",
+		Description: `Creates the data directory of the first node of a new cluster. Stop all nodes of
+the old cluster, and run this command on any one of them. Then start that node
+with its usual configuration, and the others with empty data directories.
 
-The old cluster must be dead: the new one does not know its locks. All sessions
-end, leases stay, and every new token is above all old ones.
+FILE may be compressed with gzip, or be the data directory of a stopped node;
+- is standard input. All sessions end, leases are kept, and every new token is
+higher than all old ones.
 
 ` + waitHelp + `
 
-A lease that was taken or renewed after the state was saved is not known. Its
-name is granted again when the wait is over, though its holder may count on it
-for up to 30 days: there only tokens keep the two apart.
+A lease that was acquired or renewed after the snapshot was saved is unknown to
+the new cluster. Its name can be granted when the wait ends, although its holder
+may rely on it for up to 30 days. Only fencing tokens protect against that.
 
 Examples:
-lockd snapshot restore lockd.snap --data-dir /var/lib/lockd
-lockd snapshot restore lockd.snap --name n1 --data-dir /var/lib/lockd \
---initial-cluster n1=n1:7401,n2=n2:7401,n3=n3:7401`,
-		Flags:  append(settingFlags("name", "cluster-name", "data-dir", "initial-cluster", "token-floor", "no-wait"), waitFlag()),
+lockd snapshot restore lockd.snap --name n1 --data-dir /var/lib/lockd
+lockd snapshot restore lockd.snap --config /etc/lockd/lockd.yaml --replace`,
+		Flags: append(settingFlags("name", "cluster-name", "data-dir", "initial-cluster", "token-floor", "no-wait"),
+			configFlag(), waitFlag(),
+			&cli.BoolFlag{Name: "replace", Usage: "replace the stopped node in the data directory, and keep its files"}),
 		Action: p.action(restoreSnapshot),
 	}
 }
 
-// waitHelp tells of waitFlag.
-const waitHelp = `Nothing is granted for ten minutes after the start, the longest TTL of a
-session: until then somebody may count on a lock of the old cluster. If you know
-that no TTL was longer than a minute, --wait 1m is enough; --no-wait is for a
-cluster that has been dead for that long.`
+// waitHelp describes waitFlag.
+const waitHelp = `Nothing is granted for ten minutes after the start, the maximum session TTL,
+because a client may still rely on a lock of the old cluster. A longer wait that
+remains from an earlier restore or recovery continues. --wait and --no-wait
+replace both: use --wait 1m if no TTL exceeded a minute, and --no-wait if the
+old cluster has been down for that long.`
 
 func waitFlag() cli.Flag {
 	return &cli.DurationFlag{Name: "wait", Usage: "grant nothing for this `TIME` after the start", DefaultText: "10m"}
 }
 
-// waitFor returns for how long nothing is to be granted, as the flags tell; 0 for the default.
-func (c *call) waitFor() (wait time.Duration, none bool, err error) {
-	wait, none = c.flags.Duration("wait"), c.flags.Bool("no-wait")
+// waitFor returns the wait that --wait and the no-wait setting request. Zero selects the default.
+func (c *call) waitFor(noWait bool) (wait time.Duration, none bool, err error) {
+	wait = c.flags.Duration("wait")
 	switch given := c.flags.IsSet("wait"); {
-	case given && none:
+	case given && noWait:
 		return 0, false, c.usage("--wait and --no-wait exclude each other")
 	case wait < 0:
 		return 0, false, c.usage("--wait %v is negative", wait)
 	case given && wait == 0:
-		none = true
+		return 0, true, nil
 	}
-	return wait, none, nil
+	return wait, noWait, nil
 }
 
-// sayWait tells on what mutual exclusion rests when a cluster begins anew.
-func (c *call) sayWait(wait time.Duration) {
+// sayWait prints the wait of a new cluster and what it protects. Earlier is the remainder of a wait
+// in the state from which the cluster starts.
+func (c *call) sayWait(wait, earlier time.Duration) {
 	switch {
 	case wait == 0:
-		c.say("locks are granted at once: whoever held one in the old cluster must be dead")
+		c.say("locks are granted immediately after the start: no holder of the old cluster may still be running")
+	case wait == earlier:
+		c.say("nothing is granted for %v after the start: the wait of an earlier restore or recovery continues",
+			view.About(wait))
 	case wait < lockd.DefaultWaitFor:
-		c.say("nothing is granted for %v after the start; a session of the old cluster with a longer TTL may still count on its locks then", view.About(wait))
+		c.say("nothing is granted for %v after the start; a session of the old cluster with a longer TTL may "+
+			"still rely on its locks then", view.About(wait))
 	default:
-		c.say("nothing is granted for %v after the start: by then every session of the old cluster has ended", view.About(wait))
+		c.say("nothing is granted for %v after the start: by then every session of the old cluster has ended",
+			view.About(wait))
+	}
+	if wait < earlier {
+		c.say("warning: this replaces the remaining %v of the wait from an earlier restore or recovery", view.About(earlier))
+	}
+	if wait > 0 {
+		c.say("to end the wait early once the cluster runs: lockd cluster end-wait")
+	}
+}
+
+// sayNextSteps prints how to start a restored or recovered cluster. Before is the directory that
+// contains the old files, if any.
+func (c *call) sayNextSteps(name, before string) {
+	if before != "" {
+		c.say("the old files are kept in %s", before)
+	}
+	c.say("next, start %s with its usual configuration", name)
+	c.say("then start the other nodes with their usual configuration and empty data directories")
+}
+
+// warn prints warnings about the safety of a result. Unlike say, it ignores --quiet.
+func (c *call) warn(warnings ...string) {
+	for _, w := range warnings {
+		fmt.Fprintln(c.err, "lockd: warning: "+plain(w))
+	}
+}
+
+// warnOfLog prints a warning if the state of a data directory lacks the entries in its log.
+func (c *call) warnOfLog(info lockd.SnapshotInfo) {
+	if info.LogError != nil {
+		c.warn(fmt.Sprintf("the log is unreadable, so changes after index %d are missing: %v", info.Index, info.LogError))
 	}
 }
 
@@ -112,12 +152,13 @@ type snapshotShown struct {
 	Token       uint64   `json:"newest_token"`
 	Incarnation string   `json:"incarnation"`
 	Voters      []string `json:"voters"`
+	GrantsIn    int64    `json:"grants_in_ms,omitempty"` // remaining wait of an earlier restore or recovery
 }
 
 func shownSnapshot(file string, i lockd.SnapshotInfo) snapshotShown {
 	return snapshotShown{
 		file, i.Bytes, view.Moment(i.Saved), i.Index, i.Term, i.Records, i.Locks, i.Sessions, view.Milliseconds(i.Clock), i.Token,
-		hex.EncodeToString(i.Incarnation[:]), append([]string{}, i.Voters...),
+		hex.EncodeToString(i.Incarnation[:]), append([]string{}, i.Voters...), view.Milliseconds(i.GrantsIn),
 	}
 }
 
@@ -135,6 +176,7 @@ func inspectSnapshot(_ context.Context, c *call) error {
 	if err != nil {
 		return err
 	}
+	c.warnOfLog(info)
 	if c.json {
 		return c.printJSON(shownSnapshot(args[0], info))
 	}
@@ -147,6 +189,8 @@ func inspectSnapshot(_ context.Context, c *call) error {
 		{"sessions", strconv.Itoa(info.Sessions)},
 		{"newest token", strconv.FormatUint(info.Token, 10)},
 		{"cluster time", view.About(info.Clock)},
+		{"incarnation", hex.EncodeToString(info.Incarnation[:])},
+		{"wait left", waitLeft(info.GrantsIn)},
 	} {
 		if err := l.add(nil, row[0], row[1]); err != nil {
 			return err
@@ -158,6 +202,13 @@ func inspectSnapshot(_ context.Context, c *call) error {
 		}
 	}
 	return l.end()
+}
+
+func waitLeft(d time.Duration) string {
+	if d == 0 {
+		return "none"
+	}
+	return view.About(d)
 }
 
 func savedAt(t time.Time) string {
@@ -193,34 +244,54 @@ func restoreSnapshot(ctx context.Context, c *call) error {
 		}
 		bar.show(part, megabytes(read))
 	}
+	options.Confirm = func(r lockd.Restored) error {
+		bar.end()
+		c.say("%s contains incarnation %x at index %d, saved %s; its voters were %s",
+			args[0], r.Incarnation, r.Index, savedAt(r.Saved), strings.Join(r.Voters, ", "))
+		if r.ReplacedCluster != "" {
+			c.say("replacing node %s of cluster %s in %s", options.Name, r.ReplacedCluster, options.DataDir)
+		}
+		return nil
+	}
 	done, err := lockd.Restore(ctx, options)
 	bar.end()
 	if err != nil {
 		return err
 	}
+	return c.printRestored(&options, &done)
+}
+
+func (c *call) printRestored(o *lockd.RestoreOptions, done *lockd.Restored) error {
+	c.warnOfLog(done.SnapshotInfo)
+	c.warn(done.Warnings...)
 	if c.json {
 		return c.printJSON(struct {
 			snapshotShown
 			DataDir string `json:"data_dir"`
+			Before  string `json:"old_data_dir,omitempty"`
 			Seed    uint64 `json:"tokens_above"`
 			Wait    bool   `json:"waits"`
 			WaitFor int64  `json:"wait_ms"`
-		}{shownSnapshot(args[0], done.SnapshotInfo), options.DataDir, done.Seed, done.Wait, view.Milliseconds(done.WaitFor)})
+		}{
+			shownSnapshot(o.Snapshot, done.SnapshotInfo), o.DataDir, done.Before, done.Seed, done.Wait,
+			view.Milliseconds(done.WaitFor),
+		})
 	}
-	c.say("%s restored into %s: %s, tokens above %d", args[0], options.DataDir, plural(done.Locks, "lock", "locks"), done.Seed)
-	c.sayWait(done.WaitFor)
-	const longestLease = 30 * 24 * time.Hour
-	if done.WaitFor < longestLease {
-		c.say("leases taken or renewed since it was saved are not known: others get their names then, and only tokens protect what they guard")
+	c.say("restored %s into %s as node %s of a new cluster %q: %s, tokens above %d",
+		o.Snapshot, o.DataDir, o.Name, o.ClusterName, plural(done.Locks, "lock", "locks"), done.Seed)
+	c.sayWait(done.WaitFor, done.GrantsIn)
+	if done.WaitFor < locktable.LeaseMax {
+		c.say("leases taken or renewed since it was saved are not known: their names can be granted after " +
+			"the wait, and only fencing tokens protect their resources")
 	}
-	c.say("start %s with the same flags now, the others with empty directories", options.Name)
+	c.sayNextSteps(o.Name, done.Before)
 	return nil
 }
 
 func (c *call) restoreOptions() (o lockd.RestoreOptions, err error) {
-	settings, err := loadSettings("", c.flags, func(string) bool { return true })
+	settings, err := c.settings()
 	if err != nil {
-		return o, c.usage("%v", err)
+		return o, err
 	}
 	config, err := settings.config()
 	if err == nil {
@@ -230,11 +301,12 @@ func (c *call) restoreOptions() (o lockd.RestoreOptions, err error) {
 		return o, c.usage("%v", asWritten(err))
 	}
 	o = lockd.RestoreOptions{
-		Name: config.Name, ClusterName: config.ClusterName, DataDir: config.DataDir, InitialCluster: config.InitialCluster, TokenFloor: config.TokenFloor,
+		Name: config.Name, ClusterName: config.ClusterName, DataDir: config.DataDir,
+		InitialCluster: config.InitialCluster, TokenFloor: config.TokenFloor, Replace: c.flags.Bool("replace"),
 	}
 	if c.verbose {
 		o.Logger = slog.New(slog.NewTextHandler(c.err, nil))
 	}
-	o.WaitFor, o.NoWait, err = c.waitFor()
+	o.WaitFor, o.NoWait, err = c.waitFor(config.NoWait)
 	return o, err
 }

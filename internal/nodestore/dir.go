@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/lockd/lockd/internal/checkpoint"
 	"github.com/lockd/lockd/raft"
@@ -24,6 +25,11 @@ const (
 	LogDir        = "log"
 	StateDir      = "state"
 	unfinished    = ".tmp"
+
+	// StagingDir is the subdirectory in which a restore or recovery builds the new node.
+	StagingDir = "lockd-staging"
+	// KeptPrefix starts the names of subdirectories that contain the files of an earlier node.
+	KeptPrefix = "before-"
 )
 
 // ErrDataDirInUse is wrapped by the error of a start with the data directory of a process that runs.
@@ -65,16 +71,20 @@ func OpenDir(path string) (_ *Dir, err error) {
 	return d, nil
 }
 
-// own makes sure that the directory is a node's, and nobody else's to read where that is for this user to decide: a volume of Kubernetes
-// belongs to root, and the node's group may write there.
+// own checks that the directory belongs to a node or is unused. It removes the permissions of other
+// users if it can: a Kubernetes volume belongs to root, and the node writes to it via its group.
 func (d *Dir) own() error {
 	names, err := d.dir.List()
 	if err != nil {
 		return err
 	}
 	const ofFileSystem = "lost+found"
-	foreign := func(name string) bool { return name != ofFileSystem && name != IdentityFile+unfinished }
-	if !slices.Contains(names, IdentityFile) && slices.ContainsFunc(names, foreign) {
+	foreign := func(name string) bool {
+		return name != ofFileSystem && name != IdentityFile+unfinished && name != StagingDir &&
+			!strings.HasPrefix(name, KeptPrefix)
+	}
+	_, unstaged := os.Lstat(filepath.Join(d.Path, StagingDir, IdentityFile))
+	if !slices.Contains(names, IdentityFile) && unstaged != nil && slices.ContainsFunc(names, foreign) {
 		return fmt.Errorf("it has no %s and is not empty: it is not a node's. Choose an empty or a new one", IdentityFile)
 	}
 	info, err := os.Stat(d.Path)

@@ -1,12 +1,17 @@
 package recovery
 
-// RecoverSteps is how many points there are at which a recovery can be made to crash.
-const RecoverSteps = int(recoverSteps)
+// RecoverSteps is the number of points at which a test can simulate a crash.
+const RecoverSteps = int(stepCount)
 
-// CrashAfter ends a recovery after a step as the end of its process would.
-func (o *RecoverOptions) CrashAfter(step int, err error) {
-	o.crash = func(at recoverStep) error {
-		if int(at) == step {
+// FirstSwapStep is the first point at which the old node is no longer in place.
+const FirstSwapStep = int(stepIdentityMoved)
+
+// CrashAfter makes a recovery return err after a step, without any cleanup.
+func (o *RecoverOptions) CrashAfter(at int, err error) { o.crash = crashAfter(step(at), err) }
+
+func crashAfter(at step, err error) func(step) error {
+	return func(reached step) error {
+		if reached == at {
 			return err
 		}
 		return nil

@@ -10,10 +10,13 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/lockd/lockd/internal/incarnation"
+	"github.com/lockd/lockd/internal/checkpoint"
 	"github.com/lockd/lockd/internal/nodestore"
+	"github.com/lockd/lockd/internal/replica"
+	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
+	"github.com/lockd/lockd/session"
 )
 
 // RecoverOptions say with which node's data a cluster that has lost its majority for good begins anew.
@@ -30,7 +33,7 @@ type RecoverOptions struct {
 	// Confirm, if not nil, is asked before anything is made. Its error ends the recovery, and everything is as it was.
 	Confirm func(Recovery) error
 
-	crash func(recoverStep) error // of a test: the process ends after a step
+	crash func(step) error // simulates a crash in tests
 }
 
 // Recovery tells what a node has of its cluster, and what becomes of it.
@@ -47,26 +50,12 @@ type Recovery struct {
 	Seed              uint64   // tokens begin above it, once it is done
 	Wait              bool     // whether nothing is granted for a while after the start
 	WaitFor           time.Duration
-	Before            string // where the old directory is, once it is done
+	Before            string // directory that contains the old files, once it is done
+
+	Cluster  string        // ID of the old cluster
+	GrantsIn time.Duration // remaining wait of an earlier restore or recovery, once it is done
+	Warnings []string      // problems with old data directories, such as unreadable tokens
 }
-
-// What a recovery puts beside the data directory.
-const (
-	recovering     = ".recovering"       // what is not whole yet, or not yet in its place
-	beforeRecovery = ".before-recovery-" // what was there before, numbered
-)
-
-// recoverStep is a point at which a process that recovers may end.
-type recoverStep int
-
-const (
-	stepCopied  recoverStep = iota // the saved state is in the new directory
-	stepApplied                    // and the rest of the log too
-	stepNamed                      // and it is a node's
-	stepAside                      // the old directory has its other name
-	stepPlaced                     // the new one has the name of the old one
-	recoverSteps
-)
 
 // ErrNoRecovery is wrapped by the reasons for which a data directory cannot, or need not, begin a cluster anew.
 var ErrNoRecovery = errors.New("this data directory is not to be recovered")
@@ -79,59 +68,74 @@ func Recover(ctx context.Context, o RecoverOptions) (_ Recovery, err error) {
 	if err := CheckWait(o.WaitFor); err != nil {
 		return Recovery{}, err
 	}
+	if o.TokenFloor > locktable.SeedMax {
+		return Recovery{}, fmt.Errorf("token floor %d exceeds the maximum of %d", o.TokenFloor, uint64(locktable.SeedMax))
+	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if o.crash == nil {
-		o.crash = func(recoverStep) error { return nil }
-	}
-	r := &recovery{o: o, path: followed(o.DataDir)} // a link stays where it is
-	r.done.WaitFor = waitAfter(o.NoWait, o.WaitFor)
-	r.done.Wait = r.done.WaitFor > 0
-	_, err = os.Lstat(r.path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist) || Unplaced(r.path) != nil:
-		err = r.resume()
-	case err == nil:
+	r := &recovery{o: o, staging: staging{dataDir: followed(o.DataDir), purpose: "recovery", crash: o.crash}}
+	if legacy := r.dataDir + legacySuffix; hasIdentity(legacy) && !hasIdentity(r.dataDir) && !r.interrupted() {
+		err = r.resumeLegacy(legacy)
+	} else {
 		err = r.run(ctx)
 	}
 	return r.done, err
 }
 
-// recovery is a Recover under way.
+// recovery is a call of Recover in progress.
 type recovery struct {
+	staging
 	o    RecoverOptions
-	path string
 	done Recovery
 }
 
-// run recovers a directory that is in its place.
+// run recovers the data directory, or completes an interrupted recovery.
 func (r *recovery) run(ctx context.Context) (err error) {
-	saved, err := newest(filepath.Join(r.path, nodestore.LogDir))
+	if _, err := os.Lstat(r.dataDir); errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("there is no data directory %s", r.dataDir)
+	}
+	written, err := newest(filepath.Join(r.dataDir, nodestore.LogDir))
 	if err != nil {
 		return err
 	}
-	old, err := nodestore.OpenDir(r.path)
+	d, err := nodestore.OpenDir(r.dataDir)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, old.Close()) }()
-	was, err := old.Load()
+	defer func() { err = errors.Join(err, d.Close()) }()
+	if r.interrupted() {
+		if r.done.Before, err = r.install(); err != nil {
+			return err
+		}
+		return r.resumed(d)
+	}
+	was, err := d.Load()
 	if err != nil {
 		return err
 	}
 	if err := r.check(was); err != nil {
 		return err
 	}
-	from, err := openSource(old, was, r.o.Logger)
+	from, err := openSource(d, was, r.o.Logger)
 	if err != nil {
-		return err
+		return fmt.Errorf("%w. A corrupt node cannot recover a cluster: take another surviving node, "+
+			"or restore a saved snapshot", err)
 	}
-	err = r.begin(ctx, from, was, saved)
+	if err = r.plan(from, was); err == nil {
+		err = r.build(func(staged *nodestore.Dir) (nodestore.Identity, error) {
+			restored, err := r.fill(ctx, from, staged, written)
+			return nodestore.Recovered(was, restored), err
+		})
+	}
 	if err = errors.Join(err, from.close()); err != nil {
 		return err
 	}
-	return r.place()
+	if r.done.Before, err = r.install(); err != nil {
+		return err
+	}
+	r.removeLegacy()
+	return nil
 }
 
 // check refuses what has no cluster to lose.
@@ -149,35 +153,43 @@ func (r *recovery) check(was nodestore.Identity) error {
 	return nil
 }
 
-// begin makes the new directory, aside.
-func (r *recovery) begin(ctx context.Context, from *source, was nodestore.Identity, saved time.Time) (err error) {
-	if err := r.plan(from, was); err != nil {
-		return err
+// fill writes the state after the whole log to the staging directory, and chooses the token seed
+// and the wait. Written is the time of the last write to the log.
+func (r *recovery) fill(ctx context.Context, from *source, staged *nodestore.Dir, written time.Time) (
+	none nodestore.Restored, err error,
+) {
+	if err := from.copyTo(ctx, staged, r.o.Logger); err != nil {
+		return none, err
 	}
-	if err := os.RemoveAll(r.path + recovering); err != nil { // what a recovery has left that did not come to its end
-		return err
+	if err := r.reach(stepCopied); err != nil {
+		return none, err
 	}
-	fresh, err := nodestore.OpenDir(r.path + recovering)
+	info, err := from.apply(ctx, staged, r.o.Logger)
 	if err != nil {
-		return err
+		return none, err
 	}
-	defer func() { err = errors.Join(err, fresh.Close()) }()
-	if err := from.copyTo(ctx, fresh, r.o.Logger); err != nil {
-		return err
+	if err := r.reach(stepApplied); err != nil {
+		return none, err
 	}
-	if err := r.o.crash(stepCopied); err != nil {
-		return err
+	search := &tokenSearch{
+		clusterName: r.done.ClusterName, scratch: r.path(scratchDir), written: written, token: info.Token,
 	}
-	if err := r.apply(ctx, from, fresh); err != nil {
-		return err
+	search.visitSource(ctx, r.dataDir)
+	if r.done.Seed, err = search.seed(ctx, r.o.DataDir, r.o.TokenFloor); err != nil {
+		return none, err
 	}
-	if err := r.o.crash(stepApplied); err != nil {
-		return err
-	}
-	return r.name(fresh, was, saved)
+	wait, err := settleWait(staged, info.GrantsIn, r.o.NoWait, r.o.WaitFor, r.o.Logger)
+	r.report(info, wait)
+	r.done.Warnings = search.warnings
+	return nodestore.Restored{Index: raft.Index(r.done.Index), Saved: search.written, Seed: r.done.Seed, Wait: wait}, err
 }
 
-// plan tells what there is, and asks whether to go on.
+func (r *recovery) report(info SnapshotInfo, wait time.Duration) {
+	r.done.Locks, r.done.Sessions, r.done.Token, r.done.GrantsIn = info.Locks, info.Sessions, info.Token, info.GrantsIn
+	r.done.Wait, r.done.WaitFor = wait > 0, wait
+}
+
+// plan describes the surviving node and requests confirmation.
 func (r *recovery) plan(from *source, was nodestore.Identity) error {
 	config, self := from.config, was.Peer()
 	switch {
@@ -188,6 +200,7 @@ func (r *recovery) plan(from *source, was nodestore.Identity) error {
 		return fmt.Errorf("%w: %q is the only voter of its cluster and needs nobody else: start it", ErrNoRecovery, was.Name)
 	}
 	r.done.Name, r.done.ClusterName, r.done.Votes = was.Name, was.ClusterName, config.IsVoter(self)
+	r.done.Cluster = fmt.Sprintf("%x", was.Cluster())
 	for _, v := range config.Voters {
 		r.done.Voters = append(r.done.Voters, v.Address)
 	}
@@ -200,126 +213,67 @@ func (r *recovery) plan(from *source, was nodestore.Identity) error {
 	return r.o.Confirm(r.done)
 }
 
-// name makes the new directory that of the first node of a new cluster.
-func (r *recovery) name(fresh *nodestore.Dir, was nodestore.Identity, saved time.Time) error {
-	written, seen := neighbours(r.path, was.ClusterName)
-	if written.Before(saved) {
-		written = saved
-	}
-	var err error
-	if r.done.Seed, err = incarnation.Seed(time.Now(), written, max(r.done.Token, seen), r.o.TokenFloor); err != nil {
-		return err
-	}
-	id := nodestore.Recovered(was, nodestore.Restored{Index: raft.Index(r.done.Index), Saved: written, Seed: r.done.Seed, Wait: r.done.WaitFor})
-	if err := fresh.Save(id); err != nil {
-		return err
-	}
-	return r.o.crash(stepNamed)
-}
-
-// place puts the new directory into the place of the old one, which nobody else can use meanwhile.
-func (r *recovery) place() error {
-	aside, err := unused(r.path + beforeRecovery)
+// resumed reports the result of an interrupted recovery whose node is now in d. The wait and the
+// token floor of the first attempt apply, unless this call sets them.
+func (r *recovery) resumed(d *nodestore.Dir) error {
+	id, err := d.Load()
 	if err != nil {
 		return err
 	}
-	if err := rename(r.path, aside); err != nil {
-		return fmt.Errorf("%w. The recovered node is whole, in %s: if %s cannot be renamed, as the root of a file system cannot, start "+
-			"the node with that directory", err, r.path+recovering, r.path)
+	if id.Restored == nil {
+		return fmt.Errorf("%w: %s is not a recovered node", ErrNoRecovery, d.Path)
 	}
-	r.done.Before = aside
-	if err := r.o.crash(stepAside); err != nil {
-		return err
-	}
-	if err := rename(r.path+recovering, r.path); err != nil {
-		return err
-	}
-	return r.o.crash(stepPlaced)
-}
-
-// ErrUnplaced is wrapped by the error of a start with a data directory whose recovery was interrupted when the old one had been moved
-// away and the new one was not in its place yet.
-var ErrUnplaced = errors.New("a recovery of this data directory has not come to its end")
-
-// Unplaced returns an error where a recovered directory waits beside a place that no node has. A node that was started there, by a
-// supervisor perhaps, would take itself for a new one, and found an empty cluster.
-func Unplaced(dir string) error {
-	path := followed(dir)
-	isNode := func(dir string) bool {
-		_, err := os.Lstat(filepath.Join(dir, nodestore.IdentityFile))
-		return err == nil
-	}
-	if isNode(path) || !isNode(path+recovering) {
+	var info SnapshotInfo
+	err = withState(d, r.o.Logger, func(state *replica.Replica, _ checkpoint.Store) error {
+		state.View(info.describe)
 		return nil
-	}
-	return fmt.Errorf("%w: the node is whole, in %s; to put it in its place: lockd cluster recover --data-dir %s", ErrUnplaced, path+recovering, dir)
-}
-
-// followed returns where a path leads by symbolic links, also if nothing is there.
-func followed(path string) string {
-	const most = 40 // links in a row, as for the kernel
-	path = filepath.Clean(path)
-	for range most {
-		target, err := os.Readlink(path)
-		if err != nil {
-			break
-		}
-		if !filepath.IsAbs(target) {
-			target = filepath.Join(filepath.Dir(path), target)
-		}
-		path = filepath.Clean(target)
-	}
-	return path
-}
-
-// resume puts in its place what a recovery has left beside it.
-func (r *recovery) resume() (err error) {
-	if _, err := os.Lstat(r.path + recovering); err != nil {
-		return fmt.Errorf("there is no data directory %s", r.path)
-	}
-	if err := os.Remove(r.path); err != nil && !errors.Is(err, fs.ErrNotExist) { // a supervisor may have made an empty one
-		return fmt.Errorf("%w: move away what was put in the place of the recovered node, which is in %s", err, r.path+recovering)
-	}
-	fresh, err := nodestore.OpenDir(r.path + recovering)
+	})
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, fresh.Close()) }()
-	id, err := fresh.Load()
-	if err != nil {
-		return err
+	if id.Restored.Wait < 0 { // as 0.1.0 wrote the default
+		id.Restored.Wait = session.TTLMax
 	}
-	if id.Restored == nil || !id.Joins {
-		return fmt.Errorf("%w: %s is no recovered node", ErrNoRecovery, fresh.Path)
-	}
-	r.done = Recovery{
-		Name: id.Name, ClusterName: id.ClusterName, Index: uint64(id.Restored.Index), Seed: id.Restored.Seed,
-		Wait: id.Restored.Wait != 0, WaitFor: id.Restored.Wait,
-	}
-	return rename(fresh.Path, r.path)
-}
-
-// rename is durable when it has returned.
-func rename(from, to string) error {
-	if err := os.Rename(from, to); err != nil {
-		return err
-	}
-	dir, err := os.Open(filepath.Dir(to))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
-}
-
-// unused returns the first numbered name that nothing has.
-func unused(prefix string) (string, error) {
-	for i := 1; ; i++ {
-		name := fmt.Sprintf("%s%d", prefix, i)
-		if _, err := os.Lstat(name); errors.Is(err, fs.ErrNotExist) {
-			return name, nil
-		} else if err != nil {
-			return "", err
+	wait := max(id.Restored.Wait, info.GrantsIn)
+	if r.o.NoWait || r.o.WaitFor > 0 {
+		if wait, err = settleWait(d, info.GrantsIn, r.o.NoWait, r.o.WaitFor, r.o.Logger); err != nil {
+			return err
 		}
+	}
+	id.Restored.Wait, id.Restored.Seed = wait, max(id.Restored.Seed, r.o.TokenFloor)
+	r.done.Name, r.done.ClusterName = id.Name, id.ClusterName
+	r.done.Index, r.done.Seed = uint64(id.Restored.Index), id.Restored.Seed
+	r.report(info, wait)
+	return d.Save(id)
+}
+
+// resumeLegacy completes a recovery that release 0.2.0 or earlier left after moving the data
+// directory away.
+func (r *recovery) resumeLegacy(legacy string) (err error) {
+	d, err := nodestore.OpenDir(legacy)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, d.Close()) }()
+	if err := r.resumed(d); err != nil {
+		return err
+	}
+	if err := os.Remove(r.dataDir); err != nil && !errors.Is(err, fs.ErrNotExist) { // a supervisor may have created it
+		return fmt.Errorf("%w: move it away, so that the recovered node in %s can take its place", err, legacy)
+	}
+	return rename(legacy, r.dataDir)
+}
+
+// removeLegacy removes the result of an earlier attempt by release 0.2.0 or earlier, which Unplaced
+// would otherwise offer to a later empty node. It keeps a node that has been started there.
+func (r *recovery) removeLegacy() {
+	legacy := r.dataDir + legacySuffix
+	id, err := nodestore.ReadIdentity(legacy)
+	if err != nil || id.Bootstrapped || !exists(legacy) {
+		return
+	}
+	if err := os.RemoveAll(legacy); err != nil {
+		r.done.Warnings = append(r.done.Warnings, fmt.Sprintf("remove the obsolete directory %s: %v", legacy, err))
 	}
 }
 

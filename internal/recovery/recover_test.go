@@ -169,7 +169,7 @@ func TestRecoverCrashes(t *testing.T) {
 			if inPlace || !replaced {
 				t.Errorf("after the last step the old directory is in place: %v; recovered again: %v", inPlace, err)
 			}
-		case err != nil || step < recovery.RecoverSteps-2 && !inPlace || done.Index == 0 || done.Seed == 0:
+		case err != nil || inPlace != (step < recovery.FirstSwapStep) || done.Index == 0 || done.Seed == 0:
 			t.Errorf("step %d: the old directory is in place: %v; recovered again: %+v, %v", step, inPlace, done, err)
 		}
 		if left, err := filepath.Glob(dir + ".*"); err != nil || len(left) != 1 || !strings.HasSuffix(left[0], ".before-recovery-1") {
@@ -183,9 +183,17 @@ func TestRecoverCrashes(t *testing.T) {
 // itself for a new node, and another recovery leads to the end.
 func TestStartAmidARecovery(t *testing.T) {
 	lost := loseCluster(t)
+	// Releases up to 0.2.0 built the new node next to the data directory.
+	released := func(dir string) error {
+		if _, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: dir}); err != nil {
+			return err
+		}
+		return os.Rename(dir, dir+".recovering")
+	}
 	for name, spoil := range map[string]func(dir string) error{
-		"nothing":            func(string) error { return nil },
-		"an empty directory": func(dir string) error { return os.Mkdir(dir, 0o700) },
+		"staged":                       func(string) error { return nil },
+		"released, no directory":       released,
+		"released, an empty directory": func(dir string) error { return errors.Join(released(dir), os.Mkdir(dir, 0o700)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := copyOf(t, lost.dirs[2])
@@ -216,7 +224,8 @@ func TestStartAmidARecovery(t *testing.T) {
 				}
 				cancel()
 			}
-			if done, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: link, NoWait: true}); err != nil || done.Index == 0 {
+			done, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: link, WaitFor: time.Hour})
+			if err != nil || done.Index == 0 || done.WaitFor != time.Hour || done.Token < lost.lock {
 				t.Fatalf("%+v, %v", done, err)
 			}
 			if to, err := os.Readlink(link); err != nil || to != dir {

@@ -50,7 +50,7 @@ func restoreTo(t *testing.T, h *nodestore.Memory, c barenode.Config, path string
 		t.Fatal(err)
 	}
 	defer func() { _ = f.Close() }() // it was only read
-	s, err := openSnapshot(f, func() error { return nil }, nil)
+	s, err := openSnapshot(t.Context(), f, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -312,11 +312,6 @@ func TestRestoreRefusesBadSnapshots(t *testing.T) {
 	if _, err := Restore(ctx, o); !errors.Is(err, enough) {
 		t.Errorf("interrupted: %v", err)
 	}
-	o.InitialCluster = []nodestore.Member{{Name: "a", Raft: "h:1"}, {Name: "n1", Raft: "h:2"}}
-	if _, err := Restore(t.Context(), o); err == nil || !strings.Contains(err.Error(), "the first of its list") {
-		t.Errorf("on the second of a list: %v", err)
-	}
-	o.InitialCluster = nil
 	if _, err := Restore(t.Context(), o); err != nil {
 		t.Errorf("in the end: %v", err)
 	}

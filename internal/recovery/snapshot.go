@@ -4,12 +4,14 @@ import (
 	"bufio"
 	"bytes"
 	"compress/gzip"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/lockd/lockd/internal/checkpoint"
@@ -30,21 +32,37 @@ type SnapshotInfo struct {
 	Token       uint64        // the last one that was granted
 	Incarnation [16]byte
 	Voters      []string // addresses of their Raft ports
+	// GrantsIn is the remaining wait of an earlier restore or recovery; zero if there is none.
+	GrantsIn time.Duration
+	// LogError is the reason that the log of a data directory could not be applied. The state is
+	// then that of the last checkpoint, which may lack the most recent changes.
+	LogError error
+}
+
+// describe sets the fields that depend on the lock table.
+func (i *SnapshotInfo) describe(t *locktable.Table) {
+	i.Clock, i.Token, i.GrantsIn = t.Clock(), t.Counter(), t.EmbargoLeft()
+	i.Locks, i.Sessions, _ = t.Len()
+	i.Incarnation, _ = t.Incarnation()
 }
 
 // Inspect is lockd.Inspect.
-func Inspect(path string) (SnapshotInfo, error) {
+func Inspect(path string) (SnapshotInfo, error) { return inspect(context.Background(), path) }
+
+// InspectFrom is lockd.InspectFrom.
+func InspectFrom(f *os.File) (SnapshotInfo, error) { return inspectFile(context.Background(), f) }
+
+func inspect(ctx context.Context, path string) (SnapshotInfo, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return SnapshotInfo{}, err
 	}
-	defer func() { _ = f.Close() }() // it was only read
-	return InspectFrom(f)
+	defer func() { _ = f.Close() }() // read only
+	return inspectFile(ctx, f)
 }
 
-// InspectFrom is lockd.InspectFrom.
-func InspectFrom(f *os.File) (_ SnapshotInfo, err error) {
-	s, err := openSnapshot(f, func() error { return nil }, nil)
+func inspectFile(ctx context.Context, f *os.File) (_ SnapshotInfo, err error) {
+	s, err := openSnapshot(ctx, f, nil, nil)
 	if err != nil {
 		return SnapshotInfo{}, err
 	}
@@ -70,11 +88,18 @@ type snapshot struct {
 	first []byte // bytes, as they are in the file
 	read  *watched
 	close func() error // the file stays open
+
+	isDir    bool
+	logError error // see SnapshotInfo
 }
 
-// openSnapshot opens a snapshot and reads its head. It does not close the file. An error of ended ends the reading. Progress, if not nil, is
-// told how much has been read, and the size of the file, 0 if it has none.
-func openSnapshot(f *os.File, ended func() error, progress func(read, total int64)) (*snapshot, error) {
+// openSnapshot opens a snapshot file or a data directory and reads the head. It does not close f.
+// Reading stops when ctx is done. Locked, if not nil, is a directory whose lock the caller holds.
+// Progress, if not nil, receives the number of bytes read and the file size, or 0 if it is unknown.
+func openSnapshot(ctx context.Context, f *os.File, locked *nodestore.Dir, progress func(read, total int64)) (
+	*snapshot, error,
+) {
+	ended := func() error { return context.Cause(ctx) }
 	stat, err := f.Stat()
 	if err != nil {
 		return nil, err
@@ -82,7 +107,7 @@ func openSnapshot(f *os.File, ended func() error, progress func(read, total int6
 	s := &snapshot{name: f.Name(), read: &watched{from: f, ended: ended, tell: progress}, close: func() error { return nil }}
 	switch {
 	case stat.IsDir():
-		if err := s.ofDirectory(); err != nil {
+		if err := s.openDirectory(ctx, locked); err != nil {
 			return nil, err
 		}
 	case stat.Mode().IsRegular():
@@ -94,36 +119,73 @@ func openSnapshot(f *os.File, ended func() error, progress func(read, total int6
 	return s, nil
 }
 
-// ofDirectory reads what the node of a data directory has saved.
-func (s *snapshot) ofDirectory() (err error) {
-	if _, err := os.Stat(filepath.Join(s.name, nodestore.IdentityFile)); err != nil {
-		return fmt.Errorf("%s is the directory of no node: name a file that \"lockd snapshot save\" wrote, or the data directory of a node", s.name)
+// backupCopy is the name of the backup copy of the checkpoint in nodestore.StateDir.
+const backupCopy = "kept.snapshot"
+
+// openDirectory provides the state of a stopped node as a stream. The checkpoint lags behind the
+// acknowledged changes, so it applies the log to a copy in memory, unless the log is corrupt.
+func (s *snapshot) openDirectory(ctx context.Context, d *nodestore.Dir) (err error) {
+	if err := Unplaced(s.name); err != nil {
+		return err
 	}
+	if !hasIdentity(s.name) {
+		return fmt.Errorf(`%s is the directory of no node: name a file that "lockd snapshot save" wrote, `+
+			"or the data directory of a node", s.name)
+	}
+	s.isDir = true
 	if s.saved, err = newest(filepath.Join(s.name, nodestore.LogDir)); err != nil {
 		return err
 	}
-	d, err := nodestore.OpenDir(s.name)
-	if err != nil {
-		return err
+	unlock := func() error { return nil }
+	if d == nil {
+		if d, err = nodestore.OpenDir(s.name); err != nil {
+			return err
+		}
+		unlock = d.Close
 	}
-	s.close = d.Close
-	store, err := d.OpenCheckpoint(nodestore.Identity{}, slog.New(slog.DiscardHandler))
-	if err != nil {
-		return errors.Join(err, s.close())
+	log := slog.New(slog.DiscardHandler)
+	var from nodestore.Store
+	if from, s.logError = withLogApplied(ctx, d, log); s.logError != nil {
+		from = d
 	}
-	s.close = func() error { return errors.Join(store.Close(), d.Close()) }
+	store, err := from.OpenCheckpoint(nodestore.Identity{}, log)
+	if err != nil {
+		return errors.Join(err, unlock())
+	}
 	err = store.Load(func(checkpoint.Record) error { return nil })
 	var saved raft.Snapshot
 	if err == nil {
 		saved, err = store.Snapshot()
 	}
 	if err != nil {
-		kept := filepath.Join(s.name, nodestore.StateDir, "kept.snapshot")
-		return fmt.Errorf("%w\nTake the backup copy of the node, %s, or a saved snapshot", errors.Join(err, s.close()), kept)
+		return fmt.Errorf("%w\nUse the backup copy of the node, %s, or a saved snapshot",
+			errors.Join(err, store.Close(), unlock()), filepath.Join(s.name, nodestore.StateDir, backupCopy))
 	}
 	s.read.from = saved
-	s.close = func() error { return errors.Join(saved.Close(), store.Close(), d.Close()) }
+	s.close = sync.OnceValue(func() error { return errors.Join(saved.Close(), store.Close(), unlock()) })
 	return nil
+}
+
+// withLogApplied returns a store whose checkpoint includes all entries in the log of d.
+func withLogApplied(ctx context.Context, d *nodestore.Dir, log *slog.Logger) (_ nodestore.Store, err error) {
+	id, err := d.Load()
+	if err != nil || !id.Bootstrapped {
+		return d, err // a node that has not started has no log
+	}
+	from, err := openSource(d, id, log)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, from.close()) }()
+	if from.end == from.mark.Position {
+		return d, nil
+	}
+	memory := &nodestore.Memory{}
+	if err := from.copyTo(ctx, memory, log); err != nil {
+		return nil, err
+	}
+	_, err = from.apply(ctx, memory, log)
+	return memory, err
 }
 
 // begin reads the head.
@@ -152,7 +214,7 @@ func (s *snapshot) loader() (*locktable.Loader, error) {
 	return locktable.NewLoader(uint64(s.head.Index), uint64(s.head.Term), s.head.Meta)
 }
 
-// info tells what is in a snapshot that was read.
+// info describes a snapshot that has been read.
 func (s *snapshot) info(l *locktable.Loader) (SnapshotInfo, error) {
 	table, err := l.Done(s.head.Hash, s.head.Count)
 	if err != nil {
@@ -160,10 +222,9 @@ func (s *snapshot) info(l *locktable.Loader) (SnapshotInfo, error) {
 	}
 	info := SnapshotInfo{
 		Bytes: s.read.n, Saved: s.saved, Index: uint64(s.head.Index), Term: uint64(s.head.Term), Records: s.head.Count,
-		Clock: table.Clock(), Token: table.Counter(),
+		LogError: s.logError,
 	}
-	info.Locks, info.Sessions, _ = table.Len()
-	info.Incarnation, _ = table.Incarnation()
+	info.describe(table)
 	for _, v := range s.head.Config.Voters {
 		info.Voters = append(info.Voters, v.Address)
 	}
@@ -182,7 +243,8 @@ func (s *snapshot) explain(err error) error {
 	packed := map[string]string{"\xfd7zXZ\x00": "xz -dc", "\x28\xb5\x2f\xfd": "zstd -dc", "BZh": "bzip2 -dc", "\x04\x22\x4d\x18": "lz4 -dc"}
 	for magic, unpack := range packed {
 		if bytes.HasPrefix(s.first, []byte(magic)) {
-			return fmt.Errorf("read %s: %w\nIt is packed. Unpack it: %s %s | lockd snapshot restore - …", s.name, err, unpack, s.name)
+			return fmt.Errorf("read %s: %w\nIt is compressed. Decompress it: %s %s >unpacked.snap",
+				s.name, err, unpack, Quote(s.name))
 		}
 	}
 	help := "It is no snapshot of lockd, or damaged: copy it once more from where it was saved, or take another one."
@@ -194,7 +256,7 @@ func (s *snapshot) explain(err error) error {
 	case s.read.n == 0:
 		help = "It is empty: take another one."
 	case len(s.first) == tarMagicAt+len(tarMagic) && string(s.first[tarMagicAt:]) == tarMagic:
-		help = fmt.Sprintf("It is an archive. Unpack it: tar -xOf %s | lockd snapshot restore - …", s.name)
+		help = fmt.Sprintf("It is an archive. Extract it: tar -xOf %s >unpacked.snap", Quote(s.name))
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		help = fmt.Sprintf("It ends after %d bytes, too early: copy it once more from where it was saved, or take another one.", s.read.n)
 	case !errors.Is(err, checkpoint.ErrBadStream) && !errors.Is(err, locktable.ErrDamaged):

@@ -9,7 +9,6 @@ import (
 	"github.com/lockd/lockd/internal/checkpoint"
 	"github.com/lockd/lockd/internal/nodestore"
 	"github.com/lockd/lockd/internal/replica"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -23,12 +22,13 @@ type source struct {
 	config raft.Config // in force at the end
 }
 
-// openSource reads the whole checkpoint and the log, and fails if a checksum is wrong or the log does not continue the checkpoint.
+// openSource reads the whole checkpoint and the log. It fails if a checksum is wrong or the log
+// does not continue the checkpoint.
 func openSource(from nodestore.Store, id nodestore.Identity, log *slog.Logger) (_ *source, err error) {
 	s := &source{}
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("%w. A damaged node does not recover a cluster: take another surviving node, or restore a saved snapshot", errors.Join(err, s.close()))
+			err = errors.Join(err, s.close())
 		}
 	}()
 	if s.store, err = from.OpenCheckpoint(nodestore.Identity{}, log); err != nil {
@@ -123,37 +123,27 @@ func (s *source) copyTo(ctx context.Context, to nodestore.Store, log *slog.Logge
 // applyBytes is about how much of a log is read at once.
 const applyBytes = 1 << 20
 
-// apply applies the rest of the source's log to the new state. The old one must not get entries that may never have been committed.
-func (r *recovery) apply(ctx context.Context, from *source, fresh nodestore.Store) (err error) {
-	store, err := fresh.OpenCheckpoint(nodestore.Identity{}, r.o.Logger)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, store.Close()) }()
-	state, err := replica.Open(replica.Options{Store: store, Logger: r.o.Logger})
-	if err != nil {
-		return err
-	}
-	if err := state.Damaged(); err != nil {
-		return err
-	}
-	writing, stop := context.WithCancel(context.WithoutCancel(ctx))
-	defer stop()
-	ended := make(chan error, 1)
-	go func() { ended <- state.Run(writing) }()
-	err = from.replay(ctx, state)
-	stop()
-	if err = errors.Join(err, <-ended); err != nil {
-		return err
-	}
-	if at := store.Head().Position; at != from.end {
-		return fmt.Errorf("the state has come to entry %d of term %d, and the log ends with entry %d of term %d", at.Index, at.Term, from.end.Index, from.end.Term)
-	}
-	state.View(func(t *locktable.Table) {
-		r.done.Locks, r.done.Sessions, _ = t.Len()
-		r.done.Token = t.Counter()
+// apply applies the rest of the log to a copy of the checkpoint, and returns a summary of the result.
+// The original must not receive entries that may never have been committed.
+func (s *source) apply(ctx context.Context, to nodestore.Store, log *slog.Logger) (info SnapshotInfo, err error) {
+	err = withState(to, log, func(state *replica.Replica, store checkpoint.Store) error {
+		writing, stop := context.WithCancel(context.WithoutCancel(ctx))
+		defer stop()
+		ended := make(chan error, 1)
+		go func() { ended <- state.Run(writing) }()
+		err := s.replay(ctx, state)
+		stop()
+		if err = errors.Join(err, <-ended); err != nil {
+			return err
+		}
+		if at := store.Head().Position; at != s.end {
+			return fmt.Errorf("the state ends at entry %d of term %d, but the log ends at entry %d of term %d",
+				at.Index, at.Term, s.end.Index, s.end.Term)
+		}
+		state.View(info.describe)
+		return nil
 	})
-	return nil
+	return info, err
 }
 
 // replay applies the entries after the checkpoint.
