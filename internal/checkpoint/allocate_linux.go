@@ -28,7 +28,7 @@ func allocateLog(dir string) error {
 	f, err := os.OpenFile(filepath.Join(dir, newest), os.O_WRONLY, 0)
 	if err == nil {
 		const keepSize = 1 // FALLOC_FL_KEEP_SIZE
-		err = errors.Join(syscall.Fallocate(int(f.Fd()), keepSize, 0, 2*memTableBytes), f.Close())
+		err = errors.Join(syscall.Fallocate(int(f.Fd()), keepSize, 0, logBytes), f.Close())
 	}
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return fmt.Errorf("checkpoint: allocate %s: %w: %w", newest, raft.ErrDiskFull, err)

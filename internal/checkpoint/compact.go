@@ -13,10 +13,7 @@ import (
 // Badger's own compactions are switched off: where one cannot write a table (no descriptor, no inode, a failing disk), badger 4.9 goes on
 // without a word, and removes the tables that held the same records. So the tables of flushes gather; and when they hold much more than the
 // state does, or are many, all of it is written to a new store.
-const (
-	compactBytes  = 32 << 20 // how much more than twice the state the tables may take
-	compactTables = 256      // of flushes: each of them is an open file
-)
+const compactTables = 256 // maximum number of tables; each is an open file
 
 // grown counts what a flush has written, and looks now and then whether the state should be compacted. It is called in a turn.
 func (d *Disk) grown(s Set) {

@@ -35,11 +35,11 @@ type Options struct {
 	Deadline time.Duration
 	// Reserve is how many bytes must be free on the file system for a Flush or a Restore; less is raft.ErrDiskFull. Badger
 	// maps its files, so that on a full disk it dies instead of failing. Open wants 32 MiB, or Reserve if that is less.
-	// DefaultReserve if zero.
+	// Zero means DefaultReserve, or less on a small volume; see VolumeLimits.
 	Reserve uint64
 
 	trace        func(step string)
-	compactBytes int // compactBytes if zero
+	compactBytes int // zero means VolumeLimits.Garbage
 }
 
 // Disk is a Store on a disk, in badger.
@@ -86,11 +86,12 @@ func Open(o Options) (_ *Disk, err error) {
 	if o.Deadline == 0 {
 		o.Deadline = DefaultDeadline
 	}
+	limits := LimitsFor(o.Dir)
 	if o.Reserve == 0 {
-		o.Reserve = DefaultReserve
+		o.Reserve = limits.Reserve
 	}
 	if o.compactBytes == 0 {
-		o.compactBytes = compactBytes
+		o.compactBytes = limits.Garbage
 	}
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("checkpoint: %w", err)

@@ -215,6 +215,7 @@ func (d *Dir) OpenLog(id Identity) (raft.Storage, error) {
 		return nil, err
 	}
 	o := wal.Options{FS: files, Identity: wal.Identity{Cluster: id.Cluster(), Peer: id.Peer()}}
+	o.SegmentBytes = checkpoint.LimitsFor(d.Path).Segment
 	open := wal.Open
 	if !id.Bootstrapped {
 		open = wal.Create

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -102,7 +103,7 @@ func (r *Replica) noteLogged(bytes int) {
 	if r.backups == nil || !onlyVoter(r.mark.Config) {
 		return
 	}
-	if r.logged += int64(bytes); r.logged >= backupBytesAlone {
+	if r.logged += int64(bytes); r.logged >= cmp.Or(r.opt.BackupBytes, backupBytesAlone) {
 		r.logged = 0
 		signal(r.backupNow)
 	}

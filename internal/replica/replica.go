@@ -22,6 +22,8 @@ type Options struct {
 	Events Events
 	// FlushEvery is how long changes gather before they are written. Zero: between 0.1 and 1 s, longer when writing takes long.
 	FlushEvery time.Duration
+	// BackupBytes is how much log a single voter writes between two backup copies. Zero means 256 MiB.
+	BackupBytes int64
 	// Applied is called after every entry, in the goroutine of Apply and with the table locked: it must not block, nor call View.
 	Applied func(Applied)
 	// Installed is called when a snapshot has replaced the state, in the goroutine of Apply, with nothing locked. Whatever follows
