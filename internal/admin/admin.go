@@ -34,6 +34,9 @@ type Options struct {
 	Status  func(ctx context.Context) (any, error) // is shown as JSON
 	// Ready returns why the node cannot serve; nil when it knows a leader and has applied what it had committed.
 	Ready func(ctx context.Context) error
+	// Warning returns a problem that does not make the node unready, such as a full disk. It may be
+	// nil.
+	Warning func() error
 	// CatchUp waits until the node has applied every acknowledged change. It has its own timeout.
 	CatchUp func(ctx context.Context) error
 	// Save writes the state that the node has applied.
@@ -158,6 +161,11 @@ func unavailable(w http.ResponseWriter, err error) {
 func (a *port) ready(ctx context.Context) (string, error) {
 	if err := a.o.Ready(ctx); err != nil {
 		return "", fmt.Errorf("not ready: %w", err)
+	}
+	if a.o.Warning != nil {
+		if err := a.o.Warning(); err != nil {
+			return fmt.Sprintf("ready\nwarning: %v\n", err), nil
+		}
 	}
 	return "ready\n", nil
 }
