@@ -25,9 +25,16 @@ lockd -e n1,n2,n3 cluster status
 lockd cluster remove n3
 lockd cluster transfer n2`
 
+const promoteHelp = `If a voter is unreachable and the quorum would grow, or if it has the same name
+or address as NODE, that voter becomes a learner in the same change.
+
+Examples:
+lockd cluster promote n4`
+
 const removeHelp = `A removed node can return only as a new node, with an empty data directory. To
 replace a node under the same name, do not remove it: start the empty node, and
-the leader removes its predecessor.
+the leader removes its predecessor. If two members have the same name, NODE must
+be the ID from lockd cluster members -o json.
 
 Examples:
 lockd cluster remove n3`
@@ -80,7 +87,7 @@ lockd cluster join n1:7402`,
 				Flags:       []cli.Flag{httpFlag()}, Action: p.action(listMembers),
 			},
 			order("remove", "take a node out of the cluster", removeHelp, lockd.OrderRemove, true),
-			order("promote", "make a learner a voter", "Examples:\nlockd cluster promote n4", lockd.OrderPromote, false),
+			order("promote", "make a learner a voter", promoteHelp, lockd.OrderPromote, false),
 			order("demote", "make a voter a learner", "The leader promotes the node again, unless it was started with --non-voter.\n\nExamples:\nlockd cluster demote n4", lockd.OrderDemote, true),
 			order("transfer", "hand leadership to a voter", "Without NODE it goes to the voter with the longest log.\n\nExamples:\nlockd cluster transfer n2", lockd.OrderTransfer, false),
 			clusterHealthCommand(p), recoverCommand(p),

@@ -117,6 +117,7 @@ func clusterOf(s lockd.NodeStatus, gossip []lockd.GossipMember, h *lockd.Cluster
 		}
 	}
 	f.keys(gossip)
+	f.security(s)
 	f.builds(shown.Nodes)
 	f.grants(s)
 	if s.Disk.Full {

@@ -209,6 +209,7 @@ func (f *findings) cluster(ctx context.Context, c *call, joined bool) {
 	s := c.target.status
 	f.otherClusters(s, gossip)
 	f.grants(s)
+	f.security(s)
 	if joined {
 		var h lockd.ClusterHealth
 		err := c.http(ctx, http.MethodGet, "/cluster/health", nil, &h)

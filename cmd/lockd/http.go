@@ -134,17 +134,18 @@ func (c *call) send(ctx context.Context, t *target, method, path string, body []
 	if err != nil {
 		return nil, c.usage("--http: %v", err)
 	}
+	config, errTLS := c.tls()
+	wanted := config != nil || errTLS != nil
 	if !secured {
-		if secured, err = speaksTLS(ctx, address, c.timeout()); err != nil {
+		if secured, err = speaksTLS(ctx, address, wanted, c.timeout()); err != nil {
 			return nil, unheard(address, err)
 		}
 	}
 	transport := &http.Transport{ResponseHeaderTimeout: c.answerTime(method), DisableKeepAlives: true} // uses no proxy
-	config, err := c.tls()
-	inClear := !secured && (config != nil || err != nil) // though the user has asked for TLS
+	inClear := !secured && wanted
 	if secured {
-		if err != nil {
-			return nil, err
+		if errTLS != nil {
+			return nil, errTLS
 		}
 		request.URL.Scheme, transport.TLSClientConfig = "https", config
 	}
@@ -175,8 +176,9 @@ func (c *call) send(ctx context.Context, t *target, method, path string, body []
 	}
 }
 
-// speaksTLS finds out whether an HTTP port speaks TLS, by a question in the clear that tells nothing.
-func speaksTLS(ctx context.Context, address string, patience time.Duration) (bool, error) {
+// speaksTLS reports whether to use TLS on an HTTP port: the port requires it, or offers it and the
+// user wants it. It sends one plaintext request that contains no secret.
+func speaksTLS(ctx context.Context, address string, wanted bool, patience time.Duration) (bool, error) {
 	question, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+pathHealth, nil)
 	if err != nil {
 		return false, err
@@ -185,5 +187,6 @@ func speaksTLS(ctx context.Context, address string, patience time.Duration) (boo
 	if err != nil {
 		return false, err
 	}
-	return answer.StatusCode == http.StatusBadRequest && answer.ProtoMinor == 0, answer.Body.Close() // so net/http answers where it expects TLS
+	required := answer.StatusCode == http.StatusBadRequest && answer.ProtoMinor == 0 // the response of net/http
+	return required || wanted && answer.Header.Get("Lockd-Tls-Optional") != "", answer.Body.Close()
 }

@@ -49,7 +49,7 @@ func showBudgets(u *client.Usage) (shown []budgetShown) {
 }
 
 func (b budgetShown) amount(n uint64) string {
-	if slices.Contains([]string{"state", "buffers", "commands"}, b.Budget) {
+	if slices.Contains([]string{"state", "buffers", "commands", "disk"}, b.Budget) {
 		return size(n).about()
 	}
 	return strconv.FormatUint(n, 10)
@@ -100,11 +100,14 @@ func (t takerShown) who() string {
 	return orElse(t.Identity, t.Host)
 }
 
-// sayFull tells which nodes will soon refuse something.
+// sayFull prints the budgets that are full or nearly full.
 func (c *call) sayFull(nodes []nodeShown) {
 	for _, n := range nodes {
 		for _, b := range n.Budgets {
-			if b.Percent >= nearlyFull {
+			switch {
+			case b.Budget == "disk" && b.Percent >= 100:
+				c.say("%s: the disk is full and new locks are rejected; free some space or lower --min-free", n.Name)
+			case b.Percent >= nearlyFull:
 				c.say("%s: %s %d%% full, %s of %s; \"lockd status %s\" shows who takes most", n.Name, b.Budget, b.Percent, b.amount(b.Used),
 					b.amount(b.Limit), n.Name)
 			}

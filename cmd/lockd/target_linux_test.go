@@ -1,0 +1,396 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/lockd"
+)
+
+// mockCluster is the ID of the cluster of a mockNode.
+const mockCluster = "0a000000000000000000000000000000"
+
+// A mockNode has a client port that answers status requests, and an HTTP port that accepts every
+// admin request.
+type mockNode struct {
+	id          uint64
+	incarnation byte
+	leaderless  bool
+	localOnly   bool                     // reject POST requests with 403
+	host        string                   // default 127.0.0.1
+	httpPort    string                   // default: a free one
+	reports     func(http string) string // HTTP address on the client port; default: the real one
+	members     []*mockNode
+
+	client, http string // set by start
+}
+
+func (m *mockNode) name() string { return fmt.Sprintf("m%d", m.id) }
+
+func listenAt(t *testing.T, host, port string) net.Listener {
+	t.Helper()
+	l, err := net.Listen("tcp", net.JoinHostPort(orElse(host, "127.0.0.1"), orElse(port, "0")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() })
+	return l
+}
+
+func (m *mockNode) start(t *testing.T) *mockNode {
+	t.Helper()
+	l := listenAt(t, m.host, "")
+	web := &httptest.Server{Listener: listenAt(t, m.host, m.httpPort), Config: &http.Server{Handler: m}}
+	m.client, m.http = l.Addr().String(), web.Listener.Addr().String()
+	web.Start()
+	t.Cleanup(web.Close)
+	go func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			go m.serve(conn)
+		}
+	}()
+	return m
+}
+
+func (m *mockNode) serve(conn net.Conn) {
+	defer func() { _ = conn.Close() }()
+	leader, reported := m.id, m.http
+	if m.leaderless {
+		leader = 0
+	}
+	if m.reports != nil {
+		reported = m.reports(m.http)
+	}
+	welcome := &wire.Welcome{
+		Version: 1, Cluster: wire.ID{0x0a}, Incarnation: wire.ID{m.incarnation + 1}, Node: m.id, Leader: leader,
+	}
+	for _, n := range append([]*mockNode{m}, m.members...) {
+		welcome.Nodes = append(welcome.Nodes, wire.Node{ID: n.id, Name: n.name(), Address: n.client, Voter: true})
+	}
+	r := wire.NewReader(conn, wire.FrameMax)
+	for request, err := r.Read(); err == nil; request, err = r.Read() {
+		var response wire.Message = welcome
+		if s, ok := request.(*wire.Status); ok {
+			response = &wire.StatusReply{ID: s.ID, Node: m.id, Leader: leader, HTTP: reported}
+		}
+		frame, _ := wire.Append(nil, response) // the messages are valid
+		_, _ = conn.Write(frame)
+	}
+}
+
+// ServeHTTP implements http.Handler.
+func (m *mockNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s := lockd.NodeStatus{
+		Node: m.name(), Cluster: mockCluster, Incarnation: fmt.Sprintf("%x", [16]byte{m.incarnation + 1}), Client: m.client,
+	}
+	if !m.leaderless {
+		s.Leader = m.name()
+	}
+	switch {
+	case r.URL.Path == "/status":
+		_ = json.NewEncoder(w).Encode(s)
+	case m.localOnly:
+		http.Error(w, "local requests only", http.StatusForbidden)
+	default:
+		_ = json.NewEncoder(w).Encode(lockd.OrderDone{Done: "done by " + m.name()})
+	}
+}
+
+// An invocation is a command line with its environment, and the expected result.
+type invocation struct {
+	name       string
+	env        []string // NAME=VALUE
+	args       string
+	code       int
+	want, omit []string // in standard output and standard error
+}
+
+// checkInvocations runs the invocations in this process. local is the HTTP address of this machine's node,
+// which keeps the commands away from the default port.
+func checkInvocations(t *testing.T, local string, invocations ...invocation) {
+	t.Helper()
+	for _, in := range invocations {
+		t.Run(in.name, func(t *testing.T) {
+			for _, v := range append([]string{"LOCKD_LISTEN_HTTP=" + local}, in.env...) {
+				name, value, _ := strings.Cut(v, "=")
+				t.Setenv(name, value)
+			}
+			out, errs, code := runHere(t, strings.Fields(in.args)...)
+			text := strings.Join(strings.Fields(out+errs), " ")
+			if code != in.code {
+				t.Errorf("lockd %s: exit code %d, want %d\n%s%s", in.args, code, in.code, out, errs)
+			}
+			for _, want := range in.want {
+				if !strings.Contains(text, want) {
+					t.Errorf("lockd %s: missing %q\n%s%s", in.args, want, out, errs)
+				}
+			}
+			for _, omit := range in.omit {
+				if strings.Contains(text, omit) {
+					t.Errorf("lockd %s: unexpected %q\n%s%s", in.args, omit, out, errs)
+				}
+			}
+		})
+	}
+}
+
+func texts(list ...string) []string { return list }
+
+// soloNode starts a cluster of one node in memory, and returns its addresses and cluster ID.
+func soloNode(t *testing.T, name string, with ...func(int, *lockd.Config)) (lockd.Addresses, string) {
+	t.Helper()
+	c := testcluster.Start(t, 1, append(with, func(_ int, c *lockd.Config) { c.Name, c.DataDir, c.Memory = name, "", true })...)
+	s, err := c.Server(0).Status(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c.Addresses(0), s.Cluster
+}
+
+// closedPort returns an address that refuses connections.
+func closedPort(t *testing.T) string {
+	t.Helper()
+	l := listenAt(t, loopbackNet(t)+".9", "")
+	_ = l.Close()
+	return l.Addr().String()
+}
+
+func TestEndpointsSelectTheCluster(t *testing.T) {
+	prod, prodID := soloNode(t, "prod")
+	dev, devID := soloNode(t, "dev")
+	noHTTP, _ := soloNode(t, "hidden", func(_ int, c *lockd.Config) { c.ListenHTTP = lockd.Off })
+	down, file := closedPort(t), filepath.Join(t.TempDir(), "state.snap")
+	var all []invocation
+	for command, code := range map[string]int{
+		"cluster members": 0, "keyring list": 0, "snapshot save " + file: 0, "cluster remove nobody": exitFailure,
+		"keyring use 1f2e3d4c5b6a7988": exitFailure, "cluster init": exitFailure,
+	} {
+		name := strings.Join(strings.Fields(command)[:2], " ")
+		all = append(all,
+			invocation{name + "/flag", nil, "-e " + prod.Client + " " + command, code, texts(prodID), texts(devID)},
+			invocation{
+				name + "/variable", texts("LOCKD_ENDPOINTS=" + down + "," + prod.Client), command, code,
+				texts(prodID), texts(devID),
+			},
+			invocation{
+				name + "/down", nil, "-e " + down + " " + command, exitUnavailable, texts(down + " refuses"), texts(devID),
+			},
+		)
+	}
+	inherited := texts("LOCKD_HTTP=" + dev.HTTP)
+	checkInvocations(t, dev.HTTP, append(all,
+		invocation{"cluster status", nil, "-e " + prod.Client + " cluster status", 0, texts(prodID, "via prod"), nil},
+		invocation{"health", nil, "-e " + prod.Client + " health --ready", 0, texts("node prod of cluster " + prodID), nil},
+		invocation{"health down", nil, "-e " + down + " health", exitFailure, texts(down + " refuses"), nil},
+		invocation{"doctor down", nil, "-e " + down + " doctor", exitUnavailable, texts(down + " refuses"), texts(devID)},
+		invocation{"no HTTP port", nil, "-e " + noHTTP.Client + " cluster members", exitUnavailable, texts("has no HTTP port"), nil},
+		invocation{"--http overrides", nil, "-e " + prod.Client + " cluster members --http " + dev.HTTP, 0, texts(devID), nil},
+		invocation{
+			"LOCKD_HTTP overrides with a warning", append(inherited, "LOCKD_ENDPOINTS="+prod.Client), "cluster members", 0,
+			texts("warning: using node dev", prodID), nil,
+		},
+		invocation{
+			"-e contradicts LOCKD_HTTP", inherited, "-e " + prod.Client + " cluster remove dev", exitUsage,
+			texts(prodID, devID, "unset LOCKD_HTTP"), texts("sending"),
+		},
+		invocation{"-e is down, LOCKD_HTTP is not", inherited, "-e " + down + " cluster remove dev", exitUsage, nil, texts("sending")},
+		invocation{"-e agrees with LOCKD_HTTP", inherited, "-e " + dev.Client + " cluster members", 0, texts(devID), texts("warning")},
+		invocation{
+			"the client port is unusable, and the node is local", texts("LOCKD_ENDPOINTS="+dev.Client, "LOCKD_CACERT=/missing"),
+			"cluster members", 0, texts(devID), nil,
+		},
+		invocation{
+			"a probe checks the local node", texts("LOCKD_ENDPOINTS=" + down), "health", 0, texts("ok"), nil,
+		},
+		invocation{
+			"a probe fails while only other nodes run", texts("LOCKD_ENDPOINTS="+prod.Client, "LOCKD_LISTEN_HTTP="+down),
+			"health", exitFailure, texts(down + " refuses"), nil,
+		},
+	)...)
+}
+
+func TestDoctorFollowsTheEndpoints(t *testing.T) {
+	prod, prodID := soloNode(t, "prod")
+	dev, _ := soloNode(t, "dev")
+	down := closedPort(t)
+	firstStart := " --listen-client 127.0.0.1:0 --listen-raft 127.0.0.1:0 --min-free 1B --data-dir " + t.TempDir()
+	for _, test := range []struct{ endpoints, local, flags, want string }{
+		{prod.Client, dev.HTTP, "", "checking node prod of cluster " + prodID},
+		{prod.Client, down, firstStart, "what a first start would find"},
+		{down, down, firstStart, "no response from " + down},
+		{prod.Client + "," + dev.Client, dev.HTTP, "", "the endpoints belong to different clusters"},
+	} {
+		t.Setenv("LOCKD_ENDPOINTS", test.endpoints)
+		t.Setenv("LOCKD_LISTEN_HTTP", test.local)
+		out, errs, code := runHere(t, strings.Fields("doctor -o json"+test.flags)...)
+		if !strings.Contains(out+errs, test.want) || (code != 0) != (findingsOf(t, out).count(verdictProblem) > 0) {
+			t.Errorf("%+v: exit code %d\n%s%s", test, code, out, errs)
+		}
+	}
+}
+
+func TestEndpointsOfDifferentClusters(t *testing.T) {
+	one, oneID := soloNode(t, "one")
+	two, twoID := soloNode(t, "two")
+	stale := (&mockNode{id: 1, leaderless: true}).start(t)
+	restored := (&mockNode{id: 2, incarnation: 1}).start(t)
+	original := (&mockNode{id: 3, members: []*mockNode{restored}}).start(t)
+	both, file := "-e "+one.Client+","+two.Client+" ", filepath.Join(t.TempDir(), "state.snap")
+	named := texts("different clusters", one.Client+": cluster "+oneID, two.Client+": cluster "+twoID)
+	withStale := "-e " + stale.client + "," + one.Client + " "
+	checkInvocations(t, one.HTTP,
+		invocation{"status", nil, both + "status", exitFailure, named, nil},
+		invocation{"cluster status", nil, both + "cluster status", exitFailure, named, nil},
+		invocation{"remove", nil, both + "cluster remove x", exitFailure, named, texts("sending")},
+		invocation{"snapshot", nil, both + "snapshot save " + file, exitFailure, named, nil},
+		invocation{
+			"remove with LOCKD_HTTP", texts("LOCKD_HTTP="+one.HTTP, "LOCKD_ENDPOINTS="+one.Client+","+two.Client),
+			"cluster remove x", exitFailure, named, texts("sending"),
+		},
+		invocation{
+			"two incarnations", nil, "-e " + original.client + "," + restored.client + " cluster remove x", exitFailure,
+			texts("incarnation 01", "incarnation 02"), texts("done by"),
+		},
+		invocation{
+			"a member's address is in another cluster", nil, "-e " + original.client + " status", exitFailure,
+			texts("different clusters", restored.client+": cluster"), nil,
+		},
+		invocation{"status with a stale node", nil, withStale + "status", exitFailure, texts(mockCluster, "(no leader)"), nil},
+		invocation{"snapshot with a stale node", nil, withStale + "snapshot save " + file, exitFailure, texts(mockCluster), nil},
+		invocation{
+			"repair with a stale node", nil, "-e " + stale.client + "," + restored.client + " cluster remove x", 0,
+			texts("warning:", stale.client, "done by m2"), nil,
+		},
+	)
+	if _, err := os.Stat(file); err == nil {
+		t.Error("a snapshot was saved")
+	}
+}
+
+func TestHTTPPortIsVerified(t *testing.T) {
+	dev, devID := soloNode(t, "dev")
+	reporting := func(address string) func(string) string { return func(string) string { return address } }
+	healthy := (&mockNode{id: 1}).start(t)
+	remote := (&mockNode{id: 2, reports: reporting(dev.HTTP)}).start(t) // its loopback is not this machine's
+	cutOff := (&mockNode{id: 3, leaderless: true}).start(t)
+	readOnly := (&mockNode{id: 4, localOnly: true}).start(t)
+	withMember := (&mockNode{id: 5, reports: reporting(lockd.Off), members: []*mockNode{healthy}}).start(t)
+	wildcard := (&mockNode{id: 6, reports: func(http string) string { return "[::]:" + portOf(http) }}).start(t)
+	network := loopbackNet(t)
+	released := (&mockNode{id: 7, host: network + ".1", httpPort: defaultHTTPPort, reports: reporting("")}).start(t)
+	releasedElsewhere := (&mockNode{id: 8, host: network + ".2", reports: reporting("")}).start(t)
+	remove := func(nodes ...*mockNode) string {
+		var endpoints []string
+		for _, n := range nodes {
+			endpoints = append(endpoints, n.client)
+		}
+		return "-e " + strings.Join(endpoints, ",") + " cluster remove x"
+	}
+	checkInvocations(t, dev.HTTP,
+		invocation{
+			"announces the change", nil, remove(healthy), 0,
+			texts("remove x: sending the request to node m1 of cluster " + mockCluster), nil,
+		},
+		invocation{"loopback of another machine", nil, remove(remote), exitUnavailable, texts("own machine only", "--access-file"), texts("sending")},
+		invocation{"skips an unreachable port", nil, remove(remote, healthy), 0, texts("done by m1"), texts(devID)},
+		invocation{"skips a node without a leader", nil, remove(cutOff, healthy), 0, texts("done by m1"), nil},
+		invocation{"skips a node that forbids it", nil, remove(readOnly, healthy), 0, texts("done by m1"), nil},
+		invocation{"every node forbids it", nil, remove(readOnly), exitFailure, texts("local requests only", "--access-file"), nil},
+		invocation{"uses another member", nil, remove(withMember), 0, texts("done by m1"), nil},
+		invocation{"wildcard address", nil, remove(wildcard), 0, texts("done by m6"), nil},
+		invocation{"released node", nil, remove(released), 0, texts("done by m7"), nil},
+		invocation{"released node with another port", nil, remove(releasedElsewhere), exitUnavailable, texts("--http HOST:PORT"), texts("sending")},
+		invocation{
+			"released node on this machine", texts("LOCKD_LISTEN_HTTP=" + releasedElsewhere.http), remove(releasedElsewhere), 0,
+			texts("done by m8"), nil,
+		},
+	)
+}
+
+// nodeWithoutCluster runs a node on its own host that waits for "cluster init" or "cluster join".
+func nodeWithoutCluster(t *testing.T, name, host string) lockd.Addresses {
+	t.Helper()
+	s, err := lockd.New(lockd.Config{
+		Name: name, Memory: true, Logger: slog.New(slog.DiscardHandler), Join: []string{host + ":7402"},
+		ListenClient: host + ":7400", ListenRaft: host + ":7401", ListenGossip: host + ":7402", ListenHTTP: host + ":7413",
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- s.Run(context.WithoutCancel(t.Context())) }()
+	t.Cleanup(func() {
+		_ = s.Close()
+		<-ended
+	})
+	until(t, name+" listens", func() bool { return s.Addresses().HTTP != "" })
+	return s.Addresses()
+}
+
+func TestEndpointsOfNodesWithoutACluster(t *testing.T) {
+	network := loopbackNet(t)
+	first, second := nodeWithoutCluster(t, "n1", network+".1"), nodeWithoutCluster(t, "n2", network+".2")
+	endpoints := texts("LOCKD_ENDPOINTS=" + first.Client)
+	checkInvocations(t, second.HTTP, invocation{
+		"init ignores another local node", endpoints, "--timeout 200ms cluster init", exitUnavailable,
+		texts(first.Client + " does not respond"), texts("sending"),
+	})
+	checkInvocations(t, first.HTTP, invocation{
+		"init on the endpoint's machine", endpoints, "--timeout 500ms cluster init", 0,
+		texts("node n1 (" + first.HTTP + "), which has no cluster yet"), nil,
+	})
+	checkInvocations(t, second.HTTP,
+		invocation{"no second init", endpoints, "cluster init", exitFailure, texts("has a cluster already"), texts("sending")},
+		invocation{
+			"join goes to the new node", endpoints, "cluster join " + closedPort(t), exitFailure,
+			texts("to node n2", lockd.NobodyMet), nil,
+		},
+	)
+	checkInvocations(t, closedPort(t), invocation{
+		"join without a local node", endpoints, "cluster join " + first.Gossip, exitUnavailable, nil, texts("sending"),
+	})
+}
+
+func TestAdviceForANodeWithoutACluster(t *testing.T) {
+	self := lockd.GossipMember{Name: "n1", ID: "1", Status: "alive"}
+	member := lockd.GossipMember{Name: "n2", ID: "2", Status: "alive", Cluster: "aa"}
+	for _, test := range []struct {
+		list     []string
+		gossip   []lockd.GossipMember
+		want     string
+		commands bool // cluster init and cluster join work
+	}{
+		{nil, nil, "--initial-cluster", false},
+		{texts("n1", "n2"), []lockd.GossipMember{self}, "--initial-cluster", false},
+		{nil, []lockd.GossipMember{self, member}, "automatically", false},
+		{nil, []lockd.GossipMember{self}, "--bootstrap-expect", true},
+	} {
+		wrong := clusterOf(lockd.NodeStatus{Node: "n1", InitialCluster: test.list}, test.gossip, nil, nil).Wrong
+		if !strings.Contains(wrong[0].Do, test.want) || strings.Contains(wrong[0].Do, "lockd cluster") != test.commands ||
+			strings.Contains(fmt.Sprint(wrong), "removed") {
+			t.Errorf("%+v: got %+v", test, wrong)
+		}
+	}
+}
+
+func TestClusterStatusReportsOtherClusters(t *testing.T) {
+	s := lockd.NodeStatus{Node: "n1", Cluster: "aa", Conflict: "cluster cc expects a member here"}
+	gossip := []lockd.GossipMember{{Name: "n2", ID: "2", Status: "alive", Cluster: "bb"}}
+	f := &findings{clusterOf(s, gossip, &lockd.ClusterHealth{Margin: 1}, nil).Wrong}
+	judged(t, "conflict", f, "clusters", verdictProblem, s.Conflict)
+	judged(t, "gossip", f, "clusters", verdictProblem, "belongs to cluster bb")
+	if len(f.list) != 2 {
+		t.Errorf("got %+v, want two findings", f.list)
+	}
+}
