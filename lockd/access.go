@@ -92,7 +92,7 @@ func (n *node) httpUsesTLS() bool {
 // httpTLS returns the TLS configuration of the HTTP server. It returns nil if the port has no TLS
 // or its listener handles TLS.
 func (n *node) httpTLS() *tls.Config {
-	if !n.httpUsesTLS() || n.config.TLSMode.transitional() {
+	if !n.httpUsesTLS() || n.config.TLSMode.acceptsPlaintext() {
 		return nil
 	}
 	return optionalCertificates(n.config.ClientTLS)

@@ -88,7 +88,7 @@ func (n *node) applyTLSMode() {
 		}
 	}
 	n.client = wrap(n.client)
-	if n.http != nil && n.httpUsesTLS() {
+	if n.http != nil && n.httpUsesTLS() && mode.acceptsPlaintext() {
 		n.http = wrap(n.http)
 	}
 }

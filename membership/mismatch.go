@@ -22,6 +22,9 @@ func expired(_ string, r Refusal) bool { return time.Since(r.At) > mismatchTTL }
 
 // noteMismatch records a refusal for Mismatches. The caller holds mu.
 func (g *Gossip) noteMismatch(r Refusal) {
+	if r.Address == "" { // memberlist also logs a failed join without the address
+		return
+	}
 	maps.DeleteFunc(g.mismatches, expired)
 	if _, ok := g.mismatches[r.Address]; ok || len(g.mismatches) < maxMismatches {
 		g.mismatches[r.Address] = r

@@ -30,18 +30,18 @@ func (l *Listener) Accept() (net.Conn, error) {
 // OptionalHeader is set in plaintext HTTP responses of a port that also accepts TLS.
 const OptionalHeader = "Lockd-Tls-Optional"
 
-// Handler returns a handler that sets Request.TLS for requests that arrive by TLS on a Listener and
-// then calls h. Package net/http sets that field only for a connection of type *tls.Conn.
+// Handler returns a handler that sets Request.TLS for requests that arrive on a Listener and then
+// calls h. Package net/http determines that field before the protocol is detected.
 func Handler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		local, ok := r.Context().Value(http.LocalAddrContextKey).(localAddr)
-		switch {
-		case !ok:
-		case local.conn.TLS() == nil:
-			w.Header().Set(OptionalHeader, "true")
-		default:
+		if local, ok := r.Context().Value(http.LocalAddrContextKey).(localAddr); ok {
 			r = r.WithContext(r.Context()) // a handler must not modify the original request
-			r.TLS = new(local.conn.ConnectionState())
+			r.TLS = nil
+			if local.conn.TLS() != nil {
+				r.TLS = new(local.conn.ConnectionState())
+			} else {
+				w.Header().Set(OptionalHeader, "true")
+			}
 		}
 		h.ServeHTTP(w, r)
 	})

@@ -1,0 +1,65 @@
+//go:build unix
+
+package main
+
+import (
+	"encoding/pem"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/internal/tlsmux"
+	"github.com/lockd/lockd/lockd"
+)
+
+func TestClusterStatusShowsSecurityWarnings(t *testing.T) {
+	t.Parallel()
+	clients := []lockd.InsecureClient{
+		{Host: "10.0.0.7", Port: tlsmux.PortClient, Lacks: tlsmux.LacksTLS, Connections: 2},
+		{Host: "10.0.0.9", Port: tlsmux.PortHTTP, Lacks: tlsmux.LacksCertificate, LastSeen: time.Now().Add(-time.Hour)},
+	}
+	for want, status := range map[string]lockd.NodeStatus{
+		"TLS mismatch with n2:7401":                  {Mismatches: []string{"TLS mismatch with n2:7401"}},
+		"tls_mode allow; it has had no client":       {TLS: &lockd.TLSStatus{Mode: lockd.TLSAllow}},
+		"10.0.0.7 (client port, no TLS, 2 open conn": {TLS: &lockd.TLSStatus{InsecureClients: clients}},
+		"10.0.0.9 (http port, no certificate, last":  {TLS: &lockd.TLSStatus{InsecureClients: clients}},
+		"and 1 more": {TLS: &lockd.TLSStatus{InsecureClients: make([]lockd.InsecureClient, maxInsecureShown+1)}},
+	} {
+		var found []string
+		for _, f := range clusterOf(status, nil, nil, nil).Wrong {
+			found = append(found, f.Found)
+		}
+		if !strings.Contains(strings.Join(found, "\n"), want) {
+			t.Errorf("findings %q do not contain %q", found, want)
+		}
+	}
+}
+
+// A credential is sent only by TLS if the user has configured TLS, also if the port accepts both.
+func TestAdminCommandsUseOptionalTLS(t *testing.T) {
+	t.Parallel()
+	certified := httptest.NewTLSServer(nil)
+	certified.Close()
+	node := httptest.NewUnstartedServer(tlsmux.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+		protocol := map[bool]string{true: "TLS", false: "plaintext"}[r.TLS != nil]
+		http.Error(w, protocol+" "+r.Header.Get("Authorization"), http.StatusUnauthorized)
+	})))
+	node.Listener = &tlsmux.Listener{
+		Listener: node.Listener, TLS: certified.TLS, AcceptPlaintext: true, Clients: new(tlsmux.Clients),
+	}
+	node.Start()
+	t.Cleanup(node.Close)
+	block := &pem.Block{Type: "CERTIFICATE", Bytes: certified.Certificate().Raw}
+	ca := writeFile(t, "ca.pem", string(pem.EncodeToMemory(block)))
+	args := []string{
+		"--credential-file", writeFile(t, "credential", "secret"), "cluster", "status", "--http", node.Listener.Addr().String(),
+	}
+	for want, flags := range map[string][]string{"TLS Bearer secret": {"--cacert", ca}, "plaintext Bearer secret": nil} {
+		if _, errs, _ := runHere(t, append(flags, args...)...); !strings.Contains(errs, want) {
+			t.Errorf("with %v: %s, want %q", flags, errs, want)
+		}
+	}
+}
