@@ -28,6 +28,7 @@ type load struct {
 	endpoints []string
 	ttl       time.Duration // of sessions
 	timeout   time.Duration // of each request
+	options   []func(*client.Config)
 	end       context.CancelFunc
 	all       sync.WaitGroup
 	clients   []*client.Client
@@ -60,17 +61,18 @@ type holder struct {
 	lowest  atomic.Int64 // the validity that was left at the worst moment, in ns
 }
 
-// startLoad begins the work of clients that are told these addresses.
-func startLoad(t testing.TB, endpoints []string) *load {
+// startLoad starts clients that use these endpoints. The options modify each client's configuration.
+func startLoad(t testing.TB, endpoints []string, options ...func(*client.Config)) *load {
 	t.Helper()
-	return startLoadWith(t, endpoints, sessionTTL, timeout)
+	return startLoadWith(t, endpoints, sessionTTL, timeout, options...)
 }
 
 // startLoadWith is startLoad with sessions and requests that end sooner or later.
-func startLoadWith(t testing.TB, endpoints []string, ttl, timeout time.Duration) *load {
+func startLoadWith(t testing.TB, endpoints []string, ttl, timeout time.Duration, options ...func(*client.Config)) *load {
 	t.Helper()
 	l := &load{
 		t: t, endpoints: endpoints, ttl: ttl, timeout: timeout, places: map[string]*place{}, done: map[string]int64{}, slowest: map[string]time.Duration{},
+		options: options,
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	l.end = cancel
@@ -103,7 +105,11 @@ func startLoadWith(t testing.TB, endpoints []string, ttl, timeout time.Duration)
 
 func (l *load) client() *client.Client {
 	l.t.Helper()
-	c, err := client.New(client.Config{Endpoints: l.endpoints, TTL: l.ttl})
+	config := client.Config{Endpoints: l.endpoints, TTL: l.ttl}
+	for _, option := range l.options {
+		option(&config)
+	}
+	c, err := client.New(config)
 	if err != nil {
 		l.t.Fatal(err)
 	}
