@@ -1,0 +1,267 @@
+package main
+
+import (
+	"archive/tar"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/lockd/lockd/internal/test/page"
+	"github.com/lockd/lockd/membership"
+)
+
+const securePage = "secure-cluster.md"
+
+// TestSecurePageHasEightCommands allows no shell syntax that could hide a command, so that every
+// line counts as exactly one.
+func TestSecurePageHasEightCommands(t *testing.T) {
+	script := page.Blocks(t, docs(securePage), "sh")[0]
+	commands := slices.DeleteFunc(strings.Split(script, "\n"), func(line string) bool { return line == "" })
+	if len(commands) > 8 {
+		t.Errorf("the page has %d commands, want at most 8", len(commands))
+	}
+	for _, command := range commands {
+		program, _, _ := strings.Cut(command, " ")
+		if strings.ContainsAny(command, ";&|$`()'\"") || program != "lockd" && program != "ssh" {
+			t.Errorf("not a single command: %s", command)
+		}
+	}
+}
+
+func TestSetupArchiveFitsPackagedLayout(t *testing.T) {
+	dir := t.TempDir()
+	generate(t, dir, "setup n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
+	archive := tar.NewReader(strings.NewReader(dirContents(t, dir)["n1.tar"]))
+	got := make(map[string]string)
+	for {
+		header, err := archive.Next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		data, errRead := io.ReadAll(archive)
+		if err := errors.Join(err, errRead); err != nil {
+			t.Fatal(err)
+		}
+		got[header.Name] = fmt.Sprintf("%s:%s %o", header.Uname, header.Gname, header.Mode)
+		if header.Name == "lockd.yaml" {
+			if diff := cmp.Diff(page.Blocks(t, docs(securePage), "yaml")[0], string(data)); diff != "" {
+				t.Errorf("lockd.yaml (-page +generated):\n%s", diff)
+			}
+		}
+	}
+	const public, secret = "root:lockd 640", "lockd:lockd 600"
+	want := map[string]string{
+		"lockd.env": public, "lockd.yaml": public, "access.yaml": public, "ca.pem": public, "node.pem": public,
+		"node.key": secret, "gossip.key": secret,
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("files in the archive (-want +got):\n%s", diff)
+	}
+	for _, name := range []string{"n1.tar", "gossip.key"} {
+		if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Mode() != 0o600 {
+			t.Errorf("%s: %v, %v; want mode 0600", name, info, err)
+		}
+	}
+}
+
+// pageCluster is the cluster that results from running the page.
+type pageCluster struct {
+	dir      string // the workstation's directory
+	machines string // contains one directory per node, named by its IP address
+	network  string // the loopback prefix that replaces "10.0.0."
+}
+
+// TestSecurePage runs every command of the page and then checks each protection.
+func TestSecurePage(t *testing.T) {
+	runsManyCommands(t)
+	t.Parallel()
+	c := &pageCluster{
+		dir: filepath.Join(t.TempDir(), "an admin's files"), machines: t.TempDir(), network: loopbackNet(t) + ".",
+	}
+	out := c.runScript(t, strings.Join(page.Blocks(t, docs(securePage), "sh"), ""))
+	if !strings.Contains(out, "\nlocked\n") || !strings.Contains(out, "\nbilled\n") {
+		t.Fatalf("a locked command did not run:\n%s", out)
+	}
+	until(t, "lockd cluster status reports no problem", func() bool {
+		_, code := c.run(t, "admin", "cluster status")
+		return code == 0
+	})
+	generate(t, c.dir, "tls client stranger")
+	generate(t, filepath.Join(c.dir, "other"), "setup n1=10.0.0.1")
+	t.Run("mTLS", c.checkTLS)
+	t.Run("gossip key", c.checkGossipKey)
+	t.Run("ACLs", c.checkAccess)
+	t.Run("audit log", c.checkAudit)
+}
+
+// runScript runs commands with the stand-ins of testdata/machines.sh. The nodes that the script
+// starts run until the test ends.
+func (c *pageCluster) runScript(t *testing.T, script string) string {
+	t.Helper()
+	standIns, errRead := os.ReadFile(filepath.Join("testdata", "machines.sh"))
+	unit, errUnit := filepath.Abs(filepath.Join("..", "..", "packaging", "systemd", "lockd.service"))
+	program, errProgram := os.Executable()
+	if err := errors.Join(errRead, errUnit, errProgram, os.Mkdir(c.dir, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	defer cancel()
+	// Every node inherits the write end of this pipe, so EOF means that all nodes have exited.
+	exited, running, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	sh := exec.CommandContext(ctx, "sh", "-ec", string(standIns)+strings.ReplaceAll(script, "10.0.0.", c.network))
+	sh.Dir, sh.ExtraFiles, sh.SysProcAttr = c.dir, []*os.File{running}, &syscall.SysProcAttr{Setpgid: true}
+	sh.Env = append(os.Environ(), "PROGRAM="+program, "UNIT="+unit, "MACHINES="+c.machines)
+	kill := func() error { return syscall.Kill(-sh.Process.Pid, syscall.SIGKILL) }
+	sh.Cancel = kill
+	out, err := sh.CombinedOutput()
+	t.Cleanup(func() {
+		if sh.Process != nil {
+			_ = kill() // fails if no node was started
+		}
+		_ = running.Close()
+		_, _ = io.Copy(io.Discard, exited)
+		_ = exited.Close()
+	})
+	if err != nil {
+		t.Fatalf("%v: %s\nlogs:\n%s", err, out, c.readAll(t, "journal"))
+	}
+	return string(out)
+}
+
+// readAll concatenates a file from every machine.
+func (c *pageCluster) readAll(t *testing.T, name string) string {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(c.machines, "*", name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var all []byte
+	for _, file := range files {
+		data, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, data...)
+	}
+	return string(all)
+}
+
+// run runs a command against the first node, with the named certificate.
+func (c *pageCluster) run(t *testing.T, cert, args string) (output string, code int) {
+	t.Helper()
+	base := filepath.Join(c.dir, cert)
+	flags := []string{"--cacert", filepath.Join(c.dir, "ca.pem"), "--cert", base + ".pem", "--key", base + ".key"}
+	out, errs, code := runProcess(t, c.network+"1", append(strings.Fields(args), flags...)...)
+	return out + errs, code
+}
+
+// tlsConfig returns a client configuration with the named certificate, or none if the name is empty.
+func (c *pageCluster) tlsConfig(t *testing.T, cert string) *tls.Config {
+	t.Helper()
+	config := &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: x509.NewCertPool()}
+	config.RootCAs.AppendCertsFromPEM([]byte(dirContents(t, c.dir)["ca.pem"]))
+	if cert != "" {
+		pair, err := tls.LoadX509KeyPair(filepath.Join(c.dir, cert+".pem"), filepath.Join(c.dir, cert+".key"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
+	}
+	return config
+}
+
+// acceptsTLS reports whether a server accepts the client's certificate. In TLS 1.3, a rejection is
+// an alert that arrives after the client has completed its side of the handshake.
+func acceptsTLS(t *testing.T, address string, config *tls.Config) bool {
+	t.Helper()
+	conn, err := (&tls.Dialer{Config: config}).DialContext(t.Context(), "tcp", address)
+	if err != nil {
+		t.Error(err)
+		return false
+	}
+	defer func() { _ = conn.Close() }()
+	_ = conn.(*tls.Conn).CloseWrite() // makes an accepting server close the connection
+	_, err = io.Copy(io.Discard, conn)
+	return err == nil || !strings.Contains(err.Error(), "remote error: tls:")
+}
+
+func (c *pageCluster) checkTLS(t *testing.T) {
+	var checks sync.WaitGroup
+	defer checks.Wait()
+	for _, cert := range []string{"", "admin", "n1", "other/admin", "other/n1"} {
+		config := c.tlsConfig(t, cert)
+		for node := 1; node <= 4; node++ {
+			for port, want := range map[int]bool{7400: cert == "admin" || cert == "n1", 7401: cert == "n1"} {
+				address := fmt.Sprintf("%s%d:%d", c.network, node, port)
+				checks.Go(func() {
+					if got := acceptsTLS(t, address, config); got != want {
+						t.Errorf("%s accepts certificate %q: got %t, want %t", address, cert, got, want)
+					}
+				})
+			}
+		}
+	}
+	plaintext := []string{"lease", "acquire", "jobs/plaintext", "--timeout", "200ms"}
+	if _, errs, code := runProcess(t, c.network+"1", plaintext...); code != exitUnavailable {
+		t.Errorf("plaintext client: exit code %d, want %d: %s", code, exitUnavailable, errs)
+	}
+}
+
+func (c *pageCluster) checkGossipKey(t *testing.T) {
+	key, err := membership.ParseKey(dirContents(t, c.dir)["gossip.key"])
+	if err != nil {
+		t.Fatal(err)
+	}
+	until(t, "all four nodes encrypt gossip with the generated key", func() bool {
+		out, _ := c.run(t, "admin", "keyring list -o json")
+		return strings.Count(out, fmt.Sprintf(`"primary":"%s"`, key.ID())) == 4
+	})
+}
+
+func (c *pageCluster) checkAccess(t *testing.T) {
+	for _, test := range []struct{ cert, args string }{
+		{"billing", "lease acquire jobs/forbidden"},
+		{"stranger", "lease acquire billing/invoices"},
+		{"billing", "snapshot save -"},
+	} {
+		if out, code := c.run(t, test.cert, test.args); code != exitDenied {
+			t.Errorf("lockd %s as %s: exit code %d, want %d: %s", test.args, test.cert, code, exitDenied, out)
+		}
+	}
+}
+
+func (c *pageCluster) checkAudit(t *testing.T) {
+	type record struct{ Identity, Request, Lock, Outcome string }
+	for _, want := range []record{
+		{"admin", "Acquire", "jobs/first", "granted"},
+		{"billing", "Acquire", "billing/invoices", "granted"},
+		{"billing", "Acquire", "jobs/forbidden", "forbidden"},
+	} {
+		until(t, fmt.Sprintf("the audit log contains %v", want), func() bool {
+			for line := range strings.Lines(c.readAll(t, "var/log/lockd/audit.log")) {
+				var got record
+				if json.Unmarshal([]byte(line), &got) == nil && got == want {
+					return true
+				}
+			}
+			return false
+		})
+	}
+}
