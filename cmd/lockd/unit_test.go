@@ -28,7 +28,7 @@ func TestUnitOfSystemd(t *testing.T) {
 		t.Setenv(line[1], line[2])
 	}
 	out, errs, code := checked(t)
-	if code != 0 || strings.Count(out, "# LOCKD_") != 5 {
+	if code != 0 || strings.Count(out, "# LOCKD_") != 7 {
 		t.Errorf("code %d, %s%s", code, errs, out)
 	}
 

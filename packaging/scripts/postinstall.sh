@@ -8,5 +8,6 @@ systemctl daemon-reload || true
 if systemctl --quiet is-active lockd.service; then
 	echo 'lockd still runs the previous version. On one node at a time, run: systemctl restart lockd'
 else
-	echo 'To run a node, edit /etc/lockd/lockd.env and run: systemctl enable --now lockd'
+	echo 'To configure a secure cluster, see: lockd help setup. For other setups, edit /etc/lockd/lockd.env.'
+	echo 'Then run: systemctl enable --now lockd'
 fi
