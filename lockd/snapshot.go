@@ -48,6 +48,9 @@ func (n *node) catchUp(ctx context.Context) error {
 	if !n.hasJoined() {
 		return fmt.Errorf("%w: %w", ErrStale, errJoining)
 	}
+	if err := n.cluster.Removal(); err != nil {
+		return fmt.Errorf("%w: %w", ErrStale, err)
+	}
 	limited, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	index, err := n.raft.Read(limited)

@@ -37,7 +37,7 @@ The snapshot is written to a temporary file, verified and then renamed. - is
 standard output.
 
 Examples:
-lockd snapshot save lockd-$(date +%F).snap
+lockd snapshot save lockd-$(date +%F).snap -e n1,n2,n3
 lockd snapshot save survivor.snap --stale --http n1:7403`,
 		Flags: []cli.Flag{
 			httpFlag(), &cli.BoolFlag{Name: "stale", Usage: "save the node's local state, even if it lacks changes"},
@@ -53,6 +53,9 @@ type saved struct {
 	Took  int64  `json:"took_ms"`
 	Index uint64 `json:"index"`
 	Stale bool   `json:"stale"`
+
+	Cluster string `json:"cluster"` // ID
+	Node    string `json:"node"`
 }
 
 func saveSnapshot(ctx context.Context, c *call) error {
@@ -75,13 +78,15 @@ func saveSnapshot(ctx context.Context, c *call) error {
 		return err
 	}
 	if result.Stale {
-		c.say("warning: this snapshot is the node's local state and may lack acknowledged changes")
+		c.warn("this snapshot is the node's local state and may lack acknowledged changes")
 	}
 	took := time.Since(start)
-	if result.Took = view.Milliseconds(took); c.json && result.File != "-" {
+	result.Took, result.Cluster, result.Node = view.Milliseconds(took), c.target.status.Cluster, c.target.status.Node
+	if c.json && result.File != "-" {
 		return c.printJSON(result)
 	}
-	c.say("saved %s: index %d, %s in %s", result.File, result.Index, megabytes(result.Bytes), view.About(took))
+	c.say("saved %s from %s: index %d, %s in %s",
+		result.File, c.target, result.Index, megabytes(result.Bytes), view.About(took))
 	return nil
 }
 

@@ -53,7 +53,7 @@ func TestSnapshotSaveChecksReleasedNode(t *testing.T) {
 		code             int
 		message          string
 	}{
-		{"current", releasedNode(t, true, index, whole), "--stale=false", 0, "saved"},
+		{"current", releasedNode(t, true, index, whole), "--stale=false", 0, "from node n1 of cluster c0ffee"},
 		{"no leader", releasedNode(t, false, index, whole), "--stale=false", exitFailure, "--stale"},
 		{"no leader, opted out", releasedNode(t, false, index, whole), "--stale", 0, "may lack"},
 		{"older state", releasedNode(t, true, index+1, whole), "--stale=false", exitFailure, "was committed"},

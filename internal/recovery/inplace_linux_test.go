@@ -38,6 +38,7 @@ func withReadOnlyParent(t *testing.T, dir string, f func() error) {
 }
 
 func TestRecoveryLayouts(t *testing.T) {
+	t.Parallel()
 	lost := loseCluster(t)
 
 	t.Run("read-only parent", func(t *testing.T) {

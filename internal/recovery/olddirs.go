@@ -130,28 +130,10 @@ func (s *tokenSearch) readToken(ctx context.Context, dir string) {
 // old directory may be read-only, belong to another user or be needed as evidence.
 func (s *tokenSearch) inspectCopy(ctx context.Context, dir string) (_ SnapshotInfo, err error) {
 	defer func() { err = errors.Join(err, os.RemoveAll(s.scratch)) }()
-	if err := copyDir(s.scratch, dir); err != nil {
+	if err := copyNode(s.scratch, dir); err != nil {
 		return SnapshotInfo{}, err
 	}
 	return inspect(ctx, s.scratch)
-}
-
-// copyDir copies the files of the node in src to a new directory.
-func copyDir(dst, src string) error {
-	identity, err := os.ReadFile(filepath.Join(src, nodestore.IdentityFile))
-	if err != nil {
-		return err
-	}
-	if err := os.Mkdir(dst, 0o700); err != nil {
-		return err
-	}
-	for _, name := range []string{nodestore.StateDir, nodestore.LogDir} {
-		err := os.CopyFS(filepath.Join(dst, name), os.DirFS(filepath.Join(src, name)))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // inspect reports what is missing
-			return err
-		}
-	}
-	return os.WriteFile(filepath.Join(dst, nodestore.IdentityFile), identity, 0o600) //nolint:gosec // own directory
 }
 
 func (s *tokenSearch) note(dir string, token uint64) {

@@ -74,6 +74,7 @@ func runAhead(t *testing.T, o RestoreOptions) (dir string, token uint64) {
 }
 
 func TestRestoreReadsTokensOfOldDirectories(t *testing.T) {
+	t.Parallel()
 	o := backupOptions(t)
 	old, token := runAhead(t, o)
 	for _, place := range []string{"data.old", "data/before-recovery-1", "data.old/before-restore-2", "data"} {
@@ -99,6 +100,7 @@ func TestRestoreReadsTokensOfOldDirectories(t *testing.T) {
 }
 
 func TestRestoreReportsCorruptOldDirectory(t *testing.T) {
+	t.Parallel()
 	o := backupOptions(t)
 	old, token := runAhead(t, o)
 	spoil(t, old)
@@ -114,6 +116,7 @@ func TestRestoreReportsCorruptOldDirectory(t *testing.T) {
 }
 
 func TestRestoreFromDirectoryAppliesLog(t *testing.T) {
+	t.Parallel()
 	o := backupOptions(t)
 	dir, token := runAhead(t, o)
 	o.Snapshot, o.Replace, o.TokenFloor = dir, true, token
@@ -124,6 +127,7 @@ func TestRestoreFromDirectoryAppliesLog(t *testing.T) {
 }
 
 func TestRestoreReplacesOnlyTheSameNode(t *testing.T) {
+	t.Parallel()
 	o := backupOptions(t)
 	_, err := Restore(t.Context(), o)
 	must(t, err)
@@ -136,6 +140,7 @@ func TestRestoreReplacesOnlyTheSameNode(t *testing.T) {
 // TestRestoreCrashes interrupts a restore at every step. No empty node can start in between, and
 // repeating the restore completes it without touching other files.
 func TestRestoreCrashes(t *testing.T) {
+	t.Parallel()
 	o := backupOptions(t)
 	crashed := errors.New("crashed")
 	for _, at := range []step{stepApplied, stepNamed, stepStatePlaced} {
@@ -156,6 +161,7 @@ func TestRestoreCrashes(t *testing.T) {
 }
 
 func TestRestoreOnAnyNodeOfAList(t *testing.T) {
+	t.Parallel()
 	o := backupOptions(t)
 	o.InitialCluster = []nodestore.Member{{Name: "n1", Raft: "h:1"}, {Name: "n2", Raft: "h:2"}}
 	for name, members := range map[string]int{"n1": 2, "n2": 0} {
@@ -170,6 +176,7 @@ func TestRestoreOnAnyNodeOfAList(t *testing.T) {
 }
 
 func TestRestoreOfSnapshotWithEarlierWait(t *testing.T) {
+	t.Parallel()
 	const month = 720 * time.Hour
 	o := backupOptions(t)
 	o.WaitFor = month

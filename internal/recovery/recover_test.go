@@ -148,6 +148,7 @@ func TestS11RecoverAfterTheLossOfAMajority(t *testing.T) {
 
 // TestRecoverCrashes ends a recovery at every step. What is left is the old directory, or another recovery leads to the new one.
 func TestRecoverCrashes(t *testing.T) {
+	t.Parallel()
 	lost := loseCluster(t)
 	name, err := os.ReadFile(filepath.Join(lost.dirs[2], "node.json"))
 	if err != nil {
