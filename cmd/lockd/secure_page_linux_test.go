@@ -172,7 +172,7 @@ func (c *pageCluster) run(t *testing.T, cert, args string) (output string, code 
 	return out + errs, code
 }
 
-// tlsConfig returns a client configuration with the named certificate, or none if the name is empty.
+// tlsConfig returns a client configuration with the named certificate; "" selects none.
 func (c *pageCluster) tlsConfig(t *testing.T, cert string) *tls.Config {
 	t.Helper()
 	config := &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: x509.NewCertPool()}
@@ -191,13 +191,14 @@ func (c *pageCluster) tlsConfig(t *testing.T, cert string) *tls.Config {
 // an alert that arrives after the client has completed its side of the handshake.
 func acceptsTLS(t *testing.T, address string, config *tls.Config) bool {
 	t.Helper()
-	conn, err := (&tls.Dialer{Config: config}).DialContext(t.Context(), "tcp", address)
-	if err != nil {
-		t.Error(err)
+	dialed, err := (&tls.Dialer{Config: config}).DialContext(t.Context(), "tcp", address)
+	conn, ok := dialed.(*tls.Conn)
+	if !ok {
+		t.Errorf("dial %s: %v", address, err)
 		return false
 	}
 	defer func() { _ = conn.Close() }()
-	_ = conn.(*tls.Conn).CloseWrite() // makes an accepting server close the connection
+	_ = conn.CloseWrite() // makes an accepting server close the connection
 	_, err = io.Copy(io.Discard, conn)
 	return err == nil || !strings.Contains(err.Error(), "remote error: tls:")
 }

@@ -104,7 +104,8 @@ func stagingPaths(files []outputFile) ([]string, error) {
 	for i, f := range files {
 		key := strings.ToLower(filepath.Clean(f.Path)) // some file systems ignore case
 		if seen[key] {
-			return nil, &failure{code: exitUsage, err: fmt.Errorf("%s would be written twice; use distinct names", f.Path)}
+			err := fmt.Errorf("%s would be written twice; use distinct names", f.Path)
+			return nil, &failure{code: exitUsage, err: err}
 		}
 		seen[key] = true
 		switch info, err := os.Lstat(f.Path); {

@@ -158,7 +158,8 @@ func TestTLSCommandErrorsChangeNoFiles(t *testing.T) {
 	} {
 		out, errs, code := runHere(t, strings.Fields(test.command)...)
 		if code != test.code || out != "" || !strings.Contains(errs, test.message) {
-			t.Errorf("lockd %s: exit code %d, %s%s; want %d, %q", test.command, code, out, errs, test.code, test.message)
+			t.Errorf("lockd %s: exit code %d, %s%s; want %d, %q",
+				test.command, code, out, errs, test.code, test.message)
 		}
 		if diff := cmp.Diff(before, dirContents(t, dir)); diff != "" {
 			t.Fatalf("lockd %s changed files:\n%s", test.command, diff)

@@ -31,9 +31,10 @@ func mustIssue(t *testing.T) func(*certs.Issued, error) *certs.Issued {
 	}
 }
 
-func createAuthority(t *testing.T, validity time.Duration) (*certs.Authority, *certs.Issued) {
+// createAuthority creates a CA for the cluster "prod" that is valid for one day.
+func createAuthority(t *testing.T) (*certs.Authority, *certs.Issued) {
 	t.Helper()
-	ca, root, err := certs.NewAuthority("prod", time.Now().Add(validity))
+	ca, root, err := certs.NewAuthority("prod", time.Now().Add(day))
 	return ca, mustIssue(t)(root, err)
 }
 
@@ -54,7 +55,7 @@ func verifyHost(leaf, root *certs.Issued, host string) error {
 }
 
 func TestIssuedNodeCertificateCoversItsHosts(t *testing.T) {
-	ca, root := createAuthority(t, day)
+	ca, root := createAuthority(t)
 	hosts := []string{"10.0.0.1", "fd00::1", "N1.Example.com.", "*.lockd.default.svc", "lockd-0.lockd", "n1"}
 	node := mustIssue(t)(ca.IssueNode("prod", "n1", hosts, time.Now().Add(time.Hour)))
 	for _, host := range []string{
@@ -71,7 +72,7 @@ func TestIssuedNodeCertificateCoversItsHosts(t *testing.T) {
 }
 
 func TestIssuedClientCertificateIsNotANode(t *testing.T) {
-	ca, root := createAuthority(t, day)
+	ca, root := createAuthority(t)
 	until := time.Now().Add(time.Hour)
 	node := mustIssue(t)(ca.IssueNode("prod", "n1", nil, until))
 	store, err := certs.Open(certs.Options{
@@ -102,7 +103,7 @@ func TestIssuedClientCertificateIsNotANode(t *testing.T) {
 }
 
 func TestIssueRejectsInvalidNames(t *testing.T) {
-	ca, _ := createAuthority(t, day)
+	ca, _ := createAuthority(t)
 	until := time.Now().Add(time.Hour)
 	for _, name := range []string{"", "../a", "a/b", ".a", "-a", "a b", "a\n", "büro", strings.Repeat("a", 65)} {
 		if _, err := ca.IssueClient(name, until); !errors.Is(err, certs.ErrInvalid) {
@@ -124,7 +125,7 @@ func TestIssueRejectsInvalidNames(t *testing.T) {
 
 func TestRenewAfterExpiration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ca, root := createAuthority(t, day)
+		ca, root := createAuthority(t)
 		node := mustIssue(t)(ca.IssueNode("prod", "n1", []string{"10.0.0.1"}, time.Now().Add(2*day)))
 		if got, want := node.Certificate.NotAfter, root.Certificate.NotAfter; !got.Equal(want) {
 			t.Errorf("the certificate expires at %v, want the CA's %v", got, want)
@@ -154,7 +155,7 @@ func TestRenewAfterExpiration(t *testing.T) {
 }
 
 func TestRenewedAuthorityAcceptsExistingCertificates(t *testing.T) {
-	ca, root := createAuthority(t, day)
+	ca, root := createAuthority(t)
 	node := mustIssue(t)(ca.IssueNode("prod", "n1", nil, time.Now().Add(time.Hour)))
 	if err := verifyHost(node, mustIssue(t)(ca.Renew(root.Certificate, time.Now().Add(2*day))), "n1"); err != nil {
 		t.Error(err)
@@ -162,8 +163,8 @@ func TestRenewedAuthorityAcceptsExistingCertificates(t *testing.T) {
 }
 
 func TestRenewRejectsForeignCertificates(t *testing.T) {
-	ca, _ := createAuthority(t, day)
-	other, otherRoot := createAuthority(t, day)
+	ca, _ := createAuthority(t)
+	other, otherRoot := createAuthority(t)
 	until := time.Now().Add(time.Hour)
 	for _, foreign := range []*certs.Issued{otherRoot, mustIssue(t)(other.IssueNode("prod", "n1", nil, until))} {
 		if _, err := ca.Renew(foreign.Certificate, until); err == nil {
@@ -173,8 +174,8 @@ func TestRenewRejectsForeignCertificates(t *testing.T) {
 }
 
 func TestLoadAuthoritySelectsTheMatchingCertificate(t *testing.T) {
-	_, first := createAuthority(t, day)
-	_, second := createAuthority(t, day)
+	_, first := createAuthority(t)
+	_, second := createAuthority(t)
 	ca, err := certs.LoadAuthority(pemFile(t, first.CertPEM, second.CertPEM), pemFile(t, second.KeyPEM))
 	if err != nil {
 		t.Fatal(err)

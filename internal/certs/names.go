@@ -30,7 +30,9 @@ var (
 )
 
 // IsNode reports whether a certificate carries NodeName of any cluster.
-func IsNode(cert *x509.Certificate) bool { return slices.ContainsFunc(cert.DNSNames, reserved.MatchString) }
+func IsNode(cert *x509.Certificate) bool {
+	return slices.ContainsFunc(cert.DNSNames, reserved.MatchString)
+}
 
 func checkClusterName(cluster string) error {
 	if len(cluster) > maxCommonName || !dnsName.MatchString(cluster) {
