@@ -47,10 +47,14 @@ func (i *SnapshotInfo) describe(t *locktable.Table) {
 }
 
 // Inspect is lockd.Inspect.
-func Inspect(path string) (SnapshotInfo, error) { return inspect(context.Background(), path) }
+func Inspect(path string) (SnapshotInfo, error) {
+	return inspect(context.Background(), path) //nolint:forbidigo // the released API has no context
+}
 
 // InspectFrom is lockd.InspectFrom.
-func InspectFrom(f *os.File) (SnapshotInfo, error) { return inspectFile(context.Background(), f) }
+func InspectFrom(f *os.File) (SnapshotInfo, error) {
+	return inspectFile(context.Background(), f) //nolint:forbidigo // the released API has no context
+}
 
 func inspect(ctx context.Context, path string) (SnapshotInfo, error) {
 	f, err := os.Open(path)

@@ -187,8 +187,6 @@ func (t *Table) execute(cmd Command) Reply {
 		return t.incarnate(c)
 	case *Upgrade:
 		return t.upgrade(c)
-	case *EndEmbargo:
-		return t.endEmbargo()
 	case *Acquire:
 		return t.acquire(c)
 	case *Release:
@@ -203,6 +201,15 @@ func (t *Table) execute(cmd Command) Reply {
 		return t.releaseLease(c)
 	case *TakeLease:
 		return t.takeLease(c)
+	}
+	return t.executeControl(cmd)
+}
+
+// executeControl executes the commands for breaks, handovers, slot limits and the embargo.
+func (t *Table) executeControl(cmd Command) Reply {
+	switch c := cmd.(type) {
+	case *EndEmbargo:
+		return t.endEmbargo()
 	case *Break:
 		return t.breakHold(c)
 	case *EndBroken:

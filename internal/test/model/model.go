@@ -176,8 +176,6 @@ func (m *Model) execute(cmd locktable.Command) locktable.Reply {
 			return locktable.Reply{Code: locktable.Ignored}
 		}
 		m.version = max(m.version, c.Version)
-	case *locktable.EndEmbargo:
-		return m.endEmbargo()
 	case *locktable.Incarnate:
 		return m.incarnate(c)
 	case *locktable.Acquire:

@@ -21,6 +21,8 @@ func steers(cmd locktable.Command) bool {
 
 func (m *Model) steer(cmd locktable.Command) locktable.Reply {
 	switch c := cmd.(type) {
+	case *locktable.EndEmbargo:
+		return m.endEmbargo()
 	case *locktable.Break:
 		return m.breakHold(c)
 	case *locktable.EndBroken:
