@@ -90,7 +90,7 @@ lockd cluster join n1:7402`,
 			order("promote", "make a learner a voter", promoteHelp, lockd.OrderPromote, false),
 			order("demote", "make a voter a learner", "The leader promotes the node again, unless it was started with --non-voter.\n\nExamples:\nlockd cluster demote n4", lockd.OrderDemote, true),
 			order("transfer", "hand leadership to a voter", "Without NODE it goes to the voter with the longest log.\n\nExamples:\nlockd cluster transfer n2", lockd.OrderTransfer, false),
-			clusterHealthCommand(p), recoverCommand(p),
+			clusterHealthCommand(p), recoverCommand(p), endWaitCommand(p),
 		},
 	}
 }
