@@ -125,16 +125,8 @@ func (n *node) open(ctx context.Context) (err error) {
 		return err
 	}
 	n.budget = budget.NewState(n.config.MaxState, n.state.View)
-	if n.client, err = n.config.Listen(ctx, n.config.ListenClient); err != nil {
-		return fmt.Errorf("listen on the client port: %w", err)
-	}
-	if n.config.AdvertiseClient == "" && everywhere(n.client.Addr().String()) {
-		n.log.Info("this node listens on all addresses, and tells clients this one; --advertise-client sets another", slog.String("client", n.advertised()))
-	}
-	if n.config.ListenHTTP != Off {
-		if n.http, err = n.config.Listen(ctx, n.config.ListenHTTP); err != nil {
-			return fmt.Errorf("listen on the HTTP port: %w", err)
-		}
+	if err := n.listen(ctx); err != nil {
+		return err
 	}
 	if err := n.openAccess(); err != nil {
 		return err
@@ -156,6 +148,22 @@ func (n *node) open(ctx context.Context) (err error) {
 		n.addresses.HTTP = n.http.Addr().String()
 	}
 	close(n.opened)
+	return nil
+}
+
+// listen opens the client and HTTP ports.
+func (n *node) listen(ctx context.Context) (err error) {
+	if n.client, err = n.config.Listen(ctx, n.config.ListenClient); err != nil {
+		return fmt.Errorf("listen on the client port: %w", err)
+	}
+	if n.config.AdvertiseClient == "" && everywhere(n.client.Addr().String()) {
+		n.log.Info("this node listens on all addresses, and tells clients this one; --advertise-client sets another", slog.String("client", n.advertised()))
+	}
+	if n.config.ListenHTTP != Off {
+		if n.http, err = n.config.Listen(ctx, n.config.ListenHTTP); err != nil {
+			return fmt.Errorf("listen on the HTTP port: %w", err)
+		}
+	}
 	return nil
 }
 

@@ -52,11 +52,11 @@ func (c *Config) checkTLSMode() error {
 	switch m := c.TLSMode; {
 	case !m.transitional():
 	case !m.acceptsPlaintext() && m != TLSOptionalClientCert:
-		return fmt.Errorf("TLSMode %q is not %s, %s, %s or %s", m, TLSAllow, TLSPrefer, TLSOptionalClientCert, TLSRequire)
+		return fmt.Errorf("TLSMode %q is not allow, prefer, optional-client-cert or require", m)
 	case c.ClientTLS == nil && c.RaftTLS == nil:
 		return fmt.Errorf("TLSMode %s needs a TLS certificate; remove the setting to run without TLS", m)
 	case m == TLSAllow && c.AccessFile != "":
-		return errors.New("TLSMode allow cannot be combined with AccessFile, which requires TLS between nodes; use prefer")
+		return errors.New("TLSMode allow cannot be combined with AccessFile, which needs TLS between nodes; use prefer")
 	}
 	return nil
 }
@@ -112,14 +112,14 @@ func (n *node) trackInsecureHTTP(h http.Handler) http.Handler {
 	})
 }
 
-// requiresCertificates reports whether a server configuration rejects clients without a certificate.
+// requiresCertificates reports whether a server configuration requires client certificates.
 func requiresCertificates(c *tls.Config) bool {
 	c = inForce(c)
 	return c != nil && (c.ClientAuth == tls.RequireAnyClientCert || c.ClientAuth == tls.RequireAndVerifyClientCert)
 }
 
-// isAuthenticated reports whether an API request may stand in for a client with a certificate: it
-// has a verified certificate or a credential, or it is local.
+// isAuthenticated reports whether an API request is local or has a verified certificate or a
+// credential.
 func (n *node) isAuthenticated(r *http.Request) bool {
 	credential := n.access != nil && strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ")
 	return len(certificateNames(r)) > 0 || credential || admin.FromHere(r)
@@ -139,6 +139,14 @@ func (n *node) mismatches() []string {
 		return nil
 	}
 	return cluster.Mismatches(&n.tlsMismatches, n.gossip)
+}
+
+// mismatchError returns the mismatches as one error, or nil if there are none.
+func (n *node) mismatchError() error {
+	if list := n.mismatches(); len(list) > 0 {
+		return errors.New(strings.Join(list, "; "))
+	}
+	return nil
 }
 
 // whyJoining returns why the node has no cluster yet, or nil if no reason is known.

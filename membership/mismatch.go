@@ -15,7 +15,7 @@ const (
 	maxMismatches = 16
 )
 
-// mismatchError is the reason of a Refusal that is caused by different gossip keys or cluster names.
+// mismatchError marks a Refusal that is caused by different gossip keys or cluster names.
 type mismatchError struct{ error }
 
 func expired(_ string, r Refusal) bool { return time.Since(r.At) > mismatchTTL }

@@ -54,10 +54,9 @@ func TestAdminCommandsUseOptionalTLS(t *testing.T) {
 	t.Cleanup(node.Close)
 	block := &pem.Block{Type: "CERTIFICATE", Bytes: certified.Certificate().Raw}
 	ca := writeFile(t, "ca.pem", string(pem.EncodeToMemory(block)))
-	args := []string{
-		"--credential-file", writeFile(t, "credential", "secret"), "cluster", "status", "--http", node.Listener.Addr().String(),
-	}
-	for want, flags := range map[string][]string{"TLS Bearer secret": {"--cacert", ca}, "plaintext Bearer secret": nil} {
+	credential := writeFile(t, "credential", "key")
+	args := []string{"--credential-file", credential, "cluster", "status", "--http", node.Listener.Addr().String()}
+	for want, flags := range map[string][]string{"TLS Bearer key": {"--cacert", ca}, "plaintext Bearer key": nil} {
 		if _, errs, _ := runHere(t, append(flags, args...)...); !strings.Contains(errs, want) {
 			t.Errorf("with %v: %s, want %q", flags, errs, want)
 		}

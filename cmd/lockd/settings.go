@@ -93,7 +93,10 @@ const (
 )
 
 // everySetting lists the settings in the order in which people read them.
-func everySetting() []setting {
+func everySetting() []setting { return append(clusterSettings(), operationSettings()...) }
+
+// clusterSettings lists the settings for identity, membership, addresses and security.
+func clusterSettings() []setting {
 	return []setting{
 		{"dev", "", "one node that keeps everything in memory", false, func(s *settings) any { return &s.Dev }},
 		{"name", "", "`NAME` of this node, unique in the cluster", false, func(s *settings) any { return &s.Name }},
@@ -133,7 +136,12 @@ func everySetting() []setting {
 			"no-loopback-trust", ofTLS, "treat loopback HTTP requests as remote; set it behind a reverse proxy", false,
 			func(s *settings) any { return &s.NoLoopbackTrust },
 		},
+	}
+}
 
+// operationSettings lists the settings for logs, metrics and tuning.
+func operationSettings() []setting {
+	return []setting{
 		{"log-level", ofWatch, "`LEVEL`: debug, info, warn or error", true, func(s *settings) any { return &s.LogLevel }},
 		{"log-format", ofWatch, "`FORMAT`: text or json", false, func(s *settings) any { return &s.LogFormat }},
 		{"audit", ofWatch, "`FILE` for a line of JSON about each change and each refusal, or stderr; HUP opens it again", false, func(s *settings) any { return &s.Audit }},

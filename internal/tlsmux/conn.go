@@ -108,7 +108,7 @@ func (c *Conn) CloseWrite() error {
 	if conn := c.TLS(); conn != nil {
 		return conn.CloseWrite()
 	}
-	if conn, ok := c.socket.Conn.(interface{ CloseWrite() error }); ok {
+	if conn, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return conn.CloseWrite()
 	}
 	return nil

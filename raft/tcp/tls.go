@@ -21,8 +21,8 @@ const (
 
 // TLS alerts that identify why the peer rejected a certificate (RFC 8446, section 6.2).
 const (
-	alertCertificateExpired tls.AlertError = 45
-	alertUnknownCA          tls.AlertError = 48
+	alertCertificateExpired = 45
+	alertUnknownCA          = 48
 )
 
 // Values of TLSError.Reason.
@@ -201,9 +201,9 @@ func remoteAlert(err error) *net.OpError {
 func handshakeReason(err error) string {
 	if alert := remoteAlert(err); alert != nil {
 		switch alert.Err.Error() { // the type of the alert is not exported
-		case alertUnknownCA.Error():
+		case tls.AlertError(alertUnknownCA).Error():
 			return reasonOwnUnknownCA
-		case alertCertificateExpired.Error():
+		case tls.AlertError(alertCertificateExpired).Error():
 			return reasonOwnExpired
 		}
 		return reasonOwnRejected
