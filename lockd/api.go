@@ -2,7 +2,6 @@ package lockd
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"net"
 	"net/http"
@@ -13,7 +12,6 @@ import (
 	"github.com/lockd/lockd/internal/admin"
 	"github.com/lockd/lockd/internal/api"
 	"github.com/lockd/lockd/internal/history"
-	"github.com/lockd/lockd/internal/server"
 	"github.com/lockd/lockd/session"
 )
 
@@ -53,26 +51,16 @@ func (n *node) leases(ctx context.Context, name string, id session.ID) ([]api.Le
 	return leases, err
 }
 
-// proof returns the names in the certificate that came with an HTTP request. Where the client port lets nobody in without a certificate, the API takes a
-// credential in its place, or that the request comes from this machine, which may give the node orders too.
+// proof returns the names in the certificate of an HTTP request. If the client port requires
+// certificates, the API also accepts a credential or a request from loopback instead.
 func (n *node) proof(r *http.Request) (names []string, err error) {
-	if r.TLS != nil {
-		names = server.NamesOf(r.TLS.VerifiedChains)
-	}
-	credential := n.access != nil && strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ")
-	if len(names) > 0 || credential || !n.wantsCertificates() || admin.FromHere(r) {
-		return names, nil
+	if n.isAuthenticated(r) || n.config.TLSMode.transitional() || !requiresCertificates(n.config.ClientTLS) {
+		return certificateNames(r), nil
 	}
 	if n.access == nil {
 		return nil, errors.New("the client port wants certificates, and without access rules this port has no TLS that could show one: ask from the node's own machine")
 	}
 	return nil, errors.New("the client port wants certificates: show one, or a credential")
-}
-
-// wantsCertificates reports whether the client port lets nobody in without one.
-func (n *node) wantsCertificates() bool {
-	c := inForce(n.config.ClientTLS)
-	return c != nil && (c.ClientAuth == tls.RequireAnyClientCert || c.ClientAuth == tls.RequireAndVerifyClientCert)
 }
 
 // withAPI adds the API to what the HTTP port serves. It needs no guard: it asks for the rights of each request.
