@@ -250,7 +250,7 @@ func (s *Server) status(ctx context.Context, ask *wire.Status, users bool) (wire
 	s.o.State.View(func(t *locktable.Table) {
 		locks, living, _ := t.Len()
 		m.Index, _ = t.Index()
-		m.ClusterVersion = t.Version()
+		m.ClusterVersion, m.GrantsIn = t.Version(), t.EmbargoLeft()
 		m.Clock, m.Locks, m.Sessions = s.clockOf(t), uint64(locks), uint64(living)
 	})
 	return m, nil
