@@ -37,7 +37,7 @@ type OrderDone struct {
 func (n *node) admin() http.Handler {
 	mux := admin.New(admin.Options{
 		Metrics: n.config.Metrics, Pprof: n.config.Pprof, Ready: n.ready, Logger: n.log,
-		CatchUp: n.catchUp, Save: n.save, Warning: n.mismatchError,
+		CatchUp: n.catchUp, Save: n.save, Warning: n.warning,
 		Status: func(ctx context.Context) (any, error) { return n.status(ctx) },
 	})
 	admin.Report(mux, "/gossip", func(context.Context) ([]GossipMember, error) { return n.gossipMembers(), nil })

@@ -138,7 +138,7 @@ type Config struct {
 	// the same. Default: 40 % of the memory that the process may take.
 	MaxState uint64
 
-	MinFree    uint64 // bytes of free disk below which what grows the state is refused; default DefaultMinFree
+	MinFree    uint64 // free bytes below which requests that add state are rejected; 0 means DefaultMinFreeFor(DataDir)
 	TokenFloor uint64 // the first token of a new incarnation, if the wall clock cannot be trusted; 0: from the clock
 	NoWait     bool   // after a restore: grant at once, as the old cluster is known to be dead
 
@@ -234,7 +234,7 @@ func (c *Config) filled() Config {
 	f.ListenRaft = cmp.Or(f.ListenRaft, DefaultListenRaft)
 	f.ListenHTTP = cmp.Or(f.ListenHTTP, DefaultListenHTTP)
 	f.fillMembership()
-	f.MinFree = cmp.Or(f.MinFree, DefaultMinFree)
+	f.MinFree = cmp.Or(f.MinFree, DefaultMinFreeFor(f.DataDir))
 	f.DrainTimeout = cmp.Or(f.DrainTimeout, DefaultDrainTimeout)
 	f.Heartbeat = cmp.Or(f.Heartbeat, DefaultHeartbeat)
 	f.ElectionTimeout = cmp.Or(f.ElectionTimeout, DefaultElection)

@@ -120,11 +120,12 @@ func (n *node) open(ctx context.Context) (err error) {
 	}
 	n.state, err = replica.Open(replica.Options{
 		Store: n.store, Logger: n.log, Events: n.metrics.ReplicaEvents(), Applied: n.applied, Installed: n.installed,
+		BackupBytes: n.config.volume().LogPerCopy,
 	})
 	if err != nil {
 		return err
 	}
-	n.budget = budget.NewState(n.config.MaxState, n.state.View)
+	n.budget = budget.NewState(n.config.maxState(), n.state.View)
 	if err := n.listen(ctx); err != nil {
 		return err
 	}
@@ -238,7 +239,7 @@ func (n *node) join(ctx context.Context) error {
 			Heartbeat: n.config.Heartbeat, ElectionTimeout: n.config.ElectionTimeout, IgnoreHints: n.config.NoFailureHints,
 			CacheBytes: 4 << 20, // about 30,000 entries; a follower that is further behind gets them from the disk
 		},
-		Engine:  raft.EngineOptions{KeepEntries: max(n.config.LogRetention, 0)},
+		Engine:  raft.EngineOptions{KeepEntries: max(n.config.LogRetention, 0), KeepBytes: n.config.volume().LogKept},
 		Storage: n.metrics.Storage(in.Log), Transport: n.relays, Machine: n.state,
 		Events: raft.Events{Standing: n.roleChanged, Slow: n.slow, Refused: n.logRefused, Snapshot: n.snapshot},
 	})
@@ -276,7 +277,7 @@ func (n *node) assemble(in *bootstrap.Result) (err error) {
 		Listener: n.client, TLS: n.clientTLS, Dial: n.config.dialPeer, Cluster: n.clusterIDs,
 		Self: n.directory.Self, Peer: n.id.Peer(), Boot: n.boot, Agent: agent(), HTTP: cmp.Or(n.listens().HTTP, Off),
 		State: n.state, Raft: &n.raft, LocalLeader: n.leader, Nodes: n.directory.Nodes, Grow: n.grow, CheckNode: n.checkNode, Access: n.rules(),
-		Budgets:    func(ctx context.Context) []wire.Budget { return n.budget.Tell(ctx, n.clients) },
+		Budgets:    n.budgets,
 		HeldBackBy: func() []string { return n.cluster.HeldByBuilds() }, VersionHeldBy: func() []string { return n.cluster.HeldBackBy() },
 		Limits: n.config.limits(host.FilesMax()), Logger: n.log, Tracer: n.config.tracer(), Events: events,
 	})

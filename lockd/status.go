@@ -95,6 +95,9 @@ type NodeStatus struct {
 	ClusterVersion uint64   `json:"cluster_version"`
 	HeldBackBy     []string `json:"cluster_version_held_back_by,omitempty"`
 	Waits          string   `json:"waits_for,omitempty"` // of a node without a cluster: why it has none yet
+	// Removed is set if the node was removed from its cluster. The other fields then describe the
+	// cluster as it was before the removal.
+	Removed string `json:"removed,omitempty"`
 
 	// TLS is set while Config.TLSMode is a transitional mode.
 	TLS *TLSStatus `json:"tls,omitempty"`
@@ -162,6 +165,9 @@ func (n *node) status(ctx context.Context) (NodeStatus, error) {
 	}
 	s.Role, s.Term, s.Leader = role(at), uint64(at.Term), n.directory.Name(at.Leader)
 	s.Applied, s.Commit, s.Nodes, s.Disk = uint64(applied), uint64(at.Commit), n.nodeStates(at), n.diskState()
+	if err := n.cluster.Removal(); err != nil {
+		s.Removed = err.Error()
+	}
 	s.HeldBackBy, s.Budgets = n.cluster.HeldBackBy(), n.budget.All(n.clients)
 	n.state.View(func(t *locktable.Table) {
 		incarnation, embargo := t.Incarnation()

@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/lockd/lockd/internal/textfile"
+	"github.com/lockd/lockd/lockd"
 )
 
 // loaded is the settings with where each of them comes from: "flag --name", "LOCKD_NAME", "file:line" or "default".
@@ -64,7 +65,8 @@ func loadSettings(file string, flags flagged, given func(name string) bool) (*lo
 	return l, errors.Join(errs...)
 }
 
-// tidy takes words in any case, and a 0 where nothing can be 0 for the default, which it then says.
+// tidy converts keywords to lowercase, replaces 0 with the default where 0 is not a valid value, and
+// scales the default of --min-free to the data volume.
 func (l *loaded) tidy() {
 	for _, word := range []*string{&l.LogLevel, &l.LogFormat, &l.GossipProfile, &l.Relay} {
 		*word = strings.ToLower(*word)
@@ -82,6 +84,9 @@ func (l *loaded) tidy() {
 				l.from[s.name] += ": 0 stands for the default"
 			}
 		}
+	}
+	if l.from["min-free"] == "" {
+		l.MinFree = size(lockd.DefaultMinFreeFor(l.DataDir))
 	}
 }
 

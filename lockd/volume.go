@@ -1,0 +1,30 @@
+package lockd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/lockd/lockd/internal/budget"
+	"github.com/lockd/lockd/internal/checkpoint"
+	"github.com/lockd/lockd/internal/wire"
+)
+
+// DefaultMinFreeFor returns the default of Config.MinFree for a data directory, which need not exist
+// yet: a quarter of its volume, at least 24 MiB and at most [DefaultMinFree].
+func DefaultMinFreeFor(dataDir string) uint64 { return checkpoint.LimitsFor(dataDir).MinFree }
+
+// volume returns the limits that scale with the data volume.
+func (c *Config) volume() checkpoint.VolumeLimits { return checkpoint.LimitsFor(c.DataDir) }
+
+// maxState returns the state budget in bytes.
+func (c *Config) maxState() uint64 { return cmp.Or(c.MaxState, budget.DefaultFor(c.volume())) }
+
+// budgets returns the budgets for a status response.
+func (n *node) budgets(ctx context.Context) []wire.Budget {
+	return append(n.budget.Tell(ctx, n.clients), n.disk.Exhausted()...)
+}
+
+// warning returns the problems that /ready reports with status 200. A full disk is one of them: an
+// unready node would be taken out of service, and clients could no longer release their locks.
+func (n *node) warning() error { return errors.Join(n.disk.Grow(), n.mismatchError()) }
