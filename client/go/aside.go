@@ -51,7 +51,7 @@ func (d *directory) aside(ctx context.Context, passed map[uint64]error, patience
 func (d *directory) within(ctx context.Context, address string, patience time.Duration) (*link, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, patience, errSilent)
 	defer cancel()
-	l, err := d.open(ctx, address, nil)
+	l, err := d.open(ctx, address, true, nil)
 	d.outcome(address, err)
 	return l, err
 }

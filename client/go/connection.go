@@ -205,7 +205,7 @@ func (d *driver) receive(now time.Duration, sl *connection, l *link, m wire.Mess
 		d.rejectIgnored(now, sl, m)
 	}
 	if n, ok := m.(*wire.Nodes); ok {
-		d.c.dir.told(n)
+		d.c.dir.told(l, n)
 		d.consider(now, sl, n)
 		d.core.Receive(now, sl.number, clientcore.Leads{Itself: n.Leader == l.welcome.Node})
 	} else if msg := d.fromWire(sl, m); msg != nil {

@@ -19,6 +19,10 @@ import (
 // grudge is for how long an address that did not answer is tried after all others.
 const grudge = 30 * time.Second
 
+// maxLeaderless is how long the client stays with a cluster that has lost its leader, although an
+// endpoint belongs to another cluster that has one. It is far longer than an election.
+const maxLeaderless = 30 * time.Second
+
 // directory knows where the cluster can be reached, and connects to it. It is safe for concurrent use.
 type directory struct {
 	endpoints  []string // of the configuration
@@ -35,12 +39,17 @@ type directory struct {
 	nodes       []wire.Node
 	leader      uint64
 	failed      map[string]time.Time // when an address did not answer
+	links       map[*link]struct{}   // welcomed and not closed
+
+	// replaceAt is the time from which a cluster with a leader may replace the current one. It is
+	// zero while the current cluster has a leader.
+	replaceAt time.Time
 }
 
 func newDirectory(cfg *Config) *directory {
 	d := &directory{
 		endpoints: slices.Clone(cfg.Endpoints), dial: cfg.Dial, tls: cfg.TLS, credential: cfg.Credential,
-		prefer: cfg.Prefer, seed: maphash.MakeSeed(), failed: make(map[string]time.Time),
+		prefer: cfg.Prefer, seed: maphash.MakeSeed(), failed: make(map[string]time.Time), links: make(map[*link]struct{}),
 	}
 	if d.dial == nil {
 		d.dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -57,28 +66,79 @@ func (d *directory) identity() (cluster, incarnation wire.ID) {
 	return d.cluster, d.incarnation
 }
 
-// welcomed takes what a node tells. It is refused if it belongs to another cluster than the one it was asked for.
-func (d *directory) welcomed(w *wire.Welcome, cluster, incarnation wire.ID, endpoint string) error {
-	if w.Version < wire.VersionMin || w.Version > wire.VersionMax {
-		text := fmt.Sprintf("it speaks version %d, this client %d to %d", w.Version, wire.VersionMin, wire.VersionMax)
-		return refusal(&wire.Goodbye{Code: wire.VersionMismatch, Text: text}, endpoint)
-	}
+// replaceable reports whether a cluster with a leader may replace the current one: the current one
+// has never reported a leader, or none for maxLeaderless. The caller holds mu.
+//
+// Otherwise one node from before a restore would keep its clients from the live cluster forever.
+func (d *directory) replaceable() bool { return !d.replaceAt.IsZero() && !time.Now().Before(d.replaceAt) }
+
+// isReplaceable is replaceable for a caller that does not hold mu.
+func (d *directory) isReplaceable() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if cluster != (wire.ID{}) && (w.Cluster != cluster || w.Incarnation != incarnation) {
-		text := fmt.Sprintf("cluster %v, incarnation %v", w.Cluster, w.Incarnation)
-		return refusal(&wire.Goodbye{Code: wire.WrongCluster, Text: text}, endpoint)
-	}
-	d.cluster, d.incarnation = w.Cluster, w.Incarnation
-	d.nodes, d.leader = w.Nodes, w.Leader
-	return nil
+	return d.replaceable()
 }
 
-// told takes news of the nodes.
-func (d *directory) told(n *wire.Nodes) {
+// helloIDs returns the cluster and incarnation for a Hello. They are zero if another cluster is
+// acceptable.
+func (d *directory) helloIDs(mayReplace bool) (cluster, incarnation wire.ID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.nodes, d.leader = n.Nodes, n.Leader
+	if mayReplace && d.replaceable() {
+		return wire.ID{}, wire.ID{}
+	}
+	return d.cluster, d.incarnation
+}
+
+// welcomed checks and records the Welcome of a link. If it selects another cluster, welcomed returns
+// the links to the previous one, which the caller must close: a session must never use both.
+func (d *directory) welcomed(l *link, mayReplace bool) (outdated []*link, err error) {
+	w := l.welcome
+	if w.Version < wire.VersionMin || w.Version > wire.VersionMax {
+		text := fmt.Sprintf("it speaks version %d, this client %d to %d", w.Version, wire.VersionMin, wire.VersionMax)
+		return nil, refusal(&wire.Goodbye{Code: wire.VersionMismatch, Text: text}, l.endpoint)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if cluster, incarnation := d.cluster, d.incarnation; w.Cluster != cluster || w.Incarnation != incarnation {
+		if cluster != (wire.ID{}) && (!mayReplace || w.Leader == 0 || !d.replaceable()) {
+			text := fmt.Sprintf("cluster %v, incarnation %v", w.Cluster, w.Incarnation)
+			return nil, refusal(&wire.Goodbye{Code: wire.WrongCluster, Text: text}, l.endpoint)
+		}
+		outdated = slices.Collect(maps.Keys(d.links))
+		clear(d.links)
+		d.cluster, d.incarnation, d.replaceAt = w.Cluster, w.Incarnation, time.Now()
+	}
+	d.links[l] = struct{}{}
+	d.setNodes(w.Nodes, w.Leader)
+	return outdated, nil
+}
+
+// closed removes a link from the open ones.
+func (d *directory) closed(l *link) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.links, l)
+}
+
+// told records a Nodes message, unless the link belongs to a cluster that was replaced.
+func (d *directory) told(l *link, n *wire.Nodes) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if l.welcome.Cluster == d.cluster && l.welcome.Incarnation == d.incarnation {
+		d.setNodes(n.Nodes, n.Leader)
+	}
+}
+
+// setNodes records the members and the leader. The caller holds mu.
+func (d *directory) setNodes(nodes []wire.Node, leader uint64) {
+	d.nodes, d.leader = nodes, leader
+	switch {
+	case leader != 0:
+		d.replaceAt = time.Time{}
+	case d.replaceAt.IsZero():
+		d.replaceAt = time.Now().Add(maxLeaderless)
+	}
 }
 
 // forget lets any cluster do. What is known of the present one is not, in another: there every session has ended.

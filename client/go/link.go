@@ -16,6 +16,7 @@ const agent = "lockd-go/1"
 
 // link is a connection that a node has welcomed.
 type link struct {
+	dir      *directory
 	endpoint string
 	welcome  *wire.Welcome
 	raw      net.Conn // below TLS, if there is any
@@ -68,8 +69,11 @@ func (l *link) read(take func(wire.Message)) error {
 	}
 }
 
-// close ends the connection at once: it goes past TLS, which would wait for the network.
-func (l *link) close() { _ = l.raw.Close() } // nothing is left to be done about an error
+// close closes the connection immediately. It bypasses TLS, which would wait for the network.
+func (l *link) close() {
+	_ = l.raw.Close() // the link is unusable either way
+	l.dir.closed(l)
+}
 
 // visit marks a context in which connections are made that serve no session: a node that is full takes a few such.
 type visit struct{}
@@ -77,7 +81,8 @@ type visit struct{}
 func visiting(ctx context.Context) context.Context { return context.WithValue(ctx, visit{}, true) }
 
 // open dials a node and performs the handshake. It calls connected, if not nil, between the two.
-func (d *directory) open(ctx context.Context, endpoint string, connected func()) (*link, error) {
+// If mayReplace is true, the node's cluster can replace one without a leader.
+func (d *directory) open(ctx context.Context, endpoint string, mayReplace bool, connected func()) (*link, error) {
 	start := time.Now()
 	raw, err := d.reach(ctx, endpoint)
 	if err != nil {
@@ -89,9 +94,9 @@ func (d *directory) open(ctx context.Context, endpoint string, connected func())
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, welcomePatience, noAnswer(welcomePatience))
 	defer cancel()
-	l := &link{endpoint: endpoint, raw: raw, conn: raw, out: newSendQueue()}
+	l := &link{dir: d, endpoint: endpoint, raw: raw, conn: raw, out: newSendQueue()}
 	stop := context.AfterFunc(ctx, l.close)
-	err = l.greet(ctx, d)
+	err = l.greet(ctx, d, mayReplace)
 	if !stop() || err != nil {
 		l.close()
 		return nil, fmt.Errorf("connect to %s: %w", endpoint, cmpErr(context.Cause(ctx), err))
@@ -128,8 +133,8 @@ func cmpErr(errs ...error) error {
 	return nil
 }
 
-// greet speaks TLS, sends Hello and reads Welcome.
-func (l *link) greet(ctx context.Context, d *directory) error {
+// greet performs the TLS handshake, sends Hello and reads Welcome.
+func (l *link) greet(ctx context.Context, d *directory, mayReplace bool) error {
 	if d.tls != nil {
 		secure, err := secured(ctx, l.raw, d.tls, l.endpoint)
 		if err != nil {
@@ -137,7 +142,7 @@ func (l *link) greet(ctx context.Context, d *directory) error {
 		}
 		l.conn = secure
 	}
-	cluster, incarnation := d.identity()
+	cluster, incarnation := d.helloIDs(mayReplace)
 	hello, err := wire.Append(nil, &wire.Hello{
 		Magic: wire.Magic, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax, Role: wire.RoleClient, Cluster: cluster,
 		Incarnation: incarnation, Agent: agent, Credential: d.credential, Visitor: ctx.Value(visit{}) != nil,
@@ -158,7 +163,11 @@ func (l *link) greet(ctx context.Context, d *directory) error {
 		return refusal(m, l.endpoint)
 	case *wire.Welcome:
 		l.welcome = m
-		return d.welcomed(m, cluster, incarnation, l.endpoint)
+		outdated, err := d.welcomed(l, mayReplace)
+		for _, old := range outdated {
+			old.close()
+		}
+		return err
 	default:
 		return fmt.Errorf("it answers Hello with %v", m.Type())
 	}

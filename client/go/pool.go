@@ -56,7 +56,7 @@ func (ex *exchange) serve(ctx context.Context, c *Client) {
 	err := ex.run(ctx, func(m wire.Message) {
 		switch m := m.(type) {
 		case *wire.Nodes:
-			c.dir.told(m)
+			c.dir.told(ex.link, m)
 		case *wire.Revoked:
 			c.leases.revoked(m)
 		default:

@@ -252,7 +252,7 @@ func (c *Client) askNode(ctx context.Context, op, endpoint string, request func(
 	defer cancel()
 	ctx, done := context.WithTimeoutCause(ctx, c.cfg.RequestTimeout, errSilent)
 	defer done()
-	l, err := c.dir.open(visiting(ctx), endpoint, nil)
+	l, err := c.dir.open(visiting(ctx), endpoint, false, nil)
 	if err != nil {
 		return nil, asUnavailable(err).of(op, endpoint)
 	}

@@ -39,6 +39,8 @@ const (
 //
 // slow is how long a node that is connected may take until another one is tried beside it. Most likely it is busy with all the clients of
 // a node that died, and a second connection would be more work for the same cluster.
+//
+// A link to a replaceable cluster is returned only after every address has been tried.
 func (d *directory) connect(ctx context.Context, avoid uint64, slow time.Duration) (*link, error) {
 	trying, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -48,17 +50,25 @@ func (d *directory) connect(ctx context.Context, avoid uint64, slow time.Duratio
 	}
 	next := time.NewTimer(0)
 	defer next.Stop()
+	defer func() { s.setFallback(nil) }()
 	for !s.failed() {
 		p, wait := s.next(time.Now())
 		next.Reset(wait)
 		select {
 		case <-next.C:
+			if s.fallback != nil && (p == nil || p.fails > 0) {
+				return s.takeFallback(), nil
+			}
 			if p != nil {
 				s.try(trying, p)
 			}
 		case n := <-s.news:
 			l := s.take(n)
 			if l == nil {
+				continue
+			}
+			if d.isReplaceable() {
+				s.setFallback(l)
 				continue
 			}
 			if time.Since(n.place.began) < hedge { // else the cluster is busy
@@ -72,6 +82,9 @@ func (d *directory) connect(ctx context.Context, avoid uint64, slow time.Duratio
 			return nil, context.Cause(ctx)
 		}
 	}
+	if s.fallback != nil {
+		return s.takeFallback(), nil
+	}
 	return nil, s.error()
 }
 
@@ -82,6 +95,23 @@ type search struct {
 	slow   time.Duration
 	places []*place
 	news   chan news
+
+	fallback *link // to a node without a leader; used if no address leads to a cluster with one
+}
+
+// setFallback replaces the fallback link and closes the previous one.
+func (s *search) setFallback(l *link) {
+	if s.fallback != nil {
+		s.fallback.close()
+	}
+	s.fallback = l
+}
+
+// takeFallback passes the ownership of the fallback link to the caller.
+func (s *search) takeFallback() *link {
+	l := s.fallback
+	s.fallback = nil
+	return l
 }
 
 // place is an address in a search.
@@ -136,7 +166,7 @@ func (s *search) try(ctx context.Context, p *place) {
 		}
 	}
 	s.dir.attempts.Go(func() {
-		l, err := s.dir.open(ctx, p.address, func() { tell(news{place: p, connected: true}) })
+		l, err := s.dir.open(ctx, p.address, true, func() { tell(news{place: p, connected: true}) })
 		if !tell(news{place: p, link: l, err: err}) && l != nil {
 			l.close()
 		}

@@ -238,7 +238,7 @@ func (w *watch) take(m wire.Message, l *link) error {
 		}
 		return failure(m, l.endpoint)
 	case *wire.Nodes:
-		w.c.dir.told(m)
+		w.c.dir.told(l, m)
 	case *wire.Reply:
 		w.accepted(m, l.welcome.Incarnation)
 	case *wire.Resync:

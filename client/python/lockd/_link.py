@@ -19,6 +19,7 @@ log = logging.getLogger("lockd")
 LINK_ERRORS = (OSError, ValueError, LookupError, TypeError)  # a connection broke, or a message has the wrong shape
 _CONNECT_SECONDS, _WELCOME_SECONDS = 5, 30
 _ROUNDS_BEFORE_WARNING = 6
+_MAX_LEADERLESS = 30 * wire.SECOND  # after this time without a leader, a cluster with one can replace the current one
 
 
 def backoff(failures: int) -> float:
@@ -57,7 +58,7 @@ class Link:
         if kind == wire.GOODBYE:
             raise refusal(fields[0], fields[1])
         if kind == wire.NODES:
-            self._directory.learn(fields[1])
+            self._directory.update(self, fields[0], fields[1])
         return kind, fields
 
     def close(self) -> None:
@@ -76,9 +77,35 @@ class Directory:
         self._learned: list[str] = []
         self._cluster = [wire.NOBODY, wire.NOBODY]  # its id and its incarnation
         self._failed_at: dict[str, int] = {}
+        self._replace_at: int | None = None  # from then on another cluster is acceptable; None while this one has a leader
 
-    def learn(self, nodes: list[Fields] | None) -> None:
+    def update(self, link: Link, leader: int, nodes: list[Fields] | None) -> None:
+        """Records the leader and the members, unless the link belongs to a cluster that was replaced."""
+        if link.incarnation != self._cluster[1]:
+            return
         self._learned = [node[2] for node in nodes or [] if node[2]]
+        if leader:
+            self._replace_at = None
+        elif self._replace_at is None:
+            self._replace_at = wire.now() + _MAX_LEADERLESS
+
+    def _replaceable(self) -> bool:
+        """Reports whether the current cluster has never had a leader, or has had none for too long."""
+        return self._replace_at is not None and wire.now() >= self._replace_at
+
+    def _welcomed(self, link: Link, welcome: Fields) -> None:
+        """Records a Welcome. Raises Refused if it comes from another cluster that cannot replace the current one."""
+        cluster, leader = list(welcome[1:3]), welcome[7]
+        if cluster != self._cluster:
+            if self._cluster[0] != wire.NOBODY and not (leader and self._replaceable()):
+                raise refusal(wire.WRONG_CLUSTER, "the node belongs to another cluster")
+            for old in [old for old in self.links if old.incarnation != wire.NOBODY]:
+                old.close()  # a session must never use two clusters
+            self._cluster, self._replace_at = cluster, wire.now()
+        link.incarnation, self.problem = welcome[2], ""
+        self.update(link, leader, welcome[8])
+        if self._replaceable():
+            self.avoid(link.address)
 
     def avoid(self, address: str) -> None:
         """Puts an address behind all others."""
@@ -145,16 +172,16 @@ class Directory:
         host, port = host_and_port(address)
         opening = asyncio.open_connection(host, port, ssl=config.tls, server_hostname=config.server_name if config.tls else None)
         link = Link(self, address, *await asyncio.wait_for(opening, _CONNECT_SECONDS))
+        cluster = [wire.NOBODY, wire.NOBODY] if self._replaceable() else self._cluster
         try:
-            link.send(wire.HELLO, ["lockd", 1, 1, 1, *self._cluster, "lockd-python/1", config.credential, 0, 0, 0])
+            link.send(wire.HELLO, ["lockd", 1, 1, 1, *cluster, "lockd-python/1", config.credential, 0, 0, 0])
             kind, welcome = await link.read(_WELCOME_SECONDS)
             if kind != wire.WELCOME:
                 raise ConnectionError(f"message 0x{kind:02x} came instead of Welcome")
-            self.learn(welcome[8])
+            self._welcomed(link, welcome)
         except BaseException:
             link.close()
             raise
-        self._cluster, link.incarnation, self.problem = welcome[1:3], welcome[2], ""
         return link
 
 

@@ -13,10 +13,13 @@ from unittest import mock
 
 import lockd
 from lockd import wire
+from lockd._config import Config
 from lockd._grant import Deadline
 from lockd._life import Life
+from lockd._link import Directory
 from lockd._revocations import SPARE, Revocations
 from lockd._worker import Job
+from lockd.errors import Refused
 from tests.support import NODE, PATIENCE, ClientTest, suspended, until
 
 AFTER_MAIN = """
@@ -37,7 +40,33 @@ threading.Thread(target=work).start()
 """
 
 
+async def serve_stale_node(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Acts as a node of another cluster that has no leader. It responds only to Hello."""
+    await reader.read(1)
+    body = wire.pack([1, b"c" * 16, b"i" * 16, 1, 0, 0, [], 0, []])
+    writer.write(wire.HEADER.pack(len(body) + 1, wire.WELCOME) + body)
+    with contextlib.closing(writer), contextlib.suppress(OSError):
+        await reader.read()
+
+
 class FaultsTest(ClientTest):
+    def test_cluster_that_never_had_a_leader_is_replaced(self) -> None:
+        async def run() -> None:
+            async with await asyncio.start_server(serve_stale_node, "127.0.0.1") as server:
+                stale = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+                directory = Directory(Config([stale, NODE], PATIENCE * wire.SECOND, 0, None, PATIENCE))
+                try:
+                    first = await directory._dial(stale)
+                    second = await directory._dial(NODE)
+                    self.assertEqual(directory.links, {second}, f"the link to {first.address} must be closed")
+                    with self.assertRaises(Refused):
+                        await directory._dial(stale)
+                finally:
+                    for link in list(directory.links):
+                        link.close()
+
+        asyncio.run(run())
+
     def test_names_resolve_after_the_main_thread_has_ended(self) -> None:
         output = subprocess.check_output([sys.executable, "-B", "-c", AFTER_MAIN, NODE, str(PATIENCE)], text=True)
         self.assertEqual(output, "connected\n")

@@ -68,6 +68,10 @@ export class Connection {
     return value;
   }
 
+  get closed(): boolean {
+    return this.#socket.destroyed;
+  }
+
   close(): void {
     this.#socket.destroy();
   }

@@ -4,6 +4,9 @@ import { Connection } from "./connection.js";
 import { hasCode, LockdError, messageOf } from "./errors.js";
 import { type Fields, NO_ID } from "./wire.js";
 
+/** After this many milliseconds without a leader, a cluster that has one can replace the current one. */
+const MAX_LEADERLESS = 30_000;
+
 /** Knows the nodes of the cluster, and finds one that answers. */
 export class Dialer {
   /** Whether a node has ever welcomed this client. Until then, a failure is most likely a wrong setting. */
@@ -11,6 +14,10 @@ export class Dialer {
   readonly #config: Config;
   #cluster = NO_ID;
   #incarnation = NO_ID;
+  /** The time from which another cluster is acceptable. It is infinite while the current one has a leader. */
+  #replaceAt = Number.POSITIVE_INFINITY;
+  /** The connections to the current cluster. */
+  readonly #connections = new Set<Connection>();
   /** The least recently tried comes first. */
   #endpoints: Set<string>;
   readonly #errors = new Map<string, unknown>();
@@ -29,8 +36,36 @@ export class Dialer {
     return [...this.#errors].map(([endpoint, error]) => `${endpoint}: ${messageOf(error)}`);
   }
 
-  /** Takes the list of nodes that the cluster has sent. */
-  learn(nodes: Fields[]): void {
+  /** Records the leader and the members, unless the connection belongs to a cluster that was replaced. */
+  update(connection: Connection, leader: boolean, nodes: Fields[]): void {
+    if (!this.#connections.has(connection)) return;
+    this.#replaceAt = leader ? Number.POSITIVE_INFINITY : Math.min(this.#replaceAt, performance.now() + MAX_LEADERLESS);
+    this.#learn(nodes);
+  }
+
+  /** Whether the current cluster has never had a leader, or has had none for too long. */
+  get #replaceable(): boolean {
+    return performance.now() >= this.#replaceAt;
+  }
+
+  /** Records a Welcome. Throws if it comes from another cluster that cannot replace the current one. */
+  #welcomed(connection: Connection, welcome: Fields): void {
+    const leader = welcome.number(7) !== 0;
+    if (!welcome.bytes(1).equals(this.#cluster) || !connection.incarnation.equals(this.#incarnation)) {
+      if (!this.#cluster.equals(NO_ID) && !(leader && this.#replaceable)) {
+        throw new LockdError("wrong-cluster", "the node belongs to another cluster");
+      }
+      for (const old of this.#connections) old.close(); // A session must never use two clusters.
+      this.#cluster = welcome.bytes(1);
+      this.#incarnation = connection.incarnation;
+      this.#replaceAt = performance.now();
+    }
+    for (const old of this.#connections) if (old.closed) this.#connections.delete(old);
+    this.#connections.add(connection);
+    this.update(connection, leader, welcome.structs(8));
+  }
+
+  #learn(nodes: Fields[]): void {
     const known = new Set([...this.#config.endpoints, ...shuffled(nodes.map((node) => node.string(2)).filter(Boolean))]);
     this.#endpoints = new Set([...this.endpoints.filter((endpoint) => known.has(endpoint)), ...known]);
     for (const endpoint of this.#errors.keys()) if (!known.has(endpoint)) this.#errors.delete(endpoint);
@@ -82,10 +117,8 @@ export class Dialer {
     try {
       connection = new Connection(endpoint, this.#config.tls);
       using _ = onAbort(signal, () => connection?.close());
-      const welcome = await connection.handshake(this.#cluster, this.#incarnation, this.#config.credential);
-      this.#cluster = welcome.bytes(1);
-      this.#incarnation = connection.incarnation;
-      this.learn(welcome.structs(8));
+      const [cluster, incarnation] = this.#replaceable ? [NO_ID, NO_ID] : [this.#cluster, this.#incarnation];
+      this.#welcomed(connection, await connection.handshake(cluster, incarnation, this.#config.credential));
       this.#moveToEnd(endpoint);
       this.#errors.delete(endpoint);
       this.everConnected = true;
@@ -103,7 +136,7 @@ export class Dialer {
     if (errors.some((error) => hasCode(error, "wrong-cluster"))) {
       // The cluster was restored or replaced: start again from the configured endpoints.
       this.#cluster = this.#incarnation = NO_ID;
-      this.learn([]);
+      this.#learn([]);
       return;
     }
     const refusals = errors.filter((error) => error instanceof LockdError).filter(({ code }) => code !== "unavailable");

@@ -159,7 +159,7 @@ export class Transport {
 
   #receive(link: Link, message: Message): void {
     this.listener?.received(link.connection, message);
-    if (message.type === Type.Nodes) this.#dialer.learn(message.fields.structs(1));
+    if (message.type === Type.Nodes) this.#dialer.update(link.connection, message.fields.number(0) !== 0, message.fields.structs(1));
     if (message.type >= Type.Reply) this.#answer(link, message);
   }
 

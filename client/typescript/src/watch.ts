@@ -110,17 +110,18 @@ export class Watcher {
     connection.send(Type.Watch, [1, trace, this.#name, prefix, this.#needsState, incarnation, index, place || LAST_PLACE]);
     for (;;) {
       signal.throwIfAborted();
-      const event = this.#receive(await connection.read(MAX_SILENCE), connection.incarnation);
+      const event = this.#receive(await connection.read(MAX_SILENCE), connection);
       if (event) yield event;
     }
   }
 
-  #receive({ type, fields }: Message, incarnation: Buffer): WatchEvent | undefined {
+  #receive({ type, fields }: Message, connection: Connection): WatchEvent | undefined {
+    const { incarnation } = connection;
     switch (type) {
       case Type.Failure:
         throw wireError(fields.number(1), fields.string(4));
       case Type.Nodes:
-        this.#context.dialer.learn(fields.structs(1));
+        this.#context.dialer.update(connection, fields.number(0) !== 0, fields.structs(1));
         break;
       case Type.Reply:
         if (this.#revision.index === 0 && !this.#needsState) this.#revision = { incarnation, index: fields.number(1), place: 0 };

@@ -55,6 +55,31 @@ test("a recovered cluster is found while two of its old nodes are silent", async
   assert.equal(connection.endpoint, endpoints[0]);
 });
 
+test("a cluster that never had a leader is replaced by one that has, but not the reverse", async (t) => {
+  const endpoints = [await listen(t), await listen(t)];
+  const [stale, live] = endpoints;
+  let liveIsUp = false;
+  t.mock.method(Connection.prototype, "handshake", async function (this: Connection, named: Buffer) {
+    if (this.endpoint === live && !liveIsUp) throw new Error("connection refused");
+    const cluster = Buffer.alloc(16, this.endpoint === live ? 2 : 1);
+    if (!named.equals(NO_ID) && !named.equals(cluster)) throw new LockdError("wrong-cluster", "another cluster");
+    this.incarnation = cluster;
+    return new Fields([1, cluster, cluster, 1, 0, 0, [], this.endpoint === live ? 1 : 0, []]);
+  });
+  const dialer = new Dialer(resolveConfig({ endpoints, tls: false }));
+  const signal = AbortSignal.timeout(PATIENCE);
+  const first = await dialer.dial(signal);
+  t.after(() => first.close());
+  const closeFirst = t.mock.method(first, "close");
+  liveIsUp = true;
+  for (const avoid of [stale, live]) {
+    const connection = await dialer.dial(signal, avoid);
+    connection.close();
+    assert.equal(connection.endpoint, live);
+  }
+  assert.equal(closeFirst.mock.callCount(), 1);
+});
+
 test("a takeover that was aborted can be repeated", async (t) => {
   await using client = new Client({ ttl: TTL });
   const old = await client.lease(t.name, { ttl: TTL });

@@ -1,0 +1,83 @@
+//go:build unix
+
+package client_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
+)
+
+// withOtherCluster adds the endpoint of a separate cluster, which is reachable while up is true.
+func withOtherCluster(t *testing.T, up *atomic.Bool) func(*client.Config) {
+	t.Helper()
+	other := testcluster.StartBubble(t, 1, func(_ int, c *lockd.Config) { c.ClusterName = "other" })
+	return func(c *client.Config) {
+		dial := c.Dial
+		c.Endpoints = append(c.Endpoints, "other:7400")
+		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			switch {
+			case !strings.HasPrefix(address, "other:"):
+				return dial(ctx, address)
+			case !up.Load():
+				return nil, errors.New("connection refused")
+			}
+			return other.Net.Host(c.Identity).Dial(ctx, other.Endpoints()[0])
+		}
+	}
+}
+
+func TestNewClientLeavesAClusterWithoutALeader(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, w *world) {
+		var up atomic.Bool
+		other := withOtherCluster(t, &up)
+		for i := range 3 {
+			w.Crash(i)
+		}
+		time.Sleep(10 * time.Second)
+		for i, use := range []func(context.Context, *client.Client) error{
+			func(ctx context.Context, c *client.Client) error { _, err := c.TryLock(ctx, "a"); return err },
+			func(ctx context.Context, c *client.Client) error { _, err := c.CheckToken(ctx, "a", 1); return err },
+		} {
+			up.Store(false)
+			c := w.client(fmt.Sprint("client", i), other)
+			got[client.Status](t)(c.Status(t.Context(), "")) // connects to a stale node
+			up.Store(true)
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			must(t, use(ctx, c))
+			cancel()
+		}
+	})
+}
+
+func TestClientLeavesItsClusterOnlyAfterALongOutage(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, w *world) {
+		var up atomic.Bool
+		c := w.client("a", withOtherCluster(t, &up))
+		l := mustLock(t, c, "a")
+		for i := range 3 {
+			w.Crash(i)
+		}
+		up.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
+		defer cancel()
+		if _, err := c.TryLock(ctx, "b"); err == nil {
+			t.Fatal("the other cluster granted a lock during a short outage")
+		}
+		ctx, cancel = context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		got[*client.Lock](t)(c.TryLock(ctx, "b"))
+		if l.Err() == nil {
+			t.Error("the lock from the first cluster is still held")
+		}
+	})
+}
