@@ -38,6 +38,7 @@ func tlsPair(t *testing.T, changeA, changeB func(*Options)) (a, b *node) {
 	a.begin(t, b.peer)
 	b.begin(t, a.peer)
 	time.Sleep(3 * time.Second)
+	synctest.Wait()
 	return a, b
 }
 

@@ -1,0 +1,368 @@
+package lockd_test
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/certs"
+	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/lockd"
+)
+
+// noTLS is the stage before the first TLS mode.
+const noTLS lockd.TLSMode = "off"
+
+// pki is a CA with one certificate for all nodes and one for the client "app".
+type pki struct {
+	t              *testing.T
+	dir            string
+	nodes, clients *certs.Store
+	anonymous, app *tls.Config // for clients without and with a certificate
+}
+
+func newPKI(t *testing.T) *pki {
+	t.Helper()
+	p := &pki{t: t, dir: t.TempDir()}
+	notAfter := time.Now().Add(24 * time.Hour)
+	authority, ca, err := certs.NewAuthority(lockd.DefaultClusterName, notAfter)
+	p.must(err)
+	node, err := authority.IssueNode(lockd.DefaultClusterName, "node", nil, notAfter)
+	p.must(err)
+	app, err := authority.IssueClient("app", notAfter)
+	p.must(err)
+	o := certs.Options{
+		Cert: p.file("node.pem", node.CertPEM), Key: p.file("node.key", node.KeyPEM), CA: p.file("ca.pem", ca.CertPEM),
+	}
+	p.clients, err = certs.Open(o)
+	p.must(err)
+	o.Node = certs.NodeName(lockd.DefaultClusterName)
+	p.nodes, err = certs.Open(o)
+	p.must(err)
+	pair, err := tls.X509KeyPair(app.CertPEM, app.KeyPEM)
+	p.must(err)
+	p.anonymous = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "node"}
+	p.anonymous.RootCAs.AddCert(ca.Certificate)
+	p.app = p.anonymous.Clone()
+	p.app.Certificates = []tls.Certificate{pair}
+	return p
+}
+
+func (p *pki) must(err error) {
+	p.t.Helper()
+	if err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+func (p *pki) file(name string, content []byte) string {
+	p.t.Helper()
+	path := filepath.Join(p.dir, name)
+	p.must(os.WriteFile(path, content, 0o600))
+	return path
+}
+
+// stage returns an option that configures mutual TLS on every port as "lockd serve" does.
+func (p *pki) stage(mode lockd.TLSMode) func(*lockd.Config) {
+	return func(c *lockd.Config) {
+		c.TLSMode, c.ClientTLS, c.RaftTLS, c.PeerTLS, c.CheckNode = "", nil, nil, nil, nil
+		if mode == noTLS {
+			return
+		}
+		var err error
+		c.ClientTLS, err = p.clients.Server(p.nodes)
+		p.must(err)
+		c.RaftTLS, err = p.nodes.Peer()
+		p.must(err)
+		c.TLSMode, c.PeerTLS, c.CheckNode = mode, c.RaftTLS, p.nodes.CheckNode
+	}
+}
+
+// startThree starts a cluster of three nodes with HTTP ports.
+func (w *wild) startThree(with ...func(*lockd.Config)) {
+	w.t.Helper()
+	for i := range 3 {
+		w.run(w.add(append(with, func(c *lockd.Config) {
+			c.BootstrapExpect, c.ListenHTTP = 3, wildHost(i)+":7403"
+			c.Join = []string{wildHost(0), wildHost(1), wildHost(2)}
+		})...))
+	}
+	w.await("n1 n2 n3", w.nodes...)
+}
+
+// restartWith stops a node gracefully and starts it with a changed configuration.
+func (w *wild) restartWith(n *wildNode, change func(*lockd.Config)) {
+	w.t.Helper()
+	n.stop()
+	if err := <-n.ended; err != nil {
+		w.t.Fatal(err)
+	}
+	change(&n.config)
+	w.run(n)
+}
+
+// dialFrom returns a dial function for a client host. A nil config means plaintext.
+func (w *wild) dialFrom(host string, config *tls.Config) func(context.Context, string) (net.Conn, error) {
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := w.net.Host(host).Dial(ctx, address)
+		if err != nil || config == nil {
+			return conn, err
+		}
+		return tls.Client(conn, config), nil
+	}
+}
+
+// httpGet requests a path from a node's HTTP port. The status is 0 if the request fails.
+func (w *wild) httpGet(n *wildNode, path string, config *tls.Config) (status int, body string) {
+	w.t.Helper()
+	dial := w.dialFrom("browser", config)
+	browser := http.Client{Transport: &http.Transport{
+		DisableKeepAlives: true,
+		DialContext:       func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
+	}}
+	request, err := http.NewRequestWithContext(w.t.Context(), http.MethodGet, "http://"+n.config.ListenHTTP+path, nil)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	response, err := browser.Do(request)
+	if err != nil {
+		return 0, err.Error()
+	}
+	defer func() { _ = response.Body.Close() }()
+	text, _ := io.ReadAll(response.Body)
+	return response.StatusCode, string(text)
+}
+
+// greets reports whether a node accepts a Hello with a role on its client port.
+func (w *wild) greets(n *wildNode, role wire.Role, config *tls.Config, cluster wire.ID) bool {
+	w.t.Helper()
+	conn, err := w.dialFrom("app", config)(w.t.Context(), n.config.ListenClient)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	defer func() { _ = conn.Close() }()
+	c := newRaw(w.t, conn)
+	member := w.status(w.nodes[1]).ID // a node must name a member of the cluster
+	hello := &wire.Hello{Magic: wire.Magic, VersionMin: 1, VersionMax: 1, Role: role, Cluster: cluster}
+	if _, err := fmt.Sscanf(member, "%d.%x", &hello.Node, &hello.Directory); err != nil {
+		w.t.Fatal(err)
+	}
+	if c.send(hello) != nil {
+		return false
+	}
+	m, err := c.read(time.Second)
+	return err == nil && m.Type() == wire.TypeWelcome
+}
+
+func TestTLSIsEnabledAndDisabledByRollingRestarts(t *testing.T) {
+	inWild(t, func(t *testing.T, w *wild) {
+		p := newPKI(t)
+		w.startThree()
+		// The holder has one session throughout and switches protocol at its next reconnection.
+		protocol := make(chan *tls.Config, 1)
+		protocol <- nil
+		holder, err := client.New(client.Config{
+			Endpoints: []string{w.nodes[0].config.ListenClient},
+			Dial: func(ctx context.Context, address string) (net.Conn, error) {
+				config := <-protocol
+				protocol <- config
+				return w.dialFrom("holder", config)(ctx, address)
+			},
+		})
+		p.must(err)
+		defer func() { p.must(holder.Close(t.Context())) }()
+		lock, err := holder.Lock(t.Context(), "held")
+		p.must(err)
+		for round, step := range []struct {
+			mode   lockd.TLSMode
+			client *tls.Config
+		}{
+			{lockd.TLSAllow, nil},
+			{lockd.TLSPrefer, p.app},
+			{lockd.TLSRequire, p.app},
+			{lockd.TLSPrefer, p.app},
+			{lockd.TLSAllow, nil},
+			{noTLS, nil},
+		} {
+			<-protocol
+			protocol <- step.client
+			for i, n := range w.nodes {
+				w.restartWith(n, p.stage(step.mode))
+				w.await("n1 n2 n3", w.nodes...)
+				// A write through each node checks forwarding between different stages.
+				for j, via := range w.nodes {
+					c := connect(t, w.dialFrom("app", step.client), via.config.ListenClient)
+					c.open(uint64(100*round+10*i+j+1), time.Second)
+					p.must(c.conn.Close())
+					if got := w.status(via).Mismatches; len(got) > 0 {
+						t.Errorf("%s at %s: %s reports %q", n.config.Name, step.mode, via.config.Name, got)
+					}
+				}
+			}
+		}
+		check, err := holder.CheckToken(t.Context(), "held", lock.Token())
+		if err != nil || check.Validity != client.TokenValid || lock.Err() != nil {
+			t.Errorf("the lock was lost: check %+v, %v; lock error %v", check, err, lock.Err())
+		}
+	})
+}
+
+func TestTLSModesAdmitAndReportClients(t *testing.T) {
+	for _, test := range []struct {
+		mode                 lockd.TLSMode
+		plaintext, anonymous bool
+		insecure             []string
+	}{
+		{lockd.TLSAllow, true, true, []string{"app client certificate", "app client tls", "browser http certificate"}},
+		{lockd.TLSPrefer, true, true, []string{"app client certificate", "app client tls", "browser http certificate"}},
+		{lockd.TLSOptionalClientCert, false, true, []string{"app client certificate", "browser http certificate"}},
+		{lockd.TLSRequire, false, false, nil},
+	} {
+		t.Run(string(test.mode), func(t *testing.T) {
+			inWild(t, func(t *testing.T, w *wild) {
+				p := newPKI(t)
+				w.startThree(p.stage(test.mode))
+				for _, n := range w.nodes { // the leader also has connections from nodes, which are not clients
+					greets := func(config *tls.Config) bool { return w.greets(n, wire.RoleClient, config, wire.ID{}) }
+					got := []bool{greets(nil), greets(p.anonymous), greets(p.app)}
+					if want := []bool{test.plaintext, test.anonymous, true}; !cmp.Equal(got, want) {
+						t.Errorf("accepts plaintext, TLS, mutual TLS: %v, want %v", got, want)
+					}
+					if status, body := w.httpGet(n, "/v1/locks", nil); (status == http.StatusOK) != test.anonymous {
+						t.Errorf("API request without a certificate: %d %s", status, body)
+					}
+					if diff := cmp.Diff(test.insecure, insecureClients(w.status(n))); diff != "" {
+						t.Errorf("insecure clients of %s (-want +got):\n%s", n.config.Name, diff)
+					}
+				}
+			})
+		})
+	}
+}
+
+func insecureClients(s lockd.NodeStatus) (list []string) {
+	if s.TLS != nil {
+		for _, c := range s.TLS.InsecureClients {
+			list = append(list, c.Host+" "+c.Port+" "+c.Lacks)
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+func TestAccessRulesRejectPlaintextNodes(t *testing.T) {
+	inWild(t, func(t *testing.T, w *wild) {
+		p := newPKI(t)
+		rules := p.file("access.yaml", []byte("identities:\n  app: { certificates: [app], may: [{ admin: true }] }\n"))
+		w.startThree(p.stage(lockd.TLSPrefer), func(c *lockd.Config) { c.AccessFile = rules })
+		n := w.nodes[0]
+		cluster := connect(t, w.dialFrom("app", nil), n.config.ListenClient).welcome.Cluster
+		greets := func(config *tls.Config) bool { return w.greets(n, wire.RoleNode, config, cluster) }
+		got := []bool{greets(nil), greets(p.anonymous), greets(p.app), greets(n.config.PeerTLS)}
+		if want := []bool{false, false, false, true}; !cmp.Equal(got, want) {
+			t.Errorf("accepts a node by plaintext, TLS, client certificate, node certificate: %v, want %v", got, want)
+		}
+
+		// The HTTP port accepts both protocols and identifies clients by their certificates.
+		for config, want := range map[*tls.Config]int{nil: 401, p.anonymous: 401, p.app: 200} {
+			if status, body := w.httpGet(n, "/status", config); status != want {
+				t.Errorf("/status: %d %s, want %d", status, body, want)
+			}
+		}
+		want := []string{"app client tls", "browser http tls"}
+		if got := insecureClients(w.status(n)); !cmp.Equal(got, want) {
+			t.Errorf("insecure clients: %q, want %q", got, want)
+		}
+
+		// The Raft port rejects a node that dials in plaintext.
+		plain := w.nodes[2]
+		w.restartWith(plain, func(c *lockd.Config) { c.AccessFile, c.TLSMode = "", lockd.TLSAllow })
+		time.Sleep(3 * time.Second)
+		wantMismatch(w, plain, "the peer requires TLS")
+	})
+}
+
+func wantMismatch(w *wild, n *wildNode, want string) {
+	w.t.Helper()
+	if got := strings.Join(w.status(n).Mismatches, "\n"); !strings.Contains(got, want) {
+		w.t.Errorf("%s reports the mismatches %q, want %q", n.config.Name, got, want)
+	}
+}
+
+func TestMismatchesAreNamedOnBothSides(t *testing.T) {
+	const key = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
+	for _, test := range []struct {
+		name       string
+		from, to   lockd.TLSMode
+		otherCA    bool
+		gossipKey  string
+		own, other string
+	}{
+		{name: "TLS", from: noTLS, to: lockd.TLSRequire, own: "peer does not use TLS", other: "peer requires TLS"},
+		{name: "plaintext", from: lockd.TLSRequire, to: noTLS, own: "the peer requires TLS", other: "does not use TLS"},
+		{name: "skip", from: lockd.TLSAllow, to: lockd.TLSRequire, own: "without TLS", other: "peer requires TLS"},
+		{name: "CA", otherCA: true, own: "unknown CA", other: "unknown CA"},
+		{name: "gossip key", from: noTLS, to: noTLS, gossipKey: key, own: "the gossip key", other: "no gossip key"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			inWild(t, func(t *testing.T, w *wild) {
+				p := newPKI(t)
+				w.startThree(p.stage(test.from))
+				if test.otherCA {
+					p = newPKI(t)
+				}
+				n := w.nodes[2]
+				w.restartWith(n, func(c *lockd.Config) { p.stage(test.to)(c); c.GossipKey = test.gossipKey })
+				time.Sleep(4 * time.Second)
+				wantMismatch(w, n, test.own)
+				wantMismatch(w, w.nodes[0], test.other)
+				status, body := w.httpGet(n, "/ready", nil)
+				ready := test.gossipKey != "" // Raft does not depend on gossip
+				named := strings.Contains(body, test.own) && !strings.Contains(body, "nodes are down")
+				if (status == http.StatusOK) != ready || !named {
+					t.Errorf("/ready: %d %s, want ready = %t and %q", status, body, ready, test.own)
+				}
+			})
+		})
+	}
+}
+
+func TestJoiningNodeNamesMismatches(t *testing.T) {
+	inWild(t, func(t *testing.T, w *wild) {
+		p := newPKI(t)
+		w.startThree(p.stage(lockd.TLSRequire))
+		plaintext, otherName := w.add(), w.add(func(c *lockd.Config) { c.ClusterName = "other" })
+		w.run(plaintext)
+		w.run(otherName)
+		time.Sleep(4 * time.Second)
+		for n, want := range map[*wildNode]string{plaintext: "TLS mismatch", otherName: "cluster name"} {
+			if got := w.status(n).Waits; !strings.Contains(got, want) {
+				t.Errorf("%s waits for %q, want %q", n.config.Name, got, want)
+			}
+		}
+	})
+}
+
+func TestInvalidTLSModes(t *testing.T) {
+	for want, c := range map[string]lockd.Config{
+		`"sometimes" is not allow`:       {TLSMode: "sometimes", ClientTLS: &tls.Config{}},
+		"prefer needs a TLS certificate": {TLSMode: lockd.TLSPrefer},
+		"combined with AccessFile":       {TLSMode: lockd.TLSAllow, ClientTLS: &tls.Config{}, AccessFile: "a"},
+	} {
+		c.Memory = true
+		says(t, "Validate", c.Validate(), want)
+	}
+}
