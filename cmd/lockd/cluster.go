@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -148,6 +149,9 @@ func listMembers(ctx context.Context, c *call) error {
 	}
 	if err := c.selectToRead(ctx); err != nil {
 		return err
+	}
+	if removed := c.target.status.Removed; removed != "" {
+		return &failure{code: exitUnavailable, err: errors.New(removed), hint: "select a member with -e"}
 	}
 	var gossip []lockd.GossipMember
 	if err := c.http(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -64,7 +65,9 @@ func showCluster(ctx context.Context, c *call) error {
 		return err
 	}
 	var unknown error
-	if s.Cluster != "" {
+	if s.Removed != "" {
+		unknown = errors.New(s.Removed)
+	} else if s.Cluster != "" {
 		unknown = c.http(ctx, http.MethodGet, "/cluster/health", nil, &h)
 	}
 	shown := clusterOf(s, gossip, h, unknown)

@@ -65,7 +65,11 @@ func status(ctx context.Context, c *call) error {
 		probes = c.survey(ctx, endpoints, min(c.timeout(), statusTimeout))
 	}
 	cl, err := c.connect(func(config *client.Config) {
-		if cluster, _ := probes.primary(); cluster != nil {
+		cluster, _ := probes.primary()
+		if cluster.hasLeader() { // a removed node has an outdated list of members
+			cluster = cluster.filter(func(p probe) bool { return p.status.Leader != 0 })
+		}
+		if cluster != nil {
 			config.Endpoints = cluster.endpoints()
 		}
 	})

@@ -142,7 +142,7 @@ func (c *call) selectNamed(ctx context.Context, t *target, p purpose) error {
 		if err := c.checkInherited(ctx, t, p); err != nil {
 			return err
 		}
-	case !c.flags.IsSet("endpoints") || t.waiting() || !inherited && p != toDiagnose:
+	case !c.flags.IsSet("endpoints") || p != toDiagnose && (!inherited || t.waiting()):
 		return nil
 	default:
 		c.probes = c.survey(ctx, c.endpoints(), statusTimeout)

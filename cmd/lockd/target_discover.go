@@ -191,6 +191,7 @@ func (c *call) rank(targets []*target, cluster survey, p purpose) {
 		for _, preferred := range []bool{
 			p == toJoin && t.waiting(),
 			t.address == c.local && !c.flagGiven("endpoints"),
+			t.status.Removed == "",
 			t.status.Leader != "",
 			slices.ContainsFunc(newest.Nodes, func(n lockd.NodeState) bool { return n.ID == t.status.ID }),
 			cluster.hasNode(t.status.Node),

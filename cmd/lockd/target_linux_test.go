@@ -27,6 +27,7 @@ type mockNode struct {
 	id          uint64
 	incarnation byte
 	leaderless  bool
+	removed     string
 	localOnly   bool                     // reject POST requests with 403
 	host        string                   // default 127.0.0.1
 	httpPort    string                   // default: a free one
@@ -94,6 +95,7 @@ func (m *mockNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s := lockd.NodeStatus{
 		Node: m.name(), Cluster: mockCluster, Incarnation: fmt.Sprintf("%x", [16]byte{m.incarnation + 1}), Client: m.client,
 	}
+	s.Removed = m.removed
 	if !m.leaderless {
 		s.Leader = m.name()
 	}
@@ -284,6 +286,7 @@ func TestHTTPPortIsVerified(t *testing.T) {
 	healthy := (&mockNode{id: 1}).start(t)
 	remote := (&mockNode{id: 2, reports: reporting(dev.HTTP)}).start(t) // its loopback is not this machine's
 	cutOff := (&mockNode{id: 3, leaderless: true}).start(t)
+	former := (&mockNode{id: 9, removed: lockd.Removed}).start(t)
 	readOnly := (&mockNode{id: 4, localOnly: true}).start(t)
 	withMember := (&mockNode{id: 5, reports: reporting(lockd.Off), members: []*mockNode{healthy}}).start(t)
 	wildcard := (&mockNode{id: 6, reports: func(http string) string { return "[::]:" + portOf(http) }}).start(t)
@@ -305,6 +308,11 @@ func TestHTTPPortIsVerified(t *testing.T) {
 		invocation{"loopback of another machine", nil, remove(remote), exitUnavailable, texts("own machine only", "--access-file"), texts("sending")},
 		invocation{"skips an unreachable port", nil, remove(remote, healthy), 0, texts("done by m1"), texts(devID)},
 		invocation{"skips a node without a leader", nil, remove(cutOff, healthy), 0, texts("done by m1"), nil},
+		invocation{"skips a removed node", nil, remove(former, healthy), 0, texts("done by m1"), nil},
+		invocation{
+			"members of a removed node", nil, "-e " + former.client + " cluster members", exitUnavailable,
+			texts(lockd.Removed), nil,
+		},
 		invocation{"skips a node that forbids it", nil, remove(readOnly, healthy), 0, texts("done by m1"), nil},
 		invocation{"every node forbids it", nil, remove(readOnly), exitFailure, texts("local requests only", "--access-file"), nil},
 		invocation{"uses another member", nil, remove(withMember), 0, texts("done by m1"), nil},
