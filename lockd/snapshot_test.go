@@ -51,6 +51,7 @@ func startLedByFirst(t *testing.T) *testcluster.Cluster {
 		t.Fatal(err)
 	}
 	time.Sleep(time.Second)
+	synctest.Wait()
 	return c
 }
 
@@ -65,7 +66,8 @@ func TestSaveSnapshotFailsOnStaleNode(t *testing.T) {
 				c := startLedByFirst(t)
 				name := c.Name(test.node)
 				if test.removed {
-					if _, err := c.Server(0).Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: name}); err != nil {
+					remove := lockd.Order{Kind: lockd.OrderRemove, Node: name}
+					if _, err := c.Server(0).Order(t.Context(), remove); err != nil {
 						t.Fatal(err)
 					}
 				} else {
@@ -76,7 +78,8 @@ func TestSaveSnapshotFailsOnStaleNode(t *testing.T) {
 				acknowledged := leaseVia(t, c, 1, "a")
 
 				var b bytes.Buffer
-				if err := c.Server(test.node).SaveSnapshot(t.Context(), &b); !errors.Is(err, lockd.ErrStale) || b.Len() > 0 {
+				err := c.Server(test.node).SaveSnapshot(t.Context(), &b)
+				if !errors.Is(err, lockd.ErrStale) || b.Len() > 0 {
 					t.Fatalf("SaveSnapshot wrote %d bytes and returned %v, want ErrStale", b.Len(), err)
 				}
 				if err := c.Server(test.node).SaveStaleSnapshot(t.Context(), &b); err != nil {

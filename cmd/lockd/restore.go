@@ -95,7 +95,8 @@ func (c *call) sayWait(wait, earlier time.Duration) {
 			view.About(wait))
 	}
 	if wait < earlier {
-		c.say("warning: this replaces the remaining %v of the wait from an earlier restore or recovery", view.About(earlier))
+		c.say("warning: this replaces the remaining %v of the wait from an earlier restore or recovery",
+			view.About(earlier))
 	}
 	if wait > 0 {
 		c.say("to end the wait early once the cluster runs: lockd cluster end-wait")
@@ -122,7 +123,8 @@ func (c *call) warn(warnings ...string) {
 // warnOfLog prints a warning if the state of a data directory lacks the entries in its log.
 func (c *call) warnOfLog(info lockd.SnapshotInfo) {
 	if info.LogError != nil {
-		c.warn(fmt.Sprintf("the log is unreadable, so changes after index %d are missing: %v", info.Index, info.LogError))
+		c.warn(fmt.Sprintf("the log is unreadable, so changes after index %d are missing: %v",
+			info.Index, info.LogError))
 	}
 }
 

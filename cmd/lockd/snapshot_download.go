@@ -54,7 +54,8 @@ func (c *call) downloadSnapshot(ctx context.Context, w io.Writer, stale bool) (i
 	case t.writeErr != nil:
 		return 0, 0, t.writeErr
 	case err != nil:
-		return 0, 0, fmt.Errorf("the snapshot from %s is incomplete or corrupt after %s: %w", host, megabytes(t.size), err)
+		return 0, 0, fmt.Errorf("the snapshot from %s is incomplete or corrupt after %s: %w",
+			host, megabytes(t.size), err)
 	case uint64(head.Index) < minIndex:
 		err = fmt.Errorf("the snapshot from %s ends at index %d, but %d was committed", host, head.Index, minIndex)
 		return 0, 0, &failure{code: exitFailure, hint: staleHint, err: err}

@@ -27,7 +27,8 @@ func releasedNode(t *testing.T, ready bool, commit uint64, snapshot []byte) stri
 				http.Error(w, "not ready: no leader is known", http.StatusServiceUnavailable)
 			}
 		case "/status":
-			_ = json.NewEncoder(w).Encode(lockd.NodeStatus{Node: "n1", Cluster: "c0ffee", Commit: commit, Applied: commit})
+			status := lockd.NodeStatus{Node: "n1", Cluster: "c0ffee", Commit: commit, Applied: commit}
+			_ = json.NewEncoder(w).Encode(status)
 		case "/snapshot":
 			_, _ = w.Write(snapshot)
 		}

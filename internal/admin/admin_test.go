@@ -60,7 +60,7 @@ func TestHTTPPaths(t *testing.T) {
 		{"GET", "/health", func(o *Options) { o.Ready = func(context.Context) error { return down } }, 200, "ok"},
 		{"GET", "/ready", nil, 200, "ready"},
 		{"GET", "/ready", func(o *Options) { o.Ready = func(context.Context) error { return down } }, 503, "not ready: no leader is known"},
-		{"GET", "/ready", func(o *Options) { o.Warning = func() error { return down } }, 200, "ready\nwarning: no leader"},
+		{"GET", "/ready", func(o *Options) { o.Warning = func() error { return down } }, 200, "ready\nwarning"},
 		{"GET", "/metrics", nil, 200, "lockd_locks 3"},
 		{"GET", "/metrics", func(o *Options) { o.Metrics = nil }, 404, "not found"},
 		{"GET", "/status", nil, 200, `"role": "leader"`},

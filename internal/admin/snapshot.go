@@ -45,7 +45,8 @@ func (a *port) snapshot(w http.ResponseWriter, r *http.Request) {
 	}
 	if !stale {
 		if err := a.o.CatchUp(r.Context()); err != nil {
-			unavailable(w, fmt.Errorf("%w\nUse another node, or accept missing changes with --stale (HTTP: ?stale=true)", err))
+			const hint = "Use another node, or accept missing changes with --stale (HTTP: ?stale=true)"
+			unavailable(w, fmt.Errorf("%w\n%s", err, hint))
 			return
 		}
 	}

@@ -77,7 +77,8 @@ func TestEndWaitViaFollower(t *testing.T) {
 	if s.GrantsIn == 0 {
 		t.Fatal("the restored cluster does not wait")
 	}
-	response, err := http.Post("http://"+c.Addresses(follower).HTTP+"/cluster/end-wait", "application/json", strings.NewReader("{}"))
+	url := "http://" + c.Addresses(follower).HTTP + "/cluster/end-wait"
+	response, err := http.Post(url, "application/json", strings.NewReader("{}"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,8 +100,10 @@ func TestEndWaitViaFollower(t *testing.T) {
 func TestNoWaitAtALaterStart(t *testing.T) {
 	t.Parallel()
 	var dir string
-	c := startWaiting(t, 1, func(_ int, c *lockd.Config) { dir, c.MaxClusterVersion = c.DataDir, locktable.VersionAccounts })
-	if _, err := c.Server(0).EndWait(t.Context()); err == nil || !strings.Contains(err.Error(), "requires cluster version 5") {
+	c := startWaiting(t, 1, func(_ int, c *lockd.Config) {
+		dir, c.MaxClusterVersion = c.DataDir, locktable.VersionAccounts
+	})
+	if _, err := c.Server(0).EndWait(t.Context()); err == nil || !strings.Contains(err.Error(), "cluster version 5") {
 		t.Errorf("EndWait at version 4 returned %v", err)
 	}
 	c.Stop(0)

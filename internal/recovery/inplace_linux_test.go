@@ -63,7 +63,8 @@ func TestRecoveryLayouts(t *testing.T) {
 			})
 			return err
 		})
-		if recovered.Before != filepath.Join(dir, "before-recovery-1") || restored.Before != filepath.Join(dir, "before-restore-1") {
+		if recovered.Before != filepath.Join(dir, "before-recovery-1") ||
+			restored.Before != filepath.Join(dir, "before-restore-1") {
 			t.Errorf("the old files are in %q and %q", recovered.Before, restored.Before)
 		}
 		if _, err := os.Stat(key); err != nil {

@@ -69,7 +69,8 @@ func Recover(ctx context.Context, o RecoverOptions) (_ Recovery, err error) {
 		return Recovery{}, err
 	}
 	if o.TokenFloor > locktable.SeedMax {
-		return Recovery{}, fmt.Errorf("token floor %d exceeds the maximum of %d", o.TokenFloor, uint64(locktable.SeedMax))
+		return Recovery{}, fmt.Errorf("token floor %d exceeds the maximum of %d",
+			o.TokenFloor, uint64(locktable.SeedMax))
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)

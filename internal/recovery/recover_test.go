@@ -192,9 +192,11 @@ func TestStartAmidARecovery(t *testing.T) {
 		return os.Rename(dir, dir+".recovering")
 	}
 	for name, spoil := range map[string]func(dir string) error{
-		"staged":                       func(string) error { return nil },
-		"released, no directory":       released,
-		"released, an empty directory": func(dir string) error { return errors.Join(released(dir), os.Mkdir(dir, 0o700)) },
+		"staged":                 func(string) error { return nil },
+		"released, no directory": released,
+		"released, an empty directory": func(dir string) error {
+			return errors.Join(released(dir), os.Mkdir(dir, 0o700))
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := copyOf(t, lost.dirs[2])
