@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,9 +15,17 @@ const maxInsecureShown = 5
 
 // security reports a node's transitional TLS mode and the peers with incompatible settings.
 func (f *findings) security(s lockd.NodeStatus) {
+	const advice = "compare the TLS settings, gossip keys and cluster names; see docs/enable-tls.md"
+	// A node that is isolated by TLS must not be advised to recover or create a cluster.
+	for i, earlier := range f.list {
+		if strings.Contains(earlier.Found, "TLS mismatch with ") {
+			f.list[i].Do = advice
+		}
+	}
 	for _, m := range s.Mismatches {
-		f.warn("security", s.Node, "compare the TLS settings, gossip keys and cluster names; see docs/enable-tls.md",
-			"%s", m)
+		if !slices.ContainsFunc(f.list, func(earlier finding) bool { return strings.Contains(earlier.Found, m) }) {
+			f.warn("security", s.Node, advice, "%s", m)
+		}
 	}
 	if s.TLS == nil {
 		return

@@ -4,6 +4,7 @@ package main
 
 import (
 	"encoding/pem"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -34,6 +35,16 @@ func TestClusterStatusShowsSecurityWarnings(t *testing.T) {
 		if !strings.Contains(strings.Join(found, "\n"), want) {
 			t.Errorf("findings %q do not contain %q", found, want)
 		}
+	}
+}
+
+func TestTLSMismatchReplacesTheAdviceToRecover(t *testing.T) {
+	t.Parallel()
+	const mismatch = "TLS mismatch with n2:7401: the peer requires TLS"
+	status := lockd.NodeStatus{Cluster: "1", Mismatches: []string{mismatch}}
+	got := clusterOf(status, nil, nil, errors.New("no leader is known: "+mismatch)).Wrong
+	if len(got) != 1 || got[0].Verdict != verdictProblem || !strings.Contains(got[0].Do, "enable-tls.md") {
+		t.Errorf("findings = %+v, want one problem with advice about TLS", got)
 	}
 }
 
