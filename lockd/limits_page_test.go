@@ -32,7 +32,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 	l := server.DefaultLimits()
 	page.Check(t, "../docs/limits.md", "node", table("| of a node | default | setting | beyond it |\n|---|---|---|---|\n", [][]any{
 		{"memory of locks, sessions and waits", "40 % of what the process may take", "`--max-state`", wire.StateFull},
-		{"free disk", size(DefaultMinFree), "`--min-free`", wire.DiskFull},
+		{"free disk", shown(size(DefaultMinFree)) + ", or less on a [small volume](#small-volumes)", "`--min-free`", wire.DiskFull},
 		{"connections of clients", l.Connections, "`--max-connections`; at most what the limit of open files leaves", wire.Overloaded},
 		{"unanswered requests of one connection", l.InFlight, "`--max-in-flight`", wire.Overloaded},
 		{"bytes that wait for one client to read", size(l.QueueBytes), "`--max-queue`", wire.TooSlow},

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/lockd/lockd/internal/admin"
+	"github.com/lockd/lockd/internal/checkpoint"
 	"github.com/lockd/lockd/internal/metrics"
 	"github.com/lockd/lockd/internal/peers"
 	"github.com/lockd/lockd/raft"
@@ -131,6 +132,7 @@ func (n *node) observe() (stop func() error, err error) {
 	o.Identities, o.Removal = n.clients.Identities, n.cluster.Removal
 	if !n.config.Memory {
 		o.Free, o.MinFree, o.DiskFull = n.disk.Free, n.config.MinFree, n.disk.Grow
+		o.Volume, _ = checkpoint.VolumeSize(n.config.DataDir) // 0 omits the gauge
 	}
 	return n.metrics.Observe(o)
 }

@@ -2,6 +2,7 @@ package certs_test
 
 import (
 	"crypto/tls"
+	"fmt"
 	"net"
 	"path/filepath"
 	"strings"
@@ -146,6 +147,10 @@ func TestAClientIsNoNode(t *testing.T) {
 		t.Errorf("a client that says it is a node is answered %+v", m)
 	}
 	nodeDial := dialWith(must(s.stores[0].Peer())(t))
+	status := must(cluster.Server(0).Status(t.Context()))(t)
+	if _, err := fmt.Sscanf(status.ID, "%d.%x", &greeting.Node, &greeting.Directory); err != nil { // a member
+		t.Fatalf("parse the node ID %q: %v", status.ID, err)
+	}
 	if m, ok := knock(nodeDial, wire.RoleNode).(*wire.Welcome); !ok {
 		t.Errorf("a node is answered %+v", m)
 	}

@@ -28,6 +28,7 @@ type Observed struct {
 	Gossip *membership.Gossip     // nil: there is none
 	Relays func() (relayed, missed uint64)
 
+	Volume   uint64       // size of the data volume in bytes; 0 if unavailable
 	MinFree  uint64       // free bytes below which the node rejects requests that add state
 	DiskFull func() error // returns an error while it rejects them; required if Free is set
 	Removal  func() error // returns an error if the node was removed from its cluster; may be nil
@@ -43,7 +44,7 @@ type gauges struct {
 	locks, holds, waiters, sessions, dead     metric.Int64ObservableGauge
 	leads, term, commit, applied, ready, lags metric.Int64ObservableGauge
 	connections, free, used, limit            metric.Int64ObservableGauge
-	minFree, diskFull, removed                metric.Int64ObservableGauge
+	volume, minFree, diskFull, removed        metric.Int64ObservableGauge
 	identity, quota                           metric.Int64ObservableGauge
 	elections                                 electionCounters
 	relayed, missed                           metric.Int64ObservableCounter
@@ -72,6 +73,7 @@ func (m *Metrics) Observe(o Observed) (stop func() error, err error) {
 	gauge(&g.lags, "lockd.raft.follower.lag", "{entry}", "Entries that the leader has and a follower is not known to have.")
 	gauge(&g.connections, "lockd.connections", "{connection}", "Connections on the client port.")
 	gauge(&g.free, "lockd.disk.free", "By", "Free space where the data directory is.")
+	gauge(&g.volume, "lockd.disk.size", "By", "Size of the data volume when the node started.")
 	gauge(&g.minFree, "lockd.disk.min_free", "By", "Free space below which the node rejects new locks (--min-free).")
 	gauge(&g.diskFull, "lockd.disk.full", "", "1 while the node rejects new locks for lack of disk space.")
 	gauge(&g.removed, "lockd.raft.removed", "", "1 if the node was removed from its cluster. It then omits the gauges of the lock table.")
@@ -123,6 +125,9 @@ func (g *gauges) observeDisk(to metric.Observer, o Observed) {
 	}
 	if free, err := o.Free(); err == nil {
 		to.ObserveInt64(g.free, int64(free))
+	}
+	if o.Volume > 0 {
+		to.ObserveInt64(g.volume, int64(o.Volume))
 	}
 	to.ObserveInt64(g.minFree, int64(o.MinFree))
 	to.ObserveInt64(g.diskFull, one(o.DiskFull() != nil))

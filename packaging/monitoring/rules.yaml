@@ -70,12 +70,28 @@ groups:
           description: Every grant waits for the disk. Give the node an SSD of its own.
 
       - alert: LockdLowDiskSpace
-        expr: lockd_disk_free_bytes < 5 * lockd_state_size_bytes + 2^30
+        expr: lockd_disk_free_bytes < 5 * lockd_state_size_bytes + 2^30 unless lockd_disk_free_bytes > 0.4 * (lockd_disk_size_bytes < 2^31)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Less disk space is free than five times the state plus 1 GiB.
+          summary: Less disk space is free than five times the state plus 1 GiB, or than 40 % of a volume under 2 GiB.
           description: Make room. Below `--min-free` the node does not lead.
+
+      - alert: LockdDiskFull
+        expr: lockd_disk_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A node has too little disk space to accept new locks.
+          description: Free some space, enlarge the volume, or lower `--min-free`.
+
+      - alert: LockdNodeRemoved
+        expr: lockd_raft_removed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A node is still running after its removal from the cluster.
+          description: Stop it and remove it from the clients' endpoints. Do not recover it.
 
       - alert: LockdBudgetNearlyFull
         expr: lockd_budget_used / (lockd_budget_limit > 0) > 0.8

@@ -108,6 +108,32 @@ tests:
       - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdLowDiskSpace", alertstate="firing"})'}
       - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
 
+  - name: a small volume fills up
+    interval: 1m
+    input_series:
+      - {series: 'lockd_disk_size_bytes{job="lockd", instance="a"}', values: 256000000x30}
+      - {series: 'lockd_disk_free_bytes{job="lockd", instance="a"}', values: 200000000x4 100000000x25}
+      - {series: 'lockd_state_size_bytes{job="lockd", instance="a"}', values: 1000x30}
+    promql_expr_test:
+      - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdLowDiskSpace", alertstate="firing"})'}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
+
+  - name: the disk is full
+    interval: 1m
+    input_series:
+      - {series: 'lockd_disk_full{job="lockd", instance="a"}', values: 0x4 1x25}
+    promql_expr_test:
+      - {eval_time: 5m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdDiskFull", alertstate="firing"})'}
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
+
+  - name: a removed node keeps running
+    interval: 1m
+    input_series:
+      - {series: 'lockd_raft_removed{job="lockd", instance="a"}', values: 0x4 1x25}
+    promql_expr_test:
+      - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdNodeRemoved", alertstate="firing"})'}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
+
   - name: a budget without a limit is never full
     interval: 1m
     input_series:

@@ -1,0 +1,46 @@
+package server_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/raft"
+)
+
+func TestOnlyMembersHaveLinks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1)
+		link := func(id raft.PeerID) *client {
+			c := w.dial(0)
+			c.send(&wire.Hello{
+				Magic: wire.Magic, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax, Role: wire.RoleNode,
+				Cluster: clusterID, Node: uint64(id.Node), Directory: id.Incarnation,
+			})
+			return c
+		}
+		wantRejected := func(c *client) {
+			t.Helper()
+			if code := next[*wire.Goodbye](c).Code; code != wire.Forbidden {
+				t.Errorf("goodbye code = %v, want Forbidden", code)
+			}
+		}
+		voters, learners := []raft.Peer{{ID: peerID(0)}}, []raft.Peer{{ID: peerID(1)}, {ID: peerID(2)}}
+		w.nodes[0].front.SetMembers(raft.Config{Voters: voters, Learners: learners})
+		staying, leaving := link(peerID(1)), link(peerID(2))
+		next[*wire.Welcome](staying)
+		next[*wire.Welcome](leaving)
+		wantRejected(link(raft.PeerID{Node: peerID(1).Node, Incarnation: 2})) // another data directory
+
+		w.nodes[0].front.SetMembers(raft.Config{Voters: voters, Learners: learners[:1]})
+		wantRejected(link(peerID(2)))
+		forward := &wire.Forward{Batch: 1, Commands: make([]wire.Command, 1)}
+		leaving.send(forward) // within the grace period
+		next[*wire.Forwarded](leaving)
+		time.Sleep(2 * time.Second)
+		wantRejected(leaving)
+		staying.send(forward)
+		next[*wire.Forwarded](staying)
+	})
+}

@@ -1,0 +1,284 @@
+package lockd_test
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/membership"
+)
+
+// mustOrder executes a cluster command through a node and returns its result.
+func mustOrder(t *testing.T, s *lockd.Server, kind lockd.OrderKind, node string) string {
+	t.Helper()
+	done, err := s.Order(t.Context(), lockd.Order{Kind: kind, Node: node})
+	if err != nil {
+		t.Fatalf("%s %s: %v", kind, node, err)
+	}
+	return done
+}
+
+// statusOf returns the status of a node.
+func statusOf(t *testing.T, s *lockd.Server) lockd.NodeStatus {
+	t.Helper()
+	status, err := s.Status(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return status
+}
+
+// clientOf returns a client that is closed with the test.
+func clientOf(t *testing.T, c *testcluster.Cluster, endpoints ...string) *client.Client {
+	t.Helper()
+	cl, err := client.New(client.Config{Endpoints: endpoints, Dial: c.Net.Host("app").Dial})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cl.Close(context.WithoutCancel(t.Context())) })
+	return cl
+}
+
+// httpOf sends a request to the HTTP port of n3.
+func httpOf(t *testing.T, c *testcluster.Cluster, method, path, body string) (*http.Response, error) {
+	t.Helper()
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return c.Net.Host("app").Dial(ctx, c.Addresses(2).HTTP)
+	}
+	r, err := http.NewRequestWithContext(t.Context(), method, "http://localhost"+path, strings.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	r.Header.Set("Content-Type", "application/json")
+	return (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(r)
+}
+
+// wantRemovedResponse checks that an HTTP request fails with status 503 and names the removal.
+func wantRemovedResponse(t *testing.T, c *testcluster.Cluster, method, path, body string) {
+	t.Helper()
+	response, err := httpOf(t, c, method, path, body)
+	if err != nil {
+		t.Errorf("%s %s: %v", method, path, err)
+		return
+	}
+	defer response.Body.Close()
+	text, _ := io.ReadAll(response.Body)
+	if response.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(text), lockd.Removed) {
+		t.Errorf("%s %s = %d %s, want 503 and the removal", method, path, response.StatusCode, text)
+	}
+}
+
+func TestRemovedNodeServesNothing(t *testing.T) {
+	type cluster = *testcluster.Cluster
+	remove := func(t *testing.T, c cluster) { t.Helper(); mustOrder(t, c.Server(0), lockd.OrderRemove, "n3") }
+	for name, removeN3 := range map[string]func(*testing.T, cluster){
+		"voter": remove,
+		"learner": func(t *testing.T, c cluster) {
+			mustOrder(t, c.Server(0), lockd.OrderDemote, "n3")
+			remove(t, c)
+		},
+		"leader": func(t *testing.T, c cluster) {
+			mustOrder(t, c.Server(0), lockd.OrderTransfer, "n3")
+			remove(t, c)
+		},
+		"down": func(t *testing.T, c cluster) {
+			c.Crash(2)
+			remove(t, c)
+			c.Run(2)
+		},
+		"partitioned": func(t *testing.T, c cluster) {
+			c.Net.Cut("n3", "n1")
+			c.Net.Cut("n3", "n2")
+			remove(t, c)
+			time.Sleep(5 * time.Second)
+			c.Net.Heal("n3", "n2") // a follower's response is sufficient
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := testcluster.StartBubble(t, 3, testcluster.BubbleHTTP)
+				mustOrder(t, c.Server(0), lockd.OrderTransfer, "n1")
+				removeN3(t, c)
+				time.Sleep(4 * time.Second)
+				term := statusOf(t, c.Server(0)).Term
+				checkRemoved(t, c)
+				time.Sleep(5 * time.Second)
+				if s := statusOf(t, c.Server(0)); s.Term != term || len(s.Nodes) != 2 {
+					t.Errorf("the cluster has term %d and %d nodes, want %d and 2", s.Term, len(s.Nodes), term)
+				}
+			})
+		})
+	}
+}
+
+// checkRemoved checks every interface of n3, which was removed.
+func checkRemoved(t *testing.T, c *testcluster.Cluster) {
+	t.Helper()
+	if s := statusOf(t, c.Server(2)); !strings.HasPrefix(s.Removed, lockd.Removed) {
+		t.Errorf("Status.Removed = %q", s.Removed)
+	}
+	_, err := c.Server(2).Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: "n2"})
+	says(t, "a cluster command", err, lockd.Removed)
+	_, err = c.Server(2).Health(t.Context())
+	says(t, "a health request", err, lockd.Removed)
+	for _, path := range []string{"/ready", "/v1/cluster", "/v1/locks", "/v1/top"} {
+		wantRemovedResponse(t, c, http.MethodGet, path, "")
+	}
+
+	// The first endpoint of the reader is the removed node.
+	lease, err := clientOf(t, c, c.Endpoints()[0]).TryLease(t.Context(), "new", time.Minute)
+	if err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(time.Second) // every member applies the grant
+	got, err := clientOf(t, c, c.Endpoints()[2], c.Endpoints()[1]).Get(t.Context(), "new", client.Stale())
+	if err != nil || len(got.Holders) != 1 || got.Holders[0].Token != lease.Ref().Token {
+		t.Errorf("stale read = %+v, %v; want the lease that was granted after the removal", got, err)
+	}
+}
+
+// A node that has not detected its removal yet still has the address of the leader.
+func TestLeaderRejectsCommandsOfRemovedNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.StartBubble(t, 3)
+		mustOrder(t, c.Server(0), lockd.OrderTransfer, "n1")
+		mustOrder(t, c.Server(0), lockd.OrderDemote, "n3")
+		mustOrder(t, c.Server(0), lockd.OrderRemove, "n3")
+		if leader := statusOf(t, c.Server(2)).Leader; leader != "n1" {
+			t.Fatalf("the leader of n3 is %q, want n1", leader)
+		}
+		_, err := c.Server(2).Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: "n2"})
+		says(t, "a cluster command", err, lockd.Removed)
+		_, err = c.Server(2).Health(t.Context())
+		says(t, "a health request", err, lockd.Removed)
+		if nodes := statusOf(t, c.Server(0)).Nodes; len(nodes) != 2 {
+			t.Errorf("members = %+v, want n1 and n2", nodes)
+		}
+	})
+}
+
+func TestRemovalEndsHTTPWaitsAndWatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.StartBubble(t, 3, testcluster.BubbleHTTP)
+		lock, err := clientOf(t, c, c.Endpoints()[2]).Lock(t.Context(), "held")
+		if err != nil {
+			t.Fatal(err)
+		}
+		watch, err := httpOf(t, c, http.MethodGet, "/v1/watch?prefix=h", "")
+		if err != nil || watch.StatusCode != http.StatusOK {
+			t.Fatalf("watch: %+v, %v", watch, err)
+		}
+		defer watch.Body.Close()
+		ended := make(chan struct{}, 2)
+		go func() {
+			_, _ = bufio.NewReader(watch.Body).WriteTo(io.Discard)
+			ended <- struct{}{}
+		}()
+		go func() {
+			wantRemovedResponse(t, c, http.MethodPost, "/v1/locks/held", `{"ttl":"1m","wait":"1h"}`)
+			ended <- struct{}{}
+		}()
+		time.Sleep(time.Second)
+		mustOrder(t, c.Server(0), lockd.OrderRemove, "n3")
+		time.Sleep(3 * time.Second)
+		if len(ended) != 2 {
+			t.Errorf("%d of 2 requests have ended", len(ended))
+		}
+		time.Sleep(time.Minute)
+		if err := lock.Unlock(t.Context()); err != nil {
+			t.Errorf("the holder did not fail over: %v", err)
+		}
+	})
+}
+
+func TestNodeWithoutQuorumIsNotRemoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.StartBubble(t, 3)
+		c.Crash(0)
+		c.Crash(1)
+		time.Sleep(10 * time.Second)
+		if s := statusOf(t, c.Server(2)); s.Removed != "" {
+			t.Errorf("Status.Removed = %q", s.Removed)
+		}
+	})
+}
+
+func TestRemovedNodeTakesNoPartInKeyRotation(t *testing.T) {
+	inWild(t, func(t *testing.T, w *wild) {
+		for range 3 {
+			w.run(w.add(expecting(3), func(c *lockd.Config) { c.GossipKey = strings.Repeat("A", 43) + "=" }))
+		}
+		w.await("n1 n2 n3", w.nodes...)
+		mustOrder(t, w.nodes[0].server, lockd.OrderRemove, "n3")
+		time.Sleep(4 * time.Second)
+		install := lockd.KeyOrder{Kind: lockd.KeyInstall, Key: strings.Repeat("B", 42) + "A="}
+		says(t, "a rotation on the removed node", w.nodes[2].server.RotateKeys(t.Context(), install), lockd.Removed)
+		if err := w.nodes[0].server.RotateKeys(t.Context(), install); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Second)
+		members, err := w.nodes[0].server.GossipMembers()
+		var keys []string
+		for _, m := range members {
+			keys = append(keys, fmt.Sprint(m.Name, ":", len(m.Keys)))
+		}
+		if want := []string{"n1:2", "n2:2", "n3:1"}; err != nil || !slices.Equal(keys, want) {
+			t.Errorf("keys per node = %v, %v; want %v", keys, err, want)
+		}
+	})
+}
+
+// withSpare starts three voters and the learner n4, and returns the ID of n3.
+func withSpare(t *testing.T, w *wild) (dead string) {
+	t.Helper()
+	for range 3 {
+		w.run(w.add(expecting(3)))
+	}
+	w.await("n1 n2 n3", w.nodes...)
+	mustOrder(t, w.nodes[0].server, lockd.OrderTransfer, "n1")
+	dead = w.status(w.nodes[2]).ID
+	w.run(w.add(func(c *lockd.Config) { c.NonVoter = true }))
+	w.await("n1 n2 n3 (n4)", w.nodes[0])
+	return dead
+}
+
+func TestPromotionTakesTheSeatOfDeadVoter(t *testing.T) {
+	inWild(t, func(t *testing.T, w *wild) {
+		dead := withSpare(t, w)
+		w.nodes[2].crash()
+		time.Sleep(2 * time.Second)
+		if done := mustOrder(t, w.nodes[1].server, lockd.OrderPromote, "n4"); !strings.Contains(done, "remove "+dead) {
+			t.Errorf("result = %q, want the command that removes n3", done)
+		}
+		if shape := w.shape(w.nodes[0]); shape != "n1 n2 (n3) n4" {
+			t.Errorf("members = %s, want n3 demoted", shape)
+		}
+		if done := mustOrder(t, w.nodes[0].server, lockd.OrderRemove, "n3"); strings.Contains(done, "Warning") {
+			t.Errorf("removing the dead learner: %q", done)
+		}
+		if done := mustOrder(t, w.nodes[0].server, lockd.OrderDemote, "n4"); !strings.Contains(done, "from 1 to 0") {
+			t.Errorf("demoting one of three voters: %q, want a warning", done)
+		}
+	})
+}
+
+func TestDeadLearnerIsNotPromoted(t *testing.T) {
+	inWild(t, func(t *testing.T, w *wild) {
+		withSpare(t, w)
+		w.nodes[3].crash()
+		time.Sleep(2 * time.Second)
+		_, err := w.nodes[0].server.Order(t.Context(), lockd.Order{Kind: lockd.OrderPromote, Node: "n4"})
+		says(t, "promoting a dead learner", err, membership.ErrQuorum.Error(), "n4 is unreachable")
+	})
+}
