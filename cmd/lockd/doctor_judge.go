@@ -305,8 +305,11 @@ const (
 // quorum reports how many voters may fail. If err is not nil, it is the reason why h is missing.
 func (f *findings) quorum(h *lockd.ClusterHealth, err error) {
 	if err != nil {
-		advice := "" // the other errors contain their remedy, and a recovery would create a second cluster
-		if strings.Contains(err.Error(), "no leader is known") {
+		advice := "check the logs and run lockd doctor on the other nodes; never recover a cluster that has a leader"
+		switch {
+		case strings.Contains(err.Error(), lockd.Removed):
+			advice = "" // the error contains it
+		case strings.Contains(err.Error(), "no leader is known"):
 			advice = noQuorumAdvice
 		}
 		f.problem("quorum", "cluster", advice, "%v", err)
