@@ -65,6 +65,7 @@ func everything(t *testing.T, m *Metrics) {
 		},
 		Name:   func(raft.PeerID) string { return "n2" },
 		Free:   func() (uint64, error) { return 0, nil },
+		Volume: 1,
 		Gossip: new(membership.Gossip),
 		Relays: func() (uint64, uint64) { return 0, 0 },
 

@@ -30,7 +30,7 @@ type Observed struct {
 
 	Volume   uint64       // size of the data volume in bytes; 0 if unavailable
 	MinFree  uint64       // free bytes below which the node rejects requests that add state
-	DiskFull func() error // returns an error while it rejects them; required if Free is set
+	DiskFull func() error // returns an error while it rejects them; may be nil
 	Removal  func() error // returns an error if the node was removed from its cluster; may be nil
 
 	Budgets func(show func(name string, used, limit uint64))
@@ -130,7 +130,7 @@ func (g *gauges) observeDisk(to metric.Observer, o Observed) {
 		to.ObserveInt64(g.volume, int64(o.Volume))
 	}
 	to.ObserveInt64(g.minFree, int64(o.MinFree))
-	to.ObserveInt64(g.diskFull, one(o.DiskFull() != nil))
+	to.ObserveInt64(g.diskFull, one(o.DiskFull != nil && o.DiskFull() != nil))
 }
 
 func (g *gauges) observeTable(to metric.Observer, o Observed) {
