@@ -209,7 +209,6 @@ func (f *findings) cluster(ctx context.Context, c *call, joined bool) {
 	s := c.target.status
 	f.otherClusters(s, gossip)
 	f.grants(s)
-	f.security(s)
 	if joined {
 		var h lockd.ClusterHealth
 		err := c.http(ctx, http.MethodGet, "/cluster/health", nil, &h)
@@ -217,6 +216,7 @@ func (f *findings) cluster(ctx context.Context, c *call, joined bool) {
 	} else {
 		f.warn("quorum", "cluster", waitingAdvice(s, gossip), "the node has not found its cluster yet: %s", orDash(s.Waits))
 	}
+	f.security(s)
 	if errGossip != nil {
 		f.problem("keys", "cluster", "", "%v", errGossip)
 		return

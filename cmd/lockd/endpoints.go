@@ -229,6 +229,9 @@ func (c *call) explain(ctx context.Context, p probe) error {
 	case !fromClient || rejection.Code != 0 || err != nil:
 		return p.err
 	case p.timedOut():
+		if _, err := speaksTLS(ctx, p.endpoint, false, min(c.timeout(), tryingTime)); err == nil {
+			return httpPort.about(p.endpoint, nil)
+		}
 		return waitsForCluster.about(p.endpoint, nil)
 	}
 	return examinePort(ctx, p.endpoint, config)
