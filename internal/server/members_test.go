@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -42,5 +43,44 @@ func TestOnlyMembersHaveLinks(t *testing.T) {
 		wantRejected(leaving)
 		staying.send(forward)
 		next[*wire.Forwarded](staying)
+	})
+}
+
+func TestRemovedServerHandlesOnlyStatus(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1)
+		wantGoodbye := func(c *client) {
+			t.Helper()
+			if m := next[*wire.Goodbye](c); m.Code != wire.ShuttingDown || m.Text != "removed" {
+				t.Errorf("goodbye = %+v, want ShuttingDown with the reason", m)
+			}
+		}
+		hello := func(visitor bool) *client {
+			c := w.dial(0)
+			c.send(&wire.Hello{
+				Magic: wire.Magic, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax, Role: wire.RoleClient,
+				Visitor: visitor,
+			})
+			return c
+		}
+		connected := w.connect(0)
+		w.nodes[0].front.SetRemoved(errors.New("removed"))
+		wantGoodbye(connected)
+		wantGoodbye(hello(false))
+
+		for _, read := range []wire.Message{
+			&wire.Get{ID: 2, Name: "a", Stale: true}, &wire.List{ID: 2, Stale: true}, &wire.History{ID: 2, Name: "a"},
+			&wire.Top{ID: 2}, &wire.Watch{ID: 2, Name: "a"},
+		} {
+			visitor := hello(true)
+			next[*wire.Welcome](visitor)
+			visitor.send(&wire.Status{ID: 1})
+			next[*wire.StatusReply](visitor)
+			visitor.send(read)
+			wantGoodbye(visitor)
+		}
+
+		w.nodes[0].front.SetRemoved(nil)
+		next[*wire.Welcome](hello(false))
 	})
 }
