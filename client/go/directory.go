@@ -49,7 +49,8 @@ type directory struct {
 func newDirectory(cfg *Config) *directory {
 	d := &directory{
 		endpoints: slices.Clone(cfg.Endpoints), dial: cfg.Dial, tls: cfg.TLS, credential: cfg.Credential,
-		prefer: cfg.Prefer, seed: maphash.MakeSeed(), failed: make(map[string]time.Time), links: make(map[*link]struct{}),
+		prefer: cfg.Prefer, seed: maphash.MakeSeed(), failed: make(map[string]time.Time),
+		links: make(map[*link]struct{}),
 	}
 	if d.dial == nil {
 		d.dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -70,7 +71,9 @@ func (d *directory) identity() (cluster, incarnation wire.ID) {
 // has never reported a leader, or none for maxLeaderless. The caller holds mu.
 //
 // Otherwise one node from before a restore would keep its clients from the live cluster forever.
-func (d *directory) replaceable() bool { return !d.replaceAt.IsZero() && !time.Now().Before(d.replaceAt) }
+func (d *directory) replaceable() bool {
+	return !d.replaceAt.IsZero() && !time.Now().Before(d.replaceAt)
+}
 
 // isReplaceable is replaceable for a caller that does not hold mu.
 func (d *directory) isReplaceable() bool {
@@ -90,8 +93,8 @@ func (d *directory) helloIDs(mayReplace bool) (cluster, incarnation wire.ID) {
 	return d.cluster, d.incarnation
 }
 
-// welcomed checks and records the Welcome of a link. If it selects another cluster, welcomed returns
-// the links to the previous one, which the caller must close: a session must never use both.
+// welcomed checks and records the Welcome of a link. If it selects another cluster, welcomed
+// returns the links to the previous one. The caller closes them: a session must never use both.
 func (d *directory) welcomed(l *link, mayReplace bool) (outdated []*link, err error) {
 	w := l.welcome
 	if w.Version < wire.VersionMin || w.Version > wire.VersionMax {

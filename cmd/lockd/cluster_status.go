@@ -107,7 +107,9 @@ func clusterOf(s lockd.NodeStatus, gossip []lockd.GossipMember, h *lockd.Cluster
 		f.quorum(nil, unknown)
 	}
 	for _, m := range mergeMembers(s, gossip) {
-		foreign := slices.ContainsFunc(gossip, func(g lockd.GossipMember) bool { return g.ID == m.ID && isForeign(s, g) })
+		foreign := slices.ContainsFunc(gossip, func(g lockd.GossipMember) bool {
+			return g.ID == m.ID && isForeign(s, g)
+		})
 		if m.Role == "none" && m.Gossip != "alive" {
 			continue // it was removed, and is gone
 		}
@@ -155,7 +157,8 @@ func serverOf(m memberShown, h *lockd.ClusterHealth) serverShown {
 func (f *findings) member(m memberShown) {
 	switch {
 	case m.Role == "joining" && m.Gossip == "alive":
-		f.warn("members", m.Name, "if it has not just started, check its log and the leader's log", "it is waiting to join")
+		f.warn("members", m.Name, "if it has not just started, check its log and the leader's log",
+			"it is waiting to join")
 	case m.Role == "none" && m.Gossip == "alive":
 		f.warn("members", m.Name, "it was removed: stop it; with an empty directory it can come back as a new node", "running, but not a member")
 	}

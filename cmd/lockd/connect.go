@@ -38,14 +38,16 @@ func (c *call) connect(with ...func(*client.Config)) (*client.Client, error) {
 func (c *call) clientConfig() (config client.Config, err error) {
 	for _, e := range c.flags.StringSlice("endpoints") {
 		if scheme, rest, ok := strings.Cut(e, "://"); ok {
-			return config, c.usage("the endpoint %q is not host:port: leave out %s://, and say %s", e, scheme, strings.TrimRight(rest, "/"))
+			return config, c.usage("the endpoint %q is not host:port: leave out %s://, and say %s",
+				e, scheme, strings.TrimRight(rest, "/"))
 		}
 	}
 	config = client.Config{Endpoints: c.endpoints(), Prefer: client.Preference(c.flags.String("prefer"))}
 	switch config.Prefer {
 	case "", client.PreferLeader, client.PreferLearners:
 	default:
-		return config, c.usage("unknown nodes %q to prefer: say %s or %s", config.Prefer, client.PreferLeader, client.PreferLearners)
+		return config, c.usage("unknown nodes %q to prefer: say %s or %s",
+			config.Prefer, client.PreferLeader, client.PreferLearners)
 	}
 	if config.TLS, err = c.tls(); err != nil {
 		return config, err

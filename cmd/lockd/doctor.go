@@ -214,7 +214,8 @@ func (f *findings) cluster(ctx context.Context, c *call, joined bool) {
 		err := c.http(ctx, http.MethodGet, "/cluster/health", nil, &h)
 		f.quorum(&h, err)
 	} else {
-		f.warn("quorum", "cluster", waitingAdvice(s, gossip), "the node has not found its cluster yet: %s", orDash(s.Waits))
+		f.warn("quorum", "cluster", waitingAdvice(s, gossip),
+			"the node has not found its cluster yet: %s", orDash(s.Waits))
 	}
 	f.security(s)
 	if errGossip != nil {

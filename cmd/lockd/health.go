@@ -82,14 +82,14 @@ func (c *call) selectToCheck(ctx context.Context, l *loaded) error {
 
 // checksLocalNode reports whether a health check without -e is a probe of this machine's node.
 //
-// A node's environment often contains LOCKD_ENDPOINTS. Its probe must pass while the other nodes are
-// down, and fail while it is down itself. The variable therefore applies only if it names a cluster
-// that has no member at the local address.
+// A node's environment often contains LOCKD_ENDPOINTS. Its probe must pass while the other nodes
+// are down, and fail while it is down itself. The variable therefore applies only if it names a
+// cluster that has no member at the local address.
 func (c *call) checksLocalNode(ctx context.Context) bool {
 	if !c.flags.IsSet("endpoints") || c.hasNodeSettings() {
 		return true
 	}
-	limit := min(c.timeout(), statusTimeout) / 4 // the probe itself needs the rest
+	limit := c.timeout() / 4 // leaves time for the check itself
 	local := parseTarget(c.local)
 	identifying, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -126,8 +126,8 @@ func (c *call) request(ctx context.Context, method, path string, body []byte) (*
 	return c.send(ctx, c.target, method, path, body)
 }
 
-// send sends a request to an HTTP port, with the credential if there is one. It uses TLS if the port
-// does.
+// send sends a request to an HTTP port, with the credential if there is one. It uses TLS if the
+// port does.
 func (c *call) send(ctx context.Context, t *target, method, path string, body []byte) (*http.Response, error) {
 	address, secured := t.address, t.tlsOnly
 	request, err := http.NewRequestWithContext(ctx, method, "http://"+address+path, bytes.NewReader(body))

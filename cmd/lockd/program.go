@@ -151,7 +151,8 @@ func globalFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringSliceFlag{
 			Name: "endpoints", Aliases: []string{"e"}, EnvVars: []string{"LOCKD_ENDPOINTS"},
-			Usage: "client ports of some nodes, `HOST:PORT`,...; selects the cluster", Value: cli.NewStringSlice("127.0.0.1:7400"),
+			Usage: "client ports of some nodes, `HOST:PORT`,...; selects the cluster",
+			Value: cli.NewStringSlice("127.0.0.1:7400"),
 		},
 		&cli.StringFlag{
 			Name: "prefer", EnvVars: []string{"LOCKD_PREFER"}, Value: string(client.PreferLeader),

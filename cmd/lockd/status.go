@@ -22,8 +22,16 @@ const statusTimeout = 2 * time.Second
 func (p *program) statusCommand() *cli.Command {
 	return &cli.Command{
 		Name: "status", Category: groupOperate, Usage: "show the state of every node", UsageText: "lockd status [NODE] [flags]",
-		Description: "Asks every node for its own state. FULL is how much is used of what the node has\nleast room for. With NODE it shows each budget of that node, and who takes most.\nExit code 69: no node answered, or there is no leader; 1: the endpoints belong\nto different clusters.\n\nExamples:\nlockd status -e n1,n2,n3\nlockd status n1\nlockd status -o json",
-		Action:      p.action(status),
+		Description: `Shows the state of every node. FULL is the usage of the node's fullest budget.
+With NODE it shows each budget of that node and its top consumers. Exit code 69:
+no node responded, or there is no leader; 1: the endpoints belong to different
+clusters.
+
+Examples:
+lockd status -e n1,n2,n3
+lockd status n1
+lockd status -o json`,
+		Action: p.action(status),
 	}
 }
 
@@ -103,7 +111,7 @@ func (c *call) nodeStatuses(ctx context.Context, cl *client.Client, only string)
 	return askAll(ctx, cl, nodes), nil
 }
 
-// addMembers extends a survey by all members if another cluster has responded at the address of one.
+// addMembers adds all members to a survey if another cluster has responded at the address of one.
 // Clients connect to the members' addresses as well as to the endpoints.
 func (c *call) addMembers(ctx context.Context, probes survey, nodes []nodeShown) survey {
 	if !slices.ContainsFunc(nodes, func(n nodeShown) bool { return n.foreign }) {

@@ -122,7 +122,7 @@ func (c *call) selectNode(ctx context.Context, p purpose) error {
 }
 
 // selectNamed selects a node by its HTTP address. Unless --http is on the command line, it also
-// compares the node's cluster with that of the endpoints.
+// checks that the node and the endpoints belong to one cluster.
 func (c *call) selectNamed(ctx context.Context, t *target, p purpose) error {
 	c.target = t
 	inherited := c.flags.IsSet("http") && !c.flagGiven("http")

@@ -98,7 +98,7 @@ func (c *call) verify(ctx context.Context, targets []*target, cluster survey, p 
 		if c.identify(ctx, t) {
 			qualified[i] = c.qualifies(ctx, t, cluster, p)
 		} else if code, _ := verdict(t.err); p == toCheck && code == exitDenied && !t.anonymous {
-			// /status needs the admin right and a health check does not, so the address must suffice.
+			// Unlike /status, a health check needs no right, so the address must suffice.
 			qualified[i] = slices.ContainsFunc(c.probes, func(p probe) bool {
 				return p.connected && slices.Index(c.httpAddresses(p), t.address) == 0
 			})
@@ -169,7 +169,8 @@ func (c *call) clientAddress(ctx context.Context, t *target) string {
 		}
 	}
 	var gossip []lockd.GossipMember
-	if text, err := c.fetchFrom(ctx, t, http.MethodGet, "/gossip", nil); err == nil && json.Unmarshal(text, &gossip) == nil {
+	text, err := c.fetchFrom(ctx, t, http.MethodGet, "/gossip", nil)
+	if err == nil && json.Unmarshal(text, &gossip) == nil {
 		for _, g := range gossip {
 			if g.Name == t.status.Node {
 				return g.Client

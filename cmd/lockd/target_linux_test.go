@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -12,6 +14,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/wire"
@@ -93,7 +97,8 @@ func (m *mockNode) serve(conn net.Conn) {
 // ServeHTTP implements http.Handler.
 func (m *mockNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s := lockd.NodeStatus{
-		Node: m.name(), Cluster: mockCluster, Incarnation: fmt.Sprintf("%x", [16]byte{m.incarnation + 1}), Client: m.client,
+		Node: m.name(), Cluster: mockCluster, Incarnation: fmt.Sprintf("%x", [16]byte{m.incarnation + 1}),
+		Client: m.client,
 	}
 	s.Removed = m.removed
 	if !m.leaderless {
@@ -118,8 +123,8 @@ type invocation struct {
 	want, omit []string // in standard output and standard error
 }
 
-// checkInvocations runs the invocations in this process. local is the HTTP address of this machine's node,
-// which keeps the commands away from the default port.
+// checkInvocations runs the invocations in this process. local is the HTTP address of this
+// machine's node, which keeps the commands away from the default port.
 func checkInvocations(t *testing.T, local string, invocations ...invocation) {
 	t.Helper()
 	for _, in := range invocations {
@@ -152,7 +157,8 @@ func texts(list ...string) []string { return list }
 // soloNode starts a cluster of one node in memory, and returns its addresses and cluster ID.
 func soloNode(t *testing.T, name string, with ...func(int, *lockd.Config)) (lockd.Addresses, string) {
 	t.Helper()
-	c := testcluster.Start(t, 1, append(with, func(_ int, c *lockd.Config) { c.Name, c.DataDir, c.Memory = name, "", true })...)
+	inMemory := func(_ int, c *lockd.Config) { c.Name, c.DataDir, c.Memory = name, "", true }
+	c := testcluster.Start(t, 1, append(with, inMemory)...)
 	s, err := c.Server(0).Status(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -175,7 +181,7 @@ func TestEndpointsSelectTheCluster(t *testing.T) {
 	down, file := closedPort(t), filepath.Join(t.TempDir(), "state.snap")
 	var all []invocation
 	for command, code := range map[string]int{
-		"cluster members": 0, "keyring list": 0, "snapshot save " + file: 0, "cluster remove nobody": exitFailure,
+		"cluster members": 0, "keyring list": 0, "snapshot save " + file: 0, "cluster remove unknown": exitFailure,
 		"keyring use 1f2e3d4c5b6a7988": exitFailure, "cluster init": exitFailure,
 	} {
 		name := strings.Join(strings.Fields(command)[:2], " ")
@@ -186,40 +192,90 @@ func TestEndpointsSelectTheCluster(t *testing.T) {
 				texts(prodID), texts(devID),
 			},
 			invocation{
-				name + "/down", nil, "-e " + down + " " + command, exitUnavailable, texts(down + " refuses"), texts(devID),
+				name + "/down", nil, "-e " + down + " " + command, exitUnavailable, texts(down + " refuses"),
+				texts(devID),
 			},
 		)
 	}
 	inherited := texts("LOCKD_HTTP=" + dev.HTTP)
 	checkInvocations(t, dev.HTTP, append(all,
 		invocation{"cluster status", nil, "-e " + prod.Client + " cluster status", 0, texts(prodID, "via prod"), nil},
-		invocation{"health", nil, "-e " + prod.Client + " health --ready", 0, texts("node prod of cluster " + prodID), nil},
-		invocation{"health down", nil, "-e " + down + " health", exitFailure, texts(down + " refuses"), nil},
-		invocation{"doctor down", nil, "-e " + down + " doctor", exitUnavailable, texts(down + " refuses"), texts(devID)},
-		invocation{"no HTTP port", nil, "-e " + noHTTP.Client + " cluster members", exitUnavailable, texts("has no HTTP port"), nil},
-		invocation{"--http overrides", nil, "-e " + prod.Client + " cluster members --http " + dev.HTTP, 0, texts(devID), nil},
 		invocation{
-			"LOCKD_HTTP overrides with a warning", append(inherited, "LOCKD_ENDPOINTS="+prod.Client), "cluster members", 0,
+			"health", nil, "-e " + prod.Client + " health --ready", 0, texts("node prod of cluster " + prodID),
+			nil,
+		},
+		invocation{"health down", nil, "-e " + down + " health", exitFailure, texts(down + " refuses"), nil},
+		invocation{
+			"doctor down", nil, "-e " + down + " doctor", exitUnavailable, texts(down + " refuses"),
+			texts(devID),
+		},
+		invocation{
+			"no HTTP port", nil, "-e " + noHTTP.Client + " cluster members", exitUnavailable,
+			texts("has no HTTP port"), nil,
+		},
+		invocation{
+			"--http overrides", nil, "-e " + prod.Client + " cluster members --http " + dev.HTTP, 0,
+			texts(devID), nil,
+		},
+		invocation{
+			"LOCKD_HTTP overrides with a warning", append(inherited, "LOCKD_ENDPOINTS="+prod.Client),
+			"cluster members", 0,
 			texts("warning: using node dev", prodID), nil,
 		},
 		invocation{
 			"-e contradicts LOCKD_HTTP", inherited, "-e " + prod.Client + " cluster remove dev", exitUsage,
 			texts(prodID, devID, "unset LOCKD_HTTP"), texts("sending"),
 		},
-		invocation{"-e is down, LOCKD_HTTP is not", inherited, "-e " + down + " cluster remove dev", exitUsage, nil, texts("sending")},
-		invocation{"-e agrees with LOCKD_HTTP", inherited, "-e " + dev.Client + " cluster members", 0, texts(devID), texts("warning")},
 		invocation{
-			"the client port is unusable, and the node is local", texts("LOCKD_ENDPOINTS="+dev.Client, "LOCKD_CACERT=/missing"),
+			"-e is down, LOCKD_HTTP is not", inherited, "-e " + down + " cluster remove dev", exitUsage, nil,
+			texts("sending"),
+		},
+		invocation{
+			"-e agrees with LOCKD_HTTP", inherited, "-e " + dev.Client + " cluster members", 0, texts(devID),
+			texts("warning"),
+		},
+		invocation{
+			"the client port is unusable, and the node is local",
+			texts("LOCKD_ENDPOINTS="+dev.Client, "LOCKD_CACERT=/missing"),
 			"cluster members", 0, texts(devID), nil,
 		},
 		invocation{
 			"a probe checks the local node", texts("LOCKD_ENDPOINTS=" + down), "health", 0, texts("ok"), nil,
 		},
 		invocation{
-			"a probe fails while only other nodes run", texts("LOCKD_ENDPOINTS="+prod.Client, "LOCKD_LISTEN_HTTP="+down),
+			"a probe fails while only other nodes run",
+			texts("LOCKD_ENDPOINTS="+prod.Client, "LOCKD_LISTEN_HTTP="+down),
 			"health", exitFailure, texts(down + " refuses"), nil,
 		},
 	)...)
+}
+
+func TestHealthWithInheritedEndpoints(t *testing.T) {
+	local, other := (&mockNode{id: 1}).start(t), (&mockNode{id: 2, incarnation: 1}).start(t)
+	peer, down := (&mockNode{id: 3}).start(t), closedPort(t)
+	for _, test := range []struct {
+		name, endpoints, http string
+		wantLocal             bool
+	}{
+		{"the same cluster", peer.client, local.http, true},
+		{"the endpoints are down", down, local.http, true},
+		{"the local node is down", peer.client + "," + down, down, true},
+		{"another cluster", other.client, local.http, false},
+		{"no local node", other.client, down, false},
+	} {
+		t.Setenv("LOCKD_ENDPOINTS", test.endpoints)
+		p := &program{out: io.Discard, err: io.Discard}
+		app := &cli.App{Flags: globalFlags(), Action: p.action(func(ctx context.Context, c *call) error {
+			c.local = test.http
+			if got := c.checksLocalNode(ctx); got != test.wantLocal {
+				t.Errorf("%s: checksLocalNode() = %t, want %t", test.name, got, test.wantLocal)
+			}
+			return nil
+		})}
+		if err := app.RunContext(t.Context(), texts("lockd", "--timeout", "1m")); err != nil {
+			t.Fatal(err)
+		}
+	}
 }
 
 func TestDoctorFollowsTheEndpoints(t *testing.T) {
@@ -268,8 +324,14 @@ func TestEndpointsOfDifferentClusters(t *testing.T) {
 			"a member's address is in another cluster", nil, "-e " + original.client + " status", exitFailure,
 			texts("different clusters", restored.client+": cluster"), nil,
 		},
-		invocation{"status with a stale node", nil, withStale + "status", exitFailure, texts(mockCluster, "(no leader)"), nil},
-		invocation{"snapshot with a stale node", nil, withStale + "snapshot save " + file, exitFailure, texts(mockCluster), nil},
+		invocation{
+			"status with a stale node", nil, withStale + "status", exitFailure,
+			texts(mockCluster, "(no leader)"), nil,
+		},
+		invocation{
+			"snapshot with a stale node", nil, withStale + "snapshot save " + file, exitFailure,
+			texts(mockCluster), nil,
+		},
 		invocation{
 			"repair with a stale node", nil, "-e " + stale.client + "," + restored.client + " cluster remove x", 0,
 			texts("warning:", stale.client, "done by m2"), nil,
@@ -305,7 +367,10 @@ func TestHTTPPortIsVerified(t *testing.T) {
 			"announces the change", nil, remove(healthy), 0,
 			texts("remove x: sending the request to node m1 of cluster " + mockCluster), nil,
 		},
-		invocation{"loopback of another machine", nil, remove(remote), exitUnavailable, texts("own machine only", "--access-file"), texts("sending")},
+		invocation{
+			"loopback of another machine", nil, remove(remote), exitUnavailable,
+			texts("own machine only", "--access-file"), texts("sending"),
+		},
 		invocation{"skips an unreachable port", nil, remove(remote, healthy), 0, texts("done by m1"), texts(devID)},
 		invocation{"skips a node without a leader", nil, remove(cutOff, healthy), 0, texts("done by m1"), nil},
 		invocation{"skips a removed node", nil, remove(former, healthy), 0, texts("done by m1"), nil},
@@ -314,13 +379,20 @@ func TestHTTPPortIsVerified(t *testing.T) {
 			texts(lockd.Removed), nil,
 		},
 		invocation{"skips a node that forbids it", nil, remove(readOnly, healthy), 0, texts("done by m1"), nil},
-		invocation{"every node forbids it", nil, remove(readOnly), exitFailure, texts("local requests only", "--access-file"), nil},
+		invocation{
+			"every node forbids it", nil, remove(readOnly), exitFailure,
+			texts("local requests only", "--access-file"), nil,
+		},
 		invocation{"uses another member", nil, remove(withMember), 0, texts("done by m1"), nil},
 		invocation{"wildcard address", nil, remove(wildcard), 0, texts("done by m6"), nil},
 		invocation{"released node", nil, remove(released), 0, texts("done by m7"), nil},
-		invocation{"released node with another port", nil, remove(releasedElsewhere), exitUnavailable, texts("--http HOST:PORT"), texts("sending")},
 		invocation{
-			"released node on this machine", texts("LOCKD_LISTEN_HTTP=" + releasedElsewhere.http), remove(releasedElsewhere), 0,
+			"released node with another port", nil, remove(releasedElsewhere), exitUnavailable,
+			texts("--http HOST:PORT"), texts("sending"),
+		},
+		invocation{
+			"released node on this machine", texts("LOCKD_LISTEN_HTTP=" + releasedElsewhere.http),
+			remove(releasedElsewhere), 0,
 			texts("done by m8"), nil,
 		},
 	)
@@ -331,7 +403,8 @@ func nodeWithoutCluster(t *testing.T, name, host string) lockd.Addresses {
 	t.Helper()
 	s, err := lockd.New(lockd.Config{
 		Name: name, Memory: true, Logger: slog.New(slog.DiscardHandler), Join: []string{host + ":7402"},
-		ListenClient: host + ":7400", ListenRaft: host + ":7401", ListenGossip: host + ":7402", ListenHTTP: host + ":7413",
+		ListenClient: host + ":7400", ListenRaft: host + ":7401", ListenGossip: host + ":7402",
+		ListenHTTP: host + ":7413",
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -340,7 +413,9 @@ func nodeWithoutCluster(t *testing.T, name, host string) lockd.Addresses {
 	go func() { ended <- s.Run(context.WithoutCancel(t.Context())) }()
 	t.Cleanup(func() {
 		_ = s.Close()
-		<-ended
+		if err := <-ended; err != nil && !errors.Is(err, lockd.ErrClosed) {
+			t.Error(err)
+		}
 	})
 	until(t, name+" listens", func() bool { return s.Addresses().HTTP != "" })
 	return s.Addresses()
@@ -359,7 +434,10 @@ func TestEndpointsOfNodesWithoutACluster(t *testing.T) {
 		texts("node n1 (" + first.HTTP + "), which has no cluster yet"), nil,
 	})
 	checkInvocations(t, second.HTTP,
-		invocation{"no second init", endpoints, "cluster init", exitFailure, texts("has a cluster already"), texts("sending")},
+		invocation{
+			"no second init", endpoints, "cluster init", exitFailure, texts("has a cluster already"),
+			texts("sending"),
+		},
 		invocation{
 			"join goes to the new node", endpoints, "cluster join " + closedPort(t), exitFailure,
 			texts("to node n2", lockd.NobodyMet), nil,
@@ -385,7 +463,8 @@ func TestAdviceForANodeWithoutACluster(t *testing.T) {
 		{nil, []lockd.GossipMember{self}, "--bootstrap-expect", true},
 	} {
 		wrong := clusterOf(lockd.NodeStatus{Node: "n1", InitialCluster: test.list}, test.gossip, nil, nil).Wrong
-		if !strings.Contains(wrong[0].Do, test.want) || strings.Contains(wrong[0].Do, "lockd cluster") != test.commands ||
+		if !strings.Contains(wrong[0].Do, test.want) ||
+			strings.Contains(wrong[0].Do, "lockd cluster") != test.commands ||
 			strings.Contains(fmt.Sprint(wrong), "removed") {
 			t.Errorf("%+v: got %+v", test, wrong)
 		}
