@@ -1,0 +1,13 @@
+// Package operator tests the procedures of the operations manual in random order.
+//
+// A seed selects a deployment and a sequence of procedures, which run against real nodes on an
+// in-memory network and on fake time. Some seeds follow the manual of release 0.2.0, because its
+// procedures must keep working. The test checks four invariants:
+//
+//   - No endpoint grants a lock that is held, and tokens never decrease.
+//   - The cluster serves while a majority of its machines has not failed.
+//   - Autopilot never lowers fault tolerance, and never removes or demotes a healthy node.
+//   - A successful backup contains every grant that was acknowledged before the backup started.
+//
+// Every procedure must also complete. The package contains only tests.
+package operator
