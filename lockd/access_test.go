@@ -309,14 +309,19 @@ func TestClientThatSaysItIsANode(t *testing.T) {
 		file string
 		want wire.Type
 	}{{file, wire.TypeGoodbye}, {"", wire.TypeWelcome}} {
-		_, endpoint, _, _ := runNode(t, lockd.Config{Memory: true, AccessFile: test.file, ListenClient: "127.0.0.1:0", ListenRaft: "127.0.0.1:0", ListenHTTP: lockd.Off})
+		node, endpoint, _, _ := runNode(t, lockd.Config{Memory: true, AccessFile: test.file, ListenClient: "127.0.0.1:0", ListenRaft: "127.0.0.1:0", ListenHTTP: lockd.Off})
 		cluster := connect(t, dialTCP, endpoint).welcome.Cluster
 		conn, err := dialTCP(t.Context(), endpoint)
 		if err != nil {
 			t.Fatal(err)
 		}
 		c := newRaw(t, conn)
-		if err := c.send(&wire.Hello{Magic: wire.Magic, VersionMin: 1, VersionMax: 1, Role: wire.RoleNode, Node: 7, Cluster: cluster}); err != nil {
+		hello := &wire.Hello{Magic: wire.Magic, VersionMin: 1, VersionMax: 1, Role: wire.RoleNode, Cluster: cluster}
+		member := statusOf(t, node).ID // any other ID is rejected even without rules
+		if _, err := fmt.Sscanf(member, "%d.%x", &hello.Node, &hello.Directory); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.send(hello); err != nil {
 			t.Fatal(err)
 		}
 		if m, err := c.read(10 * time.Second); err != nil || m.Type() != test.want {

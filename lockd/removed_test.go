@@ -1,7 +1,6 @@
 package lockd_test
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"io"
@@ -72,7 +71,7 @@ func wantRemovedResponse(t *testing.T, c *testcluster.Cluster, method, path, bod
 		t.Errorf("%s %s: %v", method, path, err)
 		return
 	}
-	defer response.Body.Close()
+	defer func() { _ = response.Body.Close() }()
 	text, _ := io.ReadAll(response.Body)
 	if response.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(text), lockd.Removed) {
 		t.Errorf("%s %s = %d %s, want 503 and the removal", method, path, response.StatusCode, text)
@@ -179,10 +178,11 @@ func TestRemovalEndsHTTPWaitsAndWatches(t *testing.T) {
 		if err != nil || watch.StatusCode != http.StatusOK {
 			t.Fatalf("watch: %+v, %v", watch, err)
 		}
-		defer watch.Body.Close()
+		defer func() { _ = watch.Body.Close() }()
+		events := watch.Body
 		ended := make(chan struct{}, 2)
 		go func() {
-			_, _ = bufio.NewReader(watch.Body).WriteTo(io.Discard)
+			_, _ = io.Copy(io.Discard, events)
 			ended <- struct{}{}
 		}()
 		go func() {
@@ -235,6 +235,35 @@ func TestRemovedNodeTakesNoPartInKeyRotation(t *testing.T) {
 		}
 		if want := []string{"n1:2", "n2:2", "n3:1"}; err != nil || !slices.Equal(keys, want) {
 			t.Errorf("keys per node = %v, %v; want %v", keys, err, want)
+		}
+	})
+}
+
+// None of the members that the old directory lists is left, so only gossip leads to the cluster.
+func TestOldDirectoryReturnsAfterItsReplacement(t *testing.T) {
+	inWild(t, func(t *testing.T, w *wild) {
+		first := w.add(expecting(1))
+		old := w.add(func(c *lockd.Config) { c.NonVoter = true })
+		w.run(first)
+		w.run(old)
+		w.await("n1 (n2)", first, old)
+		old.crash()
+		mustOrder(t, first.server, lockd.OrderRemove, "n2")
+		replacement := w.add(func(c *lockd.Config) { c.Name = "n2" })
+		w.run(replacement)
+		w.await("n1 n2", first, replacement)
+		mustOrder(t, first.server, lockd.OrderRemove, "n1")
+		w.await("n2", replacement)
+		first.crash()
+
+		old.config.Join = []string{wildHost(2)}
+		w.run(old)
+		time.Sleep(10 * time.Second)
+		if s := w.status(old); s.Removed == "" {
+			t.Errorf("the old node does not report its removal: %+v", s)
+		}
+		if s := w.status(replacement); s.Role != "leader" || len(s.Nodes) != 1 {
+			t.Errorf("the replacement is not the only member: %+v", s)
 		}
 	})
 }

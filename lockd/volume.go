@@ -10,8 +10,8 @@ import (
 	"github.com/lockd/lockd/internal/wire"
 )
 
-// DefaultMinFreeFor returns the default of Config.MinFree for a data directory, which need not exist
-// yet: a quarter of its volume, at least 24 MiB and at most [DefaultMinFree].
+// DefaultMinFreeFor returns the default of Config.MinFree for a data directory, which need not
+// exist yet: a quarter of its volume, at least 24 MiB and at most [DefaultMinFree].
 func DefaultMinFreeFor(dataDir string) uint64 { return checkpoint.LimitsFor(dataDir).MinFree }
 
 // volume returns the limits that scale with the data volume.

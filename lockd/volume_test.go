@@ -25,7 +25,7 @@ func TestFullDiskIsReportedByReadyNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer response.Body.Close()
+	defer func() { _ = response.Body.Close() }()
 	text, _ := io.ReadAll(response.Body)
 	if response.StatusCode != http.StatusOK || !strings.HasPrefix(string(text), "ready\nwarning: the disk") {
 		t.Errorf("/ready = %d %q, want 200 with a warning", response.StatusCode, text)
@@ -40,7 +40,8 @@ func TestFullDiskIsReportedByReadyNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !slices.ContainsFunc(s.Usage.Budgets, func(b client.Budget) bool { return b.Name == "disk" && b.Percent() == 100 }) {
+	fullDisk := func(b client.Budget) bool { return b.Name == "disk" && b.Percent() == 100 }
+	if !slices.ContainsFunc(s.Usage.Budgets, fullDisk) {
 		t.Errorf("budgets = %+v, want a full disk", s.Usage.Budgets)
 	}
 }

@@ -14,7 +14,7 @@ type inFlight struct {
 	cancels map[*http.Request]context.CancelCauseFunc
 }
 
-// track returns a copy of r that [API.Interrupt] cancels, and a function to call after the response.
+// track returns a copy of r that [API.Interrupt] cancels, and a function to call afterward.
 func (f *inFlight) track(r *http.Request) (tracked *http.Request, done func()) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	f.mu.Lock()

@@ -25,7 +25,7 @@ type VolumeLimits struct {
 }
 
 // LimitsFor returns the limits for the volume that contains dir, which need not exist yet. It
-// returns those of a large volume if dir is empty or the size is unavailable.
+// returns the limits of a large volume if dir is "" or the size is unavailable.
 func LimitsFor(dir string) VolumeLimits {
 	size, err := VolumeSize(dir)
 	if err != nil || size == 0 { // some virtual file systems report no size
@@ -54,8 +54,8 @@ func LimitsOf(volume uint64) VolumeLimits {
 		LogPerCopy: 256 * mib,
 	}
 	if size < LargeVolume {
-		// The state is on disk up to five times: with its garbage, in a compaction and in two backup
-		// copies. A larger state would leave no space for the compaction that follows its release.
+		// The state is on disk up to five times: with its garbage, in a compaction and in two
+		// backup copies. A larger state would leave no space to compact it after its release.
 		l.State = (max(size, overhead+8*mib) - overhead) / 8
 		l.LogPerCopy = int64(l.State)
 	}

@@ -23,7 +23,8 @@ func (n *Node) KeyRecipients(ctx context.Context) ([]membership.Peer, error) {
 		return nil, err
 	}
 	former := func(m membership.Member) bool {
-		return m.Status == membership.Alive && m.Cluster == n.Cluster && !m.Joining && !s.Config.Contains(peers.IDOf(m.Peer))
+		return m.Status == membership.Alive && m.Cluster == n.Cluster && !m.Joining &&
+			!s.Config.Contains(peers.IDOf(m.Peer))
 	}
 	if len(s.Config.Peers()) > 0 && slices.ContainsFunc(n.members(), former) {
 		ctx, cancel := context.WithTimeout(ctx, peers.AskTime)

@@ -41,8 +41,8 @@ func (n *Node) Removal() error {
 
 // WatchRemoval maintains [Node.Removal] until ctx ends, and calls changed with each new value.
 //
-// The leader stops replicating to a node as soon as it appends the removal, so the node's own log
-// never contains it. A node without a leader therefore queries the other nodes. Contact from a
+// The leader stops replicating to a node as soon as it appends the removal, so a follower's log
+// does not contain it. A node without a leader therefore queries the other nodes. Contact from a
 // leader clears the removal, because a new leader may discard an uncommitted configuration.
 func (n *Node) WatchRemoval(ctx context.Context, changed func(removal error)) error {
 	hasLeader := func(s raft.Standing) bool { return !s.Leader.IsZero() }
@@ -66,7 +66,7 @@ func (n *Node) WatchRemoval(ctx context.Context, changed func(removal error)) er
 			}
 		}
 	}
-	return nil
+	return nil //nolint:nilerr // the waits fail only when ctx ends
 }
 
 // checkRemoval returns the removal error if a node of the same cluster reports a configuration
@@ -74,7 +74,7 @@ func (n *Node) WatchRemoval(ctx context.Context, changed func(removal error)) er
 func (n *Node) checkRemoval(ctx context.Context, round int) error {
 	s, _, err := n.Raft.Status(ctx)
 	if err != nil || !s.Leader.IsZero() || len(s.Config.Peers()) == 0 {
-		return nil //nolint:nilerr // the node is stopping, is a member, or has not been admitted yet
+		return nil // the node is stopping, is a member, or has not been admitted yet
 	}
 	ctx, cancel := context.WithTimeout(ctx, removalInterval)
 	defer cancel()

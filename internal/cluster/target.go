@@ -43,7 +43,8 @@ func (n *Node) target(s raft.Status, o peers.Order) (raft.Peer, error) {
 		found = append(found, unnamed...)
 	}
 	if len(found) > 1 {
-		return raft.Peer{}, fmt.Errorf("%w: %q may be %s: name it by its ID", peers.ErrNode, o.Node, n.describe(s, found))
+		return raft.Peer{}, fmt.Errorf("%w: %q may be %s: name it by its ID",
+			peers.ErrNode, o.Node, n.describe(s, found))
 	}
 	return found[0], nil
 }
@@ -70,7 +71,8 @@ func (n *Node) reachable(s raft.Status, id raft.PeerID) bool {
 
 // unacknowledged reports whether another member has acknowledged no entry from this leader.
 func unacknowledged(s raft.Status, id raft.PeerID) bool {
-	return id != s.ID && slices.ContainsFunc(s.Peers, func(p raft.PeerStatus) bool { return p.ID == id && p.Match == 0 })
+	noMatch := func(p raft.PeerStatus) bool { return p.ID == id && p.Match == 0 }
+	return id != s.ID && slices.ContainsFunc(s.Peers, noMatch)
 }
 
 // describe lists members with the details that distinguish a dead node from its replacement.

@@ -25,7 +25,9 @@ func leaderWithReplacement(dead raft.Peer) (n *Node, s raft.Status, learner raft
 	n = New(Options{Directory: peers.NewDirectory(wire.Node{}, "c", listed), ElectionTimeout: time.Second})
 	s.ID, s.Now = n1.ID, time.Minute
 	s.Config = raft.Config{Voters: []raft.Peer{n1, n2, dead}, Learners: []raft.Peer{learner}}
-	s.Peers = []raft.PeerStatus{{ID: n2.ID, Match: 9, Heard: s.Now}, {ID: dead.ID}, {ID: learner.ID, Match: 9, Heard: s.Now}}
+	s.Peers = []raft.PeerStatus{
+		{ID: n2.ID, Match: 9, Heard: s.Now}, {ID: dead.ID}, {ID: learner.ID, Match: 9, Heard: s.Now},
+	}
 	return n, s, learner
 }
 
@@ -38,7 +40,8 @@ func TestNameOfDeadNodeAndReplacement(t *testing.T) {
 			n, s, learner := leaderWithReplacement(dead)
 			for _, kind := range []peers.OrderKind{peers.OrderRemove, peers.OrderDemote} {
 				p, err := n.target(s, peers.Order{Kind: kind, Node: "n3"})
-				if !errors.Is(err, peers.ErrNode) || !strings.Contains(err.Error(), dead.ID.String()+" (unreachable voter") {
+				want := dead.ID.String() + " (unreachable voter"
+				if !errors.Is(err, peers.ErrNode) || !strings.Contains(err.Error(), want) {
 					t.Errorf("%s n3 = %v, %v; want an error with the ID of the dead node", kind, p, err)
 				}
 				if p, err := n.target(s, peers.Order{Kind: kind, Node: dead.ID.String()}); err != nil || p != dead {

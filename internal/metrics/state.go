@@ -72,10 +72,7 @@ func (m *Metrics) Observe(o Observed) (stop func() error, err error) {
 	gauge(&g.applied, "lockd.raft.applied.index", "{entry}", "The last entry that the node has applied.")
 	gauge(&g.lags, "lockd.raft.follower.lag", "{entry}", "Entries that the leader has and a follower is not known to have.")
 	gauge(&g.connections, "lockd.connections", "{connection}", "Connections on the client port.")
-	gauge(&g.free, "lockd.disk.free", "By", "Free space where the data directory is.")
-	gauge(&g.volume, "lockd.disk.size", "By", "Size of the data volume when the node started.")
-	gauge(&g.minFree, "lockd.disk.min_free", "By", "Free space below which the node rejects new locks (--min-free).")
-	gauge(&g.diskFull, "lockd.disk.full", "", "1 while the node rejects new locks for lack of disk space.")
+	g.makeDisk(k)
 	gauge(&g.removed, "lockd.raft.removed", "", "1 if the node was removed from its cluster. It then omits the gauges of the lock table.")
 	gauge(&g.used, "lockd.budget.used", "", "How much of a budget is used: bytes of state, buffers and commands, else a number.")
 	gauge(&g.limit, "lockd.budget.limit", "", "How much of it there is. What goes beyond is refused, or has to wait.")
@@ -91,11 +88,7 @@ func (m *Metrics) Observe(o Observed) (stop func() error, err error) {
 		return nil, fmt.Errorf("lockd: make gauges: %w", err)
 	}
 	registration, err := m.meter.RegisterCallback(func(ctx context.Context, to metric.Observer) error {
-		removed := o.Removal != nil && o.Removal() != nil
-		to.ObserveInt64(g.removed, one(removed))
-		if !removed {
-			g.observeTable(to, o)
-		}
+		g.observeTable(to, o)
 		to.ObserveInt64(g.most, int64(o.Most))
 		relayed, missed := o.Relays()
 		to.ObserveInt64(g.relayed, int64(relayed))
@@ -119,6 +112,13 @@ func (m *Metrics) Observe(o Observed) (stop func() error, err error) {
 	return registration.Unregister, nil
 }
 
+func (g *gauges) makeDisk(k *observableMaker) {
+	g.free = k.gauge("lockd.disk.free", "By", "Free space where the data directory is.")
+	g.volume = k.gauge("lockd.disk.size", "By", "Size of the data volume when the node started.")
+	g.minFree = k.gauge("lockd.disk.min_free", "By", "Free space below which the node rejects new locks (--min-free).")
+	g.diskFull = k.gauge("lockd.disk.full", "", "1 while the node rejects new locks for lack of disk space.")
+}
+
 func (g *gauges) observeDisk(to metric.Observer, o Observed) {
 	if o.Free == nil {
 		return
@@ -134,6 +134,11 @@ func (g *gauges) observeDisk(to metric.Observer, o Observed) {
 }
 
 func (g *gauges) observeTable(to metric.Observer, o Observed) {
+	removed := o.Removal != nil && o.Removal() != nil
+	to.ObserveInt64(g.removed, one(removed))
+	if removed {
+		return // the table is stale
+	}
 	o.Table(func(t *locktable.Table) {
 		locks, living, dead := t.Len()
 		holds, waits := t.Totals()

@@ -14,7 +14,7 @@ const removedLinkGrace = time.Second
 
 // members restricts node links to the members of the cluster. The zero value accepts every node.
 type members struct {
-	mu     sync.Mutex // guards the fields below; taken before that of a stream
+	mu     sync.Mutex // guards the fields below; acquired before a stream's mutex
 	config raft.Config
 	links  map[*stream]raft.PeerID
 }
