@@ -30,6 +30,13 @@ func (n *node) answer(ctx context.Context, from tcp.Asker, b []byte) ([]byte, er
 			return nil, errJoining
 		}
 		r, err = n.cluster.Answer(ctx, from, &q)
+	case (q.Locate || q.Join) && !n.hasJoined():
+		err = errJoining
+	case q.Locate:
+		r.Clock = n.reading()
+		r.Location, err = n.cluster.Locate(ctx, n.config.ClusterName)
+	case q.Join:
+		err = n.cluster.Join(ctx, from)
 	case q.Clock:
 		r.Clock = n.reading()
 	default:

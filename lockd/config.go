@@ -70,11 +70,12 @@ type Config struct {
 	// Disk, with Memory, is what outlives the Server, so that the next one in this process goes on with it. Nil: nothing does.
 	Disk *MemoryDisk
 
-	// InitialCluster lists all nodes of a new cluster, the same on each of them; empty for a cluster of this one node. It
-	// stays as it is for the life of the cluster.
+	// InitialCluster lists all nodes of a new cluster and must be the same on each of them. It is
+	// empty for a single node. An empty node joins a running cluster if any listed node belongs to
+	// one. The list may change later, except for this node's own entry.
 	InitialCluster []Member
 
-	// Join lists seeds, as membership.ParseSeed reads them: gossip ports where nodes of the cluster may be. A node without a log and
+	// Join lists seeds, as membership.ParseSeed reads them: gossip or Raft ports where nodes of the cluster may be. A node without a log and
 	// without InitialCluster waits until it finds a cluster, and asks to become a member; or until Server.Init creates one. With
 	// InitialCluster they are further ways to find the others.
 	Join []string

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"strings"
 
+	"github.com/lockd/lockd/internal/bootstrap"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 )
@@ -16,6 +17,17 @@ import (
 // joins reports whether a node with an empty directory looks for a cluster, instead of being one.
 func (c *Config) joins() bool {
 	return len(c.InitialCluster) == 0 && (len(c.Join) > 0 || c.BootstrapExpect > 0)
+}
+
+// finder returns a Finder for the configured list and seeds. gossip may be nil.
+func (c *Config) finder(gossip *membership.Gossip) *bootstrap.Finder {
+	f := bootstrap.NewFinder(c.wanted(), gossip)
+	for _, text := range c.Join {
+		if seed, err := membership.ParseSeed(text); err == nil { // Validate reports the error.
+			f.AddSeed(seed)
+		}
+	}
+	return f
 }
 
 // several reports whether there are, or may be, other nodes.

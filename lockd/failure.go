@@ -24,7 +24,8 @@ var (
 	ErrOtherNode = nodestore.ErrOtherNode
 	// ErrDataDirInUse is wrapped by the error of a start with the data directory of a process that runs.
 	ErrDataDirInUse = nodestore.ErrDataDirInUse
-	// ErrWiped is wrapped by the error of a node whose data directory was lost or replaced: its cluster knows it by the old one.
+	// ErrWiped is wrapped by the error of a node that would create a cluster of its own at an
+	// address where another cluster expects a member.
 	ErrWiped = bootstrap.ErrWiped
 	// ErrDiskFull is wrapped by the reason for which a node refuses what grows its state.
 	ErrDiskFull = budget.ErrDiskFull
@@ -54,7 +55,8 @@ func advice(err error, c *Config, others bool) string {
 	case errors.Is(err, wal.ErrRetired), errors.Is(err, raft.ErrLogLost), errors.Is(err, raft.ErrInconsistent):
 		return "This node has lost what it had acknowledged, and must not vote again: " + anew(c, others)
 	case errors.Is(err, ErrWiped):
-		return "If the directory that it had is still there, start it with that one. Otherwise " + replacement(c)
+		return "If the previous data directory still exists, start the node with it. Otherwise add --join with the address " +
+			"of any member, and the node replaces its predecessor."
 	case errors.Is(err, locktable.ErrCommand), errors.Is(err, locktable.ErrVersion), errors.Is(err, wal.ErrVersion), errors.Is(err, checkpoint.ErrVersion):
 		return "A later version of lockd wrote this, which knows more than this one. Nothing is lost: start the node with that version or a newer one."
 	case errors.Is(err, syscall.EROFS):
@@ -84,16 +86,11 @@ func anew(c *Config, others bool) string {
 		recovery.Quote(c.DataDir), recovery.Quote(c.Name), recovery.Quote(c.ClusterName))
 }
 
-// replacement tells how another node takes the place of this one, while the cluster serves.
+// replacement returns the instructions for replacing this node while the cluster serves.
 func replacement(c *Config) string {
-	text := fmt.Sprintf("replace it; the cluster goes on meanwhile, as long as a majority is left. On another node: \"lockd cluster remove %s\". "+
-		"Then move %s aside and start this node with an empty directory and --join", c.Name, c.DataDir)
-	if len(c.InitialCluster) == 0 {
-		return text + "."
+	text := fmt.Sprintf("replace it while a majority of the cluster is running. Move %s aside and start this node again", c.DataDir)
+	if !c.several() {
+		return text + ", with --join and the address of any member."
 	}
-	text += ", but without --initial-cluster."
-	if len(c.Join) == 0 {
-		text += " The others need a gossip port for that: restart them first, one after the other, with --join and --listen-gossip added."
-	}
-	return text
+	return text + " with the same settings."
 }

@@ -16,7 +16,7 @@ func TestAdviceForALostLog(t *testing.T) {
 	three := []Member{{Name: "n1", Raft: "h:1"}, {Name: "n2", Raft: "h:2"}, {Name: "n3", Raft: "h:3"}}
 	restores := func(help string) bool { return strings.Contains(help, "lockd snapshot restore d --replace --name n2") }
 	replaces := func(help string) bool {
-		return strings.Contains(help, "lockd cluster remove n2") && strings.Contains(help, "an empty directory and --join") && !strings.Contains(help, "restore")
+		return strings.Contains(help, "Move d aside and start this node again") && !strings.Contains(help, "restore")
 	}
 	for name, c := range map[string]struct {
 		config  Config
@@ -25,10 +25,10 @@ func TestAdviceForALostLog(t *testing.T) {
 		besides string
 	}{
 		"alone":                     {Config{}, false, restores, ""},
-		"found by gossip":           {Config{Join: []string{"h"}}, true, replaces, ""},
-		"joined by others":          {Config{}, true, replaces, ""},
-		"of a list, without gossip": {Config{InitialCluster: three}, true, replaces, "without --initial-cluster. The others need a gossip port"},
-		"of a list, with gossip":    {Config{InitialCluster: three, Join: []string{"h"}}, true, replaces, "without --initial-cluster."},
+		"found by gossip":           {Config{Join: []string{"h"}}, true, replaces, "same settings"},
+		"joined by others":          {Config{}, true, replaces, "with --join"},
+		"of a list, without gossip": {Config{InitialCluster: three}, true, replaces, "same settings"},
+		"of a list, with gossip":    {Config{InitialCluster: three, Join: []string{"h"}}, true, replaces, "same settings"},
 	} {
 		c.config.Name, c.config.DataDir = "n2", "d"
 		for _, err := range []error{wal.ErrRetired, wal.ErrNoLog, raft.ErrLogLost, raft.ErrInconsistent} {

@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"time"
 
@@ -69,6 +70,8 @@ type node struct {
 	tlsMismatches tcp.MismatchLog
 
 	initRequests bootstrap.Requests
+	finder       *bootstrap.Finder
+	monitor      *bootstrap.Monitor     // nil until the node has joined
 	participant  *bootstrap.Participant // from join on
 	waits        reason                 // until it has joined
 	opened       chan struct{}          // closed when open has returned
@@ -108,7 +111,7 @@ func (n *node) open(ctx context.Context) (err error) {
 		return err
 	}
 	n.self = n.id.Peer()
-	if n.id.Joins { // also when it was not told to join: a recovered node waits for others
+	if n.id.Joins && len(n.config.InitialCluster) == 0 { // also when it was not told to join: a recovered node waits for others
 		err := errors.Join(checkReachable("AdvertiseRaft", n.config.AdvertiseRaft, n.config.ListenRaft),
 			checkReachable("AdvertiseClient", n.config.AdvertiseClient, n.config.ListenClient))
 		if err != nil {
@@ -135,10 +138,11 @@ func (n *node) open(ctx context.Context) (err error) {
 	n.applyTLSMode()
 	n.openAPI()
 	self := wire.Node{ID: uint64(n.id.ID), Name: n.id.Name, Address: n.advertised(), Voter: !n.id.Joins}
-	n.directory = peers.NewDirectory(self, n.id.ClusterName, n.id.Members)
+	n.directory = peers.NewDirectory(self, n.id.ClusterName, slices.Concat(n.id.Members, n.config.InitialCluster))
 	if err := n.openGossip(ctx); err != nil {
 		return err
 	}
+	n.finder = n.config.finder(n.gossip)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.addresses.Client = n.client.Addr().String()
@@ -213,7 +217,7 @@ func (n *node) join(ctx context.Context) error {
 	id := n.id
 	n.participant = bootstrap.NewParticipant(n.nodeStore, &id, n.initRequests, n.gossip)
 	in, err := bootstrap.Run(ctx, bootstrap.Options{
-		Participant: n.participant, State: n.state, Logger: n.log,
+		Participant: n.participant, Finder: n.finder, NonVoter: n.config.NonVoter, State: n.state, Logger: n.log,
 		Transport: tcp.Options{
 			Boot: n.boot, Seed: n.boot, Dial: n.config.Dial, TLS: n.config.RaftTLS, Answer: n.answer, Logger: n.log,
 			AcceptPlaintext: n.config.acceptsPlaintextNodes(), DialPlaintext: n.config.TLSMode == TLSAllow,
@@ -226,7 +230,7 @@ func (n *node) join(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.id, n.transport, n.address = in.Identity, in.Transport, in.Address
+	n.id, n.transport, n.address, n.monitor = in.Identity, in.Transport, in.Address, in.Monitor
 	if err := n.assemble(in); err != nil {
 		return errors.Join(err, in.Close())
 	}
@@ -385,7 +389,7 @@ func (n *node) advertisedRaft(listens net.Addr) string {
 	if n.config.AdvertiseRaft != "" {
 		return n.config.AdvertiseRaft
 	}
-	for _, m := range n.id.Members {
+	for _, m := range n.config.InitialCluster {
 		if m.Name == n.id.Name {
 			return m.Raft
 		}

@@ -94,6 +94,7 @@ func (n *node) serve(ctx, life, serve context.Context, serving *parts, stop cont
 		serving.run(serve, "the watch of the address", n.cluster.AnnounceAddress)
 	}
 	serving.run(serve, "the care of the cluster", n.cluster.Autopilot)
+	serving.run(serve, "membership", n.monitor.Run)
 	serving.run(serve, "the cluster version", n.cluster.RaiseVersion)
 	serving.wg.Go(func() { n.awaitReady(serve) })
 	serving.wg.Go(func() { n.applyRestoreSettings(serve) })

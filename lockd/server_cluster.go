@@ -34,7 +34,7 @@ func (n *node) init(ctx context.Context) error {
 // NobodyMet is in the text of an error of Join where no node has been met at the address.
 const NobodyMet = "no node is met there"
 
-// Join looks for the cluster of the nodes at a gossip address, as membership.ParseSeed reads it, and returns when this node was let into it,
+// Join looks for the cluster of the nodes at a gossip or Raft address, as membership.ParseSeed reads it, and returns when this node was let into it,
 // or what keeps it out. The node must have been started with Config.Join or Config.BootstrapExpect and have found no cluster; one that is in
 // that cluster already is told so, without an error. The address is asked now, and not again after a restart: that is for Config.Join.
 func (s *Server) Join(ctx context.Context, seed string) (string, error) {
@@ -54,13 +54,15 @@ func (n *node) seekAt(ctx context.Context, text string) (string, error) {
 		return "", errNoGossip
 	}
 	already := n.hasJoined()
-	if err := n.gossip.Join(ctx, seed); err != nil {
-		return "", fmt.Errorf(NobodyMet+": %w", err)
+	n.finder.AddSeed(seed)
+	gossipErr := n.gossip.Join(ctx, seed)
+	if gossipErr != nil && (already || !n.joinsWithin(ctx, raftSeedTimeout)) {
+		return "", fmt.Errorf(NobodyMet+": %w", gossipErr)
 	}
 	if already {
 		return n.cluster.Admission(ctx, "in the cluster %x already")
 	}
-	if clusters, _ := bootstrap.ClustersOf(n.gossip.Members()); len(clusters) == 0 {
+	if clusters, _ := bootstrap.ClustersOf(n.gossip.Members()); len(clusters) == 0 && gossipErr == nil {
 		return "", errors.New("the node there has no cluster either; they know each other now: \"lockd cluster init\" on one of them founds one")
 	}
 	select {
@@ -72,6 +74,22 @@ func (n *node) seekAt(ctx context.Context, text string) (string, error) {
 		return "", fmt.Errorf("the cluster %x is found, and its leader has not let this node in yet: %w", n.id.Cluster(), err)
 	}
 	return n.cluster.Admission(ctx, "let into the cluster %x")
+}
+
+// raftSeedTimeout is how long Join waits for a cluster to be found at an address that is not a
+// gossip port. The bootstrap probes Raft ports once per second.
+const raftSeedTimeout = 2 * time.Second
+
+// joinsWithin reports whether the node finds its cluster before the timeout.
+func (n *node) joinsWithin(ctx context.Context, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	select {
+	case <-n.joined:
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }
 
 // Order asks for a change of the cluster.

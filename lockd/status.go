@@ -57,6 +57,9 @@ func (n *node) ready(ctx context.Context) error {
 		return errors.Join(errJoining, n.whyJoining())
 	}
 	if n.role.Now().Leader.IsZero() {
+		if err := n.monitor.Rejection(); err != nil {
+			return fmt.Errorf("the leader has not admitted this node: %w", err)
+		}
 		return n.cluster.NoLeader(ctx)
 	}
 	if _, err := n.raft.Read(ctx); err != nil {
@@ -159,6 +162,9 @@ func (n *node) status(ctx context.Context) (NodeStatus, error) {
 		return s, nil
 	}
 	s.ID, s.Cluster = n.id.Peer().String(), fmt.Sprintf("%x", n.id.Cluster())
+	if err := n.monitor.Conflict(); err != nil {
+		s.Conflict = err.Error()
+	}
 	at, applied, err := n.raft.Status(ctx)
 	if err != nil {
 		return NodeStatus{}, err

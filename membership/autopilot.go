@@ -41,9 +41,13 @@ type Server struct {
 // contactLate is how long a healthy server may be silent to the leader: some heartbeats.
 const contactLate = 500 * time.Millisecond
 
-// Fit reports whether the server is healthy now: the leader hears of it, and it has what it should.
+// InContact reports whether the server responds to the leader's heartbeats.
+func (s Server) InContact() bool { return s.Leader || s.Contact >= 0 && s.Contact <= contactLate }
+
+// Fit reports whether the server is healthy: it responds to the leader and has caught up. Gossip is
+// ignored, because it also loses running servers, for example while a key is introduced.
 func (p Policy) Fit(s Server) bool {
-	return s.Leader || s.Contact >= 0 && s.Contact <= contactLate && s.Behind <= p.Lag && s.Gossip != Left
+	return s.Leader || s.InContact() && s.Behind <= p.Lag
 }
 
 // Action is what a leader should do.
@@ -55,30 +59,32 @@ const (
 	Promote        // make a learner a voter
 	Replace        // make a learner a voter and remove a voter, in one change
 	Remove         // remove a server
+	Swap           // make a learner a voter and a silent voter a learner, in one change
 )
 
-// String returns "nothing", "promote", "replace" or "remove".
+// String returns "nothing", "promote", "replace", "remove" or "swap".
 func (a Action) String() string {
-	return [...]string{"nothing", "promote", "replace", "remove"}[a]
+	return [...]string{"nothing", "promote", "replace", "remove", "swap"}[a]
 }
 
 // Advice is one step.
 type Advice struct {
 	Action Action
-	In     string // who becomes a voter: Promote, Replace
-	Out    string // who is removed: Replace, Remove
+	In     string // ID of the new voter: Promote, Replace, Swap
+	Out    string // ID of the server that is removed or demoted: Replace, Remove, Swap
 	Why    string // for people; for Nothing it may say what is waited for
 }
 
-// Advise returns the next step of a leader that has been in office for so long. It is a pure function: the same input gives the same
-// advice, whatever was advised before. It gives one step at a time, none while a change is under way (the caller does not ask then),
-// never one that leaves fewer voters than declared, and never one that needs the consent of who is not there:
+// Advise returns the next step for a leader that has been in office for the given time. It is a
+// pure function. The caller must not use it while a configuration change is in progress.
 //
-//   - a stable learner that wants to be a voter is promoted, up to the declared size if there is one;
-//   - a dead voter is replaced by a stable learner; without one it stays, and its seat is kept;
-//   - a dead voter beyond the declared size is removed, a dead learner too.
+//   - A stable learner that requests a vote is promoted, up to the declared size if there is one.
+//     If that would raise the quorum while a voter is silent, the two swap roles.
+//   - With a declared size, a dead voter is replaced by a stable learner, and otherwise stays.
+//   - With a declared size, a dead voter beyond that size is removed, and so is a dead learner.
 //
-// A leader is never replaced: who gives advice is alive.
+// No step lowers fault tolerance, leaves fewer voters than declared, or removes or demotes a server
+// that is in contact with the leader.
 func Advise(p Policy, inOffice time.Duration, servers []Server) Advice {
 	servers = slices.Clone(servers)
 	slices.SortFunc(servers, func(a, b Server) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
@@ -100,7 +106,7 @@ func Advise(p Policy, inOffice time.Duration, servers []Server) Advice {
 			Why: fmt.Sprintf("%s has been silent for %v; %s has been healthy for %v", dead.Name, dead.Silent, learner.Name, learner.Healthy),
 		}
 	case ready && (p.Size == 0 || n < p.Size):
-		return Advice{Action: Promote, In: learner.ID, Why: fmt.Sprintf("%s has been healthy for %v", learner.Name, learner.Healthy)}
+		return promotion(p, servers, learner)
 	}
 	if p.Size > 0 {
 		if l, ok := deadLearner(p, servers); ok {
@@ -111,6 +117,24 @@ func Advise(p Policy, inOffice time.Duration, servers []Server) Advice {
 		return Advice{Why: fmt.Sprintf("%s has been silent for %v; no learner is there to replace it", dead.Name, dead.Silent)}
 	}
 	return Advice{}
+}
+
+// promotion returns the step that makes learner a voter without lowering fault tolerance.
+//
+// With one of three voters down, a fourth voter raises the quorum to three, so the failure of the
+// new voter would also stop the cluster. The learner takes the silent voter's vote instead.
+func promotion(p Policy, servers []Server, learner Server) Advice {
+	before := voters(p, servers)
+	why := fmt.Sprintf("%s has been healthy for %v", learner.Name, learner.Healthy)
+	if healthy(before) == len(before) || Majority(len(before)+1) == Majority(len(before)) {
+		return Advice{Action: Promote, In: learner.ID, Why: why}
+	}
+	p.Dead = p.Stable // A demotion is reversible, so it need not wait as long as a removal.
+	if silent, ok := deadVoter(p, servers); ok {
+		why += fmt.Sprintf("; %s has been silent for %v", silent.Name, silent.Silent)
+		return Advice{Action: Swap, In: learner.ID, Out: silent.ID, Why: why}
+	}
+	return Advice{Why: fmt.Sprintf("promoting %s would lower fault tolerance: %s", learner.Name, count(before))}
 }
 
 func voters(p Policy, servers []Server) []Voter {
@@ -144,7 +168,7 @@ func deadLearner(p Policy, servers []Server) (worst Server, ok bool) {
 
 func longestDead(p Policy, servers []Server, of func(Server) bool) (worst Server, ok bool) {
 	for _, s := range servers {
-		if of(s) && !s.Leader && !p.Fit(s) && s.Silent >= max(p.Dead, p.Stable) && (!ok || s.Silent > worst.Silent) {
+		if of(s) && !s.InContact() && s.Silent >= max(p.Dead, p.Stable) && (!ok || s.Silent > worst.Silent) {
 			worst, ok = s, true
 		}
 	}

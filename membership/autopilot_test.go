@@ -16,9 +16,10 @@ const hour = time.Hour
 
 // servers reads a line such as "n1* n2 n3! l4 l5-": a leader, a healthy voter, one that is dead for an hour, a stable learner that
 // wants to be a voter, and one that does not. "?" is one that is silent for a minute, "~" a learner that has only come.
+// "/" marks a server that has just failed, and "%" a running server that has left gossip.
 func servers(line string) (list []membership.Server) {
 	for word := range strings.FieldsSeq(line) {
-		name := strings.TrimRight(word, "*!?~-")
+		name := strings.TrimRight(word, "*!?~-/%")
 		s := membership.Server{ID: name, Name: name, Voter: name[0] == 'n', Healthy: hour}
 		switch {
 		case strings.HasSuffix(word, "*"):
@@ -27,6 +28,10 @@ func servers(line string) (list []membership.Server) {
 			s.Contact, s.Gossip, s.Healthy, s.Silent = hour, membership.Failed, 0, hour
 		case strings.HasSuffix(word, "?"):
 			s.Contact, s.Gossip, s.Healthy, s.Silent = time.Minute, membership.Failed, 0, time.Minute
+		case strings.HasSuffix(word, "/"):
+			s.Contact, s.Healthy, s.Silent = time.Second, 0, time.Second
+		case strings.HasSuffix(word, "%"):
+			s.Gossip, s.Silent = membership.Left, hour
 		case strings.HasSuffix(word, "~"):
 			s.Healthy = time.Second
 		case strings.HasSuffix(word, "-"):
@@ -48,10 +53,15 @@ func TestAdvise(t *testing.T) {
 		{0, "n1* n2 n3 l4", "promote l4", "l4 has been healthy for 1h"},
 		{0, "n1* n2 n3 l4-", "nothing", ""},
 		{0, "n1* n2 n3 l4~", "nothing", ""},
-		{0, "n1* n2 n3! l4", "promote l4", ""}, // no size is declared: nobody is replaced
-		{0, "n1* n2 n3! l4!", "nothing", ""},   // nor removed
-		{3, "n1* n2 n3 l4", "nothing", ""},     // it stands by
-		{3, "n1* n2 l4", "promote l4", ""},     // a seat is free
+		{0, "n1* n2 n3! l4", "swap n3 for l4", "n3 has been silent"}, // without a declared size, no server is removed
+		{0, "n1* n2 n3? l4", "swap n3 for l4", ""},
+		{0, "n1* n2 n3/ l4", "nothing", "would lower fault tolerance"},
+		{5, "n1* n2 n3? l4", "swap n3 for l4", ""},
+		{0, "n1* n2 n3 n4? l5", "promote l5", ""}, // the quorum stays at three
+		{3, "n1* n2 n3% l4", "nothing", ""},
+		{0, "n1* n2 n3! l4!", "nothing", ""}, // not even a learner
+		{3, "n1* n2 n3 l4", "nothing", ""},   // it stands by
+		{3, "n1* n2 l4", "promote l4", ""},   // a seat is free
 		{3, "n1* n2 n3!", "nothing", "no learner is there"},
 		{3, "n1* n2 n3! l4", "replace n3 by l4", "n3 has been silent for 1h"},
 		{3, "n1* n2 n3! l4-", "nothing", "no learner is there"},
@@ -82,6 +92,8 @@ func describe(a membership.Advice) string {
 		return "promote " + a.In
 	case membership.Replace:
 		return "replace " + a.Out + " by " + a.In
+	case membership.Swap:
+		return "swap " + a.Out + " for " + a.In
 	case membership.Remove:
 		return "remove " + a.Out
 	default:
@@ -97,7 +109,7 @@ func TestAdviseNeverShrinksNorStrands(t *testing.T) {
 		words := []string{"n1*"}
 		for i := range rapid.IntRange(0, 8).Draw(t, "servers") {
 			kind := rapid.SampledFrom([]string{"n", "l"}).Draw(t, "kind")
-			mark := rapid.SampledFrom([]string{"", "!", "?", "~", "-"}).Draw(t, "mark")
+			mark := rapid.SampledFrom([]string{"", "!", "?", "~", "-", "/", "%"}).Draw(t, "mark")
 			words = append(words, fmt.Sprintf("%s%d%s", kind, i+2, mark))
 		}
 		list := servers(strings.Join(words, " "))
@@ -120,6 +132,10 @@ func TestAdviseNeverShrinksNorStrands(t *testing.T) {
 			if membership.Margin(after) < membership.Margin(before) {
 				t.Fatalf("%v: %s takes the margin from %d to %d", words, describe(a), membership.Margin(before), membership.Margin(after))
 			}
+			down := len(after) - membership.Majority(len(after)) - membership.Margin(after)
+			if down > 0 && membership.Majority(len(after)) > membership.Majority(len(before)) {
+				t.Fatalf("%v: %s raises the quorum while %d voters are down", words, describe(a), down)
+			}
 			list = next
 		}
 	})
@@ -132,7 +148,10 @@ func follow(t *rapid.T, list []membership.Server, a membership.Advice) (next []m
 			if s.Leader || p0.Fit(s) {
 				t.Fatalf("%s removes one that is well", describe(a))
 			}
-			continue
+			if a.Action != membership.Swap {
+				continue
+			}
+			s.Voter = false
 		case a.In:
 			if s.Voter || s.NonVoter {
 				t.Fatalf("%s promotes what it should not", describe(a))

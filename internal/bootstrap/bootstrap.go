@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/lockd/lockd/internal/incarnation"
@@ -27,15 +25,12 @@ const (
 	sayMissing = 10 * time.Second
 )
 
-// ErrWiped is wrapped by the error of a node whose data directory was lost or replaced: its cluster knows it by the old one.
+// ErrWiped is wrapped by the error of a node that would create a cluster of its own at an address
+// where another cluster expects a member.
 var ErrWiped = errors.New("this node was wiped")
 
-// bootstrap opens the log and the Raft port of a node, and creates the cluster with the other nodes if there is none yet. Of the listed
-// nodes the first one creates it, once all others have reported that they are empty; the others wait until it reports that they are
-// voters. So a node that was wiped can neither create its cluster again nor vote as what it was, and the listed nodes follow a cluster
-// that was restored on the first one, as long as they are empty.
-//
-// If every node wrote the first configuration itself, each would have to know the incarnations of all others beforehand.
+// bootstrap opens the log and the Raft port of a node. A node without a log joins a running
+// cluster, and creates one only if it finds none.
 //
 // It runs after nodestore.Identify, Store.OpenCheckpoint and replica.Open, and before raft.Start. A cluster's incarnation is in its state from its
 // first entry on, also after a restore: nobody has to propose it, and nothing can be granted before.
@@ -46,11 +41,14 @@ type bootstrap struct {
 	gossip    *membership.Gossip    // nil: there is none
 	request   *request              // of an operator: create a cluster of this node alone
 	aborted   []nodestore.ClusterID // bootstraps that this node has coordinated, and aborted
+	opened    time.Time             // when the Raft port was first opened
+	listened  bool                  // whether the latest survey began after listenTime
 }
 
 // Options say what a node begins with.
 type Options struct {
 	Participant *Participant
+	Finder      *Finder
 	State       *replica.Replica
 	// Transport is what the Raft port is made of, but for Cluster, Self, Listener and Advertise.
 	Transport  tcp.Options
@@ -61,6 +59,7 @@ type Options struct {
 	Build      string                        // for messages
 	Logger     *slog.Logger
 
+	NonVoter   bool        // the node stays a learner
 	Expect     int         // creates a cluster once so many nodes have found each other; 0: none is created without being asked for
 	TokenFloor uint64      // as in lockd.Config
 	NoWait     bool        // after a restore: grant at once
@@ -81,6 +80,7 @@ type Result struct {
 	Log       raft.Storage
 	Voters    []raft.Peer
 	Detail    peers.Detail // what the node reports about itself
+	Monitor   *Monitor     // must run once Raft has started
 }
 
 // Close closes what Raft would have closed.
@@ -91,6 +91,7 @@ func (f *bootstrap) run(ctx context.Context) (_ *Result, err error) {
 	if err != nil {
 		return nil, err
 	}
+	f.opened = time.Now()
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, p.transport.Close())
@@ -105,6 +106,13 @@ func (f *bootstrap) run(ctx context.Context) (_ *Result, err error) {
 		return nil, err
 	}
 	done := &Result{Identity: *f.id, Transport: p.transport, Address: p.advertise, Voters: voters}
+	done.Monitor = &Monitor{
+		finder: f.Finder, participant: f.Participant, transport: p.transport, self: f.id.Peer(), cluster: f.id.Cluster(),
+		log: f.Logger,
+	}
+	if !f.id.Bootstrapped && !f.id.Joins && len(f.id.Members) == 0 && f.State.AppliedIndex() == 0 {
+		done.Monitor.probationEnd = time.Now().Add(probation)
+	}
 	if f.id.Bootstrapped {
 		done.Log, done.Voters, err = f.openLog()
 	} else {
@@ -132,6 +140,7 @@ func (f *bootstrap) open(ctx context.Context, address string) (*port, error) {
 	}
 	o := f.Transport
 	o.Cluster, o.Self, o.Listener = f.id.Cluster(), f.id.Peer(), listener
+	o.Events.Expected = f.Finder.recordCaller
 	o.Advertise = f.Advertise(listener.Addr())
 	t, err := tcp.New(o)
 	if err != nil {
@@ -143,7 +152,10 @@ func (f *bootstrap) open(ctx context.Context, address string) (*port, error) {
 
 // tell sets the answer to probes.
 func (f *bootstrap) tell(t *tcp.Transport, voters []raft.Peer) peers.Detail {
-	d := peers.Detail{Name: f.id.Name, Client: f.Client, Nonce: f.id.Nonce}
+	d := peers.Detail{
+		Name: f.id.Name, Client: f.Client, Nonce: f.id.Nonce, Joins: f.id.Joins, NonVoter: f.NonVoter,
+		Restored: f.id.Restored != nil,
+	}
 	for _, v := range voters {
 		d.Voters = append(d.Voters, v.ID)
 	}
@@ -166,20 +178,19 @@ func (f *bootstrap) tellGossip(raftAddress string) error {
 
 // voters returns the voters of a new cluster. They are ignored if the node has a log.
 func (f *bootstrap) voters(ctx context.Context, p *port) ([]raft.Peer, error) {
-	self := raft.Peer{ID: f.id.Peer(), Address: p.advertise}
 	switch {
 	case f.id.Bootstrapped:
 		return nil, nil
+	case !f.id.Joins && len(f.id.Members) > 0:
+		return f.formListed(ctx, p)
 	case f.id.Alone():
-		return []raft.Peer{self}, nil
-	case f.id.Joins && f.id.ClusterID.IsZero():
-		return f.discover(ctx, p)
-	case f.id.Joins:
+		return []raft.Peer{{ID: f.id.Peer(), Address: p.advertise}}, f.awaitVacancy(ctx, p)
+	case !f.id.ClusterID.IsZero():
 		return nil, nil
-	case f.id.Bootstraps():
-		return f.awaitMembers(ctx, p.transport, self)
+	case len(f.Finder.wanted.Members) > 0:
+		return nil, f.awaitCluster(ctx, p)
 	default:
-		return nil, f.join(ctx, p)
+		return f.discover(ctx, p)
 	}
 }
 
@@ -265,110 +276,6 @@ func (f *bootstrap) rejoin(log raft.Storage) (raft.Config, error) {
 var ErrStateLost = errors.New("the state of this node is lost, there is no copy that its log continues, and no other node to get it " +
 	"from: move the data directory aside, and restore a saved snapshot with \"lockd snapshot restore\"")
 
-// awaitMembers asks the other nodes until all of them are empty and of this cluster, and returns all voters. No node is left out: one that
-// is missing may have the cluster's data.
-func (f *bootstrap) awaitMembers(ctx context.Context, t *tcp.Transport, self raft.Peer) ([]raft.Peer, error) {
-	var voters []raft.Peer
-	err := f.ask(ctx, func() (wait, fatal error) {
-		voters = voters[:0]
-		var missing []string
-		for _, m := range f.id.Members {
-			if m.Name == f.id.Name {
-				voters = append(voters, self)
-				continue
-			}
-			other, err := t.Probe(ctx, m.Raft)
-			if err != nil {
-				missing, wait = append(missing, m.Name), err
-				continue
-			}
-			if err := f.isMember(m, other); err != nil {
-				return nil, err
-			}
-			if _, err := peers.DecodeDetail(other.Status.Detail); err != nil { // it listens, and has not read its data yet
-				return fmt.Errorf("%s has only begun to start: %w", m.Name, err), nil
-			}
-			if !other.Status.Empty {
-				return nil, f.refuseMember(m)
-			}
-			if other.Cluster != f.id.Cluster() {
-				return fmt.Errorf("%s belongs to another cluster: it has another list or another name of the cluster, or has not "+
-					"followed the restored one yet", m.Name), nil
-			}
-			voters = append(voters, raft.Peer{ID: other.ID, Address: m.Raft})
-		}
-		if len(missing) > 0 {
-			return fmt.Errorf("waiting for %s, which must be started once: %w", strings.Join(missing, ", "), wait), nil
-		}
-		return nil, nil
-	})
-	return voters, err
-}
-
-func (f *bootstrap) refuseMember(m nodestore.Member) error {
-	if f.id.Restored != nil {
-		return fmt.Errorf("%s holds the data of a cluster, and the other nodes of a restored cluster must be empty: stop it and move its data "+
-			"directory away", m.Name)
-	}
-	return fmt.Errorf("%w: %s belongs to a cluster already, and this node, which is empty, cannot create it again. The cluster goes on "+
-		"without it as long as a majority is left", ErrWiped, m.Name)
-}
-
-func (f *bootstrap) isMember(m nodestore.Member, other tcp.Identity) error {
-	if want := nodestore.NodeIDOf(f.id.ClusterName, m.Name); other.ID.Node != want {
-		return fmt.Errorf("the node at %s is not %q of the cluster %q: check the names and addresses of the initial cluster", m.Raft,
-			m.Name, f.id.ClusterName)
-	}
-	return nil
-}
-
-// join asks the first node until it reports that this one is a voter. If that node was restored, this one joins the restored cluster.
-func (f *bootstrap) join(ctx context.Context, p *port) error {
-	first := f.id.First()
-	return f.ask(ctx, func() (wait, fatal error) {
-		by, err := p.transport.Probe(ctx, first.Raft)
-		if err != nil {
-			return fmt.Errorf("%s, which creates the cluster, does not answer: %w", first.Name, err), nil
-		}
-		if err := f.isMember(first, by); err != nil {
-			return nil, err
-		}
-		told, err := peers.DecodeDetail(by.Status.Detail)
-		if err != nil {
-			return fmt.Errorf("%s has only begun to start: %w", first.Name, err), nil
-		}
-		if by.Cluster != nodestore.ClusterIDOf(f.id.ClusterName, f.id.Members, told.Nonce) {
-			return nil, fmt.Errorf("%s was started with another initial cluster than %v", first.Name, f.id.Members)
-		}
-		if told.Nonce != f.id.Nonce {
-			return errFollowed, f.follow(ctx, p, told.Nonce)
-		}
-		switch {
-		case by.Status.Empty || len(told.Voters) == 0:
-			return fmt.Errorf("%s has not created the cluster yet", first.Name), nil
-		case !slices.Contains(told.Voters, f.id.Peer()):
-			return nil, fmt.Errorf("%w: the cluster of %s knows %s with another data directory, and this one is empty", ErrWiped,
-				first.Name, f.id.Name)
-		}
-		return nil, nil
-	})
-}
-
-var errFollowed = errors.New("this node has just joined a restored cluster")
-
-// follow makes this node, which is empty, a member of another cluster with the same list.
-func (f *bootstrap) follow(ctx context.Context, p *port, n nodestore.Nonce) error {
-	f.id.Nonce = n
-	if err := f.nodeStore.Save(*f.id); err != nil {
-		return err
-	}
-	if err := f.reopen(ctx, p); err != nil {
-		return err
-	}
-	f.Logger.Info("the first node has a restored cluster; this one follows", slog.String("cluster", fmt.Sprintf("%x", f.id.Cluster())))
-	return nil
-}
-
 // ask calls try until it returns no error, or a fatal one. Every now and then it logs what it waits for.
 func (f *bootstrap) ask(ctx context.Context, try func() (wait, fatal error)) error {
 	pause := time.NewTimer(0)
@@ -381,11 +288,14 @@ func (f *bootstrap) ask(ctx context.Context, try func() (wait, fatal error)) err
 			return fatal
 		}
 		f.Waits(wait)
-		if now := time.Now(); now.Sub(said) >= sayMissing {
+		if now := time.Now(); now.Sub(said) >= sayMissing && !errors.Is(wait, errListening) {
 			f.Logger.Info("the cluster is not complete yet", slog.Any("wait", wait))
 			said = now
 		}
 		pause.Reset(every)
+		if errors.Is(wait, errListening) {
+			pause.Reset(max(askSoonest, listenTime-time.Since(f.opened)))
+		}
 		select {
 		case <-pause.C:
 		case w := <-f.Participant.requests:

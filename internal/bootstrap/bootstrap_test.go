@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lockd/lockd/internal/bootstrap"
 	"github.com/lockd/lockd/internal/nodestore"
 	"github.com/lockd/lockd/internal/test/barenode"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -112,35 +111,29 @@ func TestFoundingWaitsForWhoHasOnlyBegun(t *testing.T) {
 // TestA10WipedNodesDoNotFound wipes listed nodes. Neither the one that creates, nor others, nor a majority, may begin again beside
 // what is left of the cluster.
 func TestA10WipedNodesDoNotFound(t *testing.T) {
-	t.Run("TheFirst", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			c := barenode.NewTrio()
-			nodes := c.Found(t)
-			nodes[0].Close(t)
-			c.Homes[0] = &nodestore.Memory{}
-			n, started := c.Node(t.Context(), t, 0)
-			if err := <-started; !errors.Is(err, bootstrap.ErrWiped) || !strings.Contains(err.Error(), "cannot create it again") {
-				t.Errorf("the wiped first node: %v", err)
-			}
-			barenode.CloseAll(t, n, nodes[1], nodes[2])
+	for name, wiped := range map[string]int{"TheFirst": 0, "Another": 1} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := barenode.NewTrio()
+				nodes := c.Found(t)
+				time.Sleep(5 * time.Second) // The other nodes receive the first state.
+				nodes[wiped].Close(t)
+				c.Homes[wiped] = &nodestore.Memory{}
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				// Bare nodes admit no new members, like the nodes of release 0.2.0.
+				n, started := c.Node(ctx, t, wiped)
+				if err := <-started; !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "cannot admit") {
+					t.Errorf("the wiped node: %v", err)
+				}
+				others := []*barenode.Node{nodes[1-wiped], nodes[2]}
+				if reply := barenode.Do(t, others, &locktable.Open{ID: session.ID{1}, TTL: time.Minute}); reply.Code != locktable.OK {
+					t.Errorf("the others: %+v", reply)
+				}
+				barenode.CloseAll(t, append(others, n)...)
+			})
 		})
-	})
-	t.Run("Another", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			c := barenode.NewTrio()
-			nodes := c.Found(t)
-			nodes[1].Close(t)
-			c.Homes[1] = &nodestore.Memory{}
-			n, started := c.Node(t.Context(), t, 1)
-			if err := <-started; !errors.Is(err, bootstrap.ErrWiped) {
-				t.Errorf("the wiped node: %v", err)
-			}
-			if reply := barenode.Do(t, []*barenode.Node{nodes[0], nodes[2]}, &locktable.Open{ID: session.ID{1}, TTL: time.Minute}); reply.Code != locktable.OK {
-				t.Errorf("the others: %+v", reply)
-			}
-			barenode.CloseAll(t, n, nodes[0], nodes[2])
-		})
-	})
+	}
 	t.Run("AMajorityCutOffFromTheThird", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := barenode.NewTrio()

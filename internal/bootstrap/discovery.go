@@ -5,13 +5,11 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 
 	"github.com/lockd/lockd/internal/nodestore"
 	"github.com/lockd/lockd/internal/peers"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
@@ -34,11 +32,15 @@ func (f *bootstrap) discover(ctx context.Context, p *port) (voters []raft.Peer, 
 
 // discoverOnce is one attempt of discover.
 func (f *bootstrap) discoverOnce(ctx context.Context, p *port, voters *[]raft.Peer) (wait, fatal error) {
-	asked := f.gossip.Asked() // before what is known is looked at
-	known := f.gossip.Members()
-	members := slices.DeleteFunc(slices.Clone(known), func(m membership.Member) bool { return m.Status != membership.Alive || m.Raft == "" })
+	s := f.survey(ctx, p)
+	members := slices.DeleteFunc(f.gossip.Members(), func(m membership.Member) bool { return m.Status != membership.Alive || m.Raft == "" })
 	clusters, of := ClustersOf(members)
+	// Members without a location run a release that can only be joined via gossip.
+	current := slices.ContainsFunc(s.members, func(node sighting) bool { return node.location != nil })
 	switch {
+	case current && f.Participant.prepared() == nil:
+		f.answerRequest(ErrHasCluster)
+		return f.joinLeader(ctx, p, s)
 	case len(clusters) > 1:
 		wait = fmt.Errorf("nodes of %d clusters are in reach (%s): give each cluster a name of its own", len(clusters), strings.Join(clusters, ", "))
 		f.answerRequest(wait)
@@ -51,15 +53,14 @@ func (f *bootstrap) discoverOnce(ctx context.Context, p *port, voters *[]raft.Pe
 		f.answerRequest(fmt.Errorf("this node takes part in a bootstrap by the node at %s", other.Address))
 		return f.awaitCoordinator(ctx, p, other)
 	}
-	if wait = checkNoCluster(known); wait != nil {
-		f.answerRequest(wait)
+	if wait = f.checkVacant(s); wait != nil {
+		if !errors.Is(wait, errListening) {
+			f.answerRequest(wait)
+		}
 		return wait, nil
 	}
 	self := raft.Peer{ID: f.id.Peer(), Address: p.advertise}
 	joining := slices.DeleteFunc(slices.Clone(members), func(m membership.Member) bool { return !m.Joining })
-	if f.request != nil && !asked { // an operator may be quicker than gossip
-		return errors.New("the nodes to join have not all been asked yet"), nil
-	}
 	if f.request != nil {
 		wait, fatal = f.coordinate(ctx, p, []raft.Peer{self}, participants(joining, self), voters)
 		if err := errors.Join(fatal, wait); err != nil {
@@ -218,18 +219,11 @@ func (f *bootstrap) joinCluster(ctx context.Context, p *port, m membership.Membe
 	case by.ID != peers.IDOf(m.Peer) || by.Cluster != m.Cluster || by.Status.Empty:
 		return fmt.Errorf("the node at %s is not %s of the cluster %s, as gossip says", m.Raft, m.Name, m.Cluster), nil
 	}
-	if r, err := peers.Ask(ctx, p.transport, m.Raft, peers.Question{Clock: true}); err == nil && r.Clock != nil && r.Clock.Cluster > locktable.VersionMax {
-		return fmt.Errorf("the cluster %s has version %d, and this build, %s, applies versions up to %d: start this node with the release that the "+
-			"others run", m.Cluster, r.Clock.Cluster, f.Build, locktable.VersionMax), nil
+	reply, _ := peers.Ask(ctx, p.transport, m.Raft, peers.Question{Clock: true}) // The leader checks the version too.
+	if err := f.checkVersion(m.Cluster, reply.Clock); err != nil {
+		return err, nil
 	}
-	if err := f.Participant.join(nodestore.ClusterID(m.Cluster)); err != nil {
-		if pr := f.Participant.prepared(); pr != nil { // for a bootstrap that may have been aborted
-			wait, fatal = f.awaitCoordinator(ctx, p, pr)
-		}
-		return errors.Join(err, wait), fatal
-	}
-	f.Logger.Info("found the cluster", slog.String("cluster", m.Cluster.String()), slog.String("by", m.Name))
-	return nil, f.reopen(ctx, p)
+	return f.bind(ctx, p, nodestore.ClusterID(m.Cluster), m.Name)
 }
 
 // reopen closes the Raft port and opens it as a node of the cluster that the identity names now.

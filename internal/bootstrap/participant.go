@@ -62,6 +62,12 @@ func (v *Participant) change(f func(*nodestore.Identity)) error {
 	if next.ClusterID != v.id.ClusterID {
 		v.id.ClusterID = next.ClusterID
 	}
+	if next.Joins != v.id.Joins {
+		v.id.Joins, v.id.Members = next.Joins, next.Members
+	}
+	if next.Nonce != v.id.Nonce {
+		v.id.Nonce = next.Nonce
+	}
 	if next.Admitted != v.id.Admitted {
 		v.id.Admitted = next.Admitted
 	}
@@ -141,8 +147,33 @@ func (v *Participant) join(c nodestore.ClusterID) error {
 			return fmt.Errorf("this node takes part in the bootstrap of cluster %s by the node at %s, and found cluster %s: if the first was "+
 				"never created, move the data directory away and start again", p.Cluster, p.Address, c)
 		}
-		return v.change(func(id *nodestore.Identity) { id.ClusterID, id.Prepared = c, nil })
+		return v.change(func(id *nodestore.Identity) {
+			id.Joins, id.Members, id.ClusterID, id.Prepared = true, nil, c, nil
+		})
 	})
+}
+
+// setNonce changes the cluster ID of an empty listed node.
+func (v *Participant) setNonce(n nodestore.Nonce) error {
+	return v.do(func() error { return v.change(func(id *nodestore.Identity) { id.Nonce = n }) })
+}
+
+// requireJoin replaces the stored identity with that of an empty node that can only join a cluster,
+// so that a restart does not create one either. It returns the error that stops the node.
+func (v *Participant) requireJoin(cause error) error {
+	return v.do(func() error {
+		empty := nodestore.NewIdentity(nodestore.Wanted{ClusterName: v.id.ClusterName, Name: v.id.Name, Joins: true})
+		return errors.Join(fmt.Errorf("%w, or has lost its configuration: %w", ErrWiped, cause), v.nodeStore.Save(empty))
+	})
+}
+
+// awaitsAdmission reports whether the node has found a cluster but has never been a member of it.
+func (v *Participant) awaitsAdmission() (waiting bool) {
+	_ = v.do(func() error {
+		waiting = v.id.Joins && !v.id.Admitted
+		return nil
+	})
+	return waiting
 }
 
 // Admit saves, once, that a configuration has named this node, so that it does not ask to join again after it was removed.

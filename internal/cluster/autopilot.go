@@ -80,8 +80,8 @@ func (w *autopilot) turn(ctx context.Context, now time.Time) error {
 	if one, err := w.changeAddress(ctx, s); one || err != nil {
 		return err
 	}
-	if p, ok := w.applicant(ctx, s, members); ok {
-		return w.admit(ctx, s, p)
+	if p, ok := w.applicant(s, members); ok && w.admit(ctx, s, p) {
+		return nil
 	}
 	return w.follow(ctx, s, advice)
 }
@@ -97,47 +97,32 @@ func (n *Node) relays(c raft.Config) map[string]string {
 	return by
 }
 
-// applicant returns a node that asks to join and proves at its Raft port that it is the node that gossip names. It probes one node in
-// each turn, for a second at most, so that false ones do not delay the others.
-func (w *autopilot) applicant(ctx context.Context, s raft.Status, members []membership.Member) (raft.Peer, bool) {
+// applicant returns one of the nodes that request admission via gossip, in round-robin order.
+func (w *autopilot) applicant(s raft.Status, members []membership.Member) (raft.Peer, bool) {
 	asking := slices.DeleteFunc(slices.Clone(members), func(m membership.Member) bool {
 		return m.Status != membership.Alive || !m.Joining || m.Cluster != membership.ClusterID(w.n.Cluster) || s.Config.Contains(peers.IDOf(m.Peer))
 	})
-	if len(asking) == 0 || len(s.Config.Peers()) >= raft.MaxPeers {
+	if len(asking) == 0 {
 		return raft.Peer{}, false
 	}
 	m := asking[w.turns%len(asking)]
 	w.turns++
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	id := peers.IDOf(m.Peer)
-	by, err := w.n.Transport.Probe(ctx, m.Raft)
-	if err != nil || by.ID != id || by.Cluster != w.n.Cluster {
-		w.n.Logger.Debug("a node that asks to join does not answer as the node that gossip names", slog.String("node", m.Name), slog.Any("error", err))
-		return raft.Peer{}, false
-	}
-	return raft.Peer{ID: id, Address: m.Raft}, true
+	return raft.Peer{ID: peers.IDOf(m.Peer), Address: m.Raft}, true
 }
 
-// admit adds a node that asks to join as a learner.
-func (w *autopilot) admit(ctx context.Context, s raft.Status, p raft.Peer) error {
-	if !w.n.versions.admitting.TryLock() {
-		return nil // it asks again
+// admit attempts to admit p and reports whether it succeeded. It logs each new reason for a
+// rejection.
+func (w *autopilot) admit(ctx context.Context, s raft.Status, p raft.Peer) bool {
+	err := w.n.admit(ctx, s, p)
+	if err == nil || errors.Is(err, errAdmissionPending) || isPassing(err) {
+		return err == nil
 	}
-	defer w.n.versions.admitting.Unlock()
-	if err := w.n.versions.mayJoin(ctx, p); err != nil {
-		if reason := p.ID.String() + err.Error(); reason != w.refused {
-			w.n.Logger.Warn("a node that asks to join was refused", slog.String("node", p.ID.String()), slog.String("raft", p.Address), slog.Any("error", err))
-			w.refused = reason
-		}
-		return nil
+	if reason := p.ID.String() + err.Error(); reason != w.refused {
+		w.n.Logger.Warn("a node that asks to join was refused", slog.String("node", p.ID.String()),
+			slog.String("raft", p.Address), slog.Any("error", err))
+		w.refused = reason
 	}
-	next := raft.Config{Voters: s.Config.Voters, Learners: append(slices.Clone(s.Config.Learners), p)}
-	if _, err := w.n.Raft.Reconfigure(ctx, s.Config.Index, next); err != nil {
-		return err
-	}
-	w.n.Logger.Info("a node has joined the cluster as a learner", slog.String("node", p.ID.String()), slog.String("raft", p.Address))
-	return nil
+	return false
 }
 
 // silence returns for how long the leader has not heard from a peer.
@@ -157,7 +142,7 @@ func (w *autopilot) observe(now time.Time, s raft.Status, members []membership.M
 	for _, p := range s.Config.Peers() {
 		v := membership.Server{
 			ID: p.ID.String(), Name: w.n.Directory.Name(p.ID), Voter: s.Config.IsVoter(p.ID), Leader: p.ID == s.ID, Contact: -1,
-			NonVoter: true, // without gossip a node does not ask to vote
+			NonVoter: !w.n.wantsVote(p.ID),
 		}
 		if silent, known := silence(s, p.ID); known {
 			v.Contact = silent
@@ -171,7 +156,7 @@ func (w *autopilot) observe(now time.Time, s raft.Status, members []membership.M
 		}
 		gone := true // without gossip only the leader's contact counts
 		if i := slices.IndexFunc(members, func(m membership.Member) bool { return peers.IDOf(m.Peer) == p.ID }); i >= 0 {
-			v.NonVoter, v.Gossip = members[i].NonVoter, members[i].Status
+			v.Gossip = members[i].Status
 			gone = members[i].Status != membership.Alive
 		}
 		o := w.seen[p.ID]
@@ -180,7 +165,7 @@ func (w *autopilot) observe(now time.Time, s raft.Status, members []membership.M
 			w.seen[p.ID] = o
 		}
 		v.Healthy = since(&o.healthy, now, w.n.Policy.Fit(v))
-		v.Silent = since(&o.silent, now, gone && !w.n.Policy.Fit(v))
+		v.Silent = since(&o.silent, now, gone && !v.InContact())
 		servers = append(servers, v)
 	}
 	for id := range w.seen {
@@ -217,7 +202,13 @@ func (w *autopilot) follow(ctx context.Context, s raft.Status, a membership.Advi
 	if i := slices.IndexFunc(next.Learners, is(a.In)); i >= 0 {
 		next.Voters, next.Learners = append(next.Voters, next.Learners[i]), slices.Delete(next.Learners, i, i+1)
 	}
-	next.Voters, next.Learners = slices.DeleteFunc(next.Voters, is(a.Out)), slices.DeleteFunc(next.Learners, is(a.Out))
+	next.Learners = slices.DeleteFunc(next.Learners, is(a.Out))
+	if i := slices.IndexFunc(next.Voters, is(a.Out)); i >= 0 {
+		if a.Action == membership.Swap {
+			next.Learners = append(next.Learners, next.Voters[i])
+		}
+		next.Voters = slices.Delete(next.Voters, i, i+1)
+	}
 	if _, err := w.n.Raft.Reconfigure(ctx, s.Config.Index, next); err != nil {
 		return fmt.Errorf("%s: %w", a.Action, err)
 	}

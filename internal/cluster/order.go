@@ -151,12 +151,12 @@ func samePlaces(a, b raft.Config) bool {
 	return len(a.Voters) == len(b.Voters) && len(a.Learners) == len(b.Learners)
 }
 
-// wantsVote reports whether a node asks to be a voter.
+// wantsVote reports whether a member requests promotion, via gossip or at its Raft port.
 func (n *Node) wantsVote(id raft.PeerID) bool {
-	if n.Gossip == nil {
-		return false
+	if m, ok := n.gossipMember(id); ok {
+		return !m.NonVoter
 	}
-	return slices.ContainsFunc(n.Gossip.Members(), func(m membership.Member) bool { return peers.IDOf(m.Peer) == id && !m.NonVoter })
+	return n.Directory.WantsVote(id)
 }
 
 var errUnheard = errors.New("the change needs a voter that has not answered the new leader yet")

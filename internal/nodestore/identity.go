@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -43,15 +42,15 @@ type Identity struct {
 	Format       int         `json:"format"`
 	ClusterName  string      `json:"cluster_name"`
 	Name         string      `json:"name"`
-	Members      []Member    `json:"members"`     // sorted; empty for a cluster of one node
+	Members      []Member    `json:"members"`     // sorted; empty for a single node and if Joins is set
 	ID           raft.NodeID `json:"id"`          // follows from the names
 	Incarnation  uint64      `json:"incarnation"` // random, new with each Store: a node that loses its data is another peer
 	Nonce        Nonce       `json:"nonce"`       // tells clusters of the same list apart
 	Bootstrapped bool        `json:"founded"`     // there is a log, and the node may have voted
 	Restored     *Restored   `json:"restored,omitempty"`
 
-	// Of a node that has no list:
-	Joins     bool      `json:"joins,omitempty"`     // it discovers its cluster, or has done so; its ID is random
+	// The following fields describe a node that is not an original member of a list.
+	Joins     bool      `json:"joins,omitempty"`     // it discovers its cluster, or has done so
 	ClusterID ClusterID `json:"cluster_id,omitzero"` // of its cluster, once it has one
 	Prepared  *Plan     `json:"promise,omitempty"`   // the bootstrap that it takes part in, until it has a cluster
 	Admitted  bool      `json:"admitted,omitempty"`  // a configuration has named it: it does not ask to join again
@@ -79,7 +78,8 @@ type Restored struct {
 	Wait  time.Duration `json:"wait"` // before anything is granted; negative: session.TTLMax
 }
 
-// Nonce is zero for a cluster that follows from its list alone.
+// Nonce distinguishes clusters that have the same name and list. It is zero in clusters that
+// releases up to 0.2.0 created from a list.
 type Nonce [16]byte
 
 // MarshalText implements encoding.TextMarshaler.
@@ -116,12 +116,17 @@ func (id *Identity) Cluster() [16]byte {
 // First returns the member that creates the cluster.
 func (id *Identity) First() Member { return id.Members[0] }
 
-// Alone reports whether this node is the only first member of its cluster: no other one is listed, or it was recovered.
-func (id *Identity) Alone() bool { return len(id.Members) < 2 && (!id.Joins || id.Restored != nil) }
+// Alone reports whether this node creates a cluster in which it is the only member.
+func (id *Identity) Alone() bool {
+	if id.Joins {
+		return id.Restored != nil
+	}
+	return len(id.Members) < 2
+}
 
 // Bootstraps reports whether this node is the one that creates its cluster.
 func (id *Identity) Bootstraps() bool {
-	return id.Alone() || len(id.Members) > 0 && id.First().Name == id.Name || id.Prepared != nil && id.Prepared.Coordinator == id.Peer()
+	return id.Alone() || !id.Joins && id.First().Name == id.Name || id.Prepared != nil && id.Prepared.Coordinator == id.Peer()
 }
 
 // NodeIDOf names a node of a cluster; it is the same at every start, and not zero.
@@ -148,13 +153,14 @@ type Wanted struct {
 	Joins             bool     // with an empty directory it looks for a cluster, instead of being one
 }
 
-// NewIdentity returns the identity of a new node. Only its nonce tells a cluster of one node from others.
+// NewIdentity returns the identity of a new node. The first listed node generates the nonce, and
+// the other listed nodes adopt it.
 func NewIdentity(w Wanted) Identity {
 	id := Identity{
 		Format: IdentityFormat, ClusterName: w.ClusterName, Name: w.Name, Members: slices.Clone(w.Members),
 		ID: NodeIDOf(w.ClusterName, w.Name), Incarnation: random64(),
 	}
-	if len(id.Members) == 0 {
+	if len(id.Members) == 0 || id.First().Name == id.Name {
 		_, _ = rand.Read(id.Nonce[:]) // never fails
 	}
 	if w.Joins {
@@ -177,35 +183,4 @@ func random64() uint64 {
 	var b [8]byte
 	_, _ = rand.Read(b[:]) // never fails
 	return binary.LittleEndian.Uint64(b[:])
-}
-
-// ErrOtherNode is wrapped by the error of a start with the data directory of another node or another cluster.
-var ErrOtherNode = errors.New("the data directory belongs to another node")
-
-// Identify returns the identity in a Store, or creates one. It must be that of the wanted node.
-func Identify(store Store, w Wanted) (Identity, error) {
-	id, err := store.Load()
-	if err != nil {
-		return Identity{}, err
-	}
-	if !id.Exists() {
-		id = NewIdentity(w)
-		return id, store.Save(id)
-	}
-	switch {
-	case id.Format != IdentityFormat:
-		return Identity{}, fmt.Errorf("the data directory has format %d, this build knows %d: start it with the lockd that wrote it",
-			id.Format, IdentityFormat)
-	case id.ClusterName != w.ClusterName || id.Name != w.Name:
-		return Identity{}, fmt.Errorf("%w: to %q of cluster %q; this is %q of cluster %q: give each node a directory of its own, and its name (--name, --cluster-name)",
-			ErrOtherNode, id.Name, id.ClusterName, w.Name, w.ClusterName)
-	case !id.Joins && w.Joins && len(id.Members) == 0:
-		return Identity{}, fmt.Errorf("%w: it is a cluster of its own, and cannot join another one: give the new node an empty directory", ErrOtherNode)
-	case id.Joins && !id.Bootstrapped && id.Restored == nil && !w.Joins:
-		return Identity{}, errors.New("this node has begun to look for its cluster: say again where, by Config.Join or Config.BootstrapExpect")
-	case !slices.Equal(id.Members, w.Members):
-		return Identity{}, fmt.Errorf("%w: it was made with the initial cluster %v, and this one is %v: the list stays as it is for "+
-			"the life of the cluster", ErrOtherNode, id.Members, w.Members)
-	}
-	return id, nil
 }

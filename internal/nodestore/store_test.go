@@ -2,6 +2,7 @@ package nodestore
 
 import (
 	"bytes"
+	"encoding/hex"
 	"errors"
 	"log/slog"
 	"os"
@@ -98,7 +99,7 @@ func TestIdentityIsCheckedWhole(t *testing.T) {
 		"unknown field":  strings.Replace(text, `"name"`, `"surname"`, 1),
 		"no format":      "{}\n",
 		"another name":   strings.Replace(text, `"name": "n1"`, `"name": "n3"`, 1),
-		"a short nonce":  strings.Replace(text, `"nonce": "00`, `"nonce": "`, 1),
+		"a short nonce":  strings.Replace(text, `"nonce": "`+hex.EncodeToString(good.Nonce[:1]), `"nonce": "`, 1),
 		"an endless one": strings.Repeat("x", identityBytes+1),
 	} {
 		if err := os.WriteFile(filepath.Join(dir, IdentityFile), []byte(bad), 0o600); err != nil {

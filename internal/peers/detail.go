@@ -17,21 +17,30 @@ type Detail struct {
 	Nonce  nodestore.Nonce // of its cluster
 	Low    bool            // its disk is nearly full
 	Voters []raft.PeerID   // of its cluster; none before it is created
+
+	// Releases up to 0.2.0 ignore the following fields and never set them.
+	Joins    bool // the node is not an original member of an initial cluster list
+	NonVoter bool // the node stays a learner
+	Restored bool // the node is about to create a cluster from a backup
 }
 
 const (
 	detailVersion    = 1
-	detailLow        = 1 // a flag
 	detailAddressMax = 255
 )
+
+// flags returns the Boolean fields in the order of their bits.
+func (d *Detail) flags() []*bool { return []*bool{&d.Low, &d.Joins, &d.NonVoter, &d.Restored} }
 
 var errBadDetail = errors.New("bad detail of a node's status")
 
 // Encode returns at most tcp.MaxDetailBytes, given names and addresses within their bounds.
-func (d Detail) Encode() []byte {
+func (d *Detail) Encode() []byte {
 	flags := byte(0)
-	if d.Low {
-		flags = detailLow
+	for bit, set := range d.flags() {
+		if *set {
+			flags |= 1 << bit
+		}
 	}
 	b := append(make([]byte, 0, tcp.MaxDetailBytes), detailVersion, flags)
 	b = appendShort(b, d.Name)
@@ -64,7 +73,10 @@ func DecodeDetail(b []byte) (d Detail, err error) {
 	if v := take(1)[0]; v != detailVersion {
 		return Detail{}, fmt.Errorf("%w: version %d, this build knows %d", errBadDetail, v, detailVersion)
 	}
-	d.Low = take(1)[0]&detailLow != 0
+	flags := take(1)[0]
+	for bit, set := range d.flags() {
+		*set = flags&(1<<bit) != 0
+	}
 	d.Name = string(take(int(take(1)[0])))
 	d.Client = string(take(int(take(1)[0])))
 	copy(d.Nonce[:], take(len(d.Nonce)))

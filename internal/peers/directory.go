@@ -3,6 +3,7 @@ package peers
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -27,17 +28,18 @@ type Directory struct {
 	Self   wire.Node              // this node
 	listed map[raft.NodeID]string // names that are known beforehand
 
-	mu     sync.Mutex // guards the fields below
-	config raft.Config
-	known  map[raft.NodeID]wire.Node
-	again  chan struct{} // closed when everybody should be asked at once
+	mu        sync.Mutex // guards the fields below
+	config    raft.Config
+	known     map[raft.NodeID]wire.Node
+	wantsVote map[raft.PeerID]bool
+	again     chan struct{} // closed when everybody should be asked at once
 }
 
 // NewDirectory begins with this node alone, and the names of those that are listed.
 func NewDirectory(self wire.Node, cluster string, listed []nodestore.Member) *Directory {
 	d := &Directory{
 		Self: self, again: make(chan struct{}), known: map[raft.NodeID]wire.Node{raft.NodeID(self.ID): self},
-		listed: make(map[raft.NodeID]string, len(listed)),
+		listed: make(map[raft.NodeID]string, len(listed)), wantsVote: map[raft.PeerID]bool{},
 	}
 	for _, m := range listed {
 		d.listed[nodestore.NodeIDOf(cluster, m.Name)] = m.Name
@@ -75,6 +77,7 @@ func (d *Directory) SetConfig(c raft.Config) {
 			delete(d.known, id)
 		}
 	}
+	maps.DeleteFunc(d.wantsVote, func(id raft.PeerID, _ bool) bool { return !c.Contains(id) })
 	close(d.again)
 	d.again = make(chan struct{})
 }
@@ -101,11 +104,19 @@ func (d *Directory) Lookup(id raft.NodeID) (wire.Node, bool) {
 	return n, ok
 }
 
+// WantsVote reports whether a member requests promotion at its Raft port. The original members of
+// an initial cluster list do not, so they stay learners after a demotion.
+func (d *Directory) WantsVote(id raft.PeerID) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.wantsVote[id]
+}
+
 // Run asks until ctx ends. Changed is called when the nodes have changed; it must not block.
 func (d *Directory) Run(ctx context.Context, by *tcp.Transport, changed func()) error {
 	ask := func(p raft.Peer) bool {
-		told, ok := look(ctx, by, p)
-		if ok && d.note(p, told) {
+		detail, ok := look(ctx, by, p)
+		if ok && d.note(p, detail) {
 			changed()
 		}
 		return ok
@@ -149,20 +160,22 @@ func (d *Directory) askAll(peers []raft.Peer, ask func(raft.Peer) bool) bool {
 	return !slices.Contains(answered, false)
 }
 
-// look asks a node for its name and address.
-func look(ctx context.Context, by *tcp.Transport, p raft.Peer) (wire.Node, bool) {
+// look probes a member for its name and client address.
+func look(ctx context.Context, by *tcp.Transport, p raft.Peer) (Detail, bool) {
 	is, err := by.Probe(ctx, p.Address)
 	if err != nil || is.ID != p.ID {
-		return wire.Node{}, false
+		return Detail{}, false
 	}
-	told, err := DecodeDetail(is.Status.Detail)
-	return wire.Node{ID: uint64(p.ID.Node), Name: told.Name, Address: told.Client}, err == nil
+	detail, err := DecodeDetail(is.Status.Detail)
+	return detail, err == nil
 }
 
-// note takes in what a node tells, and reports whether that is new.
-func (d *Directory) note(p raft.Peer, n wire.Node) bool {
+// note records the result of a probe, and reports whether the list of nodes has changed.
+func (d *Directory) note(p raft.Peer, detail Detail) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.wantsVote[p.ID] = detail.Joins && !detail.NonVoter
+	n := wire.Node{ID: uint64(p.ID.Node), Name: detail.Name, Address: detail.Client}
 	before := d.known[p.ID.Node]
 	n.Voter = d.config.IsVoter(p.ID)
 	news := d.config.Contains(p.ID) && before != n

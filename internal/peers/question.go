@@ -32,14 +32,19 @@ type Question struct {
 	Clock bool `json:"clock,omitempty"`
 	// Moved tells a leader the new address of the node that asks.
 	Moved string `json:"moved,omitempty"`
+	// Locate requests a member's Location and clock reading. The sender need not be a member.
+	Locate bool `json:"locate,omitempty"`
+	// Join requests that the leader admit the sender as a learner.
+	Join bool `json:"join,omitempty"`
 }
 
 // Reply answers a question.
 type Reply struct {
-	Active bool           `json:"stands,omitempty"`
-	Done   string         `json:"done,omitempty"` // what an order has changed
-	Health *ClusterHealth `json:"health,omitempty"`
-	Clock  *Reading       `json:"clock,omitempty"`
+	Active   bool           `json:"stands,omitempty"`
+	Done     string         `json:"done,omitempty"` // what an order has changed
+	Health   *ClusterHealth `json:"health,omitempty"`
+	Clock    *Reading       `json:"clock,omitempty"`
+	Location *Location      `json:"location,omitempty"`
 }
 
 // Ask sends a question to the node at an address.

@@ -70,7 +70,7 @@ func (b *Node) Start(ctx context.Context) (err error) {
 	b.Founded, err = bootstrap.Run(ctx, bootstrap.Options{
 		Participant: bootstrap.NewParticipant(b.home, &id, nil, nil), State: b.State, Logger: slog.New(slog.DiscardHandler), Transport: tcp.Options{Dial: b.config.Dial},
 		Listen: b.config.Listen, ListenRaft: b.config.ListenRaft, Advertise: b.config.advertise, Client: b.config.Name + ":7400",
-		TokenFloor: b.config.TokenFloor, Waits: func(error) {},
+		Finder: bootstrap.NewFinder(b.config.Wanted, nil), TokenFloor: b.config.TokenFloor, Waits: func(error) {},
 	})
 	if err != nil {
 		return err

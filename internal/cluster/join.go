@@ -1,0 +1,167 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/membership"
+	"github.com/lockd/lockd/raft"
+	"github.com/lockd/lockd/raft/tcp"
+)
+
+// predecessorTimeouts is the number of election timeouts for which a member must be silent before
+// a new node with its name replaces it.
+const predecessorTimeouts = 3
+
+// errAdmissionPending is wrapped by errors that a later admission attempt is expected to resolve.
+var errAdmissionPending = errors.New("admission is pending")
+
+// Locate returns this node's view of its cluster, for a node that is looking for one.
+func (n *Node) Locate(ctx context.Context, clusterName string) (*peers.Location, error) {
+	s, _, err := n.Raft.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	l := &peers.Location{ClusterName: clusterName, Leads: s.Role == raft.Leader}
+	for _, p := range s.Config.Peers() {
+		l.Members = append(l.Members, p.ID)
+		if p.ID == s.Leader {
+			l.Leader = p.Address
+		}
+	}
+	if self, ok := n.gossipMember(n.Self); ok && len(self.Keys) > 0 {
+		l.Gossip = self.Address.String()
+	}
+	return l, nil
+}
+
+// Join handles a request for admission that arrives on the Raft port. The sender repeats the
+// request until it receives a configuration that contains it.
+func (n *Node) Join(ctx context.Context, from tcp.Asker) error {
+	s, _, err := n.Raft.Status(ctx)
+	switch {
+	case err != nil:
+		return err
+	case s.Role != raft.Leader:
+		return errors.New(NotLeading)
+	case from.Cluster != n.Cluster:
+		return fmt.Errorf("the new node belongs to cluster %x, not %x", from.Cluster, n.Cluster)
+	case s.Config.Contains(from.ID):
+		return nil
+	}
+	if self, ok := n.gossipMember(n.Self); ok && len(self.Keys) > 0 {
+		if m, ok := n.gossipMember(from.ID); !ok || m.Status != membership.Alive {
+			return errors.New("the leader admits only nodes that have its gossip key: set --join and --gossip-key-file")
+		}
+	}
+	err = n.admit(ctx, s, raft.Peer{ID: from.ID, Address: from.Address})
+	if errors.Is(err, errAdmissionPending) || isPassing(err) {
+		return nil
+	}
+	return err
+}
+
+// gossipMember returns the gossip record of a node, if there is one.
+func (n *Node) gossipMember(id raft.PeerID) (membership.Member, bool) {
+	for _, m := range n.members() {
+		if peers.IDOf(m.Peer) == id {
+			return m, true
+		}
+	}
+	return membership.Member{}, false
+}
+
+// admit makes one configuration change toward adding p as a learner.
+//
+// If p replaces a member, admit first removes that member. Removing a silent member never lowers
+// fault tolerance, whereas a dead voter next to its replacement enlarges the quorum.
+func (n *Node) admit(ctx context.Context, s raft.Status, p raft.Peer) error {
+	if s.Config.Joint() || !n.versions.admitting.TryLock() {
+		return errAdmissionPending
+	}
+	defer n.versions.admitting.Unlock()
+	name, err := n.verify(ctx, p)
+	if err != nil {
+		return err
+	}
+	if err := n.versions.mayJoin(ctx, p); err != nil {
+		return err
+	}
+	for _, member := range s.Config.Peers() {
+		replaced, err := n.isReplaced(s, member, p, name)
+		if err != nil {
+			return err
+		}
+		if replaced {
+			return n.removePredecessor(ctx, s, member, name)
+		}
+	}
+	if len(s.Config.Peers()) >= raft.MaxPeers {
+		return fmt.Errorf("the cluster has the maximum of %d members", raft.MaxPeers)
+	}
+	next := raft.Config{Voters: s.Config.Voters, Learners: append(slices.Clone(s.Config.Learners), p)}
+	if _, err := n.Raft.Reconfigure(ctx, s.Config.Index, next); err != nil {
+		return err
+	}
+	n.Logger.Info("a node has joined the cluster as a learner", slog.String("node", p.ID.String()),
+		slog.String("name", name), slog.String("raft", p.Address))
+	return nil
+}
+
+// verify checks that p responds at its address as a node of this cluster, and returns its name.
+// The short timeout keeps an unreachable node from delaying the admission of others.
+func (n *Node) verify(ctx context.Context, p raft.Peer) (name string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	found, err := n.Transport.Probe(ctx, p.Address)
+	if err != nil {
+		return "", fmt.Errorf("the leader cannot reach the new node's Raft port: %w", err)
+	}
+	if found.ID != p.ID || found.Cluster != n.Cluster {
+		return "", fmt.Errorf("the leader reaches a different node at %s: check --advertise-raft", p.Address)
+	}
+	detail, err := peers.DecodeDetail(found.Status.Detail)
+	return detail.Name, err
+}
+
+// isReplaced reports whether the new node p, which has the given name, replaces member. It returns
+// an error if p cannot be admitted while member is in the configuration.
+//
+// A member's name is unknown if the member failed before this process started. Only then does the
+// address identify it, because addresses can be reassigned to other nodes.
+func (n *Node) isReplaced(s raft.Status, member, p raft.Peer, name string) (bool, error) {
+	memberName := n.nameOf(member.ID)
+	sameID, sameAddress := member.ID.Node == p.ID.Node, member.Address == p.Address
+	if !sameID && memberName != name && (!sameAddress || memberName != member.ID.String()) {
+		return false, nil
+	}
+	switch silent, _ := silence(s, member.ID); {
+	case silent >= predecessorTimeouts*n.ElectionTimeout:
+		return true, nil
+	case sameAddress || silent >= n.ElectionTimeout/2:
+		return false, errAdmissionPending
+	case sameID:
+		return false, fmt.Errorf("member %s is running at %s: stop it, or give the new node another name", name, member.Address)
+	}
+	return false, nil
+}
+
+// removePredecessor removes a replaced member. It returns errAdmissionPending on success, because
+// the replacement is added by a separate configuration change.
+func (n *Node) removePredecessor(ctx context.Context, s raft.Status, old raft.Peer, name string) error {
+	next, _, err := n.wanted(s.Config, old, peers.OrderRemove)
+	if err == nil {
+		_, err = n.Raft.Reconfigure(ctx, s.Config.Index, next)
+	}
+	if err != nil {
+		return fmt.Errorf("remove the previous %s: %w", name, err)
+	}
+	n.Logger.Warn("removed a silent member that a new node replaces", slog.String("name", name),
+		slog.String("node", old.ID.String()), slog.String("raft", old.Address))
+	return errAdmissionPending
+}

@@ -1,0 +1,17 @@
+package peers
+
+import "github.com/lockd/lockd/raft"
+
+// Location is a member's response to Question.Locate. It directs a new node to the leader.
+type Location struct {
+	ClusterName string `json:"cluster_name"`
+	// Leader is the Raft address of the leader, or empty if the member has no leader.
+	Leader string `json:"leader,omitempty"`
+	// Leads reports whether the member itself is the leader.
+	Leads bool `json:"leads,omitempty"`
+	// Members lists the voters and learners in the member's configuration.
+	Members []raft.PeerID `json:"members,omitempty"`
+	// Gossip is the member's gossip address if its gossip is encrypted, and empty otherwise. Such a
+	// leader admits only nodes that have the key.
+	Gossip string `json:"gossip,omitempty"`
+}
