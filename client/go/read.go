@@ -227,7 +227,7 @@ func (c *Client) Status(ctx context.Context, endpoint string) (Status, error) {
 	s := Status{
 		Node: r.Node, Agent: r.Agent, Leader: r.Leader, Term: r.Term, Commit: r.Commit, Applied: r.Index, Locks: r.Locks,
 		Sessions: r.Sessions, Clock: r.Clock, ClusterVersion: r.ClusterVersion, HeldBackBy: strings.Join(r.HeldBackBy, "; "),
-		Usage: usageOf(r), HTTP: r.HTTP, GrantsIn: r.GrantsIn,
+		Usage: usageOf(r), HTTP: r.HTTP, GrantsIn: r.GrantsIn, Removed: r.Removed,
 	}
 	cluster, incarnation := c.dir.identity()
 	s.Cluster, s.Incarnation = hexID(cluster), hexID(incarnation)

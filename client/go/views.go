@@ -177,6 +177,9 @@ type Status struct {
 	// GrantsIn is the time until a restored or recovered cluster grants locks. It is zero if the
 	// cluster grants them now, or if the node's release does not report it.
 	GrantsIn time.Duration
+
+	// Removed is true if the node was removed from its cluster. Its other fields are outdated then.
+	Removed bool
 }
 
 // person reads the usual form of metadata. Another form, which is allowed, says nothing here.

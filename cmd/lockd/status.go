@@ -14,6 +14,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/lockd"
 )
 
 // statusTimeout is how long one node may take to tell how it is; the others are told without it.
@@ -39,7 +40,7 @@ lockd status -o json`,
 type nodeShown struct {
 	Name       string `json:"name"`
 	Address    string `json:"address"`
-	Role       string `json:"role"` // leader, follower, learner or unreachable
+	Role       string `json:"role"` // leader, follower, learner, removed or unreachable
 	Term       uint64 `json:"term"`
 	Commit     uint64 `json:"commit"`
 	Applied    uint64 `json:"applied"`
@@ -52,9 +53,7 @@ type nodeShown struct {
 
 	Budgets []budgetShown `json:"budgets,omitempty"` // none: a release that does not tell
 
-	Cluster     string `json:"cluster,omitempty"`
-	Incarnation string `json:"incarnation,omitempty"`
-	GrantsIn    int64  `json:"grants_in_ms,omitempty"` // after a restore: time until locks are granted
+	GrantsIn int64 `json:"grants_in_ms,omitempty"` // after a restore: time until locks are granted
 
 	foreign bool // a node of another cluster or incarnation has responded at the address
 }
@@ -195,6 +194,9 @@ func showNode(n client.Node, s client.Status, err error) nodeShown {
 		rejection, ok := errors.AsType[*client.Error](err)
 		shown.foreign = ok && rejection.Code == uint16(wire.WrongCluster)
 		return shown
+	case s.Removed:
+		shown.Role, shown.Error = "removed", lockd.Removed
+		return shown
 	case s.Leader == n.ID:
 		shown.Role = "leader"
 	case !n.Voter:
@@ -202,19 +204,22 @@ func showNode(n client.Node, s client.Status, err error) nodeShown {
 	}
 	shown.Term, shown.Commit, shown.Applied = s.Term, s.Commit, s.Applied
 	shown.Locks, shown.Sessions, shown.Agent = s.Locks, s.Sessions, s.Agent
-	shown.Cluster, shown.Incarnation, shown.GrantsIn = s.Cluster, s.Incarnation, s.GrantsIn.Milliseconds()
+	shown.GrantsIn = s.GrantsIn.Milliseconds()
 	shown.Version, shown.HeldBackBy, shown.Budgets = s.ClusterVersion, s.HeldBackBy, showBudgets(s.Usage)
 	return shown
 }
 
-// judge says what to do when the cluster is not well.
+// judge reports unreachable and removed nodes, and fails if there is no leader.
 func (c *call) judge(nodes []nodeShown) error {
 	var down []string
 	leads := false
 	for _, n := range nodes {
 		leads = leads || n.Role == "leader"
-		if n.Role == "unreachable" {
+		switch n.Role {
+		case "unreachable":
 			down = append(down, n.Name)
+		case "removed":
+			c.say("%s was removed from the cluster: stop it, and take it out of the endpoints", n.Name)
 		}
 	}
 	switch {

@@ -87,7 +87,7 @@ func (m *mockNode) serve(conn net.Conn) {
 	for request, err := r.Read(); err == nil; request, err = r.Read() {
 		var response wire.Message = welcome
 		if s, ok := request.(*wire.Status); ok {
-			response = &wire.StatusReply{ID: s.ID, Node: m.id, Leader: leader, HTTP: reported}
+			response = &wire.StatusReply{ID: s.ID, Node: m.id, Leader: leader, HTTP: reported, Removed: m.removed != ""}
 		}
 		frame, _ := wire.Append(nil, response) // the messages are valid
 		_, _ = conn.Write(frame)
@@ -373,6 +373,10 @@ func TestHTTPPortIsVerified(t *testing.T) {
 		},
 		invocation{"skips an unreachable port", nil, remove(remote, healthy), 0, texts("done by m1"), texts(devID)},
 		invocation{"skips a node without a leader", nil, remove(cutOff, healthy), 0, texts("done by m1"), nil},
+		invocation{
+			"status of a removed node", nil, "-e " + former.client + " status", exitUnavailable,
+			texts("m9 was removed"), nil,
+		},
 		invocation{"skips a removed node", nil, remove(former, healthy), 0, texts("done by m1"), nil},
 		invocation{
 			"members of a removed node", nil, "-e " + former.client + " cluster members", exitUnavailable,

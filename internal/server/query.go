@@ -232,7 +232,7 @@ func (s *Server) status(ctx context.Context, ask *wire.Status, users bool) (wire
 	}
 	m := &wire.StatusReply{
 		ID: ask.ID, Node: s.self(), Leader: uint64(status.Leader.Node), Term: uint64(status.Term), Commit: uint64(status.Commit),
-		Agent: s.o.Agent, HTTP: s.o.HTTP,
+		Agent: s.o.Agent, HTTP: s.o.HTTP, Removed: s.removed.Load() != nil,
 	}
 	if s.o.HeldBackBy != nil {
 		const most = 64 // of the message

@@ -111,7 +111,7 @@ func examples() []wire.Message {
 		&wire.SessionReply{ID: 10, Index: 1314, Clock: clock, Sessions: []wire.Session{{Life: life, TTL: 15 * time.Second}}},
 		&wire.StatusReply{
 			ID: 12, Index: 1314, Clock: clock, Node: 7, Leader: 8, Term: 3, Commit: 1314, Locks: 1, Sessions: 2, Agent: "lockd/0.1",
-			HTTP: "127.0.0.1:7403", GrantsIn: time.Minute,
+			HTTP: "127.0.0.1:7403", GrantsIn: time.Minute, Removed: true,
 			ClusterVersion: 1, HeldBackBy: []string{"n3: lockd/0.1 applies version 1"},
 			Budgets: []wire.Budget{{Name: "state", Used: 800, Limit: 1000, Users: []wire.BudgetUser{
 				{Used: 600, Life: life, Metadata: []byte("m")}, {Used: 700, Prefix: "jobs/"},

@@ -274,6 +274,7 @@ type StatusReply struct {
 	HTTP string `wire:"256" optional:"true"` // listen address of the node's HTTP port, or "off"; empty: not reported
 
 	GrantsIn time.Duration `optional:"true"` // time until a restored cluster grants locks; 0: it does now
+	Removed  bool          `optional:"true"` // the node was removed from its cluster; its state is outdated
 }
 
 // Identity is somebody whom the access rules of a node name.
