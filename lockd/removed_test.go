@@ -135,8 +135,8 @@ func checkRemoved(t *testing.T, c *testcluster.Cluster) {
 		wantRemovedResponse(t, c, http.MethodGet, path, "")
 	}
 
-	// The first endpoint of the reader is the removed node.
-	lease, err := clientOf(t, c, c.Endpoints()[0]).TryLease(t.Context(), "new", time.Minute)
+	// Both clients start at the removed node.
+	lease, err := clientOf(t, c, c.Endpoints()[2]).TryLease(t.Context(), "new", time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}

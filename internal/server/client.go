@@ -38,7 +38,8 @@ var errGoodbye = errors.New("server: the peer said goodbye")
 // noPlace is what clients beyond the limit are told.
 const noPlace = "the node has as many connections as it may; try again in a second, or another node"
 
-// serveClient serves a client until its connection ends. A removed node accepts only visitors.
+// serveClient serves a client until its connection ends. A removed node sends a Welcome too,
+// because its node list lets a client with no other endpoint reach the cluster.
 func (s *Server) serveClient(ctx context.Context, conn *stream, hello *wire.Hello, guest bool) error {
 	boundSocket(conn.net)
 	c := &client{stream: conn, server: s, guest: guest}
@@ -61,10 +62,6 @@ func (s *Server) serveClient(ctx context.Context, conn *stream, hello *wire.Hell
 	}
 	clock := s.clock()
 	s.mu.Lock()
-	if removed := s.removed.Load(); removed != nil && !hello.Visitor {
-		s.mu.Unlock()
-		return removed
-	}
 	err := conn.push(s.welcoming(hello, clock), true)
 	s.clients[c] = struct{}{} // from here on it is told of changes
 	s.mu.Unlock()

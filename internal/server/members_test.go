@@ -66,7 +66,12 @@ func TestRemovedServerHandlesOnlyStatus(t *testing.T) {
 		connected := w.connect(0)
 		w.nodes[0].front.SetRemoved(errors.New("removed"))
 		wantGoodbye(connected)
-		wantGoodbye(hello(false))
+		late := hello(false)
+		if nodes := next[*wire.Welcome](late).Nodes; len(nodes) != 3 {
+			t.Errorf("nodes = %v, want all three for the client to fail over to", nodes)
+		}
+		late.send(&wire.Open{ID: 1, Session: wire.ID{1}, TTL: time.Minute})
+		wantGoodbye(late)
 
 		for _, read := range []wire.Message{
 			&wire.Get{ID: 2, Name: "a", Stale: true}, &wire.List{ID: 2, Stale: true}, &wire.History{ID: 2, Name: "a"},
@@ -81,6 +86,8 @@ func TestRemovedServerHandlesOnlyStatus(t *testing.T) {
 		}
 
 		w.nodes[0].front.SetRemoved(nil)
-		next[*wire.Welcome](hello(false))
+		resumed := w.connect(0)
+		resumed.send(&wire.Get{ID: 1, Name: "a", Stale: true})
+		next[*wire.LockReply](resumed)
 	})
 }
