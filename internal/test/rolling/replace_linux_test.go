@@ -1,0 +1,161 @@
+package rolling
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/lockd"
+)
+
+// A successorFunc prepares the empty node that replaces a dead one.
+type successorFunc func(f *fleet, dead *machine, survivors []*machine) *machine
+
+// sameFlags reuses the dead node's machine with an empty data directory.
+func sameFlags(f *fleet, dead *machine, _ []*machine) *machine {
+	if err := os.RemoveAll(dead.dir); err != nil {
+		f.t.Fatal(err)
+	}
+	return dead
+}
+
+// extendedList adds a machine whose --initial-cluster is the original list and its own entry.
+func extendedList(f *fleet, dead *machine, _ []*machine) *machine {
+	m := f.add("n4")
+	list := dead.flags[slices.Index(dead.flags, "--initial-cluster")+1]
+	m.flags = append(m.flags, "--initial-cluster", list+","+m.name+"="+m.address("7401"))
+	return m
+}
+
+// joinRaftAddress adds a machine whose only seed is the Raft address of a follower.
+func joinRaftAddress(f *fleet, _ *machine, survivors []*machine) *machine {
+	m := f.add("n4")
+	m.flags = append(m.flags, joinFlags(m, f.follower(survivors))...)
+	return m
+}
+
+// joinFlags returns the flags with which m joins via the Raft port of seed.
+func joinFlags(m, seed *machine) []string {
+	return []string{"--join", seed.address("7401"), "--listen-gossip", m.address("7402")}
+}
+
+// forEachReplacement runs a parallel subtest for each role of the dead node and each kind of
+// successor.
+func forEachReplacement(t *testing.T, test func(t *testing.T, r replacement)) {
+	t.Helper()
+	if rounds(t) == 0 {
+		t.Skip("each new node is a learner for ten seconds: make soak SUITE=rolling")
+	}
+	for role, victim := range map[string]func(*fleet, []*machine) *machine{
+		"follower": (*fleet).follower, "leader": (*fleet).leader,
+	} {
+		for kind, successor := range map[string]successorFunc{
+			"same-flags": sameFlags, "extended-list": extendedList, "join": joinRaftAddress,
+		} {
+			t.Run(role+"/"+kind, func(t *testing.T) {
+				t.Parallel()
+				test(t, replacement{victim, successor})
+			})
+		}
+	}
+}
+
+// TestReplaceDeadNode replaces a killed node of an --initial-cluster cluster under load. No request
+// may fail, the locks that are held throughout keep their sessions and tokens, and the survivors
+// are not restarted.
+func TestReplaceDeadNode(t *testing.T) {
+	forEachReplacement(t, func(t *testing.T, r replacement) {
+		t.Helper()
+		f := newFleet(t, 3, false)
+		f.found()
+		x := &mix{fleet: f, load: startLoad(t, clientsOf(f.machines))}
+		r.run(x)
+		t.Logf("%d requests", x.load.finish())
+	})
+}
+
+// A replacement selects the node to kill and prepares its successor.
+type replacement struct {
+	victim    func(*fleet, []*machine) *machine
+	successor successorFunc
+}
+
+// run replaces one of three nodes and returns the new node, which it makes the leader. It drops the
+// dead machine from the fleet.
+func (r replacement) run(x *mix) *machine {
+	x.t.Helper()
+	x.load.more()
+	dead := r.victim(x.fleet, x.machines)
+	survivors := slices.DeleteFunc(slices.Clone(x.machines), func(m *machine) bool { return m == dead })
+	before := x.processes(survivors)
+	x.kill(dead)
+	x.load.more()
+
+	next := r.successor(x.fleet, dead, survivors)
+	x.machines = append(slices.Clone(survivors), next)
+	started := time.Now()
+	x.start(next)
+	x.awaitReady(next)
+	x.awaitPromotion(next)
+	x.t.Logf("%s is a voter %v after its start", next.name, time.Since(started).Round(100*time.Millisecond))
+	x.load.more()
+	if next.name != dead.name {
+		x.must(x.run("cluster", "remove", dead.name, "--http", survivors[0].http()))
+	}
+	x.awaitHealthyVoters()
+	x.lead(next)
+	x.awaitHealthyVoters()
+
+	if after := x.processes(survivors); !slices.Equal(after, before) {
+		x.t.Errorf("surviving processes = %q, want %q", after, before)
+	}
+	return next
+}
+
+// follower returns one of the machines that is not the leader.
+func (f *fleet) follower(of []*machine) *machine {
+	f.t.Helper()
+	leader := f.leader(of)
+	return of[slices.IndexFunc(of, func(m *machine) bool { return m != leader })]
+}
+
+// processes returns the process ID and the reported start time of each machine's running node.
+func (f *fleet) processes(of []*machine) (list []string) {
+	f.t.Helper()
+	for _, m := range of {
+		var s lockd.NodeStatus
+		if err := f.get(m, "/status", &s); err != nil {
+			f.t.Fatalf("get the status of %s: %v", m.name, err)
+		}
+		list = append(list, fmt.Sprintf("%s: process %d, started %v", m.name, m.cmd.Process.Pid, s.Started))
+	}
+	return list
+}
+
+// awaitPromotion waits until m is a voter. It compares IDs, because m's predecessor may have the
+// same name.
+func (f *fleet) awaitPromotion(m *machine) {
+	f.t.Helper()
+	f.await(m.name+" is promoted", func() error {
+		var s lockd.NodeStatus
+		if err := f.get(m, "/status", &s); err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(s.Nodes, func(n lockd.NodeState) bool { return n.ID == s.ID && n.Voter }) {
+			return fmt.Errorf("%s is not a voter in %+v", s.ID, s.Nodes)
+		}
+		return nil
+	})
+}
+
+// awaitHealthyVoters waits until the fleet's machines are the only members, and all are healthy
+// voters.
+func (f *fleet) awaitHealthyVoters() {
+	f.t.Helper()
+	f.awaitVoters(f.machines...)
+	for _, m := range f.machines {
+		f.awaitWell(m)
+	}
+}
