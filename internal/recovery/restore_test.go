@@ -160,7 +160,7 @@ func same(t *testing.T, nodes []*barenode.Node) {
 	}
 }
 
-// A node that still holds the old cluster's data is not taken along, and the restored one does not begin beside it.
+// A restored node waits while a node with data of the old cluster is running, and reports why.
 func TestS11RestoredClusterBeginsWithEmptyNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := barenode.NewTrio()
@@ -171,8 +171,10 @@ func TestS11RestoredClusterBeginsWithEmptyNodes(t *testing.T) {
 		nodes[2].Close(t)
 		c.Homes[0], c.Homes[2] = &nodestore.Memory{}, &nodestore.Memory{}
 		restoreTo(t, c.Homes[0], c.Config(0), path, false)
-		first, started := c.Node(t.Context(), t, 0)
-		if err := <-started; err == nil || !strings.Contains(err.Error(), "must be empty") {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		first, started := c.Node(ctx, t, 0)
+		if err := <-started; !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "must be empty") {
 			t.Errorf("beside a node of the old cluster: %v", err)
 		}
 		barenode.CloseAll(t, first, nodes[1])
