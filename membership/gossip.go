@@ -108,7 +108,9 @@ type Gossip struct {
 	refused  map[string][]string // what was told, by address
 	leaving  map[string]struct{} // who has said goodbye and is not gone yet
 	news     chan struct{}       // closed when members have changed
-	counts   Counts
+
+	responded []netip.AddrPort // see Responded
+	counts    Counts
 
 	mismatches map[string]Refusal // by address; see Mismatches
 }

@@ -25,6 +25,10 @@ const (
 	refutesDeath  = "Refuting a dead message"
 )
 
+// unlabeledStream is in memberlist's message about a connection that is not gossip, such as that of
+// a new node that checks whether its seed is a Raft port.
+const unlabeledStream = `stream with unacceptable label ""`
+
 // logHandler takes memberlist's log. It is called with locks held, so it only keeps the line for Run.
 type logHandler struct{ g *Gossip }
 
@@ -40,7 +44,9 @@ func (h logHandler) WithGroup(string) slog.Handler { return h }
 // Handle implements slog.Handler.
 func (h logHandler) Handle(_ context.Context, r slog.Record) error {
 	l, g := parseLine(r.Message), h.g
-	if from, reason := g.unheard(l.text); reason != nil {
+	if strings.Contains(l.text, unlabeledStream) {
+		l.level = slog.LevelDebug
+	} else if from, reason := g.unheard(l.text); reason != nil {
 		g.refuse(from, "", mismatchError{reason})
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -75,10 +76,43 @@ func (g *Gossip) seek(ctx context.Context, list *memberlist.Memberlist, most int
 		if ctx.Err() != nil {
 			return
 		}
-		if _, err := list.Join([]string{a.String()}); err != nil && ctx.Err() == nil {
+		_, err := list.Join([]string{a.String()})
+		g.setResponded(a, err == nil)
+		if err != nil && ctx.Err() == nil && !g.isRaftPort(a.Port()) {
 			g.failedJoin(a.String(), err)
 		}
 	}
+}
+
+// Responded reports whether the latest attempt to gossip with a seed address succeeded. The address
+// differs from that of the member if the port is mapped.
+func (g *Gossip) Responded(address netip.AddrPort) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.Contains(g.responded, address)
+}
+
+// setResponded records the result of an attempt. Only the most recent addresses are retained.
+func (g *Gossip) setResponded(address netip.AddrPort, responded bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.responded = slices.DeleteFunc(g.responded, func(a netip.AddrPort) bool { return a == address })
+	if responded {
+		g.responded = append(g.responded[max(0, len(g.responded)-maxSeeds):], address)
+	}
+}
+
+// isRaftPort reports whether the members use a port number for Raft and not for gossip. A seed may
+// name a Raft port, and a failure to gossip with it is expected.
+func (g *Gossip) isRaftPort(port uint16) bool {
+	suffix, isRaft := ":"+strconv.Itoa(int(port)), port == DefaultRaftPort
+	for _, m := range g.Members() {
+		if m.Address.Port() == port {
+			return false
+		}
+		isRaft = isRaft || strings.HasSuffix(m.Raft, suffix)
+	}
+	return isRaft
 }
 
 // missing returns where members may be that are none now.

@@ -15,6 +15,9 @@ import (
 // DefaultPort is the port of a seed that names none.
 const DefaultPort = 7402
 
+// DefaultRaftPort is the default Raft port of a node, which a seed may name instead.
+const DefaultRaftPort = 7401
+
 // maxSeeds bounds what a name or a file may resolve to.
 const maxSeeds = 64
 

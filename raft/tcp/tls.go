@@ -67,6 +67,10 @@ func (e *TLSError) Error() string {
 // Unwrap returns the underlying error.
 func (e *TLSError) Unwrap() error { return e.Err }
 
+// Closed reports whether the peer closed the connection without responding to the TLS handshake.
+// Such a peer may not be a Raft port at all.
+func (e *TLSError) Closed() bool { return e.Reason == reasonClosed }
+
 // inboundMismatch records a mismatch on an accepted connection. An empty address is replaced by the
 // remote host.
 func (t *Transport) inboundMismatch(k *link, address, reason string, cause error) *RefusedError {
