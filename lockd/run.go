@@ -93,6 +93,9 @@ func (n *node) serve(ctx, life, serve context.Context, serving *parts, stop cont
 	if n.isReached() {
 		serving.run(serve, "the watch of the address", n.cluster.AnnounceAddress)
 	}
+	if n.gossip != nil {
+		serving.run(serve, "the gossip check", n.cluster.JoinLeaderGossip)
+	}
 	serving.run(serve, "the care of the cluster", n.cluster.Autopilot)
 	serving.run(serve, "membership", n.monitor.Run)
 	serving.run(serve, "the cluster version", n.cluster.RaiseVersion)

@@ -38,7 +38,7 @@ func (f *bootstrap) discoverOnce(ctx context.Context, p *port, voters *[]raft.Pe
 	// Members without a location run a release that can only be joined via gossip.
 	current := slices.ContainsFunc(s.members, func(node sighting) bool { return node.location != nil })
 	switch {
-	case current && f.Participant.prepared() == nil:
+	case current && f.Participant.prepared() == nil && !(s.hasOldLeader() && len(clusters) == 1):
 		f.answerRequest(ErrHasCluster)
 		return f.joinLeader(ctx, p, s)
 	case len(clusters) > 1:
@@ -210,7 +210,7 @@ func (f *bootstrap) joinAny(ctx context.Context, p *port, of []membership.Member
 	return wait, fatal
 }
 
-// joinCluster joins the cluster of a member, which must prove at its Raft port that it is the node that gossip names.
+// joinCluster joins the cluster of a gossip member after verifying the member at its Raft port.
 func (f *bootstrap) joinCluster(ctx context.Context, p *port, m membership.Member) (wait, fatal error) {
 	by, err := p.transport.Probe(ctx, m.Raft)
 	switch {
@@ -218,6 +218,10 @@ func (f *bootstrap) joinCluster(ctx context.Context, p *port, m membership.Membe
 		return fmt.Errorf("%s of the cluster %s does not answer at its Raft port: %w", m.Name, m.Cluster, err), nil
 	case by.ID != peers.IDOf(m.Peer) || by.Cluster != m.Cluster || by.Status.Empty:
 		return fmt.Errorf("the node at %s is not %s of the cluster %s, as gossip says", m.Raft, m.Name, m.Cluster), nil
+	}
+	// Gossip may report a member that the survey has missed. The next survey checks for a leader.
+	if f.Participant.prepared() == nil && probe(ctx, p.transport, m.Raft).location != nil {
+		return fmt.Errorf("looking for the leader of cluster %s", m.Cluster), nil
 	}
 	reply, _ := peers.Ask(ctx, p.transport, m.Raft, peers.Question{Clock: true}) // The leader checks the version too.
 	if err := f.checkVersion(m.Cluster, reply.Clock); err != nil {

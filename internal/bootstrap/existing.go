@@ -40,6 +40,9 @@ func isLoopback(address string) bool {
 // checkVacant returns nil if this node may create a cluster, according to the latest survey.
 func (f *bootstrap) checkVacant(s survey) error {
 	err := s.checkVacant()
+	if err == nil && f.gossip != nil && f.id.Restored != nil {
+		err = checkNoLiveMember(f.gossip.Members())
+	}
 	switch {
 	case errors.Is(err, errOtherCluster) && f.id.Restored != nil:
 		return fmt.Errorf("%w; only one node may be restored, and the others must be empty: stop that node and move its "+
@@ -54,6 +57,17 @@ func (f *bootstrap) checkVacant(s survey) error {
 	return nil
 }
 
+// checkNoLiveMember returns an error if gossip reports a running member of a cluster, even one whose
+// Raft port is unreachable. Dead members do not count, because a restore replaces them.
+func checkNoLiveMember(members []membership.Member) error {
+	for _, m := range members {
+		if m.Status == membership.Alive && m.Cluster != (membership.ClusterID{}) {
+			return fmt.Errorf("%w: %s at %s belongs to cluster %s", errOtherCluster, m.Name, m.Address, m.Cluster)
+		}
+	}
+	return nil
+}
+
 // awaitVacancy returns when a node that starts alone may create its cluster.
 //
 // A restored node waits until the other cluster has stopped. A node with neither a list nor seeds
@@ -61,8 +75,14 @@ func (f *bootstrap) checkVacant(s survey) error {
 func (f *bootstrap) awaitVacancy(ctx context.Context, p *port) error {
 	return f.ask(ctx, func() (wait, fatal error) {
 		wait = f.checkVacant(f.survey(ctx, p))
-		if errors.Is(wait, errOtherCluster) && f.id.Restored == nil {
+		switch {
+		case f.id.Restored != nil:
+		case errors.Is(wait, errOtherCluster):
 			return nil, f.Participant.requireJoin(wait)
+		case wait == nil:
+			if conflict := f.Finder.findConflict(ctx, p.transport, f.id.Peer(), f.id.Cluster()); conflict != nil {
+				return nil, f.Participant.requireJoin(conflict)
+			}
 		}
 		return wait, nil
 	})
@@ -111,7 +131,7 @@ func (f *bootstrap) joinLeader(ctx context.Context, p *port, s survey) (wait, fa
 
 // meet joins the gossip of a leader that requires its gossip key.
 func (f *Finder) meet(ctx context.Context, leader sighting) error {
-	if leader.location.Gossip == "" {
+	if !leader.location.Encrypted {
 		return nil
 	}
 	if f.gossip == nil {

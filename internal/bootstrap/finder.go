@@ -18,8 +18,6 @@ import (
 )
 
 const (
-	// defaultRaftPort is probed in place of a seed's default gossip port.
-	defaultRaftPort = 7401
 	// callerTimeout is how long a caller is remembered. A member redials at least once per second.
 	callerTimeout = 5 * time.Second
 	// maxCallers and maxSeeds limit the addresses that a Finder records.
@@ -87,8 +85,9 @@ func (f *Finder) recentCallers() map[string]caller {
 	return maps.Clone(f.callers)
 }
 
-// candidates returns the addresses that may be Raft ports of other nodes.
-func (f *Finder) candidates(ctx context.Context) []string {
+// candidates returns the addresses that should be Raft ports of other nodes, and the addresses of
+// seeds that may be either Raft ports or gossip ports.
+func (f *Finder) candidates(ctx context.Context) (addresses, ambiguous []string) {
 	f.mu.Lock()
 	seeds, addresses := slices.Clone(f.seeds), []string{f.leader}
 	f.mu.Unlock()
@@ -97,8 +96,11 @@ func (f *Finder) candidates(ctx context.Context) []string {
 			addresses = append(addresses, m.Raft)
 		}
 	}
-	if f.gossip == nil || !f.gossip.Asked() {
-		return addresses
+	if f.gossip == nil {
+		return addresses, nil
+	}
+	if !f.gossip.Asked() {
+		seeds = nil // The first gossip attempt shows which seeds are gossip ports.
 	}
 	gossipPorts := map[netip.AddrPort]bool{f.gossip.Address(): true}
 	for _, m := range f.gossip.Members() {
@@ -111,15 +113,15 @@ func (f *Finder) candidates(ctx context.Context) []string {
 		resolved, _ := s.Resolve(ctx) // Gossip logs the error.
 		for _, a := range resolved {
 			switch {
-			case gossipPorts[a]:
+			case gossipPorts[a] || f.gossip.Responded(a):
 			case a.Port() == membership.DefaultPort:
-				addresses = append(addresses, netip.AddrPortFrom(a.Addr(), defaultRaftPort).String())
+				addresses = append(addresses, netip.AddrPortFrom(a.Addr(), membership.DefaultRaftPort).String())
 			default:
-				addresses = append(addresses, a.String())
+				ambiguous = append(ambiguous, a.String())
 			}
 		}
 	}
-	return addresses
+	return addresses, ambiguous
 }
 
 // A sighting is the result of probing one Raft address.
@@ -168,7 +170,15 @@ type survey struct {
 // survey probes all candidates and callers.
 func (f *Finder) survey(ctx context.Context, t *tcp.Transport, self raft.PeerID) survey {
 	callers := slices.Sorted(maps.Keys(f.recentCallers()))
-	s := f.surveyAt(ctx, t, self, append(f.candidates(ctx), callers...))
+	addresses, ambiguous := f.candidates(ctx)
+	s := f.surveyAt(ctx, t, self, slices.Concat(addresses, ambiguous, callers))
+	for _, address := range ambiguous {
+		// A gossip port closes the connection during a TLS handshake.
+		mismatch, ok := errors.AsType[*tcp.TLSError](s.byAddress[address].err)
+		if ok && mismatch.Closed() && !slices.Contains(addresses, address) && !slices.Contains(callers, address) {
+			delete(s.byAddress, address)
+		}
+	}
 	for _, address := range callers {
 		if s.byAddress[address].err != nil {
 			s.unreachableCaller = address
@@ -195,7 +205,7 @@ func (f *Finder) surveyAt(ctx context.Context, t *tcp.Transport, self raft.PeerI
 		addresses = nil
 		for _, node := range found {
 			s.byAddress[node.address] = node
-			if node.location != nil && node.location.ClusterName == f.wanted.ClusterName {
+			if node.location != nil {
 				addresses = append(addresses, node.location.Leader)
 			}
 		}
@@ -213,6 +223,27 @@ func (f *Finder) surveyAt(ctx context.Context, t *tcp.Transport, self raft.PeerI
 	return s
 }
 
+// findConflict returns an error if a caller belongs to a cluster that has a leader and is not the
+// given one. A cluster without a leader grants nothing, so a stray node is no conflict.
+//
+// The cluster name is ignored, because a node that has lost its configuration has lost that too.
+func (f *Finder) findConflict(ctx context.Context, t *tcp.Transport, self raft.PeerID, cluster [16]byte) error {
+	var addresses []string
+	for address, c := range f.recentCallers() {
+		if c.cluster != cluster {
+			addresses = append(addresses, address)
+		}
+	}
+	found := f.surveyAt(ctx, t, self, addresses).byAddress
+	for _, address := range slices.Sorted(maps.Keys(found)) {
+		if node := found[address]; node.location != nil && node.location.Leads && node.Cluster != cluster {
+			return fmt.Errorf("cluster %x (%q), led by %v, expects a member at this node's Raft address",
+				node.Cluster, node.location.ClusterName, node)
+		}
+	}
+	return nil
+}
+
 // leaders returns one leader for each cluster that has one.
 func (s survey) leaders() (leaders []sighting) {
 	for _, node := range s.members {
@@ -222,6 +253,17 @@ func (s survey) leaders() (leaders []sighting) {
 		}
 	}
 	return leaders
+}
+
+// hasOldLeader reports whether a member follows a leader whose release cannot be located.
+func (s survey) hasOldLeader() bool {
+	return len(s.leaders()) == 0 && slices.ContainsFunc(s.members, func(node sighting) bool {
+		if node.location == nil {
+			return false
+		}
+		leader, probed := s.byAddress[node.location.Leader]
+		return probed && leader.err == nil && leader.Cluster == node.Cluster && leader.location == nil
+	})
 }
 
 // hasMember reports whether a node of the given cluster lists id as a member.

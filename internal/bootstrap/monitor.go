@@ -2,7 +2,6 @@ package bootstrap
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -41,7 +40,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	ticker := time.NewTicker(monitorInterval)
 	defer ticker.Stop()
 	for {
-		rejection, conflict := m.requestAdmission(ctx), m.findConflict(ctx)
+		rejection, conflict := m.requestAdmission(ctx), m.finder.findConflict(ctx, m.transport, m.self, m.cluster)
 		if ctx.Err() != nil {
 			return nil //nolint:nilerr // The node is stopping.
 		}
@@ -100,23 +99,6 @@ func (m *Monitor) requestAdmission(ctx context.Context) error {
 		defer cancel()
 		_, err := peers.Ask(ctx, m.transport, leader.address, peers.Question{Join: true})
 		return err
-	}
-	return nil
-}
-
-// findConflict checks whether a caller belongs to another cluster that has a leader. A cluster
-// without a leader grants nothing, so a stray node of a previous cluster is no conflict.
-func (m *Monitor) findConflict(ctx context.Context) error {
-	var addresses []string
-	for address, c := range m.finder.recentCallers() {
-		if c.cluster != m.cluster {
-			addresses = append(addresses, address)
-		}
-	}
-	for _, leader := range m.finder.surveyAt(ctx, m.transport, m.self, addresses).leaders() {
-		if leader.Cluster != m.cluster {
-			return fmt.Errorf("cluster %x, led by %v, expects a member at this node's Raft address", leader.Cluster, leader)
-		}
 	}
 	return nil
 }

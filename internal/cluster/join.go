@@ -18,6 +18,9 @@ import (
 // a new node with its name replaces it.
 const predecessorTimeouts = 3
 
+// gossipCheckInterval is the time between two checks of JoinLeaderGossip.
+const gossipCheckInterval = 5 * time.Second
+
 // errAdmissionPending is wrapped by errors that a later admission attempt is expected to resolve.
 var errAdmissionPending = errors.New("admission is pending")
 
@@ -34,10 +37,50 @@ func (n *Node) Locate(ctx context.Context, clusterName string) (*peers.Location,
 			l.Leader = p.Address
 		}
 	}
-	if self, ok := n.gossipMember(n.Self); ok && len(self.Keys) > 0 {
-		l.Gossip = self.Address.String()
+	if self, ok := n.gossipMember(n.Self); ok {
+		l.Gossip, l.Encrypted = self.Address.String(), len(self.Keys) > 0
 	}
 	return l, nil
+}
+
+// JoinLeaderGossip keeps this node in the gossip of its leader until ctx is done. A node whose seeds
+// are Raft addresses has no other way to meet the members, and key rotation requires all of them.
+func (n *Node) JoinLeaderGossip(ctx context.Context) error {
+	ticker := time.NewTicker(gossipCheckInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-ticker.C:
+		}
+		if err := n.joinLeaderGossip(ctx); err != nil {
+			n.Logger.Debug("cannot join the gossip of the leader", slog.Any("error", err))
+		}
+	}
+}
+
+// joinLeaderGossip makes one attempt, unless gossip already reports the leader as alive.
+func (n *Node) joinLeaderGossip(ctx context.Context) error {
+	if m, ok := n.gossipMember(n.Role.Now().Leader); ok && m.Status == membership.Alive {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, peers.AskTime)
+	defer cancel()
+	s, _, err := n.Raft.Status(ctx)
+	i := slices.IndexFunc(s.Config.Peers(), func(p raft.Peer) bool { return p.ID == s.Leader })
+	if err != nil || i < 0 {
+		return err
+	}
+	reply, err := peers.Ask(ctx, n.Transport, s.Config.Peers()[i].Address, peers.Question{Locate: true})
+	if err != nil || reply.Location == nil || reply.Location.Gossip == "" {
+		return err
+	}
+	seed, err := membership.ParseSeed(reply.Location.Gossip)
+	if err != nil {
+		return err
+	}
+	return n.Gossip.Join(ctx, seed)
 }
 
 // Join handles a request for admission that arrives on the Raft port. The sender repeats the
@@ -93,7 +136,7 @@ func (n *Node) admit(ctx context.Context, s raft.Status, p raft.Peer) error {
 		return err
 	}
 	for _, member := range s.Config.Peers() {
-		replaced, err := n.isReplaced(s, member, p, name)
+		replaced, err := n.isReplaced(ctx, s, member, p, name)
 		if err != nil {
 			return err
 		}
@@ -134,16 +177,20 @@ func (n *Node) verify(ctx context.Context, p raft.Peer) (name string, err error)
 //
 // A member's name is unknown if the member failed before this process started. Only then does the
 // address identify it, because addresses can be reassigned to other nodes.
-func (n *Node) isReplaced(s raft.Status, member, p raft.Peer, name string) (bool, error) {
+func (n *Node) isReplaced(ctx context.Context, s raft.Status, member, p raft.Peer, name string) (bool, error) {
 	memberName := n.nameOf(member.ID)
 	sameID, sameAddress := member.ID.Node == p.ID.Node, member.Address == p.Address
 	if !sameID && memberName != name && (!sameAddress || memberName != member.ID.String()) {
 		return false, nil
 	}
+	// Silence alone is ambiguous. It is short if the member has just stopped or the leader is new,
+	// and long if the leader itself was paused.
+	_, err := n.verify(ctx, member)
+	running := err == nil
 	switch silent, _ := silence(s, member.ID); {
-	case silent >= predecessorTimeouts*n.ElectionTimeout:
+	case !running && silent >= predecessorTimeouts*n.ElectionTimeout:
 		return true, nil
-	case sameAddress || silent >= n.ElectionTimeout/2:
+	case !running:
 		return false, errAdmissionPending
 	case sameID:
 		return false, fmt.Errorf("member %s is running at %s: stop it, or give the new node another name", name, member.Address)

@@ -11,7 +11,9 @@ type Location struct {
 	Leads bool `json:"leads,omitempty"`
 	// Members lists the voters and learners in the member's configuration.
 	Members []raft.PeerID `json:"members,omitempty"`
-	// Gossip is the member's gossip address if its gossip is encrypted, and empty otherwise. Such a
-	// leader admits only nodes that have the key.
+	// Gossip is the member's gossip address, or empty if it has none.
 	Gossip string `json:"gossip,omitempty"`
+	// Encrypted reports whether the member has a gossip key. Such a leader admits only nodes that
+	// have the key.
+	Encrypted bool `json:"encrypted,omitempty"`
 }
