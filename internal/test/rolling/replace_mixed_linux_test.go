@@ -25,7 +25,7 @@ func fixedListRelease(t *testing.T) releases.Release {
 }
 
 // TestReplaceDeadNodeAfterUpgrade replaces a node of a cluster that 0.2.0 created and that was
-// upgraded with --max-cluster-version. It then rolls all nodes back, and upgrades them for good.
+// upgraded with --max-cluster-version. It then rolls all nodes back, and upgrades them again.
 // The load runs throughout.
 func TestReplaceDeadNodeAfterUpgrade(t *testing.T) {
 	forEachReplacement(t, func(t *testing.T, r replacement) {
