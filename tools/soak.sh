@@ -30,8 +30,8 @@ suite_random() { # every feature combined, on real nodes with faults and fake ti
 	LOCKD_SEEDS=${SEEDS:-500} run_tests '^TestRandomWorkload$' ./internal/test/acceptance/
 }
 
-suite_operator() { # the manual's procedures in random order, on fake time: SEEDS=200
-	LOCKD_SEEDS=${SEEDS:-200} run_tests '^TestOperator$' ./internal/test/operator/
+suite_operator() { # the manual's procedures in random order, on fake time: SEEDS=300
+	LOCKD_SEEDS=${SEEDS:-300} run_tests '^TestOperator$' ./internal/test/operator/
 }
 
 suite_sim() { # the service and Raft simulators: SEEDS=300

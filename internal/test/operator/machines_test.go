@@ -11,7 +11,10 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-const subnet = "10.0.0."
+const (
+	subnet       = "10.0.0."
+	realDiskOdds = 20 // One new disk in this many is a real directory.
+)
 
 // machine is a host with a config file and a data directory.
 type machine struct {
@@ -72,7 +75,7 @@ func (w *world) newDisk(onFiles bool) *disk {
 // newMachine adds a machine with an empty disk to the inventory.
 func (w *world) newMachine() *machine {
 	n := len(w.machines) + 1
-	m := &machine{host: fmt.Sprint(subnet, n), seat: n, flags: flags{name: fmt.Sprint("n", n)}, disk: w.newDisk(w.chance(12))}
+	m := &machine{host: fmt.Sprint(subnet, n), seat: n, flags: flags{name: fmt.Sprint("n", n)}, disk: w.newDisk(w.chance(realDiskOdds))}
 	for _, other := range w.machines {
 		w.net.Delay(m.host, other.host, w.latency)
 		if other.isolated {
@@ -177,7 +180,7 @@ func (w *world) wipe(m *machine) {
 		old.machine, old.flags = m, m.flags
 		w.oldDisks = append(w.oldDisks, old)
 	}
-	m.disk = w.newDisk(w.chance(12))
+	m.disk = w.newDisk(w.chance(realDiskOdds))
 }
 
 // retire stops a machine and takes it out of the inventory.

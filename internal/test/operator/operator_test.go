@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,7 +20,7 @@ import (
 const (
 	defaultSeeds  = 3
 	shortSeeds    = 1
-	coverageSeeds = 200 // Enough to run every procedure from any first seed.
+	coverageSeeds = 300 // Enough to run every procedure from any first seed.
 	stepsPerSeed  = 8
 )
 
@@ -53,7 +54,7 @@ func TestOperator(t *testing.T) {
 						t.Logf("replay: make soak SUITE=operator SEED=%d SEEDS=1", seed)
 					}
 				})
-				runSeed(t, seed, &completed)
+				runSeed(t, uint64(seed), &completed)
 			})
 		}
 	})
@@ -64,14 +65,14 @@ func TestOperator(t *testing.T) {
 	}
 }
 
-func runSeed(t *testing.T, seed int, completed *sync.Map) {
+func runSeed(t *testing.T, seed uint64, completed *sync.Map) {
 	t.Helper()
 	// Restore and Recover reject a clock that is behind the modification times of real files.
 	start := time.Now().Add(24 * time.Hour)
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(start))
 		w := &world{
-			t: t, rand: rand.New(rand.NewPCG(uint64(seed), 0)), net: memnet.New(), root: t.TempDir(),
+			t: t, rand: rand.New(rand.NewPCG(seed, 0)), net: memnet.New(), root: t.TempDir(),
 			report: &report{t: t, start: start, verbose: os.Getenv("LOCKD_TRACE") != "", failed: map[string]bool{}},
 			failed: map[int]bool{}, removed: map[string]bool{}, lastHealthy: map[string]time.Time{},
 		}
@@ -80,7 +81,7 @@ func runSeed(t *testing.T, seed int, completed *sync.Map) {
 		defer w.crashAll()
 		w.deploy()
 		defer w.startWorkers()()
-		w.runSteps(completed)
+		w.runSteps(seed, completed)
 	})
 }
 
@@ -118,48 +119,49 @@ type procedure struct {
 	name   string
 	weight int
 	run    func(*world) bool // It returns false if the procedure does not apply now.
+	next   []string          // Procedures that are risky after this one, and so follow it more often.
 }
 
 func procedures() []procedure {
+	const loseDisk, reuse, backUp, bringBack = "lose a disk", "reuse retired machines", "back up", "bring back a directory"
 	return []procedure{
-		{"restart", 2, (*world).restart},
-		{"stop", 2, (*world).stopOne},
-		{"isolate", 2, (*world).isolateOne},
-		{"transfer leadership", 1, (*world).transfer},
-		{"power outage", 1, (*world).powerOutage},
-		{"lose a disk", 6, (*world).loseDisk},
-		{"bring back an old directory", 4, (*world).bringBack},
-		{"add", 2, (*world).add},
-		{"remove", 3, (*world).remove},
-		{"replace", 3, (*world).replace},
-		{"move", 2, (*world).move},
-		{"reuse retired machines", 6, (*world).reuseRetired},
-		{"back up", 4, (*world).backUpAny},
-		{"restore", 2, (*world).restore},
-		{"recover", 2, (*world).recoverCluster},
-		{"enable a gossip key", 1, (*world).enableGossipKey},
-		{"enable TLS", 1, (*world).enableTLS},
+		{"restart", 2, (*world).restart, nil},
+		{"stop", 2, (*world).stopOne, nil},
+		{"isolate", 2, (*world).isolateOne, []string{backUp}},
+		{"transfer leadership", 1, (*world).transfer, nil},
+		{"power outage", 2, (*world).powerOutage, nil},
+		{loseDisk, 4, (*world).loseDisk, []string{loseDisk, bringBack}},
+		{bringBack, 3, (*world).bringBack, nil},
+		{"add", 2, (*world).add, nil},
+		{"remove", 3, (*world).remove, []string{backUp}},
+		{"replace", 3, (*world).replace, []string{loseDisk, bringBack}},
+		{"move", 2, (*world).move, []string{reuse}},
+		{reuse, 2, (*world).reuseRetired, nil},
+		{backUp, 3, (*world).backUpAny, nil},
+		{"restore", 2, (*world).restore, []string{bringBack}},
+		{"recover", 2, (*world).recoverCluster, []string{loseDisk}},
+		{"enable a gossip key", 1, (*world).enableGossipKey, nil},
+		{"enable TLS", 1, (*world).enableTLS, nil},
 	}
 }
 
 // runSteps runs random procedures. Each seed has its own weights, so some seeds repeat a few
 // procedures many times.
-func (w *world) runSteps(completed *sync.Map) {
+func (w *world) runSteps(seed uint64, completed *sync.Map) {
 	var choices []procedure
 	for _, p := range procedures() {
 		for range p.weight * oneOf(w.rand, 1, 1, 4) {
 			choices = append(choices, p)
 		}
 	}
-	for step := 1; step <= stepsPerSeed; {
-		p := oneOf(w.rand, choices...)
-		if !p.run(w) {
-			continue
-		}
+	var p procedure
+	for step := range uint64(stepsPerSeed) {
+		// Retries depend on the schedule. A stream per step keeps them from changing later steps.
+		w.rand = rand.New(rand.NewPCG(seed, step+1))
+		p = w.runStep(choices, p.next)
 		w.check()
 		completed.Store(p.name, true)
-		w.trace("-- step %d done: %s", step, p.name)
-		step++
+		w.trace("-- step %d done: %s", step+1, p.name)
 		if w.chance(4) {
 			w.settle()
 		} else {
@@ -168,6 +170,19 @@ func (w *world) runSteps(completed *sync.Map) {
 	}
 	w.settle()
 	w.check()
+}
+
+// runStep runs one procedure that applies now. It often selects one of the preferred ones.
+func (w *world) runStep(choices []procedure, preferred []string) procedure {
+	p := oneOf(w.rand, choices...)
+	if len(preferred) > 0 && w.chance(2) {
+		name := oneOf(w.rand, preferred...)
+		p = choices[slices.IndexFunc(choices, func(p procedure) bool { return p.name == name })]
+	}
+	for !p.run(w) {
+		p = oneOf(w.rand, choices...)
+	}
+	return p
 }
 
 // pause lets autopilot work for a random time. The durations cluster around its deadlines.

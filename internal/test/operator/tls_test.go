@@ -18,8 +18,9 @@ const (
 )
 
 // enableTLS enables TLS with three rolling restarts. The clients switch to TLS after the first.
+// Handshakes double the cost of a seed, so the procedure is usually skipped.
 func (w *world) enableTLS() bool {
-	if w.tls != tlsOff || w.released {
+	if w.tls != tlsOff || w.released || !w.chance(3) {
 		return false
 	}
 	w.settle()
