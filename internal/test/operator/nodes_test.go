@@ -89,6 +89,7 @@ func (w *world) bringBack() bool {
 		m.disk, m.flags = old, old.flags
 		w.start(m)
 		if w.isMember(m) { // Its replacement is in progress, so one seat has two running machines.
+			w.returned = old.id
 			w.pause()
 			w.check()
 			w.settle()

@@ -105,6 +105,7 @@ type world struct {
 	generation  int                  // The number of restores and recoveries so far.
 	view        view                 // The latest configuration that a leader reported.
 	removed     map[string]bool      // The IDs of the nodes that the operator removed.
+	returned    string               // The ID of the last member that came back during its replacement.
 	lastHealthy map[string]time.Time // When each node, by ID, last ran and was connected.
 
 	// At most tolerance seats may fail between two calls of settle. They are always a minority, so

@@ -83,7 +83,8 @@ func (w *world) repair() string {
 }
 
 // removeLeftovers removes a member that no longer exists, once its vote is not needed. In the
-// current manual, autopilot removes a member whose name a new node has taken.
+// current manual, autopilot removes a member whose name a new node has taken, unless the member
+// was running when the new node was admitted.
 func (w *world) removeLeftovers(wantVoters int) (pending string) {
 	for _, n := range w.view.nodes {
 		if w.machineOf(n.ID) != nil {
@@ -91,7 +92,8 @@ func (w *world) removeLeftovers(wantVoters int) (pending string) {
 		}
 		pending = fmt.Sprintf("the dead node %s is still a member", describe([]lockd.NodeState{n}))
 		superseded := slices.ContainsFunc(w.inService(), func(m *machine) bool { return m.flags.name == n.Name })
-		if (w.released || !superseded) && (!n.Voter || w.healthyVoters(w.view) >= wantVoters) {
+		manual := w.released || !superseded || n.ID == w.returned
+		if manual && (!n.Voter || w.healthyVoters(w.view) >= wantVoters) {
 			if err := w.removeMember(n.ID); err != nil {
 				pending += ": " + err.Error()
 			}
