@@ -13,8 +13,8 @@ import (
 	"github.com/lockd/lockd/internal/server"
 )
 
-// AuditRecord describes a change that a client requested, or a request that was denied. It never
-// contains a lease ID, a private session ID, a credential or a key.
+// AuditRecord describes a change that a client requested, a snapshot download or a denied request.
+// It never contains a lease ID, a private session ID, a credential or a key.
 type AuditRecord struct {
 	Time     time.Time `json:"time"`
 	Identity string    `json:"identity,omitempty"` // authenticated identity; empty without access rules
@@ -55,31 +55,42 @@ func (n *node) audited(a server.Audited) {
 	n.config.Audit(r)
 }
 
-// auditHTTP audits admin commands and denied requests. The client port audits changes made via the
-// API.
+// auditHTTP audits admin commands, snapshot downloads and denied requests. The client port audits
+// changes made via the API.
 func (n *node) auditHTTP(h http.Handler) http.Handler {
 	if n.config.Audit == nil {
 		return h
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		answer, details := &answered{ResponseWriter: w, status: http.StatusOK}, &AuditDetails{}
-		h.ServeHTTP(answer, r.WithContext(context.WithValue(r.Context(), auditDetailsKey{}, details)))
-		denied := answer.status == http.StatusUnauthorized || answer.status == http.StatusForbidden
 		command := r.Method == http.MethodPost && !strings.HasPrefix(r.URL.Path, api.Prefix)
-		if !denied && !command {
-			return
-		}
-		record := AuditRecord{
-			Time: time.Now(), Address: r.RemoteAddr, Request: r.Method + " " + redactPath(r.URL.Path),
-			Outcome: http.StatusText(answer.status), AuditDetails: details,
-		}
-		if n.access != nil {
-			if who, err := n.identify(r); err == nil {
-				record.Identity = who.Name
+		download := r.Method == http.MethodGet && r.URL.Path == "/snapshot"
+		identity, outcome := n.identityName(r), "Aborted" // the rules can change during a download
+		// The handler of an interrupted download panics, and the caller has part of the secrets.
+		defer func() {
+			denied := answer.status == http.StatusUnauthorized || answer.status == http.StatusForbidden
+			if denied || command || download {
+				n.config.Audit(AuditRecord{
+					Time: time.Now(), Identity: identity, Address: r.RemoteAddr,
+					Request: r.Method + " " + redactPath(r.URL.Path), Outcome: outcome, AuditDetails: details,
+				})
 			}
-		}
-		n.config.Audit(record)
+		}()
+		h.ServeHTTP(answer, r.WithContext(context.WithValue(r.Context(), auditDetailsKey{}, details)))
+		outcome = http.StatusText(answer.status)
 	})
+}
+
+// identityName returns the identity of an HTTP request, or "" if it has none.
+func (n *node) identityName(r *http.Request) string {
+	if n.access == nil {
+		return ""
+	}
+	who, err := n.identify(r)
+	if err != nil {
+		return ""
+	}
+	return who.Name
 }
 
 type auditDetailsKey struct{}
