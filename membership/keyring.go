@@ -132,8 +132,9 @@ func OpenKeyring(path string, first Key) (*Keyring, error) {
 		return nil, fmt.Errorf("the gossip keys in %s: %w", path, err)
 	}
 	if len(first) > 0 && !r.has(first.ID()) {
-		return nil, fmt.Errorf("the gossip key %s that was given is not among those in %s: rotate keys with \"lockd keyring\", and leave "+
-			"the file as it is", first.ID(), path)
+		return nil, fmt.Errorf("the configured gossip key %s is not in %s: if \"lockd keyring list\" shows that the "+
+			"other nodes use it, delete that file; otherwise configure their key, and change it only with "+
+			"\"lockd keyring\"", first.ID(), path)
 	}
 	return r, nil
 }
