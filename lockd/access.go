@@ -95,7 +95,19 @@ func (n *node) httpTLS() *tls.Config {
 	if !n.httpUsesTLS() || n.config.TLSMode.acceptsPlaintext() {
 		return nil
 	}
-	return optionalCertificates(n.config.ClientTLS)
+	return optionalCertificates(n.config.ClientTLS, n.config.TLSMode)
+}
+
+// reportedHTTP returns the HTTP address for Status responses on the client port. Its scheme lets
+// admin commands require TLS instead of detecting it over an unauthenticated connection.
+func (n *node) reportedHTTP() string {
+	switch {
+	case n.http == nil:
+		return Off
+	case n.httpTLS() != nil:
+		return "https://" + n.listens().HTTP
+	}
+	return n.listens().HTTP
 }
 
 // trustsLoopback reports whether the HTTP port listens only on loopback and trusts local requests.
@@ -105,13 +117,14 @@ func (n *node) trustsLoopback() bool {
 }
 
 // optionalCertificates returns a copy of c that also accepts clients without a certificate, such as
-// probes and clients with a credential.
-func optionalCertificates(c *tls.Config) *tls.Config {
+// probes and clients with a credential. Only a transitional mode relaxes RequireAnyClientCert,
+// because the program's own verification callback may rely on it.
+func optionalCertificates(c *tls.Config, mode TLSMode) *tls.Config {
 	own := c.Clone()
 	if own.ClientAuth == tls.RequireAndVerifyClientCert {
 		own.ClientAuth = tls.VerifyClientCertIfGiven
 	}
-	if own.ClientAuth == tls.RequireAnyClientCert {
+	if own.ClientAuth == tls.RequireAnyClientCert && mode.transitional() {
 		own.ClientAuth = tls.RequestClientCert
 	}
 	if now := own.GetConfigForClient; now != nil {
@@ -120,7 +133,7 @@ func optionalCertificates(c *tls.Config) *tls.Config {
 			if c == nil || err != nil {
 				return c, err
 			}
-			return optionalCertificates(c), nil
+			return optionalCertificates(c, mode), nil
 		}
 	}
 	return own

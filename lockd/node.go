@@ -279,7 +279,7 @@ func (n *node) assemble(in *bootstrap.Result) (err error) {
 	}
 	n.clients, err = server.New(server.Options{
 		Listener: n.client, TLS: n.clientTLS, Dial: n.config.dialPeer, Cluster: n.clusterIDs,
-		Self: n.directory.Self, Peer: n.id.Peer(), Boot: n.boot, Agent: agent(), HTTP: cmp.Or(n.listens().HTTP, Off),
+		Self: n.directory.Self, Peer: n.id.Peer(), Boot: n.boot, Agent: agent(), HTTP: n.reportedHTTP(),
 		State: n.state, Raft: &n.raft, LocalLeader: n.leader, Nodes: n.directory.Nodes, Grow: n.grow, CheckNode: n.checkNode, Access: n.rules(),
 		Budgets:    n.budgets,
 		HeldBackBy: func() []string { return n.cluster.HeldByBuilds() }, VersionHeldBy: func() []string { return n.cluster.HeldBackBy() },

@@ -83,8 +83,8 @@ func (n *node) applyTLSMode() {
 	}
 	wrap := func(l net.Listener) net.Listener {
 		return &tlsmux.Listener{
-			Listener: l, TLS: optionalCertificates(n.config.ClientTLS), AcceptPlaintext: mode.acceptsPlaintext(),
-			TrackCertificates: requiresCertificates(n.config.ClientTLS), Clients: &n.insecure,
+			Listener: l, TLS: optionalCertificates(n.config.ClientTLS, mode), Clients: &n.insecure,
+			AcceptPlaintext: mode.acceptsPlaintext(), TrackCertificates: requiresCertificates(n.config.ClientTLS),
 		}
 	}
 	n.client = wrap(n.client)

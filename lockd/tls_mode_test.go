@@ -295,6 +295,24 @@ func TestAccessRulesRejectPlaintextNodes(t *testing.T) {
 	})
 }
 
+func TestHTTPPortKeepsRequireAnyClientCert(t *testing.T) {
+	inWild(t, func(t *testing.T, w *wild) {
+		p := newPKI(t)
+		pair, err := tls.LoadX509KeyPair(filepath.Join(p.dir, "node.pem"), filepath.Join(p.dir, "node.key"))
+		p.must(err)
+		rules := p.file("access.yaml", []byte("anonymous: { may: [{ admin: true }] }\n"))
+		w.startThree(p.stage(lockd.TLSRequire), func(c *lockd.Config) {
+			c.AccessFile = rules
+			c.ClientTLS = &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAnyClientCert}
+		})
+		for config, want := range map[*tls.Config]int{p.anonymous: 0, p.app: http.StatusOK} {
+			if status, body := w.httpGet(w.nodes[0], "/status", config); status != want {
+				t.Errorf("/status: %d %s, want %d", status, body, want)
+			}
+		}
+	})
+}
+
 func wantMismatch(w *wild, n *wildNode, want string) {
 	w.t.Helper()
 	if got := strings.Join(w.status(n).Mismatches, "\n"); !strings.Contains(got, want) {

@@ -171,7 +171,8 @@ type Status struct {
 	Incarnation string
 
 	// HTTP is the listen address of the node's HTTP port, or "off". Its host can be a loopback or
-	// wildcard address. It is empty if the node's release does not report it.
+	// wildcard address, and it starts with "https://" if the port requires TLS. It is empty if the
+	// node's release does not report it.
 	HTTP string
 
 	// GrantsIn is the time until a restored or recovered cluster grants locks. It is zero if the

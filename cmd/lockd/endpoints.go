@@ -48,6 +48,7 @@ func (id clusterID) String() string {
 type probe struct {
 	endpoint  string
 	connected bool // the TCP connection was established
+	httpTLS   bool // the HTTP port requires TLS; the scheme is removed from status.HTTP
 	status    client.Status
 	err       error
 }
@@ -119,6 +120,7 @@ func (c *call) probe(ctx context.Context, endpoint string) probe {
 	if p.err != nil && ctx.Err() != nil {
 		p.err = fmt.Errorf("%w: %w", context.DeadlineExceeded, p.err)
 	}
+	p.status.HTTP, p.httpTLS = strings.CutPrefix(p.status.HTTP, "https://")
 	p.connected = connected.Load()
 	return p
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/page"
 	"github.com/lockd/lockd/membership"
 )
@@ -219,6 +220,14 @@ func (c *pageCluster) checkTLS(t *testing.T) {
 			}
 		}
 	}
+	cl, err := client.New(client.Config{Endpoints: []string{c.network + "1:7400"}, TLS: c.tlsConfig(t, "admin")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := cl.Status(t.Context(), c.network+"1:7400")
+	if err = errors.Join(err, cl.Close(t.Context())); err != nil || s.HTTP != "https://"+c.network+"1:7403" {
+		t.Errorf("reported HTTP address: %q, %v; want one that requires TLS", s.HTTP, err)
+	}
 	plaintext := []string{"lease", "acquire", "jobs/plaintext", "--timeout", "200ms"}
 	if _, errs, code := runProcess(t, c.network+"1", plaintext...); code != exitUnavailable {
 		t.Errorf("plaintext client: exit code %d, want %d: %s", code, exitUnavailable, errs)
@@ -249,11 +258,15 @@ func (c *pageCluster) checkAccess(t *testing.T) {
 }
 
 func (c *pageCluster) checkAudit(t *testing.T) {
+	if out, code := c.run(t, "admin", "snapshot save "+filepath.Join(t.TempDir(), "backup")); code != 0 {
+		t.Fatalf("snapshot save: exit code %d: %s", code, out)
+	}
 	type record struct{ Identity, Request, Lock, Outcome string }
 	for _, want := range []record{
 		{"admin", "Acquire", "jobs/first", "granted"},
 		{"billing", "Acquire", "billing/invoices", "granted"},
 		{"billing", "Acquire", "jobs/forbidden", "forbidden"},
+		{"admin", "GET /snapshot", "", "OK"},
 	} {
 		until(t, fmt.Sprintf("the audit log contains %v", want), func() bool {
 			for line := range strings.Lines(c.readAll(t, "var/log/lockd/audit.log")) {

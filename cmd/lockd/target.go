@@ -31,7 +31,7 @@ const (
 // A target is the HTTP port of a node.
 type target struct {
 	address   string // host:port
-	tlsOnly   bool   // the address was given with https://
+	tlsOnly   bool   // never use plaintext
 	anonymous bool   // send no credential: the address is on loopback, and the node may be elsewhere
 
 	status lockd.NodeStatus // zero until identify has succeeded

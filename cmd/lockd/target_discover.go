@@ -73,14 +73,26 @@ func (c *call) candidates(ctx context.Context, from survey, p purpose) (targets 
 	for _, probe := range from {
 		for _, address := range c.httpAddresses(probe) {
 			anonymous := isLoopback(hostOf(address)) && !onThisMachine(ctx, probe.endpoint)
+			tlsOnly := c.requiresTLS(probe, address, p)
 			if t := findTarget(targets, address); t != nil {
-				t.anonymous = t.anonymous && anonymous
+				t.anonymous, t.tlsOnly = t.anonymous && anonymous, t.tlsOnly || tlsOnly
 			} else {
-				targets = append(targets, &target{address: address, anonymous: anonymous})
+				targets = append(targets, &target{address: address, anonymous: anonymous, tlsOnly: tlsOnly})
 			}
 		}
 	}
 	return targets
+}
+
+// requiresTLS reports whether to skip protocol detection for an HTTP address. Detection is not
+// authenticated, so a host on the network path could obtain a gossip key or forge a backup. That
+// host could also block the client port, so a failed probe does not permit plaintext for those.
+func (c *call) requiresTLS(from probe, address string, p purpose) bool {
+	if from.err == nil {
+		return from.httpTLS
+	}
+	config, _ := c.tls() // send reports the error
+	return config != nil && (p == toChange || p == toBackUp) && !isLoopback(hostOf(address))
 }
 
 func findTarget(targets []*target, address string) *target {

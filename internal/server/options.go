@@ -58,7 +58,7 @@ type Options struct {
 	Peer    raft.PeerID
 	Boot    uint64 // drawn at the start of this node
 	Agent   string // name and version of this program
-	HTTP    string // listen address of the HTTP port, or "off"
+	HTTP    string // see wire.StatusReply.HTTP
 
 	State       State
 	Raft        Raft

@@ -271,7 +271,7 @@ type StatusReply struct {
 	Budgets        []Budget   `wire:"32" optional:"true"`     // how full the node is
 	Identities     []Identity `wire:"1000" optional:"true"`   // what the client has of what access rules allow it; who may see all locks is told of everybody
 
-	HTTP string `wire:"256" optional:"true"` // listen address of the node's HTTP port, or "off"; empty: not reported
+	HTTP string `wire:"256" optional:"true"` // HTTP listen address, after "https://" if it requires TLS; or "off"; or empty
 
 	GrantsIn time.Duration `optional:"true"` // time until a restored cluster grants locks; 0: it does now
 	Removed  bool          `optional:"true"` // the node was removed from its cluster; its state is outdated
