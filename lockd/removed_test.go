@@ -2,6 +2,7 @@ package lockd_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -309,5 +310,21 @@ func TestDeadLearnerIsNotPromoted(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		_, err := w.nodes[0].server.Order(t.Context(), lockd.Order{Kind: lockd.OrderPromote, Node: "n4"})
 		says(t, "promoting a dead learner", err, membership.ErrQuorum.Error(), "n4 is unreachable")
+	})
+}
+
+// A removed node must report a request as not executed. A client that has to assume otherwise takes
+// "not held" from the next node as the result of its own first attempt.
+func TestClientThatStartsAtRemovedNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.StartBubble(t, 3)
+		mustOrder(t, c.Server(0), lockd.OrderRemove, "n3")
+		time.Sleep(4 * time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		err := clientOf(t, c, c.Endpoints()[2]).Break(ctx, "free", 1, client.BreakOptions{})
+		if !errors.Is(err, client.ErrNotHeld) {
+			t.Errorf("Break of a free lock = %v, want ErrNotHeld", err)
+		}
 	})
 }

@@ -18,6 +18,7 @@ type client struct {
 	server   *Server
 	inFlight atomic.Int32
 	guest    bool // beyond the limit of clients, or of its identity: it may only read; used by the reader alone
+	closing  bool // rejectRemoved has scheduled the Goodbye; used only by the reader
 
 	lane        lane                   // guarded by the fair queue
 	connectedAs string                 // the identity for which the connection counts, "": none; guarded by the loads
@@ -130,7 +131,7 @@ func foreign(t wire.Type) error {
 // handle does what a message asks for. An error ends the connection.
 func (c *client) handle(ctx context.Context, m wire.Message) error {
 	if removed := c.server.removed.Load(); removed != nil && m.Type() != wire.TypeStatus {
-		return removed
+		return c.rejectRemoved(m, removed)
 	}
 	if c.guest && !fitsGuest(m) {
 		if !c.server.loads.connect(c, c.who.Load()) || !c.server.admission.Settle(c.stream) {
@@ -180,14 +181,23 @@ func fitsGuest(m wire.Message) bool {
 	return m.Type() == wire.TypeReleaseLease || cmd == nil && m.Type() != wire.TypeKeepAlive && m.Type() != wire.TypeWatch
 }
 
-// turnAway ends the connection of a guest who wants more than to read now. Whoever waits for an answer gets one.
+// turnAway ends the connection of a guest that sent more than a read. A request gets a response first.
 func (c *client) turnAway(m wire.Message) error {
-	if o, cmd := orderOf(m); cmd != nil {
-		c.refuse(m.Type(), o.id, refusal(wire.Overloaded, patience, noPlace))
-	} else if q, ok := queryOf(m); ok {
-		c.refuse(m.Type(), q.id, refusal(wire.Overloaded, patience, noPlace))
+	if id, ok := requestID(m); ok {
+		c.refuse(m.Type(), id, refusal(wire.Overloaded, patience, noPlace))
 	}
 	return &closeError{wire.Overloaded, noPlace}
+}
+
+// requestID returns the ID of a command or query, and false for any other message.
+func requestID(m wire.Message) (id uint64, ok bool) {
+	if o, cmd := orderOf(m); cmd != nil {
+		return o.id, true
+	}
+	if q, ok := queryOf(m); ok {
+		return q.id, true
+	}
+	return 0, false
 }
 
 // admit counts a request among those under way, or says why it is refused.

@@ -12,6 +12,10 @@ import (
 // shutdown needs it to finish the requests in flight and to close the sessions of its HTTP API.
 const removedLinkGrace = time.Second
 
+// removedClientGrace is how long a removed node keeps a client's connection open after it has
+// rejected a request, so that pipelined requests get a response too.
+const removedClientGrace = 100 * time.Millisecond
+
 // members restricts node links to the members of the cluster. The zero value accepts every node.
 type members struct {
 	mu     sync.Mutex // guards the fields below; acquired before a stream's mutex
@@ -89,4 +93,20 @@ func (s *Server) SetRemoved(reason error) {
 	for c := range s.clients {
 		c.leave(goodbye)
 	}
+}
+
+// rejectRemoved handles a message on a removed node. A request fails explicitly before the
+// connection closes, because the client would otherwise have to assume that it was executed.
+func (c *client) rejectRemoved(m wire.Message, goodbye *closeError) error {
+	if !c.closing {
+		c.closing = true
+		time.AfterFunc(removedClientGrace, func() { c.leave(goodbye) })
+	}
+	if m.Type() == wire.TypeGoodbye {
+		return errGoodbye
+	}
+	if id, ok := requestID(m); ok {
+		c.refuse(m.Type(), id, refusal(goodbye.code, 0, goodbye.text))
+	}
+	return nil
 }

@@ -55,6 +55,12 @@ func TestRemovedServerHandlesOnlyStatus(t *testing.T) {
 				t.Errorf("goodbye = %+v, want ShuttingDown with the reason", m)
 			}
 		}
+		wantFailure := func(c *client, id uint64) {
+			t.Helper()
+			if m := next[*wire.Failure](c); m.ID != id || m.Code != wire.ShuttingDown || !m.Known {
+				t.Errorf("failure = %+v, want request %d rejected with a known outcome", m, id)
+			}
+		}
 		hello := func(visitor bool) *client {
 			c := w.dial(0)
 			c.send(&wire.Hello{
@@ -71,6 +77,9 @@ func TestRemovedServerHandlesOnlyStatus(t *testing.T) {
 			t.Errorf("nodes = %v, want all three for the client to fail over to", nodes)
 		}
 		late.send(&wire.Open{ID: 1, Session: wire.ID{1}, TTL: time.Minute})
+		late.send(&wire.Break{ID: 2, Name: "a", Token: 1})
+		wantFailure(late, 1)
+		wantFailure(late, 2)
 		wantGoodbye(late)
 
 		for _, read := range []wire.Message{
@@ -82,6 +91,7 @@ func TestRemovedServerHandlesOnlyStatus(t *testing.T) {
 			visitor.send(&wire.Status{ID: 1})
 			next[*wire.StatusReply](visitor)
 			visitor.send(read)
+			wantFailure(visitor, 2)
 			wantGoodbye(visitor)
 		}
 
