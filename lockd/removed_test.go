@@ -328,3 +328,73 @@ func TestClientThatStartsAtRemovedNode(t *testing.T) {
 		}
 	})
 }
+
+// The index of the configuration does not change when a new leader overwrites an uncommitted
+// configuration with another one at the same index.
+func TestUncommittedRemovalIsOverwrittenAtSameIndex(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.StartBubble(t, 5)
+		mustOrder(t, c.Server(0), lockd.OrderTransfer, "n1")
+		mustOrder(t, c.Server(0), lockd.OrderDemote, "n4")
+		mustOrder(t, c.Server(0), lockd.OrderDemote, "n5")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		clientAt := func(node int) *client.Client {
+			host := fmt.Sprint("app", node)
+			for other := range 5 {
+				if other != node {
+					c.Net.Cut(host, fmt.Sprint("n", other+1))
+				}
+			}
+			cl, err := client.New(client.Config{Endpoints: c.Endpoints()[node : node+1], Dial: c.Net.Host(host).Dial})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = cl.Close(context.WithoutCancel(ctx)) })
+			return cl
+		}
+		appendEntry := func(ctx context.Context, cl *client.Client) error {
+			return cl.Break(ctx, "free", 1, client.BreakOptions{})
+		}
+		first, second := clientAt(0), clientAt(1)
+		_ = appendEntry(ctx, first) // connects
+		time.Sleep(time.Second)
+
+		// The isolated leader appends some entries and the removal of n4.
+		const entries = 8
+		last := statusOf(t, c.Server(0)).Commit + entries
+		others := []string{"n2", "n3", "n4", "n5"}
+		for _, other := range others {
+			c.Net.Cut("n1", other)
+		}
+		brief, stop := context.WithTimeout(ctx, 100*time.Millisecond)
+		defer stop()
+		for range entries {
+			go func() { _ = appendEntry(brief, first) }()
+		}
+		time.Sleep(50 * time.Millisecond)
+		_, _ = c.Server(0).Order(brief, lockd.Order{Kind: lockd.OrderRemove, Node: "n4"})
+
+		// The next leader appends as many entries and the removal of n5.
+		time.Sleep(3 * time.Second)
+		mustOrder(t, c.Server(1), lockd.OrderTransfer, "n2")
+		time.Sleep(100 * time.Millisecond)
+		for statusOf(t, c.Server(1)).Commit < last && ctx.Err() == nil {
+			_ = appendEntry(ctx, second)
+		}
+		mustOrder(t, c.Server(1), lockd.OrderRemove, "n5")
+		if at := statusOf(t, c.Server(1)).Commit; at != last+1 {
+			t.Fatalf("the second removal has index %d, want %d", at, last+1)
+		}
+
+		c.Net.Reset("n1") // drops the delayed appends, so that a single one replaces the log
+		for _, other := range others {
+			c.Net.Heal("n1", other)
+		}
+		time.Sleep(3 * time.Second)
+		mustOrder(t, c.Server(1), lockd.OrderTransfer, "n1")
+		if err := appendEntry(ctx, clientAt(3)); !errors.Is(err, client.ErrNotHeld) {
+			t.Errorf("a request through n4 = %v, want ErrNotHeld from the leader", err)
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package lockd
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -152,8 +153,12 @@ func (n *node) removalChanged(removal error) {
 
 // followRole logs changes of the node's role, except for repeated pre-votes, and passes each new
 // configuration to the parts that depend on it.
+//
+// A leader can overwrite an uncommitted configuration with another one at the same index. The
+// configuration is therefore also compared in each new term, and so before this node leads.
 func (n *node) followRole(ctx context.Context) error {
 	var last, logged raft.Standing
+	var config raft.Config
 	for {
 		at, changed := n.role.Get()
 		told := raft.Standing{Role: at.Role, Term: at.Term, Leader: at.Leader}
@@ -162,8 +167,10 @@ func (n *node) followRole(ctx context.Context) error {
 			n.log.Info("role changed", slog.String("role", at.Role.String()), slog.Uint64("term", uint64(at.Term)),
 				slog.String("leader", n.directory.Name(at.Leader)))
 		}
-		if at.Config != last.Config {
-			if s, _, err := n.raft.Status(ctx); err == nil {
+		if at.Config != last.Config || at.Term != last.Term {
+			s, _, err := n.raft.Status(ctx)
+			if err == nil && !bytes.Equal(s.Config.AppendBinary(nil), config.AppendBinary(nil)) {
+				config = s.Config
 				n.directory.SetConfig(s.Config)
 				n.clients.SetMembers(s.Config)
 				n.clients.Announce() // clients stop dialing a removed node
