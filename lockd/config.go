@@ -135,8 +135,9 @@ type Config struct {
 	// effect on a cluster that has a newer one already. 0: the version is raised as soon as every member can apply the next one.
 	MaxClusterVersion uint64
 
-	// MaxState is how many bytes of memory the replicated state may take. The leader refuses what makes it grow beyond: give all nodes
-	// the same. Default: 40 % of the memory that the process may take.
+	// MaxState is the memory budget of the replicated state in bytes. The leader rejects requests
+	// that exceed it, so set the same value on all nodes. The default is 40% of the memory limit,
+	// or less on a volume of up to 512 MiB if MinFree has its default value.
 	MaxState uint64
 
 	MinFree    uint64 // free bytes below which requests that add state are rejected; 0 means DefaultMinFreeFor(DataDir)

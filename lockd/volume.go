@@ -18,7 +18,10 @@ func DefaultMinFreeFor(dataDir string) uint64 { return checkpoint.LimitsFor(data
 func (c *Config) volume() checkpoint.VolumeLimits { return checkpoint.LimitsFor(c.DataDir) }
 
 // maxState returns the state budget in bytes.
-func (c *Config) maxState() uint64 { return cmp.Or(c.MaxState, budget.DefaultFor(c.volume())) }
+func (c *Config) maxState() uint64 {
+	volume, _ := checkpoint.VolumeSize(c.DataDir) // 0 if it is unavailable
+	return cmp.Or(c.MaxState, budget.DefaultFor(volume, c.MinFree))
+}
 
 // budgets returns the budgets for a status response.
 func (n *node) budgets(ctx context.Context) []wire.Budget {

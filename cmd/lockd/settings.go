@@ -149,7 +149,7 @@ func operationSettings() []setting {
 		{"lock-classes", ofWatch, "`PREFIX`,... of lock names that get histograms of their own", false, func(s *settings) any { return &s.LockClasses }},
 
 		{"min-free", ofTuning, "Free disk `SIZE` below which new locks are rejected; on a volume under 2GiB the default is a quarter of it", false, func(s *settings) any { return &s.MinFree }},
-		{"max-state", ofTuning, "`SIZE` of memory for locks, sessions and waits; 0: 40 % of the memory limit, or less on a volume under 2GiB", false, func(s *settings) any { return &s.MaxState }},
+		{"max-state", ofTuning, "`SIZE` of memory for locks, sessions and waits; 0: 40 % of the memory limit, or less on a volume of up to 512MiB", false, func(s *settings) any { return &s.MaxState }},
 		{"token-floor", ofTuning, "highest `TOKEN` that any resource has seen, for a node whose clock is wrong", false, func(s *settings) any { return &s.TokenFloor }},
 		{"no-wait", ofTuning, "after a restore, grant locks at once; only if every session of the old cluster has ended", false, func(s *settings) any { return &s.NoWait }},
 		{"drain-timeout", ofTuning, "longest `TIME` of a graceful stop", false, func(s *settings) any { return &s.DrainTimeout }},

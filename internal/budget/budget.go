@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"math"
 	"sync/atomic"
 	"time"
 
@@ -53,9 +52,18 @@ func NewState(most uint64, view func(func(*locktable.Table))) *State {
 	return s
 }
 
-// DefaultFor returns the default state budget of a node whose volume has the given limits.
-func DefaultFor(volume checkpoint.VolumeLimits) uint64 {
-	return min(defaultMost(), cmp.Or(volume.State, math.MaxUint64))
+// DefaultFor returns the default state budget of a node with the given volume size and minimum free
+// space, both in bytes. A volume size of 0 means that it is unknown.
+//
+// The volume bounds the budget only if the node depends on the scaled default of the minimum free
+// space to accept any lock. Any other node may have stored a larger state under an earlier release,
+// and would reject all new locks after an upgrade.
+func DefaultFor(volume, minFree uint64) uint64 {
+	limits := checkpoint.LimitsOf(volume)
+	if volume == 0 || volume > checkpoint.LimitsOf(checkpoint.LargeVolume).MinFree || minFree != limits.MinFree {
+		return defaultMost()
+	}
+	return min(defaultMost(), limits.State)
 }
 
 // defaultMost returns the budget of a state where nothing is configured.

@@ -16,7 +16,7 @@ const logBytes = memTableBytes + 2<<20
 type VolumeLimits struct {
 	MinFree uint64 // default free space below which the node rejects requests that add state
 	Reserve uint64 // free space that a checkpoint write requires; less than MinFree
-	State   uint64 // upper bound of the default state budget; 0 means no bound
+	State   uint64 // largest state that can always be compacted; 0 on a large volume
 
 	Garbage    int   // size of obsolete checkpoint data that triggers a compaction
 	Segment    int64 // size of a WAL segment
