@@ -253,7 +253,7 @@ func (n *node) join(ctx context.Context) error {
 	n.cluster = cluster.New(cluster.Options{
 		Self: self, Cluster: n.id.Cluster(), Address: n.address, Raft: n.raft.Node, Leader: n.leader, Transport: n.transport, Gossip: n.gossip,
 		Directory: n.directory, Role: n.role, Relay: n.relays.Relay, Reading: n.reading, Policy: n.config.policy(),
-		ElectionTimeout: n.config.ElectionTimeout, Logger: n.log,
+		NoAdmission: n.config.checkAdmitsNodes(), ElectionTimeout: n.config.ElectionTimeout, Logger: n.log,
 	})
 	n.mu.Lock()
 	n.addresses.Raft = in.Transport.Addr().String()

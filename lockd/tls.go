@@ -67,6 +67,16 @@ func (c *Config) acceptsPlaintextNodes() bool {
 	return c.TLSMode.acceptsPlaintext() && c.AccessFile == ""
 }
 
+// checkAdmitsNodes returns an error if the node protects its client port but cannot authenticate
+// other nodes. Validate permits that only for a single node, which must then admit no member,
+// because a member receives the entire state.
+func (c *Config) checkAdmitsNodes() error {
+	if c.AccessFile != "" && c.CheckNode == nil || c.ClientTLS != nil && c.PeerTLS == nil {
+		return errors.New("the leader has TLS or access rules, but cannot authenticate nodes: restart it with --tls-ca")
+	}
+	return nil
+}
+
 // applyTLSMode prepares the client and HTTP ports for the TLS mode. In a transitional mode their
 // listeners handle TLS.
 func (n *node) applyTLSMode() {

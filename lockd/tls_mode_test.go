@@ -374,6 +374,41 @@ func TestJoiningNodeNamesMismatches(t *testing.T) {
 	})
 }
 
+func TestProtectedSingleNodeAdmitsNoUnauthenticatedNode(t *testing.T) {
+	for name, protect := range map[string]func(*pki, *lockd.Config){
+		"access rules": func(p *pki, c *lockd.Config) {
+			c.AccessFile = p.file("access.yaml", []byte("anonymous: { may: [{ see: public/ }] }\n"))
+		},
+		"client certificates": func(p *pki, c *lockd.Config) {
+			var err error
+			c.ClientTLS, err = p.clients.Server(nil)
+			p.must(err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWild(t, func(t *testing.T, w *wild) {
+				single := w.add(func(c *lockd.Config) {
+					c.Join, c.BootstrapExpect, c.ListenGossip = nil, 0, lockd.Off
+					protect(newPKI(t), c)
+				})
+				w.run(single)
+				w.await("n1", single)
+				joiner := w.add(func(c *lockd.Config) {
+					c.Join, c.ListenHTTP = []string{single.config.ListenRaft}, wildHost(1)+":7403"
+				})
+				w.run(joiner)
+				time.Sleep(10 * time.Second)
+				if got := w.status(single).Nodes; len(got) != 1 {
+					t.Errorf("members: %+v, want only n1", got)
+				}
+				if _, got := w.httpGet(joiner, "/ready", nil); !strings.Contains(got, "--tls-ca") {
+					t.Errorf("/ready of the new node: %q, want advice about --tls-ca", got)
+				}
+			})
+		})
+	}
+}
+
 func TestInvalidTLSModes(t *testing.T) {
 	for want, c := range map[string]lockd.Config{
 		`"sometimes" is not allow`:       {TLSMode: "sometimes", ClientTLS: &tls.Config{}},

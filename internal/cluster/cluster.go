@@ -29,6 +29,9 @@ type Options struct {
 	Reading   func() *peers.Reading         // what this node tells of its clocks, and of its build
 	Policy    membership.Policy             // of autopilot
 
+	// NoAdmission, if not nil, is the error with which this node rejects every new member.
+	NoAdmission error
+
 	ElectionTimeout time.Duration
 	Logger          *slog.Logger
 }

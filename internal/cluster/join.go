@@ -124,6 +124,9 @@ func (n *Node) gossipMember(id raft.PeerID) (membership.Member, bool) {
 // If p replaces a member, admit first removes that member. Removing a silent member never lowers
 // fault tolerance, whereas a dead voter next to its replacement enlarges the quorum.
 func (n *Node) admit(ctx context.Context, s raft.Status, p raft.Peer) error {
+	if n.NoAdmission != nil {
+		return n.NoAdmission
+	}
 	if s.Config.Joint() || !n.versions.admitting.TryLock() {
 		return errAdmissionPending
 	}
