@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"strconv"
 )
 
@@ -20,8 +19,11 @@ const (
 
 // snapshot streams a snapshot. If an error occurs after the first byte, it aborts the connection,
 // and the stream lacks its trailer.
+//
+// Like every release, it accepts unknown query parameters, such as cache busters. A misspelled
+// "stale" therefore selects the stronger guarantee, whose error names the parameter.
 func (a *port) snapshot(w http.ResponseWriter, r *http.Request) {
-	stale, err := parseStale(r.URL.RawQuery)
+	stale, err := parseStale(r.URL.Query()["stale"])
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
@@ -63,26 +65,19 @@ func (a *port) snapshot(w http.ResponseWriter, r *http.Request) {
 	a.o.Logger.InfoContext(r.Context(), "snapshot sent", "to", r.RemoteAddr, "bytes", to.sent, "stale", stale)
 }
 
-// parseStale returns the value of stale, the only query parameter of /snapshot. A bare "?stale" is
-// true.
-func parseStale(rawQuery string) (stale bool, err error) {
-	query, err := url.ParseQuery(rawQuery)
-	if err != nil {
-		return false, fmt.Errorf("invalid query: %w", err)
+// parseStale parses the values of the query parameter stale. A bare "?stale" is true.
+func parseStale(values []string) (bool, error) {
+	switch {
+	case len(values) == 0:
+		return false, nil
+	case len(values) > 1:
+		return false, errors.New("query parameter stale is repeated")
+	case values[0] == "":
+		return true, nil
 	}
-	for name, values := range query {
-		switch {
-		case name != "stale":
-			return false, fmt.Errorf("unknown query parameter %q (the only one is stale)", name)
-		case len(values) > 1:
-			return false, errors.New("query parameter stale is repeated")
-		case values[0] == "":
-			stale = true
-		default:
-			if stale, err = strconv.ParseBool(values[0]); err != nil {
-				return false, fmt.Errorf("invalid value %q for stale (use true or false)", values[0])
-			}
-		}
+	stale, err := strconv.ParseBool(values[0])
+	if err != nil {
+		return false, fmt.Errorf("invalid value %q for stale (use true or false)", values[0])
 	}
 	return stale, nil
 }
