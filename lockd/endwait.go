@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster"
+	"github.com/lockd/lockd/internal/incarnation"
 	"github.com/lockd/lockd/internal/leader"
 	"github.com/lockd/lockd/internal/peers"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -52,7 +53,10 @@ func (n *node) serveEndWait(ctx context.Context, _ struct{}) (OrderDone, error) 
 }
 
 // applyRestoreSettings handles Config.NoWait and Config.TokenFloor on a node of an existing
-// cluster. It ends the wait, and logs a warning about a setting that has no effect.
+// cluster, and logs a warning about a setting that has no effect.
+//
+// NoWait ends the wait only on the node that was restored or recovered. On any other node, the
+// setting may be left from an earlier restore, and must not override the operator's current choice.
 func (n *node) applyRestoreSettings(ctx context.Context) {
 	if !n.config.NoWait && n.config.TokenFloor == 0 {
 		return
@@ -63,7 +67,10 @@ func (n *node) applyRestoreSettings(ctx context.Context) {
 	}
 	var token uint64
 	var left time.Duration
-	n.state.View(func(t *locktable.Table) { token, left = t.Counter(), t.EmbargoLeft() })
+	var creator bool
+	n.state.View(func(t *locktable.Table) {
+		token, left, creator = t.Counter(), t.EmbargoLeft(), incarnation.CreatedBy(t, n.id.Peer())
+	})
 	if token < n.config.TokenFloor {
 		n.log.Warn("--token-floor has no effect on an existing cluster; to raise the tokens, restore a snapshot with it",
 			slog.Uint64("token_floor", n.config.TokenFloor), slog.Uint64("newest_token", token))
@@ -71,7 +78,10 @@ func (n *node) applyRestoreSettings(ctx context.Context) {
 	switch {
 	case !n.config.NoWait:
 	case left == 0:
-		n.log.Warn("--no-wait is set and no wait remains; remove it, or it also ends the wait of the next restore")
+		n.log.Warn("--no-wait is set and no wait remains; remove it, or it ends the wait when this node is restored")
+	case !creator:
+		n.log.Warn("--no-wait applies only to the node that was restored; to end the wait, run lockd cluster end-wait",
+			slog.Duration("remaining", left))
 	default:
 		n.endWaitAtStart(ctx)
 	}

@@ -2,12 +2,14 @@ package incarnation
 
 import (
 	"crypto/rand"
+	"encoding/binary"
 	"fmt"
 	"runtime/debug"
 	"time"
 
 	"github.com/lockd/lockd/internal/nodestore"
 	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/session"
 )
 
@@ -43,6 +45,23 @@ func Begin(r *nodestore.Restored, floor uint64, wall time.Time) (_ *locktable.In
 	}
 	first.Seed, err = Seed(wall, written, 0, floor)
 	return first, err
+}
+
+// creatorAt is the offset in an incarnation of the bytes that identify the node that created it.
+// The bytes before it are random.
+const creatorAt = 8
+
+// SetCreator records in the first entry of a cluster which node creates it. The node's identity
+// cannot store that, because older releases reject an identity with unknown fields.
+func SetCreator(first *locktable.Incarnate, node raft.PeerID) {
+	binary.BigEndian.PutUint64(first.Incarnation[creatorAt:], node.Incarnation)
+}
+
+// CreatedBy reports whether node created the current incarnation of t. It returns false if release
+// 0.2.0 or earlier created it.
+func CreatedBy(t *locktable.Table, node raft.PeerID) bool {
+	current, _ := t.Incarnation()
+	return binary.BigEndian.Uint64(current[creatorAt:]) == node.Incarnation
 }
 
 // BuiltAt returns when this program's source was committed; zero if it does not say.

@@ -2,6 +2,7 @@ package recovery_test
 
 import (
 	"errors"
+	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -59,16 +60,36 @@ func awaitStatus(t *testing.T, server *lockd.Server, ok func(lockd.NodeStatus) b
 	}
 }
 
+// noWaitLog receives the log lines that mention --no-wait.
+type noWaitLog chan string
+
+func (l noWaitLog) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "--no-wait") {
+		select {
+		case l <- string(line):
+		default:
+		}
+	}
+	return len(line), nil
+}
+
+// TestEndWaitViaFollower also checks that NoWait has no effect on a node that was not restored.
 func TestEndWaitViaFollower(t *testing.T) {
 	t.Parallel()
-	audited := make(chan lockd.AuditRecord, 2)
-	c := startWaiting(t, 2, func(_ int, c *lockd.Config) {
+	audited, logged := make(chan lockd.AuditRecord, 2), make(noWaitLog, 1)
+	c := startWaiting(t, 2, func(i int, c *lockd.Config) {
+		if i == 1 {
+			c.NoWait, c.Logger = true, slog.New(slog.NewTextHandler(logged, nil))
+		}
 		c.Audit = func(r lockd.AuditRecord) {
 			if r.Action != "" {
 				audited <- r
 			}
 		}
 	})
+	if line := <-logged; !strings.Contains(line, "only to the node that was restored") {
+		t.Fatalf("a node that joined with NoWait logged %s", line)
+	}
 	follower := 0
 	s := awaitStatus(t, c.Server(0), func(s lockd.NodeStatus) bool { return s.ClusterVersion == locktable.VersionMax })
 	if s.Role == "leader" {
