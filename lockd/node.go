@@ -186,6 +186,9 @@ func openNodeStore(c *Config) (nodestore.Store, error) {
 	if err := recovery.Unplaced(c.DataDir); err != nil { // it may have been moved away meanwhile
 		return nil, errors.Join(err, dir.Close())
 	}
+	if err := recovery.DiscardStaged(c.DataDir); err != nil {
+		return nil, errors.Join(err, dir.Close())
+	}
 	if dir.Wide != 0 {
 		c.Logger.Warn("others than the user of lockd have access to the data directory, which belongs to another user",
 			slog.String("path", dir.Path), slog.String("mode", dir.Wide.String()))

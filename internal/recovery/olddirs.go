@@ -38,7 +38,7 @@ func (s *tokenSearch) visitSource(ctx context.Context, dir string) {
 	if id, err := nodestore.ReadIdentity(dir); err == nil && id.Restored != nil {
 		s.note(dir, id.Restored.Seed)
 	}
-	s.visitKept(ctx, dir)
+	s.visitAll(ctx, keptIn(dir))
 }
 
 // seed searches in and around dataDir, and returns the value above which tokens start.
@@ -74,15 +74,19 @@ func (s *tokenSearch) seed(ctx context.Context, dataDir string, floor uint64) (u
 // cannot determine whether dir belongs to the cluster.
 func (s *tokenSearch) visit(ctx context.Context, dir string) error {
 	info, err := os.Stat(dir)
-	if err != nil || !info.IsDir() {
-		return nil //nolint:nilerr // a file or a dangling link
+	if err != nil || !info.IsDir() || ctx.Err() != nil {
+		return nil //nolint:nilerr // a file or a dangling link; seed reports a cancellation
+	}
+	id, err := nodestore.ReadIdentity(dir)
+	kept := keptIn(dir)
+	if id.ClusterName != s.clusterName && len(kept) == 0 {
+		return err // not recorded, so that many unrelated directories do not slow the next check
 	}
 	if slices.ContainsFunc(s.visited, func(v fs.FileInfo) bool { return os.SameFile(v, info) }) {
 		return nil
 	}
 	s.visited = append(s.visited, info)
-	s.visitKept(ctx, dir)
-	id, err := nodestore.ReadIdentity(dir)
+	s.visitAll(ctx, kept)
 	if err != nil || id.ClusterName != s.clusterName {
 		return err
 	}
@@ -98,18 +102,23 @@ func (s *tokenSearch) visit(ctx context.Context, dir string) error {
 	return nil
 }
 
-// visitKept reads the old directories that are kept inside dir.
-func (s *tokenSearch) visitKept(ctx context.Context, dir string) {
-	entries, _ := os.ReadDir(dir) // reading the identity reports an inaccessible directory
-	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), nodestore.KeptPrefix) {
-			continue
-		}
-		kept := filepath.Join(dir, e.Name())
-		if err := s.visit(ctx, kept); err != nil {
-			s.warn(kept, err)
+func (s *tokenSearch) visitAll(ctx context.Context, dirs []string) {
+	for _, dir := range dirs {
+		if err := s.visit(ctx, dir); err != nil {
+			s.warn(dir, err)
 		}
 	}
+}
+
+// keptIn returns the old directories that are kept inside dir.
+func keptIn(dir string) (kept []string) {
+	entries, _ := os.ReadDir(dir) // reading the identity reports an inaccessible directory
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), nodestore.KeptPrefix) {
+			kept = append(kept, filepath.Join(dir, e.Name()))
+		}
+	}
+	return kept
 }
 
 // readToken reads the newest token from the checkpoint and the log in dir. If they are corrupt, it

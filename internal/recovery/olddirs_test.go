@@ -182,6 +182,9 @@ func TestRestoreOfSnapshotWithEarlierWait(t *testing.T) {
 	o.WaitFor = month
 	_, err := Restore(t.Context(), o)
 	must(t, err)
+	if info, err := Inspect(o.DataDir); err != nil || info.GrantsIn != month {
+		t.Errorf("before the first start: %+v, %v", info, err)
+	}
 	b := barenode.OnDisk(t, o.DataDir).MustStart(t)
 	o.Snapshot = saveTo(t, b)
 	b.Close(t)
@@ -204,5 +207,34 @@ func TestRestoreOfSnapshotWithEarlierWait(t *testing.T) {
 			t.Errorf("%+v: after the wait: %+v", test, reply)
 		}
 		b.Close(t)
+	}
+}
+
+// TestTokenSearchRecordsOnlyRelevantDirectories guards against a search that is quadratic in the
+// number of unrelated directories, or that follows a cycle of links.
+func TestTokenSearchRecordsOnlyRelevantDirectories(t *testing.T) {
+	t.Parallel()
+	parent := t.TempDir()
+	for _, name := range []string{"data", "unrelated", "cycle"} {
+		must(t, os.Mkdir(filepath.Join(parent, name), 0o700))
+	}
+	must(t, os.Symlink(".", filepath.Join(parent, "cycle", "before-1")))
+	search := &tokenSearch{clusterName: "lockd", scratch: filepath.Join(parent, "scratch")}
+	_, err := search.seed(t.Context(), filepath.Join(parent, "data"), 0)
+	if err != nil || len(search.visited) != 1 || len(search.warnings) > 0 {
+		t.Errorf("%d directories recorded, warnings %q, error %v", len(search.visited), search.warnings, err)
+	}
+}
+
+// TestStagingKeepsTheOldLog simulates an operator who puts back only the identity after an
+// interrupted swap.
+func TestStagingKeepsTheOldLog(t *testing.T) {
+	t.Parallel()
+	s := &staging{dataDir: t.TempDir()}
+	log := s.path(previousDir, nodestore.LogDir)
+	must(t, os.MkdirAll(log, 0o700))
+	built := s.build(func(*nodestore.Dir) (nodestore.Identity, error) { return nodestore.Identity{}, nil })
+	if discarded := DiscardStaged(s.dataDir); built == nil || discarded == nil || !exists(log) {
+		t.Errorf("build returned %v, DiscardStaged returned %v; the log exists: %v", built, discarded, exists(log))
 	}
 }

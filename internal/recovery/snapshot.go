@@ -93,8 +93,9 @@ type snapshot struct {
 	read  *watched
 	close func() error // the file stays open
 
-	isDir    bool
-	logError error // see SnapshotInfo
+	isDir       bool
+	logError    error         // see SnapshotInfo
+	pendingWait time.Duration // of a restored or recovered node that has not started; not in its state yet
 }
 
 // openSnapshot opens a snapshot file or a data directory and reads the head. It does not close f.
@@ -137,6 +138,9 @@ func (s *snapshot) openDirectory(ctx context.Context, d *nodestore.Dir) (err err
 			"or the data directory of a node", s.name)
 	}
 	s.isDir = true
+	if id, err := nodestore.ReadIdentity(s.name); err == nil && id.Restored != nil { // an error becomes logError
+		s.pendingWait = id.Restored.Wait
+	}
 	if s.saved, err = newest(filepath.Join(s.name, nodestore.LogDir)); err != nil {
 		return err
 	}
@@ -229,6 +233,7 @@ func (s *snapshot) info(l *locktable.Loader) (SnapshotInfo, error) {
 		LogError: s.logError,
 	}
 	info.describe(table)
+	info.GrantsIn = max(info.GrantsIn, s.pendingWait)
 	for _, v := range s.head.Config.Voters {
 		info.Voters = append(info.Voters, v.Address)
 	}

@@ -65,6 +65,20 @@ func Unplaced(dir string) error {
 	return nil
 }
 
+// DiscardStaged removes the files of a restore or recovery that was interrupted before the swap.
+// The caller holds the lock of dir and is about to run the old node, which makes them obsolete. If
+// the node were moved away later, Unplaced would offer them as the first node of a second cluster.
+func DiscardStaged(dir string) error {
+	s := staging{dataDir: dir}
+	if !exists(s.path()) {
+		return nil
+	}
+	if err := s.discard(); err != nil {
+		return fmt.Errorf("remove the files of an interrupted restore or recovery: %w", err)
+	}
+	return syncDir(dir)
+}
+
 // staging replaces the node in a locked data directory.
 type staging struct {
 	dataDir string
@@ -89,10 +103,20 @@ func (s *staging) reach(at step) (err error) {
 // usable.
 func (s *staging) interrupted() bool { return !hasIdentity(s.dataDir) && hasIdentity(s.path()) }
 
+// discard removes the staging directory, unless it contains files of the old node. That is the case
+// if an operator has put back only some of them after an interrupted swap.
+func (s *staging) discard() error {
+	previous := s.path(previousDir)
+	if exists(filepath.Join(previous, nodestore.LogDir)) || exists(filepath.Join(previous, nodestore.StateDir)) {
+		return fmt.Errorf("%s contains files of the old node: move them back to %s, or elsewhere", previous, s.dataDir)
+	}
+	return os.RemoveAll(s.path())
+}
+
 // build calls fill with an empty staging directory and saves the identity that it returns. After
 // an error the data directory is unchanged. The caller must first install an interrupted swap.
 func (s *staging) build(fill func(*nodestore.Dir) (nodestore.Identity, error)) (err error) {
-	if err := os.RemoveAll(s.path()); err != nil { // left by a crash before the swap
+	if err := s.discard(); err != nil { // left by a crash before the swap
 		return err
 	}
 	defer func() {
