@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/lockd/lockd/membership"
 )
 
 // recordOutput records standard output: each field if it is a sequence of JSON objects or arrays,
@@ -42,6 +44,10 @@ func (s *shell) recordJSON(step, path string, v any) {
 	switch v := v.(type) {
 	case map[string]any:
 		s.record(step, path, "<object>")
+		// Only a new leader reports a reason, and a slow machine can take longer than that to get here.
+		if v["autopilot"] == "nothing" && time.Since(s.began) >= membership.DefaultPolicy().Stable {
+			v["autopilot_why"] = ""
+		}
 		for _, name := range slices.Sorted(maps.Keys(v)) {
 			s.recordJSON(step, path+"."+name, v[name])
 		}

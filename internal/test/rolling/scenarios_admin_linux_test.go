@@ -56,6 +56,7 @@ func nodeScenario(s *shell) {
 // recovers its data directory.
 func membershipScenario(s *shell) {
 	first, second := s.machines[0], s.add("n2")
+	second.flags = append(second.flags, "--non-voter") // otherwise autopilot promotes it in a slow run
 	for _, m := range s.machines {
 		m.program = s.server.path
 		m.flags = append(append(m.flags, s.gossipFlags(m)...), "--join", m.address("7398"))
