@@ -26,6 +26,7 @@ func (d *directory) aside(ctx context.Context, passed map[uint64]error, patience
 			asks, tried[address] = false, false
 		case passed[l.welcome.Node] != nil:
 			l.close()
+			refused.keepCluster = true
 			refused.places = append(refused.places, &place{address: address, err: passed[l.welcome.Node]})
 		case l.welcome.Node != l.welcome.Leader || d.alone():
 			if leader != nil {

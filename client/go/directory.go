@@ -19,10 +19,6 @@ import (
 // grudge is for how long an address that did not answer is tried after all others.
 const grudge = 30 * time.Second
 
-// maxLeaderless is how long the client stays with a cluster that has lost its leader, although an
-// endpoint belongs to another cluster that has one. It is far longer than an election.
-const maxLeaderless = 30 * time.Second
-
 // directory knows where the cluster can be reached, and connects to it. It is safe for concurrent use.
 type directory struct {
 	endpoints  []string // of the configuration
@@ -40,10 +36,7 @@ type directory struct {
 	leader      uint64
 	failed      map[string]time.Time // when an address did not answer
 	links       map[*link]struct{}   // welcomed and not closed
-
-	// replaceAt is the time from which a cluster with a leader may replace the current one. It is
-	// zero while the current cluster has a leader.
-	replaceAt time.Time
+	hadLeader   bool                 // the current cluster has reported a leader
 }
 
 func newDirectory(cfg *Config) *directory {
@@ -67,13 +60,12 @@ func (d *directory) identity() (cluster, incarnation wire.ID) {
 	return d.cluster, d.incarnation
 }
 
-// replaceable reports whether a cluster with a leader may replace the current one: the current one
-// has never reported a leader, or none for maxLeaderless. The caller holds mu.
+// replaceable reports whether a cluster with a leader may replace the current one, which has never
+// reported a leader. The caller holds mu.
 //
-// Otherwise one node from before a restore would keep its clients from the live cluster forever.
-func (d *directory) replaceable() bool {
-	return !d.replaceAt.IsZero() && !time.Now().Before(d.replaceAt)
-}
+// Otherwise one node from before a restore would keep new clients from the live cluster. An outage
+// never makes a cluster replaceable, because it may return with locks that the other one grants too.
+func (d *directory) replaceable() bool { return d.cluster != (wire.ID{}) && !d.hadLeader }
 
 // isReplaceable is replaceable for a caller that does not hold mu.
 func (d *directory) isReplaceable() bool {
@@ -103,6 +95,9 @@ func (d *directory) welcomed(l *link, mayReplace bool) (outdated []*link, err er
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if w.Cluster == d.cluster && d.incarnation == (wire.ID{}) {
+		d.incarnation = w.Incarnation // the previous node had not received it yet
+	}
 	if cluster, incarnation := d.cluster, d.incarnation; w.Cluster != cluster || w.Incarnation != incarnation {
 		if cluster != (wire.ID{}) && (!mayReplace || w.Leader == 0 || !d.replaceable()) {
 			text := fmt.Sprintf("cluster %v, incarnation %v", w.Cluster, w.Incarnation)
@@ -110,7 +105,7 @@ func (d *directory) welcomed(l *link, mayReplace bool) (outdated []*link, err er
 		}
 		outdated = slices.Collect(maps.Keys(d.links))
 		clear(d.links)
-		d.cluster, d.incarnation, d.replaceAt = w.Cluster, w.Incarnation, time.Now()
+		d.cluster, d.incarnation, d.hadLeader = w.Cluster, w.Incarnation, false
 	}
 	d.links[l] = struct{}{}
 	d.setNodes(w.Nodes, w.Leader)
@@ -128,7 +123,7 @@ func (d *directory) closed(l *link) {
 func (d *directory) told(l *link, n *wire.Nodes) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if l.welcome.Cluster == d.cluster && l.welcome.Incarnation == d.incarnation {
+	if _, open := d.links[l]; open && l.welcome.Cluster == d.cluster {
 		d.setNodes(n.Nodes, n.Leader)
 	}
 }
@@ -136,12 +131,7 @@ func (d *directory) told(l *link, n *wire.Nodes) {
 // setNodes records the members and the leader. The caller holds mu.
 func (d *directory) setNodes(nodes []wire.Node, leader uint64) {
 	d.nodes, d.leader = nodes, leader
-	switch {
-	case leader != 0:
-		d.replaceAt = time.Time{}
-	case d.replaceAt.IsZero():
-		d.replaceAt = time.Now().Add(maxLeaderless)
-	}
+	d.hadLeader = d.hadLeader || leader != 0
 }
 
 // forget lets any cluster do. What is known of the present one is not, in another: there every session has ended.

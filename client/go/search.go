@@ -85,7 +85,19 @@ func (d *directory) connect(ctx context.Context, avoid uint64, slow time.Duratio
 	if s.fallback != nil {
 		return s.takeFallback(), nil
 	}
-	return nil, s.error()
+	return nil, s.fail(ctx)
+}
+
+// fail returns the error of a search that has failed. The avoided node may be the last one of its
+// cluster, so a second search includes it and decides whether the client forgets that cluster.
+func (s *search) fail(ctx context.Context) error {
+	if s.avoid != 0 && slices.ContainsFunc(s.places, (*place).inOtherCluster) {
+		s.keepCluster = true
+		if l, err := s.dir.connect(ctx, 0, s.slow); err == nil {
+			l.close()
+		}
+	}
+	return s.error()
 }
 
 // search is one search for a node that takes a connection.
@@ -97,6 +109,8 @@ type search struct {
 	news   chan news
 
 	fallback *link // to a node without a leader; used if no address leads to a cluster with one
+
+	keepCluster bool // a node of the current cluster may be running although the search has failed
 }
 
 // setFallback replaces the fallback link and closes the previous one.
@@ -123,6 +137,12 @@ type place struct {
 	again   time.Time // of others: when it may be tried again
 	fails   int
 	err     error // the last one
+}
+
+// inOtherCluster reports whether the last attempt has reached a node of another cluster.
+func (p *place) inOtherCluster() bool {
+	e, ok := errors.AsType[*Error](p.err)
+	return ok && wire.Code(e.Code) == wire.WrongCluster
 }
 
 // news is what an attempt tells: that it has connected, or how it has ended.
@@ -202,15 +222,16 @@ func (s *search) take(n news) *link {
 
 // error returns why no address could be connected to.
 func (s *search) error() error {
-	round, wrong := &roundError{refused: true}, false
+	round := &roundError{refused: true}
 	for _, p := range s.places {
 		e, ok := errors.AsType[*Error](p.err)
 		round.refused = round.refused && ok && wire.Code(e.Code).Advice() == wire.Final
-		wrong = wrong || ok && wire.Code(e.Code) == wire.WrongCluster
 		round.errs = append(round.errs, p.err)
 	}
-	if wrong { // the cluster was restored, or its addresses are another's by now
-		s.dir.forget()
+	if slices.ContainsFunc(s.places, (*place).inOtherCluster) { // the cluster was restored or replaced
+		if !s.keepCluster {
+			s.dir.forget()
+		}
 		round.refused = false
 	}
 	return round

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -59,25 +60,34 @@ func TestNewClientLeavesAClusterWithoutALeader(t *testing.T) {
 	})
 }
 
-func TestClientLeavesItsClusterOnlyAfterALongOutage(t *testing.T) {
-	bubble(t, 5, func(t *testing.T, w *world) {
-		var up atomic.Bool
-		c := w.client("a", withOtherCluster(t, &up))
-		l := mustLock(t, c, "a")
-		for i := range 3 {
-			w.Crash(i)
-		}
-		up.Store(true)
-		ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
-		defer cancel()
-		if _, err := c.TryLock(ctx, "b"); err == nil {
-			t.Fatal("the other cluster granted a lock during a short outage")
-		}
-		ctx, cancel = context.WithTimeout(t.Context(), 2*time.Minute)
-		defer cancel()
-		got[*client.Lock](t)(c.TryLock(ctx, "b"))
-		if l.Err() == nil {
-			t.Error("the lock from the first cluster is still held")
-		}
-	})
+func TestClientStaysWithItsClusterDuringAnOutage(t *testing.T) {
+	for _, size := range []int{3, 5} { // one survivor, and two
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			bubble(t, size, func(t *testing.T, w *world) {
+				var up atomic.Bool
+				c := w.client("a", withOtherCluster(t, &up))
+				mustLock(t, c, "a")
+				for i := range size/2 + 1 {
+					w.Crash(i)
+				}
+				up.Store(true)
+				ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second)
+				defer cancel()
+				var watching sync.WaitGroup
+				defer watching.Wait()
+				watching.Go(func() {
+					for range c.Watch(ctx, "b") {
+						continue
+					}
+				})
+				for ctx.Err() == nil {
+					if _, err := c.TryLock(ctx, "b"); err == nil {
+						t.Error("the other cluster granted a lock")
+						cancel()
+					}
+					time.Sleep(time.Second)
+				}
+			})
+		})
+	}
 }

@@ -19,7 +19,6 @@ log = logging.getLogger("lockd")
 LINK_ERRORS = (OSError, ValueError, LookupError, TypeError)  # a connection broke, or a message has the wrong shape
 _CONNECT_SECONDS, _WELCOME_SECONDS = 5, 30
 _ROUNDS_BEFORE_WARNING = 6
-_MAX_LEADERLESS = 30 * wire.SECOND  # after this time without a leader, a cluster with one can replace the current one
 
 
 def backoff(failures: int) -> float:
@@ -31,6 +30,7 @@ class Link:
 
     def __init__(self, directory: Directory, address: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.address = address
+        self.welcomed = False
         self.incarnation = wire.NOBODY
         self.socket = writer.get_extra_info("socket")
         self._directory, self._reader, self._writer = directory, reader, writer
@@ -77,34 +77,29 @@ class Directory:
         self._learned: list[str] = []
         self._cluster = [wire.NOBODY, wire.NOBODY]  # its id and its incarnation
         self._failed_at: dict[str, int] = {}
-        self._replace_at: int | None = None  # from then on another cluster is acceptable; None while this one has a leader
+        self._had_leader = False  # if not, a cluster with a leader can replace this one
 
     def update(self, link: Link, leader: int, nodes: list[Fields] | None) -> None:
         """Records the leader and the members, unless the link belongs to a cluster that was replaced."""
-        if link.incarnation != self._cluster[1]:
-            return
-        self._learned = [node[2] for node in nodes or [] if node[2]]
-        if leader:
-            self._replace_at = None
-        elif self._replace_at is None:
-            self._replace_at = wire.now() + _MAX_LEADERLESS
-
-    def _replaceable(self) -> bool:
-        """Reports whether the current cluster has never had a leader, or has had none for too long."""
-        return self._replace_at is not None and wire.now() >= self._replace_at
+        if link in self.links:
+            self._learned = [node[2] for node in nodes or [] if node[2]]
+            self._had_leader = self._had_leader or leader != 0
 
     def _welcomed(self, link: Link, welcome: Fields) -> None:
         """Records a Welcome. Raises Refused if it comes from another cluster that cannot replace the current one."""
-        cluster, leader = list(welcome[1:3]), welcome[7]
-        if cluster != self._cluster:
-            if self._cluster[0] != wire.NOBODY and not (leader and self._replaceable()):
+        cluster, incarnation, leader = welcome[1], welcome[2], welcome[7]
+        known = {incarnation, self._cluster[1]} - {wire.NOBODY}  # a new node may not have the incarnation yet
+        if cluster != self._cluster[0] or len(known) > 1:
+            if self._cluster[0] != wire.NOBODY and (self._had_leader or not leader):
                 raise refusal(wire.WRONG_CLUSTER, "the node belongs to another cluster")
-            for old in [old for old in self.links if old.incarnation != wire.NOBODY]:
+            for old in [old for old in self.links if old.welcomed]:
                 old.close()  # a session must never use two clusters
-            self._cluster, self._replace_at = cluster, wire.now()
-        link.incarnation, self.problem = welcome[2], ""
+            self._cluster, self._had_leader = [cluster, incarnation], False
+        elif incarnation != wire.NOBODY:
+            self._cluster = [cluster, incarnation]
+        link.welcomed, link.incarnation, self.problem = True, incarnation, ""
         self.update(link, leader, welcome[8])
-        if self._replaceable():
+        if not self._had_leader:
             self.avoid(link.address)
 
     def avoid(self, address: str) -> None:
@@ -172,7 +167,7 @@ class Directory:
         host, port = host_and_port(address)
         opening = asyncio.open_connection(host, port, ssl=config.tls, server_hostname=config.server_name if config.tls else None)
         link = Link(self, address, *await asyncio.wait_for(opening, _CONNECT_SECONDS))
-        cluster = [wire.NOBODY, wire.NOBODY] if self._replaceable() else self._cluster
+        cluster = self._cluster if self._had_leader else [wire.NOBODY, wire.NOBODY]
         try:
             link.send(wire.HELLO, ["lockd", 1, 1, 1, *cluster, "lockd-python/1", config.credential, 0, 0, 0])
             kind, welcome = await link.read(_WELCOME_SECONDS)

@@ -16,7 +16,7 @@ from lockd import wire
 from lockd._config import Config
 from lockd._grant import Deadline
 from lockd._life import Life
-from lockd._link import Directory
+from lockd._link import Directory, Link
 from lockd._revocations import SPARE, Revocations
 from lockd._worker import Job
 from lockd.errors import Refused
@@ -66,6 +66,20 @@ class FaultsTest(ClientTest):
                         link.close()
 
         asyncio.run(run())
+
+    def test_cluster_that_had_a_leader_is_kept(self) -> None:
+        directory = Directory(Config([NODE], PATIENCE * wire.SECOND, 0, None, PATIENCE))
+
+        def welcome(cluster: bytes, incarnation: bytes, leader: int) -> None:
+            link = Link(directory, NODE, mock.Mock(), mock.Mock())
+            directory._welcomed(link, [1, cluster, incarnation, 1, 0, 0, [], leader, []])
+
+        welcome(b"a" * 16, wire.NOBODY, 1)  # the node has not received the incarnation yet
+        welcome(b"a" * 16, b"i" * 16, 0)
+        self.assertEqual(len(directory.links), 2)
+        for cluster in b"a" * 16, b"b" * 16:
+            with self.assertRaises(Refused):
+                welcome(cluster, b"j" * 16, 1)
 
     def test_names_resolve_after_the_main_thread_has_ended(self) -> None:
         output = subprocess.check_output([sys.executable, "-B", "-c", AFTER_MAIN, NODE, str(PATIENCE)], text=True)

@@ -4,9 +4,6 @@ import { Connection } from "./connection.js";
 import { hasCode, LockdError, messageOf } from "./errors.js";
 import { type Fields, NO_ID } from "./wire.js";
 
-/** After this many milliseconds without a leader, a cluster that has one can replace the current one. */
-const MAX_LEADERLESS = 30_000;
-
 /** Knows the nodes of the cluster, and finds one that answers. */
 export class Dialer {
   /** Whether a node has ever welcomed this client. Until then, a failure is most likely a wrong setting. */
@@ -14,8 +11,8 @@ export class Dialer {
   readonly #config: Config;
   #cluster = NO_ID;
   #incarnation = NO_ID;
-  /** The time from which another cluster is acceptable. It is infinite while the current one has a leader. */
-  #replaceAt = Number.POSITIVE_INFINITY;
+  /** Whether the current cluster has reported a leader. If not, a cluster with a leader can replace it. */
+  #hadLeader = false;
   /** The connections to the current cluster. */
   readonly #connections = new Set<Connection>();
   /** The least recently tried comes first. */
@@ -39,26 +36,25 @@ export class Dialer {
   /** Records the leader and the members, unless the connection belongs to a cluster that was replaced. */
   update(connection: Connection, leader: boolean, nodes: Fields[]): void {
     if (!this.#connections.has(connection)) return;
-    this.#replaceAt = leader ? Number.POSITIVE_INFINITY : Math.min(this.#replaceAt, performance.now() + MAX_LEADERLESS);
+    this.#hadLeader ||= leader;
     this.#learn(nodes);
-  }
-
-  /** Whether the current cluster has never had a leader, or has had none for too long. */
-  get #replaceable(): boolean {
-    return performance.now() >= this.#replaceAt;
   }
 
   /** Records a Welcome. Throws if it comes from another cluster that cannot replace the current one. */
   #welcomed(connection: Connection, welcome: Fields): void {
     const leader = welcome.number(7) !== 0;
-    if (!welcome.bytes(1).equals(this.#cluster) || !connection.incarnation.equals(this.#incarnation)) {
-      if (!this.#cluster.equals(NO_ID) && !(leader && this.#replaceable)) {
+    // A new node may not have the incarnation yet.
+    const incarnations = [this.#incarnation, connection.incarnation].filter((id) => !id.equals(NO_ID));
+    if (welcome.bytes(1).equals(this.#cluster) && incarnations.every((id) => id.equals(incarnations[0] ?? id))) {
+      this.#incarnation = incarnations[0] ?? NO_ID;
+    } else {
+      if (!this.#cluster.equals(NO_ID) && (this.#hadLeader || !leader)) {
         throw new LockdError("wrong-cluster", "the node belongs to another cluster");
       }
       for (const old of this.#connections) old.close(); // A session must never use two clusters.
       this.#cluster = welcome.bytes(1);
       this.#incarnation = connection.incarnation;
-      this.#replaceAt = performance.now();
+      this.#hadLeader = false;
     }
     for (const old of this.#connections) if (old.closed) this.#connections.delete(old);
     this.#connections.add(connection);
@@ -117,7 +113,7 @@ export class Dialer {
     try {
       connection = new Connection(endpoint, this.#config.tls);
       using _ = onAbort(signal, () => connection?.close());
-      const [cluster, incarnation] = this.#replaceable ? [NO_ID, NO_ID] : [this.#cluster, this.#incarnation];
+      const [cluster, incarnation] = this.#hadLeader ? [this.#cluster, this.#incarnation] : [NO_ID, NO_ID];
       this.#welcomed(connection, await connection.handshake(cluster, incarnation, this.#config.credential));
       this.#moveToEnd(endpoint);
       this.#errors.delete(endpoint);

@@ -80,6 +80,28 @@ test("a cluster that never had a leader is replaced by one that has, but not the
   assert.equal(closeFirst.mock.callCount(), 1);
 });
 
+test("a cluster is kept when its incarnation arrives late and when it loses its leader", async (t) => {
+  const endpoints = [await listen(t), await listen(t)];
+  const [own, other] = endpoints;
+  let incarnation = NO_ID;
+  t.mock.method(Connection.prototype, "handshake", async function (this: Connection) {
+    if (this.endpoint === other && incarnation === NO_ID) throw new Error("connection refused");
+    const cluster = Buffer.alloc(16, this.endpoint === own ? 1 : 2);
+    this.incarnation = incarnation;
+    return new Fields([1, cluster, incarnation, 1, 0, 0, [], 1, []]);
+  });
+  const dialer = new Dialer(resolveConfig({ endpoints, tls: false }));
+  const signal = AbortSignal.timeout(PATIENCE);
+  const first = await dialer.dial(signal);
+  t.after(() => first.close());
+  incarnation = Buffer.alloc(16, 3);
+  dialer.update(first, false, []);
+  const second = await dialer.dial(signal, own);
+  second.close();
+  assert.equal(second.endpoint, own);
+  assert.equal(first.closed, false);
+});
+
 test("a takeover that was aborted can be repeated", async (t) => {
   await using client = new Client({ ttl: TTL });
   const old = await client.lease(t.name, { ttl: TTL });
