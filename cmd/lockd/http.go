@@ -141,6 +141,9 @@ func (c *call) send(ctx context.Context, t *target, method, path string, body []
 			return nil, unheard(address, err)
 		}
 	}
+	if c.secret && method == http.MethodPost && t.remote && !secured {
+		return nil, keyInPlaintext.about(t.String(), nil)
+	}
 	transport := &http.Transport{ResponseHeaderTimeout: c.answerTime(method), DisableKeepAlives: true} // uses no proxy
 	inClear := !secured && wanted
 	if secured {

@@ -90,6 +90,7 @@ func installKey(ctx context.Context, c *call) error {
 		return c.usage("standard input: %v", err)
 	}
 	order := lockd.KeyOrder{Kind: lockd.KeyInstall, Key: k.String()}
+	c.secret = true
 	done, err := c.change(ctx, toChange, "install key "+k.ID().String(), "/keyring", order)
 	done.Done += "; next: lockd keyring use " + k.ID().String()
 	return c.tell(done, err)

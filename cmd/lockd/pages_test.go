@@ -128,7 +128,7 @@ func TestTroublesPage(t *testing.T) {
 	page.Check(t, docs("troubleshooting.md"), "messages", text.String()[1:])
 }
 
-var code = regexp.MustCompile(`LOCKD_\w+|lockd (cluster |session |snapshot )?(status|health|doctor|ls|list|show|version|serve|keyring|members|remove|restore)( --?\w+)*( json| NAME)?|--?[a-z]+(-[a-z]+)*( [A-Z]+\b(:[A-Z0-9]+)?)?`)
+var code = regexp.MustCompile(`LOCKD_\w+|lockd (cluster |session |snapshot )?(status|health|doctor|ls|list|show|version|serve|keyring|members|remove|restore|end-wait)( --?\w+)*( json| NAME)?|--?[a-z]+(-[a-z]+)*( [A-Z]+\b(:[A-Z0-9]+)?)?`)
 
 // asCode marks the flags, variables and commands in a text that are not marked yet.
 func asCode(text string) string {

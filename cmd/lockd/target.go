@@ -33,6 +33,7 @@ type target struct {
 	address   string // host:port
 	tlsOnly   bool   // never use plaintext
 	anonymous bool   // send no credential: the address is on loopback, and the node may be elsewhere
+	remote    bool   // the endpoints have led to this address, and it is on another machine
 
 	status lockd.NodeStatus // zero until identify has succeeded
 	err    error            // of identify
@@ -43,6 +44,7 @@ type nodeSelection struct {
 	target *target   // nil until a node is selected
 	spares []*target // other verified nodes, best first
 	probes survey    // of the endpoints; nil if they were not contacted
+	secret bool      // the request contains a gossip key
 	local  string    // HTTP address in the settings of this machine's node; empty: the default
 }
 
@@ -96,6 +98,9 @@ func (c *call) localHTTP() string {
 // LOCKD_HTTP name it directly. Otherwise the endpoints select it, and without endpoints it is the
 // node at the default address.
 func (c *call) selectNode(ctx context.Context, p purpose) error {
+	if c.flags.String("http") == "" && c.flags.IsSet("endpoints") {
+		return c.usage("--http is empty: omit it to use the endpoints")
+	}
 	if c.flags.IsSet("http") || !c.flags.IsSet("endpoints") {
 		return c.selectNamed(ctx, parseTarget(c.flags.String("http")), p)
 	}

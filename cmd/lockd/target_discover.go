@@ -77,7 +77,9 @@ func (c *call) candidates(ctx context.Context, from survey, p purpose) (targets 
 			if t := findTarget(targets, address); t != nil {
 				t.anonymous, t.tlsOnly = t.anonymous && anonymous, t.tlsOnly || tlsOnly
 			} else {
-				targets = append(targets, &target{address: address, anonymous: anonymous, tlsOnly: tlsOnly})
+				targets = append(targets, &target{
+					address: address, anonymous: anonymous, tlsOnly: tlsOnly, remote: !onThisMachine(ctx, address),
+				})
 			}
 		}
 	}

@@ -218,6 +218,10 @@ func TestEndpointsSelectTheCluster(t *testing.T) {
 			texts(devID), nil,
 		},
 		invocation{
+			"--http is empty", nil, "-e " + prod.Client + " cluster remove x --http=", exitUsage,
+			texts("--http is empty"), texts("sending"),
+		},
+		invocation{
 			"LOCKD_HTTP overrides with a warning", append(inherited, "LOCKD_ENDPOINTS="+prod.Client),
 			"cluster members", 0,
 			texts("warning: using node dev", prodID), nil,

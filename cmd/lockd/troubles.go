@@ -117,6 +117,11 @@ var (
 		"Without access rules, the HTTP port accepts changes and `lockd doctor` over loopback only.",
 		remoteAdmin, nil,
 	}
+	keyInPlaintext = trouble{
+		exitFailure, "the key was not sent to %s: the connection is not encrypted",
+		"The node is on another machine. Its HTTP port uses TLS only if it has a certificate and access rules.",
+		"run the command on the machine of a node; to send the key unencrypted, pass --http HOST:PORT", nil,
+	}
 	httpOff = trouble{
 		exitUnavailable, "%s has no HTTP port", "The node runs with `--listen-http off`.",
 		"select another node with -e, or restart this one with --listen-http ADDRESS", nil,
@@ -127,7 +132,7 @@ var (
 		"run the command on the machine of a node, or name the port with --http HOST:PORT", nil,
 	}
 	otherNode = trouble{
-		exitUnavailable, "the HTTP port does not belong to the endpoints: it is %s",
+		exitUnavailable, "%s does not belong to the endpoints",
 		"A proxy or a port mapping leads to another node.",
 		"name the node's HTTP port with --http HOST:PORT", nil,
 	}
@@ -167,7 +172,7 @@ var (
 var foundTroubles = []*trouble{
 	&nobodyListens, &hostUnknown, &notReached, &silent, &httpPort, &notClientPort, &noHTTPPort, &notHTTPPort, &httpSpeaksNoTLS,
 	&httpOnLoopback, &localOnly, &httpOff, &httpNotReported, &otherNode, &waitsForCluster, &conflictingHTTP,
-	&differentClusters,
+	&differentClusters, &keyInPlaintext,
 	&wantsTLS, &speaksNoTLS, &otherAuthority, &otherName, &notValidNow, &wantsCertificate,
 	&leaderless, &cutOff, &removed, &tooSlow, &restored, &freeAgain,
 }
