@@ -111,7 +111,8 @@ func (w *world) recoverCluster() bool {
 	survivor := w.survivor()
 	w.trace("recover from %s", survivor)
 	w.endGeneration(survivor)
-	if _, err := lockd.Recover(w.t.Context(), lockd.RecoverOptions{DataDir: survivor.disk.dir, WaitFor: sessionTTL}); err != nil {
+	options := lockd.RecoverOptions{DataDir: survivor.disk.dir, WaitFor: sessionTTL}
+	if _, err := lockd.Recover(w.t.Context(), options); err != nil {
 		w.abort("procedure incomplete", "%v", err)
 	}
 	w.acked = w.acked[:survivor.disk.acked]
@@ -200,7 +201,8 @@ func (w *world) startGeneration(first *machine) {
 	if err != nil {
 		w.abort("unavailable", "list the locks: %v", err)
 	}
-	if missing := slices.DeleteFunc(slices.Clone(w.acked), func(name string) bool { return held[name] }); len(missing) > 0 {
+	missing := slices.DeleteFunc(slices.Clone(w.acked), func(name string) bool { return held[name] })
+	if len(missing) > 0 {
 		w.fail("leases lost", "the new cluster lacks %v", missing)
 	}
 }

@@ -130,7 +130,7 @@ func (w *world) check() {
 		})
 	})
 	if err != nil {
-		w.abort("unavailable", "no grant for %v, although a majority of the machines has not failed: %v", serveTimeout, err)
+		w.abort("unavailable", "no grant for %v with a healthy majority: %v", serveTimeout, err)
 	}
 	w.acked = append(w.acked, name)
 }
@@ -164,7 +164,7 @@ func (w *world) probe(endpoint string, timeout time.Duration) (name string, err 
 	err = w.withClient(endpoint, timeout, func(ctx context.Context, c *client.Client) error {
 		lease, err := c.TryLease(ctx, anchorLock, leaseTTL)
 		if err == nil {
-			w.fail("conflicting grant", "%s granted the held lease %q with token %d", endpoint, anchorLock, lease.Token())
+			w.fail("conflicting grant", "%s granted the anchor lease again, with token %d", endpoint, lease.Token())
 		} else if !errors.Is(err, client.ErrNotAcquired) {
 			return err
 		}
@@ -206,7 +206,7 @@ func (w *world) work(ctx context.Context, c *client.Client) error {
 	if previous != nil {
 		floor = max(floor, previous.Token())
 		if previous.Err() == nil && lock.Err() == nil {
-			w.fail("conflicting grant", "tokens %d and %d hold %q at the same time", previous.Token(), lock.Token(), workerLock)
+			w.fail("conflicting grant", "tokens %d and %d hold the same lock", previous.Token(), lock.Token())
 		}
 	}
 	w.checkToken(workerLock, lock.Token(), floor)

@@ -170,7 +170,8 @@ func (w *world) config(m *machine) lockd.Config {
 			}
 			return a
 		}
-		c.Logger = slog.New(slog.NewTextHandler(w.report, &slog.HandlerOptions{ReplaceAttr: dropTime})).With("on", m.String())
+		handler := slog.NewTextHandler(w.report, &slog.HandlerOptions{ReplaceAttr: dropTime})
+		c.Logger = slog.New(handler).With("on", m.String())
 	}
 	w.applyTLS(&c, m)
 	return c

@@ -75,7 +75,8 @@ func (w *world) newDisk(onFiles bool) *disk {
 // newMachine adds a machine with an empty disk to the inventory.
 func (w *world) newMachine() *machine {
 	n := len(w.machines) + 1
-	m := &machine{host: fmt.Sprint(subnet, n), seat: n, flags: flags{name: fmt.Sprint("n", n)}, disk: w.newDisk(w.chance(realDiskOdds))}
+	m := &machine{host: fmt.Sprint(subnet, n), seat: n, flags: flags{name: fmt.Sprint("n", n)}}
+	m.disk = w.newDisk(w.chance(realDiskOdds))
 	for _, other := range w.machines {
 		w.net.Delay(m.host, other.host, w.latency)
 		if other.isolated {

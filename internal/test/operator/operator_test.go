@@ -124,7 +124,8 @@ type procedure struct {
 }
 
 func procedures() []procedure {
-	const loseDisk, reuse, backUp, bringBack = "lose a disk", "reuse retired machines", "back up", "bring back a directory"
+	const loseDisk, bringBack = "lose a disk", "bring back an old directory"
+	const reuse, backUp = "reuse retired machines", "back up"
 	return []procedure{
 		{"restart", 2, (*world).restart, nil},
 		{"stop", 2, (*world).stopOne, nil},
@@ -251,7 +252,8 @@ func (w *world) abort(kind, format string, args ...any) {
 	w.fail(kind, format, args...)
 	for _, m := range w.running() {
 		s := m.status
-		w.trace("%s: %s in cluster %.8s, leader %q, members %s %s", m, s.Role, s.Cluster, s.Leader, describe(s.Nodes), s.Waits)
+		w.trace("%s: %s in cluster %.8s, leader %q, members %s %s",
+			m, s.Role, s.Cluster, s.Leader, describe(s.Nodes), s.Waits)
 	}
 	w.probeEndpoints()
 	w.t.FailNow()

@@ -43,7 +43,7 @@ func (w *world) settle() {
 	w.trace("settled")
 }
 
-// repair takes the operator's next action and returns what is still pending.
+// repair takes the operator's next action and returns the reason to keep waiting, if any.
 func (w *world) repair() string {
 	for _, m := range w.inService() {
 		if m.node == nil {

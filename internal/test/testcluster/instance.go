@@ -16,8 +16,8 @@ import (
 func HostConfig(network *memnet.Network, host string) lockd.Config {
 	h := network.Host(host)
 	return lockd.Config{
-		Listen:       func(_ context.Context, address string) (net.Listener, error) { return h.Listen(address) },
-		ListenPacket: func(_ context.Context, address string) (net.PacketConn, error) { return h.ListenPacket(address) },
+		Listen:       func(_ context.Context, addr string) (net.Listener, error) { return h.Listen(addr) },
+		ListenPacket: func(_ context.Context, addr string) (net.PacketConn, error) { return h.ListenPacket(addr) },
 		Dial:         h.Dial,
 		ListenClient: host + ":7400", ListenRaft: host + ":7401", ListenHTTP: lockd.Off,
 	}
