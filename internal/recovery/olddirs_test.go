@@ -28,7 +28,8 @@ func must(t *testing.T, err error) {
 // directory.
 func backupOptions(t *testing.T) RestoreOptions {
 	t.Helper()
-	b := barenode.OnDisk(t, filepath.Join(t.TempDir(), "first")).MustStart(t)
+	b, started := barenode.NewTrio().Node(t.Context(), t, 0, func(c *barenode.Config) { c.Members = nil }) // in memory
+	barenode.MustStart(t, started)
 	defer b.Close(t)
 	populate(t, []*barenode.Node{b})
 	return RestoreOptions{

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -38,36 +40,41 @@ type lostCluster struct {
 	lock   uint64
 }
 
-// loseCluster makes a cluster, lets it grant a lease and a lock, and loses it.
-func loseCluster(t *testing.T) lostCluster {
+// loseCluster starts three nodes, acquires a lease and a lock, and crashes the nodes. Only the
+// survivor and the nodes in alsoOnDisk have a data directory, because creating one is slow.
+func loseCluster(t *testing.T, alsoOnDisk ...int) lostCluster {
 	t.Helper()
 	lost := lostCluster{}
 	c := testcluster.Start(t, 3, func(i int, c *lockd.Config) {
+		if i != 2 && !slices.Contains(alsoOnDisk, i) {
+			c.Memory, c.DataDir = true, ""
+		}
 		lost.dirs = append(lost.dirs, c.DataDir)
 		if i == 0 {
 			lost.config = *c
 		}
 	})
-	cl := dialClient(t, c.Endpoints()...)
+	cl := dialClient(t, c.Endpoints()[2])
 	lease, err := cl.AcquireLease(t.Context(), "lease", time.Hour, client.Value([]byte("at work")))
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Without one of the other nodes, the next grant requires that the survivor's log is durable.
+	follower := 0
+	if s, err := c.Server(0).Status(t.Context()); err == nil && s.Role == "leader" {
+		follower = 1
+	}
+	c.Crash(follower)
 	lock, err := cl.Lock(t.Context(), "lock")
 	if err != nil {
 		t.Fatal(err)
 	}
 	lost.lease, lost.lock = lease.Token(), lock.Token()
-	// The survivor has heard of both: it is asked for them.
-	if _, err := dialClient(t, c.Endpoints()[2]).Get(t.Context(), "lock"); err != nil {
-		t.Fatal(err)
-	}
 	if _, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: lost.dirs[2]}); !errors.Is(err, lockd.ErrDataDirInUse) {
 		t.Errorf("recover the directory of a node that runs: %v", err)
 	}
-	for i := range 3 {
-		c.Crash(i)
-	}
+	c.Crash(1 - follower)
+	c.Crash(2)
 	return lost
 }
 
@@ -75,7 +82,7 @@ func loseCluster(t *testing.T) lostCluster {
 func copyOf(t *testing.T, dir string) string {
 	t.Helper()
 	to := filepath.Join(t.TempDir(), "data")
-	if err := os.CopyFS(to, os.DirFS(dir)); err != nil {
+	if err := recovery.CopyNode(to, dir); err != nil {
 		t.Fatal(err)
 	}
 	return to
@@ -94,7 +101,7 @@ func (l *lostCluster) checkRecovered(t *testing.T, dir string) *testcluster.Clus
 
 // TestS11RecoverAfterTheLossOfAMajority loses two nodes of three for good and goes on with the third.
 func TestS11RecoverAfterTheLossOfAMajority(t *testing.T) {
-	lost := loseCluster(t)
+	lost := loseCluster(t, 0, 1)
 	waits := copyOf(t, lost.dirs[2])
 	var planned lockd.Recovery
 	o := lockd.RecoverOptions{DataDir: lost.dirs[2], Name: "n3", NoWait: true, Confirm: func(r lockd.Recovery) error {
@@ -176,8 +183,29 @@ func TestRecoverCrashes(t *testing.T) {
 		if left, err := filepath.Glob(dir + ".*"); err != nil || len(left) != 1 || !strings.HasSuffix(left[0], ".before-recovery-1") {
 			t.Errorf("step %d: beside the directory: %v, %v", step, left, err)
 		}
-		lost.checkRecovered(t, dir)
+		if kept := entriesOf(t, dir+".before-recovery-1"); kept != "log node.json state" {
+			t.Errorf("step %d: the old files are %s", step, kept)
+		}
+		// Starting a node is slow, so most steps only show that they lead to the same directory.
+		info, err := lockd.Inspect(dir)
+		files := entriesOf(t, dir)
+		if err != nil || info.Locks != 2 || info.Token != lost.lock || files != "node.json state" {
+			t.Errorf("step %d: the recovered directory contains %s: %+v, %v", step, files, info, err)
+		}
+		if step == recovery.FirstSwapStep || step == recovery.RecoverSteps-1 {
+			lost.checkRecovered(t, dir)
+		}
 	}
+}
+
+// entriesOf returns the sorted names in dir, separated by spaces.
+func entriesOf(t *testing.T, dir string) string {
+	t.Helper()
+	names, err := fs.Glob(os.DirFS(dir), "*")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.Join(names, " ")
 }
 
 // TestStartAmidARecovery: a supervisor starts the node again while the recovered directory is not in its place yet. It does not take
@@ -268,7 +296,7 @@ func TestRecoveredNodeSaysWhereItIs(t *testing.T) {
 
 // TestRecoverRefuses what is no survivor of a cluster that was lost.
 func TestRecoverRefuses(t *testing.T) {
-	lost := loseCluster(t)
+	lost := loseCluster(t, 0, 1)
 	refused := func(what string, o lockd.RecoverOptions, says string) {
 		t.Helper()
 		before, _ := filepath.Glob(filepath.Join(o.DataDir, "*"))
