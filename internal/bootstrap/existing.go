@@ -57,8 +57,8 @@ func (f *bootstrap) checkVacant(s survey) error {
 	return nil
 }
 
-// checkNoLiveMember returns an error if gossip reports a running member of a cluster, even one whose
-// Raft port is unreachable. Dead members do not count, because a restore replaces them.
+// checkNoLiveMember returns an error if gossip reports a running member of a cluster, even one
+// whose Raft port is unreachable. Dead members do not count, because a restore replaces them.
 func checkNoLiveMember(members []membership.Member) error {
 	for _, m := range members {
 		if m.Status == membership.Alive && m.Cluster != (membership.ClusterID{}) {

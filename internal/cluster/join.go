@@ -43,8 +43,8 @@ func (n *Node) Locate(ctx context.Context, clusterName string) (*peers.Location,
 	return l, nil
 }
 
-// JoinLeaderGossip keeps this node in the gossip of its leader until ctx is done. A node whose seeds
-// are Raft addresses has no other way to meet the members, and key rotation requires all of them.
+// JoinLeaderGossip keeps this node in the gossip of its leader until ctx is done. A node whose
+// seeds are Raft addresses has no other way to meet the members, and key rotation requires it.
 func (n *Node) JoinLeaderGossip(ctx context.Context) error {
 	ticker := time.NewTicker(gossipCheckInterval)
 	defer ticker.Stop()
