@@ -1,12 +1,14 @@
 package lockd_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -191,6 +193,49 @@ func TestNodeWithARaftSeedGossips(t *testing.T) {
 		w.wantNoMismatch()
 		if members, err := w.nodes[3].server.GossipMembers(); err != nil || len(members) != 4 {
 			t.Errorf("gossip members = %+v, %v; want 4", members, err)
+		}
+	})
+}
+
+// gossipWatcher counts the writes of a gossip label, which starts a gossip stream.
+type gossipWatcher struct {
+	net.Conn
+	streams *atomic.Int64
+}
+
+func (c gossipWatcher) Write(b []byte) (int, error) {
+	const labelHeader = 244 // memberlist's message type
+	if bytes.HasPrefix(b, []byte{labelHeader}) && bytes.HasSuffix(b, []byte(lockd.DefaultClusterName)) {
+		c.streams.Add(1)
+	}
+	return c.Conn.Write(b)
+}
+
+func TestGossipStopsDialingARaftSeed(t *testing.T) {
+	withTrio(t, listing(3), func(t *testing.T, w *wild) {
+		var streams atomic.Int64
+		n := w.add(func(c *lockd.Config) {
+			dial := c.Dial
+			c.Join = []string{wildHost(0) + ":7401"}
+			c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				conn, err := dial(ctx, address)
+				if err != nil {
+					return nil, err
+				}
+				return gossipWatcher{conn, &streams}, nil
+			}
+		})
+		for _, start := range []string{"first start", "restart"} {
+			n.crash()
+			w.run(n)
+			w.await("n1 n2 n3 n4", w.nodes...)
+			time.Sleep(2 * time.Second)
+			before := streams.Load()
+			time.Sleep(5 * time.Second)
+			if after := streams.Load(); before == 0 || after != before {
+				t.Errorf("%s: gossip streams went from %d to %d, want some at first and none later", start, before, after)
+			}
+			w.wantNoMismatch()
 		}
 	})
 }

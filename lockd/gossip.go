@@ -13,6 +13,7 @@ import (
 	"github.com/lockd/lockd/internal/peers"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
+	"github.com/lockd/lockd/raft"
 )
 
 // keyringName is the file of a data directory with the gossip keys.
@@ -113,6 +114,18 @@ func (n *node) suspect(m membership.Member) {
 	if n.hasJoined() && n.gossip.Health() == 0 {
 		n.raft.Suspect(peers.IDOf(m.Peer))
 	}
+}
+
+// skipRaftSeeds stops gossip from dialing seeds that are Raft ports of members.
+func (n *node) skipRaftSeeds(c raft.Config) {
+	if n.gossip == nil {
+		return
+	}
+	var addresses []string
+	for _, p := range c.Peers() {
+		addresses = append(addresses, p.Address)
+	}
+	n.gossip.SetRaftAddresses(addresses)
 }
 
 // shortVersion fits the metadata.

@@ -175,6 +175,7 @@ func (n *node) followRole(ctx context.Context) error {
 				n.clients.SetMembers(s.Config)
 				n.clients.Announce() // clients stop dialing a removed node
 				n.relayRule.config.Store(&s.Config)
+				n.skipRaftSeeds(s.Config)
 				if err := n.participant.Admit(s.Config); err != nil {
 					return err
 				}

@@ -109,8 +109,9 @@ type Gossip struct {
 	leaving  map[string]struct{} // who has said goodbye and is not gone yet
 	news     chan struct{}       // closed when members have changed
 
-	responded []netip.AddrPort // see Responded
-	counts    Counts
+	responded     []netip.AddrPort // see Responded
+	raftAddresses []string         // see SetRaftAddresses
+	counts        Counts
 
 	mismatches map[string]Refusal // by address; see Mismatches
 }

@@ -137,7 +137,36 @@ func (g *Gossip) missing(ctx context.Context) []netip.AddrPort {
 	}
 	slices.SortFunc(want, netip.AddrPort.Compare)
 	want = slices.Compact(want)
-	return slices.DeleteFunc(want, func(a netip.AddrPort) bool { return here[a] })
+	return g.withoutRaftAddresses(ctx, slices.DeleteFunc(want, func(a netip.AddrPort) bool { return here[a] }))
+}
+
+// SetRaftAddresses sets the Raft addresses of the cluster's members. Seeds that resolve to one of
+// them are no longer dialed.
+func (g *Gossip) SetRaftAddresses(addresses []string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.raftAddresses = slices.Clone(addresses)
+}
+
+// withoutRaftAddresses deletes the members' Raft addresses from list, and discards their mismatches.
+func (g *Gossip) withoutRaftAddresses(ctx context.Context, list []netip.AddrPort) []netip.AddrPort {
+	g.mu.Lock()
+	addresses := g.raftAddresses
+	g.mu.Unlock()
+	for _, address := range addresses {
+		s, err := ParseSeed(address)
+		if err != nil || !slices.ContainsFunc(list, func(a netip.AddrPort) bool { return a.Port() == s.port }) {
+			continue
+		}
+		resolved, _ := s.resolve(ctx, g.o.Resolver) // The Raft transport reports the error.
+		list = slices.DeleteFunc(list, func(a netip.AddrPort) bool { return slices.Contains(resolved, a) })
+		g.mu.Lock()
+		for _, a := range resolved {
+			delete(g.mismatches, a.String())
+		}
+		g.mu.Unlock()
+	}
+	return list
 }
 
 // Join asks the nodes that a seed stands for, now and once, to be members with this one. It returns when one has agreed, or with what keeps
