@@ -148,7 +148,7 @@ func (g *Gossip) SetRaftAddresses(addresses []string) {
 	g.raftAddresses = slices.Clone(addresses)
 }
 
-// withoutRaftAddresses deletes the members' Raft addresses from list, and discards their mismatches.
+// withoutRaftAddresses deletes members' Raft addresses from list and discards their mismatches.
 func (g *Gossip) withoutRaftAddresses(ctx context.Context, list []netip.AddrPort) []netip.AddrPort {
 	g.mu.Lock()
 	addresses := g.raftAddresses

@@ -38,7 +38,7 @@ func (f *bootstrap) discoverOnce(ctx context.Context, p *port, voters *[]raft.Pe
 	// Members without a location run a release that can only be joined via gossip.
 	current := slices.ContainsFunc(s.members, func(node sighting) bool { return node.location != nil })
 	switch {
-	case current && f.Participant.prepared() == nil && !(s.hasOldLeader() && len(clusters) == 1):
+	case current && f.Participant.prepared() == nil && (len(clusters) != 1 || !s.hasOldLeader()):
 		f.answerRequest(ErrHasCluster)
 		return f.joinLeader(ctx, p, s)
 	case len(clusters) > 1:

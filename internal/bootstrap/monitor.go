@@ -42,13 +42,17 @@ func (m *Monitor) Run(ctx context.Context) error {
 	for {
 		rejection, conflict := m.requestAdmission(ctx), m.finder.findConflict(ctx, m.transport, m.self, m.cluster)
 		if ctx.Err() != nil {
-			return nil //nolint:nilerr // The node is stopping.
+			return nil
 		}
 		if conflict != nil && time.Now().Before(m.probationEnd) {
 			return m.participant.requireJoin(conflict)
 		}
-		m.record(&m.rejection, rejection, "the leader has not admitted this node")
-		m.record(&m.conflict, conflict, "two clusters may grant the same locks")
+		if m.record(&m.rejection, rejection) {
+			m.log.Error("the leader has not admitted this node", slog.Any("error", rejection))
+		}
+		if m.record(&m.conflict, conflict) {
+			m.log.Error("two clusters may grant the same locks", slog.Any("error", conflict))
+		}
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
@@ -57,15 +61,13 @@ func (m *Monitor) Run(ctx context.Context) error {
 	}
 }
 
-// record stores err in field, and logs it if it differs from the previous value.
-func (m *Monitor) record(field *error, err error, message string) {
+// record stores err in field, and reports whether it is a new error.
+func (m *Monitor) record(field *error, err error) bool {
 	m.mu.Lock()
 	previous := *field
 	*field = err
 	m.mu.Unlock()
-	if err != nil && (previous == nil || previous.Error() != err.Error()) {
-		m.log.Error(message, slog.Any("error", err))
-	}
+	return err != nil && (previous == nil || previous.Error() != err.Error())
 }
 
 // Rejection returns the reason why the leader rejects this node's admission, or nil.
