@@ -76,8 +76,10 @@ func TestClientStaysWithItsClusterDuringAnOutage(t *testing.T) {
 				var watching sync.WaitGroup
 				defer watching.Wait()
 				watching.Go(func() {
-					for range c.Watch(ctx, "b") {
-						continue
+					for event, err := range c.Watch(ctx, "b") {
+						if err != nil && ctx.Err() == nil {
+							t.Errorf("the watch ended during the outage: %+v, %v", event, err)
+						}
 					}
 				})
 				for ctx.Err() == nil {
