@@ -69,7 +69,7 @@ func (n *node) applyRestoreSettings(ctx context.Context) {
 	var left time.Duration
 	var creator bool
 	n.state.View(func(t *locktable.Table) {
-		token, left, creator = t.Counter(), t.EmbargoLeft(), incarnation.CreatedBy(t, n.id.Peer())
+		token, left, creator = t.Counter(), t.EmbargoLeft(), incarnation.CreatedBy(t, &n.id)
 	})
 	if token < n.config.TokenFloor {
 		n.log.Warn("--token-floor has no effect on an existing cluster; to raise the tokens, restore a snapshot with it",

@@ -223,7 +223,7 @@ func (f *bootstrap) createCluster(log raft.Storage, voters []raft.Peer) error {
 	if err != nil {
 		return fmt.Errorf("create the cluster: %w", err)
 	}
-	incarnation.SetCreator(first, f.id.Peer())
+	incarnation.SetCreator(first, f.id)
 	if f.NoWait {
 		first.Wait = 0
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/lockd/lockd/internal/nodestore"
 	"github.com/lockd/lockd/lockd/locktable"
-	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/session"
 )
 
@@ -53,13 +52,13 @@ const creatorAt = 8
 
 // SetCreator records in the first entry of a cluster which node creates it. The node's identity
 // cannot store that, because older releases reject an identity with unknown fields.
-func SetCreator(first *locktable.Incarnate, node raft.PeerID) {
+func SetCreator(first *locktable.Incarnate, node *nodestore.Identity) {
 	binary.BigEndian.PutUint64(first.Incarnation[creatorAt:], node.Incarnation)
 }
 
 // CreatedBy reports whether node created the current incarnation of t. It returns false if release
 // 0.2.0 or earlier created it.
-func CreatedBy(t *locktable.Table, node raft.PeerID) bool {
+func CreatedBy(t *locktable.Table, node *nodestore.Identity) bool {
 	current, _ := t.Incarnation()
 	return binary.BigEndian.Uint64(current[creatorAt:]) == node.Incarnation
 }
