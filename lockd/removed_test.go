@@ -102,6 +102,7 @@ func TestRemovedNodeServesNothing(t *testing.T) {
 			c.Net.Cut("n3", "n2")
 			remove(t, c)
 			time.Sleep(5 * time.Second)
+			synctest.Wait()
 			c.Net.Heal("n3", "n2") // a follower's response is sufficient
 		},
 	} {
@@ -142,6 +143,7 @@ func checkRemoved(t *testing.T, c *testcluster.Cluster) {
 		t.Fatal(err)
 	}
 	time.Sleep(time.Second) // every member applies the grant
+	synctest.Wait()
 	got, err := clientOf(t, c, c.Endpoints()[2], c.Endpoints()[1]).Get(t.Context(), "new", client.Stale())
 	if err != nil || len(got.Holders) != 1 || got.Holders[0].Token != lease.Ref().Token {
 		t.Errorf("stale read = %+v, %v; want the lease that was granted after the removal", got, err)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockd/lockd/lockd"
@@ -59,6 +60,7 @@ func (w *wild) order(via *wildNode, kind lockd.OrderKind, node string) {
 // wantWaiting checks that a node has no cluster after a while, and that its status names the reason.
 func (w *wild) wantWaiting(n *wildNode, reason string) {
 	w.t.Helper()
+	synctest.Wait()
 	time.Sleep(20 * time.Second)
 	if s := w.status(n); s.Cluster != "" || !strings.Contains(s.Waits, reason) {
 		w.t.Fatalf("%s is in cluster %q and waits for %q, want no cluster and %q", s.Node, s.Cluster, s.Waits, reason)
@@ -243,6 +245,7 @@ func (w *wild) startPartitioned(i int, d time.Duration) {
 	}
 	w.wipe(w.nodes[i])
 	time.Sleep(d)
+	synctest.Wait()
 }
 
 func TestOlderSingleNodeReportsAConflict(t *testing.T) {
