@@ -60,8 +60,8 @@ func (w *wild) order(via *wildNode, kind lockd.OrderKind, node string) {
 // wantWaiting checks that a node has no cluster after a while, and that its status names the reason.
 func (w *wild) wantWaiting(n *wildNode, reason string) {
 	w.t.Helper()
-	synctest.Wait()
 	time.Sleep(20 * time.Second)
+	synctest.Wait()
 	if s := w.status(n); s.Cluster != "" || !strings.Contains(s.Waits, reason) {
 		w.t.Fatalf("%s is in cluster %q and waits for %q, want no cluster and %q", s.Node, s.Cluster, s.Waits, reason)
 	}
