@@ -37,6 +37,10 @@ type directory struct {
 	failed      map[string]time.Time // when an address did not answer
 	links       map[*link]struct{}   // welcomed and not closed
 	hadLeader   bool                 // the current cluster has reported a leader
+
+	// confirmed is the latest list of nodes that came with a leader. Its addresses stay in use after
+	// a list without one, which may be the outdated list of a removed node.
+	confirmed []wire.Node
 }
 
 func newDirectory(cfg *Config) *directory {
@@ -105,6 +109,7 @@ func (d *directory) welcomed(l *link, mayReplace bool) (outdated []*link, err er
 		}
 		outdated = slices.Collect(maps.Keys(d.links))
 		clear(d.links)
+		d.confirmed = nil
 		d.cluster, d.incarnation, d.hadLeader = w.Cluster, w.Incarnation, false
 	}
 	d.links[l] = struct{}{}
@@ -132,6 +137,9 @@ func (d *directory) told(l *link, n *wire.Nodes) {
 func (d *directory) setNodes(nodes []wire.Node, leader uint64) {
 	d.nodes, d.leader = nodes, leader
 	d.hadLeader = d.hadLeader || leader != 0
+	if leader != 0 {
+		d.confirmed = nodes
+	}
 }
 
 // forget lets any cluster do. What is known of the present one is not, in another: there every session has ended.
@@ -139,6 +147,7 @@ func (d *directory) forget() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.cluster, d.incarnation, d.nodes, d.leader = wire.ID{}, wire.ID{}, nil, 0
+	d.confirmed = nil
 }
 
 // list returns the nodes, and who leads.
@@ -155,7 +164,7 @@ func (d *directory) order(avoid uint64) []string {
 	defer d.mu.Unlock()
 	maps.DeleteFunc(d.failed, func(_ string, at time.Time) bool { return time.Since(at) >= grudge })
 	all := slices.Clone(d.endpoints)
-	for _, n := range d.nodes {
+	for _, n := range slices.Concat(d.confirmed, d.nodes) {
 		if n.ID == avoid && len(d.nodes) > 1 {
 			all = slices.DeleteFunc(all, func(a string) bool { return a == n.Address })
 			continue

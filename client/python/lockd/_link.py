@@ -82,7 +82,9 @@ class Directory:
     def update(self, link: Link, leader: int, nodes: list[Fields] | None) -> None:
         """Records the leader and the members, unless the link belongs to a cluster that was replaced."""
         if link in self.links:
-            self._learned = [node[2] for node in nodes or [] if node[2]]
+            # A list without a leader removes no address, because it may come from a removed node.
+            kept = self._learned if self._had_leader and not leader else []
+            self._learned = list({*kept, *(node[2] for node in nodes or [] if node[2])})
             self._had_leader = self._had_leader or leader != 0
 
     def _welcomed(self, link: Link, welcome: Fields) -> None:

@@ -75,7 +75,9 @@ class FaultsTest(ClientTest):
             directory._welcomed(link, [1, cluster, incarnation, 1, 0, 0, [], leader, []])
 
         welcome(b"a" * 16, wire.NOBODY, 1)  # the node has not received the incarnation yet
+        directory.update(next(iter(directory.links)), 1, [[1, "n1", "live:7400"]])
         welcome(b"a" * 16, b"i" * 16, 0)
+        self.assertIn("live:7400", directory.addresses())
         self.assertEqual(len(directory.links), 2)
         for cluster in b"a" * 16, b"b" * 16:
             with self.assertRaises(Refused):

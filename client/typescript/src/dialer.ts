@@ -36,8 +36,9 @@ export class Dialer {
   /** Records the leader and the members, unless the connection belongs to a cluster that was replaced. */
   update(connection: Connection, leader: boolean, nodes: Fields[]): void {
     if (!this.#connections.has(connection)) return;
+    // A list without a leader removes no address, because it may come from a removed node.
+    this.#learn(nodes, this.#hadLeader && !leader ? this.endpoints : []);
     this.#hadLeader ||= leader;
-    this.#learn(nodes);
   }
 
   /** Records a Welcome. Throws if it comes from another cluster that cannot replace the current one. */
@@ -61,8 +62,8 @@ export class Dialer {
     this.update(connection, leader, welcome.structs(8));
   }
 
-  #learn(nodes: Fields[]): void {
-    const known = new Set([...this.#config.endpoints, ...shuffled(nodes.map((node) => node.string(2)).filter(Boolean))]);
+  #learn(nodes: Fields[], kept: string[] = []): void {
+    const known = new Set([...this.#config.endpoints, ...kept, ...shuffled(nodes.map((node) => node.string(2)).filter(Boolean))]);
     this.#endpoints = new Set([...this.endpoints.filter((endpoint) => known.has(endpoint)), ...known]);
     for (const endpoint of this.#errors.keys()) if (!known.has(endpoint)) this.#errors.delete(endpoint);
   }

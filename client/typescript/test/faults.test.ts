@@ -95,6 +95,11 @@ test("a cluster is kept when its incarnation arrives late and when it loses its 
   const first = await dialer.dial(signal);
   t.after(() => first.close());
   incarnation = Buffer.alloc(16, 3);
+  const learned = await listen(t);
+  dialer.update(first, true, [new Fields([1, "n1", learned])]);
+  dialer.update(first, false, []);
+  assert.ok(dialer.endpoints.includes(learned));
+  dialer.update(first, true, []);
   dialer.update(first, false, []);
   const second = await dialer.dial(signal, own);
   second.close();
