@@ -88,6 +88,16 @@ func (n *Node) members() []membership.Member {
 	return n.Gossip.Members()
 }
 
+// gossipMember returns the gossip record of a node, if there is one.
+func (n *Node) gossipMember(id raft.PeerID) (membership.Member, bool) {
+	for _, m := range n.members() {
+		if peers.IDOf(m.Peer) == id {
+			return m, true
+		}
+	}
+	return membership.Member{}, false
+}
+
 // retry calls f until it says that another call would not help, for so long at most. It pauses between two calls.
 func retry[T any](ctx context.Context, most, pause time.Duration, f func() (result T, again bool, err error)) (T, error) {
 	for end := time.Now().Add(most); ; {

@@ -132,7 +132,7 @@ func (n *Node) NoLeader(ctx context.Context) error {
 	answers := make(chan *peers.ClusterHealth, len(members))
 	for _, p := range members {
 		go func() {
-			r, _ := peers.Ask(ctx, n.Transport, p.Address, peers.Question{Health: true}) // only a leader tells
+			r, _ := peers.Ask(ctx, n.Transport, p.Address, peers.Question{Health: true}) // Health is nil on error
 			answers <- r.Health
 		}()
 	}
@@ -144,7 +144,7 @@ func (n *Node) NoLeader(ctx context.Context) error {
 		case slices.ContainsFunc(h.Servers, func(s peers.ServerHealth) bool { return s.ID == own }):
 			err = fmt.Errorf("%s leads, and this node does not hear it: the leader must reach its Raft port, %s", h.Leader, n.Address)
 		default:
-			err = fmt.Errorf("%s, which goes on with %s as the leader: stop it, and do not recover it; with an empty directory it can come back as a new node", Removed, h.Leader)
+			err = removedError(h.Leader)
 		}
 	}
 	return n.withMismatches(err)

@@ -109,16 +109,6 @@ func (n *Node) Join(ctx context.Context, from tcp.Asker) error {
 	return err
 }
 
-// gossipMember returns the gossip record of a node, if there is one.
-func (n *Node) gossipMember(id raft.PeerID) (membership.Member, bool) {
-	for _, m := range n.members() {
-		if peers.IDOf(m.Peer) == id {
-			return m, true
-		}
-	}
-	return membership.Member{}, false
-}
-
 // admit makes one configuration change toward adding p as a learner.
 //
 // If p replaces a member, admit first removes that member. Removing a silent member never lowers

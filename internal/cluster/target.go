@@ -55,10 +55,8 @@ func (n *Node) nameOf(id raft.PeerID) string {
 	if name != id.String() {
 		return name
 	}
-	for _, m := range n.members() {
-		if peers.IDOf(m.Peer) == id {
-			return m.Name
-		}
+	if m, ok := n.gossipMember(id); ok {
+		return m.Name
 	}
 	return name
 }
