@@ -8,12 +8,8 @@ import (
 	"github.com/lockd/lockd/internal/cluster"
 	"github.com/lockd/lockd/internal/incarnation"
 	"github.com/lockd/lockd/internal/leader"
-	"github.com/lockd/lockd/internal/peers"
 	"github.com/lockd/lockd/lockd/locktable"
 )
-
-// OrderEndWait is the kind of [Order] that [Server.EndWait] sends. It takes no node.
-const OrderEndWait = peers.OrderEndWait
 
 // EndWait ends the wait after a restore or recovery, so that the cluster grants locks, and returns
 // a description of the result. It succeeds without a change if there is no wait. Ending a wait

@@ -104,6 +104,7 @@ const (
 	OrderPromote  = peers.OrderPromote  // make a learner a voter
 	OrderDemote   = peers.OrderDemote   // make a voter a learner
 	OrderTransfer = peers.OrderTransfer // make a voter the leader; without a name, any
+	OrderEndWait  = peers.OrderEndWait  // end the wait after a restore or recovery; see [Server.EndWait]
 )
 
 // ErrNode is wrapped by the error of an order that names no node of the cluster, or two.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/lockd/lockd/internal/admin"
 	"github.com/lockd/lockd/internal/api"
-	"github.com/lockd/lockd/internal/cluster"
 	"github.com/lockd/lockd/internal/tlsmux"
 )
 
@@ -141,31 +140,4 @@ func (n *node) tlsStatus() *TLSStatus {
 		return nil
 	}
 	return &TLSStatus{Mode: n.config.TLSMode, InsecureClients: n.insecure.List()}
-}
-
-// mismatches describes the peers whose security settings are incompatible with this node's.
-func (n *node) mismatches() []string {
-	if !n.hasOpened() {
-		return nil
-	}
-	return cluster.Mismatches(&n.tlsMismatches, n.gossip)
-}
-
-// mismatchError returns the mismatches as one error, or nil if there are none.
-func (n *node) mismatchError() error {
-	if list := n.mismatches(); len(list) > 0 {
-		return errors.New(strings.Join(list, "; "))
-	}
-	return nil
-}
-
-// whyJoining returns why the node has no cluster yet, or nil if no reason is known.
-func (n *node) whyJoining() error {
-	err := n.waits.get()
-	for _, m := range n.mismatches() {
-		if err == nil || !strings.Contains(err.Error(), m) {
-			err = errors.Join(err, errors.New(m))
-		}
-	}
-	return err
 }

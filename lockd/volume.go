@@ -3,7 +3,6 @@ package lockd
 import (
 	"cmp"
 	"context"
-	"errors"
 
 	"github.com/lockd/lockd/internal/budget"
 	"github.com/lockd/lockd/internal/checkpoint"
@@ -27,7 +26,3 @@ func (c *Config) maxState() uint64 {
 func (n *node) budgets(ctx context.Context) []wire.Budget {
 	return append(n.budget.Tell(ctx, n.clients), n.disk.Exhausted()...)
 }
-
-// warning returns the problems that /ready reports with status 200. A full disk is one of them: an
-// unready node would be taken out of service, and clients could no longer release their locks.
-func (n *node) warning() error { return errors.Join(n.disk.Grow(), n.mismatchError()) }

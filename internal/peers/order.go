@@ -11,6 +11,7 @@ const (
 	OrderPromote  OrderKind = "promote"  // make a learner a voter
 	OrderDemote   OrderKind = "demote"   // make a voter a learner
 	OrderTransfer OrderKind = "transfer" // make a voter the leader; without a name, any
+	OrderEndWait  OrderKind = "end-wait" // end the wait after a restore or recovery; takes no node
 )
 
 // Order asks for a change of the cluster.

@@ -1,0 +1,39 @@
+package lockd
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/lockd/lockd/internal/cluster"
+)
+
+// warning returns the problems that /ready reports with status 200. A full disk is one of them: an
+// unready node would be taken out of service, and clients could no longer release their locks.
+func (n *node) warning() error { return errors.Join(n.disk.Grow(), n.mismatchError()) }
+
+// mismatches describes the peers whose security settings are incompatible with this node's.
+func (n *node) mismatches() []string {
+	if !n.hasOpened() {
+		return nil
+	}
+	return cluster.Mismatches(&n.tlsMismatches, n.gossip)
+}
+
+// mismatchError returns the mismatches as one error, or nil if there are none.
+func (n *node) mismatchError() error {
+	if list := n.mismatches(); len(list) > 0 {
+		return errors.New(strings.Join(list, "; "))
+	}
+	return nil
+}
+
+// whyJoining returns why the node has no cluster yet, or nil if no reason is known.
+func (n *node) whyJoining() error {
+	err := n.waits.get()
+	for _, m := range n.mismatches() {
+		if err == nil || !strings.Contains(err.Error(), m) {
+			err = errors.Join(err, errors.New(m))
+		}
+	}
+	return err
+}
