@@ -103,19 +103,27 @@ func ReadCertificates(file string) ([]*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	var all []*x509.Certificate
+	all, err := parseCertificates(data)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	if len(all) == 0 {
+		return nil, fmt.Errorf("%s contains no PEM certificate", file)
+	}
+	return all, nil
+}
+
+// parseCertificates returns the certificates in PEM data. It skips other blocks.
+func parseCertificates(data []byte) (all []*x509.Certificate, err error) {
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != certificateBlock {
 			continue
 		}
 		cert, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, fmt.Errorf("%s: certificate %d: %w", file, len(all)+1, err)
+			return nil, fmt.Errorf("certificate %d: %w", len(all)+1, err)
 		}
 		all = append(all, cert)
-	}
-	if len(all) == 0 {
-		return nil, fmt.Errorf("%s contains no PEM certificate", file)
 	}
 	return all, nil
 }

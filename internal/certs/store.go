@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -183,20 +182,15 @@ func (m *material) readAuthorities(file string) error {
 	if err != nil {
 		return fmt.Errorf("authorities: %w", err)
 	}
-	m.authorities = x509.NewCertPool()
-	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
-			continue
-		}
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return fmt.Errorf("authorities %s: certificate %d: %w", file, len(m.roots)+1, err)
-		}
-		m.authorities.AddCert(c)
-		m.roots = append(m.roots, c)
+	if m.roots, err = parseCertificates(data); err != nil {
+		return fmt.Errorf("authorities %s: %w", file, err)
 	}
 	if len(m.roots) == 0 {
 		return fmt.Errorf("authorities %s: there is no certificate in it", file)
+	}
+	m.authorities = x509.NewCertPool()
+	for _, root := range m.roots {
+		m.authorities.AddCert(root)
 	}
 	return nil
 }
