@@ -10,8 +10,10 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
+// BackupName is the file in a store's directory that Disk.Backup writes.
+const BackupName = "kept.snapshot"
+
 const (
-	backupName     = "kept.snapshot"
 	backupChunk    = 4 << 20
 	backupReadSize = 256 << 10
 )
@@ -43,7 +45,7 @@ func (d *Disk) Backup(stop <-chan struct{}) (raft.Mark, error) {
 		_, err := Verify(bufio.NewReaderSize(until{stop, r}, backupReadSize))
 		return err
 	}
-	if err = errors.Join(d.files.replace(backupName, write, verify), s.Close()); err != nil {
+	if err = errors.Join(d.files.replace(BackupName, write, verify), s.Close()); err != nil {
 		return raft.Mark{}, fmt.Errorf("checkpoint: write a backup copy: %w", err)
 	}
 	return s.Mark(), nil
@@ -71,7 +73,7 @@ func (d *Disk) OpenBackup() (raft.Snapshot, error) {
 		return nil, err
 	}
 	defer d.end()
-	f, err := os.Open(d.files.path(backupName))
+	f, err := os.Open(d.files.path(BackupName))
 	if err != nil {
 		return nil, fmt.Errorf("checkpoint: %w", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockd/lockd/internal/checkpoint"
 	"github.com/lockd/lockd/internal/incarnation"
 	"github.com/lockd/lockd/internal/nodestore"
 )
@@ -126,7 +127,7 @@ func keptIn(dir string) (kept []string) {
 func (s *tokenSearch) readToken(ctx context.Context, dir string) {
 	info, err := s.inspectCopy(ctx, dir)
 	if err != nil {
-		info, _ = Inspect(filepath.Join(dir, nodestore.StateDir, backupCopy)) // err is reported
+		info, _ = Inspect(filepath.Join(dir, nodestore.StateDir, checkpoint.BackupName)) // err is reported
 	} else {
 		err = info.LogError
 	}

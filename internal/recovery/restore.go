@@ -3,7 +3,6 @@ package recovery
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -196,9 +195,7 @@ func restoredIdentity(o *RestoreOptions) nodestore.Identity {
 	if len(o.InitialCluster) > 0 && o.InitialCluster[0].Name == o.Name {
 		wanted.Members = o.InitialCluster
 	}
-	id := nodestore.NewIdentity(wanted)
-	_, _ = rand.Read(id.Nonce[:]) // never fails; gives the cluster a new ID
-	return id
+	return nodestore.NewIdentity(wanted) // its random nonce gives the cluster a new ID
 }
 
 // stage makes the snapshot the checkpoint of a node store that has none.

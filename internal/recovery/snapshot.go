@@ -124,9 +124,6 @@ func openSnapshot(ctx context.Context, f *os.File, locked *nodestore.Dir, progre
 	return s, nil
 }
 
-// backupCopy is the name of the backup copy of the checkpoint in nodestore.StateDir.
-const backupCopy = "kept.snapshot"
-
 // openDirectory provides the state of a stopped node as a stream. The checkpoint lags behind the
 // acknowledged changes, so it applies the log to a copy in memory, unless the log is corrupt.
 func (s *snapshot) openDirectory(ctx context.Context, d *nodestore.Dir) (err error) {
@@ -167,7 +164,7 @@ func (s *snapshot) openDirectory(ctx context.Context, d *nodestore.Dir) (err err
 	}
 	if err != nil {
 		return fmt.Errorf("%w\nUse the backup copy of the node, %s, or a saved snapshot",
-			errors.Join(err, store.Close(), unlock()), filepath.Join(s.name, nodestore.StateDir, backupCopy))
+			errors.Join(err, store.Close(), unlock()), filepath.Join(s.name, nodestore.StateDir, checkpoint.BackupName))
 	}
 	s.read.from = saved
 	s.close = sync.OnceValue(func() error { return errors.Join(saved.Close(), store.Close(), unlock()) })
