@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -237,54 +236,4 @@ func (c *call) explain(ctx context.Context, p probe) error {
 		return waitsForCluster.about(p.endpoint, nil)
 	}
 	return examinePort(ctx, p.endpoint, config)
-}
-
-func hostOf(address string) string {
-	host, _, _ := net.SplitHostPort(address)
-	return host
-}
-
-func portOf(address string) string {
-	_, port, _ := net.SplitHostPort(address)
-	return port
-}
-
-func isLoopback(host string) bool {
-	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
-}
-
-// resolve returns the IP addresses of a host, or none if the lookup fails.
-func resolve(ctx context.Context, host string) []netip.Addr {
-	ctx, cancel := context.WithTimeout(ctx, tryingTime)
-	defer cancel()
-	ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	for i := range ips {
-		ips[i] = ips[i].Unmap()
-	}
-	return ips
-}
-
-// sameHost reports whether two hosts are equal or have an IP address in common.
-func sameHost(ctx context.Context, a, b string) bool {
-	if strings.EqualFold(a, b) {
-		return true
-	}
-	ips := resolve(ctx, a)
-	return slices.ContainsFunc(resolve(ctx, b), func(ip netip.Addr) bool { return slices.Contains(ips, ip) })
-}
-
-func sameAddress(ctx context.Context, a, b string) bool {
-	return a != "" && portOf(a) == portOf(b) && sameHost(ctx, hostOf(a), hostOf(b))
-}
-
-// onThisMachine reports whether the host of an address is a loopback or interface address.
-func onThisMachine(ctx context.Context, address string) bool {
-	interfaces, _ := net.InterfaceAddrs() // without them, only loopback addresses count
-	return slices.ContainsFunc(resolve(ctx, hostOf(address)), func(ip netip.Addr) bool {
-		return ip.IsLoopback() || slices.ContainsFunc(interfaces, func(a net.Addr) bool {
-			prefix, err := netip.ParsePrefix(a.String())
-			return err == nil && prefix.Addr() == ip
-		})
-	})
 }

@@ -115,17 +115,6 @@ func (c *call) answerTime(method string) time.Duration {
 	return c.timeout()
 }
 
-// request sends a request to the selected node and leaves the response body to the caller. If no
-// node is selected yet, it selects one by the rules for a backup, which are the strictest.
-func (c *call) request(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
-	if c.target == nil {
-		if err := c.selectNode(ctx, toBackUp); err != nil {
-			return nil, err
-		}
-	}
-	return c.send(ctx, c.target, method, path, body)
-}
-
 // send sends a request to an HTTP port, with the credential if there is one. It uses TLS if the
 // port does.
 func (c *call) send(ctx context.Context, t *target, method, path string, body []byte) (*http.Response, error) {

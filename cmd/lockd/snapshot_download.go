@@ -23,9 +23,12 @@ const (
 	appliedPoll   = 20 * time.Millisecond // between status requests to a node that is catching up
 )
 
-// downloadSnapshot copies a snapshot from the node to w and verifies its checksum. It returns the
-// index of the last entry and the size in bytes.
+// downloadSnapshot selects a node, copies its snapshot to w and verifies the checksum. It returns
+// the index of the last entry and the size in bytes.
 func (c *call) downloadSnapshot(ctx context.Context, w io.Writer, stale bool) (index uint64, size int64, err error) {
+	if err := c.selectNode(ctx, toBackUp); err != nil {
+		return 0, 0, err
+	}
 	path, minIndex := pathSnapshot, uint64(0)
 	if stale {
 		path += "?stale=true"
@@ -34,7 +37,7 @@ func (c *call) downloadSnapshot(ctx context.Context, w io.Writer, stale bool) (i
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	response, err := c.request(ctx, http.MethodGet, path, nil)
+	response, err := c.send(ctx, c.target, http.MethodGet, path, nil)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -69,7 +72,7 @@ func (c *call) downloadSnapshot(ctx context.Context, w io.Writer, stale bool) (i
 // Releases up to 0.2.0 send their local state unchecked. Their /ready performs a linearizable read,
 // so the commit index that they report afterward covers every change acknowledged before it.
 func (c *call) minSnapshotIndex(ctx context.Context) (uint64, error) {
-	response, err := c.request(ctx, http.MethodHead, pathSnapshot, nil)
+	response, err := c.send(ctx, c.target, http.MethodHead, pathSnapshot, nil)
 	if err != nil {
 		return 0, err
 	}
