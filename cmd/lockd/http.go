@@ -13,6 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/lockd/lockd/internal/tlsmux"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -180,5 +181,5 @@ func speaksTLS(ctx context.Context, address string, wanted bool, patience time.D
 		return false, err
 	}
 	required := answer.StatusCode == http.StatusBadRequest && answer.ProtoMinor == 0 // the response of net/http
-	return required || wanted && answer.Header.Get("Lockd-Tls-Optional") != "", answer.Body.Close()
+	return required || wanted && answer.Header.Get(tlsmux.OptionalHeader) != "", answer.Body.Close()
 }
