@@ -75,9 +75,10 @@ type Config struct {
 	// one. The list may change later, except for this node's own entry.
 	InitialCluster []Member
 
-	// Join lists seeds, as membership.ParseSeed reads them: gossip or Raft ports where nodes of the cluster may be. A node without a log and
-	// without InitialCluster waits until it finds a cluster, and asks to become a member; or until Server.Init creates one. With
-	// InitialCluster they are further ways to find the others.
+	// Join lists seeds in the format of membership.ParseSeed: gossip or Raft addresses of other
+	// nodes. An empty node without InitialCluster waits until it finds a cluster and then requests
+	// admission, or until Server.Init creates one. With InitialCluster, the seeds are additional
+	// addresses.
 	Join []string
 	// BootstrapExpect, with Join, creates a cluster once exactly so many nodes that expect as many have found each other and all have
 	// promised. It has no effect where there is a cluster.

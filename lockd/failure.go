@@ -55,8 +55,8 @@ func advice(err error, c *Config, others bool) string {
 	case errors.Is(err, wal.ErrRetired), errors.Is(err, raft.ErrLogLost), errors.Is(err, raft.ErrInconsistent):
 		return "This node has lost what it had acknowledged, and must not vote again: " + anew(c, others)
 	case errors.Is(err, ErrWiped):
-		return "If the previous data directory still exists, start the node with it. Otherwise add --join with the address " +
-			"of any member, and the node replaces its predecessor."
+		return "If the previous data directory still exists, start the node with it. Otherwise add --join " +
+			"with the address of any member, and the node replaces its predecessor."
 	case errors.Is(err, locktable.ErrCommand), errors.Is(err, locktable.ErrVersion), errors.Is(err, wal.ErrVersion), errors.Is(err, checkpoint.ErrVersion):
 		return "A later version of lockd wrote this, which knows more than this one. Nothing is lost: start the node with that version or a newer one."
 	case errors.Is(err, syscall.EROFS):
@@ -88,7 +88,8 @@ func anew(c *Config, others bool) string {
 
 // replacement returns the instructions for replacing this node while the cluster serves.
 func replacement(c *Config) string {
-	text := fmt.Sprintf("replace it while a majority of the cluster is running. Move %s aside and start this node again", c.DataDir)
+	text := fmt.Sprintf("replace it while a majority of the cluster is running. Move %s aside and start this node again",
+		c.DataDir)
 	if !c.several() {
 		return text + ", with --join and the address of any member."
 	}

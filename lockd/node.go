@@ -111,7 +111,8 @@ func (n *node) open(ctx context.Context) (err error) {
 		return err
 	}
 	n.self = n.id.Peer()
-	if n.id.Joins && len(n.config.InitialCluster) == 0 { // also when it was not told to join: a recovered node waits for others
+	// A recovered node is checked even without Config.Join, because other nodes will join it.
+	if n.id.Joins && len(n.config.InitialCluster) == 0 {
 		err := errors.Join(checkReachable("AdvertiseRaft", n.config.AdvertiseRaft, n.config.ListenRaft),
 			checkReachable("AdvertiseClient", n.config.AdvertiseClient, n.config.ListenClient))
 		if err != nil {
@@ -162,7 +163,8 @@ func (n *node) listen(ctx context.Context) (err error) {
 		return fmt.Errorf("listen on the client port: %w", err)
 	}
 	if n.config.AdvertiseClient == "" && everywhere(n.client.Addr().String()) {
-		n.log.Info("this node listens on all addresses, and tells clients this one; --advertise-client sets another", slog.String("client", n.advertised()))
+		n.log.Info("this node listens on all addresses, and tells clients this one; --advertise-client sets another",
+			slog.String("client", n.advertised()))
 	}
 	if n.config.ListenHTTP != Off {
 		if n.http, err = n.config.Listen(ctx, n.config.ListenHTTP); err != nil {

@@ -142,7 +142,8 @@ func (n *node) observe() (stop func() error, err error) {
 	return n.metrics.Observe(o)
 }
 
-// removalChanged stops serving clients when the node has been removed, and resumes if removal is nil.
+// removalChanged stops serving clients when the node has been removed, and resumes if removal is
+// nil.
 func (n *node) removalChanged(removal error) {
 	n.clients.SetRemoved(removal)
 	if removal != nil {

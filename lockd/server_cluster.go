@@ -34,9 +34,11 @@ func (n *node) init(ctx context.Context) error {
 // NobodyMet is in the text of an error of Join where no node has been met at the address.
 const NobodyMet = "no node is met there"
 
-// Join looks for the cluster of the nodes at a gossip or Raft address, as membership.ParseSeed reads it, and returns when this node was let into it,
-// or what keeps it out. The node must have been started with Config.Join or Config.BootstrapExpect and have found no cluster; one that is in
-// that cluster already is told so, without an error. The address is asked now, and not again after a restart: that is for Config.Join.
+// Join looks for a cluster at a gossip or Raft address, in the format of membership.ParseSeed. It
+// returns when this node has been admitted, or with the reason why it has not. The node must have
+// been started with Config.Join or Config.BootstrapExpect and have no cluster yet; if it is already
+// in that cluster, Join reports that without an error. Unlike Config.Join, the address is not used
+// again after a restart.
 func (s *Server) Join(ctx context.Context, seed string) (string, error) {
 	n, err := s.open()
 	if err != nil {

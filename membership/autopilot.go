@@ -32,7 +32,7 @@ type Server struct {
 	NonVoter bool          // it wants to stay a learner
 	Leader   bool          // it is the leader that asks
 	Contact  time.Duration // since the leader last heard of it; negative: never
-	Gossip   Status
+	Gossip   Status        // informational; Fit and Advise ignore it
 	Behind   uint64        // entries that it does not have yet
 	Healthy  time.Duration // since when Fit has held without a break; 0: it does not
 	Silent   time.Duration // since when neither gossip nor the leader has heard of it; 0: one has

@@ -223,8 +223,9 @@ func (g *Gossip) whyNot(address string, err error) (down bool, reason error) {
 	case reason != nil:
 		return false, mismatchError{reason}
 	case has("EOF", "reset by peer"):
-		reason = fmt.Errorf("it closed the connection without a word, as a node does that has another cluster name or other "+
-			"gossip keys than this one (cluster name %q, %s); its log says which", g.o.ClusterName, g.keyName())
+		reason = fmt.Errorf("it closed the connection without a word, as a node does that has another cluster "+
+			"name or other gossip keys than this one (cluster name %q, %s); its log says which",
+			g.o.ClusterName, g.keyName())
 		return false, mismatchError{reason}
 	}
 	return has("timeout", "deadline exceeded", "refused", "unreachable", "no route"), errors.New(text)

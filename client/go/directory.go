@@ -68,7 +68,8 @@ func (d *directory) identity() (cluster, incarnation wire.ID) {
 // reported a leader. The caller holds mu.
 //
 // Otherwise one node from before a restore would keep new clients from the live cluster. An outage
-// never makes a cluster replaceable, because it may return with locks that the other one grants too.
+// never makes a cluster replaceable, because it may return with locks that the other one grants
+// too.
 func (d *directory) replaceable() bool { return d.cluster != (wire.ID{}) && !d.hadLeader }
 
 // isReplaceable is replaceable for a caller that does not hold mu.

@@ -126,9 +126,14 @@ func clusterSettings() []setting {
 		{"tls-cert", ofTLS, "`FILE` of the node's certificate, PEM; turns TLS on", false, func(s *settings) any { return &s.TLSCert }},
 		{"tls-key", ofTLS, "`FILE` of its key, PEM", false, func(s *settings) any { return &s.TLSKey }},
 		{"tls-ca", ofTLS, "`FILE` of the authorities of the nodes' certificates, PEM; turns TLS between nodes on", false, func(s *settings) any { return &s.TLSCA }},
-		{"tls-client-ca", ofTLS, "`FILE` of the authorities of the clients' certificates; clients must have one then", false, func(s *settings) any { return &s.TLSClientCA }},
 		{
-			"tls-mode", ofTLS, "`MODE` for enabling TLS by rolling restarts: allow, prefer, optional-client-cert or require",
+			"tls-client-ca", ofTLS,
+			"`FILE` of the authorities of the clients' certificates; clients must have one then",
+			false, func(s *settings) any { return &s.TLSClientCA },
+		},
+		{
+			"tls-mode", ofTLS,
+			"`MODE` for enabling TLS by rolling restarts: allow, prefer, optional-client-cert or require",
 			false, func(s *settings) any { return &s.TLSMode },
 		},
 		{"access-file", ofTLS, "`FILE` that says who may do what, YAML, the same on all nodes; without it everybody may do everything", false, func(s *settings) any { return &s.AccessFile }},
@@ -148,8 +153,16 @@ func operationSettings() []setting {
 		{"pprof", ofWatch, "serve /debug/pprof on the HTTP port", false, func(s *settings) any { return &s.Pprof }},
 		{"lock-classes", ofWatch, "`PREFIX`,... of lock names that get histograms of their own", false, func(s *settings) any { return &s.LockClasses }},
 
-		{"min-free", ofTuning, "Free disk `SIZE` below which new locks are rejected; on a volume under 2GiB the default is a quarter of it", false, func(s *settings) any { return &s.MinFree }},
-		{"max-state", ofTuning, "`SIZE` of memory for locks, sessions and waits; 0: 40 % of the memory limit, or less on a volume of up to 512MiB", false, func(s *settings) any { return &s.MaxState }},
+		{
+			"min-free", ofTuning,
+			"Free disk `SIZE` below which new locks are rejected; on a volume under 2GiB the default is a quarter of it",
+			false, func(s *settings) any { return &s.MinFree },
+		},
+		{
+			"max-state", ofTuning,
+			"`SIZE` of memory for locks, sessions and waits; 0: 40 % of the memory limit, or less on a volume of up to 512MiB",
+			false, func(s *settings) any { return &s.MaxState },
+		},
 		{"token-floor", ofTuning, "highest `TOKEN` that any resource has seen, for a node whose clock is wrong", false, func(s *settings) any { return &s.TokenFloor }},
 		{"no-wait", ofTuning, "after a restore, grant locks at once; only if every session of the old cluster has ended", false, func(s *settings) any { return &s.NoWait }},
 		{"drain-timeout", ofTuning, "longest `TIME` of a graceful stop", false, func(s *settings) any { return &s.DrainTimeout }},

@@ -65,8 +65,8 @@ func loadSettings(file string, flags flagged, given func(name string) bool) (*lo
 	return l, errors.Join(errs...)
 }
 
-// tidy converts keywords to lowercase, replaces 0 with the default where 0 is not a valid value, and
-// scales the default of --min-free to the data volume.
+// tidy converts keywords to lowercase, replaces 0 with the default where 0 is not a valid value,
+// and scales the default of --min-free to the data volume.
 func (l *loaded) tidy() {
 	for _, word := range []*string{&l.LogLevel, &l.LogFormat, &l.GossipProfile, &l.Relay} {
 		*word = strings.ToLower(*word)

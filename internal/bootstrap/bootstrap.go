@@ -107,8 +107,8 @@ func (f *bootstrap) run(ctx context.Context) (_ *Result, err error) {
 	}
 	done := &Result{Identity: *f.id, Transport: p.transport, Address: p.advertise, Voters: voters}
 	done.Monitor = &Monitor{
-		finder: f.Finder, participant: f.Participant, transport: p.transport, self: f.id.Peer(), cluster: f.id.Cluster(),
-		log: f.Logger,
+		finder: f.Finder, participant: f.Participant, transport: p.transport, self: f.id.Peer(),
+		cluster: f.id.Cluster(), log: f.Logger,
 	}
 	if !f.id.Bootstrapped && !f.id.Joins && len(f.id.Members) == 0 && f.State.AppliedIndex() == 0 {
 		done.Monitor.probationEnd = time.Now().Add(probation)

@@ -33,7 +33,9 @@ func (f *bootstrap) discover(ctx context.Context, p *port) (voters []raft.Peer, 
 // discoverOnce is one attempt of discover.
 func (f *bootstrap) discoverOnce(ctx context.Context, p *port, voters *[]raft.Peer) (wait, fatal error) {
 	s := f.survey(ctx, p)
-	members := slices.DeleteFunc(f.gossip.Members(), func(m membership.Member) bool { return m.Status != membership.Alive || m.Raft == "" })
+	members := slices.DeleteFunc(f.gossip.Members(), func(m membership.Member) bool {
+		return m.Status != membership.Alive || m.Raft == ""
+	})
 	clusters, of := ClustersOf(members)
 	// Members without a location run a release that can only be joined via gossip.
 	current := slices.ContainsFunc(s.members, func(node sighting) bool { return node.location != nil })

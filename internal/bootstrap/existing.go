@@ -45,8 +45,8 @@ func (f *bootstrap) checkVacant(s survey) error {
 	}
 	switch {
 	case errors.Is(err, errOtherCluster) && f.id.Restored != nil:
-		return fmt.Errorf("%w; only one node may be restored, and the others must be empty: stop that node and move its "+
-			"data directory aside", err)
+		return fmt.Errorf("%w; only one node may be restored, and the others must be empty: stop that node "+
+			"and move its data directory aside", err)
 	case err != nil:
 		return err
 	case !f.listened:
@@ -94,8 +94,8 @@ func (f *bootstrap) awaitCluster(ctx context.Context, p *port) error {
 		if s := f.survey(ctx, p); len(s.members) > 0 {
 			return f.joinLeader(ctx, p, s)
 		}
-		return errors.New("no running cluster was found, and this data directory can only join one: to create a cluster " +
-			"from the list, stop the node and empty the directory"), nil
+		return errors.New("no running cluster was found, and this data directory can only join one: " +
+			"to create a cluster from the list, stop the node and empty the directory"), nil
 	})
 }
 
@@ -107,8 +107,9 @@ func (f *bootstrap) joinLeader(ctx context.Context, p *port, s survey) (wait, fa
 	leaders := s.leaders()
 	switch len(leaders) {
 	case 0:
-		return fmt.Errorf("%v belongs to cluster %x, which cannot admit this node now: start a majority of its voters, or "+
-			"recover it. A leader of release 0.2.0 or earlier admits nodes only via gossip", s.members[0], s.members[0].Cluster), nil
+		return fmt.Errorf("%v belongs to cluster %x, which cannot admit this node now: start a majority of "+
+			"its voters, or recover it. A leader of release 0.2.0 or earlier admits nodes only via gossip",
+			s.members[0], s.members[0].Cluster), nil
 	case 1:
 	default:
 		return fmt.Errorf("nodes of %d clusters are in reach (%x, %x): stop one, or give each cluster its own name",
@@ -123,8 +124,8 @@ func (f *bootstrap) joinLeader(ctx context.Context, p *port, s survey) (wait, fa
 	}
 	f.Finder.setLeader(leader.address)
 	if f.State.AppliedIndex() != 0 {
-		return nil, fmt.Errorf("cannot join cluster %x: the data directory contains the state of another one; move it aside",
-			leader.Cluster)
+		return nil, fmt.Errorf("cannot join cluster %x: the data directory contains the state of another one; "+
+			"move it aside", leader.Cluster)
 	}
 	return f.bind(ctx, p, leader.Cluster, leader.detail.Name)
 }
@@ -135,7 +136,8 @@ func (f *Finder) meet(ctx context.Context, leader sighting) error {
 		return nil
 	}
 	if f.gossip == nil {
-		return fmt.Errorf("the leader, %v, admits only nodes that have its gossip key: set --join and --gossip-key-file", leader)
+		return fmt.Errorf("the leader, %v, admits only nodes that have its gossip key: "+
+			"set --join and --gossip-key-file", leader)
 	}
 	for _, m := range f.gossip.Members() {
 		if m.Status == membership.Alive && peers.IDOf(m.Peer) == leader.ID {
@@ -157,8 +159,8 @@ func (f *bootstrap) checkVersion(cluster [16]byte, r *peers.Reading) error {
 	if r == nil || r.Cluster <= locktable.VersionMax {
 		return nil
 	}
-	return fmt.Errorf("the cluster %x has version %d, and this build, %s, applies versions up to %d: start this node with the "+
-		"release that the others run", cluster, r.Cluster, f.Build, locktable.VersionMax)
+	return fmt.Errorf("the cluster %x has version %d, and this build, %s, applies versions up to %d: "+
+		"start this node with the release that the others run", cluster, r.Cluster, f.Build, locktable.VersionMax)
 }
 
 // bind makes this node a prospective member of a cluster that was found via the named node.

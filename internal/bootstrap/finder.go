@@ -269,8 +269,8 @@ func (s survey) hasOldLeader() bool {
 // hasMember reports whether a node of the given cluster lists id as a member.
 func (s survey) hasMember(cluster [16]byte, id raft.PeerID) bool {
 	return slices.ContainsFunc(s.members, func(node sighting) bool {
-		return node.Cluster == cluster &&
-			(slices.Contains(node.detail.Voters, id) || node.location != nil && slices.Contains(node.location.Members, id))
+		return node.Cluster == cluster && (slices.Contains(node.detail.Voters, id) ||
+			node.location != nil && slices.Contains(node.location.Members, id))
 	})
 }
 
@@ -285,7 +285,8 @@ func (s survey) checkVacant() error {
 	case len(s.restored) > 0:
 		return fmt.Errorf("%w: %v was restored and is about to create one", errOtherCluster, s.restored[0])
 	case s.unreachableCaller != "":
-		return fmt.Errorf("%w: the node at %s expects a member at this node's Raft address", errOtherCluster, s.unreachableCaller)
+		return fmt.Errorf("%w: the node at %s expects a member at this node's Raft address",
+			errOtherCluster, s.unreachableCaller)
 	}
 	for _, address := range slices.Sorted(maps.Keys(s.byAddress)) {
 		if mismatch, ok := errors.AsType[*tcp.TLSError](s.byAddress[address].err); ok {

@@ -64,7 +64,8 @@ func (f *bootstrap) listedVoters(s survey, p *port) (voters []raft.Peer, wait, f
 			return nil, wait, fatal
 		}
 		if node.Cluster != f.id.Cluster() {
-			return nil, fmt.Errorf("waiting for %s to adopt the cluster ID; it must have the same --initial-cluster", m.Name), nil
+			return nil, fmt.Errorf("waiting for %s to adopt the cluster ID; "+
+				"it must have the same --initial-cluster", m.Name), nil
 		}
 		voters = append(voters, raft.Peer{ID: node.ID, Address: m.Raft})
 	}
@@ -81,8 +82,8 @@ func (f *bootstrap) checkListed(m nodestore.Member, node sighting) (wait, fatal 
 	case node.Status.Empty && node.detail.Joins:
 		return fmt.Errorf("%v was restored or started without --initial-cluster, and has no cluster yet", node), nil
 	case node.ID.Node != nodestore.NodeIDOf(f.id.ClusterName, m.Name):
-		return nil, fmt.Errorf("the node at %s is not %q of the cluster %q: check the names and addresses of the initial cluster",
-			m.Raft, m.Name, f.id.ClusterName)
+		return nil, fmt.Errorf("the node at %s is not %q of the cluster %q: "+
+			"check the names and addresses of the initial cluster", m.Raft, m.Name, f.id.ClusterName)
 	}
 	return nil, nil
 }

@@ -163,7 +163,8 @@ func (v *Participant) setNonce(n nodestore.Nonce) error {
 func (v *Participant) requireJoin(cause error) error {
 	return v.do(func() error {
 		empty := nodestore.NewIdentity(nodestore.Wanted{ClusterName: v.id.ClusterName, Name: v.id.Name, Joins: true})
-		return errors.Join(fmt.Errorf("%w, or has lost its configuration: %w", ErrWiped, cause), v.nodeStore.Save(empty))
+		return errors.Join(fmt.Errorf("%w, or has lost its configuration: %w", ErrWiped, cause),
+			v.nodeStore.Save(empty))
 	})
 }
 

@@ -16,7 +16,8 @@ const handshakeMax = 5 * time.Second
 
 // Server returns the configuration of a server. With a CA file, clients need a certificate from one
 // of its CAs. If nodes is not nil, the server also accepts node certificates from the CAs of nodes.
-// It then requests a certificate even without a CA file, so that nodes.CheckNode can identify nodes.
+// It then requests a certificate even without a CA file, so that nodes.CheckNode can identify
+// nodes.
 func (s *Store) Server(nodes *Store) (*tls.Config, error) {
 	if s.o.Cert == "" {
 		return nil, errors.New("a server needs a certificate and a key")
@@ -46,7 +47,9 @@ func (s *Store) acceptNodes(config *tls.Config, nodes *Store) {
 	for _, ca := range slices.Concat(clientCAs, nodes.current.Load().roots) {
 		config.ClientCAs.AddCert(ca)
 	}
-	isClient := func(chain []*x509.Certificate) bool { return slices.ContainsFunc(clientCAs, chain[len(chain)-1].Equal) }
+	isClient := func(chain []*x509.Certificate) bool {
+		return slices.ContainsFunc(clientCAs, chain[len(chain)-1].Equal)
+	}
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		// ClientAuth determines whether the certificate may be missing.
 		if len(state.PeerCertificates) == 0 || slices.ContainsFunc(state.VerifiedChains, isClient) {

@@ -124,7 +124,8 @@ func (n *Node) NoLeader(ctx context.Context) error {
 	}
 	members := s.Config.Peers()
 	if len(members) == 0 {
-		err := fmt.Errorf("no leader has let this node in yet: one must be there, and reach its Raft port, %s", n.Address)
+		err := fmt.Errorf("no leader has let this node in yet: one must be there, and reach its Raft port, %s",
+			n.Address)
 		return n.withMismatches(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, peers.AskTime)

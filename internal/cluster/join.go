@@ -186,7 +186,8 @@ func (n *Node) isReplaced(ctx context.Context, s raft.Status, member, p raft.Pee
 	case !running:
 		return false, errAdmissionPending
 	case sameID:
-		return false, fmt.Errorf("member %s is running at %s: stop it, or give the new node another name", name, member.Address)
+		return false, fmt.Errorf("member %s is running at %s: stop it, or give the new node another name",
+			name, member.Address)
 	}
 	return false, nil
 }

@@ -73,7 +73,8 @@ func (m *Metrics) Observe(o Observed) (stop func() error, err error) {
 	gauge(&g.lags, "lockd.raft.follower.lag", "{entry}", "Entries that the leader has and a follower is not known to have.")
 	gauge(&g.connections, "lockd.connections", "{connection}", "Connections on the client port.")
 	g.makeDisk(k)
-	gauge(&g.removed, "lockd.raft.removed", "", "1 if the node was removed from its cluster. It then omits the gauges of the lock table.")
+	gauge(&g.removed, "lockd.raft.removed", "",
+		"1 if the node was removed from its cluster. It then omits the gauges of the lock table.")
 	gauge(&g.used, "lockd.budget.used", "", "How much of a budget is used: bytes of state, buffers and commands, else a number.")
 	gauge(&g.limit, "lockd.budget.limit", "", "How much of it there is. What goes beyond is refused, or has to wait.")
 	gauge(&g.identity, "lockd.identity.used", "", "What an identity of the access rules has: sessions, holds, waits, requests in the last second, or connections to this node.")

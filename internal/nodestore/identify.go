@@ -21,11 +21,12 @@ func Identify(store Store, w Wanted) (Identity, error) {
 		id = NewIdentity(w)
 		return id, store.Save(id)
 	case id.Format != IdentityFormat:
-		return Identity{}, fmt.Errorf("the data directory has format %d, this build knows %d: start it with the lockd that wrote it",
-			id.Format, IdentityFormat)
+		return Identity{}, fmt.Errorf("the data directory has format %d, this build knows %d: "+
+			"start it with the lockd that wrote it", id.Format, IdentityFormat)
 	case id.ClusterName != w.ClusterName || id.Name != w.Name:
-		return Identity{}, fmt.Errorf("%w: to %q of cluster %q; this is %q of cluster %q: give each node a directory of its own, "+
-			"and its name (--name, --cluster-name)", ErrOtherNode, id.Name, id.ClusterName, w.Name, w.ClusterName)
+		return Identity{}, fmt.Errorf("%w: to %q of cluster %q; this is %q of cluster %q: give each node "+
+			"a directory of its own, and its name (--name, --cluster-name)",
+			ErrOtherNode, id.Name, id.ClusterName, w.Name, w.ClusterName)
 	case id.Joins == w.Joins && slices.Equal(id.Members, w.Members):
 		return id, nil
 	}
@@ -43,8 +44,8 @@ func adapt(id Identity, w Wanted) (Identity, error) {
 	case !id.ClusterID.IsZero():
 		return id, nil // The cluster ID does not depend on the list, which only provides addresses.
 	case id.Joins && (!hasPeers || id.Prepared != nil):
-		return Identity{}, errors.New("this node is waiting to join a cluster: set --join (Config.Join), or empty the data " +
-			"directory to create a new cluster")
+		return Identity{}, errors.New("this node is waiting to join a cluster: set --join (Config.Join), " +
+			"or empty the data directory to create a new cluster")
 	case id.Joins:
 		return id, nil // The node still only joins, via the listed addresses.
 	case id.Restored != nil && hasPeers:
@@ -56,9 +57,11 @@ func adapt(id Identity, w Wanted) (Identity, error) {
 	case len(id.Members) == 0:
 		return Identity{}, fmt.Errorf("%w: it is a cluster of its own, and cannot join another one: remove --join and "+
 			"--initial-cluster to keep its data, or use an empty directory to join", ErrOtherNode)
-	case slices.ContainsFunc(w.Members, func(m Member) bool { return m.Name == w.Name && slices.Contains(id.Members, m) }):
+	case slices.ContainsFunc(w.Members, func(m Member) bool {
+		return m.Name == w.Name && slices.Contains(id.Members, m)
+	}):
 		return id, nil // The cluster ID depends on the original list.
 	}
-	return Identity{}, fmt.Errorf("%w: it was created with the initial cluster %v, and this one is %v: keep this node's own "+
-		"entry in the list", ErrOtherNode, id.Members, w.Members)
+	return Identity{}, fmt.Errorf("%w: it was created with the initial cluster %v, and this one is %v: "+
+		"keep this node's own entry in the list", ErrOtherNode, id.Members, w.Members)
 }

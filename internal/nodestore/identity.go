@@ -126,7 +126,8 @@ func (id *Identity) Alone() bool {
 
 // Bootstraps reports whether this node is the one that creates its cluster.
 func (id *Identity) Bootstraps() bool {
-	return id.Alone() || !id.Joins && id.First().Name == id.Name || id.Prepared != nil && id.Prepared.Coordinator == id.Peer()
+	return id.Alone() || !id.Joins && id.First().Name == id.Name ||
+		id.Prepared != nil && id.Prepared.Coordinator == id.Peer()
 }
 
 // NodeIDOf names a node of a cluster; it is the same at every start, and not zero.

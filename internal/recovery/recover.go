@@ -182,7 +182,9 @@ func (r *recovery) fill(ctx context.Context, from *source, staged *nodestore.Dir
 	wait, err := settleWait(staged, info.GrantsIn, r.o.NoWait, r.o.WaitFor, r.o.Logger)
 	r.report(info, wait)
 	r.done.Warnings = search.warnings
-	return nodestore.Restored{Index: raft.Index(r.done.Index), Saved: search.written, Seed: r.done.Seed, Wait: wait}, err
+	return nodestore.Restored{
+		Index: raft.Index(r.done.Index), Saved: search.written, Seed: r.done.Seed, Wait: wait,
+	}, err
 }
 
 func (r *recovery) report(info SnapshotInfo, wait time.Duration) {

@@ -123,8 +123,8 @@ func (s *source) copyTo(ctx context.Context, to nodestore.Store, log *slog.Logge
 // applyBytes is about how much of a log is read at once.
 const applyBytes = 1 << 20
 
-// apply applies the rest of the log to a copy of the checkpoint, and returns a summary of the result.
-// The original must not receive entries that may never have been committed.
+// apply applies the rest of the log to a copy of the checkpoint, and returns a summary of the
+// result. The original must not receive entries that may never have been committed.
 func (s *source) apply(ctx context.Context, to nodestore.Store, log *slog.Logger) (info SnapshotInfo, err error) {
 	err = withState(to, log, func(state *replica.Replica, store checkpoint.Store) error {
 		writing, stop := context.WithCancel(context.WithoutCancel(ctx))

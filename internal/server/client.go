@@ -181,7 +181,8 @@ func fitsGuest(m wire.Message) bool {
 	return m.Type() == wire.TypeReleaseLease || cmd == nil && m.Type() != wire.TypeKeepAlive && m.Type() != wire.TypeWatch
 }
 
-// turnAway ends the connection of a guest that sent more than a read. A request gets a response first.
+// turnAway ends the connection of a guest that sent more than a read. A request gets a response
+// first.
 func (c *client) turnAway(m wire.Message) error {
 	if id, ok := requestID(m); ok {
 		c.refuse(m.Type(), id, refusal(wire.Overloaded, patience, noPlace))

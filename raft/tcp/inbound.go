@@ -115,8 +115,8 @@ func (t *Transport) addressOf(peer raft.PeerID) string {
 	return ""
 }
 
-// linger waits for the other side to close. Closing with unread bytes would reset the connection and
-// could discard the last response or TLS alert.
+// linger waits for the other side to close. Closing with unread bytes would reset the connection
+// and could discard the last response or TLS alert.
 func linger(k *link) {
 	_ = k.SetReadDeadline(time.Now().Add(time.Second))
 	_, _ = io.CopyN(io.Discard, k.socket, lingerBytes)

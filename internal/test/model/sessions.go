@@ -112,7 +112,8 @@ func (m *Model) endEmbargo() locktable.Reply {
 	return locktable.Reply{Code: locktable.OK}
 }
 
-// incarnate starts a new cluster from the state of a backup. It ends all sessions and pauses grants.
+// incarnate starts a new cluster from the state of a backup. It ends all sessions and pauses
+// grants.
 func (m *Model) incarnate(c *locktable.Incarnate) locktable.Reply {
 	switch c.Incarnation {
 	case [16]byte{}:
