@@ -71,6 +71,9 @@ func TestTwoRestoredNodesCreateNoCluster(t *testing.T) {
 				if got := w.clusters(); len(got) > 0 {
 					t.Fatalf("clusters = %v, want none", got)
 				}
+				if !w.status(w.nodes[0]).RestoreBlocked || w.nodes[0].server.Init(t.Context()) == nil {
+					t.Error("the blocked node must report its state and reject Init")
+				}
 				second := w.nodes[1]
 				second.config.Memory, second.config.DataDir = true, ""
 				w.wipe(second)

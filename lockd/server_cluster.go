@@ -56,6 +56,9 @@ func (n *node) seekAt(ctx context.Context, text string) (string, error) {
 		return "", errNoGossip
 	}
 	already := n.hasJoined()
+	if err := n.waits.get(); !already && errors.Is(err, bootstrap.ErrRestoreBlocked) {
+		return "", err
+	}
 	n.finder.AddSeed(seed)
 	gossipErr := n.gossip.Join(ctx, seed)
 	if gossipErr != nil && (already || !n.joinsWithin(ctx, raftSeedTimeout)) {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/bootstrap"
 	"github.com/lockd/lockd/internal/budget"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
@@ -78,7 +79,8 @@ type NodeStatus struct {
 	Started     time.Time   `json:"started"`
 	Role        string      `json:"role"` // leader, follower, candidate or learner
 	Term        uint64      `json:"term"`
-	Leader      string      `json:"leader"` // name; empty: none is known
+	Leader      string      `json:"leader"`              // name; empty: none is known
+	LeaderID    string      `json:"leader_id,omitempty"` // distinguishes members with the same name
 	Nodes       []NodeState `json:"nodes"`
 	Applied     uint64      `json:"applied"`
 	Commit      uint64      `json:"commit"`
@@ -112,6 +114,9 @@ type NodeStatus struct {
 	Client string `json:"client,omitempty"`
 	// InitialCluster lists the names in Config.InitialCluster while the node has no cluster.
 	InitialCluster []string `json:"initial_cluster,omitempty"`
+	// RestoreBlocked reports whether the node was restored and is waiting for the node that Waits
+	// names to stop.
+	RestoreBlocked bool `json:"restore_blocked,omitempty"`
 	// Conflict describes another running cluster that expects a member at this node's Raft address.
 	// It is empty if there is none.
 	Conflict string `json:"conflict,omitempty"`
@@ -157,7 +162,7 @@ func (n *node) status(ctx context.Context) (NodeStatus, error) {
 			s.InitialCluster = append(s.InitialCluster, m.Name)
 		}
 		if err := n.whyJoining(); err != nil {
-			s.Waits = err.Error()
+			s.Waits, s.RestoreBlocked = err.Error(), errors.Is(err, bootstrap.ErrRestoreBlocked)
 		}
 		return s, nil
 	}
@@ -168,6 +173,9 @@ func (n *node) status(ctx context.Context) (NodeStatus, error) {
 	at, applied, err := n.raft.Status(ctx)
 	if err != nil {
 		return NodeStatus{}, err
+	}
+	if !at.Leader.IsZero() {
+		s.LeaderID = at.Leader.String()
 	}
 	s.Role, s.Term, s.Leader = role(at), uint64(at.Term), n.directory.Name(at.Leader)
 	s.Applied, s.Commit, s.Nodes, s.Disk = uint64(applied), uint64(at.Commit), n.nodeStates(at), n.diskState()

@@ -171,7 +171,7 @@ func mergeMembers(s lockd.NodeStatus, gossip []lockd.GossipMember) (list []membe
 	for _, n := range s.Nodes {
 		m := memberShown{Name: n.Name, ID: n.ID, Role: "learner", Raft: n.Raft, Client: n.Client}
 		switch {
-		case n.Name == s.Leader:
+		case n.ID == s.LeaderID || s.LeaderID == "" && n.Name == s.Leader: // Releases up to 0.2.0 omit the ID.
 			m.Role = "leader"
 		case n.Voter:
 			m.Role = "voter"

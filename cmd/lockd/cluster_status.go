@@ -121,6 +121,7 @@ func clusterOf(s lockd.NodeStatus, gossip []lockd.GossipMember, h *lockd.Cluster
 			f.member(m)
 		}
 	}
+	f.duplicateNames(s.Nodes)
 	f.keys(gossip)
 	f.security(s)
 	f.builds(shown.Nodes)
@@ -164,10 +165,24 @@ func (f *findings) member(m memberShown) {
 	}
 }
 
+// duplicateNames reports each member that has the name of an earlier member.
+func (f *findings) duplicateNames(members []lockd.NodeState) {
+	byName := map[string]lockd.NodeState{}
+	for _, m := range members {
+		if other, ok := byName[m.Name]; ok {
+			f.warn("members", m.Name, "remove one of them by its ID: lockd cluster remove ID",
+				"two members have this name: %s at %s and %s at %s", other.ID, other.Raft, m.ID, m.Raft)
+		}
+		byName[m.Name] = m
+	}
+}
+
 // waitingAdvice returns the advice for a node without a cluster. It names "cluster join" and
 // "cluster init" only for a node that accepts them: one with gossip and without a list of members.
 func waitingAdvice(s lockd.NodeStatus, gossip []lockd.GossipMember) string {
 	switch {
+	case s.RestoreBlocked:
+		return "keep one restored node, and start all other nodes with empty data directories"
 	case slices.ContainsFunc(gossip, func(g lockd.GossipMember) bool { return g.Status == "alive" && g.Cluster != "" }):
 		return "a cluster is running, and its leader admits this node automatically: check that it has a leader, " +
 			"and that the nodes can reach each other's Raft ports"

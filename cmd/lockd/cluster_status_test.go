@@ -8,6 +8,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 
@@ -115,5 +116,20 @@ func TestClusterJoin(t *testing.T) {
 	judged(t, "in the clear", &findings{s.Wrong}, "keys", verdictWarning, "not encrypted")
 	if code != 0 || len(s.Nodes) != 2 || s.Leader != "n1" {
 		t.Errorf("code %d, %+v", code, s)
+	}
+}
+
+func TestClusterStatusReportsDuplicateNames(t *testing.T) {
+	t.Parallel()
+	status := lockd.NodeStatus{Cluster: "1", Leader: "n2", LeaderID: "b", Nodes: []lockd.NodeState{
+		{Name: "n2", ID: "a", Raft: "h1:7401", Voter: true}, {Name: "n2", ID: "b", Raft: "h2:7401", Voter: true},
+	}}
+	shown := clusterOf(status, nil, &lockd.ClusterHealth{}, nil)
+	if shown.Nodes[0].Role != "voter" || shown.Nodes[1].Role != "leader" {
+		t.Errorf("nodes = %+v, want only b as the leader", shown.Nodes)
+	}
+	namesBoth := func(f finding) bool { return strings.Contains(f.Found, "a at h1:7401 and b at h2:7401") }
+	if !slices.ContainsFunc(shown.Wrong, namesBoth) {
+		t.Errorf("findings = %+v, want one that names both members", shown.Wrong)
 	}
 }

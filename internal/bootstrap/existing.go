@@ -22,6 +22,9 @@ const listenTime = 1500 * time.Millisecond
 // errListening is the reason to wait during listenTime.
 var errListening = errors.New("checking for an existing cluster")
 
+// ErrRestoreBlocked is wrapped by the reason why a restored node does not create its cluster.
+var ErrRestoreBlocked = errors.New("only one node may be restored, and the others must be empty")
+
 // survey probes the other nodes.
 func (f *bootstrap) survey(ctx context.Context, p *port) survey {
 	// Readiness is determined first, so that a ready survey includes every caller and seed.
@@ -45,8 +48,7 @@ func (f *bootstrap) checkVacant(s survey) error {
 	}
 	switch {
 	case errors.Is(err, errOtherCluster) && f.id.Restored != nil:
-		return fmt.Errorf("%w; only one node may be restored, and the others must be empty: stop that node "+
-			"and move its data directory aside", err)
+		return fmt.Errorf("%w; %w: stop that node and move its data directory aside", err, ErrRestoreBlocked)
 	case err != nil:
 		return err
 	case !f.listened:
@@ -76,6 +78,8 @@ func (f *bootstrap) awaitVacancy(ctx context.Context, p *port) error {
 	return f.ask(ctx, func() (wait, fatal error) {
 		wait = f.checkVacant(f.survey(ctx, p))
 		switch {
+		case errors.Is(wait, ErrRestoreBlocked):
+			f.answerRequest(wait)
 		case f.id.Restored != nil:
 		case errors.Is(wait, errOtherCluster):
 			return nil, f.Participant.requireJoin(wait)

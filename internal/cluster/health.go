@@ -134,6 +134,12 @@ func (n *Node) NoLeader(ctx context.Context) error {
 	for _, p := range members {
 		go func() {
 			r, _ := peers.Ask(ctx, n.Transport, p.Address, peers.Question{Health: true}) // Health is nil on error
+			if r.Health != nil {
+				// The leader of another cluster may have taken over a member's address.
+				if by, err := n.Transport.Probe(ctx, p.Address); err != nil || by.Cluster != n.Cluster {
+					r.Health = nil
+				}
+			}
 			answers <- r.Health
 		}()
 	}

@@ -149,6 +149,9 @@ func (n *Node) admit(ctx context.Context, s raft.Status, p raft.Peer) error {
 	return nil
 }
 
+// checkAddress is the advice for a new node that advertises a wrong address.
+const checkAddress = "check --advertise-raft, or the node's own entry in --initial-cluster"
+
 // verify checks that p responds at its address as a node of this cluster, and returns its name.
 // The short timeout keeps an unreachable node from delaying the admission of others.
 func (n *Node) verify(ctx context.Context, p raft.Peer) (name string, err error) {
@@ -156,10 +159,10 @@ func (n *Node) verify(ctx context.Context, p raft.Peer) (name string, err error)
 	defer cancel()
 	found, err := n.Transport.Probe(ctx, p.Address)
 	if err != nil {
-		return "", fmt.Errorf("the leader cannot reach the new node's Raft port: %w", err)
+		return "", fmt.Errorf("the leader cannot reach the new node's Raft port: %w; %s", err, checkAddress)
 	}
 	if found.ID != p.ID || found.Cluster != n.Cluster {
-		return "", fmt.Errorf("the leader reaches a different node at %s: check --advertise-raft", p.Address)
+		return "", fmt.Errorf("the leader reaches a different node at %s: %s", p.Address, checkAddress)
 	}
 	detail, err := peers.DecodeDetail(found.Status.Detail)
 	return detail.Name, err
