@@ -79,13 +79,14 @@ func (d *Dir) own() error {
 		return err
 	}
 	const ofFileSystem = "lost+found"
-	foreign := func(name string) bool {
-		return name != ofFileSystem && name != IdentityFile+unfinished && name != StagingDir &&
-			!strings.HasPrefix(name, KeptPrefix)
-	}
+	foreign := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return name == ofFileSystem || name == IdentityFile+unfinished || name == StagingDir ||
+			strings.HasPrefix(name, KeptPrefix)
+	})
 	_, unstaged := os.Lstat(filepath.Join(d.Path, StagingDir, IdentityFile))
-	if !slices.Contains(names, IdentityFile) && unstaged != nil && slices.ContainsFunc(names, foreign) {
-		return fmt.Errorf("it has no %s and is not empty: it is not a node's. Choose an empty or a new one", IdentityFile)
+	if !slices.Contains(names, IdentityFile) && unstaged != nil && len(foreign) > 0 {
+		return fmt.Errorf("it has no %s and is not empty: it contains %s; move the files out, or use another directory",
+			IdentityFile, listNames(foreign))
 	}
 	info, err := os.Stat(d.Path)
 	if err != nil || info.Mode().Perm()&0o077 == 0 {
@@ -97,6 +98,16 @@ func (d *Dir) own() error {
 		return nil
 	}
 	return err
+}
+
+// listNames formats the first few file names, in sorted order, for an error message.
+func listNames(names []string) string {
+	const maxListed = 5
+	names = slices.Sorted(slices.Values(names))
+	if len(names) > maxListed {
+		return fmt.Sprintf("%q and %d more", names[:maxListed], len(names)-maxListed)
+	}
+	return fmt.Sprintf("%q", names)
 }
 
 // Load implements Store.

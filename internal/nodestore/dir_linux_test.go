@@ -2,6 +2,7 @@ package nodestore
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -67,5 +68,51 @@ func TestDataDirIsADanglingLink(t *testing.T) {
 	}
 	if err := d.Close(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestDocumentedCommandEmptiesDataDirectory(t *testing.T) {
+	page, err := os.ReadFile("../../docs/backup.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(page), "### Empty a data directory")
+	_, command, _ := strings.Cut(section, "```sh\n")
+	command, _, _ = strings.Cut(command, "```")
+	dir := t.TempDir()
+	for _, test := range []struct{ files, listed string }{
+		{"log state", `["log" "state"];`},
+		{"gossip.keyring log state", `["gossip.keyring" "log" "state"];`},
+		{".hidden gossip.keyring gossip.keyring.123 log state x", `"log" "state"] and 1 more;`},
+	} {
+		create := func(name string) {
+			if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for name := range strings.FieldsSeq(test.files) {
+			create(name)
+		}
+		if _, err := OpenDir(dir); err == nil || !strings.Contains(err.Error(), test.listed) {
+			t.Fatalf("OpenDir = %v, want an error with %s", err, test.listed)
+		}
+		create(IdentityFile)
+		shell := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(command, "/var/lib/lockd", `"$0"`), dir)
+		if out, err := shell.CombinedOutput(); err != nil || len(out) > 0 {
+			t.Fatalf("%s: %v: %s", command, err, out)
+		}
+		if _, err := os.Stat(filepath.Join(dir, IdentityFile)); err == nil {
+			t.Fatalf("%s was not moved", IdentityFile)
+		}
+		d, err := OpenDir(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := d.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if kept, err := filepath.Glob(filepath.Join(dir, KeptPrefix+"*", IdentityFile)); len(kept) != 3 {
+		t.Errorf("kept %q, %v; want three old nodes", kept, err)
 	}
 }
