@@ -104,7 +104,10 @@ type recovered struct {
 // confirmRecovery describes the old cluster and requests confirmation, unless --yes is set.
 func (c *call) confirmRecovery(ctx context.Context, r lockd.Recovery) error {
 	vote := "votes"
-	if !r.Votes {
+	switch {
+	case r.Removed:
+		vote = "was removed, or its removal had begun; recover one of the voters instead if you can"
+	case !r.Votes:
 		vote = "is a learner"
 	}
 	if c.quiet && c.flags.Bool("yes") {

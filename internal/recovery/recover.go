@@ -41,7 +41,8 @@ type Recovery struct {
 	Name, ClusterName string
 	Voters            []string // addresses of the Raft ports of those that the last configuration names
 	Needed            int      // of them, for a majority
-	Votes             bool     // whether this node is one of them; else it is a learner
+	Votes             bool     // whether this node is one of them
+	Removed           bool     // whether the last configuration in the log begins this node's removal
 	Checkpoint        uint64   // the last entry in the saved state
 	Index, Term       uint64   // of the last entry in the log: all up to it is taken, decided or not
 	Heard             uint64   // the newest term that the node has heard of
@@ -202,7 +203,10 @@ func (r *recovery) plan(from *source, was nodestore.Identity) error {
 	case len(config.Voters) == 1 && len(config.Outgoing) == 0 && config.IsVoter(self):
 		return fmt.Errorf("%w: %q is the only voter of its cluster and needs nobody else: start it", ErrNoRecovery, was.Name)
 	}
-	r.done.Name, r.done.ClusterName, r.done.Votes = was.Name, was.ClusterName, config.IsVoter(self)
+	// During a membership change, the outgoing voters may include nodes that are no longer members.
+	next := raft.Config{Voters: config.Voters, Learners: config.Learners}
+	r.done.Votes, r.done.Removed = next.IsVoter(self), !next.Contains(self)
+	r.done.Name, r.done.ClusterName = was.Name, was.ClusterName
 	r.done.Cluster = fmt.Sprintf("%x", was.Cluster())
 	for _, v := range config.Voters {
 		r.done.Voters = append(r.done.Voters, v.Address)
