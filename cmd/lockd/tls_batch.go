@@ -174,7 +174,11 @@ func (b *certBatch) classify(err error) error {
 func (b *certBatch) commit() error {
 	if err := writeAll(b.files); errors.Is(err, fs.ErrExist) {
 		hint := "no files were written; use --force to replace the existing ones"
-		if b.newCA {
+		switch {
+		case b.newCA && b.flags.Command.Name == "setup":
+			hint = "no files were written; to add nodes to the existing cluster, pass --join with the addresses " +
+				"of its nodes\nto create another cluster with a new CA, use another --dir"
+		case b.newCA:
 			hint = "no files were written; use another --dir for a new CA"
 		}
 		return &failure{code: exitFailure, err: err, hint: hint}

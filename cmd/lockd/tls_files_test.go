@@ -148,6 +148,8 @@ func TestTLSCommandErrorsChangeNoFiles(t *testing.T) {
 		{"tls client ../a", "invalid name", exitUsage},
 		{"tls renew n1.pem n1.key", "no PEM certificate", exitFailure},
 		{"setup n2=10.0.0.2", "already exists", exitFailure},
+		{"setup n2=10.0.0.2", "written; to add nodes to the existing cluster, pass --join", exitFailure},
+		{"tls ca", "written; use another --dir", exitFailure},
 		{"setup n2=10.0.0.2 --force", "--force requires --join", exitUsage},
 		{"setup n2", "use NAME=IP", exitUsage},
 		{"setup n2=n2.example.com", "use NAME=IP", exitUsage},
