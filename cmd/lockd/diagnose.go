@@ -29,7 +29,34 @@ const (
 // embargo is the code of the protocol for a cluster that was restored and grants nothing yet.
 const embargo = 16
 
-// diagnosed returns an error that says why no node was of use, where a client only says that none was.
+// Hints for a certificate or credential that was sent and matches no identity.
+const (
+	unknownCredential = "the given credential is not in the access rules: " +
+		"check the file, or ask an administrator to add its hash to an identity"
+	unknownCertificate = "the given certificate is not in the access rules: " +
+		"ask an administrator to add its name to an identity, and to check that the nodes have a tls_client_ca"
+)
+
+// withIdentityHint replaces the advice to pass a credential or certificate if the user passed one.
+func (c *call) withIdentityHint(err error) error {
+	var specific string
+	switch {
+	case c.flags.String("credential-file") != "": // takes precedence over a certificate
+		specific = unknownCredential
+	case c.flags.String("cert") != "":
+		specific = unknownCertificate
+	default:
+		return err
+	}
+	code, hint := verdict(err)
+	if !strings.Contains(hint, view.AddIdentity) {
+		return err
+	}
+	return &failure{code: code, err: err, hint: strings.Replace(hint, view.AddIdentity, specific, 1)}
+}
+
+// diagnosed replaces a generic client error with its cause. If no node was available, it examines
+// each endpoint.
 func (c *call) diagnosed(ctx context.Context, err error) error {
 	if told, ok := errors.AsType[*client.Error](err); ok && told.Code == embargo {
 		return restored.about(orElse(told.Name, "this"), nil)

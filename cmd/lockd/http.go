@@ -165,8 +165,21 @@ func (c *call) send(ctx context.Context, t *target, method, path string, body []
 	_ = response.Body.Close() // it was only read
 	return nil, &failure{
 		code: exitDenied, err: errors.Join(errors.New(strings.TrimSpace(string(why))), err),
-		hint: "add the --credential-file, or the --cert and --key, of somebody who may administer the cluster",
+		hint: c.deniedHint(response),
 	}
+}
+
+// deniedHint returns the hint for a request that the access rules of an HTTP port rejected.
+func (c *call) deniedHint(response *http.Response) string {
+	if response.StatusCode == http.StatusUnauthorized {
+		if response.Request.Header.Get("Authorization") != "" {
+			return unknownCredential
+		}
+		if response.TLS != nil && c.flags.String("cert") != "" {
+			return unknownCertificate
+		}
+	}
+	return "add the --credential-file, or the --cert and --key, of somebody who may administer the cluster"
 }
 
 // speaksTLS reports whether to use TLS on an HTTP port: the port requires it, or offers it and the

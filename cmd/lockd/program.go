@@ -203,7 +203,7 @@ func (p *program) bare(do func(context.Context, *call) error) cli.ActionFunc {
 		default:
 			return c.usage("unknown output %q: say table or json", format)
 		}
-		return c.diagnosed(flags.Context, do(flags.Context, c))
+		return c.withIdentityHint(c.diagnosed(flags.Context, do(flags.Context, c)))
 	}
 }
 

@@ -28,10 +28,16 @@ type Trouble struct {
 	Err    error
 }
 
+// AddIdentity is the remedy for a client that is not authenticated.
+const AddIdentity = "add --credential-file, or --cert and --key"
+
 // Troubles are all of them. The first whose error fits counts.
 var Troubles = []Trouble{
 	{ExitNotAcquired, http.StatusConflict, "not-acquired", "Somebody else held it for as long as `--try` or `--wait` let the command wait.", "see who holds it: lockd show NAME", client.ErrNotAcquired},
-	{ExitDenied, http.StatusUnauthorized, "unauthenticated", "The cluster wants clients to identify themselves.", "add --credential-file, or --cert and --key", client.ErrUnauthenticated},
+	{
+		ExitDenied, http.StatusUnauthorized, "unauthenticated", "The cluster wants clients to identify themselves.",
+		AddIdentity, client.ErrUnauthenticated,
+	},
 	{ExitDenied, http.StatusForbidden, "forbidden", "The cluster does not allow you this.", "ask whoever runs the cluster", client.ErrForbidden},
 	{ExitFailure, http.StatusNotFound, "not-found", "It does not exist, or does not exist any more.", "lockd ls lists the locks in use, lockd session list the sessions", client.ErrNotFound},
 	{ExitFailure, http.StatusNotFound, "no-leader", "No candidate runs, or the leader has just ended.", "see who stands for election: lockd show NAME", client.ErrNoLeader},
