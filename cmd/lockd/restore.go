@@ -297,6 +297,8 @@ func (c *call) restoreOptions() (o lockd.RestoreOptions, err error) {
 	}
 	config, err := settings.config()
 	if err == nil {
+		// Both settings are valid only with certificates, which a restore neither needs nor loads.
+		config.AccessFile, config.TLSMode = "", ""
 		err = config.Validate()
 	}
 	if err != nil {

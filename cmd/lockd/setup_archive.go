@@ -15,16 +15,19 @@ import (
 // The layout of the packaged systemd unit.
 const (
 	configDir   = "/etc/lockd"
+	unitDataDir = "/var/lib/lockd"
 	auditLog    = "/var/log/lockd/audit.log"
 	serviceUser = "lockd"
 
 	groupReadableMode = 0o640
 )
 
-// nodeConfig is the configuration file of a node. The unit sets the data directory.
+// nodeConfig is the configuration file of a node. It repeats the unit's data directory for
+// commands that run outside the unit, such as "lockd snapshot restore --config".
 type nodeConfig struct {
 	Name            string   `yaml:"name"`
 	ClusterName     string   `yaml:"cluster_name"`
+	DataDir         string   `yaml:"data_dir"`
 	ListenClient    string   `yaml:"listen_client"`
 	ListenRaft      string   `yaml:"listen_raft"`
 	ListenGossip    string   `yaml:"listen_gossip"`
@@ -47,7 +50,7 @@ type nodeConfig struct {
 func nodeArchive(node setupNode, cluster string, issued *certs.Issued, shared *clusterFiles) ([]byte, error) {
 	const dir = configDir + "/"
 	config, err := yaml.Marshal(nodeConfig{
-		Name: node.name, ClusterName: cluster,
+		Name: node.name, ClusterName: cluster, DataDir: unitDataDir,
 		ListenClient: node.address(lockd.DefaultListenClient), ListenRaft: node.address(lockd.DefaultListenRaft),
 		ListenGossip: node.address(lockd.DefaultListenGossip), ListenHTTP: node.address(lockd.DefaultListenHTTP),
 		Join: shared.seeds, BootstrapExpect: shared.expect, GossipKeyFile: dir + gossipKeyFile,

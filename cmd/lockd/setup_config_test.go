@@ -1,0 +1,85 @@
+//go:build unix
+
+package main
+
+import (
+	"archive/tar"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
+)
+
+// extractSetup runs "lockd setup" and extracts the archive of n1 into a temporary directory. The
+// paths in the extracted files refer to that directory.
+func extractSetup(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	generate(t, dir, "setup n1=127.0.0.1 n2=127.0.0.2 n3=127.0.0.3")
+	paths := strings.NewReplacer(configDir, dir, unitDataDir, filepath.Join(dir, "data"))
+	archive := tar.NewReader(strings.NewReader(dirContents(t, dir)["n1.tar"]))
+	for header, err := archive.Next(); err == nil; header, err = archive.Next() {
+		data, err := io.ReadAll(archive)
+		if err == nil {
+			file := filepath.Join(dir, filepath.Base(header.Name))
+			err = os.WriteFile(file, []byte(paths.Replace(string(data))), 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+func TestRestoreAndRecoverAcceptSetupConfig(t *testing.T) {
+	t.Chdir(extractSetup(t))
+	node := testcluster.Start(t, 1, testcluster.OpenHTTP, func(_ int, c *lockd.Config) {
+		c.DataDir, c.Memory = "", true
+	})
+	if _, errs, code := runHere(t, "snapshot", "save", "s.snap", "--http", node.Addresses(0).HTTP); code != 0 {
+		t.Fatal(errs)
+	}
+	t.Setenv("LOCKD_TLS_MODE", "prefer")
+	if _, errs, code := runHere(t, "snapshot", "restore", "s.snap", "--config", "lockd.yaml", "--replace"); code != 0 {
+		t.Fatalf("restore: exit code %d: %s", code, errs)
+	}
+	if _, err := os.Stat(filepath.Join("data", "node.json")); err != nil {
+		t.Errorf("the node is not in the unit's data directory: %v", err)
+	}
+	_, errs, _ := runHere(t, "cluster", "recover", "--config", "lockd.yaml")
+	if !strings.Contains(errs, "restored already") {
+		t.Errorf("recover did not read the restored node: %s", errs)
+	}
+}
+
+func TestHintNamesUnknownIdentity(t *testing.T) {
+	t.Chdir(extractSetup(t))
+	generate(t, ".", "tls client stranger")
+	node := testcluster.Start(t, 1, testcluster.OpenHTTP, func(_ int, c *lockd.Config) {
+		c.DataDir, c.Memory, c.AccessFile, c.NoLoopbackTrust = "", true, accessFile, true
+		files := &settings{TLSCert: "node.pem", TLSKey: "node.key", TLSClientCA: "ca.pem"}
+		if _, err := openTLS(files, c); err != nil {
+			t.Fatal(err)
+		}
+	})
+	t.Setenv("LOCKD_ENDPOINTS", node.Addresses(0).Client)
+	t.Setenv("LOCKD_HTTP", node.Addresses(0).HTTP)
+	t.Setenv("LOCKD_CACERT", "ca.pem")
+	t.Setenv("LOCKD_CERT", "stranger.pem")
+	t.Setenv("LOCKD_KEY", "stranger.key")
+	for flags, want := range map[string]string{
+		"": unknownCertificate,
+		"--credential-file " + writeFile(t, "credential", "wrong"): unknownCredential,
+	} {
+		for _, command := range []string{"lock a --try ", "snapshot save s.snap "} {
+			_, errs, code := runHere(t, strings.Fields(command+flags)...)
+			if code != exitDenied || !strings.Contains(errs, want) {
+				t.Errorf("lockd %s: exit code %d, %s; want %q", command+flags, code, errs, want)
+			}
+		}
+	}
+}
