@@ -164,12 +164,15 @@ func TestHTTPPortWithRules(t *testing.T) {
 	mu.Lock()
 	all := strings.Join(audited, "\n")
 	mu.Unlock()
-	for _, want := range []string{"team GET /snapshot Forbidden", " POST /cluster/order Unauthorized", "oncall POST /doctor OK"} {
+	for _, want := range []string{
+		"team GET /snapshot Forbidden", " POST /cluster/order Unauthorized", "oncall POST /doctor OK", "oncall GET /snapshot OK",
+	} {
 		if !strings.Contains(all, want) {
 			t.Errorf("%q is not audited:\n%s", want, all)
 		}
 	}
-	if strings.Contains(all, "GET /health") || strings.Contains(all, "oncall GET") {
+	// A snapshot contains secrets, so it is the only permitted read that is audited.
+	if strings.Contains(all, "GET /health") || strings.Count(all, "oncall GET") != 1 {
 		t.Errorf("reads are audited:\n%s", all)
 	}
 
