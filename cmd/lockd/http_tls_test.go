@@ -28,7 +28,7 @@ func TestHTTPPortWithTLS(t *testing.T) {
 		code  int
 		says  string
 	}{
-		{secured.URL, []string{"--cacert", ca, "--credential-file", credential}, exitDenied, "shown: Bearer secret\n       add the --credential-file"},
+		{secured.URL, []string{"--cacert", ca, "--credential-file", credential}, exitDenied, "shown: Bearer secret\n       the given credential is not in"},
 		{plain.URL, []string{"--credential-file", credential}, exitDenied, "shown: Bearer secret\n"},
 		{plain.URL, []string{"--cacert", ca, "--credential-file", credential}, exitDenied, "shown:\n"},
 		{plain.URL, []string{"--credential-file", "missing"}, exitFailure, "credential: open missing"},
