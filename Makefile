@@ -80,7 +80,7 @@ with-npm = if [ -d node_modules ]; then $(1); else echo '$@: scripts are not che
 
 .PHONY: page
 page: ## check the types in the scripts of the page
-	@$(call with-npm,node_modules/.bin/tsc -p internal/page)
+	@$(call with-npm,node_modules/.bin/tsc -p internal/frontend/webui)
 
 .PHONY: clients
 clients: ## check types, lint and format of the Python and TypeScript clients
@@ -93,10 +93,10 @@ tools: $(LINT) bin/apidiff ## build the pinned tools into bin/
 $(LINT): tools/go.mod tools/go.sum
 	$(GO) build -modfile=tools/go.mod -o $@ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 
-# The trace on the page about monitoring changes with every run; REWRITE=1 go test ./internal/telemetry writes it.
+# The trace on the page about monitoring changes with every run; REWRITE=1 go test ./internal/observability/telemetry writes it.
 .PHONY: manual
 manual: ## write the generated parts of docs/ and of the protocol anew, from the code
-	REWRITE=1 $(GO) test -count=1 -run '(Page|AreDocumented|Specification)$$' ./cmd/lockd ./lockd ./internal/metrics ./internal/wire
+	REWRITE=1 $(GO) test -count=1 -run '(Page|AreDocumented|Specification)$$' ./cmd/lockd ./lockd ./internal/observability/metrics ./internal/protocol/wire
 	cd integrations && REWRITE=1 $(GO) test -count=1 -run 'Generated$$' ./kubernetes ./monitoring
 
 .PHONY: build
@@ -112,7 +112,7 @@ test: ## all tests and the committed fuzz corpus, in random order: SHUFFLE=1 fix
 
 # One processor for each test: in Go 1.25 and 1.26 all timers of a bubble share one state of the detector, and two threads in it at
 # once end the process. The detector looks at the order of events, which one processor shows as well.
-UNRACED := internal/test/(lint|mutants|model|rolling|endurance|browser)|lockd/locktable|session|internal/(history|incarnation)|client/(python|typescript)|examples/.*
+UNRACED := internal/test/(lint|mutants|model|rolling|endurance|browser)|lockd/locktable|session|internal/(replication/history|storage/incarnation)|client/(python|typescript)|examples/.*
 .PHONY: race
 race: export CGO_ENABLED := 1
 # By default each process sleeps for a second when it exits, and the tests start hundreds.

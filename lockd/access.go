@@ -10,10 +10,10 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/lockd/lockd/internal/access"
-	"github.com/lockd/lockd/internal/admin"
-	"github.com/lockd/lockd/internal/server"
-	"github.com/lockd/lockd/internal/tlsmux"
+	"github.com/lockd/lockd/internal/frontend/admin"
+	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/internal/security/tlsmux"
 )
 
 // ReloadAccess reads Config.AccessFile again. The new rules hold at once; after an error the old ones do.

@@ -16,10 +16,10 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/access"
-	"github.com/lockd/lockd/internal/test/page"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/internal/test/testcluster"
-	"github.com/lockd/lockd/internal/wire"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -29,12 +29,12 @@ var registered = regexp.MustCompile(`(?:Handle|HandleFunc|Report)\((?:mux, )?"(?
 
 // TestPathsInTheTableOfRights: the manual tells of every path of the HTTP port which right it needs.
 func TestPathsInTheTableOfRights(t *testing.T) {
-	needs := page.Rights(t, "../docs/security.md", "paths")
+	needs := docgen.Rights(t, "../docs/security.md", "paths")
 	own, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	port, err := filepath.Glob("../internal/admin/*.go")
+	port, err := filepath.Glob("../internal/frontend/admin/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +105,7 @@ func TestHTTPPortWithRules(t *testing.T) {
 		}
 		return answer.StatusCode, string(body)
 	}
-	for path, need := range page.Rights(t, "../docs/security.md", "paths") {
+	for path, need := range docgen.Rights(t, "../docs/security.md", "paths") {
 		if strings.HasPrefix(path, "/v1/") { // it stands for others
 			continue
 		}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/lockd/lockd/internal/admin"
+	"github.com/lockd/lockd/internal/frontend/admin"
 )
 
 // KeyOrder asks for a step of a rotation of the gossip keys; see membership.Gossip.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"github.com/lockd/lockd/internal/cluster"
-	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/raft/tcp"
 )
 

@@ -9,15 +9,15 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockd/lockd/internal/admin"
-	"github.com/lockd/lockd/internal/api"
-	"github.com/lockd/lockd/internal/history"
+	"github.com/lockd/lockd/internal/frontend/admin"
+	"github.com/lockd/lockd/internal/frontend/httpapi"
+	"github.com/lockd/lockd/internal/replication/history"
 	"github.com/lockd/lockd/session"
 )
 
 // openAPI makes the HTTP API, which asks this node for those who come over the HTTP port.
 func (n *node) openAPI() {
-	o := api.Options{
+	o := httpapi.Options{
 		Ready: func() error {
 			if n.hasJoined() {
 				return n.cluster.Removal()
@@ -35,15 +35,15 @@ func (n *node) openAPI() {
 	if n.access != nil {
 		o.Identify = n.identify
 	}
-	n.api = api.New(o)
+	n.api = httpapi.New(o)
 }
 
 // leases implements api.Options.Leases.
-func (n *node) leases(ctx context.Context, name string, id session.ID) ([]api.Lease, error) {
+func (n *node) leases(ctx context.Context, name string, id session.ID) ([]httpapi.Lease, error) {
 	found, err := n.clients.Leases(ctx, name, id)
-	var leases []api.Lease
+	var leases []httpapi.Lease
 	for _, l := range found {
-		leases = append(leases, api.Lease{
+		leases = append(leases, httpapi.Lease{
 			Token: l.Token, Names: l.Names, Mode: l.Mode, Limit: int(l.Limit), AnyLimit: l.AnyLimit, Count: l.Count,
 			Slots: l.Slots, Previous: l.Last.How,
 		})
@@ -66,7 +66,7 @@ func (n *node) proof(r *http.Request) (names []string, err error) {
 // withAPI adds the API to what the HTTP port serves. It needs no guard: it asks for the rights of each request.
 func (n *node) withAPI(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasPrefix(r.URL.Path, api.Prefix) {
+		if strings.HasPrefix(r.URL.Path, httpapi.Prefix) {
 			n.api.ServeHTTP(w, r)
 			return
 		}

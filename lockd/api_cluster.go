@@ -3,7 +3,7 @@ package lockd
 import (
 	"context"
 
-	"github.com/lockd/lockd/internal/access"
+	"github.com/lockd/lockd/internal/security/access"
 )
 
 // clusterReport is the response of /v1/cluster.

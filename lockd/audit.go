@@ -9,8 +9,8 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/lockd/lockd/internal/api"
-	"github.com/lockd/lockd/internal/server"
+	"github.com/lockd/lockd/internal/frontend/httpapi"
+	"github.com/lockd/lockd/internal/frontend/server"
 )
 
 // AuditRecord describes a change that a client requested, a snapshot download or a denied request.
@@ -63,7 +63,7 @@ func (n *node) auditHTTP(h http.Handler) http.Handler {
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		answer, details := &answered{ResponseWriter: w, status: http.StatusOK}, &AuditDetails{}
-		command := r.Method == http.MethodPost && !strings.HasPrefix(r.URL.Path, api.Prefix)
+		command := r.Method == http.MethodPost && !strings.HasPrefix(r.URL.Path, httpapi.Prefix)
 		download := r.Method == http.MethodGet && r.URL.Path == "/snapshot"
 		identity, outcome := n.identityName(r), "Aborted" // the rules can change during a download
 		// The handler of an interrupted download panics, and the caller has part of the secrets.
@@ -110,7 +110,7 @@ var (
 // redactPath removes lease IDs from a URL path, including a mistyped one that matches no route. A
 // lock name can contain a hash, so only complete lease references are removed from lock paths.
 func redactPath(path string) string {
-	if strings.HasPrefix(path, api.Prefix+"locks/") {
+	if strings.HasPrefix(path, httpapi.Prefix+"locks/") {
 		return leaseReference.ReplaceAllString(path, "REDACTED$1")
 	}
 	return hexadecimalID.ReplaceAllString(path, "REDACTED")

@@ -8,10 +8,10 @@ import (
 	"net"
 	"time"
 
-	"github.com/lockd/lockd/internal/admin"
-	"github.com/lockd/lockd/internal/host"
-	"github.com/lockd/lockd/internal/incarnation"
-	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/frontend/admin"
+	"github.com/lockd/lockd/internal/platform/host"
+	"github.com/lockd/lockd/internal/storage/incarnation"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 )

@@ -19,9 +19,9 @@ import (
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/lockd/lockd/internal/metrics"
-	"github.com/lockd/lockd/internal/nodestore"
-	"github.com/lockd/lockd/internal/server"
+	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/observability/metrics"
+	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"

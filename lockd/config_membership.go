@@ -9,7 +9,7 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/lockd/lockd/internal/bootstrap"
+	"github.com/lockd/lockd/internal/cluster/bootstrap"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 )

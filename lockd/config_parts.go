@@ -11,9 +11,9 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
 
-	"github.com/lockd/lockd/internal/metrics"
-	"github.com/lockd/lockd/internal/nodestore"
-	"github.com/lockd/lockd/internal/server"
+	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/observability/metrics"
+	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/membership"
 )
 

@@ -14,19 +14,19 @@
 //
 // This package has the configuration, makes the parts of a node, connects them and starts their goroutines:
 //
-//	internal/nodestore    who the node is, and its data directory
-//	internal/bootstrap    the way into its cluster
-//	internal/server       the client port: requests, events, forwarding to the leader
-//	internal/leader       what only the leader does: cluster time, KeepAlives, expiry of sessions
-//	internal/replica      the lock table, driven by the log, and its snapshots
-//	internal/checkpoint   the state on disk
+//	internal/storage/nodestore    who the node is, and its data directory
+//	internal/cluster/bootstrap    the way into its cluster
+//	internal/frontend/server       the client port: requests, events, forwarding to the leader
+//	internal/replication/leader       what only the leader does: cluster time, KeepAlives, expiry of sessions
+//	internal/replication/replica      the lock table, driven by the log, and its snapshots
+//	internal/storage/checkpoint   the state on disk
 //	internal/cluster      the care of the cluster: who belongs to it, and who votes
-//	internal/peers        what the nodes tell and ask each other
-//	internal/budget       when there is no room for more
-//	internal/admin        the HTTP port
-//	internal/api          locks over it
-//	internal/access       who may do what
-//	internal/metrics      the instruments
+//	internal/cluster/peers        what the nodes tell and ask each other
+//	internal/replication/budget       when there is no room for more
+//	internal/frontend/admin        the HTTP port
+//	internal/frontend/httpapi          locks over it
+//	internal/security/access       who may do what
+//	internal/observability/metrics      the instruments
 //	raft                  the log, over raft/tcp and raft/wal
 //	membership            gossip, and advice for the leader on who should vote
 //

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster"
-	"github.com/lockd/lockd/internal/incarnation"
-	"github.com/lockd/lockd/internal/leader"
+	"github.com/lockd/lockd/internal/replication/leader"
+	"github.com/lockd/lockd/internal/storage/incarnation"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 

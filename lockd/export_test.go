@@ -1,6 +1,6 @@
 package lockd
 
-import "github.com/lockd/lockd/internal/nodestore"
+import "github.com/lockd/lockd/internal/storage/nodestore"
 
 // BestAddress chooses the address that a node which listens on all tells to others.
 var BestAddress = bestAddress

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/testcluster"
-	"github.com/lockd/lockd/internal/wire"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/raft/wal"
 )

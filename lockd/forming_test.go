@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lockd/lockd/internal/test/memnet"
+	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -21,7 +21,7 @@ import (
 // wild is some nodes without a list, on hosts of their own in a bubble.
 type wild struct {
 	t     *testing.T
-	net   *memnet.Network
+	net   *fakenet.Network
 	nodes []*wildNode
 }
 
@@ -39,7 +39,7 @@ func wildHost(i int) string { return fmt.Sprintf("10.0.0.%d", i+1) }
 func inWild(t *testing.T, f func(t *testing.T, w *wild)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := &wild{t: t, net: memnet.New()}
+		w := &wild{t: t, net: fakenet.New()}
 		defer time.Sleep(time.Minute) // memberlist's last probes
 		defer w.close()
 		f(t, w)

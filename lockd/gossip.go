@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/telemetry"
+	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )

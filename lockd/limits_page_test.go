@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockd/lockd/internal/api"
-	"github.com/lockd/lockd/internal/server"
-	"github.com/lockd/lockd/internal/test/page"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/frontend/httpapi"
+	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/session"
@@ -30,7 +30,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		return b.String()
 	}
 	l := server.DefaultLimits()
-	page.Check(t, "../docs/limits.md", "node", table("| of a node | default | setting | beyond it |\n|---|---|---|---|\n", [][]any{
+	docgen.Check(t, "../docs/limits.md", "node", table("| of a node | default | setting | beyond it |\n|---|---|---|---|\n", [][]any{
 		{"memory of locks, sessions and waits", "40 % of what the process may take", "`--max-state`", wire.StateFull},
 		{"free disk", shown(size(DefaultMinFree)) + ", or less on a [small volume](#small-volumes)", "`--min-free`", wire.DiskFull},
 		{"connections of clients", l.Connections, "`--max-connections`; at most what the limit of open files leaves", wire.Overloaded},
@@ -40,10 +40,10 @@ func TestLimitsAreDocumented(t *testing.T) {
 		{"bytes of unread answers and unfinished frames, of all clients", size(l.BufferBytes), "", wire.TooSlow},
 		{"sessions and leases named on one connection", l.Lives, "", wire.Overloaded},
 		{"connections that watch locks, one watch each", l.Watchers, "", wire.Overloaded},
-		{"requests that wait for a lock over HTTP; half of them for one caller", api.WaitsMost, "", "status 503"},
-		{"watches over HTTP; half of them for one caller", api.WatchesMost, "", "status 503"},
+		{"requests that wait for a lock over HTTP; half of them for one caller", httpapi.WaitsMost, "", "status 503"},
+		{"watches over HTTP; half of them for one caller", httpapi.WatchesMost, "", "status 503"},
 	}))
-	page.Check(t, "../docs/limits.md", "request", table("| of a request | limit | beyond it |\n|---|---|---|\n", [][]any{
+	docgen.Check(t, "../docs/limits.md", "request", table("| of a request | limit | beyond it |\n|---|---|---|\n", [][]any{
 		{"name, in bytes", locktable.NameMax, wire.Malformed},
 		{"names of one request", locktable.NamesMax, wire.Malformed},
 		{"value", size(locktable.ValueMax), wire.Malformed},
@@ -55,7 +55,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		{"wait, if it has a limit", locktable.WaitMax, wire.Code(locktable.Invalid)},
 		{"tokens checked at once", wire.TokensMax, wire.Malformed},
 	}))
-	page.Check(t, "../docs/limits.md", "state", table("| of the state | limit | beyond it |\n|---|---|---|\n", [][]any{
+	docgen.Check(t, "../docs/limits.md", "state", table("| of the state | limit | beyond it |\n|---|---|---|\n", [][]any{
 		{"holds of one session, leases that it acquired counted", locktable.HoldsMax, wire.Code(locktable.TooManyHolds)},
 		{"waits of one session", locktable.WaitsMax, wire.Code(locktable.TooManyWaits)},
 		{"waiters of one lock", locktable.WaitersMax, wire.Code(locktable.TooManyWaiters)},

@@ -16,22 +16,22 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/internal/access"
-	"github.com/lockd/lockd/internal/api"
-	"github.com/lockd/lockd/internal/bootstrap"
-	"github.com/lockd/lockd/internal/budget"
-	"github.com/lockd/lockd/internal/checkpoint"
 	"github.com/lockd/lockd/internal/cluster"
-	"github.com/lockd/lockd/internal/host"
-	"github.com/lockd/lockd/internal/leader"
-	"github.com/lockd/lockd/internal/metrics"
-	"github.com/lockd/lockd/internal/nodestore"
-	"github.com/lockd/lockd/internal/peers"
-	"github.com/lockd/lockd/internal/recovery"
-	"github.com/lockd/lockd/internal/replica"
-	"github.com/lockd/lockd/internal/server"
-	"github.com/lockd/lockd/internal/tlsmux"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/cluster/bootstrap"
+	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/frontend/httpapi"
+	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/observability/metrics"
+	"github.com/lockd/lockd/internal/platform/host"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/replication/budget"
+	"github.com/lockd/lockd/internal/replication/leader"
+	"github.com/lockd/lockd/internal/replication/replica"
+	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/internal/security/tlsmux"
+	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/storage/nodestore"
+	"github.com/lockd/lockd/internal/storage/recovery"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
@@ -61,7 +61,7 @@ type node struct {
 
 	client, http net.Listener
 	access       *access.File // nil: there are no rules
-	api          *api.API     // of the HTTP port
+	api          *httpapi.API // of the HTTP port
 	directory    *peers.Directory
 	gossip       *membership.Gossip // nil: there is none
 

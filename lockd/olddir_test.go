@@ -21,7 +21,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/checkpoint"
+	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/test/releases"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/lockd/lockd/internal/test/memnet"
+	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -17,7 +17,7 @@ func TestGossipIsNotAskedBeforeItIsThere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var server *lockd.Server
 		var early []error
-		host := memnet.New().Host("10.0.0.1")
+		host := fakenet.New().Host("10.0.0.1")
 		c := lockd.Config{
 			Name: "n1", Memory: true, TokenFloor: 1 << 30, ListenHTTP: lockd.Off,
 			ListenClient: "10.0.0.1:7400", ListenRaft: "10.0.0.1:7401", ListenGossip: "10.0.0.1:7402", Join: []string{"10.0.0.2"},

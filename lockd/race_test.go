@@ -34,7 +34,7 @@ const (
 	byExpect = "expect"
 )
 
-// race is one forming of a cluster in a bubble, with crashes, cuts and mistakes that a seed draws. They stay within what docs/operate.md
+// race is one forming of a cluster in a bubble, with crashes, cuts and mistakes that a seed draws. They stay within what docs/operations.md
 // allows: nobody can keep two operators apart who found clusters on two sides of a cut.
 type race struct {
 	*wild

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/frames"
-	"github.com/lockd/lockd/internal/wire"
 )
 
 // raw is a connection that speaks the protocol itself, one request after another.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/lockd/lockd/internal/recovery"
+	"github.com/lockd/lockd/internal/storage/recovery"
 )
 
 // RestoreOptions specify the node that starts a new cluster from a snapshot.

@@ -8,10 +8,10 @@ import (
 	"log/slog"
 	"sync"
 
-	"github.com/lockd/lockd/internal/admin"
-	"github.com/lockd/lockd/internal/checkpoint"
-	"github.com/lockd/lockd/internal/metrics"
-	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/frontend/admin"
+	"github.com/lockd/lockd/internal/observability/metrics"
+	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/raft"
 )
 

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lockd/lockd/internal/bootstrap"
 	"github.com/lockd/lockd/internal/cluster"
-	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/internal/cluster/bootstrap"
+	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 )

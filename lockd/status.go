@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/internal/bootstrap"
-	"github.com/lockd/lockd/internal/budget"
+	"github.com/lockd/lockd/internal/cluster/bootstrap"
+	"github.com/lockd/lockd/internal/replication/budget"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 )

@@ -9,9 +9,9 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/lockd/lockd/internal/admin"
-	"github.com/lockd/lockd/internal/api"
-	"github.com/lockd/lockd/internal/tlsmux"
+	"github.com/lockd/lockd/internal/frontend/admin"
+	"github.com/lockd/lockd/internal/frontend/httpapi"
+	"github.com/lockd/lockd/internal/security/tlsmux"
 )
 
 // TLSMode is a stage of enabling TLS on a running cluster. The nodes go through the stages in the
@@ -114,7 +114,7 @@ func (n *node) trackInsecureHTTP(h http.Handler) http.Handler {
 		case r.URL.Path == "/health" || r.URL.Path == "/ready":
 		case usesTLS && r.TLS == nil:
 			n.insecure.TrackHTTP(r.RemoteAddr, tlsmux.LacksTLS)
-		case wantsCertificates && strings.HasPrefix(r.URL.Path, api.Prefix) && !n.isAuthenticated(r):
+		case wantsCertificates && strings.HasPrefix(r.URL.Path, httpapi.Prefix) && !n.isAuthenticated(r):
 			n.insecure.TrackHTTP(r.RemoteAddr, tlsmux.LacksCertificate)
 		}
 		h.ServeHTTP(w, r)

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/lockd/lockd/internal/budget"
-	"github.com/lockd/lockd/internal/checkpoint"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/replication/budget"
+	"github.com/lockd/lockd/internal/storage/checkpoint"
 )
 
 // DefaultMinFreeFor returns the default of Config.MinFree for a data directory, which need not

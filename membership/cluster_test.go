@@ -14,14 +14,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lockd/lockd/internal/test/memnet"
+	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/membership"
 )
 
 // bubble is some nodes that gossip over a network in memory.
 type bubble struct {
 	t   *testing.T
-	net *memnet.Network
+	net *fakenet.Network
 }
 
 // member is one of them.
@@ -156,7 +156,7 @@ func want(t *testing.T, in time.Duration, view string, members ...*member) {
 func inBubble(t *testing.T, f func(t *testing.T, b *bubble)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		f(t, &bubble{t, memnet.New()})
+		f(t, &bubble{t, fakenet.New()})
 		time.Sleep(time.Minute) // memberlist's last probes end some seconds after it was shut down
 	})
 }
@@ -403,4 +403,4 @@ func TestOptionsAreChecked(t *testing.T) {
 // wildcard is a socket that listens everywhere.
 type wildcard struct{ net.PacketConn }
 
-func (wildcard) LocalAddr() net.Addr { return memnet.Addr("0.0.0.0:7402") }
+func (wildcard) LocalAddr() net.Addr { return fakenet.Addr("0.0.0.0:7402") }

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lockd/lockd/internal/textfile"
+	"github.com/lockd/lockd/internal/platform/textfile"
 )
 
 // DefaultPort is the port of a seed that names none.

@@ -11,7 +11,7 @@
 //
 // # Usage of the Keeper
 //
-// Package internal/leader drives it. A node that becomes leader makes a Keeper, and drops it when its term is over:
+// Package internal/replication/leader drives it. A node that becomes leader makes a Keeper, and drops it when its term is over:
 //
 //	k := session.NewKeeper(term, now)                    // holds KeepAlives back
 //	k.Start(now, clock, table.Lives())                   // once the leader's own first entry is committed and applied

@@ -4,7 +4,7 @@
 # Compares the exported API of every importable package with that of each commit, and fails on an
 # incompatible change. The default is every release in internal/test/releases/releases.txt.
 # TestReleasedCLI in internal/test/rolling checks the command line, and TestHTTPPaths in
-# internal/admin checks the HTTP routes.
+# internal/frontend/admin checks the HTTP routes.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 commits=${*:-$(awk '/^[^#]/ { print $2 }' internal/test/releases/releases.txt)}
@@ -35,12 +35,12 @@ incompatible() {
 	found=$(compare "$1")
 	# apidiff reports a type that became an alias of an internal type as changed. Compare such a type
 	# with the internal one instead.
-	aliases=$(sed -nE "s|^- (\w+): changed from \1 to ($module/internal/\w+)\.\1$|\2 \1|p" <<<"$found")
+	aliases=$(sed -nE "s|^- (\w+): changed from \1 to ($module/internal/[a-z/]+)\.\1$|\2 \1|p" <<<"$found")
 	for internal in $(cut -d' ' -f1 <<<"$aliases" | sort -u); do
 		names=$(sed -n "s|^$internal ||p" <<<"$aliases" | paste -sd'|')
 		found+=$'\n'$(compare "$internal" | grep -E "^- ($names)[.:]" || true)
 	done
-	sed -E "s|$module/internal/\w+\.||g" <<<"$found" | grep -vE ' changed from (.*) to \1$' |
+	sed -E "s|$module/internal/[a-z/]+\.||g" <<<"$found" | grep -vE ' changed from (.*) to \1$' |
 		grep -vxFf <(grep -v '^#' tools/api-accepted.txt) | grep . || true
 }
 

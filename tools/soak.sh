@@ -70,7 +70,7 @@ suite_fuzz() { # every fuzz target, with new inputs: FUZZTIME=20000x
 
 suite_disk() { # power cuts; full, failing and slow disks; starved and partitioned hosts; needs root
 	need_root
-	LOCKD_ROOT=1 run_tests '^Test(Disk|Host)' ./raft/... ./internal/checkpoint/ \
+	LOCKD_ROOT=1 run_tests '^Test(Disk|Host)' ./raft/... ./internal/storage/checkpoint/ \
 		./internal/test/{faultfs,testdisk,endurance,acceptance,nemesis}/
 }
 

@@ -6,8 +6,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/lockd/lockd/internal/behalf"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
 // metadata says who asks.
@@ -17,7 +17,7 @@ func (c *Client) metadata(identity string, trace wire.TraceContext) []byte {
 
 // metadataIn is metadata, unless ctx says that somebody else asks by way of this client.
 func (c *Client) metadataIn(ctx context.Context, identity string, trace wire.TraceContext) []byte {
-	if a, other := behalf.Of(ctx); other {
+	if a, other := impersonate.Of(ctx); other {
 		return encoded(&wire.Metadata{Identity: a.Identity, Host: a.Host, Trace: trace})
 	}
 	return c.metadata(identity, trace)
@@ -33,7 +33,7 @@ func encoded(m *wire.Metadata) []byte {
 
 // shares reports whether others may know of the lease that is asked for in ctx. See behalf.Asker.
 func shares(ctx context.Context) bool {
-	a, _ := behalf.Of(ctx)
+	a, _ := impersonate.Of(ctx)
 	return a.Lease != (LeaseID{})
 }
 
@@ -48,7 +48,7 @@ func (d *driver) abandon(now time.Duration, q *call) {
 
 // newLeaseID draws the id of a lease, unless whoever asks by way of this client has done so.
 func newLeaseID(ctx context.Context) LeaseID {
-	if a, _ := behalf.Of(ctx); a.Lease != (LeaseID{}) {
+	if a, _ := impersonate.Of(ctx); a.Lease != (LeaseID{}) {
 		return a.Lease
 	}
 	var id LeaseID

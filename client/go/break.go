@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // BrokenError says who has broken a hold. It is ErrBroken and ErrLockLost.

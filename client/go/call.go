@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // The names of operations in errors.

@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/internal/test/frames"
-	"github.com/lockd/lockd/internal/test/memnet"
-	"github.com/lockd/lockd/internal/wire"
 )
 
 // TestConfig names every field that is wrong.
@@ -78,7 +78,7 @@ func certificate(t *testing.T, host string) (tls.Certificate, *x509.CertPool) {
 // by the ctx.
 func TestTLS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := memnet.New()
+		n := fakenet.New()
 		cert, pool := certificate(t, "x")
 		raw, err := n.Host("x").Listen("x:1")
 		if err != nil {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // busy makes nodes welcome one client after the other, and take a while for each, also for one that has gone meanwhile.

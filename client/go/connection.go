@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 const (

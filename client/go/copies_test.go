@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // TestRefusedAfterALostAnswer loses the answer to a request, which has taken effect, and refuses its repeat: the refusal speaks for the

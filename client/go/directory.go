@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // grudge is for how long an address that did not answer is tried after all others.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // sleepCheck is how often, at most, the driver looks whether the host slept. What it notices late is within the margin of

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // The errors of this package, to be compared with errors.Is. All but ErrStop come inside an *Error, or as the cause of a context.

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/internal/test/frames"
-	"github.com/lockd/lockd/internal/test/memnet"
 	"github.com/lockd/lockd/internal/test/testcluster"
-	"github.com/lockd/lockd/internal/wire"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -484,7 +484,7 @@ func TestOtherCluster(t *testing.T) {
 }
 
 // node answers every Hello with one message, or not at all.
-func node(t *testing.T, h *memnet.Host, address string, answer wire.Message) {
+func node(t *testing.T, h *fakenet.Host, address string, answer wire.Message) {
 	t.Helper()
 	l, err := h.Listen(address)
 	must(t, err)
@@ -519,7 +519,7 @@ func node(t *testing.T, h *memnet.Host, address string, answer wire.Message) {
 // TestRefusedForGood tells the caller at once, and asks nobody again, when every node refuses the client.
 func TestRefusedForGood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := memnet.New()
+		n := fakenet.New()
 		node(t, n.Host("x"), "x:1", &wire.Goodbye{Code: wire.Unauthenticated, Text: "no credential"})
 		node(t, n.Host("y"), "y:1", &wire.Goodbye{Code: wire.Unauthenticated})
 		c, err := client.New(client.Config{Endpoints: []string{"x:1", "y:1"}, Dial: n.Host("a").Dial})

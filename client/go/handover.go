@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // TestHistory: who held a lock is known after each node in turn was started again, and the times are right after the cluster stood still.

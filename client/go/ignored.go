@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // rejectIgnored fails and cancels an acquire that a 0.1.0 node has granted or queued without an

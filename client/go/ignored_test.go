@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // legacyConn removes the optional fields from each outcome that a node sends.

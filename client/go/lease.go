@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // LeaseID names a lease.

@@ -7,7 +7,7 @@ import (
 	"time"
 	"weak"
 
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // leaseHandles tracks the Lease values of a client, so that all handles to one lease end together.

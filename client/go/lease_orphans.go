@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // leftBehind looks for a lease that was requested in a lost session. If there is one, it sets the

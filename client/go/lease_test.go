@@ -12,7 +12,7 @@ import (
 	"weak"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // TestLease lives as long as its TTL, whatever becomes of the session, and whoever knows its reference can deal with it.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // withoutMinHold returns a client whose nodes reject a minimum hold time, as older nodes do.

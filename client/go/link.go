@@ -7,8 +7,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/lockd/lockd/internal/socket"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/platform/socket"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // agent is what the client calls itself.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // TestMoveToTheLeader connects clients to a follower that does not know the leader. When it tells them, they go there: once, between

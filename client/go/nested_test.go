@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // takeTurns runs three concurrent critical sections on one name and checks that none overlap.

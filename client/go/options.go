@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // An Option says how a lock is asked for.

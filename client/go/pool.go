@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // The pauses between attempts of a request outside a session.

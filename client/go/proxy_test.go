@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/frames"
-	"github.com/lockd/lockd/internal/wire"
 )
 
 // proxy stands between a client and a node, and lets a test change what goes through.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/internal/socket"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/platform/socket"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 const (

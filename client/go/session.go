@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // SessionID names one life of a session, to everybody. Nobody can do anything to the session by it.

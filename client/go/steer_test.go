@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // TestBreak takes a lock from a holder that goes on to believe in it for its grace, and not for longer than until somebody else has it.

@@ -1,6 +1,6 @@
 package client
 
-import "github.com/lockd/lockd/internal/wire"
+import "github.com/lockd/lockd/internal/protocol/wire"
 
 // Usage tells how full a node is.
 type Usage struct {

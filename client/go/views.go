@@ -3,42 +3,42 @@ package client
 import (
 	"time"
 
-	"github.com/lockd/lockd/internal/locks"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // Mode is how a lock is held or asked for. Its String is a word.
-type Mode = locks.Mode
+type Mode = locktypes.Mode
 
 // The modes.
 const (
-	ModeExclusive = locks.Exclusive
-	ModeShared    = locks.Shared
-	ModeSlot      = locks.Slot
+	ModeExclusive = locktypes.Exclusive
+	ModeShared    = locktypes.Shared
+	ModeSlot      = locktypes.Slot
 )
 
 // How tells how a hold ended. Its String says so in words.
-type How = locks.How
+type How = locktypes.How
 
 // How a hold ended.
 const (
-	HowUnknown   = locks.NotEnded  // no hold before this one is known
-	HowReleased  = locks.Released  // by its holder
-	HowClosed    = locks.Closed    // its session was closed
-	HowExpired   = locks.Expired   // its session's or its lease's time ran out
-	HowBroken    = locks.Broken    // by an operator
-	HowHandedOn  = locks.HandedOn  // a lease taken over
-	HowForgotten = locks.Forgotten // the cluster was restored from a snapshot, and forgot its sessions
+	HowUnknown   = locktypes.NotEnded  // no hold before this one is known
+	HowReleased  = locktypes.Released  // by its holder
+	HowClosed    = locktypes.Closed    // its session was closed
+	HowExpired   = locktypes.Expired   // its session's or its lease's time ran out
+	HowBroken    = locktypes.Broken    // by an operator
+	HowHandedOn  = locktypes.HandedOn  // a lease taken over
+	HowForgotten = locktypes.Forgotten // the cluster was restored from a snapshot, and forgot its sessions
 )
 
 // Validity is what a token is worth. Its String is a word.
-type Validity = locks.Validity
+type Validity = locktypes.Validity
 
 // What a token is worth.
 const (
-	TokenValid = locks.Valid // a living holder has it
-	TokenStale = locks.Stale // others hold the lock
-	TokenFree  = locks.Free  // nobody holds the lock
+	TokenValid = locktypes.Valid // a living holder has it
+	TokenStale = locktypes.Stale // others hold the lock
+	TokenFree  = locktypes.Free  // nobody holds the lock
 )
 
 // NamedToken is a token and the name it was granted for.

@@ -13,27 +13,27 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockd/lockd/internal/locks"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // EventKind says what happened to a lock. Its String is a word.
-type EventKind = locks.EventKind
+type EventKind = locktypes.EventKind
 
 // What happens to a lock. A later release may know more.
 const (
-	EventGranted  = locks.HoldBegan
-	EventEnded    = locks.HoldEnded  // of a hold; Event.How tells how
-	EventWaiting  = locks.WaitBegan  // a request stands in the queue
-	EventGaveUp   = locks.WaitFailed // a request has left the queue without a grant; Event.Reason tells why
-	EventValueSet = locks.ValueSet   // the holder has replaced its value
-	EventBreaking = locks.BreakBegan // an operator breaks the hold: it ends at Event.Until, or before
-	EventSlotsSet = locks.SlotsSet   // an operator has set the number of slots
+	EventGranted  = locktypes.HoldBegan
+	EventEnded    = locktypes.HoldEnded  // of a hold; Event.How tells how
+	EventWaiting  = locktypes.WaitBegan  // a request stands in the queue
+	EventGaveUp   = locktypes.WaitFailed // a request has left the queue without a grant; Event.Reason tells why
+	EventValueSet = locktypes.ValueSet   // the holder has replaced its value
+	EventBreaking = locktypes.BreakBegan // an operator breaks the hold: it ends at Event.Until, or before
+	EventSlotsSet = locktypes.SlotsSet   // an operator has set the number of slots
 
 	// EventResync voids what was told before; Event.Reason tells why, if nobody has asked for it. What follows with Event.Current is how the locks are now, until
 	// EventCurrent says that this was all.
-	EventResync  = locks.Resync
-	EventCurrent = locks.AllTold
+	EventResync  = locktypes.Resync
+	EventCurrent = locktypes.AllTold
 )
 
 // Revision is a position in the stream of events. It is valid on every node.

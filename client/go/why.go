@@ -5,22 +5,22 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockd/lockd/internal/locks"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // Obstacle is what keeps a request from being granted. Its String is a word.
-type Obstacle = locks.Obstacle
+type Obstacle = locktypes.Obstacle
 
 // The obstacles.
 const (
-	ObstacleUnknown = locks.NothingTold   // the node runs a release that does not tell
-	ObstacleNone    = locks.NoObstacle    // it would be granted now
-	ObstacleRestore = locks.NoGrants      // the cluster was restored, and grants nothing yet
-	ObstacleKind    = locks.OtherKind     // the name is in use as a plain lock, or with another number of slots
-	ObstacleHeld    = locks.HeldByOthers  // see Lock.Holders
-	ObstacleDelay   = locks.DelayedByLoss // the lock-delay of a hold that was lost
-	ObstacleQueue   = locks.OthersFirst   // requests that came before; see Lock.Waiters
+	ObstacleUnknown = locktypes.NothingTold   // the node runs a release that does not tell
+	ObstacleNone    = locktypes.NoObstacle    // it would be granted now
+	ObstacleRestore = locktypes.NoGrants      // the cluster was restored, and grants nothing yet
+	ObstacleKind    = locktypes.OtherKind     // the name is in use as a plain lock, or with another number of slots
+	ObstacleHeld    = locktypes.HeldByOthers  // see Lock.Holders
+	ObstacleDelay   = locktypes.DelayedByLoss // the lock-delay of a hold that was lost
+	ObstacleQueue   = locktypes.OthersFirst   // requests that came before; see Lock.Waiters
 )
 
 // Why tells what keeps a request from being granted.

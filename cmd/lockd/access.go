@@ -13,8 +13,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/access"
-	"github.com/lockd/lockd/internal/textfile"
+	"github.com/lockd/lockd/internal/platform/textfile"
+	"github.com/lockd/lockd/internal/security/access"
 )
 
 const accessHelp = `A node with --access-file lets each client do only what the rules in that file

@@ -13,7 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 const maxBenchClients = 10_000
@@ -181,7 +181,7 @@ func (c *call) printBench(r *benchRun, clients int, took time.Duration) error {
 	defer r.mu.Unlock()
 	pairs := r.pairs.Load()
 	result := benchResult{
-		Clients: clients, Took: view.Milliseconds(took), Pairs: pairs, Rate: math.Round(float64(pairs) / took.Seconds()), Errors: len(r.failed),
+		Clients: clients, Took: apitypes.Milliseconds(took), Pairs: pairs, Rate: math.Round(float64(pairs) / took.Seconds()), Errors: len(r.failed),
 		P50: r.times.quantile(0.5), P90: r.times.quantile(0.9), P99: r.times.quantile(0.99), P999: r.times.quantile(0.999), Max: r.times.quantile(1),
 	}
 	var err error
@@ -189,7 +189,7 @@ func (c *call) printBench(r *benchRun, clients int, took time.Duration) error {
 		err = c.printJSON(result)
 	} else {
 		_, err = fmt.Fprintf(c.out, "clients  %d\npairs    %d in %s\nrate     %.0f pairs/s\nlatency  p50 %.2f ms, p90 %.2f ms, p99 %.2f ms, p99.9 %.2f ms, max %.2f ms\n",
-			clients, pairs, view.About(took), result.Rate, result.P50, result.P90, result.P99, result.P999, result.Max)
+			clients, pairs, apitypes.About(took), result.Rate, result.P50, result.P90, result.P99, result.P999, result.Max)
 	}
 	if err == nil && len(r.failed) > 0 {
 		return fmt.Errorf("%s; the first: %w", plural(len(r.failed), "client failed", "clients failed"), r.failed[0])

@@ -13,7 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 func (p *program) breakCommand() *cli.Command {
@@ -70,7 +70,7 @@ func breakHold(ctx context.Context, c *call) error {
 			c.say("%q is taken from %s, who may still believe to hold it: only what checks the token, %d, is safe", name, h.Identity, h.Token)
 			return nil
 		}
-		c.say("%s, who has held %q for %s, is told to leave it", h.Identity, name, view.About(h.Since))
+		c.say("%s, who has held %q for %s, is told to leave it", h.Identity, name, apitypes.About(h.Since))
 		if f.Bool("no-wait") {
 			return nil
 		}
@@ -125,7 +125,7 @@ func (c *call) awaitEnd(ctx context.Context, cl *client.Client, name string, h c
 			return err
 		}
 		if check.Validity != client.TokenValid {
-			c.say("%q is taken from %s after %s", name, h.Identity, view.About(time.Since(began)))
+			c.say("%q is taken from %s after %s", name, h.Identity, apitypes.About(time.Since(began)))
 			return nil
 		}
 		select {

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/lockd/lockd/internal/proctree"
+	"github.com/lockd/lockd/internal/platform/proctree"
 )
 
 // child is a command with all that it started, which has the terminal if this program had it.

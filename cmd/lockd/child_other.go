@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/proctree"
+	"github.com/lockd/lockd/internal/platform/proctree"
 )
 
 // startChild runs a program with the standard streams of this one.

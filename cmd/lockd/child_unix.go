@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lockd/lockd/internal/proctree"
+	"github.com/lockd/lockd/internal/platform/proctree"
 )
 
 // startChild runs a program with the standard streams of this one. What went wrong has the exit code that shells use for it.

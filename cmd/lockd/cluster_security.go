@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -46,7 +46,7 @@ func describeInsecure(clients []lockd.InsecureClient, now time.Time) string {
 			lacks = "no " + c.Lacks
 		}
 		if c.Connections == 0 {
-			when = "last seen " + view.About(max(now.Sub(c.LastSeen), 0)) + " ago"
+			when = "last seen " + apitypes.About(max(now.Sub(c.LastSeen), 0)) + " ago"
 		}
 		parts = append(parts, fmt.Sprintf("%s (%s port, %s, %s)", c.Host, c.Port, lacks, when))
 	}

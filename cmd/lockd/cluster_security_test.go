@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockd/lockd/internal/tlsmux"
+	"github.com/lockd/lockd/internal/security/tlsmux"
 	"github.com/lockd/lockd/lockd"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -199,7 +199,7 @@ const restoreWaitAdvice = "wait until the old cluster's holders have lost their 
 	"if all of them have stopped: lockd cluster end-wait"
 
 func restoreWait(ms int64) string {
-	return "the cluster was restored, and grants nothing for another " + view.About(time.Duration(ms)*time.Millisecond)
+	return "the cluster was restored, and grants nothing for another " + apitypes.About(time.Duration(ms)*time.Millisecond)
 }
 
 // grants reports the wait after a restore.
@@ -271,7 +271,7 @@ func (c *call) printCluster(s clusterShown) error {
 			behind = strconv.FormatUint(n.Behind, 10)
 		}
 		if n.Contact >= 0 && n.Role != "leader" {
-			contact = view.About(time.Duration(n.Contact) * time.Millisecond)
+			contact = apitypes.About(time.Duration(n.Contact) * time.Millisecond)
 		}
 		if n.Relay != "" {
 			contact += " by way of " + n.Relay

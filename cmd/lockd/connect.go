@@ -15,7 +15,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/textfile"
+	"github.com/lockd/lockd/internal/platform/textfile"
 )
 
 const defaultPort = "7400"

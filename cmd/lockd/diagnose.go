@@ -16,7 +16,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // Times that a diagnosis takes at most, after the command has failed.
@@ -49,10 +49,10 @@ func (c *call) withIdentityHint(err error) error {
 		return err
 	}
 	code, hint := verdict(err)
-	if !strings.Contains(hint, view.AddIdentity) {
+	if !strings.Contains(hint, apitypes.AddIdentity) {
 		return err
 	}
-	return &failure{code: code, err: err, hint: strings.Replace(hint, view.AddIdentity, specific, 1)}
+	return &failure{code: code, err: err, hint: strings.Replace(hint, apitypes.AddIdentity, specific, 1)}
 }
 
 // diagnosed replaces a generic client error with its cause. If no node was available, it examines
@@ -98,7 +98,7 @@ func unheld(ctx context.Context, cl *client.Client, d *demand, err error) error 
 			return err
 		}
 	}
-	return &failure{code: d.conflict, err: fmt.Errorf(freeAgain.says, view.Quoted(d.names)), hint: freeAgain.remedy}
+	return &failure{code: d.conflict, err: fmt.Errorf(freeAgain.says, apitypes.Quoted(d.names)), hint: freeAgain.remedy}
 }
 
 // together combines the errors of several endpoints, with each message and each hint once. It skips

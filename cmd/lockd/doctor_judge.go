@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockd/lockd/internal/certs"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -126,9 +126,9 @@ func (f *findings) clock(h lockd.Host) {
 	case h.Sync.Known && !h.Sync.Synced:
 		f.warn("clock", "this node", ntp, "the clock is not synchronized, says the kernel")
 	case h.Sync.Known:
-		f.ok("clock", "this node", "synchronized by NTP, to %s at worst", view.About(time.Duration(h.Sync.Error)*time.Millisecond))
+		f.ok("clock", "this node", "synchronized by NTP, to %s at worst", apitypes.About(time.Duration(h.Sync.Error)*time.Millisecond))
 	default:
-		f.ok("clock", "this node", "%s; whether it is synchronized is not known", view.Moment(h.Time))
+		f.ok("clock", "this node", "%s; whether it is synchronized is not known", apitypes.Moment(h.Time))
 	}
 }
 
@@ -140,11 +140,11 @@ func (f *findings) certificate(from, until, now time.Time) {
 	const renew = "renew its file: the node takes it in within ten seconds"
 	switch left := until.Sub(now); {
 	case left <= 0:
-		f.problem("tls", "this node", renew, "the certificate has expired, %s ago: new connections fail", view.About(-left))
+		f.problem("tls", "this node", renew, "the certificate has expired, %s ago: new connections fail", apitypes.About(-left))
 	case certs.Due(from, until, now):
-		f.warn("tls", "this node", renew, "the certificate ends in %s", view.About(left))
+		f.warn("tls", "this node", renew, "the certificate ends in %s", apitypes.About(left))
 	default:
-		f.ok("tls", "this node", "the certificate is good for another %s", view.About(left))
+		f.ok("tls", "this node", "the certificate is good for another %s", apitypes.About(left))
 	}
 }
 
@@ -374,7 +374,7 @@ func short(d time.Duration) string {
 	case d < time.Second:
 		return d.Round(10 * time.Microsecond).String()
 	}
-	return view.About(d)
+	return apitypes.About(d)
 }
 
 // about is the size for people, in the largest unit of which it has one.

@@ -7,17 +7,17 @@ import (
 	"os"
 	"strings"
 
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // The codes the program ends with, besides those of a command it ran.
 const (
-	exitFailure       = view.ExitFailure
-	exitUsage         = view.ExitUsage
-	exitUnavailable   = view.ExitUnavailable
-	exitNotAcquired   = view.ExitNotAcquired
-	exitLost          = view.ExitLost
-	exitDenied        = view.ExitDenied
+	exitFailure       = apitypes.ExitFailure
+	exitUsage         = apitypes.ExitUsage
+	exitUnavailable   = apitypes.ExitUnavailable
+	exitNotAcquired   = apitypes.ExitNotAcquired
+	exitLost          = apitypes.ExitLost
+	exitDenied        = apitypes.ExitDenied
 	exitNotExecutable = 126
 	exitNotFound      = 127
 	exitSignal        = 128 // and the signal's number

@@ -10,7 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -160,7 +160,7 @@ func (c *call) printHealth(h lockd.ClusterHealth) error {
 	for _, s := range h.Servers {
 		contact := "-"
 		if s.Contact >= 0 && s.Role != "leader" {
-			contact = view.About(time.Duration(s.Contact) * time.Millisecond)
+			contact = apitypes.About(time.Duration(s.Contact) * time.Millisecond)
 		}
 		if err := l.add(s, s.Name, s.Role, stateOf(s), contact, strconv.FormatUint(s.Behind, 10), orDash(s.Gossip)); err != nil {
 			return err
@@ -180,9 +180,9 @@ func (c *call) printHealth(h lockd.ClusterHealth) error {
 func stateOf(s lockd.ServerHealth) string {
 	switch {
 	case s.Fit:
-		return "well, " + view.About(time.Duration(s.Healthy)*time.Millisecond)
+		return "well, " + apitypes.About(time.Duration(s.Healthy)*time.Millisecond)
 	case s.Silent > 0:
-		return "silent, " + view.About(time.Duration(s.Silent)*time.Millisecond)
+		return "silent, " + apitypes.About(time.Duration(s.Silent)*time.Millisecond)
 	}
 	return "unwell"
 }

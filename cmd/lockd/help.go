@@ -9,7 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 const (
@@ -137,7 +137,7 @@ func defaultOf(f cli.DocGenerationFlag) string {
 		return ""
 	case *cli.DurationFlag:
 		if f.DefaultText == "" && f.Value != 0 {
-			return view.Short(f.Value)
+			return apitypes.Short(f.Value)
 		}
 		return f.DefaultText
 	case *cli.StringFlag:

@@ -15,10 +15,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/internal/test/page"
+	"github.com/lockd/lockd/internal/test/docgen"
 )
 
-var rewrite = flag.Bool("rewrite", page.Rewrite(), "write the golden files anew")
+var rewrite = flag.Bool("rewrite", docgen.Rewrite(), "write the golden files anew")
 
 // golden compares what was said with a file in testdata.
 func golden(t *testing.T, name, got string) {

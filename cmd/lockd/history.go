@@ -11,7 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 func (p *program) historyCommand() *cli.Command {
@@ -68,7 +68,7 @@ func history(ctx context.Context, c *call) error {
 
 func (c *call) printHistory(h client.History) error {
 	if c.json {
-		return c.printJSON(view.HistoryOf(h))
+		return c.printJSON(apitypes.HistoryOf(h))
 	}
 	l := c.list("holder", "FROM", "TO", "ENDED", "TOKEN")
 	l.none = fmt.Sprintf("no hold of %q is remembered", h.Name)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/internal/tlsmux"
+	"github.com/lockd/lockd/internal/security/tlsmux"
 	"github.com/lockd/lockd/lockd"
 )
 

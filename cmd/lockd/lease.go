@@ -9,7 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 const leaseHelp = `A lease holds a lock until a time, without a running program. Whoever knows its
@@ -81,7 +81,7 @@ func (c *call) printLease(l *client.Lease, ttl time.Duration) error {
 		previous = p.How.String()
 	}
 	if c.json {
-		return c.printJSON(leased{ref.String(), ref.Name, ref.ID.String(), ref.Token, view.Milliseconds(ttl), view.Moment(l.ValidUntil()), previous})
+		return c.printJSON(leased{ref.String(), ref.Name, ref.ID.String(), ref.Token, apitypes.Milliseconds(ttl), apitypes.Moment(l.ValidUntil()), previous})
 	}
 	c.say("lease of %q until %s, token %d%s", ref.Name, time.Now().Add(ttl).Format(time.DateTime), ref.Token, after(l.Previous()))
 	_, err := fmt.Fprintln(c.out, ref)

@@ -11,7 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 const lockHelp = `The command runs while the lock is held. It and its descendants get TERM when
@@ -122,7 +122,7 @@ func (c *call) once(ctx context.Context, d *demand, cl *client.Client, s *client
 	if err != nil {
 		return err // also if a signal arrived together with the grant: the command is not started
 	}
-	c.detail("%s acquired, token %d%s", view.Quoted(d.names), l.Token(), after(l.Previous()))
+	c.detail("%s acquired, token %d%s", apitypes.Quoted(d.names), l.Token(), after(l.Previous()))
 	if d.yieldAfter > 0 {
 		defer stops.onYield(ctx, d, l)()
 	}
@@ -230,7 +230,7 @@ func (c *call) notAcquired(d *demand) error {
 		how = fmt.Sprintf("others held it for %v", d.wait)
 	}
 	return &failure{
-		code: d.conflict, err: heldError(view.Quoted(d.names) + " not acquired: " + how),
+		code: d.conflict, err: heldError(apitypes.Quoted(d.names) + " not acquired: " + how),
 		hint: "see who holds it: lockd show " + d.names[0],
 	}
 }
@@ -253,7 +253,7 @@ func (c *call) keep(ctx context.Context, caught *signals, l *client.Lock, stops 
 	if cause == nil || stoppedBy(waiting) != nil {
 		return nil //nolint:nilerr // a signal is the normal way to end
 	}
-	return &failure{code: exitLost, lost: true, err: fmt.Errorf("%s: %w", view.Quoted(l.Names()), cause)}
+	return &failure{code: exitLost, lost: true, err: fmt.Errorf("%s: %w", apitypes.Quoted(l.Names()), cause)}
 }
 
 // unlock releases a lock that this program is done with. If the cluster does not answer, the end of the session does it.
@@ -264,7 +264,7 @@ func (c *call) unlock(ctx context.Context, d *demand, l *client.Lock) {
 	err := l.Unlock(ctx)
 	c.unheard = ctx.Err() != nil
 	if err != nil && !lost && !errors.Is(err, client.ErrLockLost) {
-		c.say("the cluster has not answered the release: %s stays taken until the session expires", view.Quoted(d.names))
+		c.say("the cluster has not answered the release: %s stays taken until the session expires", apitypes.Quoted(d.names))
 	}
 }
 
@@ -280,7 +280,7 @@ type grant struct {
 }
 
 func (c *call) printGrant(l *client.Lock) error {
-	g := grant{l.Names(), l.Token(), l.Session().ID().String(), view.Moment(l.ValidUntil()), l.Behind(), l.Previous().How.String(), nil}
+	g := grant{l.Names(), l.Token(), l.Session().ID().String(), apitypes.Moment(l.ValidUntil()), l.Behind(), l.Previous().How.String(), nil}
 	if c.flags.IsSet("slots") {
 		if n := l.Slot(); n >= 0 {
 			g.Slot = &n
@@ -321,6 +321,6 @@ func (c *call) supervise(d *demand, l *client.Lock, caught *signals, stops stopR
 	case d.election:
 		return &failure{code: exitLost, lost: true, err: fmt.Errorf("leadership of %q lost: %w", d.names[0], e.lost)}
 	}
-	err = fmt.Errorf("%s lost while %s ran: %w", view.Quoted(d.names), d.argv[0], e.lost)
+	err = fmt.Errorf("%s lost while %s ran: %w", apitypes.Quoted(d.names), d.argv[0], e.lost)
 	return &failure{code: exitLost, lost: true, err: err}
 }

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/proctree"
+	"github.com/lockd/lockd/internal/platform/proctree"
 )
 
 // keeperVariable makes lockd the keeper of a lock that it takes for another process. A silent one leaves the standard error to others, once it

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/proctree"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/platform/proctree"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // tokensVariable lists the tokens of the locks that a command runs under, outermost first and
@@ -88,7 +88,7 @@ func (c *call) requestLock(
 				return
 			}
 			if c.heldBy(enclosing, q.Holders) {
-				c.say("waiting until the enclosing command releases %s; it must not wait for this process", view.Quoted(d.names))
+				c.say("waiting until the enclosing command releases %s; it must not wait for this process", apitypes.Quoted(d.names))
 			}
 			c.queued(q)
 		}))
@@ -161,7 +161,7 @@ func deadlocked(names []string, err error) error {
 
 func nested(names []string) error {
 	return &failure{
-		code: exitFailure, err: fmt.Errorf("%s: this command runs under that lock already, and would wait for itself", view.Quoted(names)),
+		code: exitFailure, err: fmt.Errorf("%s: this command runs under that lock already, and would wait for itself", apitypes.Quoted(names)),
 		hint: "leave the inner lockd out; or --wait TIME, if the outer command will not wait for this one",
 	}
 }

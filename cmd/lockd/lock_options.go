@@ -5,7 +5,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // demand is what a command line asks for.
@@ -101,7 +101,7 @@ func (c *call) check(d *demand) error {
 	case d.conflict < 0 || d.conflict > 255:
 		return c.usage("--conflict-exit-code %d is not between 0 and 255", d.conflict)
 	case d.ttl < time.Second || d.ttl > longestTTL:
-		return c.usage("--ttl %s is not from 1s to 10m: it says how soon others get the lock when lockd dies", view.Short(d.ttl))
+		return c.usage("--ttl %s is not from 1s to 10m: it says how soon others get the lock when lockd dies", apitypes.Short(d.ttl))
 	case d.stopTime < 0 || d.stopTime > d.silence()/2:
 		return c.usage("--stop-time %v is more than half of --ttl, or --grace, %v", d.stopTime, d.silence())
 	}
@@ -124,7 +124,7 @@ func (c *call) checkCommand(d *demand) error {
 	case len(d.argv) == 0 && slices.Contains(f.Args().Slice(), "--"):
 		return c.usage("COMMAND is missing behind --")
 	case f.IsSet("at-least") && (d.atLeast < time.Second || d.atLeast > maxAtLeast):
-		return c.usage("--at-least %s is not between 1s and 720h", view.Short(d.atLeast))
+		return c.usage("--at-least %s is not between 1s and 720h", apitypes.Short(d.atLeast))
 	case f.IsSet("at-least") && !supervises:
 		return c.usage("--at-least is for a COMMAND; to hold a lock for a time: lockd lease acquire")
 	}

@@ -17,7 +17,7 @@ import (
 	"testing"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 const mostTold = 1000 // holders, and waiters, of one lock
@@ -85,10 +85,10 @@ func ls(ctx context.Context, c *call) error {
 		}
 		err := each(ctx, c.timeout(), locks, func(s client.Summary) error {
 			if len(selection) > 0 {
-				return l.add(view.HeldOf(s),
-					s.Name, s.Holder.Identity, s.Holder.Host, view.About(s.HeldFor), strconv.Itoa(s.Waiting))
+				return l.add(apitypes.HeldOf(s),
+					s.Name, s.Holder.Identity, s.Holder.Host, apitypes.About(s.HeldFor), strconv.Itoa(s.Waiting))
 			}
-			return l.add(view.SummaryOf(s),
+			return l.add(apitypes.SummaryOf(s),
 				s.Name, kindText(s.Slots), strconv.Itoa(s.Held), strconv.Itoa(s.Waiting), strconv.FormatUint(s.Newest, 10))
 		})
 		if err != nil {
@@ -130,7 +130,7 @@ func (p *program) showCommand() *cli.Command {
 
 func (c *call) printLock(i client.LockInfo) error {
 	if c.json {
-		return c.printJSON(view.LockOf(i))
+		return c.printJSON(apitypes.LockOf(i))
 	}
 	fmt.Fprintf(c.out, "%s: %s, %d held, %d waiting\nnewest token %d", printable([]byte(i.Name)), kindText(i.Slots), i.Held, i.Waiting, i.Newest)
 	if i.Last.How != client.HowUnknown {
@@ -140,7 +140,7 @@ func (c *call) printLock(i client.LockInfo) error {
 	if len(i.Holders) > 0 {
 		l := c.list("holder", "MODE", "TOKEN", "HELD", "ends", "value")
 		for _, h := range i.Holders {
-			if err := l.add(nil, h.Identity, h.Mode.String(), strconv.FormatUint(h.Token, 10), view.About(h.Since), ends(h), printable(h.Value)); err != nil {
+			if err := l.add(nil, h.Identity, h.Mode.String(), strconv.FormatUint(h.Token, 10), apitypes.About(h.Since), ends(h), printable(h.Value)); err != nil {
 				return err
 			}
 		}
@@ -154,7 +154,7 @@ func (c *call) printLock(i client.LockInfo) error {
 	}
 	l := c.list("#", "waiter", "MODE", "WAITS", "GIVES UP")
 	for n, w := range i.Waiters {
-		if err := l.add(nil, strconv.Itoa(n+1), w.Identity, w.Mode.String(), view.About(w.Since), within(w.Left, "never")); err != nil {
+		if err := l.add(nil, strconv.Itoa(n+1), w.Identity, w.Mode.String(), apitypes.About(w.Since), within(w.Left, "never")); err != nil {
 			return err
 		}
 	}
@@ -166,9 +166,9 @@ func (c *call) printLock(i client.LockInfo) error {
 func ends(h client.Holder) string {
 	switch {
 	case h.Ended != client.HowUnknown:
-		return fmt.Sprintf("%s; delay for %s", h.Ended, view.About(h.Left))
+		return fmt.Sprintf("%s; delay for %s", h.Ended, apitypes.About(h.Left))
 	case h.Lease != client.LeaseID{}:
-		return "lease, in " + view.About(h.Left)
+		return "lease, in " + apitypes.About(h.Left)
 	default:
 		return "with its session"
 	}
@@ -178,7 +178,7 @@ func within(d time.Duration, never string) string {
 	if d == 0 {
 		return never
 	}
-	return "in " + view.About(d)
+	return "in " + apitypes.About(d)
 }
 
 func (p *program) leaderCommand() *cli.Command {
@@ -209,7 +209,7 @@ func leader(ctx context.Context, c *call) error {
 		if c.json {
 			return c.printJSON(showLeader(l))
 		}
-		c.detail("%s has led for %s, token %d", l.Identity, view.About(l.Since), l.Token)
+		c.detail("%s has led for %s, token %d", l.Identity, apitypes.About(l.Since), l.Token)
 		_, err = fmt.Fprintln(c.out, orElse(printable(l.Value), plain(l.Identity)))
 		return err
 	})
@@ -221,11 +221,11 @@ type leaderShown struct {
 	Session  string `json:"session"`
 	Token    uint64 `json:"token"`
 	Led      int64  `json:"led_ms"`
-	view.Value
+	apitypes.Value
 }
 
 func showLeader(l client.Leader) leaderShown {
-	return leaderShown{l.Identity, l.Host, l.Session.String(), l.Token, view.Milliseconds(l.Since), view.ValueOf(l.Value)}
+	return leaderShown{l.Identity, l.Host, l.Session.String(), l.Token, apitypes.Milliseconds(l.Since), apitypes.ValueOf(l.Value)}
 }
 
 func (p *program) checkTokenCommand() *cli.Command {
@@ -251,7 +251,7 @@ func checkToken(ctx context.Context, c *call) error {
 			return err
 		}
 		if c.json {
-			err = c.printJSON(view.CheckOf(client.NamedToken{Name: args[0], Token: token}, check))
+			err = c.printJSON(apitypes.CheckOf(client.NamedToken{Name: args[0], Token: token}, check))
 		} else {
 			_, err = fmt.Fprintln(c.out, check.Validity)
 		}

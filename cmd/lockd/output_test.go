@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // sampleLock is a lock with everything that can be told of one.
@@ -142,7 +142,7 @@ func TestDurationsForPeople(t *testing.T) {
 		"12ms": 12_345 * time.Microsecond, "1.3s": 1342 * time.Millisecond, "1m15s": 75 * time.Second, "1h30m": 90 * time.Minute,
 		"2h": 2 * time.Hour, "3d4h": 76*time.Hour + 59*time.Minute,
 	} {
-		if got := view.About(d); got != want {
+		if got := apitypes.About(d); got != want {
 			t.Errorf("%v: %q, want %q", d, got, want)
 		}
 	}

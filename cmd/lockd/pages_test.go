@@ -12,7 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/internal/test/page"
+	"github.com/lockd/lockd/internal/test/docgen"
 )
 
 func docs(name string) string { return filepath.Join("..", "..", "docs", name) }
@@ -32,7 +32,7 @@ func TestConfigurationPage(t *testing.T) {
 		}
 		fmt.Fprintf(&text, "| `--%s` | %s | %s |\n", s.name, usual, asCode(s.usage))
 	}
-	page.Check(t, docs("configuration.md"), "settings", text.String()[1:])
+	docgen.Check(t, docs("configuration.md"), "settings", text.String()[1:])
 }
 
 // TestCommandPage: the page shows the help of every command. Settings of a node are named there, and explained on their own page.
@@ -58,7 +58,7 @@ func TestCommandPage(t *testing.T) {
 		}
 	}
 	below(app.Commands, nil)
-	page.Check(t, docs("cli.md"), "commands", text.String()[1:])
+	docgen.Check(t, docs("cli.md"), "commands", text.String()[1:])
 }
 
 // withoutSettings takes the settings of a node from the flags of a command, and returns a sentence that names them.
@@ -125,7 +125,7 @@ func TestTroublesPage(t *testing.T) {
 			fmt.Fprintf(&text, "| %s | %s | %s | %d |\n", says, one.cause, asCode(strings.ReplaceAll(one.remedy, "\n", "; ")), one.code)
 		}
 	}
-	page.Check(t, docs("troubleshooting.md"), "messages", text.String()[1:])
+	docgen.Check(t, docs("troubleshooting.md"), "messages", text.String()[1:])
 }
 
 var code = regexp.MustCompile(`LOCKD_\w+|lockd (cluster |session |snapshot )?(status|health|doctor|ls|list|show|version|serve|keyring|members|remove|restore|end-wait)( --?\w+)*( json| NAME)?|--?[a-z]+(-[a-z]+)*( [A-Z]+\b(:[A-Z0-9]+)?)?`)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -75,7 +75,7 @@ func (c *call) recoverCluster(ctx context.Context) error {
 	if c.json {
 		return c.printJSON(recovered{
 			done.Name, done.ClusterName, options.DataDir, done.Before, append([]string{}, done.Voters...), done.Index, done.Term,
-			done.Locks, done.Token, done.Seed, done.Wait, view.Milliseconds(done.WaitFor),
+			done.Locks, done.Token, done.Seed, done.Wait, apitypes.Milliseconds(done.WaitFor),
 		})
 	}
 	c.say("recovered %s as node %s of a new cluster %q: index %d, tokens above %d",

@@ -13,7 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -86,17 +86,17 @@ func (c *call) sayWait(wait, earlier time.Duration) {
 		c.say("locks are granted immediately after the start: no holder of the old cluster may still be running")
 	case wait == earlier:
 		c.say("nothing is granted for %v after the start: the wait of an earlier restore or recovery continues",
-			view.About(wait))
+			apitypes.About(wait))
 	case wait < lockd.DefaultWaitFor:
 		c.say("nothing is granted for %v after the start; a session of the old cluster with a longer TTL may "+
-			"still rely on its locks then", view.About(wait))
+			"still rely on its locks then", apitypes.About(wait))
 	default:
 		c.say("nothing is granted for %v after the start: by then every session of the old cluster has ended",
-			view.About(wait))
+			apitypes.About(wait))
 	}
 	if wait < earlier {
 		c.say("warning: this replaces the remaining %v of the wait from an earlier restore or recovery",
-			view.About(earlier))
+			apitypes.About(earlier))
 	}
 	if wait > 0 {
 		c.say("to end the wait early once the cluster runs: lockd cluster end-wait")
@@ -159,8 +159,8 @@ type snapshotShown struct {
 
 func shownSnapshot(file string, i lockd.SnapshotInfo) snapshotShown {
 	return snapshotShown{
-		file, i.Bytes, view.Moment(i.Saved), i.Index, i.Term, i.Records, i.Locks, i.Sessions, view.Milliseconds(i.Clock), i.Token,
-		hex.EncodeToString(i.Incarnation[:]), append([]string{}, i.Voters...), view.Milliseconds(i.GrantsIn),
+		file, i.Bytes, apitypes.Moment(i.Saved), i.Index, i.Term, i.Records, i.Locks, i.Sessions, apitypes.Milliseconds(i.Clock), i.Token,
+		hex.EncodeToString(i.Incarnation[:]), append([]string{}, i.Voters...), apitypes.Milliseconds(i.GrantsIn),
 	}
 }
 
@@ -190,7 +190,7 @@ func inspectSnapshot(_ context.Context, c *call) error {
 		{"locks", strconv.Itoa(info.Locks)},
 		{"sessions", strconv.Itoa(info.Sessions)},
 		{"newest token", strconv.FormatUint(info.Token, 10)},
-		{"cluster time", view.About(info.Clock)},
+		{"cluster time", apitypes.About(info.Clock)},
 		{"incarnation", hex.EncodeToString(info.Incarnation[:])},
 		{"wait left", waitLeft(info.GrantsIn)},
 	} {
@@ -210,7 +210,7 @@ func waitLeft(d time.Duration) string {
 	if d == 0 {
 		return "none"
 	}
-	return view.About(d)
+	return apitypes.About(d)
 }
 
 func savedAt(t time.Time) string {
@@ -276,7 +276,7 @@ func (c *call) printRestored(o *lockd.RestoreOptions, done *lockd.Restored) erro
 			WaitFor int64  `json:"wait_ms"`
 		}{
 			shownSnapshot(o.Snapshot, done.SnapshotInfo), o.DataDir, done.Before, done.Seed, done.Wait,
-			view.Milliseconds(done.WaitFor),
+			apitypes.Milliseconds(done.WaitFor),
 		})
 	}
 	c.say("restored %s into %s as node %s of a new cluster %q: %s, tokens above %d",

@@ -18,8 +18,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/access"
-	"github.com/lockd/lockd/internal/test/page"
+	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
@@ -28,7 +28,7 @@ import (
 // TestCommandsInTheTableOfRights: the manual tells of every command which right it needs, and of no other.
 func TestCommandsInTheTableOfRights(t *testing.T) {
 	var told, there []string
-	for command := range page.Rights(t, docs("security.md"), "commands") {
+	for command := range docgen.Rights(t, docs("security.md"), "commands") {
 		command, _, _ = strings.Cut(command, " --")
 		told = append(told, command)
 	}
@@ -52,8 +52,8 @@ func TestCommandsInTheTableOfRights(t *testing.T) {
 // TestRightsOfCommands: each command that asks a cluster works with the right that the manual names, and is refused without it.
 func TestRightsOfCommands(t *testing.T) {
 	runsManyCommands(t)
-	needs := page.Rights(t, docs("security.md"), "commands")
-	maps.DeleteFunc(needs, func(_ string, need page.Need) bool { return need.About == "without a cluster" })
+	needs := docgen.Rights(t, docs("security.md"), "commands")
+	maps.DeleteFunc(needs, func(_ string, need docgen.Need) bool { return need.About == "without a cluster" })
 	with, without := func(command string) string { return "with:" + command }, func(command string) string { return "without:" + command }
 	rules := "identities:\n" + identity("holder", "hold: ''")
 	for command, need := range needs {
@@ -79,7 +79,7 @@ func TestRightsOfCommands(t *testing.T) {
 }
 
 // grants returns, as the rules have it, the right that a command needs, and all others that do not include it.
-func grants(need page.Need) (right, others string) {
+func grants(need docgen.Need) (right, others string) {
 	list := []string{"watch: ''", "hold: ''", "break: ''", "admin: true"}
 	others = strings.Join(slices.DeleteFunc(list, func(g string) bool {
 		return strings.HasPrefix(g, need.Right) || need.Right == "see" && g != "admin: true"

@@ -21,7 +21,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/test/page"
+	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/membership"
 )
 
@@ -30,7 +30,7 @@ const securePage = "secure-cluster.md"
 // TestSecurePageHasEightCommands allows no shell syntax that could hide a command, so that every
 // line counts as exactly one.
 func TestSecurePageHasEightCommands(t *testing.T) {
-	script := page.Blocks(t, docs(securePage), "sh")[0]
+	script := docgen.Blocks(t, docs(securePage), "sh")[0]
 	commands := slices.DeleteFunc(strings.Split(script, "\n"), func(line string) bool { return line == "" })
 	if len(commands) > 8 {
 		t.Errorf("the page has %d commands, want at most 8", len(commands))
@@ -59,7 +59,7 @@ func TestSetupArchiveFitsPackagedLayout(t *testing.T) {
 		}
 		got[header.Name] = fmt.Sprintf("%s:%s %o", header.Uname, header.Gname, header.Mode)
 		if header.Name == "lockd.yaml" {
-			if diff := cmp.Diff(page.Blocks(t, docs(securePage), "yaml")[0], string(data)); diff != "" {
+			if diff := cmp.Diff(docgen.Blocks(t, docs(securePage), "yaml")[0], string(data)); diff != "" {
 				t.Errorf("lockd.yaml (-page +generated):\n%s", diff)
 			}
 		}
@@ -93,7 +93,7 @@ func TestSecurePage(t *testing.T) {
 	c := &pageCluster{
 		dir: filepath.Join(t.TempDir(), "an admin's files"), machines: t.TempDir(), network: loopbackNet(t) + ".",
 	}
-	out := c.runScript(t, strings.Join(page.Blocks(t, docs(securePage), "sh"), ""))
+	out := c.runScript(t, strings.Join(docgen.Blocks(t, docs(securePage), "sh"), ""))
 	if !strings.Contains(out, "\nlocked\n") || !strings.Contains(out, "\nbilled\n") {
 		t.Fatalf("a locked command did not run:\n%s", out)
 	}

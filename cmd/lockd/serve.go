@@ -16,8 +16,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/internal/audit"
-	"github.com/lockd/lockd/internal/telemetry"
+	"github.com/lockd/lockd/internal/observability/telemetry"
+	"github.com/lockd/lockd/internal/security/audit"
 	"github.com/lockd/lockd/lockd"
 )
 

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/internal/audit"
-	"github.com/lockd/lockd/internal/telemetry"
+	"github.com/lockd/lockd/internal/observability/telemetry"
+	"github.com/lockd/lockd/internal/security/audit"
 	"github.com/lockd/lockd/lockd"
 )
 

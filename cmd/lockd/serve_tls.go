@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/internal/certs"
-	"github.com/lockd/lockd/internal/telemetry"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/observability/telemetry"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -87,7 +87,7 @@ func warnOfEnd(ctx context.Context, log *slog.Logger, validity func() (from, unt
 	for {
 		from, until := validity()
 		if now := time.Now(); certs.Due(from, until, now) && (of != until || now.Sub(told) >= tellOfEnd) {
-			log.WarnContext(ctx, "the certificate ends soon: renew its file, and the node takes it in", "not_after", until, "left", view.About(until.Sub(now)))
+			log.WarnContext(ctx, "the certificate ends soon: renew its file, and the node takes it in", "not_after", until, "left", apitypes.About(until.Sub(now)))
 			told, of = now, until
 		}
 		select {

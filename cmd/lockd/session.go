@@ -11,7 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 func (p *program) sessionCommand() *cli.Command {
@@ -42,7 +42,7 @@ func listSessions(ctx context.Context, c *call) error {
 			return cl.Sessions(ctx, c.reading()...)
 		}
 		err := each(ctx, c.timeout(), sessions, func(s client.SessionInfo) error {
-			return l.add(view.SessionOf(s), s.ID.String(), s.Identity, view.About(s.TTL), strconv.FormatUint(s.Index, 10))
+			return l.add(apitypes.SessionOf(s), s.ID.String(), s.Identity, apitypes.About(s.TTL), strconv.FormatUint(s.Index, 10))
 		})
 		if err != nil {
 			return err
@@ -69,12 +69,12 @@ func showSession(ctx context.Context, c *call) error {
 			return err
 		}
 		if c.json {
-			return c.printJSON(view.SessionOf(s))
+			return c.printJSON(apitypes.SessionOf(s))
 		}
 		fmt.Fprintf(c.out, "session  %s\nclient   %s\nhost     %s\npid      %d\nttl      %s\nopened   at index %d\n",
-			s.ID, plain(s.Identity), plain(s.Host), s.PID, view.About(s.TTL), s.Index)
+			s.ID, plain(s.Identity), plain(s.Host), s.PID, apitypes.About(s.TTL), s.Index)
 		if s.Grace > 0 {
-			fmt.Fprintf(c.out, "grace    %s after a disconnect\n", view.About(s.Grace))
+			fmt.Fprintf(c.out, "grace    %s after a disconnect\n", apitypes.About(s.Grace))
 		}
 		return nil
 	})

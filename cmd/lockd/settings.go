@@ -8,7 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )
@@ -267,7 +267,7 @@ func text(field any) string {
 		}
 		return strconv.FormatUint(*p, 10)
 	case *time.Duration:
-		return view.Short(*p)
+		return apitypes.Short(*p)
 	case *size:
 		return p.String()
 	case *[]string:

@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/lockd/lockd/internal/textfile"
+	"github.com/lockd/lockd/internal/platform/textfile"
 	"github.com/lockd/lockd/lockd"
 )
 

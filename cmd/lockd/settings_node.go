@@ -8,8 +8,8 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/lockd/lockd/internal/access"
-	"github.com/lockd/lockd/internal/textfile"
+	"github.com/lockd/lockd/internal/platform/textfile"
+	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )

@@ -10,9 +10,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/internal/access"
-	"github.com/lockd/lockd/internal/certs"
-	"github.com/lockd/lockd/internal/textfile"
+	"github.com/lockd/lockd/internal/platform/textfile"
+	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )

@@ -8,7 +8,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/lockd/lockd/internal/certs"
+	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/lockd"
 )
 

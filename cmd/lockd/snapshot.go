@@ -10,7 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 const defaultHTTPPort = "7403"
@@ -81,12 +81,12 @@ func saveSnapshot(ctx context.Context, c *call) error {
 		c.warn("this snapshot is the node's local state and may lack acknowledged changes")
 	}
 	took := time.Since(start)
-	result.Took, result.Cluster, result.Node = view.Milliseconds(took), c.target.status.Cluster, c.target.status.Node
+	result.Took, result.Cluster, result.Node = apitypes.Milliseconds(took), c.target.status.Cluster, c.target.status.Node
 	if c.json && result.File != "-" {
 		return c.printJSON(result)
 	}
 	c.say("saved %s from %s: index %d, %s in %s",
-		result.File, c.target, result.Index, megabytes(result.Bytes), view.About(took))
+		result.File, c.target, result.Index, megabytes(result.Bytes), apitypes.About(took))
 	return nil
 }
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockd/lockd/internal/admin"
-	"github.com/lockd/lockd/internal/checkpoint"
+	"github.com/lockd/lockd/internal/frontend/admin"
+	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/lockd"
 )
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lockd/lockd/internal/checkpoint"
+	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )

@@ -13,7 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/proctree"
+	"github.com/lockd/lockd/internal/platform/proctree"
 )
 
 // hold is what a command runs under: a *client.Lock.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockd/lockd/internal/certs"
+	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/lockd"
 )
 

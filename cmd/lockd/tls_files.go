@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockd/lockd/internal/certs"
+	"github.com/lockd/lockd/internal/security/certs"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 const (
@@ -47,7 +47,7 @@ func top(ctx context.Context, c *call) error {
 			return err
 		}
 		if c.json {
-			return c.printJSON(view.TopOf(t))
+			return c.printJSON(apitypes.TopOf(t))
 		}
 		if c.flags.Bool("once") || !isTerminal(c.out) {
 			_, err := fmt.Fprint(c.out, screenOf(t, columns(c.out)))
@@ -107,7 +107,7 @@ func pressedQuit(ctx context.Context, keys *keyboard, wait time.Duration) bool {
 
 // screenOf writes for people what waiting has cost.
 func screenOf(t client.Top, width int) string {
-	window := view.About(t.Window.Round(time.Second))
+	window := apitypes.About(t.Window.Round(time.Second))
 	if len(t.Locks) == 0 {
 		return "nobody has waited for a lock in the last " + window + "\n"
 	}
@@ -117,10 +117,10 @@ func screenOf(t client.Top, width int) string {
 	for _, l := range t.Locks {
 		holder := "-"
 		if l.Held > 0 {
-			holder = view.HoldersOf([]client.Holder{{Person: l.Holder, Since: l.HeldFor}}, l.Held)
+			holder = apitypes.HoldersOf([]client.Holder{{Person: l.Holder, Since: l.HeldFor}}, l.Held)
 		}
 		lines.rows = append(lines.rows, []string{
-			l.Name, view.About(l.Waited), strconv.Itoa(l.Waiting), strconv.Itoa(l.Granted), view.About(l.Longest), holder,
+			l.Name, apitypes.About(l.Waited), strconv.Itoa(l.Waiting), strconv.Itoa(l.Granted), apitypes.About(l.Longest), holder,
 		})
 	}
 	_ = lines.write(&b, width) // a Builder takes everything

@@ -7,7 +7,7 @@ import (
 
 	"go.opentelemetry.io/otel/propagation"
 
-	"github.com/lockd/lockd/internal/telemetry"
+	"github.com/lockd/lockd/internal/observability/telemetry"
 )
 
 // traceParentVariable carries the context of a trace from a program to those it starts.

@@ -3,7 +3,7 @@ package main
 import (
 	"fmt"
 
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -179,7 +179,7 @@ var foundTroubles = []*trouble{
 
 // toldTroubles lists those that a client tells. The first whose error fits counts.
 var toldTroubles = func() (all []*trouble) {
-	for _, t := range view.Troubles {
+	for _, t := range apitypes.Troubles {
 		all = append(all, &trouble{t.Exit, "", t.Cause, t.Remedy, t.Err})
 	}
 	return all

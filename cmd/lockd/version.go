@@ -9,8 +9,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/internal/nodestore"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 

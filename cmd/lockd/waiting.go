@@ -6,7 +6,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // When and how often people are told what a request waits for.
@@ -20,7 +20,7 @@ const (
 func (c *call) queued(q client.Queued) {
 	holders := "held"
 	if len(q.Holders) > 0 {
-		holders = "held by " + view.HoldersOf(q.Holders, len(q.Holders))
+		holders = "held by " + apitypes.HoldersOf(q.Holders, len(q.Holders))
 	}
 	place := "next in the queue"
 	if q.Ahead > 0 {
@@ -83,12 +83,12 @@ func (c *call) waitsFor(ctx context.Context, why func(context.Context) (client.W
 	if w.Ahead > 0 {
 		place = fmt.Sprintf("; %d ahead in the queue", w.Ahead)
 	}
-	text := view.Obstacle(w, place)
+	text := apitypes.Obstacle(w, place)
 	switch {
 	case w.Obstacle == client.ObstacleQueue && w.Ahead == 0 && len(w.Elsewhere) > 0: // it is the first itself
-		text = view.Quoted(w.Elsewhere) + " must be free too"
+		text = apitypes.Quoted(w.Elsewhere) + " must be free too"
 	case w.Obstacle == client.ObstacleUnknown: // a node of an earlier release
-		text = fmt.Sprintf("%q is held by %s%s", w.Lock.Name, view.HoldersOf(w.Lock.Holders, w.Lock.Held), place)
+		text = fmt.Sprintf("%q is held by %s%s", w.Lock.Name, apitypes.HoldersOf(w.Lock.Holders, w.Lock.Held), place)
 	case w.Obstacle == client.ObstacleQueue && w.Ahead == 0, w.Obstacle == client.ObstacleNone:
 		text = "it is being granted"
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 const watchHelp = `Prints a line for each event: a lock is granted or released, somebody waits or
@@ -110,7 +110,7 @@ func (c *call) reached(ctx context.Context, cl *client.Client) error {
 
 func (c *call) printEvent(e client.Event) error {
 	if c.json {
-		line, err := json.Marshal(view.EventOf(e))
+		line, err := json.Marshal(apitypes.EventOf(e))
 		if err == nil {
 			_, err = fmt.Fprintf(c.out, "%s\n", line)
 		}
@@ -130,7 +130,7 @@ func (c *call) printEvent(e client.Event) error {
 
 // describe says for people what has happened, nothing if that is nothing to them.
 func describe(e client.Event) string {
-	who, lasted := orElse(fullName(e.Person), "somebody"), view.About(max(e.At.Sub(e.Since), 0))
+	who, lasted := orElse(fullName(e.Person), "somebody"), apitypes.About(max(e.At.Sub(e.Since), 0))
 	hold := fmt.Sprintf("%s, token %d", who, e.Token)
 	if e.Mode != client.ModeExclusive {
 		hold += ", " + e.Mode.String()
@@ -171,7 +171,7 @@ func describe(e client.Event) string {
 
 // runFor runs the command for an event, to its end.
 func (c *call) runFor(ctx context.Context, e client.Event, path string, argv []string) error {
-	shown, person := view.EventOf(e), view.Person{}
+	shown, person := apitypes.EventOf(e), apitypes.Person{}
 	if shown.Person != nil {
 		person = *shown.Person
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/view"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 func (p *program) whyCommand() *cli.Command {
@@ -45,9 +45,9 @@ func why(ctx context.Context, c *call) error {
 			return err
 		}
 		if c.json {
-			return c.printJSON(view.WhyOf(args[0], w))
+			return c.printJSON(apitypes.WhyOf(args[0], w))
 		}
-		_, err = fmt.Fprintln(c.out, plain(view.Reason(w)))
+		_, err = fmt.Fprintln(c.out, plain(apitypes.Reason(w)))
 		if w.Holds > 0 {
 			_, err = fmt.Fprintln(c.out, "expected wait: "+expected(w))
 		}
@@ -63,5 +63,5 @@ func expected(w client.Why) string {
 	if w.Expected == 0 {
 		return fmt.Sprintf("unknown, as it is held for longer than any of the last %d times", w.Holds)
 	}
-	return fmt.Sprintf("about %s, going by the last %d holds", view.About(w.Expected.Round(time.Second)), w.Holds)
+	return fmt.Sprintf("about %s, going by the last %d holds", apitypes.About(w.Expected.Round(time.Second)), w.Holds)
 }

@@ -33,7 +33,7 @@ func skipOn(t *testing.T, lack error) {
 // example returns the one code block of the page that contains a text.
 func example(t *testing.T, text string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/use-fencing.md")
+	page, err := os.ReadFile("../../docs/fencing.md")
 	check.OK(t, err)
 	var found []string
 	for _, block := range regexp.MustCompile("(?s)```\\w+\n(.*?)```").FindAllStringSubmatch(string(page), -1) {

@@ -17,7 +17,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/lockd/lockd/integrations/internal/check"
-	"github.com/lockd/lockd/internal/test/page"
+	"github.com/lockd/lockd/internal/test/docgen"
 )
 
 const (
@@ -97,7 +97,7 @@ func TestManifestsAreGenerated(t *testing.T) {
 	check.OK(t, err)
 	text = regexp.MustCompile(`(?m)\A---\n|^(# Source: .*)?\n`).ReplaceAllString(text, "")
 	check.Generated(t, manifestDir+"lockd.yaml", "# Generated from packaging/helm/lockd with its default values.\n"+text)
-	page.Check(t, "../../docs/use-kubernetes.md", "worker", "```yaml\n"+check.Read(t, manifestDir+"worker.yaml")+"```\n")
+	docgen.Check(t, "../../docs/kubernetes.md", "worker", "```yaml\n"+check.Read(t, manifestDir+"worker.yaml")+"```\n")
 }
 
 func TestManifests(t *testing.T) {

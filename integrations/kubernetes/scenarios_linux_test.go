@@ -155,7 +155,7 @@ func secrets(t *testing.T, name string) map[string]map[string]string {
 	}
 }
 
-// The steps of "Back up and restore" and "Recover from one volume" in docs/use-kubernetes.md.
+// The steps of "Back up and restore" and "Recover from one volume" in docs/kubernetes.md.
 func restore(t *testing.T, c *cluster) {
 	c.reconcile()
 	c.leaveLease()
@@ -184,7 +184,7 @@ func restore(t *testing.T, c *cluster) {
 	}
 }
 
-// The steps of "Change the size" in docs/use-kubernetes.md.
+// The steps of "Change the size" in docs/kubernetes.md.
 func resize(t *testing.T, c *cluster) {
 	c.reconcile()
 	stop := c.keepLocking()

@@ -16,7 +16,7 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"github.com/lockd/lockd/integrations/internal/check"
-	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/internal/cluster/peers"
 )
 
 // cluster plays the controller of lockd's StatefulSet, and its operator.

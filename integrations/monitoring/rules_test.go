@@ -8,7 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/lockd/lockd/integrations/internal/check"
-	"github.com/lockd/lockd/internal/test/page"
+	"github.com/lockd/lockd/internal/test/docgen"
 )
 
 const alertTests = "testdata/alerts.yaml"
@@ -54,6 +54,6 @@ func TestAlertTableIsGenerated(t *testing.T) {
 	for _, r := range readRules(t) {
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", r.Alert, r.Labels["severity"], r.For, r.Annotations["summary"], r.Annotations["description"])
 	}
-	page.Check(t, manual, "alerts", b.String())
-	page.Check(t, manual, "prometheus", "```yaml\n"+check.Read(t, dir+"prometheus.yaml")+"```\n")
+	docgen.Check(t, manual, "alerts", b.String())
+	docgen.Check(t, manual, "prometheus", "```yaml\n"+check.Read(t, dir+"prometheus.yaml")+"```\n")
 }

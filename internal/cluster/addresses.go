@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
 )

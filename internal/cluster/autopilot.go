@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 )

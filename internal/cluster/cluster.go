@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lockd/lockd/internal/leader"
-	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/replication/leader"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"

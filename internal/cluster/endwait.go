@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/raft"
 )
 

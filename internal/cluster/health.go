@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 )

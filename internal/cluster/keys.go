@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/membership"
 )
 

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockd/lockd/internal/nodestore"
-	"github.com/lockd/lockd/internal/peers"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/raft"
 )
 

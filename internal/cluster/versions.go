@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/internal/peers"
+	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 )

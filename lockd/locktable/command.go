@@ -3,7 +3,7 @@ package locktable
 import (
 	"time"
 
-	"github.com/lockd/lockd/internal/locks"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/session"
 )
 
@@ -32,17 +32,17 @@ type Request struct {
 }
 
 // Mode is how a lock is asked for.
-type Mode = locks.Mode
+type Mode = locktypes.Mode
 
 // The modes.
 const (
-	Exclusive = locks.Exclusive
-	Shared    = locks.Shared
-	Slot      = locks.Slot
+	Exclusive = locktypes.Exclusive
+	Shared    = locktypes.Shared
+	Slot      = locktypes.Slot
 )
 
 // Forever as Acquire.Wait waits without limit.
-const Forever = locks.Forever
+const Forever = locktypes.Forever
 
 // Open opens a session. Opening an id that lives answers with the index of its life and renews nothing.
 type Open struct {

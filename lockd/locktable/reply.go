@@ -3,7 +3,7 @@ package locktable
 import (
 	"time"
 
-	"github.com/lockd/lockd/internal/locks"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/session"
 )
 
@@ -41,21 +41,21 @@ const (
 )
 
 // How tells how a hold ended.
-type How = locks.How
+type How = locktypes.How
 
 // How a hold, or a session, ended. Broken is the place of the operator's break.
 const (
-	NotEnded  = locks.NotEnded
-	Released  = locks.Released
-	Closed    = locks.Closed
-	Expired   = locks.Expired
-	Broken    = locks.Broken
-	HandedOn  = locks.HandedOn
-	Forgotten = locks.Forgotten
+	NotEnded  = locktypes.NotEnded
+	Released  = locktypes.Released
+	Closed    = locktypes.Closed
+	Expired   = locktypes.Expired
+	Broken    = locktypes.Broken
+	HandedOn  = locktypes.HandedOn
+	Forgotten = locktypes.Forgotten
 )
 
 // Ending tells how the hold before a grant ended.
-type Ending = locks.Ending
+type Ending = locktypes.Ending
 
 // Reply is the answer to one command. A repeat of the command is answered the same, but for Ahead and Behind, which tell how it was.
 type Reply struct {

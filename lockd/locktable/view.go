@@ -6,22 +6,22 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockd/lockd/internal/locks"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/session"
 )
 
 // Validity says what a token is worth.
-type Validity = locks.Validity
+type Validity = locktypes.Validity
 
 // What CheckToken answers.
 const (
-	Valid = locks.Valid
-	Past  = locks.Stale
-	Free  = locks.Free
+	Valid = locktypes.Valid
+	Past  = locktypes.Stale
+	Free  = locktypes.Free
 )
 
 // Check is the answer of CheckToken.
-type Check = locks.Check
+type Check = locktypes.Check
 
 // Holder is a hold as readers see it.
 type Holder struct {

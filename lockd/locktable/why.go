@@ -3,20 +3,20 @@ package locktable
 import (
 	"time"
 
-	"github.com/lockd/lockd/internal/locks"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
 
 // Obstacle is what keeps a request from being granted.
-type Obstacle = locks.Obstacle
+type Obstacle = locktypes.Obstacle
 
 // The obstacles.
 const (
-	NoObstacle    = locks.NoObstacle
-	NoGrants      = locks.NoGrants
-	OtherKind     = locks.OtherKind
-	HeldByOthers  = locks.HeldByOthers
-	DelayedByLoss = locks.DelayedByLoss
-	OthersFirst   = locks.OthersFirst
+	NoObstacle    = locktypes.NoObstacle
+	NoGrants      = locktypes.NoGrants
+	OtherKind     = locktypes.OtherKind
+	HeldByOthers  = locktypes.HeldByOthers
+	DelayedByLoss = locktypes.DelayedByLoss
+	OthersFirst   = locktypes.OthersFirst
 )
 
 // Why tells what would keep a request that came now from being granted.

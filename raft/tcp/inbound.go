@@ -8,7 +8,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/lockd/lockd/internal/socket"
+	"github.com/lockd/lockd/internal/platform/socket"
 	"github.com/lockd/lockd/raft"
 )
 

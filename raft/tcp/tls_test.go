@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lockd/lockd/internal/test/memnet"
+	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -22,7 +22,7 @@ import (
 // a failing TLS handshake can write at the same time.
 func tlsPair(t *testing.T, changeA, changeB func(*Options)) (a, b *node) {
 	t.Helper()
-	network := memnet.New()
+	network := fakenet.New()
 	open := func(id raft.PeerID, name string, change func(*Options)) *node {
 		host := network.Host(name)
 		listener, err := host.Listen(name + ":1")

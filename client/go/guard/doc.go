@@ -12,7 +12,7 @@
 // For an exclusive lock, [WithFile] keeps the highest token in a file, and [Object] in object storage.
 //
 // Guard reads too: until a resource has seen the new holder's token, the old holder can change what the new one has just read.
-// docs/use-fencing.md has the same checks for SQL and the shell.
+// docs/fencing.md has the same checks for SQL and the shell.
 //
 // [client.Lock.Floor]: https://pkg.go.dev/github.com/lockd/lockd/client/go#Lock.Floor
 package guard

@@ -1,4 +1,4 @@
-"""Serves one value behind the guard of docs/use-fencing.md, and prints its URL."""
+"""Serves one value behind the guard of docs/fencing.md, and prints its URL."""
 
 from socketserver import ThreadingMixIn
 from wsgiref.simple_server import WSGIServer, make_server

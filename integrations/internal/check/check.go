@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/lockd/lockd/internal/test/page"
+	"github.com/lockd/lockd/internal/test/docgen"
 )
 
 // Command prepares to run a program of the PATH. Without the program it skips the test, or fails it if CI=true.
@@ -62,7 +62,7 @@ func Read(t testing.TB, file string) string {
 // Generated requires that a file has the text, or writes it with REWRITE=1.
 func Generated(t testing.TB, file, text string) {
 	t.Helper()
-	if page.Rewrite() {
+	if docgen.Rewrite() {
 		OK(t, os.WriteFile(file, []byte(text), 0o644))
 	}
 	if diff := cmp.Diff(Read(t, file), text); diff != "" {

@@ -7,9 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/frames"
 	"github.com/lockd/lockd/internal/test/testcluster"
-	"github.com/lockd/lockd/internal/wire"
 )
 
 // TestField07Crowd lets a crowd wait for one lock over one connection: a release sends one message to one of them, as long as it

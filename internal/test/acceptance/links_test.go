@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/frames"
 	"github.com/lockd/lockd/internal/test/testcluster"
-	"github.com/lockd/lockd/internal/wire"
 	"github.com/lockd/lockd/lockd"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/access"
+	"github.com/lockd/lockd/internal/security/access"
 )
 
 // actor is one goroutine of the workload.

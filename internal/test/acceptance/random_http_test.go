@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/access"
+	"github.com/lockd/lockd/internal/security/access"
 )
 
 // send sends an HTTP request to a node. The caller closes the body of a successful response.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/access"
+	"github.com/lockd/lockd/internal/security/access"
 )
 
 // readOperation reads one name, or all names if global is set.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/access"
+	"github.com/lockd/lockd/internal/security/access"
 )
 
 // startWatchers starts watchers that run until ctx ends. Two run on hosts of the workload.

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockd/lockd/internal/bootstrap"
-	"github.com/lockd/lockd/internal/checkpoint"
-	"github.com/lockd/lockd/internal/nodestore"
-	"github.com/lockd/lockd/internal/replica"
-	"github.com/lockd/lockd/internal/test/memnet"
+	"github.com/lockd/lockd/internal/cluster/bootstrap"
+	"github.com/lockd/lockd/internal/replication/replica"
+	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/storage/nodestore"
+	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
@@ -136,14 +136,14 @@ func Do(t testing.TB, nodes []*Node, cmd locktable.Command) locktable.Reply {
 
 // Trio is three nodes in a bubble, with disks that outlive them.
 type Trio struct {
-	Net   *memnet.Network
+	Net   *fakenet.Network
 	Homes [3]*nodestore.Memory
 	List  []nodestore.Member
 }
 
 // NewTrio returns three nodes that have not been started.
 func NewTrio() *Trio {
-	c := &Trio{Net: memnet.New()}
+	c := &Trio{Net: fakenet.New()}
 	for i := range c.Homes {
 		c.Homes[i] = &nodestore.Memory{}
 		name := fmt.Sprintf("n%d", i+1)

@@ -13,7 +13,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/access"
+	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )

@@ -2,7 +2,7 @@
 
 package clients
 
-import "github.com/lockd/lockd/internal/wire"
+import "github.com/lockd/lockd/internal/protocol/wire"
 
 func droppedAnswers(s *scene) { loseLockAnswers(s, dropAll) }
 

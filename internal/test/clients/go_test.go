@@ -13,8 +13,8 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/test/clients"
-	"github.com/lockd/lockd/internal/view"
 )
 
 // The test binary is its own driver, so the race detector and planted bugs reach the client in it.
@@ -78,7 +78,7 @@ func (d *goDriver) enclosing(r clients.Request) context.Context {
 func write(r clients.Request, a clients.Answer, err error) {
 	a.ID = r.ID
 	if err != nil {
-		a.Error, a.Message = view.TroubleOf(err).Code, err.Error()
+		a.Error, a.Message = apitypes.TroubleOf(err).Code, err.Error()
 	}
 	if errors.Is(err, client.ErrClosed) {
 		a.Error = "closed"

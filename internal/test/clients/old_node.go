@@ -7,7 +7,7 @@ import (
 	"encoding/binary"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // oldNode makes the cluster behave like a node of release 0.1.0. That node ignores the optional

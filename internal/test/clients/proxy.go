@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // A filter returns what the proxy passes on in place of a message, in either direction; nil drops it. Many goroutines call it at once.

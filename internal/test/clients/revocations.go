@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 func dropRevocations(_ *link, m wire.Message) wire.Message {

@@ -4,7 +4,7 @@ package clients
 
 import (
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // sees requires the next event of a watch, and returns it.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockd/lockd/internal/test/history"
+	"github.com/lockd/lockd/internal/test/checker"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -26,7 +26,7 @@ func audited(c *lockd.Config) error {
 	if dir == "" {
 		return nil
 	}
-	a, err := history.OpenAuditor(filepath.Join(dir, c.Name), c.Name)
+	a, err := checker.OpenAuditor(filepath.Join(dir, c.Name), c.Name)
 	if err == nil {
 		c.Applied = a.Applied
 	}
@@ -55,10 +55,10 @@ func start(t *testing.T, places ...testcluster.Place) (c *testcluster.Processes,
 		if err != nil || len(files) < 2 {
 			t.Fatalf("%d audits: %v", len(files), err)
 		}
-		first := map[uint64]history.Entry{}
+		first := map[uint64]checker.Entry{}
 		compared := 0
 		for _, file := range files {
-			a, err := history.ReadAudit(file)
+			a, err := checker.ReadAudit(file)
 			if err != nil {
 				t.Fatal(err)
 			}

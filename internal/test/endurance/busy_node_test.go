@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockd/lockd/internal/telemetry"
+	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/lockd"
 )
 

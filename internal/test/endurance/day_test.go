@@ -222,7 +222,7 @@ const (
 	events        = "server.eventLog.pages[]"
 	eventMetadata = "locktable.Event.Metadata" + inBytes
 	eventValues   = "locktable.Event.Value" + inBytes
-	pastLocks     = "history.names[github.com/lockd/lockd/internal/history.past].byName"
+	pastLocks     = "history.names[github.com/lockd/lockd/internal/replication/history.past].byName"
 )
 
 // What takes memory beyond what is counted, in bytes, about.

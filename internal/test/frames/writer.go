@@ -3,7 +3,7 @@ package frames
 import (
 	"io"
 
-	"github.com/lockd/lockd/internal/wire"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // Writer writes messages to a stream. It is not safe for concurrent use.

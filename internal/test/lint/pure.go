@@ -32,7 +32,7 @@ func Machines() []Machine {
 	return []Machine{
 		{Dir: "raft", Pure: func(name string) bool { return !isDriver(name) }},
 		{Dir: "session", Imports: []string{"crypto/sha256"}},
-		{Dir: "lockd/locktable", Imports: []string{"unicode", "unicode/utf8", "github.com/lockd/lockd/internal/locks", "github.com/lockd/lockd/session"}},
+		{Dir: "lockd/locktable", Imports: []string{"unicode", "unicode/utf8", "github.com/lockd/lockd/internal/protocol/locktypes", "github.com/lockd/lockd/session"}},
 		{Dir: "internal/clientcore", Imports: []string{"github.com/lockd/lockd/session"}},
 	}
 }

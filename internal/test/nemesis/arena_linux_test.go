@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockd/lockd/internal/test/history"
+	"github.com/lockd/lockd/internal/test/checker"
 	"github.com/lockd/lockd/internal/test/netlab"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/testdisk"
@@ -67,7 +67,7 @@ func newArena(t testing.TB, dir string, seed uint64, fenced bool, change func(*w
 	t.Cleanup(func() { _ = a.log.Close() })
 	a.startNodes(seed%2 == 0)
 	address := a.serveRegisters()
-	start := history.Now()
+	start := checker.Now()
 	for i, host := range a.workerHosts() {
 		config := workerConfig{
 			Name: fmt.Sprintf("w%d", i+1), Endpoints: a.cluster.Endpoints(), Register: address, Clients: clients, Group: i % 2,
@@ -153,7 +153,7 @@ func (a *arena) exposed() []int {
 
 // event writes down what happens.
 func (a *arena) event(format string, args ...any) {
-	_, _ = fmt.Fprintf(a.log, "%8.3fs %d "+format+"\n", append([]any{time.Since(a.begin).Seconds(), history.Now()}, args...)...)
+	_, _ = fmt.Fprintf(a.log, "%8.3fs %d "+format+"\n", append([]any{time.Since(a.begin).Seconds(), checker.Now()}, args...)...)
 }
 
 // await asks again and again until it is so.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockd/lockd/internal/test/history"
+	"github.com/lockd/lockd/internal/test/checker"
 	"github.com/lockd/lockd/internal/test/testdisk"
 )
 
@@ -21,25 +21,25 @@ const (
 )
 
 // kindsOfWork must all be in a scenario, at least so often.
-func kindsOfWork() map[history.Kind]int64 {
-	return map[history.Kind]int64{
-		history.Acquire: 800, history.Release: 600, history.Renew: 10, history.HandOn: 10, history.SetValue: 20, history.Query: 50, history.Write: leastWrites,
+func kindsOfWork() map[checker.Kind]int64 {
+	return map[checker.Kind]int64{
+		checker.Acquire: 800, checker.Release: 600, checker.Renew: 10, checker.HandOn: 10, checker.SetValue: 20, checker.Query: 50, checker.Write: leastWrites,
 	}
 }
 
 // judge decides whether what was recorded in a directory can be. Options says what is demanded of the processes that recorded it.
-func judge(dir string, options func(processes []string) history.Options) (*history.Verdict, error) {
+func judge(dir string, options func(processes []string) checker.Options) (*checker.Verdict, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "history-*"))
 	if err != nil {
 		return nil, err
 	}
-	h, err := history.Read(files...)
+	h, err := checker.Read(files...)
 	if err != nil {
 		return nil, err
 	}
-	var audits []*history.Audit
+	var audits []*checker.Audit
 	for i := range clusterSize {
-		audit, err := history.ReadAudit(auditFile(dir, i))
+		audit, err := checker.ReadAudit(auditFile(dir, i))
 		if err != nil {
 			return nil, err
 		}
@@ -51,17 +51,17 @@ func judge(dir string, options func(processes []string) history.Options) (*histo
 	}
 	o := options(processes)
 	o.SearchLimit, o.Dir = 10*time.Second, dir
-	return history.Check(h, audits, o)
+	return checker.Check(h, audits, o)
 }
 
 // options returns what a scenario has to show.
-func (p plan) options(processes []string, hits map[kind]int64) history.Options {
+func (p plan) options(processes []string, hits map[kind]int64) checker.Options {
 	everybody, leaders := p.clocksBeyond()
 	if !everybody { // a leader whose clock is fast ends everybody's session early
 		processes = nil
 	}
 	part := func(n int64) int64 { return n * int64(p.length) / int64(scenarioLength) / slower }
-	least := map[history.Kind]int64{}
+	least := map[checker.Kind]int64{}
 	for k, n := range kindsOfWork() {
 		least[k] = part(n)
 	}
@@ -71,8 +71,8 @@ func (p plan) options(processes []string, hits map[kind]int64) history.Options {
 			faults[string(k)] = hits[k]
 		}
 	}
-	return history.Options{
-		Minimum: history.Minimum{
+	return checker.Options{
+		Minimum: checker.Minimum{
 			Operations: part(leastOperations), Grants: part(leastGrants), Writes: part(leastWrites), Searched: 1, Kinds: least,
 		},
 		Faults: faults, Skewed: processes, LeadersSkewed: leaders,
@@ -80,8 +80,8 @@ func (p plan) options(processes []string, hits map[kind]int64) history.Options {
 }
 
 // check judges a scenario.
-func check(dir string, p plan, hits map[kind]int64) (*history.Verdict, error) {
-	return judge(dir, func(processes []string) history.Options { return p.options(processes, hits) })
+func check(dir string, p plan, hits map[kind]int64) (*checker.Verdict, error) {
+	return judge(dir, func(processes []string) checker.Options { return p.options(processes, hits) })
 }
 
 // logs looks for what no process may ever say.

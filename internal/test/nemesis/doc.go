@@ -1,6 +1,6 @@
 // Package nemesis runs a whole cluster under every fault that can be made here: five node processes and their clients' processes, each on
 // a host and a disk of its own, while the network fails, processes are killed and stopped, disks hang, fill up and lose power, and
-// clocks jump and drift, several at once. What clients saw and nodes did is recorded and checked by internal/test/history. The package has no
+// clocks jump and drift, several at once. What clients saw and nodes did is recorded and checked by internal/test/checker. The package has no
 // code for others.
 //
 // # A scenario

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/test/history"
+	"github.com/lockd/lockd/internal/test/checker"
 )
 
 // releaseLimit is how long a job waits until its release is confirmed; the library goes on in the background.
@@ -16,7 +16,7 @@ type acquisition func(ctx context.Context, name string, opts ...client.Option) (
 
 // hold is what an actor has been granted.
 type hold struct {
-	history.Hold
+	checker.Hold
 	keys         []string
 	token, floor uint64
 	context      context.Context //nolint:containedctx // the hold's own: it ends with it
@@ -24,13 +24,13 @@ type hold struct {
 	unlock       func(context.Context) error
 }
 
-func (h *hold) operation(k history.Kind) history.Operation {
-	return history.Operation{Kind: k, Keys: h.keys, Token: h.token, Lease: h.leased}
+func (h *hold) operation(k checker.Kind) checker.Operation {
+	return checker.Operation{Kind: k, Keys: h.keys, Token: h.token, Lease: h.leased}
 }
 
 // acquire asks for a lock, and records it.
-func (a *actor) acquire(ctx context.Context, o history.Operation, acquire acquisition, opts ...client.Option) (*hold, error) {
-	o.Kind = history.Acquire
+func (a *actor) acquire(ctx context.Context, o checker.Operation, acquire acquisition, opts ...client.Option) (*hold, error) {
+	o.Kind = checker.Acquire
 	p := a.recorder.Begin(o)
 	l, err := acquire(ctx, o.Keys[0], opts...)
 	if err != nil {
@@ -43,7 +43,7 @@ func (a *actor) acquire(ctx context.Context, o history.Operation, acquire acquis
 }
 
 // granted records a grant. No clock jumps meanwhile.
-func (a *actor) granted(p *history.Pending, h *hold) {
+func (a *actor) granted(p *checker.Pending, h *hold) {
 	a.clocks.RLock()
 	defer a.clocks.RUnlock()
 	a.holds.Store(h, nil)
@@ -68,7 +68,7 @@ func (a *actor) keep(ctx context.Context, h *hold, d time.Duration) {
 		a.believes(h)
 	}
 	if h.context.Err() != nil {
-		a.recorder.Note(h.operation(history.Lost))
+		a.recorder.Note(h.operation(checker.Lost))
 	}
 }
 
@@ -77,7 +77,7 @@ func (a *actor) release(ctx context.Context, h *hold) error {
 	ctx, cancel := context.WithTimeout(ctx, releaseLimit)
 	defer cancel()
 	defer a.holds.Delete(h)
-	p := a.recorder.Begin(h.operation(history.Release))
+	p := a.recorder.Begin(h.operation(checker.Release))
 	err := h.unlock(ctx)
 	p.Done(err)
 	return err

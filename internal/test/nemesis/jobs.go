@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/test/history"
+	"github.com/lockd/lockd/internal/test/checker"
 )
 
 const (
@@ -79,7 +79,7 @@ func (a *actor) step(ctx context.Context) {
 func (a *actor) last(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, finalLimit, errors.New("no grant although everything has been healed"))
 	defer cancel()
-	h, err := a.acquire(ctx, history.Operation{Keys: []string{fmt.Sprintf("last/g%d", a.config.Group)}, Mode: history.Exclusive}, a.client.Lock)
+	h, err := a.acquire(ctx, checker.Operation{Keys: []string{fmt.Sprintf("last/g%d", a.config.Group)}, Mode: checker.Exclusive}, a.client.Lock)
 	if err != nil {
 		return fmt.Errorf("the last lock: %w", err)
 	}
@@ -90,7 +90,7 @@ func (a *actor) last(ctx context.Context) error {
 func (a *actor) key(family string) string { return a.keyNumber(family, a.dice.IntN(perFamily)) }
 
 func (a *actor) keyNumber(family string, n int) string {
-	return fmt.Sprintf("e%d/g%d/%s/%d", (history.Now()-a.config.Start)/int64(a.config.Epoch), a.config.Group, family, n)
+	return fmt.Sprintf("e%d/g%d/%s/%d", (checker.Now()-a.config.Start)/int64(a.config.Epoch), a.config.Group, family, n)
 }
 
 // patience draws for how long a job waits for its lock: some give up soon, so that waits are cancelled.
@@ -110,42 +110,42 @@ func (a *actor) busy() time.Duration {
 }
 
 func (a *actor) lock(ctx context.Context) {
-	a.under(ctx, history.Operation{Keys: []string{a.key("lock")}, Mode: history.Exclusive}, a.client.Lock)
+	a.under(ctx, checker.Operation{Keys: []string{a.key("lock")}, Mode: checker.Exclusive}, a.client.Lock)
 }
 
 func (a *actor) try(ctx context.Context) {
-	a.under(ctx, history.Operation{Keys: []string{a.key("lock")}, Mode: history.Exclusive, Try: true}, a.client.TryLock)
+	a.under(ctx, checker.Operation{Keys: []string{a.key("lock")}, Mode: checker.Exclusive, Try: true}, a.client.TryLock)
 }
 
 func (a *actor) shared(ctx context.Context) {
 	if keys := []string{a.key("shared")}; a.dice.IntN(3) == 0 {
-		a.under(ctx, history.Operation{Keys: keys, Mode: history.Exclusive}, a.client.Lock)
+		a.under(ctx, checker.Operation{Keys: keys, Mode: checker.Exclusive}, a.client.Lock)
 	} else {
-		a.under(ctx, history.Operation{Keys: keys, Mode: history.Shared}, a.client.Lock, client.Shared())
+		a.under(ctx, checker.Operation{Keys: keys, Mode: checker.Shared}, a.client.Lock, client.Shared())
 	}
 }
 
 func (a *actor) slots(ctx context.Context) {
-	a.under(ctx, history.Operation{Keys: []string{a.key("slots")}, Mode: history.Slot, Limit: slotLimit}, a.client.Lock, client.Slots(slotLimit))
+	a.under(ctx, checker.Operation{Keys: []string{a.key("slots")}, Mode: checker.Slot, Limit: slotLimit}, a.client.Lock, client.Slots(slotLimit))
 }
 
 // multi takes some of the names that others take one at a time.
 func (a *actor) multi(ctx context.Context) {
 	if a.dice.IntN(3) == 0 {
-		a.under(ctx, history.Operation{Keys: []string{a.key("multi")}, Mode: history.Exclusive}, a.client.Lock)
+		a.under(ctx, checker.Operation{Keys: []string{a.key("multi")}, Mode: checker.Exclusive}, a.client.Lock)
 		return
 	}
 	var keys []string
 	for _, n := range a.dice.Perm(perFamily)[:2] {
 		keys = append(keys, a.keyNumber("multi", n))
 	}
-	a.under(ctx, history.Operation{Keys: keys, Mode: history.Exclusive}, func(ctx context.Context, _ string, opts ...client.Option) (*client.Lock, error) {
+	a.under(ctx, checker.Operation{Keys: keys, Mode: checker.Exclusive}, func(ctx context.Context, _ string, opts ...client.Option) (*client.Lock, error) {
 		return a.client.LockAll(ctx, keys, opts...)
 	})
 }
 
 // under acquires, holds for a moment, and releases.
-func (a *actor) under(ctx context.Context, o history.Operation, acquire acquisition, opts ...client.Option) {
+func (a *actor) under(ctx context.Context, o checker.Operation, acquire acquisition, opts ...client.Option) {
 	waiting, cancel := context.WithTimeout(ctx, a.patience())
 	defer cancel()
 	h, err := a.acquire(waiting, o, acquire, opts...)
@@ -160,15 +160,15 @@ func (a *actor) query(ctx context.Context) {
 	key := a.key([]string{"lock", "shared", "multi", "election"}[a.dice.IntN(4)])
 	ctx, cancel := context.WithTimeout(ctx, a.patience())
 	defer cancel()
-	p := a.recorder.Begin(history.Operation{Kind: history.Query, Keys: []string{key}})
+	p := a.recorder.Begin(checker.Operation{Kind: checker.Query, Keys: []string{key}})
 	info, err := a.client.Get(ctx, key, client.Most(1000))
 	switch {
 	case errors.Is(err, client.ErrNotFound):
-		p.End(history.OK, "", nil)
+		p.End(checker.OK, "", nil)
 	case err != nil:
 		p.Done(err)
 	default:
-		p.End(history.OK, "", func(o *history.Operation) {
+		p.End(checker.OK, "", func(o *checker.Operation) {
 			o.Index = info.Index
 			for _, h := range info.Holders {
 				if h.Ended == client.HowUnknown {
@@ -184,7 +184,7 @@ func (a *actor) counter(ctx context.Context) {
 	key := a.key("counter")
 	waiting, cancel := context.WithTimeout(ctx, a.patience())
 	defer cancel()
-	h, err := a.acquire(waiting, history.Operation{Keys: []string{key}, Mode: history.Exclusive}, a.client.Lock)
+	h, err := a.acquire(waiting, checker.Operation{Keys: []string{key}, Mode: checker.Exclusive}, a.client.Lock)
 	if err != nil {
 		return
 	}
@@ -201,7 +201,7 @@ func (a *actor) occupy(ctx context.Context) {
 	key := a.keyNumber(occupation, a.dice.IntN(occupied))
 	waiting, cancel := context.WithTimeout(ctx, most+time.Duration(a.dice.Int64N(int64(most))))
 	defer cancel()
-	h, err := a.acquire(waiting, history.Operation{Keys: []string{key}, Mode: history.Exclusive}, a.client.Lock)
+	h, err := a.acquire(waiting, checker.Operation{Keys: []string{key}, Mode: checker.Exclusive}, a.client.Lock)
 	if err != nil {
 		return // it is recorded
 	}
@@ -214,10 +214,10 @@ func (a *actor) occupy(ctx context.Context) {
 // increment reads, thinks and writes. What it was not told it does not do again.
 func (a *actor) increment(ctx context.Context, h *hold, key string) {
 	req := access{Name: key, Floor: h.floor, Token: h.token}
-	p := a.recorder.Begin(history.Operation{Kind: history.Write, Keys: []string{key}, Token: h.token})
+	p := a.recorder.Begin(checker.Operation{Kind: checker.Write, Keys: []string{key}, Token: h.token})
 	read, err := a.register.do(ctx, req)
 	if err != nil || read.Stale {
-		p.End(history.Refused, fmt.Sprintf("not read: %v, stale %t", err, read.Stale), nil)
+		p.End(checker.Refused, fmt.Sprintf("not read: %v, stale %t", err, read.Stale), nil)
 		return
 	}
 	think := a.config.Think
@@ -226,19 +226,19 @@ func (a *actor) increment(ctx context.Context, h *hold, key string) {
 	}
 	pause(ctx, think)
 	if careless := a.config.Careless || a.dice.IntN(2) == 0; !careless && h.context.Err() != nil {
-		p.End(history.Refused, "the lock is lost", nil)
+		p.End(checker.Refused, "the lock is lost", nil)
 		return
 	}
 	req.Write, req.Value = true, read.Value+1
 	written, err := a.register.do(ctx, req)
-	outcome, reason := history.OK, ""
+	outcome, reason := checker.OK, ""
 	switch {
 	case err != nil:
-		outcome, reason = history.Unknown, err.Error()
+		outcome, reason = checker.Unknown, err.Error()
 	case written.Stale:
-		outcome, reason = history.Refused, "stale"
+		outcome, reason = checker.Refused, "stale"
 	}
-	p.End(outcome, reason, func(o *history.Operation) { o.Before, o.Order = read.Value, written.Order })
+	p.End(outcome, reason, func(o *checker.Operation) { o.Before, o.Order = read.Value, written.Order })
 }
 
 // pause waits, for d or until ctx ends.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/test/history"
+	"github.com/lockd/lockd/internal/test/checker"
 )
 
 // leaseTime is how long a lease lasts if nobody renews it.
@@ -14,7 +14,7 @@ const leaseTime = time.Second
 
 // lease takes a lease, renews it and hands it on now and then, and gives it back or lets it run out.
 func (a *actor) lease(ctx context.Context) {
-	o := history.Operation{Kind: history.Acquire, Keys: []string{a.key("lease")}, Mode: history.Exclusive, Lease: true}
+	o := checker.Operation{Kind: checker.Acquire, Keys: []string{a.key("lease")}, Mode: checker.Exclusive, Lease: true}
 	waiting, cancel := context.WithTimeout(ctx, a.patience())
 	defer cancel()
 	p := a.recorder.Begin(o)
@@ -44,7 +44,7 @@ func (a *actor) lease(ctx context.Context) {
 }
 
 // leased records the grant of a lease.
-func (a *actor) leased(p *history.Pending, l *client.Lease, keys []string) *hold {
+func (a *actor) leased(p *checker.Pending, l *client.Lease, keys []string) *hold {
 	h := &hold{Hold: l, keys: keys, token: l.Token(), floor: l.Floor(), context: l.Context(), leased: true, unlock: l.Release}
 	a.granted(p, h)
 	return h
@@ -53,7 +53,7 @@ func (a *actor) leased(p *history.Pending, l *client.Lease, keys []string) *hold
 func (a *actor) renew(ctx context.Context, l *client.Lease, h *hold) {
 	ctx, cancel := context.WithTimeout(ctx, releaseLimit)
 	defer cancel()
-	p := a.recorder.Begin(h.operation(history.Renew))
+	p := a.recorder.Begin(h.operation(checker.Renew))
 	err := l.Renew(ctx, leaseTime)
 	p.Done(err)
 	if err == nil {
@@ -66,7 +66,7 @@ func (a *actor) handOn(ctx context.Context, l *client.Lease, h *hold) *hold {
 	ctx, cancel := context.WithTimeout(ctx, releaseLimit)
 	defer cancel()
 	defer a.holds.Delete(h)
-	p := a.recorder.Begin(history.Operation{Kind: history.HandOn, Keys: h.keys, Mode: history.Exclusive, Lease: true, Before: h.token})
+	p := a.recorder.Begin(checker.Operation{Kind: checker.HandOn, Keys: h.keys, Mode: checker.Exclusive, Lease: true, Before: h.token})
 	next, err := l.HandOn(ctx, leaseTime)
 	if err != nil {
 		p.Done(err)
@@ -81,7 +81,7 @@ func (a *actor) election(ctx context.Context) {
 	waiting, cancel := context.WithTimeout(ctx, a.patience())
 	defer cancel()
 	var leader *client.Leadership
-	h, err := a.acquire(waiting, history.Operation{Keys: []string{key}, Mode: history.Exclusive}, func(ctx context.Context, name string, opts ...client.Option) (*client.Lock, error) {
+	h, err := a.acquire(waiting, checker.Operation{Keys: []string{key}, Mode: checker.Exclusive}, func(ctx context.Context, name string, opts ...client.Option) (*client.Lock, error) {
 		l, err := a.client.Campaign(ctx, name, []byte("elected"), opts...)
 		if err != nil {
 			return nil, err
@@ -102,6 +102,6 @@ func (a *actor) election(ctx context.Context) {
 func (a *actor) proclaim(ctx context.Context, l *client.Leadership, h *hold) {
 	ctx, cancel := context.WithTimeout(ctx, releaseLimit)
 	defer cancel()
-	p := a.recorder.Begin(h.operation(history.SetValue))
+	p := a.recorder.Begin(h.operation(checker.SetValue))
 	p.Done(l.Proclaim(ctx, fmt.Append(nil, "leading in ", h.token)))
 }

@@ -6,8 +6,8 @@ import (
 	"os"
 	"testing"
 
+	"github.com/lockd/lockd/internal/test/checker"
 	"github.com/lockd/lockd/internal/test/clockskew"
-	"github.com/lockd/lockd/internal/test/history"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 
 // audited lets a node write down what it applies, and be told how its clocks go.
 func audited(c *lockd.Config) error {
-	auditor, err := history.OpenAuditor(os.Getenv(auditEnv), c.Name)
+	auditor, err := checker.OpenAuditor(os.Getenv(auditEnv), c.Name)
 	if err != nil {
 		return err
 	}

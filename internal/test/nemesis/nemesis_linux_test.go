@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/checker"
 	"github.com/lockd/lockd/internal/test/clockskew"
-	"github.com/lockd/lockd/internal/test/history"
 	"github.com/lockd/lockd/internal/test/netlab"
 )
 
@@ -159,7 +159,7 @@ func TestNemesisAgain(t *testing.T) {
 }
 
 // report adds a scenario to the sum.
-func (a *arena) report(v *history.Verdict, c *course, all *sum) {
+func (a *arena) report(v *checker.Verdict, c *course, all *sum) {
 	a.t.Helper()
 	writes, lost, stale := a.registers.lost()
 	if lost != 0 {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/test/history"
+	"github.com/lockd/lockd/internal/test/checker"
 	"github.com/lockd/lockd/internal/test/netlab"
 )
 
@@ -46,7 +46,7 @@ type partitions struct {
 	*arena
 	reader *client.Client // from the host that is never cut off
 	last   time.Duration  // of each cut
-	done   []history.Partition
+	done   []checker.Partition
 	hits   map[string]int64 // packets, by the severance
 }
 
@@ -149,15 +149,15 @@ func (p *partitions) apart(s severance) error {
 		leaves := slices.Contains(away, l.from)
 		return leaves && !s.mute || !leaves && !s.deaf
 	})
-	part := history.Partition{Processes: []string{p.workers[0].config.Name}, Heard: !s.deaf}
+	part := checker.Partition{Processes: []string{p.workers[0].config.Name}, Heard: !s.deaf}
 	for _, i := range nodes {
 		part.Nodes = append(part.Nodes, fmt.Sprintf("n%d", i+1))
 	}
 	heal := p.cut(links)
-	part.From = history.Now()
+	part.From = checker.Now()
 	p.event("cut off %v: %s", part.Nodes, s.name)
 	pause(p.t.Context(), p.last)
-	part.To = history.Now()
+	part.To = checker.Now()
 	p.hits[s.name] = heal()
 	p.event("healed: %d packets", p.hits[s.name])
 	p.done = append(p.done, part)
@@ -198,11 +198,11 @@ func (p *partitions) verdict() {
 	t := p.t
 	t.Helper()
 	rounds := int64(len(p.done))
-	v, err := judge(p.dir, func([]string) history.Options {
-		return history.Options{
-			Minimum: history.Minimum{
+	v, err := judge(p.dir, func([]string) checker.Options {
+		return checker.Options{
+			Minimum: checker.Minimum{
 				Operations: 40 * rounds, Grants: 12 * rounds, Writes: 12 * rounds, Searched: 1, HandOvers: rounds / 2,
-				Kinds: map[history.Kind]int64{history.Acquire: 20 * rounds, history.Release: 12 * rounds},
+				Kinds: map[checker.Kind]int64{checker.Acquire: 20 * rounds, checker.Release: 12 * rounds},
 			},
 			Faults: p.hits, Partitions: p.done, Served: finalLimit,
 		}

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/checker"
 	"github.com/lockd/lockd/internal/test/clockskew"
-	"github.com/lockd/lockd/internal/test/history"
 )
 
 const (
@@ -47,7 +47,7 @@ type workerConfig struct {
 // worker is a process of clients.
 type worker struct {
 	config   workerConfig
-	recorder *history.Recorder
+	recorder *checker.Recorder
 	draining atomic.Bool
 
 	clocks sync.RWMutex // held for writing while the clocks jump, for reading while a belief about the future is written down
@@ -65,7 +65,7 @@ func runWorker(ctx context.Context, text string, in io.Reader, out io.Writer) er
 	if err != nil {
 		return err
 	}
-	w := &worker{config: config, recorder: history.NewRecorder(file, config.Name)}
+	w := &worker{config: config, recorder: checker.NewRecorder(file, config.Name)}
 	go w.serveClock()
 	if _, err := fmt.Fprintln(out, "ready"); err != nil {
 		return err
@@ -139,7 +139,7 @@ func (w *worker) serveClock() {
 		if c.Jump != 0 {
 			w.holds.Range(func(key, _ any) bool {
 				if h, ok := key.(*hold); ok {
-					w.recorder.Note(h.operation(history.Lost))
+					w.recorder.Note(h.operation(checker.Lost))
 				}
 				return true
 			})

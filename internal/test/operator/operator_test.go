@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lockd/lockd/internal/test/memnet"
+	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
@@ -72,7 +72,7 @@ func runSeed(t *testing.T, seed uint64, completed *sync.Map) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(start))
 		w := &world{
-			t: t, rand: rand.New(rand.NewPCG(seed, 0)), net: memnet.New(), root: t.TempDir(),
+			t: t, rand: rand.New(rand.NewPCG(seed, 0)), net: fakenet.New(), root: t.TempDir(),
 			report: &report{t: t, start: start, verbose: os.Getenv("LOCKD_TRACE") != "", failed: map[string]bool{}},
 			failed: map[int]bool{}, removed: map[string]bool{}, lastHealthy: map[string]time.Time{},
 		}
@@ -92,7 +92,7 @@ type world struct {
 	deployment
 	t       *testing.T
 	rand    *rand.Rand
-	net     *memnet.Network
+	net     *fakenet.Network
 	root    string // The parent of all data directories and backups.
 	names   int    // The number of calls of newName.
 	clients clients

@@ -263,7 +263,7 @@ func (f *fleet) await(what string, ask func() error) {
 	}
 }
 
-// awaitWell waits as docs/operate.md says: until the node says that it is ready, and the cluster that all its nodes are well.
+// awaitWell waits as docs/operations.md says: until the node says that it is ready, and the cluster that all its nodes are well.
 func (f *fleet) awaitWell(m *machine) {
 	f.t.Helper()
 	f.awaitReady(m)

@@ -8,7 +8,7 @@
 // snapshots travel in the real encoding; leader.Core with session.Keeper; locktable.Table; clientcore.Core.
 //
 // Plumbing written for the simulator, beside goroutines and sockets that cannot be driven step by step: the order in which a node's
-// loops take turns, and the client port (front.go, beats.go), which follows internal/server rule by rule: who listens to a session,
+// loops take turns, and the client port (front.go, beats.go), which follows internal/frontend/server rule by rule: who listens to a session,
 // one way to the leader, batches of KeepAlives, answers that wait for their index.
 //
 // # The world

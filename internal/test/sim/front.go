@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
-	"github.com/lockd/lockd/internal/replica"
-	port "github.com/lockd/lockd/internal/server"
+	port "github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/session"

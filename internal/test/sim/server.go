@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
-	"github.com/lockd/lockd/internal/leader"
-	"github.com/lockd/lockd/internal/replica"
+	"github.com/lockd/lockd/internal/replication/leader"
+	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/session"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockd/lockd/internal/test/memnet"
+	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -20,7 +20,7 @@ const patience = time.Minute
 
 // Cluster is a set of nodes. Its methods are for one goroutine.
 type Cluster struct {
-	Net *memnet.Network // in a bubble: where node i is the host with its name; else nil
+	Net *fakenet.Network // in a bubble: where node i is the host with its name; else nil
 
 	t     testing.TB
 	nodes []*node
@@ -58,7 +58,7 @@ func Start(t testing.TB, n int, with ...func(i int, c *lockd.Config)) *Cluster {
 // Node i is the host Name(i). Clients dial by Net.Host(anything else).Dial.
 func StartBubble(t testing.TB, n int, with ...func(i int, c *lockd.Config)) *Cluster {
 	t.Helper()
-	c := &Cluster{t: t, Net: memnet.New()}
+	c := &Cluster{t: t, Net: fakenet.New()}
 	for i := range n {
 		name := fmt.Sprintf("n%d", i+1)
 		nd := &node{config: HostConfig(c.Net, name)}

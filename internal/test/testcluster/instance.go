@@ -7,13 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockd/lockd/internal/test/memnet"
+	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/lockd"
 )
 
 // HostConfig returns the configuration of a node on a host of an in-memory network. The node uses
 // the default client and Raft ports and has no HTTP port. The caller sets its name and storage.
-func HostConfig(network *memnet.Network, host string) lockd.Config {
+func HostConfig(network *fakenet.Network, host string) lockd.Config {
 	h := network.Host(host)
 	return lockd.Config{
 		Listen:       func(_ context.Context, addr string) (net.Listener, error) { return h.Listen(addr) },

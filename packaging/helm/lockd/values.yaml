@@ -3,7 +3,7 @@ image:
   tag: "" # empty: the appVersion of the chart
   pullSecrets: [] # names of Secrets
 
-# 3, 5 or 7; 1 to try it out. Read "Change the size" in docs/use-kubernetes.md before you change it in a running cluster.
+# 3, 5 or 7; 1 to try it out. Read "Change the size" in docs/kubernetes.md before you change it in a running cluster.
 replicas: 3
 
 # Lets several pods run on one machine. The loss of that machine can then stop the cluster.

@@ -1,0 +1,106 @@
+package bootstrap
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/raft"
+	"github.com/lockd/lockd/raft/tcp"
+)
+
+const (
+	// monitorInterval is the time between two checks of a Monitor.
+	monitorInterval = 500 * time.Millisecond
+	// probation is how long a cluster that was created by default yields to another cluster. An
+	// older cluster may have data that matters, so its node only reports the conflict.
+	probation = time.Minute
+)
+
+// A Monitor completes the bootstrap after Raft has started. It requests admission for a new node,
+// and it detects another cluster that expects a member at this node's address.
+type Monitor struct {
+	finder       *Finder
+	participant  *Participant
+	transport    *tcp.Transport
+	self         raft.PeerID
+	cluster      [16]byte
+	probationEnd time.Time // zero unless this process created the cluster by default
+	log          *slog.Logger
+
+	mu                  sync.Mutex // guards the fields below
+	rejection, conflict error
+}
+
+// Run runs the monitor until ctx is done. It returns an error that wraps ErrWiped if the node must
+// stop because it has created a second cluster by accident.
+func (m *Monitor) Run(ctx context.Context) error {
+	ticker := time.NewTicker(monitorInterval)
+	defer ticker.Stop()
+	for {
+		rejection, conflict := m.requestAdmission(ctx), m.finder.findConflict(ctx, m.transport, m.self, m.cluster)
+		if ctx.Err() != nil {
+			return nil
+		}
+		if conflict != nil && time.Now().Before(m.probationEnd) {
+			return m.participant.requireJoin(conflict)
+		}
+		if m.record(&m.rejection, rejection) {
+			m.log.Error("the leader has not admitted this node", slog.Any("error", rejection))
+		}
+		if m.record(&m.conflict, conflict) {
+			m.log.Error("two clusters may grant the same locks", slog.Any("error", conflict))
+		}
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// record stores err in field, and reports whether it is a new error.
+func (m *Monitor) record(field *error, err error) bool {
+	m.mu.Lock()
+	previous := *field
+	*field = err
+	m.mu.Unlock()
+	return err != nil && (previous == nil || previous.Error() != err.Error())
+}
+
+// Rejection returns the reason why the leader rejects this node's admission, or nil.
+func (m *Monitor) Rejection() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.rejection
+}
+
+// Conflict returns an error if another cluster has a leader and expects a member at this node's
+// address. Clients that use the address for that cluster reach this one instead.
+func (m *Monitor) Conflict() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.conflict
+}
+
+// requestAdmission sends one request for admission if this node has never been a member.
+func (m *Monitor) requestAdmission(ctx context.Context) error {
+	if !m.participant.awaitsAdmission() {
+		return nil
+	}
+	for _, leader := range m.finder.survey(ctx, m.transport, m.self).leaders() {
+		if leader.Cluster != m.cluster {
+			continue
+		}
+		if err := m.finder.meet(ctx, leader); err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(ctx, peers.AskTime)
+		defer cancel()
+		_, err := peers.Ask(ctx, m.transport, leader.address, peers.Question{Join: true})
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,59 @@
+package peers_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/barenode"
+	"github.com/lockd/lockd/raft"
+)
+
+// The directory comes to know all nodes, also those that start late or move, and tells of it.
+func TestDirectoryFindsNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := barenode.NewTrio()
+		nodes := c.Found(t)
+		told := make(chan struct{}, 100)
+		d := peers.NewDirectory(wire.Node{ID: uint64(nodes[0].Founded.Identity.ID), Name: "n1", Address: "n1:7400", Voter: true}, "", nil)
+		nodes[2].Close(t)
+		d.SetConfig(raft.Config{Voters: nodes[0].Founded.Voters})
+		ctx, cancel := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() {
+			if err := d.Run(ctx, nodes[0].Founded.Transport, func() { told <- struct{}{} }); err != nil {
+				t.Error(err)
+			}
+		})
+		<-told
+		names := func() (list []string) {
+			for _, n := range d.Nodes() {
+				list = append(list, fmt.Sprintf("%s %s %v", n.Name, n.Address, n.Voter))
+			}
+			return list
+		}
+		if diff := cmp.Diff([]string{"n1 n1:7400 true", "n2 n2:7400 true"}, names()); diff != "" {
+			t.Errorf("nodes (-want +got):\n%s", diff)
+		}
+		var started <-chan error
+		nodes[2], started = c.Node(t.Context(), t, 2)
+		barenode.MustStart(t, started)
+		<-told
+		if n, ok := d.Lookup(nodes[2].Founded.Identity.ID); !ok || n.Address != "n3:7400" || len(d.Nodes()) != 3 {
+			t.Errorf("the late node is %+v of %v", n, names())
+		}
+		d.SetConfig(raft.Config{Voters: nodes[0].Founded.Voters[:2]})
+		if len(d.Nodes()) != 2 {
+			t.Errorf("a node that was removed is still there: %v", names())
+		}
+		cancel()
+		running.Wait()
+		barenode.CloseAll(t, nodes...)
+	})
+}

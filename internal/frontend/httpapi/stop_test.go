@@ -1,0 +1,56 @@
+package httpapi_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockd/lockd/internal/frontend/httpapi"
+)
+
+// serveWhileStopping stops the node while a request waits for the client port, and checks for the
+// status and exit code on which callers retry with another node.
+func serveWhileStopping(t *testing.T, method, target string) {
+	t.Helper()
+	ctx, stop := context.WithCancelCause(t.Context())
+	defer stop(nil)
+	a := httpapi.New(httpapi.Options{
+		Ready:     func() error { return nil },
+		Address:   func() string { return "n1:7400" },
+		Proof:     func(*http.Request) ([]string, error) { return nil, nil },
+		MayChange: func(*http.Request) bool { return true },
+		Connect: func(ctx context.Context, _ net.Addr, _ []string) (net.Conn, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		},
+	})
+	defer a.Close(t.Context())
+	time.AfterFunc(time.Millisecond, func() { stop(errors.New("fatal disk error")) })
+	w := httptest.NewRecorder()
+	a.ServeHTTP(w, httptest.NewRequestWithContext(ctx, method, target, nil))
+	body := w.Body.String()
+	if w.Code != http.StatusServiceUnavailable || !strings.Contains(body, `"exit_code": 69`) ||
+		!strings.Contains(body, "shutting down") {
+		t.Fatalf("status %d: %s", w.Code, body)
+	}
+}
+
+func TestAbruptStopIsUnavailable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { serveWhileStopping(t, http.MethodPost, "/v1/locks/a") })
+}
+
+// TestStopBeforeWatchStartsSendsNoID checks that a watch that never started sends no ID, which would
+// replace the position of an EventSource.
+func TestStopBeforeWatchStartsSendsNoID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for range 40 { // a select delivers or drops the watch's error at random
+			serveWhileStopping(t, http.MethodGet, "/v1/watch")
+		}
+	})
+}

@@ -1,0 +1,78 @@
+package server
+
+import "github.com/lockd/lockd/internal/protocol/wire"
+
+// AuditOptions are the options of an audited request. A field is zero if the request did not set
+// it. Values and metadata are omitted because they can contain application secrets.
+type AuditOptions struct {
+	Session      uint64 `json:"session_index,omitempty"` // log index at which the session was opened
+	RequestToken uint64 `json:"request_token,omitempty"` // token in the request, if the outcome has another
+
+	Mode      string `json:"mode,omitempty"`
+	Slots     uint32 `json:"slots,omitempty"` // number of slots of the lock
+	Count     uint32 `json:"count,omitempty"` // number of slots requested
+	Priority  uint8  `json:"priority,omitempty"`
+	Reentrant bool   `json:"reentrant,omitempty"`
+	Parent    uint64 `json:"parent_token,omitempty"`
+	Lease     bool   `json:"lease,omitempty"`   // the hold is a lease
+	TTL       int64  `json:"ttl_ms,omitempty"`  // TTL of the lease or session
+	Wait      int64  `json:"wait_ms,omitempty"` // maximum wait; -1 means unlimited
+	LockDelay int64  `json:"lock_delay_ms,omitempty"`
+	MinHold   int64  `json:"min_hold_ms,omitempty"`
+
+	Grace       int64  `json:"grace_ms,omitempty"` // grace period of a break or session
+	Now         bool   `json:"now,omitempty"`      // the break has no grace period
+	By          string `json:"by,omitempty"`       // operator's name as given in a break; not authenticated
+	BreakReason string `json:"break_reason,omitempty"`
+
+	Successor uint64 `json:"successor_index,omitempty"` // session index of the nominated waiter
+}
+
+// auditOptions returns the options of a request.
+func auditOptions(m wire.Message) AuditOptions {
+	switch m := m.(type) {
+	case *wire.Open:
+		return AuditOptions{TTL: m.TTL.Milliseconds(), Grace: m.Grace.Milliseconds()}
+	case *wire.Close:
+		return AuditOptions{Session: m.Life.Index}
+	case *wire.Acquire:
+		return acquireOptions(m)
+	case *wire.Release:
+		return AuditOptions{Session: m.Request.Life.Index}
+	case *wire.Cancel:
+		return AuditOptions{Session: m.Request.Life.Index}
+	case *wire.SetValue:
+		return AuditOptions{Session: m.Request.Life.Index, Lease: m.Lease != wire.ID{}}
+	case *wire.RenewLease:
+		return AuditOptions{Lease: true, TTL: m.TTL.Milliseconds()}
+	case *wire.ReleaseLease:
+		return AuditOptions{Lease: true}
+	case *wire.TakeLease:
+		return AuditOptions{Lease: true, TTL: m.TTL.Milliseconds()}
+	case *wire.Break:
+		o := AuditOptions{Now: m.Now, By: m.By, BreakReason: m.Reason}
+		if !m.Now {
+			o.Grace = m.Grace.Milliseconds()
+		}
+		return o
+	case *wire.SetSlots:
+		return AuditOptions{Slots: m.Limit}
+	case *wire.Nominate:
+		return AuditOptions{Session: m.Request.Life.Index, Successor: m.Successor}
+	case *wire.Ready:
+		return AuditOptions{Session: m.Request.Life.Index}
+	}
+	return AuditOptions{}
+}
+
+func acquireOptions(m *wire.Acquire) AuditOptions {
+	o := AuditOptions{
+		Session: m.Request.Life.Index, Mode: m.Mode.String(), Slots: m.Limit, Count: m.Count, Priority: m.Priority,
+		Reentrant: m.Reentrant, Parent: m.Parent, Lease: m.LeaseTTL != 0, TTL: m.LeaseTTL.Milliseconds(),
+		Wait: m.Wait.Milliseconds(), LockDelay: m.Delay.Milliseconds(), MinHold: m.MinHold.Milliseconds(),
+	}
+	if m.Wait == wire.Forever {
+		o.Wait = -1
+	}
+	return o
+}

@@ -1,0 +1,148 @@
+package server
+
+import (
+	"slices"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/replication/replica"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// This file ensures that no keepalive is confirmed on a connection before every break of the
+// session's holds, up to the keepalive's read index, has been queued on that connection:
+//
+//   - A subscribed connection receives each break when its entry is applied.
+//   - A new subscription first receives the pending breaks and the recent revocations. It counts as
+//     synced only afterward, and only synced subscriptions receive confirmations.
+//   - A snapshot closes every subscribed connection.
+
+// localRevocations replaces the revocation records of the lock table below cluster version 5.
+// It is lost in a restart and lacks the entries that a snapshot skipped. The zero value is empty.
+type localRevocations struct {
+	bySession map[wire.Life][]locktable.Revocation // oldest first
+	order     []wire.Life                          // the session of each revocation, oldest first
+}
+
+// record adds the session hold that an entry revoked, if any.
+func (l *localRevocations) record(a replica.Applied) {
+	if a.Table.Version() >= locktable.VersionMinHold && len(l.order) == 0 {
+		return
+	}
+	l.prune(a.Table)
+	i := slices.IndexFunc(a.Effects, func(e locktable.Effect) bool {
+		return e.Kind == locktable.Revoked && e.Session != wire.Life{}
+	})
+	if i < 0 || a.Table.Version() >= locktable.VersionMinHold {
+		return
+	}
+	if l.bySession == nil {
+		l.bySession = make(map[wire.Life][]locktable.Revocation)
+	}
+	e := &a.Effects[i]
+	l.order = append(l.order, e.Session)
+	l.bySession[e.Session] = append(l.bySession[e.Session], locktable.Revocation{
+		Session: e.Session, Name: e.Name, Token: e.Token, Index: uint64(a.Index), At: a.Table.Clock(),
+	})
+}
+
+func (l *localRevocations) prune(t *locktable.Table) {
+	for len(l.order) > 0 {
+		life := l.order[0]
+		list := l.bySession[life]
+		if !list[0].Expired(t.Clock()) {
+			return
+		}
+		l.order, l.bySession[life] = l.order[1:], list[1:]
+		if len(list) == 1 {
+			delete(l.bySession, life)
+		}
+	}
+}
+
+// breaksOf returns the messages for the recent revocations and the pending breaks of a session. A
+// nonzero token selects one hold. The caller holds mu.
+func (s *subscriptions) breaksOf(t *locktable.Table, id wire.ID, token uint64) (messages []*wire.Revoked) {
+	index, _ := t.Index()
+	revoked := func(r locktable.Revocation) {
+		if token == 0 || r.Token == token {
+			messages = append(messages, &wire.Revoked{
+				Life: r.Session, Name: r.Name, Token: r.Token, How: locktable.Broken, Index: r.Index, Clock: t.Clock(),
+			})
+		}
+	}
+	if life, ok := t.LifeOf(id); ok {
+		for _, r := range s.local.bySession[life] {
+			revoked(r)
+		}
+	}
+	for r := range t.Revocations(id) {
+		revoked(r)
+	}
+	if token == 0 {
+		for b := range t.BrokenOf(id) {
+			messages = append(messages, breaking(b.Session, b.Name, b.Token, b.BreakMark, index, t.Clock()))
+		}
+	} else if b, ok := t.BrokenHold(token); ok {
+		messages = append(messages, breaking(b.Session, b.Name, b.Token, b.BreakMark, index, t.Clock()))
+	}
+	return messages
+}
+
+// tellBreaks sends a new subscriber the breaks of a session, which the client may have missed on
+// another connection, and marks the subscription as synced.
+func (c *client) tellBreaks(id wire.ID) {
+	s := c.server.subscriptions
+	c.server.o.State.View(func(t *locktable.Table) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		sub, ok := c.topics[topic{session: id}]
+		if !ok {
+			return
+		}
+		for _, m := range s.breaksOf(t, id, 0) {
+			c.noteBreak(m.Token)
+			c.tell(m)
+		}
+		sub.synced = true
+		c.topics[topic{session: id}] = sub
+	})
+}
+
+// synced reports whether c has been sent every break of the session that this node has applied.
+func (s *subscriptions) synced(c *client, id wire.ID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return c.topics[topic{session: id}].synced
+}
+
+// sendGrant sends the response that grants a session hold. The hold may already be broken, because
+// the request was a retry or the response was slow. In that case the break is sent before the
+// response, so that the client never reports the hold as valid, and again after it, for clients
+// that ignore the revocation of an unknown token.
+//
+// The response uses the urgent queue so that a later revocation cannot overtake it.
+func (c *client) sendGrant(id wire.ID, r *wire.Reply) {
+	c.resendBreak(id, r.Outcome.Token)
+	c.tell(r)
+	c.resendBreak(id, r.Outcome.Token)
+}
+
+// noteBreak must be called before the break of a session hold is queued. The caller holds the mutex
+// of the subscriptions.
+func (c *client) noteBreak(token uint64) { c.newestBreak.Store(max(c.newestBreak.Load(), token)) }
+
+// resendBreak sends the break of a hold again, if there is one. Tokens increase, so a new grant
+// needs no search of the session's revocations.
+func (c *client) resendBreak(id wire.ID, token uint64) {
+	if token > c.newestBreak.Load() {
+		return
+	}
+	s := c.server.subscriptions
+	c.server.o.State.View(func(t *locktable.Table) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, m := range s.breaksOf(t, id, token) {
+			c.tell(m)
+		}
+	})
+}

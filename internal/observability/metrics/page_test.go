@@ -1,0 +1,166 @@
+package metrics
+
+import (
+	"cmp"
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.opentelemetry.io/otel/metric"
+
+	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/replication/replica"
+	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/internal/security/audit"
+	"github.com/lockd/lockd/internal/security/certs"
+	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/membership"
+	"github.com/lockd/lockd/raft"
+)
+
+// everything makes every instrument show itself, with every attribute it may have.
+func everything(t *testing.T, m *Metrics) {
+	t.Helper()
+	failed := errors.New("failed")
+	f, n, r := m.ServerEvents(), m.LeaderEvents(), m.ReplicaEvents()
+	n.Began(1, 0)
+	m.Applied(replica.Applied{Timings: []locktable.Timing{{Code: locktable.Granted}, {How: locktable.Expired}}})
+	m.Standing(raft.Standing{Term: 1, Leader: raft.PeerID{Node: 1}})
+	m.SlowWrite()
+	m.Snapshot(true, failed)
+	_ = m.Storage(failing{}).Write(nil)
+	n.Expired(1)
+	n.Round(1, failed)
+	n.Late(1)
+	n.Unfit()
+	n.Command(1, 1)
+	r.Flushed(1, 1)
+	r.Delayed(1)
+	r.BackedUp(1, failed)
+	f.Connections(1, 1)
+	f.Goodbye(wire.OutOfStep)
+	f.Request(server.Request{Type: wire.TypeAcquire, Code: wire.Overloaded})
+	f.Malformed(wire.TypeAcquire)
+	f.KeepAlives(1)
+	f.Forwarded(1)
+	f.NoQuorum(time.Second)
+	stop, err := m.Observe(Observed{
+		Table: func(f func(*locktable.Table)) { f(locktable.NewTable()) },
+		Status: func(context.Context) (raft.Status, raft.Index, error) {
+			return raft.Status{Peers: []raft.PeerStatus{{ID: raft.PeerID{Node: 2}}}}, 0, nil
+		},
+		Name:   func(raft.PeerID) string { return "n2" },
+		Free:   func() (uint64, error) { return 0, nil },
+		Volume: 1,
+		Gossip: new(membership.Gossip),
+		Relays: func() (uint64, uint64) { return 0, 0 },
+
+		Budgets:    func(show func(string, uint64, uint64)) { show("state", 0, 0) },
+		Identities: func() []server.Identity { return []server.Identity{{May: access.Quota{Holds: 1}}} },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = stop() })
+}
+
+// sameMeter puts the instruments of other packages on the page of a meter.
+type sameMeter struct {
+	metric.MeterProvider
+	meter metric.Meter
+}
+
+func (s sameMeter) Meter(string, ...metric.MeterOption) metric.Meter { return s.meter }
+
+// observeOptional adds the instruments of a node with a certificate and an audit log.
+func observeOptional(t *testing.T, provider metric.MeterProvider) {
+	t.Helper()
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	template := &x509.Certificate{NotAfter: time.Now().Add(time.Hour)}
+	certificate, certificateErr := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	private, keyErr := x509.MarshalPKCS8PrivateKey(key)
+	both := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})...)
+	file := filepath.Join(t.TempDir(), "node.pem")
+	if err := errors.Join(certificateErr, keyErr, os.WriteFile(file, both, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	store, err := certs.Open(certs.Options{Cert: file, Key: file})
+	if err := errors.Join(err, certs.Observe(provider, map[string]*certs.Store{"client": store}), new(audit.Log).Observe(provider)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+var (
+	helpLine = regexp.MustCompile(`^# HELP (\w+) (.*)`)
+	typeLine = regexp.MustCompile(`^# TYPE (\w+) (\w+)`)
+	label    = regexp.MustCompile(`(\w+)="`)
+)
+
+// metricsTable is what the page for Prometheus tells of itself.
+func metricsTable(page string) string {
+	type entry struct {
+		kind, help string
+		labels     map[string]bool
+	}
+	all := make(map[string]*entry)
+	of := func(name string) *entry {
+		for _, suffix := range []string{"_bucket", "_sum", "_count"} {
+			if e := all[strings.TrimSuffix(name, suffix)]; e != nil {
+				return e
+			}
+		}
+		if all[name] == nil {
+			all[name] = &entry{labels: make(map[string]bool)}
+		}
+		return all[name]
+	}
+	for line := range strings.Lines(page) {
+		if m := helpLine.FindStringSubmatch(line); m != nil {
+			of(m[1]).help = m[2]
+		} else if m := typeLine.FindStringSubmatch(line); m != nil {
+			of(m[1]).kind = m[2]
+		} else {
+			name, rest, _ := strings.Cut(line, "{")
+			for _, m := range label.FindAllStringSubmatch(rest, -1) {
+				if m[1] != "le" {
+					of(name).labels[m[1]] = true
+				}
+			}
+		}
+	}
+	var b strings.Builder
+	b.WriteString("| name | kind | labels | meaning |\n|---|---|---|---|\n")
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if e := all[name]; strings.HasPrefix(name, "lockd_") || strings.HasPrefix(name, "rpc_") {
+			labels := strings.Join(slices.Sorted(maps.Keys(e.labels)), ", ")
+			fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", name, e.kind, cmp.Or(labels, "-"), e.help)
+		}
+	}
+	return b.String()
+}
+
+// TestMetricsAreDocumented compares docs/monitoring.md with what a node shows, and writes it with REWRITE=1.
+func TestMetricsAreDocumented(t *testing.T) {
+	m, read := meters(t)
+	everything(t, m)
+	observeOptional(t, sameMeter{meter: m.meter})
+	table := metricsTable(read())
+	if !strings.Contains(table, "`lockd_locks`") { // an instrument that panics leaves all of them out
+		t.Fatalf("the node shows no metrics:\n%s", table)
+	}
+	docgen.Check(t, "../../../docs/monitoring.md", "metrics", table)
+}

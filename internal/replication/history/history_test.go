@@ -1,0 +1,278 @@
+package history_test
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"maps"
+	"math/rand/v2"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/internal/replication/history"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// model is a table of locks that remembers all that happened to them.
+type model struct {
+	clock   time.Duration
+	waiting map[string][]time.Duration // since when each one waits
+	ended   map[string][]history.Hold
+	spans   map[string][]span // of those who wait no more
+	grants  map[string][]time.Duration
+	token   uint64
+	held    int // nobody of them ever ends
+}
+
+type span struct{ from, to time.Duration }
+
+func newModel() *model {
+	return &model{
+		clock: time.Hour, waiting: map[string][]time.Duration{}, ended: map[string][]history.Hold{}, spans: map[string][]span{},
+		grants: map[string][]time.Duration{},
+	}
+}
+
+func (m *model) Clock() time.Duration   { return m.clock }
+func (m *model) Queued(name string) int { return len(m.waiting[name]) }
+func (m *model) Queues() iter.Seq2[string, int] {
+	return func(yield func(string, int) bool) {
+		for name, w := range m.waiting {
+			if len(w) > 0 && !yield(name, len(w)) {
+				return
+			}
+		}
+	}
+}
+
+func (m *model) Totals() (holds, waits int) {
+	for _, w := range m.waiting {
+		waits += len(w)
+	}
+	return m.held, waits
+}
+
+// step makes something happen to a lock, and returns the events.
+func (m *model) step(rng *rand.Rand, name string, metadata []byte) []locktable.Event {
+	m.clock += time.Duration(rng.ExpFloat64() * float64(time.Second))
+	if rng.IntN(200) == 0 {
+		m.clock += time.Duration(rng.Int64N(int64(2 * history.Window)))
+	}
+	e := locktable.Event{Name: name, At: m.clock, Since: m.clock}
+	leaves := func() time.Duration {
+		i := rng.IntN(len(m.waiting[name]))
+		since := m.waiting[name][i]
+		m.waiting[name] = slices.Delete(m.waiting[name], i, i+1)
+		m.spans[name] = append(m.spans[name], span{since, m.clock})
+		return since
+	}
+	switch what := rng.IntN(4); {
+	case what == 0:
+		e.Kind = locktable.WaitBegan
+		m.waiting[name] = append(m.waiting[name], m.clock)
+	case what == 1 && len(m.waiting[name]) > 0:
+		e.Kind, e.Since = locktable.WaitFailed, leaves()
+	default:
+		m.token++
+		e.Kind, e.Token, e.Metadata = locktable.HoldEnded, m.token, metadata
+		e.Since, e.How = m.clock-time.Duration(rng.Int64N(int64(time.Minute))), locktable.Released
+		m.ended[name] = append(m.ended[name], history.Hold{Token: e.Token, Since: e.Since, Ended: e.At, How: e.How, Metadata: metadata})
+		next := locktable.Event{Kind: locktable.HoldBegan, Name: name, At: m.clock, Since: m.clock}
+		if len(m.waiting[name]) > 0 {
+			next.Waited = m.clock - leaves()
+		}
+		if _, known := m.waiting[name]; known { // grants count from the first wait on
+			m.grants[name] = append(m.grants[name], m.clock)
+		}
+		return []locktable.Event{e, next}
+	}
+	return []locktable.Event{e}
+}
+
+// top sums up all waits again.
+func (m *model) top(most int) []history.Waits {
+	from := m.clock.Truncate(time.Minute) - history.Window
+	var all []history.Waits
+	for name := range m.waiting {
+		w := history.Waits{Name: name}
+		for _, s := range m.spans[name] {
+			w.Waited += max(s.to-max(s.from, from), 0)
+			if s.to >= from {
+				w.Longest = max(w.Longest, s.to-s.from)
+			}
+		}
+		for _, since := range m.waiting[name] {
+			w.Waited += m.clock - max(since, from)
+		}
+		for _, at := range m.grants[name] {
+			if at >= from {
+				w.Granted++
+			}
+		}
+		if w.Waited > 0 {
+			all = append(all, w)
+		}
+	}
+	slices.SortFunc(all, func(a, b history.Waits) int {
+		return cmp.Or(cmp.Compare(b.Waited, a.Waited), strings.Compare(a.Name, b.Name))
+	})
+	return all[:min(len(all), most)]
+}
+
+// TestLogLikeModel compares a Log with a model that forgets nothing.
+func TestLogLikeModel(t *testing.T) {
+	for seed := range uint64(20) {
+		rng := rand.New(rand.NewPCG(seed, 1))
+		m, l := newModel(), new(history.Log)
+		names, steps := 1+rng.IntN(30), 2000
+		metadata := make([]byte, 0)
+		if rng.IntN(4) == 0 { // more than there is room for
+			names, steps, metadata = 2000, 6000, make([]byte, 4096)
+		}
+		for i := range steps {
+			name := fmt.Sprint(min(rng.IntN(names), rng.IntN(names)))
+			events := m.step(rng, name, metadata)
+			if l.Needs(events) {
+				l.Apply(time.Unix(0, int64(m.clock)), m, events)
+			}
+			known, from := l.Holds(name)
+			all := m.ended[name]
+			if tail := all[len(all)-len(known):]; !slices.EqualFunc(known, tail, func(a, b history.Hold) bool { return a.Token == b.Token && a.Ended == b.Ended }) {
+				t.Fatalf("seed %d, step %d: %s: %v, want the end of %v", seed, i, name, known, all)
+			}
+			if missing := all[:len(all)-len(known)]; len(missing) > 0 && missing[len(missing)-1].Ended > from {
+				t.Fatalf("seed %d, step %d: %s: complete since %v, but the hold %+v is missing", seed, i, name, from, missing[len(missing)-1])
+			}
+			if len(metadata) == 0 && len(known) != min(len(all), history.HoldsMost) {
+				t.Fatalf("seed %d, step %d: %s: %d holds of %d", seed, i, name, len(known), len(all))
+			}
+			if i%500 != 0 || i == 0 {
+				continue
+			}
+			if got, _ := l.Top(time.Unix(0, int64(m.clock)), 5); !slices.Equal(got, m.top(5)) {
+				t.Fatalf("seed %d, step %d: top %+v, want %+v", seed, i, got, m.top(5))
+			}
+		}
+	}
+}
+
+// TestStuckLockStaysInTop: nothing happens to it any more, while thousands of others are waited for shortly.
+func TestStuckLockStaysInTop(t *testing.T) {
+	m, l := newModel(), new(history.Log)
+	apply := func(kind locktable.EventKind, name string, waiting int) {
+		m.waiting[name] = make([]time.Duration, waiting)
+		l.Apply(time.Unix(0, int64(m.clock)), m, []locktable.Event{{Kind: kind, Name: name, At: m.clock, Since: m.clock}})
+	}
+	apply(locktable.WaitBegan, "stuck", 3)
+	for i := range 20_000 {
+		name := fmt.Sprint("other", i)
+		apply(locktable.WaitBegan, name, 1)
+		m.clock += time.Millisecond
+		apply(locktable.WaitFailed, name, 0)
+	}
+	if top, _ := l.Top(time.Unix(0, int64(m.clock)), 1); len(top) != 1 || top[0].Name != "stuck" || top[0].Waited != time.Minute {
+		t.Errorf("%+v", top)
+	}
+}
+
+// TestMemory has a million names with as much metadata as there may be, and then no event that allocates.
+func TestMemory(t *testing.T) {
+	m, l := newModel(), new(history.Log)
+	pad := strings.Repeat("n", 480)
+	heap := func() int {
+		runtime.GC()
+		var s runtime.MemStats
+		runtime.ReadMemStats(&s)
+		return int(s.HeapAlloc)
+	}
+	before := heap()
+	hold := func(name string, metadata []byte) {
+		m.clock += time.Millisecond
+		m.waiting = map[string][]time.Duration{name: {0}}
+		l.Apply(time.Unix(0, int64(m.clock)), m, []locktable.Event{
+			{Kind: locktable.WaitBegan, Name: name, At: m.clock, Since: m.clock}, {Kind: locktable.HoldEnded, Name: name, At: m.clock, Metadata: metadata},
+		})
+	}
+	for i := range 300_000 {
+		hold(fmt.Sprint(i, pad[:i%480]), make([]byte, i%200))
+	}
+	if took := heap() - before; took > 16<<20 {
+		t.Errorf("%d bytes", took)
+	}
+	names := make([]string, 50_000)
+	for i := range names {
+		names[i] = fmt.Sprint("later", i)
+	}
+	events := make([]locktable.Event, 2)
+	m.waiting = map[string][]time.Duration{}
+	i := 0
+	apply := func() {
+		name := names[i%len(names)]
+		i++
+		events[0] = locktable.Event{Kind: locktable.HoldBegan, Name: name}
+		events[1] = locktable.Event{Kind: locktable.HoldEnded, Name: name, At: m.clock}
+		l.Apply(time.Unix(0, int64(m.clock)), m, events)
+	}
+	for range 4 * len(names) {
+		apply()
+	}
+	if n := testing.AllocsPerRun(100_000, apply); n > 0 {
+		t.Errorf("%v allocations for each entry", n)
+	}
+	runtime.KeepAlive(l)
+}
+
+// TestTimeOfDay: cluster time stood still for an hour, and what happened before and after it is told at its time. A node that catches up sees
+// entries late, and tells the same.
+func TestTimeOfDay(t *testing.T) {
+	start := time.Date(2026, 1, 2, 1, 0, 0, 0, time.UTC)
+	for _, late := range []time.Duration{0, 10 * time.Minute} {
+		m, l := newModel(), new(history.Log)
+		times := map[time.Duration]time.Time{}
+		now := start
+		for i := range 600 {
+			if i == 300 {
+				now = now.Add(time.Hour)
+			}
+			now, m.clock = now.Add(time.Second), m.clock+time.Second
+			times[m.clock] = now
+			l.Apply(now.Add(max(late-time.Duration(i)*3*time.Second, 0)), m, nil)
+		}
+		for _, at := range slices.Sorted(maps.Keys(times)) {
+			if got := l.TimeOf(at); got.Sub(times[at]).Abs() > time.Second {
+				t.Fatalf("%v late: %v is %v, want %v", late, at, got.UTC(), times[at])
+			}
+		}
+	}
+}
+
+// TestExpect.
+func TestExpect(t *testing.T) {
+	s := time.Second
+	usual := []time.Duration{10 * s, 10 * s, 10 * s, 10 * s, 20 * s}
+	for _, test := range []struct {
+		recent, held []time.Duration
+		slots, ahead int
+		want         time.Duration // -1: nobody can tell
+	}{
+		{usual, []time.Duration{0}, 1, 0, 12 * s},
+		{usual, []time.Duration{0}, 1, 2, 36 * s},
+		{usual, []time.Duration{15 * s}, 1, 1, 17 * s},
+		{usual, []time.Duration{20 * s}, 1, 0, -1},
+		{usual[1:], []time.Duration{0}, 1, 0, -1},
+		{usual, []time.Duration{0, 6 * s}, 2, 0, 6 * s},
+		{usual, []time.Duration{0, 6 * s}, 2, 3, 24 * s},
+		{usual, []time.Duration{0}, 2, 0, -1},
+	} {
+		got, ok := history.Expect(test.recent, test.held, test.slots, test.ahead)
+		if !ok {
+			got = -1
+		}
+		if got != test.want {
+			t.Errorf("%+v: %v", test, got)
+		}
+	}
+}

@@ -1,0 +1,50 @@
+package checkpoint_test
+
+import (
+	"errors"
+	"path/filepath"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/lockd/lockd/internal/storage/checkpoint"
+)
+
+func TestLargeVolumesHaveFixedLimits(t *testing.T) {
+	want := checkpoint.VolumeLimits{
+		MinFree: 512 << 20, Reserve: checkpoint.DefaultReserve,
+		Garbage: 32 << 20, Segment: 16 << 20, LogKept: 64 << 20, LogPerCopy: 256 << 20,
+	}
+	for _, got := range []checkpoint.VolumeLimits{
+		checkpoint.LimitsOf(checkpoint.LargeVolume), checkpoint.LimitsOf(1 << 50), checkpoint.LimitsFor(""),
+	} {
+		if diff := cmp.Diff(want, got); diff != "" {
+			t.Errorf("limits (-want +got):\n%s", diff)
+		}
+	}
+}
+
+func TestLimitsFitSmallVolumes(t *testing.T) {
+	const memtable = 18 << 20 // its log and one table
+	for size := uint64(64 << 20); size < checkpoint.LargeVolume; size += 7 << 20 {
+		l := checkpoint.LimitsOf(size)
+		log := uint64(max(int64(l.LogKept), l.LogPerCopy) + 3*l.Segment)
+		if peak := memtable + log + uint64(l.Garbage) + 5*l.State; l.State == 0 || peak+l.Reserve > size {
+			t.Errorf("%d MiB: a full state leaves less than the reserve: %+v", size>>20, l)
+		}
+		if l.MinFree <= l.Reserve || l.MinFree > size/2 {
+			t.Errorf("%d MiB: MinFree is not between the reserve and half of the volume: %+v", size>>20, l)
+		}
+	}
+}
+
+func TestVolumeSizeOfMissingDirectory(t *testing.T) {
+	dir := t.TempDir()
+	want, err := checkpoint.VolumeSize(dir)
+	if errors.Is(err, errors.ErrUnsupported) {
+		t.Skip("this system does not report volume sizes")
+	}
+	if got, err := checkpoint.VolumeSize(filepath.Join(dir, "not", "yet")); err != nil || got == 0 || got != want {
+		t.Errorf("VolumeSize = %d, %v; want %d", got, err, want)
+	}
+}

@@ -1,0 +1,118 @@
+package nodestore
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// TestDataDirOfAnotherUser is a volume that belongs to root and that the node's group may write to. This user cannot narrow its permissions, and
+// works there all the same.
+func TestDataDirOfAnotherUser(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("only root can act as another user")
+	}
+	const user = 12345
+	volume := filepath.Join(t.TempDir(), "volume")
+	if err := os.Mkdir(volume, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Chmod(volume, 0o777); err != nil { //nolint:gosec // the case
+		t.Fatal(err)
+	}
+	for dir := filepath.Dir(volume); dir != os.TempDir() && dir != "/"; dir = filepath.Dir(dir) {
+		if err := os.Chmod(dir, 0o755); err != nil { //nolint:gosec // of this test alone
+			t.Fatal(err)
+		}
+	}
+	runtime.LockOSThread() // for good: the thread ends with the test
+	if err := syscall.Setfsuid(user); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = syscall.Setfsuid(0) }() // what follows removes the directory
+	d, err := OpenDir(volume)
+	if err == nil {
+		err = d.Save(NewIdentity(Wanted{Name: "n1", ClusterName: "lockd"}))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if d.Wide != 0o777 {
+		t.Errorf("the permissions %v are not told", d.Wide)
+	}
+	if err := d.Close(); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestDataDirIsADanglingLink says where the link leads, as the directory itself seems to be there.
+func TestDataDirIsADanglingLink(t *testing.T) {
+	dir := t.TempDir()
+	link, target := filepath.Join(dir, "data"), filepath.Join(dir, "disk")
+	if err := os.Symlink(target, link); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := OpenDir(link); err == nil || !strings.Contains(err.Error(), target) {
+		t.Errorf("open: %v", err)
+	}
+	if err := os.Mkdir(target, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	d, err := OpenDir(link)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := d.Close(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestDocumentedCommandEmptiesDataDirectory(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/backup.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(page), "### Empty a data directory")
+	_, command, _ := strings.Cut(section, "```sh\n")
+	command, _, _ = strings.Cut(command, "```")
+	dir := t.TempDir()
+	for _, test := range []struct{ files, listed string }{
+		{"log state", `["log" "state"];`},
+		{"gossip.keyring log state", `["gossip.keyring" "log" "state"];`},
+		{".hidden gossip.keyring gossip.keyring.123 log state x", `"log" "state"] and 1 more;`},
+	} {
+		create := func(name string) {
+			if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for name := range strings.FieldsSeq(test.files) {
+			create(name)
+		}
+		if _, err := OpenDir(dir); err == nil || !strings.Contains(err.Error(), test.listed) {
+			t.Fatalf("OpenDir = %v, want an error with %s", err, test.listed)
+		}
+		create(IdentityFile)
+		shell := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(command, "/var/lib/lockd", `"$0"`), dir)
+		if out, err := shell.CombinedOutput(); err != nil || len(out) > 0 {
+			t.Fatalf("%s: %v: %s", command, err, out)
+		}
+		if _, err := os.Stat(filepath.Join(dir, IdentityFile)); err == nil {
+			t.Fatalf("%s was not moved", IdentityFile)
+		}
+		d, err := OpenDir(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := d.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if kept, err := filepath.Glob(filepath.Join(dir, KeptPrefix+"*", IdentityFile)); len(kept) != 3 {
+		t.Errorf("kept %q, %v; want three old nodes", kept, err)
+	}
+}

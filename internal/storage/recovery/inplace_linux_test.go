@@ -1,0 +1,90 @@
+package recovery_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lockd/lockd/internal/storage/recovery"
+	"github.com/lockd/lockd/lockd"
+)
+
+// withReadOnlyParent calls f on a thread that cannot write to the parent of dir, even as root.
+func withReadOnlyParent(t *testing.T, dir string, f func() error) {
+	t.Helper()
+	parent := filepath.Dir(dir)
+	if err := os.Chmod(parent, 0o500); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = os.Chmod(parent, 0o700) }()
+	result := make(chan error)
+	go func() {
+		runtime.LockOSThread() // the thread exits with the goroutine
+		var none [2]unix.CapUserData
+		if err := unix.Capset(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &none[0]); err != nil {
+			result <- err
+			return
+		}
+		result <- f()
+	}()
+	if err := <-result; err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestRecoveryLayouts(t *testing.T) {
+	t.Parallel()
+	lost := loseCluster(t)
+
+	t.Run("read-only parent", func(t *testing.T) {
+		dir := copyOf(t, lost.dirs[2])
+		key := filepath.Join(dir, "gossip.key")
+		if err := os.WriteFile(key, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		var recovered lockd.Recovery
+		var restored lockd.Restored
+		withReadOnlyParent(t, dir, func() (err error) {
+			o, crashed := lockd.RecoverOptions{DataDir: dir}, errors.New("crashed")
+			o.CrashAfter(recovery.FirstSwapStep, crashed)
+			if _, err := lockd.Recover(t.Context(), o); !errors.Is(err, crashed) {
+				return err
+			}
+			if recovered, err = lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: dir}); err != nil {
+				return err
+			}
+			restored, err = lockd.Restore(t.Context(), lockd.RestoreOptions{
+				Snapshot: recovered.Before, Name: "n3", DataDir: dir, Replace: true,
+			})
+			return err
+		})
+		if recovered.Before != filepath.Join(dir, "before-recovery-1") ||
+			restored.Before != filepath.Join(dir, "before-restore-1") {
+			t.Errorf("the old files are in %q and %q", recovered.Before, restored.Before)
+		}
+		if _, err := os.Stat(key); err != nil {
+			t.Errorf("an unrelated file has moved: %v", err)
+		}
+		lost.checkRecovered(t, dir)
+	})
+
+	t.Run("higher tokens in a kept directory", func(t *testing.T) {
+		dir, ahead := copyOf(t, lost.dirs[2]), copyOf(t, lost.dirs[2])
+		if _, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: ahead, TokenFloor: 1 << 52}); err != nil {
+			t.Fatal(err)
+		}
+		lost.checkRecovered(t, ahead).Stop(0)
+		if err := os.Rename(ahead, filepath.Join(dir, "before-recovery-1")); err != nil {
+			t.Fatal(err)
+		}
+		_, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: dir})
+		if err == nil || !strings.Contains(err.Error(), "--token-floor") {
+			t.Errorf("Recover returned %v, want a request for a token floor", err)
+		}
+	})
+}

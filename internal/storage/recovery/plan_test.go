@@ -1,0 +1,29 @@
+package recovery
+
+import (
+	"testing"
+
+	"github.com/lockd/lockd/internal/storage/nodestore"
+	"github.com/lockd/lockd/raft"
+)
+
+func TestPlanReportsRoleDuringMembershipChange(t *testing.T) {
+	id := nodestore.Identity{Name: "n4", ID: nodestore.NodeIDOf("lockd", "n4")}
+	self := []raft.Peer{{ID: id.Peer()}}
+	other := []raft.Peer{{ID: (&nodestore.Identity{ID: nodestore.NodeIDOf("lockd", "n1")}).Peer()}}
+	both := []raft.Peer{other[0], self[0]}
+	for name, test := range map[string]struct {
+		config         raft.Config
+		votes, removed bool
+	}{
+		"promoted": {config: raft.Config{Voters: both, Outgoing: other}, votes: true},
+		"demoted":  {config: raft.Config{Voters: other, Outgoing: both, Learners: self}},
+		"removed":  {config: raft.Config{Voters: other, Outgoing: both}, removed: true},
+	} {
+		var r recovery
+		err := r.plan(&source{config: test.config}, id)
+		if err != nil || r.done.Votes != test.votes || r.done.Removed != test.removed {
+			t.Errorf("%s: Votes = %t, Removed = %t, error %v", name, r.done.Votes, r.done.Removed, err)
+		}
+	}
+}

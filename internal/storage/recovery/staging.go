@@ -1,0 +1,196 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/lockd/lockd/internal/storage/nodestore"
+)
+
+// Restore and Recover need write access only to the data directory, which may be a mount point.
+// They hold its lock, build the new node in nodestore.StagingDir inside it, and write the new
+// identity last. Then install swaps the files:
+//
+//  1. The old identity, log and state move to staging/previous, in that order.
+//  2. staging/previous gets its final name.
+//  3. The new state moves into place, followed by the new identity.
+//
+// After a crash before step 1, the old node is intact. From step 1 until the end there is no
+// identity, so no node starts (see Unplaced), and another install completes the swap.
+
+const (
+	previousDir = "previous" // in the staging directory
+	scratchDir  = "scratch"  // likewise
+
+	// legacySuffix names the sibling directory in which releases up to 0.2.0 built the new node.
+	legacySuffix = ".recovering"
+)
+
+// step is a point at which a test can simulate a crash.
+type step int
+
+const (
+	stepCopied        step = iota // the checkpoint is in the staging directory
+	stepApplied                   // the rest of the log has been applied to it
+	stepNamed                     // the staging directory has its identity
+	stepIdentityMoved             // the data directory has no identity
+	stepLogMoved
+	stepStateMoved
+	stepKept        // the old files are in their final directory
+	stepStatePlaced // only the new identity is missing
+	stepPlaced
+	stepCount
+)
+
+// ErrUnplaced is wrapped by the error of a start with a data directory in which a recovery or a
+// restore was interrupted.
+var ErrUnplaced = errors.New("a recovery or restore of this data directory was interrupted")
+
+// Unplaced returns an error if dir has no node because a recovery or restore was interrupted. A
+// node that a supervisor started there would otherwise create an empty cluster.
+func Unplaced(dir string) error {
+	path := followed(dir)
+	staged := filepath.Join(path, nodestore.StagingDir)
+	switch {
+	case hasIdentity(path):
+		return nil
+	case hasIdentity(staged) || hasIdentity(path+legacySuffix):
+		return fmt.Errorf("%w; to complete it, run: lockd cluster recover --data-dir %s", ErrUnplaced, Quote(dir))
+	case exists(staged):
+		return fmt.Errorf("%w: restore the snapshot into %s again", ErrUnplaced, dir)
+	}
+	return nil
+}
+
+// DiscardStaged removes the files of a restore or recovery that was interrupted before the swap.
+// The caller holds the lock of dir and is about to run the old node, which makes them obsolete. If
+// the node were moved away later, Unplaced would offer them as the first node of a second cluster.
+func DiscardStaged(dir string) error {
+	s := staging{dataDir: dir}
+	if !exists(s.path()) {
+		return nil
+	}
+	if err := s.discard(); err != nil {
+		return fmt.Errorf("remove the files of an interrupted restore or recovery: %w", err)
+	}
+	return syncDir(dir)
+}
+
+// staging replaces the node in a locked data directory.
+type staging struct {
+	dataDir string
+	purpose string           // "recovery" or "restore"; part of the name of the kept directory
+	crash   func(step) error // simulates a crash in tests; may be nil
+	crashed bool
+}
+
+func (s *staging) path(name ...string) string {
+	return filepath.Join(append([]string{s.dataDir, nodestore.StagingDir}, name...)...)
+}
+
+func (s *staging) reach(at step) (err error) {
+	if s.crash != nil {
+		err = s.crash(at)
+		s.crashed = err != nil
+	}
+	return err
+}
+
+// interrupted reports whether a complete new node is staged and the old one, if any, is no longer
+// usable.
+func (s *staging) interrupted() bool { return !hasIdentity(s.dataDir) && hasIdentity(s.path()) }
+
+// discard removes the staging directory, unless it contains files of the old node. That is the case
+// if an operator has put back only some of them after an interrupted swap.
+func (s *staging) discard() error {
+	previous := s.path(previousDir)
+	if exists(filepath.Join(previous, nodestore.LogDir)) || exists(filepath.Join(previous, nodestore.StateDir)) {
+		return fmt.Errorf("%s contains files of the old node: move them back to %s, or elsewhere", previous, s.dataDir)
+	}
+	return os.RemoveAll(s.path())
+}
+
+// build calls fill with an empty staging directory and saves the identity that it returns. After
+// an error the data directory is unchanged. The caller must first install an interrupted swap.
+func (s *staging) build(fill func(*nodestore.Dir) (nodestore.Identity, error)) (err error) {
+	if err := s.discard(); err != nil { // left by a crash before the swap
+		return err
+	}
+	defer func() {
+		if err != nil && !s.crashed {
+			err = errors.Join(err, os.RemoveAll(s.path()))
+		}
+	}()
+	d, err := nodestore.OpenDir(s.path())
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, d.Close()) }()
+	id, err := fill(d)
+	if err != nil {
+		return err
+	}
+	if err := d.Save(id); err != nil {
+		return err
+	}
+	return s.reach(stepNamed)
+}
+
+// install moves the staged node into the data directory, or completes an interrupted move. It
+// returns the directory to which it has moved the old node, if any.
+func (s *staging) install() (kept string, err error) {
+	if exists(s.path(nodestore.StateDir)) { // otherwise the state in the data directory is the new one
+		if kept, err = s.keepOld(); err != nil {
+			return "", err
+		}
+		if err := rename(s.path(nodestore.StateDir), filepath.Join(s.dataDir, nodestore.StateDir)); err != nil {
+			return "", err
+		}
+		if err := s.reach(stepStatePlaced); err != nil {
+			return "", err
+		}
+	}
+	if err := rename(s.path(nodestore.IdentityFile), filepath.Join(s.dataDir, nodestore.IdentityFile)); err != nil {
+		return "", err
+	}
+	if err := os.RemoveAll(s.path()); err != nil {
+		return "", err
+	}
+	return kept, s.reach(stepPlaced)
+}
+
+// keepOld moves the files of the old node to a directory next to the data directory. If the parent
+// is not writable or is on another file system, it uses a subdirectory instead.
+func (s *staging) keepOld() (kept string, err error) {
+	previous := s.path(previousDir)
+	for i, name := range []string{nodestore.IdentityFile, nodestore.LogDir, nodestore.StateDir} {
+		old := filepath.Join(s.dataDir, name)
+		if !exists(old) {
+			continue
+		}
+		if err := os.MkdirAll(previous, 0o700); err != nil {
+			return "", err
+		}
+		if err := errors.Join(syncDir(s.path()), rename(old, filepath.Join(previous, name))); err != nil {
+			return "", fmt.Errorf("%w: correct this and repeat the command", err)
+		}
+		if err := s.reach(stepIdentityMoved + step(i)); err != nil {
+			return "", err
+		}
+	}
+	if !exists(previous) {
+		return "", nil
+	}
+	prefix := nodestore.KeptPrefix + s.purpose + "-"
+	kept = unused(s.dataDir + "." + prefix)
+	if err = rename(previous, kept); err != nil && exists(previous) {
+		kept = unused(filepath.Join(s.dataDir, prefix))
+		err = rename(previous, kept)
+	}
+	if err != nil {
+		return "", err
+	}
+	return kept, s.reach(stepKept)
+}

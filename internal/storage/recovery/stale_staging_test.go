@@ -1,0 +1,37 @@
+package recovery_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/lockd/lockd/internal/storage/nodestore"
+	"github.com/lockd/lockd/internal/storage/recovery"
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
+)
+
+// TestStartDiscardsAbandonedStaging runs the old node after a recovery was interrupted before the
+// swap. When the node is moved away later, the abandoned one must not take its place.
+func TestStartDiscardsAbandonedStaging(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for _, path := range []string{dir, filepath.Join(dir, nodestore.StagingDir)} {
+		d, err := nodestore.OpenDir(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		id := nodestore.NewIdentity(nodestore.Wanted{ClusterName: "lockd", Name: "n1"})
+		if err := errors.Join(d.Save(id), d.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.DataDir = dir }).Stop(0)
+	if err := os.Remove(filepath.Join(dir, nodestore.IdentityFile)); err != nil {
+		t.Fatal(err)
+	}
+	if err := recovery.Unplaced(dir); err != nil {
+		t.Error(err)
+	}
+}

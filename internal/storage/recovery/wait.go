@@ -1,0 +1,71 @@
+package recovery
+
+import (
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/lockd/lockd/internal/replication/replica"
+	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/storage/nodestore"
+	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/session"
+)
+
+// waitAfter returns the wait that the options request. Sessions that were opened after the snapshot
+// was saved are unknown, so the default is the maximum TTL.
+func waitAfter(noWait bool, waitFor time.Duration) time.Duration {
+	if noWait {
+		return 0
+	}
+	return cmp.Or(waitFor, session.TTLMax)
+}
+
+// CheckWait returns an error if a wait is negative.
+func CheckWait(waitFor time.Duration) error {
+	if waitFor < 0 {
+		return fmt.Errorf("WaitFor %v is negative", waitFor)
+	}
+	return nil
+}
+
+// settleWait returns the time for which the node in d will grant nothing after its first start.
+//
+// The state may contain the remainder of an earlier wait, which protects the holders of an even
+// older cluster. By default that wait continues. An explicit option replaces it.
+func settleWait(d nodestore.Store, earlier time.Duration, noWait bool, waitFor time.Duration, log *slog.Logger) (
+	time.Duration, error,
+) {
+	wait := waitAfter(noWait, waitFor)
+	if wait >= earlier || !noWait && waitFor == 0 {
+		return max(wait, earlier), nil
+	}
+	// The first start can only extend a wait. An intermediate incarnation discards it, which works
+	// at every cluster version.
+	discard := &locktable.Incarnate{Exact: true, ResetEmbargo: true}
+	_, _ = rand.Read(discard.Incarnation[:]) // never fails
+	return wait, withState(d, log, func(state *replica.Replica, store checkpoint.Store) error {
+		_, err := state.Found(store.Head().Config, discard)
+		return err
+	})
+}
+
+// withState loads the checkpoint in d and calls f with the state and its store.
+func withState(d nodestore.Store, log *slog.Logger, f func(*replica.Replica, checkpoint.Store) error) (err error) {
+	store, err := d.OpenCheckpoint(nodestore.Identity{}, log)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, store.Close()) }()
+	state, err := replica.Open(replica.Options{Store: store, Logger: log})
+	if err != nil {
+		return err
+	}
+	if err := state.Damaged(); err != nil {
+		return err
+	}
+	return f(state, store)
+}
