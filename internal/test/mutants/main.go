@@ -1,19 +1,23 @@
-// Mutants plants bugs, one at a time, and requires the test that is named for each to find it.
+// Mutants plants bugs in the source, one at a time, and checks that a test catches each of them.
 //
 //	go run ./internal/test/mutants [-list] [-only NAME] [-table DIR] [-part i/n] [-j n] [root]
 //
-// Every file mutants.txt of the repository is a table of stanzas:
+// The bugs are listed in the repository's mutants.txt files, one stanza each:
 //
-//	mutant: renewal-without-round
-//	in: session/keeper_output.go Keeper.answer
-//	test: go test ./session/ -run TestScripts
+//	mutant: sum-subtracts
+//	in: sum.go Sum
+//	test: go test . -run TestSum
 //	seeds: 50
-//	old: what stands once in that function
-//	new: what takes its place
+//	old: sum += n
+//	new: sum -= n
 //
-// No source is touched: the mutated file is given to the compiler by an overlay. Each test first runs without a mutant, and must
-// pass. A mutant is caught when its test fails; it is an error when it does not compile, survives, or makes the test hang. The
-// optional seeds are the number within which a simulator must find it, handed to the test as LOCKD_SEEDS.
+// The old text must occur exactly once in the function; line wrapping is ignored. The optional
+// seeds value is passed to the test as LOCKD_SEEDS, and limits the number of seeds that a
+// randomized test may use to find the bug.
+//
+// The mutated file reaches the compiler through an overlay, so the source tree is not modified.
+// Each test must first pass without its mutant. A mutant is caught if the test then fails. The
+// command fails if a mutant survives, does not compile, or makes its test hang.
 package main
 
 import (
@@ -38,14 +42,14 @@ func main() {
 	}
 }
 
-// run does what the arguments say.
+// run executes the command with the given arguments.
 func run(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("mutants", flag.ContinueOnError)
-	list := flags.Bool("list", false, "check the tables and list them; run nothing")
-	only := flags.String("only", "", "run the mutant of this name")
-	table := flags.String("table", "", "run the mutants of the table in this directory")
-	part := flags.String("part", "0/1", "run part `i/n` of all mutants, i from 0")
-	jobs := flags.Int("j", runtime.NumCPU(), "run so many at a time")
+	list := flags.Bool("list", false, "validate and list the mutants without running them")
+	only := flags.String("only", "", "run only the mutant with this name")
+	table := flags.String("table", "", "run only the mutants in this directory's mutants.txt")
+	part := flags.String("part", "0/1", "run shard `i/n` of the mutants, where i starts at 0")
+	jobs := flags.Int("j", runtime.NumCPU(), "number of mutants to run in parallel")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -57,33 +61,33 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	chosen, err := choose(all, *only, *table, *part)
+	selected, err := filter(all, *only, *table, *part)
 	if err != nil {
 		return err
 	}
 	if *list {
-		for _, m := range chosen {
+		for _, m := range selected {
 			fmt.Fprintf(out, "%-40s %s: %s\n", m.name, m.file, strings.Join(m.test, " "))
 		}
 		return nil
 	}
-	return (&runner{root: root, out: out, jobs: max(1, *jobs)}).run(ctx, chosen)
+	return (&runner{root: root, out: out, jobs: max(1, *jobs)}).run(ctx, selected)
 }
 
-// choose returns the mutant of that name, those of that table, or every n-th mutant.
-func choose(all []mutant, only, table, part string) ([]mutant, error) {
+// filter returns the mutants selected by the -only, -table and -part flags.
+func filter(all []mutant, only, table, part string) ([]mutant, error) {
 	var i, n int
 	if _, err := fmt.Sscanf(part, "%d/%d", &i, &n); err != nil || n < 1 || i < 0 || i >= n {
-		return nil, fmt.Errorf("part %q is not i/n with 0 <= i < n", part)
+		return nil, fmt.Errorf("invalid part %q: want i/n with 0 <= i < n", part)
 	}
-	var chosen []mutant
+	var selected []mutant
 	for k, m := range all {
 		if m.name == only || only == "" && k%n == i && (table == "" || m.table == path.Clean(table)) {
-			chosen = append(chosen, m)
+			selected = append(selected, m)
 		}
 	}
-	if len(chosen) == 0 {
-		return nil, fmt.Errorf("none of %d mutants is chosen", len(all))
+	if len(selected) == 0 {
+		return nil, fmt.Errorf("none of the %d mutants is selected", len(all))
 	}
-	return chosen, nil
+	return selected, nil
 }

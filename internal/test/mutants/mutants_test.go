@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// toy copies the toy module, with another table if one is given.
+// toy copies the sample module to a temporary directory. A non-empty table replaces its
+// mutants.txt.
 func toy(t *testing.T, table string) string {
 	t.Helper()
 	root := t.TempDir()
@@ -22,6 +23,20 @@ func toy(t *testing.T, table string) string {
 	return root
 }
 
+func TestOldTextMatchesWrappedSource(t *testing.T) {
+	const old = "f(a, T{b}) && c"
+	for source, want := range map[string]bool{
+		"f(a, T{b}) && c":                         true,
+		"f(\n\ta,\n\tT{\n\t\tb,\n\t},\n) &&\n\tc": true,
+		"f(a, T{b}) || c":                         false,
+		"f(a, T{b})&& c":                          false,
+	} {
+		if got := oldTextPattern(old).MatchString(source); got != want {
+			t.Errorf("%q matches %q: got %t, want %t", old, source, got, want)
+		}
+	}
+}
+
 func TestAllCaught(t *testing.T) {
 	var out strings.Builder
 	if err := run(t.Context(), []string{"testdata/toy"}, &out); err != nil {
@@ -29,14 +44,14 @@ func TestAllCaught(t *testing.T) {
 	}
 	for _, want := range []string{"3 mutants, 3 caught", "starts-at-one", "panics", "needs-seeds", "clean"} {
 		if !strings.Contains(out.String(), want) {
-			t.Errorf("the output has no %q:\n%s", want, &out)
+			t.Errorf("output does not contain %q:\n%s", want, &out)
 		}
 	}
 }
 
 const stanza = "mutant: m\nin: sum.go Sum\n"
 
-func TestEscapes(t *testing.T) {
+func TestUncaughtOutcomes(t *testing.T) {
 	const change = "old: sum += n\nnew: sum -= n"
 	for _, c := range []struct {
 		name  string
@@ -45,20 +60,20 @@ func TestEscapes(t *testing.T) {
 	}{
 		{"survives", "test: go test . -run TestSum\nold: return sum\nnew: return sum + 0\n", survived},
 		{"too few seeds", "test: go test . -run TestSeeds\nseeds: 6\n" + change, survived},
-		{"does not compile", "test: go test . -run TestSum\n" + change + "; sum += m\n", broken},
+		{"does not compile", "test: go test . -run TestSum\n" + change + "; sum += m\n", buildFailed},
 		{"hangs", "test: go test . -run TestSum -timeout=1s\n" + change + "; select {}\n", hung},
 		{"no such test", "test: go test . -run TestGone\n" + change, empty},
-		{"no such flag", "test: go test . -gone\n" + change, failed},
-		{"fails anyway", "test: go test . -run TestAlwaysFails\n" + change, failed},
+		{"no such flag", "test: go test . -gone\n" + change, baselineFailed},
+		{"fails anyway", "test: go test . -run TestAlwaysFails\n" + change, baselineFailed},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var out strings.Builder
 			err := run(t.Context(), []string{toy(t, stanza+c.table)}, &out)
 			if (err == nil) != (c.want == caught) {
-				t.Errorf("the error is %v", err)
+				t.Errorf("unexpected result: err = %v", err)
 			}
 			if !strings.Contains("\n"+out.String(), "\n"+string(c.want)+" ") {
-				t.Errorf("the outcome is not %s:\n%s", c.want, &out)
+				t.Errorf("want outcome %s, got:\n%s", c.want, &out)
 			}
 		})
 	}
@@ -67,33 +82,33 @@ func TestEscapes(t *testing.T) {
 func TestBadTables(t *testing.T) {
 	const rest = "test: go test .\nold: sum += n\nnew:\n"
 	for _, c := range []struct{ name, table, want string }{
-		{"lost text", stanza + "test: go test .\nold: sum -= n\n", "stands 0 times in sum.go Sum"},
-		{"in another function", "mutant: m\nin: sum.go Product\n" + rest, "stands 0 times in sum.go Product"},
-		{"twice", stanza + "test: go test .\nold: }\n", "stands 2 times in sum.go Sum"},
-		{"lost function", "mutant: m\nin: sum.go List.Sum\n" + rest, "has no function List.Sum"},
-		{"lost file", "mutant: m\nin: gone.go\n" + rest, "gone.go"},
-		{"a test", "mutant: m\nin: sum_test.go\n" + rest, "mutates a test"},
-		{"no change", stanza + "test: go test .\nold: sum += n\nnew: sum += n\n", "changes nothing"},
-		{"no old", stanza + "test: go test .\nnew: sum += n\n", "wants a name, a file and an old text"},
-		{"no go test", stanza + strings.Replace(rest, "go test", "rm -r", 1), "wants a test that begins with go test"},
-		{"open quote", stanza + strings.Replace(rest, "test .", "test . -run 'x", 1), "an open quote"},
+		{"old text not found", stanza + "test: go test .\nold: sum -= n\n", "occurs 0 times in sum.go Sum"},
+		{"in another function", "mutant: m\nin: sum.go Product\n" + rest, "occurs 0 times in sum.go Product"},
+		{"twice", stanza + "test: go test .\nold: }\n", "occurs 2 times in sum.go Sum"},
+		{"missing function", "mutant: m\nin: sum.go List.Sum\n" + rest, "has no function List.Sum"},
+		{"missing file", "mutant: m\nin: gone.go\n" + rest, "gone.go"},
+		{"test file", "mutant: m\nin: sum_test.go\n" + rest, "mutates a test"},
+		{"no change", stanza + "test: go test .\nold: sum += n\nnew: sum += n\n", "old and new are identical"},
+		{"no old", stanza + "test: go test .\nnew: sum += n\n", "mutant, in and old are required"},
+		{"no go test", stanza + strings.Replace(rest, "go test", "rm -r", 1), "test must start with go test"},
+		{"open quote", stanza + strings.Replace(rest, "test .", "test . -run 'x", 1), "unterminated quote"},
 		{"bad seeds", stanza + "seeds: few\n" + rest, "mutants.txt:3: mutant m"},
 		{"unknown key", stanza + "hunk: 1\n" + rest, `unknown key "hunk"`},
 		{"no key", stanza + "nothing\n" + rest, "is not key: value"},
-		{"no mutant", "in: sum.go\n", "stands before the first mutant"},
-		{"same name", stanza + rest + "\n" + stanza + rest, "mutants.txt:7: mutant m stands in"},
-		{"nothing", "# nothing\n", "none of 0 mutants is chosen"},
+		{"no mutant", "in: sum.go\n", "appears before the first mutant"},
+		{"same name", stanza + rest + "\n" + stanza + rest, "mutants.txt:7: mutant m is already defined at"},
+		{"nothing", "# nothing\n", "none of the 0 mutants is selected"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			err := run(t.Context(), []string{"-list", toy(t, c.table)}, &strings.Builder{})
 			if err == nil || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("the error is %v; it does not say %q", err, c.want)
+				t.Errorf("got error %v, want it to contain %q", err, c.want)
 			}
 		})
 	}
 }
 
-// TestParts requires that the parts are all mutants, each once.
+// TestParts checks that the shards cover every mutant exactly once.
 func TestParts(t *testing.T) {
 	list := func(args ...string) string {
 		t.Helper()
@@ -105,32 +120,37 @@ func TestParts(t *testing.T) {
 	}
 	all := list()
 	if got := strings.Count(all, "\n"); got != 3 {
-		t.Fatalf("%d mutants are listed, want 3:\n%s", got, all)
+		t.Fatalf("listed %d mutants, want 3:\n%s", got, all)
 	}
 	first, second := list("-part", "0/2"), list("-part", "1/2")
 	lines := strings.SplitAfter(all, "\n")
 	if first != lines[0]+lines[2] || second != lines[1] {
-		t.Errorf("the parts are\n%sand\n%s", first, second)
+		t.Errorf("unexpected shards:\n%sand\n%s", first, second)
 	}
 	if got := list("-only", "panics"); got != lines[1] {
 		t.Errorf("-only panics lists\n%s", got)
 	}
 	for _, part := range []string{"2/2", "-1/2", "0/0", "x", "1"} {
 		if err := run(t.Context(), []string{"-part", part, "testdata/toy"}, &strings.Builder{}); err == nil {
-			t.Errorf("part %s is taken", part)
+			t.Errorf("invalid part %s was accepted", part)
 		}
 	}
 	if err := run(t.Context(), []string{"-only", "gone", "testdata/toy"}, &strings.Builder{}); err == nil {
-		t.Error("a mutant that does not exist is taken")
+		t.Error("unknown mutant was accepted")
 	}
 }
 
-func TestTableIsChosen(t *testing.T) {
+func TestTableFlag(t *testing.T) {
 	var out strings.Builder
-	if err := run(t.Context(), []string{"-list", "-table", ".", "testdata/toy"}, &out); err != nil || strings.Count(out.String(), "\n") != 3 {
+	if err := run(
+		t.Context(),
+		[]string{"-list", "-table", ".", "testdata/toy"},
+		&out,
+	); err != nil ||
+		strings.Count(out.String(), "\n") != 3 {
 		t.Errorf("%v: %s", err, &out)
 	}
 	if err := run(t.Context(), []string{"-list", "-table", "gone", "testdata/toy"}, &out); err == nil {
-		t.Error("a table that does not exist is taken")
+		t.Error("unknown table was accepted")
 	}
 }

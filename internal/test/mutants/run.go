@@ -18,22 +18,22 @@ import (
 	"time"
 )
 
-// testTimeout ends a test that a mutant made hang; a hang is not a find.
+// testTimeout stops a test that hangs. A hang does not count as catching the mutant.
 const testTimeout = 5 * time.Minute
 
-// An outcome is what became of one run of a test.
+// An outcome is the result of one test run.
 type outcome string
 
 const (
-	caught   outcome = "caught"    // the test failed
-	survived outcome = "SURVIVED"  // the test passed
-	broken   outcome = "NO BUILD"  // the mutant does not compile
-	hung     outcome = "HUNG"      // the test ran into its time limit
-	empty    outcome = "NO TEST"   // the command matches no test
-	failed   outcome = "NOT CLEAN" // the test does not pass without any mutant
+	caught         outcome = "caught"    // the test failed
+	survived       outcome = "SURVIVED"  // the test passed
+	buildFailed    outcome = "NO BUILD"  // the mutant does not compile
+	hung           outcome = "HUNG"      // the test timed out
+	empty          outcome = "NO TEST"   // the command matches no test
+	baselineFailed outcome = "NOT CLEAN" // the test fails without the mutant
 )
 
-// A runner runs mutants of one repository.
+// A runner runs the mutants of a repository.
 type runner struct {
 	root string
 	jobs int
@@ -44,22 +44,22 @@ type runner struct {
 
 type result struct {
 	outcome outcome
-	took    time.Duration
-	output  string // of the test
+	elapsed time.Duration
+	output  string // output of go test
 }
 
-// run plants the mutants and prints a table of what became of them. It returns an error unless every one was caught.
+// run tests each mutant and prints its outcome. It returns an error unless all mutants are caught.
 func (r *runner) run(ctx context.Context, mutants []mutant) (err error) {
 	dir, err := os.MkdirTemp("", "mutants")
 	if err != nil {
-		return fmt.Errorf("make room for the mutants: %w", err)
+		return fmt.Errorf("create temporary directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	if err := r.clean(ctx, mutants); err != nil {
+	if err := r.checkBaseline(ctx, mutants); err != nil {
 		return err
 	}
 	results := make([]result, len(mutants))
-	r.each(len(mutants), func(i int) {
+	r.parallel(len(mutants), func(i int) {
 		results[i] = r.plant(ctx, dir, i, mutants[i])
 		r.print(mutants[i], results[i])
 	})
@@ -79,8 +79,8 @@ func (r *runner) run(ctx context.Context, mutants []mutant) (err error) {
 	return nil
 }
 
-// each calls f for 0 to n-1, with at most r.jobs calls at a time.
-func (r *runner) each(n int, f func(i int)) {
+// parallel calls f for 0 to n-1, with at most r.jobs concurrent calls.
+func (r *runner) parallel(n int, f func(i int)) {
 	work := make(chan int)
 	var group sync.WaitGroup
 	for range r.jobs {
@@ -97,9 +97,9 @@ func (r *runner) each(n int, f func(i int)) {
 	group.Wait()
 }
 
-// clean runs every distinct test once without a mutant, because a test that always fails proves
-// nothing. One seed is enough: the regular test runs use more.
-func (r *runner) clean(ctx context.Context, mutants []mutant) error {
+// checkBaseline runs every distinct test once without a mutant, because a test that always fails
+// proves nothing. One seed is enough: the regular test runs use more.
+func (r *runner) checkBaseline(ctx context.Context, mutants []mutant) error {
 	var distinct []mutant
 	for _, m := range mutants {
 		if !slices.ContainsFunc(distinct, func(other mutant) bool { return slices.Equal(other.test, m.test) }) {
@@ -108,7 +108,7 @@ func (r *runner) clean(ctx context.Context, mutants []mutant) error {
 		}
 	}
 	errs := make([]error, len(distinct))
-	r.each(len(distinct), func(i int) {
+	r.parallel(len(distinct), func(i int) {
 		m, start := distinct[i], time.Now()
 		got, output := r.test(ctx, m, "")
 		if got == survived { // the test passed
@@ -116,10 +116,10 @@ func (r *runner) clean(ctx context.Context, mutants []mutant) error {
 			return
 		}
 		if got != empty {
-			got = failed
+			got = baselineFailed
 		}
 		r.print(m, result{got, time.Since(start), output})
-		errs[i] = fmt.Errorf("%s: mutant %s: its test does not pass without it", m.where, m.name)
+		errs[i] = fmt.Errorf("%s: mutant %s: test fails without the mutant", m.position, m.name)
 	})
 	return errors.Join(errs...)
 }
@@ -136,13 +136,13 @@ func (r *runner) plant(ctx context.Context, dir string, i int, m mutant) result 
 	start := time.Now()
 	overlay, err := r.overlay(dir, i, m)
 	if err != nil {
-		return result{broken, 0, err.Error()}
+		return result{buildFailed, 0, err.Error()}
 	}
 	got, output := r.test(ctx, m, overlay)
 	return result{got, time.Since(start), output}
 }
 
-// overlay writes the mutated file and the description that makes the compiler read it in place of the original.
+// overlay writes the mutated file and a go build overlay for it, and returns the overlay's path.
 func (r *runner) overlay(dir string, i int, m mutant) (string, error) {
 	text, err := m.apply(r.root)
 	if err != nil {
@@ -178,7 +178,7 @@ func (r *runner) test(ctx context.Context, m mutant, overlay string) (outcome, s
 	cmd.WaitDelay = 10 * time.Second
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
-	return judge(cmd.Run(), output.String()), output.String()
+	return classify(cmd.Run(), output.String()), output.String()
 }
 
 var (
@@ -188,8 +188,9 @@ var (
 	failure  = regexp.MustCompile(`(?m)^(--- FAIL|panic:|fatal error:|FAIL\s)`)
 )
 
-// judge reads what go test has to say. The order matters: a run of several packages may show several signs.
-func judge(err error, output string) outcome {
+// classify derives the outcome from the result of go test. The order of the cases matters, because
+// the output for several packages can match several patterns.
+func classify(err error, output string) outcome {
 	_, ran := errors.AsType[*exec.ExitError](err)
 	switch {
 	case err == nil && noTest.MatchString(output):
@@ -197,7 +198,7 @@ func judge(err error, output string) outcome {
 	case err == nil:
 		return survived
 	case !ran || noBuild.MatchString(output) || !failure.MatchString(output):
-		return broken
+		return buildFailed
 	case timedOut.MatchString(output):
 		return hung
 	default:
@@ -205,16 +206,17 @@ func judge(err error, output string) outcome {
 	}
 }
 
-// print writes one line of the table; what escaped also shows the end of its test's output.
+// print writes the outcome of a mutant. If the test did not run properly, it adds the end of the
+// test's output.
 func (r *runner) print(m mutant, res result) {
-	line := fmt.Sprintf("%-10s %6.1fs  %-36s %s", res.outcome, res.took.Seconds(), m.name, m.where)
+	line := fmt.Sprintf("%-10s %6.1fs  %-36s %s", res.outcome, res.elapsed.Seconds(), m.name, m.position)
 	if res.outcome == caught || res.outcome == survived {
 		r.printf("%s\n", line)
 		return
 	}
-	const shown = 2000
-	if len(res.output) > shown {
-		res.output = "…" + res.output[len(res.output)-shown:]
+	const maxOutput = 2000
+	if len(res.output) > maxOutput {
+		res.output = "…" + res.output[len(res.output)-maxOutput:]
 	}
 	r.printf("%s\n%s\n", line, strings.TrimSpace(res.output))
 }

@@ -9,24 +9,27 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 )
 
-// A mutant is one planted bug: a replacement within one function, and the test that must find it.
+// A mutant is a planted bug: a text replacement within one function, and the test that must catch
+// it.
 type mutant struct {
 	name     string
-	file     string   // relative to the root of the repository
+	file     string   // relative to the repository root
 	function string   // Function or Type.Method; empty for the whole file
-	test     []string // go test and its arguments
-	seeds    int      // 0: the test's own number
-	old      string   // stands once in the function
+	test     []string // the go test command line
+	seeds    int      // 0 uses the test's default
+	old      string   // must occur exactly once in the function
 	new      string   // may be empty
-	where    string   // file and line of the stanza
+	position string   // file and line of the stanza
 	table    string   // directory of the table, relative to the root
 }
 
-// find reads every table of the repository, and checks that each mutant fits the source as it is now.
+// find reads every mutants.txt below root and checks that each mutant applies to the current
+// source.
 func find(root string) ([]mutant, error) {
 	var all []mutant
 	err := filepath.WalkDir(root, func(name string, entry fs.DirEntry, err error) error {
@@ -55,17 +58,17 @@ func find(root string) ([]mutant, error) {
 		return nil, err
 	}
 	names := make(map[string]string)
-	var misfits []error // all at once: a change of the source moves many
+	var errs []error // a source change often breaks many mutants, so report all
 	for _, m := range all {
 		if first, ok := names[m.name]; ok {
-			misfits = append(misfits, fmt.Errorf("%s: mutant %s stands in %s already", m.where, m.name, first))
+			errs = append(errs, fmt.Errorf("%s: mutant %s is already defined at %s", m.position, m.name, first))
 		}
-		names[m.name] = m.where
+		names[m.name] = m.position
 		if _, err := m.apply(root); err != nil {
-			misfits = append(misfits, err)
+			errs = append(errs, err)
 		}
 	}
-	return all, errors.Join(misfits...)
+	return all, errors.Join(errs...)
 }
 
 func isModule(dir string) bool {
@@ -73,33 +76,34 @@ func isModule(dir string) bool {
 	return err == nil
 }
 
-// parse reads one table. Stanzas begin with the name of the mutant; a line that begins with # is a comment.
+// parse parses a mutants.txt file. Each stanza starts with a "mutant:" line. Lines that start with
+// # are comments.
 func parse(name, text string) ([]mutant, error) {
 	var all []mutant
 	for i, line := range strings.Split(text, "\n") {
 		if strings.TrimSpace(line) == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		where := fmt.Sprintf("%s:%d", name, i+1)
+		position := fmt.Sprintf("%s:%d", name, i+1)
 		key, value, ok := strings.Cut(line, ":")
 		value = strings.TrimSpace(value)
 		switch {
 		case !ok:
-			return nil, fmt.Errorf("%s: %q is not key: value", where, line)
+			return nil, fmt.Errorf("%s: %q is not key: value", position, line)
 		case key == "mutant":
-			all = append(all, mutant{name: value, where: where})
+			all = append(all, mutant{name: value, position: position})
 			continue
 		case len(all) == 0:
-			return nil, fmt.Errorf("%s: %s stands before the first mutant", where, key)
+			return nil, fmt.Errorf("%s: %s appears before the first mutant", position, key)
 		}
 		m := &all[len(all)-1]
 		if err := m.set(key, value); err != nil {
-			return nil, fmt.Errorf("%s: mutant %s: %w", where, m.name, err)
+			return nil, fmt.Errorf("%s: mutant %s: %w", position, m.name, err)
 		}
 	}
 	for i := range all {
-		if err := all[i].complete(); err != nil {
-			return nil, fmt.Errorf("%s: mutant %s: %w", all[i].where, all[i].name, err)
+		if err := all[i].validate(); err != nil {
+			return nil, fmt.Errorf("%s: mutant %s: %w", all[i].position, all[i].name, err)
 		}
 	}
 	return all, nil
@@ -123,18 +127,18 @@ func (m *mutant) set(key, value string) (err error) {
 	return err
 }
 
-func (m *mutant) complete() error {
+func (m *mutant) validate() error {
 	switch {
 	case m.name == "" || m.file == "" || m.old == "":
-		return errors.New("wants a name, a file and an old text")
+		return errors.New("mutant, in and old are required")
 	case len(m.test) < 3 || m.test[0] != "go" || m.test[1] != "test":
-		return errors.New("wants a test that begins with go test and names a package")
+		return errors.New("test must start with go test and specify a package")
 	case strings.HasSuffix(m.file, "_test.go"):
 		return errors.New("mutates a test")
 	case m.old == m.new:
-		return errors.New("changes nothing")
+		return errors.New("old and new are identical")
 	case m.seeds < 0:
-		return errors.New("wants a positive number of seeds")
+		return errors.New("seeds must not be negative")
 	}
 	return nil
 }
@@ -143,20 +147,35 @@ func (m *mutant) complete() error {
 func (m *mutant) apply(root string) (string, error) {
 	data, err := os.ReadFile(filepath.Join(root, filepath.FromSlash(m.file)))
 	if err != nil {
-		return "", fmt.Errorf("%s: mutant %s: %w", m.where, m.name, err)
+		return "", fmt.Errorf("%s: mutant %s: %w", m.position, m.name, err)
 	}
 	text := string(data)
 	from, to, err := m.extent(text)
 	if err != nil {
-		return "", fmt.Errorf("%s: mutant %s: %w", m.where, m.name, err)
+		return "", fmt.Errorf("%s: mutant %s: %w", m.position, m.name, err)
 	}
-	if n := strings.Count(text[from:to], m.old); n != 1 {
-		return "", fmt.Errorf("%s: mutant %s: its old text stands %d times in %s %s; it must stand once", m.where, m.name, n, m.file, m.function)
+	matches := oldTextPattern(m.old).FindAllStringIndex(text[from:to], -1)
+	if len(matches) != 1 {
+		return "", fmt.Errorf("%s: mutant %s: old text occurs %d times in %s %s, want 1",
+			m.position, m.name, len(matches), m.file, m.function)
 	}
-	return text[:from] + strings.Replace(text[from:to], m.old, m.new, 1) + text[to:], nil
+	return text[:from+matches[0][0]] + m.new + text[from+matches[0][1]:], nil
 }
 
-// extent returns where the function begins and ends in the text of its file.
+// wrapPoints makes a quoted pattern accept the line breaks, alignment and trailing commas that
+// wrapping a long line adds.
+var wrapPoints = strings.NewReplacer(
+	" ", `\s+`,
+	`\(`, `\((?:\n\s*)?`, `\)`, `(?:,\n\s*)?\)`,
+	`\{`, `\{(?:\n\s*)?`, `\}`, `(?:,\n\s*)?\}`,
+)
+
+// oldTextPattern returns a pattern that matches old, even if the source wraps it.
+func oldTextPattern(old string) *regexp.Regexp {
+	return regexp.MustCompile(wrapPoints.Replace(regexp.QuoteMeta(strings.Join(strings.Fields(old), " "))))
+}
+
+// extent returns the byte range of m's function in text, or the whole text if m has no function.
 func (m *mutant) extent(text string) (from, to int, err error) {
 	if m.function == "" {
 		return 0, len(text), nil
@@ -167,29 +186,29 @@ func (m *mutant) extent(text string) (from, to int, err error) {
 		return 0, 0, err
 	}
 	for _, d := range file.Decls {
-		if f, ok := d.(*ast.FuncDecl); ok && nameOf(f) == m.function {
+		if f, ok := d.(*ast.FuncDecl); ok && funcName(f) == m.function {
 			return files.Position(f.Pos()).Offset, files.Position(f.End()).Offset, nil
 		}
 	}
 	return 0, 0, fmt.Errorf("%s has no function %s", m.file, m.function)
 }
 
-// nameOf returns Function or Type.Method.
-func nameOf(f *ast.FuncDecl) string {
+// funcName returns the name of f as Function or Type.Method.
+func funcName(f *ast.FuncDecl) string {
 	if f.Recv == nil {
 		return f.Name.Name
 	}
-	of := f.Recv.List[0].Type
-	if p, ok := of.(*ast.StarExpr); ok {
-		of = p.X
+	recv := f.Recv.List[0].Type
+	if p, ok := recv.(*ast.StarExpr); ok {
+		recv = p.X
 	}
-	if generic, ok := of.(*ast.IndexExpr); ok {
-		of = generic.X
+	if generic, ok := recv.(*ast.IndexExpr); ok {
+		recv = generic.X
 	}
-	return fmt.Sprintf("%s.%s", of, f.Name.Name)
+	return fmt.Sprintf("%s.%s", recv, f.Name.Name)
 }
 
-// fields splits a command at blanks, but not within single quotes.
+// fields splits a command line at spaces, except within single quotes.
 func fields(command string) ([]string, error) {
 	var words []string
 	for i, part := range strings.Split(command, "'") {
@@ -200,7 +219,7 @@ func fields(command string) ([]string, error) {
 		words = append(words, strings.Fields(part)...)
 	}
 	if strings.Count(command, "'")%2 == 1 {
-		return nil, fmt.Errorf("test: an open quote in %q", command)
+		return nil, fmt.Errorf("test: unterminated quote in %q", command)
 	}
 	return words, nil
 }

@@ -1,4 +1,4 @@
-// Package toy is planted with bugs by the tests of the runner.
+// Package toy is the sample code in which the tests plant bugs.
 package toy
 
 // Sum adds the numbers.
@@ -11,7 +11,7 @@ func Sum(numbers ...int) int {
 	return sum
 }
 
-// Product multiplies the numbers. No test looks at it.
+// Product multiplies the numbers. No test covers it.
 func Product(numbers ...int) int {
 	product := 1
 	for _, n := range numbers {
