@@ -1,18 +1,16 @@
-// Package lint holds the house rules that no general linter knows, as checks over the syntax trees and texts of this repository.
+// Package lint implements the repository's own lint rules, which general linters do not cover.
 //
-// # Rules
+// The rules are:
 //
-//   - Pure: the deterministic machines start no goroutine, use no channel, read no clock, do no I/O, range over no map, import pure
-//     packages only and use nothing that is declared in an impure file beside them.
-//   - Lengths, CoreLength, PackageDocs: the sizes that keep a file readable, and one package comment for each package.
-//   - Words, Citations, Links: what the texts must not say, and what they cite or link to that does not exist.
-//   - Sleeps, Assertions, Skips: a test spends no real time, can fail, and says why it does not run.
-//   - Tables, Stages: docs/testing.md names tests, scripts and budgets that exist.
+//   - [Pure]: the deterministic packages use no goroutines, channels, clocks, I/O or map order.
+//   - [CommentWidth], [CoreLength], [PackageDocs]: size limits, and one comment per package.
+//   - [ForbiddenText], [Citations], [Links]: no forbidden text and no broken references.
+//   - [Sleeps], [Assertions], [Skips]: tests do not sleep in real time, can fail, and give a reason
+//     for each skip.
+//   - [Tables], [Stages]: the tests and CI budgets listed in docs/testing.md exist.
 //
-// Each rule is a function from a Tree to its Findings. The tests of this package run every rule over the repository, and over a bad
-// sample in testdata, so that a rule which finds nothing any more is noticed.
+// Each rule is a function from a [Tree] to a list of findings. The tests run every rule on the
+// repository, and on an invalid sample in testdata to verify that the rule still detects it.
 //
-// # Concurrency
-//
-// A Tree is read-only once it is loaded.
+// A Tree is read-only after it is loaded, so rules can run concurrently.
 package lint

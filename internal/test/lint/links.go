@@ -11,9 +11,10 @@ var (
 	notAnchor = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 )
 
-// Links finds links of documents to a file, a directory or a heading that is not in the repository; the web is not asked.
+// Links reports Markdown links to a file, directory or heading that does not exist. It does not
+// check external URLs.
 func Links(t *Tree) []Finding {
-	var found []Finding
+	var findings []Finding
 	for _, f := range t.Files {
 		if path.Ext(f.Path) != ".md" {
 			continue
@@ -24,17 +25,20 @@ func Links(t *Tree) []Finding {
 				fenced = !fenced
 			}
 			for _, m := range link.FindAllStringSubmatch(line, -1) {
-				if !fenced && !strings.Contains(m[1], "://") && !t.leads(f, m[1]) {
-					found = append(found, Finding{File: f.Path, Line: i + 1, Text: "links to " + m[1] + ", which is not here"})
+				if !fenced && !strings.Contains(m[1], "://") && !t.linkExists(f, m[1]) {
+					findings = append(
+						findings,
+						Finding{File: f.Path, Line: i + 1, Text: "links to " + m[1] + ", which does not exist"},
+					)
 				}
 			}
 		}
 	}
-	return found
+	return findings
 }
 
-// leads reports whether a link of a document has an end.
-func (t *Tree) leads(from *File, to string) bool {
+// linkExists reports whether the link target to, relative to the document from, exists.
+func (t *Tree) linkExists(from *File, to string) bool {
 	name, heading, _ := strings.Cut(to, "#")
 	target := from
 	if name != "" {
@@ -55,14 +59,21 @@ func (t *Tree) hasDir(name string) bool {
 	return false
 }
 
-// hasHeading reports whether a document has a heading that GitHub gives this anchor.
+// hasHeading reports whether the document has a heading with the given GitHub anchor.
 func (f *File) hasHeading(anchor string) bool {
 	for line := range strings.Lines(string(f.Data)) {
 		title := strings.TrimLeft(line, "#")
 		if title == line {
 			continue
 		}
-		if title = notAnchor.ReplaceAllString(strings.ToLower(strings.TrimSpace(title)), ""); strings.ReplaceAll(title, " ", "-") == anchor {
+		if title = notAnchor.ReplaceAllString(
+			strings.ToLower(strings.TrimSpace(title)),
+			"",
+		); strings.ReplaceAll(
+			title,
+			" ",
+			"-",
+		) == anchor {
 			return true
 		}
 	}

@@ -13,16 +13,16 @@ import (
 	"github.com/lockd/lockd/internal/test/lint"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write what the rules find in the samples to testdata/*.want")
+var rewrite = flag.Bool("rewrite", false, "write the findings for the samples to testdata/*.want")
 
-// rules are those that need nothing but the tree, and the sample in testdata that breaks each.
+// rules lists the rules that take only a Tree, each with the testdata directory that violates it.
 var rules = []struct {
 	name   string
 	sample string
 	find   func(*lint.Tree) []lint.Finding
 }{
 	{"PackageDocs", "docs", lint.PackageDocs},
-	{"Words", "words", lint.Words},
+	{"ForbiddenText", "words", lint.ForbiddenText},
 	{"Citations", "citations", lint.Citations},
 	{"Links", "citations", lint.Links},
 	{"Sleeps", "tests", lint.Sleeps},
@@ -41,6 +41,11 @@ func TestRepository(t *testing.T) {
 			}
 		})
 	}
+	t.Run("Sizes", func(t *testing.T) {
+		for _, f := range append(lint.CommentWidth(tree), lint.CoreLength(tree)...) {
+			t.Error(f)
+		}
+	})
 	for _, m := range lint.Machines() {
 		t.Run("Pure/"+m.Dir, func(t *testing.T) {
 			found, err := lint.Pure(t.Context(), tree, m)
@@ -62,38 +67,39 @@ func TestRules(t *testing.T) {
 	}
 }
 
-// TestSizes makes its samples itself, as they are long.
-func TestSizes(t *testing.T) {
+// TestSizeLimits generates its samples because they are too large for testdata.
+func TestSizeLimits(t *testing.T) {
 	root := t.TempDir()
-	write := func(name string, lines int) {
+	write := func(name, secondLine string, lines int) {
 		t.Helper()
 		name = filepath.Join(root, filepath.FromSlash(name))
 		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(name, []byte("package raft\n"+strings.Repeat("\n", lines-1)), 0o644); err != nil {
+		source := "package raft\n" + secondLine + strings.Repeat("\n", lines-1)
+		if err := os.WriteFile(name, []byte(source), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
 	find := func() string {
 		tree := load(t, root)
-		return fmt.Sprint(append(lint.Lengths(tree), lint.CoreLength(tree)...))
+		return fmt.Sprint(append(lint.CommentWidth(tree), lint.CoreLength(tree)...))
 	}
-	for i := range 5 {
-		write(fmt.Sprintf("raft/core%d.go", i), 500)
-	}
-	write("raft/core5.go", 300)
-	write("raft/node.go", 500)
-	write("raft/core_test.go", 2000)
-	write("raft/wal/wal.go", 500)
+	// comment returns an indented comment that ends at the given column.
+	comment := func(column int) string { return "\t// " + strings.Repeat("é", column-7) }
+	write("raft/core.go", "", 4000)
+	write("raft/node.go", comment(100), 500)
+	write("raft/core_test.go", "//go:generate "+strings.Repeat("x", 100), 2000)
+	write("raft/wal/wal.go", "//\t"+strings.Repeat("x", 100), 500)
 	if diff := cmp.Diff("[]", find()); diff != "" {
 		t.Errorf("at the limits (-want +got):\n%s", diff)
 	}
-	write("raft/core5.go", 301)
-	write("raft/node.go", 501)
-	want := "[raft/node.go: 501 lines: split it; the limit is 500 raft: the core has 2801 lines; the limit is 2800]"
+	write("raft/core.go", "", 4001)
+	write("raft/node.go", comment(101), 500)
+	want := "[raft/node.go:2: comment ends at column 101; the maximum is 100 " +
+		"raft: the core has 4001 lines; the maximum is 4000]"
 	if diff := cmp.Diff(want, find()); diff != "" {
-		t.Errorf("beyond the limits (-want +got):\n%s", diff)
+		t.Errorf("over the limits (-want +got):\n%s", diff)
 	}
 }
 
@@ -106,10 +112,10 @@ func TestPure(t *testing.T) {
 	compare(t, "Pure", found)
 }
 
-func TestPureNeedsCode(t *testing.T) {
+func TestPureRejectsMissingDirectory(t *testing.T) {
 	tree := load(t, "testdata/pure")
 	if _, err := lint.Pure(t.Context(), tree, lint.Machine{Dir: "gone"}); err == nil {
-		t.Error("a machine without a directory passes")
+		t.Error("Pure succeeded for a directory that does not exist")
 	}
 }
 
@@ -122,11 +128,11 @@ func load(t *testing.T, root string) *lint.Tree {
 	return tree
 }
 
-// compare holds what a rule found in its sample against testdata/NAME.want.
+// compare checks the findings for a sample against testdata/NAME.want.
 func compare(t *testing.T, name string, found []lint.Finding) {
 	t.Helper()
 	if len(found) == 0 {
-		t.Fatal("the rule finds nothing in its sample")
+		t.Fatal("the rule reported no findings for its sample")
 	}
 	var got strings.Builder
 	for _, f := range found {

@@ -20,38 +20,76 @@ import (
 	"strings"
 )
 
-// A Machine is a deterministic package, or the deterministic part of one.
+// A Machine is a deterministic package, or the deterministic files of a package.
 type Machine struct {
-	Dir     string
-	Pure    func(name string) bool // whether the file of this base name belongs to the machine; nil means all do
-	Imports []string               // beyond the common ones
+	Dir string
+	// Pure reports whether the file with this base name must be deterministic. If it is nil, all
+	// files must be.
+	Pure    func(name string) bool
+	Imports []string // allowed in addition to pureImports
 }
 
-// Machines are the deterministic parts of lockd. The simulator replays them by a seed, and every replica must reach the same state.
+// Machines returns the deterministic parts of lockd. Simulators replay them from a seed, and all
+// replicas must reach the same state.
 func Machines() []Machine {
 	return []Machine{
 		{Dir: "raft", Pure: func(name string) bool { return !isDriver(name) }},
 		{Dir: "session", Imports: []string{"crypto/sha256"}},
-		{Dir: "lockd/locktable", Imports: []string{"unicode", "unicode/utf8", "github.com/lockd/lockd/internal/protocol/locktypes", "github.com/lockd/lockd/session"}},
+		{
+			Dir: "lockd/locktable",
+			Imports: []string{
+				"unicode",
+				"unicode/utf8",
+				"github.com/lockd/lockd/internal/protocol/locktypes",
+				"github.com/lockd/lockd/session",
+			},
+		},
 		{Dir: "internal/clientcore", Imports: []string{"github.com/lockd/lockd/session"}},
 	}
 }
 
-// pureImports do no I/O, know no clock and start nothing, but for what impure names.
+// pureImports lists the packages that are deterministic, apart from the names in impure.
 var pureImports = []string{
-	"bytes", "cmp", "encoding/binary", "encoding/hex", "errors", "fmt", "hash/crc32", "iter", "maps", "math", "math/bits", "slices", "sort", "strconv", "strings",
+	"bytes",
+	"cmp",
+	"encoding/binary",
+	"encoding/hex",
+	"errors",
+	"fmt",
+	"hash/crc32",
+	"iter",
+	"maps",
+	"math",
+	"math/bits",
+	"slices",
+	"sort",
+	"strconv",
+	"strings",
 	"time",
 }
 
-// impure are the functions and variables of the allowed packages that are not deterministic.
+// impure lists the nondeterministic functions and variables of the packages in pureImports.
 var impure = map[string][]string{
 	"fmt":  {"Print", "Printf", "Println", "Scan", "Scanf", "Scanln"},
 	"iter": {"Pull", "Pull2"},
 	"maps": {"All", "Keys", "Values", "DeleteFunc", "EqualFunc"},
-	"time": {"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick", "Local", "LoadLocation"},
+	"time": {
+		"Now",
+		"Since",
+		"Until",
+		"Sleep",
+		"After",
+		"AfterFunc",
+		"NewTimer",
+		"NewTicker",
+		"Tick",
+		"Local",
+		"LoadLocation",
+	},
 }
 
-// Pure finds what makes a machine depend on anything but its inputs. It needs the go command, to find what the machine imports.
+// Pure reports code that makes m depend on anything other than its inputs. It runs the go command
+// to load the imports of m.
 func Pure(ctx context.Context, t *Tree, m Machine) ([]Finding, error) {
 	exports, err := exportData(ctx, t.Root, m.Dir)
 	if err != nil {
@@ -66,24 +104,24 @@ func Pure(ctx context.Context, t *Tree, m Machine) ([]Finding, error) {
 	if len(files) == 0 {
 		return nil, fmt.Errorf("no Go file in %s", m.Dir)
 	}
-	c := pureCheck{tree: t, machine: m, info: &types.Info{
+	c := pureChecker{tree: t, machine: m, info: &types.Info{
 		Types: make(map[ast.Expr]types.TypeAndValue),
 		Uses:  make(map[*ast.Ident]types.Object),
 	}}
 	lookup := func(pkg string) (io.ReadCloser, error) { return os.Open(exports[pkg]) }
 	conf := types.Config{Importer: importer.ForCompiler(t.fset, "gc", lookup)}
 	if _, err := conf.Check(m.Dir, t.fset, files, c.info); err != nil {
-		return nil, fmt.Errorf("check the types of %s: %w", m.Dir, err)
+		return nil, fmt.Errorf("type-check %s: %w", m.Dir, err)
 	}
 	for _, f := range files {
 		if c.isPure(f.Pos()) {
-			c.file(f)
+			c.checkFile(f)
 		}
 	}
-	return c.found, nil
+	return c.findings, nil
 }
 
-// exportData returns the compiler's file for each package that the one in dir imports, directly or not.
+// exportData returns the export data file of each direct or indirect import of the package in dir.
 func exportData(ctx context.Context, root, dir string) (map[string]string, error) {
 	cmd := exec.CommandContext(ctx, "go", "list", "-export", "-deps", "-f", "{{.ImportPath}}\t{{.Export}}", "./"+dir)
 	cmd.Dir = filepath.Clean(root)
@@ -92,7 +130,7 @@ func exportData(ctx context.Context, root, dir string) (map[string]string, error
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 			err = fmt.Errorf("%w: %s", err, exit.Stderr)
 		}
-		return nil, fmt.Errorf("list what %s imports: %w", dir, err)
+		return nil, fmt.Errorf("list imports of %s: %w", dir, err)
 	}
 	exports := make(map[string]string)
 	for lines := bufio.NewScanner(bytes.NewReader(out)); lines.Scan(); {
@@ -102,52 +140,52 @@ func exportData(ctx context.Context, root, dir string) (map[string]string, error
 	return exports, nil
 }
 
-type pureCheck struct {
-	tree    *Tree
-	machine Machine
-	info    *types.Info
-	found   []Finding
+type pureChecker struct {
+	tree     *Tree
+	machine  Machine
+	info     *types.Info
+	findings []Finding
 }
 
-func (c *pureCheck) isPure(p token.Pos) bool {
+func (c *pureChecker) isPure(p token.Pos) bool {
 	return c.machine.Pure == nil || c.machine.Pure(path.Base(c.tree.fset.Position(p).Filename))
 }
 
-// report keeps one finding of a kind for each line.
-func (c *pureCheck) report(n ast.Node, format string, args ...any) {
-	if f := c.tree.finding(n, format, args...); !slices.Contains(c.found, f) {
-		c.found = append(c.found, f)
+// report records a finding, unless the same line already has an identical one.
+func (c *pureChecker) report(n ast.Node, format string, args ...any) {
+	if f := c.tree.finding(n, format, args...); !slices.Contains(c.findings, f) {
+		c.findings = append(c.findings, f)
 	}
 }
 
-func (c *pureCheck) file(f *ast.File) {
+func (c *pureChecker) checkFile(f *ast.File) {
 	for _, spec := range f.Imports {
 		name, err := strconv.Unquote(spec.Path.Value)
 		if err != nil || !slices.Contains(pureImports, name) && !slices.Contains(c.machine.Imports, name) {
-			c.report(spec, "imports %s, which is not a pure package", spec.Path.Value)
+			c.report(spec, "imports %s, which is not deterministic", spec.Path.Value)
 		}
 		if spec.Name != nil && spec.Name.Name == "." {
-			c.report(spec, "a dot import hides where a name comes from")
+			c.report(spec, "uses a dot import")
 		}
 	}
 	ast.PreorderStack(f, nil, func(n ast.Node, stack []ast.Node) bool {
-		c.node(n, stack)
+		c.checkNode(n, stack)
 		return true
 	})
 }
 
-func (c *pureCheck) node(n ast.Node, stack []ast.Node) {
+func (c *pureChecker) checkNode(n ast.Node, stack []ast.Node) {
 	switch n := n.(type) {
 	case *ast.GoStmt:
 		c.report(n, "starts a goroutine")
 	case *ast.SelectStmt:
 		c.report(n, "uses a channel")
 	case *ast.RangeStmt:
-		if isMap(c.info.TypeOf(n.X)) && !c.collects(n, stack) {
-			c.report(n, "ranges over a map: range over slices.Sorted(maps.Keys(m)), or only collect what is sorted after the loop")
+		if isMap(c.info.TypeOf(n.X)) && !c.sortsResults(n, stack) {
+			c.report(n, "ranges over a map: use slices.Sorted(maps.Keys(m)), or sort the results after the loop")
 		}
 	case *ast.Ident:
-		c.use(n, stack)
+		c.checkIdent(n, stack)
 	case ast.Expr:
 	default:
 		return
@@ -157,28 +195,33 @@ func (c *pureCheck) node(n ast.Node, stack []ast.Node) {
 	}
 }
 
-// use judges a name by what declares it.
-func (c *pureCheck) use(n *ast.Ident, stack []ast.Node) {
+// checkIdent checks the object that an identifier refers to.
+func (c *pureChecker) checkIdent(n *ast.Ident, stack []ast.Node) {
 	obj := c.info.Uses[n]
 	switch {
 	case obj == nil || obj.Pkg() == nil:
 		if _, ok := obj.(*types.Builtin); ok && (n.Name == "print" || n.Name == "println") {
-			c.report(n, "writes to the standard error")
+			c.report(n, "writes to standard error")
 		}
 	case obj.Pkg().Path() == c.machine.Dir:
 		if obj.Pos().IsValid() && !c.isPure(obj.Pos()) {
-			c.report(n, "uses %s, which is declared in the impure %s", n.Name, path.Base(c.tree.fset.Position(obj.Pos()).Filename))
+			c.report(
+				n,
+				"uses %s, which is declared in the nondeterministic file %s",
+				n.Name,
+				path.Base(c.tree.fset.Position(obj.Pos()).Filename),
+			)
 		}
 	case obj.Parent() == obj.Pkg().Scope() && slices.Contains(impure[obj.Pkg().Path()], n.Name):
-		if obj.Pkg().Path() != "maps" || !c.sorts(stack) {
-			c.report(n, "uses %s.%s: its result depends on more than the arguments", obj.Pkg().Name(), n.Name)
+		if obj.Pkg().Path() != "maps" || !c.isSorted(stack) {
+			c.report(n, "uses %s.%s, which is not deterministic", obj.Pkg().Name(), n.Name)
 		}
 	}
 }
 
-// sorts reports whether the innermost call on the stack, maps.Keys(m) say, is itself the first argument of slices.Sorted or
-// slices.SortedFunc, so that its order cannot be seen.
-func (c *pureCheck) sorts(stack []ast.Node) bool {
+// isSorted reports whether the innermost call on the stack, such as maps.Keys(m), is the first
+// argument of slices.Sorted or slices.SortedFunc. Its iteration order is then unobservable.
+func (c *pureChecker) isSorted(stack []ast.Node) bool {
 	i := len(stack) - 1
 	for i >= 0 {
 		if _, ok := stack[i].(*ast.CallExpr); ok {
@@ -201,15 +244,15 @@ func (c *pureCheck) sorts(stack []ast.Node) bool {
 	return ok && fn.Pkg() != nil && fn.Pkg().Path() == "slices" && (fn.Name() == "Sorted" || fn.Name() == "SortedFunc")
 }
 
-// collects reports whether a loop does nothing but append to slices that statements after it in the same block sort, so that the
-// order of the loop cannot be seen.
-func (c *pureCheck) collects(loop *ast.RangeStmt, stack []ast.Node) bool {
+// sortsResults reports whether a loop only appends to slices that are sorted later in the same
+// block. Its iteration order is then unobservable.
+func (c *pureChecker) sortsResults(loop *ast.RangeStmt, stack []ast.Node) bool {
 	block, ok := stack[len(stack)-1].(*ast.BlockStmt)
 	if !ok {
 		return false
 	}
-	slicesOf, ok := appendsOnly(loop.Body)
-	if !ok || len(slicesOf) == 0 {
+	targets, ok := appendsOnly(loop.Body)
+	if !ok || len(targets) == 0 {
 		return false
 	}
 	sorted := make(map[string]bool)
@@ -220,11 +263,12 @@ func (c *pureCheck) collects(loop *ast.RangeStmt, stack []ast.Node) bool {
 			}
 		}
 	}
-	return !slices.ContainsFunc(slicesOf, func(s string) bool { return !sorted[s] })
+	return !slices.ContainsFunc(targets, func(s string) bool { return !sorted[s] })
 }
 
-// appendsOnly reports whether a body holds nothing but s = append(s, ...), continue, and if around them, and to which slices it appends.
-func appendsOnly(body *ast.BlockStmt) (to []string, ok bool) {
+// appendsOnly reports whether body contains only append assignments, continue statements and if
+// statements around them. It also returns the slices that are appended to.
+func appendsOnly(body *ast.BlockStmt) (targets []string, ok bool) {
 	for _, s := range body.List {
 		switch s := s.(type) {
 		case *ast.AssignStmt:
@@ -236,13 +280,13 @@ func appendsOnly(body *ast.BlockStmt) (to []string, ok bool) {
 			if !ok || types.ExprString(call.Fun) != "append" || types.ExprString(call.Args[0]) != slice {
 				return nil, false
 			}
-			to = append(to, slice)
+			targets = append(targets, slice)
 		case *ast.IfStmt:
 			inner, ok := appendsOnly(s.Body)
 			if !ok || s.Init != nil || s.Else != nil {
 				return nil, false
 			}
-			to = append(to, inner...)
+			targets = append(targets, inner...)
 		case *ast.BranchStmt:
 			if s.Tok != token.CONTINUE {
 				return nil, false
@@ -251,11 +295,11 @@ func appendsOnly(body *ast.BlockStmt) (to []string, ok bool) {
 			return nil, false
 		}
 	}
-	return to, true
+	return targets, true
 }
 
 // isSort reports whether a call sorts its first argument.
-func (c *pureCheck) isSort(call *ast.CallExpr) bool {
+func (c *pureChecker) isSort(call *ast.CallExpr) bool {
 	sel, ok := call.Fun.(*ast.SelectorExpr)
 	if !ok {
 		return false
@@ -265,32 +309,33 @@ func (c *pureCheck) isSort(call *ast.CallExpr) bool {
 }
 
 func isMap(t types.Type) bool {
-	return is(t, func(t types.Type) bool { _, ok := t.(*types.Map); return ok })
+	return matchesType(t, func(t types.Type) bool { _, ok := t.(*types.Map); return ok })
 }
 
 func isChan(t types.Type) bool {
-	return is(t, func(t types.Type) bool { _, ok := t.(*types.Chan); return ok })
+	return matchesType(t, func(t types.Type) bool { _, ok := t.(*types.Chan); return ok })
 }
 
-// is reports whether the type is of a kind, or a type parameter that one of that kind can stand for.
-func is(t types.Type, kind func(underlying types.Type) bool) bool {
+// matchesType reports whether the underlying type of t satisfies match. For a type parameter, it
+// reports whether any type in its constraint does.
+func matchesType(t types.Type, match func(underlying types.Type) bool) bool {
 	if t == nil {
 		return false
 	}
 	set, ok := t.Underlying().(*types.Interface)
 	if _, param := t.(*types.TypeParam); !param || !ok {
-		return kind(t.Underlying())
+		return match(t.Underlying())
 	}
 	for embedded := range set.EmbeddedTypes() {
 		union, ok := embedded.(*types.Union)
 		if !ok {
-			if kind(embedded.Underlying()) {
+			if match(embedded.Underlying()) {
 				return true
 			}
 			continue
 		}
 		for term := range union.Terms() {
-			if kind(term.Type().Underlying()) {
+			if match(term.Type().Underlying()) {
 				return true
 			}
 		}

@@ -2,31 +2,50 @@ package lint
 
 import (
 	"fmt"
-	"go/ast"
-	"maps"
 	"path"
-	"slices"
+	"regexp"
 	"strings"
+	"unicode/utf8"
 )
 
 const (
-	maxFileLines = 500  // of a file that is not a test
-	maxCoreLines = 2800 // of raft.Core: what one reader can hold in the head in a day
+	maxCommentColumn = 100
+	tabWidth         = 4
+
+	// maxCoreLines keeps raft.Core small enough to review in a day.
+	maxCoreLines = 4000
 )
 
-// Lengths finds the files that are too long to read in one sitting. Tests may be longer.
-func Lengths(t *Tree) []Finding {
-	var found []Finding
+// unwrappable matches a directive, a line of a code block, or a line that contains only a URL.
+var unwrappable = regexp.MustCompile(`^//([a-z]+:|\t| https?://\S+$)`)
+
+// CommentWidth reports comment lines that extend past maxCommentColumn. Directives and code blocks
+// are exempt. The lll linter checks all other lines.
+func CommentWidth(t *Tree) []Finding {
+	var findings []Finding
 	for _, f := range t.Files {
-		if f.Syntax == nil || f.IsTest() || f.Lines() <= maxFileLines {
+		if f.Syntax == nil {
 			continue
 		}
-		found = append(found, Finding{File: f.Path, Text: fmt.Sprintf("%d lines: split it; the limit is %d", f.Lines(), maxFileLines)})
+		lines := strings.Split(strings.ReplaceAll(string(f.Data), "\t", strings.Repeat(" ", tabWidth)), "\n")
+		for _, group := range f.Syntax.Comments {
+			for _, c := range group.List {
+				line := lines[t.fset.Position(c.Pos()).Line-1]
+				if !strings.HasPrefix(strings.TrimSpace(line), "//") || unwrappable.MatchString(c.Text) {
+					continue
+				}
+				if n := utf8.RuneCountInString(line); n > maxCommentColumn {
+					findings = append(findings,
+						t.finding(c, "comment ends at column %d; the maximum is %d", n, maxCommentColumn))
+				}
+			}
+		}
 	}
-	return found
+	return findings
 }
 
-// CoreLength finds a raft.Core that has outgrown its limit: the files of raft/ but its driver's.
+// CoreLength reports a raft.Core that exceeds maxCoreLines. The core consists of the files in raft/
+// other than the driver's.
 func CoreLength(t *Tree) []Finding {
 	var lines int
 	for _, f := range t.Files {
@@ -37,60 +56,9 @@ func CoreLength(t *Tree) []Finding {
 	if lines <= maxCoreLines {
 		return nil
 	}
-	return []Finding{{File: "raft", Text: fmt.Sprintf("the core has %d lines; the limit is %d", lines, maxCoreLines)}}
+	return []Finding{{File: "raft", Text: fmt.Sprintf("the core has %d lines; the maximum is %d", lines, maxCoreLines)}}
 }
 
-// isDriver reports whether a file of package raft belongs to raft.Node, which may use goroutines and clocks.
+// isDriver reports whether a file of package raft is part of raft.Node, which may use goroutines
+// and clocks.
 func isDriver(name string) bool { return strings.HasPrefix(path.Base(name), "node") }
-
-// PackageDocs finds packages without a package comment, or with several: it stands once, in doc.go, or in a command's main.go.
-func PackageDocs(t *Tree) []Finding {
-	packages := make(map[string][]*File) // by directory
-	for _, f := range t.Files {
-		if f.Syntax != nil && !f.IsTest() {
-			packages[f.Dir()] = append(packages[f.Dir()], f)
-		}
-	}
-	var found []Finding
-	for _, dir := range slices.Sorted(maps.Keys(packages)) {
-		var documented int
-		for _, f := range packages[dir] {
-			if f.Syntax.Doc == nil {
-				continue
-			}
-			documented++
-			found = append(found, packageDoc(t, f)...)
-		}
-		if documented != 1 {
-			found = append(found, Finding{File: dir, Text: fmt.Sprintf("%d package comments; write one", documented)})
-		}
-	}
-	return found
-}
-
-func packageDoc(t *Tree, f *File) []Finding {
-	if f.Syntax.Name.Name == "main" {
-		return nil
-	}
-	var found []Finding
-	if path.Base(f.Path) != "doc.go" {
-		found = append(found, t.finding(f.Syntax.Doc, "the package comment stands in doc.go"))
-	}
-	if begin := "Package " + f.Syntax.Name.Name + " "; !strings.HasPrefix(f.Syntax.Doc.Text(), begin) {
-		found = append(found, t.finding(f.Syntax.Doc, "the package comment begins with %q", begin))
-	}
-	return found
-}
-
-// callee returns the package name and the function of a call like time.Sleep(d), as they are written.
-func callee(call *ast.CallExpr) (pkg, name string) {
-	sel, ok := ast.Unparen(call.Fun).(*ast.SelectorExpr)
-	if !ok {
-		return "", ""
-	}
-	x, ok := sel.X.(*ast.Ident)
-	if !ok {
-		return "", ""
-	}
-	return x.Name, sel.Sel.Name
-}

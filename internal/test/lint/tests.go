@@ -6,31 +6,36 @@ import (
 	"strings"
 )
 
-// testSupport are packages that hold no tests and run inside those of others.
+// testSupport lists non-test packages whose code runs inside tests.
 var testSupport = []string{"raft/rafttest", "raft/memnet", "internal/test/fakenet", "internal/test/sim"}
 
-// Sleeps finds tests that spend real time. In a testing/synctest bubble a sleep is how time passes, so it is allowed inside a function
-// literal given to synctest.Test, or to a function of the package's tests that runs its argument in one, and in a function that itself
-// calls synctest.Wait, which panics outside a bubble.
+// Sleeps reports tests that sleep in real time. Sleeping is how a testing/synctest bubble advances
+// its clock, so it is allowed in:
+//   - a function literal passed to synctest.Test, or to a test helper that calls synctest.Test;
+//   - a function that calls synctest.Wait, which panics outside a bubble.
 func Sleeps(t *Tree) []Finding {
-	var found []Finding
-	bubbles := bubbleMakers(t)
+	var findings []Finding
+	bubbles := bubbleHelpers(t)
 	for _, f := range t.Files {
 		if f.Syntax == nil || !f.IsTest() && !slices.Contains(testSupport, f.Dir()) {
 			continue
 		}
 		ast.PreorderStack(f.Syntax, nil, func(n ast.Node, stack []ast.Node) bool {
-			if what := sleep(n); what != "" && !isLimit(stack) && !inBubble(stack, bubbles[f.Dir()]) {
-				found = append(found, t.finding(n, "%s outside a synctest bubble: wait for the cause instead", what))
+			if call := sleepCall(n); call != "" && !isTimeout(stack) && !inBubble(stack, bubbles[f.Dir()]) {
+				findings = append(
+					findings,
+					t.finding(n, "%s outside a synctest bubble: wait for the event instead", call),
+				)
 			}
 			return true
 		})
 	}
-	return found
+	return findings
 }
 
-// sleep returns how a node waits for a time and nothing else, empty when it does not.
-func sleep(n ast.Node) string {
+// sleepCall returns the name of the call if n is an unconditional wait for a duration, and ""
+// otherwise.
+func sleepCall(n ast.Node) string {
 	switch n := n.(type) {
 	case *ast.CallExpr:
 		if pkg, name := callee(n); pkg == "time" && name == "Sleep" {
@@ -52,9 +57,9 @@ func sleep(n ast.Node) string {
 	return ""
 }
 
-// isLimit reports whether the innermost node on the stack is one of several cases of a select: the wait ends with the cause, and a
-// time only bounds it.
-func isLimit(stack []ast.Node) bool {
+// isTimeout reports whether the innermost node on the stack is one of several select cases. The
+// timer is then only a timeout for another event.
+func isTimeout(stack []ast.Node) bool {
 	if len(stack) < 2 {
 		return false
 	}
@@ -65,9 +70,9 @@ func isLimit(stack []ast.Node) bool {
 	return ok && len(cases.List) > 1
 }
 
-// bubbleMakers returns, for each directory, the test helpers that call synctest.Test, directly or
+// bubbleHelpers returns, for each directory, the test helpers that call synctest.Test, directly or
 // through one other helper.
-func bubbleMakers(t *Tree) map[string][]string {
+func bubbleHelpers(t *Tree) map[string][]string {
 	direct := helpers(t, func(_ string, body *ast.BlockStmt) bool { return callsSynctest(body, "Test") })
 	return helpers(t, func(dir string, body *ast.BlockStmt) bool {
 		for n := range ast.Preorder(body) {
@@ -97,7 +102,7 @@ func helpers(t *Tree, match func(dir string, body *ast.BlockStmt) bool) map[stri
 	return found
 }
 
-func inBubble(stack []ast.Node, makers []string) bool {
+func inBubble(stack []ast.Node, helperNames []string) bool {
 	for i, n := range slices.Backward(stack) {
 		switch n := n.(type) {
 		case *ast.FuncDecl:
@@ -110,7 +115,7 @@ func inBubble(stack []ast.Node, makers []string) bool {
 				if pkg, name := callee(call); pkg == "synctest" && name == "Test" {
 					return true
 				}
-				if maker, ok := ast.Unparen(call.Fun).(*ast.Ident); ok && slices.Contains(makers, maker.Name) {
+				if helper, ok := ast.Unparen(call.Fun).(*ast.Ident); ok && slices.Contains(helperNames, helper.Name) {
 					return true
 				}
 			}
@@ -135,9 +140,10 @@ func callsSynctest(body *ast.BlockStmt, name string) bool {
 	return found
 }
 
-// Assertions finds tests that cannot fail: they call no method of their *testing.T (or *testing.F) that fails, and give it to nobody.
+// Assertions reports tests that cannot fail because they neither call a failing method of their
+// *testing.T or *testing.F nor pass it to another function.
 func Assertions(t *Tree) []Finding {
-	var found []Finding
+	var findings []Finding
 	for _, f := range t.Files {
 		if f.Syntax == nil || !f.IsTest() {
 			continue
@@ -147,16 +153,17 @@ func Assertions(t *Tree) []Finding {
 			if !ok || !isTest(fn) || canFail(fn) {
 				continue
 			}
-			found = append(found, t.finding(fn, "%s cannot fail: it asserts nothing", fn.Name.Name))
+			findings = append(findings, t.finding(fn, "%s cannot fail: it asserts nothing", fn.Name.Name))
 		}
 	}
-	return found
+	return findings
 }
 
-// isTest reports whether the function is a test or a fuzz target by its name and its first parameter.
+// isTest reports whether fn has the name and signature of a test or fuzz target.
 func isTest(fn *ast.FuncDecl) bool {
 	name := fn.Name.Name
-	if fn.Recv != nil || fn.Body == nil || name == "TestMain" || !strings.HasPrefix(name, "Test") && !strings.HasPrefix(name, "Fuzz") {
+	if fn.Recv != nil || fn.Body == nil || name == "TestMain" ||
+		!strings.HasPrefix(name, "Test") && !strings.HasPrefix(name, "Fuzz") {
 		return false
 	}
 	return len(fn.Type.Params.List) == 1 && len(fn.Type.Params.List[0].Names) == 1
@@ -171,8 +178,9 @@ func canFail(fn *ast.FuncDecl) bool {
 			return !found
 		}
 		_, method := callee(call)
-		found = found || strings.HasPrefix(method, "Fatal") || strings.HasPrefix(method, "Error") || strings.HasPrefix(method, "Fail")
-		for _, arg := range call.Args { // t itself, or t of a sub-test, handed on
+		found = found || strings.HasPrefix(method, "Fatal") || strings.HasPrefix(method, "Error") ||
+			strings.HasPrefix(method, "Fail")
+		for _, arg := range call.Args { // a helper that receives t can fail the test
 			x, ok := arg.(*ast.Ident)
 			found = found || ok && (x.Name == param || x.Name == "t")
 		}
@@ -181,9 +189,9 @@ func canFail(fn *ast.FuncDecl) bool {
 	return found
 }
 
-// Skips finds tests that are skipped without a word, or at the will of nobody: a skip gives its reason, and stands under a condition.
+// Skips reports skips that have no reason or are unconditional.
 func Skips(t *Tree) []Finding {
-	var found []Finding
+	var findings []Finding
 	for _, f := range t.Files {
 		if f.Syntax == nil || !f.IsTest() && !slices.Contains(testSupport, f.Dir()) {
 			continue
@@ -198,13 +206,26 @@ func Skips(t *Tree) []Finding {
 				return true
 			}
 			if len(call.Args) == 0 {
-				found = append(found, t.finding(n, "a skip without a reason"))
+				findings = append(findings, t.finding(n, "a skip without a reason"))
 			}
 			if !slices.ContainsFunc(stack, func(n ast.Node) bool { _, ok := n.(*ast.IfStmt); return ok }) {
-				found = append(found, t.finding(n, "a skip without a condition"))
+				findings = append(findings, t.finding(n, "a skip without a condition"))
 			}
 			return true
 		})
 	}
-	return found
+	return findings
+}
+
+// callee returns the qualifier and name of a call such as time.Sleep(d), without resolving types.
+func callee(call *ast.CallExpr) (pkg, name string) {
+	sel, ok := ast.Unparen(call.Fun).(*ast.SelectorExpr)
+	if !ok {
+		return "", ""
+	}
+	x, ok := sel.X.(*ast.Ident)
+	if !ok {
+		return "", ""
+	}
+	return x.Name, sel.Sel.Name
 }

@@ -7,59 +7,70 @@ import (
 	"strings"
 )
 
-// The patterns are written so that they do not match themselves.
-var words = []struct {
+// forbidden lists text that must not appear in the repository. The patterns use character classes
+// so that they do not match their own source.
+var forbidden = []struct {
 	pattern *regexp.Regexp
-	why     string
+	reason  string
 }{
-	{regexp.MustCompile(`\b(TOD[O]|FIXM[E]|XX[X])\b`), "finish it, or say what is left in the documents"},
-	{regexp.MustCompile(`(^|[^\w.)}])/(wor[k]|roo[t]|hom[e]|User[s])/`), "a path of one machine"},
-	{regexp.MustCompile(`(?i)\b(proxy|sum|pkg)\.golan[g]\.org|goprox[y]\.|npmj[s]\.org|\bpyp[i]\.org|crate[s]\.io`), "a host of a package registry"},
-	{regexp.MustCompile(`(?i)\bissue #?\d{1,2}\b`), "the number of a task: say the reason instead"},
+	{regexp.MustCompile(`\b(TOD[O]|FIXM[E]|XX[X])\b`), "finish the work, or document the limitation"},
+	{regexp.MustCompile(`(^|[^\w.)}])/(wor[k]|roo[t]|hom[e]|User[s])/`), "machine-specific path"},
+	{
+		regexp.MustCompile(`(?i)\b(proxy|sum|pkg)\.golan[g]\.org|goprox[y]\.|npmj[s]\.org|\bpyp[i]\.org|crate[s]\.io`),
+		"package registry hostname",
+	},
+	{regexp.MustCompile(`(?i)\bissue #?\d{1,2}\b`), "issue number; state the reason instead"},
 }
 
-// Words finds what no text of the repository may say: loose ends, paths of one machine, hosts of package registries, numbers of tasks.
-func Words(t *Tree) []Finding {
-	var found []Finding
+// ForbiddenText reports unfinished-work markers, machine-specific paths, package registry hostnames
+// and issue numbers.
+func ForbiddenText(t *Tree) []Finding {
+	var findings []Finding
 	for _, f := range t.Files {
 		if path.Base(f.Path) == "go.sum" {
 			continue
 		}
 		for i, line := range bytes.Split(f.Data, []byte("\n")) {
-			for _, w := range words {
+			for _, w := range forbidden {
 				if m := w.pattern.Find(line); m != nil {
-					found = append(found, Finding{File: f.Path, Line: i + 1, Text: "says " + quote(m) + ": " + w.why})
+					findings = append(
+						findings,
+						Finding{File: f.Path, Line: i + 1, Text: "contains " + quote(m) + ": " + w.reason},
+					)
 				}
 			}
 		}
 	}
-	return found
+	return findings
 }
 
 func quote(b []byte) string { return `"` + strings.TrimSpace(string(b)) + `"` }
 
 var citation = regexp.MustCompile(`(https?://\S*)|[\w./-]*\w\.md\b`)
 
-// Citations finds names of documents, in documents and in Go source, that are not in the repository. A name may be relative to the
-// root, to docs/ or to the file that cites it; addresses of the web are not followed.
+// Citations reports Markdown file names, in documents and Go source, that do not exist. A name may
+// be relative to the repository root, to docs/ or to the citing file. URLs are not checked.
 func Citations(t *Tree) []Finding {
-	var found []Finding
+	var findings []Finding
 	for _, f := range t.Files {
 		if f.Syntax == nil && path.Ext(f.Path) != ".md" {
 			continue
 		}
 		for i, line := range bytes.Split(f.Data, []byte("\n")) {
 			for _, m := range citation.FindAll(line, -1) {
-				if name := string(m); !strings.Contains(name, "://") && !t.cites(f, name) {
-					found = append(found, Finding{File: f.Path, Line: i + 1, Text: "cites " + name + ", which is not here"})
+				if name := string(m); !strings.Contains(name, "://") && !t.citationExists(f, name) {
+					findings = append(
+						findings,
+						Finding{File: f.Path, Line: i + 1, Text: "cites " + name + ", which does not exist"},
+					)
 				}
 			}
 		}
 	}
-	return found
+	return findings
 }
 
-func (t *Tree) cites(f *File, name string) bool {
+func (t *Tree) citationExists(f *File, name string) bool {
 	for _, dir := range []string{"", "docs", f.Dir()} {
 		if t.File(path.Join(dir, name)) != nil {
 			return true

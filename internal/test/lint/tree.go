@@ -14,14 +14,14 @@ import (
 	"strings"
 )
 
-// A Finding is one place that breaks a rule.
+// A Finding is a violation of a rule.
 type Finding struct {
 	File string // slash-separated, relative to the root of the tree
-	Line int    // from 1; 0 when the finding is about the whole file or directory
+	Line int    // 1-based; 0 for a whole file or directory
 	Text string
 }
 
-// String returns the finding in the form that editors jump to.
+// String formats the finding as file:line: text.
 func (f Finding) String() string {
 	if f.Line == 0 {
 		return f.File + ": " + f.Text
@@ -45,15 +45,15 @@ func (f *File) Dir() string { return path.Dir(f.Path) }
 // Lines returns the number of lines.
 func (f *File) Lines() int { return bytes.Count(f.Data, []byte("\n")) }
 
-// A Tree is a directory of source, read once.
+// A Tree is a source directory loaded into memory.
 type Tree struct {
 	Root  string
-	Files []*File // in the order of their paths
+	Files []*File // sorted by path
 	fset  *token.FileSet
 }
 
-// unread are directories with nothing of ours to read: products of the build, and samples that are bad on purpose.
-var unread = []string{
+// ignored lists the paths that Load skips: build output and intentionally invalid samples.
+var ignored = []string{
 	".git", ".cache", "bin", "data", "node_modules", "client/typescript/build", "client/typescript/dist",
 	"internal/test/lint/testdata", "internal/test/mutants/testdata",
 }
@@ -71,12 +71,13 @@ func Load(root string) (*Tree, error) {
 		}
 		rel = filepath.ToSlash(rel)
 		if entry.IsDir() {
-			if slices.Contains(unread, rel) || strings.HasSuffix(rel, "testdata/fuzz") {
+			if slices.Contains(ignored, rel) || strings.HasSuffix(rel, "testdata/fuzz") {
 				return fs.SkipDir
 			}
 			return nil
 		}
-		if !entry.Type().IsRegular() || slices.Contains(unread, rel) { // .git is a file in a work tree beside another
+		// .git is a file in a linked worktree.
+		if !entry.Type().IsRegular() || slices.Contains(ignored, rel) {
 			return nil
 		}
 		return t.read(rel)
@@ -92,7 +93,7 @@ func (t *Tree) read(rel string) error {
 	if err != nil {
 		return fmt.Errorf("load the tree: %w", err)
 	}
-	if bytes.IndexByte(data, 0) >= 0 { // not a text
+	if bytes.IndexByte(data, 0) >= 0 { // binary file
 		return nil
 	}
 	f := &File{Path: rel, Data: data}
@@ -106,7 +107,7 @@ func (t *Tree) read(rel string) error {
 	return nil
 }
 
-// File returns the file of that path, nil when there is none.
+// File returns the file with the given path, or nil if there is no such file.
 func (t *Tree) File(name string) *File {
 	i := slices.IndexFunc(t.Files, func(f *File) bool { return f.Path == name })
 	if i < 0 {
@@ -115,7 +116,7 @@ func (t *Tree) File(name string) *File {
 	return t.Files[i]
 }
 
-// finding places a text at a node of one of the tree's files.
+// finding returns a Finding at the position of n.
 func (t *Tree) finding(n ast.Node, format string, args ...any) Finding {
 	p := t.fset.Position(n.Pos())
 	return Finding{File: p.Filename, Line: p.Line, Text: fmt.Sprintf(format, args...)}
