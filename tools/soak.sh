@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the random and real-time test campaigns. `make soak` calls it.
+# Runs the test suites that are too slow for `make test` or need more than Go. `make soak` calls it.
 #
 #   soak.sh [SUITE...]    run these suites, or all of them
 #   soak.sh list          describe the suites and their variables
@@ -35,14 +35,15 @@ suite_operator() { # the manual's procedures in random order, on fake time: SEED
 }
 
 suite_sim() { # the service and Raft simulators: SEEDS=300
-	make sim sim-raft SEEDS="${SEEDS:-300}" SEED="$SEED"
+	make sim SUITE=service SEEDS="${SEEDS:-300}" SEED="$SEED"
+	make sim SUITE=raft SEEDS="${SEEDS:-300}" SEED="$SEED"
 }
 
 suite_properties() { # the lock table against its reference model, with new cases: RUNS=5000
 	LOCKD_HISTORIES=${RUNS:-5000} RAPID_SEED=$SEED run_tests . ./internal/test/model/
 }
 
-suite_havoc() { # random network faults and restarts on fake time: RUNS=30
+suite_chaos() { # random network faults and restarts on fake time: RUNS=30
 	LOCKD_RUNS=${RUNS:-30} LOCKD_SEEDS=${SEEDS:-} \
 		run_tests '^Test(Havoc|RollingRestart|RestartStorm|UnreliableNodes)$' ./internal/test/acceptance/ ./client/go/
 }
@@ -94,11 +95,11 @@ suite_endurance() { # kill all nodes under load, and cut their power: KILLS=5 CU
 	LOCKD_ROOT=1 LOCKD_KILLS=${KILLS:-5} LOCKD_POWER_CUTS=${CUTS:-3} run_tests . ./internal/test/endurance/
 }
 
-suite_day() { # a new leader every minute of cluster time; no resource may grow: HOURS=4
+suite_leaks() { # a new leader every minute of cluster time; no resource may grow: HOURS=4
 	LOCKD_HOURS=${HOURS:-4} run_tests '^TestDayOfLeaders' ./internal/test/endurance/
 }
 
-suite_busy() { # CPU-starved nodes must keep their leader: TIME=30s
+suite_starvation() { # CPU-starved nodes must keep their leader: TIME=30s
 	LOCKD_BUSY=${TIME:-30s} run_tests '^TestBusy' ./internal/test/endurance/
 }
 
@@ -106,7 +107,7 @@ suite_rolling() { # restart and replace five nodes under load; no request may fa
 	LOCKD_ROLLING=${ROUNDS:-1} run_tests '^Test(Restart|Replace)' ./internal/test/rolling/
 }
 
-suite_keys() { # rotate the gossip key under load, interrupted at each step: ROUNDS=1
+suite_keyring() { # rotate the gossip key under load, interrupted at each step: ROUNDS=1
 	LOCKD_ROLLING=${ROUNDS:-1} run_tests '^TestKeys' ./internal/test/rolling/
 }
 
@@ -114,11 +115,11 @@ suite_outage() { # stop all five nodes and start them in any order: ROUNDS=3
 	LOCKD_ROLLING=${ROUNDS:-3} run_tests '^TestOutage' ./internal/test/rolling/
 }
 
-suite_upgrade() { # upgrade five nodes of each release under load, roll back and upgrade again
-	make upgrade
+suite_upgrade() { # upgrade five nodes of each release under load, roll back and upgrade again: SHORT=1 OLD=COMMIT
+	LOCKD_OLD=${OLD:-releases} run_tests '^TestMixed' ${SHORT:+-short} ./internal/test/rolling/
 }
 
-suite_forming() { # five nodes form a cluster amid crashes and partitions: RUNS=30 on fake time, PROCESSES=3
+suite_bootstrap() { # five nodes form a cluster amid crashes and partitions: RUNS=30 on fake time, PROCESSES=3
 	LOCKD_FORMING=${RUNS:-30} run_tests '^TestFormingRaces$' ./lockd/
 	LOCKD_FORMING=${PROCESSES:-3} run_tests '^TestFormingProcesses$' ./cmd/lockd/
 }
@@ -128,7 +129,17 @@ suite_snapshot() { # send a 1 GiB snapshot to a new learner under load
 }
 
 suite_integrations() { # Kubernetes manifests, alerts and the fencing examples
-	make integrations
+	"$go" test -C integrations -count=1 ./fencing/ ./kubernetes/ ./monitoring/
+}
+
+suite_browser() { # the web UI in Chromium
+	"$go" test -C integrations -count=1 ./browser/
+}
+
+suite_install() { # build a release, install it and the clients by every method, and use each: SHORT=1; needs root
+	make bin/nfpm
+	"$go" test -C packaging -count=1 ./cmd/release
+	packaging/test/install.sh ${SHORT:+--short}
 }
 
 describe() { sed -nE 's/^suite_(\w+)\(\) \{ # /\1\t/p' "$self"; }
@@ -138,7 +149,7 @@ list)
 	describe | awk -F '\t' '{ printf "  %-13s %s\n", $1, $2 }'
 	exit
 	;;
---run) # One suite in a process of its own, in which any failed command ends the suite.
+--run) # Run one suite in a separate process, so that any failed command ends that suite only.
 	set -e
 	"suite_$2"
 	exit
