@@ -2,97 +2,112 @@ package session
 
 import "time"
 
-// How the leader's loop is timed.
+// Timing of the leader's loop.
 const (
-	TurnMax  = 20 * time.Millisecond  // the loop takes a turn at least this often
-	StallMax = 250 * time.Millisecond // a turn that comes later than this after the one before is late
+	// MaxLoopInterval is the maximum time that the loop may sleep between two iterations.
+	TurnMax = 20 * time.Millisecond
+	// StallThreshold is the interval between two iterations above which the loop is considered
+	// stalled.
+	StallMax = 250 * time.Millisecond
 
-	// StallCount is the longest time between two turns that counts as it was measured. What is longer may be a stop of the loop or a leap
-	// of its clock, and nobody can tell which: it does not count. So a leap can add this much and no more, which is half of the least
-	// margin of a client.
+	// MaxCountedInterval is the longest interval between two iterations that counts as elapsed
+	// time. A longer interval is discarded, because a pause of the loop cannot be distinguished
+	// from a clock jump. One clock jump therefore adds at most MaxCountedInterval, which is half of
+	// a client's minimum safety margin.
 	StallCount = 50 * time.Millisecond
 
-	// So many turns in a row that are longer than StallCount are a machine that is slow: from there on slowCount counts of each, or its
-	// time would stand still.
-	slowTurns = 4
-	slowCount = 100 * time.Millisecond
+	// After maxSlowIterations consecutive intervals longer than MaxCountedInterval, the machine is
+	// considered slow. Each further interval then counts for up to maxCountedWhenSlow. Otherwise
+	// time would never advance on such a machine.
+	maxSlowIterations  = 4
+	maxCountedWhenSlow = 100 * time.Millisecond
 )
 
-// clock counts the time in which the leader's loop was running. So a leader that was stopped finds everybody's time where it was, and
-// expires nobody for its own stall; and a monotonic clock that leaps ends nothing before its holder knows.
+// clock measures counted time: the time during which the leader's loop was running. Pauses and
+// forward jumps of the monotonic clock are excluded, so neither can expire a session before its
+// client's validity deadline.
 //
-// Time is measured from turn to turn, not to the wake-up that the loop had asked for: a loop that is stopped just before a far wake-up
-// would not look late at all.
+// Intervals are measured from one iteration to the next, not from the requested wake-up time.
+// Otherwise a pause just before a distant wake-up would go undetected.
 type clock struct {
-	turn    time.Duration // monotonic time of the last turn
-	slow    int           // turns up to it that were too long to count as they were measured
-	counted time.Duration // what has passed for certain by the last turn
-	told    time.Duration // the greatest time that now has returned
-	offset  time.Duration // cluster time less counted time; fixed once for a leadership
+	// lastStep is the monotonic time of the last iteration.
+	lastStep time.Duration
+	// slowStreak is the number of consecutive intervals, up to lastStep, that were longer than
+	// MaxCountedInterval.
+	slowStreak int
+	// counted is the counted time as of lastStep.
+	counted time.Duration
+	// highWater is the largest value that at has returned.
+	highWater time.Duration
+	// offset is cluster time minus counted time. It is set once per term.
+	offset time.Duration
 }
 
-// at returns the counted time at the monotonic time now. What passes since the last turn may still turn out not to count, and is told as
-// far as turns are apart. It never goes back.
+// at returns the counted time at the monotonic time now. The time since the last iteration may
+// still be discarded, so at includes at most MaxLoopInterval of it. The result never decreases.
 func (c *clock) at(now time.Duration) time.Duration {
-	c.told = max(c.told, c.counted+min(max(now-c.turn, 0), TurnMax))
-	return c.told
+	c.highWater = max(c.highWater, c.counted+min(max(now-c.lastStep, 0), TurnMax))
+	return c.highWater
 }
 
-// latest returns what the counted time at now may come to be at most.
-func (c *clock) latest(now time.Duration) time.Duration {
-	return max(c.at(now), c.counted+min(now-c.turn, c.most()))
+// upperBound returns the largest counted time that the monotonic time now can turn out to have.
+func (c *clock) upperBound(now time.Duration) time.Duration {
+	return max(c.at(now), c.counted+min(now-c.lastStep, c.intervalLimit()))
 }
 
-// most returns how much may count of the time since the last turn.
-func (c *clock) most() time.Duration {
-	if c.slow >= slowTurns {
-		return slowCount
+// intervalLimit returns how much of the time since the last iteration can count.
+func (c *clock) intervalLimit() time.Duration {
+	if c.slowStreak >= maxSlowIterations {
+		return maxCountedWhenSlow
 	}
 	return StallCount
 }
 
-// step begins a turn.
+// step advances the clock at the start of an iteration.
 func (c *clock) step(now time.Duration) {
-	passed := now - c.turn
-	if passed < 0 && passed > -StallMax {
-		return // the clock fell back a little: nothing counts until it is where it was
+	elapsed := now - c.lastStep
+	if elapsed < 0 && elapsed > -StallMax {
+		return // after a small backward jump, wait for the monotonic clock to catch up
 	}
-	c.turn = now
-	if passed <= StallCount || c.slow >= slowTurns {
-		c.counted += min(max(passed, 0), c.most())
+	c.lastStep = now
+	if elapsed <= StallCount || c.slowStreak >= maxSlowIterations {
+		c.counted += min(max(elapsed, 0), c.intervalLimit())
 	}
-	if c.slow++; passed <= StallCount {
-		c.slow = 0
+	if c.slowStreak++; elapsed <= StallCount {
+		c.slowStreak = 0
 	}
 }
 
-// when returns the earliest monotonic time at which so much has passed for certain, if no turn is late.
-func (c *clock) when(at time.Duration) time.Duration { return c.turn + at - c.counted }
+// toMonotonic returns the earliest monotonic time at which the counted time reaches at, assuming
+// that no iteration is late.
+func (c *clock) toMonotonic(at time.Duration) time.Duration { return c.lastStep + at - c.counted }
 
-// A leader is no use whose loop stands still for more than half of a span.
+// A leader is unfit if its loop was stalled for more than half of a measurement window.
 const (
-	unfitSpan  = 10 * time.Second
-	unfitStops = 4 // fewer late turns than this in a span are a long stop, not a habit
+	unfitWindow = 10 * time.Second
+	// minUnfitStalls is the minimum number of stalls in a window. It distinguishes a chronically
+	// slow leader from one that had a long pause.
+	minUnfitStalls = 4
 )
 
-// fitness counts how long the loop stood still.
-type fitness struct {
-	turn, since time.Duration // when the last turn was, and when the span began
-	stood       time.Duration
-	stops       int
-	unfit       bool
+// stallDetector measures how long the loop was stalled, to detect an unfit leader.
+type stallDetector struct {
+	lastStep, windowStart time.Duration // monotonic times
+	stalled               time.Duration
+	stalls                int
+	unfit                 bool
 }
 
-func (f *fitness) step(now time.Duration) {
-	if passed := now - f.turn; passed > StallMax {
-		f.stood += passed
-		f.stops++
+func (d *stallDetector) step(now time.Duration) {
+	if elapsed := now - d.lastStep; elapsed > StallMax {
+		d.stalled += elapsed
+		d.stalls++
 	}
-	f.turn = now
-	span := now - f.since
-	if span >= 0 && span < unfitSpan {
+	d.lastStep = now
+	window := now - d.windowStart
+	if window >= 0 && window < unfitWindow {
 		return
 	}
-	f.unfit = f.stops >= unfitStops && 2*f.stood > span
-	f.since, f.stood, f.stops = now, 0, 0
+	d.unfit = d.stalls >= minUnfitStalls && 2*d.stalled > window
+	d.windowStart, d.stalled, d.stalls = now, 0, 0
 }

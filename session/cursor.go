@@ -8,21 +8,22 @@ import (
 	"time"
 )
 
-// Errors of [Cursor.Close].
+// Errors returned by [Cursor.Close].
 var (
-	ErrShort    = errors.New("bytes are missing")
-	ErrTrailing = errors.New("bytes follow the end")
-	ErrRange    = errors.New("a value is out of range")
+	ErrShort    = errors.New("unexpected end of data")
+	ErrTrailing = errors.New("trailing bytes")
+	ErrRange    = errors.New("value out of range")
 )
 
-// Cursor reads the hand-written binary form of commands and records: unsigned varints, single bytes, ids, and strings of
-// bytes with their length before them. The first error sticks, and everything read after it is zero. It allocates nothing.
+// A Cursor decodes the binary format of commands and records: unsigned varints, single bytes, IDs
+// and length-prefixed byte strings. After the first error, all reads return zero values and Close
+// returns that error. A Cursor does not allocate.
 type Cursor struct {
 	rest []byte
 	err  error
 }
 
-// NewCursor returns a Cursor at the start of b, whose bytes it hands out and never copies.
+// NewCursor returns a Cursor positioned at the start of b. It does not copy b.
 func NewCursor(b []byte) Cursor { return Cursor{rest: b} }
 
 // Byte reads one byte.
@@ -45,7 +46,7 @@ func (c *Cursor) Bool() bool {
 	return v == 1
 }
 
-// Uint reads a varint that is at most limit.
+// Uint reads an unsigned varint. A value above limit is an error.
 func (c *Cursor) Uint(limit uint64) uint64 {
 	v, n := binary.Uvarint(c.rest)
 	if n <= 0 {
@@ -60,13 +61,13 @@ func (c *Cursor) Uint(limit uint64) uint64 {
 	return v
 }
 
-// Uint64 reads a varint.
+// Uint64 reads an unsigned varint.
 func (c *Cursor) Uint64() uint64 { return c.Uint(math.MaxUint64) }
 
-// Duration reads a varint of nanoseconds.
+// Duration reads a duration encoded as an unsigned varint in nanoseconds.
 func (c *Cursor) Duration() time.Duration { return time.Duration(c.Uint(math.MaxInt64)) }
 
-// Bytes reads a length of at most limit and that many bytes. They are a part of the input.
+// Bytes reads a length-prefixed byte string of at most limit bytes. The result aliases the input.
 func (c *Cursor) Bytes(limit int) []byte {
 	n := c.Uint(uint64(limit))
 	if n > uint64(len(c.rest)) {
@@ -81,7 +82,7 @@ func (c *Cursor) Bytes(limit int) []byte {
 	return v
 }
 
-// Fixed fills v.
+// Fixed reads exactly len(v) bytes into v.
 func (c *Cursor) Fixed(v []byte) {
 	if len(c.rest) < len(v) {
 		c.fail(ErrShort)
@@ -90,17 +91,18 @@ func (c *Cursor) Fixed(v []byte) {
 	c.rest = c.rest[copy(v, c.rest):]
 }
 
-// Life reads the name of a life.
-func (c *Cursor) Life() (l Life) {
-	c.Fixed(l.ID[:])
-	l.Index = c.Uint64()
-	return l
+// Ref reads a session ref.
+func (c *Cursor) Life() (ref Life) {
+	c.Fixed(ref.ID[:])
+	ref.Index = c.Uint64()
+	return ref
 }
 
-// Failed reports whether an error has occurred; a loop over a count that was read stops on it.
+// Failed reports whether an error has occurred. A loop whose count was read from the input should
+// stop when Failed returns true.
 func (c *Cursor) Failed() bool { return c.err != nil }
 
-// Close returns the first error, ErrTrailing if bytes are left.
+// Close returns the first error, or an error that wraps ErrTrailing if unread bytes remain.
 func (c *Cursor) Close() error {
 	if c.err == nil && len(c.rest) > 0 {
 		return fmt.Errorf("%w: %d", ErrTrailing, len(c.rest))
@@ -115,18 +117,20 @@ func (c *Cursor) fail(err error) {
 	c.rest = nil
 }
 
-// AppendDuration appends what [Cursor.Duration] reads; d is not negative.
+// AppendDuration appends d in the format of [Cursor.Duration]. The duration must not be negative.
 func AppendDuration(b []byte, d time.Duration) []byte { return binary.AppendUvarint(b, uint64(d)) }
 
-// AppendBytes appends what [Cursor.Bytes] reads.
+// AppendBytes appends v in the format of [Cursor.Bytes].
 func AppendBytes[T ~string | ~[]byte](b []byte, v T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
 }
 
-// AppendLife appends what [Cursor.Life] reads.
-func AppendLife(b []byte, l Life) []byte { return binary.AppendUvarint(append(b, l.ID[:]...), l.Index) }
+// AppendRef appends ref in the format of [Cursor.Ref].
+func AppendLife(b []byte, ref Life) []byte {
+	return binary.AppendUvarint(append(b, ref.ID[:]...), ref.Index)
+}
 
-// AppendBool appends what [Cursor.Bool] reads.
+// AppendBool appends v in the format of [Cursor.Bool].
 func AppendBool(b []byte, v bool) []byte {
 	if v {
 		return append(b, 1)

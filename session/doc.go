@@ -1,67 +1,92 @@
-// Package session keeps track of the clients' sessions: which are alive, and when each one expires.
+// Package session tracks client sessions and decides when they expire.
 //
-// It has two halves:
+// The package has two parts:
 //
-//   - [Table] is replicated state: the sessions, how they ended, and the results of their requests, so that a repeated request takes effect
-//     once. Package lockd/locktable owns it, and changes it when a log entry is applied.
-//   - [Keeper] exists on the leader only. It moves the deadline of a session when a KeepAlive arrives, which never enters the log, and says
-//     which sessions have expired.
+//   - [Table] is replicated state. It holds the sessions, their end reasons, and the stored results
+//     that make retried requests idempotent. Package lockd/locktable owns the table and updates it
+//     when it applies a log entry.
+//   - [Keeper] exists only on the leader. It extends a session's deadline when a keepalive arrives,
+//     and reports the sessions that have expired. Keepalives are never written to the log.
 //
-// An id can be opened again after its session has ended. A [Life] names one opening: the id, and the index of the log entry that opened it.
+// A session ID can be reused after its session has ended. A [Ref] identifies one instance of a
+// session by its ID and the index of the log entry that opened it.
 //
-// # Usage of the Keeper
+// # Using the Keeper
 //
-// Package internal/replication/leader drives it. A node that becomes leader makes a Keeper, and drops it when its term is over:
+// Package internal/replication/leader drives the Keeper. A node creates one when it becomes leader
+// and discards it when the term ends:
 //
-//	k := session.NewKeeper(term, now)                    // holds KeepAlives back
-//	k.Start(now, clock, table.Lives())                   // once the leader's own first entry is committed and applied
+//	k := session.NewKeeper(term, now)       // queues keepalives until Start
+//	k.Start(now, clock, table.LiveParams()) // once the first entry of the term is applied
 //
-// The leader's loop takes a turn at least every [TurnMax]:
+// The leader's loop runs an iteration at least every [MaxLoopInterval]:
 //
-//	k.Turn(now)                                          // first: measures how late the loop is
-//	k.KeepAlive(now, ka)                                 // for each KeepAlive; now is read after it was received
-//	k.DisconnectedFrom(now, life, node)                  // a node saw the session's connection close
-//	k.Opened(now, terms), k.Ended(life)                  // effects of applied entries
-//	k.RoundDone(n, readIndex)                            // a quorum acknowledged round n
-//	out := k.Output(now, applied, work)                  // last, when all that had arrived was passed on
+//	k.Step(now)                         // first; measures the time since the last iteration
+//	k.KeepAlive(now, ka)                // for each keepalive; read now after receiving it
+//	k.DisconnectedFrom(now, ref, node)  // the session's connection to node has closed
+//	k.Opened(now, params)               // an applied entry opened a session
+//	k.Ended(ref)                        // an applied entry ended a session
+//	k.RoundDone(n, readIndex)           // a quorum acknowledged round n
+//	out := k.Output(now, applied, work) // last, after all received input
 //
-// The leader then carries out the [Output] at once: it begins the quorum round, sends the answers, and proposes entries that end the
-// expired sessions. Those proposals name the Keeper's term and are refused in any other. [Keeper.Stamp] returns the cluster time for every
-// entry that the leader proposes.
+// The leader acts on the [Output] immediately. It starts the quorum round, sends the responses, and
+// proposes entries that end the expired sessions. These proposals carry the Keeper's term and are
+// rejected in any other term. [Keeper.Stamp] returns the cluster time for every entry that the
+// leader proposes.
 //
 // # Guarantees
 //
-// A KeepAlive moves the deadline when the leader receives it. It is answered as renewed after a quorum round that began later has confirmed
-// that the node still leads, and only if no Expire of the session was proposed meanwhile.
+// A keepalive extends the deadline as soon as the leader receives it. The response is [Renewed]
+// only if a quorum round that started later has confirmed that the node is still the leader, and no
+// Expire command has been proposed for the session in the meantime.
 //
-// A session expires only after a quorum round that began after its deadline, and only if no KeepAlive was received before that round was
-// acknowledged. After a change of leader every session has its full TTL again, counted from when the new leader applied its first entry.
-// Time in which the leader's loop stood still does not count.
+// A session expires only after a quorum round that started after its deadline, and only if no
+// keepalive arrived before that round was acknowledged. A new leader grants every session its full
+// TTL, measured from when it applied the first entry of its term. Time during which the leader's
+// loop was paused does not count.
 //
-// A session without a connection that sent no KeepAlive for a second is reported as deserted, without a quorum round. Its client may be
-// alive, and a node that is cut off may tell it of a grant. So the applied state decides: the entry ends the session only if it holds nothing.
+// A session that has had no connection and no keepalive for one second is reported as abandoned,
+// without a quorum round. Its client may still be running, and a partitioned node may notify it of
+// a grant. The applied state therefore makes the final decision: the entry ends the session only if
+// the session holds no locks.
 //
-// # Why a client knows of the end of its session before anybody else can hold its locks
+// # Clock safety
 //
-// The client counts by its own clock, from before it sent a KeepAlive that was answered as renewed. It counts 99 % of the TTL less a margin
-// of a tenth of the TTL, at most a second. The leader counts by its own clock, from after it received that KeepAlive: the whole TTL and 0.1 s
-// more. So the client is first, unless the leader's clock shows more time than has passed by more than the margin and 0.1 s. The shortest
-// TTL is a second, so that is at least 0.2 s. No other clock matters:
+// A client must stop relying on its locks before the leader can grant them to another client. For
+// each keepalive that is confirmed as renewed, both sides compute a deadline on their own clocks:
 //
-//   - A node that passes a KeepAlive on could only say how long it took. The leader ignores that, as the node's clock may have leapt.
-//   - If the leader's clock leaps ahead by more than 50 ms, the time since the last turn does not count. The loop turns every 20 ms, so a turn
-//     that comes more than 50 ms after the last one was late or has met a leap, however often that happens.
-//   - A smaller leap counts, as nobody can tell it from time. Four of them within the shortest TTL do no harm, more within a longer one. A
-//     clock that leaps all the time is one that runs fast, and a clock must not run fast by more than 1 %.
-//   - If the leader's clock falls back or stands still, less time counts than has passed, and the session ends later.
+//   - The client starts counting before it sends the keepalive. It counts 99% of the TTL minus a
+//     safety margin. The margin is one tenth of the TTL, up to a maximum of one second.
+//   - The leader starts counting after it receives the keepalive. It counts the full TTL plus 0.1
+//     s.
 //
-// Leases end by cluster time, which is the same count, at their TTL and not later. The client has its margin there too, and two small leaps
-// within a second do no harm.
+// The client's deadline is therefore earlier, unless the leader overestimates the elapsed time by
+// more than the margin plus 0.1 s. The minimum TTL is one second, so this tolerance is at least
+// 0.2 s. Clock faults are handled as follows:
 //
-// The price is that sessions end up to 0.2 s later than their TTL says: the 0.1 s, and what the KeepAlive waited at the node that passed it
-// on. On a leader whose every turn is late, up to 100 ms count for each turn from the fifth on, or time would stand still.
+//   - The clock of a node that forwards a keepalive has no effect. That node could only report the
+//     forwarding delay, and the leader ignores it because the node's clock may have jumped.
+//   - If the leader's clock jumps forward by more than 50 ms, the time since the last iteration is
+//     discarded. The loop runs every 20 ms, so an interval above 50 ms indicates a late iteration
+//     or a jump. This applies to any number of jumps.
+//   - A smaller jump is counted, because it cannot be distinguished from elapsed time. The
+//     tolerance covers four such jumps within the minimum TTL, and more within a longer TTL. A
+//     clock that jumps continually is equivalent to a fast clock, and no clock may run more than 1%
+//     fast.
+//   - If the leader's clock jumps backward or stops, the leader underestimates the elapsed time,
+//     and the session expires later.
+//
+// Leases expire by cluster time, which is counted in the same way, but without the extra 0.1 s. The
+// client applies its margin to leases too, which covers two small jumps per second.
+//
+// As a result, a session can outlast its TTL by up to 0.2 s: the extra 0.1 s, plus the time that
+// the keepalive spent on the forwarding node.
+//
+// If every iteration of a leader is late, discarding all intervals would stop time. From the fifth
+// consecutive late iteration, each one therefore counts for up to 100 ms.
 //
 // # Concurrency
 //
-// Neither half is safe for concurrent use. Neither reads a clock, starts a goroutine, or depends on the order of a map.
+// Neither Table nor Keeper is safe for concurrent use. Both are deterministic: they do not read a
+// clock, start goroutines or depend on map iteration order.
 package session

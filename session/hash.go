@@ -6,28 +6,30 @@ import (
 	"math/bits"
 )
 
-// Hash is a 128-bit sum over a set of records: the sum of the hash of each, modulo 2^128. So it does not depend on their order,
-// and a record is taken out of it as cheaply as it is put in. It guards against damage and divergence, not against malice.
+// Hash is a 128-bit checksum of a set of records: the sum of their digests modulo 2^128. It is
+// independent of record order, and removing a record is as cheap as adding one. It detects
+// corruption and divergence between replicas, but is not cryptographically secure.
 type Hash [2]uint64
 
-// Plus returns h with other put in.
+// Plus returns h + other modulo 2^128.
 func (h Hash) Plus(other Hash) Hash {
 	lo, carry := bits.Add64(h[0], other[0], 0)
 	hi, _ := bits.Add64(h[1], other[1], carry)
 	return Hash{lo, hi}
 }
 
-// Minus returns h with other taken out.
+// Minus returns h - other modulo 2^128.
 func (h Hash) Minus(other Hash) Hash {
 	lo, borrow := bits.Sub64(h[0], other[0], 0)
 	hi, _ := bits.Sub64(h[1], other[1], borrow)
 	return Hash{lo, hi}
 }
 
-// String returns 32 hexadecimal digits.
+// String returns h as 32 hexadecimal digits.
 func (h Hash) String() string { return fmt.Sprintf("%016x%016x", h[1], h[0]) }
 
-// Odd numbers with about half of their bits set: the fractional parts of the square roots of 2, 3, 5 and 7.
+// The mixing constants are odd numbers with about half of their bits set. They are the fractional
+// parts of the square roots of 2, 3, 5 and 7.
 const (
 	hashRoot2 = 0x6a09e667f3bcc909
 	hashRoot3 = 0xbb67ae8584caa73b
@@ -51,7 +53,8 @@ func Digest(record []byte) Hash {
 	return Hash{p, q}
 }
 
-// mix folds x and y into both lanes. The words are also added bare, so that a product of zero hides nothing.
+// mix folds x and y into the state (p, q). It also adds x and y directly, so that they affect the
+// result even if the product is zero.
 func mix(p, q, x, y uint64) (uint64, uint64) {
 	hi, lo := bits.Mul64(x^p^hashRoot5, y^q^hashRoot7)
 	return bits.RotateLeft64(p+lo, 29) + y, bits.RotateLeft64(q^hi, 31)*hashRoot3 + x

@@ -7,11 +7,12 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// TestHashTellsRecordsApart: whatever bit is flipped, wherever it is cut or lengthened, a record has another hash.
-func TestHashTellsRecordsApart(t *testing.T) {
+// TestDigestDetectsChanges checks that flipping any bit of a record, truncating it or extending it
+// changes its digest.
+func TestDigestDetectsChanges(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	seen := make(map[session.Hash]string)
-	note := func(b []byte) {
+	checkUnique := func(b []byte) {
 		h := session.Digest(b)
 		if other, ok := seen[h]; ok && other != string(b) {
 			t.Fatalf("%x and %x have the same hash", other, b)
@@ -20,23 +21,24 @@ func TestHashTellsRecordsApart(t *testing.T) {
 	}
 	for n := range 100 {
 		b := make([]byte, n)
-		note(b) // zeros of every length
+		checkUnique(b) // all-zero records of every length
 		for i := range b {
 			b[i] = byte(rng.Uint32())
 		}
-		for cut := range n {
-			note(b[:cut])
+		for length := range n {
+			checkUnique(b[:length])
 		}
 		for bit := range 8 * n {
 			b[bit/8] ^= 1 << (bit % 8)
-			note(b)
+			checkUnique(b)
 			b[bit/8] ^= 1 << (bit % 8)
 		}
 	}
 }
 
-// TestHashIsASumOverASet: the order does not matter, and what is taken out leaves what was there before.
-func TestHashIsASumOverASet(t *testing.T) {
+// TestHashIsCommutativeAndReversible checks that record order does not matter, and that Minus
+// undoes Plus.
+func TestHashIsCommutativeAndReversible(t *testing.T) {
 	rng := rand.New(rand.NewPCG(2, 2))
 	var records [][]byte
 	for i := range 200 {
@@ -51,13 +53,13 @@ func TestHashIsASumOverASet(t *testing.T) {
 	}
 	want := sum()
 	if got := sum(); got != want {
-		t.Fatalf("another order: %s, not %s", got, want)
+		t.Fatalf("hash after shuffling = %s, want %s", got, want)
 	}
 	got := want
 	for _, r := range records {
 		got = got.Minus(session.Digest(r))
 	}
 	if got != (session.Hash{}) {
-		t.Fatalf("all taken out: %s", got)
+		t.Fatalf("hash after removing all records = %s, want zero", got)
 	}
 }

@@ -5,203 +5,266 @@ import (
 	"time"
 )
 
-// Times of the Keeper.
 const (
-	tickEvery  = time.Second - TurnMax  // while a deadline is pending the clock is moved at least once a second
-	retryAfter = 500 * time.Millisecond // a proposal that is not applied by then is made again
-	roundRetry = 125 * time.Millisecond // a quorum round that is not acknowledged by then is begun again
+	// tickInterval ensures that cluster time advances at least once a second while a deadline is
+	// pending.
+	tickInterval = time.Second - TurnMax
+	// proposalRetry is how long the Keeper waits for a proposal to be applied before it proposes
+	// again.
+	proposalRetry = 500 * time.Millisecond
+	// roundRetry is how long the Keeper waits for a quorum round before it starts another.
+	roundRetry = 125 * time.Millisecond
 
-	// leeway is what a session lives longer than its TTL or its grace. It makes up for two leaps of the leader's clock that are too small
-	// to be told from time, so that the margin of the client is left for the client.
+	// leeway is added to every TTL and grace period. It absorbs two jumps of the leader's clock
+	// that are too small to detect, so that they do not use up the client's safety margin.
 	leeway = 2 * StallCount
 )
 
-// desertedAfter is how long after its connection has closed a session counts as deserted that was not heard of since. A client that waits
-// sends a KeepAlive at least every second, and one at once over a new connection.
-const desertedAfter = time.Second
+// abandonTimeout is the time after a disconnect at which a session that has sent no keepalive is
+// considered abandoned. A client that waits for a lock sends a keepalive at least once a second,
+// and immediately after it reconnects.
+const abandonTimeout = time.Second
 
-// besideWithin is how far apart KeepAlives arrive at most that a client has sent over two nodes at the same time.
-const besideWithin = 500 * time.Millisecond
+// dualConnWindow is the maximum interval between keepalives from two different nodes for which the
+// client is assumed to be connected to both.
+const dualConnWindow = 500 * time.Millisecond
 
-// unheard is in the place of the node while nothing was heard of a session since the leader changed. Reports of closed connections may be old
-// by then, and the client may have moved long ago.
-const unheard = ^uint64(0)
+// noKeepAliveYet is the node ID recorded for a session that has sent no keepalive since the leader
+// changed. A disconnect report for such a session may be stale, because the client may have moved
+// to another node long ago.
+const noKeepAliveYet = ^uint64(0)
 
-// keepAlivesMax bounds the KeepAlives that wait for their quorum round. Beyond it they are dropped, and come again.
-const keepAlivesMax = 1 << 18
+// maxPendingKeepAlives limits the number of keepalives that wait for a response. Further keepalives
+// get no response, and their clients retry.
+const maxPendingKeepAlives = 1 << 18
 
-// turnMost is how many timers, answers and expired sessions one turn deals with, of each. What is left is dealt with in the next turns, which
-// follow at once: however many come together, KeepAlives are taken in meanwhile.
-const turnMost = 4096
+// maxPerIteration limits the number of timers, of responses and of expirations that one iteration
+// processes. Any remainder is handled by further iterations, which follow immediately. This lets
+// the loop receive keepalives during a burst of any size.
+const maxPerIteration = 4096
 
-// staleMax is how many timers of ended sessions there may be beyond one for each living session. Left alone, each stays for its TTL.
-const staleMax = 1024
+// maxStaleTimers is the number by which the timers of ended sessions may outnumber the live
+// sessions before the heap is compacted. Without compaction, each would remain for its TTL.
+const maxStaleTimers = 1024
 
-// never lies after every deadline.
+// never is later than any deadline.
 const never = time.Duration(1<<63 - 1)
 
-// KeepAlive is one client's sign of life, as a node passed it on.
+// KeepAlive is a client's keepalive, as forwarded to the leader by a node.
 type KeepAlive struct {
-	Life   Life
-	Number uint64        // rises within the session; the answer names it
-	Age    time.Duration // how long ago the node received it, by its own clock. It does not count: that clock may have leapt
-	From   uint64        // names the batch or connection it came by; comes back in the answer
-	Node   uint64        // that passed it on; 0 = not known
+	Life Life
+	// Number increases with each keepalive of the session. The response repeats it.
+	Number uint64
+	// Age is the time since the forwarding node received the keepalive. The Keeper ignores it,
+	// because that node's clock may have jumped.
+	Age time.Duration
+	// From identifies the batch or connection that carried the keepalive. The response repeats it.
+	From uint64
+	// Node identifies the forwarding node. It is 0 if the node is unknown.
+	Node uint64
 }
 
-// Verdicts of a KeepAlive.
+// Results of a keepalive.
 const (
-	Renewed    Confirmation = 1 // the deadline has moved
-	NotRenewed Confirmation = 2 // an Expire is on its way. This is not yet an end: only the applied state tells that
-	Unknown    Confirmation = 3 // at ReadIndex there is no such life
+	// Renewed means that the session's deadline was extended.
+	Renewed Confirmation = 1
+	// NotRenewed means that an Expire command was proposed. The session has not ended until that
+	// command is applied.
+	NotRenewed Confirmation = 2
+	// Unknown means that the session does not exist as of ReadIndex.
+	Unknown Confirmation = 3
 )
 
-// Confirmation is the verdict on a KeepAlive.
+// Confirmation is the result of a keepalive.
 type Confirmation uint8
 
-// Answer answers one KeepAlive. A node passes it on only when it has applied ReadIndex, after the session's own events, and only
-// for KeepAlives that were in the batch.
+// Response is the leader's response to a keepalive. A node forwards it to the client only after it
+// has applied ReadIndex and sent the session's own events, and only for keepalives that were part
+// of the batch.
 type Answer struct {
 	KeepAlive
-	Verdict   Confirmation
-	ReadIndex uint64 // of the quorum round that confirmed it; with Unknown, at least that
+	Verdict Confirmation
+	// ReadIndex is the read index of the quorum round that confirmed the keepalive. It may be
+	// higher if the result is Unknown.
+	ReadIndex uint64
 }
 
-// Work is what cluster time has to do in the applied state.
+// Work describes the time-driven work that is pending in the applied state.
 type Work struct {
 	Clock   time.Duration // cluster time of the applied state
-	Left    bool          // an earlier entry left something over
-	Pending bool          // some deadline lies ahead
-	Next    time.Duration // the first of them, in cluster time
+	Left    bool          // an earlier entry left unfinished work
+	Pending bool          // at least one deadline is pending
+	Next    time.Duration // earliest pending deadline, in cluster time
 }
 
-// Output is what the Keeper wants done, in this order. The slices are valid until the next Output.
+// Output lists the actions that the caller must perform, in field order. The slices are valid until
+// the next call to [Keeper.Output].
 type Output struct {
-	Round   uint64   // begin a quorum round of this number now, after this call; 0 = none
-	Answers []Answer // send these
-	Expire  []Life   // propose their end, in the Keeper's term only, in as many entries as their limit asks for
-	// Deserted sessions have lost their connection and were not heard of since. Propose the end of those that wait and hold nothing, in the
-	// Keeper's term only: those that wait behind them need not wait for their TTL. Each is named once.
+	// Round is the number of a quorum round to start after Keeper.Output returns, or 0 for none.
+	Round uint64
+	// Answers are the keepalive responses to send.
+	Answers []Answer
+	// Expire lists the expired sessions. The caller proposes to end them, in the Keeper's term
+	// only, using as many entries as the limit per entry requires.
+	Expire []Life
+	// Deserted lists the abandoned sessions: those that were disconnected and have sent no
+	// keepalive since. Each is reported once. The caller proposes, in the Keeper's term only, to
+	// end those that wait for a lock and hold none. This spares the waiters behind them a delay of
+	// a full TTL.
 	Deserted []Life
-	Tick     bool // propose a tick, in the Keeper's term only
-	Unfit    bool // the loop stood still for more than half of ten seconds: give leadership away
-	Wake     time.Duration
+	// Tick requests a Tick command, to be proposed in the Keeper's term only.
+	Tick bool
+	// Unfit requests a leadership transfer, because the loop was stalled for more than half of a
+	// ten-second window.
+	Unfit bool
+	// Wake is the monotonic time at which to run the next iteration.
+	Wake time.Duration
 }
 
-// Keeper is the leader's soft clock of sessions. It lives as long as one leadership: another term has another Keeper, and
-// nothing one Keeper decided is valid in the term of another. Deadlines are in counted time.
+// A Keeper tracks session deadlines on the leader. Its state is not replicated. Each term has its
+// own Keeper, whose decisions are valid only in that term.
+//
+// Deadlines are in counted time, which excludes pauses of the leader and jumps of its clock.
 type Keeper struct {
 	term    uint64
 	clock   clock
-	fitness fitness
-	started bool // the leader's own first entry is applied
+	stalls  stallDetector
+	started bool // the first entry of the term has been applied
 
-	sessions map[Life]*liveness
-	timers   timers
-	stale    int         // timers of sessions that have ended, at most
-	suspects []*liveness // due, waiting for a round that began after they fell due; in the order of their rounds, those without one last
-	marked   []*liveness // an Expire was proposed, in the order of when it was proposed last
-	closed   []closing   // connections, in the order in which they closed
+	sessions    map[Life]*sessionState
+	timers      timerHeap
+	staleTimers int // upper bound on the number of timers of ended sessions
+	// overdue holds the sessions that are past their deadline and wait for a quorum round that
+	// started after it. They are sorted by round, and those without a round are last.
+	overdue []*sessionState
+	// expiring holds the sessions for which an Expire was proposed, sorted by the time of the
+	// latest proposal.
+	expiring    []*sessionState
+	disconnects []disconnect // in order of disconnection
 
-	waiting []waiting // KeepAlives, in order of arrival, which is that of their rounds
-	unsure  []waiting // their round is done, but what is applied here does not tell yet whether there is such a life
-	rounds  rounds
+	// pending holds the keepalives that wait for a quorum round. They are in arrival order, which
+	// is also round order.
+	pending []pendingKeepAlive
+	// deferred holds the confirmed keepalives of unknown sessions. They wait for the read index to
+	// be applied, because their sessions may still appear.
+	deferred []pendingKeepAlive
+	rounds   rounds
 
-	tickAt    time.Duration // when the last tick was proposed
-	tickStamp time.Duration // and what it was stamped with
+	tickAt    time.Duration // counted time at which the last tick was proposed
+	tickStamp time.Duration // cluster time of the last tick
 
-	answers  []Answer
-	expire   []Life
-	deserted []Life
+	responses []Answer
+	expire    []Life
+	abandoned []Life
 }
 
-// closing is that the connection of a session has closed.
-type closing struct {
-	l  *liveness
+// disconnect records that a session's connection closed.
+type disconnect struct {
+	s  *sessionState
 	at time.Duration
 }
 
-// liveness is what the Keeper knows of one living session.
-type liveness struct {
-	terms    Terms
-	deadline time.Duration // TTL and leeway after the last KeepAlive; only ever forwards
-	cut      time.Duration // grace and leeway after the connection was seen closed; never if it was not, or a KeepAlive came since
-	timer    time.Duration // earliest entry among the timers; always ≤ due(), or the session is among the suspects
-	round    uint64        // suspects: the first round that began after it fell due; 0 = none yet
-	proposed time.Duration // marked: when Expire was proposed last
-	node     uint64        // over which it was heard of last; 0 = not known; or unheard
-	beside   uint64        // over which it was heard of at the same time: its client has two connections; 0 = none
-	closed   time.Duration // when the connection was seen closed; 0 if it was not, or a KeepAlive came since; never once it is deserted
-	marked   bool          // never taken back within a term
+// sessionState is the Keeper's state for one live session.
+type sessionState struct {
+	params Terms
+	// deadline is the time of the last keepalive plus TTL plus leeway. It never decreases.
+	deadline time.Duration
+	// graceDeadline is the time of the disconnect plus the grace period plus leeway. It equals the
+	// constant never if there has been no disconnect since the last keepalive.
+	graceDeadline time.Duration
+	// timer is the time of the session's earliest entry in the timer heap. It is at most due(),
+	// unless the session is overdue.
+	timer time.Duration
+	// round is the first quorum round that started after the session became overdue, or 0 if none
+	// has started yet.
+	round uint64
+	// proposedAt is the time of the latest Expire proposal.
+	proposedAt time.Duration
+	// node is the node that forwarded the last keepalive, 0 if it is unknown, or noKeepAliveYet.
+	node uint64
+	// secondNode is the other node of a client that has two connections, or 0.
+	secondNode uint64
+	// disconnectedAt is the time of the disconnect. It is 0 if there has been none since the last
+	// keepalive, and the constant never after the session has been reported as abandoned.
+	disconnectedAt time.Duration
+	// expiring is set when an Expire is proposed. It is never cleared within a term.
+	expiring bool
 	ended    bool
 }
 
-func (l *liveness) due() time.Duration { return min(l.deadline, l.cut) }
+func (s *sessionState) due() time.Duration { return min(s.deadline, s.graceDeadline) }
 
-// heardOver notes which node has passed on a KeepAlive, so long after the last one.
-func (l *liveness) heardOver(node uint64, after time.Duration) {
-	l.beside = 0
-	if node != l.node && l.node != unheard && after < besideWithin {
-		l.beside = l.node
+// recordNode records the node that forwarded a keepalive. The interval is the time since the
+// previous keepalive.
+func (s *sessionState) recordNode(node uint64, interval time.Duration) {
+	s.secondNode = 0
+	if node != s.node && s.node != noKeepAliveYet && interval < dualConnWindow {
+		s.secondNode = s.node
 	}
-	l.node = node
+	s.node = node
 }
 
-// leaves notes that a node has seen a connection close, and reports whether the client has none to another node, as far as is known. Its
-// report may come long after the client has moved.
-func (l *liveness) leaves(node uint64) bool {
+// removeNode records that the session's connection to node has closed, and reports whether no known
+// connection remains. A disconnect report may arrive long after the client has moved to another
+// node.
+func (s *sessionState) removeNode(node uint64) bool {
 	switch node {
-	case l.node:
-		l.node, l.beside = l.beside, 0
-	case l.beside:
-		l.beside = 0
+	case s.node:
+		s.node, s.secondNode = s.secondNode, 0
+	case s.secondNode:
+		s.secondNode = 0
 	}
-	return l.node == 0
+	return s.node == 0
 }
 
-// waiting is a KeepAlive that waits for its round.
-type waiting struct {
+// pendingKeepAlive is a keepalive that waits for a quorum round.
+type pendingKeepAlive struct {
 	KeepAlive
-	round uint64 // that began after it arrived; 0 = none yet
+	round uint64 // first round that started after its arrival, or 0 if none has yet
 }
 
-// rounds are numbered by the Keeper. A round that was acknowledged speaks for all before it.
+// rounds tracks the quorum rounds, which the Keeper numbers consecutively. Acknowledging a round
+// also acknowledges all earlier ones.
 type rounds struct {
-	begun     uint64
-	begunAt   time.Duration // counted time
+	started   uint64
+	startedAt time.Duration // counted time
 	done      uint64
-	readIndex uint64 // of done
+	readIndex uint64 // read index of round done
 }
 
-// NewKeeper returns the Keeper of the leader of this term. It holds KeepAlives back until Start.
+// NewKeeper returns a Keeper for the leader of the given term. It queues keepalives until Start is
+// called.
 func NewKeeper(term uint64, now time.Duration) *Keeper {
-	k := &Keeper{term: term, sessions: make(map[Life]*liveness)}
-	k.clock.turn, k.fitness.turn, k.fitness.since = now, now, now
+	k := &Keeper{term: term, sessions: make(map[Life]*sessionState)}
+	k.clock.lastStep, k.stalls.lastStep, k.stalls.windowStart = now, now, now
 	return k
 }
 
-// Term returns the term in which everything this Keeper decides is valid.
+// Term returns the term in which the Keeper's decisions are valid.
 func (k *Keeper) Term() uint64 { return k.term }
 
-// Start begins to serve. The owner calls it when the leader's own first entry is committed and applied, with the cluster time and
-// the living sessions of that state: until then an entry of an earlier term may still end a session. Each one gets its full TTL.
-func (k *Keeper) Start(now, clusterTime time.Duration, living iter.Seq[Terms]) {
+// Start activates the Keeper and grants each live session its full TTL.
+//
+// Call Start once the first entry of the leader's term is committed and applied, with the cluster
+// time and the live sessions of that state. Before that point, an entry from an earlier term can
+// still end a session.
+func (k *Keeper) Start(now, clusterTime time.Duration, sessions iter.Seq[Terms]) {
 	at := k.clock.at(now)
 	k.clock.offset = clusterTime - at
 	k.started = true
-	for terms := range living {
-		k.add(at, terms)
-		k.sessions[terms.Life].node = unheard
+	for params := range sessions {
+		k.add(at, params)
+		k.sessions[params.Life].node = noKeepAliveYet
 	}
 }
 
-// Turn begins a turn of the owner's loop. It comes before every other input of the turn.
+// Step starts an iteration of the leader's loop. It must precede all other calls in the iteration.
 func (k *Keeper) Turn(now time.Duration) {
 	k.clock.step(now)
-	k.fitness.step(now)
+	k.stalls.step(now)
 }
 
-// Stamp returns the cluster time to stamp on what the leader proposes, zero before Start.
+// Stamp returns the cluster time for a proposal made at now. It returns zero before Start.
 func (k *Keeper) Stamp(now time.Duration) time.Duration {
 	if !k.started {
 		return 0
@@ -209,85 +272,90 @@ func (k *Keeper) Stamp(now time.Duration) time.Duration {
 	return k.clock.at(now) + k.clock.offset
 }
 
-// After returns the deadline that is so long after now, for [Keeper.Passed]. It is as safe as those of sessions: neither a stop of the loop nor a
-// leap of its clock brings it nearer.
-func (k *Keeper) After(now, long time.Duration) time.Duration {
-	return k.clock.latest(now) + long + leeway
+// After returns the deadline that lies d after now, for use with [Keeper.Passed]. As with a session
+// deadline, neither a pause of the loop nor a clock jump can make it pass early.
+func (k *Keeper) After(now, d time.Duration) time.Duration {
+	return k.clock.upperBound(now) + d + leeway
 }
 
-// Passed reports whether a deadline was over at the last Turn.
+// Passed reports whether deadline had passed at the last call to Step.
 func (k *Keeper) Passed(deadline time.Duration) bool { return k.clock.counted >= deadline }
 
-// KeepAlive takes one in. The owner reads now after it took the message, so that no deadline counts from before it was sent.
-// The deadline moves at once, whatever becomes of the quorum round: a slow round expires nobody.
+// KeepAlive records a keepalive. The caller must read now after receiving the message, so that the
+// TTL never starts before the client sent it.
+//
+// The deadline is extended immediately, regardless of the outcome of the quorum round. A slow round
+// therefore cannot expire a session.
 func (k *Keeper) KeepAlive(now time.Duration, ka KeepAlive) {
-	if l := k.sessions[ka.Life]; l != nil {
-		before := l.deadline
-		l.deadline = max(l.deadline, k.clock.latest(now)+l.terms.TTL+leeway)
-		l.heardOver(ka.Node, l.deadline-before)
-		l.cut, l.closed = never, 0
+	if s := k.sessions[ka.Life]; s != nil {
+		previous := s.deadline
+		s.deadline = max(s.deadline, k.clock.upperBound(now)+s.params.TTL+leeway)
+		s.recordNode(ka.Node, s.deadline-previous)
+		s.graceDeadline, s.disconnectedAt = never, 0
 	}
-	if len(k.waiting)+len(k.unsure) < keepAlivesMax {
-		k.waiting = append(k.waiting, waiting{KeepAlive: ka})
-	}
-}
-
-// Disconnected is DisconnectedFrom a node that is not known.
-func (k *Keeper) Disconnected(now time.Duration, life Life) { k.DisconnectedFrom(now, life, 0) }
-
-// DisconnectedFrom takes the report of a node that saw the connection of a session close, after the KeepAlives it still had of it.
-// Unless a KeepAlive arrives from anywhere, the session expires its grace later if it has one, and is deserted a second later if it has no
-// connection to another node either.
-func (k *Keeper) DisconnectedFrom(now time.Duration, life Life, node uint64) {
-	l := k.sessions[life]
-	if l == nil {
-		return
-	}
-	if l.leaves(node) && l.closed == 0 {
-		l.closed = max(k.clock.at(now), 1)
-		k.closed = append(k.closed, closing{l, l.closed})
-	}
-	if l.terms.Grace == 0 || l.cut != never {
-		return
-	}
-	l.cut = k.clock.at(now) + l.terms.Grace + leeway
-	if l.cut < l.timer && l.timer != never {
-		k.timers.push(timer{at: l.cut, l: l})
-		l.timer = l.cut
+	if len(k.pending)+len(k.deferred) < maxPendingKeepAlives {
+		k.pending = append(k.pending, pendingKeepAlive{KeepAlive: ka})
 	}
 }
 
-// Opened tells that an applied entry opened a session.
-func (k *Keeper) Opened(now time.Duration, terms Terms) {
+// Disconnected is like [Keeper.DisconnectedFrom] with an unknown node.
+func (k *Keeper) Disconnected(now time.Duration, ref Life) { k.DisconnectedFrom(now, ref, 0) }
+
+// DisconnectedFrom records that the session's connection to node has closed. The node must first
+// forward any keepalives that it still has for the session.
+//
+// A session with a grace period expires when that period ends. A session with no connection to
+// another node is reported as abandoned after one second. A keepalive from any node cancels both.
+func (k *Keeper) DisconnectedFrom(now time.Duration, ref Life, node uint64) {
+	s := k.sessions[ref]
+	if s == nil {
+		return
+	}
+	if s.removeNode(node) && s.disconnectedAt == 0 {
+		s.disconnectedAt = max(k.clock.at(now), 1)
+		k.disconnects = append(k.disconnects, disconnect{s, s.disconnectedAt})
+	}
+	if s.params.Grace == 0 || s.graceDeadline != never {
+		return
+	}
+	s.graceDeadline = k.clock.at(now) + s.params.Grace + leeway
+	if s.graceDeadline < s.timer && s.timer != never {
+		k.timers.push(timer{at: s.graceDeadline, session: s})
+		s.timer = s.graceDeadline
+	}
+}
+
+// Opened records that an applied entry opened a session.
+func (k *Keeper) Opened(now time.Duration, params Terms) {
 	if k.started {
-		k.add(k.clock.at(now), terms)
+		k.add(k.clock.at(now), params)
 	}
 }
 
-// Ended tells that an applied entry ended a session.
-func (k *Keeper) Ended(life Life) {
-	if l := k.sessions[life]; l != nil {
-		l.ended = true
-		delete(k.sessions, life)
-		if k.stale++; k.stale > len(k.sessions)+staleMax {
-			k.timers, k.stale = k.timers.current(), 0
+// Ended records that an applied entry ended a session.
+func (k *Keeper) Ended(ref Life) {
+	if s := k.sessions[ref]; s != nil {
+		s.ended = true
+		delete(k.sessions, ref)
+		if k.staleTimers++; k.staleTimers > len(k.sessions)+maxStaleTimers {
+			k.timers, k.staleTimers = k.timers.compact(), 0
 		}
 	}
 }
 
-// RoundDone tells that a quorum acknowledged this round, and its read index.
+// RoundDone records that a quorum acknowledged the round with the given read index.
 func (k *Keeper) RoundDone(round, readIndex uint64) {
-	if round > k.rounds.done && round <= k.rounds.begun {
+	if round > k.rounds.done && round <= k.rounds.started {
 		k.rounds.done, k.rounds.readIndex = round, readIndex
 	}
 }
 
-func (k *Keeper) add(at time.Duration, terms Terms) {
-	if k.sessions[terms.Life] != nil {
+func (k *Keeper) add(at time.Duration, params Terms) {
+	if k.sessions[params.Life] != nil {
 		return
 	}
-	l := &liveness{terms: terms, deadline: at + terms.TTL + leeway, cut: never}
-	l.timer = l.deadline
-	k.sessions[terms.Life] = l
-	k.timers.push(timer{at: l.timer, l: l})
+	s := &sessionState{params: params, deadline: at + params.TTL + leeway, graceDeadline: never}
+	s.timer = s.deadline
+	k.sessions[params.Life] = s
+	k.timers.push(timer{at: s.timer, session: s})
 }

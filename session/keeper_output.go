@@ -2,191 +2,202 @@ package session
 
 import "time"
 
-// Output decides what is to be done. The owner calls it last in a turn, when it has taken in everything that had arrived, and after
-// everything that happened between two turns. Applied is the index up to which the leader has applied the log, work what its state
-// has to do.
+// Output returns the actions for the current iteration. Call it last, after passing all received
+// input to the Keeper, including the events that occurred between iterations. The applied argument
+// is the leader's applied index, and work is the pending work of its state.
 func (k *Keeper) Output(now time.Duration, applied uint64, work Work) Output {
-	out := Output{Unfit: k.fitness.unfit, Wake: now + TurnMax}
-	k.fitness.unfit = false
+	out := Output{Unfit: k.stalls.unfit, Wake: now + TurnMax}
+	k.stalls.unfit = false
 	if !k.started {
 		return out
 	}
-	passed, at := k.clock.counted, k.clock.at(now) // sessions end by what has passed for certain
-	k.findDue(passed)
-	out.Answers = k.answer(applied)
-	out.Expire = k.judge(passed)
-	out.Deserted = k.findDeserted(passed)
-	out.Round = k.beginRound(passed)
+	// Expiry uses only counted, the time that has certainly elapsed.
+	counted, at := k.clock.counted, k.clock.at(now)
+	k.findOverdue(counted)
+	out.Answers = k.collectResponses(applied)
+	out.Expire = k.collectExpired(counted)
+	out.Deserted = k.findAbandoned(counted)
+	out.Round = k.startRound(counted)
 	out.Tick = k.tick(at, work)
-	next, due := k.timers.first()
-	if due {
-		out.Wake = min(out.Wake, k.clock.when(next))
+	next, hasTimer := k.timers.first()
+	if hasTimer {
+		out.Wake = min(out.Wake, k.clock.toMonotonic(next))
 	}
 	if next := work.Next - k.clock.offset; work.Pending && next > at {
-		out.Wake = min(out.Wake, k.clock.when(next))
+		out.Wake = min(out.Wake, k.clock.toMonotonic(next))
 	}
-	out.Wake = max(out.Wake, now+time.Millisecond) // counted time may stand still: the loop must not spin meanwhile
-	if due && next <= passed || k.left(applied) {
+	// Counted time may be paused. Keep the loop from spinning until it resumes.
+	out.Wake = max(out.Wake, now+time.Millisecond)
+	if hasTimer && next <= counted || k.hasBacklog(applied) {
 		out.Wake = now
 	}
 	return out
 }
 
-// findDue moves the sessions whose time is up among the suspects. Deadlines move without touching their timers, so a timer that
-// fires early is set again.
-func (k *Keeper) findDue(at time.Duration) {
-	for range turnMost {
+// findOverdue moves the sessions whose deadline has passed to k.overdue. Extending a deadline does
+// not update its timer, so a timer that fires early is rescheduled.
+func (k *Keeper) findOverdue(at time.Duration) {
+	for range maxPerIteration {
 		first, ok := k.timers.first()
 		if !ok || first > at {
 			return
 		}
 		t := k.timers.pop()
-		l := t.l
-		if l.ended || t.at != l.timer {
+		s := t.session
+		if s.ended || t.at != s.timer {
 			continue
 		}
-		if l.due() > at {
-			k.arm(l)
+		if s.due() > at {
+			k.schedule(s)
 			continue
 		}
-		l.timer, l.round = never, 0
-		k.suspects = append(k.suspects, l)
+		s.timer, s.round = never, 0
+		k.overdue = append(k.overdue, s)
 	}
 }
 
-// findDeserted returns the sessions that were not heard of since their connection closed, long enough ago.
-func (k *Keeper) findDeserted(at time.Duration) []Life {
-	k.deserted = k.deserted[:0]
+// findAbandoned returns the sessions that were disconnected at least abandonTimeout ago and have
+// sent no keepalive since.
+func (k *Keeper) findAbandoned(at time.Duration) []Life {
+	k.abandoned = k.abandoned[:0]
 	n := 0
-	for n < len(k.closed) && n < turnMost && k.closed[n].at+desertedAfter+leeway <= at {
-		c := k.closed[n]
+	for n < len(k.disconnects) && n < maxPerIteration && k.disconnects[n].at+abandonTimeout+leeway <= at {
+		d := k.disconnects[n]
 		n++
-		if c.l.closed == c.at && !c.l.ended {
-			c.l.closed = never
-			k.deserted = append(k.deserted, c.l.terms.Life)
+		if d.s.disconnectedAt == d.at && !d.s.ended {
+			d.s.disconnectedAt = never
+			k.abandoned = append(k.abandoned, d.s.params.Life)
 		}
 	}
-	k.closed = without(k.closed, n)
-	return k.deserted
+	k.disconnects = dropFirst(k.disconnects, n)
+	return k.abandoned
 }
 
-func (k *Keeper) arm(l *liveness) {
-	l.timer = l.due()
-	k.timers.push(timer{at: l.timer, l: l})
+func (k *Keeper) schedule(s *sessionState) {
+	s.timer = s.due()
+	k.timers.push(timer{at: s.timer, session: s})
 }
 
-// answer answers the KeepAlives whose round was acknowledged.
-func (k *Keeper) answer(applied uint64) []Answer {
-	k.answers = k.answers[:0]
+// collectResponses returns the responses to the keepalives whose round has been acknowledged.
+func (k *Keeper) collectResponses(applied uint64) []Answer {
+	k.responses = k.responses[:0]
 	if applied >= k.rounds.readIndex {
-		n := min(len(k.unsure), turnMost)
-		for _, w := range k.unsure[:n] {
-			k.verdict(w, applied)
+		n := min(len(k.deferred), maxPerIteration)
+		for _, p := range k.deferred[:n] {
+			k.respond(p, applied)
 		}
-		k.unsure = without(k.unsure, n)
+		k.deferred = dropFirst(k.deferred, n)
 	}
 	n := 0
-	for n < len(k.waiting) && len(k.answers) < turnMost && k.acknowledged(k.waiting[n].round) {
-		k.verdict(k.waiting[n], applied)
+	for n < len(k.pending) && len(k.responses) < maxPerIteration && k.acknowledged(k.pending[n].round) {
+		k.respond(k.pending[n], applied)
 		n++
 	}
-	k.waiting = without(k.waiting, n)
-	return k.answers
+	k.pending = dropFirst(k.pending, n)
+	return k.responses
 }
 
-// verdict answers a KeepAlive whose round is done. That a life is unknown can only be said once everything up to the round's read index is
-// applied here: before that it may be an Open that this node is late to see. The life may have lived at the read index and ended since, so
-// the answer names what is applied here.
-func (k *Keeper) verdict(w waiting, applied uint64) {
-	a := Answer{KeepAlive: w.KeepAlive, Verdict: Renewed, ReadIndex: k.rounds.readIndex}
-	switch l := k.sessions[w.Life]; {
-	case l == nil && applied < k.rounds.readIndex:
-		k.unsure = append(k.unsure, w)
+// respond adds the response to a keepalive whose round has been acknowledged.
+//
+// A session can be reported as unknown only after this node has applied the round's read index.
+// Until then, the entry that opens the session may still be waiting to be applied. The session may
+// also have been alive at the read index and ended since, so an Unknown response carries the
+// applied index instead.
+func (k *Keeper) respond(p pendingKeepAlive, applied uint64) {
+	resp := Answer{KeepAlive: p.KeepAlive, Verdict: Renewed, ReadIndex: k.rounds.readIndex}
+	switch s := k.sessions[p.Life]; {
+	case s == nil && applied < k.rounds.readIndex:
+		k.deferred = append(k.deferred, p)
 		return
-	case l == nil:
-		a.Verdict, a.ReadIndex = Unknown, applied
-	case l.marked:
-		a.Verdict = NotRenewed
+	case s == nil:
+		resp.Verdict, resp.ReadIndex = Unknown, applied
+	case s.expiring:
+		resp.Verdict = NotRenewed
 	}
-	k.answers = append(k.answers, a)
+	k.responses = append(k.responses, resp)
 }
 
-// acknowledged reports whether a round has begun and was acknowledged.
+// acknowledged reports whether round has been started and acknowledged.
 func (k *Keeper) acknowledged(round uint64) bool { return round != 0 && round <= k.rounds.done }
 
-// judge ends the suspects whose round is done and that no KeepAlive has saved by then, and proposes again what is not applied.
-func (k *Keeper) judge(at time.Duration) []Life {
+// collectExpired returns the overdue sessions whose round was acknowledged before any keepalive
+// extended their deadline. It also returns the sessions whose Expire proposal is due for a retry.
+func (k *Keeper) collectExpired(at time.Duration) []Life {
 	k.expire = k.expire[:0]
 	n := 0
-	for ; n < len(k.suspects) && n < turnMost; n++ {
-		l := k.suspects[n]
-		if l.ended {
+	for ; n < len(k.overdue) && n < maxPerIteration; n++ {
+		s := k.overdue[n]
+		if s.ended {
 			continue
 		}
-		if l.due() > at {
-			k.arm(l)
+		if s.due() > at {
+			k.schedule(s)
 			continue
 		}
-		if !k.acknowledged(l.round) {
+		if !k.acknowledged(s.round) {
 			break
 		}
-		l.marked = true
-		k.propose(l, at)
+		s.expiring = true
+		k.proposeExpire(s, at)
 	}
-	k.suspects = without(k.suspects, n)
-	for range turnMost {
-		if len(k.marked) == 0 || !k.marked[0].ended && at-k.marked[0].proposed < retryAfter {
+	k.overdue = dropFirst(k.overdue, n)
+	for range maxPerIteration {
+		if len(k.expiring) == 0 || !k.expiring[0].ended && at-k.expiring[0].proposedAt < proposalRetry {
 			break
 		}
-		l := k.marked[0]
-		k.marked = without(k.marked, 1)
-		if !l.ended {
-			k.propose(l, at)
+		s := k.expiring[0]
+		k.expiring = dropFirst(k.expiring, 1)
+		if !s.ended {
+			k.proposeExpire(s, at)
 		}
 	}
 	return k.expire
 }
 
-func (k *Keeper) propose(l *liveness, at time.Duration) {
-	l.proposed = at
-	k.marked = append(k.marked, l)
-	k.expire = append(k.expire, l.terms.Life)
+func (k *Keeper) proposeExpire(s *sessionState, at time.Duration) {
+	s.proposedAt = at
+	k.expiring = append(k.expiring, s)
+	k.expire = append(k.expire, s.params.Life)
 }
 
-// beginRound begins one quorum round for everything that needs one, if none is on its way.
-func (k *Keeper) beginRound(at time.Duration) uint64 {
+// startRound starts one quorum round for all keepalives and overdue sessions that need one, and
+// returns its number. It returns 0 if no round is needed, or if one has been in flight for less
+// than roundRetry.
+func (k *Keeper) startRound(at time.Duration) uint64 {
 	r := &k.rounds
-	if r.done < r.begun && at-r.begunAt < roundRetry {
+	if r.done < r.started && at-r.startedAt < roundRetry {
 		return 0
 	}
-	needed := r.done < r.begun && k.awaits()
-	next := r.begun + 1
-	for i := len(k.waiting) - 1; i >= 0 && k.waiting[i].round == 0; i-- {
-		k.waiting[i].round, needed = next, true
+	needed := r.done < r.started && k.awaitsRound()
+	next := r.started + 1
+	for i := len(k.pending) - 1; i >= 0 && k.pending[i].round == 0; i-- {
+		k.pending[i].round, needed = next, true
 	}
-	for i := len(k.suspects) - 1; i >= 0 && k.suspects[i].round == 0; i-- {
-		k.suspects[i].round, needed = next, true
+	for i := len(k.overdue) - 1; i >= 0 && k.overdue[i].round == 0; i-- {
+		k.overdue[i].round, needed = next, true
 	}
 	if !needed {
 		return 0
 	}
-	r.begun, r.begunAt = next, at
+	r.started, r.startedAt = next, at
 	return next
 }
 
-// awaits reports whether anything still waits for a round that was begun.
-func (k *Keeper) awaits() bool {
-	return len(k.suspects) > 0 || len(k.waiting) > 0 && k.waiting[len(k.waiting)-1].round > k.rounds.done
+// awaitsRound reports whether a keepalive or an overdue session is still waiting for a round.
+func (k *Keeper) awaitsRound() bool {
+	return len(k.overdue) > 0 || len(k.pending) > 0 && k.pending[len(k.pending)-1].round > k.rounds.done
 }
 
-// left reports whether a turn has left over what it could have done.
-func (k *Keeper) left(applied uint64) bool {
-	return len(k.waiting) > 0 && k.acknowledged(k.waiting[0].round) || len(k.suspects) > 0 && k.acknowledged(k.suspects[0].round) ||
-		len(k.unsure) > 0 && applied >= k.rounds.readIndex
+// hasBacklog reports whether this iteration left work undone because of maxPerIteration.
+func (k *Keeper) hasBacklog(applied uint64) bool {
+	return len(k.pending) > 0 && k.acknowledged(k.pending[0].round) ||
+		len(k.overdue) > 0 && k.acknowledged(k.overdue[0].round) ||
+		len(k.deferred) > 0 && applied >= k.rounds.readIndex
 }
 
-// without returns a list without its first n things, of which nothing is kept in memory.
-func without[T any](list []T, n int) []T {
+// dropFirst removes the first n elements of list. It zeroes them so that they can be garbage
+// collected.
+func dropFirst[T any](list []T, n int) []T {
 	clear(list[:n])
 	if n == len(list) {
 		return list[:0]
@@ -194,13 +205,14 @@ func without[T any](list []T, n int) []T {
 	return list[n:]
 }
 
-// tick asks for a tick when something is due, and once a second while anything will be, so that little of the idle time is lost
-// when the leader changes. One tick is on its way at a time.
+// tick reports whether to propose a Tick command. A tick is needed when a deadline is due. It is
+// also needed once a second while any deadline is pending, so that a leader change loses little
+// cluster time. Only one tick is in flight at a time.
 func (k *Keeper) tick(at time.Duration, work Work) bool {
 	stamp := at + k.clock.offset
-	wanted := work.Left || work.Pending && (work.Next <= stamp || stamp-work.Clock >= tickEvery)
-	onItsWay := work.Clock < k.tickStamp && at-k.tickAt < retryAfter
-	if !wanted || onItsWay {
+	needed := work.Left || work.Pending && (work.Next <= stamp || stamp-work.Clock >= tickInterval)
+	inFlight := work.Clock < k.tickStamp && at-k.tickAt < proposalRetry
+	if !needed || inFlight {
 		return false
 	}
 	k.tickAt, k.tickStamp = at, stamp

@@ -6,19 +6,21 @@ import (
 	"encoding/binary"
 )
 
-// How ids begin that are not shown to others, and those that are shown in their place.
+// Prefixes of private IDs, and of the public IDs that other clients see instead.
 const (
 	privatePrefix = "priv"
 	publicPrefix  = "publ"
 )
 
-// Private returns the id as one that nodes do not show to others: whoever knows the id of a session can close it and release its locks.
+// Private returns id marked as private. Nodes do not reveal a private ID to other clients, because
+// the ID is sufficient to close the session and release its locks.
 func (id ID) Private() ID {
 	copy(id[:], privatePrefix)
 	return id
 }
 
-// Fingerprint returns what is shown in place of an id to those who must not use it. Whoever knows the id recognizes it.
+// Fingerprint returns a one-way hash of id for clients that must not use the ID itself. A client
+// that has the ID can compute the same fingerprint.
 func (id ID) Fingerprint() ID {
 	sum := sha256.Sum256(id[:])
 	copy(id[:], publicPrefix)
@@ -33,35 +35,39 @@ func (id ID) RetainedLease(token uint64) ID {
 	return id.Fingerprint()
 }
 
-func (id ID) begins(prefix string) bool { return bytes.HasPrefix(id[:], []byte(prefix)) }
+func (id ID) hasPrefix(prefix string) bool { return bytes.HasPrefix(id[:], []byte(prefix)) }
 
-// Public returns the id by which others know the session: of a private one its public id, of any other its id.
-func (l Life) Public() ID {
-	if l.ID.begins(privatePrefix) {
-		return l.public()
+// Public returns the ID under which other clients see the session. This is a derived ID if the
+// session's ID is private, and the ID itself otherwise.
+func (r Life) Public() ID {
+	if r.ID.hasPrefix(privatePrefix) {
+		return r.derivePublicID()
 	}
-	return l.ID
+	return r.ID
 }
 
-// Shown returns the life as reads show it. An id that looks public was drawn by somebody who wants to be taken for another session.
-func (l Life) Shown() Life {
-	if l.ID.begins(publicPrefix) {
-		return Life{ID: l.public(), Index: l.Index}
+// PublicRef returns the ref that queries report for the session. An ID that already has the public
+// prefix is replaced too, because a client could choose such an ID to impersonate another session.
+func (r Life) Shown() Life {
+	if r.ID.hasPrefix(publicPrefix) {
+		return Life{ID: r.derivePublicID(), Index: r.Index}
 	}
-	return Life{ID: l.Public(), Index: l.Index}
+	return Life{ID: r.Public(), Index: r.Index}
 }
 
-// public returns the index, which finds the session, and a part of a hash of its id, so that another session of this index, after a
-// restore, has another public id.
-func (l Life) public() (id ID) {
+// derivePublicID builds a public ID from the opening index and part of a hash of the ID. The index
+// locates the session. The hash distinguishes it from another session that has the same index after
+// a restore.
+func (r Life) derivePublicID() (id ID) {
 	copy(id[:], publicPrefix)
-	binary.BigEndian.PutUint64(id[4:], l.Index)
-	sum := sha256.Sum256(l.ID[:])
+	binary.BigEndian.PutUint64(id[4:], r.Index)
+	sum := sha256.Sum256(r.ID[:])
 	copy(id[12:], sum[:])
 	return id
 }
 
-// PublicIndex returns the index of the life that a public id names; ok is false if the id is not public.
+// PublicIndex returns the opening index that is encoded in a public ID. If id is not a public ID,
+// ok is false.
 func (id ID) PublicIndex() (index uint64, ok bool) {
-	return binary.BigEndian.Uint64(id[4:]), id.begins(publicPrefix)
+	return binary.BigEndian.Uint64(id[4:]), id.hasPrefix(publicPrefix)
 }

@@ -6,18 +6,19 @@ import (
 	"slices"
 )
 
-// recordVersion is the first byte of a session's record.
+// recordVersion is the first byte of an encoded session record.
 const recordVersion = 1
 
-// AppendRecord appends the session's record. The opening index is its key and not in it.
+// AppendRecord appends the encoded session record to b. The opening index is the record's key and
+// is not included.
 func (s *Session[H]) AppendRecord(b []byte) []byte {
 	b = append(b, recordVersion)
-	b = append(b, s.terms.Life.ID[:]...)
-	b = AppendDuration(b, s.terms.TTL)
-	b = AppendDuration(b, s.terms.Grace)
+	b = append(b, s.params.Life.ID[:]...)
+	b = AppendDuration(b, s.params.TTL)
+	b = AppendDuration(b, s.params.Grace)
 	b = AppendBytes(b, s.metadata)
 	end := s.end
-	if s.inEndAll {
+	if s.endedByEndAll {
 		end = End{}
 	}
 	b = append(b, end.How)
@@ -26,70 +27,76 @@ func (s *Session[H]) AppendRecord(b []byte) []byte {
 	b = binary.AppendUvarint(b, s.window.acked)
 	b = binary.AppendUvarint(b, uint64(len(s.window.results)))
 	for i := range s.window.results {
-		k := &s.window.results[i]
-		b = binary.AppendUvarint(b, k.seq-s.window.acked)
-		b = AppendBytes(b, k.result.Bytes())
+		stored := &s.window.results[i]
+		b = binary.AppendUvarint(b, stored.seq-s.window.acked)
+		b = AppendBytes(b, stored.result.Bytes())
 	}
 	return b
 }
 
-// RecordSize returns about how many bytes the session's record has, never too few.
+// RecordSize returns an upper bound on the size of the session's record in bytes.
 func (s *Session[H]) RecordSize() int {
 	return 96 + len(s.metadata) + len(s.window.results)*(ResultMax+4)
 }
 
-// LoadRecord puts the session of this opening index and record into the Table. After the last one, call LoadDone.
+// LoadRecord decodes the record of the session with the given opening index and adds the session to
+// the table. Call LoadDone after the last record.
 func (t *Table[H]) LoadRecord(index uint64, record []byte) (*Session[H], error) {
 	c := NewCursor(record)
 	if v := c.Byte(); v != recordVersion && !c.Failed() {
-		return nil, fmt.Errorf("session %d: record version %d is unknown", index, v)
+		return nil, fmt.Errorf("session %d: unknown record version %d", index, v)
 	}
 	s := &Session[H]{}
-	s.terms.Life.Index = index
-	c.Fixed(s.terms.Life.ID[:])
-	s.terms.TTL, s.terms.Grace = c.Duration(), c.Duration()
+	s.params.Life.Index = index
+	c.Fixed(s.params.Life.ID[:])
+	s.params.TTL, s.params.Grace = c.Duration(), c.Duration()
 	s.metadata = slices.Clone(c.Bytes(MetadataMax))
 	s.end = End{How: c.Byte(), Index: c.Uint64(), Clock: c.Duration()}
 	s.window.acked = c.Uint64()
 	last := uint64(0)
 	for range c.Uint(WindowMax) {
-		above := c.Uint(WindowMax)
-		if c.Failed() || above <= last {
+		offset := c.Uint(WindowMax)
+		if c.Failed() || offset <= last {
 			break
 		}
-		last = above
-		s.window.results = append(s.window.results, kept{s.window.acked + above, NewResult(c.Bytes(ResultMax))})
+		last = offset
+		s.window.results = append(
+			s.window.results,
+			storedResult{s.window.acked + offset, NewResult(c.Bytes(ResultMax))},
+		)
 	}
 	if err := c.Close(); err != nil {
-		return nil, fmt.Errorf("session %d: record: %w", index, err)
+		return nil, fmt.Errorf("session %d: decode record: %w", index, err)
 	}
 	return s, t.insert(s)
 }
 
 func (t *Table[H]) insert(s *Session[H]) error {
-	l := s.terms.Life
-	if t.lives[l.Index] != nil {
-		return fmt.Errorf("session %d: two records", l.Index)
+	ref := s.params.Life
+	if t.byIndex[ref.Index] != nil {
+		return fmt.Errorf("session %d: duplicate record", ref.Index)
 	}
-	if s.Alive() && l.Index < t.endAll.Index {
-		s.end, s.inEndAll = t.endAll, true
+	if s.Alive() && ref.Index < t.endAll.Index {
+		s.end, s.endedByEndAll = t.endAll, true
 	}
 	if !s.Alive() {
-		t.dead = append(t.dead, s)
-	} else if t.living[l.ID] != nil {
-		return fmt.Errorf("session %d: its id lives in session %d", l.Index, t.living[l.ID].terms.Life.Index)
+		t.ended = append(t.ended, s)
+	} else if t.live[ref.ID] != nil {
+		return fmt.Errorf("session %d: ID is in use by live session %d", ref.Index, t.live[ref.ID].params.Life.Index)
 	} else {
-		t.living[l.ID] = s
+		t.live[ref.ID] = s
 	}
-	t.lives[l.Index] = s
+	t.byIndex[ref.Index] = s
 	return nil
 }
 
-// At returns the session of this opening index, dead or alive, or nil: what a record that belongs to a session names.
-func (t *Table[H]) At(index uint64) *Session[H] { return t.lives[index] }
+// At returns the live or ended session with the given opening index, or nil. Other records refer to
+// their session by this index.
+func (t *Table[H]) At(index uint64) *Session[H] { return t.byIndex[index] }
 
-// LoadDone ends the loading: it puts the dead in the order in which they died.
-func (t *Table[H]) LoadDone() { t.sortDead() }
+// LoadDone completes loading by sorting the ended sessions in the order in which they ended.
+func (t *Table[H]) LoadDone() { t.sortEnded() }
 
-// LoadEndAll tells, before any record is loaded, how all sessions ended that were opened before end.Index.
+// LoadEndAll restores the effect of [Table.EndAll] on the sessions opened before end.Index. Call it
+// before loading any record.
 func (t *Table[H]) LoadEndAll(end End) { t.endAll = end }

@@ -2,51 +2,59 @@ package session
 
 import "slices"
 
-// Result is the stored answer to one request, as the owner of the Table wrote it: at most ResultMax bytes.
+// Result is the stored result of one request. It holds at most MaxResult bytes, whose format is
+// defined by the owner of the Table.
 type Result struct {
 	n     uint8
 	bytes [ResultMax]byte
 }
 
-// NewResult returns a Result of b, of which only the first ResultMax bytes are kept.
+// NewResult returns a Result that holds the first MaxResult bytes of b.
 func NewResult(b []byte) (r Result) {
 	r.n = uint8(copy(r.bytes[:], b))
 	return r
 }
 
-// Bytes returns what NewResult was given.
+// Bytes returns the contents of the result.
 func (r *Result) Bytes() []byte { return r.bytes[:r.n] }
 
-// Verdict says what a request's seq means to the window of its session.
+// RequestStatus classifies a request's sequence number relative to the session's request window.
 type Verdict uint8
 
-// The verdicts.
+// Values returned by [Session.CheckSeq].
 const (
-	Fresh  Verdict = iota // never seen: execute it and Keep its result
-	Repeat                // answered before: answer the same
-	Stale                 // at or below acked: a late duplicate of what the client has seen the answer to
-	TooFar                // more than WindowMax above acked
+	// Fresh means that the request is new. Execute it and call StoreResult.
+	Fresh Verdict = iota
+	// Duplicate means that the request was already executed. Return the stored result.
+	Repeat
+	// Stale means that the request is a delayed duplicate whose response the client has already
+	// acknowledged.
+	Stale
+	// OutOfWindow means that the sequence number is more than MaxWindow above the highest
+	// acknowledged one.
+	TooFar
 )
 
-// window remembers the results of the requests above acked.
+// window stores the results of the requests with sequence numbers above acked.
 //
-// Every seq is in exactly one place: at or below acked, in results, or not yet seen. That is what makes a request take effect
-// once, however often and late it arrives.
+// Every sequence number is in exactly one of three states: at or below acked, in results, or not
+// yet seen. A request therefore takes effect only once, no matter how often or how late it arrives.
 type window struct {
 	acked   uint64
-	results []kept // rising seq, all in (acked, acked+WindowMax]
+	results []storedResult // sorted by seq, all in (acked, acked+MaxWindow]
 }
 
-type kept struct {
+type storedResult struct {
 	seq    uint64
 	result Result
 }
 
-// Acked returns the highest acked the session has told.
+// Acked returns the highest sequence number that the client has acknowledged.
 func (s *Session[H]) Acked() uint64 { return s.window.acked }
 
-// Acknowledge drops the results at or below acked and reports whether that changed anything. A lower acked than before is an
-// older message and changes nothing.
+// Acknowledge discards the results with sequence numbers up to and including acked, and reports
+// whether the window advanced. A value below the current one comes from an older message and is
+// ignored.
 func (s *Session[H]) Acknowledge(acked uint64) bool {
 	w := &s.window
 	if acked <= w.acked {
@@ -61,7 +69,8 @@ func (s *Session[H]) Acknowledge(acked uint64) bool {
 	return true
 }
 
-// Judge says what to do with a request, and returns its result if it is a repeat.
+// CheckSeq classifies the request with the given sequence number. For a Duplicate, it also returns
+// the stored result.
 func (s *Session[H]) Judge(seq uint64) (Result, Verdict) {
 	w := &s.window
 	if seq <= w.acked {
@@ -76,14 +85,14 @@ func (s *Session[H]) Judge(seq uint64) (Result, Verdict) {
 	return Result{}, Fresh
 }
 
-// Keep stores the result of a request that Judge called fresh.
+// StoreResult stores the result of a request that CheckSeq reported as Fresh.
 func (s *Session[H]) Keep(seq uint64, r Result) {
 	w := &s.window
 	i, _ := w.find(seq)
-	w.results = slices.Insert(w.results, i, kept{seq: seq, result: r})
+	w.results = slices.Insert(w.results, i, storedResult{seq: seq, result: r})
 }
 
-// Replace stores another result of a request that has one.
+// Replace overwrites the stored result of a request. It does nothing if no result is stored.
 func (s *Session[H]) Replace(seq uint64, r Result) {
 	if i, found := s.window.find(seq); found {
 		s.window.results[i].result = r
@@ -94,11 +103,11 @@ func (w *window) find(seq uint64) (int, bool) {
 	if n := len(w.results); n == 0 || w.results[n-1].seq < seq {
 		return n, false
 	}
-	return slices.BinarySearchFunc(w.results, seq, func(k kept, seq uint64) int {
+	return slices.BinarySearchFunc(w.results, seq, func(stored storedResult, seq uint64) int {
 		switch {
-		case k.seq < seq:
+		case stored.seq < seq:
 			return -1
-		case k.seq > seq:
+		case stored.seq > seq:
 			return 1
 		}
 		return 0

@@ -13,84 +13,89 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// TestScripts runs testdata/scripts/*.txt: one leader's Keeper, driven as the owner's loop drives it. The answers are rewritten with
-// -rewrite.
+// TestScripts runs the scripts in testdata/scripts, which drive a Keeper as the leader's loop does.
+// Use -rewrite to update the expected output. The commands are:
 //
-//	leader term=1            this node becomes leader: a new Keeper, the old one is dropped
-//	start S,T                its own first entry is applied; these sessions live
-//	session S ttl=15s [grace=2s]  what S is, from here on
-//	run 15s                  let the loop turn for so long, every 20 ms
-//	turn                     one turn now
-//	stop 10s                 the process stands still
-//	quorum off               rounds are begun but not acknowledged; on: in the turn after they began
-//	ack                      the last round begun is acknowledged now, whatever quorum says
-//	applied 7                the log is applied here up to 7; rounds have the read index that "read 9" sets
-//	ka S 1 [age=100ms] [from=2] [node=3]   KeepAlive 1 of S is taken in
-//	disconnect S [node=3]    a node saw the connection of S close
-//	opened S · ended S
-//	apply on                 proposed Expires are applied at once (off by default: they are on their way)
-//	work [left] [next=5s] [clock=1s]   what the applied state has for the clock to do
-//	stamp                    the cluster time that the leader would stamp now
+//	leader term=1            become leader, with a new Keeper
+//	start S,T                apply the first entry of the term; S and T are the live sessions
+//	session S ttl=15s [grace=2s]
+//	                         set the parameters of S
+//	run 15s                  run the loop for 15s, with one iteration every 20 ms
+//	step                     run one iteration
+//	pause 10s                advance the monotonic clock without running the loop
+//	quorum on|off            set whether a round is acknowledged in the next iteration
+//	ack                      acknowledge the latest round, even with "quorum off"
+//	applied 7                set the applied index
+//	read 9                   set the read index of acknowledged rounds
+//	ka S 1 [age=100ms] [from=2] [node=3]
+//	                         receive keepalive 1 of S
+//	disconnect S [node=3]    report that a connection of S closed
+//	opened S                 apply an entry that opens S
+//	ended S                  apply an entry that ends S
+//	apply on|off             set whether proposals are applied immediately (default off)
+//	work [left] [next=5s] [clock=1s]
+//	                         set the pending work of the applied state
+//	stamp                    print the cluster time
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
-		w := &world{t: t, sessions: make(map[string]session.Terms), quorum: true}
+		h := &harness{t: t, sessions: make(map[string]session.Terms), quorum: true}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			w.t = t
-			w.out.Reset()
+			h.t = t
+			h.out.Reset()
 			for line := range strings.SplitSeq(d.Input, "\n") {
-				fmt.Fprintf(&w.out, "%s\n", line)
-				w.line(strings.Fields(line))
+				fmt.Fprintf(&h.out, "%s\n", line)
+				h.execute(strings.Fields(line))
 			}
-			return w.out.String()
+			return h.out.String()
 		})
 	})
 }
 
-// world is a leader and its loop.
-type world struct {
-	t        *testing.T
-	out      strings.Builder
-	now      time.Duration
-	keeper   *session.Keeper
-	sessions map[string]session.Terms
-	quorum   bool
-	apply    bool
-	round    uint64
-	read     uint64
-	applied  uint64
-	work     session.Work
+// harness simulates the leader's loop.
+type harness struct {
+	t         *testing.T
+	out       strings.Builder
+	now       time.Duration
+	keeper    *session.Keeper
+	sessions  map[string]session.Terms
+	quorum    bool
+	autoApply bool
+	round     uint64
+	readIndex uint64
+	applied   uint64
+	work      session.Work
 }
 
-func (w *world) terms(name string) session.Terms {
-	w.t.Helper()
-	s, ok := w.sessions[name]
+func (h *harness) params(name string) session.Terms {
+	h.t.Helper()
+	s, ok := h.sessions[name]
 	if !ok {
-		s = session.Terms{Life: session.Life{Index: uint64(len(w.sessions) + 1)}, TTL: 15 * time.Second}
+		s = session.Terms{Life: session.Life{Index: uint64(len(h.sessions) + 1)}, TTL: 15 * time.Second}
 		copy(s.Life.ID[:], name)
-		w.sessions[name] = s
+		h.sessions[name] = s
 	}
 	return s
 }
 
-func (w *world) duration(s string) time.Duration {
-	w.t.Helper()
+func (h *harness) parseDuration(s string) time.Duration {
+	h.t.Helper()
 	d, err := time.ParseDuration(s)
 	if err != nil {
-		w.t.Fatal(err)
+		h.t.Fatal(err)
 	}
 	return d
 }
 
-func (w *world) number(s string) uint64 {
-	w.t.Helper()
+func (h *harness) parseUint(s string) uint64 {
+	h.t.Helper()
 	n, err := strconv.ParseUint(s, 10, 64)
 	if err != nil {
-		w.t.Fatal(err)
+		h.t.Fatal(err)
 	}
 	return n
 }
 
-func pair(words []string, key string) string {
+func argValue(words []string, key string) string {
 	for _, word := range words {
 		if value, ok := strings.CutPrefix(word, key+"="); ok {
 			return value
@@ -99,143 +104,146 @@ func pair(words []string, key string) string {
 	return ""
 }
 
-func (w *world) line(a []string) {
-	w.t.Helper()
+func (h *harness) execute(a []string) {
+	h.t.Helper()
 	switch a[0] {
 	case "leader":
-		w.keeper = session.NewKeeper(w.number(pair(a, "term")), w.now)
-		w.round = 0
+		h.keeper = session.NewKeeper(h.parseUint(argValue(a, "term")), h.now)
+		h.round = 0
 	case "start":
-		var living []session.Terms
+		var live []session.Terms
 		for name := range strings.SplitSeq(strings.Join(a[1:], ""), ",") {
 			if name != "" {
-				living = append(living, w.terms(name))
+				live = append(live, h.params(name))
 			}
 		}
-		w.keeper.Start(w.now, w.work.Clock, slices.Values(living))
+		h.keeper.Start(h.now, h.work.Clock, slices.Values(live))
 	case "session":
-		s := w.terms(a[1])
-		s.TTL = w.duration(pair(a, "ttl"))
-		if grace := pair(a, "grace"); grace != "" {
-			s.Grace = w.duration(grace)
+		s := h.params(a[1])
+		s.TTL = h.parseDuration(argValue(a, "ttl"))
+		if grace := argValue(a, "grace"); grace != "" {
+			s.Grace = h.parseDuration(grace)
 		}
-		w.sessions[a[1]] = s
+		h.sessions[a[1]] = s
 	case "run":
-		for end := w.now + w.duration(a[1]); w.now < end; {
-			w.now += 20 * time.Millisecond
-			w.turn()
+		for end := h.now + h.parseDuration(a[1]); h.now < end; {
+			h.now += 20 * time.Millisecond
+			h.step()
 		}
-	case "turn":
-		w.turn()
-	case "stop":
-		w.now += w.duration(a[1])
+	case "step":
+		h.step()
+	case "pause":
+		h.now += h.parseDuration(a[1])
 	case "quorum":
-		w.quorum = a[1] == "on"
+		h.quorum = a[1] == "on"
 	case "ack":
-		w.keeper.RoundDone(w.round, w.read)
+		h.keeper.RoundDone(h.round, h.readIndex)
 	case "applied":
-		w.applied = w.number(a[1])
+		h.applied = h.parseUint(a[1])
 	case "read":
-		w.read = w.number(a[1])
+		h.readIndex = h.parseUint(a[1])
 	case "apply":
-		w.apply = a[1] == "on"
+		h.autoApply = a[1] == "on"
 	case "work":
-		w.setWork(a)
+		h.setWork(a)
 	case "stamp":
-		fmt.Fprintf(&w.out, "  %s\n", w.keeper.Stamp(w.now))
+		fmt.Fprintf(&h.out, "  %s\n", h.keeper.Stamp(h.now))
 	default:
-		w.message(a)
+		h.executeSessionCommand(a)
 	}
 }
 
-func (w *world) setWork(a []string) {
-	clock := w.work.Clock
-	w.work = session.Work{Clock: clock, Left: slices.Contains(a, "left")}
-	if next := pair(a, "next"); next != "" {
-		w.work.Pending, w.work.Next = true, w.duration(next)
+func (h *harness) setWork(a []string) {
+	clock := h.work.Clock
+	h.work = session.Work{Clock: clock, Left: slices.Contains(a, "left")}
+	if next := argValue(a, "next"); next != "" {
+		h.work.Pending, h.work.Next = true, h.parseDuration(next)
 	}
-	if clock := pair(a, "clock"); clock != "" {
-		w.work.Clock = w.duration(clock)
+	if clock := argValue(a, "clock"); clock != "" {
+		h.work.Clock = h.parseDuration(clock)
 	}
 }
 
-func (w *world) message(a []string) {
-	w.t.Helper()
-	s := w.terms(a[1])
+func (h *harness) executeSessionCommand(a []string) {
+	h.t.Helper()
+	s := h.params(a[1])
 	switch a[0] {
 	case "ka":
-		ka := session.KeepAlive{Life: s.Life, Number: w.number(a[2])}
-		if age := pair(a, "age"); age != "" {
-			ka.Age = w.duration(age)
+		ka := session.KeepAlive{Life: s.Life, Number: h.parseUint(a[2])}
+		if age := argValue(a, "age"); age != "" {
+			ka.Age = h.parseDuration(age)
 		}
-		if from := pair(a, "from"); from != "" {
-			ka.From = w.number(from)
+		if from := argValue(a, "from"); from != "" {
+			ka.From = h.parseUint(from)
 		}
-		if node := pair(a, "node"); node != "" {
-			ka.Node = w.number(node)
+		if node := argValue(a, "node"); node != "" {
+			ka.Node = h.parseUint(node)
 		}
-		w.keeper.KeepAlive(w.now, ka)
+		h.keeper.KeepAlive(h.now, ka)
 	case "disconnect":
 		node := uint64(0)
-		if name := pair(a, "node"); name != "" {
-			node = w.number(name)
+		if name := argValue(a, "node"); name != "" {
+			node = h.parseUint(name)
 		}
-		w.keeper.DisconnectedFrom(w.now, s.Life, node)
+		h.keeper.DisconnectedFrom(h.now, s.Life, node)
 	case "opened":
-		w.keeper.Opened(w.now, s)
+		h.keeper.Opened(h.now, s)
 	case "ended":
-		w.keeper.Ended(s.Life)
+		h.keeper.Ended(s.Life)
 	default:
-		w.t.Fatalf("no such line: %q", a)
+		h.t.Fatalf("unknown command: %q", a)
 	}
 }
 
-// turn is one turn of the loop. A round that began in the turn before is acknowledged in this one.
-func (w *world) turn() {
-	w.keeper.Turn(w.now)
-	if w.quorum {
-		w.keeper.RoundDone(w.round, w.read)
+// step runs one iteration of the loop. If a quorum is available, it acknowledges the round that
+// started in the previous iteration.
+func (h *harness) step() {
+	h.keeper.Turn(h.now)
+	if h.quorum {
+		h.keeper.RoundDone(h.round, h.readIndex)
 	}
-	out := w.keeper.Output(w.now, w.applied, w.work)
-	say := func(format string, args ...any) {
-		fmt.Fprintf(&w.out, "  %s "+format+"\n", append([]any{w.now}, args...)...)
+	out := h.keeper.Output(h.now, h.applied, h.work)
+	logf := func(format string, args ...any) {
+		fmt.Fprintf(&h.out, "  %s "+format+"\n", append([]any{h.now}, args...)...)
 	}
 	for _, a := range out.Answers {
-		verdict := [...]string{session.Renewed: "renewed", session.NotRenewed: "not renewed", session.Unknown: "unknown"}[a.Verdict]
-		say("%s %d from %d: %s at %d", w.name(a.Life), a.Number, a.From, verdict, a.ReadIndex)
+		result := [...]string{
+			session.Renewed: "renewed", session.NotRenewed: "not renewed", session.Unknown: "unknown",
+		}[a.Verdict]
+		logf("%s %d from %d: %s at %d", h.name(a.Life), a.Number, a.From, result, a.ReadIndex)
 	}
-	for _, l := range out.Expire {
-		say("expire %s in term %d", w.name(l), w.keeper.Term())
-		if w.apply {
-			w.keeper.Ended(l)
+	for _, ref := range out.Expire {
+		logf("expire %s in term %d", h.name(ref), h.keeper.Term())
+		if h.autoApply {
+			h.keeper.Ended(ref)
 		}
 	}
-	for _, l := range out.Deserted {
-		say("%s is deserted", w.name(l))
+	for _, ref := range out.Deserted {
+		logf("%s is abandoned", h.name(ref))
 	}
 	if out.Round != 0 {
-		w.round = out.Round
-		say("round %d", out.Round)
+		h.round = out.Round
+		logf("round %d", out.Round)
 	}
 	if out.Tick {
-		say("tick %s", w.keeper.Stamp(w.now))
-		if w.apply {
-			w.work.Clock = w.keeper.Stamp(w.now)
+		logf("tick %s", h.keeper.Stamp(h.now))
+		if h.autoApply {
+			h.work.Clock = h.keeper.Stamp(h.now)
 		}
 	}
 	if out.Unfit {
-		say("unfit to lead")
+		logf("unfit to lead")
 	}
-	if out.Wake < w.now || out.Wake > w.now+session.TurnMax {
-		w.t.Fatalf("at %s the next turn is asked for at %s", w.now, out.Wake)
+	if out.Wake < h.now || out.Wake > h.now+session.TurnMax {
+		h.t.Fatalf("at %s: Wake = %s, want a time within MaxLoopInterval", h.now, out.Wake)
 	}
 }
 
-func (w *world) name(l session.Life) string {
-	for name, s := range w.sessions {
-		if s.Life == l {
+func (h *harness) name(ref session.Life) string {
+	for name, s := range h.sessions {
+		if s.Life == ref {
 			return name
 		}
 	}
-	return l.String()
+	return ref.String()
 }

@@ -8,166 +8,171 @@ import (
 	"time"
 )
 
-// Terms are what the Keeper has to know of a session.
+// Params holds the session parameters that the Keeper needs.
 type Terms struct {
-	Life  Life
-	TTL   time.Duration
-	Grace time.Duration // 0 = a closed connection means nothing
+	Life Life
+	TTL  time.Duration
+	// Grace is the disconnect grace period. If it is 0, a disconnect does not expire the session.
+	Grace time.Duration
 }
 
-// Session is one life of a session. H is what the owner of the Table hangs on it.
+// Session is one instance of a session. H is the type of the data that the owner of the Table
+// attaches to it.
 type Session[H any] struct {
 	Held H
 
-	terms    Terms
-	metadata []byte
-	end      End
-	inEndAll bool // it ended with all others, which its record does not tell
-	window   window
+	params        Terms
+	metadata      []byte
+	end           End
+	endedByEndAll bool // ended by EndAll, which is not stored in the session's record
+	window        window
 }
 
-// End tells how and when a life ended. The zero value means that it has not.
+// End describes why and when a session ended. The zero value means that it has not ended.
 type End struct {
-	How   uint8         // the owner's reason, not zero
-	Index uint64        // entry that ended it
+	How   uint8         // nonzero end reason, defined by the owner of the Table
+	Index uint64        // index of the log entry that ended the session
 	Clock time.Duration // cluster time of that entry
 }
 
-// Terms returns the session's name, TTL and grace.
-func (s *Session[H]) Terms() Terms { return s.terms }
+// Params returns the session's ref, TTL and grace period.
+func (s *Session[H]) Terms() Terms { return s.params }
 
-// Life returns the name of this life.
-func (s *Session[H]) Life() Life { return s.terms.Life }
+// Ref returns the session's ref.
+func (s *Session[H]) Life() Life { return s.params.Life }
 
-// Metadata returns what the client said of itself. It must not be changed.
+// Metadata returns the metadata that the client supplied. The caller must not modify it.
 func (s *Session[H]) Metadata() []byte { return s.metadata }
 
 // Alive reports whether the session has not ended.
 func (s *Session[H]) Alive() bool { return s.end.How == 0 }
 
-// End returns how the session ended.
+// End returns why and when the session ended.
 func (s *Session[H]) End() End { return s.end }
 
-// Table holds the lives of sessions: the living by id, and the dead until their records are collected.
+// Table holds the live sessions, and the ended sessions until their records are garbage collected.
 type Table[H any] struct {
-	living map[ID]*Session[H]
-	lives  map[uint64]*Session[H] // by opening index, the dead included
-	dead   []*Session[H]          // in order of (End.Index, opening index)
-	endAll End                    // of the last EndAll
+	live    map[ID]*Session[H]
+	byIndex map[uint64]*Session[H] // live and ended sessions by opening index
+	ended   []*Session[H]          // sorted by (End.Index, opening index)
+	endAll  End                    // argument of the last EndAll
 }
 
 // NewTable returns an empty Table.
 func NewTable[H any]() *Table[H] {
-	return &Table[H]{living: make(map[ID]*Session[H]), lives: make(map[uint64]*Session[H])}
+	return &Table[H]{live: make(map[ID]*Session[H]), byIndex: make(map[uint64]*Session[H])}
 }
 
-// Open returns the living session of this id, or makes one whose life is named by index; fresh tells which. The metadata is kept
-// as it is. An index opens one life at most.
+// Open returns the live session with the given ID, or creates one with the given opening index. The
+// fresh result reports whether it created the session. Open retains metadata without copying it.
+// Each index may open at most one session.
 func (t *Table[H]) Open(index uint64, id ID, ttl, grace time.Duration, metadata []byte) (s *Session[H], fresh bool) {
-	if s := t.living[id]; s != nil {
+	if s := t.live[id]; s != nil {
 		return s, false
 	}
-	s = &Session[H]{terms: Terms{Life: Life{ID: id, Index: index}, TTL: ttl, Grace: grace}, metadata: metadata}
-	t.living[id], t.lives[index] = s, s
+	s = &Session[H]{params: Terms{Life: Life{ID: id, Index: index}, TTL: ttl, Grace: grace}, metadata: metadata}
+	t.live[id], t.byIndex[index] = s, s
 	return s, true
 }
 
-// Find returns the living session of this life, or nil. A life has both its names or it is unknown.
-func (t *Table[H]) Find(l Life) *Session[H] {
-	s := t.lives[l.Index]
-	if s == nil || s.terms.Life != l || !s.Alive() {
+// Find returns the live session that matches both the ID and the index of ref, or nil.
+func (t *Table[H]) Find(ref Life) *Session[H] {
+	s := t.byIndex[ref.Index]
+	if s == nil || s.params.Life != ref || !s.Alive() {
 		return nil
 	}
 	return s
 }
 
-// Named returns the living session of this id, or nil.
-func (t *Table[H]) Named(id ID) *Session[H] { return t.living[id] }
+// FindByID returns the live session with the given ID, or nil.
+func (t *Table[H]) Named(id ID) *Session[H] { return t.live[id] }
 
-// End ends a living session. It stays among the dead until Forget.
+// End ends a live session. The session remains in the table until Forget removes it.
 func (t *Table[H]) End(s *Session[H], end End) {
 	s.end, s.window = end, window{}
-	delete(t.living, s.terms.Life.ID)
-	t.dead = append(t.dead, s)
-	for i := len(t.dead) - 1; i > 0 && later(t.dead[i-1], s); i-- {
-		t.dead[i-1], t.dead[i] = s, t.dead[i-1]
+	delete(t.live, s.params.Life.ID)
+	t.ended = append(t.ended, s)
+	for i := len(t.ended) - 1; i > 0 && endedAfter(t.ended[i-1], s); i-- {
+		t.ended[i-1], t.ended[i] = s, t.ended[i-1]
 	}
 }
 
-func (t *Table[H]) sortDead() {
-	slices.SortFunc(t.dead, func(a, b *Session[H]) int {
-		if later(a, b) {
+func (t *Table[H]) sortEnded() {
+	slices.SortFunc(t.ended, func(a, b *Session[H]) int {
+		if endedAfter(a, b) {
 			return 1
 		}
 		return -1
 	})
 }
 
-// later reports whether a is to be collected after b.
-func later[H any](a, b *Session[H]) bool {
-	return cmp.Or(cmp.Compare(a.end.Index, b.end.Index), cmp.Compare(a.terms.Life.Index, b.terms.Life.Index)) > 0
+// endedAfter reports whether a is garbage collected after b.
+func endedAfter[H any](a, b *Session[H]) bool {
+	return cmp.Or(cmp.Compare(a.end.Index, b.end.Index), cmp.Compare(a.params.Life.Index, b.params.Life.Index)) > 0
 }
 
-// EndAll ends every living session at once. Their records do not change: that they are dead follows from end, which the owner
-// keeps among its own and gives to the Table before it loads records.
+// EndAll ends all live sessions without changing their records. The owner must persist end itself,
+// and pass it to [Table.LoadEndAll] before it loads the records.
 func (t *Table[H]) EndAll(end End) {
 	t.endAll = end
-	for _, s := range t.dead {
-		if s.inEndAll {
+	for _, s := range t.ended {
+		if s.endedByEndAll {
 			s.end = end
 		}
 	}
 	for s := range t.Living() {
-		s.end, s.inEndAll = end, true
-		t.dead = append(t.dead, s)
+		s.end, s.endedByEndAll = end, true
+		t.ended = append(t.ended, s)
 	}
-	clear(t.living)
-	t.sortDead()
+	clear(t.live)
+	t.sortEnded()
 }
 
-// Dead returns the session that died first among those not yet forgotten, or nil.
+// OldestEnded returns the session that ended first among those still in the table, or nil.
 func (t *Table[H]) Dead() *Session[H] {
-	if len(t.dead) == 0 {
+	if len(t.ended) == 0 {
 		return nil
 	}
-	return t.dead[0]
+	return t.ended[0]
 }
 
-// Forget drops the session that Dead returned. Nothing may refer to it any more.
+// Forget removes the session that OldestEnded returns. No references to that session may remain.
 func (t *Table[H]) Forget() {
-	s := t.dead[0]
-	t.dead[0] = nil
-	t.dead = t.dead[1:]
-	delete(t.lives, s.terms.Life.Index)
+	s := t.ended[0]
+	t.ended[0] = nil
+	t.ended = t.ended[1:]
+	delete(t.byIndex, s.params.Life.Index)
 }
 
-// Len returns how many sessions live, and how many are dead and not yet forgotten.
-func (t *Table[H]) Len() (living, dead int) { return len(t.living), len(t.dead) }
+// Len returns the number of live sessions, and the number of ended sessions still in the table.
+func (t *Table[H]) Len() (live, ended int) { return len(t.live), len(t.ended) }
 
-// Living iterates over the living sessions in the order in which they were opened. The Table may be changed on the way.
+// Live returns an iterator over the live sessions in the order in which they were opened. The table
+// may be modified during iteration.
 func (t *Table[H]) Living() iter.Seq[*Session[H]] {
-	ordered := slices.SortedFunc(maps.Values(t.living), func(a, b *Session[H]) int {
-		return cmp.Compare(a.terms.Life.Index, b.terms.Life.Index)
+	ordered := slices.SortedFunc(maps.Values(t.live), func(a, b *Session[H]) int {
+		return cmp.Compare(a.params.Life.Index, b.params.Life.Index)
 	})
 	return slices.Values(ordered)
 }
 
-// Lives iterates over the terms of the living sessions in the order in which they were opened, for [Keeper.Start].
+// LiveParams is like [Table.Live], but yields the parameters of each session for [Keeper.Start].
 func (t *Table[H]) Lives() iter.Seq[Terms] {
 	return func(yield func(Terms) bool) {
 		for s := range t.Living() {
-			if !yield(s.terms) {
+			if !yield(s.params) {
 				return
 			}
 		}
 	}
 }
 
-// All iterates over all sessions, the dead too, in the order in which they were opened.
+// All returns an iterator over all sessions, live and ended, in the order in which they were
+// opened.
 func (t *Table[H]) All() iter.Seq[*Session[H]] {
 	return func(yield func(*Session[H]) bool) {
-		for _, index := range slices.Sorted(maps.Keys(t.lives)) {
-			if !yield(t.lives[index]) {
+		for _, index := range slices.Sorted(maps.Keys(t.byIndex)) {
+			if !yield(t.byIndex[index]) {
 				return
 			}
 		}

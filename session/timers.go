@@ -2,27 +2,28 @@ package session
 
 import "time"
 
-// timers is a binary heap over (at, opening index), so that its order is the same in every run.
-type timers []timer
+// timerHeap is a binary min-heap ordered by (at, opening index). The index makes the order
+// deterministic.
+type timerHeap []timer
 
 type timer struct {
-	at time.Duration
-	l  *liveness
+	at      time.Duration
+	session *sessionState
 }
 
 func (a timer) before(b timer) bool {
-	return a.at < b.at || a.at == b.at && a.l.terms.Life.Index < b.l.terms.Life.Index
+	return a.at < b.at || a.at == b.at && a.session.params.Life.Index < b.session.params.Life.Index
 }
 
-// first returns when the first timer fires, if there is one.
-func (h timers) first() (time.Duration, bool) {
+// first returns the time of the earliest timer. It returns false if the heap is empty.
+func (h timerHeap) first() (time.Duration, bool) {
 	if len(h) == 0 {
 		return 0, false
 	}
 	return h[0].at, true
 }
 
-func (h *timers) push(t timer) {
+func (h *timerHeap) push(t timer) {
 	s := append(*h, t)
 	i := len(s) - 1
 	for i > 0 && t.before(s[(i-1)/2]) {
@@ -33,7 +34,7 @@ func (h *timers) push(t timer) {
 	*h = s
 }
 
-func (h *timers) pop() timer {
+func (h *timerHeap) pop() timer {
 	s := *h
 	first, last := s[0], s[len(s)-1]
 	s[len(s)-1] = timer{}
@@ -60,11 +61,11 @@ func (h *timers) pop() timer {
 	return first
 }
 
-// current returns the timers that mean something still.
-func (h timers) current() timers {
-	var kept timers
+// compact returns a new heap without the timers that were superseded or whose sessions have ended.
+func (h timerHeap) compact() timerHeap {
+	var kept timerHeap
 	for _, t := range h {
-		if !t.l.ended && t.at == t.l.timer {
+		if !t.session.ended && t.at == t.session.timer {
 			kept.push(t)
 		}
 	}
