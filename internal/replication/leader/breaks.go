@@ -10,25 +10,28 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// breakRetry is when the end of a broken hold is proposed again that was not applied.
+// breakRetry is the delay before a failed EndBroken command is proposed again.
 const breakRetry = 500 * time.Millisecond
 
-// endingMost is how many broken holds are ended at one time. The others come after them.
-const endingMost = 64
+// maxEndsInFlight limits the number of EndBroken commands in flight.
+const maxEndsInFlight = 64
 
 // maxBreakDelay is how long after stamping a Break the leader may confirm keepalives without having
 // applied it. A holder counts its grace from its last keepalive that was confirmed without the
 // break, so its grace starts at most this long after the stamp.
 const maxBreakDelay = 500 * time.Millisecond
 
-// brokenHold is a hold that an operator has broken. Its holder ends it by itself, or the leader does when the holder cannot believe in it any more:
-// the grace is over, and so is every validity that was confirmed before the break was applied here. A KeepAlive that is answered later tells its
-// client of the break first.
+// brokenHold is a hold that an operator has broken. Either the holder releases it, or the leader
+// ends it once the holder can no longer rely on it.
+//
+// That is the case when two periods have passed: the grace period, and every validity period that
+// was confirmed before this node applied the break. Later keepalives do not extend the hold,
+// because the client is notified of the break before it receives their responses.
 type brokenHold struct {
 	name     string
 	token    uint64
-	due      time.Duration // see session.Keeper.After
-	proposed bool          // its end is on its way
+	due      time.Duration // deadline from session.Keeper.After
+	proposed bool          // an EndBroken is in flight
 }
 
 // AdmitBreak records that a graceful Break is stamped at the given time. The caller must pass the
@@ -77,49 +80,55 @@ func (c *Core) work(table *locktable.Table) session.Work {
 	return w
 }
 
-// breaks schedules the end of a broken hold after the longer of grace and the session's TTL. It
-// keeps an earlier deadline.
-func (c *Core) breaks(now time.Duration, b locktable.BrokenHold, grace time.Duration) {
+// scheduleEnd schedules the end of a broken hold after the longer of grace and the session's TTL.
+// If the hold already has an earlier deadline, that deadline is kept.
+func (c *Core) scheduleEnd(now time.Duration, b locktable.BrokenHold, grace time.Duration) {
 	due := c.keeper.After(now, max(grace, b.TTL))
-	i, known := c.findBroken(b.Token)
-	if !known {
+	i, found := c.findBroken(b.Token)
+	if !found {
 		c.broken = slices.Insert(c.broken, i, brokenHold{name: b.Name, token: b.Token, due: due})
 		return
 	}
 	c.broken[i].due = min(c.broken[i].due, due)
 }
 
-// findBroken returns where a hold is in c.broken, or belongs.
-func (c *Core) findBroken(token uint64) (i int, known bool) {
-	return slices.BinarySearchFunc(c.broken, token, func(b brokenHold, token uint64) int { return cmp.Compare(b.token, token) })
+// findBroken returns the position of a hold in c.broken, or the position at which to insert it.
+func (c *Core) findBroken(token uint64) (i int, found bool) {
+	return slices.BinarySearchFunc(
+		c.broken,
+		token,
+		func(b brokenHold, token uint64) int { return cmp.Compare(b.token, token) },
+	)
 }
 
-// endBroken returns the commands that end the holds whose time is over, to be proposed now. Those that are gone are forgotten.
-func (c *Core) endBroken(now time.Duration, table *locktable.Table) (ends []*locktable.EndBroken) {
-	if len(c.broken) > 0 && now >= c.looked+breakRetry {
-		c.looked = now
+// dueBrokenHolds returns the commands to propose for the broken holds whose deadline has passed. It
+// also periodically removes the holds that have already ended.
+func (c *Core) dueBrokenHolds(now time.Duration, table *locktable.Table) (ends []*locktable.EndBroken) {
+	if len(c.broken) > 0 && now >= c.lastPrune+breakRetry {
+		c.lastPrune = now
 		c.broken = slices.DeleteFunc(c.broken, func(b brokenHold) bool {
 			_, broken := table.BrokenHold(b.token)
 			return !broken
 		})
 	}
 	for i := range c.broken {
-		if c.ending == endingMost {
+		if c.endsInFlight == maxEndsInFlight {
 			break
 		}
 		if b := &c.broken[i]; !b.proposed && c.keeper.Passed(b.due) {
 			b.proposed = true
-			c.ending++
+			c.endsInFlight++
 			ends = append(ends, &locktable.EndBroken{Term: uint64(c.term), Name: b.name, Token: b.token})
 		}
 	}
 	return ends
 }
 
-// EndBrokenOver tells that an EndBroken is applied or refused. If the hold is still there, it comes again.
+// EndBrokenDone records that an EndBroken command was applied or rejected. If the hold still
+// exists, the command is retried.
 func (c *Core) EndBrokenOver(now time.Duration, token uint64) {
-	c.ending--
-	if i, known := c.findBroken(token); known {
+	c.endsInFlight--
+	if i, found := c.findBroken(token); found {
 		c.broken[i].proposed, c.broken[i].due = false, c.keeper.After(now, breakRetry)
 	}
 }

@@ -10,120 +10,127 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Core is what a [Leader] decides in one term, and what it has under way, without a clock and goroutines. Nothing of it
-// outlives the term. Every method that takes a time takes the node's monotonic one. It reads no clock and does no I/O, so that a simulator
-// can drive it. It is not safe for concurrent use.
+// Core makes the decisions of a [Leader] for one term, and tracks the operations in flight. It does
+// not read a clock, start goroutines or perform I/O, so a simulator can drive it. All now arguments
+// are the node's monotonic time.
+//
+// A Core is not safe for concurrent use.
 type Core struct {
-	term   raft.Term
-	keeper *session.Keeper
-	served bool // its own first entry is applied
-	over   bool
+	term    raft.Term
+	keeper  *session.Keeper
+	started bool // the first entry of the term has been applied
+	ended   bool
 
-	turned   time.Duration             // when the last turn was taken
-	rounds   int                       // quorum rounds on their way
-	ticking  bool                      // a tick is on its way
-	expiring bool                      // somebody proposes what is in due
-	due      []session.Life            // to be expired
-	expires  map[session.Life]struct{} // in due, or on their way
-	broken   []brokenHold              // by token
-	ending   int                       // EndBrokens on their way
-	looked   time.Duration             // when it was looked which of them are gone
+	lastStep      time.Duration             // time of the last call to Decide
+	rounds        int                       // number of quorum rounds in flight
+	ticking       bool                      // a tick is in flight
+	draining      bool                      // the caller is draining expireQueue
+	expireQueue   []session.Life            // sessions waiting for an Expire proposal
+	expirePending map[session.Life]struct{} // sessions in expireQueue or in flight
+	broken        []brokenHold              // sorted by token
+	endsInFlight  int                       // number of EndBroken commands in flight
+	lastPrune     time.Duration             // when ended holds were last removed from broken
 
 	proposedBreaks []time.Duration // when each graceful Break in flight was stamped, oldest first
 }
 
-// NewCore begins a leadership of a term.
+// NewCore returns a Core for a node that has become the leader of term.
 func NewCore(term raft.Term, now time.Duration) *Core {
 	return &Core{
-		term: term, keeper: session.NewKeeper(uint64(term), now), turned: now,
-		expires: make(map[session.Life]struct{}),
+		term: term, keeper: session.NewKeeper(uint64(term), now), lastStep: now,
+		expirePending: make(map[session.Life]struct{}),
 	}
 }
 
-// Term returns the term. Whatever the Core stamps or decides may be proposed in it and in no other.
+// Term returns the Core's term. Commands that the Core stamps or requests may be proposed only in
+// this term.
 func (c *Core) Term() raft.Term { return c.term }
 
-// Serving reports whether its own first entry is applied, and it is not over.
-func (c *Core) Serving() bool { return c.served && !c.over }
+// Serving reports whether the first entry of the term has been applied and the term has not ended.
+func (c *Core) Serving() bool { return c.started && !c.ended }
 
-// Stamp returns the cluster time.
+// Stamp returns the cluster time at now.
 func (c *Core) Stamp(now time.Duration) time.Duration { return c.keeper.Stamp(now) }
 
-// End ends it.
+// End records that the node is no longer the leader of the Core's term.
 func (c *Core) End() {
-	c.over = true
+	c.ended = true
 }
 
-// serve starts the Keeper with the state at an entry of its own term.
+// serve starts the Keeper. The table must have applied an entry of the Core's term.
 func (c *Core) serve(now time.Duration, table *locktable.Table) {
 	c.keeper.Start(now, table.Clock(), table.Lives())
 	for b := range table.Breaking() {
-		c.breaks(now, b, remainingGrace(table, b))
+		c.scheduleEnd(now, b, remainingGrace(table, b))
 	}
-	c.served = true
+	c.started = true
 }
 
-// Applied passes on to the Keeper what an entry did to the sessions.
+// Applied records the sessions that an entry opened or ended, and the holds that it broke.
 func (c *Core) Applied(now time.Duration, a replica.Applied) {
 	if !c.Serving() {
 		return
 	}
 	for _, e := range a.Effects {
-		switch e.Kind { //nolint:exhaustive // the others are not about sessions
+		switch e.Kind { //nolint:exhaustive // other effects do not concern the leader
 		case locktable.Opened:
-			if terms, _, ok := a.Table.Session(e.Session); ok {
-				c.keeper.Opened(now, terms)
+			if params, _, ok := a.Table.Session(e.Session); ok {
+				c.keeper.Opened(now, params)
 			}
 		case locktable.Ended:
 			c.keeper.Ended(e.Session)
 		case locktable.Breaking:
 			if b, ok := a.Table.BrokenHold(e.Token); ok {
-				c.breaks(now, b, b.Grace)
+				c.scheduleEnd(now, b, b.Grace)
 			}
 		}
 	}
 }
 
-// KeepAlive takes in signs of life. They count from when they are taken in.
-func (c *Core) KeepAlive(now time.Duration, kas []session.KeepAlive) {
-	for _, ka := range kas {
+// KeepAlive records keepalives. Their TTL starts at now.
+func (c *Core) KeepAlive(now time.Duration, keepAlives []session.KeepAlive) {
+	for _, ka := range keepAlives {
 		c.keeper.KeepAlive(now, ka)
 	}
 }
 
-// Disconnected takes in that a node has seen the connections of sessions close.
-func (c *Core) Disconnected(now time.Duration, node uint64, lives []session.Life) {
-	for _, life := range lives {
-		c.keeper.DisconnectedFrom(now, life, node)
+// Disconnected records that the connections of the given sessions to node have closed.
+func (c *Core) Disconnected(now time.Duration, node uint64, refs []session.Life) {
+	for _, ref := range refs {
+		c.keeper.DisconnectedFrom(now, ref, node)
 	}
 }
 
-// Decision is what a turn has come to.
+// Decision lists the actions that result from one iteration of the leader's loop.
 type Decision struct {
 	session.Output
-	Over     bool                   // the leadership is over: nothing else is set
-	Clock    time.Duration          // cluster time
-	Wait     time.Duration          // until the next turn
-	Late     time.Duration          // since the last turn, if it was late
-	Began    bool                   // the Keeper has just started
-	Sessions int                    // with so many
-	Expiring bool                   // somebody must propose what is due: see Due
-	Broken   []*locktable.EndBroken // propose these, and tell EndBrokenOver of each
+	Over  bool          // the term has ended; no other field is set
+	Clock time.Duration // cluster time
+	Wait  time.Duration // time until the next iteration
+	// Stall is the time since the last iteration if the loop stalled, and 0 otherwise.
+	Late     time.Duration
+	Began    bool                   // the Keeper started in this iteration
+	Sessions int                    // number of live sessions, if Started is set
+	Expiring bool                   // the caller must start draining NextExpireBatch
+	Broken   []*locktable.EndBroken // commands to propose; call EndBrokenDone for each
 }
 
-// Decide takes a turn: applied is the last entry that is applied here, and table as it is then. What it says is under way from here
-// on, until RoundOver, Due and Settle, TickOver, or EndBrokenOver tell.
+// Decide runs one iteration. The applied argument is the last entry that this node has applied, and
+// table is the state at that entry.
+//
+// The operations in the result count as in flight until the caller reports their completion with
+// RoundDone, ExpireDone, TickDone or EndBrokenDone.
 func (c *Core) Decide(now time.Duration, applied raft.Position, table *locktable.Table) (d Decision) {
-	if c.over {
+	if c.ended {
 		d.Over = true
 		return d
 	}
-	if by := now - c.turned; by > session.StallMax {
-		d.Late = by
+	if elapsed := now - c.lastStep; elapsed > session.StallMax {
+		d.Late = elapsed
 	}
 	c.keeper.Turn(now)
-	c.turned = now
-	if !c.served && applied.Term == c.term {
+	c.lastStep = now
+	if !c.started && applied.Term == c.term {
 		c.serve(now, table)
 		d.Began = true
 		_, d.Sessions, _ = table.Len()
@@ -132,20 +139,21 @@ func (c *Core) Decide(now time.Duration, applied raft.Position, table *locktable
 	if c.breakOverdue(now) {
 		d.Round = 0 // the Keeper requests it again
 	}
-	d.Deserted = slices.DeleteFunc(slices.Clone(d.Deserted), func(life session.Life) bool {
-		return table.Version() == locktable.VersionFirst || !table.OnlyWaits(life)
+	d.Deserted = slices.DeleteFunc(slices.Clone(d.Deserted), func(ref session.Life) bool {
+		return table.Version() == locktable.VersionFirst || !table.OnlyWaits(ref)
 	})
 	if c.Serving() {
-		d.Broken = c.endBroken(now, table)
+		d.Broken = c.dueBrokenHolds(now, table)
 	}
 	d.Clock, d.Wait = c.keeper.Stamp(now), d.Wake-now
 	c.track(&d)
 	return d
 }
 
-// track records what is about to begin, and drops what is still under way: the Keeper asks again.
+// track records the operations that d starts. It removes those that are already in flight or would
+// exceed a limit; the Keeper requests them again if necessary.
 func (c *Core) track(d *Decision) {
-	if d.Round != 0 && c.rounds >= roundsMax {
+	if d.Round != 0 && c.rounds >= maxRounds {
 		d.Round = 0
 	}
 	if d.Round != 0 {
@@ -153,45 +161,48 @@ func (c *Core) track(d *Decision) {
 	}
 	d.Tick = d.Tick && !c.ticking
 	c.ticking = c.ticking || d.Tick
-	c.expire(d.Expire)
-	d.Expiring = len(c.due) > 0 && !c.expiring
-	c.expiring = c.expiring || d.Expiring
+	c.enqueueExpired(d.Expire)
+	d.Expiring = len(c.expireQueue) > 0 && !c.draining
+	c.draining = c.draining || d.Expiring
 }
 
-// RoundOver tells that the quorum round is over, and what the read index was if a quorum acknowledged it in this term.
+// RoundDone records the completion of a quorum round. If err is nil, a quorum acknowledged the
+// round in this term, and index is its read index.
 func (c *Core) RoundOver(number uint64, index raft.Index, err error) {
 	c.rounds--
-	if err == nil && !c.over {
+	if err == nil && !c.ended {
 		c.keeper.RoundDone(number, uint64(index))
 	}
 }
 
-// TickOver tells that the tick is applied or refused.
+// TickDone records that the Tick command was applied or rejected.
 func (c *Core) TickOver() { c.ticking = false }
 
-// expire puts lives in line to be expired, but for those that are there already.
-func (c *Core) expire(lives []session.Life) {
-	for _, life := range lives {
-		if _, asked := c.expires[life]; !asked {
-			c.expires[life] = struct{}{}
-			c.due = append(c.due, life)
+// enqueueExpired adds sessions to the expiry queue, unless they are already queued or in flight.
+func (c *Core) enqueueExpired(refs []session.Life) {
+	for _, ref := range refs {
+		if _, pending := c.expirePending[ref]; !pending {
+			c.expirePending[ref] = struct{}{}
+			c.expireQueue = append(c.expireQueue, ref)
 		}
 	}
 }
 
-// Due returns the lives of the next Expire, to be proposed now and settled afterwards. When it returns none, nobody proposes any more,
-// until a Decision says so again.
+// NextExpireBatch returns the sessions for the next Expire command. The caller proposes the command
+// and then calls ExpireDone. After an empty batch, the caller must stop until a Decision has
+// StartExpiry set again.
 func (c *Core) Due() []session.Life {
-	n := min(len(c.due), locktable.ExpireMax)
-	some := c.due[:n:n]
-	c.due = c.due[n:]
-	c.expiring = len(some) > 0
-	return some
+	n := min(len(c.expireQueue), locktable.ExpireMax)
+	batch := c.expireQueue[:n:n]
+	c.expireQueue = c.expireQueue[n:]
+	c.draining = len(batch) > 0
+	return batch
 }
 
-// Settle forgets lives whose Expire is applied or refused: the Keeper knows whether they are to come again.
-func (c *Core) Settle(lives []session.Life) {
-	for _, life := range lives {
-		delete(c.expires, life)
+// ExpireDone records that an Expire command was applied or rejected. The Keeper reports a session
+// again if it needs a retry.
+func (c *Core) Settle(refs []session.Life) {
+	for _, ref := range refs {
+		delete(c.expirePending, ref)
 	}
 }

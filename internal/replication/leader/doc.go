@@ -1,29 +1,38 @@
-// Package leader is what a node does only while it leads: it stamps commands with cluster time, confirms KeepAlives, and ends the sessions
-// that have expired.
+// Package leader implements the work that only the Raft leader does. It stamps commands with
+// cluster time, confirms keepalives and ends expired sessions.
 //
-//	l := leader.New(leader.Options{Raft: node, State: replica, Answer: server.Answers})
+//	l := leader.New(leader.Options{Raft: node, State: replica, Respond: respond})
 //	go l.Run(ctx)
 //
-// [Core] decides, without a clock or a goroutine. [Leader] runs a Core for each term that the node leads, and carries out what it decides.
-// Both rest on a [session.Keeper], which knows the deadlines.
+// [Core] makes the decisions, without a clock or goroutines. [Leader] creates a Core for each term
+// in which the node is the leader, and executes its decisions. A [session.Keeper] in the Core
+// tracks the session deadlines.
 //
-// A Leader is told of changes of the role (Standing), of applied entries (Applied), and of the clients' KeepAlives and closed connections
-// (KeepAlive, Disconnected). Commands of clients pass through Submit, as only the leader knows the cluster time.
+// The node notifies the Leader of role changes (SetSoftState), applied entries (Applied),
+// keepalives (KeepAlive) and closed client connections (Disconnected). Client commands go through
+// Submit, because only the leader has the current cluster time.
 //
-// # Rules
+// # Safety
 //
-// The Keeper of a term starts when an entry of that term has been applied here: from then on nothing of an earlier term can change the
-// sessions. Every proposal names the term in which it was decided or stamped, and Raft refuses it in any other. A stamp of a leader that was
-// deposed and came back could end a lease early.
+// The Keeper of a term starts once this node has applied an entry of that term. After that point,
+// no entry from an earlier term can change the sessions.
 //
-// A quorum round is a raft.Node.Read, followed by the question whether this node still leads the Keeper's term. The read alone may have been
-// answered by another leader. A node leads a term without a break, so if it still does, it was the one who answered. So Raft needs no second kind
-// of round.
+// Every proposal carries the term in which it was decided or stamped, and Raft rejects it in any
+// other term. Otherwise, a stamp from a leader that was deposed and reelected could end a lease
+// early.
 //
-// A KeepAlive counts from when it was received. The loop takes a turn for KeepAlives at most every 10 ms, so that one round serves many.
+// A quorum round is a call to raft.Node.Read, followed by a check that this node is still the
+// leader of the Keeper's term. The check is necessary because another leader may have served the
+// read. It is sufficient because leadership within a term is uninterrupted: if the node is still
+// the leader of the term, it served the read itself. Raft therefore needs no separate kind of
+// round.
+//
+// A keepalive renews the TTL from the time at which the leader receives it. Keepalives trigger an
+// iteration of the loop at most every 10 ms, so that one round confirms many of them.
 //
 // # Concurrency
 //
-// All methods of a Leader are safe for concurrent use. One mutex guards the Core. It is never held across I/O or a channel operation, and is
-// taken after the lock of the table where both are needed.
+// All methods of a Leader are safe for concurrent use. One mutex guards the Core, and it is never
+// held across I/O or a channel operation. Code that needs both locks acquires the table's lock
+// first.
 package leader

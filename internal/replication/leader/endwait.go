@@ -13,17 +13,17 @@ import (
 // change. It returns the remaining wait that it ended, which is zero if there was none. The node
 // must be the leader of term. After an error that wraps raft.ErrUnknown, the wait may have ended.
 func (l *Leader) EndWait(ctx context.Context, term raft.Term) (ended time.Duration, err error) {
-	if _, err := l.o.Raft.Read(ctx); err != nil { // a new leader must first apply the earlier entries
+	if _, err := l.opts.Raft.Read(ctx); err != nil { // a new leader must first apply the earlier entries
 		return 0, err
 	}
 	l.mu.Lock()
 	core := l.core
-	leads := core != nil && core.Term() == term && core.Serving()
+	isLeader := core != nil && core.Term() == term && core.Serving()
 	l.mu.Unlock()
-	if !leads {
-		return 0, &raft.NotLeaderError{Leader: l.whoLeads()}
+	if !isLeader {
+		return 0, &raft.NotLeaderError{Leader: l.otherLeader()}
 	}
-	l.o.State.View(func(t *locktable.Table) { ended, err = t.EmbargoLeft(), CheckEndWait(t) })
+	l.opts.State.View(func(t *locktable.Table) { ended, err = t.EmbargoLeft(), CheckEndWait(t) })
 	if ended == 0 || err != nil {
 		return 0, err
 	}

@@ -6,20 +6,29 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Events tell what a Leader does. They must not block; a nil func is not called.
+// Events holds optional callbacks that report a Leader's activity. They must not block.
 type Events struct {
-	Began   func(term raft.Term, sessions int)  // it serves: its own first entry is applied
-	Ended   func(term raft.Term)                // a leadership is over
-	Expired func(sessions int)                  // so many sessions were ended by one entry
-	Round   func(took time.Duration, err error) // a quorum round is over
-	Late    func(by time.Duration)              // a turn came that long after the one before, which does not count
-	Unfit   func()                              // turns are late all the time: leadership is given away
-	// Command: a client's command was applied. Commit is the time from its stamp to the beginning of the batch it was applied in,
-	// apply the time that batch took.
+	// Started is called when the first entry of the term has been applied and the leader starts
+	// serving.
+	Began func(term raft.Term, sessions int)
+	// Ended is called when the node stops being the leader of term.
+	Ended func(term raft.Term)
+	// Expired is called with the number of sessions that one entry expired.
+	Expired func(sessions int)
+	// Round is called when a quorum round completes.
+	Round func(elapsed time.Duration, err error)
+	// Stalled is called after a late iteration of the loop, with the time since the previous one.
+	// That time does not count toward deadlines.
+	Late func(elapsed time.Duration)
+	// Unfit is called when the node transfers leadership because its loop stalls repeatedly.
+	Unfit func()
+	// Command is called when a client's command has been applied. The commit latency runs from
+	// stamping the command to the start of its batch, and apply is the time taken to apply that
+	// batch.
 	Command func(commit, apply time.Duration)
 }
 
-func (e *Events) began(term raft.Term, sessions int) {
+func (e *Events) started(term raft.Term, sessions int) {
 	if e.Began != nil {
 		e.Began(term, sessions)
 	}
@@ -37,15 +46,15 @@ func (e *Events) expired(sessions int) {
 	}
 }
 
-func (e *Events) round(took time.Duration, err error) {
+func (e *Events) round(elapsed time.Duration, err error) {
 	if e.Round != nil {
-		e.Round(took, err)
+		e.Round(elapsed, err)
 	}
 }
 
-func (e *Events) late(by time.Duration) {
+func (e *Events) stalled(elapsed time.Duration) {
 	if e.Late != nil {
-		e.Late(by)
+		e.Late(elapsed)
 	}
 }
 

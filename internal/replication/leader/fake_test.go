@@ -15,8 +15,8 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// world is a node whose Raft does what the test says, with a real table behind it.
-type world struct {
+// fakeNode runs a Leader against a real lock table and a fake Raft node that the test controls.
+type fakeNode struct {
 	t      *testing.T
 	leader *leader.Leader
 
@@ -27,217 +27,217 @@ type world struct {
 	mu          sync.Mutex // guards the fields below
 	role        raft.Role
 	term        raft.Term
-	refuse      error         // of proposals
-	silent      bool          // reads are not answered
-	readDelay   time.Duration // of each read
-	viewDelay   time.Duration // of each View
+	proposeErr  error // returned for every proposal
+	blockReads  bool  // reads never complete
+	readDelay   time.Duration
+	viewDelay   time.Duration
 	submitDelay time.Duration // between Submit and the commit
-	asked       []raft.Proposal
-	askedAt     []time.Duration
+	proposals   []raft.Proposal
+	proposedAt  []time.Duration
 	reads       int
 	transfers   int
-	answers     []session.Answer
+	responses   []session.Answer
 	clocks      []time.Duration
-	began       time.Time
+	start       time.Time
 }
 
-func newWorld(t *testing.T) *world {
-	w := &world{t: t, table: locktable.NewTable(), role: raft.Follower, began: time.Now()}
-	w.leader = leader.New(leader.Options{Raft: w, State: w, Answer: w.answer})
+func newFakeNode(t *testing.T) *fakeNode {
+	n := &fakeNode{t: t, table: locktable.NewTable(), role: raft.Follower, start: time.Now()}
+	n.leader = leader.New(leader.Options{Raft: n, State: n, Answer: n.respond})
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- w.leader.Run(ctx) }()
+	done := make(chan error, 1)
+	go func() { done <- n.leader.Run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			t.Errorf("Run: %v", err)
 		}
 	})
-	return w
+	return n
 }
 
-func (w *world) since() time.Duration { return time.Since(w.began) }
+func (n *fakeNode) elapsed() time.Duration { return time.Since(n.start) }
 
-// set changes what the node does.
-func (w *world) set(f func()) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+// set runs f with n.mu held.
+func (n *fakeNode) set(f func()) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	f()
 }
 
-// get returns a value that the test needs.
-func get[T any](w *world, f func() T) T {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+// get returns the result of f, which it runs with n.mu held.
+func get[T any](n *fakeNode, f func() T) T {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	return f()
 }
 
-// elect makes the node leader of a term; its first entry is not applied.
-func (w *world) elect(term raft.Term) {
-	w.set(func() { w.role, w.term = raft.Leader, term })
-	w.leader.Standing(raft.Standing{Role: raft.Leader, Term: term})
+// elect makes the node the leader of term, without applying an entry of that term.
+func (n *fakeNode) elect(term raft.Term) {
+	n.set(func() { n.role, n.term = raft.Leader, term })
+	n.leader.Standing(raft.Standing{Role: raft.Leader, Term: term})
 }
 
-func (w *world) depose(term raft.Term) {
-	w.set(func() { w.role, w.term = raft.Follower, term })
-	w.leader.Standing(raft.Standing{Role: raft.Follower, Term: term})
+func (n *fakeNode) depose(term raft.Term) {
+	n.set(func() { n.role, n.term = raft.Follower, term })
+	n.leader.Standing(raft.Standing{Role: raft.Follower, Term: term})
 }
 
 // lead elects the node and applies its first entry.
-func (w *world) lead(term raft.Term) {
-	w.elect(term)
-	w.apply(term, nil)
+func (n *fakeNode) lead(term raft.Term) {
+	n.elect(term)
+	n.apply(term, nil)
 	synctest.Wait()
 }
 
-// apply applies an entry, as the apply lane does.
-func (w *world) apply(term raft.Term, data []byte) (*replica.Outcome, raft.Position) {
-	w.tableMu.Lock()
-	defer w.tableMu.Unlock()
-	w.index++
-	told := replica.Applied{Index: w.index, Term: term, Data: data, Table: w.table}
+// apply applies an entry and notifies the Leader, as a Replica does.
+func (n *fakeNode) apply(term raft.Term, data []byte) (*replica.Outcome, raft.Position) {
+	n.tableMu.Lock()
+	defer n.tableMu.Unlock()
+	n.index++
+	event := replica.Applied{Index: n.index, Term: term, Data: data, Table: n.table}
 	outcome := &replica.Outcome{}
 	if data != nil {
-		applied, err := w.table.Apply(uint64(w.index), uint64(term), data)
+		applied, err := n.table.Apply(uint64(n.index), uint64(term), data)
 		if err != nil {
 			panic(err)
 		}
-		outcome.Reply, told.Effects = applied.Reply, applied.Effects
+		outcome.Reply, event.Effects = applied.Reply, applied.Effects
 	}
-	w.leader.Applied(told)
-	return outcome, raft.Position{Index: w.index, Term: term}
+	n.leader.Applied(event)
+	return outcome, raft.Position{Index: n.index, Term: term}
 }
 
-func (w *world) Propose(ctx context.Context, p raft.Proposal) (raft.Result, error) {
-	w.mu.Lock()
-	w.asked, w.askedAt = append(w.asked, p), append(w.askedAt, w.since())
-	err, term := w.refuse, w.term
+func (n *fakeNode) Propose(ctx context.Context, p raft.Proposal) (raft.Result, error) {
+	n.mu.Lock()
+	n.proposals, n.proposedAt = append(n.proposals, p), append(n.proposedAt, n.elapsed())
+	err, term := n.proposeErr, n.term
 	switch {
-	case err == nil && p.Term != 0 && (p.Term != w.term || w.role != raft.Leader):
+	case err == nil && p.Term != 0 && (p.Term != n.term || n.role != raft.Leader):
 		err = raft.ErrTermOver
-	case err == nil && w.role != raft.Leader:
+	case err == nil && n.role != raft.Leader:
 		err = &raft.NotLeaderError{}
 	}
-	w.mu.Unlock()
+	n.mu.Unlock()
 	if err != nil {
 		return raft.Result{}, err
 	}
 	if ctx.Err() != nil {
 		return raft.Result{}, raft.ErrUnknown
 	}
-	outcome, at := w.apply(term, p.Data)
+	outcome, at := n.apply(term, p.Data)
 	return raft.Result{At: at, Value: outcome}, nil
 }
 
-func (w *world) Submit(p raft.Proposal, to raft.Waiter) error {
-	delay := get(w, func() time.Duration { return w.submitDelay })
-	time.AfterFunc(delay, func() { to.Proposed(w.Propose(w.t.Context(), p)) })
+func (n *fakeNode) Submit(p raft.Proposal, to raft.Waiter) error {
+	delay := get(n, func() time.Duration { return n.submitDelay })
+	time.AfterFunc(delay, func() { to.Proposed(n.Propose(n.t.Context(), p)) })
 	return nil
 }
 
-// decided waits for an order.
-type decided chan struct{}
+// doneChan is a proposal callback that closes the channel.
+type doneChan chan struct{}
 
-func (d decided) Decided() { close(d) }
+func (d doneChan) Decided() { close(d) }
 
-// propose submits a command and waits for what becomes of it.
-func propose(t *leader.Leader, data []byte) (leader.Result, error) {
-	told := make(decided)
-	o := &leader.Proposal{Data: data, Then: told}
-	if err := t.Submit(o); err != nil {
+// propose submits a command and waits for its result.
+func propose(l *leader.Leader, data []byte) (leader.Result, error) {
+	done := make(doneChan)
+	p := &leader.Proposal{Data: data, Then: done}
+	if err := l.Submit(p); err != nil {
 		return leader.Result{}, err
 	}
-	<-told
-	return o.Result()
+	<-done
+	return p.Result()
 }
 
-func (w *world) Read(ctx context.Context) (raft.Index, error) {
-	w.mu.Lock()
-	w.reads++
-	silent, delay := w.silent, w.readDelay
-	w.mu.Unlock()
-	if silent {
+func (n *fakeNode) Read(ctx context.Context) (raft.Index, error) {
+	n.mu.Lock()
+	n.reads++
+	blockReads, delay := n.blockReads, n.readDelay
+	n.mu.Unlock()
+	if blockReads {
 		<-ctx.Done()
 		return 0, context.Cause(ctx)
 	}
-	late := time.NewTimer(delay)
-	defer late.Stop()
+	timer := time.NewTimer(delay)
+	defer timer.Stop()
 	select {
-	case <-late.C:
+	case <-timer.C:
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
 	}
-	w.tableMu.RLock()
-	defer w.tableMu.RUnlock()
-	return w.index, nil
+	n.tableMu.RLock()
+	defer n.tableMu.RUnlock()
+	return n.index, nil
 }
 
-func (w *world) Status(context.Context) (raft.Status, raft.Index, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return raft.Status{Role: w.role, Term: w.term}, 0, nil
+func (n *fakeNode) Status(context.Context) (raft.Status, raft.Index, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return raft.Status{Role: n.role, Term: n.term}, 0, nil
 }
 
-func (w *world) Transfer(context.Context, raft.PeerID) error {
-	w.set(func() { w.transfers++ })
+func (n *fakeNode) Transfer(context.Context, raft.PeerID) error {
+	n.set(func() { n.transfers++ })
 	return nil
 }
 
-func (w *world) View(f func(*locktable.Table)) {
-	late := time.NewTimer(get(w, func() time.Duration { return w.viewDelay }))
-	<-late.C
-	w.tableMu.RLock()
-	defer w.tableMu.RUnlock()
-	f(w.table)
+func (n *fakeNode) View(f func(*locktable.Table)) {
+	timer := time.NewTimer(get(n, func() time.Duration { return n.viewDelay }))
+	<-timer.C
+	n.tableMu.RLock()
+	defer n.tableMu.RUnlock()
+	f(n.table)
 }
 
-func (w *world) answer(clock time.Duration, answers []session.Answer) {
-	w.set(func() {
-		w.answers = append(w.answers, answers...)
-		w.clocks = append(w.clocks, clock)
+func (n *fakeNode) respond(clock time.Duration, responses []session.Answer) {
+	n.set(func() {
+		n.responses = append(n.responses, responses...)
+		n.clocks = append(n.clocks, clock)
 	})
 }
 
-// open opens a session of the usual TTL through the leader loop.
-func (w *world) open(n uint64, grace time.Duration) session.Life {
-	w.t.Helper()
+// open opens a session with the default TTL through the Leader.
+func (n *fakeNode) open(serial uint64, grace time.Duration) session.Life {
+	n.t.Helper()
 	var id session.ID
-	binary.BigEndian.PutUint64(id[:], n)
-	res, err := propose(w.leader, locktable.Encode(&locktable.Open{ID: id, TTL: ttl, Grace: grace}))
+	binary.BigEndian.PutUint64(id[:], serial)
+	res, err := propose(n.leader, locktable.Encode(&locktable.Open{ID: id, TTL: ttl, Grace: grace}))
 	if err != nil || res.Outcome.Reply.Code != locktable.OK {
-		w.t.Fatalf("open: %+v, %v", res, err)
+		n.t.Fatalf("open: %+v, %v", res, err)
 	}
 	return session.Life{ID: id, Index: res.Outcome.Reply.Index}
 }
 
-func (w *world) alive(life session.Life) bool {
-	w.tableMu.RLock()
-	defer w.tableMu.RUnlock()
-	_, _, ok := w.table.Session(life)
+func (n *fakeNode) alive(ref session.Life) bool {
+	n.tableMu.RLock()
+	defer n.tableMu.RUnlock()
+	_, _, ok := n.table.Session(ref)
 	return ok
 }
 
-// endsAt waits until a session has ended, and returns when.
-func (w *world) endsAt(life session.Life, most time.Duration) time.Duration {
-	w.t.Helper()
-	for w.alive(life) {
-		if w.since() > most {
-			w.t.Fatalf("the session lives after %v", w.since())
+// waitForEnd waits until a session has ended and returns the time since the start of the test.
+func (n *fakeNode) waitForEnd(ref session.Life, deadline time.Duration) time.Duration {
+	n.t.Helper()
+	for n.alive(ref) {
+		if n.elapsed() > deadline {
+			n.t.Fatalf("session is still alive after %v", n.elapsed())
 		}
 		time.Sleep(5 * time.Millisecond)
 		synctest.Wait()
 	}
-	return w.since()
+	return n.elapsed()
 }
 
-// expires returns the lives of all Expire commands that were proposed.
-func (w *world) expires() (lists [][]session.Life, proposals []raft.Proposal) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, p := range w.asked {
+// expireProposals returns the proposed Expire commands, and the sessions in each.
+func (n *fakeNode) expireProposals() (lists [][]session.Life, proposals []raft.Proposal) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, p := range n.proposals {
 		cmd, err := locktable.Decode(p.Data)
 		if err != nil {
-			w.t.Fatal(err)
+			n.t.Fatal(err)
 		}
 		if e, ok := cmd.(*locktable.Expire); ok {
 			lists, proposals = append(lists, e.Lives), append(proposals, p)

@@ -13,22 +13,22 @@ import (
 
 // holder is a session that holds the lock "a" and sends keepalives.
 type holder struct {
-	*world
-	life   session.Life
+	*fakeNode
+	ref    session.Life
 	token  uint64
 	number uint64
 }
 
 func newHolder(t *testing.T, version uint64) *holder {
 	t.Helper()
-	w := newWorld(t)
-	w.lead(1)
-	if err := w.leader.Upgrade(t.Context(), 1, version); err != nil {
+	n := newFakeNode(t)
+	n.lead(1)
+	if err := n.leader.Upgrade(t.Context(), 1, version); err != nil {
 		t.Fatal(err)
 	}
-	h := &holder{world: w, life: w.open(1, 0)}
+	h := &holder{fakeNode: n, ref: n.open(1, 0)}
 	h.token = h.submit(&locktable.Acquire{
-		Request: locktable.Request{Session: h.life, Seq: 1}, Names: []string{"a"}, Mode: locktable.Exclusive,
+		Request: locktable.Request{Session: h.ref, Seq: 1}, Names: []string{"a"}, Mode: locktable.Exclusive,
 	}).Token
 	return h
 }
@@ -44,9 +44,9 @@ func (h *holder) submit(cmd locktable.Command) locktable.Reply {
 
 // keepAliveUntil sends keepalives until the given time, or until the hold ends.
 func (h *holder) keepAliveUntil(end time.Duration) {
-	for h.since() < end && h.holds("a", h.token) {
+	for h.elapsed() < end && h.holds("a", h.token) {
 		h.number++
-		h.leader.KeepAlive([]session.KeepAlive{{Life: h.life, Number: h.number}})
+		h.leader.KeepAlive([]session.KeepAlive{{Life: h.ref, Number: h.number}})
 		time.Sleep(100 * time.Millisecond)
 		synctest.Wait()
 	}
@@ -75,8 +75,8 @@ func TestNewLeaderWaitsForRemainingGrace(t *testing.T) {
 				h.keepAliveUntil(3 * grace)
 				// Each election loses the cluster time since the last tick, at most a second.
 				late := time.Duration(len(c.elections)+1) * time.Second
-				if took := h.since(); took < c.want || took > c.want+late {
-					t.Errorf("the hold ended after %v, want %v to %v", took, c.want, c.want+late)
+				if elapsed := h.elapsed(); elapsed < c.want || elapsed > c.want+late {
+					t.Errorf("the hold ended after %v, want %v to %v", elapsed, c.want, c.want+late)
 				}
 			})
 		})
@@ -97,20 +97,20 @@ func TestSlowBreakDoesNotShortenGrace(t *testing.T) {
 
 		h.keepAliveUntil(2 * ttl)
 		if resumed := h.lastConfirmed(); resumed != h.number {
-			t.Errorf("keepalive %d is the last one confirmed after the commit, want %d", resumed, h.number)
+			t.Errorf("last confirmed keepalive after the commit = %d, want %d", resumed, h.number)
 		}
 		h.depose(2)
 		h.lead(3)
 		h.keepAliveUntil(3 * grace)
-		if took := h.since(); took < deadline {
-			t.Errorf("the hold ended after %v, before the holder's deadline of %v", took, deadline)
+		if elapsed := h.elapsed(); elapsed < deadline {
+			t.Errorf("the hold ended after %v, before the holder's deadline of %v", elapsed, deadline)
 		}
 	})
 }
 
 // lastConfirmed returns the number of the newest confirmed keepalive.
 func (h *holder) lastConfirmed() uint64 {
-	return get(h.world, func() uint64 { return h.answers[len(h.answers)-1].Number })
+	return get(h.fakeNode, func() uint64 { return h.responses[len(h.responses)-1].Number })
 }
 
 // TestSlowBreaksDoNotStarveKeepAlives submits breaks faster than they commit. Keepalives must still
@@ -120,14 +120,14 @@ func TestSlowBreaksDoNotStarveKeepAlives(t *testing.T) {
 		const delay, interval = time.Second, 100 * time.Millisecond
 		h := newHolder(t, locktable.VersionMax)
 		h.set(func() { h.submitDelay = delay })
-		for h.since() < 10*delay {
+		for h.elapsed() < 10*delay {
 			data := locktable.Encode(&locktable.Break{Name: "other", Token: 1, Grace: time.Minute})
 			go func() {
 				if _, err := propose(h.leader, data); err != nil && !errors.Is(err, raft.ErrBusy) {
 					t.Error(err)
 				}
 			}()
-			h.keepAliveUntil(h.since() + interval)
+			h.keepAliveUntil(h.elapsed() + interval)
 			if gap := time.Duration(h.number-h.lastConfirmed()) * interval; gap > 2*delay {
 				t.Errorf("no keepalive was confirmed for %v", gap)
 				break
@@ -145,7 +145,7 @@ func TestSlowImmediateBreakDoesNotPauseKeepAlives(t *testing.T) {
 		go h.submit(&locktable.Break{Name: "other", Token: 1, Now: true})
 		h.keepAliveUntil(delay - 200*time.Millisecond)
 		if last := h.lastConfirmed(); last != h.number {
-			t.Errorf("keepalive %d is the last one confirmed, want %d", last, h.number)
+			t.Errorf("last confirmed keepalive = %d, want %d", last, h.number)
 		}
 		time.Sleep(delay) // lets the break commit
 	})

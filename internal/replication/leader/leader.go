@@ -12,7 +12,7 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Raft is a raft.Node.
+// Raft is the subset of raft.Node that a Leader uses.
 type Raft interface {
 	Propose(ctx context.Context, p raft.Proposal) (raft.Result, error)
 	Submit(p raft.Proposal, w raft.Waiter) error
@@ -21,73 +21,77 @@ type Raft interface {
 	Transfer(ctx context.Context, to raft.PeerID) error
 }
 
-// State is a replica.Replica. View runs f with the table as it is at one entry; f must not block.
+// State is the subset of replica.Replica that a Leader uses. View calls f with a consistent view of
+// the lock table; f must not block.
 type State interface {
 	View(f func(t *locktable.Table))
 }
 
-// Options are what a Leader is made of.
+// Options configures a Leader.
 type Options struct {
 	Raft  Raft
 	State State
-	// Answer takes the answers to KeepAlives, with the cluster time at which they were decided. It must not block, and the
-	// slice is its own during the call only.
-	Answer func(clock time.Duration, answers []session.Answer)
-	Logger *slog.Logger // nil: nothing is logged
+	// Respond is called with keepalive responses and the cluster time at which they were produced.
+	// It must not block or retain the slice.
+	Answer func(clock time.Duration, responses []session.Answer)
+	Logger *slog.Logger // nil disables logging
 	Events Events
 }
 
-// Leader is the loop that a node runs while it leads.
+// Leader runs the leader's loop whenever the node is the Raft leader.
 type Leader struct {
-	o     Options
-	start time.Time     // of the clock that Keepers are driven by
-	wake  chan struct{} // has room for one: take a turn now
-	soon  chan struct{} // has room for one: take a turn when pace allows
+	opts     Options
+	start    time.Time     // origin of the monotonic time that is passed to the Core
+	wake     chan struct{} // requests an immediate iteration
+	wakeSoon chan struct{} // requests an iteration, subject to minInterval
 
-	mu       sync.Mutex  // guards the fields below and what is in a Core
-	core     *Core       // nil while the node does not lead
-	early    []*Proposal // came before it serves
+	mu       sync.Mutex  // guards the fields below and the Core
+	core     *Core       // nil unless the node is the leader
+	queued   []*Proposal // proposals submitted before the Core started serving
 	leaderID raft.PeerID
-	applied  raft.Position // the last entry applied here
+	applied  raft.Position // last entry applied on this node
 }
 
-// New returns a Leader. It does nothing until Run, but what it is told meanwhile counts.
-func New(o Options) *Leader {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
+// New returns a Leader. The Leader records input immediately, but acts on it only after Run is
+// called.
+func New(opts Options) *Leader {
+	if opts.Logger == nil {
+		opts.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Leader{o: o, start: time.Now(), wake: make(chan struct{}, 1), soon: make(chan struct{}, 1)}
+	return &Leader{opts: opts, start: time.Now(), wake: make(chan struct{}, 1), wakeSoon: make(chan struct{}, 1)}
 }
 
-// now is the monotonic time that Keepers count. It is to be read under mu, after what it is read for has arrived.
+// now returns the monotonic time for the Core. Call it with mu held, after receiving the input that
+// the time applies to.
 func (l *Leader) now() time.Duration { return time.Since(l.start) }
 
-// Standing tells what the node is in its term. Calls come one after another.
+// SetSoftState records a change of the node's Raft role or term. Calls must not be concurrent.
 func (l *Leader) Standing(s raft.Standing) {
 	for _, p := range l.setRole(s) {
 		p.Proposed(raft.Result{}, &raft.NotLeaderError{Leader: s.Leader})
 	}
 }
 
-// setRole returns the proposals that waited for a term that is over.
-func (l *Leader) setRole(s raft.Standing) (early []*Proposal) {
+// setRole updates the role. If a term has ended, it returns the proposals that were queued in that
+// term.
+func (l *Leader) setRole(s raft.Standing) (queued []*Proposal) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.leaderID = s.Leader
-	leads := s.Role == raft.Leader
-	if l.core != nil && (!leads || l.core.term != s.Term) {
+	isLeader := s.Role == raft.Leader
+	if l.core != nil && (!isLeader || l.core.term != s.Term) {
 		l.core.End()
 		l.core = nil
-		early, l.early = l.early, nil
+		queued, l.queued = l.queued, nil
 	}
-	if leads && l.core == nil {
+	if isLeader && l.core == nil {
 		l.core = NewCore(s.Term, l.now())
 	}
 	signal(l.wake)
-	return early
+	return queued
 }
 
-// Applied tells that an entry was applied. The caller holds the lock of the table.
+// Applied records that an entry was applied. The caller must hold the table's lock.
 func (l *Leader) Applied(a replica.Applied) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -101,31 +105,33 @@ func (l *Leader) Applied(a replica.Applied) {
 	}
 }
 
-// KeepAlive takes in signs of life. Those that can be answered are, by Options.Answer, in any order. Without leadership they are
-// dropped: they come again.
-func (l *Leader) KeepAlive(kas []session.KeepAlive) {
+// KeepAlive records keepalives. Responses are delivered to Options.Respond, in any order. If the
+// node is not the leader, the keepalives are dropped and the clients retry.
+func (l *Leader) KeepAlive(keepAlives []session.KeepAlive) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.core == nil {
 		return
 	}
-	l.core.KeepAlive(l.now(), kas)
-	signal(l.soon)
+	l.core.KeepAlive(l.now(), keepAlives)
+	signal(l.wakeSoon)
 }
 
-// Disconnected takes a node's report that the connections of these sessions have closed, after the KeepAlives it had of them.
-func (l *Leader) Disconnected(node uint64, lives []session.Life) {
+// Disconnected records that the connections of the given sessions to node have closed. That node
+// must first forward any keepalives that it has for them.
+func (l *Leader) Disconnected(node uint64, refs []session.Life) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.core == nil {
 		return
 	}
-	l.core.Disconnected(l.now(), node, lives)
-	signal(l.soon)
+	l.core.Disconnected(l.now(), node, refs)
+	signal(l.wakeSoon)
 }
 
-// Clock returns the cluster time now, if the node leads and serves.
-func (l *Leader) Clock() (clock time.Duration, leads bool) {
+// Clock returns the current cluster time. It returns false unless the node is the leader and is
+// serving.
+func (l *Leader) Clock() (clock time.Duration, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.core == nil || !l.core.Serving() {
@@ -137,6 +143,6 @@ func (l *Leader) Clock() (clock time.Duration, leads bool) {
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
-	default: // it is on its way
+	default: // a signal is already pending
 	}
 }

@@ -16,207 +16,224 @@ import (
 
 const ttl = 10 * time.Second
 
-// Model A4 and review S2: an entry of an earlier term may still end a session, so nothing is answered before the own first one.
+// An entry from an earlier term can still end a session, so a new leader must not respond before it
+// has applied the first entry of its own term.
 func TestNewLeaderServesNothingBeforeItsFirstEntryIsApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.lead(1)
-		life := w.open(1, 0)
-		w.elect(2)
-		w.leader.KeepAlive([]session.KeepAlive{{Life: life, Number: 1}})
+		node := newFakeNode(t)
+		node.lead(1)
+		ref := node.open(1, 0)
+		node.elect(2)
+		node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: 1}})
 		proposed := make(chan error, 1)
 		go func() {
-			_, err := propose(w.leader, locktable.Encode(&locktable.Close{Session: session.Life{Index: 99}}))
+			_, err := propose(node.leader, locktable.Encode(&locktable.Close{Session: session.Life{Index: 99}}))
 			proposed <- err
 		}()
-		w.apply(1, locktable.Encode(&locktable.Close{Session: session.Life{Index: 98}})) // of the term before
+		// Apply an entry from the previous term.
+		node.apply(1, locktable.Encode(&locktable.Close{Session: session.Life{Index: 98}}))
 		time.Sleep(time.Second)
-		if n := get(w, func() int { return len(w.answers) }); n != 0 {
-			t.Errorf("%d KeepAlives were answered before the first entry was applied", n)
+		if got := get(node, func() int { return len(node.responses) }); got != 0 {
+			t.Errorf("got %d keepalive responses before the first entry was applied, want 0", got)
 		}
 		if len(proposed) > 0 {
-			t.Fatalf("a command was answered before the first entry was applied: %v", <-proposed)
+			t.Fatalf("command completed before the first entry was applied: %v", <-proposed)
 		}
-		if clock, leads := w.leader.Clock(); leads {
-			t.Errorf("the clock says %v before the first entry was applied", clock)
+		if clock, ok := node.leader.Clock(); ok {
+			t.Errorf("Clock() = %v, true before the first entry was applied, want false", clock)
 		}
-		w.apply(2, nil)
+		node.apply(2, nil)
 		time.Sleep(100 * time.Millisecond)
 		if err := <-proposed; err != nil {
-			t.Errorf("the command that waited got %v", err)
+			t.Errorf("queued command failed: %v", err)
 		}
-		answers := get(w, func() []session.Answer { return w.answers })
-		if len(answers) != 1 || answers[0].Verdict != session.Renewed || answers[0].Number != 1 {
-			t.Errorf("the KeepAlive that was held back got %+v, want one answer: renewed", answers)
+		responses := get(node, func() []session.Answer { return node.responses })
+		if len(responses) != 1 || responses[0].Verdict != session.Renewed || responses[0].Number != 1 {
+			t.Errorf("responses to the queued keepalive = %+v, want one Renewed", responses)
 		}
 	})
 }
 
-func TestRoundThatAnotherLeaderAnsweredIsNone(t *testing.T) {
-	for name, now := range map[string]struct {
+func TestRoundConfirmedByAnotherLeaderIsIgnored(t *testing.T) {
+	for name, state := range map[string]struct {
 		role raft.Role
 		term raft.Term
 	}{
-		"deposed":             {raft.Follower, 1},
-		"leads a later term":  {raft.Leader, 3},
-		"stands for election": {raft.PreCandidate, 1},
+		"deposed":                {raft.Follower, 1},
+		"leader of a later term": {raft.Leader, 3},
+		"candidate":              {raft.PreCandidate, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t)
-				w.lead(1)
-				life := w.open(1, 0)
-				w.set(func() { w.role, w.term = now.role, now.term }) // and the leader loop has not heard of it yet
-				w.leader.KeepAlive([]session.KeepAlive{{Life: life, Number: 1}})
+				node := newFakeNode(t)
+				node.lead(1)
+				ref := node.open(1, 0)
+				// Change the Raft state without notifying the Leader.
+				node.set(func() { node.role, node.term = state.role, state.term })
+				node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: 1}})
 				time.Sleep(2 * ttl)
-				if answers := get(w, func() []session.Answer { return w.answers }); len(answers) > 0 {
-					t.Errorf("answered %+v by a round of another leader", answers)
+				if responses := get(node, func() []session.Answer { return node.responses }); len(responses) > 0 {
+					t.Errorf("got responses %+v from another leader's round, want none", responses)
 				}
-				if lists, _ := w.expires(); len(lists) > 0 {
-					t.Errorf("expired %v by a round of another leader", lists)
+				if lists, _ := node.expireProposals(); len(lists) > 0 {
+					t.Errorf("expired %v based on another leader's round, want none", lists)
 				}
 			})
 		})
 	}
 }
 
-// Model A8 and review L3.
-func TestExpireIsProposedAgainUntilItIsApplied(t *testing.T) {
+func TestExpireIsRetriedUntilApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.lead(1)
-		life := w.open(1, 0)
-		w.set(func() { w.refuse = raft.ErrTransferring })
+		node := newFakeNode(t)
+		node.lead(1)
+		ref := node.open(1, 0)
+		node.set(func() { node.proposeErr = raft.ErrTransferring })
 		time.Sleep(ttl + 2*time.Second)
-		w.leader.KeepAlive([]session.KeepAlive{{Life: life, Number: 7}})
+		node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: 7}})
 		time.Sleep(time.Second)
-		lists, _ := w.expires()
+		lists, _ := node.expireProposals()
 		if len(lists) < 3 {
-			t.Errorf("Expire was proposed %d times in three seconds of refusals, want it again and again", len(lists))
+			t.Errorf("Expire was proposed %d times during 3s of rejections, want at least 3", len(lists))
 		}
-		answers := get(w, func() []session.Answer { return w.answers })
-		if len(answers) != 1 || answers[0].Verdict != session.NotRenewed {
-			t.Errorf("a KeepAlive after the first Expire got %+v, want not renewed", answers)
+		responses := get(node, func() []session.Answer { return node.responses })
+		if len(responses) != 1 || responses[0].Verdict != session.NotRenewed {
+			t.Errorf("responses to a keepalive after the first Expire = %+v, want one NotRenewed", responses)
 		}
-		w.set(func() { w.refuse = nil })
+		node.set(func() { node.proposeErr = nil })
 		time.Sleep(time.Second)
-		if w.alive(life) {
-			t.Error("the session lives, although its Expire is no longer refused")
+		if node.alive(ref) {
+			t.Error("session is still alive after proposals are accepted again")
 		}
-		_, proposals := w.expires()
+		_, proposals := node.expireProposals()
 		for _, p := range proposals {
 			if p.Term != 1 || !p.Own {
-				t.Errorf("Expire was proposed with %+v, want its term, as the leader's own", p)
+				t.Errorf("Expire proposal = %+v, want Term 1 and Own set", p)
 			}
 		}
 	})
 }
 
-// Model A9: the time in which the loop stood still is not counted, whatever the loop was waiting for.
+// Time during which the loop is stalled must not count toward the TTL, whatever causes the stall.
 func TestStallIsNotCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.lead(1)
-		life := w.open(1, 0)
+		node := newFakeNode(t)
+		node.lead(1)
+		ref := node.open(1, 0)
 		const stall = 30 * time.Second
-		w.set(func() { w.viewDelay = stall })
-		time.Sleep(session.TurnMax + time.Millisecond) // the next turn has begun
-		w.set(func() { w.viewDelay = 0 })
-		ended := w.endsAt(life, stall+2*ttl)
-		if least := stall + ttl; ended < least {
-			t.Errorf("the session ended after %v, want at least %v: the loop was stopped for %v", ended, least, stall)
+		node.set(func() { node.viewDelay = stall })
+		time.Sleep(session.TurnMax + time.Millisecond) // let the next iteration start
+		node.set(func() { node.viewDelay = 0 })
+		ended := node.waitForEnd(ref, stall+2*ttl)
+		if earliest := stall + ttl; ended < earliest {
+			t.Errorf(
+				"the session ended after %v, want at least %v because the loop stalled for %v",
+				ended,
+				earliest,
+				stall,
+			)
 		}
-		if most := stall + ttl + time.Second; ended > most {
-			t.Errorf("the session ended after %v, want at most %v", ended, most)
+		if latest := stall + ttl + time.Second; ended > latest {
+			t.Errorf("the session ended after %v, want at most %v", ended, latest)
 		}
 	})
 }
 
-// Review C1 and model A6. What age a node tells does not count: its clock may have leapt.
-func TestKeepAliveCountsFromItsReceipt(t *testing.T) {
+// The age that a forwarding node reports must be ignored, because that node's clock may have
+// jumped.
+func TestTTLStartsWhenKeepAliveIsReceived(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.lead(1)
-		life := w.open(1, 0)
+		node := newFakeNode(t)
+		node.lead(1)
+		ref := node.open(1, 0)
 		time.Sleep(5 * time.Second)
-		w.set(func() { w.readDelay = 3 * time.Second }) // the deadline moves at receipt, not when the round is done
-		w.leader.KeepAlive([]session.KeepAlive{{Life: life, Number: 1, Age: session.TTLMax}})
-		due := w.since() + ttl
-		if at := w.endsAt(life, 3*ttl); at < due || at > due+3*time.Second+time.Second {
-			t.Errorf("the session ended after %v, want it between %v and a round of three seconds later", at, due)
+		// The deadline is extended on receipt, not when the round completes.
+		node.set(func() { node.readDelay = 3 * time.Second })
+		node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: 1, Age: session.TTLMax}})
+		due := node.elapsed() + ttl
+		if at := node.waitForEnd(ref, 3*ttl); at < due || at > due+3*time.Second+time.Second {
+			t.Errorf("the session ended after %v, want %v plus at most one 3s round", at, due)
 		}
 	})
 }
 
-// Review S1 and model A5: what one leadership decided does not enter the log of another, even of the same node.
-func TestWhatAStaleTermDecidedIsRefused(t *testing.T) {
+// A decision made in one term must not enter the log in another, even if the same node is the
+// leader of both.
+func TestProposalFromStaleTermIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.lead(1)
-		life := w.open(1, 0)
-		w.set(func() { w.role, w.term = raft.Leader, 3 }) // elected again; the leader loop still thinks of term 1
+		node := newFakeNode(t)
+		node.lead(1)
+		ref := node.open(1, 0)
+		// The node is reelected, but the Leader still has term 1.
+		node.set(func() { node.role, node.term = raft.Leader, 3 })
 		time.Sleep(ttl + 2*time.Second)
-		if !w.alive(life) {
-			t.Fatal("the Keeper of term 1 has ended a session in term 3")
+		if !node.alive(ref) {
+			t.Fatal("the Keeper of term 1 ended a session in term 3")
 		}
-		_, err := propose(w.leader, locktable.Encode(&locktable.Close{Session: life}))
+		_, err := propose(node.leader, locktable.Encode(&locktable.Close{Session: ref}))
 		if notLeader := new(raft.NotLeaderError); !errors.As(err, &notLeader) {
 			t.Errorf("a command stamped in term 1 got %v in term 3, want a NotLeaderError", err)
 		}
-		w.lead(3)
-		began := w.since()
-		if at := w.endsAt(life, began+2*ttl); at < began+ttl {
-			t.Errorf("the session ended %v after the new leader began, want its full TTL", at-began)
+		node.lead(3)
+		start := node.elapsed()
+		if at := node.waitForEnd(ref, start+2*ttl); at < start+ttl {
+			t.Errorf("the session ended %v after the new leader started, want its full TTL", at-start)
 		}
 	})
 }
 
-func TestDeposedLeaderDecidesNothing(t *testing.T) {
+func TestDeposedLeaderIsInactive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.lead(1)
-		life := w.open(1, 0)
-		w.depose(2)
-		w.leader.KeepAlive([]session.KeepAlive{{Life: life, Number: 1}})
-		w.leader.Disconnected(0, []session.Life{life})
-		asked := get(w, func() int { return len(w.asked) })
+		node := newFakeNode(t)
+		node.lead(1)
+		ref := node.open(1, 0)
+		node.depose(2)
+		node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: 1}})
+		node.leader.Disconnected(0, []session.Life{ref})
+		before := get(node, func() int { return len(node.proposals) })
 		time.Sleep(3 * ttl)
-		if n := get(w, func() int { return len(w.asked) }); n != asked {
-			t.Errorf("a follower proposed %d commands of its own", n-asked)
+		if got := get(node, func() int { return len(node.proposals) }); got != before {
+			t.Errorf("follower proposed %d commands, want 0", got-before)
 		}
-		if answers := get(w, func() []session.Answer { return w.answers }); len(answers) > 0 {
-			t.Errorf("a follower answered %+v", answers)
+		if responses := get(node, func() []session.Answer { return node.responses }); len(responses) > 0 {
+			t.Errorf("follower sent responses %+v, want none", responses)
 		}
 		var notLeader *raft.NotLeaderError
-		if _, err := propose(w.leader, locktable.Encode(&locktable.Close{Session: life})); !errors.As(err, &notLeader) {
+		if _, err := propose(
+			node.leader,
+			locktable.Encode(&locktable.Close{Session: ref}),
+		); !errors.As(
+			err,
+			&notLeader,
+		) {
 			t.Errorf("Propose on a follower: %v, want a NotLeaderError", err)
 		}
-		if _, leads := w.leader.Clock(); leads {
-			t.Error("Clock says that a follower leads")
+		if _, ok := node.leader.Clock(); ok {
+			t.Error("Clock() on a follower returned true, want false")
 		}
 	})
 }
 
-func TestMassExpiryGoesInBoundedEntriesWithoutRepeats(t *testing.T) {
+func TestMassExpiryIsBatchedWithoutDuplicates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.lead(1)
+		node := newFakeNode(t)
+		node.lead(1)
 		const sessions = 3*locktable.ExpireMax + 1
-		for n := range uint64(sessions) {
-			w.open(n+1, 0)
+		for got := range uint64(sessions) {
+			node.open(got+1, 0)
 		}
 		time.Sleep(ttl + 2*time.Second)
-		lists, _ := w.expires()
+		lists, _ := node.expireProposals()
 		seen := make(map[session.Life]bool)
-		for _, lives := range lists {
-			if len(lives) > locktable.ExpireMax {
-				t.Errorf("one Expire names %d lives, want at most %d", len(lives), locktable.ExpireMax)
+		for _, refs := range lists {
+			if len(refs) > locktable.ExpireMax {
+				t.Errorf("Expire command has %d sessions, want at most %d", len(refs), locktable.ExpireMax)
 			}
-			for _, life := range lives {
-				if seen[life] {
-					t.Errorf("%v was expired twice", life)
+			for _, ref := range refs {
+				if seen[ref] {
+					t.Errorf("%v was expired twice", ref)
 				}
-				seen[life] = true
+				seen[ref] = true
 			}
 		}
 		if len(seen) != sessions {
@@ -225,262 +242,284 @@ func TestMassExpiryGoesInBoundedEntriesWithoutRepeats(t *testing.T) {
 	})
 }
 
-// TestDesertedWaiterLetsTheNextOneIn long before its TTL is over. Who is back in time, or holds anything, stays.
-func TestDesertedWaiterLetsTheNextOneIn(t *testing.T) {
+// TestAbandonedWaiterEndsEarly checks that an abandoned waiter ends long before its TTL, so that it
+// does not block the queue. Sessions that reconnect in time or hold a lock must survive.
+func TestAbandonedWaiterEndsEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.lead(1)
-		if err := w.leader.Upgrade(t.Context(), 1, locktable.VersionMax); err != nil {
+		node := newFakeNode(t)
+		node.lead(1)
+		if err := node.leader.Upgrade(t.Context(), 1, locktable.VersionMax); err != nil {
 			t.Fatal(err)
 		}
-		acquire := func(of session.Life, seq uint64, name string, want locktable.Code) {
+		acquire := func(ref session.Life, seq uint64, name string, want locktable.Code) {
 			t.Helper()
-			res, err := propose(w.leader, locktable.Encode(&locktable.Acquire{
-				Request: locktable.Request{Session: of, Seq: seq}, Names: []string{name}, Mode: locktable.Exclusive, Wait: locktable.Forever,
+			res, err := propose(node.leader, locktable.Encode(&locktable.Acquire{
+				Request: locktable.Request{
+					Session: ref,
+					Seq:     seq,
+				},
+				Names: []string{name},
+				Mode:  locktable.Exclusive,
+				Wait:  locktable.Forever,
 			}))
 			if err != nil || res.Outcome.Reply.Code != want {
 				t.Fatalf("acquire %s: %+v, %v", name, res, err)
 			}
 		}
-		holder, dead, back, idle := w.open(1, 0), w.open(2, 0), w.open(3, 0), w.open(4, 0)
+		holder, abandoned, reconnected, idle := node.open(1, 0), node.open(2, 0), node.open(3, 0), node.open(4, 0)
 		acquire(holder, 1, "a", locktable.Granted)
-		acquire(dead, 1, "a", locktable.Queued)
-		acquire(back, 1, "a", locktable.Queued)
-		acquire(back, 2, "b", locktable.Granted)
+		acquire(abandoned, 1, "a", locktable.Queued)
+		acquire(reconnected, 1, "a", locktable.Queued)
+		acquire(reconnected, 2, "b", locktable.Granted)
 		acquire(holder, 2, "b", locktable.Queued)
-		w.leader.Disconnected(0, []session.Life{holder, dead, back, idle})
-		closed := w.since()
+		node.leader.Disconnected(0, []session.Life{holder, abandoned, reconnected, idle})
+		closed := node.elapsed()
 		time.Sleep(500 * time.Millisecond)
-		w.leader.KeepAlive([]session.KeepAlive{{Life: back, Number: 1}})
-		if at := w.endsAt(dead, ttl); at < closed+time.Second || at > closed+1500*time.Millisecond {
-			t.Errorf("the deserted one ended %v after its connection, want 1 s", at-closed)
+		node.leader.KeepAlive([]session.KeepAlive{{Life: reconnected, Number: 1}})
+		if at := node.waitForEnd(abandoned, ttl); at < closed+time.Second || at > closed+1500*time.Millisecond {
+			t.Errorf("the abandoned session ended %v after its disconnect, want 1s", at-closed)
 		}
 		time.Sleep(time.Second)
-		for name, life := range map[string]session.Life{"holds something": holder, "was heard of": back, "does not wait": idle} {
-			if !w.alive(life) {
-				t.Errorf("a session ended that %s", name)
+		for name, ref := range map[string]session.Life{
+			"holds a lock": holder, "sent a keepalive": reconnected, "is not waiting": idle,
+		} {
+			if !node.alive(ref) {
+				t.Errorf("the session that %s has ended, want it alive", name)
 			}
 		}
 	})
 }
 
-func TestGraceEndsASessionWhoseConnectionClosed(t *testing.T) {
+func TestDisconnectedSessionEndsAfterGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.lead(1)
-		gone, moved := w.open(1, 2*time.Second), w.open(2, 2*time.Second)
+		node := newFakeNode(t)
+		node.lead(1)
+		disconnected, moved := node.open(1, 2*time.Second), node.open(2, 2*time.Second)
 		time.Sleep(time.Second)
-		w.leader.Disconnected(0, []session.Life{gone, moved})
-		closed := w.since()
+		node.leader.Disconnected(0, []session.Life{disconnected, moved})
+		closed := node.elapsed()
 		time.Sleep(time.Second)
-		w.leader.KeepAlive([]session.KeepAlive{{Life: moved, Number: 1}}) // over another node
-		if at := w.endsAt(gone, ttl); at < closed+2*time.Second || at > closed+3*time.Second {
-			t.Errorf("the session ended %v after its connection, want 2 s", at-closed)
+		node.leader.KeepAlive([]session.KeepAlive{{Life: moved, Number: 1}}) // via another node
+		if at := node.waitForEnd(disconnected, ttl); at < closed+2*time.Second || at > closed+3*time.Second {
+			t.Errorf("the session ended %v after its disconnect, want 2s", at-closed)
 		}
-		if !w.alive(moved) {
-			t.Error("a session ended that came back within its grace")
+		if !node.alive(moved) {
+			t.Error("the session that reconnected within its grace period has ended, want it alive")
 		}
 	})
 }
 
 func TestKeepAlivesShareRounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.lead(1)
-		life := w.open(1, 0)
-		before := get(w, func() int { return w.reads })
-		const kas = 1000
-		for n := range uint64(kas) {
-			w.leader.KeepAlive([]session.KeepAlive{{Life: life, Number: n + 1}})
+		node := newFakeNode(t)
+		node.lead(1)
+		ref := node.open(1, 0)
+		before := get(node, func() int { return node.reads })
+		const keepAlives = 1000
+		for got := range uint64(keepAlives) {
+			node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: got + 1}})
 			time.Sleep(time.Millisecond)
 		}
 		time.Sleep(time.Second)
-		rounds := get(w, func() int { return w.reads }) - before
-		if answers := get(w, func() int { return len(w.answers) }); answers != kas {
-			t.Errorf("%d of %d KeepAlives were answered", answers, kas)
+		rounds := get(node, func() int { return node.reads }) - before
+		if responses := get(node, func() int { return len(node.responses) }); responses != keepAlives {
+			t.Errorf("got %d responses, want %d", responses, keepAlives)
 		}
-		if rounds > kas/10+2 {
-			t.Errorf("%d KeepAlives in one second took %d rounds, want one for each 10 ms", kas, rounds)
+		if rounds > keepAlives/10+2 {
+			t.Errorf("%d keepalives in one second used %d rounds, want one per 10 ms", keepAlives, rounds)
 		}
 	})
 }
 
 func TestFirstKeepAliveDoesNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.lead(1)
-		life := w.open(1, 0)
+		node := newFakeNode(t)
+		node.lead(1)
+		ref := node.open(1, 0)
 		time.Sleep(50 * time.Millisecond)
-		before := get(w, func() int { return w.reads })
-		w.leader.KeepAlive([]session.KeepAlive{{Life: life, Number: 1}})
+		before := get(node, func() int { return node.reads })
+		node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: 1}})
 		synctest.Wait() // no time passes
-		if n := get(w, func() int { return w.reads }) - before; n != 1 {
-			t.Errorf("%d rounds were begun at once for a KeepAlive after a pause, want 1", n)
+		if got := get(node, func() int { return node.reads }) - before; got != 1 {
+			t.Errorf("got %d immediate rounds for a keepalive after an idle period, want 1", got)
 		}
 	})
 }
 
-// Without a quorum rounds do not come back; they must not pile up.
+// Without a quorum, rounds never complete. They must not accumulate.
 func TestRoundsWithoutAQuorumAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.lead(1)
-		life := w.open(1, 0)
-		before := get(w, func() int { return w.reads })
-		w.set(func() { w.silent = true })
-		w.leader.KeepAlive([]session.KeepAlive{{Life: life, Number: 1}})
+		node := newFakeNode(t)
+		node.lead(1)
+		ref := node.open(1, 0)
+		before := get(node, func() int { return node.reads })
+		node.set(func() { node.blockReads = true })
+		node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: 1}})
 		time.Sleep(time.Minute)
-		if n := get(w, func() int { return w.reads }) - before; n > 8 {
-			t.Errorf("%d rounds are on their way, want at most 8", n)
+		if got := get(node, func() int { return node.reads }) - before; got > 8 {
+			t.Errorf("got %d rounds in flight, want at most 8", got)
 		}
-		if !w.alive(life) {
+		if !node.alive(ref) {
 			t.Error("a session was expired without a quorum")
 		}
 	})
 }
 
-// Work that an entry leaves over is gone on with at once, a tick after the other.
-func TestTicksGoOnWithWhatIsLeft(t *testing.T) {
+// If an entry leaves unfinished work, the leader must propose ticks back to back until the work is
+// done.
+func TestTicksCompleteUnfinishedWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.lead(1)
-		life := w.open(1, 0)
+		node := newFakeNode(t)
+		node.lead(1)
+		ref := node.open(1, 0)
 		const holds = 5000
-		for n := range uint64(holds) {
-			name := string([]byte{'a' + byte(n%26), 'a' + byte(n/26%26), 'a' + byte(n/676)})
-			_, err := propose(w.leader, locktable.Encode(&locktable.Acquire{
-				Request: locktable.Request{Session: life, Seq: n + 1, Acked: n}, Names: []string{name}, Mode: locktable.Exclusive,
+		for got := range uint64(holds) {
+			name := string([]byte{'a' + byte(got%26), 'a' + byte(got/26%26), 'a' + byte(got/676)})
+			_, err := propose(node.leader, locktable.Encode(&locktable.Acquire{
+				Request: locktable.Request{
+					Session: ref,
+					Seq:     got + 1,
+					Acked:   got,
+				},
+				Names: []string{name},
+				Mode:  locktable.Exclusive,
 			}))
 			if err != nil {
 				t.Fatal(err)
 			}
 		}
-		if _, err := propose(w.leader, locktable.Encode(&locktable.Close{Session: life})); err != nil {
+		if _, err := propose(node.leader, locktable.Encode(&locktable.Close{Session: ref})); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * session.TurnMax)
 		var work session.Work
-		w.View(func(table *locktable.Table) { work = table.Work() })
+		node.View(func(table *locktable.Table) { work = table.Work() })
 		if work.Left {
-			t.Errorf("what a closed session held is not collected after two turns")
+			t.Errorf("the holds of a closed session were not collected within two iterations")
 		}
 	})
 }
 
-func TestUnfitLeaderHandsOver(t *testing.T) {
+func TestUnfitLeaderTransfersLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.lead(1)
-		w.set(func() { w.viewDelay = 2 * session.StallMax })
+		node := newFakeNode(t)
+		node.lead(1)
+		node.set(func() { node.viewDelay = 2 * session.StallMax })
 		time.Sleep(20 * time.Second)
-		if n := get(w, func() int { return w.transfers }); n == 0 {
-			t.Error("a leader whose loop is always late keeps its leadership")
+		if got := get(node, func() int { return node.transfers }); got == 0 {
+			t.Error("a leader whose loop always stalls did not transfer leadership")
 		}
 	})
 }
 
-func TestAnswersCarryTheLeadersClock(t *testing.T) {
+func TestResponsesCarryClusterTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.lead(1)
-		life := w.open(1, 0)
+		node := newFakeNode(t)
+		node.lead(1)
+		ref := node.open(1, 0)
 		time.Sleep(3 * time.Second)
-		w.leader.KeepAlive([]session.KeepAlive{{Life: life, Number: 1}})
+		node.leader.KeepAlive([]session.KeepAlive{{Life: ref, Number: 1}})
 		time.Sleep(100 * time.Millisecond)
-		clocks := get(w, func() []time.Duration { return w.clocks })
-		if len(clocks) != 1 || clocks[0] < 3*time.Second || clocks[0] > w.since() {
-			t.Errorf("the answer carries the clocks %v, want one of about 3 s", clocks)
+		clocks := get(node, func() []time.Duration { return node.clocks })
+		if len(clocks) != 1 || clocks[0] < 3*time.Second || clocks[0] > node.elapsed() {
+			t.Errorf("cluster times of the responses = %v, want one of about 3s", clocks)
 		}
 	})
 }
 
-// What waits for the leader's first entry when its leadership ends was not proposed, and is said not to have been.
-func TestWhatWaitsIsRefusedWhenLeadershipEnds(t *testing.T) {
+// A command that is still waiting for the first entry when the term ends was never proposed, so its
+// error must not leave the outcome unknown.
+func TestQueuedCommandIsRejectedWhenTermEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.elect(1)
-		refused := make(chan error, 1)
+		node := newFakeNode(t)
+		node.elect(1)
+		errc := make(chan error, 1)
 		go func() {
-			_, err := propose(w.leader, locktable.Encode(&locktable.Close{Session: session.Life{Index: 1}}))
-			refused <- err
+			_, err := propose(node.leader, locktable.Encode(&locktable.Close{Session: session.Life{Index: 1}}))
+			errc <- err
 		}()
 		synctest.Wait()
-		if len(refused) > 0 {
-			t.Fatalf("a command was decided before the first entry was applied: %v", <-refused)
+		if len(errc) > 0 {
+			t.Fatalf("command completed before the first entry was applied: %v", <-errc)
 		}
-		w.depose(2)
-		var other *raft.NotLeaderError
-		if err := <-refused; !errors.As(err, &other) || errors.Is(err, raft.ErrUnknown) {
-			t.Errorf("got %v, want that the node does not lead, and that nothing was proposed", err)
+		node.depose(2)
+		var notLeader *raft.NotLeaderError
+		if err := <-errc; !errors.As(err, &notLeader) || errors.Is(err, raft.ErrUnknown) {
+			t.Errorf("got %v, want a NotLeaderError that does not wrap ErrUnknown", err)
 		}
-		if n := get(w, func() int { return len(w.asked) }); n != 0 {
-			t.Errorf("%d commands were proposed", n)
+		if got := get(node, func() int { return len(node.proposals) }); got != 0 {
+			t.Errorf("got %d proposals, want 0", got)
 		}
 	})
 }
 
-// instant answers every proposal at once.
-type instant struct {
-	*world
+// instantRaft completes every proposal immediately.
+type instantRaft struct {
+	*fakeNode
 	result raft.Result
 }
 
-func (i instant) Submit(_ raft.Proposal, w raft.Waiter) error {
-	w.Proposed(i.result, nil)
+func (i instantRaft) Submit(_ raft.Proposal, node raft.Waiter) error {
+	node.Proposed(i.result, nil)
 	return nil
 }
 
-func leadingInstantly(tb testing.TB) *leader.Leader {
-	w := &world{table: locktable.NewTable()}
-	at := instant{w, raft.Result{Value: &replica.Outcome{}}}
-	tn := leader.New(leader.Options{Raft: at, State: w, Answer: func(time.Duration, []session.Answer) {}})
+func newInstantLeader(tb testing.TB) *leader.Leader {
+	node := &fakeNode{table: locktable.NewTable()}
+	fake := instantRaft{node, raft.Result{Value: &replica.Outcome{}}}
+	l := leader.New(leader.Options{Raft: fake, State: node, Answer: func(time.Duration, []session.Answer) {}})
 	ctx, cancel := context.WithCancel(tb.Context())
 	done := make(chan error, 1)
-	go func() { done <- tn.Run(ctx) }()
+	go func() { done <- l.Run(ctx) }()
 	tb.Cleanup(func() {
 		cancel()
 		if err := <-done; err != nil {
 			tb.Errorf("Run: %v", err)
 		}
 	})
-	w.leader = tn
-	tn.Standing(raft.Standing{Role: raft.Leader, Term: 1})
-	w.apply(1, nil)
-	if _, err := propose(tn, locktable.Encode(&locktable.Tick{})); err != nil { // waits until it serves
+	node.leader = l
+	l.Standing(raft.Standing{Role: raft.Leader, Term: 1})
+	node.apply(1, nil)
+	// A proposal blocks until the leader is serving.
+	if _, err := propose(l, locktable.Encode(&locktable.Tick{})); err != nil {
 		tb.Fatal(err)
 	}
-	return tn
+	return l
 }
 
-// count counts orders that were decided.
-type count struct{ n int }
+// counter is a proposal callback that counts its calls.
+type counter struct{ got int }
 
-func (c *count) Decided() { c.n++ }
+func (c *counter) Decided() { c.got++ }
 
 func TestSubmitAllocatesNothing(t *testing.T) {
-	tn := leadingInstantly(t)
-	told := &count{}
-	o := &leader.Proposal{Data: locktable.Encode(&locktable.Tick{}), Then: told}
+	l := newInstantLeader(t)
+	callback := &counter{}
+	p := &leader.Proposal{Data: locktable.Encode(&locktable.Tick{}), Then: callback}
 	allocs := testing.AllocsPerRun(100, func() {
-		if err := tn.Submit(o); err != nil {
+		if err := l.Submit(p); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := o.Result(); err != nil {
+		if _, err := p.Result(); err != nil {
 			t.Fatal(err)
 		}
 	})
-	if allocs > 0 || told.n == 0 {
-		t.Errorf("an order allocates %v times, want none; %d were decided", allocs, told.n)
+	if allocs > 0 || callback.got == 0 {
+		t.Errorf(
+			"got %v allocations per proposal and %d callbacks, want 0 allocations and at least 1 callback",
+			allocs,
+			callback.got,
+		)
 	}
 }
 
 func BenchmarkSubmit(b *testing.B) {
-	tn := leadingInstantly(b)
+	l := newInstantLeader(b)
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
-		o := &leader.Proposal{Data: locktable.Encode(&locktable.Tick{}), Then: &count{}}
+		p := &leader.Proposal{Data: locktable.Encode(&locktable.Tick{}), Then: &counter{}}
 		for pb.Next() {
-			if err := tn.Submit(o); err != nil {
+			if err := l.Submit(p); err != nil {
 				b.Error(err)
 			}
 		}

@@ -9,49 +9,52 @@ import (
 )
 
 const (
-	// pace is how long turns are apart that are taken for KeepAlives and their rounds: a round costs a message to every
-	// node, and the answer to a KeepAlive is in no hurry, as its validity counts from its sending.
-	pace = 10 * time.Millisecond
-	// roundsMax bounds the quorum rounds on their way. Without a quorum they do not come back before leadership is lost.
-	roundsMax = 8
+	// minInterval is the minimum time between iterations that are triggered by keepalives and their
+	// rounds. A round costs a message to every node, and a keepalive response is not urgent,
+	// because validity is measured from the send time.
+	minInterval = 10 * time.Millisecond
+	// maxRounds limits the number of quorum rounds in flight. Without a quorum, they do not
+	// complete until the node loses leadership.
+	maxRounds = 8
 )
 
-// Run does the leader's work whenever the node leads. It returns nil when ctx has ended and all that it started too.
+// Run performs the leader's work whenever the node is the leader. It returns nil after ctx is done
+// and all of its goroutines have exited.
 func (l *Leader) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-l.wake:
-		case <-l.soon:
+		case <-l.wakeSoon:
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		default: // not even when there is something to do
+		default: // cancellation takes priority over pending work
 		}
-		if core := l.present(); core != nil {
+		if core := l.currentCore(); core != nil {
 			l.lead(ctx, core)
-			l.o.Events.ended(core.term)
-			signal(l.wake) // the next one may have begun
+			l.opts.Events.ended(core.term)
+			signal(l.wake) // another term may have started
 		}
 	}
 }
 
-func (l *Leader) present() *Core {
+func (l *Leader) currentCore() *Core {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.core
 }
 
-// leadership is what the loop owns during one term.
+// leadership holds the loop's state for one term.
 type leadership struct {
 	*Leader
 	core *Core
 	wg   sync.WaitGroup
 }
 
-// lead takes turns until the term is over or ctx ends.
+// lead runs the loop until the term ends or ctx is done.
 func (l *Leader) lead(ctx context.Context, core *Core) {
 	term := &leadership{Leader: l, core: core}
 	defer term.wg.Wait()
@@ -66,10 +69,10 @@ func (l *Leader) lead(ctx context.Context, core *Core) {
 			return
 		case <-l.wake:
 		case <-timer.C:
-		case <-l.soon:
-			if early := last.Add(pace); time.Now().Before(early) {
-				if early.Before(next) {
-					next = early
+		case <-l.wakeSoon:
+			if earliest := last.Add(minInterval); time.Now().Before(earliest) {
+				if earliest.Before(next) {
+					next = earliest
 					timer.Reset(time.Until(next))
 				}
 				continue
@@ -80,15 +83,15 @@ func (l *Leader) lead(ctx context.Context, core *Core) {
 		if d.Over {
 			return
 		}
-		term.do(ctx, d)
+		term.execute(ctx, d)
 		next = last.Add(d.Wait)
 		timer.Reset(time.Until(next))
 	}
 }
 
-// decide takes the term's turn, with the table as it is at one entry.
+// decide runs one iteration of the Core with a consistent view of the table.
 func (l *leadership) decide() (d Decision) {
-	l.o.State.View(func(table *locktable.Table) {
+	l.opts.State.View(func(table *locktable.Table) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		d = l.core.Decide(l.now(), l.applied, table)
@@ -96,22 +99,22 @@ func (l *leadership) decide() (d Decision) {
 	return d
 }
 
-// do carries out a decision.
-func (l *leadership) do(ctx context.Context, d Decision) {
+// execute performs the actions in d.
+func (l *leadership) execute(ctx context.Context, d Decision) {
 	if d.Began {
-		l.o.Logger.Info("serving as leader", "term", l.core.term, "sessions", d.Sessions)
-		l.o.Events.began(l.core.term, d.Sessions)
-		l.submitEarly()
+		l.opts.Logger.Info("serving as leader", "term", l.core.term, "sessions", d.Sessions)
+		l.opts.Events.started(l.core.term, d.Sessions)
+		l.submitQueued()
 	}
 	if d.Late > 0 {
-		l.o.Logger.Warn("the leader's loop was late; sessions are given the time", "term", l.core.term, "by", d.Late)
-		l.o.Events.late(d.Late)
+		l.opts.Logger.Warn("leader loop stalled; extending session deadlines", "term", l.core.term, "by", d.Late)
+		l.opts.Events.stalled(d.Late)
 	}
 	if d.Round != 0 {
 		l.wg.Go(func() { l.round(ctx, d.Round) })
 	}
 	if len(d.Answers) > 0 {
-		l.o.Answer(d.Clock, d.Answers)
+		l.opts.Answer(d.Clock, d.Answers)
 	}
 	if d.Expiring {
 		l.wg.Go(func() { l.expire(ctx) })

@@ -13,31 +13,36 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Result is what became of a command.
+// Result is the outcome of an applied command.
 type Result struct {
 	Outcome *replica.Outcome
 	At      raft.Position
 }
 
-// Proposal is a command on its way into the log. The caller sets Data and Then and submits it; once Then was told, it may submit it again.
+// A Proposal is a command to be appended to the log. The caller sets Data and Callback and passes
+// the Proposal to Submit. It may reuse the Proposal after the callback has run.
 type Proposal struct {
 	Data []byte // the encoded command
-	// Then is told that Result can be called. The loop of Raft tells it, so Decided must not block.
+	// Callback is notified when Result can be called. Decided runs on the Raft goroutine and must
+	// not block.
 	Then interface{ Decided() }
-	// Stamped is when Submit has stamped it.
+	// Stamped is the time at which Submit stamped the command.
 	Stamped time.Time
 
-	leader  *Leader // nil: it was submitted elsewhere
-	breakIn *Core   // the term that tracks this graceful Break; nil for other commands
-	done    raft.Result
-	err     error
+	leader    *Leader // nil if the proposal was not submitted through a Leader
+	breakCore *Core   // the term that tracks this graceful Break; nil for other commands
+	result    raft.Result
+	err       error
 }
 
 var _ raft.Waiter = (*Proposal)(nil)
 
-// Submit stamps a command with cluster time, in place, and proposes it; o.Then is told when it is applied here, or when that is not to
-// be expected any more. A node that has just been elected first waits for its own first entry. Submit does not block. After an error
-// o.Then is told nothing, and the command has no effect: *raft.NotLeaderError, and those of raft.Node.Submit.
+// Submit writes the cluster time into p.Data and proposes the command, without blocking. It
+// notifies p.Callback when the command has been applied on this node or the proposal has failed. A
+// newly elected leader queues the command until it has applied the first entry of its term.
+//
+// If Submit returns an error, the command has no effect and p.Callback is not notified. The error
+// is a *raft.NotLeaderError or an error from raft.Node.Submit.
 func (l *Leader) Submit(p *Proposal) error {
 	p.leader = l
 	l.mu.Lock()
@@ -48,7 +53,7 @@ func (l *Leader) Submit(p *Proposal) error {
 		l.mu.Unlock()
 		return &raft.NotLeaderError{Leader: leader}
 	case !core.Serving():
-		l.early = append(l.early, p)
+		l.queued = append(l.queued, p)
 		l.mu.Unlock()
 		return nil
 	}
@@ -60,11 +65,11 @@ func (l *Leader) Submit(p *Proposal) error {
 			l.mu.Unlock()
 			return err
 		}
-		p.breakIn = core
+		p.breakCore = core
 	}
 	l.mu.Unlock()
 	locktable.SetStamp(p.Data, stamp)
-	err := l.o.Raft.Submit(raft.Proposal{Term: core.term, Data: p.Data}, p)
+	err := l.opts.Raft.Submit(raft.Proposal{Term: core.term, Data: p.Data}, p)
 	if err != nil {
 		p.untrackBreak()
 	}
@@ -73,56 +78,60 @@ func (l *Leader) Submit(p *Proposal) error {
 
 // untrackBreak records that the proposal, if it is a Break, is no longer in flight.
 func (p *Proposal) untrackBreak() {
-	if p.breakIn == nil {
+	if p.breakCore == nil {
 		return
 	}
 	p.leader.mu.Lock()
 	defer p.leader.mu.Unlock()
-	p.breakIn.BreakDecided(p.Stamped.Sub(p.leader.start))
-	p.breakIn = nil
+	p.breakCore.BreakDecided(p.Stamped.Sub(p.leader.start))
+	p.breakCore = nil
 }
 
 // Proposed implements raft.Waiter.
-func (p *Proposal) Proposed(done raft.Result, err error) {
+func (p *Proposal) Proposed(result raft.Result, err error) {
 	p.untrackBreak()
-	p.done, p.err = done, err
+	p.result, p.err = result, err
 	p.Then.Decided()
 }
 
-// Result tells, once, what became of a command that was decided. Errors that wrap raft.ErrUnknown leave open whether it takes effect;
-// all others mean that it does not: *raft.NotLeaderError, and those of raft.Node.Propose.
+// Result returns the outcome of the command. Call it once, after the callback has run.
+//
+// After an error that wraps raft.ErrUnknown, the command may or may not take effect. After any
+// other error it has no effect; such an error is a *raft.NotLeaderError or an error from
+// raft.Node.Propose.
 func (p *Proposal) Result() (Result, error) {
 	switch {
 	case errors.Is(p.err, raft.ErrTermOver) && p.leader != nil:
-		return Result{}, &raft.NotLeaderError{Leader: p.leader.whoLeads()}
+		return Result{}, &raft.NotLeaderError{Leader: p.leader.otherLeader()}
 	case p.err != nil:
 		return Result{}, p.err
 	}
-	outcome, ok := p.done.Value.(*replica.Outcome)
+	outcome, ok := p.result.Value.(*replica.Outcome)
 	if !ok {
-		return Result{}, fmt.Errorf("%w: entry %d has been applied without a result", raft.ErrUnknown, p.done.At.Index)
+		return Result{}, fmt.Errorf("%w: entry %d was applied without a result", raft.ErrUnknown, p.result.At.Index)
 	}
 	if p.leader != nil {
-		p.leader.o.Events.command(outcome.Began.Sub(p.Stamped), outcome.Ended.Sub(outcome.Began))
+		p.leader.opts.Events.command(outcome.Began.Sub(p.Stamped), outcome.Ended.Sub(outcome.Began))
 	}
-	return Result{Outcome: outcome, At: p.done.At}, nil
+	return Result{Outcome: outcome, At: p.result.At}, nil
 }
 
-// submitEarly submits what came before the node served.
-func (l *Leader) submitEarly() {
+// submitQueued submits the proposals that were queued before the leader started serving.
+func (l *Leader) submitQueued() {
 	l.mu.Lock()
-	early := l.early
-	l.early = nil
+	queued := l.queued
+	l.queued = nil
 	l.mu.Unlock()
-	for _, p := range early {
+	for _, p := range queued {
 		if err := l.Submit(p); err != nil {
 			p.Proposed(raft.Result{}, err)
 		}
 	}
 }
 
-// whoLeads returns the leader, if another node is known to lead.
-func (l *Leader) whoLeads() raft.PeerID {
+// otherLeader returns the ID of the leader if it is known to be another node, and the zero ID
+// otherwise.
+func (l *Leader) otherLeader() raft.PeerID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.core != nil {
@@ -131,56 +140,62 @@ func (l *Leader) whoLeads() raft.PeerID {
 	return l.leaderID
 }
 
-// Upgrade raises the cluster version, if this node leads the term, and returns when that is applied here. An error that wraps
-// raft.ErrUnknown leaves open whether it takes effect.
+// Upgrade raises the cluster version, and returns when this node has applied the change. The node
+// must be the leader of term. After an error that wraps raft.ErrUnknown, the upgrade may or may not
+// take effect.
 func (l *Leader) Upgrade(ctx context.Context, term raft.Term, version uint64) error {
 	l.mu.Lock()
 	core := l.core
-	leads := core != nil && core.Term() == term && core.Serving()
+	isLeader := core != nil && core.Term() == term && core.Serving()
 	l.mu.Unlock()
-	if !leads {
-		return &raft.NotLeaderError{Leader: l.whoLeads()}
+	if !isLeader {
+		return &raft.NotLeaderError{Leader: l.otherLeader()}
 	}
 	return (&leadership{Leader: l, core: core}).propose(ctx, &locktable.Upgrade{Term: uint64(term), Version: version})
 }
 
-// propose proposes a command of the leader itself.
+// propose stamps and proposes a command that originates on the leader.
 func (l *leadership) propose(ctx context.Context, cmd locktable.Command) error {
 	data := locktable.Encode(cmd)
 	l.mu.Lock()
 	stamp := l.core.Stamp(l.now())
 	l.mu.Unlock()
 	locktable.SetStamp(data, stamp)
-	_, err := l.o.Raft.Propose(ctx, raft.Proposal{Term: l.core.term, Own: true, Data: data})
+	_, err := l.opts.Raft.Propose(ctx, raft.Proposal{Term: l.core.term, Own: true, Data: data})
 	return err
 }
 
-// expire ends the sessions that are due, entry by entry, until none is left. What is refused the Keeper asks for again.
+// expire proposes Expire commands, one at a time, until the expiry queue is empty. If a command is
+// rejected, the Keeper reports its sessions again.
 func (l *leadership) expire(ctx context.Context) {
 	for {
 		l.mu.Lock()
-		lives := l.core.Due()
+		refs := l.core.Due()
 		l.mu.Unlock()
-		if len(lives) == 0 {
+		if len(refs) == 0 {
 			return
 		}
-		err := l.propose(ctx, &locktable.Expire{Term: uint64(l.core.term), Lives: lives})
+		err := l.propose(ctx, &locktable.Expire{Term: uint64(l.core.term), Lives: refs})
 		l.mu.Lock()
-		l.core.Settle(lives)
+		l.core.Settle(refs)
 		l.mu.Unlock()
 		switch {
 		case err == nil:
-			l.o.Events.expired(len(lives))
+			l.opts.Events.expired(len(refs))
 		case ctx.Err() == nil:
-			l.o.Logger.Warn("expired sessions could not be ended; it is tried again", "sessions", len(lives), "error", err)
+			l.opts.Logger.Warn("failed to end expired sessions; will retry", "sessions", len(refs), "error", err)
 		}
 	}
 }
 
-// expireWaiters ends deserted sessions that only wait. Those that an error leaves live for their TTL, as they would without this.
-func (l *leadership) expireWaiters(ctx context.Context, lives []session.Life) {
-	for some := range slices.Chunk(lives, locktable.ExpireMax) {
-		if err := l.propose(ctx, &locktable.Expire{Term: uint64(l.core.term), Lives: some, Waiters: true}); err != nil {
+// expireWaiters ends abandoned sessions that wait for a lock and hold none. It does not retry after
+// an error, because the sessions still expire when their TTL ends.
+func (l *leadership) expireWaiters(ctx context.Context, refs []session.Life) {
+	for batch := range slices.Chunk(refs, locktable.ExpireMax) {
+		if err := l.propose(
+			ctx,
+			&locktable.Expire{Term: uint64(l.core.term), Lives: batch, Waiters: true},
+		); err != nil {
 			return
 		}
 	}
@@ -192,13 +207,21 @@ func (l *leadership) endBroken(ctx context.Context, end *locktable.EndBroken) {
 	l.mu.Lock()
 	l.core.EndBrokenOver(l.now(), end.Token)
 	l.mu.Unlock()
-	signal(l.soon) // there may be more than are ended at one time
+	signal(l.wakeSoon) // more holds may be due
 	if err != nil && ctx.Err() == nil {
-		l.o.Logger.Warn("a broken hold could not be ended; it is tried again", "lock", end.Name, "token", end.Token, "error", err)
+		l.opts.Logger.Warn(
+			"failed to end a broken hold; will retry",
+			"lock",
+			end.Name,
+			"token",
+			end.Token,
+			"error",
+			err,
+		)
 	}
 }
 
-// tick moves the cluster clock. When it is applied there may be more to do at once.
+// tick advances the cluster time. It then wakes the loop, because more work may be due.
 func (l *leadership) tick(ctx context.Context) {
 	err := l.propose(ctx, &locktable.Tick{Term: uint64(l.core.term)})
 	l.mu.Lock()
@@ -209,40 +232,40 @@ func (l *leadership) tick(ctx context.Context) {
 	}
 }
 
-// round asks a quorum whether this node still leads. The question goes out after the Keeper asked for it. An answer is worth
-// nothing if another leader may have given it.
+// round runs a quorum round to confirm that this node is still the leader. The read starts after
+// the Keeper requested the round. Its result is discarded if another leader may have served it.
 func (l *leadership) round(ctx context.Context, number uint64) {
-	began := time.Now()
-	index, err := l.o.Raft.Read(ctx)
+	start := time.Now()
+	index, err := l.opts.Raft.Read(ctx)
 	if err == nil {
-		err = l.stillLeads(ctx)
+		err = l.checkLeadership(ctx)
 	}
 	l.mu.Lock()
 	l.core.RoundOver(number, index, err)
 	l.mu.Unlock()
 	if ctx.Err() == nil {
-		l.o.Events.round(time.Since(began), err)
+		l.opts.Events.round(time.Since(start), err)
 	}
 	if err == nil {
-		signal(l.soon)
+		signal(l.wakeSoon)
 	}
 }
 
-var errDeposed = errors.New("leader: the node does not lead this term any more")
+var errDeposed = errors.New("leader: node is no longer the leader of this term")
 
-func (l *leadership) stillLeads(ctx context.Context) error {
-	s, _, err := l.o.Raft.Status(ctx)
+func (l *leadership) checkLeadership(ctx context.Context) error {
+	s, _, err := l.opts.Raft.Status(ctx)
 	if err == nil && (s.Role != raft.Leader || s.Term != l.core.term) {
 		err = errDeposed
 	}
 	return err
 }
 
-// resign gives leadership to a node whose loop is on time.
+// resign transfers leadership to another node, because this node's loop stalls too often.
 func (l *leadership) resign(ctx context.Context) {
-	l.o.Events.unfit()
-	err := l.o.Raft.Transfer(ctx, raft.PeerID{})
+	l.opts.Events.unfit()
+	err := l.opts.Raft.Transfer(ctx, raft.PeerID{})
 	if ctx.Err() == nil {
-		l.o.Logger.Warn("this node is too slow to lead, and hands over", "term", l.core.term, "error", err)
+		l.opts.Logger.Warn("transferring leadership because this node is too slow", "term", l.core.term, "error", err)
 	}
 }
