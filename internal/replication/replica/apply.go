@@ -8,21 +8,22 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// chunk is how many entries are applied under one lock: few enough for readers not to notice.
-const chunk = 64
+// chunkSize is the maximum number of entries applied while holding the lock. It is small enough not
+// to delay readers noticeably.
+const chunkSize = 64
 
-// Apply implements raft.StateMachine. The results are of type *Outcome; those of entries that could not be applied, see
-// Events.Failed, stay nil, and the node ends.
+// Apply implements raft.StateMachine. The result of each command is an *Outcome. If an entry cannot
+// be applied, the remaining results stay nil and the node must stop; see Events.Failed.
 func (r *Replica) Apply(b raft.Batch) {
-	began := time.Now()
+	start := time.Now()
 	outcomes := make([]Outcome, len(b.Entries))
 	for done := 0; done < len(b.Entries); {
-		if waited := r.backlog.wait(); waited > 0 && r.opt.Events.Delayed != nil {
-			r.opt.Events.Delayed(waited)
+		if waited := r.backlog.wait(); waited > 0 && r.opts.Events.Delayed != nil {
+			r.opts.Events.Delayed(waited)
 		}
-		n, err := r.applySome(b.Entries[done:min(done+chunk, len(b.Entries))], outcomes[done:])
+		n, err := r.applyChunk(b.Entries[done:min(done+chunkSize, len(b.Entries))], outcomes[done:])
 		if n > 0 {
-			r.waits.advance(b.Entries[done+n-1].Index())
+			r.waiters.advance(b.Entries[done+n-1].Index())
 			signal(r.changed)
 		}
 		done += n
@@ -38,20 +39,20 @@ func (r *Replica) Apply(b raft.Batch) {
 	ended := time.Now()
 	for i := range outcomes {
 		if o := &outcomes[i]; b.Entries[i].Kind() == raft.KindCommand {
-			o.Began, o.Ended = began, ended
+			o.Began, o.Ended = start, ended
 			b.Results[i] = o
 		}
 	}
 }
 
-// applySome applies entries until the backlog is full, and returns how many.
-func (r *Replica) applySome(entries []raft.Entry, outcomes []Outcome) (n int, err error) {
+// applyChunk applies entries until the backlog is full, and returns the number applied.
+func (r *Replica) applyChunk(entries []raft.Entry, outcomes []Outcome) (n int, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.failure != nil {
 		return 0, r.failure
 	}
-	r.begun = true
+	r.started = true
 	for i, e := range entries {
 		if err := r.applyOne(e, &outcomes[i]); err != nil {
 			return i, err
@@ -63,50 +64,52 @@ func (r *Replica) applySome(entries []raft.Entry, outcomes []Outcome) (n int, er
 	return len(entries), nil
 }
 
-// applyOne is called with mu held.
+// applyOne applies a single entry. r.mu must be held.
 func (r *Replica) applyOne(e raft.Entry, outcome *Outcome) error {
-	told := Applied{Index: e.Index(), Term: e.Term(), Table: r.table}
+	event := Applied{Index: e.Index(), Term: e.Term(), Table: r.table}
 	switch e.Kind() {
 	case raft.KindCommand:
-		applied, err := r.table.Apply(uint64(told.Index), uint64(told.Term), e.Data())
+		applied, err := r.table.Apply(uint64(event.Index), uint64(event.Term), e.Data())
 		if err != nil {
 			return fmt.Errorf("replica: %w", err)
 		}
-		outcome.Reply, outcome.Cycle, told.Data, told.Account = applied.Reply, applied.Cycle, e.Data(), applied.Account
-		told.Effects, told.Timings, told.Events = applied.Effects, applied.Timings, applied.Events
+		outcome.Reply, outcome.Cycle = applied.Reply, applied.Cycle
+		event.Data, event.Account = e.Data(), applied.Account
+		event.Effects, event.Timings, event.Events = applied.Effects, applied.Timings, applied.Events
 	case raft.KindConfig:
 		config, err := raft.DecodeConfig(e.Index(), e.Data())
 		if err != nil {
 			return fmt.Errorf("replica: apply entry %d: %w", e.Index(), err)
 		}
-		r.mark.Config = config
+		r.meta.Config = config
 		fallthrough
 	default:
-		if err := r.table.Skip(uint64(told.Index), uint64(told.Term)); err != nil {
+		if err := r.table.Skip(uint64(event.Index), uint64(event.Term)); err != nil {
 			return fmt.Errorf("replica: %w", err)
 		}
 	}
-	r.mark.Position, r.mark.Installed = e.Position(), false
-	r.noteLogged(e.Size())
-	if r.opt.Applied != nil {
-		r.opt.Applied(told)
+	r.meta.Position, r.meta.Installed = e.Position(), false
+	r.countLogBytes(e.Size())
+	if r.opts.Applied != nil {
+		r.opts.Applied(event)
 	}
 	return nil
 }
 
-// cut hands what changed since the last time to the flusher, and reports whether there is no room for more. It is called with mu
-// held. Once nobody flushes any more, what changes stays with the table: the log has it.
+// cut moves the changes since the last cut to the backlog, and reports whether the backlog is now
+// full. r.mu must be held. Once flushing has stopped, the changes stay in the table; they can be
+// recovered from the log.
 func (r *Replica) cut() (full bool) {
-	if r.mark.Index == r.cutAt || r.backlog.hasEnded() {
+	if r.meta.Index == r.cutAt || r.backlog.isClosed() {
 		return false
 	}
-	s := set{mark: r.mark, changes: r.table.Cut()}
+	s := changeSet{mark: r.meta, changes: r.table.Cut()}
 	s.mark.Config = cloneConfig(s.mark.Config)
-	r.cutAt = r.mark.Index
+	r.cutAt = r.meta.Index
 	return r.backlog.add(s)
 }
 
-// cloneConfig is for the store, which keeps it.
+// cloneConfig returns a deep copy of c, which the store may retain.
 func cloneConfig(c raft.Config) raft.Config {
 	c.Voters, c.Outgoing, c.Learners = slices.Clone(c.Voters), slices.Clone(c.Outgoing), slices.Clone(c.Learners)
 	return c

@@ -9,20 +9,20 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// What may wait to be written. A set is about half a MiB at most.
+// Limits of the backlog. One change set is at most about 0.5 MiB.
 const (
-	backlogSets  = 64
-	backlogBytes = 32 << 20
+	maxBacklogSets  = 64
+	maxBacklogBytes = 32 << 20
 )
 
-// set is what changed up to an entry, for one transaction.
-type set struct {
+// changeSet holds the changes up to a log entry. It is written in one transaction.
+type changeSet struct {
 	mark    raft.Mark
 	changes locktable.Changes
 	bytes   int
 }
 
-func (s set) encode() checkpoint.Set {
+func (s changeSet) encode() checkpoint.Set {
 	c := s.changes
 	out := checkpoint.Set{
 		Head:    checkpoint.Head{Mark: s.mark, Meta: c.Meta, Hash: c.Hash, Count: c.Count},
@@ -34,23 +34,23 @@ func (s set) encode() checkpoint.Set {
 	return out
 }
 
-// backlog holds the sets that were cut and are not written yet, in their order.
+// backlog is the FIFO queue of change sets that have been cut but not yet written.
 type backlog struct {
-	filled chan struct{} // has room for one: there is something to write
-	room   chan struct{} // has room for one: there is room again
+	notEmpty chan struct{} // signals that there is a set to write
+	notFull  chan struct{} // signals that space has become available
 
-	mu    sync.Mutex // guards the fields below
-	sets  []set
-	bytes int
-	ended bool // nobody writes them any more
+	mu     sync.Mutex // guards the fields below
+	sets   []changeSet
+	bytes  int
+	closed bool // flushing has stopped
 }
 
 func newBacklog() backlog {
-	return backlog{filled: make(chan struct{}, 1), room: make(chan struct{}, 1)}
+	return backlog{notEmpty: make(chan struct{}, 1), notFull: make(chan struct{}, 1)}
 }
 
-// add puts a set behind the others, and reports whether it was the last that there is room for.
-func (b *backlog) add(s set) (full bool) {
+// add appends a set and reports whether the backlog is now full.
+func (b *backlog) add(s changeSet) (full bool) {
 	for _, r := range s.changes.Records {
 		s.bytes += len(r.Key) + len(r.Value)
 	}
@@ -58,71 +58,72 @@ func (b *backlog) add(s set) (full bool) {
 	defer b.mu.Unlock()
 	b.sets = append(b.sets, s)
 	b.bytes += s.bytes
-	signal(b.filled)
+	signal(b.notEmpty)
 	return b.full()
 }
 
-// full is called with mu held.
-func (b *backlog) full() bool { return len(b.sets) >= backlogSets || b.bytes >= backlogBytes }
+// full reports whether the backlog has reached a limit. b.mu must be held.
+func (b *backlog) full() bool { return len(b.sets) >= maxBacklogSets || b.bytes >= maxBacklogBytes }
 
-// wait returns when there is room, or when nobody makes any, and tells how long that took. Only Apply calls it.
+// wait blocks until the backlog has space or is closed, and returns how long it blocked. Only Apply
+// calls it.
 func (b *backlog) wait() (waited time.Duration) {
-	var began time.Time
+	var start time.Time
 	for {
 		b.mu.Lock()
-		free := b.ended || !b.full()
+		free := b.closed || !b.full()
 		b.mu.Unlock()
 		switch {
-		case free && began.IsZero():
+		case free && start.IsZero():
 			return 0
 		case free:
-			return time.Since(began)
-		case began.IsZero():
-			began = time.Now()
+			return time.Since(start)
+		case start.IsZero():
+			start = time.Now()
 		}
-		<-b.room
+		<-b.notFull
 	}
 }
 
-func (b *backlog) first() (set, bool) {
+func (b *backlog) first() (changeSet, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.sets) == 0 {
-		return set{}, false
+		return changeSet{}, false
 	}
 	return b.sets[0], true
 }
 
-// drop takes the first set out.
+// drop removes the first set.
 func (b *backlog) drop() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.bytes -= b.sets[0].bytes
-	b.sets[0] = set{}
+	b.sets[0] = changeSet{}
 	if b.sets = b.sets[1:]; len(b.sets) == 0 {
 		b.sets = nil
 	}
-	signal(b.room)
+	signal(b.notFull)
 }
 
-// clear takes all sets out.
+// clear removes all sets.
 func (b *backlog) clear() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.sets, b.bytes = nil, 0
-	signal(b.room)
+	signal(b.notFull)
 }
 
-// end tells that nobody will make room any more.
-func (b *backlog) end() {
+// close records that flushing has stopped, and unblocks wait.
+func (b *backlog) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.ended = true
-	signal(b.room)
+	b.closed = true
+	signal(b.notFull)
 }
 
-func (b *backlog) hasEnded() bool {
+func (b *backlog) isClosed() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.ended
+	return b.closed
 }

@@ -12,37 +12,39 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// How often a backup copy of the checkpoint is written.
+// Scheduling of checkpoint backups.
 const (
-	backupEvery      = time.Hour
-	backupEveryAlone = 10 * time.Minute // of the only voter
-	backupBytesAlone = 256 << 20        // of the only voter's log
-	backupRetry      = 30 * time.Second
-	// backupEnds is how long a copy that is being written may take to end early; only a disk that hangs takes longer.
-	backupEnds = 10 * time.Second
+	defaultBackupInterval   = time.Hour
+	soleVoterBackupInterval = 10 * time.Minute
+	soleVoterBackupBytes    = 256 << 20 // bytes of log that trigger a backup on a sole voter
+	backupRetry             = 30 * time.Second
+	// backupStopTimeout is how long Run waits for a canceled backup to stop. Only a hung disk takes
+	// longer.
+	backupStopTimeout = 10 * time.Second
 )
 
-// runBackups writes backup copies of the checkpoint until ctx ends. It begins with the one that is there.
+// runBackups writes backups of the checkpoint until ctx is done. It first verifies the existing
+// backup.
 func (r *Replica) runBackups(ctx context.Context) {
-	due := time.NewTimer(r.findBackup())
-	defer due.Stop()
+	timer := time.NewTimer(r.findBackup())
+	defer timer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.backupNow:
-		case <-due.C:
+		case <-timer.C:
 		}
-		due.Reset(r.backUp(ctx.Done()))
+		timer.Reset(r.backUp(ctx.Done()))
 	}
 }
 
-// findCopy verifies the copy that is there, and returns when the next one is due.
+// findBackup verifies the existing backup and returns the time until the next one is due.
 func (r *Replica) findBackup() time.Duration {
 	r.mu.RLock()
-	known := r.backedUp.Index > 0
+	verified := r.backedUp.Index > 0
 	r.mu.RUnlock()
-	if known {
+	if verified {
 		return r.backupInterval()
 	}
 	s, err := r.backups.OpenBackup()
@@ -50,12 +52,12 @@ func (r *Replica) findBackup() time.Duration {
 		return 0
 	}
 	if err != nil {
-		r.log.Warn("the backup copy cannot be used", slog.Any("error", err))
+		r.log.Warn("checkpoint backup is unusable", slog.Any("error", err))
 		return 0
 	}
-	r.noteBackup(s.Mark())
+	r.recordBackup(s.Mark())
 	if err := s.Close(); err != nil {
-		r.log.Warn("close the backup copy", slog.Any("error", err))
+		r.log.Warn("failed to close the checkpoint backup", slog.Any("error", err))
 	}
 	return r.backupInterval()
 }
@@ -63,28 +65,28 @@ func (r *Replica) findBackup() time.Duration {
 func (r *Replica) backupInterval() time.Duration {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	if onlyVoter(r.mark.Config) {
-		return backupEveryAlone
+	if isSoleVoter(r.meta.Config) {
+		return soleVoterBackupInterval
 	}
-	return backupEvery
+	return defaultBackupInterval
 }
 
-// backUp writes a backup copy, and returns when the next one is due.
+// backUp writes a backup and returns the time until the next one is due.
 func (r *Replica) backUp(stop <-chan struct{}) time.Duration {
-	began := time.Now()
+	start := time.Now()
 	if r.store.Head().Index == 0 {
-		return flushLatest // there is nothing yet
+		return maxFlushInterval // nothing has been flushed yet
 	}
-	mark, err := r.backups.Backup(stop)
+	meta, err := r.backups.Backup(stop)
 	if err == nil {
-		r.noteBackup(mark)
+		r.recordBackup(meta)
 	} else if errors.Is(err, checkpoint.ErrClosed) {
 		return backupRetry
 	} else {
-		r.log.Warn("write a backup copy of the checkpoint", slog.Any("error", err))
+		r.log.Warn("failed to write a checkpoint backup", slog.Any("error", err))
 	}
-	if r.opt.Events.BackedUp != nil {
-		r.opt.Events.BackedUp(time.Since(began), err)
+	if r.opts.Events.BackedUp != nil {
+		r.opts.Events.BackedUp(time.Since(start), err)
 	}
 	if err != nil {
 		return backupRetry
@@ -92,19 +94,20 @@ func (r *Replica) backUp(stop <-chan struct{}) time.Duration {
 	return r.backupInterval()
 }
 
-func (r *Replica) noteBackup(mark raft.Mark) {
+func (r *Replica) recordBackup(meta raft.Mark) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.backedUp, r.logged = mark, 0
+	r.backedUp, r.logBytes = meta, 0
 }
 
-// noteLogged counts what the only voter has to keep of its log. It is called with mu held.
-func (r *Replica) noteLogged(bytes int) {
-	if r.backups == nil || !onlyVoter(r.mark.Config) {
+// countLogBytes counts the log bytes that a sole voter has retained since its last backup, and
+// triggers a backup at the limit. r.mu must be held.
+func (r *Replica) countLogBytes(bytes int) {
+	if r.backups == nil || !isSoleVoter(r.meta.Config) {
 		return
 	}
-	if r.logged += int64(bytes); r.logged >= cmp.Or(r.opt.BackupBytes, backupBytesAlone) {
-		r.logged = 0
+	if r.logBytes += int64(bytes); r.logBytes >= cmp.Or(r.opts.BackupBytes, soleVoterBackupBytes) {
+		r.logBytes = 0
 		signal(r.backupNow)
 	}
 }

@@ -15,40 +15,42 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// keepingStore keeps copies in memory.
-type keepingStore struct {
+// memBackupStore is a store that writes its backups to memory.
+type memBackupStore struct {
 	*checkpoint.Memory
-	media *copies
+	media *backupMedia
 }
 
-// copies is what outlives a keepingStore.
-type copies struct {
+// backupMedia is the simulated disk of a memBackupStore. It survives restarts.
+type backupMedia struct {
 	checkpoint.Media
 
 	mu     sync.Mutex // guards the fields below
 	stream []byte
-	mark   raft.Mark
+	meta   raft.Mark
 	at     []time.Time
 	fail   error
-	gate   chan struct{} // Keep does not end before it is closed; nil: it does
+	gate   chan struct{} // if not nil, Backup blocks until it is closed
 }
 
-// kept returns the entry of the copy.
-func (c *copies) kept() raft.Index {
+// backupIndex returns the log index of the latest backup.
+func (c *backupMedia) backupIndex() raft.Index {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.mark.Index
+	return c.meta.Index
 }
 
-func (c *copies) setFail(err error) {
+func (c *backupMedia) setFail(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.fail = err
 }
 
-func (c *copies) open() *keepingStore { return &keepingStore{checkpoint.OpenMemory(&c.Media), c} }
+func (c *backupMedia) open() *memBackupStore {
+	return &memBackupStore{checkpoint.OpenMemory(&c.Media), c}
+}
 
-func (s *keepingStore) Backup(<-chan struct{}) (raft.Mark, error) {
+func (s *memBackupStore) Backup(<-chan struct{}) (raft.Mark, error) {
 	if s.media.gate != nil {
 		<-s.media.gate
 	}
@@ -65,12 +67,12 @@ func (s *keepingStore) Backup(<-chan struct{}) (raft.Mark, error) {
 	if _, err := b.ReadFrom(snapshot); err != nil {
 		return raft.Mark{}, err
 	}
-	s.media.stream, s.media.mark = b.Bytes(), snapshot.Mark()
+	s.media.stream, s.media.meta = b.Bytes(), snapshot.Mark()
 	s.media.at = append(s.media.at, time.Now())
-	return s.media.mark, snapshot.Close()
+	return s.media.meta, snapshot.Close()
 }
 
-func (s *keepingStore) OpenBackup() (raft.Snapshot, error) {
+func (s *memBackupStore) OpenBackup() (raft.Snapshot, error) {
 	s.media.mu.Lock()
 	defer s.media.mu.Unlock()
 	if s.media.stream == nil {
@@ -79,19 +81,19 @@ func (s *keepingStore) OpenBackup() (raft.Snapshot, error) {
 	if _, err := checkpoint.Verify(bytes.NewReader(s.media.stream)); err != nil {
 		return nil, err
 	}
-	return keptCopy{bytes.NewReader(s.media.stream), s.media.mark}, nil
+	return memBackup{bytes.NewReader(s.media.stream), s.media.meta}, nil
 }
 
-type keptCopy struct {
+type memBackup struct {
 	*bytes.Reader
-	mark raft.Mark
+	meta raft.Mark
 }
 
-func (k keptCopy) Mark() raft.Mark { return k.mark }
-func (keptCopy) Close() error      { return nil }
+func (b memBackup) Mark() raft.Mark { return b.meta }
+func (memBackup) Close() error      { return nil }
 
-// alone turns a history into that of a cluster of one node.
-func alone(seed uint64, n int) *history {
+// newSoleVoterHistory is like newHistory for a cluster with a single node.
+func newSoleVoterHistory(seed uint64, n int) *history {
 	h := newHistory(seed, n)
 	for i, e := range h.entries {
 		if e.Kind() == raft.KindConfig {
@@ -102,103 +104,125 @@ func alone(seed uint64, n int) *history {
 	return h
 }
 
-// drive applies a history within a time and returns when copies were kept, counted from its begin.
-func drive(t *testing.T, h *history, during time.Duration) (kept []time.Duration) {
+// backupTimes applies a history evenly over the given duration. It returns the times of the
+// backups, relative to the start.
+func backupTimes(t *testing.T, h *history, duration time.Duration) (times []time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
-		began := time.Now()
-		media := &copies{}
+		start := time.Now()
+		media := &backupMedia{}
 		r := mustOpen(t, replica.Options{Store: media.open()})
 		ctx, cancel := context.WithCancel(t.Context())
-		ran := make(chan error, 1)
-		go func() { ran <- r.Run(ctx) }()
+		done := make(chan error, 1)
+		go func() { done <- r.Run(ctx) }()
 		for i := raft.Index(1); i <= h.last(); i++ {
 			h.apply(t, r, i, i)
-			time.Sleep(during / time.Duration(len(h.entries)))
+			time.Sleep(duration / time.Duration(len(h.entries)))
 		}
 		cancel()
-		if err := <-ran; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 		for _, at := range media.at {
-			kept = append(kept, at.Sub(began))
+			times = append(times, at.Sub(start))
 		}
 	})
-	return kept
+	return times
 }
 
-// A copy is kept as soon as there is something, and then each hour; by the only voter each ten minutes.
-func TestKeepsCopiesInTime(t *testing.T) {
-	const during = 3 * time.Hour
+// The first backup is written as soon as there is state. Further backups follow every hour, or
+// every ten minutes on a sole voter.
+func TestBackupSchedule(t *testing.T) {
+	const duration = 3 * time.Hour
 	for name, c := range map[string]struct {
-		h     *history
-		every time.Duration
-	}{"OneOfThree": {newHistory(21, 1000), replica.KeepEvery}, "OnlyVoter": {alone(21, 1000), replica.KeepEveryAlone}} {
+		h        *history
+		interval time.Duration
+	}{
+		"OneOfThree": {newHistory(21, 1000), replica.DefaultBackupInterval},
+		"SoleVoter":  {newSoleVoterHistory(21, 1000), replica.SoleVoterBackupInterval},
+	} {
 		t.Run(name, func(t *testing.T) {
-			kept := drive(t, c.h, during)
-			if len(kept) == 0 || kept[0] > 5*time.Second {
-				t.Fatalf("kept at %v: the first copy is late", kept)
+			times := backupTimes(t, c.h, duration)
+			if len(times) == 0 || times[0] > 5*time.Second {
+				t.Fatalf("backups at %v, want the first within 5s", times)
 			}
-			for i, at := range kept[1:] {
-				if gap := at - kept[i]; gap < c.every || gap > c.every+time.Second {
-					t.Errorf("%v between two copies, not %v", gap, c.every)
+			for i, at := range times[1:] {
+				if gap := at - times[i]; gap < c.interval || gap > c.interval+time.Second {
+					t.Errorf("interval between backups = %v, want %v", gap, c.interval)
 				}
 			}
-			if want := int(during / c.every); len(kept) < want || len(kept) > want+1 {
-				t.Errorf("%d copies in %v", len(kept), during)
+			if want := int(duration / c.interval); len(times) < want || len(times) > want+1 {
+				t.Errorf("got %d backups in %v, want one per interval", len(times), duration)
 			}
 		})
 	}
 }
 
-// TestL13LogIsKeptForTheCopy compares Mark with what is durable and with the copy: the only voter's log may go no further than
-// the copy, that of others may.
-func TestL13LogIsKeptForTheCopy(t *testing.T) {
+// TestSoleVoterRetainsLogSinceBackup checks the compaction point that Mark returns. A sole voter
+// may compact its log only up to the backup. Other nodes may compact up to the checkpoint.
+func TestSoleVoterRetainsLogSinceBackup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, only := range []bool{true, false} {
+		for _, soleVoter := range []bool{true, false} {
 			h := newHistory(22, 300)
-			if only {
-				h = alone(22, 300)
+			if soleVoter {
+				h = newSoleVoterHistory(22, 300)
 			}
-			media := &copies{}
+			media := &backupMedia{}
 			store := media.open()
 			r := mustOpen(t, replica.Options{Store: store})
 			ctx, cancel := context.WithCancel(t.Context())
-			ran := make(chan error, 1)
-			go func() { ran <- r.Run(ctx) }()
+			done := make(chan error, 1)
+			go func() { done <- r.Run(ctx) }()
 			h.apply(t, r, 1, 100)
 			time.Sleep(time.Minute)
-			if mark := r.Mark(); mark.Index != 100 || media.kept() != 100 {
-				t.Errorf("only voter %v: the mark is at %d, the copy at %d", only, mark.Index, media.kept())
+			if meta := r.Mark(); meta.Index != 100 || media.backupIndex() != 100 {
+				t.Errorf(
+					"sole voter %v: Mark at %d, backup at %d, want both at 100",
+					soleVoter,
+					meta.Index,
+					media.backupIndex(),
+				)
 			}
-			media.setFail(errors.New("no room"))
+			media.setFail(errors.New("no space left"))
 			h.apply(t, r, 101, 300)
 			time.Sleep(2 * time.Hour)
 			want := raft.Index(300)
-			if only {
+			if soleVoter {
 				want = 100
 			}
-			if mark := r.Mark(); mark.Index != want || store.Head().Index != 300 {
-				t.Errorf("only voter %v: the mark is at %d, the copy at %d, durable is %d", only, mark.Index, media.kept(), store.Head().Index)
+			if meta := r.Mark(); meta.Index != want || store.Head().Index != 300 {
+				t.Errorf(
+					"sole voter %v, backups failing: unexpected Mark at %d (backup at %d, checkpoint at %d)",
+					soleVoter,
+					meta.Index,
+					media.backupIndex(),
+					store.Head().Index,
+				)
 			}
 			media.setFail(nil)
 			time.Sleep(time.Minute)
-			if mark := r.Mark(); mark.Index != 300 || media.kept() != 300 {
-				t.Errorf("only voter %v: the mark is at %d, the copy at %d", only, mark.Index, media.kept())
+			if meta := r.Mark(); meta.Index != 300 || media.backupIndex() != 300 {
+				t.Errorf(
+					"sole voter %v: Mark at %d, backup at %d, want both at 300",
+					soleVoter,
+					meta.Index,
+					media.backupIndex(),
+				)
 			}
 			cancel()
-			if err := <-ran; err != nil {
+			if err := <-done; err != nil {
 				t.Error(err)
 			}
 		}
 	})
 }
 
-// TestL13DamagedCheckpoint damages the checkpoint of the only voter: the next start rebuilds the state from the copy, and the
-// log brings the rest; without a copy, or with a bad one, it begins with nothing and says so.
-func TestL13DamagedCheckpoint(t *testing.T) {
-	h := alone(23, 400)
-	grown := func(t *testing.T) *copies {
-		media := &copies{}
+// TestCorruptCheckpointIsRebuilt corrupts the checkpoint of a sole voter. The next start must
+// report the corruption, rebuild the state from the backup and replay the rest from the log. If the
+// backup is missing or corrupt, the replica must start empty.
+func TestCorruptCheckpointIsRebuilt(t *testing.T) {
+	h := newSoleVoterHistory(23, 400)
+	corruptMedia := func(t *testing.T) *backupMedia {
+		media := &backupMedia{}
 		store := media.open()
 		r := mustOpen(t, replica.Options{Store: store})
 		if err := r.Damaged(); err != nil {
@@ -219,22 +243,22 @@ func TestL13DamagedCheckpoint(t *testing.T) {
 		return media
 	}
 	for name, c := range map[string]struct {
-		spoil func(*copies)
-		from  raft.Index
+		modify func(*backupMedia)
+		from   raft.Index
 	}{
-		"Copy":    {func(*copies) {}, 200},
-		"NoCopy":  {func(c *copies) { c.stream = nil }, 0},
-		"BadCopy": {func(c *copies) { c.stream[len(c.stream)/2] ^= 4 }, 0},
+		"ValidBackup":   {func(*backupMedia) {}, 200},
+		"NoBackup":      {func(c *backupMedia) { c.stream = nil }, 0},
+		"CorruptBackup": {func(c *backupMedia) { c.stream[len(c.stream)/2] ^= 4 }, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			media := grown(t)
-			c.spoil(media)
+			media := corruptMedia(t)
+			c.modify(media)
 			r := mustOpen(t, replica.Options{Store: media.open()})
 			if err := r.Damaged(); !errors.Is(err, checkpoint.ErrDamaged) {
-				t.Errorf("damaged: %v", err)
+				t.Errorf("Corruption() = %v, want a corruption error", err)
 			}
 			if at := r.AppliedIndex(); at != c.from || r.Mark().Index != c.from {
-				t.Fatalf("begins with entry %d, mark %d, not %d", at, r.Mark().Index, c.from)
+				t.Fatalf("started at entry %d with Mark at %d, want %d", at, r.Mark().Index, c.from)
 			}
 			h.check(t, r)
 			h.apply(t, r, c.from+1, h.last())
@@ -244,40 +268,44 @@ func TestL13DamagedCheckpoint(t *testing.T) {
 			}
 			r = mustOpen(t, replica.Options{Store: media.open()})
 			if err := r.Damaged(); err != nil || r.AppliedIndex() != h.last() {
-				t.Errorf("the start after: entry %d, %v", r.AppliedIndex(), err)
+				t.Errorf(
+					"after another restart: at entry %d with corruption %v, want the last entry and nil",
+					r.AppliedIndex(),
+					err,
+				)
 			}
 			h.check(t, r)
 		})
 	}
 }
 
-// A disk that hangs while a copy is kept does not keep a failed flush from being told, nor a node from stopping.
-func TestHungCopyDelaysNothing(t *testing.T) {
-	broken := errors.New("broken")
-	for name, fail := range map[string]error{"flush fails": broken, "stop": nil} {
+// A backup that hangs on the disk must not keep Run from reporting a failed flush or from stopping.
+func TestHungBackupDoesNotBlockRun(t *testing.T) {
+	errBroken := errors.New("broken")
+	for name, fail := range map[string]error{"flush fails": errBroken, "stop": nil} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				media := &copies{gate: make(chan struct{})}
-				store := &failingStore{keepingStore: media.open()}
+				media := &backupMedia{gate: make(chan struct{})}
+				store := &failingStore{memBackupStore: media.open()}
 				r := mustOpen(t, replica.Options{Store: store})
 				ctx, cancel := context.WithCancel(t.Context())
-				ran := make(chan error, 1)
-				go func() { ran <- r.Run(ctx) }()
+				done := make(chan error, 1)
+				go func() { done <- r.Run(ctx) }()
 				h := newHistory(8, 100)
 				h.apply(t, r, 1, 50)
-				time.Sleep(time.Minute) // the copy has begun
+				time.Sleep(time.Minute) // let the backup start
 				synctest.Wait()
 				store.fail = fail
 				h.apply(t, r, 51, 100)
 				if fail == nil {
 					cancel()
 				}
-				began := time.Now()
-				if err := <-ran; err == nil || fail != nil && !errors.Is(err, fail) {
-					t.Errorf("Run: %v", err)
+				start := time.Now()
+				if err := <-done; err == nil || fail != nil && !errors.Is(err, fail) {
+					t.Errorf("Run returned %v, want the flush error or a timeout", err)
 				}
-				if took := time.Since(began); took > time.Minute {
-					t.Errorf("told after %v", took)
+				if elapsed := time.Since(start); elapsed > time.Minute {
+					t.Errorf("Run returned after %v, want at most 1m", elapsed)
 				}
 				cancel()
 				close(media.gate)
@@ -286,9 +314,9 @@ func TestHungCopyDelaysNothing(t *testing.T) {
 	}
 }
 
-// failingStore is a keepingStore whose flushes fail once it is told to.
+// failingStore is a memBackupStore whose flushes fail once fail is set.
 type failingStore struct {
-	*keepingStore
+	*memBackupStore
 	fail error
 }
 
@@ -296,5 +324,5 @@ func (s *failingStore) Flush(set checkpoint.Set) error {
 	if s.fail != nil {
 		return s.fail
 	}
-	return s.keepingStore.Flush(set)
+	return s.memBackupStore.Flush(set)
 }

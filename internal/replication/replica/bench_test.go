@@ -32,9 +32,9 @@ func openDisk(b testing.TB, dir string) *checkpoint.Disk {
 	return d
 }
 
-// benchEntries are the entries by which 10 sessions come to hold 1,000,000 locks with names of 16 bytes.
+// benchEntries generates entries in which 10 sessions acquire 1,000,000 locks with 16-byte names.
 type benchEntries struct {
-	life session.Life
+	ref  session.Life
 	next raft.Index
 }
 
@@ -43,19 +43,27 @@ func (e *benchEntries) batch(n int) raft.Batch {
 	for range n {
 		e.next++
 		cmd := e.command()
-		batch.Entries = append(batch.Entries, raft.NewEntry(raft.Position{Index: e.next, Term: 1}, raft.KindCommand, locktable.Encode(cmd)))
+		batch.Entries = append(
+			batch.Entries,
+			raft.NewEntry(raft.Position{Index: e.next, Term: 1}, raft.KindCommand, locktable.Encode(cmd)),
+		)
 	}
 	return batch
 }
 
 func (e *benchEntries) command() locktable.Command {
-	const each = benchLocks/benchSessions + 1 // the first entry opens the session
-	if (e.next-2)%each == 0 {
-		e.life = session.Life{ID: session.ID{byte(e.next / each)}, Index: uint64(e.next)}
-		return &locktable.Open{ID: e.life.ID, TTL: time.Minute}
+	const perSession = benchLocks/benchSessions + 1 // the first entry opens the session
+	if (e.next-2)%perSession == 0 {
+		e.ref = session.Life{ID: session.ID{byte(e.next / perSession)}, Index: uint64(e.next)}
+		return &locktable.Open{ID: e.ref.ID, TTL: time.Minute}
 	}
-	q := locktable.Request{Session: e.life, Seq: uint64(e.next), Acked: uint64(e.next) - 1}
-	return &locktable.Acquire{Request: q, Names: []string{lockName(e.next)}, Mode: locktable.Exclusive, Owner: q.Seq}
+	req := locktable.Request{Session: e.ref, Seq: uint64(e.next), Acked: uint64(e.next) - 1}
+	return &locktable.Acquire{
+		Request: req,
+		Names:   []string{lockName(e.next)},
+		Mode:    locktable.Exclusive,
+		Owner:   req.Seq,
+	}
 }
 
 func lockName(i raft.Index) string {
@@ -66,7 +74,7 @@ func lockName(i raft.Index) string {
 	return string(b)
 }
 
-// memory returns the bytes of the heap that are in use, and what the process occupies.
+// memory returns the live heap size and the resident set size, in bytes.
 func memory(b *testing.B) (heap, resident float64) {
 	b.Helper()
 	debug.FreeOSMemory()
@@ -83,8 +91,9 @@ func memory(b *testing.B) (heap, resident float64) {
 	return float64(m.HeapAlloc), pages * float64(os.Getpagesize())
 }
 
-// BenchmarkMillionHeld fills a node with 1,000,000 held locks, and starts it again. It tells what a lock costs in memory (of the
-// heap, and of the process with badger's tables), on the disk, to apply, to load, and to list.
+// BenchmarkMillionHeld fills a node with 1,000,000 held locks and restarts it. It reports the heap,
+// resident memory (including Badger's tables) and disk space per lock, and the time to apply, load
+// and list the locks.
 func BenchmarkMillionHeld(b *testing.B) {
 	for b.Loop() {
 		dir := b.TempDir()
@@ -92,38 +101,38 @@ func BenchmarkMillionHeld(b *testing.B) {
 		b.ReportMetric(diskBytes(b, dir)/benchLocks, "disk-B/lock")
 		heap, resident := memory(b)
 		store := openDisk(b, dir)
-		began := time.Now()
+		start := time.Now()
 		r, err := replica.Open(replica.Options{Store: store})
 		if err != nil {
 			b.Fatal(err)
 		}
-		b.ReportMetric(time.Since(began).Seconds(), "load-s")
+		b.ReportMetric(time.Since(start).Seconds(), "load-s")
 		heap2, resident2 := memory(b)
 		b.ReportMetric((heap2-heap)/benchLocks, "heap-B/lock")
 		b.ReportMetric((resident2-resident)/benchLocks, "RSS-B/lock")
 		r.View(func(t *locktable.Table) {
 			if locks, _, _ := t.Len(); locks != benchLocks {
-				b.Fatalf("%d locks", locks)
+				b.Fatalf("got %d locks, want 1000000", locks)
 			}
-			began := time.Now()
+			start := time.Now()
 			names := t.Names("locks/0000999")
-			b.ReportMetric(time.Since(began).Seconds()*1e3, "list-ms")
+			b.ReportMetric(time.Since(start).Seconds()*1e3, "list-ms")
 			if len(names) < 990 {
-				b.Fatalf("%d names", len(names))
+				b.Fatalf("got %d names, want at least 990", len(names))
 			}
 		})
-		began = time.Now()
+		start = time.Now()
 		if _, err := store.Backup(nil); err != nil {
 			b.Fatal(err)
 		}
-		b.ReportMetric(time.Since(began).Seconds(), "keep-s")
+		b.ReportMetric(time.Since(start).Seconds(), "keep-s")
 		if err := store.Close(); err != nil {
 			b.Fatal(err)
 		}
 	}
 }
 
-// fill makes the checkpoint of a node with 1,000,000 held locks.
+// fill creates the checkpoint of a node with 1,000,000 held locks.
 func fill(b *testing.B, dir string) {
 	b.Helper()
 	store := openDisk(b, dir)
@@ -132,32 +141,36 @@ func fill(b *testing.B, dir string) {
 		b.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(b.Context())
-	ran := make(chan error, 1)
-	go func() { ran <- r.Run(ctx) }()
-	config := raft.NewEntry(raft.Position{Index: 1, Term: 1}, raft.KindConfig, configOf("a", "b", "c").AppendBinary(nil))
+	done := make(chan error, 1)
+	go func() { done <- r.Run(ctx) }()
+	config := raft.NewEntry(
+		raft.Position{Index: 1, Term: 1},
+		raft.KindConfig,
+		configOf("a", "b", "c").AppendBinary(nil),
+	)
 	r.Apply(raft.Batch{Entries: []raft.Entry{config}, Results: make([]any, 1)})
 	e := &benchEntries{next: 1}
-	var took time.Duration
+	var elapsed time.Duration
 	for n := benchLocks + benchSessions; n > 0; n -= 1000 {
 		batch := e.batch(min(n, 1000))
-		began := time.Now()
+		start := time.Now()
 		r.Apply(batch)
-		took += time.Since(began)
+		elapsed += time.Since(start)
 	}
-	b.ReportMetric(took.Seconds()*1e9/benchLocks, "apply-ns/lock")
+	b.ReportMetric(elapsed.Seconds()*1e9/benchLocks, "apply-ns/lock")
 	cancel()
-	if err := <-ran; err != nil {
+	if err := <-done; err != nil {
 		b.Fatal(err)
 	}
 	if head := store.Head(); head.Count != benchLocks+benchSessions {
-		b.Fatalf("%d records are durable", head.Count)
+		b.Fatalf("checkpoint has %d records, want one per lock and session", head.Count)
 	}
 	if err := store.Close(); err != nil {
 		b.Fatal(err)
 	}
 }
 
-// diskBytes is what the checkpoint occupies, without the backup copy.
+// diskBytes returns the size of the checkpoint on disk, excluding the backup.
 func diskBytes(b *testing.B, dir string) (n float64) {
 	b.Helper()
 	err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {

@@ -1,25 +1,30 @@
-// Package replica is the state of one node: the lock table in memory, changed by the committed entries of the log, and its checkpoint on disk,
-// which is written some time later. A [Replica] is the raft.StateMachine of a node.
+// Package replica holds the replicated state on one node. A [Replica] is the node's
+// raft.StateMachine. It applies committed log entries to the in-memory lock table, and writes the
+// changes to an on-disk checkpoint in the background.
 //
 //	r, err := replica.Open(replica.Options{Store: store, Applied: …})
-//	go r.Run(ctx)                                       // keeps the checkpoint up to date
+//	go r.Run(ctx)                              // keeps the checkpoint up to date
 //	node, err := raft.Start(raft.NodeOptions{Machine: r, …})
-//	r.View(func(t *locktable.Table) { … })              // read
-//	outcome := result.Value.(*replica.Outcome)          // of a proposal
+//	r.View(func(t *locktable.Table) { … })     // reads the table
+//	outcome := result.Value.(*replica.Outcome) // the result of a proposal
 //
-// # The checkpoint
+// # Checkpoints
 //
-// The table knows which records have changed. They are written in sets, each the changes between two entries and no larger than one
-// transaction of the store, in their order. A record that came and went between two sets is never written. The slower the disk, the longer
-// changes gather. Their amount is bounded: when the disk cannot follow, Apply waits, with nothing locked.
+// The table tracks which records have changed. The Replica periodically cuts a change set, which
+// holds the changes between two log entries and fits in one store transaction. Change sets are
+// written in order. A record that is created and deleted between two cuts is never written, and a
+// slower disk leads to longer intervals between cuts. The backlog of unwritten sets is bounded: if
+// the disk cannot keep up, Apply blocks without holding any lock.
 //
-// The only voter of a cluster cannot get its state from another node. So it writes a whole, verified backup copy of the checkpoint from time to
-// time, and Mark keeps the log that follows the copy: if the checkpoint is found damaged, the two give the state again. Other nodes write a copy
-// too, less often, and try it before they ask the leader.
+// The sole voter of a cluster cannot fetch its state from another node. It therefore periodically
+// writes a complete, verified backup of the checkpoint, and Mark makes Raft retain the log from
+// that point. If the checkpoint is corrupt, the backup and the log restore the state. Other nodes
+// write backups less often, and try their backup before they request a snapshot from the leader.
 //
 // # Concurrency
 //
-// The methods of raft.StateMachine are called as raft says; everything else is safe for concurrent use. Readers share one lock, which Apply
-// takes for at most 64 entries at a time. Nothing waits for a disk while it is held. Run starts one more goroutine, and ends it before it
+// The methods of raft.StateMachine follow the rules of that interface. All other methods are safe
+// for concurrent use. Readers share a lock that Apply holds for at most 64 entries at a time, and
+// that is never held during disk I/O. Run starts one additional goroutine, which exits before Run
 // returns unless the disk hangs.
 package replica

@@ -1,25 +1,25 @@
 package replica
 
-// FlushAll makes everything durable that is applied.
+// FlushAll makes all applied entries durable.
 func (r *Replica) FlushAll() error { return r.flush(true) }
 
-// Backlogged returns how many sets wait to be written.
+// Backlogged returns the number of change sets waiting to be written.
 func (r *Replica) Backlogged() int {
 	r.backlog.mu.Lock()
 	defer r.backlog.mu.Unlock()
 	return len(r.backlog.sets)
 }
 
-// Waiting returns how many wait for an entry.
+// Waiting returns the number of blocked calls to Wait.
 func (r *Replica) Waiting() int {
-	r.waits.mu.Lock()
-	defer r.waits.mu.Unlock()
-	return len(r.waits.queue)
+	r.waiters.mu.Lock()
+	defer r.waiters.mu.Unlock()
+	return len(r.waiters.queue)
 }
 
-// What the tests need to know of the limits.
+// Limits exported for tests.
 const (
-	BacklogSets    = backlogSets
-	KeepEvery      = backupEvery
-	KeepEveryAlone = backupEveryAlone
+	MaxBacklogSets          = maxBacklogSets
+	DefaultBackupInterval   = defaultBackupInterval
+	SoleVoterBackupInterval = soleVoterBackupInterval
 )

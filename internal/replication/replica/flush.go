@@ -12,40 +12,43 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// How long changes gather. The longer, the more records come and go without being written; what a crash leaves to be read from
-// the log again is a second's worth at most.
+// Flush timing. With a longer interval, more short-lived records are never written. After a crash,
+// at most one second of changes must be replayed from the log.
 const (
-	flushSoonest = 100 * time.Millisecond
-	flushLatest  = time.Second
-	flushShare   = 50 // writing takes at most one part in so many of the time
-	passRetry    = time.Second
+	minFlushInterval    = 100 * time.Millisecond
+	maxFlushInterval    = time.Second
+	flushIntervalFactor = 50 // target ratio of the interval to the duration of a flush
+	flushRetry          = time.Second
 )
 
-// Run writes what changes to the store, until ctx ends; then it writes the rest and returns. No more is written after that, and
-// Apply goes on without. An error means that the node must stop: the store has failed for good, or what Events.Failed has told. It is
-// told at once: a copy that hangs on the same disk is left behind.
+// Run flushes changes to the store until ctx is done, then flushes the remainder and returns. After
+// that, Apply still works but nothing more is written.
+//
+// An error means that the node must stop: either the store has failed permanently, or Events.Failed
+// has reported that error. Run returns it immediately, without waiting for a backup that may be
+// blocked on the same disk.
 func (r *Replica) Run(ctx context.Context) error {
-	defer r.backlog.end()
+	defer r.backlog.close()
 	ctx, cancel := context.WithCancel(ctx)
-	kept := make(chan struct{})
+	backupsDone := make(chan struct{})
 	go func() {
-		defer close(kept)
+		defer close(backupsDone)
 		if r.backups != nil {
 			r.runBackups(ctx)
 		}
 	}()
-	err := r.flushOften(ctx)
+	err := r.flushLoop(ctx)
 	cancel()
 	if err == nil {
 		err = r.flush(true)
 	}
-	if mayPass(err) {
-		r.log.Warn("the last changes stay in the log alone", slog.Any("error", err))
+	if isTemporary(err) {
+		r.log.Warn("final checkpoint flush failed; the changes remain in the log", slog.Any("error", err))
 		err = nil
 	}
 	if err == nil {
-		err = checkpoint.Within(backupEnds, "end a copy", func() error {
-			<-kept
+		err = checkpoint.Within(backupStopTimeout, "stop the backup", func() error {
+			<-backupsDone
 			return nil
 		})
 	}
@@ -55,69 +58,74 @@ func (r *Replica) Run(ctx context.Context) error {
 	return err
 }
 
-// flushOften writes sets as they are cut, and the rest when it has gathered for a while.
-func (r *Replica) flushOften(ctx context.Context) error {
-	due := time.NewTimer(0)
-	defer due.Stop()
-	<-due.C
-	gathering, waits := false, false
-	for every := r.interval(0); ; {
+// flushLoop writes full change sets as soon as they are cut, and all other changes after the flush
+// interval.
+func (r *Replica) flushLoop(ctx context.Context) error {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	<-timer.C
+	timerSet, retrying := false, false
+	for interval := r.interval(0); ; {
 		var all bool
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-r.broken:
+		case <-r.failedCh:
 			return r.failed()
 		case <-r.changed:
-			if !gathering {
-				due.Reset(every)
-				gathering = true
+			if !timerSet {
+				timer.Reset(interval)
+				timerSet = true
 			}
 			continue
-		case <-r.backlog.filled:
-		case <-due.C:
-			all, gathering = true, false
+		case <-r.backlog.notEmpty:
+		case <-timer.C:
+			all, timerSet = true, false
 		}
-		began := time.Now()
+		start := time.Now()
 		err := r.flush(all)
 		if all {
-			every = r.interval(time.Since(began))
+			interval = r.interval(time.Since(start))
 		}
 		switch {
-		case mayPass(err):
-			if !waits {
-				r.log.Warn("the checkpoint waits; the log has what it lacks", slog.Any("error", err))
+		case isTemporary(err):
+			if !retrying {
+				r.log.Warn(
+					"checkpoint flush failed; will retry (the changes remain in the log)",
+					slog.Any("error", err),
+				)
 			}
-			waits = true
-			due.Reset(passRetry)
-			gathering = true
+			retrying = true
+			timer.Reset(flushRetry)
+			timerSet = true
 		case err != nil:
 			return err
-		case waits:
-			waits = false
-			r.log.Info("the checkpoint goes on")
+		case retrying:
+			retrying = false
+			r.log.Info("checkpoint flushes resumed")
 		}
 	}
 }
 
-// mayPass tells errors of a store that has changed nothing and may be asked again.
-func mayPass(err error) bool {
+// isTemporary reports whether err is a store error that changed nothing and can be retried.
+func isTemporary(err error) bool {
 	return errors.Is(err, raft.ErrDiskFull) || errors.Is(err, raft.ErrShortage)
 }
 
-// interval is how long changes gather when writing the last ones took so long.
-func (r *Replica) interval(took time.Duration) time.Duration {
-	if r.opt.FlushEvery > 0 {
-		return r.opt.FlushEvery
+// interval returns the time until the next flush, given the duration of the last one.
+func (r *Replica) interval(lastDuration time.Duration) time.Duration {
+	if r.opts.FlushEvery > 0 {
+		return r.opts.FlushEvery
 	}
-	return min(max(flushShare*took, flushSoonest), flushLatest)
+	return min(max(flushIntervalFactor*lastDuration, minFlushInterval), maxFlushInterval)
 }
 
-// Flush makes everything durable that is applied when it is called. Run does so from time to time; this is for who drives a Replica
-// without it. It blocks while the store writes.
+// Flush makes all entries durable that were applied before the call. It blocks while the store
+// writes. Run flushes periodically, so Flush is needed only if Run is not used.
 func (r *Replica) Flush() error { return r.flush(true) }
 
-// flush writes the sets that were cut; if all is set, everything that is applied when it is called.
+// flush writes the change sets in the backlog. If all is true, it writes all changes that were
+// applied before the call.
 func (r *Replica) flush(all bool) error {
 	target := r.AppliedIndex()
 	r.flushing <- struct{}{}
@@ -129,7 +137,7 @@ func (r *Replica) flush(all bool) error {
 		case !all || r.store.Head().Index >= target:
 			return nil
 		case !r.cutNow():
-			return fmt.Errorf("replica: flush: %w", r.endError())
+			return fmt.Errorf("replica: flush: %w", r.stopError())
 		default:
 			continue
 		}
@@ -140,16 +148,17 @@ func (r *Replica) flush(all bool) error {
 	}
 }
 
-var errEnded = errors.New("nothing is written any more")
+var errStopped = errors.New("flushing has stopped")
 
-func (r *Replica) endError() error {
+func (r *Replica) stopError() error {
 	if err := r.failed(); err != nil {
 		return err
 	}
-	return errEnded
+	return errStopped
 }
 
-// cutNow cuts what has changed, and reports whether there is something to write: Apply may have cut it a moment before.
+// cutNow cuts the pending changes and reports whether the backlog is non-empty. It checks the
+// backlog because Apply may have just cut the same changes.
 func (r *Replica) cutNow() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -158,19 +167,20 @@ func (r *Replica) cutNow() bool {
 	return ok
 }
 
-func (r *Replica) write(s set) error {
-	began := time.Now()
+func (r *Replica) write(s changeSet) error {
+	start := time.Now()
 	if err := r.store.Flush(s.encode()); err != nil {
 		return fmt.Errorf("replica: %w", err)
 	}
-	if r.opt.Events.Flushed != nil {
-		r.opt.Events.Flushed(len(s.changes.Records), time.Since(began))
+	if r.opts.Events.Flushed != nil {
+		r.opts.Events.Flushed(len(s.changes.Records), time.Since(start))
 	}
 	return nil
 }
 
-// Save makes everything durable that is applied, and writes the state to w as a stream, which is verified on the way. It may take
-// seconds; nothing waits for it. Errors are those of w, of the store, and the cause of ctx.
+// Save flushes all applied entries and then streams a snapshot to w, verifying it as it is written.
+// It may take seconds, but blocks no other operation. It returns an error from w or the store, or
+// the cause of ctx.
 func (r *Replica) Save(ctx context.Context, w io.Writer) (checkpoint.Head, error) {
 	if err := r.flush(true); err != nil {
 		return checkpoint.Head{}, err
@@ -179,26 +189,26 @@ func (r *Replica) Save(ctx context.Context, w io.Writer) (checkpoint.Head, error
 	if err != nil {
 		return checkpoint.Head{}, fmt.Errorf("replica: save: %w", err)
 	}
-	head, err := checkpoint.Verify(&saving{ctx, s, w})
+	head, err := checkpoint.Verify(&contextTeeReader{ctx, s, w})
 	return head, errors.Join(err, s.Close())
 }
 
-// saving copies what is read.
-type saving struct {
-	ctx  context.Context //nolint:containedctx // it lives as long as one call of Save
-	from io.Reader
-	to   io.Writer
+// contextTeeReader is like io.TeeReader, but fails once ctx is done.
+type contextTeeReader struct {
+	ctx context.Context //nolint:containedctx // scoped to one call of Save
+	src io.Reader
+	dst io.Writer
 }
 
 // Read implements io.Reader.
-func (s *saving) Read(p []byte) (int, error) {
-	if s.ctx.Err() != nil {
-		return 0, context.Cause(s.ctx)
+func (t *contextTeeReader) Read(p []byte) (int, error) {
+	if t.ctx.Err() != nil {
+		return 0, context.Cause(t.ctx)
 	}
-	n, err := s.from.Read(p)
+	n, err := t.src.Read(p)
 	if n > 0 {
-		if _, wrong := s.to.Write(p[:n]); wrong != nil {
-			return 0, wrong
+		if _, writeErr := t.dst.Write(p[:n]); writeErr != nil {
+			return 0, writeErr
 		}
 	}
 	return n, err

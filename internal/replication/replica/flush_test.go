@@ -18,32 +18,33 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-func install(t *testing.T, r *replica.Replica, mark raft.Mark, stream []byte) {
+func install(t *testing.T, r *replica.Replica, meta raft.Mark, stream []byte) {
 	t.Helper()
-	made, err := r.Restore(mark, bytes.NewReader(stream))
+	installation, err := r.Restore(meta, bytes.NewReader(stream))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := made.Commit(); err != nil {
+	if err := installation.Commit(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// slowStore is a store whose Flush waits for gate, takes a time, and fails as told.
+// slowStore is a store whose Flush waits for gate, sleeps for delay, and returns the errors in
+// fail.
 type slowStore struct {
 	*checkpoint.Memory
-	gate chan struct{}
-	took time.Duration
+	gate  chan struct{}
+	delay time.Duration
 
-	mu    sync.Mutex // guards the fields below
-	fail  []error
-	marks []raft.Index
+	mu      sync.Mutex // guards the fields below
+	fail    []error
+	flushed []raft.Index
 }
 
 func (s *slowStore) Flush(set checkpoint.Set) error {
 	<-s.gate
-	taken := time.NewTimer(s.took)
-	<-taken.C
+	timer := time.NewTimer(s.delay)
+	<-timer.C
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.fail) > 0 {
@@ -51,7 +52,7 @@ func (s *slowStore) Flush(set checkpoint.Set) error {
 		s.fail = s.fail[1:]
 		return err
 	}
-	s.marks = append(s.marks, set.Index)
+	s.flushed = append(s.flushed, set.Index)
 	return s.Memory.Flush(set)
 }
 
@@ -59,13 +60,13 @@ func newSlowStore() *slowStore {
 	return &slowStore{Memory: checkpoint.OpenMemory(&checkpoint.Media{}), gate: make(chan struct{})}
 }
 
-// load makes entries that acquire one lock each, so that sets fill quickly.
-type load struct {
+// workload generates entries that each acquire one lock, so that change sets fill quickly.
+type workload struct {
 	next raft.Index
-	life session.Life
+	ref  session.Life
 }
 
-func (l *load) batch(n int) raft.Batch {
+func (l *workload) batch(n int) raft.Batch {
 	b := raft.Batch{Results: make([]any, n), Config: configOf("a", "b", "c")}
 	b.Config.Index = 1
 	for range n {
@@ -74,11 +75,16 @@ func (l *load) batch(n int) raft.Batch {
 		e := raft.NewEntry(at, raft.KindConfig, b.Config.AppendBinary(nil))
 		switch {
 		case l.next == 2:
-			l.life = session.Life{ID: session.ID{1}, Index: 2}
-			e = raft.NewEntry(at, raft.KindCommand, locktable.Encode(&locktable.Open{ID: l.life.ID, TTL: time.Minute}))
+			l.ref = session.Life{ID: session.ID{1}, Index: 2}
+			e = raft.NewEntry(at, raft.KindCommand, locktable.Encode(&locktable.Open{ID: l.ref.ID, TTL: time.Minute}))
 		case l.next > 2:
-			q := locktable.Request{Session: l.life, Seq: uint64(l.next), Acked: uint64(l.next) - 1}
-			a := &locktable.Acquire{Request: q, Names: []string{fmt.Sprintf("held/%011d", l.next)}, Mode: locktable.Exclusive, Owner: q.Seq}
+			req := locktable.Request{Session: l.ref, Seq: uint64(l.next), Acked: uint64(l.next) - 1}
+			a := &locktable.Acquire{
+				Request: req,
+				Names:   []string{fmt.Sprintf("held/%011d", l.next)},
+				Mode:    locktable.Exclusive,
+				Owner:   req.Seq,
+			}
 			e = raft.NewEntry(at, raft.KindCommand, locktable.Encode(a))
 		}
 		b.Entries = append(b.Entries, e)
@@ -86,18 +92,22 @@ func (l *load) batch(n int) raft.Batch {
 	return b
 }
 
-// TestApplyWaitsForTheDisk stops the disk: Apply goes on until the backlog is full, then it waits, while readers go on; and all is
-// written in order when the disk is back.
-func TestApplyWaitsForTheDisk(t *testing.T) {
+// TestApplyBlocksWhileBacklogIsFull blocks the disk. Apply must continue until the backlog is full
+// and then block, without blocking readers. Once the disk recovers, all changes must be written in
+// order.
+func TestApplyBlocksWhileBacklogIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore()
 		var delayed time.Duration
-		r := mustOpen(t, replica.Options{Store: store, Events: replica.Events{Delayed: func(d time.Duration) { delayed += d }}})
+		r := mustOpen(
+			t,
+			replica.Options{Store: store, Events: replica.Events{Delayed: func(d time.Duration) { delayed += d }}},
+		)
 		ctx, cancel := context.WithCancel(t.Context())
-		ran := make(chan error, 1)
-		go func() { ran <- r.Run(ctx) }()
-		const entries = 2000 * (replica.BacklogSets + 10)
-		l := &load{}
+		done := make(chan error, 1)
+		go func() { done <- r.Run(ctx) }()
+		const entries = 2000 * (replica.MaxBacklogSets + 10)
+		l := &workload{}
 		applied := make(chan struct{})
 		go func() {
 			defer close(applied)
@@ -108,52 +118,53 @@ func TestApplyWaitsForTheDisk(t *testing.T) {
 		synctest.Wait()
 		stuck := r.AppliedIndex()
 		if stuck == 0 || stuck >= entries {
-			t.Fatalf("applied %d of %d while nothing is written", stuck, entries)
+			t.Fatalf("applied %d of %d entries while the disk was blocked, want some but not all", stuck, entries)
 		}
 		r.View(func(table *locktable.Table) {
 			if locks, _, _ := table.Len(); locks < 1000 {
-				t.Errorf("a reader sees %d locks", locks)
+				t.Errorf("reader sees %d locks, want at least 1000", locks)
 			}
 		})
 		time.Sleep(time.Minute)
 		if r.AppliedIndex() != stuck {
-			t.Errorf("went on from %d to %d", stuck, r.AppliedIndex())
+			t.Errorf("applied index advanced from %d to %d while the backlog was full", stuck, r.AppliedIndex())
 		}
 		close(store.gate)
 		<-applied
 		if delayed < time.Minute {
-			t.Errorf("told of a delay of %v", delayed)
+			t.Errorf("reported delay = %v, want at least 1m", delayed)
 		}
 		cancel()
-		if err := <-ran; err != nil {
+		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
 		if head := store.Head(); head.Index != entries {
-			t.Errorf("durable up to %d of %d", head.Index, entries)
+			t.Errorf("durable index = %d, want %d", head.Index, entries)
 		}
 	})
 }
 
-// askedStore does something when it is asked for its head.
-type askedStore struct {
+// hookStore calls onHead on the next call to Head.
+type hookStore struct {
 	*checkpoint.Memory
-	asked func()
+	onHead func()
 }
 
-func (s *askedStore) Head() checkpoint.Head {
-	if do := s.asked; do != nil {
-		s.asked = nil
-		do()
+func (s *hookStore) Head() checkpoint.Head {
+	if hook := s.onHead; hook != nil {
+		s.onHead = nil
+		hook()
 	}
 	return s.Memory.Head()
 }
 
-// TestApplyCutsFirst: between two looks of who writes everything Apply cuts all there is, as large values let it do often.
-func TestApplyCutsFirst(t *testing.T) {
-	store := &askedStore{Memory: checkpoint.OpenMemory(&checkpoint.Media{})}
-	r, l := mustOpen(t, replica.Options{Store: store}), &load{}
+// TestFlushAfterConcurrentCut covers a race in which Apply cuts all pending changes between two
+// checks in flush. This is common with large values.
+func TestFlushAfterConcurrentCut(t *testing.T) {
+	store := &hookStore{Memory: checkpoint.OpenMemory(&checkpoint.Media{})}
+	r, l := mustOpen(t, replica.Options{Store: store}), &workload{}
 	r.Apply(l.batch(1))
-	store.asked = func() {
+	store.onHead = func() {
 		for r.Backlogged() == 0 {
 			r.Apply(l.batch(1))
 		}
@@ -162,12 +173,12 @@ func TestApplyCutsFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	if head := store.Head(); head.Index != l.next {
-		t.Errorf("durable up to %d of %d", head.Index, l.next)
+		t.Errorf("durable index = %d, want %d", head.Index, l.next)
 	}
 }
 
-// Once Run has ended, Apply neither writes nor waits: the log has everything.
-func TestApplyGoesOnAfterRun(t *testing.T) {
+// After Run has returned, Apply neither writes nor blocks. The log retains the changes.
+func TestApplyContinuesAfterRunReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore()
 		close(store.gate)
@@ -177,100 +188,110 @@ func TestApplyGoesOnAfterRun(t *testing.T) {
 		if err := r.Run(ctx); err != nil {
 			t.Fatal(err)
 		}
-		l := &load{}
-		const entries = 2000 * (replica.BacklogSets + 3)
+		l := &workload{}
+		const entries = 2000 * (replica.MaxBacklogSets + 3)
 		for range entries / 1000 {
 			r.Apply(l.batch(1000))
 		}
-		if r.AppliedIndex() != entries || len(store.marks) != 0 {
-			t.Errorf("applied %d of %d, wrote %v", r.AppliedIndex(), entries, store.marks)
+		if r.AppliedIndex() != entries || len(store.flushed) != 0 {
+			t.Errorf(
+				"applied %d of %d entries and flushed %v, want all applied and none flushed",
+				r.AppliedIndex(),
+				entries,
+				store.flushed,
+			)
 		}
 	})
 }
 
-// A full disk, or one on which nothing can be opened for now, is tried again until there is room; what comes meanwhile is written in order.
-func TestFullDiskIsTriedAgain(t *testing.T) {
+// A flush that fails because of a full disk or a temporary resource shortage is retried. Changes
+// made in the meantime are written in order.
+func TestFlushIsRetriedOnFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore()
 		close(store.gate)
-		full := fmt.Errorf("no: %w", raft.ErrDiskFull)
-		store.fail = []error{full, fmt.Errorf("no: %w", raft.ErrShortage), full}
+		full := fmt.Errorf("write: %w", raft.ErrDiskFull)
+		store.fail = []error{full, fmt.Errorf("open: %w", raft.ErrShortage), full}
 		r := mustOpen(t, replica.Options{Store: store})
 		h := newHistory(8, 300)
 		ctx, cancel := context.WithCancel(t.Context())
-		ran := make(chan error, 1)
-		go func() { ran <- r.Run(ctx) }()
+		done := make(chan error, 1)
+		go func() { done <- r.Run(ctx) }()
 		h.apply(t, r, 1, 150)
 		time.Sleep(1500 * time.Millisecond)
 		if head := store.Head(); head.Index != 0 {
-			t.Errorf("durable up to %d on a full disk", head.Index)
+			t.Errorf("durable index on a full disk = %d, want 0", head.Index)
 		}
 		h.apply(t, r, 151, 300)
 		time.Sleep(10 * time.Second)
-		h.checkMark(t, store.Head())
+		h.checkHead(t, store.Head())
 		if head := store.Head(); head.Index != 300 {
-			t.Errorf("durable up to %d", head.Index)
+			t.Errorf("durable index = %d, want 300", head.Index)
 		}
 		cancel()
-		if err := <-ran; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// Any other failure of the store is the node's end.
+// Any other store error is fatal.
 func TestFailedFlushEndsRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore()
 		close(store.gate)
-		broken := errors.New("broken")
-		store.fail = []error{broken}
-		var told error
-		r := mustOpen(t, replica.Options{Store: store, Events: replica.Events{Failed: func(err error) { told = err }}})
-		ran := make(chan error, 1)
-		go func() { ran <- r.Run(t.Context()) }()
+		errBroken := errors.New("broken")
+		store.fail = []error{errBroken}
+		var reported error
+		r := mustOpen(
+			t,
+			replica.Options{Store: store, Events: replica.Events{Failed: func(err error) { reported = err }}},
+		)
+		done := make(chan error, 1)
+		go func() { done <- r.Run(t.Context()) }()
 		h := newHistory(8, 100)
 		h.apply(t, r, 1, 100)
-		if err := <-ran; !errors.Is(err, broken) || !errors.Is(told, broken) {
-			t.Errorf("Run: %v; told %v", err, told)
+		if err := <-done; !errors.Is(err, errBroken) || !errors.Is(reported, errBroken) {
+			t.Errorf("Run returned %v and Events.Failed got %v, want the flush error in both", err, reported)
 		}
-		if err := r.Wait(t.Context(), 101); !errors.Is(err, broken) {
-			t.Errorf("Wait: %v", err)
+		if err := r.Wait(t.Context(), 101); !errors.Is(err, errBroken) {
+			t.Errorf("Wait returned %v, want the flush error", err)
 		}
 	})
 }
 
-// How long changes gather follows from how long writing them takes.
-func TestFlushesFollowTheLoad(t *testing.T) {
-	flushes := func(t *testing.T, took time.Duration) (n int) {
+// The flush interval adapts to the duration of a flush.
+func TestFlushIntervalAdaptsToDiskSpeed(t *testing.T) {
+	flushes := func(t *testing.T, delay time.Duration) (n int) {
 		synctest.Test(t, func(t *testing.T) {
 			store := newSlowStore()
 			close(store.gate)
-			store.took = took
+			store.delay = delay
 			r := mustOpen(t, replica.Options{Store: store})
 			ctx, cancel := context.WithCancel(t.Context())
-			ran := make(chan error, 1)
-			go func() { ran <- r.Run(ctx) }()
-			l := &load{}
+			done := make(chan error, 1)
+			go func() { done <- r.Run(ctx) }()
+			l := &workload{}
 			for range 1000 {
 				r.Apply(l.batch(1))
 				time.Sleep(10 * time.Millisecond)
 			}
 			cancel()
-			if err := <-ran; err != nil {
+			if err := <-done; err != nil {
 				t.Error(err)
 			}
-			n = len(store.marks)
+			n = len(store.flushed)
 		})
 		return n
 	}
-	quick, slow := flushes(t, 0), flushes(t, 20*time.Millisecond)
-	if quick < 80 || quick > 110 || slow < 8 || slow > 15 {
-		t.Errorf("in 10 s %d flushes of a quick disk, %d of a slow one", quick, slow)
+	fast, slow := flushes(t, 0), flushes(t, 20*time.Millisecond)
+	if fast < 80 || fast > 110 || slow < 8 || slow > 15 {
+		t.Errorf("flushes in 10s: %d on a fast disk, %d on a slow one; want about 100 and 10", fast, slow)
 	}
 }
 
-// TestSave writes what another store takes, of a moment that is not before the call.
+// TestSave checks that the snapshot includes all entries applied before the call, and that another
+// store can restore it.
 func TestSave(t *testing.T) {
 	h := newHistory(12, 300)
 	r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{})})
@@ -280,25 +301,25 @@ func TestSave(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.checkMark(t, head)
+	h.checkHead(t, head)
 	if head.Index != 299 {
-		t.Errorf("saved entry %d", head.Index)
+		t.Errorf("snapshot index = %d, want 299", head.Index)
 	}
 	other := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{})})
 	install(t, other, head.Mark, b.Bytes())
 	h.check(t, other)
 
-	broken := errors.New("broken pipe")
-	if _, err := r.Save(t.Context(), &failing{broken}); !errors.Is(err, broken) {
-		t.Errorf("to a writer that fails: %v", err)
+	errBroken := errors.New("broken pipe")
+	if _, err := r.Save(t.Context(), &failingWriter{errBroken}); !errors.Is(err, errBroken) {
+		t.Errorf("Save to a failing writer returned %v, want the write error", err)
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())
-	cancel(broken)
-	if _, err := r.Save(ctx, io.Discard); !errors.Is(err, broken) {
-		t.Errorf("with an ended context: %v", err)
+	cancel(errBroken)
+	if _, err := r.Save(ctx, io.Discard); !errors.Is(err, errBroken) {
+		t.Errorf("Save with a canceled context returned %v, want its cause", err)
 	}
 }
 
-type failing struct{ err error }
+type failingWriter struct{ err error }
 
-func (f *failing) Write([]byte) (int, error) { return 0, f.err }
+func (f *failingWriter) Write([]byte) (int, error) { return 0, f.err }

@@ -16,16 +16,16 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// history is a log, and what a table that never knew a disk made of it.
+// history is a log, with the results of applying it to an in-memory reference table.
 type history struct {
 	entries []raft.Entry
-	replies []locktable.Reply       // of entries[i]; zero for what is no command
-	states  map[raft.Index]fixture  // after each entry
-	table   *locktable.Table        // after the last one
-	configs map[raft.Index][]string // voters' addresses in force
+	replies []locktable.Reply          // one per entry; zero for entries that are not commands
+	states  map[raft.Index]stateDigest // after each entry
+	table   *locktable.Table           // after the last entry
+	configs map[raft.Index][]string    // voter addresses after each entry
 }
 
-type fixture struct {
+type stateDigest struct {
 	hash  session.Hash
 	count int
 }
@@ -38,54 +38,64 @@ func configOf(addresses ...string) raft.Config {
 	return c
 }
 
-// newHistory draws n entries: several sessions acquire, wait and release over few names, some die, and now and then the
-// configuration changes or a leader begins.
+// newHistory generates n random entries. Several sessions acquire, wait for and release a few
+// locks. Occasionally a session closes, the configuration changes or a new leader appends a no-op.
 func newHistory(seed uint64, n int) *history {
-	h := &history{states: map[raft.Index]fixture{}, configs: map[raft.Index][]string{}, table: locktable.NewTable()}
+	h := &history{states: map[raft.Index]stateDigest{}, configs: map[raft.Index][]string{}, table: locktable.NewTable()}
 	rng := rand.New(rand.NewPCG(seed, 7))
-	lives := map[int]session.Life{}
+	refs := map[int]session.Life{}
 	seqs := map[session.Life]uint64{}
 	voters := []string{"a", "b", "c"}
 	h.add(raft.KindConfig, configOf(voters...).AppendBinary(nil), voters)
 	h.add(raft.KindNoop, nil, voters)
 	for len(h.entries) < n {
-		who := rng.IntN(5)
-		life, lives0 := lives[who]
-		at := locktable.Header{Stamp: time.Duration(len(h.entries)) * time.Second / 10}
-		switch draw := rng.IntN(40); {
-		case !lives0:
+		client := rng.IntN(5)
+		ref, isOpen := refs[client]
+		header := locktable.Header{Stamp: time.Duration(len(h.entries)) * time.Second / 10}
+		switch op := rng.IntN(40); {
+		case !isOpen:
 			index := uint64(len(h.entries) + 1)
-			open := &locktable.Open{Header: at, ID: session.ID{byte(who + 1), byte(index), byte(index >> 8)}, TTL: time.Minute}
+			open := &locktable.Open{
+				Header: header,
+				ID:     session.ID{byte(client + 1), byte(index), byte(index >> 8)},
+				TTL:    time.Minute,
+			}
 			h.add(raft.KindCommand, locktable.Encode(open), voters)
-			lives[who] = session.Life{ID: open.ID, Index: index}
-		case draw == 0:
-			h.add(raft.KindCommand, locktable.Encode(&locktable.Close{Header: at, Session: life}), voters)
-			delete(lives, who)
-		case draw == 1:
+			refs[client] = session.Life{ID: open.ID, Index: index}
+		case op == 0:
+			h.add(raft.KindCommand, locktable.Encode(&locktable.Close{Header: header, Session: ref}), voters)
+			delete(refs, client)
+		case op == 1:
 			voters = append(voters[:1:1], fmt.Sprint(len(h.entries)))
 			h.add(raft.KindConfig, configOf(voters...).AppendBinary(nil), voters)
-		case draw == 2:
+		case op == 2:
 			h.add(raft.KindNoop, nil, voters)
-		case draw == 3:
-			h.add(raft.KindCommand, locktable.Encode(&locktable.Tick{Header: at, Term: 1}), voters)
+		case op == 3:
+			h.add(raft.KindCommand, locktable.Encode(&locktable.Tick{Header: header, Term: 1}), voters)
 		default:
-			seqs[life]++
-			h.add(raft.KindCommand, h.request(rng, at, locktable.Request{Session: life, Seq: seqs[life], Acked: seqs[life] - 1}), voters)
+			seqs[ref]++
+			h.add(
+				raft.KindCommand,
+				h.request(rng, header, locktable.Request{Session: ref, Seq: seqs[ref], Acked: seqs[ref] - 1}),
+				voters,
+			)
 		}
 	}
 	return h
 }
 
-func (h *history) request(rng *rand.Rand, at locktable.Header, q locktable.Request) []byte {
+func (h *history) request(rng *rand.Rand, header locktable.Header, req locktable.Request) []byte {
 	name := fmt.Sprintf("name-%d", rng.IntN(12))
 	if rng.IntN(2) == 0 {
 		if view, ok := h.table.Lock(name, 1); ok && len(view.Holders) > 0 {
-			q.Session = view.Holders[0].Session
-			return locktable.Encode(&locktable.Release{Header: at, Request: q, Name: name, Token: view.Holders[0].Token})
+			req.Session = view.Holders[0].Session
+			return locktable.Encode(
+				&locktable.Release{Header: header, Request: req, Name: name, Token: view.Holders[0].Token},
+			)
 		}
 	}
 	return locktable.Encode(&locktable.Acquire{
-		Header: at, Request: q, Names: []string{name}, Mode: locktable.Exclusive, Owner: q.Seq,
+		Header: header, Request: req, Names: []string{name}, Mode: locktable.Exclusive, Owner: req.Seq,
 		Wait: time.Duration(rng.IntN(3)) * 5 * time.Second, Delay: time.Duration(rng.IntN(2)) * time.Second,
 		Value: make([]byte, rng.IntN(64)),
 	})
@@ -104,20 +114,20 @@ func (h *history) add(kind raft.Kind, data []byte, voters []string) {
 	}
 	h.replies = append(h.replies, reply)
 	hash, count := h.table.Hash()
-	h.states[at.Index] = fixture{hash, count}
+	h.states[at.Index] = stateDigest{hash, count}
 	h.configs[at.Index] = voters
 }
 
 func (h *history) last() raft.Index { return raft.Index(len(h.entries)) }
 
-// batch returns entries lo to hi as raft hands them out.
+// batch returns the entries lo through hi as a Raft batch.
 func (h *history) batch(lo, hi raft.Index) raft.Batch {
 	entries := h.entries[lo-1 : hi]
 	config := configOf(h.configs[hi]...)
 	return raft.Batch{Entries: entries, Results: make([]any, len(entries)), Config: config}
 }
 
-// apply applies entries lo to hi and compares what is answered.
+// apply applies the entries lo through hi and compares the replies with the reference.
 func (h *history) apply(t testing.TB, r *replica.Replica, lo, hi raft.Index) {
 	t.Helper()
 	b := h.batch(lo, hi)
@@ -125,28 +135,38 @@ func (h *history) apply(t testing.TB, r *replica.Replica, lo, hi raft.Index) {
 	for i, result := range b.Results {
 		outcome, _ := result.(*replica.Outcome)
 		if command := b.Entries[i].Kind() == raft.KindCommand; command != (outcome != nil) {
-			t.Fatalf("entry %d of kind %v has the outcome %+v", b.Entries[i].Index(), b.Entries[i].Kind(), result)
+			t.Fatalf(
+				"entry %d of kind %v has outcome %+v, want an outcome for commands only",
+				b.Entries[i].Index(),
+				b.Entries[i].Kind(),
+				result,
+			)
 		}
 		if outcome == nil {
 			continue
 		}
 		if diff := cmp.Diff(h.replies[int(lo)+i-1], outcome.Reply); diff != "" {
-			t.Fatalf("entry %d (-plain +replica):\n%s", b.Entries[i].Index(), diff)
+			t.Fatalf("reply to entry %d (-want +got):\n%s", b.Entries[i].Index(), diff)
 		}
 		if outcome.Began.IsZero() || outcome.Ended.Before(outcome.Began) {
-			t.Fatalf("entry %d was applied from %v to %v", b.Entries[i].Index(), outcome.Began, outcome.Ended)
+			t.Fatalf(
+				"entry %d: invalid apply interval from %v to %v",
+				b.Entries[i].Index(),
+				outcome.Began,
+				outcome.Ended,
+			)
 		}
 	}
 }
 
-// check compares the replica's state with what the plain table had at the same entry.
+// check compares the replica's state with the reference state at the same entry.
 func (h *history) check(t testing.TB, r *replica.Replica) {
 	t.Helper()
 	var hash session.Hash
 	var count int
 	var index uint64
 	r.View(func(table *locktable.Table) {
-		hash, count = table.Hash() // the tests read alone
+		hash, count = table.Hash() // safe because the test has no concurrent readers
 		index, _ = table.Index()
 	})
 	at := r.AppliedIndex()
@@ -154,21 +174,21 @@ func (h *history) check(t testing.TB, r *replica.Replica) {
 		return
 	}
 	if uint64(at) != index {
-		t.Fatalf("entry %d is applied, the table is at %d", at, index)
+		t.Fatalf("applied index = %d, but the table is at %d", at, index)
 	}
 	if want := h.states[at]; hash != want.hash || count != want.count {
-		t.Fatalf("after entry %d: hash %v of %d records, the plain table has %v of %d", at, hash, count, want.hash, want.count)
+		t.Fatalf("after entry %d: got hash %v of %d records, want %v of %d", at, hash, count, want.hash, want.count)
 	}
 }
 
-// checkMark compares what is durable with the history: it is a state that was, with the configuration then in force.
-func (h *history) checkMark(t testing.TB, head checkpoint.Head) {
+// checkHead checks that a checkpoint matches the reference state and configuration at its index.
+func (h *history) checkHead(t testing.TB, head checkpoint.Head) {
 	t.Helper()
 	if head.Index == 0 {
 		return
 	}
 	if want := h.states[head.Index]; head.Hash != want.hash || head.Count != want.count {
-		t.Fatalf("durable at entry %d: hash %v of %d records, the plain table has %v of %d", head.Index, head.Hash, head.Count,
+		t.Fatalf("checkpoint at entry %d: got hash %v of %d records, want %v of %d", head.Index, head.Hash, head.Count,
 			want.hash, want.count)
 	}
 	var got []string
@@ -189,7 +209,7 @@ func mustOpen(t testing.TB, o replica.Options) *replica.Replica {
 	return r
 }
 
-// snapshotOf returns the durable state as a stream.
+// snapshotOf flushes the replica and returns its snapshot.
 func snapshotOf(t testing.TB, r *replica.Replica) (raft.Mark, []byte) {
 	t.Helper()
 	if err := r.FlushAll(); err != nil {
@@ -203,9 +223,9 @@ func snapshotOf(t testing.TB, r *replica.Replica) (raft.Mark, []byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mark := s.Mark()
+	meta := s.Mark()
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	return mark, b
+	return meta, b
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// installation is a state that came from another node and lies ready.
+// installation is a snapshot from another node that is staged and ready to commit.
 type installation struct {
 	replica *Replica
 	staged  checkpoint.Staged
@@ -18,8 +18,8 @@ type installation struct {
 }
 
 // Restore implements raft.StateMachine.
-func (r *Replica) Restore(mark raft.Mark, from io.Reader) (raft.Installation, error) {
-	staged, err := r.store.Restore(mark, from)
+func (r *Replica) Restore(meta raft.Mark, src io.Reader) (raft.Installation, error) {
+	staged, err := r.store.Restore(meta, src)
 	if err != nil {
 		return nil, fmt.Errorf("replica: %w", err)
 	}
@@ -31,7 +31,8 @@ func (r *Replica) Restore(mark raft.Mark, from io.Reader) (raft.Installation, er
 	return &installation{r, staged, table, head}, nil
 }
 
-// Commit implements raft.Installation. What was cut and not yet written belongs to the state that goes.
+// Commit implements raft.Installation. It discards the backlog, which belongs to the state being
+// replaced.
 func (i *installation) Commit() error {
 	r := i.replica
 	r.flushing <- struct{}{}
@@ -41,54 +42,64 @@ func (i *installation) Commit() error {
 		return fmt.Errorf("replica: %w", err)
 	}
 	r.mu.Lock()
-	r.table, r.mark, r.cutAt, r.begun = i.table, i.head.Mark, i.head.Index, true
+	r.table, r.meta, r.cutAt, r.started = i.table, i.head.Mark, i.head.Index, true
 	r.mu.Unlock()
-	if r.opt.Installed != nil {
-		r.opt.Installed()
+	if r.opts.Installed != nil {
+		r.opts.Installed()
 	}
-	r.waits.advance(i.head.Index) // after Installed: who waited may go on as if nothing of the state had been missed
+	// Wake the waiters only after Installed, so that they can assume that no event was missed.
+	r.waiters.advance(i.head.Index)
 	return nil
 }
 
 // Discard implements raft.Installation.
 func (i *installation) Discard() { i.staged.Discard() }
 
-// Found begins the history of a cluster with this state, which is empty at its birth: the entry after the last one is made
-// durable without a log, in a term of its own. It begins the incarnation and brings a configuration in which nobody of an older
-// cluster is. Whoever gets the state gets both, so nothing can be granted without. The log must begin with the mark that is
-// returned. Found is called before anything else but Open. An error leaves the state as it was, or the Replica of no use.
-func (r *Replica) Found(config raft.Config, begin *locktable.Incarnate) (raft.Mark, error) {
-	mark, err := r.found(config, begin)
+// Bootstrap makes the current state the initial state of a cluster. For a new cluster, that state
+// is empty.
+//
+// It applies one more entry, in a new term, and makes it durable without a log. The entry starts
+// the incarnation and sets a configuration that contains no member of an older cluster. Every node
+// that receives the state therefore receives both, and no lock can be granted without them. The log
+// must start at the returned snapshot metadata.
+//
+// Call Bootstrap immediately after Open. After an error, either the state is unchanged or the
+// Replica is unusable.
+func (r *Replica) Found(config raft.Config, cmd *locktable.Incarnate) (raft.Mark, error) {
+	meta, err := r.bootstrap(config, cmd)
 	if err != nil {
-		return raft.Mark{}, fmt.Errorf("replica: found: %w", err)
+		return raft.Mark{}, fmt.Errorf("replica: bootstrap: %w", err)
 	}
-	r.waits.advance(mark.Index)
+	r.waiters.advance(meta.Index)
 	if r.backups == nil {
-		return mark, nil
+		return meta, nil
 	}
-	kept, err := r.backups.Backup(nil)
+	backup, err := r.backups.Backup(nil)
 	if err != nil {
-		return raft.Mark{}, fmt.Errorf("replica: found: %w", err)
+		return raft.Mark{}, fmt.Errorf("replica: bootstrap: %w", err)
 	}
-	r.noteBackup(kept)
-	return mark, nil
+	r.recordBackup(backup)
+	return meta, nil
 }
 
-func (r *Replica) found(config raft.Config, begin *locktable.Incarnate) (raft.Mark, error) {
+func (r *Replica) bootstrap(config raft.Config, cmd *locktable.Incarnate) (raft.Mark, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	mark := raft.Mark{Position: raft.Position{Index: r.mark.Index + 1, Term: r.mark.Term + 1}, Config: cloneConfig(config)}
-	mark.Config.Index = mark.Index
-	applied, err := r.table.Apply(uint64(mark.Index), uint64(mark.Term), locktable.Encode(begin))
+	meta := raft.Mark{
+		Position: raft.Position{Index: r.meta.Index + 1, Term: r.meta.Term + 1},
+		Config:   cloneConfig(config),
+	}
+	meta.Config.Index = meta.Index
+	applied, err := r.table.Apply(uint64(meta.Index), uint64(meta.Term), locktable.Encode(cmd))
 	switch {
 	case err != nil:
 		return raft.Mark{}, err
 	case applied.Reply.Code != locktable.OK:
-		return raft.Mark{}, fmt.Errorf("begin an incarnation with the token %d: %v", begin.Seed, applied.Reply.Code)
+		return raft.Mark{}, fmt.Errorf("start incarnation with token %d: %v", cmd.Seed, applied.Reply.Code)
 	}
-	if err := r.write(set{mark: mark, changes: r.table.Cut()}); err != nil {
+	if err := r.write(changeSet{mark: meta, changes: r.table.Cut()}); err != nil {
 		return raft.Mark{}, err
 	}
-	r.mark, r.cutAt = mark, mark.Index
-	return mark, nil
+	r.meta, r.cutAt = meta, meta.Index
+	return meta, nil
 }

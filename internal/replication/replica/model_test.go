@@ -17,9 +17,9 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// life drives a replica over media until the history is applied or the process ends at the nth step of the store, and reports
-// whether it ended so.
-func life(t *testing.T, h *history, media *checkpoint.Media, rng *rand.Rand, crashAt int) (crashed bool) {
+// runUntilCrash runs a replica on media until the history is applied or the store crashes at step
+// crashAt. It reports whether the store crashed.
+func runUntilCrash(t *testing.T, h *history, media *checkpoint.Media, rng *rand.Rand, crashAt int) (crashed bool) {
 	steps := 0
 	media.Crash = func(checkpoint.Step) bool {
 		steps++
@@ -29,8 +29,8 @@ func life(t *testing.T, h *history, media *checkpoint.Media, rng *rand.Rand, cra
 	r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(media), FlushEvery: time.Millisecond})
 	h.check(t, r)
 	ctx, cancel := context.WithCancel(t.Context())
-	ran := make(chan error, 1)
-	go func() { ran <- r.Run(ctx) }()
+	done := make(chan error, 1)
+	go func() { done <- r.Run(ctx) }()
 	for at := r.AppliedIndex(); at < h.last() && !crashed; {
 		next := min(at+1+raft.Index(rng.IntN(30)), h.last())
 		h.apply(t, r, at+1, next)
@@ -42,49 +42,55 @@ func life(t *testing.T, h *history, media *checkpoint.Media, rng *rand.Rand, cra
 		}
 	}
 	cancel()
-	err := <-ran
+	err := <-done
 	if !crashed && err != nil || crashed && !errors.Is(err, checkpoint.ErrCrashed) {
-		t.Fatalf("crashed %v, but Run: %v", crashed, err)
+		t.Fatalf("crashed = %v, but Run returned %v", crashed, err)
 	}
 	return crashed
 }
 
-// TestRestartAtEveryFlush ends the process at every step of the store, with one history after the other; what the next one
-// finds must be a state that was, and with the rest of the log come to the same end as a table that knows no disk.
+// TestRestartAtEveryFlush simulates a crash at every step of the store, for several histories.
+// After a restart, the checkpoint must match an earlier reference state, and replaying the rest of
+// the log must produce the final reference state.
 func TestRestartAtEveryFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for seed := range uint64(3) {
 			h := newHistory(seed, 700)
-			most := 0
+			crashPoints := 0
 			for crashAt := 1; ; crashAt++ {
 				media := &checkpoint.Media{}
 				rng := rand.New(rand.NewPCG(seed, uint64(crashAt)))
-				crashed := life(t, h, media, rng, crashAt)
+				crashed := runUntilCrash(t, h, media, rng, crashAt)
 				media.Crash = nil
 				head := checkpoint.OpenMemory(media).Head()
-				h.checkMark(t, head)
+				h.checkHead(t, head)
 				if crashed {
-					life(t, h, media, rng, -1)
+					runUntilCrash(t, h, media, rng, -1)
 				}
 				r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(media)})
 				if r.AppliedIndex() != h.last() {
-					t.Fatalf("crash at step %d: the next start ends at entry %d of %d", crashAt, r.AppliedIndex(), h.last())
+					t.Fatalf(
+						"crash at step %d: applied index after restart = %d, want %d",
+						crashAt,
+						r.AppliedIndex(),
+						h.last(),
+					)
 				}
 				h.check(t, r)
 				if !crashed {
 					break
 				}
-				most = crashAt
+				crashPoints = crashAt
 			}
-			if most < 20 {
-				t.Errorf("seed %d: only %d steps; nothing is tested", seed, most)
+			if crashPoints < 20 {
+				t.Errorf("seed %d: only %d crash points were tested, want at least 20", seed, crashPoints)
 			}
 		}
 	})
 }
 
-// The records that are written are those that the plain table has at that entry, and all of them.
-func TestRecordsInAreRecordsOut(t *testing.T) {
+// The checkpoint must contain exactly the records of the reference table at the same entry.
+func TestCheckpointMatchesTable(t *testing.T) {
 	h := newHistory(11, 500)
 	store := checkpoint.OpenMemory(&checkpoint.Media{})
 	r := mustOpen(t, replica.Options{Store: store})
@@ -95,9 +101,9 @@ func TestRecordsInAreRecordsOut(t *testing.T) {
 		}
 	}
 	written := map[string]string{}
-	again := checkpoint.OpenMemory(&checkpoint.Media{})
-	mark, stream := snapshotOf(t, r)
-	staged, err := again.Restore(mark, bytes.NewReader(stream))
+	restored := checkpoint.OpenMemory(&checkpoint.Media{})
+	meta, stream := snapshotOf(t, r)
+	staged, err := restored.Restore(meta, bytes.NewReader(stream))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,14 +119,14 @@ func TestRecordsInAreRecordsOut(t *testing.T) {
 		want[string(r.Key)] = string(r.Value)
 	}
 	if diff := cmp.Diff(want, written); diff != "" {
-		t.Errorf("records (-plain table +store):\n%s", diff)
+		t.Errorf("records (-want +got):\n%s", diff)
 	}
 	if len(want) < 10 {
-		t.Errorf("%d records are no test", len(want))
+		t.Errorf("the history has only %d records, want at least 10", len(want))
 	}
 }
 
-// A record that came and went between two flushes is never written.
+// A record that is created and deleted between two flushes is never written.
 func TestShortLivedRecordsAreNotWritten(t *testing.T) {
 	h := newHistory(5, 300)
 	written := 0
@@ -131,48 +137,56 @@ func TestShortLivedRecordsAreNotWritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	if want := len(h.table.All().Records); written != want {
-		t.Errorf("%d records were written in one flush, the state has %d", written, want)
+		t.Errorf("one flush wrote %d records, want %d", written, want)
 	}
 }
 
-// TestInstallAtEveryStep gives a replica a snapshot and ends the process at every step: it comes back with the old state or
-// with the new one, and with the new one from the moment that Commit has returned.
+// TestInstallAtEveryStep simulates a crash at every step of a snapshot installation. The replica
+// must restart with either the old or the new state, and with the new state once Commit has
+// returned.
 func TestInstallAtEveryStep(t *testing.T) {
 	h := newHistory(3, 400)
-	ahead := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{})})
-	h.apply(t, ahead, 1, 300)
-	mark, stream := snapshotOf(t, ahead)
-	for _, end := range []checkpoint.Step{checkpoint.BeforeStage, checkpoint.BeforeCommit, checkpoint.AfterCommit, -1} {
+	source := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{})})
+	h.apply(t, source, 1, 300)
+	meta, stream := snapshotOf(t, source)
+	for _, crashStep := range []checkpoint.Step{
+		checkpoint.BeforeStage, checkpoint.BeforeCommit, checkpoint.AfterCommit, -1,
+	} {
 		media := &checkpoint.Media{}
-		told := 0
-		r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(media), Installed: func() { told++ }})
+		indexes := 0
+		r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(media), Installed: func() { indexes++ }})
 		h.apply(t, r, 1, 100)
 		if err := r.FlushAll(); err != nil {
 			t.Fatal(err)
 		}
-		h.apply(t, r, 101, 120) // in memory alone
-		media.Crash = func(s checkpoint.Step) bool { return s == end }
-		made, err := r.Restore(mark, bytes.NewReader(stream))
+		h.apply(t, r, 101, 120) // not flushed
+		media.Crash = func(s checkpoint.Step) bool { return s == crashStep }
+		installation, err := r.Restore(meta, bytes.NewReader(stream))
 		if err == nil {
-			err = made.Commit()
+			err = installation.Commit()
 		}
-		if crashed := errors.Is(err, checkpoint.ErrCrashed); crashed != (end >= 0) || err != nil && !crashed {
-			t.Fatalf("step %d: %v", end, err)
+		if crashed := errors.Is(err, checkpoint.ErrCrashed); crashed != (crashStep >= 0) || err != nil && !crashed {
+			t.Fatalf("step %d: %v", crashStep, err)
 		}
-		if end < 0 {
+		if crashStep < 0 {
 			h.check(t, r)
-			if at := r.AppliedIndex(); at != 300 || told != 1 || !r.Mark().Installed {
-				t.Fatalf("installed: at entry %d, told %d times, mark %+v", at, told, r.Mark())
+			if at := r.AppliedIndex(); at != 300 || indexes != 1 || !r.Mark().Installed {
+				t.Fatalf(
+					"after installation: applied index %d, %d callbacks, Mark %+v; want 300, 1 and Installed",
+					at,
+					indexes,
+					r.Mark(),
+				)
 			}
 		}
 		media.Crash = nil
 		r = mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(media)})
 		want := raft.Index(100)
-		if end == checkpoint.AfterCommit || end < 0 {
+		if crashStep == checkpoint.AfterCommit || crashStep < 0 {
 			want = 300
 		}
 		if r.AppliedIndex() != want {
-			t.Fatalf("step %d: the next start begins with entry %d, not %d", end, r.AppliedIndex(), want)
+			t.Fatalf("step %d: applied index after restart = %d, want %d", crashStep, r.AppliedIndex(), want)
 		}
 		h.check(t, r)
 		h.apply(t, r, want+1, h.last())
@@ -180,34 +194,40 @@ func TestInstallAtEveryStep(t *testing.T) {
 	}
 }
 
-// A stream that is cut or changed is refused, and leaves everything as it is.
-func TestRestoreRefusesBadStreams(t *testing.T) {
+// A truncated or corrupt snapshot is rejected and leaves the state unchanged.
+func TestRestoreRejectsCorruptSnapshots(t *testing.T) {
 	h := newHistory(4, 200)
 	r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{})})
 	h.apply(t, r, 1, 200)
-	mark, stream := snapshotOf(t, r)
+	meta, stream := snapshotOf(t, r)
 	flipped := bytes.Clone(stream)
 	flipped[len(flipped)/2] ^= 1
 	for name, b := range map[string][]byte{"cut": stream[:len(stream)-9], "flipped": flipped, "empty": nil} {
-		if _, err := r.Restore(mark, bytes.NewReader(b)); !errors.Is(err, checkpoint.ErrBadStream) {
-			t.Errorf("%s: %v", name, err)
+		if _, err := r.Restore(meta, bytes.NewReader(b)); !errors.Is(err, checkpoint.ErrBadStream) {
+			t.Errorf("%s: Restore returned %v, want ErrBadStream", name, err)
 		}
 	}
 	h.check(t, r)
 }
 
-// What the front learns of entries comes once each, in order, with the table as the entry left it.
-func TestAppliedTellsEveryEntry(t *testing.T) {
+// Options.Applied is called once per entry, in order, with the table in the state after that entry.
+func TestAppliedIsCalledForEveryEntry(t *testing.T) {
 	h := newHistory(9, 300)
-	var told []raft.Index
+	var indexes []raft.Index
 	var noops int
 	o := replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{}), Applied: func(a replica.Applied) {
-		told = append(told, a.Index)
+		indexes = append(indexes, a.Index)
 		if a.Data == nil {
 			noops++
 		}
 		if index, term := a.Table.Index(); index != uint64(a.Index) || term != uint64(a.Term) {
-			t.Errorf("told entry %d of term %d with a table at %d of term %d", a.Index, a.Term, index, term)
+			t.Errorf(
+				"callback for entry %d of term %d has a table at entry %d of term %d",
+				a.Index,
+				a.Term,
+				index,
+				term,
+			)
 		}
 	}}
 	r := mustOpen(t, o)
@@ -218,49 +238,66 @@ func TestAppliedTellsEveryEntry(t *testing.T) {
 		if e.Kind() != raft.KindCommand {
 			wantNoops++
 		}
-		if i >= len(told) || told[i] != e.Index() {
-			t.Fatalf("told %v", told)
+		if i >= len(indexes) || indexes[i] != e.Index() {
+			t.Fatalf("got callbacks for entries %v, want one per entry in order", indexes)
 		}
 	}
-	if noops != wantNoops || len(told) != len(h.entries) {
-		t.Errorf("told %d entries, %d of them noops; there are %d and %d", len(told), noops, len(h.entries), wantNoops)
+	if noops != wantNoops || len(indexes) != len(h.entries) {
+		t.Errorf("got %d callbacks with %d no-ops, want %d with %d", len(indexes), noops, len(h.entries), wantNoops)
 	}
 }
 
-// A committed command that this version does not know ends everything: nothing is applied after it, and nothing is answered.
+// A committed command that this version cannot decode is fatal. No later entry is applied or gets a
+// result.
 func TestUnknownCommandStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHistory(2, 50)
 		var failed error
 		r := mustOpen(t, replica.Options{
-			Store: checkpoint.OpenMemory(&checkpoint.Media{}), Events: replica.Events{Failed: func(err error) { failed = err }},
+			Store: checkpoint.OpenMemory(
+				&checkpoint.Media{},
+			),
+			Events: replica.Events{Failed: func(err error) { failed = err }},
 		})
-		ran := make(chan error, 1)
-		go func() { ran <- r.Run(t.Context()) }()
-		waited := make(chan error, 1)
-		go func() { waited <- r.Wait(t.Context(), 53) }()
+		done := make(chan error, 1)
+		go func() { done <- r.Run(t.Context()) }()
+		waitErr := make(chan error, 1)
+		go func() { waitErr <- r.Wait(t.Context(), 53) }()
 		h.apply(t, r, 1, 50)
 		h.add(raft.KindNoop, nil, h.configs[50])
 		b := h.batch(51, 51)
-		b.Entries = append(b.Entries[:1:1], raft.NewEntry(raft.Position{Index: 52, Term: 1}, raft.KindCommand, []byte("what is this?")))
+		b.Entries = append(
+			b.Entries[:1:1],
+			raft.NewEntry(raft.Position{Index: 52, Term: 1}, raft.KindCommand, []byte("wrong format")),
+		)
 		b.Entries = append(b.Entries, raft.NewEntry(raft.Position{Index: 53, Term: 1}, raft.KindNoop, nil))
 		b.Results = make([]any, 3)
-		var refused error
-		b.Fail = func(err error) { refused = err }
+		var batchErr error
+		b.Fail = func(err error) { batchErr = err }
 		r.Apply(b)
-		if !errors.Is(refused, locktable.ErrCommand) {
-			t.Errorf("raft is told %v", refused)
+		if !errors.Is(batchErr, locktable.ErrCommand) {
+			t.Errorf("Batch.Fail got %v, want ErrCommand", batchErr)
 		}
-		r.Apply(raft.Batch{Entries: []raft.Entry{raft.NewEntry(raft.Position{Index: 54, Term: 1}, raft.KindNoop, nil)}, Results: make([]any, 1)})
+		r.Apply(
+			raft.Batch{
+				Entries: []raft.Entry{raft.NewEntry(raft.Position{Index: 54, Term: 1}, raft.KindNoop, nil)},
+				Results: make([]any, 1),
+			},
+		)
 		if !errors.Is(failed, locktable.ErrCommand) || b.Results[1] != nil || r.AppliedIndex() != 51 {
-			t.Errorf("failed with %v, result %v, applied %d", failed, b.Results[1], r.AppliedIndex())
+			t.Errorf(
+				"got failure %v, result %v, applied index %d; want ErrCommand, nil and 51",
+				failed,
+				b.Results[1],
+				r.AppliedIndex(),
+			)
 		}
 		h.check(t, r)
-		if err := <-ran; !errors.Is(err, locktable.ErrCommand) {
-			t.Errorf("Run: %v", err)
+		if err := <-done; !errors.Is(err, locktable.ErrCommand) {
+			t.Errorf("Run returned %v, want ErrCommand", err)
 		}
-		if err := <-waited; !errors.Is(err, locktable.ErrCommand) {
-			t.Errorf("Wait: %v", err)
+		if err := <-waitErr; !errors.Is(err, locktable.ErrCommand) {
+			t.Errorf("Wait returned %v, want ErrCommand", err)
 		}
 	})
 }

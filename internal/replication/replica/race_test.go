@@ -12,31 +12,32 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Readers, savers and waiters come while entries are applied and a snapshot is installed; each reader sees one state, and never an
-// older one than it has seen.
-func TestReadersBesideApply(t *testing.T) {
+// TestConcurrentReadersAndApply runs View, Save and Wait concurrently with Apply and a snapshot
+// installation. Each reader must see a consistent state that is never older than one it has seen
+// before.
+func TestConcurrentReadersAndApply(t *testing.T) {
 	h := newHistory(31, 3000)
-	ahead := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{})})
-	h.apply(t, ahead, 1, 2000)
-	mark, stream := snapshotOf(t, ahead)
+	source := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{})})
+	h.apply(t, source, 1, 2000)
+	meta, stream := snapshotOf(t, source)
 
 	r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{}), FlushEvery: 1})
 	ctx, cancel := context.WithCancel(t.Context())
-	ran := make(chan error, 1)
-	go func() { ran <- r.Run(ctx) }()
+	done := make(chan error, 1)
+	go func() { done <- r.Run(ctx) }()
 	h.apply(t, r, 1, 2)
-	var others sync.WaitGroup
+	var wg sync.WaitGroup
 	for range 3 {
-		others.Go(func() { read(t, r, h) })
+		wg.Go(func() { readUntilDone(t, r, h) })
 	}
-	others.Go(func() {
+	wg.Go(func() {
 		for i := range h.last() {
 			if err := r.Wait(ctx, i); err != nil {
-				t.Errorf("Wait for %d: %v", i, err)
+				t.Errorf("Wait(%d): %v", i, err)
 			}
 		}
 	})
-	others.Go(func() {
+	wg.Go(func() {
 		for r.AppliedIndex() < h.last() {
 			var b bytes.Buffer
 			head, err := r.Save(ctx, &b)
@@ -44,37 +45,37 @@ func TestReadersBesideApply(t *testing.T) {
 				t.Errorf("Save: %v", err)
 				return
 			}
-			h.checkMark(t, head)
+			h.checkHead(t, head)
 		}
 	})
 	for i := raft.Index(3); i <= 1000; i++ {
 		h.apply(t, r, i, i)
 	}
-	install(t, r, mark, stream)
+	install(t, r, meta, stream)
 	for i := raft.Index(2001); i <= h.last(); i += 5 {
 		h.apply(t, r, i, min(i+4, h.last()))
 	}
-	others.Wait()
+	wg.Wait()
 	cancel()
-	if err := <-ran; err != nil {
+	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
 	h.check(t, r)
 }
 
-func read(t *testing.T, r *replica.Replica, h *history) {
+func readUntilDone(t *testing.T, r *replica.Replica, h *history) {
 	var last uint64
 	for raft.Index(last) < h.last() {
-		known := r.AppliedIndex()
+		applied := r.AppliedIndex()
 		r.View(func(table *locktable.Table) {
 			index, _ := table.Index()
-			if index < last || index < uint64(known) {
-				t.Errorf("a reader sees entry %d after entry %d, applied %d", index, last, known)
+			if index < last || index < uint64(applied) {
+				t.Errorf("reader saw entry %d after entry %d, with applied index %d", index, last, applied)
 			}
 			last = index
 			locks := len(table.Names(""))
 			if n, _, _ := table.Len(); locks > n {
-				t.Errorf("%d names of %d locks", locks, n)
+				t.Errorf("got %d names for only %d locks", locks, n)
 			}
 			table.CheckToken("name-1", table.Counter())
 		})

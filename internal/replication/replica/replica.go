@@ -13,57 +13,65 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Options are what a Replica is made of.
+// Options configures a Replica.
 type Options struct {
-	// Store holds the checkpoint. It is opened and not yet loaded. The Replica does not close it.
+	// Store holds the checkpoint. It must be open but not yet loaded. The Replica does not close
+	// it.
 	Store checkpoint.Store
-	// Logger: nothing is logged without it.
+	// Logger receives log messages. If it is nil, nothing is logged.
 	Logger *slog.Logger
 	Events Events
-	// FlushEvery is how long changes gather before they are written. Zero: between 0.1 and 1 s, longer when writing takes long.
+	// FlushInterval is how long changes accumulate before they are written. If it is zero, the
+	// interval varies from 0.1 s to 1 s, and is longer when flushes are slow.
 	FlushEvery time.Duration
-	// BackupBytes is how much log a single voter writes between two backup copies. Zero means 256 MiB.
+	// BackupBytes is how much log a sole voter writes between backups. Zero means 256 MiB.
 	BackupBytes int64
-	// Applied is called after every entry, in the goroutine of Apply and with the table locked: it must not block, nor call View.
+	// Applied is called after every entry, on the goroutine of Apply and with the table locked. It
+	// must not block or call View.
 	Applied func(Applied)
-	// Installed is called when a snapshot has replaced the state, in the goroutine of Apply, with nothing locked. Whatever follows
-	// the state by Applied has missed what happened in between, and must look for itself.
+	// Installed is called after a snapshot has replaced the state, on the goroutine of Apply and
+	// with no lock held. Applied is not called for the entries that the snapshot covers, so its
+	// consumers must resynchronize from the table.
 	Installed func()
 }
 
-// Events tell how a Replica fares. Nil functions are left out. They must not block.
+// Events holds optional callbacks that report a Replica's activity. They must not block.
 type Events struct {
-	// Flushed: a set of changes is durable.
+	// Flushed is called when a change set has become durable.
 	Flushed func(records int, took time.Duration)
-	// Delayed: Apply has waited so long for the disk.
+	// Delayed is called with the time for which Apply was blocked on the disk.
 	Delayed func(time.Duration)
-	// BackedUp: a backup copy of the checkpoint was written, or could not be.
+	// BackedUp is called after each attempt to write a backup of the checkpoint.
 	BackedUp func(took time.Duration, err error)
-	// Failed: the state cannot go on; the node must stop. Run returns the same error.
+	// Failed is called after a fatal error, and the node must then stop. Run returns the same
+	// error.
 	Failed func(error)
 }
 
-// Applied is what one entry did.
+// Applied describes an applied entry. Its slices and Table are valid only during the callback.
 type Applied struct {
-	Index   raft.Index
-	Term    raft.Term
-	Data    []byte             // the command, valid during the call; nil: it is none, but a configuration or the first entry of a new leader
-	Account string             // on whose behalf the command came; "": nobody was told
-	Effects []locktable.Effect // valid during the call
-	Timings []locktable.Timing // the same
-	Events  []locktable.Event  // the same
-	Table   *locktable.Table   // as it is after the entry; to be read during the call
+	Index raft.Index
+	Term  raft.Term
+	// Data is the encoded command. It is nil for a configuration change or a new leader's first
+	// entry.
+	Data []byte
+	// Account is the account on whose behalf the command was sent. It is empty if none was given.
+	Account string
+	Effects []locktable.Effect
+	Timings []locktable.Timing
+	Events  []locktable.Event
+	Table   *locktable.Table // state after the entry; read-only
 }
 
-// Outcome is what became of a command, as the result of its proposal.
+// Outcome is the result of applying a command, which Raft returns to the proposer.
 type Outcome struct {
 	Reply locktable.Reply
-	Cycle []locktable.Waits // of the reply Deadlock
-	// Began and Ended tell when the entries were applied among which it was.
+	Cycle []locktable.Waits // the cycle, if the reply is Deadlock
+	// Started and Ended are the start and end times of the batch that contained the command.
 	Began, Ended time.Time
 }
 
-// backupStore is a Store that can write a backup copy of its state.
+// backupStore is a Store that can write a backup of its state.
 type backupStore interface {
 	Backup(stop <-chan struct{}) (raft.Mark, error)
 	OpenBackup() (raft.Snapshot, error)
@@ -71,59 +79,67 @@ type backupStore interface {
 
 var _ backupStore = (*checkpoint.Disk)(nil)
 
-// Replica is the state of one node. See the package's documentation for how it is driven.
+// Replica is the replicated state on one node. See the package documentation for its usage.
 type Replica struct {
-	opt     Options
-	log     *slog.Logger
-	store   checkpoint.Store
-	backups backupStore // nil: the store cannot
-	damage  error
+	opts       Options
+	log        *slog.Logger
+	store      checkpoint.Store
+	backups    backupStore // nil if the store does not support backups
+	corruption error
 
-	flushing  chan struct{} // has room for one: who holds it moves sets to the store
+	flushing  chan struct{} // semaphore held while writing change sets to the store
 	backlog   backlog
-	waits     waits
-	changed   chan struct{} // has room for one: something was applied
-	backupNow chan struct{} // has room for one: a copy should be kept at once
-	broken    chan struct{} // closed when failure is set
+	waiters   waitList
+	changed   chan struct{} // signals that an entry was applied
+	backupNow chan struct{} // requests an immediate backup
+	failedCh  chan struct{} // closed when failure is set
 
 	mu       sync.RWMutex // guards the fields below
 	table    *locktable.Table
-	mark     raft.Mark  // of table
-	cutAt    raft.Index // of the last set that was cut, or of what was loaded
-	begun    bool       // Apply or Commit has been called
-	backedUp raft.Mark  // of the copy; zero: none is known to be good
-	logged   int64      // bytes applied since
+	meta     raft.Mark  // position and configuration of table
+	cutAt    raft.Index // index of the last cut, or of the loaded checkpoint
+	started  bool       // Apply or Commit has been called
+	backedUp raft.Mark  // latest verified backup; zero if there is none
+	logBytes int64      // bytes of log applied since that backup
 	failure  error
 }
 
 var _ raft.StateMachine = (*Replica)(nil)
 
-// Open loads the state. A damaged checkpoint is no error, see Damaged: the state is then that of the backup copy, or empty, and the
-// log or the leader must bring the rest. An error means that the state cannot be read: the disk failed, or a newer version of
-// lockd has written it.
-func Open(o Options) (*Replica, error) {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
+// Open loads the state from the store.
+//
+// A corrupt checkpoint is not an error; see Corruption. The state is then restored from the backup
+// or starts empty, and the log or the leader supplies the rest. An error means that the state
+// cannot be read, because the disk failed or a newer version of lockd wrote it.
+func Open(opts Options) (*Replica, error) {
+	if opts.Logger == nil {
+		opts.Logger = slog.New(slog.DiscardHandler)
 	}
 	r := &Replica{
-		opt: o, log: o.Logger, store: o.Store, flushing: make(chan struct{}, 1), changed: make(chan struct{}, 1),
-		backupNow: make(chan struct{}, 1), broken: make(chan struct{}), backlog: newBacklog(),
+		opts:      opts,
+		log:       opts.Logger,
+		store:     opts.Store,
+		flushing:  make(chan struct{}, 1),
+		changed:   make(chan struct{}, 1),
+		backupNow: make(chan struct{}, 1),
+		failedCh:  make(chan struct{}),
+		backlog:   newBacklog(),
 	}
-	r.backups, _ = o.Store.(backupStore)
-	table, head, err := load(o.Store)
+	r.backups, _ = opts.Store.(backupStore)
+	table, head, err := load(opts.Store)
 	if errors.Is(err, checkpoint.ErrDamaged) {
-		r.damage = err
+		r.corruption = err
 		table, head, err = r.rebuild()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("replica: load the state: %w", err)
+		return nil, fmt.Errorf("replica: load state: %w", err)
 	}
-	r.table, r.mark, r.cutAt = table, head.Mark, head.Index
-	r.waits.advance(head.Index)
+	r.table, r.meta, r.cutAt = table, head.Mark, head.Index
+	r.waiters.advance(head.Index)
 	return r, nil
 }
 
-// load builds the table of a state.
+// load builds a lock table from a checkpoint.
 func load(s checkpoint.State) (*locktable.Table, checkpoint.Head, error) {
 	head := s.Head()
 	if head.Index == 0 {
@@ -141,40 +157,49 @@ func load(s checkpoint.State) (*locktable.Table, checkpoint.Head, error) {
 	return table, head, err
 }
 
-// rebuild takes the backup copy for the state, if there is a good one; else the state is empty.
+// rebuild restores the state from the backup. If there is no valid backup, it returns an empty
+// state.
 func (r *Replica) rebuild() (*locktable.Table, checkpoint.Head, error) {
-	table, head, err := r.takeBackup(0)
+	table, head, err := r.restoreBackup(0)
 	switch {
-	case errors.Is(err, errNoCopy):
-		r.log.Warn("the checkpoint is damaged", slog.Any("damage", r.damage), slog.Any("copy", err))
+	case errors.Is(err, errNoBackup):
+		r.log.Warn(
+			"checkpoint is corrupt and no backup is usable",
+			slog.Any("damage", r.corruption),
+			slog.Any("copy", err),
+		)
 		return locktable.NewTable(), checkpoint.Head{}, nil
 	case err == nil:
-		r.log.Warn("the checkpoint is damaged; the state is that of the backup copy, and the log has the rest",
-			slog.Any("damage", r.damage), slog.Uint64("copy", uint64(head.Index)))
+		r.log.Warn("checkpoint is corrupt; restored the backup and will replay the log",
+			slog.Any("damage", r.corruption), slog.Uint64("copy", uint64(head.Index)))
 	}
 	return table, head, err
 }
 
-var errNoCopy = errors.New("there is no copy to use")
+var errNoBackup = errors.New("no usable backup")
 
-// takeBackup makes the backup copy the state of the store, if there is a good one from after an entry.
-func (r *Replica) takeBackup(after raft.Index) (*locktable.Table, checkpoint.Head, error) {
+// restoreBackup replaces the store's state with the backup, if the backup is valid and newer than
+// the given index.
+func (r *Replica) restoreBackup(after raft.Index) (*locktable.Table, checkpoint.Head, error) {
 	if r.backups == nil {
-		return nil, checkpoint.Head{}, errNoCopy
+		return nil, checkpoint.Head{}, errNoBackup
 	}
-	copied, err := r.backups.OpenBackup()
+	backup, err := r.backups.OpenBackup()
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, checkpoint.ErrBadStream) {
-		return nil, checkpoint.Head{}, fmt.Errorf("%w: %w", errNoCopy, err)
+		return nil, checkpoint.Head{}, fmt.Errorf("%w: %w", errNoBackup, err)
 	}
 	if err != nil {
 		return nil, checkpoint.Head{}, err
 	}
-	mark := copied.Mark()
-	if mark.Index <= after {
-		return nil, checkpoint.Head{}, errors.Join(fmt.Errorf("%w: it is of entry %d", errNoCopy, mark.Index), copied.Close())
+	meta := backup.Mark()
+	if meta.Index <= after {
+		return nil, checkpoint.Head{}, errors.Join(
+			fmt.Errorf("%w: the backup is at entry %d", errNoBackup, meta.Index),
+			backup.Close(),
+		)
 	}
-	staged, err := r.store.Restore(mark, copied)
-	if err = errors.Join(err, copied.Close()); err != nil {
+	staged, err := r.store.Restore(meta, backup)
+	if err = errors.Join(err, backup.Close()); err != nil {
 		return nil, checkpoint.Head{}, err
 	}
 	table, head, err := load(staged)
@@ -185,72 +210,74 @@ func (r *Replica) takeBackup(after raft.Index) (*locktable.Table, checkpoint.Hea
 		staged.Discard()
 		return nil, checkpoint.Head{}, err
 	}
-	r.backedUp = mark
+	r.backedUp = meta
 	return table, head, nil
 }
 
-// Recover takes the backup copy for the state, if that is newer, and reports whether it did: for a state that the log does not
-// continue. The store may have lost its latest sets without a word. It is called before anything else but Open.
+// Recover restores the backup if it is newer than the loaded state, and reports whether it did. Use
+// it when there is a gap between the state and the log, which occurs if the store silently lost its
+// latest writes. Call it immediately after Open.
 func (r *Replica) Recover() (bool, error) {
-	table, head, err := r.takeBackup(r.AppliedIndex())
-	if errors.Is(err, errNoCopy) {
+	table, head, err := r.restoreBackup(r.AppliedIndex())
+	if errors.Is(err, errNoBackup) {
 		return false, nil
 	}
 	if err != nil {
 		return false, fmt.Errorf("replica: recover: %w", err)
 	}
-	r.log.Warn("the checkpoint is older than the log; the state is that of the backup copy", slog.Uint64("copy", uint64(head.Index)))
+	r.log.Warn("checkpoint is older than the log; restored the backup", slog.Uint64("copy", uint64(head.Index)))
 	r.mu.Lock()
-	r.table, r.mark, r.cutAt = table, head.Mark, head.Index
+	r.table, r.meta, r.cutAt = table, head.Mark, head.Index
 	r.mu.Unlock()
-	r.waits.advance(head.Index)
+	r.waiters.advance(head.Index)
 	return true, nil
 }
 
-// Damaged returns what was wrong with the checkpoint at Open, nil if nothing was.
-func (r *Replica) Damaged() error { return r.damage }
+// Corruption returns the corruption that Open found in the checkpoint, or nil.
+func (r *Replica) Damaged() error { return r.corruption }
 
-// View lets f read the table. Many do so at once; Apply waits for them, so f must be quick and must not block. What f gets from
-// the table's methods may be kept.
+// View calls f with read access to the table. Calls to View may run concurrently. They block Apply,
+// so f must be fast and must not block. It may retain the values that the table's methods return.
 func (r *Replica) View(f func(t *locktable.Table)) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	f(r.table)
 }
 
-// Mark implements raft.StateMachine. Of the only voter it is no later than the backup copy once the node runs.
+// Mark implements raft.StateMachine. On a running sole voter, the result is never later than the
+// backup, so that Raft retains the log from there.
 func (r *Replica) Mark() raft.Mark {
 	durable := r.store.Head().Mark
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	if r.begun && r.backups != nil && onlyVoter(r.mark.Config) && r.backedUp.Index < durable.Index {
+	if r.started && r.backups != nil && isSoleVoter(r.meta.Config) && r.backedUp.Index < durable.Index {
 		return r.backedUp
 	}
 	return durable
 }
 
-func onlyVoter(c raft.Config) bool { return len(c.Voters) == 1 && !c.Joint() }
+func isSoleVoter(c raft.Config) bool { return len(c.Voters) == 1 && !c.Joint() }
 
-// Snapshot implements raft.StateMachine: it is the checkpoint as it is now.
+// Snapshot implements raft.StateMachine. It returns the current checkpoint.
 func (r *Replica) Snapshot() (raft.Snapshot, error) { return r.store.Snapshot() }
 
-// fail ends everything: the state is not to be trusted beyond what is applied.
+// fail records a fatal error. No further entries are applied.
 func (r *Replica) fail(err error) {
 	r.mu.Lock()
 	first := r.failure == nil
 	if first {
 		r.failure = err
-		close(r.broken)
+		close(r.failedCh)
 	}
 	r.mu.Unlock()
 	if !first {
 		return
 	}
-	r.backlog.end()
-	r.waits.fail(err)
-	r.log.Error("the state cannot go on", slog.Any("error", err))
-	if r.opt.Events.Failed != nil {
-		r.opt.Events.Failed(err)
+	r.backlog.close()
+	r.waiters.fail(err)
+	r.log.Error("replicated state has failed; the node must stop", slog.Any("error", err))
+	if r.opts.Events.Failed != nil {
+		r.opts.Events.Failed(err)
 	}
 }
 
@@ -263,6 +290,6 @@ func (r *Replica) failed() error {
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
-	default: // one is on its way
+	default: // a signal is already pending
 	}
 }

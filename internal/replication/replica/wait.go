@@ -9,10 +9,11 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// waits are those who wait for an entry to be applied. They are in a heap by index, so that an entry wakes exactly those who
-// waited for it, however many wait for later ones.
-type waits struct {
-	applied atomic.Uint64 // Applied has been called for it
+// waitList holds the goroutines that wait for an entry to be applied. They are in a heap ordered by
+// index, so that an entry wakes only its own waiters, regardless of how many wait for later
+// entries.
+type waitList struct {
+	applied atomic.Uint64 // last entry for which Options.Applied has returned
 
 	mu    sync.Mutex // guards the fields below
 	queue waitQueue
@@ -21,86 +22,88 @@ type waits struct {
 
 type waiter struct {
 	index raft.Index
-	at    int // in the queue; -1 once woken
+	pos   int // position in the heap; -1 once woken
 	woken chan struct{}
 }
 
-// AppliedIndex returns the last entry that is applied, and for which Options.Applied has returned.
-func (r *Replica) AppliedIndex() raft.Index { return raft.Index(r.waits.applied.Load()) }
+// AppliedIndex returns the index of the last applied entry for which Options.Applied has returned.
+func (r *Replica) AppliedIndex() raft.Index { return raft.Index(r.waiters.applied.Load()) }
 
-// Wait returns when the entry is applied and Options.Applied has returned for it, or a snapshot has taken its place. It blocks
-// until then, or until ctx ends, whose cause it returns. After Events.Failed the error is that of the failure.
+// Wait blocks until the entry at index has been applied and Options.Applied has returned for it, or
+// until a snapshot that covers it is installed. It returns the cause of ctx if ctx is done first,
+// and the fatal error if the Replica has failed.
 func (r *Replica) Wait(ctx context.Context, index raft.Index) error {
-	w, err := r.waits.begin(index)
+	w, err := r.waiters.add(index)
 	if w == nil {
 		return err
 	}
 	select {
 	case <-w.woken:
-		return r.waits.ended(index)
+		return r.waiters.result(index)
 	case <-ctx.Done():
-		r.waits.leave(w)
+		r.waiters.remove(w)
 		return context.Cause(ctx)
 	}
 }
 
-// begin returns nil if there is nothing to wait for.
-func (s *waits) begin(index raft.Index) (*waiter, error) {
-	if s.applied.Load() >= uint64(index) {
+// add registers a waiter for index. It returns a nil waiter if the entry is already applied or the
+// Replica has failed.
+func (l *waitList) add(index raft.Index) (*waiter, error) {
+	if l.applied.Load() >= uint64(index) {
 		return nil, nil
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.err != nil || s.applied.Load() >= uint64(index) {
-		return nil, s.endedLocked(index)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.err != nil || l.applied.Load() >= uint64(index) {
+		return nil, l.resultLocked(index)
 	}
 	w := &waiter{index: index, woken: make(chan struct{})}
-	heap.Push(&s.queue, w)
+	heap.Push(&l.queue, w)
 	return w, nil
 }
 
-func (s *waits) ended(index raft.Index) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.endedLocked(index)
+func (l *waitList) result(index raft.Index) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.resultLocked(index)
 }
 
-func (s *waits) endedLocked(index raft.Index) error {
-	if s.applied.Load() >= uint64(index) {
+func (l *waitList) resultLocked(index raft.Index) error {
+	if l.applied.Load() >= uint64(index) {
 		return nil
 	}
-	return s.err
+	return l.err
 }
 
-func (s *waits) leave(w *waiter) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if w.at >= 0 {
-		heap.Remove(&s.queue, w.at)
+func (l *waitList) remove(w *waiter) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if w.pos >= 0 {
+		heap.Remove(&l.queue, w.pos)
 	}
 }
 
-// advance wakes who waited for an entry up to this one.
-func (s *waits) advance(index raft.Index) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.applied.Store(uint64(index))
-	for len(s.queue) > 0 && s.queue[0].index <= index {
-		s.wakeFirst()
+// advance sets the applied index and wakes the waiters for all entries up to it.
+func (l *waitList) advance(index raft.Index) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.applied.Store(uint64(index))
+	for len(l.queue) > 0 && l.queue[0].index <= index {
+		l.wakeFirst()
 	}
 }
 
-func (s *waits) fail(err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.err = err
-	for len(s.queue) > 0 {
-		s.wakeFirst()
+func (l *waitList) fail(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.err = err
+	for len(l.queue) > 0 {
+		l.wakeFirst()
 	}
 }
 
-func (s *waits) wakeFirst() {
-	w, _ := heap.Pop(&s.queue).(*waiter)
+func (l *waitList) wakeFirst() {
+	w, _ := heap.Pop(&l.queue).(*waiter)
 	close(w.woken)
 }
 
@@ -112,13 +115,13 @@ func (q waitQueue) Less(i, j int) bool { return q[i].index < q[j].index }
 
 func (q waitQueue) Swap(i, j int) {
 	q[i], q[j] = q[j], q[i]
-	q[i].at, q[j].at = i, j
+	q[i].pos, q[j].pos = i, j
 }
 
 // Push implements heap.Interface.
 func (q *waitQueue) Push(x any) {
 	w, _ := x.(*waiter)
-	w.at = len(*q)
+	w.pos = len(*q)
 	*q = append(*q, w)
 }
 
@@ -128,6 +131,6 @@ func (q *waitQueue) Pop() any {
 	w := (*q)[last]
 	(*q)[last] = nil
 	*q = (*q)[:last]
-	w.at = -1
+	w.pos = -1
 	return w
 }

@@ -12,21 +12,21 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Of thousands who wait, an entry wakes those who waited for it, and nobody else.
-func TestWaitWakesWhoWaited(t *testing.T) {
+// With thousands of waiters, an entry wakes only those that wait for it.
+func TestEntryWakesOnlyItsWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const each = 100
+		const perIndex = 100
 		h := newHistory(1, 100)
 		r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{})})
 		var woken [101]atomic.Int64
-		for range each {
+		for range perIndex {
 			for index := range woken {
 				go func() {
 					if err := r.Wait(t.Context(), raft.Index(index)); err != nil {
-						t.Errorf("Wait for %d: %v", index, err)
+						t.Errorf("Wait(%d): %v", index, err)
 					}
 					if r.AppliedIndex() < raft.Index(index) {
-						t.Errorf("woken for %d after %d", index, r.AppliedIndex())
+						t.Errorf("Wait(%d) returned at applied index %d", index, r.AppliedIndex())
 					}
 					woken[index].Add(1)
 				}()
@@ -40,21 +40,21 @@ func TestWaitWakesWhoWaited(t *testing.T) {
 			for index := range woken {
 				want := int64(0)
 				if raft.Index(index) <= hi {
-					want = each
+					want = perIndex
 				}
 				if got := woken[index].Load(); got != want {
-					t.Fatalf("after entry %d: %d of those who wait for entry %d are awake, not %d", hi, got, index, want)
+					t.Fatalf("after entry %d: %d waiters for entry %d have returned, want %d", hi, got, index, want)
 				}
 			}
-			if n := r.Waiting(); n != each*int(h.last()-hi) {
-				t.Fatalf("after entry %d: %d wait", hi, n)
+			if n := r.Waiting(); n != perIndex*int(h.last()-hi) {
+				t.Fatalf("after entry %d: got %d blocked waiters, want only those for later entries", hi, n)
 			}
 		}
 	})
 }
 
-// Who stops waiting leaves nothing behind.
-func TestWaitEndsWithItsContext(t *testing.T) {
+// A canceled Wait removes its waiter.
+func TestWaitReturnsOnCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{})})
 		cause := errors.New("enough")
@@ -65,7 +65,7 @@ func TestWaitEndsWithItsContext(t *testing.T) {
 		}
 		synctest.Wait()
 		if n := r.Waiting(); n != 1000 {
-			t.Fatalf("%d wait", n)
+			t.Fatalf("got %d waiters, want 1000", n)
 		}
 		cancel(cause)
 		for range 1000 {
@@ -74,31 +74,31 @@ func TestWaitEndsWithItsContext(t *testing.T) {
 			}
 		}
 		if n := r.Waiting(); n != 0 {
-			t.Errorf("%d still wait", n)
+			t.Errorf("got %d waiters after cancellation, want 0", n)
 		}
 	})
 }
 
-// A snapshot stands for the entries it covers: who waits for one of them goes on.
-func TestWaitEndsWithAnInstallation(t *testing.T) {
+// Installing a snapshot wakes the waiters for the entries that it covers.
+func TestWaitReturnsOnSnapshotInstall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHistory(6, 200)
-		ahead := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{})})
-		h.apply(t, ahead, 1, 200)
-		mark, stream := snapshotOf(t, ahead)
+		source := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{})})
+		h.apply(t, source, 1, 200)
+		meta, stream := snapshotOf(t, source)
 		done := make(chan error, 1)
-		told := 0
+		installs := 0
 		r := mustOpen(t, replica.Options{Store: checkpoint.OpenMemory(&checkpoint.Media{}), Installed: func() {
 			synctest.Wait()
-			if told++; len(done) > 0 {
-				t.Error("who waited went on before it was told that effects are missing")
+			if installs++; len(done) > 0 {
+				t.Error("Wait returned before Options.Installed was called")
 			}
 		}})
 		go func() { done <- r.Wait(t.Context(), 150) }()
 		synctest.Wait()
-		install(t, r, mark, stream)
-		if err := <-done; err != nil || told != 1 {
-			t.Errorf("%v, told %d times", err, told)
+		install(t, r, meta, stream)
+		if err := <-done; err != nil || installs != 1 {
+			t.Errorf("Wait returned %v after %d Installed callbacks, want nil after 1", err, installs)
 		}
 	})
 }
