@@ -1,22 +1,26 @@
-// Package history remembers what happened to each lock lately: who held it, from when to when, and how long others waited for it.
+// Package history records the recent holds and wait times of each lock.
 //
-// A [Log] is fed with the events of every entry that a node applies. It is each node's own knowledge and no part of the replicated state: it
-// begins when the node starts, and what it has no room for is forgotten, with [Log.Holds] telling since when it is complete.
+// A [Log] receives the events of every entry that a node applies. It is local to the node and not
+// part of the replicated state. It starts empty when the node starts and evicts old data when it is
+// full. [Log.Holds] reports the time from which its result is complete.
 //
-// # Room
+// # Memory limits
 //
-// A lock keeps its last [HoldsMost] holds, so one that is busy displaces only its own. When all holds take more than their share of memory,
-// those of the lock that was longest unused go. Waits are summed up over time, and kept for the locks that cost most. Both together take 16 MiB
-// at most, and no event allocates memory once they are full.
+// Each lock keeps its last [MaxHolds] holds, so a busy lock displaces only its own history. When
+// the holds of all locks exceed their memory limit, the least recently used lock is evicted. Wait
+// times are aggregated, and are kept for the locks with the highest totals. Holds and waits
+// together use at most 16 MiB, and a full Log processes events without allocating.
 //
-// [Log.Timeline] tells the last hour in minutes. All locks together have one set of minutes, and so has each of those whose waits are summed up. Those
-// of any other lock are added up from its last holds when somebody asks.
+// [Log.Timeline] returns per-minute statistics for the last hour. The Log maintains them for all
+// locks combined, and for each lock whose waits are aggregated. For any other lock, it computes
+// them on demand from the recent holds.
 //
 // # Time
 //
-// Events tell cluster time, which stands still while the cluster has no leader. People ask for the time of day: [Log.TimeOf].
+// Events carry cluster time, which pauses while the cluster has no leader. [Log.TimeOf] converts it
+// to wall-clock time.
 //
 // # Concurrency
 //
-// A Log reads no clock and starts no goroutine. It is not safe for concurrent use.
+// A Log does not read a clock or start goroutines. It is not safe for concurrent use.
 package history

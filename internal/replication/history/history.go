@@ -7,7 +7,7 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// Table is what a Log asks the [locktable.Table] that it follows.
+// Table is the subset of [locktable.Table] that a Log reads.
 type Table interface {
 	Clock() time.Duration
 	Queued(name string) int
@@ -15,114 +15,118 @@ type Table interface {
 	Totals() (holds, waits int)
 }
 
-// Log is what one node knows of the past of its locks.
+// Log holds one node's recent lock history.
 type Log struct {
-	begun    bool
-	since    time.Duration // cluster time
-	calendar calendar
-	holds    holds
-	waits    waits
-	all      minutes
+	started bool
+	since   time.Duration // cluster time of the first Apply
+	wall    wallClock
+	holds   holdStore
+	waits   waitStore
+	all     minuteRing
 }
 
-// Begun reports whether Apply was called.
-func (l *Log) Begun() bool { return l.begun }
+// Started reports whether Apply has been called.
+func (l *Log) Begun() bool { return l.started }
 
-// Needs reports whether Apply has anything to remember of an entry: of half of them it has not, and to know the time of day costs more than that.
+// Needs reports whether an entry with these events must be passed to Apply. About half of all
+// entries need not be, and this check is cheaper than reading the wall clock.
 func (l *Log) Needs(events []locktable.Event) bool {
 	for i := range events {
 		if e := &events[i]; e.Kind != locktable.HoldBegan || l.contended(e) {
 			return true
 		}
 	}
-	return !l.begun
+	return !l.started
 }
 
-// contended reports whether the grant that an event tells of is of a lock that others wait for, or did lately.
+// contended reports whether the lock granted by e has waiters, or had any recently.
 func (l *Log) contended(e *locktable.Event) bool {
 	return e.Waited > 0 || l.waits.byName[e.Name] != nil
 }
 
-// Apply takes what an entry did, from the table as it is after the entry, at this time of day. Between two calls no entry may be missing
-// that it [Log.Needs].
+// Apply records the events of an entry at wall-clock time now. The table must be in the state after
+// that entry. Apply must be called for every entry for which [Log.Needs] returns true.
 func (l *Log) Apply(now time.Time, t Table, events []locktable.Event) {
 	clock := t.Clock()
-	l.calendar.note(clock, now)
-	if !l.begun {
-		l.begin(clock, t)
+	l.wall.observe(clock, now)
+	if !l.started {
+		l.start(clock, t)
 	}
 	for i := range events {
 		switch e := &events[i]; e.Kind {
 		case locktable.HoldEnded:
 			l.holds.add(e)
-			if known := l.waits.use(e.Name); known != nil {
-				known.value.advance(clock)
-				known.value.held(e.Since, e.At)
+			if entry := l.waits.get(e.Name); entry != nil {
+				entry.value.advance(clock)
+				entry.value.addHold(e.Since, e.At)
 			}
 		case locktable.HoldBegan:
 			if l.contended(e) {
-				q := l.changed(e.Name, clock, t.Queued(e.Name))
-				q.now().Granted++
-				q.ended(e.Waited)
+				stats := l.setWaiting(e.Name, clock, t.Queued(e.Name))
+				stats.current().Granted++
+				stats.addWait(e.Waited)
 			}
 		case locktable.WaitBegan:
-			l.changed(e.Name, clock, t.Queued(e.Name))
+			l.setWaiting(e.Name, clock, t.Queued(e.Name))
 		case locktable.WaitFailed:
-			l.changed(e.Name, clock, t.Queued(e.Name)).ended(e.At - e.Since)
-		default: // who holds the lock and who waits is the same
+			l.setWaiting(e.Name, clock, t.Queued(e.Name)).addWait(e.At - e.Since)
+		default: // other events change neither holders nor waiters
 		}
 	}
 }
 
-// changed notes that so many wait for a lock from now on.
-func (l *Log) changed(name string, now time.Duration, waiting int) *queue {
-	var q *queue
-	if e := l.waits.use(name); e != nil {
-		q = &e.value
-		q.advance(now)
+// setWaiting records the number of waiters that a lock has from now on, and returns the lock's
+// statistics.
+func (l *Log) setWaiting(name string, now time.Duration, waiting int) *lockStats {
+	var stats *lockStats
+	if e := l.waits.get(name); e != nil {
+		stats = &e.value
+		stats.advance(now)
 	} else {
-		q = l.waits.add(name, now)
-		l.remember(q, name)
+		stats = l.waits.add(name, now)
+		l.backfill(stats, name)
 	}
-	q.waiting = waiting
-	return q
+	stats.waiting = waiting
+	return stats
 }
 
-// remember adds up the known holds of a lock.
-func (l *Log) remember(q *queue, name string) {
-	var known iter.Seq[*Hold]
-	known, q.from = l.holds.of(name)
-	for h := range known {
-		q.held(h.Since, h.Ended)
+// backfill adds the recorded holds of a lock to its statistics.
+func (l *Log) backfill(stats *lockStats, name string) {
+	var holds iter.Seq[*Hold]
+	holds, stats.from = l.holds.list(name)
+	for h := range holds {
+		stats.addHold(h.Since, h.Ended)
 	}
 }
 
-func (l *Log) begin(clock time.Duration, t Table) {
-	l.begun, l.since = true, clock
+func (l *Log) start(clock time.Duration, t Table) {
+	l.started, l.since = true, clock
 	l.holds.init()
 	l.holds.from = clock
 	l.waits.init()
 	l.all.at = clock
 	l.all.holding, l.all.waiting = t.Totals()
 	for name, waiting := range t.Queues() {
-		l.changed(name, clock, waiting)
+		l.setWaiting(name, clock, waiting)
 	}
 }
 
-// Holds returns the last holds of a lock that have ended, in this order, and from which cluster time on these are all.
-func (l *Log) Holds(name string) (known []Hold, from time.Duration) {
-	all, from := l.holds.of(name)
+// Holds returns the most recently ended holds of a lock, oldest first, and the cluster time from
+// which the list is complete.
+func (l *Log) Holds(name string) (holds []Hold, from time.Duration) {
+	all, from := l.holds.list(name)
 	for h := range all {
-		known = append(known, *h)
+		holds = append(holds, *h)
 	}
-	return known, from
+	return holds, from
 }
 
-// Top returns the locks that cost the most waiting lately, at most so many, and how long that is: the Window, or less if the Log began later.
-func (l *Log) Top(now time.Time, most int) (top []Waits, window time.Duration) {
-	clock := l.calendar.clusterTime(now)
-	return l.waits.top(clock, most), min(clock-l.since, Window)
+// Top returns up to limit locks with the highest total wait time, and the period covered. That
+// period is Window, or less if the Log started more recently.
+func (l *Log) Top(now time.Time, limit int) (top []Waits, window time.Duration) {
+	clock := l.wall.clusterTime(now)
+	return l.waits.top(clock, limit), min(clock-l.since, Window)
 }
 
-// TimeOf returns the time of day at a cluster time.
-func (l *Log) TimeOf(cluster time.Duration) time.Time { return l.calendar.timeOf(cluster) }
+// TimeOf returns the wall-clock time that corresponds to a cluster time.
+func (l *Log) TimeOf(cluster time.Duration) time.Time { return l.wall.timeOf(cluster) }

@@ -16,23 +16,26 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// model is a table of locks that remembers all that happened to them.
+// model is a reference lock table that keeps its complete history.
 type model struct {
 	clock   time.Duration
-	waiting map[string][]time.Duration // since when each one waits
+	waiting map[string][]time.Duration // start time of each waiter
 	ended   map[string][]history.Hold
-	spans   map[string][]span // of those who wait no more
+	spans   map[string][]span // finished waits
 	grants  map[string][]time.Duration
 	token   uint64
-	held    int // nobody of them ever ends
+	held    int // number of active holds
 }
 
 type span struct{ from, to time.Duration }
 
 func newModel() *model {
 	return &model{
-		clock: time.Hour, waiting: map[string][]time.Duration{}, ended: map[string][]history.Hold{}, spans: map[string][]span{},
-		grants: map[string][]time.Duration{},
+		clock:   time.Hour,
+		waiting: map[string][]time.Duration{},
+		ended:   map[string][]history.Hold{},
+		spans:   map[string][]span{},
+		grants:  map[string][]time.Duration{},
 	}
 }
 
@@ -55,36 +58,39 @@ func (m *model) Totals() (holds, waits int) {
 	return m.held, waits
 }
 
-// step makes something happen to a lock, and returns the events.
+// step performs a random operation on a lock and returns its events.
 func (m *model) step(rng *rand.Rand, name string, metadata []byte) []locktable.Event {
 	m.clock += time.Duration(rng.ExpFloat64() * float64(time.Second))
 	if rng.IntN(200) == 0 {
 		m.clock += time.Duration(rng.Int64N(int64(2 * history.Window)))
 	}
 	e := locktable.Event{Name: name, At: m.clock, Since: m.clock}
-	leaves := func() time.Duration {
+	dequeue := func() time.Duration {
 		i := rng.IntN(len(m.waiting[name]))
 		since := m.waiting[name][i]
 		m.waiting[name] = slices.Delete(m.waiting[name], i, i+1)
 		m.spans[name] = append(m.spans[name], span{since, m.clock})
 		return since
 	}
-	switch what := rng.IntN(4); {
-	case what == 0:
+	switch op := rng.IntN(4); {
+	case op == 0:
 		e.Kind = locktable.WaitBegan
 		m.waiting[name] = append(m.waiting[name], m.clock)
-	case what == 1 && len(m.waiting[name]) > 0:
-		e.Kind, e.Since = locktable.WaitFailed, leaves()
+	case op == 1 && len(m.waiting[name]) > 0:
+		e.Kind, e.Since = locktable.WaitFailed, dequeue()
 	default:
 		m.token++
 		e.Kind, e.Token, e.Metadata = locktable.HoldEnded, m.token, metadata
 		e.Since, e.How = m.clock-time.Duration(rng.Int64N(int64(time.Minute))), locktable.Released
-		m.ended[name] = append(m.ended[name], history.Hold{Token: e.Token, Since: e.Since, Ended: e.At, How: e.How, Metadata: metadata})
+		m.ended[name] = append(
+			m.ended[name],
+			history.Hold{Token: e.Token, Since: e.Since, Ended: e.At, How: e.How, Metadata: metadata},
+		)
 		next := locktable.Event{Kind: locktable.HoldBegan, Name: name, At: m.clock, Since: m.clock}
 		if len(m.waiting[name]) > 0 {
-			next.Waited = m.clock - leaves()
+			next.Waited = m.clock - dequeue()
 		}
-		if _, known := m.waiting[name]; known { // grants count from the first wait on
+		if _, contended := m.waiting[name]; contended { // grants are counted from the first wait
 			m.grants[name] = append(m.grants[name], m.clock)
 		}
 		return []locktable.Event{e, next}
@@ -92,8 +98,8 @@ func (m *model) step(rng *rand.Rand, name string, metadata []byte) []locktable.E
 	return []locktable.Event{e}
 }
 
-// top sums up all waits again.
-func (m *model) top(most int) []history.Waits {
+// top computes the expected result of Log.Top from the complete history.
+func (m *model) top(limit int) []history.Waits {
 	from := m.clock.Truncate(time.Minute) - history.Window
 	var all []history.Waits
 	for name := range m.waiting {
@@ -119,17 +125,17 @@ func (m *model) top(most int) []history.Waits {
 	slices.SortFunc(all, func(a, b history.Waits) int {
 		return cmp.Or(cmp.Compare(b.Waited, a.Waited), strings.Compare(a.Name, b.Name))
 	})
-	return all[:min(len(all), most)]
+	return all[:min(len(all), limit)]
 }
 
-// TestLogLikeModel compares a Log with a model that forgets nothing.
-func TestLogLikeModel(t *testing.T) {
+// TestLogMatchesModel compares a Log with a model that keeps the complete history.
+func TestLogMatchesModel(t *testing.T) {
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		m, l := newModel(), new(history.Log)
 		names, steps := 1+rng.IntN(30), 2000
 		metadata := make([]byte, 0)
-		if rng.IntN(4) == 0 { // more than there is room for
+		if rng.IntN(4) == 0 { // exceeds the memory limit
 			names, steps, metadata = 2000, 6000, make([]byte, 4096)
 		}
 		for i := range steps {
@@ -138,33 +144,56 @@ func TestLogLikeModel(t *testing.T) {
 			if l.Needs(events) {
 				l.Apply(time.Unix(0, int64(m.clock)), m, events)
 			}
-			known, from := l.Holds(name)
+			got, from := l.Holds(name)
 			all := m.ended[name]
-			if tail := all[len(all)-len(known):]; !slices.EqualFunc(known, tail, func(a, b history.Hold) bool { return a.Token == b.Token && a.Ended == b.Ended }) {
-				t.Fatalf("seed %d, step %d: %s: %v, want the end of %v", seed, i, name, known, all)
+			if tail := all[len(all)-len(got):]; !slices.EqualFunc(
+				got,
+				tail,
+				func(a, b history.Hold) bool { return a.Token == b.Token && a.Ended == b.Ended },
+			) {
+				t.Fatalf("seed %d, step %d: Holds(%s) = %v, want a suffix of %v", seed, i, name, got, all)
 			}
-			if missing := all[:len(all)-len(known)]; len(missing) > 0 && missing[len(missing)-1].Ended > from {
-				t.Fatalf("seed %d, step %d: %s: complete since %v, but the hold %+v is missing", seed, i, name, from, missing[len(missing)-1])
+			if missing := all[:len(all)-len(got)]; len(missing) > 0 && missing[len(missing)-1].Ended > from {
+				t.Fatalf(
+					"seed %d, step %d: %s: complete since %v, but the hold %+v is missing",
+					seed,
+					i,
+					name,
+					from,
+					missing[len(missing)-1],
+				)
 			}
-			if len(metadata) == 0 && len(known) != min(len(all), history.HoldsMost) {
-				t.Fatalf("seed %d, step %d: %s: %d holds of %d", seed, i, name, len(known), len(all))
+			if len(metadata) == 0 && len(got) != min(len(all), history.HoldsMost) {
+				t.Fatalf(
+					"seed %d, step %d: %s: got %d of %d holds, want all up to MaxHolds",
+					seed,
+					i,
+					name,
+					len(got),
+					len(all),
+				)
 			}
 			if i%500 != 0 || i == 0 {
 				continue
 			}
 			if got, _ := l.Top(time.Unix(0, int64(m.clock)), 5); !slices.Equal(got, m.top(5)) {
-				t.Fatalf("seed %d, step %d: top %+v, want %+v", seed, i, got, m.top(5))
+				t.Fatalf("seed %d, step %d: Top = %+v, want %+v", seed, i, got, m.top(5))
 			}
 		}
 	}
 }
 
-// TestStuckLockStaysInTop: nothing happens to it any more, while thousands of others are waited for shortly.
+// TestStuckLockStaysInTop checks that a lock with waiters but no events is not evicted by thousands
+// of briefly contended locks.
 func TestStuckLockStaysInTop(t *testing.T) {
 	m, l := newModel(), new(history.Log)
 	apply := func(kind locktable.EventKind, name string, waiting int) {
 		m.waiting[name] = make([]time.Duration, waiting)
-		l.Apply(time.Unix(0, int64(m.clock)), m, []locktable.Event{{Kind: kind, Name: name, At: m.clock, Since: m.clock}})
+		l.Apply(
+			time.Unix(0, int64(m.clock)),
+			m,
+			[]locktable.Event{{Kind: kind, Name: name, At: m.clock, Since: m.clock}},
+		)
 	}
 	apply(locktable.WaitBegan, "stuck", 3)
 	for i := range 20_000 {
@@ -173,12 +202,17 @@ func TestStuckLockStaysInTop(t *testing.T) {
 		m.clock += time.Millisecond
 		apply(locktable.WaitFailed, name, 0)
 	}
-	if top, _ := l.Top(time.Unix(0, int64(m.clock)), 1); len(top) != 1 || top[0].Name != "stuck" || top[0].Waited != time.Minute {
-		t.Errorf("%+v", top)
+	if top, _ := l.Top(
+		time.Unix(0, int64(m.clock)),
+		1,
+	); len(top) != 1 || top[0].Name != "stuck" ||
+		top[0].Waited != time.Minute {
+		t.Errorf("Top = %+v, want only \"stuck\" with 1m of waiting", top)
 	}
 }
 
-// TestMemory has a million names with as much metadata as there may be, and then no event that allocates.
+// TestMemory checks that memory stays bounded for a large number of locks, and that a full Log does
+// not allocate.
 func TestMemory(t *testing.T) {
 	m, l := newModel(), new(history.Log)
 	pad := strings.Repeat("n", 480)
@@ -193,14 +227,20 @@ func TestMemory(t *testing.T) {
 		m.clock += time.Millisecond
 		m.waiting = map[string][]time.Duration{name: {0}}
 		l.Apply(time.Unix(0, int64(m.clock)), m, []locktable.Event{
-			{Kind: locktable.WaitBegan, Name: name, At: m.clock, Since: m.clock}, {Kind: locktable.HoldEnded, Name: name, At: m.clock, Metadata: metadata},
+			{
+				Kind:  locktable.WaitBegan,
+				Name:  name,
+				At:    m.clock,
+				Since: m.clock,
+			},
+			{Kind: locktable.HoldEnded, Name: name, At: m.clock, Metadata: metadata},
 		})
 	}
 	for i := range 300_000 {
 		hold(fmt.Sprint(i, pad[:i%480]), make([]byte, i%200))
 	}
-	if took := heap() - before; took > 16<<20 {
-		t.Errorf("%d bytes", took)
+	if growth := heap() - before; growth > 16<<20 {
+		t.Errorf("heap grew by %d bytes, want at most 16 MiB", growth)
 	}
 	names := make([]string, 50_000)
 	for i := range names {
@@ -220,14 +260,14 @@ func TestMemory(t *testing.T) {
 		apply()
 	}
 	if n := testing.AllocsPerRun(100_000, apply); n > 0 {
-		t.Errorf("%v allocations for each entry", n)
+		t.Errorf("got %v allocations per entry, want 0", n)
 	}
 	runtime.KeepAlive(l)
 }
 
-// TestTimeOfDay: cluster time stood still for an hour, and what happened before and after it is told at its time. A node that catches up sees
-// entries late, and tells the same.
-func TestTimeOfDay(t *testing.T) {
+// TestTimeOf pauses cluster time for an hour, and checks the wall-clock times before and after the
+// pause. A node that applies the entries late must report the same times.
+func TestTimeOf(t *testing.T) {
 	start := time.Date(2026, 1, 2, 1, 0, 0, 0, time.UTC)
 	for _, late := range []time.Duration{0, 10 * time.Minute} {
 		m, l := newModel(), new(history.Log)
@@ -243,36 +283,35 @@ func TestTimeOfDay(t *testing.T) {
 		}
 		for _, at := range slices.Sorted(maps.Keys(times)) {
 			if got := l.TimeOf(at); got.Sub(times[at]).Abs() > time.Second {
-				t.Fatalf("%v late: %v is %v, want %v", late, at, got.UTC(), times[at])
+				t.Fatalf("applied %v late: TimeOf(%v) = %v, want %v", late, at, got.UTC(), times[at])
 			}
 		}
 	}
 }
 
-// TestExpect.
-func TestExpect(t *testing.T) {
+func TestEstimateWait(t *testing.T) {
 	s := time.Second
-	usual := []time.Duration{10 * s, 10 * s, 10 * s, 10 * s, 20 * s}
+	typical := []time.Duration{10 * s, 10 * s, 10 * s, 10 * s, 20 * s}
 	for _, test := range []struct {
 		recent, held []time.Duration
 		slots, ahead int
-		want         time.Duration // -1: nobody can tell
+		want         time.Duration // -1 means no estimate
 	}{
-		{usual, []time.Duration{0}, 1, 0, 12 * s},
-		{usual, []time.Duration{0}, 1, 2, 36 * s},
-		{usual, []time.Duration{15 * s}, 1, 1, 17 * s},
-		{usual, []time.Duration{20 * s}, 1, 0, -1},
-		{usual[1:], []time.Duration{0}, 1, 0, -1},
-		{usual, []time.Duration{0, 6 * s}, 2, 0, 6 * s},
-		{usual, []time.Duration{0, 6 * s}, 2, 3, 24 * s},
-		{usual, []time.Duration{0}, 2, 0, -1},
+		{typical, []time.Duration{0}, 1, 0, 12 * s},
+		{typical, []time.Duration{0}, 1, 2, 36 * s},
+		{typical, []time.Duration{15 * s}, 1, 1, 17 * s},
+		{typical, []time.Duration{20 * s}, 1, 0, -1},
+		{typical[1:], []time.Duration{0}, 1, 0, -1},
+		{typical, []time.Duration{0, 6 * s}, 2, 0, 6 * s},
+		{typical, []time.Duration{0, 6 * s}, 2, 3, 24 * s},
+		{typical, []time.Duration{0}, 2, 0, -1},
 	} {
 		got, ok := history.Expect(test.recent, test.held, test.slots, test.ahead)
 		if !ok {
 			got = -1
 		}
 		if got != test.want {
-			t.Errorf("%+v: %v", test, got)
+			t.Errorf("%+v: got %v, want %v", test, got, test.want)
 		}
 	}
 }

@@ -8,14 +8,15 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// HoldsMost is how many holds of one lock are remembered.
+// MaxHolds is the number of holds that are kept for each lock.
 const HoldsMost = 20
 
-// What is remembered of all locks, in bytes: at most, for each name, and for each hold besides its metadata.
+// Memory accounting for the recorded holds, in bytes: the total limit, the overhead per lock, and
+// the size of a hold without its metadata.
 const (
-	holdsBytes = 10 << 20
-	nameBytes  = 160
-	holdBytes  = 112
+	maxHoldBytes = 10 << 20
+	nameBytes    = 160
+	holdBytes    = 112
 )
 
 // Hold is a hold that has ended.
@@ -28,91 +29,101 @@ type Hold struct {
 	Metadata     []byte
 }
 
-// holds are the last holds of each lock.
-type holds struct {
-	names[past]
+// holdStore keeps the most recent holds of each lock.
+type holdStore struct {
+	lru[holdRing]
 	bytes int
-	from  time.Duration // of a lock that is not known, nothing is since then
-	spare *ended
+	from  time.Duration // a lock without an entry has had no holds since this time
+	free  *holdNode
 }
 
-// past is what is known of one lock.
-type past struct {
-	last  *ended
+// holdRing is a circular list of the most recent holds of one lock.
+type holdRing struct {
+	last  *holdNode
 	count int
-	from  time.Duration // all that ended since then is known
+	from  time.Duration // the list contains all holds that ended since this time
 }
 
-// ended is a hold in the circle of those of one lock.
-type ended struct {
+// holdNode is an element of a holdRing.
+type holdNode struct {
 	Hold
-	next *ended // the one that ended after this one; of the last one: the first
+	next *holdNode // next newer hold; the newest links to the oldest
 }
 
-func (h *holds) add(e *locktable.Event) {
-	lock := h.use(e.Name)
+func (h *holdStore) add(e *locktable.Event) {
+	lock := h.get(e.Name)
 	if lock == nil {
-		lock = h.names.add(e.Name)
+		lock = h.lru.add(e.Name)
 		lock.value.from = h.from
 		h.bytes += nameBytes + len(e.Name)
 	}
-	p := &lock.value
-	var one *ended
-	if p.count == HoldsMost {
-		one = p.last.next
-		p.from = max(p.from, one.Ended)
-		h.bytes -= len(one.Metadata)
+	ring := &lock.value
+	var node *holdNode
+	if ring.count == HoldsMost {
+		node = ring.last.next
+		ring.from = max(ring.from, node.Ended)
+		h.bytes -= len(node.Metadata)
 	} else {
-		one = h.take()
-		if p.last == nil {
-			one.next = one
+		node = h.allocNode()
+		if ring.last == nil {
+			node.next = node
 		} else {
-			one.next, p.last.next = p.last.next, one
+			node.next, ring.last.next = ring.last.next, node
 		}
-		p.count++
+		ring.count++
 		h.bytes += holdBytes
 	}
-	p.last = one
-	one.Hold = Hold{Session: e.Session, Token: e.Token, Since: e.Since, Ended: e.At, Mode: e.Mode, How: e.How, Metadata: e.Metadata}
-	for h.bytes += len(e.Metadata); h.bytes > holdsBytes; {
-		h.forget(h.longestUnused())
+	ring.last = node
+	node.Hold = Hold{
+		Session:  e.Session,
+		Token:    e.Token,
+		Since:    e.Since,
+		Ended:    e.At,
+		Mode:     e.Mode,
+		How:      e.How,
+		Metadata: e.Metadata,
+	}
+	for h.bytes += len(e.Metadata); h.bytes > maxHoldBytes; {
+		h.evict(h.oldest())
 	}
 }
 
-// take returns a hold to be filled.
-func (h *holds) take() *ended {
-	one := h.spare
-	if one == nil {
-		return new(ended)
+// allocNode returns a node from the free list, or a new one.
+func (h *holdStore) allocNode() *holdNode {
+	node := h.free
+	if node == nil {
+		return new(holdNode)
 	}
-	h.spare = one.next
-	return one
+	h.free = node.next
+	return node
 }
 
-// forget forgets a lock. Its holds are used again, but for those of the time before.
-func (h *holds) forget(e *entry[past]) {
+// evict removes a lock. Its nodes replace the free list, so that the previous free nodes can be
+// garbage collected.
+func (h *holdStore) evict(e *entry[holdRing]) {
 	h.bytes -= nameBytes + len(e.name) + e.value.count*holdBytes
 	h.from = max(h.from, e.value.last.Ended)
 	first := e.value.last.next
-	for one := first; ; one = one.next {
-		h.bytes -= len(one.Metadata)
-		one.Hold = Hold{}
-		if one == e.value.last {
+	for node := first; ; node = node.next {
+		h.bytes -= len(node.Metadata)
+		node.Hold = Hold{}
+		if node == e.value.last {
 			break
 		}
 	}
-	e.value.last.next, h.spare = nil, first
+	e.value.last.next, h.free = nil, first
 	h.remove(e)
 }
 
-// of returns what is known of a lock, in the order in which the holds ended, and since when that is all.
-func (h *holds) of(name string) (known iter.Seq[*Hold], from time.Duration) {
+// list returns the recorded holds of a lock in the order in which they ended, and the cluster time
+// from which they are complete.
+func (h *holdStore) list(name string) (holds iter.Seq[*Hold], from time.Duration) {
 	e := h.byName[name]
 	if e == nil {
 		return func(func(*Hold) bool) {}, h.from
 	}
 	return func(yield func(*Hold) bool) {
-		for one := e.value.last.next; yield(&one.Hold) && one != e.value.last; one = one.next {
+		for node := e.value.last.next; yield(&node.Hold) && node != e.value.last; node = node.next {
 		}
 	}, e.value.from
 }

@@ -7,68 +7,72 @@ import (
 	"time"
 )
 
-// Window is how far back waits are summed up, and to the begin of that minute.
+// Window is the period over which waits are summed. Its start is rounded down to a whole minute.
 const Window = 5 * time.Minute
 
 const (
-	waitsMost = 2048 // locks
-	several   = 8    // of which the cheapest makes room for another one
+	maxContendedLocks = 2048 // number of locks with wait statistics
+	evictionSample    = 8    // number of entries considered for eviction
 )
 
-// Waits is what waiting for a lock has cost within the Window.
+// Waits holds the wait statistics of a lock for the last Window.
 type Waits struct {
 	Name    string
-	Waited  time.Duration // of all who waited, added up, also of those who still do
-	Longest time.Duration // wait that has ended
-	Granted int           // how often it was granted since the first of these waits
+	Waited  time.Duration // total over all waiters, including current ones
+	Longest time.Duration // longest wait that has ended
+	Granted int           // number of grants since the first of these waits
 }
 
-// waits sums up what waiting cost, for the locks that it cost most.
-type waits struct{ names[queue] }
+// waitStore keeps statistics for the locks with the highest wait times.
+type waitStore struct{ lru[lockStats] }
 
-// queue is what is known of a lock that others wait for, or did.
-type queue struct {
-	minutes
-	from time.Duration // its holds are known since then
+// lockStats holds the statistics of a lock that has or had waiters.
+type lockStats struct {
+	minuteRing
+	from time.Duration // the hold times are complete since this time
 }
 
-// cost returns what waiting cost within the Window.
-func (q *queue) cost() Minute { return q.sum(int(Window / time.Minute)) }
+// windowTotal returns the totals for the last Window.
+func (stats *lockStats) windowTotal() Minute { return stats.sum(int(Window / time.Minute)) }
 
-// add makes an entry for a lock that has none. Before, nobody waited for it.
-func (w *waits) add(name string, now time.Duration) *queue {
-	if len(w.byName) == waitsMost {
-		w.makeRoom(now)
+// add creates the entry for a lock that has had no waiters so far.
+func (w *waitStore) add(name string, now time.Duration) *lockStats {
+	if len(w.byName) == maxContendedLocks {
+		w.evict(now)
 	}
-	e := w.names.add(name)
+	e := w.lru.add(name)
 	e.value.at = now
 	return &e.value
 }
 
-// makeRoom forgets the one that cost least of those that were longest unused: a lock that is stuck is among them, and is to stay.
-func (w *waits) makeRoom(now time.Duration) {
-	var cheapest *entry[queue]
-	least := time.Duration(0)
-	for range several {
-		e := w.use(w.longestUnused().name)
+// evict removes the entry with the lowest wait time among the least recently used ones. Plain LRU
+// eviction would remove a stuck lock, which has waiters but no events.
+func (w *waitStore) evict(now time.Duration) {
+	var victim *entry[lockStats]
+	minCost := time.Duration(0)
+	for range evictionSample {
+		e := w.get(w.oldest().name)
 		e.value.advance(now)
-		if cost := e.value.cost().Waited; cheapest == nil || cost < least {
-			cheapest, least = e, cost
+		if cost := e.value.windowTotal().Waited; victim == nil || cost < minCost {
+			victim, minCost = e, cost
 		}
 	}
-	w.remove(cheapest)
+	w.remove(victim)
 }
 
-// top returns what cost most, at most so many.
-func (w *waits) top(now time.Duration, most int) []Waits {
+// top returns up to limit locks with the highest total wait time.
+func (w *waitStore) top(now time.Duration, limit int) []Waits {
 	var all []Waits
 	for name, e := range w.byName {
-		q := e.value
-		q.advance(now)
-		if s := q.cost(); s.Waited > 0 {
+		stats := e.value
+		stats.advance(now)
+		if s := stats.windowTotal(); s.Waited > 0 {
 			all = append(all, Waits{Name: name, Waited: s.Waited, Longest: s.Longest, Granted: s.Granted})
 		}
 	}
-	slices.SortFunc(all, func(a, b Waits) int { return cmp.Or(cmp.Compare(b.Waited, a.Waited), strings.Compare(a.Name, b.Name)) })
-	return all[:min(len(all), most)]
+	slices.SortFunc(
+		all,
+		func(a, b Waits) int { return cmp.Or(cmp.Compare(b.Waited, a.Waited), strings.Compare(a.Name, b.Name)) },
+	)
+	return all[:min(len(all), limit)]
 }

@@ -14,11 +14,11 @@ import (
 // cluster applies entries to a Log as a node does.
 type cluster struct {
 	model
-	log   history.Log
-	ahead time.Duration // of the time of day, as cluster time stood still
+	log    history.Log
+	offset time.Duration // wall-clock time minus cluster time
 }
 
-func (c *cluster) now() time.Time { return time.Unix(0, int64(c.clock+c.ahead)) }
+func (c *cluster) now() time.Time { return time.Unix(0, int64(c.clock+c.offset)) }
 
 func (c *cluster) apply(events ...locktable.Event) {
 	for i := range events {
@@ -42,8 +42,9 @@ func (c *cluster) apply(events ...locktable.Event) {
 	}
 }
 
-// shown are the minutes in which something was, by how many minutes ago they were.
-func (c *cluster) shown(name string, holders ...time.Duration) (text string, n int) {
+// formatTimeline formats the non-empty minutes, labeled by age, and returns the total number of
+// minutes.
+func (c *cluster) formatTimeline(name string, holders ...time.Duration) (text string, n int) {
 	timeline, _ := c.log.Timeline(c.now(), name, holders)
 	for i, m := range timeline {
 		if m != (history.Minute{}) {
@@ -53,7 +54,8 @@ func (c *cluster) shown(name string, holders ...time.Duration) (text string, n i
 	return text, len(timeline)
 }
 
-// TestTimeline: a is held for 90 s, then b takes it, who has waited for 30 s, and keeps it. Another lock is held for 10 s meanwhile.
+// TestTimeline uses this scenario: client a holds a lock for 90 s. Client b acquires it after a
+// wait of 30 s and keeps it. During that time, another lock is held for 10 s.
 func TestTimeline(t *testing.T) {
 	const a, b = time.Hour, time.Hour + 90*time.Second
 	start := func() *cluster {
@@ -63,51 +65,60 @@ func TestTimeline(t *testing.T) {
 		c.clock = a + 50*time.Second
 		c.apply(locktable.Event{Kind: locktable.HoldBegan, Name: "other"})
 		c.clock = a + time.Minute
-		c.apply(locktable.Event{Kind: locktable.HoldEnded, Name: "other", Since: a + 50*time.Second}, locktable.Event{Kind: locktable.WaitBegan, Name: "x"})
+		c.apply(
+			locktable.Event{Kind: locktable.HoldEnded, Name: "other", Since: a + 50*time.Second},
+			locktable.Event{Kind: locktable.WaitBegan, Name: "x"},
+		)
 		c.clock = b
-		c.apply(locktable.Event{Kind: locktable.HoldEnded, Name: "x", Since: a}, locktable.Event{Kind: locktable.HoldBegan, Name: "x", Waited: 30 * time.Second})
+		c.apply(
+			locktable.Event{Kind: locktable.HoldEnded, Name: "x", Since: a},
+			locktable.Event{Kind: locktable.HoldBegan, Name: "x", Waited: 30 * time.Second},
+		)
 		c.clock += time.Minute
 		return c
 	}
 	for _, test := range []struct {
-		what, name string
-		then       func(c *cluster)
+		desc, name string
+		setup      func(c *cluster)
 		holders    []time.Duration
 		minutes    int
 		want       string
 	}{
-		{what: "contended", name: "x", holders: []time.Duration{b}, minutes: 3, want: `2: held 1m0s, waited 0s, longest 0s
+		{desc: "contended", name: "x", holders: []time.Duration{b}, minutes: 3,
+			want: `2: held 1m0s, waited 0s, longest 0s
 1: held 1m0s, waited 30s, longest 30s
 0: held 30s, waited 0s, longest 0s
 `},
-		{what: "never waited for", name: "other", minutes: 3, want: "2: held 10s, waited 0s, longest 0s\n"},
-		{what: "never used", name: "nothing", minutes: 3},
-		{what: "all", minutes: 3, want: `2: held 1m10s, waited 0s, longest 0s
+		{desc: "uncontended", name: "other", minutes: 3, want: "2: held 10s, waited 0s, longest 0s\n"},
+		{desc: "never used", name: "nothing", minutes: 3},
+		{desc: "all", minutes: 3, want: `2: held 1m10s, waited 0s, longest 0s
 1: held 1m0s, waited 30s, longest 30s
 0: held 30s, waited 0s, longest 0s
 `},
-		{what: "cluster time stood still", then: func(c *cluster) {
-			c.ahead = 10 * time.Minute
+		{desc: "cluster time paused", setup: func(c *cluster) {
+			c.offset = 10 * time.Minute
 			c.apply(locktable.Event{Kind: locktable.WaitBegan, Name: "y"})
 			c.clock += 20 * time.Second
 		}, minutes: 13, want: `12: held 1m10s, waited 0s, longest 0s
 11: held 1m0s, waited 30s, longest 30s
 0: held 50s, waited 20s, longest 0s
 `},
-		{what: "the time of day was set back", name: "x", then: func(c *cluster) { c.ahead = -10 * time.Minute }, minutes: 2, want: `1: held 1m0s, waited 0s, longest 0s
+		{desc: "wall clock set back", name: "x", setup: func(c *cluster) { c.offset = -10 * time.Minute }, minutes: 2,
+			want: `1: held 1m0s, waited 0s, longest 0s
 0: held 30s, waited 30s, longest 30s
 `},
-		{what: "an hour later", name: "x", then: func(c *cluster) { c.clock += 58*time.Minute + 30*time.Second }, minutes: 61, want: "60: held 30s, waited 30s, longest 30s\n"},
-		{what: "later than an hour", name: "x", then: func(c *cluster) { c.clock += 5 * time.Hour }, minutes: 61},
+		{desc: "an hour later", name: "x", setup: func(c *cluster) { c.clock += 58*time.Minute + 30*time.Second },
+			minutes: 61, want: "60: held 30s, waited 30s, longest 30s\n"},
+		{desc: "more than an hour later", name: "x", setup: func(c *cluster) { c.clock += 5 * time.Hour }, minutes: 61},
 	} {
-		t.Run(test.what, func(t *testing.T) {
+		t.Run(test.desc, func(t *testing.T) {
 			c := start()
-			if test.then != nil {
-				test.then(c)
+			if test.setup != nil {
+				test.setup(c)
 			}
-			got, n := c.shown(test.name, test.holders...)
+			got, n := c.formatTimeline(test.name, test.holders...)
 			if diff := cmp.Diff(test.want, got); diff != "" || n != test.minutes {
-				t.Errorf("%d minutes, want %d\n%s", n, test.minutes, diff)
+				t.Errorf("got %d minutes, want %d; timeline (-want +got):\n%s", n, test.minutes, diff)
 			}
 		})
 	}

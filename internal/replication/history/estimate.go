@@ -1,0 +1,48 @@
+package history
+
+import (
+	"slices"
+	"time"
+)
+
+// MinSamples is the number of recent holds that EstimateWait requires.
+const ExpectLeast = 5
+
+// EstimateWait estimates how long a request will wait for a lock, assuming that future holds last
+// as long as the recent ones. The held argument lists the time for which each current holder has
+// held the lock, slots is the number of slots (1 for a plain lock), and ahead is the number of
+// earlier waiters.
+//
+// It returns false if there are too few recent holds, if a slot is not held, or if all current
+// holds are already longer than any recent one.
+func Expect(recent, held []time.Duration, slots, ahead int) (wait time.Duration, ok bool) {
+	if len(recent) < ExpectLeast || len(held) != slots || slots == 0 {
+		return 0, false
+	}
+	remaining := make([]time.Duration, 0, slots)
+	for _, elapsed := range held {
+		if mean, n := meanRemaining(recent, elapsed); n > 0 {
+			remaining = append(remaining, mean)
+		}
+	}
+	if len(remaining) == 0 {
+		return 0, false
+	}
+	// Waiters take the slots in the order in which they become free. Each full pass over the slots
+	// adds one average hold.
+	slices.Sort(remaining)
+	mean, _ := meanRemaining(recent, 0)
+	return remaining[ahead%len(remaining)] + time.Duration(ahead/len(remaining))*mean, true
+}
+
+// meanRemaining considers the holds that lasted longer than elapsed. It returns their mean duration
+// beyond elapsed, and their number.
+func meanRemaining(holds []time.Duration, elapsed time.Duration) (mean time.Duration, n int) {
+	for _, d := range holds {
+		if d > elapsed {
+			mean += d - elapsed
+			n++
+		}
+	}
+	return mean / time.Duration(max(n, 1)), n
+}
