@@ -14,40 +14,49 @@ import (
 )
 
 const (
-	// stateShare is how many percent of the memory the replicated state may take by default. The collector needs as much again at worst, and
-	// a start reads the checkpoint beside the state that it builds.
-	stateShare = 40
-	// stateLeast keeps a node usable where next to no memory is found.
-	stateLeast = 16 << 20
+	// defaultStatePercent is the default share of memory for the replicated state. The garbage
+	// collector can need as much again, and at startup the checkpoint is in memory alongside the
+	// state that is built from it.
+	defaultStatePercent = 40
+	// minDefaultLimit keeps a node usable if almost no memory is detected.
+	minDefaultLimit = 16 << 20
 
-	budgetsEvery = time.Second // between two looks at how full the budgets are
-	budgetWarns  = 80          // percent from which on the node warns
-	budgetCalm   = 70          // percent below which it may warn again
+	checkInterval = time.Second // between usage checks
+	warnPercent   = 80          // usage at which the node logs a warning
+	resetPercent  = 70          // usage below which the warning is reset
 )
 
-// Budget is how much a node has of something, in bytes or by number, and how much it may have: state, connections, handshakes, buffers,
-// commands or keepalives.
+// Budget is a node's usage of a resource and its limit, in bytes or as a count. The resources are
+// state, connections, handshakes, buffers, commands and keepalives.
 type Budget struct {
 	Name  string `json:"budget"`
 	Used  uint64 `json:"used"`
 	Limit uint64 `json:"limit"`
 }
 
-// Percent returns how many percent of it are used.
+// Percent returns the usage as a percentage of the limit.
 func (b Budget) Percent() uint64 { return b.Used * 100 / max(b.Limit, 1) }
 
-// State bounds the memory that the replicated state takes. When it is used up, the leader refuses what makes the state grow. Releases,
-// renewals, reads and expiries go on. A limit that is applied with each entry would have to be the same number on every node, and in the log.
+// State limits the memory used by the replicated state. When the budget is exhausted, the leader
+// rejects commands that add state. Releases, renewals, reads and expirations continue.
+//
+// The limit is not checked when an entry is applied, because it would then have to be identical on
+// every node and be recorded in the log.
 type State struct {
-	view   func(func(*locktable.Table))
-	most   uint64
-	used   atomic.Uint64
-	takers takers
+	view      func(func(*locktable.Table))
+	limit     uint64
+	used      atomic.Uint64
+	consumers consumerScanner
 }
 
-// NewState returns the budget of the state that view shows: so many bytes at most, or a part of the memory that there is for 0.
-func NewState(most uint64, view func(func(*locktable.Table))) *State {
-	s := &State{view: view, most: cmp.Or(most, defaultMost()), takers: takers{turn: make(chan struct{}, 1)}}
+// NewState returns a budget of limit bytes for the lock table that view exposes. A limit of 0
+// selects a share of the available memory.
+func NewState(limit uint64, view func(func(*locktable.Table))) *State {
+	s := &State{
+		view:      view,
+		limit:     cmp.Or(limit, defaultLimit()),
+		consumers: consumerScanner{sem: make(chan struct{}, 1)},
+	}
 	s.Weigh()
 	return s
 }
@@ -61,59 +70,71 @@ func NewState(most uint64, view func(func(*locktable.Table))) *State {
 func DefaultFor(volume, minFree uint64) uint64 {
 	limits := checkpoint.LimitsOf(volume)
 	if volume == 0 || volume > checkpoint.LimitsOf(checkpoint.LargeVolume).MinFree || minFree != limits.MinFree {
-		return defaultMost()
+		return defaultLimit()
 	}
-	return min(defaultMost(), limits.State)
+	return min(defaultLimit(), limits.State)
 }
 
-// defaultMost returns the budget of a state where nothing is configured.
-func defaultMost() uint64 { return max(host.MemoryLimit()/100*stateShare, stateLeast) }
+// defaultLimit returns the state budget to use if none is configured.
+func defaultLimit() uint64 { return max(host.MemoryLimit()/100*defaultStatePercent, minDefaultLimit) }
 
-// Most returns how many bytes the state may take.
-func (s *State) Most() uint64 { return s.most }
+// Limit returns the maximum size of the state in bytes.
+func (s *State) Most() uint64 { return s.limit }
 
-// Note takes in how large the state is after an entry.
+// SetUsed records the size of the state after an entry has been applied.
 func (s *State) Note(size uint64) { s.used.Store(size) }
 
-// Weigh takes in the state that there is.
+// Refresh reads the current size of the state from the lock table.
 func (s *State) Weigh() { s.view(func(t *locktable.Table) { s.Note(uint64(t.Size())) }) }
 
-// All returns how full a node is: its state, and what its client port has.
-func (s *State) All(port *server.Server) []Budget {
-	f := port.Fills()
-	of := func(name string, b server.Fill) Budget { return Budget{Name: name, Used: b.Used, Limit: b.Limit} }
+// All returns the budgets of the node's state and of its client server.
+func (s *State) All(srv *server.Server) []Budget {
+	usage := srv.Fills()
+	toBudget := func(name string, b server.Fill) Budget { return Budget{Name: name, Used: b.Used, Limit: b.Limit} }
 	return []Budget{
-		{Name: "state", Used: s.used.Load(), Limit: s.most},
-		of("connections", f.Connections), of("handshakes", f.Handshakes), of("buffers", f.Buffers), of("commands", f.Commands),
-		of("keepalives", f.KeepAlives),
+		{Name: "state", Used: s.used.Load(), Limit: s.limit},
+		toBudget(
+			"connections",
+			usage.Connections,
+		),
+		toBudget("handshakes", usage.Handshakes),
+		toBudget("buffers", usage.Buffers),
+		toBudget("commands", usage.Commands),
+		toBudget("keepalives", usage.KeepAlives),
 	}
 }
 
-// Watch warns of budgets that are nearly full, until ctx ends.
-func (s *State) Watch(ctx context.Context, port *server.Server, log *slog.Logger) error {
-	every := time.NewTicker(budgetsEvery)
-	defer every.Stop()
-	nearly := make(map[string]bool)
+// Watch logs a warning when a budget becomes nearly full. It runs until ctx is done.
+func (s *State) Watch(ctx context.Context, srv *server.Server, log *slog.Logger) error {
+	ticker := time.NewTicker(checkInterval)
+	defer ticker.Stop()
+	warned := make(map[string]bool)
 	for {
-		warnNearlyFull(log, s.All(port), nearly)
+		warnNearlyFull(log, s.All(srv), warned)
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-every.C:
+		case <-ticker.C:
 		}
 	}
 }
 
-// warnNearlyFull warns of each budget that has become nearly full, once until it has become much emptier. Nearly is what it knows of them.
-func warnNearlyFull(log *slog.Logger, budgets []Budget, nearly map[string]bool) {
+// warnNearlyFull logs a warning for each budget that reaches warnPercent, and repeats it only after
+// usage has dropped below resetPercent. The warned map carries that state between calls.
+func warnNearlyFull(log *slog.Logger, budgets []Budget, warned map[string]bool) {
 	for _, b := range budgets {
 		switch percent := b.Percent(); {
-		case percent >= budgetWarns && !nearly[b.Name]:
-			nearly[b.Name] = true
-			log.Warn("a budget is nearly full; \"lockd status NODE\" shows who takes most", slog.String("budget", b.Name), slog.Uint64("used", b.Used),
-				slog.Uint64("limit", b.Limit), slog.Uint64("percent", percent))
-		case percent < budgetCalm:
-			nearly[b.Name] = false
+		case percent >= warnPercent && !warned[b.Name]:
+			warned[b.Name] = true
+			log.Warn(
+				"budget is nearly full; run \"lockd status NODE\" to see the top consumers",
+				slog.String("budget", b.Name),
+				slog.Uint64("used", b.Used),
+				slog.Uint64("limit", b.Limit),
+				slog.Uint64("percent", percent),
+			)
+		case percent < resetPercent:
+			warned[b.Name] = false
 		}
 	}
 }

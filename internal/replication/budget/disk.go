@@ -17,51 +17,58 @@ import (
 )
 
 const (
-	// diskEvery is how often the free space is looked at. At 100 MB/s a disk loses half of the default mark in this time.
-	diskEvery = 2 * time.Second
-	// diskAgain is how much more than the mark must be free, in percent of it, before the state may grow again.
-	diskAgain = 10
+	// diskCheckInterval is the time between checks of the free space. At 100 MB/s, a disk loses
+	// half of the default threshold in this time.
+	diskCheckInterval = 2 * time.Second
+	// hysteresisPercent is how far the free space must rise above the threshold, as a percentage of
+	// it, before the state may grow again.
+	hysteresisPercent = 10
 )
 
-// Disk watches the free space. Below the mark what grows the state is refused, so that releases and the end of sessions, which
-// need room in the log too, can go on for long. Only the leader decides that. Every node tells of its own disk whoever probes it; a leader
-// asks, and refuses what grows the state when so many nodes are below the mark that the others are no quorum: it would soon have nobody to
-// store it. One that is below the mark itself hands over to a voter that is not.
+// Disk monitors free disk space. Below the threshold, commands that add state are rejected. This
+// preserves log space for releases and session expirations.
+//
+// Only the leader rejects commands. Every node reports its disk status in response to a probe, and
+// the leader probes the voters. It rejects growth if the voters above the threshold do not form a
+// quorum, because it would soon be unable to commit. A leader that is itself below the threshold
+// transfers leadership to a voter that is not.
 type Disk struct {
 	DiskOptions
-	left atomic.Uint64 // bytes free, as far as it is known
+	lastFree atomic.Uint64 // free bytes at the last successful check
 
-	mu      sync.Mutex // guards the fields below
-	low     bool       // this disk is below the mark
-	refusal error      // why growth is refused; nil: it is not
+	mu        sync.Mutex // guards the fields below
+	low       bool       // the local disk is below the threshold
+	growthErr error      // why growth is rejected; nil if it is allowed
 }
 
-// DiskOptions say what to watch, and whom to tell.
+// DiskOptions configures a Disk.
 type DiskOptions struct {
-	Dir       string // where the node keeps its data; empty: on no disk
-	Mark      uint64 // bytes that are to be free
+	Dir       string // data directory; empty if the node stores nothing on disk
+	Mark      uint64 // free space threshold, in bytes
 	Self      raft.PeerID
-	Leads     func() bool // whether this node is the leader
+	Leads     func() bool // reports whether this node is the leader
 	Directory *peers.Directory
 	Transport *tcp.Transport
-	Detail    peers.Detail // what the node tells whoever probes it
+	Detail    peers.Detail // status to send in response to probes
 	Logger    *slog.Logger
 }
 
-// ErrDiskFull is wrapped by the reason for which a node refuses what grows its state.
+// ErrDiskFull is wrapped by the error that a node returns when it rejects a command for lack of
+// disk space.
 var ErrDiskFull = errors.New("the disk is nearly full")
 
-// Grow returns why what grows the state is refused now.
+// CheckGrowth returns an error if commands that add state are currently rejected.
 func (d *Disk) Grow() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.refusal
+	return d.growthErr
 }
 
-// NewDisk looks at the disk once, and begins to tell other nodes.
-func NewDisk(o DiskOptions) *Disk {
-	d := &Disk{DiskOptions: o}
-	d.decide(d.look(), nil)
+// NewDisk returns a Disk after checking the free space once and publishing the result to other
+// nodes.
+func NewDisk(opts DiskOptions) *Disk {
+	d := &Disk{DiskOptions: opts}
+	d.updateGrowthErr(d.checkLocal(), nil)
 	return d
 }
 
@@ -77,118 +84,131 @@ func (d *Disk) Exhausted() []wire.Budget {
 	return []wire.Budget{{Name: "disk", Used: used, Limit: used}}
 }
 
-// Free returns how many bytes are free.
+// Free returns the current free space in bytes.
 func (d *Disk) Free() (uint64, error) { return checkpoint.FreeSpace(d.Dir) }
 
-// Left returns how many bytes were free at the last look.
-func (d *Disk) Left() uint64 { return d.left.Load() }
+// LastFree returns the free space in bytes at the last check.
+func (d *Disk) Left() uint64 { return d.lastFree.Load() }
 
-// Run looks after the disk until ctx ends.
+// Run checks the disk periodically until ctx is done.
 func (d *Disk) Run(ctx context.Context, n *raft.Node) error {
-	every := time.NewTicker(diskEvery)
-	defer every.Stop()
+	ticker := time.NewTicker(diskCheckInterval)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-every.C:
+		case <-ticker.C:
 		}
-		low := d.look()
+		low := d.checkLocal()
 		n.LowDisk(low)
-		roomy, others := d.others(ctx, n, low)
-		d.decide(low, others)
-		if low && others == nil && !roomy.IsZero() {
-			err := n.Transfer(ctx, roomy)
-			d.Logger.Warn("the disk of this node is nearly full, and another one is to lead", slog.String("node", d.Directory.Name(roomy)), slog.Any("error", err))
+		candidate, quorumErr := d.checkVoters(ctx, n, low)
+		d.updateGrowthErr(low, quorumErr)
+		if low && quorumErr == nil && !candidate.IsZero() {
+			err := n.Transfer(ctx, candidate)
+			d.Logger.Warn(
+				"transferring leadership because the local disk is nearly full",
+				slog.String("node", d.Directory.Name(candidate)),
+				slog.Any("error", err),
+			)
 		}
 	}
 }
 
-// look finds out how full the disk is, and tells.
-func (d *Disk) look() (low bool) {
+// checkLocal reports whether the local disk is below the threshold. If that has changed, it updates
+// the status that other nodes probe.
+func (d *Disk) checkLocal() (low bool) {
 	if d.Dir == "" {
 		return false
 	}
-	mark := d.Mark
+	threshold := d.Mark
 	free, err := d.Free()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err != nil {
-		return d.low // a system that cannot tell
+		return d.low // the free space is unavailable on this system
 	}
-	d.left.Store(free)
+	d.lastFree.Store(free)
 	if d.low {
-		mark += mark / 100 * diskAgain
+		threshold += threshold / 100 * hysteresisPercent
 	}
-	if low = free < mark; low != d.low {
+	if low = free < threshold; low != d.low {
 		d.low, d.Detail.Low = low, low
 		d.Transport.SetStatus(tcp.Status{Detail: d.Detail.Encode()})
-		d.Logger.Warn("the free space on the disk has passed its mark", slog.Bool("below", low), slog.Uint64("free_bytes", free),
+		d.Logger.Warn("free disk space crossed the threshold", slog.Bool("below", low), slog.Uint64("free_bytes", free),
 			slog.Uint64("mark_bytes", d.Mark))
 	}
 	return low
 }
 
-// others returns, on a leader, another voter that has room, if there is one, and why the disks of the voters forbid growth.
-func (d *Disk) others(ctx context.Context, n *raft.Node, low bool) (roomy raft.PeerID, refusal error) {
+// checkVoters probes the other voters if this node is the leader. It returns a voter with enough
+// free space, if there is one, and an error if the voters with enough space do not form a quorum.
+func (d *Disk) checkVoters(ctx context.Context, n *raft.Node, low bool) (candidate raft.PeerID, quorumErr error) {
 	if !d.Leads() {
-		return roomy, nil
+		return candidate, nil
 	}
 	status, _, _ := n.Status(ctx)
 	voters := status.Config.Voters
 	if len(voters) < 2 {
-		return roomy, nil // there is no other; or it has stopped, and others tell why
+		// This is the only voter, or Raft has stopped, which is reported elsewhere.
+		return candidate, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, diskEvery)
+	ctx, cancel := context.WithTimeout(ctx, diskCheckInterval)
 	defer cancel()
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	full, known := make([]bool, len(voters)), make([]bool, len(voters))
 	for i, v := range voters {
 		if v.ID == d.Self {
 			full[i] = low
 		} else {
-			asking.Go(func() { full[i], known[i] = d.isLow(ctx, v) })
+			wg.Go(func() { full[i], known[i] = d.probeVoter(ctx, v) })
 		}
 	}
-	asking.Wait()
+	wg.Wait()
 	below := 0
 	for i, v := range voters {
 		if full[i] {
 			below++
 		} else if known[i] {
-			roomy = v.ID
+			candidate = v.ID
 		}
 	}
 	if above := len(voters) - below; above <= len(voters)/2 {
-		return roomy, fmt.Errorf("%w on %d of %d nodes: free some space there", ErrDiskFull, below, len(voters))
+		return candidate, fmt.Errorf(
+			"%w on %d of %d nodes: free some space on those nodes",
+			ErrDiskFull,
+			below,
+			len(voters),
+		)
 	}
-	return roomy, nil
+	return candidate, nil
 }
 
-// isLow asks a voter. One that does not answer is no reason to refuse anything.
-func (d *Disk) isLow(ctx context.Context, v raft.Peer) (low, known bool) {
-	by, err := d.Transport.Probe(ctx, v.Address)
-	if err != nil || by.ID != v.ID {
+// probeVoter reports whether a voter is low on disk space. A voter that does not respond is not
+// counted as low.
+func (d *Disk) probeVoter(ctx context.Context, v raft.Peer) (low, known bool) {
+	peer, err := d.Transport.Probe(ctx, v.Address)
+	if err != nil || peer.ID != v.ID {
 		return false, false
 	}
-	told, err := peers.DecodeDetail(by.Status.Detail)
-	return err == nil && told.Low, err == nil
+	detail, err := peers.DecodeDetail(peer.Status.Detail)
+	return err == nil && detail.Low, err == nil
 }
 
-func (d *Disk) decide(low bool, others error) {
-	refusal := others
+func (d *Disk) updateGrowthErr(low bool, quorumErr error) {
+	err := quorumErr
 	if low {
-		refusal = fmt.Errorf("%w: %d MiB are free on node %s, and below %d MiB nothing is stored that grows; free some space there",
-			ErrDiskFull, d.left.Load()>>20, d.Directory.Self.Name, d.Mark>>20)
+		err = fmt.Errorf("%w: %d MiB free on node %s, but adding state requires %d MiB; free some space on that node",
+			ErrDiskFull, d.lastFree.Load()>>20, d.Directory.Self.Name, d.Mark>>20)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
-	case refusal != nil && d.refusal == nil:
+	case err != nil && d.growthErr == nil:
 		d.Logger.Error("rejecting new locks for lack of disk space; free some space or lower --min-free",
-			slog.Any("reason", refusal))
-	case refusal == nil && d.refusal != nil:
+			slog.Any("reason", err))
+	case err == nil && d.growthErr != nil:
 		d.Logger.Info("accepting new locks again")
 	}
-	d.refusal = refusal
+	d.growthErr = err
 }

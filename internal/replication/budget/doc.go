@@ -1,3 +1,3 @@
-// Package budget says how full a node is, and who takes most. Where there is no room for more, in memory or on a disk, it says why what makes the
-// state grow is refused.
+// Package budget tracks a node's resource usage and its top consumers. When memory or disk space
+// runs low, it provides the error with which commands that add state are rejected.
 package budget

@@ -7,17 +7,22 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// The end of the state's budget is a reserve, so that an application that leaks does not lock out the others.
+// The last part of the state budget is reserved, so that one application that leaks locks cannot
+// block all others.
 const (
-	largeSession = 100 // holds, waits and leases
-	largePercent = 90  // of the budget; from here on, large sessions get no more
-	leasePercent = 95  // from here on, nothing is stored that outlives its session: a leak may open a session for each lease
+	// largeSession is the number of holds, waits and leases at which a session is considered large.
+	largeSession = 100
+	// largePercent is the budget usage at which large sessions can no longer add state.
+	largePercent = 90
+	// leasePercent is the budget usage at which state that outlives its session is rejected. A
+	// leaking application may open a new session for each lease.
+	leasePercent = 95
 )
 
-// Grow returns why an encoded command that makes the state grow is refused now.
+// CheckGrowth returns an error if the budget does not allow the encoded command to add state.
 func (s *State) Grow(command []byte) error {
 	used := s.used.Load()
-	percent := Budget{Used: used, Limit: s.most}.Percent()
+	percent := Budget{Used: used, Limit: s.limit}.Percent()
 	if percent < largePercent {
 		return nil
 	}
@@ -32,16 +37,21 @@ func (s *State) Grow(command []byte) error {
 			return nil
 		}
 	}
-	return server.StateFullError(fmt.Sprintf("locks, sessions and waits take %d MiB of memory, and may take %d MiB (--max-state). %s"+
-		"Release what is not needed; \"lockd status NODE\" shows who takes most, \"lockd ls\" what there is", used>>20, s.most>>20, reserve))
+	return server.StateFullError(
+		fmt.Sprintf("locks, sessions and waiters use %d MiB of memory; the limit is %d MiB (--max-state). %s"+
+			"Release unused locks. Run \"lockd status NODE\" to see the top consumers "+
+			"and \"lockd ls\" to list locks", used>>20, s.limit>>20, reserve),
+	)
 }
 
-// classify reports whether a command comes from a large session, and whether what it stores outlives the session.
+// classify reports whether a command is from a large session, and whether the state that it adds
+// outlives the session.
 func (s *State) classify(command []byte) (large, outlives bool) {
-	decoded, _ := locktable.Decode(command) // the server has encoded or checked it
+	// The server has already encoded or validated the command.
+	decoded, _ := locktable.Decode(command)
 	var request locktable.Request
 	switch c := decoded.(type) {
-	case *locktable.Open, *locktable.TakeLease: // a lease that is taken only replaces another
+	case *locktable.Open, *locktable.TakeLease: // taking a lease only replaces another lease
 		return false, false
 	case *locktable.Acquire:
 		request, outlives = c.Request, c.LeaseTTL > 0 || c.MinHold > 0

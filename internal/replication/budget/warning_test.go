@@ -7,13 +7,14 @@ import (
 	"testing"
 )
 
-// TestWarnsOfAFullBudgetOnce until it has become much emptier, and of each by itself.
-func TestWarnsOfAFullBudgetOnce(t *testing.T) {
+// TestNearlyFullWarningIsLoggedOnce checks that a warning is repeated only after usage has dropped
+// well below the threshold, and that each budget is tracked separately.
+func TestNearlyFullWarningIsLoggedOnce(t *testing.T) {
 	var out bytes.Buffer
-	log, nearly := slog.New(slog.NewTextHandler(&out, nil)), make(map[string]bool)
+	log, warned := slog.New(slog.NewTextHandler(&out, nil)), make(map[string]bool)
 	for i, test := range []struct {
 		state, connections uint64 // percent
-		warns              string
+		wantWarning        string
 	}{
 		{79, 0, ""},
 		{80, 0, "state"},
@@ -24,9 +25,14 @@ func TestWarnsOfAFullBudgetOnce(t *testing.T) {
 		{81, 0, "state"},
 	} {
 		out.Reset()
-		warnNearlyFull(log, []Budget{{"state", test.state << 20, 100 << 20}, {"connections", test.connections, 100}}, nearly)
-		if got := out.String(); strings.Count(got, "\n") != min(1, len(test.warns)) || !strings.Contains(got, "budget="+test.warns) && test.warns != "" {
-			t.Errorf("step %d: %s", i, got)
+		warnNearlyFull(
+			log,
+			[]Budget{{"state", test.state << 20, 100 << 20}, {"connections", test.connections, 100}},
+			warned,
+		)
+		if got := out.String(); strings.Count(got, "\n") != min(1, len(test.wantWarning)) ||
+			!strings.Contains(got, "budget="+test.wantWarning) && test.wantWarning != "" {
+			t.Errorf("step %d: unexpected log output %q", i, got)
 		}
 	}
 }

@@ -1,0 +1,115 @@
+package budget
+
+import (
+	"context"
+	"time"
+
+	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+const (
+	// maxConsumers is the number of sessions, of hosts and of prefixes reported for a budget.
+	maxConsumers = 3
+	// scanBatch is the number of records read at a time. Applying entries is blocked during a
+	// batch, for a fraction of a millisecond.
+	scanBatch = 1000
+	// scanTimeout limits the scan time for one request. The next request resumes the scan.
+	scanTimeout = time.Second
+	// scanIdleFactor is the pause between two scans, as a multiple of the duration of the last one.
+	scanIdleFactor = 20
+)
+
+// Report returns the node's budgets, including the top consumers of state and of connections.
+func (s *State) Tell(ctx context.Context, srv *server.Server) (budgets []wire.Budget) {
+	for _, b := range s.All(srv) {
+		budget := wire.Budget{Name: b.Name, Used: b.Used, Limit: b.Limit}
+		switch b.Name {
+		case "state":
+			budget.Users = s.consumers.top(ctx, s.view)
+		case "connections":
+			hosts, connections := srv.Hosts(maxConsumers)
+			for i, h := range hosts {
+				budget.Users = append(budget.Users, wire.BudgetUser{Used: uint64(connections[i]), Host: h})
+			}
+		}
+		budgets = append(budgets, budget)
+	}
+	return budgets
+}
+
+// consumerScanner finds the top consumers of the state. Scanning a large state takes a fraction of
+// a second, so the scan runs in small batches that do not delay the log. It uses at most one
+// twentieth of a CPU.
+type consumerScanner struct {
+	sem chan struct{} // semaphore that guards the fields below
+
+	usage   *locktable.Usage // unfinished scan, or nil
+	elapsed time.Duration    // time spent on the scan so far
+	cached  []wire.BudgetUser
+	expires time.Time // cached is fresh until this time
+}
+
+// top returns the largest sessions, then hosts, then name prefixes, as of the last complete scan.
+// It blocks for at most scanTimeout.
+func (c *consumerScanner) top(ctx context.Context, view func(func(*locktable.Table))) []wire.BudgetUser {
+	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
+	defer cancel()
+	select {
+	case c.sem <- struct{}{}:
+		defer func() { <-c.sem }()
+	case <-ctx.Done():
+		return nil
+	}
+	start := time.Now()
+	if start.Before(c.expires) {
+		return c.cached
+	}
+	if c.usage == nil {
+		c.usage, c.elapsed = locktable.NewUsage(hostOf), 0
+	}
+	for more := true; more; {
+		if ctx.Err() != nil {
+			c.elapsed += time.Since(start)
+			return c.cached
+		}
+		view(func(t *locktable.Table) { more = c.usage.Read(t, scanBatch) })
+	}
+	c.cached = topConsumers(view, c.usage)
+	c.elapsed += time.Since(start)
+	c.usage, c.expires = nil, time.Now().Add(scanIdleFactor*c.elapsed)
+	return c.cached
+}
+
+// hostOf returns the host name in a client's metadata.
+func hostOf(metadata []byte) string {
+	m, err := wire.DecodeMetadata(metadata)
+	if err != nil {
+		return "" // a client may use its own metadata format
+	}
+	return m.Host
+}
+
+// topConsumers returns the top consumers found by a scan. The totals per host reveal clients with
+// many small sessions, and leases whose sessions have ended.
+func topConsumers(view func(func(*locktable.Table)), u *locktable.Usage) (users []wire.BudgetUser) {
+	refs, bytes := u.Sessions(10 * maxConsumers) // some sessions may have ended since the scan
+	view(func(t *locktable.Table) {
+		for i, ref := range refs {
+			if _, metadata, ok := t.Session(ref); ok && len(users) < maxConsumers {
+				public := ref.Shown()
+				users = append(users, wire.BudgetUser{Used: uint64(bytes[i]), Life: public, Metadata: metadata})
+			}
+		}
+	})
+	hosts, bytes := u.Hosts(maxConsumers)
+	for i, host := range hosts {
+		users = append(users, wire.BudgetUser{Used: uint64(bytes[i]), Host: host})
+	}
+	prefixes, bytes := u.Prefixes(maxConsumers)
+	for i, prefix := range prefixes {
+		users = append(users, wire.BudgetUser{Used: uint64(bytes[i]), Prefix: prefix})
+	}
+	return users
+}

@@ -1,0 +1,86 @@
+package budget
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/session"
+)
+
+// TestTopConsumers checks that consumers are reported by public session ref, by host and by name
+// prefix. It also checks that the scan of a large state is spread over several requests, and that
+// its result is cached.
+func TestTopConsumers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table, index := locktable.NewTable(), uint64(0)
+		apply := func(cmd locktable.Command) locktable.Reply {
+			index++
+			applied, err := table.Apply(index, 1, locktable.Encode(cmd))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return applied.Reply
+		}
+		metadata, err := (&wire.Metadata{Identity: "who", Host: "web1"}).Encode()
+		if err != nil {
+			t.Fatal(err)
+		}
+		id := session.ID{'p', 'r', 'i', 'v', 1}
+		ref := session.Life{ID: id, Index: apply(&locktable.Open{ID: id, TTL: time.Minute, Metadata: metadata}).Index}
+		for seq := range uint64(10 * scanBatch) {
+			apply(&locktable.Acquire{
+				Request: locktable.Request{
+					Session: ref,
+					Seq:     seq + 1,
+					Acked:   seq,
+				},
+				Names: []string{fmt.Sprint("jobs/", seq)},
+				Mode:  locktable.Exclusive,
+			})
+		}
+		views := 0
+		view := func(f func(*locktable.Table)) {
+			views++
+			time.Sleep(scanTimeout / 4) // simulates waiting for entries to be applied
+			f(table)
+		}
+		scanner := consumerScanner{sem: make(chan struct{}, 1)}
+		if first := scanner.top(t.Context(), view); first != nil || views > 5 {
+			t.Errorf("first call returned %+v after %d batches, want nil after at most 5", first, views)
+		}
+		for scanner.cached == nil {
+			scanner.top(t.Context(), view)
+		}
+		users := scanner.cached
+		if len(users) != 3 || !bytes.Equal(users[0].Metadata, metadata) ||
+			!strings.HasPrefix(string(users[0].Life.ID[:]), "publ") ||
+			users[1].Host != "web1" || users[2].Prefix != "jobs/" ||
+			users[0].Used > uint64(table.Size()) ||
+			users[0].Used < uint64(table.Size())*9/10 {
+			t.Errorf(
+				"got consumers %+v, want one session, host and prefix that use most of the %d bytes",
+				users,
+				table.Size(),
+			)
+		}
+		viewsBefore := views
+		time.Sleep(time.Second)
+		if scanner.top(t.Context(), view); views != viewsBefore {
+			t.Error("the state was scanned again after 1s, want the cached result")
+		}
+		time.Sleep(time.Minute)
+		if scanner.top(t.Context(), view); views == viewsBefore {
+			t.Error("the state was not scanned again after 1m")
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		scanner.top(ctx, view)
+	})
+}
