@@ -9,142 +9,152 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Limits of a session.
+// Session limits.
 const (
 	MinTTL = session.TTLMin
 	MaxTTL = session.TTLMax
 
-	// Window is how many sequence numbers above the acknowledged one may be in use.
+	// Window is the number of sequence numbers that may be in use above the acknowledged one.
 	Window = session.WindowMax
 
-	// MaxBacklog is how many calls may wait for a number or a connection.
+	// MaxBacklog is the maximum number of calls that may wait for a sequence number or a
+	// connection.
 	MaxBacklog = 100_000
 
-	// maxOld is how many lives may wait to be closed. Each ends by itself when its TTL has passed.
-	maxOld = 8
+	// maxClosing is the maximum number of earlier sessions that the core tries to close. A session
+	// that is not closed expires after its TTL.
+	maxClosing = 8
 
-	// maxResend is the longest that an unanswered request waits before it is repeated.
-	maxResend = time.Second
+	// maxRetryInterval is the maximum time to wait for a response before retrying a request.
+	maxRetryInterval = time.Second
 )
 
-// The errors of Do, Release and Abandon.
+// Errors returned by Do, Release and Abandon.
 var (
-	ErrClosed   = errors.New("client: closed")                     // the core was closed, or refused for good
-	ErrBacklog  = errors.New("client: too many calls are waiting") // MaxBacklog is reached
-	ErrNotHeld  = errors.New("client: the call holds nothing")     // Release of a hold that has ended
-	ErrNotACall = errors.New("client: no such call")               // Abandon of a call that is finished
+	// ErrClosed means that the core was closed, or that the cluster rejected the session.
+	ErrClosed = errors.New("client: closed")
+	// ErrBacklog means that MaxBacklog calls are already waiting.
+	ErrBacklog = errors.New("client: too many pending calls")
+	// ErrNotHeld means that Release was called for a hold that has ended.
+	ErrNotHeld = errors.New("client: call holds no lock")
+	// ErrNotACall means that Abandon was called for a finished call.
+	ErrNotACall = errors.New("client: no such call")
 )
 
-// Config says what session a core keeps.
+// Config holds the parameters of a Core's sessions.
 type Config struct {
-	// ID is random. The lives of the session carry it with their number added to its last four bytes, bit by bit.
+	// ID is a random base ID. The ID of each session is this ID with the session's generation
+	// number XORed into the last four bytes.
 	ID session.ID
 
-	// TTL of the session, from MinTTL to MaxTTL.
+	// TTL is the session TTL, from MinTTL to MaxTTL.
 	TTL time.Duration
 
-	// Grace, when not 0, asks the cluster to end the session this long after its connection closed, from MinTTL to
-	// TTL. Validity is then counted with it, and KeepAlives go out as often as that needs.
+	// Grace, if nonzero, makes the cluster end the session this long after its connection closes.
+	// It must be between MinTTL and TTL. It then replaces the TTL in the validity deadline and the
+	// keepalive interval.
 	Grace time.Duration
 }
 
-// Validate names the field that is out of its bounds.
+// Validate returns an error if a field is out of range.
 func (c Config) Validate() error {
 	if c.TTL < MinTTL || c.TTL > MaxTTL {
-		return fmt.Errorf("client: TTL %v is not within %v to %v", c.TTL, MinTTL, MaxTTL)
+		return fmt.Errorf("client: TTL %v must be between %v and %v", c.TTL, MinTTL, MaxTTL)
 	}
 	if c.Grace != 0 && (c.Grace < MinTTL || c.Grace > c.TTL) {
-		return fmt.Errorf("client: grace %v is neither 0 nor within %v to the TTL, %v", c.Grace, MinTTL, c.TTL)
+		return fmt.Errorf("client: grace %v must be 0, or between %v and the TTL (%v)", c.Grace, MinTTL, c.TTL)
 	}
 	return nil
 }
 
-// span is what the cluster grants after it received a KeepAlive, whatever happens to the connection.
-func (c Config) span() time.Duration {
+// effectiveTTL returns how long a session is guaranteed to last after the leader receives a
+// keepalive, even if the connection closes.
+func (c Config) effectiveTTL() time.Duration {
 	if c.Grace != 0 {
 		return c.Grace
 	}
 	return c.TTL
 }
 
-// phase is where the present life stands.
+// phase is the state of the current session.
 type phase uint8
 
 const (
-	opening  phase = iota // Open is not answered yet
-	open                  // valid, until validity ends
-	stopping              // Close was asked for: only CloseRequests are sent
+	opening  phase = iota // waiting for the response to OpenRequest
+	open                  // valid until the validity deadline
+	stopping              // Close was called; only CloseRequests are sent
 	stopped
 )
 
-// Core keeps one session alive, life after life, and carries the calls made in it. See the package documentation
-// for how to drive it. It is not safe for concurrent use.
+// Core keeps a session alive, replaces it when it is lost, and tracks the calls made in it. See the
+// package documentation for its usage. It is not safe for concurrent use.
 type Core struct {
 	cfg Config
 
-	now   time.Duration // the largest time seen, plus slept
-	slept time.Duration // what suspend reports added to the own clock
+	now           time.Duration // latest time seen, plus suspendOffset
+	suspendOffset time.Duration // total time that the driver's clock missed while suspended
 
-	phase    phase
-	lives    uint32
-	life     Life
-	validity validity
-	jeopardy bool
-	beatAt   time.Duration // the next KeepAlive
-	patience time.Duration // with a primary connection that is silent
-	opened   sending       // of the present life's Open
-	old      []oldLife     // lives to close
+	phase          phase
+	generation     uint32
+	ref            Life
+	validity       validity
+	jeopardy       bool
+	keepAliveAt    time.Duration    // when the next keepalive is due
+	silenceTimeout time.Duration    // how long the primary connection may be silent before it is probed
+	openRetry      retryState       // state of the current session's OpenRequest
+	closing        []closingSession // earlier sessions that must be closed
 
-	links links
-	calls ledger
+	conns connPair
+	calls callTable
 
 	out, spare []Effect
 }
 
-// sending is something repeated until it is answered.
-type sending struct {
-	began bool
-	first time.Duration
-	again time.Duration
-	tries uint // that were given back
+// retryState tracks a message that is retried until a response arrives.
+type retryState struct {
+	started   bool
+	firstSent time.Duration
+	retryAt   time.Duration
+	tries     uint // number of Retry responses
 }
 
-// oldLife is a life that was given up and that the cluster shall end before its TTL does.
-type oldLife struct {
-	life  Life
-	sent  sending
-	until time.Duration // it has ended by itself by then, or nobody knows
+// closingSession is a session that the client has given up. Closing it frees its locks before its
+// TTL expires.
+type closingSession struct {
+	ref       Life
+	retry     retryState
+	expiresAt time.Duration // stop retrying at this time, one TTL after the session was given up
 }
 
-// New returns a core that opens its session on the first connection.
+// New returns a Core that opens its session as soon as it has a connection.
 func New(cfg Config) (*Core, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	core := &Core{cfg: cfg, links: newLinks(), calls: newLedger()}
-	core.patience = core.shortest()
-	core.begin()
-	core.want(core.links.primary)
+	core := &Core{cfg: cfg, conns: newConnPair(), calls: newCallTable()}
+	core.silenceTimeout = core.minSilenceTimeout()
+	core.newSession()
+	core.dial(core.conns.primary)
 	return core, nil
 }
 
-// begin draws the next life.
-func (c *Core) begin() {
+// newSession starts opening a session with the next ID.
+func (c *Core) newSession() {
 	c.phase = opening
-	c.life = Life{ID: c.cfg.ID}
-	last := c.life.ID[len(c.life.ID)-4:]
-	binary.BigEndian.PutUint32(last, binary.BigEndian.Uint32(last)^c.lives)
-	c.lives++
-	c.validity = newValidity(c.cfg.span())
+	c.ref = Life{ID: c.cfg.ID}
+	suffix := c.ref.ID[len(c.ref.ID)-4:]
+	binary.BigEndian.PutUint32(suffix, binary.BigEndian.Uint32(suffix)^c.generation)
+	c.generation++
+	c.validity = newValidity(c.cfg.effectiveTTL())
 	c.jeopardy = false
-	c.opened = sending{}
-	for s := range c.links.of {
-		c.links.of[s].number = 0
+	c.openRetry = retryState{}
+	for s := range c.conns.slots {
+		c.conns.slots[s].oldestKeepAlive = 0
 	}
 }
 
-// Output returns the effects since the last call, to be carried out in order. The slice is overwritten after the
-// next call of Output.
+// Output returns the effects produced since the last call. The driver must execute them in order.
+// The slice is reused after the next call to Output.
 func (c *Core) Output() []Effect {
 	out := c.out
 	c.out, c.spare = c.spare[:0], out
@@ -153,72 +163,75 @@ func (c *Core) Output() []Effect {
 
 func (c *Core) emit(e Effect) { c.out = append(c.out, e) }
 
-// ValidUntil returns until when, by the driver's clock, everything held is held, and false when no life is valid.
+// ValidUntil returns the validity deadline of all holds, on the driver's clock. It returns false if
+// no session is open.
 func (c *Core) ValidUntil() (time.Duration, bool) {
-	return c.validity.until - c.slept, c.phase == open
+	return c.validity.until - c.suspendOffset, c.phase == open
 }
 
-// Life returns the present life, and false while it is being opened.
-func (c *Core) Life() (Life, bool) { return c.life, c.phase == open }
+// Ref returns the ref of the current session. It returns false if the session is not open.
+func (c *Core) Life() (Life, bool) { return c.ref, c.phase == open }
 
-// Deadline returns when Wake wants to be called, and false if only a message or a connection can change anything.
+// Deadline returns the time at which the driver must call Wake. It returns false if no timer is
+// pending.
 func (c *Core) Deadline() (time.Duration, bool) {
-	at, some := time.Duration(0), false
-	soon := func(t time.Duration) {
-		if !some || t < at {
-			at, some = t, true
+	at, found := time.Duration(0), false
+	consider := func(t time.Duration) {
+		if !found || t < at {
+			at, found = t, true
 		}
 	}
 	switch c.phase {
 	case opening:
-		if c.opened.began {
-			soon(c.opened.first + c.validity.reach)
-			if c.links.up() {
-				soon(c.opened.again)
+		if c.openRetry.started {
+			consider(c.openRetry.firstSent + c.validity.period)
+			if c.conns.up() {
+				consider(c.openRetry.retryAt)
 			}
 		}
 	case open:
-		soon(c.validity.until)
-		soon(c.beatAt)
+		consider(c.validity.until)
+		consider(c.keepAliveAt)
 		if !c.jeopardy {
-			soon(c.validity.jeopardy())
+			consider(c.validity.jeopardy())
 		}
-		for _, q := range c.calls.broken {
-			soon(q.until)
+		for _, hold := range c.calls.broken {
+			consider(hold.breakDeadline)
 		}
-		if c.calls.dueSet && c.links.up() {
-			soon(c.calls.due)
+		if c.calls.hasRetry && c.conns.up() {
+			consider(c.calls.retryAt)
 		}
-		if at, ok := c.listenAt(); ok {
-			soon(at)
+		if at, ok := c.silenceDeadline(); ok {
+			consider(at)
 		}
 	case stopping, stopped:
 	}
-	for i := range c.old {
-		soon(c.old[i].until)
-		if c.old[i].sent.began && c.links.up() {
-			soon(c.old[i].sent.again)
+	for i := range c.closing {
+		consider(c.closing[i].expiresAt)
+		if c.closing[i].retry.started && c.conns.up() {
+			consider(c.closing[i].retry.retryAt)
 		}
 	}
-	return at - c.slept, some
+	return at - c.suspendOffset, found
 }
 
-// Wake tells that it is now. A call before the Deadline does no harm.
+// Wake performs the work that is due at now. It is safe to call before Deadline.
 func (c *Core) Wake(now time.Duration) {
 	c.advance(now)
-	c.turn()
+	c.step()
 }
 
-// Suspended tells that the clock that now is read from has missed gained of real time, as CLOCK_BOOTTIME against
-// CLOCK_MONOTONIC after a suspend. Each stop is told once.
-func (c *Core) Suspended(now, gained time.Duration) {
-	c.slept += max(gained, 0)
+// Suspended records that the driver's clock missed the given amount of real time. For example,
+// CLOCK_MONOTONIC falls behind CLOCK_BOOTTIME during a system suspend. Each gap must be reported
+// only once.
+func (c *Core) Suspended(now, missed time.Duration) {
+	c.suspendOffset += max(missed, 0)
 	c.advance(now)
-	c.turn()
+	c.step()
 }
 
-// Close gives up the session and everything in it. Closed follows when the cluster has confirmed it, or when waiting
-// for that is of no use.
+// Close ends the session and all of its calls. A Closed effect follows when the cluster confirms,
+// or when the session's TTL has passed.
 func (c *Core) Close(now time.Duration) {
 	c.advance(now)
 	if c.phase < stopping {
@@ -226,77 +239,79 @@ func (c *Core) Close(now time.Duration) {
 		c.calls.closeAll(c)
 		c.phase = stopping
 	}
-	c.turn()
+	c.step()
 }
 
-// advance moves the clock, and ends what has ended by it before anything else is looked at: nothing that arrives
-// after ValidUntil can bring the life back.
+// advance updates the clock and ends the session if its validity deadline has passed. It runs
+// before any other input is processed, so a message that arrives after the deadline cannot revive
+// the session.
 func (c *Core) advance(now time.Duration) {
-	c.now = max(c.now, now+c.slept)
+	c.now = max(c.now, now+c.suspendOffset)
 	switch {
 	case c.phase == open && c.now >= c.validity.until:
-		c.lose(LossValidity)
-		c.moveOn()
-	case c.phase == opening && c.opened.began && c.now >= c.opened.first+c.validity.reach:
-		c.begin() // an answer would come too late to be of use
-		c.moveOn()
+		c.loseSession(LossValidity)
+		c.rotate()
+	case c.phase == opening && c.openRetry.started && c.now >= c.openRetry.firstSent+c.validity.period:
+		c.newSession() // a response would arrive after the validity deadline
+		c.rotate()
 	}
 }
 
-// turn does what is due.
-func (c *Core) turn() {
+// step performs all work that is due.
+func (c *Core) step() {
 	switch c.phase {
 	case opening:
 		c.sendOpen()
 	case open:
-		c.judge()
+		c.updateJeopardy()
 		c.calls.endBroken(c)
-		if c.now >= c.beatAt {
+		if c.now >= c.keepAliveAt {
 			c.sendKeepAlives()
 		}
-		c.calls.turn(c)
-		c.listen()
+		c.calls.step(c)
+		c.checkSilence()
 	case stopping, stopped:
 	}
-	c.closeOld()
+	c.sendCloses()
 }
 
-// judge tells the approach of the end of validity, and its retreat.
-func (c *Core) judge() {
-	switch at := c.now >= c.validity.jeopardy(); {
-	case at && !c.jeopardy:
-		c.emit(Jeopardy{ValidUntil: c.validity.until - c.slept})
+// updateJeopardy emits Jeopardy when the validity deadline is near, and Safe when it has been
+// extended again.
+func (c *Core) updateJeopardy() {
+	switch inJeopardy := c.now >= c.validity.jeopardy(); {
+	case inJeopardy && !c.jeopardy:
+		c.emit(Jeopardy{ValidUntil: c.validity.until - c.suspendOffset})
 		c.jeopardy = true
-	case !at && c.jeopardy:
-		c.emit(Safe{ValidUntil: c.validity.until - c.slept})
+	case !inJeopardy && c.jeopardy:
+		c.emit(Safe{ValidUntil: c.validity.until - c.suspendOffset})
 		c.jeopardy = false
 	}
 }
 
-// lose ends the present life for good, and begins the next. What the cluster still holds for the old one is ended by
-// closing it: the code it was held for has been told to stop.
-func (c *Core) lose(cause LossCause) {
-	c.emit(Lost{Life: c.life, Cause: cause, Holds: c.calls.holds()})
-	c.calls.lose(c)
+// loseSession permanently ends the current session and starts opening a new one. The callers are
+// notified to stop using their locks, so the old session is closed to free them.
+func (c *Core) loseSession(cause LossCause) {
+	c.emit(Lost{Life: c.ref, Cause: cause, Holds: c.calls.holds()})
+	c.calls.reset(c)
 	if cause != LossUnknown {
 		c.retire()
 	}
-	c.begin()
+	c.newSession()
 }
 
-// retire puts the present life on the list of those to close.
+// retire adds the current session to the list of sessions to close.
 func (c *Core) retire() {
 	if c.phase != open {
 		return
 	}
-	if len(c.old) == maxOld {
-		c.old = c.old[1:]
+	if len(c.closing) == maxClosing {
+		c.closing = c.closing[1:]
 	}
-	c.old = append(c.old, oldLife{life: c.life, until: c.now + c.cfg.TTL})
+	c.closing = append(c.closing, closingSession{ref: c.ref, expiresAt: c.now + c.cfg.TTL})
 }
 
-// interval is the time between two KeepAlives, and the patience with each.
-func (c *Core) interval() time.Duration { return c.cfg.span() / 5 }
+// interval returns the time between keepalives, which is also the timeout for each of them.
+func (c *Core) interval() time.Duration { return c.cfg.effectiveTTL() / 5 }
 
-// resend is the patience with a request.
-func (c *Core) resend() time.Duration { return min(c.interval(), maxResend) }
+// retryInterval returns how long to wait for a response before retrying a request.
+func (c *Core) retryInterval() time.Duration { return min(c.interval(), maxRetryInterval) }

@@ -24,302 +24,326 @@ func TestConfig(t *testing.T) {
 		{"short ttl", clientcore.MinTTL - 1, 0, false},
 		{"long ttl", clientcore.MaxTTL + 1, 0, false},
 		{"short grace", clientcore.MinTTL, clientcore.MinTTL - 1, false},
-		{"long grace", clientcore.MinTTL, clientcore.MinTTL + 1, false}, // the cluster would refuse it
+		// The cluster would reject a grace period longer than the TTL.
+		{"long grace", clientcore.MinTTL, clientcore.MinTTL + 1, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := clientcore.New(clientcore.Config{TTL: c.ttl, Grace: c.grace})
 			if (err == nil) != c.ok {
-				t.Errorf("the error is %v", err)
+				t.Errorf("New returned unexpected error value %v", err)
 			}
 		})
 	}
 }
 
-// TestReach checks the formula of the guarantee: TTL × 0.99 − min(TTL/10, 1 s), from the first sending of Open.
-func TestReach(t *testing.T) {
+// TestValidityPeriod checks that a session is valid for TTL × 0.99 − min(TTL/10, 1 s) after
+// OpenRequest was first sent.
+func TestValidityPeriod(t *testing.T) {
 	for ttl, want := range map[time.Duration]time.Duration{
 		time.Second:      890 * time.Millisecond,
 		10 * time.Second: 8900 * time.Millisecond,
 		15 * time.Second: 13850 * time.Millisecond,
 		10 * time.Minute: 593 * time.Second,
 	} {
-		m, err := clientcore.New(clientcore.Config{TTL: ttl})
+		core, err := clientcore.New(clientcore.Config{TTL: ttl})
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.Connected(time.Hour, 0)
-		m.Receive(time.Hour, 0, clientcore.OpenAnswer{Code: clientcore.Done, Index: 1})
-		if until, ok := m.ValidUntil(); !ok || until != time.Hour+want {
-			t.Errorf("TTL %v: valid until %v, %t; want %v", ttl, until, ok, time.Hour+want)
+		core.Connected(time.Hour, 0)
+		core.Receive(time.Hour, 0, clientcore.OpenAnswer{Code: clientcore.Done, Index: 1})
+		if until, ok := core.ValidUntil(); !ok || until != time.Hour+want {
+			t.Errorf("TTL %v: ValidUntil() = %v, %t; want %v", ttl, until, ok, time.Hour+want)
 		}
 	}
 }
 
-// TestBacklog fills the backlog of a client without a connection. What was given up takes no room.
+// TestBacklog fills the backlog of a disconnected client. Abandoned calls must not count toward the
+// limit.
 func TestBacklog(t *testing.T) {
-	m, err := clientcore.New(clientcore.Config{TTL: time.Minute})
+	core, err := clientcore.New(clientcore.Config{TTL: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
 	var id clientcore.CallID
 	for range 2 * clientcore.MaxBacklog {
-		if id, err = m.Do(0, clientcore.Op{Kind: clientcore.OpTry}); err != nil {
+		if id, err = core.Do(0, clientcore.Op{Kind: clientcore.OpTry}); err != nil {
 			t.Fatal(err)
 		}
-		if err := m.Abandon(0, id); err != nil {
+		if err := core.Abandon(0, id); err != nil {
 			t.Fatal(err)
 		}
-		m.Output()
+		core.Output()
 	}
 	for range clientcore.MaxBacklog {
-		if _, err = m.Do(0, clientcore.Op{Kind: clientcore.OpTry}); err != nil {
+		if _, err = core.Do(0, clientcore.Op{Kind: clientcore.OpTry}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err = m.Do(0, clientcore.Op{Kind: clientcore.OpTry}); !errors.Is(err, clientcore.ErrBacklog) {
-		t.Errorf("one more than the limit: %v", err)
+	if _, err = core.Do(0, clientcore.Op{Kind: clientcore.OpTry}); !errors.Is(err, clientcore.ErrBacklog) {
+		t.Errorf("Do with a full backlog returned %v, want ErrBacklog", err)
 	}
 	for _, kind := range []clientcore.OpKind{clientcore.OpRelease, clientcore.OpCancel, 99} {
-		if _, err = m.Do(0, clientcore.Op{Kind: kind}); err == nil {
-			t.Errorf("Do takes an operation of kind %d", kind)
+		if _, err = core.Do(0, clientcore.Op{Kind: kind}); err == nil {
+			t.Errorf("Do accepted an operation of kind %d, want an error", kind)
 		}
 	}
 }
 
-// watcher checks what a core says and sends against the guarantees of the package.
-type watcher struct {
-	t        *rapid.T
-	m        *clientcore.Core
-	now      time.Duration
-	reach    time.Duration
-	life     clientcore.Life // the last that was opened
-	opens    map[session.ID]time.Duration
-	beats    map[uint64]time.Duration // of life: when each KeepAlive was sent
-	sent     map[uint64]string        // of life: what was sent under each number
-	answered map[uint64]bool          // of life: numbers whose outcome, or whose cancel's answer, was delivered
-	cancels  map[uint64]uint64        // of life: number of a cancel → its target
-	lost     map[clientcore.Life]bool
-	valid    time.Duration
-	calls    []clientcore.CallID
+// checker verifies a Core's effects against the guarantees of the package.
+type checker struct {
+	t      *rapid.T
+	core   *clientcore.Core
+	now    time.Duration
+	period time.Duration
+	// ref is the latest session. The maps keepAlives, sent, resolved and cancels refer to it.
+	ref        clientcore.Life
+	opens      map[session.ID]time.Duration
+	keepAlives map[uint64]time.Duration // send time of each keepalive
+	sent       map[uint64]string        // operation sent under each sequence number
+	resolved   map[uint64]bool          // requests that got an outcome or a confirmed cancellation
+	cancels    map[uint64]uint64        // target of each cancellation, by sequence number
+	lost       map[clientcore.Life]bool
+	valid      time.Duration
+	calls      []clientcore.CallID
 }
 
-func (w *watcher) renew(life clientcore.Life) {
-	w.life, w.valid = life, 0
-	w.beats, w.sent, w.answered, w.cancels = map[uint64]time.Duration{}, map[uint64]string{}, map[uint64]bool{}, map[uint64]uint64{}
+func (c *checker) reset(ref clientcore.Life) {
+	c.ref, c.valid = ref, 0
+	c.keepAlives, c.sent = map[uint64]time.Duration{}, map[uint64]string{}
+	c.resolved, c.cancels = map[uint64]bool{}, map[uint64]uint64{}
 }
 
-func (w *watcher) check() {
-	for _, e := range w.m.Output() {
+func (c *checker) check() {
+	for _, e := range c.core.Output() {
 		switch e := e.(type) {
 		case clientcore.Opened:
-			w.renew(e.Life)
+			c.reset(e.Life)
 		case clientcore.Lost:
-			w.lost[e.Life] = true
+			c.lost[e.Life] = true
 		case clientcore.Send:
-			w.message(e.Message)
+			c.checkMessage(e.Message)
 		}
 	}
-	until, ok := w.m.ValidUntil()
+	until, ok := c.core.ValidUntil()
 	if !ok {
 		return
 	}
-	if until < w.valid {
-		w.t.Fatalf("validity went back from %v to %v", w.valid, until)
+	if until < c.valid {
+		c.t.Fatalf("validity deadline moved back from %v to %v", c.valid, until)
 	}
-	if until <= w.now {
-		w.t.Fatalf("valid at %v, until %v", w.now, until)
+	if until <= c.now {
+		c.t.Fatalf("session is valid at %v, but its deadline is %v", c.now, until)
 	}
-	w.valid = until
-	for _, at := range w.beats {
-		if until == at+w.reach {
+	c.valid = until
+	for _, at := range c.keepAlives {
+		if until == at+c.period {
 			return
 		}
 	}
-	if until != w.opens[w.life.ID]+w.reach {
-		w.t.Fatalf("valid until %v, which nothing sent in %v carries", until, w.life)
+	if until != c.opens[c.ref.ID]+c.period {
+		c.t.Fatalf("validity deadline %v matches no message sent in session %v", until, c.ref)
 	}
 }
 
-func (w *watcher) message(msg clientcore.Message) {
+func (c *checker) checkMessage(msg clientcore.Message) {
 	switch msg := msg.(type) {
 	case clientcore.OpenRequest:
-		if _, ok := w.opens[msg.ID]; !ok {
-			w.opens[msg.ID] = w.now
+		if _, ok := c.opens[msg.ID]; !ok {
+			c.opens[msg.ID] = c.now
 		}
 	case clientcore.KeepAlive:
-		if w.lost[msg.Life] {
-			w.t.Fatalf("a KeepAlive of the lost %v", msg.Life)
+		if c.lost[msg.Life] {
+			c.t.Fatalf("keepalive sent for lost session %v", msg.Life)
 		}
-		if _, ok := w.beats[msg.Number]; ok {
-			w.t.Fatalf("KeepAlive %d goes out twice", msg.Number)
+		if _, ok := c.keepAlives[msg.Number]; ok {
+			c.t.Fatalf("keepalive %d was sent twice", msg.Number)
 		}
-		w.beats[msg.Number] = w.now
+		c.keepAlives[msg.Number] = c.now
 	case clientcore.Request:
-		w.request(msg)
+		c.checkRequest(msg)
 	}
 }
 
-func (w *watcher) request(r clientcore.Request) {
+func (c *checker) checkRequest(r clientcore.Request) {
 	op := fmt.Sprint(r.Op.Kind, r.Op.Token, r.Op.Target, r.Op.Body)
-	switch was, ok := w.sent[r.Seq]; {
-	case w.lost[r.Life]:
-		w.t.Fatalf("a request of the lost %v", r.Life)
-	case ok && was != op:
-		w.t.Fatalf("number %d is used for %q and for %q", r.Seq, was, op)
+	switch previous, ok := c.sent[r.Seq]; {
+	case c.lost[r.Life]:
+		c.t.Fatalf("request sent for lost session %v", r.Life)
+	case ok && previous != op:
+		c.t.Fatalf("seq %d was used for both %q and %q", r.Seq, previous, op)
 	case r.Seq > r.Acked+clientcore.Window:
-		w.t.Fatalf("number %d is too far above acked %d", r.Seq, r.Acked)
+		c.t.Fatalf("seq %d is outside the window above acked %d", r.Seq, r.Acked)
 	}
-	w.sent[r.Seq] = op
+	c.sent[r.Seq] = op
 	if r.Op.Kind == clientcore.OpCancel {
-		w.cancels[r.Seq] = r.Op.Target
+		c.cancels[r.Seq] = r.Op.Target
 	}
 	for seq := uint64(1); seq <= r.Acked; seq++ {
-		if !w.answered[seq] {
-			w.t.Fatalf("acked %d passes %d, whose outcome is not known", r.Acked, seq)
+		if !c.resolved[seq] {
+			c.t.Fatalf("acked %d includes seq %d, whose outcome is unknown", r.Acked, seq)
 		}
 	}
 	for _, seq := range r.Seen {
-		if !w.answered[seq] {
-			w.t.Fatalf("%d is named as seen, and its outcome is not known", seq)
+		if !c.resolved[seq] {
+			c.t.Fatalf("seq %d is listed in Seen, but its outcome is unknown", seq)
 		}
 	}
 }
 
-// deliver hands the core an answer and notes what it makes known.
-func (w *watcher) deliver(s clientcore.ConnID, a clientcore.Answer) {
-	_, known := w.sent[a.Seq]
-	w.m.Receive(w.now, s, a)
-	if !known || a.Code == clientcore.Retry || a.Life != w.life {
+// deliver passes a response to the core and records the requests that it resolves.
+func (c *checker) deliver(s clientcore.ConnID, resp clientcore.Answer) {
+	_, wasSent := c.sent[resp.Seq]
+	c.core.Receive(c.now, s, resp)
+	if !wasSent || resp.Code == clientcore.Retry || resp.Life != c.ref {
 		return
 	}
-	w.answered[a.Seq] = true
-	if target, ok := w.cancels[a.Seq]; ok && a.Code != clientcore.Queued {
-		w.answered[target] = true
+	c.resolved[resp.Seq] = true
+	if target, ok := c.cancels[resp.Seq]; ok && resp.Code != clientcore.Queued {
+		c.resolved[target] = true
 	}
 }
 
-func (w *watcher) step(t *rapid.T) {
-	// Now and then a long jump, so that validity ends.
-	w.now += time.Duration(rapid.OneOf(rapid.Int64Range(0, 300), rapid.Int64Range(0, 12_000)).Draw(t, "pass")) * time.Millisecond
+func (c *checker) step(t *rapid.T) {
+	// Occasional long jumps make the validity deadline pass.
+	c.now += time.Duration(
+		rapid.OneOf(rapid.Int64Range(0, 300), rapid.Int64Range(0, 12_000)).Draw(t, "pass"),
+	) * time.Millisecond
 	slot := clientcore.ConnID(rapid.IntRange(0, 2).Draw(t, "slot"))
-	life := w.life
-	if rapid.IntRange(0, 9).Draw(t, "other life") == 0 {
-		life.Index++
+	ref := c.ref
+	if rapid.IntRange(0, 9).Draw(t, "other session") == 0 {
+		ref.Index++
 	}
-	switch rapid.IntRange(0, 11).Draw(t, "what") {
+	switch rapid.IntRange(0, 11).Draw(t, "action") {
 	case 0:
-		w.m.Connected(w.now, slot)
+		c.core.Connected(c.now, slot)
 	case 1:
-		w.m.Disconnected(w.now, slot)
+		c.core.Disconnected(c.now, slot)
 	case 2:
-		id := w.life.ID
-		for other := range w.opens {
+		id := c.ref.ID
+		for other := range c.opens {
 			id[15] = max(id[15], other[15])
 		}
-		w.m.Receive(w.now, slot, clientcore.OpenAnswer{
-			ID: id, Code: rapid.SampledFrom([]clientcore.Code{clientcore.Done, clientcore.Done, clientcore.Retry}).Draw(t, "open"),
+		c.core.Receive(c.now, slot, clientcore.OpenAnswer{
+			ID: id,
+			Code: rapid.SampledFrom([]clientcore.Code{clientcore.Done, clientcore.Done, clientcore.Retry}).
+				Draw(t, "open"),
 			Index: rapid.Uint64Range(0, 9).Draw(t, "index"),
 		})
 	case 3, 4:
-		w.m.Receive(w.now, slot, clientcore.KeepAliveAnswer{
-			Life: life, Number: rapid.Uint64Range(0, uint64(len(w.beats))+1).Draw(t, "number"),
-			Code: rapid.SampledFrom([]clientcore.Code{clientcore.Done, clientcore.Done, clientcore.Done, clientcore.Retry}).Draw(t, "kept"),
+		c.core.Receive(c.now, slot, clientcore.KeepAliveAnswer{
+			Life:   ref,
+			Number: rapid.Uint64Range(0, uint64(len(c.keepAlives))+1).Draw(t, "number"),
+			Code: rapid.SampledFrom([]clientcore.Code{
+				clientcore.Done, clientcore.Done, clientcore.Done, clientcore.Retry,
+			}).Draw(t, "kept"),
 		})
 	case 5, 6:
-		w.deliver(slot, clientcore.Answer{
-			Life: life, Seq: rapid.Uint64Range(0, uint64(len(w.sent))+1).Draw(t, "seq"),
-			Code: clientcore.Code(rapid.IntRange(int(clientcore.Done), int(clientcore.Retry)).Draw(t, "code")), Token: 1,
+		c.deliver(slot, clientcore.Answer{
+			Life: ref,
+			Seq:  rapid.Uint64Range(0, uint64(len(c.sent))+1).Draw(t, "seq"),
+			Code: clientcore.Code(
+				rapid.IntRange(int(clientcore.Done), int(clientcore.Retry)).Draw(t, "code"),
+			),
+			Token: 1,
 		})
 	case 7, 8:
-		kind := rapid.SampledFrom([]clientcore.OpKind{clientcore.OpOther, clientcore.OpAcquire, clientcore.OpAcquire, clientcore.OpTry}).Draw(t, "kind")
-		id, err := w.m.Do(w.now, clientcore.Op{Kind: kind, Body: len(w.calls)})
+		kind := rapid.SampledFrom([]clientcore.OpKind{
+			clientcore.OpOther, clientcore.OpAcquire, clientcore.OpAcquire, clientcore.OpTry,
+		}).Draw(t, "kind")
+		id, err := c.core.Do(c.now, clientcore.Op{Kind: kind, Body: len(c.calls)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.calls = append(w.calls, id)
+		c.calls = append(c.calls, id)
 	case 9, 10:
-		if len(w.calls) > 0 {
-			id := rapid.SampledFrom(w.calls).Draw(t, "call")
+		if len(c.calls) > 0 {
+			id := rapid.SampledFrom(c.calls).Draw(t, "call")
 			if rapid.Bool().Draw(t, "release") {
-				_, _ = w.m.Release(w.now, id) // it need not hold anything
+				_, _ = c.core.Release(c.now, id) // the call may hold no lock
 			} else {
-				_ = w.m.Abandon(w.now, id) // it may be finished
+				_ = c.core.Abandon(c.now, id) // the call may have finished
 			}
 		}
 	case 11:
-		w.m.Receive(w.now, slot, clientcore.NoQuorum{})
+		c.core.Receive(c.now, slot, clientcore.NoQuorum{})
 	}
-	w.m.Wake(w.now)
-	w.check()
-	if at, ok := w.m.Deadline(); ok && at <= w.now {
-		t.Fatalf("woken at %v, it wants to be woken at %v", w.now, at)
+	c.core.Wake(c.now)
+	c.check()
+	if at, ok := c.core.Deadline(); ok && at <= c.now {
+		t.Fatalf("after Wake at %v, Deadline() = %v, want a later time", c.now, at)
 	}
 }
 
-// TestRandomInputs feeds a core whatever an owner, a network and a cluster may come up with, in any order.
+// TestRandomInputs feeds a Core random calls, connection changes and responses, in any order.
 func TestRandomInputs(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := clientcore.Config{TTL: 10 * time.Second}
 		if rapid.Bool().Draw(t, "grace") {
 			cfg.Grace = 3 * time.Second
 		}
-		m, err := clientcore.New(cfg)
+		core, err := clientcore.New(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
-		span := cfg.TTL
+		ttl := cfg.TTL
 		if cfg.Grace > 0 {
-			span = cfg.Grace
+			ttl = cfg.Grace
 		}
-		w := &watcher{
-			t: t, m: m, reach: span/100*99 - span/10,
+		c := &checker{
+			t: t, core: core, period: ttl/100*99 - ttl/10,
 			opens: map[session.ID]time.Duration{}, lost: map[clientcore.Life]bool{},
 		}
-		w.renew(clientcore.Life{})
-		m.Connected(0, 0)
-		w.check()
+		c.reset(clientcore.Life{})
+		core.Connected(0, 0)
+		c.check()
 		for range rapid.IntRange(1, 120).Draw(t, "steps") {
-			w.step(t)
+			c.step(t)
 		}
 	})
 }
 
-// TestDrift lets the cluster's clock run 1 % faster than the client's for a whole validity of the longest TTL, where 1 %
-// is more than the margin: that is no stop of the client.
+// TestDrift runs the cluster's clock 1% faster than the client's for a whole validity period of the
+// maximum TTL, where 1% exceeds the safety margin. The core must not mistake the drift for a pause
+// of the local clock.
 func TestDrift(t *testing.T) {
-	m, err := clientcore.New(clientcore.Config{TTL: clientcore.MaxTTL})
+	core, err := clientcore.New(clientcore.Config{TTL: clientcore.MaxTTL})
 	if err != nil {
 		t.Fatal(err)
 	}
-	life := clientcore.Life{Index: 1}
-	m.Connected(0, 0)
-	m.Receive(0, 0, clientcore.OpenAnswer{Code: clientcore.Done, Index: 1, Cluster: time.Hour})
+	ref := clientcore.Life{Index: 1}
+	core.Connected(0, 0)
+	core.Receive(0, 0, clientcore.OpenAnswer{Code: clientcore.Done, Index: 1, Cluster: time.Hour})
 	for now := time.Duration(0); now < 590*time.Second; now += time.Second {
-		m.Receive(now, 0, clientcore.Answer{Life: life, Seq: 1, Code: clientcore.Done, Cluster: time.Hour + now + now/100})
-		if _, ok := m.ValidUntil(); !ok {
-			t.Fatalf("lost at %v", now)
+		core.Receive(
+			now,
+			0,
+			clientcore.Answer{Life: ref, Seq: 1, Code: clientcore.Done, Cluster: time.Hour + now + now/100},
+		)
+		if _, ok := core.ValidUntil(); !ok {
+			t.Fatalf("session lost at %v, want it valid", now)
 		}
 	}
 }
 
-// TestSeenWaitsAreNamedOnce: however many requests are under way, each of them tells the cluster of other waits that it may forget.
-func TestSeenWaitsAreNamedOnce(t *testing.T) {
-	m, err := clientcore.New(clientcore.Config{TTL: time.Minute})
+// TestWaitOutcomesAreAcknowledgedOnce checks that concurrent requests do not repeat each other's
+// Seen lists.
+func TestWaitOutcomesAreAcknowledgedOnce(t *testing.T) {
+	core, err := clientcore.New(clientcore.Config{TTL: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.Connected(0, 0)
-	m.Receive(0, 0, clientcore.OpenAnswer{Code: clientcore.Done, Index: 1})
-	const rounds, atOnce = 20, 500
-	for range rounds * atOnce {
-		if _, err := m.Do(0, clientcore.Op{Kind: clientcore.OpAcquire}); err != nil {
+	core.Connected(0, 0)
+	core.Receive(0, 0, clientcore.OpenAnswer{Code: clientcore.Done, Index: 1})
+	const rounds, perRound = 20, 500
+	for range rounds * perRound {
+		if _, err := core.Do(0, clientcore.Op{Kind: clientcore.OpAcquire}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	named, granted := map[uint64]int{}, 0
-	for granted < rounds*atOnce {
+	seen, granted := map[uint64]int{}, 0
+	for granted < rounds*perRound {
 		var sent []clientcore.Request
-		for _, e := range m.Output() {
+		for _, e := range core.Output() {
 			if s, ok := e.(clientcore.Send); ok {
 				if r, ok := s.Message.(clientcore.Request); ok {
 					sent = append(sent, r)
@@ -327,22 +351,22 @@ func TestSeenWaitsAreNamedOnce(t *testing.T) {
 			}
 		}
 		if len(sent) == 0 {
-			t.Fatalf("nothing is sent after %d grants", granted)
+			t.Fatalf("no request was sent after %d grants", granted)
 		}
 		for _, r := range sent {
 			for _, seq := range r.Seen {
-				named[seq]++
+				seen[seq]++
 			}
 			granted++
-			m.Receive(0, 0, clientcore.Answer{Life: r.Life, Seq: r.Seq, Code: clientcore.Granted, Token: r.Seq})
+			core.Receive(0, 0, clientcore.Answer{Life: r.Life, Seq: r.Seq, Code: clientcore.Granted, Token: r.Seq})
 		}
 	}
-	for seq, n := range named {
+	for seq, n := range seen {
 		if n != 1 {
-			t.Fatalf("wait %d is named %d times", seq, n)
+			t.Fatalf("wait %d was listed in Seen %d times, want 1", seq, n)
 		}
 	}
-	if left := granted - len(named); left > clientcore.Window {
-		t.Errorf("%d of %d waits are not named", left, granted)
+	if missing := granted - len(seen); missing > clientcore.Window {
+		t.Errorf("%d of %d waits were never listed in Seen, want at most Window", missing, granted)
 	}
 }

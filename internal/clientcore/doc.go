@@ -1,31 +1,41 @@
-// Package clientcore is the deterministic core of the Go client. [Core] decides until when the session is valid, which number each request has,
-// what is repeated over which node, and when everything that was held is lost.
+// Package clientcore is the deterministic core of the Go client. A [Core] computes the session's
+// validity deadline, assigns sequence numbers, chooses when and where to retry requests, and
+// decides when the session's locks are lost.
 //
-// It reads no clock, opens no connection and starts no goroutine. Time and messages go in; messages, connections to make and events come out. So
-// the deadlines that keep two holders apart can be tested step by step. It is a package of its own, and not a part of client/go, so that its
-// messages and effects do not stand in the users' documentation.
+// It does not read a clock, open connections or start goroutines. Its inputs are times and
+// messages, and its outputs are messages, dial requests and events. The deadlines that guarantee
+// mutual exclusion can therefore be tested step by step. The package is separate from client/go to
+// keep its messages and effects out of the user documentation.
 //
 // # Usage
 //
-// One driver calls a Core, under a mutex; in client/go that is the type driver. For each thing that happens (a connection came up or went down,
-// a message arrived, a caller asks for something, the time of [Core.Deadline] has come) it reads its monotonic clock, calls the method of that
-// name, and carries out what [Core.Output] returns, in order.
+// A single driver calls a Core while holding a mutex; see type driver in client/go. The driver
+// handles connection changes, incoming messages, calls from the application and the expiry of
+// [Core.Deadline]. For each of them it reads its monotonic clock, calls the corresponding method,
+// and executes the effects returned by [Core.Output] in order.
 //
-// The clock is read after a message was received and before anything is handed to a connection. A send time that is too early costs a little
-// validity; one that is too late could give the lock to two holders.
+// The driver must read the clock after it receives a message and before it sends any. A send time
+// that is too early only shortens the validity period. A send time that is too late could allow two
+// clients to hold a lock at the same time.
 //
 // # Guarantees
 //
-//   - ValidUntil is the send time of a confirmed KeepAlive + TTL × 0.99 − margin, and only moves forwards. The leader ends a session no earlier
-//     than one TTL after it received that KeepAlive. So the holder knows of the loss before anybody else can be granted the lock, as long as the
-//     rates of the two clocks differ by less than 1 %.
-//   - Once ValidUntil has passed, the session is lost for good, whatever arrives later.
-//   - Each request has one sequence number as long as the session lives, however often and over however many nodes it is sent. A number is
-//     acknowledged only when its outcome, or the answer to its cancel, is known.
-//   - A wait that the caller gave up is cancelled in the background until the cluster has confirmed that.
+//   - The validity deadline, [Core.ValidUntil], is the send time of a confirmed keepalive plus TTL
+//     × 0.99 minus a safety margin. It never moves back. The leader ends a session no earlier than
+//     one TTL after it received that keepalive. The holder therefore detects the loss of a lock
+//     before another client can acquire it, provided that the two clock rates differ by less than
+//     1%.
+//   - Once the validity deadline has passed, the session is permanently lost, regardless of any
+//     later response.
+//   - A request keeps its sequence number for the lifetime of the session, across all retries and
+//     nodes. The number is acknowledged only after the request's outcome, or the response to its
+//     cancellation, has arrived.
+//   - A wait that the caller abandons is canceled in the background until the cluster confirms the
+//     cancellation.
 //
 // # Testing
 //
-// Each script in testdata is a scenario, named after what must hold in it; `go test -rewrite` records the expected output anew. mutants.txt lists
-// bugs that the tests must find.
+// Each script in testdata/scripts is a scenario that is named after the behavior it checks. Run "go
+// test -rewrite" to update the expected output. The file mutants.txt lists planted bugs that the
+// tests must detect.
 package clientcore

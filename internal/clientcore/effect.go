@@ -2,7 +2,7 @@ package clientcore
 
 import "time"
 
-// ConnID is one of the two connections a Core may have.
+// ConnID identifies one of a Core's two connection slots.
 type ConnID uint8
 
 const (
@@ -10,45 +10,49 @@ const (
 	noSlot    = ConnID(slotCount)
 )
 
-// CallID names an operation towards the caller. It outlives the life of the session the operation began in.
+// CallID identifies a call to the caller. It remains valid when the session is replaced.
 type CallID uint64
 
-// An Effect is something the driver of a Core has to do, or to tell its callers. The set is closed.
+// An Effect is an action that the driver of a Core must perform, or an event that it must report to
+// its callers. Only the types in this package implement it.
 type Effect interface{ effect() }
 
 type (
-	// Send hands a message to the connection of a slot. If it is down by now, the message is dropped.
+	// Send requests that a message be sent on a slot's connection. If the connection is down, the
+	// message is dropped.
 	Send struct {
 		Slot    ConnID
 		Message Message
 	}
 
-	// Dial asks for a connection to a node other than that of the other slot, and to go on trying, over different
-	// nodes, until it stands; and again whenever it broke; until Hang.
+	// Dial requests a connection to a node that the other slot is not using. The driver tries
+	// different nodes until it connects, and reconnects after every failure until HangUp.
 	Dial struct{ Slot ConnID }
 
-	// Hang ends what Dial began. Disconnected is not reported for it.
+	// HangUp closes a slot's connection and stops dialing. The driver does not call Disconnected
+	// for it.
 	Hang struct{ Slot ConnID }
 
-	// Opened tells that a new life began.
+	// Opened reports that a new session is open.
 	Opened struct{ Life Life }
 
-	// Jeopardy tells that more than half of the validity is used up without a confirmation.
+	// Jeopardy reports that more than half of the validity period has passed without a confirmed
+	// keepalive.
 	Jeopardy struct{ ValidUntil time.Duration }
 
-	// Safe tells that the session was confirmed after Jeopardy.
+	// Safe reports that a keepalive was confirmed after Jeopardy.
 	Safe struct{ ValidUntil time.Duration }
 
-	// Lost tells that the life is over and with it every hold of Holds. Waits go on in the next life, at the end of
-	// their queues.
+	// Lost reports that the session has ended, along with all holds listed in Holds. Waiting calls
+	// continue in the next session, at the end of their queues.
 	Lost struct {
 		Life  Life
 		Cause LossCause
 		Holds []CallID
 	}
 
-	// Acquired tells that a call holds its lock, as long as the session is valid; or has got its lease, and that is
-	// all there is of this call.
+	// Acquired reports that a call holds its lock for as long as the session is valid. For a lease,
+	// it reports the grant and completes the call.
 	Acquired struct {
 		Call    CallID
 		Token   uint64
@@ -56,14 +60,15 @@ type (
 		Body    any
 	}
 
-	// Finished tells the outcome of a call that holds nothing.
+	// Finished reports the outcome of a call that holds no lock.
 	Finished struct {
 		Call CallID
 		Code Code
 		Body any
 	}
 
-	// Breaking tells that somebody breaks the hold of a call. It is held until Until, or until it is released.
+	// Breaking reports that a call's hold is being broken. The hold remains valid until Until, or
+	// until it is released.
 	Breaking struct {
 		Call  CallID
 		Token uint64
@@ -71,8 +76,9 @@ type (
 		Body  any
 	}
 
-	// Ended tells that the hold of a call was ended by somebody else while the session lives. With Release, the cluster still waits for its end:
-	// it can be released, so that others need not wait for the time that the cluster allows for it.
+	// Ended reports that a call's hold was revoked while the session is still open. If Release is
+	// set, the cluster has not ended the hold yet, and releasing it lets the next waiter proceed
+	// sooner.
 	Ended struct {
 		Call    CallID
 		Token   uint64
@@ -80,7 +86,8 @@ type (
 		Body    any
 	}
 
-	// Closed is the last effect of a core: it was closed, or refused for good with Reason.
+	// Closed is the last effect of a Core. Reason is set if the cluster rejected the session, and
+	// nil after Close.
 	Closed struct{ Reason any }
 )
 
@@ -97,19 +104,19 @@ func (Breaking) effect() {}
 func (Ended) effect()    {}
 func (Closed) effect()   {}
 
-// LossCause is why a life was lost.
+// LossCause is the reason that a session was lost.
 type LossCause uint8
 
-// The causes of a loss.
+// Causes of a lost session.
 const (
 	_               LossCause = iota
-	LossValidity              // ValidUntil passed without a confirmation
-	LossUnknown               // the cluster said that the life has ended
-	LossClock                 // cluster time gained so much that the own clock must have stood still
+	LossValidity              // the validity deadline passed without a confirmation
+	LossUnknown               // the cluster reported that the session has ended
+	LossClock                 // cluster time advanced so far that the local clock must have paused
 	LossRevocations           // too many revocations could not be matched to a grant
 )
 
-// String returns the cause in words.
+// String returns the name of the cause.
 func (c LossCause) String() string {
 	switch c {
 	case LossValidity:

@@ -6,85 +6,91 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Life names one life of a session. Everything but the opening names it, so that nothing of a dead life can run again.
+// Ref identifies one instance of a session. Every message after OpenResponse that concerns the
+// session carries it, so that a message for an ended session cannot affect a later one.
 type Life = session.Life
 
-// A Message travels between the core and a node. The set is closed; its form on the wire is not its business.
+// A Message is exchanged between the core and a node. Only the types in this package implement it.
+// The driver converts them to and from the wire format.
 type Message interface{ message() }
 
-// OpenRequest opens a life. A repeat with the same id renews nothing.
+// OpenRequest opens a session. A retry with the same ID does not renew the session.
 type OpenRequest struct {
 	ID    session.ID
 	TTL   time.Duration
-	Grace time.Duration // ends the session this long after its connection closed; 0: only the TTL counts
+	Grace time.Duration // disconnect grace period; 0 means that only the TTL applies
 }
 
-// OpenAnswer tells the index of the life that carries ID.
+// OpenResponse is the response to an OpenRequest. Index is the opening index of the session.
 type OpenAnswer struct {
 	ID      session.ID
-	Code    Code // Done, Retry or Refused
+	Code    Code // Done, Retry or Rejected
 	Index   uint64
-	Cluster time.Duration // cluster time at the answer, 0 if not told
-	Wait    time.Duration // of Retry: repeat it no sooner than this
-	Body    any           // of a refusal: why
+	Cluster time.Duration // cluster time of the response; 0 if unknown
+	Wait    time.Duration // for Retry, the minimum delay before retrying
+	Body    any           // for Rejected, the reason
 }
 
-// KeepAlive number Number of a life. Numbers rise.
+// KeepAlive renews a session. Number increases with each keepalive.
 type KeepAlive struct {
 	Life   Life
 	Number uint64
 }
 
-// KeepAliveAnswer is the answer to exactly one KeepAlive. Cluster is read by the leader after it received that KeepAlive; the clock of a
-// node's applied state may be older, and then the next answer would look as if the own clock had stood still.
+// KeepAliveResponse is the response to exactly one KeepAlive.
+//
+// ClusterTime must be read by the leader after it received that keepalive. The clock of a node's
+// applied state may be older, and the next response would then suggest that the local clock had
+// paused.
 type KeepAliveAnswer struct {
 	Life    Life
 	Number  uint64
-	Code    Code // Done, Retry (not renewed, which is not expired) or SessionUnknown
+	Code    Code // Done, Retry (not renewed, but not expired either) or SessionUnknown
 	Cluster time.Duration
-	Cycle   time.Duration // in which the node takes KeepAlives; 0: it gives no advice
+	Cycle   time.Duration // the node's keepalive batching period; 0 if not given
 }
 
-// Request is one mutating request, the same in every repeat but for Acked, which may have grown.
+// Request is a request that changes state. A retry is identical, except that Acked may be higher.
 type Request struct {
 	Life  Life
 	Seq   uint64
-	Acked uint64   // every outcome up to here is known to the client
-	Seen  []uint64 // waits whose outcome is known to the client
+	Acked uint64   // the client has the outcomes of all requests up to this number
+	Seen  []uint64 // waits whose outcome the client has received
 	Op    Op
 }
 
-// Answer is the answer to the request Seq, or what later became of it: the outcome of a wait.
+// Response is the response to request Seq, or the later outcome of a queued request.
 type Answer struct {
 	Life    Life
 	Seq     uint64
 	Code    Code
-	Token   uint64 // of Granted
+	Token   uint64 // for Granted, the fencing token
 	Cluster time.Duration
-	Wait    time.Duration // of Retry: repeat it no sooner than this
-	Body    any           // handed on to the caller
+	Wait    time.Duration // for Retry, the minimum delay before retrying
+	Body    any           // passed to the caller
 }
 
-// Revoked tells that somebody else has ended a hold, or is about to.
+// Revoked reports that another client has ended a hold, or is about to.
 type Revoked struct {
 	Life    Life
 	Token   uint64
-	Pending bool          // it is broken, and its holder has Grace to end it
-	Grace   time.Duration // counted from when the cluster decided it
+	Pending bool          // the hold is being broken, and the holder has Grace to release it
+	Grace   time.Duration // measured from the time at which the cluster decided the break
 	Cluster time.Duration
-	Body    any // handed on to the caller
+	Body    any // passed to the caller
 }
 
-// CloseRequest ends a life and all it holds.
+// CloseRequest ends a session and releases all of its holds.
 type CloseRequest struct{ Life Life }
 
-// CloseAnswer says that the life has ended, now or before.
+// CloseResponse confirms that the session has ended, now or earlier.
 type CloseAnswer struct{ Life Life }
 
-// NoQuorum is a node's word that it has had no confirmed round for a while, so that another should be tried.
+// NoQuorum reports that a node has had no confirmed quorum round for a while, so the client should
+// try another node.
 type NoQuorum struct{}
 
-// Leads is a node's word on whether it leads the cluster.
+// LeaderStatus reports whether a node is the leader.
 type Leads struct{ Itself bool }
 
 func (OpenRequest) message()     {}
@@ -99,31 +105,33 @@ func (CloseAnswer) message()     {}
 func (NoQuorum) message()        {}
 func (Leads) message()           {}
 
-// Code is the kind of an answer.
+// Code is the status of a response.
 type Code uint8
 
-// The codes. All but Queued and Retry are final: the outcome of the request is known.
+// Response codes. All except Queued and Retry are final.
 const (
-	_              Code = iota
-	Done                // it took effect
-	Queued              // the wait stands in the queue; its outcome follows
-	Granted             // the lock is held, by Token
-	NotAcquired         // a try found the lock taken
-	TimedOut            // the wait reached its limit
-	Cancelled           // the request was cancelled; what it may have been granted is released
-	NotHeld             // the hold to release was gone already
-	Refused             // never to be repeated: Body says why
-	Retry               // no outcome known: repeat it, here or elsewhere
-	SessionUnknown      // this life has ended; said only by an entry's apply or at the read index of a round
-	SessionLost         // the life of the request ended before its outcome was known
+	_           Code = iota
+	Done             // the request took effect
+	Queued           // the request is in the queue; its outcome follows later
+	Granted          // the lock is held, with fencing token Token
+	NotAcquired      // a try found the lock held
+	TimedOut         // the wait timed out
+	Cancelled        // the request was canceled, and any grant was released
+	NotHeld          // the hold to release had already ended
+	Refused          // the request must not be retried; Body has the reason
+	Retry            // the outcome is unknown; retry on any node
+	// SessionUnknown means that the session has ended. Only an applied entry, or the leader at the
+	// read index of a quorum round, can report this.
+	SessionUnknown
+	SessionLost // the session ended before the outcome was known
 )
 
 var codeNames = [...]string{
-	"?", "done", "queued", "granted", "not-acquired", "timed-out", "cancelled", "not-held", "refused", "retry",
+	"?", "done", "queued", "granted", "not-acquired", "timed-out", "cancelled", "not-held", "rejected", "retry",
 	"session-unknown", "session-lost",
 }
 
-// String returns the code in words.
+// String returns the name of the code.
 func (c Code) String() string {
 	if int(c) < len(codeNames) {
 		return codeNames[c]
@@ -131,28 +139,30 @@ func (c Code) String() string {
 	return codeNames[0]
 }
 
-// OpKind is what the core has to know of an operation.
+// OpKind classifies an operation for the core.
 type OpKind uint8
 
-// The kinds of operations.
+// Operation kinds.
 const (
-	OpOther   OpKind = iota // anything else, repeated until answered
-	OpAcquire               // asks for a lock and waits; asked again in the next life when this one is lost
-	OpTry                   // asks for a lock and does not wait
-	OpRelease               // ends the hold Token; made by Release
-	OpCancel                // ends the wait or hold of the request Target; made by Abandon
+	OpOther   OpKind = iota // any other operation; retried until it gets a response
+	OpAcquire               // waits for a lock; restarted in the next session if this one is lost
+	OpTry                   // acquires a lock without waiting
+	OpRelease               // releases the hold Token; created by Release
+	OpCancel                // cancels the wait or hold of request Target; created by Abandon
 )
 
-// Op is an operation of a request.
+// Op is the operation of a request.
 type Op struct {
 	Kind   OpKind
-	Wait   time.Duration // of OpAcquire: the longest wait that is left, 0 for ever
-	Token  uint64        // of OpRelease
-	Target uint64        // of OpRelease and OpCancel: the seq of the request that acquired
-	Lease  bool          // of OpAcquire and OpTry: what is granted outlives the session, and is not held here
-	Body   any           // of the caller, handed on untouched
+	Wait   time.Duration // for OpAcquire, the remaining timeout; 0 means none
+	Token  uint64        // for OpRelease, the hold's fencing token
+	Target uint64        // for OpRelease and OpCancel, the sequence number of the acquire
+	// Lease means that the grant of an OpAcquire or OpTry outlives the session. The core does not
+	// track such a grant.
+	Lease bool
+	Body  any // the caller's payload, passed through unchanged
 
-	// Retained means that the grant of an OpAcquire can outlive the session, although it is held here.
-	// The wait is then not repeated after the session is lost.
+	// Retained means that the grant of an OpAcquire can outlive the session, although the core
+	// tracks it. The wait is then not restarted after the session is lost.
 	Retained bool
 }

@@ -6,158 +6,165 @@ import (
 	"time"
 )
 
-// Receive takes a message that arrived over the connection of a slot. A message that nobody waits for, be it late,
-// doubled or wrong, is ignored.
+// Receive processes a message from the connection of a slot. It ignores late, duplicate and
+// unexpected messages.
 func (c *Core) Receive(now time.Duration, s ConnID, msg Message) {
 	c.advance(now)
-	c.heard(s)
+	c.recordActivity(s)
 	switch msg := msg.(type) {
 	case OpenAnswer:
-		c.openAnswered(s, msg)
+		c.handleOpenResponse(s, msg)
 	case KeepAliveAnswer:
-		if c.of(msg.Life, msg.Cluster) {
-			c.keepAliveAnswered(s, msg)
+		if c.accept(msg.Life, msg.Cluster) {
+			c.handleKeepAliveResponse(s, msg)
 		}
 	case Answer:
-		if c.of(msg.Life, msg.Cluster) {
-			c.answered(s, msg)
+		if c.accept(msg.Life, msg.Cluster) {
+			c.handleResponse(s, msg)
 		}
 	case Revoked:
-		if c.of(msg.Life, msg.Cluster) {
-			c.calls.revoked(c, msg)
+		if c.accept(msg.Life, msg.Cluster) {
+			c.calls.handleRevoked(c, msg)
 		}
 	case CloseAnswer:
-		c.closeAnswered(msg.Life)
-	case NoQuorum: // a beat that comes a second later tries another node. When the cluster has lost its leader, every node tells this to everybody at once
-		if s < slotCount && !c.links.of[s].cutOff {
-			c.links.of[s].cutOff, c.links.of[s].cutAt = c.links.of[s].up, c.now
+		c.handleCloseResponse(msg.Life)
+	// Do not react immediately: when the leader fails, every node sends this to all of its clients.
+	// The first keepalive that is due one retry interval later dials another node.
+	case NoQuorum:
+		if s < slotCount && !c.conns.slots[s].noQuorum {
+			c.conns.slots[s].noQuorum, c.conns.slots[s].noQuorumAt = c.conns.slots[s].up, c.now
 		}
 	case Leads:
-		c.links.led(s, msg.Itself)
+		c.conns.setLeader(s, msg.Itself)
 	case OpenRequest, KeepAlive, Request, CloseRequest:
 	}
-	c.turn()
+	c.step()
 }
 
-// of reports whether a message about a life is to be looked at. A message that shows by its cluster time that the own
-// clock stood still ends the life instead.
-func (c *Core) of(life Life, cluster time.Duration) bool {
-	if c.phase != open || life != c.life {
+// accept reports whether a message is for the current, open session. If the message's cluster time
+// shows that the local clock has paused, accept ends the session and returns false.
+func (c *Core) accept(ref Life, clusterTime time.Duration) bool {
+	if c.phase != open || ref != c.ref {
 		return false
 	}
-	if c.validity.stoodStill(c.now, cluster) {
-		c.lose(LossClock)
+	if c.validity.clockPaused(c.now, clusterTime) {
+		c.loseSession(LossClock)
 		return false
 	}
 	return true
 }
 
-func (c *Core) openAnswered(s ConnID, a OpenAnswer) {
-	if c.phase != opening || !c.opened.began || a.ID != c.life.ID || s >= slotCount {
+func (c *Core) handleOpenResponse(s ConnID, resp OpenAnswer) {
+	if c.phase != opening || !c.openRetry.started || resp.ID != c.ref.ID || s >= slotCount {
 		return
 	}
-	switch a.Code {
+	switch resp.Code {
 	case Done:
-		if a.Index == 0 {
+		if resp.Index == 0 {
 			return
 		}
 		c.phase = open
-		c.links.prove(s)
-		c.took(c.now - c.opened.first)
-		c.life.Index = a.Index
-		c.validity.extend(c.opened.first, a.Cluster)
-		c.emit(Opened{Life: c.life})
-		c.beatAt = c.opened.first + c.spread()
-		c.openedOver(s)
+		c.conns.markHealthy(s)
+		c.observeLatency(c.now - c.openRetry.firstSent)
+		c.ref.Index = resp.Index
+		c.validity.extend(c.openRetry.firstSent, resp.Cluster)
+		c.emit(Opened{Life: c.ref})
+		c.keepAliveAt = c.openRetry.firstSent + c.firstKeepAliveDelay()
+		c.selectPrimary(s)
 	case Refused:
 		c.calls.closeAll(c)
-		c.stop(a.Body)
+		c.stop(resp.Body)
 	default:
-		c.opened.again = c.now + max(backoff(c.opened.tries), a.Wait)
-		c.opened.tries++
+		c.openRetry.retryAt = c.now + max(backoff(c.openRetry.tries), resp.Wait)
+		c.openRetry.tries++
 	}
 }
 
-// openedOver makes the connection the primary one over which Open was answered. That it was does not say that KeepAlives will be: the node
-// may pass on what the leader answers, and be behind in what it applies itself. Where half of what Open carries is used up there is no
-// time to find out: the other connection, which was asked for long ago, stays.
-func (c *Core) openedOver(s ConnID) {
+// selectPrimary makes the connection that delivered the OpenResponse the primary one.
+//
+// That response does not prove that the node can confirm keepalives, because it may forward the
+// leader's responses while it lags in applying the log. If half of the validity period has already
+// passed, there is no time to test the node. The other connection, which was dialed long before, is
+// then kept.
+func (c *Core) selectPrimary(s ConnID) {
 	switch {
-	case !c.links.of[s].up:
+	case !c.conns.slots[s].up:
 	case c.now < c.validity.jeopardy():
-		c.prefer(s)
+		c.promote(s)
 	default:
-		c.links.primary, c.links.doubted = s, false
+		c.conns.primary, c.conns.suspect = s, false
 	}
 }
 
-// spread is the time to the first KeepAlive. It differs from session to session, so that those opened together do not
-// beat together.
-func (c *Core) spread() time.Duration {
+// firstKeepAliveDelay returns the time until the first keepalive. It includes jitter, so that
+// sessions opened together do not send their keepalives together.
+func (c *Core) firstKeepAliveDelay() time.Duration {
 	half := c.interval() / 2
-	return half + time.Duration(c.drawn()*float64(half))
+	return half + time.Duration(c.jitter()*float64(half))
 }
 
-// drawn is a number from 0 to 1 that differs from session to session.
-func (c *Core) drawn() float64 {
-	drawn := binary.BigEndian.Uint16(c.cfg.ID[:]) ^ binary.BigEndian.Uint16(c.cfg.ID[4:]) // ids may all begin alike
-	return float64(drawn) / math.MaxUint16
+// jitter returns a number between 0 and 1 that is derived from the session ID.
+func (c *Core) jitter() float64 {
+	// IDs may share a prefix.
+	bits := binary.BigEndian.Uint16(c.cfg.ID[:]) ^ binary.BigEndian.Uint16(c.cfg.ID[4:])
+	return float64(bits) / math.MaxUint16
 }
 
-func (c *Core) keepAliveAnswered(s ConnID, a KeepAliveAnswer) {
-	switch a.Code {
+func (c *Core) handleKeepAliveResponse(s ConnID, resp KeepAliveAnswer) {
+	switch resp.Code {
 	case SessionUnknown:
-		c.lose(LossUnknown)
+		c.loseSession(LossUnknown)
 	case Done:
-		doubtful := c.doubtful()
-		c.links.prove(s)
-		k, ok := c.validity.confirm(a.Number, a.Cluster)
-		if s < slotCount && a.Number >= c.links.of[s].number {
-			c.links.of[s].number, c.links.of[s].asked = c.validity.next(s, a.Number)
+		unhealthy := c.primaryUnhealthy()
+		c.conns.markHealthy(s)
+		sent, ok := c.validity.confirm(resp.Number, resp.Cluster)
+		if s < slotCount && resp.Number >= c.conns.slots[s].oldestKeepAlive {
+			c.conns.slots[s].oldestKeepAlive, c.conns.slots[s].oldestSentAt = c.validity.next(s, resp.Number)
 		}
 		if ok {
-			c.took(c.now - k.at)
+			c.observeLatency(c.now - sent.at)
 		}
-		if ok && a.Number == c.validity.number {
-			c.align(a.Cycle)
+		if ok && resp.Number == c.validity.number {
+			c.align(resp.Cycle)
 		}
 		switch {
 		case !ok:
-		case k.slot == c.links.primary:
-			c.hang(1 - k.slot)
-		case doubtful && c.links.of[k.slot].up:
-			c.prefer(k.slot)
+		case sent.slot == c.conns.primary:
+			c.hangUp(1 - sent.slot)
+		case unhealthy && c.conns.slots[sent.slot].up:
+			c.promote(sent.slot)
 		}
-	default: // not renewed, which is not expired: a later one may be
+	default: // not renewed, but not expired; a later keepalive may succeed
 	}
 }
 
-// align moves the next KeepAlive to the middle of a cycle of the node, which has just begun one. So the KeepAlives of all its clients arrive
-// together. It never moves to later, and by no more than a quarter of the wait.
+// align moves the next keepalive to the middle of one of the node's batching cycles, so that the
+// keepalives of all its clients arrive together. The node has just started a cycle. The keepalive
+// is only ever moved earlier, by at most a quarter of the remaining time.
 func (c *Core) align(cycle time.Duration) {
-	if wait := c.beatAt - c.now; cycle > 0 && cycle <= wait/4 {
-		c.beatAt -= (wait - cycle/2) % cycle
+	if wait := c.keepAliveAt - c.now; cycle > 0 && cycle <= wait/4 {
+		c.keepAliveAt -= (wait - cycle/2) % cycle
 	}
 }
 
-func (c *Core) answered(s ConnID, a Answer) {
-	if a.Code == SessionUnknown {
-		c.lose(LossUnknown)
+func (c *Core) handleResponse(s ConnID, resp Answer) {
+	if resp.Code == SessionUnknown {
+		c.loseSession(LossUnknown)
 		return
 	}
-	if a.Code != Retry {
-		c.links.prove(s)
+	if resp.Code != Retry {
+		c.conns.markHealthy(s)
 	}
-	c.calls.answered(c, s, a)
-	if c.links.doubted && s == 1-c.links.primary && c.links.of[s].up && a.Code != Retry {
-		c.prefer(s)
+	c.calls.handleResponse(c, s, resp)
+	if c.conns.suspect && s == 1-c.conns.primary && c.conns.slots[s].up && resp.Code != Retry {
+		c.promote(s)
 	}
 }
 
-func (c *Core) closeAnswered(life Life) {
-	for i := range c.old {
-		if c.old[i].life == life {
-			c.old = append(c.old[:i], c.old[i+1:]...)
+func (c *Core) handleCloseResponse(ref Life) {
+	for i := range c.closing {
+		if c.closing[i].ref == ref {
+			c.closing = append(c.closing[:i], c.closing[i+1:]...)
 			return
 		}
 	}

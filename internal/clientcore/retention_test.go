@@ -33,11 +33,11 @@ func (f revocationFixture) request(kind OpKind) uint64 {
 }
 
 func (f revocationFixture) respond(seq uint64, code Code, token uint64) {
-	f.Receive(0, 0, Answer{Life: f.life, Seq: seq, Code: code, Token: token})
+	f.Receive(0, 0, Answer{Life: f.ref, Seq: seq, Code: code, Token: token})
 }
 
 func (f revocationFixture) revoke(token uint64, pending bool) {
-	f.Receive(0, 0, Revoked{Life: f.life, Token: token, Pending: pending, Grace: time.Second})
+	f.Receive(0, 0, Revoked{Life: f.ref, Token: token, Pending: pending, Grace: time.Second})
 }
 
 // revokedGrants counts the grants that were reported as broken or ended.
@@ -79,7 +79,7 @@ func TestRevocationReachesReentryAfterRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.respond(f.calls.seq, Done, 0)
-	for token := range uint64(4 * pruneMin) {
+	for token := range uint64(4 * minPrune) {
 		f.revoke(token+2, false)
 	}
 	f.Output()
@@ -91,24 +91,24 @@ func TestRevocationReachesReentryAfterRelease(t *testing.T) {
 
 func TestRevocationsArePruned(t *testing.T) {
 	f := newRevocationFixture(t)
-	for token := range uint64(10 * pruneMin) { // no request is outstanding
+	for token := range uint64(10 * minPrune) { // no request is outstanding
 		f.revoke(token+1, false)
 	}
 	f.respond(f.request(OpAcquire), Queued, 0) // a long wait does not retain the revocations of other holds
-	for token := range uint64(10 * pruneMin) {
+	for token := range uint64(10 * minPrune) {
 		f.respond(f.request(OpTry), Granted, token+1000)
 		f.revoke(token+1000, false)
 	}
-	if n := len(f.calls.revocations); n > pruneMin {
-		t.Errorf("%d revocations are retained, want at most %d", n, pruneMin)
+	if n := len(f.calls.revocations); n > minPrune {
+		t.Errorf("%d revocations are retained, want at most %d", n, minPrune)
 	}
 }
 
 func TestTooManyUnmatchedRevocationsEndTheSession(t *testing.T) {
 	f := newRevocationFixture(t)
 	f.respond(f.request(OpAcquire), Queued, 0)
-	life := f.life
-	for token := uint64(1); token <= 2*unmatchedMax && f.life == life; token++ {
+	ref := f.ref
+	for token := uint64(1); token <= 2*maxUnmatched && f.ref == ref; token++ {
 		f.revoke(token, false)
 	}
 	lost := slices.ContainsFunc(f.Output(), func(e Effect) bool {
@@ -116,6 +116,6 @@ func TestTooManyUnmatchedRevocationsEndTheSession(t *testing.T) {
 		return ok && l.Cause == LossRevocations
 	})
 	if !lost || len(f.calls.revocations) != 0 {
-		t.Errorf("lost = %v with %d revocations retained", lost, len(f.calls.revocations))
+		t.Errorf("got lost = %v with %d revocations retained, want true with 0", lost, len(f.calls.revocations))
 	}
 }

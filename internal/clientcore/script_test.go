@@ -15,12 +15,12 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// TestScripts runs the scenarios of testdata. A script is a list of lines
+// TestScripts runs the scenarios in testdata/scripts. Each line of a script has the form
 //
 //	TIME VERB [ARGUMENT] [KEY=VALUE...]
 //
-// and its output is every line with the effects it had, and the validity after it where that changed.
-// `go test ./internal/clientcore/ -run TestScripts -rewrite` records the output anew.
+// The output repeats each line, followed by its effects and by the validity deadline if that has
+// changed. Use -rewrite to update the expected output.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
 		var s *script
@@ -33,7 +33,7 @@ func TestScripts(t *testing.T) {
 				var out strings.Builder
 				for line := range strings.Lines(d.Input) {
 					line = strings.TrimSpace(line)
-					effects := s.line(t, d.Pos, line)
+					effects := s.runLine(t, d.Pos, line)
 					if d.HasArg("quiet") {
 						effects = fmt.Sprintf("  %d effects\n", strings.Count(effects, "\n"))
 					}
@@ -41,7 +41,7 @@ func TestScripts(t *testing.T) {
 				}
 				return out.String()
 			default:
-				t.Fatalf("%s: no directive %q", d.Pos, d.Cmd)
+				t.Fatalf("%s: unknown directive %q", d.Pos, d.Cmd)
 				return ""
 			}
 		})
@@ -49,47 +49,47 @@ func TestScripts(t *testing.T) {
 }
 
 type script struct {
-	m     *clientcore.Core
-	names map[clientcore.CallID]string // the names the script gave to calls
-	lives []clientcore.Life            // all that were opened, oldest first
-	id    session.ID                   // of the last Open that was sent
+	core  *clientcore.Core
+	names map[clientcore.CallID]string // call names used in the script
+	refs  []clientcore.Life            // all opened sessions, oldest first
+	id    session.ID                   // ID in the last OpenRequest
 	valid string
 }
 
 func newScript(t *testing.T, d *datadriven.TestData) *script {
 	cfg := clientcore.Config{ID: session.ID{0xff, 0xff, 0xab}, TTL: 15 * time.Second}
 	for _, arg := range d.CmdArgs {
-		span, err := time.ParseDuration(arg.Vals[0])
+		value, err := time.ParseDuration(arg.Vals[0])
 		if err != nil {
 			t.Fatalf("%s: %v", d.Pos, err)
 		}
 		switch arg.Key {
 		case "ttl":
-			cfg.TTL = span
+			cfg.TTL = value
 		case "grace":
-			cfg.Grace = span
+			cfg.Grace = value
 		default:
-			t.Fatalf("%s: no argument %q", d.Pos, arg.Key)
+			t.Fatalf("%s: unknown argument %q", d.Pos, arg.Key)
 		}
 	}
-	m, err := clientcore.New(cfg)
+	core, err := clientcore.New(cfg)
 	if err != nil {
 		t.Fatalf("%s: %v", d.Pos, err)
 	}
-	return &script{m: m, names: map[clientcore.CallID]string{}, valid: "never"}
+	return &script{core: core, names: map[clientcore.CallID]string{}, valid: "never"}
 }
 
-// arguments are the words of a line after the verb.
+// arguments holds the words that follow the verb of a line.
 type arguments struct {
 	t     *testing.T
-	where string
+	pos   string
 	words []string
 	pairs map[string]string
 }
 
 func (a *arguments) fail(format string, args ...any) {
 	a.t.Helper()
-	a.t.Fatalf("%s: %s", a.where, fmt.Sprintf(format, args...))
+	a.t.Fatalf("%s: %s", a.pos, fmt.Sprintf(format, args...))
 }
 
 func (a *arguments) word(i int) string {
@@ -119,25 +119,25 @@ func (a *arguments) duration(s string) time.Duration {
 	return d
 }
 
-func (a *arguments) code(s string, otherwise clientcore.Code) clientcore.Code {
+func (a *arguments) code(s string, fallback clientcore.Code) clientcore.Code {
 	if s == "" {
-		return otherwise
+		return fallback
 	}
 	for c := clientcore.Code(1); c.String() != "?"; c++ {
 		if c.String() == s {
 			return c
 		}
 	}
-	a.fail("no code %q", s)
+	a.fail("unknown code %q", s)
 	return 0
 }
 
-// line carries out one line of a script.
-func (s *script) line(t *testing.T, pos, line string) string {
+// runLine executes one line of a script and returns its output.
+func (s *script) runLine(t *testing.T, pos, line string) string {
 	words := strings.Fields(line)
-	a := &arguments{t: t, where: pos + ": " + line, pairs: map[string]string{}}
+	a := &arguments{t: t, pos: pos + ": " + line, pairs: map[string]string{}}
 	if len(words) < 2 {
-		a.fail("not a line of a script")
+		a.fail("want a time and a verb")
 	}
 	now := a.duration(words[0])
 	for _, w := range words[2:] {
@@ -148,58 +148,68 @@ func (s *script) line(t *testing.T, pos, line string) string {
 		}
 	}
 	var out string
-	if err := s.verb(now, words[1], a); err != nil {
+	if err := s.execute(now, words[1], a); err != nil {
 		out = "  error: " + err.Error() + "\n"
 	}
 	return out + s.effects() + s.validity()
 }
 
-func (s *script) verb(now time.Duration, verb string, a *arguments) error {
-	m := s.m
+func (s *script) execute(now time.Duration, verb string, a *arguments) error {
+	core := s.core
 	switch verb {
 	case "wake":
-		m.Wake(now)
-	case "pass": // wakes the core whenever it asks for it
+		core.Wake(now)
+	case "pass": // advances time, calling Wake at each deadline
 		for last := time.Duration(-1); ; {
-			at, ok := m.Deadline()
+			at, ok := core.Deadline()
 			if !ok || at > now {
 				break
 			}
 			if at <= last {
-				a.fail("woken at %v, it wants to be woken at %v", last, at)
+				a.fail("after Wake at %v, Deadline() = %v, want a later time", last, at)
 			}
-			m.Wake(at)
+			core.Wake(at)
 			last = at
 		}
-		m.Wake(now)
+		core.Wake(now)
 	case "connected":
-		m.Connected(now, a.slot(a.word(0)))
+		core.Connected(now, a.slot(a.word(0)))
 	case "disconnected":
-		m.Disconnected(now, a.slot(a.word(0)))
+		core.Disconnected(now, a.slot(a.word(0)))
 	case "suspended":
-		m.Suspended(now, a.duration(a.word(0)))
+		core.Suspended(now, a.duration(a.word(0)))
 	case "close":
-		m.Close(now)
+		core.Close(now)
 	case "acquire", "try", "do":
-		kind := map[string]clientcore.OpKind{"acquire": clientcore.OpAcquire, "try": clientcore.OpTry, "do": clientcore.OpOther}[verb]
-		op := clientcore.Op{Kind: kind, Wait: a.duration(a.pairs["wait"]), Lease: slices.Contains(a.words, "lease"), Body: a.word(0)}
-		id, err := m.Do(now, op)
+		kind := map[string]clientcore.OpKind{
+			"acquire": clientcore.OpAcquire, "try": clientcore.OpTry, "do": clientcore.OpOther,
+		}[verb]
+		op := clientcore.Op{
+			Kind:  kind,
+			Wait:  a.duration(a.pairs["wait"]),
+			Lease: slices.Contains(a.words, "lease"),
+			Body:  a.word(0),
+		}
+		id, err := core.Do(now, op)
 		s.names[id] = a.word(0)
 		return err
 	case "acquire-many":
 		for i := range a.uint(a.word(0)) {
-			if _, err := m.Do(now, clientcore.Op{Kind: clientcore.OpAcquire, Body: fmt.Sprint("many-", i)}); err != nil {
+			if _, err := core.Do(
+				now,
+				clientcore.Op{Kind: clientcore.OpAcquire, Body: fmt.Sprint("many-", i)},
+			); err != nil {
 				return err
 			}
 		}
 	case "release":
-		id, err := m.Release(now, s.call(a))
+		id, err := core.Release(now, s.call(a))
 		s.names[id] = "release-of-" + a.word(0)
 		return err
 	case "abandon":
-		return m.Abandon(now, s.call(a))
+		return core.Abandon(now, s.call(a))
 	default:
-		m.Receive(now, a.slot(a.pairs["slot"]), s.message(verb, a))
+		core.Receive(now, a.slot(a.pairs["slot"]), s.parseMessage(verb, a))
 	}
 	return nil
 }
@@ -212,59 +222,75 @@ func (s *script) call(a *arguments) clientcore.CallID {
 		}
 	}
 	if found == 0 {
-		a.fail("no call %q", a.word(0))
+		a.fail("unknown call %q", a.word(0))
 	}
 	return found
 }
 
-// life is the newest life, or the one before it with life=old.
-func (s *script) life(a *arguments) clientcore.Life {
+// ref returns the newest session, or the previous one if the line has session=old.
+func (s *script) ref(a *arguments) clientcore.Life {
 	back := 1
-	if a.pairs["life"] == "old" {
+	if a.pairs["session"] == "old" {
 		back = 2
 	}
-	if len(s.lives) < back {
-		a.fail("no such life")
+	if len(s.refs) < back {
+		a.fail("no such session")
 	}
-	return s.lives[len(s.lives)-back]
+	return s.refs[len(s.refs)-back]
 }
 
-func (s *script) message(verb string, a *arguments) clientcore.Message {
+func (s *script) parseMessage(verb string, a *arguments) clientcore.Message {
 	cluster := a.duration(a.pairs["cluster"])
 	switch verb {
-	case "open-answer":
+	case "open-response":
 		return clientcore.OpenAnswer{
-			ID: s.id, Code: a.code(a.pairs["code"], clientcore.Done), Index: a.uint(a.pairs["index"]), Cluster: cluster, Body: a.pairs["why"],
-			Wait: a.duration(a.pairs["wait"]),
+			ID:      s.id,
+			Code:    a.code(a.pairs["code"], clientcore.Done),
+			Index:   a.uint(a.pairs["index"]),
+			Cluster: cluster,
+			Body:    a.pairs["reason"],
+			Wait:    a.duration(a.pairs["wait"]),
 		}
-	case "keepalive-answer":
+	case "keepalive-response":
 		return clientcore.KeepAliveAnswer{
-			Life: s.life(a), Number: a.uint(a.word(0)), Code: a.code(a.pairs["code"], clientcore.Done), Cluster: cluster,
+			Life: s.ref(a), Number: a.uint(a.word(0)), Code: a.code(a.pairs["code"], clientcore.Done), Cluster: cluster,
 		}
-	case "answer":
+	case "response":
 		return clientcore.Answer{
-			Life: s.life(a), Seq: a.uint(a.word(0)), Code: a.code(a.word(1), 0), Token: a.uint(a.pairs["token"]), Cluster: cluster,
-			Wait: a.duration(a.pairs["wait"]),
+			Life: s.ref(
+				a,
+			),
+			Seq:     a.uint(a.word(0)),
+			Code:    a.code(a.word(1), 0),
+			Token:   a.uint(a.pairs["token"]),
+			Cluster: cluster,
+			Wait:    a.duration(a.pairs["wait"]),
 		}
 	case "revoked", "broken":
 		return clientcore.Revoked{
-			Life: s.life(a), Token: a.uint(a.word(0)), Pending: verb == "broken", Grace: a.duration(a.pairs["grace"]), Cluster: cluster,
+			Life: s.ref(
+				a,
+			),
+			Token:   a.uint(a.word(0)),
+			Pending: verb == "broken",
+			Grace:   a.duration(a.pairs["grace"]),
+			Cluster: cluster,
 		}
-	case "close-answer":
-		return clientcore.CloseAnswer{Life: s.life(a)}
+	case "close-response":
+		return clientcore.CloseAnswer{Life: s.ref(a)}
 	case "no-quorum":
 		return clientcore.NoQuorum{}
-	case "leads", "follows":
-		return clientcore.Leads{Itself: verb == "leads"}
+	case "leader", "follower":
+		return clientcore.Leads{Itself: verb == "leader"}
 	default:
-		a.fail("no verb %q", verb)
+		a.fail("unknown verb %q", verb)
 		return nil
 	}
 }
 
 func (s *script) validity() string {
 	valid := "never"
-	if until, ok := s.m.ValidUntil(); ok {
+	if until, ok := s.core.ValidUntil(); ok {
 		valid = until.String()
 	}
 	if valid == s.valid {
@@ -276,23 +302,23 @@ func (s *script) validity() string {
 
 func (s *script) effects() string {
 	var out strings.Builder
-	for _, e := range s.m.Output() {
-		fmt.Fprintf(&out, "  %s\n", s.effect(e))
+	for _, e := range s.core.Output() {
+		fmt.Fprintf(&out, "  %s\n", s.formatEffect(e))
 	}
 	return out.String()
 }
 
-func (s *script) effect(e clientcore.Effect) string {
+func (s *script) formatEffect(e clientcore.Effect) string {
 	switch e := e.(type) {
 	case clientcore.Send:
-		return fmt.Sprintf("send over %d: %s", e.Slot, s.sent(e.Message))
+		return fmt.Sprintf("send on %d: %s", e.Slot, s.formatMessage(e.Message))
 	case clientcore.Dial:
 		return fmt.Sprint("dial ", e.Slot)
 	case clientcore.Hang:
 		return fmt.Sprint("hang up ", e.Slot)
 	case clientcore.Opened:
-		s.lives = append(s.lives, e.Life)
-		return "OPENED " + life(e.Life)
+		s.refs = append(s.refs, e.Life)
+		return "OPENED " + formatRef(e.Life)
 	case clientcore.Jeopardy:
 		return fmt.Sprint("JEOPARDY until ", e.ValidUntil)
 	case clientcore.Safe:
@@ -302,7 +328,7 @@ func (s *script) effect(e clientcore.Effect) string {
 		for _, id := range e.Holds {
 			holds = append(holds, s.name(id))
 		}
-		return fmt.Sprintf("LOST %s by %s, holds [%s]", life(e.Life), e.Cause, strings.Join(holds, " "))
+		return fmt.Sprintf("LOST %s by %s, holds [%s]", formatRef(e.Life), e.Cause, strings.Join(holds, " "))
 	case clientcore.Acquired:
 		return fmt.Sprintf("ACQUIRED %s token %d", s.name(e.Call), e.Token)
 	case clientcore.Finished:
@@ -328,29 +354,31 @@ func (s *script) name(id clientcore.CallID) string {
 	return cmp.Or(s.names[id], fmt.Sprint("call ", id))
 }
 
-func life(l clientcore.Life) string { return fmt.Sprintf("%x/%d@%d", l.ID[:3], l.ID[15], l.Index) }
+func formatRef(ref clientcore.Life) string {
+	return fmt.Sprintf("%x/%d@%d", ref.ID[:3], ref.ID[15], ref.Index)
+}
 
-func (s *script) sent(msg clientcore.Message) string {
+func (s *script) formatMessage(msg clientcore.Message) string {
 	switch msg := msg.(type) {
 	case clientcore.OpenRequest:
 		s.id = msg.ID
 		return fmt.Sprintf("open %x/%d ttl %v grace %v", msg.ID[:3], msg.ID[15], msg.TTL, msg.Grace)
 	case clientcore.KeepAlive:
-		return fmt.Sprintf("keepalive %d of %s", msg.Number, life(msg.Life))
+		return fmt.Sprintf("keepalive %d of %s", msg.Number, formatRef(msg.Life))
 	case clientcore.Request:
-		out := fmt.Sprintf("%s seq %d acked %d", operation(msg.Op), msg.Seq, msg.Acked)
+		out := fmt.Sprintf("%s seq %d acked %d", formatOp(msg.Op), msg.Seq, msg.Acked)
 		if len(msg.Seen) > 0 {
 			out += fmt.Sprint(" seen ", msg.Seen)
 		}
-		return out + " of " + life(msg.Life)
+		return out + " of " + formatRef(msg.Life)
 	case clientcore.CloseRequest:
-		return "close " + life(msg.Life)
+		return "close " + formatRef(msg.Life)
 	default:
 		return fmt.Sprintf("%T", msg)
 	}
 }
 
-func operation(op clientcore.Op) string {
+func formatOp(op clientcore.Op) string {
 	switch op.Kind {
 	case clientcore.OpAcquire:
 		if op.Wait > 0 {

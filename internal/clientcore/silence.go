@@ -2,75 +2,88 @@ package clientcore
 
 import "time"
 
-// shortPatience is how long the primary connection may be silent before it is asked for a sign of life. A node gathers KeepAlives for up to
-// 100 ms, so the answer gets twice that. Together it is less than a cluster takes to notice the silence of its leader, so that the client
-// is connected to another node by the time that there is a new one.
-const shortPatience = 100 * time.Millisecond
+// baseSilenceTimeout is how long the primary connection may be silent before it is probed with a
+// keepalive. The probe is allowed twice as long, because a node batches keepalives for up to 100
+// ms. The total is less than the cluster needs to detect a failed leader, so the client is
+// connected to another node by the time a new leader is elected.
+const baseSilenceTimeout = 100 * time.Millisecond
 
-// waitPulse is how often a session that waits in a queue sends a KeepAlive, at least.
-const waitPulse = time.Second
+// waitingKeepAliveInterval is the maximum time between keepalives while a call is queued.
+const waitingKeepAliveInterval = time.Second
 
-// shortest is the patience of a core that has had no false alarm of late.
-func (c *Core) shortest() time.Duration { return min(shortPatience, c.interval()/2) }
+// minSilenceTimeout returns the silence timeout that applies without recent false alarms.
+func (c *Core) minSilenceTimeout() time.Duration { return min(baseSilenceTimeout, c.interval()/2) }
 
-// took notes how long the cluster took to answer. Where it is that slow, silence for as long means nothing.
-func (c *Core) took(d time.Duration) { c.patience = max(c.patience, min(d, c.interval())) }
+// observeLatency raises the silence timeout to a measured response time, because shorter silences
+// are normal for a cluster that is this slow.
+func (c *Core) observeLatency(d time.Duration) {
+	c.silenceTimeout = max(c.silenceTimeout, min(d, c.interval()))
+}
 
-// heard notes that something came over a connection. If it was in doubt, that was a false alarm: the next one takes longer, so that
-// a cluster that is merely slow is not asked twice for everything.
-func (c *Core) heard(s ConnID) {
-	if s >= slotCount || !c.links.of[s].up {
+// recordActivity records that a message arrived on a connection. If the connection was suspect,
+// that was a false alarm. The timeout then doubles, so that a cluster that is only slow does not
+// receive every request twice.
+func (c *Core) recordActivity(s ConnID) {
+	if s >= slotCount || !c.conns.slots[s].up {
 		return
 	}
-	c.links.of[s].quiet, c.links.of[s].probed = c.now, false
-	if c.links.doubted && s == c.links.primary {
-		c.links.doubted = false
-		c.patience = min(2*c.patience, c.interval())
+	c.conns.slots[s].silentSince, c.conns.slots[s].probed = c.now, false
+	if c.conns.suspect && s == c.conns.primary {
+		c.conns.suspect = false
+		c.silenceTimeout = min(2*c.silenceTimeout, c.interval())
 	}
 }
 
-// listen notices that the primary connection is silent while an answer is waited for: a stopped node, or one that is cut off, leaves its
-// connections open. It is asked by a KeepAlive, which nodes put before all else and answer without their disks. If that is not answered
-// either, another node is connected to beside it, and gets what waits for an answer.
-func (c *Core) listen() {
-	s := c.links.primary
-	l := &c.links.of[s]
-	awaits := l.up && (c.calls.asked > 0 || c.calls.waits > 0 && l.number != 0)
-	if awaits && !l.listens {
-		l.quiet = c.now
-		l.probed, l.probeAt = c.calls.asked == 0, c.now+c.patience // what a wait is waited with is a KeepAlive itself
+// checkSilence detects a primary connection that is silent while a response is expected. A paused
+// or partitioned node leaves its connections open, so no error would reveal it.
+//
+// The first step is to probe with a keepalive, which nodes prioritize and handle without disk I/O.
+// If the probe times out too, the core dials a second node and duplicates the requests in flight
+// there.
+func (c *Core) checkSilence() {
+	s := c.conns.primary
+	primary := &c.conns.slots[s]
+	expecting := primary.up && (c.calls.numSent > 0 || c.calls.numQueued > 0 && primary.oldestKeepAlive != 0)
+	if expecting && !primary.monitored {
+		primary.silentSince = c.now
+		// With only queued calls, the pending keepalive is the probe.
+		primary.probed, primary.probeAt = c.calls.numSent == 0, c.now+c.silenceTimeout
 	}
-	l.listens = awaits
-	if at, ok := c.listenAt(); !ok || c.now < at {
+	primary.monitored = expecting
+	if at, ok := c.silenceDeadline(); !ok || c.now < at {
 		return
 	}
-	if !l.probed {
+	if !primary.probed {
 		c.sendKeepAlive(s)
-		l.probed, l.probeAt = true, c.now
+		primary.probed, primary.probeAt = true, c.now
 		return
 	}
-	c.links.doubted = true
-	c.want(1 - s)
-	if c.links.of[1-s].up {
-		c.calls.double(c, s, 1-s)
+	c.conns.suspect = true
+	c.dial(1 - s)
+	if c.conns.slots[1-s].up {
+		c.calls.duplicate(c, s, 1-s)
 	}
 }
 
-// probeWait is how long a connection may leave a KeepAlive unanswered that asks for a sign of life. Only a leader at work answers at once. Of
-// any other node silence tells little: most likely the leader is gone, the nodes that are left have all of its clients to take, and one more
-// connection of each would double that.
-func (c *Core) probeWait(l *link) time.Duration {
-	if l.proved && !l.follows {
-		return 2 * c.patience
+// probeTimeout returns how long to wait for the response to a probe.
+//
+// Only a working leader is expected to respond immediately. If any other node is silent, the most
+// likely cause is a failed leader. The remaining nodes must then absorb its clients, and a second
+// connection from every client would double that load. The timeout is therefore longer and includes
+// jitter.
+func (c *Core) probeTimeout(primary *conn) time.Duration {
+	if primary.healthy && !primary.isFollower {
+		return 2 * c.silenceTimeout
 	}
-	return max(2*c.patience, c.resend()+time.Duration(2*c.drawn()*float64(c.resend())))
+	return max(2*c.silenceTimeout, c.retryInterval()+time.Duration(2*c.jitter()*float64(c.retryInterval())))
 }
 
-// listenAt is when silence means something next, and false if it does not.
-func (c *Core) listenAt() (time.Duration, bool) {
-	l := &c.links.of[c.links.primary]
-	if l.probed {
-		return l.probeAt + c.probeWait(l), l.listens && !c.links.doubted
+// silenceDeadline returns the time at which checkSilence takes its next step. It returns false if
+// no step is pending.
+func (c *Core) silenceDeadline() (time.Duration, bool) {
+	primary := &c.conns.slots[c.conns.primary]
+	if primary.probed {
+		return primary.probeAt + c.probeTimeout(primary), primary.monitored && !c.conns.suspect
 	}
-	return l.quiet + c.patience, l.listens && !c.links.doubted
+	return primary.silentSince + c.silenceTimeout, primary.monitored && !c.conns.suspect
 }

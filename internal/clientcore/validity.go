@@ -2,63 +2,71 @@ package clientcore
 
 import "time"
 
-// maxUnanswered bounds the KeepAlives whose send times are remembered. At five a TTL over two connections more than
-// twenty of them cannot be of use: an answer to an older one would not move validity beyond the present.
-const maxUnanswered = 32
+// maxUnconfirmed limits the number of keepalives whose send times are kept. With five keepalives
+// per TTL on each of two connections, only the latest twenty can matter. Confirming an older one
+// would not move the validity deadline past the current time.
+const maxUnconfirmed = 32
 
-// validity is the client's side of the session's deadline.
+// validity computes the client's validity deadline.
 //
-//	0 <= len(sent) <= maxUnanswered; sent[i].number < sent[i+1].number; sent[i].at <= sent[i+1].at
+// It keeps at most maxUnconfirmed keepalives in sent, with increasing numbers and non-decreasing
+// send times.
 type validity struct {
-	reach  time.Duration // how far one confirmation carries, from its send time
+	// period is how long a confirmed keepalive keeps the session valid, from its send time.
+	period time.Duration
 	margin time.Duration
 	until  time.Duration
-	number uint64 // of the newest KeepAlive
+	number uint64 // number of the newest keepalive
 	sent   []sentKeepAlive
 
-	tied   bool          // offset is known
-	offset time.Duration // an upper bound of (cluster time − own clock) at the send time that until rests on
+	hasOffset bool
+	// offset is an upper bound on cluster time minus local time, as of the send time on which until
+	// is based.
+	offset time.Duration
 }
 
-// sentKeepAlive remembers the clock as it was before KeepAlive number was handed to slot.
+// sentKeepAlive records a keepalive, with the time read before it was passed to its connection.
 type sentKeepAlive struct {
 	number uint64
 	at     time.Duration
 	slot   ConnID
 }
 
-// newValidity returns the rules for a session that the cluster ends span after it received a KeepAlive.
-// The factor 0.99 is the drift of client and leader together, the margin is for the client's own slowness.
-func newValidity(span time.Duration) validity {
-	margin := min(span/10, time.Second)
-	return validity{reach: span/100*99 - margin, margin: margin}
+// newValidity returns the validity of a session that the cluster ends ttl after it receives a
+// keepalive. The factor 0.99 covers the combined clock drift of client and leader. The margin
+// covers delays in the client itself.
+func newValidity(ttl time.Duration) validity {
+	margin := min(ttl/10, time.Second)
+	return validity{period: ttl/100*99 - margin, margin: margin}
 }
 
-// send numbers a KeepAlive that is about to be handed to slot.
+// send records a keepalive that is about to be sent on slot, and returns its number.
 func (v *validity) send(now time.Duration, slot ConnID) uint64 {
 	v.number++
-	if len(v.sent) == maxUnanswered {
+	if len(v.sent) == maxUnconfirmed {
 		v.sent = append(v.sent[:0], v.sent[1:]...)
 	}
 	v.sent = append(v.sent, sentKeepAlive{number: v.number, at: now, slot: slot})
 	return v.number
 }
 
-// confirm takes the answer to KeepAlive number. It reports false for one that is not (or no longer) waited for.
-func (v *validity) confirm(number uint64, cluster time.Duration) (sentKeepAlive, bool) {
+// confirm extends the deadline for the keepalive with the given number. It returns false if that
+// keepalive is not outstanding.
+func (v *validity) confirm(number uint64, clusterTime time.Duration) (sentKeepAlive, bool) {
 	for i, k := range v.sent {
 		if k.number != number {
 			continue
 		}
-		v.extend(k.at, cluster)
-		v.forget(i, k.at)
+		v.extend(k.at, clusterTime)
+		v.discard(i, k.at)
 		return k, true
 	}
 	return sentKeepAlive{}, false
 }
 
-// forget drops the KeepAlive at index i and those that were sent no later: their answers could not move validity.
-func (v *validity) forget(i int, at time.Duration) {
+// discard removes the keepalive at index i and all those sent no later than at, because their
+// responses could not extend the deadline.
+func (v *validity) discard(i int, at time.Duration) {
 	kept := v.sent[:0]
 	for j, k := range v.sent {
 		if j != i && k.at > at {
@@ -68,35 +76,44 @@ func (v *validity) forget(i int, at time.Duration) {
 	v.sent = kept
 }
 
-// extend moves validity to what a confirmation of something sent at the given time carries, only ever forwards.
-func (v *validity) extend(sent, cluster time.Duration) {
-	if sent+v.reach <= v.until {
+// extend sets the deadline to one validity period after the send time of a confirmed message. It
+// never moves the deadline back.
+func (v *validity) extend(sent, clusterTime time.Duration) {
+	if sent+v.period <= v.until {
 		return
 	}
-	v.until = sent + v.reach
-	v.tied = cluster > 0
-	v.offset = cluster - sent
+	v.until = sent + v.period
+	v.hasOffset = clusterTime > 0
+	v.offset = clusterTime - sent
 }
 
-// graceOver returns when a hold ends of whose break the client hears now. The cluster gives it to nobody else before the grace and the TTL are
-// over, counted from when the break was decided. It tells of a break before it answers later KeepAlives. So the last one that is confirmed by now was
-// sent before the break, and the time can be counted from there.
-func (v *validity) graceOver(now, grace, ttl time.Duration) time.Duration {
-	return min(now+grace, v.until-v.reach+newValidity(max(grace, ttl)).reach)
+// breakDeadline returns the time at which a hold ends, given that its revocation arrives now.
+//
+// The cluster does not grant the lock to another client until both the grace period and the TTL
+// have passed since it decided the break. It also sends the revocation before it confirms any later
+// keepalive. The last confirmed keepalive was therefore sent before the break, and it is safe to
+// count from its send time.
+func (v *validity) breakDeadline(now, grace, ttl time.Duration) time.Duration {
+	return min(now+grace, v.until-v.period+newValidity(max(grace, ttl)).period)
 }
 
-// jeopardy is the time from which on more than half of what a confirmation carries is used up.
-func (v *validity) jeopardy() time.Duration { return v.until - v.reach/2 }
+// jeopardy returns the time at which half of the validity period has passed.
+func (v *validity) jeopardy() time.Duration { return v.until - v.period/2 }
 
-// stoodStill reports whether cluster time, told by a message taken at now, has gained more than drift and margin over
-// the own clock since the send time that validity rests on. Cluster time is never fast, and a message only makes it
-// old. So the own clock did not count a stop, as a hypervisor's, and validity may have ended behind its back.
-func (v *validity) stoodStill(now, cluster time.Duration) bool {
-	drift := (now - (v.until - v.reach)) / 100
-	return v.tied && cluster > 0 && cluster-now > v.offset+v.margin+drift
+// clockPaused reports whether a message received at now shows that the local clock has paused, for
+// example while a hypervisor suspended the VM. The validity deadline may then have passed
+// unnoticed.
+//
+// The test is whether cluster time has gained more on the local clock than drift and margin allow,
+// since the send time on which the deadline is based. Cluster time never runs fast, and network
+// delay only makes it appear older, so no other explanation remains.
+func (v *validity) clockPaused(now, clusterTime time.Duration) bool {
+	drift := (now - (v.until - v.period)) / 100
+	return v.hasOffset && clusterTime > 0 && clusterTime-now > v.offset+v.margin+drift
 }
 
-// next returns the first KeepAlive after a number that was handed to slot and is not answered, and when; 0 if there is none.
+// next returns the number and send time of the first unconfirmed keepalive on slot whose number is
+// greater than after. It returns zeros if there is none.
 func (v *validity) next(slot ConnID, after uint64) (number uint64, at time.Duration) {
 	for _, k := range v.sent {
 		if k.slot == slot && k.number > after {

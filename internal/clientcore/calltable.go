@@ -1,0 +1,295 @@
+package clientcore
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// maxSeen is the maximum length of a request's Seen list. Later requests carry the remainder.
+const maxSeen = 64
+
+// callTable assigns sequence numbers to the calls of a session, and tracks which outcomes are
+// known. It maintains these invariants:
+//
+//   - acked <= seq <= acked + Window.
+//   - Every number up to acked is resolved, and acked+1 is unresolved or not yet assigned.
+//   - bySeq holds the calls of the current session that are sent, queued or held.
+//   - Every call in state sent appears exactly once in inFlight.
+type callTable struct {
+	lastID       CallID
+	byID         map[CallID]*call
+	backlog      []*call // calls without a sequence number, oldest first
+	cancels      []*call // like backlog, but sent before it
+	numAbandoned int     // calls abandoned in the backlog since the last compaction
+
+	numSent, numQueued int // number of calls in states sent and queued
+
+	// The remaining fields apply to the current session only.
+	bySeq    map[uint64]*call
+	seq      uint64 // last sequence number assigned
+	acked    uint64
+	resolved map[uint64]struct{} // resolved sequence numbers above acked
+	seen     []uint64            // resolved waits that no request has listed in Seen yet
+	// inFlight lists the sent calls in the order in which they were first sent. Completed calls
+	// remain in it until the next retryDue.
+	inFlight    []*call
+	retryAt     time.Duration // no retry is due before this time
+	hasRetry    bool
+	broken      []*call                // holds that have a break deadline
+	revocations map[uint64]*revocation // by token
+	pruneAt     int                    // number of revocations that triggers the next prune
+}
+
+func newCallTable() callTable {
+	return callTable{
+		byID: map[CallID]*call{}, bySeq: map[uint64]*call{}, resolved: map[uint64]struct{}{},
+		revocations: map[uint64]*revocation{},
+	}
+}
+
+// step sends the calls for which the window has space, and retries those that are due.
+func (t *callTable) step(core *Core) {
+	best := core.conns.best()
+	if best == noSlot {
+		return
+	}
+	for t.seq < t.acked+Window {
+		c := t.pop()
+		if c == nil {
+			break
+		}
+		t.sendNew(core, c, best)
+	}
+	if t.hasRetry && core.now >= t.retryAt {
+		t.retryDue(core)
+	}
+}
+
+// pop removes and returns the next call that needs a sequence number. Cancellations go first, so
+// that a full window cannot keep a hold from being freed.
+func (t *callTable) pop() *call {
+	for len(t.cancels) > 0 {
+		c := t.cancels[0]
+		t.cancels = t.cancels[1:]
+		if c.target.state != finished {
+			return c
+		}
+	}
+	for len(t.backlog) > 0 {
+		c := t.backlog[0]
+		t.backlog[0] = nil
+		if len(t.backlog) > 1 {
+			t.backlog = t.backlog[1:]
+		} else {
+			t.backlog = t.backlog[:0] // reuse the capacity
+		}
+		if c.state == unsent {
+			return c
+		}
+	}
+	return nil
+}
+
+// compact counts an abandoned call, and removes all such calls once they make up half of the
+// backlog.
+func (t *callTable) compact() {
+	if t.numAbandoned++; t.numAbandoned > len(t.backlog)/2 {
+		t.backlog = slices.DeleteFunc(t.backlog, func(c *call) bool { return c.state != unsent })
+		t.numAbandoned = 0
+	}
+}
+
+// sendNew assigns a sequence number to a call and sends it.
+func (t *callTable) sendNew(core *Core, c *call, slot ConnID) {
+	if c.op.Kind == OpAcquire && c.op.Wait > 0 && c.createdAt+c.op.Wait <= core.now {
+		t.finish(core, c, TimedOut, nil)
+		return
+	}
+	t.seq++
+	c.seq, c.tries = t.seq, 0
+	// Each wait is listed by one request only, because that request is retried until it gets a
+	// response.
+	n := min(len(t.seen), maxSeen)
+	c.seen, t.seen = slices.Clone(t.seen[:n]), t.seen[n:]
+	t.bySeq[c.seq] = c
+	t.markSent(c)
+	if c.target != nil {
+		c.target.cancel = c
+	}
+	t.send(core, c, slot)
+}
+
+// send sends a call on a slot and schedules its retry.
+func (t *callTable) send(core *Core, c *call, slot ConnID) {
+	c.slot, c.retryAt = slot, core.now+core.retryInterval()
+	t.scheduleRetry(c.retryAt)
+	op := c.op
+	if op.Kind == OpAcquire && op.Wait > 0 {
+		op.Wait = max(c.createdAt+op.Wait-core.now, 1)
+	}
+	core.emit(Send{Slot: slot, Message: Request{Life: core.ref, Seq: c.seq, Acked: t.acked, Seen: c.seen, Op: op}})
+}
+
+func (t *callTable) scheduleRetry(at time.Duration) {
+	if !t.hasRetry || at < t.retryAt {
+		t.retryAt, t.hasRetry = at, true
+	}
+}
+
+// setState changes the state of a call and updates the counters.
+func (t *callTable) setState(c *call, slot callState) {
+	for _, change := range []struct {
+		state callState
+		delta int
+	}{{c.state, -1}, {slot, 1}} {
+		switch change.state {
+		case sent:
+			t.numSent += change.delta
+		case queued:
+			t.numQueued += change.delta
+		case unsent, held, finished:
+		}
+	}
+	c.state = slot
+}
+
+// markSent records that a call must be retried until it gets a response.
+func (t *callTable) markSent(c *call) {
+	t.setState(c, sent)
+	if !c.listed {
+		c.listed = true
+		t.inFlight = append(t.inFlight, c)
+	}
+}
+
+// retryDue resends the requests that have timed out, on the other connection if there is one.
+func (t *callTable) retryDue(core *Core) {
+	t.hasRetry = false
+	t.inFlight = slices.DeleteFunc(t.inFlight, func(c *call) bool {
+		switch {
+		case c.state != sent || c.cancel != nil:
+			c.listed = false
+			return true
+		case core.now >= c.retryAt:
+			t.send(core, c, core.conns.other(c.slot))
+		default:
+			t.scheduleRetry(c.retryAt)
+		}
+		return false
+	})
+}
+
+// duplicate resends on slot to all requests that are in flight on slot from.
+func (t *callTable) duplicate(core *Core, from, to ConnID) {
+	for _, c := range t.inFlight {
+		if c.state == sent && c.cancel == nil && c.slot == from {
+			t.send(core, c, to)
+		}
+	}
+}
+
+// failOver resends the calls that were sent or queued on a slot whose connection has closed. A
+// queued acquire is retried until it gets a response. The retry either reattaches it to its queue
+// position or returns its outcome.
+func (t *callTable) failOver(core *Core, closed ConnID) {
+	best := core.conns.best()
+	for _, c := range t.inOrder() {
+		if c.slot != closed || c.state != sent && c.state != queued || c.cancel != nil {
+			continue
+		}
+		c.slot = noSlot
+		t.markSent(c)
+		if best != noSlot {
+			t.send(core, c, best)
+		}
+	}
+}
+
+// resolve records that the outcome of a request is known. Its sequence number can now be
+// acknowledged, and the cluster has received its Seen list.
+func (t *callTable) resolve(c *call) {
+	if c.seq > t.acked {
+		t.resolved[c.seq] = struct{}{}
+	}
+	for {
+		if _, ok := t.resolved[t.acked+1]; !ok {
+			break
+		}
+		t.acked++
+		delete(t.resolved, t.acked)
+	}
+	c.seen = nil
+}
+
+// markSeen records that the outcome of a wait is known. The cluster stores that outcome until a
+// request lists the wait in Seen.
+func (t *callTable) markSeen(c *call) {
+	if c.op.Kind == OpAcquire {
+		t.seen = append(t.seen, c.seq)
+	}
+}
+
+// inOrder returns the calls of the current session, sorted by sequence number.
+func (t *callTable) inOrder() []*call {
+	seqs := slices.Sorted(maps.Keys(t.bySeq))
+	calls := make([]*call, len(seqs))
+	for i, seq := range seqs {
+		calls[i] = t.bySeq[seq]
+	}
+	return calls
+}
+
+// holds returns the IDs of the calls that hold a lock.
+func (t *callTable) holds() []CallID {
+	var ids []CallID
+	for _, c := range t.inOrder() {
+		if c.state == held {
+			ids = append(ids, c.id)
+		}
+	}
+	return ids
+}
+
+// reset clears the table after the session is lost. Waits move to the head of the backlog, in
+// order, and are retried in the next session. Unsent calls stay, and all others finish with
+// SessionLost. So does a wait whose grant would outlive the session, because it may have been
+// granted.
+func (t *callTable) reset(core *Core) {
+	var next []*call
+	for _, c := range t.inOrder() {
+		switch {
+		case c.state == held:
+			t.drop(c)
+		case c.op.Kind == OpAcquire && !c.abandoned && !c.op.Lease && !c.op.Retained:
+			delete(t.bySeq, c.seq)
+			t.setState(c, unsent)
+			c.seq, c.listed = 0, false
+			next = append(next, c)
+		default:
+			t.finish(core, c, SessionLost, nil)
+		}
+	}
+	for _, c := range t.backlog {
+		switch {
+		case c.state != unsent:
+		case c.op.Kind == OpRelease:
+			t.finish(core, c, SessionLost, nil)
+		default:
+			next = append(next, c)
+		}
+	}
+	t.backlog, t.cancels, t.numAbandoned = next, nil, 0
+	t.seq, t.acked, t.seen, t.inFlight, t.hasRetry, t.broken, t.pruneAt = 0, 0, nil, nil, false, nil, 0
+	clear(t.revocations)
+	clear(t.resolved)
+}
+
+// closeAll finishes all calls with SessionLost.
+func (t *callTable) closeAll(core *Core) {
+	t.reset(core)
+	for _, c := range t.backlog {
+		t.finish(core, c, SessionLost, nil)
+	}
+	t.backlog = nil
+}
