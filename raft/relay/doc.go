@@ -1,14 +1,21 @@
-// Package relay is a raft.Transport around another one, by which a leader reaches many members with few messages.
+// Package relay wraps a [raft.Transport] to reduce the number of messages that a leader sends in a
+// large cluster.
 //
-// The leader splits the members into random groups and gives the messages for a group to one member of it, the relay. That
-// one keeps its own, passes the others on, gathers the answers for a moment and brings them back together. After a second
-// the leader draws other groups.
+// The leader divides the members into random groups and sends the messages for each group to one of
+// its members, the relay. The relay forwards the messages to the rest of its group, collects their
+// replies briefly, and returns them in one batch. The leader forms new groups every second.
 //
-// Every message keeps its sender, term and round, and no member answers for another. So to Raft a relay is a network that may
-// delay and lose messages, and nothing in its proof changes. Votes, TimeoutNow, reads and snapshots go direct. So does
-// everything in a leader's first moments, when it does not know yet who answers, and everything to a member that has not answered for
-// two heartbeats, until other groups are drawn: no member depends on a relay for longer than that.
+// Every message keeps its sender, term and round, and no member replies on behalf of another. To
+// Raft, a relay is just a network that may delay or drop messages, so the safety proof still
+// applies.
 //
-// [Router] makes the decisions, without a clock or a goroutine, so that the simulator of package rafttest can drive it.
-// [Transport] drives it over a network.
+// The following are always sent directly:
+//
+//   - Votes, TimeoutNow, reads and snapshots.
+//   - All messages from a new leader, until it has had time to detect which members are responsive.
+//   - Messages to a member that has not replied for two heartbeats, until new groups are formed. A
+//     failed relay therefore cannot cut off a member for longer than that.
+//
+// [Router] makes the routing decisions. It has no clock or goroutines, so that the simulator in
+// package rafttest can drive it. [Transport] runs a Router on a real transport.
 package relay

@@ -9,79 +9,89 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Options configure a Router. Self is required.
+// Options configures a Router. Self is required.
 type Options struct {
 	Self raft.PeerID
-	// Seed of the groups that are drawn.
+	// Seed seeds the random assignment of members to groups.
 	Seed uint64
-	// Fewest is how many members there must be, with this node, for messages to go by relays. Default 7.
+	// Fewest is the minimum cluster size, including this node, at which relays are used. The
+	// default is 7.
 	Fewest int
-	// Group is how many members share a relay, with itself. Default 16.
+	// Group is the maximum size of a group, including its relay. The default is 16.
 	Group int
-	// Heartbeat is the interval of the leader's heartbeats. Default 60 ms, that of raft.Options.
+	// Heartbeat is the leader's heartbeat interval. The default is 60 ms, as in raft.Options.
 	Heartbeat time.Duration
-	// Hold is how long a relay gathers answers before it brings them back. Default 1 ms.
+	// Hold is how long a relay collects replies before it sends them to the leader. The default is
+	// 1 ms.
 	Hold time.Duration
-	// Direct names members that are always reached directly; nil: none. It does not block.
+	// Direct, if not nil, reports whether a member must always be reached directly. It must not
+	// block.
 	Direct func(raft.PeerID) bool
 }
 
-// redraw is how long groups last. An Append that goes another way than the one before may overtake it, and is then sent again.
-const redraw = time.Second
+// regroupInterval is the lifetime of a group. After a route changes, an Append may overtake its
+// predecessor and must then be resent.
+const regroupInterval = time.Second
 
-// maxLeaders is how many members may take themselves for the leader at a time.
+// maxLeaders limits the number of leaders, current or stale, for which a Router keeps state.
 const maxLeaders = 4
 
-// Router decides which way messages go. It is a pure machine: whoever drives it gives it the time and carries what it returns. One
-// goroutine uses it at a time.
+// Router chooses the route of each message. It has no clock and performs no I/O. The caller passes
+// the current time and sends the messages that the Router returns. A Router is not safe for
+// concurrent use.
 type Router struct {
-	o       Options
+	opt     Options
 	random  *rand.Rand
-	members []*member     // without this node, in the order of their ids
-	drawAt  time.Duration // when groups are drawn next; zero before the first message to these members
-	back    []way         // by whom a leader's last message came, and so the answer goes
-	held    []held        // answers that this node gathers as a relay
-	stats   Stats
+	members []*member // all members except this node, sorted by ID
+	// regroupAt is the time at which to form new groups. It is zero until the first message after
+	// SetPeers.
+	regroupAt    time.Duration
+	returnRoutes []route       // routes of the last messages from leaders, used for replies
+	held         []heldReplies // replies that this node is collecting as a relay
+	stats        Stats
 }
 
-// member is what a leader knows of the way to a member.
+// member is the leader's routing state for one member.
 type member struct {
-	id     raft.PeerID
-	relay  raft.PeerID   // zero: it is reached directly
-	asked  time.Duration // when the oldest message without an answer was sent
-	owes   bool          // there is one
-	missed bool          // it did not answer for too long: direct, until groups are drawn anew
+	id            raft.PeerID
+	relay         raft.PeerID   // zero if the member is reached directly
+	sentAt        time.Duration // send time of the oldest message that is awaiting a reply
+	awaitingReply bool          // a message is awaiting a reply
+	bypassed      bool          // a reply is overdue; send directly until the next regrouping
 }
 
-type way struct{ leader, relay raft.PeerID }
+// route is the relay via which a leader reaches this node.
+type route struct{ leader, relay raft.PeerID }
 
-type held struct {
+// heldReplies is a batch of replies that a relay is collecting for one leader.
+type heldReplies struct {
 	to    raft.PeerID
 	since time.Duration
 	raft.Relayed
 }
 
-// Stats count messages of this node to others, since New.
+// Stats holds counters of the messages that this node has sent.
 type Stats struct {
-	Relayed uint64 // sent by way of a relay
-	Missed  uint64 // sent directly because the relay's way had failed
+	Relayed uint64 // messages sent via a relay
+	Missed  uint64 // messages sent directly because a reply was overdue
 }
 
-// NewRouter makes a Router that knows no members yet.
+// NewRouter returns a Router with no members.
 func NewRouter(o Options) *Router {
 	o.Fewest = cmp.Or(o.Fewest, 7)
 	o.Group = cmp.Or(o.Group, 16)
 	o.Heartbeat = cmp.Or(o.Heartbeat, 60*time.Millisecond)
 	o.Hold = cmp.Or(o.Hold, time.Millisecond)
-	return &Router{o: o, random: rand.New(rand.NewPCG(o.Seed, uint64(o.Self.Node)))}
+	return &Router{opt: o, random: rand.New(rand.NewPCG(o.Seed, uint64(o.Self.Node)))}
 }
 
-// SetPeers names the members of the cluster. All are reached directly until it has shown who answers: a node calls it when it stands for
-// election too, and then the old leader may be dead.
+// SetPeers sets the members of the cluster. All of them are reached directly until there has been
+// time to detect which ones are responsive. This matters because a node also calls SetPeers when it
+// campaigns, at which point the old leader may be down.
 func (r *Router) SetPeers(peers []raft.Peer) {
-	r.members, r.drawAt = nil, 0
+	r.members, r.regroupAt = nil, 0
 	for _, p := range peers {
-		if p.ID != r.o.Self {
+		if p.ID != r.opt.Self {
 			r.members = append(r.members, &member{id: p.ID})
 		}
 	}
@@ -96,33 +106,35 @@ func (r *Router) member(id raft.PeerID) *member {
 	return r.members[i]
 }
 
-// Relay returns the member by which messages for id go, zero if they go directly.
+// Relay returns the relay for messages to id, or zero if they are sent directly.
 func (r *Router) Relay(id raft.PeerID) raft.PeerID {
-	if m := r.member(id); m != nil && !m.missed {
+	if m := r.member(id); m != nil && !m.bypassed {
 		return m.relay
 	}
 	return raft.PeerID{}
 }
 
-// Stats returns the counts.
+// Stats returns the message counters.
 func (r *Router) Stats() Stats { return r.stats }
 
-// Send returns what to hand to the network so that ms arrive.
+// Send routes ms and returns the messages to pass to the network.
 func (r *Router) Send(now time.Duration, ms []raft.Message) []raft.Message {
-	if r.idle() {
+	if r.isPassthrough() {
 		return ms
 	}
 	var out []raft.Message
 	for _, m := range ms {
-		if relay := r.by(now, m); relay.IsZero() {
+		if relay := r.selectRelay(now, m); relay.IsZero() {
 			out = append(out, m)
 		} else {
-			out = r.wrap(out, relay, m, m.Sum()) // the relay's own message too: it has the same entries
+			// The relay's own message is bundled too, because it shares the entries.
+			out = r.addToBundle(out, relay, m, m.Sum())
 		}
 	}
 	for i := range out {
 		if b, ok := out[i].Body.(raft.Relayed); ok {
-			if len(b.Messages) == 1 && goesDown(b.Messages[0]) { // a detour would save nothing
+			// Relaying a single message saves nothing, so send it directly.
+			if len(b.Messages) == 1 && isRequest(b.Messages[0]) {
 				out[i] = b.Messages[0]
 				continue
 			}
@@ -132,140 +144,151 @@ func (r *Router) Send(now time.Duration, ms []raft.Message) []raft.Message {
 	return out
 }
 
-// idle reports whether the cluster is too small for relays, so that messages pass as they are.
-func (r *Router) idle() bool { return len(r.members)+1 < r.o.Fewest && len(r.back) == 0 }
+// isPassthrough reports whether the cluster is too small for relays and no leader is using one to
+// reach this node.
+func (r *Router) isPassthrough() bool {
+	return len(r.members)+1 < r.opt.Fewest && len(r.returnRoutes) == 0
+}
 
 func isRelayed(m raft.Message) bool {
 	_, ok := m.Body.(raft.Relayed)
 	return ok
 }
 
-// by returns who takes m to its receiver, zero if nobody does.
-func (r *Router) by(now time.Duration, m raft.Message) raft.PeerID {
+// selectRelay returns the relay for m, or zero if m is sent directly.
+func (r *Router) selectRelay(now time.Duration, m raft.Message) raft.PeerID {
 	switch b := m.Body.(type) {
 	case raft.AppendReply, raft.HeartbeatReply:
-		if i := r.wayTo(m.To); i >= 0 {
-			return r.back[i].relay
+		if i := r.routeIndex(m.To); i >= 0 {
+			return r.returnRoutes[i].relay
 		}
 	case raft.Heartbeat:
-		return r.down(now, m.To, b.Round != 0)
+		return r.relayForRequest(now, m.To, b.Round != 0)
 	case raft.Append:
-		return r.down(now, m.To, true)
+		return r.relayForRequest(now, m.To, true)
 	}
 	return raft.PeerID{}
 }
 
-// down returns the relay for what a leader sends.
-func (r *Router) down(now time.Duration, to raft.PeerID, wantsAnswer bool) raft.PeerID {
+// relayForRequest returns the relay for a message from this node as the leader.
+func (r *Router) relayForRequest(now time.Duration, to raft.PeerID, expectsReply bool) raft.PeerID {
 	p := r.member(to)
-	if p == nil || len(r.members)+1 < r.o.Fewest {
+	if p == nil || len(r.members)+1 < r.opt.Fewest {
 		return raft.PeerID{}
 	}
-	if r.drawAt == 0 {
-		r.drawAt = now + 3*r.o.Heartbeat
+	if r.regroupAt == 0 {
+		r.regroupAt = now + 3*r.opt.Heartbeat
 	}
-	if now >= r.drawAt {
-		r.draw(now)
+	if now >= r.regroupAt {
+		r.regroup(now)
 	}
-	if r.late(p, now) && !p.missed {
-		p.missed = true
-		if p.relay == p.id { // its group loses its relay
-			r.draw(now)
+	if r.isOverdue(p, now) && !p.bypassed {
+		p.bypassed = true
+		if p.relay == p.id { // the group needs a new relay
+			r.regroup(now)
 		}
 	}
-	if wantsAnswer && !p.owes {
-		p.owes, p.asked = true, now
+	if expectsReply && !p.awaitingReply {
+		p.awaitingReply, p.sentAt = true, now
 	}
-	if p.missed {
+	if p.bypassed {
 		r.stats.Missed++
 		return raft.PeerID{}
 	}
 	return p.relay
 }
 
-// late reports whether p has not answered by the second heartbeat after a message. One later, a voter would already take the leader for gone.
-func (r *Router) late(p *member, now time.Duration) bool {
-	return p.owes && now > p.asked+3*r.o.Heartbeat/2
+// isOverdue reports whether p has not replied by the second heartbeat after a message. One
+// heartbeat later, a voter would start to suspect the leader.
+func (r *Router) isOverdue(p *member, now time.Duration) bool {
+	return p.awaitingReply && now > p.sentAt+3*r.opt.Heartbeat/2
 }
 
-// draw splits the members that answer into random groups, each with one of them as its relay.
-func (r *Router) draw(now time.Duration) {
-	r.drawAt = now + redraw
-	var living []*member
+// regroup divides the responsive members into random groups and selects a relay for each.
+func (r *Router) regroup(now time.Duration) {
+	r.regroupAt = now + regroupInterval
+	var candidates []*member
 	for _, p := range r.members {
 		p.relay = raft.PeerID{}
-		p.missed = r.late(p, now)
-		if !p.missed && (r.o.Direct == nil || !r.o.Direct(p.id)) {
-			living = append(living, p)
+		p.bypassed = r.isOverdue(p, now)
+		if !p.bypassed && (r.opt.Direct == nil || !r.opt.Direct(p.id)) {
+			candidates = append(candidates, p)
 		}
 	}
-	r.random.Shuffle(len(living), func(i, j int) { living[i], living[j] = living[j], living[i] })
-	groups := (len(living) + r.o.Group - 1) / r.o.Group
-	for i, p := range living { // the first of each group is its relay
-		if first := i % groups; first+groups < len(living) { // who is alone in a group needs none
-			p.relay = living[first].id
+	r.random.Shuffle(len(candidates), func(i, j int) { candidates[i], candidates[j] = candidates[j], candidates[i] })
+	groups := (len(candidates) + r.opt.Group - 1) / r.opt.Group
+	for i, p := range candidates { // the first member of each group is its relay
+		if first := i % groups; first+groups < len(candidates) { // a group of one needs no relay
+			p.relay = candidates[first].id
 		}
 	}
 }
 
-// wrap adds m to what goes to a relay, beside others of its kind.
-func (r *Router) wrap(out []raft.Message, relay raft.PeerID, m raft.Message, sum uint32) []raft.Message {
+// addToBundle adds m to a compatible bundle for relay in out, or appends a new bundle.
+func (r *Router) addToBundle(out []raft.Message, relay raft.PeerID, m raft.Message, checksum uint32) []raft.Message {
 	for i := range out {
-		if b, ok := out[i].Body.(raft.Relayed); ok && out[i].To == relay && fits(b.Messages[len(b.Messages)-1], m) {
-			b.Messages, b.Sums = append(b.Messages, m), append(b.Sums, sum)
+		if b, ok := out[i].Body.(raft.Relayed); ok && out[i].To == relay &&
+			canBundle(b.Messages[len(b.Messages)-1], m) {
+			b.Messages, b.Sums = append(b.Messages, m), append(b.Sums, checksum)
 			out[i].Body = b
 			return out
 		}
 	}
-	return append(out, r.carry(relay, m, sum))
+	return append(out, r.newBundle(relay, m, checksum))
 }
 
-// carry gives one message to another node, with the sum that its sender has made.
-func (r *Router) carry(to raft.PeerID, m raft.Message, sum uint32) raft.Message {
-	return raft.Message{From: r.o.Self, To: to, Body: raft.Relayed{Messages: []raft.Message{m}, Sums: []uint32{sum}}}
+// newBundle wraps a single message and its sender's checksum for delivery to another node.
+func (r *Router) newBundle(to raft.PeerID, m raft.Message, checksum uint32) raft.Message {
+	return raft.Message{
+		From: r.opt.Self,
+		To:   to,
+		Body: raft.Relayed{Messages: []raft.Message{m}, Sums: []uint32{checksum}},
+	}
 }
 
-// fits reports whether m may go together with last: what is urgent does not wait for entries, and different entries would make a
-// message of any length.
-func fits(last, m raft.Message) bool {
+// canBundle reports whether m may share a bundle with last. Urgent messages must not wait behind
+// entries. Appends must share the same entries, or the bundle's size would be unbounded.
+func canBundle(last, m raft.Message) bool {
 	if a, ok := m.Body.(raft.Append); ok {
-		before, also := last.Body.(raft.Append)
-		return also && a.SameEntries(before)
+		prev, isAppend := last.Body.(raft.Append)
+		return isAppend && a.SameEntries(prev)
 	}
 	return last.Urgent() == m.Urgent()
 }
 
-// Receive takes what the network has brought. It returns the messages for this node, and what to hand to the network.
-func (r *Router) Receive(now time.Duration, ms []raft.Message) (own, on []raft.Message) {
-	if r.idle() && !slices.ContainsFunc(ms, isRelayed) {
+// Receive handles messages from the network. It returns the messages for this node and the messages
+// to forward.
+func (r *Router) Receive(now time.Duration, ms []raft.Message) (local, forward []raft.Message) {
+	if r.isPassthrough() && !slices.ContainsFunc(ms, isRelayed) {
 		return ms, nil
 	}
 	for _, m := range ms {
 		relayed, ok := m.Body.(raft.Relayed)
 		if !ok {
-			r.take(m, raft.PeerID{})
-			own = append(own, m)
+			r.observe(m, raft.PeerID{})
+			local = append(local, m)
 			continue
 		}
 		for i, inner := range relayed.Messages[:min(len(relayed.Messages), len(relayed.Sums))] {
-			sum := relayed.Sums[i]
+			checksum := relayed.Sums[i]
 			switch {
-			case inner.Sum() != sum: // a node on the way has changed it
-			case inner.To == r.o.Self && (goesDown(inner) || goesUp(inner)):
-				r.take(inner, m.From)
-				own = append(own, inner)
-			case inner.From != m.From: // it has been passed on once: no message goes in a circle
-			case goesDown(inner):
-				on = append(on, r.carry(inner.To, inner, sum))
-			case goesUp(inner):
-				r.hold(now, inner, sum)
+			case inner.Sum() != checksum: // corrupted in transit
+			case inner.To == r.opt.Self && (isRequest(inner) || isReply(inner)):
+				r.observe(inner, m.From)
+				local = append(local, inner)
+			case inner.From != m.From: // already forwarded once; drop it to prevent loops
+			case isRequest(inner):
+				forward = append(forward, r.newBundle(inner.To, inner, checksum))
+			case isReply(inner):
+				r.holdReply(now, inner, checksum)
 			}
 		}
 	}
-	return own, on
+	return local, forward
 }
 
-func goesDown(m raft.Message) bool {
+// isRequest reports whether m is a leader's message that can be relayed.
+func isRequest(m raft.Message) bool {
 	switch m.Body.(type) {
 	case raft.Append, raft.Heartbeat:
 		return true
@@ -273,7 +296,8 @@ func goesDown(m raft.Message) bool {
 	return false
 }
 
-func goesUp(m raft.Message) bool {
+// isReply reports whether m is a follower's reply that can be relayed.
+func isReply(m raft.Message) bool {
 	switch m.Body.(type) {
 	case raft.AppendReply, raft.HeartbeatReply:
 		return true
@@ -281,55 +305,59 @@ func goesUp(m raft.Message) bool {
 	return false
 }
 
-// take notes what a message for this node tells of the way that it came. Only an answer shows that its sender is reached: one that is
-// not may ask for reads all the time.
-func (r *Router) take(m raft.Message, relay raft.PeerID) {
-	if goesDown(m) {
-		r.remember(m.From, relay)
-	} else if p := r.member(m.From); p != nil && goesUp(m) {
-		p.owes = false
+// observe updates the routing state for a message to this node. Only a reply proves that its sender
+// is reachable, because an unreachable member can still send read requests.
+func (r *Router) observe(m raft.Message, relay raft.PeerID) {
+	if isRequest(m) {
+		r.recordReturnRoute(m.From, relay)
+	} else if p := r.member(m.From); p != nil && isReply(m) {
+		p.awaitingReply = false
 	}
 }
 
-func (r *Router) wayTo(leader raft.PeerID) int {
-	return slices.IndexFunc(r.back, func(w way) bool { return w.leader == leader })
+func (r *Router) routeIndex(leader raft.PeerID) int {
+	return slices.IndexFunc(r.returnRoutes, func(w route) bool { return w.leader == leader })
 }
 
-// remember keeps the way of the last message of a leader: the answer goes back the same way. An old leader's way is soon of no use.
-func (r *Router) remember(leader, relay raft.PeerID) {
-	if i := r.wayTo(leader); i >= 0 {
-		r.back = slices.Delete(r.back, i, i+1)
+// recordReturnRoute records the route of a leader's latest message, so that replies take the same
+// route. If there are too many routes, it evicts the oldest.
+func (r *Router) recordReturnRoute(leader, relay raft.PeerID) {
+	if i := r.routeIndex(leader); i >= 0 {
+		r.returnRoutes = slices.Delete(r.returnRoutes, i, i+1)
 	}
 	if !relay.IsZero() && relay != leader {
-		r.back = append(r.back, way{leader, relay})
+		r.returnRoutes = append(r.returnRoutes, route{leader, relay})
 	}
-	if len(r.back) > maxLeaders {
-		r.back = r.back[1:]
+	if len(r.returnRoutes) > maxLeaders {
+		r.returnRoutes = r.returnRoutes[1:]
 	}
 }
 
-func (r *Router) hold(now time.Duration, m raft.Message, sum uint32) {
+func (r *Router) holdReply(now time.Duration, m raft.Message, checksum uint32) {
 	for i := range r.held {
 		if r.held[i].to == m.To {
-			r.held[i].Messages, r.held[i].Sums = append(r.held[i].Messages, m), append(r.held[i].Sums, sum)
+			r.held[i].Messages, r.held[i].Sums = append(r.held[i].Messages, m), append(r.held[i].Sums, checksum)
 			return
 		}
 	}
 	if len(r.held) < maxLeaders {
-		r.held = append(r.held, held{m.To, now, raft.Relayed{Messages: []raft.Message{m}, Sums: []uint32{sum}}})
+		r.held = append(
+			r.held,
+			heldReplies{m.To, now, raft.Relayed{Messages: []raft.Message{m}, Sums: []uint32{checksum}}},
+		)
 	}
 }
 
-// Wake returns the answers that have been held for long enough, to be handed to the network.
+// Wake returns the replies that have been held for Options.Hold, to be passed to the network.
 func (r *Router) Wake(now time.Duration) (out []raft.Message) {
 	rest := r.held[:0]
 	for _, h := range r.held {
-		if now < h.since+r.o.Hold {
+		if now < h.since+r.opt.Hold {
 			rest = append(rest, h)
 			continue
 		}
 		for i, m := range h.Messages {
-			out = r.wrap(out, h.to, m, h.Sums[i])
+			out = r.addToBundle(out, h.to, m, h.Sums[i])
 		}
 	}
 	clear(r.held[len(rest):])
@@ -337,10 +365,10 @@ func (r *Router) Wake(now time.Duration) (out []raft.Message) {
 	return out
 }
 
-// Deadline returns when Wake has something to return, if nothing else happens; ok is false if nothing waits.
-func (r *Router) Deadline() (at time.Duration, ok bool) {
+// Deadline returns the time at which Wake must be called next. If no replies are held, ok is false.
+func (r *Router) Deadline() (deadline time.Duration, ok bool) {
 	if len(r.held) == 0 {
 		return 0, false
 	}
-	return r.held[0].since + r.o.Hold, true
+	return r.held[0].since + r.opt.Hold, true
 }

@@ -9,18 +9,19 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Transport is a raft.Transport whose messages may go by way of other members.
+// Transport is a raft.Transport that may send messages via other members.
 type Transport struct {
 	inner raft.Transport
 	start time.Time
 
-	mu      sync.Mutex // guards the fields below; never held while something is sent or delivered
-	router  *Router
-	timer   *time.Timer // for the router's deadline
-	waiting bool        // the timer runs
+	mu         sync.Mutex // guards the fields below; never held while sending or delivering
+	router     *Router
+	timer      *time.Timer // fires at the router's deadline
+	timerArmed bool        // timer is running
 }
 
-// New makes a Transport over inner, which it starts and closes. All members of the cluster must use one.
+// New returns a Transport that wraps inner, and starts and closes it. All members of the cluster
+// must use a Transport from this package.
 func New(inner raft.Transport, o Options) *Transport {
 	return &Transport{inner: inner, start: time.Now(), router: NewRouter(o)}
 }
@@ -45,8 +46,8 @@ func (t *Transport) Send(ms []raft.Message) {
 }
 
 // SendSnapshot implements raft.Transport.
-func (t *Transport) SendSnapshot(ctx context.Context, head raft.SnapshotHeader, r io.Reader) error {
-	return t.inner.SendSnapshot(ctx, head, r)
+func (t *Transport) SendSnapshot(ctx context.Context, header raft.SnapshotHeader, r io.Reader) error {
+	return t.inner.SendSnapshot(ctx, header, r)
 }
 
 // Close implements raft.Transport.
@@ -60,66 +61,67 @@ func (t *Transport) Close() error {
 	return err
 }
 
-// Relay returns the member by which messages for id go, zero if they go directly.
+// Relay returns the relay for messages to id, or zero if they are sent directly.
 func (t *Transport) Relay(id raft.PeerID) raft.PeerID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.router.Relay(id)
 }
 
-// Stats returns the counts since New.
+// Stats returns the message counters.
 func (t *Transport) Stats() Stats {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.router.Stats()
 }
 
-// arm sets the timer for what is held; mu is held.
-func (t *Transport) arm() {
-	at, ok := t.router.Deadline()
-	if !ok || t.waiting {
+// armTimer starts the timer if the router is holding replies. t.mu must be held.
+func (t *Transport) armTimer() {
+	deadline, ok := t.router.Deadline()
+	if !ok || t.timerArmed {
 		return
 	}
-	t.waiting = true
-	in := max(at-time.Since(t.start), 0)
+	t.timerArmed = true
+	delay := max(deadline-time.Since(t.start), 0)
 	if t.timer == nil {
-		t.timer = time.AfterFunc(in, t.wake)
+		t.timer = time.AfterFunc(delay, t.wake)
 		return
 	}
-	t.timer.Reset(in)
+	t.timer.Reset(delay)
 }
 
 func (t *Transport) wake() {
 	t.mu.Lock()
-	t.waiting = false
+	t.timerArmed = false
 	ms := t.router.Wake(time.Since(t.start))
-	t.arm()
+	t.armTimer()
 	t.mu.Unlock()
 	t.inner.Send(ms)
 }
 
-// handler takes what the inner transport delivers.
+// handler unwraps and forwards the messages that the inner transport delivers.
 type handler struct {
 	raft.Handler
 
 	t *Transport
 }
 
-// Receive implements raft.Handler: each call of the handler behind it has messages of one sender.
+// Receive implements raft.Handler. It splits the messages so that each call of the wrapped handler
+// has a single sender.
 func (h *handler) Receive(ms []raft.Message) {
 	h.t.mu.Lock()
-	own, on := h.t.router.Receive(time.Since(h.t.start), ms)
-	h.t.arm()
+	local, forward := h.t.router.Receive(time.Since(h.t.start), ms)
+	h.t.armTimer()
 	h.t.mu.Unlock()
-	if len(on) > 0 {
-		h.t.inner.Send(on)
+	if len(forward) > 0 {
+		h.t.inner.Send(forward)
 	}
-	for len(own) > 0 {
+	for len(local) > 0 {
 		n := 1
-		for n < len(own) && own[n].From == own[0].From {
+		for n < len(local) && local[n].From == local[0].From {
 			n++
 		}
-		h.Handler.Receive(own[:n:n])
-		own = own[n:]
+		h.Handler.Receive(local[:n:n])
+		local = local[n:]
 	}
 }
