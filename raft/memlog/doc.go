@@ -1,12 +1,12 @@
-// Package memlog keeps a raft.Node's log and hard state in memory: a raft.Storage for nodes that are to leave nothing behind, and
-// for tests.
+// Package memlog provides an in-memory [raft.Storage] for tests and for ephemeral nodes.
 //
-// # Guarantees
+// # Durability
 //
-// A Log keeps what a raft.Storage must for as long as the process lives, also beyond its Close: Reopen goes on with it. With the
-// process everything is gone, so a node with such a log must come back as another peer.
+// A [Log] meets the guarantees of raft.Storage for the lifetime of the process. Its contents
+// survive Close and can be recovered with [Log.Reopen]. They are lost when the process exits, so a
+// node that uses a Log must restart with a new peer ID.
 //
 // # Concurrency
 //
-// As raft.Storage says: one writer, any number of readers.
+// As raft.Storage requires, a Log supports one writer and any number of concurrent readers.
 package memlog

@@ -10,14 +10,14 @@ import (
 )
 
 // ErrClosed is returned by the methods of a Log after Close.
-var ErrClosed = errors.New("memlog: closed")
+var ErrClosed = errors.New("memlog: log is closed")
 
-// Log is a log and a hard state in memory.
+// Log is an in-memory Raft log and hard state.
 type Log struct {
 	mu      sync.Mutex // guards the fields below
 	hard    raft.HardState
-	base    raft.Mark    // precedes entries[0]
-	entries []raft.Entry // the slice is shared with nobody
+	base    raft.Mark    // position before entries[0]
+	entries []raft.Entry // never aliased by callers
 	closed  bool
 }
 
@@ -26,7 +26,7 @@ var _ raft.Storage = (*Log)(nil)
 // New returns an empty log.
 func New() *Log { return &Log{} }
 
-// Reopen closes l and returns a log that holds what l held: what a process finds that starts again.
+// Reopen closes l and returns a new log with the same contents, which simulates a restart.
 func (l *Log) Reopen() *Log {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -34,7 +34,7 @@ func (l *Log) Reopen() *Log {
 	return &Log{hard: l.hard, base: l.base, entries: slices.Clone(l.entries)}
 }
 
-// last is called with mu held.
+// last returns the index of the last entry. l.mu must be held.
 func (l *Log) last() raft.Index { return l.base.Index + raft.Index(len(l.entries)) }
 
 // Load implements raft.Storage.
@@ -81,7 +81,8 @@ func (l *Log) write(w raft.Write) error {
 	}
 	if from := w.TruncateFrom; from > 0 {
 		if from <= l.base.Index || from > l.last()+1 {
-			return fmt.Errorf("memlog: truncation from %d is outside the log from %d to %d", from, l.base.Index+1, l.last())
+			return fmt.Errorf("memlog: truncate from %d: index is outside the log [%d, %d]",
+				from, l.base.Index+1, l.last())
 		}
 		keep := from - l.base.Index - 1
 		clear(l.entries[keep:])
@@ -89,7 +90,7 @@ func (l *Log) write(w raft.Write) error {
 	}
 	for _, e := range w.Entries {
 		if e.Index() != l.last()+1 {
-			return fmt.Errorf("memlog: entry %d after entry %d", e.Index(), l.last())
+			return fmt.Errorf("memlog: append entry %d: does not follow last entry %d", e.Index(), l.last())
 		}
 		l.entries = append(l.entries, e)
 	}
@@ -104,9 +105,10 @@ func (l *Log) Read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error) {
 	case l.closed:
 		return nil, ErrClosed
 	case lo <= l.base.Index:
-		return nil, fmt.Errorf("memlog: entry %d: %w: it begins after %d", lo, raft.ErrCompacted, l.base.Index)
+		return nil, fmt.Errorf("memlog: read entry %d: %w up to entry %d", lo, raft.ErrCompacted, l.base.Index)
 	case lo > hi || hi > l.last():
-		return nil, fmt.Errorf("memlog: entries %d to %d of a log that ends at %d", lo, hi, l.last())
+		return nil, fmt.Errorf("memlog: read entries [%d, %d]: invalid range for a log that ends at %d",
+			lo, hi, l.last())
 	}
 	all := l.entries[lo-l.base.Index-1 : hi-l.base.Index]
 	n, size := 1, all[0].Size()

@@ -9,7 +9,7 @@ import (
 	"github.com/lockd/lockd/raft/rafttest"
 )
 
-func TestLogIsAStorage(t *testing.T) {
+func TestConformance(t *testing.T) {
 	rafttest.TestStorage(t, func(*testing.T) rafttest.OpenStorage {
 		log := memlog.New()
 		return func() (raft.Storage, error) {
@@ -19,7 +19,7 @@ func TestLogIsAStorage(t *testing.T) {
 	})
 }
 
-func TestClosedLogRefuses(t *testing.T) {
+func TestClosedLogReturnsErrClosed(t *testing.T) {
 	log := memlog.New()
 	if err := log.Write([]raft.Write{{Entries: rafttest.Entries(1, 1, 3, 10)}}); err != nil {
 		t.Fatal(err)
@@ -27,32 +27,33 @@ func TestClosedLogRefuses(t *testing.T) {
 	if err := log.Close(); err != nil {
 		t.Fatal(err)
 	}
-	_, loaded := log.Load()
-	_, read := log.Read(1, 3, 100)
-	_, compacted := log.Compact(1)
-	for name, err := range map[string]error{"Load": loaded, "Read": read, "Compact": compacted, "Write": log.Write(nil)} {
+	_, loadErr := log.Load()
+	_, readErr := log.Read(1, 3, 100)
+	_, compactErr := log.Compact(1)
+	errs := map[string]error{"Load": loadErr, "Read": readErr, "Compact": compactErr, "Write": log.Write(nil)}
+	for name, err := range errs {
 		if !errors.Is(err, memlog.ErrClosed) {
-			t.Errorf("%s after Close: %v", name, err)
+			t.Errorf("%s after Close: got %v, want ErrClosed", name, err)
 		}
 	}
 	if state, err := log.Reopen().Load(); err != nil || state.Last != 3 {
-		t.Errorf("reopened: last %d, %v", state.Last, err)
+		t.Errorf("after Reopen: got last index %d, error %v; want 3, nil", state.Last, err)
 	}
 }
 
-// What does not continue the log, or was never in it, is refused.
+// TestWriteOutOfOrder checks that Write rejects gaps, overlaps and truncation past the end.
 func TestWriteOutOfOrder(t *testing.T) {
 	for name, w := range map[string]raft.Write{
-		"gap":            {Entries: rafttest.Entries(5, 1, 1, 10)},
-		"overlap":        {Entries: rafttest.Entries(3, 1, 1, 10)},
-		"truncates more": {TruncateFrom: 5},
+		"gap":                     {Entries: rafttest.Entries(5, 1, 1, 10)},
+		"overlap":                 {Entries: rafttest.Entries(3, 1, 1, 10)},
+		"truncation past the end": {TruncateFrom: 5},
 	} {
 		log := memlog.New()
 		if err := log.Write([]raft.Write{{Entries: rafttest.Entries(1, 1, 3, 10)}}); err != nil {
 			t.Fatal(err)
 		}
 		if err := log.Write([]raft.Write{w}); err == nil {
-			t.Errorf("%s: no error", name)
+			t.Errorf("%s: Write succeeded, want an error", name)
 		}
 	}
 }

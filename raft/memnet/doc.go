@@ -1,7 +1,7 @@
-// Package memnet connects the nodes of one process for tests: a raft.Transport without sockets, whose links can be cut,
-// lose, duplicate and delay messages.
+// Package memnet provides an in-memory [raft.Transport] for tests. Its links can be cut, and can
+// drop, duplicate and delay messages.
 //
-// A healthy link delivers everything in order, urgent messages first, as long as the receiver keeps up. Everything works
-// in a testing/synctest bubble; delays are timers. All methods are safe for concurrent use, and no callback runs under a
-// mutex.
+// A healthy link delivers all messages in order, urgent ones first, as long as the receiver keeps
+// up. Delays use timers, so the package works in a testing/synctest bubble. All methods are safe
+// for concurrent use, and callbacks never run with a mutex held.
 package memnet

@@ -10,50 +10,59 @@ import (
 
 // Network is a set of nodes and the links between them.
 type Network struct {
-	mu     sync.Mutex // guards the fields below, and all fields of Transports and streams that say so
+	// mu guards the fields below and the mutable state of all Transports.
+	mu     sync.Mutex
 	random *rand.Rand
 	nodes  map[raft.PeerID]*Transport
-	links  map[way]Link
+	links  map[linkKey]Link
 }
 
-// way is one direction between two nodes.
-type way struct{ from, to raft.PeerID }
+// linkKey identifies one direction of the link between two nodes.
+type linkKey struct{ from, to raft.PeerID }
 
-// Link says how one direction between two nodes behaves. The zero Link is healthy.
+// Link describes the faults in one direction between two nodes. The zero Link is healthy.
 type Link struct {
-	// Cut loses everything. A snapshot needs both directions.
+	// Cut drops all messages. A snapshot fails if either direction is cut.
 	Cut bool
-	// Drop and Duplicate are probabilities for each message.
+	// Drop and Duplicate are the probabilities that a message is dropped or duplicated.
 	Drop, Duplicate float64
-	// Each message takes a time between MinDelay and MaxDelay, and so may overtake another.
+	// Each message is delayed by a random time between MinDelay and MaxDelay, which may reorder
+	// messages.
 	MinDelay, MaxDelay time.Duration
 }
 
-// New makes a network without nodes. What is random depends on seed and on the order of calls.
+// New returns an empty network. Its random faults are determined by seed and the order of calls.
 func New(seed uint64) *Network {
 	return &Network{
 		random: rand.New(rand.NewPCG(seed, 0)),
 		nodes:  map[raft.PeerID]*Transport{},
-		links:  map[way]Link{},
+		links:  map[linkKey]Link{},
 	}
 }
 
-// Transport makes the transport of a node. It takes the place of an earlier one of the same id, which is crashed: so a
-// node starts again.
+// Transport returns a new transport for a node. If the node already has one, that transport is
+// crashed and replaced, which simulates a restart.
 func (n *Network) Transport(id raft.PeerID) *Transport {
 	n.Crash(id)
-	t := &Transport{net: n, id: id, wake: make(chan struct{}, 1), down: make(chan struct{}), streams: map[*stream]struct{}{}}
+	t := &Transport{
+		net:     n,
+		id:      id,
+		wake:    make(chan struct{}, 1),
+		down:    make(chan struct{}),
+		streams: map[*stream]struct{}{},
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.nodes[id] = t
 	return t
 }
 
-// SetLink sets how messages go from one node to another, from now on. Cut also ends the snapshots between the two.
+// SetLink sets the faults for future messages from one node to another. Cutting the link also
+// aborts snapshot transfers between the two nodes.
 func (n *Network) SetLink(from, to raft.PeerID, l Link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.links[way{from, to}] = l
+	n.links[linkKey{from, to}] = l
 	if t := n.nodes[from]; t != nil && l.Cut {
 		for s := range t.streams {
 			if s.peerOf(t) == n.nodes[to] {
@@ -63,7 +72,7 @@ func (n *Network) SetLink(from, to raft.PeerID, l Link) {
 	}
 }
 
-// Isolate cuts, or heals, all links between a node and the others that exist.
+// Isolate cuts or heals all links between a node and the other existing nodes.
 func (n *Network) Isolate(id raft.PeerID, cut bool) {
 	n.mu.Lock()
 	var others []raft.PeerID
@@ -77,8 +86,9 @@ func (n *Network) Isolate(id raft.PeerID, cut bool) {
 	}
 }
 
-// Crash ends a node as kill -9 ends its process: nothing more is delivered to it, streams are cut, and its peers get a
-// hint if the link to them is not cut. It does not wait for calls of the node's Handler that go on.
+// Crash simulates killing a node's process. Nothing more is delivered to the node, its snapshot
+// streams are aborted, and its peers receive a hint unless the link to them is cut. Crash does not
+// wait for running calls of the node's Handler.
 func (n *Network) Crash(id raft.PeerID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -87,7 +97,7 @@ func (n *Network) Crash(id raft.PeerID) {
 	}
 }
 
-// crash ends t; mu is held.
+// crash shuts down t. n.mu must be held.
 func (n *Network) crash(t *Transport) {
 	if t.closed {
 		return
@@ -98,18 +108,18 @@ func (n *Network) crash(t *Transport) {
 		delete(n.nodes, t.id)
 	}
 	for s := range t.streams {
-		s.fail(errGone)
+		s.fail(errReset)
 	}
 	for id, other := range n.nodes {
-		if (other.names(t.id) || t.names(id)) && !n.links[way{t.id, id}].Cut {
-			other.hint(raft.Hint{Peer: t.id, Reason: errGone.Error()})
+		if (other.hasPeer(t.id) || t.hasPeer(id)) && !n.links[linkKey{t.id, id}].Cut {
+			other.enqueueHint(raft.Hint{Peer: t.id, Reason: errReset.Error()})
 		}
 	}
 }
 
-// carry puts m on its way; mu is held.
-func (n *Network) carry(m raft.Message) {
-	l := n.links[way{m.From, m.To}]
+// transmit sends m, applying the faults of its link. n.mu must be held.
+func (n *Network) transmit(m raft.Message) {
+	l := n.links[linkKey{m.From, m.To}]
 	if l.Cut || l.Drop > 0 && n.random.Float64() < l.Drop {
 		return
 	}
@@ -123,21 +133,21 @@ func (n *Network) carry(m raft.Message) {
 			delay += time.Duration(n.random.Int64N(int64(spread)))
 		}
 		if delay <= 0 {
-			n.arrive(m)
+			n.deliver(m)
 			continue
 		}
 		time.AfterFunc(delay, func() {
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			n.arrive(m)
+			n.deliver(m)
 		})
 	}
 }
 
-// arrive puts m into the queue of its receiver, if there still is a connection between the two; mu is held.
-func (n *Network) arrive(m raft.Message) {
+// deliver queues m at its receiver if the two nodes are still connected. n.mu must be held.
+func (n *Network) deliver(m raft.Message) {
 	from, to := n.nodes[m.From], n.nodes[m.To]
-	if from != nil && to != nil && (from.names(m.To) || to.names(m.From)) {
-		to.take(m)
+	if from != nil && to != nil && (from.hasPeer(m.To) || to.hasPeer(m.From)) {
+		to.enqueue(m)
 	}
 }

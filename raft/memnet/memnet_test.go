@@ -23,62 +23,62 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// inbox is a Handler that remembers.
-type inbox struct {
-	mu     sync.Mutex // guards the fields below
-	rounds []uint64
-	hints  []raft.Hint
-	ended  error // of the last snapshot
+// recorder is a raft.Handler that records its calls.
+type recorder struct {
+	mu          sync.Mutex // guards the fields below
+	rounds      []uint64
+	hints       []raft.Hint
+	snapshotErr error // result of reading the last snapshot
 }
 
-func (i *inbox) Receive(ms []raft.Message) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
+func (rec *recorder) Receive(ms []raft.Message) {
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
 	for _, m := range ms {
 		if heartbeat, ok := m.Body.(raft.Heartbeat); ok {
-			i.rounds = append(i.rounds, heartbeat.Round)
+			rec.rounds = append(rec.rounds, heartbeat.Round)
 		}
 	}
 }
 
-func (i *inbox) ReceiveSnapshot(_ context.Context, _ raft.SnapshotHeader, r io.Reader) error {
+func (rec *recorder) ReceiveSnapshot(_ context.Context, _ raft.SnapshotHeader, r io.Reader) error {
 	_, err := io.Copy(io.Discard, r)
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	i.ended = err
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	rec.snapshotErr = err
 	return err
 }
 
-func (i *inbox) Hint(h raft.Hint) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	i.hints = append(i.hints, h)
+func (rec *recorder) Hint(h raft.Hint) {
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	rec.hints = append(rec.hints, h)
 }
 
-// seen waits until all goroutines of the bubble are blocked, and returns what has come so far.
-func (i *inbox) seen() (rounds []uint64, hints []raft.Hint, ended error) {
+// received waits until all goroutines in the bubble are blocked and returns the recorded data.
+func (rec *recorder) received() (rounds []uint64, hints []raft.Hint, snapshotErr error) {
 	synctest.Wait()
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	return slices.Clone(i.rounds), slices.Clone(i.hints), i.ended
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	return slices.Clone(rec.rounds), slices.Clone(rec.hints), rec.snapshotErr
 }
 
 var a, b = raft.PeerID{Node: 1}, raft.PeerID{Node: 2}
 
-// pair makes two nodes that name each other.
-func pair(t *testing.T, net *memnet.Network) (ta, tb *memnet.Transport, ia, ib *inbox) {
+// startPair starts the transports of nodes a and b and makes them peers.
+func startPair(t *testing.T, net *memnet.Network) (trA, trB *memnet.Transport, recA, recB *recorder) {
 	t.Helper()
-	ta, tb, ia, ib = net.Transport(a), net.Transport(b), &inbox{}, &inbox{}
-	for tr, h := range map[*memnet.Transport]*inbox{ta: ia, tb: ib} {
+	trA, trB, recA, recB = net.Transport(a), net.Transport(b), &recorder{}, &recorder{}
+	for tr, h := range map[*memnet.Transport]*recorder{trA: recA, trB: recB} {
 		if err := tr.Start(h); err != nil {
 			t.Fatal(err)
 		}
 		tr.SetPeers([]raft.Peer{{ID: a}, {ID: b}})
 	}
-	return ta, tb, ia, ib
+	return trA, trB, recA, recB
 }
 
-func heartbeats(tr *memnet.Transport, n uint64) {
+func sendHeartbeats(tr *memnet.Transport, n uint64) {
 	for round := range n {
 		tr.Send([]raft.Message{{From: a, To: b, Body: raft.Heartbeat{Round: round}}})
 	}
@@ -103,16 +103,16 @@ func TestLinkFaults(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := memnet.New(7)
-				ta, tb, _, ib := pair(t, net)
+				trA, trB, _, recB := startPair(t, net)
 				net.SetLink(a, b, test.link)
-				heartbeats(ta, n)
-				if early, _, _ := ib.seen(); test.link.MinDelay > 0 && len(early) > 0 {
-					t.Errorf("%d messages came without delay", len(early))
+				sendHeartbeats(trA, n)
+				if early, _, _ := recB.received(); test.link.MinDelay > 0 && len(early) > 0 {
+					t.Errorf("%d messages arrived before MinDelay, want 0", len(early))
 				}
 				time.Sleep(test.link.MaxDelay)
-				rounds, _, _ := ib.seen()
+				rounds, _, _ := recB.received()
 				if got := len(rounds); got < test.min || got > test.max {
-					t.Errorf("%d of %d messages came, want %d to %d", got, n, test.min, test.max)
+					t.Errorf("%d of %d messages arrived, want %d to %d", got, n, test.min, test.max)
 				}
 				inversions := 0
 				for i := 1; i < len(rounds); i++ {
@@ -121,12 +121,12 @@ func TestLinkFaults(t *testing.T) {
 					}
 				}
 				if test.ordered && inversions > 0 {
-					t.Errorf("%d messages out of order", inversions)
+					t.Errorf("%d messages arrived out of order, want 0", inversions)
 				}
 				if test.name == "jitter" && inversions == 0 {
-					t.Error("jitter reordered nothing")
+					t.Error("jitter did not reorder any messages")
 				}
-				_, _ = ta.Close(), tb.Close()
+				_, _ = trA.Close(), trB.Close()
 			})
 		})
 	}
@@ -135,58 +135,59 @@ func TestLinkFaults(t *testing.T) {
 func TestCutIsOneWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := memnet.New(1)
-		ta, tb, ia, ib := pair(t, net)
+		trA, trB, recA, recB := startPair(t, net)
 		net.SetLink(b, a, memnet.Link{Cut: true})
-		heartbeats(ta, 1)
-		tb.Send([]raft.Message{{From: b, To: a, Body: raft.Heartbeat{}}})
-		cut, _, _ := ia.seen()
-		whole, _, _ := ib.seen()
-		if len(cut) != 0 || len(whole) != 1 {
-			t.Errorf("%d messages came over the cut way, %d over the other", len(cut), len(whole))
+		sendHeartbeats(trA, 1)
+		trB.Send([]raft.Message{{From: b, To: a, Body: raft.Heartbeat{}}})
+		cut, _, _ := recA.received()
+		healthy, _, _ := recB.received()
+		if len(cut) != 0 || len(healthy) != 1 {
+			t.Errorf("got %d messages over the cut direction and %d over the other, want 0 and 1",
+				len(cut), len(healthy))
 		}
 		net.Crash(b)
-		if _, hints, _ := ia.seen(); len(hints) != 0 {
-			t.Errorf("a reset came over a cut link: %v", hints)
+		if _, hints, _ := recA.received(); len(hints) != 0 {
+			t.Errorf("got hints %v over a cut link, want none", hints)
 		}
-		_, _ = ta.Close(), tb.Close()
+		_, _ = trA.Close(), trB.Close()
 	})
 }
 
 func TestCrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := memnet.New(1)
-		ta, tb, ia, ib := pair(t, net)
+		trA, trB, recA, recB := startPair(t, net)
 		net.Crash(b)
-		heartbeats(ta, 1)
-		if _, hints, _ := ia.seen(); len(hints) != 1 || hints[0].Peer != b {
-			t.Errorf("hints after a crash: %v", hints)
+		sendHeartbeats(trA, 1)
+		if _, hints, _ := recA.received(); len(hints) != 1 || hints[0].Peer != b {
+			t.Errorf("after a crash: got hints %v, want one for the crashed node", hints)
 		}
-		if rounds, _, _ := ib.seen(); len(rounds) != 0 {
+		if rounds, _, _ := recB.received(); len(rounds) != 0 {
 			t.Error("a crashed node received a message")
 		}
-		if err := tb.Start(ib); !errors.Is(err, memnet.ErrClosed) {
-			t.Errorf("Start after a crash: %v", err)
+		if err := trB.Start(recB); !errors.Is(err, memnet.ErrClosed) {
+			t.Errorf("Start after a crash: got %v, want ErrClosed", err)
 		}
-		again, heard := net.Transport(b), &inbox{}
-		if err := again.Start(heard); err != nil {
+		restarted, restartedRec := net.Transport(b), &recorder{}
+		if err := restarted.Start(restartedRec); err != nil {
 			t.Fatal(err)
 		}
-		heartbeats(ta, 1)
-		if rounds, _, _ := heard.seen(); len(rounds) != 1 {
-			t.Errorf("%d messages came to the restarted node, want 1", len(rounds))
+		sendHeartbeats(trA, 1)
+		if rounds, _, _ := restartedRec.received(); len(rounds) != 1 {
+			t.Errorf("restarted node received %d messages, want 1", len(rounds))
 		}
-		_, _, _ = ta.Close(), tb.Close(), again.Close()
+		_, _, _ = trA.Close(), trB.Close(), restarted.Close()
 	})
 }
 
-func TestCutEndsSnapshots(t *testing.T) {
+func TestCutAbortsSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := memnet.New(1)
-		ta, tb, _, ib := pair(t, net)
-		head := raft.SnapshotHeader{From: a, To: b}
+		trA, trB, _, recB := startPair(t, net)
+		header := raft.SnapshotHeader{From: a, To: b}
 		source, feed := io.Pipe()
 		sent := make(chan error, 1)
-		go func() { sent <- ta.SendSnapshot(t.Context(), head, source) }()
+		go func() { sent <- trA.SendSnapshot(t.Context(), header, source) }()
 		if _, err := io.WriteString(feed, strings.Repeat("x", 1000)); err != nil {
 			t.Fatal(err)
 		}
@@ -194,14 +195,14 @@ func TestCutEndsSnapshots(t *testing.T) {
 		net.SetLink(b, a, memnet.Link{Cut: true})
 		_ = feed.Close()
 		if err := <-sent; !errors.Is(err, raft.ErrUnreachable) {
-			t.Errorf("over a cut link: got error %v, want ErrUnreachable", err)
+			t.Errorf("link cut during the transfer: got error %v, want ErrUnreachable", err)
 		}
-		if _, _, ended := ib.seen(); ended == nil {
-			t.Error("the receiver took a cut stream for a whole one")
+		if _, _, snapshotErr := recB.received(); snapshotErr == nil {
+			t.Error("receiver read an aborted stream without an error")
 		}
-		if err := ta.SendSnapshot(t.Context(), head, strings.NewReader("x")); !errors.Is(err, raft.ErrUnreachable) {
-			t.Errorf("after the cut: got error %v, want ErrUnreachable", err)
+		if err := trA.SendSnapshot(t.Context(), header, strings.NewReader("x")); !errors.Is(err, raft.ErrUnreachable) {
+			t.Errorf("link cut before the transfer: got error %v, want ErrUnreachable", err)
 		}
-		_, _ = ta.Close(), tb.Close()
+		_, _ = trA.Close(), trB.Close()
 	})
 }

@@ -11,36 +11,37 @@ import (
 )
 
 var (
-	errCut  = errors.New("raft/memnet: link is cut")
-	errGone = errors.New("raft/memnet: connection reset by peer")
+	errCut   = errors.New("raft/memnet: link is cut")
+	errReset = errors.New("raft/memnet: connection reset by peer")
 
-	// ErrClosed is returned by Start and SendSnapshot of a closed or crashed Transport.
+	// ErrClosed is returned by Start and SendSnapshot after the Transport has been closed or
+	// crashed.
 	ErrClosed = errors.New("raft/memnet: transport is closed")
 )
 
-// Limits of what waits for one node whose Handler is slow. Log traffic beyond is dropped, newest first, and of other
-// messages the oldest half.
+// Queue limits for a node with a slow Handler. When the log queue is full, new messages are
+// dropped. When the urgent queue is full, its older half is dropped.
 const (
-	maxLog    = 16 << 10
-	maxUrgent = 4 << 10
+	maxQueuedLog    = 16 << 10
+	maxQueuedUrgent = 4 << 10
 )
 
 // Transport is the raft.Transport of one node.
 type Transport struct {
 	net  *Network
 	id   raft.PeerID
-	wake chan struct{} // something is queued
-	down chan struct{} // closed when the transport is
+	wake chan struct{} // signaled when a message or hint is queued
+	down chan struct{} // closed when the transport shuts down
 	wg   sync.WaitGroup
 
 	// The fields below are guarded by net.mu.
-	handler raft.Handler
-	closed  bool
-	peers   map[raft.PeerID]struct{}
-	streams map[*stream]struct{}
-	urgent  []raft.Message
-	logs    []raft.Message
-	hints   []raft.Hint
+	handler    raft.Handler
+	closed     bool
+	peers      map[raft.PeerID]struct{}
+	streams    map[*stream]struct{}
+	urgent     []raft.Message
+	logTraffic []raft.Message
+	hints      []raft.Hint
 }
 
 var _ raft.Transport = (*Transport)(nil)
@@ -53,14 +54,14 @@ func (t *Transport) Start(h raft.Handler) error {
 		return ErrClosed
 	}
 	if t.handler != nil {
-		return errors.New("raft/memnet: started twice")
+		return errors.New("raft/memnet: transport is already started")
 	}
 	t.handler = h
-	t.wg.Go(func() { t.deliver(h) })
+	t.wg.Go(func() { t.deliverLoop(h) })
 	return nil
 }
 
-// SetPeers implements raft.Transport. Addresses do not matter.
+// SetPeers implements raft.Transport. It ignores the addresses.
 func (t *Transport) SetPeers(peers []raft.Peer) {
 	t.net.mu.Lock()
 	defer t.net.mu.Unlock()
@@ -79,12 +80,12 @@ func (t *Transport) Send(ms []raft.Message) {
 	}
 	for _, m := range ms {
 		if m.From == t.id && m.To != t.id {
-			t.net.carry(m)
+			t.net.transmit(m)
 		}
 	}
 }
 
-// Close implements raft.Transport. Peers see the same as after a crash.
+// Close implements raft.Transport. To peers, it is indistinguishable from a crash.
 func (t *Transport) Close() error {
 	t.net.mu.Lock()
 	t.net.crash(t)
@@ -93,33 +94,33 @@ func (t *Transport) Close() error {
 	return nil
 }
 
-// names reports whether SetPeers named id; mu is held.
-func (t *Transport) names(id raft.PeerID) bool {
+// hasPeer reports whether id was passed to SetPeers. t.net.mu must be held.
+func (t *Transport) hasPeer(id raft.PeerID) bool {
 	_, ok := t.peers[id]
 	return ok
 }
 
-// take queues a message for the Handler; mu is held.
-func (t *Transport) take(m raft.Message) {
+// enqueue queues a message for the Handler. t.net.mu must be held.
+func (t *Transport) enqueue(m raft.Message) {
 	switch {
 	case t.handler == nil:
 		return
 	case !m.Urgent():
-		if len(t.logs) >= maxLog {
+		if len(t.logTraffic) >= maxQueuedLog {
 			return
 		}
-		t.logs = append(t.logs, m)
+		t.logTraffic = append(t.logTraffic, m)
 	default:
-		if len(t.urgent) >= maxUrgent {
-			t.urgent = append([]raft.Message(nil), t.urgent[maxUrgent/2:]...)
+		if len(t.urgent) >= maxQueuedUrgent {
+			t.urgent = append([]raft.Message(nil), t.urgent[maxQueuedUrgent/2:]...)
 		}
 		t.urgent = append(t.urgent, m)
 	}
 	signal(t.wake)
 }
 
-// hint queues a hint for the Handler; mu is held.
-func (t *Transport) hint(h raft.Hint) {
+// enqueueHint queues a hint for the Handler. t.net.mu must be held.
+func (t *Transport) enqueueHint(h raft.Hint) {
 	if t.handler != nil {
 		t.hints = append(t.hints, h)
 		signal(t.wake)
@@ -133,21 +134,21 @@ func signal(c chan struct{}) {
 	}
 }
 
-// deliver calls the Handler until the transport is closed. The urgent messages that are there go before the log
-// traffic, one run of messages of one peer at a time.
-func (t *Transport) deliver(h raft.Handler) {
+// deliverLoop calls the Handler until the transport is closed. It delivers urgent messages before
+// log traffic, in batches of consecutive messages from one peer.
+func (t *Transport) deliverLoop(h raft.Handler) {
 	for {
-		run, hints, open := t.next()
+		batch, hints, open := t.nextBatch()
 		if !open {
 			return
 		}
 		for _, hint := range hints {
 			h.Hint(hint)
 		}
-		if len(run) > 0 {
-			h.Receive(run)
+		if len(batch) > 0 {
+			h.Receive(batch)
 		}
-		if len(run) > 0 || len(hints) > 0 {
+		if len(batch) > 0 || len(hints) > 0 {
 			continue
 		}
 		select {
@@ -158,73 +159,73 @@ func (t *Transport) deliver(h raft.Handler) {
 	}
 }
 
-func (t *Transport) next() (run []raft.Message, hints []raft.Hint, open bool) {
+func (t *Transport) nextBatch() (batch []raft.Message, hints []raft.Hint, open bool) {
 	t.net.mu.Lock()
 	defer t.net.mu.Unlock()
 	hints, t.hints = t.hints, nil
 	q := &t.urgent
 	if len(*q) == 0 {
-		q = &t.logs
+		q = &t.logTraffic
 	}
 	n := 0
 	for n < len(*q) && (*q)[n].From == (*q)[0].From {
 		n++
 	}
-	run, *q = (*q)[:n:n], (*q)[n:]
-	return run, hints, !t.closed
+	batch, *q = (*q)[:n:n], (*q)[n:]
+	return batch, hints, !t.closed
 }
 
 // SendSnapshot implements raft.Transport.
-func (t *Transport) SendSnapshot(ctx context.Context, head raft.SnapshotHeader, r io.Reader) error {
-	s, h, err := t.openStream(head)
+func (t *Transport) SendSnapshot(ctx context.Context, header raft.SnapshotHeader, r io.Reader) error {
+	s, h, err := t.openStream(header)
 	if err != nil {
-		return fmt.Errorf("raft/memnet: send snapshot to %v: %w", head.To, err)
+		return fmt.Errorf("raft/memnet: send snapshot to %v: %w", header.To, err)
 	}
-	defer s.forget()
+	defer s.unregister()
 	stop := context.AfterFunc(ctx, func() { s.fail(context.Cause(ctx)) })
 	defer stop()
-	s.to.wg.Go(func() { s.receive(h, head) })
+	s.to.wg.Go(func() { s.receive(h, header) })
 	if _, err := io.Copy(s.w, r); err != nil {
 		s.fail(err)
 	} else {
 		_ = s.w.Close()
 	}
-	if err := s.outcome(); err != nil {
-		return fmt.Errorf("raft/memnet: send snapshot to %v: %w", head.To, err)
+	if err := s.wait(); err != nil {
+		return fmt.Errorf("raft/memnet: send snapshot to %v: %w", header.To, err)
 	}
 	return nil
 }
 
-func (t *Transport) openStream(head raft.SnapshotHeader) (*stream, raft.Handler, error) {
+func (t *Transport) openStream(header raft.SnapshotHeader) (*stream, raft.Handler, error) {
 	n := t.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	to := n.nodes[head.To]
+	to := n.nodes[header.To]
 	switch {
 	case t.closed:
 		return nil, nil, ErrClosed
-	case head.From != t.id:
-		return nil, nil, fmt.Errorf("a snapshot from %v cannot be sent by %v", head.From, t.id)
-	case to == nil || to.handler == nil || !t.names(head.To) && !to.names(t.id):
+	case header.From != t.id:
+		return nil, nil, fmt.Errorf("header names %v as the sender, but this node is %v", header.From, t.id)
+	case to == nil || to.handler == nil || !t.hasPeer(header.To) && !to.hasPeer(t.id):
 		return nil, nil, raft.ErrUnreachable
-	case n.links[way{t.id, head.To}].Cut || n.links[way{head.To, t.id}].Cut:
+	case n.links[linkKey{t.id, header.To}].Cut || n.links[linkKey{header.To, t.id}].Cut:
 		return nil, nil, fmt.Errorf("%w: %w", raft.ErrUnreachable, errCut)
 	}
-	s := &stream{from: t, to: to, failed: make(chan struct{}), verdict: make(chan error, 1)}
+	s := &stream{from: t, to: to, failed: make(chan struct{}), result: make(chan error, 1)}
 	s.r, s.w = io.Pipe()
 	t.streams[s], to.streams[s] = struct{}{}, struct{}{}
 	return s, to.handler, nil
 }
 
-// stream is a snapshot on its way.
+// stream is a snapshot transfer in progress.
 type stream struct {
 	from, to *Transport
 	r        *io.PipeReader
 	w        *io.PipeWriter
-	verdict  chan error // of the receiver
+	result   chan error // receives the result of Handler.ReceiveSnapshot
 	once     sync.Once
-	failed   chan struct{} // closed when the stream is cut
-	cause    error         // why it is; set before
+	failed   chan struct{} // closed when the stream is aborted
+	cause    error         // set before failed is closed
 }
 
 func (s *stream) peerOf(t *Transport) *Transport {
@@ -234,25 +235,26 @@ func (s *stream) peerOf(t *Transport) *Transport {
 	return s.from
 }
 
-// fail cuts the stream; the first cause stays. It does not block.
+// fail aborts the stream without blocking. Only the first cause is kept.
 func (s *stream) fail(cause error) {
 	s.once.Do(func() {
 		s.cause = cause
 		close(s.failed)
-		_ = s.w.CloseWithError(fmt.Errorf("raft/memnet: snapshot is cut: %w", cause))
+		_ = s.w.CloseWithError(fmt.Errorf("raft/memnet: snapshot aborted: %w", cause))
 	})
 }
 
-func (s *stream) forget() {
+func (s *stream) unregister() {
 	s.from.net.mu.Lock()
 	defer s.from.net.mu.Unlock()
 	delete(s.from.streams, s)
 	delete(s.to.streams, s)
 }
 
-// receive runs on the receiving side.
-func (s *stream) receive(h raft.Handler, head raft.SnapshotHeader) {
-	ctx, cancel := context.WithCancelCause(context.Background()) //nolint:forbidigo // the life of the stream on this side
+// receive passes the stream to the receiver's Handler and records the result.
+func (s *stream) receive(h raft.Handler, header raft.SnapshotHeader) {
+	//nolint:forbidigo // the receiver's context is independent of the sender's
+	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	done := make(chan struct{})
 	defer close(done)
@@ -263,38 +265,39 @@ func (s *stream) receive(h raft.Handler, head raft.SnapshotHeader) {
 		case <-done:
 		}
 	}()
-	err := h.ReceiveSnapshot(ctx, head, s.r)
+	err := h.ReceiveSnapshot(ctx, header, s.r)
 	if err == nil {
-		var one [1]byte
-		if n, end := io.ReadFull(s.r, one[:]); n > 0 {
-			err = errors.New("the receiver did not read all of it")
-		} else if !errors.Is(end, io.EOF) {
-			err = end
+		var buf [1]byte
+		if n, readErr := io.ReadFull(s.r, buf[:]); n > 0 {
+			err = errors.New("receiver did not read the whole snapshot")
+		} else if !errors.Is(readErr, io.EOF) {
+			err = readErr
 		}
 	}
-	s.verdict <- err
+	s.result <- err
 	_ = s.r.CloseWithError(errRejected)
 }
 
-// errRejected is what the sender's Write gets; outcome then finds the verdict.
-var errRejected = errors.New("raft/memnet: the receiver reads no more")
+// errRejected is returned to the sender's Write after the Handler has returned. stream.wait
+// replaces it with the Handler's result.
+var errRejected = errors.New("raft/memnet: receiver stopped reading")
 
-// outcome waits for the receiver's verdict or for the end of the stream.
-func (s *stream) outcome() error {
+// wait blocks until the receiver has returned or the stream is aborted, and returns the result.
+func (s *stream) wait() error {
 	select {
 	case <-s.failed:
 	default:
 		select {
-		case err := <-s.verdict:
+		case err := <-s.result:
 			return err
 		case <-s.failed:
 		}
 	}
 	switch {
-	case errors.Is(s.cause, errGone) || errors.Is(s.cause, errCut):
+	case errors.Is(s.cause, errReset) || errors.Is(s.cause, errCut):
 		return fmt.Errorf("%w: %w", raft.ErrUnreachable, s.cause)
 	case errors.Is(s.cause, errRejected):
-		return <-s.verdict
+		return <-s.result
 	}
 	return s.cause
 }
