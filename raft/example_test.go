@@ -5,74 +5,134 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 
 	"github.com/lockd/lockd/raft"
+	"github.com/lockd/lockd/raft/memlog"
 	"github.com/lockd/lockd/raft/memnet"
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// dict is a small map that every node holds. It keeps nothing on disk: at each start the log gives it back.
-type dict struct{ sync.Map }
+// kvStore is a replicated key-value store whose commands have the form "key=value". It keeps its
+// data in memory, so a node rebuilds it from the log after a restart.
+type kvStore struct{ sync.Map }
 
-func (d *dict) Apply(b raft.Batch) {
+// Apply stores each value and returns the key's previous value to the proposer.
+func (s *kvStore) Apply(b raft.Batch) {
 	for i, e := range b.Entries {
-		if key, value, ok := strings.Cut(string(e.Data()), "="); ok {
-			b.Results[i], _ = d.Swap(key, value) // what the proposer gets: the value before
+		if e.Kind() != raft.KindCommand {
+			continue
 		}
+		key, value, _ := strings.Cut(string(e.Data()), "=")
+		b.Results[i], _ = s.Swap(key, value)
 	}
 }
 
-func (*dict) Mark() raft.Mark                  { return raft.Mark{} } // nothing is durable without the log
-func (*dict) Snapshot() (raft.Snapshot, error) { return nil, errors.ErrUnsupported }
-func (*dict) Restore(raft.Mark, io.Reader) (raft.Installation, error) {
+// Mark returns zero because no state is durable without the log. The log is therefore never
+// compacted, and the store does not need to support snapshots.
+func (*kvStore) Mark() raft.Mark { return raft.Mark{} }
+
+func (*kvStore) Snapshot() (raft.Snapshot, error) { return nil, errors.ErrUnsupported }
+
+func (*kvStore) Restore(raft.Mark, io.Reader) (raft.Installation, error) {
 	return nil, errors.ErrUnsupported
 }
 
-// Three nodes in one process replicate a small map.
-func Example() {
-	ctx, network := context.Background(), memnet.New(1)
-	dir, _ := os.MkdirTemp("", "example-")
-	defer func() { _ = os.RemoveAll(dir) }()
-	var config raft.Config
-	for id := raft.NodeID(1); id <= 3; id++ {
-		config.Voters = append(config.Voters, raft.Peer{ID: raft.PeerID{Node: id}})
+// check exits on an error, to keep the examples short.
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
 	}
+}
+
+// This example replicates a key-value store across three nodes in one process. A real cluster would
+// use packages raft/wal and raft/tcp instead of the in-memory storage and network.
+func Example() {
+	ctx := context.Background()
+	network := memnet.New(1)
+	config := raft.Config{Voters: []raft.Peer{
+		{ID: raft.PeerID{Node: 1}},
+		{ID: raft.PeerID{Node: 2}},
+		{ID: raft.PeerID{Node: 3}},
+	}}
+
+	// Bootstrap all nodes with the same configuration and start them.
 	var nodes []*raft.Node
-	var dicts []*dict
+	var stores []*kvStore
 	for _, peer := range config.Voters {
-		disk, _ := wal.DirFS(filepath.Join(dir, peer.ID.String()))
-		log, _ := wal.Create(wal.Options{FS: disk, Identity: wal.Identity{Cluster: [16]byte{1}, Peer: peer.ID}})
-		_ = raft.Bootstrap(log, config)
-		d := new(dict)
+		storage, store := memlog.New(), new(kvStore)
+		check(raft.Bootstrap(storage, config))
 		node, err := raft.Start(raft.NodeOptions{
-			Core:    raft.Options{ID: peer.ID, Seed: uint64(peer.ID.Node)},
-			Storage: log, Transport: network.Transport(peer.ID), Machine: d,
+			Core:      raft.Options{ID: peer.ID, Seed: uint64(peer.ID.Node)},
+			Storage:   storage,
+			Transport: network.Transport(peer.ID),
+			Machine:   store,
 		})
-		if err != nil {
-			fmt.Println(err)
-			return
-		}
-		defer func() { _ = node.Close() }()
-		nodes, dicts = append(nodes, node), append(dicts, d)
+		check(err)
+		defer func() { check(node.Close()) }()
+		nodes, stores = append(nodes, node), append(stores, store)
 	}
 
-	_, _ = nodes[0].Read(ctx) // returns when there is a leader
-	status, _, _ := nodes[0].Status(ctx)
+	// Read blocks until there is a leader.
+	_, err := nodes[0].Read(ctx)
+	check(err)
+	status, _, err := nodes[0].Status(ctx)
+	check(err)
 	leader := nodes[status.Leader.Node-1]
-	_, err := leader.Propose(ctx, raft.Proposal{Data: []byte("colour=blue")})
-	fmt.Println("proposed:", err)
+
+	// Propose returns once the command is committed and the leader has applied it.
+	_, err = leader.Propose(ctx, raft.Proposal{Data: []byte("color=blue")})
+	check(err)
+
+	// Calling Read first makes a local lookup linearizable, even on a follower.
 	for i, node := range nodes {
-		_, err := node.Read(ctx) // now the node's map holds all that was committed
-		value, _ := dicts[i].Load("colour")
-		fmt.Println("node", i+1, "reads", value, err)
+		_, err := node.Read(ctx)
+		check(err)
+		value, _ := stores[i].Load("color")
+		fmt.Printf("node %d: color=%v\n", i+1, value)
 	}
 	// Output:
-	// proposed: <nil>
-	// node 1 reads blue <nil>
-	// node 2 reads blue <nil>
-	// node 3 reads blue <nil>
+	// node 1: color=blue
+	// node 2: color=blue
+	// node 3: color=blue
+}
+
+// This example runs a single node with its log on disk, and prints the results of two proposals.
+func ExampleNode_Propose() {
+	ctx := context.Background()
+	id := raft.PeerID{Node: 1}
+
+	dir, err := os.MkdirTemp("", "example-")
+	check(err)
+	defer func() { check(os.RemoveAll(dir)) }()
+	fsys, err := wal.DirFS(dir)
+	check(err)
+	storage, err := wal.Create(wal.Options{FS: fsys, Identity: wal.Identity{Cluster: [16]byte{1}, Peer: id}})
+	check(err)
+	check(raft.Bootstrap(storage, raft.Config{Voters: []raft.Peer{{ID: id}}}))
+
+	node, err := raft.Start(raft.NodeOptions{
+		Core:      raft.Options{ID: id},
+		Storage:   storage,
+		Transport: memnet.New(1).Transport(id),
+		Machine:   new(kvStore),
+	})
+	check(err)
+	defer func() { check(node.Close()) }()
+
+	// Wait until the node has elected itself.
+	_, err = node.Read(ctx)
+	check(err)
+
+	for _, command := range []string{"color=blue", "color=green"} {
+		result, err := node.Propose(ctx, raft.Proposal{Data: []byte(command)})
+		check(err)
+		fmt.Printf("%s: previous value %v\n", command, result.Value)
+	}
+	// Output:
+	// color=blue: previous value <nil>
+	// color=green: previous value blue
 }
