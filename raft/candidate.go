@@ -5,37 +5,39 @@ import (
 	"time"
 )
 
-// candidate asks for votes; first whether it would get them, then for them.
+// candidate is the role of a node that is campaigning. A campaign normally has two phases, a
+// PreVote and then the real election, each with its own candidate value.
 type candidate struct {
-	pre     bool
-	cause   Cause
-	round   uint64
-	seq     uint64 // the Write that makes the own vote durable
-	granted []PeerID
-	refused []PeerID
-	until   time.Duration
+	pre       bool // true during the PreVote phase
+	cause     Cause
+	round     uint64
+	seq       uint64 // sequence number of the Write that persists this node's vote
+	granted   []PeerID
+	rejected  []PeerID
+	expiresAt time.Duration
 }
 
-// campaign stands for election. A transfer skips the question, as the leader itself has asked for it.
+// campaign starts a campaign. A leadership transfer skips the PreVote, because the leader itself
+// requested the election.
 func (c *Core) campaign(cause Cause) {
-	cause = c.lasting(cause)
-	c.rounds++
+	cause = c.effectiveCause(cause)
+	c.lastRound++
 	c.elections.Campaigns[cause]++
-	r := &candidate{pre: cause != CauseTransfer, cause: cause, round: c.rounds}
-	r.until = c.now + c.opt.ElectionTimeout/4 + c.draw(c.opt.ElectionTimeout/4)
+	r := &candidate{pre: cause != CauseTransfer, cause: cause, round: c.lastRound}
+	r.expiresAt = c.now + c.opt.ElectionTimeout/4 + c.randDuration(c.opt.ElectionTimeout/4)
 	if r.pre {
 		c.become(r)
-		r.poll(c, c.hard.Term+1, c.send)
+		r.requestVotes(c, c.hard.Term+1, c.send)
 	} else {
 		c.setHard(HardState{c.hard.Term + 1, c.opt.ID})
 		r.seq = c.nextSeq()
 		c.become(r)
-		r.poll(c, c.hard.Term, c.afterWrite)
+		r.requestVotes(c, c.hard.Term, c.sendAfterWrite)
 	}
-	r.count(c)
+	r.tallyVotes(c)
 }
 
-func (r *candidate) poll(c *Core, term Term, send func(Message)) {
+func (r *candidate) requestVotes(c *Core, term Term, send func(Message)) {
 	for _, p := range c.config().Peers() {
 		if p.ID != c.opt.ID && c.config().IsVoter(p.ID) {
 			send(Message{To: p.ID, Term: term, Body: Vote{
@@ -45,48 +47,52 @@ func (r *candidate) poll(c *Core, term Term, send func(Message)) {
 	}
 }
 
-// count ends the election if it is decided. The own vote counts when it is durable.
-func (r *candidate) count(c *Core) {
-	own := r.pre || c.confirmed >= r.seq
-	for_ := func(id PeerID) bool { return slices.Contains(r.granted, id) || own && id == c.opt.ID }
-	against := func(id PeerID) bool { return !slices.Contains(r.refused, id) }
+// tallyVotes ends the current phase if it has been won or lost. In a real election, this node's
+// vote counts only once it is durable.
+func (r *candidate) tallyVotes(c *Core) {
+	ownVoteCounts := r.pre || c.durableSeq >= r.seq
+	isGranted := func(id PeerID) bool { return slices.Contains(r.granted, id) || ownVoteCounts && id == c.opt.ID }
+	notRejected := func(id PeerID) bool { return !slices.Contains(r.rejected, id) }
 	switch {
-	case c.config().quorum(for_) && r.pre:
-		r.win(c)
-	case c.config().quorum(for_):
+	case c.config().hasQuorum(isGranted) && r.pre:
+		r.startElection(c)
+	case c.config().hasQuorum(isGranted):
 		c.elections.Won[r.cause]++
 		c.become(newLeader(c))
-	case !c.config().quorum(against):
-		next := max(r.until, c.now) + c.draw(c.opt.ElectionTimeout)
-		if r.pre && r.cause == CauseSilence && !c.overdue() {
-			next = c.now + c.opt.Heartbeat // the others may notice the silence in a moment
+	case !c.config().hasQuorum(notRejected):
+		next := max(r.expiresAt, c.now) + c.randDuration(c.opt.ElectionTimeout)
+		if r.pre && r.cause == CauseSilence && !c.leaderTimedOut() {
+			// Retry soon, because the other voters may be about to detect the silence too.
+			next = c.now + c.opt.Heartbeat
 		}
-		c.become(&follower{cause: r.cause.again(), electAt: next})
+		c.become(&follower{cause: r.cause.onRetry(), electAt: next})
 	}
 }
 
-func (r *candidate) win(c *Core) {
-	c.rounds++
-	next := &candidate{cause: r.cause, round: c.rounds, until: r.until}
+// startElection advances the term and requests real votes after a successful PreVote.
+func (r *candidate) startElection(c *Core) {
+	c.lastRound++
+	next := &candidate{cause: r.cause, round: c.lastRound, expiresAt: r.expiresAt}
 	c.setHard(HardState{c.hard.Term + 1, c.opt.ID})
 	next.seq = c.nextSeq()
 	c.become(next)
-	next.poll(c, c.hard.Term, c.afterWrite)
-	next.count(c)
+	next.requestVotes(c, c.hard.Term, c.sendAfterWrite)
+	next.tallyVotes(c)
 }
 
 func (r *candidate) step(c *Core, m Message) {
 	switch b := m.Body.(type) {
 	case Append, Heartbeat, Install:
-		// This term has a leader. To who only asks it is the one that was taken for gone.
-		f := &follower{leader: m.From, electAt: c.now + c.drawTimeout()}
+		// The current term has a leader. For a pre-candidate, this is the leader that it suspected.
+		// Keep the cause so that the follower records the leader's pause.
+		f := &follower{leader: m.From, electAt: c.now + c.randomizedTimeout()}
 		if r.pre {
 			f.cause = r.cause
 		}
 		c.become(f)
 		c.role.step(c, m)
 	case Vote:
-		c.ballot(m, b)
+		c.handleVote(m, b)
 	case VoteReply:
 		if b.Pre != r.pre || b.Round != r.round {
 			return
@@ -94,25 +100,25 @@ func (r *candidate) step(c *Core, m Message) {
 		if b.Granted {
 			r.granted = append(r.granted, m.From)
 		} else {
-			r.refused = append(r.refused, m.From)
+			r.rejected = append(r.rejected, m.From)
 		}
-		r.count(c)
+		r.tallyVotes(c)
 	case ReadIndex:
-		c.acknowledge(m, ReadIndexReply{Read: b.Read})
+		c.replyAfterHardState(m, ReadIndexReply{Read: b.Read})
 	}
 }
 
 func (r *candidate) wake(c *Core) {
-	if c.now < r.until {
+	if c.now < r.expiresAt {
 		return
 	}
 	if !c.promotable() || c.diskStalled() {
-		c.become(&follower{electAt: c.now + c.drawTimeout()})
+		c.become(&follower{electAt: c.now + c.randomizedTimeout()})
 		return
 	}
-	c.campaign(r.cause.again())
+	c.campaign(r.cause.onRetry())
 }
 
-func (r *candidate) deadline(*Core) time.Duration { return r.until }
+func (r *candidate) deadline(*Core) time.Duration { return r.expiresAt }
 func (r *candidate) flush(*Core)                  {}
-func (r *candidate) leave(*Core)                  {}
+func (r *candidate) exit(*Core)                   {}

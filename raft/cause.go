@@ -1,17 +1,17 @@
 package raft
 
-// Cause is why a node stands for election.
+// Cause is the reason a node starts an election.
 type Cause uint8
 
-// Causes of an election. Silence, a lost connection and a suspicion are hints: they make a follower stand before the election timeout
-// has passed.
+// The causes of an election. CauseSilence, CauseConnection and CauseSuspicion are hints, which make
+// a follower campaign before the election timeout expires.
 const (
-	CauseTimeout    Cause = iota // no leader was heard for the election timeout, or there was none
-	CauseSilence                 // the leader was not heard for some heartbeats
-	CauseConnection              // the connection to the leader's process ended or was refused: Handler.Hint
-	CauseSuspicion               // whoever watches processes holds the leader's for gone: Node.Suspect
-	CauseTransfer                // the leader has asked for it
-	Causes                       // how many there are
+	CauseTimeout    Cause = iota // the election timeout expired without contact from a leader
+	CauseSilence                 // the leader missed several heartbeats
+	CauseConnection              // the leader's connection closed or was refused; see Handler.Hint
+	CauseSuspicion               // a failure detector suspects the leader; see Node.Suspect
+	CauseTransfer                // the leader requested a leadership transfer
+	Causes                       // the number of causes
 )
 
 // String returns "timeout", "silence", "connection", "suspicion" or "transfer".
@@ -30,21 +30,27 @@ func (c Cause) String() string {
 	}
 }
 
-// IsHint reports whether an election of this cause comes before the election timeout has passed.
+// IsHint reports whether c can start an election before the election timeout expires.
 func (c Cause) IsHint() bool { return c == CauseSilence || c == CauseConnection || c == CauseSuspicion }
 
-// again is the cause of the attempt that follows one: a transfer skips the question to the others once.
-func (c Cause) again() Cause {
+// onRetry returns the cause to use when a campaign with cause c is retried. A transfer skips the
+// PreVote only on the first attempt.
+func (c Cause) onRetry() Cause {
 	if c == CauseTransfer {
 		return CauseTimeout
 	}
 	return c
 }
 
-// Elections counts, since the node's start, what led to elections.
+// Elections holds a node's election counters since it started.
 type Elections struct {
-	Hints      [Causes]uint64 // that brought an election forward, unless the leader was heard again in time
-	Campaigns  [Causes]uint64 // times that the node asked the others for their votes
-	Won        [Causes]uint64 // elections that it won
-	EarlyVotes uint64         // promises of a vote to others that it gave because of a hint alone
+	// Hints counts the hints that scheduled an early election, including those that the leader
+	// refuted in time.
+	Hints [Causes]uint64
+	// Campaigns counts the campaigns that the node started.
+	Campaigns [Causes]uint64
+	// Won counts the elections that the node won.
+	Won [Causes]uint64
+	// EarlyVotes counts the PreVotes that the node granted only because of a hint.
+	EarlyVotes uint64
 }

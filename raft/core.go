@@ -6,72 +6,78 @@ import (
 	"time"
 )
 
-// never is a deadline that does not come.
+// never is the deadline of a timer that is not set.
 const never = time.Duration(math.MaxInt64)
 
-// Core is the Raft algorithm of one node: a state machine without clock, goroutine, randomness or I/O. Its owner
-// feeds it messages, time and requests, and after each of them, or after a batch of them, takes an Output and does
-// what it says. The same inputs give the same outputs. A Core is not safe for concurrent use.
+// Core implements the Raft algorithm for one node. It is a deterministic state machine with no
+// clock, goroutines, external randomness or I/O. The caller passes it messages, requests and the
+// current time. After each input or batch of inputs, the caller must call Output and perform the
+// resulting work. A Core is not safe for concurrent use.
 //
-// Time is the reading of a monotonic clock, from any origin, taken after the input it comes with. The owner must pass
-// the messages that wait before it calls Wake, so that a node that was stopped hears what was said meanwhile before
-// it acts on how late it is.
+// Times are readings of a monotonic clock with an arbitrary origin, taken after the corresponding
+// input arrived. The caller must deliver all pending messages before it calls Wake. A node that was
+// paused then processes the leader's heartbeats before it acts on an expired timeout.
 type Core struct {
-	opt     Options
-	now     time.Duration
-	hard    HardState
-	hardNew bool   // the next Write must hold hard
-	hardSeq uint64 // the Write that holds it
-	log     raftLog
-	commit  Index
-	role    role
-	// configs are the configurations of the log in order: the one in force at the base or committed first, the one in
-	// force now last. Truncation takes off the last ones.
-	configs   []Config
-	stateless bool          // the state machine waits for a snapshot
-	heard     time.Duration // a leader said something last
-	heardIn   Term          // the leader of that term
-	hints     hintBudget
-	pause     leaderPause
-	restless  time.Duration // until then the leader does not count as one that is heard regularly
-	elections Elections
-	seq       uint64 // of the last Write
-	confirmed uint64 // of the last Write known to be durable
-	rounds    uint64 // numbers elections and reads; rises for the life of the Core
-	rng       uint64
-	arena     []byte
-	out       Output
+	opt       Options
+	now       time.Duration
+	hard      HardState
+	hardDirty bool   // hard must be included in the next Write
+	hardSeq   uint64 // sequence number of the last Write that included hard
+	log       raftLog
+	commit    Index
+	role      role
+	// configs holds the configurations in log order. The first one is committed or was in effect at
+	// the log's base, and the last one is in effect now. Truncating the log removes configurations
+	// from the end.
+	configs       []Config
+	stateless     bool          // the state machine is waiting for a snapshot
+	lastContact   time.Duration // time of the last message from a leader
+	contactTerm   Term          // term of that message
+	hints         hintBudget
+	pause         leaderPause
+	unstableUntil time.Duration // the leader is not considered stable before this time
+	elections     Elections
+	seq           uint64 // sequence number of the last Write issued
+	durableSeq    uint64 // sequence number of the last durable Write
+	lastRound     uint64 // counter that numbers campaigns, heartbeats and read requests
+	rng           uint64
+	arena         []byte
+	out           Output
 }
 
-// role is what a node is in its term. Each role owns the state that must end with it; Core.become is the only way from
-// one to another.
+// role is the behavior of a follower, candidate or leader. Each role owns the state that must be
+// discarded when the role ends. All role changes go through Core.become.
 type role interface {
-	// step handles a message of the node's present term.
+	// step handles a message that has passed Core.checkTerm.
 	step(c *Core, m Message)
-	// wake does what has fallen due.
+	// wake handles expired timers.
 	wake(c *Core)
-	// deadline is when wake is needed next.
+	// deadline returns the time at which wake must be called next.
 	deadline(c *Core) time.Duration
-	// flush adds to c.out what was put off to the end of a turn.
+	// flush adds batched work to c.out at the end of a batch of inputs.
 	flush(c *Core)
-	// leave runs when the role ends.
-	leave(c *Core)
+	// exit is called when the role ends.
+	exit(c *Core)
 }
 
-// NewCore continues a node from what its Storage holds. mark is where its state machine stands: behind the log's base
-// it needs a snapshot before it can go on. Errors: invalid Options, a log that does not fit the mark (wrapping
-// ErrLogLost), or a damaged configuration.
-func NewCore(now time.Duration, opt Options, s State, mark Mark) (*Core, error) {
+// NewCore returns a Core that resumes from the stored state s. The meta argument is the position of
+// the state machine. If it is behind the log's base, the node cannot apply entries until it
+// receives a snapshot.
+//
+// NewCore returns an error if opt is invalid, if a stored configuration is corrupt, or if the log
+// does not match meta. In the last case, the error wraps ErrLogLost or ErrInconsistent.
+func NewCore(now time.Duration, opt Options, s State, meta Mark) (*Core, error) {
 	opt, err := opt.withDefaults()
 	if err != nil {
 		return nil, err
 	}
-	c := &Core{opt: opt, now: now, hard: s.Hard, log: newLog(s), rng: opt.Seed, rounds: opt.FirstRound}
-	if err := c.join(s, mark); err != nil {
+	c := &Core{opt: opt, now: now, hard: s.Hard, log: newLog(s), rng: opt.Seed, lastRound: opt.FirstRound}
+	if err := c.reconcile(s, meta); err != nil {
 		return nil, err
 	}
-	// A node that has just started knows no leader that it could miss; one that is alive refuses it the PreVote.
-	wait := opt.silence() + c.draw(opt.silence())
+	// A node that has just started has no known leader, so it need not wait for a full election
+	// timeout. If a live leader exists, the PreVote is rejected.
+	wait := opt.silenceThreshold() + c.randDuration(opt.silenceThreshold())
 	if v := c.config().Voters; len(v) == 1 && len(c.config().Outgoing) == 0 && v[0].ID == opt.ID {
 		wait = 0
 	}
@@ -79,26 +85,30 @@ func NewCore(now time.Duration, opt Options, s State, mark Mark) (*Core, error) 
 	return c, nil
 }
 
-// join fits the state machine's mark to the log.
-func (c *Core) join(s State, mark Mark) error {
-	c.configs = []Config{mark.Config}
+// reconcile initializes the commit index and the configurations from the log and the position of
+// the state machine. It returns an error if the two do not match.
+func (c *Core) reconcile(s State, meta Mark) error {
+	c.configs = []Config{meta.Config}
 	switch {
-	case mark.Index > s.Last && mark.Installed, mark.Index >= s.Base.Index && mark.Installed && !c.log.holds(mark.Position):
-		// The process ended between the two steps of an installation; this is the second.
-		c.log.resetTo(mark.Position)
-		c.commit = mark.Index
+	case meta.Index > s.Last && meta.Installed,
+		meta.Index >= s.Base.Index && meta.Installed && !c.log.contains(meta.Position):
+		// The process crashed after installing a snapshot but before resetting the log. Complete
+		// the reset.
+		c.log.resetTo(meta.Position)
+		c.commit = meta.Index
 		return nil
-	case mark.Index > s.Last:
-		return fmt.Errorf("%w: the state reflects entry %d, the log ends at %d", ErrLogLost, mark.Index, s.Last)
-	case mark.Index < s.Base.Index:
+	case meta.Index > s.Last:
+		return fmt.Errorf("%w: state machine is at entry %d, but the log ends at %d", ErrLogLost, meta.Index, s.Last)
+	case meta.Index < s.Base.Index:
 		c.stateless = true
 		c.configs = []Config{s.Base.Config}
 		c.commit = s.Base.Index
-	case !c.log.holds(mark.Position):
-		t, _ := c.log.term(mark.Index)
-		return fmt.Errorf("%w: the state reflects entry %d of term %d, the log holds it with term %d", ErrInconsistent, mark.Index, mark.Term, t)
+	case !c.log.contains(meta.Position):
+		t, _ := c.log.term(meta.Index)
+		return fmt.Errorf("%w: state machine is at entry %d with term %d, but the log has term %d",
+			ErrInconsistent, meta.Index, meta.Term, t)
 	default:
-		c.commit = mark.Index
+		c.commit = meta.Index
 	}
 	for _, e := range s.Configs {
 		if e.Index() <= c.configs[0].Index {
@@ -113,39 +123,41 @@ func (c *Core) join(s State, mark Mark) error {
 	return nil
 }
 
-// Step handles a message. Messages for another node, and bodies that no peer may send, are ignored.
+// Step handles a message from a peer. It ignores messages that are addressed to another node or
+// have a body that peers never send.
 func (c *Core) Step(now time.Duration, m Message) {
-	c.advance(now)
-	if m.To != c.opt.ID || m.From == c.opt.ID || m.From.IsZero() || !c.admit(m) {
+	c.advanceClock(now)
+	if m.To != c.opt.ID || m.From == c.opt.ID || m.From.IsZero() || !c.checkTerm(m) {
 		return
 	}
 	c.role.step(c, m)
 }
 
-// Wake tells that time has passed.
+// Wake advances the clock to now and handles expired timers.
 func (c *Core) Wake(now time.Duration) {
-	c.advance(now)
+	c.advanceClock(now)
 	c.role.wake(c)
 }
 
-// Deadline returns when Wake is needed next; far in the future if not before another input.
+// Deadline returns the time at which Wake must be called next. If no timer is set, it returns a
+// time far in the future.
 func (c *Core) Deadline() time.Duration { return c.role.deadline(c) }
 
-// Persisted tells that all writes up to the one numbered seq are durable.
+// Persisted reports that all writes up to and including sequence number seq are durable.
 func (c *Core) Persisted(now time.Duration, seq uint64) {
-	c.advance(now)
-	c.confirmed = max(c.confirmed, seq)
+	c.advanceClock(now)
+	c.durableSeq = max(c.durableSeq, seq)
 	c.log.confirm(seq)
 	c.log.evict(c.opt.CacheBytes)
 	switch r := c.role.(type) {
 	case *candidate:
-		r.count(c)
+		r.tallyVotes(c)
 	case *leader:
-		r.persisted(c)
+		r.handlePersisted(c)
 	}
 }
 
-// Compacted tells that the Storage no longer holds what precedes base.
+// Compacted reports that the Storage has discarded the entries up to and including base.
 func (c *Core) Compacted(base Position) {
 	c.log.compactTo(base)
 	for len(c.configs) > 1 && c.configs[1].Index <= base.Index {
@@ -153,71 +165,77 @@ func (c *Core) Compacted(base Position) {
 	}
 }
 
-// Suspect takes a hint that the leader's process is gone. It only brings forward the moment at which this node asks
-// the others whether they think so too; with IgnoreHints not even that. The cause is CauseConnection, or CauseSuspicion,
-// which counts for nothing while the leader is heard.
+// Suspect passes a hint that peer may have failed. If peer is the leader, this node starts its next
+// PreVote early. The hint has no other effect, and none at all if Options.IgnoreHints is set.
+//
+// The cause must be CauseConnection or CauseSuspicion. CauseSuspicion is ignored as long as
+// heartbeats from the leader are arriving.
 func (c *Core) Suspect(now time.Duration, peer PeerID, cause Cause) {
-	c.advance(now)
+	c.advanceClock(now)
 	f, ok := c.role.(*follower)
 	switch {
 	case !ok || f.leader != peer || c.opt.IgnoreHints:
 	case cause == CauseConnection:
-		f.suspect(c, cause, c.opt.grace())
-	case c.now >= c.heard+c.opt.silence():
+		f.suspect(c, cause, c.opt.gracePeriod())
+	case c.now >= c.lastContact+c.opt.silenceThreshold():
 		f.suspect(c, cause, c.silenceGrace())
 	}
 }
 
-// Gone takes the proof that the leader's process is gone. Unlike a hint, no heartbeat will refute it, so this node waits no longer than the others
-// may need to notice the same.
+// PeerDown reports that the process of peer has definitely exited. Unlike a hint, this cannot be
+// refuted by a heartbeat. If peer is the leader, this node waits only long enough for the other
+// voters to detect the failure too.
 func (c *Core) Gone(now time.Duration, peer PeerID) {
 	c.Suspect(now, peer, CauseConnection)
 	if f, ok := c.role.(*follower); ok && f.leader == peer && f.cause == CauseConnection {
-		f.electAt = min(f.electAt, c.now+c.opt.beats(noticeHeartbeats)+c.opt.rankDelay(f.rank(c)))
+		f.electAt = min(f.electAt, c.now+c.opt.heartbeats(peerDownGraceHeartbeats)+c.opt.rankDelay(f.rank(c)))
 	}
 }
 
-// advance never lets time go back.
-func (c *Core) advance(now time.Duration) { c.now = max(c.now, now) }
+// advanceClock sets the current time, which never moves backward.
+func (c *Core) advanceClock(now time.Duration) { c.now = max(c.now, now) }
 
-// admit compares terms; nothing else does. It reports whether the role should see the message.
-func (c *Core) admit(m Message) bool {
+// checkTerm compares the term of m with the current term, and reports whether the role should
+// handle m. It is the only place that handles stale and newer terms.
+func (c *Core) checkTerm(m Message) bool {
 	switch {
 	case m.Term == 0:
 		return false
 	case m.Term > c.hard.Term:
-		return c.admitNewer(m)
+		return c.handleNewerTerm(m)
 	case m.Term < c.hard.Term:
-		c.refuseOlder(m)
+		c.rejectStaleTerm(m)
 		return false
 	}
 	return true
 }
 
-func (c *Core) admitNewer(m Message) bool {
+func (c *Core) handleNewerTerm(m Message) bool {
 	switch b := m.Body.(type) {
 	case Vote:
 		if b.Pre {
 			return true
 		}
-		if !b.Transfer && c.sticky() {
-			return false // a live leader is not disturbed by a node that lost sight of it (thesis, section 4.2.3)
+		if !b.Transfer && c.hasLiveLeader() {
+			// A node that has lost contact with a live leader must not disrupt that leader (thesis,
+			// section 4.2.3).
+			return false
 		}
 	case VoteReply:
 		if b.Pre && b.Granted {
-			return true // the term is the one that was asked about
+			return true // a granted PreVote carries the proposed term, which has not started yet
 		}
 	case Append, Heartbeat, Install:
-		c.adopt(m.Term, m.From)
+		c.adoptTerm(m.Term, m.From)
 		return true
 	}
-	c.adopt(m.Term, PeerID{})
+	c.adoptTerm(m.Term, PeerID{})
 	return true
 }
 
-// refuseOlder tells a sender whose term is over what the term is, so that a node that has seen a newer one than the
-// leader does not stay outside for ever.
-func (c *Core) refuseOlder(m Message) {
+// rejectStaleTerm replies to a message from an earlier term with the current term. Without this
+// reply, a node whose term is higher than the leader's could never rejoin the cluster.
+func (c *Core) rejectStaleTerm(m Message) {
 	switch b := m.Body.(type) {
 	case Append:
 		c.reply(m, AppendReply{Session: b.Session, Prev: b.Prev.Index, Stateless: c.stateless})
@@ -228,36 +246,37 @@ func (c *Core) refuseOlder(m Message) {
 	}
 }
 
-// adopt takes up a newer term, as a follower of leader if that is known.
-func (c *Core) adopt(term Term, leader PeerID) {
+// adoptTerm moves to a newer term and becomes a follower. The leader is zero if it is unknown.
+func (c *Core) adoptTerm(term Term, leader PeerID) {
 	c.setHard(HardState{Term: term})
-	c.become(&follower{leader: leader, electAt: c.now + c.drawTimeout()})
+	c.become(&follower{leader: leader, electAt: c.now + c.randomizedTimeout()})
 }
 
 func (c *Core) become(r role) {
 	old := c.role
 	c.role = r
-	old.leave(c)
+	old.exit(c)
 }
 
 func (c *Core) setHard(h HardState) {
 	c.hard = h
-	c.hardNew = true
+	c.hardDirty = true
 }
 
-// sticky reports whether this node knows a leader and has no evidence of its own that it is gone.
-func (c *Core) sticky() bool {
+// hasLiveLeader reports whether this node is the leader, or follows one and has no evidence that it
+// has failed.
+func (c *Core) hasLiveLeader() bool {
 	switch r := c.role.(type) {
 	case *leader:
 		return true
 	case *follower:
-		return !r.leader.IsZero() && !r.doubts(c) && !c.overdue()
+		return !r.leader.IsZero() && !r.distrustsLeader(c) && !c.leaderTimedOut()
 	}
 	return false
 }
 
-// noteEarlyVote counts a promise that would not be given without a hint.
-func (c *Core) noteEarlyVote() {
+// countEarlyVote counts a granted PreVote if it would have been rejected without a hint.
+func (c *Core) countEarlyVote() {
 	var cause Cause
 	switch r := c.role.(type) {
 	case *candidate:
@@ -265,66 +284,69 @@ func (c *Core) noteEarlyVote() {
 	case *follower:
 		cause = r.cause
 	}
-	if c.lasting(cause).IsHint() {
+	if c.effectiveCause(cause).IsHint() {
 		c.elections.EarlyVotes++
 	}
 }
 
-// overdue reports whether no leader was heard for the election timeout.
-func (c *Core) overdue() bool { return c.now >= c.heard+c.opt.ElectionTimeout }
+// leaderTimedOut reports whether the election timeout has passed since the last leader contact.
+func (c *Core) leaderTimedOut() bool { return c.now >= c.lastContact+c.opt.ElectionTimeout }
 
-// lasting is the cause of what a node does now for a cause that it had: what it does when the election timeout has passed it would do
-// without the hint too.
-func (c *Core) lasting(cause Cause) Cause {
-	if cause.IsHint() && c.overdue() {
+// effectiveCause returns the cause to which an action taken now is attributed. Once the election
+// timeout has passed, the node would act without a hint too, so hints become CauseTimeout.
+func (c *Core) effectiveCause(cause Cause) Cause {
+	if cause.IsHint() && c.leaderTimedOut() {
 		return CauseTimeout
 	}
 	return cause
 }
 
-// ballot answers a Vote (Raft, section 5.4.1; PreVote: thesis, section 9.6). A PreVote changes nothing here.
-func (c *Core) ballot(m Message, v Vote) {
+// handleVote responds to a vote request (Raft, section 5.4.1). A PreVote does not change the term
+// or the vote (thesis, section 9.6).
+func (c *Core) handleVote(m Message, v Vote) {
 	last := c.log.lastPosition()
-	current := v.Last.Term > last.Term || v.Last.Term == last.Term && v.Last.Index >= last.Index
+	upToDate := v.Last.Term > last.Term || v.Last.Term == last.Term && v.Last.Index >= last.Index
 	if v.Pre {
-		reply := VoteReply{Pre: true, Round: v.Round, Granted: m.Term > c.hard.Term && current && !c.sticky()}
+		reply := VoteReply{Pre: true, Round: v.Round, Granted: m.Term > c.hard.Term && upToDate && !c.hasLiveLeader()}
 		term := c.hard.Term
 		if reply.Granted {
 			term = m.Term
-			c.noteEarlyVote()
+			c.countEarlyVote()
 		}
 		c.send(Message{To: m.From, Term: term, Body: reply})
 		return
 	}
-	role, leader := c.standing()
-	free := c.hard.Vote.IsZero() && role != Leader && leader.IsZero()
-	grant := current && (free || c.hard.Vote == m.From)
-	if grant && free {
+	role, leader := c.roleAndLeader()
+	canVote := c.hard.Vote.IsZero() && role != Leader && leader.IsZero()
+	grant := upToDate && (canVote || c.hard.Vote == m.From)
+	if grant && canVote {
 		c.setHard(HardState{c.hard.Term, m.From})
-		c.become(&follower{electAt: c.now + c.drawTimeout()})
+		c.become(&follower{electAt: c.now + c.randomizedTimeout()})
 	}
 	c.reply(m, VoteReply{Round: v.Round, Granted: grant})
 }
 
-// config returns the configuration in force: the latest in the log, committed or not.
+// config returns the current configuration, which is the latest one in the log, committed or not.
 func (c *Core) config() Config { return c.configs[len(c.configs)-1] }
 
-// promotable reports whether this node may stand for election. A voter that a change removes is needed until the change
-// is committed: it may be the only one that has the change's entry (thesis, section 4.2.2).
+// promotable reports whether this node may campaign. A voter that is being removed remains
+// promotable until the change is committed, because it may be the only node that has the entry
+// (thesis, section 4.2.2).
 func (c *Core) promotable() bool {
 	n := len(c.configs) - 1
-	voter := c.configs[n].IsVoter(c.opt.ID) || n > 0 && c.configs[n].Index > c.commit && c.configs[n-1].IsVoter(c.opt.ID)
+	voter := c.configs[n].IsVoter(c.opt.ID) ||
+		n > 0 && c.configs[n].Index > c.commit && c.configs[n-1].IsVoter(c.opt.ID)
 	return voter && !c.log.reset
 }
 
-// diskStalled reports whether a write has waited for the disk for too long.
+// diskStalled reports whether a write has been pending for at least Options.DiskStall.
 func (c *Core) diskStalled() bool {
-	at, ok := c.log.oldestWrite()
-	return ok && c.now >= at+c.opt.DiskStall
+	issuedAt, ok := c.log.oldestWrite()
+	return ok && c.now >= issuedAt+c.opt.DiskStall
 }
 
-// push adds an entry to the log; one that holds a configuration puts it in force.
-func (c *Core) push(e Entry) {
+// appendEntry appends e to the log. If e holds a configuration, it takes effect immediately.
+func (c *Core) appendEntry(e Entry) {
 	c.log.append(e)
 	if e.Kind() != KindConfig {
 		return
@@ -337,7 +359,7 @@ func (c *Core) push(e Entry) {
 	c.configs = append(c.configs, config)
 }
 
-// truncateFrom removes entries that a leader has overruled, with the configurations among them.
+// truncateFrom removes the entries from index i onward, along with their configurations.
 func (c *Core) truncateFrom(i Index) {
 	c.log.truncateFrom(i)
 	for len(c.configs) > 1 && c.configs[len(c.configs)-1].Index >= i {
@@ -347,41 +369,44 @@ func (c *Core) truncateFrom(i Index) {
 
 func (c *Core) commitTo(i Index) { c.commit = max(c.commit, min(i, c.log.last)) }
 
-// fail reports that the node cannot go on. Its owner must not use the Core after this.
+// fail records a fatal error. The caller must not use the Core after it has received that error.
 func (c *Core) fail(err error) {
 	if c.out.Fatal == nil {
 		c.out.Fatal = err
 	}
 }
 
-// send queues a message that promises nothing about the disk.
+// send queues a message that does not depend on any pending write.
 func (c *Core) send(m Message) {
 	m.From = c.opt.ID
 	c.out.Send = append(c.out.Send, m)
 }
 
-// reply queues an answer in the present term. It leaves when all that the node has decided so far is durable.
+// reply queues a reply to m in the current term. The reply is sent once all earlier state changes
+// are durable.
 func (c *Core) reply(m Message, b Body) {
-	c.afterWrite(Message{To: m.From, Term: c.hard.Term, Body: b})
+	c.sendAfterWrite(Message{To: m.From, Term: c.hard.Term, Body: b})
 }
 
-// acknowledge queues an answer that promises nothing but not to follow an earlier term: it need not wait for entries.
-func (c *Core) acknowledge(m Message, b Body) {
-	if c.hardNew || c.confirmed < c.hardSeq {
+// replyAfterHardState queues a reply that only promises to reject earlier terms. The reply waits
+// for the hard state to be durable, but not for log entries.
+func (c *Core) replyAfterHardState(m Message, b Body) {
+	if c.hardDirty || c.durableSeq < c.hardSeq {
 		c.reply(m, b)
 		return
 	}
 	c.send(Message{To: m.From, Term: c.hard.Term, Body: b})
 }
 
-// afterWrite queues a message that must not leave before everything decided so far is durable.
-func (c *Core) afterWrite(m Message) {
+// sendAfterWrite queues a message that is sent once all earlier state changes are durable.
+func (c *Core) sendAfterWrite(m Message) {
 	m.From = c.opt.ID
-	c.out.then = append(c.out.then, m)
+	c.out.afterWrite = append(c.out.afterWrite, m)
 }
 
-// draw returns a number in [0, n): splitmix64 (Steele, Lea and Flood, 2014).
-func (c *Core) draw(n time.Duration) time.Duration {
+// randDuration returns a pseudorandom duration in [0, n). It uses SplitMix64 (Steele, Lea and
+// Flood, 2014).
+func (c *Core) randDuration(n time.Duration) time.Duration {
 	c.rng += 0x9e3779b97f4a7c15
 	z := c.rng
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
@@ -390,7 +415,7 @@ func (c *Core) draw(n time.Duration) time.Duration {
 	return time.Duration(z % uint64(n))
 }
 
-// drawTimeout draws how long to wait for a leader.
-func (c *Core) drawTimeout() time.Duration {
-	return c.opt.ElectionTimeout + c.draw(c.opt.ElectionTimeout)
+// randomizedTimeout returns a random election timeout in [ElectionTimeout, 2*ElectionTimeout).
+func (c *Core) randomizedTimeout() time.Duration {
+	return c.opt.ElectionTimeout + c.randDuration(c.opt.ElectionTimeout)
 }

@@ -9,59 +9,64 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// group drives cores whose disks and network take no time. It records who leads which term.
+// group runs a cluster of Cores in virtual time, with instantaneous disks and network. It records
+// the leader of each term.
 type group struct {
-	t       testing.TB
-	now     time.Duration
-	nodes   []*groupNode
-	net     []raft.Message
-	lost    func(raft.Message) bool // if set, tells which messages do not arrive
-	stopped *groupNode              // for whom no time passes
-	leaders map[raft.Term]raft.PeerID
-	rounds  int // elections begun
+	t         testing.TB
+	now       time.Duration
+	nodes     []*groupNode
+	net       []raft.Message
+	drop      func(raft.Message) bool // if set, selects the messages to drop
+	stopped   *groupNode              // a paused node, whose timers do not fire
+	leaders   map[raft.Term]raft.PeerID
+	campaigns int // number of campaigns started
 }
 
 type groupNode struct {
 	id      raft.PeerID
 	core    *raft.Core
 	base    raft.Index
-	entries []raft.Entry // durable
+	entries []raft.Entry // durable entries after base
 	hard    raft.HardState
 	role    raft.Role
 }
 
-// peersOf makes the peers of nodes 1 to n.
-func peersOf(n int) (peers []raft.Peer) {
+// makePeers returns peers with the node IDs 1 to n.
+func makePeers(n int) (peers []raft.Peer) {
 	for i := range n {
 		peers = append(peers, raft.Peer{ID: raft.PeerID{Node: raft.NodeID(i + 1)}})
 	}
 	return peers
 }
 
-// start is what a node begins with: the terms of its entries after the base, which is entry 1 of term 1.
-type start struct {
+// initialState is the state with which a node starts. terms lists the terms of its entries after
+// the base, which is entry 1 of term 1.
+type initialState struct {
 	hard  raft.HardState
 	terms []raft.Term
 }
 
-func newGroup(t testing.TB, starts ...start) *group {
+func newGroup(t testing.TB, states ...initialState) *group {
 	t.Helper()
-	return newGroupOf(t, raft.Options{}, starts...)
+	return newGroupWithOptions(t, raft.Options{}, states...)
 }
 
-// newGroupOf makes a group whose nodes have these options, but for ID and Seed.
-func newGroupOf(t testing.TB, opt raft.Options, starts ...start) *group {
+// newGroupWithOptions returns a group whose nodes use opt, with ID and Seed set for each node.
+func newGroupWithOptions(t testing.TB, opt raft.Options, states ...initialState) *group {
 	t.Helper()
 	g := &group{t: t, leaders: make(map[raft.Term]raft.PeerID)}
-	base := raft.Mark{Position: raft.Position{Index: 1, Term: 1}, Config: raft.Config{Index: 1, Voters: peersOf(len(starts))}}
-	for i, s := range starts {
+	base := raft.Mark{
+		Position: raft.Position{Index: 1, Term: 1},
+		Config:   raft.Config{Index: 1, Voters: makePeers(len(states))},
+	}
+	for i, s := range states {
 		n := &groupNode{id: raft.PeerID{Node: raft.NodeID(i + 1)}, base: base.Index, hard: s.hard}
 		state := raft.State{Hard: s.hard, Base: base, Last: base.Index + raft.Index(len(s.terms))}
 		for k, term := range s.terms {
-			at := raft.Position{Index: base.Index + raft.Index(k) + 1, Term: term}
-			n.entries = append(n.entries, raft.NewEntry(at, raft.KindNoop, nil))
+			pos := raft.Position{Index: base.Index + raft.Index(k) + 1, Term: term}
+			n.entries = append(n.entries, raft.NewEntry(pos, raft.KindNoop, nil))
 			if len(state.Runs) == 0 || state.Runs[len(state.Runs)-1].Term != term {
-				state.Runs = append(state.Runs, raft.TermRun{First: at.Index, Term: term})
+				state.Runs = append(state.Runs, raft.TermRun{First: pos.Index, Term: term})
 			}
 		}
 		opt.ID, opt.Seed = n.id, uint64(i+1)
@@ -75,8 +80,8 @@ func newGroupOf(t testing.TB, opt raft.Options, starts ...start) *group {
 	return g
 }
 
-// do takes a core's outputs, and does what they say, until there are none.
-func (g *group) do(n *groupNode) {
+// processOutput performs the work of n's Core until none is left.
+func (g *group) processOutput(n *groupNode) {
 	for {
 		out := n.core.Output()
 		if out.Fatal != nil {
@@ -90,7 +95,7 @@ func (g *group) do(n *groupNode) {
 		for _, f := range out.Fetches {
 			n.core.Fetched(g.now, f, slices.Clone(n.entries[f.Lo-n.base-1:f.Hi-n.base]))
 		}
-		g.watch(n)
+		g.checkLeader(n)
 		if len(out.Writes) == 0 && len(out.Fetches) == 0 {
 			return
 		}
@@ -110,46 +115,46 @@ func (n *groupNode) write(w raft.Write) {
 	n.entries = append(slices.Clip(n.entries), w.Entries...)
 }
 
-// watch holds the group to one leader in a term.
-func (g *group) watch(n *groupNode) {
+// checkLeader fails the test if a term has two leaders. It also counts campaigns.
+func (g *group) checkLeader(n *groupNode) {
 	s := n.core.Standing()
 	if s.Role == raft.Leader {
 		if other, ok := g.leaders[s.Term]; ok && other != n.id {
-			g.t.Fatalf("%v and %v lead term %d", other, n.id, s.Term)
+			g.t.Fatalf("%v and %v are both leaders of term %d", other, n.id, s.Term)
 		}
 		g.leaders[s.Term] = n.id
 	}
 	if s.Role == raft.PreCandidate && n.role != s.Role {
-		g.rounds++
+		g.campaigns++
 	}
 	n.role = s.Role
 }
 
-// settle delivers all messages.
-func (g *group) settle() {
+// deliverAll delivers messages until none are in flight.
+func (g *group) deliverAll() {
 	for len(g.net) > 0 {
 		m := g.net[0]
 		g.net = g.net[1:]
-		if g.lost != nil && g.lost(m) {
+		if g.drop != nil && g.drop(m) {
 			continue
 		}
 		n := g.nodes[m.To.Node-1]
 		n.core.Step(g.now, m)
-		g.do(n)
+		g.processOutput(n)
 	}
 }
 
-// run lets time pass until done says so, or for as long as d; it reports whether done did.
+// run advances time until done returns true or d has passed. It reports whether done returned true.
 func (g *group) run(d time.Duration, done func() bool) bool {
 	for end := g.now + d; g.now < end; {
-		g.settle()
+		g.deliverAll()
 		if done() {
 			return true
 		}
 		next := slices.MinFunc(g.nodes, func(a, b *groupNode) int { return int(g.deadline(a) - g.deadline(b)) })
 		g.now = max(g.now, next.core.Deadline())
 		next.core.Wake(g.now)
-		g.do(next)
+		g.processOutput(next)
 	}
 	return false
 }
@@ -161,8 +166,9 @@ func (g *group) deadline(n *groupNode) time.Duration {
 	return n.core.Deadline()
 }
 
-// agreed returns the leader if all nodes follow it, and have committed all it has.
-func (g *group) agreed() *groupNode {
+// stableLeader returns the leader if all nodes follow it and have committed its whole log, and nil
+// otherwise.
+func (g *group) stableLeader() *groupNode {
 	var leader *groupNode
 	for _, n := range g.nodes {
 		if s := n.core.Status(); s.Role == raft.Leader && s.Ready && s.Commit == s.Last.Index {
@@ -181,29 +187,30 @@ func (g *group) agreed() *groupNode {
 	return leader
 }
 
-// TestStateLostAmongReads: rounds that follow each other faster than a peer answers do not hide that it lost its state.
-func TestStateLostAmongReads(t *testing.T) {
-	g := newGroup(t, start{}, start{}, start{})
+// TestLostStateIsDetectedUnderReadLoad checks that the leader detects a peer's lost state even if
+// reads start heartbeat rounds faster than the peer replies.
+func TestLostStateIsDetectedUnderReadLoad(t *testing.T) {
+	g := newGroup(t, initialState{}, initialState{}, initialState{})
 	var l *groupNode
-	if !g.run(time.Minute, func() bool { l = g.agreed(); return l != nil }) {
-		t.Fatal("no leader")
+	if !g.run(time.Minute, func() bool { l = g.stableLeader(); return l != nil }) {
+		t.Fatal("no leader was elected")
 	}
 	peer := g.nodes[l.id.Node%3].id
-	answer := raft.Message{From: peer, To: l.id, Term: l.core.Status().Term}
+	reply := raft.Message{From: peer, To: l.id, Term: l.core.Status().Term}
 	for read := range uint64(10) {
 		l.core.Read(g.now, read)
 		out := l.core.Output()
-		if answer.Body != nil {
-			l.core.Step(g.now, answer) // to the round before
+		if reply.Body != nil {
+			l.core.Step(g.now, reply) // reply to the previous round
 		}
-		if answered := l.core.Output(); len(answered.Snapshots) > 0 {
+		if next := l.core.Output(); len(next.Snapshots) > 0 {
 			return
 		}
 		for _, m := range out.Send {
 			if b, ok := m.Body.(raft.Heartbeat); ok && m.To == peer {
-				answer.Body = raft.HeartbeatReply{Round: b.Round, Stateless: true}
+				reply.Body = raft.HeartbeatReply{Round: b.Round, Stateless: true}
 			}
 		}
 	}
-	t.Error("a peer without state gets no snapshot while others read")
+	t.Error("leader sent no snapshot to a stateless peer under read load")
 }

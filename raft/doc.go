@@ -1,49 +1,77 @@
-// Package raft replicates a log among nodes with the Raft algorithm (Ongaro and Ousterhout, "In Search of an
-// Understandable Consensus Algorithm", 2014; Ongaro's thesis, "Consensus: Bridging Theory and Practice").
+// Package raft implements the Raft consensus algorithm, which replicates a log across a cluster of
+// nodes. It follows Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm"
+// (2014), and Ongaro's thesis, "Consensus: Bridging Theory and Practice". Comments cite these as
+// "Raft" and "thesis".
 //
-// It has three layers. [Core] is the algorithm: a state machine without clock, goroutine or I/O, which takes messages
-// and time and gives back messages, numbered writes and commits. [Engine] decides when these may go to the disk, to the
-// network and to the [StateMachine]; it does no I/O either, so that a simulator runs the same rules. [Node] runs an
-// Engine with a disk ([Storage]) and a network ([Transport]). Files named node*.go hold Engine and Node, all others the
-// Core.
+// # Usage
 //
-// # From a proposal to its result
+// Implement [StateMachine], write the initial configuration with [Bootstrap], and call [Start] on
+// each node. Replicate commands with [Node.Propose] on the leader. Call [Node.Read] on any node
+// before a linearizable read of its state machine.
 //
-// One goroutine, the loop, owns the Engine. In each turn it takes everything that has arrived: messages, proposals,
-// reads. It never waits for the disk, the network or the StateMachine: others do, each with a goroutine of its own.
+// # Layers
 //
-//  1. The leader's Core encodes the proposal as an entry. Peers and disks get these bytes unchanged, with their sum.
-//  2. The entry leaves for the peers and for the leader's own disk at the same time. All that waits for a disk becomes
-//     one write and one sync. A message that promises that something is durable, an answer to an Append or a vote,
-//     leaves after its write.
-//  3. The entry is committed when a quorum has it on disk, and it is of the leader's term. The leader's disk counts like
-//     any other.
-//  4. Each node applies what is committed and is on its own disk. The leader's proposers get the results.
+// The package has three layers:
 //
-// A read ([Node.Read]) writes nothing. The leader tells its commit index when a quorum has acknowledged a heartbeat that
-// was sent after the question. The asking node waits until it has applied that index.
+//   - [Core] is the algorithm. It is a deterministic state machine with no clock, goroutines or
+//     I/O. Its inputs are messages and time, and its outputs are messages, writes and commits.
+//   - [Engine] schedules those outputs for the disk, the network and the [StateMachine]. It
+//     performs no I/O either, so a simulator can run the same code as production.
+//   - [Node] runs an Engine with a [Storage] and a [Transport].
 //
-// A snapshot is a stream of its own. The receiver reads all of it and makes it durable beside the state in use. If the
-// Core accepts it, the StateMachine takes it over atomically, and only then the log is reset to begin after it. A node
-// that crashed in between finishes the reset when it starts.
+// The files named node*.go contain Engine and Node. All other files belong to Core.
 //
-// # Fail-over
+// # Proposals
 //
-// A leader sends a heartbeat every 60 ms. A follower that has heard nothing for the election timeout, drawn between 1 s
-// and 2 s, stands for election, as in every Raft. A hint that the leader is gone brings that forward:
+// An event loop owns the Engine. Each iteration processes all pending messages, proposals and
+// reads. The loop never blocks on the disk, the network or the StateMachine, which run on separate
+// goroutines. A proposal goes through these steps:
 //
-//   - The connection to the leader has ended or was refused. The follower stands one and a half heartbeats later. A
-//     leader that lives refutes the hint by its next heartbeat.
-//   - All connections to the leader have ended, and nothing listens at its address any more. The follower stands a quarter of
-//     a heartbeat later, when the others have noticed it too.
-//   - The leader was silent for four heartbeats. The follower stands three heartbeats later, as the leader may have
-//     paused. If it was heard regularly of late, three heartbeats are enough, and one and a quarter.
-//   - Who watches processes suspects the leader ([Node.Suspect]). That counts only once the leader is silent.
+//  1. The leader encodes the proposal as a checksummed entry. The same bytes are sent to peers and
+//     written to disk.
+//  2. The leader sends the entry and writes it to its own disk in parallel. Each node combines its
+//     pending writes into one write and one sync. A message that depends on durable state, such as
+//     a vote or the reply to an Append, is sent after that write.
+//  3. An entry from the leader's current term is committed once it is durable on a quorum. The
+//     leader's disk counts like any other.
+//  4. Each node applies the entries that are committed and on its own disk. The leader returns the
+//     results to the callers.
 //
-// The voters stand one after the other, in the order of their ids, so that two that get a hint at the same moment do not
-// split the vote. A voter grants a PreVote only if it had a hint itself, or heard nothing for the election timeout.
+// # Reads
 //
-// Wrong hints do little harm. A follower that was stopped itself listens for another heartbeat first. Against one leader
-// three hints count in ten election timeouts; then only the timeout does. A leader that was silent and came back may be
-// silent for three times as long in the next sixty election timeouts, but not for longer than the timeout.
+// Linearizable reads use the ReadIndex protocol and do not write to disk. The leader returns its
+// commit index once a quorum acknowledges a heartbeat sent after the request. The requesting node
+// then waits until it has applied that index.
+//
+// # Snapshots
+//
+// A snapshot is sent as a separate stream. The receiver stages the whole snapshot on disk while its
+// current state remains in use. If the Core accepts the snapshot, the StateMachine installs it
+// atomically, and then the log is reset to start after it. A node that crashes between these two
+// steps completes the reset when it restarts.
+//
+// # Failover
+//
+// By default, a leader sends a heartbeat every 60 ms, and a follower campaigns after a randomized
+// election timeout of 1 to 2 s. A hint, which is evidence that the leader may have failed, starts
+// the election earlier:
+//
+//   - If the connection to the leader closes or is refused, the follower campaigns after 1.5
+//     heartbeat intervals. A live leader refutes the hint with its next heartbeat.
+//   - If all connections to the leader have closed and nothing is listening on its address, the
+//     follower campaigns after 0.25 intervals, which lets the other voters detect the failure too.
+//   - If the leader is silent for 4 intervals, the follower campaigns after 3 more, in case the
+//     leader has only paused. If recent heartbeats were regular, these times are 3 and 1.25
+//     intervals.
+//   - If a failure detector suspects the leader (see [Node.Suspect]), the hint counts only if the
+//     leader is also silent.
+//
+// Voters stagger their campaigns in ID order, so that simultaneous hints do not split the vote. A
+// voter grants a PreVote only if it has a hint of its own or its election timeout has passed.
+//
+// Several rules limit the cost of false hints. A follower that was paused itself waits for one more
+// heartbeat interval. A follower acts on at most three hints about a leader in ten election
+// timeouts, and then relies on the timeout alone. After a leader resumes from a pause, followers
+// tolerate a pause three times as long for the next sixty election timeouts, but never one that
+// exceeds the election timeout.
 package raft

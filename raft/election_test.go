@@ -8,8 +8,9 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// possibleStarts returns every state of a node with a log of at most two entries and terms up to three after the base's.
-func possibleStarts() (all []start) {
+// allInitialStates returns every node state with at most two entries after the base and a term of
+// at most 4.
+func allInitialStates() (all []initialState) {
 	const first, last = 2, 4
 	logs := [][]raft.Term{nil}
 	for a := raft.Term(first); a <= last; a++ {
@@ -19,33 +20,34 @@ func possibleStarts() (all []start) {
 		}
 	}
 	for _, log := range logs {
-		least := raft.Term(1)
+		minTerm := raft.Term(1)
 		if len(log) > 0 {
-			least = log[len(log)-1]
+			minTerm = log[len(log)-1]
 		}
-		for term := least; term <= last; term++ {
-			all = append(all, start{raft.HardState{Term: term}, log})
+		for term := minTerm; term <= last; term++ {
+			all = append(all, initialState{raft.HardState{Term: term}, log})
 		}
 	}
 	return all
 }
 
-// mayMeet reports whether two logs can be of one cluster: an entry of the same index and term has the same log before it.
-func mayMeet(a, b start) bool {
+// logsCompatible reports whether the logs of a and b satisfy the Log Matching Property.
+func logsCompatible(a, b initialState) bool {
 	return len(a.terms) < 2 || len(b.terms) < 2 || a.terms[1] != b.terms[1] || a.terms[0] == b.terms[0]
 }
 
-// wereElected reports whether every term that stands in a log can have had a leader: a majority has seen it.
-func wereElected(starts []start) bool {
-	for _, s := range starts {
+// termsElectable reports whether every term in the logs could have had a leader, which requires
+// that a majority has reached that term.
+func termsElectable(states []initialState) bool {
+	for _, s := range states {
 		for _, term := range s.terms {
 			seen := 0
-			for _, voter := range starts {
+			for _, voter := range states {
 				if voter.hard.Term >= term {
 					seen++
 				}
 			}
-			if seen <= len(starts)/2 {
+			if seen <= len(states)/2 {
 				return false
 			}
 		}
@@ -53,64 +55,65 @@ func wereElected(starts []start) bool {
 	return true
 }
 
-// TestEveryStateElects starts clusters of three and five nodes in every combination of short logs and low terms, the
-// low term with the long log and the high term with the short one among them: all of them agree on a leader, and on one
-// log, within a few elections. (Trap 6: a term learned from the refusal of a PreVote is adopted.)
-func TestEveryStateElects(t *testing.T) {
-	starts := possibleStarts()
+// TestElectionFromEveryState starts clusters of three and five nodes with every combination of
+// short logs and low terms. This includes a low term with a long log next to a high term with a
+// short log. Each cluster must converge on one leader and one log within a few elections, which
+// requires that a node adopts the term from a rejected PreVote.
+func TestElectionFromEveryState(t *testing.T) {
+	states := allInitialStates()
 	for _, c := range []struct {
-		name   string
-		nodes  int
-		orders int // in which nodes take the states
+		name         string
+		nodes        int
+		permutations int // number of ways to assign the states to the nodes
 	}{{"three", 3, 6}, {"five", 5, 1}} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			count, most := 0, 0
-			combine(starts, c.nodes, func(number int, chosen []start) {
+			count, maxElections := 0, 0
+			forEachCombination(states, c.nodes, func(number int, chosen []initialState) {
 				if testing.Short() && number%20 != 0 {
 					return
 				}
-				for order := range c.orders {
+				for perm := range c.permutations {
 					count++
-					most = max(most, electFrom(t, ordered(chosen, number+order)))
+					maxElections = max(maxElections, countElections(t, permute(chosen, number+perm)))
 				}
 			})
 			if count < 300 {
-				t.Errorf("only %d clusters were tried", count)
+				t.Errorf("tested %d clusters, want at least 300", count)
 			}
-			t.Logf("%d clusters; most elections before all agree: %d", count, most)
+			t.Logf("tested %d clusters; the slowest needed %d elections", count, maxElections)
 		})
 	}
 }
 
-// ordered gives the states to the nodes in another order for each number.
-func ordered(chosen []start, number int) []start {
+// permute returns a rotation or reflection of chosen that depends on number.
+func permute(chosen []initialState, number int) []initialState {
 	list := slices.Clone(chosen)
 	if number%2 == 1 {
 		slices.Reverse(list)
 	}
-	turn := number / 2 % len(list)
-	return slices.Concat(list[turn:], list[:turn])
+	shift := number / 2 % len(list)
+	return slices.Concat(list[shift:], list[:shift])
 }
 
-// combine calls try with every choice of n starts, in an order that does not fall, whose logs can be of one cluster.
-func combine(starts []start, n int, try func(number int, chosen []start)) {
+// forEachCombination calls try with every multiset of n states that could occur in one cluster.
+func forEachCombination(states []initialState, n int, try func(number int, chosen []initialState)) {
 	number := 0
-	chosen := make([]start, 0, n)
+	chosen := make([]initialState, 0, n)
 	var extend func(from int)
 	extend = func(from int) {
 		if len(chosen) == n {
-			if wereElected(chosen) {
+			if termsElectable(chosen) {
 				try(number, chosen)
 				number++
 			}
 			return
 		}
-		for i := from; i < len(starts); i++ {
-			if slices.ContainsFunc(chosen, func(s start) bool { return !mayMeet(s, starts[i]) }) {
+		for i := from; i < len(states); i++ {
+			if slices.ContainsFunc(chosen, func(s initialState) bool { return !logsCompatible(s, states[i]) }) {
 				continue
 			}
-			chosen = append(chosen, starts[i])
+			chosen = append(chosen, states[i])
 			extend(i)
 			chosen = chosen[:len(chosen)-1]
 		}
@@ -118,52 +121,53 @@ func combine(starts []start, n int, try func(number int, chosen []start)) {
 	extend(0)
 }
 
-// electFrom returns how many elections began before all nodes agreed.
-func electFrom(t *testing.T, starts []start) int {
+// countElections runs a cluster until it has a stable leader and returns the number of campaigns.
+func countElections(t *testing.T, states []initialState) int {
 	t.Helper()
-	const enough = 12
-	g := newGroup(t, starts...)
-	if !g.run(15*time.Second, func() bool { return g.rounds > enough || g.agreed() != nil }) || g.rounds > enough {
-		t.Fatalf("from %v: no agreement after %v and %d elections", starts, g.now, g.rounds)
+	const maxCampaigns = 12
+	g := newGroup(t, states...)
+	if !g.run(15*time.Second, func() bool { return g.campaigns > maxCampaigns || g.stableLeader() != nil }) ||
+		g.campaigns > maxCampaigns {
+		t.Fatalf("initial states %v: no stable leader after %v and %d elections", states, g.now, g.campaigns)
 	}
-	return g.rounds
+	return g.campaigns
 }
 
-// campaigns returns when a node that hears nothing stands for election, from which moment each wait is drawn anew.
-func campaigns(t *testing.T, seed uint64, n int) (waits []time.Duration) {
+// campaignIntervals returns the intervals between the first n campaigns of an isolated node.
+func campaignIntervals(t *testing.T, seed uint64, n int) (waits []time.Duration) {
 	t.Helper()
-	base := raft.Mark{Position: raft.Position{Index: 1, Term: 1}, Config: raft.Config{Index: 1, Voters: peersOf(3)}}
+	base := raft.Mark{Position: raft.Position{Index: 1, Term: 1}, Config: raft.Config{Index: 1, Voters: makePeers(3)}}
 	core, err := raft.NewCore(0, raft.Options{ID: raft.PeerID{Node: 1}, Seed: seed}, raft.State{
 		Hard: raft.HardState{Term: 1}, Base: base, Last: 1,
 	}, base)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var now, before time.Duration
+	var now, prev time.Duration
 	for len(waits) < n {
 		now = core.Deadline()
 		core.Wake(now)
 		if len(core.Output().Send) > 0 {
-			waits = append(waits, now-before)
-			before = now
+			waits = append(waits, now-prev)
+			prev = now
 		}
 	}
 	return waits
 }
 
-// TestTimeoutsAreDrawnAnew: waits differ from campaign to campaign and from node to node, within their bounds, and are
-// the same for the same seed. (Trap 14; Raft, section 5.2.)
-func TestTimeoutsAreDrawnAnew(t *testing.T) {
-	a, again, b := campaigns(t, 1, 20), campaigns(t, 1, 20), campaigns(t, 2, 20)
-	if !slices.Equal(a, again) {
-		t.Errorf("one seed, two series:\n%v\n%v", a, again)
+// TestTimeoutsAreRandomized checks that election timeouts differ between campaigns and between
+// nodes, stay in range, and are reproducible from the seed (Raft, section 5.2).
+func TestTimeoutsAreRandomized(t *testing.T) {
+	a, sameSeed, b := campaignIntervals(t, 1, 20), campaignIntervals(t, 1, 20), campaignIntervals(t, 2, 20)
+	if !slices.Equal(a, sameSeed) {
+		t.Errorf("the same seed produced different timeouts:\n%v\n%v", a, sameSeed)
 	}
 	for i := range a {
 		if slices.Contains(a[:i], a[i]) || slices.Contains(b, a[i]) {
-			t.Errorf("wait %d, of %v, comes twice", i, a[i])
+			t.Errorf("timeout %d (%v) is not unique", i, a[i])
 		}
-		if least, most := 240*time.Millisecond, 2*time.Second; a[i] < least || a[i] > most {
-			t.Errorf("wait %d, of %v, is outside %v to %v", i, a[i], least, most)
+		if lo, hi := 240*time.Millisecond, 2*time.Second; a[i] < lo || a[i] > hi {
+			t.Errorf("timeout %d = %v, want between %v and %v", i, a[i], lo, hi)
 		}
 	}
 }

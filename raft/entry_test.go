@@ -15,25 +15,27 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// The bytes of the formats, version 1. They lie on disks and cross the wire between versions: they never change.
+// Golden encodings of format version 1. They are stored on disk and exchanged between releases, so
+// they must never change.
 const (
 	goldenEntry  = "21000000" + "0831138f" + "0700000000000000" + "0300000000000000" + "01" + "02" + "636f6d6d616e64"
 	goldenConfig = "01" +
-		"02" + "0100000000000000" + "0000000000000000" + "03" + "613a31" + "0200000000000000" + "0b00000000000000" + "00" +
+		"02" + "0100000000000000" + "0000000000000000" + "03" + "613a31" +
+		"0200000000000000" + "0b00000000000000" + "00" +
 		"01" + "0300000000000000" + "0000000000000000" + "00" +
 		"01" + "0400000000000000" + "0000000000000000" + "00"
-	goldenMark = "01" + "0900000000000000" + "0300000000000000" + "0700000000000000" + goldenConfig
+	goldenSnapshotMeta = "01" + "0900000000000000" + "0300000000000000" + "0700000000000000" + goldenConfig
 )
 
 var (
-	someEntry  = raft.NewEntry(raft.Position{Index: 7, Term: 3}, raft.KindCommand, []byte("command"))
-	someConfig = raft.Config{
+	testEntry  = raft.NewEntry(raft.Position{Index: 7, Term: 3}, raft.KindCommand, []byte("command"))
+	testConfig = raft.Config{
 		Index:    7,
 		Voters:   []raft.Peer{{ID: raft.PeerID{Node: 1}, Address: "a:1"}, {ID: raft.PeerID{Node: 2, Incarnation: 11}}},
 		Outgoing: []raft.Peer{{ID: raft.PeerID{Node: 3}}},
 		Learners: []raft.Peer{{ID: raft.PeerID{Node: 4}}},
 	}
-	someMark = raft.Mark{Position: raft.Position{Index: 9, Term: 3}, Config: someConfig}
+	testSnapshotMeta = raft.Mark{Position: raft.Position{Index: 9, Term: 3}, Config: testConfig}
 )
 
 func unhex(t testing.TB, s string) []byte {
@@ -46,104 +48,105 @@ func unhex(t testing.TB, s string) []byte {
 }
 
 func TestEntryGoldenBytes(t *testing.T) {
-	if got := hex.EncodeToString(someEntry.Bytes()); got != goldenEntry {
-		t.Errorf("the entry is\n%s, want\n%s", got, goldenEntry)
+	if got := hex.EncodeToString(testEntry.Bytes()); got != goldenEntry {
+		t.Errorf("encoded entry:\ngot  %s\nwant %s", got, goldenEntry)
 	}
 	e, rest, err := raft.ParseEntry(unhex(t, goldenEntry+"aa"))
-	if err != nil || !bytes.Equal(rest, []byte{0xaa}) || !bytes.Equal(e.Bytes(), someEntry.Bytes()) {
-		t.Errorf("read %v, rest %x, %v", e, rest, err)
+	if err != nil || !bytes.Equal(rest, []byte{0xaa}) || !bytes.Equal(e.Bytes(), testEntry.Bytes()) {
+		t.Errorf("ParseEntry = %v, %x, %v; want the test entry, aa, nil", e, rest, err)
 	}
 }
 
 func TestConfigGoldenBytes(t *testing.T) {
-	if got := hex.EncodeToString(someConfig.AppendBinary(nil)); got != goldenConfig {
-		t.Errorf("the configuration is\n%s, want\n%s", got, goldenConfig)
+	if got := hex.EncodeToString(testConfig.AppendBinary(nil)); got != goldenConfig {
+		t.Errorf("encoded configuration:\ngot  %s\nwant %s", got, goldenConfig)
 	}
 	c, err := raft.DecodeConfig(7, unhex(t, goldenConfig))
-	if diff := cmp.Diff(someConfig, c); diff != "" || err != nil {
-		t.Errorf("read %v:\n%s", err, diff)
+	if diff := cmp.Diff(testConfig, c); diff != "" || err != nil {
+		t.Errorf("DecodeConfig: error %v, diff (-want +got):\n%s", err, diff)
 	}
 }
 
-func TestMarkGoldenBytes(t *testing.T) {
-	if got := hex.EncodeToString(someMark.AppendBinary(nil)); got != goldenMark {
-		t.Errorf("the mark is\n%s, want\n%s", got, goldenMark)
+func TestSnapshotMetaGoldenBytes(t *testing.T) {
+	if got := hex.EncodeToString(testSnapshotMeta.AppendBinary(nil)); got != goldenSnapshotMeta {
+		t.Errorf("encoded snapshot metadata:\ngot  %s\nwant %s", got, goldenSnapshotMeta)
 	}
-	m, err := raft.DecodeMark(unhex(t, goldenMark))
-	if diff := cmp.Diff(someMark, m); diff != "" || err != nil {
-		t.Errorf("read %v:\n%s", err, diff)
+	m, err := raft.DecodeMark(unhex(t, goldenSnapshotMeta))
+	if diff := cmp.Diff(testSnapshotMeta, m); diff != "" || err != nil {
+		t.Errorf("DecodeSnapshotMeta: error %v, diff (-want +got):\n%s", err, diff)
 	}
 }
 
-// TestEntryRoundTrip also requires that entries behind each other are read one by one.
+// TestEntryRoundTrip encodes several entries into one buffer and parses them in sequence.
 func TestEntryRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var b []byte
 		var want []raft.Entry
 		for range rapid.IntRange(1, 5).Draw(t, "entries") {
-			at := raft.Position{
+			pos := raft.Position{
 				Index: raft.Index(rapid.Uint64Min(1).Draw(t, "index")),
 				Term:  raft.Term(rapid.Uint64Min(1).Draw(t, "term")),
 			}
 			kind := raft.Kind(rapid.IntRange(1, 3).Draw(t, "kind"))
 			data := rapid.SliceOfN(rapid.Byte(), 0, 100).Draw(t, "data")
-			e := raft.NewEntry(at, kind, data)
-			if e.Position() != at || e.Kind() != kind || !bytes.Equal(e.Data(), data) || e.Size() != len(e.Bytes()) {
-				t.Fatalf("made %v of %v %v %x", e, at, kind, data)
+			e := raft.NewEntry(pos, kind, data)
+			if e.Position() != pos || e.Kind() != kind || !bytes.Equal(e.Data(), data) || e.Size() != len(e.Bytes()) {
+				t.Fatalf("NewEntry = %v, want %v %v %x", e, pos, kind, data)
 			}
 			want = append(want, e)
-			b = raft.AppendEntry(b, at, kind, data)
+			b = raft.AppendEntry(b, pos, kind, data)
 		}
 		for i, w := range want {
 			e, rest, err := raft.ParseEntry(b)
 			if err != nil || !bytes.Equal(e.Bytes(), w.Bytes()) {
-				t.Fatalf("entry %d: read %v, %v, want %v", i, e, err, w)
+				t.Fatalf("entry %d: got %v, %v; want %v", i, e, err, w)
 			}
 			b = rest
 		}
 		if len(b) > 0 {
-			t.Fatalf("%d bytes are left", len(b))
+			t.Fatalf("got %d trailing bytes, want 0", len(b))
 		}
 	})
 }
 
-// TestEntryDamage flips every bit and cuts at every byte: nothing of it is taken for an entry. (Trap 27.)
-func TestEntryDamage(t *testing.T) {
-	good := someEntry.Bytes()
+// TestParseEntryDetectsCorruption flips every bit of an entry and truncates it at every byte.
+func TestParseEntryDetectsCorruption(t *testing.T) {
+	good := testEntry.Bytes()
 	for bit := range len(good) * 8 {
 		bad := bytes.Clone(good)
 		bad[bit/8] ^= 1 << (bit % 8)
 		if e, _, err := raft.ParseEntry(bad); !errors.Is(err, raft.ErrBadEntry) {
-			t.Errorf("bit %d flipped: read %v, %v", bit, e, err)
+			t.Errorf("bit %d flipped: got %v, %v; want ErrBadEntry", bit, e, err)
 		}
 	}
 	for n := range len(good) {
 		if e, _, err := raft.ParseEntry(good[:n]); !errors.Is(err, raft.ErrBadEntry) {
-			t.Errorf("cut at %d: read %v, %v", n, e, err)
+			t.Errorf("truncated to %d bytes: got %v, %v; want ErrBadEntry", n, e, err)
 		}
 	}
 }
 
-// TestEntryRefused lists what has a right sum and is no entry all the same.
-func TestEntryRefused(t *testing.T) {
+// TestParseEntryRejectsInvalidFields covers invalid entries that have a correct checksum.
+func TestParseEntryRejectsInvalidFields(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		change func(b []byte)
 		want   string
 	}{
-		{"another version", func(b []byte) { b[24] = 2 }, "version 2"},
+		{"unsupported version", func(b []byte) { b[24] = 2 }, "version 2"},
 		{"unknown kind", func(b []byte) { b[25] = 9 }, "kind(9)"},
 		{"kind zero", func(b []byte) { b[25] = 0 }, "kind(0)"},
 		{"index zero", func(b []byte) { clear(b[8:16]) }, "index 0"},
 		{"term zero", func(b []byte) { clear(b[16:24]) }, "term 0"},
-		{"enormous", func(b []byte) { binary.LittleEndian.PutUint32(b, 1<<31) }, "length"},
+		{"oversized length", func(b []byte) { binary.LittleEndian.PutUint32(b, 1<<31) }, "length"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			b := bytes.Clone(someEntry.Bytes())
+			b := bytes.Clone(testEntry.Bytes())
 			c.change(b)
 			binary.LittleEndian.PutUint32(b[4:], crc32.Checksum(b[8:], crc32.MakeTable(crc32.Castagnoli)))
-			if _, _, err := raft.ParseEntry(b); !errors.Is(err, raft.ErrBadEntry) || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("the error is %v; it does not say %q", err, c.want)
+			_, _, err := raft.ParseEntry(b)
+			if !errors.Is(err, raft.ErrBadEntry) || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("got error %v, want ErrBadEntry containing %q", err, c.want)
 			}
 		})
 	}
@@ -153,7 +156,10 @@ func TestConfigRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		peers := rapid.SliceOfNDistinct(rapid.Custom(func(t *rapid.T) raft.Peer {
 			return raft.Peer{
-				ID:      raft.PeerID{Node: raft.NodeID(rapid.Uint64Min(1).Draw(t, "node")), Incarnation: rapid.Uint64().Draw(t, "incarnation")},
+				ID: raft.PeerID{
+					Node:        raft.NodeID(rapid.Uint64Min(1).Draw(t, "node")),
+					Incarnation: rapid.Uint64().Draw(t, "incarnation"),
+				},
 				Address: string(rapid.SliceOfN(rapid.Byte(), 0, raft.MaxAddressBytes).Draw(t, "address")),
 			}
 		}), 1, 20, func(p raft.Peer) raft.NodeID { return p.ID.Node }).Draw(t, "peers")
@@ -167,12 +173,12 @@ func TestConfigRoundTrip(t *testing.T) {
 		}
 		got, err := raft.DecodeConfig(5, c.AppendBinary(nil))
 		if diff := cmp.Diff(c, got); diff != "" || err != nil {
-			t.Fatalf("read %v:\n%s", err, diff)
+			t.Fatalf("DecodeConfig: error %v, diff (-want +got):\n%s", err, diff)
 		}
 	})
 }
 
-func TestConfigRefused(t *testing.T) {
+func TestValidateRejectsInvalidConfig(t *testing.T) {
 	peers := func(nodes ...raft.NodeID) (list []raft.Peer) {
 		for _, n := range nodes {
 			list = append(list, raft.Peer{ID: raft.PeerID{Node: n}})
@@ -189,40 +195,49 @@ func TestConfigRefused(t *testing.T) {
 		want   string
 	}{
 		{"no voters", raft.Config{Learners: peers(1)}, "no voters"},
-		{"a node without an id", raft.Config{Voters: peers(1, 0)}, "without an id"},
-		{"twice", raft.Config{Voters: peers(1, 2, 1)}, "node 1 twice"},
-		{"two lives of a node", raft.Config{Voters: []raft.Peer{{ID: raft.PeerID{Node: 1}}, {ID: raft.PeerID{Node: 1, Incarnation: 1}}}}, "node 1 twice"},
-		{"voter and learner", raft.Config{Voters: peers(1, 2), Learners: peers(2)}, "voter and learner"},
+		{"peer without an ID", raft.Config{Voters: peers(1, 0)}, "has no ID"},
+		{"duplicate node", raft.Config{Voters: peers(1, 2, 1)}, "duplicate node 1"},
+		{
+			"two incarnations of a node",
+			raft.Config{Voters: []raft.Peer{{ID: raft.PeerID{Node: 1}}, {ID: raft.PeerID{Node: 1, Incarnation: 1}}}},
+			"duplicate node 1",
+		},
+		{"voter and learner", raft.Config{Voters: peers(1, 2), Learners: peers(2)}, "both a voter and a learner"},
 		{"too many voters", raft.Config{Voters: many[:raft.MaxVoters+1]}, "more than 15 voters"},
 		{"too many peers", raft.Config{Voters: peers(1), Learners: many}, "257 peers"},
-		{"long address", raft.Config{Voters: []raft.Peer{{ID: raft.PeerID{Node: 1}, Address: strings.Repeat("a", 256)}}}, "longer than 255"},
+		{
+			"long address",
+			raft.Config{Voters: []raft.Peer{{ID: raft.PeerID{Node: 1}, Address: strings.Repeat("a", 256)}}},
+			"longer than 255",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if err := c.config.Validate(); !errors.Is(err, raft.ErrBadConfig) || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("the error is %v; it does not say %q", err, c.want)
+			if err := c.config.Validate(); !errors.Is(err, raft.ErrBadConfig) ||
+				!strings.Contains(err.Error(), c.want) {
+				t.Errorf("got error %v, want ErrBadConfig containing %q", err, c.want)
 			}
 		})
 	}
 }
 
-func TestCutConfigAndMark(t *testing.T) {
-	config, mark := someConfig.AppendBinary(nil), someMark.AppendBinary(nil)
+func TestDecodeRejectsWrongLength(t *testing.T) {
+	config, meta := testConfig.AppendBinary(nil), testSnapshotMeta.AppendBinary(nil)
 	for n := range len(config) {
 		if _, err := raft.DecodeConfig(1, config[:n]); !errors.Is(err, raft.ErrBadConfig) {
-			t.Errorf("configuration cut at %d: %v", n, err)
+			t.Errorf("configuration truncated to %d bytes: got %v, want ErrBadConfig", n, err)
 		}
 	}
-	for n := range len(mark) {
-		if _, err := raft.DecodeMark(mark[:n]); !errors.Is(err, raft.ErrBadMark) {
-			t.Errorf("mark cut at %d: %v", n, err)
+	for n := range len(meta) {
+		if _, err := raft.DecodeMark(meta[:n]); !errors.Is(err, raft.ErrBadMark) {
+			t.Errorf("metadata truncated to %d bytes: got %v, want ErrBadSnapshotMeta", n, err)
 		}
 	}
 	if _, err := raft.DecodeConfig(1, append(config, 0)); !errors.Is(err, raft.ErrBadConfig) {
-		t.Errorf("configuration with a byte too many: %v", err)
+		t.Errorf("configuration with a trailing byte: got %v, want ErrBadConfig", err)
 	}
 }
 
-// FuzzParseEntry: what is read as an entry is written as the same bytes.
+// FuzzParseEntry checks that every accepted entry encodes to the original bytes.
 func FuzzParseEntry(f *testing.F) {
 	f.Add(unhex(f, goldenEntry))
 	f.Add(unhex(f, goldenEntry+goldenEntry))
@@ -231,17 +246,18 @@ func FuzzParseEntry(f *testing.F) {
 		e, rest, err := raft.ParseEntry(b)
 		if err != nil {
 			if !errors.Is(err, raft.ErrBadEntry) {
-				t.Fatalf("the error is %v", err)
+				t.Fatalf("got error %v, want ErrBadEntry", err)
 			}
 			return
 		}
-		if again := raft.AppendEntry(nil, e.Position(), e.Kind(), e.Data()); !bytes.Equal(append(again, rest...), b) {
-			t.Fatalf("%x was read as %v", b, e)
+		roundTrip := raft.AppendEntry(nil, e.Position(), e.Kind(), e.Data())
+		if !bytes.Equal(append(roundTrip, rest...), b) {
+			t.Fatalf("%x parsed as %v, which encodes differently", b, e)
 		}
 	})
 }
 
-// FuzzDecodeConfig: what is read as a configuration is valid, and is written as one that is read as the same.
+// FuzzDecodeConfig checks that every accepted configuration is valid and survives a round trip.
 func FuzzDecodeConfig(f *testing.F) {
 	f.Add(unhex(f, goldenConfig))
 	f.Add([]byte{1, 0, 0, 0})
@@ -249,31 +265,31 @@ func FuzzDecodeConfig(f *testing.F) {
 		c, err := raft.DecodeConfig(3, b)
 		if err != nil {
 			if !errors.Is(err, raft.ErrBadConfig) {
-				t.Fatalf("the error is %v", err)
+				t.Fatalf("got error %v, want ErrBadConfig", err)
 			}
 			return
 		}
-		again, err := raft.DecodeConfig(3, c.AppendBinary(nil))
-		if diff := cmp.Diff(c, again); diff != "" || err != nil || c.Validate() != nil {
+		roundTrip, err := raft.DecodeConfig(3, c.AppendBinary(nil))
+		if diff := cmp.Diff(c, roundTrip); diff != "" || err != nil || c.Validate() != nil {
 			t.Fatalf("%v, %v:\n%s", err, c.Validate(), diff)
 		}
 	})
 }
 
-// FuzzDecodeMark: as FuzzDecodeConfig.
-func FuzzDecodeMark(f *testing.F) {
-	f.Add(unhex(f, goldenMark))
+// FuzzDecodeSnapshotMeta checks that all accepted snapshot metadata survives a round trip.
+func FuzzDecodeSnapshotMeta(f *testing.F) {
+	f.Add(unhex(f, goldenSnapshotMeta))
 	f.Add([]byte{1})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := raft.DecodeMark(b)
 		if err != nil {
 			if !errors.Is(err, raft.ErrBadMark) {
-				t.Fatalf("the error is %v", err)
+				t.Fatalf("got error %v, want ErrBadSnapshotMeta", err)
 			}
 			return
 		}
-		again, err := raft.DecodeMark(m.AppendBinary(nil))
-		if diff := cmp.Diff(m, again); diff != "" || err != nil {
+		roundTrip, err := raft.DecodeMark(m.AppendBinary(nil))
+		if diff := cmp.Diff(m, roundTrip); diff != "" || err != nil {
 			t.Fatalf("%v:\n%s", err, diff)
 		}
 	})

@@ -5,39 +5,47 @@ import (
 	"fmt"
 )
 
-// Errors of proposals, reads and changes. All of them mean that nothing was changed, but for ErrUnknown.
+// Errors returned by proposals, reads and configuration changes. Except for ErrUnknown, they all
+// guarantee that the request had no effect.
 var (
-	// ErrBusy: the leader holds as much that is not committed as Options.MaxUncommittedBytes allows.
-	ErrBusy = errors.New("raft: too much is waiting to be committed")
-	// ErrTransferring: the leader is handing over; the next leader will answer in a moment.
+	// ErrBusy means that the leader is overloaded, for example because its uncommitted entries have
+	// reached Options.MaxUncommittedBytes.
+	ErrBusy = errors.New("raft: too many uncommitted proposals")
+	// ErrTransferring means that a leadership transfer is in progress. The caller should retry
+	// shortly with the new leader.
 	ErrTransferring = errors.New("raft: leadership is being transferred")
-	// ErrTermOver: the proposal named a term in which this node does not lead now.
-	ErrTermOver = errors.New("raft: the term the proposal was decided in is over")
-	// ErrNoState: the leader's state machine waits for a snapshot; it will hand over.
-	ErrNoState = errors.New("raft: the leader has no state yet")
-	// ErrTooLarge: the data exceeds MaxDataBytes.
+	// ErrTermMismatch means that this node is not currently the leader of Proposal.Term.
+	ErrTermOver = errors.New("raft: not the leader of the proposal's term")
+	// ErrNoState means that the leader's state machine is waiting for a snapshot. The leader will
+	// transfer leadership to another voter.
+	ErrNoState = errors.New("raft: leader is waiting for a snapshot")
+	// ErrTooLarge means that the data of a proposal exceeds MaxDataBytes.
 	ErrTooLarge = fmt.Errorf("raft: data exceeds %d bytes", MaxDataBytes)
-	// ErrConfigChanged: the configuration is another one than the change was made for.
-	ErrConfigChanged = errors.New("raft: the configuration has changed")
-	// ErrConfigPending: an earlier change, or the leader's first entry, is not committed yet.
-	ErrConfigPending = errors.New("raft: a configuration change is under way")
-	// ErrNotCaughtUp: a new voter must first be a learner that holds the leader's log.
-	ErrNotCaughtUp = errors.New("raft: a new voter must have caught up as a learner")
-	// ErrBadTarget: leadership cannot go to that peer.
-	ErrBadTarget = errors.New("raft: leadership can only go to another voter")
-	// ErrUnknown: the outcome is unknown. The entry may be, or become, committed, or it may be lost.
+	// ErrConfigChanged means that a change is based on a configuration that is no longer current.
+	ErrConfigChanged = errors.New("raft: configuration has changed")
+	// ErrConfigPending means that an earlier configuration change or the leader's first entry has
+	// not been committed yet.
+	ErrConfigPending = errors.New("raft: configuration change in progress")
+	// ErrNotCaughtUp means that a new voter is not a learner that has caught up with the leader.
+	ErrNotCaughtUp = errors.New("raft: new voter is not a caught-up learner")
+	// ErrBadTarget means that the target of a leadership transfer is not another voter.
+	ErrBadTarget = errors.New("raft: transfer target must be another voter")
+	// ErrUnknown means that the outcome of a proposal is unknown. The entry may already be
+	// committed, may be committed later, or may be lost.
 	ErrUnknown = errors.New("raft: outcome unknown")
-	// ErrClosed: the node has been closed.
+	// ErrClosed means that the node has been closed.
 	ErrClosed = errors.New("raft: node is closed")
-	// ErrLogLost: the disk no longer holds what this node has acknowledged; it must not vote or acknowledge again.
+	// ErrLogLost means that the log is missing entries that this node has acknowledged. The node
+	// must never vote or acknowledge entries again.
 	ErrLogLost = errors.New("raft: acknowledged entries are missing from the log")
-	// ErrInconsistent: a leader, or the log, asks for what no correct peer can: this node or that one is damaged.
+	// ErrInconsistent means that a leader's message or the local log violates a Raft invariant.
+	// Either this node or the sender is corrupt.
 	ErrInconsistent = errors.New("raft: inconsistent log")
 )
 
-// NotLeaderError says that a node other than the one asked leads the cluster, or that none does.
+// NotLeaderError is returned when a request that needs the leader is made on another node.
 type NotLeaderError struct {
-	// Leader is zero when no leader is known.
+	// Leader is the current leader, or zero if it is unknown.
 	Leader PeerID
 }
 

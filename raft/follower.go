@@ -5,112 +5,115 @@ import (
 	"time"
 )
 
-// follower answers a leader, and waits for one.
+// follower is the role of a node that replicates the log of a leader or is waiting for one.
 type follower struct {
-	leader   PeerID // zero while unknown
-	electAt  time.Duration
-	cause    Cause         // of the next election; a hint's says that leader is gone
-	listenAt time.Duration // silence before this is not the leader's: this node was late itself
-	deferred bool          // electAt was put off once because this node itself was late
-	asked    readQuestion
+	leader             PeerID // zero if unknown
+	electAt            time.Duration
+	cause              Cause         // cause of the next campaign; a hint if the leader is suspected
+	ignoreSilenceUntil time.Duration // silence is ignored until then, because this node woke up late
+	deferred           bool          // electAt has been extended once because this node woke up late
+	reads              readForwarder
 }
 
-// hintBudget bounds the elections that hints bring forward against one leader: a node with bad ears falls back to the
-// plain timeout.
+// hintBudget limits the number of hints that a node acts on for one leader. A node that often gets
+// false hints falls back to the election timeout.
 type hintBudget struct {
-	term  Term
-	since time.Duration
-	used  int
+	term        Term
+	windowStart time.Duration
+	used        int
 }
 
-// leaderPause is the longest silence of a term's leader that turned out to be alive.
+// leaderPause records the longest silence after which the leader of a term turned out to be alive.
 type leaderPause struct {
-	term  Term
-	took  time.Duration
-	until time.Duration // it is remembered
+	term      Term
+	duration  time.Duration
+	expiresAt time.Duration
 }
 
 func (f *follower) step(c *Core, m Message) {
 	switch b := m.Body.(type) {
 	case Append:
-		if f.hear(c, m.From) {
-			f.append(c, m, b)
+		if f.recordContact(c, m.From) {
+			f.handleAppend(c, m, b)
 		}
 	case Heartbeat:
-		if f.hear(c, m.From) {
-			f.heartbeat(c, m, b)
+		if f.recordContact(c, m.From) {
+			f.handleHeartbeat(c, m, b)
 		}
 	case Install:
-		if f.hear(c, m.From) {
-			f.install(c, m, b)
+		if f.recordContact(c, m.From) {
+			f.handleInstall(c, m, b)
 		}
 	case Vote:
-		c.ballot(m, b)
+		c.handleVote(m, b)
 	case TimeoutNow:
 		if m.From == f.leader && c.promotable() && !c.diskStalled() {
 			c.campaign(CauseTransfer)
 		}
 	case ReadIndexReply:
-		f.asked.answer(c, m.From, f.leader, b)
+		f.reads.handleReply(c, m.From, f.leader, b)
 	case ReadIndex:
-		c.acknowledge(m, ReadIndexReply{Read: b.Read})
+		c.replyAfterHardState(m, ReadIndexReply{Read: b.Read})
 	}
 }
 
-// hear notes a sign of life of the term's leader. It refuses a second leader of one term.
-func (f *follower) hear(c *Core, from PeerID) bool {
+// recordContact records a message from the leader and resets the election timer. If the term
+// already has a different leader, it fails the node and returns false.
+func (f *follower) recordContact(c *Core, from PeerID) bool {
 	if f.leader.IsZero() {
 		f.leader = from
 	}
 	if f.leader != from {
-		c.fail(fmt.Errorf("%w: %v and %v both lead term %d", ErrInconsistent, f.leader, from, c.hard.Term))
+		c.fail(fmt.Errorf("%w: %v and %v are both leaders of term %d", ErrInconsistent, f.leader, from, c.hard.Term))
 		return false
 	}
-	if f.suspects() && c.heardIn == c.hard.Term {
-		c.notePause()
+	if f.suspectsLeader() && c.contactTerm == c.hard.Term {
+		c.recordPause()
 	}
-	c.noteGap()
-	c.heard, c.heardIn, f.cause, f.deferred = c.now, c.hard.Term, CauseTimeout, false
-	f.electAt = c.now + c.drawTimeout()
+	c.recordContactGap()
+	c.lastContact, c.contactTerm, f.cause, f.deferred = c.now, c.hard.Term, CauseTimeout, false
+	f.electAt = c.now + c.randomizedTimeout()
 	return true
 }
 
-// append is the receiver's side of AppendEntries (Raft, Figure 2).
-func (f *follower) append(c *Core, m Message, a Append) {
+// handleAppend implements the receiver's side of AppendEntries (Raft, Figure 2).
+func (f *follower) handleAppend(c *Core, m Message, a Append) {
 	reply := AppendReply{Session: a.Session, Stateless: c.stateless}
 	if a.Prev.Index < c.log.base.Index {
-		reply.OK, reply.Match = true, c.commit // committed and compacted: nothing to compare, nothing to learn
+		// Prev is committed and compacted, so it cannot be compared. Report the commit index.
+		reply.OK, reply.Match = true, c.commit
 		c.reply(m, reply)
 		return
 	}
-	if !c.log.holds(a.Prev) {
-		reply.Prev, reply.Hint = a.Prev.Index, c.log.agree(a.Prev)
+	if !c.log.contains(a.Prev) {
+		reply.Prev, reply.Hint = a.Prev.Index, c.log.lastPossibleMatch(a.Prev)
 		c.reply(m, reply)
 		return
 	}
-	if !follows(a.Prev, a.Entries, m.Term) {
-		return // no leader sends this
+	if !isContiguous(a.Prev, a.Entries, m.Term) {
+		return // a correct leader never sends such entries
 	}
 	for _, e := range a.Entries {
-		if c.log.holds(e.Position()) {
+		if c.log.contains(e.Position()) {
 			continue
 		}
 		if e.Index() <= c.commit {
-			c.fail(fmt.Errorf("%w: %v overrules committed entry %d", ErrInconsistent, m.From, e.Index()))
+			c.fail(fmt.Errorf("%w: %v tried to overwrite committed entry %d", ErrInconsistent, m.From, e.Index()))
 			return
 		}
 		if e.Index() <= c.log.last {
 			c.truncateFrom(e.Index())
 		}
-		c.push(e)
+		c.appendEntry(e)
 	}
 	reply.OK, reply.Match = true, a.Prev.Index+Index(len(a.Entries))
 	c.commitTo(min(a.Commit, reply.Match))
 	c.reply(m, reply)
 }
 
-// follows reports whether entries continue prev without a gap, with terms that rise to at most term.
-func follows(prev Position, entries []Entry, term Term) bool {
+// isContiguous reports whether entries follow prev without gaps, and have nondecreasing terms that
+// do not exceed term.
+func isContiguous(prev Position, entries []Entry, term Term) bool {
 	for _, e := range entries {
 		if e.Index() != prev.Index+1 || e.Term() < prev.Term || e.Term() > term {
 			return false
@@ -120,27 +123,28 @@ func follows(prev Position, entries []Entry, term Term) bool {
 	return true
 }
 
-func (f *follower) heartbeat(c *Core, m Message, h Heartbeat) {
+func (f *follower) handleHeartbeat(c *Core, m Message, h Heartbeat) {
 	if h.Commit > c.log.last {
-		c.fail(fmt.Errorf("%w: the leader has this node's word for entry %d, the log ends at %d", ErrLogLost, h.Commit, c.log.last))
+		c.fail(fmt.Errorf("%w: this node acknowledged entry %d to the leader, but its log ends at %d",
+			ErrLogLost, h.Commit, c.log.last))
 		return
 	}
 	c.commitTo(h.Commit)
 	if h.Round > 0 {
-		c.acknowledge(m, HeartbeatReply{Round: h.Round, Stateless: c.stateless})
+		c.replyAfterHardState(m, HeartbeatReply{Round: h.Round, Stateless: c.stateless})
 	}
 }
 
-// install takes over a snapshot that lies ready, unless the log has come further by itself. What the log holds after
-// the snapshot's position stays only if the log agrees with that position.
-func (f *follower) install(c *Core, m Message, i Install) {
+// handleInstall accepts a staged snapshot unless the node has already committed past it. Entries
+// after the snapshot are kept only if the log contains the snapshot's position.
+func (f *follower) handleInstall(c *Core, m Message, i Install) {
 	switch {
 	case i.Mark.Index <= c.commit && !c.stateless:
 		c.reply(m, AppendReply{Session: i.Session, OK: true, Match: c.commit})
 		return
 	case c.stateless && i.Mark.Index < c.log.base.Index:
-		return // too old to continue with this log
-	case c.log.holds(i.Mark.Position):
+		return // there would be a gap between the snapshot and the log
+	case c.log.contains(i.Mark.Position):
 		c.commitTo(i.Mark.Index)
 		if c.stateless {
 			c.out.Install = i.Mark
@@ -155,10 +159,10 @@ func (f *follower) install(c *Core, m Message, i Install) {
 	c.reply(m, AppendReply{Session: i.Session, OK: true, Match: i.Mark.Index})
 }
 
-// suspect brings the election forward, to a grace from now, in which a live leader's next word comes, and by rank, so
-// that the followers do not all stand at once.
+// suspect schedules an early election. The grace period lets a live leader refute the hint, and an
+// additional delay by rank keeps the followers from campaigning simultaneously.
 func (f *follower) suspect(c *Core, cause Cause, grace time.Duration) {
-	if f.suspects() || !c.spendHint() {
+	if f.suspectsLeader() || !c.spendHint() {
 		return
 	}
 	f.cause = cause
@@ -166,41 +170,45 @@ func (f *follower) suspect(c *Core, cause Cause, grace time.Duration) {
 	f.electAt = min(f.electAt, c.now+grace+c.opt.rankDelay(f.rank(c)))
 }
 
-func (f *follower) suspects() bool { return f.cause.IsHint() }
+func (f *follower) suspectsLeader() bool { return f.cause.IsHint() }
 
-// doubts reports whether a hint is enough to vote for another one: a silence no longer than the leader's pauses is not.
-func (f *follower) doubts(c *Core) bool {
-	return f.suspects() && (f.cause == CauseConnection || c.now >= c.heard+pauseFactor*c.lastPause())
+// distrustsLeader reports whether the current hint is strong enough to vote for another node.
+// Silence is not enough while it is within the tolerance for the leader's recent pauses.
+func (f *follower) distrustsLeader(c *Core) bool {
+	return f.suspectsLeader() && (f.cause == CauseConnection || c.now >= c.lastContact+pauseFactor*c.recentPause())
 }
 
-// listen notices that the leader is silent. A node that notices late was starved or stopped, so what the leader said
-// may wait in its sockets: it listens for another heartbeat. One that is always late leaves it to the plain timeout
-// (the local health of Lifeguard: Dadgar, Phillips and Currey, 2018).
-func (f *follower) listen(c *Core) {
-	silent := f.silentAt(c)
+// checkSilence suspects the leader if it has been silent for too long.
+//
+// If this node runs the check late, it was starved or paused, and the leader's messages may still
+// be in its socket buffers. It then waits for another heartbeat interval. A node that is always
+// late falls back to the election timeout. This is the idea of local health in Lifeguard (Dadgar,
+// Phillips and Currey, 2018).
+func (f *follower) checkSilence(c *Core) {
+	silentAt := f.silenceDeadline(c)
 	switch {
-	case !f.listens(c) || c.now < silent:
-	case c.now > silent+c.opt.Heartbeat:
-		f.listenAt = c.now + c.opt.Heartbeat
+	case !f.detectsSilence(c) || c.now < silentAt:
+	case c.now > silentAt+c.opt.Heartbeat:
+		f.ignoreSilenceUntil = c.now + c.opt.Heartbeat
 	default:
 		f.suspect(c, CauseSilence, c.silenceGrace())
 	}
 }
 
-// listens reports whether silence would be a hint.
-func (f *follower) listens(c *Core) bool {
-	return !f.leader.IsZero() && !f.suspects() && !c.opt.IgnoreHints
+// detectsSilence reports whether silence from the leader would currently count as a hint.
+func (f *follower) detectsSilence(c *Core) bool {
+	return !f.leader.IsZero() && !f.suspectsLeader() && !c.opt.IgnoreHints
 }
 
-// silentAt is when silence becomes a hint.
-func (f *follower) silentAt(c *Core) time.Duration {
-	if c.calm() {
-		return max(c.heard+calmSilenceBeats*c.opt.Heartbeat, f.listenAt)
+// silenceDeadline returns the time at which the leader's silence becomes a hint.
+func (f *follower) silenceDeadline(c *Core) time.Duration {
+	if c.isLeaderStable() {
+		return max(c.lastContact+stableSilenceHeartbeats*c.opt.Heartbeat, f.ignoreSilenceUntil)
 	}
-	return max(c.heard+c.opt.silence(), f.listenAt)
+	return max(c.lastContact+c.opt.silenceThreshold(), f.ignoreSilenceUntil)
 }
 
-// rank is this node's place among the voters that could succeed the leader.
+// rank returns this node's position, in ID order, among the voters other than the leader.
 func (f *follower) rank(c *Core) int {
 	rank := 0
 	for _, p := range c.config().Voters {
@@ -211,92 +219,97 @@ func (f *follower) rank(c *Core) int {
 	return rank
 }
 
+// spendHint charges one hint to the budget. It returns false if the budget is exhausted.
 func (c *Core) spendHint() bool {
-	if c.hints.term != c.hard.Term || c.now >= c.hints.since+hintWindow*c.opt.ElectionTimeout {
-		c.hints = hintBudget{term: c.hard.Term, since: c.now}
+	if c.hints.term != c.hard.Term || c.now >= c.hints.windowStart+hintWindowTimeouts*c.opt.ElectionTimeout {
+		c.hints = hintBudget{term: c.hard.Term, windowStart: c.now}
 	}
-	if c.hints.used == hintsPerWindow {
+	if c.hints.used == maxHintsPerWindow {
 		return false
 	}
 	c.hints.used++
 	return true
 }
 
-// noteGap remembers that the leader is not heard as regularly as it speaks, or is a new one.
-func (c *Core) noteGap() {
+// recordContactGap marks the leader as unstable for a while if it is new or its message is late.
+func (c *Core) recordContactGap() {
 	switch {
-	case c.heardIn != c.hard.Term:
-		c.restless = max(c.restless, c.now+time.Duration(calmAfter*float64(c.opt.ElectionTimeout)))
-	case c.now > c.heard+c.opt.grace():
-		c.restless = c.now + pauseMemory*c.opt.ElectionTimeout
+	case c.contactTerm != c.hard.Term:
+		c.unstableUntil = max(c.unstableUntil, c.now+time.Duration(stableAfterTimeouts*float64(c.opt.ElectionTimeout)))
+	case c.now > c.lastContact+c.opt.gracePeriod():
+		c.unstableUntil = c.now + pauseMemoryTimeouts*c.opt.ElectionTimeout
 	}
 }
 
-// calm reports whether the leader was heard regularly for a while: a silence of few heartbeats means something then.
-func (c *Core) calm() bool { return c.heardIn == c.hard.Term && c.now >= c.restless }
+// isLeaderStable reports whether the leader's heartbeats have been regular for a while. If so, a
+// shorter silence is enough to suspect it.
+func (c *Core) isLeaderStable() bool { return c.contactTerm == c.hard.Term && c.now >= c.unstableUntil }
 
-// notePause remembers that the leader was silent and is not gone.
-func (c *Core) notePause() {
-	took := c.now - c.heard
-	if took < c.opt.silence() {
-		return // the hint was another one
+// recordPause records that the leader has resumed after a silence.
+func (c *Core) recordPause() {
+	gap := c.now - c.lastContact
+	if gap < c.opt.silenceThreshold() {
+		return // the hint was not caused by silence
 	}
-	c.pause = leaderPause{c.hard.Term, max(took, c.lastPause()), c.now + pauseMemory*c.opt.ElectionTimeout}
+	c.pause = leaderPause{c.hard.Term, max(gap, c.recentPause()), c.now + pauseMemoryTimeouts*c.opt.ElectionTimeout}
 }
 
-// lastPause is the longest silence of this leader of late that was a false hint.
-func (c *Core) lastPause() time.Duration {
-	if c.pause.term != c.hard.Term || c.now >= c.pause.until {
+// recentPause returns the longest recent silence from which the current leader resumed, or zero.
+func (c *Core) recentPause() time.Duration {
+	if c.pause.term != c.hard.Term || c.now >= c.pause.expiresAt {
 		return 0
 	}
-	return c.pause.took
+	return c.pause.duration
 }
 
-// silenceGrace is how long silence goes on, since it is a hint, before it leads to an election. A leader that has paused may pause for
-// longer the next time: on a host that stops its processes now and then, a change of the leader would cost more than the wait.
+// silenceGrace returns the delay between a silence hint and the election. The delay is longer for a
+// leader that has paused recently, because its next pause may be longer. On a host that
+// occasionally pauses its processes, a leader change costs more than the wait.
 func (c *Core) silenceGrace() time.Duration {
-	if c.calm() {
-		return c.opt.beats(calmGraceBeats)
+	if c.isLeaderStable() {
+		return c.opt.heartbeats(stableGraceHeartbeats)
 	}
-	return max(silenceGraceBeats*c.opt.Heartbeat, pauseFactor*c.lastPause()-c.opt.silence())
+	return max(silenceGraceHeartbeats*c.opt.Heartbeat, pauseFactor*c.recentPause()-c.opt.silenceThreshold())
 }
 
-// wake gives a node that is late itself one more heartbeat, once, before it stands. If its clock were held back instead, a
-// node that is always late would never notice anything.
+// wake retries reads and campaigns if the election timer has expired. A node that wakes up late
+// extends the timer by one heartbeat interval, but only once. If it discounted every delay, a node
+// that is always late would never detect a failure.
 func (f *follower) wake(c *Core) {
-	f.asked.wake(c, f.leader)
+	f.reads.wake(c, f.leader)
 	if c.promotable() {
-		f.listen(c)
+		f.checkSilence(c)
 	}
 	if c.now < f.electAt {
 		return
 	}
 	if late := c.now - f.electAt; late > c.opt.Heartbeat && !f.deferred {
-		// This node was stopped or starved, so what the leader said may still be on its way in. It gets a moment, once.
+		// This node was paused or starved, so the leader's messages may not have been read yet.
 		f.deferred = true
 		f.electAt = c.now + c.opt.Heartbeat
 		return
 	}
 	if !c.promotable() || c.diskStalled() {
-		// It does not stand, but gives up the leader all the same: reads must not go on asking one that is gone.
-		c.become(&follower{electAt: c.now + c.drawTimeout()})
+		// This node cannot campaign. Forget the leader anyway, so that reads are no longer sent to
+		// a node that has failed.
+		c.become(&follower{electAt: c.now + c.randomizedTimeout()})
 		return
 	}
 	c.campaign(f.cause)
 }
 
 func (f *follower) deadline(c *Core) time.Duration {
-	d := f.asked.deadline()
+	d := f.reads.deadline()
 	if !c.promotable() && f.leader.IsZero() {
 		return d
 	}
 	d = min(d, f.electAt)
-	if silent := f.silentAt(c); f.listens(c) && c.now < silent {
-		d = min(d, silent)
+	if silentAt := f.silenceDeadline(c); f.detectsSilence(c) && c.now < silentAt {
+		d = min(d, silentAt)
 	}
 	return d
 }
 
-func (f *follower) flush(c *Core) { f.asked.ask(c, f.leader) }
+func (f *follower) flush(c *Core) { f.reads.flush(c, f.leader) }
 
-func (f *follower) leave(c *Core) { f.asked.abandon(c) }
+func (f *follower) exit(c *Core) { f.reads.failAll(c) }

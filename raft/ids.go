@@ -5,18 +5,21 @@ import (
 	"fmt"
 )
 
-// NodeID names a node for as long as its place in the cluster exists.
+// NodeID identifies a node in a cluster. It stays the same if the node's data directory is wiped.
 type NodeID uint64
 
-// PeerID is a node together with the life of its data directory. A node whose disk was wiped comes back with another
-// Incarnation, so it is another peer: it can neither vote a second time nor acknowledge what it has lost. The pair is
-// the key everywhere, so that no place can forget to compare incarnations. The zero PeerID means nobody.
+// PeerID identifies one incarnation of a node's data directory. A node whose disk was wiped returns
+// with a new Incarnation and is therefore a different peer. This prevents it from voting twice in a
+// term or from being credited with entries that it has lost.
+//
+// The package always uses the pair as the key, so that no comparison can omit the incarnation. The
+// zero PeerID means no peer.
 type PeerID struct {
 	Node        NodeID
 	Incarnation uint64
 }
 
-// IsZero reports whether p names nobody.
+// IsZero reports whether p is the zero PeerID.
 func (p PeerID) IsZero() bool { return p == PeerID{} }
 
 // Compare orders peers by node, then by incarnation.
@@ -31,20 +34,21 @@ func (p PeerID) String() string {
 	return fmt.Sprintf("%d.%x", p.Node, p.Incarnation)
 }
 
-// Term numbers the elections; it never falls on a node.
+// Term is a Raft election term. A node's term never decreases.
 type Term uint64
 
-// Index is a position in the log; the first entry has index 1.
+// Index is the index of a log entry. The first entry has index 1.
 type Index uint64
 
-// HardState is what a node must not forget: the newest term it has seen and its vote in that term.
+// HardState is the election state that a node must persist: its current term and its vote in that
+// term.
 type HardState struct {
 	Term Term
 	Vote PeerID
 }
 
-// Position names one entry of the log by index and term. By the Log Matching Property (Raft, Figure 3) two logs that
-// hold the same Position are identical up to it.
+// Position identifies a log entry by its index and term. By the Log Matching Property (Raft, Figure
+// 3), two logs that contain the same Position are identical up to that entry.
 type Position struct {
 	Index Index
 	Term  Term

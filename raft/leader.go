@@ -6,51 +6,64 @@ import (
 	"time"
 )
 
-// leader replicates its log.
+// leader is the role of the node that replicates its log to the cluster.
 type leader struct {
-	first    Index         // its own first entry; before it is committed the leader knows no commit index (Raft, section 8)
-	peers    []*progress   // everybody in the configuration, in the order of PeerID
-	voters   []*progress   // of those, the halves of the configuration
-	outgoing []*progress   //
-	self     *progress     // nil if the leader is not in the configuration
-	round    uint64        // of the last heartbeat sent
-	beatAt   time.Duration // when the next is due, whatever rounds the reads begin meanwhile
-	excused  time.Duration // when the quorum check was last put off because this node itself was late
-	lastBeat Index         // the end of the log when a heartbeat was due last
-	newsAt   time.Duration // when a commit that no Append has carried yet is told by itself; zero if there is none
+	// noopIndex is the index of this leader's first entry. Until that entry is committed, the
+	// leader's commit index may be stale (Raft, section 8).
+	noopIndex Index
+	peers     []*progress // all members of the configuration, sorted by ID
+	voters    []*progress // the peers in Config.Voters
+	outgoing  []*progress // the peers in Config.Outgoing
+	self      *progress   // nil if the leader is not in the configuration
+	round     uint64      // the most recent heartbeat round
+	// heartbeatAt is the time of the next periodic heartbeat. Additional rounds for reads do not
+	// change it.
+	heartbeatAt time.Duration
+	// checkDeferredAt is the last time that the quorum check was deferred because this node woke up
+	// late.
+	checkDeferredAt time.Duration
+	// catchUpIndex is the last log index at the most recent periodic heartbeat.
+	catchUpIndex Index
+	// notifyAt is the time at which to send a commit index that no Append has carried yet. It is
+	// zero if there is no such index.
+	notifyAt time.Duration
 	reads    readQueue
 	transfer struct {
-		to    PeerID
-		until time.Duration
+		to        PeerID
+		expiresAt time.Duration
 	}
-	// uncommitted is what has been proposed in this term and is not committed: bytes, and how they fall on the log.
+	// uncommitted is the size in bytes of this term's uncommitted proposals. sizes breaks it down
+	// by log range.
 	uncommitted int
 	sizes       []proposedBytes
 }
 
+// proposedBytes is the total size of a range of proposals that ends at index last.
 type proposedBytes struct {
 	last  Index
 	bytes int
 }
 
-// newLeader takes office: its first entry makes what earlier leaders left behind committable (Raft, section 5.4.2).
+// newLeader returns the leader role and appends a no-op entry. Committing that entry also commits
+// the entries of earlier terms (Raft, section 5.4.2).
 func newLeader(c *Core) *leader {
-	l := &leader{beatAt: c.now, excused: c.now - c.opt.ElectionTimeout}
-	l.first = c.log.last + 1
-	l.arrange(c)
-	c.push(NewEntry(Position{l.first, c.hard.Term}, KindNoop, nil))
+	l := &leader{heartbeatAt: c.now, checkDeferredAt: c.now - c.opt.ElectionTimeout}
+	l.noopIndex = c.log.last + 1
+	l.updatePeers(c)
+	c.appendEntry(NewEntry(Position{l.noopIndex, c.hard.Term}, KindNoop, nil))
 	return l
 }
 
-// arrange fits the leader's view to the configuration in force. Peers that stay keep what is known of them.
-func (l *leader) arrange(c *Core) {
+// updatePeers rebuilds the peer lists from the current configuration. Existing peers keep their
+// progress.
+func (l *leader) updatePeers(c *Core) {
 	config := c.config()
 	old := l.peers
 	l.peers, l.self = nil, nil
 	for _, peer := range config.Peers() {
-		p := find(old, peer.ID)
+		p := findProgress(old, peer.ID)
 		if p == nil {
-			p = &progress{id: peer.ID, session: max(config.Index, 1), next: c.log.last + 1, heard: c.now}
+			p = &progress{id: peer.ID, session: max(config.Index, 1), next: c.log.last + 1, lastContact: c.now}
 		}
 		if peer.ID == c.opt.ID {
 			l.self, p.match = p, c.log.stable()
@@ -58,12 +71,13 @@ func (l *leader) arrange(c *Core) {
 		l.peers = append(l.peers, p)
 	}
 	for _, p := range l.peers {
-		p.votes = config.IsVoter(p.id)
+		p.isVoter = config.IsVoter(p.id)
 	}
-	l.voters, l.outgoing = pick(l.peers, config.Voters), pick(l.peers, config.Outgoing)
+	l.voters, l.outgoing = selectProgress(l.peers, config.Voters), selectProgress(l.peers, config.Outgoing)
 }
 
-func find(list []*progress, id PeerID) *progress {
+// findProgress returns the progress of id in a list that is sorted by ID, or nil.
+func findProgress(list []*progress, id PeerID) *progress {
 	n := sort.Search(len(list), func(k int) bool { return list[k].id.Compare(id) >= 0 })
 	if n < len(list) && list[n].id == id {
 		return list[n]
@@ -71,120 +85,126 @@ func find(list []*progress, id PeerID) *progress {
 	return nil
 }
 
-func pick(list []*progress, peers []Peer) []*progress {
+// selectProgress returns the progress of each of the given peers.
+func selectProgress(list []*progress, peers []Peer) []*progress {
 	out := make([]*progress, 0, len(peers))
 	for _, p := range peers {
-		out = append(out, find(list, p.ID))
+		out = append(out, findProgress(list, p.ID))
 	}
 	return out
 }
 
 func (l *leader) step(c *Core, m Message) {
 	if v, ok := m.Body.(Vote); ok {
-		c.ballot(m, v)
+		c.handleVote(m, v)
 		return
 	}
-	p := find(l.peers, m.From)
+	p := findProgress(l.peers, m.From)
 	if p == nil {
-		return // a node outside the configuration gets neither entries nor read indexes
+		return // nodes outside the configuration receive neither entries nor read indexes
 	}
 	if r, ok := m.Body.(ReadIndex); ok {
-		l.read(c, readRequest{from: m.From, id: r.Read})
+		l.handleRead(c, readRequest{from: m.From, id: r.Read})
 		return
 	}
-	p.heard = c.now
+	p.lastContact = c.now
 	switch b := m.Body.(type) {
 	case AppendReply:
 		if b.Session == p.session {
-			l.acked(c, p, b)
+			l.handleAppendReply(c, p, b)
 		}
 	case HeartbeatReply:
-		if b.Round > p.stateAt { // an older one may be from before a snapshot
-			p.tellsState(!b.Stateless, b.Round)
+		if b.Round > p.statelessRound { // an older reply may predate a snapshot
+			p.updateHasState(!b.Stateless, b.Round)
 		}
 		p.round = max(p.round, min(b.Round, l.round))
-		l.reads.ready(c, l)
-		l.nudge(c, p)
-		l.handOver(c)
+		l.reads.advance(c, l)
+		l.retryStalled(c, p)
+		l.maybeTransfer(c)
 	}
 }
 
-// acked takes the answer to an Append, or to a snapshot.
-func (l *leader) acked(c *Core, p *progress, r AppendReply) {
-	p.tellsState(!r.Stateless, l.round)
+// handleAppendReply handles the reply to an Append or a snapshot.
+func (l *leader) handleAppendReply(c *Core, p *progress, r AppendReply) {
+	p.updateHasState(!r.Stateless, l.round)
 	if !r.OK {
-		l.rejected(c, p, r)
+		l.handleRejection(c, p, r)
 		return
 	}
 	if r.Match > c.log.last {
-		return // no peer of this session has more than it was sent
+		return // a correct peer cannot acknowledge more than it was sent
 	}
-	p.acked(r.Match)
+	p.updateMatch(r.Match)
 	switch {
 	case p.state == probing:
-		p.stream()
+		p.becomeReplicating()
 	case p.state == installing && p.match >= max(c.log.base.Index, p.snapshot.index):
-		p.stream()
-		p.snapshot.ordered = p.stateless && p.snapshot.ordered
+		p.becomeReplicating()
+		p.snapshot.requested = p.stateless && p.snapshot.requested
 	}
-	if l.caughtUp(p) {
-		p.hold = false
+	if l.isCaughtUp(p) {
+		p.retainLog = false
 	}
-	l.advance(c)
-	if c.role == role(l) { // a committed configuration may have ended the office
-		l.handOver(c)
+	l.maybeCommit(c)
+	if c.role == role(l) { // committing a configuration may have made this node step down
+		l.maybeTransfer(c)
 	}
 }
 
-// rejected moves the search for the common end back. Answers to an older probe than the last one are not news.
-func (l *leader) rejected(c *Core, p *progress, r AppendReply) {
+// handleRejection moves the peer's next index back after a rejected Append. It ignores stale
+// rejections.
+func (l *leader) handleRejection(c *Core, p *progress, r AppendReply) {
 	switch {
 	case p.state == replicating && r.Prev > p.match:
-		p.probe() // an Append was lost; begin again after what is known to be there
+		p.becomeProbing() // an Append was lost; resume after the last acknowledged entry
 	case p.state == probing && r.Prev == p.next-1:
-		p.next = max(p.match, min(r.Prev-1, c.log.agree(r.Hint).Index)) + 1
-		p.waiting = false
+		p.next = max(p.match, min(r.Prev-1, c.log.lastPossibleMatch(r.Hint).Index)) + 1
+		p.probePending = false
 	}
 }
 
-// nudge looks after a peer that answers heartbeats but owes an answer to an Append.
-func (l *leader) nudge(c *Core, p *progress) {
-	overdue := c.now - 2*c.opt.Heartbeat
-	if p.snapshot.ordered && p.snapshot.sent && c.now >= p.snapshot.retry {
-		p.snapshot.ordered = false // the acknowledgement, or the peer's state, is lost: ask
+// retryStalled resumes replication to a peer that replies to heartbeats but has not acknowledged an
+// Append or a snapshot in time.
+func (l *leader) retryStalled(c *Core, p *progress) {
+	cutoff := c.now - 2*c.opt.Heartbeat
+	if p.snapshot.requested && p.snapshot.sent && c.now >= p.snapshot.retryAt {
+		// Either the acknowledgment was lost or the peer lost the snapshot. Probe to find out.
+		p.snapshot.requested = false
 		if p.state == installing {
 			p.probeFrom(p.snapshot.index + 1)
 		}
 	}
 	switch {
-	case p.state == probing && p.probedAt <= overdue:
-		p.waiting = false
-	case p.state == replicating && p.window.overdue(overdue):
-		// The last Append may be lost, and nothing after it tells the peer so. An empty one asks; if the log has been
-		// compacted beyond it meanwhile, only a snapshot can help.
+	case p.state == probing && p.probedAt <= cutoff:
+		p.probePending = false
+	case p.state == replicating && p.window.isOverdue(cutoff):
+		// The last Append may have been lost, and the peer cannot detect that without a later one.
+		// Send an empty Append as a probe. If the log has been compacted past that point, the peer
+		// needs a snapshot.
 		prev := p.next - 1
 		t, ok := c.log.term(prev)
 		if !ok {
-			p.probe()
+			p.becomeProbing()
 			return
 		}
 		l.sendAppend(c, p, Position{prev, t}, nil)
-		p.window.sent[0].at = c.now
+		p.window.sent[0].sentAt = c.now
 	}
 }
 
-// persisted counts the leader's own disk.
-func (l *leader) persisted(c *Core) {
+// handlePersisted updates the leader's own progress after a write has become durable.
+func (l *leader) handlePersisted(c *Core) {
 	if l.self != nil {
 		l.self.match = c.log.stable()
 		l.self.next = l.self.match + 1
 	}
-	l.advance(c)
+	l.maybeCommit(c)
 }
 
-// advance moves the commit index to what a quorum has on disk, if that is an entry of this term (Raft, Figure 8).
-func (l *leader) advance(c *Core) {
-	i := reached(l.voters, l.outgoing, func(p *progress) Index { return p.match })
+// maybeCommit advances the commit index to the highest entry that is durable on a quorum, provided
+// that the entry is from the current term (Raft, Figure 8).
+func (l *leader) maybeCommit(c *Core) {
+	i := quorumValue(l.voters, l.outgoing, func(p *progress) Index { return p.match })
 	if t, ok := c.log.term(i); !ok || t != c.hard.Term || i <= c.commit {
 		return
 	}
@@ -193,115 +213,120 @@ func (l *leader) advance(c *Core) {
 		l.uncommitted -= l.sizes[0].bytes
 		l.sizes = l.sizes[1:]
 	}
-	l.reads.ready(c, l)
-	l.settleConfig(c)
+	l.reads.advance(c, l)
+	l.advanceConfig(c)
 }
 
 func (l *leader) wake(c *Core) {
-	if c.diskStalled() || l.deserted(c) {
-		c.become(&follower{electAt: c.now + c.drawTimeout()})
+	if c.diskStalled() || l.hasLostQuorum(c) {
+		c.become(&follower{electAt: c.now + c.randomizedTimeout()})
 		return
 	}
-	if !l.transfer.to.IsZero() && c.now >= l.transfer.until {
+	if !l.transfer.to.IsZero() && c.now >= l.transfer.expiresAt {
 		l.transfer.to = PeerID{}
 	}
-	if c.now >= l.beatAt {
-		l.beatAt = c.now + c.opt.Heartbeat
-		l.beat(c, true)
-		l.lastBeat = c.log.last
+	if c.now >= l.heartbeatAt {
+		l.heartbeatAt = c.now + c.opt.Heartbeat
+		l.broadcastHeartbeat(c, true)
+		l.catchUpIndex = c.log.last
 	}
 }
 
-// deserted reports whether no quorum has been heard for an ElectionTimeout. A leader that was itself stopped gets a
-// moment first, as the answers may still be on their way in; but only once in an ElectionTimeout.
-func (l *leader) deserted(c *Core) bool {
-	heard := reached(l.voters, l.outgoing, func(p *progress) time.Duration {
+// hasLostQuorum reports whether the leader has had no contact with a quorum for an ElectionTimeout.
+// A leader that was paused may not have read the replies yet, so it waits for one more heartbeat
+// interval, at most once per ElectionTimeout.
+func (l *leader) hasLostQuorum(c *Core) bool {
+	quorumContact := quorumValue(l.voters, l.outgoing, func(p *progress) time.Duration {
 		if p == l.self {
 			return c.now
 		}
-		return p.heard
+		return p.lastContact
 	})
-	if c.now < heard+c.opt.ElectionTimeout {
+	if c.now < quorumContact+c.opt.ElectionTimeout {
 		return false
 	}
-	if late := c.now - l.beatAt; late > c.opt.Heartbeat && c.now >= l.excused+c.opt.ElectionTimeout {
-		l.excused = c.now
+	if late := c.now - l.heartbeatAt; late > c.opt.Heartbeat && c.now >= l.checkDeferredAt+c.opt.ElectionTimeout {
+		l.checkDeferredAt = c.now
 	}
-	return c.now >= l.excused+c.opt.Heartbeat
+	return c.now >= l.checkDeferredAt+c.opt.Heartbeat
 }
 
-// beat starts a round: the voters' answers prove that this node still leads when the round begins.
-func (l *leader) beat(c *Core, learners bool) {
-	c.rounds++
-	l.round = c.rounds
+// broadcastHeartbeat starts a heartbeat round. Replies from a quorum prove that this node was still
+// the leader when the round started.
+func (l *leader) broadcastHeartbeat(c *Core, includeLearners bool) {
+	c.lastRound++
+	l.round = c.lastRound
 	if l.self != nil {
 		l.self.round = l.round
 	}
 	for _, p := range l.peers {
-		if p != l.self && (p.votes || learners) {
-			l.heartbeat(c, p, l.round)
+		if p != l.self && (p.isVoter || includeLearners) {
+			l.sendHeartbeat(c, p, l.round)
 		}
 	}
-	l.reads.started(l.round)
-	l.reads.ready(c, l)
+	l.reads.assignRound(l.round)
+	l.reads.advance(c, l)
 }
 
-func (l *leader) heartbeat(c *Core, p *progress, round uint64) {
-	p.told = min(c.commit, p.match)
-	c.send(Message{To: p.id, Term: c.hard.Term, Body: Heartbeat{Commit: p.told, Round: round}})
+func (l *leader) sendHeartbeat(c *Core, p *progress, round uint64) {
+	p.sentCommit = min(c.commit, p.match)
+	c.send(Message{To: p.id, Term: c.hard.Term, Body: Heartbeat{Commit: p.sentCommit, Round: round}})
 }
 
 func (l *leader) deadline(c *Core) time.Duration {
-	d := l.beatAt
-	if l.newsAt > 0 {
-		d = min(d, l.newsAt)
+	d := l.heartbeatAt
+	if l.notifyAt > 0 {
+		d = min(d, l.notifyAt)
 	}
 	if !l.transfer.to.IsZero() {
-		d = min(d, l.transfer.until)
+		d = min(d, l.transfer.expiresAt)
 	}
 	return d
 }
 
-// flush sends what has gathered: entries to whoever has room, a round for the reads, the news of a commit.
+// flush sends the batched work: a heartbeat round for new reads, entries for peers with window
+// capacity, and commit notifications.
 func (l *leader) flush(c *Core) {
-	if l.reads.waiting() {
-		l.beat(c, false)
+	if l.reads.needsRound() {
+		l.broadcastHeartbeat(c, false)
 	}
 	for _, p := range l.peers {
 		if p != l.self {
 			l.replicate(c, p)
 		}
 	}
-	l.tell(c)
+	l.notifyCommit(c)
 }
 
-// tell brings the news of a commit to peers that no Append brings it to. Whoever waited for the commit often proposes
-// next, so the news waits a moment for an Append to ride on. At once it would cost two messages for each commit; with
-// the next heartbeat, followers would be half a heartbeat late.
-func (l *leader) tell(c *Core) {
-	old := func(p *progress) bool {
-		return p != l.self && p.state == replicating && p.told < min(c.commit, p.match)
+// notifyCommit sends the commit index to peers that have not received it in an Append.
+//
+// A caller often proposes again right after a commit, so the notification waits briefly for an
+// Append that can carry it. Sending it immediately would cost two extra messages per commit.
+// Waiting for the next heartbeat would delay followers by half an interval on average.
+func (l *leader) notifyCommit(c *Core) {
+	needsCommit := func(p *progress) bool {
+		return p != l.self && p.state == replicating && p.sentCommit < min(c.commit, p.match)
 	}
 	switch {
-	case !slices.ContainsFunc(l.peers, old):
-		l.newsAt = 0
-	case l.newsAt == 0:
-		l.newsAt = c.now + newsDelay
-	case c.now >= l.newsAt:
-		l.newsAt = 0
+	case !slices.ContainsFunc(l.peers, needsCommit):
+		l.notifyAt = 0
+	case l.notifyAt == 0:
+		l.notifyAt = c.now + commitNotifyDelay
+	case c.now >= l.notifyAt:
+		l.notifyAt = 0
 		for _, p := range l.peers {
-			if old(p) {
-				l.heartbeat(c, p, 0)
+			if needsCommit(p) {
+				l.sendHeartbeat(c, p, 0)
 			}
 		}
 	}
 }
 
-func (l *leader) leave(c *Core) { l.reads.abandon(c) }
+func (l *leader) exit(c *Core) { l.reads.failAll(c) }
 
-// handOver sends TimeoutNow once the chosen peer holds the whole log. A leader without state hands over to the first
-// voter that has both log and state.
-func (l *leader) handOver(c *Core) {
+// maybeTransfer sends TimeoutNow once the transfer target has the whole log. A leader that has lost
+// its state starts a transfer to the first voter that has both the log and the state.
+func (l *leader) maybeTransfer(c *Core) {
 	if c.stateless && l.transfer.to.IsZero() {
 		for _, p := range slices.Concat(l.voters, l.outgoing) {
 			if p != l.self && !p.stateless && p.match == c.log.last {
@@ -310,26 +335,27 @@ func (l *leader) handOver(c *Core) {
 			}
 		}
 	}
-	if p := find(l.peers, l.transfer.to); p != nil && p.match == c.log.last {
+	if p := findProgress(l.peers, l.transfer.to); p != nil && p.match == c.log.last {
 		c.send(Message{To: p.id, Term: c.hard.Term, Body: TimeoutNow{}})
 	}
 }
 
 func (l *leader) startTransfer(c *Core, to PeerID) {
 	l.transfer.to = to
-	l.transfer.until = c.now + c.opt.ElectionTimeout
+	l.transfer.expiresAt = c.now + c.opt.ElectionTimeout
 }
 
-// Transfer hands leadership to another voter, or to the most advanced one if to is zero. Proposals are refused with
-// ErrTransferring until it has worked, or has not within an ElectionTimeout. Errors: *NotLeaderError, ErrBadTarget.
+// Transfer starts a leadership transfer to the given voter, or to the most up-to-date voter if to
+// is zero. Proposals fail with ErrTransferring until the transfer completes or is aborted after an
+// ElectionTimeout. Transfer returns a *NotLeaderError or ErrBadTarget if it cannot start.
 func (c *Core) Transfer(now time.Duration, to PeerID) error {
-	c.advance(now)
+	c.advanceClock(now)
 	l, ok := c.role.(*leader)
 	if !ok {
 		return c.notLeader()
 	}
 	if to.IsZero() {
-		if best := l.successor(); best != nil {
+		if best := l.bestSuccessor(); best != nil {
 			to = best.id
 		}
 	}
@@ -337,12 +363,13 @@ func (c *Core) Transfer(now time.Duration, to PeerID) error {
 		return ErrBadTarget
 	}
 	l.startTransfer(c, to)
-	l.handOver(c)
+	l.maybeTransfer(c)
 	return nil
 }
 
-// successor is the most advanced of the other voters, or nil.
-func (l *leader) successor() *progress {
+// bestSuccessor returns the most up-to-date other voter that has its state, or nil if there is
+// none.
+func (l *leader) bestSuccessor() *progress {
 	var best *progress
 	for _, p := range slices.Concat(l.voters, l.outgoing) {
 		if p != l.self && !p.stateless && (best == nil || p.match > best.match) {
@@ -353,6 +380,6 @@ func (l *leader) successor() *progress {
 }
 
 func (c *Core) notLeader() error {
-	_, leader := c.standing()
+	_, leader := c.roleAndLeader()
 	return &NotLeaderError{Leader: leader}
 }

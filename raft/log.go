@@ -6,42 +6,44 @@ import (
 	"time"
 )
 
-// raftLog is a node's log as the core sees it: the term of every entry, the newest entries themselves, and how far the
-// disk has come.
+// raftLog is the Core's view of the log. It tracks the term of every entry, caches the most recent
+// entries, and records which entries are durable.
 //
-// Invariants: base.Index <= last; cache holds [first, last]; stable() < first is impossible for entries that are not in
-// the cache: what has left the cache is durable, so it can be read from the Storage.
+// Invariants:
+//   - base.Index <= last.
+//   - cache holds the entries in [first, last].
+//   - Entries that are not in the cache are durable and can be read from the Storage.
 type raftLog struct {
-	base Position // precedes the first entry
+	base Position // position before the first entry
 	last Index
-	runs []TermRun // terms of (base, last]
+	runs []TermRun // terms of the entries in (base, last]
 
-	cache      []Entry // never changed in place: writes and messages refer to it
+	cache      []Entry // never modified in place, because writes and messages alias it
 	first      Index   // index of cache[0]; last+1 when the cache is empty
 	cacheBytes int
 
-	next     Index // first entry not yet part of a Write
-	truncate Index // what the next Write must remove first
-	reset    bool  // the next Write begins with a reset to base
-	durable  Index // end of the log after all confirmed writes
-	issued   []issuedWrite
-	cuts     int // how many of them took entries away
+	next        Index // first entry that is not part of a Write yet
+	truncate    Index // index from which the next Write must truncate; zero if none
+	reset       bool  // the next Write must reset the log to base
+	durable     Index // last index on disk after all confirmed writes
+	issued      []issuedWrite
+	truncations int // number of issued writes that truncate or reset the log
 }
 
-// minCache is how many entries there is room for at least.
-const minCache = 64
+// minCacheCap is the minimum capacity of the entry cache.
+const minCacheCap = 64
 
-// issuedWrite is what a Write did to the log, until the disk confirms it.
+// issuedWrite records the effect of a Write that is not durable yet.
 type issuedWrite struct {
 	seq      uint64
-	at       time.Duration
+	issuedAt time.Duration
 	reset    bool
-	base     Index // the base after a reset
+	base     Index // new base index, if reset is set
 	truncate Index
-	last     Index // zero without entries
+	last     Index // last index written; zero if the write has no entries
 }
 
-func (w issuedWrite) cuts() bool { return w.reset || w.truncate > 0 }
+func (w issuedWrite) truncates() bool { return w.reset || w.truncate > 0 }
 
 func newLog(s State) raftLog {
 	return raftLog{
@@ -50,7 +52,7 @@ func newLog(s State) raftLog {
 	}
 }
 
-// term returns the term of the entry at i; false if the log does not know it.
+// term returns the term of entry i. It returns false if i is outside [base.Index, last].
 func (l *raftLog) term(i Index) (Term, bool) {
 	if i == l.base.Index {
 		return l.base.Term, true
@@ -67,26 +69,28 @@ func (l *raftLog) lastPosition() Position {
 	return Position{l.last, t}
 }
 
-// holds reports whether the log has exactly this entry.
-func (l *raftLog) holds(p Position) bool {
+// contains reports whether the log has an entry with the index and term of p.
+func (l *raftLog) contains(p Position) bool {
 	t, ok := l.term(p.Index)
 	return ok && t == p.Term
 }
 
-// append adds e at the end.
+// append adds e to the end of the log.
 func (l *raftLog) append(e Entry) {
 	l.last++
 	if t := e.Term(); len(l.runs) == 0 || l.runs[len(l.runs)-1].Term != t {
 		l.runs = append(l.runs, TermRun{l.last, t})
 	}
-	if len(l.cache) == cap(l.cache) { // its front was cut off: append would grow it by little, again and again
-		l.cache = append(make([]Entry, 0, 2*len(l.cache)+minCache), l.cache...)
+	// Eviction shrinks the capacity of the cache. Leave plenty of spare capacity, because the
+	// built-in append would reallocate in many small steps.
+	if len(l.cache) == cap(l.cache) {
+		l.cache = append(make([]Entry, 0, 2*len(l.cache)+minCacheCap), l.cache...)
 	}
 	l.cache = append(l.cache, e)
 	l.cacheBytes += e.Size()
 }
 
-// truncateFrom removes the entries from i on.
+// truncateFrom removes the entries from index i onward.
 func (l *raftLog) truncateFrom(i Index) {
 	keep := max(i, l.first) - l.first
 	for _, e := range l.cache[keep:] {
@@ -106,15 +110,15 @@ func (l *raftLog) truncateFrom(i Index) {
 	}
 }
 
-// resetTo makes the log empty, beginning after p.
+// resetTo discards all entries and makes p the new base.
 func (l *raftLog) resetTo(p Position) {
 	*l = raftLog{
 		base: p, last: p.Index, first: p.Index + 1, next: p.Index + 1,
-		reset: true, durable: l.durable, issued: l.issued, cuts: l.cuts,
+		reset: true, durable: l.durable, issued: l.issued, truncations: l.truncations,
 	}
 }
 
-// compactTo moves the base forward to p, which the log must hold.
+// compactTo advances the base to p, which must be in the log.
 func (l *raftLog) compactTo(p Position) {
 	if p.Index <= l.base.Index {
 		return
@@ -128,12 +132,12 @@ func (l *raftLog) compactTo(p Position) {
 	}
 	l.base = p
 	if p.Index >= l.first {
-		l.drop(int(min(p.Index, l.last) - l.first + 1))
+		l.dropCached(int(min(p.Index, l.last) - l.first + 1))
 	}
 }
 
-// drop takes n entries off the front of the cache.
-func (l *raftLog) drop(n int) {
+// dropCached removes the first n entries from the cache.
+func (l *raftLog) dropCached(n int) {
 	for _, e := range l.cache[:n] {
 		l.cacheBytes -= e.Size()
 	}
@@ -141,18 +145,18 @@ func (l *raftLog) drop(n int) {
 	l.first += Index(n)
 }
 
-// evict shortens the cache to limit bytes, but keeps what only memory holds.
+// evict shrinks the cache to limit bytes. It never evicts entries that are not durable yet.
 func (l *raftLog) evict(limit int) {
 	stable, n, excess := l.stable(), 0, l.cacheBytes-limit
 	for n < len(l.cache) && excess > 0 && l.first+Index(n) <= stable {
 		excess -= l.cache[n].Size()
 		n++
 	}
-	l.drop(n)
+	l.dropCached(n)
 }
 
-// slice returns cached entries from lo on, at least one and no more than up to hi or about maxBytes. It returns nil if
-// lo is not in the cache.
+// slice returns the cached entries in [lo, hi], limited to maxBytes but at least one. It returns
+// nil if lo is not in the cache.
 func (l *raftLog) slice(lo, hi Index, maxBytes int) []Entry {
 	if lo < l.first || lo > l.last {
 		return nil
@@ -167,32 +171,32 @@ func (l *raftLog) slice(lo, hi Index, maxBytes int) []Entry {
 	return all[:n:n]
 }
 
-// write fills in the log's part of w and notes it as issued.
-func (l *raftLog) write(w *Write, now time.Duration) {
-	note := issuedWrite{seq: w.Seq, at: now, reset: l.reset, base: l.base.Index, truncate: l.truncate}
+// issueWrite adds the pending log changes to w and records w as issued.
+func (l *raftLog) issueWrite(w *Write, now time.Duration) {
+	issued := issuedWrite{seq: w.Seq, issuedAt: now, reset: l.reset, base: l.base.Index, truncate: l.truncate}
 	w.TruncateFrom = l.truncate
 	if l.next <= l.last {
 		w.Entries = l.cache[l.next-l.first:]
 		w.Entries = slices.Clip(w.Entries)
-		note.last = l.last
+		issued.last = l.last
 	}
 	l.next, l.truncate, l.reset = l.last+1, 0, false
-	l.issued = append(l.issued, note)
-	if note.cuts() {
-		l.cuts++
+	l.issued = append(l.issued, issued)
+	if issued.truncates() {
+		l.truncations++
 	}
 }
 
-// pending reports whether the next Write has something to do.
-func (l *raftLog) pending() bool { return l.reset || l.truncate > 0 || l.next <= l.last }
+// hasPendingWrite reports whether there are changes that are not part of a Write yet.
+func (l *raftLog) hasPendingWrite() bool { return l.reset || l.truncate > 0 || l.next <= l.last }
 
-// confirm notes that the disk has finished all writes up to seq.
+// confirm records that all writes up to and including seq are durable.
 func (l *raftLog) confirm(seq uint64) {
 	n := 0
 	for ; n < len(l.issued) && l.issued[n].seq <= seq; n++ {
 		w := l.issued[n]
-		if w.cuts() {
-			l.cuts--
+		if w.truncates() {
+			l.truncations--
 		}
 		if w.reset {
 			l.durable = w.base
@@ -207,10 +211,11 @@ func (l *raftLog) confirm(seq uint64) {
 	l.issued = slices.Delete(l.issued, 0, n)
 }
 
-// stable returns the index up to which the log as it is now is on disk. It is judged by the numbers of the writes
-// alone, never by index and term: an entry that was overwritten, and overwritten back, cannot be taken for durable.
+// stable returns the index up to which the current log is durable. It relies on write sequence
+// numbers, not on indexes and terms. An entry that was overwritten and then restored is therefore
+// not mistaken for durable (the ABA problem).
 func (l *raftLog) stable() Index {
-	if l.cuts == 0 && !l.reset && l.truncate == 0 {
+	if l.truncations == 0 && !l.reset && l.truncate == 0 {
 		return l.durable
 	}
 	s := l.durable
@@ -231,17 +236,18 @@ func (l *raftLog) stable() Index {
 	return s
 }
 
-// oldestWrite returns when the oldest unconfirmed write was issued.
-func (l *raftLog) oldestWrite() (at time.Duration, ok bool) {
+// oldestWrite returns the time at which the oldest unconfirmed write was issued.
+func (l *raftLog) oldestWrite() (issuedAt time.Duration, ok bool) {
 	if len(l.issued) == 0 {
 		return 0, false
 	}
-	return l.issued[0].at, true
+	return l.issued[0].issuedAt, true
 }
 
-// agree returns the last position at or below p.Index whose term is not above p.Term: nothing after it can be in both
-// logs. So a search for the point where two logs part takes one step for each term, not for each entry.
-func (l *raftLog) agree(p Position) Position {
+// lastPossibleMatch returns the last position with an index of at most p.Index and a term of at
+// most p.Term. No later entry can match a log that contains p. This lets the leader find the point
+// where two logs diverge in one step per term instead of one per entry.
+func (l *raftLog) lastPossibleMatch(p Position) Position {
 	i := min(p.Index, l.last)
 	for i > l.base.Index {
 		n := sort.Search(len(l.runs), func(k int) bool { return l.runs[k].First > i }) - 1

@@ -7,19 +7,20 @@ import (
 	"pgregory.net/rapid"
 )
 
-// logModel says what a raftLog is in the plainest way: a list of terms, and every state that the disk may be in.
+// logModel is a naive model of raftLog: a list of terms and every state that the disk may be in.
 type logModel struct {
 	base  Position
-	terms []Term // of the entries after base
-	// disks are the logs that a crash may leave: after the last confirmed write, and after each one issued since.
+	terms []Term // terms of the entries after base
+	// disks holds the logs that a crash could leave: one for the last confirmed write and one for
+	// each write issued since.
 	disks []diskModel
-	reset bool // not issued yet
+	reset bool // a reset has not been issued yet
 }
 
 type diskModel struct {
 	base  Position
 	terms []Term
-	reset bool // the write that led here is not confirmed and replaced the log
+	reset bool // this state results from an unconfirmed reset
 }
 
 func (m *logModel) last() Index { return m.base.Index + Index(len(m.terms)) }
@@ -34,7 +35,8 @@ func (m *logModel) term(i Index) (Term, bool) {
 	return m.terms[i-m.base.Index-1], true
 }
 
-// stable returns how far every state of the disk holds the present log. Entries below a base have been durable.
+// stable returns the index up to which every possible disk state matches the current log. Entries
+// up to a base count as durable.
 func (m *logModel) stable() Index {
 	if m.reset || slices.ContainsFunc(m.disks, func(d diskModel) bool { return d.reset }) {
 		return 0
@@ -42,7 +44,8 @@ func (m *logModel) stable() Index {
 	s := m.last()
 	for _, d := range m.disks {
 		i := m.base.Index
-		for i < s && i < d.base.Index+Index(len(d.terms)) && (i+1 <= d.base.Index || d.terms[i-d.base.Index] == m.terms[i-m.base.Index]) {
+		for i < s && i < d.base.Index+Index(len(d.terms)) &&
+			(i+1 <= d.base.Index || d.terms[i-d.base.Index] == m.terms[i-m.base.Index]) {
 			i++
 		}
 		s = min(s, i)
@@ -50,8 +53,8 @@ func (m *logModel) stable() Index {
 	return s
 }
 
-// agree walks down entry by entry.
-func (m *logModel) agree(p Position) Position {
+// lastPossibleMatch is the linear-scan equivalent of raftLog.lastPossibleMatch.
+func (m *logModel) lastPossibleMatch(p Position) Position {
 	for i := min(p.Index, m.last()); i > m.base.Index; i-- {
 		if t, _ := m.term(i); t <= p.Term {
 			return Position{i, t}
@@ -60,8 +63,9 @@ func (m *logModel) agree(p Position) Position {
 	return m.base
 }
 
-// TestLogAgainstModel drives a raftLog and its model through appends, overruled tails, resets, compactions, evictions
-// and a disk that lags behind. An entry that was overwritten and overwritten back is not taken for durable. (Trap 23.)
+// TestLogAgainstModel compares a raftLog with its model under random appends, truncations, resets,
+// compactions, evictions and delayed writes. In particular, an entry that is overwritten and then
+// restored must not be reported as durable too early.
 func TestLogAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		base := Position{Index(rapid.Uint64Range(0, 3).Draw(t, "base")), 1}
@@ -93,9 +97,9 @@ type logDriver struct {
 
 func (d *logDriver) append(t *rapid.T) {
 	last := d.l.lastPosition().Term
-	at := Position{d.m.last() + 1, max(last, 1) + Term(rapid.Uint64Range(0, 1).Draw(t, "rise"))}
-	d.l.append(NewEntry(at, KindCommand, nil))
-	d.m.terms = append(slices.Clone(d.m.terms), at.Term)
+	pos := Position{d.m.last() + 1, max(last, 1) + Term(rapid.Uint64Range(0, 1).Draw(t, "rise"))}
+	d.l.append(NewEntry(pos, KindCommand, nil))
+	d.m.terms = append(slices.Clone(d.m.terms), pos.Term)
 }
 
 func (d *logDriver) truncate(t *rapid.T) {
@@ -113,9 +117,9 @@ func (d *logDriver) reset(t *rapid.T) {
 	d.m.base, d.m.terms, d.m.reset = p, nil, true
 }
 
-// write also replays what the Write says, as a Storage would.
+// write issues a Write and applies it to the disk model, as a Storage would.
 func (d *logDriver) write(t *rapid.T) {
-	if !d.l.pending() {
+	if !d.l.hasPendingWrite() {
 		t.Skip("nothing to write")
 	}
 	d.seq++
@@ -123,7 +127,7 @@ func (d *logDriver) write(t *rapid.T) {
 	if d.m.reset {
 		w.Reset = Mark{Position: d.l.base}
 	}
-	d.l.write(&w, 0)
+	d.l.issueWrite(&w, 0)
 	disk := d.m.disks[len(d.m.disks)-1]
 	disk.reset = d.m.reset
 	if w.Reset.Index > 0 {
@@ -134,26 +138,27 @@ func (d *logDriver) write(t *rapid.T) {
 	}
 	for _, e := range w.Entries {
 		if e.Index() != disk.base.Index+Index(len(disk.terms))+1 {
-			t.Fatalf("entry %d is written after %d", e.Index(), disk.base.Index+Index(len(disk.terms)))
+			t.Fatalf("wrote entry %d directly after entry %d", e.Index(), disk.base.Index+Index(len(disk.terms)))
 		}
 		disk.terms = append(slices.Clone(disk.terms), e.Term())
 	}
 	d.m.disks, d.m.reset = append(d.m.disks, disk), false
 	d.issued = append(d.issued, d.seq)
-	if len(disk.terms) != len(d.m.terms) && disk.base == d.m.base || !d.endsAlike(disk) {
-		t.Fatalf("after write %d the disk holds %v after %v, the log %v after %v", d.seq, disk.terms, disk.base, d.m.terms, d.m.base)
+	if len(disk.terms) != len(d.m.terms) && disk.base == d.m.base || !d.diskMatchesLog(disk) {
+		t.Fatalf("after write %d: disk has %v after %v, want %v after %v",
+			d.seq, disk.terms, disk.base, d.m.terms, d.m.base)
 	}
 }
 
-// endsAlike reports whether the disk holds all of the log, though its base may lie before.
-func (d *logDriver) endsAlike(disk diskModel) bool {
-	more := d.m.base.Index - disk.base.Index
-	return Index(len(disk.terms)) >= more && slices.Equal(disk.terms[more:], d.m.terms)
+// diskMatchesLog reports whether disk ends with the whole log. The disk may have an earlier base.
+func (d *logDriver) diskMatchesLog(disk diskModel) bool {
+	compacted := d.m.base.Index - disk.base.Index
+	return Index(len(disk.terms)) >= compacted && slices.Equal(disk.terms[compacted:], d.m.terms)
 }
 
 func (d *logDriver) confirm(t *rapid.T) {
 	if len(d.issued) == 0 {
-		t.Skip("nothing is on its way")
+		t.Skip("no writes in flight")
 	}
 	n := rapid.IntRange(1, len(d.issued)).Draw(t, "writes")
 	d.l.confirm(d.issued[n-1])
@@ -176,45 +181,46 @@ func (d *logDriver) compact(t *rapid.T) {
 
 func (d *logDriver) check(t *rapid.T) {
 	if d.l.last != d.m.last() || d.l.base != d.m.base {
-		t.Fatalf("the log is (%v, %d], want (%v, %d]", d.l.base, d.l.last, d.m.base, d.m.last())
+		t.Fatalf("log range = (%v, %d], want (%v, %d]", d.l.base, d.l.last, d.m.base, d.m.last())
 	}
 	for i := Index(0); i <= d.m.last()+2; i++ {
 		got, ok := d.l.term(i)
-		want, known := d.m.term(i)
-		if ok != known || got != want {
-			t.Fatalf("entry %d has term %d (%v), want %d (%v)", i, got, ok, want, known)
+		want, wantOK := d.m.term(i)
+		if ok != wantOK || got != want {
+			t.Fatalf("term(%d) = %d, %v; want %d, %v", i, got, ok, want, wantOK)
 		}
-		if d.l.holds(Position{i, want + 1}) || d.l.holds(Position{i, want}) != known {
-			t.Fatalf("holds of entry %d is wrong", i)
+		if d.l.contains(Position{i, want + 1}) || d.l.contains(Position{i, want}) != wantOK {
+			t.Fatalf("contains disagrees with the model at entry %d", i)
 		}
 		for term := Term(0); term <= d.l.lastPosition().Term+1; term++ {
 			p := Position{i, term}
-			if i >= d.m.base.Index && d.l.agree(p) != d.m.agree(p) {
-				t.Fatalf("%v agrees at %v, want %v", p, d.l.agree(p), d.m.agree(p))
+			if i >= d.m.base.Index && d.l.lastPossibleMatch(p) != d.m.lastPossibleMatch(p) {
+				t.Fatalf("lastPossibleMatch(%v) = %v, want %v", p, d.l.lastPossibleMatch(p), d.m.lastPossibleMatch(p))
 			}
 		}
 	}
-	if got, most := d.l.stable(), d.m.stable(); got > most {
-		t.Fatalf("stable up to %d, but a crash may leave the log only up to %d", got, most)
+	if got, maxStable := d.l.stable(), d.m.stable(); got > maxStable {
+		t.Fatalf("stable() = %d, but a crash could leave only %d entries", got, maxStable)
 	}
-	if got := d.l.stable(); len(d.issued) == 0 && !d.l.pending() && got != d.m.last() {
-		t.Fatalf("all is written, and stable is %d, not %d", got, d.m.last())
+	if got := d.l.stable(); len(d.issued) == 0 && !d.l.hasPendingWrite() && got != d.m.last() {
+		t.Fatalf("with no pending writes, stable() = %d, want %d", got, d.m.last())
 	}
 	d.checkCache(t)
 }
 
-// checkCache requires that every entry not on disk is in memory, and that slices are what they say.
+// checkCache verifies that all entries that are not durable are cached, and that the contents and
+// size of the cache are correct.
 func (d *logDriver) checkCache(t *rapid.T) {
 	for i := d.m.base.Index + 1; i <= d.m.last(); i++ {
 		entries := d.l.slice(i, d.m.last(), 1)
 		if entries == nil {
 			if i > d.m.stable() {
-				t.Fatalf("entry %d is neither durable nor in memory", i)
+				t.Fatalf("entry %d is neither durable nor cached", i)
 			}
 			continue
 		}
 		if term, _ := d.m.term(i); len(entries) != 1 || entries[0].Position() != (Position{i, term}) {
-			t.Fatalf("slice at %d is %v", i, entries)
+			t.Fatalf("slice at index %d = %v, want only that entry", i, entries)
 		}
 	}
 	size := 0
@@ -222,35 +228,37 @@ func (d *logDriver) checkCache(t *rapid.T) {
 		size += e.Size()
 	}
 	if size != d.l.cacheBytes {
-		t.Fatalf("the cache counts %d bytes and has %d", d.l.cacheBytes, size)
+		t.Fatalf("cacheBytes = %d, want %d", d.l.cacheBytes, size)
 	}
 }
 
-// TestOverwrittenAndBack is A, B, A on one index: the confirmation of the first A says nothing about the last. (Trap 23.)
-func TestOverwrittenAndBack(t *testing.T) {
+// TestRestoredEntryIsNotDurableEarly writes the terms A, B and A at one index. Confirming the first
+// write must not make the last one durable.
+func TestRestoredEntryIsNotDurableEarly(t *testing.T) {
 	l := newLog(State{})
 	seq := uint64(0)
-	put := func(term Term) {
+	overwrite := func(term Term) {
 		if l.last >= 1 {
 			l.truncateFrom(1)
 		}
 		l.append(NewEntry(Position{1, term}, KindNoop, nil))
 		seq++
 		w := Write{Seq: seq}
-		l.write(&w, 0)
+		l.issueWrite(&w, 0)
 	}
-	put(2)
-	put(3)
-	put(2)
+	overwrite(2)
+	overwrite(3)
+	overwrite(2)
 	for confirmed, want := range []Index{0, 0, 0, 1} {
 		l.confirm(uint64(confirmed))
 		if got := l.stable(); got != want {
-			t.Errorf("after %d confirmed writes stable is %d, want %d", confirmed, got, want)
+			t.Errorf("after %d confirmed writes: stable() = %d, want %d", confirmed, got, want)
 		}
 	}
 }
 
-// TestSliceBounds: at least one entry, no more than fit, none beyond the end.
+// TestSliceBounds checks that slice returns at least one entry and respects the size limit and the
+// end of the log.
 func TestSliceBounds(t *testing.T) {
 	l := newLog(State{})
 	for i := Index(1); i <= 5; i++ {
@@ -262,10 +270,16 @@ func TestSliceBounds(t *testing.T) {
 		bytes  int
 		want   int
 	}{
-		{1, 5, 0, 1}, {1, 5, size, 1}, {1, 5, 2*size - 1, 1}, {1, 5, 2 * size, 2}, {2, 3, 100 * size, 2}, {4, 9, 100 * size, 2}, {6, 9, 1, 0},
+		{1, 5, 0, 1},
+		{1, 5, size, 1},
+		{1, 5, 2*size - 1, 1},
+		{1, 5, 2 * size, 2},
+		{2, 3, 100 * size, 2},
+		{4, 9, 100 * size, 2},
+		{6, 9, 1, 0},
 	} {
 		if got := len(l.slice(c.lo, c.hi, c.bytes)); got != c.want {
-			t.Errorf("slice(%d, %d, %d) has %d entries, want %d", c.lo, c.hi, c.bytes, got, c.want)
+			t.Errorf("slice(%d, %d, %d) returned %d entries, want %d", c.lo, c.hi, c.bytes, got, c.want)
 		}
 	}
 }

@@ -5,111 +5,119 @@ import (
 	"hash/crc32"
 )
 
-// Message is what one core says to another. Transports may drop, duplicate, delay and reorder messages; they must not
-// change them, forge From, or carry them between clusters.
+// Message is a message between two Cores. A transport may drop, duplicate, delay and reorder
+// messages. It must not modify them, forge From, or deliver them to another cluster.
 type Message struct {
 	From, To PeerID
-	// Term is the sender's term; in a PreVote, and in the grant of one, the term of the election being asked about.
+	// Term is the sender's term. In a PreVote and in the reply that grants it, Term is the term of
+	// the proposed election.
 	Term Term
 	Body Body
 }
 
-// Body is one of the message types of this file: a closed set.
+// Body is the payload of a Message. Only the types in this package implement it.
 type Body interface{ body() }
 
-// Append asks a follower to hold Entries after Prev (AppendEntries, Raft section 5.3).
+// Append requests that a follower append Entries after Prev (AppendEntries; Raft, section 5.3).
 type Append struct {
-	// Session names the leader's knowledge of this peer: the configuration that added it. Answers of another session
-	// say nothing about the peer's log.
+	// Session identifies the leader's replication session with this peer by the index of the
+	// configuration that added the peer. The leader ignores replies from other sessions, because
+	// they may describe a different log.
 	Session Index
 	Prev    Position
 	Entries []Entry
 	Commit  Index
 }
 
-// SameEntries reports whether a and b hold the same entries in the same memory, as those do that a leader sends to members who are
-// equally far.
+// SameEntries reports whether a and b share the same nonempty slice of entries. This is the case
+// when a leader sends to several peers with the same progress.
 func (a Append) SameEntries(b Append) bool {
 	return len(a.Entries) > 0 && len(a.Entries) == len(b.Entries) && &a.Entries[0] == &b.Entries[0]
 }
 
-// AppendReply answers an Append, a finished snapshot, or anything of a leader whose term is over.
+// AppendReply is the reply to an Append or a completed snapshot. It is also used to reject messages
+// from the leader of an earlier term.
 type AppendReply struct {
 	Session Index
-	// OK: everything up to Match is the leader's log and is durable here.
+	// If OK is true, the sender's log is durable and matches the leader's log up to Match.
 	OK    bool
 	Match Index
-	// Otherwise: the log does not hold Prev, and Hint is the last position that may agree with the leader's log.
+	// If OK is false, the sender's log does not contain the Append's Prev position. Prev is its
+	// index, and Hint is the last position that may match the leader's log.
 	Prev Index
 	Hint Position
-	// Stateless says that the node's state machine lost its state and waits for a snapshot.
+	// Stateless reports that the sender has lost its state and is waiting for a snapshot.
 	Stateless bool
 }
 
-// Heartbeat keeps followers from standing for election. Round zero wants no answer. It names no position of the log: it
-// overtakes Appends, and would be rejected for that.
+// Heartbeat asserts leadership and keeps followers from campaigning. It carries no log position,
+// because it can overtake Appends and would then be rejected.
 type Heartbeat struct {
-	// Commit never exceeds what this peer has acknowledged in this session.
+	// Commit is the commit index, limited to what the peer has acknowledged in this session.
 	Commit Index
-	// Round numbers the leader's quorum rounds; it only rises within a term.
+	// Round is the number of the heartbeat round, which increases within a term. If it is zero, the
+	// peer does not reply.
 	Round uint64
 }
 
-// HeartbeatReply acknowledges a round. It says nothing about the log.
+// HeartbeatReply acknowledges a heartbeat round. It does not acknowledge any entries.
 type HeartbeatReply struct {
 	Round uint64
-	// Stateless as in AppendReply: a leader with nothing to append learns it here.
+	// Stateless is the same as in AppendReply. It lets an idle leader detect lost state.
 	Stateless bool
 }
 
-// Vote asks for a vote; with Pre only whether it would be given (thesis, section 9.6).
+// Vote requests a vote (RequestVote). If Pre is set, it is a PreVote, which only checks whether the
+// vote would be granted (thesis, section 9.6).
 type Vote struct {
 	Pre bool
-	// Round numbers the sender's attempts, so that an answer to an earlier one is not taken for this one's.
+	// Round identifies the campaign, so that the sender can ignore replies to earlier ones.
 	Round uint64
 	Last  Position
-	// Transfer says that the leader itself asked for this election.
+	// Transfer reports that the current leader requested this election.
 	Transfer bool
 }
 
-// VoteReply answers the Vote of the same Round.
+// VoteReply is the reply to the Vote with the same Round.
 type VoteReply struct {
 	Pre     bool
 	Round   uint64
 	Granted bool
 }
 
-// Install tells a follower that a snapshot at Mark has been received whole and lies ready. The driver of the receiving
-// node makes it from a finished stream; it never crosses the wire by itself.
+// Install notifies a follower that the snapshot described by Mark has been received and staged. The
+// receiving node creates this message when the stream ends. It is never sent over the network.
 type Install struct {
 	Session Index
 	Mark    Mark
 }
 
-// TimeoutNow asks a follower to stand for election at once (leadership transfer, thesis section 3.10).
+// TimeoutNow makes a follower campaign immediately, to transfer leadership (thesis, section 3.10).
 type TimeoutNow struct{}
 
-// ReadIndex asks the leader for a read index (thesis, section 6.4). Reads are numbered by the asking node.
+// ReadIndex requests a read index from the leader (thesis, section 6.4). Read is a request number
+// that the sender chooses.
 type ReadIndex struct{ Read uint64 }
 
-// ReadIndexReply answers a ReadIndex: state applied up to Index holds everything that was committed when the question
-// arrived. OK is false when the asked node is no leader or may not answer yet.
+// ReadIndexReply is the reply to a ReadIndex. A state machine that has applied Index reflects all
+// entries that were committed when the request arrived. OK is false if the sender is not the leader
+// or cannot serve reads yet.
 type ReadIndexReply struct {
 	Read  uint64
 	OK    bool
 	Index Index
 }
 
-// Relayed carries messages by way of a third node, each as its sender made it. Transports make and open it (package
-// raft/relay); a core never sees one. Its Messages are all urgent, or none is.
+// Relayed carries unmodified messages via a third node. Transports wrap and unwrap it (see package
+// raft/relay), so a Core never receives one. Either all of its Messages are urgent or none are.
 type Relayed struct {
 	Messages []Message
-	// Sums are those that the senders of the messages have made of them (see Message.Sum). Their receivers compare: what a third node has
-	// damaged in its memory must not count as a word of the sender.
+	// Sums holds the checksum of each message, computed by the original sender with
+	// Message.Checksum. The receiver verifies it to detect corruption in the relay's memory.
 	Sums []uint32
 }
 
-// NewRelayed returns messages of this node, to be carried by another one.
+// NewRelayed wraps messages from this node, with their checksums, for delivery via a relay.
 func NewRelayed(ms ...Message) Relayed {
 	b := Relayed{Messages: ms, Sums: make([]uint32, len(ms))}
 	for i, m := range ms {
@@ -118,25 +126,29 @@ func NewRelayed(ms ...Message) Relayed {
 	return b
 }
 
-// Sum returns a checksum of a message that can be relayed. Entries have sums of their own; it has their place in the log.
+// Checksum returns the checksum of a message that can be relayed. It covers the log positions of
+// the entries but not their contents, which have their own checksums.
 func (m Message) Sum() uint32 {
 	flags := func(list ...bool) (f uint64) {
-		for i, on := range list {
-			if on {
+		for i, set := range list {
+			if set {
 				f |= 1 << i
 			}
 		}
 		return f
 	}
-	words := append(make([]uint64, 0, 16), uint64(m.From.Node), m.From.Incarnation, uint64(m.To.Node), m.To.Incarnation, uint64(m.Term))
+	words := append(make([]uint64, 0, 16),
+		uint64(m.From.Node), m.From.Incarnation, uint64(m.To.Node), m.To.Incarnation, uint64(m.Term))
 	switch b := m.Body.(type) {
 	case Append:
-		words = append(words, 1, uint64(b.Session), uint64(b.Prev.Index), uint64(b.Prev.Term), uint64(b.Commit), uint64(len(b.Entries)))
+		words = append(words, 1, uint64(b.Session), uint64(b.Prev.Index), uint64(b.Prev.Term),
+			uint64(b.Commit), uint64(len(b.Entries)))
 		if n := len(b.Entries); n > 0 {
 			words = append(words, uint64(b.Entries[n-1].Index()), uint64(b.Entries[n-1].Term()))
 		}
 	case AppendReply:
-		words = append(words, 2, uint64(b.Session), flags(b.OK, b.Stateless), uint64(b.Match), uint64(b.Prev), uint64(b.Hint.Index), uint64(b.Hint.Term))
+		words = append(words, 2, uint64(b.Session), flags(b.OK, b.Stateless), uint64(b.Match),
+			uint64(b.Prev), uint64(b.Hint.Index), uint64(b.Hint.Term))
 	case Heartbeat:
 		words = append(words, 3, uint64(b.Commit), b.Round)
 	case HeartbeatReply:
@@ -161,8 +173,8 @@ func (ReadIndex) body()      {}
 func (ReadIndexReply) body() {}
 func (Relayed) body()        {}
 
-// Urgent reports whether m should overtake Appends in a transport's queue: everything but log traffic, which is large,
-// and may be dropped first.
+// Urgent reports whether m should overtake log traffic in a transport's queue. Appends and their
+// replies are not urgent: they make up most of the traffic and may be dropped first.
 func (m Message) Urgent() bool {
 	switch b := m.Body.(type) {
 	case Append, AppendReply:

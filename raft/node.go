@@ -11,66 +11,73 @@ import (
 	"time"
 )
 
-// NodeOptions are what a Node is made of.
+// NodeOptions configures a Node.
 type NodeOptions struct {
 	Core   Options
 	Engine EngineOptions
-	// Storage, Transport and Machine belong to the node once Start has succeeded; Close closes the first two.
+	// The node owns Storage, Transport and Machine once Start has succeeded. Node.Close closes
+	// Storage and Transport.
 	Storage   Storage
 	Transport Transport
 	Machine   StateMachine
-	// Events are called in order by a goroutine of their own, so they may block, and nothing waits for them but Close,
-	// which they must not call.
+	// Events holds callbacks, which are called in order on a dedicated goroutine and may block.
+	// They must not call Node.Close, which waits for them.
 	Events Events
 }
 
-// Events tell what happens to a Node. Nil functions are left out.
+// Events holds optional callbacks for the events of a Node. Any of them may be nil.
 type Events struct {
-	// Standing: role, term, leader or configuration have changed. Changes in quick succession are told as one.
+	// Standing is called when the role, term, leader or configuration changes. Changes in quick
+	// succession are coalesced.
 	Standing func(Standing)
-	// Slow: a write to the log took unusually long.
+	// Slow is called when a log write has taken unusually long.
 	Slow func(time.Duration)
-	// Refused: the storage takes no writes for now, which are tried again; err wraps ErrDiskFull or ErrShortage. With nil: it takes them
-	// again.
+	// Refused is called when the storage starts to reject writes, with an error that wraps
+	// ErrDiskFull or ErrShortage. The node retries the writes, and calls Refused with nil once they
+	// succeed.
 	Refused func(err error)
-	// Snapshot: a snapshot was sent or received, or could not be.
+	// Snapshot is called when an outgoing (sent is true) or incoming snapshot transfer ends.
 	Snapshot func(peer PeerID, sent bool, err error)
-	// Failed: the node has stopped for good.
+	// Failed is called when the node has stopped permanently because of an error.
 	Failed func(error)
 }
 
-// Result is what became of a proposal.
+// Result is the result of an applied proposal.
 type Result struct {
 	At    Position
-	Value any // what the StateMachine set for the entry
+	Value any // the value that the StateMachine set in Batch.Results
 }
 
-// Node runs one member of a cluster: a Core with its disk, network and state machine. All methods are safe for
-// concurrent use.
+// Node runs one member of a cluster. It connects a Core to a storage, a transport and a state
+// machine. All methods are safe for concurrent use.
 type Node struct {
 	opt    NodeOptions
 	start  time.Time
 	inbox  inbox
 	engine *Engine
-	idle   chan *turns // has them while no turn is in progress
-	busy   atomic.Bool // proposals were unanswered after the last turn
+	idle   chan *loopState // holds the loop state between iterations; acts as a lock
+	busy   atomic.Bool     // proposals were pending after the last iteration
 	events eventQueue
 
-	disk, apply, read lane
-	refused           bool // of the disk lane: Events.Refused was told an error last
-	snapshots         sync.WaitGroup
-	cancel            context.CancelCauseFunc // ends streams
-	stop              chan struct{}
-	closing           sync.Once
-	done              chan struct{} // the loop has ended
-	err               atomic.Pointer[error]
-	wg                sync.WaitGroup
-	requests          sync.Pool // of *Request
+	diskWorker, applyWorker, fetchWorker worker
+	// writesRejected reports that Events.Refused was last called with an error. Only the disk
+	// worker accesses it.
+	writesRejected bool
+	snapshots      sync.WaitGroup
+	cancel         context.CancelCauseFunc // cancels snapshot streams
+	stop           chan struct{}
+	closeOnce      sync.Once
+	done           chan struct{} // closed when the loop has exited
+	err            atomic.Pointer[error]
+	wg             sync.WaitGroup
+	requests       sync.Pool // pool of *Request
 }
 
-// Start continues a node from its storage. A storage that has never held a configuration makes a node that waits to be
-// found by a leader; Bootstrap writes the first one. Start returns when the node runs; errors are those of the storage,
-// of NewCore and of Transport.Start.
+// Start starts a node from the contents of its storage and returns once it is running. If the
+// storage has no configuration, the node waits until a leader contacts it. Use Bootstrap to write
+// the first configuration of a new cluster.
+//
+// Start returns errors from Storage.Load, NewCore and Transport.Start.
 func Start(o NodeOptions) (*Node, error) {
 	state, err := o.Storage.Load()
 	if err != nil {
@@ -79,56 +86,66 @@ func Start(o NodeOptions) (*Node, error) {
 	if o.Core.FirstRound == 0 {
 		o.Core.FirstRound = rand.Uint64() >> 1
 	}
-	n := &Node{opt: o, start: time.Now(), idle: make(chan *turns, 1), stop: make(chan struct{}), done: make(chan struct{})}
+	n := &Node{
+		opt:   o,
+		start: time.Now(),
+		idle:  make(chan *loopState, 1),
+		stop:  make(chan struct{}),
+		done:  make(chan struct{}),
+	}
 	n.inbox.wake = make(chan struct{}, 1)
 	n.engine, err = NewEngine(0, o.Core, o.Engine, state, o.Machine.Mark())
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithCancelCause(context.Background()) //nolint:forbidigo // a node outlives the call that starts it
+	//nolint:forbidigo // a node outlives the call that starts it
+	ctx, cancel := context.WithCancelCause(context.Background())
 	n.cancel = cancel
-	n.disk, n.apply, n.read = newLane(), newLane(), newLane()
+	n.diskWorker, n.applyWorker, n.fetchWorker = newWorker(), newWorker(), newWorker()
 	n.events.wake = make(chan struct{}, 1)
 	if err := o.Transport.Start(handler{n}); err != nil {
 		return nil, fmt.Errorf("raft: start transport: %w", err)
 	}
 	o.Transport.SetPeers(n.engine.Config().Peers())
 	n.wg.Go(func() { n.loop(ctx) })
-	n.wg.Go(n.disk.run)
-	n.wg.Go(n.apply.run)
-	n.wg.Go(n.read.run)
+	n.wg.Go(n.diskWorker.run)
+	n.wg.Go(n.applyWorker.run)
+	n.wg.Go(n.fetchWorker.run)
 	n.wg.Go(func() { n.events.run(n.done, o.Events) })
 	return n, nil
 }
 
-// Bootstrap writes the first configuration into an empty storage. Of the nodes of a new cluster exactly one may do
-// so, or all with the same configuration.
+// Bootstrap writes the initial configuration to an empty storage. Call it on exactly one node of a
+// new cluster, or on all of them with the same configuration.
 func Bootstrap(s Storage, c Config) error {
 	if err := c.Validate(); err != nil {
 		return err
 	}
 	if c.Joint() {
-		return fmt.Errorf("%w: the first one cannot be joint", ErrBadConfig)
+		return fmt.Errorf("%w: the initial configuration must not be joint", ErrBadConfig)
 	}
 	state, err := s.Load()
 	if err != nil {
 		return fmt.Errorf("raft: load log: %w", err)
 	}
 	if state.Last > 0 || state.Hard != (HardState{}) {
-		return fmt.Errorf("raft: bootstrap: the log is not empty: it ends at %d, in term %d", state.Last, state.Hard.Term)
+		return fmt.Errorf("raft: bootstrap: log is not empty (last index %d, term %d)", state.Last, state.Hard.Term)
 	}
 	first := NewEntry(Position{1, 1}, KindConfig, c.AppendBinary(nil))
 	return s.Write([]Write{{Seq: 1, Hard: HardState{Term: 1}, Entries: []Entry{first}}})
 }
 
-// Propose replicates a command and returns what the state machine answered to it. It blocks until then, or until ctx
-// ends. Errors that wrap ErrUnknown leave open whether the command takes effect; all others mean that it does not:
-// *NotLeaderError, ErrTermOver, ErrBusy, ErrTransferring, ErrNoState, ErrTooLarge, ErrDiskFull, ErrShortage, ErrClosed.
+// Propose replicates a command and returns the state machine's result. It blocks until the command
+// has been applied on this node or ctx is done.
+//
+// If the error wraps ErrUnknown, the command may or may not take effect. Any other error guarantees
+// that it has no effect: *NotLeaderError, ErrTermMismatch, ErrBusy, ErrTransferring, ErrNoState,
+// ErrTooLarge, ErrDiskFull, ErrShortage or ErrClosed.
 func (n *Node) Propose(ctx context.Context, p Proposal) (Result, error) {
-	r := n.request()
+	r := n.newRequest()
 	r.Proposal = p
 	if err := n.inbox.propose(r); err != nil {
-		return Result{}, n.closedBy(err)
+		return Result{}, n.withCloseCause(err)
 	}
 	if err := n.wait(ctx, r); err != nil {
 		return Result{}, fmt.Errorf("%w: %w", ErrUnknown, err)
@@ -137,33 +154,36 @@ func (n *Node) Propose(ctx context.Context, p Proposal) (Result, error) {
 	return Result{r.At, r.Result}, r.Err
 }
 
-// Waiter is told what became of a proposal that was submitted.
+// Waiter receives the outcome of a proposal that was passed to Node.Submit.
 type Waiter interface {
-	// Proposed is called once, with what Propose would have returned. The node waits for it, so it must not block: it hands on
-	// what it is told.
+	// Proposed is called exactly once with the values that Node.Propose would have returned. It
+	// runs in the node's event loop and must not block.
 	Proposed(r Result, err error)
 }
 
-// Submit proposes a command for who does not wait for it: w is told what becomes of it, when the state machine has applied it or
-// when that is not to be expected any more. It does not block. After an error w is not told anything, and the command has no
-// effect: ErrBusy, ErrClosed.
+// Submit is like Propose but does not block. It calls w.Proposed once the command has been applied
+// or has failed. If Submit returns an error, which is ErrBusy or ErrClosed, the command has no
+// effect and w is not called.
 func (n *Node) Submit(p Proposal, w Waiter) error {
-	r := n.request()
+	r := n.newRequest()
 	r.Proposal, r.waiter = p, w
 	if err := n.inbox.propose(r); err != nil {
 		n.release(r)
-		return n.closedBy(err)
+		return n.withCloseCause(err)
 	}
 	return nil
 }
 
-// Read returns when the state machine has applied all that was committed when Read was called, so that what is then
-// read from it is linearizable. It works on every node, without writing to a disk. It blocks while there is no leader,
-// until ctx ends. The index is the one the read took effect at. Errors: the cause of ctx, ErrClosed.
+// Read blocks until the state machine has applied all entries that were committed when Read was
+// called. A subsequent read of the state machine is then linearizable. Read returns the read index.
+// It works on any node and does not write to disk.
+//
+// If there is no leader, Read waits for one. It returns the cause of ctx if ctx is done first, or
+// ErrClosed if the node stops.
 func (n *Node) Read(ctx context.Context) (Index, error) {
-	r := n.request()
+	r := n.newRequest()
 	if err := n.inbox.read(r); err != nil {
-		return 0, n.closedBy(err)
+		return 0, n.withCloseCause(err)
 	}
 	if err := n.wait(ctx, r); err != nil {
 		return 0, err
@@ -172,16 +192,17 @@ func (n *Node) Read(ctx context.Context) (Index, error) {
 	return r.At.Index, r.Err
 }
 
-// Reconfigure changes the configuration whose index is base; see Core.Reconfigure. It returns when the change is
-// committed, for a change of voters when the joint configuration is.
+// Reconfigure replaces the configuration whose index is base with next; see Core.Reconfigure. It
+// returns once the change is committed. For a change of voters, it returns once the joint
+// configuration is committed.
 func (n *Node) Reconfigure(ctx context.Context, base Index, next Config) (Position, error) {
-	r := n.request()
+	r := n.newRequest()
 	err := n.inbox.call(call{
 		run:  func(e *Engine, now time.Duration) { e.Reconfigure(now, base, next, r) },
 		drop: func(err error) { r.Err = err; r.done <- struct{}{} },
 	})
 	if err != nil {
-		return Position{}, n.closedBy(err)
+		return Position{}, n.withCloseCause(err)
 	}
 	if err := n.wait(ctx, r); err != nil {
 		return Position{}, fmt.Errorf("%w: %w", ErrUnknown, err)
@@ -190,22 +211,22 @@ func (n *Node) Reconfigure(ctx context.Context, base Index, next Config) (Positi
 	return r.At, r.Err
 }
 
-// request returns an empty request, one that was used before if there is one.
-func (n *Node) request() *Request {
+// newRequest returns an empty request from the pool.
+func (n *Node) newRequest() *Request {
 	if r, ok := n.requests.Get().(*Request); ok {
 		return r
 	}
 	return &Request{done: make(chan struct{}, 1)}
 }
 
-// release takes back a request that has been answered; nothing else refers to it.
+// release returns a completed request to the pool. There must be no other references to it.
 func (n *Node) release(r *Request) {
 	*r = Request{done: r.done}
 	n.requests.Put(r)
 }
 
-// wait blocks until r is answered; the loop answers every request that it was given before it ends. The error tells
-// that the caller has stopped waiting.
+// wait blocks until r completes, or returns an error if ctx is done first. The loop completes all
+// accepted requests before it exits.
 func (n *Node) wait(ctx context.Context, r *Request) error {
 	select {
 	case <-r.done:
@@ -216,64 +237,65 @@ func (n *Node) wait(ctx context.Context, r *Request) error {
 	}
 }
 
-// Transfer hands leadership to another voter, or to the most advanced one if to is zero. It returns when the attempt
-// has begun; it has worked when Standing changes. Errors are those of Core.Transfer.
+// Transfer starts a leadership transfer to the given voter, or to the most up-to-date voter if to
+// is zero. It does not wait for the transfer to complete; use Events.Standing to observe the new
+// leader. It returns the same errors as Core.Transfer.
 func (n *Node) Transfer(ctx context.Context, to PeerID) error {
-	return n.ask(ctx, func(e *Engine, now time.Duration) error { return e.Transfer(now, to) })
+	return n.runInLoop(ctx, func(e *Engine, now time.Duration) error { return e.Transfer(now, to) })
 }
 
-// Suspect passes a hint that a peer's process is gone, from whoever watches processes. It never starts an election by
-// itself.
+// Suspect passes a hint from an external failure detector that peer may have failed. This hint
+// alone never starts an election.
 func (n *Node) Suspect(peer PeerID) { n.suspect(peer, CauseSuspicion) }
 
 func (n *Node) suspect(peer PeerID, cause Cause) {
-	n.report(func(e *Engine, now time.Duration) { e.Suspect(now, peer, cause) })
+	n.post(func(e *Engine, now time.Duration) { e.Suspect(now, peer, cause) })
 }
 
-// LowDisk tells whether the disk that holds the log is short of room. While it is, the entries that a peer will need after the snapshot
-// that it is getting are no longer kept for it: it may have to get another one.
+// LowDisk sets whether the disk that holds the log is low on space. While it is, the node does not
+// retain entries for a peer that is receiving a snapshot, so that peer may need another snapshot.
 func (n *Node) LowDisk(low bool) {
-	n.report(func(e *Engine, _ time.Duration) { e.LowDisk(low) })
+	n.post(func(e *Engine, _ time.Duration) { e.LowDisk(low) })
 }
 
-// Status describes the node. The index is the last one its state machine has applied.
+// Status returns the node's status and the index of the last entry applied to its state machine.
 func (n *Node) Status(ctx context.Context) (s Status, applied Index, err error) {
-	var got struct {
+	var result struct {
 		status  Status
 		applied Index
 	}
-	err = n.ask(ctx, func(e *Engine, _ time.Duration) error {
-		got.status, got.applied = e.Status()
+	err = n.runInLoop(ctx, func(e *Engine, _ time.Duration) error {
+		result.status, result.applied = e.Status()
 		return nil
 	})
 	if err != nil {
-		return Status{}, 0, err // the loop may be about to fill it in
+		return Status{}, 0, err // the loop may still write to result
 	}
-	return got.status, got.applied, nil
+	return result.status, result.applied, nil
 }
 
-// ask runs f in the loop and returns its error.
-func (n *Node) ask(ctx context.Context, f func(*Engine, time.Duration) error) error {
-	answer := make(chan error, 1)
+// runInLoop runs f in the event loop and returns its error.
+func (n *Node) runInLoop(ctx context.Context, f func(*Engine, time.Duration) error) error {
+	errc := make(chan error, 1)
 	err := n.inbox.call(call{
-		run:  func(e *Engine, now time.Duration) { answer <- f(e, now) },
-		drop: func(err error) { answer <- err },
+		run:  func(e *Engine, now time.Duration) { errc <- f(e, now) },
+		drop: func(err error) { errc <- err },
 	})
 	if err != nil {
-		return n.closedBy(err)
+		return n.withCloseCause(err)
 	}
 	select {
-	case err := <-answer:
+	case err := <-errc:
 		return err
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// Done is closed when the node has stopped, by Close or by an error, which Err then returns.
+// Done returns a channel that is closed when the node has been closed or has failed.
 func (n *Node) Done() <-chan struct{} { return n.done }
 
-// Err returns why the node has stopped by itself; nil if it has not.
+// Err returns the error that made the node fail, or nil if it has not failed.
 func (n *Node) Err() error {
 	if err := n.err.Load(); err != nil {
 		return *err
@@ -281,18 +303,20 @@ func (n *Node) Err() error {
 	return nil
 }
 
-func (n *Node) closedBy(err error) error {
+// withCloseCause adds the node's fatal error, if any, to ErrClosed.
+func (n *Node) withCloseCause(err error) error {
 	if cause := n.Err(); cause != nil && errors.Is(err, ErrClosed) {
 		return fmt.Errorf("%w: %w", ErrClosed, cause)
 	}
 	return err
 }
 
-// Close stops the node and returns when all its goroutines have ended and storage and transport are closed. Requests
-// under way end with ErrUnknown. It does not hand over leadership: see Transfer.
+// Close stops the node, waits for its goroutines to exit, and closes the transport and the storage.
+// Proposals in flight fail with ErrUnknown. Close does not transfer leadership; call Transfer first
+// for that.
 func (n *Node) Close() error {
 	var err error
-	n.closing.Do(func() {
+	n.closeOnce.Do(func() {
 		close(n.stop)
 		n.cancel(ErrClosed)
 		<-n.done
@@ -304,31 +328,31 @@ func (n *Node) Close() error {
 	return err
 }
 
-// handler is the node as its transport sees it.
+// handler implements Handler for a Node.
 type handler struct{ n *Node }
 
 func (h handler) Receive(ms []Message) { h.n.inbox.receive(ms) }
 
 func (h handler) Hint(hint Hint) {
 	if hint.Refused {
-		h.n.report(func(e *Engine, now time.Duration) { e.Gone(now, hint.Peer) })
+		h.n.post(func(e *Engine, now time.Duration) { e.Gone(now, hint.Peer) })
 		return
 	}
 	h.n.suspect(hint.Peer, CauseConnection)
 }
 
-// ReceiveSnapshot lets the state machine read the stream and then offers the result to the loop.
-func (h handler) ReceiveSnapshot(_ context.Context, head SnapshotHeader, r io.Reader) error {
-	made, err := h.n.opt.Machine.Restore(head.Mark, r)
+// ReceiveSnapshot stages the snapshot in the state machine and then offers it to the engine.
+func (h handler) ReceiveSnapshot(_ context.Context, header SnapshotHeader, r io.Reader) error {
+	staged, err := h.n.opt.Machine.Restore(header.Mark, r)
 	if err == nil {
 		err = h.n.inbox.call(call{
-			run:  func(e *Engine, now time.Duration) { e.Offer(now, head, made) },
-			drop: func(error) { made.Discard() },
+			run:  func(e *Engine, now time.Duration) { e.Offer(now, header, staged) },
+			drop: func(error) { staged.Discard() },
 		})
 		if err != nil {
-			made.Discard()
+			staged.Discard()
 		}
 	}
-	h.n.events.snapshot(head.From, false, err)
+	h.n.events.snapshotDone(header.From, false, err)
 	return err
 }

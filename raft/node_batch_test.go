@@ -12,8 +12,9 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// tally counts the messages of a node that carry entries, and the entries that the last one to each peer ended with.
-type tally struct {
+// countingTransport counts the nonempty Appends that a node sends, and records the last index sent
+// to each peer.
+type countingTransport struct {
 	raft.Transport
 
 	mu      sync.Mutex // guards the fields below
@@ -21,35 +22,39 @@ type tally struct {
 	last    map[raft.PeerID]raft.Index
 }
 
-func (y *tally) Send(ms []raft.Message) {
-	y.mu.Lock()
+func (tr *countingTransport) Send(ms []raft.Message) {
+	tr.mu.Lock()
 	for _, m := range ms {
 		if a, ok := m.Body.(raft.Append); ok && len(a.Entries) > 0 {
-			y.appends++
-			y.last[m.To] = a.Entries[len(a.Entries)-1].Index()
+			tr.appends++
+			tr.last[m.To] = a.Entries[len(a.Entries)-1].Index()
 		}
 	}
-	y.mu.Unlock()
-	y.Transport.Send(ms)
+	tr.mu.Unlock()
+	tr.Transport.Send(ms)
 }
 
-func (y *tally) sent() (appends int, last map[raft.PeerID]raft.Index) {
-	y.mu.Lock()
-	defer y.mu.Unlock()
-	return y.appends, maps.Clone(y.last)
+func (tr *countingTransport) sent() (appends int, last map[raft.PeerID]raft.Index) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return tr.appends, maps.Clone(tr.last)
 }
 
-// gathering is the leader of three nodes with a disk that can be held up.
-func gathering(t *testing.T, c *cluster) (m *member, y *tally, disk *gatedStorage) {
+// startWithBlockedDisk starts the cluster and returns its leader, whose next write will block.
+func startWithBlockedDisk(t *testing.T, c *cluster) (m *member, tr *countingTransport, disk *gatedStorage) {
 	t.Helper()
-	disks, nets := map[*member]*gatedStorage{}, map[*member]*tally{}
+	disks, nets := map[*member]*gatedStorage{}, map[*member]*countingTransport{}
 	for _, m := range c.members {
-		disks[m], nets[m] = &gatedStorage{gate: make(chan struct{}, 1000)}, &tally{last: map[raft.PeerID]raft.Index{}}
+		disks[m], nets[m] = &gatedStorage{
+			gate: make(chan struct{}, 1000),
+		}, &countingTransport{
+			last: map[raft.PeerID]raft.Index{},
+		}
 		for range cap(disks[m].gate) {
 			disks[m].gate <- struct{}{}
 		}
-		m.storage = func(s raft.Storage) raft.Storage { disks[m].Storage = s; return disks[m] }
-		m.network = func(n raft.Transport) raft.Transport { nets[m].Transport = n; return nets[m] }
+		m.wrapStorage = func(s raft.Storage) raft.Storage { disks[m].Storage = s; return disks[m] }
+		m.wrapTransport = func(n raft.Transport) raft.Transport { nets[m].Transport = n; return nets[m] }
 	}
 	c.startAll()
 	m = c.leader()
@@ -60,49 +65,52 @@ func gathering(t *testing.T, c *cluster) (m *member, y *tally, disk *gatedStorag
 	return m, nets[m], disks[m]
 }
 
-// trickle submits proposals one after the other, each when all that it can bring about has happened.
-func trickle(t *testing.T, m *member, proposals int) *told {
+// submitOneByOne submits proposals one at a time, and lets the cluster become idle after each.
+func submitOneByOne(t *testing.T, m *member, proposals int) *submitResults {
 	t.Helper()
-	d := &told{errs: map[string][]error{}}
+	results := &submitResults{errs: map[string][]error{}}
 	for i := range proposals {
-		d.submit(t, m.node, i, i+1, nil)
+		results.submit(t, m.node, i, i+1, nil)
 		synctest.Wait()
 	}
-	return d
+	return results
 }
 
-// While the leader's disk writes, proposals gather: they share the next write, and one message to each peer.
-func TestProposalsGatherWhileTheDiskWrites(t *testing.T) {
+// TestProposalsAreBatchedDuringWrite checks that proposals that arrive during a write share the
+// next write and one message per peer.
+func TestProposalsAreBatchedDuringWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const proposals = 100
 		c := newCluster(t, 3)
-		m, y, disk := gathering(t, c)
-		before, _ := y.sent()
-		d := trickle(t, m, proposals)
+		m, tr, disk := startWithBlockedDisk(t, c)
+		before, _ := tr.sent()
+		results := submitOneByOne(t, m, proposals)
 		close(disk.gate)
 		time.Sleep(time.Second)
 		for _, other := range c.members {
-			d.check(t, other.machine.applied(), proposals)
+			results.check(t, other.machine.applied(), proposals)
 		}
-		if after, _ := y.sent(); after-before != 4 {
-			t.Errorf("%d proposals went out in %d messages, want two to each of two peers: the first, and all the others", proposals, after-before)
+		if after, _ := tr.sent(); after-before != 4 {
+			t.Errorf("%d proposals were sent in %d Appends, want 4 (two batches to two peers)", proposals, after-before)
 		}
 		c.close()
 	})
 }
 
-// A disk that stands still holds up what this node applies, and not what its peers write.
-func TestProposalsDoNotWaitForADiskThatStandsStill(t *testing.T) {
+// TestStalledDiskDoesNotDelayReplication checks that a leader with a stalled disk still sends
+// proposals to its peers.
+func TestStalledDiskDoesNotDelayReplication(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const proposals = 100
 		c := newCluster(t, 3)
-		m, y, disk := gathering(t, c)
-		trickle(t, m, proposals)
+		m, tr, disk := startWithBlockedDisk(t, c)
+		submitOneByOne(t, m, proposals)
 		time.Sleep(200 * time.Millisecond)
-		_, sent := y.sent()
+		_, sent := tr.sent()
 		for peer, last := range sent {
-			if s, _, err := m.node.Status(t.Context()); err != nil || last != s.Last.Index || s.Stable+proposals != last {
-				t.Errorf("%v was sent entries up to %d; the log is %+v, %v", peer, last, s, err)
+			s, _, err := m.node.Status(t.Context())
+			if err != nil || last != s.Last.Index || s.Stable+proposals != last {
+				t.Errorf("%v was sent entries up to %d, want the whole log; status %+v, error %v", peer, last, s, err)
 			}
 		}
 		close(disk.gate)
@@ -112,7 +120,7 @@ func TestProposalsDoNotWaitForADiskThatStandsStill(t *testing.T) {
 
 const writeTime = time.Millisecond
 
-// hookedDisk calls before ahead of each write.
+// hookedDisk calls a hook before each write.
 type hookedDisk struct {
 	raft.Storage
 
@@ -124,16 +132,16 @@ func (d hookedDisk) Write(ws []raft.Write) error {
 	return d.Storage.Write(ws)
 }
 
-// proposeInLoops lets callers propose 200 times each, with a pause before each proposal. It returns the mean size of a batch, and the mean
-// time to an answer in units of writeTime.
-func proposeInLoops(t *testing.T, callers int, pause func(*rand.Rand) time.Duration) (batch, latency float64) {
+// measureBatching runs concurrent callers that each propose 200 times, pausing before each
+// proposal. It returns the mean batch size and the mean latency in units of writeTime.
+func measureBatching(t *testing.T, callers int, pause func(*rand.Rand) time.Duration) (batch, latency float64) {
 	t.Helper()
-	const each = 200
+	const perCaller = 200
 	var writes, waited atomic.Int64
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		write := func() { writes.Add(1); time.Sleep(writeTime) }
-		c.members[0].storage = func(s raft.Storage) raft.Storage { return hookedDisk{s, write} }
+		c.members[0].wrapStorage = func(s raft.Storage) raft.Storage { return hookedDisk{s, write} }
 		c.startAll()
 		m := c.leader()
 		mustPropose(t, m, "first")
@@ -142,47 +150,50 @@ func proposeInLoops(t *testing.T, callers int, pause func(*rand.Rand) time.Durat
 		for i := range callers {
 			wg.Go(func() {
 				random := rand.New(rand.NewPCG(1, uint64(i)))
-				for range each {
+				for range perCaller {
 					time.Sleep(pause(random))
-					began := time.Now()
+					start := time.Now()
 					if _, err := m.node.Propose(t.Context(), raft.Proposal{Data: []byte("x")}); err != nil {
 						t.Error(err)
 					}
-					waited.Add(int64(time.Since(began)))
+					waited.Add(int64(time.Since(start)))
 				}
 			})
 		}
 		wg.Wait()
 		c.close()
 	})
-	all := float64(callers * each)
-	return all / float64(writes.Load()), float64(waited.Load()) / float64(writeTime) / all
+	total := float64(callers * perCaller)
+	return total / float64(writes.Load()), float64(waited.Load()) / float64(writeTime) / total
 }
 
 func shortPause(r *rand.Rand) time.Duration { return time.Duration(r.Int64N(int64(writeTime / 4))) }
 
-func TestCallerAloneWaitsForNobody(t *testing.T) {
-	if _, latency := proposeInLoops(t, 1, shortPause); latency != 1 {
-		t.Errorf("a proposal takes as long as %.2f writes, want 1", latency)
+func TestSingleCallerIsNotDelayed(t *testing.T) {
+	if _, latency := measureBatching(t, 1, shortPause); latency != 1 {
+		t.Errorf("latency = %.2f writes, want 1", latency)
 	}
 }
 
-// Without the wait, callers fall into two groups that take turns.
-func TestCallersWhoProposeAgainShareOneWrite(t *testing.T) {
-	if batch, latency := proposeInLoops(t, 16, shortPause); batch < 15 || latency > 1.25 {
-		t.Errorf("%.1f of 16 callers share a write, and each waits for %.2f writes; want at least 15, and at most 1.25", batch, latency)
+// TestRepeatCallersShareOneWrite checks that callers that propose in a loop form a single batch.
+// Without the batching delay, they would split into two alternating groups.
+func TestRepeatCallersShareOneWrite(t *testing.T) {
+	if batch, latency := measureBatching(t, 16, shortPause); batch < 15 || latency > 1.25 {
+		t.Errorf("batch size = %.1f, latency = %.2f writes; want at least 15 and at most 1.25", batch, latency)
 	}
 }
 
-// Behind a disk that is always busy a proposal waits for 1.5 writes in any case. The worst rate is one that just fills a batch in time.
-func TestRandomCallersWaitLittle(t *testing.T) {
-	for perWrite, most := range map[float64]float64{0.1: 1.15, 1: 1.55, 5: 1.75, 14: 2.5, 40: 1.75} {
+// TestRandomArrivalLatency bounds the latency at several arrival rates. With a disk that is always
+// busy, the mean latency is 1.5 writes even without a batching delay. The worst case is a rate that
+// barely fills a batch in time.
+func TestRandomArrivalLatency(t *testing.T) {
+	for perWrite, maxLatency := range map[float64]float64{0.1: 1.15, 1: 1.55, 5: 1.75, 14: 2.5, 40: 1.75} {
 		callers := 20 + 10*perWrite
 		pause := func(r *rand.Rand) time.Duration {
 			return time.Duration(r.ExpFloat64() * callers / perWrite * float64(writeTime))
 		}
-		if _, latency := proposeInLoops(t, int(callers), pause); latency > most {
-			t.Errorf("at %v proposals in the time of a write, each waits for %.2f writes, want at most %v", perWrite, latency, most)
+		if _, latency := measureBatching(t, int(callers), pause); latency > maxLatency {
+			t.Errorf("at %v proposals per write: latency = %.2f writes, want at most %v", perWrite, latency, maxLatency)
 		}
 	}
 }

@@ -7,86 +7,90 @@ import (
 	"time"
 )
 
-// Engine puts a Core's outputs in order: what may go to the disk, to the state machine and to the network, and when. It
-// has no goroutine and no clock, and does no I/O itself, so that the simulator runs the same rules as Node. An Engine
-// is not safe for concurrent use.
+// Engine schedules the output of a Core for the disk, the state machine and the network. It has no
+// goroutines or clock and performs no I/O, so that the simulator can run the same code as Node. An
+// Engine is not safe for concurrent use.
 //
-// Its owner runs two lanes, disk and apply, that each do one job at a time. It passes inputs, then calls Turn and does
-// the Work that comes back; when a job has ended it says so by the matching Done method, and calls Turn again.
+// The caller runs a disk worker and an apply worker, each of which performs one job at a time.
+// After passing inputs, the caller calls NextWork and performs the returned Work. When a job
+// finishes, it calls the matching Done method and then NextWork again.
 type Engine struct {
-	core *Core
-	opt  EngineOptions
-	at   Standing
+	core      *Core
+	opt       EngineOptions
+	softState Standing
 
-	// Disk lane.
-	queue    []Write
-	writing  []Write // with the disk lane
-	held     []Write // wait for an installation
-	diskBusy bool
-	refused  error         // ErrDiskFull or ErrShortage, if the storage could not take the last write
-	again    time.Duration // when it is tried again
+	// Disk worker state.
+	writeQueue []Write
+	writing    []Write // writes that the disk worker is performing
+	heldWrites []Write // writes that must wait for a snapshot installation
+	diskBusy   bool
+	writeErr   error         // ErrDiskFull or ErrShortage if the last write was rejected
+	retryAt    time.Duration // time at which to retry the rejected write
 
-	// Apply lane.
+	// Apply worker state.
 	applied   Index
 	applyBusy bool
-	stuck     error // why nothing more is applied
+	applyErr  error // set once the state machine has failed
 	install   *pendingInstall
 
-	waiters waiters
-	reads   readWaiters
-	keep    retention
-	fatal   error
-	work    Work
+	waiters   proposalWaiters
+	reads     readWaiters
+	retention retention
+	fatal     error
+	work      Work
 }
 
-// EngineOptions bound what an Engine keeps.
+// EngineOptions configures an Engine. The zero value of each field selects the default.
 type EngineOptions struct {
-	// KeepEntries and KeepBytes bound how much of the log is kept, beyond what the state machine needs, for peers that
-	// lag behind. Defaults 100,000 and 64 MiB.
+	// KeepEntries and KeepBytes limit how much of the log is retained for lagging peers, beyond
+	// what the state machine needs. The defaults are 100,000 entries and 64 MiB.
 	KeepEntries int
 	KeepBytes   int
-	// MaxApplyBytes bounds the entries of one Batch, but for a single larger one. Default 1 MiB.
+	// MaxApplyBytes limits the total size of the entries in one Batch. A larger entry is applied on
+	// its own. The default is 1 MiB.
 	MaxApplyBytes int
 }
 
-// Work is what the owner of an Engine has to do after a Turn. Lists may be kept by the owner.
+// Work is the work that the caller of Engine.NextWork must perform. The caller may retain its
+// slices.
 type Work struct {
-	// Send goes to the transport.
+	// Send holds messages for the transport.
 	Send []Message
-	// Write goes to the disk lane: Storage.Write, then every Then message to the transport, then WriteDone. If nothing
-	// in it needs the disk, it comes with Idle set, and the Storage is left alone.
+	// Write is a job for the disk worker: call Storage.Write, send all Then messages, and call
+	// WriteDone. If Idle is set, there is nothing to persist and Storage.Write is skipped.
 	Write []Write
 	Idle  bool
-	// Compact, if not zero, goes to the disk lane: Storage.Compact, then CompactDone.
+	// Compact, if not zero, is a job for the disk worker: call Storage.Compact and CompactDone.
 	Compact Index
-	// Apply, if its Last is not zero, goes to the apply lane, then ApplyDone.
+	// Apply, if its Last is not zero, is a job for the apply worker: apply the entries and call
+	// ApplyDone.
 	Apply ApplyJob
-	// Install, if not nil, goes to the apply lane: Commit, then InstallDone.
+	// Install, if not nil, is a job for the apply worker: call Commit and InstallDone.
 	Install Installation
-	// Discard are installations that came to nothing.
+	// Discard holds staged snapshots that were rejected and must be discarded.
 	Discard []Installation
-	// Fetches go to whoever reads the Storage, then FetchDone.
+	// Fetches holds entries to read from the Storage. Pass each result to FetchDone.
 	Fetches []Fetch
-	// Snapshots are streams to send, then SnapshotDone.
+	// Snapshots holds snapshots to send. Pass each result to SnapshotDone.
 	Snapshots []SnapshotOrder
-	// Done are requests that have been answered.
+	// Done holds the requests that have completed.
 	Done []*Request
-	// Standing tells that role, term, leader or configuration have changed.
+	// Standing is not nil if the role, term, leader or configuration has changed.
 	Standing *Standing
-	// Fatal says that the node must stop.
+	// Fatal, if not nil, is the error with which the node must stop.
 	Fatal error
 }
 
-// ApplyJob is a run of committed entries. Entries is nil if they must be read from the Storage, First to Last; fewer
-// may then be applied.
+// ApplyJob is a range of committed entries to apply. If Entries is nil, the caller reads the range
+// [First, Last] from the Storage, and may apply only a prefix of it.
 type ApplyJob struct {
 	First, Last Index
 	Entries     []Entry
 	MaxBytes    int
-	configs     []Config // in force from First on, in order
+	configs     []Config // configurations in effect from First onward, in log order
 }
 
-// Config returns the configuration in force at an index of the job.
+// Config returns the configuration in effect at index i, which must be within the job.
 func (j ApplyJob) Config(i Index) Config {
 	config := j.configs[0]
 	for _, later := range j.configs[1:] {
@@ -97,104 +101,116 @@ func (j ApplyJob) Config(i Index) Config {
 	return config
 }
 
-// pendingInstall is a snapshot that lies ready.
+// pendingInstall is a staged snapshot that has not been installed yet.
 type pendingInstall struct {
-	mark Mark
-	made Installation // nil once the apply lane has it
+	meta   Mark
+	staged Installation // nil once it has been passed to the apply worker
 }
 
-// NewEngine continues a node. Arguments and errors are those of NewCore.
-func NewEngine(now time.Duration, opt Options, eopt EngineOptions, s State, mark Mark) (*Engine, error) {
-	core, err := NewCore(now, opt, s, mark)
+// NewEngine returns an Engine that resumes from the stored state s. See NewCore for the arguments
+// and errors.
+func NewEngine(now time.Duration, opt Options, engineOpt EngineOptions, s State, meta Mark) (*Engine, error) {
+	core, err := NewCore(now, opt, s, meta)
 	if err != nil {
 		return nil, err
 	}
-	e := &Engine{core: core, opt: eopt.withDefaults(), applied: mark.Index}
-	e.reads.open = make(map[uint64]*Request)
-	e.keep.opt = e.opt // how much of the log the machine needs, only Durable tells: it may be more than what is after its mark
+	e := &Engine{core: core, opt: engineOpt.withDefaults(), applied: meta.Index}
+	e.reads.awaitingIndex = make(map[uint64]*Request)
+	// retention.durable stays zero until Durable is called, because the state machine may also need
+	// entries from before meta.
+	e.retention.opt = e.opt
 	return e, nil
 }
 
-// Receive passes messages.
+// Receive handles messages from peers.
 func (e *Engine) Receive(now time.Duration, ms []Message) {
 	for _, m := range ms {
-		if _, made := m.Body.(Install); !made { // those come by Offer alone
+		if _, isInstall := m.Body.(Install); !isInstall { // only OfferSnapshot may create an Install
 			e.core.Step(now, m)
 		}
 	}
 }
 
-// Wake tells that time has passed; call it when Deadline has, after Receive of all that waits.
+// Wake handles expired timers. Call it once Deadline has passed, after passing all pending messages
+// to Receive.
 func (e *Engine) Wake(now time.Duration) { e.core.Wake(now) }
 
-// Deadline returns when Wake is needed next.
+// Deadline returns the time at which Wake must be called next.
 func (e *Engine) Deadline() time.Duration {
-	if e.refused != nil && !e.diskBusy {
-		return min(e.core.Deadline(), e.again)
+	if e.writeErr != nil && !e.diskBusy {
+		return min(e.core.Deadline(), e.retryAt)
 	}
 	return e.core.Deadline()
 }
 
-// Suspect passes a hint that a peer's process is gone; see Core.Suspect.
+// Suspect passes a hint that peer may have failed; see Core.Suspect.
 func (e *Engine) Suspect(now time.Duration, peer PeerID, cause Cause) {
 	e.core.Suspect(now, peer, cause)
 }
 
-// Gone passes the proof that a peer's process is gone; see Core.Gone.
+// PeerDown reports that the process of peer has exited; see Core.PeerDown.
 func (e *Engine) Gone(now time.Duration, peer PeerID) { e.core.Gone(now, peer) }
 
-// Transfer passes Core.Transfer.
+// Transfer starts a leadership transfer; see Core.Transfer.
 func (e *Engine) Transfer(now time.Duration, to PeerID) error { return e.core.Transfer(now, to) }
 
-// Status describes the node. Applied is the last entry its state machine has applied.
+// Status returns the node's status and the index of the last entry applied to its state machine.
 func (e *Engine) Status() (s Status, applied Index) { return e.core.Status(), e.applied }
 
-// Standing returns role, term, leader and configuration.
+// SoftState returns the node's role, term, leader and configuration index.
 func (e *Engine) Standing() Standing { return e.core.Standing() }
 
-// Config returns the configuration in force.
+// Config returns the current configuration.
 func (e *Engine) Config() Config { return e.core.Config() }
 
-// Offer brings a snapshot that has been received whole. It is taken over, or discarded.
-func (e *Engine) Offer(now time.Duration, head SnapshotHeader, made Installation) {
+// OfferSnapshot passes a snapshot that has been fully received and staged. The Engine schedules it
+// to be either installed or discarded.
+func (e *Engine) Offer(now time.Duration, header SnapshotHeader, staged Installation) {
 	if e.install != nil {
-		e.work.Discard = append(e.work.Discard, made)
+		e.work.Discard = append(e.work.Discard, staged)
 		return
 	}
-	e.collect(now)
-	e.install = &pendingInstall{mark: head.Mark, made: made}
-	e.core.Step(now, Message{From: head.From, To: head.To, Term: head.Term, Body: Install{Session: head.Session, Mark: head.Mark}})
-	e.collect(now)
-	if e.install != nil && e.held == nil {
-		e.work.Discard = append(e.work.Discard, made)
+	e.collectOutput(now)
+	e.install = &pendingInstall{meta: header.Mark, staged: staged}
+	e.core.Step(now, Message{
+		From: header.From,
+		To:   header.To,
+		Term: header.Term,
+		Body: Install{Session: header.Session, Mark: header.Mark},
+	})
+	e.collectOutput(now)
+	if e.install != nil && e.heldWrites == nil {
+		e.work.Discard = append(e.work.Discard, staged)
 		e.install = nil
 	}
 }
 
-// WriteDone tells that the disk lane has finished the last Work.Write, or failed. A write that found no room, or no open
-// file, is tried again; any other error is the node's end: after a failed sync nobody knows what the disk holds (Rebello et
-// al., "Can Applications Recover from fsync Failures?", 2020).
+// WriteDone reports the result of the last Work.Write. The write is retried if err wraps
+// ErrDiskFull or ErrShortage. Any other error is fatal, because the contents of the disk are
+// unknown after a failed sync (Rebello et al., "Can Applications Recover from fsync Failures?",
+// 2020).
 func (e *Engine) WriteDone(now time.Duration, err error) {
-	const retry = 100 * time.Millisecond
+	const retryDelay = 100 * time.Millisecond
 	e.diskBusy = false
 	switch {
 	case err == nil:
-		e.refused = nil
+		e.writeErr = nil
 		e.core.Persisted(now, e.writing[len(e.writing)-1].Seq)
 		e.writing = nil
-	case retryable(err) != nil:
-		e.refused, e.again = retryable(err), now+retry
-		e.queue = append(e.writing, e.queue...)
+	case retryableCause(err) != nil:
+		e.writeErr, e.retryAt = retryableCause(err), now+retryDelay
+		e.writeQueue = append(e.writing, e.writeQueue...)
 		e.writing = nil
 	default:
 		e.fail(fmt.Errorf("raft: write log: %w", err))
 	}
 }
 
-// CompactDone tells that the log now begins after base.
+// CompactDone reports the result of the last Work.Compact. If err is nil, the log now starts after
+// base.
 func (e *Engine) CompactDone(base Position, err error) {
 	e.diskBusy = false
-	if err != nil && retryable(err) == nil {
+	if err != nil && retryableCause(err) == nil {
 		e.fail(fmt.Errorf("raft: compact log: %w", err))
 		return
 	}
@@ -203,37 +219,38 @@ func (e *Engine) CompactDone(base Position, err error) {
 	}
 }
 
-// ApplyDone tells that the state machine has applied entries, and what it answered to each.
+// ApplyDone reports that the state machine has applied entries, with one result for each.
 func (e *Engine) ApplyDone(entries []Entry, results []any) {
 	e.applyBusy = false
-	e.work.Done = e.waiters.applied(entries, results, e.work.Done)
+	e.work.Done = e.waiters.completeApplied(entries, results, e.work.Done)
 	e.applied = entries[len(entries)-1].Index()
-	e.work.Done = e.reads.applied(e.applied, e.work.Done)
+	e.work.Done = e.reads.completeApplied(e.applied, e.work.Done)
 }
 
-// ApplyFailed tells, instead of ApplyDone, that the state machine can apply nothing more.
+// ApplyFailed is called instead of ApplyDone if the state machine has failed permanently.
 func (e *Engine) ApplyFailed(err error) {
-	e.stuck = fmt.Errorf("%w: the state machine has failed: %w", ErrClosed, err) // the apply lane stays busy
-	e.work.Done = e.waiters.fail(e.stuck, e.work.Done)
-	e.work.Done = e.reads.fail(e.stuck, e.work.Done)
+	// applyBusy stays set, so that no further jobs are scheduled.
+	e.applyErr = fmt.Errorf("%w: state machine failed: %w", ErrClosed, err)
+	e.work.Done = e.waiters.failAll(e.applyErr, e.work.Done)
+	e.work.Done = e.reads.failUnapplied(e.applyErr, e.work.Done)
 }
 
-// InstallDone tells that the state machine has taken over the snapshot, or could not.
+// InstallDone reports the result of the last Work.Install.
 func (e *Engine) InstallDone(err error) {
 	e.applyBusy = false
 	if err != nil {
 		e.fail(fmt.Errorf("raft: install snapshot: %w", err))
 		return
 	}
-	e.applied = max(e.applied, e.install.mark.Index)
-	e.queue = append(e.queue, e.held...)
-	e.install, e.held = nil, nil
-	e.work.Done = e.waiters.skip(e.applied, e.work.Done)
-	e.work.Done = e.reads.applied(e.applied, e.work.Done)
+	e.applied = max(e.applied, e.install.meta.Index)
+	e.writeQueue = append(e.writeQueue, e.heldWrites...)
+	e.install, e.heldWrites = nil, nil
+	e.work.Done = e.waiters.failUpTo(e.applied, e.work.Done)
+	e.work.Done = e.reads.completeApplied(e.applied, e.work.Done)
 }
 
-// FetchDone brings entries that were read for a peer. When this node no longer leads the term in which it wanted them,
-// they may have been overruled before they were read: an error says nothing then.
+// FetchDone passes the result of a Fetch. An error is ignored if this node is no longer the leader
+// of f.Term, because the entries may have been truncated before they were read.
 func (e *Engine) FetchDone(now time.Duration, f Fetch, entries []Entry, err error) {
 	s := e.core.Standing()
 	if err != nil && !errors.Is(err, ErrCompacted) && s.Role == Leader && s.Term == f.Term {
@@ -243,122 +260,125 @@ func (e *Engine) FetchDone(now time.Duration, f Fetch, entries []Entry, err erro
 	e.core.Fetched(now, f, entries)
 }
 
-// SnapshotDone tells how a stream ended: with the snapshot at index accepted, or with an error.
-func (e *Engine) SnapshotDone(now time.Duration, o SnapshotOrder, index Index, err error) {
-	e.core.SnapshotSent(now, o, index, err)
+// SnapshotDone reports the result of a SnapshotRequest; see Core.SnapshotSent.
+func (e *Engine) SnapshotDone(now time.Duration, req SnapshotOrder, index Index, err error) {
+	e.core.SnapshotSent(now, req, index, err)
 }
 
-// Durable tells how far the state machine no longer needs the log.
-func (e *Engine) Durable(i Index) { e.keep.durable = max(e.keep.durable, i) }
+// Durable reports that the state machine no longer needs the log up to index i.
+func (e *Engine) Durable(i Index) { e.retention.durable = max(e.retention.durable, i) }
 
-// LowDisk tells whether the disk that holds the log is short of room.
-func (e *Engine) LowDisk(low bool) { e.keep.low = low }
+// LowDisk sets whether the disk that holds the log is low on space.
+func (e *Engine) LowDisk(low bool) { e.retention.lowDisk = low }
 
-// Fail ends the node with an error of its owner's.
+// fail records the first fatal error.
 func (e *Engine) fail(err error) {
 	if e.fatal == nil {
 		e.fatal = err
 	}
 }
 
-// Turn returns the work that the inputs since the last one have made. After a Fatal one there is no more.
+// NextWork returns the work that has accumulated since the previous call. Once it has returned a
+// Fatal error, there is no further work.
 func (e *Engine) Turn(now time.Duration) Work {
-	e.collect(now)
-	e.feedDisk(now)
-	e.feedApply()
+	e.collectOutput(now)
+	e.scheduleDisk(now)
+	e.scheduleApply()
 	w := e.work
 	e.work = Work{}
 	if e.fatal != nil {
-		return Work{Done: w.Done, Discard: w.Discard, Fatal: e.fatal} // nothing else may leave a node that does not trust itself
+		// A failed node must not send messages or start new jobs.
+		return Work{Done: w.Done, Discard: w.Discard, Fatal: e.fatal}
 	}
 	return w
 }
 
-// collect takes the Core's output.
-func (e *Engine) collect(now time.Duration) {
+// collectOutput moves the Core's output into the Engine's queues.
+func (e *Engine) collectOutput(now time.Duration) {
 	out := e.core.Output()
 	if out.Fatal != nil {
 		e.fail(out.Fatal)
 	}
-	e.keep.count(out.Writes)
-	e.work.Send = join(e.work.Send, out.Send)
+	e.retention.recordWrites(out.Writes)
+	e.work.Send = appendOrTake(e.work.Send, out.Send)
 	e.work.Fetches = append(e.work.Fetches, out.Fetches...)
 	e.work.Snapshots = append(e.work.Snapshots, out.Snapshots...)
 	switch {
-	case out.Install.Index > 0 || e.held != nil:
-		e.held = append(e.held, out.Writes...)
+	case out.Install.Index > 0 || e.heldWrites != nil:
+		e.heldWrites = append(e.heldWrites, out.Writes...)
 	default:
-		e.queue = join(e.queue, out.Writes)
+		e.writeQueue = appendOrTake(e.writeQueue, out.Writes)
 	}
-	e.work.Done = e.reads.answered(out.Reads, e.applied, e.work.Done)
-	if e.stuck != nil {
-		e.work.Done = e.reads.fail(e.stuck, e.work.Done)
+	e.work.Done = e.reads.handleResults(out.Reads, e.applied, e.work.Done)
+	if e.applyErr != nil {
+		e.work.Done = e.reads.failUnapplied(e.applyErr, e.work.Done)
 	}
-	if s := e.core.Standing(); s != e.at {
-		e.stand(now, s)
+	if s := e.core.Standing(); s != e.softState {
+		e.updateSoftState(now, s)
 	}
 }
 
-// join is append for lists of which one is nearly always empty; b is the caller's no longer.
-func join[T any](a, b []T) []T {
+// appendOrTake is like append(a, b...), but avoids the copy if a is empty. It takes ownership of b.
+func appendOrTake[T any](a, b []T) []T {
 	if len(a) == 0 {
 		return b
 	}
 	return append(a, b...)
 }
 
-// stand follows a change of role, term or leader.
-func (e *Engine) stand(now time.Duration, s Standing) {
-	if s.Role != Leader || s.Term != e.at.Term {
-		e.work.Done = e.waiters.abandon(e.core.commit, e.work.Done)
+// updateSoftState handles a change of role, term, leader or configuration.
+func (e *Engine) updateSoftState(now time.Duration, s Standing) {
+	if s.Role != Leader || s.Term != e.softState.Term {
+		e.work.Done = e.waiters.failUncommitted(e.core.commit, e.work.Done)
 	}
-	e.at = s
+	e.softState = s
 	e.work.Standing = &s
-	if homeless := e.reads.takeHomeless(s.Leader); len(homeless) > 0 {
-		for _, r := range homeless {
+	if reads := e.reads.takeAwaitingLeader(s.Leader); len(reads) > 0 {
+		for _, r := range reads {
 			e.Read(now, r)
 		}
-		e.collect(now)
+		e.collectOutput(now)
 	}
 }
 
-// feedDisk gives the disk lane all that waits: it forms one write and one sync, and what comes meanwhile the next. A
-// compaction goes first, as under load there is always something that waits.
-func (e *Engine) feedDisk(now time.Duration) {
+// scheduleDisk passes all queued writes to an idle disk worker as one job with a single sync.
+// Compaction takes priority, because the write queue is never empty under load.
+func (e *Engine) scheduleDisk(now time.Duration) {
 	if e.diskBusy || e.fatal != nil {
 		return
 	}
-	if e.compact(); e.diskBusy || len(e.queue) == 0 || e.refused != nil && now < e.again {
+	if e.maybeCompact(); e.diskBusy || len(e.writeQueue) == 0 || e.writeErr != nil && now < e.retryAt {
 		return
 	}
-	e.writing, e.queue = e.queue, nil
+	e.writing, e.writeQueue = e.writeQueue, nil
 	e.work.Write, e.diskBusy = e.writing, true
 	e.work.Idle = !slices.ContainsFunc(e.writing, func(w Write) bool { return !w.Empty() })
 }
 
-// compact gives the disk lane a compaction if it is worth while.
-func (e *Engine) compact() {
+// maybeCompact schedules a compaction if it would discard enough of the log.
+func (e *Engine) maybeCompact() {
 	if e.install != nil {
 		return
 	}
-	least := e.keep.step()
-	if e.refused != nil {
-		least = 1 // the writes that wait may find room afterwards
+	minEntries := e.retention.minCompactionEntries()
+	if e.writeErr != nil {
+		minEntries = 1 // any freed space may let the rejected writes succeed
 	}
-	if i := e.keep.compact(e.core, least); i > 0 {
+	if i := e.retention.nextCompaction(e.core, minEntries); i > 0 {
 		e.work.Compact, e.diskBusy = i, true
 	}
 }
 
-// feedApply gives the apply lane what is committed and durable here. A state machine that outlives the process thus
-// never runs ahead of the node's own log: after a power cut, a sound node would look like one that has lost entries.
-func (e *Engine) feedApply() {
+// scheduleApply passes entries that are both committed and locally durable to an idle apply worker.
+// A persistent state machine therefore never runs ahead of the log. If it did, a healthy node would
+// appear to have lost entries after a power failure.
+func (e *Engine) scheduleApply() {
 	if e.applyBusy || e.fatal != nil {
 		return
 	}
 	if e.install != nil {
-		if e.held != nil {
-			e.work.Install, e.install.made, e.applyBusy = e.install.made, nil, true
+		if e.heldWrites != nil {
+			e.work.Install, e.install.staged, e.applyBusy = e.install.staged, nil, true
 		}
 		return
 	}
@@ -366,7 +386,12 @@ func (e *Engine) feedApply() {
 	if e.core.stateless || e.applied >= last {
 		return
 	}
-	job := ApplyJob{First: e.applied + 1, Last: last, MaxBytes: e.opt.MaxApplyBytes, configs: slices.Clone(e.core.configs)}
+	job := ApplyJob{
+		First:    e.applied + 1,
+		Last:     last,
+		MaxBytes: e.opt.MaxApplyBytes,
+		configs:  slices.Clone(e.core.configs),
+	}
 	if job.Entries = e.core.log.slice(job.First, last, e.opt.MaxApplyBytes); job.Entries != nil {
 		job.Last = job.Entries[len(job.Entries)-1].Index()
 	}

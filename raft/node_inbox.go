@@ -5,33 +5,39 @@ import (
 	"time"
 )
 
-// Limits of a node's inbox.
 const (
-	maxInboxMessages  = 8192    // beyond, log traffic is dropped; peers send it again
-	maxInboxProposals = 1 << 16 // beyond, ErrBusy
-	maxGathered       = 1 << 20 // bytes of proposals that wait for each other
+	// maxInboxMessages is the queue length above which log traffic is dropped. Peers resend it.
+	maxInboxMessages = 8192
+	// maxInboxProposals is the queue length above which proposals fail with ErrBusy.
+	maxInboxProposals = 1 << 16
+	// maxBatchBytes is the total size of queued proposals that ends the wait for a batch.
+	maxBatchBytes = 1 << 20
 )
 
-// inbox gathers what comes in for the loop; a turn takes all of it at once, but proposals may stay to form a batch.
+// inbox queues the inputs of the event loop. Each iteration takes all of them, except that
+// proposals may stay queued to form a batch.
 type inbox struct {
-	wake chan struct{} // has room for one
+	wake chan struct{} // capacity 1
 
 	mu        sync.Mutex // guards the fields below
 	closed    bool
 	next      inputs
 	proposals []*Request
-	bytes     int // of proposals
-	enough    int // the first proposal wakes the loop, and the one that makes so many
+	bytes     int // total size of proposals
+	// wakeThreshold is the number of queued proposals at which to wake the loop. The first proposal
+	// always wakes it.
+	wakeThreshold int
 }
 
-// inputs are what one turn of the loop takes in.
+// inputs holds the inputs of one loop iteration, other than proposals.
 type inputs struct {
 	messages []Message
 	reads    []*Request
 	calls    []call
 }
 
-// call is code for the loop to run. If the node closes first, drop is called instead, unless it is nil.
+// call is a function to run in the event loop. If the node closes first, drop is called instead of
+// run, unless it is nil.
 type call struct {
 	run  func(*Engine, time.Duration)
 	drop func(error)
@@ -40,7 +46,7 @@ type call struct {
 func (b *inbox) receive(ms []Message) {
 	b.mu.Lock()
 	switch {
-	case b.closed: // nobody will take them
+	case b.closed: // drop the messages
 	case len(b.next.messages)+len(ms) <= maxInboxMessages:
 		b.next.messages = append(b.next.messages, ms...)
 	default:
@@ -56,7 +62,7 @@ func (b *inbox) receive(ms []Message) {
 
 func (b *inbox) propose(r *Request) error {
 	b.mu.Lock()
-	err := b.accepts()
+	err := b.checkOpen()
 	if err == nil && len(b.proposals) >= maxInboxProposals && !r.Proposal.Own {
 		err = ErrBusy
 	}
@@ -64,7 +70,7 @@ func (b *inbox) propose(r *Request) error {
 		b.proposals = append(b.proposals, r)
 		b.bytes += len(r.Proposal.Data)
 	}
-	wake := len(b.proposals) == 1 || len(b.proposals) == b.enough || b.bytes >= maxGathered
+	wake := len(b.proposals) == 1 || len(b.proposals) == b.wakeThreshold || b.bytes >= maxBatchBytes
 	b.mu.Unlock()
 	if wake {
 		b.signal()
@@ -74,7 +80,7 @@ func (b *inbox) propose(r *Request) error {
 
 func (b *inbox) read(r *Request) error {
 	b.mu.Lock()
-	err := b.accepts()
+	err := b.checkOpen()
 	if err == nil {
 		b.next.reads = append(b.next.reads, r)
 	}
@@ -83,25 +89,25 @@ func (b *inbox) read(r *Request) error {
 	return err
 }
 
-// call lets the loop run c. On an error neither of its functions is called.
+// call queues c and wakes the loop. If it returns an error, neither of c's functions is called.
 func (b *inbox) call(c call) error {
 	defer b.signal()
-	return b.add(c)
+	return b.addCall(c)
 }
 
-// add is call without waking the loop.
-func (b *inbox) add(c call) error {
+// addCall is like call but does not wake the loop.
+func (b *inbox) addCall(c call) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	err := b.accepts()
+	err := b.checkOpen()
 	if err == nil {
 		b.next.calls = append(b.next.calls, c)
 	}
 	return err
 }
 
-// accepts is called with mu held.
-func (b *inbox) accepts() error {
+// checkOpen returns ErrClosed if the inbox is closed. b.mu must be held.
+func (b *inbox) checkOpen() error {
 	if b.closed {
 		return ErrClosed
 	}
@@ -111,11 +117,12 @@ func (b *inbox) accepts() error {
 func (b *inbox) signal() {
 	select {
 	case b.wake <- struct{}{}:
-	default: // a wake-up is on its way
+	default: // a wakeup is already pending
 	}
 }
 
-// take swaps what has gathered for the emptied lists of the turn before.
+// take returns the queued inputs. It reuses the slices of old, the previous result, as the new
+// queues.
 func (b *inbox) take(old inputs) inputs {
 	clear(old.messages)
 	clear(old.reads)
@@ -127,15 +134,16 @@ func (b *inbox) take(old inputs) inputs {
 	return in
 }
 
-// waiting returns the number and the size of the proposals, and asks for a wake-up when there are enough.
-func (b *inbox) waiting(enough int) (proposals, bytes int) {
+// queuedProposals returns the number and total size of the queued proposals. It also arranges for
+// the loop to be woken when their number reaches wakeThreshold.
+func (b *inbox) queuedProposals(wakeThreshold int) (proposals, bytes int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.enough = enough
+	b.wakeThreshold = wakeThreshold
 	return len(b.proposals), b.bytes
 }
 
-// takeProposals is take for the proposals alone.
+// takeProposals returns the queued proposals and reuses old as the new queue.
 func (b *inbox) takeProposals(old []*Request) []*Request {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -144,7 +152,7 @@ func (b *inbox) takeProposals(old []*Request) []*Request {
 	return list
 }
 
-// close refuses all that comes later and returns the inputs that were not taken.
+// close rejects all further inputs and returns the ones that are still queued, except proposals.
 func (b *inbox) close() inputs {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -15,18 +15,22 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// voter is an Engine of a cluster of one, whose disk and state machine do what the test says.
-type voter struct {
+// singleVoter is the Engine of a cluster with one voter. The test acts as its disk and state
+// machine.
+type singleVoter struct {
 	*raft.Engine
 	t   *testing.T
 	id  raft.PeerID
 	now time.Duration
 }
 
-func newVoter(t *testing.T, o raft.EngineOptions, learners ...raft.Peer) *voter {
+func newSingleVoter(t *testing.T, o raft.EngineOptions, learners ...raft.Peer) *singleVoter {
 	t.Helper()
-	v := &voter{t: t, id: raft.PeerID{Node: 1}}
-	base := raft.Mark{Position: raft.Position{Index: 1, Term: 1}, Config: raft.Config{Index: 1, Voters: peersOf(1), Learners: learners}}
+	v := &singleVoter{t: t, id: raft.PeerID{Node: 1}}
+	base := raft.Mark{
+		Position: raft.Position{Index: 1, Term: 1},
+		Config:   raft.Config{Index: 1, Voters: makePeers(1), Learners: learners},
+	}
 	state := raft.State{Hard: raft.HardState{Term: 1}, Base: base, Last: 1}
 	var err error
 	if v.Engine, err = raft.NewEngine(0, raft.Options{ID: v.id}, o, state, base); err != nil {
@@ -36,18 +40,18 @@ func newVoter(t *testing.T, o raft.EngineOptions, learners ...raft.Peer) *voter 
 	return v
 }
 
-// turn ends the disk's job of the turn before, then takes the next; what is committed is applied at once.
-func (v *voter) turn(before raft.Work) raft.Work {
+// step completes the disk and apply jobs in prev and returns the next Work.
+func (v *singleVoter) step(prev raft.Work) raft.Work {
 	v.t.Helper()
 	v.now += time.Millisecond
 	switch {
-	case before.Compact > 0:
-		v.CompactDone(raft.Position{Index: before.Compact, Term: 2}, nil)
-	case len(before.Write) > 0:
+	case prev.Compact > 0:
+		v.CompactDone(raft.Position{Index: prev.Compact, Term: 2}, nil)
+	case len(prev.Write) > 0:
 		v.WriteDone(v.now, nil)
 	}
-	if list := before.Apply.Entries; len(list) > 0 {
-		v.Durable(before.Apply.Last)
+	if list := prev.Apply.Entries; len(list) > 0 {
+		v.Durable(prev.Apply.Last)
 		v.ApplyDone(list, make([]any, len(list)))
 	}
 	if v.now >= v.Deadline() {
@@ -60,106 +64,117 @@ func (v *voter) turn(before raft.Work) raft.Work {
 	return w
 }
 
-// TestLogIsCompactedUnderLoad proposes while every write is under way, so that another always waits for the disk.
+// TestLogIsCompactedUnderLoad proposes during every write, so that the write queue is never empty.
 func TestLogIsCompactedUnderLoad(t *testing.T) {
-	v := newVoter(t, raft.EngineOptions{KeepEntries: 8})
+	v := newSingleVoter(t, raft.EngineOptions{KeepEntries: 8})
 	var w raft.Work
 	for range 100 {
 		v.Propose(v.now, &raft.Request{Proposal: raft.Proposal{Data: []byte("x")}})
-		if w = v.turn(w); w.Compact > 0 {
+		if w = v.step(w); w.Compact > 0 {
 			return
 		}
 	}
 	s, applied := v.Status()
-	t.Errorf("the log still begins at %d; %d entries are applied, 8 are to be kept", s.Base.Index+1, applied)
+	t.Errorf("log was not compacted: it starts at %d with %d entries applied and KeepEntries 8",
+		s.Base.Index+1, applied)
 }
 
-// TestLogOfLargeEntriesIsCompacted writes as many bytes as are to be kept several times over, in few entries.
+// TestLogOfLargeEntriesIsCompacted exceeds KeepBytes several times over without reaching
+// KeepEntries.
 func TestLogOfLargeEntriesIsCompacted(t *testing.T) {
 	const size, keep = 512 << 10, 8 << 20
-	v := newVoter(t, raft.EngineOptions{KeepBytes: keep})
+	v := newSingleVoter(t, raft.EngineOptions{KeepBytes: keep})
 	var w raft.Work
 	first, last := raft.Index(0), raft.Index(0)
 	for range 200 {
 		v.Propose(v.now, &raft.Request{Proposal: raft.Proposal{Data: make([]byte, size)}})
-		w = v.turn(w)
+		w = v.step(w)
 		first = max(first, w.Compact)
 		s, _ := v.Status()
 		last = s.Last.Index
 		if kept := int(last-first) * size; kept > 2*keep {
-			t.Fatalf("the log holds %d MiB, of which %d are to be kept", kept>>20, keep>>20)
+			t.Fatalf("log size = %d MiB, want at most twice the limit of %d MiB", kept>>20, keep>>20)
 		}
 	}
 	if last < 100 {
-		t.Errorf("only %d entries", last)
+		t.Errorf("got %d entries, want at least 100", last)
 	}
 }
 
-// A state machine may need more of the log than what follows its state, to rebuild a state that is found damaged later. So nothing
-// is dropped before it has said how much.
-func TestLogIsKeptUntilTheMachineHasSpoken(t *testing.T) {
+// TestCompactionWaitsForDurable checks that nothing is compacted before the state machine reports
+// its durable index. It may need older entries to rebuild a state that turns out to be corrupt.
+func TestCompactionWaitsForDurable(t *testing.T) {
 	id := raft.PeerID{Node: 1}
-	config := raft.Config{Index: 1, Voters: peersOf(1)}
+	config := raft.Config{Index: 1, Voters: makePeers(1)}
 	state := raft.State{
-		Hard: raft.HardState{Term: 1}, Base: raft.Mark{Position: raft.Position{Index: 1, Term: 1}, Config: config}, Last: 1000,
+		Hard: raft.HardState{
+			Term: 1,
+		},
+		Base: raft.Mark{Position: raft.Position{Index: 1, Term: 1}, Config: config},
+		Last: 1000,
 		Runs: []raft.TermRun{{First: 2, Term: 1}},
 	}
-	mark := raft.Mark{Position: raft.Position{Index: 1000, Term: 1}, Config: config}
-	e, err := raft.NewEngine(0, raft.Options{ID: id}, raft.EngineOptions{KeepEntries: 8}, state, mark)
+	meta := raft.Mark{Position: raft.Position{Index: 1000, Term: 1}, Config: config}
+	e, err := raft.NewEngine(0, raft.Options{ID: id}, raft.EngineOptions{KeepEntries: 8}, state, meta)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if w := e.Turn(1); w.Compact != 0 {
-		t.Errorf("the log was dropped up to %d before the state machine has said what it needs", w.Compact)
+		t.Errorf("before Durable: Compact = %d, want 0", w.Compact)
 	}
 	e.Durable(500)
 	if w := e.Turn(2); w.Compact != 500 {
-		t.Errorf("the log was dropped up to %d, the state machine needs what is after 500", w.Compact)
+		t.Errorf("after Durable(500): Compact = %d, want 500", w.Compact)
 	}
 }
 
-// TestJointConfigurationIsChecked asks for a configuration that is good, but for which the joint one is too large.
-func TestJointConfigurationIsChecked(t *testing.T) {
-	peers := peersOf(raft.MaxPeers + 1)
-	v := newVoter(t, raft.EngineOptions{}, peers[1:raft.MaxPeers]...)
+// TestOversizedJointConfigIsRejected requests a valid configuration whose intermediate joint
+// configuration has too many peers.
+func TestOversizedJointConfigIsRejected(t *testing.T) {
+	peers := makePeers(raft.MaxPeers + 1)
+	v := newSingleVoter(t, raft.EngineOptions{}, peers[1:raft.MaxPeers]...)
 	var w raft.Work
 	for range 5 {
-		w = v.turn(w)
+		w = v.step(w)
 	}
 	second := peers[1].ID
-	v.Receive(v.now, []raft.Message{{From: second, To: v.id, Term: 2, Body: raft.AppendReply{Session: 1, OK: true, Match: 2}}})
+	v.Receive(
+		v.now,
+		[]raft.Message{{From: second, To: v.id, Term: 2, Body: raft.AppendReply{Session: 1, OK: true, Match: 2}}},
+	)
 	r := &raft.Request{}
 	v.Reconfigure(v.now, 1, raft.Config{Voters: peers[1:2], Learners: peers[2:]}, r)
-	v.turn(w)
+	v.step(w)
 	if !errors.Is(r.Err, raft.ErrBadConfig) {
-		t.Errorf("a change through a configuration of %d peers got %v, want ErrBadConfig", len(peers), r.Err)
+		t.Errorf("joint configuration with %d peers: got %v, want ErrBadConfig", len(peers), r.Err)
 	}
 }
 
-// wire is a transport that leads nowhere; the test plays the peers.
-type wire struct{ raft.Handler }
+// stubTransport discards outgoing messages. The test acts as the peers by calling its Handler.
+type stubTransport struct{ raft.Handler }
 
-func (w *wire) Start(h raft.Handler) error { w.Handler = h; return nil }
-func (*wire) SetPeers([]raft.Peer)         {}
-func (*wire) Send([]raft.Message)          {}
-func (*wire) Close() error                 { return nil }
-func (*wire) SendSnapshot(context.Context, raft.SnapshotHeader, io.Reader) error {
+func (w *stubTransport) Start(h raft.Handler) error { w.Handler = h; return nil }
+func (*stubTransport) SetPeers([]raft.Peer)         {}
+func (*stubTransport) Send([]raft.Message)          {}
+func (*stubTransport) Close() error                 { return nil }
+func (*stubTransport) SendSnapshot(context.Context, raft.SnapshotHeader, io.Reader) error {
 	return raft.ErrUnreachable
 }
 
-// shelf is a state machine whose installations count what becomes of them.
-type shelf struct {
-	ledger
+// installCounter is a state machine that counts committed and discarded installations.
+type installCounter struct {
+	testMachine
 
 	committed, discarded atomic.Int32
 }
 
-func (s *shelf) Restore(raft.Mark, io.Reader) (raft.Installation, error) { return s, nil }
-func (s *shelf) Commit() error                                           { s.committed.Add(1); return nil }
-func (s *shelf) Discard()                                                { s.discarded.Add(1) }
+func (s *installCounter) Restore(raft.Mark, io.Reader) (raft.Installation, error) { return s, nil }
+func (s *installCounter) Commit() error                                           { s.committed.Add(1); return nil }
 
-// startLone starts a node whose peers are played by the test.
-func startLone(t *testing.T, m *member, machine raft.StateMachine) (*raft.Node, *wire) {
+func (s *installCounter) Discard() { s.discarded.Add(1) }
+
+// startWithStubTransport starts a node whose peers are simulated by the test.
+func startWithStubTransport(t *testing.T, m *member, machine raft.StateMachine) (*raft.Node, *stubTransport) {
 	t.Helper()
 	if err := m.create(t).Close(); err != nil {
 		t.Fatal(err)
@@ -168,7 +183,7 @@ func startLone(t *testing.T, m *member, machine raft.StateMachine) (*raft.Node, 
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &wire{}
+	w := &stubTransport{}
 	n, err := raft.Start(raft.NodeOptions{Core: m.core, Storage: log, Transport: w, Machine: machine})
 	if err != nil {
 		t.Fatal(err)
@@ -176,28 +191,28 @@ func startLone(t *testing.T, m *member, machine raft.StateMachine) (*raft.Node, 
 	return n, w
 }
 
-// TestCloseDiscardsWhatWaitsToBeInstalled closes a node while a snapshot waits for the state machine.
-func TestCloseDiscardsWhatWaitsToBeInstalled(t *testing.T) {
+// TestCloseDiscardsStagedSnapshot closes a node while a snapshot is waiting to be installed.
+func TestCloseDiscardsStagedSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newCluster(t, 0).add(raft.PeerID{Node: 2, Incarnation: 7})
 		gate := make(chan struct{})
-		machine := &shelf{}
+		machine := &installCounter{}
 		machine.gate = func() { <-gate }
-		n, w := startLone(t, m, machine)
-		leader, config := raft.PeerID{Node: 1, Incarnation: 7}, raft.Config{Voters: peersOf(1)}
+		n, w := startWithStubTransport(t, m, machine)
+		leader, config := raft.PeerID{Node: 1, Incarnation: 7}, raft.Config{Voters: makePeers(1)}
 		first := raft.NewEntry(raft.Position{Index: 1, Term: 1}, raft.KindConfig, config.AppendBinary(nil))
 		w.Receive([]raft.Message{{From: leader, To: m.id, Term: 1, Body: raft.Append{
 			Session: 1, Entries: []raft.Entry{first}, Commit: 1,
 		}}})
-		synctest.Wait() // the state machine is busy
+		synctest.Wait() // the state machine is blocked in Apply
 		config.Index = 1
-		head := raft.SnapshotHeader{From: leader, To: m.id, Term: 1, Session: 1, Mark: raft.Mark{
+		header := raft.SnapshotHeader{From: leader, To: m.id, Term: 1, Session: 1, Mark: raft.Mark{
 			Position: raft.Position{Index: 9, Term: 1}, Config: config,
 		}}
-		if err := w.ReceiveSnapshot(t.Context(), head, strings.NewReader("")); err != nil {
+		if err := w.ReceiveSnapshot(t.Context(), header, strings.NewReader("")); err != nil {
 			t.Fatal(err)
 		}
-		synctest.Wait() // the snapshot waits
+		synctest.Wait() // the snapshot is waiting for the apply worker
 		closed := make(chan error)
 		go func() { closed <- n.Close() }()
 		synctest.Wait()
@@ -206,26 +221,26 @@ func TestCloseDiscardsWhatWaitsToBeInstalled(t *testing.T) {
 			t.Error(err)
 		}
 		if c, d := machine.committed.Load(), machine.discarded.Load(); c != 0 || d != 1 {
-			t.Errorf("the snapshot was committed %d times and discarded %d times, want 0 and 1", c, d)
+			t.Errorf("got %d commits and %d discards, want 0 and 1", c, d)
 		}
 	})
 }
 
-// TestStatusOfACallerThatLeaves is for the race detector: what the loop fills in is not read by a caller whose context
-// has ended.
-func TestStatusOfACallerThatLeaves(t *testing.T) {
+// TestStatusWithCanceledContext lets the race detector verify that a canceled caller does not read
+// the result while the loop writes it.
+func TestStatusWithCanceledContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, _ := startLone(t, newCluster(t, 0).add(raft.PeerID{Node: 2, Incarnation: 7}), &ledger{})
+		n, _ := startWithStubTransport(t, newCluster(t, 0).add(raft.PeerID{Node: 2, Incarnation: 7}), &testMachine{})
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		left := 0
+		canceled := 0
 		for range 50 {
 			if s, _, err := n.Status(ctx); err != nil && s.Term == 0 && s.Role == 0 {
-				left++
+				canceled++
 			}
 		}
-		if left == 0 {
-			t.Error("no caller has left before its answer")
+		if canceled == 0 {
+			t.Error("no call to Status returned early")
 		}
 		if err := n.Close(); err != nil {
 			t.Error(err)
@@ -233,8 +248,9 @@ func TestStatusOfACallerThatLeaves(t *testing.T) {
 	})
 }
 
-// TestFollowerReadsFarFromItsLeader reads over a network on which every answer comes after the follower has asked again.
-func TestFollowerReadsFarFromItsLeader(t *testing.T) {
+// TestFollowerReadWithHighLatency uses a network so slow that every reply arrives after the
+// follower has retried its request.
+func TestFollowerReadWithHighLatency(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.startAll()
@@ -253,34 +269,40 @@ func TestFollowerReadsFarFromItsLeader(t *testing.T) {
 	})
 }
 
-// TestDiskThatStandsStillGathersNoAnswers asks a follower, whose write does not end, again and again.
-func TestDiskThatStandsStillGathersNoAnswers(t *testing.T) {
-	peers := peersOf(2)
+// TestStalledDiskDoesNotAccumulateReplies repeatedly sends an Append to a follower whose write
+// never completes.
+func TestStalledDiskDoesNotAccumulateReplies(t *testing.T) {
+	peers := makePeers(2)
 	base := raft.Mark{Position: raft.Position{Index: 1, Term: 1}, Config: raft.Config{Index: 1, Voters: peers}}
-	core, err := raft.NewCore(0, raft.Options{ID: peers[1].ID}, raft.State{Hard: raft.HardState{Term: 1}, Base: base, Last: 1}, base)
+	core, err := raft.NewCore(
+		0,
+		raft.Options{ID: peers[1].ID},
+		raft.State{Hard: raft.HardState{Term: 1}, Base: base, Last: 1},
+		base,
+	)
 	if err != nil {
 		t.Fatal(err)
 	}
 	entry := raft.NewEntry(raft.Position{Index: 2, Term: 1}, raft.KindNoop, nil)
-	ask := raft.Message{From: peers[0].ID, To: peers[1].ID, Term: 1, Body: raft.Append{
+	msg := raft.Message{From: peers[0].ID, To: peers[1].ID, Term: 1, Body: raft.Append{
 		Session: 1, Prev: base.Position, Entries: []raft.Entry{entry},
 	}}
 	var now time.Duration
 	var last uint64
 	writes := 0
 	for ; now < time.Hour; now += 100 * time.Millisecond {
-		core.Step(now, ask)
+		core.Step(now, msg)
 		for _, w := range core.Output().Writes {
 			writes++
 			last = w.Seq
 		}
 	}
 	if writes > 50 {
-		t.Errorf("in an hour %d writes have gathered", writes)
+		t.Errorf("%d writes accumulated in an hour, want at most 50", writes)
 	}
 	core.Persisted(now, last)
-	core.Step(now, ask)
+	core.Step(now, msg)
 	if sent := core.Output().Send; len(sent) != 1 {
-		t.Errorf("the disk is well again, and the answer is %v", sent)
+		t.Errorf("after the disk recovered: sent %v, want one reply", sent)
 	}
 }

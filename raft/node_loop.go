@@ -9,40 +9,43 @@ import (
 	"time"
 )
 
-// slowWrite is when a write to the log is worth telling.
-const slowWrite = 500 * time.Millisecond
+// slowWriteThreshold is the duration above which a log write is reported to Events.Slow.
+const slowWriteThreshold = 500 * time.Millisecond
 
-// turns is the state between two turns of the engine. It belongs to the goroutine that has taken it out of Node.idle, and so does the engine.
-type turns struct {
+// loopState is the state that persists between iterations of the event loop. The goroutine that
+// receives it from Node.idle has exclusive access to it and to the engine.
+type loopState struct {
 	in        inputs
 	proposals []*Request
 	batch     batcher
 	timer     *time.Timer
-	armed     time.Duration // when timer fires
+	timerAt   time.Duration // time at which timer fires
 }
 
-// loop takes a turn whenever there is input or a deadline; ctx ends the streams that turns start.
+// loop runs an iteration whenever input arrives or a deadline expires. Canceling ctx aborts the
+// snapshot streams that it starts.
 func (n *Node) loop(ctx context.Context) {
 	defer close(n.done)
-	defer n.shut()
+	defer n.shutdown()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	t := &turns{timer: timer}
+	state := &loopState{timer: timer}
 	for n.engine.fatal == nil {
-		n.idle <- t
+		n.idle <- state
 		select {
 		case <-n.stop:
 			if <-n.idle; n.engine.fatal == nil {
 				return
 			}
-			continue // a lane's turn has failed first
+			continue // an iteration on a worker failed before the node was closed
 		case <-n.inbox.wake:
 		case <-timer.C:
 		}
 		if n.busy.Load() {
-			runtime.Gosched() // those who were just answered are about to propose again: one batch instead of many
+			// Let callers that just received a result propose again, so that they share a batch.
+			runtime.Gosched()
 		}
-		n.turn(ctx, <-n.idle)
+		n.iterate(ctx, <-n.idle)
 	}
 	err := n.engine.fatal
 	n.err.Store(&err)
@@ -50,50 +53,54 @@ func (n *Node) loop(ctx context.Context) {
 	n.cancel(err)
 }
 
-// finish is report for the jobs that every entry needs. If no turn is in progress, the lane takes one itself instead of waking the loop.
-func (n *Node) finish(ctx context.Context, f func(*Engine, time.Duration)) {
+// postInline is like post, for the jobs on the critical path of every entry. If no iteration is in
+// progress, the worker runs one itself instead of waking the loop.
+func (n *Node) postInline(ctx context.Context, f func(*Engine, time.Duration)) {
 	select {
-	case t := <-n.idle:
-		_ = n.inbox.add(call{run: f}) // only the loop closes the inbox, and then keeps t
-		if n.turn(ctx, t); n.engine.fatal != nil {
+	case state := <-n.idle:
+		// addCall cannot fail, because the loop holds the state when it closes the inbox.
+		_ = n.inbox.addCall(call{run: f})
+		if n.iterate(ctx, state); n.engine.fatal != nil {
 			n.inbox.signal()
 		}
-		n.idle <- t
+		n.idle <- state
 	default:
-		n.report(f)
+		n.post(f)
 	}
 }
 
-// turn passes the inbox to the engine and hands out the work. It runs no code of the user's but Waiter.Proposed, and never waits.
-func (n *Node) turn(ctx context.Context, t *turns) {
+// iterate passes the queued inputs to the engine and dispatches the resulting work. It never
+// blocks, and the only user callback that it runs is Waiter.Proposed.
+func (n *Node) iterate(ctx context.Context, state *loopState) {
 	if n.engine.fatal != nil {
 		return
 	}
-	t.in = n.inbox.take(t.in)
-	now := n.now() // after the messages were taken: none of them may count as later than it came
-	unanswered := n.engine.unanswered()
-	n.feed(t.in, now)
-	if unanswered > 0 && n.engine.unanswered() == 0 {
-		waiting, _ := n.inbox.waiting(t.batch.want)
-		t.batch.answered(now, waiting+unanswered)
+	state.in = n.inbox.take(state.in)
+	// Read the clock after taking the inputs, so that no message is timestamped before it arrived.
+	now := n.now()
+	pending := n.engine.pendingProposals()
+	n.handleInputs(state.in, now)
+	if pending > 0 && n.engine.pendingProposals() == 0 {
+		queued, _ := n.inbox.queuedProposals(state.batch.target)
+		state.batch.batchCompleted(now, queued+pending)
 	}
-	if now >= n.batchDue(t, now) {
-		n.propose(t, now)
+	if now >= n.batchFlushTime(state, now) {
+		n.flushProposals(state, now)
 	}
 	if now >= n.engine.Deadline() {
 		n.engine.Wake(now)
 	}
-	n.do(ctx, n.engine.Turn(now))
-	n.busy.Store(n.engine.unanswered() > 0)
-	if due := min(n.engine.Deadline(), n.batchDue(t, now)); due < t.armed || now >= t.armed {
-		t.armed = min(due, now+time.Hour)
-		t.timer.Reset(t.armed - now)
+	n.dispatch(ctx, n.engine.Turn(now))
+	n.busy.Store(n.engine.pendingProposals() > 0)
+	if due := min(n.engine.Deadline(), n.batchFlushTime(state, now)); due < state.timerAt || now >= state.timerAt {
+		state.timerAt = min(due, now+time.Hour)
+		state.timer.Reset(state.timerAt - now)
 	}
 }
 
 func (n *Node) now() time.Duration { return time.Since(n.start) }
 
-func (n *Node) feed(in inputs, now time.Duration) {
+func (n *Node) handleInputs(in inputs, now time.Duration) {
 	n.engine.Receive(now, in.messages)
 	for _, c := range in.calls {
 		c.run(n.engine, now)
@@ -103,66 +110,66 @@ func (n *Node) feed(in inputs, now time.Duration) {
 	}
 }
 
-// batchDue returns when the proposals in the inbox go to the engine.
-func (n *Node) batchDue(t *turns, now time.Duration) time.Duration {
-	waiting, bytes := n.inbox.waiting(t.batch.want)
+// batchFlushTime returns the time at which to pass the queued proposals to the engine.
+func (n *Node) batchFlushTime(state *loopState, now time.Duration) time.Duration {
+	queued, bytes := n.inbox.queuedProposals(state.batch.target)
 	switch {
-	case waiting == 0:
+	case queued == 0:
 		return math.MaxInt64
-	case bytes >= maxGathered || n.engine.at.Role != Leader:
+	case bytes >= maxBatchBytes || n.engine.softState.Role != Leader:
 		return now
 	}
-	return max(t.batch.due(now, waiting), n.engine.diskDue())
+	return max(state.batch.flushTime(now, queued), n.engine.diskWaitDeadline())
 }
 
-func (n *Node) propose(t *turns, now time.Duration) {
-	t.proposals = n.inbox.takeProposals(t.proposals)
-	for _, r := range t.proposals {
+func (n *Node) flushProposals(state *loopState, now time.Duration) {
+	state.proposals = n.inbox.takeProposals(state.proposals)
+	for _, r := range state.proposals {
 		n.engine.Propose(now, r)
 	}
-	clear(t.proposals)
-	if n.engine.unanswered() > 0 {
-		t.batch.begin(now)
+	clear(state.proposals)
+	if n.engine.pendingProposals() > 0 {
+		state.batch.batchStarted(now)
 	}
 }
 
-// do hands out the work of a turn.
-func (n *Node) do(ctx context.Context, w Work) {
+// dispatch passes work to the transport, the workers and the waiting callers.
+func (n *Node) dispatch(ctx context.Context, w Work) {
 	if len(w.Send) > 0 {
 		n.opt.Transport.Send(w.Send)
 	}
 	switch {
 	case len(w.Write) > 0:
-		n.disk.jobs <- func() { n.write(ctx, w.Write, w.Idle) }
+		n.diskWorker.jobs <- func() { n.write(ctx, w.Write, w.Idle) }
 	case w.Compact > 0:
-		n.disk.jobs <- func() { n.compact(w.Compact) }
+		n.diskWorker.jobs <- func() { n.compact(w.Compact) }
 	}
 	switch {
 	case w.Apply.Last > 0:
-		n.apply.jobs <- func() { n.applyEntries(ctx, w.Apply) }
+		n.applyWorker.jobs <- func() { n.applyEntries(ctx, w.Apply) }
 	case w.Install != nil:
-		n.apply.jobs <- func() { n.commitInstall(w.Install) }
+		n.applyWorker.jobs <- func() { n.commitInstall(w.Install) }
 	}
 	for _, f := range w.Fetches {
-		n.read.put(func() { n.fetch(f) })
+		n.fetchWorker.enqueue(func() { n.fetch(f) })
 	}
-	for _, o := range w.Snapshots {
-		n.snapshots.Go(func() { n.sendSnapshot(ctx, o) })
+	for _, req := range w.Snapshots {
+		n.snapshots.Go(func() { n.sendSnapshot(ctx, req) })
 	}
-	for _, made := range w.Discard {
-		n.snapshots.Go(made.Discard)
+	for _, staged := range w.Discard {
+		n.snapshots.Go(staged.Discard)
 	}
-	n.answer(w.Done)
+	n.complete(w.Done)
 	if w.Standing != nil {
 		n.opt.Transport.SetPeers(n.engine.Config().Peers())
-		n.events.standing(*w.Standing)
+		n.events.softStateChanged(*w.Standing)
 	}
 }
 
-func (n *Node) answer(done []*Request) {
+func (n *Node) complete(done []*Request) {
 	for _, r := range done {
 		if r.waiter == nil {
-			r.done <- struct{}{} // has room for one
+			r.done <- struct{}{} // buffered, so this does not block
 			continue
 		}
 		r.waiter.Proposed(Result{r.At, r.Result}, r.Err)
@@ -170,36 +177,36 @@ func (n *Node) answer(done []*Request) {
 	}
 }
 
-// shut lets the goroutines of the lanes end, and answers whoever still waits.
-func (n *Node) shut() {
-	closed := n.closedBy(ErrClosed)
+// shutdown fails all pending requests and stops the workers.
+func (n *Node) shutdown() {
+	closeErr := n.withCloseCause(ErrClosed)
 	in := n.inbox.close()
 	for _, r := range append(n.inbox.takeProposals(nil), in.reads...) {
-		r.Err = closed
-		n.answer([]*Request{r})
+		r.Err = closeErr
+		n.complete([]*Request{r})
 	}
 	for _, c := range in.calls {
 		if c.drop != nil {
-			c.drop(closed)
+			c.drop(closeErr)
 		}
 	}
-	requests, made := n.engine.abandon(closed)
-	n.answer(requests)
-	if made != nil {
-		n.snapshots.Go(made.Discard)
+	requests, staged := n.engine.abort(closeErr)
+	n.complete(requests)
+	if staged != nil {
+		n.snapshots.Go(staged.Discard)
 	}
-	n.disk.close()
-	n.apply.close()
-	n.read.close()
+	n.diskWorker.close()
+	n.applyWorker.close()
+	n.fetchWorker.close()
 }
 
 func (n *Node) write(ctx context.Context, ws []Write, idle bool) {
 	var err error
 	if !idle {
-		began := time.Now()
+		start := time.Now()
 		err = n.opt.Storage.Write(ws)
-		if took := time.Since(began); took > slowWrite {
-			n.events.slow(took)
+		if elapsed := time.Since(start); elapsed > slowWriteThreshold {
+			n.events.slowWrite(elapsed)
 		}
 	}
 	if err == nil {
@@ -209,15 +216,15 @@ func (n *Node) write(ctx context.Context, ws []Write, idle bool) {
 			}
 		}
 	}
-	if refused := retryable(err) != nil; refused != n.refused && (refused || err == nil) {
-		n.refused = refused
-		n.events.refused(err)
+	if rejected := retryableCause(err) != nil; rejected != n.writesRejected && (rejected || err == nil) {
+		n.writesRejected = rejected
+		n.events.writeRejected(err)
 	}
 	var durable Index
-	if n.refused {
-		durable = n.opt.Machine.Mark().Index // what the machine no longer needs can make room
+	if n.writesRejected {
+		durable = n.opt.Machine.Mark().Index // compacting up to this index may free space
 	}
-	n.finish(ctx, func(e *Engine, now time.Duration) {
+	n.postInline(ctx, func(e *Engine, now time.Duration) {
 		e.Durable(durable)
 		e.WriteDone(now, err)
 	})
@@ -225,61 +232,64 @@ func (n *Node) write(ctx context.Context, ws []Write, idle bool) {
 
 func (n *Node) compact(upTo Index) {
 	base, err := n.opt.Storage.Compact(upTo)
-	n.report(func(e *Engine, _ time.Duration) { e.CompactDone(base, err) })
+	n.post(func(e *Engine, _ time.Duration) { e.CompactDone(base, err) })
 }
 
-// report tells the loop; a node that has closed needs to know nothing.
-func (n *Node) report(f func(*Engine, time.Duration)) { _ = n.inbox.call(call{run: f}) }
+// post queues f to run in the event loop. It does nothing if the node is closed.
+func (n *Node) post(f func(*Engine, time.Duration)) { _ = n.inbox.call(call{run: f}) }
 
 func (n *Node) applyEntries(ctx context.Context, job ApplyJob) {
 	entries := job.Entries
 	if entries == nil {
 		var err error
 		if entries, err = n.opt.Storage.Read(job.First, job.Last, job.MaxBytes); err != nil {
-			n.report(func(e *Engine, _ time.Duration) { e.fail(fmt.Errorf("raft: read log: %w", err)) })
+			n.post(func(e *Engine, _ time.Duration) { e.fail(fmt.Errorf("raft: read log: %w", err)) })
 			return
 		}
 	}
 	last := entries[len(entries)-1].Index()
 	var failure error
 	batch := Batch{
-		Entries: entries, Results: make([]any, len(entries)), Config: job.Config(last), Fail: func(err error) { failure = err },
+		Entries: entries,
+		Results: make([]any, len(entries)),
+		Config:  job.Config(last),
+		Fail:    func(err error) { failure = err },
 	}
 	n.opt.Machine.Apply(batch)
 	if failure != nil {
-		n.report(func(e *Engine, _ time.Duration) { e.ApplyFailed(failure) })
+		n.post(func(e *Engine, _ time.Duration) { e.ApplyFailed(failure) })
 		return
 	}
 	durable := n.opt.Machine.Mark().Index
-	n.finish(ctx, func(e *Engine, _ time.Duration) {
+	n.postInline(ctx, func(e *Engine, _ time.Duration) {
 		e.Durable(durable)
 		e.ApplyDone(entries, batch.Results)
 	})
 }
 
-func (n *Node) commitInstall(made Installation) {
-	err := made.Commit()
-	n.report(func(e *Engine, _ time.Duration) { e.InstallDone(err) })
+func (n *Node) commitInstall(staged Installation) {
+	err := staged.Commit()
+	n.post(func(e *Engine, _ time.Duration) { e.InstallDone(err) })
 }
 
 func (n *Node) fetch(f Fetch) {
 	entries, err := n.opt.Storage.Read(f.Lo, f.Hi, f.MaxBytes)
-	n.report(func(e *Engine, now time.Duration) { e.FetchDone(now, f, entries, err) })
+	n.post(func(e *Engine, now time.Duration) { e.FetchDone(now, f, entries, err) })
 }
 
-func (n *Node) sendSnapshot(ctx context.Context, o SnapshotOrder) {
-	index, err := n.stream(ctx, o)
-	n.events.snapshot(o.To, true, err)
-	n.report(func(e *Engine, now time.Duration) { e.SnapshotDone(now, o, index, err) })
+func (n *Node) sendSnapshot(ctx context.Context, req SnapshotOrder) {
+	index, err := n.streamSnapshot(ctx, req)
+	n.events.snapshotDone(req.To, true, err)
+	n.post(func(e *Engine, now time.Duration) { e.SnapshotDone(now, req, index, err) })
 }
 
-func (n *Node) stream(ctx context.Context, o SnapshotOrder) (Index, error) {
+func (n *Node) streamSnapshot(ctx context.Context, req SnapshotOrder) (Index, error) {
 	s, err := n.opt.Machine.Snapshot()
 	if err != nil {
 		return 0, fmt.Errorf("take snapshot: %w", err)
 	}
-	mark := s.Mark()
-	head := SnapshotHeader{From: n.opt.Core.ID, To: o.To, Term: o.Term, Session: o.Session, Mark: mark}
-	err = n.opt.Transport.SendSnapshot(ctx, head, s)
-	return mark.Index, errors.Join(err, s.Close())
+	meta := s.Mark()
+	header := SnapshotHeader{From: n.opt.Core.ID, To: req.To, Term: req.Term, Session: req.Session, Mark: meta}
+	err = n.opt.Transport.SendSnapshot(ctx, header, s)
+	return meta.Index, errors.Join(err, s.Close())
 }

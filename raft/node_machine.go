@@ -2,48 +2,58 @@ package raft
 
 import "io"
 
-// StateMachine is what the log drives. Apply, and Commit of its Installations, are called by one goroutine at a time;
-// meanwhile others may call Mark, Snapshot and Restore. It must be deterministic: the same entries give the same state
-// and results on every node.
+// StateMachine is the replicated application state. It must be deterministic: applying the same
+// entries must produce the same state and results on every node.
+//
+// Apply and Installation.Commit are called by one goroutine at a time. Mark, Snapshot and Restore
+// may be called concurrently with them.
 type StateMachine interface {
-	// Apply applies committed entries in order; each exactly once in the life of the state. It may take long: that
-	// delays results and reads, never elections. A panic here ends the process, as the state can no longer be trusted.
+	// Apply applies committed entries in order. Each entry is applied to a given state exactly
+	// once. A slow Apply delays results and reads, but not elections. A panic is not recovered,
+	// because the state can no longer be trusted.
 	Apply(b Batch)
-	// Mark returns how far the state is durable without the log. At start that is the state the machine has; later it
-	// bounds what of the log may be dropped. It must be cheap.
+	// Mark returns the position up to which the state is durable without the log. At startup, it
+	// must describe the current state. Afterward, it limits log compaction. It must be fast.
 	Mark() Mark
-	// Snapshot returns a consistent view of a state at or before the last applied entry, and no older than what Mark
-	// has returned. Taking it must be cheap; reading it may go on while Apply is called.
+	// Snapshot returns a consistent view of the state. The view must be no newer than the last
+	// applied entry and no older than any position that Mark has returned. Creating it must be
+	// fast, and it may be read concurrently with Apply.
 	Snapshot() (Snapshot, error)
-	// Restore reads a snapshot to io.EOF, without which it is not known to be whole, and makes it durable aside, while
-	// the present state stays in use. An error leaves nothing behind.
-	Restore(mark Mark, r io.Reader) (Installation, error)
+	// Restore reads a snapshot and stages it durably, while the current state remains in use. It
+	// must read until io.EOF, because only that confirms that the snapshot is intact. If it fails,
+	// it must remove any partial data.
+	Restore(meta Mark, r io.Reader) (Installation, error)
 }
 
-// Batch is a run of committed entries for a StateMachine.
+// Batch is a sequence of committed entries for a StateMachine to apply.
 type Batch struct {
-	// Entries is not empty and without a gap; entries that are no commands are among them, to be counted.
+	// Entries holds at least one entry and has no gaps. It includes no-op and configuration
+	// entries, which advance the applied index.
 	Entries []Entry
-	// Results has one element for each entry; the machine sets those that its proposers should get.
+	// Results has one element per entry. The state machine sets the values that Node.Propose should
+	// return.
 	Results []any
-	// Config is the configuration in force after the last entry. A machine that is durable keeps it in its Mark.
+	// Config is the configuration in effect after the last entry. A persistent state machine stores
+	// it and returns it from Mark.
 	Config Config
-	// Fail tells, before Apply returns, that the machine could not apply all entries and will apply no more. None of the batch counts as
-	// applied: reads that would miss something fail, and so do proposals. The owner of the node has to close it. Nil where something else
-	// than a Node drives the machine.
+	// Fail reports that the state machine could not apply the batch and has failed permanently. It
+	// must be called before Apply returns. No entry of the batch then counts as applied. Proposals
+	// fail, as do reads that depend on unapplied entries, and the application must close the node.
+	// Fail is nil if the state machine is not driven by a Node.
 	Fail func(error)
 }
 
-// Snapshot is a state to be streamed to another node.
+// Snapshot is a serialized state that can be streamed to another node.
 type Snapshot interface {
 	io.ReadCloser
 	Mark() Mark
 }
 
-// Installation is a state that lies ready beside the one in use.
+// Installation is a snapshot that has been staged alongside the current state.
 type Installation interface {
-	// Commit makes it the state, atomically and durably, with a Mark that says Installed.
+	// Commit atomically and durably replaces the current state with the snapshot. Afterward,
+	// StateMachine.Mark must return the snapshot's metadata with Installed set.
 	Commit() error
-	// Discard removes it.
+	// Discard deletes the staged snapshot.
 	Discard()
 }

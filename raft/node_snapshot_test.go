@@ -22,18 +22,18 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// bulk is a state machine whose state is large: a digest of all commands, and so many bytes of ballast that follow from
-// the mark and lie in a file once a snapshot has brought them.
-type bulk struct {
-	dir   string
-	bytes int64
+// largeMachine is a state machine with large snapshots. Its state is a digest of all entries, and
+// its snapshots add pseudorandom padding that is derived from the applied index.
+type largeMachine struct {
+	dir         string
+	paddingSize int64
 
 	mu     sync.Mutex // guards the fields below
-	mark   raft.Mark
+	meta   raft.Mark
 	digest uint64
 }
 
-func (b *bulk) Apply(batch raft.Batch) {
+func (b *largeMachine) Apply(batch raft.Batch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, e := range batch.Entries {
@@ -42,93 +42,94 @@ func (b *bulk) Apply(batch raft.Batch) {
 		_, _ = h.Write(e.Bytes())
 		b.digest = h.Sum64()
 	}
-	b.mark = raft.Mark{Position: batch.Entries[len(batch.Entries)-1].Position(), Config: batch.Config}
+	b.meta = raft.Mark{Position: batch.Entries[len(batch.Entries)-1].Position(), Config: batch.Config}
 }
 
-func (b *bulk) Mark() raft.Mark {
+func (b *largeMachine) Mark() raft.Mark {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.mark
+	return b.meta
 }
 
-func (b *bulk) state() (raft.Index, uint64) {
+func (b *largeMachine) state() (raft.Index, uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.mark.Index, b.digest
+	return b.meta.Index, b.digest
 }
 
-type bulkSnapshot struct {
+type largeSnapshot struct {
 	io.Reader
-	mark raft.Mark
+	meta raft.Mark
 }
 
-func (s bulkSnapshot) Mark() raft.Mark { return s.mark }
-func (bulkSnapshot) Close() error      { return nil }
+func (s largeSnapshot) Mark() raft.Mark { return s.meta }
+func (largeSnapshot) Close() error      { return nil }
 
-func ballast(i raft.Index) io.Reader {
+func padding(i raft.Index) io.Reader {
 	return rand.NewChaCha8([32]byte{byte(i), byte(i >> 8), byte(i >> 16)})
 }
 
-func (b *bulk) Snapshot() (raft.Snapshot, error) {
+func (b *largeMachine) Snapshot() (raft.Snapshot, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	head := strings.NewReader(fmt.Sprintf("%20d", b.digest))
-	return bulkSnapshot{io.MultiReader(head, io.LimitReader(ballast(b.mark.Index), b.bytes)), b.mark}, nil
+	header := strings.NewReader(fmt.Sprintf("%20d", b.digest))
+	return largeSnapshot{io.MultiReader(header, io.LimitReader(padding(b.meta.Index), b.paddingSize)), b.meta}, nil
 }
 
-// Restore keeps the ballast in a file and checks every byte.
-func (b *bulk) Restore(mark raft.Mark, r io.Reader) (raft.Installation, error) {
-	head := make([]byte, 20)
-	if _, err := io.ReadFull(r, head); err != nil {
+// Restore writes the padding to a file and verifies its contents.
+func (b *largeMachine) Restore(meta raft.Mark, r io.Reader) (raft.Installation, error) {
+	header := make([]byte, 20)
+	if _, err := io.ReadFull(r, header); err != nil {
 		return nil, err
 	}
-	digest, err := strconv.ParseUint(strings.TrimSpace(string(head)), 10, 64)
+	digest, err := strconv.ParseUint(strings.TrimSpace(string(header)), 10, 64)
 	if err != nil {
 		return nil, err
 	}
-	f, err := os.Create(filepath.Join(b.dir, "ballast"))
+	f, err := os.Create(filepath.Join(b.dir, "padding"))
 	if err != nil {
 		return nil, err
 	}
 	got, want := fnv.New64a(), fnv.New64a()
 	n, err := io.Copy(io.MultiWriter(f, got), r)
 	err = errors.Join(err, f.Sync(), f.Close())
-	if _, e := io.CopyN(want, ballast(mark.Index), b.bytes); e != nil || err != nil {
+	if _, e := io.CopyN(want, padding(meta.Index), b.paddingSize); e != nil || err != nil {
 		return nil, errors.Join(err, e)
 	}
-	if n != b.bytes || got.Sum64() != want.Sum64() {
-		return nil, fmt.Errorf("%d bytes of ballast with sum %x, want %d with %x", n, got.Sum64(), b.bytes, want.Sum64())
+	if n != b.paddingSize || got.Sum64() != want.Sum64() {
+		return nil, fmt.Errorf("got %d bytes of padding with checksum %x, want %d with %x",
+			n, got.Sum64(), b.paddingSize, want.Sum64())
 	}
-	mark.Installed = true
-	return bulkInstallation{b, mark, digest}, nil
+	meta.Installed = true
+	return largeInstallation{b, meta, digest}, nil
 }
 
-type bulkInstallation struct {
-	b      *bulk
-	mark   raft.Mark
+type largeInstallation struct {
+	b      *largeMachine
+	meta   raft.Mark
 	digest uint64
 }
 
-func (i bulkInstallation) Commit() error {
+func (i largeInstallation) Commit() error {
 	i.b.mu.Lock()
 	defer i.b.mu.Unlock()
-	i.b.mark, i.b.digest = i.mark, i.digest
+	i.b.meta, i.b.digest = i.meta, i.digest
 	return nil
 }
 
-func (bulkInstallation) Discard() {}
+func (largeInstallation) Discard() {}
 
-// bulkNode runs a node on a real disk and real sockets.
-type bulkNode struct {
+// tcpNode is a node with a real disk and real sockets.
+type tcpNode struct {
 	peer    raft.Peer
 	net     *tcp.Transport
-	machine *bulk
+	machine *largeMachine
 	node    *raft.Node
 }
 
-func newBulkNode(t *testing.T, id raft.NodeID, bytes int64) *bulkNode {
+func newTCPNode(t *testing.T, id raft.NodeID, paddingSize int64) *tcpNode {
 	t.Helper()
-	n := &bulkNode{machine: &bulk{dir: t.TempDir(), bytes: bytes}}
+	n := &tcpNode{machine: &largeMachine{dir: t.TempDir(), paddingSize: paddingSize}}
 	var err error
 	n.peer.ID = raft.PeerID{Node: id, Incarnation: 1}
 	if n.net, err = tcp.New(tcp.Options{Cluster: [16]byte{3}, Self: n.peer.ID, Listen: "127.0.0.1:0"}); err != nil {
@@ -138,13 +139,15 @@ func newBulkNode(t *testing.T, id raft.NodeID, bytes int64) *bulkNode {
 	return n
 }
 
-func (n *bulkNode) start(t *testing.T, config *raft.Config, snapshots *atomic.Int32) {
+func (n *tcpNode) start(t *testing.T, config *raft.Config, snapshots *atomic.Int32) {
 	t.Helper()
 	disk, err := wal.DirFS(filepath.Join(n.machine.dir, "log"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	log, err := wal.Create(wal.Options{FS: disk, SegmentBytes: 1 << 20, Identity: wal.Identity{Cluster: [16]byte{3}, Peer: n.peer.ID}})
+	log, err := wal.Create(
+		wal.Options{FS: disk, SegmentBytes: 1 << 20, Identity: wal.Identity{Cluster: [16]byte{3}, Peer: n.peer.ID}},
+	)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,7 +161,7 @@ func (n *bulkNode) start(t *testing.T, config *raft.Config, snapshots *atomic.In
 		Engine:  raft.EngineOptions{KeepEntries: 1000, KeepBytes: 1 << 20},
 		Storage: log, Transport: n.net, Machine: n.machine,
 		Events: raft.Events{Snapshot: func(peer raft.PeerID, sent bool, err error) {
-			t.Logf("snapshot with %v, sent %v: %v", peer, sent, err)
+			t.Logf("snapshot transfer with %v (sent: %v): %v", peer, sent, err)
 			if sent {
 				snapshots.Add(1)
 			}
@@ -174,11 +177,13 @@ func (n *bulkNode) start(t *testing.T, config *raft.Config, snapshots *atomic.In
 	})
 }
 
-// TestL10LearnerCatchesUpUnderLoad gives a newcomer a state that takes much longer to send than the log is kept for
-// anybody else, while proposals go on. One snapshot must do: the log after it waits for the newcomer, which then becomes a
-// voter. LOCKD_SNAPSHOT_BYTES asks for a larger state than every run sends; sender and receiver are this one process,
-// whose memory is told.
-func TestL10LearnerCatchesUpUnderLoad(t *testing.T) {
+// TestLearnerCatchesUpUnderLoad adds a learner to a busy cluster. The snapshot transfer takes much
+// longer than the log is normally retained. The leader must retain the log for the learner, so that
+// one snapshot is enough to promote it.
+//
+// Set LOCKD_SNAPSHOT_BYTES to test a larger snapshot. The test logs the memory growth of the
+// process, which includes both the sender and the receiver.
+func TestLearnerCatchesUpUnderLoad(t *testing.T) {
 	size := int64(48 << 20)
 	if s := os.Getenv("LOCKD_SNAPSHOT_BYTES"); s != "" {
 		var err error
@@ -190,9 +195,9 @@ func TestL10LearnerCatchesUpUnderLoad(t *testing.T) {
 	defer cancel()
 	var snapshots atomic.Int32
 	var config raft.Config
-	nodes := make([]*bulkNode, 3)
+	nodes := make([]*tcpNode, 3)
 	for i := range nodes {
-		nodes[i] = newBulkNode(t, raft.NodeID(i+1), size)
+		nodes[i] = newTCPNode(t, raft.NodeID(i+1), size)
 		config.Voters = append(config.Voters, nodes[i].peer)
 	}
 	for _, n := range nodes {
@@ -227,30 +232,30 @@ func TestL10LearnerCatchesUpUnderLoad(t *testing.T) {
 		})
 	}
 	waitStatus(ctx, t, leader.node, "compaction", func(s raft.Status) bool { return s.Base.Index > 0 })
-	before := resetPeak(t)
-	began, at := time.Now(), proposed.Load()
-	newcomer := newBulkNode(t, 4, size)
-	newcomer.start(t, nil, &snapshots)
+	before := resetPeakMemory(t)
+	start, proposedBefore := time.Now(), proposed.Load()
+	learner := newTCPNode(t, 4, size)
+	learner.start(t, nil, &snapshots)
 	s = waitStatus(ctx, t, leader.node, "readiness", func(s raft.Status) bool { return s.Ready })
 	next := s.Config
-	next.Learners = []raft.Peer{newcomer.peer}
+	next.Learners = []raft.Peer{learner.peer}
 	if _, err := leader.node.Reconfigure(ctx, s.Config.Index, next); err != nil {
 		t.Fatal(err)
 	}
-	promote(ctx, t, leader.node, newcomer.peer)
-	took, during := time.Since(began), proposed.Load()-at
+	promote(ctx, t, leader.node, learner.peer)
+	elapsed, proposedDuring := time.Since(start), proposed.Load()-proposedBefore
 	peak := peakMemory(t)
 	close(stop)
 	wg.Wait()
-	waitSame(ctx, t, slices.Concat(nodes, []*bulkNode{newcomer}))
+	waitConverged(ctx, t, slices.Concat(nodes, []*tcpNode{learner}))
 	if n := snapshots.Load(); n != 1 {
-		t.Errorf("%d snapshots were sent, want 1", n)
+		t.Errorf("sent %d snapshots, want 1", n)
 	}
-	t.Logf("%d MiB and the log after it in %v, beside %d proposals; resident memory rose by %d MiB at most",
-		size>>20, took.Round(time.Millisecond), during, (peak-before)>>20)
+	t.Logf("transferred %d MiB and caught up in %v during %d proposals; peak resident memory grew by %d MiB",
+		size>>20, elapsed.Round(time.Millisecond), proposedDuring, (peak-before)>>20)
 }
 
-// promote makes a learner a voter as soon as it has caught up.
+// promote makes a learner a voter, retrying until it has caught up.
 func promote(ctx context.Context, t *testing.T, leader *raft.Node, peer raft.Peer) {
 	t.Helper()
 	poll := time.NewTicker(20 * time.Millisecond)
@@ -273,25 +278,25 @@ func promote(ctx context.Context, t *testing.T, leader *raft.Node, peer raft.Pee
 	}
 }
 
-func waitStatus(ctx context.Context, t *testing.T, n *raft.Node, what string, good func(raft.Status) bool) raft.Status {
+func waitStatus(ctx context.Context, t *testing.T, n *raft.Node, desc string, cond func(raft.Status) bool) raft.Status {
 	t.Helper()
 	poll := time.NewTicker(5 * time.Millisecond)
 	defer poll.Stop()
 	for {
 		s, _, err := n.Status(ctx)
 		if err != nil {
-			t.Fatalf("wait for %s: %v", what, err)
+			t.Fatalf("wait for %s: %v", desc, err)
 		}
-		if good(s) {
+		if cond(s) {
 			return s
 		}
 		<-poll.C
 	}
 }
 
-// waitSame waits until all nodes have applied the same entries, which after a change of voters includes one that the
-// leader proposes by itself, and compares their digests.
-func waitSame(ctx context.Context, t *testing.T, nodes []*bulkNode) {
+// waitConverged waits until all nodes have applied the same entries, and compares their digests.
+// After a change of voters, this includes the entry that ends the joint configuration.
+func waitConverged(ctx context.Context, t *testing.T, nodes []*tcpNode) {
 	t.Helper()
 	poll := time.NewTicker(5 * time.Millisecond)
 	defer poll.Stop()
@@ -302,7 +307,7 @@ func waitSame(ctx context.Context, t *testing.T, nodes []*bulkNode) {
 			i, d := n.machine.state()
 			same = same && i == i0
 			if i == i0 && d != d0 {
-				t.Fatalf("node %v has another digest than the first node after entry %d: %x, %x", n.peer.ID, i, d, d0)
+				t.Fatalf("node %v at entry %d: digest = %x, want %x", n.peer.ID, i, d, d0)
 			}
 		}
 		s, _, err := nodes[0].node.Status(ctx)
@@ -316,23 +321,23 @@ func waitSame(ctx context.Context, t *testing.T, nodes []*bulkNode) {
 	}
 }
 
-// resetPeak forgets the process's peak of resident memory and returns its present size.
-func resetPeak(t *testing.T) int64 {
+// resetPeakMemory resets the process's peak resident memory and returns its current resident size.
+func resetPeakMemory(t *testing.T) int64 {
 	t.Helper()
 	if err := os.WriteFile("/proc/self/clear_refs", []byte("5"), 0o600); err != nil {
-		t.Logf("the peak of memory cannot be reset: %v", err)
+		t.Logf("cannot reset peak memory: %v", err)
 	}
-	return memoryField(t, "VmRSS:")
+	return readProcStatus(t, "VmRSS:")
 }
 
-func peakMemory(t *testing.T) int64 { return memoryField(t, "VmHWM:") }
+func peakMemory(t *testing.T) int64 { return readProcStatus(t, "VmHWM:") }
 
-// memoryField reads a size from the kernel; zero where there is none to read.
-func memoryField(t *testing.T, field string) int64 {
+// readProcStatus returns a size in bytes from /proc/self/status, or zero if it is unavailable.
+func readProcStatus(t *testing.T, field string) int64 {
 	t.Helper()
 	b, err := os.ReadFile("/proc/self/status")
 	if err != nil {
-		t.Logf("the kernel does not tell the process's memory: %v", err)
+		t.Logf("cannot read memory usage: %v", err)
 		return 0
 	}
 	_, rest, _ := strings.Cut(string(b), field)

@@ -20,71 +20,71 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// ledger is a state machine that remembers every command it has applied.
-type ledger struct {
+// testMachine is a state machine that records the commands that it applies.
+type testMachine struct {
 	gate func() // called before each batch, if set
-	fail error  // of every batch, if set
+	fail error  // if set, every batch fails with this error
 
 	mu       sync.Mutex // guards the fields below
 	commands []string
-	mark     raft.Mark // of commands
-	durable  raft.Mark // told as Mark
-	keep     bool      // durable follows mark
+	meta     raft.Mark // position of the last applied entry
+	durable  raft.Mark // returned by Mark
+	persist  bool      // advance durable after every batch
 }
 
-func (l *ledger) Apply(b raft.Batch) {
-	if l.gate != nil {
-		l.gate()
+func (m *testMachine) Apply(b raft.Batch) {
+	if m.gate != nil {
+		m.gate()
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.fail != nil {
-		b.Fail(l.fail)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.fail != nil {
+		b.Fail(m.fail)
 		return
 	}
 	for i, e := range b.Entries {
 		if e.Kind() == raft.KindCommand {
-			l.commands = append(l.commands, string(e.Data()))
-			b.Results[i] = len(l.commands)
+			m.commands = append(m.commands, string(e.Data()))
+			b.Results[i] = len(m.commands)
 		}
 	}
-	l.mark = raft.Mark{Position: b.Entries[len(b.Entries)-1].Position(), Config: b.Config}
-	if l.keep {
-		l.durable = l.mark
+	m.meta = raft.Mark{Position: b.Entries[len(b.Entries)-1].Position(), Config: b.Config}
+	if m.persist {
+		m.durable = m.meta
 	}
 }
 
-func (l *ledger) Mark() raft.Mark {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.durable
+func (m *testMachine) Mark() raft.Mark {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.durable
 }
 
-func (l *ledger) applied() []string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return slices.Clone(l.commands)
+func (m *testMachine) applied() []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Clone(m.commands)
 }
 
-type ledgerSnapshot struct {
+type testSnapshot struct {
 	io.Reader
-	mark raft.Mark
+	meta raft.Mark
 }
 
-func (s ledgerSnapshot) Mark() raft.Mark { return s.mark }
-func (ledgerSnapshot) Close() error      { return nil }
+func (s testSnapshot) Mark() raft.Mark { return s.meta }
+func (testSnapshot) Close() error      { return nil }
 
-func (l *ledger) Snapshot() (raft.Snapshot, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (m *testMachine) Snapshot() (raft.Snapshot, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	var b []byte
-	for _, c := range l.commands {
+	for _, c := range m.commands {
 		b = append(binary.BigEndian.AppendUint32(b, uint32(len(c))), c...)
 	}
-	return ledgerSnapshot{bytes.NewReader(b), l.mark}, nil
+	return testSnapshot{bytes.NewReader(b), m.meta}, nil
 }
 
-func (l *ledger) Restore(mark raft.Mark, r io.Reader) (raft.Installation, error) {
+func (m *testMachine) Restore(meta raft.Mark, r io.Reader) (raft.Installation, error) {
 	b, err := io.ReadAll(r)
 	if err != nil {
 		return nil, err
@@ -94,46 +94,47 @@ func (l *ledger) Restore(mark raft.Mark, r io.Reader) (raft.Installation, error)
 		n := binary.BigEndian.Uint32(b)
 		commands, b = append(commands, string(b[4:4+n])), b[4+n:]
 	}
-	mark.Installed = true
-	return ledgerInstallation{l, commands, mark}, nil
+	meta.Installed = true
+	return testInstallation{m, commands, meta}, nil
 }
 
-type ledgerInstallation struct {
-	l        *ledger
+type testInstallation struct {
+	machine  *testMachine
 	commands []string
-	mark     raft.Mark
+	meta     raft.Mark
 }
 
-func (i ledgerInstallation) Commit() error {
-	i.l.mu.Lock()
-	defer i.l.mu.Unlock()
-	i.l.commands, i.l.mark, i.l.durable = i.commands, i.mark, i.mark
+func (i testInstallation) Commit() error {
+	i.machine.mu.Lock()
+	defer i.machine.mu.Unlock()
+	i.machine.commands, i.machine.meta, i.machine.durable = i.commands, i.meta, i.meta
 	return nil
 }
 
-func (ledgerInstallation) Discard() {}
+func (testInstallation) Discard() {}
 
-// member is one node of a test's cluster with what outlives its runs.
+// member is a node of a test cluster, together with the state that survives its restarts.
 type member struct {
-	id      raft.PeerID
-	disk    *rafttest.Disk
-	machine *ledger
-	node    *raft.Node
-	storage func(raft.Storage) raft.Storage // wraps the log, if set
-	network func(raft.Transport) raft.Transport
-	core    raft.Options
-	engine  raft.EngineOptions
-	events  raft.Events
+	id            raft.PeerID
+	disk          *rafttest.Disk
+	machine       *testMachine
+	node          *raft.Node
+	wrapStorage   func(raft.Storage) raft.Storage // wraps the log, if set
+	wrapTransport func(raft.Transport) raft.Transport
+	core          raft.Options
+	engine        raft.EngineOptions
+	events        raft.Events
 }
 
-// cluster is a set of real nodes in a bubble: real logs over simulated disks, a network in memory.
+// cluster is a set of Nodes for a synctest bubble. They use real WALs on simulated disks and an
+// in-memory network.
 type cluster struct {
 	t       *testing.T
 	net     *memnet.Network
 	members []*member
 }
 
-// newCluster makes voters; start runs them.
+// newCluster bootstraps a cluster with the given number of voters but does not start them.
 func newCluster(t *testing.T, voters int) *cluster {
 	t.Helper()
 	c := &cluster{t: t, net: memnet.New(1)}
@@ -155,7 +156,7 @@ func newCluster(t *testing.T, voters int) *cluster {
 }
 
 func (c *cluster) add(id raft.PeerID) *member {
-	m := &member{id: id, disk: rafttest.NewDisk(uint64(id.Node)), machine: &ledger{}}
+	m := &member{id: id, disk: rafttest.NewDisk(uint64(id.Node)), machine: &testMachine{}}
 	m.core = raft.Options{ID: id, Seed: uint64(id.Node)}
 	c.members = append(c.members, m)
 	return m
@@ -176,23 +177,23 @@ func (m *member) create(t *testing.T) *wal.Log {
 
 func (c *cluster) start(m *member) {
 	c.t.Helper()
-	if err := c.try(m); err != nil {
+	if err := c.tryStart(m); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-func (c *cluster) try(m *member) error {
+func (c *cluster) tryStart(m *member) error {
 	log, err := wal.Open(m.options())
 	if err != nil {
 		return err
 	}
 	var storage raft.Storage = log
-	if m.storage != nil {
-		storage = m.storage(log)
+	if m.wrapStorage != nil {
+		storage = m.wrapStorage(log)
 	}
 	var transport raft.Transport = c.net.Transport(m.id)
-	if m.network != nil {
-		transport = m.network(transport)
+	if m.wrapTransport != nil {
+		transport = m.wrapTransport(transport)
 	}
 	m.node, err = raft.Start(raft.NodeOptions{
 		Core: m.core, Engine: m.engine, Storage: storage, Transport: transport, Machine: m.machine, Events: m.events,
@@ -218,12 +219,12 @@ func (c *cluster) close() {
 				c.t.Errorf("close %v: %v", m.id, err)
 			}
 		} else if m.node != nil {
-			_ = m.node.Close() // it failed, which its test expects
+			_ = m.node.Close() // the test expects this node to have failed
 		}
 	}
 }
 
-// leader waits until a node leads and returns it.
+// leader waits for a leader that is ready and returns it.
 func (c *cluster) leader() *member {
 	c.t.Helper()
 	poll := time.NewTicker(10 * time.Millisecond)
@@ -239,7 +240,7 @@ func (c *cluster) leader() *member {
 		}
 		<-poll.C
 	}
-	c.t.Fatal("no leader")
+	c.t.Fatal("no leader was elected")
 	return nil
 }
 
@@ -277,7 +278,7 @@ func TestNodeReplicatesAndReadsEverywhere(t *testing.T) {
 		leader := c.leader()
 		for i := range 10 {
 			if res := mustPropose(t, leader, fmt.Sprint(i)); res.Value != i+1 {
-				t.Fatalf("proposal %d got %v", i, res.Value)
+				t.Fatalf("proposal %d returned %v, want %d", i, res.Value, i+1)
 			}
 		}
 		for _, m := range c.members {
@@ -285,18 +286,19 @@ func TestNodeReplicatesAndReadsEverywhere(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got := len(m.machine.applied()); got != 10 {
-				t.Errorf("%v has applied %d commands when its read returns", m.id, got)
+				t.Errorf("after Read, %v has applied %d commands, want 10", m.id, got)
 			}
 		}
 		_, err := c.others(leader)[0].propose(t.Context(), "x")
 		if e, ok := errors.AsType[*raft.NotLeaderError](err); !ok || e.Leader != leader.id {
-			t.Errorf("a follower answers %v, want the name of %v", err, leader.id)
+			t.Errorf("Propose on a follower: got %v, want NotLeaderError with leader %v", err, leader.id)
 		}
 	})
 }
 
-// A user's code that hangs holds up results, and nothing else.
-func TestTrap57BlockedUserCodeDelaysNoHeartbeat(t *testing.T) {
+// TestBlockedCallbacksDoNotDelayHeartbeats checks that a blocked state machine or event callback
+// delays only the results of proposals.
+func TestBlockedCallbacksDoNotDelayHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		release := make(chan struct{})
@@ -324,12 +326,12 @@ func TestTrap57BlockedUserCodeDelaysNoHeartbeat(t *testing.T) {
 		time.Sleep(time.Minute)
 		for _, m := range c.members {
 			if got := m.term(t); got != term {
-				t.Errorf("%v is in term %d after a minute of blocked user code, want %d", m.id, got, term)
+				t.Errorf("%v is in term %d after a minute of blocked callbacks, want %d", m.id, got, term)
 			}
 		}
 		s, applied, err := leader.node.Status(t.Context())
 		if err != nil || s.Commit <= applied {
-			t.Errorf("commit %d, applied %d, %v: commits must go on without the state machine", s.Commit, applied, err)
+			t.Errorf("got commit %d, applied %d, error %v; want commit > applied", s.Commit, applied, err)
 		}
 		close(release)
 		if err := <-done; err != nil {
@@ -338,8 +340,9 @@ func TestTrap57BlockedUserCodeDelaysNoHeartbeat(t *testing.T) {
 	})
 }
 
-// What a state machine holds durably is not applied to it a second time, and what it lacks is.
-func TestTrap42RestartAppliesWhatTheMachineLacks(t *testing.T) {
+// TestRestartAppliesOnlyMissingEntries checks that a restarted node applies exactly the entries
+// that follow the state machine's durable position.
+func TestRestartAppliesOnlyMissingEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		m := c.members[0]
@@ -349,27 +352,27 @@ func TestTrap42RestartAppliesWhatTheMachineLacks(t *testing.T) {
 			mustPropose(t, m, fmt.Sprint(i))
 			if i == 4 {
 				m.machine.mu.Lock()
-				m.machine.durable = m.machine.mark
+				m.machine.durable = m.machine.meta
 				m.machine.mu.Unlock()
 			}
 		}
 		c.close()
-		m.machine = &ledger{commands: m.machine.commands[:5], durable: m.machine.durable}
+		m.machine = &testMachine{commands: m.machine.commands[:5], durable: m.machine.durable}
 		c.start(m)
 		mustPropose(t, c.leader(), "10")
 		if got := m.machine.applied(); len(got) != 11 || got[10] != "10" || got[5] != "5" {
-			t.Errorf("applied %q", got)
+			t.Errorf("applied %q, want the commands 0 to 10", got)
 		}
 		c.close()
 		m.machine.durable = raft.Mark{Position: raft.Position{Index: 1000, Term: 2}}
-		if err := c.try(m); !errors.Is(err, raft.ErrLogLost) {
-			t.Errorf("a state ahead of the log gives %v, want ErrLogLost", err)
+		if err := c.tryStart(m); !errors.Is(err, raft.ErrLogLost) {
+			t.Errorf("start with the state ahead of the log: got %v, want ErrLogLost", err)
 		}
 		m.node = nil
 	})
 }
 
-// gatedStorage holds every write until it is let through, and counts them.
+// gatedStorage blocks each write until it can receive from gate, and counts the writes.
 type gatedStorage struct {
 	raft.Storage
 	gate   chan struct{}
@@ -385,12 +388,12 @@ func (g *gatedStorage) Write(ws []raft.Write) error {
 	return g.Storage.Write(ws)
 }
 
-func TestProposalsThatWaitForTheDiskShareOneWrite(t *testing.T) {
+func TestQueuedProposalsShareOneWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		m := c.members[0]
 		gated := &gatedStorage{gate: make(chan struct{}, 100)}
-		m.storage = func(s raft.Storage) raft.Storage { gated.Storage = s; return gated }
+		m.wrapStorage = func(s raft.Storage) raft.Storage { gated.Storage = s; return gated }
 		for range 50 {
 			gated.gate <- struct{}{}
 		}
@@ -408,14 +411,15 @@ func TestProposalsThatWaitForTheDiskShareOneWrite(t *testing.T) {
 		close(gated.gate)
 		wg.Wait()
 		if got := gated.writes - before; got > 2 {
-			t.Errorf("1000 proposals took %d writes, want the one under way and one for all the others", got)
+			t.Errorf("1000 proposals took %d writes, want at most 2", got)
 		}
 		c.close()
 	})
 }
 
-// TestTrap54FailedSyncStopsTheNode: nobody knows what the disk holds after a failed fsync, so the node must not go on.
-func TestTrap54FailedSyncStopsTheNode(t *testing.T) {
+// TestFailedSyncStopsNode checks that a failed fsync is fatal, because the contents of the disk are
+// unknown afterward.
+func TestFailedSyncStopsNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.startAll()
@@ -423,22 +427,23 @@ func TestTrap54FailedSyncStopsTheNode(t *testing.T) {
 		leader := c.leader()
 		leader.disk.FailSync(1)
 		if _, err := leader.propose(t.Context(), "x"); !errors.Is(err, raft.ErrUnknown) {
-			t.Errorf("the proposal got %v, want an unknown outcome", err)
+			t.Errorf("Propose: got %v, want ErrUnknown", err)
 		}
 		<-leader.node.Done()
 		if err := leader.node.Err(); err == nil {
-			t.Error("the node has stopped without an error")
+			t.Error("Err() = nil, want the sync error")
 		}
 		if _, err := leader.propose(t.Context(), "y"); !errors.Is(err, raft.ErrClosed) {
-			t.Errorf("a stopped node answers %v, want ErrClosed", err)
+			t.Errorf("Propose on a stopped node: got %v, want ErrClosed", err)
 		}
 		c.net.Crash(leader.id)
 		mustPropose(t, c.leader(), "z")
 	})
 }
 
-// TestFailedMachineAnswersNoReads: what a state machine could not apply a read would miss.
-func TestFailedMachineAnswersNoReads(t *testing.T) {
+// TestFailedMachineRejectsReads checks that a node whose state machine has failed does not serve
+// reads, which would miss the unapplied entries.
+func TestFailedMachineRejectsReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.startAll()
@@ -448,37 +453,43 @@ func TestFailedMachineAnswersNoReads(t *testing.T) {
 		if follower == leader {
 			follower = c.members[1]
 		}
-		broken := errors.New("it knows no such command")
+		errApply := errors.New("unknown command")
 		follower.machine.mu.Lock()
-		follower.machine.fail = broken
+		follower.machine.fail = errApply
 		follower.machine.mu.Unlock()
 		mustPropose(t, leader, "x")
 		for range 2 {
-			if index, err := follower.node.Read(t.Context()); !errors.Is(err, broken) {
-				t.Errorf("a read of all up to entry %d by a state that has applied %v: %v", index, follower.machine.applied(), err)
+			if index, err := follower.node.Read(t.Context()); !errors.Is(err, errApply) {
+				t.Errorf("Read = %d, %v with commands %v applied; want the state machine's error",
+					index, err, follower.machine.applied())
 			}
 			mustPropose(t, leader, "y")
 		}
 		leader.machine.mu.Lock()
-		leader.machine.fail = broken
+		leader.machine.fail = errApply
 		leader.machine.mu.Unlock()
 		for _, want := range []error{raft.ErrUnknown, raft.ErrClosed} {
-			if _, err := leader.propose(t.Context(), "z"); !errors.Is(err, want) || !errors.Is(err, broken) {
-				t.Errorf("a proposal that is not applied is answered %v, want %v", err, want)
+			if _, err := leader.propose(t.Context(), "z"); !errors.Is(err, want) || !errors.Is(err, errApply) {
+				t.Errorf("Propose: got %v, want %v and the state machine's error", err, want)
 			}
 		}
 	})
 }
 
-func TestRefusedWritesAreTriedAgain(t *testing.T) {
+func TestRejectedWritesAreRetried(t *testing.T) {
 	tests := []struct {
-		name         string
-		want         error
-		begins, ends func(d *rafttest.Disk)
+		name                    string
+		want                    error
+		injectFault, clearFault func(d *rafttest.Disk)
 	}{
-		{"disk full", raft.ErrDiskFull, func(d *rafttest.Disk) { d.SetFull(d.Used()) }, func(d *rafttest.Disk) { d.SetFull(0) }},
 		{
-			"no descriptors", raft.ErrShortage,
+			"disk full",
+			raft.ErrDiskFull,
+			func(d *rafttest.Disk) { d.SetFull(d.Used()) },
+			func(d *rafttest.Disk) { d.SetFull(0) },
+		},
+		{
+			"out of file descriptors", raft.ErrShortage,
 			func(d *rafttest.Disk) { d.Starve(1, 1<<30, syscall.EMFILE) }, func(d *rafttest.Disk) { d.Starve(0, 0, 0) },
 		},
 	}
@@ -487,12 +498,12 @@ func TestRefusedWritesAreTriedAgain(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 1)
 				m := c.members[0]
-				var told []error
-				m.events.Refused = func(err error) { told = append(told, err) }
+				var reported []error
+				m.events.Refused = func(err error) { reported = append(reported, err) }
 				c.startAll()
 				defer c.close()
 				mustPropose(t, c.leader(), "first")
-				test.begins(m.disk)
+				test.injectFault(m.disk)
 				big := string(make([]byte, 20<<10))
 				var err error
 				for range 20 {
@@ -506,23 +517,24 @@ func TestRefusedWritesAreTriedAgain(t *testing.T) {
 				if !errors.Is(err, test.want) {
 					t.Fatalf("got %v, want %v", err, test.want)
 				}
-				test.ends(m.disk)
+				test.clearFault(m.disk)
 				time.Sleep(5 * time.Second)
 				mustPropose(t, c.leader(), "last")
 				if err := m.node.Err(); err != nil {
-					t.Errorf("the node has stopped: %v", err)
+					t.Errorf("Err() = %v, want nil", err)
 				}
 				synctest.Wait()
-				if len(told) != 2 || !errors.Is(told[0], test.want) || told[1] != nil {
-					t.Errorf("told %v", told)
+				if len(reported) != 2 || !errors.Is(reported[0], test.want) || reported[1] != nil {
+					t.Errorf("Refused was called with %v, want the write error and then nil", reported)
 				}
 			})
 		})
 	}
 }
 
-// TestTrap52OutcomeIsUnknownWhenLeadershipEnds: nobody is told that a proposal failed when it may still be committed.
-func TestTrap52OutcomeIsUnknownWhenLeadershipEnds(t *testing.T) {
+// TestOutcomeIsUnknownWhenLeadershipEnds checks that a proposal is not reported as rejected while
+// it may still be committed.
+func TestOutcomeIsUnknownWhenLeadershipEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.startAll()
@@ -530,18 +542,18 @@ func TestTrap52OutcomeIsUnknownWhenLeadershipEnds(t *testing.T) {
 		leader := c.leader()
 		c.net.Isolate(leader.id, true)
 		if _, err := leader.propose(t.Context(), "x"); !errors.Is(err, raft.ErrUnknown) {
-			t.Errorf("the proposal of a leader that lost its quorum got %v, want ErrUnknown", err)
+			t.Errorf("Propose on a leader that lost its quorum: got %v, want ErrUnknown", err)
 		}
 		c.net.Isolate(leader.id, false)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := leader.propose(ctx, "y"); errors.Is(err, raft.ErrUnknown) {
-			t.Errorf("a node that does not lead must know that it did nothing: %v", err)
+			t.Errorf("Propose on a former leader: got %v, want a definite outcome", err)
 		}
 	})
 }
 
-func TestOverloadIsRefused(t *testing.T) {
+func TestOverloadedLeaderRejectsProposals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		for _, m := range c.members {
@@ -565,21 +577,22 @@ func TestOverloadIsRefused(t *testing.T) {
 		}
 		wg.Wait()
 		if busy < 90 || busy == 100 {
-			t.Errorf("%d of 100 proposals of 1,000 bytes were refused under a bound of 10,000", busy)
+			t.Errorf("%d of 100 proposals got ErrBusy, want 90 to 99", busy)
 		}
-		own := raft.Proposal{Term: leader.term(t) + 1, Data: []byte("x")}
-		if _, err := leader.node.Propose(t.Context(), own); !errors.Is(err, raft.ErrTermOver) {
-			t.Errorf("a proposal decided in another term got %v, want ErrTermOver", err)
+		wrongTerm := raft.Proposal{Term: leader.term(t) + 1, Data: []byte("x")}
+		if _, err := leader.node.Propose(t.Context(), wrongTerm); !errors.Is(err, raft.ErrTermOver) {
+			t.Errorf("Propose for another term: got %v, want ErrTermMismatch", err)
 		}
 	})
 }
 
-// A learner gets what was compacted as a snapshot, and everything after it from the log.
+// TestNewPeerGetsSnapshotThenLog checks that a new learner receives the compacted entries as a
+// snapshot and the rest from the log.
 func TestNewPeerGetsSnapshotThenLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		for _, m := range c.members {
-			m.machine.keep = true
+			m.machine.persist = true
 			m.engine = raft.EngineOptions{KeepEntries: 10}
 		}
 		c.startAll()
@@ -590,7 +603,7 @@ func TestNewPeerGetsSnapshotThenLog(t *testing.T) {
 		}
 		s, _, err := leader.node.Status(t.Context())
 		if err != nil || s.Base.Index == 0 {
-			t.Fatalf("nothing was compacted: base %v, %v", s.Base, err)
+			t.Fatalf("log was not compacted: base %v, error %v", s.Base, err)
 		}
 		m := c.add(raft.PeerID{Node: 9, Incarnation: 9})
 		if err := m.create(t).Close(); err != nil {
@@ -606,18 +619,18 @@ func TestNewPeerGetsSnapshotThenLog(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := m.machine.applied(); !slices.Equal(got, leader.machine.applied()) {
-			t.Errorf("the learner has %d commands, the leader %d", len(got), len(leader.machine.applied()))
+			t.Errorf("learner's %d commands differ from the leader's %d", len(got), len(leader.machine.applied()))
 		}
 		if !m.machine.Mark().Installed {
-			t.Error("the learner took no snapshot")
+			t.Error("learner did not install a snapshot")
 		}
 	})
 }
 
-func TestClosedNodeAnswers(t *testing.T) {
+func TestClosedNodeReturnsErrClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
-		c.start(c.members[0]) // one of three: there is no leader
+		c.start(c.members[0]) // one node of three cannot elect a leader
 		node := c.members[0].node
 		errs := make(chan error, 1)
 		go func() {
@@ -629,13 +642,14 @@ func TestClosedNodeAnswers(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := <-errs; !errors.Is(err, raft.ErrClosed) {
-			t.Errorf("a read that waited when the node closed got %v, want ErrClosed", err)
+			t.Errorf("Read pending during Close: got %v, want ErrClosed", err)
 		}
 		if _, err := node.Read(t.Context()); !errors.Is(err, raft.ErrClosed) {
-			t.Errorf("a read of a closed node got %v, want ErrClosed", err)
+			t.Errorf("Read after Close: got %v, want ErrClosed", err)
 		}
-		if _, err := node.Propose(t.Context(), raft.Proposal{}); !errors.Is(err, raft.ErrClosed) || errors.Is(err, raft.ErrUnknown) {
-			t.Errorf("a proposal to a closed node got %v, want ErrClosed", err)
+		_, err := node.Propose(t.Context(), raft.Proposal{})
+		if !errors.Is(err, raft.ErrClosed) || errors.Is(err, raft.ErrUnknown) {
+			t.Errorf("Propose after Close: got %v, want ErrClosed", err)
 		}
 	})
 }

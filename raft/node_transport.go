@@ -7,51 +7,58 @@ import (
 	"io"
 )
 
-// Transport carries messages and snapshots between nodes. Packages raft/tcp and raft/memnet implement it; raft/rafttest
-// has the suite of tests for implementations. All methods are safe for concurrent use.
+// Transport carries messages and snapshots between nodes. All methods must be safe for concurrent
+// use.
+//
+// Packages raft/tcp and raft/memnet implement Transport, and package raft/rafttest has a
+// conformance test suite.
 type Transport interface {
-	// Start begins to deliver to h. It is called once; only SetPeers and Close may come before it.
+	// Start starts delivering to h. It is called once, and only SetPeers and Close may be called
+	// before it.
 	Start(h Handler) error
-	// SetPeers names the peers that messages may go to, and where they listen. Peers no longer named are disconnected. A
-	// peer that is not named but has connected is answered while it is connected: a learner may have no configuration
-	// yet, or an old one.
+	// SetPeers sets the peers and their addresses, and disconnects peers that are no longer listed.
+	// An unlisted peer that opens a connection can be sent messages while that connection lasts,
+	// because a learner may have an outdated configuration or none at all.
 	SetPeers(peers []Peer)
-	// Send hands over messages and never blocks: delivery is best effort. What does not fit is dropped, log traffic
-	// before all else. The slice is the caller's again when Send returns; what the messages refer to is never changed.
+	// Send queues messages for best-effort delivery and never blocks. If a queue is full, messages
+	// are dropped, starting with log traffic. Send must not retain the slice. The data that the
+	// messages refer to is never modified.
 	Send(ms []Message)
-	// SendSnapshot streams r to the peer in head.To and returns nil when the receiving Handler has accepted it whole.
-	// It blocks as long as the stream makes progress, or until ctx ends.
-	SendSnapshot(ctx context.Context, head SnapshotHeader, r io.Reader) error
-	// Close stops listening and delivering, and returns when no call of the Handler is left.
+	// SendSnapshot streams r to header.To and returns nil once the receiving Handler has accepted
+	// the whole snapshot. It blocks as long as the stream makes progress, or until ctx is done.
+	SendSnapshot(ctx context.Context, header SnapshotHeader, r io.Reader) error
+	// Close stops the transport and waits for all Handler calls to return.
 	Close() error
 }
 
-// Handler receives what a Transport delivers.
+// Handler receives messages, snapshots and hints from a Transport.
 type Handler interface {
-	// Receive takes messages that all came from the same peer. It does not block, and may keep the slice.
+	// Receive handles messages from a single peer. It must not block and may retain the slice.
 	Receive(ms []Message)
-	// ReceiveSnapshot reads r to its end; r fails when the stream is cut or damaged, which may show at the very end: only
-	// io.EOF says that all of it was right. It runs on a goroutine of its own and may take long.
-	ReceiveSnapshot(ctx context.Context, head SnapshotHeader, r io.Reader) error
-	// Hint tells that a peer's process seems to be gone. It does not block.
+	// ReceiveSnapshot reads a snapshot from r. Reads fail if the stream is truncated or corrupt,
+	// which may be detected only at the end, so the data is valid only after io.EOF. Each call runs
+	// on its own goroutine and may take a long time.
+	ReceiveSnapshot(ctx context.Context, header SnapshotHeader, r io.Reader) error
+	// Hint reports that a peer may have failed. It must not block.
 	Hint(h Hint)
 }
 
-// ErrUnreachable is wrapped by the errors of a transport that has no connection to a peer.
+// ErrUnreachable is wrapped by errors from a transport that has no connection to a peer.
 var ErrUnreachable = errors.New("raft: peer is unreachable")
 
-// Hint is a transport's observation that a peer's process is gone: its connection ended, was reset or refused. It may
-// be wrong; it only moves a deadline.
+// Hint is a transport's report that a peer may have failed, because its connection was closed,
+// reset or refused. A false hint is safe, since it only moves the election deadline.
 type Hint struct {
 	Peer   PeerID
 	Reason string
-	// Refused: nothing listens any more at the peer's own address, and no connection with it is left. That is more than a hint.
+	// Refused reports that no connection to the peer remains and nothing is listening on its
+	// address. The node treats this as proof that the peer's process has exited.
 	Refused bool
 }
 
 func (h Hint) String() string { return fmt.Sprintf("%v: %s", h.Peer, h.Reason) }
 
-// SnapshotHeader precedes the bytes of a snapshot.
+// SnapshotHeader is sent before the data of a snapshot.
 type SnapshotHeader struct {
 	From    PeerID
 	To      PeerID

@@ -9,28 +9,29 @@ import (
 	"time"
 )
 
-// Request is a proposal or a read on its way through an Engine. Its owner sets the Proposal, passes it once, and
-// reads the rest when it comes back in Work.Done.
+// Request is a proposal, read or configuration change in an Engine. The caller sets Proposal if
+// needed and passes the Request to the Engine once. The other fields are valid when the Request is
+// returned in Work.Done.
 type Request struct {
 	Proposal Proposal
 
-	At     Position // where the entry is in the log; for a read, only the index is set
-	Result any      // what the state machine answered
+	At     Position // position of the entry; for a read, only the index is set
+	Result any      // the state machine's result
 	Err    error
 
-	abandoned atomic.Bool // nobody waits any more
+	abandoned atomic.Bool // the caller has stopped waiting
 	done      chan struct{}
-	waiter    Waiter // is told, instead of done; nil: nobody
+	waiter    Waiter // if not nil, notified instead of done
 }
 
-// Propose passes a proposal; it comes back in Work.Done when its entry is applied, or when the outcome can no longer be
-// told.
+// Propose starts a proposal. The request is returned in Work.Done once its entry is applied, it is
+// rejected, or its outcome can no longer be determined.
 func (e *Engine) Propose(now time.Duration, r *Request) {
 	switch {
-	case e.stuck != nil:
-		r.Err = e.stuck
-	case e.refused != nil:
-		r.Err = e.refused
+	case e.applyErr != nil:
+		r.Err = e.applyErr
+	case e.writeErr != nil:
+		r.Err = e.writeErr
 	default:
 		r.At, r.Err = e.core.Propose(now, r.Proposal)
 	}
@@ -38,12 +39,12 @@ func (e *Engine) Propose(now time.Duration, r *Request) {
 		e.work.Done = append(e.work.Done, r)
 		return
 	}
-	r.Proposal.Data = nil // the core has copied it
+	r.Proposal.Data = nil // the core has copied the data
 	e.waiters.queue = append(e.waiters.queue, r)
 }
 
-// Reconfigure passes Core.Reconfigure; the request comes back like a proposal, for a change of voters when the joint
-// configuration is committed.
+// Reconfigure starts a configuration change; see Core.Reconfigure. The request completes like a
+// proposal. A change of voters completes once the joint configuration is committed.
 func (e *Engine) Reconfigure(now time.Duration, base Index, next Config, r *Request) {
 	r.At, r.Err = e.core.Reconfigure(now, base, next)
 	if r.Err != nil {
@@ -53,49 +54,57 @@ func (e *Engine) Reconfigure(now time.Duration, base Index, next Config, r *Requ
 	e.waiters.queue = append(e.waiters.queue, r)
 }
 
-// Read passes a read; it comes back in Work.Done when the state machine has applied all that was committed when it was
-// passed. While no leader is known it waits for one.
+// Read starts a linearizable read. The request is returned in Work.Done once the state machine has
+// applied all entries that were committed at the time of the call. If no leader is known, the read
+// waits for one.
 func (e *Engine) Read(now time.Duration, r *Request) {
-	e.reads.last++
-	e.reads.open[e.reads.last] = r
-	e.core.Read(now, e.reads.last)
+	e.reads.lastID++
+	e.reads.awaitingIndex[e.reads.lastID] = r
+	e.core.Read(now, e.reads.lastID)
 }
 
-// abandon returns every request that has not been answered, with the reason why it will not be, and the installation
-// that will not be made, if any.
-func (e *Engine) abandon(reason error) ([]*Request, Installation) {
+// abort fails all pending requests with reason and returns them. It also returns the staged
+// snapshot, if any, which the caller must discard.
+func (e *Engine) abort(reason error) ([]*Request, Installation) {
 	for _, r := range e.waiters.queue {
 		r.Err = fmt.Errorf("%w: %w", ErrUnknown, reason)
 	}
-	reads := slices.Concat(slices.Collect(maps.Values(e.reads.open)), e.reads.ready, e.reads.homeless)
+	reads := slices.Concat(
+		slices.Collect(maps.Values(e.reads.awaitingIndex)),
+		e.reads.awaitingApply,
+		e.reads.awaitingLeader,
+	)
 	for _, r := range reads {
 		r.Err = reason
 	}
-	var made Installation
+	var staged Installation
 	if e.install != nil {
-		made = e.install.made
+		staged = e.install.staged
 	}
-	return append(e.waiters.queue, reads...), made
+	return append(e.waiters.queue, reads...), staged
 }
 
-// unanswered returns how many proposals are in the log and have no answer yet.
-func (e *Engine) unanswered() int { return len(e.waiters.queue) }
+// pendingProposals returns the number of proposals that are in the log but have not completed.
+func (e *Engine) pendingProposals() int { return len(e.waiters.queue) }
 
-// diskDue returns until when proposals had better wait for the disk: what comes until it is free shares its next write, and one message
-// to each peer, and is hardly applied later, as what is not on this node's disk is not applied here. A disk that takes long is not
-// waited for: the peers can write meanwhile.
-func (e *Engine) diskDue() time.Duration {
-	const most = 20 * time.Millisecond
-	if began, writing := e.core.log.oldestWrite(); writing && e.diskBusy {
-		return began + most
+// diskWaitDeadline returns the time until which new proposals should wait for the write in
+// progress, or zero if there is none.
+//
+// Proposals that wait share the next write and one message per peer. Waiting adds little latency,
+// because this node cannot apply them before they are on its own disk anyway. The wait is limited
+// so that peers can write the entries while this node's disk is slow.
+func (e *Engine) diskWaitDeadline() time.Duration {
+	const maxWait = 20 * time.Millisecond
+	if issuedAt, writing := e.core.log.oldestWrite(); writing && e.diskBusy {
+		return issuedAt + maxWait
 	}
 	return 0
 }
 
-// waiters are the requests whose entries are in the log, in its order.
-type waiters struct{ queue []*Request }
+// proposalWaiters holds the requests whose entries are in the log, in log order.
+type proposalWaiters struct{ queue []*Request }
 
-func (w *waiters) applied(entries []Entry, results []any, done []*Request) []*Request {
+func (w *proposalWaiters) completeApplied(entries []Entry, results []any, done []*Request) []*Request {
 	first, last := entries[0].Index(), entries[len(entries)-1].Index()
 	n := 0
 	for ; n < len(w.queue) && w.queue[n].At.Index <= last; n++ {
@@ -112,8 +121,9 @@ func (w *waiters) applied(entries []Entry, results []any, done []*Request) []*Re
 	return done
 }
 
-// abandon answers what is not committed when leadership ends: another leader may commit it, or overrule it.
-func (w *waiters) abandon(commit Index, done []*Request) []*Request {
+// failUncommitted fails the uncommitted proposals with ErrUnknown when leadership ends. The next
+// leader may either commit or overwrite them.
+func (w *proposalWaiters) failUncommitted(commit Index, done []*Request) []*Request {
 	n := len(w.queue)
 	for n > 0 && w.queue[n-1].At.Index > commit {
 		n--
@@ -125,8 +135,9 @@ func (w *waiters) abandon(commit Index, done []*Request) []*Request {
 	return done
 }
 
-// skip answers what a snapshot covers: it was committed, but its result is not known here.
-func (w *waiters) skip(i Index, done []*Request) []*Request {
+// failUpTo fails the proposals up to index i with ErrUnknown after a snapshot has been installed.
+// Their results are not available on this node.
+func (w *proposalWaiters) failUpTo(i Index, done []*Request) []*Request {
 	n := 0
 	for ; n < len(w.queue) && w.queue[n].At.Index <= i; n++ {
 		w.queue[n].Err = ErrUnknown
@@ -136,8 +147,8 @@ func (w *waiters) skip(i Index, done []*Request) []*Request {
 	return done
 }
 
-// fail answers all of them, as nobody will apply their entries here.
-func (w *waiters) fail(err error, done []*Request) []*Request {
+// failAll fails all proposals with ErrUnknown, because this node will never apply their entries.
+func (w *proposalWaiters) failAll(err error, done []*Request) []*Request {
 	for _, r := range w.queue {
 		r.Err = fmt.Errorf("%w: %w", ErrUnknown, err)
 	}
@@ -146,147 +157,155 @@ func (w *waiters) fail(err error, done []*Request) []*Request {
 	return done
 }
 
-func (w *waiters) drop(n int) {
+func (w *proposalWaiters) drop(n int) {
 	clear(w.queue[:n])
 	w.queue = w.queue[n:]
 }
 
-// readWaiters are the reads of this node.
+// readWaiters holds this node's pending reads.
 type readWaiters struct {
-	last     uint64
-	open     map[uint64]*Request // asked, by number
-	ready    []*Request          // answered; wait for the state machine to come to At.Index
-	homeless []*Request          // wait for a leader to be known
+	lastID         uint64
+	awaitingIndex  map[uint64]*Request // waiting for a read index, by ID
+	awaitingApply  []*Request          // waiting for the state machine to apply At.Index
+	awaitingLeader []*Request          // waiting for a leader
 }
 
-func (w *readWaiters) answered(reads []ReadDone, applied Index, done []*Request) []*Request {
-	for _, d := range reads {
-		r := w.open[d.Read]
-		delete(w.open, d.Read)
+func (w *readWaiters) handleResults(reads []ReadDone, applied Index, done []*Request) []*Request {
+	for _, result := range reads {
+		r := w.awaitingIndex[result.Read]
+		delete(w.awaitingIndex, result.Read)
 		switch {
 		case r.abandoned.Load():
-			r.Err = d.Err
+			r.Err = result.Err
 			done = append(done, r)
-		case d.Err != nil:
-			w.homeless = park(w.homeless, r)
-		case d.Index > applied:
-			r.At.Index = d.Index
-			w.ready = park(w.ready, r)
+		case result.Err != nil:
+			w.awaitingLeader = appendRead(w.awaitingLeader, r)
+		case result.Index > applied:
+			r.At.Index = result.Index
+			w.awaitingApply = appendRead(w.awaitingApply, r)
 		default:
-			r.At.Index = d.Index
+			r.At.Index = result.Index
 			done = append(done, r)
 		}
 	}
 	return done
 }
 
-func (w *readWaiters) applied(i Index, done []*Request) []*Request {
-	keep := w.ready[:0]
-	for _, r := range w.ready {
+func (w *readWaiters) completeApplied(i Index, done []*Request) []*Request {
+	keep := w.awaitingApply[:0]
+	for _, r := range w.awaitingApply {
 		if r.At.Index <= i {
 			done = append(done, r)
 		} else {
 			keep = append(keep, r)
 		}
 	}
-	clear(w.ready[len(keep):])
-	w.ready = keep
+	clear(w.awaitingApply[len(keep):])
+	w.awaitingApply = keep
 	return done
 }
 
-// fail answers the reads of what will not be applied.
-func (w *readWaiters) fail(err error, done []*Request) []*Request {
-	for _, r := range w.ready {
+// failUnapplied fails the reads that are waiting for the state machine.
+func (w *readWaiters) failUnapplied(err error, done []*Request) []*Request {
+	for _, r := range w.awaitingApply {
 		r.Err = err
 	}
-	done = append(done, w.ready...)
-	clear(w.ready)
-	w.ready = w.ready[:0]
+	done = append(done, w.awaitingApply...)
+	clear(w.awaitingApply)
+	w.awaitingApply = w.awaitingApply[:0]
 	return done
 }
 
-// park adds a read to a list in which it may stay for long. Those that nobody waits for any more are let go as the list
-// grows.
-func park(list []*Request, r *Request) []*Request {
-	const many = 1024
-	if len(list) >= many && len(list) == cap(list) {
+// appendRead appends r to a list in which reads may wait for a long time. Before it grows a large
+// list, it removes the reads whose callers have stopped waiting.
+func appendRead(list []*Request, r *Request) []*Request {
+	const pruneThreshold = 1024
+	if len(list) >= pruneThreshold && len(list) == cap(list) {
 		list = slices.DeleteFunc(list, func(r *Request) bool { return r.abandoned.Load() })
 	}
 	return append(list, r)
 }
 
-// takeHomeless returns the reads that waited for a leader, now that there is one.
-func (w *readWaiters) takeHomeless(leader PeerID) []*Request {
+// takeAwaitingLeader removes and returns the reads that are waiting for a leader. It returns nil if
+// leader is zero.
+func (w *readWaiters) takeAwaitingLeader(leader PeerID) []*Request {
 	if leader.IsZero() {
 		return nil
 	}
-	list := w.homeless
-	w.homeless = nil
+	list := w.awaitingLeader
+	w.awaitingLeader = nil
 	return list
 }
 
-// retention decides how much of the log to keep.
+// retention decides how much of the log to retain.
 type retention struct {
-	opt     EngineOptions
-	durable Index // the state machine does not need the log up to here
-	low     bool  // the disk is short of room
-	asked   Index // the last compaction; a storage may keep more than it was allowed to drop
-	total   int   // bytes ever written
-	marks   []retentionMark
+	opt       EngineOptions
+	durable   Index // the state machine does not need the log up to this index
+	lowDisk   bool  // the disk is low on space
+	requested Index // last index passed to Storage.Compact, which may discard less
+	total     int   // total bytes written to the log
+	samples   []sizeSample
 }
 
-type retentionMark struct {
+// sizeSample records the total number of bytes written up to a log index.
+type sizeSample struct {
 	index Index
 	total int
 }
 
-// markEvery is how many bytes lie between two marks, at least.
-const markEvery = 1 << 20
+// sampleInterval is the minimum number of bytes between two samples.
+const sampleInterval = 1 << 20
 
-// count notes where in the log how many bytes lie.
-func (k *retention) count(ws []Write) {
+// recordWrites adds the entries in ws to the total size and samples it.
+func (r *retention) recordWrites(ws []Write) {
 	for _, w := range ws {
 		for _, e := range w.Entries {
-			k.total += e.Size()
+			r.total += e.Size()
 		}
-		if n := len(w.Entries); n > 0 && (len(k.marks) == 0 || k.total >= k.marks[len(k.marks)-1].total+markEvery) {
-			k.marks = append(k.marks, retentionMark{w.Entries[n-1].Index(), k.total})
+		n := len(w.Entries)
+		if n > 0 && (len(r.samples) == 0 || r.total >= r.samples[len(r.samples)-1].total+sampleInterval) {
+			r.samples = append(r.samples, sizeSample{w.Entries[n-1].Index(), r.total})
 		}
 	}
 }
 
-// compact returns up to where the log can go now, or zero if that is less than so many entries and few bytes. What a peer needs that
-// gets a snapshot is kept as long as the disk has room, as it would never catch up otherwise; what a slow peer lacks, within
-// the options.
-func (k *retention) compact(c *Core, least Index) Index {
+// nextCompaction returns the index up to which to compact the log. It returns zero if that would
+// discard fewer than minEntries entries and only a small fraction of KeepBytes.
+//
+// Entries for a peer that is receiving a snapshot are retained unless the disk is low on space,
+// because the peer might otherwise never catch up. Entries for other slow peers are retained up to
+// KeepEntries and KeepBytes.
+func (r *retention) nextCompaction(c *Core, minEntries Index) Index {
 	must, want := c.KeepFrom()
-	if k.low {
+	if r.lowDisk {
 		must = ^Index(0)
 	}
-	keep := max(want, c.log.last-min(c.log.last, Index(k.opt.KeepEntries))+1)
-	for _, m := range k.marks {
-		if m.total+k.opt.KeepBytes < k.total {
-			keep = max(keep, m.index+1)
+	keepFrom := max(want, c.log.last-min(c.log.last, Index(r.opt.KeepEntries))+1)
+	for _, m := range r.samples {
+		if m.total+r.opt.KeepBytes < r.total {
+			keepFrom = max(keepFrom, m.index+1)
 		}
 	}
-	i := min(k.durable, must-1, keep-1, c.log.stable())
-	gone := 0 // marks
-	for gone < len(k.marks) && k.marks[gone].index <= i {
-		gone++
+	i := min(r.durable, must-1, keepFrom-1, c.log.stable())
+	dropped := 0 // number of samples that the compaction would remove
+	for dropped < len(r.samples) && r.samples[dropped].index <= i {
+		dropped++
 	}
-	begin := max(k.asked, c.log.base.Index)
-	if i <= begin || i < begin+least && gone*markEvery < k.opt.KeepBytes/keepStep {
+	base := max(r.requested, c.log.base.Index)
+	if i <= base || i < base+minEntries && dropped*sampleInterval < r.opt.KeepBytes/compactionDivisor {
 		return 0
 	}
-	k.asked, k.marks = i, k.marks[gone:]
+	r.requested, r.samples = i, r.samples[dropped:]
 	return i
 }
 
-// keepStep is which part of what is kept makes a compaction worth while.
-const keepStep = 8
+// compactionDivisor sets the minimum size of a compaction, as a fraction of the retention limits.
+const compactionDivisor = 8
 
-// step is how many entries make a compaction worth while.
-func (k *retention) step() Index { return Index(max(1, k.opt.KeepEntries/keepStep)) }
+// minCompactionEntries returns the number of entries that makes a compaction worthwhile.
+func (r *retention) minCompactionEntries() Index {
+	return Index(max(1, r.opt.KeepEntries/compactionDivisor))
+}
 
 func (o EngineOptions) withDefaults() EngineOptions {
 	o.KeepEntries = cmp.Or(o.KeepEntries, 100_000)

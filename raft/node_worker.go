@@ -5,38 +5,38 @@ import (
 	"time"
 )
 
-// lane is a goroutine that does one job after the other.
-type lane struct {
-	jobs chan func() // has room for one
-	more *jobQueue
+// worker runs jobs sequentially on one goroutine.
+type worker struct {
+	jobs    chan func() // capacity 1
+	backlog *jobQueue
 }
 
-// jobQueue holds jobs that found the lane busy.
+// jobQueue is an unbounded queue of jobs for a worker.
 type jobQueue struct {
 	mu     sync.Mutex // guards the fields below
 	jobs   []func()
 	closed bool
 }
 
-func newLane() lane { return lane{make(chan func(), 1), &jobQueue{}} }
+func newWorker() worker { return worker{make(chan func(), 1), &jobQueue{}} }
 
-// put never blocks. It is for lanes that may get a job while they have one.
-func (l lane) put(job func()) {
-	l.more.mu.Lock()
-	l.more.jobs = append(l.more.jobs, job)
-	l.more.mu.Unlock()
+// enqueue adds a job without blocking. Use it if the worker may already be busy.
+func (w worker) enqueue(job func()) {
+	w.backlog.mu.Lock()
+	w.backlog.jobs = append(w.backlog.jobs, job)
+	w.backlog.mu.Unlock()
 	select {
-	case l.jobs <- l.drain:
-	default: // a call of drain is already waiting
+	case w.jobs <- w.drain:
+	default: // a call to drain is already pending
 	}
 }
 
-func (l lane) drain() {
+func (w worker) drain() {
 	for {
-		l.more.mu.Lock()
-		jobs, closed := l.more.jobs, l.more.closed
-		l.more.jobs = nil
-		l.more.mu.Unlock()
+		w.backlog.mu.Lock()
+		jobs, closed := w.backlog.jobs, w.backlog.closed
+		w.backlog.jobs = nil
+		w.backlog.mu.Unlock()
 		if len(jobs) == 0 || closed {
 			return
 		}
@@ -46,78 +46,79 @@ func (l lane) drain() {
 	}
 }
 
-func (l lane) run() {
-	for job := range l.jobs {
+func (w worker) run() {
+	for job := range w.jobs {
 		job()
 	}
 }
 
-// close lets the lane end after its job. Nothing may be put into it afterwards.
-func (l lane) close() {
-	l.more.mu.Lock()
-	l.more.closed = true
-	l.more.mu.Unlock()
-	close(l.jobs)
+// close makes the worker exit after its current job. No jobs may be added afterward.
+func (w worker) close() {
+	w.backlog.mu.Lock()
+	w.backlog.closed = true
+	w.backlog.mu.Unlock()
+	close(w.jobs)
 }
 
-// eventQueue carries events to the user without ever making the loop wait.
+// eventQueue delivers events to the user's callbacks without blocking the event loop.
 type eventQueue struct {
 	wake chan struct{}
 
-	mu   sync.Mutex // guards the fields below
-	list []func(Events)
-	last *Standing // the standing at the end of list, not yet told
+	mu     sync.Mutex // guards the fields below
+	events []func(Events)
+	last   *Standing // undelivered state change at the end of events, or nil
 }
 
 const maxEvents = 1024
 
-func (q *eventQueue) put(f func(Events)) {
+func (q *eventQueue) enqueue(f func(Events)) {
 	q.mu.Lock()
-	if len(q.list) < maxEvents {
-		q.list = append(q.list, f)
+	if len(q.events) < maxEvents {
+		q.events = append(q.events, f)
 	}
 	q.last = nil
 	q.mu.Unlock()
 	q.signal()
 }
 
-// standing replaces a standing that has not been told yet: only the newest is true.
-func (q *eventQueue) standing(s Standing) {
+// softStateChanged queues a state change. If the last queued event is also a state change, the new
+// state replaces it.
+func (q *eventQueue) softStateChanged(s Standing) {
 	q.mu.Lock()
 	if q.last != nil {
 		*q.last = s
 		q.mu.Unlock()
 		return
 	}
-	told := &s
-	q.list = append(q.list, func(e Events) {
+	pending := &s
+	q.events = append(q.events, func(e Events) {
 		if e.Standing != nil {
-			e.Standing(*told)
+			e.Standing(*pending)
 		}
 	})
-	q.last = told
+	q.last = pending
 	q.mu.Unlock()
 	q.signal()
 }
 
-func (q *eventQueue) slow(took time.Duration) {
-	q.put(func(e Events) {
+func (q *eventQueue) slowWrite(elapsed time.Duration) {
+	q.enqueue(func(e Events) {
 		if e.Slow != nil {
-			e.Slow(took)
+			e.Slow(elapsed)
 		}
 	})
 }
 
-func (q *eventQueue) refused(err error) {
-	q.put(func(e Events) {
+func (q *eventQueue) writeRejected(err error) {
+	q.enqueue(func(e Events) {
 		if e.Refused != nil {
 			e.Refused(err)
 		}
 	})
 }
 
-func (q *eventQueue) snapshot(peer PeerID, sent bool, err error) {
-	q.put(func(e Events) {
+func (q *eventQueue) snapshotDone(peer PeerID, sent bool, err error) {
+	q.enqueue(func(e Events) {
 		if e.Snapshot != nil {
 			e.Snapshot(peer, sent, err)
 		}
@@ -125,7 +126,7 @@ func (q *eventQueue) snapshot(peer PeerID, sent bool, err error) {
 }
 
 func (q *eventQueue) failed(err error) {
-	q.put(func(e Events) {
+	q.enqueue(func(e Events) {
 		if e.Failed != nil {
 			e.Failed(err)
 		}
@@ -139,25 +140,25 @@ func (q *eventQueue) signal() {
 	}
 }
 
-// run tells events until done is closed and all are told.
+// run delivers events until done is closed and the queue is empty.
 func (q *eventQueue) run(done <-chan struct{}, e Events) {
 	for {
 		select {
 		case <-q.wake:
-			q.tell(e)
+			q.deliver(e)
 		case <-done:
-			q.tell(e)
+			q.deliver(e)
 			return
 		}
 	}
 }
 
-func (q *eventQueue) tell(e Events) {
+func (q *eventQueue) deliver(e Events) {
 	q.mu.Lock()
-	list := q.list
-	q.list, q.last = nil, nil
+	events := q.events
+	q.events, q.last = nil, nil
 	q.mu.Unlock()
-	for _, f := range list {
+	for _, f := range events {
 		f(e)
 	}
 }

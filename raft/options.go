@@ -7,56 +7,79 @@ import (
 	"time"
 )
 
-// Options are the limits and times of a Core. The zero value of each field but ID means its default.
+// Options configures a Core. For every field except ID, the zero value selects the default.
 type Options struct {
-	// ID is this node. It must not be zero.
+	// ID identifies this node. It must not be zero.
 	ID PeerID
-	// Heartbeat is how often a leader makes itself heard. Default 60 ms. Four of them without a word are a hint that
-	// the leader is gone.
+	// Heartbeat is the interval between a leader's heartbeats. Four intervals of silence are a hint
+	// that the leader has failed. The default is 60 ms.
 	Heartbeat time.Duration
-	// ElectionTimeout is how long a follower without any hint waits for its leader, and a leader for its quorum; each
-	// wait is drawn between once and twice this. Default 1 s, at least five heartbeats.
+	// ElectionTimeout is how long a follower without a hint waits for its leader, and how long a
+	// leader waits for a quorum. Followers randomize it to between one and two times this value. It
+	// must be at least five times Heartbeat. The default is 1 s.
 	ElectionTimeout time.Duration
-	// IgnoreHints leaves it to ElectionTimeout alone when a leader is gone: neither Suspect nor silence brings an election
-	// forward. It makes fail-over slower and is for hosts that often stop for longer than silence is taken for (seven
-	// heartbeats), where a change of the leader costs more than the wait.
+	// IgnoreHints disables early elections, so that only ElectionTimeout detects a failed leader.
+	// This slows down failover. It is meant for hosts that often pause for more than seven
+	// heartbeat intervals, where a leader change would cost more than the wait.
 	IgnoreHints bool
-	// DiskStall is how long the oldest write may wait for the disk before a leader gives up its leadership. Default
-	// twice ElectionTimeout.
+	// DiskStall is how long a write may be pending before a leader steps down. The default is twice
+	// ElectionTimeout.
 	DiskStall time.Duration
-	// MaxAppendBytes bounds the entries of one Append, but for a single larger entry. Default 512 KiB.
+	// MaxAppendBytes limits the total size of the entries in one Append. A larger entry is sent on
+	// its own. The default is 512 KiB.
 	MaxAppendBytes int
-	// MaxInflight and MaxInflightBytes bound what is on its way to one peer. Defaults 128 and 8 MiB.
+	// MaxInflight and MaxInflightBytes limit the number and total size of the unacknowledged
+	// Appends to one peer. The defaults are 128 and 8 MiB.
 	MaxInflight      int
 	MaxInflightBytes int
-	// MaxUncommittedBytes bounds what a leader accepts before it is committed. Default 64 MiB.
+	// MaxUncommittedBytes limits the total size of a leader's uncommitted proposals. The default is
+	// 64 MiB.
 	MaxUncommittedBytes int
-	// CacheBytes is how much of the log's end stays in memory. Default 16 MiB.
+	// CacheBytes is the size of the in-memory cache of recent entries. The default is 16 MiB.
 	CacheBytes int
-	// Seed feeds the random part of the timeouts. Nodes of one cluster should differ in it.
+	// Seed seeds the randomized timeouts. Each node in a cluster should use a different seed.
 	Seed uint64
-	// FirstRound is where the numbers of elections, rounds and reads begin. It must be another one, far away, at each
-	// start of a node, or an answer to its earlier life may be taken for an answer to this one. A Node draws it.
+	// FirstRound is the starting value for the numbers of campaigns, heartbeat rounds and read
+	// requests. It must be far from the values of the node's earlier runs, or a delayed reply from
+	// before a restart could be mistaken for a current one. If it is zero, Start picks a random
+	// value.
 	FirstRound uint64
 }
 
-// Fractions of the two times, chosen together: a live leader refutes a false hint by its next heartbeat, and the
-// followers that suspect a dead one stand for election one after the other (see Fail-over in the package documentation).
+// Failure detection parameters; see Failover in the package documentation. They are tuned together
+// so that a live leader refutes a false hint with its next heartbeat, and the followers of a failed
+// leader campaign one at a time. Names that end in Heartbeats are in heartbeat intervals, and names
+// that end in Timeouts are in election timeouts.
 const (
-	silenceHeartbeats = 4    // nothing heard for so long is a hint
-	graceHeartbeats   = 1.5  // after a lost connection
-	noticeHeartbeats  = 0.25 // after a connection that was lost and is refused, for the others to notice it too
-	silenceGraceBeats = 3    // after silence, which a pause of the leader may explain
-	calmSilenceBeats  = 3    // the same two of a leader that has been heard regularly: the others notice its silence
-	calmGraceBeats    = 1.25 // within this grace, also if they have heard it less regularly
-	calmAfter         = 0.5  // election timeouts
-	rankHeartbeats    = 0.75 // between two followers that suspect at the same moment: enough for both votes of the first
-	hintsPerWindow    = 3    // hinted elections in one window, then only ElectionTimeout counts
-	hintWindow        = 10   // in units of ElectionTimeout
-	pauseFactor       = 3    // a leader that was silent and came back may be silent for so many times as long
-	pauseMemory       = 60   // in units of ElectionTimeout
+	// silenceHeartbeats is the length of a silence that counts as a hint.
+	silenceHeartbeats = 4
+	// disconnectGraceHeartbeats is the delay before campaigning after a lost connection.
+	disconnectGraceHeartbeats = 1.5
+	// peerDownGraceHeartbeats is the delay after a lost connection that cannot be reopened. It lets
+	// the other voters detect the failure too.
+	peerDownGraceHeartbeats = 0.25
+	// silenceGraceHeartbeats is the delay after a silence, in case the leader has only paused.
+	silenceGraceHeartbeats = 3
+	// A leader whose heartbeats have been regular is stable, and gets a shorter silence threshold
+	// and delay. The delay is still long enough for all other voters to detect the silence.
+	stableSilenceHeartbeats = 3
+	stableGraceHeartbeats   = 1.25
+	// stableAfterTimeouts is the time after which a new leader is considered stable.
+	stableAfterTimeouts = 0.5
+	// rankHeartbeats is the delay between two followers that suspect the leader at the same time.
+	// It is long enough for the first one to complete its PreVote and its election.
+	rankHeartbeats = 0.75
+	// A node acts on at most maxHintsPerWindow hints within hintWindowTimeouts. After that, it
+	// relies on ElectionTimeout.
+	maxHintsPerWindow  = 3
+	hintWindowTimeouts = 10
+	// After a leader resumes from a pause, followers tolerate a pause pauseFactor times as long for
+	// the next pauseMemoryTimeouts.
+	pauseFactor         = 3
+	pauseMemoryTimeouts = 60
 
-	newsDelay = time.Millisecond // how long a commit waits for an Append to carry its news
+	// commitNotifyDelay is how long a commit notification waits for an Append to carry it.
+	commitNotifyDelay = time.Millisecond
 )
 
 func (o Options) withDefaults() (Options, error) {
@@ -72,19 +95,22 @@ func (o Options) withDefaults() (Options, error) {
 		return o, errors.New("raft: Options.ID is zero")
 	}
 	if o.Heartbeat < 0 || o.ElectionTimeout < 5*o.Heartbeat {
-		return o, fmt.Errorf("raft: ElectionTimeout %v is less than five times Heartbeat %v", o.ElectionTimeout, o.Heartbeat)
+		return o, fmt.Errorf("raft: ElectionTimeout %v is less than five times Heartbeat %v",
+			o.ElectionTimeout, o.Heartbeat)
 	}
 	if min(o.MaxAppendBytes, o.MaxInflight, o.MaxInflightBytes, o.MaxUncommittedBytes, o.CacheBytes) < 0 {
-		return o, errors.New("raft: a limit in Options is negative")
+		return o, errors.New("raft: limits in Options must not be negative")
 	}
 	return o, nil
 }
 
-func (o Options) silence() time.Duration { return silenceHeartbeats * o.Heartbeat }
+func (o Options) silenceThreshold() time.Duration { return silenceHeartbeats * o.Heartbeat }
 
-// beats returns the time of so many heartbeats.
-func (o Options) beats(n float64) time.Duration { return time.Duration(n * float64(o.Heartbeat)) }
+// heartbeats returns the duration of n heartbeat intervals.
+func (o Options) heartbeats(n float64) time.Duration { return time.Duration(n * float64(o.Heartbeat)) }
 
-func (o Options) grace() time.Duration { return o.beats(graceHeartbeats) }
+func (o Options) gracePeriod() time.Duration { return o.heartbeats(disconnectGraceHeartbeats) }
 
-func (o Options) rankDelay(rank int) time.Duration { return o.beats(float64(rank) * rankHeartbeats) }
+func (o Options) rankDelay(rank int) time.Duration {
+	return o.heartbeats(float64(rank) * rankHeartbeats)
+}

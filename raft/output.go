@@ -2,40 +2,42 @@ package raft
 
 import "time"
 
-// Output is what a Core's owner has to do. Parts that are empty need nothing.
+// Output is the work that the caller of a Core must perform. Empty fields require no action.
 type Output struct {
-	// Send may leave at once, in any order with the writes.
+	// Send holds messages that may be sent immediately, in any order relative to Writes.
 	Send []Message
-	// Writes go to the Storage in order; when they are durable, their Then messages may leave and Core.Persisted is
-	// due. A Write may be empty but for Then: it stands in line all the same.
+	// Writes must be passed to the Storage in order. Once they are durable, the caller sends their
+	// Then messages and calls Core.Persisted. A Write that contains only Then messages must still
+	// wait for the writes before it.
 	Writes []Write
-	// Install, if its Index is not zero, names the snapshot that the state machine must now take over, before the
-	// Writes of this and all later Outputs are done.
+	// Install identifies a snapshot to install, if its Index is not zero. The state machine must
+	// install it before the caller performs the Writes of this or any later Output.
 	Install Mark
-	// Commit is the index up to which entries are committed.
+	// Commit is the commit index.
 	Commit Index
-	// Reads are the answers to Core.Read.
+	// Reads holds the results of calls to Core.Read.
 	Reads []ReadDone
-	// Fetches are entries that left memory and are needed again, to be given back by Core.Fetched.
+	// Fetches lists entries that are no longer cached. The caller reads them from the Storage and
+	// passes them to Core.Fetched.
 	Fetches []Fetch
-	// Snapshots are peers that need a snapshot; its end is to be told by Core.SnapshotSent.
+	// Snapshots lists the snapshots to send. The caller reports each result to Core.SnapshotSent.
 	Snapshots []SnapshotOrder
-	// Fatal says that the node must stop and why.
+	// Fatal, if not nil, is the error with which the node must stop.
 	Fatal error
 
-	then []Message
+	afterWrite []Message
 }
 
-// ReadDone answers a read: once state is applied up to Index, it holds all that was committed when the read began. An
-// Err says that the read must be asked again.
+// ReadResult is the result of Core.Read. A state machine that has applied Index reflects all
+// entries that were committed when the read started. If Err is not nil, the read must be retried.
 type ReadDone struct {
 	Read  uint64
 	Index Index
 	Err   error
 }
 
-// Fetch asks for entries Lo to Hi, or the first of them up to about MaxBytes, from the Storage. The Core does not read
-// them itself, as a cold disk would hold up elections.
+// Fetch is a request to read the entries in [Lo, Hi] from the Storage, limited to about MaxBytes.
+// The Core does not read them itself, because a slow disk would delay elections.
 type Fetch struct {
 	Peer     PeerID
 	Term     Term
@@ -43,48 +45,51 @@ type Fetch struct {
 	MaxBytes int
 }
 
-// SnapshotOrder asks for a snapshot at or after the log's base to be streamed to a peer.
+// SnapshotRequest is a request to stream a snapshot to a peer. The snapshot must not be older than
+// the log's base.
 type SnapshotOrder struct {
 	To      PeerID
 	Term    Term
 	Session Index
 }
 
-// Output returns what is to be done since the last call, and forgets it.
+// Output returns and clears the work that has accumulated since the previous call.
 func (c *Core) Output() Output {
 	c.role.flush(c)
 	out := &c.out
-	switch late := c.confirmed < c.seq; {
-	case c.hardNew || c.log.pending() || out.Install.Index > 0 || len(out.then) > 0 && late && !c.diskStalled():
+	switch writePending := c.durableSeq < c.seq; {
+	case c.hardDirty || c.log.hasPendingWrite() || out.Install.Index > 0 ||
+		len(out.afterWrite) > 0 && writePending && !c.diskStalled():
 		c.seq++
-		w := Write{Seq: c.seq, Then: out.then}
-		if c.hardNew {
-			w.Hard, c.hardNew, c.hardSeq = c.hard, false, c.seq
+		w := Write{Seq: c.seq, Then: out.afterWrite}
+		if c.hardDirty {
+			w.Hard, c.hardDirty, c.hardSeq = c.hard, false, c.seq
 		}
 		if c.log.reset {
 			w.Reset = Mark{Position: c.log.base, Config: c.configs[0]}
 		}
-		c.log.write(&w, c.now)
+		c.log.issueWrite(&w, c.now)
 		out.Writes = append(out.Writes, w)
-	case !late:
-		out.Send = append(out.Send, out.then...) // nothing is on its way to the disk
+	case !writePending:
+		out.Send = append(out.Send, out.afterWrite...) // no write is pending
 	default:
-		// The disk stands still. The peers ask on, and the answers would gather for as long as it does: they are lost.
+		// The disk is stalled. Drop the replies, because peers keep retrying and the replies would
+		// otherwise accumulate without limit.
 	}
-	out.then = nil
+	out.afterWrite = nil
 	out.Commit = c.commit
-	done := *out
+	result := *out
 	c.out = Output{}
-	return done
+	return result
 }
 
-// nextSeq is the number that the next Write will have.
+// nextSeq returns the sequence number of the next Write.
 func (c *Core) nextSeq() uint64 { return c.seq + 1 }
 
-// Role is what a node is in its term.
+// Role is the Raft role of a node.
 type Role uint8
 
-// The roles. A pre-candidate asks whether it could win an election; it has not changed its term.
+// The Raft roles. A pre-candidate is running a PreVote and has not advanced its term.
 const (
 	Follower Role = iota + 1
 	PreCandidate
@@ -106,9 +111,9 @@ func (r Role) String() string {
 	return "none"
 }
 
-// Status describes a Core at one moment.
+// Status is a point-in-time view of a Core.
 type Status struct {
-	// Now is the Core's clock when it was last told the time.
+	// Now is the most recent time that was passed to the Core.
 	Now    time.Duration
 	ID     PeerID
 	Role   Role
@@ -119,47 +124,48 @@ type Status struct {
 	Stable Index
 	Commit Index
 	Config Config
-	// Stateless says that the state machine waits for a snapshot.
+	// Stateless reports that the state machine is waiting for a snapshot.
 	Stateless bool
-	// Ready says, on a leader, that its own first entry is committed.
+	// Ready reports that the node is the leader and has committed its first entry.
 	Ready bool
-	// Transfer is the peer that a leader is handing over to, if any.
+	// Transfer is the target of the leadership transfer in progress, or zero.
 	Transfer PeerID
-	// Peers is what a leader knows of the others.
+	// Peers is the replication progress of each member. It is set only on the leader.
 	Peers []PeerStatus
-	// Elections is what led to elections, as far as this node took part in it.
+	// Elections holds this node's election counters.
 	Elections Elections
 }
 
-// PeerStatus is what a leader knows of a peer.
+// PeerStatus is the leader's view of a peer's replication progress.
 type PeerStatus struct {
 	ID    PeerID
 	Match Index
 	Next  Index
-	State string // probing, replicating or snapshot
-	// Heard is when the last message of the peer came, on the clock of Status.Now.
+	// State is "probing", "replicating" or "snapshot".
+	State string
+	// Heard is the time of the last message from the peer, on the same clock as Status.Now.
 	Heard time.Duration
 }
 
-// Status returns the Core's state. It allocates; to watch for changes, compare Standing.
+// Status returns the Core's status. It allocates, so use SoftState to poll for changes.
 func (c *Core) Status() Status {
 	s := Status{
 		Now: c.now,
 		ID:  c.opt.ID, Term: c.hard.Term, Base: c.log.base, Last: c.log.lastPosition(), Stable: c.log.stable(),
 		Commit: c.commit, Config: c.config(), Stateless: c.stateless, Elections: c.elections,
 	}
-	s.Role, s.Leader = c.standing()
+	s.Role, s.Leader = c.roleAndLeader()
 	if l, ok := c.role.(*leader); ok {
-		s.Ready = c.commit >= l.first
+		s.Ready = c.commit >= l.noopIndex
 		s.Transfer = l.transfer.to
 		for _, p := range l.peers {
-			s.Peers = append(s.Peers, PeerStatus{p.id, p.match, p.next, p.state.String(), p.heard})
+			s.Peers = append(s.Peers, PeerStatus{p.id, p.match, p.next, p.state.String(), p.lastContact})
 		}
 	}
 	return s
 }
 
-func (c *Core) standing() (Role, PeerID) {
+func (c *Core) roleAndLeader() (Role, PeerID) {
 	switch r := c.role.(type) {
 	case *follower:
 		return Follower, r.leader
@@ -174,20 +180,21 @@ func (c *Core) standing() (Role, PeerID) {
 	return 0, PeerID{}
 }
 
-// Standing is what changes in a node's life, small enough to compare after each turn.
+// SoftState summarizes a node's role and its view of the cluster. It is cheap enough to compare
+// after every input.
 type Standing struct {
 	Role   Role
 	Term   Term
 	Leader PeerID
-	Config Index // of the configuration in force
+	Config Index // index of the current configuration
 }
 
-// Standing returns the Core's role, term, leader and configuration.
+// SoftState returns the Core's role, term, leader and configuration index.
 func (c *Core) Standing() Standing {
 	s := Standing{Term: c.hard.Term, Config: c.config().Index}
-	s.Role, s.Leader = c.standing()
+	s.Role, s.Leader = c.roleAndLeader()
 	return s
 }
 
-// Config returns the configuration in force.
+// Config returns the current configuration.
 func (c *Core) Config() Config { return c.config() }

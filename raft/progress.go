@@ -2,103 +2,111 @@ package raft
 
 import "time"
 
-// progress is what a leader knows of a peer's log.
+// progress is the leader's view of a peer's log.
 //
-// Invariants: match < next; match only rises; while replicating, entries of (match, next) are on their way.
+// Invariants:
+//   - match < next.
+//   - match never decreases.
+//   - In the replicating state, the entries in (match, next) are in flight.
 type progress struct {
-	id      PeerID
-	session Index // the configuration that added the peer; answers to anything else are not about this log
-	votes   bool
-	match   Index // durable there
-	next    Index // to be sent next
-	state   progressState
-	waiting bool  // probing: the probe has no answer yet
-	fetch   Index // these entries are being read from the disk; zero if none
-	window  window
-	heard   time.Duration
-	round   uint64 // the newest round acknowledged
-	told    Index  // the commit index it was told last
+	id           PeerID
+	session      Index // see Append.Session
+	isVoter      bool
+	match        Index // last index known to be durable on the peer
+	next         Index // next index to send
+	state        progressState
+	probePending bool  // a probe is awaiting its reply
+	fetchIndex   Index // first index of the pending Fetch; zero if none
+	window       inflightWindow
+	lastContact  time.Duration
+	round        uint64 // latest heartbeat round that the peer acknowledged
+	sentCommit   Index  // last commit index sent to the peer
 
-	probedAt  time.Duration
-	stateless bool   // it has the log but lost the state: it needs a snapshot beside its entries
-	stateAt   uint64 // answers to this round and earlier ones say nothing new about that
-	snapshot  snapshotProgress
-	hold      bool // the log after snapshot.index is kept for the peer until it has caught up
+	probedAt       time.Duration
+	stateless      bool   // the peer has its log but lost its state, and needs a snapshot
+	statelessRound uint64 // heartbeat replies up to this round do not update stateless
+	snapshot       snapshotProgress
+	retainLog      bool // retain the log after snapshot.index until the peer catches up
 }
 
-// snapshotProgress is where a snapshot for a peer stands.
+// snapshotProgress tracks the transfer of a snapshot to a peer.
 type snapshotProgress struct {
-	ordered bool
-	sent    bool          // accepted by the peer, not yet acknowledged
-	index   Index         // of the snapshot once it is sent; before that the log's base, which it cannot be below
-	retry   time.Duration // when the next may be ordered, or a sent one counts as lost
+	requested bool
+	// sent is set if the peer has accepted the stream but has not acknowledged the snapshot yet.
+	sent bool
+	// index is the index of the snapshot once it has been sent. Until then it is the log's base,
+	// which is a lower bound.
+	index Index
+	// retryAt is the earliest time to request another snapshot. A snapshot that is still
+	// unacknowledged at that time is considered lost.
+	retryAt time.Duration
 }
 
-// progressState is how a leader sends to a peer.
+// progressState is the mode in which the leader replicates to a peer.
 type progressState uint8
 
 const (
-	probing     progressState = iota // one Append at a time, to find where the logs part
-	replicating                      // as many as the window allows
-	installing                       // nothing, until the peer has the snapshot
+	probing     progressState = iota // send one Append at a time to find where the logs diverge
+	replicating                      // pipeline Appends up to the window limit
+	installing                       // send no entries until the peer has installed a snapshot
 )
 
 func (s progressState) String() string { return [...]string{"probing", "replicating", "snapshot"}[s] }
 
-// probe begins to look for the end of the common log.
-func (p *progress) probe() {
+// becomeProbing starts probing from the first unacknowledged entry.
+func (p *progress) becomeProbing() {
 	p.probeFrom(p.match + 1)
 }
 
 func (p *progress) probeFrom(next Index) {
-	p.state, p.waiting, p.next = probing, false, next
+	p.state, p.probePending, p.next = probing, false, next
 	p.window.clear()
 }
 
-// stream begins to send without waiting for answers.
-func (p *progress) stream() {
-	p.state, p.waiting, p.next = replicating, false, p.match+1
+// becomeReplicating starts pipelining Appends.
+func (p *progress) becomeReplicating() {
+	p.state, p.probePending, p.next = replicating, false, p.match+1
 	p.window.clear()
 }
 
-// acked notes that the log up to i is durable there.
-func (p *progress) acked(i Index) {
+// updateMatch records that the peer's log is durable up to index i.
+func (p *progress) updateMatch(i Index) {
 	p.match = max(p.match, i)
 	p.next = max(p.next, p.match+1)
-	p.window.free(p.match)
+	p.window.freeUpTo(p.match)
 }
 
-// tellsState notes whether the peer's state machine has its state, as of a round.
-func (p *progress) tellsState(has bool, round uint64) {
-	if p.stateless && has {
-		p.snapshot.ordered = false
+// updateHasState records whether the peer had its state as of the given heartbeat round.
+func (p *progress) updateHasState(hasState bool, round uint64) {
+	if p.stateless && hasState {
+		p.snapshot.requested = false
 	}
-	p.stateless, p.stateAt = !has, round
+	p.stateless, p.statelessRound = !hasState, round
 }
 
-// window bounds what is on its way to a peer, in messages and bytes.
-type window struct {
+// inflightWindow limits the number and total size of the unacknowledged Appends to a peer.
+type inflightWindow struct {
 	sent  []sentAppend
 	bytes int
 }
 
 type sentAppend struct {
-	last  Index
-	bytes int
-	at    time.Duration
+	last   Index
+	bytes  int
+	sentAt time.Duration
 }
 
-func (w *window) full(o *Options) bool {
+func (w *inflightWindow) isFull(o *Options) bool {
 	return len(w.sent) >= o.MaxInflight || len(w.sent) > 0 && w.bytes >= o.MaxInflightBytes
 }
 
-func (w *window) add(s sentAppend) {
+func (w *inflightWindow) add(s sentAppend) {
 	w.sent = append(w.sent, s)
 	w.bytes += s.bytes
 }
 
-// free takes out what ends at or before i.
-func (w *window) free(i Index) {
+// freeUpTo removes the Appends that end at or before index i.
+func (w *inflightWindow) freeUpTo(i Index) {
 	n := 0
 	for n < len(w.sent) && w.sent[n].last <= i {
 		w.bytes -= w.sent[n].bytes
@@ -107,7 +115,9 @@ func (w *window) free(i Index) {
 	w.sent = w.sent[n:]
 }
 
-func (w *window) clear() { *w = window{} }
+func (w *inflightWindow) clear() { *w = inflightWindow{} }
 
-// overdue reports whether the oldest message has been without an answer since t.
-func (w *window) overdue(t time.Duration) bool { return len(w.sent) > 0 && w.sent[0].at <= t }
+// isOverdue reports whether the oldest unacknowledged Append was sent at or before t.
+func (w *inflightWindow) isOverdue(t time.Duration) bool {
+	return len(w.sent) > 0 && w.sent[0].sentAt <= t
+}

@@ -5,24 +5,25 @@ import (
 	"slices"
 )
 
-// quorum reports whether the peers for which yes is true decide: a majority of the voters, and of the outgoing voters
-// while the configuration is joint (thesis, section 4.3). No voters decide nothing.
-func (c Config) quorum(yes func(PeerID) bool) bool {
-	return majority(c.Voters, yes) && (len(c.Outgoing) == 0 || majority(c.Outgoing, yes))
+// hasQuorum reports whether the peers for which agrees returns true form a quorum. A quorum is a
+// majority of Voters and, in a joint configuration, also a majority of Outgoing (thesis, section
+// 4.3). A configuration without voters has no quorum.
+func (c Config) hasQuorum(agrees func(PeerID) bool) bool {
+	return hasMajority(c.Voters, agrees) && (len(c.Outgoing) == 0 || hasMajority(c.Outgoing, agrees))
 }
 
-func majority(voters []Peer, yes func(PeerID) bool) bool {
+func hasMajority(voters []Peer, agrees func(PeerID) bool) bool {
 	n := 0
 	for _, p := range voters {
-		if yes(p.ID) {
+		if agrees(p.ID) {
 			n++
 		}
 	}
 	return n > len(voters)/2
 }
 
-// reached returns the highest value that a quorum of both halves has reached.
-func reached[T cmp.Ordered](voters, outgoing []*progress, value func(*progress) T) T {
+// quorumValue returns the highest value that majorities of both voter sets have reached.
+func quorumValue[T cmp.Ordered](voters, outgoing []*progress, value func(*progress) T) T {
 	v := majorityValue(voters, value)
 	if len(outgoing) > 0 {
 		v = min(v, majorityValue(outgoing, value))
@@ -31,8 +32,8 @@ func reached[T cmp.Ordered](voters, outgoing []*progress, value func(*progress) 
 }
 
 func majorityValue[T cmp.Ordered](voters []*progress, value func(*progress) T) T {
-	var space [MaxVoters]T
-	values := space[:0]
+	var buf [MaxVoters]T
+	values := buf[:0]
 	for _, p := range voters {
 		values = append(values, value(p))
 	}

@@ -2,173 +2,179 @@ package raft
 
 import "time"
 
-// Read asks for a read index (ReadIndex; thesis, section 6.4) under a number of the caller's choice. The answer comes
-// in an Output. On a follower the question goes to the leader.
-func (c *Core) Read(now time.Duration, read uint64) {
-	c.advance(now)
+// Read requests a read index (thesis, section 6.4). The caller chooses the ID, and the result
+// appears with that ID in Output.Reads. A follower forwards the request to the leader.
+func (c *Core) Read(now time.Duration, id uint64) {
+	c.advanceClock(now)
 	switch r := c.role.(type) {
 	case *leader:
-		r.read(c, readRequest{from: c.opt.ID, id: read})
+		r.handleRead(c, readRequest{from: c.opt.ID, id: id})
 	case *follower:
 		if !r.leader.IsZero() {
-			r.asked.waiting = append(r.asked.waiting, read)
+			r.reads.queued = append(r.reads.queued, id)
 			return
 		}
-		c.readFailed(read)
+		c.failRead(id)
 	default:
-		c.readFailed(read)
+		c.failRead(id)
 	}
 }
 
-func (c *Core) readFailed(read uint64) {
-	c.out.Reads = append(c.out.Reads, ReadDone{Read: read, Err: c.notLeader()})
+func (c *Core) failRead(id uint64) {
+	c.out.Reads = append(c.out.Reads, ReadDone{Read: id, Err: c.notLeader()})
 }
 
-// readRequest is a read on its way through a leader.
+// readRequest is a read that is pending on the leader.
 type readRequest struct {
 	from  PeerID
 	id    uint64
-	index Index  // the commit index when the leader took it
-	round uint64 // the first round that began afterwards
+	index Index  // commit index when the leader accepted the read
+	round uint64 // first heartbeat round that started after that
 }
 
-// readQueue holds a leader's reads. A read is answered when a quorum has acknowledged a round that began after it
-// came: then no newer leader can have committed anything before it (thesis, section 6.4). There are no reads by lease:
-// followers would have to keep still for the length of one, which would cost 100 ms of each fail-over, and clocks would
-// have to be right.
+// readQueue holds the leader's pending reads. A read completes once a quorum acknowledges a
+// heartbeat round that started after the read arrived. This proves that no newer leader had
+// committed anything before the read (thesis, section 6.4).
+//
+// Lease-based reads are deliberately not supported. They depend on accurate clocks, and followers
+// would have to wait out the lease, which would add 100 ms to every failover.
 type readQueue struct {
-	early []readRequest // the leader does not know the commit index yet
-	fresh []readRequest // wait for a round to begin
-	open  []readRequest // wait for their round, in its order
+	awaitingCommit []readRequest // waiting for the leader's first entry to be committed
+	awaitingRound  []readRequest // waiting for a heartbeat round to start
+	awaitingQuorum []readRequest // waiting for a quorum, in round order
 }
 
-func (l *leader) read(c *Core, r readRequest) {
+func (l *leader) handleRead(c *Core, r readRequest) {
 	switch {
 	case c.stateless:
-		c.answer(r, false)
-	case c.commit < l.first:
-		l.reads.early = append(l.reads.early, r)
+		c.completeRead(r, false)
+	case c.commit < l.noopIndex:
+		l.reads.awaitingCommit = append(l.reads.awaitingCommit, r)
 	default:
 		r.index = c.commit
-		l.reads.fresh = append(l.reads.fresh, r)
+		l.reads.awaitingRound = append(l.reads.awaitingRound, r)
 	}
 }
 
-func (q *readQueue) waiting() bool { return len(q.fresh) > 0 }
+func (q *readQueue) needsRound() bool { return len(q.awaitingRound) > 0 }
 
-func (q *readQueue) started(round uint64) {
-	for _, r := range q.fresh {
+func (q *readQueue) assignRound(round uint64) {
+	for _, r := range q.awaitingRound {
 		r.round = round
-		q.open = append(q.open, r)
+		q.awaitingQuorum = append(q.awaitingQuorum, r)
 	}
-	q.fresh = q.fresh[:0]
+	q.awaitingRound = q.awaitingRound[:0]
 }
 
-// ready answers the reads whose round is acknowledged, and takes in those that came too early.
-func (q *readQueue) ready(c *Core, l *leader) {
-	if c.commit >= l.first && len(q.early) > 0 {
-		early := q.early
-		q.early = nil
-		for _, r := range early {
-			l.read(c, r)
+// advance completes the reads whose round a quorum has acknowledged. It also requeues the reads
+// that were waiting for the leader's first entry.
+func (q *readQueue) advance(c *Core, l *leader) {
+	if c.commit >= l.noopIndex && len(q.awaitingCommit) > 0 {
+		requeue := q.awaitingCommit
+		q.awaitingCommit = nil
+		for _, r := range requeue {
+			l.handleRead(c, r)
 		}
 	}
-	if len(q.open) == 0 {
+	if len(q.awaitingQuorum) == 0 {
 		return
 	}
-	acked := reached(l.voters, l.outgoing, func(p *progress) uint64 { return p.round })
+	acked := quorumValue(l.voters, l.outgoing, func(p *progress) uint64 { return p.round })
 	n := 0
-	for n < len(q.open) && q.open[n].round <= acked {
-		c.answer(q.open[n], true)
+	for n < len(q.awaitingQuorum) && q.awaitingQuorum[n].round <= acked {
+		c.completeRead(q.awaitingQuorum[n], true)
 		n++
 	}
-	q.open = q.open[n:]
+	q.awaitingQuorum = q.awaitingQuorum[n:]
 }
 
-// abandon fails all reads: a deposed leader cannot answer them.
-func (q *readQueue) abandon(c *Core) {
-	for _, list := range [][]readRequest{q.early, q.fresh, q.open} {
+// failAll fails all pending reads when the leader steps down.
+func (q *readQueue) failAll(c *Core) {
+	for _, list := range [][]readRequest{q.awaitingCommit, q.awaitingRound, q.awaitingQuorum} {
 		for _, r := range list {
-			c.answer(r, false)
+			c.completeRead(r, false)
 		}
 	}
 	*q = readQueue{}
 }
 
-func (c *Core) answer(r readRequest, ok bool) {
+func (c *Core) completeRead(r readRequest, ok bool) {
 	switch {
 	case r.from != c.opt.ID:
 		c.send(Message{To: r.from, Term: c.hard.Term, Body: ReadIndexReply{Read: r.id, OK: ok, Index: r.index}})
 	case ok:
 		c.out.Reads = append(c.out.Reads, ReadDone{Read: r.id, Index: r.index})
 	default:
-		c.readFailed(r.id)
+		c.failRead(r.id)
 	}
 }
 
-// readQuestion is a follower's side: the reads that came while one question is out share the next.
-type readQuestion struct {
-	waiting []uint64
-	asked   []askedRead // in the order of their questions
-	number  uint64      // of the last question
-	until   time.Duration
+// readForwarder forwards a follower's reads to the leader. Reads that arrive while a ReadIndex
+// request is in flight are batched into the next request.
+type readForwarder struct {
+	queued      []uint64
+	inflight    []forwardedRead // ordered by request number
+	lastRequest uint64          // number of the most recent request
+	retryAt     time.Duration
 }
 
-// askedRead is a read and the first question that was sent after it came: the answer to that one or to any later one
-// serves it.
-type askedRead struct{ id, question uint64 }
+// forwardedRead is a read and the number of the first request that was sent after it arrived. A
+// reply to that request or to any later one completes the read.
+type forwardedRead struct{ id, request uint64 }
 
-// ask sends the next question unless one is out.
-func (q *readQuestion) ask(c *Core, leader PeerID) {
-	if len(q.asked) == 0 && len(q.waiting) > 0 && !leader.IsZero() {
+// flush sends a request for the queued reads unless one is already in flight.
+func (q *readForwarder) flush(c *Core, leader PeerID) {
+	if len(q.inflight) == 0 && len(q.queued) > 0 && !leader.IsZero() {
 		q.send(c, leader)
 	}
 }
 
-// send sends a question under a number of its own: the answer to an earlier one must not serve later reads.
-func (q *readQuestion) send(c *Core, leader PeerID) {
-	c.rounds++
-	q.number, q.until = c.rounds, c.now+c.opt.grace()
-	for _, id := range q.waiting {
-		q.asked = append(q.asked, askedRead{id, q.number})
+// send sends a request with a new number, so that a reply to an earlier request cannot complete
+// newer reads.
+func (q *readForwarder) send(c *Core, leader PeerID) {
+	c.lastRound++
+	q.lastRequest, q.retryAt = c.lastRound, c.now+c.opt.gracePeriod()
+	for _, id := range q.queued {
+		q.inflight = append(q.inflight, forwardedRead{id, q.lastRequest})
 	}
-	q.waiting = nil
-	c.send(Message{To: leader, Term: c.hard.Term, Body: ReadIndex{Read: q.number}})
+	q.queued = nil
+	c.send(Message{To: leader, Term: c.hard.Term, Body: ReadIndex{Read: q.lastRequest}})
 }
 
-func (q *readQuestion) answer(c *Core, from, leader PeerID, r ReadIndexReply) {
-	if from != leader || r.Read > q.number {
+func (q *readForwarder) handleReply(c *Core, from, leader PeerID, r ReadIndexReply) {
+	if from != leader || r.Read > q.lastRequest {
 		return
 	}
-	for len(q.asked) > 0 && q.asked[0].question <= r.Read {
+	for len(q.inflight) > 0 && q.inflight[0].request <= r.Read {
 		if r.OK {
-			c.out.Reads = append(c.out.Reads, ReadDone{Read: q.asked[0].id, Index: r.Index})
+			c.out.Reads = append(c.out.Reads, ReadDone{Read: q.inflight[0].id, Index: r.Index})
 		} else {
-			c.readFailed(q.asked[0].id)
+			c.failRead(q.inflight[0].id)
 		}
-		q.asked = q.asked[1:]
+		q.inflight = q.inflight[1:]
 	}
 }
 
-// wake asks again when the answer is overdue. The first answer to come is taken: it may just have a long way.
-func (q *readQuestion) wake(c *Core, leader PeerID) {
-	if len(q.asked) > 0 && c.now >= q.until {
+// wake retries an overdue request. The first reply to arrive is accepted, because the original may
+// just be slow.
+func (q *readForwarder) wake(c *Core, leader PeerID) {
+	if len(q.inflight) > 0 && c.now >= q.retryAt {
 		q.send(c, leader)
 	}
 }
 
-func (q *readQuestion) deadline() time.Duration {
-	if len(q.asked) > 0 {
-		return q.until
+func (q *readForwarder) deadline() time.Duration {
+	if len(q.inflight) > 0 {
+		return q.retryAt
 	}
 	return never
 }
 
-func (q *readQuestion) abandon(c *Core) {
-	for _, r := range q.asked {
-		c.readFailed(r.id)
+func (q *readForwarder) failAll(c *Core) {
+	for _, r := range q.inflight {
+		c.failRead(r.id)
 	}
-	for _, id := range q.waiting {
-		c.readFailed(id)
+	for _, id := range q.queued {
+		c.failRead(id)
 	}
 }

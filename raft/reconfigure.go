@@ -6,13 +6,17 @@ import (
 	"time"
 )
 
-// Reconfigure proposes another configuration, in place of the one with index base. A change of voters passes through a
-// joint configuration, which the leader leaves by itself once it is committed (thesis, section 4.3); until then it
-// needs the majority of the old voters too, so a cluster of two cannot remove a dead one. A change of one voter goes the
-// same way: one mechanism is enough. A new voter must be a learner that has caught up. Errors: *NotLeaderError, ErrTransferring, ErrConfigPending, ErrConfigChanged, ErrNotCaughtUp, or
-// one that wraps ErrBadConfig.
+// Reconfigure proposes to replace the configuration whose index is base with next.
+//
+// Every change of voters, even of a single one, uses joint consensus (thesis, section 4.3). The
+// leader leaves the joint configuration automatically once it is committed. Until then it also
+// needs a majority of the old voters, so a cluster of two cannot remove a failed voter. A new voter
+// must be a learner that has caught up.
+//
+// The error is a *NotLeaderError or wraps ErrTransferring, ErrConfigPending, ErrConfigChanged,
+// ErrNotCaughtUp or ErrBadConfig.
 func (c *Core) Reconfigure(now time.Duration, base Index, next Config) (Position, error) {
-	c.advance(now)
+	c.advanceClock(now)
 	l, ok := c.role.(*leader)
 	current := c.config()
 	switch {
@@ -22,16 +26,16 @@ func (c *Core) Reconfigure(now time.Duration, base Index, next Config) (Position
 		return Position{}, ErrTransferring
 	case base != current.Index:
 		return Position{}, ErrConfigChanged
-	case c.commit < l.first || c.commit < current.Index || current.Joint():
-		// Before the leader's own first entry is committed, an earlier leader's change may still be alive
-		// (Ongaro, "bug in single-server membership changes", raft-dev, 2015).
+	case c.commit < l.noopIndex || c.commit < current.Index || current.Joint():
+		// Until this leader's first entry is committed, an earlier leader's change could still be
+		// committed (Ongaro, "bug in single-server membership changes", raft-dev, 2015).
 		return Position{}, ErrConfigPending
 	case next.Joint():
-		return Position{}, fmt.Errorf("%w: the joint phase is not the caller's to choose", ErrBadConfig)
+		return Position{}, fmt.Errorf("%w: the new configuration must not be joint", ErrBadConfig)
 	}
 	if !samePeers(next.Voters, current.Voters) {
 		for _, v := range next.Voters {
-			if p := find(l.peers, v.ID); !hasPeer(current.Voters, v.ID) && (p == nil || !l.caughtUp(p)) {
+			if p := findProgress(l.peers, v.ID); !hasPeer(current.Voters, v.ID) && (p == nil || !l.isCaughtUp(p)) {
 				return Position{}, fmt.Errorf("%w: %v", ErrNotCaughtUp, v.ID)
 			}
 		}
@@ -40,44 +44,46 @@ func (c *Core) Reconfigure(now time.Duration, base Index, next Config) (Position
 	if err := next.Validate(); err != nil {
 		return Position{}, err
 	}
-	return l.pushConfig(c, next), nil
+	return l.appendConfig(c, next), nil
 }
 
-// caughtUp reports whether p holds what the leader held a heartbeat ago, so that it cannot hold up commits.
-func (l *leader) caughtUp(p *progress) bool {
-	return p.state == replicating && !p.stateless && p.match >= l.lastBeat
+// isCaughtUp reports whether p has all entries that the leader had at the last periodic heartbeat.
+// Such a peer does not delay commits if it becomes a voter.
+func (l *leader) isCaughtUp(p *progress) bool {
+	return p.state == replicating && !p.stateless && p.match >= l.catchUpIndex
 }
 
-func (l *leader) pushConfig(c *Core, next Config) Position {
-	at := Position{c.log.last + 1, c.hard.Term}
+func (l *leader) appendConfig(c *Core, next Config) Position {
+	pos := Position{c.log.last + 1, c.hard.Term}
 	data := next.AppendBinary(nil)
-	c.push(NewEntry(at, KindConfig, data))
-	l.charge(at.Index, EntryHeaderBytes+len(data))
-	l.arrange(c)
-	return at
+	c.appendEntry(NewEntry(pos, KindConfig, data))
+	l.addUncommitted(pos.Index, EntryHeaderBytes+len(data))
+	l.updatePeers(c)
+	return pos
 }
 
-// settleConfig goes on from a committed configuration: out of a joint one, or out of office if this node is no voter.
-func (l *leader) settleConfig(c *Core) {
+// advanceConfig takes the next step once the current configuration is committed. It leaves a joint
+// configuration, or steps down if this node is no longer a voter.
+func (l *leader) advanceConfig(c *Core) {
 	config := c.config()
-	if c.commit < l.first || c.commit < config.Index {
+	if c.commit < l.noopIndex || c.commit < config.Index {
 		return
 	}
 	if config.Joint() {
 		config.Outgoing = nil
-		l.pushConfig(c, config)
+		l.appendConfig(c, config)
 		return
 	}
 	if config.IsVoter(c.opt.ID) {
 		return
 	}
-	if best := l.successor(); best != nil {
+	if best := l.bestSuccessor(); best != nil {
 		c.send(Message{To: best.id, Term: c.hard.Term, Body: TimeoutNow{}})
 	}
-	c.become(&follower{electAt: c.now + c.drawTimeout()})
+	c.become(&follower{electAt: c.now + c.randomizedTimeout()})
 }
 
-// samePeers reports whether both lists hold the same peers, in any order.
+// samePeers reports whether a and b contain the same peers, in any order.
 func samePeers(a, b []Peer) bool {
 	return len(a) == len(b) && !slices.ContainsFunc(a, func(p Peer) bool { return !hasPeer(b, p.ID) })
 }

@@ -2,21 +2,25 @@ package raft
 
 import "time"
 
-// Proposal is a command for the log.
+// Proposal is a command to replicate.
 type Proposal struct {
-	// Term, if not zero, is the term in which the proposer decided: the command is refused in any other. So what a leader
-	// decides by itself, say that a client is dead, has no effect once it has lost and regained leadership.
+	// Term, if not zero, restricts the proposal to that term. It keeps a leader's own decision,
+	// such as expiring a client, from taking effect after the leader has lost and regained
+	// leadership.
 	Term Term
-	// Own marks what the leader itself has to do and nobody asked for: it is never refused for load.
+	// Own marks a command that originates from the leader itself and not from a client. Such a
+	// command is never rejected with ErrBusy.
 	Own  bool
 	Data []byte
 }
 
-// Propose appends a command to the leader's log and returns its position. That it will be committed is certain only
-// when it is. Errors: *NotLeaderError, ErrTermOver, ErrNoState, ErrTransferring, ErrBusy, ErrTooLarge; all of them mean
-// that the command is not in the log. The data is copied.
+// Propose appends a command to the leader's log and returns its position. It copies the data. There
+// is no guarantee that the entry will be committed.
+//
+// The error is a *NotLeaderError, ErrTermMismatch, ErrNoState, ErrTransferring, ErrBusy or
+// ErrTooLarge. After an error, the command is not in the log.
 func (c *Core) Propose(now time.Duration, p Proposal) (Position, error) {
-	c.advance(now)
+	c.advanceClock(now)
 	l, ok := c.role.(*leader)
 	switch {
 	case !ok && p.Term != 0:
@@ -34,17 +38,18 @@ func (c *Core) Propose(now time.Duration, p Proposal) (Position, error) {
 	case !p.Own && l.uncommitted > 0 && l.uncommitted+len(p.Data) > c.opt.MaxUncommittedBytes:
 		return Position{}, ErrBusy
 	}
-	at := Position{c.log.last + 1, c.hard.Term}
-	c.push(c.frame(at, KindCommand, p.Data))
-	l.charge(at.Index, len(p.Data)+EntryHeaderBytes)
-	return at, nil
+	pos := Position{c.log.last + 1, c.hard.Term}
+	c.appendEntry(c.allocEntry(pos, KindCommand, p.Data))
+	l.addUncommitted(pos.Index, len(p.Data)+EntryHeaderBytes)
+	return pos, nil
 }
 
-// charge counts what has been proposed; the bytes of one turn share a record.
-func (l *leader) charge(i Index, bytes int) {
-	const perRecord = 64 << 10
+// addUncommitted adds the size of entry i to the uncommitted total. Consecutive small entries share
+// one record.
+func (l *leader) addUncommitted(i Index, bytes int) {
+	const maxRecordBytes = 64 << 10
 	l.uncommitted += bytes
-	if n := len(l.sizes); n > 0 && l.sizes[n-1].bytes < perRecord {
+	if n := len(l.sizes); n > 0 && l.sizes[n-1].bytes < maxRecordBytes {
 		l.sizes[n-1].last = i
 		l.sizes[n-1].bytes += bytes
 		return
@@ -52,32 +57,34 @@ func (l *leader) charge(i Index, bytes int) {
 	l.sizes = append(l.sizes, proposedBytes{i, bytes})
 }
 
-// frame builds an entry in memory that it shares with its neighbours: entries come and go together.
-func (c *Core) frame(at Position, kind Kind, data []byte) Entry {
-	const chunk = 64 << 10
+// allocEntry encodes an entry in a shared buffer. Consecutive entries have similar lifetimes, so
+// sharing saves allocations without retaining much memory.
+func (c *Core) allocEntry(pos Position, kind Kind, data []byte) Entry {
+	const chunkSize = 64 << 10
 	size := EntryHeaderBytes + len(data)
 	if cap(c.arena)-len(c.arena) < size {
-		c.arena = make([]byte, 0, max(chunk, size))
+		c.arena = make([]byte, 0, max(chunkSize, size))
 	}
 	start := len(c.arena)
-	c.arena = AppendEntry(c.arena, at, kind, data)
+	c.arena = AppendEntry(c.arena, pos, kind, data)
 	return Entry{c.arena[start:len(c.arena):len(c.arena)]}
 }
 
-// replicate sends p what it lacks, as far as its window allows, and orders a snapshot if entries will not do.
+// replicate sends p as many missing entries as its window allows, and requests a snapshot if p
+// needs one.
 func (l *leader) replicate(c *Core, p *progress) {
 	for p.state != installing && l.sendNext(c, p) {
 	}
-	if (p.state == installing || p.stateless) && !p.snapshot.ordered && c.now >= p.snapshot.retry && !c.stateless {
-		p.snapshot = snapshotProgress{ordered: true, index: c.log.base.Index}
-		p.hold = true
+	if (p.state == installing || p.stateless) && !p.snapshot.requested && c.now >= p.snapshot.retryAt && !c.stateless {
+		p.snapshot = snapshotProgress{requested: true, index: c.log.base.Index}
+		p.retainLog = true
 		c.out.Snapshots = append(c.out.Snapshots, SnapshotOrder{To: p.id, Term: c.hard.Term, Session: p.session})
 	}
 }
 
-// sendNext sends one Append, and reports whether another may follow.
+// sendNext sends at most one Append to p and reports whether the caller should try to send another.
 func (l *leader) sendNext(c *Core, p *progress) bool {
-	if p.state == probing && p.waiting || p.state == replicating && p.window.full(&c.opt) {
+	if p.state == probing && p.probePending || p.state == replicating && p.window.isFull(&c.opt) {
 		return false
 	}
 	term, ok := c.log.term(p.next - 1)
@@ -104,7 +111,7 @@ func (l *leader) sendNext(c *Core, p *progress) bool {
 func (l *leader) sendEntries(c *Core, p *progress, prev Position, entries []Entry) {
 	l.sendAppend(c, p, prev, entries)
 	if p.state == probing {
-		p.waiting, p.probedAt = true, c.now
+		p.probePending, p.probedAt = true, c.now
 		return
 	}
 	bytes := 0
@@ -116,68 +123,75 @@ func (l *leader) sendEntries(c *Core, p *progress, prev Position, entries []Entr
 }
 
 func (l *leader) sendAppend(c *Core, p *progress, prev Position, entries []Entry) {
-	p.told = max(p.told, min(c.commit, prev.Index+Index(len(entries))))
+	p.sentCommit = max(p.sentCommit, min(c.commit, prev.Index+Index(len(entries))))
 	c.send(Message{To: p.id, Term: c.hard.Term, Body: Append{
 		Session: p.session, Prev: prev, Entries: entries, Commit: c.commit,
 	}})
 }
 
-// fetch asks for entries that left memory.
+// fetch requests entries for p that are no longer cached.
 func (l *leader) fetch(c *Core, p *progress) {
-	if p.fetch != 0 {
+	if p.fetchIndex != 0 {
 		return
 	}
-	p.fetch = p.next
+	p.fetchIndex = p.next
 	c.out.Fetches = append(c.out.Fetches, Fetch{
 		Peer: p.id, Term: c.hard.Term, Lo: p.next, Hi: c.log.first - 1, MaxBytes: c.opt.MaxAppendBytes,
 	})
 }
 
-// Fetched brings the entries that a Fetch asked for. No entries means that they have been compacted meanwhile.
+// Fetched passes the result of a Fetch. An empty result means that the entries have been compacted.
 func (c *Core) Fetched(now time.Duration, f Fetch, entries []Entry) {
-	c.advance(now)
+	c.advanceClock(now)
 	l, ok := c.role.(*leader)
 	if !ok || f.Term != c.hard.Term {
 		return
 	}
-	p := find(l.peers, f.Peer)
-	if p == nil || p.fetch != f.Lo {
+	p := findProgress(l.peers, f.Peer)
+	if p == nil || p.fetchIndex != f.Lo {
 		return
 	}
-	p.fetch = 0
+	p.fetchIndex = 0
 	prev := f.Lo - 1
-	term, known := c.log.term(prev)
-	room := p.state == probing && !p.waiting || p.state == replicating && !p.window.full(&c.opt)
-	if p.next == f.Lo && known && room && follows(Position{prev, term}, entries, c.hard.Term) && len(entries) > 0 {
+	term, hasPrev := c.log.term(prev)
+	canSend := p.state == probing && !p.probePending || p.state == replicating && !p.window.isFull(&c.opt)
+	if p.next == f.Lo && hasPrev && canSend && isContiguous(Position{prev, term}, entries, c.hard.Term) &&
+		len(entries) > 0 {
 		l.sendEntries(c, p, Position{prev, term}, entries)
 	}
 }
 
-// SnapshotSent tells how a SnapshotOrder ended: with the snapshot at index accepted by the peer, which will
-// acknowledge it once it is in force, or with an error, after which it is tried again in a while.
-func (c *Core) SnapshotSent(now time.Duration, o SnapshotOrder, index Index, err error) {
-	c.advance(now)
+// SnapshotSent reports the result of a SnapshotRequest. If err is nil, the peer has accepted the
+// snapshot at index and will acknowledge it once it is installed. Otherwise the snapshot is retried
+// after a delay.
+func (c *Core) SnapshotSent(now time.Duration, req SnapshotOrder, index Index, err error) {
+	c.advanceClock(now)
 	l, ok := c.role.(*leader)
-	if !ok || o.Term != c.hard.Term {
+	if !ok || req.Term != c.hard.Term {
 		return
 	}
-	p := find(l.peers, o.To)
-	if p == nil || p.session != o.Session || !p.snapshot.ordered || p.snapshot.sent {
+	p := findProgress(l.peers, req.To)
+	if p == nil || p.session != req.Session || !p.snapshot.requested || p.snapshot.sent {
 		return
 	}
 	if err != nil {
-		p.snapshot = snapshotProgress{retry: c.now + c.opt.ElectionTimeout}
-		p.hold = false
+		p.snapshot = snapshotProgress{retryAt: c.now + c.opt.ElectionTimeout}
+		p.retainLog = false
 		return
 	}
 	p.snapshot.sent, p.snapshot.index = true, index
-	p.snapshot.retry = c.now + 2*c.opt.ElectionTimeout
+	p.snapshot.retryAt = c.now + 2*c.opt.ElectionTimeout
 }
 
-// KeepFrom returns the first entry that peers which get, or have just got, a snapshot will need: the log must be kept
-// from there, or they never catch up with a cluster that is at work. It is far in the future if there are none. The
-// second result is the first entry that the slowest other peer lacks; a node that does not lead cannot know it, and says
-// zero, as it may have to bring that peer up when it leads.
+// KeepFrom returns two limits for log compaction.
+//
+// The first, must, is the first entry needed by a peer that is receiving or has just received a
+// snapshot. If the log is compacted past it, that peer may never catch up with a busy cluster. It
+// is the maximum Index if there is no such peer.
+//
+// The second, want, is the first entry that the slowest other peer lacks. It is zero on a node that
+// is not the leader, because that node does not track its peers and may have to replicate to them
+// later.
 func (c *Core) KeepFrom() (must, want Index) {
 	must, want = ^Index(0), ^Index(0)
 	l, ok := c.role.(*leader)
@@ -185,9 +199,9 @@ func (c *Core) KeepFrom() (must, want Index) {
 		return must, 0
 	}
 	for _, p := range l.peers {
-		alive := c.now < p.heard+4*c.opt.ElectionTimeout
+		alive := c.now < p.lastContact+4*c.opt.ElectionTimeout
 		switch {
-		case p.hold && alive:
+		case p.retainLog && alive:
 			must = min(must, max(p.match, p.snapshot.index)+1)
 		case p.state != installing:
 			want = min(want, p.match+1)

@@ -6,8 +6,9 @@ import (
 	"github.com/lockd/lockd/raft/rafttest"
 )
 
-// TestScripts runs the scenarios of testdata. Each begins with the rule that it tests: schedules and mistakes
-// that broke other systems, or earlier plans of this one.
+// TestScripts runs the scenarios in testdata. Each script starts with a comment that states the
+// rule under test. Many of them reproduce bugs from other Raft implementations or from earlier
+// designs of this one.
 func TestScripts(t *testing.T) {
 	rafttest.RunScripts(t, "testdata")
 }

@@ -6,39 +6,41 @@ import (
 	"fmt"
 )
 
-// Mark is the position of a state: the last entry it reflects and the configuration in force there.
+// SnapshotMeta describes a state of the state machine: the last entry applied to it, and the
+// configuration in effect at that entry.
 type Mark struct {
 	Position
 	Config Config
-	// Installed says that the state came from a snapshot and has taken no entry since, so the log need not reach it.
-	// It is a matter of one node and not part of the encoded form.
+	// Installed reports that the state was installed from a snapshot and no entry has been applied
+	// since, so the log may end before it. The field is local to a node and is not encoded.
 	Installed bool
 }
 
-const markVersion = 1
+const snapshotMetaVersion = 1
 
-// ErrBadMark is wrapped by the errors of DecodeMark.
-var ErrBadMark = errors.New("raft: bad mark")
+// ErrBadSnapshotMeta is wrapped by errors from DecodeSnapshotMeta.
+var ErrBadMark = errors.New("raft: bad snapshot metadata")
 
-// AppendBinary appends the encoded form of m.
+// AppendBinary appends the encoding of m to b.
 func (m Mark) AppendBinary(b []byte) []byte {
-	b = append(b, markVersion)
+	b = append(b, snapshotMetaVersion)
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.Index))
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.Term))
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.Config.Index))
 	return m.Config.AppendBinary(b)
 }
 
-// DecodeMark reads what AppendBinary wrote; b must hold nothing else. The error wraps ErrBadMark.
+// DecodeSnapshotMeta decodes the output of SnapshotMeta.AppendBinary. It rejects trailing bytes.
+// Errors wrap ErrBadSnapshotMeta.
 func DecodeMark(b []byte) (Mark, error) {
-	const fixed = 1 + 8 + 8 + 8
-	if len(b) < fixed || b[0] != markVersion {
-		return Mark{}, fmt.Errorf("%w: %d bytes, or a version that is not %d", ErrBadMark, len(b), markVersion)
+	const headerSize = 1 + 8 + 8 + 8
+	if len(b) < headerSize || b[0] != snapshotMetaVersion {
+		return Mark{}, fmt.Errorf("%w: truncated (%d bytes) or not version %d", ErrBadMark, len(b), snapshotMetaVersion)
 	}
-	config, err := DecodeConfig(Index(binary.LittleEndian.Uint64(b[17:])), b[fixed:])
+	config, err := DecodeConfig(Index(binary.LittleEndian.Uint64(b[17:])), b[headerSize:])
 	if err != nil {
 		return Mark{}, fmt.Errorf("%w: %w", ErrBadMark, err)
 	}
-	at := Position{Index(binary.LittleEndian.Uint64(b[1:])), Term(binary.LittleEndian.Uint64(b[9:]))}
-	return Mark{Position: at, Config: config}, nil
+	pos := Position{Index(binary.LittleEndian.Uint64(b[1:])), Term(binary.LittleEndian.Uint64(b[9:]))}
+	return Mark{Position: pos, Config: config}, nil
 }

@@ -2,16 +2,16 @@ package raft
 
 import "errors"
 
-// Errors that a Storage.Write may wrap when it has left no trace, so that the same writes may be tried again.
+// Storage.Write may wrap these errors if a write failed without any effect and can be retried.
 var (
-	// ErrDiskFull: the write found no room.
+	// ErrDiskFull means that there was not enough disk space for the write.
 	ErrDiskFull = errors.New("raft: disk full")
-	// ErrShortage: the operating system refused an open file or memory that the write needed.
-	ErrShortage = errors.New("raft: the system is short of open files or memory")
+	// ErrShortage means that the operating system ran out of file descriptors or memory.
+	ErrShortage = errors.New("raft: out of file descriptors or memory")
 )
 
-// retryable returns which of these errors a write has met, nil if it was none of them.
-func retryable(err error) error {
+// retryableCause returns ErrDiskFull or ErrShortage if err wraps it, and nil otherwise.
+func retryableCause(err error) error {
 	for _, e := range []error{ErrDiskFull, ErrShortage} {
 		if errors.Is(err, e) {
 			return e
@@ -20,70 +20,77 @@ func retryable(err error) error {
 	return nil
 }
 
-// Storage keeps a node's log and hard state. Write, Compact and Close are called by one goroutine at a time; meanwhile
-// others may call Read. The package raft/wal implements it; raft/rafttest has the suite of tests for implementations.
+// Storage persists a node's log and hard state. Write, Compact and Close are called by one
+// goroutine at a time. Read may be called concurrently with them.
+//
+// Package raft/wal implements Storage, and package raft/rafttest has a conformance test suite.
 type Storage interface {
-	// Load returns what the storage held when it was opened. It is called once, before anything else.
+	// Load returns the state that the storage contained when it was opened. It is called once,
+	// before any other method.
 	Load() (State, error)
-	// Write makes ws durable, in order, and returns when they are: it is all one may rely on after a crash, while a
-	// crash before the return may leave any prefix of ws, a torn write counting as not written. An error that wraps
-	// ErrDiskFull or ErrShortage leaves things as they were; any other error is final.
+	// Write performs ws in order and returns once they are durable. A crash before Write returns
+	// may preserve any prefix of ws, and a torn write counts as not written. An error that wraps
+	// ErrDiskFull or ErrShortage leaves the storage unchanged. Any other error is fatal.
 	Write(ws []Write) error
-	// Read returns entries from index lo on, in order, without a gap, at least one and no more than up to index hi
-	// (inclusive) or about maxBytes. Only indices whose Write has returned are asked for. An index that has been
-	// compacted gives an error that wraps ErrCompacted.
+	// Read returns consecutive entries from the range [lo, hi], starting at lo. It returns at least
+	// one entry and stops at about maxBytes. The caller requests only entries whose Write has
+	// returned. If lo has been compacted, the error wraps ErrCompacted.
 	Read(lo, hi Index, maxBytes int) ([]Entry, error)
-	// Compact allows the storage to drop entries up to and including the index, and returns the position that now
-	// precedes the first entry it still holds.
+	// Compact allows the storage to discard the entries up to and including upTo. It returns the
+	// position before the first remaining entry.
 	Compact(upTo Index) (Position, error)
-	// Close releases what the storage holds. It does not make anything durable.
+	// Close releases the storage's resources. It does not make any data durable.
 	Close() error
 }
 
-// ErrCompacted is wrapped by the error of a Read below the first entry.
+// ErrCompacted is wrapped by the error from Storage.Read if the entries have been compacted.
 var ErrCompacted = errors.New("raft: log is compacted")
 
-// State is what a Storage holds.
+// State describes the contents of a Storage.
 type State struct {
 	Hard HardState
-	// Base precedes the first entry, with the configuration in force there (the newest of the entries of KindConfig
-	// that were compacted, or that of the last Reset); zero for a log that was never compacted. A node whose state machine
-	// has lost its state knows by it who votes: it can be elected if its log is the longest, and hands over. Installed is
-	// not kept.
+	// Base is the position before the first entry, or zero if the log was never compacted. Its
+	// Config is the last compacted configuration or the one from the last Reset. Its Installed
+	// field is not stored.
+	//
+	// A node that has lost its state machine uses Base.Config to find the voters. It can then win
+	// an election if it has the longest log, and transfer leadership afterward.
 	Base Mark
-	// Last is the index of the last entry, Base.Index if there is none.
+	// Last is the index of the last entry, or Base.Index if the log is empty.
 	Last Index
-	// Runs gives the term of every entry after Base: each run begins where the term changes.
+	// Runs holds the terms of the entries after Base. A new run starts wherever the term changes.
 	Runs []TermRun
-	// Configs holds the entries of KindConfig after Base, in order.
+	// Configs holds the KindConfig entries after Base, in order.
 	Configs []Entry
 }
 
-// TermRun says that entries from First on, up to the next run, have Term.
+// TermRun is a range of entries with the same Term. It extends from First to the next run.
 type TermRun struct {
 	First Index
 	Term  Term
 }
 
-// Write is one step of a node's durable state. Its parts take effect in the order of the fields.
+// Write is one update to a node's durable state. Its fields are applied in declaration order.
 type Write struct {
-	// Seq numbers the writes of a node's run without a gap. What is durable is told by it, not by index and term: these
-	// are the same for an entry that was overwritten, and written again, while its first write was under way.
+	// Seq is the sequence number of the write. The numbers are consecutive within one run of a
+	// node. Durability is tracked by Seq and not by index and term, because an entry can be
+	// overwritten and restored while its first write is still in flight.
 	Seq uint64
-	// Reset, if its Index is not zero, replaces the whole log by an empty one that begins after this mark: a snapshot
-	// has been installed there.
+	// Reset, if its Index is not zero, discards the whole log after a snapshot has been installed.
+	// The new log starts after this position.
 	Reset Mark
 	// Hard, if not zero, is the new hard state.
 	Hard HardState
-	// TruncateFrom, if not zero, removes the entries from this index on.
+	// TruncateFrom, if not zero, removes the entries from this index onward.
 	TruncateFrom Index
-	// Entries follow the last entry without a gap.
+	// Entries are appended directly after the last entry.
 	Entries []Entry
-	// Then may be sent once the write and all before it are durable. A Storage leaves it alone.
+	// Then holds messages that may be sent once this write and all earlier ones are durable. A
+	// Storage ignores this field.
 	Then []Message
 }
 
-// Empty reports whether there is nothing to make durable.
+// Empty reports whether w contains nothing to persist.
 func (w Write) Empty() bool {
 	return w.Reset.Index == 0 && w.Hard == HardState{} && w.TruncateFrom == 0 && len(w.Entries) == 0
 }
