@@ -9,92 +9,93 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// keptBytesMax bounds the memory that a batch keeps for the next one.
-const keptBytesMax = 4 << 20
+// maxRetainedBytes is the largest buffer that a batch retains for reuse.
+const maxRetainedBytes = 4 << 20
 
-// batch builds the records of one Write in memory that is used again and again.
+// batch encodes the records of one Write into a reusable buffer.
 type batch struct {
 	buf []byte
-	// offsets tells where each entry begins, counted from the first record.
-	offsets []uint32
-	record  int // where the last record begins in buf
+	// offsets contains the offset of each entry in buf.
+	offsets     []uint32
+	recordStart int // offset of the current record in buf
 }
 
 func (b *batch) reset() {
-	if cap(b.buf) > keptBytesMax {
+	if cap(b.buf) > maxRetainedBytes {
 		b.buf, b.offsets = nil, nil
 	}
 	b.buf, b.offsets = b.buf[:0], b.offsets[:0]
 }
 
-// encode appends the records of ws, whose resets have been dealt with, and moves t along. The sums are left open, as
-// they depend on the segment.
-func (b *batch) encode(ws []raft.Write, t *trail) error {
+// encode appends the records for ws and updates t accordingly. The caller must have handled any
+// resets in ws. Checksums depend on the segment, so they are set later by finish.
+func (b *batch) encode(ws []raft.Write, t *logState) error {
 	for i := range ws {
 		w := &ws[i]
 		if w.Hard != (raft.HardState{}) {
 			t.hard = w.Hard
-			b.begin(kindHard)
-			b.buf = appendHard(b.buf, t.hard)
-			b.end()
+			b.startRecord(kindHardState)
+			b.buf = appendHardState(b.buf, t.hard)
+			b.endRecord()
 		}
 		if from := w.TruncateFrom; from != 0 && from != t.last+1 {
 			if from <= t.base.Index || from > t.last {
-				return fmt.Errorf("wal: truncation from %d is outside the log from %d to %d", from, t.base.Index+1, t.last)
+				return fmt.Errorf("wal: cannot truncate from index %d: log range is [%d, %d]",
+					from, t.base.Index+1, t.last)
 			}
 			t.truncate(from)
-			b.begin(kindTruncate)
-			b.buf = appendMark(b.buf, t.end())
-			b.end()
+			b.startRecord(kindTruncate)
+			b.buf = appendBoundary(b.buf, t.end())
+			b.endRecord()
 		}
-		if err := b.entries(w.Entries, t); err != nil {
+		if err := b.appendEntries(w.Entries, t); err != nil {
 			return err
 		}
 	}
-	if len(b.buf) > batchBytesMax {
-		return fmt.Errorf("wal: a batch of %d bytes is larger than %d", len(b.buf), batchBytesMax)
+	if len(b.buf) > maxBatchBytes {
+		return fmt.Errorf("wal: batch size %d exceeds the maximum of %d bytes", len(b.buf), maxBatchBytes)
 	}
 	return nil
 }
 
-func (b *batch) entries(list []raft.Entry, t *trail) error {
-	if len(list) == 0 {
+func (b *batch) appendEntries(entries []raft.Entry, t *logState) error {
+	if len(entries) == 0 {
 		return nil
 	}
-	b.begin(kindEntries)
-	for _, e := range list {
+	b.startRecord(kindEntries)
+	for _, e := range entries {
 		if e.Size() == 0 || e.Size() > raft.EntryHeaderBytes+raft.MaxDataBytes {
-			return errors.New("wal: an entry is empty or too large")
+			return errors.New("wal: entry is empty or too large")
 		}
 		if err := t.append(e); err != nil {
 			return fmt.Errorf("wal: %w", err)
 		}
-		if len(b.buf)-b.record >= recordHeaderBytes+groupBytes {
-			b.end()
-			b.begin(kindEntries)
+		if len(b.buf)-b.recordStart >= recordHeaderBytes+entryGroupBytes {
+			b.endRecord()
+			b.startRecord(kindEntries)
 		}
 		b.offsets = append(b.offsets, uint32(len(b.buf)))
 		b.buf = append(b.buf, e.Bytes()...)
 	}
-	b.end()
+	b.endRecord()
 	return nil
 }
 
-func (b *batch) begin(kind byte) {
-	b.record = len(b.buf)
+func (b *batch) startRecord(kind byte) {
+	b.recordStart = len(b.buf)
 	var head [recordHeaderBytes]byte
-	head[recKindAt] = kind
+	head[recordKindOffset] = kind
 	b.buf = append(b.buf, head[:]...)
 }
 
-func (b *batch) end() {
-	binary.LittleEndian.PutUint32(b.buf[b.record:], uint32(len(b.buf)-b.record-recordHeaderBytes))
+func (b *batch) endRecord() {
+	binary.LittleEndian.PutUint32(b.buf[b.recordStart:], uint32(len(b.buf)-b.recordStart-recordHeaderBytes))
 	for len(b.buf)%recordAlign != 0 {
 		b.buf = append(b.buf, 0)
 	}
 }
 
-// finish gives the records the number of their batch and their sums.
+// finish sets the batch number and the checksums in every record.
 func (b *batch) finish(seed uint32, number uint64) {
 	for rest := b.buf; len(rest) > 0; {
 		size := align(recordHeaderBytes + int64(binary.LittleEndian.Uint32(rest)))
@@ -106,19 +107,19 @@ func (b *batch) finish(seed uint32, number uint64) {
 func finishRecord(rec []byte, seed uint32, number uint64, last bool) {
 	le := binary.LittleEndian
 	payload := rec[recordHeaderBytes : recordHeaderBytes+le.Uint32(rec)]
-	le.PutUint32(rec[recSumAt:], crc32.Update(seed, castagnoli, payload))
-	le.PutUint64(rec[recBatchAt:], number)
+	le.PutUint32(rec[recordChecksumOffset:], crc32.Update(seed, castagnoli, payload))
+	le.PutUint64(rec[recordBatchOffset:], number)
 	if last {
-		rec[recFlagsAt] = recFlagLast
+		rec[recordFlagsOffset] = recordFlagLast
 	}
-	le.PutUint32(rec[recHeadSumAt:], crc32.Update(seed, castagnoli, rec[:recHeadSumAt]))
+	le.PutUint32(rec[recordHeaderChecksumOffset:], crc32.Update(seed, castagnoli, rec[:recordHeaderChecksumOffset]))
 }
 
-// sealRecord says that the log goes on in another segment.
+// sealRecord returns a record that closes a segment and contains the number of the next segment.
 func sealRecord(seed uint32, number, next uint64) []byte {
 	rec := make([]byte, sealBytes)
 	binary.LittleEndian.PutUint32(rec, sealBytes-recordHeaderBytes)
-	rec[recKindAt] = kindSeal
+	rec[recordKindOffset] = kindSeal
 	binary.LittleEndian.PutUint64(rec[recordHeaderBytes:], next)
 	finishRecord(rec, seed, number, true)
 	return rec

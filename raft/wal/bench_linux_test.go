@@ -14,8 +14,8 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// cpu returns what the process has used.
-func cpu(b *testing.B) time.Duration {
+// cpuTime returns the user and system CPU time that the process has used.
+func cpuTime(b *testing.B) time.Duration {
 	b.Helper()
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -24,21 +24,22 @@ func cpu(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// meter adds up what one of two rivals takes.
+// meter accumulates the wall-clock and CPU time of one implementation.
 type meter struct{ wall, cpu time.Duration }
 
 func (m *meter) run(b *testing.B, n int, f func()) {
 	b.Helper()
-	wall, used := time.Now(), cpu(b)
+	wall, startCPU := time.Now(), cpuTime(b)
 	for range n {
 		f()
 	}
 	m.wall += time.Since(wall)
-	m.cpu += cpu(b) - used
+	m.cpu += cpuTime(b) - startCPU
 }
 
-// BenchmarkWrite appends batches of 128-byte commands durably, in turns with the floor: the same bytes by a plain pwrite
-// and fdatasync on a file that was filled with zeros. The floor's own CPU is mostly the kernel's.
+// BenchmarkWrite durably appends batches of 128-byte commands. It alternates with a baseline that
+// writes the same number of bytes to a zero-filled file using pwrite and fdatasync. The baseline's
+// CPU time is mostly spent in the kernel. Its metrics are labeled "floor".
 func BenchmarkWrite(b *testing.B) {
 	for _, batch := range []int{1, 16, 64, 256} {
 		b.Run(fmt.Sprintf("batch=%d", batch), func(b *testing.B) {
@@ -47,16 +48,16 @@ func BenchmarkWrite(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			l, err := wal.Create(wal.Options{FS: fs, Identity: someone})
+			l, err := wal.Create(wal.Options{FS: fs, Identity: testIdentity})
 			if err != nil {
 				b.Fatal(err)
 			}
-			plain := newFloor(b, filepath.Join(dir, "floor"))
-			const block = 25
-			writes := make([][]raft.Write, block)
+			baseline := newBaselineLog(b, filepath.Join(dir, "floor"))
+			const writesPerIteration = 25
+			writes := make([][]raft.Write, writesPerIteration)
 			size := rafttest.Entries(1, 1, 1, 128)[0].Size()
 			payload := make([]byte, batch*size)
-			var ours, floor meter
+			var walMeter, baselineMeter meter
 			var mallocs uint64
 			last := raft.Index(0)
 			b.ResetTimer()
@@ -68,7 +69,7 @@ func BenchmarkWrite(b *testing.B) {
 				var before, after runtime.MemStats
 				runtime.ReadMemStats(&before)
 				i := 0
-				ours.run(b, block, func() {
+				walMeter.run(b, writesPerIteration, func() {
 					if err := l.Write(writes[i]); err != nil {
 						b.Fatal(err)
 					}
@@ -76,7 +77,7 @@ func BenchmarkWrite(b *testing.B) {
 				})
 				runtime.ReadMemStats(&after)
 				mallocs += after.Mallocs - before.Mallocs
-				floor.run(b, block, func() { plain.append(b, payload) })
+				baselineMeter.run(b, writesPerIteration, func() { baseline.append(b, payload) })
 				if last > 200_000 {
 					if _, err := l.Compact(last - 100_000); err != nil {
 						b.Fatal(err)
@@ -84,12 +85,12 @@ func BenchmarkWrite(b *testing.B) {
 				}
 			}
 			b.StopTimer()
-			n := float64(b.N * block)
-			b.ReportMetric(float64(ours.wall.Nanoseconds())/1e3/n, "µs/sync")
-			b.ReportMetric(float64(floor.wall.Nanoseconds())/1e3/n, "floor-µs/sync")
-			b.ReportMetric(float64(ours.wall)/float64(floor.wall), "x-floor")
-			b.ReportMetric(float64(ours.cpu.Nanoseconds())/1e3/n/float64(batch), "cpu-µs/entry")
-			b.ReportMetric(float64(floor.cpu.Nanoseconds())/1e3/n/float64(batch), "floor-cpu-µs/entry")
+			n := float64(b.N * writesPerIteration)
+			b.ReportMetric(float64(walMeter.wall.Nanoseconds())/1e3/n, "µs/sync")
+			b.ReportMetric(float64(baselineMeter.wall.Nanoseconds())/1e3/n, "floor-µs/sync")
+			b.ReportMetric(float64(walMeter.wall)/float64(baselineMeter.wall), "x-floor")
+			b.ReportMetric(float64(walMeter.cpu.Nanoseconds())/1e3/n/float64(batch), "cpu-µs/entry")
+			b.ReportMetric(float64(baselineMeter.cpu.Nanoseconds())/1e3/n/float64(batch), "floor-cpu-µs/entry")
 			b.ReportMetric(float64(mallocs)/n, "mallocs/sync")
 			b.ReportMetric(0, "ns/op")
 			if err := l.Close(); err != nil {
@@ -99,14 +100,14 @@ func BenchmarkWrite(b *testing.B) {
 	}
 }
 
-// floor is the least that a durable append can be.
-type floor struct {
-	file *os.File
-	at   int64
-	size int64
+// baselineLog performs the minimum work required for a durable append.
+type baselineLog struct {
+	file   *os.File
+	offset int64
+	size   int64
 }
 
-func newFloor(b *testing.B, path string) *floor {
+func newBaselineLog(b *testing.B, path string) *baselineLog {
 	b.Helper()
 	f, err := os.Create(path)
 	if err != nil {
@@ -119,26 +120,26 @@ func newFloor(b *testing.B, path string) *floor {
 	if err := f.Sync(); err != nil {
 		b.Fatal(err)
 	}
-	return &floor{file: f, size: wal.DefaultSegmentBytes}
+	return &baselineLog{file: f, size: wal.DefaultSegmentBytes}
 }
 
-func (f *floor) append(b *testing.B, p []byte) {
+func (f *baselineLog) append(b *testing.B, p []byte) {
 	b.Helper()
-	if f.at+int64(len(p)) > f.size {
-		f.at = 0
+	if f.offset+int64(len(p)) > f.size {
+		f.offset = 0
 	}
-	if _, err := f.file.WriteAt(p, f.at); err != nil {
+	if _, err := f.file.WriteAt(p, f.offset); err != nil {
 		b.Fatal(err)
 	}
 	if err := syscall.Fdatasync(int(f.file.Fd())); err != nil {
 		b.Fatal(err)
 	}
-	f.at += int64(len(p))
+	f.offset += int64(len(p))
 }
 
-// BenchmarkRead reads the log in pieces of 256 KiB, as a leader does for a follower that was away.
+// BenchmarkRead reads the log in 256 KiB chunks, as a leader does for a lagging follower.
 func BenchmarkRead(b *testing.B) {
-	storage, err := place(0, nil, func() (wal.FS, error) { return wal.DirFS(b.TempDir() + "/log") })()
+	storage, err := newOpener(0, nil, func() (wal.FS, error) { return wal.DirFS(b.TempDir() + "/log") })()
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -7,17 +7,19 @@ import (
 	"path/filepath"
 )
 
-// ErrInUse is wrapped by the error of DirFS for a directory that a process is using, this one included.
+// ErrInUse is wrapped by the error that DirFS returns if the directory is already locked, whether
+// by this process or by another.
 var ErrInUse = errors.New("wal: directory is in use")
 
-// Dir is a directory of the operating system, held for one owner.
+// Dir is an [FS] backed by an exclusively locked operating system directory.
 type Dir struct {
 	path   string
 	handle *os.File
 }
 
-// DirFS opens a directory, and makes it, with mode 0700, if only its last element is missing. The directory is locked
-// against every other DirFS until Close; the error then wraps ErrInUse. A Log closes its FS.
+// DirFS opens and locks the directory at path. If the directory does not exist, DirFS creates it
+// with mode 0700; the parent must exist. Until the Dir is closed, other calls to DirFS for the same
+// directory return an error wrapping [ErrInUse]. Closing a [Log] also closes its Dir.
 func DirFS(path string) (*Dir, error) {
 	switch err := os.Mkdir(path, 0o700); {
 	case err == nil:
@@ -37,10 +39,11 @@ func DirFS(path string) (*Dir, error) {
 	return &Dir{path: path, handle: handle}, nil
 }
 
-// Close lets go of the directory; files that are open remain so.
+// Close unlocks and closes the directory. It does not close open files.
 func (d *Dir) Close() error { return unlockDir(d.handle) }
 
-// Open opens a file for reading and writing; with create it must not exist yet.
+// Open opens the named file for reading and writing. If create is true, Open creates the file,
+// which must not already exist.
 func (d *Dir) Open(name string, create bool) (File, error) {
 	flags := os.O_RDWR
 	if create {
@@ -53,15 +56,15 @@ func (d *Dir) Open(name string, create bool) (File, error) {
 	return &file{f}, nil
 }
 
-// Rename gives a file another name, atomically.
+// Rename atomically renames a file.
 func (d *Dir) Rename(from, to string) error {
 	return os.Rename(filepath.Join(d.path, from), filepath.Join(d.path, to))
 }
 
-// Remove removes a name.
+// Remove removes the named file.
 func (d *Dir) Remove(name string) error { return os.Remove(filepath.Join(d.path, name)) }
 
-// List returns the names of all files, sorted.
+// List returns the names of all files in sorted order.
 func (d *Dir) List() ([]string, error) {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
@@ -74,7 +77,7 @@ func (d *Dir) List() ([]string, error) {
 	return names, nil
 }
 
-// SyncDir makes the names durable.
+// SyncDir makes the directory entries durable.
 func (d *Dir) SyncDir() error { return d.handle.Sync() }
 
 func syncPath(path string) error {
@@ -85,7 +88,7 @@ func syncPath(path string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// file is an os.File whose Sync writes no more metadata than it must.
+// file is an os.File whose Sync uses fdatasync where available, to avoid writing unneeded metadata.
 type file struct{ *os.File }
 
 func (f *file) Sync() error { return dataSync(f.File) }

@@ -20,16 +20,16 @@ import (
 )
 
 const (
-	childDir  = "LOCKD_DISK_CHILD"
-	childSeed = "LOCKD_DISK_SEED"
+	childDirEnv  = "LOCKD_DISK_CHILD"
+	childSeedEnv = "LOCKD_DISK_SEED"
 )
 
-func openReal(dir string) (*wal.Log, error) {
+func openOnDisk(dir string) (*wal.Log, error) {
 	fs, err := wal.DirFS(filepath.Join(dir, "log"))
 	if err != nil {
 		return nil, err
 	}
-	o := wal.Options{FS: fs, Identity: someone, SegmentBytes: 256 << 10}
+	o := wal.Options{FS: fs, Identity: testIdentity, SegmentBytes: 256 << 10}
 	if _, exists, err := wal.Inspect(fs); err != nil || exists {
 		if err != nil {
 			return nil, err
@@ -39,25 +39,27 @@ func openReal(dir string) (*wal.Log, error) {
 	return wal.Create(o)
 }
 
-// dataBytes is the size of an entry's data, which the parent has to know.
+// dataBytes returns the data size of entry i. It is deterministic, so that the parent process can
+// verify the child's entries.
 func dataBytes(i raft.Index) int { return int(i*7919) % 3000 }
 
-// TestMain makes the test binary, when told so, the process that loses power.
+// TestMain runs the test binary as the writer child process if childDirEnv is set.
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(childDir); dir != "" {
-		fmt.Println(writeForEver(dir))
+	if dir := os.Getenv(childDirEnv); dir != "" {
+		fmt.Println(writeUntilError(dir))
 		return
 	}
 	os.Exit(m.Run())
 }
 
-// writeForEver writes to a log and tells of what was acknowledged, until an error.
-func writeForEver(dir string) error {
+// writeUntilError writes to the log in dir and prints a line for each acknowledged write. After an
+// error it prints "final" if the next write also fails.
+func writeUntilError(dir string) error {
 	var seed uint64
-	if _, err := fmt.Sscan(os.Getenv(childSeed), &seed); err != nil {
+	if _, err := fmt.Sscan(os.Getenv(childSeedEnv), &seed); err != nil {
 		return err
 	}
-	l, err := openReal(dir)
+	l, err := openOnDisk(dir)
 	if err != nil {
 		return err
 	}
@@ -65,50 +67,53 @@ func writeForEver(dir string) error {
 	if err != nil {
 		return err
 	}
-	random := rand.New(rand.NewPCG(seed, 1))
+	rng := rand.New(rand.NewPCG(seed, 1))
 	base, last, term := state.Base.Position, state.Last, state.Hard.Term+1
 	for ; err == nil; term++ {
-		w := raft.Write{Hard: hard(term, raft.NodeID(term))}
-		if back := raft.Index(random.IntN(4)); random.IntN(10) == 0 && last > base.Index+back {
-			w.TruncateFrom = last + 1 - back
-			last -= back
+		w := raft.Write{Hard: hardState(term, raft.NodeID(term))}
+		if numTruncated := raft.Index(rng.IntN(4)); rng.IntN(10) == 0 && last > base.Index+numTruncated {
+			w.TruncateFrom = last + 1 - numTruncated
+			last -= numTruncated
 		}
-		for range random.IntN(20) {
+		for range rng.IntN(20) {
 			last++
 			w.Entries = append(w.Entries, rafttest.Entries(last, term, 1, dataBytes(last))...)
 		}
-		if random.IntN(100) == 0 {
+		if rng.IntN(100) == 0 {
 			last += 10
-			w = raft.Write{Reset: mark(last, term), Hard: w.Hard}
+			w = raft.Write{Reset: snapshotMeta(last, term), Hard: w.Hard}
 			base = w.Reset.Position
 		}
 		if err = l.Write([]raft.Write{w}); err == nil {
 			fmt.Printf("ack %d %d\n", last, term)
 		}
-		if err == nil && random.IntN(20) == 0 && last > base.Index+50 {
+		if err == nil && rng.IntN(20) == 0 && last > base.Index+50 {
 			base, err = l.Compact(last - 50)
 		}
 	}
-	if again := l.Write([]raft.Write{{Hard: hard(term+1, 1)}}); again != nil {
+	if retryErr := l.Write([]raft.Write{{Hard: hardState(term+1, 1)}}); retryErr != nil {
 		fmt.Println("final")
 	}
 	return err
 }
 
-// acks is what a child has acknowledged: the end of the log by term, which rises with each write, and which of the terms
-// were told before the power went.
+// acks records the writes that a child process acknowledged. Each write has a higher term than the
+// previous one, so a term identifies a write.
 type acks struct {
-	last   map[raft.Term]raft.Index
-	before raft.Term
+	lastIndex         map[raft.Term]raft.Index
+	lastTermBeforeCut raft.Term
 }
 
-// writeUntil runs a child until it has acknowledged so many writes, and calls stop. What it acknowledges while the power
-// goes may be there or not: with real power nobody would hear it, and a flush that is under way when ext4 is shut down may
-// find its transaction gone and call that a success.
-func writeUntil(t *testing.T, dir string, seed uint64, writes int, stop func()) acks {
+// runWriter starts a child process, calls stop after the given number of acknowledged writes, and
+// waits for the child to exit.
+//
+// Writes acknowledged after that point may or may not be durable. In a real power failure those
+// acknowledgments would never be sent, and a sync that is in flight when ext4 shuts down may
+// falsely report success.
+func runWriter(t *testing.T, dir string, seed uint64, writes int, stop func()) acks {
 	t.Helper()
 	child := exec.Command(os.Args[0])
-	child.Env = append(os.Environ(), childDir+"="+dir, fmt.Sprintf("%s=%d", childSeed, seed))
+	child.Env = append(os.Environ(), childDirEnv+"="+dir, fmt.Sprintf("%s=%d", childSeedEnv, seed))
 	pipe, err := child.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -117,80 +122,83 @@ func writeUntil(t *testing.T, dir string, seed uint64, writes int, stop func()) 
 	if err := child.Start(); err != nil {
 		t.Fatal(err)
 	}
-	told, final, text := acks{last: map[raft.Term]raft.Index{}}, false, ""
+	acked, final, lastLine := acks{lastIndex: map[raft.Term]raft.Index{}}, false, ""
 	for lines := bufio.NewScanner(pipe); lines.Scan(); {
 		var last raft.Index
 		var term raft.Term
 		if n, _ := fmt.Sscanf(lines.Text(), "ack %d %d", &last, &term); n != 2 {
-			text = lines.Text()
-			final = final || text == "final"
+			lastLine = lines.Text()
+			final = final || lastLine == "final"
 			continue
 		}
-		told.last[term] = last
-		if len(told.last) == writes {
-			told.before = term
+		acked.lastIndex[term] = last
+		if len(acked.lastIndex) == writes {
+			acked.lastTermBeforeCut = term
 			stop()
 		}
 	}
-	if err := child.Wait(); told.before == 0 || !final {
-		t.Fatalf("the child ended after %d of %d writes, error final: %v, %s, %v", len(told.last), writes, final, text, err)
+	if err := child.Wait(); acked.lastTermBeforeCut == 0 || !final {
+		t.Fatalf("child exited after %d of %d writes (permanent error: %v, last output: %q, exit error: %v)",
+			len(acked.lastIndex), writes, final, lastLine, err)
 	}
-	return told
+	return acked
 }
 
-// Invariant 5, trap 54, L9: ten power cuts of a real file system, on one log: nothing acknowledged is lost, neither
-// entries nor the hard state, and a failed write is final.
+// TestDiskPowerCuts cuts the power to a real file system ten times while one log is being written.
+// No acknowledged entry or hard state may be lost, and a write failure must be permanent.
 func TestDiskPowerCuts(t *testing.T) {
-	e := testdisk.Ext4(t, 64)
+	disk := testdisk.Ext4(t, 64)
 	total := 0
 	for round := range uint64(10) {
 		writes := 50 + int(round*37)%200
-		told := writeUntil(t, e.Dir, round, writes, func() { e.CutPower(t) })
-		e.Restart(t)
-		l, err := openReal(e.Dir)
+		acked := runWriter(t, disk.Dir, round, writes, func() { disk.CutPower(t) })
+		disk.Restart(t)
+		l, err := openOnDisk(disk.Dir)
 		if err != nil {
-			t.Fatalf("round %d: %v", round, err)
+			t.Fatalf("round %d: open: %v", round, err)
 		}
-		checkReal(t, l, told)
+		checkAcked(t, l, acked)
 		if err := l.Close(); err != nil {
 			t.Fatal(err)
 		}
 		total += writes
 	}
-	t.Logf("%d writes acknowledged at least, 10 power cuts, nothing lost", total)
+	t.Logf("verified at least %d acknowledged writes across 10 power cuts", total)
 }
 
-// checkReal compares a log with what was acknowledged. One write more than was ever told may be there.
-func checkReal(t *testing.T, l *wal.Log, told acks) {
+// checkAcked verifies that l contains the acknowledged writes. It may also contain one write that
+// was never acknowledged.
+func checkAcked(t *testing.T, l *wal.Log, acked acks) {
 	t.Helper()
 	state, err := l.Load()
 	if err != nil {
 		t.Fatal(err)
 	}
 	term := state.Hard.Term
-	if newest := slices.Max(slices.Collect(maps.Keys(told.last))); term < told.before || term > newest+1 {
-		t.Fatalf("terms up to %d were acknowledged before the power went, up to %d at all; term %d is there", told.before, newest, term)
+	newest := slices.Max(slices.Collect(maps.Keys(acked.lastIndex)))
+	if term < acked.lastTermBeforeCut || term > newest+1 {
+		t.Fatalf("recovered term %d, want %d to %d", term, acked.lastTermBeforeCut, newest+1)
 	}
-	if last, known := told.last[term]; known && state.Last != last {
-		t.Fatalf("entry %d was acknowledged, entry %d is the last", last, state.Last)
+	if last, ok := acked.lastIndex[term]; ok && state.Last != last {
+		t.Fatalf("acknowledged last index is %d, but the log ends at %d", last, state.Last)
 	}
 	for i := state.Base.Index + 1; i <= state.Last; {
 		got, err := l.Read(i, state.Last, 1<<20)
 		if err != nil {
-			t.Fatalf("read %d: %v", i, err)
+			t.Fatalf("Read(%d): %v", i, err)
 		}
 		for _, e := range got {
 			want := rafttest.Entries(i, e.Term(), 1, dataBytes(i))[0]
 			if string(e.Bytes()) != string(want.Bytes()) {
-				t.Fatalf("entry %d is another one", i)
+				t.Fatalf("entry %d differs from the entry that was written", i)
 			}
 			i++
 		}
 	}
 }
 
-// A full file system keeps the log alive: what was acknowledged is there, what is refused leaves no trace, and when
-// there is room the log goes on.
+// TestDiskFullFileSystem checks that the log survives a full file system: acknowledged writes are
+// intact, rejected writes have no effect, and writing resumes once space is freed.
 func TestDiskFullFileSystem(t *testing.T) {
 	testdisk.Need(t)
 	for name, mount := range map[string]func(t *testing.T) string{
@@ -203,7 +211,7 @@ func TestDiskFullFileSystem(t *testing.T) {
 			if err := os.WriteFile(ballast, make([]byte, 2<<20), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			l, err := openReal(dir)
+			l, err := openOnDisk(dir)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -217,22 +225,27 @@ func TestDiskFullFileSystem(t *testing.T) {
 					last += 20
 				}
 			}
-			mustFail(t, "write", err, raft.ErrDiskFull)
-			mustFail(t, "second write", l.Write([]raft.Write{{Entries: rafttest.Entries(last+1, 1, 300, 3000)}}), raft.ErrDiskFull)
-			checkReal(t, l, acks{last: map[raft.Term]raft.Index{0: last}})
+			requireErrorIs(t, "write", err, raft.ErrDiskFull)
+			requireErrorIs(
+				t,
+				"second write",
+				l.Write([]raft.Write{{Entries: rafttest.Entries(last+1, 1, 300, 3000)}}),
+				raft.ErrDiskFull,
+			)
+			checkAcked(t, l, acks{lastIndex: map[raft.Term]raft.Index{0: last}})
 			if err := os.Remove(ballast); err != nil {
 				t.Fatal(err)
 			}
 			if err := l.Write([]raft.Write{{Entries: rafttest.Entries(last+1, 1, 1, dataBytes(last+1))}}); err != nil {
-				t.Fatalf("when there is room again: %v", err)
+				t.Fatalf("Write after freeing space: %v", err)
 			}
 			if err := l.Close(); err != nil {
 				t.Fatal(err)
 			}
-			if l, err = openReal(dir); err != nil {
+			if l, err = openOnDisk(dir); err != nil {
 				t.Fatal(err)
 			}
-			checkReal(t, l, acks{last: map[raft.Term]raft.Index{0: last + 1}})
+			checkAcked(t, l, acks{lastIndex: map[raft.Term]raft.Index{0: last + 1}})
 			if err := l.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -240,11 +253,11 @@ func TestDiskFullFileSystem(t *testing.T) {
 	}
 }
 
-// A real directory in which no file can be made for a while, as in a process without descriptors, refuses what needs the next segment, keeps
-// what was acknowledged, and goes on.
+// TestDiskWithoutDescriptors makes file creation fail with EMFILE in a real directory. The log must
+// reject writes that need a new segment, keep acknowledged writes, and resume afterward.
 func TestDiskWithoutDescriptors(t *testing.T) {
 	f := faultfs.Mount(t, t.TempDir())
-	l, err := openReal(f.Dir)
+	l, err := openOnDisk(f.Dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -254,20 +267,20 @@ func TestDiskWithoutDescriptors(t *testing.T) {
 		last++
 		err = l.Write([]raft.Write{{Entries: rafttest.Entries(last, 1, 1, dataBytes(last))}})
 	}
-	mustFail(t, "write", err, raft.ErrShortage)
+	requireErrorIs(t, "write", err, raft.ErrShortage)
 	f.Heal()
 	for i := range raft.Index(300) {
 		if err := l.Write([]raft.Write{{Entries: rafttest.Entries(last+i, 1, 1, dataBytes(last+i))}}); err != nil {
-			t.Fatalf("with descriptors again: %v", err)
+			t.Fatalf("Write after the shortage ended: %v", err)
 		}
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if l, err = openReal(f.Dir); err != nil {
+	if l, err = openOnDisk(f.Dir); err != nil {
 		t.Fatal(err)
 	}
-	checkReal(t, l, acks{last: map[raft.Term]raft.Index{0: last + 299}})
+	checkAcked(t, l, acks{lastIndex: map[raft.Term]raft.Index{0: last + 299}})
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}

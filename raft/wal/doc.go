@@ -1,63 +1,81 @@
-// Package wal keeps a raft.Node's log and hard state in segment files: an implementation of raft.Storage that costs one
-// write and one flush for every batch. It does not use a key-value store: that would cost more for a batch, may end the
-// process by a signal when the disk is full, and does not tell damage in the middle of the log from a torn tail.
+// Package wal implements [raft.Storage] as a write-ahead log. It stores a node's Raft log and hard
+// state in segment files, using one write and one sync per batch.
+//
+// The package does not use a key-value store. Such a store costs more per batch, may crash the
+// process with a signal when the disk is full, and cannot distinguish corruption in the middle of
+// the log from a torn tail.
 //
 // # Format
 //
-// A log is a directory of its own. Segment n is the file "%016x.wal" of n; segments are numbered from 1 without a gap.
-// Files called "*.spare" are space for segments to come and hold nothing. A file called RETIRED ends the log for good.
-// All numbers are little endian, all sums CRC32C.
+// Each log has a dedicated directory. Segment files are named after their number, formatted as
+// "%016x.wal", and are numbered consecutively from 1. Files named "*.spare" are preallocated for
+// future segments and contain no data. A file named RETIRED permanently disables the log. All
+// integers are little-endian, and all checksums are CRC32C.
 //
-// A segment begins with a header of one page of 4096 bytes, or more if the configuration needs it:
+// A segment starts with a header of one 4096-byte page, or more pages for a large configuration:
 //
-//	  0  magic "lockdwal"
-//	  8  format version, 4 bytes
-//	 12  sum of all other bytes of the header, 4 bytes
-//	 16  length of the header, 4 bytes; zero, 4 bytes
-//	 24  identity: cluster, 16 bytes; node, 8 bytes; incarnation, 8 bytes
-//	 56  number of the segment, 8 bytes
-//	 64  number of the last batch before this segment, 8 bytes
-//	 72  hard state when the segment began: term, vote's node, vote's incarnation, 24 bytes
-//	 96  flags, 8 bytes: 1 = the log begins here, older segments are void; 2 = the segment got its name only when its
-//	     first batch was on disk
-//	104  length of the mark, 4 bytes
-//	108  mark before the first entry, when the segment began: index, term, index of the configuration in force there,
-//	     24 bytes, and that configuration as its entry holds it
+//	offset  size  field
+//	     0     8  magic "lockdwal"
+//	     8     4  format version
+//	    12     4  checksum of all other header bytes
+//	    16     4  header length
+//	    20     4  zero
+//	    24    32  identity: cluster ID (16), node ID (8), incarnation (8)
+//	    56     8  segment number
+//	    64     8  number of the last batch before this segment
+//	    72    24  hard state at the start of the segment: term, vote node ID, vote incarnation
+//	    96     8  flags: 1 = the log starts here and older segments are obsolete;
+//	              2 = the first batch was synced before the file got its segment name
+//	   104     4  length of the base boundary
+//	   108   24+  base boundary: the end of the log at the start of the segment
 //
-// Records follow, each at a multiple of 8 bytes:
+// A boundary consists of an entry's index and term and the index of the configuration in effect at
+// that entry (8 bytes each), followed by the data of that configuration entry.
 //
-//	 0  length of the payload, 4 bytes; never 0
-//	 4  sum of the payload, 4 bytes
-//	 8  number of the batch, 8 bytes
-//	16  kind: 1 hard state, 2 truncation, 3 entries, 4 seal
-//	17  flags: 1 = the last record of its batch
-//	18  zero, 2 bytes
-//	20  sum of the 20 bytes before, 4 bytes
-//	24  payload: the hard state, 24 bytes; the mark at the log's end after a truncation, as in the header; one or more
-//	    entries in their own encoding, with their own sums; or the number of the following segment, 8 bytes
+// Records follow the header, each aligned to 8 bytes:
 //
-// The sums of records start from a seed made of the identity and the segment's number, so that what an earlier life of
-// a recycled file has left is never taken for a record.
+//	offset  size  field
+//	     0     4  payload length; never 0
+//	     4     4  payload checksum
+//	     8     8  batch number
+//	    16     1  kind: 1 = hard state, 2 = truncation, 3 = entries, 4 = seal
+//	    17     1  flags: 1 = last record of its batch
+//	    18     2  zero
+//	    20     4  checksum of the preceding 20 bytes
+//	    24        payload
+//
+// The payload depends on the kind:
+//
+//   - Hard state: 24 bytes, as in the segment header.
+//   - Truncation: the boundary at the new end of the log.
+//   - Entries: one or more entries in Raft's encoding, each with its own checksum.
+//   - Seal: the number of the next segment (8 bytes).
+//
+// Record checksums are seeded with the identity and the segment number, so stale data in a recycled
+// file is never mistaken for a record.
 //
 // # Guarantees
 //
-// A batch is what one call of Write stores. It is written by one WriteAt and made durable by one Sync, and never begun
-// before the batch before it was durable. A batch that finds no room in the present segment begins the next one, and
-// comes into being together with it, by the renaming of a file that is already on disk. So at start
+// A batch is the data of one call to [Log.Write]. It is written with one WriteAt and one Sync, and
+// only after the previous batch is durable. A batch that does not fit in the active segment is
+// written to a spare file, which is then renamed, so the batch and its segment appear atomically.
+// These rules let [Open] classify an invalid record:
 //
-//   - a damaged record of the highest batch that can be found is a torn tail: a power cut has interrupted a Write that
-//     never returned. The batch is removed whole, and its place filled with zeros before anything else is written.
-//   - a damaged record before that, or a missing segment, means that the log has lost what it had acknowledged. Open
-//     gives a CorruptError and retires the identity: a node that forgot its vote or its entries must never vote or
-//     acknowledge under its old name.
+//   - An invalid record in the newest batch is a torn tail: a power failure interrupted a Write
+//     that never returned. Open overwrites the whole batch with zeros before any new write.
+//   - An invalid record in an earlier batch, or a missing segment, means that acknowledged data was
+//     lost. Open returns a [CorruptError] and retires the identity, because a node that has lost
+//     its vote or its entries must never vote or acknowledge entries under that identity again.
 //
-// Damage inside the very last batch cannot be told from a torn tail, unless it is the first of its segment.
+// Corruption in the newest batch is indistinguishable from a torn tail, unless that batch is the
+// first in its segment.
 //
-// What the last batch holds is written and flushed once more by Open: it may have been read from a cache that a failed
-// flush has left behind.
+// Open rewrites and syncs the last batch, because after a failed sync the page cache may contain
+// data that never reached the disk.
 //
 // # Concurrency
 //
-// A Log is used by one writer (Write, Compact, Close) and any number of readers (Read). The next segment is filled with
-// zeros on a goroutine of its own, or wherever Options.Background puts it; Close waits for it.
+// A Log supports one writer (Write, Compact, Close) and any number of concurrent readers (Read).
+// The next segment is preallocated in a separate goroutine, or by [Options.Background] if it is
+// set. Close waits for a running preallocation to finish.
 package wal

@@ -5,14 +5,15 @@ import (
 	"os"
 )
 
-// SumHeader gives a segment's header the sum of its bytes.
-func SumHeader(b []byte) []byte {
-	binary.LittleEndian.PutUint32(b[headSumAt:], headerSum(b))
+// FixHeaderChecksum recomputes the checksum of the segment header b in place and returns b.
+func FixHeaderChecksum(b []byte) []byte {
+	binary.LittleEndian.PutUint32(b[headerChecksumOffset:], headerChecksum(b))
 	return b
 }
 
-// SumRecords gives the records of a segment, one after the other from the end of its header on, their sums.
-func SumRecords(b []byte) {
+// FixChecksums recomputes the checksums of the header and all records of the segment b in place. It
+// stops at the first malformed structure.
+func FixChecksums(b []byte) {
 	if len(b) < headerPage {
 		return
 	}
@@ -20,7 +21,7 @@ func SumRecords(b []byte) {
 	if err != nil || n > int64(len(b)) {
 		return
 	}
-	SumHeader(b[:n])
+	FixHeaderChecksum(b[:n])
 	h, err := decodeHeader(b[:n])
 	if err != nil {
 		return
@@ -30,11 +31,11 @@ func SumRecords(b []byte) {
 		if size == recordHeaderBytes || size > int64(len(b)) {
 			return
 		}
-		number, flags := binary.LittleEndian.Uint64(b[recBatchAt:]), b[recFlagsAt]
-		finishRecord(b[:size], h.seed(), number, flags&recFlagLast != 0)
+		number, flags := binary.LittleEndian.Uint64(b[recordBatchOffset:]), b[recordFlagsOffset]
+		finishRecord(b[:size], h.seed(), number, flags&recordFlagLast != 0)
 		b = b[size:]
 	}
 }
 
-// Handle returns the descriptor that holds the directory's lock.
+// Handle returns the file that holds the directory lock.
 func (d *Dir) Handle() *os.File { return d.handle }

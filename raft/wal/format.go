@@ -18,62 +18,62 @@ const (
 	spareSuffix   = ".spare"
 	retiredName   = "RETIRED"
 
-	// A header takes whole pages, as a rule one.
+	// headerPage is the unit of a segment header's size. Most headers fit in one page.
 	headerPage        = 4096
-	headerBytesMax    = 32 * headerPage
-	hardBytes         = 24
-	markBytes         = 24 // without the configuration
-	configBytesMax    = 96 << 10
+	maxHeaderBytes    = 32 * headerPage
+	hardStateBytes    = 24
+	boundaryBytes     = 24 // excluding the configuration data
+	maxConfigBytes    = 96 << 10
 	recordHeaderBytes = 24
 	recordAlign       = 8
-	// groupBytes is where a record of entries ends and the next one begins.
-	groupBytes      = 64 << 10
-	payloadBytesMax = groupBytes + raft.EntryHeaderBytes + raft.MaxDataBytes
+	// entryGroupBytes is the payload size at which further entries go into a new record.
+	entryGroupBytes = 64 << 10
+	maxPayloadBytes = entryGroupBytes + raft.EntryHeaderBytes + raft.MaxDataBytes
 	sealBytes       = recordHeaderBytes + 8
-	// segmentBytesMax keeps offsets within a segment in 32 bits.
-	segmentBytesMax = 1 << 31
-	batchBytesMax   = segmentBytesMax - headerBytesMax - sealBytes
+	// maxSegmentBytes ensures that offsets within a segment fit in 32 bits.
+	maxSegmentBytes = 1 << 31
+	maxBatchBytes   = maxSegmentBytes - maxHeaderBytes - sealBytes
 )
 
-// Offsets in a segment's header.
+// Field offsets and flags of a segment header.
 const (
-	headVersionAt  = 8
-	headSumAt      = 12
-	headLengthAt   = 16
-	headClusterAt  = 24
-	headNodeAt     = 40
-	headLifeAt     = 48
-	headNumberAt   = 56
-	headBatchAt    = 64
-	headHardAt     = 72
-	headFlagsAt    = 96
-	headMarkLenAt  = 104
-	headMarkAt     = 108
-	headFlagOrigin = 1
-	headFlagProven = 2
+	headerVersionOffset        = 8
+	headerChecksumOffset       = 12
+	headerLengthOffset         = 16
+	headerClusterOffset        = 24
+	headerNodeOffset           = 40
+	headerIncarnationOffset    = 48
+	headerNumberOffset         = 56
+	headerPrevBatchOffset      = 64
+	headerHardStateOffset      = 72
+	headerFlagsOffset          = 96
+	headerBaseLengthOffset     = 104
+	headerBaseOffset           = 108
+	headerFlagOrigin           = 1
+	headerFlagFirstBatchSynced = 2
 )
 
-// Offsets in a record's header.
+// Field offsets and flags of a record header.
 const (
-	recSumAt     = 4
-	recBatchAt   = 8
-	recKindAt    = 16
-	recFlagsAt   = 17
-	recHeadSumAt = 20
-	recFlagLast  = 1
+	recordChecksumOffset       = 4
+	recordBatchOffset          = 8
+	recordKindOffset           = 16
+	recordFlagsOffset          = 17
+	recordHeaderChecksumOffset = 20
+	recordFlagLast             = 1
 )
 
-// The kinds of records.
+// Record kinds.
 const (
-	kindHard     = 1
-	kindTruncate = 2
-	kindEntries  = 3
-	kindSeal     = 4
+	kindHardState = 1
+	kindTruncate  = 2
+	kindEntries   = 3
+	kindSeal      = 4
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Identity says whose log it is. It is part of every segment.
+// Identity identifies the node that owns a log. It is stored in every segment header.
 type Identity struct {
 	Cluster [16]byte
 	Peer    raft.PeerID
@@ -81,106 +81,116 @@ type Identity struct {
 
 func (id Identity) String() string { return fmt.Sprintf("node %v of cluster %x", id.Peer, id.Cluster) }
 
-// header is the beginning of a segment.
+// header is a decoded segment header.
 type header struct {
-	identity Identity
-	number   uint64
-	batch    uint64 // the last before this segment
-	base     mark   // the last entry before this segment
-	hard     raft.HardState
-	origin   bool // older segments are void
-	proven   bool // batch+1 was on disk before the segment had its name
+	identity  Identity
+	number    uint64
+	prevBatch uint64   // last batch before this segment
+	base      boundary // last entry before this segment
+	hard      raft.HardState
+	origin    bool // the log starts here; older segments are obsolete
+	// firstBatchSynced reports whether the first batch was synced before the file got its segment
+	// name. Such a batch cannot be torn.
+	firstBatchSynced bool
 }
 
 var (
-	errHeaderSum = errors.New("the segment's header has a wrong checksum")
-	errNoMagic   = errors.New("not a segment of a log")
+	errHeaderChecksum = errors.New("segment header checksum mismatch")
+	errBadMagic       = errors.New("invalid magic number in segment header")
 )
 
 func segmentName(number uint64) string { return fmt.Sprintf("%016x%s", number, segmentSuffix) }
 
 func spareName(serial uint64) string { return fmt.Sprintf("%016x%s", serial, spareSuffix) }
 
-// length returns the size of the encoded form, which is where the records begin.
+// length returns the size of the encoded header, which is also the offset of the first record.
 func (h header) length() int64 {
-	return int64((headMarkAt + markBytes + len(h.base.config.data) + headerPage - 1) / headerPage * headerPage)
+	n := headerBaseOffset + boundaryBytes + len(h.base.config.data)
+	return int64((n + headerPage - 1) / headerPage * headerPage)
 }
 
 func (h header) encode() []byte {
 	b := make([]byte, h.length())
 	copy(b, magic)
 	le := binary.LittleEndian
-	le.PutUint32(b[headVersionAt:], formatVersion)
-	le.PutUint32(b[headLengthAt:], uint32(len(b)))
-	copy(b[headClusterAt:], h.identity.Cluster[:])
-	le.PutUint64(b[headNodeAt:], uint64(h.identity.Peer.Node))
-	le.PutUint64(b[headLifeAt:], h.identity.Peer.Incarnation)
-	le.PutUint64(b[headNumberAt:], h.number)
-	le.PutUint64(b[headBatchAt:], h.batch)
-	appendHard(b[:headHardAt], h.hard)
+	le.PutUint32(b[headerVersionOffset:], formatVersion)
+	le.PutUint32(b[headerLengthOffset:], uint32(len(b)))
+	copy(b[headerClusterOffset:], h.identity.Cluster[:])
+	le.PutUint64(b[headerNodeOffset:], uint64(h.identity.Peer.Node))
+	le.PutUint64(b[headerIncarnationOffset:], h.identity.Peer.Incarnation)
+	le.PutUint64(b[headerNumberOffset:], h.number)
+	le.PutUint64(b[headerPrevBatchOffset:], h.prevBatch)
+	appendHardState(b[:headerHardStateOffset], h.hard)
 	var flags uint64
 	if h.origin {
-		flags |= headFlagOrigin
+		flags |= headerFlagOrigin
 	}
-	if h.proven {
-		flags |= headFlagProven
+	if h.firstBatchSynced {
+		flags |= headerFlagFirstBatchSynced
 	}
-	le.PutUint64(b[headFlagsAt:], flags)
-	le.PutUint32(b[headMarkLenAt:], uint32(markBytes+len(h.base.config.data)))
-	appendMark(b[:headMarkAt], h.base)
-	le.PutUint32(b[headSumAt:], headerSum(b))
+	le.PutUint64(b[headerFlagsOffset:], flags)
+	le.PutUint32(b[headerBaseLengthOffset:], uint32(boundaryBytes+len(h.base.config.data)))
+	appendBoundary(b[:headerBaseOffset], h.base)
+	le.PutUint32(b[headerChecksumOffset:], headerChecksum(b))
 	return b
 }
 
-// headerLength returns how long the header is whose first page is given.
+// headerLength returns the length of a header, given its first page.
 func headerLength(b []byte) (int64, error) {
-	n := int64(binary.LittleEndian.Uint32(b[headLengthAt:]))
-	if n < headerPage || n > headerBytesMax || n%headerPage != 0 {
-		return 0, errHeaderSum
+	n := int64(binary.LittleEndian.Uint32(b[headerLengthOffset:]))
+	if n < headerPage || n > maxHeaderBytes || n%headerPage != 0 {
+		return 0, errHeaderChecksum
 	}
 	return n, nil
 }
 
-// decodeHeader reads what encode wrote; b has the length that is written in it. Length and sum stand where they are in
-// all versions to come, so an unknown version is no damage.
+// decodeHeader decodes a segment header. The length of b must equal the header's length field.
+//
+// All future format versions must keep the length and checksum fields at their offsets, so that an
+// unknown version can be distinguished from corruption.
 func decodeHeader(b []byte) (header, error) {
 	le := binary.LittleEndian
-	if headerSum(b) != le.Uint32(b[headSumAt:]) {
-		return header{}, errHeaderSum
+	if headerChecksum(b) != le.Uint32(b[headerChecksumOffset:]) {
+		return header{}, errHeaderChecksum
 	}
 	if string(b[:len(magic)]) != magic {
-		return header{}, errNoMagic
+		return header{}, errBadMagic
 	}
-	if v := le.Uint32(b[headVersionAt:]); v != formatVersion {
-		return header{}, fmt.Errorf("%w %d, this build knows %d", ErrVersion, v, formatVersion)
+	if v := le.Uint32(b[headerVersionOffset:]); v != formatVersion {
+		return header{}, fmt.Errorf("%w %d (this build supports version %d)", ErrVersion, v, formatVersion)
 	}
-	n := int64(le.Uint32(b[headMarkLenAt:]))
-	if n < markBytes || n > int64(len(b)-headMarkAt) {
-		return header{}, fmt.Errorf("a mark of %d bytes does not fit into the header", n)
+	n := int64(le.Uint32(b[headerBaseLengthOffset:]))
+	if n < boundaryBytes || n > int64(len(b)-headerBaseOffset) {
+		return header{}, fmt.Errorf("invalid base boundary length %d in segment header", n)
 	}
-	flags := le.Uint64(b[headFlagsAt:])
+	flags := le.Uint64(b[headerFlagsOffset:])
 	h := header{
-		identity: Identity{Peer: raft.PeerID{Node: raft.NodeID(le.Uint64(b[headNodeAt:])), Incarnation: le.Uint64(b[headLifeAt:])}},
-		number:   le.Uint64(b[headNumberAt:]),
-		batch:    le.Uint64(b[headBatchAt:]),
-		hard:     decodeHard(b[headHardAt:]),
-		origin:   flags&headFlagOrigin != 0,
-		proven:   flags&headFlagProven != 0,
-		base:     decodeMark(b[headMarkAt : headMarkAt+n]),
+		identity: Identity{
+			Peer: raft.PeerID{
+				Node:        raft.NodeID(le.Uint64(b[headerNodeOffset:])),
+				Incarnation: le.Uint64(b[headerIncarnationOffset:]),
+			},
+		},
+		number:           le.Uint64(b[headerNumberOffset:]),
+		prevBatch:        le.Uint64(b[headerPrevBatchOffset:]),
+		hard:             decodeHardState(b[headerHardStateOffset:]),
+		origin:           flags&headerFlagOrigin != 0,
+		firstBatchSynced: flags&headerFlagFirstBatchSynced != 0,
+		base:             decodeBoundary(b[headerBaseOffset : headerBaseOffset+n]),
 	}
-	copy(h.identity.Cluster[:], b[headClusterAt:])
+	copy(h.identity.Cluster[:], b[headerClusterOffset:])
 	if h.length() != int64(len(b)) {
-		return header{}, fmt.Errorf("the header has %d bytes, its parts %d", len(b), h.length())
+		return header{}, fmt.Errorf("segment header is %d bytes, expected %d", len(b), h.length())
 	}
 	return h, nil
 }
 
-func headerSum(b []byte) uint32 {
-	sum := crc32.Update(0, castagnoli, b[:headSumAt])
-	return crc32.Update(sum, castagnoli, b[headSumAt+4:])
+func headerChecksum(b []byte) uint32 {
+	sum := crc32.Update(0, castagnoli, b[:headerChecksumOffset])
+	return crc32.Update(sum, castagnoli, b[headerChecksumOffset+4:])
 }
 
-// seed is where the sums of a segment's records start.
+// seed returns the initial value for the checksums of the segment's records.
 func (h header) seed() uint32 {
 	var b [40]byte
 	copy(b[:], h.identity.Cluster[:])
@@ -190,29 +200,30 @@ func (h header) seed() uint32 {
 	return crc32.Checksum(b[:], castagnoli)
 }
 
-func appendMark(b []byte, m mark) []byte {
+func appendBoundary(b []byte, m boundary) []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.Index))
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.Term))
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.config.index))
 	return append(b, m.config.data...)
 }
 
-// decodeMark reads what appendMark wrote; b has markBytes or more, and nothing else.
-func decodeMark(b []byte) mark {
+// decodeBoundary is the inverse of appendBoundary. b must contain exactly one boundary and be at
+// least boundaryBytes long.
+func decodeBoundary(b []byte) boundary {
 	le := binary.LittleEndian
-	return mark{
+	return boundary{
 		Position: raft.Position{Index: raft.Index(le.Uint64(b)), Term: raft.Term(le.Uint64(b[8:]))},
-		config:   config{raft.Index(le.Uint64(b[16:])), bytes.Clone(b[markBytes:])},
+		config:   config{raft.Index(le.Uint64(b[16:])), bytes.Clone(b[boundaryBytes:])},
 	}
 }
 
-func appendHard(b []byte, h raft.HardState) []byte {
+func appendHardState(b []byte, h raft.HardState) []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.Term))
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.Vote.Node))
 	return binary.LittleEndian.AppendUint64(b, h.Vote.Incarnation)
 }
 
-func decodeHard(b []byte) raft.HardState {
+func decodeHardState(b []byte) raft.HardState {
 	le := binary.LittleEndian
 	return raft.HardState{
 		Term: raft.Term(le.Uint64(b)),

@@ -2,32 +2,37 @@ package wal
 
 import "io"
 
-// FS is one directory. DirFS is a real one; rafttest.Disk is one in memory that loses power.
+// FS is a directory that contains a log. [DirFS] returns an FS on disk; rafttest.Disk is an
+// in-memory FS that simulates power failures.
 //
-// An implementation keeps these rules: WriteAt past the end extends the file, a gap reads as zeros. What was written to
-// a file is durable when a later Sync of that file has returned nil, and not before. A name is durable when a SyncDir
-// after its creation, renaming or removal has returned nil. A lack of space is an error that is syscall.ENOSPC or
-// syscall.EDQUOT. All methods are safe for concurrent use.
+// Implementations must follow these rules:
+//
+//   - WriteAt past the end of a file extends the file, and any gap reads as zeros.
+//   - Written data is durable only after a subsequent Sync of that file returns nil.
+//   - A creation, rename or removal is durable after a subsequent SyncDir returns nil.
+//   - A lack of space is reported as an error that matches syscall.ENOSPC or syscall.EDQUOT.
+//   - All methods are safe for concurrent use.
 type FS interface {
-	// Open opens a file for reading and writing. With create it makes an empty one, which must not exist yet.
+	// Open opens the named file for reading and writing. If create is true, Open creates an empty
+	// file, which must not already exist.
 	Open(name string, create bool) (File, error)
-	// Rename gives a file another name, atomically.
+	// Rename atomically renames a file.
 	Rename(from, to string) error
-	// Remove removes a name; an open file goes on until it is closed.
+	// Remove removes the named file. If the file is open, it remains usable until it is closed.
 	Remove(name string) error
-	// List returns the names of all files, sorted.
+	// List returns the names of all files in sorted order.
 	List() ([]string, error)
-	// SyncDir makes the names durable.
+	// SyncDir makes the directory entries durable.
 	SyncDir() error
 }
 
-// File is an open file of an FS.
+// File is an open file in an [FS].
 type File interface {
 	io.ReaderAt
 	io.WriterAt
-	// Sync makes what was written durable.
+	// Sync makes all previous writes durable.
 	Sync() error
-	// Size returns the length in bytes.
+	// Size returns the file size in bytes.
 	Size() (int64, error)
 	Close() error
 }

@@ -10,42 +10,45 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// fuzzedHeader is how much of a segment's header is not always zero.
-const fuzzedHeader = 160
+// fuzzedHeaderBytes is the length of the header prefix that is fuzzed. The rest is zero.
+const fuzzedHeaderBytes = 160
 
-// FuzzSegment opens a log of one or two segments with arbitrary bytes in one of them, as they are and with sums that
-// are right. Whatever they are, Open gives a log that can be read and written, or an error.
+// FuzzSegment opens a log of one or two segments, the first of which has arbitrary contents, with
+// and without valid checksums. Open must either fail or return a log that can be read and written.
 func FuzzSegment(f *testing.F) {
-	r := &run{disk: rafttest.NewDisk(1), bytes: 8 << 10}
+	r := &runner{disk: rafttest.NewDisk(1), segmentBytes: 8 << 10}
 	if err := r.open(); err != nil {
 		f.Fatal(err)
 	}
+	config := snapshotMeta(4, 2).Config.AppendBinary(nil)
 	for _, w := range []raft.Write{
-		{Hard: hard(1, 2), Entries: rafttest.Entries(1, 1, 4, 9)},
-		{TruncateFrom: 3, Hard: hard(2, 3), Entries: rafttest.Entries(3, 2, 1, 0)},
-		{Entries: []raft.Entry{raft.NewEntry(raft.Position{Index: 4, Term: 2}, raft.KindConfig, mark(4, 2).Config.AppendBinary(nil))}},
-		{Entries: rafttest.Entries(5, 2, 1, 5000)}, // in the second segment
-		{Hard: hard(3, 4)},
+		{Hard: hardState(1, 2), Entries: rafttest.Entries(1, 1, 4, 9)},
+		{TruncateFrom: 3, Hard: hardState(2, 3), Entries: rafttest.Entries(3, 2, 1, 0)},
+		{Entries: []raft.Entry{
+			raft.NewEntry(raft.Position{Index: 4, Term: 2}, raft.KindConfig, config),
+		}},
+		{Entries: rafttest.Entries(5, 2, 1, 5000)}, // starts the second segment
+		{Hard: hardState(3, 4)},
 	} {
 		if err := r.log.Write([]raft.Write{w}); err != nil {
 			f.Fatal(err)
 		}
 	}
 	first, second := r.disk.Contents("0000000000000001.wal"), r.disk.Contents("0000000000000002.wal")
-	for _, both := range []bool{false, true} {
-		for _, sums := range []bool{false, true} {
-			f.Add(both, sums, first[:fuzzedHeader], bytes.TrimRight(first[4096:], "\x00"))
+	for _, twoSegments := range []bool{false, true} {
+		for _, fixChecksums := range []bool{false, true} {
+			f.Add(twoSegments, fixChecksums, first[:fuzzedHeaderBytes], bytes.TrimRight(first[4096:], "\x00"))
 		}
 	}
-	f.Fuzz(func(t *testing.T, both, sums bool, head, records []byte) {
+	f.Fuzz(func(t *testing.T, twoSegments, fixChecksums bool, head, records []byte) {
 		b := make([]byte, 8<<10)
-		copy(b[:fuzzedHeader], head)
+		copy(b[:fuzzedHeaderBytes], head)
 		copy(b[4096:], records)
-		if sums {
-			wal.SumRecords(b)
+		if fixChecksums {
+			wal.FixChecksums(b)
 		}
 		files := map[string][]byte{"0000000000000001.wal": b}
-		if both {
+		if twoSegments {
 			files["0000000000000002.wal"] = second
 		}
 		disk := rafttest.NewDisk(1)
@@ -53,26 +56,27 @@ func FuzzSegment(f *testing.F) {
 			if _, err := disk.Open(name, true); err != nil {
 				t.Fatal(err)
 			}
-			put(t, disk, name, content, 0)
+			overwrite(t, disk, name, content, 0)
 		}
-		use(t, &run{disk: disk, created: true, bytes: 8 << 10})
+		exerciseLog(t, &runner{disk: disk, created: true, segmentBytes: 8 << 10})
 	})
 }
 
-// use opens a log that may be damaged in any way and, if it opens, does with it what a node does.
-func use(t *testing.T, r *run) {
+// exerciseLog opens a possibly corrupt log. If that succeeds, it reads, writes, compacts and
+// reopens the log as a node would.
+func exerciseLog(t *testing.T, r *runner) {
 	t.Helper()
 	if err := r.open(); err != nil {
 		return
 	}
 	state, err := r.log.Load()
 	if err != nil {
-		return // a configuration that is none
+		return // invalid configuration
 	}
 	for lo := state.Base.Index + 1; lo <= state.Last; {
 		got, err := r.log.Read(lo, state.Last, 1<<16)
 		if err != nil {
-			t.Fatalf("read %d of %d: %v", lo, state.Last, err)
+			t.Fatalf("Read(%d, %d): %v", lo, state.Last, err)
 		}
 		lo += raft.Index(len(got))
 	}
@@ -94,6 +98,6 @@ func use(t *testing.T, r *run) {
 		t.Fatal(err)
 	}
 	if err := r.open(); err != nil {
-		t.Fatalf("open again: %v", err)
+		t.Fatalf("reopen: %v", err)
 	}
 }

@@ -10,29 +10,30 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// TestLockEndsWithClose holds a copy of the descriptor, as a child does between fork and exec: the directory is free all the same.
-func TestLockEndsWithClose(t *testing.T) {
+// TestCloseReleasesLock checks that Close unlocks the directory even if a duplicate of the
+// descriptor is open, as it is in a child process between fork and exec.
+func TestCloseReleasesLock(t *testing.T) {
 	path := t.TempDir()
 	dir, err := wal.DirFS(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	held, err := syscall.Dup(int(dir.Handle().Fd()))
+	dup, err := syscall.Dup(int(dir.Handle().Fd()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = syscall.Close(held) }()
+	defer func() { _ = syscall.Close(dup) }()
 	if _, err := wal.DirFS(path); !errors.Is(err, wal.ErrInUse) {
-		t.Fatalf("opened twice: %v", err)
+		t.Fatalf("second DirFS: got error %v, want ErrInUse", err)
 	}
 	if err := dir.Close(); err != nil {
 		t.Fatal(err)
 	}
-	again, err := wal.DirFS(path)
+	reopened, err := wal.DirFS(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := again.Close(); err != nil {
+	if err := reopened.Close(); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -10,23 +10,24 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Log is a node's log and hard state on disk.
+// Log stores a node's Raft log and hard state on disk. It implements [raft.Storage].
 type Log struct {
 	fs       FS
 	identity Identity
 	events   Events
-	spares   *spares
+	spares   *sparePool
 
-	// Of the writer alone.
+	// These fields are accessed only by the writer.
 	batch     batch
-	next      trail // the trail as a Write will leave it
+	next      logState // state after the Write in progress
 	lastBatch uint64
 
 	mu sync.Mutex
-	// guards the fields below and the index in the segments. The writer alone changes them, but for failed, and may
-	// read what it alone changes without mu.
-	now      trail
-	segments []*segment // ascending; the last one is written to
+	// mu guards the fields below and the entry index of each segment. Only the writer modifies
+	// them, so it may read them without holding mu. The exception is failed, which readers also
+	// set.
+	state    logState
+	segments []*segment // oldest first; the last is the active segment
 	failed   error
 }
 
@@ -35,52 +36,55 @@ func newLog(o Options) *Log {
 		fs:       o.FS,
 		identity: o.Identity,
 		events:   o.Events,
-		now:      newTrail(raft.HardState{}, mark{}),
-		spares:   &spares{fs: o.FS, size: o.SegmentBytes, background: o.Background, failed: o.Events.SpareFailed},
+		state:    newLogState(raft.HardState{}, boundary{}),
+		spares:   &sparePool{fs: o.FS, size: o.SegmentBytes, background: o.Background, onError: o.Events.SpareFailed},
 	}
 }
 
-// Identity returns whose log it is.
+// Identity returns the identity of the node that owns the log.
 func (l *Log) Identity() Identity { return l.identity }
 
-// Load returns what the log held when it was opened. It is called once, before anything else.
+// Load returns the state of the log at the time it was opened. It should be called once, before any
+// other method.
 func (l *Log) Load() (raft.State, error) {
 	if err := l.err(); err != nil {
 		return raft.State{}, err
 	}
-	return l.now.state()
+	return l.state.raftState()
 }
 
-// Write makes ws durable with one write and one flush, now and then with a change of segment. All of ws is durable
-// after a crash, or none of it. When the next segment is needed and cannot be made, as there is no room, no descriptor or no
-// memory for it, the error wraps raft.ErrDiskFull or raft.ErrShortage and nothing has happened; each new try may fill the
-// disk's last room with zeros and give it back, so let some time pass between two. Any other error is final, and all that is
-// called later returns it.
+// Write durably stores ws with one write and one sync, starting a new segment if necessary. It is
+// atomic: after a crash, either all of ws is present or none of it.
+//
+// If a new segment cannot be created for lack of disk space, file descriptors or memory, the error
+// wraps [raft.ErrDiskFull] or [raft.ErrShortage] and the log is unchanged. The caller may retry but
+// should back off, because each attempt can briefly use up the remaining disk space. Any other
+// error is permanent and is returned by all later calls.
 func (l *Log) Write(ws []raft.Write) error {
 	if err := l.err(); err != nil {
 		return err
 	}
-	l.next.copyFrom(&l.now)
-	ws, fresh, err := l.skipToReset(ws)
+	l.next.copyFrom(&l.state)
+	ws, isReset, err := l.skipToReset(ws)
 	if err != nil {
 		return l.fail(err)
 	}
-	before := header{base: l.next.end(), hard: l.next.hard, origin: fresh}
+	hdr := header{base: l.next.end(), hard: l.next.hard, origin: isReset}
 	l.batch.reset()
 	if err := l.batch.encode(ws, &l.next); err != nil {
 		return l.fail(err)
 	}
 	records := l.batch.buf
 	switch {
-	case fresh:
-		return l.restart(before, ws)
+	case isReset:
+		return l.resetSegments(hdr, ws)
 	case len(records) == 0:
 		return nil
 	case !l.active().fits(len(records)):
-		return l.roll(before, ws)
+		return l.rotate(hdr, ws)
 	}
 	s := l.active()
-	l.batch.finish(s.sums, l.lastBatch+1)
+	l.batch.finish(s.checksumSeed, l.lastBatch+1)
 	if err := s.append(records); err != nil {
 		return l.fail(err)
 	}
@@ -88,14 +92,15 @@ func (l *Log) Write(ws []raft.Write) error {
 	return nil
 }
 
-// skipToReset looks for the last Write that replaces the log, if any. Of what comes before it only the hard state is
-// of any consequence. The log in l.next is replaced.
-func (l *Log) skipToReset(ws []raft.Write) (rest []raft.Write, fresh bool, err error) {
+// skipToReset finds the last write in ws that resets the log, applies the reset to l.next, and
+// returns the writes from that one on. Earlier writes contribute only their hard state. If there is
+// no reset, it returns ws unchanged.
+func (l *Log) skipToReset(ws []raft.Write) (rest []raft.Write, isReset bool, err error) {
 	for i, w := range slices.Backward(ws) {
 		if w.Reset.Index == 0 {
 			continue
 		}
-		base, err := newMark(w.Reset)
+		base, err := newBoundary(w.Reset)
 		if err != nil {
 			return nil, false, fmt.Errorf("wal: reset to entry %d: %w", w.Reset.Index, err)
 		}
@@ -110,13 +115,14 @@ func (l *Log) skipToReset(ws []raft.Write) (rest []raft.Write, fresh bool, err e
 	return ws, false, nil
 }
 
-// roll goes on in a new segment. The one it leaves is sealed, so that the loss of the new one would show.
-func (l *Log) roll(before header, ws []raft.Write) error {
-	left, seal := l.active(), l.lastBatch+1
-	if err := l.enter(before); err != nil {
+// rotate writes the current batch to a new segment. It then seals the previous segment, so that
+// Open can detect the loss of the new one.
+func (l *Log) rotate(hdr header, ws []raft.Write) error {
+	prev, sealBatch := l.active(), l.lastBatch+1
+	if err := l.startNextSegment(hdr); err != nil {
 		return err
 	}
-	if err := left.append(sealRecord(left.sums, seal, left.number+1)); err != nil {
+	if err := prev.append(sealRecord(prev.checksumSeed, sealBatch, prev.number+1)); err != nil {
 		return l.fail(err)
 	}
 	l.publish(ws, l.active().end)
@@ -124,18 +130,19 @@ func (l *Log) roll(before header, ws []raft.Write) error {
 	return nil
 }
 
-// restart goes on in a new segment and drops all others; that one is durable first, with the hard state in it.
-func (l *Log) restart(before header, ws []raft.Write) error {
-	old := len(l.segments)
-	if err := l.enter(before); err != nil {
+// resetSegments writes the current batch to a new segment and drops all older segments. The new
+// segment, which includes the hard state, is durable before any old one is removed.
+func (l *Log) resetSegments(hdr header, ws []raft.Write) error {
+	numOld := len(l.segments)
+	if err := l.startNextSegment(hdr); err != nil {
 		return err
 	}
 	l.publish(ws, l.active().end)
 	l.mu.Lock()
-	dead := slices.Clone(l.segments[:old])
-	l.segments = slices.Delete(l.segments, 0, old)
+	obsolete := slices.Clone(l.segments[:numOld])
+	l.segments = slices.Delete(l.segments, 0, numOld)
 	l.mu.Unlock()
-	for _, s := range dead {
+	for _, s := range obsolete {
 		if err := l.discard(s); err != nil {
 			return l.fail(err)
 		}
@@ -144,38 +151,44 @@ func (l *Log) restart(before header, ws []raft.Write) error {
 	return nil
 }
 
-// enter begins the next segment with the batch that has been built.
-func (l *Log) enter(h header) error {
+// startNextSegment creates the next segment, containing the current batch. Errors other than a full
+// disk or a resource shortage fail the log permanently.
+func (l *Log) startNextSegment(h header) error {
 	h.number = l.active().number + 1
-	err := l.begin(h)
+	err := l.createSegment(h)
 	if errors.Is(err, raft.ErrDiskFull) || errors.Is(err, raft.ErrShortage) {
 		return err
 	}
 	return l.fail(err)
 }
 
-// begin makes a segment: header and first batch are written and durable before the file gets its name. What fails before that
-// leaves no trace, and only that may be tried again.
-func (l *Log) begin(h header) error {
+// createSegment writes the header and the current batch to a spare file, syncs it, and renames it
+// to its segment name. Only failures before the rename can be retried, because they leave nothing
+// behind.
+func (l *Log) createSegment(h header) error {
 	records := l.batch.buf
-	h.identity, h.batch, h.proven = l.identity, l.lastBatch, len(records) > 0
+	h.identity, h.prevBatch, h.firstBatchSynced = l.identity, l.lastBatch, len(records) > 0
 	f, err := l.spares.take(align(h.length() + int64(len(records)) + sealBytes))
 	if err != nil {
-		return fmt.Errorf("wal: next segment: %w", retryable(err))
+		return fmt.Errorf("wal: allocate next segment: %w", wrapRetryable(err))
 	}
-	s := &segment{header: h, file: f.file, sums: h.seed(), size: f.size, end: h.length()}
-	l.batch.finish(s.sums, h.batch+1)
+	s := &segment{header: h, file: f.file, checksumSeed: h.seed(), size: f.size, end: h.length()}
+	l.batch.finish(s.checksumSeed, h.prevBatch+1)
 	if _, err = f.file.WriteAt(h.encode(), 0); err == nil {
 		err = s.append(records)
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("wal: begin %s: %w", s.name(), retryable(err)), f.file.Close(), l.fs.Remove(f.name))
+		return errors.Join(
+			fmt.Errorf("wal: create segment %s: %w", s.name(), wrapRetryable(err)),
+			f.file.Close(),
+			l.fs.Remove(f.name),
+		)
 	}
 	if err = l.fs.Rename(f.name, s.name()); err == nil {
 		err = l.fs.SyncDir()
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("wal: begin %s: %w", s.name(), err), f.file.Close())
+		return errors.Join(fmt.Errorf("wal: create segment %s: %w", s.name(), err), f.file.Close())
 	}
 	l.mu.Lock()
 	l.segments = append(l.segments, s)
@@ -183,19 +196,20 @@ func (l *Log) begin(h header) error {
 	return nil
 }
 
-// append makes records durable at the end of the segment, which is not moved yet.
+// append writes records at the end of the segment and syncs them. It does not advance s.end.
 func (s *segment) append(records []byte) error {
 	if _, err := s.file.WriteAt(records, s.end); err != nil {
 		return fmt.Errorf("wal: write %s: %w", s.name(), err)
 	}
 	if err := s.file.Sync(); err != nil {
-		return fmt.Errorf("wal: flush %s: %w", s.name(), err)
+		return fmt.Errorf("wal: sync %s: %w", s.name(), err)
 	}
 	return nil
 }
 
-// publish lets readers see the batch, which is durable at an offset of the active segment.
-func (l *Log) publish(ws []raft.Write, at int64) {
+// publish makes the current batch visible to readers. The batch must already be durable at the
+// given offset in the active segment.
+func (l *Log) publish(ws []raft.Write, offset int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s, offsets := l.active(), l.batch.offsets
@@ -206,48 +220,53 @@ func (l *Log) publish(ws []raft.Write, at int64) {
 			}
 		}
 		for _, e := range ws[i].Entries {
-			s.add(e.Index(), uint32(at)+offsets[0])
+			s.add(e.Index(), uint32(offset)+offsets[0])
 			offsets = offsets[1:]
 		}
 	}
 	if n := len(l.batch.buf); n > 0 {
 		l.lastBatch++
-		s.end = at + int64(n)
+		s.end = offset + int64(n)
 	}
-	l.now, l.next = l.next, l.now
+	l.state, l.next = l.next, l.state
 }
 
 func (l *Log) active() *segment { return l.segments[len(l.segments)-1] }
 
-// Read returns entries from lo to hi, all of one segment, verified. It allocates what it returns.
+// Read returns consecutive entries from lo through hi and verifies their checksums. It stops early
+// at the end of a segment or at maxBytes, but returns at least one entry. The entries are newly
+// allocated.
 func (l *Log) Read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error) {
-	p, err := l.span(lo, hi, maxBytes)
+	p, err := l.acquireSpan(lo, hi, maxBytes)
 	if err != nil {
 		return nil, err
 	}
 	entries, err := p.read()
-	var damaged *CorruptError
-	if errors.As(err, &damaged) {
-		// Once more: the memory or the bus may have been at fault. What stays damaged is damaged on the disk.
+	var corrupt *CorruptError
+	if errors.As(err, &corrupt) {
+		// Retry once in case the fault was in memory or on the bus. A second failure means that the
+		// data on disk is corrupt.
 		entries, err = p.read()
 	}
-	if errors.As(err, &damaged) {
-		err = l.fail(errors.Join(err, retire(l.fs, damaged)))
+	if errors.As(err, &corrupt) {
+		err = l.fail(errors.Join(err, retire(l.fs, corrupt)))
 	}
 	return entries, errors.Join(err, l.release(p.segment))
 }
 
-// span finds where entries lie, and holds their segment.
-func (l *Log) span(lo, hi raft.Index, maxBytes int) (span, error) {
+// acquireSpan locates the requested entries and pins their segment. The caller must call release
+// for the segment.
+func (l *Log) acquireSpan(lo, hi raft.Index, maxBytes int) (span, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case l.failed != nil:
 		return span{}, l.failed
-	case lo <= l.now.base.Index:
-		return span{}, fmt.Errorf("wal: read entry %d, the first is %d: %w", lo, l.now.base.Index+1, raft.ErrCompacted)
-	case lo > hi || lo > l.now.last:
-		return span{}, fmt.Errorf("wal: read entries %d to %d of a log that ends at %d", lo, hi, l.now.last)
+	case lo <= l.state.base.Index:
+		return span{}, fmt.Errorf("wal: read entry %d: first index is %d: %w",
+			lo, l.state.base.Index+1, raft.ErrCompacted)
+	case lo > hi || lo > l.state.last:
+		return span{}, fmt.Errorf("wal: read entries [%d, %d]: invalid range, last index is %d", lo, hi, l.state.last)
 	}
 	for _, s := range slices.Backward(l.segments) {
 		if len(s.offsets) > 0 && s.first <= lo {
@@ -255,7 +274,7 @@ func (l *Log) span(lo, hi raft.Index, maxBytes int) (span, error) {
 			return s.span(lo, hi, maxBytes), nil
 		}
 	}
-	return span{}, fmt.Errorf("wal: entry %d is in no segment", lo)
+	return span{}, fmt.Errorf("wal: entry %d not found in any segment", lo)
 }
 
 func (l *Log) release(s *segment) error {
@@ -269,7 +288,8 @@ func (l *Log) release(s *segment) error {
 	return nil
 }
 
-// Compact drops whole segments from the front that hold nothing above upTo. The files become spares, or are removed.
+// Compact drops the oldest segments that contain no entry after upTo, and returns the new base
+// position. It never drops the active segment. The files are recycled as spares or removed.
 func (l *Log) Compact(upTo raft.Index) (raft.Position, error) {
 	if err := l.err(); err != nil {
 		return raft.Position{}, err
@@ -282,19 +302,21 @@ func (l *Log) Compact(upTo raft.Index) (raft.Position, error) {
 		l.mu.Lock()
 		l.segments = slices.Delete(l.segments, 0, 1)
 		if n := len(s.offsets); n > 0 {
-			l.now.compact(s.first + raft.Index(n) - 1)
+			l.state.compact(s.first + raft.Index(n) - 1)
 		}
 		l.mu.Unlock()
 		if err := l.discard(s); err != nil {
 			return raft.Position{}, l.fail(err)
 		}
 	}
-	return l.now.base, nil
+	return l.state.base, nil
 }
 
-// discard gives up a segment that is no longer part of the log. Its name is gone, durably, before the next one's turn:
-// else a crash could leave a hole. And it is gone before the file is written to again, else a crash could bring back
-// the name with something else in the file.
+// discard removes or recycles a segment that is no longer part of the log.
+//
+// It syncs the directory before it returns, for two reasons. Segments must disappear in order, or a
+// crash could leave a gap. And the rename must be durable before the file is reused, or a crash
+// could restore the old name with new contents.
 func (l *Log) discard(s *segment) error {
 	l.mu.Lock()
 	s.dropped = true
@@ -314,7 +336,7 @@ func (l *Log) discard(s *segment) error {
 	return nil
 }
 
-// Close waits for the preparation of a segment to end and closes all files.
+// Close waits for a running preallocation to finish and closes all files.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	closed := errors.Is(l.failed, ErrClosed)
@@ -347,8 +369,8 @@ func (l *Log) err() error {
 	return l.failed
 }
 
-// fail makes an error the answer to all later calls: after a failed write or flush nobody knows what is on the disk,
-// and a second try may falsely succeed.
+// fail records err, which all later calls return. After a failed write or sync the contents of the
+// disk are unknown, and a retry could falsely report success.
 func (l *Log) fail(err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

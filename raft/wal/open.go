@@ -9,45 +9,51 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// DefaultSegmentBytes is the size of a segment unless Options say otherwise.
+// DefaultSegmentBytes is the default value of [Options.SegmentBytes].
 const DefaultSegmentBytes = 16 << 20
 
-// minSegmentBytes leaves room for a record or two behind the header.
+// minSegmentBytes leaves one page for records after the header.
 const minSegmentBytes = 2 * headerPage
 
-// Options configure a Log.
+// Options configures a [Log].
 type Options struct {
-	// FS is the directory. A Log that was opened owns it, and closes it too if it has a Close.
+	// FS is the directory that contains the log. Once opened, the Log owns FS and closes it if it
+	// implements io.Closer.
 	FS FS
-	// Identity is the node's name for life.
+	// Identity identifies the node that owns the log. It never changes.
 	Identity Identity
-	// SegmentBytes is the size of new segments; DefaultSegmentBytes if zero. It may differ from start to start.
+	// SegmentBytes is the size of new segments. It may change between restarts. If zero,
+	// DefaultSegmentBytes is used.
 	SegmentBytes int64
-	// Background runs a task that prepares the next segment: some 16 MiB of writes, flushed bit by bit. It may run it at
-	// once, later, or, after Close, not at all. A goroutine for each task if nil, which a simulation does not want.
+	// Background runs a task that preallocates the next segment by writing and syncing SegmentBytes
+	// of zeros in chunks. It may run the task immediately or later, and may drop it after Close. If
+	// nil, each task runs in a new goroutine. Simulations set it to remain deterministic.
 	Background func(task func())
-	// Events are told about what does not show otherwise. Every one may be nil.
+	// Events contains optional callbacks for conditions that are not reported as errors.
 	Events Events
 }
 
-// Events are called by the goroutine that does the work; they must not call the Log.
+// Events contains the callbacks of a [Log]. Each may be nil. They run on the goroutine that detects
+// the event and must not call methods of the Log.
 type Events struct {
-	// TornTail tells that Open has removed a batch from the end of the log that a power cut had interrupted.
+	// TornTail is called when Open removes an incomplete batch, left by a power failure, from the
+	// end of the log. from is the offset of the batch in file.
 	TornTail func(file string, from int64)
-	// SpareFailed tells that the next segment could not be prepared; a lack of space shows here first.
+	// SpareFailed is called when the next segment cannot be preallocated. This is the first sign of
+	// a full disk.
 	SpareFailed func(error)
 }
 
-func (o *Options) check() error {
+func (o *Options) validateAndSetDefaults() error {
 	if o.FS == nil || o.Identity.Peer.Node == 0 {
-		return errors.New("wal: options need an FS and an identity")
+		return errors.New("wal: Options.FS and Options.Identity are required")
 	}
 	if o.SegmentBytes == 0 {
 		o.SegmentBytes = DefaultSegmentBytes
 	}
-	if o.SegmentBytes < minSegmentBytes || o.SegmentBytes > segmentBytesMax || o.SegmentBytes%recordAlign != 0 {
-		return fmt.Errorf("wal: segments of %d bytes: not a multiple of %d from %d to %d",
-			o.SegmentBytes, recordAlign, minSegmentBytes, segmentBytesMax)
+	if o.SegmentBytes < minSegmentBytes || o.SegmentBytes > maxSegmentBytes || o.SegmentBytes%recordAlign != 0 {
+		return fmt.Errorf("wal: invalid segment size %d: must be a multiple of %d between %d and %d",
+			o.SegmentBytes, recordAlign, minSegmentBytes, maxSegmentBytes)
 	}
 	if o.Background == nil {
 		o.Background = func(task func()) { go task() }
@@ -55,63 +61,66 @@ func (o *Options) check() error {
 	return nil
 }
 
-// Inspect tells whose log the directory holds, and whether there is one. The error wraps ErrRetired for a retired log.
+// Inspect reports whether fs contains a log and, if so, returns its identity. If the log is
+// retired, the error wraps [ErrRetired].
 func Inspect(fs FS) (id Identity, exists bool, err error) {
-	found, err := survey(fs)
+	files, err := listDir(fs)
 	if err != nil {
 		return Identity{}, errors.Is(err, ErrRetired), err
 	}
-	if len(found.segments) == 0 {
+	if len(files.segments) == 0 {
 		return Identity{}, false, nil
 	}
-	s, err := openSegment(fs, found.segments[len(found.segments)-1])
+	s, err := openSegment(fs, files.segments[len(files.segments)-1])
 	if err != nil {
 		return Identity{}, true, err
 	}
 	return s.identity, true, s.file.Close()
 }
 
-// Create makes the log of a new identity in a directory that holds none. It is durable when Create returns.
+// Create creates a log for a new identity. The directory must not already contain a log. The new
+// log is durable when Create returns.
 func Create(o Options) (*Log, error) {
-	if err := o.check(); err != nil {
+	if err := o.validateAndSetDefaults(); err != nil {
 		return nil, err
 	}
-	found, err := survey(o.FS)
+	files, err := listDir(o.FS)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrExists, err)
 	}
-	if len(found.segments) > 0 {
-		return nil, fmt.Errorf("%w: %s", ErrExists, segmentName(found.segments[0]))
+	if len(files.segments) > 0 {
+		return nil, fmt.Errorf("%w: %s", ErrExists, segmentName(files.segments[0]))
 	}
-	if err := removeAll(o.FS, found.spares); err != nil {
+	if err := removeAll(o.FS, files.spares); err != nil {
 		return nil, err
 	}
 	l := newLog(o)
-	if err := l.begin(header{number: 1, origin: true}); err != nil {
+	if err := l.createSegment(header{number: 1, origin: true}); err != nil {
 		return nil, errors.Join(err, l.spares.close())
 	}
 	l.spares.prepare()
 	return l, nil
 }
 
-// Open opens the log of an identity, and brings it into order after a crash. It reads the whole log, in bounded memory.
+// Open opens an existing log and performs crash recovery. It reads the entire log, using a bounded
+// amount of memory.
 //
-// The error wraps ErrNoLog, ErrIdentity, ErrVersion or ErrRetired when it is one of these; a CorruptError when the log
-// was found damaged just now, in which case it is retired from here on. Any other error is one of the disk, and leaves
-// things as they are.
+// The error may wrap [ErrNoLog], [ErrIdentity], [ErrVersion] or [ErrRetired]. If this call detects
+// corruption, it retires the log and the error wraps a [CorruptError]. Any other error is an I/O
+// error and leaves the log unchanged.
 func Open(o Options) (*Log, error) {
-	if err := o.check(); err != nil {
+	if err := o.validateAndSetDefaults(); err != nil {
 		return nil, err
 	}
-	found, err := survey(o.FS)
+	files, err := listDir(o.FS)
 	if err != nil {
 		return nil, err
 	}
-	if len(found.segments) == 0 {
+	if len(files.segments) == 0 {
 		return nil, ErrNoLog
 	}
 	l := newLog(o)
-	err = l.load(found)
+	err = l.load(files)
 	if err == nil {
 		l.spares.prepare()
 		return l, nil
@@ -119,52 +128,52 @@ func Open(o Options) (*Log, error) {
 	for _, s := range l.segments {
 		err = errors.Join(err, s.file.Close())
 	}
-	if damaged, ok := errors.AsType[*CorruptError](err); ok {
-		err = errors.Join(err, retire(o.FS, damaged))
+	if corrupt, ok := errors.AsType[*CorruptError](err); ok {
+		err = errors.Join(err, retire(o.FS, corrupt))
 	}
 	return nil, err
 }
 
-// load fills l from a directory.
-func (l *Log) load(found listing) error {
-	last, dead, err := l.openLive(found.segments)
+// load replays the segments in files to initialize l, and removes obsolete files.
+func (l *Log) load(files dirListing) error {
+	last, obsolete, err := l.openSegments(files.segments)
 	if err != nil {
 		return err
 	}
 	first := l.segments[0]
-	img := &image{newTrail(first.hard, first.base), l.segments}
+	state := &replayState{newLogState(first.hard, first.base), l.segments}
 	for i, s := range l.segments[:len(l.segments)-1] {
-		if err := s.replay(img, l.segments[i+1].batch); err != nil {
+		if err := s.replay(state, l.segments[i+1].prevBatch); err != nil {
 			return err
 		}
-		if next := l.segments[i+1]; !next.base.equal(img.end()) || next.hard != img.hard {
-			return &CorruptError{next.name(), headMarkAt, "it does not continue the segment before"}
+		if next := l.segments[i+1]; !next.base.equal(state.end()) || next.hard != state.hard {
+			return &CorruptError{next.name(), headerBaseOffset, "segment does not continue from the previous segment"}
 		}
 	}
-	end, err := findTail(last)
+	t, err := findTail(last)
 	if err != nil {
 		return err
 	}
-	if err := last.replay(img, end.batch); err != nil {
+	if err := last.replay(state, t.batch); err != nil {
 		return err
 	}
-	if err := l.settleTail(last, end); err != nil {
+	if err := l.repairTail(last, t); err != nil {
 		return err
 	}
-	if err := removeAll(l.fs, append(dead, found.spares...)); err != nil {
+	if err := removeAll(l.fs, append(obsolete, files.spares...)); err != nil {
 		return err
 	}
-	l.lastBatch = end.batch
-	l.now = img.trail
+	l.lastBatch = t.batch
+	l.state = state.logState
 	return nil
 }
 
-// openLive opens the segments that belong to the log, and returns the last of them and the names of those that a reset
-// has made void.
-func (l *Log) openLive(numbers []uint64) (last *segment, dead []string, err error) {
+// openSegments opens the segments that make up the log. It returns the last segment and the names
+// of the segments that a reset has made obsolete.
+func (l *Log) openSegments(numbers []uint64) (last *segment, obsolete []string, err error) {
 	for i, number := range slices.Backward(numbers) {
 		if last != nil && number+1 != l.segments[0].number {
-			return nil, nil, &CorruptError{segmentName(number + 1), 0, "the segment is missing"}
+			return nil, nil, &CorruptError{segmentName(number + 1), 0, "segment is missing"}
 		}
 		s, err := openSegment(l.fs, number)
 		if err != nil {
@@ -172,75 +181,77 @@ func (l *Log) openLive(numbers []uint64) (last *segment, dead []string, err erro
 		}
 		l.segments = slices.Insert(l.segments, 0, s)
 		if s.identity != l.identity {
-			return nil, nil, fmt.Errorf("%w: %s is of %v, not of %v", ErrIdentity, s.name(), s.identity, l.identity)
+			return nil, nil, fmt.Errorf("%w: %s belongs to %v, expected %v",
+				ErrIdentity, s.name(), s.identity, l.identity)
 		}
 		if last == nil {
 			last = s
 		}
 		if s.origin {
 			for _, n := range numbers[:i] {
-				dead = append(dead, segmentName(n))
+				obsolete = append(obsolete, segmentName(n))
 			}
 			break
 		}
 	}
-	return last, dead, nil
+	return last, obsolete, nil
 }
 
-// settleTail makes durable what was found at the end of the log. What a torn batch has left must be gone before the
-// next one is written: between the records of a later batch it would come alive again. The last whole batch is written
-// again and not only flushed, because after a failed flush a cache may show what the disk does not have, and call it
-// clean.
-func (l *Log) settleTail(last *segment, end tail) error {
-	if end.torn {
-		if err := fillZero(last.file, end.end, last.size); err != nil {
-			return fmt.Errorf("remove the torn end of %s: %w", last.name(), err)
+// repairTail makes the end of the log durable.
+//
+// A torn batch is overwritten with zeros. Otherwise its records could be mistaken for part of a
+// later batch with the same number. The last complete batch is rewritten, not just synced, because
+// after a failed sync the page cache may mark pages as clean that never reached the disk.
+func (l *Log) repairTail(last *segment, t tail) error {
+	if t.torn {
+		if err := fillZero(last.file, t.end, last.size); err != nil {
+			return fmt.Errorf("erase torn tail of %s: %w", last.name(), err)
 		}
 		if l.events.TornTail != nil {
-			l.events.TornTail(last.name(), end.end)
+			l.events.TornTail(last.name(), t.end)
 		}
 	}
-	buf := make([]byte, min(end.end-end.start, chunkBytes))
-	for at := end.start; at < end.end; {
-		part := buf[:min(end.end-at, int64(len(buf)))]
-		if _, err := last.file.ReadAt(part, at); err != nil {
+	buf := make([]byte, min(t.end-t.start, chunkBytes))
+	for offset := t.start; offset < t.end; {
+		part := buf[:min(t.end-offset, int64(len(buf)))]
+		if _, err := last.file.ReadAt(part, offset); err != nil {
 			return fmt.Errorf("read %s: %w", last.name(), err)
 		}
-		if _, err := last.file.WriteAt(part, at); err != nil {
+		if _, err := last.file.WriteAt(part, offset); err != nil {
 			return fmt.Errorf("write %s: %w", last.name(), err)
 		}
-		at += int64(len(part))
+		offset += int64(len(part))
 	}
 	if err := last.file.Sync(); err != nil {
-		return fmt.Errorf("flush %s: %w", last.name(), err)
+		return fmt.Errorf("sync %s: %w", last.name(), err)
 	}
 	return l.fs.SyncDir()
 }
 
-// listing is what a directory holds.
-type listing struct {
-	segments []uint64 // ascending
+// dirListing lists the files in a log directory.
+type dirListing struct {
+	segments []uint64 // segment numbers in ascending order
 	spares   []string
 }
 
-func survey(fs FS) (listing, error) {
+func listDir(fs FS) (dirListing, error) {
 	names, err := fs.List()
 	if err != nil {
-		return listing{}, fmt.Errorf("wal: list: %w", err)
+		return dirListing{}, fmt.Errorf("wal: list directory: %w", err)
 	}
-	var found listing
+	var files dirListing
 	for _, name := range names {
 		if number, ok := parseSegmentName(name); ok {
-			found.segments = append(found.segments, number)
+			files.segments = append(files.segments, number)
 		} else if strings.HasSuffix(name, spareSuffix) {
-			found.spares = append(found.spares, name)
+			files.spares = append(files.spares, name)
 		}
 	}
-	slices.Sort(found.segments)
+	slices.Sort(files.segments)
 	if slices.Contains(names, retiredName) {
-		return found, fmt.Errorf("%w (%s)", ErrRetired, retirement(fs))
+		return files, fmt.Errorf("%w (%s)", ErrRetired, retiredReason(fs))
 	}
-	return found, nil
+	return files, nil
 }
 
 func removeAll(fs FS, names []string) error {
@@ -255,31 +266,32 @@ func removeAll(fs FS, names []string) error {
 	return fs.SyncDir()
 }
 
-// retire marks the directory for good. When even that fails the damage is still there to be found by the next Open.
-func retire(fs FS, why *CorruptError) error {
+// retire writes the RETIRED file, which permanently disables the log. If that fails, the next Open
+// detects the same corruption again.
+func retire(fs FS, cause *CorruptError) error {
 	f, err := fs.Open(retiredName, true)
 	if err != nil {
-		return fmt.Errorf("wal: mark as retired: %w", err)
+		return fmt.Errorf("wal: mark log as retired: %w", err)
 	}
-	_, err = f.WriteAt([]byte(why.Error()+"\n"), 0)
+	_, err = f.WriteAt([]byte(cause.Error()+"\n"), 0)
 	if err := errors.Join(err, f.Sync(), f.Close(), fs.SyncDir()); err != nil {
-		return fmt.Errorf("wal: mark as retired: %w", err)
+		return fmt.Errorf("wal: mark log as retired: %w", err)
 	}
 	return nil
 }
 
-// retirement returns what retire has written.
-func retirement(fs FS) string {
+// retiredReason returns the error text that retire stored in the RETIRED file.
+func retiredReason(fs FS) string {
 	f, err := fs.Open(retiredName, false)
 	if err != nil {
 		return err.Error()
 	}
 	b := make([]byte, 1<<10)
 	n, _ := f.ReadAt(b, 0)
-	return strings.TrimSpace(strings.ToValidUTF8(string(b[:n]), "?") + closeReason(f))
+	return strings.TrimSpace(strings.ToValidUTF8(string(b[:n]), "?") + closeErrorSuffix(f))
 }
 
-func closeReason(f File) string {
+func closeErrorSuffix(f File) string {
 	if err := f.Close(); err != nil {
 		return "; " + err.Error()
 	}

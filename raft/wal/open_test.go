@@ -10,48 +10,58 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// S14: the only record of the vote lies in a segment that goes.
-func TestS14VoteSurvivesReset(t *testing.T) {
-	r := mustRun(t, 1, write(raft.Write{Hard: hard(9, 3)}), write(raft.Write{Reset: mark(100, 8)}), step{reopen: true})
-	want := model{}.after(write(raft.Write{Reset: mark(100, 8), Hard: hard(9, 3)}))
-	if why := want.differs(r.log); why != "" {
-		t.Error(why)
+// TestVoteSurvivesReset checks that the vote is preserved when a reset drops the only segment with
+// a record of it.
+func TestVoteSurvivesReset(t *testing.T) {
+	r := mustRun(
+		t,
+		1,
+		write(raft.Write{Hard: hardState(9, 3)}),
+		write(raft.Write{Reset: snapshotMeta(100, 8)}),
+		step{reopen: true},
+	)
+	want := model{}.apply(write(raft.Write{Reset: snapshotMeta(100, 8), Hard: hardState(9, 3)}))
+	if diff := want.diff(r.log); diff != "" {
+		t.Error(diff)
 	}
 	if names := segments(t, r.disk); len(names) != 1 {
-		t.Errorf("segments are left: %v", names)
+		t.Errorf("got segments %v, want only one", names)
 	}
 }
 
-// S14: the same by compaction.
-func TestS14VoteSurvivesCompaction(t *testing.T) {
-	steps := []step{write(raft.Write{Hard: hard(9, 3)})}
+// TestVoteSurvivesCompaction checks that the vote is preserved when compaction drops the only
+// segment with a record of it.
+func TestVoteSurvivesCompaction(t *testing.T) {
+	steps := []step{write(raft.Write{Hard: hardState(9, 3)})}
 	for i := range raft.Index(20) {
 		steps = append(steps, write(raft.Write{Entries: rafttest.Entries(1+i*3, 2, 3, 800)}))
 	}
 	r := mustRun(t, 1, append(steps, step{compact: 60}, step{reopen: true})...)
-	if state, err := r.log.Load(); err != nil || state.Hard != hard(9, 3) || state.Base.Index == 0 {
-		t.Errorf("got %+v, %v", state, err)
+	if state, err := r.log.Load(); err != nil || state.Hard != hardState(9, 3) || state.Base.Index == 0 {
+		t.Errorf("Load = %+v, %v; want the original hard state and a nonzero base", state, err)
 	}
 }
 
-// S14 (b): an id that names a log which is not there, as when its disk is not mounted, is no reason to make a new one.
-func TestS14IdentityWithoutALogIsRefused(t *testing.T) {
-	r := &run{disk: rafttest.NewDisk(1)}
+// TestOpenDoesNotCreateLog checks that Open fails if the log is missing, as it is when its disk is
+// not mounted.
+func TestOpenDoesNotCreateLog(t *testing.T) {
+	r := &runner{disk: rafttest.NewDisk(1)}
 	if _, exists, err := wal.Inspect(r.disk); err != nil || exists {
-		t.Fatalf("an empty directory: exists %v, %v", exists, err)
+		t.Fatalf("Inspect of empty directory: exists = %v, err = %v; want false, nil", exists, err)
 	}
 	_, err := wal.Open(r.options())
-	mustFail(t, "open", err, wal.ErrNoLog)
+	requireErrorIs(t, "open", err, wal.ErrNoLog)
 	if names, err := r.disk.List(); err != nil || len(names) > 0 {
-		t.Errorf("open has left %v, %v", names, err)
+		t.Errorf("List after failed Open = %v, %v; want no files", names, err)
 	}
 }
 
-// Trap 36, S14: a log is opened by the node and the life of it that made it, and by nobody else.
-func TestTrap36OtherIdentityIsRefused(t *testing.T) {
-	r := mustRun(t, 1, write(raft.Write{Hard: hard(9, 3)}))
-	if id, exists, err := wal.Inspect(r.disk); id != someone || !exists || err != nil {
-		t.Errorf("Inspect: %v, %v, %v", id, exists, err)
+// TestOtherIdentityIsRejected checks that Open requires the cluster, node ID and incarnation with
+// which the log was created.
+func TestOtherIdentityIsRejected(t *testing.T) {
+	r := mustRun(t, 1, write(raft.Write{Hard: hardState(9, 3)}))
+	if id, exists, err := wal.Inspect(r.disk); id != testIdentity || !exists || err != nil {
+		t.Errorf("Inspect = %v, %v, %v; want the original identity, true, nil", id, exists, err)
 	}
 	for _, change := range []func(id *wal.Identity){
 		func(id *wal.Identity) { id.Cluster[15]++ },
@@ -61,16 +71,16 @@ func TestTrap36OtherIdentityIsRefused(t *testing.T) {
 		o := r.options()
 		change(&o.Identity)
 		_, err := wal.Open(o)
-		mustFail(t, "open", err, wal.ErrIdentity)
+		requireErrorIs(t, "open", err, wal.ErrIdentity)
 	}
 	_, err := wal.Create(r.options())
-	mustFail(t, "create", err, wal.ErrExists)
+	requireErrorIs(t, "create", err, wal.ErrExists)
 	if err := r.open(); err != nil {
-		t.Errorf("its own identity: %v", err)
+		t.Errorf("Open with the original identity: %v", err)
 	}
 }
 
-// A second process, or a second log of this one, is kept away from the directory.
+// TestDirectoryIsLocked checks that a directory cannot be opened twice, even by the same process.
 func TestDirectoryIsLocked(t *testing.T) {
 	dir := t.TempDir() + "/log"
 	first, err := wal.DirFS(dir)
@@ -78,50 +88,50 @@ func TestDirectoryIsLocked(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = wal.DirFS(dir)
-	mustFail(t, "second", err, wal.ErrInUse)
-	l, err := wal.Create(wal.Options{FS: first, Identity: someone})
+	requireErrorIs(t, "second", err, wal.ErrInUse)
+	l, err := wal.Create(wal.Options{FS: first, Identity: testIdentity})
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = wal.DirFS(dir)
-	mustFail(t, "beside a log", err, wal.ErrInUse)
+	requireErrorIs(t, "DirFS while the log is open", err, wal.ErrInUse)
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
 	third, err := wal.DirFS(dir)
 	if err != nil {
-		t.Fatalf("after Close: %v", err)
+		t.Fatalf("DirFS after Close: %v", err)
 	}
 	if err := third.Close(); err != nil {
 		t.Error(err)
 	}
 	if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {
-		t.Errorf("the directory has mode %v, %v", info.Mode(), err)
+		t.Errorf("directory mode = %v, %v; want 0700", info.Mode(), err)
 	}
 }
 
-func TestClosedLogRefuses(t *testing.T) {
+func TestClosedLogReturnsErrClosed(t *testing.T) {
 	r := mustRun(t, 1, write(raft.Write{Entries: rafttest.Entries(1, 1, 2, 100)}))
 	for range 2 {
 		if err := r.log.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	mustFail(t, "write", r.log.Write([]raft.Write{{Hard: hard(1, 1)}}), wal.ErrClosed)
+	requireErrorIs(t, "write", r.log.Write([]raft.Write{{Hard: hardState(1, 1)}}), wal.ErrClosed)
 	_, err := r.log.Read(1, 1, 10)
-	mustFail(t, "read", err, wal.ErrClosed)
+	requireErrorIs(t, "read", err, wal.ErrClosed)
 	_, err = r.log.Compact(1)
-	mustFail(t, "compact", err, wal.ErrClosed)
+	requireErrorIs(t, "compact", err, wal.ErrClosed)
 	_, err = r.log.Load()
-	mustFail(t, "load", err, wal.ErrClosed)
+	requireErrorIs(t, "load", err, wal.ErrClosed)
 }
 
-// Open reads a log of any size in little memory: what stays is eight bytes for an entry at most, and what is needed on
-// the way does not grow with the log.
-func TestOpenNeedsLittleMemory(t *testing.T) {
+// TestOpenUsesBoundedMemory checks that an open log retains at most eight bytes per entry, and that
+// Open's temporary allocations are small compared with the log.
+func TestOpenUsesBoundedMemory(t *testing.T) {
 	const entries, size = 60_000, 1000
 	dir := t.TempDir() + "/log"
-	open := place(0, nil, func() (wal.FS, error) { return wal.DirFS(dir) })
+	open := newOpener(0, nil, func() (wal.FS, error) { return wal.DirFS(dir) })
 	l, err := open()
 	if err != nil {
 		t.Fatal(err)
@@ -134,7 +144,7 @@ func TestOpenNeedsLittleMemory(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	var before, after, kept runtime.MemStats
+	var before, after, afterGC runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
 	if l, err = open(); err != nil {
@@ -142,12 +152,12 @@ func TestOpenNeedsLittleMemory(t *testing.T) {
 	}
 	runtime.ReadMemStats(&after)
 	runtime.GC()
-	runtime.ReadMemStats(&kept)
+	runtime.ReadMemStats(&afterGC)
 	if n := after.TotalAlloc - before.TotalAlloc; n > 16<<20 {
-		t.Errorf("Open has allocated %d bytes for a log of %d", n, entries*size)
+		t.Errorf("Open allocated %d bytes for a %d-byte log, want at most 16 MiB", n, entries*size)
 	}
-	if n := int64(kept.HeapAlloc) - int64(before.HeapAlloc); n > 8*entries+(2<<20) {
-		t.Errorf("an open log of %d entries holds %d bytes", entries, n)
+	if n := int64(afterGC.HeapAlloc) - int64(before.HeapAlloc); n > 8*entries+(2<<20) {
+		t.Errorf("open log of %d entries retains %d bytes, want at most 8 per entry plus 2 MiB", entries, n)
 	}
 	if err := l.Close(); err != nil {
 		t.Error(err)

@@ -10,41 +10,42 @@ import (
 
 const windowBytes = 256 << 10
 
-// record is a whole and sound record of a segment.
+// record is a complete record with valid checksums.
 type record struct {
-	at      int64 // where it begins
+	offset  int64 // offset of the record in the segment
 	batch   uint64
 	kind    byte
-	last    bool   // of its batch
-	payload []byte // until the next call of the scanner
+	last    bool   // last record of its batch
+	payload []byte // valid until the next call to the scanner
 }
 
-// scanner reads the records of a segment one after the other, in bounded memory.
+// scanner reads the records of a segment sequentially, using a bounded amount of memory.
 type scanner struct {
-	file io.ReaderAt
-	seed uint32
-	size int64
-	at   int64 // of the next record
+	file   io.ReaderAt
+	seed   uint32
+	size   int64
+	offset int64 // offset of the next record
 
-	buf   []byte // a part of the file
-	bufAt int64  // where buf begins in it
+	buf       []byte // buffered part of the file
+	bufOffset int64  // offset of buf in the file
 }
 
 func newScanner(s *segment) *scanner {
-	return &scanner{file: s.file, seed: s.sums, size: s.size, at: s.length()}
+	return &scanner{file: s.file, seed: s.checksumSeed, size: s.size, offset: s.length()}
 }
 
-// damage says why there is no record where one was looked for.
-type damage string
+// recordError describes a missing or invalid record. The caller decides whether it indicates the
+// end of the log, a torn tail or corruption.
+type recordError string
 
-func (d damage) Error() string { return string(d) }
+func (e recordError) Error() string { return string(e) }
 
-// next returns the next record. The error is a damage, or an error of the disk.
+// next returns the next record. The error is either a recordError or an I/O error.
 func (s *scanner) next() (record, error) {
-	if s.at+recordHeaderBytes > s.size {
-		return record{}, damage("the segment ends")
+	if s.offset+recordHeaderBytes > s.size {
+		return record{}, recordError("unexpected end of segment")
 	}
-	head, err := s.window(s.at, recordHeaderBytes)
+	head, err := s.window(s.offset, recordHeaderBytes)
 	if err != nil {
 		return record{}, err
 	}
@@ -52,139 +53,148 @@ func (s *scanner) next() (record, error) {
 	if err != nil {
 		return record{}, err
 	}
-	if s.at+recordHeaderBytes+size > s.size {
-		return record{}, damage("a record goes beyond the segment")
+	if s.offset+recordHeaderBytes+size > s.size {
+		return record{}, recordError("record extends past the end of the segment")
 	}
-	whole, err := s.window(s.at, recordHeaderBytes+size)
+	raw, err := s.window(s.offset, recordHeaderBytes+size)
 	if err != nil {
 		return record{}, err
 	}
-	payload := whole[recordHeaderBytes:]
-	if crc32.Update(s.seed, castagnoli, payload) != binary.LittleEndian.Uint32(whole[recSumAt:]) {
-		return record{}, damage("a record has a wrong checksum")
+	payload := raw[recordHeaderBytes:]
+	if crc32.Update(s.seed, castagnoli, payload) != binary.LittleEndian.Uint32(raw[recordChecksumOffset:]) {
+		return record{}, recordError("record checksum mismatch")
 	}
 	r := record{
-		at:      s.at,
-		batch:   binary.LittleEndian.Uint64(whole[recBatchAt:]),
-		kind:    whole[recKindAt],
-		last:    whole[recFlagsAt]&recFlagLast != 0,
+		offset:  s.offset,
+		batch:   binary.LittleEndian.Uint64(raw[recordBatchOffset:]),
+		kind:    raw[recordKindOffset],
+		last:    raw[recordFlagsOffset]&recordFlagLast != 0,
 		payload: payload,
 	}
-	s.at += align(recordHeaderBytes + size)
+	s.offset += align(recordHeaderBytes + size)
 	return r, nil
 }
 
-// checkRecordHeader returns the length of the payload.
+// checkRecordHeader validates a record header and returns the payload length.
 func checkRecordHeader(head []byte, seed uint32) (int64, error) {
 	size := binary.LittleEndian.Uint32(head)
-	if size == 0 || size > payloadBytesMax {
-		return 0, damage("there is no record")
+	if size == 0 || size > maxPayloadBytes {
+		return 0, recordError("missing record or invalid record length")
 	}
-	if crc32.Update(seed, castagnoli, head[:recHeadSumAt]) != binary.LittleEndian.Uint32(head[recHeadSumAt:]) {
-		return 0, damage("a record's header has a wrong checksum")
+	want := binary.LittleEndian.Uint32(head[recordHeaderChecksumOffset:])
+	if crc32.Update(seed, castagnoli, head[:recordHeaderChecksumOffset]) != want {
+		return 0, recordError("record header checksum mismatch")
 	}
 	return int64(size), nil
 }
 
-// newest returns the highest batch that a record's header at or after the scanner's place names; 0 if there is none.
-func (s *scanner) newest() (uint64, error) {
-	var newest uint64
-	for at := s.at; at+recordHeaderBytes <= s.size; {
-		n := min(s.size-at, windowBytes)
-		part, err := s.window(at, n)
+// highestBatch searches the rest of the segment for valid record headers and returns their highest
+// batch number, or 0 if there are none.
+func (s *scanner) highestBatch() (uint64, error) {
+	var highest uint64
+	for offset := s.offset; offset+recordHeaderBytes <= s.size; {
+		n := min(s.size-offset, windowBytes)
+		part, err := s.window(offset, n)
 		if err != nil {
 			return 0, err
 		}
-		for ; len(part) >= recordHeaderBytes; part, at = part[recordAlign:], at+recordAlign {
+		for ; len(part) >= recordHeaderBytes; part, offset = part[recordAlign:], offset+recordAlign {
 			if binary.LittleEndian.Uint64(part) == 0 {
 				continue
 			}
 			if _, err := checkRecordHeader(part, s.seed); err == nil {
-				newest = max(newest, binary.LittleEndian.Uint64(part[recBatchAt:]))
+				highest = max(highest, binary.LittleEndian.Uint64(part[recordBatchOffset:]))
 			}
 		}
 	}
-	return newest, nil
+	return highest, nil
 }
 
-// window returns n bytes of the file.
-func (s *scanner) window(at, n int64) ([]byte, error) {
-	if at < s.bufAt || at+n > s.bufAt+int64(len(s.buf)) {
-		want := min(max(n, windowBytes), s.size-at)
-		if int64(cap(s.buf)) < want {
-			s.buf = make([]byte, want)
+// window returns n bytes of the file, starting at offset. They are valid until the next call.
+func (s *scanner) window(offset, n int64) ([]byte, error) {
+	if offset < s.bufOffset || offset+n > s.bufOffset+int64(len(s.buf)) {
+		size := min(max(n, windowBytes), s.size-offset)
+		if int64(cap(s.buf)) < size {
+			s.buf = make([]byte, size)
 		}
-		s.buf, s.bufAt = s.buf[:want], at
-		if n, err := s.file.ReadAt(s.buf, at); n < len(s.buf) {
+		s.buf, s.bufOffset = s.buf[:size], offset
+		if n, err := s.file.ReadAt(s.buf, offset); n < len(s.buf) {
 			s.buf = s.buf[:0]
-			return nil, fmt.Errorf("read at byte %d: %w", at, err)
+			return nil, fmt.Errorf("read at byte %d: %w", offset, err)
 		}
 	}
-	return s.buf[at-s.bufAt:][:n], nil
+	return s.buf[offset-s.bufOffset:][:n], nil
 }
 
-// tail is how the last segment of a log ends.
+// tail describes the end of the log's last segment.
 type tail struct {
-	batch uint64 // the last whole one
-	start int64  // where it begins
-	end   int64  // where it ends
-	torn  bool   // something is left of a batch that never became whole
+	batch uint64 // number of the last complete batch
+	start int64  // start offset of that batch
+	end   int64  // end offset of that batch
+	torn  bool   // an incomplete batch follows
 }
 
-// findTail finds the end of the last segment of a log, and tells a torn batch from damage.
+// findTail finds the end of the log in its last segment, s. It returns a CorruptError if an invalid
+// record cannot be explained by a torn write.
 func findTail(s *segment) (tail, error) {
 	scan := newScanner(s)
-	t := tail{batch: s.batch, start: scan.at, end: scan.at}
-	batch, whole, start := s.batch, true, scan.at
-	var why damage
-	for why == "" {
-		r, err := scan.nextOf(batch, whole)
-		if d, ok := errors.AsType[damage](err); ok {
-			why = d
+	t := tail{batch: s.prevBatch, start: scan.offset, end: scan.offset}
+	batch, complete, start := s.prevBatch, true, scan.offset
+	var invalid recordError
+	for invalid == "" {
+		r, err := scan.nextInSequence(batch, complete)
+		if e, ok := errors.AsType[recordError](err); ok {
+			invalid = e
 			continue
 		}
 		if err != nil {
 			return tail{}, err
 		}
 		if r.kind == kindSeal {
-			return tail{}, &CorruptError{s.name(), r.at, "the segment that follows is missing"}
+			return tail{}, &CorruptError{s.name(), r.offset, "next segment is missing"}
 		}
-		if whole {
-			start = r.at
+		if complete {
+			start = r.offset
 		}
-		batch, whole = r.batch, r.last
-		if whole {
-			t = tail{batch: batch, start: start, end: scan.at}
+		batch, complete = r.batch, r.last
+		if complete {
+			t = tail{batch: batch, start: start, end: scan.offset}
 		}
 	}
-	newest, err := scan.newest()
+	highest, err := scan.highestBatch()
 	if err != nil {
 		return tail{}, err
 	}
-	// A batch is begun only when the one before is on disk. So what a later batch follows, was.
-	durable := s.batch
-	if s.proven {
+	// A batch is written only after the previous one is durable. Therefore every batch before the
+	// highest one found must be complete.
+	durable := s.prevBatch
+	if s.firstBatchSynced {
 		durable++
 	}
-	if newest > 0 {
-		durable = max(durable, newest-1)
+	if highest > 0 {
+		durable = max(durable, highest-1)
 	}
 	if t.batch < durable {
-		return tail{}, &CorruptError{s.name(), scan.at, fmt.Sprintf("%s; batch %d was durable", why, t.batch+1)}
+		return tail{}, &CorruptError{
+			s.name(),
+			scan.offset,
+			fmt.Sprintf("%s in batch %d, which was already synced", invalid, t.batch+1),
+		}
 	}
-	t.torn = newest > 0 || !whole
+	t.torn = highest > 0 || !complete
 	return t, nil
 }
 
-// nextOf returns the next record, which must continue a batch, or begin the one after it if that is whole.
-func (s *scanner) nextOf(batch uint64, whole bool) (record, error) {
-	if whole {
+// nextInSequence returns the next record. The record must belong to batch or, if that batch is
+// complete, to the following batch.
+func (s *scanner) nextInSequence(batch uint64, complete bool) (record, error) {
+	if complete {
 		batch++
 	}
 	r, err := s.next()
 	if err == nil && r.batch != batch {
-		s.at = r.at
-		return record{}, damage(fmt.Sprintf("a record is of batch %d instead of %d", r.batch, batch))
+		s.offset = r.offset
+		return record{}, recordError(fmt.Sprintf("record belongs to batch %d, expected %d", r.batch, batch))
 	}
 	return r, err
 }

@@ -11,28 +11,30 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// segment is one file of the log. Its index is guarded by the Log's mu, but for the writer's own reading.
+// segment is one file of the log. Its entry index (first and offsets) is guarded by Log.mu,
+// although the writer may read it without locking.
 type segment struct {
 	header
-	file File
-	sums uint32 // where the sums of the records start
-	size int64
-	end  int64 // of what is durable
+	file         File
+	checksumSeed uint32 // initial value of record checksums
+	size         int64
+	end          int64 // end offset of the durable records
 
-	// first is the index of the first entry whose newest version lies here; offsets has one element for each.
+	// first is the index of the first live entry in this segment, and offsets contains the file
+	// offset of each live entry. Truncated entries are excluded.
 	first   raft.Index
 	offsets []uint32
 
 	readers int
-	dropped bool // no longer part of the log; the last reader closes the file
+	dropped bool // removed from the log; the last reader closes the file
 }
 
 func (s *segment) name() string { return segmentName(s.number) }
 
-// fits reports whether so many bytes of records can be appended, and the seal after them.
+// fits reports whether the segment has space for n bytes of records followed by a seal record.
 func (s *segment) fits(n int) bool { return s.end+int64(n)+sealBytes <= s.size }
 
-// truncate forgets the entries from an index on.
+// truncate drops the offsets of all entries whose index is at least from.
 func (s *segment) truncate(from raft.Index) {
 	if from <= s.first {
 		s.offsets = s.offsets[:0]
@@ -41,7 +43,7 @@ func (s *segment) truncate(from raft.Index) {
 	}
 }
 
-// add notes where an entry lies.
+// add records the file offset of entry i.
 func (s *segment) add(i raft.Index, offset uint32) {
 	if len(s.offsets) == 0 {
 		s.first = i
@@ -49,19 +51,20 @@ func (s *segment) add(i raft.Index, offset uint32) {
 	s.offsets = append(s.offsets, offset)
 }
 
-// span is a run of neighbouring entries in one segment.
+// span locates consecutive entries in one segment.
 type span struct {
 	segment *segment
 	first   raft.Index
 	offsets []uint32
-	bytes   int64 // from the first entry's offset
+	bytes   int64 // total length, starting at offsets[0]
 }
 
-// span returns the entries from lo to hi, as far as they lie here and within maxBytes, but at least lo.
+// span returns the span of entries lo through hi, limited to this segment and to maxBytes. It
+// always includes entry lo.
 func (s *segment) span(lo, hi raft.Index, maxBytes int) span {
 	offsets := s.offsets[lo-s.first:]
 	start := int64(offsets[0])
-	// What a truncation has left between two entries counts for the first of them.
+	// Truncated data between two live entries counts toward the length of the first.
 	length := func(k int) int64 {
 		if k+1 < len(offsets) {
 			return int64(offsets[k+1]) - start
@@ -77,7 +80,7 @@ func (s *segment) span(lo, hi raft.Index, maxBytes int) span {
 	return span{s, lo, append([]uint32(nil), offsets[:n]...), bytes}
 }
 
-// read reads and verifies the entries of a span into memory of their own.
+// read reads the span's entries into a new buffer and verifies them.
 func (p span) read() ([]raft.Entry, error) {
 	buf := make([]byte, p.bytes)
 	start := p.offsets[0]
@@ -88,7 +91,7 @@ func (p span) read() ([]raft.Entry, error) {
 	for k, offset := range p.offsets {
 		e, _, err := raft.ParseEntry(buf[offset-start:])
 		if err == nil && e.Index() != p.first+raft.Index(k) {
-			err = fmt.Errorf("entry %d is where entry %d was written", e.Index(), p.first+raft.Index(k))
+			err = fmt.Errorf("found entry %d, expected entry %d", e.Index(), p.first+raft.Index(k))
 		}
 		if err != nil {
 			return nil, &CorruptError{p.segment.name(), int64(offset), err.Error()}
@@ -98,7 +101,7 @@ func (p span) read() ([]raft.Entry, error) {
 	return entries, nil
 }
 
-// openSegment opens a segment's file and checks its header.
+// openSegment opens a segment file and validates its header.
 func openSegment(fs FS, number uint64) (*segment, error) {
 	name := segmentName(number)
 	f, err := fs.Open(name, false)
@@ -115,10 +118,10 @@ func openSegment(fs FS, number uint64) (*segment, error) {
 func (s *segment) readHeader(name string, number uint64) error {
 	size, err := s.file.Size()
 	if err != nil {
-		return fmt.Errorf("size of %s: %w", name, err)
+		return fmt.Errorf("stat %s: %w", name, err)
 	}
-	if size < headerPage || size > segmentBytesMax {
-		return &CorruptError{name, 0, fmt.Sprintf("its size is %d bytes", size)}
+	if size < headerPage || size > maxSegmentBytes {
+		return &CorruptError{name, 0, fmt.Sprintf("invalid segment size of %d bytes", size)}
 	}
 	b := make([]byte, headerPage)
 	if _, err := s.file.ReadAt(b, 0); err != nil {
@@ -126,7 +129,7 @@ func (s *segment) readHeader(name string, number uint64) error {
 	}
 	n, err := headerLength(b)
 	if err != nil || n > size {
-		return &CorruptError{name, headLengthAt, "the length of its header is impossible"}
+		return &CorruptError{name, headerLengthOffset, "invalid segment header length"}
 	}
 	b = make([]byte, n)
 	if _, err := s.file.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
@@ -138,90 +141,97 @@ func (s *segment) readHeader(name string, number uint64) error {
 	case err != nil:
 		return &CorruptError{name, 0, err.Error()}
 	case s.number != number:
-		return &CorruptError{name, headNumberAt, fmt.Sprintf("it is segment %d", s.number)}
+		return &CorruptError{
+			name,
+			headerNumberOffset,
+			fmt.Sprintf("header has segment number %d, which does not match the file name", s.number),
+		}
 	}
-	s.sums, s.size, s.end = s.seed(), size, n
+	s.checksumSeed, s.size, s.end = s.seed(), size, n
 	return nil
 }
 
-// replay brings an image forward by the segment's records, up to the end of a batch that was found whole or must be.
-func (s *segment) replay(img *image, upTo uint64) error {
+// replay applies the segment's records to state, through the end of batch upTo. An invalid record
+// in that range is reported as corruption.
+func (s *segment) replay(state *replayState, upTo uint64) error {
 	scan := newScanner(s)
-	for batch, whole := s.batch, true; batch < upTo || !whole; {
-		at := scan.at
-		r, err := scan.nextOf(batch, whole)
+	for batch, complete := s.prevBatch, true; batch < upTo || !complete; {
+		offset := scan.offset
+		r, err := scan.nextInSequence(batch, complete)
 		if err == nil {
-			err = img.apply(s, r)
+			err = state.apply(s, r)
 		}
-		if why, ok := errors.AsType[damage](err); ok {
-			return &CorruptError{s.name(), at, string(why)}
+		if invalid, ok := errors.AsType[recordError](err); ok {
+			return &CorruptError{s.name(), offset, string(invalid)}
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.name(), err)
 		}
-		batch, whole = r.batch, r.last
+		batch, complete = r.batch, r.last
 	}
-	s.end = scan.at
+	s.end = scan.offset
 	return nil
 }
 
-// image is what a log holds, as far as its segments have been replayed.
-type image struct {
-	trail
+// replayState is the state of a log that is being rebuilt from its segments.
+type replayState struct {
+	logState
 	segments []*segment
 }
 
-func (img *image) apply(s *segment, r record) error {
+func (state *replayState) apply(s *segment, r record) error {
 	switch {
-	case r.kind == kindHard && len(r.payload) == hardBytes:
-		img.hard = decodeHard(r.payload)
+	case r.kind == kindHardState && len(r.payload) == hardStateBytes:
+		state.hard = decodeHardState(r.payload)
 		return nil
-	case r.kind == kindTruncate && len(r.payload) >= markBytes:
-		return img.truncateTo(decodeMark(r.payload))
+	case r.kind == kindTruncate && len(r.payload) >= boundaryBytes:
+		return state.truncateTo(decodeBoundary(r.payload))
 	case r.kind == kindEntries:
-		return img.applyEntries(s, r)
+		return state.applyEntries(s, r)
 	}
-	return damage(fmt.Sprintf("a record of kind %d has %d bytes", r.kind, len(r.payload)))
+	return recordError(fmt.Sprintf("invalid record: kind %d with %d bytes of payload", r.kind, len(r.payload)))
 }
 
-// truncateTo may go below the base: the segments that held those entries have been compacted since.
-func (img *image) truncateTo(end mark) error {
-	if end.Index > img.last {
-		return damage(fmt.Sprintf("entry %d is to be the last of a log that ends at %d", end.Index, img.last))
+// truncateTo applies a truncation record. The new end may precede the base if the segments that
+// contained those entries have since been compacted.
+func (state *replayState) truncateTo(end boundary) error {
+	if end.Index > state.last {
+		return recordError(fmt.Sprintf("truncation to entry %d is past the last entry %d", end.Index, state.last))
 	}
-	if end.Index < img.base.Index {
-		img.reset(end)
+	if end.Index < state.base.Index {
+		state.reset(end)
 	} else {
-		img.truncate(end.Index + 1)
+		state.truncate(end.Index + 1)
 	}
-	if now := img.end(); !now.equal(end) {
-		return damage(fmt.Sprintf("the log ends with %+v where a truncation says %+v", now, end))
+	if actual := state.end(); !actual.equal(end) {
+		return recordError(fmt.Sprintf("log ends at %+v after truncation, expected %+v", actual, end))
 	}
-	for _, s := range img.segments {
+	for _, s := range state.segments {
 		s.truncate(end.Index + 1)
 	}
 	return nil
 }
 
-func (img *image) applyEntries(s *segment, r record) error {
+func (state *replayState) applyEntries(s *segment, r record) error {
 	for rest := r.payload; len(rest) > 0; {
-		e, after, err := raft.ParseEntry(rest)
+		e, remaining, err := raft.ParseEntry(rest)
 		if errors.Is(err, raft.ErrEntryVersion) {
-			return fmt.Errorf("%w: %w", ErrVersion, err) // a later build wrote it: no damage
+			return fmt.Errorf("%w: %w", ErrVersion, err) // written by a newer build, so not corrupt
 		}
 		if err == nil {
-			err = img.append(e)
+			err = state.append(e)
 		}
 		if err != nil {
-			return damage(err.Error())
+			return recordError(err.Error())
 		}
-		s.add(e.Index(), uint32(r.at+recordHeaderBytes+int64(len(r.payload)-len(rest))))
-		rest = after
+		s.add(e.Index(), uint32(r.offset+recordHeaderBytes+int64(len(r.payload)-len(rest))))
+		rest = remaining
 	}
 	return nil
 }
 
-// parseSegmentName returns the number in a segment's name.
+// parseSegmentName returns the segment number in a file name and reports whether the name is that
+// of a segment.
 func parseSegmentName(name string) (uint64, bool) {
 	number, err := strconv.ParseUint(strings.TrimSuffix(name, segmentSuffix), 16, 64)
 	return number, err == nil && name == segmentName(number)

@@ -10,88 +10,93 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// Others held all descriptors when the next segment was prepared, and have closed them long before it is needed.
-func TestShortageThatHasPassedIsForgotten(t *testing.T) {
+// TestPreallocationShortageIsNotPermanent checks that a descriptor shortage during preallocation
+// does not fail later writes.
+func TestPreallocationShortageIsNotPermanent(t *testing.T) {
 	disk := rafttest.NewDisk(1)
 	var tasks []func()
-	var told []error
+	var spareErrs []error
 	l, err := wal.Create(wal.Options{
-		FS: disk, Identity: someone, SegmentBytes: smallSegment, Background: func(task func()) { tasks = append(tasks, task) },
-		Events: wal.Events{SpareFailed: func(err error) { told = append(told, err) }},
+		FS:           disk,
+		Identity:     testIdentity,
+		SegmentBytes: smallSegment,
+		Background:   func(task func()) { tasks = append(tasks, task) },
+		Events:       wal.Events{SpareFailed: func(err error) { spareErrs = append(spareErrs, err) }},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	disk.Starve(1, 1, syscall.EMFILE)
 	tasks[0]()
-	if len(told) != 1 || !errors.Is(told[0], syscall.EMFILE) {
-		t.Fatalf("the preparation told %v", told)
+	if len(spareErrs) != 1 || !errors.Is(spareErrs[0], syscall.EMFILE) {
+		t.Fatalf("SpareFailed received %v, want one EMFILE", spareErrs)
 	}
 	for i := raft.Index(1); len(segments(t, disk)) < 3; i++ {
 		if err := l.Write([]raft.Write{{Entries: rafttest.Entries(i, 1, 1, 1000)}}); err != nil {
-			t.Fatalf("entry %d: %v", i, err)
+			t.Fatalf("write entry %d: %v", i, err)
 		}
 	}
 }
 
-// A shortage begins at every call of a run that has everything, and lasts for some. One of descriptors never ends the log: what needs one
-// is refused, leaves no trace, and succeeds later. One of memory may end it, and then nothing that was acknowledged is lost.
+// TestShortageAtEveryCall starts a brief resource shortage at each disk call of the full workload.
+// A descriptor shortage must never fail the log permanently: affected writes have no effect and
+// succeed on retry. A memory shortage may fail the log, but must not lose acknowledged data.
 func TestShortageAtEveryCall(t *testing.T) {
-	steps := everything()
-	all := states(steps)
+	steps := fullWorkload()
+	models := expectedStates(steps)
 	for _, errno := range []syscall.Errno{syscall.EMFILE, syscall.ENOMEM} {
-		refused, ended := 0, 0
+		totalRetries, totalRestarts := 0, 0
 		for n := 1; ; n++ {
-			r := &run{disk: rafttest.NewDisk(uint64(n))}
+			r := &runner{disk: rafttest.NewDisk(uint64(n))}
 			r.disk.Starve(n, 1+n%7, errno)
-			again, restarts := r.survive(t, steps, all)
+			retries, restarts := r.executeWithRetries(t, steps, models)
 			if t.Failed() {
-				t.Fatalf("%v from call %d on", errno, n)
+				t.Fatalf("failed with %v starting at call %d", errno, n)
 			}
 			if n > r.disk.Calls() {
 				break
 			}
-			refused += again
-			ended += restarts
+			totalRetries += retries
+			totalRestarts += restarts
 		}
-		t.Logf("%v: %d writes were refused, the log ended %d times", errno, refused, ended)
-		if refused < 10 {
-			t.Errorf("%v: only %d writes were refused", errno, refused)
+		t.Logf("%v: %d rejected writes, %d restarts", errno, totalRetries, totalRestarts)
+		if totalRetries < 10 {
+			t.Errorf("%v: got %d rejected writes, want at least 10", errno, totalRetries)
 		}
 	}
 }
 
-// survive takes all steps through shortages: what is refused is tried again, and a log that has failed is opened again. It returns how
-// often each has happened.
-func (r *run) survive(t *testing.T, steps []step, all []model) (again, restarts int) {
+// executeWithRetries executes all steps, retrying writes that are rejected because of a shortage
+// and reopening the log if it fails. It returns the number of retries and restarts.
+func (r *runner) executeWithRetries(t *testing.T, steps []step, models []model) (retries, restarts int) {
 	t.Helper()
 	err := r.open()
 	for done := 0; ; {
 		if err == nil {
-			var taken int
-			taken, err = r.take(steps[done:])
-			done += taken
+			var executed int
+			executed, err = r.execute(steps[done:])
+			done += executed
 		}
 		switch {
 		case err == nil:
 			r.disk.Crash()
-			r.recover(t, all, len(steps))
-			return again, restarts
+			r.checkRecovery(t, models, len(steps))
+			return retries, restarts
 		case errors.Is(err, raft.ErrShortage) && r.log != nil:
-			again, err = again+1, nil
-			if again > 20 {
-				t.Fatalf("step %d is refused for ever", done)
+			retries, err = retries+1, nil
+			if retries > 20 {
+				t.Fatalf("step %d still fails after 20 retries", done)
 			}
 			continue
 		case errors.Is(err, syscall.EMFILE) && r.log != nil:
-			t.Fatalf("step %d: a shortage of descriptors ended the log: %v", done, err)
+			t.Fatalf("step %d: descriptor shortage failed the log permanently: %v", done, err)
 		}
 		restarts++
 		r.disk.Kill()
-		done = r.recover(t, all, done)
+		done = r.checkRecovery(t, models, done)
 		r.disk.Crash()
-		if got := r.recover(t, all, done); got != done {
-			t.Fatalf("%d steps were seen after the restart, %d after the power cut", done, got)
+		if got := r.checkRecovery(t, models, done); got != done {
+			t.Fatalf("recovered %d steps after the restart but %d after the power cut", done, got)
 		}
 		err = nil
 	}

@@ -7,51 +7,51 @@ import (
 )
 
 const (
-	sparesMax  = 2
+	maxSpares  = 2
 	chunkBytes = 1 << 20
 )
 
-// spares keeps files at hand that have all their blocks: the next segment is made before it is needed, so that a full
-// disk is met when nothing has been promised yet, and so that a Sync of a segment has no metadata to write.
-type spares struct {
+// sparePool manages preallocated files for future segments. With preallocation, a full disk is
+// detected before any data depends on the space, and syncing a segment writes no metadata.
+type sparePool struct {
 	fs         FS
 	size       int64
 	background func(task func())
-	failed     func(error)
+	onError    func(error)
 
 	mu     sync.Mutex
 	ready  []spare
-	task   *task // what fills the next one, if any
+	task   *preallocTask // pending or running preallocation, or nil
 	serial uint64
-	err    error // of a task; not one that may pass
+	err    error // permanent error from a preallocation
 }
 
-// spare is a file whose contents do not matter.
+// spare is a preallocated file with arbitrary contents.
 type spare struct {
 	file File
 	name string
 	size int64
 }
 
-type task struct {
+type preallocTask struct {
 	started bool
 	done    chan struct{}
 }
 
-// prepare has a spare made if there is none.
-func (s *spares) prepare() {
+// prepare schedules the preallocation of a spare, unless one is available or already scheduled.
+func (s *sparePool) prepare() {
 	s.mu.Lock()
 	if len(s.ready) > 0 || s.task != nil {
 		s.mu.Unlock()
 		return
 	}
-	t := &task{done: make(chan struct{})}
+	t := &preallocTask{done: make(chan struct{})}
 	s.task = t
 	s.mu.Unlock()
 	s.background(func() { s.run(t) })
 }
 
-func (s *spares) run(t *task) {
+func (s *sparePool) run(t *preallocTask) {
 	s.mu.Lock()
 	if s.task != t {
 		s.mu.Unlock()
@@ -64,19 +64,20 @@ func (s *spares) run(t *task) {
 	switch {
 	case err == nil:
 		s.ready = append(s.ready, f)
-	case !noSpace(err) && !shortage(err):
+	case !isNoSpace(err) && !isShortage(err):
 		s.err = err
 	}
 	s.task = nil
 	s.mu.Unlock()
 	close(t.done)
-	if err != nil && s.failed != nil {
-		s.failed(err)
+	if err != nil && s.onError != nil {
+		s.onError(err)
 	}
 }
 
-// settle waits for a task that runs, and calls off one that has not begun.
-func (s *spares) settle() {
+// waitOrCancel waits for the preallocation task if it is running, or cancels it if it has not
+// started.
+func (s *sparePool) waitOrCancel() {
 	s.mu.Lock()
 	t := s.task
 	if t != nil && !t.started {
@@ -88,12 +89,12 @@ func (s *spares) settle() {
 	}
 }
 
-// take returns a file of at least size bytes.
-func (s *spares) take(size int64) (spare, error) {
+// take returns a spare of at least size bytes, allocating one if necessary.
+func (s *sparePool) take(size int64) (spare, error) {
 	if size > s.size {
 		return s.allocate(size)
 	}
-	s.settle()
+	s.waitOrCancel()
 	s.mu.Lock()
 	err, n := s.err, len(s.ready)
 	if err == nil && n > 0 {
@@ -109,25 +110,26 @@ func (s *spares) take(size int64) (spare, error) {
 	return s.allocate(s.size)
 }
 
-// reserve returns the name under which a file of that size may become a spare, or "" when there are enough.
-func (s *spares) reserve(size int64) string {
+// reserve returns the name under which a file of the given size can be recycled. It returns "" if
+// the pool is full or the size does not match.
+func (s *sparePool) reserve(size int64) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if size != s.size || len(s.ready) >= sparesMax {
+	if size != s.size || len(s.ready) >= maxSpares {
 		return ""
 	}
 	s.serial++
 	return spareName(s.serial)
 }
 
-func (s *spares) add(f spare) {
+func (s *sparePool) add(f spare) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ready = append(s.ready, f)
 }
 
-// allocate makes a file full of zeros. What does not succeed leaves nothing behind.
-func (s *spares) allocate(size int64) (spare, error) {
+// allocate creates a zero-filled file. On failure it removes the file.
+func (s *sparePool) allocate(size int64) (spare, error) {
 	s.mu.Lock()
 	s.serial++
 	name := spareName(s.serial)
@@ -137,13 +139,13 @@ func (s *spares) allocate(size int64) (spare, error) {
 		return spare{}, fmt.Errorf("create %s: %w", name, err)
 	}
 	if err := fillZero(f, 0, size); err != nil {
-		return spare{}, errors.Join(fmt.Errorf("fill %s: %w", name, err), f.Close(), s.fs.Remove(name))
+		return spare{}, errors.Join(fmt.Errorf("preallocate %s: %w", name, err), f.Close(), s.fs.Remove(name))
 	}
 	return spare{f, name, size}, nil
 }
 
-func (s *spares) close() error {
-	s.settle()
+func (s *sparePool) close() error {
+	s.waitOrCancel()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var err error
@@ -154,7 +156,8 @@ func (s *spares) close() error {
 	return err
 }
 
-// fillZero writes and flushes zeros chunk by chunk, so that no other flush has to wait for all of them.
+// fillZero writes zeros to the range [from, to) of f. It syncs after each chunk, so that a
+// concurrent sync does not have to wait for the whole range.
 func fillZero(f File, from, to int64) error {
 	zeros := make([]byte, min(to-from, chunkBytes))
 	for from < to {

@@ -8,19 +8,21 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-var someone = wal.Identity{Cluster: [16]byte{1, 2, 3}, Peer: raft.PeerID{Node: 7, Incarnation: 0xfeed}}
+var testIdentity = wal.Identity{Cluster: [16]byte{1, 2, 3}, Peer: raft.PeerID{Node: 7, Incarnation: 0xfeed}}
 
-// inline runs tasks at once: with it a log on a Disk is deterministic.
-func inline(task func()) { task() }
+// runInline runs a background task synchronously, which makes a log on a rafttest.Disk
+// deterministic.
+func runInline(task func()) { task() }
 
-// place returns how a log on a file system that can be opened several times is opened.
-func place(segmentBytes int64, background func(func()), mount func() (wal.FS, error)) rafttest.OpenStorage {
+// newOpener returns a function that opens the log in the FS returned by mount, creating the log if
+// necessary.
+func newOpener(segmentBytes int64, background func(func()), mount func() (wal.FS, error)) rafttest.OpenStorage {
 	return func() (raft.Storage, error) {
 		fs, err := mount()
 		if err != nil {
 			return nil, err
 		}
-		o := wal.Options{FS: fs, Identity: someone, SegmentBytes: segmentBytes, Background: background}
+		o := wal.Options{FS: fs, Identity: testIdentity, SegmentBytes: segmentBytes, Background: background}
 		switch _, exists, err := wal.Inspect(fs); {
 		case err != nil:
 			return nil, err
@@ -31,7 +33,7 @@ func place(segmentBytes int64, background func(func()), mount func() (wal.FS, er
 	}
 }
 
-func TestLogOnADirectoryIsAStorage(t *testing.T) {
+func TestStorageConformanceOnDirectory(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		bytes int64
@@ -39,28 +41,32 @@ func TestLogOnADirectoryIsAStorage(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			rafttest.TestStorage(t, func(t *testing.T) rafttest.OpenStorage {
 				dir := t.TempDir() + "/log"
-				return place(c.bytes, nil, func() (wal.FS, error) { return wal.DirFS(dir) })
+				return newOpener(c.bytes, nil, func() (wal.FS, error) { return wal.DirFS(dir) })
 			})
 		})
 	}
 }
 
-func TestLogOnADiskIsAStorage(t *testing.T) {
+func TestStorageConformanceOnSimulatedDisk(t *testing.T) {
 	rafttest.TestStorage(t, func(*testing.T) rafttest.OpenStorage {
 		disk := rafttest.NewDisk(1)
-		return place(16<<10, inline, func() (wal.FS, error) { return disk, nil })
+		return newOpener(16<<10, runInline, func() (wal.FS, error) { return disk, nil })
 	})
 }
 
-// The writer takes no memory for a batch or an entry, once it has what the largest batch needs.
-func TestWriteAllocatesNothing(t *testing.T) {
-	storage, err := place(0, nil, func() (wal.FS, error) { return wal.DirFS(t.TempDir() + "/log") })()
+// TestWriteDoesNotAllocate checks that Write allocates no memory once its buffers have grown to the
+// batch size.
+func TestWriteDoesNotAllocate(t *testing.T) {
+	storage, err := newOpener(0, nil, func() (wal.FS, error) { return wal.DirFS(t.TempDir() + "/log") })()
 	if err != nil {
 		t.Fatal(err)
 	}
 	var batches [][]raft.Write
 	for i := range raft.Index(202) {
-		batches = append(batches, []raft.Write{{Hard: hard(raft.Term(i+1), 1), Entries: rafttest.Entries(i*64+1, 1, 64, 32)}})
+		batches = append(
+			batches,
+			[]raft.Write{{Hard: hardState(raft.Term(i+1), 1), Entries: rafttest.Entries(i*64+1, 1, 64, 32)}},
+		)
 	}
 	write := func() {
 		if err := storage.Write(batches[0]); err != nil {
@@ -70,7 +76,7 @@ func TestWriteAllocatesNothing(t *testing.T) {
 	}
 	write()
 	if n := testing.AllocsPerRun(200, write); n > 0 {
-		t.Errorf("%v allocations for a batch of 64 entries", n)
+		t.Errorf("got %v allocations per batch of 64 entries, want 0", n)
 	}
 	if err := storage.Close(); err != nil {
 		t.Error(err)

@@ -6,7 +6,8 @@ import (
 	"syscall"
 )
 
-// dataSync flushes data and what is needed to find it; on a file that does not grow that is no journal commit.
+// dataSync flushes the file's data and only the metadata required to read it back. If the file has
+// not grown, this avoids a journal commit.
 func dataSync(f *os.File) error {
 	fd := int(f.Fd())
 	for {

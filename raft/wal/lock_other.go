@@ -4,7 +4,8 @@ package wal
 
 import "os"
 
-// lockDir holds nothing where the system has no flock: there, keeping a second process away is the operator's duty.
+// lockDir does nothing on systems without flock. The operator must ensure that only one process
+// uses the directory.
 func lockDir(*os.File) error { return nil }
 
 func unlockDir(dir *os.File) error { return dir.Close() }
