@@ -10,25 +10,26 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// allocateLog allocates the disk blocks of the current memtable log of the Badger store in dir. The
-// error wraps raft.ErrDiskFull.
+// allocateLog allocates disk blocks for the current memtable log of the Badger store in dir. It
+// returns an error, wrapping raft.ErrDiskFull, only if the disk is full.
 //
-// Badger maps the log as a sparse file and writes it in its own goroutine. If the disk fills up
-// after the check for free space, a write to an unallocated page kills the process with SIGBUS.
-// That remains possible in a commit that starts a new log, and if the file system does not support
-// allocation or copies on write. The store is consistent after such a crash.
+// Badger memory-maps the log as a sparse file and writes to it from a background goroutine. If the
+// disk fills up after the check for free space, a write to an unallocated page kills the process
+// with SIGBUS. That can still happen in a commit that starts a new log, or if the file system is
+// copy-on-write or does not support fallocate. The store is consistent after such a crash.
 func allocateLog(dir string) error {
 	entries, _ := os.ReadDir(dir) // other errors are left for the commit to report
 	var newest string
 	for _, e := range entries {
-		if filepath.Ext(e.Name()) == ".mem" && len(e.Name()) >= len(newest) { // sorted, padded numbers
+		// Names are zero-padded and sorted.
+		if filepath.Ext(e.Name()) == ".mem" && len(e.Name()) >= len(newest) {
 			newest = e.Name()
 		}
 	}
 	f, err := os.OpenFile(filepath.Join(dir, newest), os.O_WRONLY, 0)
 	if err == nil {
 		const keepSize = 1 // FALLOC_FL_KEEP_SIZE
-		err = errors.Join(syscall.Fallocate(int(f.Fd()), keepSize, 0, logBytes), f.Close())
+		err = errors.Join(syscall.Fallocate(int(f.Fd()), keepSize, 0, memTableLogBytes), f.Close())
 	}
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return fmt.Errorf("checkpoint: allocate %s: %w: %w", newest, raft.ErrDiskFull, err)

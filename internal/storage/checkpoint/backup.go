@@ -10,7 +10,7 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// BackupName is the file in a store's directory that Disk.Backup writes.
+// BackupName is the name of the file that [Disk.Backup] writes in the store's directory.
 const BackupName = "kept.snapshot"
 
 const (
@@ -18,23 +18,25 @@ const (
 	backupReadSize = 256 << 10
 )
 
-// Backup writes the durable state as a stream to a file of its own, reads it back, and puts it in the place of the one before
-// before: what a node without peers is rebuilt from when badger's files are damaged. It takes a second for 1,000,000
-// records; the log from the mark it returns on is needed too. An error leaves the one before. When stop is closed it ends early,
-// with ErrClosed.
+// Backup writes a snapshot of the durable state to a temporary file, verifies it, and atomically
+// replaces the previous backup. A node without peers rebuilds its state from the backup if Badger's
+// files are corrupt, so the caller must retain the log after the returned position.
+//
+// Backup takes about one second per million records. If it fails, the previous backup is unchanged.
+// Closing stop cancels it with [ErrClosed].
 func (d *Disk) Backup(stop <-chan struct{}) (raft.Mark, error) {
-	d.backingUp <- struct{}{}
-	defer func() { <-d.backingUp }()
+	d.backupSem <- struct{}{}
+	defer func() { <-d.backupSem }()
 	s, err := d.Snapshot()
 	if err != nil {
 		return raft.Mark{}, err
 	}
 	write := func(w *os.File) error {
 		for {
-			if err := d.room(); err != nil {
+			if err := d.checkReserve(); err != nil {
 				return err
 			}
-			if _, err := io.CopyN(w, until{stop, s}, backupChunk); errors.Is(err, io.EOF) {
+			if _, err := io.CopyN(w, stoppableReader{stop, s}, backupChunk); errors.Is(err, io.EOF) {
 				return nil
 			} else if err != nil {
 				return err
@@ -42,37 +44,38 @@ func (d *Disk) Backup(stop <-chan struct{}) (raft.Mark, error) {
 		}
 	}
 	verify := func(r *os.File) error {
-		_, err := Verify(bufio.NewReaderSize(until{stop, r}, backupReadSize))
+		_, err := Verify(bufio.NewReaderSize(stoppableReader{stop, r}, backupReadSize))
 		return err
 	}
 	if err = errors.Join(d.files.replace(BackupName, write, verify), s.Close()); err != nil {
-		return raft.Mark{}, fmt.Errorf("checkpoint: write a backup copy: %w", err)
+		return raft.Mark{}, fmt.Errorf("checkpoint: write backup copy: %w", err)
 	}
 	return s.Mark(), nil
 }
 
-// until reads until stop is closed.
-type until struct {
+// stoppableReader is a reader that fails with ErrClosed once stop is closed.
+type stoppableReader struct {
 	stop <-chan struct{}
-	from io.Reader
+	src  io.Reader
 }
 
-func (u until) Read(p []byte) (int, error) {
+func (r stoppableReader) Read(p []byte) (int, error) {
 	select {
-	case <-u.stop:
+	case <-r.stop:
 		return 0, ErrClosed
 	default:
-		return u.from.Read(p)
+		return r.src.Read(p)
 	}
 }
 
-// OpenBackup returns the stream that Backup has written last, after checking all of it; Restore takes it. Without one the error
-// wraps fs.ErrNotExist, and ErrBadStream if it is damaged.
+// OpenBackup verifies the latest backup and returns it as a snapshot that can be passed to Restore.
+// The error wraps fs.ErrNotExist if there is no backup, and [ErrBadStream] if the backup is
+// corrupt.
 func (d *Disk) OpenBackup() (raft.Snapshot, error) {
-	if err := d.begin(); err != nil {
+	if err := d.startCall(); err != nil {
 		return nil, err
 	}
-	defer d.end()
+	defer d.finishCall()
 	f, err := os.Open(d.files.path(BackupName))
 	if err != nil {
 		return nil, fmt.Errorf("checkpoint: %w", err)
@@ -87,7 +90,7 @@ func (d *Disk) OpenBackup() (raft.Snapshot, error) {
 	return &backupStream{Reader: bufio.NewReaderSize(f, backupReadSize), file: f, mark: head.Mark}, nil
 }
 
-// backupStream is a backup copy that is read.
+// backupStream is a raft.Snapshot that reads from a backup file.
 type backupStream struct {
 	io.Reader
 	file *os.File
@@ -95,7 +98,7 @@ type backupStream struct {
 }
 
 // Mark implements raft.Snapshot.
-func (k *backupStream) Mark() raft.Mark { return k.mark }
+func (b *backupStream) Mark() raft.Mark { return b.mark }
 
 // Close implements io.Closer.
-func (k *backupStream) Close() error { return k.file.Close() }
+func (b *backupStream) Close() error { return b.file.Close() }

@@ -14,15 +14,20 @@ import (
 )
 
 const (
-	memTableBytes  = 8 << 20 // never less than it was in a directory that exists
-	valueLogBytes  = 1 << 20
-	openBytes      = 4 * memTableBytes // what it may write while it opens a directory: logs that become tables, and new logs
-	valueThreshold = 1 << 20           // above MaxValueBytes: the value log stays empty
+	// memTableBytes must never decrease, because existing directories depend on it.
+	memTableBytes = 8 << 20
+	valueLogBytes = 1 << 20
+	// openBytes is the most that Badger writes during Open, for new tables and new logs.
+	openBytes = 4 * memTableBytes
+	// valueThreshold exceeds MaxValueBytes, so that the value log stays empty.
+	valueThreshold = 1 << 20
 )
 
-// badgerOptions are for few, synced transactions of one writer. With SyncWrites every log of badger's is whole before its
-// successor exists, so that only a suffix can be lost. Without compression and cache a table is read where it is mapped.
-// Badger does not compact: see compact.
+// badgerOptions tunes Badger for infrequent, synced transactions from a single writer.
+//
+// SyncWrites ensures that each Badger log is complete before the next one is created, so a crash
+// can lose only a suffix. Compression and caches are off, so tables are read directly from their
+// memory mappings. Badger's compaction is off; see Disk.compact.
 func badgerOptions(dir string, log *slog.Logger) badger.Options {
 	return badger.DefaultOptions(dir).
 		WithSyncWrites(true).
@@ -41,14 +46,14 @@ func badgerOptions(dir string, log *slog.Logger) badger.Options {
 		WithNumLevelZeroTablesStall(math.MaxInt32).
 		WithNumGoroutines(2).
 		WithCompactL0OnClose(false).
-		WithBypassLockGuard(locked).
-		WithLogger(badgerLog{log})
+		WithBypassLockGuard(haveDirLock).
+		WithLogger(badgerLogger{log})
 }
 
-// openBadger opens a store, or makes one.
+// openBadger opens or creates a Badger store.
 func openBadger(o badger.Options) (db *badger.DB, err error) {
-	err = guarded(func() error {
-		if err := prepare(o); err != nil {
+	err = catchPanic(func() error {
+		if err := preflight(o); err != nil {
 			return err
 		}
 		db, err = badger.Open(o)
@@ -57,17 +62,19 @@ func openBadger(o badger.Options) (db *badger.DB, err error) {
 	return db, err
 }
 
-// errFault: a page of a mapped file could be neither read nor written. So a disk that is full or fails shows there, and not as an errno.
-var errFault = errors.New("the disk is full or fails")
+// errFault reports a memory fault on a mapped file. A full or failing disk causes such a fault
+// instead of an errno.
+var errFault = errors.New("disk is full or failing")
 
-// guarded turns a panic into an error: so badger meets some kinds of damage. Of the goroutine that calls it a fault of a mapped file, too.
-func guarded(f func() error) (err error) {
+// catchPanic calls f and converts a panic into an error, because Badger panics on some kinds of
+// corruption. It also converts memory faults on mapped files, but only in the calling goroutine.
+func catchPanic(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		switch p := recover().(type) {
 		case nil:
 		case interface{ Addr() uintptr }:
-			err = fmt.Errorf("%w: a fault at address %#x", errFault, p.Addr())
+			err = fmt.Errorf("%w: memory fault at address %#x", errFault, p.Addr())
 		default:
 			err = fmt.Errorf("panic: %v", p)
 		}
@@ -75,9 +82,9 @@ func guarded(f func() error) (err error) {
 	return f()
 }
 
-// readHead returns the head of a store, zero if it is empty.
+// readHead returns the head of a store, or the zero Head if the store is empty.
 func readHead(txn *badger.Txn) (h Head, err error) {
-	err = guarded(func() error {
+	err = catchPanic(func() error {
 		item, err := txn.Get(headKey)
 		if errors.Is(err, badger.ErrKeyNotFound) {
 			return nil
@@ -93,19 +100,19 @@ func readHead(txn *badger.Txn) (h Head, err error) {
 	return h, err
 }
 
-// scan is a consistent view of all records.
+// scan is a recordSource that iterates over a consistent view of a Badger store.
 type scan struct {
-	txn  *badger.Txn
-	iter *badger.Iterator // nil once closed
-	stop <-chan struct{}  // ends it early when it is closed
-	done func()
-	used bool // the record at iter was given out
+	txn      *badger.Txn
+	iter     *badger.Iterator // nil after close
+	stop     <-chan struct{}  // cancels the scan when closed
+	onClose  func()
+	consumed bool // the current record has been returned
 }
 
-func newScan(txn *badger.Txn, stop <-chan struct{}, done func()) *scan {
+func newScan(txn *badger.Txn, stop <-chan struct{}, onClose func()) *scan {
 	o := badger.DefaultIteratorOptions
-	o.PrefetchValues = false // values lie beside their keys
-	s := &scan{txn: txn, iter: txn.NewIterator(o), stop: stop, done: done}
+	o.PrefetchValues = false // values are stored inline with their keys
+	s := &scan{txn: txn, iter: txn.NewIterator(o), stop: stop, onClose: onClose}
 	s.iter.Seek([]byte{headKey[0], 0})
 	return s
 }
@@ -119,10 +126,10 @@ func (s *scan) next() (r Record, ok bool, err error) {
 	if s.iter == nil {
 		return Record{}, false, ErrClosed
 	}
-	if s.used {
+	if s.consumed {
 		s.iter.Next()
 	}
-	if s.used = s.iter.Valid(); !s.used {
+	if s.consumed = s.iter.Valid(); !s.consumed {
 		return Record{}, false, nil
 	}
 	item := s.iter.Item()
@@ -141,70 +148,73 @@ func (s *scan) close() {
 	s.iter.Close()
 	s.iter = nil
 	s.txn.Discard()
-	s.done()
+	s.onClose()
 }
 
-// Within runs f, but waits only so long: badger retries some failures for ever, and a disk may hang; then nothing else ends the wait.
-func Within(limit time.Duration, what string, f func() error) error {
+// RunWithTimeout calls f in a new goroutine and returns its result, or an error that names op if f
+// does not finish within timeout. In that case f keeps running. A timeout is needed because Badger
+// retries some failures forever and a disk may hang.
+func Within(timeout time.Duration, op string, f func() error) error {
 	done := make(chan error, 1)
-	go func() { done <- guarded(f) }()
-	p := newPatience(limit)
-	timer := time.NewTimer(p.step)
+	go func() { done <- catchPanic(f) }()
+	budget := newWaitBudget(timeout)
+	timer := time.NewTimer(budget.step)
 	defer timer.Stop()
 	for {
-		began := time.Now()
+		start := time.Now()
 		select {
 		case err := <-done:
 			return err
 		case <-timer.C:
 		}
-		if p.ends(time.Since(began)) {
-			return fmt.Errorf("checkpoint: %s: no answer within %v", what, limit)
+		if budget.consume(time.Since(start)) {
+			return fmt.Errorf("checkpoint: %s timed out after %v", op, timeout)
 		}
-		timer.Reset(p.step)
+		timer.Reset(budget.step)
 	}
 }
 
-// patience counts for how long something was waited for, step by step. The whole process may be stopped meanwhile, with the answer waiting
-// when it goes on: that is no failure of the disk, and does not count.
-type patience struct{ step, left time.Duration }
+// waitBudget tracks the remainder of a timeout in short steps. It excludes time during which the
+// whole process was suspended, because that delay is not a disk failure.
+type waitBudget struct{ step, remaining time.Duration }
 
-func newPatience(limit time.Duration) *patience {
+func newWaitBudget(timeout time.Duration) *waitBudget {
 	const steps = 10
-	return &patience{step: max(limit/steps, 1), left: limit}
+	return &waitBudget{step: max(timeout/steps, 1), remaining: timeout}
 }
 
-// ends counts a step that took so long, and reports whether the patience is at its end. A step that took far longer than it should is one
-// in which the process did not run.
-func (p *patience) ends(took time.Duration) bool {
-	const late = 100 * time.Millisecond // of a timer on a busy machine
-	if took < 2*p.step+late {
-		p.left -= took
+// consume deducts the duration of one step and reports whether the budget is exhausted. A step that
+// took far longer than planned is ignored, on the assumption that the process was suspended.
+func (b *waitBudget) consume(elapsed time.Duration) bool {
+	const slack = 100 * time.Millisecond // timer delay on a busy machine
+	if elapsed < 2*b.step+slack {
+		b.remaining -= elapsed
 	}
-	return p.left <= 0
+	return b.remaining <= 0
 }
 
-// badgerLog is badger's voice in the server's log.
-type badgerLog struct{ log *slog.Logger }
+// badgerLogger adapts a slog.Logger to badger.Logger.
+type badgerLogger struct{ log *slog.Logger }
 
-func line(format string, args []any) slog.Attr {
+func badgerAttr(format string, args []any) slog.Attr {
 	return slog.String("badger", strings.TrimSpace(fmt.Sprintf(format, args...)))
 }
 
 // Errorf implements badger.Logger.
-func (l badgerLog) Errorf(format string, args ...any) {
-	l.log.Error("checkpoint store", line(format, args))
+func (l badgerLogger) Errorf(format string, args ...any) {
+	l.log.Error("checkpoint store", badgerAttr(format, args))
 }
 
 // Warningf implements badger.Logger.
-func (l badgerLog) Warningf(format string, args ...any) {
-	l.log.Warn("checkpoint store", line(format, args))
+func (l badgerLogger) Warningf(format string, args ...any) {
+	l.log.Warn("checkpoint store", badgerAttr(format, args))
 }
 
-// Infof implements badger.Logger. What badger finds worth telling is detail here.
-func (l badgerLog) Infof(format string, args ...any) {
-	l.log.Debug("checkpoint store", line(format, args))
+// Infof implements badger.Logger. It logs at debug level, because Badger's informational messages
+// are not useful to operators.
+func (l badgerLogger) Infof(format string, args ...any) {
+	l.log.Debug("checkpoint store", badgerAttr(format, args))
 }
 
 // Debugf implements badger.Logger.
-func (l badgerLog) Debugf(string, ...any) {}
+func (l badgerLogger) Debugf(string, ...any) {}

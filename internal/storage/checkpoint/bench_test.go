@@ -13,47 +13,47 @@ import (
 )
 
 const (
-	benchRecords = 1_000_000
-	benchValue   = 76 // with keys of 26 bytes
+	benchRecords    = 1_000_000
+	benchValueBytes = 76 // keys are 26 bytes
 )
 
-// BenchmarkFlush writes sets of 4,000 records.
+// BenchmarkFlush flushes change sets of 4,000 records.
 func BenchmarkFlush(b *testing.B) {
 	d := openDisk(b, b.TempDir())
 	mustLoad(b, d)
 	m := newModel()
-	value := strings.Repeat("v", benchValue)
+	value := strings.Repeat("v", benchValueBytes)
 	for i := raft.Index(1); b.Loop(); i++ {
 		b.StopTimer()
 		records := make([]checkpoint.Record, 4000)
 		for k := range records {
 			records[k] = put(fmt.Sprintf("%026d", (int(i)*4000+k*7)%100_000), value)
 		}
-		set := m.set(i, records...)
+		set := m.apply(i, records...)
 		b.StartTimer()
 		mustFlush(b, d, set)
 	}
 }
 
-// million is the stream of 1,000,000 records.
-func million(b *testing.B) (raft.Mark, []byte) {
+// largeSnapshot returns a snapshot with benchRecords records.
+func largeSnapshot(b *testing.B) (raft.Mark, []byte) {
 	b.Helper()
 	s := mustLoad(b, checkpoint.OpenMemory(&checkpoint.Media{}))
 	m := newModel()
-	value := strings.Repeat("v", benchValue)
+	value := strings.Repeat("v", benchValueBytes)
 	for i := 0; i < benchRecords; i += 10_000 {
 		records := make([]checkpoint.Record, 10_000)
 		for k := range records {
 			records[k] = put(fmt.Sprintf("%026d", i+k), value)
 		}
-		mustFlush(b, s, m.set(m.head.Index+1, records...))
+		mustFlush(b, s, m.apply(m.head.Index+1, records...))
 	}
-	return streamOf(b, s)
+	return readSnapshot(b, s)
 }
 
-// BenchmarkMillion restores 1,000,000 records, loads them, and streams them.
-func BenchmarkMillion(b *testing.B) {
-	mark, stream := million(b)
+// BenchmarkLargeState measures restoring, loading, streaming and verifying 1,000,000 records.
+func BenchmarkLargeState(b *testing.B) {
+	meta, stream := largeSnapshot(b)
 	dir := b.TempDir()
 	d := openDisk(b, dir)
 	mustLoad(b, d)
@@ -64,13 +64,13 @@ func BenchmarkMillion(b *testing.B) {
 			if staged != nil {
 				staged.Discard()
 			}
-			staged = mustRestore(b, d, mark, stream)
+			staged = mustRestore(b, d, meta, stream)
 		}
 	})
-	nothing := func(checkpoint.Record) error { return nil }
+	discard := func(checkpoint.Record) error { return nil }
 	b.Run("load", func(b *testing.B) {
 		for b.Loop() {
-			if err := staged.Load(nothing); err != nil {
+			if err := staged.Load(discard); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -87,7 +87,7 @@ func BenchmarkMillion(b *testing.B) {
 				b.Fatal(err)
 			}
 			if n, err := io.Copy(io.Discard, s); err != nil || n != int64(len(stream)) {
-				b.Fatalf("%d bytes of %d, %v", n, len(stream), err)
+				b.Fatalf("read %d bytes, want %d; error: %v", n, len(stream), err)
 			}
 			mustClose(b, s)
 		}
@@ -102,7 +102,8 @@ func BenchmarkMillion(b *testing.B) {
 	})
 }
 
-// residentMiB is what the process occupies, the stream included, where the system tells.
+// residentMiB returns the resident set size of the process, which includes the snapshot buffer. It
+// returns 0 if /proc is unavailable.
 func residentMiB(b *testing.B) float64 {
 	b.Helper()
 	var total, resident float64

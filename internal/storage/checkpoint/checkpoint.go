@@ -9,104 +9,128 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Limits of keys, values and sets. A set within them fits one transaction of badger with the memory tables of 8 MiB.
+// Size limits for keys, values and change sets. A change set within these limits fits in one Badger
+// transaction, given a memtable of 8 MiB.
 const (
 	MaxKeyBytes   = 1 << 10
 	MaxValueBytes = 512 << 10
 	MaxMetaBytes  = 64 << 10
-	// MaxSetRecords and MaxSetBytes bound a Set; its bytes are those of keys, values and head, and 16 for each record.
+	// MaxSetRecords and MaxSetBytes limit a [ChangeSet]. Its size in bytes includes the keys, the
+	// values, the head, and 16 bytes of overhead per record.
 	MaxSetRecords = 12_000
 	MaxSetBytes   = 1_200_000
 
 	recordOverhead = 16
 )
 
-// MetaKey is the key under which the meta record counts in the hash of the state, as if it were a record. A state has
-// nothing else of this name.
+// MetaKey is the key under which [Head.Meta] is included in the state hash, as if it were a record.
+// No record may use this key.
 const MetaKey byte = 'm'
 
 var (
-	// ErrDamaged is wrapped by a DamagedError.
-	ErrDamaged = errors.New("checkpoint: the state is damaged")
-	// ErrVersion is wrapped by the error of Open for a state that another version of lockd has written. It stays as it is.
+	// ErrCorrupt is wrapped by every [CorruptError].
+	ErrDamaged = errors.New("checkpoint: state is corrupt")
+	// ErrVersion is wrapped by the error that Open returns if the state has an unsupported format
+	// version. The state is left unchanged.
 	ErrVersion = errors.New("checkpoint: unknown format version")
-	// ErrTooLarge is wrapped by the error of a Flush that does not fit one transaction. Nothing was written.
-	ErrTooLarge = errors.New("checkpoint: too large")
-	// ErrOrder is wrapped by the error of a call that would take the state back or comes before Load. Nothing was written.
-	ErrOrder = errors.New("checkpoint: out of order")
-	// ErrInvalid is wrapped by the error of a Flush with a record or a head that cannot be stored. Nothing was written.
-	ErrInvalid = errors.New("checkpoint: invalid")
-	// ErrClosed is returned after Close.
+	// ErrTooLarge is wrapped by the error that Flush returns if the change set exceeds a size
+	// limit. Nothing is written.
+	ErrTooLarge = errors.New("checkpoint: size limit exceeded")
+	// ErrOutOfOrder is wrapped by the error of a call that would move the state backward or is made
+	// in the wrong order, such as Flush before Load. Nothing is written.
+	ErrOrder = errors.New("checkpoint: operation out of order")
+	// ErrInvalid is wrapped by the error that Flush returns for an invalid record or head. Nothing
+	// is written.
+	ErrInvalid = errors.New("checkpoint: invalid data")
+	// ErrClosed is returned by calls made after Close.
 	ErrClosed = errors.New("checkpoint: closed")
 )
 
-// DamagedError tells that what was found is no state that was ever written. The store is empty now.
+// CorruptError reports that the stored state failed validation. When Store.Load returns it, the
+// state has been quarantined and the store is empty.
 type DamagedError struct {
-	// Aside is where it lies, for whoever wants to look; it is removed when another state has taken its place.
+	// QuarantinePath is the directory to which the corrupt state was moved for inspection. It is
+	// removed once another state replaces it.
 	Aside string
 	Err   error
 }
 
 func (e *DamagedError) Error() string {
-	return fmt.Sprintf("%v: %v; put aside as %s. A node that has peers gets its state from the leader; a single node needs "+
-		"its backup copy and the log after it, or a backup", ErrDamaged, e.Err, e.Aside)
+	return fmt.Sprintf(
+		"%v: %v; moved to %s. A node with peers restores its state from the leader; a single node needs "+
+			"its local backup copy and the log after it, or a saved snapshot",
+		ErrDamaged,
+		e.Err,
+		e.Aside,
+	)
 }
 
-// Unwrap returns ErrDamaged and the cause.
+// Unwrap returns ErrCorrupt and the underlying cause.
 func (e *DamagedError) Unwrap() []error { return []error{ErrDamaged, e.Err} }
 
-// Record is one record of the state. Its key is not empty, does not begin with a zero byte and is not MetaKey alone.
+// Record is a key-value pair in the state. The key must not be empty, start with a zero byte or
+// equal [MetaKey].
 type Record struct {
 	Key   []byte
-	Value []byte // nil = the record is gone; only in a Set
+	Value []byte // in a ChangeSet, nil deletes the record
 }
 
-// Head is what a state says of itself.
+// Head is the header of a state. It contains the log position, the Raft configuration and the
+// values that are needed to verify the records.
 type Head struct {
 	raft.Mark
-	Meta  []byte       // the state's own counters and clock
-	Hash  session.Hash // the sum over all records and the meta record, if there is one
-	Count int          // of records, meta not counted
+	Meta  []byte       // counters and clock of the lock table
+	Hash  session.Hash // sum of the digests of all records and of Meta, if not empty
+	Count int          // number of records, excluding Meta
 }
 
-// Set is what changed from one entry to another. After Flush the store keeps none of its slices but the configuration, which is
-// never changed.
+// ChangeSet contains the records that changed between two log entries. Flush does not retain its
+// slices, except for those of the Raft configuration, which must not be modified.
 type Set struct {
-	Head    // at the later entry; Installed is of no account
+	Head    // head at the later entry; Installed is ignored
 	Records []Record
 }
 
-// State is a whole state.
+// State is a complete state that can be loaded.
 type State interface {
-	// Head returns what is durable; it is zero for no state at all. It is cheap. The caller must not change what it holds.
+	// Head returns the head of the durable state, or the zero Head if there is no state. It does no
+	// I/O. The caller must not modify the slices in the result.
 	Head() Head
-	// Load calls add with every record in the order of the keys; add may keep nothing of it. It computes hash and count,
-	// and what does not agree is a DamagedError, even after an error of add. Other errors leave everything as it is.
+	// Load calls add for each record in key order. add must not retain the record's slices.
+	//
+	// Load verifies the hash and the record count. On a mismatch it returns a CorruptError, even if
+	// add has also failed. Other errors leave the state unchanged.
 	Load(add func(Record) error) error
 }
 
-// Store keeps a State durable.
+// Store is durable storage for a [State].
 type Store interface {
 	State
-	// Flush makes a set durable. Sets come in the order of their entries. After an error that wraps ErrTooLarge, ErrOrder,
-	// ErrInvalid, raft.ErrDiskFull or raft.ErrShortage nothing has changed; after any other the store is of no use: the process should end.
+	// Flush durably applies a change set. Change sets must be flushed in log order.
+	//
+	// If the error wraps ErrTooLarge, ErrOutOfOrder, ErrInvalid, raft.ErrDiskFull or
+	// raft.ErrShortage, the store is unchanged. After any other error the store is unusable and the
+	// process should exit.
 	Flush(s Set) error
-	// Snapshot returns the durable state as a stream, without keeping Flush from going on. It may be read by one goroutine.
+	// Snapshot returns a stream of the durable state. It does not block Flush. The stream is not
+	// safe for concurrent use.
 	Snapshot() (raft.Snapshot, error)
-	// Restore reads a stream to its end and makes the state durable aside. The mark must be that of the stream. An error
-	// leaves nothing behind.
-	Restore(mark raft.Mark, r io.Reader) (Staged, error)
-	// Close ends everything. It waits for calls that are under way.
+	// Restore reads a complete snapshot from r and stages it durably, without changing the current
+	// state. meta must match the snapshot's metadata. If Restore fails, it leaves no files behind.
+	Restore(meta raft.Mark, r io.Reader) (Staged, error)
+	// Close waits for calls in progress and releases all resources.
 	Close() error
 }
 
-// Staged is a state that lies ready beside the one of the Store. It must be loaded before it can be committed.
+// Staged is a restored state that has not yet replaced the state of its [Store]. It must be loaded
+// before it is committed.
 type Staged interface {
 	State
-	// Commit makes it the Store's state, atomically and durably, with Installed in its mark. What the Store had is removed
-	// when nobody reads it any more. Without an error of ErrOrder, a failure is final for the Store.
+	// Commit atomically and durably replaces the Store's state with the staged state, whose head
+	// has Installed set. The previous state is removed when its last reader finishes. Any error
+	// other than ErrOutOfOrder makes the Store unusable.
 	Commit() error
-	// Discard removes it. It does nothing after Commit.
+	// Discard removes the staged state. It does nothing after Commit.
 	Discard()
 }
 
@@ -116,60 +140,62 @@ var (
 	_ Store             = (*Memory)(nil)
 )
 
-// check reports what makes a set impossible to store after the state of before.
-func (s *Set) check(before raft.Mark) error {
-	if s.Index <= before.Index {
-		return fmt.Errorf("%w: set of entry %d after one of entry %d", ErrOrder, s.Index, before.Index)
+// validate returns an error if s cannot be applied to the state at prev.
+func (s *Set) validate(prev raft.Mark) error {
+	if s.Index <= prev.Index {
+		return fmt.Errorf("%w: change set at index %d is not after the current index %d", ErrOrder, s.Index, prev.Index)
 	}
-	if err := s.Head.check(); err != nil {
+	if err := s.Head.validate(); err != nil {
 		return err
 	}
 	size := len(s.encode(false)) + recordOverhead
 	for _, r := range s.Records {
-		if err := r.check(); err != nil {
-			return fmt.Errorf("set of entry %d: %w", s.Index, err)
+		if err := r.validate(); err != nil {
+			return fmt.Errorf("change set at index %d: %w", s.Index, err)
 		}
 		size += len(r.Key) + len(r.Value) + recordOverhead
 	}
 	if size > MaxSetBytes || len(s.Records) > MaxSetRecords {
-		return fmt.Errorf("%w: the set of entry %d has %d records and %d bytes, more than %d or %d", ErrTooLarge, s.Index,
-			len(s.Records), size, MaxSetRecords, MaxSetBytes)
+		return fmt.Errorf("%w: change set at index %d has %d records and %d bytes (maximum: %d records, %d bytes)",
+			ErrTooLarge, s.Index, len(s.Records), size, MaxSetRecords, MaxSetBytes)
 	}
 	return nil
 }
 
-func (r Record) check() error {
+func (r Record) validate() error {
 	switch n := len(r.Key); {
 	case n == 0, n > MaxKeyBytes, r.Key[0] == headKey[0], n == 1 && r.Key[0] == MetaKey:
 		return fmt.Errorf("%w: key %q", ErrInvalid, r.Key[:min(n, 64)])
 	case len(r.Value) > MaxValueBytes:
-		return fmt.Errorf("%w: record %q has a value of %d bytes, more than %d", ErrTooLarge, r.Key, len(r.Value), MaxValueBytes)
+		return fmt.Errorf("%w: value of record %q is %d bytes (maximum: %d)",
+			ErrTooLarge, r.Key, len(r.Value), MaxValueBytes)
 	}
 	return nil
 }
 
-// tally computes the hash and the number of records.
-type tally struct {
+// stateHasher computes the hash and the record count of a state.
+type stateHasher struct {
 	hash    session.Hash
 	count   int
 	scratch []byte
 }
 
-func (t *tally) add(r Record) {
-	t.scratch = append(append(t.scratch[:0], r.Key...), r.Value...)
-	t.hash = t.hash.Plus(session.Digest(t.scratch))
-	t.count++
+func (h *stateHasher) add(r Record) {
+	h.scratch = append(append(h.scratch[:0], r.Key...), r.Value...)
+	h.hash = h.hash.Plus(session.Digest(h.scratch))
+	h.count++
 }
 
-// agree reports whether head tells of the records that were added.
-func (t *tally) agree(head Head) error {
-	hash := t.hash
+// verify returns an error if the added records do not match the hash and count in head.
+func (h *stateHasher) verify(head Head) error {
+	hash := h.hash
 	if len(head.Meta) > 0 {
-		t.scratch = append(append(t.scratch[:0], MetaKey), head.Meta...)
-		hash = hash.Plus(session.Digest(t.scratch))
+		h.scratch = append(append(h.scratch[:0], MetaKey), head.Meta...)
+		hash = hash.Plus(session.Digest(h.scratch))
 	}
-	if hash != head.Hash || t.count != head.Count {
-		return fmt.Errorf("hash %s of %d records, not %s of %d", hash, t.count, head.Hash, head.Count)
+	if hash != head.Hash || h.count != head.Count {
+		return fmt.Errorf("state hash mismatch: computed %s over %d records, expected %s over %d",
+			hash, h.count, head.Hash, head.Count)
 	}
 	return nil
 }

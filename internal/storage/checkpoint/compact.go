@@ -10,13 +10,17 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-// Badger's own compactions are switched off: where one cannot write a table (no descriptor, no inode, a failing disk), badger 4.9 goes on
-// without a word, and removes the tables that held the same records. So the tables of flushes gather; and when they hold much more than the
-// state does, or are many, all of it is written to a new store.
-const compactTables = 256 // maximum number of tables; each is an open file
+// maxTables is the number of tables that triggers a compaction.
+//
+// Badger's own compaction is disabled. If Badger 4.9 fails to write a table, for lack of
+// descriptors or inodes or because of a disk error, it silently continues and deletes the input
+// tables. Instead, flushed tables accumulate until they are too numerous or much larger than the
+// live state, and Disk.compact then copies the state to a new store.
+const maxTables = 256 // each table is an open file
 
-// grown counts what a flush has written, and looks now and then whether the state should be compacted. It is called in a turn.
-func (d *Disk) grown(s Set) {
+// maybeCompact counts the bytes that s has written, periodically checks whether a compaction is
+// due, and starts it in the background. The caller must hold writeSem.
+func (d *Disk) maybeCompact(s Set) {
 	for _, r := range s.Records {
 		d.written += len(r.Key) + len(r.Value)
 	}
@@ -24,42 +28,45 @@ func (d *Disk) grown(s Set) {
 		return
 	}
 	d.written = 0
-	levels, size := d.used.db.Levels(), int64(0)
+	levels, size := d.current.db.Levels(), int64(0)
 	for _, l := range levels {
 		size += l.Size
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.compacting || d.closed || size < 2*d.used.live+int64(d.opt.compactBytes) && levels[0].NumTables < compactTables {
+	if d.compacting || d.closed ||
+		size < 2*d.current.liveBytes+int64(d.opt.compactBytes) && levels[0].NumTables < maxTables {
 		return
 	}
 	d.compacting = true
-	d.busy.Add(1)
-	go d.compactNow(size)
+	d.calls.Add(1)
+	go d.runCompaction(size)
 }
 
-func (d *Disk) compactNow(size int64) {
-	defer d.end()
-	began := time.Now()
+func (d *Disk) runCompaction(size int64) {
+	defer d.finishCall()
+	start := time.Now()
 	switch err := d.compact(); {
 	case err == nil:
-		d.opt.Logger.Info("checkpoint: compacted", slog.Int64("bytes_before", size), slog.Duration("took", time.Since(began)))
+		d.opt.Logger.Info("checkpoint: compacted",
+			slog.Int64("bytes_before", size), slog.Duration("took", time.Since(start)))
 	case !errors.Is(err, ErrClosed):
-		d.opt.Logger.Warn("checkpoint: could not be compacted; it is tried again", slog.Any("error", err))
+		d.opt.Logger.Warn("checkpoint: compaction failed; will retry", slog.Any("error", err))
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.compacting = false
 }
 
-// compact writes the state to a new store, reads it back, and makes it the current one. Flushes go on meanwhile.
+// compact copies the state to a new store, verifies the copy and makes it current. Flushes may run
+// concurrently.
 func (d *Disk) compact() (err error) {
 	d.mu.Lock()
-	g := d.used
+	g := d.current
 	g.users++
 	d.mu.Unlock()
 	defer d.release(g)
-	if err := d.free(d.opt.Reserve + uint64(g.live)); err != nil {
+	if err := d.checkFreeSpace(d.opt.Reserve + uint64(g.liveBytes)); err != nil {
 		return err
 	}
 	txn := g.db.NewTransaction(false)
@@ -69,83 +76,85 @@ func (d *Disk) compact() (err error) {
 		txn.Discard()
 		return err
 	}
-	name := newName(head.Index)
-	made, err := d.make(name, head, func(add func(Record) error) error {
+	name := newStoreName(head.Index)
+	dst, err := d.createGeneration(name, head, func(add func(Record) error) error {
 		return readAll(newScan(txn, d.closing, func() {}), head, add)
 	})
 	if err != nil {
 		return errors.Join(err, d.files.remove(name))
 	}
-	named := false
+	keep := false
 	defer func() {
-		if !named {
-			d.drop(made)
+		if !keep {
+			d.drop(dst)
 		}
 	}()
-	if err := made.load(d.closing, head, func(Record) error { return nil }); err != nil {
+	if err := dst.load(d.closing, head, func(Record) error { return nil }); err != nil {
 		return err
 	}
-	if since, err = copyChanges(made.db, g.db, since); err != nil {
+	if since, err = copyChanges(dst.db, g.db, since); err != nil {
 		return err
 	}
-	named, err = d.replace(g, made, since)
+	keep, err = d.switchToCopy(g, dst, since)
 	return err
 }
 
-// replace makes a copy current, with what has changed in the store since. From when CURRENT may name it, it stays.
-func (d *Disk) replace(g, made *generation, since uint64) (named bool, err error) {
-	if err := d.beginTurn(); err != nil {
+// switchToCopy copies the changes after the timestamp since from g to dst, and makes dst the
+// current store. If keep is true, CURRENT may refer to dst, so the caller must not remove dst even
+// after an error.
+func (d *Disk) switchToCopy(g, dst *generation, since uint64) (keep bool, err error) {
+	if err := d.startWrite(); err != nil {
 		return false, err
 	}
-	defer d.endTurn()
-	if d.used != g {
-		return false, fmt.Errorf("%w: another state was installed meanwhile", ErrOrder)
+	defer d.finishWrite()
+	if d.current != g {
+		return false, fmt.Errorf("%w: a snapshot was installed during compaction", ErrOrder)
 	}
-	if _, err := copyChanges(made.db, g.db, since); err != nil {
+	if _, err := copyChanges(dst.db, g.db, since); err != nil {
 		return false, err
 	}
-	if err := d.rename(made.name); err != nil {
+	if err := d.switchCurrent(dst.name); err != nil {
 		return true, err
 	}
-	d.use(made, d.Head())
+	d.activate(dst, d.Head())
 	return true, nil
 }
 
-// copyChanges writes what was committed to a store after a timestamp to another store, the head included. It returns the timestamp up to
-// which it did.
-func copyChanges(to, from *badger.DB, since uint64) (uint64, error) {
-	txn := from.NewTransaction(false)
+// copyChanges copies all changes that were committed to src after the timestamp since, including
+// the head, to dst. It returns the timestamp up to which dst is now current.
+func copyChanges(dst, src *badger.DB, since uint64) (uint64, error) {
+	txn := src.NewTransaction(false)
 	defer txn.Discard()
 	o := badger.DefaultIteratorOptions
 	o.PrefetchValues, o.AllVersions, o.SinceTs = false, true, since
 	changes := txn.NewIterator(o)
 	defer changes.Close()
-	out := to.NewTransaction(true)
+	out := dst.NewTransaction(true)
 	defer func() { out.Discard() }()
-	var last []byte
+	var key []byte
 	records, size := 0, 0
 	for changes.Rewind(); changes.Valid(); changes.Next() {
 		item := changes.Item()
-		if bytes.Equal(item.Key(), last) {
-			continue // an older version
+		if bytes.Equal(item.Key(), key) {
+			continue // older version of the same key
 		}
-		last = item.KeyCopy(nil)
+		key = item.KeyCopy(nil)
 		value, err := item.ValueCopy(nil)
 		if err != nil {
 			return 0, err
 		}
-		n := len(last) + len(value) + recordOverhead
+		n := len(key) + len(value) + recordOverhead
 		if records++; records > MaxSetRecords || size+n > MaxSetBytes {
 			if err := out.Commit(); err != nil {
 				return 0, err
 			}
-			out, records, size = to.NewTransaction(true), 1, 0
+			out, records, size = dst.NewTransaction(true), 1, 0
 		}
 		size += n
 		if item.IsDeletedOrExpired() {
-			err = out.Delete(last)
+			err = out.Delete(key)
 		} else {
-			err = out.Set(last, value)
+			err = out.Set(key, value)
 		}
 		if err != nil {
 			return 0, err

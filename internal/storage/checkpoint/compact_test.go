@@ -10,65 +10,69 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// TestBadgerCompactsNothing: its compactions lose records without a word when they cannot write a table.
-func TestBadgerCompactsNothing(t *testing.T) {
+// TestBadgerCompactionIsDisabled checks that all tables stay at level 0. Badger's compaction
+// silently loses records if it fails to write a table.
+func TestBadgerCompactionIsDisabled(t *testing.T) {
 	t.Parallel()
-	const sets, tables = 56, 6 // more than badger would leave alone
+	const sets, minTables = 56, 6 // enough tables to trigger Badger's compaction
 	dir := t.TempDir()
 	d := openDisk(t, dir)
 	mustLoad(t, d)
 	m := newModel()
 	for i := raft.Index(1); i <= sets; i++ {
-		mustFlush(t, d, m.set(i, bulk(i)...))
+		mustFlush(t, d, m.apply(i, bulkRecords(i)...))
 	}
 	mustClose(t, d)
-	levels, err := checkpoint.Tables(currentDir(t, dir))
-	if err != nil || len(levels) != 1 || levels[0] < tables {
-		t.Errorf("tables by level: %v, %v; there should be those of the flushes alone", levels, err)
+	levels, err := checkpoint.TablesPerLevel(currentDir(t, dir))
+	if err != nil || len(levels) != 1 || levels[0] < minTables {
+		t.Errorf("tables per level = %v, %v; want all flushed tables at level 0", levels, err)
 	}
 }
 
-// compactEvery is how much more than twice the state the files of these tests may take.
-const compactEvery = 1 << 20
+// compactThreshold is the amount by which the tables may exceed twice the state size in these
+// tests.
+const compactThreshold = 1 << 20
 
-// turnover is a set that changes, adds and removes records among seven megabytes.
-func turnover(m *model, i raft.Index) checkpoint.Set {
-	records := bulk(i % 7)
+// churnSet returns a change set that updates, adds and deletes records in a state of about 7 MB.
+func churnSet(m *model, i raft.Index) checkpoint.Set {
+	records := bulkRecords(i % 7)
 	for k := range records {
 		if k%11 == int(i)%11 {
 			records[k].Value = nil
 		}
 	}
-	return m.set(i, append(records, put(fmt.Sprint("new ", i), "value"))...)
+	return m.apply(i, append(records, put(fmt.Sprint("new ", i), "value"))...)
 }
 
-// compact flushes until the store has been compacted so many times, and tells of each set.
-func compact(d *checkpoint.Disk, dir string, m *model, times int, told func(raft.Index)) error {
-	const most = 300 // sets
-	named := ""
-	for m.head.Index < most {
-		now, err := os.ReadFile(filepath.Join(dir, "CURRENT"))
+// flushUntilCompacted flushes change sets until the store has been compacted the given number of
+// times. It calls onFlush after each one.
+func flushUntilCompacted(d *checkpoint.Disk, dir string, m *model, times int, onFlush func(raft.Index)) error {
+	const maxSets = 300
+	prev := ""
+	for m.head.Index < maxSets {
+		current, err := os.ReadFile(filepath.Join(dir, "CURRENT"))
 		if err != nil {
 			return err
 		}
-		if string(now) != named {
-			named = string(now)
+		if string(current) != prev {
+			prev = string(current)
 			if times--; times < 0 {
 				return nil
 			}
 		}
-		if err := d.Flush(turnover(m, m.head.Index+1)); err != nil {
+		if err := d.Flush(churnSet(m, m.head.Index+1)); err != nil {
 			return err
 		}
-		told(m.head.Index)
+		onFlush(m.head.Index)
 	}
-	return fmt.Errorf("after %d sets %d compactions are missing", most, times)
+	return fmt.Errorf("flushed %d change sets with %d compactions still outstanding", maxSets, times)
 }
 
-// TestCompaction requires the same state after each compaction, with what was flushed meanwhile, and that a snapshot which began before goes on.
+// TestCompaction checks that compaction preserves the state, including concurrent flushes, and that
+// a snapshot opened earlier remains readable.
 func TestCompaction(t *testing.T) {
 	t.Parallel()
-	o := options(t.TempDir()).WithCompaction(compactEvery)
+	o := options(t.TempDir()).WithCompaction(compactThreshold)
 	d, err := checkpoint.Open(o)
 	if err != nil {
 		t.Fatal(err)
@@ -81,51 +85,58 @@ func TestCompaction(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := compact(d, o.Dir, m, 3, func(raft.Index) {}); err != nil {
+	if err := flushUntilCompacted(d, o.Dir, m, 3, func(raft.Index) {}); err != nil {
 		t.Fatal(err)
 	}
 	if head, err := checkpoint.Verify(early); err != nil || head.Hash != hash {
-		t.Errorf("the snapshot from before: entry %d, %v", head.Index, err)
+		t.Errorf("snapshot opened before compaction: index %d, error %v; want the original hash", head.Index, err)
 	}
 	mustClose(t, early)
-	mustFlush(t, d, turnover(m, m.head.Index+1))
+	mustFlush(t, d, churnSet(m, m.head.Index+1))
 	mustClose(t, d)
-	checkTidy(t, o.Dir)
+	checkNoLeftovers(t, o.Dir)
 	m.check(t, openDisk(t, o.Dir), false)
 }
 
-// compactOnce is the part of a child.
+// compactOnce is a child scenario that flushes until one compaction has completed.
 func compactOnce(d *checkpoint.Disk) error {
 	if _, err := load(d); err != nil {
 		return err
 	}
-	return compact(d, os.Getenv(childDir), newModel(), 1, func(i raft.Index) { fmt.Println("durable", i) })
+	return flushUntilCompacted(
+		d,
+		os.Getenv(childDirEnv),
+		newModel(),
+		1,
+		func(i raft.Index) { fmt.Println("durable", i) },
+	)
 }
 
-// TestCrashWhileCompacting kills a process before every step of a compaction, and requires the last set that was told or the one after it.
+// TestCrashWhileCompacting kills a process before each step of a compaction. The recovered state
+// must be that of the last acknowledged change set or the next one.
 func TestCrashWhileCompacting(t *testing.T) {
 	if testing.Short() {
-		t.Skip("-short: dozens of processes, which the race detector makes ten times as slow")
+		t.Skip("skipping in short mode: starts dozens of processes, which is slow with the race detector")
 	}
 	t.Parallel()
-	const birth = 4 // steps of a new store
-	for step := birth + 1; ; step++ {
+	const creationSteps = 4 // steps needed to create a store
+	for step := creationSteps + 1; ; step++ {
 		dir := t.TempDir()
 		out, finished := runChild(t, "compact", dir, step)
 		d := openDisk(t, dir)
-		durable, m := told(out, "durable"), newModel()
-		if at := d.Head().Index; at < durable || at > durable+1 {
-			t.Fatalf("step %d: state of entry %d, the process told of %d", step, at, durable)
+		durable, m := lastReported(out, "durable"), newModel()
+		if got := d.Head().Index; got < durable || got > durable+1 {
+			t.Fatalf("step %d: recovered index %d, want %d or the next index", step, got, durable)
 		}
 		for i := raft.Index(1); i <= d.Head().Index; i++ {
-			turnover(m, i)
+			churnSet(m, i)
 		}
 		m.check(t, d, false)
-		checkTidy(t, dir)
+		checkNoLeftovers(t, dir)
 		mustClose(t, d)
 		if finished {
-			if step < birth+8 {
-				t.Errorf("only %d steps: the trace is blind", step)
+			if step < creationSteps+8 {
+				t.Errorf("traced only %d steps; the trace hook misses operations", step)
 			}
 			return
 		}

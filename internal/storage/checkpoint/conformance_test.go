@@ -15,32 +15,32 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// rig opens stores over one and the same disk.
-type rig struct {
-	open   func(t testing.TB) checkpoint.Store
-	damage func(t testing.TB) // while no store is open
-	tidy   func(t testing.TB) // fails if anything lies about that should not
+// fixture opens stores that share the same underlying storage.
+type fixture struct {
+	open       func(t testing.TB) checkpoint.Store
+	corrupt    func(t testing.TB) // corrupts the storage; no store may be open
+	checkClean func(t testing.TB) // fails the test if there are leftover files
 }
 
-func diskRig(t testing.TB) rig {
+func diskFixture(t testing.TB) fixture {
 	dir := t.TempDir()
-	return rig{
-		open:   func(t testing.TB) checkpoint.Store { return openDisk(t, dir) },
-		damage: func(t testing.TB) { spoil(t, filepath.Join(currentDir(t, dir), "MANIFEST")) },
-		tidy:   func(t testing.TB) { checkTidy(t, dir) },
+	return fixture{
+		open:       func(t testing.TB) checkpoint.Store { return openDisk(t, dir) },
+		corrupt:    func(t testing.TB) { corruptFile(t, filepath.Join(currentDir(t, dir), "MANIFEST")) },
+		checkClean: func(t testing.TB) { checkNoLeftovers(t, dir) },
 	}
 }
 
-func memoryRig(testing.TB) rig {
+func memoryFixture(testing.TB) fixture {
 	media := &checkpoint.Media{}
-	return rig{
-		open:   func(testing.TB) checkpoint.Store { return checkpoint.OpenMemory(media) },
-		damage: func(testing.TB) { media.Damage() },
-		tidy:   func(testing.TB) {},
+	return fixture{
+		open:       func(testing.TB) checkpoint.Store { return checkpoint.OpenMemory(media) },
+		corrupt:    func(testing.TB) { media.Damage() },
+		checkClean: func(testing.TB) {},
 	}
 }
 
-// options have a reserve that the machine of a test has.
+// options returns options with a small reserve, so that the tests pass on a nearly full disk.
 func options(dir string) checkpoint.Options { return checkpoint.Options{Dir: dir, Reserve: 1 << 20} }
 
 func openDisk(t testing.TB, dir string) *checkpoint.Disk {
@@ -62,8 +62,8 @@ func currentDir(t testing.TB, dir string) string {
 	return filepath.Join(dir, strings.TrimSpace(string(b)))
 }
 
-// spoil flips the bits of a byte in the middle of a file.
-func spoil(t testing.TB, path string) {
+// corruptFile inverts the middle byte of a file.
+func corruptFile(t testing.TB, path string) {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -75,157 +75,171 @@ func spoil(t testing.TB, path string) {
 	}
 }
 
-// checkTidy requires that a directory holds CURRENT and the store it names, and perhaps a kept stream.
-func checkTidy(t testing.TB, dir string) {
+// checkNoLeftovers checks that dir contains only CURRENT, the store that it refers to, and
+// optionally a backup.
+func checkNoLeftovers(t testing.TB, dir string) {
 	t.Helper()
-	named := filepath.Base(currentDir(t, dir))
+	current := filepath.Base(currentDir(t, dir))
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, e := range entries {
 		switch e.Name() {
-		case "CURRENT", "kept.snapshot", named:
+		case "CURRENT", "kept.snapshot", current:
 		default:
-			t.Errorf("%s lies in the directory, CURRENT names %s", e.Name(), named)
+			t.Errorf("unexpected file %s; the current store is %s", e.Name(), current)
 		}
 	}
 }
 
-// TestConformance holds the store on the disk and its twin to the same rules. The bubble requires that Close ends every
-// goroutine.
+// TestConformance runs the same tests against Disk and Memory. Each runs in a synctest bubble,
+// which verifies that Close stops all goroutines.
 func TestConformance(t *testing.T) {
 	tests := []struct {
 		name string
-		test func(*testing.T, rig)
+		test func(*testing.T, fixture)
 	}{
-		{"an empty store has no state", testEmpty},
-		{"what was flushed is there after a restart", testFlush},
-		{"what cannot be stored is refused by name", testRefused},
-		{"the largest set is one transaction", testLargest},
-		{"a snapshot is of one moment", testSnapshot},
-		{"a restored state takes the place of the other", testRestore},
-		{"a discarded state leaves nothing", testDiscard},
-		{"a bad stream leaves nothing", testBadStream},
-		{"a state that is not loaded or older is not committed", testCommitRefused},
-		{"damage is told until a state has taken its place", testDamage},
-		{"a hash that does not agree is damage", testHash},
-		{"a record that is refused is no damage", testAddFails},
-		{"nothing goes on after Close", testClosed},
+		{"new store is empty", testEmpty},
+		{"flushed state survives a restart", testFlush},
+		{"invalid change sets are rejected", testInvalidSets},
+		{"largest change set fits in one transaction", testLargest},
+		{"snapshot is isolated from later flushes", testSnapshot},
+		{"restored state replaces the current state", testRestore},
+		{"discarded state is removed", testDiscard},
+		{"invalid stream leaves no files", testBadStream},
+		{"unloaded or older state cannot be committed", testCommitRejected},
+		{"corruption is reported until the state is replaced", testCorruption},
+		{"hash mismatch is corruption", testHash},
+		{"callback error is not corruption", testAddFails},
+		{"calls fail after Close", testClosed},
 	}
 	for _, kind := range []struct {
-		name string
-		rig  func(testing.TB) rig
-	}{{"disk", diskRig}, {"memory", memoryRig}} {
+		name       string
+		newFixture func(testing.TB) fixture
+	}{{"disk", diskFixture}, {"memory", memoryFixture}} {
 		for _, test := range tests {
 			t.Run(kind.name+"/"+test.name, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { test.test(t, kind.rig(t)) })
+				synctest.Test(t, func(t *testing.T) { test.test(t, kind.newFixture(t)) })
 			})
 		}
 	}
 }
 
-func testEmpty(t *testing.T, r rig) {
-	s := r.open(t)
-	if err := s.Flush(at(0).step(1)); !errors.Is(err, checkpoint.ErrOrder) {
-		t.Errorf("flush before load: %v", err)
+func testEmpty(t *testing.T, f fixture) {
+	s := f.open(t)
+	if err := s.Flush(modelAt(0).step(1)); !errors.Is(err, checkpoint.ErrOrder) {
+		t.Errorf("Flush before Load: got error %v, want ErrOutOfOrder", err)
 	}
 	newModel().check(t, s, false)
 	if _, err := s.Snapshot(); !errors.Is(err, checkpoint.ErrOrder) {
-		t.Errorf("snapshot of nothing: %v", err)
+		t.Errorf("Snapshot of empty store: got error %v, want ErrOutOfOrder", err)
 	}
 	if err := s.Load(func(checkpoint.Record) error { return nil }); !errors.Is(err, checkpoint.ErrOrder) {
-		t.Errorf("load twice: %v", err)
+		t.Errorf("second Load: got error %v, want ErrOutOfOrder", err)
 	}
 	mustClose(t, s)
-	newModel().check(t, r.open(t), false)
-	r.tidy(t)
+	newModel().check(t, f.open(t), false)
+	f.checkClean(t)
 }
 
-func testFlush(t *testing.T, r rig) {
-	s, m := mustLoad(t, r.open(t)), newModel()
+func testFlush(t *testing.T, f fixture) {
+	s, m := mustLoad(t, f.open(t)), newModel()
 	for i := raft.Index(1); i <= 30; i++ {
 		mustFlush(t, s, m.step(i))
 		m.checkHead(t, s, false)
 		if i%10 == 0 {
 			mustClose(t, s)
-			s = r.open(t)
+			s = f.open(t)
 			m.checkHead(t, s, false)
 			m.check(t, s, false)
 		}
 	}
-	mustFlush(t, s, m.set(31, put("empty", ""), gone("was never there"), gone("twice"), put("twice", "x")))
+	mustFlush(t, s, m.apply(31, put("empty", ""), del("nonexistent"), del("twice"), put("twice", "x")))
 	mustClose(t, s)
-	m.check(t, r.open(t), false)
-	r.tidy(t)
+	m.check(t, f.open(t), false)
+	f.checkClean(t)
 }
 
-func testRefused(t *testing.T, r rig) {
-	s, m := mustLoad(t, r.open(t)), newModel()
+func testInvalidSets(t *testing.T, f fixture) {
+	s, m := mustLoad(t, f.open(t)), newModel()
 	mustFlush(t, s, m.step(5))
 	many := make([]checkpoint.Record, checkpoint.MaxSetRecords+1)
 	for i := range many {
-		many[i] = gone(fmt.Sprint("k", i))
+		many[i] = del(fmt.Sprint("k", i))
 	}
-	fat := make([]checkpoint.Record, 3)
-	for i := range fat {
-		fat[i] = put(fmt.Sprint("k", i), strings.Repeat("v", checkpoint.MaxSetBytes/3))
+	large := make([]checkpoint.Record, 3)
+	for i := range large {
+		large[i] = put(fmt.Sprint("k", i), strings.Repeat("v", checkpoint.MaxSetBytes/3))
 	}
-	noConfig, longMeta := m.clone().set(6), m.clone().set(6)
+	longKey := m.clone().apply(6, put(strings.Repeat("k", checkpoint.MaxKeyBytes+1), ""))
+	longValue := m.clone().apply(6, put("k", strings.Repeat("v", checkpoint.MaxValueBytes+1)))
+	noConfig, longMeta := m.clone().apply(6), m.clone().apply(6)
 	noConfig.Config = raft.Config{}
 	longMeta.Meta = make([]byte, checkpoint.MaxMetaBytes+1)
 	for _, c := range []struct {
-		name string
-		set  checkpoint.Set
-		want error
-		says string
+		name     string
+		set      checkpoint.Set
+		want     error
+		wantText string
 	}{
-		{"the same entry", m.clone().set(5), checkpoint.ErrOrder, "entry 5"},
-		{"an earlier entry", m.clone().set(4), checkpoint.ErrOrder, "entry 4 after one of entry 5"},
-		{"too many records", m.clone().set(6, many...), checkpoint.ErrTooLarge, "set of entry 6 has 12001 records"},
-		{"too many bytes", m.clone().set(6, fat...), checkpoint.ErrTooLarge, "set of entry 6"},
-		{"a long key", m.clone().set(6, put(strings.Repeat("k", checkpoint.MaxKeyBytes+1), "")), checkpoint.ErrInvalid, "kkk"},
-		{"no key", m.clone().set(6, put("", "")), checkpoint.ErrInvalid, `""`},
-		{"the store's key", m.clone().set(6, put("\x00", "")), checkpoint.ErrInvalid, "x00"},
-		{"the key of meta", m.clone().set(6, put("m", "")), checkpoint.ErrInvalid, "m"},
-		{"a long value", m.clone().set(6, put("k", strings.Repeat("v", checkpoint.MaxValueBytes+1))), checkpoint.ErrTooLarge, `"k"`},
-		{"no configuration", noConfig, checkpoint.ErrInvalid, "voters"},
-		{"a long meta record", longMeta, checkpoint.ErrTooLarge, "meta"},
+		{"same index", m.clone().apply(5), checkpoint.ErrOrder, "index 5"},
+		{"earlier index", m.clone().apply(4), checkpoint.ErrOrder, "index 4 is not after the current index 5"},
+		{
+			"too many records", m.clone().apply(6, many...),
+			checkpoint.ErrTooLarge, "change set at index 6 has 12001 records",
+		},
+		{"too many bytes", m.clone().apply(6, large...), checkpoint.ErrTooLarge, "change set at index 6"},
+		{"key too long", longKey, checkpoint.ErrInvalid, "kkk"},
+		{"empty key", m.clone().apply(6, put("", "")), checkpoint.ErrInvalid, `""`},
+		{"head key", m.clone().apply(6, put("\x00", "")), checkpoint.ErrInvalid, "x00"},
+		{"meta key", m.clone().apply(6, put("m", "")), checkpoint.ErrInvalid, "m"},
+		{"value too long", longValue, checkpoint.ErrTooLarge, `"k"`},
+		{"empty configuration", noConfig, checkpoint.ErrInvalid, "voters"},
+		{"meta record too long", longMeta, checkpoint.ErrTooLarge, "meta"},
 	} {
-		if err := s.Flush(c.set); !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s: %v, want %v that says %q", c.name, err, c.want, c.says)
+		if err := s.Flush(c.set); !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.wantText) {
+			t.Errorf("%s: got error %v, want %v containing %q", c.name, err, c.want, c.wantText)
 		}
 	}
 	m.checkHead(t, s, false)
 	mustFlush(t, s, m.step(6))
 	mustClose(t, s)
-	m.check(t, r.open(t), false)
+	m.check(t, f.open(t), false)
 }
 
-func testLargest(t *testing.T, r rig) {
-	s, m := mustLoad(t, r.open(t)), newModel()
-	most := make([]checkpoint.Record, checkpoint.MaxSetRecords)
-	for i := range most {
-		most[i] = put(fmt.Sprintf("k%06d", i), strings.Repeat("v", 75))
+func testLargest(t *testing.T, f fixture) {
+	s, m := mustLoad(t, f.open(t)), newModel()
+	records := make([]checkpoint.Record, checkpoint.MaxSetRecords)
+	for i := range records {
+		records[i] = put(fmt.Sprintf("k%06d", i), strings.Repeat("v", 75))
 	}
-	mustFlush(t, s, m.set(1, most...))
-	mustFlush(t, s, m.set(2, put("a", strings.Repeat("a", checkpoint.MaxValueBytes)), put("b", strings.Repeat("b", checkpoint.MaxValueBytes))))
+	mustFlush(t, s, m.apply(1, records...))
+	mustFlush(
+		t,
+		s,
+		m.apply(
+			2,
+			put("a", strings.Repeat("a", checkpoint.MaxValueBytes)),
+			put("b", strings.Repeat("b", checkpoint.MaxValueBytes)),
+		),
+	)
 	mustClose(t, s)
-	m.check(t, r.open(t), false)
+	m.check(t, f.open(t), false)
 }
 
-func testSnapshot(t *testing.T, r rig) {
-	s, m := mustLoad(t, r.open(t)), newModel()
+func testSnapshot(t *testing.T, f fixture) {
+	s, m := mustLoad(t, f.open(t)), newModel()
 	for i := raft.Index(1); i <= 20; i++ {
 		mustFlush(t, s, m.step(i))
 	}
-	then := m.clone()
+	atSnapshot := m.clone()
 	snapshot, err := s.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
 	var stream bytes.Buffer
-	for i := raft.Index(21); i <= 40; i++ { // while it is read
+	for i := raft.Index(21); i <= 40; i++ { // flush while reading the snapshot
 		if _, err := io.CopyN(&stream, snapshot, 1000); err != nil {
 			t.Fatal(err)
 		}
@@ -235,216 +249,218 @@ func testSnapshot(t *testing.T, r rig) {
 		t.Fatal(err)
 	}
 	mustClose(t, snapshot)
-	if snapshot.Mark().Position != then.head.Position {
-		t.Errorf("mark %v, want %v", snapshot.Mark().Position, then.head.Position)
+	if snapshot.Mark().Position != atSnapshot.head.Position {
+		t.Errorf("snapshot position = %v, want %v", snapshot.Mark().Position, atSnapshot.head.Position)
 	}
 	other := mustLoad(t, checkpoint.OpenMemory(&checkpoint.Media{}))
 	staged := mustRestore(t, other, snapshot.Mark(), stream.Bytes())
-	then.check(t, staged, true)
+	atSnapshot.check(t, staged, true)
 	if n, err := snapshot.Read(make([]byte, 1)); n > 0 || !errors.Is(err, checkpoint.ErrClosed) {
-		t.Errorf("read of a closed snapshot: %d, %v", n, err)
+		t.Errorf("Read after Close = %d, %v; want 0, ErrClosed", n, err)
 	}
 }
 
-func testRestore(t *testing.T, r rig) {
-	there := at(40)
-	mark, stream := sampleStream(t, checkpoint.Set{Head: there.head, Records: all(there)})
-	s, here := mustLoad(t, r.open(t)), newModel()
-	mustFlush(t, s, here.step(1), here.step(2))
-	reading, err := s.Snapshot()
+func testRestore(t *testing.T, f fixture) {
+	remote := modelAt(40)
+	meta, stream := sampleStream(t, checkpoint.Set{Head: remote.head, Records: allRecords(remote)})
+	s, local := mustLoad(t, f.open(t)), newModel()
+	mustFlush(t, s, local.step(1), local.step(2))
+	snapshot, err := s.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
-	staged := mustRestore(t, s, mark, stream)
-	mustFlush(t, s, here.step(3)) // the present state stays in use
-	here.checkHead(t, s, false)
-	there.check(t, staged, true)
+	staged := mustRestore(t, s, meta, stream)
+	mustFlush(t, s, local.step(3)) // the current state remains writable
+	local.checkHead(t, s, false)
+	remote.check(t, staged, true)
 	if err := staged.Commit(); err != nil {
 		t.Fatal(err)
 	}
-	staged.Discard() // does nothing now
-	there.checkHead(t, s, true)
-	if old, err := checkpoint.Verify(reading); err != nil || old.Index != 2 {
-		t.Errorf("the snapshot taken before: entry %d, %v", old.Index, err)
+	staged.Discard() // no effect after Commit
+	remote.checkHead(t, s, true)
+	if old, err := checkpoint.Verify(snapshot); err != nil || old.Index != 2 {
+		t.Errorf("snapshot opened before Commit: got index %d and error %v, want index 2", old.Index, err)
 	}
-	mustClose(t, reading)
+	mustClose(t, snapshot)
 	mustClose(t, s)
-	s = r.open(t)
-	there.check(t, s, true)
-	r.tidy(t)
-	mustFlush(t, s, there.step(41))
-	there.checkHead(t, s, false)
+	s = f.open(t)
+	remote.check(t, s, true)
+	f.checkClean(t)
+	mustFlush(t, s, remote.step(41))
+	remote.checkHead(t, s, false)
 	mustClose(t, s)
-	there.check(t, r.open(t), false)
+	remote.check(t, f.open(t), false)
 }
 
-// all returns the records of a model as one set's.
-func all(m *model) (records []checkpoint.Record) {
+// allRecords returns all records of m, in no particular order.
+func allRecords(m *model) (records []checkpoint.Record) {
 	for k, v := range m.records {
 		records = append(records, put(k, v))
 	}
 	return records
 }
 
-func testDiscard(t *testing.T, r rig) {
-	mark, stream := sampleStream(t, newModel().step(40))
-	s, here := mustLoad(t, r.open(t)), newModel()
-	mustFlush(t, s, here.step(1))
-	staged := mustRestore(t, s, mark, stream)
+func testDiscard(t *testing.T, f fixture) {
+	meta, stream := sampleStream(t, newModel().step(40))
+	s, local := mustLoad(t, f.open(t)), newModel()
+	mustFlush(t, s, local.step(1))
+	staged := mustRestore(t, s, meta, stream)
 	if _, err := load(staged); err != nil {
 		t.Fatal(err)
 	}
 	staged.Discard()
 	staged.Discard()
-	r.tidy(t)
+	f.checkClean(t)
 	if err := staged.Commit(); !errors.Is(err, checkpoint.ErrOrder) {
-		t.Errorf("commit after discard: %v", err)
+		t.Errorf("Commit after Discard: got error %v, want ErrOutOfOrder", err)
 	}
 	if _, err := load(staged); !errors.Is(err, checkpoint.ErrOrder) {
-		t.Errorf("load after discard: %v", err)
+		t.Errorf("Load after Discard: got error %v, want ErrOutOfOrder", err)
 	}
-	left := mustRestore(t, s, mark, stream) // and one that Close has to end
+	pending := mustRestore(t, s, meta, stream) // left for Close to remove
 	mustClose(t, s)
-	left.Discard()
-	here.check(t, r.open(t), false)
-	r.tidy(t)
+	pending.Discard()
+	local.check(t, f.open(t), false)
+	f.checkClean(t)
 }
 
-func testBadStream(t *testing.T, r rig) {
-	mark, stream := sampleStream(t, newModel().step(40))
-	s, here := mustLoad(t, r.open(t)), newModel()
-	mustFlush(t, s, here.step(1))
-	other := mark
+func testBadStream(t *testing.T, f fixture) {
+	meta, stream := sampleStream(t, newModel().step(40))
+	s, local := mustLoad(t, f.open(t)), newModel()
+	mustFlush(t, s, local.step(1))
+	other := meta
 	other.Term++
 	flipped := bytes.Clone(stream)
 	flipped[len(flipped)/2] ^= 1
 	for name, bad := range map[string]struct {
-		mark   raft.Mark
+		meta   raft.Mark
 		stream []byte
 	}{
-		"of another mark": {other, stream},
-		"cut":             {mark, stream[:len(stream)-1]},
-		"cut in a block":  {mark, stream[:len(stream)/2]},
-		"flipped":         {mark, flipped},
-		"too long":        {mark, append(bytes.Clone(stream), 0)},
-		"nothing":         {mark, nil},
+		"wrong metadata":       {other, stream},
+		"truncated":            {meta, stream[:len(stream)-1]},
+		"truncated in a block": {meta, stream[:len(stream)/2]},
+		"bit flip":             {meta, flipped},
+		"trailing data":        {meta, append(bytes.Clone(stream), 0)},
+		"empty":                {meta, nil},
 	} {
-		if _, err := s.Restore(bad.mark, bytes.NewReader(bad.stream)); !errors.Is(err, checkpoint.ErrBadStream) {
-			t.Errorf("%s: %v", name, err)
+		if _, err := s.Restore(bad.meta, bytes.NewReader(bad.stream)); !errors.Is(err, checkpoint.ErrBadStream) {
+			t.Errorf("%s: got error %v, want ErrBadStream", name, err)
 		}
-		r.tidy(t)
+		f.checkClean(t)
 	}
-	mustFlush(t, s, here.step(2))
+	mustFlush(t, s, local.step(2))
 	mustClose(t, s)
-	here.check(t, r.open(t), false)
+	local.check(t, f.open(t), false)
 }
 
-func testCommitRefused(t *testing.T, r rig) {
-	mark, stream := sampleStream(t, newModel().step(10))
-	s, here := mustLoad(t, r.open(t)), newModel()
-	mustFlush(t, s, here.step(1))
-	staged := mustRestore(t, s, mark, stream)
+func testCommitRejected(t *testing.T, f fixture) {
+	meta, stream := sampleStream(t, newModel().step(10))
+	s, local := mustLoad(t, f.open(t)), newModel()
+	mustFlush(t, s, local.step(1))
+	staged := mustRestore(t, s, meta, stream)
 	if err := staged.Commit(); !errors.Is(err, checkpoint.ErrOrder) {
-		t.Errorf("commit before load: %v", err)
+		t.Errorf("Commit before Load: got error %v, want ErrOutOfOrder", err)
 	}
 	if _, err := load(staged); err != nil {
 		t.Fatal(err)
 	}
-	mustFlush(t, s, here.step(11))
-	if err := staged.Commit(); !errors.Is(err, checkpoint.ErrOrder) || !strings.Contains(err.Error(), "entry 10 in the place of one of entry 11") {
-		t.Errorf("commit of an older state: %v", err)
+	mustFlush(t, s, local.step(11))
+	if err := staged.Commit(); !errors.Is(err, checkpoint.ErrOrder) ||
+		!strings.Contains(err.Error(), "index 10 is older than the current state at index 11") {
+		t.Errorf("Commit of older state: got error %v, want ErrOutOfOrder with both indexes", err)
 	}
 	staged.Discard()
-	mustFlush(t, s, here.step(12))
+	mustFlush(t, s, local.step(12))
 	mustClose(t, s)
-	here.check(t, r.open(t), false)
+	local.check(t, f.open(t), false)
 }
 
-func testDamage(t *testing.T, r rig) {
-	s, m := mustLoad(t, r.open(t)), newModel()
+func testCorruption(t *testing.T, f fixture) {
+	s, m := mustLoad(t, f.open(t)), newModel()
 	mustFlush(t, s, m.step(1), m.step(2))
 	mustClose(t, s)
-	r.damage(t)
-	for range 2 { // until something has taken its place
-		s = r.open(t)
-		var damaged *checkpoint.DamagedError
-		if records, err := load(s); !errors.As(err, &damaged) || !errors.Is(err, checkpoint.ErrDamaged) {
-			t.Fatalf("load: %d records, %v", len(records), err)
+	f.corrupt(t)
+	for range 2 { // the error persists across restarts
+		s = f.open(t)
+		var corrupt *checkpoint.DamagedError
+		if records, err := load(s); !errors.As(err, &corrupt) || !errors.Is(err, checkpoint.ErrDamaged) {
+			t.Fatalf("Load: got %d records and error %v, want CorruptError", len(records), err)
 		}
 		newModel().checkHead(t, s, false)
 		mustClose(t, s)
 	}
-	s = r.open(t)
+	s = f.open(t)
 	if _, err := load(s); !errors.Is(err, checkpoint.ErrDamaged) {
 		t.Fatal(err)
 	}
-	there := newModel()
-	mark, stream := sampleStream(t, there.step(9))
-	staged := mustRestore(t, s, mark, stream)
-	there.check(t, staged, true)
+	remote := newModel()
+	meta, stream := sampleStream(t, remote.step(9))
+	staged := mustRestore(t, s, meta, stream)
+	remote.check(t, staged, true)
 	if err := staged.Commit(); err != nil {
 		t.Fatal(err)
 	}
-	mustFlush(t, s, there.step(10))
+	mustFlush(t, s, remote.step(10))
 	mustClose(t, s)
-	there.check(t, r.open(t), false)
-	r.tidy(t)
+	remote.check(t, f.open(t), false)
+	f.checkClean(t)
 }
 
-func testHash(t *testing.T, r rig) {
-	s, m := mustLoad(t, r.open(t)), newModel()
+func testHash(t *testing.T, f fixture) {
+	s, m := mustLoad(t, f.open(t)), newModel()
 	set := m.step(1)
 	set.Hash[1]++
 	mustFlush(t, s, set)
 	mustClose(t, s)
-	s = r.open(t)
+	s = f.open(t)
 	if _, err := load(s); !errors.Is(err, checkpoint.ErrDamaged) || !strings.Contains(err.Error(), "hash") {
-		t.Fatalf("load: %v", err)
+		t.Fatalf("Load: got error %v, want a hash mismatch", err)
 	}
 	m = newModel()
-	mustFlush(t, s, m.step(1)) // a log that is there from its first entry
+	mustFlush(t, s, m.step(1)) // rebuild from the first log entry
 	mustClose(t, s)
-	m.check(t, r.open(t), false)
-	r.tidy(t)
+	m.check(t, f.open(t), false)
+	f.checkClean(t)
 }
 
-func testAddFails(t *testing.T, r rig) {
-	s, m := mustLoad(t, r.open(t)), newModel()
+func testAddFails(t *testing.T, f fixture) {
+	s, m := mustLoad(t, f.open(t)), newModel()
 	mustFlush(t, s, m.step(1))
 	mustClose(t, s)
-	s = r.open(t)
+	s = f.open(t)
 	unknown := errors.New("unknown version")
-	if err := s.Load(func(checkpoint.Record) error { return unknown }); !errors.Is(err, unknown) || errors.Is(err, checkpoint.ErrDamaged) {
-		t.Fatalf("load: %v", err)
+	err := s.Load(func(checkpoint.Record) error { return unknown })
+	if !errors.Is(err, unknown) || errors.Is(err, checkpoint.ErrDamaged) {
+		t.Fatalf("Load: got error %v, want the callback's error and no corruption", err)
 	}
 	m.check(t, s, false)
-	r.tidy(t)
+	f.checkClean(t)
 }
 
-func testClosed(t *testing.T, r rig) {
-	mark, stream := sampleStream(t, newModel().step(10))
-	s, m := mustLoad(t, r.open(t)), newModel()
+func testClosed(t *testing.T, f fixture) {
+	meta, stream := sampleStream(t, newModel().step(10))
+	s, m := mustLoad(t, f.open(t)), newModel()
 	mustFlush(t, s, m.step(1))
-	reading, err := s.Snapshot()
+	snapshot, err := s.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
-	staged := mustRestore(t, s, mark, stream)
+	staged := mustRestore(t, s, meta, stream)
 	mustClose(t, s)
 	mustClose(t, s)
 	calls := map[string]func() error{
 		"flush":    func() error { return s.Flush(m.step(2)) },
 		"load":     func() error { return s.Load(func(checkpoint.Record) error { return nil }) },
 		"snapshot": func() error { _, err := s.Snapshot(); return err },
-		"restore":  func() error { _, err := s.Restore(mark, bytes.NewReader(stream)); return err },
+		"restore":  func() error { _, err := s.Restore(meta, bytes.NewReader(stream)); return err },
 		"commit":   staged.Commit,
-		"read":     func() error { _, err := reading.Read(make([]byte, 9)); return err },
+		"read":     func() error { _, err := snapshot.Read(make([]byte, 9)); return err },
 	}
 	for name, call := range calls {
 		if err := call(); !errors.Is(err, checkpoint.ErrClosed) {
-			t.Errorf("%s after Close: %v", name, err)
+			t.Errorf("%s after Close: got error %v, want ErrClosed", name, err)
 		}
 	}
-	mustClose(t, reading)
-	r.tidy(t)
+	mustClose(t, snapshot)
+	f.checkClean(t)
 }

@@ -21,44 +21,50 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// A child is this test binary with a part to play in a directory. It tells of what is durable, and is killed or kills itself.
+// These environment variables make the test binary run as a child process. The child runs a
+// scenario in a directory and prints its progress until it finishes or is killed.
 const (
-	childPart = "LOCKD_CHECKPOINT_PART"
-	childDir  = "LOCKD_CHECKPOINT_DIR"
-	childStep = "LOCKD_CHECKPOINT_STEP"
-	// With childReserve a child leaves as much room on the disk as a server does.
-	childReserve = "LOCKD_CHECKPOINT_RESERVE"
+	childScenarioEnv = "LOCKD_CHECKPOINT_SCENARIO"
+	childDirEnv      = "LOCKD_CHECKPOINT_DIR"
+	childStepEnv     = "LOCKD_CHECKPOINT_STEP"
+	// childReserveEnv makes the child use the production value of Options.Reserve.
+	childReserveEnv = "LOCKD_CHECKPOINT_RESERVE"
 )
 
-var parts = map[string]func(*checkpoint.Disk) error{
-	"life": life, "flush": flushForEver, "compact": compactOnce, "rebuild": rebuild, "fill": fillUp, "starve": starve,
+var scenarios = map[string]func(*checkpoint.Disk) error{
+	"lifecycle": lifecycle,
+	"flush":     flushForever,
+	"compact":   compactOnce,
+	"rebuild":   rebuild,
+	"fill":      fillDisk,
+	"starve":    starve,
 }
 
 func TestMain(m *testing.M) {
-	part := parts[os.Getenv(childPart)]
-	if part == nil {
+	scenario := scenarios[os.Getenv(childScenarioEnv)]
+	if scenario == nil {
 		os.Exit(m.Run())
 	}
-	if err := play(part); err != nil {
+	if err := runScenario(scenario); err != nil {
 		fmt.Println("error", err)
 		os.Exit(1)
 	}
 }
 
-func play(part func(*checkpoint.Disk) error) error {
-	left, err := strconv.Atoi(os.Getenv(childStep))
+func runScenario(scenario func(*checkpoint.Disk) error) error {
+	stepsLeft, err := strconv.Atoi(os.Getenv(childStepEnv))
 	if err != nil {
 		return err
 	}
-	o := options(os.Getenv(childDir))
-	if os.Getenv(childReserve) != "" {
+	o := options(os.Getenv(childDirEnv))
+	if os.Getenv(childReserveEnv) != "" {
 		o.Reserve = checkpoint.DefaultReserve
 	}
-	if os.Getenv(childPart) == "compact" {
-		o = o.WithCompaction(compactEvery)
+	if os.Getenv(childScenarioEnv) == "compact" {
+		o = o.WithCompaction(compactThreshold)
 	}
 	d, err := checkpoint.Open(o.WithTrace(func(string) {
-		if left--; left == 0 {
+		if stepsLeft--; stepsLeft == 0 {
 			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
 			select {}
 		}
@@ -66,20 +72,26 @@ func play(part func(*checkpoint.Disk) error) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(part(d), d.Close())
+	return errors.Join(scenario(d), d.Close())
 }
 
-func child(t *testing.T, part, dir string, step int) *exec.Cmd {
+func childCommand(t *testing.T, scenario, dir string, step int) *exec.Cmd {
 	t.Helper()
 	c := exec.Command(os.Args[0])
-	c.Env = append(os.Environ(), childPart+"="+part, childDir+"="+dir, childStep+"="+strconv.Itoa(step))
+	c.Env = append(
+		os.Environ(),
+		childScenarioEnv+"="+scenario,
+		childDirEnv+"="+dir,
+		childStepEnv+"="+strconv.Itoa(step),
+	)
 	return c
 }
 
-// runChild lets a child die before one of its steps, and returns what it told, and whether it came to its end before.
-func runChild(t *testing.T, part, dir string, step int) (told string, finished bool) {
+// runChild runs a scenario in a child process that kills itself before the given step. It returns
+// the child's output and reports whether the scenario finished without reaching that step.
+func runChild(t *testing.T, scenario, dir string, step int) (output string, finished bool) {
 	t.Helper()
-	out, err := child(t, part, dir, step).Output()
+	out, err := childCommand(t, scenario, dir, step).Output()
 	var exit *exec.ExitError
 	if err == nil {
 		return string(out), true
@@ -88,24 +100,24 @@ func runChild(t *testing.T, part, dir string, step int) (told string, finished b
 		t.Fatal(err)
 	}
 	if status, ok := exit.Sys().(syscall.WaitStatus); !ok || status.Signal() != syscall.SIGKILL {
-		t.Fatalf("step %d: %v: %s", step, err, out)
+		t.Fatalf("step %d: child failed: %v: %s", step, err, out)
 	}
 	return string(out), false
 }
 
 const (
-	before = 2 // entry of the state that a restored one replaces
-	after  = 40
+	localIndex    = 2 // index of the state before the restore
+	restoredIndex = 40
 )
 
-// restored is the state that life and rebuild get from another node.
-func restored() (*model, checkpoint.Set) {
-	m := at(after)
-	return m, checkpoint.Set{Head: m.head, Records: all(m)}
+// restoredState returns the state that the lifecycle and rebuild scenarios install as a snapshot.
+func restoredState() (*model, checkpoint.Set) {
+	m := modelAt(restoredIndex)
+	return m, checkpoint.Set{Head: m.head, Records: allRecords(m)}
 }
 
-func streamOfRestored() (raft.Mark, *bytes.Reader, error) {
-	_, set := restored()
+func restoredSnapshot() (raft.Mark, *bytes.Reader, error) {
+	_, set := restoredState()
 	s := checkpoint.OpenMemory(&checkpoint.Media{})
 	var b bytes.Buffer
 	err := s.Load(func(checkpoint.Record) error { return nil })
@@ -122,13 +134,14 @@ func streamOfRestored() (raft.Mark, *bytes.Reader, error) {
 	return set.Mark, bytes.NewReader(b.Bytes()), err
 }
 
-// life is what a store sees: birth, sets, a kept stream, a state of another node, and sets on top of it.
-func life(d *checkpoint.Disk) error {
+// lifecycle is a child scenario that flushes change sets, writes a backup, installs a snapshot and
+// flushes again.
+func lifecycle(d *checkpoint.Disk) error {
 	if _, err := load(d); err != nil {
 		return err
 	}
 	m := newModel()
-	for i := raft.Index(1); i <= before; i++ {
+	for i := raft.Index(1); i <= localIndex; i++ {
 		if err := d.Flush(m.step(i)); err != nil {
 			return err
 		}
@@ -137,24 +150,24 @@ func life(d *checkpoint.Disk) error {
 	if _, err := d.Backup(nil); err != nil {
 		return err
 	}
-	fmt.Println("kept", before)
-	if err := install(d, os.Stdout); err != nil {
+	fmt.Println("backup", localIndex)
+	if err := installSnapshot(d, os.Stdout); err != nil {
 		return err
 	}
-	m, _ = restored()
-	if err := d.Flush(m.step(after + 1)); err != nil {
+	m, _ = restoredState()
+	if err := d.Flush(m.step(restoredIndex + 1)); err != nil {
 		return err
 	}
-	fmt.Println("durable", after+1)
+	fmt.Println("durable", restoredIndex+1)
 	return nil
 }
 
-func install(d *checkpoint.Disk, out io.Writer) error {
-	mark, stream, err := streamOfRestored()
+func installSnapshot(d *checkpoint.Disk, out io.Writer) error {
+	meta, stream, err := restoredSnapshot()
 	if err != nil {
 		return err
 	}
-	staged, err := d.Restore(mark, stream)
+	staged, err := d.Restore(meta, stream)
 	if err != nil {
 		return err
 	}
@@ -165,12 +178,13 @@ func install(d *checkpoint.Disk, out io.Writer) error {
 	if err := staged.Commit(); err != nil {
 		return err
 	}
-	fmt.Fprintln(out, "durable", after)
+	fmt.Fprintln(out, "durable", restoredIndex)
 	return nil
 }
 
-// told returns the number on the last line that begins with a word, or zero.
-func told(out, word string) (n raft.Index) {
+// lastReported returns the number on the last line of out that starts with word, or 0 if there is
+// no such line.
+func lastReported(out, word string) (n raft.Index) {
 	for line := range strings.Lines(out) {
 		if rest, ok := strings.CutPrefix(line, word+" "); ok {
 			v, _ := strconv.ParseUint(strings.TrimSpace(rest), 10, 64)
@@ -180,98 +194,103 @@ func told(out, word string) (n raft.Index) {
 	return n
 }
 
-// TestL12CrashAtEveryStep kills a process before every step of the life of a store, and requires the state before or after.
-func TestL12CrashAtEveryStep(t *testing.T) {
+// TestCrashAtEveryStep kills a process before each step of the lifecycle scenario. The recovered
+// state must be the one from before or after the interrupted operation.
+func TestCrashAtEveryStep(t *testing.T) {
 	t.Parallel()
 	for step := 1; ; step++ {
 		dir := t.TempDir()
-		out, finished := runChild(t, "life", dir, step)
+		out, finished := runChild(t, "lifecycle", dir, step)
 		d := openDisk(t, dir)
 		head := d.Head()
 		var m *model
 		switch {
-		case head.Index < told(out, "durable"):
-			t.Fatalf("step %d: state of entry %d, though the process told:\n%s", step, head.Index, out)
-		case head.Index <= before:
-			m = at(head.Index)
+		case head.Index < lastReported(out, "durable"):
+			t.Fatalf("step %d: recovered index %d, which is older than the child acknowledged:\n%s",
+				step, head.Index, out)
+		case head.Index <= localIndex:
+			m = modelAt(head.Index)
 		case !strings.Contains(out, "committing"):
-			t.Fatalf("step %d: state of entry %d before the commit:\n%s", step, head.Index, out)
-		case head.Index == after:
-			m, _ = restored()
+			t.Fatalf("step %d: recovered index %d, but the child never called Commit:\n%s", step, head.Index, out)
+		case head.Index == restoredIndex:
+			m, _ = restoredState()
 		default:
-			m, _ = restored()
-			m.step(after + 1)
+			m, _ = restoredState()
+			m.step(restoredIndex + 1)
 		}
-		m.check(t, d, head.Index == after)
-		checkTidy(t, dir)
-		if told(out, "kept") > 0 {
-			checkKept(t, d, before)
+		m.check(t, d, head.Index == restoredIndex)
+		checkNoLeftovers(t, dir)
+		if lastReported(out, "backup") > 0 {
+			checkBackup(t, d, localIndex)
 		}
 		mustClose(t, d)
 		if finished {
 			if step < 15 {
-				t.Errorf("only %d steps: the trace is blind", step)
+				t.Errorf("traced only %d steps; the trace hook misses operations", step)
 			}
 			return
 		}
 	}
 }
 
-func checkKept(t *testing.T, d *checkpoint.Disk, index raft.Index) {
+func checkBackup(t *testing.T, d *checkpoint.Disk, index raft.Index) {
 	t.Helper()
-	kept, err := d.OpenBackup()
+	backup, err := d.OpenBackup()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer mustClose(t, kept)
-	if head, err := checkpoint.Verify(kept); err != nil || head.Index != index || kept.Mark().Index != index {
-		t.Errorf("kept stream: entry %d and %d, %v, want %d", head.Index, kept.Mark().Index, err, index)
+	defer mustClose(t, backup)
+	if head, err := checkpoint.Verify(backup); err != nil || head.Index != index || backup.Mark().Index != index {
+		t.Errorf("backup: got head index %d, metadata index %d and error %v; want index %d",
+			head.Index, backup.Mark().Index, err, index)
 	}
 }
 
-// rebuild finds damage and goes on with the state of another node.
+// rebuild is a child scenario that detects corruption and then installs a snapshot.
 func rebuild(d *checkpoint.Disk) error {
 	if _, err := load(d); !errors.Is(err, checkpoint.ErrDamaged) {
-		return fmt.Errorf("load: %w, not damaged", err)
+		return fmt.Errorf("load: got error %w, want corruption", err)
 	}
-	return install(d, os.Stdout)
+	return installSnapshot(d, os.Stdout)
 }
 
-// TestL13DamageIsNeverLost kills a process before every step from finding damage to having replaced it: until another state
-// is durable the damaged one is there and told of.
-func TestL13DamageIsNeverLost(t *testing.T) {
+// TestQuarantineSurvivesCrash kills a process before each step between detecting corruption and
+// replacing the state. Until the replacement is durable, the corrupt store must be preserved and
+// reported.
+func TestQuarantineSurvivesCrash(t *testing.T) {
 	t.Parallel()
-	damaged := t.TempDir()
-	d := openDisk(t, damaged)
+	corruptDir := t.TempDir()
+	d := openDisk(t, corruptDir)
 	mustLoad(t, d)
 	mustFlush(t, d, newModel().step(1))
 	mustClose(t, d)
-	spoil(t, filepath.Join(currentDir(t, damaged), "MANIFEST"))
-	lost, err := os.ReadFile(filepath.Join(currentDir(t, damaged), "MANIFEST"))
+	corruptFile(t, filepath.Join(currentDir(t, corruptDir), "MANIFEST"))
+	manifest, err := os.ReadFile(filepath.Join(currentDir(t, corruptDir), "MANIFEST"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for step := 1; ; step++ {
 		dir := t.TempDir()
-		if err := os.CopyFS(dir, os.DirFS(damaged)); err != nil {
+		if err := os.CopyFS(dir, os.DirFS(corruptDir)); err != nil {
 			t.Fatal(err)
 		}
 		out, finished := runChild(t, "rebuild", dir, step)
 		d := openDisk(t, dir)
-		m, _ := restored()
-		if d.Head().Index == after {
+		m, _ := restoredState()
+		if d.Head().Index == restoredIndex {
 			m.check(t, d, true)
-			checkTidy(t, dir)
+			checkNoLeftovers(t, dir)
 		} else {
-			var damage *checkpoint.DamagedError
-			if _, err := load(d); !errors.As(err, &damage) {
-				t.Fatalf("step %d: %v after:\n%s", step, err, out)
+			var corrupt *checkpoint.DamagedError
+			if _, err := load(d); !errors.As(err, &corrupt) {
+				t.Fatalf("step %d: got error %v, want CorruptError; child output:\n%s", step, err, out)
 			}
-			if found, err := os.ReadFile(filepath.Join(damage.Aside, "MANIFEST")); err != nil || !bytes.Equal(found, lost) {
-				t.Fatalf("step %d: what was damaged is not in %s: %v", step, damage.Aside, err)
+			found, err := os.ReadFile(filepath.Join(corrupt.Aside, "MANIFEST"))
+			if err != nil || !bytes.Equal(found, manifest) {
+				t.Fatalf("step %d: %s does not contain the corrupt manifest: %v", step, corrupt.Aside, err)
 			}
-			if told(out, "durable") > 0 {
-				t.Fatalf("step %d: %v, though the process told:\n%s", step, damage, out)
+			if lastReported(out, "durable") > 0 {
+				t.Fatalf("step %d: got %v after the child acknowledged the replacement:\n%s", step, corrupt, out)
 			}
 		}
 		mustClose(t, d)
@@ -281,13 +300,13 @@ func TestL13DamageIsNeverLost(t *testing.T) {
 	}
 }
 
-// TestL12StepsOfAnInstallation requires the order of review: everything is on the disk before CURRENT names it, and what was there before
-// is removed only then.
-func TestL12StepsOfAnInstallation(t *testing.T) {
+// TestInstallStepOrder checks that a new store is synced before CURRENT refers to it, and that the
+// old store is removed only afterward.
+func TestInstallStepOrder(t *testing.T) {
 	var steps []string
-	random := regexp.MustCompile(`-[0-9a-f]{16}`)
+	randomSuffix := regexp.MustCompile(`-[0-9a-f]{16}`)
 	d, err := checkpoint.Open(options(t.TempDir()).WithTrace(func(step string) {
-		steps = append(steps, random.ReplaceAllString(step, ""))
+		steps = append(steps, randomSuffix.ReplaceAllString(step, ""))
 	}))
 	if err != nil {
 		t.Fatal(err)
@@ -295,12 +314,13 @@ func TestL12StepsOfAnInstallation(t *testing.T) {
 	defer mustClose(t, d)
 	mustLoad(t, d)
 	mustFlush(t, d, newModel().step(1))
-	if err := install(d, io.Discard); err != nil {
+	if err := installSnapshot(d, io.Discard); err != nil {
 		t.Fatal(err)
 	}
 	want := []string{
-		"write CURRENT.tmp", "sync CURRENT.tmp", "rename CURRENT.tmp CURRENT", "sync .", // birth
-		"fill sm-40", "sync-files sm-40", "sync sm-40", "sync .",
+		// Initial store.
+		"write CURRENT.tmp", "sync CURRENT.tmp", "rename CURRENT.tmp CURRENT", "sync .",
+		"build sm-40", "sync-files sm-40", "sync sm-40", "sync .",
 		"write CURRENT.tmp", "sync CURRENT.tmp", "rename CURRENT.tmp CURRENT", "sync .",
 		"remove sm-0",
 	}
@@ -309,9 +329,9 @@ func TestL12StepsOfAnInstallation(t *testing.T) {
 	}
 }
 
-// flushForEver flushes until it is killed.
-func flushForEver(d *checkpoint.Disk) error {
-	m := at(d.Head().Index)
+// flushForever is a child scenario that flushes until the process is killed.
+func flushForever(d *checkpoint.Disk) error {
+	m := modelAt(d.Head().Index)
 	if _, err := load(d); err != nil {
 		return err
 	}
@@ -323,13 +343,14 @@ func flushForEver(d *checkpoint.Disk) error {
 	}
 }
 
-// TestKilledWhileFlushing kills a process again and again and requires every set of which it told, and each set whole.
+// TestKilledWhileFlushing repeatedly kills a flushing process. Every acknowledged change set must
+// survive, and none may be partially applied.
 func TestKilledWhileFlushing(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	durable := raft.Index(0)
 	for round := range 6 {
-		c := child(t, "flush", dir, 0)
+		c := childCommand(t, "flush", dir, 0)
 		out, err := c.StdoutPipe()
 		if err != nil {
 			t.Fatal(err)
@@ -337,10 +358,10 @@ func TestKilledWhileFlushing(t *testing.T) {
 		if err := c.Start(); err != nil {
 			t.Fatal(err)
 		}
-		told := bufio.NewScanner(out)
-		for lines := 0; told.Scan(); lines++ {
-			if _, err := fmt.Sscanf(told.Text(), "durable %d", &durable); err != nil {
-				t.Fatalf("round %d: the child told %q", round, told.Text())
+		scanner := bufio.NewScanner(out)
+		for lines := 0; scanner.Scan(); lines++ {
+			if _, err := fmt.Sscanf(scanner.Text(), "durable %d", &durable); err != nil {
+				t.Fatalf("round %d: unexpected child output %q", round, scanner.Text())
 			}
 			if lines == 20+17*round {
 				if err := c.Process.Kill(); err != nil {
@@ -349,26 +370,26 @@ func TestKilledWhileFlushing(t *testing.T) {
 			}
 		}
 		if err := c.Wait(); err == nil {
-			t.Fatal("the child ended by itself")
+			t.Fatal("child exited before it was killed")
 		}
 		d := openDisk(t, dir)
 		if got := d.Head().Index; got < durable || got > durable+1 {
-			t.Fatalf("round %d: state of entry %d, the child told of %d", round, got, durable)
+			t.Fatalf("round %d: recovered index %d, want %d or the next index", round, got, durable)
 		}
-		at(d.Head().Index).check(t, d, false)
+		modelAt(d.Head().Index).check(t, d, false)
 		mustClose(t, d)
 	}
 }
 
-// fillUp writes until the disk is full, and then goes on asking.
-func fillUp(d *checkpoint.Disk) error {
+// fillDisk is a child scenario that flushes until it has received 20 disk-full errors.
+func fillDisk(d *checkpoint.Disk) error {
 	if _, err := load(d); err != nil {
 		return err
 	}
 	m := newModel()
 	for full := 0; full < 20; {
 		next := m.clone()
-		set := next.set(m.head.Index+1, bulk(m.head.Index+1)...)
+		set := next.apply(m.head.Index+1, bulkRecords(m.head.Index+1)...)
 		switch err := d.Flush(set); {
 		case err == nil:
 			m = next
@@ -383,8 +404,8 @@ func fillUp(d *checkpoint.Disk) error {
 	return nil
 }
 
-// bulk is most of a megabyte that was not there before.
-func bulk(index raft.Index) []checkpoint.Record {
+// bulkRecords returns about 1 MB of records whose keys are unique to index.
+func bulkRecords(index raft.Index) []checkpoint.Record {
 	records := make([]checkpoint.Record, 1000)
 	for i := range records {
 		records[i] = put(fmt.Sprintf("%06d/%06d", index, i), strings.Repeat(fmt.Sprint(i%10), 1000))

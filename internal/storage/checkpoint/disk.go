@@ -15,70 +15,79 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Defaults of Options.
+// Default values for [Options].
 const (
 	DefaultDeadline = 10 * time.Second
-	// DefaultReserve is what badger may need at once for memory tables, their flush and two compactions.
+	// DefaultReserve is the most disk space that Badger may need at one time, for its memtables,
+	// their flush and two compactions.
 	DefaultReserve = 128 << 20
 )
 
-// ErrInUse tells that another process has the directory.
-var ErrInUse = errors.New("checkpoint: another process uses the directory")
+// ErrInUse is wrapped by the error that Open returns if another process has locked the directory.
+var ErrInUse = errors.New("checkpoint: directory is in use by another process")
 
-// Options configure a Disk.
+// Options configures a [Disk].
 type Options struct {
-	// Dir is a directory of the checkpoint's own; it is made, with mode 0700, if there is none.
+	// Dir is a directory dedicated to the checkpoint. If it does not exist, it is created with mode
+	// 0700.
 	Dir string
-	// Logger gets what badger has to say. Nothing is logged without it.
+	// Logger receives messages from this package and from Badger. If nil, nothing is logged.
 	Logger *slog.Logger
-	// Deadline bounds each commit and the closing of badger; one that takes longer fails, for good. DefaultDeadline if zero.
+	// Timeout limits each Badger commit and close. A commit that times out makes the store
+	// unusable. If zero, DefaultTimeout is used.
 	Deadline time.Duration
-	// Reserve is how many bytes must be free on the file system for a Flush or a Restore; less is raft.ErrDiskFull. Badger
-	// maps its files, so that on a full disk it dies instead of failing. Open wants 32 MiB, or Reserve if that is less.
-	// Zero means DefaultReserve, or less on a small volume; see VolumeLimits.
+	// Reserve is the number of free bytes that Flush and Restore require on the file system. With
+	// less, they return raft.ErrDiskFull. The check is necessary because Badger memory-maps its
+	// files, so a full disk would crash the process. Open requires the smaller of Reserve and 32
+	// MiB.
+	//
+	// If zero, DefaultReserve is used, or a smaller value on a small volume; see VolumeLimits.
 	Reserve uint64
 
 	trace        func(step string)
 	compactBytes int // zero means VolumeLimits.Garbage
 }
 
-// Disk is a Store on a disk, in badger.
+// Disk is a [Store] that is backed by Badger.
 type Disk struct {
 	opt       Options
 	files     files
 	lock      *os.File
-	turn      chan struct{} // has room for one: who holds it may change the state
-	backingUp chan struct{} // likewise, for Keep
-	busy      sync.WaitGroup
+	writeSem  chan struct{} // semaphore of size 1; held while changing the state
+	backupSem chan struct{} // semaphore of size 1; held during Backup
+	calls     sync.WaitGroup
 	closing   chan struct{} // closed by Close
-	spare     spare         // of who has the turn
-	written   int           // bytes flushed since it was last looked whether the state should be compacted; of who has the turn
+	fds       fdReserve     // guarded by writeSem
+	// written is the number of bytes flushed since the last compaction check. It is guarded by
+	// writeSem.
+	written int
 
-	mu     sync.Mutex // guards the fields below; never held for longer than they take to read or write
-	used   *generation
-	head   Head
-	loaded bool
-	closed bool
-	// compacting: the state is being written anew.
+	mu      sync.Mutex // guards the fields below; never held during I/O
+	current *generation
+	head    Head
+	loaded  bool
+	closed  bool
+	// compacting is true while a compaction is running.
 	compacting bool
-	broken     error          // first failure of the disk; final
-	damage     *DamagedError  // what Open has found, for Load
-	open       map[ender]bool // readers and staged states that Close has to end
+	failed     error              // first permanent failure
+	corruption *DamagedError      // found by Open, to be reported by Load
+	dependents map[dependent]bool // snapshots and staged states that Close must shut down
 }
 
-// ender is what must end before its badger store does.
-type ender interface{ end() }
+// dependent is an open snapshot or a staged state. It must be shut down before the Disk closes.
+type dependent interface{ shutdown() }
 
-// generation is a badger store in a directory of its own.
+// generation is one Badger store, in its own subdirectory.
 type generation struct {
-	db    *badger.DB
-	name  string
-	live  int64 // bytes of the records when they were last counted
-	users int   // guarded by Disk.mu
-	old   bool  // guarded by Disk.mu; removed with its last user
+	db        *badger.DB
+	name      string
+	liveBytes int64 // size of all records at the last load
+	users     int   // guarded by Disk.mu
+	obsolete  bool  // guarded by Disk.mu; if true, the last user removes the store
 }
 
-// Open opens the store in a directory, or makes an empty one. Damage is no error here: Load tells of it.
+// Open opens the store in o.Dir, creating an empty one if necessary. Open does not fail if the
+// state is corrupt; Load reports the corruption.
 func Open(o Options) (_ *Disk, err error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -96,12 +105,19 @@ func Open(o Options) (_ *Disk, err error) {
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("checkpoint: %w", err)
 	}
-	d := &Disk{opt: o, files: files{o.Dir, o.trace}, turn: make(chan struct{}, 1), backingUp: make(chan struct{}, 1), closing: make(chan struct{}), open: map[ender]bool{}}
+	d := &Disk{
+		opt:        o,
+		files:      files{o.Dir, o.trace},
+		writeSem:   make(chan struct{}, 1),
+		backupSem:  make(chan struct{}, 1),
+		closing:    make(chan struct{}),
+		dependents: map[dependent]bool{},
+	}
 	if d.lock, err = os.Open(o.Dir); err != nil {
 		return nil, fmt.Errorf("checkpoint: %w", err)
 	}
 	if err = lockDir(d.lock); err == nil {
-		err = d.find()
+		err = d.openCurrent()
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("checkpoint: open %s: %w", o.Dir, err), unlockDir(d.lock))
@@ -109,58 +125,60 @@ func Open(o Options) (_ *Disk, err error) {
 	return d, nil
 }
 
-// begin admits a call; end lets Close go on.
-func (d *Disk) begin() error {
+// startCall registers a call in progress, which Close waits for. It fails if the store is closed or
+// unusable. After a successful startCall, the caller must call finishCall.
+func (d *Disk) startCall() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
 	case d.closed:
 		return ErrClosed
-	case d.broken != nil:
-		return d.broken
+	case d.failed != nil:
+		return d.failed
 	}
-	d.busy.Add(1)
+	d.calls.Add(1)
 	return nil
 }
 
-func (d *Disk) end() { d.busy.Done() }
+func (d *Disk) finishCall() { d.calls.Done() }
 
-// beginTurn is begin for what changes the state.
-func (d *Disk) beginTurn() error {
-	d.turn <- struct{}{}
-	if err := d.begin(); err != nil {
-		<-d.turn
+// startWrite is like startCall, but also acquires writeSem. It is paired with finishWrite.
+func (d *Disk) startWrite() error {
+	d.writeSem <- struct{}{}
+	if err := d.startCall(); err != nil {
+		<-d.writeSem
 		return err
 	}
 	return nil
 }
 
-func (d *Disk) endTurn() {
-	d.end()
-	<-d.turn
+func (d *Disk) finishWrite() {
+	d.finishCall()
+	<-d.writeSem
 }
 
-// fail makes an error final: after a failed write nobody knows what is on the disk.
+// fail makes the store unusable and returns its first permanent error. After a failed write the
+// contents of the disk are unknown.
 func (d *Disk) fail(err error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.broken == nil {
-		d.broken = err
+	if d.failed == nil {
+		d.failed = err
 	}
-	return d.broken
+	return d.failed
 }
 
-// room reports whether the file system has room for more.
-func (d *Disk) room() error { return d.free(d.opt.Reserve) }
+// checkReserve returns an error if the file system has less free space than Options.Reserve.
+func (d *Disk) checkReserve() error { return d.checkFreeSpace(d.opt.Reserve) }
 
-// free returns an error if fewer bytes are free.
-func (d *Disk) free(least uint64) error {
+// checkFreeSpace returns an error wrapping raft.ErrDiskFull if fewer than required bytes are free.
+func (d *Disk) checkFreeSpace(required uint64) error {
 	free, err := FreeSpace(d.opt.Dir)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}
-	if err == nil && free < least {
-		err = fmt.Errorf("checkpoint: %w: %d MiB are free, and %d are needed", raft.ErrDiskFull, free>>20, least>>20)
+	if err == nil && free < required {
+		err = fmt.Errorf("checkpoint: %w: %d MiB free, %d MiB required", raft.ErrDiskFull, free>>20, required>>20)
 	}
 	return err
 }
@@ -174,14 +192,14 @@ func (d *Disk) Head() Head {
 
 // Flush implements Store.
 func (d *Disk) Flush(s Set) error {
-	if err := d.beginTurn(); err != nil {
+	if err := d.startWrite(); err != nil {
 		return err
 	}
-	defer d.endTurn()
-	if err := d.mayFlush(s); err != nil {
+	defer d.finishWrite()
+	if err := d.prepareFlush(s); err != nil {
 		return err
 	}
-	txn := d.used.db.NewTransaction(true)
+	txn := d.current.db.NewTransaction(true)
 	err := txn.Set(headKey, s.encode(false))
 	for i := 0; err == nil && i < len(s.Records); i++ {
 		if r := s.Records[i]; r.Value == nil {
@@ -190,130 +208,131 @@ func (d *Disk) Flush(s Set) error {
 			err = txn.Set(r.Key, r.Value)
 		}
 	}
-	if err != nil { // our limits are within those of badger
+	if err != nil { // unexpected, since our limits are below Badger's
 		txn.Discard()
-		return d.fail(fmt.Errorf("checkpoint: set of entry %d: %w", s.Index, err))
+		return d.fail(fmt.Errorf("checkpoint: write change set at index %d: %w", s.Index, err))
 	}
-	if err := d.spare.lend(); err != nil {
+	if err := d.fds.release(); err != nil {
 		txn.Discard()
 		return d.fail(err)
 	}
-	// A commit that has not ended in time still has the transaction: only Commit itself discards it.
+	// Do not discard txn after a timeout. Commit may still be using it, and discards it when done.
 	if err := Within(d.opt.Deadline, "commit", txn.Commit); err != nil {
-		return d.fail(fmt.Errorf("checkpoint: set of entry %d: %w", s.Index, err))
+		return d.fail(fmt.Errorf("checkpoint: write change set at index %d: %w", s.Index, err))
 	}
 	s.Installed = false
 	s.Meta = append([]byte(nil), s.Meta...)
 	d.mu.Lock()
 	d.head = s.Head
 	d.mu.Unlock()
-	d.grown(s)
-	_ = d.spare.fill(d.opt.Dir) // or before the next flush
+	d.maybeCompact(s)
+	_ = d.fds.refill(d.opt.Dir) // retried before the next flush
 	return nil
 }
 
-func (d *Disk) mayFlush(s Set) error {
+func (d *Disk) prepareFlush(s Set) error {
 	d.mu.Lock()
 	head, loaded := d.head, d.loaded
 	d.mu.Unlock()
 	if !loaded {
-		return fmt.Errorf("%w: Flush before Load", ErrOrder)
+		return fmt.Errorf("%w: Flush called before Load", ErrOrder)
 	}
-	if err := s.check(head.Mark); err != nil {
+	if err := s.validate(head.Mark); err != nil {
 		return err
 	}
-	if err := d.room(); err != nil {
+	if err := d.checkReserve(); err != nil {
 		return err
 	}
-	return errors.Join(allocateLog(d.files.path(d.used.name)), d.spare.fill(d.opt.Dir))
+	return errors.Join(allocateLog(d.files.path(d.current.name)), d.fds.refill(d.opt.Dir))
 }
 
 // Snapshot implements Store.
 func (d *Disk) Snapshot() (raft.Snapshot, error) {
-	if err := d.begin(); err != nil {
+	if err := d.startCall(); err != nil {
 		return nil, err
 	}
-	defer d.end()
+	defer d.finishCall()
 	d.mu.Lock()
-	g, loaded := d.used, d.loaded
+	g, loaded := d.current, d.loaded
 	g.users++
 	d.mu.Unlock()
 	txn := g.db.NewTransaction(false)
 	head, err := readHead(txn)
 	if err == nil && (!loaded || head.Index == 0) {
-		err = fmt.Errorf("%w: there is no loaded state to take a snapshot of", ErrOrder)
+		err = fmt.Errorf("%w: cannot take a snapshot: state is empty or not loaded", ErrOrder)
 	}
 	if err != nil {
 		txn.Discard()
 		d.release(g)
 		return nil, err
 	}
-	r := &reading{disk: d}
+	r := &diskSnapshot{disk: d}
 	r.records = newStream(head, newScan(txn, nil, func() { d.release(g) }))
 	d.attach(r)
 	return r, nil
 }
 
-// reading is a snapshot that is being read.
-type reading struct {
+// diskSnapshot is an open snapshot of a Disk.
+type diskSnapshot struct {
 	records *stream
 	disk    *Disk
 	once    sync.Once
 }
 
 // Mark implements raft.Snapshot.
-func (r *reading) Mark() raft.Mark { return r.records.Mark() }
+func (r *diskSnapshot) Mark() raft.Mark { return r.records.Mark() }
 
 // Read implements io.Reader.
-func (r *reading) Read(p []byte) (int, error) {
-	if err := r.disk.begin(); err != nil {
+func (r *diskSnapshot) Read(p []byte) (int, error) {
+	if err := r.disk.startCall(); err != nil {
 		return 0, err
 	}
-	defer r.disk.end()
+	defer r.disk.finishCall()
 	return r.records.Read(p)
 }
 
 // Close implements io.Closer.
-func (r *reading) Close() error {
+func (r *diskSnapshot) Close() error {
 	r.disk.detach(r)
-	r.end()
+	r.shutdown()
 	return nil
 }
 
-func (r *reading) end() { r.once.Do(r.records.close) }
+func (r *diskSnapshot) shutdown() { r.once.Do(r.records.close) }
 
-func (d *Disk) attach(e ender) {
+func (d *Disk) attach(dep dependent) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.open[e] = true
+	d.dependents[dep] = true
 }
 
-func (d *Disk) detach(e ender) {
+func (d *Disk) detach(dep dependent) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	delete(d.open, e)
+	delete(d.dependents, dep)
 }
 
-// release gives up the use of a generation; the last user of an old one removes it.
+// release drops a reference to g, and removes g if it is obsolete and has no other users.
 func (d *Disk) release(g *generation) {
 	d.mu.Lock()
 	g.users--
-	last := g.old && g.users == 0
+	last := g.obsolete && g.users == 0
 	d.mu.Unlock()
 	if last {
 		d.drop(g)
 	}
 }
 
-// drop removes a generation that nobody needs. What it leaves behind, the next start removes.
+// drop closes and removes an unused generation. If that fails, the next Open removes its files.
 func (d *Disk) drop(g *generation) {
 	err := Within(d.opt.Deadline, "close", g.db.Close)
 	if err = errors.Join(err, d.files.remove(g.name)); err != nil {
-		d.opt.Logger.Warn("checkpoint: an old state stays until the next start", slog.String("dir", g.name), slog.Any("error", err))
+		d.opt.Logger.Warn("checkpoint: failed to remove old state; it will be removed at the next start",
+			slog.String("dir", g.name), slog.Any("error", err))
 	}
 }
 
-// Close implements Store. Readers of snapshots get ErrClosed, staged states are removed.
+// Close implements Store. Open snapshots then return ErrClosed, and staged states are removed.
 func (d *Disk) Close() error {
 	d.mu.Lock()
 	if d.closed {
@@ -324,14 +343,14 @@ func (d *Disk) Close() error {
 	close(d.closing)
 	d.mu.Unlock()
 	err := Within(d.opt.Deadline, "close", func() error {
-		d.busy.Wait()
+		d.calls.Wait()
 		d.mu.Lock()
-		left := slices.Collect(maps.Keys(d.open))
+		remaining := slices.Collect(maps.Keys(d.dependents))
 		d.mu.Unlock()
-		for _, e := range left {
-			e.end()
+		for _, dep := range remaining {
+			dep.shutdown()
 		}
-		return errors.Join(d.spare.lend(), d.used.db.Close())
+		return errors.Join(d.fds.release(), d.current.db.Close())
 	})
 	return errors.Join(err, unlockDir(d.lock))
 }

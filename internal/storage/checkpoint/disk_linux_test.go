@@ -16,12 +16,14 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// cutAfter cuts the power when a child has told so many lines, and returns those. What it tells later counts for nothing:
-// with real power there is nobody left to tell it, and a flush that is under way when ext4 is shut down may find its
-// transaction gone and call that a success.
-func cutAfter(t *testing.T, i *testdisk.Disk, part string, lines int) string {
+// cutPowerAfter runs a scenario in a child process, cuts the power after the given number of output
+// lines, and returns those lines.
+//
+// Later output is ignored. In a real power failure it would never be printed, and a sync that is in
+// flight when ext4 shuts down may falsely report success.
+func cutPowerAfter(t *testing.T, disk *testdisk.Disk, scenario string, lines int) string {
 	t.Helper()
-	c := child(t, part, filepath.Join(i.Dir, "state"), 0)
+	c := childCommand(t, scenario, filepath.Join(disk.Dir, "state"), 0)
 	out, err := c.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -29,82 +31,83 @@ func cutAfter(t *testing.T, i *testdisk.Disk, part string, lines int) string {
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
-	var told strings.Builder
+	var output strings.Builder
 	for s := bufio.NewScanner(out); s.Scan(); {
 		if lines > 0 && !strings.HasPrefix(s.Text(), "error") {
-			fmt.Fprintln(&told, s.Text())
+			fmt.Fprintln(&output, s.Text())
 		}
 		if lines--; lines == 0 {
-			i.CutPower(t)
+			disk.CutPower(t)
 			if err := c.Process.Kill(); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	if err := c.Wait(); err == nil {
-		t.Fatalf("the child ended by itself:\n%s", told.String())
+		t.Fatalf("child exited before it was killed:\n%s", output.String())
 	}
-	i.Restart(t)
-	return told.String()
+	disk.Restart(t)
+	return output.String()
 }
 
-// TestDiskPowerCutWhileFlushing requires every set that was told to be durable.
+// TestDiskPowerCutWhileFlushing checks that every acknowledged change set survives a power cut.
 func TestDiskPowerCutWhileFlushing(t *testing.T) {
-	i := testdisk.Ext4(t, 128)
+	disk := testdisk.Ext4(t, 128)
 	for round := range 4 {
-		out := cutAfter(t, i, "flush", 10+60*round)
-		d := openDisk(t, filepath.Join(i.Dir, "state"))
+		out := cutPowerAfter(t, disk, "flush", 10+60*round)
+		d := openDisk(t, filepath.Join(disk.Dir, "state"))
 		head := d.Head()
-		if head.Index < told(out, "durable") {
-			t.Fatalf("round %d: state of entry %d, the child told of %d", round, head.Index, told(out, "durable"))
+		if head.Index < lastReported(out, "durable") {
+			t.Fatalf("round %d: recovered index %d, want at least %d", round, head.Index, lastReported(out, "durable"))
 		}
-		at(head.Index).check(t, d, false)
+		modelAt(head.Index).check(t, d, false)
 		mustClose(t, d)
 	}
 }
 
-// TestDiskPowerCutAfterInstall requires the files of a restored state, and their names, as soon as it was told to be current.
+// TestDiskPowerCutAfterInstall checks that the files and directory entries of a restored state are
+// durable once Commit returns.
 func TestDiskPowerCutAfterInstall(t *testing.T) {
-	for lines := 3; lines <= 5; lines++ { // kept, committing, durable
-		i := testdisk.Ext4(t, 128)
-		out := cutAfter(t, i, "life", lines)
-		dir := filepath.Join(i.Dir, "state")
+	for lines := 3; lines <= 5; lines++ { // cut after "backup", "committing" or "durable"
+		disk := testdisk.Ext4(t, 128)
+		out := cutPowerAfter(t, disk, "lifecycle", lines)
+		dir := filepath.Join(disk.Dir, "state")
 		d := openDisk(t, dir)
 		head := d.Head()
-		m := at(min(head.Index, before))
-		if head.Index >= after {
-			m, _ = restored()
+		m := modelAt(min(head.Index, localIndex))
+		if head.Index >= restoredIndex {
+			m, _ = restoredState()
 		}
-		if head.Index == after+1 {
-			m.step(after + 1)
+		if head.Index == restoredIndex+1 {
+			m.step(restoredIndex + 1)
 		}
-		if head.Index < told(out, "durable") {
-			t.Fatalf("state of entry %d, the child told:\n%s", head.Index, out)
+		if head.Index < lastReported(out, "durable") {
+			t.Fatalf("recovered index %d, which is older than the child acknowledged:\n%s", head.Index, out)
 		}
-		m.check(t, d, head.Index == after)
-		if told(out, "kept") > 0 {
-			checkKept(t, d, before)
+		m.check(t, d, head.Index == restoredIndex)
+		if lastReported(out, "backup") > 0 {
+			checkBackup(t, d, localIndex)
 		}
-		checkTidy(t, dir)
+		checkNoLeftovers(t, dir)
 		mustClose(t, d)
 	}
 }
 
-// TestDiskFull requires that a full file system is an error and not the death of the process, that everything told to be durable is
-// there, and that it goes on when there is room again.
+// TestDiskFull checks that a full file system causes an error rather than a crash, that
+// acknowledged change sets survive, and that flushing resumes once space is freed.
 func TestDiskFull(t *testing.T) {
-	i := testdisk.Ext4(t, 400)
-	ballast := filepath.Join(i.Dir, "ballast")
+	disk := testdisk.Ext4(t, 400)
+	ballast := filepath.Join(disk.Dir, "ballast")
 	if err := os.WriteFile(ballast, make([]byte, 150<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	dir := filepath.Join(i.Dir, "state")
-	c := child(t, "fill", dir, 0)
-	c.Env = append(c.Env, childReserve+"=default")
+	dir := filepath.Join(disk.Dir, "state")
+	c := childCommand(t, "fill", dir, 0)
+	c.Env = append(c.Env, childReserveEnv+"=default")
 	out, err := c.CombinedOutput()
-	full := told(string(out), "full")
-	if err != nil || full < 10 || full != told(string(out), "durable") {
-		t.Fatalf("the child told %d sets: %v: %s", full, err, out)
+	full := lastReported(string(out), "full")
+	if err != nil || full < 10 || full != lastReported(string(out), "durable") {
+		t.Fatalf("child flushed %d change sets, want at least 10 and a clean exit: %v: %s", full, err, out)
 	}
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
@@ -115,27 +118,27 @@ func TestDiskFull(t *testing.T) {
 	}
 	m := newModel()
 	for index := raft.Index(1); index <= full; index++ {
-		m.set(index, bulk(index)...)
+		m.apply(index, bulkRecords(index)...)
 	}
 	m.check(t, d, false)
-	mustFlush(t, d, m.set(full+1, bulk(full+1)...))
+	mustFlush(t, d, m.apply(full+1, bulkRecords(full+1)...))
 	mustClose(t, d)
 }
 
-// TestDiskFullAtTheStart requires that a start on a full file system is an error that says so, touches nothing, and succeeds when there is
-// room again.
-func TestDiskFullAtTheStart(t *testing.T) {
-	i := testdisk.Ext4(t, 400)
-	o := checkpoint.Options{Dir: filepath.Join(i.Dir, "state")}
+// TestDiskFullAtStartup checks that Open on a full file system returns ErrDiskFull without changing
+// the store, and succeeds once space is freed.
+func TestDiskFullAtStartup(t *testing.T) {
+	disk := testdisk.Ext4(t, 400)
+	o := checkpoint.Options{Dir: filepath.Join(disk.Dir, "state")}
 	d, err := checkpoint.Open(o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	m := newModel()
 	m.check(t, d, false)
-	mustFlush(t, d, m.set(1, bulk(1)...))
+	mustFlush(t, d, m.apply(1, bulkRecords(1)...))
 	mustClose(t, d)
-	ballast, err := os.Create(filepath.Join(i.Dir, "ballast"))
+	ballast, err := os.Create(filepath.Join(disk.Dir, "ballast"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,7 +151,7 @@ func TestDiskFullAtTheStart(t *testing.T) {
 	}
 	for range 3 {
 		if _, err := checkpoint.Open(o); !errors.Is(err, raft.ErrDiskFull) {
-			t.Fatalf("opened on a full disk: %v", err)
+			t.Fatalf("Open on full disk: got error %v, want ErrDiskFull", err)
 		}
 	}
 	if err := errors.Join(ballast.Close(), os.Remove(ballast.Name())); err != nil {
@@ -158,7 +161,7 @@ func TestDiskFullAtTheStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.check(t, d, false)
-	checkTidy(t, o.Dir)
+	checkNoLeftovers(t, o.Dir)
 	mustClose(t, d)
 }
 
@@ -173,7 +176,7 @@ func TestDiskFillsAfterTheSpaceCheck(t *testing.T) {
 	}
 	m := newModel()
 	m.check(t, d, false)
-	mustFlush(t, d, m.set(1, put("a", "1")))
+	mustFlush(t, d, m.apply(1, put("a", "1")))
 
 	remainder := filepath.Join(disk.Dir, "remainder")
 	if err := os.WriteFile(remainder, make([]byte, 16<<10), 0o600); err != nil {
@@ -186,7 +189,7 @@ func TestDiskFillsAfterTheSpaceCheck(t *testing.T) {
 	}
 	unix.Sync()
 	for i := raft.Index(2); i < 20; i++ {
-		mustFlush(t, d, m.set(i, put("a", strings.Repeat("v", 50_000))))
+		mustFlush(t, d, m.apply(i, put("a", strings.Repeat("v", 50_000))))
 	}
 
 	disk.Free(t)

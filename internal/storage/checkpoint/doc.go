@@ -1,62 +1,80 @@
-// Package checkpoint keeps the state of the lock service on disk, apart from the log: a set of records. It is written some time after the
-// entries were applied, read back at start, and streamed to other nodes.
+// Package checkpoint stores the lock table on disk as a set of records, separately from the Raft
+// log. The checkpoint is written shortly after entries are applied, loaded at startup, and streamed
+// to other nodes as a snapshot.
 //
 // # Usage
 //
-// A [Store] is opened, loaded once, and then given the sets of changed records in their order:
+// Open a [Store], load it once, and then flush change sets in log order:
 //
 //	store, err := checkpoint.Open(checkpoint.Options{Dir: dir})
 //	head := store.Head()
 //	loader, err := locktable.NewLoader(uint64(head.Index), uint64(head.Term), head.Meta)
 //	err = store.Load(loader.Add)
-//	err = store.Flush(set) // durable when it has returned
+//	err = store.Flush(set) // durable on return
 //
-// [Disk] keeps the state in badger. [Memory] behaves the same without a disk, for nodes that keep nothing and for simulators, which can end it at
-// every step at which a process can end.
+// [Disk] stores the state in Badger. [Memory] has the same behavior without a disk. It is used by
+// in-memory nodes and by simulators, which can inject a crash at each [Step].
 //
 // # Guarantees
 //
-// A set is one transaction. After a crash the store holds the state after one of the sets, none older than the last whose Flush has returned.
+// Each change set is written in one transaction. After a crash, the store contains the state as of
+// one change set, which is at least as recent as the last successful Flush.
 //
-// Every set names the hash and the number of all records, which Load computes again. A state that does not agree is damaged and never used.
-// Hash and number find what badger's own checks let pass, as badger cuts a damaged log of its own without an error. A store that was cut so is
-// an older state and whole; the Raft log shows that it is too old.
+// Each change set includes the hash and the record count of the whole state. Load recomputes both,
+// and rejects the state as corrupt if they differ. This detects corruption that Badger's own checks
+// miss. Badger also silently truncates its log at a corrupt record. The result is an older but
+// consistent state, which the caller detects by comparing it with the Raft log.
 //
-// A damaged state is renamed, and removed only when another state is durable in its place. Until then every Load reports the damage. The store
-// is empty meanwhile. It takes a state by Restore, or sets of a log that begins with the first entry.
+// A corrupt state is quarantined by renaming its directory, and is removed only after a replacement
+// is durable. Until then the store is empty and every Load reports the corruption. The replacement
+// can be a snapshot passed to Restore, or change sets from a log that starts at the first entry.
 //
-// # Directory
+// # Directory layout
 //
-//	CURRENT           name of the directory in use, one line; replaced by a rename
-//	sm-INDEX-RANDOM   a badger store that began with the state at INDEX; all but the one in use are removed at start
-//	damaged-*         what was found damaged
-//	kept.snapshot     the last stream that Backup has written and read back
-//	*.tmp             something unfinished
+//	CURRENT          one line with the name of the active store; replaced atomically by a rename
+//	sm-INDEX-RANDOM  a Badger store created from the state at INDEX; Open removes inactive ones
+//	damaged-*        a quarantined store
+//	kept.snapshot    the last snapshot that Backup wrote and verified
+//	*.tmp            an incomplete file
 //
-// CURRENT is written before the first store is made, so that a store without a CURRENT is never taken for a leftover.
+// CURRENT is written before the first store is created. A store without a CURRENT file therefore
+// indicates corruption and is never deleted as a leftover.
 //
 // # Compaction
 //
-// Badger keeps what is flushed in tables of 8 MiB. When they take much more room than the state, the state is written to a new store beside the
-// one in use. Sets go on being flushed meanwhile, and CURRENT names the new store when it has them too. That needs as much free room as the
-// state. Badger's own compactions are switched off, as they lose records when a table cannot be written.
+// Badger accumulates flushed records in 8 MiB tables. When the tables are much larger than the live
+// state, the state is copied to a new store. Flushes continue during the copy, and CURRENT is
+// switched once the new store has caught up. This requires as much free space as the state
+// occupies. Badger's own compaction is disabled because it loses records if it fails to write a
+// table.
 //
-// # Stream
+// # Snapshot format
 //
-// All numbers are little endian, all sums CRC32C. A stream begins with the magic "lockdsnp", the version (4 bytes), the
-// length of the head (4 bytes) and the head. Blocks follow: length, sum, and records in the order of their keys, each with
-// the lengths of key and value as uvarints before them. A block ends with the record that fills 64 KiB. Then come 4 zero
-// bytes, the number of records (8 bytes), the sum of the whole stream before it, and the end. The head:
+// All integers are little-endian, and all checksums are CRC32C. A snapshot stream consists of:
 //
-//	 0  version, 1 byte; flags, 1 byte: 1 = installed (never in a stream)
-//	 2  hash of the state, 16 bytes; number of records, 8 bytes
-//	26  length of the mark, 4 bytes; length of the meta record, 4 bytes
-//	34  mark, as raft encodes it; meta record; sum of the head before
+//  1. A preamble: the magic "lockdsnp", the version (4 bytes) and the head length (4 bytes).
+//  2. The encoded [Head].
+//  3. Blocks, each with a length (4 bytes), a checksum (4 bytes) and records in key order. A record
+//     is the key length and value length as uvarints, followed by the key and the value. A block
+//     ends with the record that brings it to at least 64 KiB.
+//  4. A footer: 4 zero bytes, the record count (8 bytes) and a checksum of all preceding bytes.
 //
-// The store holds the head under the key of one zero byte.
+// The head is encoded as follows:
+//
+//	offset  size  field
+//	     0     1  version
+//	     1     1  flags: 1 = installed (never set in a stream)
+//	     2    16  state hash
+//	    18     8  record count
+//	    26     4  length of the snapshot metadata
+//	    30     4  length of the meta record
+//	    34        snapshot metadata in Raft's encoding, meta record, checksum of the preceding bytes
+//
+// In Badger, the head is stored under a key that consists of a single zero byte.
 //
 // # Concurrency
 //
-// All methods are safe for concurrent use. Flush, Load and Commit wait for each other; Head, Snapshot and Restore wait for
-// none of them. Badger's goroutines and compactions live until Close, or until a state that was replaced has no reader.
+// All methods are safe for concurrent use. Flush, Load and Commit are serialized. Head, Snapshot
+// and Restore do not wait for them. Badger's goroutines and any compaction run until Close. A
+// replaced store is shut down when its last reader finishes.
 package checkpoint

@@ -11,50 +11,56 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-// LaterHead gives the store a head of a later version, with more behind what this one knows.
-func (d *Disk) LaterHead() error {
-	return d.used.db.Update(func(txn *badger.Txn) error {
+// WriteNewerHead overwrites the stored head with one that has a newer version and additional data.
+func (d *Disk) WriteNewerHead() error {
+	return d.current.db.Update(func(txn *badger.Txn) error {
 		b := append(d.head.encode(false), "more"...)
 		b[0] = headVersion + 1
-		binary.LittleEndian.PutUint32(b[len(b)-headSum:], crc32.Checksum(b[:len(b)-headSum], castagnoli))
+		binary.LittleEndian.PutUint32(
+			b[len(b)-headChecksumBytes:],
+			crc32.Checksum(b[:len(b)-headChecksumBytes], castagnoli),
+		)
 		return txn.Set(headKey, b)
 	})
 }
 
-// WithTrace returns options whose store tells of each step on the disk before it takes it.
+// WithTrace returns a copy of o that calls trace before each file operation.
 func (o Options) WithTrace(trace func(step string)) Options {
 	o.trace = trace
 	return o
 }
 
-// SetDeadline gives a store that has failed the time to close.
-func (d *Disk) SetDeadline(deadline time.Duration) { d.opt.Deadline = deadline }
+// SetTimeout changes the timeout of an open store, so that Close can succeed after a forced
+// timeout.
+func (d *Disk) SetTimeout(timeout time.Duration) { d.opt.Deadline = timeout }
 
-// Lock returns the descriptor that keeps other processes out.
-func (d *Disk) Lock() *os.File { return d.lock }
+// LockFile returns the file that holds the directory lock.
+func (d *Disk) LockFile() *os.File { return d.lock }
 
-// CheckTable looks at the end of a table.
+// CheckTable validates the footer of a Badger table.
 func CheckTable(path string) error { return checkTable(path) }
 
-// Patience reports after which of the steps, each of which took so long, the patience with a disk ends; -1 if it does not.
-func Patience(limit time.Duration, took ...time.Duration) int {
-	p := newPatience(limit)
-	for i, d := range took {
-		if p.ends(d) {
+// ExpiryStep returns the index of the step at which timeout expires, given the duration of each
+// step. It returns -1 if the timeout does not expire.
+func ExpiryStep(timeout time.Duration, steps ...time.Duration) int {
+	budget := newWaitBudget(timeout)
+	for i, d := range steps {
+		if budget.consume(d) {
 			return i
 		}
 	}
 	return -1
 }
 
-// WithCompaction returns options whose store is compacted when its tables take so many bytes more than twice the state.
+// WithCompaction returns a copy of o that compacts when the tables exceed twice the state size by
+// the given number of bytes.
 func (o Options) WithCompaction(bytes int) Options {
 	o.compactBytes = bytes
 	return o
 }
 
-// Tables returns how many tables badger has in a directory, by level.
-func Tables(dir string) (levels []int, err error) {
+// TablesPerLevel returns the number of tables at each level of the Badger store in dir.
+func TablesPerLevel(dir string) (levels []int, err error) {
 	f, err := os.Open(filepath.Join(dir, badger.ManifestFilename))
 	if err != nil {
 		return nil, err

@@ -7,22 +7,24 @@ import (
 	"path/filepath"
 )
 
-// files are the steps that a crash may come between, all in one directory.
+// files performs file operations in one directory. Each operation is a step that tests can trace or
+// interrupt with a crash.
 type files struct {
 	dir string
-	// trace, if there is one, is told of each step before it is taken. For tests.
+	// trace, if not nil, is called before each step. It is used by tests.
 	trace func(step string)
 }
 
 func (f files) path(name string) string { return filepath.Join(f.dir, name) }
 
-func (f files) step(what, name string) {
+func (f files) step(op, name string) {
 	if f.trace != nil {
-		f.trace(what + " " + name)
+		f.trace(op + " " + name)
 	}
 }
 
-// replace makes name hold what write writes, all of it or nothing, and durably. A verify that is not nil reads it before.
+// replace atomically and durably replaces the named file with the output of write. If verify is not
+// nil, it is called to check the new contents before the rename.
 func (f files) replace(name string, write func(*os.File) error, verify func(*os.File) error) error {
 	tmp := name + ".tmp"
 	f.step("write", tmp)
@@ -45,7 +47,7 @@ func (f files) replace(name string, write func(*os.File) error, verify func(*os.
 	return f.rename(tmp, name)
 }
 
-// rename returns when the directory is durable too.
+// rename renames a file and syncs the directory.
 func (f files) rename(from, to string) error {
 	f.step("rename", from+" "+to)
 	if err := os.Rename(f.path(from), f.path(to)); err != nil {
@@ -59,7 +61,7 @@ func (f files) sync(name string) error {
 	return syncPath(f.path(name))
 }
 
-// syncTree makes a directory, all that is in it, and its own name durable.
+// syncTree syncs the named directory, all files in it, and its parent.
 func (f files) syncTree(name string) error {
 	f.step("sync-files", name)
 	err := filepath.WalkDir(f.path(name), func(path string, d fs.DirEntry, err error) error {

@@ -6,14 +6,15 @@ import (
 	"log/slog"
 )
 
-// readAll gives a state to add and checks that it is what its head says. That tells damage from records which are as they
-// were written but which add does not know.
-func readAll(from source, head Head, add func(Record) error) error {
-	defer from.close()
-	var t tally
-	var refused error
+// readAll passes each record from src to add and verifies the records against head. If add fails,
+// readAll still verifies the remaining records, so that it can distinguish corruption from intact
+// records that add does not support.
+func readAll(src recordSource, head Head, add func(Record) error) error {
+	defer src.close()
+	var hasher stateHasher
+	var addErr error
 	for {
-		r, ok, err := from.next()
+		r, ok, err := src.next()
 		if errors.Is(err, ErrClosed) {
 			return err
 		}
@@ -23,31 +24,32 @@ func readAll(from source, head Head, add func(Record) error) error {
 		if !ok {
 			break
 		}
-		t.add(r)
-		if refused == nil {
-			refused = add(r)
+		hasher.add(r)
+		if addErr == nil {
+			addErr = add(r)
 		}
 	}
-	if err := t.agree(head); err != nil {
+	if err := hasher.verify(head); err != nil {
 		return &DamagedError{Err: err}
 	}
-	return refused
+	return addErr
 }
 
-// load is readAll of a store, and notes how many bytes it holds. Badger meets some kinds of damage with a panic.
+// load calls readAll on the generation's store and updates liveBytes. It reports a panic in Badger
+// as corruption.
 func (g *generation) load(stop <-chan struct{}, head Head, add func(Record) error) (err error) {
 	inAdd := false
 	defer func() {
 		if inAdd {
-			return // not badger's
+			return // do not recover from a panic in add
 		}
 		if p := recover(); p != nil {
 			err = &DamagedError{Err: fmt.Errorf("read: panic: %v", p)}
 		}
 	}()
-	g.live = 0
+	g.liveBytes = 0
 	return readAll(newScan(g.db.NewTransaction(false), stop, func() {}), head, func(r Record) error {
-		g.live += int64(len(r.Key) + len(r.Value))
+		g.liveBytes += int64(len(r.Key) + len(r.Value))
 		inAdd = true
 		err := add(r)
 		inAdd = false
@@ -57,60 +59,62 @@ func (g *generation) load(stop <-chan struct{}, head Head, add func(Record) erro
 
 // Load implements State.
 func (d *Disk) Load(add func(Record) error) error {
-	if err := d.beginTurn(); err != nil {
+	if err := d.startWrite(); err != nil {
 		return err
 	}
-	defer d.endTurn()
+	defer d.finishWrite()
 	d.mu.Lock()
-	g, head, loaded := d.used, d.head, d.loaded
+	g, head, loaded := d.current, d.head, d.loaded
 	d.mu.Unlock()
 	if loaded {
-		return fmt.Errorf("%w: Load after Load", ErrOrder)
+		return fmt.Errorf("%w: Load called twice", ErrOrder)
 	}
-	damage := d.damage
-	if damage == nil {
+	corruption := d.corruption
+	if corruption == nil {
 		err := g.load(nil, head, add)
-		if !errors.As(err, &damage) && err != nil {
+		if !errors.As(err, &corruption) && err != nil {
 			return err
 		}
-		if damage != nil {
-			if err := d.giveUp(g, damage.Err); err != nil {
+		if corruption != nil {
+			if err := d.abandonCorrupt(g, corruption.Err); err != nil {
 				return d.fail(err)
 			}
-			damage = d.damage
+			corruption = d.corruption
 		}
 	}
-	if damage == nil {
-		damage = d.replaced(head)
+	if corruption == nil {
+		corruption = d.checkQuarantine(head)
 	}
 	d.mu.Lock()
 	d.loaded = true
 	d.mu.Unlock()
-	if damage != nil {
-		return damage
+	if corruption != nil {
+		return corruption
 	}
 	return nil
 }
 
-// giveUp puts the store that is in use aside.
-func (d *Disk) giveUp(g *generation, why error) error {
+// abandonCorrupt closes and quarantines the current store g, and replaces it with an empty one.
+func (d *Disk) abandonCorrupt(g *generation, cause error) error {
 	if err := Within(d.opt.Deadline, "close", g.db.Close); err != nil {
-		// It is on its way out; what cannot be closed can be renamed all the same.
-		d.opt.Logger.Warn("checkpoint: close what is damaged", slog.Any("error", err))
+		// Continue anyway. The directory can be renamed even if the store is still open.
+		d.opt.Logger.Warn("checkpoint: failed to close corrupt store", slog.Any("error", err))
 	}
-	return d.replaceDamaged(g.name, why)
+	return d.replaceCorrupt(g.name, cause)
 }
 
-// replaced removes what an earlier start has put aside if this state stands in its place, or tells that none does.
-func (d *Disk) replaced(head Head) *DamagedError {
-	asides := d.asides()
+// checkQuarantine handles stores that were quarantined before the last restart. If the current
+// state is empty, the corruption is unresolved and checkQuarantine reports it. Otherwise it removes
+// the quarantined stores.
+func (d *Disk) checkQuarantine(head Head) *DamagedError {
+	paths := d.quarantinedPaths()
 	switch {
-	case len(asides) == 0:
+	case len(paths) == 0:
 	case head.Index == 0:
-		return &DamagedError{Aside: asides[0], Err: errors.New("found at an earlier start")}
+		return &DamagedError{Aside: paths[0], Err: errors.New("corruption was detected before the last restart")}
 	default:
-		if err := d.removeAsides(); err != nil {
-			d.opt.Logger.Warn("checkpoint: remove what was damaged", slog.Any("error", err))
+		if err := d.removeQuarantined(); err != nil {
+			d.opt.Logger.Warn("checkpoint: failed to remove quarantined store", slog.Any("error", err))
 		}
 	}
 	return nil

@@ -4,9 +4,9 @@ package checkpoint
 
 import "os"
 
-// lockDir holds nothing where the system has no flock: there, badger's own lock is what keeps a second process out.
+// lockDir does nothing on systems without flock. Badger's own lock excludes other processes there.
 func lockDir(*os.File) error { return nil }
 
 func unlockDir(dir *os.File) error { return dir.Close() }
 
-const locked = false
+const haveDirLock = false

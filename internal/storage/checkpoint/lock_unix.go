@@ -8,7 +8,8 @@ import (
 	"syscall"
 )
 
-// lockDir keeps a second process out. It holds the directory itself, so that no stale lock file can be left behind.
+// lockDir excludes other processes. It locks the directory itself rather than a lock file, so a
+// crash cannot leave a stale lock behind.
 func lockDir(dir *os.File) error {
 	err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
@@ -17,11 +18,11 @@ func lockDir(dir *os.File) error {
 	return err
 }
 
-// unlockDir lets go of the lock and the directory. Closing alone would not do: a child that is just being started has a copy of the
-// descriptor until it runs its program, and the lock is held by both.
+// unlockDir unlocks and closes dir. The explicit unlock is necessary because a forked child shares
+// the descriptor, and therefore the lock, until it calls exec.
 func unlockDir(dir *os.File) error {
 	return errors.Join(syscall.Flock(int(dir.Fd()), syscall.LOCK_UN), dir.Close())
 }
 
-// locked says that lockDir keeps others out, so that badger need not.
-const locked = true
+// haveDirLock reports whether lockDir works on this system, which makes Badger's lock unnecessary.
+const haveDirLock = true

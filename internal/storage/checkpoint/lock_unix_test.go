@@ -9,18 +9,19 @@ import (
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 )
 
-// TestLockEndsWithClose holds a copy of every descriptor, as a child does between fork and exec: the directory is free all the same.
-func TestLockEndsWithClose(t *testing.T) {
+// TestCloseReleasesLock checks that Close unlocks the directory even if a duplicate of the
+// descriptor is open, as it is in a child process between fork and exec.
+func TestCloseReleasesLock(t *testing.T) {
 	dir := t.TempDir()
 	d := openDisk(t, dir)
 	mustLoad(t, d)
-	held, err := syscall.Dup(int(d.Lock().Fd()))
+	dup, err := syscall.Dup(int(d.LockFile().Fd()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = syscall.Close(held) }()
+	defer func() { _ = syscall.Close(dup) }()
 	if _, err := checkpoint.Open(checkpoint.Options{Dir: dir}); err == nil {
-		t.Fatal("opened twice")
+		t.Fatal("second Open succeeded, want error")
 	}
 	mustClose(t, d)
 	mustClose(t, openDisk(t, dir))

@@ -12,120 +12,123 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// ErrCrashed is what a Memory returns once its Media has crashed.
+// ErrCrashed is returned by a [Memory] after a simulated crash.
 var ErrCrashed = errors.New("checkpoint: crashed")
 
-// Step is a point at which a process that uses a Store may end.
+// Step is a point in a Store operation at which a crash can be simulated.
 type Step int
 
-// The steps. What has happened at a step is durable, what has not is not.
+// The crash points. All work before a crash point is durable.
 const (
-	BeforeFlush  Step = iota // the set is not durable
-	AfterFlush               // it is, and nobody was told
-	BeforeStage              // the stream was read; nothing names what it made
-	BeforeCommit             // a state is staged, the Store's is current
-	AfterCommit              // the staged state is current, and nobody was told
+	BeforeFlush  Step = iota // the change set is not durable
+	AfterFlush               // the change set is durable, but Flush has not returned
+	BeforeStage              // the snapshot has been read but is not staged
+	BeforeCommit             // a state is staged but is not current
+	AfterCommit              // the staged state is current, but Commit has not returned
 )
 
-// Media is what a Memory leaves to the next one: the disk of a simulated node. Crash may be set before it is used.
+// Media is the simulated disk of a [Memory]. Its contents survive when the Memory is closed or
+// crashes. The zero value is an empty disk.
 type Media struct {
-	// Crash, if there is one, is asked at every step whether the process ends there. The call then fails with ErrCrashed
-	// and so do all that follow, until the Media is given to another Memory.
+	// Crash, if not nil, is called at each Step and reports whether to simulate a crash there.
+	// After a crash, all calls to that Memory fail with ErrCrashed; use OpenMemory to restart.
+	// Crash must not be changed while a call is in progress.
 	Crash func(Step) bool
 
-	mu      sync.Mutex // guards the fields below
-	now     contents
-	aside   bool // damaged contents were put aside
-	damaged bool
-	owner   *Memory
+	mu          sync.Mutex // guards the fields below
+	current     contents
+	quarantined bool // corrupt contents were discarded and not yet replaced
+	corrupt     bool
+	owner       *Memory
 }
 
-// contents is a state; its records are in one map that is copied for readers.
+// contents is an in-memory state. Each reader gets a copy of the records map.
 type contents struct {
 	head    Head
 	records map[string][]byte
 }
 
-// Damage spoils what is stored, so that the next Load finds it.
+// Corrupt marks the stored state as corrupt, so that the next Load reports a [CorruptError].
 func (m *Media) Damage() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.damaged = true
+	m.corrupt = true
 }
 
-// Memory is a Store without a disk. It does in one step what Disk makes look like one.
+// Memory is an in-memory [Store] with the same atomicity guarantees as [Disk].
 type Memory struct {
 	media  *Media
 	loaded bool  // guarded by Media.mu
-	ended  error // guarded by Media.mu: why nothing goes on
+	err    error // guarded by Media.mu; ErrClosed or ErrCrashed once stopped
 }
 
-// OpenMemory starts with what was durable on the media. A Memory that had them before is done for.
+// OpenMemory returns a store with the contents of m. If another Memory is still using m, that
+// Memory fails with [ErrCrashed] from now on.
 func OpenMemory(m *Media) *Memory {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.owner != nil && m.owner.ended == nil {
-		m.owner.ended = ErrCrashed
+	if m.owner != nil && m.owner.err == nil {
+		m.owner.err = ErrCrashed
 	}
 	m.owner = &Memory{media: m}
 	return m.owner
 }
 
-func (s *Memory) locked(f func(m *Media) error) error {
+func (s *Memory) withLock(f func(m *Media) error) error {
 	s.media.mu.Lock()
 	defer s.media.mu.Unlock()
-	if s.ended != nil {
-		return s.ended
+	if s.err != nil {
+		return s.err
 	}
 	return f(s.media)
 }
 
-// at is a step of a call under way.
-func (s *Memory) at(step Step) error {
+// crashPoint simulates a crash if Media.Crash requests one at step.
+func (s *Memory) crashPoint(step Step) error {
 	if s.media.Crash != nil && s.media.Crash(step) {
-		s.ended = ErrCrashed
+		s.err = ErrCrashed
 	}
-	return s.ended
+	return s.err
 }
 
 // Head implements State.
 func (s *Memory) Head() Head {
 	s.media.mu.Lock()
 	defer s.media.mu.Unlock()
-	return s.media.now.head
+	return s.media.current.head
 }
 
 // Load implements State.
 func (s *Memory) Load(add func(Record) error) error {
-	var now contents
-	var spoilt bool
-	err := s.locked(func(m *Media) error {
+	var current contents
+	var corrupt bool
+	err := s.withLock(func(m *Media) error {
 		if s.loaded {
-			return fmt.Errorf("%w: Load after Load", ErrOrder)
+			return fmt.Errorf("%w: Load called twice", ErrOrder)
 		}
-		now, spoilt = m.now, m.damaged
+		current, corrupt = m.current, m.corrupt
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	if spoilt {
-		err = &DamagedError{Aside: "nothing", Err: errors.New("spoilt")}
+	if corrupt {
+		err = &DamagedError{Aside: "(memory)", Err: errors.New("simulated corruption")}
 	} else {
-		err = readAll(now.list(), now.head, add)
+		err = readAll(current.iterate(), current.head, add)
 	}
 	if err != nil && !errors.Is(err, ErrDamaged) {
 		return err
 	}
-	return s.locked(func(m *Media) error {
+	return s.withLock(func(m *Media) error {
 		s.loaded = true
 		switch {
 		case err != nil:
-			m.now, m.damaged, m.aside = contents{}, false, true
-		case m.now.head.Index > 0:
-			m.aside = false
-		case m.aside:
-			return &DamagedError{Aside: "nothing", Err: errors.New("found at an earlier start")}
+			m.current, m.corrupt, m.quarantined = contents{}, false, true
+		case m.current.head.Index > 0:
+			m.quarantined = false
+		case m.quarantined:
+			return &DamagedError{Aside: "(memory)", Err: errors.New("corruption was detected before the last restart")}
 		}
 		return err
 	})
@@ -133,40 +136,40 @@ func (s *Memory) Load(add func(Record) error) error {
 
 // Flush implements Store.
 func (s *Memory) Flush(set Set) error {
-	return s.locked(func(m *Media) error {
+	return s.withLock(func(m *Media) error {
 		if !s.loaded {
-			return fmt.Errorf("%w: Flush before Load", ErrOrder)
+			return fmt.Errorf("%w: Flush called before Load", ErrOrder)
 		}
-		if err := set.check(m.now.head.Mark); err != nil {
+		if err := set.validate(m.current.head.Mark); err != nil {
 			return err
 		}
-		if err := s.at(BeforeFlush); err != nil {
+		if err := s.crashPoint(BeforeFlush); err != nil {
 			return err
 		}
-		if m.now.records == nil {
-			m.now.records = map[string][]byte{}
+		if m.current.records == nil {
+			m.current.records = map[string][]byte{}
 		}
 		for _, r := range set.Records {
 			if r.Value == nil {
-				delete(m.now.records, string(r.Key))
+				delete(m.current.records, string(r.Key))
 			} else {
-				m.now.records[string(r.Key)] = append([]byte{}, r.Value...)
+				m.current.records[string(r.Key)] = append([]byte{}, r.Value...)
 			}
 		}
 		set.Installed, set.Meta = false, bytes.Clone(set.Meta)
-		m.now.head = set.Head
-		return s.at(AfterFlush)
+		m.current.head = set.Head
+		return s.crashPoint(AfterFlush)
 	})
 }
 
 // Snapshot implements Store.
 func (s *Memory) Snapshot() (raft.Snapshot, error) {
 	var snapshot *memorySnapshot
-	err := s.locked(func(m *Media) error {
-		if !s.loaded || m.now.head.Index == 0 {
-			return fmt.Errorf("%w: there is no loaded state to take a snapshot of", ErrOrder)
+	err := s.withLock(func(m *Media) error {
+		if !s.loaded || m.current.head.Index == 0 {
+			return fmt.Errorf("%w: cannot take a snapshot: state is empty or not loaded", ErrOrder)
 		}
-		snapshot = &memorySnapshot{stream: newStream(m.now.head, m.now.list()), store: s}
+		snapshot = &memorySnapshot{stream: newStream(m.current.head, m.current.iterate()), store: s}
 		return nil
 	})
 	if err != nil {
@@ -182,7 +185,7 @@ type memorySnapshot struct {
 
 // Read implements io.Reader.
 func (r *memorySnapshot) Read(p []byte) (n int, err error) {
-	if err := r.store.locked(func(*Media) error { return nil }); err != nil {
+	if err := r.store.withLock(func(*Media) error { return nil }); err != nil {
 		return 0, err
 	}
 	return r.stream.Read(p)
@@ -195,64 +198,64 @@ func (r *memorySnapshot) Close() error {
 }
 
 // Restore implements Store.
-func (s *Memory) Restore(mark raft.Mark, r io.Reader) (Staged, error) {
-	if err := s.locked(func(*Media) error { return nil }); err != nil {
+func (s *Memory) Restore(meta raft.Mark, r io.Reader) (Staged, error) {
+	if err := s.withLock(func(*Media) error { return nil }); err != nil {
 		return nil, err
 	}
-	in, err := newReaderOf(mark, r)
+	in, err := openStream(meta, r)
 	if err != nil {
 		return nil, err
 	}
-	made := contents{head: in.head, records: map[string][]byte{}}
-	made.head.Installed = true
-	err = in.records(func(r Record) error {
-		made.records[string(r.Key)] = append([]byte{}, r.Value...)
+	state := contents{head: in.head, records: map[string][]byte{}}
+	state.head.Installed = true
+	err = in.readRecords(func(r Record) error {
+		state.records[string(r.Key)] = append([]byte{}, r.Value...)
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	if err := s.locked(func(*Media) error { return s.at(BeforeStage) }); err != nil {
+	if err := s.withLock(func(*Media) error { return s.crashPoint(BeforeStage) }); err != nil {
 		return nil, err
 	}
-	return &memoryStaged{store: s, made: made}, nil
+	return &memoryStaged{store: s, state: state}, nil
 }
 
 // Close implements Store.
 func (s *Memory) Close() error {
 	s.media.mu.Lock()
 	defer s.media.mu.Unlock()
-	if s.ended == nil {
-		s.ended = ErrClosed
+	if s.err == nil {
+		s.err = ErrClosed
 	}
 	return nil
 }
 
-// memoryStaged is a state beside the one on the media. Its flags are guarded by Media.mu.
+// memoryStaged is the Staged state of a Memory. Its flags are guarded by Media.mu.
 type memoryStaged struct {
-	store         *Memory
-	made          contents
-	loaded, ended bool
+	store            *Memory
+	state            contents
+	loaded, finished bool
 }
 
 // Head implements State.
-func (s *memoryStaged) Head() Head { return s.made.head }
+func (s *memoryStaged) Head() Head { return s.state.head }
 
 // Load implements State.
 func (s *memoryStaged) Load(add func(Record) error) error {
-	err := s.store.locked(func(*Media) error {
-		if s.ended {
-			return fmt.Errorf("%w: Load after Commit or Discard", ErrOrder)
+	err := s.store.withLock(func(*Media) error {
+		if s.finished {
+			return fmt.Errorf("%w: Load called after Commit or Discard", ErrOrder)
 		}
 		return nil
 	})
 	if err == nil {
-		err = readAll(s.made.list(), s.made.head, add)
+		err = readAll(s.state.iterate(), s.state.head, add)
 	}
 	if err != nil {
 		return err
 	}
-	return s.store.locked(func(*Media) error {
+	return s.store.withLock(func(*Media) error {
 		s.loaded = true
 		return nil
 	})
@@ -260,19 +263,20 @@ func (s *memoryStaged) Load(add func(Record) error) error {
 
 // Commit implements raft.Installation.
 func (s *memoryStaged) Commit() error {
-	return s.store.locked(func(m *Media) error {
+	return s.store.withLock(func(m *Media) error {
 		switch {
-		case !s.loaded, s.ended:
-			return fmt.Errorf("%w: Commit before Load, after Commit or after Discard", ErrOrder)
-		case s.made.head.Index < m.now.head.Index:
-			return fmt.Errorf("%w: a state of entry %d in the place of one of entry %d", ErrOrder, s.made.head.Index, m.now.head.Index)
+		case !s.loaded, s.finished:
+			return fmt.Errorf("%w: Commit called before Load, or after Commit or Discard", ErrOrder)
+		case s.state.head.Index < m.current.head.Index:
+			return fmt.Errorf("%w: staged state at index %d is older than the current state at index %d",
+				ErrOrder, s.state.head.Index, m.current.head.Index)
 		}
-		if err := s.store.at(BeforeCommit); err != nil {
+		if err := s.store.crashPoint(BeforeCommit); err != nil {
 			return err
 		}
-		m.now, m.aside, m.damaged = s.made, false, false
-		s.ended, s.store.loaded = true, true
-		return s.store.at(AfterCommit)
+		m.current, m.quarantined, m.corrupt = s.state, false, false
+		s.finished, s.store.loaded = true, true
+		return s.store.crashPoint(AfterCommit)
 	})
 }
 
@@ -280,31 +284,32 @@ func (s *memoryStaged) Commit() error {
 func (s *memoryStaged) Discard() {
 	s.store.media.mu.Lock()
 	defer s.store.media.mu.Unlock()
-	s.ended = true
+	s.finished = true
 }
 
-// listing is a source from memory.
-type listing struct {
+// memorySource is a recordSource that iterates over a copy of the records.
+type memorySource struct {
 	keys    []string
 	records map[string][]byte
-	ended   bool
+	closed  bool
 }
 
-// list copies the map; values are replaced, never changed.
-func (c contents) list() *listing {
-	return &listing{keys: slices.Sorted(maps.Keys(c.records)), records: maps.Clone(c.records)}
+// iterate returns a source for the current records. A shallow copy of the map is sufficient because
+// values are replaced, never modified.
+func (c contents) iterate() *memorySource {
+	return &memorySource{keys: slices.Sorted(maps.Keys(c.records)), records: maps.Clone(c.records)}
 }
 
-func (l *listing) next() (Record, bool, error) {
-	if l.ended {
+func (s *memorySource) next() (Record, bool, error) {
+	if s.closed {
 		return Record{}, false, ErrClosed
 	}
-	if len(l.keys) == 0 {
+	if len(s.keys) == 0 {
 		return Record{}, false, nil
 	}
-	k := l.keys[0]
-	l.keys = l.keys[1:]
-	return Record{Key: []byte(k), Value: l.records[k]}, true, nil
+	k := s.keys[0]
+	s.keys = s.keys[1:]
+	return Record{Key: []byte(k), Value: s.records[k]}, true, nil
 }
 
-func (l *listing) close() { l.ended = true }
+func (s *memorySource) close() { s.closed = true }

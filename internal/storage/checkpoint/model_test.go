@@ -15,7 +15,8 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// model is a state as a map, and what a table does: it closes sets with the hash kept as records change.
+// model is a reference state. Like the lock table, it maintains its hash incrementally and produces
+// change sets.
 type model struct {
 	records map[string]string
 	head    checkpoint.Head
@@ -25,7 +26,10 @@ type model struct {
 func newModel() *model { return &model{records: map[string]string{}} }
 
 func config(index raft.Index) raft.Config {
-	return raft.Config{Index: index, Voters: []raft.Peer{{ID: raft.PeerID{Node: 1, Incarnation: 2}, Address: "127.0.0.1:7401"}}}
+	return raft.Config{
+		Index:  index,
+		Voters: []raft.Peer{{ID: raft.PeerID{Node: 1, Incarnation: 2}, Address: "127.0.0.1:7401"}},
+	}
 }
 
 func digest(key, value string) session.Hash { return session.Digest([]byte(key + value)) }
@@ -34,10 +38,10 @@ func put(key, value string) checkpoint.Record {
 	return checkpoint.Record{Key: []byte(key), Value: []byte(value)}
 }
 
-func gone(key string) checkpoint.Record { return checkpoint.Record{Key: []byte(key)} }
+func del(key string) checkpoint.Record { return checkpoint.Record{Key: []byte(key)} }
 
-// set applies records and closes the set that tells of them.
-func (m *model) set(index raft.Index, records ...checkpoint.Record) checkpoint.Set {
+// apply applies records to the model and returns the corresponding change set.
+func (m *model) apply(index raft.Index, records ...checkpoint.Record) checkpoint.Set {
 	for _, r := range records {
 		key := string(r.Key)
 		if old, ok := m.records[key]; ok {
@@ -51,8 +55,13 @@ func (m *model) set(index raft.Index, records ...checkpoint.Record) checkpoint.S
 	}
 	meta := fmt.Sprintf("meta of %d", index)
 	m.head = checkpoint.Head{
-		Mark: raft.Mark{Position: raft.Position{Index: index, Term: raft.Term(1 + index/10)}, Config: config(1 + index/7)},
-		Meta: []byte(meta), Hash: m.sum.Plus(digest(string(checkpoint.MetaKey), meta)), Count: len(m.records),
+		Mark: raft.Mark{
+			Position: raft.Position{Index: index, Term: raft.Term(1 + index/10)},
+			Config:   config(1 + index/7),
+		},
+		Meta:  []byte(meta),
+		Hash:  m.sum.Plus(digest(string(checkpoint.MetaKey), meta)),
+		Count: len(m.records),
 	}
 	return checkpoint.Set{Head: m.head, Records: records}
 }
@@ -61,22 +70,23 @@ func (m *model) clone() *model {
 	return &model{records: maps.Clone(m.records), head: m.head, sum: m.sum}
 }
 
-// step is the set of an entry, the same for every process that asks.
+// step applies and returns the change set for index. It is deterministic, so parent and child
+// processes agree.
 func (m *model) step(index raft.Index) checkpoint.Set {
 	records := make([]checkpoint.Record, 0, 60)
 	for i := range 50 {
 		key := fmt.Sprintf("l/%04d", (int(index)*37+i*11)%700)
 		if (int(index)+i)%5 == 0 {
-			records = append(records, gone(key))
+			records = append(records, del(key))
 		} else {
 			records = append(records, put(key, fmt.Sprintf("%d of %d %0100d", i, index, i)))
 		}
 	}
-	return m.set(index, records...)
+	return m.apply(index, records...)
 }
 
-// at returns the model after the sets of the entries 1 to index.
-func at(index raft.Index) *model {
+// modelAt returns the model after steps 1 through index.
+func modelAt(index raft.Index) *model {
 	m := newModel()
 	for i := raft.Index(1); i <= index; i++ {
 		m.step(i)
@@ -84,12 +94,12 @@ func at(index raft.Index) *model {
 	return m
 }
 
-// check compares a loaded state, and reports whether the state says of itself what it is.
+// check loads s and compares its records and head with the model.
 func (m *model) check(t testing.TB, s checkpoint.State, installed bool) {
 	t.Helper()
 	records, err := load(s)
 	if err != nil {
-		t.Fatalf("load: %v", err)
+		t.Fatalf("Load: %v", err)
 	}
 	if diff := cmp.Diff(m.records, records); diff != "" {
 		t.Fatalf("records (-want +got):\n%s", diff)
@@ -111,7 +121,7 @@ func load(s checkpoint.State) (map[string]string, error) {
 	last := ""
 	err := s.Load(func(r checkpoint.Record) error {
 		if string(r.Key) <= last {
-			return fmt.Errorf("key %q after %q", r.Key, last)
+			return fmt.Errorf("key %q is out of order after %q", r.Key, last)
 		}
 		last = string(r.Key)
 		records[last] = string(r.Value)
@@ -120,11 +130,11 @@ func load(s checkpoint.State) (map[string]string, error) {
 	return records, err
 }
 
-// mustLoad is for a store whose state does not matter.
+// mustLoad loads s and discards the records.
 func mustLoad(t testing.TB, s checkpoint.Store) checkpoint.Store {
 	t.Helper()
 	if _, err := load(s); err != nil {
-		t.Fatalf("load: %v", err)
+		t.Fatalf("Load: %v", err)
 	}
 	return s
 }
@@ -133,7 +143,7 @@ func mustFlush(t testing.TB, s checkpoint.Store, sets ...checkpoint.Set) {
 	t.Helper()
 	for _, set := range sets {
 		if err := s.Flush(set); err != nil {
-			t.Fatalf("flush %d: %v", set.Index, err)
+			t.Fatalf("Flush at index %d: %v", set.Index, err)
 		}
 	}
 }
@@ -141,37 +151,37 @@ func mustFlush(t testing.TB, s checkpoint.Store, sets ...checkpoint.Set) {
 func mustClose(t testing.TB, c io.Closer) {
 	t.Helper()
 	if err := c.Close(); err != nil {
-		t.Fatalf("close: %v", err)
+		t.Fatalf("Close: %v", err)
 	}
 }
 
-// streamOf returns the snapshot of a store as bytes.
-func streamOf(t testing.TB, s checkpoint.Store) (raft.Mark, []byte) {
+// readSnapshot returns the metadata and the contents of a snapshot of s.
+func readSnapshot(t testing.TB, s checkpoint.Store) (raft.Mark, []byte) {
 	t.Helper()
 	snapshot, err := s.Snapshot()
 	if err != nil {
-		t.Fatalf("snapshot: %v", err)
+		t.Fatalf("Snapshot: %v", err)
 	}
 	b, err := io.ReadAll(snapshot)
 	if err := errors.Join(err, snapshot.Close()); err != nil {
-		t.Fatalf("read the snapshot: %v", err)
+		t.Fatalf("read snapshot: %v", err)
 	}
 	return snapshot.Mark(), b
 }
 
-// sampleStream is the stream of the model.
+// sampleStream returns a snapshot of a new store to which sets have been applied.
 func sampleStream(t testing.TB, sets ...checkpoint.Set) (raft.Mark, []byte) {
 	t.Helper()
 	s := mustLoad(t, checkpoint.OpenMemory(&checkpoint.Media{}))
 	mustFlush(t, s, sets...)
-	return streamOf(t, s)
+	return readSnapshot(t, s)
 }
 
-func mustRestore(t testing.TB, s checkpoint.Store, mark raft.Mark, stream []byte) checkpoint.Staged {
+func mustRestore(t testing.TB, s checkpoint.Store, meta raft.Mark, stream []byte) checkpoint.Staged {
 	t.Helper()
-	staged, err := s.Restore(mark, bytes.NewReader(stream))
+	staged, err := s.Restore(meta, bytes.NewReader(stream))
 	if err != nil {
-		t.Fatalf("restore: %v", err)
+		t.Fatalf("Restore: %v", err)
 	}
 	return staged
 }

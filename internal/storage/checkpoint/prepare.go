@@ -15,15 +15,17 @@ import (
 )
 
 const (
-	// spareFiles are kept for the files that badger makes.
-	spareFiles = 32
-	// spareLeast is how many it may need at once: a log, a table, and a directory for each.
-	spareLeast = 8
+	// reservedFDs is the number of file descriptors that are reserved for Badger.
+	reservedFDs = 32
+	// minReservedFDs is the number that Badger may need at one time, for a log, a table and their
+	// directories.
+	minReservedFDs = 8
 )
 
-// prepare looks at a directory before badger opens it. Badger takes some of what a crash leaves for damage, turns errors of the system into
-// text, and ends the process over a file that it cannot open.
-func prepare(o badger.Options) error {
+// preflight checks and repairs a store directory before Badger opens it. Badger would treat some
+// leftovers of a crash as corruption, convert system errors to plain text, and terminate the
+// process if it cannot open a file.
+func preflight(o badger.Options) error {
 	entries, err := os.ReadDir(o.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -31,7 +33,7 @@ func prepare(o badger.Options) error {
 	if err != nil {
 		return err
 	}
-	var held []*os.File
+	var opened []*os.File
 	for _, e := range entries {
 		if e.IsDir() {
 			continue
@@ -39,60 +41,64 @@ func prepare(o badger.Options) error {
 		path := filepath.Join(o.Dir, e.Name())
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
 		if err == nil {
-			held = append(held, f)
+			opened = append(opened, f)
 			err = removeEmptyLog(f)
 		}
 		if err != nil {
-			return errors.Join(err, closeAll(held))
+			return errors.Join(err, closeAll(opened))
 		}
 	}
-	if err := errors.Join(mayOpen(o.Dir), closeAll(held)); err != nil {
+	if err := errors.Join(checkFDs(o.Dir), closeAll(opened)); err != nil {
 		return err
 	}
 	return checkTables(o)
 }
 
-// removeEmptyLog removes a log of badger's that a crash has left without a byte: one that was just made, or emptied to be removed.
+// removeEmptyLog removes f if it is an empty Badger log. A crash leaves such a file if Badger had
+// just created the log or had truncated it before removing it.
 func removeEmptyLog(f *os.File) error {
 	if name := f.Name(); !strings.HasSuffix(name, ".mem") && !strings.HasSuffix(name, ".vlog") {
 		return nil
 	}
-	s, err := f.Stat()
-	if err != nil || s.Size() > 0 {
+	info, err := f.Stat()
+	if err != nil || info.Size() > 0 {
 		return err
 	}
 	return os.Remove(f.Name())
 }
 
-// spare holds descriptors that badger may need at once, so that there are some whatever else the process opens.
-type spare struct{ held []*os.File }
+// fdReserve holds file descriptors open on Badger's behalf, so that Badger can create files even if
+// the rest of the process has exhausted the limit.
+type fdReserve struct{ files []*os.File }
 
-// fill takes what is missing. The error tells that there are too few, and wraps raft.ErrShortage.
-func (s *spare) fill(dir string) error {
+// refill opens descriptors until the reserve is full. If it cannot obtain minReservedFDs, it
+// returns an error wrapping raft.ErrShortage.
+func (r *fdReserve) refill(dir string) error {
 	var err error
-	for err == nil && len(s.held) < spareFiles {
+	for err == nil && len(r.files) < reservedFDs {
 		var f *os.File
 		if f, err = os.Open(dir); err == nil {
-			s.held = append(s.held, f)
+			r.files = append(r.files, f)
 		}
 	}
-	if len(s.held) < spareLeast {
+	if len(r.files) < minReservedFDs {
 		return fmt.Errorf("checkpoint: %w: %w", raft.ErrShortage, err)
 	}
 	return nil
 }
 
-// lend gives them all back, right before badger may need them.
-func (s *spare) lend() error {
-	held := s.held
-	s.held = nil
-	return closeAll(held)
+// release closes the reserved descriptors. Call it immediately before Badger may need them.
+func (r *fdReserve) release() error {
+	files := r.files
+	r.files = nil
+	return closeAll(files)
 }
 
-// mayOpen reports whether the process can open as many files as badger may need at once. The error wraps raft.ErrShortage.
-func mayOpen(dir string) error {
-	var s spare
-	return errors.Join(s.fill(dir), s.lend())
+// checkFDs returns an error wrapping raft.ErrShortage if the process cannot open as many files as
+// Badger may need.
+func checkFDs(dir string) error {
+	var r fdReserve
+	return errors.Join(r.refill(dir), r.release())
 }
 
 func closeAll(files []*os.File) error {
@@ -103,17 +109,18 @@ func closeAll(files []*os.File) error {
 	return err
 }
 
-// environment tells an error that says nothing about the files: another process, permissions, no room, no memory. Of what badger returns
-// only the text is left.
-func environment(err error) bool {
+// isEnvironmentError reports whether err is caused by the environment rather than by corrupt files:
+// another process, permissions, or a lack of disk space, descriptors or memory. It also matches
+// error text, because Badger does not wrap system errors.
+func isEnvironmentError(err error) bool {
 	for _, e := range []error{raft.ErrDiskFull, raft.ErrShortage, errFault, fs.ErrPermission} {
 		if errors.Is(err, e) {
 			return true
 		}
 	}
 	for _, e := range []syscall.Errno{
-		syscall.EWOULDBLOCK, syscall.EMFILE, syscall.ENFILE, syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG, syscall.ENOMEM, syscall.EROFS,
-		syscall.EACCES, syscall.EPERM, syscall.EINTR,
+		syscall.EWOULDBLOCK, syscall.EMFILE, syscall.ENFILE, syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG,
+		syscall.ENOMEM, syscall.EROFS, syscall.EACCES, syscall.EPERM, syscall.EINTR,
 	} {
 		if errors.Is(err, e) || strings.Contains(err.Error(), e.Error()) {
 			return true

@@ -18,9 +18,9 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// TestTwins drives the store on the disk and its twin by the same random calls and requires the same answers, streams that
-// are equal to the byte, and the state of the model.
-func TestTwins(t *testing.T) {
+// TestDiskMatchesMemory makes the same random calls to a Disk and a Memory. They must return the
+// same kinds of errors and identical snapshots, and their state must match the model.
+func TestDiskMatchesMemory(t *testing.T) {
 	seeds, err := strconv.ParseUint(os.Getenv("LOCKD_SEEDS"), 10, 16)
 	if err != nil {
 		seeds = 4
@@ -28,48 +28,57 @@ func TestTwins(t *testing.T) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			p := &twins{t: t, random: rand.New(rand.NewPCG(seed, 0)), rigs: [2]rig{diskRig(t), memoryRig(t)}, model: newModel()}
+			p := &storePair{
+				t:        t,
+				rng:      rand.New(rand.NewPCG(seed, 0)),
+				fixtures: [2]fixture{diskFixture(t), memoryFixture(t)},
+				model:    newModel(),
+			}
 			p.reopen()
 			for range 60 {
-				p.act()
+				p.randomOp()
 			}
 			p.reopen()
 		})
 	}
 }
 
-type twins struct {
-	t      *testing.T
-	random *rand.Rand
-	rigs   [2]rig
-	stores [2]checkpoint.Store
-	model  *model
-	broken bool // damaged, and nothing has taken its place
+type storePair struct {
+	t         *testing.T
+	rng       *rand.Rand
+	fixtures  [2]fixture
+	stores    [2]checkpoint.Store
+	model     *model
+	corrupted bool // corrupted and not yet replaced
 }
 
-// both requires the same kind of error, or none, from both.
-func (p *twins) both(what string, call func(s checkpoint.Store) error) (failed bool) {
+// callBoth invokes call on both stores, checks that they return the same kind of error and have the
+// same head, and reports whether the call failed.
+func (p *storePair) callBoth(op string, call func(s checkpoint.Store) error) (failed bool) {
 	p.t.Helper()
 	kinds, errs := [2]int{}, [2]error{}
 	for i, s := range p.stores {
 		errs[i] = call(s)
-		for k, kind := range []error{checkpoint.ErrOrder, checkpoint.ErrDamaged, checkpoint.ErrTooLarge, checkpoint.ErrInvalid, checkpoint.ErrBadStream} {
+		for k, kind := range []error{
+			checkpoint.ErrOrder, checkpoint.ErrDamaged, checkpoint.ErrTooLarge,
+			checkpoint.ErrInvalid, checkpoint.ErrBadStream,
+		} {
 			if errors.Is(errs[i], kind) {
 				kinds[i] = k + 1
 			}
 		}
 	}
 	if kinds[0] != kinds[1] || (errs[0] == nil) != (errs[1] == nil) || errs[0] != nil && kinds[0] == 0 {
-		p.t.Fatalf("%s: disk: %v, memory: %v", what, errs[0], errs[1])
+		p.t.Fatalf("%s: unexpected errors: Disk returned %v, Memory returned %v", op, errs[0], errs[1])
 	}
 	if diff := cmp.Diff(p.stores[0].Head(), p.stores[1].Head()); diff != "" {
-		p.t.Fatalf("%s: heads (-disk +memory):\n%s", what, diff)
+		p.t.Fatalf("%s: heads (-disk +memory):\n%s", op, diff)
 	}
 	return errs[0] != nil
 }
 
-func (p *twins) act() {
-	switch n := p.random.IntN(100); {
+func (p *storePair) randomOp() {
+	switch n := p.rng.IntN(100); {
 	case n < 60:
 		p.flush()
 	case n < 75:
@@ -79,29 +88,29 @@ func (p *twins) act() {
 	case n < 97:
 		p.reopen()
 	default:
-		p.damage()
+		p.corrupt()
 	}
 }
 
-// flush flushes a random set, now and then one of an entry that was there.
-func (p *twins) flush() {
+// flush flushes a random change set, which occasionally repeats the current index.
+func (p *storePair) flush() {
 	m := p.model.clone()
-	records := make([]checkpoint.Record, p.random.IntN(50))
+	records := make([]checkpoint.Record, p.rng.IntN(50))
 	for i := range records {
-		key := fmt.Sprint("key ", p.random.IntN(80))
-		if records[i] = put(key, fmt.Sprint(p.random.Uint64())); p.random.IntN(3) == 0 {
-			records[i] = gone(key)
+		key := fmt.Sprint("key ", p.rng.IntN(80))
+		if records[i] = put(key, fmt.Sprint(p.rng.Uint64())); p.rng.IntN(3) == 0 {
+			records[i] = del(key)
 		}
 	}
-	set := m.set(p.model.head.Index+raft.Index(p.random.IntN(10)), records...)
-	if !p.both("flush", func(s checkpoint.Store) error { return s.Flush(set) }) {
-		p.model, p.broken = m, false
+	set := m.apply(p.model.head.Index+raft.Index(p.rng.IntN(10)), records...)
+	if !p.callBoth("flush", func(s checkpoint.Store) error { return s.Flush(set) }) {
+		p.model, p.corrupted = m, false
 	}
 }
 
-func (p *twins) snapshot() {
+func (p *storePair) snapshot() {
 	var streams [2][]byte
-	failed := p.both("snapshot", func(s checkpoint.Store) error {
+	failed := p.callBoth("snapshot", func(s checkpoint.Store) error {
 		snapshot, err := s.Snapshot()
 		if err != nil {
 			return err
@@ -112,25 +121,25 @@ func (p *twins) snapshot() {
 		return errors.Join(err, snapshot.Close())
 	})
 	if failed != (p.model.head.Index == 0) || !bytes.Equal(streams[0], streams[1]) {
-		p.t.Fatalf("streams of %d and %d bytes differ, or of a state of entry %d, failed: %v", len(streams[0]), len(streams[1]),
-			p.model.head.Index, failed)
+		p.t.Fatalf("snapshot mismatch: Disk has %d bytes, Memory has %d bytes (index %d, failed: %v)",
+			len(streams[0]), len(streams[1]), p.model.head.Index, failed)
 	}
 }
 
-// restore takes the state of another node, which may be behind.
-func (p *twins) restore() {
+// restore restores a snapshot, which may be corrupt or older than the current state.
+func (p *storePair) restore() {
 	m := p.model.clone()
-	index := max(1, p.model.head.Index+raft.Index(p.random.IntN(20))-min(5, p.model.head.Index))
-	records := all(m)
+	index := max(1, p.model.head.Index+raft.Index(p.rng.IntN(20))-min(5, p.model.head.Index))
+	records := allRecords(m)
 	clear(m.records)
 	m.sum = newModel().sum
-	mark, stream := sampleStream(p.t, m.set(index, append(records, put("other", fmt.Sprint(index)))...))
-	if p.random.IntN(4) == 0 {
-		stream[p.random.IntN(len(stream))] ^= 8
+	meta, stream := sampleStream(p.t, m.apply(index, append(records, put("other", fmt.Sprint(index)))...))
+	if p.rng.IntN(4) == 0 {
+		stream[p.rng.IntN(len(stream))] ^= 8
 	}
-	commit := p.random.IntN(4) > 0
-	failed := p.both("restore", func(s checkpoint.Store) error {
-		staged, err := s.Restore(mark, bytes.NewReader(stream))
+	commit := p.rng.IntN(4) > 0
+	failed := p.callBoth("restore", func(s checkpoint.Store) error {
+		staged, err := s.Restore(meta, bytes.NewReader(stream))
 		if err != nil {
 			return err
 		}
@@ -142,67 +151,70 @@ func (p *twins) restore() {
 	})
 	if !failed && commit {
 		m.head.Installed = true
-		p.model, p.broken = m, false
+		p.model, p.corrupted = m, false
 	}
 }
 
-func (p *twins) reopen() {
-	for i, r := range p.rigs {
+func (p *storePair) reopen() {
+	for i, f := range p.fixtures {
 		if p.stores[i] != nil {
 			mustClose(p.t, p.stores[i])
 		}
-		p.stores[i] = r.open(p.t)
+		p.stores[i] = f.open(p.t)
 	}
-	failed := p.both("load", func(s checkpoint.Store) error {
+	failed := p.callBoth("load", func(s checkpoint.Store) error {
 		records, err := load(s)
 		if diff := cmp.Diff(p.model.records, records); diff != "" {
 			p.t.Fatalf("records (-want +got):\n%s", diff)
 		}
 		return err
 	})
-	if failed != p.broken {
-		p.t.Fatalf("load failed: %v, want %v", failed, p.broken)
+	if failed != p.corrupted {
+		p.t.Fatalf("Load failed = %v, want %v", failed, p.corrupted)
 	}
 	p.model.checkHead(p.t, p.stores[0], p.model.head.Installed)
 }
 
-func (p *twins) damage() {
+func (p *storePair) corrupt() {
 	if p.model.head.Index == 0 {
 		return
 	}
-	for i, r := range p.rigs {
+	for i, f := range p.fixtures {
 		mustClose(p.t, p.stores[i])
-		r.damage(p.t)
+		f.corrupt(p.t)
 	}
 	p.stores = [2]checkpoint.Store{}
-	p.model, p.broken = newModel(), true
+	p.model, p.corrupted = newModel(), true
 	p.reopen()
 }
 
-// TestConcurrentUse flushes while others read, restore and keep. Every stream must be whole: Verify computes its hash again.
+// TestConcurrentUse runs Flush concurrently with Snapshot, Restore and Backup. Verify recomputes
+// the hash of each snapshot to check that it is consistent.
 func TestConcurrentUse(t *testing.T) {
 	dir := t.TempDir()
 	d := openDisk(t, dir)
 	mustLoad(t, d)
 	m := newModel()
 	mustFlush(t, d, m.step(1))
-	var given atomic.Uint64 // the last entry whose Flush has begun: a snapshot may see it before Flush has returned
-	given.Store(1)
+	// started is the index of the last Flush that has started. A snapshot may include a change set
+	// before its Flush returns.
+	var started atomic.Uint64
+	started.Store(1)
 	var wg sync.WaitGroup
 	for range 2 {
 		wg.Go(func() {
 			for range 10 {
-				least := d.Head().Index
+				minIndex := d.Head().Index
 				s, err := d.Snapshot()
 				if err != nil {
 					t.Error(err)
 					return
 				}
-				most := raft.Index(given.Load())
-				if head, err := checkpoint.Verify(s); err != nil || head.Index < least || head.Index > most {
-					t.Errorf("snapshot of entry %d, not of %d to %d: %v", head.Index, least, most, err)
+				maxIndex := raft.Index(started.Load())
+				if head, err := checkpoint.Verify(s); err != nil || head.Index < minIndex || head.Index > maxIndex {
+					t.Errorf("snapshot index = %d, want %d to %d; error: %v", head.Index, minIndex, maxIndex, err)
 				}
-				mustCloseLater(t, s)
+				checkClose(t, s)
 			}
 		})
 	}
@@ -212,12 +224,12 @@ func TestConcurrentUse(t *testing.T) {
 		}
 	})
 	wg.Go(func() {
-		mark, stream, err := streamOfRestored()
+		meta, stream, err := restoredSnapshot()
 		if err != nil {
 			t.Error(err)
 			return
 		}
-		staged, err := d.Restore(mark, stream)
+		staged, err := d.Restore(meta, stream)
 		if err != nil {
 			t.Error(err)
 			return
@@ -225,17 +237,17 @@ func TestConcurrentUse(t *testing.T) {
 		staged.Discard()
 	})
 	for i := raft.Index(2); i <= 40; i++ {
-		given.Store(uint64(i))
+		started.Store(uint64(i))
 		mustFlush(t, d, m.step(i))
 	}
 	wg.Wait()
 	mustClose(t, d)
 	m.check(t, openDisk(t, dir), false)
-	checkTidy(t, dir)
+	checkNoLeftovers(t, dir)
 }
 
-// mustCloseLater is mustClose for a goroutine of a test.
-func mustCloseLater(t *testing.T, c io.Closer) {
+// checkClose is like mustClose, but may be called from any goroutine.
+func checkClose(t *testing.T, c io.Closer) {
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}

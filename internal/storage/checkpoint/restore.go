@@ -13,48 +13,60 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// shortageRetry is how long to wait for a descriptor before the next try.
-const shortageRetry = 100 * time.Millisecond
+// shortageRetryInterval is the delay between retries during a descriptor or memory shortage.
+const shortageRetryInterval = 100 * time.Millisecond
 
-// newReaderOf begins a stream that must have this mark.
-func newReaderOf(mark raft.Mark, r io.Reader) (*reader, error) {
-	in, err := newReader(r)
-	if err == nil && !bytes.Equal(mark.AppendBinary(nil), in.head.AppendBinary(nil)) {
-		err = fmt.Errorf("%w: it is of entry %d of term %d, not of entry %d of term %d, or of another configuration", ErrBadStream,
-			in.head.Index, in.head.Term, mark.Index, mark.Term)
+// openStream reads the head of a snapshot stream and checks that it matches meta.
+func openStream(meta raft.Mark, r io.Reader) (*streamReader, error) {
+	in, err := newStreamReader(r)
+	if err == nil && !bytes.Equal(meta.AppendBinary(nil), in.head.AppendBinary(nil)) {
+		err = fmt.Errorf(
+			"%w: metadata mismatch: stream has index %d and term %d, "+
+				"expected index %d and term %d with the same configuration",
+			ErrBadStream,
+			in.head.Index,
+			in.head.Term,
+			meta.Index,
+			meta.Term,
+		)
 	}
 	return in, err
 }
 
 // Restore implements Store.
-func (d *Disk) Restore(mark raft.Mark, r io.Reader) (_ Staged, err error) {
-	if err := d.begin(); err != nil {
+func (d *Disk) Restore(meta raft.Mark, r io.Reader) (_ Staged, err error) {
+	if err := d.startCall(); err != nil {
 		return nil, err
 	}
-	defer d.end()
-	in, err := newReaderOf(mark, r)
+	defer d.finishCall()
+	in, err := openStream(meta, r)
 	if err != nil {
 		return nil, err
 	}
-	name := newName(mark.Index)
+	name := newStoreName(meta.Index)
 	defer func() {
 		if err != nil {
 			err = errors.Join(fmt.Errorf("checkpoint: restore: %w", err), d.files.remove(name))
 		}
 	}()
 	in.head.Installed = true
-	made, err := d.make(name, in.head, in.records)
+	gen, err := d.createGeneration(name, in.head, in.readRecords)
 	if err != nil {
 		return nil, err
 	}
-	s := &staged{disk: d, made: made, head: in.head}
+	s := &staged{disk: d, gen: gen, head: in.head}
 	d.attach(s)
 	return s, nil
 }
 
-// make writes a state to a new store, which is durable when it returns. An error may leave a directory behind.
-func (d *Disk) make(name string, head Head, records func(add func(Record) error) error) (*generation, error) {
-	if err := d.fill(name, head, records); err != nil {
+// createGeneration writes a state to a new store, syncs it and opens it. On error it may leave the
+// directory behind.
+func (d *Disk) createGeneration(
+	name string,
+	head Head,
+	records func(add func(Record) error) error,
+) (*generation, error) {
+	if err := d.writeStore(name, head, records); err != nil {
 		return nil, err
 	}
 	if err := d.files.syncTree(name); err != nil {
@@ -67,16 +79,16 @@ func (d *Disk) make(name string, head Head, records func(add func(Record) error)
 	return &generation{db: db, name: name}, nil
 }
 
-// staged is a store that CURRENT does not name yet.
+// staged is a restored store that CURRENT does not refer to yet.
 type staged struct {
 	disk *Disk
-	made *generation
+	gen  *generation
 	head Head
 
-	mu     sync.Mutex // guards the fields below
-	loaded bool
-	ended  bool
-	users  sync.WaitGroup // calls of Load
+	mu       sync.Mutex // guards the fields below
+	loaded   bool
+	finished bool
+	users    sync.WaitGroup // Load calls in progress
 }
 
 // Head implements State.
@@ -84,21 +96,21 @@ func (s *staged) Head() Head { return s.head }
 
 // Load implements State.
 func (s *staged) Load(add func(Record) error) error {
-	if err := s.disk.begin(); err != nil {
+	if err := s.disk.startCall(); err != nil {
 		return err
 	}
-	defer s.disk.end()
+	defer s.disk.finishCall()
 	s.mu.Lock()
-	ended := s.ended
-	if !ended {
+	finished := s.finished
+	if !finished {
 		s.users.Add(1)
 	}
 	s.mu.Unlock()
-	if ended {
-		return fmt.Errorf("%w: Load after Commit or Discard", ErrOrder)
+	if finished {
+		return fmt.Errorf("%w: Load called after Commit or Discard", ErrOrder)
 	}
 	defer s.users.Done()
-	if err := s.made.load(nil, s.head, add); err != nil {
+	if err := s.gen.load(nil, s.head, add); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -110,93 +122,96 @@ func (s *staged) Load(add func(Record) error) error {
 // Commit implements raft.Installation.
 func (s *staged) Commit() error {
 	d := s.disk
-	if err := d.beginTurn(); err != nil {
+	if err := d.startWrite(); err != nil {
 		return err
 	}
-	defer d.endTurn()
-	if err := s.mayCommit(); err != nil {
+	defer d.finishWrite()
+	if err := s.claimForCommit(); err != nil {
 		return err
 	}
 	d.detach(s)
-	if err := d.rename(s.made.name); err != nil {
+	if err := d.switchCurrent(s.gen.name); err != nil {
 		return err
 	}
-	d.adopt(s)
+	d.activateStaged(s)
 	return nil
 }
 
-// rename makes another store the current one. A failure is final, as nobody knows which one the disk names; but a shortage of descriptors or
-// memory passes.
-func (d *Disk) rename(name string) error {
-	again := time.NewTicker(shortageRetry)
-	defer again.Stop()
+// switchCurrent updates CURRENT to refer to the named store. It retries during a shortage of
+// descriptors or memory. Any other failure makes the Disk unusable, because the contents of CURRENT
+// are then unknown.
+func (d *Disk) switchCurrent(name string) error {
+	retry := time.NewTicker(shortageRetryInterval)
+	defer retry.Stop()
 	for {
-		err := d.point(name)
+		err := d.writeCurrent(name)
 		switch {
 		case err == nil:
 			return nil
 		case !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE) && !errors.Is(err, syscall.ENOMEM):
-			return d.fail(fmt.Errorf("checkpoint: make %s current: %w", name, err))
+			return d.fail(fmt.Errorf("checkpoint: update CURRENT to %s: %w", name, err))
 		}
 		select {
-		case <-again.C:
+		case <-retry.C:
 		case <-d.closing:
 			return d.fail(err)
 		}
 	}
 }
 
-// mayCommit ends s, if it can be committed.
-func (s *staged) mayCommit() error {
+// claimForCommit checks that s can be committed and marks it as finished.
+func (s *staged) claimForCommit() error {
 	head := s.disk.Head()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.ended:
-		return fmt.Errorf("%w: Commit after Commit or Discard", ErrOrder)
+	case s.finished:
+		return fmt.Errorf("%w: Commit called after Commit or Discard", ErrOrder)
 	case !s.loaded:
-		return fmt.Errorf("%w: Commit before Load", ErrOrder)
+		return fmt.Errorf("%w: Commit called before Load", ErrOrder)
 	case s.head.Index < head.Index:
-		return fmt.Errorf("%w: a state of entry %d in the place of one of entry %d", ErrOrder, s.head.Index, head.Index)
+		return fmt.Errorf("%w: staged state at index %d is older than the current state at index %d",
+			ErrOrder, s.head.Index, head.Index)
 	}
-	s.ended = true
+	s.finished = true
 	return nil
 }
 
-// use goes on with what CURRENT names now.
-func (d *Disk) use(made *generation, head Head) {
+// activate makes gen the current generation, after CURRENT has been updated. The previous
+// generation is removed once it has no users.
+func (d *Disk) activate(gen *generation, head Head) {
 	d.mu.Lock()
-	before := d.used
-	before.old = true
-	unused := before.users == 0
-	d.used, d.head, d.loaded = made, head, true
+	prev := d.current
+	prev.obsolete = true
+	unused := prev.users == 0
+	d.current, d.head, d.loaded = gen, head, true
 	d.mu.Unlock()
 	if unused {
-		d.drop(before)
+		d.drop(prev)
 	}
 }
 
-// adopt goes on with a state that was staged.
-func (d *Disk) adopt(s *staged) {
-	d.use(s.made, s.head)
-	if err := d.removeAsides(); err != nil {
-		d.opt.Logger.Warn("checkpoint: remove what was damaged", slog.Any("error", err))
+// activateStaged activates a committed state and removes any quarantined stores.
+func (d *Disk) activateStaged(s *staged) {
+	d.activate(s.gen, s.head)
+	if err := d.removeQuarantined(); err != nil {
+		d.opt.Logger.Warn("checkpoint: failed to remove quarantined store", slog.Any("error", err))
 	}
 }
 
 // Discard implements raft.Installation.
 func (s *staged) Discard() {
 	s.disk.detach(s)
-	s.end()
+	s.shutdown()
 }
 
-func (s *staged) end() {
+func (s *staged) shutdown() {
 	s.mu.Lock()
-	ended := s.ended
-	s.ended = true
+	finished := s.finished
+	s.finished = true
 	s.mu.Unlock()
-	if !ended {
+	if !finished {
 		s.users.Wait()
-		s.disk.drop(s.made)
+		s.disk.drop(s.gen)
 	}
 }

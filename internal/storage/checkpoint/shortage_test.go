@@ -15,8 +15,9 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// takeDescriptors opens what the process may open, and returns what gives it back.
-func takeDescriptors() (giveBack func() error, err error) {
+// exhaustDescriptors opens files until the process reaches its limit, and returns a function that
+// closes them.
+func exhaustDescriptors() (release func() error, err error) {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
 		return nil, err
@@ -46,10 +47,11 @@ func takeDescriptors() (giveBack func() error, err error) {
 	}, nil
 }
 
-// starved is how many sets a store writes without descriptors.
-const starved = 25
+// lastStarvedIndex is the last index that is flushed while descriptors are exhausted.
+const lastStarvedIndex = 25
 
-// starve asks everything of a store while its process has no descriptor left, and asks again when it has some.
+// starve is a child scenario that calls each store operation while the process has no free file
+// descriptors, and continues after releasing them.
 func starve(d *checkpoint.Disk) error {
 	if _, err := load(d); err != nil {
 		return err
@@ -58,11 +60,11 @@ func starve(d *checkpoint.Disk) error {
 	if err := d.Flush(m.step(1)); err != nil {
 		return err
 	}
-	mark, stream, err := streamOfRestored()
+	meta, stream, err := restoredSnapshot()
 	if err != nil {
 		return err
 	}
-	other := options(filepath.Join(os.Getenv(childDir), "other"))
+	other := options(filepath.Join(os.Getenv(childDirEnv), "other"))
 	second, err := checkpoint.Open(other)
 	if err == nil {
 		_, err = load(second)
@@ -73,50 +75,51 @@ func starve(d *checkpoint.Disk) error {
 	if err != nil {
 		return err
 	}
-	giveBack, err := takeDescriptors()
+	release, err := exhaustDescriptors()
 	if err != nil {
 		return err
 	}
-	for i := raft.Index(2); i <= starved; i++ { // needs new files
-		if err := d.Flush(m.set(i, bulk(i)...)); err != nil {
-			return fmt.Errorf("flush with the descriptors that were kept for it: %w", err)
+	for i := raft.Index(2); i <= lastStarvedIndex; i++ { // enough data to require new files
+		if err := d.Flush(m.apply(i, bulkRecords(i)...)); err != nil {
+			return fmt.Errorf("flush using reserved descriptors: %w", err)
 		}
 	}
 	if _, err := d.Backup(nil); err == nil {
-		return errors.New("kept a copy without descriptors")
+		return errors.New("backup succeeded without descriptors")
 	}
-	if _, err := d.Restore(mark, stream); err == nil {
-		return errors.New("restored without descriptors")
+	if _, err := d.Restore(meta, stream); err == nil {
+		return errors.New("restore succeeded without descriptors")
 	}
 	if _, err := checkpoint.Open(other); !errors.Is(err, syscall.EMFILE) {
-		return fmt.Errorf("open without descriptors: %w", err)
+		return fmt.Errorf("open without descriptors: got error %w, want EMFILE", err)
 	}
-	if err := giveBack(); err != nil {
+	if err := release(); err != nil {
 		return err
 	}
 	if second, err = checkpoint.Open(other); err == nil {
 		_, err = load(second)
 	}
 	if err == nil {
-		err = errors.Join(second.Close(), d.Flush(m.step(starved+1)))
+		err = errors.Join(second.Close(), d.Flush(m.step(lastStarvedIndex+1)))
 	}
 	fmt.Println("durable", d.Head().Index)
 	return err
 }
 
-// TestNoDescriptors requires that a store whose process has no descriptor left flushes with its own, refuses what it cannot do, and goes on
-// later. Nothing is taken for damaged, and the process does not end.
-func TestNoDescriptors(t *testing.T) {
+// TestDescriptorExhaustion checks that Flush uses its reserved descriptors when the process has
+// none left, and that other operations fail cleanly. The store must not report corruption or crash,
+// and must work normally afterward.
+func TestDescriptorExhaustion(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	out, err := child(t, "starve", dir, 0).CombinedOutput()
-	if err != nil || told(string(out), "durable") != starved+1 {
-		t.Fatalf("%v:\n%s", err, out)
+	out, err := childCommand(t, "starve", dir, 0).CombinedOutput()
+	if err != nil || lastReported(string(out), "durable") != lastStarvedIndex+1 {
+		t.Fatalf("child did not complete the scenario: %v:\n%s", err, out)
 	}
-	m := at(1)
-	for i := raft.Index(2); i <= starved; i++ {
-		m.set(i, bulk(i)...)
+	m := modelAt(1)
+	for i := raft.Index(2); i <= lastStarvedIndex; i++ {
+		m.apply(i, bulkRecords(i)...)
 	}
-	m.step(starved + 1)
+	m.step(lastStarvedIndex + 1)
 	m.check(t, openDisk(t, dir), false)
 }

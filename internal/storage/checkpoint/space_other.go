@@ -4,6 +4,5 @@ package checkpoint
 
 import "errors"
 
-// FreeSpace returns how many bytes an ordinary user can still write to the file system of dir. Where the system does not
-// tell, the error is errors.ErrUnsupported.
+// FreeSpace is not supported on this system and returns errors.ErrUnsupported.
 func FreeSpace(string) (uint64, error) { return 0, errors.ErrUnsupported }

@@ -12,16 +12,17 @@ import (
 	"github.com/dgraph-io/badger/v4/table"
 )
 
-// A table of badger ends with its index, the length of that, the sum of the index, and the length of the sum. Lengths are 4 bytes, big
-// endian.
+// A Badger table ends with a footer that consists of the index, the index length, the index
+// checksum and the checksum length. Both lengths are 4-byte big-endian integers.
 const (
-	tableLength = 4
-	// mostSum is what the two fields of a sum can take: a tag and a varint each.
-	mostSum = 2 * (1 + binary.MaxVarintLen64)
+	lengthFieldBytes = 4
+	// maxChecksumBytes is the largest encoded checksum: two fields, each with a tag and a varint.
+	maxChecksumBytes = 2 * (1 + binary.MaxVarintLen64)
 )
 
-// checkTables looks at the ends of the tables that a store consists of. Badger believes in them before it checks anything, on a goroutine of
-// its own: where they make no sense, as in a file that is torn off, its panic would end the process at every start.
+// checkTables validates the footer of every table in the manifest. Badger uses a footer without
+// validating it, in a background goroutine. An invalid footer, as in a truncated file, would cause
+// an unrecoverable panic at every start.
 func checkTables(o badger.Options) error {
 	f, err := os.Open(filepath.Join(o.Dir, badger.ManifestFilename))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -51,37 +52,40 @@ func checkTable(path string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	s, err := f.Stat()
+	info, err := f.Stat()
 	if err != nil {
 		return err
 	}
-	damaged := fmt.Errorf("the end of %s makes no sense", filepath.Base(path))
-	end := make([]byte, min(s.Size(), tableLength+mostSum+tableLength))
-	if _, err := f.ReadAt(end, s.Size()-int64(len(end))); err != nil {
+	errFooter := fmt.Errorf("table %s has an invalid footer", filepath.Base(path))
+	footer := make([]byte, min(info.Size(), lengthFieldBytes+maxChecksumBytes+lengthFieldBytes))
+	if _, err := f.ReadAt(footer, info.Size()-int64(len(footer))); err != nil {
 		return err
 	}
-	if len(end) < 2*tableLength {
-		return damaged
+	if len(footer) < 2*lengthFieldBytes {
+		return errFooter
 	}
-	rest, length := end[:len(end)-tableLength], binary.BigEndian.Uint32(end[len(end)-tableLength:])
-	if length == 0 || int64(length) > int64(len(rest)-tableLength) || !isSum(rest[len(rest)-int(length):]) {
-		return damaged
+	rest := footer[:len(footer)-lengthFieldBytes]
+	checksumLen := binary.BigEndian.Uint32(footer[len(rest):])
+	if checksumLen == 0 || int64(checksumLen) > int64(len(rest)-lengthFieldBytes) ||
+		!isChecksum(rest[len(rest)-int(checksumLen):]) {
+		return errFooter
 	}
-	rest = rest[:len(rest)-int(length)]
-	index := int64(binary.BigEndian.Uint32(rest[len(rest)-tableLength:]))
-	if index == 0 || index > s.Size()-2*tableLength-int64(length) {
-		return damaged
+	rest = rest[:len(rest)-int(checksumLen)]
+	indexLen := int64(binary.BigEndian.Uint32(rest[len(rest)-lengthFieldBytes:]))
+	if indexLen == 0 || indexLen > info.Size()-2*lengthFieldBytes-int64(checksumLen) {
+		return errFooter
 	}
 	return nil
 }
 
-// isSum reports whether b is a sum as badger stores it: its kind, which is 0 and left out or 1, and its value.
-func isSum(b []byte) bool {
-	const kindTag, valueTag = 1 << 3, 2 << 3 // varints of protobuf
+// isChecksum reports whether b is a valid Badger checksum message. The message contains the
+// algorithm, which is 1 or is omitted for 0, and the checksum value.
+func isChecksum(b []byte) bool {
+	const algorithmTag, valueTag = 1 << 3, 2 << 3 // protobuf tags of varint fields
 	for len(b) > 0 {
 		tag := b[0]
 		v, n := binary.Uvarint(b[1:])
-		if n <= 0 || tag != valueTag && (tag != kindTag || v > 1) {
+		if n <= 0 || tag != valueTag && (tag != algorithmTag || v > 1) {
 			return false
 		}
 		b = b[1+n:]

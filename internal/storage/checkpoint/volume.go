@@ -6,13 +6,15 @@ import (
 	"path/filepath"
 )
 
-// LargeVolume is the volume size in bytes from which the [VolumeLimits] no longer grow.
+// LargeVolume is the volume size in bytes above which the [VolumeLimits] are constant.
 const LargeVolume = 2 << 30
 
-// logBytes is the maximum size of Badger's memtable log: a full memtable and one more transaction.
-const logBytes = memTableBytes + 2<<20
+// memTableLogBytes is the maximum size of Badger's memtable log: a full memtable and one more
+// transaction.
+const memTableLogBytes = memTableBytes + 2<<20
 
-// VolumeLimits are the disk sizes of a node that scale with its data volume. All are in bytes.
+// VolumeLimits contains the disk usage limits that scale with the size of a node's data volume. All
+// values are in bytes.
 type VolumeLimits struct {
 	MinFree uint64 // default free space below which the node rejects requests that add state
 	Reserve uint64 // free space that a checkpoint write requires; less than MinFree
@@ -20,8 +22,8 @@ type VolumeLimits struct {
 
 	Garbage    int   // size of obsolete checkpoint data that triggers a compaction
 	Segment    int64 // size of a WAL segment
-	LogKept    int   // log retained for lagging followers
-	LogPerCopy int64 // log that a single voter writes between two backup copies of its checkpoint
+	LogKept    int   // amount of log retained for lagging followers
+	LogPerCopy int64 // amount of log that a sole voter writes between checkpoint backups
 }
 
 // LimitsFor returns the limits for the volume that contains dir, which need not exist yet. It
@@ -34,12 +36,12 @@ func LimitsFor(dir string) VolumeLimits {
 	return LimitsOf(size)
 }
 
-// LimitsOf returns the limits for a volume of the given size in bytes.
+// LimitsForSize returns the limits for a volume of the given size in bytes.
 func LimitsOf(volume uint64) VolumeLimits {
 	const (
 		mib = 1 << 20
-		// Badger's memtable has a fixed size. A write may need a new log and a table at once.
-		minReserve = logBytes + memTableBytes + 2*mib
+		// Badger's memtable has a fixed size, and one write may create both a log and a table.
+		minReserve = memTableLogBytes + memTableBytes + 2*mib
 		// overhead is the space that an empty state needs: the minimum free space, the memtable's
 		// log and table, and the WAL.
 		overhead = 48 * mib
@@ -54,8 +56,8 @@ func LimitsOf(volume uint64) VolumeLimits {
 		LogPerCopy: 256 * mib,
 	}
 	if size < LargeVolume {
-		// The state is on disk up to five times: with its garbage, in a compaction and in two
-		// backup copies. A larger state would leave no space to compact it after its release.
+		// Up to five copies of the state can be on disk: the store with its garbage, a compaction's
+		// output and two backups. A larger state could leave too little space for compaction.
 		l.State = (max(size, overhead+8*mib) - overhead) / 8
 		l.LogPerCopy = int64(l.State)
 	}

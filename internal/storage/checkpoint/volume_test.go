@@ -25,7 +25,7 @@ func TestLargeVolumesHaveFixedLimits(t *testing.T) {
 }
 
 func TestLimitsFitSmallVolumes(t *testing.T) {
-	const memtable = 18 << 20 // its log and one table
+	const memtable = 18 << 20 // the memtable's log and one table
 	for size := uint64(64 << 20); size < checkpoint.LargeVolume; size += 7 << 20 {
 		l := checkpoint.LimitsOf(size)
 		log := uint64(max(int64(l.LogKept), l.LogPerCopy) + 3*l.Segment)

@@ -10,7 +10,7 @@ import (
 func volumeSize(dir string) (uint64, error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
-		return 0, fmt.Errorf("volume size of %s: %w", dir, err)
+		return 0, fmt.Errorf("get volume size of %s: %w", dir, err)
 	}
 	return s.Blocks * uint64(s.Bsize), nil
 }
