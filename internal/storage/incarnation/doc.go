@@ -1,2 +1,4 @@
-// Package incarnation says with which tokens a cluster begins: above all that were granted before, however often it was restored or recovered.
+// Package incarnation chooses the incarnation ID and the token seed of a new, restored or recovered
+// cluster. The seed ensures that new fencing tokens are greater than all earlier ones, regardless
+// of how often the cluster has been restored or recovered.
 package incarnation

@@ -14,29 +14,30 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// lineage is all that becomes of one cluster by restores and recoveries, with the resources that it guards all the time.
-type lineage struct {
-	dice    *rand.Rand
-	now     time.Time       // in truth
-	clocks  []time.Duration // by how much those of the machines are wrong
-	wait    time.Duration   // after each restore
-	runs    history         // the cluster that does
-	grants  time.Time       // not before
-	saved   []history
-	ready   []prepared // to be started
-	highest uint64     // token that any resource has seen
-	refused int
-	course  strings.Builder // for people
+// simulation models one cluster across restores and recoveries, together with the resources that
+// check its fencing tokens.
+type simulation struct {
+	rng          *rand.Rand
+	now          time.Time       // true time
+	clockOffsets []time.Duration // clock offset of each machine
+	embargo      time.Duration   // embargo after each restore
+	running      history         // state of the running cluster
+	embargoEnd   time.Time       // no locks are granted before this time
+	saved        []history
+	pending      []restoredNode // restored but not yet started
+	highestToken uint64         // highest token that any resource has seen
+	rejected     int
+	trace        strings.Builder // printed on failure
 }
 
-// history is a state: the commands that led there.
+// history represents a state as the commands that produced it.
 type history struct {
 	commands [][]byte
-	at       time.Time // when it was saved, by the clock of that machine
+	savedAt  time.Time // according to the saving machine's clock
 }
 
-// prepared is the directory of a node that was restored or recovered and has not been started.
-type prepared struct {
+// restoredNode is a node that has been restored or recovered but not yet started.
+type restoredNode struct {
 	history
 	restored *nodestore.Restored
 	machine  int
@@ -53,118 +54,141 @@ func (h history) table(t *testing.T) *locktable.Table {
 	return table
 }
 
-func (l *lineage) note(format string, args ...any) {
-	fmt.Fprintf(&l.course, "%s "+format+"\n", append([]any{l.now.Format(time.RFC3339Nano)}, args...)...)
+func (s *simulation) logf(format string, args ...any) {
+	fmt.Fprintf(&s.trace, "%s "+format+"\n", append([]any{s.now.Format(time.RFC3339Nano)}, args...)...)
 }
 
-// pass lets time go by: days, or less than a microsecond.
-func (l *lineage) pass() { l.now = l.now.Add(time.Duration(l.dice.Int64N(1 << (8 + l.dice.IntN(42))))) }
+// advanceTime advances the clock by a random duration, from nanoseconds to days.
+func (s *simulation) advanceTime() {
+	s.now = s.now.Add(time.Duration(s.rng.Int64N(1 << (8 + s.rng.IntN(42)))))
+}
 
-// prepare restores a state on any machine, as Restore and Recover do.
-func (l *lineage) prepare(t *testing.T, from history) {
+// restore restores a state on a random machine, as Restore and Recover do.
+func (s *simulation) restore(t *testing.T, from history) {
 	t.Helper()
-	machine := l.dice.IntN(len(l.clocks))
-	wall, newest := l.now.Add(l.clocks[machine]), from.table(t).Counter()
-	seed, err := Seed(wall, from.at, newest, 0)
+	machine := s.rng.IntN(len(s.clockOffsets))
+	wall, lastToken := s.now.Add(s.clockOffsets[machine]), from.table(t).Counter()
+	seed, err := Seed(wall, from.savedAt, lastToken, 0)
 	if err == nil {
-		l.ready = append(l.ready, prepared{from, &nodestore.Restored{Saved: from.at, Seed: seed, Wait: l.wait}, machine})
+		s.pending = append(
+			s.pending,
+			restoredNode{from, &nodestore.Restored{Saved: from.savedAt, Seed: seed, Wait: s.embargo}, machine},
+		)
 		return
 	}
-	l.refused++
-	l.note("refused: %v", err)
-	if seed, err = Seed(wall, from.at, newest, max(newest, l.highest)); err != nil {
-		t.Fatalf("with a token floor: %v\n%v", err, &l.course)
+	s.rejected++
+	s.logf("restore rejected: %v", err)
+	if seed, err = Seed(wall, from.savedAt, lastToken, max(lastToken, s.highestToken)); err != nil {
+		t.Fatalf("Seed with a token floor: %v\n%v", err, &s.trace)
 	}
-	l.start(t, prepared{from, &nodestore.Restored{Saved: from.at, Seed: seed, Wait: l.wait}, machine}) // before anybody sees a higher one
+	// Start immediately, before a higher token invalidates the floor.
+	s.start(t, restoredNode{from, &nodestore.Restored{Saved: from.savedAt, Seed: seed, Wait: s.embargo}, machine})
 }
 
-// start starts a node, and the cluster that ran before is dead; p.restored is nil for a new cluster.
-func (l *lineage) start(t *testing.T, p prepared) {
+// start replaces the running cluster with one created from p. For a new cluster, p.restored is nil.
+func (s *simulation) start(t *testing.T, p restoredNode) {
 	t.Helper()
-	first, err := Begin(p.restored, p.table(t).Counter(), l.now.Add(l.clocks[p.machine]))
+	cmd, err := Begin(p.restored, p.table(t).Counter(), s.now.Add(s.clockOffsets[p.machine]))
 	if err != nil {
-		t.Fatalf("%v\n%v", err, &l.course)
+		t.Fatalf("%v\n%v", err, &s.trace)
 	}
-	l.runs = history{commands: slices.Clip(p.commands)}
-	l.runs.commands = append(l.runs.commands, locktable.Encode(first))
-	l.grants = l.now.Add(first.Wait)
-	l.note("a cluster of %d entries begins on machine %d: tokens above %d", len(p.commands), p.machine, first.Seed)
+	s.running = history{commands: slices.Clip(p.commands)}
+	s.running.commands = append(s.running.commands, locktable.Encode(cmd))
+	s.embargoEnd = s.now.Add(cmd.Wait)
+	s.logf("cluster with %d entries started on machine %d with seed %d", len(p.commands), p.machine, cmd.Seed)
 }
 
-// grant gives out some locks, and the resources look at their tokens.
-func (l *lineage) grant(t *testing.T) {
+// grant acquires a few locks and checks that their tokens are higher than all earlier ones.
+func (s *simulation) grant(t *testing.T) {
 	t.Helper()
-	if l.now.Before(l.grants) {
-		l.now = l.grants
+	if s.now.Before(s.embargoEnd) {
+		s.now = s.embargoEnd
 	}
-	table := l.runs.table(t)
+	table := s.running.table(t)
 	apply := func(cmd locktable.Command) locktable.Reply {
 		data := locktable.Encode(cmd)
-		locktable.SetStamp(data, table.Clock()+l.wait)
-		l.runs.commands = append(l.runs.commands, data)
-		applied, err := table.Apply(uint64(len(l.runs.commands)), 1, data)
+		locktable.SetStamp(data, table.Clock()+s.embargo)
+		s.running.commands = append(s.running.commands, data)
+		applied, err := table.Apply(uint64(len(s.running.commands)), 1, data)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return applied.Reply
 	}
 	id := session.ID{1: 1}
-	life := session.Life{ID: id, Index: apply(&locktable.Open{ID: id, TTL: time.Minute}).Index}
-	for i := range 1 + l.dice.Uint64N(9) {
-		l.now = l.now.Add(time.Microsecond)
-		q := locktable.Request{Session: life, Seq: i + 1, Acked: i}
-		got := apply(&locktable.Acquire{Request: q, Names: []string{strconv.FormatUint(i, 10)}, Mode: locktable.Exclusive})
-		if got.Code != locktable.Granted || got.Token <= l.highest {
-			t.Fatalf("%v of token %d after %d:\n%v", got.Code, got.Token, l.highest, &l.course)
+	ref := session.Life{ID: id, Index: apply(&locktable.Open{ID: id, TTL: time.Minute}).Index}
+	for i := range 1 + s.rng.Uint64N(9) {
+		s.now = s.now.Add(time.Microsecond)
+		req := locktable.Request{Session: ref, Seq: i + 1, Acked: i}
+		got := apply(
+			&locktable.Acquire{Request: req, Names: []string{strconv.FormatUint(i, 10)}, Mode: locktable.Exclusive},
+		)
+		if got.Code != locktable.Granted || got.Token <= s.highestToken {
+			t.Fatalf("got %v with token %d, want a grant with a token above %d:\n%v",
+				got.Code, got.Token, s.highestToken, &s.trace)
 		}
-		l.highest = got.Token
+		s.highestToken = got.Token
 	}
-	apply(&locktable.Close{Session: life})
-	l.note("granted up to %d", l.highest)
+	apply(&locktable.Close{Session: ref})
+	s.logf("granted tokens up to %d", s.highestToken)
 }
 
-func (l *lineage) step(t *testing.T) {
+func (s *simulation) step(t *testing.T) {
 	t.Helper()
-	l.pass()
-	switch n := l.dice.IntN(10); {
+	s.advanceTime()
+	switch n := s.rng.IntN(10); {
 	case n < 4:
-		l.grant(t)
+		s.grant(t)
 	case n < 6:
-		l.saved = append(l.saved, history{l.runs.commands, l.now.Add(l.clocks[l.dice.IntN(len(l.clocks))])})
-	case n < 8 && len(l.saved) > 0:
-		l.prepare(t, l.saved[l.dice.IntN(len(l.saved))])
-	case n < 9: // a survivor that lacks the end of the log
-		most := len(l.runs.commands)
-		l.prepare(t, history{commands: l.runs.commands[:max(1, most-l.dice.IntN(20))], at: l.now.Add(l.clocks[0])})
-	case len(l.ready) > 0:
-		i := l.dice.IntN(len(l.ready))
-		l.start(t, l.ready[i])
-		l.ready = append(l.ready[:i:i], l.ready[i+1:]...)
+		s.saved = append(
+			s.saved,
+			history{s.running.commands, s.now.Add(s.clockOffsets[s.rng.IntN(len(s.clockOffsets))])},
+		)
+	case n < 8 && len(s.saved) > 0:
+		s.restore(t, s.saved[s.rng.IntN(len(s.saved))])
+	case n < 9: // recover from a survivor with an incomplete log
+		length := len(s.running.commands)
+		s.restore(
+			t,
+			history{
+				commands: s.running.commands[:max(1, length-s.rng.IntN(20))],
+				savedAt:  s.now.Add(s.clockOffsets[0]),
+			},
+		)
+	case len(s.pending) > 0:
+		i := s.rng.IntN(len(s.pending))
+		s.start(t, s.pending[i])
+		s.pending = append(s.pending[:i:i], s.pending[i+1:]...)
 	}
 }
 
-// TestTokensRiseOverAllRestores saves, restores and recovers a cluster in any order, also old snapshots and those of clusters that were
-// themselves restored, on machines whose clocks differ by less than the wait. No resource ever sees a token that is not above all before it.
-func TestTokensRiseOverAllRestores(t *testing.T) {
+// TestTokensIncreaseAcrossRestores saves, restores and recovers a cluster in random order, using
+// old snapshots and snapshots of restored clusters too. As long as the clocks differ by less than
+// the embargo, every token must be higher than all earlier ones.
+func TestTokensIncreaseAcrossRestores(t *testing.T) {
 	seeds, steps := 100, 100
-	refused, restores := 0, 0
+	rejected, restores := 0, 0
 	for seed := range uint64(seeds) {
-		l := &lineage{dice: rand.New(rand.NewPCG(seed, 0)), now: time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC), clocks: []time.Duration{0}}
-		if seed%2 == 0 { // else the clocks are right, and nobody waits
-			l.wait = session.TTLMax
+		s := &simulation{
+			rng:          rand.New(rand.NewPCG(seed, 0)),
+			now:          time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC),
+			clockOffsets: []time.Duration{0},
+		}
+		if seed%2 == 0 { // odd seeds use accurate clocks and no embargo
+			s.embargo = session.TTLMax
 			for range 3 {
-				l.clocks = append(l.clocks, time.Duration(l.dice.Int64N(int64(l.wait))))
+				s.clockOffsets = append(s.clockOffsets, time.Duration(s.rng.Int64N(int64(s.embargo))))
 			}
 		}
-		l.start(t, prepared{machine: l.dice.IntN(len(l.clocks))})
+		s.start(t, restoredNode{machine: s.rng.IntN(len(s.clockOffsets))})
 		for range steps {
-			l.step(t)
+			s.step(t)
 		}
-		refused += l.refused
-		restores += strings.Count(l.course.String(), "begins")
+		rejected += s.rejected
+		restores += strings.Count(s.trace.String(), "started")
 		if t.Failed() {
-			t.Fatalf("seed %d", seed)
+			t.Fatalf("failed with seed %d", seed)
 		}
 	}
-	t.Logf("%d restores, %d refused", restores, refused)
+	t.Logf("%d restores, %d rejected", restores, rejected)
 }

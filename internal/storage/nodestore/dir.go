@@ -18,37 +18,41 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// What is in a data directory.
+// Names and limits of the files in a data directory.
 const (
-	IdentityFile  = "node.json"
-	identityBytes = 64 << 10
-	LogDir        = "log"
-	StateDir      = "state"
-	unfinished    = ".tmp"
+	IdentityFile     = "node.json"
+	maxIdentityBytes = 64 << 10
+	LogDir           = "log"
+	StateDir         = "state"
+	tempSuffix       = ".tmp"
 
 	// StagingDir is the subdirectory in which a restore or recovery builds the new node.
 	StagingDir = "lockd-staging"
-	// KeptPrefix starts the names of subdirectories that contain the files of an earlier node.
+	// ArchivePrefix is the name prefix of subdirectories that contain the files of a replaced node.
 	KeptPrefix = "before-"
 )
 
-// ErrDataDirInUse is wrapped by the error of a start with the data directory of a process that runs.
-var ErrDataDirInUse = errors.New("another lockd process runs with it")
+// ErrDataDirInUse is wrapped by the error for a data directory that another process has locked.
+var ErrDataDirInUse = errors.New("data directory is in use by another lockd process")
 
-// Dir is a Store on a disk. It is locked against other processes until it is closed.
+// Dir is a [Store] in a data directory. It holds an exclusive lock on the directory until it is
+// closed.
 type Dir struct {
 	Path string
 	dir  *wal.Dir
-	Wide fs.FileMode // its permissions, if others have some and this user cannot take them away
+	// InsecurePerm is the directory's mode if it gives other users access and this process cannot
+	// change it. Otherwise it is 0.
+	Wide fs.FileMode
 }
 
 var _ Store = (*Dir)(nil)
 
-// OpenDir opens a node's directory, or makes one. A directory that holds something else is refused.
+// OpenDir opens and locks the data directory at path, creating it if necessary. It rejects a
+// nonempty directory that does not belong to a node.
 func OpenDir(path string) (_ *Dir, err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("open the data directory %s: %w", path, err)
+			err = fmt.Errorf("open data directory %s: %w", path, err)
 		}
 	}()
 	if err := os.MkdirAll(filepath.Dir(filepath.Clean(path)), 0o700); err != nil {
@@ -56,43 +60,45 @@ func OpenDir(path string) (_ *Dir, err error) {
 	}
 	dir, err := wal.DirFS(filepath.Clean(path))
 	if target, _ := os.Readlink(filepath.Clean(path)); target != "" && errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("it is a link to %s, which does not exist: is its disk mounted?", target)
+		return nil, fmt.Errorf("symbolic link target %s does not exist: is its disk mounted?", target)
 	}
 	if errors.Is(err, wal.ErrInUse) {
-		return nil, fmt.Errorf("%w: stop that one, or give this node a directory of its own", ErrDataDirInUse)
+		return nil, fmt.Errorf("%w: stop that process, or use a separate directory for each node", ErrDataDirInUse)
 	}
 	if err != nil {
 		return nil, err
 	}
 	d := &Dir{Path: filepath.Clean(path), dir: dir}
-	if err := d.own(); err != nil {
+	if err := d.claim(); err != nil {
 		return nil, errors.Join(err, dir.Close())
 	}
 	return d, nil
 }
 
-// own checks that the directory belongs to a node or is unused. It removes the permissions of other
-// users if it can: a Kubernetes volume belongs to root, and the node writes to it via its group.
-func (d *Dir) own() error {
+// claim checks that the directory belongs to a node or is unused, and restricts its permissions to
+// the owner. The restriction is best effort, because a Kubernetes volume belongs to root and the
+// node writes to it through group permissions.
+func (d *Dir) claim() error {
 	names, err := d.dir.List()
 	if err != nil {
 		return err
 	}
-	const ofFileSystem = "lost+found"
+	const lostAndFound = "lost+found"
 	foreign := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		return name == ofFileSystem || name == IdentityFile+unfinished || name == StagingDir ||
+		return name == lostAndFound || name == IdentityFile+tempSuffix || name == StagingDir ||
 			strings.HasPrefix(name, KeptPrefix)
 	})
-	_, unstaged := os.Lstat(filepath.Join(d.Path, StagingDir, IdentityFile))
-	if !slices.Contains(names, IdentityFile) && unstaged != nil && len(foreign) > 0 {
-		return fmt.Errorf("it has no %s and is not empty: it contains %s; move the files out, or use another directory",
+	_, stagedErr := os.Lstat(filepath.Join(d.Path, StagingDir, IdentityFile))
+	if !slices.Contains(names, IdentityFile) && stagedErr != nil && len(foreign) > 0 {
+		return fmt.Errorf(
+			"directory has no %s and is not empty: it contains %s; move the files out, or use another directory",
 			IdentityFile, listNames(foreign))
 	}
 	info, err := os.Stat(d.Path)
 	if err != nil || info.Mode().Perm()&0o077 == 0 {
 		return err
 	}
-	err = os.Chmod(d.Path, 0o700) //nolint:gosec // of a directory, and less than it was
+	err = os.Chmod(d.Path, 0o700) //nolint:gosec // directories need the execute bit
 	if errors.Is(err, fs.ErrPermission) {
 		d.Wide = info.Mode().Perm()
 		return nil
@@ -113,7 +119,8 @@ func listNames(names []string) string {
 // Load implements Store.
 func (d *Dir) Load() (Identity, error) { return ReadIdentity(d.Path) }
 
-// ReadIdentity returns the identity in a directory, which somebody else may use; the zero one if there is none.
+// ReadIdentity returns the identity stored in dir, or the zero Identity if there is none. It does
+// not lock the directory, so it also works while a node is running.
 func ReadIdentity(dir string) (id Identity, err error) {
 	b, err := os.ReadFile(filepath.Join(dir, IdentityFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -129,41 +136,41 @@ func ReadIdentity(dir string) (id Identity, err error) {
 }
 
 func decodeIdentity(b []byte) (id Identity, err error) {
-	if len(b) > identityBytes {
-		return Identity{}, fmt.Errorf("%d bytes, more than %d", len(b), identityBytes)
+	if len(b) > maxIdentityBytes {
+		return Identity{}, fmt.Errorf("file is too large: %d bytes (maximum: %d)", len(b), maxIdentityBytes)
 	}
-	var of struct {
+	var version struct {
 		Format int `json:"format"`
 	}
-	if err := json.Unmarshal(b, &of); err != nil {
+	if err := json.Unmarshal(b, &version); err != nil {
 		return Identity{}, err
 	}
-	if of.Format < 1 {
-		return Identity{}, errors.New("it names no format")
+	if version.Format < 1 {
+		return Identity{}, errors.New("missing or invalid format version")
 	}
-	if of.Format != IdentityFormat {
-		return Identity{Format: of.Format}, nil // what else it says, and how, another version knows
+	if version.Format != IdentityFormat {
+		return Identity{Format: version.Format}, nil // other fields may differ between versions
 	}
 	if err := json.Unmarshal(b, &id); err != nil {
 		return Identity{}, err
 	}
-	read := json.NewDecoder(bytes.NewReader(b))
-	read.DisallowUnknownFields()
-	if err := read.Decode(new(Identity)); err != nil {
+	strict := json.NewDecoder(bytes.NewReader(b))
+	strict.DisallowUnknownFields()
+	if err := strict.Decode(new(Identity)); err != nil {
 		return Identity{}, err
 	}
 	listed := slices.ContainsFunc(id.Members, func(m Member) bool { return m.Name == id.Name })
 	if id.ID != NodeIDOf(id.ClusterName, id.Name) && !id.Joins || len(id.Members) > 0 && (!listed || id.Joins) {
-		return Identity{}, errors.New("it contradicts itself")
+		return Identity{}, errors.New("node ID, name and member list are inconsistent")
 	}
 	return id, nil
 }
 
-// Save replaces the file in one step.
+// Save implements Store. It replaces the identity file atomically.
 func (d *Dir) Save(id Identity) error {
 	b, err := json.MarshalIndent(id, "", "  ")
 	if err == nil {
-		err = d.replace(IdentityFile, append(b, '\n'))
+		err = d.writeAtomic(IdentityFile, append(b, '\n'))
 	}
 	if err != nil {
 		return fmt.Errorf("write %s: %w", filepath.Join(d.Path, IdentityFile), err)
@@ -171,11 +178,11 @@ func (d *Dir) Save(id Identity) error {
 	return nil
 }
 
-func (d *Dir) replace(name string, b []byte) error {
-	if err := d.dir.Remove(name + unfinished); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func (d *Dir) writeAtomic(name string, b []byte) error {
+	if err := d.dir.Remove(name + tempSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	f, err := d.dir.Open(name+unfinished, true)
+	f, err := d.dir.Open(name+tempSuffix, true)
 	if err != nil {
 		return err
 	}
@@ -189,18 +196,18 @@ func (d *Dir) replace(name string, b []byte) error {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	if err := d.dir.Rename(name+unfinished, name); err != nil {
+	if err := d.dir.Rename(name+tempSuffix, name); err != nil {
 		return err
 	}
 	return d.dir.SyncDir()
 }
 
-// StatePath returns where the checkpoint is.
+// StatePath returns the path of the checkpoint directory.
 func (d *Dir) StatePath() string { return filepath.Join(d.Path, StateDir) }
 
 // OpenCheckpoint implements Store.
 func (d *Dir) OpenCheckpoint(id Identity, log *slog.Logger) (checkpoint.Store, error) {
-	if id.discovers() {
+	if id.isDiscovering() {
 		if err := os.RemoveAll(d.StatePath()); err != nil {
 			return nil, err
 		}
@@ -216,7 +223,8 @@ func (d *Dir) OpenCheckpoint(id Identity, log *slog.Logger) (checkpoint.Store, e
 func (d *Dir) OpenLog(id Identity) (raft.Storage, error) {
 	path := filepath.Join(d.Path, LogDir)
 	if !id.Bootstrapped {
-		// An unfinished bootstrap has left it: nobody has voted by it or relied on it.
+		// Any existing log is from an interrupted bootstrap, so it contains no votes or
+		// acknowledged entries.
 		if err := os.RemoveAll(path); err != nil {
 			return nil, err
 		}
@@ -233,7 +241,7 @@ func (d *Dir) OpenLog(id Identity) (raft.Storage, error) {
 	}
 	log, err := open(o)
 	if errors.Is(err, wal.ErrNoLog) {
-		err = fmt.Errorf("%w: it is missing from %s: is its disk mounted?", err, path)
+		err = fmt.Errorf("%w in %s: is its disk mounted?", err, path)
 	}
 	if err != nil {
 		return nil, errors.Join(err, files.Close())

@@ -10,30 +10,30 @@ import (
 	"testing"
 )
 
-// TestDataDirOfAnotherUser is a volume that belongs to root and that the node's group may write to. This user cannot narrow its permissions, and
-// works there all the same.
-func TestDataDirOfAnotherUser(t *testing.T) {
+// TestDataDirOwnedByAnotherUser simulates a root-owned volume that the node can write to. OpenDir
+// must succeed even though it cannot restrict the permissions.
+func TestDataDirOwnedByAnotherUser(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("only root can act as another user")
+		t.Skip("requires root to act as another user")
 	}
 	const user = 12345
 	volume := filepath.Join(t.TempDir(), "volume")
 	if err := os.Mkdir(volume, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Chmod(volume, 0o777); err != nil { //nolint:gosec // the case
+	if err := os.Chmod(volume, 0o777); err != nil { //nolint:gosec // the condition under test
 		t.Fatal(err)
 	}
 	for dir := filepath.Dir(volume); dir != os.TempDir() && dir != "/"; dir = filepath.Dir(dir) {
-		if err := os.Chmod(dir, 0o755); err != nil { //nolint:gosec // of this test alone
+		if err := os.Chmod(dir, 0o755); err != nil { //nolint:gosec // private to this test
 			t.Fatal(err)
 		}
 	}
-	runtime.LockOSThread() // for good: the thread ends with the test
+	runtime.LockOSThread() // never unlocked, so the thread exits with the test
 	if err := syscall.Setfsuid(user); err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = syscall.Setfsuid(0) }() // what follows removes the directory
+	defer func() { _ = syscall.Setfsuid(0) }() // needed to remove the directory
 	d, err := OpenDir(volume)
 	if err == nil {
 		err = d.Save(NewIdentity(Wanted{Name: "n1", ClusterName: "lockd"}))
@@ -42,22 +42,23 @@ func TestDataDirOfAnotherUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d.Wide != 0o777 {
-		t.Errorf("the permissions %v are not told", d.Wide)
+		t.Errorf("reported insecure permissions = %v, want 0777", d.Wide)
 	}
 	if err := d.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestDataDirIsADanglingLink says where the link leads, as the directory itself seems to be there.
-func TestDataDirIsADanglingLink(t *testing.T) {
+// TestDataDirIsDanglingLink checks that the error names the link target, because the data directory
+// itself appears to exist.
+func TestDataDirIsDanglingLink(t *testing.T) {
 	dir := t.TempDir()
 	link, target := filepath.Join(dir, "data"), filepath.Join(dir, "disk")
 	if err := os.Symlink(target, link); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := OpenDir(link); err == nil || !strings.Contains(err.Error(), target) {
-		t.Errorf("open: %v", err)
+		t.Errorf("OpenDir = %v, want an error that names the link target", err)
 	}
 	if err := os.Mkdir(target, 0o700); err != nil {
 		t.Fatal(err)
@@ -94,10 +95,16 @@ func TestDocumentedCommandEmptiesDataDirectory(t *testing.T) {
 			create(name)
 		}
 		if _, err := OpenDir(dir); err == nil || !strings.Contains(err.Error(), test.listed) {
-			t.Fatalf("OpenDir = %v, want an error with %s", err, test.listed)
+			t.Fatalf("OpenDir = %v, want an error containing %s", err, test.listed)
 		}
 		create(IdentityFile)
-		shell := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(command, "/var/lib/lockd", `"$0"`), dir)
+		shell := exec.CommandContext(
+			t.Context(),
+			"sh",
+			"-c",
+			strings.ReplaceAll(command, "/var/lib/lockd", `"$0"`),
+			dir,
+		)
 		if out, err := shell.CombinedOutput(); err != nil || len(out) > 0 {
 			t.Fatalf("%s: %v: %s", command, err, out)
 		}
@@ -112,7 +119,7 @@ func TestDocumentedCommandEmptiesDataDirectory(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if kept, err := filepath.Glob(filepath.Join(dir, KeptPrefix+"*", IdentityFile)); len(kept) != 3 {
-		t.Errorf("kept %q, %v; want three old nodes", kept, err)
+	if archived, err := filepath.Glob(filepath.Join(dir, KeptPrefix+"*", IdentityFile)); len(archived) != 3 {
+		t.Errorf("archived identities = %q, %v; want 3", archived, err)
 	}
 }

@@ -1,2 +1,3 @@
-// Package nodestore keeps what a node must not lose: who it is, its log and its checkpoint. All of it is in the data directory, or in memory.
+// Package nodestore manages a node's persistent data: its identity, its Raft log and its
+// checkpoint. [Dir] stores them in a data directory, and [Memory] stores them in memory.
 package nodestore

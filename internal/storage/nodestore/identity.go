@@ -14,49 +14,66 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Store keeps what a node must not lose: on a disk, or in memory. It has one owner at a time.
+// Store holds a node's identity, checkpoint and Raft log, on disk or in memory. Only one node may
+// use a Store at a time.
 type Store interface {
-	// Load returns the identity of the node; the zero one if there is none yet.
+	// Load returns the node's identity, or the zero Identity if none has been saved.
 	Load() (Identity, error)
-	// Save makes an identity durable.
+	// Save durably stores id.
 	Save(id Identity) error
-	// OpenCheckpoint opens the checkpoint, which the caller closes. For a node that has no cluster yet it creates an empty one, in place of what an
-	// unfinished bootstrap has left.
+	// OpenCheckpoint opens the checkpoint. The caller must close it. If the node is still
+	// discovering its cluster, OpenCheckpoint discards any state from an interrupted bootstrap and
+	// returns an empty checkpoint.
 	OpenCheckpoint(id Identity, log *slog.Logger) (checkpoint.Store, error)
-	// OpenLog opens the log of a bootstrapped node, and creates an empty one for any other, in place of what there may be.
+	// OpenLog opens the Raft log. If the node has not been bootstrapped, OpenLog discards any
+	// existing log and creates an empty one.
 	OpenLog(id Identity) (raft.Storage, error)
 	Close() error
 }
 
-// IdentityFormat is the version of the identity and of the layout of a Store. Log and checkpoint have their own.
+// IdentityFormat is the format version of the identity and of the data directory layout. The log
+// and the checkpoint are versioned separately.
 const IdentityFormat = 1
 
-// Member is one node of a cluster whose nodes are listed.
+// Member is an entry in the initial member list of a cluster.
 type Member struct {
 	Name string
-	Raft string // host:port at which the others reach its Raft port
+	Raft string // host:port of the node's Raft port, as seen by its peers
 }
 
-// Identity is who a node is, and to which cluster it belongs.
+// Identity identifies a node and the cluster that it belongs to. It is stored as JSON.
 type Identity struct {
-	Format       int         `json:"format"`
-	ClusterName  string      `json:"cluster_name"`
-	Name         string      `json:"name"`
-	Members      []Member    `json:"members"`     // sorted; empty for a single node and if Joins is set
-	ID           raft.NodeID `json:"id"`          // follows from the names
-	Incarnation  uint64      `json:"incarnation"` // random, new with each Store: a node that loses its data is another peer
-	Nonce        Nonce       `json:"nonce"`       // tells clusters of the same list apart
-	Bootstrapped bool        `json:"founded"`     // there is a log, and the node may have voted
-	Restored     *Restored   `json:"restored,omitempty"`
+	Format      int    `json:"format"`
+	ClusterName string `json:"cluster_name"`
+	Name        string `json:"name"`
+	// Members is the sorted initial member list. It is empty for a single node or if Joins is set.
+	Members []Member `json:"members"`
+	// ID is derived from ClusterName and Name, or is random for a node that was created to join a
+	// cluster.
+	ID raft.NodeID `json:"id"`
+	// Incarnation is generated randomly for each Store, so that a node that loses its data becomes
+	// a different Raft peer.
+	Incarnation uint64 `json:"incarnation"`
+	// Nonce distinguishes clusters with the same name and member list.
+	Nonce Nonce `json:"nonce"`
+	// Bootstrapped reports whether the node has a log and may have voted.
+	Bootstrapped bool      `json:"founded"`
+	Restored     *Restored `json:"restored,omitempty"`
 
-	// The following fields describe a node that is not an original member of a list.
-	Joins     bool      `json:"joins,omitempty"`     // it discovers its cluster, or has done so
-	ClusterID ClusterID `json:"cluster_id,omitzero"` // of its cluster, once it has one
-	Prepared  *Plan     `json:"promise,omitempty"`   // the bootstrap that it takes part in, until it has a cluster
-	Admitted  bool      `json:"admitted,omitempty"`  // a configuration has named it: it does not ask to join again
+	// The following fields apply to nodes that are not in the initial member list.
+	// Joins reports whether the node finds its cluster by discovery.
+	Joins bool `json:"joins,omitempty"`
+	// ClusterID is the ID of the node's cluster, or zero until it has one.
+	ClusterID ClusterID `json:"cluster_id,omitzero"`
+	// Prepared is the bootstrap plan that the node has agreed to, until it has a cluster.
+	Prepared *Plan `json:"promise,omitempty"`
+	// Admitted reports whether the node has appeared in a Raft configuration. If so, it never
+	// requests to join again.
+	Admitted bool `json:"admitted,omitempty"`
 }
 
-// ClusterID names a cluster that does not follow from a list; zero for no cluster.
+// ClusterID identifies a cluster whose ID is not derived from a member list. The zero value means
+// no cluster.
 type ClusterID [16]byte
 
 // MarshalText implements encoding.TextMarshaler.
@@ -65,21 +82,21 @@ func (c ClusterID) MarshalText() ([]byte, error) { return Nonce(c).MarshalText()
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (c *ClusterID) UnmarshalText(text []byte) error { return (*Nonce)(c).UnmarshalText(text) }
 
-// IsZero reports whether there is no cluster.
+// IsZero reports whether c is the zero value.
 func (c ClusterID) IsZero() bool { return c == ClusterID{} }
 
 func (c ClusterID) String() string { return hex.EncodeToString(c[:]) }
 
-// Restored is what a node that was restored from a snapshot creates its cluster with.
+// RestoreInfo contains the parameters with which a restored or recovered node creates its cluster.
 type Restored struct {
-	Index raft.Index    `json:"index"` // of the snapshot
+	Index raft.Index    `json:"index"` // last log index in the snapshot
 	Saved time.Time     `json:"saved"`
 	Seed  uint64        `json:"seed"`
-	Wait  time.Duration `json:"wait"` // before anything is granted; negative: session.TTLMax
+	Wait  time.Duration `json:"wait"` // embargo duration; negative means session.MaxTTL
 }
 
-// Nonce distinguishes clusters that have the same name and list. It is zero in clusters that
-// releases up to 0.2.0 created from a list.
+// Nonce distinguishes clusters that have the same name and member list. It is zero in clusters that
+// releases up to 0.2.0 created from a member list.
 type Nonce [16]byte
 
 // MarshalText implements encoding.TextMarshaler.
@@ -89,23 +106,24 @@ func (n Nonce) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, n[:]
 func (n *Nonce) UnmarshalText(text []byte) error {
 	b, err := hex.DecodeString(string(text))
 	if err == nil && len(b) != len(n) {
-		err = fmt.Errorf("%d bytes, not %d", len(b), len(n))
+		err = fmt.Errorf("invalid length: %d bytes, expected %d", len(b), len(n))
 	}
 	copy(n[:], b)
 	return err
 }
 
-// discovers reports whether the node has yet to find its cluster, and so has no state.
-func (id Identity) discovers() bool { return id.Joins && !id.Bootstrapped && id.Restored == nil }
+// isDiscovering reports whether the node has yet to find its cluster, and therefore has no state.
+func (id Identity) isDiscovering() bool { return id.Joins && !id.Bootstrapped && id.Restored == nil }
 
-// Exists reports whether there is an identity at all.
+// Exists reports whether id is a saved identity rather than the zero value.
 func (id *Identity) Exists() bool { return id.Format != 0 }
 
-// Peer returns by what the node is known to the others.
+// Peer returns the node's Raft peer ID.
 func (id *Identity) Peer() raft.PeerID { return raft.PeerID{Node: id.ID, Incarnation: id.Incarnation} }
 
-// Cluster returns the id of the cluster: of its name, its list, and the nonce. A node that has not found its cluster has an
-// id of its own, so that no node takes it for a member of another one.
+// Cluster returns the cluster ID. Unless the ClusterID field is set, the ID is derived from the
+// cluster name, the member list and the nonce. A node that has not found its cluster therefore has
+// a unique ID and cannot be mistaken for a member of another cluster.
 func (id *Identity) Cluster() [16]byte {
 	if !id.ClusterID.IsZero() {
 		return id.ClusterID
@@ -113,10 +131,11 @@ func (id *Identity) Cluster() [16]byte {
 	return ClusterIDOf(id.ClusterName, id.Members, id.Nonce)
 }
 
-// First returns the member that creates the cluster.
+// FirstMember returns the first listed member, which creates the cluster. The member list must not
+// be empty.
 func (id *Identity) First() Member { return id.Members[0] }
 
-// Alone reports whether this node creates a cluster in which it is the only member.
+// BootstrapsAlone reports whether this node creates a cluster in which it is the only member.
 func (id *Identity) Alone() bool {
 	if id.Joins {
 		return id.Restored != nil
@@ -124,19 +143,19 @@ func (id *Identity) Alone() bool {
 	return len(id.Members) < 2
 }
 
-// Bootstraps reports whether this node is the one that creates its cluster.
+// Bootstraps reports whether this node creates its cluster.
 func (id *Identity) Bootstraps() bool {
 	return id.Alone() || !id.Joins && id.First().Name == id.Name ||
 		id.Prepared != nil && id.Prepared.Coordinator == id.Peer()
 }
 
-// NodeIDOf names a node of a cluster; it is the same at every start, and not zero.
+// DeriveNodeID returns a stable, nonzero node ID for the given cluster name and node name.
 func NodeIDOf(cluster, node string) raft.NodeID {
 	sum := sha256.Sum256(fmt.Appendf(nil, "lockd node %q %q", cluster, node))
 	return raft.NodeID(binary.LittleEndian.Uint64(sum[:]) | 1)
 }
 
-// ClusterIDOf names a cluster by its list.
+// DeriveClusterID returns the cluster ID for the given cluster name, member list and nonce.
 func ClusterIDOf(name string, members []Member, n Nonce) (id [16]byte) {
 	b := fmt.Appendf(nil, "lockd cluster %q %x\n", name, n[:])
 	for _, m := range members {
@@ -147,33 +166,34 @@ func ClusterIDOf(name string, members []Member, n Nonce) (id [16]byte) {
 	return id
 }
 
-// Wanted is who a node is to be, as it is configured.
+// IdentityConfig contains the settings that determine a node's identity.
 type Wanted struct {
 	ClusterName, Name string
-	Members           []Member // sorted; empty for a node without a list
-	Joins             bool     // with an empty directory it looks for a cluster, instead of being one
+	Members           []Member // sorted; empty if there is no initial member list
+	Joins             bool     // a new node joins a cluster instead of creating one
 }
 
 // NewIdentity returns the identity of a new node. The first listed node generates the nonce, and
 // the other listed nodes adopt it.
-func NewIdentity(w Wanted) Identity {
+func NewIdentity(cfg Wanted) Identity {
 	id := Identity{
-		Format: IdentityFormat, ClusterName: w.ClusterName, Name: w.Name, Members: slices.Clone(w.Members),
-		ID: NodeIDOf(w.ClusterName, w.Name), Incarnation: random64(),
+		Format: IdentityFormat, ClusterName: cfg.ClusterName, Name: cfg.Name, Members: slices.Clone(cfg.Members),
+		ID: NodeIDOf(cfg.ClusterName, cfg.Name), Incarnation: random64(),
 	}
 	if len(id.Members) == 0 || id.First().Name == id.Name {
 		_, _ = rand.Read(id.Nonce[:]) // never fails
 	}
-	if w.Joins {
+	if cfg.Joins {
 		id.Joins, id.ID = true, raft.NodeID(random64()|1)
 	}
 	return id
 }
 
-// Recovered returns that of the first node of a new cluster, which begins with what the node of an old one had.
-func Recovered(was Identity, r Restored) Identity {
+// NewRecoveredIdentity returns the identity for the first node of a cluster that is recovered from
+// the data of node old.
+func Recovered(old Identity, r Restored) Identity {
 	id := Identity{
-		Format: IdentityFormat, ClusterName: was.ClusterName, Name: was.Name, Joins: true,
+		Format: IdentityFormat, ClusterName: old.ClusterName, Name: old.Name, Joins: true,
 		ID: raft.NodeID(random64() | 1), Incarnation: random64(), Restored: &r,
 	}
 	_, _ = rand.Read(id.ClusterID[:]) // never fails

@@ -9,7 +9,7 @@ import (
 	"github.com/lockd/lockd/raft/memlog"
 )
 
-// Memory is a Store in memory; the zero value is an empty one. It keeps its content when it is closed.
+// Memory is an in-memory [Store]. The zero value is an empty store. Its contents survive Close.
 type Memory struct {
 	mu    sync.Mutex // guards the fields below
 	id    Identity
@@ -20,56 +20,57 @@ type Memory struct {
 
 var _ Store = (*Memory)(nil)
 
-// Open locks it, as a data directory is locked.
-func (h *Memory) Open() (Store, error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.inUse {
+// Open locks the store, as [OpenDir] locks a data directory. It returns [ErrDataDirInUse] if the
+// store is already open.
+func (m *Memory) Open() (Store, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.inUse {
 		return nil, ErrDataDirInUse
 	}
-	h.inUse = true
-	return h, nil
+	m.inUse = true
+	return m, nil
 }
 
 // Load implements Store.
-func (h *Memory) Load() (Identity, error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.id, nil
+func (m *Memory) Load() (Identity, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.id, nil
 }
 
 // Save implements Store.
-func (h *Memory) Save(id Identity) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.id = id
+func (m *Memory) Save(id Identity) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.id = id
 	return nil
 }
 
 // OpenCheckpoint implements Store.
-func (h *Memory) OpenCheckpoint(id Identity, _ *slog.Logger) (checkpoint.Store, error) {
-	if id.discovers() {
-		h.media = checkpoint.Media{}
+func (m *Memory) OpenCheckpoint(id Identity, _ *slog.Logger) (checkpoint.Store, error) {
+	if id.isDiscovering() {
+		m.media = checkpoint.Media{}
 	}
-	return checkpoint.OpenMemory(&h.media), nil
+	return checkpoint.OpenMemory(&m.media), nil
 }
 
 // OpenLog implements Store.
-func (h *Memory) OpenLog(id Identity) (raft.Storage, error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if !id.Bootstrapped || h.log == nil {
-		h.log = memlog.New()
+func (m *Memory) OpenLog(id Identity) (raft.Storage, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !id.Bootstrapped || m.log == nil {
+		m.log = memlog.New()
 	} else {
-		h.log = h.log.Reopen()
+		m.log = m.log.Reopen()
 	}
-	return h.log, nil
+	return m.log, nil
 }
 
 // Close implements Store.
-func (h *Memory) Close() error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.inUse = false
+func (m *Memory) Close() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.inUse = false
 	return nil
 }

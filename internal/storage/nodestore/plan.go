@@ -7,44 +7,50 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Plan is what the nodes of a new cluster agree on by two-phase commit (Gray: Notes on data base operating systems, 1978,
-// section 5.8.3.3). A node takes part in one at a time, so that two coordinators never both get all the nodes they need. It saves that
-// before it answers. Until the coordinator has committed it may abort, durably, which frees all participants. The flaw of two-phase
-// commit stays: participants wait for a coordinator that is gone. Without the agreement, if each node created a cluster with those that it sees,
-// two halves that see enough nodes each would create two.
+// Plan describes a new cluster that its initial nodes agree on by two-phase commit (Gray, "Notes on
+// Data Base Operating Systems", 1978, section 5.8.3.3). Without this agreement, two partitions that
+// each contain enough nodes would create two clusters.
+//
+// A node participates in one plan at a time and saves the plan before it responds, so two
+// coordinators can never both obtain all the nodes they need. Until it commits, the coordinator may
+// durably abort the plan, which releases all participants. As in any two-phase commit, participants
+// block if the coordinator fails.
 type Plan struct {
 	Cluster     ClusterID   `json:"cluster"`
 	Coordinator raft.PeerID `json:"founder"`
-	Address     string      `json:"address"` // of the coordinator's Raft port
+	Address     string      `json:"address"` // the coordinator's Raft address
 	Voters      []raft.Peer `json:"voters"`
-	// Aborted are earlier bootstraps of the same coordinator. A participant of one of them need not ask whether it is still active.
+	// Aborted lists earlier bootstraps that the same coordinator has aborted. Their participants
+	// need not query whether they are still active.
 	Aborted []ClusterID `json:"frees,omitempty"`
 }
 
-// Same reports whether two plans are of one bootstrap.
+// SameBootstrap reports whether p and q are both non-nil and describe the same bootstrap.
 func (p *Plan) Same(q *Plan) bool {
-	return p != nil && q != nil && p.Cluster == q.Cluster && p.Coordinator == q.Coordinator && slices.Equal(p.Voters, q.Voters)
+	return p != nil && q != nil && p.Cluster == q.Cluster && p.Coordinator == q.Coordinator &&
+		slices.Equal(p.Voters, q.Voters)
 }
 
-// Check refuses what no coordinator sends: it would be saved.
+// Validate returns an error if p is malformed. Call it before saving a plan from another node.
 func (p *Plan) Check() error {
-	long := func(v raft.Peer) bool { return len(v.Address) > raft.MaxAddressBytes }
+	addressTooLong := func(v raft.Peer) bool { return len(v.Address) > raft.MaxAddressBytes }
 	if p.Cluster.IsZero() || p.Coordinator.IsZero() || len(p.Address) > raft.MaxAddressBytes || len(p.Voters) == 0 ||
-		len(p.Voters) > raft.MaxVoters || slices.ContainsFunc(p.Voters, long) || len(p.Aborted) > MaxAborted {
-		return errors.New("the plan of the bootstrap is malformed")
+		len(p.Voters) > raft.MaxVoters || slices.ContainsFunc(p.Voters, addressTooLong) || len(p.Aborted) > MaxAborted {
+		return errors.New("malformed bootstrap plan")
 	}
 	return nil
 }
 
-// Names returns the addresses of the voters, for messages.
+// VoterAddresses returns the sorted addresses of the voters, for use in messages.
 func (p *Plan) Names() []string {
-	var list []string
+	var addrs []string
 	for _, v := range p.Voters {
-		list = append(list, v.Address)
+		addrs = append(addrs, v.Address)
 	}
-	slices.Sort(list)
-	return list
+	slices.Sort(addrs)
+	return addrs
 }
 
-// MaxAborted bounds the aborted bootstraps that are remembered. A participant of an older one asks whether it is still active.
+// MaxAborted is the maximum length of [Plan.Aborted]. A participant of an older bootstrap must
+// query whether it is still active.
 const MaxAborted = 16

@@ -18,21 +18,21 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// TestDataDirHasOneOwner covers what a directory may be found as.
-func TestDataDirHasOneOwner(t *testing.T) {
+// TestOpenDir covers new, locked, existing, foreign and world-readable directories.
+func TestOpenDir(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	d, err := OpenDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {
-		t.Errorf("made with %v, %v", info.Mode(), err)
+		t.Errorf("new directory has mode %v, %v; want 0700", info.Mode(), err)
 	}
 	if _, err := OpenDir(dir); !errors.Is(err, ErrDataDirInUse) || !strings.Contains(err.Error(), dir) {
-		t.Errorf("a second daemon: %v", err)
+		t.Errorf("second OpenDir: got error %v, want ErrDataDirInUse with the path", err)
 	}
-	wanted := Wanted{Name: "n1", ClusterName: "lockd"}
-	id, err := Identify(d, wanted)
+	cfg := Wanted{Name: "n1", ClusterName: "lockd"}
+	id, err := Identify(d, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,9 +42,9 @@ func TestDataDirHasOneOwner(t *testing.T) {
 	if d, err = OpenDir(dir); err != nil {
 		t.Fatal(err)
 	}
-	again, err := Identify(d, wanted)
-	if diff := cmp.Diff(id, again); diff != "" || err != nil {
-		t.Errorf("at the next start %v (-before +after):\n%s", err, diff)
+	reloaded, err := Identify(d, cfg)
+	if diff := cmp.Diff(id, reloaded); diff != "" || err != nil {
+		t.Errorf("identity after reopening: error %v (-before +after):\n%s", err, diff)
 	}
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
@@ -55,25 +55,26 @@ func TestDataDirHasOneOwner(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := OpenDir(foreign); err == nil || !strings.Contains(err.Error(), "is not empty") {
-		t.Errorf("somebody else's directory: %v", err)
+		t.Errorf("OpenDir of foreign directory: got error %v, want a rejection", err)
 	}
-	open := t.TempDir()
-	if err := os.Chmod(open, 0o755); err != nil {
+	readable := t.TempDir()
+	if err := os.Chmod(readable, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if d, err = OpenDir(open); err != nil {
+	if d, err = OpenDir(readable); err != nil {
 		t.Fatal(err)
 	}
-	if info, err := os.Stat(open); err != nil || info.Mode().Perm() != 0o700 {
-		t.Errorf("a directory that all could read is %v now, %v", info.Mode(), err)
+	if info, err := os.Stat(readable); err != nil || info.Mode().Perm() != 0o700 {
+		t.Errorf("world-readable directory has mode %v, %v after OpenDir; want 0700", info.Mode(), err)
 	}
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// An identity that cannot be read, or is of another version, stops the node and leaves the file.
-func TestIdentityIsCheckedWhole(t *testing.T) {
+// TestInvalidIdentityIsRejected checks that a malformed identity file, or one with a newer format,
+// results in an error.
+func TestInvalidIdentityIsRejected(t *testing.T) {
 	good := NewIdentity(Wanted{Name: "n1", ClusterName: "lockd", Members: []Member{{"n1", "h:1"}, {"n2", "h:2"}}})
 	dir := t.TempDir()
 	d, err := OpenDir(dir)
@@ -94,35 +95,38 @@ func TestIdentityIsCheckedWhole(t *testing.T) {
 	}
 	text := string(b)
 	for name, bad := range map[string]string{
-		"cut":            text[:len(text)/2],
+		"truncated":      text[:len(text)/2],
 		"empty":          "",
 		"unknown field":  strings.Replace(text, `"name"`, `"surname"`, 1),
-		"no format":      "{}\n",
-		"another name":   strings.Replace(text, `"name": "n1"`, `"name": "n3"`, 1),
-		"a short nonce":  strings.Replace(text, `"nonce": "`+hex.EncodeToString(good.Nonce[:1]), `"nonce": "`, 1),
-		"an endless one": strings.Repeat("x", identityBytes+1),
+		"missing format": "{}\n",
+		"wrong name":     strings.Replace(text, `"name": "n1"`, `"name": "n3"`, 1),
+		"short nonce":    strings.Replace(text, `"nonce": "`+hex.EncodeToString(good.Nonce[:1]), `"nonce": "`, 1),
+		"too large":      strings.Repeat("x", maxIdentityBytes+1),
 	} {
 		if err := os.WriteFile(filepath.Join(dir, IdentityFile), []byte(bad), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if id, err := d.Load(); err == nil {
-			t.Errorf("%s: read as %+v", name, id)
+			t.Errorf("%s: Load = %+v, want error", name, id)
 		}
 	}
 	newer := strings.Replace(text, `"format": 1`, `"format": 2`, 1)
 	if err := os.WriteFile(filepath.Join(dir, IdentityFile), []byte(newer), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Identify(d, Wanted{Name: "n1", ClusterName: "lockd"}); err == nil || !strings.Contains(err.Error(), "format 2") {
-		t.Errorf("a newer format: %v", err)
+	_, err = Identify(d, Wanted{Name: "n1", ClusterName: "lockd"})
+	if err == nil || !strings.Contains(err.Error(), "format 2") {
+		t.Errorf("newer format: got error %v, want it to name format 2", err)
 	}
 }
 
-// A coordinator that ended between the state and the log of its cluster may join another one.
-func TestStateOfAnUnfinishedFounding(t *testing.T) {
-	quiet := slog.New(slog.DiscardHandler)
-	wanted := Wanted{Name: "n1", ClusterName: "c", Joins: true}
-	for name, anew := range map[string]func() Store{
+// TestInterruptedBootstrapStateIsDiscarded simulates a coordinator that crashed after writing the
+// state of a new cluster but before creating its log. The state must be discarded, because the node
+// may join another cluster.
+func TestInterruptedBootstrapStateIsDiscarded(t *testing.T) {
+	logger := slog.New(slog.DiscardHandler)
+	cfg := Wanted{Name: "n1", ClusterName: "c", Joins: true}
+	for name, newStore := range map[string]func() Store{
 		"memory": func() Store { return &Memory{} },
 		"disk": func() Store {
 			d, err := OpenDir(t.TempDir())
@@ -133,14 +137,14 @@ func TestStateOfAnUnfinishedFounding(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := anew()
-			defer func() { _ = h.Close() }()
-			id, err := Identify(h, wanted)
+			nodeStore := newStore()
+			defer func() { _ = nodeStore.Close() }()
+			id, err := Identify(nodeStore, cfg)
 			if err != nil {
 				t.Fatal(err)
 			}
 			open := func() (checkpoint.Store, *replica.Replica) {
-				store, err := h.OpenCheckpoint(id, quiet)
+				store, err := nodeStore.OpenCheckpoint(id, logger)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -150,10 +154,11 @@ func TestStateOfAnUnfinishedFounding(t *testing.T) {
 				}
 				return store, state
 			}
-			begin := &locktable.Incarnate{Seed: 1 << 30}
-			copy(begin.Incarnation[:], bytes.Repeat([]byte{1}, len(begin.Incarnation)))
+			cmd := &locktable.Incarnate{Seed: 1 << 30}
+			copy(cmd.Incarnation[:], bytes.Repeat([]byte{1}, len(cmd.Incarnation)))
 			store, state := open()
-			if _, err := state.Found(raft.Config{Voters: []raft.Peer{{ID: id.Peer(), Address: "a:1"}}}, begin); err != nil {
+			_, err = state.Found(raft.Config{Voters: []raft.Peer{{ID: id.Peer(), Address: "a:1"}}}, cmd)
+			if err != nil {
 				t.Fatal(err)
 			}
 			if err := store.Close(); err != nil {
@@ -161,7 +166,7 @@ func TestStateOfAnUnfinishedFounding(t *testing.T) {
 			}
 			store, state = open()
 			if i := state.Mark().Index; i != 0 {
-				t.Errorf("the state of a node that looks for its cluster begins with entry %d", i)
+				t.Errorf("discovering node has state at index %d, want an empty state", i)
 			}
 			if err := store.Close(); err != nil {
 				t.Fatal(err)

@@ -1,0 +1,72 @@
+package nodestore
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// ErrOtherNode is wrapped by the error for a data directory that belongs to another node or another
+// cluster.
+var ErrOtherNode = errors.New("the data directory belongs to another node")
+
+// LoadOrCreateIdentity returns the identity in store, creating one from cfg if there is none. If
+// the settings have changed, it updates the stored identity, provided that this cannot result in a
+// second cluster. Otherwise it returns an error.
+func Identify(store Store, cfg Wanted) (Identity, error) {
+	id, err := store.Load()
+	switch {
+	case err != nil:
+		return Identity{}, err
+	case !id.Exists():
+		id = NewIdentity(cfg)
+		return id, store.Save(id)
+	case id.Format != IdentityFormat:
+		return Identity{}, fmt.Errorf("data directory has format %d, but this build supports format %d: "+
+			"use the lockd version that wrote it", id.Format, IdentityFormat)
+	case id.ClusterName != cfg.ClusterName || id.Name != cfg.Name:
+		return Identity{}, fmt.Errorf("%w: it contains node %q of cluster %q, but this is node %q of cluster %q: "+
+			"check --name and --cluster-name, and use a separate directory for each node",
+			ErrOtherNode, id.Name, id.ClusterName, cfg.Name, cfg.ClusterName)
+	case id.Joins == cfg.Joins && slices.Equal(id.Members, cfg.Members):
+		return id, nil
+	}
+	next, err := reconcile(id, cfg)
+	if err != nil || next.Peer() == id.Peer() && next.Joins == id.Joins {
+		return next, err
+	}
+	return next, store.Save(next)
+}
+
+// reconcile returns the identity to use when the member list or the join setting has changed since
+// the node's first start.
+func reconcile(id Identity, cfg Wanted) (Identity, error) {
+	hasPeers := cfg.Joins || len(cfg.Members) > 0
+	switch {
+	case !id.ClusterID.IsZero():
+		return id, nil // The cluster ID is fixed, so the list only provides addresses.
+	case id.Joins && (!hasPeers || id.Prepared != nil):
+		return Identity{}, errors.New("this node is waiting to join a cluster: set --join (Config.Join), " +
+			"or empty the data directory to create a new cluster")
+	case id.Joins:
+		return id, nil // The node keeps trying to join, now via the listed addresses.
+	case id.Restored != nil && hasPeers:
+		// The restored node creates the cluster alone, and the other nodes join it.
+		id.Joins, id.ClusterID, id.Members = true, id.Cluster(), nil
+		return id, nil
+	case !id.Bootstrapped && hasPeers:
+		return NewIdentity(cfg), nil // The node has never voted or stored an entry.
+	case len(id.Members) == 0:
+		return Identity{}, fmt.Errorf(
+			"%w: it contains a single-node cluster, which cannot join another cluster: remove --join and "+
+				"--initial-cluster to keep its data, or use an empty directory to join",
+			ErrOtherNode,
+		)
+	case slices.ContainsFunc(cfg.Members, func(m Member) bool {
+		return m.Name == cfg.Name && slices.Contains(id.Members, m)
+	}):
+		return id, nil // The cluster ID is derived from the original list, so keep that list.
+	}
+	return Identity{}, fmt.Errorf("%w: it was created with initial cluster %v, but the current setting is %v: "+
+		"keep this node's original entry in the list", ErrOtherNode, id.Members, cfg.Members)
+}
