@@ -13,39 +13,40 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// TestNeighboursTellOfTheClock restores a snapshot beside the directory of a node that has just taken part in its cluster, and beside one
-// that was itself restored with tokens which no clock would give.
-func TestNeighboursTellOfTheClock(t *testing.T) {
-	beside := t.TempDir()
-	b := barenode.OnDisk(t, filepath.Join(beside, "moved aside")).MustStart(t)
-	populate(t, []*barenode.Node{b})
-	path := saveTo(t, b)
-	b.Close(t)
-	o := RestoreOptions{Snapshot: path, Name: "n1", ClusterName: "lockd", DataDir: filepath.Join(beside, "new")}
-	segments, err := filepath.Glob(filepath.Join(beside, "moved aside", nodestore.LogDir, "*"))
+// TestSiblingDirectoriesValidateClock checks that Restore rejects the wall clock if a sibling data
+// directory of the same cluster has a log from the future, or a token seed ahead of the clock.
+func TestSiblingDirectoriesValidateClock(t *testing.T) {
+	parent := t.TempDir()
+	node := barenode.OnDisk(t, filepath.Join(parent, "old")).MustStart(t)
+	populate(t, []*barenode.Node{node})
+	path := saveSnapshot(t, node)
+	node.Close(t)
+	o := RestoreOptions{Snapshot: path, Name: "n1", ClusterName: "lockd", DataDir: filepath.Join(parent, "new")}
+	segments, err := filepath.Glob(filepath.Join(parent, "old", nodestore.LogDir, "*"))
 	if err != nil || len(segments) == 0 {
 		t.Fatal(segments, err)
 	}
-	written := time.Now()
-	for _, at := range []time.Time{written.Add(time.Hour), written} {
-		if err := os.Chtimes(segments[0], at, at); err != nil {
+	now := time.Now()
+	for _, modTime := range []time.Time{now.Add(time.Hour), now} {
+		if err := os.Chtimes(segments[0], modTime, modTime); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Restore(t.Context(), o); errors.Is(err, locktable.ErrWallClock) != at.After(written) {
-			t.Errorf("the clock shows %v, the log beside it was written at %v: %v", written, at, err)
+		if _, err := Restore(t.Context(), o); errors.Is(err, locktable.ErrWallClock) != modTime.After(now) {
+			t.Errorf("clock at %v, sibling log written at %v: got error %v, want ErrWallClock only if the log is newer",
+				now, modTime, err)
 		}
 	}
 
-	o.DataDir, o.TokenFloor = filepath.Join(beside, "with a floor"), 1<<52
+	o.DataDir, o.TokenFloor = filepath.Join(parent, "with-floor"), 1<<52
 	if _, err := Restore(t.Context(), o); err != nil {
 		t.Fatal(err)
 	}
-	o.DataDir, o.TokenFloor = filepath.Join(beside, "without"), 0
+	o.DataDir, o.TokenFloor = filepath.Join(parent, "without-floor"), 0
 	if _, err := Restore(t.Context(), o); err == nil || !strings.Contains(err.Error(), "--token-floor") {
-		t.Errorf("beside a node with higher tokens than the clock gives: %v", err)
+		t.Errorf("sibling has tokens ahead of the clock: got error %v, want it to mention --token-floor", err)
 	}
 	o.ClusterName = "another"
 	if _, err := Restore(t.Context(), o); err != nil {
-		t.Errorf("for another cluster: %v", err)
+		t.Errorf("Restore with another cluster name: %v", err)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/lockd/lockd/internal/storage/nodestore"
 )
 
-// copyNode copies the identity, state and log in src to a new directory. It skips missing files,
-// which opening the copy reports.
+// copyNode copies the identity, state and log in src to the new directory dst. It skips missing
+// files; they are reported when the copy is opened.
 func copyNode(dst, src string) error {
 	if err := os.Mkdir(dst, 0o700); err != nil {
 		return err

@@ -15,8 +15,8 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// startWaiting starts a cluster of n nodes that was restored with a wait of 30 days.
-func startWaiting(t *testing.T, n int, configure func(i int, c *lockd.Config)) *testcluster.Cluster {
+// startWithEmbargo starts a cluster of n nodes that was restored with a 30-day embargo.
+func startWithEmbargo(t *testing.T, n int, configure func(i int, c *lockd.Config)) *testcluster.Cluster {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "lockd.snap")
 	f, err := os.Create(path)
@@ -35,7 +35,11 @@ func startWaiting(t *testing.T, n int, configure func(i int, c *lockd.Config)) *
 			return
 		}
 		o := lockd.RestoreOptions{
-			Snapshot: path, Name: c.Name, DataDir: c.DataDir, InitialCluster: c.InitialCluster, WaitFor: 720 * time.Hour,
+			Snapshot:       path,
+			Name:           c.Name,
+			DataDir:        c.DataDir,
+			InitialCluster: c.InitialCluster,
+			WaitFor:        720 * time.Hour,
 		}
 		if _, err := lockd.Restore(t.Context(), o); err != nil {
 			t.Fatal(err)
@@ -55,12 +59,12 @@ func awaitStatus(t *testing.T, server *lockd.Server, ok func(lockd.NodeStatus) b
 		select {
 		case <-poll:
 		case <-timeout:
-			t.Fatalf("status %+v, %v", s, err)
+			t.Fatalf("timed out waiting for node status; last status %+v, error %v", s, err)
 		}
 	}
 }
 
-// noWaitLog receives the log lines that mention --no-wait.
+// noWaitLog is a log writer that forwards lines that mention --no-wait to the channel.
 type noWaitLog chan string
 
 func (l noWaitLog) Write(line []byte) (int, error) {
@@ -73,11 +77,12 @@ func (l noWaitLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// TestEndWaitViaFollower also checks that NoWait has no effect on a node that was not restored.
+// TestEndWaitViaFollower ends the embargo through a follower's HTTP port. It also checks that
+// NoWait has no effect on a node that was not restored.
 func TestEndWaitViaFollower(t *testing.T) {
 	t.Parallel()
 	audited, logged := make(chan lockd.AuditRecord, 2), make(noWaitLog, 1)
-	c := startWaiting(t, 2, func(i int, c *lockd.Config) {
+	c := startWithEmbargo(t, 2, func(i int, c *lockd.Config) {
 		if i == 1 {
 			c.NoWait, c.Logger = true, slog.New(slog.NewTextHandler(logged, nil))
 		}
@@ -88,7 +93,7 @@ func TestEndWaitViaFollower(t *testing.T) {
 		}
 	})
 	if line := <-logged; !strings.Contains(line, "only to the node that was restored") {
-		t.Fatalf("a node that joined with NoWait logged %s", line)
+		t.Fatalf("joining node with NoWait logged %s, want a notice that the option does not apply", line)
 	}
 	follower := 0
 	s := awaitStatus(t, c.Server(0), func(s lockd.NodeStatus) bool { return s.ClusterVersion == locktable.VersionMax })
@@ -96,7 +101,7 @@ func TestEndWaitViaFollower(t *testing.T) {
 		follower = 1
 	}
 	if s.GrantsIn == 0 {
-		t.Fatal("the restored cluster does not wait")
+		t.Fatal("GrantsIn = 0 in the restored cluster, want an embargo")
 	}
 	url := "http://" + c.Addresses(follower).HTTP + "/cluster/end-wait"
 	response, err := http.Post(url, "application/json", strings.NewReader("{}"))
@@ -107,30 +112,31 @@ func TestEndWaitViaFollower(t *testing.T) {
 		t.Fatal(response.Status)
 	}
 	if _, err := dialClient(t, c.Endpoints()...).TryLock(t.Context(), "lock"); err != nil {
-		t.Errorf("after the end of the wait: %v", err)
+		t.Errorf("TryLock after the embargo ended: %v", err)
 	}
 	if r := <-audited; r.Action != "end-wait" || r.Outcome != "OK" {
-		t.Errorf("audit record %+v, action %q", r, r.Action)
+		t.Errorf("got audit record %+v with action %q, want a successful end-wait", r, r.Action)
 	}
-	if done, err := c.Server(follower).EndWait(t.Context()); err != nil || !strings.Contains(done, "no wait") {
-		t.Errorf("a second request returned %q, %v", done, err)
+	if msg, err := c.Server(follower).EndWait(t.Context()); err != nil || !strings.Contains(msg, "no wait") {
+		t.Errorf("second EndWait = %q, %v; want a notice that there is no wait", msg, err)
 	}
 }
 
-// TestNoWaitAtALaterStart also checks that the command stays out of the log below cluster version 5.
-func TestNoWaitAtALaterStart(t *testing.T) {
+// TestNoWaitOnRestart checks that restarting with NoWait ends the embargo, and that EndWait is
+// rejected below cluster version 5.
+func TestNoWaitOnRestart(t *testing.T) {
 	t.Parallel()
 	var dir string
-	c := startWaiting(t, 1, func(_ int, c *lockd.Config) {
+	c := startWithEmbargo(t, 1, func(_ int, c *lockd.Config) {
 		dir, c.MaxClusterVersion = c.DataDir, locktable.VersionAccounts
 	})
 	if _, err := c.Server(0).EndWait(t.Context()); err == nil || !strings.Contains(err.Error(), "cluster version 5") {
-		t.Errorf("EndWait at version 4 returned %v", err)
+		t.Errorf("EndWait at cluster version 4: got error %v, want a rejection", err)
 	}
 	c.Stop(0)
 	c = testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.DataDir, c.NoWait = dir, true })
 	awaitStatus(t, c.Server(0), func(s lockd.NodeStatus) bool { return s.GrantsIn == 0 })
 	if _, err := dialClient(t, c.Endpoints()...).TryLock(t.Context(), "lock"); err != nil {
-		t.Errorf("after a start with NoWait: %v", err)
+		t.Errorf("TryLock after a restart with NoWait: %v", err)
 	}
 }

@@ -9,12 +9,12 @@ const FirstSwapStep = int(stepIdentityMoved)
 // CopyNode copies a data directory without writing its preallocated space.
 var CopyNode = copyNode
 
-// CrashAfter makes a recovery return err after a step, without any cleanup.
-func (o *RecoverOptions) CrashAfter(at int, err error) { o.crash = crashAfter(step(at), err) }
+// CrashAfter makes Recover return err after step n, without any cleanup.
+func (o *RecoverOptions) CrashAfter(n int, err error) { o.crash = crashAfter(step(n), err) }
 
-func crashAfter(at step, err error) func(step) error {
+func crashAfter(target step, err error) func(step) error {
 	return func(reached step) error {
-		if reached == at {
+		if reached == target {
 			return err
 		}
 		return nil

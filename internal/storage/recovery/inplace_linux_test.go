@@ -25,8 +25,8 @@ func withReadOnlyParent(t *testing.T, dir string, f func() error) {
 	result := make(chan error)
 	go func() {
 		runtime.LockOSThread() // the thread exits with the goroutine
-		var none [2]unix.CapUserData
-		if err := unix.Capset(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &none[0]); err != nil {
+		var noCaps [2]unix.CapUserData
+		if err := unix.Capset(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &noCaps[0]); err != nil {
 			result <- err
 			return
 		}
@@ -42,7 +42,7 @@ func TestRecoveryLayouts(t *testing.T) {
 	lost := loseCluster(t)
 
 	t.Run("read-only parent", func(t *testing.T) {
-		dir := copyOf(t, lost.dirs[2])
+		dir := copyDataDir(t, lost.dirs[2])
 		key := filepath.Join(dir, "gossip.key")
 		if err := os.WriteFile(key, nil, 0o600); err != nil {
 			t.Fatal(err)
@@ -65,16 +65,17 @@ func TestRecoveryLayouts(t *testing.T) {
 		})
 		if recovered.Before != filepath.Join(dir, "before-recovery-1") ||
 			restored.Before != filepath.Join(dir, "before-restore-1") {
-			t.Errorf("the old files are in %q and %q", recovered.Before, restored.Before)
+			t.Errorf("old files were archived in %q and %q, want subdirectories of the data directory",
+				recovered.Before, restored.Before)
 		}
 		if _, err := os.Stat(key); err != nil {
-			t.Errorf("an unrelated file has moved: %v", err)
+			t.Errorf("unrelated file was moved: %v", err)
 		}
 		lost.checkRecovered(t, dir)
 	})
 
-	t.Run("higher tokens in a kept directory", func(t *testing.T) {
-		dir, ahead := copyOf(t, lost.dirs[2]), copyOf(t, lost.dirs[2])
+	t.Run("higher tokens in an archived directory", func(t *testing.T) {
+		dir, ahead := copyDataDir(t, lost.dirs[2]), copyDataDir(t, lost.dirs[2])
 		if _, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: ahead, TokenFloor: 1 << 52}); err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +85,7 @@ func TestRecoveryLayouts(t *testing.T) {
 		}
 		_, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: dir})
 		if err == nil || !strings.Contains(err.Error(), "--token-floor") {
-			t.Errorf("Recover returned %v, want a request for a token floor", err)
+			t.Errorf("Recover returned %v, want an error that mentions --token-floor", err)
 		}
 	})
 }

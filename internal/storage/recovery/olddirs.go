@@ -17,37 +17,38 @@ import (
 )
 
 // tokenSearch chooses the token seed of a restored or recovered cluster. The source may be older
-// than other data on the machine, so the search also reads old data directories of the same
-// cluster name: those next to the data directory, and those kept inside any of these.
+// than other data on the machine, so the search also reads old data directories with the same
+// cluster name. It covers the siblings of the data directory and the archives inside all of these.
 type tokenSearch struct {
 	clusterName string
-	scratch     string        // directory that does not exist, for temporary copies
-	visited     []fs.FileInfo // directories that need not be read again
+	scratch     string        // unused path for temporary copies
+	visited     []fs.FileInfo // directories that have already been read
 
-	written  time.Time // latest write to a log or snapshot
-	token    uint64    // highest token
-	tokenIn  string    // old directory that contains token; empty for the source
-	warnings []string  // directories that could not be read completely
+	lastWrite time.Time // latest write to any log or snapshot
+	token     uint64    // highest token found
+	tokenDir  string    // old directory that contains token; empty for the source
+	warnings  []string  // directories that could not be read completely
 }
 
-// visitSource is like visit for the directory from which the initial values of written and token
-// were taken. It does not read the state again.
+// visitSource is like visit, for the directory that provided the initial values of lastWrite and
+// token. It does not read that directory's state again.
 func (s *tokenSearch) visitSource(ctx context.Context, dir string) {
 	if info, err := os.Stat(dir); err == nil {
 		s.visited = append(s.visited, info)
 	}
 	if id, err := nodestore.ReadIdentity(dir); err == nil && id.Restored != nil {
-		s.note(dir, id.Restored.Seed)
+		s.recordToken(dir, id.Restored.Seed)
 	}
-	s.visitAll(ctx, keptIn(dir))
+	s.visitAll(ctx, archivesIn(dir))
 }
 
-// seed searches in and around dataDir, and returns the value above which tokens start.
+// seed searches dataDir and its siblings, and returns the value above which tokens start.
 func (s *tokenSearch) seed(ctx context.Context, dataDir string, floor uint64) (uint64, error) {
 	if err := s.visit(ctx, dataDir); err != nil {
 		s.warn(dataDir, err)
 	}
-	for _, path := range slices.Compact([]string{followed(dataDir), named(dataDir)}) { // a link and its target
+	// If dataDir is a symbolic link, search next to both the link and its target.
+	for _, path := range slices.Compact([]string{resolveLinks(dataDir), cleanDirPath(dataDir)}) {
 		parent := filepath.Dir(path)
 		entries, err := os.ReadDir(parent)
 		if err != nil {
@@ -64,38 +65,38 @@ func (s *tokenSearch) seed(ctx context.Context, dataDir string, floor uint64) (u
 	if ctx.Err() != nil {
 		return 0, context.Cause(ctx)
 	}
-	seed, err := incarnation.Seed(time.Now(), s.written, s.token, floor)
-	if err != nil && s.tokenIn != "" {
-		err = fmt.Errorf("%w\nThe highest known token, %d, is in %s", err, s.token, s.tokenIn)
+	seed, err := incarnation.Seed(time.Now(), s.lastWrite, s.token, floor)
+	if err != nil && s.tokenDir != "" {
+		err = fmt.Errorf("%w\nThe highest known token, %d, is in %s", err, s.token, s.tokenDir)
 	}
 	return seed, err
 }
 
-// visit reads dir and the old directories that are kept inside it. It returns an error only if it
-// cannot determine whether dir belongs to the cluster.
+// visit reads dir and the archived directories inside it. It returns an error only if it cannot
+// determine whether dir belongs to the cluster.
 func (s *tokenSearch) visit(ctx context.Context, dir string) error {
 	info, err := os.Stat(dir)
 	if err != nil || !info.IsDir() || ctx.Err() != nil {
 		return nil //nolint:nilerr // a file or a dangling link; seed reports a cancellation
 	}
 	id, err := nodestore.ReadIdentity(dir)
-	kept := keptIn(dir)
-	if id.ClusterName != s.clusterName && len(kept) == 0 {
-		return err // not recorded, so that many unrelated directories do not slow the next check
+	archives := archivesIn(dir)
+	if id.ClusterName != s.clusterName && len(archives) == 0 {
+		return err // not added to visited, which is searched linearly
 	}
 	if slices.ContainsFunc(s.visited, func(v fs.FileInfo) bool { return os.SameFile(v, info) }) {
 		return nil
 	}
 	s.visited = append(s.visited, info)
-	s.visitAll(ctx, kept)
+	s.visitAll(ctx, archives)
 	if err != nil || id.ClusterName != s.clusterName {
 		return err
 	}
-	if written, err := newest(filepath.Join(dir, nodestore.LogDir)); err == nil && written.After(s.written) {
-		s.written = written
+	if modTime, err := latestModTime(filepath.Join(dir, nodestore.LogDir)); err == nil && modTime.After(s.lastWrite) {
+		s.lastWrite = modTime
 	}
 	if id.Restored != nil {
-		s.note(dir, id.Restored.Seed)
+		s.recordToken(dir, id.Restored.Seed)
 	}
 	if id.Bootstrapped {
 		s.readToken(ctx, dir)
@@ -111,27 +112,28 @@ func (s *tokenSearch) visitAll(ctx context.Context, dirs []string) {
 	}
 }
 
-// keptIn returns the old directories that are kept inside dir.
-func keptIn(dir string) (kept []string) {
-	entries, _ := os.ReadDir(dir) // reading the identity reports an inaccessible directory
+// archivesIn returns the archived node directories inside dir.
+func archivesIn(dir string) (archives []string) {
+	entries, _ := os.ReadDir(dir) // ReadIdentity reports an inaccessible directory
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), nodestore.KeptPrefix) {
-			kept = append(kept, filepath.Join(dir, e.Name()))
+			archives = append(archives, filepath.Join(dir, e.Name()))
 		}
 	}
-	return kept
+	return archives
 }
 
-// readToken reads the newest token from the checkpoint and the log in dir. If they are corrupt, it
-// falls back to the backup copy of the checkpoint.
+// readToken reads the highest token from the checkpoint and the log in dir. If they are corrupt, it
+// falls back to the checkpoint's backup copy.
 func (s *tokenSearch) readToken(ctx context.Context, dir string) {
 	info, err := s.inspectCopy(ctx, dir)
 	if err != nil {
-		info, _ = Inspect(filepath.Join(dir, nodestore.StateDir, checkpoint.BackupName)) // err is reported
+		// The original error is reported.
+		info, _ = Inspect(filepath.Join(dir, nodestore.StateDir, checkpoint.BackupName))
 	} else {
 		err = info.LogError
 	}
-	if s.note(dir, info.Token); err != nil {
+	if s.recordToken(dir, info.Token); err != nil {
 		s.warn(dir, err)
 	}
 }
@@ -146,9 +148,9 @@ func (s *tokenSearch) inspectCopy(ctx context.Context, dir string) (_ SnapshotIn
 	return inspect(ctx, s.scratch)
 }
 
-func (s *tokenSearch) note(dir string, token uint64) {
+func (s *tokenSearch) recordToken(dir string, token uint64) {
 	if token > s.token {
-		s.token, s.tokenIn = token, dir
+		s.token, s.tokenDir = token, dir
 	}
 }
 

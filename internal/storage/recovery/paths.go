@@ -17,8 +17,8 @@ func exists(path string) bool {
 
 func hasIdentity(dir string) bool { return exists(filepath.Join(dir, nodestore.IdentityFile)) }
 
-// unused returns prefix followed by the lowest number for which no file exists.
-func unused(prefix string) string {
+// unusedPath returns prefix followed by the lowest positive number for which no file exists.
+func unusedPath(prefix string) string {
 	for i := 1; ; i++ {
 		if name := fmt.Sprint(prefix, i); !exists(name) {
 			return name
@@ -26,8 +26,8 @@ func unused(prefix string) string {
 	}
 }
 
-// rename is like os.Rename, but makes the change durable.
-func rename(from, to string) error {
+// renameSync is like os.Rename, but also syncs both parent directories.
+func renameSync(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
@@ -42,8 +42,9 @@ func syncDir(path string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// named cleans a path so that its last element is the name of the directory, and not "." or "..".
-func named(path string) string {
+// cleanDirPath cleans path so that its last element is the directory's name rather than "." or
+// "..".
+func cleanDirPath(path string) string {
 	path = filepath.Clean(path)
 	if base := filepath.Base(path); base == "." || base == ".." {
 		if abs, err := filepath.Abs(path); err == nil {
@@ -53,10 +54,11 @@ func named(path string) string {
 	return path
 }
 
-// followed resolves the symbolic links at the end of a path, even if the target does not exist.
-func followed(path string) string {
-	const maxLinks = 40 // as in the kernel
-	path = named(path)
+// resolveLinks resolves symbolic links in the last element of path, even if the target does not
+// exist.
+func resolveLinks(path string) string {
+	const maxLinks = 40 // the kernel's limit
+	path = cleanDirPath(path)
 	for range maxLinks {
 		target, err := os.Readlink(path)
 		if err != nil {
@@ -65,12 +67,12 @@ func followed(path string) string {
 		if !filepath.IsAbs(target) {
 			target = filepath.Join(filepath.Dir(path), target)
 		}
-		path = named(target)
+		path = cleanDirPath(target)
 	}
 	return path
 }
 
-// Quote returns s as one word of a shell command, for messages that contain a command.
+// ShellQuote quotes s as a single shell word, for use in messages that suggest a command.
 func Quote(s string) string {
 	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+=:,./@%"
 	if s != "" && strings.Trim(s, safe) == "" {

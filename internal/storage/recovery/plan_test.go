@@ -22,8 +22,8 @@ func TestPlanReportsRoleDuringMembershipChange(t *testing.T) {
 	} {
 		var r recovery
 		err := r.plan(&source{config: test.config}, id)
-		if err != nil || r.done.Votes != test.votes || r.done.Removed != test.removed {
-			t.Errorf("%s: Votes = %t, Removed = %t, error %v", name, r.done.Votes, r.done.Removed, err)
+		if err != nil || r.result.Votes != test.votes || r.result.Removed != test.removed {
+			t.Errorf("%s: Votes = %t, Removed = %t, error %v", name, r.result.Votes, r.result.Removed, err)
 		}
 	}
 }

@@ -19,52 +19,57 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// RecoverOptions say with which node's data a cluster that has lost its majority for good begins anew.
+// RecoverOptions configures the recovery of a cluster that has permanently lost its quorum.
 type RecoverOptions struct {
-	// DataDir is that of the survivor with the most of the log. No process may run with it.
+	// DataDir is the data directory of the surviving node with the most up-to-date log. The node
+	// must be stopped.
 	DataDir string
-	// Name and ClusterName, if not empty, are those that the directory must belong to.
+	// Name and ClusterName, if not empty, must match the node in DataDir.
 	Name, ClusterName string
-	// TokenFloor, WaitFor and NoWait are as in RestoreOptions.
+	// TokenFloor, WaitFor and NoWait have the same meaning as in RestoreOptions.
 	TokenFloor uint64
 	WaitFor    time.Duration
 	NoWait     bool
 	Logger     *slog.Logger
-	// Confirm, if not nil, is asked before anything is made. Its error ends the recovery, and everything is as it was.
+	// Confirm, if not nil, is called before any change is made. If it returns an error, the
+	// recovery is canceled.
 	Confirm func(Recovery) error
 
 	crash func(step) error // simulates a crash in tests
 }
 
-// Recovery tells what a node has of its cluster, and what becomes of it.
+// Recovery describes the surviving node and the result of its recovery. Locks, Sessions, Token,
+// Seed, Wait, WaitFor, Before, GrantsIn and Warnings are set only after the recovery, not in the
+// value that is passed to RecoverOptions.Confirm.
 type Recovery struct {
 	Name, ClusterName string
-	Voters            []string // addresses of the Raft ports of those that the last configuration names
-	Needed            int      // of them, for a majority
-	Votes             bool     // whether this node is one of them
-	Removed           bool     // whether the last configuration in the log begins this node's removal
-	Checkpoint        uint64   // the last entry in the saved state
-	Index, Term       uint64   // of the last entry in the log: all up to it is taken, decided or not
-	Heard             uint64   // the newest term that the node has heard of
-	Locks, Sessions   int      // once it is done
-	Token             uint64   // the last one that was granted, once it is done
-	Seed              uint64   // tokens begin above it, once it is done
-	Wait              bool     // whether nothing is granted for a while after the start
+	Voters            []string // Raft addresses of the voters in the latest configuration
+	Needed            int      // number of voters in a quorum
+	Votes             bool     // whether this node is a voter
+	Removed           bool     // whether the latest configuration removes this node
+	Checkpoint        uint64   // index of the last entry in the checkpoint
+	Index, Term       uint64   // last log entry; all entries are applied, even if uncommitted
+	Heard             uint64   // highest term that the node has seen
+	Locks, Sessions   int      // number of locks and sessions in the recovered state
+	Token             uint64   // last token that was granted
+	Seed              uint64   // new tokens start above this value
+	Wait              bool     // whether the new cluster starts with an embargo of WaitFor
 	WaitFor           time.Duration
-	Before            string // directory that contains the old files, once it is done
+	Before            string // directory that contains the old files
 
 	Cluster  string        // ID of the old cluster
-	GrantsIn time.Duration // remaining wait of an earlier restore or recovery, once it is done
+	GrantsIn time.Duration // remaining embargo of an earlier restore or recovery
 	Warnings []string      // problems with old data directories, such as unreadable tokens
 }
 
-// ErrNoRecovery is wrapped by the reasons for which a data directory cannot, or need not, begin a cluster anew.
-var ErrNoRecovery = errors.New("this data directory is not to be recovered")
+// ErrNoRecovery is wrapped by the error for a data directory that cannot be recovered or does not
+// need recovery.
+var ErrNoRecovery = errors.New("cannot recover this data directory")
 
-// Recover is lockd.Recover.
+// Recover implements lockd.Recover.
 func Recover(ctx context.Context, o RecoverOptions) (_ Recovery, err error) {
 	if o.DataDir == "" {
-		return Recovery{}, errors.New("DataDir is missing")
+		return Recovery{}, errors.New("DataDir is required")
 	}
 	if err := CheckWait(o.WaitFor); err != nil {
 		return Recovery{}, err
@@ -76,28 +81,28 @@ func Recover(ctx context.Context, o RecoverOptions) (_ Recovery, err error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	r := &recovery{o: o, staging: staging{dataDir: followed(o.DataDir), purpose: "recovery", crash: o.crash}}
+	r := &recovery{opts: o, staging: staging{dataDir: resolveLinks(o.DataDir), purpose: "recovery", crash: o.crash}}
 	if legacy := r.dataDir + legacySuffix; hasIdentity(legacy) && !hasIdentity(r.dataDir) && !r.interrupted() {
 		err = r.resumeLegacy(legacy)
 	} else {
 		err = r.run(ctx)
 	}
-	return r.done, err
+	return r.result, err
 }
 
-// recovery is a call of Recover in progress.
+// recovery holds the state of one call to Recover.
 type recovery struct {
 	staging
-	o    RecoverOptions
-	done Recovery
+	opts   RecoverOptions
+	result Recovery
 }
 
 // run recovers the data directory, or completes an interrupted recovery.
 func (r *recovery) run(ctx context.Context) (err error) {
 	if _, err := os.Lstat(r.dataDir); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("there is no data directory %s", r.dataDir)
+		return fmt.Errorf("data directory %s does not exist", r.dataDir)
 	}
-	written, err := newest(filepath.Join(r.dataDir, nodestore.LogDir))
+	lastWrite, err := latestModTime(filepath.Join(r.dataDir, nodestore.LogDir))
 	if err != nil {
 		return err
 	}
@@ -107,122 +112,127 @@ func (r *recovery) run(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
 	if r.interrupted() {
-		if r.done.Before, err = r.install(); err != nil {
+		if r.result.Before, err = r.install(); err != nil {
 			return err
 		}
-		return r.resumed(d)
+		return r.finishResumed(d)
 	}
-	was, err := d.Load()
+	id, err := d.Load()
 	if err != nil {
 		return err
 	}
-	if err := r.check(was); err != nil {
+	if err := r.checkIdentity(id); err != nil {
 		return err
 	}
-	from, err := openSource(d, was, r.o.Logger)
+	src, err := openSource(d, id, r.opts.Logger)
 	if err != nil {
-		return fmt.Errorf("%w. A corrupt node cannot recover a cluster: take another surviving node, "+
+		return fmt.Errorf("%w. A corrupt node cannot recover a cluster: use another surviving node, "+
 			"or restore a saved snapshot", err)
 	}
-	if err = r.plan(from, was); err == nil {
+	if err = r.plan(src, id); err == nil {
 		err = r.build(func(staged *nodestore.Dir) (nodestore.Identity, error) {
-			restored, err := r.fill(ctx, from, staged, written)
-			return nodestore.Recovered(was, restored), err
+			restored, err := r.stageState(ctx, src, staged, lastWrite)
+			return nodestore.Recovered(id, restored), err
 		})
 	}
-	if err = errors.Join(err, from.close()); err != nil {
+	if err = errors.Join(err, src.close()); err != nil {
 		return err
 	}
-	if r.done.Before, err = r.install(); err != nil {
+	if r.result.Before, err = r.install(); err != nil {
 		return err
 	}
 	r.removeLegacy()
 	return nil
 }
 
-// check refuses what has no cluster to lose.
-func (r *recovery) check(was nodestore.Identity) error {
+// checkIdentity returns an error unless id is the requested node, has a supported format and has
+// been a member of a cluster.
+func (r *recovery) checkIdentity(id nodestore.Identity) error {
 	switch {
-	case was.Format != nodestore.IdentityFormat && was.Exists():
-		return fmt.Errorf("the data directory has format %d, this build knows %d: recover it with the lockd that wrote it", was.Format, nodestore.IdentityFormat)
-	case r.o.Name != "" && r.o.Name != was.Name || r.o.ClusterName != "" && r.o.ClusterName != was.ClusterName:
-		return fmt.Errorf("%w: to %q of cluster %q", nodestore.ErrOtherNode, was.Name, was.ClusterName)
-	case was.Restored != nil && !was.Bootstrapped:
-		return fmt.Errorf("%w: it was recovered or restored already: start it", ErrNoRecovery)
-	case !was.Bootstrapped:
-		return fmt.Errorf("%w: it never was in a cluster, so there is nothing to recover in it", ErrNoRecovery)
+	case id.Format != nodestore.IdentityFormat && id.Exists():
+		return fmt.Errorf("data directory has format %d, but this build supports format %d: "+
+			"recover it with the lockd version that wrote it", id.Format, nodestore.IdentityFormat)
+	case r.opts.Name != "" && r.opts.Name != id.Name ||
+		r.opts.ClusterName != "" && r.opts.ClusterName != id.ClusterName:
+		return fmt.Errorf("%w: it contains node %q of cluster %q", nodestore.ErrOtherNode, id.Name, id.ClusterName)
+	case id.Restored != nil && !id.Bootstrapped:
+		return fmt.Errorf("%w: it has already been recovered or restored; start the node", ErrNoRecovery)
+	case !id.Bootstrapped:
+		return fmt.Errorf("%w: it has never been part of a cluster", ErrNoRecovery)
 	}
 	return nil
 }
 
-// fill writes the state after the whole log to the staging directory, and chooses the token seed
-// and the wait. Written is the time of the last write to the log.
-func (r *recovery) fill(ctx context.Context, from *source, staged *nodestore.Dir, written time.Time) (
-	none nodestore.Restored, err error,
+// stageState applies the whole log to a copy of the checkpoint in the staging directory, and
+// chooses the token seed and the embargo. lastWrite is the time of the last write to the log.
+func (r *recovery) stageState(ctx context.Context, src *source, staged *nodestore.Dir, lastWrite time.Time) (
+	zero nodestore.Restored, err error,
 ) {
-	if err := from.copyTo(ctx, staged, r.o.Logger); err != nil {
-		return none, err
+	if err := src.copyTo(ctx, staged, r.opts.Logger); err != nil {
+		return zero, err
 	}
-	if err := r.reach(stepCopied); err != nil {
-		return none, err
+	if err := r.crashPoint(stepCopied); err != nil {
+		return zero, err
 	}
-	info, err := from.apply(ctx, staged, r.o.Logger)
+	info, err := src.apply(ctx, staged, r.opts.Logger)
 	if err != nil {
-		return none, err
+		return zero, err
 	}
-	if err := r.reach(stepApplied); err != nil {
-		return none, err
+	if err := r.crashPoint(stepApplied); err != nil {
+		return zero, err
 	}
 	search := &tokenSearch{
-		clusterName: r.done.ClusterName, scratch: r.path(scratchDir), written: written, token: info.Token,
+		clusterName: r.result.ClusterName, scratch: r.path(scratchDir), lastWrite: lastWrite, token: info.Token,
 	}
 	search.visitSource(ctx, r.dataDir)
-	if r.done.Seed, err = search.seed(ctx, r.o.DataDir, r.o.TokenFloor); err != nil {
-		return none, err
+	if r.result.Seed, err = search.seed(ctx, r.opts.DataDir, r.opts.TokenFloor); err != nil {
+		return zero, err
 	}
-	wait, err := settleWait(staged, info.GrantsIn, r.o.NoWait, r.o.WaitFor, r.o.Logger)
-	r.report(info, wait)
-	r.done.Warnings = search.warnings
+	wait, err := resolveEmbargo(staged, info.GrantsIn, r.opts.NoWait, r.opts.WaitFor, r.opts.Logger)
+	r.setResult(info, wait)
+	r.result.Warnings = search.warnings
 	return nodestore.Restored{
-		Index: raft.Index(r.done.Index), Saved: search.written, Seed: r.done.Seed, Wait: wait,
+		Index: raft.Index(r.result.Index), Saved: search.lastWrite, Seed: r.result.Seed, Wait: wait,
 	}, err
 }
 
-func (r *recovery) report(info SnapshotInfo, wait time.Duration) {
-	r.done.Locks, r.done.Sessions, r.done.Token, r.done.GrantsIn = info.Locks, info.Sessions, info.Token, info.GrantsIn
-	r.done.Wait, r.done.WaitFor = wait > 0, wait
+func (r *recovery) setResult(info SnapshotInfo, wait time.Duration) {
+	r.result.Locks, r.result.Sessions = info.Locks, info.Sessions
+	r.result.Token, r.result.GrantsIn = info.Token, info.GrantsIn
+	r.result.Wait, r.result.WaitFor = wait > 0, wait
 }
 
-// plan describes the surviving node and requests confirmation.
-func (r *recovery) plan(from *source, was nodestore.Identity) error {
-	config, self := from.config, was.Peer()
+// plan fills in the description of the surviving node and calls the Confirm callback.
+func (r *recovery) plan(src *source, id nodestore.Identity) error {
+	config, self := src.config, id.Peer()
 	switch {
 	case !config.Contains(self):
-		return fmt.Errorf("%w: %q was removed from its cluster by entry %d, and knows nothing of what came later: recover another node, "+
-			"or restore a saved snapshot", ErrNoRecovery, was.Name, config.Index)
+		return fmt.Errorf("%w: node %q was removed from its cluster at log index %d and has no later entries: "+
+			"recover another node, or restore a saved snapshot", ErrNoRecovery, id.Name, config.Index)
 	case len(config.Voters) == 1 && len(config.Outgoing) == 0 && config.IsVoter(self):
-		return fmt.Errorf("%w: %q is the only voter of its cluster and needs nobody else: start it", ErrNoRecovery, was.Name)
+		return fmt.Errorf("%w: node %q is the only voter of its cluster and does not need recovery; start the node",
+			ErrNoRecovery, id.Name)
 	}
 	// During a membership change, the outgoing voters may include nodes that are no longer members.
 	next := raft.Config{Voters: config.Voters, Learners: config.Learners}
-	r.done.Votes, r.done.Removed = next.IsVoter(self), !next.Contains(self)
-	r.done.Name, r.done.ClusterName = was.Name, was.ClusterName
-	r.done.Cluster = fmt.Sprintf("%x", was.Cluster())
+	r.result.Votes, r.result.Removed = next.IsVoter(self), !next.Contains(self)
+	r.result.Name, r.result.ClusterName = id.Name, id.ClusterName
+	r.result.Cluster = fmt.Sprintf("%x", id.Cluster())
 	for _, v := range config.Voters {
-		r.done.Voters = append(r.done.Voters, v.Address)
+		r.result.Voters = append(r.result.Voters, v.Address)
 	}
-	r.done.Needed = membership.Majority(len(config.Voters))
-	r.done.Checkpoint, r.done.Heard = uint64(from.mark.Index), uint64(from.heard)
-	r.done.Index, r.done.Term = uint64(from.end.Index), uint64(from.end.Term)
-	if r.o.Confirm == nil {
+	r.result.Needed = membership.Majority(len(config.Voters))
+	r.result.Checkpoint, r.result.Heard = uint64(src.meta.Index), uint64(src.highestTerm)
+	r.result.Index, r.result.Term = uint64(src.end.Index), uint64(src.end.Term)
+	if r.opts.Confirm == nil {
 		return nil
 	}
-	return r.o.Confirm(r.done)
+	return r.opts.Confirm(r.result)
 }
 
-// resumed reports the result of an interrupted recovery whose node is now in d. The wait and the
-// token floor of the first attempt apply, unless this call sets them.
-func (r *recovery) resumed(d *nodestore.Dir) error {
+// finishResumed completes an interrupted recovery whose node is now in d, and fills in the result.
+// The embargo and the token floor of the first attempt apply unless this call overrides them.
+func (r *recovery) finishResumed(d *nodestore.Dir) error {
 	id, err := d.Load()
 	if err != nil {
 		return err
@@ -231,48 +241,48 @@ func (r *recovery) resumed(d *nodestore.Dir) error {
 		return fmt.Errorf("%w: %s is not a recovered node", ErrNoRecovery, d.Path)
 	}
 	var info SnapshotInfo
-	err = withState(d, r.o.Logger, func(state *replica.Replica, _ checkpoint.Store) error {
-		state.View(info.describe)
+	err = withState(d, r.opts.Logger, func(state *replica.Replica, _ checkpoint.Store) error {
+		state.View(info.setFromTable)
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	if id.Restored.Wait < 0 { // as 0.1.0 wrote the default
+	if id.Restored.Wait < 0 { // version 0.1.0 stored the default as a negative value
 		id.Restored.Wait = session.TTLMax
 	}
 	wait := max(id.Restored.Wait, info.GrantsIn)
-	if r.o.NoWait || r.o.WaitFor > 0 {
-		if wait, err = settleWait(d, info.GrantsIn, r.o.NoWait, r.o.WaitFor, r.o.Logger); err != nil {
+	if r.opts.NoWait || r.opts.WaitFor > 0 {
+		if wait, err = resolveEmbargo(d, info.GrantsIn, r.opts.NoWait, r.opts.WaitFor, r.opts.Logger); err != nil {
 			return err
 		}
 	}
-	id.Restored.Wait, id.Restored.Seed = wait, max(id.Restored.Seed, r.o.TokenFloor)
-	r.done.Name, r.done.ClusterName = id.Name, id.ClusterName
-	r.done.Index, r.done.Seed = uint64(id.Restored.Index), id.Restored.Seed
-	r.report(info, wait)
+	id.Restored.Wait, id.Restored.Seed = wait, max(id.Restored.Seed, r.opts.TokenFloor)
+	r.result.Name, r.result.ClusterName = id.Name, id.ClusterName
+	r.result.Index, r.result.Seed = uint64(id.Restored.Index), id.Restored.Seed
+	r.setResult(info, wait)
 	return d.Save(id)
 }
 
-// resumeLegacy completes a recovery that release 0.2.0 or earlier left after moving the data
-// directory away.
+// resumeLegacy completes a recovery by release 0.2.0 or earlier that was interrupted after it had
+// moved the data directory away.
 func (r *recovery) resumeLegacy(legacy string) (err error) {
 	d, err := nodestore.OpenDir(legacy)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
-	if err := r.resumed(d); err != nil {
+	if err := r.finishResumed(d); err != nil {
 		return err
 	}
 	if err := os.Remove(r.dataDir); err != nil && !errors.Is(err, fs.ErrNotExist) { // a supervisor may have created it
-		return fmt.Errorf("%w: move it away, so that the recovered node in %s can take its place", err, legacy)
+		return fmt.Errorf("%w: move it aside so that the recovered node in %s can replace it", err, legacy)
 	}
-	return rename(legacy, r.dataDir)
+	return renameSync(legacy, r.dataDir)
 }
 
-// removeLegacy removes the result of an earlier attempt by release 0.2.0 or earlier, which Unplaced
-// would otherwise offer to a later empty node. It keeps a node that has been started there.
+// removeLegacy removes the result of an earlier attempt by release 0.2.0 or earlier. Otherwise
+// CheckInterrupted would later suggest installing it. A node that has been started there is kept.
 func (r *recovery) removeLegacy() {
 	legacy := r.dataDir + legacySuffix
 	id, err := nodestore.ReadIdentity(legacy)
@@ -280,27 +290,31 @@ func (r *recovery) removeLegacy() {
 		return
 	}
 	if err := os.RemoveAll(legacy); err != nil {
-		r.done.Warnings = append(r.done.Warnings, fmt.Sprintf("remove the obsolete directory %s: %v", legacy, err))
+		r.result.Warnings = append(
+			r.result.Warnings,
+			fmt.Sprintf("could not remove obsolete directory %s: %v", legacy, err),
+		)
 	}
 }
 
-// newest returns when a file of a directory was last written.
-func newest(dir string) (at time.Time, err error) {
+// latestModTime returns the latest modification time of the files in dir, or the zero time if there
+// are none.
+func latestModTime(dir string) (latest time.Time, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return at, err
+		return latest, err
 	}
 	for _, e := range entries {
 		info, err := e.Info()
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // a process runs, which is said later
+			continue // a node is running; locking the directory reports that
 		}
 		if err != nil {
-			return at, err
+			return latest, err
 		}
-		if info.ModTime().After(at) {
-			at = info.ModTime()
+		if info.ModTime().After(latest) {
+			latest = info.ModTime()
 		}
 	}
-	return at, nil
+	return latest, nil
 }

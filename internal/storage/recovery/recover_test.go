@@ -26,16 +26,17 @@ func dialClient(t *testing.T, endpoints ...string) *client.Client {
 	}
 	t.Cleanup(func() {
 		ctx, cancel := context.WithCancel(context.Background())
-		cancel() // the nodes are gone: nothing can be given back
+		cancel() // the nodes have stopped, so do not wait to release locks
 		_ = c.Close(ctx)
 	})
 	return c
 }
 
-// lostCluster is what is left of three nodes, each of them stopped in the middle: the data directories, of which the last is the survivor's.
+// lostCluster contains the remains of a three-node cluster whose nodes have all crashed. The last
+// directory belongs to the survivor.
 type lostCluster struct {
 	dirs   []string
-	config lockd.Config // of the first node
+	config lockd.Config // configuration of the first node
 	lease  uint64
 	lock   uint64
 }
@@ -55,11 +56,11 @@ func loseCluster(t *testing.T, alsoOnDisk ...int) lostCluster {
 		}
 	})
 	cl := dialClient(t, c.Endpoints()[2])
-	lease, err := cl.AcquireLease(t.Context(), "lease", time.Hour, client.Value([]byte("at work")))
+	lease, err := cl.AcquireLease(t.Context(), "lease", time.Hour, client.Value([]byte("payload")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Without one of the other nodes, the next grant requires that the survivor's log is durable.
+	// With one of the other nodes down, the next grant must be durable in the survivor's log.
 	follower := 0
 	if s, err := c.Server(0).Status(t.Context()); err == nil && s.Role == "leader" {
 		follower = 1
@@ -70,16 +71,17 @@ func loseCluster(t *testing.T, alsoOnDisk ...int) lostCluster {
 		t.Fatal(err)
 	}
 	lost.lease, lost.lock = lease.Token(), lock.Token()
-	if _, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: lost.dirs[2]}); !errors.Is(err, lockd.ErrDataDirInUse) {
-		t.Errorf("recover the directory of a node that runs: %v", err)
+	_, err = lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: lost.dirs[2]})
+	if !errors.Is(err, lockd.ErrDataDirInUse) {
+		t.Errorf("Recover of a running node: got error %v, want ErrDataDirInUse", err)
 	}
 	c.Crash(1 - follower)
 	c.Crash(2)
 	return lost
 }
 
-// copyOf returns a copy of a data directory.
-func copyOf(t *testing.T, dir string) string {
+// copyDataDir returns a copy of a data directory.
+func copyDataDir(t *testing.T, dir string) string {
 	t.Helper()
 	to := filepath.Join(t.TempDir(), "data")
 	if err := recovery.CopyNode(to, dir); err != nil {
@@ -88,109 +90,122 @@ func copyOf(t *testing.T, dir string) string {
 	return to
 }
 
-// checkRecovered starts a recovered node and looks for what must be there.
+// checkRecovered starts the recovered node in dir and checks that it still has the lease.
 func (l *lostCluster) checkRecovered(t *testing.T, dir string) *testcluster.Cluster {
 	t.Helper()
 	c := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Name, c.DataDir = "n3", dir })
 	info, err := dialClient(t, c.Endpoints()...).Get(t.Context(), "lease")
-	if err != nil || len(info.Holders) != 1 || info.Holders[0].Token != l.lease || string(info.Holders[0].Value) != "at work" {
-		t.Errorf("the lease with token %d in the recovered cluster: %+v, %v", l.lease, info, err)
+	if err != nil || len(info.Holders) != 1 || info.Holders[0].Token != l.lease ||
+		string(info.Holders[0].Value) != "payload" {
+		t.Errorf("lease with token %d is missing from the recovered cluster: got %+v, %v", l.lease, info, err)
 	}
 	return c
 }
 
-// TestS11RecoverAfterTheLossOfAMajority loses two nodes of three for good and goes on with the third.
-func TestS11RecoverAfterTheLossOfAMajority(t *testing.T) {
+// TestRecoverAfterQuorumLoss permanently loses two of three nodes and recovers from the third.
+func TestRecoverAfterQuorumLoss(t *testing.T) {
 	lost := loseCluster(t, 0, 1)
-	waits := copyOf(t, lost.dirs[2])
+	embargoDir := copyDataDir(t, lost.dirs[2])
 	var planned lockd.Recovery
 	o := lockd.RecoverOptions{DataDir: lost.dirs[2], Name: "n3", NoWait: true, Confirm: func(r lockd.Recovery) error {
 		planned = r
 		return nil
 	}}
-	done, err := lockd.Recover(t.Context(), o)
+	result, err := lockd.Recover(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(planned.Voters) != 3 || planned.Needed != 2 || !planned.Votes || planned.Index < planned.Checkpoint || planned.Index != done.Index || planned.Heard < planned.Term {
-		t.Errorf("the plan: %+v", planned)
+	if len(planned.Voters) != 3 || planned.Needed != 2 || !planned.Votes || planned.Index < planned.Checkpoint ||
+		planned.Index != result.Index ||
+		planned.Heard < planned.Term {
+		t.Errorf("unexpected plan passed to Confirm: %+v", planned)
 	}
-	if done.Wait || done.Token < lost.lock || done.Seed <= done.Token || done.Locks != 2 || done.Sessions == 0 {
-		t.Errorf("done: %+v; the last token was %d", done, lost.lock)
+	if result.Wait || result.Token < lost.lock || result.Seed <= result.Token || result.Locks != 2 ||
+		result.Sessions == 0 {
+		t.Errorf("unexpected result %+v; last granted token was %d", result, lost.lock)
 	}
 	c := lost.checkRecovered(t, lost.dirs[2])
 	cl := dialClient(t, c.Endpoints()...)
-	if l, err := cl.TryLock(t.Context(), "lock"); err != nil || l.Token() <= done.Seed || l.Previous().How != client.HowForgotten {
-		t.Errorf("the lock that a session of the old cluster held: %+v, %v", l, err)
+	l, err := cl.TryLock(t.Context(), "lock")
+	if err != nil || l.Token() <= result.Seed || l.Previous().How != client.HowForgotten {
+		t.Errorf("TryLock of a lock held in the old cluster = %+v, %v; want a new token and a forgotten previous hold",
+			l, err)
 	}
 	if _, err := cl.TryLock(t.Context(), "lease"); !errors.Is(err, client.ErrNotAcquired) {
-		t.Errorf("the lock of the lease: %v", err)
+		t.Errorf("TryLock of the leased lock: got error %v, want ErrNotAcquired", err)
 	}
-	for i := range 2 { // a node of the old cluster is not let in with what it has
+	for i := range 2 { // nodes cannot rejoin with their old data
 		old := lost.config
 		old.DataDir, old.InitialCluster, old.Join = lost.dirs[i], nil, []string{"127.0.0.1"}
 		old.Name = []string{"n1", "n2"}[i]
-		old.ListenClient, old.ListenRaft, old.ListenHTTP, old.ListenGossip = "127.0.0.1:0", "127.0.0.1:0", lockd.Off, "127.0.0.1:0"
+		old.ListenClient, old.ListenRaft, old.ListenGossip = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+		old.ListenHTTP = lockd.Off
 		server, err := lockd.New(old)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := server.Run(t.Context()); !errors.Is(err, lockd.ErrOtherNode) {
-			t.Errorf("a node of the old cluster joins: %v", err)
+			t.Errorf("old node tried to join: got error %v, want ErrOtherNode", err)
 		}
 	}
-	if _, err := os.Stat(filepath.Join(done.Before, "node.json")); err != nil || done.Before != lost.dirs[2]+".before-recovery-1" {
-		t.Errorf("the old directory: %q, %v", done.Before, err)
+	_, err = os.Stat(filepath.Join(result.Before, "node.json"))
+	if err != nil || result.Before != lost.dirs[2]+".before-recovery-1" {
+		t.Errorf("got archive directory %q, %v; want a sibling with the old identity", result.Before, err)
 	}
 
-	// By default nothing is granted yet.
-	if done, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: waits}); err != nil || !done.Wait {
-		t.Fatalf("%+v, %v", done, err)
+	// By default, the recovered cluster starts with an embargo.
+	result, err = lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: embargoDir})
+	if err != nil || !result.Wait {
+		t.Fatalf("unexpected Recover result: %+v, %v", result, err)
 	}
-	c = lost.checkRecovered(t, waits)
-	if _, err = dialClient(t, c.Endpoints()...).TryLock(t.Context(), "lock"); err == nil || !strings.Contains(err.Error(), "nothing is granted until") {
-		t.Errorf("a lock, before those who held it in the old cluster can know: %v", err)
+	c = lost.checkRecovered(t, embargoDir)
+	_, err = dialClient(t, c.Endpoints()...).TryLock(t.Context(), "lock")
+	if err == nil || !strings.Contains(err.Error(), "nothing is granted until") {
+		t.Errorf("TryLock during the embargo: got error %v, want an embargo error", err)
 	}
 }
 
-// TestRecoverCrashes ends a recovery at every step. What is left is the old directory, or another recovery leads to the new one.
+// TestRecoverCrashes interrupts a recovery at each step. The old node must be intact until the swap
+// starts, and repeating the recovery must complete it.
 func TestRecoverCrashes(t *testing.T) {
 	t.Parallel()
 	lost := loseCluster(t)
-	name, err := os.ReadFile(filepath.Join(lost.dirs[2], "node.json"))
+	oldIdentity, err := os.ReadFile(filepath.Join(lost.dirs[2], "node.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	crashed := errors.New("crashed")
 	for step := range recovery.RecoverSteps {
-		dir := copyOf(t, lost.dirs[2])
+		dir := copyDataDir(t, lost.dirs[2])
 		o := lockd.RecoverOptions{DataDir: dir, NoWait: true}
 		o.CrashAfter(step, crashed)
 		if _, err := lockd.Recover(t.Context(), o); !errors.Is(err, crashed) {
-			t.Fatalf("step %d: %v", step, err)
+			t.Fatalf("step %d: got error %v, want the simulated crash", step, err)
 		}
-		now, err := os.ReadFile(filepath.Join(dir, "node.json"))
-		inPlace := err == nil && bytes.Equal(now, name)
-		done, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: dir, NoWait: true})
+		identity, err := os.ReadFile(filepath.Join(dir, "node.json"))
+		inPlace := err == nil && bytes.Equal(identity, oldIdentity)
+		result, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: dir, NoWait: true})
 		switch replaced := errors.Is(err, lockd.ErrNoRecovery); {
 		case step == recovery.RecoverSteps-1:
 			if inPlace || !replaced {
-				t.Errorf("after the last step the old directory is in place: %v; recovered again: %v", inPlace, err)
+				t.Errorf("last step: old node in place = %v, second Recover = %v; want false, ErrNoRecovery",
+					inPlace, err)
 			}
-		case err != nil || inPlace != (step < recovery.FirstSwapStep) || done.Index == 0 || done.Seed == 0:
-			t.Errorf("step %d: the old directory is in place: %v; recovered again: %+v, %v", step, inPlace, done, err)
+		case err != nil || inPlace != (step < recovery.FirstSwapStep) || result.Index == 0 || result.Seed == 0:
+			t.Errorf("step %d: old node in place = %v, second Recover = %+v, %v", step, inPlace, result, err)
 		}
-		if left, err := filepath.Glob(dir + ".*"); err != nil || len(left) != 1 || !strings.HasSuffix(left[0], ".before-recovery-1") {
-			t.Errorf("step %d: beside the directory: %v, %v", step, left, err)
+		siblings, err := filepath.Glob(dir + ".*")
+		if err != nil || len(siblings) != 1 || !strings.HasSuffix(siblings[0], ".before-recovery-1") {
+			t.Errorf("step %d: sibling directories = %v, %v; want only the archive", step, siblings, err)
 		}
-		if kept := entriesOf(t, dir+".before-recovery-1"); kept != "log node.json state" {
-			t.Errorf("step %d: the old files are %s", step, kept)
+		if archived := dirNames(t, dir+".before-recovery-1"); archived != "log node.json state" {
+			t.Errorf("step %d: archive contains %s, want the log, identity and state", step, archived)
 		}
-		// Starting a node is slow, so most steps only show that they lead to the same directory.
+		// Starting a node is slow, so most steps only inspect the resulting directory.
 		info, err := lockd.Inspect(dir)
-		files := entriesOf(t, dir)
+		files := dirNames(t, dir)
 		if err != nil || info.Locks != 2 || info.Token != lost.lock || files != "node.json state" {
-			t.Errorf("step %d: the recovered directory contains %s: %+v, %v", step, files, info, err)
+			t.Errorf("step %d: unexpected recovered directory with files %s: Inspect = %+v, %v", step, files, info, err)
 		}
 		if step == recovery.FirstSwapStep || step == recovery.RecoverSteps-1 {
 			lost.checkRecovered(t, dir)
@@ -198,8 +213,8 @@ func TestRecoverCrashes(t *testing.T) {
 	}
 }
 
-// entriesOf returns the sorted names in dir, separated by spaces.
-func entriesOf(t *testing.T, dir string) string {
+// dirNames returns the sorted names in dir, separated by spaces.
+func dirNames(t *testing.T, dir string) string {
 	t.Helper()
 	names, err := fs.Glob(os.DirFS(dir), "*")
 	if err != nil {
@@ -208,26 +223,26 @@ func entriesOf(t *testing.T, dir string) string {
 	return strings.Join(names, " ")
 }
 
-// TestStartAmidARecovery: a supervisor starts the node again while the recovered directory is not in its place yet. It does not take
-// itself for a new node, and another recovery leads to the end.
-func TestStartAmidARecovery(t *testing.T) {
+// TestStartDuringRecovery simulates a supervisor that restarts the node before the recovered files
+// are in place. The node must not start as a new node, and a second recovery must succeed.
+func TestStartDuringRecovery(t *testing.T) {
 	lost := loseCluster(t)
 	// Releases up to 0.2.0 built the new node next to the data directory.
-	released := func(dir string) error {
+	useLegacyLayout := func(dir string) error {
 		if _, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: dir}); err != nil {
 			return err
 		}
 		return os.Rename(dir, dir+".recovering")
 	}
-	for name, spoil := range map[string]func(dir string) error{
-		"staged":                 func(string) error { return nil },
-		"released, no directory": released,
-		"released, an empty directory": func(dir string) error {
-			return errors.Join(released(dir), os.Mkdir(dir, 0o700))
+	for name, setup := range map[string]func(dir string) error{
+		"staged":                      func(string) error { return nil },
+		"legacy layout, no directory": useLegacyLayout,
+		"legacy layout, empty directory": func(dir string) error {
+			return errors.Join(useLegacyLayout(dir), os.Mkdir(dir, 0o700))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := copyOf(t, lost.dirs[2])
+			dir := copyDataDir(t, lost.dirs[2])
 			link := filepath.Join(t.TempDir(), "link")
 			if err := os.Symlink(dir, link); err != nil {
 				t.Fatal(err)
@@ -238,96 +253,122 @@ func TestStartAmidARecovery(t *testing.T) {
 			if _, err := lockd.Recover(t.Context(), o); !errors.Is(err, crashed) {
 				t.Fatal(err)
 			}
-			if err := spoil(dir); err != nil {
+			if err := setup(dir); err != nil {
 				t.Fatal(err)
 			}
-			for _, at := range []string{dir, link} {
+			for _, path := range []string{dir, link} {
 				server, err := lockd.New(lockd.Config{
-					Name: "n3", DataDir: at, ListenClient: "127.0.0.1:0", ListenRaft: "127.0.0.1:0", ListenHTTP: lockd.Off,
-					Ready: func(lockd.Addresses) { t.Error("it serves") },
+					Name:         "n3",
+					DataDir:      path,
+					ListenClient: "127.0.0.1:0",
+					ListenRaft:   "127.0.0.1:0",
+					ListenHTTP:   lockd.Off,
+					Ready:        func(lockd.Addresses) { t.Error("node became ready during an interrupted recovery") },
 				})
 				if err != nil {
 					t.Fatal(err)
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-				if err := server.Run(ctx); !errors.Is(err, lockd.ErrUnplaced) || !strings.Contains(err.Error(), "lockd cluster recover --data-dir "+at) {
-					t.Errorf("started at %s: %v", at, err)
+				err = server.Run(ctx)
+				if !errors.Is(err, lockd.ErrUnplaced) ||
+					!strings.Contains(err.Error(), "lockd cluster recover --data-dir "+path) {
+					t.Errorf("Run in %s: got error %v, want ErrUnplaced with the recovery command", path, err)
 				}
 				cancel()
 			}
-			done, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: link, WaitFor: time.Hour})
-			if err != nil || done.Index == 0 || done.WaitFor != time.Hour || done.Token < lost.lock {
-				t.Fatalf("%+v, %v", done, err)
+			result, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: link, WaitFor: time.Hour})
+			if err != nil || result.Index == 0 || result.WaitFor != time.Hour || result.Token < lost.lock {
+				t.Fatalf("unexpected Recover result: %+v, %v", result, err)
 			}
 			if to, err := os.Readlink(link); err != nil || to != dir {
-				t.Errorf("the link leads to %s, %v", to, err)
+				t.Errorf("Readlink = %s, %v; want the original target", to, err)
 			}
 			lost.checkRecovered(t, dir)
 		})
 	}
 }
 
-// TestRecoveredNodeSaysWhereItIs: it waits for others to join, and has no list from which they would know its address.
-func TestRecoveredNodeSaysWhereItIs(t *testing.T) {
+// TestRecoveredNodeRequiresAdvertiseAddress checks that a recovered node rejects wildcard
+// addresses. Other nodes will join it, and it has no member list that provides its address.
+func TestRecoveredNodeRequiresAdvertiseAddress(t *testing.T) {
 	lost := loseCluster(t)
 	if _, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: lost.dirs[2], NoWait: true}); err != nil {
 		t.Fatal(err)
 	}
-	c := lockd.Config{Name: "n3", DataDir: lost.dirs[2], ListenClient: "127.0.0.1:0", ListenRaft: "127.0.0.1:0", ListenHTTP: lockd.Off}
-	for what, nowhere := range map[string]func(c *lockd.Config){
+	c := lockd.Config{
+		Name:         "n3",
+		DataDir:      lost.dirs[2],
+		ListenClient: "127.0.0.1:0",
+		ListenRaft:   "127.0.0.1:0",
+		ListenHTTP:   lockd.Off,
+	}
+	for setting, useWildcard := range map[string]func(c *lockd.Config){
 		"AdvertiseRaft":   func(c *lockd.Config) { c.ListenRaft = "0.0.0.0:0" },
 		"AdvertiseClient": func(c *lockd.Config) { c.ListenClient = "[::]:0" },
 	} {
 		bad := c
-		nowhere(&bad)
-		bad.Ready = func(lockd.Addresses) { t.Errorf("it serves without %s", what) }
+		useWildcard(&bad)
+		bad.Ready = func(lockd.Addresses) { t.Errorf("node became ready without %s", setting) }
 		server, err := lockd.New(bad)
 		if err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-		if err := server.Run(ctx); err == nil || !strings.Contains(err.Error(), what+" is needed") {
-			t.Errorf("%s: %v", what, err)
+		if err := server.Run(ctx); err == nil || !strings.Contains(err.Error(), setting+" is needed") {
+			t.Errorf("got error %v, want it to require %s", err, setting)
 		}
 		cancel()
 	}
 	lost.checkRecovered(t, lost.dirs[2])
 }
 
-// TestRecoverRefuses what is no survivor of a cluster that was lost.
-func TestRecoverRefuses(t *testing.T) {
+// TestRecoverRejectsInvalidDirectories checks that Recover fails, without moving any files, if the
+// directory is not a usable survivor of a lost cluster.
+func TestRecoverRejectsInvalidDirectories(t *testing.T) {
 	lost := loseCluster(t, 0, 1)
-	refused := func(what string, o lockd.RecoverOptions, says string) {
+	checkRejected := func(name string, o lockd.RecoverOptions, wantText string) {
 		t.Helper()
 		before, _ := filepath.Glob(filepath.Join(o.DataDir, "*"))
 		_, err := lockd.Recover(t.Context(), o)
-		if err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%s: %v", what, err)
+		if err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%s: got error %v, want it to contain %q", name, err, wantText)
 		}
 		after, _ := filepath.Glob(filepath.Join(o.DataDir, "*"))
 		if len(after) < len(before) {
-			t.Errorf("%s: %v is now %v", what, before, after)
+			t.Errorf("%s: files changed from %v to %v", name, before, after)
 		}
-		if left, _ := filepath.Glob(o.DataDir + ".*"); len(left) > 0 {
-			t.Errorf("%s has left %v", what, left)
+		if siblings, _ := filepath.Glob(o.DataDir + ".*"); len(siblings) > 0 {
+			t.Errorf("%s: leftover directories %v", name, siblings)
 		}
 	}
-	refused("no directory", lockd.RecoverOptions{DataDir: filepath.Join(t.TempDir(), "none")}, "no data directory")
-	refused("an empty one", lockd.RecoverOptions{DataDir: t.TempDir()}, "never was in a cluster")
-	refused("another node's", lockd.RecoverOptions{DataDir: lost.dirs[0], Name: "n3"}, `to "n1" of cluster`)
-	no := errors.New("no, thanks")
-	refused("unconfirmed", lockd.RecoverOptions{DataDir: lost.dirs[0], Confirm: func(lockd.Recovery) error { return no }}, "no, thanks")
+	checkRejected(
+		"missing directory",
+		lockd.RecoverOptions{DataDir: filepath.Join(t.TempDir(), "none")},
+		"does not exist",
+	)
+	checkRejected("empty directory", lockd.RecoverOptions{DataDir: t.TempDir()}, "never been part of a cluster")
+	checkRejected(
+		"wrong node",
+		lockd.RecoverOptions{DataDir: lost.dirs[0], Name: "n3"},
+		`contains node "n1" of cluster`,
+	)
+	errDeclined := errors.New("declined")
+	checkRejected(
+		"unconfirmed",
+		lockd.RecoverOptions{DataDir: lost.dirs[0], Confirm: func(lockd.Recovery) error { return errDeclined }},
+		"declined",
+	)
 
 	dir := filepath.Join(t.TempDir(), "data")
 	c := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.DataDir = dir })
 	c.Stop(0)
-	refused("a cluster of one", lockd.RecoverOptions{DataDir: dir}, "the only voter")
+	checkRejected("single-node cluster", lockd.RecoverOptions{DataDir: dir}, "the only voter")
 
-	for _, bad := range []string{"log/*.wal", "state/sm-*/MANIFEST"} {
-		dir := copyOf(t, lost.dirs[1])
-		files, err := filepath.Glob(filepath.Join(dir, bad))
+	for _, pattern := range []string{"log/*.wal", "state/sm-*/MANIFEST"} {
+		dir := copyDataDir(t, lost.dirs[1])
+		files, err := filepath.Glob(filepath.Join(dir, pattern))
 		if err != nil || len(files) == 0 {
-			t.Fatalf("%s: %v, %v", bad, files, err)
+			t.Fatalf("Glob(%s) = %v, %v; want a match", pattern, files, err)
 		}
 		b, err := os.ReadFile(files[0])
 		if err != nil {
@@ -337,6 +378,6 @@ func TestRecoverRefuses(t *testing.T) {
 		if err := os.WriteFile(files[0], b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		refused("damaged "+bad, lockd.RecoverOptions{DataDir: dir}, "take another surviving node")
+		checkRejected("corrupt "+pattern, lockd.RecoverOptions{DataDir: dir}, "use another surviving node")
 	}
 }

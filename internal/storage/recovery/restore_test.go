@@ -23,15 +23,15 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// saveTo writes the state of a node to a file.
-func saveTo(t *testing.T, b *barenode.Node) string {
+// saveSnapshot writes the state of a node to a file and returns its path.
+func saveSnapshot(t *testing.T, node *barenode.Node) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "lockd.snap")
 	f, err := os.Create(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := b.State.Save(t.Context(), f); err != nil {
+	if _, err := node.State.Save(t.Context(), f); err != nil {
 		t.Fatal(err)
 	}
 	if err := f.Close(); err != nil {
@@ -40,8 +40,8 @@ func saveTo(t *testing.T, b *barenode.Node) string {
 	return path
 }
 
-// restoreTo makes a home in memory what Restore makes of a directory.
-func restoreTo(t *testing.T, h *nodestore.Memory, c barenode.Config, path string, noWait bool) {
+// restoreToMemory is the equivalent of Restore for an in-memory node store.
+func restoreToMemory(t *testing.T, store *nodestore.Memory, c barenode.Config, path string, noWait bool) {
 	t.Helper()
 	id := nodestore.NewIdentity(c.Wanted)
 	id.Nonce[0] = 42
@@ -49,102 +49,139 @@ func restoreTo(t *testing.T, h *nodestore.Memory, c barenode.Config, path string
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = f.Close() }() // it was only read
+	defer func() { _ = f.Close() }() // read only
 	s, err := openSnapshot(t.Context(), f, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	info, err := s.stage(h, slog.New(slog.DiscardHandler))
+	info, err := s.stage(store, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	id.Restored = &nodestore.Restored{Index: raft.Index(info.Index), Seed: 1 << 40, Wait: waitAfter(noWait, 0)} // it is the year 2000
-	if err := h.Save(id); err != nil {
+	// The seed is explicit because the synctest clock starts in the year 2000.
+	id.Restored = &nodestore.Restored{Index: raft.Index(info.Index), Seed: 1 << 40, Wait: requestedEmbargo(noWait, 0)}
+	if err := store.Save(id); err != nil {
 		t.Fatal(err)
 	}
 }
 
 const leaseTTL = time.Hour
 
-// populate opens a session, which takes a lock and a lease.
-func populate(t *testing.T, nodes []*barenode.Node) (life session.Life, lock, lease uint64) {
+// populate opens a session and acquires a lock and a lease.
+func populate(t *testing.T, nodes []*barenode.Node) (ref session.Life, lock, lease uint64) {
 	t.Helper()
 	opened := barenode.Do(t, nodes, &locktable.Open{ID: session.ID{7}, TTL: 2 * time.Minute})
-	life = session.Life{ID: session.ID{7}, Index: opened.Index}
-	held := barenode.Do(t, nodes, &locktable.Acquire{Request: locktable.Request{Session: life, Seq: 1}, Names: []string{"lock"}, Mode: locktable.Exclusive})
+	ref = session.Life{ID: session.ID{7}, Index: opened.Index}
+	held := barenode.Do(
+		t,
+		nodes,
+		&locktable.Acquire{
+			Request: locktable.Request{Session: ref, Seq: 1},
+			Names:   []string{"lock"},
+			Mode:    locktable.Exclusive,
+		},
+	)
 	leased := barenode.Do(t, nodes, &locktable.Acquire{
-		Request: locktable.Request{Session: life, Seq: 2}, Names: []string{"lease"}, Mode: locktable.Exclusive,
+		Request: locktable.Request{Session: ref, Seq: 2}, Names: []string{"lease"}, Mode: locktable.Exclusive,
 		LeaseID: session.ID{9}, LeaseTTL: leaseTTL,
 	})
 	if held.Code != locktable.Granted || leased.Code != locktable.Granted {
-		t.Fatalf("%+v, %+v", held, leased)
+		t.Fatalf("acquire replies = %+v, %+v; want both Granted", held, leased)
 	}
-	return life, held.Token, leased.Token
+	return ref, held.Token, leased.Token
 }
 
-// try asks for a lock in a session of its own, as at a cluster time.
-func try(t *testing.T, nodes []*barenode.Node, id byte, at time.Duration, name string) locktable.Reply {
+// tryAcquire opens a new session and requests a lock at the given cluster time.
+func tryAcquire(t *testing.T, nodes []*barenode.Node, id byte, clusterTime time.Duration, name string) locktable.Reply {
 	t.Helper()
-	header := locktable.Header{Stamp: at}
+	header := locktable.Header{Stamp: clusterTime}
 	opened := barenode.Do(t, nodes, &locktable.Open{Header: header, ID: session.ID{id}, TTL: time.Minute})
-	seq := uint64(at / time.Second)
-	q := locktable.Request{Session: session.Life{ID: session.ID{id}, Index: opened.Index}, Seq: seq + 1, Acked: seq}
-	return barenode.Do(t, nodes, &locktable.Acquire{Header: header, Request: q, Names: []string{name}, Mode: locktable.Exclusive})
+	seq := uint64(clusterTime / time.Second)
+	req := locktable.Request{Session: session.Life{ID: session.ID{id}, Index: opened.Index}, Seq: seq + 1, Acked: seq}
+	return barenode.Do(
+		t,
+		nodes,
+		&locktable.Acquire{Header: header, Request: req, Names: []string{name}, Mode: locktable.Exclusive},
+	)
 }
 
-// TestS11RestoredClusterIsAnotherOne restores a cluster of three on its first node: the others adopt its fresh id, sessions and what
-// they held are gone, leases stay, and tokens go on above. Nothing is granted before all sessions of the old cluster must have ended: also
-// one that was opened after the snapshot was saved, with the longest TTL there is.
-func TestS11RestoredClusterIsAnotherOne(t *testing.T) {
+// TestRestoreCreatesNewCluster restores a three-node cluster on its first node. The other nodes
+// must adopt the new cluster ID. Sessions and their locks must be dropped, leases must be kept, and
+// tokens must keep increasing. The embargo must outlast every session of the old cluster, including
+// one with the maximum TTL that was opened after the snapshot.
+func TestRestoreCreatesNewCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := barenode.NewTrio()
 		nodes := c.Found(t)
-		life, lock, lease := populate(t, nodes)
-		path := saveTo(t, nodes[0])
-		later := session.Life{ID: session.ID{8}, Index: barenode.Do(t, nodes, &locktable.Open{ID: session.ID{8}, TTL: session.TTLMax}).Index}
-		lost := barenode.Do(t, nodes, &locktable.Acquire{Request: locktable.Request{Session: later, Seq: 1}, Names: []string{"later"}, Mode: locktable.Exclusive})
-		old := nodes[0].Founded.Identity.Cluster()
+		ref, lock, lease := populate(t, nodes)
+		path := saveSnapshot(t, nodes[0])
+		lateSession := session.Life{
+			ID:    session.ID{8},
+			Index: barenode.Do(t, nodes, &locktable.Open{ID: session.ID{8}, TTL: session.TTLMax}).Index,
+		}
+		lastGrant := barenode.Do(
+			t,
+			nodes,
+			&locktable.Acquire{
+				Request: locktable.Request{Session: lateSession, Seq: 1},
+				Names:   []string{"later"},
+				Mode:    locktable.Exclusive,
+			},
+		)
+		oldID := nodes[0].Founded.Identity.Cluster()
 		barenode.CloseAll(t, nodes...)
 
 		for i := range c.Homes {
 			c.Homes[i] = &nodestore.Memory{}
 		}
-		restoreTo(t, c.Homes[0], c.Config(0), path, false)
-		for i := range nodes { // the others may well be there first
+		restoreToMemory(t, c.Homes[0], c.Config(0), path, false)
+		for i := range nodes { // start the restored node last
 			nodes[2-i], _ = c.Node(t.Context(), t, 2-i)
 			time.Sleep(2 * time.Second)
 		}
 		synctest.Wait()
-		fresh := nodes[0].Founded.Identity.Cluster()
+		newID := nodes[0].Founded.Identity.Cluster()
 		for i, n := range nodes {
-			if n.Raft == nil || n.Founded.Identity.Cluster() != fresh || fresh == old {
-				t.Fatalf("node %d is of the cluster %x, the first of %x; the old one was %x", i, n.Founded.Identity.Cluster(), fresh, old)
+			if n.Raft == nil || n.Founded.Identity.Cluster() != newID || newID == oldID {
+				t.Fatalf(
+					"node %d has cluster ID %x, want the restored node's ID %x, which must differ from the old ID %x",
+					i, n.Founded.Identity.Cluster(), newID, oldID)
 			}
 		}
-		if reply := barenode.Do(t, nodes, &locktable.Release{Request: locktable.Request{Session: life, Seq: 3}, Name: "lock", Token: lock}); reply.Code != locktable.SessionUnknown {
-			t.Errorf("a session of the old cluster releases: %v", reply.Code)
+		reply := barenode.Do(
+			t,
+			nodes,
+			&locktable.Release{Request: locktable.Request{Session: ref, Seq: 3}, Name: "lock", Token: lock},
+		)
+		if reply.Code != locktable.SessionUnknown {
+			t.Errorf("release by a session of the old cluster = %v, want SessionUnknown", reply.Code)
 		}
-		renewed := barenode.Do(t, nodes, &locktable.RenewLease{Name: "lease", ID: session.ID{9}, Token: lease, TTL: leaseTTL})
+		renewed := barenode.Do(
+			t,
+			nodes,
+			&locktable.RenewLease{Name: "lease", ID: session.ID{9}, Token: lease, TTL: leaseTTL},
+		)
 		if renewed.Code != locktable.OK {
-			t.Errorf("the lease: %v", renewed.Code)
+			t.Errorf("lease renewal = %v, want OK", renewed.Code)
 		}
-		if reply := try(t, nodes, 1, session.TTLMax-time.Second, "later"); reply.Code != locktable.Embargo {
-			t.Errorf("while its holder may believe that it holds it: %+v", reply)
+		if reply := tryAcquire(t, nodes, 1, session.TTLMax-time.Second, "later"); reply.Code != locktable.Embargo {
+			t.Errorf("acquire while an old session may still be valid = %+v, want Embargo", reply)
 		}
-		granted := try(t, nodes, 2, session.TTLMax+time.Second, "lock")
-		if granted.Code != locktable.Granted || granted.Token <= lost.Token || granted.Previous.How != locktable.Forgotten {
-			t.Errorf("afterwards: %+v; the old cluster had come to token %d", granted, lost.Token)
+		granted := tryAcquire(t, nodes, 2, session.TTLMax+time.Second, "lock")
+		if granted.Code != locktable.Granted || granted.Token <= lastGrant.Token ||
+			granted.Previous.How != locktable.Forgotten {
+			t.Errorf("acquire after the embargo = %+v, want a grant with a token above %d", granted, lastGrant.Token)
 		}
-		if reply := try(t, nodes, 3, session.TTLMax+2*time.Second, "lease"); reply.Code != locktable.Held {
-			t.Errorf("the name of the lease: %+v", reply)
+		if reply := tryAcquire(t, nodes, 3, session.TTLMax+2*time.Second, "lease"); reply.Code != locktable.Held {
+			t.Errorf("acquire of the leased lock = %+v, want Held", reply)
 		}
-		same(t, nodes)
+		checkConverged(t, nodes)
 		barenode.CloseAll(t, nodes...)
 	})
 }
 
-// same waits until all nodes have applied the same, and compares their states.
-func same(t *testing.T, nodes []*barenode.Node) {
+// checkConverged waits for the nodes to apply all entries and checks that their states are equal.
+func checkConverged(t *testing.T, nodes []*barenode.Node) {
 	t.Helper()
 	time.Sleep(5 * time.Second)
 	synctest.Wait()
@@ -155,175 +192,194 @@ func same(t *testing.T, nodes []*barenode.Node) {
 			want = head.Hash
 		}
 		if head.Hash != want || head.Index != nodes[0].Store.Head().Index {
-			t.Errorf("node %d: hash %v at entry %d, not %v at entry %d", i, head.Hash, head.Index, want, nodes[0].Store.Head().Index)
+			t.Errorf("node %d: got hash %v at index %d, want %v at index %d",
+				i, head.Hash, head.Index, want, nodes[0].Store.Head().Index)
 		}
 	}
 }
 
-// A restored node waits while a node with data of the old cluster is running, and reports why.
-func TestS11RestoredClusterBeginsWithEmptyNodes(t *testing.T) {
+// TestRestoredNodeWaitsForEmptyPeers checks that a restored node does not start while a peer is
+// running with data of the old cluster, and that it reports the reason.
+func TestRestoredNodeWaitsForEmptyPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := barenode.NewTrio()
 		nodes := c.Found(t)
 		populate(t, nodes)
-		path := saveTo(t, nodes[0])
+		path := saveSnapshot(t, nodes[0])
 		nodes[0].Close(t)
 		nodes[2].Close(t)
 		c.Homes[0], c.Homes[2] = &nodestore.Memory{}, &nodestore.Memory{}
-		restoreTo(t, c.Homes[0], c.Config(0), path, false)
+		restoreToMemory(t, c.Homes[0], c.Config(0), path, false)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		first, started := c.Node(ctx, t, 0)
-		if err := <-started; !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "must be empty") {
-			t.Errorf("beside a node of the old cluster: %v", err)
+		if err := <-started; !errors.Is(err, context.DeadlineExceeded) ||
+			!strings.Contains(err.Error(), "must be empty") {
+			t.Errorf("start with a peer of the old cluster: got error %v, want a timeout with the reason", err)
 		}
 		barenode.CloseAll(t, first, nodes[1])
 	})
 }
 
-// Who knows that the old cluster is dead need not wait.
+// TestRestoreWithoutWait checks that a cluster restored with NoWait grants locks immediately.
 func TestRestoreWithoutWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := barenode.NewTrio()
 		nodes := c.Found(t)
 		populate(t, nodes)
-		path := saveTo(t, nodes[0])
+		path := saveSnapshot(t, nodes[0])
 		barenode.CloseAll(t, nodes...)
 		for i := range c.Homes {
 			c.Homes[i] = &nodestore.Memory{}
 		}
-		restoreTo(t, c.Homes[0], c.Config(0), path, true)
+		restoreToMemory(t, c.Homes[0], c.Config(0), path, true)
 		nodes = c.Found(t)
-		if reply := try(t, nodes, 1, 0, "lock"); reply.Code != locktable.Granted {
-			t.Errorf("%+v", reply)
+		if reply := tryAcquire(t, nodes, 1, 0, "lock"); reply.Code != locktable.Granted {
+			t.Errorf("acquire = %+v, want Granted", reply)
 		}
 		barenode.CloseAll(t, nodes...)
 	})
 }
 
-// TestRestoreMakesADirectory goes the operator's way, on a disk: save, inspect, restore, start.
-func TestRestoreMakesADirectory(t *testing.T) {
+// TestRestoreEndToEnd follows the operator's workflow on disk: save, inspect, restore and start.
+func TestRestoreEndToEnd(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "old")
-	b := barenode.OnDisk(t, dir).MustStart(t)
-	_, _, lease := populate(t, []*barenode.Node{b})
-	path := saveTo(t, b)
-	b.Close(t)
+	node := barenode.OnDisk(t, dir).MustStart(t)
+	_, _, lease := populate(t, []*barenode.Node{node})
+	path := saveSnapshot(t, node)
+	node.Close(t)
 
 	info, err := Inspect(path)
-	if err != nil || info.Locks != 2 || info.Sessions != 1 || info.Token != lease || len(info.Voters) != 1 || info.Bytes == 0 {
-		t.Fatalf("inspect: %+v, %v", info, err)
+	if err != nil || info.Locks != 2 || info.Sessions != 1 || info.Token != lease || len(info.Voters) != 1 ||
+		info.Bytes == 0 {
+		t.Fatalf("unexpected Inspect result: %+v, %v", info, err)
 	}
 	o := RestoreOptions{Snapshot: path, Name: "n1", ClusterName: "lockd", DataDir: dir}
 	if _, err := Restore(t.Context(), o); err == nil || !strings.Contains(err.Error(), "already") {
-		t.Errorf("into a directory that is used: %v", err)
+		t.Errorf("Restore into an existing node: got error %v, want a rejection", err)
 	}
 	o.DataDir = filepath.Join(t.TempDir(), "new")
 	var read, total int64
-	o.Progress = func(r, of int64) { read, total = r, of }
-	done, err := Restore(t.Context(), o)
-	if err != nil || done.Seed <= info.Token || done.WaitFor != session.TTLMax || !done.Wait || done.Index != info.Index || read != total || total != info.Bytes {
-		t.Fatalf("restore: %+v, read %d of %d, %v", done, read, total, err)
+	o.Progress = func(r, size int64) { read, total = r, size }
+	result, err := Restore(t.Context(), o)
+	if err != nil || result.Seed <= info.Token || result.WaitFor != session.TTLMax || !result.Wait ||
+		result.Index != info.Index ||
+		read != total ||
+		total != info.Bytes {
+		t.Fatalf("unexpected Restore result: %+v, read %d of %d bytes, error %v", result, read, total, err)
 	}
 	n := barenode.OnDisk(t, o.DataDir).MustStart(t)
-	if reply := try(t, []*barenode.Node{n}, 1, 0, "new"); reply.Code != locktable.Embargo {
-		t.Errorf("at once: %+v", reply)
+	if reply := tryAcquire(t, []*barenode.Node{n}, 1, 0, "new"); reply.Code != locktable.Embargo {
+		t.Errorf("acquire at startup = %+v, want Embargo", reply)
 	}
-	if reply := try(t, []*barenode.Node{n}, 2, time.Hour/2, "new"); reply.Code != locktable.Granted || reply.Token <= done.Seed {
-		t.Errorf("later: %+v, seed %d", reply, done.Seed)
+	reply := tryAcquire(t, []*barenode.Node{n}, 2, time.Hour/2, "new")
+	if reply.Code != locktable.Granted || reply.Token <= result.Seed {
+		t.Errorf("acquire after the embargo = %+v, want a grant with a token above %d", reply, result.Seed)
 	}
 	n.Close(t)
 	n = barenode.OnDisk(t, o.DataDir).MustStart(t)
 	n.State.View(func(table *locktable.Table) {
 		if check := table.CheckToken("lease", lease); check.Validity != locktable.Valid {
-			t.Errorf("the lease at the start after: %+v", check)
+			t.Errorf("CheckToken of the lease after a restart = %+v, want Valid", check)
 		}
 	})
 	n.Close(t)
 }
 
-// TestS12SeedIsAboveAllTokens covers what Restore does with clocks that cannot be right.
-func TestS12SeedIsAboveAllTokens(t *testing.T) {
-	b := barenode.OnDisk(t, filepath.Join(t.TempDir(), "old")).MustStart(t)
-	populate(t, []*barenode.Node{b})
-	path := saveTo(t, b)
-	b.Close(t)
-	later := time.Now().Add(48 * time.Hour)
-	if err := os.Chtimes(path, later, later); err != nil {
+// TestRestoreWithImplausibleClock checks that Restore requires a token floor if the snapshot is
+// newer than the wall clock, and that tokens start above the floor.
+func TestRestoreWithImplausibleClock(t *testing.T) {
+	node := barenode.OnDisk(t, filepath.Join(t.TempDir(), "old")).MustStart(t)
+	populate(t, []*barenode.Node{node})
+	path := saveSnapshot(t, node)
+	node.Close(t)
+	future := time.Now().Add(48 * time.Hour)
+	if err := os.Chtimes(path, future, future); err != nil {
 		t.Fatal(err)
 	}
 	o := RestoreOptions{Snapshot: path, Name: "n1", ClusterName: "lockd", DataDir: filepath.Join(t.TempDir(), "new")}
-	if _, err := Restore(t.Context(), o); !errors.Is(err, locktable.ErrWallClock) || !strings.Contains(err.Error(), "token floor") {
-		t.Errorf("a snapshot from the future: %v", err)
+	_, err := Restore(t.Context(), o)
+	if !errors.Is(err, locktable.ErrWallClock) || !strings.Contains(err.Error(), "token floor") {
+		t.Errorf("snapshot from the future: got error %v, want ErrWallClock", err)
 	}
 	o.TokenFloor = 1 << 52
-	done, err := Restore(t.Context(), o)
-	if err != nil || done.Seed != 1<<52 {
-		t.Fatalf("with a token floor: %+v, %v", done, err)
+	result, err := Restore(t.Context(), o)
+	if err != nil || result.Seed != 1<<52 {
+		t.Fatalf("Restore with a token floor = %+v, %v; want the floor as seed", result, err)
 	}
 	n := barenode.OnDisk(t, o.DataDir).MustStart(t)
-	if reply := try(t, []*barenode.Node{n}, 1, time.Hour, "new"); reply.Code != locktable.Granted || reply.Token <= 1<<52 {
-		t.Errorf("granted %+v", reply)
+	reply := tryAcquire(t, []*barenode.Node{n}, 1, time.Hour, "new")
+	if reply.Code != locktable.Granted || reply.Token <= 1<<52 {
+		t.Errorf("acquire = %+v, want a grant with a token above the floor", reply)
 	}
 	n.Close(t)
 }
 
-// What is no whole snapshot is refused, and leaves a directory that can be used.
-func TestRestoreRefusesBadSnapshots(t *testing.T) {
-	b := barenode.OnDisk(t, filepath.Join(t.TempDir(), "old")).MustStart(t)
-	populate(t, []*barenode.Node{b})
-	path := saveTo(t, b)
-	b.Close(t)
-	whole, err := os.ReadFile(path)
+// TestRestoreRejectsBadSnapshots checks the error for each kind of invalid snapshot, and that a
+// failed restore leaves the data directory usable.
+func TestRestoreRejectsBadSnapshots(t *testing.T) {
+	node := barenode.OnDisk(t, filepath.Join(t.TempDir(), "old")).MustStart(t)
+	populate(t, []*barenode.Node{node})
+	path := saveSnapshot(t, node)
+	node.Close(t)
+	valid, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	flipped := []byte(string(whole))
+	flipped := []byte(string(valid))
 	flipped[len(flipped)/2] ^= 1
 	o := RestoreOptions{Snapshot: path, Name: "n1", ClusterName: "lockd", DataDir: filepath.Join(t.TempDir(), "new")}
-	later := []byte(string(whole))
-	later[8]++ // the version
+	newer := []byte(string(valid))
+	newer[8]++ // format version
 	for name, bad := range map[string]struct {
-		file []byte
-		says string
+		file     []byte
+		wantText string
 	}{
-		"cut": {whole[:len(whole)-1], "too early"}, "flipped": {flipped, "or damaged"}, "empty": {nil, "It is empty"},
-		"text": {[]byte("no snapshot at all, but a text"), "no snapshot of lockd"}, "of a later version": {later, "A later version of lockd"},
-		"xz": {[]byte("\xfd7zXZ\x00 and so on"), "xz -dc " + path}, "cut and packed": {gzipped(t, whole)[:len(whole)/2], "too early"},
-		"archive": {slices.Concat(make([]byte, 257), []byte("ustar and so on")), "tar -xOf " + path},
+		"truncated":      {valid[:len(valid)-1], "is truncated"},
+		"truncated gzip": {gzipped(t, valid)[:len(valid)/2], "is truncated"},
+		"bit flip":       {flipped, "is corrupt"},
+		"empty":          {nil, "is empty"},
+		"text":           {[]byte("plain text instead of a snapshot"), "not a lockd snapshot"},
+		"newer version":  {newer, "newer version of lockd"},
+		"xz":             {[]byte("\xfd7zXZ\x00 and so on"), "xz -dc " + path},
+		"archive":        {slices.Concat(make([]byte, 257), []byte("ustar and so on")), "tar -xOf " + path},
 	} {
 		if err := os.WriteFile(path, bad.file, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Inspect(path); !errors.Is(err, checkpoint.ErrBadStream) || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), bad.says) {
-			t.Errorf("inspect %s: %v", name, err)
+		_, err := Inspect(path)
+		if !errors.Is(err, checkpoint.ErrBadStream) || !strings.Contains(err.Error(), path) ||
+			!strings.Contains(err.Error(), bad.wantText) {
+			t.Errorf("%s: unexpected Inspect error: %v", name, err)
 		}
-		if _, err := Restore(t.Context(), o); !errors.Is(err, checkpoint.ErrBadStream) || !strings.Contains(err.Error(), bad.says) {
-			t.Errorf("restore %s: %v", name, err)
+		_, err = Restore(t.Context(), o)
+		if !errors.Is(err, checkpoint.ErrBadStream) || !strings.Contains(err.Error(), bad.wantText) {
+			t.Errorf("%s: unexpected Restore error: %v", name, err)
 		}
 	}
-	if err := os.WriteFile(path, whole, 0o600); err != nil {
+	if err := os.WriteFile(path, valid, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())
-	enough := errors.New("enough")
+	errStop := errors.New("enough")
 	o.Progress = func(read, total int64) {
 		if read > total/2 {
-			cancel(enough)
+			cancel(errStop)
 		}
 	}
-	if _, err := Restore(ctx, o); !errors.Is(err, enough) {
-		t.Errorf("interrupted: %v", err)
+	if _, err := Restore(ctx, o); !errors.Is(err, errStop) {
+		t.Errorf("canceled Restore: got error %v, want the cancellation cause", err)
 	}
 	if _, err := Restore(t.Context(), o); err != nil {
-		t.Errorf("in the end: %v", err)
+		t.Errorf("Restore of a valid snapshot after the failures: %v", err)
 	}
 }
 
-func gzipped(t *testing.T, text []byte) []byte {
+func gzipped(t *testing.T, data []byte) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	w := gzip.NewWriter(&b)
-	if _, err := w.Write(text); err != nil {
+	if _, err := w.Write(data); err != nil {
 		t.Fatal(err)
 	}
 	if err := w.Close(); err != nil {
@@ -332,41 +388,44 @@ func gzipped(t *testing.T, text []byte) []byte {
 	return b.Bytes()
 }
 
-// TestRestoreTakesWhatPeopleHave: a backup is packed, and comes through a pipe.
-func TestRestoreTakesWhatPeopleHave(t *testing.T) {
-	b := barenode.OnDisk(t, filepath.Join(t.TempDir(), "old")).MustStart(t)
-	_, _, lease := populate(t, []*barenode.Node{b})
-	whole, err := os.ReadFile(saveTo(t, b))
+// TestRestoreFromPipe restores plain and gzip-compressed snapshots from a pipe.
+func TestRestoreFromPipe(t *testing.T) {
+	node := barenode.OnDisk(t, filepath.Join(t.TempDir(), "old")).MustStart(t)
+	_, _, lease := populate(t, []*barenode.Node{node})
+	valid, err := os.ReadFile(saveSnapshot(t, node))
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.Close(t)
-	for name, text := range map[string][]byte{"as it is": whole, "packed": gzipped(t, whole)} {
-		from, to, err := os.Pipe()
+	node.Close(t)
+	for name, data := range map[string][]byte{"plain": valid, "gzip": gzipped(t, valid)} {
+		pr, pw, err := os.Pipe()
 		if err != nil {
 			t.Fatal(err)
 		}
 		go func() {
-			_, _ = to.Write(text)
-			_ = to.Close()
+			_, _ = pw.Write(data)
+			_ = pw.Close()
 		}()
-		done, err := Restore(t.Context(), RestoreOptions{From: from, Name: "n1", ClusterName: "lockd", DataDir: filepath.Join(t.TempDir(), "new")})
-		if err != nil || done.Token != lease || done.Locks != 2 || !done.Saved.IsZero() {
-			t.Errorf("%s: %+v, %v", name, done, err)
+		result, err := Restore(
+			t.Context(),
+			RestoreOptions{From: pr, Name: "n1", ClusterName: "lockd", DataDir: filepath.Join(t.TempDir(), "new")},
+		)
+		if err != nil || result.Token != lease || result.Locks != 2 || !result.Saved.IsZero() {
+			t.Errorf("%s: unexpected Restore result: %+v, %v", name, result, err)
 		}
-		if err := from.Close(); err != nil {
+		if err := pr.Close(); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-// spoil flips bits in badger's tables and logs.
-func spoil(t *testing.T, dir string) {
+// corruptCheckpoint flips bits in Badger's tables and manifest.
+func corruptCheckpoint(t *testing.T, dir string) {
 	t.Helper()
 	for _, pattern := range []string{"*.sst", "MANIFEST"} {
 		files, err := filepath.Glob(filepath.Join(dir, nodestore.StateDir, "sm-*", pattern))
 		if err != nil || len(files) == 0 {
-			t.Fatalf("no %s: %v", pattern, err)
+			t.Fatalf("no files match %s: %v", pattern, err)
 		}
 		for _, path := range files {
 			b, err := os.ReadFile(path)
@@ -381,64 +440,72 @@ func spoil(t *testing.T, dir string) {
 	}
 }
 
-// TestL13SingleNodeRebuildsItself damages the checkpoint of a single node on a disk. With its copy and its log it comes back with
-// everything; without the copy it says what helps, and damages nothing more.
-func TestL13SingleNodeRebuildsItself(t *testing.T) {
+// TestSingleNodeRebuildsCorruptCheckpoint checks that a single node recovers its full state from
+// its backup copy and its log. Without the backup copy, it must fail with instructions and leave
+// its data intact.
+func TestSingleNodeRebuildsCorruptCheckpoint(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	b := barenode.OnDisk(t, dir).MustStart(t)
-	life, lock, lease := populate(t, []*barenode.Node{b})
-	b.Close(t)
-	spoil(t, dir)
-	b = barenode.OnDisk(t, dir)
-	if err := b.State.Damaged(); !errors.Is(err, checkpoint.ErrDamaged) {
-		t.Fatalf("damaged: %v", err)
+	node := barenode.OnDisk(t, dir).MustStart(t)
+	ref, lock, lease := populate(t, []*barenode.Node{node})
+	node.Close(t)
+	corruptCheckpoint(t, dir)
+	node = barenode.OnDisk(t, dir)
+	if err := node.State.Damaged(); !errors.Is(err, checkpoint.ErrDamaged) {
+		t.Fatalf("got corruption error %v, want ErrCorrupt", err)
 	}
-	b.MustStart(t)
-	if reply := barenode.Do(t, []*barenode.Node{b}, &locktable.Release{Request: locktable.Request{Session: life, Seq: 3}, Name: "lock", Token: lock}); reply.Code != locktable.OK {
-		t.Errorf("release of what was held before: %+v", reply)
+	node.MustStart(t)
+	reply := barenode.Do(
+		t,
+		[]*barenode.Node{node},
+		&locktable.Release{Request: locktable.Request{Session: ref, Seq: 3}, Name: "lock", Token: lock},
+	)
+	if reply.Code != locktable.OK {
+		t.Errorf("release of a lock acquired before the corruption = %+v, want OK", reply)
 	}
-	b.State.View(func(table *locktable.Table) {
+	node.State.View(func(table *locktable.Table) {
 		if check := table.CheckToken("lease", lease); check.Validity != locktable.Valid {
-			t.Errorf("the lease: %+v", check)
+			t.Errorf("CheckToken of the lease = %+v, want Valid", check)
 		}
 	})
-	b.Close(t)
+	node.Close(t)
 
-	spoil(t, dir)
-	kept := filepath.Join(dir, nodestore.StateDir, "kept.snapshot")
-	if err := os.Rename(kept, kept+".away"); err != nil {
+	corruptCheckpoint(t, dir)
+	backup := filepath.Join(dir, nodestore.StateDir, "kept.snapshot")
+	if err := os.Rename(backup, backup+".away"); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		b = barenode.OnDisk(t, dir)
-		err := b.Start(t.Context())
-		if !errors.Is(err, bootstrap.ErrStateLost) || !errors.Is(err, checkpoint.ErrDamaged) || !strings.Contains(err.Error(), "snapshot restore") {
-			t.Fatalf("without the copy: %v", err)
+		node = barenode.OnDisk(t, dir)
+		err := node.Start(t.Context())
+		if !errors.Is(err, bootstrap.ErrStateLost) || !errors.Is(err, checkpoint.ErrDamaged) ||
+			!strings.Contains(err.Error(), "snapshot restore") {
+			t.Fatalf("Start without the backup copy: got error %v, want ErrStateLost with restore instructions", err)
 		}
-		b.Raft = nil
-		b.Close(t)
+		node.Raft = nil
+		node.Close(t)
 	}
-	if err := os.Rename(kept+".away", kept); err != nil {
+	if err := os.Rename(backup+".away", backup); err != nil {
 		t.Fatal(err)
 	}
-	b = barenode.OnDisk(t, dir).MustStart(t)
-	if reply := try(t, []*barenode.Node{b}, 1, 0, "lease"); reply.Code != locktable.Held {
-		t.Errorf("with the copy again: %+v", reply)
+	node = barenode.OnDisk(t, dir).MustStart(t)
+	if reply := tryAcquire(t, []*barenode.Node{node}, 1, 0, "lease"); reply.Code != locktable.Held {
+		t.Errorf("acquire after restoring the backup copy = %+v, want Held", reply)
 	}
-	b.Close(t)
+	node.Close(t)
 }
 
-// A node that finds no log though it has one is not to vote again.
-func TestS14MissingLogIsSeen(t *testing.T) {
+// TestMissingLogPreventsStart checks that a bootstrapped node does not start without its log,
+// because it must not vote again.
+func TestMissingLogPreventsStart(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	b := barenode.OnDisk(t, dir).MustStart(t)
-	b.Close(t)
+	node := barenode.OnDisk(t, dir).MustStart(t)
+	node.Close(t)
 	if err := os.RemoveAll(filepath.Join(dir, nodestore.LogDir)); err != nil {
 		t.Fatal(err)
 	}
-	b = barenode.OnDisk(t, dir)
-	if err := b.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "is its disk mounted") {
-		t.Errorf("without its log: %v", err)
+	node = barenode.OnDisk(t, dir)
+	if err := node.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "is its disk mounted") {
+		t.Errorf("Start without the log: got error %v, want a hint about mounting the disk", err)
 	}
-	b.Close(t)
+	node.Close(t)
 }

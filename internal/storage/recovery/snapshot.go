@@ -20,38 +20,39 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// SnapshotInfo is what a snapshot says of itself.
+// SnapshotInfo summarizes the contents of a snapshot.
 type SnapshotInfo struct {
-	Bytes       int64     // that were read
-	Saved       time.Time // when the file was written; zero for what is no file
-	Index, Term uint64    // of the last entry in it
+	Bytes       int64     // number of bytes read
+	Saved       time.Time // modification time of the source; zero for a pipe
+	Index, Term uint64    // last log entry in the snapshot
 	Records     int
 	Locks       int
-	Sessions    int           // that lived
+	Sessions    int           // number of live sessions
 	Clock       time.Duration // cluster time
-	Token       uint64        // the last one that was granted
+	Token       uint64        // last token that was granted
 	Incarnation [16]byte
-	Voters      []string // addresses of their Raft ports
-	// GrantsIn is the remaining wait of an earlier restore or recovery; zero if there is none.
+	Voters      []string // Raft addresses of the voters
+	// GrantsIn is the remaining embargo of an earlier restore or recovery, or zero if there is
+	// none.
 	GrantsIn time.Duration
-	// LogError is the reason that the log of a data directory could not be applied. The state is
-	// then that of the last checkpoint, which may lack the most recent changes.
+	// LogError, if not nil, is the reason that the log of a data directory could not be applied.
+	// The state is then that of the last checkpoint, which may lack the most recent changes.
 	LogError error
 }
 
-// describe sets the fields that depend on the lock table.
-func (i *SnapshotInfo) describe(t *locktable.Table) {
+// setFromTable sets the fields that are derived from the lock table.
+func (i *SnapshotInfo) setFromTable(t *locktable.Table) {
 	i.Clock, i.Token, i.GrantsIn = t.Clock(), t.Counter(), t.EmbargoLeft()
 	i.Locks, i.Sessions, _ = t.Len()
 	i.Incarnation, _ = t.Incarnation()
 }
 
-// Inspect is lockd.Inspect.
+// Inspect implements lockd.Inspect.
 func Inspect(path string) (SnapshotInfo, error) {
 	return inspect(context.Background(), path) //nolint:forbidigo // the released API has no context
 }
 
-// InspectFrom is lockd.InspectFrom.
+// InspectFrom implements lockd.InspectFrom.
 func InspectFrom(f *os.File) (SnapshotInfo, error) {
 	return inspectFile(context.Background(), f) //nolint:forbidigo // the released API has no context
 }
@@ -73,9 +74,13 @@ func inspectFile(ctx context.Context, f *os.File) (_ SnapshotInfo, err error) {
 	defer func() { err = errors.Join(err, s.close()) }()
 	loader, err := s.loader()
 	if err == nil {
-		_, err = checkpoint.ReadStream(s.from, func(checkpoint.Head) error { return nil }, func(r checkpoint.Record) error {
-			return loader.Add(locktable.Record(r))
-		})
+		_, err = checkpoint.ReadStream(
+			s.stream,
+			func(checkpoint.Head) error { return nil },
+			func(r checkpoint.Record) error {
+				return loader.Add(locktable.Record(r))
+			},
+		)
 	}
 	if err != nil {
 		return SnapshotInfo{}, s.explain(err)
@@ -83,42 +88,49 @@ func inspectFile(ctx context.Context, f *os.File) (_ SnapshotInfo, err error) {
 	return s.info(loader)
 }
 
-// snapshot is a stream that is read once.
+// snapshot is an open snapshot stream. It can be read only once.
 type snapshot struct {
-	name  string
-	saved time.Time
-	from  io.Reader // all of it, unpacked
-	head  checkpoint.Head
-	first []byte // bytes, as they are in the file
-	read  *watched
-	close func() error // the file stays open
+	name    string
+	modTime time.Time
+	stream  io.Reader // the decompressed stream, including the head
+	head    checkpoint.Head
+	prefix  []byte // first raw bytes, for detecting the file type
+	input   *progressReader
+	close   func() error // does not close the underlying file
 
-	isDir       bool
-	logError    error         // see SnapshotInfo
-	pendingWait time.Duration // of a restored or recovered node that has not started; not in its state yet
+	isDir          bool
+	logError       error         // see SnapshotInfo
+	pendingEmbargo time.Duration // embargo of a restored node that has not yet started
 }
 
 // openSnapshot opens a snapshot file or a data directory and reads the head. It does not close f.
-// Reading stops when ctx is done. Locked, if not nil, is a directory whose lock the caller holds.
-// Progress, if not nil, receives the number of bytes read and the file size, or 0 if it is unknown.
+// Reading stops when ctx is done.
+//
+// If the caller already holds the lock on the directory f, it passes that directory as locked. If
+// progress is not nil, it is called with the number of bytes read and the file size, which is 0 if
+// unknown.
 func openSnapshot(ctx context.Context, f *os.File, locked *nodestore.Dir, progress func(read, total int64)) (
 	*snapshot, error,
 ) {
-	ended := func() error { return context.Cause(ctx) }
+	ctxErr := func() error { return context.Cause(ctx) }
 	stat, err := f.Stat()
 	if err != nil {
 		return nil, err
 	}
-	s := &snapshot{name: f.Name(), read: &watched{from: f, ended: ended, tell: progress}, close: func() error { return nil }}
+	s := &snapshot{
+		name:  f.Name(),
+		input: &progressReader{src: f, ctxErr: ctxErr, progress: progress},
+		close: func() error { return nil },
+	}
 	switch {
 	case stat.IsDir():
 		if err := s.openDirectory(ctx, locked); err != nil {
 			return nil, err
 		}
 	case stat.Mode().IsRegular():
-		s.saved, s.read.total = stat.ModTime(), stat.Size()
+		s.modTime, s.input.total = stat.ModTime(), stat.Size()
 	}
-	if err := s.begin(); err != nil {
+	if err := s.readHead(); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	return s, nil
@@ -131,14 +143,15 @@ func (s *snapshot) openDirectory(ctx context.Context, d *nodestore.Dir) (err err
 		return err
 	}
 	if !hasIdentity(s.name) {
-		return fmt.Errorf(`%s is the directory of no node: name a file that "lockd snapshot save" wrote, `+
+		return fmt.Errorf(`%s is not a data directory: specify a file written by "lockd snapshot save", `+
 			"or the data directory of a node", s.name)
 	}
 	s.isDir = true
-	if id, err := nodestore.ReadIdentity(s.name); err == nil && id.Restored != nil { // an error becomes logError
-		s.pendingWait = id.Restored.Wait
+	// An error is reported later as logError.
+	if id, err := nodestore.ReadIdentity(s.name); err == nil && id.Restored != nil {
+		s.pendingEmbargo = id.Restored.Wait
 	}
-	if s.saved, err = newest(filepath.Join(s.name, nodestore.LogDir)); err != nil {
+	if s.modTime, err = latestModTime(filepath.Join(s.name, nodestore.LogDir)); err != nil {
 		return err
 	}
 	unlock := func() error { return nil }
@@ -149,25 +162,25 @@ func (s *snapshot) openDirectory(ctx context.Context, d *nodestore.Dir) (err err
 		unlock = d.Close
 	}
 	log := slog.New(slog.DiscardHandler)
-	var from nodestore.Store
-	if from, s.logError = withLogApplied(ctx, d, log); s.logError != nil {
-		from = d
+	var nodeStore nodestore.Store
+	if nodeStore, s.logError = withLogApplied(ctx, d, log); s.logError != nil {
+		nodeStore = d
 	}
-	store, err := from.OpenCheckpoint(nodestore.Identity{}, log)
+	store, err := nodeStore.OpenCheckpoint(nodestore.Identity{}, log)
 	if err != nil {
 		return errors.Join(err, unlock())
 	}
 	err = store.Load(func(checkpoint.Record) error { return nil })
-	var saved raft.Snapshot
+	var snap raft.Snapshot
 	if err == nil {
-		saved, err = store.Snapshot()
+		snap, err = store.Snapshot()
 	}
 	if err != nil {
-		return fmt.Errorf("%w\nUse the backup copy of the node, %s, or a saved snapshot",
+		return fmt.Errorf("%w\nUse the node's backup copy, %s, or a saved snapshot",
 			errors.Join(err, store.Close(), unlock()), filepath.Join(s.name, nodestore.StateDir, checkpoint.BackupName))
 	}
-	s.read.from = saved
-	s.close = sync.OnceValue(func() error { return errors.Join(saved.Close(), store.Close(), unlock()) })
+	s.input.src = snap
+	s.close = sync.OnceValue(func() error { return errors.Join(snap.Close(), store.Close(), unlock()) })
 	return nil
 }
 
@@ -175,43 +188,47 @@ func (s *snapshot) openDirectory(ctx context.Context, d *nodestore.Dir) (err err
 func withLogApplied(ctx context.Context, d *nodestore.Dir, log *slog.Logger) (_ nodestore.Store, err error) {
 	id, err := d.Load()
 	if err != nil || !id.Bootstrapped {
-		return d, err // a node that has not started has no log
+		return d, err // a node that has never started has no log
 	}
-	from, err := openSource(d, id, log)
+	src, err := openSource(d, id, log)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, from.close()) }()
-	if from.end == from.mark.Position {
+	defer func() { err = errors.Join(err, src.close()) }()
+	if src.end == src.meta.Position {
 		return d, nil
 	}
 	memory := &nodestore.Memory{}
-	if err := from.copyTo(ctx, memory, log); err != nil {
+	if err := src.copyTo(ctx, memory, log); err != nil {
 		return nil, err
 	}
-	_, err = from.apply(ctx, memory, log)
+	_, err = src.apply(ctx, memory, log)
 	return memory, err
 }
 
-// begin reads the head.
-func (s *snapshot) begin() (err error) {
-	const buffer = 256 << 10
-	packed := bufio.NewReaderSize(s.read, buffer)
-	s.first, _ = packed.Peek(tarMagicAt + len(tarMagic)) // what is shorter is no snapshot
-	s.first = bytes.Clone(s.first)
-	s.from = packed
-	if bytes.HasPrefix(s.first, []byte(gzipMagic)) {
-		if s.from, err = gzip.NewReader(packed); err != nil {
+// readHead sets up decompression if needed and reads the head without consuming it.
+func (s *snapshot) readHead() (err error) {
+	const bufferBytes = 256 << 10
+	raw := bufio.NewReaderSize(s.input, bufferBytes)
+	s.prefix, _ = raw.Peek(tarMagicOffset + len(tarMagic)) // a short file is rejected below
+	s.prefix = bytes.Clone(s.prefix)
+	s.stream = raw
+	if bytes.HasPrefix(s.prefix, []byte(gzipMagic)) {
+		if s.stream, err = gzip.NewReader(raw); err != nil {
 			return s.explain(fmt.Errorf("%w: %w", checkpoint.ErrBadStream, err))
 		}
 	}
-	var seen bytes.Buffer
-	enough := errors.New("this is the head")
-	s.head, err = checkpoint.ReadStream(io.TeeReader(s.from, &seen), func(checkpoint.Head) error { return enough }, nil)
-	if !errors.Is(err, enough) {
+	var consumed bytes.Buffer
+	errStop := errors.New("stop after the head")
+	s.head, err = checkpoint.ReadStream(
+		io.TeeReader(s.stream, &consumed),
+		func(checkpoint.Head) error { return errStop },
+		nil,
+	)
+	if !errors.Is(err, errStop) {
 		return s.explain(err)
 	}
-	s.from = io.MultiReader(&seen, s.from)
+	s.stream = io.MultiReader(&consumed, s.stream)
 	return nil
 }
 
@@ -219,75 +236,85 @@ func (s *snapshot) loader() (*locktable.Loader, error) {
 	return locktable.NewLoader(uint64(s.head.Index), uint64(s.head.Term), s.head.Meta)
 }
 
-// info describes a snapshot that has been read.
+// info summarizes a snapshot whose records have all been added to l.
 func (s *snapshot) info(l *locktable.Loader) (SnapshotInfo, error) {
 	table, err := l.Done(s.head.Hash, s.head.Count)
 	if err != nil {
 		return SnapshotInfo{}, s.explain(err)
 	}
 	info := SnapshotInfo{
-		Bytes: s.read.n, Saved: s.saved, Index: uint64(s.head.Index), Term: uint64(s.head.Term), Records: s.head.Count,
+		Bytes:    s.input.n,
+		Saved:    s.modTime,
+		Index:    uint64(s.head.Index),
+		Term:     uint64(s.head.Term),
+		Records:  s.head.Count,
 		LogError: s.logError,
 	}
-	info.describe(table)
-	info.GrantsIn = max(info.GrantsIn, s.pendingWait)
+	info.setFromTable(table)
+	info.GrantsIn = max(info.GrantsIn, s.pendingEmbargo)
 	for _, v := range s.head.Config.Voters {
 		info.Voters = append(info.Voters, v.Address)
 	}
 	return info, nil
 }
 
-// What other files begin with, and where a tar archive says what it is.
+// Magic numbers of other file formats.
 const (
-	gzipMagic  = "\x1f\x8b"
-	tarMagic   = "ustar"
-	tarMagicAt = 257
+	gzipMagic      = "\x1f\x8b"
+	tarMagic       = "ustar"
+	tarMagicOffset = 257
 )
 
-// explain says why a file cannot be used, and what helps.
+// explain adds the file name and a suggested remedy to an error from reading the snapshot.
 func (s *snapshot) explain(err error) error {
-	packed := map[string]string{"\xfd7zXZ\x00": "xz -dc", "\x28\xb5\x2f\xfd": "zstd -dc", "BZh": "bzip2 -dc", "\x04\x22\x4d\x18": "lz4 -dc"}
-	for magic, unpack := range packed {
-		if bytes.HasPrefix(s.first, []byte(magic)) {
-			return fmt.Errorf("read %s: %w\nIt is compressed. Decompress it: %s %s >unpacked.snap",
-				s.name, err, unpack, Quote(s.name))
+	decompressors := map[string]string{
+		"\xfd7zXZ\x00":     "xz -dc",
+		"\x28\xb5\x2f\xfd": "zstd -dc",
+		"BZh":              "bzip2 -dc",
+		"\x04\x22\x4d\x18": "lz4 -dc",
+	}
+	for magic, command := range decompressors {
+		if bytes.HasPrefix(s.prefix, []byte(magic)) {
+			return fmt.Errorf("read %s: %w\nThe file is compressed. Decompress it: %s %s >unpacked.snap",
+				s.name, err, command, Quote(s.name))
 		}
 	}
-	help := "It is no snapshot of lockd, or damaged: copy it once more from where it was saved, or take another one."
+	help := "The file is corrupt or is not a lockd snapshot. Copy it again from its source, or use another snapshot."
 	switch {
-	case s.read.ended() != nil:
-		return s.read.ended()
+	case s.input.ctxErr() != nil:
+		return s.input.ctxErr()
 	case errors.Is(err, checkpoint.ErrVersion), errors.Is(err, locktable.ErrVersion):
-		help = "A later version of lockd wrote it: use that version, or a newer one."
-	case s.read.n == 0:
-		help = "It is empty: take another one."
-	case len(s.first) == tarMagicAt+len(tarMagic) && string(s.first[tarMagicAt:]) == tarMagic:
-		help = fmt.Sprintf("It is an archive. Extract it: tar -xOf %s >unpacked.snap", Quote(s.name))
+		help = "The file was written by a newer version of lockd. Use that version or a later one."
+	case s.input.n == 0:
+		help = "The file is empty. Use another snapshot."
+	case len(s.prefix) == tarMagicOffset+len(tarMagic) && string(s.prefix[tarMagicOffset:]) == tarMagic:
+		help = fmt.Sprintf("The file is a tar archive. Extract it: tar -xOf %s >unpacked.snap", Quote(s.name))
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		help = fmt.Sprintf("It ends after %d bytes, too early: copy it once more from where it was saved, or take another one.", s.read.n)
+		help = fmt.Sprintf("The file is truncated after %d bytes. "+
+			"Copy it again from its source, or use another snapshot.", s.input.n)
 	case !errors.Is(err, checkpoint.ErrBadStream) && !errors.Is(err, locktable.ErrDamaged):
-		return err // a disk that is full
+		return err // unrelated to the file, such as a full disk
 	}
 	return fmt.Errorf("read %s: %w\n%s", s.name, err, help)
 }
 
-// watched tells how much has been read.
-type watched struct {
-	from     io.Reader
-	ended    func() error // why nothing more is to be read
-	tell     func(read, total int64)
+// progressReader is a cancelable reader that counts the bytes read and reports progress.
+type progressReader struct {
+	src      io.Reader
+	ctxErr   func() error // returns a non-nil error once reading should stop
+	progress func(read, total int64)
 	n, total int64
 }
 
 // Read implements io.Reader.
-func (w *watched) Read(b []byte) (int, error) {
-	if err := w.ended(); err != nil {
+func (r *progressReader) Read(b []byte) (int, error) {
+	if err := r.ctxErr(); err != nil {
 		return 0, err
 	}
-	n, err := w.from.Read(b)
-	w.n += int64(n)
-	if w.tell != nil {
-		w.tell(w.n, w.total)
+	n, err := r.src.Read(b)
+	r.n += int64(n)
+	if r.progress != nil {
+		r.progress(r.n, r.total)
 	}
 	return n, err
 }

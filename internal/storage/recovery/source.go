@@ -12,62 +12,62 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// source is the state and the log of a surviving node, from which a cluster is recovered.
+// source is the checkpoint and the log of the surviving node from which a cluster is recovered.
 type source struct {
-	store  checkpoint.Store
-	log    raft.Storage
-	mark   raft.Mark     // of the store
-	end    raft.Position // the last entry of the log
-	heard  raft.Term
-	config raft.Config // in force at the end
+	store       checkpoint.Store
+	log         raft.Storage
+	meta        raft.Mark     // position and configuration of the checkpoint
+	end         raft.Position // position of the last log entry
+	highestTerm raft.Term
+	config      raft.Config // configuration in effect at end
 }
 
-// openSource reads the whole checkpoint and the log. It fails if a checksum is wrong or the log
-// does not continue the checkpoint.
-func openSource(from nodestore.Store, id nodestore.Identity, log *slog.Logger) (_ *source, err error) {
+// openSource reads and verifies the checkpoint and the log. It fails if a checksum is wrong or the
+// log does not continue from the checkpoint.
+func openSource(nodeStore nodestore.Store, id nodestore.Identity, log *slog.Logger) (_ *source, err error) {
 	s := &source{}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.close())
 		}
 	}()
-	if s.store, err = from.OpenCheckpoint(nodestore.Identity{}, log); err != nil {
+	if s.store, err = nodeStore.OpenCheckpoint(nodestore.Identity{}, log); err != nil {
 		return nil, err
 	}
 	if err := s.store.Load(func(checkpoint.Record) error { return nil }); err != nil {
 		return nil, err
 	}
-	if s.log, err = from.OpenLog(id); err != nil {
+	if s.log, err = nodeStore.OpenLog(id); err != nil {
 		return nil, err
 	}
 	state, err := s.log.Load()
 	if err != nil {
 		return nil, err
 	}
-	s.mark, s.heard = s.store.Head().Mark, state.Hard.Term
-	return s, s.join(state)
+	s.meta, s.highestTerm = s.store.Head().Mark, state.Hard.Term
+	return s, s.findEnd(state)
 }
 
-// join finds where the log continues the checkpoint.
-func (s *source) join(state raft.State) error {
-	s.end, s.config = s.mark.Position, s.mark.Config
-	term := state.Base.Term
-	at := state.Base.Term // at the entry of the mark
+// findEnd checks that the log continues from the checkpoint, and sets s.end and s.config.
+func (s *source) findEnd(state raft.State) error {
+	s.end, s.config = s.meta.Position, s.meta.Config
+	lastTerm := state.Base.Term
+	termAtCheckpoint := state.Base.Term // the log's term at the checkpoint's index
 	for _, run := range state.Runs {
-		if term = run.Term; run.First <= s.mark.Index {
-			at = run.Term
+		if lastTerm = run.Term; run.First <= s.meta.Index {
+			termAtCheckpoint = run.Term
 		}
 	}
-	continues := s.mark.Index >= state.Base.Index && s.mark.Index <= state.Last && at == s.mark.Term
+	continues := s.meta.Index >= state.Base.Index && s.meta.Index <= state.Last && termAtCheckpoint == s.meta.Term
 	switch {
 	case continues:
-	case s.mark.Installed && s.mark.Index >= state.Base.Index:
-		return nil // a leader's snapshot, with no entry after it
+	case s.meta.Installed && s.meta.Index >= state.Base.Index:
+		return nil // a snapshot from the leader supersedes the log
 	default:
-		return fmt.Errorf("the saved state ends with entry %d of term %d, and the log, of entries %d to %d, does not go on from there",
-			s.mark.Index, s.mark.Term, state.Base.Index+1, state.Last)
+		return fmt.Errorf("checkpoint at index %d, term %d does not match the log, which has entries %d to %d",
+			s.meta.Index, s.meta.Term, state.Base.Index+1, state.Last)
 	}
-	s.end = raft.Position{Index: state.Last, Term: term}
+	s.end = raft.Position{Index: state.Last, Term: lastTerm}
 	if state.Base.Config.Index > s.config.Index {
 		s.config = state.Base.Config
 	}
@@ -91,27 +91,30 @@ func (s *source) close() (err error) {
 	return err
 }
 
-// copyTo copies the checkpoint into another nodestore.Store.
-func (s *source) copyTo(ctx context.Context, to nodestore.Store, log *slog.Logger) (err error) {
+// copyTo copies the checkpoint to dst.
+func (s *source) copyTo(ctx context.Context, dst nodestore.Store, log *slog.Logger) (err error) {
 	snapshot, err := s.store.Snapshot()
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, snapshot.Close()) }()
-	store, err := to.OpenCheckpoint(nodestore.Identity{}, log)
+	store, err := dst.OpenCheckpoint(nodestore.Identity{}, log)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	nothing := func(checkpoint.Record) error { return nil }
-	if err := store.Load(nothing); err != nil {
+	discard := func(checkpoint.Record) error { return nil }
+	if err := store.Load(discard); err != nil {
 		return err
 	}
-	staged, err := store.Restore(snapshot.Mark(), &watched{from: snapshot, ended: func() error { return context.Cause(ctx) }})
+	staged, err := store.Restore(
+		snapshot.Mark(),
+		&progressReader{src: snapshot, ctxErr: func() error { return context.Cause(ctx) }},
+	)
 	if err != nil {
 		return err
 	}
-	if err = staged.Load(nothing); err == nil {
+	if err = staged.Load(discard); err == nil {
 		err = staged.Commit()
 	}
 	if err != nil {
@@ -120,27 +123,27 @@ func (s *source) copyTo(ctx context.Context, to nodestore.Store, log *slog.Logge
 	return err
 }
 
-// applyBytes is about how much of a log is read at once.
-const applyBytes = 1 << 20
+// applyBatchBytes is the approximate amount of log data that is read at a time.
+const applyBatchBytes = 1 << 20
 
-// apply applies the rest of the log to a copy of the checkpoint, and returns a summary of the
-// result. The original must not receive entries that may never have been committed.
-func (s *source) apply(ctx context.Context, to nodestore.Store, log *slog.Logger) (info SnapshotInfo, err error) {
-	err = withState(to, log, func(state *replica.Replica, store checkpoint.Store) error {
-		writing, stop := context.WithCancel(context.WithoutCancel(ctx))
+// apply applies the remaining log entries to the copy of the checkpoint in dst, and summarizes the
+// result. It works on a copy because the entries may never have been committed.
+func (s *source) apply(ctx context.Context, dst nodestore.Store, log *slog.Logger) (info SnapshotInfo, err error) {
+	err = withState(dst, log, func(state *replica.Replica, store checkpoint.Store) error {
+		runCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 		defer stop()
-		ended := make(chan error, 1)
-		go func() { ended <- state.Run(writing) }()
+		runErr := make(chan error, 1)
+		go func() { runErr <- state.Run(runCtx) }()
 		err := s.replay(ctx, state)
 		stop()
-		if err = errors.Join(err, <-ended); err != nil {
+		if err = errors.Join(err, <-runErr); err != nil {
 			return err
 		}
-		if at := store.Head().Position; at != s.end {
-			return fmt.Errorf("the state ends at entry %d of term %d, but the log ends at entry %d of term %d",
-				at.Index, at.Term, s.end.Index, s.end.Term)
+		if pos := store.Head().Position; pos != s.end {
+			return fmt.Errorf("state ends at index %d, term %d, but the log ends at index %d, term %d",
+				pos.Index, pos.Term, s.end.Index, s.end.Term)
 		}
-		state.View(info.describe)
+		state.View(info.setFromTable)
 		return nil
 	})
 	return info, err
@@ -148,12 +151,12 @@ func (s *source) apply(ctx context.Context, to nodestore.Store, log *slog.Logger
 
 // replay applies the entries after the checkpoint.
 func (s *source) replay(ctx context.Context, state *replica.Replica) error {
-	config := s.mark.Config
-	for next := s.mark.Index + 1; next <= s.end.Index; {
+	config := s.meta.Config
+	for next := s.meta.Index + 1; next <= s.end.Index; {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		entries, err := s.log.Read(next, s.end.Index, applyBytes)
+		entries, err := s.log.Read(next, s.end.Index, applyBatchBytes)
 		if err != nil {
 			return err
 		}
@@ -168,7 +171,8 @@ func (s *source) replay(ctx context.Context, state *replica.Replica) error {
 		state.Apply(raft.Batch{Entries: entries, Results: make([]any, len(entries)), Config: config})
 		last := entries[len(entries)-1].Index()
 		if state.AppliedIndex() < last {
-			return fmt.Errorf("entry %d cannot be applied", state.AppliedIndex()+1) // why, the state's Run tells
+			// Replica.Run returns the cause.
+			return fmt.Errorf("cannot apply log entry %d", state.AppliedIndex()+1)
 		}
 		next = last + 1
 	}

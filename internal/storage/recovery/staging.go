@@ -10,19 +10,20 @@ import (
 )
 
 // Restore and Recover need write access only to the data directory, which may be a mount point.
-// They hold its lock, build the new node in nodestore.StagingDir inside it, and write the new
+// They lock it, build the new node in its subdirectory nodestore.StagingDir, and write the new
 // identity last. Then install swaps the files:
 //
 //  1. The old identity, log and state move to staging/previous, in that order.
-//  2. staging/previous gets its final name.
+//  2. staging/previous is renamed to its archive name.
 //  3. The new state moves into place, followed by the new identity.
 //
 // After a crash before step 1, the old node is intact. From step 1 until the end there is no
-// identity, so no node starts (see Unplaced), and another install completes the swap.
+// identity, so no node can start (see CheckInterrupted), and running install again completes the
+// swap.
 
 const (
-	previousDir = "previous" // in the staging directory
-	scratchDir  = "scratch"  // likewise
+	previousDir = "previous" // holds the old node during the swap
+	scratchDir  = "scratch"  // holds temporary copies of old directories
 
 	// legacySuffix names the sibling directory in which releases up to 0.2.0 built the new node.
 	legacySuffix = ".recovering"
@@ -32,26 +33,27 @@ const (
 type step int
 
 const (
-	stepCopied        step = iota // the checkpoint is in the staging directory
-	stepApplied                   // the rest of the log has been applied to it
-	stepNamed                     // the staging directory has its identity
-	stepIdentityMoved             // the data directory has no identity
+	stepCopied         step = iota // the checkpoint is in the staging directory
+	stepApplied                    // the rest of the log has been applied to it
+	stepIdentityStaged             // the new identity is in the staging directory
+	stepIdentityMoved              // the data directory has no identity
 	stepLogMoved
 	stepStateMoved
-	stepKept        // the old files are in their final directory
-	stepStatePlaced // only the new identity is missing
-	stepPlaced
+	stepArchived       // the old files are in their archive directory
+	stepStateInstalled // only the new identity is missing
+	stepInstalled
 	stepCount
 )
 
-// ErrUnplaced is wrapped by the error of a start with a data directory in which a recovery or a
-// restore was interrupted.
+// ErrInterrupted is wrapped by the error for a data directory in which a recovery or restore was
+// interrupted.
 var ErrUnplaced = errors.New("a recovery or restore of this data directory was interrupted")
 
-// Unplaced returns an error if dir has no node because a recovery or restore was interrupted. A
-// node that a supervisor started there would otherwise create an empty cluster.
+// CheckInterrupted returns an error wrapping [ErrInterrupted] if dir contains no node because a
+// recovery or restore was interrupted. Without this check, a node that a supervisor starts there
+// would create an empty cluster.
 func Unplaced(dir string) error {
-	path := followed(dir)
+	path := resolveLinks(dir)
 	staged := filepath.Join(path, nodestore.StagingDir)
 	switch {
 	case hasIdentity(path):
@@ -65,15 +67,16 @@ func Unplaced(dir string) error {
 }
 
 // DiscardStaged removes the files of a restore or recovery that was interrupted before the swap.
-// The caller holds the lock of dir and is about to run the old node, which makes them obsolete. If
-// the node were moved away later, Unplaced would offer them as the first node of a second cluster.
+// The caller must hold the lock on dir and be about to run the old node, which makes the staged
+// files obsolete. If they were kept and the old node were later moved away, CheckInterrupted would
+// suggest installing them, which would create a second cluster.
 func DiscardStaged(dir string) error {
 	s := staging{dataDir: dir}
 	if !exists(s.path()) {
 		return nil
 	}
 	if err := s.discard(); err != nil {
-		return fmt.Errorf("remove the files of an interrupted restore or recovery: %w", err)
+		return fmt.Errorf("remove files of interrupted restore or recovery: %w", err)
 	}
 	return syncDir(dir)
 }
@@ -81,7 +84,7 @@ func DiscardStaged(dir string) error {
 // staging replaces the node in a locked data directory.
 type staging struct {
 	dataDir string
-	purpose string           // "recovery" or "restore"; part of the name of the kept directory
+	purpose string           // "recovery" or "restore"; used in the archive's name
 	crash   func(step) error // simulates a crash in tests; may be nil
 	crashed bool
 }
@@ -90,9 +93,9 @@ func (s *staging) path(name ...string) string {
 	return filepath.Join(append([]string{s.dataDir, nodestore.StagingDir}, name...)...)
 }
 
-func (s *staging) reach(at step) (err error) {
+func (s *staging) crashPoint(reached step) (err error) {
 	if s.crash != nil {
-		err = s.crash(at)
+		err = s.crash(reached)
 		s.crashed = err != nil
 	}
 	return err
@@ -102,8 +105,8 @@ func (s *staging) reach(at step) (err error) {
 // usable.
 func (s *staging) interrupted() bool { return !hasIdentity(s.dataDir) && hasIdentity(s.path()) }
 
-// discard removes the staging directory, unless it contains files of the old node. That is the case
-// if an operator has put back only some of them after an interrupted swap.
+// discard removes the staging directory, unless it contains files of the old node. That happens if
+// an operator has moved back only some of them after an interrupted swap.
 func (s *staging) discard() error {
 	previous := s.path(previousDir)
 	if exists(filepath.Join(previous, nodestore.LogDir)) || exists(filepath.Join(previous, nodestore.StateDir)) {
@@ -112,8 +115,8 @@ func (s *staging) discard() error {
 	return os.RemoveAll(s.path())
 }
 
-// build calls fill with an empty staging directory and saves the identity that it returns. After
-// an error the data directory is unchanged. The caller must first install an interrupted swap.
+// build calls fill with an empty staging directory and saves the identity that fill returns. If it
+// fails, the data directory is unchanged. The caller must first complete any interrupted swap.
 func (s *staging) build(fill func(*nodestore.Dir) (nodestore.Identity, error)) (err error) {
 	if err := s.discard(); err != nil { // left by a crash before the swap
 		return err
@@ -135,35 +138,35 @@ func (s *staging) build(fill func(*nodestore.Dir) (nodestore.Identity, error)) (
 	if err := d.Save(id); err != nil {
 		return err
 	}
-	return s.reach(stepNamed)
+	return s.crashPoint(stepIdentityStaged)
 }
 
-// install moves the staged node into the data directory, or completes an interrupted move. It
-// returns the directory to which it has moved the old node, if any.
-func (s *staging) install() (kept string, err error) {
-	if exists(s.path(nodestore.StateDir)) { // otherwise the state in the data directory is the new one
-		if kept, err = s.keepOld(); err != nil {
+// install moves the staged node into the data directory, or completes an interrupted swap. It
+// returns the directory in which it archived the old node, if any.
+func (s *staging) install() (archive string, err error) {
+	if exists(s.path(nodestore.StateDir)) { // otherwise the new state is already in place
+		if archive, err = s.archiveOld(); err != nil {
 			return "", err
 		}
-		if err := rename(s.path(nodestore.StateDir), filepath.Join(s.dataDir, nodestore.StateDir)); err != nil {
+		if err := renameSync(s.path(nodestore.StateDir), filepath.Join(s.dataDir, nodestore.StateDir)); err != nil {
 			return "", err
 		}
-		if err := s.reach(stepStatePlaced); err != nil {
+		if err := s.crashPoint(stepStateInstalled); err != nil {
 			return "", err
 		}
 	}
-	if err := rename(s.path(nodestore.IdentityFile), filepath.Join(s.dataDir, nodestore.IdentityFile)); err != nil {
+	if err := renameSync(s.path(nodestore.IdentityFile), filepath.Join(s.dataDir, nodestore.IdentityFile)); err != nil {
 		return "", err
 	}
 	if err := os.RemoveAll(s.path()); err != nil {
 		return "", err
 	}
-	return kept, s.reach(stepPlaced)
+	return archive, s.crashPoint(stepInstalled)
 }
 
-// keepOld moves the files of the old node to a directory next to the data directory. If the parent
-// is not writable or is on another file system, it uses a subdirectory instead.
-func (s *staging) keepOld() (kept string, err error) {
+// archiveOld moves the files of the old node to a sibling of the data directory. If the parent is
+// not writable or is on another file system, it uses a subdirectory instead.
+func (s *staging) archiveOld() (archive string, err error) {
 	previous := s.path(previousDir)
 	for i, name := range []string{nodestore.IdentityFile, nodestore.LogDir, nodestore.StateDir} {
 		old := filepath.Join(s.dataDir, name)
@@ -173,10 +176,10 @@ func (s *staging) keepOld() (kept string, err error) {
 		if err := os.MkdirAll(previous, 0o700); err != nil {
 			return "", err
 		}
-		if err := errors.Join(syncDir(s.path()), rename(old, filepath.Join(previous, name))); err != nil {
-			return "", fmt.Errorf("%w: correct this and repeat the command", err)
+		if err := errors.Join(syncDir(s.path()), renameSync(old, filepath.Join(previous, name))); err != nil {
+			return "", fmt.Errorf("%w: fix the problem and run the command again", err)
 		}
-		if err := s.reach(stepIdentityMoved + step(i)); err != nil {
+		if err := s.crashPoint(stepIdentityMoved + step(i)); err != nil {
 			return "", err
 		}
 	}
@@ -184,13 +187,13 @@ func (s *staging) keepOld() (kept string, err error) {
 		return "", nil
 	}
 	prefix := nodestore.KeptPrefix + s.purpose + "-"
-	kept = unused(s.dataDir + "." + prefix)
-	if err = rename(previous, kept); err != nil && exists(previous) {
-		kept = unused(filepath.Join(s.dataDir, prefix))
-		err = rename(previous, kept)
+	archive = unusedPath(s.dataDir + "." + prefix)
+	if err = renameSync(previous, archive); err != nil && exists(previous) {
+		archive = unusedPath(filepath.Join(s.dataDir, prefix))
+		err = renameSync(previous, archive)
 	}
 	if err != nil {
 		return "", err
 	}
-	return kept, s.reach(stepKept)
+	return archive, s.crashPoint(stepArchived)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // TestStartDiscardsAbandonedStaging runs the old node after a recovery was interrupted before the
-// swap. When the node is moved away later, the abandoned one must not take its place.
+// swap. If the old node is later moved away, the abandoned staged node must not replace it.
 func TestStartDiscardsAbandonedStaging(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -15,16 +15,16 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// waitAfter returns the wait that the options request. Sessions that were opened after the snapshot
-// was saved are unknown, so the default is the maximum TTL.
-func waitAfter(noWait bool, waitFor time.Duration) time.Duration {
+// requestedEmbargo returns the embargo that the options request. Sessions that were opened after
+// the snapshot was saved are unknown, so the default is the maximum session TTL.
+func requestedEmbargo(noWait bool, waitFor time.Duration) time.Duration {
 	if noWait {
 		return 0
 	}
 	return cmp.Or(waitFor, session.TTLMax)
 }
 
-// CheckWait returns an error if a wait is negative.
+// ValidateWait returns an error if waitFor is negative.
 func CheckWait(waitFor time.Duration) error {
 	if waitFor < 0 {
 		return fmt.Errorf("WaitFor %v is negative", waitFor)
@@ -32,23 +32,24 @@ func CheckWait(waitFor time.Duration) error {
 	return nil
 }
 
-// settleWait returns the time for which the node in d will grant nothing after its first start.
+// resolveEmbargo returns the duration for which the node in d will grant no locks after its first
+// start.
 //
-// The state may contain the remainder of an earlier wait, which protects the holders of an even
-// older cluster. By default that wait continues. An explicit option replaces it.
-func settleWait(d nodestore.Store, earlier time.Duration, noWait bool, waitFor time.Duration, log *slog.Logger) (
+// The state may contain the remainder of an earlier embargo, which protects the holders in an even
+// older cluster. By default that embargo continues. An explicit option overrides it.
+func resolveEmbargo(d nodestore.Store, earlier time.Duration, noWait bool, waitFor time.Duration, log *slog.Logger) (
 	time.Duration, error,
 ) {
-	wait := waitAfter(noWait, waitFor)
+	wait := requestedEmbargo(noWait, waitFor)
 	if wait >= earlier || !noWait && waitFor == 0 {
 		return max(wait, earlier), nil
 	}
-	// The first start can only extend a wait. An intermediate incarnation discards it, which works
-	// at every cluster version.
-	discard := &locktable.Incarnate{Exact: true, ResetEmbargo: true}
-	_, _ = rand.Read(discard.Incarnation[:]) // never fails
+	// The first start can only extend an embargo. To shorten it, apply an intermediate incarnation
+	// that resets it, which works at every cluster version.
+	reset := &locktable.Incarnate{Exact: true, ResetEmbargo: true}
+	_, _ = rand.Read(reset.Incarnation[:]) // never fails
 	return wait, withState(d, log, func(state *replica.Replica, store checkpoint.Store) error {
-		_, err := state.Found(store.Head().Config, discard)
+		_, err := state.Found(store.Head().Config, reset)
 		return err
 	})
 }
