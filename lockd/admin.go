@@ -36,31 +36,35 @@ type OrderDone struct {
 // admin is the HTTP port.
 func (n *node) admin() http.Handler {
 	mux := admin.New(admin.Options{
-		Metrics: n.config.Metrics, Pprof: n.config.Pprof, Ready: n.ready, Logger: n.log,
+		Metrics: n.config.Metrics, Pprof: n.config.Pprof, Logger: n.log,
 		CatchUp: n.catchUp, Save: n.save, Warning: n.warning,
+		Ready:  func(ctx context.Context) error { return setErrorCode(ctx, n.ready(ctx)) },
 		Status: func(ctx context.Context) (any, error) { return n.status(ctx) },
 	})
 	admin.Report(mux, "/gossip", func(context.Context) ([]GossipMember, error) { return n.gossipMembers(), nil })
-	admin.Report(mux, "/cluster/health", n.health)
+	admin.Report(mux, "/cluster/health", func(ctx context.Context) (*ClusterHealth, error) {
+		health, err := n.health(ctx)
+		return health, setErrorCode(ctx, err)
+	})
 	admin.Handle(mux, "/cluster/init", func(ctx context.Context, _ struct{}) (OrderDone, error) {
-		return OrderDone{"the cluster was created"}, n.init(ctx)
+		return OrderDone{"the cluster was created"}, setErrorCode(ctx, n.init(ctx))
 	})
 	admin.Handle(mux, "/cluster/join", func(ctx context.Context, o JoinOrder) (OrderDone, error) {
 		auditAdmin(ctx, AuditDetails{Node: o.Seed})
 		done, err := n.seekAt(ctx, o.Seed)
-		return OrderDone{done}, err
+		return OrderDone{done}, setErrorCode(ctx, err)
 	})
 	admin.Handle(mux, "/cluster/order", func(ctx context.Context, o Order) (OrderDone, error) {
 		auditAdmin(ctx, AuditDetails{Action: string(o.Kind), Node: o.Node, Force: o.Force})
 		done, err := n.order(ctx, o)
-		return OrderDone{done}, err
+		return OrderDone{done}, setErrorCode(ctx, err)
 	})
 	admin.Handle(mux, "/cluster/end-wait", n.serveEndWait)
 	admin.Handle(mux, "/keyring", func(ctx context.Context, o KeyOrder) (OrderDone, error) {
 		auditAdmin(ctx, AuditDetails{Action: string(o.Kind)}) // without the key, which is a secret
-		return OrderDone{"all nodes have followed"}, n.rotate(ctx, o)
+		return OrderDone{"all nodes have followed"}, setErrorCode(ctx, n.rotate(ctx, o))
 	})
 	// It changes nothing, but keeps the disk and the others busy.
 	admin.Handle(mux, "/doctor", func(ctx context.Context, _ struct{}) (*Checkup, error) { return n.check(ctx) })
-	return mux
+	return withResponseHeader(mux)
 }

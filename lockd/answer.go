@@ -17,19 +17,23 @@ func (n *node) answer(ctx context.Context, from tcp.Asker, b []byte) ([]byte, er
 	if err := json.Unmarshal(b, &q); err != nil {
 		return nil, fmt.Errorf("the question is not understood: %w", err)
 	}
-	var r peers.Reply
-	var err error
+	r, err := n.dispatchPeerRequest(ctx, from, &q)
+	return peers.EncodeResponse(&q, r, err)
+}
+
+// dispatchPeerRequest passes a peer RPC to the component that handles it.
+func (n *node) dispatchPeerRequest(ctx context.Context, from tcp.Asker, q *peers.Question) (r peers.Reply, err error) {
 	switch {
 	case q.Prepare != nil, !q.Active.IsZero():
-		r, err = n.participant.Answer(from, &q)
+		r, err = n.participant.Answer(from, q)
 	case q.Order != nil, q.Health, q.Moved != "":
 		if !n.hasJoined() && q.Health {
-			return nil, errors.New(cluster.NotLeading)
+			return r, cluster.ErrNotLeader
 		}
 		if !n.hasJoined() {
-			return nil, errJoining
+			return r, errJoining
 		}
-		r, err = n.cluster.Answer(ctx, from, &q)
+		r, err = n.cluster.Answer(ctx, from, q)
 	case (q.Locate || q.Join) && !n.hasJoined():
 		err = errJoining
 	case q.Locate:
@@ -42,8 +46,5 @@ func (n *node) answer(ctx context.Context, from tcp.Asker, b []byte) ([]byte, er
 	default:
 		err = errors.New("the question is not understood: another version of lockd has asked it")
 	}
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(r)
+	return r, err
 }

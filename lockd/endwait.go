@@ -45,7 +45,7 @@ func (n *node) endWait(ctx context.Context) (string, error) {
 func (n *node) serveEndWait(ctx context.Context, _ struct{}) (OrderDone, error) {
 	auditAdmin(ctx, AuditDetails{Action: string(OrderEndWait)})
 	done, err := n.endWait(ctx)
-	return OrderDone{done}, err
+	return OrderDone{done}, setErrorCode(ctx, err)
 }
 
 // applyRestoreSettings handles Config.NoWait and Config.TokenFloor on a node of an existing

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lockd/lockd/internal/cluster"
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
 	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/membership"
@@ -31,8 +30,9 @@ func (n *node) init(ctx context.Context) error {
 	return n.initRequests.Create(ctx, n.joined)
 }
 
-// NobodyMet is in the text of an error of Join where no node has been met at the address.
-const NobodyMet = "no node is met there"
+// NobodyMet is a substring of the error that Join returns if no node responds at the address. New
+// code should compare [ErrorCodeOf] with [CodeSeedUnreachable] instead.
+const NobodyMet = peers.LegacySeedUnreachable
 
 // Join looks for a cluster at a gossip or Raft address, in the format of membership.ParseSeed. It
 // returns when this node has been admitted, or with the reason why it has not. The node must have
@@ -62,7 +62,7 @@ func (n *node) seekAt(ctx context.Context, text string) (string, error) {
 	n.finder.AddSeed(seed)
 	gossipErr := n.gossip.Join(ctx, seed)
 	if gossipErr != nil && (already || !n.joinsWithin(ctx, raftSeedTimeout)) {
-		return "", fmt.Errorf(NobodyMet+": %w", gossipErr)
+		return "", peers.WithCode(CodeSeedUnreachable, fmt.Errorf(NobodyMet+": %w", gossipErr))
 	}
 	if already {
 		return n.cluster.Admission(ctx, "in the cluster %x already")
@@ -125,8 +125,9 @@ func (s *Server) Order(ctx context.Context, o Order) (string, error) {
 	return n.order(ctx, o)
 }
 
-// Removed begins the reason that a node gives for not serving after it was removed from its cluster.
-const Removed = cluster.Removed
+// Removed is the prefix of the error message of a node that was removed from its cluster. New code
+// should compare [ErrorCodeOf] with [CodeRemoved] instead.
+const Removed = peers.LegacyRemoved
 
 // ClusterHealth is what the leader knows of the nodes of its cluster.
 type ClusterHealth = peers.ClusterHealth

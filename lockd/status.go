@@ -100,6 +100,8 @@ type NodeStatus struct {
 	ClusterVersion uint64   `json:"cluster_version"`
 	HeldBackBy     []string `json:"cluster_version_held_back_by,omitempty"`
 	Waits          string   `json:"waits_for,omitempty"` // of a node without a cluster: why it has none yet
+	// WaitsCode is the error code of Waits, if it has one.
+	WaitsCode ErrorCode `json:"waits_for_code,omitempty"`
 	// Removed is set if the node was removed from its cluster. The other fields then describe the
 	// cluster as it was before the removal.
 	Removed string `json:"removed,omitempty"`
@@ -163,6 +165,7 @@ func (n *node) status(ctx context.Context) (NodeStatus, error) {
 		}
 		if err := n.whyJoining(); err != nil {
 			s.Waits, s.RestoreBlocked = err.Error(), errors.Is(err, bootstrap.ErrRestoreBlocked)
+			s.WaitsCode = ErrorCodeOf(err)
 		}
 		return s, nil
 	}

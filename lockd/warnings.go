@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/lockd/lockd/internal/cluster"
+	"github.com/lockd/lockd/internal/cluster/peers"
 )
 
 // warning returns the problems that /ready reports with status 200. A full disk is one of them: an
@@ -34,6 +35,9 @@ func (n *node) whyJoining() error {
 		if err == nil || !strings.Contains(err.Error(), m) {
 			err = errors.Join(err, errors.New(m))
 		}
+	}
+	if len(n.tlsMismatches.Recent()) > 0 {
+		return peers.WithCode(CodeTLSMismatch, err)
 	}
 	return err
 }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -69,11 +70,11 @@ func (n *Node) Answer(ctx context.Context, from tcp.Asker, q *peers.Question) (r
 	case q.Moved != "":
 		err = n.receiveAddress(ctx, from, q.Moved)
 	case q.Order != nil && !leads:
-		err = errors.New(NotLeading + "; the same order again is safe")
+		err = fmt.Errorf("%w; it is safe to retry the command", ErrNotLeader)
 	case q.Order != nil:
 		r.Done, err = n.executeAsLeader(ctx, *q.Order)
 	case !leads:
-		err = errors.New(NotLeading)
+		err = ErrNotLeader
 	default:
 		r.Health, err = n.Health(ctx)
 	}

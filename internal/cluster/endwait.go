@@ -21,7 +21,7 @@ func (n *Node) endWait(ctx context.Context, s raft.Status, o peers.Order) (strin
 	}
 	ended, err := n.Leader.EndWait(ctx, s.Term)
 	if _, ok := errors.AsType[*raft.NotLeaderError](err); ok {
-		return "", errors.New(NotLeading)
+		return "", ErrNotLeader
 	}
 	switch {
 	case err != nil:

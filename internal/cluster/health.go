@@ -83,7 +83,7 @@ const healthWait = 2 * time.Second
 func (n *Node) Health(ctx context.Context) (*peers.ClusterHealth, error) {
 	return retry(ctx, healthWait, healthWait/10, func() (h *peers.ClusterHealth, again bool, err error) {
 		h, err = n.healthNow(ctx)
-		return h, err != nil && !strings.Contains(err.Error(), Removed), err
+		return h, err != nil && peers.CodeOf(err) != peers.CodeRemoved, err
 	})
 }
 
@@ -108,9 +108,6 @@ func (n *Node) healthNow(ctx context.Context) (*peers.ClusterHealth, error) {
 	}
 	return r.Health, err
 }
-
-// Removed begins the reason that a node gives for not serving after it was removed from its cluster.
-const Removed = "this node was removed from its cluster"
 
 // NoLeader returns why the node has no leader. It queries the other members, because a removed node
 // cannot detect its removal from its own log.

@@ -91,7 +91,7 @@ func (n *Node) Join(ctx context.Context, from tcp.Asker) error {
 	case err != nil:
 		return err
 	case s.Role != raft.Leader:
-		return errors.New(NotLeading)
+		return ErrNotLeader
 	case from.Cluster != n.Cluster:
 		return fmt.Errorf("the new node belongs to cluster %x, not %x", from.Cluster, n.Cluster)
 	case s.Config.Contains(from.ID):

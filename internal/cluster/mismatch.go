@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft/tcp"
 )
@@ -25,7 +26,8 @@ func Mismatches(log *tcp.MismatchLog, gossip *membership.Gossip) []string {
 	return list
 }
 
-var errMajorityDown = errors.New("no leader is known: most of the nodes are down, or cannot reach each other")
+var errMajorityDown = peers.WithCode(peers.CodeNoLeader,
+	errors.New("no leader is known: most of the nodes are down, or cannot reach each other"))
 
 // withMismatches adds the recent mismatches to the reason why the node has no leader. A mismatch
 // with a dialed peer replaces errMajorityDown, because that peer is running. An inbound mismatch
@@ -33,12 +35,15 @@ var errMajorityDown = errors.New("no leader is known: most of the nodes are down
 func (n *Node) withMismatches(err error) error {
 	log := n.Transport.Mismatches()
 	text := strings.Join(Mismatches(log, n.Gossip), "; ")
+	tlsErrors := log.Recent()
 	isOutbound := func(e *tcp.TLSError) bool { return !e.Inbound }
 	switch {
 	case text == "":
 		return err
-	case errors.Is(err, errMajorityDown) && slices.ContainsFunc(log.Recent(), isOutbound):
-		return errors.New("no leader is known: " + text)
+	case errors.Is(err, errMajorityDown) && slices.ContainsFunc(tlsErrors, isOutbound):
+		return peers.WithCode(peers.CodeTLSMismatch, errors.New("no leader is known: "+text))
+	case len(tlsErrors) > 0 && !errors.Is(err, errRemoved):
+		return peers.WithCode(peers.CodeTLSMismatch, fmt.Errorf("%w; %s", err, text))
 	}
 	return fmt.Errorf("%w; %s", err, text)
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
@@ -13,14 +12,14 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// NotLeading is in the error of a node that was taken for the leader.
-const NotLeading = "this node does not lead any more"
+// ErrNotLeader is returned when a request for the leader reaches another node.
+var ErrNotLeader = peers.WithCode(peers.CodeNotLeader, errors.New("this node is not the leader"))
 
 // Order carries out an order, here or at the leader, and says what was done. The others may take some time to hear of a new leader.
 func (n *Node) Order(ctx context.Context, o peers.Order) (string, error) {
 	return retry(ctx, orderTime, orderPause, func() (done string, again bool, err error) {
 		done, err = n.executeOnce(ctx, o)
-		return done, err != nil && strings.Contains(err.Error(), NotLeading), err
+		return done, peers.CodeOf(err) == peers.CodeNotLeader, err
 	})
 }
 

@@ -21,16 +21,19 @@ const (
 	removalInterval = time.Second            // between checks, and the timeout of each
 )
 
+// errRemoved is wrapped by the errors of a node that was removed from its cluster.
+var errRemoved = peers.WithCode(peers.CodeRemoved, errors.New(peers.LegacyRemoved))
+
 // errNotMember is the leader's response to a request from a node outside the configuration.
-var errNotMember = errors.New(Removed + ": the leader accepts requests from members only")
+var errNotMember = fmt.Errorf("%w: the leader accepts requests from members only", errRemoved)
 
 // removedError returns the error of a node whose cluster continues without it.
 func removedError(leader string) error {
-	return fmt.Errorf("%s, whose leader is %s: stop it, and do not recover it; "+
-		"with an empty directory it can join as a new node", Removed, leader)
+	return fmt.Errorf("%w, whose leader is %s: stop it, and do not recover it; "+
+		"with an empty directory it can join as a new node", errRemoved, leader)
 }
 
-// Removal returns an error that starts with [Removed] if another node has confirmed that this node
+// Removal returns an error that has [peers.CodeRemoved] if another node has confirmed that this node
 // is no longer a member. Otherwise it returns nil. It does not block.
 func (n *Node) Removal() error {
 	if err := n.removal.Load(); err != nil {
@@ -150,15 +153,15 @@ func (n *Node) isMember(ctx context.Context, from tcp.Asker) (bool, error) {
 func (n *Node) healthForNonMember(ctx context.Context, from tcp.Asker) (*peers.ClusterHealth, error) {
 	at := n.Role.Now()
 	if at.Leader.IsZero() || from.Cluster != n.Cluster && at.Role != raft.Leader {
-		return nil, errors.New(NotLeading)
+		return nil, ErrNotLeader
 	}
 	ctx, cancel := context.WithTimeout(ctx, removalInterval)
 	defer cancel()
 	if _, err := n.Raft.Read(ctx); err != nil {
-		return nil, fmt.Errorf("%s: %w", NotLeading, err)
+		return nil, fmt.Errorf("%w: %w", ErrNotLeader, err)
 	}
 	if member, err := n.isMember(ctx, from); member || err != nil {
-		return nil, errors.Join(errors.New(NotLeading), err) // the sender retries as a member
+		return nil, errors.Join(ErrNotLeader, err) // the sender retries as a member
 	}
 	return &peers.ClusterHealth{Leader: n.Directory.Name(at.Leader), Term: uint64(at.Term)}, nil
 }

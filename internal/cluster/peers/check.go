@@ -30,6 +30,9 @@ type PeerCheck struct {
 	UDPError    string `json:"gossip_udp_error,omitempty"`
 	TCPError    string `json:"gossip_tcp_error,omitempty"`
 
+	// RaftErrorCode is the code of RaftError, if it has one.
+	RaftErrorCode ErrorCode `json:"raft_error_code,omitempty"`
+
 	Clock ClockCheck `json:"clock"`
 }
 
@@ -128,7 +131,10 @@ func (k *Checker) check(ctx context.Context, o other) PeerCheck {
 	if o.client != "" {
 		ways.Go(func() { c.ClientError = said(k.knock(ctx, o.client)) })
 	}
-	ways.Go(func() { c.RaftError = said(k.compareClocks(ctx, o, &c)) })
+	ways.Go(func() {
+		err := k.compareClocks(ctx, o, &c)
+		c.RaftError, c.RaftErrorCode = said(err), CodeOf(err)
+	})
 	ways.Wait()
 	return c
 }

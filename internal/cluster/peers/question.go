@@ -3,6 +3,7 @@ package peers
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
@@ -36,6 +37,10 @@ type Question struct {
 	Locate bool `json:"locate,omitempty"`
 	// Join requests that the leader admit the sender as a learner.
 	Join bool `json:"join,omitempty"`
+
+	// ErrorCodes requests that a failure be reported in Response.Error. [Call] always sets it.
+	// Releases up to 0.2.0 neither set nor read it, and report failures as transport errors.
+	ErrorCodes bool `json:"error_codes,omitempty"`
 }
 
 // Reply answers a question.
@@ -45,21 +50,45 @@ type Reply struct {
 	Health   *ClusterHealth `json:"health,omitempty"`
 	Clock    *Reading       `json:"clock,omitempty"`
 	Location *Location      `json:"location,omitempty"`
+
+	// Error is set, and all other fields are empty, if a request with ErrorCodes failed.
+	Error *RemoteError `json:"error,omitempty"`
 }
 
 // Ask sends a question to the node at an address.
 func Ask(ctx context.Context, by *tcp.Transport, address string, q Question) (r Reply, err error) {
+	q.ErrorCodes = true
 	b, err := json.Marshal(q)
 	if err != nil {
 		return Reply{}, err
 	}
 	if b, err = by.Ask(ctx, address, b); err != nil {
+		if rejected, ok := errors.AsType[*tcp.DeclinedError](err); ok {
+			err = WithCode(LegacyCode(rejected.Reason), err)
+		}
 		return Reply{}, err
 	}
 	if err := json.Unmarshal(b, &r); err != nil {
 		return Reply{}, fmt.Errorf("the answer of %s: %w", address, err)
 	}
+	if r.Error != nil {
+		rejected := &tcp.DeclinedError{Reason: r.Error.Message}
+		return Reply{}, WithCode(r.Error.Code, fmt.Errorf("request to %s: %w", address, rejected))
+	}
 	return r, nil
+}
+
+// EncodeResponse converts the result of handling req into the return values of the transport's
+// request handler. If the sender does not support error codes, a failure is returned as an error
+// whose message the sender recognizes.
+func EncodeResponse(req *Question, resp Reply, err error) ([]byte, error) {
+	if err != nil {
+		if !req.ErrorCodes {
+			return nil, withLegacyText(err)
+		}
+		resp = Reply{Error: &RemoteError{Code: CodeOf(err), Message: err.Error()}}
+	}
+	return json.Marshal(resp)
 }
 
 // IDOf returns the Raft peer of a node that gossips.

@@ -1,0 +1,88 @@
+package lockd_test
+
+import (
+	"io"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
+)
+
+// checkErrorCode sends a GET request to n3 and checks the error code of the response. It also
+// checks that the body alone identifies the error, which the CLIs of old releases rely on.
+func checkErrorCode(t *testing.T, c *testcluster.Cluster, path string, want lockd.ErrorCode) {
+	t.Helper()
+	resp, err := httpOf(t, c, http.MethodGet, path, "")
+	if err != nil {
+		t.Fatalf("GET %s: %v", path, err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	body, _ := io.ReadAll(resp.Body)
+	if got := lockd.ResponseErrorCode(resp.Header, ""); got != want {
+		t.Errorf("GET %s: got code %q in the header, want %q", path, got, want)
+	}
+	if got := lockd.ResponseErrorCode(nil, string(body)); got != want {
+		t.Errorf("GET %s: got code %q from body %q, want %q", path, got, body, want)
+	}
+}
+
+func TestErrorCodeOfRemovedNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.StartBubble(t, 3, testcluster.BubbleHTTP)
+		mustOrder(t, c.Server(0), lockd.OrderTransfer, "n1")
+		mustOrder(t, c.Server(0), lockd.OrderDemote, "n3")
+		mustOrder(t, c.Server(0), lockd.OrderRemove, "n3")
+
+		// The node has not detected its removal yet, so the code comes from the leader.
+		_, err := c.Server(2).Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: "n2"})
+		if got := lockd.ErrorCodeOf(err); got != lockd.CodeRemoved {
+			t.Errorf("ErrorCodeOf(%v) = %q, want %q", err, got, lockd.CodeRemoved)
+		}
+		time.Sleep(4 * time.Second)
+		checkErrorCode(t, c, "/cluster/health", lockd.CodeRemoved)
+		checkErrorCode(t, c, "/ready", lockd.CodeRemoved)
+	})
+}
+
+func TestErrorCodeWithoutQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.StartBubble(t, 3, testcluster.BubbleHTTP)
+		c.Crash(0)
+		c.Crash(1)
+		time.Sleep(10 * time.Second)
+		checkErrorCode(t, c, "/cluster/health", lockd.CodeNoLeader)
+	})
+}
+
+func TestErrorCodeOfUnreachableSeed(t *testing.T) {
+	inWild(t, func(t *testing.T, w *wild) {
+		n := w.add(unaided(0))
+		w.run(n)
+		time.Sleep(3 * time.Second)
+		_, err := w.joinAt(n, 8)
+		if got := lockd.ErrorCodeOf(err); got != lockd.CodeSeedUnreachable {
+			t.Errorf("ErrorCodeOf(%v) = %q, want %q", err, got, lockd.CodeSeedUnreachable)
+		}
+	})
+}
+
+func TestErrorCodeOfTLSMismatch(t *testing.T) {
+	inWild(t, func(t *testing.T, w *wild) {
+		p := newPKI(t)
+		w.startThree(p.stage(lockd.TLSRequire))
+		member, joining := w.nodes[2], w.add()
+		w.restartWith(member, p.stage(noTLS))
+		w.run(joining)
+		time.Sleep(4 * time.Second)
+		if s := w.status(joining); s.WaitsCode != lockd.CodeTLSMismatch {
+			t.Errorf("got WaitsCode %q for %q, want %q", s.WaitsCode, s.Waits, lockd.CodeTLSMismatch)
+		}
+		_, err := member.server.Health(t.Context())
+		if got := lockd.ErrorCodeOf(err); got != lockd.CodeTLSMismatch {
+			t.Errorf("ErrorCodeOf(%v) = %q, want %q", err, got, lockd.CodeTLSMismatch)
+		}
+	})
+}
