@@ -129,29 +129,38 @@ func (n *Node) NoLeader(ctx context.Context) error {
 	defer cancel()
 	answers := make(chan *peers.ClusterHealth, len(members))
 	for _, p := range members {
-		go func() {
-			r, _ := peers.Ask(ctx, n.Transport, p.Address, peers.Question{Health: true}) // Health is nil on error
-			if r.Health != nil {
-				// The leader of another cluster may have taken over a member's address.
-				if by, err := n.Transport.Probe(ctx, p.Address); err != nil || by.Cluster != n.Cluster {
-					r.Health = nil
-				}
-			}
-			answers <- r.Health
-		}()
+		go func() { answers <- n.fetchHealth(ctx, p.Address) }()
 	}
 	err = errMajorityDown
 	for range members {
-		h := <-answers
-		switch own := n.Self.String(); {
+		switch h := <-answers; {
 		case h == nil:
-		case slices.ContainsFunc(h.Servers, func(s peers.ServerHealth) bool { return s.ID == own }):
+		case n.isListed(h):
 			err = fmt.Errorf("%s leads, and this node does not hear it: the leader must reach its Raft port, %s", h.Leader, n.Address)
 		default:
 			err = removedError(h.Leader)
 		}
 	}
 	return n.withMismatches(err)
+}
+
+// fetchHealth requests a health report from the node at address. It returns nil if the request
+// fails or if the node belongs to another cluster, which may have taken over a member's address.
+func (n *Node) fetchHealth(ctx context.Context, address string) *peers.ClusterHealth {
+	resp, err := peers.Ask(ctx, n.Transport, address, peers.Question{Health: true})
+	if err != nil || resp.Health == nil {
+		return nil
+	}
+	if remote, err := n.Transport.Probe(ctx, address); err != nil || remote.Cluster != n.Cluster {
+		n.Logger.Debug("ignored a health report from outside the cluster", slog.String("raft", address))
+		return nil
+	}
+	return resp.Health
+}
+
+// isListed reports whether a health report lists this node as a member.
+func (n *Node) isListed(h *peers.ClusterHealth) bool {
+	return slices.ContainsFunc(h.Servers, func(s peers.ServerHealth) bool { return s.ID == n.Self.String() })
 }
 
 // TellNoLeader logs why this node has no leader, once the reason has lasted for a while, and when there is a leader again.
@@ -195,7 +204,7 @@ func (n *Node) Admission(ctx context.Context, as string) (string, error) {
 	for range turns {
 		var h *peers.ClusterHealth
 		h, unheard = n.Health(ctx)
-		if unheard == nil && slices.ContainsFunc(h.Servers, func(s peers.ServerHealth) bool { return s.ID == n.Self.String() }) {
+		if unheard == nil && n.isListed(h) {
 			return n.Directory.Self.Name + " is " + fmt.Sprintf(as, n.Cluster), nil
 		}
 		select {

@@ -76,11 +76,7 @@ func (n *Node) joinLeaderGossip(ctx context.Context) error {
 	if err != nil || reply.Location == nil || reply.Location.Gossip == "" {
 		return err
 	}
-	seed, err := membership.ParseSeed(reply.Location.Gossip)
-	if err != nil {
-		return err
-	}
-	return n.Gossip.Join(ctx, seed)
+	return reply.Location.JoinGossip(ctx, n.Gossip)
 }
 
 // Join handles a request for admission that arrives on the Raft port. The sender repeats the

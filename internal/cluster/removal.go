@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -88,8 +86,8 @@ func (n *Node) checkRemoval(ctx context.Context, round int) error {
 	)
 	for _, address := range n.witnesses(s.Config, round) {
 		requests.Go(func() {
-			if leader, ok := n.excludedAt(ctx, address); ok {
-				first.Do(func() { removal = removedError(leader) })
+			if h := n.fetchHealth(ctx, address); h != nil && !n.isListed(h) {
+				first.Do(func() { removal = removedError(h.Leader) })
 				cancel()
 			}
 		})
@@ -121,22 +119,6 @@ func (n *Node) witnesses(c raft.Config, round int) []string {
 		return voters
 	}
 	return append(voters, others[round%len(others)])
-}
-
-// excludedAt reports whether the node at address belongs to this cluster and lists the members
-// without this node. It also returns the name of the leader.
-func (n *Node) excludedAt(ctx context.Context, address string) (leader string, excluded bool) {
-	r, err := peers.Ask(ctx, n.Transport, address, peers.Question{Health: true})
-	isSelf := func(s peers.ServerHealth) bool { return s.ID == n.Self.String() }
-	if err != nil || r.Health == nil || slices.ContainsFunc(r.Health.Servers, isSelf) {
-		return "", false
-	}
-	by, err := n.Transport.Probe(ctx, address)
-	if err != nil || by.Cluster != n.Cluster {
-		n.Logger.Debug("ignored a health report from outside the cluster", slog.String("raft", address))
-		return "", false
-	}
-	return r.Health.Leader, true
 }
 
 // isMember reports whether the sender of a request is in this node's latest configuration.

@@ -42,7 +42,6 @@ type bootstrap struct {
 	request   *request              // of an operator: create a cluster of this node alone
 	aborted   []nodestore.ClusterID // bootstraps that this node has coordinated, and aborted
 	opened    time.Time             // when the Raft port was first opened
-	listened  bool                  // whether the latest survey began after listenTime
 }
 
 // Options say what a node begins with.

@@ -28,9 +28,11 @@ var ErrRestoreBlocked = errors.New("only one node may be restored, and the other
 // survey probes the other nodes.
 func (f *bootstrap) survey(ctx context.Context, p *port) survey {
 	// Readiness is determined first, so that a ready survey includes every caller and seed.
-	f.listened = f.gossip == nil && isLoopback(p.advertise) ||
+	complete := f.gossip == nil && isLoopback(p.advertise) ||
 		time.Since(f.opened) >= listenTime && (f.gossip == nil || f.gossip.Asked())
-	return f.Finder.survey(ctx, p.transport, f.id.Peer())
+	s := f.Finder.survey(ctx, p.transport, f.id.Peer())
+	s.complete = complete
+	return s
 }
 
 // isLoopback reports whether only this machine can reach address.
@@ -51,7 +53,7 @@ func (f *bootstrap) checkVacant(s survey) error {
 		return fmt.Errorf("%w; %w: stop that node and move its data directory aside", err, ErrRestoreBlocked)
 	case err != nil:
 		return err
-	case !f.listened:
+	case !s.complete:
 		return errListening
 	case f.gossip != nil && f.id.Restored == nil:
 		return checkNoCluster(f.gossip.Members())
@@ -148,11 +150,7 @@ func (f *Finder) meet(ctx context.Context, leader sighting) error {
 			return nil
 		}
 	}
-	seed, err := membership.ParseSeed(leader.location.Gossip)
-	if err == nil {
-		err = f.gossip.Join(ctx, seed)
-	}
-	if err != nil {
+	if err := leader.location.JoinGossip(ctx, f.gossip); err != nil {
 		return fmt.Errorf("the leader, %v, admits only nodes that have its gossip key: %w", leader, err)
 	}
 	return nil

@@ -165,6 +165,8 @@ type survey struct {
 	members, restored []sighting
 	// unreachableCaller is the address of a caller that does not respond, or empty.
 	unreachableCaller string
+	// complete reports whether the survey started late enough to include every caller and seed.
+	complete bool
 }
 
 // survey probes all candidates and callers.

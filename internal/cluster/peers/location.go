@@ -1,6 +1,11 @@
 package peers
 
-import "github.com/lockd/lockd/raft"
+import (
+	"context"
+
+	"github.com/lockd/lockd/membership"
+	"github.com/lockd/lockd/raft"
+)
 
 // Location is a member's response to Question.Locate. It directs a new node to the leader.
 type Location struct {
@@ -16,4 +21,13 @@ type Location struct {
 	// Encrypted reports whether the member has a gossip key. Such a leader admits only nodes that
 	// have the key.
 	Encrypted bool `json:"encrypted,omitempty"`
+}
+
+// JoinGossip joins g to the gossip of the member that reported l.
+func (l *Location) JoinGossip(ctx context.Context, g *membership.Gossip) error {
+	seed, err := membership.ParseSeed(l.Gossip)
+	if err != nil {
+		return err
+	}
+	return g.Join(ctx, seed)
 }
