@@ -7,42 +7,54 @@ import (
 	"time"
 )
 
-// Policy says what autopilot may do.
+// Policy configures autopilot.
 type Policy struct {
-	// Size is the declared number of voters. 0: learners that want to be voters are promoted, and nobody is ever replaced or removed.
+	// Size is the target number of voters. If it is 0, every eligible learner is promoted, and no
+	// server is ever replaced or removed.
 	Size int
-	// Stable is how long a server must have been healthy to be promoted, and a leader in office to judge.
+	// Stable is how long a learner must be healthy before it is promoted. It is also how long a new
+	// leader waits before it makes any change.
 	Stable time.Duration
-	// Dead is how long a server must have been silent, to gossip and to the leader, to be replaced.
+	// Dead is how long a server must be unreachable, via both gossip and Raft, before it is
+	// replaced.
 	Dead time.Duration
-	// Lag is by how many entries a learner may be behind and still count as caught up.
+	// Lag is the maximum number of log entries by which a healthy server may trail the leader.
 	Lag uint64
 }
 
-// DefaultPolicy is autopilot without a declared size. A rolling restart of machines takes minutes, so the dead are waited for.
+// DefaultPolicy returns a policy without a target size. Dead is long enough to outlast the reboot
+// of a machine during a rolling restart.
 func DefaultPolicy() Policy {
 	return Policy{Stable: 10 * time.Second, Dead: 10 * time.Minute, Lag: 250}
 }
 
-// Server is what a leader knows of one of the configuration.
+// Server is the state of one cluster member as observed by the leader.
 type Server struct {
-	ID       string // how Advice names it
+	ID       string // identifies the server in Advice
 	Name     string
 	Voter    bool
-	NonVoter bool          // it wants to stay a learner
-	Leader   bool          // it is the leader that asks
-	Contact  time.Duration // since the leader last heard of it; negative: never
-	Gossip   Status        // informational; Fit and Advise ignore it
-	Behind   uint64        // entries that it does not have yet
-	Healthy  time.Duration // since when Fit has held without a break; 0: it does not
-	Silent   time.Duration // since when neither gossip nor the leader has heard of it; 0: one has
+	NonVoter bool // the server is configured to stay a learner
+	Leader   bool // the server is the leader
+	// Contact is the time since the server last responded to the leader. It is negative if the
+	// server has never responded.
+	Contact time.Duration
+	Gossip  Status // informational; Fit and Advise ignore it
+	// Behind is the number of log entries that the server lacks.
+	Behind uint64
+	// Healthy is how long the server has been continuously fit, or 0 if it is not fit. See
+	// [Policy.Fit].
+	Healthy time.Duration
+	// Silent is how long the server has been unreachable via both gossip and Raft, or 0 if it is
+	// reachable via either.
+	Silent time.Duration
 }
 
-// contactLate is how long a healthy server may be silent to the leader: some heartbeats.
-const contactLate = 500 * time.Millisecond
+// contactTimeout is the maximum time since a healthy server's last response to the leader. It spans
+// several heartbeats.
+const contactTimeout = 500 * time.Millisecond
 
 // InContact reports whether the server responds to the leader's heartbeats.
-func (s Server) InContact() bool { return s.Leader || s.Contact >= 0 && s.Contact <= contactLate }
+func (s Server) InContact() bool { return s.Leader || s.Contact >= 0 && s.Contact <= contactTimeout }
 
 // Fit reports whether the server is healthy: it responds to the leader and has caught up. Gossip is
 // ignored, because it also loses running servers, for example while a key is introduced.
@@ -50,10 +62,10 @@ func (p Policy) Fit(s Server) bool {
 	return s.Leader || s.InContact() && s.Behind <= p.Lag
 }
 
-// Action is what a leader should do.
+// An Action is a kind of configuration change that [Advise] recommends.
 type Action byte
 
-// Actions.
+// Autopilot actions.
 const (
 	Nothing Action = iota
 	Promote        // make a learner a voter
@@ -67,66 +79,86 @@ func (a Action) String() string {
 	return [...]string{"nothing", "promote", "replace", "remove", "swap"}[a]
 }
 
-// Advice is one step.
+// Advice is a recommendation for a single configuration change.
 type Advice struct {
 	Action Action
-	In     string // ID of the new voter: Promote, Replace, Swap
-	Out    string // ID of the server that is removed or demoted: Replace, Remove, Swap
-	Why    string // for people; for Nothing it may say what is waited for
+	In     string // ID of the new voter, for Promote, Replace and Swap
+	Out    string // ID of the removed or demoted server, for Replace, Remove and Swap
+	// Why is a human-readable explanation. For Nothing, it may describe the condition that
+	// autopilot is waiting for.
+	Why string
 }
 
-// Advise returns the next step for a leader that has been in office for the given time. It is a
-// pure function. The caller must not use it while a configuration change is in progress.
+// Advise returns the next configuration change for a node that has been the leader for the duration
+// leaderFor. It is a pure function. The caller must not use it while a configuration change is in
+// progress.
 //
-//   - A stable learner that requests a vote is promoted, up to the declared size if there is one.
+//   - A stable learner that requests promotion is promoted, up to the target size if there is one.
 //     If that would raise the quorum while a voter is silent, the two swap roles.
-//   - With a declared size, a dead voter is replaced by a stable learner, and otherwise stays.
-//   - With a declared size, a dead voter beyond that size is removed, and so is a dead learner.
+//   - With a target size, a dead voter is replaced if there is a stable learner.
+//   - With a target size, dead voters in excess of that size are removed, and so are dead learners.
 //
-// No step lowers fault tolerance, leaves fewer voters than declared, or removes or demotes a server
-// that is in contact with the leader.
-func Advise(p Policy, inOffice time.Duration, servers []Server) Advice {
+// No change lowers fault tolerance, reduces the voters below the target size, or removes or demotes
+// a server that is in contact with the leader.
+func Advise(p Policy, leaderFor time.Duration, servers []Server) Advice {
 	servers = slices.Clone(servers)
-	slices.SortFunc(servers, func(a, b Server) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
-	if inOffice < p.Stable {
-		return Advice{Why: fmt.Sprintf("the leader is new: it judges after %v", p.Stable)}
+	slices.SortFunc(servers, func(a, b Server) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
+	})
+	if leaderFor < p.Stable {
+		return Advice{Why: fmt.Sprintf("the leader was just elected; autopilot starts after %v", p.Stable)}
 	}
-	if len(voters(p, servers)) == 0 || Margin(voters(p, servers)) < 0 {
-		return Advice{Why: "nothing can be decided: " + count(voters(p, servers))}
+	if len(voterHealth(p, servers)) == 0 || Margin(voterHealth(p, servers)) < 0 {
+		return Advice{Why: "no quorum: " + describeQuorum(voterHealth(p, servers))}
 	}
-	learner, ready := standby(p, servers)
-	dead, gone := deadVoter(p, servers)
-	n := len(voters(p, servers))
+	learner, hasLearner := bestLearner(p, servers)
+	dead, hasDead := deadVoter(p, servers)
+	n := len(voterHealth(p, servers))
 	switch {
-	case gone && p.Size > 0 && n > p.Size:
-		return Advice{Action: Remove, Out: dead.ID, Why: fmt.Sprintf("%s has been silent for %v, and %d voters are more than the %d declared", dead.Name, dead.Silent, n, p.Size)}
-	case gone && p.Size > 0 && ready:
+	case hasDead && p.Size > 0 && n > p.Size:
 		return Advice{
-			Action: Replace, In: learner.ID, Out: dead.ID,
-			Why: fmt.Sprintf("%s has been silent for %v; %s has been healthy for %v", dead.Name, dead.Silent, learner.Name, learner.Healthy),
+			Action: Remove,
+			Out:    dead.ID,
+			Why: fmt.Sprintf("%s has been silent for %v, and %d voters exceed the target of %d",
+				dead.Name, dead.Silent, n, p.Size),
 		}
-	case ready && (p.Size == 0 || n < p.Size):
-		return promotion(p, servers, learner)
+	case hasDead && p.Size > 0 && hasLearner:
+		return Advice{
+			Action: Replace,
+			In:     learner.ID,
+			Out:    dead.ID,
+			Why: fmt.Sprintf("%s has been silent for %v; %s has been healthy for %v",
+				dead.Name, dead.Silent, learner.Name, learner.Healthy),
+		}
+	case hasLearner && (p.Size == 0 || n < p.Size):
+		return advisePromotion(p, servers, learner)
 	}
 	if p.Size > 0 {
 		if l, ok := deadLearner(p, servers); ok {
-			return Advice{Action: Remove, Out: l.ID, Why: fmt.Sprintf("the learner %s has been silent for %v", l.Name, l.Silent)}
+			return Advice{
+				Action: Remove,
+				Out:    l.ID,
+				Why:    fmt.Sprintf("learner %s has been silent for %v", l.Name, l.Silent),
+			}
 		}
 	}
-	if gone && p.Size > 0 {
-		return Advice{Why: fmt.Sprintf("%s has been silent for %v; no learner is there to replace it", dead.Name, dead.Silent)}
+	if hasDead && p.Size > 0 {
+		return Advice{
+			Why: fmt.Sprintf("%s has been silent for %v; no learner is available to replace it",
+				dead.Name, dead.Silent),
+		}
 	}
 	return Advice{}
 }
 
-// promotion returns the step that makes learner a voter without lowering fault tolerance.
+// advisePromotion returns the change that makes learner a voter without lowering fault tolerance.
 //
-// With one of three voters down, a fourth voter raises the quorum to three, so the failure of the
-// new voter would also stop the cluster. The learner takes the silent voter's vote instead.
-func promotion(p Policy, servers []Server, learner Server) Advice {
-	before := voters(p, servers)
+// With one of three voters down, a fourth voter raises the quorum to three, so a failure of the new
+// voter would stop the cluster. In that case the learner and the silent voter swap roles.
+func advisePromotion(p Policy, servers []Server, learner Server) Advice {
+	before := voterHealth(p, servers)
 	why := fmt.Sprintf("%s has been healthy for %v", learner.Name, learner.Healthy)
-	if healthy(before) == len(before) || Majority(len(before)+1) == Majority(len(before)) {
+	if countHealthy(before) == len(before) || Majority(len(before)+1) == Majority(len(before)) {
 		return Advice{Action: Promote, In: learner.ID, Why: why}
 	}
 	p.Dead = p.Stable // A demotion is reversible, so it need not wait as long as a removal.
@@ -134,10 +166,12 @@ func promotion(p Policy, servers []Server, learner Server) Advice {
 		why += fmt.Sprintf("; %s has been silent for %v", silent.Name, silent.Silent)
 		return Advice{Action: Swap, In: learner.ID, Out: silent.ID, Why: why}
 	}
-	return Advice{Why: fmt.Sprintf("promoting %s would lower fault tolerance: %s", learner.Name, count(before))}
+	return Advice{
+		Why: fmt.Sprintf("promoting %s would lower fault tolerance: %s", learner.Name, describeQuorum(before)),
+	}
 }
 
-func voters(p Policy, servers []Server) []Voter {
+func voterHealth(p Policy, servers []Server) []Voter {
 	var list []Voter
 	for _, s := range servers {
 		if s.Voter {
@@ -147,8 +181,8 @@ func voters(p Policy, servers []Server) []Voter {
 	return list
 }
 
-// standby returns the learner that has been stable for longest.
-func standby(p Policy, servers []Server) (best Server, ok bool) {
+// bestLearner returns the eligible learner that has been healthy the longest.
+func bestLearner(p Policy, servers []Server) (best Server, ok bool) {
 	for _, s := range servers {
 		if !s.Voter && !s.NonVoter && p.Fit(s) && s.Healthy >= p.Stable && (!ok || s.Healthy > best.Healthy) {
 			best, ok = s, true
@@ -157,20 +191,20 @@ func standby(p Policy, servers []Server) (best Server, ok bool) {
 	return best, ok
 }
 
-// deadVoter returns the voter that has been dead for longest.
-func deadVoter(p Policy, servers []Server) (worst Server, ok bool) {
+// deadVoter returns the voter that has been dead the longest.
+func deadVoter(p Policy, servers []Server) (oldest Server, ok bool) {
 	return longestDead(p, servers, func(s Server) bool { return s.Voter })
 }
 
-func deadLearner(p Policy, servers []Server) (worst Server, ok bool) {
+func deadLearner(p Policy, servers []Server) (oldest Server, ok bool) {
 	return longestDead(p, servers, func(s Server) bool { return !s.Voter })
 }
 
-func longestDead(p Policy, servers []Server, of func(Server) bool) (worst Server, ok bool) {
+func longestDead(p Policy, servers []Server, match func(Server) bool) (oldest Server, ok bool) {
 	for _, s := range servers {
-		if of(s) && !s.InContact() && s.Silent >= max(p.Dead, p.Stable) && (!ok || s.Silent > worst.Silent) {
-			worst, ok = s, true
+		if match(s) && !s.InContact() && s.Silent >= max(p.Dead, p.Stable) && (!ok || s.Silent > oldest.Silent) {
+			oldest, ok = s, true
 		}
 	}
-	return worst, ok
+	return oldest, ok
 }

@@ -14,11 +14,19 @@ import (
 
 const hour = time.Hour
 
-// servers reads a line such as "n1* n2 n3! l4 l5-": a leader, a healthy voter, one that is dead for an hour, a stable learner that
-// wants to be a voter, and one that does not. "?" is one that is silent for a minute, "~" a learner that has only come.
-// "/" marks a server that has just failed, and "%" a running server that has left gossip.
-func servers(line string) (list []membership.Server) {
-	for word := range strings.FieldsSeq(line) {
+// parseServers parses a cluster description such as "n1* n2 n3! l4 l5-". Names that start with "n"
+// are voters, and the others are learners. A server is healthy unless its suffix indicates
+// otherwise:
+//
+//	"*"  leader
+//	"!"  dead for an hour
+//	"?"  silent for a minute
+//	"/"  silent for a second
+//	"%"  running, but has left gossip
+//	"~"  healthy for only a second
+//	"-"  configured to stay a learner
+func parseServers(spec string) (list []membership.Server) {
+	for word := range strings.FieldsSeq(spec) {
 		name := strings.TrimRight(word, "*!?~-/%")
 		s := membership.Server{ID: name, Name: name, Voter: name[0] == 'n', Healthy: hour}
 		switch {
@@ -45,7 +53,7 @@ func servers(line string) (list []membership.Server) {
 func TestAdvise(t *testing.T) {
 	for _, test := range []struct {
 		size int
-		line string
+		spec string
 		want string
 		why  string
 	}{
@@ -53,40 +61,42 @@ func TestAdvise(t *testing.T) {
 		{0, "n1* n2 n3 l4", "promote l4", "l4 has been healthy for 1h"},
 		{0, "n1* n2 n3 l4-", "nothing", ""},
 		{0, "n1* n2 n3 l4~", "nothing", ""},
-		{0, "n1* n2 n3! l4", "swap n3 for l4", "n3 has been silent"}, // without a declared size, no server is removed
+		// Without a target size, no server is removed.
+		{0, "n1* n2 n3! l4", "swap n3 for l4", "n3 has been silent"},
 		{0, "n1* n2 n3? l4", "swap n3 for l4", ""},
 		{0, "n1* n2 n3/ l4", "nothing", "would lower fault tolerance"},
 		{5, "n1* n2 n3? l4", "swap n3 for l4", ""},
 		{0, "n1* n2 n3 n4? l5", "promote l5", ""}, // the quorum stays at three
 		{3, "n1* n2 n3% l4", "nothing", ""},
-		{0, "n1* n2 n3! l4!", "nothing", ""}, // not even a learner
-		{3, "n1* n2 n3 l4", "nothing", ""},   // it stands by
-		{3, "n1* n2 l4", "promote l4", ""},   // a seat is free
-		{3, "n1* n2 n3!", "nothing", "no learner is there"},
+		{0, "n1* n2 n3! l4!", "nothing", ""}, // a dead learner is not removed either
+		{3, "n1* n2 n3 l4", "nothing", ""},   // l4 remains a standby
+		{3, "n1* n2 l4", "promote l4", ""},   // below the target size
+		{3, "n1* n2 n3!", "nothing", "no learner is available"},
 		{3, "n1* n2 n3! l4", "replace n3 by l4", "n3 has been silent for 1h"},
-		{3, "n1* n2 n3! l4-", "nothing", "no learner is there"},
-		{3, "n1* n2 n3! l4~", "nothing", "no learner is there"},
-		{3, "n1* n2 n3? l4", "nothing", ""}, // a restart of the machine takes minutes
-		{3, "n1* n2! n3! l4", "nothing", "1 of 3 voters are healthy and 2 are needed (n2, n3 down)"},
-		{3, "n1* n2 n3 n4!", "remove n4", "4 voters are more than the 3 declared"},
+		{3, "n1* n2 n3! l4-", "nothing", "no learner is available"},
+		{3, "n1* n2 n3! l4~", "nothing", "no learner is available"},
+		{3, "n1* n2 n3? l4", "nothing", ""}, // n3 may be rebooting
+		{3, "n1* n2! n3! l4", "nothing", "1 of 3 voters are healthy, 2 required (n2, n3 down)"},
+		{3, "n1* n2 n3 n4!", "remove n4", "4 voters exceed the target of 3"},
 		{3, "n1* n2 n3 n4! l5", "remove n4", ""},
-		{5, "n1* n2 n3 n4! n5! l6 l7", "replace n4 by l6", ""}, // one after the other
-		{3, "n1* n2 n3 l4!", "remove l4", "the learner l4"},
-		{3, "n1* n2 n3! l4!", "remove l4", ""}, // the voter keeps its seat
+		{5, "n1* n2 n3 n4! n5! l6 l7", "replace n4 by l6", ""}, // one change at a time
+		{3, "n1* n2 n3 l4!", "remove l4", "learner l4"},
+		{3, "n1* n2 n3! l4!", "remove l4", ""}, // the dead voter is kept
 	} {
 		p := membership.DefaultPolicy()
 		p.Size = test.size
-		got := membership.Advise(p, hour, servers(test.line))
-		if text := describe(got); text != test.want || !strings.Contains(got.Why, test.why) {
-			t.Errorf("%d declared, %s: %s (%s), want %s (%s)", test.size, test.line, text, got.Why, test.want, test.why)
+		got := membership.Advise(p, hour, parseServers(test.spec))
+		if text := formatAdvice(got); text != test.want || !strings.Contains(got.Why, test.why) {
+			t.Errorf("size %d, servers %s: got %s (%s), want %s (%s)",
+				test.size, test.spec, text, got.Why, test.want, test.why)
 		}
-		if early := membership.Advise(p, time.Second, servers(test.line)); early.Action != membership.Nothing {
-			t.Errorf("%s: a leader of one second advises %s", test.line, describe(early))
+		if early := membership.Advise(p, time.Second, parseServers(test.spec)); early.Action != membership.Nothing {
+			t.Errorf("servers %s: got %s one second after the election, want nothing", test.spec, formatAdvice(early))
 		}
 	}
 }
 
-func describe(a membership.Advice) string {
+func formatAdvice(a membership.Advice) string {
 	switch a.Action {
 	case membership.Promote:
 		return "promote " + a.In
@@ -101,52 +111,54 @@ func describe(a membership.Advice) string {
 	}
 }
 
-// Whatever the cluster looks like: the advice can be decided, keeps the declared size and the healthy, and comes to an end.
-func TestAdviseNeverShrinksNorStrands(t *testing.T) {
+// TestAdviseInvariants checks, for random clusters, that advice preserves the quorum,
+// the target size and all healthy servers, and that it terminates.
+func TestAdviseInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := membership.DefaultPolicy()
 		p.Size = rapid.IntRange(0, 7).Draw(t, "size")
 		words := []string{"n1*"}
 		for i := range rapid.IntRange(0, 8).Draw(t, "servers") {
 			kind := rapid.SampledFrom([]string{"n", "l"}).Draw(t, "kind")
-			mark := rapid.SampledFrom([]string{"", "!", "?", "~", "-", "/", "%"}).Draw(t, "mark")
-			words = append(words, fmt.Sprintf("%s%d%s", kind, i+2, mark))
+			suffix := rapid.SampledFrom([]string{"", "!", "?", "~", "-", "/", "%"}).Draw(t, "mark")
+			words = append(words, fmt.Sprintf("%s%d%s", kind, i+2, suffix))
 		}
-		list := servers(strings.Join(words, " "))
+		list := parseServers(strings.Join(words, " "))
 		for step := 0; ; step++ {
 			if step > 20 {
-				t.Fatalf("%v: no end of advice", words)
+				t.Fatalf("%v: advice does not terminate", words)
 			}
 			a := membership.Advise(p, hour, list)
 			if a.Action == membership.Nothing {
 				return
 			}
-			next := follow(t, list, a)
-			before, after := count(p, list), count(p, next)
+			next := applyAdvice(t, list, a)
+			before, after := voterHealth(p, list), voterHealth(p, next)
 			if err := membership.CheckQuorum(before, after); err != nil {
-				t.Fatalf("%v: %s: %v", words, describe(a), err)
+				t.Fatalf("%v: %s: %v", words, formatAdvice(a), err)
 			}
 			if p.Size > 0 && len(after) < min(p.Size, len(before)) {
-				t.Fatalf("%v: %s leaves %d voters of %d declared", words, describe(a), len(after), p.Size)
+				t.Fatalf("%v: %s leaves %d voters, below the target of %d", words, formatAdvice(a), len(after), p.Size)
 			}
 			if membership.Margin(after) < membership.Margin(before) {
-				t.Fatalf("%v: %s takes the margin from %d to %d", words, describe(a), membership.Margin(before), membership.Margin(after))
+				t.Fatalf("%v: %s lowers the margin from %d to %d",
+					words, formatAdvice(a), membership.Margin(before), membership.Margin(after))
 			}
 			down := len(after) - membership.Majority(len(after)) - membership.Margin(after)
 			if down > 0 && membership.Majority(len(after)) > membership.Majority(len(before)) {
-				t.Fatalf("%v: %s raises the quorum while %d voters are down", words, describe(a), down)
+				t.Fatalf("%v: %s raises the quorum while %d voters are down", words, formatAdvice(a), down)
 			}
 			list = next
 		}
 	})
 }
 
-func follow(t *rapid.T, list []membership.Server, a membership.Advice) (next []membership.Server) {
+func applyAdvice(t *rapid.T, list []membership.Server, a membership.Advice) (next []membership.Server) {
 	for _, s := range list {
 		switch s.ID {
 		case a.Out:
-			if s.Leader || p0.Fit(s) {
-				t.Fatalf("%s removes one that is well", describe(a))
+			if s.Leader || defaultPolicy.Fit(s) {
+				t.Fatalf("%s removes or demotes a healthy server", formatAdvice(a))
 			}
 			if a.Action != membership.Swap {
 				continue
@@ -154,7 +166,7 @@ func follow(t *rapid.T, list []membership.Server, a membership.Advice) (next []m
 			s.Voter = false
 		case a.In:
 			if s.Voter || s.NonVoter {
-				t.Fatalf("%s promotes what it should not", describe(a))
+				t.Fatalf("%s promotes an ineligible server", formatAdvice(a))
 			}
 			s.Voter = true
 		}
@@ -163,9 +175,9 @@ func follow(t *rapid.T, list []membership.Server, a membership.Advice) (next []m
 	return next
 }
 
-var p0 = membership.DefaultPolicy()
+var defaultPolicy = membership.DefaultPolicy()
 
-func count(p membership.Policy, list []membership.Server) (voters []membership.Voter) {
+func voterHealth(p membership.Policy, list []membership.Server) (voters []membership.Voter) {
 	for _, s := range list {
 		if s.Voter {
 			voters = append(voters, membership.Voter{Name: s.Name, Healthy: p.Fit(s)})
@@ -175,17 +187,19 @@ func count(p membership.Policy, list []membership.Server) (voters []membership.V
 }
 
 func TestCheckQuorum(t *testing.T) {
-	voters := func(line string) []membership.Voter { return count(p0, servers(line)) }
+	voters := func(spec string) []membership.Voter { return voterHealth(defaultPolicy, parseServers(spec)) }
 	for _, test := range []struct{ before, after, want string }{
 		{"n1* n2 n3", "n1* n2", ""},
 		{"n1* n2 n3!", "n1* n2", ""},
-		{"n1* n2 n3!", "n1* n3!", "now 2 of 3 voters are healthy and 2 are needed (n3 down); after the change 1 of 2 voters are healthy and 2 are needed (n3 down)"},
-		{"n1* n2! n3!", "n1*", "already 1 of 3 voters are healthy and 2 are needed (n2, n3 down)"},
-		{"n1*", "", "no voter would be left"},
+		{"n1* n2 n3!", "n1* n3!", "currently 2 of 3 voters are healthy, 2 required (n3 down); " +
+			"after the change 1 of 2 voters are healthy, 2 required (n3 down)"},
+		{"n1* n2! n3!", "n1*", "1 of 3 voters are healthy, 2 required (n2, n3 down), so no change can be committed"},
+		{"n1*", "", "no voters would remain"},
 	} {
 		err := membership.CheckQuorum(voters(test.before), voters(test.after))
-		if test.want == "" && err != nil || test.want != "" && (!errors.Is(err, membership.ErrQuorum) || !strings.Contains(err.Error(), test.want)) {
-			t.Errorf("%s to %s: %v, want %q", test.before, test.after, err, test.want)
+		if test.want == "" && err != nil ||
+			test.want != "" && (!errors.Is(err, membership.ErrQuorum) || !strings.Contains(err.Error(), test.want)) {
+			t.Errorf("CheckQuorum(%s, %s) = %v, want %q", test.before, test.after, err, test.want)
 		}
 	}
 }

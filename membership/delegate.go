@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// delegate is what memberlist calls, often with its own lock held: nothing here waits, does I/O, calls memberlist, or keeps what it
-// is given.
+// delegate implements memberlist's callbacks. memberlist often calls them with its own lock held,
+// so they must not block, perform I/O, call into memberlist or retain their arguments.
 type delegate struct{ g *Gossip }
 
 var (
@@ -30,19 +30,20 @@ func (d *delegate) NodeMeta(int) []byte {
 	return d.g.self.encode()
 }
 
-// NotifyMsg implements memberlist.Delegate: members say goodbye, and send each other orders about keys.
+// NotifyMsg implements memberlist.Delegate. It handles leave messages and key commands.
 func (d *delegate) NotifyMsg(b []byte) {
-	if name, ok := decodeGoodbye(b); ok {
-		d.g.goodbye(name)
+	if name, ok := decodeLeave(b); ok {
+		d.g.handleLeave(name)
 		return
 	}
-	o, err := decodeOrder(b)
-	if err != nil || d.g.o.Keyring == nil { // without keys it could have come from anybody
+	cmd, err := decodeKeyCommand(b)
+	// Without encryption, the command is unauthenticated.
+	if err != nil || d.g.opts.Keyring == nil {
 		return
 	}
 	select {
-	case d.g.orders <- o:
-	default: // who ordered will see that it was not followed
+	case d.g.keyCommands <- cmd:
+	default: // the sender detects that the command was not applied
 	}
 }
 
@@ -55,62 +56,66 @@ func (d *delegate) LocalState(bool) []byte { return nil }
 // MergeRemoteState implements memberlist.Delegate.
 func (d *delegate) MergeRemoteState([]byte, bool) {}
 
-// NotifyAlive implements memberlist.AliveDelegate: it refuses those who cannot be members.
+// NotifyAlive implements memberlist.AliveDelegate. It rejects incompatible nodes.
 func (d *delegate) NotifyAlive(n *memberlist.Node) error {
-	m, err := d.g.admit(n)
+	m, err := d.g.checkPeer(n)
 	if err != nil {
-		d.g.refuse(addressOf(n).String(), m.Name, err)
+		d.g.recordRejection(addressOf(n).String(), m.Name, err)
 	}
 	return err
 }
 
-// NotifyMerge implements memberlist.MergeDelegate. Both sides of a join are asked, so both know why it failed.
+// NotifyMerge implements memberlist.MergeDelegate. It runs on both sides of a join, so both can
+// report why the join failed.
 func (d *delegate) NotifyMerge(peers []*memberlist.Node) error {
 	for _, n := range peers {
-		if m, err := d.g.admit(n); err != nil {
-			d.g.refuse(addressOf(n).String(), m.Name, err)
+		if m, err := d.g.checkPeer(n); err != nil {
+			d.g.recordRejection(addressOf(n).String(), m.Name, err)
 			return err
 		}
 	}
 	return nil
 }
 
-// NotifyConflict implements memberlist.ConflictDelegate. A node that has moved looks like a copy as long as others remember where it was.
+// NotifyConflict implements memberlist.ConflictDelegate. A node that has moved is indistinguishable
+// from a copy for as long as its old address is in the member list.
 func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
 	m, _ := decodeMeta(existing.Meta)
-	reason := fmt.Errorf("it has the identity of the node at %s: either that one has moved, and is a member again soon, or its data "+
-		"directory was copied", addressOf(existing))
-	if existing.Name == d.g.o.Self.Peer.name() {
-		reason = errors.New("others remember this node there: either it has moved, or a copy of its data directory runs there")
+	reason := fmt.Errorf("peer has the same identity as the node at %s: either that node has moved and will rejoin "+
+		"shortly, or its data directory was copied", addressOf(existing))
+	if existing.Name == d.g.opts.Self.Peer.name() {
+		reason = errors.New("other nodes list this node at that address: " +
+			"either it has moved, or a copy of its data directory is running there")
 	}
-	d.g.refuse(addressOf(other).String(), m.Name, reason)
+	d.g.recordRejection(addressOf(other).String(), m.Name, reason)
 }
 
 // NotifyJoin implements memberlist.EventDelegate.
-func (d *delegate) NotifyJoin(n *memberlist.Node) { d.g.note(n, Alive) }
+func (d *delegate) NotifyJoin(n *memberlist.Node) { d.g.updateMember(n, Alive) }
 
 // NotifyUpdate implements memberlist.EventDelegate.
-func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.g.note(n, Alive) }
+func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.g.updateMember(n, Alive) }
 
 // NotifyLeave implements memberlist.EventDelegate.
-func (d *delegate) NotifyLeave(n *memberlist.Node) { d.g.note(n, Failed) }
+func (d *delegate) NotifyLeave(n *memberlist.Node) { d.g.updateMember(n, Failed) }
 
 func addressOf(n *memberlist.Node) netip.AddrPort {
 	a, _ := netip.AddrFromSlice(n.Addr)
 	return netip.AddrPortFrom(a.Unmap(), n.Port)
 }
 
-// admit returns why a node cannot be a member.
-func (g *Gossip) admit(n *memberlist.Node) (Meta, error) {
+// checkPeer decodes a node's metadata and returns an error if the node cannot be a member.
+func (g *Gossip) checkPeer(n *memberlist.Node) (Meta, error) {
 	m, err := decodeMeta(n.Meta)
 	if err != nil {
 		return Meta{}, err
 	}
 	if n.Name != m.Peer.name() {
-		return m, fmt.Errorf("it calls itself %q and says that it is %q", n.Name, m.Peer.name())
+		return m, fmt.Errorf("peer has gossip name %q, but its metadata identifies it as %q", n.Name, m.Peer.name())
 	}
-	if n.DMin > gossipMax || n.DMax < gossipMin {
-		return m, fmt.Errorf("it speaks versions %d to %d of gossip, this node %d to %d", n.DMin, n.DMax, gossipMin, gossipMax)
+	if n.DMin > maxGossipVersion || n.DMax < minGossipVersion {
+		return m, fmt.Errorf("peer supports gossip versions %d to %d, but this node supports %d to %d",
+			n.DMin, n.DMax, minGossipVersion, maxGossipVersion)
 	}
 	g.mu.Lock()
 	self := g.self
@@ -118,109 +123,111 @@ func (g *Gossip) admit(n *memberlist.Node) (Meta, error) {
 	if m.Peer == self.Peer {
 		return m, nil
 	}
-	if own := (ClusterID{}); m.Cluster != own && self.Cluster != own && m.Cluster != self.Cluster {
-		return m, fmt.Errorf("it belongs to the cluster %s, this node to %s", m.Cluster, self.Cluster)
+	if zero := (ClusterID{}); m.Cluster != zero && self.Cluster != zero && m.Cluster != self.Cluster {
+		return m, fmt.Errorf("peer belongs to cluster %s, but this node belongs to %s", m.Cluster, self.Cluster)
 	}
 	if m.FormatMin > self.FormatMax || m.FormatMax < self.FormatMin {
-		return m, fmt.Errorf("its build %s applies formats %d to %d, this node's build %s %d to %d: upgrade one release after the other",
+		return m, fmt.Errorf("peer (build %s) supports formats %d to %d, but this node (build %s) supports %d to %d: "+
+			"upgrade one release at a time",
 			m.Build, m.FormatMin, m.FormatMax, self.Build, self.FormatMin, self.FormatMax)
 	}
-	if at := addressOf(n); at.Addr().IsLoopback() != g.address.Addr().IsLoopback() {
-		return m, fmt.Errorf("one of %s and %s is a loopback address: the two cannot reach each other; say at which address others reach "+
-			"each node", at, g.address)
+	if addr := addressOf(n); addr.Addr().IsLoopback() != g.address.Addr().IsLoopback() {
+		return m, fmt.Errorf("one of %s and %s is a loopback address, so the nodes cannot reach each other: "+
+			"set an advertise address on each node", addr, g.address)
 	}
 	return m, nil
 }
 
-// refuse keeps a reason for Run to tell, once for each address and reason.
-func (g *Gossip) refuse(address, name string, reason error) {
+// recordRejection queues a rejection for Run to report, once per address and reason.
+func (g *Gossip) recordRejection(address, name string, reason error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if _, ok := errors.AsType[mismatchError](reason); ok {
-		g.noteMismatch(Refusal{Address: address, Name: name, Reason: reason, At: time.Now()})
+		g.recordMismatch(Refusal{Address: address, Name: name, Reason: reason, At: time.Now()})
 	}
-	told := g.refused[address]
-	if slices.Contains(told, reason.Error()) || len(g.refusals) >= maxWaiting {
+	reported := g.reported[address]
+	if slices.Contains(reported, reason.Error()) || len(g.rejections) >= maxPending {
 		return
 	}
-	if len(g.refused) >= maxWaiting || len(told) >= maxReasons {
-		clear(g.refused)
+	if len(g.reported) >= maxPending || len(reported) >= maxReasons {
+		clear(g.reported)
 	}
-	g.refused[address] = append(told, reason.Error())
-	g.refusals = append(g.refusals, Refusal{Address: address, Name: name, Reason: reason, At: time.Now()})
-	g.notify()
+	g.reported[address] = append(reported, reason.Error())
+	g.rejections = append(g.rejections, Refusal{Address: address, Name: name, Reason: reason, At: time.Now()})
+	g.wakeEventLoop()
 }
 
-// maxReasons bounds how many reasons are kept for an address.
+// maxReasons is the maximum number of distinct rejection reasons that are tracked per address.
 const maxReasons = 8
 
 const (
-	// rememberGone is how long members that are gone are known.
-	rememberGone = 72 * time.Hour
-	// maxGone bounds how many are; the first to be forgotten is who has been gone longest.
-	maxGone = 256
+	// departedTTL is how long failed and departed members stay in the member list.
+	departedTTL = 72 * time.Hour
+	// maxDeparted is the maximum number of such members. The oldest are evicted first.
+	maxDeparted = 256
 )
 
-// note keeps a copy of what memberlist says of a node.
-func (g *Gossip) note(n *memberlist.Node, s Status) {
+// updateMember stores a copy of a node's state as reported by memberlist.
+func (g *Gossip) updateMember(n *memberlist.Node, s Status) {
 	meta, err := decodeMeta(n.Meta)
 	if err != nil {
-		return // it was refused
+		return // checkPeer has already rejected the node
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if _, ok := g.leaving[n.Name]; ok && s == Failed {
-		s = Left // memberlist knows it, and does not tell
+		s = Left // memberlist does not expose the difference
 	}
 	delete(g.leaving, n.Name)
 	m := Member{Meta: meta, Address: addressOf(n), Status: s, Since: time.Now()}
-	if before, ok := g.members[n.Name]; ok && before.Status == s {
-		m.Since = before.Since
+	if previous, ok := g.members[n.Name]; ok && previous.Status == s {
+		m.Since = previous.Since
 	}
 	g.members[n.Name] = m
-	delete(g.refused, m.Address.String())
-	delete(g.refused, m.Address.Addr().String())
-	g.forgetGone()
+	delete(g.reported, m.Address.String())
+	delete(g.reported, m.Address.Addr().String())
+	g.pruneDeparted()
 	if s == Failed {
 		g.counts.Failures++
-		g.doubt(m)
+		g.queueSuspect(m)
 	}
-	g.announce()
+	g.broadcastChange()
 }
 
-// doubt keeps a suspicion for Run to tell; mu is held.
-func (g *Gossip) doubt(m Member) {
-	if len(g.doubts) < maxWaiting {
-		g.doubts = append(g.doubts, m)
+// queueSuspect queues a Suspect event for Run to deliver. The caller must hold mu.
+func (g *Gossip) queueSuspect(m Member) {
+	if len(g.suspects) < maxPending {
+		g.suspects = append(g.suspects, m)
 	}
 }
 
-// announce wakes everybody who waits for a change; mu is held.
-func (g *Gossip) announce() {
+// broadcastChange wakes all goroutines that are waiting for a membership change. The caller must
+// hold mu.
+func (g *Gossip) broadcastChange() {
 	g.changed = true
-	close(g.news)
-	g.news = make(chan struct{})
-	g.notify()
+	close(g.membersChanged)
+	g.membersChanged = make(chan struct{})
+	g.wakeEventLoop()
 }
 
-// forgetGone is called with mu held.
-func (g *Gossip) forgetGone() {
-	var gone []string
+// pruneDeparted enforces departedTTL and maxDeparted. The caller must hold mu.
+func (g *Gossip) pruneDeparted() {
+	var departed []string
 	for name, m := range g.members {
 		if m.Status == Alive {
 			continue
 		}
-		if time.Since(m.Since) > rememberGone {
+		if time.Since(m.Since) > departedTTL {
 			delete(g.members, name)
 			continue
 		}
-		gone = append(gone, name)
+		departed = append(departed, name)
 	}
-	if len(gone) <= maxGone {
+	if len(departed) <= maxDeparted {
 		return
 	}
-	slices.SortFunc(gone, func(a, b string) int { return g.members[a].Since.Compare(g.members[b].Since) })
-	for _, name := range gone[:len(gone)-maxGone] {
+	slices.SortFunc(departed, func(a, b string) int { return g.members[a].Since.Compare(g.members[b].Since) })
+	for _, name := range departed[:len(departed)-maxDeparted] {
 		delete(g.members, name)
 	}
 }
@@ -232,7 +239,8 @@ func compareMembers(a, b Member) int {
 	return strings.Compare(a.Peer.name(), b.Peer.name())
 }
 
-// SetSelf changes what the node tells of itself; Run spreads it. The identity stays what it was in Options.
+// SetSelf applies change to this node's metadata, which Run then broadcasts. Changes to Peer,
+// Primary and Keys are ignored.
 func (g *Gossip) SetSelf(change func(*Meta)) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -242,7 +250,7 @@ func (g *Gossip) SetSelf(change func(*Meta)) error {
 	if err := next.Validate(); err != nil {
 		return err
 	}
-	g.self, g.unspread = next, true
-	g.notify()
+	g.self, g.metaDirty = next, true
+	g.wakeEventLoop()
 	return nil
 }

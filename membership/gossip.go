@@ -14,48 +14,54 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Options say how a node gossips.
+// Options configures a [Gossip].
 type Options struct {
-	// Self is what the node tells of itself; SetSelf changes it.
+	// Self is the node's initial metadata. Use [Gossip.SetSelf] to change it.
 	Self Meta
-	// ClusterName is told to everybody in the clear; nodes with another one are not heard.
+	// ClusterName labels all gossip traffic and is sent unencrypted. Messages from nodes with a
+	// different name are discarded.
 	ClusterName string
-	// Packets and Streams are a UDP socket and a TCP listener, usually at one port. Run closes them.
+	// Packets and Streams are a UDP socket and a TCP listener, usually on the same port. Run closes
+	// them.
 	Packets net.PacketConn
 	Streams net.Listener
-	// Dial connects to other nodes' streams. Nil: by TCP.
+	// Dial opens a stream to another node. If nil, TCP is used.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Advertise is where others reach this node; zero: where it listens, which must then be no wildcard.
+	// Advertise is the address at which other nodes reach this one. If zero, the listen address is
+	// used, which must not be a wildcard address.
 	Advertise netip.AddrPort
-	// Keyring encrypts and authenticates all gossip. Nil: everything is in the clear, and whoever reaches the port takes part.
+	// Keyring encrypts and authenticates all gossip. If nil, gossip is unencrypted, and any host
+	// that can reach the port can join.
 	Keyring *Keyring
 	Profile Profile
-	// Seeds are tried as long as they are no members.
+	// Seeds are the addresses to join. Each is retried for as long as it is not a live member.
 	Seeds    []Seed
-	Resolver Resolver // nil: net.DefaultResolver
+	Resolver Resolver // if nil, net.DefaultResolver is used
 
 	Logger *slog.Logger
 	Events Events
 }
 
-// Events tell what happens. All are called by Run's goroutine, one at a time, and may be nil.
+// Events contains optional callbacks. They are called sequentially from the goroutine of
+// [Gossip.Run].
 type Events struct {
-	// Changed is called after members have changed.
+	// Changed is called after the member list has changed.
 	Changed func()
-	// Suspect is called when this node has probed a member in vain, or hears that it is dead. The member may be well.
+	// Suspect is called when a probe of a member fails, or when the member is declared dead. The
+	// member may still be running.
 	Suspect func(Member)
-	// Refused is called when a node is not taken for a member, or does not take this one.
+	// Refused is called when this node rejects another node or is rejected by it.
 	Refused func(Refusal)
 }
 
-// Status is what is known of a member.
+// Status is the liveness of a member according to gossip.
 type Status byte
 
-// Statuses of a Member.
+// Member statuses.
 const (
-	Alive  Status = iota // it answers
-	Failed               // it has gone without a word
-	Left                 // it has said goodbye
+	Alive  Status = iota // responds to probes
+	Failed               // stopped responding without leaving
+	Left                 // left gracefully
 )
 
 // String returns "alive", "failed" or "left".
@@ -70,44 +76,45 @@ func (s Status) String() string {
 	}
 }
 
-// Member is another node, or this one, as gossip sees it.
+// A Member is a node in the gossip pool, possibly the local one.
 type Member struct {
 	Meta
-	Address netip.AddrPort // of its gossip port
+	Address netip.AddrPort // address of the gossip port
 	Status  Status
-	Since   time.Time // of the status
+	Since   time.Time // time of the last status change
 }
 
-// Refusal says why a node is no member.
+// A Rejection describes why another node could not become a member.
 type Refusal struct {
-	Address string // of the other node
-	Name    string // of the other node, if it is known
+	Address string // address of the other node
+	Name    string // name of the other node, if known
 	Reason  error
 	At      time.Time
 }
 
-// Gossip is this node's part in the gossip. All methods are safe for concurrent use.
+// Gossip is the local node's participation in the gossip pool. All methods are safe for concurrent
+// use.
 type Gossip struct {
-	o       Options
-	address netip.AddrPort
-	timing  timing
-	wake    chan struct{} // has one when something waits for Run to tell it
-	orders  chan order    // about keys
+	opts        Options
+	address     netip.AddrPort
+	timing      timing
+	wake        chan struct{}   // signals Run that events are pending
+	keyCommands chan keyCommand // key commands for Run to apply
 
-	mu       sync.Mutex             // guards the fields below
-	list     *memberlist.Memberlist // nil before Run
-	self     Meta
-	unspread bool   // self has changed, and Run is to let others know
-	lines    []line // of memberlist's log
-	unsaid   int    // lines that were too many
-	asked    bool   // see Asked
-	members  map[string]Member
-	changed  bool
-	doubts   []Member
-	refusals []Refusal           // that Run has not told yet
-	refused  map[string][]string // what was told, by address
-	leaving  map[string]struct{} // who has said goodbye and is not gone yet
-	news     chan struct{}       // closed when members have changed
+	mu             sync.Mutex             // guards the fields below
+	list           *memberlist.Memberlist // nil before Run
+	self           Meta
+	metaDirty      bool      // self has changed and must be broadcast
+	logLines       []logLine // pending memberlist log messages
+	droppedLines   int       // number of messages dropped because logLines was full
+	seedsTried     bool      // see SeedsTried
+	members        map[string]Member
+	changed        bool
+	suspects       []Member
+	rejections     []Refusal           // not yet reported by Run
+	reported       map[string][]string // reasons already reported, by address
+	leaving        map[string]struct{} // live members that have sent a leave message
+	membersChanged chan struct{}       // closed and replaced when members changes
 
 	responded     []netip.AddrPort // see Responded
 	raftAddresses []string         // see SetRaftAddresses
@@ -116,10 +123,10 @@ type Gossip struct {
 	mismatches map[string]Refusal // by address; see Mismatches
 }
 
-// maxWaiting bounds what waits for Run; more of the same is dropped.
-const maxWaiting = 128
+// maxPending is the capacity of each queue that Run drains. Further items are dropped.
+const maxPending = 128
 
-// New makes the node known to itself; it speaks to nobody before Run.
+// New returns a Gossip for the local node. It sends no traffic until Run is called.
 func New(o Options) (*Gossip, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -133,22 +140,31 @@ func New(o Options) (*Gossip, error) {
 		o.Resolver = net.DefaultResolver
 	}
 	if o.ClusterName == "" || len(label(o.ClusterName)) > memberlist.LabelMaxSize {
-		return nil, fmt.Errorf("a cluster's name has 1 to %d bytes to gossip, not %d", memberlist.LabelMaxSize-len(label("")), len(o.ClusterName))
+		return nil, fmt.Errorf("cluster name must be 1 to %d bytes long for gossip, got %d",
+			memberlist.LabelMaxSize-len(label("")), len(o.ClusterName))
 	}
 	timing, err := o.Profile.timing()
 	if err != nil {
 		return nil, err
 	}
-	address, err := o.advertise()
+	address, err := o.advertiseAddr()
 	if err != nil {
 		return nil, err
 	}
 	g := &Gossip{
-		o: o, address: address, timing: timing, self: o.Self, members: map[string]Member{}, refused: map[string][]string{}, leaving: map[string]struct{}{},
-		wake: make(chan struct{}, 1), orders: make(chan order, 16), news: make(chan struct{}),
-		mismatches: map[string]Refusal{},
+		opts:           o,
+		address:        address,
+		timing:         timing,
+		self:           o.Self,
+		members:        map[string]Member{},
+		reported:       map[string][]string{},
+		leaving:        map[string]struct{}{},
+		wake:           make(chan struct{}, 1),
+		keyCommands:    make(chan keyCommand, 16),
+		membersChanged: make(chan struct{}),
+		mismatches:     map[string]Refusal{},
 	}
-	g.keysTold()
+	g.syncKeyMeta()
 	if err := g.self.Validate(); err != nil {
 		return nil, err
 	}
@@ -157,134 +173,141 @@ func New(o Options) (*Gossip, error) {
 
 func label(cluster string) string { return "lockd/" + cluster }
 
-// advertise returns where others reach this node.
-func (o *Options) advertise() (netip.AddrPort, error) {
+// advertiseAddr returns the address at which other nodes reach this one.
+func (o *Options) advertiseAddr() (netip.AddrPort, error) {
 	if o.Advertise.IsValid() {
 		return o.Advertise, nil
 	}
-	at, err := netip.ParseAddrPort(o.Packets.LocalAddr().String())
+	addr, err := netip.ParseAddrPort(o.Packets.LocalAddr().String())
 	if err != nil {
-		return netip.AddrPort{}, fmt.Errorf("the address of the gossip port: %w", err)
+		return netip.AddrPort{}, fmt.Errorf("parse gossip listen address: %w", err)
 	}
-	at = netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
-	if at.Addr().IsUnspecified() {
-		return netip.AddrPort{}, fmt.Errorf("gossip listens on all addresses (%s): say at which one others reach this node", at)
+	addr = netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port())
+	if addr.Addr().IsUnspecified() {
+		return netip.AddrPort{}, fmt.Errorf("gossip listens on the wildcard address %s: set an advertise address", addr)
 	}
-	return at, nil
+	return addr, nil
 }
 
-// Run gossips until ctx ends, and then leaves: the others learn at once that the node has gone in peace. A second after that it stops
-// in any case. It returns an error only if it could not begin.
+// Run takes part in gossip until ctx is done. It then notifies the other members that the node is
+// leaving, and waits up to one second for that broadcast. It returns an error only if gossip fails
+// to start.
 func (g *Gossip) Run(ctx context.Context) error {
-	t := newTransport(ctx, &g.o, g.address)
-	list, err := memberlist.Create(g.config(t))
+	t := newTransport(ctx, &g.opts, g.address)
+	list, err := memberlist.Create(g.memberlistConfig(t))
 	if err != nil {
-		return errors.Join(fmt.Errorf("begin to gossip: %w", err), t.Shutdown())
+		return errors.Join(fmt.Errorf("start gossip: %w", err), t.Shutdown())
 	}
 	g.mu.Lock()
 	g.list = list
 	g.mu.Unlock()
-	joining, stop := context.WithCancel(ctx)
-	var rejoin sync.WaitGroup
-	rejoin.Go(func() { g.rejoin(joining, list) })
-	g.serve(ctx, list)
+	rejoinCtx, stop := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { g.rejoinLoop(rejoinCtx, list) })
+	g.eventLoop(ctx, list)
 	stop()
-	g.sayGoodbye(list)
-	if err = list.Leave(leaveTime); err != nil { // it wants to say it several times, though once is often enough
-		g.o.Logger.Debug("some members may not have heard that this node leaves", slog.Any("error", err))
+	g.sendLeave(list)
+	// Leave waits for several retransmissions, although one is usually enough.
+	if err = list.Leave(leaveTimeout); err != nil {
+		g.opts.Logger.Debug("leave broadcast may not have reached all members", slog.Any("error", err))
 	}
-	err = list.Shutdown() // ends the dials of rejoin
-	rejoin.Wait()
+	err = list.Shutdown() // also cancels the dials of rejoinLoop
+	wg.Wait()
 	if err != nil {
-		g.o.Logger.Warn("close the gossip port", slog.Any("error", err))
+		g.opts.Logger.Warn("failed to close the gossip port", slog.Any("error", err))
 	}
 	return nil
 }
 
-const leaveTime = time.Second
+const leaveTimeout = time.Second
 
-// config is memberlist's.
-func (g *Gossip) config(t *transport) *memberlist.Config {
+// memberlistConfig returns the configuration for memberlist.
+func (g *Gossip) memberlistConfig(t *transport) *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
-	g.timing.set(c)
-	c.Name, c.Label = g.o.Self.Peer.name(), label(g.o.ClusterName)
+	g.timing.applyTo(c)
+	c.Name, c.Label = g.opts.Self.Peer.name(), label(g.opts.ClusterName)
 	c.Transport = t
 	c.BindPort, c.AdvertisePort = int(g.address.Port()), int(g.address.Port())
 	c.DeadNodeReclaimTime = 10 * time.Second
-	c.DelegateProtocolMin, c.DelegateProtocolMax, c.DelegateProtocolVersion = gossipMin, gossipMax, gossipMax
+	c.DelegateProtocolMin, c.DelegateProtocolMax = minGossipVersion, maxGossipVersion
+	c.DelegateProtocolVersion = maxGossipVersion
 	d := &delegate{g}
 	c.Delegate, c.Events, c.Alive, c.Merge, c.Conflict = d, d, d, d, d
-	if g.o.Keyring != nil {
-		c.Keyring = g.o.Keyring.ring
+	if g.opts.Keyring != nil {
+		c.Keyring = g.opts.Keyring.ring
 	}
 	c.Logger = slog.NewLogLogger(logHandler{g}, slog.LevelInfo)
 	return c
 }
 
-// Versions of what the package puts into gossip that its build can read.
+// The range of versions of this package's gossip payloads that this build can read.
 const (
-	gossipMin = 1
-	gossipMax = 1
+	minGossipVersion = 1
+	maxGossipVersion = 1
 )
 
-// serve tells what has happened and follows orders until ctx ends. Nobody else spreads the metadata: of two who did, the one that
-// had read them first could be the last.
-func (g *Gossip) serve(ctx context.Context, list *memberlist.Memberlist) {
+// eventLoop delivers events and applies key commands until ctx is done. It is the only goroutine
+// that broadcasts metadata; with concurrent broadcasts, stale metadata could overwrite a newer
+// version.
+func (g *Gossip) eventLoop(ctx context.Context, list *memberlist.Memberlist) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case o := <-g.orders:
-			g.follow(list, o)
+		case cmd := <-g.keyCommands:
+			g.applyKeyCommand(list, cmd)
 		case <-g.wake:
-			g.tell(ctx, list)
+			g.flushEvents(ctx, list)
 		}
 	}
 }
 
-func (g *Gossip) tell(ctx context.Context, list *memberlist.Memberlist) {
+func (g *Gossip) flushEvents(ctx context.Context, list *memberlist.Memberlist) {
 	g.mu.Lock()
-	unspread := g.unspread
-	g.unspread = false
-	changed, doubts, refusals, lines, unsaid := g.changed, g.doubts, g.refusals, g.lines, g.unsaid
-	g.changed, g.doubts, g.refusals, g.lines, g.unsaid = false, nil, nil, nil, 0
+	metaDirty := g.metaDirty
+	g.metaDirty = false
+	changed, suspects, rejections := g.changed, g.suspects, g.rejections
+	logLines, droppedLines := g.logLines, g.droppedLines
+	g.changed, g.suspects, g.rejections, g.logLines, g.droppedLines = false, nil, nil, nil, 0
 	g.mu.Unlock()
-	if unspread {
-		spread(list)
+	if metaDirty {
+		broadcastMeta(list)
 	}
-	for _, l := range lines {
-		g.o.Logger.Log(ctx, l.level, "gossip", slog.String("said", l.text))
+	for _, l := range logLines {
+		g.opts.Logger.Log(ctx, l.level, "gossip", slog.String("said", l.text))
 	}
-	if unsaid > 0 {
-		g.o.Logger.Warn("gossip had more to say than fits the log", slog.Int("lines", unsaid))
+	if droppedLines > 0 {
+		g.opts.Logger.Warn("dropped gossip log messages", slog.Int("lines", droppedLines))
 	}
-	if changed && g.o.Events.Changed != nil {
-		g.o.Events.Changed()
+	if changed && g.opts.Events.Changed != nil {
+		g.opts.Events.Changed()
 	}
-	for _, m := range doubts {
-		if g.o.Events.Suspect != nil {
-			g.o.Events.Suspect(m)
+	for _, m := range suspects {
+		if g.opts.Events.Suspect != nil {
+			g.opts.Events.Suspect(m)
 		}
 	}
-	for _, r := range refusals {
-		g.o.Logger.Warn("not a member", slog.String("address", r.Address), slog.String("node", r.Name), slog.Any("reason", r.Reason))
-		if g.o.Events.Refused != nil {
-			g.o.Events.Refused(r)
+	for _, r := range rejections {
+		g.opts.Logger.Warn("gossip join rejected",
+			slog.String("address", r.Address), slog.String("node", r.Name), slog.Any("reason", r.Reason))
+		if g.opts.Events.Refused != nil {
+			g.opts.Events.Refused(r)
 		}
 	}
 }
 
-func (g *Gossip) notify() {
+func (g *Gossip) wakeEventLoop() {
 	select {
 	case g.wake <- struct{}{}:
 	default:
 	}
 }
 
-// Address returns where others reach this node.
+// Address returns the node's advertised gossip address.
 func (g *Gossip) Address() netip.AddrPort { return g.address }
 
-// Members returns everybody who is known, this node too, in the order of their names. Who has failed or left is kept for three days.
+// Members returns all known members, including this node, sorted by name. Members that have failed
+// or left are retained for three days.
 func (g *Gossip) Members() []Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -296,22 +319,23 @@ func (g *Gossip) Members() []Member {
 	return list
 }
 
-// Counts are what a node has seen of failures since its start, true ones and false ones.
+// Counts contains the failure detector's statistics since the node started, including false
+// positives.
 type Counts struct {
-	Suspicions  uint64 // members that did not answer a probe
-	Failures    uint64 // members that were taken for dead
-	Refutations uint64 // times that others took this node for dead, or suspected it, and it told them otherwise
+	Suspicions  uint64 // failed probes of other members
+	Failures    uint64 // members declared dead
+	Refutations uint64 // times that this node refuted a report that it was suspect or dead
 }
 
-// Counts returns what has been seen of failures.
+// Counts returns the failure detector's statistics.
 func (g *Gossip) Counts() Counts {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.counts
 }
 
-// Health returns memberlist's score of this node: 0 if it keeps up with its own probes, up to 7 if it does not. A node that is slow
-// takes others for dead.
+// Health returns memberlist's health score for this node, from 0 (probes complete on time) to 7. A
+// slow node may wrongly declare other members dead.
 func (g *Gossip) Health() int {
 	g.mu.Lock()
 	list := g.list

@@ -18,75 +18,77 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Key is a secret that all nodes of a cluster share, of 16, 24 or 32 bytes: AES-128, -192 or -256.
+// A Key is an AES-128, AES-192 or AES-256 key (16, 24 or 32 bytes) that all nodes of a cluster
+// share.
 type Key []byte
 
-// NewKey draws a key of 32 bytes.
+// NewKey generates a random 32-byte key.
 func NewKey() Key {
 	k := make(Key, 32)
 	_, _ = rand.Read(k) // never fails
 	return k
 }
 
-// ParseKey reads a key in base64, as String writes it.
+// ParseKey parses a base64-encoded key, as returned by [Key.String].
 func ParseKey(text string) (Key, error) {
 	b, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text))
 	if err != nil {
-		return nil, fmt.Errorf("a gossip key is base64: %w", err)
+		return nil, fmt.Errorf("gossip key is not valid base64: %w", err)
 	}
 	if err := memberlist.ValidateKey(b); err != nil {
-		return nil, fmt.Errorf("a gossip key has 16, 24 or 32 bytes, this one %d", len(b))
+		return nil, fmt.Errorf("gossip key must be 16, 24 or 32 bytes long, got %d", len(b))
 	}
 	return b, nil
 }
 
-// String returns the key in base64. It is a secret.
+// String returns the key in base64. The result is secret.
 func (k Key) String() string { return base64.StdEncoding.EncodeToString(k) }
 
-// ID returns what names the key and tells nothing of it.
+// ID returns a hash that identifies the key without revealing it.
 func (k Key) ID() KeyID {
 	sum := sha256.Sum256(append([]byte("lockd gossip key "), k...))
 	return KeyID(sum[:len(KeyID{})])
 }
 
-// KeyID names a key.
+// A KeyID identifies a [Key].
 type KeyID [8]byte
 
-// ParseKeyID reads what String writes.
+// ParseKeyID parses a key ID, as returned by [KeyID.String].
 func ParseKeyID(text string) (id KeyID, err error) {
 	b, err := hex.DecodeString(text)
 	if err != nil || len(b) != len(id) {
-		return KeyID{}, fmt.Errorf("invalid key ID: expected %d hexadecimal digits", 2*len(id)) // text may be the key itself
+		// Omit text from the error, because it may be a secret key.
+		return KeyID{}, fmt.Errorf("invalid key ID: expected %d hexadecimal digits", 2*len(id))
 	}
 	return KeyID(b), nil
 }
 
-// String returns the name in hexadecimal.
+// String returns the ID in hexadecimal.
 func (id KeyID) String() string { return hex.EncodeToString(id[:]) }
 
-// Errors of a Keyring.
+// Errors returned by keyring operations.
 var (
-	// ErrNoKey is wrapped when a key is not in the ring.
-	ErrNoKey = errors.New("the key is not in the ring")
-	// ErrPrimaryKey is wrapped when the key in use is to be removed.
-	ErrPrimaryKey = errors.New("the key is the one in use")
-	// ErrRingFull is wrapped when a ring has as many keys as it may.
-	ErrRingFull = fmt.Errorf("a ring keeps %d keys: remove one first", maxKeys)
+	// ErrNoKey is wrapped by the error for a key that is not in the keyring.
+	ErrNoKey = errors.New("key is not in the keyring")
+	// ErrPrimaryKey is wrapped by the error for an attempt to remove the primary key.
+	ErrPrimaryKey = errors.New("cannot remove the primary key")
+	// ErrRingFull indicates that the keyring has the maximum number of keys.
+	ErrRingFull = fmt.Errorf("keyring is limited to %d keys: remove one first", maxKeys)
 )
 
-// Keyring holds the keys of a node: one to encrypt with, and all that it can decrypt with. It is kept in a file, and safe for
-// concurrent use.
+// A Keyring holds a node's gossip keys. The primary key encrypts, and all keys can decrypt. A
+// Keyring is optionally backed by a file and is safe for concurrent use.
 type Keyring struct {
-	path string // empty: in memory
+	path string // empty for an in-memory keyring
 	ring *memberlist.Keyring
 }
 
-// NewKeyring returns a ring in memory, of one key.
+// NewKeyring returns an in-memory keyring that contains k.
 func NewKeyring(k Key) (*Keyring, error) { return newKeyring("", k) }
 
 func newKeyring(path string, keys ...Key) (*Keyring, error) {
 	if len(keys) == 0 {
-		return nil, errors.New("a ring has at least one key")
+		return nil, errors.New("keyring must contain at least one key")
 	}
 	if len(keys) > maxKeys {
 		return nil, ErrRingFull
@@ -102,9 +104,11 @@ func newKeyring(path string, keys ...Key) (*Keyring, error) {
 	return &Keyring{path: path, ring: ring}, nil
 }
 
-// OpenKeyring reads the ring of a file, or makes the file with the first key; the zero key makes none, and the error then wraps
-// fs.ErrNotExist. A first key that is not in an existing file is an error: keys are changed by rotation, and a node that used another
-// key than its cluster would be alone.
+// OpenKeyring loads the keyring file at path. If the file does not exist, OpenKeyring creates it
+// with the key first; if first is empty, it returns an error that wraps [fs.ErrNotExist] instead.
+//
+// It is an error if the file exists and does not contain a non-empty first. Keys must be changed by
+// rotation, because a node with a different key would be isolated from its cluster.
 func OpenKeyring(path string, first Key) (*Keyring, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) && len(first) > 0 {
@@ -115,21 +119,21 @@ func OpenKeyring(path string, first Key) (*Keyring, error) {
 		return r, r.save()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the gossip keys: %w", err)
+		return nil, fmt.Errorf("read gossip keyring: %w", err)
 	}
 	var list []string
 	if err := json.Unmarshal(text, &list); err != nil {
-		return nil, fmt.Errorf("the gossip keys in %s are damaged: %w", path, err)
+		return nil, fmt.Errorf("gossip keyring %s is corrupt: %w", path, err)
 	}
 	keys := make([]Key, len(list))
 	for i, s := range list {
 		if keys[i], err = ParseKey(s); err != nil {
-			return nil, fmt.Errorf("the gossip keys in %s: %w", path, err)
+			return nil, fmt.Errorf("gossip keyring %s: %w", path, err)
 		}
 	}
 	r, err := newKeyring(path, keys...)
 	if err != nil {
-		return nil, fmt.Errorf("the gossip keys in %s: %w", path, err)
+		return nil, fmt.Errorf("gossip keyring %s: %w", path, err)
 	}
 	if len(first) > 0 && !r.has(first.ID()) {
 		return nil, fmt.Errorf("the configured gossip key %s is not in %s: if \"lockd keyring list\" shows that the "+
@@ -139,7 +143,7 @@ func OpenKeyring(path string, first Key) (*Keyring, error) {
 	return r, nil
 }
 
-// save replaces the file as a whole.
+// save atomically rewrites the keyring file, if there is one.
 func (r *Keyring) save() error {
 	if r.path == "" {
 		return nil
@@ -155,7 +159,7 @@ func (r *Keyring) save() error {
 	return replaceFile(r.path, append(text, '\n'))
 }
 
-// replaceFile writes a secret so that a crash leaves the old content or the new.
+// replaceFile atomically and durably replaces a file with one that only its owner can read.
 func replaceFile(path string, content []byte) (err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*") // mode 0600
 	if err != nil {
@@ -183,10 +187,10 @@ func replaceFile(path string, content []byte) (err error) {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// Primary returns the key that is encrypted with.
+// Primary returns the ID of the key that is used for encryption.
 func (r *Keyring) Primary() KeyID { return Key(r.ring.GetPrimaryKey()).ID() }
 
-// IDs returns all keys, the primary one first.
+// IDs returns the IDs of all keys, starting with the primary key.
 func (r *Keyring) IDs() []KeyID {
 	var ids []KeyID
 	for _, k := range r.ring.GetKeys() {
@@ -206,7 +210,7 @@ func (r *Keyring) find(id KeyID) Key {
 	return nil
 }
 
-// install adds a key; one that is there already is no error.
+// install adds a key. It does nothing if the key is already installed.
 func (r *Keyring) install(k Key) error {
 	switch {
 	case r.has(k.ID()):
@@ -220,7 +224,7 @@ func (r *Keyring) install(k Key) error {
 	return r.save()
 }
 
-// use makes a key the primary one.
+// use makes an installed key the primary key.
 func (r *Keyring) use(id KeyID) error {
 	k := r.find(id)
 	if k == nil {
@@ -232,7 +236,7 @@ func (r *Keyring) use(id KeyID) error {
 	return r.save()
 }
 
-// remove drops a key; one that is not there is no error.
+// remove deletes a key. It does nothing if the key is not installed.
 func (r *Keyring) remove(id KeyID) error {
 	k := r.find(id)
 	switch {
@@ -241,23 +245,24 @@ func (r *Keyring) remove(id KeyID) error {
 	case id == r.Primary():
 		return fmt.Errorf("%w: %s", ErrPrimaryKey, id)
 	}
-	if err := r.drop(k); err != nil {
+	if err := r.removeFromRing(k); err != nil {
 		return err
 	}
 	return r.save()
 }
 
-// drop takes the keys behind k off, then k, and puts the others back: RemoveKey of another key than the last one moves keys in an
-// array that is being read. A packet under one of those keys may be lost meanwhile.
-func (r *Keyring) drop(k Key) error {
+// removeFromRing removes k and all keys after it, last to first, and then adds those keys back.
+// Calling RemoveKey on any key but the last would shift an array that memberlist reads
+// concurrently. A packet encrypted with one of those keys may be dropped in the meantime.
+func (r *Keyring) removeFromRing(k Key) error {
 	all := slices.Clone(r.ring.GetKeys())
-	at := slices.IndexFunc(all, func(b []byte) bool { return bytes.Equal(b, k) })
-	for _, b := range slices.Backward(all[at:]) {
+	i := slices.IndexFunc(all, func(b []byte) bool { return bytes.Equal(b, k) })
+	for _, b := range slices.Backward(all[i:]) {
 		if err := r.ring.RemoveKey(b); err != nil {
 			return err
 		}
 	}
-	for _, b := range all[at+1:] {
+	for _, b := range all[i+1:] {
 		if err := r.ring.AddKey(b); err != nil {
 			return err
 		}

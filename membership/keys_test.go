@@ -17,14 +17,14 @@ import (
 	"github.com/lockd/lockd/membership"
 )
 
-// startWith runs node i with a ring of its own, in memory.
-func (b *bubble) startWith(i int, k membership.Key) *member {
-	b.t.Helper()
-	ring := ringOf(b.t, k)
-	return b.start(i, func(o *membership.Options) { o.Keyring = ring })
+// startWithKey runs node i with its own in-memory keyring.
+func (c *testCluster) startWithKey(i int, k membership.Key) *testNode {
+	c.t.Helper()
+	ring := newKeyring(c.t, k)
+	return c.start(i, func(o *membership.Options) { o.Keyring = ring })
 }
 
-func ringOf(t *testing.T, k membership.Key) *membership.Keyring {
+func newKeyring(t *testing.T, k membership.Key) *membership.Keyring {
 	t.Helper()
 	ring, err := membership.NewKeyring(k)
 	if err != nil {
@@ -33,7 +33,7 @@ func ringOf(t *testing.T, k membership.Key) *membership.Keyring {
 	return ring
 }
 
-func peers(members ...*member) (list []membership.Peer) {
+func peerIDs(members ...*testNode) (list []membership.Peer) {
 	for _, m := range members {
 		for _, o := range m.Members() {
 			if strings.HasPrefix(o.Address.String(), m.host+":") {
@@ -44,61 +44,64 @@ func peers(members ...*member) (list []membership.Peer) {
 	return list
 }
 
-func TestKeysRotate(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bubble) {
+func TestKeyRotation(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *testCluster) {
 		old, next := membership.NewKey(), membership.NewKey()
-		n1, n2, n3 := b.startWith(1, old), b.startWith(2, old), b.startWith(3, old)
-		all := []*member{n1, n2, n3}
-		const whole = "n1 alive, n2 alive, n3 alive"
-		want(t, 5*time.Second, whole, all...)
+		n1, n2, n3 := c.startWithKey(1, old), c.startWithKey(2, old), c.startWithKey(3, old)
+		all := []*testNode{n1, n2, n3}
+		const allAlive = "n1 alive, n2 alive, n3 alive"
+		checkViewAfter(t, 5*time.Second, allAlive, all...)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 
-		if err := n2.UseKey(ctx, next.ID(), peers(all...)); !errors.Is(err, membership.ErrKeyOrder) {
-			t.Errorf("a key that nobody has was to be used: %v", err)
+		if err := n2.UseKey(ctx, next.ID(), peerIDs(all...)); !errors.Is(err, membership.ErrKeyOrder) {
+			t.Errorf("UseKey before InstallKey: got error %v, want ErrKeyOrder", err)
 		}
-		for _, step := range []error{
-			n2.InstallKey(ctx, next, peers(all...)),
-			n2.InstallKey(ctx, next, peers(all...)), // again is safe
-			n3.UseKey(ctx, next.ID(), peers(all...)),
+		for _, err := range []error{
+			n2.InstallKey(ctx, next, peerIDs(all...)),
+			n2.InstallKey(ctx, next, peerIDs(all...)), // installing is idempotent
+			n3.UseKey(ctx, next.ID(), peerIDs(all...)),
 		} {
-			if step != nil {
-				t.Fatal(step)
+			if err != nil {
+				t.Fatal(err)
 			}
 		}
-		if err := n1.RemoveKey(ctx, next.ID(), peers(all...)); !errors.Is(err, membership.ErrKeyOrder) {
-			t.Errorf("the key in use was to be removed: %v", err)
+		if err := n1.RemoveKey(ctx, next.ID(), peerIDs(all...)); !errors.Is(err, membership.ErrKeyOrder) {
+			t.Errorf("RemoveKey of the primary key: got error %v, want ErrKeyOrder", err)
 		}
-		if err := n1.RemoveKey(ctx, old.ID(), peers(all...)); err != nil {
+		if err := n1.RemoveKey(ctx, old.ID(), peerIDs(all...)); err != nil {
 			t.Fatal(err)
 		}
-		want(t, time.Minute, whole, all...)
+		checkViewAfter(t, time.Minute, allAlive, all...)
 		for _, m := range n1.Members() {
 			if m.Primary != next.ID() || len(m.Keys) != 1 {
-				t.Errorf("%s encrypts with %v of %v", m.Name, m.Primary, m.Keys)
+				t.Errorf("%s: got primary key %v and keys %v, want only the new key", m.Name, m.Primary, m.Keys)
 			}
 		}
 		for _, m := range all {
-			m.note(func() {
+			m.withLock(func() {
 				if len(m.failures)+len(m.suspects) > 0 {
-					t.Errorf("%s saw %v fail and suspected %v", m.host, m.failures, m.suspects)
+					t.Errorf("%s: got failures %v and suspects %v, want none", m.host, m.failures, m.suspects)
 				}
 			})
 		}
 
-		late := b.startWith(4, old)
-		want(t, 10*time.Second, whole, all...)
-		if got := late.reasons(); !strings.Contains(got, "other gossip keys") || !strings.Contains(got, old.ID().String()) {
-			t.Errorf("who comes with the old key hears %q", got)
+		late := c.startWithKey(4, old)
+		checkViewAfter(t, 10*time.Second, allAlive, all...)
+		if got := late.rejectionReasons(); !strings.Contains(got, "different gossip key") ||
+			!strings.Contains(got, old.ID().String()) {
+			t.Errorf("node with the old key: got rejections %q, want a key mismatch", got)
 		}
-		if got := n1.reasons(); got != "it has other gossip keys than this node, which encrypts with the gossip key "+next.ID().String() {
-			t.Errorf("of who comes with the old key is told %q", got)
+		want := "peer uses a different gossip key; this node uses gossip key " + next.ID().String()
+		if got := n1.rejectionReasons(); got != want {
+			t.Errorf("n1: got rejections %q, want %q", got, want)
 		}
-		plain := b.start(5)
+		plain := c.start(5)
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
-		if got := n1.reasons(); !strings.Contains(got, "it gossips in the clear, this node with the gossip key "+next.ID().String()) {
-			t.Errorf("of who comes without a key is told %q", got)
+		if got := n1.rejectionReasons(); !strings.Contains(got,
+			"peer does not encrypt gossip, but this node uses gossip key "+next.ID().String()) {
+			t.Errorf("n1: got rejections %q, want one for unencrypted gossip", got)
 		}
 		plain.leave()
 		for _, m := range append(all, late) {
@@ -107,46 +110,49 @@ func TestKeysRotate(t *testing.T) {
 	})
 }
 
-// Who is missing would be locked out, so nothing is changed.
-func TestKeysDoNotRotateWithoutEverybody(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bubble) {
+// TestKeyRotationRequiresAllMembers checks that no key changes while a required member is missing,
+// because that member would be locked out.
+func TestKeyRotationRequiresAllMembers(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *testCluster) {
 		old, next := membership.NewKey(), membership.NewKey()
-		n1, n2 := b.startWith(1, old), b.startWith(2, old)
-		want(t, 5*time.Second, "n1 alive, n2 alive", n1, n2)
-		required := append(peers(n1, n2), membership.Peer{Node: 3, Incarnation: 9})
+		n1, n2 := c.startWithKey(1, old), c.startWithKey(2, old)
+		checkViewAfter(t, 5*time.Second, "n1 alive, n2 alive", n1, n2)
+		required := append(peerIDs(n1, n2), membership.Peer{Node: 3, Incarnation: 9})
 		if err := n1.InstallKey(t.Context(), next, required); !errors.Is(err, membership.ErrMembersMissing) {
-			t.Errorf("without the third: %v", err)
+			t.Errorf("InstallKey with an unknown member: got error %v, want ErrMembersMissing", err)
 		}
 		n2.leave()
 		synctest.Wait()
-		if err := n1.InstallKey(t.Context(), next, required[:2]); !errors.Is(err, membership.ErrMembersMissing) || !strings.Contains(err.Error(), "n2") {
-			t.Errorf("without the second: %v", err)
+		if err := n1.InstallKey(t.Context(), next, required[:2]); !errors.Is(err, membership.ErrMembersMissing) ||
+			!strings.Contains(err.Error(), "n2") {
+			t.Errorf("InstallKey after n2 left: got error %v, want ErrMembersMissing naming n2", err)
 		}
 		if keys := n1.Members()[0].Keys; len(keys) != 1 || keys[0] != old.ID() {
-			t.Errorf("the ring has changed: %v", keys)
+			t.Errorf("got keys %v, want only the old key", keys)
 		}
 		n1.leave()
 	})
 }
 
-// A member that does not follow is named, and the same command again brings it to an end.
-func TestKeyRotationSaysWhoIsBehind(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bubble) {
+// TestKeyRotationNamesUnconfirmedMember checks that the error names a member that has not confirmed
+// a step, and that a retry succeeds.
+func TestKeyRotationNamesUnconfirmedMember(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *testCluster) {
 		old, next := membership.NewKey(), membership.NewKey()
-		n1, n2 := b.startWith(1, old), b.startWith(2, old)
-		want(t, 5*time.Second, "n1 alive, n2 alive", n1, n2)
-		all := peers(n1, n2)
-		b.net.CutOneWay(n2.host, n1.host) // it hears the order, but its word of it does not come back
+		n1, n2 := c.startWithKey(1, old), c.startWithKey(2, old)
+		checkViewAfter(t, 5*time.Second, "n1 alive, n2 alive", n1, n2)
+		all := peerIDs(n1, n2)
+		c.net.CutOneWay(n2.host, n1.host) // drop the confirmation from n2
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := n1.InstallKey(ctx, next, all); err == nil || !strings.Contains(err.Error(), "n2") {
-			t.Errorf("n2 is behind: %v", err)
+			t.Errorf("InstallKey: got error %v, want an error naming n2", err)
 		}
-		b.net.Heal(n2.host, n1.host)
+		c.net.Heal(n2.host, n1.host)
 		time.Sleep(30 * time.Second)
-		again, cancelAgain := context.WithTimeout(t.Context(), 10*time.Second)
-		defer cancelAgain()
-		if err := n1.InstallKey(again, next, all); err != nil {
+		retryCtx, cancelRetry := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancelRetry()
+		if err := n1.InstallKey(retryCtx, next, all); err != nil {
 			t.Error(err)
 		}
 		n1.leave()
@@ -154,13 +160,14 @@ func TestKeyRotationSaysWhoIsBehind(t *testing.T) {
 	})
 }
 
-// Without keys anybody could order: nobody may.
-func TestNoKeysNoRotation(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bubble) {
-		n1 := b.start(1)
+// TestKeyRotationRequiresEncryption checks that key commands are rejected without a keyring,
+// because they could not be authenticated.
+func TestKeyRotationRequiresEncryption(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *testCluster) {
+		n1 := c.start(1)
 		synctest.Wait()
 		if err := n1.InstallKey(t.Context(), membership.NewKey(), nil); !errors.Is(err, membership.ErrNotEncrypted) {
-			t.Errorf("got %v", err)
+			t.Errorf("InstallKey: got error %v, want ErrNotEncrypted", err)
 		}
 		n1.leave()
 	})
@@ -170,58 +177,64 @@ func TestKeyringFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "gossip.keyring")
 	first, second := membership.NewKey(), membership.NewKey()
 	if _, err := membership.OpenKeyring(path, nil); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("no ring and no key: %v", err)
+		t.Errorf("OpenKeyring without a file or key: got error %v, want fs.ErrNotExist", err)
 	}
 	ring, err := membership.OpenKeyring(path, first)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("mode %v, %v", info.Mode(), err)
+		t.Errorf("got file mode %v, error %v; want 0600", info.Mode(), err)
 	}
-	again, err := membership.OpenKeyring(path, nil)
-	if err != nil || again.Primary() != first.ID() || ring.Primary() != first.ID() {
-		t.Errorf("read back: %v, %v", again, err)
+	reopened, err := membership.OpenKeyring(path, nil)
+	if err != nil || reopened.Primary() != first.ID() || ring.Primary() != first.ID() {
+		t.Errorf("reopened keyring = %v, %v; want the first key as primary", reopened, err)
 	}
 	if _, err := membership.OpenKeyring(path, second); err == nil || !strings.Contains(err.Error(), "lockd keyring") {
-		t.Errorf("another first key: %v", err)
+		t.Errorf("OpenKeyring with a different key: got error %v, want advice to use lockd keyring", err)
 	}
 	for _, text := range []string{"", "{}", "[]", `["x"]`, `["` + strings.Repeat("A", 12) + `"]`} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := membership.OpenKeyring(path, nil); err == nil {
-			t.Errorf("%q was taken for a ring", text)
+			t.Errorf("OpenKeyring accepted the invalid content %q", text)
 		}
 	}
 }
 
 func TestParseKeys(t *testing.T) {
 	k := membership.NewKey()
-	if back, err := membership.ParseKey(" " + k.String() + "\n"); err != nil || back.ID() != k.ID() {
-		t.Errorf("%v, %v", back, err)
+	if parsed, err := membership.ParseKey(" " + k.String() + "\n"); err != nil || parsed.ID() != k.ID() {
+		t.Errorf("ParseKey = %v, %v; want the original key", parsed, err)
 	}
 	if id, err := membership.ParseKeyID(k.ID().String()); err != nil || id != k.ID() {
-		t.Errorf("%v, %v", id, err)
+		t.Errorf("ParseKeyID = %v, %v; want the original ID", id, err)
 	}
 	for _, bad := range []string{"", "x", "AAAA", strings.Repeat("A", 64)} {
 		if _, err := membership.ParseKey(bad); err == nil {
-			t.Errorf("the key %q was taken", bad)
+			t.Errorf("ParseKey(%q) succeeded, want an error", bad)
 		}
 		if _, err := membership.ParseKeyID(bad + "z"); err == nil {
-			t.Errorf("the name %q was taken", bad)
+			t.Errorf("ParseKeyID accepted %q with a trailing z", bad)
 		}
 	}
 	if strings.Contains(k.ID().String(), k.String()[:4]) {
-		t.Error("the name of a key tells the key")
+		t.Error("the key ID contains the start of the key")
 	}
 }
 
-// A step has not been taken by all when one of those who must take it has gone in the middle: it would be locked out later.
-func TestKeyStepEndsWithoutWhoHasGone(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bubble) {
+// TestKeyRotationFailsIfMemberCrashes checks that a step fails if a required member crashes before
+// applying it, because the next step would lock that member out.
+func TestKeyRotationFailsIfMemberCrashes(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *testCluster) {
 		old, next := membership.NewKey(), membership.NewKey()
-		full := []string{old.String(), membership.NewKey().String(), membership.NewKey().String(), membership.NewKey().String()}
+		full := []string{
+			old.String(),
+			membership.NewKey().String(),
+			membership.NewKey().String(),
+			membership.NewKey().String(),
+		}
 		text, err := json.Marshal(full)
 		if err != nil {
 			t.Fatal(err)
@@ -234,58 +247,61 @@ func TestKeyStepEndsWithoutWhoHasGone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n1, n2 := b.startWith(1, old), b.startWith(2, old)
-		n3 := b.start(3, func(o *membership.Options) { o.Keyring = ring }) // it cannot take another key
-		want(t, 5*time.Second, "n1 alive, n2 alive, n3 alive", n1, n2, n3)
-		required := peers(n1, n2, n3)
+		n1, n2 := c.startWithKey(1, old), c.startWithKey(2, old)
+		// The keyring of n3 is full, so it cannot install another key.
+		n3 := c.start(3, func(o *membership.Options) { o.Keyring = ring })
+		checkViewAfter(t, 5*time.Second, "n1 alive, n2 alive, n3 alive", n1, n2, n3)
+		required := peerIDs(n1, n2, n3)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		done := make(chan error, 1)
 		go func() { done <- n1.InstallKey(ctx, next, required) }()
 		time.Sleep(2 * time.Second)
-		b.crash(n3, n1, n2)
+		c.crash(n3, n1, n2)
 		err = <-done
 		if !errors.Is(err, membership.ErrMembersMissing) || !strings.Contains(err.Error(), "n3") || ctx.Err() != nil {
-			t.Errorf("n3 has gone before it followed: %v", err)
+			t.Errorf("InstallKey: got error %v, want ErrMembersMissing naming n3 before the timeout", err)
 		}
 		n1.leave()
 		n2.leave()
 	})
 }
 
-// deaf loses every packet that comes while it is on.
-type deaf struct {
+// lossyConn drops all incoming packets while drop is true.
+type lossyConn struct {
 	net.PacketConn
-	on *atomic.Bool
+	drop *atomic.Bool
 }
 
-func (d deaf) ReadFrom(b []byte) (int, net.Addr, error) {
+func (d lossyConn) ReadFrom(c []byte) (int, net.Addr, error) {
 	for {
-		n, from, err := d.PacketConn.ReadFrom(b)
-		if err != nil || !d.on.Load() {
+		n, from, err := d.PacketConn.ReadFrom(c)
+		if err != nil || !d.drop.Load() {
 			return n, from, err
 		}
 	}
 }
 
-// A step of a rotation may be ordered at a node that lost the packets in which the others told of the step before.
-func TestKeysRotateThoughPacketsAreLost(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bubble) {
+// TestKeyRotationWithPacketLoss checks that a node can run a step even if it missed the packets
+// that confirmed the previous step.
+func TestKeyRotationWithPacketLoss(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *testCluster) {
 		old, next := membership.NewKey(), membership.NewKey()
 		var lossy atomic.Bool
-		n1 := b.start(1, func(o *membership.Options) { o.Keyring, o.Packets = ringOf(t, old), deaf{o.Packets, &lossy} })
-		all := []*member{n1, b.startWith(2, old), b.startWith(3, old)}
-		want(t, 5*time.Second, "n1 alive, n2 alive, n3 alive", all...)
+		n1 := c.start(1,
+			func(o *membership.Options) { o.Keyring, o.Packets = newKeyring(t, old), lossyConn{o.Packets, &lossy} })
+		all := []*testNode{n1, c.startWithKey(2, old), c.startWithKey(3, old)}
+		checkViewAfter(t, 5*time.Second, "n1 alive, n2 alive, n3 alive", all...)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := all[1].InstallKey(ctx, next, peers(all...)); err != nil {
+		if err := all[1].InstallKey(ctx, next, peerIDs(all...)); err != nil {
 			t.Fatal(err)
 		}
 		lossy.Store(true)
-		if err := all[2].UseKey(ctx, next.ID(), peers(all...)); err != nil {
+		if err := all[2].UseKey(ctx, next.ID(), peerIDs(all...)); err != nil {
 			t.Fatal(err)
 		}
-		if err := n1.RemoveKey(ctx, old.ID(), peers(all...)); err != nil {
+		if err := n1.RemoveKey(ctx, old.ID(), peerIDs(all...)); err != nil {
 			t.Error(err)
 		}
 		lossy.Store(false)

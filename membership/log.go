@@ -9,112 +9,117 @@ import (
 	"strings"
 )
 
-// line is one of memberlist's log.
-type line struct {
+// A logLine is a parsed memberlist log message.
+type logLine struct {
 	level slog.Level
 	text  string
 }
 
-// suspectBegins and suspectEnds surround the name in the line that memberlist writes when all its ways to probe a member have failed, and
-// refutes begins the lines about others that take this node for dead. There is no callback for either; a test of members that lose
-// each other sees to it that the words stay what they are.
+// memberlist has no callbacks for suspicions and refutations, so they are detected in its log.
+// suspectPrefix and suspectSuffix surround the name of a member whose probes have all failed. The
+// refute prefixes start the messages about this node being suspected or declared dead.
+// TestMemberIsSuspectedAndFails fails if memberlist changes the wording.
 const (
-	suspectBegins = "Suspect "
-	suspectEnds   = " has failed, no acks received"
-	refutesDoubt  = "Refuting a suspect message"
-	refutesDeath  = "Refuting a dead message"
+	suspectPrefix       = "Suspect "
+	suspectSuffix       = " has failed, no acks received"
+	refuteSuspectPrefix = "Refuting a suspect message"
+	refuteDeadPrefix    = "Refuting a dead message"
 )
 
-// unlabeledStream is in memberlist's message about a connection that is not gossip, such as that of
-// a new node that checks whether its seed is a Raft port.
+// unlabeledStream appears in memberlist's message about a connection that is not gossip, such as a
+// new node checking whether its seed is a Raft port.
 const unlabeledStream = `stream with unacceptable label ""`
 
-// logHandler takes memberlist's log. It is called with locks held, so it only keeps the line for Run.
+// logHandler receives memberlist's log. It is called with locks held, so it only queues messages
+// for Run.
 type logHandler struct{ g *Gossip }
 
 // Enabled implements slog.Handler.
 func (logHandler) Enabled(context.Context, slog.Level) bool { return true }
 
-// WithAttrs implements slog.Handler; the log has none.
+// WithAttrs implements slog.Handler. memberlist does not use attributes.
 func (h logHandler) WithAttrs([]slog.Attr) slog.Handler { return h }
 
-// WithGroup implements slog.Handler; the log has none.
+// WithGroup implements slog.Handler. memberlist does not use groups.
 func (h logHandler) WithGroup(string) slog.Handler { return h }
 
 // Handle implements slog.Handler.
 func (h logHandler) Handle(_ context.Context, r slog.Record) error {
-	l, g := parseLine(r.Message), h.g
+	l, g := parseLogLine(r.Message), h.g
 	if strings.Contains(l.text, unlabeledStream) {
 		l.level = slog.LevelDebug
-	} else if from, reason := g.unheard(l.text); reason != nil {
-		g.refuse(from, "", mismatchError{reason})
+	} else if from, reason := g.parseMismatch(l.text); reason != nil {
+		g.recordRejection(from, "", mismatchError{reason})
 		return nil
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if name, ok := suspected(l.text); ok {
+	if name, ok := parseSuspect(l.text); ok {
 		g.counts.Suspicions++
-		if m, known := g.members[name]; known {
-			g.doubt(m)
+		if m, ok := g.members[name]; ok {
+			g.queueSuspect(m)
 		}
 	}
-	if strings.HasPrefix(l.text, refutesDoubt) || strings.HasPrefix(l.text, refutesDeath) {
+	if strings.HasPrefix(l.text, refuteSuspectPrefix) || strings.HasPrefix(l.text, refuteDeadPrefix) {
 		g.counts.Refutations++
 	}
-	if len(g.lines) < maxWaiting {
-		g.lines = append(g.lines, l)
+	if len(g.logLines) < maxPending {
+		g.logLines = append(g.logLines, l)
 	} else {
-		g.unsaid++
+		g.droppedLines++
 	}
-	g.notify()
+	g.wakeEventLoop()
 	return nil
 }
 
-// unheard returns why somebody cannot be heard, if a line says so: memberlist writes it at each attempt, in words of its own.
-func (g *Gossip) unheard(text string) (from string, reason error) {
+// parseMismatch returns the peer's address and the cause if a memberlist message reports a cluster
+// name or encryption mismatch. memberlist logs such a message on every attempt.
+func (g *Gossip) parseMismatch(text string) (from string, reason error) {
 	text, from, _ = strings.Cut(text, " from=")
-	if at, err := netip.ParseAddrPort(from); err == nil {
-		from = at.Addr().Unmap().String() // the port is another one each time
+	if addr, err := netip.ParseAddrPort(from); err == nil {
+		from = addr.Addr().Unmap().String() // omit the ephemeral port
 	}
 	switch _, label, _ := strings.Cut(text, "with unacceptable label "); {
 	case label != "":
-		return from, fmt.Errorf("it gossips for %s, this node for the cluster %q", strings.TrimSuffix(label, ":"), g.o.ClusterName)
+		return from, fmt.Errorf("peer uses gossip label %s, but this node's cluster name is %q",
+			strings.TrimSuffix(label, ":"), g.opts.ClusterName)
 	case strings.Contains(text, "no installed keys could decrypt"):
-		return from, fmt.Errorf("it has other gossip keys than this node, which encrypts with %s", g.keyName())
+		return from, fmt.Errorf("peer uses a different gossip key; this node uses %s", g.describeKey())
 	case strings.Contains(text, "encryption is configured but remote state is not encrypted"):
-		return from, fmt.Errorf("it gossips in the clear, this node with %s", g.keyName())
+		return from, fmt.Errorf("peer does not encrypt gossip, but this node uses %s", g.describeKey())
 	case strings.Contains(text, "remote state is encrypted and encryption is not configured"):
-		return from, errors.New("it encrypts its gossip, and this node has no gossip key")
+		return from, errors.New("peer encrypts gossip, but this node has no gossip key")
 	}
 	return "", nil
 }
 
-// keyName names the key that the node encrypts with.
-func (g *Gossip) keyName() string {
-	if g.o.Keyring == nil {
+// describeKey describes the primary key for use in error messages.
+func (g *Gossip) describeKey() string {
+	if g.opts.Keyring == nil {
 		return "no gossip key"
 	}
-	return "the gossip key " + g.o.Keyring.Primary().String()
+	return "gossip key " + g.opts.Keyring.Primary().String()
 }
 
-func parseLine(text string) line {
+func parseLogLine(text string) logLine {
 	text = strings.TrimSpace(text)
 	level := slog.LevelInfo
 	for prefix, l := range map[string]slog.Level{
-		"[DEBUG]": slog.LevelDebug, "[INFO]": slog.LevelDebug, "[WARN]": slog.LevelWarn, "[ERR]": slog.LevelWarn, "[ERROR]": slog.LevelWarn,
+		"[DEBUG]": slog.LevelDebug, "[INFO]": slog.LevelDebug,
+		"[WARN]": slog.LevelWarn, "[ERR]": slog.LevelWarn, "[ERROR]": slog.LevelWarn,
 	} {
 		if rest, ok := strings.CutPrefix(text, prefix); ok {
 			level, text = l, strings.TrimSpace(rest)
 			break
 		}
 	}
-	return line{level, strings.TrimPrefix(text, "memberlist: ")}
+	return logLine{level, strings.TrimPrefix(text, "memberlist: ")}
 }
 
-func suspected(text string) (name string, ok bool) {
-	name, ok = strings.CutPrefix(text, suspectBegins)
+func parseSuspect(text string) (name string, ok bool) {
+	name, ok = strings.CutPrefix(text, suspectPrefix)
 	if !ok {
 		return "", false
 	}
-	return strings.CutSuffix(name, suspectEnds)
+	return strings.CutSuffix(name, suspectSuffix)
 }

@@ -10,46 +10,50 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// ClusterID names a cluster; zero for a node that belongs to none yet.
+// A ClusterID identifies a cluster. It is zero for a node that does not belong to a cluster yet.
 type ClusterID [16]byte
 
 // String returns the ID in hexadecimal.
 func (c ClusterID) String() string { return hex.EncodeToString(c[:]) }
 
-// Peer is one life of a node: the node, and the incarnation that was drawn with its data directory.
+// A Peer identifies one incarnation of a node. The incarnation is generated randomly when the
+// node's data directory is created.
 type Peer struct {
 	Node, Incarnation uint64
 }
 
-// name is what memberlist calls the peer. It is not the node's name: two nodes that were given the same one by mistake must both be
-// seen, and a node that lost its directory is another peer.
+// name returns the peer's memberlist name. The node name is unsuitable, because two nodes that are
+// misconfigured with the same name must both be visible, and a wiped node is a different peer.
 func (p Peer) name() string { return fmt.Sprintf("%016x%016x", p.Node, p.Incarnation) }
 
-// Meta is what a node tells of itself.
+// Meta is the metadata that a node publishes via gossip.
 type Meta struct {
 	Peer    Peer
 	Cluster ClusterID
-	Name    string // of the node, for people
-	Raft    string // host:port of its Raft port
-	Client  string // host:port of its client port
-	Zone    string // where it stands, for people
-	Build   string // its version, for people
+	Name    string // human-readable node name
+	Raft    string // host:port of the Raft port
+	Client  string // host:port of the client port
+	Zone    string // location of the node; informational
+	Build   string // release version; informational
 
-	// Formats are the versions of log commands that the build can apply, from the first to the last.
+	// FormatMin and FormatMax are the inclusive range of log command versions that the build can
+	// apply.
 	FormatMin, FormatMax uint16
 
-	NonVoter bool  // it wants to stay a learner
-	Joining  bool  // it is no member yet, and asks to be
-	LowDisk  bool  // its disk is nearly full
-	Expect   uint8 // how many nodes it waits for to create a cluster; 0: it does not
+	NonVoter bool // the node is configured to stay a learner
+	Joining  bool // the node requests admission to the cluster
+	LowDisk  bool // the node's disk is nearly full
+	// Expect is the number of nodes that this node waits for before a cluster is created, or 0 if
+	// it does not take part in an automatic bootstrap.
+	Expect uint8
 
-	// Primary is the key that it encrypts with, Keys are all that it can decrypt with; empty without encryption. Both are set by
-	// the package.
+	// Primary identifies the encryption key, and Keys identifies all decryption keys. Both are set
+	// by this package and are empty if gossip is unencrypted.
 	Primary KeyID
 	Keys    []KeyID
 }
 
-// Bounds of a Meta, so that the largest fits what memberlist carries.
+// These limits ensure that an encoded Meta fits in memberlist's node metadata.
 const (
 	maxMetaName    = 63
 	maxMetaAddress = 80
@@ -57,12 +61,12 @@ const (
 	maxKeys        = 4
 
 	metaVersion = 1
-	// maxMeta is the length of the longest encoding.
-	maxMeta = 2 + 16 + 16 + 5 + maxMetaName + 2*maxMetaAddress + 2*maxMetaText + 4 + 1 + 1 + 8*maxKeys
+	// maxMetaSize is the maximum size of an encoded Meta in bytes.
+	maxMetaSize = 2 + 16 + 16 + 5 + maxMetaName + 2*maxMetaAddress + 2*maxMetaText + 4 + 1 + 1 + 8*maxKeys
 )
 
-// A longer one would make memberlist panic.
-const _ = uint(memberlist.MetaMaxSize - maxMeta)
+// This is a compile-time check of the size limit. memberlist panics if the metadata exceeds it.
+const _ = uint(memberlist.MetaMaxSize - maxMetaSize)
 
 const (
 	flagNonVoter = 1 << iota
@@ -70,13 +74,13 @@ const (
 	flagLowDisk
 )
 
-var errBadMeta = errors.New("bad metadata")
+var errMalformedMeta = errors.New("malformed gossip metadata")
 
-// Validate reports what of m is too long for gossip.
+// Validate returns an error if a field of m exceeds its size limit.
 func (m *Meta) Validate() error {
 	for _, f := range []struct {
-		what, value string
-		most        int
+		name, value string
+		limit       int
 	}{
 		{"name", m.Name, maxMetaName},
 		{"Raft address", m.Raft, maxMetaAddress},
@@ -84,17 +88,17 @@ func (m *Meta) Validate() error {
 		{"zone", m.Zone, maxMetaText},
 		{"build", m.Build, maxMetaText},
 	} {
-		if len(f.value) > f.most {
-			return fmt.Errorf("the %s %q has %d bytes; gossip carries %d", f.what, f.value, len(f.value), f.most)
+		if len(f.value) > f.limit {
+			return fmt.Errorf("%s %q is %d bytes long; the maximum is %d", f.name, f.value, len(f.value), f.limit)
 		}
 	}
 	if len(m.Keys) > maxKeys {
-		return fmt.Errorf("%d gossip keys; at most %d are kept at a time", len(m.Keys), maxKeys)
+		return fmt.Errorf("too many gossip keys: %d (the maximum is %d)", len(m.Keys), maxKeys)
 	}
 	return nil
 }
 
-// encode needs a valid m.
+// encode returns the binary encoding of m, which must be valid.
 func (m *Meta) encode() []byte {
 	var flags byte
 	for _, f := range []struct {
@@ -105,7 +109,7 @@ func (m *Meta) encode() []byte {
 			flags |= f.bit
 		}
 	}
-	b := append(make([]byte, 0, maxMeta), metaVersion, flags)
+	b := append(make([]byte, 0, maxMetaSize), metaVersion, flags)
 	b = binary.LittleEndian.AppendUint64(b, m.Peer.Node)
 	b = binary.LittleEndian.AppendUint64(b, m.Peer.Incarnation)
 	b = append(b, m.Cluster[:]...)
@@ -126,11 +130,11 @@ func (m *Meta) encode() []byte {
 	return b
 }
 
-// decodeMeta reads what encode wrote, and ignores what a later version has put behind it.
+// decodeMeta decodes the output of encode. It ignores trailing bytes, which later versions may add.
 func decodeMeta(b []byte) (m Meta, err error) {
 	take := func(n int) []byte {
 		if n > len(b) {
-			err, b = errBadMeta, nil
+			err, b = errMalformedMeta, nil
 			return make([]byte, n)
 		}
 		part := b[:n]
@@ -138,7 +142,7 @@ func decodeMeta(b []byte) (m Meta, err error) {
 		return part
 	}
 	if v := take(1)[0]; v == 0 {
-		return Meta{}, fmt.Errorf("%w: version 0", errBadMeta)
+		return Meta{}, fmt.Errorf("%w: version 0", errMalformedMeta)
 	}
 	flags := take(1)[0]
 	m.NonVoter, m.Joining, m.LowDisk = flags&flagNonVoter != 0, flags&flagJoining != 0, flags&flagLowDisk != 0
@@ -153,7 +157,7 @@ func decodeMeta(b []byte) (m Meta, err error) {
 	m.Expect = take(1)[0]
 	keys := int(take(1)[0])
 	if err == nil && keys > maxKeys {
-		err = fmt.Errorf("%w: %d keys", errBadMeta, keys)
+		err = fmt.Errorf("%w: %d keys", errMalformedMeta, keys)
 	}
 	for i := 0; i < keys && err == nil; i++ {
 		k := KeyID(take(len(KeyID{})))

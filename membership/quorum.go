@@ -6,22 +6,23 @@ import (
 	"strings"
 )
 
-// ErrQuorum is wrapped by the error of CheckQuorum.
+// ErrQuorum is wrapped by every error that [CheckQuorum] returns.
 var ErrQuorum = errors.New("the cluster would lose its quorum")
 
-// Voter is one of those whose majority decides.
+// A Voter is a member that counts toward the quorum.
 type Voter struct {
 	Name    string
-	Healthy bool // the leader hears of it
+	Healthy bool // the voter responds to the leader
 }
 
-// Majority returns how many of so many voters decide.
+// Majority returns the quorum size for the given number of voters.
 func Majority(voters int) int { return voters/2 + 1 }
 
-// Margin returns how many more of the voters may fail before nothing can be decided; negative when that is so already.
-func Margin(voters []Voter) int { return healthy(voters) - Majority(len(voters)) }
+// Margin returns the number of additional voter failures that the cluster tolerates. It is negative
+// if the quorum is already lost.
+func Margin(voters []Voter) int { return countHealthy(voters) - Majority(len(voters)) }
 
-func healthy(voters []Voter) int {
+func countHealthy(voters []Voter) int {
 	n := 0
 	for _, v := range voters {
 		if v.Healthy {
@@ -31,30 +32,33 @@ func healthy(voters []Voter) int {
 	return n
 }
 
-// CheckQuorum reports whether a change of the voters could be decided by the old ones and leaves a majority of the new ones that
-// lives. The error wraps ErrQuorum and shows the arithmetic.
+// CheckQuorum returns an error unless a majority of the voters is healthy both before and after a
+// configuration change. The error wraps [ErrQuorum] and includes the voter counts.
 func CheckQuorum(before, after []Voter) error {
 	if len(after) == 0 {
-		return fmt.Errorf("%w: no voter would be left", ErrQuorum)
+		return fmt.Errorf("%w: no voters would remain", ErrQuorum)
 	}
 	if Margin(before) < 0 {
-		return fmt.Errorf("%w: already %s, so nothing can be decided, this change neither; see \"lockd cluster recover\"", ErrQuorum, count(before))
+		return fmt.Errorf("%w: %s, so no change can be committed; see \"lockd cluster recover\"",
+			ErrQuorum, describeQuorum(before))
 	}
 	if Margin(after) < 0 {
-		return fmt.Errorf("%w: now %s; after the change %s", ErrQuorum, count(before), count(after))
+		return fmt.Errorf("%w: currently %s; after the change %s",
+			ErrQuorum, describeQuorum(before), describeQuorum(after))
 	}
 	return nil
 }
 
-// count tells the arithmetic.
-func count(voters []Voter) string {
+// describeQuorum summarizes the number of healthy and required voters.
+func describeQuorum(voters []Voter) string {
 	var down []string
 	for _, v := range voters {
 		if !v.Healthy {
 			down = append(down, v.Name)
 		}
 	}
-	text := fmt.Sprintf("%d of %d voters are healthy and %d are needed", healthy(voters), len(voters), Majority(len(voters)))
+	text := fmt.Sprintf("%d of %d voters are healthy, %d required",
+		countHealthy(voters), len(voters), Majority(len(voters)))
 	if len(down) > 0 {
 		text += " (" + strings.Join(down, ", ") + " down)"
 	}

@@ -16,76 +16,77 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Times of the loop that looks for members that are not there. memberlist forgets who has been dead for half a minute, so that two
-// halves of a cluster that were cut from each other for longer would never meet again by themselves.
+// Settings of the rejoin loop. memberlist discards a member 30 seconds after its death, so without
+// this loop the two sides of a longer partition would never reconnect.
 const (
-	rejoinAlone = time.Second // nobody is there
-	rejoinEvery = 5 * time.Second
-	// rejoinMost bounds the addresses that are tried each time; the next ones get their turn.
-	rejoinMost = 8
+	isolatedRejoinInterval = time.Second // used while no other member is alive
+	rejoinInterval         = 5 * time.Second
+	// maxRejoinAttempts is the maximum number of addresses that are tried in one round. They are
+	// chosen at random.
+	maxRejoinAttempts = 8
 )
 
-// rejoin asks seeds and lost members to be members, until ctx ends.
-func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist) {
+// rejoinLoop periodically tries to join the seeds and failed members until ctx is done.
+func (g *Gossip) rejoinLoop(ctx context.Context, list *memberlist.Memberlist) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	<-timer.C
-	g.seek(ctx, list, math.MaxInt)
+	g.joinMissing(ctx, list, math.MaxInt)
 	g.mu.Lock()
-	g.asked = ctx.Err() == nil
+	g.seedsTried = ctx.Err() == nil
 	g.mu.Unlock()
-	timer.Reset(rejoinAlone)
+	timer.Reset(isolatedRejoinInterval)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
 		}
-		g.seek(ctx, list, rejoinMost)
-		every := rejoinEvery
-		if g.aliveOthers() == 0 {
-			every = rejoinAlone
+		g.joinMissing(ctx, list, maxRejoinAttempts)
+		interval := rejoinInterval
+		if g.countLivePeers() == 0 {
+			interval = isolatedRejoinInterval
 		}
-		timer.Reset(every*4/5 + rand.N(every*2/5))
+		timer.Reset(interval*4/5 + rand.N(interval*2/5))
 	}
 }
 
-func (g *Gossip) aliveOthers() int {
+func (g *Gossip) countLivePeers() int {
 	n := 0
 	for _, m := range g.Members() {
-		if m.Status == Alive && m.Peer != g.o.Self.Peer {
+		if m.Status == Alive && m.Peer != g.opts.Self.Peer {
 			n++
 		}
 	}
 	return n
 }
 
-// Asked reports whether every seed has been asked since Run began, and has answered or not: before that, a node that knows nobody
-// may be one of many.
+// SeedsTried reports whether every seed has been tried at least once since Run started,
+// successfully or not. Until then, an empty member list does not imply that the node is alone.
 func (g *Gossip) Asked() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.asked
+	return g.seedsTried
 }
 
-// seek tries some of who is missing.
-func (g *Gossip) seek(ctx context.Context, list *memberlist.Memberlist, most int) {
-	missing := g.missing(ctx)
+// joinMissing tries to join up to limit randomly chosen addresses that are not live members.
+func (g *Gossip) joinMissing(ctx context.Context, list *memberlist.Memberlist, limit int) {
+	missing := g.missingAddresses(ctx)
 	rand.Shuffle(len(missing), func(i, j int) { missing[i], missing[j] = missing[j], missing[i] })
-	for _, a := range missing[:min(len(missing), most)] {
+	for _, a := range missing[:min(len(missing), limit)] {
 		if ctx.Err() != nil {
 			return
 		}
 		_, err := list.Join([]string{a.String()})
 		g.setResponded(a, err == nil)
 		if err != nil && ctx.Err() == nil && !g.isRaftPort(a.Port()) {
-			g.failedJoin(a.String(), err)
+			g.reportJoinError(a.String(), err)
 		}
 	}
 }
 
 // Responded reports whether the latest attempt to gossip with a seed address succeeded. The address
-// differs from that of the member if the port is mapped.
+// differs from the member's address if the port is mapped.
 func (g *Gossip) Responded(address netip.AddrPort) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -115,29 +116,30 @@ func (g *Gossip) isRaftPort(port uint16) bool {
 	return isRaft
 }
 
-// missing returns where members may be that are none now.
-func (g *Gossip) missing(ctx context.Context) []netip.AddrPort {
-	var want []netip.AddrPort
-	for _, s := range g.o.Seeds {
-		at, err := s.resolve(ctx, g.o.Resolver)
+// missingAddresses returns the addresses of the seeds and failed members, excluding those of live
+// members.
+func (g *Gossip) missingAddresses(ctx context.Context) []netip.AddrPort {
+	var candidates []netip.AddrPort
+	for _, s := range g.opts.Seeds {
+		addrs, err := s.resolve(ctx, g.opts.Resolver)
 		if err != nil && ctx.Err() == nil {
-			g.refuse(s.String(), "", err)
+			g.recordRejection(s.String(), "", err)
 		}
-		want = append(want, at...)
+		candidates = append(candidates, addrs...)
 	}
-	here := map[netip.AddrPort]bool{g.address: true}
+	live := map[netip.AddrPort]bool{g.address: true}
 	for _, m := range g.Members() {
 		switch m.Status {
 		case Alive:
-			here[m.Address] = true
+			live[m.Address] = true
 		case Failed:
-			want = append(want, m.Address)
-		case Left: // it did not mean to come back
+			candidates = append(candidates, m.Address)
+		case Left: // it left deliberately
 		}
 	}
-	slices.SortFunc(want, netip.AddrPort.Compare)
-	want = slices.Compact(want)
-	return g.withoutRaftAddresses(ctx, slices.DeleteFunc(want, func(a netip.AddrPort) bool { return here[a] }))
+	slices.SortFunc(candidates, netip.AddrPort.Compare)
+	candidates = slices.Compact(candidates)
+	return g.withoutRaftAddresses(ctx, slices.DeleteFunc(candidates, func(a netip.AddrPort) bool { return live[a] }))
 }
 
 // SetRaftAddresses sets the Raft addresses of the cluster's members. Seeds that resolve to one of
@@ -158,7 +160,7 @@ func (g *Gossip) withoutRaftAddresses(ctx context.Context, list []netip.AddrPort
 		if err != nil || !slices.ContainsFunc(list, func(a netip.AddrPort) bool { return a.Port() == s.port }) {
 			continue
 		}
-		resolved, _ := s.resolve(ctx, g.o.Resolver) // The Raft transport reports the error.
+		resolved, _ := s.resolve(ctx, g.opts.Resolver) // The Raft transport reports the error.
 		list = slices.DeleteFunc(list, func(a netip.AddrPort) bool { return slices.Contains(resolved, a) })
 		g.mu.Lock()
 		for _, a := range resolved {
@@ -169,64 +171,70 @@ func (g *Gossip) withoutRaftAddresses(ctx context.Context, list []netip.AddrPort
 	return list
 }
 
-// Join asks the nodes that a seed stands for, now and once, to be members with this one. It returns when one has agreed, or with what keeps
-// them from it. Who was a member once is not lost any more; a seed that is to be asked after a restart belongs into Options.
+// Join makes one attempt to join the nodes that s resolves to. It returns nil as soon as one of
+// them accepts, and otherwise the error for each address. Members that fail later are retried
+// automatically, but s is not retained; to use a seed after a restart, add it to Options.Seeds.
 func (g *Gossip) Join(ctx context.Context, s Seed) error {
 	g.mu.Lock()
 	list := g.list
 	g.mu.Unlock()
 	if list == nil {
-		return errors.New("this node does not gossip yet")
+		return errors.New("gossip has not started")
 	}
-	at, err := s.resolve(ctx, g.o.Resolver)
-	if len(at) == 0 && err != nil {
+	addrs, err := s.resolve(ctx, g.opts.Resolver)
+	if len(addrs) == 0 && err != nil {
 		return err
 	}
-	at = slices.DeleteFunc(at, func(a netip.AddrPort) bool { return a == g.address })
-	if len(at) == 0 {
-		return fmt.Errorf("%s is this node itself, or nobody", s)
+	addrs = slices.DeleteFunc(addrs, func(a netip.AddrPort) bool { return a == g.address })
+	if len(addrs) == 0 {
+		return fmt.Errorf("%s resolves to this node itself or to no address", s)
 	}
 	var errs []error
-	for _, a := range at {
+	for _, a := range addrs {
 		_, err := list.Join([]string{a.String()})
 		if err == nil {
 			return nil
 		}
-		_, reason := g.whyNot(a.String(), err)
+		_, reason := g.explainJoinError(a.String(), err)
 		errs = append(errs, fmt.Errorf("%s: %w", a, reason))
 	}
 	return errors.Join(errs...)
 }
 
-// failedJoin keeps the reason, if there is one that people can do something about: who is down is the rule.
-func (g *Gossip) failedJoin(address string, err error) {
-	down, reason := g.whyNot(address, err)
+// reportJoinError records a rejection if the error requires an operator's attention. An unreachable
+// peer is routine and is logged only at debug level.
+func (g *Gossip) reportJoinError(address string, err error) {
+	down, reason := g.explainJoinError(address, err)
 	if down {
-		g.o.Logger.Debug("gossip: no answer", slog.String("address", address), slog.Any("error", reason))
+		g.opts.Logger.Debug("gossip peer is not responding", slog.String("address", address), slog.Any("error", reason))
 		return
 	}
-	g.refuse(address, "", reason)
+	g.recordRejection(address, "", reason)
 }
 
-// whyNot says for people why somebody is no member, and whether it is only down, or cannot be reached.
-func (g *Gossip) whyNot(address string, err error) (down bool, reason error) {
-	text := err.Error() // memberlist wraps nothing
+// explainJoinError converts a memberlist join error into a readable one, and reports whether the
+// peer is merely down or unreachable.
+func (g *Gossip) explainJoinError(address string, err error) (down bool, reason error) {
+	text := err.Error() // memberlist does not wrap errors
 	if _, first, ok := strings.Cut(text, "\t* "); ok {
 		text = strings.TrimSpace(first)
 	}
 	text = strings.TrimPrefix(text, "failed to join "+address+": ")
-	has := func(parts ...string) bool {
+	containsAny := func(parts ...string) bool {
 		return slices.ContainsFunc(parts, func(p string) bool { return strings.Contains(text, p) })
 	}
-	_, reason = g.unheard(text)
+	_, reason = g.parseMismatch(text)
 	switch {
 	case reason != nil:
 		return false, mismatchError{reason}
-	case has("EOF", "reset by peer"):
-		reason = fmt.Errorf("it closed the connection without a word, as a node does that has another cluster "+
-			"name or other gossip keys than this one (cluster name %q, %s); its log says which",
-			g.o.ClusterName, g.keyName())
+	case containsAny("EOF", "reset by peer"):
+		reason = fmt.Errorf(
+			"peer closed the connection, probably because it uses a different gossip key or cluster name "+
+				"(this node has cluster name %q and %s); see the peer's log",
+			g.opts.ClusterName,
+			g.describeKey(),
+		)
 		return false, mismatchError{reason}
 	}
-	return has("timeout", "deadline exceeded", "refused", "unreachable", "no route"), errors.New(text)
+	return containsAny("timeout", "deadline exceeded", "refused", "unreachable", "no route"), errors.New(text)
 }

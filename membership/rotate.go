@@ -12,118 +12,127 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// order is what a member asks of another about its keys.
-type order struct {
-	what orderKind
-	key  Key        // to install
-	id   KeyID      // to use or to remove
-	done chan error // of the node's own: has room for what came of it
+// A keyCommand is one step of a key rotation, applied locally or sent to another member.
+type keyCommand struct {
+	op        keyOp
+	key       Key        // key to install
+	id        KeyID      // key to use or remove
+	isApplied chan error // buffered channel for the result; nil if the command came from another node
 }
 
-type orderKind byte
+type keyOp byte
 
 const (
-	orderInstall orderKind = 'i'
-	orderUse     orderKind = 'u'
-	orderRemove  orderKind = 'r'
+	opInstall keyOp = 'i'
+	opUse     keyOp = 'u'
+	opRemove  keyOp = 'r'
 )
 
-func (o order) encode() []byte {
-	b := []byte{messageOrder, byte(o.what)}
-	if o.what == orderInstall {
-		return append(b, o.key...)
+func (cmd keyCommand) encode() []byte {
+	b := []byte{messageKeyCommand, byte(cmd.op)}
+	if cmd.op == opInstall {
+		return append(b, cmd.key...)
 	}
-	return append(b, o.id[:]...)
+	return append(b, cmd.id[:]...)
 }
 
-func decodeOrder(b []byte) (o order, err error) {
-	if len(b) < 2 || b[0] != messageOrder {
-		return order{}, errors.New("no order")
+func decodeKeyCommand(b []byte) (cmd keyCommand, err error) {
+	if len(b) < 2 || b[0] != messageKeyCommand {
+		return keyCommand{}, errors.New("not a key command")
 	}
-	o.what, b = orderKind(b[1]), b[2:]
-	switch o.what {
-	case orderInstall:
-		o.key = slices.Clone(b)
-		return o, memberlist.ValidateKey(o.key)
-	case orderUse, orderRemove:
-		if len(b) != len(o.id) {
-			return order{}, errors.New("no key is named")
+	cmd.op, b = keyOp(b[1]), b[2:]
+	switch cmd.op {
+	case opInstall:
+		cmd.key = slices.Clone(b)
+		return cmd, memberlist.ValidateKey(cmd.key)
+	case opUse, opRemove:
+		if len(b) != len(cmd.id) {
+			return keyCommand{}, errors.New("key command has an invalid key ID")
 		}
-		o.id = KeyID(b)
-		return o, nil
+		cmd.id = KeyID(b)
+		return cmd, nil
 	}
-	return order{}, fmt.Errorf("unknown order %q", byte(o.what))
+	return keyCommand{}, fmt.Errorf("unknown key command %q", byte(cmd.op))
 }
 
-// follow does what was ordered, by this node or another one, and tells the result through the metadata.
-func (g *Gossip) follow(list *memberlist.Memberlist, o order) {
+// applyKeyCommand applies a local or remote command to the keyring and broadcasts the resulting
+// metadata, which serves as the confirmation.
+func (g *Gossip) applyKeyCommand(list *memberlist.Memberlist, cmd keyCommand) {
 	var err error
-	switch o.what {
-	case orderInstall:
-		err = g.o.Keyring.install(o.key)
-	case orderUse:
-		err = g.o.Keyring.use(o.id)
-	case orderRemove:
-		err = g.o.Keyring.remove(o.id)
+	switch cmd.op {
+	case opInstall:
+		err = g.opts.Keyring.install(cmd.key)
+	case opUse:
+		err = g.opts.Keyring.use(cmd.id)
+	case opRemove:
+		err = g.opts.Keyring.remove(cmd.id)
 	}
 	g.mu.Lock()
-	g.keysTold()
+	g.syncKeyMeta()
 	g.mu.Unlock()
-	spread(list)
-	if o.done != nil {
-		o.done <- err
+	broadcastMeta(list)
+	if cmd.isApplied != nil {
+		cmd.isApplied <- err
 	} else if err != nil {
-		g.o.Logger.Warn("an order about the gossip keys was not followed", slog.String("order", string(o.what)), slog.Any("error", err))
+		g.opts.Logger.Warn("failed to apply a gossip key command",
+			slog.String("order", string(cmd.op)), slog.Any("error", err))
 	}
 }
 
-// order lets Run follow an order.
-func (g *Gossip) order(ctx context.Context, o order) error {
-	o.done = make(chan error, 1)
+// submitKeyCommand passes a command to Run and waits for the result.
+func (g *Gossip) submitKeyCommand(ctx context.Context, cmd keyCommand) error {
+	cmd.isApplied = make(chan error, 1)
 	select {
-	case g.orders <- o:
+	case g.keyCommands <- cmd:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 	select {
-	case err := <-o.done:
+	case err := <-cmd.isApplied:
 		return err
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// keysTold brings the metadata up to the ring; mu is held, or nobody else is there.
-func (g *Gossip) keysTold() {
-	if g.o.Keyring != nil {
-		g.self.Primary, g.self.Keys = g.o.Keyring.Primary(), g.o.Keyring.IDs()
+// syncKeyMeta copies the key IDs from the keyring to this node's metadata. The caller must hold mu
+// or have exclusive access to g.
+func (g *Gossip) syncKeyMeta() {
+	if g.opts.Keyring != nil {
+		g.self.Primary, g.self.Keys = g.opts.Keyring.Primary(), g.opts.Keyring.IDs()
 	}
 }
 
-// Errors of a rotation.
+// Errors returned by key rotation.
 var (
-	// ErrNotEncrypted is returned when keys are to be changed where there are none.
-	ErrNotEncrypted = errors.New("gossip is not encrypted: give every node a key at its start")
-	// ErrMembersMissing is wrapped when a node that should take part in a rotation is not there: it would be locked out.
-	ErrMembersMissing = errors.New("not all nodes are there")
-	// ErrKeyOrder is wrapped when a step of a rotation comes before the one that it needs.
-	ErrKeyOrder = errors.New("one step of a rotation after the other: install everywhere, use everywhere, remove")
+	// ErrNotEncrypted is returned by a key rotation step if gossip is not encrypted.
+	ErrNotEncrypted = errors.New("gossip is not encrypted: start every node with a gossip key")
+	// ErrMembersMissing is wrapped by the error of a step for which a required node is unavailable.
+	// The rotation would lock that node out.
+	ErrMembersMissing = errors.New("some nodes are unavailable")
+	// ErrKeyOrder is wrapped by the error of a step whose preceding step is incomplete.
+	ErrKeyOrder = errors.New("key rotation steps must run in order (install, use, remove)")
 )
 
-// InstallKey gives every member a key to decrypt with, the first step of a rotation. It returns when all tell that they have it, or
-// with the error of ctx and the names of those who do not. Those of required who are no members are an error, before anything is
-// changed: they would be locked out later. So is one of them who goes before he has followed; the same step again is safe.
+// InstallKey adds a decryption key on every member, which is the first step of a rotation. It
+// returns once all members have confirmed the key. If ctx is done first, the error names the
+// members that have not.
+//
+// If a peer in required is not a live member, InstallKey fails before making any change, because
+// that peer would later be locked out. It also fails if such a peer fails or leaves before
+// confirming. The step is idempotent and safe to retry.
 func (g *Gossip) InstallKey(ctx context.Context, k Key, required []Peer) error {
 	if err := memberlist.ValidateKey(k); err != nil {
 		return err
 	}
-	return g.rotate(ctx, order{what: orderInstall, key: k}, required, nil,
+	return g.rotate(ctx, keyCommand{op: opInstall, key: k}, required, nil,
 		func(m *Meta) bool { return slices.Contains(m.Keys, k.ID()) })
 }
 
-// UseKey makes every member encrypt with a key that all of them have, the second step. Otherwise as InstallKey.
+// UseKey makes an installed key the primary key on every member, which is the second step of a
+// rotation. It waits and fails like [Gossip.InstallKey].
 func (g *Gossip) UseKey(ctx context.Context, id KeyID, required []Peer) error {
-	return g.rotate(ctx, order{what: orderUse, id: id}, required,
+	return g.rotate(ctx, keyCommand{op: opUse, id: id}, required,
 		func(m *Meta) error {
 			if !slices.Contains(m.Keys, id) {
 				return fmt.Errorf("%w: %s does not have the key %s yet", ErrKeyOrder, m.Name, id)
@@ -133,9 +142,10 @@ func (g *Gossip) UseKey(ctx context.Context, id KeyID, required []Peer) error {
 		func(m *Meta) bool { return m.Primary == id })
 }
 
-// RemoveKey drops a key that nobody encrypts with any more, the last step. Otherwise as InstallKey.
+// RemoveKey removes a key that is no longer any member's primary key, which is the last step of a
+// rotation. It waits and fails like [Gossip.InstallKey].
 func (g *Gossip) RemoveKey(ctx context.Context, id KeyID, required []Peer) error {
-	return g.rotate(ctx, order{what: orderRemove, id: id}, required,
+	return g.rotate(ctx, keyCommand{op: opRemove, id: id}, required,
 		func(m *Meta) error {
 			if m.Primary == id {
 				return fmt.Errorf("%w: %s still encrypts with the key %s", ErrKeyOrder, m.Name, id)
@@ -145,65 +155,82 @@ func (g *Gossip) RemoveKey(ctx context.Context, id KeyID, required []Peer) error
 		func(m *Meta) bool { return !slices.Contains(m.Keys, id) })
 }
 
-// rotate sends an order to every member that has not followed it, once it may, and waits until all tell that they have.
-func (g *Gossip) rotate(ctx context.Context, o order, required []Peer, may func(*Meta) error, done func(*Meta) bool) error {
-	if g.o.Keyring == nil {
+// rotate runs one step of a rotation. Once all members pass the precondition, which may be nil, it
+// sends cmd to each member that has not applied it yet and waits for the confirmations.
+func (g *Gossip) rotate(
+	ctx context.Context,
+	cmd keyCommand,
+	required []Peer,
+	precondition func(*Meta) error,
+	isApplied func(*Meta) bool,
+) error {
+	if g.opts.Keyring == nil {
 		return ErrNotEncrypted
 	}
 	g.mu.Lock()
 	list := g.list
 	g.mu.Unlock()
 	if list == nil {
-		return errors.New("gossip has not begun")
+		return errors.New("gossip has not started")
 	}
-	members, err := g.ready(ctx, list, required, func(m *Meta) error {
-		if may == nil || done(m) {
+	members, err := g.waitUntilReady(ctx, list, required, func(m *Meta) error {
+		if precondition == nil || isApplied(m) {
 			return nil
 		}
-		return may(m)
+		return precondition(m)
 	})
 	if err != nil {
 		return err
 	}
-	if err := g.order(ctx, o); err != nil {
+	if err := g.submitKeyCommand(ctx, cmd); err != nil {
 		return err
 	}
 	for _, m := range members {
-		if m.Peer == g.o.Self.Peer || done(&m.Meta) {
+		if m.Peer == g.opts.Self.Peer || isApplied(&m.Meta) {
 			continue
 		}
-		if err := list.SendReliable(&memberlist.Node{Name: m.Peer.name(), Addr: m.Address.Addr().AsSlice(), Port: m.Address.Port()}, o.encode()); err != nil {
-			return fmt.Errorf("%s was not reached; the same command again is safe: %w", m.Name, err)
+		if err := list.SendReliable(
+			&memberlist.Node{Name: m.Peer.name(), Addr: m.Address.Addr().AsSlice(), Port: m.Address.Port()},
+			cmd.encode(),
+		); err != nil {
+			return fmt.Errorf("cannot reach %s; it is safe to retry the command: %w", m.Name, err)
 		}
 	}
-	return g.await(ctx, required, done)
+	return g.waitUntilApplied(ctx, required, isApplied)
 }
 
 const (
-	// settleTime is how long the members are given to tell what the step before has done: it may have been ordered at another node.
-	settleTime = 3 * time.Second
-	// askAfter is when a member is asked that has not told it: the packets that did may be lost.
-	askAfter = settleTime / 4
+	// settleTimeout is how long to wait for the members to confirm the previous step, which may
+	// have been started on another node.
+	settleTimeout = 3 * time.Second
+	// syncInterval is the time between state syncs with a member whose confirmation is missing, in
+	// case its packets were lost.
+	syncInterval = settleTimeout / 4
 )
 
-// ready returns the members once all of them may take the step.
-func (g *Gossip) ready(ctx context.Context, list *memberlist.Memberlist, required []Peer, may func(*Meta) error) ([]Member, error) {
-	limit := time.NewTimer(settleTime)
-	defer limit.Stop()
-	ask := time.NewTicker(askAfter)
-	defer ask.Stop()
+// waitUntilReady returns the participants once all of them pass the precondition.
+func (g *Gossip) waitUntilReady(
+	ctx context.Context,
+	list *memberlist.Memberlist,
+	required []Peer,
+	precondition func(*Meta) error,
+) ([]Member, error) {
+	timeout := time.NewTimer(settleTimeout)
+	defer timeout.Stop()
+	ticker := time.NewTicker(syncInterval)
+	defer ticker.Stop()
 	for {
-		var late Member
+		var lagging Member
 		g.mu.Lock()
-		news := g.news
+		changed := g.membersChanged
 		g.mu.Unlock()
-		members, err := g.everybody(required)
+		members, err := g.participants(required)
 		if err != nil {
 			return nil, err
 		}
 		for _, m := range members {
-			if err = may(&m.Meta); err != nil {
-				late = m
+			if err = precondition(&m.Meta); err != nil {
+				lagging = m
 				break
 			}
 		}
@@ -211,10 +238,11 @@ func (g *Gossip) ready(ctx context.Context, list *memberlist.Memberlist, require
 			return members, nil
 		}
 		select {
-		case <-news:
-		case <-ask.C:
-			_, _ = list.Join([]string{late.Address.String()}) // exchanges the whole state over TCP; without an answer the error above stands
-		case <-limit.C:
+		case <-changed:
+		case <-ticker.C:
+			// Join syncs the full state over TCP. If it fails, the precondition keeps failing.
+			_, _ = list.Join([]string{lagging.Address.String()})
+		case <-timeout.C:
 			return nil, err
 		case <-ctx.Done():
 			return nil, fmt.Errorf("%w: %w", context.Cause(ctx), err)
@@ -222,17 +250,18 @@ func (g *Gossip) ready(ctx context.Context, list *memberlist.Memberlist, require
 	}
 }
 
-// everybody returns the live members that take part in a rotation, or an error if a required one is
-// missing. It omits former members of this node's cluster, so that they receive no new key.
-func (g *Gossip) everybody(required []Peer) (alive []Member, err error) {
+// participants returns the live members that take part in a rotation, or an error if a required
+// member is missing. It omits former members of this node's cluster, so that they do not receive
+// the new key.
+func (g *Gossip) participants(required []Peer) (alive []Member, err error) {
 	g.mu.Lock()
 	cluster := g.self.Cluster
 	g.mu.Unlock()
-	settled := cluster != ClusterID{} && slices.Contains(required, g.o.Self.Peer)
+	isClusterMember := cluster != ClusterID{} && slices.Contains(required, g.opts.Self.Peer)
 	var missing []string
 	for _, m := range g.Members() {
 		switch {
-		case settled && m.Cluster == cluster && !m.Joining && !slices.Contains(required, m.Peer):
+		case isClusterMember && m.Cluster == cluster && !m.Joining && !slices.Contains(required, m.Peer):
 		case m.Status == Alive:
 			alive = append(alive, m)
 		case slices.Contains(required, m.Peer):
@@ -245,35 +274,40 @@ func (g *Gossip) everybody(required []Peer) (alive []Member, err error) {
 		}
 	}
 	if len(missing) > 0 {
-		return nil, fmt.Errorf("%w: %s is missing, and would not be heard any more after the rotation: start it, or remove it from the cluster",
-			ErrMembersMissing, strings.Join(missing, ", "))
+		return nil, fmt.Errorf(
+			"%w: %s is missing and would be locked out by the rotation: start it, or remove it from the cluster",
+			ErrMembersMissing,
+			strings.Join(missing, ", "),
+		)
 	}
 	return alive, nil
 }
 
-// await returns when all have followed. Who has gone before that has not, and must not be locked out by the next step.
-func (g *Gossip) await(ctx context.Context, required []Peer, done func(*Meta) bool) error {
+// waitUntilApplied blocks until all participants have confirmed a step. It fails if a required
+// member becomes unavailable first, because the next step would lock that member out.
+func (g *Gossip) waitUntilApplied(ctx context.Context, required []Peer, isApplied func(*Meta) bool) error {
 	for {
 		g.mu.Lock()
-		news := g.news
+		changed := g.membersChanged
 		g.mu.Unlock()
-		alive, err := g.everybody(required)
+		alive, err := g.participants(required)
 		if err != nil {
-			return fmt.Errorf("the others have their order; give it again later: %w", err)
+			return fmt.Errorf("the other nodes received the command; retry it later: %w", err)
 		}
-		var behind []string
+		var unconfirmed []string
 		for _, m := range alive {
-			if !done(&m.Meta) {
-				behind = append(behind, m.Name)
+			if !isApplied(&m.Meta) {
+				unconfirmed = append(unconfirmed, m.Name)
 			}
 		}
-		if len(behind) == 0 {
+		if len(unconfirmed) == 0 {
 			return nil
 		}
 		select {
-		case <-news:
+		case <-changed:
 		case <-ctx.Done():
-			return fmt.Errorf("%w: %s has not followed yet; the same command again is safe", context.Cause(ctx), strings.Join(behind, ", "))
+			return fmt.Errorf("%w: %s has not confirmed yet; it is safe to retry the command",
+				context.Cause(ctx), strings.Join(unconfirmed, ", "))
 		}
 	}
 }

@@ -12,24 +12,27 @@ import (
 	"github.com/lockd/lockd/internal/platform/textfile"
 )
 
-// DefaultPort is the port of a seed that names none.
+// DefaultPort is the port that is used if a seed does not specify one.
 const DefaultPort = 7402
 
-// DefaultRaftPort is the default Raft port of a node, which a seed may name instead.
+// DefaultRaftPort is the default Raft port. A seed may specify a Raft port instead of a gossip
+// port.
 const DefaultRaftPort = 7401
 
-// maxSeeds bounds what a name or a file may resolve to.
+// maxSeeds is the maximum number of addresses that one seed resolves to.
 const maxSeeds = 64
 
-// Seed says where other nodes may be found:
+// A Seed specifies where to find other nodes. It has one of these forms:
 //
-//	host:port          an address, or all those of a name; the port may be left out
-//	dns+host:port      the same
-//	srv+_lockd._tcp.example.org   what a SRV record lists, with its ports
-//	file:///path       a file with one seed of the first two kinds on each line, read at each attempt; # begins a comment
+//	host:port                    an IP address, or all addresses of a host; the port is optional
+//	dns+host:port                same as host:port
+//	srv+_lockd._tcp.example.org  the targets and ports of an SRV record
+//	file:///path                 a file with one seed per line, reread on every attempt
+//
+// In a file, # starts a comment.
 type Seed struct {
 	kind seedKind
-	host string // or the path of a file
+	host string // host name, service name or file path
 	port uint16
 }
 
@@ -42,18 +45,18 @@ const (
 	seedFile
 )
 
-// ParseSeed reads one, in the form that Seed tells.
+// ParseSeed parses a seed in one of the forms that are described at [Seed].
 func ParseSeed(text string) (Seed, error) {
 	text = strings.TrimSpace(text)
 	if path, ok := strings.CutPrefix(text, "file://"); ok {
 		if !strings.HasPrefix(path, "/") {
-			return Seed{}, fmt.Errorf("seed %q: a file is named by its whole path, as in file:///etc/lockd/seeds", text)
+			return Seed{}, fmt.Errorf("invalid seed %q: the path must be absolute, as in file:///etc/lockd/seeds", text)
 		}
 		return Seed{kind: seedFile, host: path}, nil
 	}
 	if name, ok := strings.CutPrefix(text, "srv+"); ok {
 		if name == "" {
-			return Seed{}, fmt.Errorf("seed %q names no service", text)
+			return Seed{}, fmt.Errorf("invalid seed %q: missing service name", text)
 		}
 		return Seed{kind: seedSRV, host: name}, nil
 	}
@@ -64,40 +67,41 @@ func ParseSeed(text string) (Seed, error) {
 	if host, port, err := net.SplitHostPort(s.host); err == nil {
 		n, err := strconv.ParseUint(port, 10, 16)
 		if err != nil || n == 0 {
-			return Seed{}, fmt.Errorf("seed %q: the port %q is no number from 1 to 65535", text, port)
+			return Seed{}, fmt.Errorf("invalid seed %q: port %q is not a number from 1 to 65535", text, port)
 		}
 		s.host, s.port = host, uint16(n)
 	}
 	s.host = strings.Trim(s.host, "[]")
 	if _, err := netip.ParseAddr(s.host); err != nil && strings.ContainsAny(s.host, ":/+ ") || s.host == "" {
-		return Seed{}, fmt.Errorf("seed %q is none of host:port, dns+host:port, srv+service and file:///path", text)
+		return Seed{}, fmt.Errorf("invalid seed %q: expected host:port, dns+host:port, srv+service or file:///path",
+			text)
 	}
 	return s, nil
 }
 
-// String returns the seed as ParseSeed reads it.
+// String returns the seed in the form that [ParseSeed] accepts.
 func (s Seed) String() string {
-	at := net.JoinHostPort(s.host, strconv.Itoa(int(s.port)))
+	hostPort := net.JoinHostPort(s.host, strconv.Itoa(int(s.port)))
 	switch s.kind {
 	case seedFile:
 		return "file://" + s.host
 	case seedSRV:
 		return "srv+" + s.host
 	case seedDNS:
-		return "dns+" + at
+		return "dns+" + hostPort
 	default:
-		return at
+		return hostPort
 	}
 }
 
-// Resolver finds addresses of names. *net.Resolver is one.
+// A Resolver performs DNS lookups. [net.Resolver] implements it.
 type Resolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 	LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error)
 }
 
-// Resolve returns the addresses that the seed stands for now, as the system's resolver tells. What it cannot tell is an error only if nothing
-// is left.
+// Resolve returns the seed's current addresses, using the system resolver. It returns an error only
+// if no address could be resolved.
 func (s Seed) Resolve(ctx context.Context) ([]netip.AddrPort, error) {
 	found, err := s.resolve(ctx, net.DefaultResolver)
 	if len(found) > 0 {
@@ -106,7 +110,8 @@ func (s Seed) Resolve(ctx context.Context) ([]netip.AddrPort, error) {
 	return found, err
 }
 
-// resolve returns the addresses that a seed stands for now, at most maxSeeds, and beside them what is wrong with others.
+// resolve returns up to maxSeeds addresses. If only some lookups fail, it returns both addresses
+// and an error.
 func (s Seed) resolve(ctx context.Context, r Resolver) (found []netip.AddrPort, err error) {
 	switch s.kind {
 	case seedFile:
@@ -134,54 +139,55 @@ func resolveHost(ctx context.Context, r Resolver, host string, port uint16) ([]n
 	for _, a := range list {
 		found = append(found, netip.AddrPortFrom(a.Unmap(), port))
 	}
-	slices.SortFunc(found, netip.AddrPort.Compare) // the resolver's order is another one each time
+	slices.SortFunc(found, netip.AddrPort.Compare) // the resolver's order varies between lookups
 	return found, nil
 }
 
 func resolveSRV(ctx context.Context, r Resolver, name string) (found []netip.AddrPort, err error) {
-	_, list, err := r.LookupSRV(ctx, "", "", name) // with an error there may be records, too: the good ones
+	// Valid records may be returned along with an error.
+	_, list, err := r.LookupSRV(ctx, "", "", name)
 	for _, s := range list[:min(len(list), maxSeeds)] {
 		if s.Port == 0 {
-			err = fmt.Errorf("the record of %s names no port", s.Target)
+			err = fmt.Errorf("SRV record for %s has no port", s.Target)
 			continue
 		}
-		at, e := resolveHost(ctx, r, s.Target, s.Port)
-		if e != nil {
-			err = e
+		addrs, entryErr := resolveHost(ctx, r, s.Target, s.Port)
+		if entryErr != nil {
+			err = entryErr
 		}
-		found = append(found, at...)
+		found = append(found, addrs...)
 	}
 	return found, err
 }
 
-// maxSeedFile bounds what is read of a file of seeds.
-const maxSeedFile = 64 << 10
+// maxSeedFileSize is the maximum size of a seed file in bytes.
+const maxSeedFileSize = 64 << 10
 
 func resolveFile(ctx context.Context, r Resolver, path string) (found []netip.AddrPort, err error) {
 	text, err := textfile.Read(path)
 	if err != nil {
 		return nil, err
 	}
-	if len(text) > maxSeedFile {
-		return nil, fmt.Errorf("the file has %d bytes, more than %d", len(text), maxSeedFile)
+	if len(text) > maxSeedFileSize {
+		return nil, fmt.Errorf("file is too large: %d bytes (the maximum is %d)", len(text), maxSeedFileSize)
 	}
 	for i, line := range strings.Split(string(text), "\n") {
 		line, _, _ = strings.Cut(line, "#")
 		if strings.TrimSpace(line) == "" {
 			continue
 		}
-		s, e := ParseSeed(line)
-		if e == nil && s.kind == seedFile {
-			e = fmt.Errorf("a file of seeds names no other file")
+		s, entryErr := ParseSeed(line)
+		if entryErr == nil && s.kind == seedFile {
+			entryErr = fmt.Errorf("a seed file cannot refer to another file")
 		}
-		var at []netip.AddrPort
-		if e == nil {
-			at, e = s.resolve(ctx, r)
+		var addrs []netip.AddrPort
+		if entryErr == nil {
+			addrs, entryErr = s.resolve(ctx, r)
 		}
-		if e != nil {
-			err = fmt.Errorf("line %d: %w", i+1, e)
+		if entryErr != nil {
+			err = fmt.Errorf("line %d: %w", i+1, entryErr)
 		}
-		found = append(found, at...)
+		found = append(found, addrs...)
 	}
 	return found, err
 }

@@ -22,38 +22,38 @@ func TestParseSeed(t *testing.T) {
 		"dns+lockd.svc":             "dns+lockd.svc:7402",
 		"srv+_lockd._tcp.example":   "srv+_lockd._tcp.example",
 		"file:///etc/lockd/seeds":   "file:///etc/lockd/seeds",
-		"":                          "!none of",
-		"dns+":                      "!none of",
-		"srv+":                      "!names no service",
-		"http://n1:7402":            "!none of",
-		"n1:0":                      "!no number from 1 to 65535",
-		"n1:x":                      "!no number from 1 to 65535",
-		"n1:65536":                  "!no number from 1 to 65535",
-		"file://relative":           "!whole path",
-		"a b":                       "!none of",
-		"exec+/usr/local/bin/seeds": "!none of",
+		"":                          "!expected host:port",
+		"dns+":                      "!expected host:port",
+		"srv+":                      "!missing service name",
+		"http://n1:7402":            "!expected host:port",
+		"n1:0":                      "!not a number from 1 to 65535",
+		"n1:x":                      "!not a number from 1 to 65535",
+		"n1:65536":                  "!not a number from 1 to 65535",
+		"file://relative":           "!must be absolute",
+		"a b":                       "!expected host:port",
+		"exec+/usr/local/bin/seeds": "!expected host:port",
 	} {
 		s, err := ParseSeed(text)
-		if bad, ok := strings.CutPrefix(want, "!"); ok {
-			if err == nil || !strings.Contains(err.Error(), bad) {
-				t.Errorf("%q: %v, %v; want an error with %q", text, s, err, bad)
+		if wantErr, ok := strings.CutPrefix(want, "!"); ok {
+			if err == nil || !strings.Contains(err.Error(), wantErr) {
+				t.Errorf("ParseSeed(%q) = %v, %v; want an error containing %q", text, s, err, wantErr)
 			}
 			continue
 		}
 		if err != nil || s.String() != want {
-			t.Errorf("%q: %v, %v; want %s", text, s, err, want)
+			t.Errorf("ParseSeed(%q) = %v, %v; want %s", text, s, err, want)
 		}
-		if again, err := ParseSeed(want); err != nil || again != s {
-			t.Errorf("%q is not read as it is written: %v, %v", want, again, err)
+		if reparsed, err := ParseSeed(want); err != nil || reparsed != s {
+			t.Errorf("ParseSeed(%q) = %v, %v; want the seed to round-trip", want, reparsed, err)
 		}
 	}
 }
 
-// names is a Resolver of what it holds.
-type names map[string][]string
+// fakeResolver is a Resolver that maps host names to IP addresses.
+type fakeResolver map[string][]string
 
-func (n names) LookupNetIP(_ context.Context, _, host string) (list []netip.Addr, err error) {
-	for _, a := range n[host] {
+func (r fakeResolver) LookupNetIP(_ context.Context, _, host string) (list []netip.Addr, err error) {
+	for _, a := range r[host] {
 		list = append(list, netip.MustParseAddr(a))
 	}
 	if len(list) == 0 {
@@ -62,12 +62,18 @@ func (n names) LookupNetIP(_ context.Context, _, host string) (list []netip.Addr
 	return list, err
 }
 
-func (n names) LookupSRV(_ context.Context, _, _, name string) (string, []*net.SRV, error) {
-	records := []*net.SRV{{Target: "n1", Port: 11}, {Target: "gone", Port: 12}, {Target: "n2", Port: 13}, {Target: "n2"}}
+func (r fakeResolver) LookupSRV(_ context.Context, _, _, name string) (string, []*net.SRV, error) {
+	records := []*net.SRV{
+		{Target: "n1", Port: 11},
+		{Target: "gone", Port: 12},
+		{Target: "n2", Port: 13},
+		{Target: "n2"},
+	}
 	switch name {
 	case "_lockd._tcp.example":
 		return "", records, nil
-	case "_bad._tcp.example": // as net.Resolver does it when one of them has no name that can be
+	// net.Resolver returns the valid records and an error if a record has an invalid name.
+	case "_bad._tcp.example":
 		return "", records[:1], errors.New("DNS response contained records which contain invalid names")
 	}
 	return "", nil, errors.New("no such service")
@@ -76,7 +82,8 @@ func (n names) LookupSRV(_ context.Context, _, _, name string) (string, []*net.S
 func TestResolveSeeds(t *testing.T) {
 	dir := t.TempDir()
 	list := filepath.Join(dir, "seeds")
-	if err := os.WriteFile(list, []byte("# ours\nn1:1\n\ndns+all # every one\nnobody\n"), 0o600); err != nil {
+	if err := os.WriteFile(list, []byte("# comment\nn1:1\n\ndns+all # trailing comment\nunknown\n"),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	loop := filepath.Join(dir, "loop")
@@ -84,10 +91,10 @@ func TestResolveSeeds(t *testing.T) {
 		t.Fatal(err)
 	}
 	large := filepath.Join(dir, "large")
-	if err := os.WriteFile(large, make([]byte, maxSeedFile+1), 0o600); err != nil {
+	if err := os.WriteFile(large, make([]byte, maxSeedFileSize+1), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	known := names{"n1": {"10.0.0.1"}, "n2": {"10.0.0.2"}, "all": {"10.0.0.9", "10.0.0.3", "::ffff:10.0.0.4"}}
+	resolver := fakeResolver{"n1": {"10.0.0.1"}, "n2": {"10.0.0.2"}, "all": {"10.0.0.9", "10.0.0.3", "::ffff:10.0.0.4"}}
 	for text, want := range map[string]string{
 		"10.1.1.1":                "[10.1.1.1:7402]",
 		"n1:5":                    "[10.0.0.1:5]",
@@ -96,26 +103,27 @@ func TestResolveSeeds(t *testing.T) {
 		"srv+_lockd._tcp.example": "[10.0.0.1:11 10.0.0.2:13]",
 		"srv+_bad._tcp.example":   "[10.0.0.1:11]",
 		"file://" + list:          "[10.0.0.1:1 10.0.0.3:7402 10.0.0.4:7402 10.0.0.9:7402]",
-		"nobody":                  "!no such host",
+		"unknown":                 "!no such host",
 		"srv+x":                   "!no such service",
 		"file:///nowhere":         "!no such file",
-		"file://" + loop:          "!names no other file",
-		"file://" + large:         "!more than",
+		"file://" + loop:          "!cannot refer to another file",
+		"file://" + large:         "!too large",
 	} {
 		s, err := ParseSeed(text)
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := s.resolve(t.Context(), known)
-		if bad, ok := strings.CutPrefix(want, "!"); ok {
-			if err == nil || !strings.Contains(err.Error(), bad) || !strings.Contains(err.Error(), text) {
-				t.Errorf("%q: %v, %v; want an error with %q", text, got, err, bad)
+		got, err := s.resolve(t.Context(), resolver)
+		if wantErr, ok := strings.CutPrefix(want, "!"); ok {
+			if err == nil || !strings.Contains(err.Error(), wantErr) || !strings.Contains(err.Error(), text) {
+				t.Errorf("resolve(%q) = %v, %v; want an error containing %q", text, got, err, wantErr)
 			}
 			continue
 		}
-		partly := strings.Contains(text, "srv+") || strings.Contains(text, "file://") // what is wrong with the others is told too
-		if fmt.Sprint(got) != want || partly != (err != nil) {
-			t.Errorf("%q: %v, %v; want %s", text, got, err, want)
+		// These seeds resolve only in part, so an error accompanies the addresses.
+		partial := strings.Contains(text, "srv+") || strings.Contains(text, "file://")
+		if fmt.Sprint(got) != want || partial != (err != nil) {
+			t.Errorf("resolve(%q) = %v, %v; want %s", text, got, err, want)
 		}
 	}
 }

@@ -14,60 +14,61 @@ import (
 )
 
 const (
-	// packetBytes is the longest datagram.
-	packetBytes = 64 << 10
-	// socketBuffer is what the kernel is asked to keep while the process is busy.
-	socketBuffer = 2 << 20
-	// listenPause is how long a listener that fails rests.
-	listenPause = 100 * time.Millisecond
+	// maxPacketSize is the maximum size of a datagram in bytes.
+	maxPacketSize = 64 << 10
+	// socketBufferSize is the requested size of the kernel's receive buffer in bytes.
+	socketBufferSize = 2 << 20
+	// errorBackoff is the delay after a failed read or accept.
+	errorBackoff = 100 * time.Millisecond
 )
 
-// transport is memberlist's, over a socket and a listener that are given, so that it runs in a bubble too. Nothing that it hands over
-// waits for a memberlist that has ended.
+// transport implements memberlist.Transport on a caller-supplied socket and listener, which lets
+// tests use an in-memory network. It never blocks on delivering to a memberlist that has shut down.
 type transport struct {
 	packets  net.PacketConn
 	streams  net.Listener
-	dial     func(address string, most time.Duration) (net.Conn, error)
+	dial     func(address string, timeout time.Duration) (net.Conn, error)
 	address  netip.AddrPort
 	log      *slog.Logger
 	packetCh chan *memberlist.Packet
 	streamCh chan net.Conn
 	stop     context.CancelFunc
 	stopped  <-chan struct{} // closed by stop
-	running  sync.WaitGroup
+	wg       sync.WaitGroup
 }
 
 var _ memberlist.Transport = (*transport)(nil)
 
-// newTransport begins at once, and outlives ctx until Shutdown: memberlist says goodbye over it.
+// newTransport starts a transport. It keeps running after ctx is done, until Shutdown is called,
+// because memberlist needs it to broadcast the leave message.
 func newTransport(ctx context.Context, o *Options, address netip.AddrPort) *transport {
 	t := &transport{
 		packets: o.Packets, streams: o.Streams, address: address, log: o.Logger,
 		packetCh: make(chan *memberlist.Packet), streamCh: make(chan net.Conn),
 	}
-	life, stop := context.WithCancel(context.WithoutCancel(ctx))
-	t.stop, t.stopped = stop, life.Done()
-	t.dial = func(address string, most time.Duration) (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(life, most)
+	runCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
+	t.stop, t.stopped = stop, runCtx.Done()
+	t.dial = func(address string, timeout time.Duration) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(runCtx, timeout)
 		defer cancel()
 		return o.Dial(ctx, address)
 	}
 	if c, ok := t.packets.(interface{ SetReadBuffer(int) error }); ok {
-		for size := socketBuffer; size > packetBytes && c.SetReadBuffer(size) != nil; size /= 2 {
+		for size := socketBufferSize; size > maxPacketSize && c.SetReadBuffer(size) != nil; size /= 2 {
 		}
 	}
-	t.running.Go(t.receive)
-	t.running.Go(t.accept)
+	t.wg.Go(t.receive)
+	t.wg.Go(t.accept)
 	return t
 }
 
-// receive hands over datagrams until the transport ends.
+// receive delivers datagrams to memberlist until the transport is shut down.
 func (t *transport) receive() {
-	b := make([]byte, packetBytes)
+	b := make([]byte, maxPacketSize)
 	for {
 		n, from, err := t.packets.ReadFrom(b)
 		if err != nil {
-			if !t.again(err) {
+			if !t.backOff(err) {
 				return
 			}
 			continue
@@ -88,7 +89,7 @@ func (t *transport) accept() {
 	for {
 		conn, err := t.streams.Accept()
 		if err != nil {
-			if !t.again(err) {
+			if !t.backOff(err) {
 				return
 			}
 			continue
@@ -96,22 +97,22 @@ func (t *transport) accept() {
 		select {
 		case t.streamCh <- conn:
 		case <-t.stopped:
-			_ = conn.Close() // nobody will ever read it
+			_ = conn.Close() // memberlist has stopped reading
 			return
 		}
 	}
 }
 
-// again rests after an error, and reports whether to go on.
-func (t *transport) again(err error) bool {
+// backOff sleeps after an error and reports whether the caller should retry.
+func (t *transport) backOff(err error) bool {
 	if errors.Is(err, net.ErrClosed) {
 		return false
 	}
-	t.log.Warn("the gossip port", slog.Any("error", err))
-	pause := time.NewTimer(listenPause)
-	defer pause.Stop()
+	t.log.Warn("error on the gossip port", slog.Any("error", err))
+	timer := time.NewTimer(errorBackoff)
+	defer timer.Stop()
 	select {
-	case <-pause.C:
+	case <-timer.C:
 		return true
 	case <-t.stopped:
 		return false
@@ -127,13 +128,13 @@ func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 func (t *transport) WriteTo(b []byte, address string) (time.Time, error) {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil {
-		return time.Time{}, fmt.Errorf("gossip goes to addresses only: %w", err)
+		return time.Time{}, fmt.Errorf("gossip destination must be an IP address and port: %w", err)
 	}
 	_, err = t.packets.WriteTo(b, packetAddr(t.packets, to))
 	return time.Now(), err
 }
 
-// packetAddr is what the socket understands.
+// packetAddr converts an address to the type that c expects.
 func packetAddr(c net.PacketConn, to netip.AddrPort) net.Addr {
 	if _, ok := c.LocalAddr().(*net.UDPAddr); ok {
 		return net.UDPAddrFromAddrPort(to)
@@ -141,7 +142,7 @@ func packetAddr(c net.PacketConn, to netip.AddrPort) net.Addr {
 	return plainAddr(to.String())
 }
 
-// plainAddr is an address of a network that is not the kernel's.
+// plainAddr is an address on a network other than UDP, such as an in-memory network.
 type plainAddr string
 
 // Network implements net.Addr.
@@ -161,10 +162,10 @@ func (t *transport) DialTimeout(address string, timeout time.Duration) (net.Conn
 // StreamCh implements memberlist.Transport.
 func (t *transport) StreamCh() <-chan net.Conn { return t.streamCh }
 
-// Shutdown implements memberlist.Transport: it closes the socket and the listener.
+// Shutdown implements memberlist.Transport. It closes the socket and the listener.
 func (t *transport) Shutdown() error {
 	t.stop()
 	err := errors.Join(t.packets.Close(), t.streams.Close())
-	t.running.Wait()
+	t.wg.Wait()
 	return err
 }

@@ -1,0 +1,62 @@
+package membership
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+)
+
+// Message types. The type is the first byte of a message between members.
+const (
+	messageLeave      = 'B'
+	messageKeyCommand = 'K'
+)
+
+// broadcastTimeout is how long to wait for a metadata broadcast. The broadcast continues in the
+// background after the timeout.
+const broadcastTimeout = time.Millisecond
+
+// broadcastMeta broadcasts this node's current metadata.
+func broadcastMeta(list *memberlist.Memberlist) {
+	_ = list.UpdateNode(broadcastTimeout) // the only possible error is the timeout
+}
+
+// sendLeave notifies every member that this node is leaving, because memberlist reports a graceful
+// leave and a failure through the same callback. A member that misses the datagram marks this node
+// as failed, which costs only a few attempts to reconnect.
+func (g *Gossip) sendLeave(list *memberlist.Memberlist) {
+	name := g.opts.Self.Peer.name()
+	for _, m := range g.Members() {
+		if m.Status != Alive || m.Peer == g.opts.Self.Peer {
+			continue
+		}
+		to := memberlist.Address{Addr: m.Address.String(), Name: m.Peer.name()}
+		if err := list.SendToAddress(to, append([]byte{messageLeave}, name...)); err != nil {
+			g.opts.Logger.Debug("failed to send leave message", slog.String("node", m.Name), slog.Any("error", err))
+		}
+	}
+}
+
+func decodeLeave(b []byte) (name string, ok bool) {
+	if len(b) != 1+len(Peer{}.name()) || b[0] != messageLeave {
+		return "", false
+	}
+	return string(b[1:]), true
+}
+
+func (g *Gossip) handleLeave(name string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch m, ok := g.members[name]; {
+	case !ok || m.Status == Left:
+	case m.Status == Alive:
+		g.leaving[name] = struct{}{}
+	// memberlist processes queued messages in reverse order, so the member may be marked as failed
+	// before its leave message is handled.
+	default:
+		m.Status = Left
+		g.members[name] = m
+		g.broadcastChange()
+	}
+}
