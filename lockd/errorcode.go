@@ -29,7 +29,7 @@ const (
 // response from /ready, /keyring or a path under /cluster/.
 const ErrorCodeHeader = "Lockd-Error-Code"
 
-// ErrorCodeOf returns the code of an error from a [Server] method, or the empty code if it has none.
+// ErrorCodeOf returns the code of an error from a [Server] method, or "" if it has none.
 func ErrorCodeOf(err error) ErrorCode { return peers.CodeOf(err) }
 
 // ResponseErrorCode returns the code of an error response from a node's HTTP port, or the empty

@@ -191,7 +191,7 @@ func TestInitFoundsAndOthersJoin(t *testing.T) {
 		}
 		w.await("n1 n2 n3 n4 n5", w.nodes...)
 		for _, n := range w.nodes {
-			if err := n.server.Init(t.Context()); err == nil || !strings.Contains(err.Error(), "belongs to a cluster already") {
+			if err := n.server.Init(t.Context()); err == nil || !strings.Contains(err.Error(), "already belongs to a cluster") {
 				t.Errorf("a second cluster on %s: %v", n.config.Name, err)
 			}
 		}
@@ -266,7 +266,7 @@ func TestOrders(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := order(0, lockd.OrderRemove, "n9"); !errors.Is(err, lockd.ErrNode) && !strings.Contains(fmt.Sprint(err), "none of n1, n2, n3") {
+		if err := order(0, lockd.OrderRemove, "n9"); !errors.Is(err, lockd.ErrNode) && !strings.Contains(fmt.Sprint(err), "members are n1, n2, n3") {
 			t.Errorf("a node that is not there: %v", err)
 		}
 		w.run(w.add())
@@ -289,7 +289,7 @@ func TestOrders(t *testing.T) {
 		w.nodes[0].crash()
 		w.nodes[1].crash()
 		time.Sleep(5 * time.Second)
-		if err := order(2, lockd.OrderRemove, "n3"); err == nil || !strings.Contains(err.Error(), "2 of 3 voters are healthy and 2 are needed") {
+		if err := order(2, lockd.OrderRemove, "n3"); err == nil || !strings.Contains(err.Error(), "2 of 3 voters are healthy, 2 required") {
 			t.Errorf("a change that loses the quorum: %v", err)
 		}
 		if err := order(2, lockd.OrderRemove, "n2"); err != nil {

@@ -81,7 +81,7 @@ func TestNewLeaderKeepsItsMajority(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = c.Server(old).Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: c.Name(old)})
-		if err == nil || !strings.Contains(err.Error(), "it can be forced") {
+		if err == nil || !strings.Contains(err.Error(), "use --force") {
 			t.Errorf("removing one of the two live nodes: %v", err)
 		}
 	})

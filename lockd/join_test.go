@@ -71,14 +71,14 @@ func TestJoinAtOneAddress(t *testing.T) {
 		}
 		time.Sleep(time.Second) // its gossip tells of the new cluster a moment after Init has returned
 		_, err = w.joinAt(idle, 3)
-		says(t, "a member of one at another", err, "belongs to the cluster", w.status(first).Cluster, w.status(other).Cluster)
+		says(t, "a member of one at another", err, "belongs to cluster", w.status(first).Cluster, w.status(other).Cluster)
 		if _, err := first.server.Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: "n3"}); err != nil {
 			t.Fatal(err)
 		}
 		w.await("n1 n2", first, second)
 		time.Sleep(time.Second) // the leader's next look at its cluster
 		_, err = w.joinAt(idle, 0)
-		says(t, "who was removed", err, "belongs to the cluster "+w.status(first).Cluster, "it was removed", "empty directory")
+		says(t, "who was removed", err, "belongs to cluster "+w.status(first).Cluster, "it was removed", "empty data directory")
 	})
 }
 
@@ -91,7 +91,7 @@ func TestANodeThatIsNotLetInSaysWhy(t *testing.T) {
 		w.run(lost)
 		time.Sleep(5 * time.Second)
 		_, err := lost.server.Health(t.Context())
-		says(t, "a node that is not let in", err, "no leader has let this node in yet", "reach its Raft port, "+wildHost(8)+":7401")
+		says(t, "a node that is not let in", err, "has not been admitted yet", "reach its Raft port, "+wildHost(8)+":7401")
 	})
 }
 
@@ -108,7 +108,7 @@ func TestForeignersCannotJoin(t *testing.T) {
 		if err := w.nodes[0].server.Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		for i, why := range map[int]string{1: "gossip keys", 2: `cluster name "other"`, 3: "no gossip key", 4: "does not gossip"} {
+		for i, why := range map[int]string{1: "different gossip key", 2: `cluster name "other"`, 3: "no gossip key", 4: "does not gossip"} {
 			_, err := w.joinAt(w.nodes[i], 0)
 			says(t, w.nodes[i].config.Name, err, why)
 		}

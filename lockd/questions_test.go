@@ -36,7 +36,7 @@ func TestGivenUpFoundingBindsNobody(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		silent.Store(true)
-		if err := coordinator.server.Init(t.Context()); err == nil || !strings.Contains(err.Error(), "needs all of them") {
+		if err := coordinator.server.Init(t.Context()); err == nil || !strings.Contains(err.Error(), "requires every node") {
 			t.Fatalf("a bootstrap without all others: %v", err)
 		}
 		bound.crash()
@@ -104,7 +104,7 @@ func TestInitWaitsForTheSeedsToBeAsked(t *testing.T) {
 		late := w.add()
 		w.run(late)
 		synctest.Wait() // it runs, and the first question to a seed is under way
-		if err := late.server.Init(t.Context()); err == nil || !strings.Contains(err.Error(), "belongs to a cluster already") {
+		if err := late.server.Init(t.Context()); err == nil || !strings.Contains(err.Error(), "already belongs to a cluster") {
 			t.Errorf("a second cluster: %v", err)
 		}
 		w.await("n1 n2", w.nodes...)

@@ -371,7 +371,7 @@ func (r *race) operate(ctx context.Context, n *racer, wait, again time.Duration)
 		r.count("order to found")
 		err := s.Init(ctx)
 		r.saying("the operator of %s: %v", n.config.Name, err)
-		if err == nil || strings.Contains(err.Error(), "belongs to a cluster already") {
+		if err == nil || strings.Contains(err.Error(), "already belongs to a cluster") {
 			return
 		}
 	}
@@ -561,7 +561,7 @@ func (r *race) judge() {
 		if s := n.config.Disk.Seen(); s.Cluster != "" {
 			r.t.Errorf("a node with %s is in the cluster %s", n.mistake, s.Cluster)
 		}
-		if !r.said("not a member", strings.TrimPrefix(n.mistake, "another ")) {
+		if !r.said("gossip join rejected", strings.TrimPrefix(n.mistake, "another ")) {
 			r.t.Errorf("nobody has said why a node with %s is no member", n.mistake)
 		}
 	}

@@ -333,7 +333,7 @@ func TestMismatchesAreNamedOnBothSides(t *testing.T) {
 		{name: "plaintext", from: lockd.TLSRequire, to: noTLS, own: "the peer requires TLS", other: "does not use TLS"},
 		{name: "skip", from: lockd.TLSAllow, to: lockd.TLSRequire, own: "without TLS", other: "peer requires TLS"},
 		{name: "CA", otherCA: true, own: "unknown CA", other: "unknown CA"},
-		{name: "gossip key", from: noTLS, to: noTLS, gossipKey: key, own: "the gossip key", other: "no gossip key"},
+		{name: "gossip key", from: noTLS, to: noTLS, gossipKey: key, own: "uses gossip key", other: "no gossip key"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			inWild(t, func(t *testing.T, w *wild) {

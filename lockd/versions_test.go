@@ -53,9 +53,9 @@ func TestClusterVersionIsRaisedOnceAllCan(t *testing.T) {
 				}
 			}
 		}
-		heldBy("n3: it was started to stay at cluster version 1", w.nodes...)
+		heldBy("n3: configured to stay at cluster version 1", w.nodes...)
 		held.crash()
-		heldBy("n3: it does not answer", w.nodes[:2]...)
+		heldBy("n3: not responding", w.nodes[:2]...)
 		held.config.MaxClusterVersion = 0
 		w.run(held)
 		w.awaitVersion(locktable.VersionMax, w.nodes...)

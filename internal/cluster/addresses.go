@@ -14,39 +14,43 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-// announceEvery is how often a node announces a new address.
-const announceEvery = time.Second
+// announceInterval is the time between announcements of a changed address.
+const announceInterval = time.Second
 
-// addressChanges are the new addresses of nodes. The leader cannot reach such a node, as it connects to the address in the configuration;
-// the node finds the leader. The leader changes the configuration, as long as a majority still has its old addresses: the voters stay the
-// same.
+// addressChanges records the new Raft addresses that members have announced.
+//
+// The leader dials the address in the configuration, so it cannot reach a member that has moved.
+// The member contacts the leader instead, and the leader updates the configuration without changing
+// the set of voters. This works as long as a majority of the voters keep their old addresses.
 type addressChanges struct {
-	mu sync.Mutex // guards to
-	to map[raft.PeerID]string
+	mu      sync.Mutex // guards pending
+	pending map[raft.PeerID]string
 }
 
-// note records the address that a peer of the configuration announces.
-func (m *addressChanges) note(c raft.Config, id raft.PeerID, address string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.to == nil {
-		m.to = map[raft.PeerID]string{}
+// record stores the address that a peer has announced. It discards the entries of peers that are
+// not in the configuration.
+func (a *addressChanges) record(c raft.Config, id raft.PeerID, address string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.pending == nil {
+		a.pending = map[raft.PeerID]string{}
 	}
-	m.to[id] = address
-	for id := range m.to {
+	a.pending[id] = address
+	for id := range a.pending {
 		if !c.Contains(id) {
-			delete(m.to, id)
+			delete(a.pending, id)
 		}
 	}
 }
 
-// next returns a peer whose address differs from the configuration, and forgets it: the peer goes on announcing it.
-func (m *addressChanges) next(c raft.Config) (raft.Peer, bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+// next removes and returns a pending change whose address differs from the configuration. If the
+// change fails, the peer's next announcement restores the entry.
+func (a *addressChanges) next(c raft.Config) (raft.Peer, bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	for _, p := range c.Peers() {
-		address, ok := m.to[p.ID]
-		delete(m.to, p.ID)
+		address, ok := a.pending[p.ID]
+		delete(a.pending, p.ID)
 		if ok && address != p.Address {
 			return raft.Peer{ID: p.ID, Address: address}, true
 		}
@@ -54,98 +58,102 @@ func (m *addressChanges) next(c raft.Config) (raft.Peer, bool) {
 	return raft.Peer{}, false
 }
 
-// receiveAddress takes the announcement of another node, if this node leads.
+// receiveAddress handles an address announcement. It fails unless this node is the leader.
 func (n *Node) receiveAddress(ctx context.Context, from tcp.Asker, address string) error {
-	if from.Cluster != n.Cluster || !isAddress(address) {
-		return errors.New("this is no address of a node of the cluster")
+	if from.Cluster != n.Cluster || !isValidAddress(address) {
+		return errors.New("address announcement is malformed or comes from another cluster")
 	}
 	s, _, err := n.Raft.Status(ctx)
 	switch {
 	case err != nil:
 		return err
 	case s.Role != raft.Leader:
-		return errors.New("this node does not lead")
+		return errors.New("this node is not the leader")
 	}
-	n.addressChanges.note(s.Config, from.ID, address)
+	n.addressChanges.record(s.Config, from.ID, address)
 	return nil
 }
 
-func isAddress(text string) bool {
+func isValidAddress(text string) bool {
 	_, port, err := net.SplitHostPort(text)
 	return err == nil && port != "" && len(text) <= raft.MaxAddressBytes
 }
 
-// AnnounceAddress announces this node's address as long as the configuration has another one.
+// AnnounceAddress runs until ctx is done. It announces this node's Raft address whenever the
+// configuration contains a different one.
 func (n *Node) AnnounceAddress(ctx context.Context) error {
-	tick := time.NewTicker(announceEvery)
-	defer tick.Stop()
-	said := false
+	ticker := time.NewTicker(announceInterval)
+	defer ticker.Stop()
+	logged := false
 	for {
 		s, _, err := n.Raft.Status(ctx)
-		is := slices.IndexFunc(s.Config.Peers(), func(p raft.Peer) bool { return p.ID == n.Self && p.Address != n.Address })
-		if err == nil && is >= 0 {
-			if !said {
-				n.Logger.Info("this node has another address than before, and tells the others", slog.String("before", s.Config.Peers()[is].Address),
-					slog.String("now", n.Address))
+		isOutdated := func(p raft.Peer) bool { return p.ID == n.Self && p.Address != n.Address }
+		i := slices.IndexFunc(s.Config.Peers(), isOutdated)
+		if err == nil && i >= 0 {
+			if !logged {
+				n.Logger.Info("Raft address changed; announcing it to the cluster",
+					slog.String("before", s.Config.Peers()[i].Address), slog.String("now", n.Address))
 			}
-			said = true
+			logged = true
 			n.sendAddress(ctx, s)
 		}
 		select {
-		case <-tick.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-// sendAddress sends the address to all nodes, as only the leader knows for certain that it leads. The others refuse it.
+// sendAddress sends this node's address to all members, because this node may not know the current
+// leader. Followers reject the announcement.
 func (n *Node) sendAddress(ctx context.Context, s raft.Status) {
 	if s.Role == raft.Leader {
-		n.addressChanges.note(s.Config, n.Self, n.Address)
+		n.addressChanges.record(s.Config, n.Self, n.Address)
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, peers.AskTime)
 	defer cancel()
-	var saying sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, p := range s.Config.Peers() {
 		if p.ID != n.Self {
-			saying.Go(func() { _, _ = peers.Ask(ctx, n.Transport, p.Address, peers.Question{Moved: n.Address}) })
+			wg.Go(func() { _, _ = peers.Ask(ctx, n.Transport, p.Address, peers.Question{Moved: n.Address}) })
 		}
 	}
-	saying.Wait()
+	wg.Wait()
 }
 
-// changeAddress changes the address of a node in the configuration, after the node has proved its identity at the new one. It reports
-// whether there was such a node.
-func (w *autopilot) changeAddress(ctx context.Context, s raft.Status) (bool, error) {
-	p, ok := w.n.addressChanges.next(s.Config)
+// changeAddress applies one pending address change after verifying the node's identity at the new
+// address. It reports whether it attempted a configuration change.
+func (a *autopilot) changeAddress(ctx context.Context, s raft.Status) (bool, error) {
+	p, ok := a.n.addressChanges.next(s.Config)
 	if !ok {
 		return false, nil
 	}
 	if p.ID != s.ID {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		by, err := w.n.Transport.Probe(ctx, p.Address)
-		if err != nil || by.ID != p.ID || by.Cluster != w.n.Cluster {
-			w.n.Logger.Warn("a node announces a new address, and another one answers there", slog.String("node", w.n.Directory.Name(p.ID)),
-				slog.String("raft", p.Address), slog.Any("error", err))
+		remote, err := a.n.Transport.Probe(ctx, p.Address)
+		if err != nil || remote.ID != p.ID || remote.Cluster != a.n.Cluster {
+			a.n.Logger.Warn("cannot verify a node at its announced address",
+				slog.String("node", a.n.Directory.Name(p.ID)), slog.String("raft", p.Address), slog.Any("error", err))
 			return false, nil
 		}
 	}
-	next := raft.Config{Voters: readdressed(s.Config.Voters, p), Learners: readdressed(s.Config.Learners, p)}
-	if _, err := w.n.Raft.Reconfigure(ctx, s.Config.Index, next); err != nil {
+	next := raft.Config{Voters: withAddress(s.Config.Voters, p), Learners: withAddress(s.Config.Learners, p)}
+	if _, err := a.n.Raft.Reconfigure(ctx, s.Config.Index, next); err != nil {
 		return true, err
 	}
-	w.n.Logger.Info("the address of a node was changed", slog.String("node", w.n.Directory.Name(p.ID)), slog.String("raft", p.Address))
+	a.n.Logger.Info("updated the address of a member",
+		slog.String("node", a.n.Directory.Name(p.ID)), slog.String("raft", p.Address))
 	return true, nil
 }
 
-func readdressed(list []raft.Peer, to raft.Peer) []raft.Peer {
+func withAddress(list []raft.Peer, updated raft.Peer) []raft.Peer {
 	list = slices.Clone(list)
 	for i := range list {
-		if list[i].ID == to.ID {
-			list[i].Address = to.Address
+		if list[i].ID == updated.ID {
+			list[i].Address = updated.Address
 		}
 	}
 	return list

@@ -15,74 +15,77 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-// Options are what a node needs to look after its cluster.
+// Options contains the dependencies and settings of a [Node].
 type Options struct {
 	Self      raft.PeerID
-	Cluster   [16]byte // its id
-	Address   string   // of this node's Raft port, for the others
+	Cluster   [16]byte // cluster ID
+	Address   string   // advertised address of this node's Raft port
 	Raft      *raft.Node
 	Leader    *leader.Leader
 	Transport *tcp.Transport
-	Gossip    *membership.Gossip // nil: there is none
+	Gossip    *membership.Gossip // nil if gossip is disabled
 	Directory *peers.Directory
 	Role      *Role
-	Relay     func(raft.PeerID) raft.PeerID // by whom the leader reaches a member; zero: directly
-	Reading   func() *peers.Reading         // what this node tells of its clocks, and of its build
-	Policy    membership.Policy             // of autopilot
+	// Relay returns the relay via which the leader reaches a member, or the zero ID if there is
+	// none.
+	Relay func(raft.PeerID) raft.PeerID
+	// NodeInfo returns this node's clock readings and versions.
+	Reading func() *peers.Reading
+	Policy  membership.Policy // autopilot policy
 
-	// NoAdmission, if not nil, is the error with which this node rejects every new member.
+	// AdmissionErr, if not nil, is the error with which this node rejects every new member.
 	NoAdmission error
 
 	ElectionTimeout time.Duration
 	Logger          *slog.Logger
 }
 
-// Node is a node that looks after its cluster.
+// A Node performs the cluster management tasks of one lockd node.
 type Node struct {
 	Options
-	findings       findings
-	versions       versions
+	health         healthCache
+	upgrader       upgrader
 	addressChanges addressChanges
 	removal        atomic.Pointer[error] // see Removal
 }
 
-// New returns a node that has joined its cluster.
+// New returns the Node for a lockd node that has joined its cluster.
 func New(o Options) *Node {
 	n := &Node{Options: o}
-	n.versions.n = n
+	n.upgrader.n = n
 	return n
 }
 
-// Answer handles a cluster command, a health request or an address announcement from another node.
-// Only the leader executes them, and only for members. Requests are never forwarded, because two
-// nodes may each consider the other the leader.
-func (n *Node) Answer(ctx context.Context, from tcp.Asker, q *peers.Question) (r peers.Reply, err error) {
-	member, err := n.isMember(ctx, from)
-	leads := n.Role.Now().Role == raft.Leader
+// HandleRequest handles a cluster command, a health request or an address announcement from another
+// node. Only the leader executes them, and only for members. Requests are never forwarded, because
+// two nodes may each consider the other the leader.
+func (n *Node) Answer(ctx context.Context, from tcp.Asker, req *peers.Question) (resp peers.Reply, err error) {
+	isMember, err := n.isMember(ctx, from)
+	isLeader := n.Role.Now().Role == raft.Leader
 	switch {
 	case err != nil:
-	case q.Order == nil && q.Moved == "" && !member:
-		r.Health, err = n.healthForNonMember(ctx, from)
-	case q.Order != nil && from.Cluster != n.Cluster:
-		err = errors.New("orders come from nodes of the same cluster")
-	case leads && !member && from.Cluster == n.Cluster:
+	case req.Order == nil && req.Moved == "" && !isMember:
+		resp.Health, err = n.healthForNonMember(ctx, from)
+	case req.Order != nil && from.Cluster != n.Cluster:
+		err = errors.New("commands are accepted only from nodes of the same cluster")
+	case isLeader && !isMember && from.Cluster == n.Cluster:
 		err = errNotMember
-	case q.Moved != "":
-		err = n.receiveAddress(ctx, from, q.Moved)
-	case q.Order != nil && !leads:
+	case req.Moved != "":
+		err = n.receiveAddress(ctx, from, req.Moved)
+	case req.Order != nil && !isLeader:
 		err = fmt.Errorf("%w; it is safe to retry the command", ErrNotLeader)
-	case q.Order != nil:
-		r.Done, err = n.executeAsLeader(ctx, *q.Order)
-	case !leads:
+	case req.Order != nil:
+		resp.Done, err = n.executeAsLeader(ctx, *req.Order)
+	case !isLeader:
 		err = ErrNotLeader
 	default:
-		r.Health, err = n.Health(ctx)
+		resp.Health, err = n.Health(ctx)
 	}
-	return r, err
+	return resp, err
 }
 
-// members returns who is known by gossip; nobody if there is none.
-func (n *Node) members() []membership.Member {
+// gossipMembers returns the gossip members, or nil if gossip is disabled.
+func (n *Node) gossipMembers() []membership.Member {
 	if n.Gossip == nil {
 		return nil
 	}
@@ -91,7 +94,7 @@ func (n *Node) members() []membership.Member {
 
 // gossipMember returns the gossip record of a node, if there is one.
 func (n *Node) gossipMember(id raft.PeerID) (membership.Member, bool) {
-	for _, m := range n.members() {
+	for _, m := range n.gossipMembers() {
 		if peers.IDOf(m.Peer) == id {
 			return m, true
 		}
@@ -99,15 +102,20 @@ func (n *Node) gossipMember(id raft.PeerID) (membership.Member, bool) {
 	return membership.Member{}, false
 }
 
-// retry calls f until it says that another call would not help, for so long at most. It pauses between two calls.
-func retry[T any](ctx context.Context, most, pause time.Duration, f func() (result T, again bool, err error)) (T, error) {
-	for end := time.Now().Add(most); ; {
-		result, again, err := f()
-		if !again || time.Now().After(end) {
+// retry calls f every interval until f reports that its result is final, the timeout expires or ctx
+// is done.
+func retry[T any](
+	ctx context.Context,
+	timeout, interval time.Duration,
+	f func() (result T, retryable bool, err error),
+) (T, error) {
+	for deadline := time.Now().Add(timeout); ; {
+		result, retryable, err := f()
+		if !retryable || time.Now().After(deadline) {
 			return result, err
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(interval):
 		case <-ctx.Done():
 			return result, errors.Join(context.Cause(ctx), err)
 		}

@@ -15,15 +15,17 @@ import (
 // ErrNotLeader is returned when a request for the leader reaches another node.
 var ErrNotLeader = peers.WithCode(peers.CodeNotLeader, errors.New("this node is not the leader"))
 
-// Order carries out an order, here or at the leader, and says what was done. The others may take some time to hear of a new leader.
-func (n *Node) Order(ctx context.Context, o peers.Order) (string, error) {
-	return retry(ctx, orderTime, orderPause, func() (done string, again bool, err error) {
-		done, err = n.executeOnce(ctx, o)
-		return done, peers.CodeOf(err) == peers.CodeNotLeader, err
+// Execute runs an admin command on the leader, forwarding it if necessary, and returns a
+// description of the result. It retries if the command reaches a former leader, because news of an
+// election takes time to spread.
+func (n *Node) Order(ctx context.Context, cmd peers.Order) (string, error) {
+	return retry(ctx, commandTimeout, commandRetryInterval, func() (result string, retryable bool, err error) {
+		result, err = n.executeOnce(ctx, cmd)
+		return result, peers.CodeOf(err) == peers.CodeNotLeader, err
 	})
 }
 
-func (n *Node) executeOnce(ctx context.Context, o peers.Order) (string, error) {
+func (n *Node) executeOnce(ctx context.Context, cmd peers.Order) (string, error) {
 	if err := n.Removal(); err != nil {
 		return "", err
 	}
@@ -32,121 +34,147 @@ func (n *Node) executeOnce(ctx context.Context, o peers.Order) (string, error) {
 		return "", err
 	}
 	if s.Role == raft.Leader {
-		return n.executeAsLeader(ctx, o)
+		return n.executeAsLeader(ctx, cmd)
 	}
 	i := slices.IndexFunc(s.Config.Peers(), func(p raft.Peer) bool { return p.ID == s.Leader })
 	if i < 0 {
 		return "", n.NoLeader(ctx)
 	}
-	r, err := peers.Ask(ctx, n.Transport, s.Config.Peers()[i].Address, peers.Question{Order: &o})
-	return r.Done, err
+	resp, err := peers.Ask(ctx, n.Transport, s.Config.Peers()[i].Address, peers.Question{Order: &cmd})
+	return resp.Done, err
 }
 
-// Times of an order that finds another change under way.
+// Retry interval and timeout of a command that is blocked by an election or by another
+// configuration change.
 const (
-	orderPause = 20 * time.Millisecond
-	orderTime  = 10 * time.Second
+	commandRetryInterval = 20 * time.Millisecond
+	commandTimeout       = 10 * time.Second
 )
 
-// executeAsLeader carries out an order at the leader. One change waits for the end of another, and returns when it has come to its own.
-func (n *Node) executeAsLeader(ctx context.Context, o peers.Order) (done string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, orderTime)
+// executeAsLeader runs a command on the leader. It waits for any configuration change in progress
+// before it starts, and returns when its own change has completed.
+func (n *Node) executeAsLeader(ctx context.Context, cmd peers.Order) (result string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	pause := time.NewTicker(orderPause)
-	defer pause.Stop()
+	ticker := time.NewTicker(commandRetryInterval)
+	defer ticker.Stop()
 	for {
 		s, _, err := n.Raft.Status(ctx)
 		if err == nil && !s.Config.Joint() {
-			if done != "" {
-				return done, nil
+			if result != "" {
+				return result, nil
 			}
-			done, err = n.change(ctx, s, o)
+			result, err = n.attemptCommand(ctx, s, cmd)
 		}
-		if err != nil && !errors.Is(err, raft.ErrConfigPending) && !errors.Is(err, raft.ErrConfigChanged) && !errors.Is(err, errUnheard) {
+		if err != nil && !errors.Is(err, raft.ErrConfigPending) && !errors.Is(err, raft.ErrConfigChanged) &&
+			!errors.Is(err, errVoterPending) {
 			return "", err
 		}
-		if done != "" && n.Role.Now().Role != raft.Leader {
-			return done, nil // it was about this node itself
+		if result != "" && n.Role.Now().Role != raft.Leader {
+			return result, nil // the command removed, demoted or replaced this leader
 		}
 		select {
-		case <-pause.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return "", errors.Join(context.Cause(ctx), err)
 		}
 	}
 }
 
-// change executes a command on the leader and returns a description of the result.
-func (n *Node) change(ctx context.Context, s raft.Status, o peers.Order) (string, error) {
-	if o.Kind == peers.OrderEndWait {
-		return n.endWait(ctx, s, o)
+// attemptCommand makes one attempt to execute a command on the leader and returns a description of
+// the result.
+func (n *Node) attemptCommand(ctx context.Context, s raft.Status, cmd peers.Order) (string, error) {
+	if cmd.Kind == peers.OrderEndWait {
+		return n.endWait(ctx, s, cmd)
 	}
-	if o.Kind == peers.OrderTransfer && o.Node == "" {
+	if cmd.Kind == peers.OrderTransfer && cmd.Node == "" {
 		return n.transfer(ctx, s, raft.Peer{})
 	}
-	p, err := n.target(s, o)
+	p, err := n.resolveTarget(s, cmd)
 	if err != nil {
 		return "", err
 	}
-	if o.Kind == peers.OrderTransfer {
+	if cmd.Kind == peers.OrderTransfer {
 		return n.transfer(ctx, s, p)
 	}
-	name := n.nameOf(p.ID)
-	next, done, err := n.wanted(s.Config, p, o.Kind)
-	if err != nil || samePlaces(next, s.Config) {
-		return name + " " + done + " already", err
+	name := n.displayName(p.ID)
+	next, err := nextConfig(s.Config, p, cmd.Kind)
+	if err != nil {
+		return "", err
 	}
-	var out raft.Peer
-	if o.Kind == peers.OrderPromote && !o.Force {
-		if out, err = n.displaced(s, p); err != nil {
+	if sameRoleCounts(next, s.Config) {
+		if next.IsVoter(p.ID) {
+			return name + " is already a voter", nil
+		}
+		return name + " is already a learner", nil
+	}
+	var displaced raft.Peer
+	if cmd.Kind == peers.OrderPromote && !cmd.Force {
+		if displaced, err = n.voterToDisplace(s, p); err != nil {
 			return "", err
 		}
 	}
-	if !out.ID.IsZero() {
-		next, _, _ = n.wanted(next, out, peers.OrderDemote) // fails only for an unknown kind
+	if !displaced.ID.IsZero() {
+		next, _ = nextConfig(next, displaced, peers.OrderDemote) // fails only for an unknown kind
 	}
-	if err := n.checkQuorum(s, next, o.Force); err != nil {
+	if err := n.checkQuorum(s, next, cmd.Force); err != nil {
 		return "", err
 	}
 	if _, err := n.Raft.Reconfigure(ctx, s.Config.Index, next); err != nil {
-		return "", fmt.Errorf("%s %s: %w", o.Kind, name, err)
+		return "", fmt.Errorf("%s %s: %w", cmd.Kind, name, err)
 	}
-	done = fmt.Sprintf("%s %s; %d vote", name, done, len(next.Voters))
-	if !out.ID.IsZero() {
-		done += fmt.Sprintf(". The unreachable voter %s was demoted to preserve fault tolerance; "+
-			"if it is lost, run: lockd cluster remove %v", n.nameOf(out.ID), out.ID)
+	result := describeChange(cmd.Kind, name, len(next.Voters))
+	if !displaced.ID.IsZero() {
+		result += fmt.Sprintf(". The unreachable voter %s was demoted to preserve fault tolerance; "+
+			"if it is lost, run: lockd cluster remove %v", n.displayName(displaced.ID), displaced.ID)
 	}
-	done += n.toleranceWarning(s, next)
-	if o.Kind == peers.OrderDemote && n.wantsVote(p.ID) {
-		done += ". It asks to be a voter, and will be made one again unless it is started as a non-voter"
+	result += n.toleranceWarning(s, next)
+	if cmd.Kind == peers.OrderDemote && n.wantsVote(p.ID) {
+		result += ". The node still requests promotion and will be promoted again unless it is restarted as a non-voter"
 	}
-	return done, nil
+	return result, nil
 }
 
-// wanted returns the configuration that an order asks for, and what the node is in it.
-func (n *Node) wanted(c raft.Config, p raft.Peer, kind peers.OrderKind) (next raft.Config, is string, err error) {
-	others := func(list []raft.Peer) []raft.Peer {
+// describeChange returns the message for a completed promotion, demotion or removal.
+func describeChange(kind peers.OrderKind, name string, voters int) string {
+	count := fmt.Sprintf("%d voters", voters)
+	if voters == 1 {
+		count = "1 voter"
+	}
+	switch kind {
+	case peers.OrderPromote:
+		return fmt.Sprintf("promoted %s to voter (%s)", name, count)
+	case peers.OrderDemote:
+		return fmt.Sprintf("demoted %s to learner (%s)", name, count)
+	default:
+		return fmt.Sprintf("removed %s (%s)", name, count)
+	}
+}
+
+// nextConfig returns the configuration that results from applying a command of the given kind to p.
+func nextConfig(c raft.Config, p raft.Peer, kind peers.OrderKind) (raft.Config, error) {
+	without := func(list []raft.Peer) []raft.Peer {
 		return slices.DeleteFunc(slices.Clone(list), func(q raft.Peer) bool { return q.ID == p.ID })
 	}
 	switch voter := c.IsVoter(p.ID); kind {
 	case peers.OrderPromote:
 		if voter {
-			return c, "votes", nil
+			return c, nil
 		}
-		return raft.Config{Voters: append(others(c.Voters), p), Learners: others(c.Learners)}, "votes", nil
+		return raft.Config{Voters: append(without(c.Voters), p), Learners: without(c.Learners)}, nil
 	case peers.OrderDemote:
 		if !voter {
-			return c, "is a learner", nil
+			return c, nil
 		}
-		return raft.Config{Voters: others(c.Voters), Learners: append(others(c.Learners), p)}, "is a learner", nil
+		return raft.Config{Voters: without(c.Voters), Learners: append(without(c.Learners), p)}, nil
 	case peers.OrderRemove:
-		return raft.Config{Voters: others(c.Voters), Learners: others(c.Learners)}, "is removed", nil
+		return raft.Config{Voters: without(c.Voters), Learners: without(c.Learners)}, nil
 	case peers.OrderTransfer, peers.OrderEndWait:
 	}
-	return raft.Config{}, "", fmt.Errorf("the order %q is not known", kind)
+	return raft.Config{}, fmt.Errorf("unknown command %q", kind)
 }
 
-func samePlaces(a, b raft.Config) bool {
+func sameRoleCounts(a, b raft.Config) bool {
 	return len(a.Voters) == len(b.Voters) && len(a.Learners) == len(b.Learners)
 }
 
@@ -158,45 +186,49 @@ func (n *Node) wantsVote(id raft.PeerID) bool {
 	return n.Directory.WantsVote(id)
 }
 
-var errUnheard = errors.New("the change needs a voter that has not answered the new leader yet")
+var errVoterPending = errors.New("the change depends on a voter that has not responded to the new leader yet")
 
-// checkQuorum shows the arithmetic of a change that would stop the cluster.
+// checkQuorum returns an error, which includes the voter counts, if changing the configuration to
+// next would lose the quorum.
 func (n *Node) checkQuorum(s raft.Status, next raft.Config, force bool) error {
-	before, after := n.voters(s, s.Config.Voters), n.voters(s, next.Voters)
+	before, after := n.voterHealth(s, s.Config.Voters), n.voterHealth(s, next.Voters)
 	err := membership.CheckQuorum(before, after)
 	if err != nil && force && len(after) > 0 && membership.Margin(before) >= 0 {
 		return nil
 	}
 	if err != nil && membership.Margin(before) >= 0 && len(after) > 0 {
-		return fmt.Errorf("%w; it can be forced", err)
+		return fmt.Errorf("%w; use --force to override", err)
 	}
-	// A new leader counts silence from its election, so a dead voter looks healthy at first. The change waits if it depends on one that
-	// has acknowledged nothing.
-	s.Peers = slices.DeleteFunc(slices.Clone(s.Peers), func(p raft.PeerStatus) bool { return p.Match == 0 && s.Config.IsVoter(p.ID) })
-	if err == nil && !force && membership.Margin(n.voters(s, next.Voters)) < 0 {
-		return errUnheard
+	// A new leader measures the last contact from its election, so a dead voter initially appears
+	// healthy. Delay a change that depends on a voter that has not acknowledged any entry.
+	isPendingVoter := func(p raft.PeerStatus) bool { return p.Match == 0 && s.Config.IsVoter(p.ID) }
+	s.Peers = slices.DeleteFunc(slices.Clone(s.Peers), isPendingVoter)
+	if err == nil && !force && membership.Margin(n.voterHealth(s, next.Voters)) < 0 {
+		return errVoterPending
 	}
 	return err
 }
 
-// voters returns how a leader finds voters.
-func (n *Node) voters(s raft.Status, list []raft.Peer) (voters []membership.Voter) {
+// voterHealth returns the health of the given voters as observed by the leader.
+func (n *Node) voterHealth(s raft.Status, list []raft.Peer) (voters []membership.Voter) {
 	for _, p := range list {
-		silent, known := silence(s, p.ID)
-		voters = append(voters, membership.Voter{Name: n.Directory.Name(p.ID), Healthy: known && silent < n.ElectionTimeout})
+		elapsed, ok := sinceLastContact(s, p.ID)
+		voters = append(voters,
+			membership.Voter{Name: n.Directory.Name(p.ID), Healthy: ok && elapsed < n.ElectionTimeout})
 	}
 	return voters
 }
 
-func (n *Node) transfer(ctx context.Context, s raft.Status, to raft.Peer) (string, error) {
-	if to.ID == s.ID {
-		return n.Directory.Name(to.ID) + " leads already", nil
+func (n *Node) transfer(ctx context.Context, s raft.Status, target raft.Peer) (string, error) {
+	if target.ID == s.ID {
+		return n.Directory.Name(target.ID) + " is already the leader", nil
 	}
-	if err := n.Raft.Transfer(ctx, to.ID); err != nil {
+	if err := n.Raft.Transfer(ctx, target.ID); err != nil {
 		return "", err
 	}
-	if err := n.Role.Await(ctx, n.ElectionTimeout, func(at raft.Standing) bool { return at.Role != raft.Leader && !at.Leader.IsZero() }); err != nil {
-		return "", fmt.Errorf("nobody has taken over leadership: %w", err)
+	if err := n.Role.Await(ctx, n.ElectionTimeout,
+		func(state raft.Standing) bool { return state.Role != raft.Leader && !state.Leader.IsZero() }); err != nil {
+		return "", fmt.Errorf("no other node became the leader: %w", err)
 	}
-	return n.Directory.Name(n.Role.Now().Leader) + " leads", nil
+	return "transferred leadership to " + n.Directory.Name(n.Role.Now().Leader), nil
 }

@@ -1,5 +1,12 @@
-// Package cluster is a node's part in the care of its cluster: who belongs to it, who votes, and how the nodes are.
+// Package cluster manages cluster membership, voter promotion and node health.
 //
-// Only the leader changes that: by itself (autopilot.go), when an operator orders it (order.go), when a node has a new address (addresses.go), and
-// when all nodes can apply a newer cluster version (versions.go). The others ask it, or pass on to it what they were asked.
+// Only the leader changes the cluster. It does so when:
+//
+//   - a new node requests admission (join.go),
+//   - autopilot promotes, replaces or removes a member (autopilot.go),
+//   - an operator sends an admin command (commands.go),
+//   - a member announces a new address (addresses.go), or
+//   - all members support a newer cluster version (versions.go).
+//
+// Other nodes forward admin commands and health requests to the leader.
 package cluster

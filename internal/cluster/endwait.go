@@ -11,24 +11,24 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// NoWait is the result of peers.OrderEndWait if there is no wait.
+// NoWaitResult is the result of [peers.CommandEndWait] if there is no wait to end.
 const NoWait = "there is no wait to end; the cluster grants locks"
 
-// endWait executes peers.OrderEndWait on the leader.
-func (n *Node) endWait(ctx context.Context, s raft.Status, o peers.Order) (string, error) {
-	if o.Node != "" || o.Force {
-		return "", fmt.Errorf("%s takes no node and cannot be forced", o.Kind)
+// endWait executes [peers.CommandEndWait] on the leader.
+func (n *Node) endWait(ctx context.Context, s raft.Status, cmd peers.Order) (string, error) {
+	if cmd.Node != "" || cmd.Force {
+		return "", fmt.Errorf("the %s command does not accept a node or the force option", cmd.Kind)
 	}
-	ended, err := n.Leader.EndWait(ctx, s.Term)
+	remaining, err := n.Leader.EndWait(ctx, s.Term)
 	if _, ok := errors.AsType[*raft.NotLeaderError](err); ok {
 		return "", ErrNotLeader
 	}
 	switch {
 	case err != nil:
 		return "", err
-	case ended == 0:
+	case remaining == 0:
 		return NoWait, nil
 	}
-	n.Logger.Warn("the wait after the restore was ended early", slog.Duration("remaining", ended))
-	return fmt.Sprintf("ended the wait %v early; the cluster grants locks", ended.Round(time.Second)), nil
+	n.Logger.Warn("ended the post-restore wait early", slog.Duration("remaining", remaining))
+	return fmt.Sprintf("ended the wait %v early; the cluster grants locks", remaining.Round(time.Second)), nil
 }

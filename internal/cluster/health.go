@@ -15,102 +15,111 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// findings are what the autopilot has seen at its last turn.
-type findings struct {
+// healthCache holds the observations from the latest autopilot iteration.
+type healthCache struct {
 	mu      sync.Mutex // guards the fields below
-	term    raft.Term  // in which it led; zero: it has not had a turn
+	term    raft.Term  // term of the iteration; zero before the first one
 	servers []membership.Server
-	members []membership.Member // of gossip
+	members []membership.Member // gossip members
 	relays  map[string]string   // see Node.relays
 	advice  membership.Advice
 }
 
-func (f *findings) set(term raft.Term, servers []membership.Server, members []membership.Member, relays map[string]string, a membership.Advice) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.term, f.servers, f.members, f.relays, f.advice = term, servers, members, relays, a
+func (c *healthCache) set(
+	term raft.Term,
+	servers []membership.Server,
+	members []membership.Member,
+	relays map[string]string,
+	advice membership.Advice,
+) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.term, c.servers, c.members, c.relays, c.advice = term, servers, members, relays, advice
 }
 
-// health tells what the leader of a term has found.
-func (f *findings) health(term raft.Term, leader string, p membership.Policy) (*peers.ClusterHealth, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.term != term {
-		return nil, fmt.Errorf("%s leads since a moment ago, and has not looked after the others yet: ask again", leader)
+// report returns the health report. It fails if autopilot has not run in the given term yet.
+func (c *healthCache) report(term raft.Term, leader string, p membership.Policy) (*peers.ClusterHealth, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.term != term {
+		return nil, fmt.Errorf("%s was just elected and has no health report yet; try again", leader)
 	}
-	h := &peers.ClusterHealth{Leader: leader, Term: uint64(term), Action: f.advice.Action.String(), Why: f.advice.Why}
+	h := &peers.ClusterHealth{Leader: leader, Term: uint64(term), Action: c.advice.Action.String(), Why: c.advice.Why}
 	var voters []membership.Voter
-	for _, s := range f.servers {
-		v := f.server(s, p)
+	for _, s := range c.servers {
+		server := c.serverHealth(s, p)
 		if s.Voter {
-			voters = append(voters, membership.Voter{Name: s.Name, Healthy: v.Fit})
-			if v.Fit {
+			voters = append(voters, membership.Voter{Name: s.Name, Healthy: server.Fit})
+			if server.Fit {
 				h.Healthy++
 			}
 		}
-		h.Servers = append(h.Servers, v)
+		h.Servers = append(h.Servers, server)
 	}
 	slices.SortFunc(h.Servers, func(a, b peers.ServerHealth) int { return strings.Compare(a.Name+a.ID, b.Name+b.ID) })
 	h.Voters, h.Needed, h.Margin = len(voters), membership.Majority(len(voters)), membership.Margin(voters)
 	return h, nil
 }
 
-// server is called with mu held.
-func (f *findings) server(s membership.Server, p membership.Policy) peers.ServerHealth {
-	v := peers.ServerHealth{
+// serverHealth returns the report for one member. The caller must hold mu.
+func (c *healthCache) serverHealth(s membership.Server, p membership.Policy) peers.ServerHealth {
+	server := peers.ServerHealth{
 		Name: s.Name, ID: s.ID, Role: "learner", Fit: p.Fit(s), Contact: -1, Behind: s.Behind,
-		Healthy: s.Healthy.Milliseconds(), Silent: s.Silent.Milliseconds(), Relay: f.relays[s.ID],
+		Healthy: s.Healthy.Milliseconds(), Silent: s.Silent.Milliseconds(), Relay: c.relays[s.ID],
 	}
 	if s.Contact >= 0 {
-		v.Contact = s.Contact.Milliseconds()
+		server.Contact = s.Contact.Milliseconds()
 	}
 	switch {
 	case s.Leader:
-		v.Role = "leader"
+		server.Role = "leader"
 	case s.Voter:
-		v.Role = "voter"
+		server.Role = "voter"
 	}
-	if i := slices.IndexFunc(f.members, func(m membership.Member) bool { return peers.IDOf(m.Peer).String() == s.ID }); i >= 0 {
-		v.Gossip = f.members[i].Status.String()
+	hasID := func(m membership.Member) bool { return peers.IDOf(m.Peer).String() == s.ID }
+	if i := slices.IndexFunc(c.members, hasID); i >= 0 {
+		server.Gossip = c.members[i].Status.String()
 	}
-	return v
+	return server
 }
 
-// healthWait is how long a request for the health waits for a leader that knows it: after an election that takes a moment.
-const healthWait = 2 * time.Second
+// healthTimeout is how long Health retries. A new leader needs a moment to produce its first
+// report.
+const healthTimeout = 2 * time.Second
 
-// Health returns how the nodes of the cluster are, as its leader sees them.
+// Health returns the leader's health report. It retries failures for up to healthTimeout, unless
+// this node was removed.
 func (n *Node) Health(ctx context.Context) (*peers.ClusterHealth, error) {
-	return retry(ctx, healthWait, healthWait/10, func() (h *peers.ClusterHealth, again bool, err error) {
-		h, err = n.healthNow(ctx)
+	return retry(ctx, healthTimeout, healthTimeout/10, func() (h *peers.ClusterHealth, retryable bool, err error) {
+		h, err = n.healthOnce(ctx)
 		return h, err != nil && peers.CodeOf(err) != peers.CodeRemoved, err
 	})
 }
 
-func (n *Node) healthNow(ctx context.Context) (*peers.ClusterHealth, error) {
+func (n *Node) healthOnce(ctx context.Context) (*peers.ClusterHealth, error) {
 	s, _, err := n.Raft.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if s.Role == raft.Leader {
-		return n.findings.health(s.Term, n.Directory.Self.Name, n.Policy)
+		return n.health.report(s.Term, n.Directory.Self.Name, n.Policy)
 	}
 	i := slices.IndexFunc(s.Config.Peers(), func(p raft.Peer) bool { return p.ID == s.Leader })
 	if i < 0 {
 		return nil, n.NoLeader(ctx)
 	}
-	r, err := peers.Ask(ctx, n.Transport, s.Config.Peers()[i].Address, peers.Question{Health: true})
-	if err == nil && r.Health == nil {
-		err = errors.New("the leader does not tell")
+	resp, err := peers.Ask(ctx, n.Transport, s.Config.Peers()[i].Address, peers.Question{Health: true})
+	if err == nil && resp.Health == nil {
+		err = errors.New("the leader's response contains no health report")
 	}
-	if err == nil && len(r.Health.Servers) == 0 { // see healthForNonMember
-		return nil, removedError(r.Health.Leader)
+	if err == nil && len(resp.Health.Servers) == 0 { // see healthForNonMember
+		return nil, removedError(resp.Health.Leader)
 	}
-	return r.Health, err
+	return resp.Health, err
 }
 
-// NoLeader returns why the node has no leader. It queries the other members, because a removed node
-// cannot detect its removal from its own log.
+// NoLeaderError returns an error that explains why this node has no leader. It queries the other
+// members, because a removed node cannot detect its removal from its own log.
 func (n *Node) NoLeader(ctx context.Context) error {
 	if err := n.Removal(); err != nil {
 		return err
@@ -121,22 +130,28 @@ func (n *Node) NoLeader(ctx context.Context) error {
 	}
 	members := s.Config.Peers()
 	if len(members) == 0 {
-		err := fmt.Errorf("no leader has let this node in yet: one must be there, and reach its Raft port, %s",
-			n.Address)
+		err := fmt.Errorf(
+			"this node has not been admitted yet: the cluster needs a leader that can reach its Raft port, %s",
+			n.Address,
+		)
 		return n.withMismatches(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, peers.AskTime)
 	defer cancel()
-	answers := make(chan *peers.ClusterHealth, len(members))
+	reports := make(chan *peers.ClusterHealth, len(members))
 	for _, p := range members {
-		go func() { answers <- n.fetchHealth(ctx, p.Address) }()
+		go func() { reports <- n.fetchHealth(ctx, p.Address) }()
 	}
 	err = errMajorityDown
 	for range members {
-		switch h := <-answers; {
+		switch h := <-reports; {
 		case h == nil:
 		case n.isListed(h):
-			err = fmt.Errorf("%s leads, and this node does not hear it: the leader must reach its Raft port, %s", h.Leader, n.Address)
+			err = fmt.Errorf(
+				"%s is the leader but has not contacted this node: it must be able to reach this node's Raft port, %s",
+				h.Leader,
+				n.Address,
+			)
 		default:
 			err = removedError(h.Leader)
 		}
@@ -163,59 +178,69 @@ func (n *Node) isListed(h *peers.ClusterHealth) bool {
 	return slices.ContainsFunc(h.Servers, func(s peers.ServerHealth) bool { return s.ID == n.Self.String() })
 }
 
-// TellNoLeader logs why this node has no leader, once the reason has lasted for a while, and when there is a leader again.
+// LogLeaderLoss runs until ctx is done. It logs why this node has no leader once the same reason
+// has been found twice in a row, and logs again when the node has a leader.
 func (n *Node) TellNoLeader(ctx context.Context) error {
-	const while = 10 * time.Second
-	tick := time.NewTicker(while)
-	defer tick.Stop()
-	var last, told string // the reason at the last look, and the one that was logged
+	const interval = 10 * time.Second
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
+	var previous, logged string // previous reason, and most recently logged reason
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-ticker.C:
 		}
 		if n.Removal() != nil {
 			continue // already logged
 		}
 		if leader := n.Role.Now().Leader; !leader.IsZero() {
-			if told != "" {
+			if logged != "" {
 				n.Logger.Info("this node has a leader again", slog.String("leader", n.Directory.Name(leader)))
 			}
-			last, told = "", ""
+			previous, logged = "", ""
 			continue
 		}
-		why := n.NoLeader(ctx).Error() // may take seconds, in which a leader is found
-		if why == last && why != told && n.Role.Now().Leader.IsZero() && ctx.Err() == nil {
-			n.Logger.Warn("this node has no leader", slog.String("why", why))
-			told = why
+		// NoLeaderError can take seconds, so the leader is checked again afterward.
+		reason := n.NoLeader(ctx).Error()
+		if reason == previous && reason != logged && n.Role.Now().Leader.IsZero() && ctx.Err() == nil {
+			n.Logger.Warn("this node has no leader", slog.String("why", reason))
+			logged = reason
 		}
-		last = why
+		previous = reason
 	}
 }
 
-// Admission says that this node is in its cluster, if the leader says so: who is removed hears nothing of it. A leader takes a turn to
-// tell of whom it has let in.
-func (n *Node) Admission(ctx context.Context, as string) (string, error) {
-	turn := time.NewTicker(autopilotEvery)
-	defer turn.Stop()
-	const turns = 4
-	var unheard error
-	for range turns {
+// ConfirmMembership checks that the leader lists this node as a member, which a removed node cannot
+// determine locally. It retries, because a new member appears in the health report only after the
+// next autopilot iteration.
+//
+// On success it returns "NAME is " followed by format, which must contain one verb for the cluster
+// ID.
+func (n *Node) Admission(ctx context.Context, format string) (string, error) {
+	ticker := time.NewTicker(autopilotInterval)
+	defer ticker.Stop()
+	const maxAttempts = 4
+	var err error
+	for range maxAttempts {
 		var h *peers.ClusterHealth
-		h, unheard = n.Health(ctx)
-		if unheard == nil && n.isListed(h) {
-			return n.Directory.Self.Name + " is " + fmt.Sprintf(as, n.Cluster), nil
+		h, err = n.Health(ctx)
+		if err == nil && n.isListed(h) {
+			return n.Directory.Self.Name + " is " + fmt.Sprintf(format, n.Cluster), nil
 		}
 		select {
-		case <-turn.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return "", context.Cause(ctx)
 		}
 	}
-	const removed = "it was removed, and is not let in again: start it with an empty directory"
-	if unheard != nil {
-		return "", fmt.Errorf("this node belongs to the cluster %x, and hears nothing of its leader (%w). If the others do, "+removed, n.Cluster, unheard)
+	const advice = "it was removed and cannot rejoin: restart it with an empty data directory"
+	if err != nil {
+		return "", fmt.Errorf(
+			"this node belongs to cluster %x but cannot reach the leader (%w); if the other nodes can, "+advice,
+			n.Cluster,
+			err,
+		)
 	}
-	return "", fmt.Errorf("this node belongs to the cluster %x, whose leader does not know it: "+removed, n.Cluster)
+	return "", fmt.Errorf("this node belongs to cluster %x but the leader does not list it; "+advice, n.Cluster)
 }

@@ -18,13 +18,14 @@ import (
 // a new node with its name replaces it.
 const predecessorTimeouts = 3
 
-// gossipCheckInterval is the time between two checks of JoinLeaderGossip.
+// gossipCheckInterval is the time between the checks that JoinLeaderGossip makes.
 const gossipCheckInterval = 5 * time.Second
 
 // errAdmissionPending is wrapped by errors that a later admission attempt is expected to resolve.
 var errAdmissionPending = errors.New("admission is pending")
 
-// Locate returns this node's view of its cluster, for a node that is looking for one.
+// Locate returns this node's view of its cluster for a node that is searching for a cluster to
+// join.
 func (n *Node) Locate(ctx context.Context, clusterName string) (*peers.Location, error) {
 	s, _, err := n.Raft.Status(ctx)
 	if err != nil {
@@ -43,8 +44,8 @@ func (n *Node) Locate(ctx context.Context, clusterName string) (*peers.Location,
 	return l, nil
 }
 
-// JoinLeaderGossip keeps this node in the gossip of its leader until ctx is done. A node whose
-// seeds are Raft addresses has no other way to meet the members, and key rotation requires it.
+// JoinLeaderGossip keeps this node connected to the leader's gossip pool until ctx is done. A node
+// whose seeds are Raft addresses has no other way to join the pool, and key rotation requires it.
 func (n *Node) JoinLeaderGossip(ctx context.Context) error {
 	ticker := time.NewTicker(gossipCheckInterval)
 	defer ticker.Stop()
@@ -55,7 +56,7 @@ func (n *Node) JoinLeaderGossip(ctx context.Context) error {
 		case <-ticker.C:
 		}
 		if err := n.joinLeaderGossip(ctx); err != nil {
-			n.Logger.Debug("cannot join the gossip of the leader", slog.Any("error", err))
+			n.Logger.Debug("cannot join the leader's gossip pool", slog.Any("error", err))
 		}
 	}
 }
@@ -72,15 +73,15 @@ func (n *Node) joinLeaderGossip(ctx context.Context) error {
 	if err != nil || i < 0 {
 		return err
 	}
-	reply, err := peers.Ask(ctx, n.Transport, s.Config.Peers()[i].Address, peers.Question{Locate: true})
-	if err != nil || reply.Location == nil || reply.Location.Gossip == "" {
+	resp, err := peers.Ask(ctx, n.Transport, s.Config.Peers()[i].Address, peers.Question{Locate: true})
+	if err != nil || resp.Location == nil || resp.Location.Gossip == "" {
 		return err
 	}
-	return reply.Location.JoinGossip(ctx, n.Gossip)
+	return resp.Location.JoinGossip(ctx, n.Gossip)
 }
 
-// Join handles a request for admission that arrives on the Raft port. The sender repeats the
-// request until it receives a configuration that contains it.
+// HandleJoin handles a request for admission that arrives on the Raft port. The sender retries the
+// request until it receives a configuration that includes it.
 func (n *Node) Join(ctx context.Context, from tcp.Asker) error {
 	s, _, err := n.Raft.Status(ctx)
 	switch {
@@ -99,7 +100,7 @@ func (n *Node) Join(ctx context.Context, from tcp.Asker) error {
 		}
 	}
 	err = n.admit(ctx, s, raft.Peer{ID: from.ID, Address: from.Address})
-	if errors.Is(err, errAdmissionPending) || isPassing(err) {
+	if errors.Is(err, errAdmissionPending) || isTransient(err) {
 		return nil
 	}
 	return err
@@ -113,15 +114,15 @@ func (n *Node) admit(ctx context.Context, s raft.Status, p raft.Peer) error {
 	if n.NoAdmission != nil {
 		return n.NoAdmission
 	}
-	if s.Config.Joint() || !n.versions.admitting.TryLock() {
+	if s.Config.Joint() || !n.upgrader.admissionMu.TryLock() {
 		return errAdmissionPending
 	}
-	defer n.versions.admitting.Unlock()
+	defer n.upgrader.admissionMu.Unlock()
 	name, err := n.verify(ctx, p)
 	if err != nil {
 		return err
 	}
-	if err := n.versions.mayJoin(ctx, p); err != nil {
+	if err := n.upgrader.checkJoin(ctx, p); err != nil {
 		return err
 	}
 	for _, member := range s.Config.Peers() {
@@ -140,27 +141,27 @@ func (n *Node) admit(ctx context.Context, s raft.Status, p raft.Peer) error {
 	if _, err := n.Raft.Reconfigure(ctx, s.Config.Index, next); err != nil {
 		return err
 	}
-	n.Logger.Info("a node has joined the cluster as a learner", slog.String("node", p.ID.String()),
+	n.Logger.Info("added a node to the cluster as a learner", slog.String("node", p.ID.String()),
 		slog.String("name", name), slog.String("raft", p.Address))
 	return nil
 }
 
-// checkAddress is the advice for a new node that advertises a wrong address.
-const checkAddress = "check --advertise-raft, or the node's own entry in --initial-cluster"
+// addressAdvice is the advice for a new node that advertises the wrong address.
+const addressAdvice = "check --advertise-raft, or the node's own entry in --initial-cluster"
 
 // verify checks that p responds at its address as a node of this cluster, and returns its name.
 // The short timeout keeps an unreachable node from delaying the admission of others.
 func (n *Node) verify(ctx context.Context, p raft.Peer) (name string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	found, err := n.Transport.Probe(ctx, p.Address)
+	remote, err := n.Transport.Probe(ctx, p.Address)
 	if err != nil {
-		return "", fmt.Errorf("the leader cannot reach the new node's Raft port: %w; %s", err, checkAddress)
+		return "", fmt.Errorf("the leader cannot reach the new node's Raft port: %w; %s", err, addressAdvice)
 	}
-	if found.ID != p.ID || found.Cluster != n.Cluster {
-		return "", fmt.Errorf("the leader reaches a different node at %s: %s", p.Address, checkAddress)
+	if remote.ID != p.ID || remote.Cluster != n.Cluster {
+		return "", fmt.Errorf("the leader reaches a different node at %s: %s", p.Address, addressAdvice)
 	}
-	detail, err := peers.DecodeDetail(found.Status.Detail)
+	detail, err := peers.DecodeDetail(remote.Status.Detail)
 	return detail.Name, err
 }
 
@@ -170,17 +171,17 @@ func (n *Node) verify(ctx context.Context, p raft.Peer) (name string, err error)
 // A member's name is unknown if the member failed before this process started. Only then does the
 // address identify it, because addresses can be reassigned to other nodes.
 func (n *Node) isReplaced(ctx context.Context, s raft.Status, member, p raft.Peer, name string) (bool, error) {
-	memberName := n.nameOf(member.ID)
+	memberName := n.displayName(member.ID)
 	sameID, sameAddress := member.ID.Node == p.ID.Node, member.Address == p.Address
 	if !sameID && memberName != name && (!sameAddress || memberName != member.ID.String()) {
 		return false, nil
 	}
-	// Silence alone is ambiguous. It is short if the member has just stopped or the leader is new,
-	// and long if the leader itself was paused.
+	// The time since the last contact is not sufficient evidence. It is short if the member has
+	// just stopped or the leader is new, and long if the leader itself was paused.
 	_, err := n.verify(ctx, member)
 	running := err == nil
-	switch silent, _ := silence(s, member.ID); {
-	case !running && silent >= predecessorTimeouts*n.ElectionTimeout:
+	switch elapsed, _ := sinceLastContact(s, member.ID); {
+	case !running && elapsed >= predecessorTimeouts*n.ElectionTimeout:
 		return true, nil
 	case !running:
 		return false, errAdmissionPending
@@ -194,7 +195,7 @@ func (n *Node) isReplaced(ctx context.Context, s raft.Status, member, p raft.Pee
 // removePredecessor removes a replaced member. It returns errAdmissionPending on success, because
 // the replacement is added by a separate configuration change.
 func (n *Node) removePredecessor(ctx context.Context, s raft.Status, old raft.Peer, name string) error {
-	next, _, err := n.wanted(s.Config, old, peers.OrderRemove)
+	next, err := nextConfig(s.Config, old, peers.OrderRemove)
 	if err == nil {
 		_, err = n.Raft.Reconfigure(ctx, s.Config.Index, next)
 	}

@@ -22,11 +22,11 @@ func (n *Node) KeyRecipients(ctx context.Context) ([]membership.Peer, error) {
 	if err != nil {
 		return nil, err
 	}
-	former := func(m membership.Member) bool {
+	isFormerMember := func(m membership.Member) bool {
 		return m.Status == membership.Alive && m.Cluster == n.Cluster && !m.Joining &&
 			!s.Config.Contains(peers.IDOf(m.Peer))
 	}
-	if len(s.Config.Peers()) > 0 && slices.ContainsFunc(n.members(), former) {
+	if len(s.Config.Peers()) > 0 && slices.ContainsFunc(n.gossipMembers(), isFormerMember) {
 		ctx, cancel := context.WithTimeout(ctx, peers.AskTime)
 		defer cancel()
 		if _, err := n.Raft.Read(ctx); err != nil {

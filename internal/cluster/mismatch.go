@@ -27,7 +27,7 @@ func Mismatches(log *tcp.MismatchLog, gossip *membership.Gossip) []string {
 }
 
 var errMajorityDown = peers.WithCode(peers.CodeNoLeader,
-	errors.New("no leader is known: most of the nodes are down, or cannot reach each other"))
+	errors.New("no leader is known: a majority of the voters are down or cannot reach each other"))
 
 // withMismatches adds the recent mismatches to the reason why the node has no leader. A mismatch
 // with a dialed peer replaces errMajorityDown, because that peer is running. An inbound mismatch

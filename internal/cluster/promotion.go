@@ -8,29 +8,32 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// displaced returns the unreachable voter that must become a learner when learner p is promoted, or
-// the zero Peer if there is none. It returns an error if p is unreachable itself.
+// voterToDisplace returns the unreachable voter that must be demoted when learner p is promoted, or
+// the zero Peer if there is none. It returns an error if p itself is unreachable.
 //
-// A fourth voter next to a dead one raises the quorum from two to three, so the failure of the new
-// node would stop a cluster that survived it before. The new voter therefore takes the dead one's
-// seat if the quorum would grow, or if the dead one has the same name or address.
-func (n *Node) displaced(s raft.Status, p raft.Peer) (raft.Peer, error) {
+// Adding a fourth voter while one of three is dead raises the quorum from two to three, so a
+// failure of the new voter would stop the cluster. The new voter therefore replaces the dead one if
+// the quorum would grow, or if the dead voter has the same name or address.
+func (n *Node) voterToDisplace(s raft.Status, p raft.Peer) (raft.Peer, error) {
 	var down []raft.Peer
 	for _, member := range append(slices.Clone(s.Config.Voters), p) {
-		silent, _ := silence(s, member.ID)
+		elapsed, _ := sinceLastContact(s, member.ID)
 		switch {
-		case n.reachable(s, member.ID):
-		case silent < n.ElectionTimeout: // a new leader cannot distinguish slow from dead yet
-			return raft.Peer{}, errUnheard
+		case n.isReachable(s, member.ID):
+		case elapsed < n.ElectionTimeout: // a new leader cannot distinguish slow from dead yet
+			return raft.Peer{}, errVoterPending
 		case member.ID == p.ID:
-			return raft.Peer{}, fmt.Errorf("%w sooner: %s is unreachable, and promoting it would lower fault tolerance",
-				membership.ErrQuorum, n.nameOf(p.ID))
+			return raft.Peer{}, fmt.Errorf(
+				"%w more easily: %s is unreachable, and promoting it would lower fault tolerance",
+				membership.ErrQuorum,
+				n.displayName(p.ID),
+			)
 		default:
 			down = append(down, member)
 		}
 	}
 	for _, voter := range down {
-		if voter.Address == p.Address || n.nameOf(voter.ID) == n.nameOf(p.ID) {
+		if voter.Address == p.Address || n.displayName(voter.ID) == n.displayName(p.ID) {
 			return voter, nil
 		}
 	}
@@ -40,10 +43,12 @@ func (n *Node) displaced(s raft.Status, p raft.Peer) (raft.Peer, error) {
 	return raft.Peer{}, nil
 }
 
-// toleranceWarning returns a sentence for the result of a change that lowers the number of voters
-// that may fail. It returns "" for any other change.
+// toleranceWarning returns a warning to append to a command's result if the change lowers the
+// number of voter failures that the cluster tolerates. Otherwise it returns "".
 func (n *Node) toleranceWarning(s raft.Status, next raft.Config) string {
-	before, after := membership.Margin(n.voters(s, s.Config.Voters)), membership.Margin(n.voters(s, next.Voters))
+	before, after := membership.Margin(n.voterHealth(s, s.Config.Voters)), membership.Margin(
+		n.voterHealth(s, next.Voters),
+	)
 	if after >= before {
 		return ""
 	}

@@ -15,8 +15,9 @@ import (
 
 // Timing of the membership checks of a node that has no leader.
 const (
-	removalDelay    = 200 * time.Millisecond // before the first check; most elections are shorter
-	removalInterval = time.Second            // between checks, and the timeout of each
+	// Delay before the first check; most elections are shorter.
+	removalDelay    = 200 * time.Millisecond
+	removalInterval = time.Second // time between checks, and the timeout of each
 )
 
 // errRemoved is wrapped by the errors of a node that was removed from its cluster.
@@ -27,11 +28,11 @@ var errNotMember = fmt.Errorf("%w: the leader accepts requests from members only
 
 // removedError returns the error of a node whose cluster continues without it.
 func removedError(leader string) error {
-	return fmt.Errorf("%w, whose leader is %s: stop it, and do not recover it; "+
-		"with an empty directory it can join as a new node", errRemoved, leader)
+	return fmt.Errorf("%w, whose leader is %s: stop this node and do not recover it; "+
+		"with an empty data directory it can join as a new node", errRemoved, leader)
 }
 
-// Removal returns an error that has [peers.CodeRemoved] if another node has confirmed that this node
+// Removal returns an error with [peers.CodeRemoved] if another node has confirmed that this node
 // is no longer a member. Otherwise it returns nil. It does not block.
 func (n *Node) Removal() error {
 	if err := n.removal.Load(); err != nil {
@@ -40,22 +41,23 @@ func (n *Node) Removal() error {
 	return nil
 }
 
-// WatchRemoval maintains [Node.Removal] until ctx ends, and calls changed with each new value.
+// WatchRemoval keeps [Node.Removal] up to date until ctx is done, and calls onChange with each new
+// value.
 //
-// The leader stops replicating to a node as soon as it appends the removal, so a follower's log
-// does not contain it. A node without a leader therefore queries the other nodes. Contact from a
-// leader clears the removal, because a new leader may discard an uncommitted configuration.
-func (n *Node) WatchRemoval(ctx context.Context, changed func(removal error)) error {
+// The leader stops replicating to a node as soon as it appends the removal, so the log of a removed
+// follower does not contain it. A node without a leader therefore queries the other nodes. Contact
+// from a leader clears the removal, because a new leader may discard an uncommitted configuration.
+func (n *Node) WatchRemoval(ctx context.Context, onChange func(removal error)) error {
 	hasLeader := func(s raft.Standing) bool { return !s.Leader.IsZero() }
 	for round := 0; ctx.Err() == nil; round++ {
 		if removal := n.checkRemoval(ctx, round); removal != nil && !hasLeader(n.Role.Now()) {
 			n.removal.Store(&removal)
-			changed(removal)
+			onChange(removal)
 			if n.Role.Wait(ctx, hasLeader) != nil {
 				break
 			}
 			n.removal.Store(nil)
-			changed(nil)
+			onChange(nil)
 			n.Logger.Info("this node is a member again and accepts clients")
 		}
 		if n.Role.Await(ctx, removalInterval, hasLeader) != nil {
@@ -80,25 +82,26 @@ func (n *Node) checkRemoval(ctx context.Context, round int) error {
 	ctx, cancel := context.WithTimeout(ctx, removalInterval)
 	defer cancel()
 	var (
-		requests sync.WaitGroup
-		first    sync.Once
-		removal  error
+		wg      sync.WaitGroup
+		once    sync.Once
+		removal error
 	)
-	for _, address := range n.witnesses(s.Config, round) {
-		requests.Go(func() {
+	for _, address := range n.addressesToQuery(s.Config, round) {
+		wg.Go(func() {
 			if h := n.fetchHealth(ctx, address); h != nil && !n.isListed(h) {
-				first.Do(func() { removal = removedError(h.Leader) })
+				once.Do(func() { removal = removedError(h.Leader) })
 				cancel()
 			}
 		})
 	}
-	requests.Wait()
+	wg.Wait()
 	return removal
 }
 
-// witnesses returns the Raft addresses to query in one round: all other voters, and one of the
-// learners and gossip members in rotation. Those matter once all the voters have been replaced.
-func (n *Node) witnesses(c raft.Config, round int) []string {
+// addressesToQuery returns the Raft addresses to query in one round: all other voters, and one
+// learner or gossip member in round-robin order. The latter are needed once all the voters have
+// been replaced.
+func (n *Node) addressesToQuery(c raft.Config, round int) []string {
 	var voters, others []string
 	for _, p := range c.Peers() {
 		switch {
@@ -109,7 +112,7 @@ func (n *Node) witnesses(c raft.Config, round int) []string {
 			others = append(others, p.Address)
 		}
 	}
-	for _, m := range n.members() {
+	for _, m := range n.gossipMembers() {
 		id := peers.IDOf(m.Peer)
 		if m.Status == membership.Alive && m.Cluster == n.Cluster && id != n.Self && !c.Contains(id) {
 			others = append(others, m.Raft)
@@ -133,8 +136,8 @@ func (n *Node) isMember(ctx context.Context, from tcp.Asker) (bool, error) {
 // Followers respond too, because the removed node may not have the current leader's address. The
 // linearizable read ensures that a lagging node does not report a new member as removed.
 func (n *Node) healthForNonMember(ctx context.Context, from tcp.Asker) (*peers.ClusterHealth, error) {
-	at := n.Role.Now()
-	if at.Leader.IsZero() || from.Cluster != n.Cluster && at.Role != raft.Leader {
+	state := n.Role.Now()
+	if state.Leader.IsZero() || from.Cluster != n.Cluster && state.Role != raft.Leader {
 		return nil, ErrNotLeader
 	}
 	ctx, cancel := context.WithTimeout(ctx, removalInterval)
@@ -145,5 +148,5 @@ func (n *Node) healthForNonMember(ctx context.Context, from tcp.Asker) (*peers.C
 	if member, err := n.isMember(ctx, from); member || err != nil {
 		return nil, errors.Join(ErrNotLeader, err) // the sender retries as a member
 	}
-	return &peers.ClusterHealth{Leader: n.Directory.Name(at.Leader), Term: uint64(at.Term)}, nil
+	return &peers.ClusterHealth{Leader: n.Directory.Name(state.Leader), Term: uint64(state.Term)}, nil
 }

@@ -8,43 +8,44 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Role is the node's role in its term, to be read or waited for.
+// A RoleTracker holds the node's current Raft state, and lets goroutines wait for it to change. It
+// is safe for concurrent use.
 type Role struct {
 	mu      sync.Mutex // guards the fields below
-	at      raft.Standing
-	changed chan struct{} // closed and replaced when at changes
+	state   raft.Standing
+	changed chan struct{} // closed and replaced by Set
 }
 
-// NewRole returns that of a node that has not heard of anybody.
+// NewRoleTracker returns a RoleTracker for a node that has no leader yet.
 func NewRole() *Role { return &Role{changed: make(chan struct{})} }
 
-// Set is told of every change.
-func (s *Role) Set(at raft.Standing) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.at = at
-	close(s.changed)
-	s.changed = make(chan struct{})
+// Set stores a new state and wakes all waiters.
+func (r *Role) Set(state raft.Standing) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.state = state
+	close(r.changed)
+	r.changed = make(chan struct{})
 }
 
-// Get returns the role, and what is closed when it changes.
-func (s *Role) Get() (at raft.Standing, changed <-chan struct{}) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.at, s.changed
+// Get returns the current state and a channel that is closed on the next change.
+func (r *Role) Get() (state raft.Standing, changed <-chan struct{}) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.state, r.changed
 }
 
-// Now returns the role.
-func (s *Role) Now() raft.Standing {
-	at, _ := s.Get()
-	return at
+// Current returns the current state.
+func (r *Role) Now() raft.Standing {
+	state, _ := r.Get()
+	return state
 }
 
-// Wait returns once the role is as wanted, or the cause of ctx.
-func (s *Role) Wait(ctx context.Context, wanted func(raft.Standing) bool) error {
+// Wait blocks until the state satisfies cond. If ctx is done first, it returns the context's cause.
+func (r *Role) Wait(ctx context.Context, cond func(raft.Standing) bool) error {
 	for {
-		at, changed := s.Get()
-		if wanted(at) {
+		state, changed := r.Get()
+		if cond(state) {
 			return nil
 		}
 		select {
@@ -55,9 +56,9 @@ func (s *Role) Wait(ctx context.Context, wanted func(raft.Standing) bool) error 
 	}
 }
 
-// Await is wait for so long at most.
-func (s *Role) Await(ctx context.Context, most time.Duration, wanted func(raft.Standing) bool) error {
-	ctx, cancel := context.WithTimeout(ctx, most)
+// WaitTimeout is like Wait, with a timeout.
+func (r *Role) Await(ctx context.Context, timeout time.Duration, cond func(raft.Standing) bool) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return s.Wait(ctx, wanted)
+	return r.Wait(ctx, cond)
 }

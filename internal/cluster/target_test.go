@@ -12,13 +12,14 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// namedPeer returns a member of the cluster of leaderWithReplacement.
+// namedPeer returns a peer whose node ID is derived from name, in the cluster that
+// leaderWithReplacement creates.
 func namedPeer(name string, incarnation uint64, address string) raft.Peer {
 	return raft.Peer{ID: raft.PeerID{Node: nodestore.NodeIDOf("c", name), Incarnation: incarnation}, Address: address}
 }
 
-// leaderWithReplacement returns the leader n1 of the voters n1, n2 and dead, with a healthy learner
-// that is named n3.
+// leaderWithReplacement returns the leader n1 of a cluster with the voters n1, n2 and dead, and a
+// healthy learner named n3.
 func leaderWithReplacement(dead raft.Peer) (n *Node, s raft.Status, learner raft.Peer) {
 	n1, n2, learner := namedPeer("n1", 1, "a:1"), namedPeer("n2", 1, "b:1"), namedPeer("n3", 2, "d:1")
 	listed := []nodestore.Member{{Name: "n1"}, {Name: "n2"}, {Name: "n3"}}
@@ -31,7 +32,7 @@ func leaderWithReplacement(dead raft.Peer) (n *Node, s raft.Status, learner raft
 	return n, s, learner
 }
 
-func TestNameOfDeadNodeAndReplacement(t *testing.T) {
+func TestResolveNameSharedByDeadNodeAndReplacement(t *testing.T) {
 	for name, dead := range map[string]raft.Peer{
 		"same name":    namedPeer("n3", 1, "c:1"),
 		"unknown name": {ID: raft.PeerID{Node: 77, Incarnation: 1}, Address: "c:1"},
@@ -39,20 +40,22 @@ func TestNameOfDeadNodeAndReplacement(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n, s, learner := leaderWithReplacement(dead)
 			for _, kind := range []peers.OrderKind{peers.OrderRemove, peers.OrderDemote} {
-				p, err := n.target(s, peers.Order{Kind: kind, Node: "n3"})
+				p, err := n.resolveTarget(s, peers.Order{Kind: kind, Node: "n3"})
 				want := dead.ID.String() + " (unreachable voter"
 				if !errors.Is(err, peers.ErrNode) || !strings.Contains(err.Error(), want) {
 					t.Errorf("%s n3 = %v, %v; want an error with the ID of the dead node", kind, p, err)
 				}
-				if p, err := n.target(s, peers.Order{Kind: kind, Node: dead.ID.String()}); err != nil || p != dead {
+				if p, err := n.resolveTarget(s, peers.Order{Kind: kind, Node: dead.ID.String()}); err != nil ||
+					p != dead {
 					t.Errorf("%s by ID = %v, %v; want %v", kind, p, err, dead)
 				}
 			}
-			if p, err := n.target(s, peers.Order{Kind: peers.OrderPromote, Node: "n3"}); err != nil || p != learner {
+			if p, err := n.resolveTarget(s, peers.Order{Kind: peers.OrderPromote, Node: "n3"}); err != nil ||
+				p != learner {
 				t.Errorf("promote n3 = %v, %v; want %v", p, err, learner)
 			}
-			if p, err := n.displaced(s, learner); err != nil || p != dead {
-				t.Errorf("displaced = %v, %v; want %v", p, err, dead)
+			if p, err := n.voterToDisplace(s, learner); err != nil || p != dead {
+				t.Errorf("voterToDisplace = %v, %v; want %v", p, err, dead)
 			}
 		})
 	}
@@ -60,8 +63,8 @@ func TestNameOfDeadNodeAndReplacement(t *testing.T) {
 
 func TestNewLeaderDelaysPromotionUntilVotersRespond(t *testing.T) {
 	n, s, learner := leaderWithReplacement(namedPeer("n3", 1, "c:1"))
-	s.Peers[1].Heard = s.Now // a new leader counts silence from its election
-	if p, err := n.displaced(s, learner); !errors.Is(err, errUnheard) {
-		t.Errorf("displaced = %v, %v; want %v", p, err, errUnheard)
+	s.Peers[1].Heard = s.Now // as it is immediately after an election
+	if p, err := n.voterToDisplace(s, learner); !errors.Is(err, errVoterPending) {
+		t.Errorf("voterToDisplace = %v, %v; want %v", p, err, errVoterPending)
 	}
 }

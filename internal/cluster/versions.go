@@ -13,168 +13,181 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// How often a node asks the members which cluster versions they can apply, as long as the cluster has not reached the newest one.
+// Backoff limits for polling the members' supported versions while the cluster version is below the
+// newest one.
 const (
-	versionsSoonest = 100 * time.Millisecond
-	versionsLatest  = 5 * time.Second
+	minUpgradeBackoff = 100 * time.Millisecond
+	maxUpgradeBackoff = 5 * time.Second
 )
 
-// versions raises the cluster version (see locktable.Upgrade) while this node leads, as soon as every member of the configuration can
-// apply the next one. On every node it knows which members hold the cluster back.
-type versions struct {
+// upgrader raises the cluster version (see locktable.Upgrade) as soon as every member supports the
+// next one. Only the leader raises the version, but every node tracks which members block the
+// upgrade.
+type upgrader struct {
 	n *Node
 
-	// admitting is held while the version is raised and while a member is added, so that nobody is added who cannot apply it. Nobody waits
-	// for it: both are tried again.
-	admitting sync.Mutex
-	proposed  uint64 // the newest version that this node has proposed, guarded by admitting: its entry may still be under way
+	// admissionMu serializes upgrades and admissions, so that no node is admitted that cannot apply
+	// the new version. Both operations use TryLock and are retried later.
+	admissionMu sync.Mutex
+	// proposed is the newest version that this node has proposed. Its log entry may still be in
+	// flight. It is guarded by admissionMu.
+	proposed uint64
 
-	mu     sync.Mutex // guards heldBy
-	heldBy []holdBack // the members that hold it back
+	mu       sync.Mutex // guards blockers
+	blockers []blocker
 }
 
-// holdBack is a member for which the cluster version is not raised.
-type holdBack struct {
+// A blocker is a member that prevents the cluster version from being raised.
+type blocker struct {
 	name   string
 	reason error
 }
 
-var errSilent = errors.New("it does not answer")
+var errNotResponding = errors.New("not responding")
 
-// HeldBackBy returns who holds the cluster version back, and why. It looks at the state.
-func (n *Node) HeldBackBy() []string { return n.versions.heldBut(nil) }
+// UpgradeBlockers describes the members that prevent the cluster version from being raised, with
+// the reason for each. It reads the replicated state.
+func (n *Node) HeldBackBy() []string { return n.upgrader.describeBlockers(nil) }
 
-// HeldByBuilds leaves out those that do not answer: whoever asks all nodes sees that by himself.
-func (n *Node) HeldByBuilds() []string { return n.versions.heldBut(errSilent) }
+// IncompatibleMembers is like UpgradeBlockers, but omits unresponsive members. It is intended for
+// callers that check the reachability of all nodes separately.
+func (n *Node) HeldByBuilds() []string { return n.upgrader.describeBlockers(errNotResponding) }
 
-func (v *versions) heldBut(reason error) (held []string) {
-	if v.n.Reading().Cluster >= locktable.VersionMax {
+func (u *upgrader) describeBlockers(except error) (blockers []string) {
+	if u.n.Reading().Cluster >= locktable.VersionMax {
 		return nil
 	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	for _, h := range v.heldBy {
-		if reason == nil || !errors.Is(h.reason, reason) {
-			held = append(held, fmt.Sprintf("%s: %v", h.name, h.reason))
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, b := range u.blockers {
+		if except == nil || !errors.Is(b.reason, except) {
+			blockers = append(blockers, fmt.Sprintf("%s: %v", b.name, b.reason))
 		}
 	}
-	return held
+	return blockers
 }
 
-// RaiseVersion raises the cluster version until ctx ends.
+// RaiseVersion raises the cluster version whenever possible, until ctx is done.
 func (n *Node) RaiseVersion(ctx context.Context) error {
-	v := &n.versions
+	u := &n.upgrader
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for every := versionsSoonest; ; every = min(2*every, versionsLatest) {
+	for backoff := minUpgradeBackoff; ; backoff = min(2*backoff, maxUpgradeBackoff) {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-timer.C:
 		}
-		if v.n.Reading().Cluster >= locktable.VersionMax {
-			timer.Reset(versionsLatest)
+		if u.n.Reading().Cluster >= locktable.VersionMax {
+			timer.Reset(maxUpgradeBackoff)
 			continue
 		}
-		before := v.n.Reading().Cluster
-		if err := v.turn(ctx); err != nil && ctx.Err() == nil && !isPassing(err) {
-			v.n.Logger.Warn("the cluster version could not be raised; it is tried again", slog.Any("error", err))
+		before := u.n.Reading().Cluster
+		if err := u.step(ctx); err != nil && ctx.Err() == nil && !isTransient(err) {
+			u.n.Logger.Warn("failed to raise the cluster version; retrying", slog.Any("error", err))
 		}
-		if v.n.Reading().Cluster > before {
-			timer.Reset(0) // to the next one
+		if u.n.Reading().Cluster > before {
+			timer.Reset(0) // try the next version immediately
 		} else {
-			timer.Reset(every)
+			timer.Reset(backoff)
 		}
 	}
 }
 
-// turn asks all members, and raises the version if all can apply the next one.
-func (v *versions) turn(ctx context.Context) error {
-	if !v.admitting.TryLock() {
+// step polls all members, and raises the version if this node is the leader and all members support
+// the next version.
+func (u *upgrader) step(ctx context.Context) error {
+	if !u.admissionMu.TryLock() {
 		return nil // a member is being added
 	}
-	defer v.admitting.Unlock()
-	s, _, err := v.n.Raft.Status(ctx)
+	defer u.admissionMu.Unlock()
+	s, _, err := u.n.Raft.Status(ctx)
 	if err != nil || len(s.Config.Peers()) == 0 {
 		return err
 	}
-	next := v.n.Reading().Cluster + 1
-	held := v.ask(ctx, s.Config.Peers(), next)
-	v.set(held)
-	if len(held) > 0 || s.Role != raft.Leader || !s.Ready || s.Config.Joint() {
+	next := u.n.Reading().Cluster + 1
+	blockers := u.findBlockers(ctx, s.Config.Peers(), next)
+	u.setBlockers(blockers)
+	if len(blockers) > 0 || s.Role != raft.Leader || !s.Ready || s.Config.Joint() {
 		return nil
 	}
-	v.proposed = next
-	ctx, cancel := context.WithTimeout(ctx, v.n.ElectionTimeout)
+	u.proposed = next
+	ctx, cancel := context.WithTimeout(ctx, u.n.ElectionTimeout)
 	defer cancel()
-	if err := v.n.Leader.Upgrade(ctx, s.Term, next); err != nil {
+	if err := u.n.Leader.Upgrade(ctx, s.Term, next); err != nil {
 		return err
 	}
-	if v.n.Reading().Cluster < next { // the table had work left over
+	if u.n.Reading().Cluster < next { // the lock table had pending work and did not upgrade
 		return nil
 	}
-	v.n.Logger.Info("the cluster version was raised: builds that do not know it cannot join any more", slog.Uint64("version", next))
+	u.n.Logger.Info("raised the cluster version; builds that do not support it can no longer join",
+		slog.Uint64("version", next))
 	return nil
 }
 
-// ask returns who cannot apply a version, or is not to, and why. All are asked at once.
-func (v *versions) ask(ctx context.Context, members []raft.Peer, version uint64) (held []holdBack) {
+// findBlockers polls the members concurrently and returns those that block version.
+func (u *upgrader) findBlockers(ctx context.Context, members []raft.Peer, version uint64) (blockers []blocker) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	reasons := make([]error, len(members))
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, p := range members {
-		asking.Go(func() { reasons[i] = v.holds(ctx, p, version) })
+		wg.Go(func() { reasons[i] = u.checkMember(ctx, p, version) })
 	}
-	asking.Wait()
+	wg.Wait()
 	for i, p := range members {
 		if reasons[i] != nil {
-			held = append(held, holdBack{v.n.Directory.Name(p.ID), reasons[i]})
+			blockers = append(blockers, blocker{u.n.Directory.Name(p.ID), reasons[i]})
 		}
 	}
-	return held
+	return blockers
 }
 
-// holds returns why a version must not be raised for a member, or nil.
-func (v *versions) holds(ctx context.Context, p raft.Peer, version uint64) error {
-	told := v.n.Reading()
-	if p.ID != v.n.Self {
-		r, err := peers.Ask(ctx, v.n.Transport, p.Address, peers.Question{Clock: true})
-		if err != nil || r.Clock == nil || !r.Clock.Peer.IsZero() && r.Clock.Peer != p.ID {
-			return errSilent
+// checkMember returns an error if member p does not support version or is configured not to use it.
+func (u *upgrader) checkMember(ctx context.Context, p raft.Peer, version uint64) error {
+	info := u.n.Reading()
+	if p.ID != u.n.Self {
+		resp, err := peers.Ask(ctx, u.n.Transport, p.Address, peers.Question{Clock: true})
+		if err != nil || resp.Clock == nil || !resp.Clock.Peer.IsZero() && resp.Clock.Peer != p.ID {
+			return errNotResponding
 		}
-		told = r.Clock
+		info = resp.Clock
 	}
-	switch applies := max(told.Applies, locktable.VersionFirst); {
-	case applies < version:
-		return fmt.Errorf("its build, %s, applies cluster versions up to %d", told.Version, applies)
-	case told.Hold != 0 && told.Hold < version:
-		return fmt.Errorf("it was started to stay at cluster version %d", told.Hold)
+	switch supported := max(info.Applies, locktable.VersionFirst); {
+	case supported < version:
+		return fmt.Errorf("build %s supports cluster versions up to %d", info.Version, supported)
+	case info.Hold != 0 && info.Hold < version:
+		return fmt.Errorf("configured to stay at cluster version %d", info.Hold)
 	}
 	return nil
 }
 
-func (v *versions) set(held []holdBack) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.heldBy = held
+func (u *upgrader) setBlockers(blockers []blocker) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.blockers = blockers
 }
 
-// mayJoin returns why a node cannot become a member: it could not apply what the others do. The caller holds admitting.
-func (v *versions) mayJoin(ctx context.Context, p raft.Peer) error {
-	if _, err := v.n.Raft.Read(ctx); err != nil { // the state is as new as the log of every leader before
+// checkJoin returns an error if the new node p does not support the cluster version. The caller
+// must hold admissionMu.
+func (u *upgrader) checkJoin(ctx context.Context, p raft.Peer) error {
+	// The linearizable read ensures that upgrades by previous leaders have been applied.
+	if _, err := u.n.Raft.Read(ctx); err != nil {
 		return err
 	}
-	version := max(v.n.Reading().Cluster, v.proposed)
+	version := max(u.n.Reading().Cluster, u.proposed)
 	if version == locktable.VersionFirst {
 		return nil
 	}
-	r, err := peers.Ask(ctx, v.n.Transport, p.Address, peers.Question{Clock: true})
+	resp, err := peers.Ask(ctx, u.n.Transport, p.Address, peers.Question{Clock: true})
 	switch {
 	case err != nil:
 		return err
-	case r.Clock == nil || max(r.Clock.Applies, locktable.VersionFirst) < version:
-		return fmt.Errorf("the cluster has version %d, which its build does not know: start it with the release that the others run", version)
+	case resp.Clock == nil || max(resp.Clock.Applies, locktable.VersionFirst) < version:
+		return fmt.Errorf(
+			"the new node's build does not support cluster version %d: run the same release as the other nodes",
+			version,
+		)
 	}
 	return nil
 }

@@ -18,192 +18,206 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-// How often the others are asked during a bootstrap, and how often the log names who is missing.
+// Backoff limits for polling other nodes during a bootstrap, and the minimum time between log
+// messages about the wait.
 const (
-	askSoonest = 50 * time.Millisecond
-	askLatest  = time.Second
-	sayMissing = 10 * time.Second
+	minPollBackoff  = 50 * time.Millisecond
+	maxPollBackoff  = time.Second
+	waitLogInterval = 10 * time.Second
 )
 
-// ErrWiped is wrapped by the error of a node that would create a cluster of its own at an address
+// ErrWiped is wrapped by the error of a node that would create a new cluster at an address
 // where another cluster expects a member.
 var ErrWiped = errors.New("this node was wiped")
 
 // bootstrap opens the log and the Raft port of a node. A node without a log joins a running
 // cluster, and creates one only if it finds none.
 //
-// It runs after nodestore.Identify, Store.OpenCheckpoint and replica.Open, and before raft.Start. A cluster's incarnation is in its state from its
-// first entry on, also after a restore: nobody has to propose it, and nothing can be granted before.
+// It runs after nodestore.Identify, Store.OpenCheckpoint and replica.Open, and before raft.Start.
+// The cluster's incarnation is part of the initial state, including after a restore, so it does not
+// need to be proposed and no lock can be granted before it is set.
 type bootstrap struct {
 	Options
-	nodeStore nodestore.Store
-	id        *nodestore.Identity
-	gossip    *membership.Gossip    // nil: there is none
-	request   *request              // of an operator: create a cluster of this node alone
-	aborted   []nodestore.ClusterID // bootstraps that this node has coordinated, and aborted
-	opened    time.Time             // when the Raft port was first opened
+	nodeStore   nodestore.Store
+	id          *nodestore.Identity
+	gossip      *membership.Gossip    // nil if gossip is disabled
+	pendingInit *initRequest          // pending "cluster init" request, or nil
+	aborted     []nodestore.ClusterID // bootstraps that this node coordinated and aborted
+	openedAt    time.Time             // when the Raft port was first opened
 }
 
-// Options say what a node begins with.
+// Options configures [Run].
 type Options struct {
 	Participant *Participant
 	Finder      *Finder
 	State       *replica.Replica
-	// Transport is what the Raft port is made of, but for Cluster, Self, Listener and Advertise.
+	// Transport configures the Raft transport. Run sets its Cluster, Self, Listener and Advertise
+	// fields.
 	Transport  tcp.Options
 	Listen     func(ctx context.Context, address string) (net.Listener, error)
 	ListenRaft string
-	Advertise  func(listens net.Addr) string // where others reach the Raft port
-	Client     string                        // the address of the client port, for the others to know
-	Build      string                        // for messages
-	Logger     *slog.Logger
+	// Advertise returns the address at which other nodes reach the Raft listener.
+	Advertise func(listenAddr net.Addr) string
+	// Client is the advertised address of the client port.
+	Client string
+	// Build is the release version, for use in error messages.
+	Build  string
+	Logger *slog.Logger
 
-	NonVoter   bool        // the node stays a learner
-	Expect     int         // creates a cluster once so many nodes have found each other; 0: none is created without being asked for
-	TokenFloor uint64      // as in lockd.Config
-	NoWait     bool        // after a restore: grant at once
-	Waits      func(error) // is told why the node has no cluster yet
+	// NonVoter keeps the node a learner.
+	NonVoter bool
+	// Expect is the number of nodes that must discover each other before they create a cluster. If
+	// it is 0, discovery creates a cluster only on an operator's request.
+	Expect int
+	// TokenFloor has the same meaning as in lockd.Config.
+	TokenFloor uint64
+	// NoWait makes a restored cluster grant locks immediately.
+	NoWait bool
+	// OnWait is called with the reason each time the node has to keep waiting for a cluster.
+	Waits func(error)
 }
 
-// Run brings a node into its cluster. It returns once all nodes that are needed have answered, or when ctx ends.
+// Run joins or creates the node's cluster. It blocks until all required nodes have responded, a
+// fatal error occurs or ctx is done.
 func Run(ctx context.Context, o Options) (*Result, error) {
-	f := &bootstrap{Options: o, nodeStore: o.Participant.nodeStore, id: o.Participant.id, gossip: o.Participant.gossip}
-	return f.run(ctx)
+	b := &bootstrap{Options: o, nodeStore: o.Participant.nodeStore, id: o.Participant.id, gossip: o.Participant.gossip}
+	return b.run(ctx)
 }
 
-// Result is what Raft starts with.
+// Result contains the resources and the configuration that are needed to start Raft.
 type Result struct {
 	Identity  nodestore.Identity
 	Transport *tcp.Transport
-	Address   string // of the transport, for other nodes
+	Address   string // advertised address of Transport
 	Log       raft.Storage
 	Voters    []raft.Peer
-	Detail    peers.Detail // what the node reports about itself
+	Detail    peers.Detail // the node's response to probes
 	Monitor   *Monitor     // must run once Raft has started
 }
 
-// Close closes what Raft would have closed.
-func (f *Result) Close() error { return errors.Join(f.Transport.Close(), f.Log.Close()) }
+// Close closes the transport and the log. It is needed only if they are not handed over to Raft.
+func (r *Result) Close() error { return errors.Join(r.Transport.Close(), r.Log.Close()) }
 
-func (f *bootstrap) run(ctx context.Context) (_ *Result, err error) {
-	p, err := f.open(ctx, f.ListenRaft)
+func (b *bootstrap) run(ctx context.Context) (_ *Result, err error) {
+	p, err := b.openPort(ctx, b.ListenRaft)
 	if err != nil {
 		return nil, err
 	}
-	f.opened = time.Now()
+	b.openedAt = time.Now()
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, p.transport.Close())
 		}
-		f.answerRequest(err) // nil: there is a cluster now
+		b.completeInit(err) // a nil error means that the cluster exists
 	}()
-	if err := f.tellGossip(p.advertise); err != nil {
+	if err := b.updateGossipMeta(p.advertise); err != nil {
 		return nil, err
 	}
-	voters, err := f.voters(ctx, p)
+	voters, err := b.resolveCluster(ctx, p)
 	if err != nil {
 		return nil, err
 	}
-	done := &Result{Identity: *f.id, Transport: p.transport, Address: p.advertise, Voters: voters}
-	done.Monitor = &Monitor{
-		finder: f.Finder, participant: f.Participant, transport: p.transport, self: f.id.Peer(),
-		cluster: f.id.Cluster(), log: f.Logger,
+	result := &Result{Identity: *b.id, Transport: p.transport, Address: p.advertise, Voters: voters}
+	result.Monitor = &Monitor{
+		finder: b.Finder, participant: b.Participant, transport: p.transport, self: b.id.Peer(),
+		cluster: b.id.Cluster(), log: b.Logger,
 	}
-	if !f.id.Bootstrapped && !f.id.Joins && len(f.id.Members) == 0 && f.State.AppliedIndex() == 0 {
-		done.Monitor.probationEnd = time.Now().Add(probation)
+	if !b.id.Bootstrapped && !b.id.Joins && len(b.id.Members) == 0 && b.State.AppliedIndex() == 0 {
+		result.Monitor.probationEnd = time.Now().Add(probation)
 	}
-	if f.id.Bootstrapped {
-		done.Log, done.Voters, err = f.openLog()
+	if b.id.Bootstrapped {
+		result.Log, result.Voters, err = b.openLog()
 	} else {
-		done.Log, err = f.createLog(voters)
-		done.Identity = *f.id
+		result.Log, err = b.createLog(voters)
+		result.Identity = *b.id
 	}
 	if err != nil {
 		return nil, err
 	}
-	done.Detail = f.tell(p.transport, done.Voters)
-	return done, f.tellGossip(p.advertise)
+	result.Detail = b.publishStatus(p.transport, result.Voters)
+	return result, b.updateGossipMeta(p.advertise)
 }
 
-// port is the Raft port of a node.
-type port struct {
+// raftPort is an open Raft port and its advertised address.
+type raftPort struct {
 	transport *tcp.Transport
 	advertise string
 }
 
-// open listens on the Raft port as a node of the cluster that the identity names.
-func (f *bootstrap) open(ctx context.Context, address string) (*port, error) {
-	listener, err := f.Listen(ctx, address)
+// openPort opens the Raft port with the cluster ID of the current identity.
+func (b *bootstrap) openPort(ctx context.Context, address string) (*raftPort, error) {
+	listener, err := b.Listen(ctx, address)
 	if err != nil {
 		return nil, fmt.Errorf("listen on the Raft port: %w", err)
 	}
-	o := f.Transport
-	o.Cluster, o.Self, o.Listener = f.id.Cluster(), f.id.Peer(), listener
-	o.Events.Expected = f.Finder.recordCaller
-	o.Advertise = f.Advertise(listener.Addr())
+	o := b.Transport
+	o.Cluster, o.Self, o.Listener = b.id.Cluster(), b.id.Peer(), listener
+	o.Events.Expected = b.Finder.recordCaller
+	o.Advertise = b.Advertise(listener.Addr())
 	t, err := tcp.New(o)
 	if err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}
-	f.tell(t, nil)
-	return &port{t, o.Advertise}, nil
+	b.publishStatus(t, nil)
+	return &raftPort{t, o.Advertise}, nil
 }
 
-// tell sets the answer to probes.
-func (f *bootstrap) tell(t *tcp.Transport, voters []raft.Peer) peers.Detail {
+// publishStatus sets the status that the transport returns to probes.
+func (b *bootstrap) publishStatus(t *tcp.Transport, voters []raft.Peer) peers.Detail {
 	d := peers.Detail{
-		Name: f.id.Name, Client: f.Client, Nonce: f.id.Nonce, Joins: f.id.Joins, NonVoter: f.NonVoter,
-		Restored: f.id.Restored != nil,
+		Name: b.id.Name, Client: b.Client, Nonce: b.id.Nonce, Joins: b.id.Joins, NonVoter: b.NonVoter,
+		Restored: b.id.Restored != nil,
 	}
 	for _, v := range voters {
 		d.Voters = append(d.Voters, v.ID)
 	}
-	t.SetStatus(tcp.Status{Empty: !f.id.Bootstrapped, Detail: d.Encode()})
+	t.SetStatus(tcp.Status{Empty: !b.id.Bootstrapped, Detail: d.Encode()})
 	return d
 }
 
-// tellGossip announces the address and the cluster, if any, of this node.
-func (f *bootstrap) tellGossip(raftAddress string) error {
-	if f.gossip == nil {
+// updateGossipMeta publishes this node's Raft address and cluster ID, if any, via gossip.
+func (b *bootstrap) updateGossipMeta(raftAddress string) error {
+	if b.gossip == nil {
 		return nil
 	}
-	return f.gossip.SetSelf(func(m *membership.Meta) {
-		m.Raft, m.Joining = raftAddress, f.id.Joins && !f.id.Admitted
-		if f.id.Bootstrapped {
-			m.Cluster = f.id.Cluster()
+	return b.gossip.SetSelf(func(m *membership.Meta) {
+		m.Raft, m.Joining = raftAddress, b.id.Joins && !b.id.Admitted
+		if b.id.Bootstrapped {
+			m.Cluster = b.id.Cluster()
 		}
 	})
 }
 
-// voters returns the voters of a new cluster. They are ignored if the node has a log.
-func (f *bootstrap) voters(ctx context.Context, p *port) ([]raft.Peer, error) {
+// resolveCluster finds or creates the cluster, by the method that the node's identity and
+// configuration select. It returns the initial voters if this node creates the cluster.
+func (b *bootstrap) resolveCluster(ctx context.Context, p *raftPort) ([]raft.Peer, error) {
 	switch {
-	case f.id.Bootstrapped:
+	case b.id.Bootstrapped:
 		return nil, nil
-	case !f.id.Joins && len(f.id.Members) > 0:
-		return f.formListed(ctx, p)
-	case f.id.Alone():
-		return []raft.Peer{{ID: f.id.Peer(), Address: p.advertise}}, f.awaitVacancy(ctx, p)
-	case !f.id.ClusterID.IsZero():
+	case !b.id.Joins && len(b.id.Members) > 0:
+		return b.bootstrapStatic(ctx, p)
+	case b.id.Alone():
+		return []raft.Peer{{ID: b.id.Peer(), Address: p.advertise}}, b.waitToCreate(ctx, p)
+	case !b.id.ClusterID.IsZero():
 		return nil, nil
-	case len(f.Finder.wanted.Members) > 0:
-		return nil, f.awaitCluster(ctx, p)
+	case len(b.Finder.config.Members) > 0:
+		return nil, b.waitToJoin(ctx, p)
 	default:
-		return f.discover(ctx, p)
+		return b.discover(ctx, p)
 	}
 }
 
-// createLog creates the log of a node of a new cluster: with the first state on the node that creates the cluster, else empty.
-func (f *bootstrap) createLog(voters []raft.Peer) (raft.Storage, error) {
-	log, err := f.nodeStore.OpenLog(*f.id)
+// createLog creates the node's log. The log is empty unless this node creates the cluster.
+func (b *bootstrap) createLog(voters []raft.Peer) (raft.Storage, error) {
+	log, err := b.nodeStore.OpenLog(*b.id)
 	if err != nil {
 		return nil, err
 	}
-	if f.id.Bootstraps() {
-		err = f.createCluster(log, voters)
+	if b.id.Bootstraps() {
+		err = b.createCluster(log, voters)
 	}
 	if err == nil {
-		err = f.Participant.commit()
+		err = b.Participant.commit()
 	}
 	if err != nil {
 		return nil, errors.Join(err, log.Close())
@@ -211,44 +225,50 @@ func (f *bootstrap) createLog(voters []raft.Peer) (raft.Storage, error) {
 	return log, nil
 }
 
-// createCluster writes the cluster's first entry. It is in no log, but in the state that every node gets.
-func (f *bootstrap) createCluster(log raft.Storage, voters []raft.Peer) error {
-	if r := f.id.Restored; r != nil && f.State.AppliedIndex() < r.Index {
-		return errors.Join(errors.New("the restored state is gone: move the data directory away and restore the snapshot again"), f.State.Damaged())
+// createCluster writes the cluster's first entry. The entry is not stored in any log; it is part of
+// the initial state, which the other nodes receive as a snapshot.
+func (b *bootstrap) createCluster(log raft.Storage, voters []raft.Peer) error {
+	if r := b.id.Restored; r != nil && b.State.AppliedIndex() < r.Index {
+		return errors.Join(
+			errors.New("the restored state is missing: move the data directory aside and restore the snapshot again"),
+			b.State.Damaged(),
+		)
 	}
-	var newest uint64
-	f.State.View(func(t *locktable.Table) { newest = t.Counter() })
-	first, err := incarnation.Begin(f.id.Restored, max(f.TokenFloor, newest), time.Now())
+	var lastToken uint64
+	b.State.View(func(t *locktable.Table) { lastToken = t.Counter() })
+	initial, err := incarnation.Begin(b.id.Restored, max(b.TokenFloor, lastToken), time.Now())
 	if err != nil {
 		return fmt.Errorf("create the cluster: %w", err)
 	}
-	incarnation.SetCreator(first, f.id)
-	if f.NoWait {
-		first.Wait = 0
+	incarnation.SetCreator(initial, b.id)
+	if b.NoWait {
+		initial.Wait = 0
 	}
-	mark, err := f.State.Found(raft.Config{Voters: voters}, first)
+	meta, err := b.State.Found(raft.Config{Voters: voters}, initial)
 	if err != nil {
 		return err
 	}
-	f.Logger.Info("the cluster was created", slog.Uint64("entry", uint64(mark.Index)), slog.Uint64("token", first.Seed))
-	return log.Write([]raft.Write{{Seq: 1, Reset: mark, Hard: raft.HardState{Term: mark.Term}}})
+	b.Logger.Info("created the cluster", slog.Uint64("entry", uint64(meta.Index)), slog.Uint64("token", initial.Seed))
+	return log.Write([]raft.Write{{Seq: 1, Reset: meta, Hard: raft.HardState{Term: meta.Term}}})
 }
 
-// openLog opens the log of a node that has one, and returns the voters in it.
-func (f *bootstrap) openLog() (raft.Storage, []raft.Peer, error) {
-	log, err := f.nodeStore.OpenLog(*f.id)
+// openLog opens an existing log and returns the voters of its latest configuration.
+func (b *bootstrap) openLog() (raft.Storage, []raft.Peer, error) {
+	log, err := b.nodeStore.OpenLog(*b.id)
 	if err != nil {
 		return nil, nil, err
 	}
-	config, err := f.rejoin(log)
+	config, err := b.loadConfig(log)
 	if err != nil {
 		return nil, nil, errors.Join(err, log.Close())
 	}
 	return log, config.Voters, nil
 }
 
-// rejoin returns the configuration in force in the log. A node that has lost its state has to get it from another one.
-func (f *bootstrap) rejoin(log raft.Storage) (raft.Config, error) {
+// loadConfig returns the latest configuration in the log. If the state is older than the start of
+// the log, loadConfig tries to recover it. If that fails, the node needs a snapshot from another
+// node.
+func (b *bootstrap) loadConfig(log raft.Storage) (raft.Config, error) {
 	state, err := log.Load()
 	if err != nil {
 		return raft.Config{}, err
@@ -259,50 +279,53 @@ func (f *bootstrap) rejoin(log raft.Storage) (raft.Config, error) {
 			return raft.Config{}, err
 		}
 	}
-	if f.State.Mark().Index >= state.Base.Index {
+	if b.State.Mark().Index >= state.Base.Index {
 		return config, nil
 	}
-	if _, err := f.State.Recover(); err != nil {
+	if _, err := b.State.Recover(); err != nil {
 		return raft.Config{}, err
 	}
-	lost := f.State.Mark().Index < state.Base.Index
-	if lost && len(config.Voters) == 1 && config.IsVoter(f.id.Peer()) {
-		return raft.Config{}, errors.Join(ErrStateLost, f.State.Damaged())
+	lost := b.State.Mark().Index < state.Base.Index
+	if lost && len(config.Voters) == 1 && config.IsVoter(b.id.Peer()) {
+		return raft.Config{}, errors.Join(ErrStateLost, b.State.Damaged())
 	}
 	return config, nil
 }
 
-// ErrStateLost is the error of a node that is alone and has lost its state.
-var ErrStateLost = errors.New("the state of this node is lost, there is no copy that its log continues, and no other node to get it " +
-	"from: move the data directory aside, and restore a saved snapshot with \"lockd snapshot restore\"")
+// ErrStateLost is returned if the only voter of a cluster has lost its state.
+var ErrStateLost = errors.New("this node's state is lost and cannot be rebuilt from its log or from another node: " +
+	"move the data directory aside " +
+	"and restore a snapshot with \"lockd snapshot restore\"")
 
-// ask calls try until it returns no error, or a fatal one. Every now and then it logs what it waits for.
-func (f *bootstrap) ask(ctx context.Context, try func() (wait, fatal error)) error {
-	pause := time.NewTimer(0)
-	defer pause.Stop()
-	<-pause.C
-	var said time.Time
-	for every := askSoonest; ; every = min(2*every, askLatest) {
-		wait, fatal := try()
-		if wait == nil || fatal != nil {
-			return fatal
+// poll calls attempt with exponential backoff until it succeeds or fails permanently. An attempt
+// returns waitErr if it should be retried and fatalErr if it should not. The reason for waiting is
+// logged periodically.
+func (b *bootstrap) poll(ctx context.Context, attempt func() (waitErr, fatalErr error)) error {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	<-timer.C
+	var lastLog time.Time
+	for backoff := minPollBackoff; ; backoff = min(2*backoff, maxPollBackoff) {
+		waitErr, fatalErr := attempt()
+		if waitErr == nil || fatalErr != nil {
+			return fatalErr
 		}
-		f.Waits(wait)
-		if now := time.Now(); now.Sub(said) >= sayMissing && !errors.Is(wait, errListening) {
-			f.Logger.Info("the cluster is not complete yet", slog.Any("wait", wait))
-			said = now
+		b.Waits(waitErr)
+		if now := time.Now(); now.Sub(lastLog) >= waitLogInterval && !errors.Is(waitErr, errListening) {
+			b.Logger.Info("waiting for the cluster to form", slog.Any("wait", waitErr))
+			lastLog = now
 		}
-		pause.Reset(every)
-		if errors.Is(wait, errListening) {
-			pause.Reset(max(askSoonest, listenTime-time.Since(f.opened)))
+		timer.Reset(backoff)
+		if errors.Is(waitErr, errListening) {
+			timer.Reset(max(minPollBackoff, listenTime-time.Since(b.openedAt)))
 		}
 		select {
-		case <-pause.C:
-		case w := <-f.Participant.requests:
-			f.answerRequest(errors.New("a newer request to create a cluster has replaced this one"))
-			f.request = &w
+		case <-timer.C:
+		case req := <-b.Participant.initRequests:
+			b.completeInit(errors.New("superseded by a newer request to create a cluster"))
+			b.pendingInit = &req
 		case <-ctx.Done():
-			return fmt.Errorf("%w, while the cluster was not complete: %w", context.Cause(ctx), wait)
+			return fmt.Errorf("%w while waiting for the cluster to form: %w", context.Cause(ctx), waitErr)
 		}
 	}
 }

@@ -16,9 +16,10 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Nodes of a new cluster come in any order; the last one completes it. All have the incarnation from the first entry on, and a
-// crash of all of them changes nothing.
-func TestFoundingInAnyOrder(t *testing.T) {
+// TestBootstrapInAnyStartOrder checks that a cluster forms once its last node starts, that all
+// nodes have the same incarnation from the first entry, and that the state survives a restart of
+// all nodes.
+func TestBootstrapInAnyStartOrder(t *testing.T) {
 	for _, order := range [][]int{{0, 1, 2}, {2, 1, 0}, {1, 0, 2}} {
 		synctest.Test(t, func(t *testing.T) {
 			c := barenode.NewTrio()
@@ -30,13 +31,14 @@ func TestFoundingInAnyOrder(t *testing.T) {
 				synctest.Wait()
 				for j := range started {
 					if n < 2 && started[j] != nil && len(started[j]) > 0 {
-						t.Fatalf("node %d has started with %d of 3: %v", j, n+1, <-started[j])
+						t.Fatalf("node %d started with only %d of 3 nodes running: %v", j, n+1, <-started[j])
 					}
 				}
 			}
 			barenode.MustStart(t, started...)
-			if reply := barenode.Do(t, nodes, &locktable.Open{ID: session.ID{1}, TTL: time.Minute}); reply.Code != locktable.OK {
-				t.Fatalf("open: %+v", reply)
+			if reply := barenode.Do(t, nodes,
+				&locktable.Open{ID: session.ID{1}, TTL: time.Minute}); reply.Code != locktable.OK {
+				t.Fatalf("Open: got %+v, want OK", reply)
 			}
 			time.Sleep(time.Second)
 			var first [16]byte
@@ -46,12 +48,17 @@ func TestFoundingInAnyOrder(t *testing.T) {
 					if i == 0 {
 						first = incarnation
 					}
-					if _, living, _ := table.Len(); incarnation != first || first == ([16]byte{}) || living != 1 || table.Counter() != 1<<30 {
-						t.Errorf("node %d: incarnation %x, %d sessions, token %d", i, incarnation, living, table.Counter())
+					if _, sessions, _ := table.Len(); incarnation != first || first == ([16]byte{}) || sessions != 1 ||
+						table.Counter() != 1<<30 {
+						t.Errorf("node %d: got incarnation %x, %d sessions, token %d; "+
+							"want a shared incarnation, 1 session, token 1<<30", i, incarnation, sessions,
+							table.Counter())
 					}
 				})
-				if n.Founded.Identity.Cluster() != nodes[0].Founded.Identity.Cluster() || len(n.Founded.Detail.Voters) != 3 && i == 0 {
-					t.Errorf("node %d is of the cluster %x with %v", i, n.Founded.Identity.Cluster(), n.Founded.Detail.Voters)
+				if n.Founded.Identity.Cluster() != nodes[0].Founded.Identity.Cluster() ||
+					len(n.Founded.Detail.Voters) != 3 && i == 0 {
+					t.Errorf("node %d: got cluster %x with voters %v, want the first node's cluster with 3 voters",
+						i, n.Founded.Identity.Cluster(), n.Founded.Detail.Voters)
 				}
 			}
 			barenode.CloseAll(t, nodes...)
@@ -59,27 +66,28 @@ func TestFoundingInAnyOrder(t *testing.T) {
 				nodes[i], started[i] = c.Node(t.Context(), t, i)
 			}
 			barenode.MustStart(t, started...)
-			again := barenode.Do(t, nodes, &locktable.Open{ID: session.ID{1}, TTL: time.Minute})
-			if again.Code != locktable.OK || again.Index > 10 {
-				t.Errorf("the session that was opened before all nodes crashed: %+v", again)
+			reopened := barenode.Do(t, nodes, &locktable.Open{ID: session.ID{1}, TTL: time.Minute})
+			if reopened.Code != locktable.OK || reopened.Index > 10 {
+				t.Errorf("Open after restarting all nodes: got %+v, want OK and the existing session", reopened)
 			}
 			barenode.CloseAll(t, nodes...)
 		})
 	}
 }
 
-// TestFoundingWaitsForWhoHasOnlyBegun asks a node that listens already and has not said yet what it has: that is no cluster.
-func TestFoundingWaitsForWhoHasOnlyBegun(t *testing.T) {
+// TestBootstrapWaitsForStartingNode checks that a node which is listening but has not published its
+// status is not mistaken for a member of an existing cluster.
+func TestBootstrapWaitsForStartingNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := barenode.NewTrio()
 		nodes := make([]*barenode.Node, 3)
 		started := make([]<-chan error, 3)
 		config := c.Config(1)
-		h, err := c.Homes[1].Open()
+		store, err := c.Homes[1].Open()
 		if err != nil {
 			t.Fatal(err)
 		}
-		id, err := nodestore.Identify(h, config.Wanted)
+		id, err := nodestore.Identify(store, config.Wanted)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -87,7 +95,15 @@ func TestFoundingWaitsForWhoHasOnlyBegun(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		silent, err := tcp.New(tcp.Options{Cluster: id.Cluster(), Self: id.Peer(), Listener: l, Dial: config.Dial, Advertise: config.ListenRaft})
+		starting, err := tcp.New(
+			tcp.Options{
+				Cluster:   id.Cluster(),
+				Self:      id.Peer(),
+				Listener:  l,
+				Dial:      config.Dial,
+				Advertise: config.ListenRaft,
+			},
+		)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -97,9 +113,9 @@ func TestFoundingWaitsForWhoHasOnlyBegun(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		synctest.Wait()
 		if len(started[0]) > 0 {
-			t.Fatalf("the first node: %v", <-started[0])
+			t.Fatalf("the first node returned %v, want it to keep waiting", <-started[0])
 		}
-		if err := errors.Join(silent.Close(), h.Close()); err != nil {
+		if err := errors.Join(starting.Close(), store.Close()); err != nil {
 			t.Fatal(err)
 		}
 		nodes[1], started[1] = c.Node(t.Context(), t, 1)
@@ -108,33 +124,35 @@ func TestFoundingWaitsForWhoHasOnlyBegun(t *testing.T) {
 	})
 }
 
-// TestA10WipedNodesDoNotFound wipes listed nodes. Neither the one that creates, nor others, nor a majority, may begin again beside
-// what is left of the cluster.
-func TestA10WipedNodesDoNotFound(t *testing.T) {
-	for name, wiped := range map[string]int{"TheFirst": 0, "Another": 1} {
+// TestWipedNodesDoNotCreateCluster checks that wiped nodes of an initial cluster list do not create
+// a second cluster, even if they include the first node or form a majority.
+func TestWipedNodesDoNotCreateCluster(t *testing.T) {
+	for name, wiped := range map[string]int{"FirstNode": 0, "OtherNode": 1} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := barenode.NewTrio()
 				nodes := c.Found(t)
-				time.Sleep(5 * time.Second) // The other nodes receive the first state.
+				time.Sleep(5 * time.Second) // let the other nodes receive the initial state
 				nodes[wiped].Close(t)
 				c.Homes[wiped] = &nodestore.Memory{}
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
 				// Bare nodes admit no new members, like the nodes of release 0.2.0.
 				n, started := c.Node(ctx, t, wiped)
-				if err := <-started; !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "cannot admit") {
-					t.Errorf("the wiped node: %v", err)
+				if err := <-started; !errors.Is(err, context.DeadlineExceeded) ||
+					!strings.Contains(err.Error(), "cannot admit") {
+					t.Errorf("wiped node: got error %v, want a timeout while waiting for admission", err)
 				}
 				others := []*barenode.Node{nodes[1-wiped], nodes[2]}
-				if reply := barenode.Do(t, others, &locktable.Open{ID: session.ID{1}, TTL: time.Minute}); reply.Code != locktable.OK {
-					t.Errorf("the others: %+v", reply)
+				if reply := barenode.Do(t, others,
+					&locktable.Open{ID: session.ID{1}, TTL: time.Minute}); reply.Code != locktable.OK {
+					t.Errorf("Open on the remaining nodes: got %+v, want OK", reply)
 				}
 				barenode.CloseAll(t, append(others, n)...)
 			})
 		})
 	}
-	t.Run("AMajorityCutOffFromTheThird", func(t *testing.T) {
+	t.Run("PartitionedMajority", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := barenode.NewTrio()
 			nodes := c.Found(t)
@@ -150,12 +168,12 @@ func TestA10WipedNodesDoNotFound(t *testing.T) {
 			time.Sleep(10 * time.Minute)
 			synctest.Wait()
 			if len(started1)+len(started2) > 0 {
-				t.Error("two wiped nodes have created the cluster again without the third")
+				t.Error("two wiped nodes created a new cluster without the third node")
 			}
 			cancel()
 			for _, started := range []<-chan error{started1, started2} {
 				if err := <-started; !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "n") {
-					t.Errorf("stopped: %v", err)
+					t.Errorf("got error %v after cancellation, want context.Canceled", err)
 				}
 			}
 			barenode.CloseAll(t, first, second, nodes[2])
@@ -163,121 +181,126 @@ func TestA10WipedNodesDoNotFound(t *testing.T) {
 	})
 }
 
-// A bootstrap that is interrupted at any step is started again, and completes.
-func TestFoundingBeginsAgainAfterACrash(t *testing.T) {
-	for at := 1; at <= 5; at++ {
+// TestBootstrapResumesAfterCrash checks that a bootstrap completes after a crash at any storage
+// operation.
+func TestBootstrapResumesAfterCrash(t *testing.T) {
+	for step := 1; step <= 5; step++ {
 		synctest.Test(t, func(t *testing.T) {
 			c := barenode.NewTrio()
 			nodes := make([]*barenode.Node, 3)
 			started := make([]<-chan error, 3)
-			saves := &failingHome{fails: at}
+			failing := &failingStore{remaining: step}
 			config := c.Config(0)
-			h, err := c.Homes[0].Open()
+			store, err := c.Homes[0].Open()
 			if err != nil {
 				t.Fatal(err)
 			}
-			saves.Store = h
+			failing.Store = store
 			nodes[0] = &barenode.Node{}
-			first := nodes[0].Open(config, saves)
+			startErr := nodes[0].Open(config, failing)
 			for i := 1; i < 3; i++ {
 				nodes[i], started[i] = c.Node(t.Context(), t, i)
 			}
-			if first == nil {
-				first = nodes[0].Start(t.Context())
+			if startErr == nil {
+				startErr = nodes[0].Start(t.Context())
 			}
-			if first == nil {
+			if startErr == nil {
 				barenode.MustStart(t, started[1:]...)
 				barenode.CloseAll(t, nodes...)
 				return
 			}
-			if !errors.Is(first, errBrokenHome) {
-				t.Fatalf("step %d: %v", at, first)
+			if !errors.Is(startErr, errInjectedCrash) {
+				t.Fatalf("crash at step %d: got error %v, want errInjectedCrash", step, startErr)
 			}
 			nodes[0].Close(t)
 			nodes[0], started[0] = c.Node(t.Context(), t, 0)
 			barenode.MustStart(t, started...)
-			if reply := barenode.Do(t, nodes, &locktable.Open{ID: session.ID{1}, TTL: time.Minute}); reply.Code != locktable.OK {
-				t.Errorf("step %d: %+v", at, reply)
+			if reply := barenode.Do(t, nodes,
+				&locktable.Open{ID: session.ID{1}, TTL: time.Minute}); reply.Code != locktable.OK {
+				t.Errorf("crash at step %d: Open returned %+v, want OK", step, reply)
 			}
 			barenode.CloseAll(t, nodes...)
 		})
 	}
 }
 
-var errBrokenHome = errors.New("the process has ended here")
+var errInjectedCrash = errors.New("injected crash")
 
-// failingHome fails at the nth thing that makes something durable.
-type failingHome struct {
+// failingStore fails at the nth crash point: before or after a Save, or before OpenLog.
+type failingStore struct {
 	nodestore.Store
-	fails int
+	remaining int
 }
 
-func (h *failingHome) step() error {
-	if h.fails--; h.fails == 0 {
-		return errBrokenHome
+func (store *failingStore) step() error {
+	if store.remaining--; store.remaining == 0 {
+		return errInjectedCrash
 	}
 	return nil
 }
 
-func (h *failingHome) Save(id nodestore.Identity) error {
-	if err := h.step(); err != nil {
+func (store *failingStore) Save(id nodestore.Identity) error {
+	if err := store.step(); err != nil {
 		return err
 	}
-	if err := h.Store.Save(id); err != nil {
+	if err := store.Store.Save(id); err != nil {
 		return err
 	}
-	return h.step()
+	return store.step()
 }
 
-func (h *failingHome) OpenLog(id nodestore.Identity) (raft.Storage, error) {
-	if err := h.step(); err != nil {
+func (store *failingStore) OpenLog(id nodestore.Identity) (raft.Storage, error) {
+	if err := store.step(); err != nil {
 		return nil, err
 	}
-	return h.Store.OpenLog(id)
+	return store.Store.OpenLog(id)
 }
 
-// A node with another list, another name of the cluster, or the directory of another node is told what is wrong.
-func TestFoundingRefusesOtherConfigurations(t *testing.T) {
+// TestBootstrapRejectsMismatchedConfig checks the errors for a different initial cluster list, a
+// different cluster name, and the data directory of another node.
+func TestBootstrapRejectsMismatchedConfig(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := barenode.NewTrio()
 		ctx, cancel := context.WithCancel(t.Context())
 		first, started1 := c.Node(ctx, t, 0)
-		other := func(config *barenode.Config) { config.Members = c.List[:2] }
-		second, started2 := c.Node(ctx, t, 1, other)
-		if err := <-started2; err == nil || !strings.Contains(err.Error(), "another initial cluster") {
-			t.Errorf("with another list: %v", err)
+		withShortList := func(config *barenode.Config) { config.Members = c.List[:2] }
+		second, started2 := c.Node(ctx, t, 1, withShortList)
+		if err := <-started2; err == nil || !strings.Contains(err.Error(), "different initial cluster") {
+			t.Errorf("different list: got error %v, want a list mismatch", err)
 		}
 		synctest.Wait() // otherwise the first node can probe the third and exit before it is probed
 		third, started3 := c.Node(ctx, t, 2, func(config *barenode.Config) { config.ClusterName = "other" })
 		if err := <-started3; err == nil || !strings.Contains(err.Error(), "check the names and addresses") {
-			t.Errorf("with another name of the cluster: %v", err)
+			t.Errorf("different cluster name: got error %v, want a name mismatch", err)
 		}
 		cancel()
 		if err := <-started1; !errors.Is(err, context.Canceled) {
-			t.Errorf("the first node: %v", err)
+			t.Errorf("first node: got error %v, want context.Canceled", err)
 		}
 		barenode.CloseAll(t, first, second, third)
 		for name, change := range map[string]func(*barenode.Config){
-			"another name":    func(config *barenode.Config) { config.Name = "n2" },
-			"another cluster": func(config *barenode.Config) { config.ClusterName = "x" },
-			"another list":    func(config *barenode.Config) { config.Members = nil },
+			"different node name":    func(config *barenode.Config) { config.Name = "n2" },
+			"different cluster name": func(config *barenode.Config) { config.ClusterName = "x" },
+			"different list":         func(config *barenode.Config) { config.Members = nil },
 		} {
 			config := c.Config(0)
 			change(&config)
 			if _, err := nodestore.Identify(c.Homes[0], config.Wanted); !errors.Is(err, nodestore.ErrOtherNode) {
-				t.Errorf("a directory used with %s: %v", name, err)
+				t.Errorf("%s: Identify returned %v, want ErrOtherNode", name, err)
 			}
 		}
 	})
 }
 
-// A clock that cannot be right creates nothing without a token floor.
-func TestS12WrongClockFoundsNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // in the year 2000
+// TestBootstrapRejectsImplausibleClock checks that a node with an implausible wall clock does not
+// create a cluster unless it has a token floor.
+func TestBootstrapRejectsImplausibleClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // the fake clock starts in the year 2000
 		c := barenode.NewTrio()
-		n, started := c.Node(t.Context(), t, 0, func(config *barenode.Config) { config.Members, config.TokenFloor = nil, 0 })
+		n, started := c.Node(t.Context(), t, 0,
+			func(config *barenode.Config) { config.Members, config.TokenFloor = nil, 0 })
 		if err := <-started; !errors.Is(err, locktable.ErrWallClock) || !strings.Contains(err.Error(), "token floor") {
-			t.Errorf("created in the year 2000: %v", err)
+			t.Errorf("got error %v, want ErrWallClock with advice to set a token floor", err)
 		}
 		n.Close(t)
 	})

@@ -1,3 +1,4 @@
-// Package bootstrap brings a node into its cluster: it opens the log and the Raft port, and creates the cluster with the other nodes if there is
-// none yet. docs/architecture.md has the ways in which that happens.
+// Package bootstrap opens a node's log and Raft port, and finds the node's cluster. If no cluster
+// exists yet, it creates one together with the other nodes. See "How a node joins" in
+// docs/architecture.md for the ways in which a cluster can be created.
 package bootstrap

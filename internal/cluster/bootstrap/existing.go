@@ -19,18 +19,19 @@ import (
 // that expects a member at the address redials it at least once per second.
 const listenTime = 1500 * time.Millisecond
 
-// errListening is the reason to wait during listenTime.
+// errListening is the reason for waiting during listenTime.
 var errListening = errors.New("checking for an existing cluster")
 
-// ErrRestoreBlocked is wrapped by the reason why a restored node does not create its cluster.
+// ErrRestoreBlocked is wrapped by the error that prevents a restored node from creating its
+// cluster.
 var ErrRestoreBlocked = errors.New("only one node may be restored, and the others must be empty")
 
 // survey probes the other nodes.
-func (f *bootstrap) survey(ctx context.Context, p *port) survey {
-	// Readiness is determined first, so that a ready survey includes every caller and seed.
-	complete := f.gossip == nil && isLoopback(p.advertise) ||
-		time.Since(f.opened) >= listenTime && (f.gossip == nil || f.gossip.Asked())
-	s := f.Finder.survey(ctx, p.transport, f.id.Peer())
+func (b *bootstrap) survey(ctx context.Context, p *raftPort) survey {
+	// Evaluate this before probing, so that a complete survey includes every caller and seed.
+	complete := b.gossip == nil && isLoopback(p.advertise) ||
+		time.Since(b.openedAt) >= listenTime && (b.gossip == nil || b.gossip.Asked())
+	s := b.Finder.survey(ctx, p.transport, b.id.Peer())
 	s.complete = complete
 	return s
 }
@@ -42,21 +43,21 @@ func isLoopback(address string) bool {
 	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
-// checkVacant returns nil if this node may create a cluster, according to the latest survey.
-func (f *bootstrap) checkVacant(s survey) error {
-	err := s.checkVacant()
-	if err == nil && f.gossip != nil && f.id.Restored != nil {
-		err = checkNoLiveMember(f.gossip.Members())
+// checkCanCreate returns nil if the survey and gossip allow this node to create a cluster.
+func (b *bootstrap) checkCanCreate(s survey) error {
+	err := s.checkNoCluster()
+	if err == nil && b.gossip != nil && b.id.Restored != nil {
+		err = checkNoLiveMember(b.gossip.Members())
 	}
 	switch {
-	case errors.Is(err, errOtherCluster) && f.id.Restored != nil:
+	case errors.Is(err, errOtherCluster) && b.id.Restored != nil:
 		return fmt.Errorf("%w; %w: stop that node and move its data directory aside", err, ErrRestoreBlocked)
 	case err != nil:
 		return err
 	case !s.complete:
 		return errListening
-	case f.gossip != nil && f.id.Restored == nil:
-		return checkNoCluster(f.gossip.Members())
+	case b.gossip != nil && b.id.Restored == nil:
+		return checkNoCluster(b.gossip.Members())
 	}
 	return nil
 }
@@ -72,44 +73,45 @@ func checkNoLiveMember(members []membership.Member) error {
 	return nil
 }
 
-// awaitVacancy returns when a node that starts alone may create its cluster.
+// waitToCreate blocks until a node that starts alone may create its cluster.
 //
 // A restored node waits until the other cluster has stopped. A node with neither a list nor seeds
-// fails, because it has probably lost its disk or its configuration.
-func (f *bootstrap) awaitVacancy(ctx context.Context, p *port) error {
-	return f.ask(ctx, func() (wait, fatal error) {
-		wait = f.checkVacant(f.survey(ctx, p))
+// fails instead, because it has probably lost its disk or its configuration.
+func (b *bootstrap) waitToCreate(ctx context.Context, p *raftPort) error {
+	return b.poll(ctx, func() (waitErr, fatalErr error) {
+		waitErr = b.checkCanCreate(b.survey(ctx, p))
 		switch {
-		case errors.Is(wait, ErrRestoreBlocked):
-			f.answerRequest(wait)
-		case f.id.Restored != nil:
-		case errors.Is(wait, errOtherCluster):
-			return nil, f.Participant.requireJoin(wait)
-		case wait == nil:
-			if conflict := f.Finder.findConflict(ctx, p.transport, f.id.Peer(), f.id.Cluster()); conflict != nil {
-				return nil, f.Participant.requireJoin(conflict)
+		case errors.Is(waitErr, ErrRestoreBlocked):
+			b.completeInit(waitErr)
+		case b.id.Restored != nil:
+		case errors.Is(waitErr, errOtherCluster):
+			return nil, b.Participant.requireJoin(waitErr)
+		case waitErr == nil:
+			if conflict := b.Finder.findConflict(ctx, p.transport, b.id.Peer(), b.id.Cluster()); conflict != nil {
+				return nil, b.Participant.requireJoin(conflict)
 			}
 		}
-		return wait, nil
+		return waitErr, nil
 	})
 }
 
-// awaitCluster joins a running cluster, for a listed node that must not create one.
-func (f *bootstrap) awaitCluster(ctx context.Context, p *port) error {
-	return f.ask(ctx, func() (wait, fatal error) {
-		if s := f.survey(ctx, p); len(s.members) > 0 {
-			return f.joinLeader(ctx, p, s)
+// waitToJoin joins a running cluster. It is used by a node that has an initial cluster list but
+// must not create a cluster.
+func (b *bootstrap) waitToJoin(ctx context.Context, p *raftPort) error {
+	return b.poll(ctx, func() (waitErr, fatalErr error) {
+		if s := b.survey(ctx, p); len(s.members) > 0 {
+			return b.joinLeader(ctx, p, s)
 		}
 		return errors.New("no running cluster was found, and this data directory can only join one: " +
 			"to create a cluster from the list, stop the node and empty the directory"), nil
 	})
 }
 
-// joinLeader binds this node to the surveyed cluster that has a leader.
+// joinLeader adopts the ID of the surveyed cluster that has a leader.
 //
 // A cluster without a leader is not joined. It cannot admit the node, and it may be about to be
 // replaced by a restored cluster.
-func (f *bootstrap) joinLeader(ctx context.Context, p *port, s survey) (wait, fatal error) {
+func (b *bootstrap) joinLeader(ctx context.Context, p *raftPort, s survey) (waitErr, fatalErr error) {
 	leaders := s.leaders()
 	switch len(leaders) {
 	case 0:
@@ -118,61 +120,69 @@ func (f *bootstrap) joinLeader(ctx context.Context, p *port, s survey) (wait, fa
 			s.members[0], s.members[0].Cluster), nil
 	case 1:
 	default:
-		return fmt.Errorf("nodes of %d clusters are in reach (%x, %x): stop one, or give each cluster its own name",
+		return fmt.Errorf("found nodes of %d different clusters (%x, %x): stop one, or give each cluster its own name",
 			len(leaders), leaders[0].Cluster, leaders[1].Cluster), nil
 	}
 	leader := leaders[0]
-	if err := f.checkVersion(leader.Cluster, leader.clock); err != nil {
+	if err := b.checkVersion(leader.Cluster, leader.info); err != nil {
 		return err, nil
 	}
-	if err := f.Finder.meet(ctx, leader); err != nil {
+	if err := b.Finder.joinEncryptedGossip(ctx, leader); err != nil {
 		return err, nil
 	}
-	f.Finder.setLeader(leader.address)
-	if f.State.AppliedIndex() != 0 {
+	b.Finder.setLeader(leader.address)
+	if b.State.AppliedIndex() != 0 {
 		return nil, fmt.Errorf("cannot join cluster %x: the data directory contains the state of another one; "+
 			"move it aside", leader.Cluster)
 	}
-	return f.bind(ctx, p, leader.Cluster, leader.detail.Name)
+	return b.adoptCluster(ctx, p, leader.Cluster, leader.detail.Name)
 }
 
-// meet joins the gossip of a leader that requires its gossip key.
-func (f *Finder) meet(ctx context.Context, leader sighting) error {
+// joinEncryptedGossip joins the leader's gossip pool if the leader admits only nodes that have its
+// gossip key.
+func (b *Finder) joinEncryptedGossip(ctx context.Context, leader probeResult) error {
 	if !leader.location.Encrypted {
 		return nil
 	}
-	if f.gossip == nil {
+	if b.gossip == nil {
 		return fmt.Errorf("the leader, %v, admits only nodes that have its gossip key: "+
 			"set --join and --gossip-key-file", leader)
 	}
-	for _, m := range f.gossip.Members() {
+	for _, m := range b.gossip.Members() {
 		if m.Status == membership.Alive && peers.IDOf(m.Peer) == leader.ID {
 			return nil
 		}
 	}
-	if err := leader.location.JoinGossip(ctx, f.gossip); err != nil {
+	if err := leader.location.JoinGossip(ctx, b.gossip); err != nil {
 		return fmt.Errorf("the leader, %v, admits only nodes that have its gossip key: %w", leader, err)
 	}
 	return nil
 }
 
-// checkVersion returns an error if this build cannot apply the log of a cluster. r may be nil.
-func (f *bootstrap) checkVersion(cluster [16]byte, r *peers.Reading) error {
-	if r == nil || r.Cluster <= locktable.VersionMax {
+// checkVersion returns an error if this build does not support the cluster version in info, which
+// may be nil.
+func (b *bootstrap) checkVersion(cluster [16]byte, info *peers.Reading) error {
+	if info == nil || info.Cluster <= locktable.VersionMax {
 		return nil
 	}
-	return fmt.Errorf("the cluster %x has version %d, and this build, %s, applies versions up to %d: "+
-		"start this node with the release that the others run", cluster, r.Cluster, f.Build, locktable.VersionMax)
+	return fmt.Errorf("cluster %x has version %d, but this build (%s) supports versions up to %d: "+
+		"run the same release as the other nodes", cluster, info.Cluster, b.Build, locktable.VersionMax)
 }
 
-// bind makes this node a prospective member of a cluster that was found via the named node.
-func (f *bootstrap) bind(ctx context.Context, p *port, cluster nodestore.ClusterID, via string) (wait, fatal error) {
-	if err := f.Participant.join(cluster); err != nil {
-		if plan := f.Participant.prepared(); plan != nil { // The prepared bootstrap may have been aborted.
-			wait, fatal = f.awaitCoordinator(ctx, p, plan)
+// adoptCluster stores the ID of a cluster that was found via the named node, and reopens the Raft
+// port with that ID. The node becomes a member only when the leader admits it.
+func (b *bootstrap) adoptCluster(
+	ctx context.Context,
+	p *raftPort,
+	cluster nodestore.ClusterID,
+	via string,
+) (waitErr, fatalErr error) {
+	if err := b.Participant.join(cluster); err != nil {
+		if plan := b.Participant.preparedPlan(); plan != nil { // The prepared bootstrap may have been aborted.
+			waitErr, fatalErr = b.checkCoordinator(ctx, p, plan)
 		}
-		return errors.Join(err, wait), fatal
+		return errors.Join(err, waitErr), fatalErr
 	}
-	f.Logger.Info("found the cluster", slog.String("cluster", cluster.String()), slog.String("by", via))
-	return nil, f.reopen(ctx, p)
+	b.Logger.Info("found the cluster", slog.String("cluster", cluster.String()), slog.String("by", via))
+	return nil, b.reopenPort(ctx, p)
 }

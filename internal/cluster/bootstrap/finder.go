@@ -18,21 +18,22 @@ import (
 )
 
 const (
-	// callerTimeout is how long a caller is remembered. A member redials at least once per second.
+	// callerTimeout is how long a caller's address is retained. A member redials at least once per
+	// second.
 	callerTimeout = 5 * time.Second
 	// maxCallers and maxSeeds limit the addresses that a Finder records.
 	maxCallers = 16
 	maxSeeds   = 256
 )
 
-// A Finder looks for running clusters at the Raft ports of other nodes. It takes their addresses
-// from the initial cluster list, the seeds, gossip, and callers: nodes that have connected because
-// their cluster expects a member at this node's address.
+// A Finder searches for running clusters by probing the Raft ports of other nodes. It takes their
+// addresses from the initial cluster list, the seeds, gossip and callers. A caller is a node that
+// connected to this one because its cluster expects a member at this node's address.
 //
 // A Finder is safe for concurrent use.
 type Finder struct {
-	wanted nodestore.Wanted
-	gossip *membership.Gossip // nil without gossip
+	config nodestore.Wanted
+	gossip *membership.Gossip // nil if gossip is disabled
 
 	mu      sync.Mutex // guards the fields below
 	seeds   []membership.Seed
@@ -42,68 +43,68 @@ type Finder struct {
 
 // caller is the latest connection attempt of a node that expected another node at this address.
 type caller struct {
-	cluster [16]byte
-	at      time.Time
+	cluster  [16]byte
+	lastSeen time.Time
 }
 
 // NewFinder returns a Finder for a node with the given configuration. gossip may be nil.
-func NewFinder(w nodestore.Wanted, gossip *membership.Gossip) *Finder {
-	return &Finder{wanted: w, gossip: gossip, callers: map[string]caller{}}
+func NewFinder(config nodestore.Wanted, gossip *membership.Gossip) *Finder {
+	return &Finder{config: config, gossip: gossip, callers: map[string]caller{}}
 }
 
 // AddSeed adds a seed, which may name a gossip port or a Raft port.
-func (f *Finder) AddSeed(s membership.Seed) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if len(f.seeds) < maxSeeds && !slices.Contains(f.seeds, s) {
-		f.seeds = append(f.seeds, s)
+func (b *Finder) AddSeed(s membership.Seed) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.seeds) < maxSeeds && !slices.Contains(b.seeds, s) {
+		b.seeds = append(b.seeds, s)
 	}
 }
 
-// setLeader keeps the address of a leader. The leader stops calling when it removes this node's
-// predecessor, and it may have been found only as a caller.
-func (f *Finder) setLeader(address string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.leader = address
+// setLeader records the leader's address. The leader may have been found only as a caller, and it
+// stops calling once it removes this node's predecessor.
+func (b *Finder) setLeader(address string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.leader = address
 }
 
 // recordCaller implements tcp.Events.Expected.
-func (f *Finder) recordCaller(from tcp.Asker) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if _, known := f.callers[from.Address]; known || len(f.callers) < maxCallers {
-		f.callers[from.Address] = caller{from.Cluster, time.Now()}
+func (b *Finder) recordCaller(from tcp.Asker) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if _, ok := b.callers[from.Address]; ok || len(b.callers) < maxCallers {
+		b.callers[from.Address] = caller{from.Cluster, time.Now()}
 	}
 }
 
 // recentCallers returns the callers that have not timed out.
-func (f *Finder) recentCallers() map[string]caller {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	maps.DeleteFunc(f.callers, func(_ string, c caller) bool { return time.Since(c.at) > callerTimeout })
-	return maps.Clone(f.callers)
+func (b *Finder) recentCallers() map[string]caller {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	maps.DeleteFunc(b.callers, func(_ string, c caller) bool { return time.Since(c.lastSeen) > callerTimeout })
+	return maps.Clone(b.callers)
 }
 
 // candidates returns the addresses that should be Raft ports of other nodes, and the addresses of
 // seeds that may be either Raft ports or gossip ports.
-func (f *Finder) candidates(ctx context.Context) (addresses, ambiguous []string) {
-	f.mu.Lock()
-	seeds, addresses := slices.Clone(f.seeds), []string{f.leader}
-	f.mu.Unlock()
-	for _, m := range f.wanted.Members {
-		if m.Name != f.wanted.Name {
+func (b *Finder) candidates(ctx context.Context) (addresses, ambiguous []string) {
+	b.mu.Lock()
+	seeds, addresses := slices.Clone(b.seeds), []string{b.leader}
+	b.mu.Unlock()
+	for _, m := range b.config.Members {
+		if m.Name != b.config.Name {
 			addresses = append(addresses, m.Raft)
 		}
 	}
-	if f.gossip == nil {
+	if b.gossip == nil {
 		return addresses, nil
 	}
-	if !f.gossip.Asked() {
+	if !b.gossip.Asked() {
 		seeds = nil // The first gossip attempt shows which seeds are gossip ports.
 	}
-	gossipPorts := map[netip.AddrPort]bool{f.gossip.Address(): true}
-	for _, m := range f.gossip.Members() {
+	gossipPorts := map[netip.AddrPort]bool{b.gossip.Address(): true}
+	for _, m := range b.gossip.Members() {
 		if m.Status == membership.Alive {
 			gossipPorts[m.Address] = true
 			addresses = append(addresses, m.Raft)
@@ -113,7 +114,7 @@ func (f *Finder) candidates(ctx context.Context) (addresses, ambiguous []string)
 		resolved, _ := s.Resolve(ctx) // Gossip logs the error.
 		for _, a := range resolved {
 			switch {
-			case gossipPorts[a] || f.gossip.Responded(a):
+			case gossipPorts[a] || b.gossip.Responded(a):
 			case a.Port() == membership.DefaultPort:
 				addresses = append(addresses, netip.AddrPortFrom(a.Addr(), membership.DefaultRaftPort).String())
 			default:
@@ -124,25 +125,25 @@ func (f *Finder) candidates(ctx context.Context) (addresses, ambiguous []string)
 	return addresses, ambiguous
 }
 
-// A sighting is the result of probing one Raft address.
-type sighting struct {
+// A probeResult is the result of probing one Raft address.
+type probeResult struct {
 	address string
 	err     error // The other fields are valid only if err is nil.
 	tcp.Identity
 	detail peers.Detail
-	// location is nil if the node is empty, is starting, or runs a release without Question.Locate.
+	// location is nil if the node is empty, is starting, or runs a release without Request.Locate.
 	location *peers.Location
-	// clock is nil if location is nil.
-	clock *peers.Reading
+	// info is nil if location is nil.
+	info *peers.Reading
 }
 
-func (s sighting) String() string { return fmt.Sprintf("%s at %s", s.detail.Name, s.address) }
+func (s probeResult) String() string { return fmt.Sprintf("%s at %s", s.detail.Name, s.address) }
 
 // probe returns the state of the node at address.
-func probe(ctx context.Context, t *tcp.Transport, address string) sighting {
+func probe(ctx context.Context, t *tcp.Transport, address string) probeResult {
 	ctx, cancel := context.WithTimeout(ctx, peers.AskTime)
 	defer cancel()
-	s := sighting{address: address}
+	s := probeResult{address: address}
 	if s.Identity, s.err = t.Probe(ctx, address); s.err != nil {
 		return s
 	}
@@ -151,18 +152,19 @@ func probe(ctx context.Context, t *tcp.Transport, address string) sighting {
 		return s
 	}
 	if !s.Status.Empty {
-		reply, _ := peers.Ask(ctx, t, address, peers.Question{Locate: true}) // See sighting.location.
-		s.location, s.clock = reply.Location, reply.Clock
+		// On error, location stays nil.
+		resp, _ := peers.Ask(ctx, t, address, peers.Question{Locate: true})
+		s.location, s.info = resp.Location, resp.Clock
 	}
 	return s
 }
 
 // A survey is a snapshot of the other nodes that this node can reach.
 type survey struct {
-	byAddress map[string]sighting
+	byAddress map[string]probeResult
 	// members are the nodes that belong to a cluster with this node's cluster name, and restored
 	// are the nodes that are about to create one from a backup. Both are sorted by address.
-	members, restored []sighting
+	members, restored []probeResult
 	// unreachableCaller is the address of a caller that does not respond, or empty.
 	unreachableCaller string
 	// complete reports whether the survey started late enough to include every caller and seed.
@@ -170,10 +172,10 @@ type survey struct {
 }
 
 // survey probes all candidates and callers.
-func (f *Finder) survey(ctx context.Context, t *tcp.Transport, self raft.PeerID) survey {
-	callers := slices.Sorted(maps.Keys(f.recentCallers()))
-	addresses, ambiguous := f.candidates(ctx)
-	s := f.surveyAt(ctx, t, self, slices.Concat(addresses, ambiguous, callers))
+func (b *Finder) survey(ctx context.Context, t *tcp.Transport, self raft.PeerID) survey {
+	callers := slices.Sorted(maps.Keys(b.recentCallers()))
+	addresses, ambiguous := b.candidates(ctx)
+	s := b.surveyAt(ctx, t, self, slices.Concat(addresses, ambiguous, callers))
 	for _, address := range ambiguous {
 		// A gossip port closes the connection during a TLS handshake.
 		mismatch, ok := errors.AsType[*tcp.TLSError](s.byAddress[address].err)
@@ -190,22 +192,22 @@ func (f *Finder) survey(ctx context.Context, t *tcp.Transport, self raft.PeerID)
 }
 
 // surveyAt probes the addresses concurrently, and then the leaders that the responses name.
-func (f *Finder) surveyAt(ctx context.Context, t *tcp.Transport, self raft.PeerID, addresses []string) survey {
-	s := survey{byAddress: map[string]sighting{}}
+func (b *Finder) surveyAt(ctx context.Context, t *tcp.Transport, self raft.PeerID, addresses []string) survey {
+	s := survey{byAddress: map[string]probeResult{}}
 	for range 2 {
 		slices.Sort(addresses)
 		addresses = slices.DeleteFunc(slices.Compact(addresses), func(address string) bool {
 			_, probed := s.byAddress[address]
 			return probed || address == ""
 		})
-		found := make([]sighting, len(addresses))
-		var probes sync.WaitGroup
+		results := make([]probeResult, len(addresses))
+		var wg sync.WaitGroup
 		for i, address := range addresses {
-			probes.Go(func() { found[i] = probe(ctx, t, address) })
+			wg.Go(func() { results[i] = probe(ctx, t, address) })
 		}
-		probes.Wait()
+		wg.Wait()
 		addresses = nil
-		for _, node := range found {
+		for _, node := range results {
 			s.byAddress[node.address] = node
 			if node.location != nil {
 				addresses = append(addresses, node.location.Leader)
@@ -215,7 +217,7 @@ func (f *Finder) surveyAt(ctx context.Context, t *tcp.Transport, self raft.PeerI
 	for _, address := range slices.Sorted(maps.Keys(s.byAddress)) {
 		switch node := s.byAddress[address]; {
 		case node.err != nil || node.ID == self:
-		case node.location != nil && node.location.ClusterName != f.wanted.ClusterName:
+		case node.location != nil && node.location.ClusterName != b.config.ClusterName:
 		case !node.Status.Empty:
 			s.members = append(s.members, node)
 		case node.detail.Restored:
@@ -229,16 +231,16 @@ func (f *Finder) surveyAt(ctx context.Context, t *tcp.Transport, self raft.PeerI
 // given one. A cluster without a leader grants nothing, so a stray node is no conflict.
 //
 // The cluster name is ignored, because a node that has lost its configuration has lost that too.
-func (f *Finder) findConflict(ctx context.Context, t *tcp.Transport, self raft.PeerID, cluster [16]byte) error {
+func (b *Finder) findConflict(ctx context.Context, t *tcp.Transport, self raft.PeerID, cluster [16]byte) error {
 	var addresses []string
-	for address, c := range f.recentCallers() {
+	for address, c := range b.recentCallers() {
 		if c.cluster != cluster {
 			addresses = append(addresses, address)
 		}
 	}
-	found := f.surveyAt(ctx, t, self, addresses).byAddress
-	for _, address := range slices.Sorted(maps.Keys(found)) {
-		if node := found[address]; node.location != nil && node.location.Leads && node.Cluster != cluster {
+	results := b.surveyAt(ctx, t, self, addresses).byAddress
+	for _, address := range slices.Sorted(maps.Keys(results)) {
+		if node := results[address]; node.location != nil && node.location.Leads && node.Cluster != cluster {
 			return fmt.Errorf("cluster %x (%q), led by %v, expects a member at this node's Raft address",
 				node.Cluster, node.location.ClusterName, node)
 		}
@@ -247,19 +249,20 @@ func (f *Finder) findConflict(ctx context.Context, t *tcp.Transport, self raft.P
 }
 
 // leaders returns one leader for each cluster that has one.
-func (s survey) leaders() (leaders []sighting) {
+func (s survey) leaders() (leaders []probeResult) {
 	for _, node := range s.members {
-		known := slices.ContainsFunc(leaders, func(l sighting) bool { return l.Cluster == node.Cluster })
-		if node.location != nil && node.location.Leads && !known {
+		seen := slices.ContainsFunc(leaders, func(l probeResult) bool { return l.Cluster == node.Cluster })
+		if node.location != nil && node.location.Leads && !seen {
 			leaders = append(leaders, node)
 		}
 	}
 	return leaders
 }
 
-// hasOldLeader reports whether a member follows a leader whose release cannot be located.
-func (s survey) hasOldLeader() bool {
-	return len(s.leaders()) == 0 && slices.ContainsFunc(s.members, func(node sighting) bool {
+// hasLegacyLeader reports whether a member follows a leader whose release does not support
+// Request.Locate.
+func (s survey) hasLegacyLeader() bool {
+	return len(s.leaders()) == 0 && slices.ContainsFunc(s.members, func(node probeResult) bool {
 		if node.location == nil {
 			return false
 		}
@@ -270,17 +273,17 @@ func (s survey) hasOldLeader() bool {
 
 // hasMember reports whether a node of the given cluster lists id as a member.
 func (s survey) hasMember(cluster [16]byte, id raft.PeerID) bool {
-	return slices.ContainsFunc(s.members, func(node sighting) bool {
+	return slices.ContainsFunc(s.members, func(node probeResult) bool {
 		return node.Cluster == cluster && (slices.Contains(node.detail.Voters, id) ||
 			node.location != nil && slices.Contains(node.location.Members, id))
 	})
 }
 
-// errOtherCluster is wrapped by the error of checkVacant if a cluster exists.
+// errOtherCluster is wrapped by the error of checkNoCluster if a cluster exists.
 var errOtherCluster = errors.New("found another cluster")
 
-// checkVacant returns an error if the survey found a cluster, or a node that it cannot check.
-func (s survey) checkVacant() error {
+// checkNoCluster returns an error if the survey found a cluster, or a node that it could not check.
+func (s survey) checkNoCluster() error {
 	switch {
 	case len(s.members) > 0:
 		return fmt.Errorf("%w: %v belongs to cluster %x", errOtherCluster, s.members[0], s.members[0].Cluster)

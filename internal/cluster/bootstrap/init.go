@@ -2,25 +2,25 @@ package bootstrap
 
 import "context"
 
-// Requests bring to a node that has no cluster what its operators ask for.
-type Requests chan request
+// InitRequests delivers an operator's "cluster init" requests to a node that has no cluster yet.
+type Requests chan initRequest
 
-// request asks the node to create a cluster alone.
-type request struct{ done chan error }
+// An initRequest is a request to create a single-node cluster. The result is sent on done.
+type initRequest struct{ done chan error }
 
-// Create asks for a cluster of this node alone. It returns when there is one, or why there is none; nothing has changed then. Joined is closed
-// when the node has found a cluster.
+// Create requests a single-node cluster and blocks until it has been created. If the node rejects
+// the request, nothing has changed. The joined channel must be closed once the node has a cluster.
 func (r Requests) Create(ctx context.Context, joined <-chan struct{}) error {
-	w := request{done: make(chan error, 1)}
+	req := initRequest{done: make(chan error, 1)}
 	select {
-	case r <- w:
+	case r <- req:
 	case <-joined:
 		return ErrHasCluster
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 	select {
-	case err := <-w.done:
+	case err := <-req.done:
 		return err
 	case <-ctx.Done():
 		return context.Cause(ctx)

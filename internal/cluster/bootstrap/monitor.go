@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// monitorInterval is the time between two checks of a Monitor.
+	// monitorInterval is the time between a Monitor's checks.
 	monitorInterval = 500 * time.Millisecond
-	// probation is how long a cluster that was created by default yields to another cluster. An
-	// older cluster may have data that matters, so its node only reports the conflict.
+	// probation is how long a node that created a cluster by default will stop if it detects a
+	// conflicting cluster. After that, its own data may matter, so it only reports the conflict.
 	probation = time.Minute
 )
 
@@ -70,7 +70,7 @@ func (m *Monitor) record(field *error, err error) bool {
 	return err != nil && (previous == nil || previous.Error() != err.Error())
 }
 
-// Rejection returns the reason why the leader rejects this node's admission, or nil.
+// Rejection returns the error with which the leader rejected the latest admission request, or nil.
 func (m *Monitor) Rejection() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -87,14 +87,14 @@ func (m *Monitor) Conflict() error {
 
 // requestAdmission sends one request for admission if this node has never been a member.
 func (m *Monitor) requestAdmission(ctx context.Context) error {
-	if !m.participant.awaitsAdmission() {
+	if !m.participant.needsAdmission() {
 		return nil
 	}
 	for _, leader := range m.finder.survey(ctx, m.transport, m.self).leaders() {
 		if leader.Cluster != m.cluster {
 			continue
 		}
-		if err := m.finder.meet(ctx, leader); err != nil {
+		if err := m.finder.joinEncryptedGossip(ctx, leader); err != nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(ctx, peers.AskTime)

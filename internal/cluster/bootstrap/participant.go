@@ -12,180 +12,201 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-// Participant is this node's part in the two-phase commits that create a cluster. It owns the identity until the node has a cluster; other
-// nodes call it during the node's own discovery. The holder of turn may write to the disk; it is no mutex, as that takes long.
+// A Participant takes part in the two-phase commits that create a cluster. It owns the node's
+// identity until the node has a cluster, and handles requests from other nodes concurrently with
+// the node's own discovery.
 type Participant struct {
-	turn      chan struct{}
-	nodeStore nodestore.Store
-	id        *nodestore.Identity
-	requests  Requests
-	gossip    *membership.Gossip // nil: there is none
+	// sem serializes access to id. It is a channel, not a mutex, because it is held during slow
+	// disk writes.
+	sem          chan struct{}
+	nodeStore    nodestore.Store
+	id           *nodestore.Identity
+	initRequests Requests
+	gossip       *membership.Gossip // nil if gossip is disabled
 }
 
-// NewParticipant returns that of a node with an identity, which it changes from then on.
-func NewParticipant(store nodestore.Store, id *nodestore.Identity, requests Requests, gossip *membership.Gossip) *Participant {
-	return &Participant{turn: make(chan struct{}, 1), nodeStore: store, id: id, requests: requests, gossip: gossip}
+// NewParticipant returns a Participant that takes ownership of id and saves its changes to store.
+// gossip may be nil.
+func NewParticipant(
+	store nodestore.Store,
+	id *nodestore.Identity,
+	requests Requests,
+	gossip *membership.Gossip,
+) *Participant {
+	return &Participant{sem: make(chan struct{}, 1), nodeStore: store, id: id, initRequests: requests, gossip: gossip}
 }
 
-// Answer answers what other nodes ask about the bootstrap of a cluster.
-func (v *Participant) Answer(from tcp.Asker, q *peers.Question) (r peers.Reply, err error) {
-	if q.Prepare == nil {
-		r.Active, err = v.isActive(q.Coordinator, q.Active)
-		return r, err
+// HandleRequest handles a Prepare or Active request from another node.
+func (p *Participant) Answer(from tcp.Asker, req *peers.Question) (resp peers.Reply, err error) {
+	if req.Prepare == nil {
+		resp.Active, err = p.isActive(req.Coordinator, req.Active)
+		return resp, err
 	}
-	if v.gossip != nil {
-		if err := checkNoCluster(v.gossip.Members()); err != nil {
-			return r, err
+	if p.gossip != nil {
+		if err := checkNoCluster(p.gossip.Members()); err != nil {
+			return resp, err
 		}
 	}
-	if self := v.id.Peer(); !q.To.IsZero() && q.To != self {
-		return r, fmt.Errorf("this is %v, and %v was asked to prepare", self, q.To)
+	if self := p.id.Peer(); !req.To.IsZero() && req.To != self {
+		return resp, fmt.Errorf("this node is %v, but the prepare request is addressed to %v", self, req.To)
 	}
-	return r, v.prepare(from, q.Prepare)
+	return resp, p.prepare(from, req.Prepare)
 }
 
-func (v *Participant) do(f func() error) error {
-	v.turn <- struct{}{}
-	defer func() { <-v.turn }()
+// withLock calls f while holding sem.
+func (p *Participant) withLock(f func() error) error {
+	p.sem <- struct{}{}
+	defer func() { <-p.sem }()
 	return f()
 }
 
-// change saves a changed identity before it takes effect. Only the fields assigned below may change. The caller holds turn.
-func (v *Participant) change(f func(*nodestore.Identity)) error {
-	next := *v.id
+// update applies f to a copy of the identity, saves the copy, and only then changes the identity in
+// memory. Only the fields that are assigned below may change. The caller must hold sem.
+func (p *Participant) update(f func(*nodestore.Identity)) error {
+	next := *p.id
 	f(&next)
-	if err := v.nodeStore.Save(next); err != nil {
+	if err := p.nodeStore.Save(next); err != nil {
 		return err
 	}
-	// Only what has changed: discovery reads the other fields without turn.
-	v.id.Prepared = next.Prepared
-	if next.ClusterID != v.id.ClusterID {
-		v.id.ClusterID = next.ClusterID
+	// Assign only the fields that changed, because discovery reads them without holding sem.
+	p.id.Prepared = next.Prepared
+	if next.ClusterID != p.id.ClusterID {
+		p.id.ClusterID = next.ClusterID
 	}
-	if next.Joins != v.id.Joins {
-		v.id.Joins, v.id.Members = next.Joins, next.Members
+	if next.Joins != p.id.Joins {
+		p.id.Joins, p.id.Members = next.Joins, next.Members
 	}
-	if next.Nonce != v.id.Nonce {
-		v.id.Nonce = next.Nonce
+	if next.Nonce != p.id.Nonce {
+		p.id.Nonce = next.Nonce
 	}
-	if next.Admitted != v.id.Admitted {
-		v.id.Admitted = next.Admitted
+	if next.Admitted != p.id.Admitted {
+		p.id.Admitted = next.Admitted
 	}
-	if next.Bootstrapped != v.id.Bootstrapped {
-		v.id.Bootstrapped, v.id.Restored = next.Bootstrapped, next.Restored
+	if next.Bootstrapped != p.id.Bootstrapped {
+		p.id.Bootstrapped, p.id.Restored = next.Bootstrapped, next.Restored
 	}
 	return nil
 }
 
-// ErrHasCluster is why a node creates no cluster.
-var ErrHasCluster = errors.New("this node belongs to a cluster already")
+// ErrHasCluster is returned if a node that already belongs to a cluster is requested to create one.
+var ErrHasCluster = errors.New("this node already belongs to a cluster")
 
-// prepare binds the node to a bootstrap, its own or that of another node, unless it is bound to another one or has a cluster.
-func (v *Participant) prepare(from tcp.Asker, p *nodestore.Plan) error {
-	if from.ID != p.Coordinator {
-		return fmt.Errorf("%v asks to prepare a bootstrap of %v", from.ID, p.Coordinator)
+// prepare durably records this node's participation in a bootstrap, which it may coordinate itself.
+// It fails if the node has a cluster or is prepared for another bootstrap that was not aborted.
+func (p *Participant) prepare(from tcp.Asker, plan *nodestore.Plan) error {
+	if from.ID != plan.Coordinator {
+		return fmt.Errorf("%v sent a prepare request for a bootstrap coordinated by %v", from.ID, plan.Coordinator)
 	}
-	if err := p.Check(); err != nil {
+	if err := plan.Check(); err != nil {
 		return err
 	}
-	return v.do(func() error {
+	return p.withLock(func() error {
 		switch {
-		case v.id.Bootstrapped || !v.id.Joins || !v.id.ClusterID.IsZero():
+		case p.id.Bootstrapped || !p.id.Joins || !p.id.ClusterID.IsZero():
 			return ErrHasCluster
-		case v.id.Prepared.Same(p):
+		case p.id.Prepared.Same(plan):
 			return nil
-		case v.id.Prepared != nil && !slices.Contains(p.Aborted, v.id.Prepared.Cluster):
-			return fmt.Errorf("%q takes part in a bootstrap by the node at %s", v.id.Name, v.id.Prepared.Address)
+		case p.id.Prepared != nil && !slices.Contains(plan.Aborted, p.id.Prepared.Cluster):
+			return fmt.Errorf("%q is taking part in a bootstrap coordinated by %s", p.id.Name, p.id.Prepared.Address)
 		}
-		return v.change(func(id *nodestore.Identity) { id.Prepared = p })
+		return p.update(func(id *nodestore.Identity) { id.Prepared = plan })
 	})
 }
 
-// abort ends the part in a bootstrap.
-func (v *Participant) abort(c nodestore.ClusterID) error {
-	return v.do(func() error {
-		if v.id.Prepared == nil || v.id.Prepared.Cluster != c {
+// abort discards the prepared plan if it is for cluster c.
+func (p *Participant) abort(c nodestore.ClusterID) error {
+	return p.withLock(func() error {
+		if p.id.Prepared == nil || p.id.Prepared.Cluster != c {
 			return nil
 		}
-		return v.change(func(id *nodestore.Identity) { id.Prepared = nil })
+		return p.update(func(id *nodestore.Identity) { id.Prepared = nil })
 	})
 }
 
-// prepared returns the bootstrap that the node takes part in, if any.
-func (v *Participant) prepared() (p *nodestore.Plan) {
-	_ = v.do(func() error {
-		p = v.id.Prepared
+// preparedPlan returns the plan that this node has prepared, or nil.
+func (p *Participant) preparedPlan() (plan *nodestore.Plan) {
+	_ = p.withLock(func() error {
+		plan = p.id.Prepared
 		return nil
 	})
-	return p
+	return plan
 }
 
-// commit saves that the node has a cluster.
-func (v *Participant) commit() error {
-	return v.do(func() error {
-		return v.change(func(id *nodestore.Identity) { id.Bootstrapped, id.Restored, id.Prepared = true, nil, nil })
+// commit durably records that the node has a cluster.
+func (p *Participant) commit() error {
+	return p.withLock(func() error {
+		return p.update(func(id *nodestore.Identity) { id.Bootstrapped, id.Restored, id.Prepared = true, nil, nil })
 	})
 }
 
-// isActive reports whether this node, the coordinator, still works on a bootstrap or has committed it.
-func (v *Participant) isActive(coordinator raft.PeerID, c nodestore.ClusterID) (stands bool, err error) {
-	err = v.do(func() error {
-		if coordinator != v.id.Peer() {
-			return fmt.Errorf("this is %v, and only %v knows the outcome of its bootstrap", v.id.Peer(), coordinator)
+// isActive reports whether the bootstrap of cluster c is in progress or committed. It fails unless
+// this node is the coordinator.
+func (p *Participant) isActive(coordinator raft.PeerID, c nodestore.ClusterID) (active bool, err error) {
+	err = p.withLock(func() error {
+		if coordinator != p.id.Peer() {
+			return fmt.Errorf("this node is %v; only the coordinator %v can report the outcome of its bootstrap",
+				p.id.Peer(), coordinator)
 		}
-		own := v.id.Prepared != nil && v.id.Prepared.Coordinator == v.id.Peer() && v.id.Prepared.Cluster == c
-		stands = own || v.id.ClusterID == c
+		own := p.id.Prepared != nil && p.id.Prepared.Coordinator == p.id.Peer() && p.id.Prepared.Cluster == c
+		active = own || p.id.ClusterID == c
 		return nil
 	})
-	return stands, err
+	return active, err
 }
 
-// join makes the node a member of a cluster that exists, unless it takes part in the bootstrap of another one.
-func (v *Participant) join(c nodestore.ClusterID) error {
-	return v.do(func() error {
-		if p := v.id.Prepared; p != nil && p.Cluster != c {
-			return fmt.Errorf("this node takes part in the bootstrap of cluster %s by the node at %s, and found cluster %s: if the first was "+
-				"never created, move the data directory away and start again", p.Cluster, p.Address, c)
+// join adopts the ID of an existing cluster. It fails if the node is prepared for the bootstrap of
+// another cluster.
+func (p *Participant) join(c nodestore.ClusterID) error {
+	return p.withLock(func() error {
+		if plan := p.id.Prepared; plan != nil && plan.Cluster != c {
+			return fmt.Errorf(
+				"this node is taking part in the bootstrap of cluster %s, coordinated by %s, but found cluster %s: "+
+					"if the former was never created, move the data directory aside and restart",
+				plan.Cluster,
+				plan.Address,
+				c,
+			)
 		}
-		return v.change(func(id *nodestore.Identity) {
+		return p.update(func(id *nodestore.Identity) {
 			id.Joins, id.Members, id.ClusterID, id.Prepared = true, nil, c, nil
 		})
 	})
 }
 
 // setNonce changes the cluster ID of an empty listed node.
-func (v *Participant) setNonce(n nodestore.Nonce) error {
-	return v.do(func() error { return v.change(func(id *nodestore.Identity) { id.Nonce = n }) })
+func (p *Participant) setNonce(n nodestore.Nonce) error {
+	return p.withLock(func() error { return p.update(func(id *nodestore.Identity) { id.Nonce = n }) })
 }
 
-// requireJoin replaces the stored identity with that of an empty node that can only join a cluster,
-// so that a restart does not create one either. It returns the error that stops the node.
-func (v *Participant) requireJoin(cause error) error {
-	return v.do(func() error {
-		empty := nodestore.NewIdentity(nodestore.Wanted{ClusterName: v.id.ClusterName, Name: v.id.Name, Joins: true})
+// requireJoin replaces the stored identity with an empty one that can only join a cluster, so that
+// a restart does not create a cluster either. It returns the error that stops the node.
+func (p *Participant) requireJoin(cause error) error {
+	return p.withLock(func() error {
+		empty := nodestore.NewIdentity(nodestore.Wanted{ClusterName: p.id.ClusterName, Name: p.id.Name, Joins: true})
 		return errors.Join(fmt.Errorf("%w, or has lost its configuration: %w", ErrWiped, cause),
-			v.nodeStore.Save(empty))
+			p.nodeStore.Save(empty))
 	})
 }
 
 // awaitsAdmission reports whether the node has found a cluster but has never been a member of it.
-func (v *Participant) awaitsAdmission() (waiting bool) {
-	_ = v.do(func() error {
-		waiting = v.id.Joins && !v.id.Admitted
+func (p *Participant) needsAdmission() (waiting bool) {
+	_ = p.withLock(func() error {
+		waiting = p.id.Joins && !p.id.Admitted
 		return nil
 	})
 	return waiting
 }
 
-// Admit saves, once, that a configuration has named this node, so that it does not ask to join again after it was removed.
-func (v *Participant) Admit(c raft.Config) error {
-	return v.do(func() error {
-		if !v.id.Joins || v.id.Admitted || !c.Contains(v.id.Peer()) {
+// RecordAdmission durably records the first time that a configuration includes this node, so that
+// the node does not request admission again after it is removed.
+func (p *Participant) Admit(c raft.Config) error {
+	return p.withLock(func() error {
+		if !p.id.Joins || p.id.Admitted || !c.Contains(p.id.Peer()) {
 			return nil
 		}
-		if err := v.change(func(id *nodestore.Identity) { id.Admitted = true }); err != nil || v.gossip == nil {
+		if err := p.update(func(id *nodestore.Identity) { id.Admitted = true }); err != nil || p.gossip == nil {
 			return err
 		}
-		return v.gossip.SetSelf(func(m *membership.Meta) { m.Joining = false })
+		return p.gossip.SetSelf(func(m *membership.Meta) { m.Joining = false })
 	})
 }

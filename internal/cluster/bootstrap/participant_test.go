@@ -11,85 +11,98 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-func undecided(t *testing.T) (*Participant, raft.PeerID) {
+func newTestParticipant(t *testing.T) (*Participant, raft.PeerID) {
 	t.Helper()
 	id := nodestore.NewIdentity(nodestore.Wanted{Name: "n1", ClusterName: "c", Joins: true})
 	return NewParticipant(&nodestore.Memory{}, &id, nil, nil), id.Peer()
 }
 
-func planOf(coordinator raft.PeerID, c byte) *nodestore.Plan {
-	return &nodestore.Plan{Cluster: nodestore.ClusterID{c}, Coordinator: coordinator, Address: "a:1", Voters: []raft.Peer{{ID: coordinator, Address: "a:1"}}}
+func newPlan(coordinator raft.PeerID, c byte) *nodestore.Plan {
+	return &nodestore.Plan{
+		Cluster:     nodestore.ClusterID{c},
+		Coordinator: coordinator,
+		Address:     "a:1",
+		Voters:      []raft.Peer{{ID: coordinator, Address: "a:1"}},
+	}
 }
 
-// Who lives at the coordinator's address now may be another node, and must not free the participants.
-func TestOnlyTheFounderKnowsOfItsFounding(t *testing.T) {
-	v, self := undecided(t)
-	p := planOf(self, 1)
-	if err := v.prepare(tcp.Asker{ID: self}, p); err != nil {
+// TestOnlyCoordinatorReportsOutcome checks that a different node at the coordinator's address
+// cannot release the participants by reporting the bootstrap as aborted.
+func TestOnlyCoordinatorReportsOutcome(t *testing.T) {
+	p, self := newTestParticipant(t)
+	plan := newPlan(self, 1)
+	if err := p.prepare(tcp.Asker{ID: self}, plan); err != nil {
 		t.Fatal(err)
 	}
-	if stands, err := v.isActive(self, p.Cluster); err != nil || !stands {
-		t.Errorf("its own bootstrap: %v, %v", stands, err)
+	if active, err := p.isActive(self, plan.Cluster); err != nil || !active {
+		t.Errorf("isActive(own plan) = %v, %v; want true, nil", active, err)
 	}
-	if stands, err := v.isActive(self, nodestore.ClusterID{2}); err != nil || stands {
-		t.Errorf("one that it has given up: %v, %v", stands, err)
+	if active, err := p.isActive(self, nodestore.ClusterID{2}); err != nil || active {
+		t.Errorf("isActive(aborted plan) = %v, %v; want false, nil", active, err)
 	}
-	if _, err := v.isActive(raft.PeerID{Node: 7, Incarnation: 7}, p.Cluster); err == nil {
-		t.Error("it tells of the bootstrap by another node")
+	if _, err := p.isActive(raft.PeerID{Node: 7, Incarnation: 7}, plan.Cluster); err == nil {
+		t.Error("isActive succeeded for another coordinator, want an error")
 	}
 }
 
-// Another node may be at a node's address now. Its answer must not count as that of the first, which may give its own to another
-// coordinator.
-func TestPromiseIsOfWhoWasAsked(t *testing.T) {
-	v, self := undecided(t)
+// TestPrepareChecksRecipient checks that a node rejects a prepare request that is addressed to
+// another node. That node may be prepared for a different coordinator.
+func TestPrepareChecksRecipient(t *testing.T) {
+	p, self := newTestParticipant(t)
 	coordinator := raft.PeerID{Node: 7, Incarnation: 7}
-	ask := func(to raft.PeerID, cluster byte) error {
-		_, err := v.Answer(tcp.Asker{ID: coordinator}, &peers.Question{Prepare: planOf(coordinator, cluster), To: to})
+	prepare := func(to raft.PeerID, cluster byte) error {
+		_, err := p.Answer(tcp.Asker{ID: coordinator}, &peers.Question{Prepare: newPlan(coordinator, cluster), To: to})
 		return err
 	}
-	if err := ask(raft.PeerID{Node: self.Node, Incarnation: self.Incarnation + 1}, 1); err == nil || v.prepared() != nil {
-		t.Errorf("prepared in the name of another node: %v, bound by %+v", err, v.prepared())
+	if err := prepare(raft.PeerID{Node: self.Node, Incarnation: self.Incarnation + 1}, 1); err == nil ||
+		p.preparedPlan() != nil {
+		t.Errorf("request for another node: got error %v and plan %+v, want an error and no plan",
+			err, p.preparedPlan())
 	}
-	if err := ask(self, 1); err != nil || v.prepared() == nil {
-		t.Errorf("prepared itself: %v", err)
+	if err := prepare(self, 1); err != nil || p.preparedPlan() == nil {
+		t.Errorf("request for this node: got error %v, want a prepared plan", err)
 	}
-	v, _ = undecided(t)
-	if err := ask(raft.PeerID{}, 2); err != nil || v.prepared() == nil {
-		t.Errorf("asked by a build that names nobody: %v", err)
+	p, _ = newTestParticipant(t)
+	if err := prepare(raft.PeerID{}, 2); err != nil || p.preparedPlan() == nil {
+		t.Errorf("request without a recipient: got error %v, want a prepared plan", err)
 	}
 }
 
-// What is promised is kept in a file of bounded size, which has to be read again.
-func TestNonsenseIsNotPromised(t *testing.T) {
+// TestPrepareRejectsInvalidPlan checks the limits on a plan, which is stored in a file of bounded
+// size and must be readable after a restart.
+func TestPrepareRejectsInvalidPlan(t *testing.T) {
 	coordinator := raft.PeerID{Node: 7, Incarnation: 7}
-	for what, spoil := range map[string]func(*nodestore.Plan){
-		"no cluster":       func(p *nodestore.Plan) { p.Cluster = nodestore.ClusterID{} },
-		"no voters":        func(p *nodestore.Plan) { p.Voters = nil },
-		"too many voters":  func(p *nodestore.Plan) { p.Voters = make([]raft.Peer, raft.MaxVoters+1) },
-		"a long address":   func(p *nodestore.Plan) { p.Address = strings.Repeat("a", raft.MaxAddressBytes+1) },
-		"a voter far away": func(p *nodestore.Plan) { p.Voters[0].Address = strings.Repeat("a", raft.MaxAddressBytes+1) },
-		"too much freed":   func(p *nodestore.Plan) { p.Aborted = make([]nodestore.ClusterID, nodestore.MaxAborted+1) },
+	longAddress := strings.Repeat("a", raft.MaxAddressBytes+1)
+	tooManyAborted := make([]nodestore.ClusterID, nodestore.MaxAborted+1)
+	for name, corrupt := range map[string]func(*nodestore.Plan){
+		"no cluster":               func(plan *nodestore.Plan) { plan.Cluster = nodestore.ClusterID{} },
+		"no voters":                func(plan *nodestore.Plan) { plan.Voters = nil },
+		"too many voters":          func(plan *nodestore.Plan) { plan.Voters = make([]raft.Peer, raft.MaxVoters+1) },
+		"long coordinator address": func(plan *nodestore.Plan) { plan.Address = longAddress },
+		"long voter address":       func(plan *nodestore.Plan) { plan.Voters[0].Address = longAddress },
+		"too many aborted plans":   func(plan *nodestore.Plan) { plan.Aborted = tooManyAborted },
 	} {
-		v, _ := undecided(t)
-		p := planOf(coordinator, 1)
-		spoil(p)
-		if err := v.prepare(tcp.Asker{ID: coordinator}, p); err == nil || v.prepared() != nil {
-			t.Errorf("%s: %v", what, err)
+		p, _ := newTestParticipant(t)
+		plan := newPlan(coordinator, 1)
+		corrupt(plan)
+		if err := p.prepare(tcp.Asker{ID: coordinator}, plan); err == nil || p.preparedPlan() != nil {
+			t.Errorf("%s: got error %v, want an error and no plan", name, err)
 		}
 	}
 }
 
-// A node that has heard of a cluster creates none beside it, be its nodes alive or not.
-func TestNoneIsFoundedBesideACluster(t *testing.T) {
-	free := membership.Member{Meta: membership.Meta{Name: "n2"}}
-	if err := checkNoCluster([]membership.Member{free}); err != nil {
+// TestKnownClusterBlocksCreation checks that a gossip member of an existing cluster prevents the
+// creation of another one, whether or not the member is alive.
+func TestKnownClusterBlocksCreation(t *testing.T) {
+	unassigned := membership.Member{Meta: membership.Meta{Name: "n2"}}
+	if err := checkNoCluster([]membership.Member{unassigned}); err != nil {
 		t.Error(err)
 	}
 	for _, s := range []membership.Status{membership.Alive, membership.Failed, membership.Left} {
-		taken := membership.Member{Meta: membership.Meta{Name: "n3", Cluster: membership.ClusterID{1}}, Status: s}
-		if err := checkNoCluster([]membership.Member{free, taken}); err == nil || !strings.Contains(err.Error(), s.String()) {
-			t.Errorf("beside one that is %v: %v", s, err)
+		assigned := membership.Member{Meta: membership.Meta{Name: "n3", Cluster: membership.ClusterID{1}}, Status: s}
+		if err := checkNoCluster([]membership.Member{unassigned, assigned}); err == nil ||
+			!strings.Contains(err.Error(), s.String()) {
+			t.Errorf("member with status %v: got error %v, want an error that includes the status", s, err)
 		}
 	}
 }

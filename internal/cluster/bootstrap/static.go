@@ -10,107 +10,110 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// formListed brings a node with an initial cluster list into a cluster. It returns the voters if
-// this node creates the cluster.
+// bootstrapStatic joins or creates the cluster of a node that has an initial cluster list. It
+// returns the voters if this node creates the cluster.
 //
 // The node joins a running cluster if it finds one. Otherwise the first listed node creates the
-// cluster once all the others report that they are empty, and the others wait until a member
-// lists them as voters. A wiped node therefore neither creates its cluster again nor votes under
-// its previous identity.
+// cluster once all the others report that they are empty, and the others wait until a member lists
+// them as voters. A wiped node therefore neither creates its cluster again nor votes under its
+// previous identity.
 //
-// One node writes the first configuration because it contains the incarnations of all voters.
-func (f *bootstrap) formListed(ctx context.Context, p *port) (voters []raft.Peer, err error) {
-	err = f.ask(ctx, func() (wait, fatal error) {
-		s := f.survey(ctx, p)
-		first := f.id.Bootstraps()
+// A single node writes the first configuration, because it contains the incarnations of all voters.
+func (b *bootstrap) bootstrapStatic(ctx context.Context, p *raftPort) (voters []raft.Peer, err error) {
+	err = b.poll(ctx, func() (waitErr, fatalErr error) {
+		s := b.survey(ctx, p)
+		isFirst := b.id.Bootstraps()
 		switch {
-		case !first && s.hasMember(f.id.Cluster(), f.id.Peer()):
+		case !isFirst && s.hasMember(b.id.Cluster(), b.id.Peer()):
 			return nil, nil
-		case f.id.Restored == nil && len(s.members) > 0:
-			return f.joinLeader(ctx, p, s)
-		case !first:
-			return f.awaitFirst(ctx, p, s)
+		case b.id.Restored == nil && len(s.members) > 0:
+			return b.joinLeader(ctx, p, s)
+		case !isFirst:
+			return b.followFirstNode(ctx, p, s)
 		}
-		if wait = f.checkVacant(s); errors.Is(wait, errOtherCluster) {
-			return wait, nil
+		if waitErr = b.checkCanCreate(s); errors.Is(waitErr, errOtherCluster) {
+			return waitErr, nil
 		}
-		found, missing, fatal := f.listedVoters(s, p)
-		if missing != nil || fatal != nil {
-			return missing, fatal
+		found, missingErr, fatalErr := b.listedVoters(s, p)
+		if missingErr != nil || fatalErr != nil {
+			return missingErr, fatalErr
 		}
-		if wait == nil {
+		if waitErr == nil {
 			voters = found
 		}
-		return wait, nil
+		return waitErr, nil
 	})
 	return voters, err
 }
 
-// listedVoters returns the listed nodes once all of them are empty and have this node's cluster
-// ID. No node is left out, because a missing node may have the data of an existing cluster.
-func (f *bootstrap) listedVoters(s survey, p *port) (voters []raft.Peer, wait, fatal error) {
+// listedVoters returns the listed nodes once all of them are empty and have this node's cluster ID.
+// Every node is required, because an unreachable node may have the data of an existing cluster.
+func (b *bootstrap) listedVoters(s survey, p *raftPort) (voters []raft.Peer, waitErr, fatalErr error) {
 	var missing []string
-	for _, m := range f.id.Members {
-		if m.Name == f.id.Name {
-			voters = append(voters, raft.Peer{ID: f.id.Peer(), Address: p.advertise})
+	for _, m := range b.id.Members {
+		if m.Name == b.id.Name {
+			voters = append(voters, raft.Peer{ID: b.id.Peer(), Address: p.advertise})
 			continue
 		}
 		node := s.byAddress[m.Raft]
 		if node.err != nil {
-			missing, wait = append(missing, m.Name), node.err
+			missing, waitErr = append(missing, m.Name), node.err
 			continue
 		}
-		if wait, fatal := f.checkListed(m, node); wait != nil || fatal != nil {
-			return nil, wait, fatal
+		if waitErr, fatalErr := b.checkListed(m, node); waitErr != nil || fatalErr != nil {
+			return nil, waitErr, fatalErr
 		}
-		if node.Cluster != f.id.Cluster() {
+		if node.Cluster != b.id.Cluster() {
 			return nil, fmt.Errorf("waiting for %s to adopt the cluster ID; "+
 				"it must have the same --initial-cluster", m.Name), nil
 		}
 		voters = append(voters, raft.Peer{ID: node.ID, Address: m.Raft})
 	}
 	if len(missing) > 0 {
-		return nil, fmt.Errorf("waiting for %s, which must be started once: %w", strings.Join(missing, ", "), wait), nil
+		return nil, fmt.Errorf("waiting for %s, which must be started once: %w",
+			strings.Join(missing, ", "), waitErr), nil
 	}
 	return voters, nil, nil
 }
 
 // checkListed checks that the node at a listed address is the listed node, and that it can take
 // part in creating a cluster from the list.
-func (f *bootstrap) checkListed(m nodestore.Member, node sighting) (wait, fatal error) {
+func (b *bootstrap) checkListed(m nodestore.Member, node probeResult) (waitErr, fatalErr error) {
 	switch {
 	case node.Status.Empty && node.detail.Joins:
 		return fmt.Errorf("%v was restored or started without --initial-cluster, and has no cluster yet", node), nil
-	case node.ID.Node != nodestore.NodeIDOf(f.id.ClusterName, m.Name):
-		return nil, fmt.Errorf("the node at %s is not %q of the cluster %q: "+
-			"check the names and addresses of the initial cluster", m.Raft, m.Name, f.id.ClusterName)
+	case node.ID.Node != nodestore.NodeIDOf(b.id.ClusterName, m.Name):
+		return nil, fmt.Errorf("the node at %s is not %q of cluster %q: "+
+			"check the names and addresses of the initial cluster", m.Raft, m.Name, b.id.ClusterName)
 	}
 	return nil, nil
 }
 
-// awaitFirst adopts the cluster ID of the first listed node, which is empty or unreachable, and
-// returns the reason to keep waiting.
-func (f *bootstrap) awaitFirst(ctx context.Context, p *port, s survey) (wait, fatal error) {
-	first := f.id.First()
+// followFirstNode adopts the cluster ID of the first listed node, which is empty or unreachable,
+// and returns the reason to keep waiting.
+func (b *bootstrap) followFirstNode(ctx context.Context, p *raftPort, s survey) (waitErr, fatalErr error) {
+	first := b.id.First()
 	node := s.byAddress[first.Raft]
 	if node.err != nil {
-		return fmt.Errorf("%s, which creates the cluster, does not answer: %w", first.Name, node.err), nil
+		return fmt.Errorf("%s, which creates the cluster, is not responding: %w", first.Name, node.err), nil
 	}
-	if wait, fatal := f.checkListed(first, node); wait != nil || fatal != nil {
-		return wait, fatal
+	if waitErr, fatalErr := b.checkListed(first, node); waitErr != nil || fatalErr != nil {
+		return waitErr, fatalErr
 	}
-	wait = fmt.Errorf("%s has not created the cluster yet", first.Name)
+	waitErr = fmt.Errorf("%s has not created the cluster yet", first.Name)
 	switch nonce := node.detail.Nonce; {
-	case node.Cluster != nodestore.ClusterIDOf(f.id.ClusterName, f.id.Members, nonce):
-		if err := s.checkVacant(); err != nil {
-			return err, nil // The lists of a cluster that has changed its members may differ.
+	case node.Cluster != nodestore.ClusterIDOf(b.id.ClusterName, b.id.Members, nonce):
+		if err := s.checkNoCluster(); err != nil {
+			// The lists may legitimately differ if an existing cluster has changed its members.
+			return err, nil
 		}
-		return nil, fmt.Errorf("%s was started with another initial cluster than %v", first.Name, f.id.Members)
-	case nonce != f.id.Nonce:
-		if err := f.Participant.setNonce(nonce); err != nil {
+		return nil, fmt.Errorf("%s was started with a different initial cluster list; this node has %v",
+			first.Name, b.id.Members)
+	case nonce != b.id.Nonce:
+		if err := b.Participant.setNonce(nonce); err != nil {
 			return nil, err
 		}
-		return wait, f.reopen(ctx, p)
+		return waitErr, b.reopenPort(ctx, p)
 	}
-	return wait, nil
+	return waitErr, nil
 }

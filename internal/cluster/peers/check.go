@@ -15,14 +15,19 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-// PeerCheck is one other node as this one reaches it. An empty error: it answers, or the node does not tell that it has such a port.
+// PeerCheck is the result of checking connectivity from this node to another node. An error field
+// is empty if the port responded or if the node does not advertise that port.
 type PeerCheck struct {
-	Name    string `json:"name"`
-	ID      string `json:"id"`
-	Version string `json:"version,omitempty"`      // empty: it did not tell
-	Rules   string `json:"access_rules,omitempty"` // differs between different access rules; "none": it has none; empty: it did not tell
+	Name string `json:"name"`
+	ID   string `json:"id"`
+	// Version is the node's release, or empty if the node did not report it.
+	Version string `json:"version,omitempty"`
+	// Rules is a checksum of the node's access rules. It is "none" if the node has no rules, and
+	// empty if the node did not report it.
+	Rules string `json:"access_rules,omitempty"`
 
-	Raft        string `json:"raft"` // addresses
+	// Raft, Client and Gossip are the addresses of the node's ports.
+	Raft        string `json:"raft"`
 	Client      string `json:"client,omitempty"`
 	Gossip      string `json:"gossip,omitempty"`
 	RaftError   string `json:"raft_error,omitempty"`
@@ -36,200 +41,227 @@ type PeerCheck struct {
 	Clock ClockCheck `json:"clock"`
 }
 
-// ClockCheck compares two clocks.
+// ClockCheck compares the clocks of a remote node with the local clocks. The other fields are valid
+// only if Known is true.
 type ClockCheck struct {
-	Known       bool          `json:"known"`
-	Ahead       time.Duration `json:"ahead_ns"`       // of the other one's wall clock
-	Uncertainty time.Duration `json:"uncertainty_ns"` // of that
-	Faster      float64       `json:"faster"`         // by which part the other one's monotonic clock runs faster
-	Uncertain   float64       `json:"uncertain"`      // of that
+	Known bool `json:"known"`
+	// Ahead is the offset of the remote wall clock from the local one.
+	Ahead time.Duration `json:"ahead_ns"`
+	// Uncertainty is the error bound of Ahead.
+	Uncertainty time.Duration `json:"uncertainty_ns"`
+	// Faster is the relative drift of the remote monotonic clock; 0.01 means that it runs 1%
+	// faster.
+	Faster float64 `json:"faster"`
+	// Uncertain is the error bound of Faster.
+	Uncertain float64 `json:"uncertain"`
 }
 
-// Reading is what a node tells of its clocks, and of its build.
+// NodeInfo contains a node's clock readings and version information.
 type Reading struct {
-	Wall    time.Time     `json:"wall"`
-	Up      time.Duration `json:"up"` // monotonic, since some moment
+	Wall time.Time `json:"wall"`
+	// Uptime is the monotonic time since an arbitrary starting point.
+	Up      time.Duration `json:"up"`
 	Version string        `json:"version"`
-	// Of the cluster version. Builds that know none tell nothing of it, and apply the first one.
-	Peer    raft.PeerID `json:"peer,omitzero"`                 // who tells this
-	Cluster uint64      `json:"cluster_version,omitempty"`     // by which it applies entries
-	Applies uint64      `json:"applies,omitempty"`             // the newest that it can apply
-	Hold    uint64      `json:"max_cluster_version,omitempty"` // the newest that its configuration allows; 0: any
-	Rules   string      `json:"access_rules,omitempty"`        // see PeerCheck
+
+	// Builds that predate cluster versions omit the following fields and support only the first
+	// version.
+
+	// Peer identifies the reporting node.
+	Peer raft.PeerID `json:"peer,omitzero"`
+	// ClusterVersion is the version by which the node currently applies log entries.
+	Cluster uint64 `json:"cluster_version,omitempty"`
+	// MaxSupportedVersion is the newest cluster version that the build supports.
+	Applies uint64 `json:"applies,omitempty"`
+	// MaxAllowedVersion is the newest cluster version that the configuration allows; 0 means no
+	// limit.
+	Hold uint64 `json:"max_cluster_version,omitempty"`
+	// Rules has the same meaning as PeerCheck.Rules.
+	Rules string `json:"access_rules,omitempty"`
 }
 
-// other is another node, as the configuration or gossip tells of it.
-type other struct {
+// checkTarget is a node to check, taken from the Raft configuration or from gossip.
+type checkTarget struct {
 	name         string
 	id           raft.PeerID
 	raft, client string
-	member       *membership.Member // nil: gossip does not know it
+	member       *membership.Member // nil if the node is unknown to gossip
 }
 
-// Checker finds out how well this node reaches others.
+// A Checker tests connectivity from this node to the other nodes.
 type Checker struct {
 	Self      raft.PeerID
 	Directory *Directory
 	Dial      func(ctx context.Context, address string) (net.Conn, error)
-	Transport *tcp.Transport     // nil: this node has no cluster yet, and nobody answers its questions
-	Gossip    *membership.Gossip // nil: there is none
+	// Transport is nil if this node has no cluster yet, in which case it cannot send peer RPCs.
+	Transport *tcp.Transport
+	Gossip    *membership.Gossip // nil if gossip is disabled
 }
 
-// Check tries every way to every other node, and returns what it has found by the names of the nodes. It takes a few seconds. The configuration is
-// empty for a node that has no cluster yet.
-func (k *Checker) Check(ctx context.Context, c raft.Config) []PeerCheck {
-	others := k.others(c)
-	checks := make([]PeerCheck, len(others))
-	var checking sync.WaitGroup
-	for i, o := range others {
-		checking.Go(func() { checks[i] = k.check(ctx, o) })
+// Check tests every port of every other node and returns the results sorted by node name. It takes
+// a few seconds. The configuration is empty if this node has no cluster yet.
+func (c *Checker) Check(ctx context.Context, config raft.Config) []PeerCheck {
+	targets := c.targets(config)
+	checks := make([]PeerCheck, len(targets))
+	var wg sync.WaitGroup
+	for i, target := range targets {
+		wg.Go(func() { checks[i] = c.check(ctx, target) })
 	}
-	checking.Wait()
+	wg.Wait()
 	return checks
 }
 
-// others returns the nodes of the configuration, and those that gossip sees alive, by name.
-func (k *Checker) others(c raft.Config) (list []other) {
-	for _, p := range c.Peers() {
-		o := other{name: k.Directory.Name(p.ID), id: p.ID, raft: p.Address}
-		if known, ok := k.Directory.Lookup(p.ID.Node); ok {
-			o.client = known.Address
+// targets returns the other members of the configuration and the live gossip members, sorted by
+// name.
+func (c *Checker) targets(config raft.Config) (list []checkTarget) {
+	for _, p := range config.Peers() {
+		target := checkTarget{name: c.Directory.Name(p.ID), id: p.ID, raft: p.Address}
+		if node, ok := c.Directory.Lookup(p.ID.Node); ok {
+			target.client = node.Address
 		}
-		list = append(list, o)
+		list = append(list, target)
 	}
 	var members []membership.Member
-	if k.Gossip != nil {
-		members = k.Gossip.Members()
+	if c.Gossip != nil {
+		members = c.Gossip.Members()
 	}
 	for _, m := range members {
 		id := IDOf(m.Peer)
-		i := slices.IndexFunc(list, func(o other) bool { return o.id == id })
+		i := slices.IndexFunc(list, func(target checkTarget) bool { return target.id == id })
 		if i < 0 && m.Status != membership.Alive {
 			continue
 		}
 		if i < 0 {
-			list = append(list, other{name: m.Name, id: id, raft: m.Raft})
+			list = append(list, checkTarget{name: m.Name, id: id, raft: m.Raft})
 			i = len(list) - 1
 		}
 		list[i].member, list[i].client = &m, cmp.Or(list[i].client, m.Client)
 	}
-	list = slices.DeleteFunc(list, func(o other) bool { return o.id == k.Self })
-	slices.SortFunc(list, func(a, b other) int { return strings.Compare(a.name+a.raft, b.name+b.raft) })
+	list = slices.DeleteFunc(list, func(target checkTarget) bool { return target.id == c.Self })
+	slices.SortFunc(list, func(a, b checkTarget) int { return strings.Compare(a.name+a.raft, b.name+b.raft) })
 	return list
 }
 
-func (k *Checker) check(ctx context.Context, o other) PeerCheck {
-	c := PeerCheck{Name: o.name, ID: o.id.String(), Raft: o.raft, Client: o.client}
-	var ways sync.WaitGroup
-	if o.member != nil {
-		c.Gossip = o.member.Address.String()
-		ways.Go(func() {
-			udp, tcp := k.Gossip.Reach(*o.member)
-			c.UDPError, c.TCPError = said(udp), said(tcp)
+func (c *Checker) check(ctx context.Context, target checkTarget) PeerCheck {
+	result := PeerCheck{Name: target.name, ID: target.id.String(), Raft: target.raft, Client: target.client}
+	var wg sync.WaitGroup
+	if target.member != nil {
+		result.Gossip = target.member.Address.String()
+		wg.Go(func() {
+			udpErr, tcpErr := c.Gossip.Reach(*target.member)
+			result.UDPError, result.TCPError = errorText(udpErr), errorText(tcpErr)
 		})
 	}
-	if o.client != "" {
-		ways.Go(func() { c.ClientError = said(k.knock(ctx, o.client)) })
+	if target.client != "" {
+		wg.Go(func() { result.ClientError = errorText(c.checkDial(ctx, target.client)) })
 	}
-	ways.Go(func() {
-		err := k.compareClocks(ctx, o, &c)
-		c.RaftError, c.RaftErrorCode = said(err), CodeOf(err)
+	wg.Go(func() {
+		err := c.compareClocks(ctx, target, &result)
+		result.RaftError, result.RaftErrorCode = errorText(err), CodeOf(err)
 	})
-	ways.Wait()
-	return c
+	wg.Wait()
+	return result
 }
 
-func said(err error) string {
+func errorText(err error) string {
 	if err == nil {
 		return ""
 	}
 	return err.Error()
 }
 
-// knock connects, and no more.
-func (k *Checker) knock(ctx context.Context, address string) error {
+// checkDial opens a connection to address and closes it.
+func (c *Checker) checkDial(ctx context.Context, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, AskTime)
 	defer cancel()
-	conn, err := k.Dial(ctx, address)
+	conn, err := c.Dial(ctx, address)
 	if err != nil {
 		return err
 	}
 	return conn.Close()
 }
 
-// How clocks are compared: the quickest of some readings, twice, with time between them to see how fast they run.
+// A clock comparison takes two samples, clockSampleInterval apart, to measure drift. Each sample is
+// the fastest of clockSampleAttempts round trips.
 const (
-	clockReadings = 5
-	clockApart    = 2 * time.Second
+	clockSampleAttempts = 5
+	clockSampleInterval = 2 * time.Second
 )
 
-// compareClocks asks a node for its clocks, at its Raft port.
-func (k *Checker) compareClocks(ctx context.Context, o other, c *PeerCheck) error {
-	if k.Transport == nil {
-		return k.knock(ctx, o.raft) // whoever has no cluster yet is known to nobody
+// compareClocks samples the clocks of a node via its Raft port and stores the results in result.
+func (c *Checker) compareClocks(ctx context.Context, target checkTarget, result *PeerCheck) error {
+	if c.Transport == nil {
+		// Without a transport, only TCP connectivity can be checked.
+		return c.checkDial(ctx, target.raft)
 	}
-	by, err := k.Transport.Probe(ctx, o.raft)
+	remote, err := c.Transport.Probe(ctx, target.raft)
 	switch {
 	case err != nil:
 		return err
-	case by.ID != o.id:
-		return errors.New("another node answers there: " + by.ID.String())
+	case remote.ID != target.id:
+		return errors.New("a different node responded at this address: " + remote.ID.String())
 	}
-	first, err := k.readClock(ctx, o.raft)
-	if _, declined := errors.AsType[*tcp.DeclinedError](err); declined {
-		return nil // a version that knows nothing of this; it was reached
+	first, err := c.sampleClock(ctx, target.raft)
+	if _, rejected := errors.AsType[*tcp.DeclinedError](err); rejected {
+		// The node is reachable, but its release does not support the request.
+		return nil
 	}
 	if err != nil {
 		return err
 	}
-	c.Version, c.Rules = first.told.Version, first.told.Rules
-	apart := time.NewTimer(clockApart)
-	defer apart.Stop()
+	result.Version, result.Rules = first.info.Version, first.info.Rules
+	timer := time.NewTimer(clockSampleInterval)
+	defer timer.Stop()
 	select {
-	case <-apart.C:
+	case <-timer.C:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	second, err := k.readClock(ctx, o.raft)
+	second, err := c.sampleClock(ctx, target.raft)
 	if err != nil {
 		return err
 	}
-	c.Clock = compare(first, second)
+	result.Clock = compareSamples(first, second)
 	return nil
 }
 
-// clockReading is a reading of another node's clocks, at some moment from which this one's is not further than off.
-type clockReading struct {
-	told *Reading
-	at   time.Time
-	off  time.Duration
+// A clockSample is a reading of a remote node's clocks. The reading was taken at localTime, plus or
+// minus uncertainty.
+type clockSample struct {
+	info        *Reading
+	localTime   time.Time
+	uncertainty time.Duration
 }
 
-func (k *Checker) readClock(ctx context.Context, address string) (best clockReading, err error) {
-	for range clockReadings {
-		asked := time.Now()
+func (c *Checker) sampleClock(ctx context.Context, address string) (best clockSample, err error) {
+	for range clockSampleAttempts {
+		start := time.Now()
 		ctx, cancel := context.WithTimeout(ctx, AskTime)
-		r, err := Ask(ctx, k.Transport, address, Question{Clock: true})
+		r, err := Ask(ctx, c.Transport, address, Question{Clock: true})
 		cancel()
 		if err != nil {
-			return clockReading{}, err
+			return clockSample{}, err
 		}
 		if r.Clock == nil {
-			return clockReading{}, &tcp.DeclinedError{Reason: "it tells no time"}
+			return clockSample{}, &tcp.DeclinedError{Reason: "response contains no clock reading"}
 		}
-		if off := time.Since(asked) / 2; best.told == nil || off < best.off {
-			best = clockReading{r.Clock, asked.Add(off), off}
+		if uncertainty := time.Since(start) / 2; best.info == nil || uncertainty < best.uncertainty {
+			best = clockSample{r.Clock, start.Add(uncertainty), uncertainty}
 		}
 	}
 	return best, nil
 }
 
-func compare(first, second clockReading) ClockCheck {
-	c := ClockCheck{Known: true, Ahead: second.told.Wall.Sub(second.at.Round(0)), Uncertainty: second.off}
-	here, there := second.at.Sub(first.at), second.told.Up-first.told.Up
-	if here > 0 && there > 0 { // less: it was started anew meanwhile
-		c.Faster = float64(there)/float64(here) - 1
-		c.Uncertain = float64(first.off+second.off) / float64(here)
+func compareSamples(first, second clockSample) ClockCheck {
+	result := ClockCheck{
+		Known:       true,
+		Ahead:       second.info.Wall.Sub(second.localTime.Round(0)),
+		Uncertainty: second.uncertainty,
 	}
-	return c
+	localElapsed, remoteElapsed := second.localTime.Sub(first.localTime), second.info.Up-first.info.Up
+	// The remote uptime decreases if the node restarted between the samples.
+	if localElapsed > 0 && remoteElapsed > 0 {
+		result.Faster = float64(remoteElapsed)/float64(localElapsed) - 1
+		result.Uncertain = float64(first.uncertainty+second.uncertainty) / float64(localElapsed)
+	}
+	return result
 }

@@ -2,25 +2,32 @@ package peers
 
 import "errors"
 
-// OrderKind says what an Order asks for.
+// CommandKind is the operation of a [ClusterCommand].
 type OrderKind string
 
-// Kinds of orders.
+// Kinds of cluster commands.
 const (
-	OrderRemove   OrderKind = "remove"   // take a node out of the cluster
-	OrderPromote  OrderKind = "promote"  // make a learner a voter
-	OrderDemote   OrderKind = "demote"   // make a voter a learner
-	OrderTransfer OrderKind = "transfer" // make a voter the leader; without a name, any
-	OrderEndWait  OrderKind = "end-wait" // end the wait after a restore or recovery; takes no node
+	// CommandRemove removes a node from the cluster.
+	OrderRemove OrderKind = "remove"
+	// CommandPromote makes a learner a voter.
+	OrderPromote OrderKind = "promote"
+	// CommandDemote makes a voter a learner.
+	OrderDemote OrderKind = "demote"
+	// CommandTransfer transfers leadership to the named voter, or to any voter if no node is named.
+	OrderTransfer OrderKind = "transfer"
+	// CommandEndWait ends the wait after a restore or recovery. It takes no node.
+	OrderEndWait OrderKind = "end-wait"
 )
 
-// Order asks for a change of the cluster.
+// A ClusterCommand is an admin command, such as a change of membership or leadership.
 type Order struct {
 	Kind OrderKind `json:"kind"`
-	Node string    `json:"node,omitempty"` // its name, or its ID if two have the name
-	// Force does what would leave fewer healthy voters than a majority. What cannot be decided cannot be forced either.
+	// Node is the name or ID of the target node. The ID is required if the name is ambiguous.
+	Node string `json:"node,omitempty"`
+	// Force allows a change that leaves fewer healthy voters than a quorum. It has no effect if the
+	// quorum is already lost.
 	Force bool `json:"force,omitempty"`
 }
 
-// ErrNode is wrapped by the error of an order that names no node of the cluster, or two.
+// ErrNode is wrapped by the error of a command whose target node is unknown or ambiguous.
 var ErrNode = errors.New("no such node")

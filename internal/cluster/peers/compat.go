@@ -19,7 +19,7 @@ const (
 	LegacySeedUnreachable = "no node is met there"
 )
 
-// legacyTexts maps codes to the substrings that stand for them. The first match takes precedence.
+// legacyTexts maps codes to their legacy substrings. The first match takes precedence.
 var legacyTexts = []struct {
 	code ErrorCode
 	text string

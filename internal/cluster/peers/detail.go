@@ -10,13 +10,13 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-// Detail is what a node tells whoever probes its Raft port, beyond what package tcp tells by itself.
+// Detail is the application-specific part of a node's response to a probe of its Raft port.
 type Detail struct {
 	Name   string
-	Client string          // address of its client port
-	Nonce  nodestore.Nonce // of its cluster
-	Low    bool            // its disk is nearly full
-	Voters []raft.PeerID   // of its cluster; none before it is created
+	Client string          // address of the client port
+	Nonce  nodestore.Nonce // nonce from which the cluster ID is derived
+	Low    bool            // the disk is nearly full
+	Voters []raft.PeerID   // empty until the cluster is created
 
 	// Releases up to 0.2.0 ignore the following fields and never set them.
 	Joins    bool // the node is not an original member of an initial cluster list
@@ -25,16 +25,17 @@ type Detail struct {
 }
 
 const (
-	detailVersion    = 1
-	detailAddressMax = 255
+	detailVersion   = 1
+	maxDetailString = 255
 )
 
 // flags returns the Boolean fields in the order of their bits.
 func (d *Detail) flags() []*bool { return []*bool{&d.Low, &d.Joins, &d.NonVoter, &d.Restored} }
 
-var errBadDetail = errors.New("bad detail of a node's status")
+var errMalformedDetail = errors.New("malformed node status detail")
 
-// Encode returns at most tcp.MaxDetailBytes, given names and addresses within their bounds.
+// Encode returns the binary encoding of d. The result fits in tcp.MaxDetailBytes if the name and
+// address are within their limits.
 func (d *Detail) Encode() []byte {
 	flags := byte(0)
 	for bit, set := range d.flags() {
@@ -43,8 +44,8 @@ func (d *Detail) Encode() []byte {
 		}
 	}
 	b := append(make([]byte, 0, tcp.MaxDetailBytes), detailVersion, flags)
-	b = appendShort(b, d.Name)
-	b = appendShort(b, d.Client)
+	b = appendShortString(b, d.Name)
+	b = appendShortString(b, d.Client)
 	b = append(b, d.Nonce[:]...)
 	b = append(b, byte(len(d.Voters)))
 	for _, v := range d.Voters {
@@ -54,16 +55,16 @@ func (d *Detail) Encode() []byte {
 	return b
 }
 
-func appendShort(b []byte, s string) []byte {
-	s = s[:min(len(s), detailAddressMax)]
+func appendShortString(b []byte, s string) []byte {
+	s = s[:min(len(s), maxDetailString)]
 	return append(append(b, byte(len(s))), s...)
 }
 
-// DecodeDetail reads what Encode has written.
+// DecodeDetail decodes the output of [Detail.Encode].
 func DecodeDetail(b []byte) (d Detail, err error) {
 	take := func(n int) []byte {
 		if n > len(b) {
-			err, b = errBadDetail, nil
+			err, b = errMalformedDetail, nil
 			return make([]byte, n)
 		}
 		part := b[:n]
@@ -71,7 +72,7 @@ func DecodeDetail(b []byte) (d Detail, err error) {
 		return part
 	}
 	if v := take(1)[0]; v != detailVersion {
-		return Detail{}, fmt.Errorf("%w: version %d, this build knows %d", errBadDetail, v, detailVersion)
+		return Detail{}, fmt.Errorf("%w: unsupported version %d (expected %d)", errMalformedDetail, v, detailVersion)
 	}
 	flags := take(1)[0]
 	for bit, set := range d.flags() {
@@ -89,7 +90,7 @@ func DecodeDetail(b []byte) (d Detail, err error) {
 		d.Voters = append(d.Voters, id)
 	}
 	if len(b) > 0 {
-		err = errBadDetail
+		err = errMalformedDetail
 	}
 	if err != nil {
 		return Detail{}, err

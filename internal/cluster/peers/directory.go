@@ -15,79 +15,82 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-// How often a node is asked for its address: one that has not told it yet, and one that has.
+// While any member is unreachable, probes are retried with a backoff from minProbeBackoff to
+// maxProbeBackoff. Otherwise they are repeated every refreshInterval.
 const (
-	lookSoonest = 100 * time.Millisecond
-	lookLatest  = 2 * time.Second
-	lookAgain   = 30 * time.Second
+	minProbeBackoff = 100 * time.Millisecond
+	maxProbeBackoff = 2 * time.Second
+	refreshInterval = 30 * time.Second
 )
 
-// Directory knows the nodes of the cluster: their names, and where they serve clients. It asks each of them at its Raft port, often until it
-// is known and seldom from then on.
+// A Directory tracks the names and client addresses of the cluster's members by probing their Raft
+// ports. It is safe for concurrent use.
 type Directory struct {
-	Self   wire.Node              // this node
-	listed map[raft.NodeID]string // names that are known beforehand
+	Self        wire.Node              // the local node
+	listedNames map[raft.NodeID]string // names from the initial cluster list
 
 	mu        sync.Mutex // guards the fields below
 	config    raft.Config
-	known     map[raft.NodeID]wire.Node
+	nodes     map[raft.NodeID]wire.Node
 	wantsVote map[raft.PeerID]bool
-	again     chan struct{} // closed when everybody should be asked at once
+	refresh   chan struct{} // closed to trigger an immediate refresh
 }
 
-// NewDirectory begins with this node alone, and the names of those that are listed.
+// NewDirectory returns a Directory that contains only the local node. The listed members provide
+// names for nodes that have not been probed yet.
 func NewDirectory(self wire.Node, cluster string, listed []nodestore.Member) *Directory {
 	d := &Directory{
-		Self: self, again: make(chan struct{}), known: map[raft.NodeID]wire.Node{raft.NodeID(self.ID): self},
-		listed: make(map[raft.NodeID]string, len(listed)), wantsVote: map[raft.PeerID]bool{},
+		Self: self, refresh: make(chan struct{}), nodes: map[raft.NodeID]wire.Node{raft.NodeID(self.ID): self},
+		listedNames: make(map[raft.NodeID]string, len(listed)), wantsVote: map[raft.PeerID]bool{},
 	}
 	for _, m := range listed {
-		d.listed[nodestore.NodeIDOf(cluster, m.Name)] = m.Name
+		d.listedNames[nodestore.NodeIDOf(cluster, m.Name)] = m.Name
 	}
 	return d
 }
 
-// Name returns the name of a node, for people.
+// Name returns the display name of a node. It returns the ID as a string if the name is unknown,
+// and "" for the zero ID.
 func (d *Directory) Name(id raft.PeerID) string {
 	if id.IsZero() {
 		return ""
 	}
-	if name, ok := d.listed[id.Node]; ok {
+	if name, ok := d.listedNames[id.Node]; ok {
 		return name
 	}
-	if known, ok := d.Lookup(id.Node); ok {
-		return known.Name
+	if node, ok := d.Lookup(id.Node); ok {
+		return node.Name
 	}
 	return id.String()
 }
 
-// SetConfig says who is in the cluster from now on, and that everybody should be asked at once.
+// SetConfig updates the set of members and triggers an immediate refresh.
 func (d *Directory) SetConfig(c raft.Config) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.config = c
 	peers := c.Peers()
-	for id, n := range d.known {
+	for id, n := range d.nodes {
 		i := slices.IndexFunc(peers, func(p raft.Peer) bool { return p.ID.Node == id })
 		switch {
 		case i >= 0:
 			n.Voter = c.IsVoter(peers[i].ID)
-			d.known[id] = n
+			d.nodes[id] = n
 		case id != raft.NodeID(d.Self.ID):
-			delete(d.known, id)
+			delete(d.nodes, id)
 		}
 	}
 	maps.DeleteFunc(d.wantsVote, func(id raft.PeerID, _ bool) bool { return !c.Contains(id) })
-	close(d.again)
-	d.again = make(chan struct{})
+	close(d.refresh)
+	d.refresh = make(chan struct{})
 }
 
-// Nodes returns those that are known, in the order of their names.
+// Nodes returns the known nodes, sorted by name.
 func (d *Directory) Nodes() []wire.Node {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	list := make([]wire.Node, 0, len(d.known))
-	for _, n := range d.known {
+	list := make([]wire.Node, 0, len(d.nodes))
+	for _, n := range d.nodes {
 		list = append(list, n)
 	}
 	slices.SortFunc(list, func(a, b wire.Node) int {
@@ -96,11 +99,11 @@ func (d *Directory) Nodes() []wire.Node {
 	return list
 }
 
-// Lookup returns one of them.
+// Lookup returns the node with the given ID and reports whether it is known.
 func (d *Directory) Lookup(id raft.NodeID) (wire.Node, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	n, ok := d.known[id]
+	n, ok := d.nodes[id]
 	return n, ok
 }
 
@@ -112,75 +115,77 @@ func (d *Directory) WantsVote(id raft.PeerID) bool {
 	return d.wantsVote[id]
 }
 
-// Run asks until ctx ends. Changed is called when the nodes have changed; it must not block.
-func (d *Directory) Run(ctx context.Context, by *tcp.Transport, changed func()) error {
-	ask := func(p raft.Peer) bool {
-		detail, ok := look(ctx, by, p)
-		if ok && d.note(p, detail) {
-			changed()
+// Run probes the members until ctx is done. It calls onChange, which must not block, whenever a
+// probe changes the list of nodes.
+func (d *Directory) Run(ctx context.Context, transport *tcp.Transport, onChange func()) error {
+	probe := func(p raft.Peer) bool {
+		detail, ok := fetchDetail(ctx, transport, p)
+		if ok && d.update(p, detail) {
+			onChange()
 		}
 		return ok
 	}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	<-timer.C
-	every := lookSoonest
+	backoff := minProbeBackoff
 	for {
 		d.mu.Lock()
-		peers, again := d.config.Peers(), d.again
+		peers, refresh := d.config.Peers(), d.refresh
 		d.mu.Unlock()
-		if d.askAll(peers, ask) {
-			timer.Reset(lookAgain)
+		if d.probeAll(peers, probe) {
+			timer.Reset(refreshInterval)
 		} else {
-			timer.Reset(every)
-			every = min(2*every, lookLatest)
+			timer.Reset(backoff)
+			backoff = min(2*backoff, maxProbeBackoff)
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-again:
-			every = lookSoonest
+		case <-refresh:
+			backoff = minProbeBackoff
 		case <-timer.C:
 		}
 	}
 }
 
-// askAll asks everybody at once, so that one that is silent keeps nobody, and reports whether all have answered.
-func (d *Directory) askAll(peers []raft.Peer, ask func(raft.Peer) bool) bool {
-	var asking sync.WaitGroup
-	answered := make([]bool, len(peers))
+// probeAll probes the peers concurrently, so that an unresponsive peer does not delay the others.
+// It reports whether all of them responded.
+func (d *Directory) probeAll(peers []raft.Peer, probe func(raft.Peer) bool) bool {
+	var wg sync.WaitGroup
+	responded := make([]bool, len(peers))
 	for i, p := range peers {
 		if p.ID.Node == raft.NodeID(d.Self.ID) {
-			answered[i] = true
+			responded[i] = true
 			continue
 		}
-		asking.Go(func() { answered[i] = ask(p) })
+		wg.Go(func() { responded[i] = probe(p) })
 	}
-	asking.Wait()
-	return !slices.Contains(answered, false)
+	wg.Wait()
+	return !slices.Contains(responded, false)
 }
 
-// look probes a member for its name and client address.
-func look(ctx context.Context, by *tcp.Transport, p raft.Peer) (Detail, bool) {
-	is, err := by.Probe(ctx, p.Address)
-	if err != nil || is.ID != p.ID {
+// fetchDetail probes a member and reports whether the expected node responded.
+func fetchDetail(ctx context.Context, transport *tcp.Transport, p raft.Peer) (Detail, bool) {
+	remote, err := transport.Probe(ctx, p.Address)
+	if err != nil || remote.ID != p.ID {
 		return Detail{}, false
 	}
-	detail, err := DecodeDetail(is.Status.Detail)
+	detail, err := DecodeDetail(remote.Status.Detail)
 	return detail, err == nil
 }
 
-// note records the result of a probe, and reports whether the list of nodes has changed.
-func (d *Directory) note(p raft.Peer, detail Detail) bool {
+// update records the result of a probe and reports whether the list of nodes has changed.
+func (d *Directory) update(p raft.Peer, detail Detail) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.wantsVote[p.ID] = detail.Joins && !detail.NonVoter
 	n := wire.Node{ID: uint64(p.ID.Node), Name: detail.Name, Address: detail.Client}
-	before := d.known[p.ID.Node]
+	before := d.nodes[p.ID.Node]
 	n.Voter = d.config.IsVoter(p.ID)
-	news := d.config.Contains(p.ID) && before != n
-	if news {
-		d.known[p.ID.Node] = n
+	changed := d.config.Contains(p.ID) && before != n
+	if changed {
+		d.nodes[p.ID.Node] = n
 	}
-	return news
+	return changed
 }

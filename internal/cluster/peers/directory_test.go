@@ -15,23 +15,28 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// The directory comes to know all nodes, also those that start late or move, and tells of it.
+// TestDirectoryFindsNodes checks that the directory discovers every member, including one that
+// starts late, and invokes the change callback.
 func TestDirectoryFindsNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := barenode.NewTrio()
 		nodes := c.Found(t)
-		told := make(chan struct{}, 100)
-		d := peers.NewDirectory(wire.Node{ID: uint64(nodes[0].Founded.Identity.ID), Name: "n1", Address: "n1:7400", Voter: true}, "", nil)
+		changed := make(chan struct{}, 100)
+		d := peers.NewDirectory(
+			wire.Node{ID: uint64(nodes[0].Founded.Identity.ID), Name: "n1", Address: "n1:7400", Voter: true},
+			"",
+			nil,
+		)
 		nodes[2].Close(t)
 		d.SetConfig(raft.Config{Voters: nodes[0].Founded.Voters})
 		ctx, cancel := context.WithCancel(t.Context())
-		var running sync.WaitGroup
-		running.Go(func() {
-			if err := d.Run(ctx, nodes[0].Founded.Transport, func() { told <- struct{}{} }); err != nil {
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			if err := d.Run(ctx, nodes[0].Founded.Transport, func() { changed <- struct{}{} }); err != nil {
 				t.Error(err)
 			}
 		})
-		<-told
+		<-changed
 		names := func() (list []string) {
 			for _, n := range d.Nodes() {
 				list = append(list, fmt.Sprintf("%s %s %v", n.Name, n.Address, n.Voter))
@@ -44,16 +49,16 @@ func TestDirectoryFindsNodes(t *testing.T) {
 		var started <-chan error
 		nodes[2], started = c.Node(t.Context(), t, 2)
 		barenode.MustStart(t, started)
-		<-told
+		<-changed
 		if n, ok := d.Lookup(nodes[2].Founded.Identity.ID); !ok || n.Address != "n3:7400" || len(d.Nodes()) != 3 {
-			t.Errorf("the late node is %+v of %v", n, names())
+			t.Errorf("got late node %+v in %v, want n3:7400 among 3 nodes", n, names())
 		}
 		d.SetConfig(raft.Config{Voters: nodes[0].Founded.Voters[:2]})
 		if len(d.Nodes()) != 2 {
-			t.Errorf("a node that was removed is still there: %v", names())
+			t.Errorf("got nodes %v after removing n3, want 2 nodes", names())
 		}
 		cancel()
-		running.Wait()
+		wg.Wait()
 		barenode.CloseAll(t, nodes...)
 	})
 }

@@ -1,3 +1,8 @@
-// Package peers is how a node deals with the other nodes of its cluster: what it tells whoever probes its Raft port (Detail), what the nodes ask
-// each other there (Question), what they are called and where they serve clients (Directory), and how well this one reaches them (Checker).
+// Package peers implements the communication between nodes that is not part of Raft itself:
+//
+//   - [Request] and [Response] are the peer RPCs on the Raft port, and [ErrorCode] classifies their
+//     errors.
+//   - [Detail] is a node's response to a probe of its Raft port.
+//   - [Directory] tracks the names and client addresses of the members.
+//   - [Checker] tests connectivity to other nodes and compares their clocks.
 package peers

@@ -1,28 +1,42 @@
 package peers
 
-// ClusterHealth is what the leader knows of the nodes of its cluster.
+// ClusterHealth is the leader's report on the health of the cluster's members.
 type ClusterHealth struct {
-	Leader  string         `json:"leader"` // name
-	Term    uint64         `json:"term"`
-	Voters  int            `json:"voters"`
-	Healthy int            `json:"healthy_voters"`
-	Needed  int            `json:"needed"` // of them, for a majority
-	Margin  int            `json:"margin"` // how many more may fail; negative: nothing can be decided
-	Action  string         `json:"autopilot"`
-	Why     string         `json:"autopilot_why,omitempty"` // or what it waits for
-	Servers []ServerHealth `json:"servers"`                 // by name
+	Leader  string `json:"leader"` // name of the leader
+	Term    uint64 `json:"term"`
+	Voters  int    `json:"voters"`
+	Healthy int    `json:"healthy_voters"`
+	Needed  int    `json:"needed"` // number of voters in a quorum
+	// Margin is the number of additional voter failures that the cluster tolerates. It is negative
+	// if the quorum is lost.
+	Margin int    `json:"margin"`
+	Action string `json:"autopilot"`
+	// Why explains autopilot's Action, or the condition that autopilot is waiting for.
+	Why     string         `json:"autopilot_why,omitempty"`
+	Servers []ServerHealth `json:"servers"` // sorted by name
 }
 
-// ServerHealth is one node, as the leader sees it.
+// ServerHealth is the health of one member as observed by the leader.
 type ServerHealth struct {
-	Name    string `json:"name"`
-	ID      string `json:"id"`
-	Role    string `json:"role"`            // leader, voter or learner
-	Fit     bool   `json:"fit"`             // it answers the leader and is not behind
-	Contact int64  `json:"last_contact_ms"` // since the leader last heard of it; negative: never
-	Behind  uint64 `json:"behind"`          // entries that it does not have yet
-	Gossip  string `json:"gossip"`          // alive, failed or left; empty: nobody gossips, or not with it
-	Healthy int64  `json:"healthy_ms"`      // for how long without a break
-	Silent  int64  `json:"silent_ms"`       // for how long neither gossip nor the leader has heard of it
-	Relay   string `json:"relay,omitempty"` // the node by way of which the leader reaches it; empty: directly
+	Name string `json:"name"`
+	ID   string `json:"id"`
+	Role string `json:"role"` // "leader", "voter" or "learner"
+	// Fit reports whether the member responds to the leader and has caught up with the log.
+	Fit bool `json:"fit"`
+	// Contact is the time in milliseconds since the member last responded to the leader. It is
+	// negative if the member has never responded.
+	Contact int64 `json:"last_contact_ms"`
+	// Behind is the number of committed log entries that the member lacks.
+	Behind uint64 `json:"behind"`
+	// Gossip is "alive", "failed" or "left". It is empty if gossip is disabled or does not include
+	// the member.
+	Gossip string `json:"gossip"`
+	// Healthy is the time in milliseconds for which the member has been continuously fit.
+	Healthy int64 `json:"healthy_ms"`
+	// Silent is the time in milliseconds for which the member has been unreachable via both gossip
+	// and Raft.
+	Silent int64 `json:"silent_ms"`
+	// Relay is the name of the node that forwards the leader's messages to the member. It is empty
+	// if the leader sends them directly.
+	Relay string `json:"relay,omitempty"`
 }

@@ -7,12 +7,12 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Location is a member's response to Question.Locate. It directs a new node to the leader.
+// Location is a member's response to Request.Locate. It directs a new node to the leader.
 type Location struct {
 	ClusterName string `json:"cluster_name"`
 	// Leader is the Raft address of the leader, or empty if the member has no leader.
 	Leader string `json:"leader,omitempty"`
-	// Leads reports whether the member itself is the leader.
+	// IsLeader reports whether the member itself is the leader.
 	Leads bool `json:"leads,omitempty"`
 	// Members lists the voters and learners in the member's configuration.
 	Members []raft.PeerID `json:"members,omitempty"`

@@ -13,27 +13,29 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-// AskTime bounds a request to one node where no other limit is given.
+// RequestTimeout is the default timeout of a peer RPC.
 const AskTime = 3 * time.Second
 
-// Question is a request of one node to another over the Raft port.
+// A Request is a peer RPC, which one node sends to the Raft port of another.
 type Question struct {
-	// Prepare asks the node To to take part. Another node at its address must refuse: it would be counted as To, which may take part in
-	// another bootstrap. Coordinators of earlier builds leave To out.
+	// Prepare is the first phase of a bootstrap, addressed to the node To. Any other node at that
+	// address must reject it. Otherwise the coordinator would count To as prepared, although To may
+	// be prepared for another bootstrap. Coordinators of earlier builds omit To.
 	Prepare *nodestore.Plan `json:"promise,omitempty"`
 	To      raft.PeerID     `json:"to,omitzero"`
-	// Active asks a coordinator whether it still works on a bootstrap or has committed it. Another node at its address does not know.
+	// Active queries whether the bootstrap of this cluster is still in progress or committed. Only
+	// the node identified by Coordinator can respond.
 	Active      nodestore.ClusterID `json:"stands,omitzero"`
 	Coordinator raft.PeerID         `json:"founder,omitzero"`
-	// Order asks a leader to change the cluster.
+	// Command is an admin command for the leader to execute.
 	Order *Order `json:"order,omitempty"`
-	// Health asks a leader for the health of the nodes.
+	// Health requests the leader's health report.
 	Health bool `json:"health,omitempty"`
-	// Clock asks for the time, to compare clocks.
+	// Info requests the node's clock readings and versions.
 	Clock bool `json:"clock,omitempty"`
-	// Moved tells a leader the new address of the node that asks.
+	// NewAddress notifies the leader of the sender's new Raft address.
 	Moved string `json:"moved,omitempty"`
-	// Locate requests a member's Location and clock reading. The sender need not be a member.
+	// Locate requests a member's Location and NodeInfo. The sender need not be a member.
 	Locate bool `json:"locate,omitempty"`
 	// Join requests that the leader admit the sender as a learner.
 	Join bool `json:"join,omitempty"`
@@ -43,10 +45,10 @@ type Question struct {
 	ErrorCodes bool `json:"error_codes,omitempty"`
 }
 
-// Reply answers a question.
+// A Response is the result of a [Request].
 type Reply struct {
 	Active   bool           `json:"stands,omitempty"`
-	Done     string         `json:"done,omitempty"` // what an order has changed
+	Done     string         `json:"done,omitempty"` // description of a command's outcome
 	Health   *ClusterHealth `json:"health,omitempty"`
 	Clock    *Reading       `json:"clock,omitempty"`
 	Location *Location      `json:"location,omitempty"`
@@ -55,27 +57,28 @@ type Reply struct {
 	Error *RemoteError `json:"error,omitempty"`
 }
 
-// Ask sends a question to the node at an address.
-func Ask(ctx context.Context, by *tcp.Transport, address string, q Question) (r Reply, err error) {
-	q.ErrorCodes = true
-	b, err := json.Marshal(q)
+// Call sends req to the node at address and returns its response. If the node rejects the request,
+// the error wraps a [tcp.DeclinedError], and [CodeOf] returns the code that the node reported.
+func Ask(ctx context.Context, transport *tcp.Transport, address string, req Question) (resp Reply, err error) {
+	req.ErrorCodes = true
+	b, err := json.Marshal(req)
 	if err != nil {
 		return Reply{}, err
 	}
-	if b, err = by.Ask(ctx, address, b); err != nil {
+	if b, err = transport.Ask(ctx, address, b); err != nil {
 		if rejected, ok := errors.AsType[*tcp.DeclinedError](err); ok {
 			err = WithCode(LegacyCode(rejected.Reason), err)
 		}
 		return Reply{}, err
 	}
-	if err := json.Unmarshal(b, &r); err != nil {
-		return Reply{}, fmt.Errorf("the answer of %s: %w", address, err)
+	if err := json.Unmarshal(b, &resp); err != nil {
+		return Reply{}, fmt.Errorf("decode response from %s: %w", address, err)
 	}
-	if r.Error != nil {
-		rejected := &tcp.DeclinedError{Reason: r.Error.Message}
-		return Reply{}, WithCode(r.Error.Code, fmt.Errorf("request to %s: %w", address, rejected))
+	if resp.Error != nil {
+		rejected := &tcp.DeclinedError{Reason: resp.Error.Message}
+		return Reply{}, WithCode(resp.Error.Code, fmt.Errorf("request to %s: %w", address, rejected))
 	}
-	return r, nil
+	return resp, nil
 }
 
 // EncodeResponse converts the result of handling req into the return values of the transport's
@@ -91,7 +94,7 @@ func EncodeResponse(req *Question, resp Reply, err error) ([]byte, error) {
 	return json.Marshal(resp)
 }
 
-// IDOf returns the Raft peer of a node that gossips.
+// RaftID returns the Raft peer ID of a gossip peer.
 func IDOf(p membership.Peer) raft.PeerID {
 	return raft.PeerID{Node: raft.NodeID(p.Node), Incarnation: p.Incarnation}
 }
