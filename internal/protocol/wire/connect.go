@@ -41,6 +41,9 @@ type Hello struct {
 	Visitor bool `optional:"true"` // role client: no session will use the connection; a full node still takes a few such, to read
 }
 
+// Type returns [TypeHello].
+func (*Hello) Type() Type { return TypeHello }
+
 // Version returns the newest version that both the sender of the Hello and this package speak.
 func (h *Hello) Version() (uint64, error) {
 	if h.Magic != Magic {
@@ -66,6 +69,9 @@ type Welcome struct {
 	Leader      uint64        // id of the leader, 0 if not known
 	Nodes       []Node        `wire:"1000"` // where else the cluster can be reached
 }
+
+// Type returns [TypeWelcome].
+func (*Welcome) Type() Type { return TypeWelcome }
 
 // Node is a node as clients see it.
 type Node struct {
@@ -98,13 +104,22 @@ type Goodbye struct {
 	Text string `wire:"1024"` // the same for people
 }
 
+// Type returns [TypeGoodbye].
+func (*Goodbye) Type() Type { return TypeGoodbye }
+
 // Nodes tells that the leader or the nodes of the cluster have changed.
 type Nodes struct {
 	Leader uint64 // id of the leader, 0 if not known
 	Nodes  []Node `wire:"1000"` // where the cluster can be reached
 }
 
+// Type returns [TypeNodes].
+func (*Nodes) Type() Type { return TypeNodes }
+
 // NoQuorum tells a client that the node has had no confirmed round for a second: another node should be tried beside it.
 type NoQuorum struct {
 	Since time.Duration // how long ago the last one was
 }
+
+// Type returns [TypeNoQuorum].
+func (*NoQuorum) Type() Type { return TypeNoQuorum }

@@ -19,18 +19,18 @@ func examples() []wire.Message {
 	}, nil))
 	const token, clock, lease = 897648164864, 86_400 * time.Second, 0xb2
 	granted := wire.Outcome{
-		Code: wire.Granted, Token: token, Floor: token, Behind: 2, Previous: wire.Ending{How: wire.Expired, Token: token - 1},
+		Code: wire.Granted, Token: token, Floor: token, Behind: 2, Previous: locktypes.Ending{How: locktypes.Expired, Token: token - 1},
 	}
 	nodes := []wire.Node{
 		{ID: 7, Name: "a", Address: "127.0.0.1:7400", Voter: true},
 		{ID: 8, Name: "b", Address: "127.0.0.1:7410"},
 	}
 	holder := wire.Holder{
-		Token: token, Life: life, Owner: 3, Mode: wire.Exclusive, Since: clock, Levels: 1, Names: []string{"jobs/nightly"},
+		Token: token, Life: life, Owner: 3, Mode: locktypes.Exclusive, Since: clock, Levels: 1, Names: []string{"jobs/nightly"},
 		Value: []byte("v"), Metadata: []byte{0x90},
 	}
 	waiter := wire.Waiter{
-		Life: wire.Life{ID: idOf(0xa2), Index: 1202}, Seq: 4, Owner: 1, Mode: wire.Exclusive, Since: clock + time.Second, Until: wire.Forever,
+		Life: wire.Life{ID: idOf(0xa2), Index: 1202}, Seq: 4, Owner: 1, Mode: locktypes.Exclusive, Since: clock + time.Second, Until: wire.Forever,
 		Names: []string{"jobs/nightly"},
 	}
 	return []wire.Message{
@@ -52,7 +52,7 @@ func examples() []wire.Message {
 		&wire.Open{ID: 1, Session: life.ID, TTL: 15 * time.Second},
 		&wire.Close{ID: 9, Life: life},
 		&wire.Acquire{
-			ID: 2, Trace: trace, Request: request(1, 0), Names: []string{"jobs/nightly"}, Mode: wire.Exclusive, Wait: wire.Forever, Owner: 3,
+			ID: 2, Trace: trace, Request: request(1, 0), Names: []string{"jobs/nightly"}, Mode: locktypes.Exclusive, Wait: wire.Forever, Owner: 3,
 			Delay: 5 * time.Second, Value: []byte("v"),
 		},
 		&wire.Release{ID: 4, Request: request(2, 1, 1), Name: "jobs/nightly", Token: token},
@@ -76,11 +76,11 @@ func examples() []wire.Message {
 		&wire.Watch{ID: 13, Name: "jobs/", Prefix: true, Incarnation: idOf(0xc2), Index: 1309, Place: 1},
 
 		&wire.WaitOver{Life: life, Seq: 1, Index: 1311, Clock: clock, Outcome: granted},
-		&wire.Revoked{Life: life, Name: "jobs/nightly", Token: token, How: wire.Broken, Index: 1312, Clock: clock},
-		&wire.SessionEnded{Life: life, How: wire.Expired, Index: 1313, Clock: clock},
+		&wire.Revoked{Life: life, Name: "jobs/nightly", Token: token, How: locktypes.Broken, Index: 1312, Clock: clock},
+		&wire.SessionEnded{Life: life, How: locktypes.Expired, Index: 1313, Clock: clock},
 		&wire.Changed{
-			Kind: locktypes.HoldEnded, Index: 1313, Place: 1, Clock: clock, Name: "jobs/nightly", Life: life, Owner: 3, Mode: wire.Exclusive,
-			Since: clock - time.Minute, Token: token, How: wire.Expired, Value: []byte("v"), Metadata: []byte{0x90},
+			Kind: locktypes.HoldEnded, Index: 1313, Place: 1, Clock: clock, Name: "jobs/nightly", Life: life, Owner: 3, Mode: locktypes.Exclusive,
+			Since: clock - time.Minute, Token: token, How: locktypes.Expired, Value: []byte("v"), Metadata: []byte{0x90},
 		},
 		&wire.Resync{Reason: wire.Behind, Index: 1313},
 		&wire.Nodes{Leader: 7, Nodes: nodes},
@@ -100,7 +100,7 @@ func examples() []wire.Message {
 
 		&wire.Reply{ID: 2, Index: 1309, Clock: clock, Outcome: wire.Outcome{Code: wire.Queued, Ahead: 1}},
 		&wire.Failure{ID: 2, Code: wire.Overloaded, Known: true, Wait: 50 * time.Millisecond, Text: "too many requests wait"},
-		&wire.TokensReply{ID: 7, Index: 1314, Clock: clock, Checks: []wire.Check{{Validity: wire.Valid, Newest: token, Floor: token}}},
+		&wire.TokensReply{ID: 7, Index: 1314, Clock: clock, Checks: []locktypes.Check{{Validity: locktypes.Valid, Newest: token, Floor: token}}},
 		&wire.LockReply{ID: 8, Index: 1314, Clock: clock, Found: true, Lock: wire.Lock{
 			Name: "jobs/nightly", Held: 1, Queue: 1, Floor: token, Newest: token, Last: granted.Previous,
 			Holders: []wire.Holder{holder}, Waiters: []wire.Waiter{waiter},
@@ -118,8 +118,8 @@ func examples() []wire.Message {
 			}}},
 		},
 		&wire.HistoryReply{ID: 13, Index: 1314, Reach: time.Hour, Holds: []wire.PastHold{
-			{Token: token - 1, Life: life, Mode: wire.Exclusive, Began: time.Minute, Over: time.Second, Ended: wire.Expired, Metadata: []byte("m")},
-			{Token: token, Life: life, Mode: wire.Exclusive, Began: time.Second},
+			{Token: token - 1, Life: life, Mode: locktypes.Exclusive, Began: time.Minute, Over: time.Second, Ended: locktypes.Expired, Metadata: []byte("m")},
+			{Token: token, Life: life, Mode: locktypes.Exclusive, Began: time.Second},
 		}},
 		&wire.TopReply{ID: 14, Index: 1314, Window: 5 * time.Minute, Locks: []wire.Contention{
 			{Name: "jobs/nightly", Waited: time.Hour, Longest: 4 * time.Minute, Granted: 3, Queue: 12, Held: 1, Since: time.Minute, Metadata: []byte("m")},

@@ -58,7 +58,7 @@ func TestGoldenBytes(t *testing.T) {
 
 // TestMinHoldHasItsOwnFrameType pins the frame that nodes without minimum hold times reject.
 func TestMinHoldHasItsOwnFrameType(t *testing.T) {
-	want := &wire.Acquire{ID: 7, Names: []string{"a"}, Mode: wire.Exclusive, MinHold: time.Second}
+	want := &wire.Acquire{ID: 7, Names: []string{"a"}, Mode: locktypes.Exclusive, MinHold: time.Second}
 	raw := frame(t, want)
 	if got := hex.EncodeToString(raw); got != minHoldFrame {
 		t.Errorf("got frame %s, want %s", got, minHoldFrame)

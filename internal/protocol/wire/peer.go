@@ -16,6 +16,9 @@ type Digest struct {
 	KeepAlives []KeepAlive `wire:"16384"` // age: 0, as the node's clock may have leapt
 }
 
+// Type returns [TypeDigest].
+func (*Digest) Type() Type { return TypeDigest }
+
 // Confirmation is the verdict on one KeepAlive.
 type Confirmation struct {
 	Life    Life    // of the session
@@ -32,17 +35,26 @@ type DigestAnswer struct {
 	Confirmations []Confirmation `wire:"16384"` // of KeepAlives of that batch, in any order
 }
 
+// Type returns [TypeDigestAnswer].
+func (*DigestAnswer) Type() Type { return TypeDigestAnswer }
+
 // Disconnected reports that a node saw the connection of sessions with a grace close, after the Digest with the KeepAlives that it
 // still had of them.
 type Disconnected struct {
 	Lives []Life `wire:"16384"` // of the sessions
 }
 
+// Type returns [TypeDisconnected].
+func (*Disconnected) Type() Type { return TypeDisconnected }
+
 // Forward carries commands of clients to the leader. A node sends each one on at most once.
 type Forward struct {
 	Batch    uint64    // names the batch in its answers; rises on a connection
 	Commands []Command `wire:"4096"` // in the order in which the node received them
 }
+
+// Type returns [TypeForward].
+func (*Forward) Type() Type { return TypeForward }
 
 // Command is one command as it will stand in the log.
 type Command struct {
@@ -64,3 +76,6 @@ type Forwarded struct {
 	Clock   time.Duration // cluster time
 	Results []Result      `wire:"4096"` // in any order
 }
+
+// Type returns [TypeForwarded].
+func (*Forwarded) Type() Type { return TypeForwarded }

@@ -1,6 +1,10 @@
 package wire
 
-import "time"
+import (
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+)
 
 // WaitOver reports how a wait ended: granted, timed out, cancelled or already held. A retry of its
 // Acquire returns the same outcome.
@@ -12,12 +16,15 @@ type WaitOver struct {
 	Outcome Outcome       // how
 }
 
+// Type returns [TypeWaitOver].
+func (*WaitOver) Type() Type { return TypeWaitOver }
+
 // Revoked tells that a hold ended which its holder did not end; or that it is about to, if it is pending.
 type Revoked struct {
 	Life  Life          // of the session; zero for a lease
 	Name  string        `wire:"512"` // one message for each name of the hold
 	Token uint64        // of the hold
-	How   How           // 3: expired (a lease), 4: broken, 5: handed on (a lease)
+	How   locktypes.How // 3: expired (a lease), 4: broken, 5: handed on (a lease)
 	Index uint64        // log index at which it ended
 	Clock time.Duration // cluster time
 
@@ -27,10 +34,16 @@ type Revoked struct {
 	Reason  string        `wire:"1024" optional:"true"` // why
 }
 
+// Type returns [TypeRevoked].
+func (*Revoked) Type() Type { return TypeRevoked }
+
 // SessionEnded tells that a life has ended, and with it all it held and waited for.
 type SessionEnded struct {
 	Life  Life          // of the session
-	How   How           // 2: closed, 3: expired, 4: broken, 6: forgotten
+	How   locktypes.How // 2: closed, 3: expired, 4: broken, 6: forgotten
 	Index uint64        // log index at which it ended
 	Clock time.Duration // cluster time
 }
+
+// Type returns [TypeSessionEnded].
+func (*SessionEnded) Type() Type { return TypeSessionEnded }

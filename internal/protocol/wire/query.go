@@ -1,6 +1,10 @@
 package wire
 
-import "time"
+import (
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+)
 
 // Limits of what is read in one piece.
 const (
@@ -15,6 +19,9 @@ type CheckTokens struct {
 	Tokens []Token      `wire:"1000"` // what to check, all at one moment
 }
 
+// Type returns [TypeCheckTokens].
+func (*CheckTokens) Type() Type { return TypeCheckTokens }
+
 // Token is a token and the name it was granted for.
 type Token struct {
 	Name  string `wire:"512"` // of the lock
@@ -23,30 +30,36 @@ type Token struct {
 
 // TokensReply answers CheckTokens.
 type TokensReply struct {
-	ID     uint64        // of the request
-	Index  uint64        // read index
-	Clock  time.Duration // cluster time
-	Checks []Check       `wire:"1000"` // in the order of the request
+	ID     uint64            // of the request
+	Index  uint64            // read index
+	Clock  time.Duration     // cluster time
+	Checks []locktypes.Check `wire:"1000"` // in the order of the request
 }
+
+// Type returns [TypeTokensReply].
+func (*TokensReply) Type() Type { return TypeTokensReply }
 
 // Get asks for one lock.
 type Get struct {
-	ID    uint64       // of the request
-	Trace TraceContext // of the caller
-	Stale bool         // true: as the node knows it, at once; false: linearizable
-	Name  string       `wire:"512"` // of the lock
-	Most  uint64       // how many holders, and how many waiters, to tell
-	Mode  Mode         `optional:"true"` // not 0: tell too what would keep a request of this mode from being granted now
-	Limit uint32       `optional:"true"` // slots of that request; 0: a read-write lock
-	Life  Life         `optional:"true"` // of a session, with its public id: if it waits for the lock, that is the request that is meant
-	Lease ID           `optional:"true"` // not zero: return only the holders with this lease ID. Older nodes ignore it
+	ID    uint64         // of the request
+	Trace TraceContext   // of the caller
+	Stale bool           // true: as the node knows it, at once; false: linearizable
+	Name  string         `wire:"512"` // of the lock
+	Most  uint64         // how many holders, and how many waiters, to tell
+	Mode  locktypes.Mode `optional:"true"` // not 0: tell too what would keep a request of this mode from being granted now
+	Limit uint32         `optional:"true"` // slots of that request; 0: a read-write lock
+	Life  Life           `optional:"true"` // of a session, with its public id: if it waits for the lock, that is the request that is meant
+	Lease ID             `optional:"true"` // not zero: return only the holders with this lease ID. Older nodes ignore it
 }
+
+// Type returns [TypeGet].
+func (*Get) Type() Type { return TypeGet }
 
 // Why tells what would keep a request that came now from being granted.
 type Why struct {
-	Obstacle  Obstacle      // 0: not told, 1: nothing, 2: no grants after a restore, 3: another kind of lock, 4: holders, 5: a lock-delay, 6: waiters before it
-	Until     time.Duration // cluster time at which it ends at the latest; 0: not known
-	Elsewhere []string      `wire:"64,512"` // other names that the first of those waiters waits for
+	Obstacle  locktypes.Obstacle // 0: not told, 1: nothing, 2: no grants after a restore, 3: another kind of lock, 4: holders, 5: a lock-delay, 6: waiters before it
+	Until     time.Duration      // cluster time at which it ends at the latest; 0: not known
+	Elsewhere []string           `wire:"64,512"` // other names that the first of those waiters waits for
 }
 
 // Forecast tells how long that request will wait, if holds take as long as they did lately.
@@ -58,18 +71,18 @@ type Forecast struct {
 
 // Holder is a hold as readers see it.
 type Holder struct {
-	Token    uint64        // of the hold
-	Life     Life          // of the session, with its public id; zero for a lease, and for nobody's hold
-	Owner    uint64        // within the session
-	Mode     Mode          // 1: exclusive, 2: shared, 3: slot
-	Since    time.Duration // cluster time of the grant
-	Levels   uint64        // how often it was entered
-	Names    []string      `wire:"64,512"` // all it holds
-	Lease    ID            // id of the lease, or zero. The token with it is what renews and releases the lease
-	Until    time.Duration // cluster time at which the lease, or the lock-delay, ends; 0: with the session
-	Ended    How           // not 0: it has ended, only its lock-delay keeps the lock taken
-	Value    []byte        `wire:"65536"` // as it was set
-	Metadata []byte        `wire:"4096"`  // as it was set
+	Token    uint64         // of the hold
+	Life     Life           // of the session, with its public id; zero for a lease, and for nobody's hold
+	Owner    uint64         // within the session
+	Mode     locktypes.Mode // 1: exclusive, 2: shared, 3: slot
+	Since    time.Duration  // cluster time of the grant
+	Levels   uint64         // how often it was entered
+	Names    []string       `wire:"64,512"` // all it holds
+	Lease    ID             // id of the lease, or zero. The token with it is what renews and releases the lease
+	Until    time.Duration  // cluster time at which the lease, or the lock-delay, ends; 0: with the session
+	Ended    locktypes.How  // not 0: it has ended, only its lock-delay keeps the lock taken
+	Value    []byte         `wire:"65536"` // as it was set
+	Metadata []byte         `wire:"4096"`  // as it was set
 
 	Slots    []uint32      `wire:"1024" optional:"true"` // numbers of its slots, from 1; the first of them
 	BrokenBy string        `wire:"256" optional:"true"`  // somebody breaks the hold
@@ -79,31 +92,31 @@ type Holder struct {
 
 // Waiter is a wait as readers see it.
 type Waiter struct {
-	Life     Life          // of the session, with its public id
-	Seq      uint64        // of its Acquire
-	Owner    uint64        // within the session
-	Mode     Mode          // 1: exclusive, 2: shared, 3: slot
-	Since    time.Duration // cluster time since which it waits
-	Until    time.Duration // cluster time until which it waits; 2^63-1: forever
-	Names    []string      `wire:"64,512"`   // all it waits for
-	Value    []byte        `wire:"65536"`    // as it will be set
-	Metadata []byte        `wire:"4096"`     // as it was set
-	Priority uint8         `optional:"true"` // see Acquire
-	Count    uint32        `optional:"true"` // of the slots that it wants
+	Life     Life           // of the session, with its public id
+	Seq      uint64         // of its Acquire
+	Owner    uint64         // within the session
+	Mode     locktypes.Mode // 1: exclusive, 2: shared, 3: slot
+	Since    time.Duration  // cluster time since which it waits
+	Until    time.Duration  // cluster time until which it waits; 2^63-1: forever
+	Names    []string       `wire:"64,512"`   // all it waits for
+	Value    []byte         `wire:"65536"`    // as it will be set
+	Metadata []byte         `wire:"4096"`     // as it was set
+	Priority uint8          `optional:"true"` // see Acquire
+	Count    uint32         `optional:"true"` // of the slots that it wants
 }
 
 // Lock is a lock as readers see it.
 type Lock struct {
-	Name    string   `wire:"512"` // of the lock
-	Limit   uint32   // its slots; 0: a read-write lock
-	Held    uint64   // how many holds keep others out
-	Queue   uint64   // how many wait
-	Floor   uint64   // lowest token held at the last grant
-	Newest  uint64   // newest token
-	Last    Ending   // how the last hold that ended did so
-	Holders []Holder `wire:"1000"`     // the first of them, by token
-	Waiters []Waiter `wire:"1000"`     // the first of them, in their order
-	Fixed   bool     `optional:"true"` // limit was set by SetSlots
+	Name    string           `wire:"512"` // of the lock
+	Limit   uint32           // its slots; 0: a read-write lock
+	Held    uint64           // how many holds keep others out
+	Queue   uint64           // how many wait
+	Floor   uint64           // lowest token held at the last grant
+	Newest  uint64           // newest token
+	Last    locktypes.Ending // how the last hold that ended did so
+	Holders []Holder         `wire:"1000"`     // the first of them, by token
+	Waiters []Waiter         `wire:"1000"`     // the first of them, in their order
+	Fixed   bool             `optional:"true"` // limit was set by SetSlots
 }
 
 // LockReply answers Get. Holders and waiters that would not fit into a frame are left out; held and queue count them.
@@ -119,6 +132,9 @@ type LockReply struct {
 	Forecast Forecast `optional:"true"` // the same
 }
 
+// Type returns [TypeLockReply].
+func (*LockReply) Type() Type { return TypeLockReply }
+
 // List asks for the locks whose names begin with a prefix, in the order of their names (by bytes).
 type List struct {
 	ID     uint64       // of the request
@@ -133,6 +149,9 @@ type List struct {
 	Holder  string        `wire:"1024" optional:"true"` // is part of how he names himself
 	HeldFor time.Duration `optional:"true"`             // at least so long
 }
+
+// Type returns [TypeList].
+func (*List) Type() Type { return TypeList }
 
 // Summary is one line of a list.
 type Summary struct {
@@ -159,6 +178,9 @@ type ListReply struct {
 	Selected bool   `optional:"true"`            // the node knows what Select means
 }
 
+// Type returns [TypeListReply].
+func (*ListReply) Type() Type { return TypeListReply }
+
 // GetSession asks for one session.
 type GetSession struct {
 	ID    uint64       // of the request
@@ -166,6 +188,9 @@ type GetSession struct {
 	Stale bool         // true: as the node knows it, at once; false: linearizable
 	Life  Life         // which one; with index 0: the living one with this id, or this public id
 }
+
+// Type returns [TypeGetSession].
+func (*GetSession) Type() Type { return TypeGetSession }
 
 // ListSessions asks for the living sessions, in the order in which they were opened.
 type ListSessions struct {
@@ -175,6 +200,9 @@ type ListSessions struct {
 	After uint64       // begin behind the life of this index: the last one of the reply before
 	Most  uint64       // how many to tell
 }
+
+// Type returns [TypeListSessions].
+func (*ListSessions) Type() Type { return TypeListSessions }
 
 // Session is a session as readers see it.
 type Session struct {
@@ -194,11 +222,17 @@ type SessionReply struct {
 	Sessions []Session     `wire:"1000"` // in the order in which they were opened
 }
 
+// Type returns [TypeSessionReply].
+func (*SessionReply) Type() Type { return TypeSessionReply }
+
 // Status asks a node how it is, by its own knowledge.
 type Status struct {
 	ID    uint64       // of the request
 	Trace TraceContext // of the caller
 }
+
+// Type returns [TypeStatus].
+func (*Status) Type() Type { return TypeStatus }
 
 // History asks a node who held a lock before, by its own knowledge.
 type History struct {
@@ -206,6 +240,9 @@ type History struct {
 	Trace TraceContext // of the caller
 	Name  string       `wire:"512"` // of the lock
 }
+
+// Type returns [TypeHistory].
+func (*History) Type() Type { return TypeHistory }
 
 // HistoryReply answers History.
 type HistoryReply struct {
@@ -215,15 +252,18 @@ type HistoryReply struct {
 	Holds []PastHold    `wire:"1000"` // in the order in which they ended, and then those that have not, by token
 }
 
+// Type returns [TypeHistoryReply].
+func (*HistoryReply) Type() Type { return TypeHistoryReply }
+
 // PastHold is a hold with its times, counted back from the answer: clocks need not agree.
 type PastHold struct {
-	Token    uint64        // of the hold
-	Life     Life          // of the session, with its public id; zero for a lease
-	Mode     Mode          // 1: exclusive, 2: shared, 3: slot
-	Began    time.Duration // so long ago
-	Over     time.Duration // ended so long ago
-	Ended    How           // 0: it has not ended
-	Metadata []byte        `wire:"4096"` // as it was set
+	Token    uint64         // of the hold
+	Life     Life           // of the session, with its public id; zero for a lease
+	Mode     locktypes.Mode // 1: exclusive, 2: shared, 3: slot
+	Began    time.Duration  // so long ago
+	Over     time.Duration  // ended so long ago
+	Ended    locktypes.How  // 0: it has not ended
+	Metadata []byte         `wire:"4096"` // as it was set
 }
 
 // Top asks a node for the locks that cost the most waiting lately, by its own knowledge.
@@ -233,6 +273,9 @@ type Top struct {
 	Most  uint64       // how many to tell
 }
 
+// Type returns [TypeTop].
+func (*Top) Type() Type { return TypeTop }
+
 // TopReply answers Top.
 type TopReply struct {
 	ID     uint64        // of the request
@@ -240,6 +283,9 @@ type TopReply struct {
 	Window time.Duration // how far back waits are counted
 	Locks  []Contention  `wire:"1000"` // the one that cost most first
 }
+
+// Type returns [TypeTopReply].
+func (*TopReply) Type() Type { return TypeTopReply }
 
 // Contention is what waiting for a lock has cost.
 type Contention struct {
@@ -276,6 +322,9 @@ type StatusReply struct {
 	GrantsIn time.Duration `optional:"true"` // time until a restored cluster grants locks; 0: it does now
 	Removed  bool          `optional:"true"` // the node was removed from its cluster; its state is outdated
 }
+
+// Type returns [TypeStatusReply].
+func (*StatusReply) Type() Type { return TypeStatusReply }
 
 // Identity is somebody whom the access rules of a node name.
 type Identity struct {

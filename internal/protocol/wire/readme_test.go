@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/docgen"
 )
@@ -66,7 +67,7 @@ func exchange(t *testing.T, b *strings.Builder) {
 	request := func(seq uint64) wire.Request {
 		return wire.Request{Life: life, Seq: seq, Acked: seq - 1, Seen: []uint64{seq - 1}}
 	}
-	granted := wire.Outcome{Code: wire.Granted, Token: token, Floor: token, Previous: wire.Ending{How: wire.Released, Token: token - 1}}
+	granted := wire.Outcome{Code: wire.Granted, Token: token, Floor: token, Previous: locktypes.Ending{How: locktypes.Released, Token: token - 1}}
 	b.WriteString("```\n")
 	for i, m := range []wire.Message{
 		&wire.Hello{Magic: wire.Magic, VersionMin: 1, VersionMax: 1, Role: wire.RoleClient, Agent: "small/1"},
@@ -75,13 +76,13 @@ func exchange(t *testing.T, b *strings.Builder) {
 		&wire.Reply{ID: 1, Index: life.Index, Clock: clock, Outcome: wire.Outcome{Code: wire.OK}},
 		&wire.KeepAlive{Life: life, Number: 1},
 		&wire.KeepAliveAnswer{Life: life, Number: 1, Verdict: wire.Renewed, Index: 1201, Clock: clock},
-		&wire.Acquire{ID: 2, Request: request(1), Names: []string{"jobs/nightly"}, Mode: wire.Exclusive, Wait: wire.Forever},
+		&wire.Acquire{ID: 2, Request: request(1), Names: []string{"jobs/nightly"}, Mode: locktypes.Exclusive, Wait: wire.Forever},
 		&wire.Reply{ID: 2, Index: 1202, Clock: clock, Outcome: wire.Outcome{Code: wire.Queued}},
 		&wire.WaitOver{Life: life, Seq: 1, Index: 1203, Clock: clock + time.Second, Outcome: granted},
 		&wire.Release{ID: 3, Request: request(2), Name: "jobs/nightly", Token: token},
 		&wire.Reply{ID: 3, Index: 1204, Clock: clock + 2*time.Second, Outcome: wire.Outcome{Code: wire.OK, Token: token}},
 		&wire.Close{ID: 4, Life: life},
-		&wire.SessionEnded{Life: life, How: wire.Closed, Index: 1205, Clock: clock + 2*time.Second},
+		&wire.SessionEnded{Life: life, How: locktypes.Closed, Index: 1205, Clock: clock + 2*time.Second},
 		&wire.Reply{ID: 4, Index: 1205, Clock: clock + 2*time.Second, Outcome: wire.Outcome{Code: wire.OK}},
 	} {
 		if i > 0 {

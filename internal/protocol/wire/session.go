@@ -25,6 +25,9 @@ type Open struct {
 	Metadata []byte        `wire:"4096"` // who the client is; see Metadata
 }
 
+// Type returns [TypeOpen].
+func (*Open) Type() Type { return TypeOpen }
+
 // Close ends a session and all it holds. It may be repeated.
 type Close struct {
 	ID    uint64       // of the request
@@ -32,12 +35,18 @@ type Close struct {
 	Life  Life         // the session's
 }
 
+// Type returns [TypeClose].
+func (*Close) Type() Type { return TypeClose }
+
 // KeepAlive renews a session. It is no request: the number takes the place of an id.
 type KeepAlive struct {
 	Life   Life          // the session's
 	Number uint64        // rises with every KeepAlive of the life, over all connections
 	Age    time.Duration // how long ago the sender had it ready, never more than it is true; 0 is always right
 }
+
+// Type returns [TypeKeepAlive].
+func (*KeepAlive) Type() Type { return TypeKeepAlive }
 
 // Verdict is what became of a KeepAlive.
 type Verdict uint8
@@ -59,3 +68,6 @@ type KeepAliveAnswer struct {
 
 	Cycle time.Duration `optional:"true"` // advice: send the next KeepAlive a whole number of cycles and a half after this answer; 0: none
 }
+
+// Type returns [TypeKeepAliveAnswer].
+func (*KeepAliveAnswer) Type() Type { return TypeKeepAliveAnswer }

@@ -15,6 +15,9 @@ type Break struct {
 	Now    bool          // end it at once: the holder may still believe that it holds the lock
 }
 
+// Type returns [TypeBreak].
+func (*Break) Type() Type { return TypeBreak }
+
 // SetSlots changes how many slots a lock has, while it is in use. It needs no session and may be repeated.
 type SetSlots struct {
 	ID    uint64       // of the request
@@ -22,6 +25,9 @@ type SetSlots struct {
 	Name  string       `wire:"512"` // of the lock
 	Limit uint32       // its slots from now on; 0: the number that requests name counts again once nobody uses the lock
 }
+
+// Type returns [TypeSetSlots].
+func (*SetSlots) Type() Type { return TypeSetSlots }
 
 // Nominate names the waiter that gets the locks of an exclusive hold when that is released, whoever stands before it. It is told to prepare.
 type Nominate struct {
@@ -34,6 +40,9 @@ type Nominate struct {
 	Waiter    uint64       // seq of its Acquire
 }
 
+// Type returns [TypeNominate].
+func (*Nominate) Type() Type { return TypeNominate }
+
 // Ready tells the holder that a waiter has prepared, after Nominated.
 type Ready struct {
 	ID      uint64       // of the request
@@ -41,6 +50,9 @@ type Ready struct {
 	Request Request      // makes it exactly-once
 	Target  uint64       // seq of its Acquire
 }
+
+// Type returns [TypeReady].
+func (*Ready) Type() Type { return TypeReady }
 
 // Nominated tells a waiter that it gets a lock when the holder releases it, so that it can prepare. It answers with Ready.
 type Nominated struct {
@@ -51,6 +63,9 @@ type Nominated struct {
 	Clock time.Duration // cluster time
 }
 
+// Type returns [TypeNominated].
+func (*Nominated) Type() Type { return TypeNominated }
+
 // SuccessorReady tells the holder that the waiter which it has named has prepared.
 type SuccessorReady struct {
 	Life  Life          // of the session
@@ -59,6 +74,9 @@ type SuccessorReady struct {
 	Index uint64        // log index at which it was decided
 	Clock time.Duration // cluster time
 }
+
+// Type returns [TypeSuccessorReady].
+func (*SuccessorReady) Type() Type { return TypeSuccessorReady }
 
 // Waits is one step of a deadlock: who waits for what. Whoever is next in the list has it, or stands before him; after the last comes the first.
 type Waits struct {

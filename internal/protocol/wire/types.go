@@ -98,156 +98,6 @@ func messageType(t Type) Type {
 // Message is a pointer to one of the structs of this package that have a Type: the body of one frame.
 type Message interface{ Type() Type }
 
-// Type returns the type of the message.
-func (*Hello) Type() Type { return TypeHello }
-
-// Type returns the type of the message.
-func (*Welcome) Type() Type { return TypeWelcome }
-
-// Type returns the type of the message.
-func (*Goodbye) Type() Type { return TypeGoodbye }
-
-// Type returns the type of the message.
-func (*KeepAlive) Type() Type { return TypeKeepAlive }
-
-// Type returns the type of the message.
-func (*KeepAliveAnswer) Type() Type { return TypeKeepAliveAnswer }
-
-// Type returns the type of the message.
-func (*Open) Type() Type { return TypeOpen }
-
-// Type returns the type of the message.
-func (*Close) Type() Type { return TypeClose }
-
-// Type returns the type of the message.
-func (*Acquire) Type() Type { return TypeAcquire }
-
-// Type returns the type of the message.
-func (*Release) Type() Type { return TypeRelease }
-
-// Type returns the type of the message.
-func (*Cancel) Type() Type { return TypeCancel }
-
-// Type returns the type of the message.
-func (*SetValue) Type() Type { return TypeSetValue }
-
-// Type returns the type of the message.
-func (*RenewLease) Type() Type { return TypeRenewLease }
-
-// Type returns the type of the message.
-func (*ReleaseLease) Type() Type { return TypeReleaseLease }
-
-// Type returns the type of the message.
-func (*TakeLease) Type() Type { return TypeTakeLease }
-
-// Type returns the type of the message.
-func (*Break) Type() Type { return TypeBreak }
-
-// Type returns the type of the message.
-func (*SetSlots) Type() Type { return TypeSetSlots }
-
-// Type returns the type of the message.
-func (*Nominate) Type() Type { return TypeNominate }
-
-// Type returns the type of the message.
-func (*Ready) Type() Type { return TypeReady }
-
-// Type returns the type of the message.
-func (*Nominated) Type() Type { return TypeNominated }
-
-// Type returns the type of the message.
-func (*SuccessorReady) Type() Type { return TypeSuccessorReady }
-
-// Type returns the type of the message.
-func (*CheckTokens) Type() Type { return TypeCheckTokens }
-
-// Type returns the type of the message.
-func (*Get) Type() Type { return TypeGet }
-
-// Type returns the type of the message.
-func (*List) Type() Type { return TypeList }
-
-// Type returns the type of the message.
-func (*GetSession) Type() Type { return TypeGetSession }
-
-// Type returns the type of the message.
-func (*ListSessions) Type() Type { return TypeListSessions }
-
-// Type returns the type of the message.
-func (*Status) Type() Type { return TypeStatus }
-
-// Type returns the type of the message.
-func (*History) Type() Type { return TypeHistory }
-
-// Type returns the type of the message.
-func (*Top) Type() Type { return TypeTop }
-
-// Type returns the type of the message.
-func (*Watch) Type() Type { return TypeWatch }
-
-// Type returns the type of the message.
-func (*WaitOver) Type() Type { return TypeWaitOver }
-
-// Type returns the type of the message.
-func (*Revoked) Type() Type { return TypeRevoked }
-
-// Type returns the type of the message.
-func (*SessionEnded) Type() Type { return TypeSessionEnded }
-
-// Type returns the type of the message.
-func (*Changed) Type() Type { return TypeChanged }
-
-// Type returns the type of the message.
-func (*Resync) Type() Type { return TypeResync }
-
-// Type returns the type of the message.
-func (*Nodes) Type() Type { return TypeNodes }
-
-// Type returns the type of the message.
-func (*NoQuorum) Type() Type { return TypeNoQuorum }
-
-// Type returns the type of the message.
-func (*Digest) Type() Type { return TypeDigest }
-
-// Type returns the type of the message.
-func (*DigestAnswer) Type() Type { return TypeDigestAnswer }
-
-// Type returns the type of the message.
-func (*Disconnected) Type() Type { return TypeDisconnected }
-
-// Type returns the type of the message.
-func (*Forward) Type() Type { return TypeForward }
-
-// Type returns the type of the message.
-func (*Forwarded) Type() Type { return TypeForwarded }
-
-// Type returns the type of the message.
-func (*Reply) Type() Type { return TypeReply }
-
-// Type returns the type of the message.
-func (*Failure) Type() Type { return TypeFailure }
-
-// Type returns the type of the message.
-func (*TokensReply) Type() Type { return TypeTokensReply }
-
-// Type returns the type of the message.
-func (*LockReply) Type() Type { return TypeLockReply }
-
-// Type returns the type of the message.
-func (*ListReply) Type() Type { return TypeListReply }
-
-// Type returns the type of the message.
-func (*SessionReply) Type() Type { return TypeSessionReply }
-
-// Type returns the type of the message.
-func (*StatusReply) Type() Type { return TypeStatusReply }
-
-// Type returns the type of the message.
-func (*HistoryReply) Type() Type { return TypeHistoryReply }
-
-// Type returns the type of the message.
-func (*TopReply) Type() Type { return TypeTopReply }
-
 // Unknown stands for a frame of a type that this version does not know. It cannot be written.
 type Unknown struct {
 	Kind Type
@@ -268,17 +118,62 @@ type entry struct {
 	shape *shape
 }
 
-// registry finds the entry of a type. It never changes.
+// registry holds the codec entry of every message, indexed by type. It is read-only.
 var registry = register(
-	fresh[Hello], fresh[Welcome], fresh[Goodbye], fresh[KeepAlive], fresh[KeepAliveAnswer],
-	fresh[Open], fresh[Close], fresh[Acquire], fresh[Release], fresh[Cancel], fresh[SetValue],
-	fresh[RenewLease], fresh[ReleaseLease], fresh[TakeLease], fresh[Break], fresh[SetSlots], fresh[Nominate], fresh[Ready],
-	fresh[CheckTokens], fresh[Get], fresh[List], fresh[GetSession], fresh[ListSessions], fresh[Status], fresh[History], fresh[Top], fresh[Watch],
-	fresh[WaitOver], fresh[Revoked], fresh[SessionEnded], fresh[Changed], fresh[Resync], fresh[Nodes], fresh[NoQuorum],
-	fresh[Nominated], fresh[SuccessorReady],
-	fresh[Digest], fresh[DigestAnswer], fresh[Disconnected], fresh[Forward], fresh[Forwarded],
-	fresh[Reply], fresh[Failure], fresh[TokensReply], fresh[LockReply], fresh[ListReply], fresh[SessionReply], fresh[StatusReply],
-	fresh[HistoryReply], fresh[TopReply],
+	fresh[Hello],
+	fresh[Welcome],
+	fresh[Goodbye],
+	fresh[KeepAlive],
+	fresh[KeepAliveAnswer],
+
+	fresh[Open],
+	fresh[Close],
+	fresh[Acquire],
+	fresh[Release],
+	fresh[Cancel],
+	fresh[SetValue],
+	fresh[RenewLease],
+	fresh[ReleaseLease],
+	fresh[TakeLease],
+	fresh[Break],
+	fresh[SetSlots],
+	fresh[Nominate],
+	fresh[Ready],
+	fresh[CheckTokens],
+	fresh[Get],
+	fresh[List],
+	fresh[GetSession],
+	fresh[ListSessions],
+	fresh[Status],
+	fresh[History],
+	fresh[Top],
+	fresh[Watch],
+
+	fresh[WaitOver],
+	fresh[Revoked],
+	fresh[SessionEnded],
+	fresh[Changed],
+	fresh[Resync],
+	fresh[Nodes],
+	fresh[NoQuorum],
+	fresh[Nominated],
+	fresh[SuccessorReady],
+
+	fresh[Digest],
+	fresh[DigestAnswer],
+	fresh[Disconnected],
+	fresh[Forward],
+	fresh[Forwarded],
+
+	fresh[Reply],
+	fresh[Failure],
+	fresh[TokensReply],
+	fresh[LockReply],
+	fresh[ListReply],
+	fresh[SessionReply],
+	fresh[StatusReply],
+	fresh[HistoryReply],
+	fresh[TopReply],
 )
 
 func fresh[T any, M interface {
@@ -298,6 +193,14 @@ func register(all ...func() Message) (r [256]*entry) {
 		r[m.Type()] = &entry{name: goal.Elem().Name(), goal: goal, fresh: fresh, shape: shapeOf(goal.Elem(), "")}
 	}
 	return r
+}
+
+// New returns a zero message of type t, or nil if t is unknown.
+func New(t Type) Message {
+	if e := registry[t]; e != nil {
+		return e.fresh()
+	}
+	return nil
 }
 
 // String returns the name of the message of this type, or its number.
