@@ -19,7 +19,7 @@ type Account struct {
 }
 
 // SetAccount says on whose behalf a client's command comes.
-func SetAccount(cmd Command, a *Account) { cmd.setAccount(a) }
+func SetAccount(cmd Command, a *Account) { cmd.header().For = a }
 
 // AccountUsage is what somebody has.
 type AccountUsage struct {

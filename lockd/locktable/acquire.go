@@ -3,9 +3,6 @@ package locktable
 import (
 	"math/bits"
 	"slices"
-	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/lockd/lockd/session"
 )
@@ -103,9 +100,6 @@ func (t *Table) keep(c *client, seq uint64, r Reply) Reply {
 }
 
 func (t *Table) acquire(a *Acquire) Reply {
-	if !a.wellFormed() || t.version > VersionFirst && a.LeaseTTL == 0 && a.LeaseID != (session.ID{}) {
-		return Reply{Code: Invalid}
-	}
 	if a.Parent > t.counter {
 		a.Parent = 0 // it is of another cluster
 	}
@@ -263,59 +257,4 @@ func (t *Table) admitsAll(a *Acquire) bool {
 		}
 	}
 	return true
-}
-
-func (c *Acquire) wellFormed() bool {
-	for i, name := range c.Names {
-		if !validName(name) || slices.Contains(c.Names[:i], name) {
-			return false
-		}
-	}
-	switch c.Mode {
-	case Exclusive, Shared:
-		if c.Limit != 0 {
-			return false
-		}
-	case Slot:
-		if c.Limit == 0 || c.Limit > SlotsMax {
-			return false
-		}
-	default:
-		return false
-	}
-	if c.Priority > PriorityMax || c.Count > min(c.Limit, CountMax) {
-		return false
-	}
-	lease := c.LeaseTTL != 0
-	if c.MinHold > MinHoldMax || c.MinHold > 0 && lease {
-		return false
-	}
-	return len(c.Names) > 0 && c.Seq > 0 && (c.Wait <= WaitMax || c.Wait == Forever) && c.Delay <= DelayMax &&
-		(!c.Reentrant || len(c.Names) == 1 && !lease && c.Mode != Slot) &&
-		(!lease || leaseLong(c.LeaseTTL) && c.LeaseID != session.ID{}) &&
-		len(c.Value) <= ValueMax && len(c.Metadata) <= session.MetadataMax
-}
-
-func leaseLong(ttl time.Duration) bool { return LeaseMin <= ttl && ttl <= LeaseMax }
-
-// validName reports whether a name is UTF-8 of 1 to NameMax bytes without control characters.
-func validName(name string) bool {
-	if len(name) == 0 || len(name) > NameMax {
-		return false
-	}
-	for i := range len(name) {
-		if c := name[i]; c < ' ' || c > '~' {
-			return utf8.ValidString(name) && !hasControl(name)
-		}
-	}
-	return true
-}
-
-func hasControl(name string) bool {
-	for _, r := range name {
-		if unicode.IsControl(r) {
-			return true
-		}
-	}
-	return false
 }

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"time"
-	"unicode/utf8"
 
 	"github.com/lockd/lockd/session"
 )
@@ -86,15 +85,7 @@ func (t *Table) BrokenOf(id session.ID) iter.Seq[BrokenHold] {
 	}
 }
 
-func (c *Break) wellFormed() bool {
-	return validName(c.Name) && c.Token != 0 && len(c.By) <= ByMax && len(c.Reason) <= ReasonMax && c.Grace <= GraceMax &&
-		utf8.ValidString(c.By) && utf8.ValidString(c.Reason)
-}
-
 func (t *Table) breakHold(q *Break) Reply {
-	if !q.wellFormed() {
-		return Reply{Code: Invalid}
-	}
 	h := t.holderOf(q.Name, q.Token)
 	if h == nil {
 		r := Reply{Code: Gone}

@@ -18,34 +18,9 @@ const (
 	bodyAt  = stampAt + 8
 )
 
-// kind is the second byte of a command. The numbers never change their meaning.
-type kind uint8
-
-const (
-	kindOpen         kind = 1
-	kindClose        kind = 2
-	kindExpire       kind = 3
-	kindTick         kind = 4
-	kindIncarnate    kind = 5
-	kindAcquire      kind = 6
-	kindRelease      kind = 7
-	kindCancel       kind = 8
-	kindSetValue     kind = 9
-	kindRenewLease   kind = 10
-	kindReleaseLease kind = 11
-	kindTakeLease    kind = 12
-	kindUpgrade      kind = 13
-	kindExpireWaiter kind = 14 // Expire with Waiters
-	kindAcquireMore  kind = 15 // Acquire with what needs cluster version 3
-	kindBreak        kind = 16
-	kindEndBroken    kind = 17
-	kindNominate     kind = 18
-	kindReady        kind = 19
-	kindSetSlots     kind = 20
-	kindFor          kind = 21 // an Account, and then the kind and the rest of its command
-	kindAcquireMin   kind = 22 // Acquire with a minimum hold time
-	kindEndEmbargo   kind = 23
-)
+// kindFor marks a command that has an Account. The account follows the stamp, and is followed by
+// the actual kind and the body of the command.
+const kindFor kind = 21
 
 // ErrCommand is what [Decode] and [Table.Apply] return for bytes that are no command of a version known here.
 var ErrCommand = errors.New("not a command")
@@ -54,8 +29,9 @@ var ErrCommand = errors.New("not a command")
 func Encode(cmd Command) []byte {
 	b := make([]byte, bodyAt, 128)
 	b[0], b[1] = CommandVersion, byte(cmd.kind())
-	SetStamp(b, cmd.stamp())
-	if a := cmd.account(); a != nil {
+	head := cmd.header()
+	SetStamp(b, head.Stamp)
+	if a := head.For; a != nil {
 		b[1] = byte(kindFor)
 		b = append(appendAccount(b, a), byte(cmd.kind()))
 	}
@@ -87,7 +63,6 @@ type decoder struct {
 type body interface {
 	Command
 	read(r *reader)
-	setHeader(Header)
 }
 
 func (d *decoder) decode(data []byte, intern func([]byte) string) (Command, error) {
@@ -109,15 +84,15 @@ func (d *decoder) decode(data []byte, intern func([]byte) string) (Command, erro
 		r.account(&d.account)
 		head.For, k = &d.account, kind(r.Byte())
 	}
-	cmd := d.command(k)
-	if cmd == nil {
+	if int(k) >= len(commandTypes) || commandTypes[k].target == nil {
 		return nil, fmt.Errorf("%w: kind %d", ErrCommand, k)
 	}
+	cmd := commandTypes[k].target(d)
 	cmd.read(r)
 	if err := r.Close(); err != nil {
 		return nil, fmt.Errorf("%w: kind %d: %w", ErrCommand, k, err)
 	}
-	cmd.setHeader(head)
+	*cmd.header() = head
 	switch extended := cmd.(type) {
 	case acquireMore:
 		return extended.Acquire, nil
@@ -125,62 +100,6 @@ func (d *decoder) decode(data []byte, intern func([]byte) string) (Command, erro
 		return extended.Acquire, nil
 	}
 	return cmd, nil
-}
-
-func (d *decoder) command(k kind) body {
-	switch k { //nolint:exhaustive // the others are in steeringCommand
-	case kindOpen:
-		return &Open{}
-	case kindClose:
-		return &Close{}
-	case kindExpire:
-		return &Expire{}
-	case kindExpireWaiter:
-		return &Expire{Waiters: true}
-	case kindTick:
-		return &d.tick
-	case kindIncarnate:
-		return &Incarnate{}
-	case kindAcquire:
-		return &d.acquire
-	case kindAcquireMore:
-		return acquireMore{&d.acquire}
-	case kindAcquireMin:
-		return acquireMin{&d.acquire}
-	case kindRelease:
-		return &d.release
-	case kindCancel:
-		return &d.cancel
-	case kindSetValue:
-		return &SetValue{}
-	case kindRenewLease:
-		return &RenewLease{}
-	case kindReleaseLease:
-		return &ReleaseLease{}
-	case kindTakeLease:
-		return &TakeLease{}
-	case kindUpgrade:
-		return &Upgrade{}
-	case kindEndEmbargo:
-		return &EndEmbargo{}
-	}
-	return steeringCommand(k)
-}
-
-func steeringCommand(k kind) body {
-	switch k { //nolint:exhaustive // the others are above
-	case kindBreak:
-		return &Break{}
-	case kindEndBroken:
-		return &EndBroken{}
-	case kindNominate:
-		return &Nominate{}
-	case kindReady:
-		return &Ready{}
-	case kindSetSlots:
-		return &SetSlots{}
-	}
-	return nil
 }
 
 // reader reads the parts that commands share.
@@ -214,8 +133,3 @@ func appendRequest(b []byte, q *Request) []byte {
 	}
 	return b
 }
-
-func (h *Header) stamp() time.Duration  { return h.Stamp }
-func (h *Header) account() *Account     { return h.For }
-func (h *Header) setAccount(a *Account) { h.For = a }
-func (h *Header) setHeader(as Header)   { *h = as }

@@ -7,33 +7,10 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-func (*Open) kind() kind         { return kindOpen }
-func (*Close) kind() kind        { return kindClose }
-func (*Tick) kind() kind         { return kindTick }
-func (*Incarnate) kind() kind    { return kindIncarnate }
-func (*Release) kind() kind      { return kindRelease }
-func (*Cancel) kind() kind       { return kindCancel }
-func (*SetValue) kind() kind     { return kindSetValue }
-func (*RenewLease) kind() kind   { return kindRenewLease }
-func (*ReleaseLease) kind() kind { return kindReleaseLease }
-func (*TakeLease) kind() kind    { return kindTakeLease }
+const kindOpen kind = 1
 
-func (c *Acquire) kind() kind {
-	if c.MinHold > 0 {
-		return kindAcquireMin
-	}
-	if c.hasMore() {
-		return kindAcquireMore
-	}
-	return kindAcquire
-}
-
-func (c *Expire) kind() kind {
-	if c.Waiters {
-		return kindExpireWaiter
-	}
-	return kindExpire
-}
+func (*Open) kind() kind             { return kindOpen }
+func (c *Open) apply(t *Table) Reply { return t.open(c) }
 
 func (c *Open) appendTo(b []byte) []byte {
 	b = append(b, c.ID[:]...)
@@ -47,8 +24,27 @@ func (c *Open) read(r *reader) {
 	c.TTL, c.Grace, c.Metadata = r.Duration(), r.Duration(), r.bytes()
 }
 
+const kindClose kind = 2
+
+func (*Close) kind() kind             { return kindClose }
+func (c *Close) apply(t *Table) Reply { return t.closeSession(c) }
+
 func (c *Close) appendTo(b []byte) []byte { return session.AppendLife(b, c.Session) }
 func (c *Close) read(r *reader)           { c.Session = r.Life() }
+
+const (
+	kindExpire       kind = 3
+	kindExpireWaiter kind = 14 // Expire with Waiters set
+)
+
+func (c *Expire) kind() kind {
+	if c.Waiters {
+		return kindExpireWaiter
+	}
+	return kindExpire
+}
+
+func (c *Expire) apply(t *Table) Reply { return t.expire(c) }
 
 func (c *Expire) appendTo(b []byte) []byte {
 	b = binary.AppendUvarint(b, c.Term)
@@ -70,8 +66,18 @@ func (c *Expire) read(r *reader) {
 	}
 }
 
+const kindTick kind = 4
+
+func (*Tick) kind() kind           { return kindTick }
+func (*Tick) apply(t *Table) Reply { return t.tick() }
+
 func (c *Tick) appendTo(b []byte) []byte { return binary.AppendUvarint(b, c.Term) }
 func (c *Tick) read(r *reader)           { c.Term = r.Uint64() }
+
+const kindIncarnate kind = 5
+
+func (*Incarnate) kind() kind             { return kindIncarnate }
+func (c *Incarnate) apply(t *Table) Reply { return t.incarnate(c) }
 
 func (c *Incarnate) appendTo(b []byte) []byte {
 	b = append(b, c.Incarnation[:]...)
@@ -104,6 +110,24 @@ func (c *Incarnate) read(r *reader) {
 		c.Wait = -1
 	}
 }
+
+const (
+	kindAcquire     kind = 6
+	kindAcquireMore kind = 15 // Acquire with a priority, a count or a parent
+	kindAcquireMin  kind = 22 // Acquire with a minimum hold time
+)
+
+func (c *Acquire) kind() kind {
+	if c.MinHold > 0 {
+		return kindAcquireMin
+	}
+	if c.hasMore() {
+		return kindAcquireMore
+	}
+	return kindAcquire
+}
+
+func (c *Acquire) apply(t *Table) Reply { return t.acquire(c) }
 
 func (c *Acquire) appendTo(b []byte) []byte {
 	b = appendRequest(b, &c.Request)
@@ -169,6 +193,11 @@ func (c *Acquire) read(r *reader) {
 	c.LeaseTTL, c.Value, c.Metadata = r.Duration(), r.bytes(), r.bytes()
 }
 
+const kindRelease kind = 7
+
+func (*Release) kind() kind             { return kindRelease }
+func (c *Release) apply(t *Table) Reply { return t.release(c) }
+
 func (c *Release) appendTo(b []byte) []byte {
 	b = appendRequest(b, &c.Request)
 	b = session.AppendBytes(b, c.Name)
@@ -180,6 +209,11 @@ func (c *Release) read(r *reader) {
 	c.Name, c.Token = r.name(), r.Uint64()
 }
 
+const kindCancel kind = 8
+
+func (*Cancel) kind() kind             { return kindCancel }
+func (c *Cancel) apply(t *Table) Reply { return t.cancel(c) }
+
 func (c *Cancel) appendTo(b []byte) []byte {
 	b = appendRequest(b, &c.Request)
 	b = binary.AppendUvarint(b, c.Target)
@@ -190,6 +224,11 @@ func (c *Cancel) read(r *reader) {
 	r.request(&c.Request)
 	c.Target, c.Name = r.Uint64(), r.name()
 }
+
+const kindSetValue kind = 9
+
+func (*SetValue) kind() kind             { return kindSetValue }
+func (c *SetValue) apply(t *Table) Reply { return t.setValue(c) }
 
 func (c *SetValue) appendTo(b []byte) []byte {
 	b = appendRequest(b, &c.Request)
@@ -218,6 +257,11 @@ func (r *reader) lease(name *string, id *session.ID, token *uint64) {
 	*token = r.Uint64()
 }
 
+const kindRenewLease kind = 10
+
+func (*RenewLease) kind() kind             { return kindRenewLease }
+func (c *RenewLease) apply(t *Table) Reply { return t.renewLease(c) }
+
 func (c *RenewLease) appendTo(b []byte) []byte {
 	return session.AppendDuration(appendLease(b, c.Name, c.ID, c.Token), c.TTL)
 }
@@ -227,8 +271,18 @@ func (c *RenewLease) read(r *reader) {
 	c.TTL = r.Duration()
 }
 
+const kindReleaseLease kind = 11
+
+func (*ReleaseLease) kind() kind             { return kindReleaseLease }
+func (c *ReleaseLease) apply(t *Table) Reply { return t.releaseLease(c) }
+
 func (c *ReleaseLease) appendTo(b []byte) []byte { return appendLease(b, c.Name, c.ID, c.Token) }
 func (c *ReleaseLease) read(r *reader)           { r.lease(&c.Name, &c.ID, &c.Token) }
+
+const kindTakeLease kind = 12
+
+func (*TakeLease) kind() kind             { return kindTakeLease }
+func (c *TakeLease) apply(t *Table) Reply { return t.takeLease(c) }
 
 func (c *TakeLease) appendTo(b []byte) []byte {
 	b = appendLease(b, c.Name, c.ID, c.Token)

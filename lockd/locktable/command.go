@@ -7,13 +7,17 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Command is one of the structs of this file: what one log entry asks of the Table.
+// Command is the content of one log entry. It is implemented by pointers to the structs of this
+// package that embed [Header].
 type Command interface {
 	kind() kind
-	stamp() time.Duration
-	account() *Account
-	setAccount(a *Account)
+	header() *Header
+	// appendTo appends the encoded body of the command to b.
 	appendTo(b []byte) []byte
+	// validate checks the fields against the rules of the given cluster version.
+	validate(version uint64) error
+	// apply executes a command that has passed validate.
+	apply(t *Table) Reply
 }
 
 // Header starts every command: the cluster time the leader stamped on it when it proposed it. Clients and followers leave
@@ -22,6 +26,8 @@ type Header struct {
 	Stamp time.Duration
 	For   *Account // on whose behalf a client's command comes; nil: nobody is told
 }
+
+func (h *Header) header() *Header { return h }
 
 // Request starts every command of a session. It makes the command exactly-once.
 type Request struct {

@@ -13,7 +13,10 @@ type EndEmbargo struct {
 	Term uint64
 }
 
-func (*EndEmbargo) kind() kind { return kindEndEmbargo }
+const kindEndEmbargo kind = 23
+
+func (*EndEmbargo) kind() kind           { return kindEndEmbargo }
+func (*EndEmbargo) apply(t *Table) Reply { return t.endEmbargo() }
 
 func (c *EndEmbargo) appendTo(b []byte) []byte { return binary.AppendUvarint(b, c.Term) }
 

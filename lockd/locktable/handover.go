@@ -56,9 +56,6 @@ func (t *Table) waitOf(opened, seq uint64) *wait {
 func (w *wait) waitsFor(l *lock) bool { return slices.Contains(w.locks, l) }
 
 func (t *Table) ready(q *Ready) Reply {
-	if q.Target == 0 {
-		return Reply{Code: Invalid}
-	}
 	c, reply, run := t.request(&q.Request, t.markOf(kindReady, q.Target, ""))
 	if !run {
 		return reply

@@ -8,10 +8,6 @@ import (
 )
 
 func (t *Table) open(q *Open) Reply {
-	if q.TTL < session.TTLMin || q.TTL > session.TTLMax || len(q.Metadata) > session.MetadataMax ||
-		q.Grace != 0 && (q.Grace < session.TTLMin || q.Grace > q.TTL) || t.version > VersionFirst && q.ID == (session.ID{}) {
-		return Reply{Code: Invalid}
-	}
 	if q.For != nil && q.For.Sessions > 0 && t.sessions.Named(q.ID) == nil && t.accountNamed(q.For.Name).Sessions >= int(q.For.Sessions) {
 		return Reply{Code: SessionQuota}
 	}
@@ -111,9 +107,6 @@ func (t *Table) endOf(h *hold) (How, time.Duration) {
 
 // incarnate starts an incarnation of the cluster. Repeating the current one changes nothing.
 func (t *Table) incarnate(q *Incarnate) Reply {
-	if q.Incarnation == [16]byte{} {
-		return Reply{Code: Invalid}
-	}
 	if q.Incarnation == t.incarnation {
 		return Reply{Code: OK, Token: t.counter}
 	}

@@ -57,9 +57,6 @@ func (t *Table) leaveLevel(h *hold) {
 
 // cancel ends what became of another request of the session. Cancel and grant are both entries, so one of them comes first.
 func (t *Table) cancel(q *Cancel) Reply {
-	if q.Target == 0 || q.Target == q.Seq {
-		return Reply{Code: Invalid}
-	}
 	c, reply, run := t.request(&q.Request, t.markOf(kindCancel, q.Target, q.Name))
 	if !run {
 		return reply
@@ -142,9 +139,6 @@ func (t *Table) undoEntering(c *client, q *Cancel, token uint64) Reply {
 }
 
 func (t *Table) setValue(q *SetValue) Reply {
-	if len(q.Value) > ValueMax {
-		return Reply{Code: Invalid}
-	}
 	c, reply, run := t.request(&q.Request, t.markOf(kindSetValue, q.Token, q.Name))
 	if !run {
 		return reply
@@ -181,9 +175,6 @@ func (t *Table) lease(name string, id session.ID, token uint64) *hold {
 }
 
 func (t *Table) renewLease(q *RenewLease) Reply {
-	if !leaseLong(q.TTL) {
-		return Reply{Code: Invalid}
-	}
 	h := t.lease(q.Name, q.ID, q.Token)
 	if h == nil {
 		return Reply{Code: Gone}
@@ -211,9 +202,6 @@ func (t *Table) releaseLease(q *ReleaseLease) Reply {
 
 // takeLease hands a lease on. It is a grant that passes the queue, since the locks never come free.
 func (t *Table) takeLease(q *TakeLease) Reply {
-	if !leaseLong(q.TTL) || len(q.Metadata) > session.MetadataMax || q.NewID == q.ID || q.NewID == (session.ID{}) || q.Token == 0 {
-		return Reply{Code: Invalid}
-	}
 	old := t.lease(q.Name, q.ID, q.Token)
 	if old == nil {
 		return t.takenBefore(q)

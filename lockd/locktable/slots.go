@@ -129,9 +129,6 @@ func (h *hold) slotsOf(l *lock) []uint32 {
 func (l *lock) is(limit uint32) bool { return l.limit == limit || (l.fixed || l.lapses) && limit > 0 }
 
 func (t *Table) setSlots(q *SetSlots) Reply {
-	if !validName(q.Name) || q.Limit > SlotsMax {
-		return Reply{Code: Invalid}
-	}
 	l := t.named(q.Name)
 	switch {
 	case q.Limit == 0 && (l == nil || !l.fixed):

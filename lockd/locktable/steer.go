@@ -57,11 +57,10 @@ type SetSlots struct {
 	Limit uint32 // 1 to SlotsMax; 0: the number counts again that the next request names when nobody uses the lock
 }
 
-func (*Break) kind() kind     { return kindBreak }
-func (*EndBroken) kind() kind { return kindEndBroken }
-func (*Nominate) kind() kind  { return kindNominate }
-func (*Ready) kind() kind     { return kindReady }
-func (*SetSlots) kind() kind  { return kindSetSlots }
+const kindBreak kind = 16
+
+func (*Break) kind() kind             { return kindBreak }
+func (c *Break) apply(t *Table) Reply { return t.breakHold(c) }
 
 func (c *Break) appendTo(b []byte) []byte {
 	b = session.AppendBytes(b, c.Name)
@@ -75,11 +74,21 @@ func (c *Break) read(r *reader) {
 	c.Grace, c.Now = r.Duration(), r.Bool()
 }
 
+const kindEndBroken kind = 17
+
+func (*EndBroken) kind() kind             { return kindEndBroken }
+func (c *EndBroken) apply(t *Table) Reply { return t.finishBreak(c) }
+
 func (c *EndBroken) appendTo(b []byte) []byte {
 	return binary.AppendUvarint(session.AppendBytes(binary.AppendUvarint(b, c.Term), c.Name), c.Token)
 }
 
 func (c *EndBroken) read(r *reader) { c.Term, c.Name, c.Token = r.Uint64(), r.name(), r.Uint64() }
+
+const kindNominate kind = 18
+
+func (*Nominate) kind() kind             { return kindNominate }
+func (c *Nominate) apply(t *Table) Reply { return t.nominate(c) }
 
 func (c *Nominate) appendTo(b []byte) []byte {
 	b = session.AppendBytes(appendRequest(b, &c.Request), c.Name)
@@ -92,6 +101,11 @@ func (c *Nominate) read(r *reader) {
 	c.Name, c.Token, c.Successor, c.Waiter = r.name(), r.Uint64(), r.Uint64(), r.Uint64()
 }
 
+const kindReady kind = 19
+
+func (*Ready) kind() kind             { return kindReady }
+func (c *Ready) apply(t *Table) Reply { return t.ready(c) }
+
 func (c *Ready) appendTo(b []byte) []byte {
 	return binary.AppendUvarint(appendRequest(b, &c.Request), c.Target)
 }
@@ -100,6 +114,11 @@ func (c *Ready) read(r *reader) {
 	r.request(&c.Request)
 	c.Target = r.Uint64()
 }
+
+const kindSetSlots kind = 20
+
+func (*SetSlots) kind() kind             { return kindSetSlots }
+func (c *SetSlots) apply(t *Table) Reply { return t.setSlots(c) }
 
 func (c *SetSlots) appendTo(b []byte) []byte {
 	return binary.AppendUvarint(session.AppendBytes(b, c.Name), uint64(c.Limit))

@@ -127,7 +127,7 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 		return Applied{Reply: Reply{Code: Ignored, Index: index}}, nil
 	}
 	// The stamp only moves the clock; what follows is decided by the clock alone.
-	t.clock = max(t.clock, cmd.stamp())
+	t.clock = max(t.clock, cmd.header().Stamp)
 	t.fireDue()
 	t.pruneRevocations()
 	reply := t.execute(cmd)
@@ -135,7 +135,7 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 		reply.Index = index
 	}
 	applied := Applied{Reply: reply, Effects: t.effects, Timings: t.timings, Events: t.events, Cycle: t.cycle}
-	if a := cmd.account(); a != nil {
+	if a := cmd.header().For; a != nil {
 		applied.Account = a.Name
 	}
 	return applied, nil
@@ -170,58 +170,13 @@ func termOf(cmd Command) uint64 {
 	return 0
 }
 
+// execute applies cmd if it is valid at the current cluster version. Servers reject invalid
+// commands before they reach the log, but the table cannot rely on that.
 func (t *Table) execute(cmd Command) Reply {
-	if a := cmd.account(); Needs(cmd) > t.version || a != nil && a.Name == "" {
-		return Reply{Code: Invalid} // whoever receives commands refuses it
+	if a := cmd.header().For; Needs(cmd) > t.version || a != nil && a.Name == "" || cmd.validate(t.version) != nil {
+		return Reply{Code: Invalid}
 	}
-	switch c := cmd.(type) {
-	case *Open:
-		return t.open(c)
-	case *Close:
-		return t.closeSession(c)
-	case *Expire:
-		return t.expire(c)
-	case *Tick:
-		return t.tick()
-	case *Incarnate:
-		return t.incarnate(c)
-	case *Upgrade:
-		return t.upgrade(c)
-	case *Acquire:
-		return t.acquire(c)
-	case *Release:
-		return t.release(c)
-	case *Cancel:
-		return t.cancel(c)
-	case *SetValue:
-		return t.setValue(c)
-	case *RenewLease:
-		return t.renewLease(c)
-	case *ReleaseLease:
-		return t.releaseLease(c)
-	case *TakeLease:
-		return t.takeLease(c)
-	}
-	return t.executeControl(cmd)
-}
-
-// executeControl executes the commands for breaks, handovers, slot limits and the embargo.
-func (t *Table) executeControl(cmd Command) Reply {
-	switch c := cmd.(type) {
-	case *EndEmbargo:
-		return t.endEmbargo()
-	case *Break:
-		return t.breakHold(c)
-	case *EndBroken:
-		return t.finishBreak(c)
-	case *Nominate:
-		return t.nominate(c)
-	case *Ready:
-		return t.ready(c)
-	case *SetSlots:
-		return t.setSlots(c)
-	}
-	panic(fmt.Sprintf("locktable: no command: %T", cmd))
+	return cmd.apply(t)
 }
 
 // tick goes on with what is left over: grants first, then the records of the dead.

@@ -30,7 +30,10 @@ type Upgrade struct {
 	Version uint64
 }
 
-func (*Upgrade) kind() kind { return kindUpgrade }
+const kindUpgrade kind = 13
+
+func (*Upgrade) kind() kind             { return kindUpgrade }
+func (c *Upgrade) apply(t *Table) Reply { return t.upgrade(c) }
 
 func (c *Upgrade) appendTo(b []byte) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(b, c.Term), c.Version)
@@ -47,28 +50,6 @@ func (t *Table) upgrade(c *Upgrade) Reply {
 	}
 	t.version = max(t.version, c.Version)
 	return Reply{Code: OK}
-}
-
-// Needs returns the cluster version that a command needs.
-func Needs(cmd Command) uint64 {
-	if a, ok := cmd.(*Acquire); ok && a.MinHold > 0 {
-		return VersionMinHold
-	}
-	if _, ok := cmd.(*EndEmbargo); ok {
-		return VersionMinHold
-	}
-	if cmd.account() != nil {
-		return VersionAccounts
-	}
-	switch c := cmd.(type) {
-	case *Break, *EndBroken, *Nominate, *Ready, *SetSlots:
-		return VersionSteering
-	case *Acquire:
-		if c.hasMore() {
-			return VersionSteering
-		}
-	}
-	return VersionFirst
 }
 
 func checkVersion(v uint64) error {

@@ -1,0 +1,220 @@
+package locktable
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/lockd/lockd/session"
+)
+
+// Validate checks the fields of cmd against the rules of the newest cluster version. It returns an
+// error for the first invalid field, in the form "field: reason". Fields are named as in the client
+// protocol.
+//
+// [Table.Apply] runs the same checks, except those that are newer than the table's cluster version,
+// and replies [Invalid] if one fails. It can also reply Invalid for reasons that depend on the
+// state, such as a reused sequence number. Validate does not check the cluster version (see
+// [Needs]), the command's [Account], or the limits of the encoding (see [Decode]).
+func Validate(cmd Command) error { return cmd.validate(VersionMax) }
+
+// randomIDHint is the remedy for a session or lease ID that is zero or already in use.
+const randomIDHint = "generate 16 random bytes"
+
+// These commands accept any value in their fields.
+
+func (*Close) validate(uint64) error        { return nil }
+func (*Expire) validate(uint64) error       { return nil }
+func (*Tick) validate(uint64) error         { return nil }
+func (*Upgrade) validate(uint64) error      { return nil }
+func (*Release) validate(uint64) error      { return nil }
+func (*ReleaseLease) validate(uint64) error { return nil }
+func (*EndBroken) validate(uint64) error    { return nil }
+func (*Nominate) validate(uint64) error     { return nil }
+func (*EndEmbargo) validate(uint64) error   { return nil }
+
+func (c *Open) validate(version uint64) error {
+	switch {
+	case version > VersionFirst && c.ID == session.ID{}:
+		return errors.New("session: must not be all zeros; " + randomIDHint)
+	case c.TTL < session.TTLMin || c.TTL > session.TTLMax:
+		return fmt.Errorf("ttl: %v is not between %v and %v", c.TTL, session.TTLMin, session.TTLMax)
+	case c.Grace != 0 && (c.Grace < session.TTLMin || c.Grace > c.TTL):
+		return fmt.Errorf("grace: %v must be 0 or between %v and the TTL (%v)", c.Grace, session.TTLMin, c.TTL)
+	}
+	return validateLen("metadata", len(c.Metadata), session.MetadataMax)
+}
+
+func (c *Incarnate) validate(uint64) error {
+	if c.Incarnation == [16]byte{} {
+		return errors.New("incarnation: must not be all zeros")
+	}
+	return nil
+}
+
+func (c *Acquire) validate(version uint64) error {
+	if err := validateNames(c.Names); err != nil {
+		return err
+	}
+	slots, lease := c.Mode == Slot, c.LeaseTTL != 0
+	switch {
+	case c.Seq == 0:
+		return errors.New("request.seq: must not be 0; sequence numbers start at 1")
+	case c.Mode < Exclusive || c.Mode > Slot:
+		return fmt.Errorf("mode: %d is not 1 (exclusive), 2 (shared) or 3 (slot)", c.Mode)
+	case slots && (c.Limit == 0 || c.Limit > SlotsMax):
+		return fmt.Errorf("limit: %d is not between 1 and %d", c.Limit, SlotsMax)
+	case !slots && c.Limit != 0:
+		return fmt.Errorf("limit: %d is not allowed; only slot mode has a limit", c.Limit)
+	case c.Wait > WaitMax && c.Wait != Forever:
+		return fmt.Errorf("wait: %v exceeds the maximum of %v; use 2^63-1 to wait indefinitely", c.Wait, WaitMax)
+	case c.Delay > DelayMax:
+		return fmt.Errorf("delay: %v exceeds the maximum of %v", c.Delay, DelayMax)
+	case c.Priority > PriorityMax:
+		return fmt.Errorf("priority: %d exceeds the maximum of %d", c.Priority, PriorityMax)
+	case c.Count > min(c.Limit, CountMax):
+		return fmt.Errorf("count: %d exceeds the limit (%d) or the maximum of %d", c.Count, c.Limit, CountMax)
+	case c.MinHold > MinHoldMax:
+		return fmt.Errorf("min_hold: %v exceeds the maximum of %v", c.MinHold, MinHoldMax)
+	case c.MinHold > 0 && lease:
+		return errors.New("min_hold: a lease cannot have a minimum hold time")
+	case c.Reentrant && (len(c.Names) > 1 || lease || slots):
+		return errors.New("reentrant: not supported for multiple locks, leases or slots")
+	case lease && c.LeaseID == session.ID{}:
+		return errors.New("lease: must not be all zeros; " + randomIDHint)
+	case version > VersionFirst && !lease && c.LeaseID != session.ID{}:
+		return errors.New("lease_ttl: required if lease is set; without a TTL the hold would end with the session")
+	case lease:
+		if err := validateLeaseTTL("lease_ttl", c.LeaseTTL); err != nil {
+			return err
+		}
+	}
+	if err := validateLen("value", len(c.Value), ValueMax); err != nil {
+		return err
+	}
+	return validateLen("metadata", len(c.Metadata), session.MetadataMax)
+}
+
+func (c *Cancel) validate(uint64) error {
+	if c.Target == 0 || c.Target == c.Seq {
+		return fmt.Errorf("target: %d is not the sequence number of another request", c.Target)
+	}
+	return nil
+}
+
+func (c *SetValue) validate(uint64) error { return validateLen("value", len(c.Value), ValueMax) }
+
+func (c *RenewLease) validate(uint64) error { return validateLeaseTTL("ttl", c.TTL) }
+
+func (c *TakeLease) validate(uint64) error {
+	switch {
+	case c.Token == 0:
+		return errors.New("token: must not be 0")
+	case c.NewID == c.ID || c.NewID == session.ID{}:
+		return errors.New("new_lease: must not be all zeros or the current lease ID; " + randomIDHint)
+	}
+	if err := validateLeaseTTL("ttl", c.TTL); err != nil {
+		return err
+	}
+	return validateLen("metadata", len(c.Metadata), session.MetadataMax)
+}
+
+func (c *Break) validate(uint64) error {
+	switch {
+	case c.Token == 0:
+		return errors.New("token: must not be 0; pass the token of the hold to break")
+	case c.Grace > GraceMax:
+		return fmt.Errorf("grace: %v exceeds the maximum of %v", c.Grace, GraceMax)
+	}
+	if err := validateName(c.Name); err != nil {
+		return fmt.Errorf("name: %w", err)
+	}
+	if err := validateText("by", c.By, ByMax); err != nil {
+		return err
+	}
+	return validateText("reason", c.Reason, ReasonMax)
+}
+
+func (c *Ready) validate(uint64) error {
+	if c.Target == 0 {
+		return errors.New("target: must not be 0; sequence numbers start at 1")
+	}
+	return nil
+}
+
+func (c *SetSlots) validate(uint64) error {
+	if c.Limit > SlotsMax {
+		return fmt.Errorf("limit: %d exceeds the maximum of %d", c.Limit, SlotsMax)
+	}
+	if err := validateName(c.Name); err != nil {
+		return fmt.Errorf("name: %w", err)
+	}
+	return nil
+}
+
+// validateNames checks that names is a non-empty list of distinct, valid lock names.
+func validateNames(names []string) error {
+	if len(names) == 0 {
+		return errors.New("names: at least one lock name is required")
+	}
+	for i, name := range names {
+		if err := validateName(name); err != nil {
+			return fmt.Errorf("names[%d]: %w", i, err)
+		}
+		if slices.Contains(names[:i], name) {
+			return fmt.Errorf("names[%d]: duplicate name %q", i, name)
+		}
+	}
+	return nil
+}
+
+// validateName checks that name is 1 to NameMax bytes of UTF-8 without control characters.
+func validateName(name string) error {
+	switch {
+	case name == "":
+		return errors.New("must not be empty")
+	case len(name) > NameMax:
+		return fmt.Errorf("%d bytes exceeds the maximum of %d", len(name), NameMax)
+	case isPrintableASCII(name): // fast path
+		return nil
+	case !utf8.ValidString(name):
+		return fmt.Errorf("%q is not valid UTF-8", name)
+	case strings.ContainsFunc(name, unicode.IsControl):
+		return fmt.Errorf("%q contains a control character", name)
+	}
+	return nil
+}
+
+func isPrintableASCII(s string) bool {
+	for i := range len(s) {
+		if s[i] < ' ' || s[i] > '~' {
+			return false
+		}
+	}
+	return true
+}
+
+func validateLeaseTTL(field string, ttl time.Duration) error {
+	if ttl < LeaseMin || ttl > LeaseMax {
+		return fmt.Errorf("%s: %v is not between %v and %v", field, ttl, LeaseMin, LeaseMax)
+	}
+	return nil
+}
+
+func validateLen(field string, n, maxLen int) error {
+	if n > maxLen {
+		return fmt.Errorf("%s: %d bytes exceeds the maximum of %d", field, n, maxLen)
+	}
+	return nil
+}
+
+func validateText(field, text string, maxLen int) error {
+	if !utf8.ValidString(text) {
+		return fmt.Errorf("%s: not valid UTF-8", field)
+	}
+	return validateLen(field, len(text), maxLen)
+}
