@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/frontend/server/admission"
+	"github.com/lockd/lockd/internal/frontend/server/conn"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/tlsmux"
 )
@@ -55,27 +57,27 @@ func (s *Server) take(ctx context.Context, c net.Conn) {
 	if _, within := c.(*inside); s.o.TLS != nil && !within {
 		c = tls.Server(&hasBegun{Conn: c}, s.o.TLS)
 	}
-	conn := newStream(c, &s.workers, &s.o.Limits, &s.buffers)
-	if !s.enter(ctx, conn) {
-		conn.drop()
+	stream := conn.NewStream(c, s.workers, &s.clientLimits, s.buffers)
+	if !s.enter(ctx, stream) {
+		stream.Close()
 		return
 	}
 	s.mu.Lock()
-	s.streams[conn] = struct{}{}
+	s.streams[stream] = struct{}{}
 	s.mu.Unlock()
 	if s.draining.Load() {
-		conn.leave(&closeError{wire.ShuttingDown, "the node is shutting down"})
+		stream.Shutdown(conn.NewCloseError(wire.ShuttingDown, "the node is shutting down"))
 	}
 	s.count()
-	s.wg.Go(func() { s.serve(ctx, conn) })
+	s.wg.Go(func() { s.serve(ctx, stream) })
 }
 
 // enter waits until there is a place for a connection. It reports false if ctx has ended.
-func (s *Server) enter(ctx context.Context, conn *stream) bool {
+func (s *Server) enter(ctx context.Context, stream *conn.Stream) bool {
 	for {
-		replaced, wait := s.admission.Enter(conn, time.Now())
+		replaced, wait := s.admission.Enter(stream, time.Now())
 		if replaced != nil {
-			replaced.dismiss(&closeError{wire.TooSlow, "no Hello within " + greetingPatience.String() + ", while others waited to say theirs"})
+			replaced.Abort(conn.NewCloseError(wire.TooSlow, "no Hello within "+admission.HelloGrace.String()+", while others waited to say theirs"))
 		}
 		if wait <= 0 {
 			return true
@@ -94,37 +96,49 @@ func (s *Server) enter(ctx context.Context, conn *stream) bool {
 }
 
 // serve greets a connection, serves it and sees it out.
-func (s *Server) serve(ctx context.Context, conn *stream) {
-	err := s.welcome(ctx, conn)
-	var p *closeError
+func (s *Server) serve(ctx context.Context, stream *conn.Stream) {
+	err := s.welcome(ctx, stream)
+	var p *conn.CloseError
 	switch {
 	case errors.As(err, &p):
 	case errors.Is(err, wire.ErrOutOfStep):
-		p = &closeError{wire.OutOfStep, err.Error()}
+		p = conn.NewCloseError(wire.OutOfStep, err.Error())
 	}
 	switch {
 	case p != nil:
-		conn.leave(p)
-	case !errors.Is(err, errLeft):
-		conn.drop()
+		stream.Shutdown(p)
+	case !errors.Is(err, conn.ErrClosing):
+		stream.Close()
 	}
-	if p = conn.closeReason(); p != nil {
+	if p = stream.CloseReason(); p != nil {
 		err = p
-		s.goodbye(p.code)
+		s.goodbye(p.Code)
 	}
-	s.o.Logger.Debug("a connection is over", "peer", conn.net.RemoteAddr().String(), "reason", err)
-	conn.end()
-	s.forget(conn)
+	s.o.Logger.Debug("a connection is over", "peer", stream.NetConn().RemoteAddr().String(), "reason", err)
+	stream.Linger()
+	s.forget(stream)
 	s.count()
 	s.calm()
 }
 
-func (s *Server) forget(conn *stream) {
-	s.admission.Leave(conn)
+func (s *Server) forget(stream *conn.Stream) {
+	s.admission.Leave(stream)
 	signal(s.freed)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.streams, conn)
+	delete(s.streams, stream)
+}
+
+// limitSendBuffer keeps the kernel from buffering megabytes for a client that does not read.
+func limitSendBuffer(c net.Conn) {
+	const sendBufferBytes = 256 << 10
+	c = conn.Unwrap(c)
+	if wrapper, ok := c.(*hasBegun); ok {
+		c = wrapper.Conn
+	}
+	if socket, ok := c.(interface{ SetWriteBuffer(bytes int) error }); ok {
+		_ = socket.SetWriteBuffer(sendBufferBytes) // on error, the default size applies
+	}
 }
 
 // hasBegun is a connection beneath TLS. It knows whether its peer has begun to speak.
@@ -152,12 +166,12 @@ func (c *hasBegun) Read(p []byte) (int, error) {
 }
 
 // secure performs the TLS handshake, if the connection uses TLS.
-func (s *Server) secure(ctx context.Context, conn *stream) error {
-	switch c := conn.net.(type) {
+func (s *Server) secure(ctx context.Context, stream *conn.Stream) error {
+	switch c := stream.NetConn().(type) {
 	case *tlsmux.Conn:
 		secured, err := c.Detect()
 		if secured != nil {
-			err = s.handshake(ctx, conn, secured)
+			err = s.handshake(ctx, stream, secured)
 		}
 		if err == nil {
 			c.Track()
@@ -168,7 +182,7 @@ func (s *Server) secure(ctx context.Context, conn *stream) error {
 			if err := raw.await(); err != nil {
 				return err
 			}
-			return s.handshake(ctx, conn, c)
+			return s.handshake(ctx, stream, c)
 		}
 	}
 	return nil
@@ -177,15 +191,15 @@ func (s *Server) secure(ctx context.Context, conn *stream) error {
 // handshake runs a TLS handshake whose first byte has arrived. The number of concurrent handshakes
 // is limited to about one second of work, and the others wait in arrival order. Without the limit,
 // all clients of a burst would time out.
-func (s *Server) handshake(ctx context.Context, conn *stream, secured *tls.Conn) error {
+func (s *Server) handshake(ctx context.Context, stream *conn.Stream, secured *tls.Conn) error {
 	select {
 	case s.handshakes <- struct{}{}:
 		leave := sync.OnceFunc(func() { <-s.handshakes })
 		defer leave()
-		defer time.AfterFunc(greetingPatience, leave).Stop() // a peer that is slow keeps nobody else waiting
-	case <-conn.done:
-		return errLeft
+		defer time.AfterFunc(admission.HelloGrace, leave).Stop() // a peer that is slow keeps nobody else waiting
+	case <-stream.Done():
+		return conn.ErrClosing
 	}
-	_ = conn.net.SetDeadline(time.Now().Add(s.o.Limits.HelloTimeout)) // of a closed connection: reading tells
+	_ = stream.NetConn().SetDeadline(time.Now().Add(s.o.Limits.HelloTimeout)) // of a closed connection: reading tells
 	return secured.HandshakeContext(ctx)
 }

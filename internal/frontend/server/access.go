@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/lockd/lockd/internal/frontend/server/conn"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -21,12 +22,12 @@ type visitor struct {
 }
 
 // prove notes what a client has shown to be known.
-func (v *visitor) prove(conn *stream, hello *wire.Hello) {
+func (v *visitor) prove(stream *conn.Stream, hello *wire.Hello) {
 	if len(hello.Credential) > 0 {
 		hash := access.HashOf(hello.Credential)
 		v.proof.Credential = &hash
 	}
-	switch c := conn.net.(type) {
+	switch c := stream.NetConn().(type) {
 	case interface{ ConnectionState() tls.ConnectionState }:
 		v.proof.Names = NamesOf(c.ConnectionState().VerifiedChains)
 	case *inside:
@@ -66,61 +67,10 @@ func (v *visitor) identify(s *Server) (rules *access.Rules, err error) {
 	return rules, nil
 }
 
-// right is the permission that a request needs.
-type right struct {
-	verb  access.Verb // empty if the request needs none
-	scope scope
-}
-
-// scope is the set of locks on which a request needs its verb.
-type scope uint8
-
-const (
-	namedLocks scope = iota // each name or prefix in the request; all locks if it has none
-	wholeHold               // each name of the hold that the request identifies by name and token
-	anyLock                 // at least one lock
-)
-
-// rights lists every request type. A type that is missing needs Admin. The requests that end a hold
-// need no verb: the secret session or lease ID authorizes them, even after the rules have changed.
-var rights = map[wire.Type]right{
-	wire.TypeRelease: {}, wire.TypeCancel: {}, wire.TypeClose: {}, wire.TypeReleaseLease: {}, wire.TypeStatus: {},
-
-	wire.TypeOpen:       {access.Hold, anyLock},
-	wire.TypeKeepAlive:  {access.Hold, anyLock},
-	wire.TypeReady:      {access.Hold, anyLock},
-	wire.TypeAcquire:    {access.Hold, namedLocks},
-	wire.TypeSetValue:   {access.Hold, wholeHold},
-	wire.TypeNominate:   {access.Hold, wholeHold},
-	wire.TypeRenewLease: {access.Hold, wholeHold},
-	wire.TypeTakeLease:  {access.Hold, wholeHold},
-
-	wire.TypeBreak:    {access.Break, wholeHold},
-	wire.TypeSetSlots: {access.Break, namedLocks},
-
-	wire.TypeWatch:        {access.Watch, namedLocks},
-	wire.TypeGet:          {access.See, namedLocks},
-	wire.TypeHistory:      {access.See, namedLocks},
-	wire.TypeList:         {access.See, namedLocks},
-	wire.TypeCheckTokens:  {access.See, namedLocks},
-	wire.TypeGetSession:   {access.See, namedLocks},
-	wire.TypeListSessions: {access.See, namedLocks},
-	wire.TypeTop:          {access.See, namedLocks},
-}
-
-// namesIn returns the locks that a request is about, or what the names of all of them begin with; first is the one that it names first.
+// namesIn returns the lock names or prefixes in a request whose first name is first.
 func namesIn(m wire.Message, first string) []string {
-	switch m := m.(type) {
-	case *wire.Acquire:
-		return m.Names
-	case *wire.List:
-		return []string{m.Prefix}
-	case *wire.CheckTokens:
-		names := make([]string, 0, len(m.Tokens))
-		for _, t := range m.Tokens {
-			names = append(names, t.Name)
-		}
-		return names
+	if names := requestTypes[m.Type()].names; names != nil {
+		return names(m)
 	}
 	return []string{first}
 }
@@ -135,12 +85,12 @@ func (c *client) allows(m wire.Message, first string) *verdict {
 	if rules == nil {
 		return nil
 	}
-	need, known := rights[m.Type()]
-	if !known {
-		need.verb = access.Admin
-	}
-	if need.verb == "" {
+	need := requestTypes[m.Type()].permission
+	if need.scope == noLocks {
 		return nil
+	}
+	if need.verb == "" { // fail closed if the type has no row
+		need.verb = access.Admin
 	}
 	who := c.who.Load()
 	names := namesIn(m, first)
@@ -185,18 +135,18 @@ func (s *Server) AccessChanged() {
 func (c *client) obey() {
 	who, err := c.server.o.Access().Identify(c.proof)
 	if err != nil {
-		c.leave(&closeError{wire.Unauthenticated, err.Error()})
+		c.Shutdown(conn.NewCloseError(wire.Unauthenticated, err.Error()))
 		return
 	}
 	c.who.Store(who) // also of a client that asks for nothing and is told of its leases
-	c.server.loads.rename(c, who)
+	c.server.quotas.Reassign(&c.quota, who)
 	if w := c.watcher.Load(); w != nil {
-		if _, ok := who.May(access.Watch, w.name); !ok {
-			c.leave(&closeError{wire.Forbidden, fmt.Sprintf("%s may not watch %q any more", who.Name, w.name)})
+		if _, ok := who.May(access.Watch, w.Name()); !ok {
+			c.Shutdown(conn.NewCloseError(wire.Forbidden, fmt.Sprintf("%s may not watch %q any more", who.Name, w.Name())))
 		}
 	}
 	if name, ok := c.waitsAgainst(who); ok {
-		c.leave(&closeError{wire.Forbidden, fmt.Sprintf("%s may not hold %q any more", who.Name, name)})
+		c.Shutdown(conn.NewCloseError(wire.Forbidden, fmt.Sprintf("%s may not hold %q any more", who.Name, name)))
 	}
 }
 

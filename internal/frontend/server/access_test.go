@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/test/docgen"
@@ -55,7 +56,7 @@ func requests(id uint64, life wire.Life, seq uint64, name string, token uint64) 
 	r := wire.Request{Life: life, Seq: seq}
 	return []wire.Message{
 		&wire.Open{ID: id, Session: life.ID, TTL: 15 * time.Second}, &wire.Close{ID: id, Life: life}, &wire.KeepAlive{Life: life},
-		&wire.Acquire{ID: id, Request: r, Names: []string{name}, Mode: wire.Exclusive}, &wire.Release{ID: id, Request: r, Name: name, Token: token},
+		&wire.Acquire{ID: id, Request: r, Names: []string{name}, Mode: locktypes.Exclusive}, &wire.Release{ID: id, Request: r, Name: name, Token: token},
 		&wire.Cancel{ID: id, Request: r, Name: name, Target: 1}, &wire.SetValue{ID: id, Request: r, Name: name, Token: token},
 		&wire.RenewLease{ID: id, Name: name, Lease: life.ID, Token: token, TTL: time.Minute}, &wire.ReleaseLease{ID: id, Name: name, Lease: life.ID, Token: token},
 		&wire.TakeLease{ID: id, Name: name, Lease: life.ID, Token: token, NewLease: wire.ID{7}, TTL: time.Minute}, &wire.Break{ID: id, Name: name, Token: token},
@@ -311,7 +312,7 @@ func TestWhyOfOtherLocks(t *testing.T) {
 	a.want(a.acquire(life, 1, 0, "a/1"), wire.Granted)
 	a.want(a.acquire(a.private(3), 1, time.Minute, "both/1", "a/1"), wire.Queued)
 	for c, want := range map[*client][]string{a: {"a/1"}, b: {}} {
-		c.send(&wire.Get{ID: c.next(), Name: "both/1", Mode: wire.Exclusive})
+		c.send(&wire.Get{ID: c.next(), Name: "both/1", Mode: locktypes.Exclusive})
 		if why := next[*wire.LockReply](c).Why; why.Obstacle != locktable.OthersFirst || !slices.Equal(why.Elsewhere, want) {
 			t.Errorf("%+v, want %q elsewhere", why, want)
 		}

@@ -165,15 +165,6 @@ func TestTurnsOfTLS(t *testing.T) {
 	})
 }
 
-func TestClientsWithin(t *testing.T) {
-	for _, files := range []int{0, 1, 50, 100, 512, 10_000, 1 << 20} {
-		n := server.ClientsWithin(files)
-		if n < 1 || files > 100 && (n > files-48 || n < files*8/10-64) {
-			t.Errorf("%d files: %d clients", files, n)
-		}
-	}
-}
-
 // certificateOf borrows the certificate of a server for tests.
 func certificateOf(t *testing.T) tls.Certificate {
 	t.Helper()

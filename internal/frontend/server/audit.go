@@ -28,7 +28,7 @@ func (c *client) audit(a Audited) {
 	if who := c.who.Load(); who != nil {
 		a.Who = who.Name
 	}
-	a.Address = c.net.RemoteAddr().String()
+	a.Address = c.NetConn().RemoteAddr().String()
 	c.server.o.Events.Audit(a)
 }
 
@@ -44,9 +44,9 @@ func auditRecord(m wire.Message, first string, held []string) *Audited {
 			a.Name = a.Names[0]
 		}
 	}
-	if o, cmd := orderOf(m); cmd != nil {
+	if o, cmd := toCommand(m); cmd != nil {
 		a.Token, a.Trace = o.token, o.trace
-	} else if q, ok := queryOf(m); ok {
+	} else if q, ok := toQuery(m); ok {
 		a.Trace = q.trace
 	}
 	return a

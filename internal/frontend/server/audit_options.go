@@ -30,39 +30,18 @@ type AuditOptions struct {
 
 // auditOptions returns the options of a request.
 func auditOptions(m wire.Message) AuditOptions {
-	switch m := m.(type) {
-	case *wire.Open:
-		return AuditOptions{TTL: m.TTL.Milliseconds(), Grace: m.Grace.Milliseconds()}
-	case *wire.Close:
-		return AuditOptions{Session: m.Life.Index}
-	case *wire.Acquire:
-		return acquireOptions(m)
-	case *wire.Release:
-		return AuditOptions{Session: m.Request.Life.Index}
-	case *wire.Cancel:
-		return AuditOptions{Session: m.Request.Life.Index}
-	case *wire.SetValue:
-		return AuditOptions{Session: m.Request.Life.Index, Lease: m.Lease != wire.ID{}}
-	case *wire.RenewLease:
-		return AuditOptions{Lease: true, TTL: m.TTL.Milliseconds()}
-	case *wire.ReleaseLease:
-		return AuditOptions{Lease: true}
-	case *wire.TakeLease:
-		return AuditOptions{Lease: true, TTL: m.TTL.Milliseconds()}
-	case *wire.Break:
-		o := AuditOptions{Now: m.Now, By: m.By, BreakReason: m.Reason}
-		if !m.Now {
-			o.Grace = m.Grace.Milliseconds()
-		}
-		return o
-	case *wire.SetSlots:
-		return AuditOptions{Slots: m.Limit}
-	case *wire.Nominate:
-		return AuditOptions{Session: m.Request.Life.Index, Successor: m.Successor}
-	case *wire.Ready:
-		return AuditOptions{Session: m.Request.Life.Index}
+	if options := requestTypes[m.Type()].audit; options != nil {
+		return options(m)
 	}
 	return AuditOptions{}
+}
+
+func breakOptions(m *wire.Break) AuditOptions {
+	o := AuditOptions{Now: m.Now, By: m.By, BreakReason: m.Reason}
+	if !m.Now {
+		o.Grace = m.Grace.Milliseconds()
+	}
+	return o
 }
 
 func acquireOptions(m *wire.Acquire) AuditOptions {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -17,7 +18,7 @@ func (w *world) large(name string) {
 	for i := range 16 {
 		life := c.open(byte(100 + i))
 		m := c.acquire(life, 1, 0, name)
-		m.Mode, m.Value = wire.Shared, make([]byte, 64<<10)
+		m.Mode, m.Value = locktypes.Shared, make([]byte, 64<<10)
 		c.want(m, wire.Granted)
 	}
 }

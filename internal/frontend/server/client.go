@@ -7,31 +7,35 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockd/lockd/internal/frontend/server/conn"
+	"github.com/lockd/lockd/internal/frontend/server/fairqueue"
+	"github.com/lockd/lockd/internal/frontend/server/quota"
+	"github.com/lockd/lockd/internal/frontend/server/watch"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // client is the connection of a client.
 type client struct {
-	*stream
+	*conn.Stream
 	visitor
 	server   *Server
 	inFlight atomic.Int32
 	guest    bool // beyond the limit of clients, or of its identity: it may only read; used by the reader alone
 	closing  bool // rejectRemoved has scheduled the Goodbye; used only by the reader
 
-	lane        lane                   // guarded by the fair queue
-	connectedAs string                 // the identity for which the connection counts, "": none; guarded by the loads
-	topics      map[topic]subscription // guarded by the subscriptions
-	leases      int                    // of topics; guarded by the subscriptions
-	gone        bool                   // guarded by the subscriptions
+	flow   fairqueue.Flow[*command] // commands that wait in the fair queue
+	quota  quota.Conn               // counts the connection toward its identity's limit
+	topics map[topic]subscription   // guarded by the subscriptions
+	leases int                      // of topics; guarded by the subscriptions
+	gone   bool                     // guarded by the subscriptions
 
 	newestBreak atomic.Uint64 // highest token of a session hold whose break was queued; see noteBreak
 
 	reads, views *turns // made by the reader when they are first needed
 
-	watcher atomic.Pointer[watcher] // nil: the client does not watch
-	over    atomic.Bool             // nobody watches here any more
+	watcher atomic.Pointer[watch.Watcher] // nil: the client does not watch
+	over    atomic.Bool                   // nobody watches here any more
 }
 
 var errGoodbye = errors.New("server: the peer said goodbye")
@@ -41,35 +45,35 @@ const noPlace = "the node has as many connections as it may; try again in a seco
 
 // serveClient serves a client until its connection ends. A removed node sends a Welcome too,
 // because its node list lets a client with no other endpoint reach the cluster.
-func (s *Server) serveClient(ctx context.Context, conn *stream, hello *wire.Hello, guest bool) error {
-	boundSocket(conn.net)
-	c := &client{stream: conn, server: s, guest: guest}
-	c.prove(conn, hello)
+func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wire.Hello, guest bool) error {
+	limitSendBuffer(stream.NetConn())
+	c := &client{Stream: stream, server: s, guest: guest}
+	c.prove(stream, hello)
 	if _, err := c.identify(s); err != nil {
 		if s.o.Events.Audit != nil {
 			c.audit(Audited{Type: hello.Type(), Code: wire.Unauthenticated, Text: err.Error()})
 		}
-		return &closeError{wire.Unauthenticated, err.Error()}
+		return conn.NewCloseError(wire.Unauthenticated, err.Error())
 	}
-	defer s.loads.disconnect(c)
-	if who := c.who.Load(); !s.loads.connect(c, who) {
-		if c.guest = guest || hello.Visitor && s.admission.Visit(conn); !c.guest {
+	defer s.quotas.Disconnect(&c.quota)
+	if who := c.who.Load(); !s.quotas.Connect(&c.quota, who) {
+		if c.guest = guest || hello.Visitor && s.admission.Demote(stream); !c.guest {
 			text := fmt.Sprintf("%s has %d connections to this node, as many as it may", who.Name, who.AtMost.Connections)
-			return &closeError{wire.Overloaded, text}
+			return conn.NewCloseError(wire.Overloaded, text)
 		}
 	}
 	if c.guest {
-		conn.source.idle = guestIdle
+		stream.SetIdleTimeout(guestIdle)
 	}
 	clock := s.clock()
 	s.mu.Lock()
-	err := conn.push(s.welcoming(hello, clock), true)
+	err := stream.Send(s.welcoming(hello, clock), true)
 	s.clients[c] = struct{}{} // from here on it is told of changes
 	s.mu.Unlock()
 	defer c.close()
 	for err == nil {
 		var m wire.Message
-		if m, err = conn.read(); err == nil {
+		if m, err = stream.Read(); err == nil {
 			err = c.handle(ctx, m)
 		} else {
 			err = c.wrong(err)
@@ -81,7 +85,7 @@ func (s *Server) serveClient(ctx context.Context, conn *stream, hello *wire.Hell
 // close forgets the connection, and reports its sessions if the client has closed it and has no other one here. Those with a grace want it to
 // count in any case.
 func (c *client) close() {
-	byClient := c.closeReason() == nil && !c.server.draining.Load()
+	byClient := c.CloseReason() == nil && !c.server.draining.Load()
 	c.server.mu.Lock()
 	delete(c.server.clients, c)
 	c.server.mu.Unlock()
@@ -125,7 +129,7 @@ func (c *client) wrong(err error) error {
 func betweenNodes(t wire.Type) bool { return t >= wire.TypeDigest && t < wire.TypeReply }
 
 func foreign(t wire.Type) error {
-	return &closeError{wire.Unsupported, fmt.Sprintf("%s comes from nodes only", t)}
+	return conn.NewCloseError(wire.Unsupported, fmt.Sprintf("%s comes from nodes only", t))
 }
 
 // handle does what a message asks for. An error ends the connection.
@@ -133,11 +137,12 @@ func (c *client) handle(ctx context.Context, m wire.Message) error {
 	if removed := c.server.removed.Load(); removed != nil && m.Type() != wire.TypeStatus {
 		return c.rejectRemoved(m, removed)
 	}
-	if c.guest && !fitsGuest(m) {
-		if !c.server.loads.connect(c, c.who.Load()) || !c.server.admission.Settle(c.stream) {
+	if c.guest && !allowedForGuests(m.Type()) {
+		if !c.server.quotas.Connect(&c.quota, c.who.Load()) || !c.server.admission.Promote(c.Stream) {
 			return c.turnAway(m)
 		}
-		c.guest, c.source.idle = false, c.server.o.Limits.IdleTimeout
+		c.guest = false
+		c.SetIdleTimeout(c.server.o.Limits.IdleTimeout)
 	}
 	switch m := m.(type) {
 	case *wire.KeepAlive:
@@ -150,7 +155,7 @@ func (c *client) handle(ctx context.Context, m wire.Message) error {
 		}
 		return nil
 	case *wire.Hello:
-		return &closeError{wire.OutOfStep, "a second Hello"}
+		return conn.NewCloseError(wire.OutOfStep, "a second Hello")
 	case *wire.Goodbye:
 		return errGoodbye
 	case *wire.Unknown:
@@ -162,23 +167,16 @@ func (c *client) handle(ctx context.Context, m wire.Message) error {
 	if betweenNodes(m.Type()) {
 		return foreign(m.Type())
 	}
-	if o, cmd := orderOf(m); cmd != nil {
+	if o, cmd := toCommand(m); cmd != nil {
 		var ok bool
 		if o.audit, ok = c.authorize(ctx, m, &o); ok {
 			c.order(ctx, m.Type(), o, cmd)
 		}
-	} else if q, ok := queryOf(m); ok && !c.denies(m, q.id, q.name) {
+	} else if q, ok := toQuery(m); ok && !c.denies(m, q.id, q.name) {
 		q.who = c.who.Load()
 		c.query(ctx, q)
 	}
 	return nil // what a client does not send is passed over, as what is not known
-}
-
-// fitsGuest reports whether a message is what a guest may send: it leaves everything as it is and does not stay, or ends a lease that was left
-// behind.
-func fitsGuest(m wire.Message) bool {
-	_, cmd := orderOf(m)
-	return m.Type() == wire.TypeReleaseLease || cmd == nil && m.Type() != wire.TypeKeepAlive && m.Type() != wire.TypeWatch
 }
 
 // turnAway ends the connection of a guest that sent more than a read. A request gets a response
@@ -187,15 +185,15 @@ func (c *client) turnAway(m wire.Message) error {
 	if id, ok := requestID(m); ok {
 		c.refuse(m.Type(), id, refusal(wire.Overloaded, patience, noPlace))
 	}
-	return &closeError{wire.Overloaded, noPlace}
+	return conn.NewCloseError(wire.Overloaded, noPlace)
 }
 
 // requestID returns the ID of a command or query, and false for any other message.
 func requestID(m wire.Message) (id uint64, ok bool) {
-	if o, cmd := orderOf(m); cmd != nil {
+	if o, cmd := toCommand(m); cmd != nil {
 		return o.id, true
 	}
-	if q, ok := queryOf(m); ok {
+	if q, ok := toQuery(m); ok {
 		return q.id, true
 	}
 	return 0, false
@@ -240,7 +238,7 @@ func (c *client) refuse(t wire.Type, id uint64, v *verdict) {
 	}
 	c.send(v.failure(id))
 	if who := c.who.Load(); who != nil {
-		time.Sleep(c.server.loads.refusal(who)) // nothing is read meanwhile
+		time.Sleep(c.server.quotas.RecordRejection(who)) // nothing is read meanwhile
 	}
 }
 
@@ -249,7 +247,7 @@ func (c *client) order(ctx context.Context, t wire.Type, o order, change locktab
 	identity, v := c.withinRate(t)
 	if v == nil {
 		if v = c.admit(); v != nil && identity != "" {
-			c.server.loads.leave(identity)
+			c.server.quotas.EndCommand(identity)
 		}
 	}
 	if v != nil {
@@ -264,8 +262,8 @@ func (c *client) order(ctx context.Context, t wire.Type, o order, change locktab
 	if v = c.server.accepts(cmd); v == nil {
 		v = tooNew
 	}
-	if text := invalid(change); v == nil && text != "" {
-		v = refusal(wire.Invalid, 0, text)
+	if err := locktable.Validate(change); v == nil && err != nil {
+		v = refusal(wire.Invalid, 0, err.Error())
 	}
 	if v != nil {
 		c.server.finish(cmd, v)
@@ -275,7 +273,8 @@ func (c *client) order(ctx context.Context, t wire.Type, o order, change locktab
 		c.server.finish(cmd, c.namesTooMuch())
 		return
 	}
-	c.server.commands.enter(c, cmd)
+	cmd.entered = true
+	c.server.commands.Push(cmd.identity, &c.flow, cmd, len(cmd.entry.Data))
 }
 
 func (c *client) front() *Server { return c.server }
@@ -283,7 +282,7 @@ func (c *client) front() *Server { return c.server }
 // answer implements asker. What the answer names is listened for before it is sent.
 func (c *client) answer(cmd *command, v *verdict) {
 	if cmd.identity != "" {
-		c.server.loads.leave(cmd.identity)
+		c.server.quotas.EndCommand(cmd.identity)
 	}
 	c.leaves(Request{Type: cmd.kind, Code: v.outcome.Code, Name: cmd.order.name, Span: cmd.span}, cmd.arrived)
 	c.auditCommand(cmd, v)
@@ -326,14 +325,14 @@ func (c *client) hear(cmd *command, v *verdict) {
 
 // tell queues an event of a session. Events and answers to KeepAlives share the urgent queue, so they keep their order.
 func (c *client) tell(event wire.Message) {
-	if err := c.push(event, true); err != nil {
+	if err := c.Send(event, true); err != nil {
 		c.server.o.Logger.Error("an event does not fit a message", "type", event.Type().String(), "error", err)
 	}
 }
 
 // send queues an answer.
 func (c *client) send(m wire.Message) {
-	if err := c.push(m, false); err != nil {
+	if err := c.Send(m, false); err != nil {
 		c.server.o.Logger.Error("an answer does not fit a message", "type", m.Type().String(), "error", err)
 	}
 }

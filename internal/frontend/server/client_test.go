@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -78,7 +79,7 @@ func TestWrongCommands(t *testing.T) {
 		foreign := other.want(other.acquire(stranger, 1, 0, "b"), wire.Granted)
 		slots := func(limit uint32) *wire.Acquire {
 			m := c.acquire(life, 50, 0, "s")
-			m.Mode, m.Limit = wire.Slot, limit
+			m.Mode, m.Limit = locktypes.Slot, limit
 			return m
 		}
 		with := func(change func(m *wire.Acquire)) wire.Message {
@@ -162,7 +163,7 @@ func TestExpiredSession(t *testing.T) {
 		c := w.connect(1)
 		life := c.open(1)
 		w.expire(life)
-		if e := next[*wire.SessionEnded](c); e.Life != life || e.How != wire.How(3) {
+		if e := next[*wire.SessionEnded](c); e.Life != life || e.How != locktypes.How(3) {
 			t.Errorf("%+v", e)
 		}
 		c.want(c.acquire(life, 1, 0, "a"), wire.SessionUnknown)
@@ -254,7 +255,7 @@ func TestDiskFull(t *testing.T) {
 				w.set(func() { w.nodes[full].full = errors.New("3 MiB are left on the disk") })
 				for _, m := range []wire.Message{
 					&wire.Open{ID: 91, Session: wire.ID{3}, TTL: time.Second}, &wire.SetValue{ID: 91, Request: wire.Request{Life: life, Seq: 9}, Name: "a"},
-					&wire.Acquire{ID: 91, Request: wire.Request{Life: life, Seq: 9}, Names: []string{"b"}, Mode: wire.Shared},
+					&wire.Acquire{ID: 91, Request: wire.Request{Life: life, Seq: 9}, Names: []string{"b"}, Mode: locktypes.Shared},
 					&wire.TakeLease{ID: 91, Name: "a", Token: 1, NewLease: wire.ID{1}, TTL: time.Hour},
 				} {
 					c.send(m)

@@ -60,7 +60,7 @@ func refusal(code wire.Code, wait time.Duration, text string) *verdict {
 }
 
 func (v *verdict) failure(id uint64) *wire.Failure {
-	return &wire.Failure{ID: id, Code: v.outcome.Code, Known: v.known, Wait: v.wait, Text: clip(v.text)}
+	return &wire.Failure{ID: id, Code: v.outcome.Code, Known: v.known, Wait: v.wait, Text: wire.TruncateText(v.text)}
 }
 
 // accepts counts a command among what is pending, and says why if it is not to be passed on.
@@ -99,7 +99,9 @@ func (s *Server) repeats(cmd *command) (again bool) {
 // finish gives a command its verdict.
 func (s *Server) finish(cmd *command, v *verdict) {
 	s.pending.Add(-int64(len(cmd.entry.Data)))
-	s.commands.leave(cmd)
+	if cmd.entered {
+		s.commands.Done(len(cmd.entry.Data))
+	}
 	if c, ok := cmd.asker.(*client); ok {
 		v = c.overQuota(cmd, v)
 	}
@@ -116,7 +118,10 @@ func (s *Server) propose(cmd *command) {
 }
 
 // Decided tells that the command has come through the log, or is stuck in it.
-func (cmd *command) Decided() { cmd.asker.front().workers.settle(cmd) }
+func (cmd *command) Decided() { cmd.asker.front().workers.Submit(cmd) }
+
+// Run implements [conn.Task]. It responds to a command whose proposal has completed.
+func (cmd *command) Run(ctx context.Context) { cmd.asker.front().settle(ctx, cmd) }
 
 // settle tells what became of a command that was proposed.
 func (s *Server) settle(ctx context.Context, cmd *command) {

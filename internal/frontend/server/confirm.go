@@ -59,7 +59,7 @@ func (k *keepAlives) decided(m *wire.DigestAnswer) {
 	k.mu.Unlock()
 	relayed := *m
 	relayed.Batch = sent.number
-	if err := sent.from.push(&relayed, true); err != nil {
+	if err := sent.from.Send(&relayed, true); err != nil {
 		k.server.o.Logger.Error("answers to KeepAlives do not fit a message", "error", err)
 	}
 }

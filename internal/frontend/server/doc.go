@@ -7,7 +7,17 @@
 // A Server is told of applied entries (Applied), of a snapshot that has replaced the state (Installed), of changes of the role (Standing), and
 // of the leader's answers to KeepAlives (Answers).
 //
+// # Subpackages
+//
+//   - admission limits the number of connections.
+//   - conn reads and writes frames, and bounds the memory of their buffers.
+//   - fairqueue schedules commands fairly among identities and connections.
+//   - quota enforces the request rate and the connection limit of each identity.
+//   - watch delivers lock events to watchers.
+//
 // # The way of a request
+//
+// The table in requests.go describes every request type.
 //
 //   - A command goes into the log if this node leads. Otherwise it goes to the leader, in a Forward over the one connection that the node has
 //     to it. It is sent once: when that connection breaks, the outcome is unknown, and the client repeats the command. Commands wait while
@@ -30,10 +40,8 @@
 //
 // # Watching
 //
-// A server keeps the events of late (event_log.go), whether somebody watches or not. Who watches (watcher.go) knows how far it was told, and takes what
-// follows from there when its connection has room: a slow one costs a number and a small buffer. When the log of events does not go back that far, it is
-// told the state instead. One goroutine finds out whom an event concerns (watches.go), and another one writes to them. So entries are applied, and all
-// others are served, without waiting for those who watch.
+// Package watch keeps the recent events and delivers them. Watching connections have their own
+// worker, so they delay neither the application of entries nor other clients.
 //
 // # Limits
 //

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -29,7 +30,7 @@ func FuzzConnection(f *testing.F) {
 	request := wire.Request{Life: life, Seq: 1}
 	f.Add(byte(0), encoded(f, hello(), &wire.Open{ID: 1, Session: wire.ID{1}, TTL: time.Second}))
 	f.Add(byte(1), encoded(f, &wire.Open{ID: 1, Session: wire.ID{1}, TTL: time.Second}, &wire.KeepAlive{Life: life, Number: 1},
-		&wire.Acquire{ID: 2, Request: request, Names: []string{"a"}, Mode: wire.Exclusive, Wait: wire.Forever},
+		&wire.Acquire{ID: 2, Request: request, Names: []string{"a"}, Mode: locktypes.Exclusive, Wait: wire.Forever},
 		&wire.Release{ID: 3, Request: request, Name: "a", Token: 1001}, &wire.Cancel{ID: 4, Request: request, Target: 1, Name: "a"},
 		&wire.SetValue{ID: 5, Request: request, Name: "a"}, &wire.Close{ID: 6, Life: life}))
 	f.Add(byte(1), encoded(f, &wire.RenewLease{ID: 1, Name: "a"}, &wire.ReleaseLease{ID: 2, Name: "a"}, &wire.TakeLease{ID: 3, Name: "a"},

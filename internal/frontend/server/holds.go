@@ -19,7 +19,7 @@ func (c *client) authorize(ctx context.Context, m wire.Message, o *order) (recor
 	if c.denies(m, o.id, o.name) {
 		return nil, false
 	}
-	need, who := rights[m.Type()], c.who.Load()
+	need, who := requestTypes[m.Type()].permission, c.who.Load()
 	restricted := need.scope == wholeHold && who != nil && !mayAll(who, need.verb, "")
 	auditing := c.server.o.Events.Audit != nil
 	var held holdLookup
@@ -74,10 +74,7 @@ func (s *Server) lookUpHold(name string, token uint64) (h holdLookup) {
 
 // respondNoHold sends the response that the lock table gives for a hold that does not exist.
 func (c *client) respondNoHold(t wire.Type, id uint64, held holdLookup, record *Audited) {
-	outcome := wire.Outcome{Code: wire.Gone}
-	if t == wire.TypeSetValue || t == wire.TypeNominate {
-		outcome.Code = wire.NotHeld
-	}
+	outcome := wire.Outcome{Code: requestTypes[t].noHold}
 	c.auditOutcome(record, &verdict{outcome: outcome})
 	if t == wire.TypeBreak {
 		outcome.Token = held.newest

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -193,7 +194,7 @@ func TestGetFindsALeaseBeyondTheHolderLimit(t *testing.T) {
 		var token uint64
 		for id := range byte(3) {
 			m := a.acquire(a.private(id+1), 1, 0, "x")
-			m.Mode, m.Lease, m.LeaseTTL = wire.Shared, wire.ID{id + 1}, time.Hour
+			m.Mode, m.Lease, m.LeaseTTL = locktypes.Shared, wire.ID{id + 1}, time.Hour
 			token = a.want(m, wire.Granted).Token
 		}
 		for id, want := range map[wire.ID][]uint64{{3}: {token}, {4}: nil} {

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
@@ -67,7 +68,7 @@ func TestRulesAreThoseOfTheTable(t *testing.T) {
 			if m.Names = [][]string{{"a"}, {"a"}, {"a", "b"}, {"a", "a"}, {}, {""}, {"\x7f"}, {"ä\u0085"}}[r.IntN(8)]; r.IntN(4) == 0 {
 				m.Reentrant = true
 			}
-			m.Mode, m.Limit = wire.Mode(r.IntN(5)), [...]uint32{0, 0, 0, 1, locktable.SlotsMax, locktable.SlotsMax + 1}[r.IntN(6)]
+			m.Mode, m.Limit = locktypes.Mode(r.IntN(5)), [...]uint32{0, 0, 0, 1, locktable.SlotsMax, locktable.SlotsMax + 1}[r.IntN(6)]
 			m.Delay = pick(0, 0, locktable.DelayMax, locktable.DelayMax+1)
 			if r.IntN(4) == 0 {
 				m.Lease, m.LeaseTTL = wire.ID{byte(r.IntN(2))}, pick(1, locktable.LeaseMin, locktable.LeaseMax, locktable.LeaseMax+1)

@@ -187,7 +187,7 @@ func (k *keepAlives) flush() {
 }
 
 func (k *keepAlives) hand(to *link, m wire.Message) {
-	if err := to.push(m, true); err != nil {
+	if err := to.Send(m, true); err != nil {
 		k.server.o.Logger.Error("KeepAlives do not fit a message", "error", err)
 	}
 	if m.Type() == wire.TypeDigest {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/frontend/server/conn"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/raft"
 )
@@ -16,7 +17,7 @@ const forwardBytes = 512 << 10
 
 // link is this node's connection to the leader. It takes commands, which go out in as few messages as the connection makes of them.
 type link struct {
-	*stream
+	*conn.Stream
 	server *Server
 	peer   raft.PeerID
 	unctx  func() bool // lets go of the ctx that the connection ends with
@@ -57,14 +58,15 @@ func (s *Server) dialLink(ctx context.Context, leader raft.PeerID) (*link, error
 	if err != nil {
 		return nil, err
 	}
-	l := &link{stream: newStream(c, &s.workers, &s.nodeLimits, nil), server: s, peer: leader, sent: make(map[uint64]*forward)}
-	l.fill, l.greedy = l.frame, true
+	l := &link{Stream: conn.NewStream(c, s.workers, &s.nodeLimits, nil), server: s, peer: leader, sent: make(map[uint64]*forward)}
+	l.SetFill(l.frame)
+	l.DisableBackpressure()
 	l.look = time.AfterFunc(time.Hour, l.check)
 	l.look.Stop()
-	l.unctx = context.AfterFunc(ctx, l.drop)
+	l.unctx = context.AfterFunc(ctx, l.Close)
 	if err := l.greet(); err != nil {
 		l.unctx()
-		l.drop()
+		l.Close()
 		return nil, err
 	}
 	return l, nil
@@ -72,7 +74,7 @@ func (s *Server) dialLink(ctx context.Context, leader raft.PeerID) (*link, error
 
 // greet sends the Hello and reads the Welcome.
 func (l *link) greet() error {
-	_ = l.net.SetDeadline(time.Now().Add(linkTimeout)) // of a closed connection: writing tells
+	_ = l.NetConn().SetDeadline(time.Now().Add(linkTimeout)) // of a closed connection: writing tells
 	cluster, incarnation := l.server.o.Cluster()
 	hello, err := wire.Append(nil, &wire.Hello{
 		Magic: wire.Magic, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax, Role: wire.RoleNode, Cluster: cluster,
@@ -81,11 +83,11 @@ func (l *link) greet() error {
 	if err != nil {
 		return err
 	}
-	if _, err := l.net.Write(hello); err != nil {
+	if _, err := l.NetConn().Write(hello); err != nil {
 		return err
 	}
-	l.in.Limit(wire.FrameMax)
-	m, err := l.in.Read()
+	l.SetMaxFrameSize(wire.FrameMax)
+	m, err := l.ReadHandshake()
 	if err != nil {
 		return err
 	}
@@ -95,12 +97,12 @@ func (l *link) greet() error {
 			return fmt.Errorf("node %d of cluster %s is there", m.Node, m.Cluster)
 		}
 	case *wire.Goodbye:
-		return &closeError{m.Code, m.Text}
+		return conn.NewCloseError(m.Code, m.Text)
 	default:
 		return fmt.Errorf("it answers with %s", m.Type())
 	}
-	l.source.hello = true
-	return l.net.SetDeadline(time.Time{})
+	l.EndHandshake()
+	return l.NetConn().SetDeadline(time.Time{})
 }
 
 // take takes a command, to be sent once. It reports false if the link is down.
@@ -111,7 +113,7 @@ func (l *link) take(cmd *command) bool {
 		return false
 	}
 	l.queue = append(l.queue, cmd)
-	l.wake()
+	l.Wake()
 	return true
 }
 
@@ -131,7 +133,7 @@ func (l *link) frame(b []byte) []byte {
 	if l.queue = l.queue[n:]; len(l.queue) == 0 {
 		l.queue = nil
 	} else {
-		l.wake()
+		l.Wake()
 	}
 	m := &wire.Forward{Commands: make([]wire.Command, n)}
 	for i, cmd := range batch.commands {
@@ -147,7 +149,7 @@ func (l *link) frame(b []byte) []byte {
 	framed, err := wire.Append(b, m)
 	if err != nil {
 		l.server.o.Logger.Error("commands do not fit a message", "commands", n, "error", err)
-		l.drop() // which answers them
+		l.Close() // which answers them
 		return b
 	}
 	return framed
@@ -156,9 +158,9 @@ func (l *link) frame(b []byte) []byte {
 // serve passes on what the leader answers, until the connection is over.
 func (l *link) serve() error {
 	defer l.unctx()
-	defer l.drop()
+	defer l.Close()
 	for {
-		m, err := l.read()
+		m, err := l.Read()
 		if err != nil {
 			return err
 		}
@@ -169,7 +171,7 @@ func (l *link) serve() error {
 		case *wire.DigestAnswer:
 			l.server.keepAlives.answered(l, m)
 		case *wire.Goodbye:
-			return &closeError{m.Code, m.Text}
+			return conn.NewCloseError(m.Code, m.Text)
 		}
 	}
 }
@@ -211,7 +213,7 @@ func (l *link) answeredAt(batch, place uint64) *command {
 	if sent.left--; sent.left == 0 {
 		delete(l.sent, batch)
 		if l.retired != nil && len(l.sent) == 0 {
-			l.drop()
+			l.Close()
 		}
 	}
 	return cmd
@@ -258,12 +260,12 @@ func (l *link) check() {
 	case l.probed.IsZero():
 		l.probed = now
 		l.last++
-		_ = l.push(&wire.Forward{Batch: l.last, Commands: make([]wire.Command, 1)}, true) // it fits
+		_ = l.Send(&wire.Forward{Batch: l.last, Commands: make([]wire.Command, 1)}, true) // it fits
 		l.lookIn(linkSilence)
 	case now.Sub(l.probed) < linkSilence:
 		l.lookIn(linkSilence - now.Sub(l.probed))
 	default:
-		l.dismiss(&closeError{wire.TooSlow, "the leader was silent for " + (2 * linkSilence).String()})
+		l.Abort(conn.NewCloseError(wire.TooSlow, "the leader was silent for "+(2*linkSilence).String()))
 	}
 }
 
@@ -274,9 +276,9 @@ func (l *link) retire() {
 	switch {
 	case l.retired != nil:
 	case len(l.sent) == 0 && len(l.queue) == 0:
-		l.drop()
+		l.Close()
 	default:
-		l.retired = time.AfterFunc(linkRetired, l.drop)
+		l.retired = time.AfterFunc(linkRetired, l.Close)
 	}
 }
 

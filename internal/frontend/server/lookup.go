@@ -1,6 +1,7 @@
 package server
 
 import (
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -37,8 +38,8 @@ func lengthOf(names []string) (n int) {
 	return n
 }
 
-func checkTokens(t *locktable.Table, ask *wire.CheckTokens) []wire.Check {
-	checks := make([]wire.Check, len(ask.Tokens))
+func checkTokens(t *locktable.Table, ask *wire.CheckTokens) []locktypes.Check {
+	checks := make([]locktypes.Check, len(ask.Tokens))
 	for i, token := range ask.Tokens {
 		checks[i] = t.CheckToken(token.Name, token.Token)
 	}

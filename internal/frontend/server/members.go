@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/frontend/server/conn"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/raft"
 )
@@ -20,7 +21,7 @@ const removedClientGrace = 100 * time.Millisecond
 type members struct {
 	mu     sync.Mutex // guards the fields below; acquired before a stream's mutex
 	config raft.Config
-	links  map[*stream]raft.PeerID
+	links  map[*conn.Stream]raft.PeerID
 }
 
 // includes reports whether a node may have a link. The caller holds mu.
@@ -28,12 +29,12 @@ func (m *members) includes(id raft.PeerID) bool {
 	return len(m.config.Voters) == 0 || m.config.Contains(id)
 }
 
-func notMember() *closeError {
-	return &closeError{wire.Forbidden, "the sender is not a member of this cluster"}
+func notMember() *conn.CloseError {
+	return conn.NewCloseError(wire.Forbidden, "the sender is not a member of this cluster")
 }
 
 // add registers the link of another node, or returns an error if that node is not a member.
-func (m *members) add(conn *stream, hello *wire.Hello) error {
+func (m *members) add(stream *conn.Stream, hello *wire.Hello) error {
 	id := raft.PeerID{Node: raft.NodeID(hello.Node), Incarnation: hello.Directory}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -41,25 +42,25 @@ func (m *members) add(conn *stream, hello *wire.Hello) error {
 		return notMember()
 	}
 	if m.links == nil {
-		m.links = make(map[*stream]raft.PeerID)
+		m.links = make(map[*conn.Stream]raft.PeerID)
 	}
-	m.links[conn] = id
+	m.links[stream] = id
 	return nil
 }
 
 // remove unregisters a link that has ended.
-func (m *members) remove(conn *stream) {
+func (m *members) remove(stream *conn.Stream) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.links, conn)
+	delete(m.links, stream)
 }
 
 // evict closes a link unless it has ended or its node is a member again.
-func (m *members) evict(conn *stream) {
+func (m *members) evict(stream *conn.Stream) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if id, open := m.links[conn]; open && !m.includes(id) {
-		conn.leave(notMember())
+	if id, open := m.links[stream]; open && !m.includes(id) {
+		stream.Shutdown(notMember())
 	}
 }
 
@@ -70,9 +71,9 @@ func (s *Server) SetMembers(c raft.Config) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.config = c
-	for conn, id := range m.links {
+	for stream, id := range m.links {
 		if !m.includes(id) {
-			time.AfterFunc(removedLinkGrace, func() { m.evict(conn) })
+			time.AfterFunc(removedLinkGrace, func() { m.evict(stream) })
 		}
 	}
 }
@@ -88,25 +89,25 @@ func (s *Server) SetRemoved(reason error) {
 		s.removed.Store(nil)
 		return
 	}
-	goodbye := &closeError{wire.ShuttingDown, reason.Error()}
+	goodbye := conn.NewCloseError(wire.ShuttingDown, reason.Error())
 	s.removed.Store(goodbye)
 	for c := range s.clients {
-		c.leave(goodbye)
+		c.Shutdown(goodbye)
 	}
 }
 
 // rejectRemoved handles a message on a removed node. A request fails explicitly before the
 // connection closes, because the client would otherwise have to assume that it was executed.
-func (c *client) rejectRemoved(m wire.Message, goodbye *closeError) error {
+func (c *client) rejectRemoved(m wire.Message, goodbye *conn.CloseError) error {
 	if !c.closing {
 		c.closing = true
-		time.AfterFunc(removedClientGrace, func() { c.leave(goodbye) })
+		time.AfterFunc(removedClientGrace, func() { c.Shutdown(goodbye) })
 	}
 	if m.Type() == wire.TypeGoodbye {
 		return errGoodbye
 	}
 	if id, ok := requestID(m); ok {
-		c.refuse(m.Type(), id, refusal(goodbye.code, 0, goodbye.text))
+		c.refuse(m.Type(), id, refusal(goodbye.Code, 0, goodbye.Text))
 	}
 	return nil
 }

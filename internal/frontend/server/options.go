@@ -142,7 +142,6 @@ const (
 	// linkRetired is how long the answers of a former leader are waited for. One that lives gives them at once; what one that was
 	// stopped or cut off was sent has to be repeated, and until the client is told it waits.
 	linkRetired = 50 * time.Millisecond
-	lingerFor   = time.Second     // for a peer to close its side after a Goodbye
 	guestIdle   = 5 * time.Second // without a request, after which a guest is closed
 
 	handshakesMost = 256 // of TLS, at one time

@@ -5,13 +5,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/frontend/server/conn"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // peer is the connection of another node, which takes this one for the leader.
 type peer struct {
-	*stream
+	*conn.Stream
 	server *Server
 	node   uint64
 
@@ -26,25 +27,23 @@ type result struct {
 }
 
 // servePeer serves another node until its connection is over.
-func (s *Server) servePeer(conn *stream, hello *wire.Hello) error {
-	if err := s.members.add(conn, hello); err != nil {
+func (s *Server) servePeer(stream *conn.Stream, hello *wire.Hello) error {
+	if err := s.members.add(stream, hello); err != nil {
 		return err
 	}
-	defer s.members.remove(conn)
-	conn.mu.Lock()
-	conn.limits, conn.source.idle, conn.buffers = &s.nodeLimits, 0, nil
-	conn.mu.Unlock()
-	p := &peer{stream: conn, server: s, node: hello.Node}
-	conn.fill = p.frames
+	defer s.members.remove(stream)
+	stream.Reconfigure(&s.nodeLimits, nil)
+	p := &peer{Stream: stream, server: s, node: hello.Node}
+	stream.SetFill(p.frames)
 	s.count()
 	clock := s.clock()
 	s.mu.Lock()
 	welcome := s.welcoming(hello, clock)
 	s.mu.Unlock()
-	err := conn.push(welcome, true)
+	err := stream.Send(welcome, true)
 	for err == nil {
 		var m wire.Message
-		if m, err = conn.read(); err == nil {
+		if m, err = stream.Read(); err == nil {
 			err = p.handle(m)
 		}
 	}
@@ -55,7 +54,7 @@ func (s *Server) servePeer(conn *stream, hello *wire.Hello) error {
 func (p *peer) wrong(err error) error {
 	if body, ok := err.(*wire.BodyError); ok { //nolint:errorlint // as the Reader returns it
 		p.server.malformed(body.Type)
-		return &closeError{wire.Malformed, err.Error()}
+		return conn.NewCloseError(wire.Malformed, err.Error())
 	}
 	return err
 }
@@ -71,10 +70,10 @@ func (p *peer) handle(m wire.Message) error {
 	case *wire.Goodbye:
 		return errGoodbye
 	case *wire.Hello:
-		return &closeError{wire.OutOfStep, "a second Hello"}
+		return conn.NewCloseError(wire.OutOfStep, "a second Hello")
 	case *wire.Unknown: // of a later version, which means nothing to this one
 	default:
-		return &closeError{wire.Unsupported, fmt.Sprintf("%s comes from clients only", m.Type())}
+		return conn.NewCloseError(wire.Unsupported, fmt.Sprintf("%s comes from clients only", m.Type()))
 	}
 	return nil
 }
@@ -110,7 +109,7 @@ func (p *peer) check(cmd *command) *verdict {
 	if cmd.order.grows, ok = forwardable(decoded); !ok {
 		return refusal(wire.Unsupported, 0, "only the leader decides this")
 	}
-	if invalid(decoded) != "" { // nodes of older builds send it on
+	if locktable.Validate(decoded) != nil { // nodes of older builds send it on
 		return refusal(wire.Invalid, 0, "")
 	}
 	return nil
@@ -123,7 +122,7 @@ func (p *peer) answer(cmd *command, v *verdict) {
 	p.mu.Lock()
 	p.results = append(p.results, result{cmd.batch, wire.Result{Place: cmd.place, Index: v.index, Known: v.known, Outcome: v.outcome}})
 	p.mu.Unlock()
-	p.wake()
+	p.Wake()
 	p.server.answered()
 }
 
@@ -141,7 +140,7 @@ func (p *peer) frames(b []byte) []byte {
 		framed, err := wire.Append(b, m)
 		if err != nil {
 			p.server.o.Logger.Error("results do not fit a message", "error", err)
-			p.drop() // the other node tells its clients that nobody knows
+			p.Close() // the other node tells its clients that nobody knows
 			return b
 		}
 		b = framed

@@ -27,34 +27,6 @@ type query struct {
 	span    trace.Span
 }
 
-// queryOf returns the query that a message is; ok is false if it is none.
-func queryOf(m wire.Message) (q *query, ok bool) {
-	q = &query{asked: m}
-	switch m := m.(type) {
-	case *wire.CheckTokens:
-		q.id, q.trace = m.ID, m.Trace
-	case *wire.Get:
-		q.id, q.trace, q.stale, q.name = m.ID, m.Trace, m.Stale, m.Name
-	case *wire.List:
-		q.id, q.trace, q.stale = m.ID, m.Trace, m.Stale
-	case *wire.GetSession:
-		q.id, q.trace, q.stale = m.ID, m.Trace, m.Stale
-	case *wire.ListSessions:
-		q.id, q.trace, q.stale = m.ID, m.Trace, m.Stale
-	case *wire.Status:
-		q.id, q.trace, q.stale = m.ID, m.Trace, true
-	case *wire.History:
-		q.id, q.trace, q.stale, q.name = m.ID, m.Trace, true, m.Name
-	case *wire.Top:
-		q.id, q.trace, q.stale = m.ID, m.Trace, true
-	case *wire.Watch:
-		q.id, q.trace, q.name = m.ID, m.Trace, m.Name
-	default:
-		return nil, false
-	}
-	return q, true
-}
-
 // turns are queries of one connection that are answered one after the other, so that no more than one answer at a time is larger
 // than what the client has room for. Their goroutine exists only while there are any.
 type turns struct {
@@ -67,7 +39,7 @@ type turns struct {
 func (c *client) query(ctx context.Context, q *query) {
 	identity, v := c.withinRate(q.asked.Type())
 	if identity != "" {
-		c.server.loads.leaveRead(identity)
+		c.server.quotas.EndQuery(identity)
 	}
 	if v == nil {
 		v = c.admit()
@@ -118,7 +90,7 @@ func (c *client) serveQueries(ctx context.Context, queries []*query) {
 		refused = c.server.readIndex(ctx)
 	}
 	for _, q := range queries {
-		if err := c.waitRoom(); err != nil {
+		if err := c.WaitWritable(); err != nil {
 			refused = refusal(wire.ShuttingDown, 0, "the connection is being closed")
 		}
 		v := refused
@@ -138,16 +110,41 @@ func (c *client) serveQueries(ctx context.Context, queries []*query) {
 		}
 		endSpan(q.span, v)
 		c.leaves(Request{Type: q.asked.Type(), Code: v.outcome.Code, Name: q.name, Span: q.span}, q.arrived)
-		if sizeOf(m) < largeBytes {
+		if minSize(m) < largeResponseBytes {
 			c.send(m)
 		} else {
-			c.server.buffers.takeIn(c.stream, func() { c.send(m) })
+			c.server.buffers.Admit(c.Stream, func() { c.send(m) })
 		}
 		if watches && v.outcome.Code == wire.OK {
-			c.wake() // behind the answer
+			c.Wake() // behind the answer
 		}
 		c.server.answered()
 	}
+}
+
+// largeResponseBytes is the size from which a response waits for space in the buffer budget.
+const largeResponseBytes = 64 << 10
+
+// minSize returns a lower bound for the encoded size of a response.
+func minSize(m wire.Message) (n int) {
+	switch m := m.(type) {
+	case *wire.LockReply:
+		for i := range m.Lock.Holders {
+			n += len(m.Lock.Holders[i].Value) + len(m.Lock.Holders[i].Metadata)
+		}
+		for i := range m.Lock.Waiters {
+			n += len(m.Lock.Waiters[i].Value) + len(m.Lock.Waiters[i].Metadata)
+		}
+	case *wire.SessionReply:
+		for i := range m.Sessions {
+			n += len(m.Sessions[i].Metadata)
+		}
+	case *wire.ListReply:
+		for i := range m.Locks {
+			n += len(m.Locks[i].Name)
+		}
+	}
+	return n
 }
 
 // readIndex waits until this node has applied all that was answered anywhere before.

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -28,10 +29,10 @@ func TestReads(t *testing.T) {
 					{Name: "jobs/a", Token: held.Token}, {Name: "jobs/a", Token: held.Token - 1}, {Name: "nothing", Token: 1},
 				}})
 				checks := next[*wire.TokensReply](c)
-				want := fmt.Sprint([]wire.Check{
-					{Validity: wire.Valid, Newest: held.Token, Floor: held.Token},
-					{Validity: wire.Stale, Newest: held.Token, Floor: held.Token},
-					{Validity: wire.Free},
+				want := fmt.Sprint([]locktypes.Check{
+					{Validity: locktypes.Valid, Newest: held.Token, Floor: held.Token},
+					{Validity: locktypes.Stale, Newest: held.Token, Floor: held.Token},
+					{Validity: locktypes.Free},
 				})
 				if fmt.Sprint(checks.Checks) != want || checks.Index == 0 {
 					t.Errorf("%+v, want %v", checks, want)
@@ -166,7 +167,7 @@ func TestRepliesFitAFrame(t *testing.T) {
 		}
 		for i := range 20 {
 			m := c.acquire(lives[i], 1, 0, "a")
-			m.Mode, m.Value, m.Metadata = wire.Shared, make([]byte, 64<<10), make([]byte, 4096)
+			m.Mode, m.Value, m.Metadata = locktypes.Shared, make([]byte, 64<<10), make([]byte, 4096)
 			c.want(m, wire.Granted)
 		}
 		c.want(c.acquire(lives[50], 1, wire.Forever, "a"), wire.Queued)

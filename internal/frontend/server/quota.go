@@ -20,8 +20,7 @@ func (c *client) withinRate(t wire.Type) (name string, v *verdict) {
 	if who == nil {
 		return "", nil
 	}
-	urgent := t == wire.TypeRelease || t == wire.TypeCancel || t == wire.TypeClose || t == wire.TypeReleaseLease || t == wire.TypeRenewLease
-	if wait := c.server.loads.enter(who, urgent); wait > 0 {
+	if wait := c.server.quotas.Admit(who, requestTypes[t].urgent); wait > 0 {
 		return "", refusal(wire.Overloaded, wait, fmt.Sprintf("%s makes %d requests per second, as many as it may", who.Name, who.AtMost.Requests))
 	}
 	return who.Name, nil
@@ -90,7 +89,7 @@ func (s *Server) Identities() (all []Identity) {
 	})
 	for _, name := range slices.Sorted(maps.Keys(has)) {
 		i := Identity{Name: name, Has: has[name]}
-		s.loads.tell(&i.Has, name)
+		i.Has.Requests, i.Has.Connections = s.quotas.Usage(name)
 		if who := rules.Identity(name); who != nil {
 			i.May = who.AtMost
 		}

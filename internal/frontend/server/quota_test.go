@@ -12,6 +12,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -92,7 +93,7 @@ func TestQuotas(t *testing.T) {
 	acquire := func(c *client, name string) string {
 		seqs[c]++
 		return c.outcome(&wire.Acquire{
-			ID: c.next(), Request: wire.Request{Life: lives[c], Seq: seqs[c]}, Names: []string{name}, Mode: wire.Exclusive, Wait: wire.Forever, Owner: seqs[c],
+			ID: c.next(), Request: wire.Request{Life: lives[c], Seq: seqs[c]}, Names: []string{name}, Mode: locktypes.Exclusive, Wait: wire.Forever, Owner: seqs[c],
 		})
 	}
 	one, other, third, mail := w.asOn(0, "billing"), w.asOn(1, "billing"), w.asOn(1, "billing"), w.asOn(1, "mail")

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
@@ -48,7 +49,7 @@ func (h *revocableHold) breakAndEnd() {
 func (h *revocableHold) wantRevoked(c *client, pending bool) {
 	c.t.Helper()
 	r := next[*wire.Revoked](c)
-	if r.Life != h.life || r.Token != h.token || r.How != wire.Broken || r.Pending != pending {
+	if r.Life != h.life || r.Token != h.token || r.How != locktypes.Broken || r.Pending != pending {
 		c.t.Fatalf("got %+v, want a revocation of token %d with pending %t", r, h.token, pending)
 	}
 }

@@ -28,8 +28,8 @@ func BenchmarkRules(b *testing.B) {
 				}
 				name, _ := c.withinRate(m.Type())
 				c.onBehalf(change)
-				c.server.loads.count(name)
-				c.server.loads.leave(name)
+				c.server.quotas.RecordApplied(name)
+				c.server.quotas.EndCommand(name)
 			}
 			acquire, acquired := &wire.Acquire{Names: []string{"jobs/nightly"}}, &locktable.Acquire{}
 			release, released := &wire.Release{Name: "jobs/nightly"}, &locktable.Release{}

@@ -7,6 +7,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockd/lockd/internal/frontend/server/admission"
+	"github.com/lockd/lockd/internal/frontend/server/conn"
+	"github.com/lockd/lockd/internal/frontend/server/fairqueue"
+	"github.com/lockd/lockd/internal/frontend/server/quota"
+	"github.com/lockd/lockd/internal/frontend/server/watch"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -16,19 +21,20 @@ import (
 // Server is the client-facing server of a node. See the package's documentation for how it is driven.
 type Server struct {
 	o             Options
-	nodeLimits    Limits // of connections between nodes
+	clientLimits  conn.Limits
+	nodeLimits    conn.Limits // for connections between nodes
 	subscriptions *subscriptions
-	watches       *watches
-	commands      fairQueue
+	watches       *watch.Hub
+	commands      *fairqueue.Queue[*command]
 	routes        routes
 	keepAlives    keepAlives
-	workers       workers
-	tellers       workers // of those who watch: however many they are, others do not wait for them
+	workers       *conn.Workers
+	watchWorkers  *conn.Workers // separate from workers, so that watchers cannot delay other clients
 	fresh         freshness
-	admission     *Admission[*stream]
-	buffers       buffers
+	admission     *admission.Controller[*conn.Stream]
+	buffers       *conn.Budget
 	past          past
-	loads         identityLoads
+	quotas        quota.Tracker
 	members       members
 
 	wg         sync.WaitGroup // of everything that Run has started
@@ -38,13 +44,13 @@ type Server struct {
 	busy       atomic.Int64   // requests that are not answered
 	version    atomic.Uint64  // of the cluster, as it is applied here
 	draining   atomic.Bool
-	removed    atomic.Pointer[closeError] // see SetRemoved; written with mu held
-	inside     chan *inside               // connections from within the process
-	freed      chan struct{}              // has room for one: a connection has given its place back
-	quiet      chan struct{}              // has room for one: a request was answered, or a connection closed, while draining
+	removed    atomic.Pointer[conn.CloseError] // see SetRemoved; written with mu held
+	inside     chan *inside                    // connections from within the process
+	freed      chan struct{}                   // has room for one: a connection has given its place back
+	quiet      chan struct{}                   // has room for one: a request was answered, or a connection closed, while draining
 
 	mu      sync.Mutex // guards the fields below
-	streams map[*stream]struct{}
+	streams map[*conn.Stream]struct{}
 	clients map[*client]struct{}
 	leader  raft.PeerID
 }
@@ -58,20 +64,33 @@ func New(o Options) (*Server, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+	limits := conn.Limits{
+		QueueBytes:   o.Limits.QueueBytes,
+		BodyTimeout:  o.Limits.BodyTimeout,
+		WriteTimeout: o.Limits.WriteTimeout,
+		IdleTimeout:  o.Limits.IdleTimeout,
+	}
 	s := &Server{
-		o: o, nodeLimits: o.Limits, subscriptions: newSubscriptions(o.Limits.Lives), watches: newWatches(o.Limits.Watchers),
-		handshakes: make(chan struct{}, handshakesMost), quiet: make(chan struct{}, 1),
-		admission: NewAdmission[*stream](o.Limits.Connections), freed: make(chan struct{}, 1), inside: make(chan *inside),
-		streams: make(map[*stream]struct{}), clients: make(map[*client]struct{}),
+		o:             o,
+		clientLimits:  limits,
+		nodeLimits:    limits,
+		subscriptions: newSubscriptions(o.Limits.Lives),
+		workers:       conn.NewWorkers(),
+		watchWorkers:  conn.NewWorkers(),
+		admission:     admission.NewController[*conn.Stream](o.Limits.Connections),
+		buffers:       conn.NewBudget(o.Limits.BufferBytes),
+		handshakes:    make(chan struct{}, handshakesMost),
+		inside:        make(chan *inside),
+		freed:         make(chan struct{}, 1),
+		quiet:         make(chan struct{}, 1),
+		streams:       make(map[*conn.Stream]struct{}),
+		clients:       make(map[*client]struct{}),
 	}
 	s.nodeLimits.IdleTimeout, s.nodeLimits.QueueBytes = 0, max(o.Limits.QueueBytes, 16*wire.FrameMax)
-	s.buffers.init(o.Limits.BufferBytes)
-	s.commands.pass = s.routes.submit
+	s.watches = watch.NewHub(o.Limits.Watchers, o.State.View, s.clock)
+	s.commands = fairqueue.New(s.routes.submit)
 	s.routes.init(s)
 	s.keepAlives.init(s)
-	s.workers.init(s)
-	s.tellers.init(s)
-	s.watches.view, s.watches.clock = o.State.View, s.clockToday
 	s.fresh.began = time.Now().Add(-time.Nanosecond) // so that no later moment is zero
 	return s, nil
 }
@@ -82,16 +101,16 @@ func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	s.applied.Store(max(s.applied.Load(), uint64(s.o.State.AppliedIndex())))
 	s.noteVersion()
-	s.watches.log.reach(s.applied.Load())
+	s.watches.SkipTo(s.applied.Load())
 	s.wg.Go(func() { s.routes.run(ctx) })
 	s.wg.Go(func() { s.keepAlives.run(ctx) })
-	s.wg.Go(func() { s.buffers.run(ctx) })
-	s.wg.Go(func() { s.watches.run(ctx) })
-	s.wg.Go(func() { s.tellers.run(ctx) })
+	s.wg.Go(func() { s.buffers.Run(ctx) })
+	s.wg.Go(func() { s.watches.Run(ctx) })
+	s.wg.Go(func() { s.watchWorkers.Run(ctx) })
 	s.wg.Go(func() { s.confirmWatches(ctx) })
 	s.wg.Go(func() { s.acceptInside(ctx) })
-	for range s.workers.size() {
-		s.wg.Go(func() { s.workers.run(ctx) })
+	for range conn.WorkerCount() {
+		s.wg.Go(func() { s.workers.Run(ctx) })
 	}
 	unlisten := context.AfterFunc(ctx, func() { _ = s.o.Listener.Close() }) // accept tells
 	err := s.accept(ctx)
@@ -99,9 +118,9 @@ func (s *Server) Run(ctx context.Context) error {
 	_ = s.o.Listener.Close() // it may be closed
 	cancel()
 	s.stop()
-	s.commands.stop()
-	s.workers.stop()
-	s.tellers.stop()
+	s.commands.Stop()
+	s.workers.Stop()
+	s.watchWorkers.Stop()
 	s.wg.Wait()
 	s.keepAlives.stop()
 	return err
@@ -115,9 +134,9 @@ func (s *Server) stop() {
 	s.draining.Store(true)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for conn := range s.streams {
-		conn.drop()
-		_ = bare(conn.net).Close() // also when its last frame has been written
+	for stream := range s.streams {
+		stream.Close()
+		_ = conn.Unwrap(stream.NetConn()).Close() // also when its last frame has been written
 	}
 }
 
@@ -128,8 +147,8 @@ func (s *Server) Drain(ctx context.Context) error {
 	_ = s.o.Listener.Close() // accept waits for the end of its ctx from here on
 	err := s.await(ctx, func() bool { return s.busy.Load() == 0 })
 	s.mu.Lock()
-	for conn := range s.streams {
-		conn.leave(&closeError{wire.ShuttingDown, "the node is shutting down"})
+	for stream := range s.streams {
+		stream.Shutdown(conn.NewCloseError(wire.ShuttingDown, "the node is shutting down"))
 	}
 	s.mu.Unlock()
 	if err != nil {
@@ -175,10 +194,10 @@ func (s *Server) Applied(a replica.Applied) {
 	}
 	s.version.Store(a.Table.Version())
 	if a.Account != "" {
-		s.loads.count(a.Account)
+		s.quotas.RecordApplied(a.Account)
 	}
 	s.past.applied(a)
-	s.watches.publish(uint64(a.Index), a.Table.Clock(), a.Events)
+	s.watches.Publish(uint64(a.Index), a.Table.Clock(), a.Events)
 	s.applied.Store(uint64(a.Index))
 }
 
@@ -189,7 +208,7 @@ func (s *Server) Applied(a replica.Applied) {
 func (s *Server) Installed() {
 	s.eachClient(func(c *client) {
 		if s.subscriptions.names(c) {
-			c.leave(&closeError{wire.OutOfStep, "this node was behind, and does not know what has happened to the session meanwhile"})
+			c.Shutdown(conn.NewCloseError(wire.OutOfStep, "this node was behind, and does not know what has happened to the session meanwhile"))
 		}
 	})
 	s.noteVersion()
@@ -197,7 +216,7 @@ func (s *Server) Installed() {
 	var index uint64
 	s.o.State.View(func(t *locktable.Table) { index, _ = t.Index() })
 	s.past.forget()
-	s.watches.reset(index)
+	s.watches.Reset(index)
 	s.applied.Store(index)
 }
 
@@ -235,7 +254,7 @@ func (s *Server) Announce() {
 		return
 	}
 	for c := range s.clients {
-		c.pushFrames(frame, true)
+		c.SendFrames(frame, true)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/test/docgen"
@@ -134,7 +135,7 @@ func (k *knowledge) read(c *client, names []string) {
 	ask(&wire.Top{ID: c.next(), Most: 99})
 	ask(&wire.Status{ID: c.next()})
 	for _, name := range names {
-		ask(&wire.Get{ID: c.next(), Name: name, Most: 99, Mode: wire.Exclusive})
+		ask(&wire.Get{ID: c.next(), Name: name, Most: 99, Mode: locktypes.Exclusive})
 		ask(&wire.History{ID: c.next(), Name: name})
 		ask(&wire.CheckTokens{ID: c.next(), Tokens: []wire.Token{{Name: name, Token: 1}}})
 	}

@@ -12,19 +12,6 @@ import (
 	"github.com/lockd/lockd/internal/replication/leader"
 )
 
-// spanNames tells what the span of a request is called.
-var spanNames = map[wire.Type]string{
-	wire.TypeOpen: "lockd.v1.Session/Open", wire.TypeClose: "lockd.v1.Session/Close",
-	wire.TypeAcquire: "lockd.v1.Lock/Acquire", wire.TypeRelease: "lockd.v1.Lock/Release", wire.TypeCancel: "lockd.v1.Lock/Cancel",
-	wire.TypeSetValue: "lockd.v1.Lock/SetValue", wire.TypeRenewLease: "lockd.v1.Lease/Renew",
-	wire.TypeReleaseLease: "lockd.v1.Lease/Release", wire.TypeTakeLease: "lockd.v1.Lease/Take",
-	wire.TypeCheckTokens: "lockd.v1.Lock/CheckTokens", wire.TypeGet: "lockd.v1.Lock/Get", wire.TypeList: "lockd.v1.Lock/List",
-	wire.TypeGetSession: "lockd.v1.Session/Get", wire.TypeListSessions: "lockd.v1.Session/List", wire.TypeStatus: "lockd.v1.Node/Status",
-	wire.TypeBreak: "lockd.v1.Lock/Break", wire.TypeSetSlots: "lockd.v1.Lock/SetSlots", wire.TypeNominate: "lockd.v1.Lock/Nominate",
-	wire.TypeReady: "lockd.v1.Lock/Ready", wire.TypeHistory: "lockd.v1.Lock/History", wire.TypeTop: "lockd.v1.Lock/Top",
-	wire.TypeWatch: "lockd.v1.Lock/Watch",
-}
-
 // Lengths of the parts of a trace context on the wire: trace id, span id, flags.
 const (
 	traceIDBytes = 16
@@ -60,7 +47,7 @@ func (s *Server) startSpan(ctx context.Context, kind wire.Type, from wire.TraceC
 		return nil
 	}
 	ctx = trace.ContextWithRemoteSpanContext(ctx, spanContext(from))
-	_, span := s.o.Tracer.Start(ctx, spanNames[kind], trace.WithSpanKind(trace.SpanKindServer))
+	_, span := s.o.Tracer.Start(ctx, Method(kind), trace.WithSpanKind(trace.SpanKindServer))
 	if span.IsRecording() {
 		span.SetAttributes(attribute.Int64("lockd.node", int64(s.o.Peer.Node)))
 		if name != "" {

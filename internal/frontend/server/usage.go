@@ -29,7 +29,7 @@ func (s *Server) Fills() Fills {
 	return Fills{
 		Connections: of(int64(s.admission.Clients()), int64(s.o.Limits.Connections)),
 		Handshakes:  of(int64(len(s.handshakes)), int64(cap(s.handshakes))),
-		Buffers:     of(s.buffers.used.Load(), s.buffers.most),
+		Buffers:     of(s.buffers.Usage()),
 		Commands:    of(s.pending.Load(), int64(s.o.Limits.PendingBytes)),
 		KeepAlives:  of(int64(keepAlives), pendingMost),
 	}
@@ -42,7 +42,7 @@ func (s *Server) Hosts(most int) (hosts []string, connections []int) {
 	s.mu.Unlock()
 	of := make(map[string]int)
 	for _, c := range clients {
-		of[hostOf(c.net.RemoteAddr())]++
+		of[hostOf(c.NetConn().RemoteAddr())]++
 	}
 	hosts = slices.SortedFunc(maps.Keys(of), func(a, b string) int { return cmp.Or(cmp.Compare(of[b], of[a]), strings.Compare(a, b)) })
 	hosts = hosts[:min(len(hosts), most)]

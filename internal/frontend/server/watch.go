@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
@@ -18,29 +17,29 @@ func (c *client) watch(ask *wire.Watch) (wire.Message, *verdict) {
 		return nil, refusal(wire.Invalid, 0, "name: it is empty")
 	}
 	_, incarnation := s.o.Cluster()
-	w, from := s.watches.begin(ask, incarnation)
-	w.wake = c.wake
-	if !s.watches.join(w) {
-		return nil, refusal(wire.Overloaded, patience, fmt.Sprintf("%d connections watch locks, as many as this node serves; ask another node", s.watches.most))
+	w, index := s.watches.Add(ask, incarnation, c.Wake)
+	if w == nil {
+		text := fmt.Sprintf("%d connections watch locks, as many as this node serves; ask another node", s.o.Limits.Watchers)
+		return nil, refusal(wire.Overloaded, patience, text)
 	}
-	c.fill = c.told
-	c.writeBy(&s.tellers)
+	c.SetFill(c.told)
+	c.SetWorkers(s.watchWorkers)
 	if c.watcher.Store(w); c.over.Load() { // unwatch may have come too early
-		s.watches.leave(w)
+		s.watches.Remove(w)
 	}
 	if s.o.Access != nil {
 		c.obey() // the rules may have changed since the request was let through
 	}
-	return &wire.Reply{ID: ask.ID, Index: from.index, Clock: s.watches.clock(), Outcome: wire.Outcome{Code: wire.OK}}, nil
+	return &wire.Reply{ID: ask.ID, Index: index, Clock: s.watches.Clock(), Outcome: wire.Outcome{Code: wire.OK}}, nil
 }
 
 // told appends what a watcher is to be told next.
 func (c *client) told(b []byte) []byte {
 	w := c.watcher.Load()
-	b, more := w.tell(b, c.server.watches)
-	c.keepAside(w.kept)
+	b, more := w.AppendFrames(b)
+	c.SetRetained(w.Buffered())
 	if more {
-		c.wake()
+		c.Wake()
 	}
 	return b
 }
@@ -49,7 +48,7 @@ func (c *client) told(b []byte) []byte {
 func (c *client) unwatch() {
 	c.over.Store(true)
 	if w := c.watcher.Load(); w != nil {
-		c.server.watches.leave(w)
+		c.server.watches.Remove(w)
 	}
 }
 
@@ -60,16 +59,12 @@ func (s *Server) confirmWatches(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.watches.begun:
+		case <-s.watches.Added():
 		}
-		for s.watches.count.Load() > 0 && rest(ctx, confirmEvery) {
+		for s.watches.Len() > 0 && rest(ctx, confirmEvery) {
 			if s.readIndex(ctx) == nil {
-				s.watches.confirm()
+				s.watches.RequestProgress()
 			}
 		}
 	}
 }
-
-// clockToday is clock for those who want to know by their own clock what time it was. When nothing happens, a node that does not lead hears for hours
-// of no later cluster time, and a hold would seem to be as young as it was then.
-func (s *Server) clockToday() time.Duration { return max(s.clock(), s.watches.log.clockNow()) }

@@ -91,7 +91,7 @@ func TestWatchAfterASnapshot(t *testing.T) {
 			t.Errorf("the end of the state: %+v", m)
 		}
 		holder.want(holder.release(life, 2, "jobs/a", granted.Token), wire.OK)
-		if m := next[*wire.Changed](watcher); m.Kind != locktypes.HoldEnded || m.How != wire.Released || m.Place != 1 {
+		if m := next[*wire.Changed](watcher); m.Kind != locktypes.HoldEnded || m.How != locktypes.Released || m.Place != 1 {
 			t.Errorf("after that: %+v", m)
 		}
 	})

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/leader"
 	"github.com/lockd/lockd/internal/replication/replica"
@@ -486,7 +487,7 @@ func (c *client) openWith(id byte, ttl, grace time.Duration) wire.Life {
 
 func (c *client) acquire(life wire.Life, seq uint64, wait time.Duration, names ...string) *wire.Acquire {
 	return &wire.Acquire{
-		ID: c.next(), Request: wire.Request{Life: life, Seq: seq}, Names: names, Mode: wire.Exclusive, Wait: wait, Owner: seq,
+		ID: c.next(), Request: wire.Request{Life: life, Seq: seq}, Names: names, Mode: locktypes.Exclusive, Wait: wait, Owner: seq,
 	}
 }
 

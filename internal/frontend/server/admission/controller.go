@@ -1,0 +1,193 @@
+package admission
+
+import (
+	"container/list"
+	"slices"
+	"sync"
+	"time"
+)
+
+// HelloGrace is how long a pending connection is protected from eviction by newer connections.
+const HelloGrace = 250 * time.Millisecond
+
+const (
+	// minPending and maxPending bound the number of slots that are reserved for pending
+	// connections.
+	minPending = 16
+	maxPending = 1024
+
+	maxGuests       = 32 // read-only clients beyond the client limit
+	maxConnsPerNode = 2  // connections from one node; an additional one evicts the oldest
+	maxUnlisted     = 16 // connections from nodes that are not in the node list yet
+)
+
+// pendingSlots returns the number of slots to reserve for pending connections next to n others.
+func pendingSlots(n int) int { return min(max(n/16, minPending), maxPending) }
+
+// MaxClients returns the highest client limit that fits in the given number of file descriptors.
+func MaxClients(files int) int { return max(1, files-maxGuests-pendingSlots(files)) }
+
+// Controller assigns slots to connections. C identifies a connection, and its zero value means no
+// connection. A Controller is safe for concurrent use.
+type Controller[C comparable] struct {
+	maxClients int
+
+	mu       sync.Mutex // guards the fields below
+	slots    map[C]*slot
+	count    [roleNode + 1]int // number of connections by role
+	pending  list.List         // pending connections, oldest first
+	nodes    map[uint64][]C    // connections by node ID, oldest first
+	unlisted int               // number of connections from unlisted nodes
+}
+
+// role determines the limit that a connection counts toward.
+type role uint8
+
+const (
+	rolePending role = iota
+	roleClient
+	roleGuest
+	roleNode
+)
+
+// slot is the state of one admitted connection.
+type slot struct {
+	role     role
+	accepted time.Time
+	pending  *list.Element // element of Controller.pending; nil for other roles
+	nodeID   uint64
+	unlisted bool
+}
+
+// NewController returns a controller that admits up to maxClients clients.
+func NewController[C comparable](maxClients int) *Controller[C] {
+	return &Controller[C]{maxClients: maxClients, slots: make(map[C]*slot), nodes: make(map[uint64][]C)}
+}
+
+// Enter admits a new connection as pending. If all slots are taken, it evicts the oldest pending
+// connection, which the caller must close. If that connection is still within its [HelloGrace],
+// Enter admits nothing and returns the time after which to retry.
+func (c *Controller[C]) Enter(conn C, now time.Time) (evicted C, retryAfter time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.count[rolePending]+c.count[roleClient]+c.count[roleGuest] >= c.maxClients+maxGuests+pendingSlots(
+		c.maxClients,
+	) {
+		// Clients and guests alone cannot reach the total, so the list is not empty.
+		oldest, _ := c.pending.Front().Value.(C)
+		if retryAfter = HelloGrace - now.Sub(c.slots[oldest].accepted); retryAfter > 0 {
+			return evicted, retryAfter
+		}
+		c.removeLocked(oldest)
+		evicted = oldest
+	}
+	c.slots[conn] = &slot{accepted: now, pending: c.pending.PushBack(conn)}
+	c.count[rolePending]++
+	return evicted, 0
+}
+
+// Client admits a pending connection as a client. If the client limit is reached and readOnly is
+// true, it admits the connection as a guest instead. If no slot is available, ok is false.
+func (c *Controller[C]) Client(conn C, readOnly bool) (guest, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.count[roleClient] < c.maxClients:
+		return false, c.setRoleLocked(conn, roleClient)
+	case readOnly && c.count[roleGuest] < maxGuests:
+		return true, c.setRoleLocked(conn, roleGuest)
+	}
+	return false, false
+}
+
+// Demote turns a client into a guest, and reports whether a guest slot was available.
+func (c *Controller[C]) Demote(conn C) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.count[roleGuest] < maxGuests && c.setRoleLocked(conn, roleGuest)
+}
+
+// Promote turns a guest into a client, and reports whether a client slot was available.
+func (c *Controller[C]) Promote(conn C) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.count[roleClient] < c.maxClients && c.setRoleLocked(conn, roleClient)
+}
+
+// Node admits a pending connection as coming from the node with the given ID. A node that is in the
+// cluster's node list always gets a slot; ok is false if there are too many unlisted nodes. The
+// connection may evict an older one from the same node, which the caller must close.
+func (c *Controller[C]) Node(conn C, id uint64, listed bool) (evicted C, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !listed && c.unlisted >= maxUnlisted || !c.setRoleLocked(conn, roleNode) {
+		return evicted, false
+	}
+	if !listed {
+		c.unlisted++
+	}
+	c.slots[conn].nodeID, c.slots[conn].unlisted = id, !listed
+	if c.nodes[id] = append(c.nodes[id], conn); len(c.nodes[id]) > maxConnsPerNode {
+		evicted = c.nodes[id][0]
+		c.removeLocked(evicted)
+	}
+	return evicted, true
+}
+
+// Nodes returns the number of connections from other nodes.
+func (c *Controller[C]) Nodes() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.count[roleNode]
+}
+
+// Clients returns the number of client connections, excluding guests.
+func (c *Controller[C]) Clients() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.count[roleClient]
+}
+
+// setRoleLocked changes the role of a connection. It returns false if the connection was evicted.
+func (c *Controller[C]) setRoleLocked(conn C, r role) bool {
+	s := c.slots[conn]
+	if s == nil {
+		return false
+	}
+	if s.pending != nil {
+		c.pending.Remove(s.pending)
+		s.pending = nil
+	}
+	c.count[s.role]--
+	c.count[r]++
+	s.role = r
+	return true
+}
+
+// Leave releases the slot of a connection. It does nothing if the connection was evicted.
+func (c *Controller[C]) Leave(conn C) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.removeLocked(conn)
+}
+
+func (c *Controller[C]) removeLocked(conn C) {
+	s := c.slots[conn]
+	if s == nil {
+		return
+	}
+	if s.pending != nil {
+		c.pending.Remove(s.pending)
+	}
+	if s.unlisted {
+		c.unlisted--
+	}
+	if s.role == roleNode {
+		c.nodes[s.nodeID] = slices.DeleteFunc(c.nodes[s.nodeID], func(other C) bool { return other == conn })
+		if len(c.nodes[s.nodeID]) == 0 {
+			delete(c.nodes, s.nodeID)
+		}
+	}
+	c.count[s.role]--
+	delete(c.slots, conn)
+}

@@ -1,0 +1,57 @@
+package admission
+
+import (
+	"testing"
+	"time"
+)
+
+func TestMaxClientsLeavesSpareDescriptors(t *testing.T) {
+	for _, files := range []int{0, 1, 50, 100, 512, 10_000, 1 << 20} {
+		n := MaxClients(files)
+		if n < 1 || files > 100 && (n > files-48 || n < files*8/10-64) {
+			t.Errorf("MaxClients(%d) = %d, want at least 1 and about 80%% or more, with 48 to spare", files, n)
+		}
+	}
+}
+
+func TestOldestPendingConnectionIsEvictedAfterGrace(t *testing.T) {
+	const total = 1 + maxGuests + minPending
+	c, start := NewController[int](1), time.Unix(1, 0)
+	for conn := 1; conn <= total; conn++ {
+		c.Enter(conn, start)
+	}
+	if evicted, retryAfter := c.Enter(total+1, start); evicted != 0 || retryAfter != HelloGrace {
+		t.Errorf("Enter during the grace period = %d, %v, want 0, %v", evicted, retryAfter, HelloGrace)
+	}
+	if evicted, retryAfter := c.Enter(total+1, start.Add(HelloGrace)); evicted != 1 || retryAfter != 0 {
+		t.Errorf("Enter after the grace period = %d, %v, want 1, 0s", evicted, retryAfter)
+	}
+	if _, ok := c.Client(1, false); ok {
+		t.Error("evicted connection was admitted as a client")
+	}
+}
+
+func TestGuestsAndNodesAreAdmittedBeyondClientLimit(t *testing.T) {
+	const client, guest, node = 1, 2, 3
+	c := NewController[int](1)
+	for _, conn := range []int{client, guest, node} {
+		c.Enter(conn, time.Unix(1, 0))
+	}
+	c.Client(client, false)
+	if _, ok := c.Client(guest, false); ok {
+		t.Error("second client was admitted with a limit of 1")
+	}
+	if isGuest, ok := c.Client(guest, true); !isGuest || !ok {
+		t.Errorf("read-only client: got guest = %t, ok = %t, want both true", isGuest, ok)
+	}
+	if _, ok := c.Node(node, 7, true); !ok {
+		t.Error("listed node was rejected")
+	}
+	if c.Promote(guest) {
+		t.Error("guest was promoted without a free slot")
+	}
+	c.Leave(client)
+	if !c.Promote(guest) {
+		t.Error("guest was not promoted after the client left")
+	}
+}

@@ -1,0 +1,318 @@
+package conn
+
+import (
+	"errors"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/lockd/lockd/internal/platform/socket"
+	"github.com/lockd/lockd/internal/protocol/wire"
+)
+
+const (
+	// highWaterBytes is the amount of unwritten output at which a stream stops reading.
+	highWaterBytes = 256 << 10
+
+	// After a Goodbye, a stream discards up to maxLingerBytes of input while it waits up to
+	// lingerTimeout for the peer to close the connection.
+	maxLingerBytes = 1 << 20
+	lingerTimeout  = time.Second
+)
+
+// ErrClosing is returned by reads from a stream that is shutting down or closed.
+var ErrClosing = errors.New("connection is closing")
+
+// CloseError is the reason for closing a connection, as carried by a [wire.Goodbye].
+type CloseError struct {
+	Code wire.Code
+	Text string
+}
+
+// NewCloseError returns a CloseError with the given code and text.
+func NewCloseError(code wire.Code, text string) *CloseError {
+	return &CloseError{Code: code, Text: text}
+}
+
+// Error returns the code and the text.
+func (e *CloseError) Error() string { return e.Code.String() + ": " + e.Text }
+
+// Limits are the size limit and the timeouts of a stream.
+type Limits struct {
+	QueueBytes   int           // maximum size of the queued output
+	BodyTimeout  time.Duration // maximum time from the first to the last byte of a frame
+	WriteTimeout time.Duration // maximum time that the peer may block a write
+	IdleTimeout  time.Duration // maximum time between incoming frames; 0 means no limit
+}
+
+// Stream is a connection with two output queues. Urgent frames are written before bulk frames, and
+// the frames within each queue keep their order.
+//
+// The methods that read or that configure reading must be called from one goroutine, the reader.
+// All other methods are safe for concurrent use.
+type Stream struct {
+	netConn net.Conn
+	direct  *socket.Writer // nil if netConn does not support non-blocking writes
+	in      *wire.Reader
+	source  source
+	limits  *Limits
+
+	noBackpressure bool                  // see DisableBackpressure
+	fill           func(b []byte) []byte // see SetFill
+	flushFunc      func()                // s.flush, stored so that go statements do not allocate
+
+	mu           sync.Mutex // guards the fields below
+	workers      *Workers
+	urgent, bulk []byte // queues of complete frames
+	fillPending  bool   // Wake was called since the last call to fill
+	writing      bool   // a worker or goroutine is responsible for the queued output
+
+	budget        *Budget // nil if the stream is exempt
+	writingBytes  int     // size of the batch that is being written
+	reservedBytes int     // size of the large frame that is being received
+	retainedBytes int     // see SetRetained
+	chargedBytes  int64   // amount currently charged to budget
+
+	closing       bool          // no more frames are accepted
+	goodbye       []byte        // final frame, if closing
+	closeDeadline time.Time     // write deadline while closing
+	reason        *CloseError   // see CloseReason
+	closed        bool          // nothing more is written
+	done          chan struct{} // closed when closed is set
+
+	writable      chan struct{} // closed to wake WaitWritable; nil if there are no waiters
+	writeDeadline time.Time     // deadline currently set on netConn
+}
+
+// NewStream returns a stream for c. Its buffers are charged to budget, unless budget is nil. The
+// stream accepts frames of up to [wire.HelloMax] bytes until [Stream.SetMaxFrameSize] is called.
+func NewStream(c net.Conn, workers *Workers, limits *Limits, budget *Budget) *Stream {
+	s := &Stream{
+		netConn: c, direct: socket.NewWriter(c), workers: workers, limits: limits, budget: budget,
+		done: make(chan struct{}),
+	}
+	s.source = source{stream: s, reader: socket.NewReader(c), idleTimeout: limits.IdleTimeout}
+	s.in = wire.NewReader(&s.source, wire.HelloMax)
+	s.flushFunc = s.flush
+	return s
+}
+
+// NetConn returns the connection that was passed to [NewStream].
+func (s *Stream) NetConn() net.Conn { return s.netConn }
+
+// Done returns a channel that is closed when the stream has permanently stopped writing.
+func (s *Stream) Done() <-chan struct{} { return s.done }
+
+// Reconfigure replaces the limits and the budget. The reader may call it before anything is sent.
+func (s *Stream) Reconfigure(limits *Limits, budget *Budget) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.limits, s.source.idleTimeout, s.budget = limits, limits.IdleTimeout, budget
+}
+
+// SetIdleTimeout overrides [Limits.IdleTimeout]. Only the reader may call it.
+func (s *Stream) SetIdleTimeout(d time.Duration) { s.source.idleTimeout = d }
+
+// SetMaxFrameSize sets the maximum size of incoming frames. Only the reader may call it.
+func (s *Stream) SetMaxFrameSize(n int) { s.in.Limit(n) }
+
+// DisableBackpressure makes the stream read regardless of its unwritten output. The requesting side
+// of a connection between nodes needs this: if both sides waited for the other to read, they would
+// deadlock. It must be called before the stream is used.
+func (s *Stream) DisableBackpressure() { s.noBackpressure = true }
+
+// SetFill sets a callback that appends frames to b and returns the extended slice. The writer calls
+// it after [Stream.Wake] and queues the result as bulk output, which lets the owner batch messages
+// until they can be written. SetFill must be called before the first Wake.
+func (s *Stream) SetFill(fill func(b []byte) []byte) { s.fill = fill }
+
+// SetWorkers assigns future writes to w.
+func (s *Stream) SetWorkers(w *Workers) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.workers = w
+}
+
+// ReadHandshake reads a message before [Stream.EndHandshake]. The caller is responsible for setting
+// a deadline on the connection.
+func (s *Stream) ReadHandshake() (wire.Message, error) { return s.in.Read() }
+
+// EndHandshake enables the body and idle timeouts. Only the reader may call it.
+func (s *Stream) EndHandshake() { s.source.handshakeDone = true }
+
+// Read waits until the stream has capacity for a response, and then returns the next message. A
+// timeout is reported as a *[CloseError]. The stream remains usable after a *[wire.BodyError].
+func (s *Stream) Read() (wire.Message, error) {
+	if err := s.WaitWritable(); err != nil {
+		return nil, err
+	}
+	m, err := s.in.Read()
+	s.source.endFrame()
+	if err == nil || !errors.Is(err, os.ErrDeadlineExceeded) {
+		return m, err
+	}
+	if s.in.Buffered() > 0 {
+		return nil, NewCloseError(wire.TooSlow, "frame not received in full within "+s.limits.BodyTimeout.String())
+	}
+	return nil, NewCloseError(wire.TooSlow, "connection idle for "+s.source.idleTimeout.String())
+}
+
+// WaitWritable blocks while the stream has too much unwritten output. It returns [ErrClosing] if
+// the stream is shutting down or closed.
+func (s *Stream) WaitWritable() error {
+	for {
+		s.mu.Lock()
+		if s.closing || s.closed {
+			s.mu.Unlock()
+			return ErrClosing
+		}
+		if s.noBackpressure || s.unwrittenLocked() < highWaterBytes {
+			s.mu.Unlock()
+			return nil
+		}
+		if s.writable == nil {
+			s.writable = make(chan struct{})
+		}
+		writable := s.writable
+		s.mu.Unlock()
+		<-writable
+	}
+}
+
+// unwrittenLocked returns the size of the output that is queued or being written.
+func (s *Stream) unwrittenLocked() int { return len(s.urgent) + len(s.bulk) + s.writingBytes }
+
+// notifyWritableLocked wakes the callers of WaitWritable.
+func (s *Stream) notifyWritableLocked() {
+	if s.writable != nil {
+		close(s.writable)
+		s.writable = nil
+	}
+}
+
+// Send queues a message without blocking. It returns an error only if m cannot be encoded. A stream
+// that is shutting down or closed discards the message.
+func (s *Stream) Send(m wire.Message, urgent bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closing || s.closed {
+		return nil
+	}
+	q := s.queueLocked(urgent)
+	b, err := wire.Append(*q, m)
+	if err != nil {
+		return err
+	}
+	*q = b
+	s.checkOverflowLocked()
+	s.scheduleWriteLocked()
+	return nil
+}
+
+// SendFrames is like [Stream.Send] for frames that are already encoded. It copies frames.
+func (s *Stream) SendFrames(frames []byte, urgent bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closing || s.closed || len(frames) == 0 {
+		return
+	}
+	q := s.queueLocked(urgent)
+	*q = append(*q, frames...)
+	s.checkOverflowLocked()
+	s.scheduleWriteLocked()
+}
+
+// checkOverflowLocked discards the queued output and shuts the stream down if the output exceeds
+// the limit.
+func (s *Stream) checkOverflowLocked() {
+	if len(s.urgent)+len(s.bulk) > s.limits.QueueBytes {
+		s.urgent, s.bulk, s.fillPending = nil, nil, false
+		s.shutdownLocked(NewCloseError(wire.TooSlow, "unread output exceeds the node's queue limit"))
+	}
+}
+
+// Wake schedules a call to the fill callback. It does not block.
+func (s *Stream) Wake() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.closing && !s.closed {
+		s.fillPending = true
+		s.scheduleWriteLocked()
+	}
+}
+
+// Shutdown closes the stream gracefully, without blocking. The stream stops accepting frames, and
+// writes its queued output followed by a Goodbye with the given reason.
+func (s *Stream) Shutdown(reason *CloseError) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.closing && !s.closed {
+		s.shutdownLocked(reason)
+		s.scheduleWriteLocked()
+	}
+}
+
+func (s *Stream) shutdownLocked(reason *CloseError) {
+	s.closing, s.closeDeadline, s.reason = true, time.Now().Add(s.limits.WriteTimeout), reason
+	s.notifyWritableLocked()
+	if b, err := wire.Append(nil, &wire.Goodbye{Code: reason.Code, Text: wire.TruncateText(reason.Text)}); err == nil {
+		s.goodbye = b
+	}
+}
+
+// Abort is like [Stream.Close], but also records a reason unless the stream already has one.
+func (s *Stream) Abort(reason *CloseError) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.reason == nil {
+		s.reason = reason
+	}
+	s.closeLocked()
+}
+
+// Close closes the connection immediately, without a Goodbye, and discards the queued output. It is
+// idempotent. It has no effect once the Goodbye of a shutdown has been written.
+func (s *Stream) Close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closeLocked()
+}
+
+func (s *Stream) closeLocked() {
+	if s.closed {
+		return
+	}
+	s.closed, s.urgent, s.bulk = true, nil, nil
+	s.updateBudgetLocked()
+	s.notifyWritableLocked()
+	close(s.done)
+	_ = Unwrap(s.netConn).Close() // unblocks pending reads and writes
+}
+
+// CloseReason returns the reason for which this side closed the stream, or nil if there is none.
+func (s *Stream) CloseReason() *CloseError {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.reason
+}
+
+// Linger waits for the last frame to be written, waits briefly for the peer to close its side, and
+// then closes the connection. Closing earlier could reset the connection and discard output that
+// the peer has not read yet. The reader calls Linger after its last read.
+func (s *Stream) Linger() {
+	<-s.done
+	_ = s.netConn.SetReadDeadline(time.Now().Add(lingerTimeout)) // on error, the read fails too
+	_, _ = io.CopyN(io.Discard, s.netConn, maxLingerBytes)
+	_ = s.netConn.Close()
+}
+
+// Unwrap returns the connection underlying a TLS connection, or else c itself. Closing the result
+// does not send a TLS alert, and therefore cannot block.
+func Unwrap(c net.Conn) net.Conn {
+	if wrapper, ok := c.(interface{ NetConn() net.Conn }); ok {
+		return wrapper.NetConn()
+	}
+	return c
+}

@@ -1,0 +1,188 @@
+package quota
+
+import (
+	"sync"
+	"time"
+
+	"github.com/lockd/lockd/internal/security/access"
+)
+
+// minRejectionRate is the number of rejections per second that an identity may cause before it is
+// throttled. An identity with a higher request quota may cause as many as its quota.
+const minRejectionRate = 1000
+
+// Tracker counts the requests and connections of each identity. The zero value is ready to use. A
+// Tracker is safe for concurrent use.
+type Tracker struct {
+	mu         sync.Mutex // guards identities, its values, and every Conn
+	identities map[string]*usage
+}
+
+// Conn records the identity that a connection is counted for. The zero value is not counted.
+type Conn struct {
+	identity string
+}
+
+// usage is the state of one identity.
+type usage struct {
+	// level is the number of requests in the bucket. It drains at the rate of the quota.
+	level float64
+	// backlog is the number of rate-limited requests whose retry is not due yet. It spreads out the
+	// retry times, and drains at the same rate as level.
+	backlog   float64
+	drainedAt time.Time // last update of level and backlog
+	inFlight  int       // requests admitted on this node that have not ended
+
+	// rejections is the level of a second bucket, which counts rejections for any reason.
+	rejections float64
+	rejectedAt time.Time
+
+	connections int
+
+	second            int64 // Unix time that current refers to
+	current, previous int   // requests in that second and in the one before
+}
+
+// usageLocked returns the state of the named identity, creating it if necessary.
+func (t *Tracker) usageLocked(name string) *usage {
+	u := t.identities[name]
+	if u == nil {
+		if t.identities == nil {
+			t.identities = make(map[string]*usage)
+		}
+		u = &usage{drainedAt: time.Now()}
+		t.identities[name] = u
+	}
+	return u
+}
+
+// Admit checks a request against the rate limit of id. It returns zero if the request may proceed,
+// and the caller must then call [Tracker.EndCommand] or [Tracker.EndQuery]. Otherwise it returns
+// the time after which to retry. An urgent request may exceed the limit by one second of requests.
+func (t *Tracker) Admit(id *access.Identity, urgent bool) (retryAfter time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	u := t.usageLocked(id.Name)
+	if rate := float64(id.AtMost.Requests); rate > 0 {
+		now := time.Now()
+		drained := rate * now.Sub(u.drainedAt).Seconds()
+		u.level = min(max(u.level-drained, 0), 2*rate)
+		u.backlog = min(max(u.backlog-drained, 0), rate)
+		u.drainedAt = now
+		// The level is capped because many requests may be in flight from before the limit was set.
+		level, capacity := min(u.level+float64(u.inFlight), 2*rate), rate
+		if urgent {
+			capacity += rate
+		}
+		if level+1 > capacity {
+			u.backlog++
+			return time.Duration((u.backlog + level - capacity) / rate * float64(time.Second))
+		}
+	}
+	u.inFlight++
+	return 0
+}
+
+// EndCommand ends an admitted command. The command is counted separately, by
+// [Tracker.RecordApplied].
+func (t *Tracker) EndCommand(name string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.usageLocked(name).inFlight--
+}
+
+// EndQuery ends an admitted query and counts it, because a query does not appear in the log.
+func (t *Tracker) EndQuery(name string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	u := t.usageLocked(name)
+	u.inFlight--
+	u.addRequest()
+}
+
+// RecordApplied counts a command from the log, regardless of which node admitted it.
+func (t *Tracker) RecordApplied(name string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.usageLocked(name).addRequest()
+}
+
+func (u *usage) addRequest() {
+	u.level++
+	u.rotate(time.Now())
+	u.current++
+}
+
+// rotate advances the per-second counters to now.
+func (u *usage) rotate(now time.Time) {
+	switch second := now.Unix(); second - u.second {
+	case 0:
+	case 1:
+		u.second, u.previous, u.current = second, u.current, 0
+	default:
+		u.second, u.previous, u.current = second, 0, 0
+	}
+}
+
+// RecordRejection counts a rejected request, and returns how long to pause reading from its
+// connection. The pause keeps a client that ignores backoff from flooding the node with requests.
+// It is zero for clients that respect the retry times.
+func (t *Tracker) RecordRejection(id *access.Identity) (pause time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	u, rate, now := t.usageLocked(id.Name), max(float64(id.AtMost.Requests), minRejectionRate), time.Now()
+	u.rejections, u.rejectedAt = max(u.rejections-rate*now.Sub(u.rejectedAt).Seconds(), 0)+1, now
+	return time.Duration(max(u.rejections-rate, 0) / rate * float64(time.Second))
+}
+
+// Connect counts c as a connection of id, and returns false if that would exceed the identity's
+// limit. It returns true without counting if c is already counted or id is nil.
+func (t *Tracker) Connect(c *Conn, id *access.Identity) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if id == nil || c.identity != "" {
+		return true
+	}
+	u := t.usageLocked(id.Name)
+	if limit := id.AtMost.Connections; limit > 0 && u.connections >= int(limit) {
+		return false
+	}
+	u.connections++
+	c.identity = id.Name
+	return true
+}
+
+// Reassign moves c to id after a change of the access rules, without checking the limit. It does
+// nothing if c is not counted.
+func (t *Tracker) Reassign(c *Conn, id *access.Identity) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c.identity != "" {
+		t.usageLocked(c.identity).connections--
+		t.usageLocked(id.Name).connections++
+		c.identity = id.Name
+	}
+}
+
+// Disconnect stops counting c. It does nothing if c is not counted.
+func (t *Tracker) Disconnect(c *Conn) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c.identity != "" {
+		t.usageLocked(c.identity).connections--
+		c.identity = ""
+	}
+}
+
+// Usage returns the number of requests that the named identity made in the last full second, and
+// its current number of connections.
+func (t *Tracker) Usage(name string) (requests, connections uint32) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	u := t.identities[name]
+	if u == nil {
+		return 0, 0
+	}
+	u.rotate(time.Now())
+	return uint32(u.previous), uint32(u.connections)
+}

@@ -1,0 +1,359 @@
+package server
+
+import (
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// requestType describes how the server handles one type of client message.
+type requestType struct {
+	// method is the name of the request in spans and metrics.
+	method string
+	// permission is the access that the sender needs.
+	permission permission
+	// urgent marks requests that release or renew locks. They may exceed the rate limit for a
+	// while.
+	urgent bool
+	// allowGuests marks requests that a guest connection may send.
+	allowGuests bool
+	// noHold is the outcome if the hold does not exist. It is required for the scope wholeHold.
+	noHold wire.Code
+
+	// names returns the lock names or prefixes in the request. It is nil if the result of the
+	// conversion already has the only name.
+	names func(wire.Message) []string
+	// audit returns the options to record in the audit log. It is nil for queries.
+	audit func(wire.Message) AuditOptions
+
+	// Exactly one of command and query is set, except for KeepAlive, which has neither.
+	command *commandType
+	query   func(wire.Message) *query
+}
+
+// commandType describes a request that is replicated through the log. Followers forward every such
+// command to the leader, and the leader accepts no other command from them.
+type commandType struct {
+	// convert returns the server's view of the request, and the lock table command.
+	convert func(wire.Message) (order, locktable.Command)
+	// match reports whether cmd is of the type that convert returns, and if so, whether it can grow
+	// the state. Commands that can are rejected when the node is low on memory or disk space.
+	match func(cmd locktable.Command) (grows, ok bool)
+}
+
+// permission is an access verb together with the locks on which it is required.
+type permission struct {
+	verb  access.Verb
+	scope scope
+}
+
+// scope is the set of locks on which a request needs its verb.
+type scope uint8
+
+const (
+	namedLocks scope = iota // each name or prefix in the request; all locks if it has none
+	wholeHold               // each name of the hold that the request identifies by name and token
+	anyLock                 // at least one lock
+	noLocks                 // the request needs no permission
+)
+
+// requestTypes describes every request, indexed by message type. It is read-only.
+//
+// Requests that end a hold need no permission: the secret session or lease ID authorizes them, even
+// after the access rules have changed.
+var requestTypes = [256]requestType{
+	// KeepAlive is not a request, but it is subject to the access rules.
+	wire.TypeKeepAlive: {permission: permission{access.Hold, anyLock}},
+
+	wire.TypeOpen: {
+		method:     "lockd.v1.Session/Open",
+		permission: permission{access.Hold, anyLock},
+		command: newCommandType(alwaysGrows, func(m *wire.Open) (order, *locktable.Open) {
+			return order{id: m.ID, trace: m.Trace, topic: topic{session: m.Session}},
+				&locktable.Open{ID: m.Session, TTL: m.TTL, Grace: m.Grace, Metadata: m.Metadata}
+		}),
+		audit: adapt(func(m *wire.Open) AuditOptions {
+			return AuditOptions{TTL: m.TTL.Milliseconds(), Grace: m.Grace.Milliseconds()}
+		}),
+	},
+	wire.TypeClose: {
+		method:     "lockd.v1.Session/Close",
+		permission: permission{scope: noLocks},
+		urgent:     true,
+		command: newCommandType(neverGrows, func(m *wire.Close) (order, *locktable.Close) {
+			return order{id: m.ID, trace: m.Trace, topic: topic{session: m.Life.ID}, index: m.Life.Index},
+				&locktable.Close{Session: m.Life}
+		}),
+		audit: adapt(func(m *wire.Close) AuditOptions { return AuditOptions{Session: m.Life.Index} }),
+	},
+	wire.TypeAcquire: {
+		method:     "lockd.v1.Lock/Acquire",
+		permission: permission{access.Hold, namedLocks},
+		names:      adapt(func(m *wire.Acquire) []string { return m.Names }),
+		command: newCommandType(alwaysGrows, func(m *wire.Acquire) (order, *locktable.Acquire) {
+			o := ofSession(m.ID, m.Trace, &m.Request, "")
+			if len(m.Names) > 0 {
+				o.name = m.Names[0]
+			}
+			return o, &locktable.Acquire{
+				Request: requestOf(&m.Request), Names: m.Names, Mode: m.Mode, Limit: m.Limit, Wait: m.Wait,
+				Owner: m.Owner, Reentrant: m.Reentrant, Delay: m.Delay, LeaseID: m.Lease, LeaseTTL: m.LeaseTTL,
+				Value: m.Value, Metadata: m.Metadata, Priority: m.Priority, Count: m.Count, Parent: m.Parent,
+				MinHold: m.MinHold,
+			}
+		}),
+		audit: adapt(acquireOptions),
+	},
+	wire.TypeRelease: {
+		method:     "lockd.v1.Lock/Release",
+		permission: permission{scope: noLocks},
+		urgent:     true,
+		command: newCommandType(neverGrows, func(m *wire.Release) (order, *locktable.Release) {
+			o := ofSession(m.ID, m.Trace, &m.Request, m.Name)
+			o.token = m.Token
+			return o, &locktable.Release{Request: requestOf(&m.Request), Name: m.Name, Token: m.Token}
+		}),
+		audit: adapt(func(m *wire.Release) AuditOptions { return AuditOptions{Session: m.Request.Life.Index} }),
+	},
+	wire.TypeCancel: {
+		method:     "lockd.v1.Lock/Cancel",
+		permission: permission{scope: noLocks},
+		urgent:     true,
+		command: newCommandType(neverGrows, func(m *wire.Cancel) (order, *locktable.Cancel) {
+			return ofSession(m.ID, m.Trace, &m.Request, m.Name),
+				&locktable.Cancel{Request: requestOf(&m.Request), Target: m.Target, Name: m.Name}
+		}),
+		audit: adapt(func(m *wire.Cancel) AuditOptions { return AuditOptions{Session: m.Request.Life.Index} }),
+	},
+	wire.TypeSetValue: {
+		method:     "lockd.v1.Lock/SetValue",
+		permission: permission{access.Hold, wholeHold},
+		noHold:     wire.NotHeld,
+		command: newCommandType(alwaysGrows, func(m *wire.SetValue) (order, *locktable.SetValue) {
+			o := ofSession(m.ID, m.Trace, &m.Request, m.Name)
+			o.token = m.Token
+			return o, &locktable.SetValue{
+				Request: requestOf(&m.Request), Name: m.Name, Token: m.Token, LeaseID: m.Lease, Value: m.Value,
+			}
+		}),
+		audit: adapt(func(m *wire.SetValue) AuditOptions {
+			return AuditOptions{Session: m.Request.Life.Index, Lease: m.Lease != wire.ID{}}
+		}),
+	},
+	wire.TypeRenewLease: {
+		method:     "lockd.v1.Lease/Renew",
+		permission: permission{access.Hold, wholeHold},
+		urgent:     true,
+		noHold:     wire.Gone,
+		command: newCommandType(neverGrows, func(m *wire.RenewLease) (order, *locktable.RenewLease) {
+			return order{id: m.ID, trace: m.Trace, topic: topic{token: m.Token}, name: m.Name, token: m.Token},
+				&locktable.RenewLease{Name: m.Name, ID: m.Lease, Token: m.Token, TTL: m.TTL}
+		}),
+		audit: adapt(func(m *wire.RenewLease) AuditOptions {
+			return AuditOptions{Lease: true, TTL: m.TTL.Milliseconds()}
+		}),
+	},
+	wire.TypeReleaseLease: {
+		method:      "lockd.v1.Lease/Release",
+		permission:  permission{scope: noLocks},
+		urgent:      true,
+		allowGuests: true, // so that an abandoned lease can be released on a full node
+		command: newCommandType(neverGrows, func(m *wire.ReleaseLease) (order, *locktable.ReleaseLease) {
+			return order{id: m.ID, trace: m.Trace, topic: topic{token: m.Token}, name: m.Name, token: m.Token},
+				&locktable.ReleaseLease{Name: m.Name, ID: m.Lease, Token: m.Token}
+		}),
+		audit: func(wire.Message) AuditOptions { return AuditOptions{Lease: true} },
+	},
+	wire.TypeTakeLease: {
+		method:     "lockd.v1.Lease/Take",
+		permission: permission{access.Hold, wholeHold},
+		noHold:     wire.Gone,
+		command: newCommandType(alwaysGrows, func(m *wire.TakeLease) (order, *locktable.TakeLease) {
+			return order{id: m.ID, trace: m.Trace, name: m.Name, token: m.Token}, &locktable.TakeLease{
+				Name: m.Name, ID: m.Lease, Token: m.Token, NewID: m.NewLease, TTL: m.TTL, Metadata: m.Metadata,
+			}
+		}),
+		audit: adapt(func(m *wire.TakeLease) AuditOptions {
+			return AuditOptions{Lease: true, TTL: m.TTL.Milliseconds()}
+		}),
+	},
+	wire.TypeBreak: {
+		method:     "lockd.v1.Lock/Break",
+		permission: permission{access.Break, wholeHold},
+		noHold:     wire.Gone,
+		command: newCommandType(neverGrows, func(m *wire.Break) (order, *locktable.Break) {
+			return order{id: m.ID, trace: m.Trace, name: m.Name, token: m.Token, reason: m.Reason},
+				&locktable.Break{Name: m.Name, Token: m.Token, By: m.By, Reason: m.Reason, Grace: m.Grace, Now: m.Now}
+		}),
+		audit: adapt(breakOptions),
+	},
+	wire.TypeSetSlots: {
+		method:     "lockd.v1.Lock/SetSlots",
+		permission: permission{access.Break, namedLocks},
+		command: newCommandType(
+			func(c *locktable.SetSlots) bool { return c.Limit > 0 }, // resetting the limit frees memory
+			func(m *wire.SetSlots) (order, *locktable.SetSlots) {
+				return order{id: m.ID, trace: m.Trace, name: m.Name}, &locktable.SetSlots{Name: m.Name, Limit: m.Limit}
+			}),
+		audit: adapt(func(m *wire.SetSlots) AuditOptions { return AuditOptions{Slots: m.Limit} }),
+	},
+	wire.TypeNominate: {
+		method:     "lockd.v1.Lock/Nominate",
+		permission: permission{access.Hold, wholeHold},
+		noHold:     wire.NotHeld,
+		command: newCommandType(neverGrows, func(m *wire.Nominate) (order, *locktable.Nominate) {
+			o := ofSession(m.ID, m.Trace, &m.Request, m.Name)
+			o.token = m.Token
+			return o, &locktable.Nominate{
+				Request: requestOf(&m.Request), Name: m.Name, Token: m.Token, Successor: m.Successor, Waiter: m.Waiter,
+			}
+		}),
+		audit: adapt(func(m *wire.Nominate) AuditOptions {
+			return AuditOptions{Session: m.Request.Life.Index, Successor: m.Successor}
+		}),
+	},
+	wire.TypeReady: {
+		method:     "lockd.v1.Lock/Ready",
+		permission: permission{access.Hold, anyLock},
+		command: newCommandType(neverGrows, func(m *wire.Ready) (order, *locktable.Ready) {
+			return ofSession(m.ID, m.Trace, &m.Request, ""),
+				&locktable.Ready{Request: requestOf(&m.Request), Target: m.Target}
+		}),
+		audit: adapt(func(m *wire.Ready) AuditOptions { return AuditOptions{Session: m.Request.Life.Index} }),
+	},
+
+	wire.TypeCheckTokens: {
+		method:      "lockd.v1.Lock/CheckTokens",
+		permission:  permission{access.See, namedLocks},
+		allowGuests: true,
+		names: adapt(func(m *wire.CheckTokens) []string {
+			names := make([]string, 0, len(m.Tokens))
+			for _, t := range m.Tokens {
+				names = append(names, t.Name)
+			}
+			return names
+		}),
+		query: adapt(func(m *wire.CheckTokens) *query { return &query{id: m.ID, trace: m.Trace} }),
+	},
+	wire.TypeGet: {
+		method:      "lockd.v1.Lock/Get",
+		permission:  permission{access.See, namedLocks},
+		allowGuests: true,
+		query: adapt(func(m *wire.Get) *query {
+			return &query{id: m.ID, trace: m.Trace, name: m.Name, stale: m.Stale}
+		}),
+	},
+	wire.TypeList: {
+		method:      "lockd.v1.Lock/List",
+		permission:  permission{access.See, namedLocks},
+		allowGuests: true,
+		names:       adapt(func(m *wire.List) []string { return []string{m.Prefix} }),
+		query:       adapt(func(m *wire.List) *query { return &query{id: m.ID, trace: m.Trace, stale: m.Stale} }),
+	},
+	wire.TypeGetSession: {
+		method:      "lockd.v1.Session/Get",
+		permission:  permission{access.See, namedLocks},
+		allowGuests: true,
+		query:       adapt(func(m *wire.GetSession) *query { return &query{id: m.ID, trace: m.Trace, stale: m.Stale} }),
+	},
+	wire.TypeListSessions: {
+		method:      "lockd.v1.Session/List",
+		permission:  permission{access.See, namedLocks},
+		allowGuests: true,
+		query: adapt(func(m *wire.ListSessions) *query {
+			return &query{id: m.ID, trace: m.Trace, stale: m.Stale}
+		}),
+	},
+	wire.TypeStatus: {
+		method:      "lockd.v1.Node/Status",
+		permission:  permission{scope: noLocks},
+		allowGuests: true,
+		query:       adapt(func(m *wire.Status) *query { return &query{id: m.ID, trace: m.Trace, stale: true} }),
+	},
+	wire.TypeHistory: {
+		method:      "lockd.v1.Lock/History",
+		permission:  permission{access.See, namedLocks},
+		allowGuests: true,
+		query: adapt(func(m *wire.History) *query {
+			return &query{id: m.ID, trace: m.Trace, name: m.Name, stale: true}
+		}),
+	},
+	wire.TypeTop: {
+		method:      "lockd.v1.Lock/Top",
+		permission:  permission{access.See, namedLocks},
+		allowGuests: true,
+		query:       adapt(func(m *wire.Top) *query { return &query{id: m.ID, trace: m.Trace, stale: true} }),
+	},
+	wire.TypeWatch: {
+		method:     "lockd.v1.Lock/Watch",
+		permission: permission{access.Watch, namedLocks},
+		query:      adapt(func(m *wire.Watch) *query { return &query{id: m.ID, trace: m.Trace, name: m.Name} }),
+	},
+}
+
+// adapt turns a function of one message type into a function of [wire.Message]. The result panics
+// if it is called with another type of message.
+func adapt[M wire.Message, R any](f func(M) R) func(wire.Message) R {
+	return func(m wire.Message) R { return f(m.(M)) } //nolint:errcheck // the row determines the type
+}
+
+// newCommandType returns the description of a request of type M that becomes a command of type C.
+func newCommandType[M wire.Message, C locktable.Command](grows func(C) bool, convert func(M) (order, C)) *commandType {
+	return &commandType{
+		convert: func(m wire.Message) (order, locktable.Command) {
+			o, cmd := convert(m.(M)) //nolint:errcheck // the row determines the type
+			o.grows = grows(cmd)
+			return o, cmd
+		},
+		match: func(cmd locktable.Command) (bool, bool) {
+			c, ok := cmd.(C)
+			return ok && grows(c), ok
+		},
+	}
+}
+
+func alwaysGrows[C locktable.Command](C) bool { return true }
+
+func neverGrows[C locktable.Command](C) bool { return false }
+
+// Method returns the name of a request type in spans and metrics, or "" if t is not a request.
+func Method(t wire.Type) string { return requestTypes[t].method }
+
+// toCommand converts a request to a lock table command. The command is nil if m is not a command.
+func toCommand(m wire.Message) (order, locktable.Command) {
+	if c := requestTypes[m.Type()].command; c != nil {
+		return c.convert(m)
+	}
+	return order{}, nil
+}
+
+// toQuery converts a request to a query. If m is not a query, ok is false.
+func toQuery(m wire.Message) (q *query, ok bool) {
+	convert := requestTypes[m.Type()].query
+	if convert == nil {
+		return nil, false
+	}
+	q = convert(m)
+	q.asked = m
+	return q, true
+}
+
+// forwardable reports whether another node may forward cmd, and whether cmd can grow the state.
+// Commands that only the leader may propose have no request type, and are therefore rejected.
+func forwardable(cmd locktable.Command) (grows, ok bool) {
+	for t := int(wire.TypeOpen); t < len(requestTypes); t++ { // commands have the lowest request numbers
+		if c := requestTypes[t].command; c != nil {
+			if grows, ok = c.match(cmd); ok {
+				return grows, true
+			}
+		}
+	}
+	return false, false
+}
+
+// allowedForGuests reports whether a guest connection may send a message of type t. Messages that
+// are not in requestTypes are treated in the same way on every connection.
+func allowedForGuests(t wire.Type) bool {
+	rt := &requestTypes[t]
+	return rt.allowGuests || rt.permission == permission{}
+}

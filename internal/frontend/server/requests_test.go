@@ -1,0 +1,83 @@
+package server
+
+import (
+	"testing"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// zeroRequests returns a zero value of every request that the wire package can decode.
+func zeroRequests(t *testing.T) (requests []wire.Message) {
+	t.Helper()
+	for i := range 256 {
+		typ := wire.Type(i)
+		if m := wire.New(typ); m != nil && (&wire.Unknown{Kind: typ}).IsRequest() {
+			requests = append(requests, m)
+		}
+	}
+	if len(requests) == 0 {
+		t.Fatal("found no request types")
+	}
+	return requests
+}
+
+// TestEveryRequestIsRegistered checks that every request of the protocol has a complete row in
+// requestTypes. It also calls the functions of each row, which panic if they expect another type.
+func TestEveryRequestIsRegistered(t *testing.T) {
+	methods := make(map[string]wire.Type)
+	for _, m := range zeroRequests(t) {
+		typ := m.Type()
+		t.Run(typ.String(), func(t *testing.T) {
+			rt := &requestTypes[typ]
+			if rt.method == "" {
+				t.Fatal("no row in requestTypes, or no method name")
+			}
+			if other, ok := methods[rt.method]; ok {
+				t.Errorf("method %q is also used by %v", rt.method, other)
+			}
+			methods[rt.method] = typ
+			if (rt.permission.verb == "") != (rt.permission.scope == noLocks) {
+				t.Errorf("got permission %+v, want either a verb or the scope noLocks", rt.permission)
+			}
+			if (rt.noHold != 0) != (rt.permission.scope == wholeHold) {
+				t.Errorf("got noHold = %v, want it set exactly for the scope wholeHold", rt.noHold)
+			}
+			_, cmd := toCommand(m)
+			if _, isQuery := toQuery(m); isQuery == (cmd != nil) {
+				t.Errorf("got query = %t and command = %T, want exactly one of them", isQuery, cmd)
+			}
+			if cmd != nil {
+				if _, ok := forwardable(cmd); !ok {
+					t.Errorf("%T is not forwardable", cmd)
+				}
+				if rt.audit == nil {
+					t.Error("command has no audit options")
+				}
+			}
+			if record := auditRecord(m, "", nil); record.Type != typ {
+				t.Errorf("audit record has type %v, want %v", record.Type, typ)
+			}
+		})
+	}
+}
+
+func TestLeaderCommandsAreNotForwardable(t *testing.T) {
+	for _, cmd := range []locktable.Command{
+		&locktable.Expire{}, &locktable.Tick{}, &locktable.Incarnate{}, &locktable.Upgrade{},
+		&locktable.EndBroken{}, &locktable.EndEmbargo{},
+	} {
+		if _, ok := forwardable(cmd); ok {
+			t.Errorf("%T is forwardable", cmd)
+		}
+	}
+}
+
+// Resetting the number of slots frees memory, so a full leader must accept it from a follower too.
+func TestForwardedSlotResetDoesNotGrow(t *testing.T) {
+	for limit, want := range map[uint32]bool{0: false, 3: true} {
+		if grows, ok := forwardable(&locktable.SetSlots{Name: "a", Limit: limit}); !ok || grows != want {
+			t.Errorf("limit %d: got grows = %t, ok = %t, want %t, true", limit, grows, ok, want)
+		}
+	}
+}

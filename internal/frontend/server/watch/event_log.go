@@ -1,0 +1,239 @@
+package watch
+
+import (
+	"cmp"
+	"math"
+	"sort"
+	"sync"
+	"time"
+	"unsafe"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+const (
+	maxLogEvents = 100_000
+	maxLogBytes  = 16 << 20
+	pageSize     = 128 // number of records that are allocated together
+	maxPages     = maxLogEvents/pageSize + 2
+
+	// maxScan is the number of records that a reader examines per acquisition of the log's mutex.
+	// It bounds the time for which a reader can delay the next log entry.
+	maxScan = 256
+)
+
+// revision is the position of an event in the event stream. It is the same on every node.
+type revision struct {
+	index uint64 // index of the Raft log entry
+	event uint64 // position among the events of that entry, starting at 1
+}
+
+func (r revision) compare(other revision) int {
+	return cmp.Or(cmp.Compare(r.index, other.index), cmp.Compare(r.event, other.event))
+}
+
+// endOfEntry returns a revision that sorts after all events of the entry at index.
+func endOfEntry(index uint64) revision { return revision{index, math.MaxUint64} }
+
+// record is an event in the log.
+type record struct {
+	locktable.Event
+	revision
+	frame []byte // encoded message; nil until a watcher needs it
+}
+
+// size returns the memory used by r, including the data that it references.
+func (r *record) size() int {
+	return int(unsafe.Sizeof(*r)) + len(r.Name) + len(r.Value) + len(r.Metadata) + len(r.frame)
+}
+
+// eventLog is a ring buffer of recent events. It is updated for every Raft log entry, so appending
+// does not allocate once the buffer is full, and readers hold the mutex only briefly.
+//
+// Records have sequence numbers. Unlike revisions, these are local to the process.
+type eventLog struct {
+	maxEvents int
+	maxBytes  int
+
+	encodeMu sync.Mutex // ensures that each event is encoded once; acquired before mu
+	encoded  int        // number of events encoded so far; guarded by encodeMu
+
+	mu        sync.Mutex // guards the fields below
+	pages     [maxPages]*[pageSize]record
+	spare     *[pageSize]record // empty page, kept for reuse
+	first     uint64            // sequence number of the oldest record
+	next      uint64            // sequence number of the next record to be appended
+	bytes     int               // total size of the records
+	lastIndex uint64            // index of the last entry
+	compacted revision          // events up to and including this revision are unavailable
+
+	lastClock time.Duration // cluster time of the last entry that had events
+	lastTime  time.Time     // local time at which that entry was appended
+}
+
+func newEventLog() *eventLog {
+	return &eventLog{maxEvents: maxLogEvents, maxBytes: maxLogBytes, first: 1, next: 1}
+}
+
+func (l *eventLog) recordLocked(seq uint64) *record {
+	return &l.pages[seq/pageSize%maxPages][seq%pageSize]
+}
+
+// append adds the events of the entry at index. If entries were skipped, it resets the log first.
+func (l *eventLog) append(index uint64, clock time.Duration, events []locktable.Event) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if index != l.lastIndex+1 {
+		l.resetLocked(index - 1)
+	}
+	l.lastIndex = index
+	if len(events) > 0 {
+		l.lastClock, l.lastTime = clock, time.Now()
+	}
+	for i := range events {
+		page := &l.pages[l.next/pageSize%maxPages]
+		if *page == nil {
+			if *page, l.spare = l.spare, nil; *page == nil {
+				*page = new([pageSize]record)
+			}
+		}
+		r := l.recordLocked(l.next)
+		r.Event, r.revision = events[i], revision{index, uint64(i) + 1}
+		l.next++
+		l.bytes += r.size()
+		l.trimLocked()
+	}
+}
+
+// trimLocked drops the oldest records until the log is within its limits.
+func (l *eventLog) trimLocked() {
+	for l.next-l.first > uint64(l.maxEvents) || l.bytes > l.maxBytes {
+		r := l.recordLocked(l.first)
+		l.bytes -= r.size()
+		l.compacted = r.revision
+		*r = record{}
+		l.first++
+		if l.first%pageSize == 0 {
+			page := &l.pages[(l.first-1)/pageSize%maxPages]
+			l.spare, *page = *page, nil
+		}
+	}
+}
+
+// reset discards all records and continues after the entry at index.
+func (l *eventLog) reset(index uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.resetLocked(index)
+}
+
+// skipTo is like reset, but does nothing if the log has already reached index.
+func (l *eventLog) skipTo(index uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if index > l.lastIndex {
+		l.resetLocked(index)
+	}
+}
+
+func (l *eventLog) resetLocked(index uint64) {
+	clear(l.pages[:])
+	l.next++ // skip a sequence number, so that watchers at the end of the log detect the gap
+	l.first, l.bytes, l.lastIndex, l.compacted = l.next, 0, index, endOfEntry(index)
+}
+
+// appliedIndex returns the index of the last entry that the log covers.
+func (l *eventLog) appliedIndex() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lastIndex
+}
+
+// estimateClock extrapolates the cluster time from the last event. It returns 0 before the first.
+func (l *eventLog) estimateClock() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.lastTime.IsZero() {
+		return 0
+	}
+	return l.lastClock + time.Since(l.lastTime)
+}
+
+// seek returns the sequence number of the first record after the given revision. If the revision
+// has been compacted or is ahead of the log, ok is false.
+func (l *eventLog) seek(after revision) (seq uint64, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if after.compare(l.compacted) < 0 || after.index > l.lastIndex {
+		return 0, false
+	}
+	n := sort.Search(int(l.next-l.first), func(i int) bool {
+		return l.recordLocked(l.first+uint64(i)).compare(after) > 0
+	})
+	return l.first + uint64(n), true
+}
+
+// nextSeq returns the sequence number of the next record to be appended.
+func (l *eventLog) nextSeq() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.next
+}
+
+// appendNames appends the lock names of up to maxScan records, starting at from. It also returns
+// the sequence number of the first of these records, which is above from if some were compacted.
+func (l *eventLog) appendNames(names []string, from uint64) (_ []string, first uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	first = max(from, l.first)
+	for seq := first; seq < min(l.next, first+maxScan); seq++ {
+		names = append(names, l.recordLocked(seq).Name)
+	}
+	return names, first
+}
+
+// encode sets the frame of a record, unless the record already has one or has been compacted.
+func (l *eventLog) encode(seq uint64) {
+	l.encodeMu.Lock()
+	defer l.encodeMu.Unlock()
+	l.mu.Lock()
+	if seq < l.first || l.recordLocked(seq).frame != nil {
+		l.mu.Unlock()
+		return
+	}
+	r := *l.recordLocked(seq)
+	l.mu.Unlock()
+	frame := appendFrame(nil, eventMessage(&r.Event, r.revision))
+	l.encoded++
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if seq >= l.first {
+		l.recordLocked(seq).frame = frame
+		l.bytes += len(frame)
+		l.trimLocked()
+	}
+}
+
+// appendFrame appends the encoding of m to b. It panics if m exceeds a limit of the protocol, which
+// cannot happen for data that the lock table has validated.
+func appendFrame(b []byte, m wire.Message) []byte {
+	b, err := wire.Append(b, m)
+	if err != nil {
+		panic(err)
+	}
+	return b
+}
+
+// eventMessage converts a lock table event to its protocol message.
+func eventMessage(e *locktable.Event, rev revision) *wire.Changed {
+	m := &wire.Changed{
+		Kind: wire.EventKind(e.Kind), Index: rev.index, Place: rev.event, Clock: e.At, Name: e.Name,
+		Life: e.Session.Shown(), Owner: e.Owner, Mode: e.Mode, Since: e.Since, Token: e.Token, Seq: e.Seq,
+		How: e.How, Code: wire.Code(e.Code), Value: e.Value, Metadata: e.Metadata, Slots: e.Slots,
+	}
+	if e.Broken != nil {
+		m.By, m.Reason, m.Until = e.Broken.By, e.Broken.Reason, e.Broken.At+e.Broken.Grace
+	}
+	return m
+}

@@ -1,0 +1,383 @@
+package watch
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/session"
+)
+
+// testNode is a lock table with a hub. Its limits are tiny, so that resyncs are frequent and span
+// several pages.
+type testNode struct {
+	*Hub
+	table *locktable.Table
+}
+
+func newTestNode() *testNode {
+	n := &testNode{table: locktable.NewTable()}
+	n.Hub = NewHub(100, func(f func(*locktable.Table)) { f(n.table) }, func() time.Duration { return n.table.Clock() })
+	n.log.maxEvents, n.batchBytes, n.locksPerPage = 12, 200, 2
+	return n
+}
+
+func (n *testNode) index() uint64 {
+	index, _ := n.table.Index()
+	return index
+}
+
+func (n *testNode) apply(t *testing.T, data []byte) locktable.Applied {
+	t.Helper()
+	applied, err := n.table.Apply(n.index()+1, 1, data)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.Publish(n.index(), n.table.Clock(), applied.Events)
+	return applied
+}
+
+// installSnapshot replaces the node's state with a copy of src.
+func (n *testNode) installSnapshot(t *testing.T, src *locktable.Table) {
+	t.Helper()
+	snapshot := src.All()
+	loader, err := locktable.NewLoader(snapshot.Index, snapshot.Term, snapshot.Meta)
+	for _, r := range snapshot.Records {
+		err = errors.Join(err, loader.Add(r))
+	}
+	if err == nil {
+		n.table, err = loader.Done(snapshot.Hash, snapshot.Count)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.Reset(n.index())
+}
+
+// testLeader generates a log. It records all events and the state after each entry, which are the
+// expected results for the clients.
+type testLeader struct {
+	*testNode
+	entries  [][]byte
+	events   []*wire.Changed
+	states   []map[string]string // for each log index, the values of holds and waits by stateKey
+	sessions []session.Life
+	seqs     []uint64          // last sequence number of each session
+	holds    map[uint64]string // one lock name of each current hold, by token
+}
+
+func newTestLeader() *testLeader {
+	return &testLeader{testNode: newTestNode(), holds: map[uint64]string{}, states: []map[string]string{{}}}
+}
+
+func (l *testLeader) propose(t *testing.T, cmd locktable.Command) locktable.Reply {
+	t.Helper()
+	data := locktable.Encode(cmd)
+	locktable.SetStamp(data, time.Duration(len(l.entries))*time.Second)
+	applied := l.apply(t, data)
+	l.entries = append(l.entries, data)
+	for i := range applied.Events {
+		l.events = append(l.events, eventMessage(&applied.Events[i], revision{l.index(), uint64(i) + 1}))
+	}
+	state := map[string]string{}
+	for _, name := range l.table.Names("") {
+		for _, m := range lockState(l.table, name) {
+			state[stateKey(m)] = string(m.Value)
+		}
+	}
+	l.states = append(l.states, state)
+	return applied.Reply
+}
+
+func (l *testLeader) openSession(t *testing.T, id session.ID) session.Life {
+	t.Helper()
+	return session.Life{ID: id, Index: l.propose(t, &locktable.Open{ID: id, TTL: time.Minute}).Index}
+}
+
+// stateKey identifies the hold or wait that m refers to. The key starts with the lock name.
+func stateKey(m *wire.Changed) string {
+	if m.Token != 0 {
+		return fmt.Sprint(m.Name, " held ", m.Token)
+	}
+	return fmt.Sprint(m.Name, " waits ", m.Life, m.Owner)
+}
+
+var lockNames = []string{"a", "a/1", "a/2", "ab", "b/1", "b/2"}
+
+// proposeRandom proposes a random Acquire, SetValue or Release.
+func (l *testLeader) proposeRandom(t *testing.T, r *rand.Rand) {
+	t.Helper()
+	i := r.IntN(len(l.sessions))
+	l.seqs[i]++
+	req := locktable.Request{Session: l.sessions[i], Seq: l.seqs[i], Acked: l.seqs[i] - 1}
+	tokens := slices.Sorted(maps.Keys(l.holds))
+	if len(tokens) == 0 || r.IntN(2) == 0 {
+		names := []string{lockNames[r.IntN(len(lockNames))]}
+		if second := lockNames[r.IntN(len(lockNames))]; r.IntN(3) == 0 && second != names[0] {
+			names = append(names, second)
+		}
+		l.propose(t, &locktable.Acquire{
+			Request: req, Names: names, Mode: locktable.Mode(1 + r.IntN(2)),
+			Wait: time.Duration(r.IntN(3)*20) * time.Second, Owner: req.Seq,
+		})
+	} else if token := tokens[r.IntN(len(tokens))]; r.IntN(3) == 0 {
+		value := []byte(strconv.Itoa(r.IntN(100)))
+		l.propose(t, &locktable.SetValue{Request: req, Name: l.holds[token], Token: token, Value: value})
+	} else {
+		l.propose(t, &locktable.Release{Request: req, Name: l.holds[token], Token: token})
+	}
+	clear(l.holds)
+	for _, name := range l.table.Names("") {
+		lock, _ := l.table.Lock(name, 100)
+		for _, h := range lock.Holders {
+			l.holds[h.Token] = name
+		}
+	}
+}
+
+// testClient watches a pattern, and checks every message against the leader's records.
+type testClient struct {
+	pattern
+	leader    *testLeader
+	rev       revision          // latest revision received
+	state     map[string]string // state reconstructed from the messages
+	resyncing bool
+	resyncs   int
+
+	node    *testNode
+	watcher *Watcher
+}
+
+// connect resumes the watch on n.
+func (c *testClient) connect(n *testNode) {
+	if c.node != nil {
+		c.node.Remove(c.watcher)
+	}
+	req := &wire.Watch{
+		Name: c.name, Prefix: c.prefix, Index: c.rev.index, Place: c.rev.event, State: c.resyncing || c.rev.index == 0,
+	}
+	c.node = n
+	c.watcher, _ = n.Add(req, wire.ID{}, func() {})
+}
+
+// receive processes one batch of messages, and reports whether more are available.
+func (c *testClient) receive(t *testing.T) (more bool) {
+	t.Helper()
+	b, more := c.watcher.AppendFrames(nil)
+	for in := wire.NewReader(bytes.NewReader(b), wire.FrameMax); ; {
+		m, err := in.Read()
+		if errors.Is(err, io.EOF) {
+			return more
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		switch m := m.(type) {
+		case *wire.Resync:
+			c.resyncing, c.state = true, map[string]string{}
+			c.resyncs++
+		case *wire.Changed:
+			c.handleEvent(t, m)
+		default:
+			t.Fatalf("got %T, want Resync or Changed", m)
+		}
+	}
+}
+
+func (c *testClient) handleEvent(t *testing.T, m *wire.Changed) {
+	t.Helper()
+	rev, isProgress := revision{m.Index, m.Place}, m.Kind == wire.AllTold
+	if isProgress {
+		rev = endOfEntry(m.Index)
+	}
+	switch want := c.eventsBetween(c.rev, rev); {
+	case c.resyncing:
+	case isProgress && len(want) > 0:
+		t.Fatalf("%v: got progress notification for index %d, want event %+v first", c.pattern, m.Index, want[0])
+	case !isProgress && (len(want) != 1 || fmt.Sprint(want[0]) != fmt.Sprint(m)):
+		t.Fatalf("%v: got %+v after %v, want the first of %d events in that range", c.pattern, m, c.rev, len(want))
+	}
+	if rev.compare(c.rev) > 0 {
+		c.rev = rev
+	}
+	switch m.Kind {
+	case locktypes.HoldBegan:
+		wait := *m
+		wait.Token = 0
+		delete(c.state, stateKey(&wait))
+		c.state[stateKey(m)] = string(m.Value)
+	case locktypes.WaitBegan, locktypes.ValueSet:
+		c.state[stateKey(m)] = string(m.Value)
+	case locktypes.HoldEnded, locktypes.WaitFailed:
+		delete(c.state, stateKey(m))
+	case locktypes.BreakBegan, locktypes.SlotsSet, locktypes.Resync: // not generated by proposeRandom
+	case wire.AllTold:
+		c.resyncing = false
+		want := maps.Clone(c.leader.states[m.Index])
+		maps.DeleteFunc(want, func(key, _ string) bool {
+			var name string
+			_, _ = fmt.Sscan(key, &name)
+			return !c.matches(name)
+		})
+		if !maps.Equal(c.state, want) {
+			t.Fatalf("%v: state at index %d is %v, want %v", c.pattern, m.Index, c.state, want)
+		}
+	}
+}
+
+// eventsBetween returns the matching events in the revision range (from, to].
+func (c *testClient) eventsBetween(from, to revision) (events []*wire.Changed) {
+	for _, e := range c.leader.events {
+		if rev := (revision{e.Index, e.Place}); rev.compare(from) > 0 && rev.compare(to) <= 0 && c.matches(e.Name) {
+			events = append(events, e)
+		}
+	}
+	return events
+}
+
+// TestWatchersTrackState moves clients between two nodes that lag, install snapshots and compact
+// their event logs. Outside of a resync, each event must arrive exactly once and in order. At every
+// progress notification, the client's state must equal the leader's.
+func TestWatchersTrackState(t *testing.T) {
+	seeds, first := 100, uint64(1)
+	if text := os.Getenv("LOCKD_SEEDS"); text != "" {
+		seeds, _ = strconv.Atoi(text)
+	}
+	if text := os.Getenv("LOCKD_SEED"); text != "" {
+		first, _ = strconv.ParseUint(text, 10, 64)
+	}
+	resyncs, reconnects := 0, 0
+	for seed := first; seed < first+uint64(seeds); seed++ {
+		t.Run(fmt.Sprint("LOCKD_SEED=", seed), func(t *testing.T) {
+			r := rand.New(rand.NewPCG(seed, 0))
+			l := newTestLeader()
+			for i := range 3 {
+				l.sessions, l.seqs = append(l.sessions, l.openSession(t, session.ID{byte(i + 1)})), append(l.seqs, 0)
+			}
+			nodes := []*testNode{newTestNode(), newTestNode()}
+			var clients []*testClient
+			patterns := []pattern{{"a/1", false}, {"a", false}, {"a", true}, {"a/", true}, {"", true}, {"c", true}}
+			for _, p := range patterns {
+				c := &testClient{pattern: p, leader: l}
+				c.connect(nodes[0])
+				clients = append(clients, c)
+			}
+			catchUp := func(n *testNode, entries int) {
+				for range min(entries, len(l.entries)-int(n.index())) {
+					n.apply(t, l.entries[n.index()])
+				}
+			}
+			for range 300 {
+				n, c := nodes[r.IntN(2)], clients[r.IntN(len(clients))]
+				switch r.IntN(12) {
+				case 0, 1, 2, 3:
+					l.proposeRandom(t, r)
+				case 4, 5:
+					catchUp(n, r.IntN(6))
+				case 6:
+					if r.IntN(5) == 0 && n.index() < l.index() {
+						n.installSnapshot(t, l.table)
+					}
+				case 7:
+					n.dispatch()
+				case 8:
+					n.RequestProgress()
+				case 9:
+					// A real server waits for a read index before it starts a watch.
+					catchUp(n, int(max(c.rev.index, n.index())-n.index()))
+					c.connect(n)
+					reconnects++
+				default:
+					c.receive(t)
+				}
+			}
+			for _, n := range nodes {
+				catchUp(n, len(l.entries))
+				for n.dispatch() {
+					continue
+				}
+				n.RequestProgress()
+			}
+			for _, c := range clients {
+				for c.receive(t) {
+					continue
+				}
+				if want := endOfEntry(l.index()); c.rev != want || c.resyncing {
+					t.Errorf(
+						"%v: ended at %v with resyncing = %t, want %v and false",
+						c.pattern,
+						c.rev,
+						c.resyncing,
+						want,
+					)
+				}
+				resyncs += c.resyncs
+			}
+		})
+	}
+	if resyncs < 7*seeds || reconnects < seeds {
+		t.Errorf("got %d resyncs and %d reconnects, want at least %d and %d", resyncs, reconnects, 7*seeds, seeds)
+	}
+}
+
+// TestStateIncludesBreaksAndSlotLimits checks that a resync reports a pending break and an
+// operator's slot limit in the same way as the original events.
+func TestStateIncludesBreaksAndSlotLimits(t *testing.T) {
+	l := newTestLeader()
+	l.propose(t, &locktable.Upgrade{Version: locktable.VersionMax})
+	grant := l.propose(t, &locktable.Acquire{
+		Request: locktable.Request{Session: l.openSession(t, session.ID{1}), Seq: 1},
+		Names:   []string{"gpu"}, Mode: locktable.Slot, Limit: 2, Owner: 1,
+	})
+	l.propose(t, &locktable.SetSlots{Name: "gpu", Limit: 3})
+	l.propose(t, &locktable.Break{Name: "gpu", Token: grant.Token, By: "ops", Reason: "stuck", Grace: time.Hour})
+	summarize := func(messages []*wire.Changed) (lines []string) {
+		for _, m := range messages {
+			lines = append(lines, fmt.Sprint(m.Kind, m.Slots, m.By, m.Reason, m.Until > time.Hour))
+		}
+		slices.Sort(lines)
+		return lines
+	}
+	got, want := summarize(lockState(l.table, "gpu")), summarize(l.events)
+	if len(got) != 3 || !slices.Equal(got, want) {
+		t.Errorf("got state %q, want the 3 events %q", got, want)
+	}
+}
+
+// TestResyncDoesNotMixStates replaces the table between two pages of a resync, before the hub is
+// notified of the snapshot. The resync must restart instead of completing with parts of both.
+func TestResyncDoesNotMixStates(t *testing.T) {
+	l := newTestLeader()
+	ref := l.openSession(t, session.ID{1})
+	for i, name := range lockNames {
+		req := locktable.Request{Session: ref, Seq: uint64(i) + 1}
+		l.propose(t, &locktable.Acquire{Request: req, Names: []string{name}, Mode: locktable.Exclusive})
+	}
+	n := newTestNode()
+	n.batchBytes = 1
+	n.installSnapshot(t, l.table)
+	c := &testClient{pattern: pattern{prefix: true}, leader: l}
+	c.connect(n)
+	for len(c.state) == 0 {
+		c.receive(t)
+	}
+	l.propose(t, &locktable.Release{Request: locktable.Request{Session: ref, Seq: 10}, Name: "a", Token: 1})
+	n.table = l.table
+	for c.receive(t) {
+		continue
+	}
+	if c.resyncing || c.resyncs != 2 {
+		t.Errorf("resyncing = %t after %d resyncs, want false after 2", c.resyncing, c.resyncs)
+	}
+}

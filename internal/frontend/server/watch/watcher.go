@@ -1,0 +1,236 @@
+package watch
+
+import (
+	"strings"
+	"sync/atomic"
+	"unsafe"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// maxStateEntries is the number of holders, and the number of waiters, that a resync reports per
+// lock. Queries have the same limit. It is also the number of messages that ends a resync page.
+const maxStateEntries = 1000
+
+// pattern selects a lock name, or all names with a prefix.
+type pattern struct {
+	name   string
+	prefix bool
+}
+
+func (p pattern) matches(name string) bool {
+	return name == p.name || p.prefix && strings.HasPrefix(name, p.name)
+}
+
+// Watcher is one client's cursor into the event log of a [Hub].
+type Watcher struct {
+	pattern
+	hub  *Hub
+	wake func()
+
+	// firstMatch is the sequence number of the first record that may match, among those dispatched
+	// since the last call to AppendFrames. It is 0 if there is none, and wake has not been called.
+	firstMatch        atomic.Uint64
+	progressRequested atomic.Bool // set by Hub.RequestProgress
+
+	// The remaining fields are owned by the caller of AppendFrames.
+	next        uint64 // sequence number of the next record to examine
+	backlogged  bool   // the last call to AppendFrames stopped before the end of the log
+	progressDue bool   // an AllTold message is due when the watcher has caught up
+
+	resyncReason wire.ResyncReason // if nonzero, a resync has to start
+	resyncing    bool              // more pages of the state remain to be loaded
+	lastLoaded   string            // name of the last lock that the resync has loaded
+	page         []*wire.Changed   // loaded state that has not been sent yet
+	pageBytes    int               // approximate size of page
+}
+
+// Name returns the watched lock name or prefix.
+func (w *Watcher) Name() string { return w.name }
+
+// Buffered returns the approximate size in bytes of the state that w has loaded but not yet sent.
+// It must not be called concurrently with [Watcher.AppendFrames].
+func (w *Watcher) Buffered() int { return w.pageBytes }
+
+// notify records that the record at seq may match, and wakes the watcher unless it is awake.
+func (w *Watcher) notify(seq uint64) {
+	if w.firstMatch.CompareAndSwap(0, seq) {
+		w.wake()
+	}
+}
+
+// AppendFrames appends the next batch of encoded messages to b. If more is true, the caller must
+// call it again without waiting for a wake-up. It must not be called concurrently.
+func (w *Watcher) AppendFrames(b []byte) (_ []byte, more bool) {
+	h := w.hub
+	// The order of these loads matters. If firstMatch is still 0 after dispatched was read, no
+	// record before dispatched matches. RequestProgress sets progressRequested before firstMatch.
+	skipTo := h.dispatched.Load()
+	if seq := w.firstMatch.Swap(0); seq != 0 {
+		skipTo = seq
+	}
+	w.progressDue = w.progressRequested.Swap(false) || w.progressDue
+	if !w.backlogged {
+		w.next = max(w.next, skipTo)
+	}
+	w.backlogged = true
+	for len(b) < h.batchBytes {
+		if w.resyncReason != 0 {
+			b = appendFrame(b, &wire.Resync{Reason: w.resyncReason, Index: h.log.appliedIndex()})
+			w.resyncReason, w.resyncing, w.lastLoaded = 0, true, ""
+			w.page, w.pageBytes, w.next = nil, 0, h.log.nextSeq()
+		}
+		if len(w.page) > 0 {
+			b = appendFrame(b, w.page[0])
+			w.pageBytes -= messageSize(w.page[0])
+			w.page[0], w.page = nil, w.page[1:]
+			continue
+		}
+		index := h.log.appliedIndex()
+		var result scanResult
+		switch b, result = w.appendEvents(b, h.batchBytes); {
+		case result == scanCompacted:
+			w.resyncReason = wire.Behind
+		case result == scanBufferFull:
+			return b, true
+		case w.resyncing:
+			b = w.loadPage(b)
+		default:
+			if w.progressDue {
+				b = appendFrame(b, &wire.Changed{Kind: wire.AllTold, Index: index, Clock: h.Clock()})
+			}
+			w.progressDue, w.backlogged = false, false
+			return b, false
+		}
+	}
+	return b, true
+}
+
+// scanResult is the reason why a scan of the event log stopped.
+type scanResult uint8
+
+const (
+	scanPaused     scanResult = iota // maxScan records were examined
+	scanUnencoded                    // the next matching record has no frame yet
+	scanBufferFull                   // the next matching record does not fit
+	scanCaughtUp                     // the end of the log was reached
+	scanCompacted                    // the next record is no longer in the log
+)
+
+// appendEvents appends the frames of the matching events to b, up to a length of maxBytes.
+func (w *Watcher) appendEvents(b []byte, maxBytes int) (_ []byte, result scanResult) {
+	for result == scanPaused || result == scanUnencoded {
+		if result == scanUnencoded {
+			w.hub.log.encode(w.next)
+		}
+		b, result = w.scan(b, maxBytes)
+	}
+	return b, result
+}
+
+// scan is one step of appendEvents. During a resync it skips the events of locks that have not been
+// loaded yet, because their state will include those events.
+func (w *Watcher) scan(b []byte, maxBytes int) ([]byte, scanResult) {
+	l := w.hub.log
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if w.next < l.first {
+		return b, scanCompacted
+	}
+	for range maxScan {
+		if w.next == l.next {
+			return b, scanCaughtUp
+		}
+		r := l.recordLocked(w.next)
+		if w.matches(r.Name) && (!w.resyncing || r.Name <= w.lastLoaded) {
+			switch {
+			case r.frame == nil:
+				return b, scanUnencoded
+			case len(b) > 0 && len(b)+len(r.frame) > maxBytes:
+				return b, scanBufferFull
+			}
+			b = append(b, r.frame...)
+		}
+		w.next++
+	}
+	return b, scanPaused
+}
+
+// loadPage loads the next page of locks for a resync. No entry is applied while it reads the table.
+// It first appends the pending events of the locks already sent, so that all pages are consistent
+// with one index. Later events of the new page are sent as they occur.
+func (w *Watcher) loadPage(b []byte) []byte {
+	h := w.hub
+	h.view(func(t *locktable.Table) {
+		// The table is ahead of the event log between the installation of a snapshot and Hub.Reset.
+		index, _ := t.Index()
+		h.log.skipTo(index)
+		const unlimited = 1 << 30 // the caller has just caught up, so few events are pending
+		var result scanResult
+		if b, result = w.appendEvents(b, unlimited); result != scanCaughtUp {
+			return
+		}
+		names, lastPage := []string{w.name}, true
+		if w.prefix {
+			names = t.NamesAfter(w.name, w.lastLoaded, h.locksPerPage)
+			lastPage = len(names) < h.locksPerPage
+		}
+		for _, name := range names {
+			if len(w.page) > maxStateEntries {
+				lastPage = false
+				break
+			}
+			for _, m := range lockState(t, name) {
+				w.page = append(w.page, m)
+				w.pageBytes += messageSize(m)
+			}
+			w.lastLoaded = name
+		}
+		w.resyncing, w.progressDue = !lastPage, w.progressDue || lastPage
+	})
+	return b
+}
+
+// messageSize returns the approximate memory used by m.
+func messageSize(m *wire.Changed) int { return int(unsafe.Sizeof(*m)) + len(m.Value) + len(m.Metadata) }
+
+// lockState returns the current state of a lock as a sequence of events that would produce it.
+func lockState(t *locktable.Table, name string) (state []*wire.Changed) {
+	lock, ok := t.Lock(name, maxStateEntries)
+	if !ok {
+		return nil
+	}
+	index, _ := t.Index()
+	add := func(e locktable.Event) {
+		e.Name = name
+		state = append(state, eventMessage(&e, revision{index: index}))
+	}
+	if lock.Fixed {
+		add(locktable.Event{Kind: locktable.SlotsSet, At: t.Clock(), Mode: locktable.Slot, Slots: lock.Limit})
+	}
+	for _, h := range lock.Holders {
+		if h.Ended != locktable.NotEnded { // only its lock-delay remains
+			continue
+		}
+		e := locktable.Event{
+			Kind: locktable.HoldBegan, At: h.Since, Session: h.Session, Owner: h.Owner, Mode: h.Mode,
+			Since: h.Since, Token: h.Token, Value: h.Value, Metadata: h.Metadata,
+		}
+		add(e)
+		if h.Broken != nil {
+			e.Kind, e.At, e.Broken = locktable.BreakBegan, h.Broken.At, h.Broken
+			add(e)
+		}
+	}
+	for _, w := range lock.Waiters {
+		add(locktable.Event{
+			Kind: locktable.WaitBegan, At: w.Since, Session: w.Session, Owner: w.Owner, Mode: w.Mode,
+			Since: w.Since, Seq: w.Seq, Value: w.Value, Metadata: w.Metadata,
+		})
+	}
+	if omitted := lock.Held - len(lock.Holders) + lock.Queue - len(lock.Waiters); omitted > 0 && len(state) > 0 {
+		state[len(state)-1].More = uint64(omitted)
+	}
+	return state
+}
