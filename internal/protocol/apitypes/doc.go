@@ -1,5 +1,6 @@
-// Package apitypes is what lockd tells of locks as JSON: the command line with -o json, and the HTTP API. The shapes are promised to users: fields are only
-// ever added.
+// Package apitypes defines the JSON types that the HTTP API and the CLI (with -o json) share, and
+// maps client errors to HTTP status codes and exit codes. The JSON format is a stable interface:
+// fields may be added, but are never removed or changed.
 //
-// Durations are whole milliseconds in fields that end with _ms. Times are RFC 3339, in UTC.
+// Durations are whole milliseconds, in fields whose keys end in _ms. Times use RFC 3339 in UTC.
 package apitypes

@@ -2,16 +2,17 @@ package apitypes
 
 import client "github.com/lockd/lockd/client/go"
 
-// Event is something that has happened to a lock.
+// Event describes a change to a lock, as reported by a watch.
 type Event struct {
 	Time     string `json:"time"`
 	Event    string `json:"event"`
 	Name     string `json:"name,omitempty"`
 	Revision string `json:"revision"`
-	Current  bool   `json:"current,omitempty"` // nothing has happened: it is so
+	// Current is true if the event describes existing state rather than a change.
+	Current bool `json:"current,omitempty"`
 	*Person
 	Token  uint64 `json:"token,omitempty"`
-	Since  string `json:"since,omitempty"` // when the hold or the wait began
+	Since  string `json:"since,omitempty"` // start of the hold or wait
 	How    string `json:"how,omitempty"`
 	Reason string `json:"reason,omitempty"`
 	By     string `json:"by,omitempty"`
@@ -21,19 +22,19 @@ type Event struct {
 	Value
 }
 
-// EventOf returns an event.
+// NewEvent converts a watch event to its JSON type.
 func EventOf(e client.Event) Event {
-	shown := Event{
+	out := Event{
 		Time: Exactly(e.At), Event: e.Kind.String(), Name: e.Name, Revision: e.Revision.String(), Current: e.Current,
 		Token: e.Token, Reason: e.Reason, By: e.By, Until: Exactly(e.Until), Slots: e.Slots,
 		More: e.More, Value: ValueOf(e.Value),
 	}
 	if e.Name != "" && e.Kind != client.EventSlotsSet {
-		person := PersonOf(e.Person, e.Session, e.Mode)
-		shown.Person, shown.Since = &person, Exactly(e.Since)
+		info := PersonOf(e.Person, e.Session, e.Mode)
+		out.Person, out.Since = &info, Exactly(e.Since)
 	}
 	if e.How != client.HowUnknown {
-		shown.How = e.How.String()
+		out.How = e.How.String()
 	}
-	return shown
+	return out
 }

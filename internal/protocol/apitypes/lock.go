@@ -7,7 +7,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
-// Summary is a lock in a list.
+// Summary describes a lock in a listing.
 type Summary struct {
 	Name    string `json:"name"`
 	Kind    string `json:"kind"`
@@ -17,7 +17,8 @@ type Summary struct {
 	Newest  uint64 `json:"newest_token"`
 }
 
-// Held is a lock that was selected by its holder.
+// HeldSummary describes a lock in a listing that is filtered by holder. It includes the first
+// matching holder.
 type Held struct {
 	Summary
 	Identity string `json:"identity"`
@@ -26,7 +27,7 @@ type Held struct {
 	HeldFor  int64  `json:"held_ms"`
 }
 
-// Lock is all there is to tell of a lock.
+// Lock describes a lock in full, including its holders and waiters.
 type Lock struct {
 	Summary
 	Floor    uint64   `json:"floor_token"`
@@ -37,7 +38,7 @@ type Lock struct {
 	Waiters  []Waiter `json:"waiters"`
 }
 
-// Person is who holds a lock, or waits for it, and how.
+// ClientInfo identifies the client that holds or waits for a lock, and the mode of its request.
 type Person struct {
 	Identity string `json:"identity"`
 	Host     string `json:"host"`
@@ -46,34 +47,35 @@ type Person struct {
 	Mode     string `json:"mode"`
 }
 
-// Holder is a hold.
+// Holder is the JSON form of [client.Holder]. It omits some fields; TestHolderFields lists them.
 type Holder struct {
 	Person
-	Token uint64   `json:"token"`
-	Held  int64    `json:"held_ms"`
-	Left  int64    `json:"left_ms,omitempty"`
-	Ended string   `json:"ended,omitempty"`
-	Lease string   `json:"lease,omitempty"`
-	Names []string `json:"names"`
+	Token     uint64   `json:"token"`
+	HeldFor   int64    `json:"held_ms"`
+	EndsIn    int64    `json:"left_ms,omitempty"` // remaining time of the lease or lock-delay
+	EndReason string   `json:"ended,omitempty"`   // set only during the lock-delay
+	LeaseID   string   `json:"lease,omitempty"`
+	Names     []string `json:"names"`
 	Value
 }
 
-// Waiter is a wait.
+// Waiter is the JSON form of [client.Waiter]. It omits some fields; TestWaiterFields lists them.
 type Waiter struct {
 	Person
-	Waited int64    `json:"waited_ms"`
-	Left   int64    `json:"left_ms,omitempty"`
-	Names  []string `json:"names"`
+	WaitedFor  int64    `json:"waited_ms"`
+	TimesOutIn int64    `json:"left_ms,omitempty"` // 0 if the wait has no timeout
+	Names      []string `json:"names"`
 	Value
 }
 
-// Value is a value as text, or in base64 if it is none.
+// Value is the value attached to a hold or wait. Text is set if the value is valid UTF-8, and
+// Base64 otherwise.
 type Value struct {
 	Text   string `json:"value,omitempty"`
 	Base64 string `json:"value_base64,omitempty"`
 }
 
-// ValueOf returns a value.
+// NewValue converts a value to its JSON type.
 func ValueOf(v []byte) Value {
 	if utf8.Valid(v) {
 		return Value{Text: string(v)}
@@ -81,62 +83,69 @@ func ValueOf(v []byte) Value {
 	return Value{Base64: base64.StdEncoding.EncodeToString(v)}
 }
 
-// PersonOf returns who somebody is.
+// NewClientInfo returns the description of a holder or waiter. The session ID is zero for a lease.
 func PersonOf(p client.Person, s client.SessionID, m client.Mode) Person {
-	shown := Person{Identity: p.Identity, Host: p.Host, PID: p.PID, Mode: m.String()}
+	info := Person{Identity: p.Identity, Host: p.Host, PID: p.PID, Mode: m.String()}
 	if s != (client.SessionID{}) {
-		shown.Session = s.String()
+		info.Session = s.String()
 	}
-	return shown
+	return info
 }
 
-// SummaryOf returns a lock of a list.
+// NewSummary converts a listed lock to its JSON type.
 func SummaryOf(s client.Summary) Summary {
-	return Summary{s.Name, kind(s.Slots), s.Slots, s.Held, s.Waiting, s.Newest}
+	return Summary{s.Name, kindName(s.Slots), s.Slots, s.Held, s.Waiting, s.Newest}
 }
 
-// HeldOf returns a lock that was selected by its holder.
+// NewHeldSummary is like [NewSummary], but includes the holder that matched the filter.
 func HeldOf(s client.Summary) Held {
 	return Held{SummaryOf(s), s.Holder.Identity, s.Holder.Host, s.Holder.PID, Milliseconds(s.HeldFor)}
 }
 
-func kind(slots int) string {
+func kindName(slots int) string {
 	if slots > 0 {
 		return "slots"
 	}
 	return "lock"
 }
 
-// LockOf returns a lock.
-func LockOf(i client.LockInfo) Lock {
-	s := Lock{
-		Summary: Summary{i.Name, kind(i.Slots), i.Slots, i.Held, i.Waiting, i.Newest},
-		Floor:   i.Floor, Previous: i.Last.How.String(), Index: i.Index, Age: Milliseconds(i.Age),
+// NewLock converts a lock to its JSON type.
+func LockOf(info client.LockInfo) Lock {
+	lock := Lock{
+		Summary: Summary{info.Name, kindName(info.Slots), info.Slots, info.Held, info.Waiting, info.Newest},
+		Floor:   info.Floor, Previous: info.Last.How.String(), Index: info.Index, Age: Milliseconds(info.Age),
 		Holders: []Holder{}, Waiters: []Waiter{},
 	}
-	for _, h := range i.Holders {
-		shown := Holder{
-			Person: PersonOf(h.Person, h.Session, h.Mode), Token: h.Token, Held: Milliseconds(h.Since),
-			Left: Milliseconds(h.Left), Names: h.Names, Value: ValueOf(h.Value),
+	for _, h := range info.Holders {
+		holder := Holder{
+			Person: PersonOf(h.Person, h.Session, h.Mode), Token: h.Token, HeldFor: Milliseconds(h.Since),
+			EndsIn: Milliseconds(h.Left), Names: h.Names, Value: ValueOf(h.Value),
 		}
 		if h.Ended != client.HowUnknown {
-			shown.Ended = h.Ended.String()
+			holder.EndReason = h.Ended.String()
 		}
 		if h.Lease != (client.LeaseID{}) {
-			shown.Lease = h.Lease.String()
+			holder.LeaseID = h.Lease.String()
 		}
-		s.Holders = append(s.Holders, shown)
+		lock.Holders = append(lock.Holders, holder)
 	}
-	for _, w := range i.Waiters {
-		s.Waiters = append(s.Waiters, Waiter{
-			Person: PersonOf(w.Person, w.Session, w.Mode), Waited: Milliseconds(w.Since), Left: Milliseconds(w.Left),
-			Names: w.Names, Value: ValueOf(w.Value),
+	for _, w := range info.Waiters {
+		lock.Waiters = append(lock.Waiters, Waiter{
+			Person: PersonOf(
+				w.Person,
+				w.Session,
+				w.Mode,
+			),
+			WaitedFor:  Milliseconds(w.Since),
+			TimesOutIn: Milliseconds(w.Left),
+			Names:      w.Names,
+			Value:      ValueOf(w.Value),
 		})
 	}
-	return s
+	return lock
 }
 
-// Check is what a token is worth.
+// Check is the result of checking a fencing token.
 type Check struct {
 	Name     string `json:"name"`
 	Token    uint64 `json:"token"`
@@ -145,12 +154,12 @@ type Check struct {
 	Floor    uint64 `json:"floor_token"`
 }
 
-// CheckOf returns what a token is worth.
+// NewCheck converts a token and the result of its check to their JSON type.
 func CheckOf(t client.NamedToken, c client.Check) Check {
 	return Check{t.Name, t.Token, c.Validity.String(), c.Newest, c.Floor}
 }
 
-// Session is a session of a client.
+// Session describes a client session.
 type Session struct {
 	ID       string `json:"id"`
 	Identity string `json:"identity"`
@@ -161,7 +170,7 @@ type Session struct {
 	Index    uint64 `json:"index"`
 }
 
-// SessionOf returns a session.
+// NewSession converts a session to its JSON type.
 func SessionOf(s client.SessionInfo) Session {
 	return Session{s.ID.String(), s.Identity, s.Host, s.PID, Milliseconds(s.TTL), Milliseconds(s.Grace), s.Index}
 }

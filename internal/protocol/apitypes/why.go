@@ -6,28 +6,37 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
-// Why is why a lock is not granted.
+// Why explains why a request for a lock cannot be granted now.
 type Why struct {
-	Name      string   `json:"name"`
-	Obstacle  string   `json:"obstacle"`
-	Text      string   `json:"text"`
-	Left      int64    `json:"left_ms"` // until it ends at the latest; 0: not known
+	Name     string `json:"name"`
+	Obstacle string `json:"obstacle"`
+	Text     string `json:"text"`
+	// ClearsIn is the maximum time until the obstacle clears, or 0 if unknown.
+	ClearsIn  int64    `json:"left_ms"`
 	Elsewhere []string `json:"elsewhere"`
-	Ahead     int      `json:"ahead"`       // in the queue
-	Expected  int64    `json:"expected_ms"` // 0: nobody can tell
-	Holds     int      `json:"holds"`       // how many there were lately
+	Ahead     int      `json:"ahead"`       // requests ahead in the queue
+	Expected  int64    `json:"expected_ms"` // estimated wait; 0 if unknown
+	Holds     int      `json:"holds"`       // recent holds on which the estimate is based
 	Lock      Lock     `json:"lock"`
 }
 
-// WhyOf returns why a lock is not granted.
+// NewWhy converts an explanation to its JSON type.
 func WhyOf(name string, w client.Why) Why {
 	return Why{
-		Name: name, Obstacle: w.Obstacle.String(), Text: Reason(w), Left: Milliseconds(w.Left), Elsewhere: append([]string{}, w.Elsewhere...),
-		Ahead: w.Ahead, Expected: Milliseconds(w.Expected), Holds: w.Holds, Lock: LockOf(w.Lock),
+		Name:      name,
+		Obstacle:  w.Obstacle.String(),
+		Text:      Reason(w),
+		ClearsIn:  Milliseconds(w.Left),
+		Elsewhere: append([]string{}, w.Elsewhere...),
+		Ahead:     w.Ahead,
+		Expected:  Milliseconds(w.Expected),
+		Holds:     w.Holds,
+		Lock:      LockOf(w.Lock),
 	}
 }
 
-// Reason says in a sentence why a request is not granted.
+// Explain returns a sentence that explains why a request cannot be granted, including the length of
+// the queue.
 func Reason(w client.Why) string {
 	queue := ""
 	if w.Lock.Waiting > 0 {
@@ -39,55 +48,76 @@ func Reason(w client.Why) string {
 	return Obstacle(w, queue)
 }
 
-// Obstacle says in a sentence what keeps a request from being granted, and about the queue what it is given.
+// ExplainObstacle is like [Explain], but the caller supplies the description of the queue. It is
+// appended unless the obstacle is unrelated to the queue.
 func Obstacle(w client.Why, queue string) string {
 	name := fmt.Sprintf("%q", w.Lock.Name)
 	switch w.Obstacle {
 	case client.ObstacleNone:
 		return name + " is free: a request would be granted now"
 	case client.ObstacleRestore:
-		return "the cluster was restored, and grants nothing for another " + About(w.Left)
+		return "the cluster was restored and will not grant locks for another " + About(w.Left)
 	case client.ObstacleKind:
-		return fmt.Sprintf("%s is in use as %s: all who use it must ask for the same", name, kindOf(w.Lock.Slots))
+		return fmt.Sprintf(
+			"%s is in use as %s; all requests must use the same kind and number of slots",
+			name,
+			describeKind(w.Lock.Slots),
+		)
 	case client.ObstacleHeld:
 		text := name + " is held by " + HoldersOf(w.Lock.Holders, w.Lock.Held)
 		if w.Lock.Slots > 0 {
-			text = fmt.Sprintf("all %d slots of %s are taken, by %s", w.Lock.Slots, name, HoldersOf(w.Lock.Holders, w.Lock.Held))
+			text = fmt.Sprintf(
+				"all %d slots of %s are held by %s",
+				w.Lock.Slots,
+				name,
+				HoldersOf(w.Lock.Holders, w.Lock.Held),
+			)
 		}
 		if w.Left > 0 {
-			text += ", for another " + About(w.Left) + " at most"
+			text += ", for at most another " + About(w.Left)
 		}
 		return text + queue
 	case client.ObstacleDelay:
-		return fmt.Sprintf("the hold before was lost, and %s stays taken for another %s, so that what it had sent can arrive%s", name, About(w.Left), queue)
+		return fmt.Sprintf(
+			"the previous hold was lost, so %s is in lock-delay for another %s%s",
+			name,
+			About(w.Left),
+			queue,
+		)
 	case client.ObstacleQueue:
-		first := "somebody"
+		first := "another client"
 		if len(w.Lock.Waiters) > 0 {
 			first = w.Lock.Waiters[0].Identity
 		}
 		if len(w.Elsewhere) > 0 {
-			return fmt.Sprintf("%s is first in the queue for %s, and waits for %s too%s", first, name, Quoted(w.Elsewhere), queue)
+			return fmt.Sprintf(
+				"%s is first in the queue for %s and is also waiting for %s%s",
+				first,
+				name,
+				Quoted(w.Elsewhere),
+				queue,
+			)
 		}
-		return fmt.Sprintf("%s came before, and waits for %s too%s", first, name, queue)
+		return fmt.Sprintf("%s is ahead in the queue for %s%s", first, name, queue)
 	case client.ObstacleUnknown:
 	}
-	return "the node that was asked runs a release that does not say why; see lockd show " + w.Lock.Name
+	return "the node's release is too old to report the reason; run lockd show " + w.Lock.Name
 }
 
-func kindOf(slots int) string {
+func describeKind(slots int) string {
 	if slots > 0 {
 		return fmt.Sprintf("a lock with %d slots", slots)
 	}
 	return "a plain lock"
 }
 
-// HoldersOf names the first of so many holders, and counts the others.
-func HoldersOf(told []client.Holder, held int) string {
-	if len(told) == 0 {
-		return "others"
+// DescribeHolders names the first holder and counts the rest. The total may exceed len(holders).
+func HoldersOf(holders []client.Holder, total int) string {
+	if len(holders) == 0 {
+		return "other clients"
 	}
-	text := fmt.Sprintf("%s for %s", told[0].Identity, About(told[0].Since))
-	if more := held - 1; more > 0 {
+	text := fmt.Sprintf("%s for %s", holders[0].Identity, About(holders[0].Since))
+	if more := total - 1; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
 	return text

@@ -6,13 +6,14 @@ import (
 	"time"
 )
 
-// Milliseconds is how every duration stands in JSON.
+// Milliseconds converts a duration to the unit that all JSON fields use.
 func Milliseconds(d time.Duration) int64 { return d.Milliseconds() }
 
-// Moment is a time to the second, as JSON and people get it.
+// FormatTime formats t as RFC 3339 in UTC, with a precision of one second.
 func Moment(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// Exactly is a time to the millisecond; empty if there is none.
+// FormatTimeMillis is like [FormatTime], with a precision of one millisecond. It returns "" for the
+// zero time.
 func Exactly(t time.Time) string {
 	if t.IsZero() {
 		return ""
@@ -20,7 +21,7 @@ func Exactly(t time.Time) string {
 	return t.UTC().Format("2006-01-02T15:04:05.000Z07:00")
 }
 
-// About is a duration for people: two units at most.
+// ApproxDuration formats d for display, rounded to at most two units, such as "3h5m".
 func About(d time.Duration) string {
 	switch {
 	case d < time.Second:
@@ -37,7 +38,8 @@ func About(d time.Duration) string {
 	}
 }
 
-// Short is a duration without the zero units that time.Duration writes.
+// FormatDuration is like [time.Duration.String], but omits trailing zero units: "1h" instead of
+// "1h0m0s".
 func Short(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {
@@ -49,11 +51,11 @@ func Short(d time.Duration) string {
 	return s
 }
 
-// Quoted returns names in quotes, with commas between them.
+// QuoteList returns the quoted names, separated by commas.
 func Quoted(names []string) string {
-	all := make([]string, len(names))
+	quoted := make([]string, len(names))
 	for i, n := range names {
-		all[i] = fmt.Sprintf("%q", n)
+		quoted[i] = fmt.Sprintf("%q", n)
 	}
-	return strings.Join(all, ", ")
+	return strings.Join(quoted, ", ")
 }

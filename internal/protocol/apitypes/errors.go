@@ -1,0 +1,137 @@
+package apitypes
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	client "github.com/lockd/lockd/client/go"
+)
+
+// Exit codes of the lockd command. The values 69, 75 and 77 are from sysexits.h.
+const (
+	ExitFailure     = 1
+	ExitUsage       = 2
+	ExitUnavailable = 69
+	ExitNotAcquired = 75
+	ExitLost        = 76
+	ExitDenied      = 77
+)
+
+// ErrorInfo describes how the CLI and the HTTP API report a client error.
+type Trouble struct {
+	Exit   int    // exit code of the CLI
+	Status int    // HTTP status code
+	Code   string // machine-readable error code
+	Cause  string // explanation for docs/troubleshooting.md
+	Remedy string // hint shown with the error; may be empty
+	Err    error
+}
+
+// AuthHint is the remedy for a client that is not authenticated.
+const AddIdentity = "add --credential-file, or --cert and --key"
+
+// KnownErrors lists the errors that have their own code. The first matching entry applies.
+var Troubles = []Trouble{
+	{
+		Err: client.ErrNotAcquired, Code: "not-acquired", Status: http.StatusConflict, Exit: ExitNotAcquired,
+		Cause:  "Another client held the lock, and `--try` was set or `--wait` expired.",
+		Remedy: "find the holder with lockd show NAME",
+	},
+	{
+		Err: client.ErrUnauthenticated, Code: "unauthenticated", Status: http.StatusUnauthorized, Exit: ExitDenied,
+		Cause:  "The cluster requires authentication.",
+		Remedy: AddIdentity,
+	},
+	{
+		Err: client.ErrForbidden, Code: "forbidden", Status: http.StatusForbidden, Exit: ExitDenied,
+		Cause:  "The access rules deny the request, or a quota is exhausted.",
+		Remedy: "contact the cluster administrator",
+	},
+	{
+		Err: client.ErrNotFound, Code: "not-found", Status: http.StatusNotFound, Exit: ExitFailure,
+		Cause:  "The lock or session does not exist, or has expired.",
+		Remedy: "list active locks with lockd ls, and sessions with lockd session list",
+	},
+	{
+		Err: client.ErrNoLeader, Code: "no-leader", Status: http.StatusNotFound, Exit: ExitFailure,
+		Cause:  "The election has no candidates, or its leader has just exited.",
+		Remedy: "list the candidates with lockd show NAME",
+	},
+	{
+		Err: client.ErrWrongKind, Code: "wrong-kind", Status: http.StatusConflict, Exit: ExitFailure,
+		Cause:  "The kind of a lock and its number of slots are fixed while it has holders or waiters.",
+		Remedy: "check the kind and number of slots with lockd show NAME",
+	},
+	{
+		Err: client.ErrNotHeld, Code: "not-held", Status: http.StatusGone, Exit: ExitFailure,
+		Cause:  "The hold was released, was taken over or has expired.",
+		Remedy: "find the current holder with lockd show NAME",
+	},
+	{
+		Err: client.ErrUnsupported, Code: "unsupported", Status: http.StatusNotImplemented, Exit: ExitUnavailable,
+		Cause:  "The nodes run an older release than the client.",
+		Remedy: "check the nodes' versions with lockd status -o json, then upgrade them",
+	},
+	{
+		Err: client.ErrVersion, Code: "version", Status: http.StatusServiceUnavailable, Exit: ExitUnavailable,
+		Cause:  "The releases of the client and the nodes are incompatible.",
+		Remedy: "compare lockd version with lockd status -o json, then upgrade the older side",
+	},
+	{
+		Err: client.ErrDiskFull, Code: "disk-full", Status: http.StatusInsufficientStorage, Exit: ExitUnavailable,
+		Cause:  "A node's free disk space is below `min_free`. Releases and reads still work.",
+		Remedy: "free up disk space on the nodes",
+	},
+	{
+		Err: client.ErrStateFull, Code: "state-full", Status: http.StatusInsufficientStorage, Exit: ExitUnavailable,
+		Cause:  "Locks, sessions and waiters use all or most of `max_state`. Releases, renewals and reads still work.",
+		Remedy: "find the top consumers with lockd status NODE and lockd ls, or raise --max-state on every node",
+	},
+	{
+		Err: client.ErrOverloaded, Code: "overloaded", Status: http.StatusServiceUnavailable, Exit: ExitUnavailable,
+		Cause:  "Requests arrive faster than the cluster can process them, or a [limit](limits.md) was reached.",
+		Remedy: "retry later; run lockd doctor on a node to find the bottleneck",
+	},
+	{
+		Err: client.ErrInvalid, Code: "invalid", Status: http.StatusBadRequest, Exit: ExitUsage,
+		Cause: "A name, value or duration violates a [limit](limits.md). The message has the details.",
+	},
+	{
+		Err: client.ErrUnavailable, Code: "unavailable", Status: http.StatusServiceUnavailable, Exit: ExitUnavailable,
+		Cause:  "No endpoint was usable within `--timeout`.",
+		Remedy: "check the nodes with lockd status",
+	},
+	{
+		Err: context.DeadlineExceeded, Code: "timeout", Status: http.StatusGatewayTimeout, Exit: ExitUnavailable,
+		Cause:  "The request did not complete within `--timeout`.",
+		Remedy: "check the nodes with lockd status",
+	},
+	{
+		Err: client.ErrDeadlock, Code: "deadlock", Status: http.StatusConflict, Exit: ExitFailure,
+		Cause:  "Two commands each waited for a lock that the other held.",
+		Remedy: "always acquire locks in the same order, or acquire them together with lockd lock --all",
+	},
+	{
+		Err: client.ErrBroken, Code: "broken", Status: http.StatusGone, Exit: ExitLost,
+		Cause: "An operator [broke](stuck-lock.md) the hold, and the command was stopped. " +
+			"The message includes the operator and the reason.",
+		Remedy: "contact the operator who broke the hold, then run the command again",
+	},
+	{
+		Err: client.ErrLockLost, Code: "lost", Status: http.StatusGone, Exit: ExitLost,
+		Cause:  "The cluster did not confirm the hold in time, and the command was stopped.",
+		Remedy: "check lockd status and whether this host was paused or overloaded, then run the command again",
+	},
+}
+
+// LookupError returns the first entry of [KnownErrors] that matches err, or a generic failure if
+// none does.
+func TroubleOf(err error) Trouble {
+	for _, info := range Troubles {
+		if errors.Is(err, info.Err) {
+			return info
+		}
+	}
+	return Trouble{Exit: ExitFailure, Status: http.StatusInternalServerError, Code: "failure"}
+}
