@@ -19,63 +19,72 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Prefix is that of the paths that an API serves.
+// Prefix is the common prefix of all API paths.
 const Prefix = "/v1/"
 
-// Bounds of the API. The port has 256 connections: those who wait or watch must leave some to others.
+// Limits of the API. The HTTP port accepts 256 connections, so MaxWaits and MaxWatches together
+// leave room for short requests.
 const (
-	WaitsMost   = 96 // requests that wait for a lock
-	WatchesMost = 64
-	callersMost = 256 // for whom there is a client
+	WaitsMost   = 96  // concurrent requests that wait for a lock
+	WatchesMost = 64  // concurrent watches
+	maxCallers  = 256 // callers with a cached client
 
-	bodyMost   = 256 << 10
-	answerMost = 10 * time.Second // for the cluster to answer, and as long again for the caller to read it
-	waitMost   = time.Hour        // for a lock
-	callerIdle = time.Minute      // after which the client of a caller is closed
-	idleEvery  = 15 * time.Second // it is looked for them
+	maxBodySize = 256 << 10
+	// requestTimeout limits the wait for the cluster and, separately, the time to write the
+	// response.
+	requestTimeout    = 10 * time.Second
+	maxWait           = time.Hour        // maximum wait for a lock
+	idleTimeout       = time.Minute      // idle time after which a caller's client is closed
+	idleCheckInterval = 15 * time.Second // interval between checks for idle clients
 )
 
-// Options are what an API is made of.
+// Options connects an [API] to its node.
 type Options struct {
-	// Ready returns an error while the node does not serve clients.
+	// Ready returns an error if the node is not serving clients.
 	Ready func() error
-	// Address returns where clients are told that this node is.
+	// Address returns the node's advertised client address.
 	Address func() string
-	// Connect connects to this node's client port from within the process, on behalf of whoever came from an address with a certificate of these names.
+	// Connect opens an in-process connection to the node's client port on behalf of a caller. The
+	// arguments are the caller's address and the names in its certificate.
 	Connect func(ctx context.Context, from net.Addr, names []string) (net.Conn, error)
-	// Proof returns the names in the certificate of a request, or why it is refused whoever sends it.
+	// CertNames returns the names in the request's client certificate. It returns an error if the
+	// request does not meet the node's certificate requirements.
 	Proof func(r *http.Request) (names []string, err error)
-	// MayChange reports whether a request may change anything where there are no access rules.
+	// AllowWrite reports whether a request may modify locks. It applies only if there are no access
+	// rules.
 	MayChange func(r *http.Request) bool
-	// Identify returns who sends a request by the access rules. Nil: there are none.
+	// Identify returns the request's identity under the access rules. It is nil if there are no
+	// rules.
 	Identify func(r *http.Request) (*access.Identity, error)
-	// Timeline returns what happened in each minute of the last hour to a lock, or to all without a name, oldest first, and how much of the last one is over.
-	Timeline func(name string) (minutes []history.Minute, last time.Duration)
-	// Cluster returns the cluster data that an identity may read, or all of it if who is nil.
-	Cluster func(ctx context.Context, who *access.Identity) (any, error)
-	// Leases returns the valid leases on a lock that have this ID, oldest first. The read is linearizable.
+	// Timeline returns per-minute statistics for the last hour, oldest first, and the elapsed part
+	// of the current minute. An empty name selects all locks.
+	Timeline func(name string) (minutes []history.Minute, elapsed time.Duration)
+	// Cluster returns the cluster data that identity may read, or all of it if identity is nil.
+	Cluster func(ctx context.Context, identity *access.Identity) (any, error)
+	// Leases returns the valid leases on a lock that have this ID, oldest first. The read is
+	// linearizable.
 	Leases func(ctx context.Context, name string, id session.ID) ([]Lease, error)
 
-	TracerProvider trace.TracerProvider // nil: no spans
+	TracerProvider trace.TracerProvider // nil disables tracing
 }
 
-// API serves everything below Prefix.
+// API is the HTTP handler for all paths under [Prefix].
 type API struct {
-	o       Options
-	callers callers
-	waits   *places
-	watches *places
+	opts     Options
+	gateways gatewayPool
+	waits    *limiter
+	watches  *limiter
 
 	inFlight inFlight
 }
 
-// New returns an API. It serves nobody until Run.
-func New(o Options) *API {
-	if o.TracerProvider == nil {
-		o.TracerProvider = noop.TracerProvider{}
+// New returns an API. Call [API.Run] to close its idle clients.
+func New(opts Options) *API {
+	if opts.TracerProvider == nil {
+		opts.TracerProvider = noop.TracerProvider{}
 	}
-	a := &API{o: o, waits: newPlaces(WaitsMost), watches: newPlaces(WatchesMost)}
-	a.callers.init(&a.o)
+	a := &API{opts: opts, waits: newLimiter(WaitsMost), watches: newLimiter(WatchesMost)}
+	a.gateways.init(&a.opts)
 	return a
 }
 
@@ -84,83 +93,99 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Content-Type-Options", "nosniff")
-	to, name, allowed := find(r.Method, r.URL.EscapedPath())
+	route, name, allowed := findRoute(r.Method, r.URL.EscapedPath())
 	switch {
-	case to != nil:
-		a.serve(w, r, name, to.answer)
+	case route != nil:
+		a.serve(w, r, name, route.handler)
 	case len(allowed) > 0:
 		h.Set("Allow", strings.Join(allowed, ", "))
-		refuse(w, &problem{Status: http.StatusMethodNotAllowed, Code: "method", Detail: "this path takes " + strings.Join(allowed, " and ")})
+		writeProblem(w, &problem{
+			Status: http.StatusMethodNotAllowed,
+			Code:   "method",
+			Detail: "method not allowed; use " + strings.Join(allowed, " or "),
+		})
 	default:
-		refuse(w, &problem{
-			Status: http.StatusNotFound, Code: "no-route",
-			Detail: "there is nothing here; a slash in the name of a lock is written %2F, and " + Prefix + "openapi.json lists all paths",
+		writeProblem(w, &problem{
+			Status: http.StatusNotFound,
+			Code:   "no-route",
+			Detail: "unknown path; encode slashes in lock names as %2F, and see " +
+				Prefix + "openapi.json for all paths",
 		})
 	}
 }
 
 // serve authenticates a request, runs its handler and sends the response.
-func (a *API) serve(w http.ResponseWriter, r *http.Request, name string, handle func(*API, *request) (*answer, error)) {
+func (a *API) serve(
+	w http.ResponseWriter,
+	r *http.Request,
+	name string,
+	handle func(*API, *request) (*response, error),
+) {
 	r, done := a.inFlight.track(r)
 	defer done()
-	q := &request{w: w, r: r, name: name, arrived: time.Now()}
-	control := http.NewResponseController(w)
-	err := a.admit(q)
+	req := &request{w: w, httpReq: r, name: name, arrived: time.Now()}
+	rc := http.NewResponseController(w)
+	err := a.authenticate(req)
 	if err == nil {
-		defer a.callers.leave(q.gateway)
-		var got *answer
-		got, err = handle(a, q)
+		defer a.gateways.release(req.gateway)
+		var resp *response
+		resp, err = handle(a, req)
 		if err == nil {
-			_ = control.SetWriteDeadline(time.Now().Add(answerMost)) // where there is none, as in a test, none is needed
-			if sent := got.send(w); sent != nil && got.unsent != nil {
-				got.unsent()
+			// The error is ignored because test recorders do not support deadlines.
+			_ = rc.SetWriteDeadline(time.Now().Add(requestTimeout))
+			if sendErr := resp.send(w); sendErr != nil && resp.onUndelivered != nil {
+				resp.onUndelivered()
 			}
 			return
 		}
 	}
 	if _, isProblem := errors.AsType[*problem](err); !isProblem && r.Context().Err() != nil {
-		err = client.ErrClosed // the node is stopping, or the caller is gone
+		err = client.ErrClosed // the node is stopping, or the caller disconnected
 		if interrupted, ok := errors.AsType[*problem](context.Cause(r.Context())); ok {
 			err = interrupted
 		}
 	}
-	_ = control.SetWriteDeadline(time.Now().Add(answerMost))
-	refuse(w, problemOf(err))
+	_ = rc.SetWriteDeadline(time.Now().Add(requestTimeout))
+	writeProblem(w, toProblem(err))
 }
 
-// admit finds out who has sent a request, and the client that asks for him.
-func (a *API) admit(q *request) (err error) {
-	c := caller{host: hostOf(q.r.RemoteAddr)}
-	if err := a.o.Ready(); err != nil {
+// authenticate identifies the caller and sets req.gateway. If it succeeds, the gateway must be
+// released.
+func (a *API) authenticate(req *request) (err error) {
+	c := caller{host: hostOf(req.httpReq.RemoteAddr)}
+	if err := a.opts.Ready(); err != nil {
 		return unavailable(err)
 	}
-	names, err := a.o.Proof(q.r)
+	names, err := a.opts.Proof(req.httpReq)
 	if err != nil {
 		return &problem{Status: http.StatusUnauthorized, Code: "unauthenticated", Detail: err.Error()}
 	}
-	if a.o.Identify != nil {
-		if q.who, err = a.o.Identify(q.r); err != nil {
+	if a.opts.Identify != nil {
+		if req.identity, err = a.opts.Identify(req.httpReq); err != nil {
 			return &problem{Status: http.StatusUnauthorized, Code: "unauthenticated", Detail: err.Error()}
 		}
 		c.names = fmt.Sprintf("%q", names)
-		if credential, ok := strings.CutPrefix(q.r.Header.Get("Authorization"), "Bearer "); ok {
+		if credential, ok := strings.CutPrefix(req.httpReq.Header.Get("Authorization"), "Bearer "); ok {
 			c.credential = credential
 		}
 	}
-	q.host = c.host
-	q.gateway, err = a.callers.enter(q.r.Context(), c, names)
-	q.traced = propagation.TraceContext{}.Extract(q.r.Context(), propagation.HeaderCarrier(q.r.Header))
+	req.host = c.host
+	req.gateway, err = a.gateways.get(req.httpReq.Context(), c, names)
+	req.traceCtx = propagation.TraceContext{}.Extract(
+		req.httpReq.Context(),
+		propagation.HeaderCarrier(req.httpReq.Header),
+	)
 	return err
 }
 
-// Run closes the clients of callers who are gone, until ctx ends, and then all of them.
+// Run periodically closes idle clients. When ctx is done, it closes the API and returns.
 func (a *API) Run(ctx context.Context) error {
-	tick := time.NewTicker(idleEvery)
-	defer tick.Stop()
+	ticker := time.NewTicker(idleCheckInterval)
+	defer ticker.Stop()
 	for {
 		select {
-		case <-tick.C:
-			a.callers.closeIdle(ctx)
+		case <-ticker.C:
+			a.gateways.closeIdle(ctx)
 		case <-ctx.Done():
 			a.Close(ctx)
 			return nil
@@ -168,8 +193,9 @@ func (a *API) Run(ctx context.Context) error {
 	}
 }
 
-// Close ends what callers wait for, and serves nobody from here on. It returns when the cluster has been told, or ctx has ended.
-func (a *API) Close(ctx context.Context) { a.callers.close(ctx) }
+// Close cancels pending waits and rejects further requests. It blocks until the clients' sessions
+// are closed or ctx is done.
+func (a *API) Close(ctx context.Context) { a.gateways.close(ctx) }
 
 func hostOf(address string) string {
 	host, _, err := net.SplitHostPort(address)
@@ -179,4 +205,4 @@ func hostOf(address string) string {
 	return host
 }
 
-var errClosing = errors.New("the node is shutting down; ask another one")
+var errShuttingDown = errors.New("the node is shutting down; use another node")

@@ -12,20 +12,20 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// node is a node to ask, and a client that works beside.
-type node struct {
+// testNode is a node under test, with a Go client for setting up and inspecting locks.
+type testNode struct {
 	t       testing.TB
 	address string
-	beside  *client.Client
+	client  *client.Client
 }
 
-func start(t *testing.T, with ...func(int, *lockd.Config)) *node {
-	c := testcluster.Start(t, 1, with...)
-	return &node{t, c.Addresses(0).HTTP, beside(t, c.Endpoints())}
+func startNode(t *testing.T, options ...func(int, *lockd.Config)) *testNode {
+	c := testcluster.Start(t, 1, options...)
+	return &testNode{t, c.Addresses(0).HTTP, newClient(t, c.Endpoints())}
 }
 
-func beside(t *testing.T, endpoints []string) *client.Client {
-	c, err := client.New(client.Config{Endpoints: endpoints, Identity: "beside"})
+func newClient(t *testing.T, endpoints []string) *client.Client {
+	c, err := client.New(client.Config{Endpoints: endpoints, Identity: "go-client"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,11 +33,12 @@ func beside(t *testing.T, endpoints []string) *client.Client {
 	return c
 }
 
-// httpClient has its own connections: closing an httptest.Server closes those of the default transport, also under a parallel test.
+// httpClient has its own transport, because closing an httptest.Server closes the connections of
+// the default transport, which parallel tests may be using.
 var httpClient = &http.Client{Transport: new(http.Transport)}
 
-// call sends a request, with headers as pairs. The caller closes the answer's body.
-func (n *node) call(method, path, body string, headers ...string) *http.Response {
+// do sends a request. The headers are name-value pairs. The caller must close the response body.
+func (n *testNode) do(method, path, body string, headers ...string) *http.Response {
 	n.t.Helper()
 	r, err := http.NewRequestWithContext(n.t.Context(), method, "http://"+n.address+path, strings.NewReader(body))
 	if err != nil {
@@ -49,29 +50,30 @@ func (n *node) call(method, path, body string, headers ...string) *http.Response
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
 	}
-	answer, err := httpClient.Do(r)
+	resp, err := httpClient.Do(r)
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	return answer
+	return resp
 }
 
-// ask returns the status of an answer, and its JSON in into unless that is nil.
-func (n *node) ask(method, path, body string, into any, headers ...string) int {
+// doJSON sends a request, validates it and its response against openapi.json, and returns the
+// status code. If dst is not nil, the response body is decoded into it.
+func (n *testNode) doJSON(method, path, body string, dst any, headers ...string) int {
 	n.t.Helper()
-	answer := n.call(method, path, body, headers...)
-	text, err := io.ReadAll(answer.Body)
-	if err := answer.Body.Close(); err != nil {
+	resp := n.do(method, path, body, headers...)
+	text, err := io.ReadAll(resp.Body)
+	if err := resp.Body.Close(); err != nil {
 		n.t.Fatal(err)
 	}
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	conforms(n.t, body, answer, text)
-	if into != nil {
-		if err := json.Unmarshal(text, into); err != nil {
-			n.t.Fatalf("%s %s: %s: %v\n%s", method, path, answer.Status, err, text)
+	checkAgainstSpec(n.t, body, resp, text)
+	if dst != nil {
+		if err := json.Unmarshal(text, dst); err != nil {
+			n.t.Fatalf("%s %s: %s: %v\n%s", method, path, resp.Status, err, text)
 		}
 	}
-	return answer.StatusCode
+	return resp.StatusCode
 }

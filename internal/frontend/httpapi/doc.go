@@ -1,7 +1,9 @@
-// Package httpapi is the HTTP API of a node: locks as JSON under /v1, for programs without a client of lockd, and for the page in the browser.
+// Package httpapi serves a node's JSON API under /v1. It is used by the web UI and by applications
+// that have no lockd client library.
 //
-// It decides nothing. For each caller it has a client of its own node, connected within the process, that shows the credential or the certificate with which
-// the caller has come. So the node allows, counts and audits a request as it would one over the client port.
+// The API is a gateway to the client protocol. For each caller, it connects an in-process client to
+// the local node with the caller's credential or certificate. The node therefore applies the same
+// access rules, quotas and audit logging as it does on the client port.
 //
-// Holds are leases: HTTP has no session that could say that a program lives.
+// Locks are always held as leases, because an HTTP caller has no session to keep alive.
 package httpapi

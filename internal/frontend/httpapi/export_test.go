@@ -8,9 +8,9 @@ func Routes() (all []string) {
 	return all
 }
 
-// Find returns the path of the route of a request, as it is described.
+// Find returns the path pattern of the route that matches a request, or "" if none does.
 func Find(method, escaped string) string {
-	if r, _, _ := find(method, escaped); r != nil {
+	if r, _, _ := findRoute(method, escaped); r != nil {
 		return r.path
 	}
 	return ""

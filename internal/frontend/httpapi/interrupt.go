@@ -14,7 +14,8 @@ type inFlight struct {
 	cancels map[*http.Request]context.CancelCauseFunc
 }
 
-// track returns a copy of r that [API.Interrupt] cancels, and a function to call afterward.
+// track returns a copy of r that [API.Interrupt] can cancel. Call done when the request is
+// complete.
 func (f *inFlight) track(r *http.Request) (tracked *http.Request, done func()) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	f.mu.Lock()
@@ -41,9 +42,12 @@ func (a *API) Interrupt(reason error) {
 	}
 }
 
-// unavailable returns the response of a node that does not serve clients.
+// unavailable returns the error response of a node that is not serving clients.
 func unavailable(reason error) *problem {
 	return &problem{
-		Status: http.StatusServiceUnavailable, Code: "unavailable", Detail: reason.Error(), Exit: apitypes.ExitUnavailable,
+		Status: http.StatusServiceUnavailable,
+		Code:   "unavailable",
+		Detail: reason.Error(),
+		Exit:   apitypes.ExitUnavailable,
 	}
 }

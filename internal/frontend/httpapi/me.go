@@ -2,28 +2,30 @@ package httpapi
 
 import "github.com/lockd/lockd/internal/security/access"
 
-// me is who the caller is, and what the access rules allow him.
-type me struct {
-	Identity string `json:"identity"`
-	Rules    bool   `json:"rules"` // false: there are none, and the caller may do everything
-	May      []may  `json:"may,omitempty"`
+// meResponse describes the caller's identity and permissions.
+type meResponse struct {
+	Identity    string       `json:"identity"`
+	Rules       bool         `json:"rules"` // false if the caller is unrestricted
+	Permissions []permission `json:"may,omitempty"`
 }
 
-type may struct {
+type permission struct {
 	Verb   string `json:"verb"`
-	Prefix string `json:"prefix"` // of the names of locks
+	Prefix string `json:"prefix"` // lock name prefix
 }
 
-func (a *API) me(q *request) (*answer, error) {
-	if q.who == nil && a.o.MayChange(q.r) {
-		return shown(me{})
+func (a *API) getMe(req *request) (*response, error) {
+	if req.identity == nil && a.opts.MayChange(req.httpReq) {
+		return jsonResponse(meResponse{})
 	}
-	if q.who == nil {
-		return shown(me{Rules: true, May: []may{{string(access.See), ""}, {string(access.Watch), ""}}})
+	if req.identity == nil {
+		return jsonResponse(
+			meResponse{Rules: true, Permissions: []permission{{string(access.See), ""}, {string(access.Watch), ""}}},
+		)
 	}
-	m := me{Identity: q.who.Name, Rules: true, May: []may{}}
-	for _, g := range q.who.Grants() {
-		m.May = append(m.May, may{string(g.Verb), g.Prefix})
+	body := meResponse{Identity: req.identity.Name, Rules: true, Permissions: []permission{}}
+	for _, g := range req.identity.Grants() {
+		body.Permissions = append(body.Permissions, permission{string(g.Verb), g.Prefix})
 	}
-	return shown(m)
+	return jsonResponse(body)
 }

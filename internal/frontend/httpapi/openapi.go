@@ -6,7 +6,9 @@ import (
 )
 
 //go:embed openapi.json
-var description []byte
+var openAPIDocument []byte
 
-// describe tells programs what the API has.
-func (a *API) describe(*request) (*answer, error) { return shown(json.RawMessage(description)) }
+// getOpenAPI serves the OpenAPI document.
+func (a *API) getOpenAPI(*request) (*response, error) {
+	return jsonResponse(json.RawMessage(openAPIDocument))
+}

@@ -17,8 +17,8 @@ import (
 	"github.com/lockd/lockd/internal/frontend/httpapi"
 )
 
-// described is openapi.json, with schemas that allow no field beside theirs.
-var described = sync.OnceValue(func() any {
+// strictSpec returns openapi.json, modified so that its schemas reject undocumented fields.
+var strictSpec = sync.OnceValue(func() any {
 	text, err := os.ReadFile("openapi.json")
 	if err != nil {
 		panic(err)
@@ -27,37 +27,37 @@ var described = sync.OnceValue(func() any {
 	if err != nil {
 		panic(err)
 	}
-	closeObjects(v)
+	disallowExtraFields(v)
 	return v
 })
 
-func closeObjects(v any) {
+func disallowExtraFields(v any) {
 	switch v := v.(type) {
 	case map[string]any:
 		if _, ok := v["properties"].(map[string]any); ok {
 			v["additionalProperties"] = false
 		}
-		for _, one := range v {
-			closeObjects(one)
+		for _, child := range v {
+			disallowExtraFields(child)
 		}
 	case []any:
-		for _, one := range v {
-			closeObjects(one)
+		for _, child := range v {
+			disallowExtraFields(child)
 		}
 	}
 }
 
-// schemas are those that were used, by their place in openapi.json.
+// schemas caches compiled schemas by their JSON pointer in openapi.json.
 var schemas = struct {
 	sync.Mutex
 	at map[string]*jsonschema.Schema
 }{at: make(map[string]*jsonschema.Schema)}
 
-// valid checks JSON against the schema at a place in openapi.json.
-func valid(t testing.TB, body []byte, at ...string) {
+// validateJSON validates body against the schema at the given path in openapi.json.
+func validateJSON(t testing.TB, body []byte, path ...string) {
 	t.Helper()
 	pointer := ""
-	for _, key := range at {
+	for _, key := range path {
 		pointer += "/" + url.PathEscape(strings.ReplaceAll(strings.ReplaceAll(key, "~", "~0"), "/", "~1"))
 	}
 	schemas.Lock()
@@ -65,12 +65,12 @@ func valid(t testing.TB, body []byte, at ...string) {
 	schema := schemas.at[pointer]
 	if schema == nil {
 		c := jsonschema.NewCompiler()
-		if err := c.AddResource("file:///openapi.json", described()); err != nil {
+		if err := c.AddResource("file:///openapi.json", strictSpec()); err != nil {
 			t.Fatal(err)
 		}
 		var err error
 		if schema, err = c.Compile("file:///openapi.json#" + pointer); err != nil {
-			t.Errorf("%q is not described: %v", at, err)
+			t.Errorf("compile schema %q: %v", path, err)
 			return
 		}
 		schemas.at[pointer] = schema
@@ -80,43 +80,54 @@ func valid(t testing.TB, body []byte, at ...string) {
 		err = schema.Validate(v)
 	}
 	if err != nil {
-		t.Errorf("%q: %v\n%s", at, err, body)
+		t.Errorf("%q: %v\n%s", path, err, body)
 	}
 }
 
-// conforms checks an answer against its description, and what was sent if that was understood.
-func conforms(t testing.TB, sent string, answer *http.Response, body []byte) {
+// checkAgainstSpec validates a response against openapi.json. If the request succeeded, it also
+// validates the request body.
+func checkAgainstSpec(t testing.TB, requestBody string, resp *http.Response, body []byte) {
 	t.Helper()
-	kind, _, _ := mime.ParseMediaType(answer.Header.Get("Content-Type"))
-	if answer.StatusCode >= 300 {
-		if kind != "application/problem+json" {
-			t.Errorf("%s %s: %s: the problem is %q", answer.Request.Method, answer.Request.URL, answer.Status, kind)
+	mediaType, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
+	if resp.StatusCode >= 300 {
+		if mediaType != "application/problem+json" {
+			t.Errorf("%s %s: %s: got Content-Type %q, want application/problem+json", resp.Request.Method,
+				resp.Request.URL, resp.Status, mediaType)
 		}
-		valid(t, body, "components", "responses", "Problem", "content", "application/problem+json", "schema")
+		validateJSON(t, body, "components", "responses", "Problem", "content", "application/problem+json", "schema")
 		return
 	}
-	operation := []string{"paths", httpapi.Find(answer.Request.Method, answer.Request.URL.EscapedPath()), strings.ToLower(answer.Request.Method)}
-	if sent != "" {
-		valid(t, []byte(sent), append(operation, "requestBody", "content", "application/json", "schema")...)
+	operation := []string{
+		"paths",
+		httpapi.Find(resp.Request.Method, resp.Request.URL.EscapedPath()),
+		strings.ToLower(resp.Request.Method),
 	}
-	if answer.StatusCode != http.StatusNoContent {
-		valid(t, body, append(operation, "responses", fmt.Sprint(answer.StatusCode), "content", kind, "schema")...)
+	if requestBody != "" {
+		validateJSON(
+			t,
+			[]byte(requestBody),
+			append(operation, "requestBody", "content", "application/json", "schema")...)
+	}
+	if resp.StatusCode != http.StatusNoContent {
+		validateJSON(
+			t,
+			body,
+			append(operation, "responses", fmt.Sprint(resp.StatusCode), "content", mediaType, "schema")...)
 	}
 }
 
-// TestEveryRouteIsDescribed: and nothing else.
-func TestEveryRouteIsDescribed(t *testing.T) {
+func TestSpecMatchesRoutes(t *testing.T) {
 	t.Parallel()
-	n := start(t)
-	var served struct {
+	n := startNode(t)
+	var spec struct {
 		OpenAPI string
 		Paths   map[string]map[string]any
 	}
-	if n.ask("GET", "/v1/openapi.json", "", &served); served.OpenAPI != "3.1.0" {
-		t.Fatalf("OpenAPI %q", served.OpenAPI)
+	if n.doJSON("GET", "/v1/openapi.json", "", &spec); spec.OpenAPI != "3.1.0" {
+		t.Fatalf("got OpenAPI version %q, want 3.1.0", spec.OpenAPI)
 	}
 	var paths []string
-	for path, methods := range served.Paths {
+	for path, methods := range spec.Paths {
 		for method := range methods {
 			paths = append(paths, strings.ToUpper(method)+" "+path)
 		}
@@ -125,6 +136,6 @@ func TestEveryRouteIsDescribed(t *testing.T) {
 	routes := httpapi.Routes()
 	slices.Sort(routes)
 	if !slices.Equal(paths, routes) {
-		t.Errorf("described are %q\nserved are    %q", paths, routes)
+		t.Errorf("documented routes differ from served routes:\ndocumented: %q\nserved: %q", paths, routes)
 	}
 }

@@ -13,59 +13,67 @@ import (
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
-// problem is an error as RFC 9457 has it.
+// problem is an error response in the format of RFC 9457.
 type problem struct {
 	Type   string        `json:"type"`
 	Title  string        `json:"title"`
 	Status int           `json:"status"`
 	Detail string        `json:"detail"`
-	Code   string        `json:"code"`      // a word for programs
-	Exit   int           `json:"exit_code"` // of a command that fails so
+	Code   string        `json:"code"`      // machine-readable error code
+	Exit   int           `json:"exit_code"` // exit code of the CLI for the same error
 	Hint   string        `json:"hint,omitempty"`
-	Why    *apitypes.Why `json:"why,omitempty"` // why the lock was not granted
+	Why    *apitypes.Why `json:"why,omitempty"` // reason why the lock was not granted
 
-	after time.Duration // until it is worth to try again; 0: nobody knows
+	retryAfter time.Duration // value of the Retry-After header; 0 omits it
 }
 
 // Error implements error.
 func (p *problem) Error() string { return p.Detail }
 
 func invalid(format string, args ...any) error {
-	return &problem{Status: http.StatusBadRequest, Code: "invalid", Detail: fmt.Sprintf(format, args...), Exit: apitypes.ExitUsage}
+	return &problem{
+		Status: http.StatusBadRequest,
+		Code:   "invalid",
+		Detail: fmt.Sprintf(format, args...),
+		Exit:   apitypes.ExitUsage,
+	}
 }
 
 func overloaded(detail string) error {
 	return &problem{
-		Status: http.StatusServiceUnavailable, Code: "overloaded", Detail: detail + "; try again in a second, or another node", Exit: apitypes.ExitUnavailable,
-		after: time.Second,
+		Status:     http.StatusServiceUnavailable,
+		Code:       "overloaded",
+		Detail:     detail + "; retry in a second or use another node",
+		Exit:       apitypes.ExitUnavailable,
+		retryAfter: time.Second,
 	}
 }
 
-// problemOf says what an error means to the caller.
-func problemOf(err error) *problem {
+// toProblem converts an error to an error response.
+func toProblem(err error) *problem {
 	if p, ok := errors.AsType[*problem](err); ok {
 		return p
 	}
 	p := &problem{Detail: err.Error()}
 	if e, ok := errors.AsType[*client.Error](err); ok {
-		told := *e
-		told.Endpoint = "" // this node
-		p.Detail, p.after = told.Error(), e.RetryAfter
+		clientErr := *e
+		clientErr.Endpoint = "" // omit the placeholder address of the local node
+		p.Detail, p.retryAfter = clientErr.Error(), e.RetryAfter
 	}
 	p.Detail = strings.TrimPrefix(p.Detail, "lockd: ")
-	t := apitypes.TroubleOf(err)
-	if errors.Is(err, client.ErrDeadlock) { // it is an ErrNotAcquired too
-		t = apitypes.TroubleOf(client.ErrDeadlock)
+	info := apitypes.TroubleOf(err)
+	if errors.Is(err, client.ErrDeadlock) { // a deadlock also matches ErrNotAcquired
+		info = apitypes.TroubleOf(client.ErrDeadlock)
 	}
 	if errors.Is(err, client.ErrClosed) {
-		t, p.Detail = apitypes.TroubleOf(client.ErrUnavailable), errClosing.Error()
+		info, p.Detail = apitypes.TroubleOf(client.ErrUnavailable), errShuttingDown.Error()
 	}
-	p.Status, p.Code, p.Exit, p.Hint = t.Status, t.Code, t.Exit, t.Remedy
+	p.Status, p.Code, p.Exit, p.Hint = info.Status, info.Code, info.Exit, info.Remedy
 	return p
 }
 
-// full returns the problem with what follows from the rest.
-func (p *problem) full() problem {
+// complete returns a copy of p with its derived fields set.
+func (p *problem) complete() problem {
 	full := *p
 	full.Type, full.Title = "about:blank", strings.ReplaceAll(p.Code, "-", " ")
 	switch {
@@ -77,14 +85,15 @@ func (p *problem) full() problem {
 	return full
 }
 
-// refuse answers with a problem.
-func refuse(w http.ResponseWriter, p *problem) {
-	full := p.full()
+// writeProblem sends an error response.
+func writeProblem(w http.ResponseWriter, p *problem) {
+	full := p.complete()
 	if full.Status == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", `Bearer realm="lockd"`)
 	}
-	if full.after > 0 {
-		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(full.after.Seconds()))))
+	if full.retryAfter > 0 {
+		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(full.retryAfter.Seconds()))))
 	}
-	_ = writeJSON(w, full.Status, "application/problem+json", full) // who is gone needs no answer
+	// A write error means that the caller disconnected.
+	_ = writeJSON(w, full.Status, "application/problem+json", full)
 }

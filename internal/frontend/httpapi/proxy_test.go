@@ -19,8 +19,10 @@ import (
 func withRules(t *testing.T) func(int, *lockd.Config) {
 	t.Helper()
 	text := "identities:\n"
-	for name, may := range map[string]string{"root": "admin: true", "monitor": "see: ''", "team": "hold: jobs/"} {
-		text += fmt.Sprintf("  %s: { credentials: ['%v'], may: [{ %s }] }\n", name, access.HashOf([]byte(name)), may)
+	permissions := map[string]string{"root": "admin: true", "monitor": "see: ''", "team": "hold: jobs/"}
+	for name, permission := range permissions {
+		text += fmt.Sprintf("  %s: { credentials: ['%v'], may: [{ %s }] }\n", name, access.HashOf([]byte(name)),
+			permission)
 	}
 	file := filepath.Join(t.TempDir(), "access.yaml")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -31,11 +33,11 @@ func withRules(t *testing.T) func(int, *lockd.Config) {
 	}
 }
 
-func (n *node) wantStatus(want int, method, path, body string, headers ...string) {
+func (n *testNode) wantStatus(want int, method, path, body string, headers ...string) {
 	n.t.Helper()
-	response := n.call(method, path, body, headers...)
-	if err := response.Body.Close(); err != nil || response.StatusCode != want {
-		n.t.Errorf("%s %s with %q: %s, %v; want %d", method, path, headers, response.Status, err, want)
+	resp := n.do(method, path, body, headers...)
+	if err := resp.Body.Close(); err != nil || resp.StatusCode != want {
+		n.t.Errorf("%s %s with %q: got %s, %v; want %d", method, path, headers, resp.Status, err, want)
 	}
 }
 
@@ -43,58 +45,61 @@ func noLoopbackTrust(_ int, c *lockd.Config) { c.NoLoopbackTrust = true }
 
 func TestForwardedRequestIsNotLocal(t *testing.T) {
 	t.Parallel()
-	ruled, open := start(t, withRules(t)), start(t)
-	ruled.wantStatus(200, "GET", "/status", "")
-	open.wantStatus(200, "POST", "/v1/locks/a", `{}`)
+	withACL, withoutACL := startNode(t, withRules(t)), startNode(t)
+	withACL.wantStatus(200, "GET", "/status", "")
+	withoutACL.wantStatus(200, "POST", "/v1/locks/a", `{}`)
 	for _, header := range []string{
 		"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP", "X_Real_IP",
 		"CF-Connecting-IP", "X-Original-URI", "X-Envoy-External-Address",
 	} {
 		for _, value := range []string{"127.0.0.1", ""} {
 			for _, path := range []string{"/status", "/snapshot", "/metrics", "/gossip", "/cluster/health"} {
-				ruled.wantStatus(401, "GET", path, "", header, value)
+				withACL.wantStatus(401, "GET", path, "", header, value)
 			}
-			ruled.wantStatus(401, "POST", "/cluster/order", `{}`, header, value)
-			ruled.wantStatus(200, "GET", "/status", "", header, value, "Authorization", "Bearer root")
-			ruled.wantStatus(200, "GET", "/health", "", header, value)
-			open.wantStatus(403, "POST", "/v1/locks/b", `{}`, header, value)
-			open.wantStatus(403, "POST", "/cluster/order", `{}`, header, value)
+			withACL.wantStatus(401, "POST", "/cluster/order", `{}`, header, value)
+			withACL.wantStatus(200, "GET", "/status", "", header, value, "Authorization", "Bearer root")
+			withACL.wantStatus(200, "GET", "/health", "", header, value)
+			withoutACL.wantStatus(403, "POST", "/v1/locks/b", `{}`, header, value)
+			withoutACL.wantStatus(403, "POST", "/cluster/order", `{}`, header, value)
 		}
 	}
 }
 
 func TestNoLoopbackTrust(t *testing.T) {
 	t.Parallel()
-	ruled, open := start(t, withRules(t), noLoopbackTrust), start(t, noLoopbackTrust)
+	withACL, withoutACL := startNode(t, withRules(t), noLoopbackTrust), startNode(t, noLoopbackTrust)
 	for _, path := range []string{"/status", "/snapshot", "/metrics"} {
-		ruled.wantStatus(401, "GET", path, "")
+		withACL.wantStatus(401, "GET", path, "")
 	}
-	ruled.wantStatus(401, "POST", "/cluster/order", `{}`)
-	ruled.wantStatus(404, "POST", "/cluster/order", `{"kind":"remove","node":"n9"}`, "Authorization", "Bearer root")
-	ruled.wantStatus(200, "GET", "/metrics", "", "Authorization", "Bearer monitor")
-	ruled.wantStatus(200, "GET", "/health", "")
-	ruled.wantStatus(200, "GET", "/ready", "")
-	open.wantStatus(403, "POST", "/v1/locks/a", `{}`)
-	open.wantStatus(403, "POST", "/cluster/order", `{}`)
-	open.wantStatus(200, "GET", "/v1/locks/a", "")
+	withACL.wantStatus(401, "POST", "/cluster/order", `{}`)
+	withACL.wantStatus(404, "POST", "/cluster/order", `{"kind":"remove","node":"n9"}`, "Authorization", "Bearer root")
+	withACL.wantStatus(200, "GET", "/metrics", "", "Authorization", "Bearer monitor")
+	withACL.wantStatus(200, "GET", "/health", "")
+	withACL.wantStatus(200, "GET", "/ready", "")
+	withoutACL.wantStatus(403, "POST", "/v1/locks/a", `{}`)
+	withoutACL.wantStatus(403, "POST", "/cluster/order", `{}`)
+	withoutACL.wantStatus(200, "GET", "/v1/locks/a", "")
 }
 
 func TestClusterDetailsNeedAdmin(t *testing.T) {
 	t.Parallel()
-	n := start(t, withRules(t))
-	for who, admin := range map[string]bool{"root": true, "monitor": false, "team": false} {
+	n := startNode(t, withRules(t))
+	for identity, admin := range map[string]bool{"root": true, "monitor": false, "team": false} {
 		var c struct {
 			Status     map[string]json.RawMessage
 			Health     any
 			Restricted bool
 		}
-		if status := n.ask("GET", "/v1/cluster", "", &c, "Authorization", "Bearer "+who); status != http.StatusOK {
-			t.Fatalf("%s: status %d", who, status)
+		status := n.doJSON("GET", "/v1/cluster", "", &c, "Authorization", "Bearer "+identity)
+		if status != http.StatusOK {
+			t.Fatalf("%s: got status %d, want 200", identity, status)
 		}
 		_, disk := c.Status["disk"]
 		raft := strings.Contains(string(c.Status["nodes"]), `"raft"`)
-		if c.Restricted == admin || disk != admin || raft != admin || !admin && c.Health != nil || c.Status["leader"] == nil {
-			t.Errorf("%s: restricted %v, health %v, status %s", who, c.Restricted, c.Health, c.Status)
+		if c.Restricted == admin || disk != admin || raft != admin || !admin && c.Health != nil ||
+			c.Status["leader"] == nil {
+			t.Errorf("%s: got restricted %v, health %v, status %s; want details for admins only", identity,
+				c.Restricted, c.Health, c.Status)
 		}
 	}
 }
@@ -103,7 +108,7 @@ func TestAuditHasDetailsButNoSecrets(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
 	var log strings.Builder
-	n := start(t, withRules(t), func(_ int, c *lockd.Config) {
+	n := startNode(t, withRules(t), func(_ int, c *lockd.Config) {
 		c.Audit = func(r lockd.AuditRecord) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -113,18 +118,18 @@ func TestAuditHasDetailsButNoSecrets(t *testing.T) {
 		}
 	})
 	var l lease
-	n.ask("POST", "/v1/locks/jobs%2Fa", `{}`, &l, "Authorization", "Bearer team")
+	n.doJSON("POST", "/v1/locks/jobs%2Fa", `{}`, &l, "Authorization", "Bearer team")
 	id, _, _ := strings.Cut(l.Lease, ".")
 	const credential, key = "revoked-credential", "c2VjcmV0LWdvc3NpcC1rZXk="
 	asLock := "/v1/locks/" + strings.TrimPrefix(l.URL, "/v1/leases/")
 	for _, path := range []string{l.URL, "/v1/leases/" + id, asLock, "/leases/" + l.Lease} {
 		for _, method := range []string{"PUT", "DELETE", "POST"} {
-			for _, who := range []string{credential, "monitor"} {
-				_ = n.call(method, path, "", "Authorization", "Bearer "+who, "Via", "proxy").Body.Close()
+			for _, identity := range []string{credential, "monitor"} {
+				_ = n.do(method, path, "", "Authorization", "Bearer "+identity, "Via", "proxy").Body.Close()
 			}
 		}
 	}
-	_ = n.call("POST", "/keyring", `{"kind":"install","key":"`+key+`"}`).Body.Close()
+	_ = n.do("POST", "/keyring", `{"kind":"install","key":"`+key+`"}`).Body.Close()
 	n.wantStatus(404, "POST", "/cluster/order", `{"kind":"remove","node":"n9","force":true}`)
 
 	mu.Lock()

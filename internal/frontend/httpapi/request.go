@@ -17,47 +17,47 @@ import (
 	"github.com/lockd/lockd/internal/security/access"
 )
 
-// request is a request with its caller.
+// request is an HTTP request together with its authenticated caller.
 type request struct {
-	w       http.ResponseWriter
-	r       *http.Request
-	name    string // in the path
-	arrived time.Time
-	traced  context.Context //nolint:containedctx // a request has one, as that of net/http does
-	host    string          // of the caller
-	who     *access.Identity
-	gateway *gateway
+	w        http.ResponseWriter
+	httpReq  *http.Request
+	name     string // lock name or lease reference from the path
+	arrived  time.Time
+	traceCtx context.Context //nolint:containedctx // request-scoped, as in http.Request
+	host     string          // the caller's host
+	identity *access.Identity
+	gateway  *gateway
 }
 
-// ctx returns a context that ends with the request, or when the cluster has not answered for too long.
-func (q *request) ctx() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(q.traced, answerMost)
+// timeoutContext returns a context that is canceled with the request, or after requestTimeout.
+func (req *request) timeoutContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(req.traceCtx, requestTimeout)
 }
 
-// answer is what a request is answered.
-type answer struct {
-	body   any    // as JSON; nil: none
-	unsent func() // is called if nobody has taken it; may be nil
-	done   bool   // it was sent already
+// response is the result of a successful request.
+type response struct {
+	body          any    // encoded as JSON; nil sends 204 No Content
+	onUndelivered func() // called if the response cannot be delivered; may be nil
+	written       bool   // the handler has already written the response
 }
 
-func shown(body any) (*answer, error) { return &answer{body: body}, nil }
+func jsonResponse(body any) (*response, error) { return &response{body: body}, nil }
 
-// send writes the answer. An error says that the caller is gone.
-func (a *answer) send(w http.ResponseWriter) error {
-	if a.done {
+// send writes the response. An error means that the caller disconnected.
+func (resp *response) send(w http.ResponseWriter) error {
+	if resp.written {
 		return nil
 	}
-	if a.body == nil {
+	if resp.body == nil {
 		w.WriteHeader(http.StatusNoContent)
 		return nil
 	}
-	return writeJSON(w, http.StatusOK, "application/json", a.body)
+	return writeJSON(w, http.StatusOK, "application/json", resp.body)
 }
 
-func writeJSON(w http.ResponseWriter, status int, kind string, body any) error {
-	b := encoded(body, "  ")
-	w.Header().Set("Content-Type", kind)
+func writeJSON(w http.ResponseWriter, status int, mediaType string, body any) error {
+	b := encodeJSON(body, "  ")
+	w.Header().Set("Content-Type", mediaType)
 	w.WriteHeader(status)
 	if _, err := w.Write(b); err != nil {
 		return err
@@ -69,100 +69,112 @@ func writeJSON(w http.ResponseWriter, status int, kind string, body any) error {
 	return err
 }
 
-// encoded returns JSON that ends with a line feed, without any other if there is no indent. An & in a name stays one, for scripts that take a URL out of it with sed.
-func encoded(v any, indent string) []byte {
+// encodeJSON returns v as JSON with a trailing newline. If indent is empty, the result is a single
+// line. HTML characters such as & are not escaped, so that scripts can extract a URL with sed.
+func encodeJSON(v any, indent string) []byte {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	e.SetIndent("", indent)
 	if err := e.Encode(v); err != nil {
-		panic(fmt.Sprintf("api: an answer of type %T has no JSON: %v", v, err))
+		panic(fmt.Sprintf("httpapi: encode response of type %T: %v", v, err))
 	}
 	return b.Bytes()
 }
 
-// read reads the body of a request into what it is to say. Without a body it says nothing.
-func (q *request) read(into any) error {
-	if q.r.ContentLength == 0 {
+// decodeBody decodes the JSON body of the request into dst. An empty body leaves dst unchanged.
+func (req *request) decodeBody(dst any) error {
+	if req.httpReq.ContentLength == 0 {
 		return nil
 	}
-	if kind, _, err := mime.ParseMediaType(q.r.Header.Get("Content-Type")); err != nil || kind != "application/json" {
-		return &problem{Status: http.StatusUnsupportedMediaType, Code: "media-type", Detail: "the body must be application/json"}
-	}
-	d := json.NewDecoder(http.MaxBytesReader(q.w, q.r.Body, bodyMost))
-	d.DisallowUnknownFields()
-	err := d.Decode(into)
-	if err == nil {
-		if _, more := d.Token(); !errors.Is(more, io.EOF) {
-			err = errors.New("something follows it")
+	mediaType, _, err := mime.ParseMediaType(req.httpReq.Header.Get("Content-Type"))
+	if err != nil || mediaType != "application/json" {
+		return &problem{
+			Status: http.StatusUnsupportedMediaType,
+			Code:   "media-type",
+			Detail: "Content-Type must be application/json",
 		}
 	}
-	if _, long := errors.AsType[*http.MaxBytesError](err); long {
-		return &problem{Status: http.StatusRequestEntityTooLarge, Code: "too-large", Detail: fmt.Sprintf("the body has more than %d bytes", bodyMost)}
+	d := json.NewDecoder(http.MaxBytesReader(req.w, req.httpReq.Body, maxBodySize))
+	d.DisallowUnknownFields()
+	err = d.Decode(dst)
+	if err == nil {
+		if _, tokenErr := d.Token(); !errors.Is(tokenErr, io.EOF) {
+			err = errors.New("unexpected data after the JSON value")
+		}
+	}
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return &problem{
+			Status: http.StatusRequestEntityTooLarge,
+			Code:   "too-large",
+			Detail: fmt.Sprintf("request body exceeds %d bytes", maxBodySize),
+		}
 	}
 	if err != nil {
-		return invalid("the body is not understood: %v", err)
+		return invalid("invalid request body: %v", err)
 	}
 	return nil
 }
 
-// span is a time in a body, written as on the command line.
-type span time.Duration
+// duration is a time.Duration that is encoded in JSON as a string, such as "60s".
+type duration time.Duration
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (s *span) UnmarshalJSON(b []byte) error {
+func (d *duration) UnmarshalJSON(b []byte) error {
 	var text string
 	if json.Unmarshal(b, &text) != nil {
-		return fmt.Errorf("%s is no time: write a text with a unit, such as \"60s\"", b)
+		return fmt.Errorf("invalid duration %s: use a string with a unit, such as \"60s\"", b)
 	}
-	d, err := time.ParseDuration(text)
-	*s = span(d)
+	parsed, err := time.ParseDuration(text)
+	*d = duration(parsed)
 	return err
 }
 
-// parameters are those behind the question mark. What is not known is refused: a misspelt one would ask for something else.
-type parameters struct {
+// queryParams holds the query parameters of a request and the last error from parsing them. Unknown
+// parameters are errors, because ignoring a misspelled one would change the meaning of the request.
+type queryParams struct {
 	url.Values
 	err error
 }
 
-func (q *request) parameters(known ...string) *parameters {
-	values, err := url.ParseQuery(q.r.URL.RawQuery)
-	p := &parameters{Values: values}
+func (req *request) query(allowed ...string) *queryParams {
+	values, err := url.ParseQuery(req.httpReq.URL.RawQuery)
+	p := &queryParams{Values: values}
 	if err != nil {
-		p.err = invalid("the query is not understood: %v", err)
+		p.err = invalid("invalid query string: %v", err)
 	}
 	for name := range values {
-		if !slices.Contains(known, name) {
-			p.err = invalid("there is no parameter %q; there are %q", name, known)
+		if !slices.Contains(allowed, name) {
+			p.err = invalid("unknown query parameter %q (allowed: %q)", name, allowed)
 		}
 	}
 	return p
 }
 
-// index returns an index of the log, 0 if there is none.
-func (p *parameters) index(name string) uint64 {
+// logIndex parses a parameter as a log index. It returns 0 if the parameter is absent.
+func (p *queryParams) logIndex(name string) uint64 {
 	text := p.Get(name)
 	if text == "" {
 		return 0
 	}
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		p.err = invalid("%s=%q is no number", name, text)
+		p.err = invalid("invalid %s %q: must be a non-negative integer", name, text)
 	}
 	return n
 }
 
-// number returns a whole number from 1 to most, or what holds if there is none.
-func (p *parameters) number(name string, otherwise, most int) int {
+// positiveInt parses a parameter as an integer from 1 to maximum. It returns fallback if the
+// parameter is absent.
+func (p *queryParams) positiveInt(name string, fallback, maximum int) int {
 	text := p.Get(name)
 	if text == "" {
-		return otherwise
+		return fallback
 	}
 	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 || n > most {
-		p.err = invalid("%s=%q is not a number from 1 to %d", name, text, most)
-		return otherwise
+	if err != nil || n < 1 || n > maximum {
+		p.err = invalid("invalid %s %q: must be an integer from 1 to %d", name, text, maximum)
+		return fallback
 	}
 	return n
 }

@@ -8,53 +8,56 @@ import (
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
-// route is a method and a path, with what answers it. What is in braces stands for one segment of the path, whatever that is: a ServeMux would clean the path, and so
-// ask for another lock than the caller.
+// route maps a method and a path to a handler. A name in braces matches any single path segment.
+//
+// The API does not use http.ServeMux, which cleans paths and would thereby change some lock names.
 type route struct {
 	method, path string
-	answer       func(a *API, q *request) (*answer, error)
+	handler      func(a *API, req *request) (*response, error)
 }
 
-// routes are all of them. openapi.json describes them.
+// routes lists all endpoints. Keep it in sync with openapi.json.
 var routes = []route{
-	{"GET", "/v1/locks", (*API).locks},
-	{"GET", "/v1/locks/{name}", (*API).lock},
-	{"POST", "/v1/locks/{name}", change((*API).acquire)},
-	{"GET", "/v1/locks/{name}/history", (*API).history},
-	{"POST", "/v1/locks/{name}/break", change((*API).breakHold)},
-	{"PUT", "/v1/leases/{lease}", change((*API).renew)},
-	{"DELETE", "/v1/leases/{lease}", change((*API).release)},
+	{"GET", "/v1/locks", (*API).listLocks},
+	{"GET", "/v1/locks/{name}", (*API).getLock},
+	{"POST", "/v1/locks/{name}", requireWrite((*API).acquire)},
+	{"GET", "/v1/locks/{name}/history", (*API).getHistory},
+	{"POST", "/v1/locks/{name}/break", requireWrite((*API).breakHold)},
+	{"PUT", "/v1/leases/{lease}", requireWrite((*API).renew)},
+	{"DELETE", "/v1/leases/{lease}", requireWrite((*API).release)},
 	{"GET", "/v1/watch", (*API).watch},
 	{"POST", "/v1/tokens:check", (*API).checkTokens},
-	{"GET", "/v1/top", (*API).top},
-	{"GET", "/v1/timeline", (*API).timeline},
-	{"GET", "/v1/sessions", (*API).sessions},
-	{"GET", "/v1/cluster", (*API).cluster},
-	{"GET", "/v1/me", (*API).me},
-	{"GET", "/v1/openapi.json", (*API).describe},
+	{"GET", "/v1/top", (*API).getTop},
+	{"GET", "/v1/timeline", (*API).getTimeline},
+	{"GET", "/v1/sessions", (*API).listSessions},
+	{"GET", "/v1/cluster", (*API).getCluster},
+	{"GET", "/v1/me", (*API).getMe},
+	{"GET", "/v1/openapi.json", (*API).getOpenAPI},
 }
 
-// change is for what changes something: without access rules, not everybody who reaches the port may do that.
-func change(do func(a *API, q *request) (*answer, error)) func(a *API, q *request) (*answer, error) {
-	return func(a *API, q *request) (*answer, error) {
-		if q.who == nil && !a.o.MayChange(q.r) {
+// requireWrite wraps a handler that modifies locks. Without access rules, it rejects requests that
+// Options.AllowWrite does not allow.
+func requireWrite(handler func(a *API, req *request) (*response, error)) func(a *API, req *request) (*response, error) {
+	return func(a *API, req *request) (*response, error) {
+		if req.identity == nil && !a.opts.MayChange(req.httpReq) {
 			return nil, &problem{
 				Status: http.StatusForbidden, Code: "forbidden", Exit: apitypes.ExitDenied,
 				Detail: "without access rules, only a trusted loopback request may change locks over HTTP " +
 					"(no proxy, no --no-loopback-trust); start the nodes with --access-file",
 			}
 		}
-		return do(a, q)
+		return handler(a, req)
 	}
 }
 
-// find returns the route of a request, and the name in its path; without one, the methods that the path takes.
-func find(method, escaped string) (found *route, name string, allowed []string) {
+// findRoute returns the route for a request and the value of its path parameter. If no route
+// matches, it returns the methods that are allowed for the path.
+func findRoute(method, escapedPath string) (found *route, name string, allowed []string) {
 	for i := range routes {
-		named, ok := match(routes[i].path, escaped)
+		param, ok := matchPath(routes[i].path, escapedPath)
 		switch {
 		case ok && routes[i].method == method:
-			return &routes[i], named, nil
+			return &routes[i], param, nil
 		case ok:
 			allowed = append(allowed, routes[i].method)
 		}
@@ -62,14 +65,15 @@ func find(method, escaped string) (found *route, name string, allowed []string) 
 	return nil, "", allowed
 }
 
-// match returns what stands in the place of the braces.
-func match(pattern, escaped string) (name string, ok bool) {
-	wanted, given := strings.Split(pattern, "/"), strings.Split(escaped, "/")
-	if len(wanted) != len(given) {
+// matchPath reports whether an escaped path matches a pattern, and returns the unescaped value of
+// the path parameter.
+func matchPath(pattern, escapedPath string) (name string, ok bool) {
+	patternSegments, pathSegments := strings.Split(pattern, "/"), strings.Split(escapedPath, "/")
+	if len(patternSegments) != len(pathSegments) {
 		return "", false
 	}
-	for i, segment := range wanted {
-		text, err := url.PathUnescape(given[i])
+	for i, segment := range patternSegments {
+		text, err := url.PathUnescape(pathSegments[i])
 		switch {
 		case err != nil || text == "":
 			if i > 0 {

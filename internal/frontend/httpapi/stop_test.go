@@ -37,7 +37,7 @@ func serveWhileStopping(t *testing.T, method, target string) {
 	body := w.Body.String()
 	if w.Code != http.StatusServiceUnavailable || !strings.Contains(body, `"exit_code": 69`) ||
 		!strings.Contains(body, "shutting down") {
-		t.Fatalf("status %d: %s", w.Code, body)
+		t.Fatalf("got %d %s, want 503 with exit code 69", w.Code, body)
 	}
 }
 
@@ -45,8 +45,8 @@ func TestAbruptStopIsUnavailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { serveWhileStopping(t, http.MethodPost, "/v1/locks/a") })
 }
 
-// TestStopBeforeWatchStartsSendsNoID checks that a watch that never started sends no ID, which would
-// replace the position of an EventSource.
+// TestStopBeforeWatchStartsSendsNoID checks that a watch that never started sends no ID, which
+// would replace the position of an EventSource.
 func TestStopBeforeWatchStartsSendsNoID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for range 40 { // a select delivers or drops the watch's error at random

@@ -10,22 +10,24 @@ import (
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
-const commentEvery = 15 * time.Second // so that proxies keep the connection, and a caller who is gone is noticed
+// heartbeatInterval is the interval between comment lines in an event stream. They keep proxies
+// from closing the connection, and detect callers that have disconnected.
+const heartbeatInterval = 15 * time.Second
 
-// watched returns the lock name or prefix and the watch options of a request.
-func (q *request) watched() (name string, options []client.WatchOption, err error) {
-	p := q.parameters("prefix", "name", "after", "current")
+// watchParams returns the lock name or prefix and the watch options of a request.
+func (req *request) watchParams() (name string, options []client.WatchOption, err error) {
+	p := req.query("prefix", "name", "after", "current")
 	if p.err != nil {
 		return "", nil, p.err
 	}
 	if p.Has("prefix") && p.Has("name") {
-		return "", nil, invalid("prefix and name exclude each other")
+		return "", nil, invalid("prefix and name are mutually exclusive")
 	}
 	if !p.Has("name") {
 		options = append(options, client.Prefix())
 	}
 	// An EventSource reconnects to its original URL, so Last-Event-ID overrides after and current.
-	after := q.r.Header.Get("Last-Event-ID")
+	after := req.httpReq.Header.Get("Last-Event-ID")
 	if after == "" {
 		after = p.Get("after")
 		if p.Has("current") {
@@ -44,46 +46,49 @@ func (q *request) watched() (name string, options []client.WatchOption, err erro
 
 // watch streams lock events as server-sent events. It responds once the watch has started, so a
 // caller that reads a lock afterward misses no change to it.
-func (a *API) watch(q *request) (*answer, error) {
-	name, options, err := q.watched()
+func (a *API) watch(req *request) (*response, error) {
+	name, options, err := req.watchParams()
 	if err != nil {
 		return nil, err
 	}
-	if !a.watches.enter(q.gateway) {
-		return nil, overloaded(fmt.Sprintf("%d requests may watch locks over this node, half of them yours", WatchesMost))
+	if !a.watches.tryAcquire(req.gateway) {
+		return nil, overloaded(
+			fmt.Sprintf("too many watches on this node (maximum %d, half of that per caller)", WatchesMost),
+		)
 	}
-	defer a.watches.leave(q.gateway)
-	ctx, cancel := context.WithCancel(q.traced)
+	defer a.watches.release(req.gateway)
+	ctx, cancel := context.WithCancel(req.traceCtx)
 	events := make(chan watchItem)
 	go func() {
 		defer close(events)
-		q.follow(ctx, name, options, events)
+		req.runWatch(ctx, name, options, events)
 	}()
 	defer func() {
 		cancel()
-		for range events { // until the watch has ended
+		for range events { // wait for runWatch to return
 		}
 	}()
 	select {
-	case begun, ok := <-events:
-		if !ok { // ctx has ended, so follow may have dropped the error
+	case first, ok := <-events:
+		if !ok { // ctx is done, so runWatch may have dropped the error
 			return nil, client.ErrClosed
 		}
-		if begun.err != nil {
-			return nil, begun.err
+		if first.err != nil {
+			return nil, first.err
 		}
-		q.stream(ctx, begun.event.Revision, events)
-		return &answer{done: true}, nil
-	case <-time.After(answerMost):
+		req.stream(ctx, first.event.Revision, events)
+		return &response{written: true}, nil
+	case <-time.After(requestTimeout):
 		return nil, client.ErrUnavailable
 	}
 }
 
-// follow sends the start revision of a watch to events, and then everything that the watch yields.
-func (q *request) follow(ctx context.Context, name string, options []client.WatchOption, events chan<- watchItem) {
-	send := func(t watchItem) (taken bool) {
+// runWatch sends the start revision of a watch to events, followed by everything that the watch
+// yields.
+func (req *request) runWatch(ctx context.Context, name string, options []client.WatchOption, events chan<- watchItem) {
+	send := func(item watchItem) (ok bool) {
 		select {
-		case events <- t:
+		case events <- item:
 			return true
 		case <-ctx.Done():
 			return false
@@ -92,7 +97,7 @@ func (q *request) follow(ctx context.Context, name string, options []client.Watc
 	options = append(options, client.OnStartRevision(func(r client.Revision) {
 		send(watchItem{event: client.Event{Revision: r}})
 	}))
-	for e, err := range q.gateway.Watch(ctx, name, options...) {
+	for e, err := range req.gateway.Watch(ctx, name, options...) {
 		if !send(watchItem{e, err}) {
 			return
 		}
@@ -107,28 +112,28 @@ type watchItem struct {
 
 // stream writes events until the watch ends or the caller disconnects. The first block has an ID
 // and no data: it dispatches no event, but lets an EventSource resume before it has received one.
-func (q *request) stream(ctx context.Context, start client.Revision, events <-chan watchItem) {
-	control := http.NewResponseController(q.w)
+func (req *request) stream(ctx context.Context, start client.Revision, events <-chan watchItem) {
+	rc := http.NewResponseController(req.w)
 	send := func(format string, args ...any) bool {
-		_ = control.SetWriteDeadline(time.Now().Add(answerMost))
-		_, err := fmt.Fprintf(q.w, format, args...)
-		return err == nil && control.Flush() == nil
+		_ = rc.SetWriteDeadline(time.Now().Add(requestTimeout))
+		_, err := fmt.Fprintf(req.w, format, args...)
+		return err == nil && rc.Flush() == nil
 	}
-	q.w.Header().Set("Content-Type", "text/event-stream")
-	comment := time.NewTicker(commentEvery)
-	defer comment.Stop()
+	req.w.Header().Set("Content-Type", "text/event-stream")
+	heartbeat := time.NewTicker(heartbeatInterval)
+	defer heartbeat.Stop()
 	for open := send(": lockd\nid: %s\n\n", start); open; {
 		select {
-		case t, more := <-events:
-			if !more || ctx.Err() != nil { // cancellation is not a failure of the watch
+		case item, ok := <-events:
+			if !ok || ctx.Err() != nil { // cancellation is not a failure of the watch
 				return
 			}
-			if t.err != nil {
-				send("event: problem\ndata: %s\n", encoded(problemOf(t.err).full(), ""))
+			if item.err != nil {
+				send("event: problem\ndata: %s\n", encodeJSON(toProblem(item.err).complete(), ""))
 				return
 			}
-			open = send("id: %s\ndata: %s\n", t.event.Revision, encoded(apitypes.EventOf(t.event), ""))
-		case <-comment.C:
+			open = send("id: %s\ndata: %s\n", item.event.Revision, encodeJSON(apitypes.EventOf(item.event), ""))
+		case <-heartbeat.C:
 			open = send(":\n\n")
 		case <-ctx.Done():
 			return

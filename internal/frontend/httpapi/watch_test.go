@@ -14,7 +14,7 @@ import (
 
 // readWatch returns everything that a watch on a node sends until the cluster is idle. It calls
 // started, if that is not nil, after the response header has arrived.
-func (b *bubbled) readWatch(t *testing.T, node, query, lastID string, started func()) string {
+func (b *bubbleCluster) readWatch(t *testing.T, node, query, lastID string, started func()) string {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -26,18 +26,18 @@ func (b *bubbled) readWatch(t *testing.T, node, query, lastID string, started fu
 	if lastID != "" {
 		r.Header.Set("Last-Event-ID", lastID)
 	}
-	response, err := b.http.Do(r)
+	resp, err := b.http.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = response.Body.Close() }()
+	defer func() { _ = resp.Body.Close() }()
 	if started != nil {
 		started()
 	}
 	time.AfterFunc(time.Second, cancel)
-	body, _ := io.ReadAll(response.Body) // cancel ends the stream
-	if response.StatusCode != http.StatusOK {
-		t.Fatalf("%s: %s", response.Status, body)
+	body, _ := io.ReadAll(resp.Body) // cancel ends the stream
+	if resp.StatusCode != http.StatusOK {
+		t.Fatalf("%s: %s", resp.Status, body)
 	}
 	return string(body)
 }
@@ -95,9 +95,9 @@ func TestEventSourceResumesAtEveryByte(t *testing.T) {
 		t.Run(query, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := startBubble(t)
-				defer b.end(t)
+				defer b.close(t)
 				lock := func(names ...string) {
-					if _, err := b.beside.LockAll(t.Context(), names); err != nil {
+					if _, err := b.client.LockAll(t.Context(), names); err != nil {
 						t.Fatal(err)
 					}
 				}

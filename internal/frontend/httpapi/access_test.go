@@ -13,29 +13,35 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// TestRights: a caller may do what he may do over the client port, and the audit log has his name.
-func TestRights(t *testing.T) {
+// TestAccessRules checks that the API enforces the same permissions as the client port, and that
+// the audit log records the caller's identity.
+func TestAccessRules(t *testing.T) {
 	t.Parallel()
 	hash := func(credential string) string { return access.HashOf([]byte(credential)).String() }
 	rules := filepath.Join(t.TempDir(), "access.yaml")
-	text := "identities:\n  team: { credentials: ['" + hash("team") + "'], may: [{ hold: jobs/ }] }\n  robot: { credentials: ['" + hash("robot") + "'], may: [{ hold: '' }, { break: '' }, { watch: '' }] }\n"
+	text := "identities:\n  team: { credentials: ['" + hash(
+		"team",
+	) + "'], may: [{ hold: jobs/ }] }\n  robot: { credentials: ['" + hash(
+		"robot",
+	) + "'], may: [{ hold: '' }, { break: '' }, { watch: '' }] }\n"
 	if err := os.WriteFile(rules, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	var mu sync.Mutex
 	var audited []string
-	n := start(t, func(_ int, c *lockd.Config) {
+	n := startNode(t, func(_ int, c *lockd.Config) {
 		c.AccessFile = rules
 		c.Audit = func(r lockd.AuditRecord) {
 			mu.Lock()
 			defer mu.Unlock()
-			audited = append(audited, fmt.Sprint(r.Identity, " ", r.Address, " ", r.Request, " ", r.Lock, " ", r.Outcome))
+			audited = append(audited,
+				fmt.Sprint(r.Identity, " ", r.Address, " ", r.Request, " ", r.Lock, " ", r.Outcome))
 		}
 	})
 	const team, robot = "Bearer team", "Bearer robot"
 	for _, c := range []struct {
-		who, method, path, body string
-		status                  int
+		auth, method, path, body string
+		status                   int
 	}{
 		{team, "POST", "/v1/locks/jobs%2Fa", `{}`, 200},
 		{team, "POST", "/v1/locks/jobs%2Fa", `{}`, 409},
@@ -61,8 +67,8 @@ func TestRights(t *testing.T) {
 		{"Bearer wrong", "GET", "/v1/me", "", 401},
 	} {
 		var p struct{ Detail string }
-		if status := n.ask(c.method, c.path, c.body, &p, "Authorization", c.who); status != c.status {
-			t.Errorf("%q %s %s: %d %+v, want %d", c.who, c.method, c.path, status, p, c.status)
+		if status := n.doJSON(c.method, c.path, c.body, &p, "Authorization", c.auth); status != c.status {
+			t.Errorf("%q %s %s: got %d %+v, want %d", c.auth, c.method, c.path, status, p, c.status)
 		}
 	}
 	var me struct {
@@ -70,28 +76,29 @@ func TestRights(t *testing.T) {
 		Rules    bool
 		May      []struct{ Verb, Prefix string }
 	}
-	if n.ask("GET", "/v1/me", "", &me, "Authorization", team); me.Identity != "team" || !me.Rules || fmt.Sprint(me.May) != "[{hold jobs/}]" {
-		t.Errorf("me: %+v", me)
+	n.doJSON("GET", "/v1/me", "", &me, "Authorization", team)
+	if me.Identity != "team" || !me.Rules || fmt.Sprint(me.May) != "[{hold jobs/}]" {
+		t.Errorf("/v1/me: got %+v, want team with permission to hold jobs/", me)
 	}
-	if n.ask("GET", "/v1/me", "", &me); me.Identity != access.Anonymous {
-		t.Errorf("without a credential: %+v", me)
+	if n.doJSON("GET", "/v1/me", "", &me); me.Identity != access.Anonymous {
+		t.Errorf("/v1/me without a credential: got %+v, want anonymous", me)
 	}
-	// An id is recognized where ids are not shown.
-	status, first := n.once(team)
-	if _, again := n.once(team); status != http.StatusOK || again.Lease != first.Lease {
-		t.Errorf("a repeat: %d %+v, want %+v", status, again, first)
+	// An idempotency key is recognized even if the caller may not read lease IDs.
+	status, first := n.acquireWithID(team)
+	if _, retry := n.acquireWithID(team); status != http.StatusOK || retry.Lease != first.Lease {
+		t.Errorf("retry: got %d %+v, want %+v", status, retry, first)
 	}
 	mu.Lock()
 	defer mu.Unlock()
-	all := strings.Join(audited, "\n")
+	auditLog := strings.Join(audited, "\n")
 	for _, want := range []string{"team 127.0.0.1 Acquire jobs/a granted", "team 127.0.0.1 Acquire a Forbidden"} {
-		if !strings.Contains(strings.ToLower(all), strings.ToLower(want)) {
-			t.Errorf("%q is not audited:\n%s", want, all)
+		if !strings.Contains(strings.ToLower(auditLog), strings.ToLower(want)) {
+			t.Errorf("the audit log lacks %q:\n%s", want, auditLog)
 		}
 	}
 }
 
-func (n *node) once(who string) (int, *lease) {
+func (n *testNode) acquireWithID(auth string) (int, *lease) {
 	l := &lease{}
-	return n.ask("POST", "/v1/locks/jobs%2Fonce", `{`+drawn+`}`, l, "Authorization", who), l
+	return n.doJSON("POST", "/v1/locks/jobs%2Fonce", `{`+idField+`}`, l, "Authorization", auth), l
 }

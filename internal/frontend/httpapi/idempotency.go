@@ -1,0 +1,176 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/session"
+)
+
+// leasePollInterval is how often a waiting request checks whether a duplicate was granted the lock.
+const leasePollInterval = time.Second
+
+// codeIDMismatch is the problem code for an idempotency key that belongs to a different request.
+const codeIDMismatch = "id-mismatch"
+
+// Lease describes an existing lease, for comparison with a request that has the same ID.
+type Lease struct {
+	Token    uint64
+	Names    []string
+	Mode     client.Mode
+	Limit    int        // number of slots of the lock; 0 for a read-write lock
+	AnyLimit bool       // an operator has set Limit, so requests may specify any number of slots
+	Count    int        // number of slots held; 1 in the other modes
+	Slots    []uint32   // numbers of those slots, from 0
+	Previous client.How // end reason of the lock's most recently ended hold
+}
+
+// acquireIdempotent acquires a lease whose ID is the caller's idempotency key. Duplicates of the
+// request may have been sent to any node, and may still be waiting. The rules are:
+//
+//   - Each duplicate looks up the lease first, and periodically while it waits. If the lease
+//     exists, it is renewed and returned. If it belongs to a different request, the result is an
+//     error.
+//   - No lease is ever released here, because another duplicate may have returned it. If the caller
+//     disconnects, the request closes its session, which ends the wait but not a lease.
+//   - The lock table rejects a second grant with the same ID, and the rejected request repeats the
+//     lookup. Before cluster version 5, concurrent duplicates for a shared lock or a slot can each
+//     be granted a lease. The unused leases then expire.
+//   - A duplicate that arrives after the lease was released acquires the lock again.
+func (a *API) acquireIdempotent(ctx context.Context, req *request, params *acquireParams) (*grant, error) {
+	if err := req.authorize(access.Hold, req.name); err != nil { // the lookup bypasses the client port
+		return nil, err
+	}
+	attempt, start := *params, time.Now()
+	for {
+		if g, err := a.findLease(ctx, req, params); g != nil || err != nil {
+			return g, err
+		}
+		g, err := a.acquireInSession(ctx, req, &attempt)
+		if !errors.Is(err, client.ErrSessionExpired) && !errors.Is(err, client.ErrAlreadyHeld) {
+			return g, err
+		}
+		if ctx.Err() != nil { // the lease may exist, so the outcome is unknown
+			return nil, fmt.Errorf("%w: %w", client.ErrUnavailable, ctx.Err())
+		}
+		attempt.Wait = max(params.Wait-duration(time.Since(start)), 0)
+	}
+}
+
+// acquireInSession requests the lease in a new session, and closes the session even if ctx is done.
+func (a *API) acquireInSession(ctx context.Context, req *request, params *acquireParams) (*grant, error) {
+	s, err := req.gateway.NewSession(ctx, client.SessionConfig{})
+	if err != nil {
+		return nil, err
+	}
+	g, err := a.acquireOrFind(ctx, req, params, s)
+	closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
+	defer cancel()
+	_ = s.Close(closeCtx) // if this fails, the session expires
+	return g, err
+}
+
+// acquireOrFind requests the lease in a session. While it waits, it polls for a lease that was
+// granted to a duplicate request.
+func (a *API) acquireOrFind(
+	ctx context.Context,
+	req *request,
+	params *acquireParams,
+	s *client.Session,
+) (*grant, error) {
+	type result struct {
+		lease *grant
+		err   error
+	}
+	acquireCtx, cancel := context.WithCancel(ctx)
+	results := make(chan result, 1)
+	go func() {
+		g, err := req.acquireNew(acquireCtx, params, client.InSession(s))
+		results <- result{g, err}
+	}()
+	defer func() {
+		cancel()
+		<-results
+	}()
+	ticker := time.NewTicker(leasePollInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case r := <-results:
+			results <- r // put the result back for the deferred receive
+			// A duplicate's lease can cause each of these errors. ErrForbidden reports a full
+			// quota.
+			if errors.Is(r.err, client.ErrNotAcquired) || errors.Is(r.err, client.ErrWrongKind) ||
+				errors.Is(r.err, client.ErrForbidden) {
+				if g, err := a.findLease(ctx, req, params); g != nil || err != nil {
+					return g, err
+				}
+			}
+			return r.lease, r.err
+		case <-ticker.C:
+			pollCtx, cancel := context.WithTimeout(ctx, leasePollInterval)
+			g, err := a.findLease(pollCtx, req, params)
+			cancel()
+			if g != nil || err != nil && toProblem(err).Code == codeIDMismatch { // other errors are retried
+				return g, err
+			}
+		}
+	}
+}
+
+// findLease renews and returns the oldest lease with the request's ID, or nil if there is none.
+func (a *API) findLease(ctx context.Context, req *request, params *acquireParams) (*grant, error) {
+	leases, err := a.opts.Leases(ctx, req.name, session.ID(params.id))
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", client.ErrUnavailable, err)
+	}
+	for _, found := range leases {
+		if difference := params.differsFrom(&found); difference != "" {
+			return nil, &problem{
+				Status: http.StatusUnprocessableEntity, Code: codeIDMismatch, Exit: apitypes.ExitUsage,
+				Detail: fmt.Sprintf("the id belongs to a different request for %q: %s", req.name, difference),
+				Hint:   "generate a new id for each request",
+			}
+		}
+		l := req.gateway.Lease(client.LeaseRef{Name: req.name, ID: params.id, Token: found.Token})
+		if err := l.Renew(ctx, time.Duration(params.TTL)); errors.Is(err, client.ErrNotHeld) {
+			continue // the lease ended after the lookup
+		} else if err != nil {
+			return nil, err
+		}
+		g := &grant{Lease: l, previous: found.Previous, slot: -1}
+		if len(found.Slots) > 0 {
+			g.slot = int(slices.Min(found.Slots))
+		}
+		return g, nil
+	}
+	return nil, nil //nolint:nilnil // a missing lease is not an error
+}
+
+// differsFrom describes how a lease differs from the request. It returns "" if they match.
+func (params *acquireParams) differsFrom(l *Lease) string {
+	mode := client.ModeExclusive
+	if params.Shared {
+		mode = client.ModeShared
+	} else if params.Slots != 0 {
+		mode = client.ModeSlot
+	}
+	switch {
+	case len(l.Names) != 1:
+		return "its lease includes other locks"
+	case l.Mode != mode:
+		return fmt.Sprintf("its mode is %v, not %v", l.Mode, mode)
+	case l.Limit != params.Slots && !l.AnyLimit:
+		return fmt.Sprintf("its slots value is %d, not %d", l.Limit, params.Slots)
+	case l.Count != max(params.Count, 1):
+		return fmt.Sprintf("its count is %d, not %d", l.Count, max(params.Count, 1))
+	}
+	return ""
+}

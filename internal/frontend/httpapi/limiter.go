@@ -1,0 +1,37 @@
+package httpapi
+
+import "sync"
+
+// limiter limits the number of concurrent long-running requests. A single caller may use at most
+// half of the limit, so that it cannot starve other callers.
+type limiter struct {
+	limit int
+
+	mu        sync.Mutex // guards the fields below
+	total     int
+	perCaller map[*gateway]int
+}
+
+func newLimiter(limit int) *limiter { return &limiter{limit: limit, perCaller: make(map[*gateway]int)} }
+
+// tryAcquire reserves a slot for a caller and reports whether one was available. Call release to
+// return the slot.
+func (l *limiter) tryAcquire(g *gateway) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.total == l.limit || l.perCaller[g] == l.limit/2 {
+		return false
+	}
+	l.total++
+	l.perCaller[g]++
+	return true
+}
+
+func (l *limiter) release(g *gateway) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.total--
+	if l.perCaller[g]--; l.perCaller[g] == 0 {
+		delete(l.perCaller, g)
+	}
+}

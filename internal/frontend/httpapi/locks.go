@@ -1,0 +1,172 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+)
+
+// Limits for reading locks.
+const (
+	defaultPageSize   = 100
+	maxPageSize       = 1000
+	maxEntriesPerLock = 1000 // maximum holders, and maximum waiters, returned for one lock
+
+	maxNameLen = 512
+	// skipThreshold is the number of consecutive names in one group after which the listing seeks
+	// past the group instead of reading the rest.
+	skipThreshold = 200
+)
+
+// lockPage is one page of a lock listing.
+type lockPage struct {
+	Locks  []any    `json:"locks"`
+	Groups []string `json:"groups"`
+	// "after" parameter for the next page; empty on the last page.
+	Next string `json:"next,omitempty"`
+}
+
+// listLocks lists locks sorted by name. If a delimiter is given, names that contain it after the
+// prefix are collapsed into groups, like directories.
+func (a *API) listLocks(req *request) (*response, error) {
+	p := req.query("prefix", "after", "limit", "delimiter", "held_by", "held_on", "held_for")
+	l := &lister{
+		client:    req.gateway,
+		prefix:    p.Get("prefix"),
+		delimiter: p.Get("delimiter"),
+		remaining: p.positiveInt("limit", defaultPageSize, maxPageSize),
+	}
+	l.seek(p.Get("after"))
+	if p.Has("held_by") {
+		l.options = append(l.options, client.HeldBy(p.Get("held_by")))
+	}
+	if p.Has("held_on") {
+		l.options = append(l.options, client.HeldOn(p.Get("held_on")))
+	}
+	if p.Has("held_for") {
+		d, err := time.ParseDuration(p.Get("held_for"))
+		if err != nil {
+			return nil, invalid("invalid duration %q for held_for (use e.g. 1h)", p.Get("held_for"))
+		}
+		l.options = append(l.options, client.HeldFor(d))
+	}
+	if p.err != nil {
+		return nil, p.err
+	}
+	ctx, cancel := req.timeoutContext()
+	defer cancel()
+	page := &lockPage{Locks: []any{}, Groups: []string{}}
+	for more := true; more; {
+		var err error
+		if more, err = l.scan(ctx, page); err != nil {
+			return nil, err
+		}
+	}
+	return &response{body: page}, nil
+}
+
+// lister builds a lockPage.
+type lister struct {
+	client            *gateway
+	prefix, delimiter string
+	options           []client.ReadOption
+	remaining         int    // number of entries that still fit on the page
+	last              string // last name or group returned
+	group             string // last group returned
+	after             string // name after which the next scan starts
+}
+
+// seek positions the lister after the name or group that ended the previous page.
+func (l *lister) seek(after string) {
+	l.last, l.after = after, after
+	if l.delimiter != "" && strings.HasSuffix(after, l.delimiter) {
+		l.group, l.after = after, groupEnd(after)
+	}
+}
+
+// scan appends entries until the page is full or no locks remain. It returns true if it stopped
+// early to skip a large group and must be called again.
+func (l *lister) scan(ctx context.Context, page *lockPage) (more bool, err error) {
+	consecutive := 0
+	for s, err := range l.client.List(ctx, l.prefix, append(l.options, client.AfterName(l.after))...) {
+		if err != nil {
+			return false, err
+		}
+		group := l.groupOf(s.Name)
+		if group != "" && group == l.group {
+			if consecutive++; consecutive == skipThreshold {
+				l.after = groupEnd(group)
+				return true, nil
+			}
+			continue
+		}
+		if l.remaining == 0 {
+			page.Next = l.last
+			return false, nil
+		}
+		l.remaining, l.last, consecutive = l.remaining-1, s.Name, 0
+		switch {
+		case group != "":
+			l.group, l.last = group, group
+			page.Groups = append(page.Groups, group)
+		case len(l.options) > 0:
+			page.Locks = append(page.Locks, apitypes.HeldOf(s))
+		default:
+			page.Locks = append(page.Locks, apitypes.SummaryOf(s))
+		}
+	}
+	return false, nil
+}
+
+// groupOf returns the name up to and including the first delimiter after the prefix, or "" if there
+// is no such delimiter.
+func (l *lister) groupOf(name string) string {
+	if l.delimiter == "" {
+		return ""
+	}
+	head, _, found := strings.Cut(name[len(l.prefix):], l.delimiter)
+	if !found {
+		return ""
+	}
+	return l.prefix + head + l.delimiter
+}
+
+// groupEnd returns a name that sorts after practically every name in the group.
+func groupEnd(group string) string {
+	return group + strings.Repeat("\U0010ffff", max(maxNameLen-len(group), 0)/len("\U0010ffff"))
+}
+
+// lockResponse describes a lock and explains why a new request for it would have to wait.
+type lockResponse struct {
+	apitypes.Lock
+	Why apitypes.Why `json:"why"`
+}
+
+func (a *API) getLock(req *request) (*response, error) {
+	if err := req.query().err; err != nil {
+		return nil, err
+	}
+	ctx, cancel := req.timeoutContext()
+	defer cancel()
+	name := req.name
+	info, err := req.gateway.Get(ctx, name, client.Most(maxEntriesPerLock))
+	if errors.Is(err, client.ErrNotFound) {
+		info, err = client.LockInfo{Name: name}, nil // an unused name is reported as a free lock
+	}
+	if err != nil {
+		return nil, err
+	}
+	var options []client.Option
+	if info.Slots > 0 {
+		options = append(options, client.Slots(info.Slots))
+	}
+	why, err := req.gateway.Why(ctx, name, options...)
+	if err != nil {
+		return nil, err
+	}
+	return jsonResponse(lockResponse{apitypes.LockOf(info), apitypes.WhyOf(name, why)})
+}

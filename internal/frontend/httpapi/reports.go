@@ -1,0 +1,168 @@
+package httpapi
+
+import (
+	"net/http"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/security/access"
+)
+
+const defaultTopLimit = 20
+
+// getHistory returns the recent holds of a lock, as recorded by this node.
+func (a *API) getHistory(req *request) (*response, error) {
+	if err := req.query().err; err != nil {
+		return nil, err
+	}
+	ctx, cancel := req.timeoutContext()
+	defer cancel()
+	h, err := req.gateway.History(ctx, req.name)
+	if err != nil {
+		return nil, err
+	}
+	return jsonResponse(apitypes.HistoryOf(h))
+}
+
+func (a *API) getTop(req *request) (*response, error) {
+	p := req.query("limit")
+	limit := p.positiveInt("limit", defaultTopLimit, maxPageSize)
+	if p.err != nil {
+		return nil, p.err
+	}
+	ctx, cancel := req.timeoutContext()
+	defer cancel()
+	t, err := req.gateway.Top(ctx, limit)
+	if err != nil {
+		return nil, err
+	}
+	return jsonResponse(apitypes.TopOf(t))
+}
+
+// checkTokens validates several fencing tokens in one atomic read.
+func (a *API) checkTokens(req *request) (*response, error) {
+	var params struct {
+		Tokens []struct {
+			Name  string `json:"name"`
+			Token uint64 `json:"token"`
+		} `json:"tokens"`
+	}
+	if err := req.decodeBody(&params); err != nil {
+		return nil, err
+	}
+	if len(params.Tokens) == 0 {
+		return nil, invalid("tokens is missing or empty")
+	}
+	var tokens []client.NamedToken
+	for _, t := range params.Tokens {
+		tokens = append(tokens, client.NamedToken(t))
+	}
+	ctx, cancel := req.timeoutContext()
+	defer cancel()
+	checks, err := req.gateway.CheckTokens(ctx, tokens)
+	if err != nil {
+		return nil, err
+	}
+	body := struct {
+		Tokens []apitypes.Check `json:"tokens"`
+	}{}
+	for i, c := range checks {
+		body.Tokens = append(body.Tokens, apitypes.CheckOf(tokens[i], c))
+	}
+	return jsonResponse(body)
+}
+
+// listSessions lists the active sessions, oldest first.
+func (a *API) listSessions(req *request) (*response, error) {
+	p := req.query("after", "limit")
+	limit, after := p.positiveInt("limit", defaultPageSize, maxPageSize), p.logIndex("after")
+	if p.err != nil {
+		return nil, p.err
+	}
+	ctx, cancel := req.timeoutContext()
+	defer cancel()
+	body := struct {
+		Sessions []apitypes.Session `json:"sessions"`
+		// "after" parameter for the next page; 0 on the last page.
+		Next uint64 `json:"next,omitempty"`
+	}{Sessions: []apitypes.Session{}}
+	for s, err := range req.gateway.Sessions(ctx, client.AfterIndex(after)) {
+		if err != nil {
+			return nil, err
+		}
+		if len(body.Sessions) == limit {
+			body.Next = body.Sessions[limit-1].Index
+			break
+		}
+		body.Sessions = append(body.Sessions, apitypes.SessionOf(s))
+	}
+	return jsonResponse(body)
+}
+
+// minuteStats holds one minute of statistics for one lock or for all locks.
+type minuteStats struct {
+	Waited  int64 `json:"waited_ms"`  // total wait time of all requests
+	Longest int64 `json:"longest_ms"` // longest completed wait
+	Held    int64 `json:"held_ms"`    // total hold time of all holders
+}
+
+// getTimeline returns this node's per-minute statistics for the last hour.
+func (a *API) getTimeline(req *request) (*response, error) {
+	p := req.query("name")
+	if p.err != nil {
+		return nil, p.err
+	}
+	if err := req.authorize(access.See, p.Get("name")); err != nil {
+		return nil, err
+	}
+	minutes, elapsed := a.opts.Timeline(p.Get("name"))
+	body := struct {
+		Step    int64         `json:"step_ms"`
+		Last    int64         `json:"last_ms"`
+		Minutes []minuteStats `json:"minutes"` // oldest first; may cover less than an hour
+	}{apitypes.Milliseconds(time.Minute), apitypes.Milliseconds(elapsed), []minuteStats{}}
+	for _, m := range minutes {
+		body.Minutes = append(
+			body.Minutes,
+			minuteStats{
+				apitypes.Milliseconds(m.Waited),
+				apitypes.Milliseconds(m.Longest),
+				apitypes.Milliseconds(m.Held),
+			},
+		)
+	}
+	return jsonResponse(body)
+}
+
+// authorize returns an error if the access rules deny the operation. Only operations that bypass
+// the client port need it, because the client port enforces the rules itself.
+func (req *request) authorize(v access.Verb, name string) error {
+	if req.identity == nil {
+		return nil
+	}
+	if _, ok := req.identity.May(v, name); ok {
+		return nil
+	}
+	status, code := http.StatusForbidden, "forbidden"
+	if req.identity.Name == access.Anonymous {
+		status, code = http.StatusUnauthorized, "unauthenticated"
+	}
+	return &problem{Status: status, Code: code, Detail: req.identity.Refusal(v, name), Exit: apitypes.ExitDenied}
+}
+
+func (a *API) getCluster(req *request) (*response, error) {
+	if err := req.query().err; err != nil {
+		return nil, err
+	}
+	if req.identity != nil && !req.identity.Somewhere(access.See) && !req.identity.Somewhere(access.Admin) {
+		return nil, req.authorize(access.See, "")
+	}
+	ctx, cancel := req.timeoutContext()
+	defer cancel()
+	report, err := a.opts.Cluster(ctx, req.identity)
+	if err != nil {
+		return nil, err
+	}
+	return jsonResponse(report)
+}
