@@ -15,86 +15,94 @@ import (
 	"github.com/lockd/lockd/internal/frontend/webui"
 )
 
-// Bounds of the HTTP port.
+// Timeouts and limits of the HTTP port.
 const (
-	httpHeaderTimeout = 5 * time.Second
-	httpIdleTimeout   = time.Minute
-	httpAnswerTimeout = 10 * time.Second // to write an answer; of a snapshot: each part of it
-	httpProfileTime   = 5 * time.Minute  // for a profile, which takes as long as was asked for
-	httpAskTimeout    = 2 * time.Second  // for the node to say how it is
-	httpHeaderMax     = 16 << 10
-	httpConnections   = 256
-	httpDrain         = time.Second
+	readTimeout    = 5 * time.Second
+	idleTimeout    = time.Minute
+	writeTimeout   = 10 * time.Second // per response, or per write of a snapshot
+	profileTimeout = 5 * time.Minute  // for pprof, where the caller chooses the duration
+	probeTimeout   = 2 * time.Second  // for readiness and status checks
+	maxHeaderBytes = 16 << 10
+	maxConnections = 256
+	drainTimeout   = time.Second
 )
 
-// Options are what an admin shows.
+// Options configures the handler that [New] returns.
 type Options struct {
-	Metrics http.Handler // nil: /metrics is not there
+	Metrics http.Handler // nil disables /metrics
 	Pprof   bool
-	Status  func(ctx context.Context) (any, error) // is shown as JSON
-	// Ready returns why the node cannot serve; nil when it knows a leader and has applied what it had committed.
+	Status  func(ctx context.Context) (any, error) // served as JSON at /status
+	// Ready returns an error if the node cannot serve requests. A node is ready once it has a
+	// leader and has applied its committed entries.
 	Ready func(ctx context.Context) error
 	// Warning returns a problem that does not make the node unready, such as a full disk. It may be
 	// nil.
 	Warning func() error
 	// CatchUp waits until the node has applied every acknowledged change. It has its own timeout.
 	CatchUp func(ctx context.Context) error
-	// Save writes the state that the node has applied.
+	// Save writes a snapshot of the node's applied state.
 	Save   func(ctx context.Context, w io.Writer) error
 	Logger *slog.Logger
 }
 
-// port serves the HTTP port: for probes, for Prometheus and for operators. It has no TLS and asks nobody who he is: it is for the operator's
-// own network, and listens on loopback unless told otherwise.
-type port struct {
-	o      Options
-	saving chan struct{} // holds a token while a snapshot is sent: one at a time
+// handler implements the endpoints for probes, status and snapshots. It does not authenticate
+// requests; see [Authorize]. By default, the HTTP port listens on loopback only.
+type handler struct {
+	opts        Options
+	snapshotSem chan struct{} // semaphore that allows one snapshot at a time
 }
 
-const adminPaths = `lockd
-
-/health    200: the process lives. Restart it otherwise, and for no other reason
-/ready     200: it knows a leader and serves; 503: why not
-/metrics   for Prometheus
-/status    the node and its cluster, as JSON
-/snapshot  a snapshot of the state, for "lockd snapshot restore"; ?stale=true works without a leader
-/gossip    the nodes that this one knows by gossip, as JSON
-/v1/       locks: /v1/openapi.json describes the requests
-
-In a browser, this is a page.
+const indexText = `lockd
+/health    Liveness: 200 if the process is alive. Restart it only if this check fails
+/ready     Readiness: 200 if the node has a leader and serves requests, or 503 with the reason
+/metrics   Prometheus metrics
+/status    Node and cluster status (JSON)
+/snapshot  Snapshot for "lockd snapshot restore"; ?stale=true works without a leader
+/gossip    Nodes discovered via gossip (JSON)
+/v1/       Lock API; see /v1/openapi.json
+Open this URL in a browser for the web UI.
 `
 
-// New returns the handler of the HTTP port. Report and Handle add to it.
-func New(o Options) *http.ServeMux {
-	a := &port{o: o, saving: make(chan struct{}, 1)}
+// New returns the handler for the HTTP port. Use [HandleReport] and [HandleCommand] to add
+// endpoints.
+func New(opts Options) *http.ServeMux {
+	srv := &handler{opts: opts, snapshotSem: make(chan struct{}, 1)}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", webui.Or(plain(func(context.Context) (string, error) { return adminPaths, nil })))
-	mux.HandleFunc("GET /ui/", bounded(webui.Or(http.NotFoundHandler())))
-	mux.HandleFunc("GET /health", plain(func(context.Context) (string, error) { return "ok\n", nil }))
-	mux.HandleFunc("GET /ready", plain(a.ready))
-	mux.HandleFunc("GET /status", bounded(a.status))
-	mux.HandleFunc("GET /snapshot", a.snapshot)
-	if o.Metrics != nil {
-		mux.HandleFunc("GET /metrics", bounded(o.Metrics.ServeHTTP))
+	mux.HandleFunc("GET /{$}", webui.Or(textHandler(func(context.Context) (string, error) { return indexText, nil })))
+	mux.HandleFunc("GET /ui/", withWriteTimeout(webui.Or(http.NotFoundHandler())))
+	mux.HandleFunc("GET /health", textHandler(func(context.Context) (string, error) { return "ok\n", nil }))
+	mux.HandleFunc("GET /ready", textHandler(srv.ready))
+	mux.HandleFunc("GET /status", withWriteTimeout(srv.status))
+	mux.HandleFunc("GET /snapshot", srv.snapshot)
+	if opts.Metrics != nil {
+		mux.HandleFunc("GET /metrics", withWriteTimeout(opts.Metrics.ServeHTTP))
 	}
-	if o.Pprof {
+	if opts.Pprof {
 		for path, h := range map[string]http.HandlerFunc{
-			"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace,
+			"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol,
+			"trace": pprof.Trace,
 		} {
-			mux.HandleFunc("GET /debug/pprof/"+path, within(httpProfileTime, h))
+			mux.HandleFunc("GET /debug/pprof/"+path, withTimeout(profileTimeout, h))
 		}
 	}
 	return mux
 }
 
-// Serve serves h on the listener until ctx ends, and closes it. It speaks TLS unless secured is nil. Answers under way have a second to end.
-func Serve(ctx context.Context, listener net.Listener, secured *tls.Config, h http.Handler, logger *slog.Logger) error {
+// Serve serves h on the listener until ctx is done, and then closes the listener. It uses TLS if
+// tlsConfig is not nil. Requests in flight have one second to complete.
+func Serve(
+	ctx context.Context,
+	listener net.Listener,
+	tlsConfig *tls.Config,
+	h http.Handler,
+	logger *slog.Logger,
+) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	server := &http.Server{
-		Handler: h, ReadHeaderTimeout: httpHeaderTimeout, IdleTimeout: httpIdleTimeout, MaxHeaderBytes: httpHeaderMax,
-		// Bodies are short, and answers have deadlines of their own.
-		ReadTimeout: httpHeaderTimeout,
+		Handler: h, ReadHeaderTimeout: readTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
+		// Request bodies are small. Each handler sets its own write deadline.
+		ReadTimeout: readTimeout,
 		ErrorLog:    slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
 		BaseContext: func(net.Listener) context.Context { return ctx },
 	}
@@ -102,15 +110,16 @@ func Serve(ctx context.Context, listener net.Listener, secured *tls.Config, h ht
 	go func() {
 		defer close(drained)
 		<-ctx.Done()
-		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), httpDrain)
+		drainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 		defer cancel()
-		if server.Shutdown(end) != nil {
+		if server.Shutdown(drainCtx) != nil {
 			_ = server.Close()
 		}
 	}()
-	listener = newLimited(listener, httpConnections)
-	if secured != nil {
-		listener = tls.NewListener(listener, secured) // outermost: net/http tells handlers of a certificate only if it sees the tls.Conn itself
+	listener = newLimitListener(listener, maxConnections)
+	if tlsConfig != nil {
+		// TLS must be the outermost layer, because net/http sets Request.TLS only for a *tls.Conn.
+		listener = tls.NewListener(listener, tlsConfig)
 	}
 	err := server.Serve(listener)
 	cancel()
@@ -121,61 +130,62 @@ func Serve(ctx context.Context, listener net.Listener, secured *tls.Config, h ht
 	return fmt.Errorf("lockd: serve HTTP: %w", err)
 }
 
-// bounded gives an answer its deadline.
-func bounded(h http.HandlerFunc) http.HandlerFunc { return within(httpAnswerTimeout, h) }
+// withWriteTimeout wraps h to set the default write deadline.
+func withWriteTimeout(h http.HandlerFunc) http.HandlerFunc { return withTimeout(writeTimeout, h) }
 
-func within(most time.Duration, h http.HandlerFunc) http.HandlerFunc {
+func withTimeout(timeout time.Duration, h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		extend(w, most)
+		extendDeadline(w, timeout)
 		h(w, r)
 	}
 }
 
-// extend moves the deadline of the answer. What cannot have one, such as a recorder in a test, needs none.
-func extend(w http.ResponseWriter, by time.Duration) {
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(by))
+// extendDeadline sets the write deadline of the response. It ignores writers that do not support
+// deadlines, such as test recorders.
+func extendDeadline(w http.ResponseWriter, timeout time.Duration) {
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(timeout))
 }
 
-// plain answers with a text, or with 503 and the reason.
-func plain(text func(ctx context.Context) (string, error)) http.HandlerFunc {
-	return bounded(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeoutCause(r.Context(), httpAskTimeout, ErrNoAnswer)
+// textHandler responds with the result of text, or with status 503 and the error.
+func textHandler(text func(ctx context.Context) (string, error)) http.HandlerFunc {
+	return withWriteTimeout(func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeoutCause(r.Context(), probeTimeout, ErrNoAnswer)
 		defer cancel()
-		answer, err := text(ctx)
+		body, err := text(ctx)
 		if err != nil {
-			unavailable(w, err)
+			writeUnavailable(w, err)
 			return
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		_, _ = io.WriteString(w, answer)
+		_, _ = io.WriteString(w, body)
 	})
 }
 
-// ErrNoAnswer is why a question to the node was given up.
-var ErrNoAnswer = errors.New("the node has not answered in time: it is overloaded, or its disk is slow")
+// ErrTimeout is the cancellation cause when the node does not complete a request in time.
+var ErrNoAnswer = errors.New("the node did not respond in time: it is overloaded, or its disk is slow")
 
-func unavailable(w http.ResponseWriter, err error) {
+func writeUnavailable(w http.ResponseWriter, err error) {
 	http.Error(w, err.Error(), http.StatusServiceUnavailable)
 }
 
-func (a *port) ready(ctx context.Context) (string, error) {
-	if err := a.o.Ready(ctx); err != nil {
+func (h *handler) ready(ctx context.Context) (string, error) {
+	if err := h.opts.Ready(ctx); err != nil {
 		return "", fmt.Errorf("not ready: %w", err)
 	}
-	if a.o.Warning != nil {
-		if err := a.o.Warning(); err != nil {
+	if h.opts.Warning != nil {
+		if err := h.opts.Warning(); err != nil {
 			return fmt.Sprintf("ready\nwarning: %v\n", err), nil
 		}
 	}
 	return "ready\n", nil
 }
 
-func (a *port) status(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeoutCause(r.Context(), httpAskTimeout, ErrNoAnswer)
+func (h *handler) status(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeoutCause(r.Context(), probeTimeout, ErrNoAnswer)
 	defer cancel()
-	status, err := a.o.Status(ctx)
+	status, err := h.opts.Status(ctx)
 	if err != nil {
-		unavailable(w, err)
+		writeUnavailable(w, err)
 		return
 	}
 	writeJSON(w, status)

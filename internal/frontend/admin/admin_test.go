@@ -15,62 +15,75 @@ import (
 	"time"
 )
 
-// told is the status of a node.
-type told struct {
+// fakeStatus is the status report of the fake node.
+type fakeStatus struct {
 	Node string `json:"node"`
 	Role string `json:"role"`
 }
 
-// adminOf returns the handler of a node that is well, changed by change.
-func adminOf(change func(*Options)) *http.ServeMux {
+// newTestHandler returns the handler of a healthy fake node. If modify is not nil, it can change
+// the options.
+func newTestHandler(modify func(*Options)) *http.ServeMux {
 	o := Options{
-		Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "lockd_locks 3\n") }),
+		Metrics: http.HandlerFunc(
+			func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "lockd_locks 3\n") },
+		),
 		Status: func(context.Context) (any, error) {
-			return told{Node: "a", Role: "leader"}, nil
+			return fakeStatus{Node: "a", Role: "leader"}, nil
 		},
 		Ready:   func(context.Context) error { return nil },
 		CatchUp: func(context.Context) error { return nil },
 		Save:    func(_ context.Context, w io.Writer) error { _, err := io.WriteString(w, "a snapshot"); return err },
 		Logger:  slog.New(slog.DiscardHandler),
 	}
-	if change != nil {
-		change(&o)
+	if modify != nil {
+		modify(&o)
 	}
 	return New(o)
 }
 
-func ask(t *testing.T, h http.Handler, method, path string) *httptest.ResponseRecorder {
+func doRequest(t *testing.T, h http.Handler, method, path string) *httptest.ResponseRecorder {
 	t.Helper()
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, path, nil))
 	return w
 }
 
-func TestHTTPPaths(t *testing.T) {
-	down := errors.New("no leader is known")
-	lagging := func(o *Options) { o.CatchUp = func(context.Context) error { return down } }
+func TestEndpoints(t *testing.T) {
+	errNoLeader := errors.New("no leader is known")
+	lagging := func(o *Options) { o.CatchUp = func(context.Context) error { return errNoLeader } }
 	for _, test := range []struct {
 		method, path string
-		change       func(*Options)
+		modify       func(*Options)
 		code         int
-		body         string // a part of it
+		body         string // expected substring
 	}{
 		{"GET", "/", nil, 200, "/snapshot"},
 		{"GET", "/health", nil, 200, "ok"},
-		{"GET", "/health", func(o *Options) { o.Ready = func(context.Context) error { return down } }, 200, "ok"},
+		{
+			"GET", "/health", func(o *Options) { o.Ready = func(context.Context) error { return errNoLeader } }, 200,
+			"ok",
+		},
 		{"GET", "/ready", nil, 200, "ready"},
-		{"GET", "/ready", func(o *Options) { o.Ready = func(context.Context) error { return down } }, 503, "not ready: no leader is known"},
-		{"GET", "/ready", func(o *Options) { o.Warning = func() error { return down } }, 200, "ready\nwarning"},
+		{
+			"GET", "/ready", func(o *Options) { o.Ready = func(context.Context) error { return errNoLeader } }, 503,
+			"not ready: no leader is known",
+		},
+		{"GET", "/ready", func(o *Options) { o.Warning = func() error { return errNoLeader } }, 200, "ready\nwarning"},
 		{"GET", "/metrics", nil, 200, "lockd_locks 3"},
 		{"GET", "/metrics", func(o *Options) { o.Metrics = nil }, 404, "not found"},
 		{"GET", "/status", nil, 200, `"role": "leader"`},
 		{"GET", "/status", func(o *Options) {
-			o.Status = func(context.Context) (any, error) { return nil, down }
+			o.Status = func(context.Context) (any, error) { return nil, errNoLeader }
 		}, 503, "no leader is known"},
 		{"GET", "/snapshot", nil, 200, "a snapshot"},
-		{"GET", "/snapshot", func(o *Options) { o.Save = func(context.Context, io.Writer) error { return down } }, 500, "no leader is known"},
+		{
+			"GET", "/snapshot",
+			func(o *Options) { o.Save = func(context.Context, io.Writer) error { return errNoLeader } }, 500,
+			"no leader is known",
+		},
 		{"HEAD", "/snapshot", func(o *Options) {
-			o.Save = func(context.Context, io.Writer) error { panic("a HEAD saves nothing") }
+			o.Save = func(context.Context, io.Writer) error { panic("HEAD must not save a snapshot") }
 		}, 200, ""},
 		{"GET", "/snapshot", lagging, 503, "?stale=true"},
 		{"GET", "/snapshot?stale=false", lagging, 503, "no leader is known"},
@@ -87,37 +100,40 @@ func TestHTTPPaths(t *testing.T) {
 		{"GET", "/debug/pprof/", func(o *Options) { o.Pprof = true }, 200, "goroutine"},
 		{"GET", "/debug/pprof/heap", func(o *Options) { o.Pprof = true }, 200, ""},
 	} {
-		w := ask(t, adminOf(test.change), test.method, test.path)
+		w := doRequest(t, newTestHandler(test.modify), test.method, test.path)
 		if w.Code != test.code || !strings.Contains(w.Body.String(), test.body) {
-			t.Errorf("%s %s is answered %d %q; want %d and %q in it", test.method, test.path, w.Code, w.Body, test.code, test.body)
+			t.Errorf("%s %s: got %d %q, want %d and a body containing %q", test.method, test.path, w.Code, w.Body,
+				test.code, test.body)
 		}
 	}
 }
 
-func TestHTTPStatusIsJSON(t *testing.T) {
-	w := ask(t, adminOf(nil), "GET", "/status")
-	var got told
+func TestStatusIsJSON(t *testing.T) {
+	w := doRequest(t, newTestHandler(nil), "GET", "/status")
+	var got fakeStatus
 	if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || w.Header().Get("Content-Type") != "application/json" {
-		t.Fatalf("%v, %v: %s", err, w.Header(), w.Body)
+		t.Fatalf("invalid JSON response: error %v, header %v, body %s", err, w.Header(), w.Body)
 	}
-	if got != (told{Node: "a", Role: "leader"}) {
-		t.Errorf("status: %+v", got)
+	if got != (fakeStatus{Node: "a", Role: "leader"}) {
+		t.Errorf("got status %+v, want node a with role leader", got)
 	}
 }
 
-// TestHTTPWaitsNoLongerThanItSays for a node that does not answer.
-func TestHTTPWaitsNoLongerThanItSays(t *testing.T) {
+// TestProbesTimeOut checks that /ready and /status fail after probeTimeout if the node hangs.
+func TestProbesTimeOut(t *testing.T) {
 	stuck := func(ctx context.Context) error { <-ctx.Done(); return context.Cause(ctx) }
-	h := adminOf(func(o *Options) {
+	h := newTestHandler(func(o *Options) {
 		o.Ready = stuck
 		o.Status = func(ctx context.Context) (any, error) { return nil, stuck(ctx) }
 	})
 	synctest.Test(t, func(t *testing.T) {
 		for _, path := range []string{"/ready", "/status"} {
-			began := time.Now()
-			w := ask(t, h, "GET", path)
-			if w.Code != 503 || !strings.Contains(w.Body.String(), ErrNoAnswer.Error()) || time.Since(began) != httpAskTimeout {
-				t.Errorf("%s is answered %d %q after %v", path, w.Code, w.Body, time.Since(began))
+			start := time.Now()
+			w := doRequest(t, h, "GET", path)
+			if w.Code != 503 || !strings.Contains(w.Body.String(), ErrNoAnswer.Error()) ||
+				time.Since(start) != probeTimeout {
+				t.Errorf("GET %s: got %d %q after %v, want 503 after probeTimeout", path, w.Code, w.Body,
+					time.Since(start))
 			}
 		}
 	})
@@ -131,20 +147,20 @@ func serveHTTP(t *testing.T, h http.Handler) string {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- Serve(ctx, listener, nil, h, slog.New(slog.DiscardHandler)) }()
+	done := make(chan error, 1)
+	go func() { done <- Serve(ctx, listener, nil, h, slog.New(slog.DiscardHandler)) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	})
 	return listener.Addr().String()
 }
 
-// TestHTTPSnapshotThatBreaksOff must not look like a whole one.
-func TestHTTPSnapshotThatBreaksOff(t *testing.T) {
-	address := serveHTTP(t, adminOf(func(o *Options) {
+// TestFailedSnapshotAbortsConnection checks that a client can detect a truncated snapshot.
+func TestFailedSnapshotAbortsConnection(t *testing.T) {
+	address := serveHTTP(t, newTestHandler(func(o *Options) {
 		o.Save = func(_ context.Context, w io.Writer) error {
 			if _, err := w.Write(make([]byte, 1<<20)); err != nil {
 				return err
@@ -158,40 +174,41 @@ func TestHTTPSnapshotThatBreaksOff(t *testing.T) {
 	}
 	defer func() { _ = r.Body.Close() }()
 	if n, err := io.Copy(io.Discard, r.Body); !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Errorf("the reader gets %d bytes and then %v; it must see that there is no end", n, err)
+		t.Errorf("read %d bytes, then got error %v, want io.ErrUnexpectedEOF", n, err)
 	}
 }
 
-// TestHTTPSendsOneSnapshotAtATime, as each one costs the disk.
-func TestHTTPSendsOneSnapshotAtATime(t *testing.T) {
-	begun, goOn := make(chan struct{}), make(chan struct{})
-	h := adminOf(func(o *Options) {
+// TestOneSnapshotAtATime checks that concurrent snapshots are rejected, which limits disk load.
+func TestOneSnapshotAtATime(t *testing.T) {
+	started, resume := make(chan struct{}), make(chan struct{})
+	h := newTestHandler(func(o *Options) {
 		o.Save = func(_ context.Context, w io.Writer) error {
-			close(begun)
-			<-goOn
+			close(started)
+			<-resume
 			_, err := io.WriteString(w, "whole")
 			return err
 		}
 	})
 	first := make(chan *httptest.ResponseRecorder)
-	go func() { first <- ask(t, h, "GET", "/snapshot") }()
-	<-begun
-	if w := ask(t, h, "GET", "/snapshot"); w.Code != 503 || w.Header().Get("Retry-After") == "" {
-		t.Errorf("a second one is answered %d %q", w.Code, w.Body)
+	go func() { first <- doRequest(t, h, "GET", "/snapshot") }()
+	<-started
+	if w := doRequest(t, h, "GET", "/snapshot"); w.Code != 503 || w.Header().Get("Retry-After") == "" {
+		t.Errorf("second request: got %d %q, want 503 with Retry-After", w.Code, w.Body)
 	}
-	close(goOn)
+	close(resume)
 	if w := <-first; w.Code != 200 || w.Body.String() != "whole" {
-		t.Errorf("the first one is answered %d %q", w.Code, w.Body)
+		t.Errorf("first request: got %d %q, want 200 and the full snapshot", w.Code, w.Body)
 	}
 }
 
-// TestHTTPConnectionsAreBounded: more than there is room for are closed, and there is room again when one goes.
-func TestHTTPConnectionsAreBounded(t *testing.T) {
+// TestConnectionLimit checks that excess connections are closed, and that closing a connection
+// frees its slot.
+func TestConnectionLimit(t *testing.T) {
 	inner, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := newLimited(inner, 2)
+	l := newLimitListener(inner, 2)
 	defer func() { _ = l.Close() }()
 	accepted := make(chan net.Conn)
 	go func() {
@@ -216,27 +233,27 @@ func TestHTTPConnectionsAreBounded(t *testing.T) {
 	dial()
 	<-accepted
 	if n, err := dial().Read(make([]byte, 1)); err == nil {
-		t.Fatalf("a third connection reads %d bytes; it should be closed", n)
+		t.Fatalf("third connection: read %d bytes, want it closed", n)
 	}
 	_ = first.Close()
-	_ = first.Close() // makes room once
+	_ = first.Close() // a second Close must not free another slot
 	dial()
 	<-accepted
 	if n, err := dial().Read(make([]byte, 1)); err == nil {
-		t.Fatalf("a fourth connection reads %d bytes; it should be closed", n)
+		t.Fatalf("connection above the limit: read %d bytes, want it closed", n)
 	}
 }
 
-// TestHTTPEndsWithItsContext, though a client keeps its connection.
-func TestHTTPEndsWithItsContext(t *testing.T) {
-	address := serveHTTP(t, adminOf(nil))
+// TestServeReturnsWhenCanceled checks that an open client connection does not block shutdown.
+func TestServeReturnsWhenCanceled(t *testing.T) {
+	address := serveHTTP(t, newTestHandler(nil))
 	r, err := http.Get("http://" + address + "/health")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = r.Body.Close() }()
 	if body, err := io.ReadAll(r.Body); err != nil || string(body) != "ok\n" {
-		t.Errorf("/health: %q, %v", body, err)
+		t.Errorf("GET /health: got %q, %v; want ok", body, err)
 	}
-	// The cleanup of serveHTTP fails if Serve does not return.
+	// The cleanup function of serveHTTP blocks if Serve does not return.
 }

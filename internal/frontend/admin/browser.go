@@ -10,17 +10,20 @@ import (
 	"strings"
 )
 
-// Browsers keeps pages of other places from using the browser of somebody who reaches this port. It refuses
+// ProtectFromBrowsers wraps a handler to protect it from cross-site request forgery (CSRF) and DNS
+// rebinding. It rejects two kinds of browser requests:
 //
-//   - what a page of another origin sends, also to read; but a link to this port may be followed;
-//   - what a browser sends to a name that is not this node's: any name can be made to lead here, and its pages would count as ours (DNS rebinding).
+//   - Cross-origin requests, including reads. Following a link to this port is allowed.
+//   - Requests whose Host is not a name of this node. Any DNS name can be pointed at the node, and
+//     pages from that name would then count as same-origin.
 //
-// Addresses and localhost are this node's, and the names of which isOwn says so. What is no browser may use any name.
-func Browsers(h http.Handler, isOwn func(host string) bool) http.Handler {
+// IP addresses, localhost and the names that isOwnHost accepts are names of this node. Clients
+// other than browsers may use any name.
+func Browsers(h http.Handler, isOwnHost func(host string) bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Frame-Options", "DENY")
 		w.Header().Set("Cross-Origin-Resource-Policy", "same-origin")
-		if err := checkBrowser(r, isOwn); err != nil {
+		if err := checkBrowser(r, isOwnHost); err != nil {
 			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}
@@ -28,37 +31,44 @@ func Browsers(h http.Handler, isOwn func(host string) bool) http.Handler {
 	})
 }
 
-// checkBrowser returns why a request is refused.
-func checkBrowser(r *http.Request, isOwn func(host string) bool) error {
-	if !fromBrowser(r) {
+// checkBrowser returns an error if r is a browser request that must be rejected.
+func checkBrowser(r *http.Request, isOwnHost func(host string) bool) error {
+	if !isFromBrowser(r) {
 		return nil
 	}
-	if host := nameIn(r.Host); !isAddress(host) && host != "localhost" && !strings.HasSuffix(host, ".localhost") && !isOwn(host) {
-		return fmt.Errorf("%q is no name of this node: open it by its address, or by a name that it advertises or that is in its certificate", host)
+	host := normalizeHost(r.Host)
+	if !isIPAddress(host) && host != "localhost" && !strings.HasSuffix(host, ".localhost") && !isOwnHost(host) {
+		return fmt.Errorf(
+			"unknown host %q: use the node's IP address, an advertised name or a name in its certificate",
+			host,
+		)
 	}
-	if !fromOwnPage(r) && !isFollowedLink(r) {
-		return errors.New("a page of another origin may not use this node")
+	if !isSameOrigin(r) && !isTopLevelNavigation(r) {
+		return errors.New("cross-origin requests are not allowed")
 	}
 	return nil
 }
 
-// fromBrowser reports whether a request has what browsers send, and pages cannot leave out. The fetch of Node.js sends such headers too, but it does not say from
-// which site, as every browser does that tells the mode.
-func fromBrowser(r *http.Request) bool {
+// isFromBrowser reports whether a request has headers that browsers always send and scripts cannot
+// remove. The fetch function of Node.js sends some of them too. Unlike a browser, it sends
+// Sec-Fetch-Mode without Sec-Fetch-Site.
+func isFromBrowser(r *http.Request) bool {
 	if r.Header.Get("Sec-Fetch-Mode") != "" && r.Header.Get("Sec-Fetch-Site") == "" {
 		return false
 	}
 	for _, name := range []string{"Origin", "Accept-Language", "Sec-Fetch-Site", "Sec-Fetch-Mode", "Sec-Fetch-Dest"} {
-		if _, sent := r.Header[name]; sent {
+		if _, ok := r.Header[name]; ok {
 			return true
 		}
 	}
 	return false
 }
 
-// fromOwnPage reports whether a page of this origin, or nobody's page, has made the request. Browsers say that themselves, but not over HTTP to another machine; there the
-// origin tells, which is missing where a page only reads what it will not get to see.
-func fromOwnPage(r *http.Request) bool {
+// isSameOrigin reports whether a request comes from a page of this origin or directly from the
+// user. It uses Sec-Fetch-Site if present. Browsers omit that header on plain HTTP to a remote
+// host, so the fallback is Origin. Origin is absent only for reads whose response the page cannot
+// access.
+func isSameOrigin(r *http.Request) bool {
 	switch r.Header.Get("Sec-Fetch-Site") {
 	case "same-origin", "none":
 		return true
@@ -66,27 +76,30 @@ func fromOwnPage(r *http.Request) bool {
 	default:
 		return false
 	}
-	if _, sent := r.Header["Origin"]; !sent {
+	if _, ok := r.Header["Origin"]; !ok {
 		return true
 	}
 	origin, err := url.Parse(r.Header.Get("Origin"))
 	return err == nil && origin.Host != "" && strings.EqualFold(origin.Host, r.Host)
 }
 
-// isFollowedLink reports whether somebody opens a page of this port, in a window and not within another page.
-func isFollowedLink(r *http.Request) bool {
-	return (r.Method == http.MethodGet || r.Method == http.MethodHead) && r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
+// isTopLevelNavigation reports whether a request opens a page in a browser window, rather than in a
+// frame.
+func isTopLevelNavigation(r *http.Request) bool {
+	return (r.Method == http.MethodGet || r.Method == http.MethodHead) &&
+		r.Header.Get("Sec-Fetch-Mode") == "navigate" &&
+		r.Header.Get("Sec-Fetch-Dest") == "document"
 }
 
-// nameIn returns the host without its port, as names are compared.
-func nameIn(host string) string {
+// normalizeHost returns the host in lowercase, without port, brackets or trailing dot.
+func normalizeHost(host string) string {
 	if h, _, err := net.SplitHostPort(host); err == nil {
 		host = h
 	}
 	return strings.ToLower(strings.TrimSuffix(strings.Trim(host, "[]"), "."))
 }
 
-func isAddress(host string) bool {
+func isIPAddress(host string) bool {
 	_, err := netip.ParseAddr(host)
 	return err == nil
 }

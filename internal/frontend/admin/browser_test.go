@@ -7,9 +7,10 @@ import (
 	"testing"
 )
 
-func TestBrowsers(t *testing.T) {
-	h := Browsers(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), func(host string) bool { return host == "n1.example" })
-	const own, other = "http://127.0.0.1:7403", "http://evil.example"
+func TestProtectFromBrowsers(t *testing.T) {
+	h := Browsers(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}),
+		func(host string) bool { return host == "n1.example" })
+	const sameOrigin, crossOrigin = "http://127.0.0.1:7403", "http://evil.example"
 	for _, test := range []struct {
 		method, host string
 		headers      string
@@ -29,19 +30,24 @@ func TestBrowsers(t *testing.T) {
 		{"GET", "rebound.example:7403", "Sec-Fetch-Site: same-origin", 403},
 		{"POST", "rebound.example:7403", "Origin: http://rebound.example:7403", 403},
 
-		{"POST", "127.0.0.1:7403", "Origin: " + own, 200},
+		{"POST", "127.0.0.1:7403", "Origin: " + sameOrigin, 200},
 		{"POST", "127.0.0.1:7403", "Sec-Fetch-Site: same-origin|Origin: https://proxy.example", 200},
 		{"GET", "127.0.0.1:7403", "Sec-Fetch-Site: none|Sec-Fetch-Mode: navigate|Sec-Fetch-Dest: document", 200},
-		{"POST", "127.0.0.1:7403", "Origin: " + other, 403},
+		{"POST", "127.0.0.1:7403", "Origin: " + crossOrigin, 403},
 		{"POST", "127.0.0.1:7403", "Origin: null", 403},
 		{"POST", "127.0.0.1:7403", "Origin: http://127.0.0.1:80", 403},
-		{"GET", "127.0.0.1:7403", "Origin: " + other, 403},
+		{"GET", "127.0.0.1:7403", "Origin: " + crossOrigin, 403},
 		{"GET", "127.0.0.1:7403", "Sec-Fetch-Site: same-site|Sec-Fetch-Mode: no-cors|Sec-Fetch-Dest: image", 403},
-		{"OPTIONS", "127.0.0.1:7403", "Origin: " + other + "|Sec-Fetch-Site: cross-site|Sec-Fetch-Mode: cors", 403},
+		{
+			"OPTIONS", "127.0.0.1:7403", "Origin: " + crossOrigin + "|Sec-Fetch-Site: cross-site|Sec-Fetch-Mode: cors",
+			403,
+		},
 
-		{"GET", "127.0.0.1:7403", "Sec-Fetch-Site: cross-site|Sec-Fetch-Mode: navigate|Sec-Fetch-Dest: document", 200}, // a link
+		// Followed link.
+		{"GET", "127.0.0.1:7403", "Sec-Fetch-Site: cross-site|Sec-Fetch-Mode: navigate|Sec-Fetch-Dest: document", 200},
 		{"GET", "127.0.0.1:7403", "Sec-Fetch-Site: cross-site|Sec-Fetch-Mode: navigate|Sec-Fetch-Dest: iframe", 403},
-		{"POST", "127.0.0.1:7403", "Sec-Fetch-Site: cross-site|Sec-Fetch-Mode: navigate|Sec-Fetch-Dest: document", 403}, // a form
+		// Form submission.
+		{"POST", "127.0.0.1:7403", "Sec-Fetch-Site: cross-site|Sec-Fetch-Mode: navigate|Sec-Fetch-Dest: document", 403},
 	} {
 		r := httptest.NewRequestWithContext(t.Context(), test.method, "/cluster/order", nil)
 		r.Host = test.host
@@ -53,7 +59,8 @@ func TestBrowsers(t *testing.T) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)
 		if w.Code != test.code {
-			t.Errorf("%s to %s with %q: %d %s, want %d", test.method, test.host, test.headers, w.Code, w.Body, test.code)
+			t.Errorf("%s to %s with %q: got %d %s, want %d", test.method, test.host, test.headers, w.Code, w.Body,
+				test.code)
 		}
 	}
 }

@@ -1,2 +1,3 @@
-// Package admin serves the HTTP port of a node: for probes, for Prometheus and for operators.
+// Package admin serves a node's HTTP port: health probes, Prometheus metrics, status reports,
+// snapshots and admin commands. It also provides the middleware that authorizes those requests.
 package admin

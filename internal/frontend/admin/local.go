@@ -7,21 +7,21 @@ import (
 	"strings"
 )
 
-type distrusted struct{}
+type distrustedKey struct{}
 
-// DistrustLoopback wraps a handler so that [FromHere] is false for all of its requests.
+// DistrustLoopback wraps a handler so that [IsLocal] is false for all of its requests.
 func DistrustLoopback(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), distrusted{}, true)))
+		h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), distrustedKey{}, true)))
 	})
 }
 
-// FromHere reports whether a request is trusted as local: it comes from a loopback address, its
-// Host is a loopback name, and it has no forwarding header.
+// IsLocal reports whether a request is trusted as local: it comes from a loopback address, its Host
+// is a loopback name, and it has no forwarding header.
 //
 // A reverse proxy that adds no header cannot be detected. Use [DistrustLoopback] behind a proxy.
 func FromHere(r *http.Request) bool {
-	if r.Context().Value(distrusted{}) != nil {
+	if r.Context().Value(distrustedKey{}) != nil {
 		return false
 	}
 	for name := range r.Header {
@@ -33,15 +33,16 @@ func FromHere(r *http.Request) bool {
 	if err != nil || !remote.Addr().Unmap().IsLoopback() {
 		return false
 	}
-	host := nameIn(r.Host)
-	at, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && at.IsLoopback()
+	host := normalizeHost(r.Host)
+	addr, err := netip.ParseAddr(host)
+	return host == "localhost" || err == nil && addr.IsLoopback()
 }
 
 // isForwardingHeader reports whether proxies add a header of this name. The patterns cover vendor
 // headers such as X-Real-IP, True-Client-IP, CF-Connecting-IP and X-Original-Forwarded-For.
 func isForwardingHeader(name string) bool {
 	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
-	return name == "via" || name == "cdn-loop" || strings.Contains(name, "forwarded") || strings.HasSuffix(name, "-ip") ||
-		strings.HasPrefix(name, "x-original-") || strings.HasPrefix(name, "x-envoy-")
+	return name == "via" || name == "cdn-loop" || strings.Contains(name, "forwarded") ||
+		strings.HasSuffix(name, "-ip") || strings.HasPrefix(name, "x-original-") ||
+		strings.HasPrefix(name, "x-envoy-")
 }

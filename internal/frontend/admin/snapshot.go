@@ -20,9 +20,10 @@ const (
 // snapshot streams a snapshot. If an error occurs after the first byte, it aborts the connection,
 // and the stream lacks its trailer.
 //
-// Like every release, it accepts unknown query parameters, such as cache busters. A misspelled
-// "stale" therefore selects the stronger guarantee, whose error names the parameter.
-func (a *port) snapshot(w http.ResponseWriter, r *http.Request) {
+// For compatibility with earlier releases, it accepts unknown query parameters, such as cache
+// busters. A misspelled "stale" therefore selects the stronger guarantee, whose error names the
+// parameter.
+func (h *handler) snapshot(w http.ResponseWriter, r *http.Request) {
 	stale, err := parseStale(r.URL.Query()["stale"])
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -35,34 +36,34 @@ func (a *port) snapshot(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(HeaderConsistency, consistency)
 	w.Header().Set("Cache-Control", "no-store")
 	select {
-	case a.saving <- struct{}{}:
-		defer func() { <-a.saving }()
+	case h.snapshotSem <- struct{}{}:
+		defer func() { <-h.snapshotSem }()
 	default:
 		w.Header().Set("Retry-After", "10")
-		unavailable(w, errors.New("another snapshot is being sent; retry when it has finished"))
+		writeUnavailable(w, errors.New("another snapshot is being sent; retry when it has finished"))
 		return
 	}
 	if r.Method == http.MethodHead {
 		return
 	}
 	if !stale {
-		if err := a.o.CatchUp(r.Context()); err != nil {
+		if err := h.opts.CatchUp(r.Context()); err != nil {
 			const hint = "Use another node, or accept missing changes with --stale (HTTP: ?stale=true)"
-			unavailable(w, fmt.Errorf("%w\n%s", err, hint))
+			writeUnavailable(w, fmt.Errorf("%w\n%s", err, hint))
 			return
 		}
 	}
-	to := &stream{w: w}
-	if err := a.o.Save(r.Context(), to); err != nil {
-		a.o.Logger.WarnContext(r.Context(), "a snapshot could not be sent", "to", r.RemoteAddr, "bytes", to.sent,
+	out := &snapshotWriter{w: w}
+	if err := h.opts.Save(r.Context(), out); err != nil {
+		h.opts.Logger.WarnContext(r.Context(), "failed to send snapshot", "to", r.RemoteAddr, "bytes", out.sent,
 			"error", err)
-		if to.sent > 0 {
+		if out.sent > 0 {
 			panic(http.ErrAbortHandler) // the status code has been sent
 		}
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	a.o.Logger.InfoContext(r.Context(), "snapshot sent", "to", r.RemoteAddr, "bytes", to.sent, "stale", stale)
+	h.opts.Logger.InfoContext(r.Context(), "snapshot sent", "to", r.RemoteAddr, "bytes", out.sent, "stale", stale)
 }
 
 // parseStale parses the values of the query parameter stale. A bare "?stale" is true.
@@ -82,20 +83,20 @@ func parseStale(values []string) (bool, error) {
 	return stale, nil
 }
 
-// stream writes a response of unknown length. Every write extends the deadline, so a transfer can
-// take any time while the client keeps reading.
-type stream struct {
+// snapshotWriter writes a response of unknown length. Every write extends the deadline, so a
+// transfer has no time limit as long as the client keeps reading.
+type snapshotWriter struct {
 	w    http.ResponseWriter
 	sent int64
 }
 
 // Write implements io.Writer.
-func (s *stream) Write(b []byte) (int, error) {
+func (s *snapshotWriter) Write(b []byte) (int, error) {
 	if s.sent == 0 {
 		s.w.Header().Set("Content-Type", "application/octet-stream")
 		s.w.Header().Set("Content-Disposition", `attachment; filename="lockd.snapshot"`)
 	}
-	extend(s.w, httpAnswerTimeout)
+	extendDeadline(s.w, writeTimeout)
 	n, err := s.w.Write(b)
 	s.sent += int64(n)
 	return n, err

@@ -1,0 +1,87 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"mime"
+	"net/http"
+	"time"
+
+	"github.com/lockd/lockd/internal/cluster/peers"
+)
+
+// Limits of admin commands.
+const (
+	maxBodySize = 16 << 10
+	// commandTimeout limits the execution of a command. The write deadline is later, so that the
+	// response can still report the outcome.
+	commandTimeout = 30 * time.Second
+)
+
+// untrustedMessage is the error text for an admin command that is neither local nor authorized by
+// [Authorize].
+const untrustedMessage = "without access rules, admin commands are accepted from the node's own machine only, " +
+	"over loopback (no proxy, no --no-loopback-trust); start the node with --access-file"
+
+// HandleReport registers a GET endpoint that serves the result of get as JSON.
+func Report[T any](mux *http.ServeMux, path string, get func(ctx context.Context) (T, error)) {
+	mux.HandleFunc("GET "+path, withWriteTimeout(func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeoutCause(r.Context(), writeTimeout, ErrNoAnswer)
+		defer cancel()
+		report, err := get(ctx)
+		if err != nil {
+			writeUnavailable(w, err)
+			return
+		}
+		writeJSON(w, report)
+	}))
+}
+
+// HandleCommand registers a POST endpoint that decodes a JSON command and passes it to run.
+//
+// Without [Authorize], callers are not authenticated, so only local requests may run commands. A
+// web page in a local browser cannot run them either: it cannot send JSON to another origin, and it
+// cannot forge a loopback Host header.
+func Handle[T, R any](mux *http.ServeMux, path string, run func(ctx context.Context, command T) (R, error)) {
+	mux.HandleFunc("POST "+path, withTimeout(commandTimeout+writeTimeout, func(w http.ResponseWriter, r *http.Request) {
+		if !mayRunCommand(r) {
+			http.Error(w, untrustedMessage, http.StatusForbidden)
+			return
+		}
+		mediaType, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
+		if err != nil || mediaType != "application/json" {
+			http.Error(w, "Content-Type must be application/json", http.StatusUnsupportedMediaType)
+			return
+		}
+		var command T
+		decoder := json.NewDecoder(io.LimitReader(r.Body, maxBodySize))
+		decoder.DisallowUnknownFields()
+		if err := decoder.Decode(&command); err != nil {
+			http.Error(w, "invalid request body: "+err.Error(), http.StatusBadRequest)
+			return
+		}
+		ctx, cancel := context.WithTimeoutCause(r.Context(), commandTimeout, ErrNoAnswer)
+		defer cancel()
+		result, err := run(ctx, command)
+		switch {
+		case err == nil:
+			writeJSON(w, result)
+		case errors.Is(err, peers.ErrNode):
+			http.Error(w, err.Error(), http.StatusNotFound)
+		default:
+			http.Error(w, err.Error(), http.StatusConflict)
+		}
+	}))
+}
+
+func writeJSON(w http.ResponseWriter, v any) {
+	b, err := json.MarshalIndent(v, "", "  ")
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_, _ = w.Write(append(b, '\n'))
+}
