@@ -32,13 +32,13 @@ func parse(t *testing.T, text string) *access.Rules {
 	return rules
 }
 
-func TestMay(t *testing.T) {
+func TestAllows(t *testing.T) {
 	rules := parse(t, example)
 	for _, test := range []struct {
-		who  string
-		verb access.Verb
-		name string
-		line int // 0: no
+		identity string
+		verb     access.Verb
+		name     string
+		line     int // line of the matching grant; 0 if denied
 	}{
 		{"billing", access.Hold, "billing/a", 6},
 		{"billing", access.Hold, "shared/a", 6},
@@ -57,120 +57,143 @@ func TestMay(t *testing.T) {
 		{access.Anonymous, access.See, "public/a", 10},
 		{access.Anonymous, access.See, "a", 0},
 	} {
-		grant, ok := rules.Identity(test.who).May(test.verb, test.name)
+		grant, ok := rules.Identity(test.identity).May(test.verb, test.name)
 		if ok != (test.line > 0) || grant.Line != test.line {
-			t.Errorf("%s, %s %q: %v, line %d; want line %d", test.who, test.verb, test.name, ok, grant.Line, test.line)
+			t.Errorf("%s, %s %q: got %v, line %d; want line %d", test.identity, test.verb, test.name, ok, grant.Line,
+				test.line)
 		}
 	}
 }
 
 func TestQuota(t *testing.T) {
-	rules := parse(t, "identities: { a: { at_most: { Holds: 10_000, requests_per_second: 5 } } }\nanonymous: { at_most: { sessions: 1 } }")
+	rules := parse(
+		t,
+		"identities: { a: { at_most: { Holds: 10_000, requests_per_second: 5 } } }\n"+
+			"anonymous: { at_most: { sessions: 1 } }",
+	)
 	if got, want := rules.Identity("a").AtMost, (access.Quota{Holds: 10_000, Requests: 5}); got != want {
-		t.Errorf("%+v, want %+v", got, want)
+		t.Errorf("got quota %+v, want %+v", got, want)
 	}
 	if got := rules.Identity(access.Anonymous).AtMost.Sessions; got != 1 {
-		t.Errorf("anonymous may have %d sessions", got)
+		t.Errorf("got anonymous session quota %d, want 1", got)
 	}
 }
 
 func TestIdentify(t *testing.T) {
 	rules := parse(t, example)
-	typed, other := access.HashOf([]byte("  billing's secret\r\n")), access.HashOf([]byte("other"))
+	padded, other := access.HashOf([]byte("  billing's secret\r\n")), access.HashOf([]byte("other"))
 	for _, test := range []struct {
-		what  string
-		proof access.Proof
-		want  string // empty: an error
+		name string
+		auth access.Proof
+		want string // empty if Identify must fail
 	}{
-		{"nothing", access.Proof{}, access.Anonymous},
-		{"a credential", access.Proof{Credential: &typed}, "billing"},
+		{"no authentication", access.Proof{}, access.Anonymous},
+		{"a credential", access.Proof{Credential: &padded}, "billing"},
 		{"a wrong credential", access.Proof{Credential: &other}, ""},
 		{"a wrong credential with a certificate", access.Proof{Credential: &other, Names: []string{"oncall"}}, ""},
 		{"a certificate", access.Proof{Names: []string{"x", "BILLING.internal"}}, "billing"},
 		{"an unknown certificate", access.Proof{Names: []string{"x"}}, access.Anonymous},
-		{"both", access.Proof{Credential: &typed, Names: []string{"oncall"}}, "billing"},
+		{"both", access.Proof{Credential: &padded, Names: []string{"oncall"}}, "billing"},
 	} {
-		who, err := rules.Identify(test.proof)
-		if (err != nil) != (test.want == "") || err == nil && who.Name != test.want {
-			t.Errorf("%s: %v, %v; want %q", test.what, who, err, test.want)
+		identity, err := rules.Identify(test.auth)
+		if (err != nil) != (test.want == "") || err == nil && identity.Name != test.want {
+			t.Errorf("%s: got %v, %v; want %q", test.name, identity, err, test.want)
 		}
 	}
 }
 
-// TestMistakes: what is wrong in a file is told with its line.
-func TestMistakes(t *testing.T) {
+// TestParseErrors checks the text and line number of each parse error.
+func TestParseErrors(t *testing.T) {
 	hash := secret.String()
 	for _, test := range []struct{ text, want string }{
 		{"identities: { a: { may: [{ hold: billing/* }] } }", `line 1: hold: "billing/*" ends with a wildcard`},
-		{"identities:\n  a: { may: [{ lock: x }] }", `line 2: "lock" is none of see, watch, hold, break and admin`},
-		{"identities:\n  a: { may: [{ admin: billing/ }] }", "line 2: admin is true or false"},
-		{"identities:\n  a: { may: [{ see: }] }", "line 2: see wants what names of locks begin with"},
-		{"identities:\n  a: { credentials: [secret] }", `line 2: a credential of "a": it is not "sha256:"`},
-		{"identities:\n  a: { credentials: ['" + hash + "'] }\n  b: { credentials: ['" + hash + "'] }", `line 3: "a" and "b" have the same credential`},
-		{"identities:\n  a: { certificates: [x] }\n  b: { certificates: [X] }", `line 3: "a" and "b" have the same certificate name "x"`},
-		{"identities: { anonymous: { may: [{ see: x }] } }", "stands beside the identities"},
-		{"identities: { a b: { may: [{ see: x }] } }", "no blanks"},
-		{"anonymous: { certificates: [x] }", "neither credentials nor certificates"},
+		{"identities:\n  a: { may: [{ lock: x }] }", `line 2: unknown permission "lock"`},
+		{"identities:\n  a: { may: [{ admin: billing/ }] }", "line 2: admin expects true or false"},
+		{"identities:\n  a: { may: [{ see: }] }", "line 2: see expects a lock name prefix"},
+		{"identities:\n  a: { credentials: [secret] }", `line 2: invalid credential for "a": expected "sha256:"`},
+		{
+			"identities:\n  a: { credentials: ['" + hash + "'] }\n  b: { credentials: ['" + hash + "'] }",
+			`line 3: "a" and "b" have the same credential`,
+		},
+		{
+			"identities:\n  a: { certificates: [x] }\n  b: { certificates: [X] }",
+			`line 3: "a" and "b" have the same certificate name "x"`,
+		},
+		{"identities: { anonymous: { may: [{ see: x }] } }", "must be a top-level key"},
+		{"identities: { a b: { may: [{ see: x }] } }", "no spaces"},
+		{"anonymous: { certificates: [x] }", "cannot have credentials or certificates"},
 		{"identities: { a: { mai: [] } }", "field mai not found"},
-		{"identities: [a]", "line 1: cannot unmarshal !!seq into identities with their names"},
-		{"identities:\n\ta: {}", "line 2: a character that cannot begin anything, as a tab"},
-		{"identities:\n  a: { may: { see: * } }", `line 2: a * without quotes names an anchor; all locks are meant by ""`},
-		{"identities:\n  a: { mai: x }\n  b: 5", "at_most\nline 3: cannot"},
-		{"Identities: {}", "line 1: field Identities not found in the file, which has identities"},
-		{"identities:\n  a: { may: [hold] }", "line 2: cannot unmarshal !!str `hold` into a right"},
-		{"identities:\n  a: { may: { see: true } }", "line 2: see wants what names of locks begin with"},
-		{"identities:\n  a: { certificates: [~] }", "line 2: an empty name"},
+		{"identities: [a]", "line 1: cannot unmarshal !!seq into a map of identities by name"},
+		{"identities:\n\ta: {}", "line 2: invalid character, such as a tab"},
+		{
+			"identities:\n  a: { may: { see: * } }",
+			`line 2: an unquoted * starts a YAML alias; use "" to match all locks`,
+		},
+		{"identities:\n  a: { mai: x }\n  b: 5", "at_most)\nline 3: cannot"},
+		{"Identities: {}", "line 1: field Identities not found in the rules file (valid fields: identities"},
+		{"identities:\n  a: { may: [hold] }", "line 2: cannot unmarshal !!str `hold` into a permission"},
+		{"identities:\n  a: { may: { see: true } }", "line 2: see expects a lock name prefix"},
+		{"identities:\n  a: { certificates: [~] }", "line 2: empty certificate name"},
 		{"identities:\n  a: { may: { hold: x, hold: y } }", "already defined at line 2"},
-		{"identities:\n  a: { at_most: { locks: 5 } }", `line 2: "locks" is none of sessions, holds, waits, requests_per_second and connections`},
-		{"identities:\n  a: { at_most: { holds: 0 } }", `line 2: at most "0" holds: that is no number from 1`},
-		{"identities:\n  a: { at_most: { holds: 10,000 } }", `line 2: "000" is none of`},
-		{"identities:\n  a: { at_most: { waits: many } }", `line 2: at most "many" waits`},
-		{"identities:\n  a: { at_most: 5 }", "line 2: cannot unmarshal !!int `5` into a right"},
-		{"identities: {}\n---\nidentities: {}", "line 3: a second document"},
+		{
+			"identities:\n  a: { at_most: { locks: 5 } }",
+			`line 2: unknown quota "locks" (use sessions, holds, waits, requests_per_second or connections)`,
+		},
+		{
+			"identities:\n  a: { at_most: { holds: 0 } }",
+			`line 2: invalid value "0" for quota holds: use a number from 1`,
+		},
+		{"identities:\n  a: { at_most: { holds: 10,000 } }", `line 2: unknown quota "000"`},
+		{"identities:\n  a: { at_most: { waits: many } }", `line 2: invalid value "many" for quota waits`},
+		{"identities:\n  a: { at_most: 5 }", "line 2: cannot unmarshal !!int `5` into a permission"},
+		{"identities: {}\n---\nidentities: {}", "line 3: unexpected second YAML document"},
 		{"identities: {}\n---\nidentities: [", "line 3"},
 	} {
 		if _, err := access.Parse([]byte(test.text)); err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%s\n%v; want %q", test.text, err, test.want)
+			t.Errorf("Parse(%q) = %v, want an error containing %q", test.text, err, test.want)
 		}
 	}
 }
 
-// TestShorthand: lists of one without brackets, and anchors, mean what they seem to.
+// TestShorthand checks YAML anchors, and single-element lists without brackets.
 func TestShorthand(t *testing.T) {
 	rules := parse(t, `identities:
   a:
     credentials: &secret `+secret.String()+`
     certificates: &machine [web.internal]
-    may: &rights { hold: &place jobs/ }
+    may: &rights { hold: &prefix jobs/ }
   b:
     certificates: [&own db.internal]
-    may: [*rights, { watch: *place }, { see: [*place] }]
+    may: [*rights, { watch: *prefix }, { see: [*prefix] }]
   c:
     certificates:
     may:
 `)
 	hash := access.HashOf([]byte("billing's secret"))
 	for _, test := range []struct {
-		proof access.Proof
-		want  string
+		auth access.Proof
+		want string
 	}{
-		{access.Proof{Credential: &hash}, "a"}, {access.Proof{Names: []string{"web.internal"}}, "a"}, {access.Proof{Names: []string{"db.internal"}}, "b"},
+		{access.Proof{Credential: &hash}, "a"}, {access.Proof{Names: []string{"web.internal"}}, "a"},
+		{access.Proof{Names: []string{"db.internal"}}, "b"},
 	} {
-		if who, err := rules.Identify(test.proof); err != nil || who.Name != test.want {
-			t.Errorf("%v, %v; want %s", who, err, test.want)
+		if identity, err := rules.Identify(test.auth); err != nil || identity.Name != test.want {
+			t.Errorf("got %v, %v; want identity %s", identity, err, test.want)
 		}
 	}
 	for _, verb := range []access.Verb{access.Hold, access.Watch} {
 		if _, ok := rules.Identity("b").May(verb, "jobs/a"); !ok {
-			t.Errorf("b may not %s", verb)
+			t.Errorf("identity b lacks the %s permission for jobs/a", verb)
 		}
 	}
-	if _, err := access.Parse([]byte("identities:\n  a: { certificates: [&n web] }\n  b: { certificates: [*n] }")); err == nil || !strings.Contains(err.Error(), `the same certificate name "web"`) {
-		t.Errorf("an alias is taken for a name: %v", err)
+	_, err := access.Parse([]byte("identities:\n  a: { certificates: [&n web] }\n  b: { certificates: [*n] }"))
+	if err == nil || !strings.Contains(err.Error(), `the same certificate name "web"`) {
+		t.Errorf("duplicate certificate name via an alias: got %v, want a duplicate name error", err)
 	}
 }
 
-// TestReload: a wrong file changes nothing.
+// TestReload checks that an invalid file keeps the previous rules, and that an empty file denies
+// everything.
 func TestReload(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "access.yaml")
 	write := func(text string) {
@@ -186,17 +209,23 @@ func TestReload(t *testing.T) {
 	}
 	before := f.Rules()
 	if before.Sum() != parse(t, example).Sum() {
-		t.Error("the same rules with other ends of lines count as different ones")
+		t.Error("the checksum depends on line endings")
 	}
 	write("identities: 5")
 	if err := f.Reload(); err == nil || !strings.Contains(err.Error(), path) || f.Rules() != before {
-		t.Errorf("%v, other rules: %v", err, f.Rules() != before)
+		t.Errorf(
+			"Reload of an invalid file: got error %v, rules changed: %v; want an error with the path and no change",
+			err,
+			f.Rules() != before,
+		)
 	}
 	write("")
 	if err := f.Reload(); err != nil {
 		t.Fatal(err)
 	}
-	if f.Rules().Sum() == before.Sum() || f.Rules().Identity("billing") != nil || f.Rules().Identity(access.Anonymous).Somewhere(access.See) {
-		t.Errorf("an empty file allows %v", f.Rules().Identities())
+	if f.Rules().Sum() == before.Sum() || f.Rules().Identity("billing") != nil ||
+		f.Rules().Identity(access.Anonymous).Somewhere(access.See) {
+		t.Errorf("after loading an empty file: got identities %v, want a new checksum and no permissions",
+			f.Rules().Identities())
 	}
 }

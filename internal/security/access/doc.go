@@ -1,11 +1,13 @@
-// Package access decides who may do what with which locks, by the rules of a file.
+// Package access implements access rules (ACLs), which grant permissions and quotas to identities.
 //
 //	rules, err := access.Parse(text)
-//	who, err := rules.Identify(proof)
-//	grant, ok := who.May(access.Hold, "billing/invoices")
+//	identity, err := rules.Identify(auth)
+//	grant, ok := identity.Allows(access.Hold, "billing/invoices")
 //
-// An identity is found by a credential, of which the file holds only the hash, or by a name of a certificate that was checked before. Who shows
-// neither is anonymous. What no rule allows is forbidden.
+// A client authenticates with a credential, or with a name in a verified certificate. The rules
+// file stores only the hashes of credentials. A client with neither is [Anonymous]. Anything that
+// no rule allows is denied.
 //
-// Rules and identities do not change, and are safe for concurrent use. A [File] reads them again when it is told to.
+// Rules and identities are immutable and safe for concurrent use. [File.Reload] replaces the rules
+// at run time.
 package access

@@ -7,19 +7,19 @@ import (
 	"github.com/lockd/lockd/internal/platform/textfile"
 )
 
-// File is a file of rules, as it was read last without an error.
+// File holds the rules that were last loaded successfully from a file.
 type File struct {
 	path  string
 	rules atomic.Pointer[Rules]
 }
 
-// Open reads a file.
+// Open loads the rules from the file at path.
 func Open(path string) (*File, error) {
 	f := &File{path: path}
 	return f, f.Reload()
 }
 
-// Reload reads the file again. After an error the rules stay as they were.
+// Reload reads the file again. If it fails, the previous rules remain in effect.
 func (f *File) Reload() error {
 	text, err := textfile.Read(f.path)
 	if err != nil {
@@ -33,5 +33,5 @@ func (f *File) Reload() error {
 	return nil
 }
 
-// Rules returns the rules in force.
+// Rules returns the current rules.
 func (f *File) Rules() *Rules { return f.rules.Load() }

@@ -15,26 +15,26 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-const nameMax = 64 // bytes of the name of an identity
+const maxNameLen = 64 // maximum length of an identity name in bytes
 
-// written is a file as people write it.
-type written struct {
-	Identities map[string]writtenIdentity `yaml:"identities"`
-	Anonymous  writtenIdentity            `yaml:"anonymous"`
+// fileSpec is the YAML structure of a rules file.
+type fileSpec struct {
+	Identities map[string]identitySpec `yaml:"identities"`
+	Anonymous  identitySpec            `yaml:"anonymous"`
 }
 
-type writtenIdentity struct {
-	Credentials  several[yaml.Node]            `yaml:"credentials"`
-	Certificates several[yaml.Node]            `yaml:"certificates"`
-	May          several[map[string]yaml.Node] `yaml:"may"`
-	AtMost       map[string]yaml.Node          `yaml:"at_most"`
+type identitySpec struct {
+	Credentials  oneOrMany[yaml.Node]            `yaml:"credentials"`
+	Certificates oneOrMany[yaml.Node]            `yaml:"certificates"`
+	May          oneOrMany[map[string]yaml.Node] `yaml:"may"`
+	AtMost       map[string]yaml.Node            `yaml:"at_most"`
 }
 
-// several is a list, or the only one of it without brackets.
-type several[T any] []T
+// oneOrMany is a YAML list that may also be written as a single element without brackets.
+type oneOrMany[T any] []T
 
 // UnmarshalYAML implements yaml.Unmarshaler.
-func (s *several[T]) UnmarshalYAML(n *yaml.Node) error {
+func (s *oneOrMany[T]) UnmarshalYAML(n *yaml.Node) error {
 	if n.Kind == yaml.SequenceNode {
 		return n.Decode((*[]T)(s))
 	}
@@ -42,61 +42,72 @@ func (s *several[T]) UnmarshalYAML(n *yaml.Node) error {
 	return n.Decode(&(*s)[0])
 }
 
-// meant returns what a node stands for: an alias as "*team" has the name of its anchor as its value.
-func meant(n *yaml.Node) *yaml.Node {
+// resolveAlias returns the node that an alias such as *team refers to. It returns other nodes
+// unchanged. The value of an alias node itself is only the name of its anchor.
+func resolveAlias(n *yaml.Node) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
 		return n.Alias
 	}
 	return n
 }
 
-// explained puts errors of the YAML library into words for who writes a file.
-var explained = strings.NewReplacer(
-	"yaml: unmarshal errors:\n  ", "", "\n  line", "\nline", "yaml: ", "",
-	"found character that cannot start any token", "a character that cannot begin anything, as a tab: indent with blanks",
-	"did not find expected alphabetic or numeric character", `a * without quotes names an anchor; all locks are meant by ""`,
-	"type access.writtenIdentity", "an identity, which has credentials, certificates, may and at_most",
-	"type access.written", "the file, which has identities and anonymous",
-	"map[string]access.writtenIdentity", "identities with their names",
-	"access.writtenIdentity", "an identity, which has credentials, certificates, may and at_most",
-	"access.written", "the file, which has identities and anonymous",
-	"map[string]yaml.Node", `a right, as "hold: billing/", or a quota, as "holds: 100"`,
+// yamlErrorReplacer rewrites errors of the YAML library in terms of the rules file. It matches the
+// names of the Go types above.
+var yamlErrorReplacer = strings.NewReplacer(
+	"yaml: unmarshal errors:\n  ", "",
+	"\n  line", "\nline",
+	"yaml: ", "",
+	"found character that cannot start any token", "invalid character, such as a tab; indent with spaces",
+	"did not find expected alphabetic or numeric character",
+	`an unquoted * starts a YAML alias; use "" to match all locks`,
+	"type access.identitySpec", "an identity (valid fields: credentials, certificates, may, at_most)",
+	"type access.fileSpec", "the rules file (valid fields: identities, anonymous)",
+	"map[string]access.identitySpec", "a map of identities by name",
+	"access.identitySpec", "an identity (valid fields: credentials, certificates, may, at_most)",
+	"access.fileSpec", "the rules file (valid fields: identities, anonymous)",
+	"map[string]yaml.Node", `a permission such as "hold: billing/" or a quota such as "holds: 100"`,
 )
 
-// Parse reads rules. An error names every line that is wrong.
+// Parse parses a rules file. The error lists every invalid line.
 func Parse(text []byte) (*Rules, error) {
-	var w written
+	var spec fileSpec
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	decoder.KnownFields(true)
-	if err := decoder.Decode(&w); err != nil && !errors.Is(err, io.EOF) {
-		return nil, errors.New(explained.Replace(err.Error()))
+	if err := decoder.Decode(&spec); err != nil && !errors.Is(err, io.EOF) {
+		return nil, errors.New(yamlErrorReplacer.Replace(err.Error()))
 	}
-	var more yaml.Node
-	switch err := decoder.Decode(&more); {
+	var extra yaml.Node
+	switch err := decoder.Decode(&extra); {
 	case errors.Is(err, io.EOF):
 	case err != nil:
 		return nil, err
-	case more.Content[0].Tag != "!!null":
-		return nil, fmt.Errorf("line %d: a second document begins after the line ---: put all rules into one", more.Content[0].Line)
+	case extra.Content[0].Tag != "!!null":
+		return nil, fmt.Errorf(
+			"line %d: unexpected second YAML document after ---; put all rules in one document",
+			extra.Content[0].Line,
+		)
 	}
 	sum := sha256.Sum256(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")))
 	p := parser{rules: &Rules{
-		identities: make(map[string]*Identity), names: make(map[string]*Identity), sum: hex.EncodeToString(sum[:6]),
+		identities: make(map[string]*Identity),
+		byCertName: make(map[string]*Identity),
+		checksum:   hex.EncodeToString(sum[:6]),
 	}}
-	for _, name := range slices.Sorted(maps.Keys(w.Identities)) {
+	for _, name := range slices.Sorted(maps.Keys(spec.Identities)) {
 		if name == Anonymous {
-			p.wrong(0, "%q stands beside the identities, not among them", Anonymous)
+			p.errorf(0, "%q must be a top-level key, not an entry in identities", Anonymous)
 			continue
 		}
-		if name == "" || len(name) > nameMax || strings.ContainsFunc(name, func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }) {
-			p.wrong(0, "identity %q: a name has 1 to %d bytes and no blanks", name, nameMax)
+		if name == "" || len(name) > maxNameLen ||
+			strings.ContainsFunc(name, func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }) {
+			p.errorf(0, "invalid identity name %q: use 1 to %d bytes and no spaces", name, maxNameLen)
 		}
-		p.identity(name, w.Identities[name])
+		p.addIdentity(name, spec.Identities[name])
 	}
-	if len(w.Anonymous.Credentials)+len(w.Anonymous.Certificates) > 0 {
-		p.wrong(0, "%s has neither credentials nor certificates", Anonymous)
+	if len(spec.Anonymous.Credentials)+len(spec.Anonymous.Certificates) > 0 {
+		p.errorf(0, "%s cannot have credentials or certificates", Anonymous)
 	}
-	p.identity(Anonymous, w.Anonymous)
+	p.addIdentity(Anonymous, spec.Anonymous)
 	if len(p.errs) > 0 {
 		return nil, errors.Join(p.errs...)
 	}
@@ -108,7 +119,7 @@ type parser struct {
 	errs  []error
 }
 
-func (p *parser) wrong(line int, format string, args ...any) {
+func (p *parser) errorf(line int, format string, args ...any) {
 	err := fmt.Errorf(format, args...)
 	if line > 0 {
 		err = fmt.Errorf("line %d: %w", line, err)
@@ -116,82 +127,96 @@ func (p *parser) wrong(line int, format string, args ...any) {
 	p.errs = append(p.errs, err)
 }
 
-func (p *parser) identity(name string, w writtenIdentity) {
-	who := &Identity{Name: name}
-	p.rules.identities[name] = who
-	for i := range w.Credentials {
-		c := meant(&w.Credentials[i])
+func (p *parser) addIdentity(name string, spec identitySpec) {
+	identity := &Identity{Name: name}
+	p.rules.identities[name] = identity
+	for i := range spec.Credentials {
+		c := resolveAlias(&spec.Credentials[i])
 		hash, err := parseHash(c.Value)
 		if err != nil {
-			p.wrong(c.Line, "a credential of %q: %w", name, err)
+			p.errorf(c.Line, "invalid credential for %q: %w", name, err)
 			continue
 		}
-		if other := slices.IndexFunc(p.rules.hashes, func(h hashed) bool { return h.hash == hash }); other >= 0 {
-			p.wrong(c.Line, "%q and %q have the same credential", p.rules.hashes[other].of.Name, name)
+		other := slices.IndexFunc(p.rules.hashes, func(h credentialEntry) bool { return h.hash == hash })
+		if other >= 0 {
+			p.errorf(c.Line, "%q and %q have the same credential", p.rules.hashes[other].identity.Name, name)
 		}
-		p.rules.hashes = append(p.rules.hashes, hashed{hash, who})
+		p.rules.hashes = append(p.rules.hashes, credentialEntry{hash, identity})
 	}
-	for i := range w.Certificates {
-		c := meant(&w.Certificates[i])
-		certified := strings.ToLower(strings.TrimSpace(c.Value))
-		if certified == "" || c.Tag == "!!null" {
-			p.wrong(c.Line, "an empty name of a certificate")
-		} else if other := p.rules.names[certified]; other != nil {
-			p.wrong(c.Line, "%q and %q have the same certificate name %q", other.Name, name, certified)
+	for i := range spec.Certificates {
+		c := resolveAlias(&spec.Certificates[i])
+		certName := strings.ToLower(strings.TrimSpace(c.Value))
+		if certName == "" || c.Tag == "!!null" {
+			p.errorf(c.Line, "empty certificate name")
+		} else if other := p.rules.byCertName[certName]; other != nil {
+			p.errorf(c.Line, "%q and %q have the same certificate name %q", other.Name, name, certName)
 		}
-		p.rules.names[certified] = who
+		p.rules.byCertName[certName] = identity
 	}
-	for _, may := range w.May {
-		for _, verb := range slices.Sorted(maps.Keys(may)) {
-			value := may[verb]
-			p.grant(who, Verb(strings.ToLower(verb)), meant(&value))
+	for _, permissions := range spec.May {
+		for _, verb := range slices.Sorted(maps.Keys(permissions)) {
+			value := permissions[verb]
+			p.addGrants(identity, Verb(strings.ToLower(verb)), resolveAlias(&value))
 		}
 	}
-	for _, of := range slices.Sorted(maps.Keys(w.AtMost)) {
-		value := w.AtMost[of]
-		p.quota(&who.AtMost, of, meant(&value))
+	for _, key := range slices.Sorted(maps.Keys(spec.AtMost)) {
+		value := spec.AtMost[key]
+		p.setQuota(&identity.AtMost, key, resolveAlias(&value))
 	}
 }
 
-func (p *parser) quota(q *Quota, of string, value *yaml.Node) {
-	to := map[string]*uint32{
-		"sessions": &q.Sessions, "holds": &q.Holds, "waits": &q.Waits, "requests_per_second": &q.Requests, "connections": &q.Connections,
-	}[strings.ToLower(of)]
-	if to == nil {
-		p.wrong(value.Line, "%q is none of sessions, holds, waits, requests_per_second and connections", of)
-	} else if err := value.Decode(to); err != nil || *to == 0 {
-		p.wrong(value.Line, "at most %q %s: that is no number from 1 to 4294967295; leave it out if there is no limit", value.Value, of)
+func (p *parser) setQuota(q *Quota, key string, value *yaml.Node) {
+	field := map[string]*uint32{
+		"sessions": &q.Sessions, "holds": &q.Holds, "waits": &q.Waits, "requests_per_second": &q.Requests,
+		"connections": &q.Connections,
+	}[strings.ToLower(key)]
+	if field == nil {
+		p.errorf(value.Line, "unknown quota %q (use sessions, holds, waits, requests_per_second or connections)", key)
+	} else if err := value.Decode(field); err != nil || *field == 0 {
+		p.errorf(
+			value.Line,
+			"invalid value %q for quota %s: use a number from 1 to 4294967295, or omit it for no limit",
+			value.Value,
+			key,
+		)
 	}
 }
 
-// grant takes one verb with the prefix, or the list of prefixes, that it is about.
-func (p *parser) grant(who *Identity, verb Verb, value *yaml.Node) {
+// addGrants adds the grants for one verb. The value is a prefix or a list of prefixes, or a boolean
+// for admin.
+func (p *parser) addGrants(identity *Identity, verb Verb, value *yaml.Node) {
 	switch {
 	case !verb.Known():
-		p.wrong(value.Line, "%q is none of see, watch, hold, break and admin", string(verb))
+		p.errorf(value.Line, "unknown permission %q (use see, watch, hold, break or admin)", string(verb))
 	case verb == Admin:
-		yes := false
-		if err := value.Decode(&yes); err != nil {
-			p.wrong(value.Line, "admin is true or false, and about no lock")
-		} else if yes {
-			who.grants = append(who.grants, Grant{Verb: Admin, Line: value.Line})
+		enabled := false
+		if err := value.Decode(&enabled); err != nil {
+			p.errorf(value.Line, "admin expects true or false, not a lock name prefix")
+		} else if enabled {
+			identity.grants = append(identity.grants, Grant{Verb: Admin, Line: value.Line})
 		}
 	case value.Kind == yaml.SequenceNode:
-		for _, one := range value.Content {
-			p.prefix(who, verb, meant(one))
+		for _, item := range value.Content {
+			p.addPrefixGrant(identity, verb, resolveAlias(item))
 		}
 	default:
-		p.prefix(who, verb, value)
+		p.addPrefixGrant(identity, verb, value)
 	}
 }
 
-func (p *parser) prefix(who *Identity, verb Verb, value *yaml.Node) {
+func (p *parser) addPrefixGrant(identity *Identity, verb Verb, value *yaml.Node) {
 	switch {
 	case value.Kind != yaml.ScalarNode || value.Tag == "!!null" || value.Tag == "!!bool":
-		p.wrong(value.Line, `%s wants what names of locks begin with, as "billing/"; "" means all locks`, verb)
+		p.errorf(value.Line, `%s expects a lock name prefix, such as "billing/", or "" for all locks`, verb)
 	case strings.HasSuffix(value.Value, "*"):
-		p.wrong(value.Line, "%s: %q ends with a wildcard; all names that begin so are meant anyway: write %q", verb, value.Value, strings.TrimRight(value.Value, "*"))
+		p.errorf(
+			value.Line,
+			"%s: %q ends with a wildcard; rules always match by prefix, so use %q",
+			verb,
+			value.Value,
+			strings.TrimRight(value.Value, "*"),
+		)
 	default:
-		who.grants = append(who.grants, Grant{Verb: verb, Prefix: value.Value, Line: value.Line})
+		identity.grants = append(identity.grants, Grant{Verb: verb, Prefix: value.Value, Line: value.Line})
 	}
 }

@@ -12,76 +12,80 @@ import (
 	"strings"
 )
 
-// Verb is something that an identity may do.
+// Verb is a kind of operation that a rule can permit.
 type Verb string
 
-// The verbs. Whoever may watch, hold or break a lock may see it too.
+// The verbs. Watch, Hold and Break each imply See.
 const (
-	See   Verb = "see"   // read who holds a lock, who waits for it, and its past
-	Watch Verb = "watch" // be told of its changes
-	Hold  Verb = "hold"  // acquire, renew and hand on
-	Break Verb = "break" // end the holds of others, and change the number of slots
-	Admin Verb = "admin" // give orders to the cluster, and take snapshots; it is about no lock
+	See   Verb = "see"   // read a lock's holders, waiters and history
+	Watch Verb = "watch" // receive events for a lock
+	Hold  Verb = "hold"  // acquire, renew and hand over a lock
+	Break Verb = "break" // end other clients' holds, and change the number of slots
+	Admin Verb = "admin" // run admin commands and take snapshots; has no prefix
 )
 
-// Known reports whether it is one of them.
+// Valid reports whether v is one of the defined verbs.
 func (v Verb) Known() bool { return slices.Contains([]Verb{See, Watch, Hold, Break, Admin}, v) }
 
-// Anonymous is the name of the identity of those who prove none.
+// Anonymous is the name of the identity of unauthenticated clients.
 const Anonymous = "anonymous"
 
-// ErrUnknown is returned for a credential that no identity has.
-var ErrUnknown = errors.New("no identity has this credential")
+// ErrUnknownCredential is returned for a credential that does not belong to any identity.
+var ErrUnknown = errors.New("unknown credential")
 
-// Rules are what a file allows.
+// Rules is a parsed rules file.
 type Rules struct {
 	identities map[string]*Identity
-	hashes     []hashed
-	names      map[string]*Identity // of certificates
-	sum        string
+	hashes     []credentialEntry
+	byCertName map[string]*Identity // keyed by lowercase certificate name
+	checksum   string
 }
 
-// Hash is what a node knows of a credential.
+// Hash is the SHA-256 hash of a credential. Nodes store only hashes.
 type Hash [sha256.Size]byte
 
-type hashed struct {
-	hash Hash
-	of   *Identity
+type credentialEntry struct {
+	hash     Hash
+	identity *Identity
 }
 
-// HashOf returns the hash of a credential. Blanks around it do not count, as files often end with a newline.
+// HashOf returns the hash of a credential. It ignores surrounding white space, because credential
+// files often end with a newline.
 func HashOf(credential []byte) Hash {
 	return sha256.Sum256([]byte(strings.TrimSpace(string(credential))))
 }
 
 const hashPrefix = "sha256:"
 
-// String returns the hash as it stands in a file.
+// String returns the hash in the format of a rules file.
 func (h Hash) String() string { return hashPrefix + hex.EncodeToString(h[:]) }
 
 func parseHash(text string) (h Hash, err error) {
 	digits, ok := strings.CutPrefix(strings.ToLower(strings.TrimSpace(text)), hashPrefix)
 	b, err := hex.DecodeString(digits)
 	if !ok || err != nil || len(b) != len(h) {
-		return h, errors.New(`it is not "sha256:" and 64 hexadecimal digits; lockd access credential FILE makes one`)
+		return h, errors.New(
+			`expected "sha256:" and 64 hexadecimal digits; generate one with lockd access credential FILE`,
+		)
 	}
 	copy(h[:], b)
 	return h, nil
 }
 
-// Proof is what somebody has shown to be known.
+// AuthInfo holds the credential and the certificate names that a client has presented.
 type Proof struct {
-	Credential *Hash    // nil: none
-	Names      []string // of a certificate that was checked
+	Credential *Hash    // nil if the client sent none
+	Names      []string // names in the client's verified certificate
 }
 
-// Identify returns who somebody is. A credential goes before a certificate; a wrong one is an error.
-func (r *Rules) Identify(p Proof) (*Identity, error) {
-	if p.Credential != nil {
+// Identify returns the identity of a client. A credential takes precedence over a certificate. An
+// unknown credential is an error, whereas an unknown certificate is anonymous.
+func (r *Rules) Identify(auth Proof) (*Identity, error) {
+	if auth.Credential != nil {
 		var found *Identity
-		for _, h := range r.hashes { // all of them, so that the time tells nothing
-			if subtle.ConstantTimeCompare(h.hash[:], p.Credential[:]) == 1 {
-				found = h.of
+		for _, h := range r.hashes { // compare every hash, to avoid a timing side channel
+			if subtle.ConstantTimeCompare(h.hash[:], auth.Credential[:]) == 1 {
+				found = h.identity
 			}
 		}
 		if found == nil {
@@ -89,48 +93,50 @@ func (r *Rules) Identify(p Proof) (*Identity, error) {
 		}
 		return found, nil
 	}
-	for _, name := range p.Names {
-		if who := r.names[strings.ToLower(name)]; who != nil {
-			return who, nil
+	for _, name := range auth.Names {
+		if identity := r.byCertName[strings.ToLower(name)]; identity != nil {
+			return identity, nil
 		}
 	}
 	return r.identities[Anonymous], nil
 }
 
-// Identity returns the identity of a name, nil if there is none.
+// Identity returns the identity with the given name, or nil if there is none.
 func (r *Rules) Identity(name string) *Identity { return r.identities[name] }
 
 // Identities returns the names of all identities.
 func (r *Rules) Identities() []string { return slices.Sorted(maps.Keys(r.identities)) }
 
-// Sum returns a short text that differs between different rules: nodes compare it.
-func (r *Rules) Sum() string { return r.sum }
+// Checksum returns a short checksum of the rules file. Nodes compare it to detect differing rules.
+func (r *Rules) Sum() string { return r.checksum }
 
-// Identity is somebody with the same rights wherever they come from.
+// Identity is a named set of permissions and quotas. It applies to all clients that authenticate as
+// that name.
 type Identity struct {
 	Name   string
 	AtMost Quota
 	grants []Grant
 }
 
-// Quota is how much an identity may have at a time, over the whole cluster; 0 is without limit.
+// Quota limits the concurrent resource usage of an identity. Limits are cluster-wide unless noted
+// otherwise, and 0 means unlimited.
 type Quota struct {
 	Sessions uint32
-	Holds    uint32 // of locks, by its sessions and as leases; what it waits for counts too
+	Holds    uint32 // session holds, leases and pending waits
 	Waits    uint32
-	Requests uint32 // in a second
+	Requests uint32 // per second
 
-	Connections uint32 // to one node
+	Connections uint32 // per node
 }
 
-// Grant is one line that allows something.
+// Grant is a single permission from a rules file.
 type Grant struct {
 	Verb   Verb
-	Prefix string // of the names of locks
-	Line   int    // in the file
+	Prefix string // lock name prefix
+	Line   int    // line number in the file
 }
 
-// String returns the grant as it stands in a file.
+// String returns the grant in the format of a rules file.
 func (g Grant) String() string {
 	if g.Verb == Admin {
 		return "admin: true"
@@ -140,10 +146,11 @@ func (g Grant) String() string {
 
 func (g Grant) covers(v Verb) bool { return g.Verb == v || v == See && g.Verb != Admin }
 
-// Grants returns all that the identity may do.
+// Grants returns a copy of the identity's grants.
 func (i *Identity) Grants() []Grant { return slices.Clone(i.grants) }
 
-// May returns what allows an identity to do something with a lock, or with all locks whose names begin so.
+// Allows reports whether the identity may perform v on a lock, and returns the matching grant. The
+// name may also be a prefix, which stands for all locks that start with it.
 func (i *Identity) May(v Verb, name string) (Grant, bool) {
 	for _, g := range i.grants {
 		if g.covers(v) && strings.HasPrefix(name, g.Prefix) {
@@ -153,28 +160,35 @@ func (i *Identity) May(v Verb, name string) (Grant, bool) {
 	return Grant{}, false
 }
 
-// Somewhere reports whether the identity may do something with any lock at all.
+// AllowsAny reports whether the identity may perform v on at least one lock.
 func (i *Identity) Somewhere(v Verb) bool {
 	return slices.ContainsFunc(i.grants, func(g Grant) bool { return g.covers(v) })
 }
 
-// Refusal says in words why the identity may not do something with a lock, and what it may.
+// DenialMessage returns the error text for a denied operation. It lists the prefixes for which the
+// operation is allowed.
 func (i *Identity) Refusal(v Verb, name string) string {
-	var places []string
+	var prefixes []string
 	for _, g := range i.grants {
 		if g.covers(v) {
-			places = append(places, strconv.Quote(g.Prefix))
+			prefixes = append(prefixes, strconv.Quote(g.Prefix))
 		}
 	}
-	slices.Sort(places)
-	what := strconv.Quote(name)
+	slices.Sort(prefixes)
+	target := strconv.Quote(name)
 	switch {
 	case v == Admin:
 		return i.Name + " may not administer the cluster"
-	case len(places) == 0:
+	case len(prefixes) == 0:
 		return fmt.Sprintf("%s may not %s any lock", i.Name, v)
 	case name == "":
-		what = "all"
+		target = "all"
 	}
-	return fmt.Sprintf("%s may %s only locks whose names begin with %s, not %s", i.Name, v, strings.Join(slices.Compact(places), " or "), what)
+	return fmt.Sprintf(
+		"%s may %s only locks whose names begin with %s, not %s",
+		i.Name,
+		v,
+		strings.Join(slices.Compact(prefixes), " or "),
+		target,
+	)
 }

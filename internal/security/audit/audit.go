@@ -18,34 +18,36 @@ import (
 	"go.opentelemetry.io/otel/metric"
 )
 
-// Stderr as the path of a Log writes to standard error.
+// Stderr is the path that selects standard error instead of a file.
 const Stderr = "stderr"
 
 const (
-	waitingMax = 8192     // records that wait to be written
-	linesMax   = 64 << 10 // bytes that are written together, about
-	fileMode   = 0o600
-	tellEvery  = time.Minute // that records were lost
+	maxQueued      = 8192     // maximum number of queued records
+	flushThreshold = 64 << 10 // buffered bytes that trigger a write
+	fileMode       = 0o600
+	warnInterval   = time.Minute // minimum interval between warnings about lost records
 )
 
-// Log writes records in the order in which they came. What comes while too many wait, or cannot be written, is lost and counted.
+// Log writes records in order. Records are dropped and counted if the queue is full or a write
+// fails.
 type Log struct {
 	path    string
-	file    io.WriteCloser // Run's
+	file    io.WriteCloser // owned by Run
 	records chan any
 	reopen  chan chan error
 	lost    atomic.Int64
 }
 
-// Open returns a Log that appends to a file, which it makes if it is missing. Run writes to it and closes it.
+// Open returns a Log that appends to the file at path, creating it if necessary. [Log.Run] writes
+// to the file and closes it.
 func Open(path string) (*Log, error) {
-	l := &Log{path: path, records: make(chan any, waitingMax), reopen: make(chan chan error)}
+	l := &Log{path: path, records: make(chan any, maxQueued), reopen: make(chan chan error)}
 	var err error
 	l.file, err = l.open()
 	return l, err
 }
 
-// Write takes a record that does not change any more. It does not block.
+// Write queues a record without blocking. The caller must not modify the record afterward.
 func (l *Log) Write(record any) {
 	select {
 	case l.records <- record:
@@ -54,26 +56,28 @@ func (l *Log) Write(record any) {
 	}
 }
 
-// Lost returns how many records were not written.
+// Lost returns the number of dropped records.
 func (l *Log) Lost() int64 { return l.lost.Load() }
 
-// Observe shows how many records were not written.
+// RegisterMetrics registers a counter of dropped records.
 func (l *Log) Observe(provider metric.MeterProvider) error {
-	_, err := provider.Meter("github.com/lockd/lockd").Int64ObservableCounter("lockd.audit.lost", metric.WithUnit("{record}"),
-		metric.WithDescription("Records of the audit log that could not be written."),
-		metric.WithInt64Callback(func(_ context.Context, o metric.Int64Observer) error {
-			o.Observe(l.Lost())
-			return nil
-		}))
+	_, err := provider.Meter("github.com/lockd/lockd").
+		Int64ObservableCounter("lockd.audit.lost", metric.WithUnit("{record}"),
+			metric.WithDescription("Audit records that were dropped because they could not be written."),
+			metric.WithInt64Callback(func(_ context.Context, o metric.Int64Observer) error {
+				o.Observe(l.Lost())
+				return nil
+			}))
 	return err
 }
 
-// Reopen opens the file again, after it was moved away. It waits for Run.
+// Reopen reopens the file, for example after log rotation. It blocks until Run has handled the
+// request.
 func (l *Log) Reopen(ctx context.Context) error {
-	answer := make(chan error, 1)
+	result := make(chan error, 1)
 	select {
-	case l.reopen <- answer:
-		return <-answer
+	case l.reopen <- result:
+		return <-result
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -81,19 +85,20 @@ func (l *Log) Reopen(ctx context.Context) error {
 
 func (l *Log) open() (io.WriteCloser, error) {
 	if l.path == Stderr {
-		return keepOpen{os.Stderr}, nil
+		return nopCloser{os.Stderr}, nil
 	}
 	return os.OpenFile(l.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, fileMode)
 }
 
-type keepOpen struct{ io.Writer }
+type nopCloser struct{ io.Writer }
 
 // Close implements io.Closer.
-func (keepOpen) Close() error { return nil }
+func (nopCloser) Close() error { return nil }
 
-// Run writes until ctx ends, and then what still waits.
-func (l *Log) Run(ctx context.Context, log *slog.Logger) {
-	w := &writer{l: l, log: log}
+// Run writes queued records until ctx is done. It then writes the remaining records and closes the
+// file.
+func (l *Log) Run(ctx context.Context, logger *slog.Logger) {
+	w := &writer{log: l, logger: logger}
 	for {
 		select {
 		case r := <-l.records:
@@ -101,21 +106,27 @@ func (l *Log) Run(ctx context.Context, log *slog.Logger) {
 			if len(l.records) == 0 {
 				w.flush()
 			}
-		case answer := <-l.reopen:
+		case result := <-l.reopen:
 			w.flush()
 			next, err := l.open()
 			if err == nil {
 				err = l.file.Close()
 				l.file = next
 			}
-			answer <- err
+			result <- err
 		case <-ctx.Done():
 			for len(l.records) > 0 {
 				w.write(<-l.records)
 			}
 			w.flush()
 			if err := l.file.Close(); err != nil {
-				log.Error("the audit log may lack its end", "path", l.path, "error", err)
+				logger.Error(
+					"failed to close the audit log; its last records may be missing",
+					"path",
+					l.path,
+					"error",
+					err,
+				)
 			}
 			return
 		}
@@ -123,29 +134,31 @@ func (l *Log) Run(ctx context.Context, log *slog.Logger) {
 }
 
 type writer struct {
-	l     *Log
-	lines []byte // that wait to be written together, each with its end
-	torn  bool   // the file ends within a line
-	log   *slog.Logger
-	told  time.Time
-	known int64 // lost, when it was told
+	log          *Log
+	lines        []byte // buffered records, each ending in a newline
+	torn         bool   // the file ends with a partial line
+	logger       *slog.Logger
+	lastWarning  time.Time
+	reportedLost int64 // value of Lost at the last warning
 }
 
 func (w *writer) write(record any) {
 	line, err := json.Marshal(record)
 	if err != nil {
-		w.l.lost.Add(1)
-		w.tell(err)
+		w.log.lost.Add(1)
+		w.warnIfLost(err)
 		return
 	}
-	w.lines = append(appendPlain(w.lines, line), '\n')
-	if len(w.lines) >= linesMax {
+	w.lines = append(appendEscaped(w.lines, line), '\n')
+	if len(w.lines) >= flushThreshold {
 		w.flush()
 	}
 }
 
-// appendPlain appends JSON without characters that could steer a terminal. Such characters stand in strings only, so they can be escaped.
-func appendPlain(b, line []byte) []byte {
+// appendEscaped appends a line of JSON to b, escaping all non-graphic characters so that they
+// cannot control a terminal. The result is valid JSON, because such characters occur only inside
+// strings.
+func appendEscaped(b, line []byte) []byte {
 	for _, r := range string(line) {
 		if unicode.IsGraphic(r) {
 			b = utf8.AppendRune(b, r)
@@ -158,34 +171,36 @@ func appendPlain(b, line []byte) []byte {
 	return b
 }
 
-// flush writes the lines, or gives them up: a full disk may have room for later ones.
+// flush writes the buffered lines. If the write fails, they are dropped rather than retried, and
+// later lines may still succeed.
 func (w *writer) flush() {
 	var err error
 	if w.torn {
-		_, err = w.l.file.Write([]byte{'\n'})
+		_, err = w.log.file.Write([]byte{'\n'})
 		w.torn = err != nil
 	}
 	written := 0
 	if err == nil {
-		written, err = w.l.file.Write(w.lines)
+		written, err = w.log.file.Write(w.lines)
 	}
 	if err != nil {
-		w.l.lost.Add(int64(bytes.Count(w.lines[written:], []byte{'\n'})))
+		w.log.lost.Add(int64(bytes.Count(w.lines[written:], []byte{'\n'})))
 		w.torn = w.torn || written > 0 && w.lines[written-1] != '\n'
 	}
 	w.lines = w.lines[:0]
-	w.tell(err)
+	w.warnIfLost(err)
 }
 
-// tell warns now and then that records were lost; err is why, if that is known.
-func (w *writer) tell(err error) {
-	lost := w.l.Lost()
-	if lost == w.known || time.Since(w.told) < tellEvery {
+// warnIfLost logs a warning if records were dropped, at most once per warnInterval. The error is
+// the cause, or nil if the queue overflowed.
+func (w *writer) warnIfLost(err error) {
+	lost := w.log.Lost()
+	if lost == w.reportedLost || time.Since(w.lastWarning) < warnInterval {
 		return
 	}
-	w.known, w.told = lost, time.Now()
+	w.reportedLost, w.lastWarning = lost, time.Now()
 	if err == nil {
-		err = errors.New("they came faster than they could be written")
+		err = errors.New("records arrived faster than they could be written")
 	}
-	w.log.Warn("records of the audit log were lost", "lost", lost, "path", w.l.path, "error", err)
+	w.logger.Warn("audit records were dropped", "lost", lost, "path", w.log.path, "error", err)
 }

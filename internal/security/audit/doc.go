@@ -1,2 +1,3 @@
-// Package audit writes records as lines of JSON, without ever holding up who has them.
+// Package audit writes audit records as JSON lines. Writing is asynchronous and never blocks the
+// caller.
 package audit

@@ -2,5 +2,5 @@ package audit
 
 import "io"
 
-// Wrap puts something before the file of a Log that does not run yet.
+// Wrap replaces the file of a Log with a wrapper. It must be called before Run.
 func Wrap(l *Log, wrap func(io.WriteCloser) io.WriteCloser) { l.file = wrap(l.file) }

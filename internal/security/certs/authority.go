@@ -103,29 +103,29 @@ func ReadCertificates(file string) ([]*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := parseCertificates(data)
+	certs, err := parseCertificates(data)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
-	if len(all) == 0 {
+	if len(certs) == 0 {
 		return nil, fmt.Errorf("%s contains no PEM certificate", file)
 	}
-	return all, nil
+	return certs, nil
 }
 
 // parseCertificates returns the certificates in PEM data. It skips other blocks.
-func parseCertificates(data []byte) (all []*x509.Certificate, err error) {
+func parseCertificates(data []byte) (certs []*x509.Certificate, err error) {
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != certificateBlock {
 			continue
 		}
 		cert, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, fmt.Errorf("certificate %d: %w", len(all)+1, err)
+			return nil, fmt.Errorf("certificate %d: %w", len(certs)+1, err)
 		}
-		all = append(all, cert)
+		certs = append(certs, cert)
 	}
-	return all, nil
+	return certs, nil
 }
 
 // ReplaceFirst returns the PEM blocks of a file, with cert in place of the first certificate. It
@@ -188,7 +188,8 @@ func (a *Authority) IssueClient(name string, notAfter time.Time) (*Issued, error
 }
 
 // Renew issues a certificate with the same public key, names and usage as old, which may have
-// expired. Old must be a certificate that the CA signed, or the CA's own self-signed certificate.
+// expired. The old certificate must have been signed by the CA, or be the CA's own self-signed
+// certificate.
 func (a *Authority) Renew(old *x509.Certificate, notAfter time.Time) (*Issued, error) {
 	if old.CheckSignatureFrom(a.cert) != nil {
 		return nil, fmt.Errorf("the certificate was not issued by the CA %q", a.cert.Subject.CommonName)
@@ -282,9 +283,9 @@ func newKey() (key crypto.Signer, keyPEM []byte, err error) {
 }
 
 // Encode returns certificates in PEM format.
-func Encode(all ...*x509.Certificate) []byte {
+func Encode(certs ...*x509.Certificate) []byte {
 	var result []byte
-	for _, cert := range all {
+	for _, cert := range certs {
 		result = append(result, pem.EncodeToMemory(&pem.Block{Type: certificateBlock, Bytes: cert.Raw})...)
 	}
 	return result

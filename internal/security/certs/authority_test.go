@@ -73,8 +73,8 @@ func TestIssuedNodeCertificateCoversItsHosts(t *testing.T) {
 
 func TestIssuedClientCertificateIsNotANode(t *testing.T) {
 	ca, root := createAuthority(t)
-	until := time.Now().Add(time.Hour)
-	node := mustIssue(t)(ca.IssueNode("prod", "n1", nil, until))
+	notAfter := time.Now().Add(time.Hour)
+	node := mustIssue(t)(ca.IssueNode("prod", "n1", nil, notAfter))
 	store, err := certs.Open(certs.Options{
 		Cert: pemFile(t, node.CertPEM), Key: pemFile(t, node.KeyPEM), CA: pemFile(t, root.CertPEM),
 		Node: certs.NodeName("prod"),
@@ -88,15 +88,15 @@ func TestIssuedClientCertificateIsNotANode(t *testing.T) {
 	if err := check(node); err != nil {
 		t.Errorf("node certificate rejected: %v", err)
 	}
-	client := mustIssue(t)(ca.IssueClient("n1", until))
-	if check(client) == nil || check(mustIssue(t)(ca.Renew(client.Certificate, until))) == nil {
+	client := mustIssue(t)(ca.IssueClient("n1", notAfter))
+	if check(client) == nil || check(mustIssue(t)(ca.Renew(client.Certificate, notAfter))) == nil {
 		t.Error("client certificate accepted as a node")
 	}
 	if verifyHost(client, root, "") == nil {
 		t.Error("client certificate accepted as a server")
 	}
 	for _, name := range []string{"node.prod.lockd", "NODE.Prod.lockd.", "node.other.lockd", "*.prod.lockd"} {
-		if _, err := ca.IssueClient(name, until); !errors.Is(err, certs.ErrInvalid) {
+		if _, err := ca.IssueClient(name, notAfter); !errors.Is(err, certs.ErrInvalid) {
 			t.Errorf("IssueClient(%q) = %v, want ErrInvalid", name, err)
 		}
 	}
@@ -104,9 +104,9 @@ func TestIssuedClientCertificateIsNotANode(t *testing.T) {
 
 func TestIssueRejectsInvalidNames(t *testing.T) {
 	ca, _ := createAuthority(t)
-	until := time.Now().Add(time.Hour)
+	notAfter := time.Now().Add(time.Hour)
 	for _, name := range []string{"", "../a", "a/b", ".a", "-a", "a b", "a\n", "büro", strings.Repeat("a", 65)} {
-		if _, err := ca.IssueClient(name, until); !errors.Is(err, certs.ErrInvalid) {
+		if _, err := ca.IssueClient(name, notAfter); !errors.Is(err, certs.ErrInvalid) {
 			t.Errorf("name %q: got %v, want ErrInvalid", name, err)
 		}
 	}
@@ -114,11 +114,11 @@ func TestIssueRejectsInvalidNames(t *testing.T) {
 		"", "*", "a.*.b", "a..b", "n1:7400", "https://n1", "10.0.0.256", "10.0.0", "10.0.0.0/24", "0.0.0.0", "::",
 		"fe80::1%eth0", "node.other.lockd", "*.other.lockd", strings.Repeat("a.", 127) + "a",
 	} {
-		if _, err := ca.IssueNode("prod", "n1", []string{host}, until); !errors.Is(err, certs.ErrInvalid) {
+		if _, err := ca.IssueNode("prod", "n1", []string{host}, notAfter); !errors.Is(err, certs.ErrInvalid) {
 			t.Errorf("host %q: got %v, want ErrInvalid", host, err)
 		}
 	}
-	if _, _, err := certs.NewAuthority("a/b", until); !errors.Is(err, certs.ErrInvalid) {
+	if _, _, err := certs.NewAuthority("a/b", notAfter); !errors.Is(err, certs.ErrInvalid) {
 		t.Errorf("cluster name: got %v, want ErrInvalid", err)
 	}
 }
@@ -132,16 +132,16 @@ func TestRenewAfterExpiration(t *testing.T) {
 		}
 		time.Sleep(2 * day)
 		synctest.Wait()
-		until := time.Now().Add(day)
-		if _, err := ca.Renew(node.Certificate, until); err == nil || !strings.Contains(err.Error(), "CA expired") {
-			t.Errorf("Renew with an expired CA = %v", err)
+		notAfter := time.Now().Add(day)
+		if _, err := ca.Renew(node.Certificate, notAfter); err == nil || !strings.Contains(err.Error(), "CA expired") {
+			t.Errorf("Renew with an expired CA: got %v, want a CA expired error", err)
 		}
-		newRoot := mustIssue(t)(ca.Renew(root.Certificate, until))
+		newRoot := mustIssue(t)(ca.Renew(root.Certificate, notAfter))
 		ca, err := certs.LoadAuthority(pemFile(t, newRoot.CertPEM), pemFile(t, root.KeyPEM))
 		if err != nil {
 			t.Fatal(err)
 		}
-		renewed := mustIssue(t)(ca.Renew(node.Certificate, until))
+		renewed := mustIssue(t)(ca.Renew(node.Certificate, notAfter))
 		if err := verifyHost(renewed, newRoot, "10.0.0.1"); err != nil {
 			t.Error(err)
 		}
@@ -165,9 +165,9 @@ func TestRenewedAuthorityAcceptsExistingCertificates(t *testing.T) {
 func TestRenewRejectsForeignCertificates(t *testing.T) {
 	ca, _ := createAuthority(t)
 	other, otherRoot := createAuthority(t)
-	until := time.Now().Add(time.Hour)
-	for _, foreign := range []*certs.Issued{otherRoot, mustIssue(t)(other.IssueNode("prod", "n1", nil, until))} {
-		if _, err := ca.Renew(foreign.Certificate, until); err == nil {
+	notAfter := time.Now().Add(time.Hour)
+	for _, foreign := range []*certs.Issued{otherRoot, mustIssue(t)(other.IssueNode("prod", "n1", nil, notAfter))} {
+		if _, err := ca.Renew(foreign.Certificate, notAfter); err == nil {
 			t.Errorf("renewed %q, which another CA issued", foreign.Certificate.Subject.CommonName)
 		}
 	}
@@ -202,9 +202,9 @@ func TestIssueFromConstrainedIntermediate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	until := time.Now().Add(day)
+	notAfter := time.Now().Add(day)
 	der, errCert := x509.CreateCertificate(rand.Reader, &x509.Certificate{
-		Subject: pkix.Name{CommonName: "intermediate"}, NotAfter: until, IsCA: true, BasicConstraintsValid: true,
+		Subject: pkix.Name{CommonName: "intermediate"}, NotAfter: notAfter, IsCA: true, BasicConstraintsValid: true,
 		ExcludedDNSDomains: []string{"example.org"},
 	}, &x509.Certificate{Subject: pkix.Name{CommonName: "root"}}, public, private)
 	key, errKey := x509.MarshalPKCS8PrivateKey(private)
@@ -217,11 +217,11 @@ func TestIssueFromConstrainedIntermediate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	node := mustIssue(t)(ca.IssueNode("prod", "n1", nil, until))
+	node := mustIssue(t)(ca.IssueNode("prod", "n1", nil, notAfter))
 	if !strings.HasSuffix(string(node.CertPEM), string(intermediate)) {
 		t.Error("the chain lacks the intermediate CA")
 	}
-	if _, err := ca.IssueNode("prod", "n1", []string{"n1.example.org"}, until); err == nil {
+	if _, err := ca.IssueNode("prod", "n1", []string{"n1.example.org"}, notAfter); err == nil {
 		t.Error("issued a certificate that violates the CA's name constraints")
 	}
 }

@@ -30,19 +30,24 @@ import (
 	"github.com/lockd/lockd/internal/security/certs"
 )
 
-// authority signs the certificates of a test.
-type authority struct {
+// testCA signs the certificates of a test.
+type testCA struct {
 	t    *testing.T
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-func newAuthority(t *testing.T, name string) *authority {
+func newTestCA(t *testing.T, name string) *testCA {
 	t.Helper()
-	a := &authority{t: t, key: newKey(t)}
+	a := &testCA{t: t, key: newKey(t)}
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+		SerialNumber:          big.NewInt(1),
+		Subject:               pkix.Name{CommonName: name},
+		NotBefore:             time.Now().Add(-time.Hour),
+		NotAfter:              time.Now().Add(time.Hour),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &a.key.PublicKey, a.key)
 	if err != nil {
@@ -63,43 +68,49 @@ func newKey(t *testing.T) *ecdsa.PrivateKey {
 	return key
 }
 
-// issue writes a certificate and its key for 127.0.0.1 and the DNS names; change, if not nil, changes it first.
-func (a *authority) issue(dir, name string, change func(*x509.Certificate), names ...string) (cert, key string) {
+// issue writes a certificate and key for 127.0.0.1 and the given DNS names, and returns their
+// paths. If modify is not nil, it can change the template.
+func (a *testCA) issue(dir, name string, modify func(*x509.Certificate), names ...string) (cert, key string) {
 	a.t.Helper()
 	serial, err := rand.Int(rand.Reader, big.NewInt(1<<62))
 	if err != nil {
 		a.t.Fatal(err)
 	}
 	template := &x509.Certificate{
-		SerialNumber: serial, Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		DNSNames: names, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, KeyUsage: x509.KeyUsageDigitalSignature,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		SerialNumber: serial,
+		Subject:      pkix.Name{CommonName: name},
+		NotBefore:    time.Now().Add(-time.Hour),
+		NotAfter:     time.Now().Add(time.Hour),
+		DNSNames:     names,
+		IPAddresses:  []net.IP{net.IPv4(127, 0, 0, 1)},
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
-	if change != nil {
-		change(template)
+	if modify != nil {
+		modify(template)
 	}
-	own := newKey(a.t)
-	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, &own.PublicKey, a.key)
+	leafKey := newKey(a.t)
+	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, &leafKey.PublicKey, a.key)
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	secret, err := x509.MarshalPKCS8PrivateKey(own)
+	keyDER, err := x509.MarshalPKCS8PrivateKey(leafKey)
 	if err != nil {
 		a.t.Fatal(err)
 	}
 	cert, key = filepath.Join(dir, name+".pem"), filepath.Join(dir, name+".key")
-	write(a.t, cert, block("CERTIFICATE", der))
-	write(a.t, key, block("PRIVATE KEY", secret))
+	writeFile(a.t, cert, encodePEM("CERTIFICATE", der))
+	writeFile(a.t, key, encodePEM("PRIVATE KEY", keyDER))
 	return cert, key
 }
 
-func (a *authority) pem() []byte { return block("CERTIFICATE", a.cert.Raw) }
+func (a *testCA) pem() []byte { return encodePEM("CERTIFICATE", a.cert.Raw) }
 
-func block(kind string, der []byte) []byte {
+func encodePEM(kind string, der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
 }
 
-func write(t *testing.T, file string, data ...[]byte) string {
+func writeFile(t *testing.T, file string, data ...[]byte) string {
 	t.Helper()
 	if err := os.WriteFile(file, bytes.Join(data, nil), 0o600); err != nil {
 		t.Fatal(err)
@@ -107,7 +118,7 @@ func write(t *testing.T, file string, data ...[]byte) string {
 	return file
 }
 
-func open(t *testing.T, o certs.Options) *certs.Store {
+func openStore(t *testing.T, o certs.Options) *certs.Store {
 	t.Helper()
 	s, err := certs.Open(o)
 	if err != nil {
@@ -116,37 +127,38 @@ func open(t *testing.T, o certs.Options) *certs.Store {
 	return s
 }
 
-// server accepts connections, shakes hands, says hello, and tells how each handshake ended.
-func server(t *testing.T, config *tls.Config) (address string, handshakes <-chan error) {
+// startServer starts a TLS server that sends "hello" to each client and reports the result of each
+// handshake.
+func startServer(t *testing.T, config *tls.Config) (address string, handshakes <-chan error) {
 	t.Helper()
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = listener.Close() })
-	ended := make(chan error, 16)
+	results := make(chan error, 16)
 	go func() {
 		for {
 			conn, err := listener.Accept()
 			if err != nil {
 				return
 			}
-			secure := tls.Server(conn, config)
-			err = secure.HandshakeContext(t.Context())
+			tlsConn := tls.Server(conn, config)
+			err = tlsConn.HandshakeContext(t.Context())
 			if err == nil {
-				_, _ = secure.Write([]byte("hello"))
+				_, _ = tlsConn.Write([]byte("hello"))
 			}
-			ended <- err
-			_ = secure.Close()
+			results <- err
+			_ = tlsConn.Close()
 		}
 	}()
-	return listener.Addr().String(), ended
+	return listener.Addr().String(), results
 }
 
-type dial = func(ctx context.Context, address string) (net.Conn, error)
+type dialFunc = func(ctx context.Context, address string) (net.Conn, error)
 
-// greet dials, and returns the error of whatever stands between that and the server's hello.
-func greet(t *testing.T, dial dial, address string) error {
+// readHello dials the server and reads its greeting. It returns the first error.
+func readHello(t *testing.T, dial dialFunc, address string) error {
 	t.Helper()
 	conn, err := dial(t.Context(), address)
 	if err != nil {
@@ -157,8 +169,8 @@ func greet(t *testing.T, dial dial, address string) error {
 	return err
 }
 
-// dialWith dials with one configuration, as package raft/tcp does.
-func dialWith(config *tls.Config) dial {
+// dialWith returns a dial function that uses a fixed configuration, as package raft/tcp does.
+func dialWith(config *tls.Config) dialFunc {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", address)
 	}
@@ -174,150 +186,160 @@ func must[T any](v T, err error) func(*testing.T) T {
 	}
 }
 
-// TestAnAuthorityIsReplacedWithoutAStop walks from one authority over both to the other, on a running server with a running client: each
-// step is taken in by a reload, and refuses or accepts at the next handshake.
-func TestAnAuthorityIsReplacedWithoutAStop(t *testing.T) {
+// TestCARotation rotates the CA of a running server: first the old CA is trusted, then both, then
+// the new one. Each reload must take effect at the next handshake.
+func TestCARotation(t *testing.T) {
 	dir := t.TempDir()
-	old, young := newAuthority(t, "ca1"), newAuthority(t, "ca2")
-	ca := write(t, filepath.Join(dir, "ca.pem"), old.pem())
-	cert, key := old.issue(dir, "server", nil)
-	store := open(t, certs.Options{Cert: cert, Key: key, CA: ca})
-	address, handshakes := server(t, must(store.Server(nil))(t))
+	oldCA, newCA := newTestCA(t, "ca1"), newTestCA(t, "ca2")
+	ca := writeFile(t, filepath.Join(dir, "ca.pem"), oldCA.pem())
+	cert, key := oldCA.issue(dir, "server", nil)
+	store := openStore(t, certs.Options{Cert: cert, Key: key, CA: ca})
+	address, handshakes := startServer(t, must(store.Server(nil))(t))
 
-	client := func(a *authority, name string, trusts ...[]byte) dial {
+	client := func(a *testCA, name string, trusted ...[]byte) dialFunc {
 		cert, key := a.issue(dir, name, nil)
-		return open(t, certs.Options{Cert: cert, Key: key, CA: write(t, filepath.Join(dir, name+"-ca.pem"), trusts...)}).Dialer(nil)
+		caFile := writeFile(t, filepath.Join(dir, name+"-ca.pem"), trusted...)
+		return openStore(t, certs.Options{Cert: cert, Key: key, CA: caFile}).Dialer(nil)
 	}
-	ofOld, ofYoung := client(old, "old", old.pem(), young.pem()), client(young, "young", old.pem(), young.pem())
-	check := func(step string, d dial, accepted bool) {
+	oldClient := client(oldCA, "old", oldCA.pem(), newCA.pem())
+	newClient := client(newCA, "new", oldCA.pem(), newCA.pem())
+	check := func(step string, d dialFunc, accepted bool) {
 		t.Helper()
-		err, there := greet(t, d, address), <-handshakes
-		if accepted != (err == nil) || accepted != (there == nil) {
-			t.Fatalf("%s: accepted should be %v; the client says %v, the server %v", step, accepted, err, there)
+		err, serverErr := readHello(t, d, address), <-handshakes
+		if accepted != (err == nil) || accepted != (serverErr == nil) {
+			t.Fatalf("%s: want accepted = %v, got client error %v and server error %v", step, accepted, err, serverErr)
 		}
 	}
-	check("ca1, a client of ca1", ofOld, true)
-	check("ca1, a client of ca2", ofYoung, false)
+	check("server trusts ca1, client from ca1", oldClient, true)
+	check("server trusts ca1, client from ca2", newClient, false)
 
-	write(t, ca, old.pem(), young.pem())
+	writeFile(t, ca, oldCA.pem(), newCA.pem())
 	if err := store.Reload(); err != nil {
 		t.Fatal(err)
 	}
-	check("ca1+ca2, a client of ca1", ofOld, true)
-	check("ca1+ca2, a client of ca2", ofYoung, true)
+	check("server trusts both, client from ca1", oldClient, true)
+	check("server trusts both, client from ca2", newClient, true)
 
-	young.issue(dir, "server", nil)
-	write(t, ca, young.pem())
+	newCA.issue(dir, "server", nil)
+	writeFile(t, ca, newCA.pem())
 	if err := store.Reload(); err != nil {
 		t.Fatal(err)
 	}
-	check("ca2, a client of ca1", ofOld, false)
-	check("ca2, a client of ca2", ofYoung, true)
-	check("ca2, a client that trusts ca1 alone", client(young, "behind", old.pem()), false)
+	check("server trusts ca2, client from ca1", oldClient, false)
+	check("server trusts ca2, client from ca2", newClient, true)
+	check("server from ca2, client trusts only ca1", client(newCA, "outdated", oldCA.pem()), false)
 }
 
-// TestWrongAuthorityIsRefusedWithAReason on both sides.
-func TestWrongAuthorityIsRefusedWithAReason(t *testing.T) {
+// TestHandshakeErrors checks the errors on both ends when a certificate is untrusted or missing.
+func TestHandshakeErrors(t *testing.T) {
 	dir := t.TempDir()
-	ours, theirs := newAuthority(t, "ours"), newAuthority(t, "theirs")
-	oursFile := write(t, filepath.Join(dir, "ours.pem"), ours.pem())
-	theirsFile := write(t, filepath.Join(dir, "theirs.pem"), theirs.pem())
+	serverCA, otherCA := newTestCA(t, "ours"), newTestCA(t, "theirs")
+	serverCAFile := writeFile(t, filepath.Join(dir, "ours.pem"), serverCA.pem())
+	otherCAFile := writeFile(t, filepath.Join(dir, "theirs.pem"), otherCA.pem())
 	node := certs.NodeName("lockd")
-	cert, key := ours.issue(dir, "server", nil, node)
-	store := open(t, certs.Options{Cert: cert, Key: key, CA: oursFile, Node: node})
-	clientCert, clientKey := theirs.issue(dir, "stranger", nil, node)
-	doubter := open(t, certs.Options{Cert: clientCert, Key: clientKey, CA: theirsFile, Node: node})
-	stranger := open(t, certs.Options{Cert: clientCert, Key: clientKey, CA: oursFile})
-	anonymous := open(t, certs.Options{CA: oursFile})
+	cert, key := serverCA.issue(dir, "server", nil, node)
+	store := openStore(t, certs.Options{Cert: cert, Key: key, CA: serverCAFile, Node: node})
+	clientCert, clientKey := otherCA.issue(dir, "untrusted", nil, node)
+	distrusting := openStore(t, certs.Options{Cert: clientCert, Key: clientKey, CA: otherCAFile, Node: node})
+	untrusted := openStore(t, certs.Options{Cert: clientCert, Key: clientKey, CA: serverCAFile})
+	anonymous := openStore(t, certs.Options{CA: serverCAFile})
 
-	address, handshakes := server(t, must(store.Server(nil))(t))
-	peers, peerHandshakes := server(t, must(store.Peer())(t))
+	address, handshakes := startServer(t, must(store.Server(nil))(t))
+	peers, peerHandshakes := startServer(t, must(store.Peer())(t))
 	for _, test := range []struct {
 		name           string
-		dial           dial
+		dial           dialFunc
 		address        string
-		ended          <-chan error
-		client, server string // what they say
+		results        <-chan error
+		client, server string // expected error substrings
 	}{
 		{
-			"a client that does not trust the server", doubter.Dialer(nil), address, handshakes,
-			"signed by unknown authority; the authorities are those in " + theirsFile, "remote error: tls: bad certificate",
+			"client does not trust server", distrusting.Dialer(nil), address, handshakes,
+			"signed by unknown authority (using the CAs in " + otherCAFile, "remote error: tls: bad certificate",
 		},
 		{
-			"a node that does not trust the other", dialWith(must(doubter.Peer())(t)), peers, peerHandshakes,
-			`the certificate of "server" is no node's: x509: certificate signed by unknown authority; the authorities are those in ` + theirsFile, "remote error: tls: bad certificate",
+			"node does not trust peer", dialWith(must(distrusting.Peer())(t)), peers, peerHandshakes,
+			`certificate "server" is not a valid node certificate: ` +
+				"x509: certificate signed by unknown authority (using the CAs in " + otherCAFile,
+			"remote error: tls: bad certificate",
 		},
 		{
-			"a client that the server does not trust", stranger.Dialer(nil), address, handshakes,
-			"remote error: tls: unknown certificate authority", "failed to verify certificate: x509: certificate signed by unknown authority",
+			"server does not trust client", untrusted.Dialer(nil), address, handshakes,
+			"remote error: tls: unknown certificate authority",
+			"failed to verify certificate: x509: certificate signed by unknown authority",
 		},
 		{
-			"a client without a certificate", anonymous.Dialer(nil), address, handshakes,
+			"client has no certificate", anonymous.Dialer(nil), address, handshakes,
 			"remote error: tls: certificate required", "client didn't provide a certificate",
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			if err := greet(t, test.dial, test.address); err == nil || !strings.Contains(err.Error(), test.client) {
-				t.Errorf("the client says %v\nwant %s", err, test.client)
+			if err := readHello(t, test.dial, test.address); err == nil || !strings.Contains(err.Error(), test.client) {
+				t.Errorf("got client error %v, want %q", err, test.client)
 			}
-			if err := <-test.ended; err == nil || !strings.Contains(err.Error(), test.server) {
-				t.Errorf("the server says %v\nwant %s", err, test.server)
+			if err := <-test.results; err == nil || !strings.Contains(err.Error(), test.server) {
+				t.Errorf("got server error %v, want %q", err, test.server)
 			}
 		})
 	}
 }
 
-// TestOnlyNodesSpeakOnAPortForNodes: a client's certificate of the same authority is not enough, and no host's name is needed.
-func TestOnlyNodesSpeakOnAPortForNodes(t *testing.T) {
+// TestPeerRequiresNodeName checks that peers are verified by the node name rather than the host
+// name, and that a client certificate from the same CA is rejected.
+func TestPeerRequiresNodeName(t *testing.T) {
 	dir := t.TempDir()
-	ca := newAuthority(t, "ca")
-	file := write(t, filepath.Join(dir, "ca.pem"), ca.pem())
+	ca := newTestCA(t, "ca")
+	file := writeFile(t, filepath.Join(dir, "ca.pem"), ca.pem())
 	name := certs.NodeName("lockd")
-	nowhere := func(c *x509.Certificate) { c.IPAddresses = nil }
-	node := func(who string) *certs.Store {
-		cert, key := ca.issue(dir, who, nowhere, name)
-		return open(t, certs.Options{Cert: cert, Key: key, CA: file, Node: name})
+	removeIPs := func(c *x509.Certificate) { c.IPAddresses = nil }
+	node := func(commonName string) *certs.Store {
+		cert, key := ca.issue(dir, commonName, removeIPs, name)
+		return openStore(t, certs.Options{Cert: cert, Key: key, CA: file, Node: name})
 	}
 	a, b := node("a"), node("b")
-	address, handshakes := server(t, must(a.Peer())(t))
-	if err, there := greet(t, dialWith(must(b.Peer())(t)), address), <-handshakes; err != nil || there != nil {
-		t.Fatalf("a node is refused: it says %v, the other %v", err, there)
+	address, handshakes := startServer(t, must(a.Peer())(t))
+	if err, serverErr := readHello(t, dialWith(must(b.Peer())(t)), address), <-handshakes; err != nil ||
+		serverErr != nil {
+		t.Fatalf("handshake between nodes failed: client error %v, server error %v", err, serverErr)
 	}
 
 	cert, key := ca.issue(dir, "client-7", nil, "client-7.example")
-	client := open(t, certs.Options{Cert: cert, Key: key, CA: file})
+	client := openStore(t, certs.Options{Cert: cert, Key: key, CA: file})
 	serverCert, _ := tls.LoadX509KeyPair(cert, key)
-	impostor, _ := server(t, &tls.Config{Certificates: []tls.Certificate{serverCert}, MinVersion: tls.VersionTLS13})
+	impostor, _ := startServer(t,
+		&tls.Config{Certificates: []tls.Certificate{serverCert}, MinVersion: tls.VersionTLS13})
 
 	dialed := dialWith(&tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{serverCert}})
-	if err := greet(t, dialed, address); err == nil || !strings.Contains(err.Error(), "remote error: tls: bad certificate") {
-		t.Errorf("a client on a port for nodes sees %v", err)
+	err := readHello(t, dialed, address)
+	if err == nil || !strings.Contains(err.Error(), "remote error: tls: bad certificate") {
+		t.Errorf("client dialing a peer port: got %v, want a bad certificate alert", err)
 	}
-	want := `the certificate of "client-7" is no node's: it lacks the name node.lockd.lockd`
+	want := `certificate "client-7" is not a valid node certificate: it lacks the name node.lockd.lockd`
 	if err := <-handshakes; err == nil || err.Error() != want {
-		t.Errorf("the node says %v\nwant %s", err, want)
+		t.Errorf("got server error %v, want %q", err, want)
 	}
-	if err := greet(t, dialWith(must(b.Peer())(t)), impostor); err == nil || !strings.Contains(err.Error(), `the certificate of "client-7" is no node's`) {
-		t.Errorf("a node that dialed a client's server says %v", err)
+	err = readHello(t, dialWith(must(b.Peer())(t)), impostor)
+	if err == nil || !strings.Contains(err.Error(), `certificate "client-7" is not a valid node certificate`) {
+		t.Errorf("node dialing a server with a client certificate: got %v, want a node certificate error", err)
 	}
 	if _, err := client.Peer(); err == nil {
-		t.Error("Peer without Options.Node gives a configuration")
+		t.Error("Peer succeeded without Options.Node, want an error")
 	}
 }
 
 func TestClientPortAcceptsNodesFromAnotherCA(t *testing.T) {
 	dir := t.TempDir()
-	nodeCA, clientCA := newAuthority(t, "nodes"), newAuthority(t, "clients")
-	nodeFile := write(t, filepath.Join(dir, "nodes.pem"), nodeCA.pem())
-	clientFile := write(t, filepath.Join(dir, "clients.pem"), clientCA.pem())
+	nodeCA, clientCA := newTestCA(t, "nodes"), newTestCA(t, "clients")
+	nodeFile := writeFile(t, filepath.Join(dir, "nodes.pem"), nodeCA.pem())
+	clientFile := writeFile(t, filepath.Join(dir, "clients.pem"), clientCA.pem())
 	name := certs.NodeName("lockd")
 	cert, key := nodeCA.issue(dir, "node", nil, name)
-	nodes := open(t, certs.Options{Cert: cert, Key: key, CA: nodeFile, Node: name})
-	config := must(open(t, certs.Options{Cert: cert, Key: key, CA: clientFile}).Server(nodes))(t)
-	address, handshakes := server(t, config)
-	client := func(ca *authority) *certs.Store {
+	nodes := openStore(t, certs.Options{Cert: cert, Key: key, CA: nodeFile, Node: name})
+	config := must(openStore(t, certs.Options{Cert: cert, Key: key, CA: clientFile}).Server(nodes))(t)
+	address, handshakes := startServer(t, config)
+	client := func(ca *testCA) *certs.Store {
 		cert, key := ca.issue(dir, "client", nil)
-		return open(t, certs.Options{Cert: cert, Key: key, CA: nodeFile})
+		return openStore(t, certs.Options{Cert: cert, Key: key, CA: nodeFile})
 	}
 	for _, test := range []struct {
 		name     string
@@ -327,31 +349,33 @@ func TestClientPortAcceptsNodesFromAnotherCA(t *testing.T) {
 		{"node", nodes, true},
 		{"client from the client CA", client(clientCA), true},
 		{"client from the node CA", client(nodeCA), false},
-		{"client without a certificate", open(t, certs.Options{CA: nodeFile}), false},
+		{"client without a certificate", openStore(t, certs.Options{CA: nodeFile}), false},
 	} {
-		_ = greet(t, test.store.Dialer(nil), address)
+		_ = readHello(t, test.store.Dialer(nil), address)
 		if err := <-handshakes; (err == nil) != test.accepted {
-			t.Errorf("%s: handshake error %v, want accepted = %t", test.name, err, test.accepted)
+			t.Errorf("%s: got handshake error %v, want accepted = %t", test.name, err, test.accepted)
 		}
 	}
 }
 
-// TestNodesAreToldFromClients on a port that serves both, whether clients need certificates or not.
-func TestNodesAreToldFromClients(t *testing.T) {
+// TestCheckNode checks that nodes are distinguished from clients on a shared port, with and without
+// mandatory client certificates.
+func TestCheckNode(t *testing.T) {
 	dir := t.TempDir()
-	ca, other := newAuthority(t, "ca"), newAuthority(t, "other")
-	file, both := write(t, filepath.Join(dir, "ca.pem"), ca.pem()), write(t, filepath.Join(dir, "both.pem"), ca.pem(), other.pem())
+	ca, other := newTestCA(t, "ca"), newTestCA(t, "other")
+	file := writeFile(t, filepath.Join(dir, "ca.pem"), ca.pem())
+	both := writeFile(t, filepath.Join(dir, "both.pem"), ca.pem(), other.pem())
 	name := certs.NodeName("lockd")
 	cert, key := ca.issue(dir, "node", nil, name)
-	nodes := open(t, certs.Options{Cert: cert, Key: key, CA: file, Node: name})
-	nobody := open(t, certs.Options{CA: file})
-	member := func(a *authority, who string, names ...string) *certs.Store {
-		cert, key := a.issue(dir, who, nil, names...)
-		return open(t, certs.Options{Cert: cert, Key: key, CA: file})
+	nodes := openStore(t, certs.Options{Cert: cert, Key: key, CA: file, Node: name})
+	anonymous := openStore(t, certs.Options{CA: file})
+	newClient := func(a *testCA, commonName string, names ...string) *certs.Store {
+		cert, key := a.issue(dir, commonName, nil, names...)
+		return openStore(t, certs.Options{Cert: cert, Key: key, CA: file})
 	}
 	for _, clientCA := range []string{"", both} {
-		config := must(open(t, certs.Options{Cert: cert, Key: key, CA: clientCA}).Server(nodes))(t)
-		verdicts := make(chan error, 1)
+		config := must(openStore(t, certs.Options{Cert: cert, Key: key, CA: clientCA}).Server(nodes))(t)
+		results := make(chan error, 1)
 		listener, err := tls.Listen("tcp", "127.0.0.1:0", config)
 		if err != nil {
 			t.Fatal(err)
@@ -363,72 +387,81 @@ func TestNodesAreToldFromClients(t *testing.T) {
 				if err != nil {
 					return
 				}
-				secure, ok := conn.(*tls.Conn)
+				tlsConn, ok := conn.(*tls.Conn)
 				if !ok {
 					return
 				}
-				if err := secure.HandshakeContext(t.Context()); err != nil {
-					verdicts <- err
+				if err := tlsConn.HandshakeContext(t.Context()); err != nil {
+					results <- err
 				} else {
-					verdicts <- nodes.CheckNode(secure.ConnectionState())
-					_, _ = secure.Write([]byte("hello"))
+					results <- nodes.CheckNode(tlsConn.ConnectionState())
+					_, _ = tlsConn.Write([]byte("hello"))
 				}
 				_ = conn.Close()
 			}
 		}()
 		for _, test := range []struct {
 			name string
-			dial dial
-			want string // what is said of it, if it says that it is a node
+			dial dialFunc
+			want string // substring of the CheckNode error; empty for a node
 		}{
-			{"a node", nodes.Dialer(nil), ""},
-			{"a client of the nodes' authority", member(ca, "client").Dialer(nil), "it lacks the name node.lockd.lockd"},
-			{"a client of another authority that took the name", member(other, "thief", name).Dialer(nil), "signed by unknown authority"},
-			{"a client without a certificate", nobody.Dialer(nil), "a certificate is missing"},
+			{"node", nodes.Dialer(nil), ""},
+			{"client from the node CA", newClient(ca, "client").Dialer(nil), "it lacks the name node.lockd.lockd"},
+			{
+				"client from another CA with the node name", newClient(other, "impostor", name).Dialer(nil),
+				"signed by unknown authority",
+			},
+			{"client without a certificate", anonymous.Dialer(nil), "missing certificate"},
 		} {
-			err := greet(t, test.dial, listener.Addr().String())
-			said := <-verdicts
-			if clientCA == both && test.want == "a certificate is missing" {
+			err := readHello(t, test.dial, listener.Addr().String())
+			got := <-results
+			if clientCA == both && test.want == "missing certificate" {
 				if err == nil {
-					t.Errorf("%s is let in where clients need one", test.name)
+					t.Errorf("%s: accepted although client certificates are required", test.name)
 				}
 				continue
 			}
 			if err != nil {
-				t.Errorf("%s is not let in as a client: %v", test.name, err)
+				t.Errorf("%s: rejected as a client: %v", test.name, err)
 			}
-			if (said == nil) != (test.want == "") || said != nil && !strings.Contains(said.Error(), test.want) {
-				t.Errorf("%s: %v; want %q", test.name, said, test.want)
+			if (got == nil) != (test.want == "") || got != nil && !strings.Contains(got.Error(), test.want) {
+				t.Errorf("%s: CheckNode = %v, want %q", test.name, got, test.want)
 			}
 		}
 	}
 }
 
-func TestOldVersionsOfTLSAreRefused(t *testing.T) {
+func TestTLS12IsRejected(t *testing.T) {
 	dir := t.TempDir()
-	ca := newAuthority(t, "ca")
+	ca := newTestCA(t, "ca")
 	cert, key := ca.issue(dir, "server", nil)
-	store := open(t, certs.Options{Cert: cert, Key: key})
-	address, handshakes := server(t, must(store.Server(nil))(t))
-	err := greet(t, dialWith(&tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12}), address)
-	if there := <-handshakes; err == nil || there == nil || !strings.Contains(there.Error(), "unsupported versions") {
-		t.Errorf("TLS 1.2: the client says %v, the server %v", err, there)
+	store := openStore(t, certs.Options{Cert: cert, Key: key})
+	address, handshakes := startServer(t, must(store.Server(nil))(t))
+	err := readHello(t, dialWith(&tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12}), address)
+	if serverErr := <-handshakes; err == nil || serverErr == nil ||
+		!strings.Contains(serverErr.Error(), "unsupported versions") {
+		t.Errorf("TLS 1.2: got client error %v and server error %v, want an unsupported version", err, serverErr)
 	}
 }
 
-// TestNothingIsResumed: a session that was resumed would outlive the authority that it was checked by.
-func TestNothingIsResumed(t *testing.T) {
+// TestSessionResumptionIsDisabled checks that sessions are not resumed, which would bypass
+// verification after a CA is removed.
+func TestSessionResumptionIsDisabled(t *testing.T) {
 	dir := t.TempDir()
-	ca := newAuthority(t, "ca")
+	ca := newTestCA(t, "ca")
 	cert, key := ca.issue(dir, "server", nil)
-	store := open(t, certs.Options{Cert: cert, Key: key})
-	address, handshakes := server(t, must(store.Server(nil))(t))
-	config := &tls.Config{InsecureSkipVerify: true, ServerName: "server", ClientSessionCache: tls.NewLRUClientSessionCache(8)}
+	store := openStore(t, certs.Options{Cert: cert, Key: key})
+	address, handshakes := startServer(t, must(store.Server(nil))(t))
+	config := &tls.Config{
+		InsecureSkipVerify: true,
+		ServerName:         "server",
+		ClientSessionCache: tls.NewLRUClientSessionCache(8),
+	}
 	for range 3 {
 		resumed := false
 		config.VerifyConnection = func(s tls.ConnectionState) error { resumed = s.DidResume; return nil }
-		if err, there := greet(t, dialWith(config), address), <-handshakes; err != nil || there != nil {
-			t.Fatal(err, there)
+		if err, serverErr := readHello(t, dialWith(config), address), <-handshakes; err != nil || serverErr != nil {
+			t.Fatal(err, serverErr)
 		}
 		if resumed {
 			t.Fatal("a session was resumed")
@@ -436,107 +469,135 @@ func TestNothingIsResumed(t *testing.T) {
 	}
 }
 
-func TestBadFilesAreNamed(t *testing.T) {
+func TestOpenErrors(t *testing.T) {
 	dir := t.TempDir()
-	ca := newAuthority(t, "ca")
+	ca := newTestCA(t, "ca")
 	name := certs.NodeName("lockd")
-	file := write(t, filepath.Join(dir, "ca.pem"), ca.pem())
+	file := writeFile(t, filepath.Join(dir, "ca.pem"), ca.pem())
 	cert, key := ca.issue(dir, "good", nil, name)
 	_, otherKey := ca.issue(dir, "other", nil)
-	expired, expiredKey := ca.issue(dir, "expired", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })
-	early, earlyKey := ca.issue(dir, "early", func(c *x509.Certificate) { c.NotBefore = time.Now().Add(30 * time.Minute) })
+	expired, expiredKey := ca.issue(dir, "expired",
+		func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })
+	early, earlyKey := ca.issue(dir, "early",
+		func(c *x509.Certificate) { c.NotBefore = time.Now().Add(30 * time.Minute) })
 	nameless, namelessKey := ca.issue(dir, "nameless", nil, "db.example")
-	oneSided, oneSidedKey := ca.issue(dir, "one-sided", func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] }, name)
+	serverOnly, serverOnlyKey := ca.issue(dir, "one-sided",
+		func(c *x509.Certificate) { c.ExtKeyUsage = c.ExtKeyUsage[:1] }, name)
 	for _, test := range []struct {
 		name string
 		o    certs.Options
 		want string
 	}{
-		{"no key", certs.Options{Cert: cert}, "a certificate needs a key"},
+		{"no key", certs.Options{Cert: cert}, "must be set together"},
 		{"no such file", certs.Options{Cert: filepath.Join(dir, "missing.pem"), Key: key}, "missing.pem"},
-		{"a key of another certificate", certs.Options{Cert: cert, Key: otherKey}, "other.key: tls: private key does not match"},
-		{"no certificate in it", certs.Options{Cert: write(t, filepath.Join(dir, "text.pem"), []byte("hello\n")), Key: key}, "text.pem"},
+		{"mismatched key", certs.Options{Cert: cert, Key: otherKey}, "other.key: tls: private key does not match"},
+		{
+			"file without a certificate",
+			certs.Options{Cert: writeFile(t, filepath.Join(dir, "text.pem"), []byte("hello\n")), Key: key},
+			"text.pem",
+		},
 		{"expired", certs.Options{Cert: expired, Key: expiredKey}, "expired.pem expired on "},
-		{"not valid yet", certs.Options{Cert: early, Key: earlyKey}, "early.pem is valid from "},
-		{"no authority in it", certs.Options{CA: write(t, filepath.Join(dir, "empty.pem"))}, "empty.pem: there is no certificate in it"},
-		{"a broken authority", certs.Options{CA: write(t, filepath.Join(dir, "broken.pem"), ca.pem(), block("CERTIFICATE", []byte("x")))}, "broken.pem: certificate 2: "},
-		{"no such authority", certs.Options{CA: filepath.Join(dir, "gone.pem")}, "gone.pem"},
-		{"a node without authorities", certs.Options{Cert: cert, Key: key, Node: name}, "a CA file"},
-		{"a node without the name", certs.Options{Cert: nameless, Key: namelessKey, CA: file, Node: name}, `lacks the name node.lockd.lockd, by which nodes know each other; it has ["db.example"]`},
-		{"a node for servers only", certs.Options{Cert: oneSided, Key: oneSidedKey, CA: file, Node: name}, "must be for servers and for clients"},
+		{"not valid yet", certs.Options{Cert: early, Key: earlyKey}, "early.pem is not valid until "},
+		{
+			"empty CA file",
+			certs.Options{CA: writeFile(t, filepath.Join(dir, "empty.pem"))},
+			"empty.pem contains no certificate",
+		},
+		{
+			"corrupt CA file",
+			certs.Options{
+				CA: writeFile(t, filepath.Join(dir, "broken.pem"), ca.pem(), encodePEM("CERTIFICATE", []byte("x"))),
+			},
+			"broken.pem: certificate 2: ",
+		},
+		{"missing CA file", certs.Options{CA: filepath.Join(dir, "gone.pem")}, "gone.pem"},
+		{"node without a CA file", certs.Options{Cert: cert, Key: key, Node: name}, "a CA file"},
+		{
+			"node without the node name",
+			certs.Options{Cert: nameless, Key: namelessKey, CA: file, Node: name},
+			`lacks the name node.lockd.lockd, which identifies nodes; it has ["db.example"]`,
+		},
+		{
+			"node without client usage",
+			certs.Options{Cert: serverOnly, Key: serverOnlyKey, CA: file, Node: name},
+			"must allow both server and client authentication",
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			if _, err := certs.Open(test.o); err == nil || !strings.Contains(err.Error(), test.want) {
-				t.Errorf("Open says %v\nwant %s", err, test.want)
+				t.Errorf("Open = %v, want an error containing %q", err, test.want)
 			}
 		})
 	}
-	if _, err := open(t, certs.Options{CA: file}).Server(nil); err == nil {
-		t.Error("a server without a certificate gets a configuration")
+	if _, err := openStore(t, certs.Options{CA: file}).Server(nil); err == nil {
+		t.Error("Server succeeded without a certificate, want an error")
 	}
 }
 
-// TestRunTakesInWhatChanges, and keeps what was there when the change makes no sense, saying so once.
-func TestRunTakesInWhatChanges(t *testing.T) {
+// TestRunReloadsChangedFiles checks that Run reloads changed files. If they are invalid, it must
+// keep the previous certificate and warn once.
+func TestRunReloadsChangedFiles(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		ca := newAuthority(t, "ca")
+		ca := newTestCA(t, "ca")
 		cert, key := ca.issue(dir, "server", nil)
-		out := new(notes)
-		store := open(t, certs.Options{Cert: cert, Key: key})
+		out := new(logBuffer)
+		store := openStore(t, certs.Options{Cert: cert, Key: key})
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan struct{})
+		results := make(chan struct{})
 		go func() {
-			defer close(ended)
+			defer close(results)
 			store.Run(ctx, slog.New(slog.NewTextHandler(out, nil)))
 		}()
 		step := func() string {
 			time.Sleep(30 * time.Second)
 			synctest.Wait()
-			return out.take()
+			return out.drain()
 		}
 		first := store.NotAfter()
-		if said := step(); said != "" {
-			t.Errorf("nothing has changed, yet it says %s", said)
+		if got := step(); got != "" {
+			t.Errorf("unchanged files: got log output %q, want none", got)
 		}
 
 		ca.issue(dir, "server", func(c *x509.Certificate) { c.NotAfter = c.NotAfter.Add(time.Hour) })
-		if said := step(); strings.Count(said, "certificates reloaded") != 1 || !store.NotAfter().After(first) {
-			t.Errorf("a new certificate: it says %s, and expires on %v", said, store.NotAfter())
+		if got := step(); strings.Count(got, "certificates reloaded") != 1 || !store.NotAfter().After(first) {
+			t.Errorf("new certificate: got log output %q and expiration %v, want one reload", got, store.NotAfter())
 		}
 
 		second := store.NotAfter()
-		write(t, key, []byte("half a key"))
-		if said := step(); strings.Count(said, "level=WARN") != 1 || !strings.Contains(said, "server.key") || store.NotAfter() != second {
-			t.Errorf("a broken key: it says %s, and expires on %v", said, store.NotAfter())
+		writeFile(t, key, []byte("truncated key"))
+		if got := step(); strings.Count(got, "level=WARN") != 1 || !strings.Contains(got, "server.key") ||
+			store.NotAfter() != second {
+			t.Errorf("corrupt key: got log output %q and expiration %v, want one warning and no change", got,
+				store.NotAfter())
 		}
 		if err := store.Reload(); err == nil || !strings.Contains(err.Error(), "server.key") {
-			t.Errorf("Reload of a broken key says %v", err)
+			t.Errorf("Reload with a corrupt key = %v, want an error naming server.key", err)
 		}
 
 		ca.issue(dir, "server", func(c *x509.Certificate) { c.NotAfter = c.NotAfter.Add(2 * time.Hour) })
-		if said := step(); strings.Count(said, "certificates reloaded") != 1 || !store.NotAfter().After(second) {
-			t.Errorf("mended: it says %s, and expires on %v", said, store.NotAfter())
+		if got := step(); strings.Count(got, "certificates reloaded") != 1 || !store.NotAfter().After(second) {
+			t.Errorf("repaired key: got log output %q and expiration %v, want one reload", got, store.NotAfter())
 		}
 		cancel()
-		<-ended
+		<-results
 	})
 }
 
-// notes is what was logged since the last look.
-type notes struct {
+// logBuffer collects log output. It is safe for concurrent use.
+type logBuffer struct {
 	mu   sync.Mutex
 	text []byte
 }
 
-func (n *notes) Write(b []byte) (int, error) {
+func (n *logBuffer) Write(b []byte) (int, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.text = append(n.text, b...)
 	return len(b), nil
 }
 
-func (n *notes) take() string {
+func (n *logBuffer) drain() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	text := string(n.text)
@@ -544,42 +605,48 @@ func (n *notes) take() string {
 	return text
 }
 
-// TestDialerGivesUp on a server that takes the connection and says nothing.
-func TestDialerGivesUp(t *testing.T) {
+// TestDialerTimesOut dials a server that accepts the connection but never responds.
+func TestDialerTimesOut(t *testing.T) {
 	dir := t.TempDir()
-	ca := write(t, filepath.Join(dir, "ca.pem"), newAuthority(t, "ca").pem())
-	store := open(t, certs.Options{CA: ca})
+	ca := writeFile(t, filepath.Join(dir, "ca.pem"), newTestCA(t, "ca").pem())
+	store := openStore(t, certs.Options{CA: ca})
 	synctest.Test(t, func(t *testing.T) {
-		silent, ours := net.Pipe()
+		silent, serverCA := net.Pipe()
 		defer func() { _ = silent.Close() }()
 		go func() { _, _ = io.Copy(io.Discard, silent) }()
-		_, err := store.Dialer(func(context.Context, string) (net.Conn, error) { return ours, nil })(t.Context(), "127.0.0.1:7400")
-		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "TLS with 127.0.0.1:7400") {
-			t.Errorf("dialing a silent server ends with %v", err)
+		_, err := store.Dialer(func(context.Context, string) (net.Conn, error) { return serverCA, nil })(
+			t.Context(),
+			"127.0.0.1:7400",
+		)
+		if !errors.Is(err, context.DeadlineExceeded) ||
+			!strings.Contains(err.Error(), "TLS handshake with 127.0.0.1:7400") {
+			t.Errorf("got %v, want a handshake timeout", err)
 		}
 	})
 }
 
-func TestObserveTellsTheExpiry(t *testing.T) {
+func TestExpiryMetric(t *testing.T) {
 	dir := t.TempDir()
-	cert, key := newAuthority(t, "ca").issue(dir, "server", nil)
-	store := open(t, certs.Options{Cert: cert, Key: key})
+	cert, key := newTestCA(t, "ca").issue(dir, "server", nil)
+	store := openStore(t, certs.Options{Cert: cert, Key: key})
 	metrics := telemetry.Setup(t.Context(), telemetry.Options{Service: "test"})
 	defer func() { _ = metrics.Shutdown(t.Context()) }()
-	trusting := open(t, certs.Options{CA: cert})
-	if err := certs.Observe(metrics.MeterProvider, map[string]*certs.Store{"client": store, "raft": store, "none": nil, "bare": trusting}); err != nil {
+	caOnly := openStore(t, certs.Options{CA: cert})
+	err := certs.Observe(metrics.MeterProvider,
+		map[string]*certs.Store{"client": store, "raft": store, "none": nil, "bare": caOnly})
+	if err != nil {
 		t.Fatal(err)
 	}
-	page := httptest.NewRecorder()
-	metrics.Metrics.ServeHTTP(page, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", nil))
+	recorder := httptest.NewRecorder()
+	metrics.Metrics.ServeHTTP(recorder, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", nil))
 	for _, port := range []string{"client", "raft"} {
-		_, rest, _ := strings.Cut(page.Body.String(), `lockd_tls_cert_expiry_seconds{lockd_port="`+port+`"} `)
+		_, rest, _ := strings.Cut(recorder.Body.String(), `lockd_tls_cert_expiry_seconds{lockd_port="`+port+`"} `)
 		value, _, _ := strings.Cut(rest, "\n")
 		if seconds, err := strconv.ParseFloat(value, 64); err != nil || seconds < 3000 || seconds > 3600 {
-			t.Errorf("the certificate of port %s expires in %q seconds; it was made for an hour", port, value)
+			t.Errorf("port %s: got expiry %q seconds, want about 3600", port, value)
 		}
 	}
-	if n := strings.Count(page.Body.String(), "lockd_tls_cert_expiry_seconds{"); n != 2 {
-		t.Errorf("%d ports are shown instead of 2", n)
+	if n := strings.Count(recorder.Body.String(), "lockd_tls_cert_expiry_seconds{"); n != 2 {
+		t.Errorf("got %d time series, want 2", n)
 	}
 }

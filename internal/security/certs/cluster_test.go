@@ -15,27 +15,27 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// secured is a cluster whose nodes have certificates, as `lockd serve` sets it up.
-type secured struct {
+// tlsCluster configures the certificates of a test cluster in the same way as "lockd serve".
+type tlsCluster struct {
 	t      *testing.T
 	dir    string
-	ca     string // the file of all nodes
+	ca     string // CA file shared by all nodes
 	stores []*certs.Store
 }
 
-func (s *secured) configure(c *lockd.Config, by *authority) {
+func (s *tlsCluster) configure(c *lockd.Config, issuer *testCA) {
 	t := s.t
 	t.Helper()
-	cert, key := by.issue(s.dir, c.Name, nil, certs.NodeName(lockd.DefaultClusterName))
-	nodes := open(t, certs.Options{Cert: cert, Key: key, CA: s.ca, Node: certs.NodeName(lockd.DefaultClusterName)})
-	clients := open(t, certs.Options{Cert: cert, Key: key})
+	cert, key := issuer.issue(s.dir, c.Name, nil, certs.NodeName(lockd.DefaultClusterName))
+	nodes := openStore(t, certs.Options{Cert: cert, Key: key, CA: s.ca, Node: certs.NodeName(lockd.DefaultClusterName)})
+	clients := openStore(t, certs.Options{Cert: cert, Key: key})
 	s.stores = append(s.stores, nodes, clients)
 	c.Memory, c.DataDir, c.Disk = true, "", new(lockd.MemoryDisk)
 	c.ClientTLS, c.RaftTLS, c.PeerTLS = must(clients.Server(nodes))(t), must(nodes.Peer())(t), must(nodes.Peer())(t)
 	c.CheckNode = nodes.CheckNode
 }
 
-func (s *secured) reload() {
+func (s *tlsCluster) reload() {
 	s.t.Helper()
 	for _, store := range s.stores {
 		if err := store.Reload(); err != nil {
@@ -44,11 +44,11 @@ func (s *secured) reload() {
 	}
 }
 
-// connect returns a client that trusts these authorities.
-func (s *secured) connect(endpoints []string, name string, trusts ...[]byte) *client.Client {
+// connect returns a client that trusts the given CAs.
+func (s *tlsCluster) connect(endpoints []string, name string, trusted ...[]byte) *client.Client {
 	t := s.t
 	t.Helper()
-	store := open(t, certs.Options{CA: write(t, filepath.Join(s.dir, name+"-trusts.pem"), trusts...)})
+	store := openStore(t, certs.Options{CA: writeFile(t, filepath.Join(s.dir, name+"-trusts.pem"), trusted...)})
 	c, err := client.New(client.Config{Endpoints: endpoints, Identity: name, Dial: store.Dialer(nil)})
 	if err != nil {
 		t.Fatal(err)
@@ -57,16 +57,16 @@ func (s *secured) connect(endpoints []string, name string, trusts ...[]byte) *cl
 	return c
 }
 
-// TestAClusterChangesItsAuthority while a lock is held, one node restarts after each step, and every connection between nodes and from
-// clients is TLS.
-func TestAClusterChangesItsAuthority(t *testing.T) {
-	s := &secured{t: t, dir: t.TempDir()}
-	old, young := newAuthority(t, "ca1"), newAuthority(t, "ca2")
-	s.ca = write(t, filepath.Join(s.dir, "ca.pem"), old.pem())
+// TestClusterCARotation rotates the CA while a lock is held, and restarts one node after each step.
+// All peer and client connections use TLS.
+func TestClusterCARotation(t *testing.T) {
+	s := &tlsCluster{t: t, dir: t.TempDir()}
+	oldCA, newCA := newTestCA(t, "ca1"), newTestCA(t, "ca2")
+	s.ca = writeFile(t, filepath.Join(s.dir, "ca.pem"), oldCA.pem())
 	names := make([]string, 3)
 	cluster := testcluster.Start(t, len(names), func(i int, c *lockd.Config) {
 		names[i] = c.Name
-		s.configure(c, old)
+		s.configure(c, oldCA)
 	})
 	restart := func(i int) {
 		t.Helper()
@@ -74,29 +74,29 @@ func TestAClusterChangesItsAuthority(t *testing.T) {
 		cluster.Run(i)
 		cluster.WaitReady()
 	}
-	first := s.connect(cluster.Endpoints(), "first", old.pem(), young.pem())
+	first := s.connect(cluster.Endpoints(), "first", oldCA.pem(), newCA.pem())
 	held, err := first.Lock(t.Context(), "jobs/nightly")
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	write(t, s.ca, old.pem(), young.pem())
+	writeFile(t, s.ca, oldCA.pem(), newCA.pem())
 	s.reload()
 	restart(0)
 	for _, name := range names {
-		young.issue(s.dir, name, nil, certs.NodeName(lockd.DefaultClusterName))
+		newCA.issue(s.dir, name, nil, certs.NodeName(lockd.DefaultClusterName))
 	}
 	s.reload()
 	restart(1)
-	write(t, s.ca, young.pem())
+	writeFile(t, s.ca, newCA.pem())
 	s.reload()
 	restart(2)
-	restart(0) // now it finds nobody who knows the old authority
+	restart(0) // no peer trusts the old CA anymore
 
-	second := s.connect(cluster.Endpoints(), "second", young.pem())
+	second := s.connect(cluster.Endpoints(), "second", newCA.pem())
 	check, err := second.CheckToken(t.Context(), "jobs/nightly", held.Token())
 	if err != nil || check.Validity != client.TokenValid {
-		t.Fatalf("the token is %+v, %v; it was held all the time", check, err)
+		t.Fatalf("CheckToken = %+v, %v; want a valid token", check, err)
 	}
 	if err := held.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
@@ -106,26 +106,27 @@ func TestAClusterChangesItsAuthority(t *testing.T) {
 	}
 }
 
-// TestAClientIsNoNode though it has a certificate of the nodes' authority and says so.
-func TestAClientIsNoNode(t *testing.T) {
-	s := &secured{t: t, dir: t.TempDir()}
-	ca := newAuthority(t, "ca")
-	s.ca = write(t, filepath.Join(s.dir, "ca.pem"), ca.pem())
+// TestClientCannotClaimNodeRole checks that a client certificate from the node CA does not
+// authorize the node role.
+func TestClientCannotClaimNodeRole(t *testing.T) {
+	s := &tlsCluster{t: t, dir: t.TempDir()}
+	ca := newTestCA(t, "ca")
+	s.ca = writeFile(t, filepath.Join(s.dir, "ca.pem"), ca.pem())
 	cluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { s.configure(c, ca) })
 	address := cluster.Endpoints()[0]
 	cert, key := ca.issue(s.dir, "client", nil, "client.example")
-	store := open(t, certs.Options{Cert: cert, Key: key, CA: s.ca})
+	store := openStore(t, certs.Options{Cert: cert, Key: key, CA: s.ca})
 
-	greeting := &wire.Hello{Magic: wire.Magic, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax, Agent: "test"}
-	knock := func(dial dial, role wire.Role) wire.Message {
+	hello := &wire.Hello{Magic: wire.Magic, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax, Agent: "test"}
+	handshake := func(dial dialFunc, role wire.Role) wire.Message {
 		t.Helper()
 		conn, err := dial(t.Context(), address)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer func() { _ = conn.Close() }()
-		greeting.Role = role
-		frame, err := wire.Append(nil, greeting)
+		hello.Role = role
+		frame, err := wire.Append(nil, hello)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -138,21 +139,23 @@ func TestAClientIsNoNode(t *testing.T) {
 		}
 		return m
 	}
-	welcome, ok := knock(store.Dialer(nil), wire.RoleClient).(*wire.Welcome)
+	welcome, ok := handshake(store.Dialer(nil), wire.RoleClient).(*wire.Welcome)
 	if !ok {
-		t.Fatal("a client is not welcome")
+		t.Fatal("client role: got no Welcome")
 	}
-	greeting.Cluster, greeting.Node = welcome.Cluster, 7
-	if m, ok := knock(store.Dialer(nil), wire.RoleNode).(*wire.Goodbye); !ok || m.Code != wire.Forbidden || !strings.Contains(m.Text, `the certificate of "client" is no node's`) {
-		t.Errorf("a client that says it is a node is answered %+v", m)
+	hello.Cluster, hello.Node = welcome.Cluster, 7
+	if m, ok := handshake(store.Dialer(nil), wire.RoleNode).(*wire.Goodbye); !ok || m.Code != wire.Forbidden ||
+		!strings.Contains(m.Text, `certificate "client" is not a valid node certificate`) {
+		t.Errorf("client with the node role: got %+v, want a Goodbye with code Forbidden", m)
 	}
 	nodeDial := dialWith(must(s.stores[0].Peer())(t))
 	status := must(cluster.Server(0).Status(t.Context()))(t)
-	if _, err := fmt.Sscanf(status.ID, "%d.%x", &greeting.Node, &greeting.Directory); err != nil { // a member
+	// Use a member's ID.
+	if _, err := fmt.Sscanf(status.ID, "%d.%x", &hello.Node, &hello.Directory); err != nil {
 		t.Fatalf("parse the node ID %q: %v", status.ID, err)
 	}
-	if m, ok := knock(nodeDial, wire.RoleNode).(*wire.Welcome); !ok {
-		t.Errorf("a node is answered %+v", m)
+	if m, ok := handshake(nodeDial, wire.RoleNode).(*wire.Welcome); !ok {
+		t.Errorf("node: got %+v, want a Welcome", m)
 	}
 
 	plain, err := new(net.Dialer).DialContext(t.Context(), "tcp", address)
@@ -160,7 +163,8 @@ func TestAClientIsNoNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = plain.Close() }()
-	if err := tls.Client(plain, &tls.Config{MinVersion: tls.VersionTLS13, ServerName: "127.0.0.1"}).HandshakeContext(t.Context()); err == nil {
-		t.Error("a client that trusts the system's authorities accepts the node")
+	if err := tls.Client(plain, &tls.Config{MinVersion: tls.VersionTLS13, ServerName: "127.0.0.1"}).
+		HandshakeContext(t.Context()); err == nil {
+		t.Error("a client that trusts only the system's CAs accepted the node")
 	}
 }

@@ -11,26 +11,26 @@ import (
 	"time"
 )
 
-// handshakeMax bounds the handshake of a Dialer.
-const handshakeMax = 5 * time.Second
+// handshakeTimeout limits the TLS handshake in [Store.Dialer].
+const handshakeTimeout = 5 * time.Second
 
-// Server returns the configuration of a server. With a CA file, clients need a certificate from one
-// of its CAs. If nodes is not nil, the server also accepts node certificates from the CAs of nodes.
-// It then requests a certificate even without a CA file, so that nodes.CheckNode can identify
-// nodes.
+// Server returns a server's TLS configuration. If the store has a CA file, clients need a
+// certificate from one of its CAs. If nodes is not nil, the server also accepts node certificates
+// from the CAs of that store. It then requests a certificate even without a CA file, so that
+// nodes.CheckNode can identify nodes.
 func (s *Store) Server(nodes *Store) (*tls.Config, error) {
-	if s.o.Cert == "" {
+	if s.opts.Cert == "" {
 		return nil, errors.New("a server needs a certificate and a key")
 	}
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		SessionTicketsDisabled: true,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-			config := s.server(nil)
+			config := s.serverConfig(nil)
 			switch {
 			case nodes == nil:
 			case config.ClientAuth == tls.NoClientCert:
-				config.ClientAuth, config.ClientCAs = tls.RequestClientCert, nodes.current.Load().authorities
+				config.ClientAuth, config.ClientCAs = tls.RequestClientCert, nodes.current.Load().caPool
 			default:
 				s.acceptNodes(config, nodes)
 			}
@@ -39,8 +39,8 @@ func (s *Store) Server(nodes *Store) (*tls.Config, error) {
 	}, nil
 }
 
-// acceptNodes extends a configuration that verifies clients to the certificates of nodes, which
-// forward requests over the client port. Other certificates from the CAs of nodes are rejected.
+// acceptNodes extends a configuration that verifies clients so that it also accepts nodes, which
+// forward requests over the client port. Other certificates from the node CAs are rejected.
 func (s *Store) acceptNodes(config *tls.Config, nodes *Store) {
 	clientCAs := s.current.Load().roots
 	config.ClientCAs = x509.NewCertPool()
@@ -59,26 +59,34 @@ func (s *Store) acceptNodes(config *tls.Config, nodes *Store) {
 	}
 }
 
-// Peer returns the configuration of both sides of a connection between nodes. Each side must have a certificate of the authorities,
-// with the name Options.Node; the host that was dialed does not matter.
+// Peer returns the TLS configuration for both ends of a connection between nodes. Each end must
+// present a certificate from a trusted CA that contains the name Options.Node. The dialed host is
+// not verified.
 func (s *Store) Peer() (*tls.Config, error) {
-	if s.o.Node == "" {
-		return nil, errors.New("Options.Node is empty, so nodes cannot be told from clients")
+	if s.opts.Node == "" {
+		return nil, errors.New("Options.Node is required to distinguish nodes from clients")
 	}
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		SessionTicketsDisabled: true,
-		GetConfigForClient:     func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.server(s.CheckNode), nil },
-		ServerName:             s.o.Node,
-		GetClientCertificate:   s.clientCertificate,
-		InsecureSkipVerify:     true, // VerifyConnection does it, by the authorities of the moment
-		VerifyConnection:       func(state tls.ConnectionState) error { return s.verifyNode(state, x509.ExtKeyUsageServerAuth) },
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+			return s.serverConfig(s.CheckNode), nil
+		},
+		ServerName:           s.opts.Node,
+		GetClientCertificate: s.clientCertificate,
+		InsecureSkipVerify:   true, // VerifyConnection verifies against the current CAs
+		VerifyConnection: func(state tls.ConnectionState) error {
+			return s.verifyNode(state, x509.ExtKeyUsageServerAuth)
+		},
 	}, nil
 }
 
-// Dialer returns a function that dials with dial (nil: TCP) and then speaks TLS as a client, checking the server by the authorities of
-// the moment and the host that was dialed. The handshake has five seconds.
-func (s *Store) Dialer(dial func(ctx context.Context, address string) (net.Conn, error)) func(ctx context.Context, address string) (net.Conn, error) {
+// Dialer returns a function that connects with dial, or via TCP if dial is nil, and performs a TLS
+// client handshake. The server is verified against the current CAs and the dialed host. The
+// handshake times out after five seconds.
+func (s *Store) Dialer(
+	dial func(ctx context.Context, address string) (net.Conn, error),
+) func(ctx context.Context, address string) (net.Conn, error) {
 	if dial == nil {
 		dial = func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
@@ -96,21 +104,22 @@ func (s *Store) Dialer(dial func(ctx context.Context, address string) (net.Conn,
 		conn := tls.Client(socket, &tls.Config{
 			MinVersion:           tls.VersionTLS13,
 			ServerName:           host,
-			RootCAs:              s.current.Load().authorities,
+			RootCAs:              s.current.Load().caPool,
 			GetClientCertificate: s.clientCertificate,
 		})
-		ctx, cancel := context.WithTimeout(ctx, handshakeMax)
+		ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 		defer cancel()
 		if err := conn.HandshakeContext(ctx); err != nil {
 			_ = socket.Close()
-			return nil, fmt.Errorf("TLS with %s: %w", address, s.explain(err))
+			return nil, fmt.Errorf("TLS handshake with %s: %w", address, s.addCASource(err))
 		}
 		return conn, nil
 	}
 }
 
-// server returns the configuration of one handshake; verify, if not nil, is a further check of the client.
-func (s *Store) server(verify func(tls.ConnectionState) error) *tls.Config {
+// serverConfig returns the configuration for one handshake. If verify is not nil, it performs an
+// additional check of the client.
+func (s *Store) serverConfig(verify func(tls.ConnectionState) error) *tls.Config {
 	m := s.current.Load()
 	config := &tls.Config{
 		MinVersion:             tls.VersionTLS13,
@@ -118,13 +127,14 @@ func (s *Store) server(verify func(tls.ConnectionState) error) *tls.Config {
 		Certificates:           []tls.Certificate{*m.certificate},
 		VerifyConnection:       verify,
 	}
-	if m.authorities != nil {
-		config.ClientAuth, config.ClientCAs = tls.RequireAndVerifyClientCert, m.authorities
+	if m.caPool != nil {
+		config.ClientAuth, config.ClientCAs = tls.RequireAndVerifyClientCert, m.caPool
 	}
 	return config
 }
 
-// clientCertificate is what a client shows when it is asked; an empty one says that there is none.
+// clientCertificate implements tls.Config.GetClientCertificate. It returns an empty certificate if
+// the store has none.
 func (s *Store) clientCertificate(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	if c := s.current.Load().certificate; c != nil {
 		return c, nil
@@ -132,15 +142,17 @@ func (s *Store) clientCertificate(*tls.CertificateRequestInfo) (*tls.Certificate
 	return new(tls.Certificate), nil
 }
 
-// CheckNode returns why a client is no node: its certificate is missing, is not of the authorities, or lacks the name.
+// CheckNode verifies that the client of a connection is a node. It returns an error if the
+// certificate is missing, is not from a trusted CA, or lacks the node name.
 func (s *Store) CheckNode(state tls.ConnectionState) error {
 	return s.verifyNode(state, x509.ExtKeyUsageClientAuth)
 }
 
-// verifyNode verifies the certificate of the other side by the authorities of the moment, and that it is a node's.
+// verifyNode verifies the peer's certificate against the current CAs, and checks that it contains
+// the node name.
 func (s *Store) verifyNode(state tls.ConnectionState, usage x509.ExtKeyUsage) error {
 	if len(state.PeerCertificates) == 0 {
-		return errors.New("a certificate is missing: only nodes may do this")
+		return errors.New("missing certificate: this operation requires a node certificate")
 	}
 	intermediates := x509.NewCertPool()
 	for _, c := range state.PeerCertificates[1:] {
@@ -148,13 +160,17 @@ func (s *Store) verifyNode(state tls.ConnectionState, usage x509.ExtKeyUsage) er
 	}
 	leaf := state.PeerCertificates[0]
 	_, err := leaf.Verify(x509.VerifyOptions{
-		Roots: s.current.Load().authorities, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage},
+		Roots: s.current.Load().caPool, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage},
 	})
 	if err != nil {
-		return fmt.Errorf("the certificate of %q is no node's: %w", leaf.Subject.CommonName, s.explain(err))
+		return fmt.Errorf(
+			"certificate %q is not a valid node certificate: %w",
+			leaf.Subject.CommonName,
+			s.addCASource(err),
+		)
 	}
-	if err := leaf.VerifyHostname(s.o.Node); err != nil {
-		return &nodeNameError{subject: leaf.Subject.CommonName, name: s.o.Node, cause: err}
+	if err := leaf.VerifyHostname(s.opts.Node); err != nil {
+		return &nodeNameError{subject: leaf.Subject.CommonName, name: s.opts.Node, cause: err}
 	}
 	return nil
 }
@@ -166,18 +182,19 @@ type nodeNameError struct {
 }
 
 func (e *nodeNameError) Error() string {
-	return fmt.Sprintf("the certificate of %q is no node's: it lacks the name %s", e.subject, e.name)
+	return fmt.Sprintf("certificate %q is not a valid node certificate: it lacks the name %s", e.subject, e.name)
 }
 
 func (e *nodeNameError) Unwrap() error { return e.cause }
 
-// explain says where the authorities are from that did not sign a certificate.
-func (s *Store) explain(err error) error {
+// addCASource adds the source of the trusted CAs to an unknown-authority error. It returns other
+// errors unchanged.
+func (s *Store) addCASource(err error) error {
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); !ok {
 		return err
 	}
-	if s.o.CA == "" {
-		return fmt.Errorf("%w; the authorities are the system's, as no CA file is named", err)
+	if s.opts.CA == "" {
+		return fmt.Errorf("%w (using the system's CAs, because no CA file is set)", err)
 	}
-	return fmt.Errorf("%w; the authorities are those in %s", err, s.o.CA)
+	return fmt.Errorf("%w (using the CAs in %s)", err, s.opts.CA)
 }

@@ -1,25 +1,34 @@
-// Package certs keeps TLS certificates that are read from files, and read again when the files change, so that certificates and
-// authorities are replaced without a restart.
+// Package certs loads and issues TLS certificates. A [Store] reloads its files when they change, so
+// certificates and certificate authorities (CAs) can be rotated without a restart.
 //
-//	store, err := certs.Open(certs.Options{Cert: "node.pem", Key: "node.key", CA: "ca.pem", Node: certs.NodeName("lockd")})
+//	store, err := certs.Open(certs.Options{
+//		Cert: "node.pem", Key: "node.key", CA: "ca.pem", Node: certs.NodeName("lockd"),
+//	})
 //	if err != nil { … }
-//	go store.Run(ctx, logger)          // looks at the files every ten seconds
-//	config, err := store.Peer()        // for the Raft port
-//	err = store.Reload()               // at once, as on SIGHUP
+//	go store.Run(ctx, logger)   // polls the files every ten seconds
+//	config, err := store.Peer() // for the Raft port
+//	err = store.Reload()        // reloads immediately, for example on SIGHUP
 //
-// # Changing an authority
+// # CA rotation
 //
-// Every handshake uses what is current: the certificate, and the authorities that the other side is checked by. So an authority is
-// changed in three steps, without a moment at which two nodes refuse each other: add the new one to every CA file, replace the
-// certificates, remove the old one. Connections live on with what they began with.
+// Every handshake uses the current certificate and CAs. Existing connections are not affected by a
+// reload. To rotate a CA without any node rejecting another:
 //
-// A reload takes all files or none. What cannot be read, does not fit together, or has expired is refused, and what was there stays.
+//  1. Add the new CA to every CA file.
+//  2. Replace the certificates.
+//  3. Remove the old CA.
 //
-// # Who may speak
+// A reload is atomic. If a file is unreadable, the key does not match or the certificate has
+// expired, the previous certificates remain in use.
 //
-// TLS 1.3 only, and no resumption: a removed authority must not be outlived by its tickets. With a CA file a server asks for
-// certificates (mTLS). On a port for nodes alone a certificate must also bear the name that only nodes have (NodeName): otherwise any
-// client of the same authority could speak Raft. For the same reason nodes check each other by that name instead of by host.
+// # Authentication
+//
+// Only TLS 1.3 is supported. Session resumption is disabled, because a session ticket would remain
+// valid after its CA is removed. A server with a CA file requires client certificates (mTLS).
+//
+// On a port that is reserved for nodes, a certificate must also contain [NodeName]. Otherwise any
+// client with a certificate from the same CA could send Raft messages. For the same reason, nodes
+// verify each other by that name rather than by host name.
 //
 // # Concurrency
 //

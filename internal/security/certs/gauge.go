@@ -9,26 +9,30 @@ import (
 	"go.opentelemetry.io/otel/metric"
 )
 
-// Observe adds a gauge lockd.tls.cert.expiry to the meters of provider: for each port the seconds until its certificate expires. It goes
-// on until the provider is shut down. A nil Store, and one without a certificate, tells nothing.
+// RegisterMetrics registers the gauge lockd.tls.cert.expiry, which reports the seconds until the
+// certificate of each port expires. The gauge remains registered until the provider is shut down.
+// Stores that are nil or have no certificate are skipped.
 func Observe(provider metric.MeterProvider, ports map[string]*Store) error {
-	sets := make(map[string]metric.ObserveOption, len(ports))
+	attrs := make(map[string]metric.ObserveOption, len(ports))
 	for port := range ports {
-		sets[port] = metric.WithAttributeSet(attribute.NewSet(attribute.String("lockd.port", port)))
+		attrs[port] = metric.WithAttributeSet(attribute.NewSet(attribute.String("lockd.port", port)))
 	}
+	// The meter name differs from this package's import path. It is a released name and must not
+	// change.
 	_, err := provider.Meter("github.com/lockd/lockd/internal/certs").Float64ObservableGauge("lockd.tls.cert.expiry",
-		metric.WithUnit("s"), metric.WithDescription("Time until the certificate of a port expires; negative if it has."),
+		metric.WithUnit("s"),
+		metric.WithDescription("Time until the certificate of a port expires; negative if it has expired."),
 		metric.WithFloat64Callback(func(_ context.Context, o metric.Float64Observer) error {
 			for port, s := range ports {
 				if s == nil || s.NotAfter().IsZero() {
 					continue
 				}
-				o.Observe(time.Until(s.NotAfter()).Seconds(), sets[port])
+				o.Observe(time.Until(s.NotAfter()).Seconds(), attrs[port])
 			}
 			return nil
 		}))
 	if err != nil {
-		return fmt.Errorf("gauge of certificates: %w", err)
+		return fmt.Errorf("register certificate expiry gauge: %w", err)
 	}
 	return nil
 }

@@ -15,182 +15,207 @@ import (
 	"github.com/lockd/lockd/internal/platform/textfile"
 )
 
-// pollEvery is the default of Options.Every.
-const pollEvery = 10 * time.Second
+// defaultPollInterval is the default for Options.PollInterval.
+const defaultPollInterval = 10 * time.Second
 
-// NodeName returns the DNS name that the certificates of a cluster's nodes bear, and no other's: node.CLUSTER.lockd.
+// NodeName returns node.CLUSTER.lockd, the DNS name that only the certificates of the cluster's
+// nodes contain.
 func NodeName(cluster string) string { return "node." + cluster + ".lockd" }
 
-// Options name the files, all of them PEM.
+// Options configures a [Store]. All files are in PEM format.
 type Options struct {
-	Cert, Key string // the own certificate, with intermediates if there are any, and its key; both empty: none
-	// CA holds the authorities that sign the certificates of the other side. Empty: a server asks for none, and a client takes
-	// those of the system.
-	CA    string
-	Node  string        // the name that only nodes bear, see NodeName; needed for Peer
-	Every time.Duration // between looks at the files in Run; default ten seconds
+	// Cert and Key are the files with the local certificate, including any intermediates, and its
+	// private key. Both are empty if there is no certificate.
+	Cert, Key string
+	// CA is the file with the CAs that peers are verified against. If it is empty, a server does
+	// not require client certificates, and a client uses the system's CAs.
+	CA string
+	// Node is the name that identifies node certificates; see [NodeName]. [Store.Peer] requires it.
+	Node string
+	// PollInterval is how often [Store.Run] checks the files for changes. The default is ten
+	// seconds.
+	Every time.Duration
 }
 
-// Store holds what the files held when they were last in order.
+// Store holds the certificate and CAs from the last successful load.
 type Store struct {
-	o       Options
-	current atomic.Pointer[material]
+	opts    Options
+	current atomic.Pointer[bundle]
 }
 
-// material is what one reload has taken in.
-type material struct {
-	certificate *tls.Certificate // nil: none
-	authorities *x509.CertPool   // nil: those of the system
-	seen        stamps
+// bundle is the immutable result of one load.
+type bundle struct {
+	certificate *tls.Certificate // nil if there is no certificate
+	caPool      *x509.CertPool   // nil selects the system's CAs
+	stamps      fileStamps
 
-	roots []*x509.Certificate // the contents of authorities
+	roots []*x509.Certificate // the certificates in caPool
 }
 
-// stamps tell whether files have changed.
-type stamps [3]stamp
+// fileStamps holds the size and modification time of the certificate, key and CA files, to detect
+// changes.
+type fileStamps [3]fileStamp
 
-type stamp struct {
+type fileStamp struct {
 	size     int64
 	modified time.Time
 }
 
-// Open reads the files. An error names the file and what is wrong with it.
-func Open(o Options) (*Store, error) {
-	if (o.Cert == "") != (o.Key == "") {
-		return nil, errors.New("a certificate needs a key, and a key a certificate: one of the two files is missing")
+// Open loads the files. Errors include the name of the invalid file.
+func Open(opts Options) (*Store, error) {
+	if (opts.Cert == "") != (opts.Key == "") {
+		return nil, errors.New("a certificate and its key must be set together")
 	}
-	if o.Node != "" && (o.Cert == "" || o.CA == "") {
-		return nil, errors.New("nodes need a certificate, a key and the authorities that sign the others' (a CA file)")
+	if opts.Node != "" && (opts.Cert == "" || opts.CA == "") {
+		return nil, errors.New("a node needs a certificate, a key and a CA file")
 	}
-	if o.Every <= 0 {
-		o.Every = pollEvery
+	if opts.Every <= 0 {
+		opts.Every = defaultPollInterval
 	}
-	s := &Store{o: o}
+	s := &Store{opts: opts}
 	if err := s.Reload(); err != nil {
 		return nil, err
 	}
 	return s, nil
 }
 
-// Reload reads the files again. On an error, which names the file and what is wrong with it, everything stays as it was.
+// Reload reads the files again. If it fails, the previous certificates remain in use, and the error
+// includes the name of the invalid file.
 func (s *Store) Reload() error {
-	m := &material{seen: s.stamps()} // before the files are read, so that a change meanwhile is seen later
-	if err := errors.Join(m.readCertificate(s.o), m.readAuthorities(s.o.CA)); err != nil {
+	// Stat the files before reading them, so that the next poll detects a concurrent change.
+	b := &bundle{stamps: s.statFiles()}
+	if err := errors.Join(b.readCertificate(s.opts), b.readCAs(s.opts.CA)); err != nil {
 		return err
 	}
-	s.current.Store(m)
+	s.current.Store(b)
 	return nil
 }
 
-// Run looks at the files until ctx ends, reloads what has changed, and logs that, or why it cannot be used. It blocks.
+// Run polls the files until ctx is done and reloads them when they change. It logs each reload and
+// each failure.
 func (s *Store) Run(ctx context.Context, log *slog.Logger) {
-	ticker := time.NewTicker(s.o.Every)
+	ticker := time.NewTicker(s.opts.Every)
 	defer ticker.Stop()
-	var refused stamps // what could not be taken in; it is told once
+	var failed fileStamps // files that failed to load, so that the failure is logged once
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
 		}
-		seen := s.stamps()
-		if seen == s.current.Load().seen || seen == refused {
+		stamps := s.statFiles()
+		if stamps == s.current.Load().stamps || stamps == failed {
 			continue
 		}
 		if err := s.Reload(); err != nil {
-			refused = seen
-			log.WarnContext(ctx, "certificates have changed but cannot be used; those from before stay", "error", err)
+			failed = stamps
+			log.WarnContext(ctx, "failed to reload certificates; keeping the previous ones", "error", err)
 			continue
 		}
-		refused = stamps{}
-		log.InfoContext(ctx, "certificates reloaded", "file", s.o.Cert, "not_after", s.NotAfter())
+		failed = fileStamps{}
+		log.InfoContext(ctx, "certificates reloaded", "file", s.opts.Cert, "not_after", s.NotAfter())
 	}
 }
 
-// NotAfter returns when the own certificate expires; zero if there is none.
+// NotAfter returns the expiration time of the local certificate, or the zero time if there is none.
 func (s *Store) NotAfter() time.Time {
-	_, until := s.Validity()
-	return until
+	_, notAfter := s.Validity()
+	return notAfter
 }
 
-// Validity returns the time in which the own certificate is good; zero if there is none.
-func (s *Store) Validity() (from, until time.Time) {
+// Validity returns the validity period of the local certificate, or zero times if there is none.
+func (s *Store) Validity() (notBefore, notAfter time.Time) {
 	if c := s.current.Load().certificate; c != nil {
 		return c.Leaf.NotBefore, c.Leaf.NotAfter
 	}
 	return time.Time{}, time.Time{}
 }
 
-// soonMax is the longest time before its end at which a certificate is due.
-const soonMax = 14 * 24 * time.Hour
+// maxExpiryWarning is the maximum time before its expiration at which a certificate expires soon.
+const maxExpiryWarning = 14 * 24 * time.Hour
 
-// Due reports whether a certificate ends so soon that somebody should look: within a sixth of its life, and two weeks at most. Tools that
-// renew by themselves have done so before.
-func Due(from, until, now time.Time) bool { return until.Sub(now) < min(until.Sub(from)/6, soonMax) }
+// ExpiresSoon reports whether less than a sixth of a certificate's lifetime, and less than two
+// weeks, remain. Automatic renewal tools renew earlier than that, so the certificate needs
+// attention.
+func Due(notBefore, notAfter, now time.Time) bool {
+	return notAfter.Sub(now) < min(notAfter.Sub(notBefore)/6, maxExpiryWarning)
+}
 
-func (s *Store) stamps() (seen stamps) {
-	for i, file := range [...]string{s.o.Cert, s.o.Key, s.o.CA} {
+func (s *Store) statFiles() (stamps fileStamps) {
+	for i, file := range [...]string{s.opts.Cert, s.opts.Key, s.opts.CA} {
 		if file == "" {
 			continue
 		}
 		if info, err := os.Stat(file); err == nil {
-			seen[i] = stamp{info.Size(), info.ModTime()}
+			stamps[i] = fileStamp{info.Size(), info.ModTime()}
 		}
 	}
-	return seen
+	return stamps
 }
 
-func (m *material) readCertificate(o Options) error {
-	if o.Cert == "" {
+func (b *bundle) readCertificate(opts Options) error {
+	if opts.Cert == "" {
 		return nil
 	}
-	cert, errCert := textfile.Read(o.Cert)
-	key, errKey := textfile.Read(o.Key)
+	cert, errCert := textfile.Read(opts.Cert)
+	key, errKey := textfile.Read(opts.Key)
 	if err := errors.Join(errCert, errKey); err != nil {
-		return fmt.Errorf("certificate: %w", err)
+		return fmt.Errorf("read certificate: %w", err)
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		return fmt.Errorf("certificate %s with key %s: %w", o.Cert, o.Key, err)
+		return fmt.Errorf("load certificate %s with key %s: %w", opts.Cert, opts.Key, err)
 	}
 	now := time.Now()
 	switch leaf := pair.Leaf; {
 	case now.After(leaf.NotAfter):
-		return fmt.Errorf("certificate %s expired on %v", o.Cert, leaf.NotAfter)
+		return fmt.Errorf("certificate %s expired on %v", opts.Cert, leaf.NotAfter)
 	case now.Before(leaf.NotBefore):
-		return fmt.Errorf("certificate %s is valid from %v on, and the clock says %v", o.Cert, leaf.NotBefore, now.UTC().Truncate(time.Second))
-	case o.Node == "":
-	case leaf.VerifyHostname(o.Node) != nil:
-		return fmt.Errorf("certificate %s lacks the name %s, by which nodes know each other; it has %q", o.Cert, o.Node, leaf.DNSNames)
-	case !mayBe(leaf, x509.ExtKeyUsageServerAuth) || !mayBe(leaf, x509.ExtKeyUsageClientAuth):
-		return fmt.Errorf("certificate %s must be for servers and for clients: a node is both", o.Cert)
+		return fmt.Errorf(
+			"certificate %s is not valid until %v (the current time is %v)",
+			opts.Cert,
+			leaf.NotBefore,
+			now.UTC().Truncate(time.Second),
+		)
+	case opts.Node == "":
+	case leaf.VerifyHostname(opts.Node) != nil:
+		return fmt.Errorf(
+			"certificate %s lacks the name %s, which identifies nodes; it has %q",
+			opts.Cert,
+			opts.Node,
+			leaf.DNSNames,
+		)
+	case !allowsUsage(leaf, x509.ExtKeyUsageServerAuth) || !allowsUsage(leaf, x509.ExtKeyUsageClientAuth):
+		return fmt.Errorf("node certificate %s must allow both server and client authentication", opts.Cert)
 	}
-	m.certificate = &pair
+	b.certificate = &pair
 	return nil
 }
 
-// mayBe reports whether the certificate may be used so; one that names no use may be used for all.
-func mayBe(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
-	return len(c.ExtKeyUsage) == 0 || slices.Contains(c.ExtKeyUsage, usage) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
+// allowsUsage reports whether a certificate permits an extended key usage. A certificate that lists
+// none permits all.
+func allowsUsage(c *x509.Certificate, usage x509.ExtKeyUsage) bool {
+	return len(c.ExtKeyUsage) == 0 || slices.Contains(c.ExtKeyUsage, usage) ||
+		slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
 }
 
-func (m *material) readAuthorities(file string) error {
+func (b *bundle) readCAs(file string) error {
 	if file == "" {
 		return nil
 	}
 	data, err := textfile.Read(file)
 	if err != nil {
-		return fmt.Errorf("authorities: %w", err)
+		return fmt.Errorf("read CA file: %w", err)
 	}
-	if m.roots, err = parseCertificates(data); err != nil {
-		return fmt.Errorf("authorities %s: %w", file, err)
+	if b.roots, err = parseCertificates(data); err != nil {
+		return fmt.Errorf("parse CA file %s: %w", file, err)
 	}
-	if len(m.roots) == 0 {
-		return fmt.Errorf("authorities %s: there is no certificate in it", file)
+	if len(b.roots) == 0 {
+		return fmt.Errorf("CA file %s contains no certificate", file)
 	}
-	m.authorities = x509.NewCertPool()
-	for _, root := range m.roots {
-		m.authorities.AddCert(root)
+	b.caPool = x509.NewCertPool()
+	for _, root := range b.roots {
+		b.caPool.AddCert(root)
 	}
 	return nil
 }

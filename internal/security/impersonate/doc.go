@@ -1,2 +1,3 @@
-// Package impersonate tells a client in the context of a request that it asks for somebody else: a node's HTTP API does so for whoever has sent the HTTP request.
+// Package impersonate lets a client acquire locks on behalf of another party, which is passed in
+// the request's context. The HTTP API uses it to attribute holds to its callers.
 package impersonate

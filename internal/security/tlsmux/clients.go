@@ -34,7 +34,7 @@ const (
 
 type clientKey struct{ host, port, lacks string }
 
-func keyOf(address, port, lacks string) clientKey {
+func newClientKey(address, port, lacks string) clientKey {
 	if host, _, err := net.SplitHostPort(address); err == nil {
 		address = host
 	}
@@ -59,7 +59,7 @@ func (c *Conn) Track() {
 		}
 		lacks = LacksCertificate
 	}
-	key, clients := keyOf(c.RemoteAddr().String(), PortClient, lacks), c.listener.Clients
+	key, clients := newClientKey(c.RemoteAddr().String(), PortClient, lacks), c.listener.Clients
 	clients.mu.Lock()
 	defer clients.mu.Unlock()
 	if clients.open == nil {
@@ -78,13 +78,13 @@ func (c *Conn) Untrack() {
 	delete(clients.open, c.socket)
 }
 
-func (c *Clients) closed(s *socket) {
+func (c *Clients) markClosed(s *socket) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s.isClosed = true
 	if key, ok := c.open[s]; ok {
 		delete(c.open, s)
-		c.see(key)
+		c.touch(key)
 	}
 }
 
@@ -92,12 +92,12 @@ func (c *Clients) closed(s *socket) {
 func (c *Clients) TrackHTTP(address, lacks string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.see(keyOf(address, PortHTTP, lacks))
+	c.touch(newClientKey(address, PortHTTP, lacks))
 }
 
-// see records the current time for key and evicts the oldest entry if there are too many. The
-// caller holds mu.
-func (c *Clients) see(key clientKey) {
+// touch records the current time for key and evicts the oldest entry if there are too many. c.mu
+// must be held.
+func (c *Clients) touch(key clientKey) {
 	if c.seen == nil {
 		c.seen = map[clientKey]time.Time{}
 	}
@@ -113,8 +113,8 @@ func (c *Clients) List() []Client {
 	now := time.Now()
 	all := map[clientKey]Client{}
 	c.mu.Lock()
-	for key, at := range c.seen {
-		all[key] = Client{key.host, key.port, key.lacks, 0, at}
+	for key, lastSeen := range c.seen {
+		all[key] = Client{key.host, key.port, key.lacks, 0, lastSeen}
 	}
 	for _, key := range c.open {
 		all[key] = Client{key.host, key.port, key.lacks, all[key].Connections + 1, now}

@@ -47,7 +47,7 @@ func (s *socket) Read(b []byte) (int, error) {
 
 // Close implements io.Closer.
 func (s *socket) Close() error {
-	s.listener.Clients.closed(s)
+	s.listener.Clients.markClosed(s)
 	return s.Conn.Close()
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // accept returns both ends of a new connection from the host "app".
-func accept(t *testing.T, clients *tlsmux.Clients) (near net.Conn, far *tlsmux.Conn) {
+func accept(t *testing.T, clients *tlsmux.Clients) (client net.Conn, server *tlsmux.Conn) {
 	t.Helper()
 	network := fakenet.New()
 	inner, err := network.Host("node").Listen("node:1")
@@ -23,28 +23,28 @@ func accept(t *testing.T, clients *tlsmux.Clients) (near net.Conn, far *tlsmux.C
 		t.Fatal(err)
 	}
 	defer func() { _ = inner.Close() }()
-	if near, err = network.Host("app").Dial(t.Context(), "node:1"); err != nil {
+	if client, err = network.Host("app").Dial(t.Context(), "node:1"); err != nil {
 		t.Fatal(err)
 	}
 	conn, err := (&tlsmux.Listener{Listener: inner, AcceptPlaintext: true, Clients: clients}).Accept()
-	far, ok := conn.(*tlsmux.Conn)
+	server, ok := conn.(*tlsmux.Conn)
 	if !ok {
 		t.Fatalf("Accept = %v, %v", conn, err)
 	}
-	return near, far
+	return client, server
 }
 
 func TestWriteFailsUntilTheProtocolIsDetected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		near, far := accept(t, new(tlsmux.Clients))
-		if _, err := far.Write([]byte("secret")); err == nil {
+		client, server := accept(t, new(tlsmux.Clients))
+		if _, err := server.Write([]byte("secret")); err == nil {
 			t.Error("Write before the first byte succeeded")
 		}
-		if _, err := near.Write([]byte("hello")); err != nil {
+		if _, err := client.Write([]byte("hello")); err != nil {
 			t.Fatal(err)
 		}
-		_ = near.Close()
-		if got, err := io.ReadAll(far); err != nil || string(got) != "hello" || far.TLS() != nil {
+		_ = client.Close()
+		if got, err := io.ReadAll(server); err != nil || string(got) != "hello" || server.TLS() != nil {
 			t.Errorf("ReadAll = %q, %v; want hello in plaintext", got, err)
 		}
 	})

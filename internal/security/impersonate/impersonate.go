@@ -1,0 +1,29 @@
+package impersonate
+
+import "context"
+
+// Principal is the party on whose behalf a client acquires a lock.
+type Asker struct {
+	Identity string // display name
+	Host     string // host from which the request came
+
+	// Lease is the ID of the requested lease. If it is zero, the client generates one.
+	//
+	// Other requests may use the same ID and may already have returned the lease, so the client
+	// never releases it on cancellation. A canceled request ends only when its session is closed,
+	// so each such request needs its own session.
+	Lease [16]byte
+}
+
+type contextKey struct{}
+
+// NewContext returns a context in which locks are acquired on behalf of p.
+func With(ctx context.Context, p Asker) context.Context {
+	return context.WithValue(ctx, contextKey{}, p)
+}
+
+// FromContext returns the principal stored in ctx, if any.
+func Of(ctx context.Context) (p Asker, ok bool) {
+	p, ok = ctx.Value(contextKey{}).(Asker)
+	return p, ok
+}
