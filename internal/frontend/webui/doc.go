@@ -1,5 +1,7 @@
-// Package webui is what a browser shows of a node: the cluster, its locks, and who waits for them.
+// Package webui serves the web UI, which shows the cluster, its locks and their waiters.
 //
-// The files in ui are static and stand in the binary as they are in the source. They ask for nothing but themselves and the JSON API of the same port,
-// which decides what the one who looks may see and do. shapes.d.ts has the types of its answers, for `make page`, which checks the scripts.
+// The files in the ui directory are embedded in the binary without a build step. They load no
+// external resources, and get all data from the JSON API on the same port, which enforces the
+// access rules. The file types.d.ts declares the API's response types, so that tsc can type-check
+// the scripts.
 package webui

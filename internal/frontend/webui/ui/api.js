@@ -1,107 +1,122 @@
-// Asks the node's JSON API.
+// Client for the node's JSON API.
 
 /**
- * @typedef {import('../shapes').Problem} Problem
- * @typedef {import('../shapes').Me} Me
+ * @typedef {import('../types').Problem} Problem
+ * @typedef {import('../types').Me} Me
+ * @typedef {Record<string, string | number | undefined>} Query
  */
 
-const kept = 'lockd-credential'; // for as long as the tab is open
+// The credential is kept in sessionStorage, so it is discarded when the tab is closed.
+const credentialKey = 'lockd-credential';
 
-/** An answer that is a refusal. Its message is what the server says. */
-export class Refusal extends Error {
+/** @type {Promise<Me> | undefined} */
+let cachedMe;
+
+/** An error response from the API. Its message is the server's error text. */
+export class ApiError extends Error {
 	/**
 	 * @param {number} status
 	 * @param {Problem} problem
 	 */
 	constructor(status, problem) {
-		super(problem.detail || `The node answered with status ${status}.`);
+		super(problem.detail || `The node responded with status ${status}.`);
 		this.status = status;
 	}
 }
 
-export const hasCredential = () => sessionStorage.getItem(kept) !== null;
-
-/** @param {string} credential empty: none */
-export function keepCredential(credential) {
-	if (credential) sessionStorage.setItem(kept, credential);
-	else sessionStorage.removeItem(kept);
-	known = undefined;
-}
-
-/** @typedef {Record<string, string | number | undefined>} Query */
+export const hasCredential = () => sessionStorage.getItem(credentialKey) !== null;
 
 /**
- * @param {string} path below /v1, its parts encoded
+ * Stores the credential for later requests. An empty string removes it.
+ * @param {string} credential
+ */
+export function setCredential(credential) {
+	if (credential) sessionStorage.setItem(credentialKey, credential);
+	else sessionStorage.removeItem(credentialKey);
+	cachedMe = undefined;
+}
+
+/**
+ * Sends a request. Throws an ApiError if the response has an error status.
+ * @param {string} path URL-encoded path relative to /v1
  * @param {Query} query
  * @param {RequestInit} options
  */
 async function request(path, query, options) {
-	const given = Object.entries(query).filter(([, value]) => value !== undefined).map(([key, value]) => [key, String(value)]);
+	const params = Object.entries(query)
+		.filter(([, value]) => value !== undefined)
+		.map(([key, value]) => [key, String(value)]);
 	const headers = new Headers(options.headers);
-	const credential = sessionStorage.getItem(kept);
+	const credential = sessionStorage.getItem(credentialKey);
 	if (credential !== null) headers.set('Authorization', `Bearer ${credential}`);
 	/** @type {Response} */
-	let answer;
+	let response;
 	try {
-		answer = await fetch(`v1/${path}${given.length ? `?${new URLSearchParams(given)}` : ''}`, { ...options, headers });
+		response = await fetch(`v1/${path}${params.length ? `?${new URLSearchParams(params)}` : ''}`, {
+			...options,
+			headers,
+		});
 	} catch (e) {
 		if (options.signal?.aborted) throw e;
-		throw new Error('The node does not answer.');
+		throw new Error('The node is not responding.');
 	}
-	if (!answer.ok) throw new Refusal(answer.status, await answer.json().catch(() => ({})));
-	return answer;
+	if (!response.ok) throw new ApiError(response.status, await response.json().catch(() => ({})));
+	return response;
 }
 
 /**
- * Reads something.
+ * Sends a GET request and returns the decoded response.
  * @param {string} path
  * @param {Query} [query]
  * @param {AbortSignal} [signal]
- * @returns {Promise<any>} of the shape that the caller knows
+ * @returns {Promise<any>}
  */
-export const ask = async (path, query = {}, signal) => (await request(path, query, { signal })).json();
-
-/** @type {Promise<Me> | undefined} */
-let known;
+export const getJSON = async (path, query = {}, signal) => (await request(path, query, { signal })).json();
 
 /**
- * Asks who one is, and what one may do. The answer is kept.
- * @returns {Promise<Me>}
- */
-export const me = () => (known ??= ask('me').catch((e) => {
-	known = undefined;
-	throw e;
-}));
-
-/**
- * Changes something.
+ * Sends a POST request and returns the decoded response.
  * @param {string} path
  * @param {object} body
  */
-export const order = async (path, body) =>
-	(await request(path, {}, { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(body) })).json();
+export async function postJSON(path, body) {
+	const options = { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(body) };
+	return (await request(path, {}, options)).json();
+}
+
+/**
+ * Returns the user's identity and permissions. A successful result is cached.
+ * @returns {Promise<Me>}
+ */
+export const getMe = () =>
+	(cachedMe ??= getJSON('me').catch((e) => {
+		cachedMe = undefined;
+		throw e;
+	}));
 
 /** @param {string} name */
 export const lockPath = (name) => `locks/${encodeURIComponent(name)}`;
 
 /**
- * Watches locks. It returns when the watch is in force, with what ends when something has happened.
+ * Starts a watch. Resolves once the watch is active, with a promise for its first event.
  * @param {Query} query
  * @param {AbortSignal} signal
  * @returns {Promise<{ event: Promise<void> }>}
  */
 export async function watch(query, signal) {
-	const answer = await request('watch', query, { signal });
-	return { event: firstEvent(answer) };
+	const response = await request('watch', query, { signal });
+	return { event: firstEvent(response) };
 }
 
-/** @param {Response} answer server-sent events, of which lines that begin with a colon are comments */
-async function firstEvent(answer) {
-	const reader = answer.body?.pipeThrough(new TextDecoderStream()).getReader();
+/**
+ * Resolves when a stream of server-sent events has a data line. Comments and IDs are skipped.
+ * @param {Response} response
+ */
+async function firstEvent(response) {
+	const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
 	let text = '';
 	while (reader && !/^data:/m.test(text)) {
 		const { done, value } = await reader.read();
-		if (done) throw new Error('The node has ended the watch.');
+		if (done) throw new Error('The node closed the watch.');
 		text = text.slice(text.lastIndexOf('\n') + 1) + value;
 	}
 }

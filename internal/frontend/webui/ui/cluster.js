@@ -1,80 +1,169 @@
-// How the cluster is, and its nodes.
+// The cluster health summary and the node table.
 
-import { h, user } from './dom.js';
-import { bytes, count, duration, number } from './format.js';
-import { table } from './parts.js';
+import { table } from './components.js';
+import { h, userText } from './dom.js';
+import { formatBytes, formatDuration, formatNumber, pluralize } from './format.js';
 
 /**
- * @typedef {import('../shapes').Cluster} Cluster
- * @typedef {{ bad: boolean, found: string, remedy: string }} Finding
+ * @typedef {import('../types').Cluster} Cluster
+ * @typedef {{ critical: boolean, message: string, remedy: string }} Issue
  */
 
 /**
- * Says what is wrong, the worst first.
+ * Returns the cluster's problems, most severe first.
  * @param {Cluster} cluster
- * @returns {Finding[]}
+ * @returns {Issue[]}
  */
-function findings({ status, gossip, health, restricted }) {
-	/** @type {[boolean, Finding][]} */
-	const all = [
-		[restricted ? !status.leader : !health, { bad: true, found: 'No leader is known: no lock can be granted or released.', remedy: 'More than half of the voters must run and reach each other. On a node, lockd doctor says what is wrong.' }],
-		[Boolean(status.disk?.full), { bad: true, found: `The disk of ${status.node} is full: it takes nothing new.`, remedy: 'Make room on it.' }],
-	];
+function findIssues({ status, gossip, health, restricted }) {
 	const { voters = 0, margin = 0, servers = [] } = health ?? {};
-	const unfit = servers.filter((s) => !s.fit).map((s) => status.nodes.find((n) => n.id === s.id)?.name ?? s.id);
-	const builds = new Set(nodesOf({ status, gossip, health }).map((n) => n.build).filter(Boolean));
-	all.push(
-		[unfit.length > 0, { bad: true, found: `${unfit.join(', ')} ${unfit.length > 1 ? 'do' : 'does'} not answer, or cannot keep up.`, remedy: 'Look at the log there. One that is lost for good: lockd cluster remove NODE' }],
-		[voters > 1 && margin === 0 && !unfit.length, { bad: false, found: 'No other voter may fail now.', remedy: 'Three voters tolerate the loss of one, five of two.' }],
-		[builds.size > 1, { bad: false, found: `The nodes run different versions: ${[...builds].join(', ')}.`, remedy: 'Finish the upgrade.' }],
-		[Boolean(status.grants_in_ms), { bad: false, found: `The cluster was restored, and grants nothing for another ${duration(status.grants_in_ms ?? 0)}.`, remedy: 'Wait: whoever held a lock before must notice first that it is gone.' }],
+	const unhealthy = servers.filter((s) => !s.fit).map((s) => status.nodes.find((n) => n.id === s.id)?.name ?? s.id);
+	const builds = new Set(
+		mergeNodes({ status, gossip, health })
+			.map((n) => n.build)
+			.filter(Boolean),
 	);
-	return all.filter(([is]) => is).map(([, finding]) => finding);
+	/** @type {Issue[]} */
+	const issues = [];
+	if (restricted ? !status.leader : !health) {
+		issues.push({
+			critical: true,
+			message: 'The cluster has no leader, so locks cannot be granted or released.',
+			remedy: 'A majority of the voters must be running and connected. Run lockd doctor on a node.',
+		});
+	}
+	if (status.disk?.full) {
+		issues.push({
+			critical: true,
+			message: `The disk of ${status.node} is full, so requests that add state are rejected.`,
+			remedy: 'Free up disk space on that node.',
+		});
+	}
+	if (unhealthy.length > 0) {
+		issues.push({
+			critical: true,
+			message: `${unhealthy.join(', ')} ${unhealthy.length > 1 ? 'are' : 'is'} unreachable or lagging.`,
+			remedy: 'Check the logs. If a node is permanently lost, run lockd cluster remove NODE.',
+		});
+	}
+	if (voters > 1 && margin === 0 && !unhealthy.length) {
+		issues.push({
+			critical: false,
+			message: 'The cluster cannot tolerate the failure of a voter.',
+			remedy: 'Three voters tolerate one failure, and five tolerate two.',
+		});
+	}
+	if (builds.size > 1) {
+		issues.push({
+			critical: false,
+			message: `The nodes run different versions: ${[...builds].join(', ')}.`,
+			remedy: 'Finish the upgrade.',
+		});
+	}
+	if (status.grants_in_ms) {
+		const remaining = formatDuration(status.grants_in_ms);
+		issues.push({
+			critical: false,
+			message: `The cluster was restored and will not grant locks for another ${remaining}.`,
+			remedy: 'Wait. Previous holders need this time to detect that they have lost their locks.',
+		});
+	}
+	return issues;
+}
+
+/** @param {NonNullable<Cluster['health']>} health */
+function describeQuorum({ voters, healthy_voters: healthy, margin }) {
+	if (voters === 1) return 'The cluster has a single voter.';
+	const summary = `${formatNumber(healthy)} of ${formatNumber(voters)} voters are healthy.`;
+	if (margin < 0) return `${summary} The cluster has lost its quorum.`;
+	if (margin === 0) return `${summary} The cluster cannot tolerate another failure.`;
+	return `${summary} The cluster can tolerate ${pluralize(margin, 'failure')}.`;
 }
 
 /** @param {Cluster} cluster */
-export function health(cluster) {
-	const { status, health: known } = cluster;
-	const wrong = findings(cluster);
-	const bad = wrong.some((f) => f.bad);
+export function renderHealth(cluster) {
+	const { status, health } = cluster;
+	const issues = findIssues(cluster);
+	const severity = issues.some((issue) => issue.critical) ? 'critical' : issues.length ? 'warning' : 'healthy';
+	const headings = {
+		critical: 'Cluster is unhealthy',
+		warning: 'Cluster has warnings',
+		healthy: 'Cluster is healthy',
+	};
+	const issueItems = issues.map(({ critical, message, remedy }) =>
+		h('li', { class: critical ? 'critical' : 'warning' }, userText(message), h('p', {}, remedy)),
+	);
+	const counts = { Locks: status.locks, Holds: status.holds, Waiting: status.waiters, Sessions: status.sessions };
+	const stats = Object.entries(counts).flatMap(([name, n]) =>
+		n === undefined ? [] : h('div', {}, h('dt', {}, name), h('dd', {}, formatNumber(n))),
+	);
 	return [
-		h('h1', { tabindex: -1, class: bad ? 'bad' : wrong.length ? 'warn' : 'well' }, bad ? 'Something is wrong' : wrong.length ? 'It works, with a warning' : 'All is well'),
-		cluster.restricted && h('p', { class: 'lead' }, 'This checks only for a leader. Node health needs the admin right.'),
-		known && h('p', { class: 'lead' }, known.voters === 1 ? 'One node, on its own.'
-			: `${number(known.healthy_voters)} of ${number(known.voters)} voters are well; ${known.margin < 0 ? 'too few to decide anything.' : `${known.margin ? `${number(known.margin)} more` : 'no other'} may fail.`}`),
-		wrong.length > 0 && h('ul', { class: 'findings' }, wrong.map((f) => h('li', { class: f.bad ? 'bad' : 'warn' }, user(f.found), h('p', {}, f.remedy)))),
-		h('dl', { class: 'facts' }, Object.entries({ Locks: status.locks, Holds: status.holds, Waiting: status.waiters, Sessions: status.sessions })
-			.flatMap(([name, n]) => (n === undefined ? [] : h('div', {}, h('dt', {}, name), h('dd', {}, number(n)))))),
+		h('h1', { tabindex: -1, class: severity }, headings[severity]),
+		cluster.restricted &&
+			h('p', { class: 'lead' }, 'This only checks for a leader. Node health requires the admin permission.'),
+		health && h('p', { class: 'lead' }, describeQuorum(health)),
+		issues.length > 0 && h('ul', { class: 'issues' }, issueItems),
+		h('dl', { class: 'stats' }, stats),
 	];
 }
 
+/** @param {{ fit: boolean, silent_ms: number }} server */
+function describeServerState(server) {
+	if (server.fit) return 'healthy';
+	return server.silent_ms ? `unreachable for ${formatDuration(server.silent_ms)}` : 'unhealthy';
+}
+
 /**
- * Puts together what the node, its leader and gossip know of each node.
+ * Combines the local status, the leader's health report and gossip into one record per node.
  * @param {Cluster} cluster
  */
-function nodesOf({ status, gossip, health }) {
-	return status.nodes.map((n) => {
-		const server = health?.servers.find((s) => s.id === n.id);
-		const heard = gossip.find((g) => g.id === n.id);
+function mergeNodes({ status, gossip, health }) {
+	return status.nodes.map((node) => {
+		const server = health?.servers.find((s) => s.id === node.id);
+		const member = gossip.find((g) => g.id === node.id);
 		return {
-			name: n.name, fit: server?.fit ?? true, behind: server?.behind,
-			role: server?.role ?? (n.name === status.leader ? 'leader' : n.voter ? 'voter' : 'learner'),
-			state: server ? (server.fit ? 'well' : server.silent_ms ? `silent for ${duration(server.silent_ms)}` : 'unwell') : (heard?.status ?? 'not known'),
-			build: heard?.build ?? (n.name === status.node ? status.version : ''),
+			name: node.name,
+			healthy: server?.fit ?? true,
+			lag: server?.behind,
+			role: server?.role ?? (node.name === status.leader ? 'leader' : node.voter ? 'voter' : 'learner'),
+			state: server ? describeServerState(server) : (member?.status ?? 'unknown'),
+			build: member?.build ?? (node.name === status.node ? status.version : ''),
 		};
 	});
 }
 
 /** @param {Cluster} cluster */
-export function nodes(cluster) {
+export function renderNodes(cluster) {
 	const { status } = cluster;
-	const free = status.disk?.free_bytes ?? 0;
-	return h('section', { 'aria-labelledby': 'nodes' },
+	const freeBytes = status.disk?.free_bytes ?? 0;
+	const columns = [
+		{ title: 'Node' },
+		{ title: 'Role' },
+		{ title: 'State' },
+		{ title: 'Lag', numeric: true },
+		{ title: 'Version', wideOnly: true },
+	];
+	const rows = mergeNodes(cluster).map((node) => ({
+		key: node.name,
+		cells: [
+			userText(node.name),
+			node.role,
+			h('span', { class: !node.healthy && 'critical' }, node.state),
+			node.lag === undefined ? '–' : node.lag ? pluralize(node.lag, 'entry', 'entries') : '0',
+			userText(node.build || '–'),
+		],
+	}));
+	return h(
+		'section',
+		{ 'aria-labelledby': 'nodes' },
 		h('h2', { id: 'nodes' }, 'Nodes'),
-		table('Nodes of the cluster', [{ title: 'Node' }, { title: 'Role' }, { title: 'State' }, { title: 'Behind', number: true }, { title: 'Version', wide: true }],
-			nodesOf(cluster).map((n) => ({
-				key: n.name,
-				cells: [user(n.name), n.role, h('span', { class: !n.fit && 'bad' }, n.state), n.behind === undefined ? '–' : n.behind ? count(n.behind, 'entry', 'entries') : '0', user(n.build || '–')],
-			}))),
-		h('p', { class: 'note' }, 'This page comes from ', user(status.node), free > 0 && `, whose disk has ${bytes(free)} free`, '.'));
+		table('Cluster nodes', columns, rows),
+		h(
+			'p',
+			{ class: 'note' },
+			'Served by ',
+			userText(status.node),
+			freeBytes > 0 && `, which has ${formatBytes(freeBytes)} of free disk space`,
+			'.',
+		),
+	);
 }

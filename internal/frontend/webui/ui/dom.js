@@ -1,17 +1,22 @@
-// Makes and updates what is shown. All text goes in as text, never as HTML.
+// Helpers for creating and updating DOM elements. Strings are always inserted as text, never as HTML.
 
 /** @typedef {Node | string | number | false | null | undefined} Child */
-/** @typedef {Record<string, string | number | boolean | null | undefined | ((e: any) => void)>} Props attributes, and handlers such as onclick */
-
-const handlers = /** @type {const} */ (['onclick', 'onsubmit', 'oninput', 'onchange']);
 
 /**
+ * Attributes, and event handlers such as onclick.
+ * @typedef {Record<string, string | number | boolean | null | undefined | ((e: any) => void)>} Props
+ */
+
+const handlerNames = /** @type {const} */ (['onclick', 'onsubmit', 'oninput', 'onchange']);
+
+/**
+ * Sets the properties of a new element and appends its children. False and nullish values are skipped.
  * @template {Element} E
  * @param {E} element
  * @param {Props} props
  * @param {(Child | Child[])[]} children
  */
-function fill(element, props, children) {
+function initElement(element, props, children) {
 	for (const [key, value] of Object.entries(props)) {
 		if (typeof value === 'function') Object.assign(element, { [key]: value });
 		else if (value !== false && value != null) element.setAttribute(key, value === true ? '' : String(value));
@@ -23,109 +28,114 @@ function fill(element, props, children) {
 }
 
 /**
- * Makes an element.
+ * Creates an HTML element.
  * @template {keyof HTMLElementTagNameMap} T
  * @param {T} tag
  * @param {Props} [props]
  * @param {...(Child | Child[])} children
  */
 export function h(tag, props = {}, ...children) {
-	return fill(document.createElement(tag), props, children);
+	return initElement(document.createElement(tag), props, children);
 }
 
 /**
- * Makes an element of a drawing.
+ * Creates an SVG element.
  * @template {keyof SVGElementTagNameMap} T
  * @param {T} tag
  * @param {Props} [props]
  * @param {...(Child | Child[])} children
  */
 export function svg(tag, props = {}, ...children) {
-	return fill(document.createElementNS('http://www.w3.org/2000/svg', tag), props, children);
+	return initElement(document.createElementNS('http://www.w3.org/2000/svg', tag), props, children);
 }
 
-// What nobody sees, or what changes how the text around it is written: controls, marks of direction, separators.
-const unseen = /[\p{C}\p{Zl}\p{Zp}]/gu;
+// Characters that are invisible or affect the surrounding text: control characters, bidirectional
+// marks, and line and paragraph separators.
+const invisibleChars = /[\p{C}\p{Zl}\p{Zp}]/gu;
 
-/** @param {string} c */
-const codeOf = (c) => 'U+' + (c.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, '0');
+/** @param {string} char */
+const formatCodePoint = (char) => 'U+' + (char.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, '0');
 
 /**
- * Shows words of users: a name, an identity, a value. They cannot change how the text around them is read.
- * @param {string} words
+ * Renders untrusted text, such as a lock name, an identity or a value. The text is isolated from its
+ * surroundings, and invisible characters are shown as code points.
+ * @param {string} text
  */
-export function user(words) {
-	const shown = h('bdi');
-	let from = 0;
-	for (const match of words.matchAll(unseen)) {
-		shown.append(words.slice(from, match.index), h('span', { class: 'unseen' }, codeOf(match[0])));
-		from = match.index + match[0].length;
+export function userText(text) {
+	const element = h('bdi');
+	let start = 0;
+	for (const match of text.matchAll(invisibleChars)) {
+		element.append(text.slice(start, match.index), h('span', { class: 'code-point' }, formatCodePoint(match[0])));
+		start = match.index + match[0].length;
 	}
-	shown.append(words.slice(from));
-	return shown;
+	element.append(text.slice(start));
+	return element;
 }
 
 /**
- * Is words of users for a title or a label, which have no elements.
- * @param {string} words
+ * Like userText, but returns a string, for titles and labels that cannot contain elements.
+ * @param {string} text
  */
-export const plain = (words) => words.replace(unseen, (c) => `‹${codeOf(c)}›`);
+export const escapeInvisible = (text) => text.replace(invisibleChars, (char) => `‹${formatCodePoint(char)}›`);
 
 /** @param {Node} node */
 const keyOf = (node) => (node instanceof Element ? node.getAttribute('data-key') : null);
 
 /**
- * Makes the children of an element like these, and leaves alone what is the same, so that focus, selection and scrolling stay.
+ * Updates the children of an element to match a new list. Existing nodes are reused, by data-key or
+ * else by position, to preserve focus, selection and scroll position.
  * @param {Element} parent
- * @param {Node[]} wanted
+ * @param {Node[]} children
  */
-export function update(parent, wanted) {
-	const keys = new Set(wanted.map(keyOf));
+export function patchChildren(parent, children) {
+	const keys = new Set(children.map(keyOf));
 	/** @type {Map<string, Node>} */
-	const known = new Map();
+	const existingByKey = new Map();
 	for (const node of [...parent.childNodes]) {
 		const key = keyOf(node);
-		if (key !== null && keys.has(key)) known.set(key, node);
+		if (key !== null && keys.has(key)) existingByKey.set(key, node);
 		else if (key !== null) node.remove();
 	}
 	/** @type {Node | null} */
 	let next = parent.firstChild;
-	for (const node of wanted) {
+	for (const node of children) {
 		const key = keyOf(node);
-		const same = key !== null ? known.get(key) : next && keyOf(next) === null ? next : undefined;
-		if (!same || same.nodeName !== node.nodeName) {
+		const existing = key !== null ? existingByKey.get(key) : next && keyOf(next) === null ? next : undefined;
+		if (!existing || existing.nodeName !== node.nodeName) {
 			parent.insertBefore(node, next);
 			continue;
 		}
-		if (same === next) next = next.nextSibling;
-		else parent.insertBefore(same, next);
-		become(same, node);
+		if (existing === next) next = next.nextSibling;
+		else parent.insertBefore(existing, next);
+		patchNode(existing, node);
 	}
 	while (next) {
-		const rest = next.nextSibling;
+		const sibling = next.nextSibling;
 		parent.removeChild(next);
-		next = rest;
+		next = sibling;
 	}
 }
 
 /**
- * @param {Node} shown
- * @param {Node} wanted of the same kind
+ * Updates a node in place to match another node of the same type. The open attribute is left
+ * unchanged, so that a details element stays as the user has set it.
+ * @param {Node} current
+ * @param {Node} desired
  */
-function become(shown, wanted) {
-	if (!(shown instanceof Element) || !(wanted instanceof Element)) {
-		if (shown.nodeValue !== wanted.nodeValue) shown.nodeValue = wanted.nodeValue;
+function patchNode(current, desired) {
+	if (!(current instanceof Element) || !(desired instanceof Element)) {
+		if (current.nodeValue !== desired.nodeValue) current.nodeValue = desired.nodeValue;
 		return;
 	}
-	for (const { name } of [...shown.attributes]) {
-		if (!wanted.hasAttribute(name) && name !== 'open') shown.removeAttribute(name); // whoever opened it wants it open
+	for (const { name } of [...current.attributes]) {
+		if (!desired.hasAttribute(name) && name !== 'open') current.removeAttribute(name);
 	}
-	for (const { name, value } of wanted.attributes) {
-		if (shown.getAttribute(name) !== value && name !== 'open') shown.setAttribute(name, value);
+	for (const { name, value } of desired.attributes) {
+		if (current.getAttribute(name) !== value && name !== 'open') current.setAttribute(name, value);
 	}
-	for (const handler of handlers) {
-		const [now, then] = /** @type {[any, any]} */ ([shown, wanted]);
-		if (now[handler] !== then[handler]) now[handler] = then[handler];
+	for (const handler of handlerNames) {
+		const [target, source] = /** @type {[any, any]} */ ([current, desired]);
+		if (target[handler] !== source[handler]) target[handler] = source[handler];
 	}
-	update(shown, [...wanted.childNodes]);
+	patchChildren(current, [...desired.childNodes]);
 }

@@ -1,68 +1,82 @@
-// Writes numbers and times for people.
+// Formatting of numbers, durations and times.
 
 import { h } from './dom.js';
 
-const units = /** @type {const} */ ([['d', 86400], ['h', 3600], ['m', 60], ['s', 1]]);
+const units = /** @type {const} */ ([
+	['d', 86400],
+	['h', 3600],
+	['m', 60],
+	['s', 1],
+]);
 
 /**
- * A duration in two units at most.
+ * Formats a duration with at most two units.
  * @param {number} ms
  */
-export function duration(ms) {
+export function formatDuration(ms) {
 	if (ms < 1000) return `${Math.round(ms)}ms`;
 	if (ms < 10_000) return `${Math.floor(ms / 100) / 10}s`;
-	return whole(ms);
+	return formatWholeSeconds(ms);
 }
 
-/** @param {number} ms */
-function whole(ms) {
+/**
+ * Like formatDuration, but rounds down to whole seconds.
+ * @param {number} ms
+ */
+function formatWholeSeconds(ms) {
 	const seconds = Math.max(0, Math.floor(ms / 1000));
 	const first = units.findIndex(([, size]) => seconds >= size);
 	if (first < 0) return '0s';
-	return units.slice(first, first + 2).map(([unit, size], i) => [Math.floor(i ? (seconds % units[first][1]) / size : seconds / size), unit])
-		.filter(([n], i) => i === 0 || n).map((part) => part.join('')).join(' ');
+	return units
+		.slice(first, first + 2)
+		.map(([unit, size], i) => [Math.floor(i ? (seconds % units[first][1]) / size : seconds / size), unit])
+		.filter(([n], i) => i === 0 || n)
+		.map((part) => part.join(''))
+		.join(' ');
 }
 
 /**
- * How long ago something began, and it goes on.
+ * Renders a duration that keeps counting up. See updateElapsedTimes.
  * @param {number} ms
  */
-export const lasting = (ms) => h('span', { class: 'time', 'data-since': Math.round(Date.now() - ms) }, whole(ms));
+export const elapsedTime = (ms) =>
+	h('span', { class: 'time', 'data-since': Math.round(Date.now() - ms) }, formatWholeSeconds(ms));
 
-/** Writes anew what goes on. */
-export function tick() {
+/** Updates all elements that were created by elapsedTime. */
+export function updateElapsedTimes() {
 	for (const element of document.querySelectorAll('[data-since]')) {
-		const text = whole(Date.now() - Number(element.getAttribute('data-since')));
+		const text = formatWholeSeconds(Date.now() - Number(element.getAttribute('data-since')));
 		if (element.textContent !== text) element.textContent = text;
 	}
 }
 
-const numbers = new Intl.NumberFormat('en', { maximumFractionDigits: 1 });
+const numberFormat = new Intl.NumberFormat('en', { maximumFractionDigits: 1 });
 
 /** @param {number} n */
-export const number = (n) => numbers.format(n);
+export const formatNumber = (n) => numberFormat.format(n);
 
 /**
+ * Formats a count followed by a noun, such as "1 slot" or "2 slots".
  * @param {number} n
- * @param {string} one
- * @param {string} [many]
+ * @param {string} singular
+ * @param {string} [plural]
  */
-export const count = (n, one, many = one + 's') => `${number(n)} ${n === 1 ? one : many}`;
+export const pluralize = (n, singular, plural = singular + 's') => `${formatNumber(n)} ${n === 1 ? singular : plural}`;
 
 /** @param {number} n */
-export function bytes(n) {
+export function formatBytes(n) {
 	const names = ['bytes', 'KiB', 'MiB', 'GiB', 'TiB'];
 	const power = Math.min(names.length - 1, Math.floor(Math.log2(Math.max(n, 1)) / 10));
-	return `${number(n / 2 ** (10 * power))} ${names[power]}`;
+	return `${formatNumber(n / 2 ** (10 * power))} ${names[power]}`;
 }
 
 /**
- * The time of day, with the day if it is another one.
- * @param {Date} at
- * @param {boolean} [seconds]
+ * Formats the local time of day, preceded by the date unless it is today.
+ * @param {Date} date
+ * @param {boolean} [withSeconds]
  */
-export function clock(at, seconds = false) {
-	const time = at.toLocaleTimeString('en-GB', seconds ? {} : { hour: '2-digit', minute: '2-digit' });
-	const today = at.toDateString() === new Date().toDateString();
-	return today ? time : `${at.toLocaleDateString('en-GB', { day: 'numeric', month: 'short' })} ${time}`;
+export function formatTime(date, withSeconds = false) {
+	const time = date.toLocaleTimeString('en-GB', withSeconds ? {} : { hour: '2-digit', minute: '2-digit' });
+	const isToday = date.toDateString() === new Date().toDateString();
+	return isToday ? time : `${date.toLocaleDateString('en-GB', { day: 'numeric', month: 'short' })} ${time}`;
 }

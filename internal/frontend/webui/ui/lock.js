@@ -1,118 +1,201 @@
-// One lock: who holds it, who waits and why, and its past.
+// The detail view of a lock: its holders, queue and history.
 
-import { ask, lockPath, me } from './api.js';
-import { breakHold, broken } from './break.js';
-import { h, plain, user } from './dom.js';
-import { clock, count, duration, lasting, number } from './format.js';
-import { empty, part, path, person, table } from './parts.js';
-import { plots } from './plot.js';
+import { getJSON, getMe, lockPath } from './api.js';
+import { brokenTokens, showBreakDialog } from './break-dialog.js';
+import { renderCharts } from './chart.js';
+import { breadcrumbs, clientLabel, emptyState, renderIfAllowed, table } from './components.js';
+import { escapeInvisible, h, userText } from './dom.js';
+import { elapsedTime, formatDuration, formatNumber, formatTime, pluralize } from './format.js';
 
 /**
- * @typedef {import('../shapes').Lock} Lock
- * @typedef {import('../shapes').History} History
+ * @typedef {import('../types').Lock} Lock
+ * @typedef {import('../types').Holder} Holder
+ * @typedef {import('../types').History} History
  * @typedef {import('./dom.js').Child} Child
  */
 
-const pastFor = 15_000; // milliseconds after which the past is read again, for which all nodes are asked
+// The history is expensive to load, so it is cached for this many milliseconds, or until the
+// holders change.
+const historyMaxAge = 15_000;
 
 /**
  * @param {string} name
- * @returns {import('./follow.js').View}
+ * @returns {import('./refresh.js').View}
  */
-export function lock(name) {
-	/** @type {{ of: string, at: number, parts: Child[] }} */
-	let past = { of: '', at: 0, parts: [] };
+export function lockView(name) {
+	/** @type {{ key: string, loadedAt: number, sections: Child[] }} */
+	let cache = { key: '', loadedAt: 0, sections: [] };
 	return {
-		title: plain(name),
+		title: escapeInvisible(name),
 		watch: { name },
 		async load(signal) {
 			/** @type {Lock} */
-			const l = await ask(lockPath(name), {}, signal);
-			const { rules, may = [] } = await me();
-			const mayBreak = !rules || may.some(({ verb, prefix }) => verb === 'break' && name.startsWith(prefix));
-			const holds = l.holders.map((x) => x.token + (x.ended ?? '')).join();
-			if (past.of !== holds || Date.now() - past.at > pastFor) {
-				const parts = await Promise.all([
-					part(ask('timeline', { name }, signal), (t) => plots(t, true)), part(ask(`${lockPath(name)}/history`, {}, signal), history, true),
+			const lock = await getJSON(lockPath(name), {}, signal);
+			const { rules, may: permissions = [] } = await getMe();
+			const canBreak =
+				!rules || permissions.some(({ verb, prefix }) => verb === 'break' && name.startsWith(prefix));
+			const key = lock.holders.map((holder) => holder.token + (holder.ended ?? '')).join();
+			if (cache.key !== key || Date.now() - cache.loadedAt > historyMaxAge) {
+				const sections = await Promise.all([
+					renderIfAllowed(getJSON('timeline', { name }, signal), (timeline) => renderCharts(timeline, true)),
+					renderIfAllowed(getJSON(`${lockPath(name)}/history`, {}, signal), renderHistory, true),
 				]);
-				past = { of: holds, at: Date.now(), parts: parts.flat() };
+				cache = { key, loadedAt: Date.now(), sections: sections.flat() };
 			}
+			const identities = lock.holders.map((holder) => escapeInvisible(holder.identity)).join(', ');
+			const state = lock.held ? `held by ${identities}` : 'free';
+			const screenReaderStatus = `${state}, ${formatNumber(lock.waiting)} waiting`;
 			return [
-				path(name.slice(0, name.lastIndexOf('/') + 1)),
-				h('h1', { tabindex: -1, class: name.length > 80 && 'long' }, user(name)),
-				h('p', { class: 'hidden', role: 'status' }, `${l.held ? `held by ${l.holders.map((x) => plain(x.identity)).join(', ')}` : 'free'}, ${number(l.waiting)} waiting`),
-				...why(l),
-				l.holders.length > 0 && holders(l, mayBreak),
-				l.waiting > 0 && queue(l),
-				...past.parts,
+				breadcrumbs(name.slice(0, name.lastIndexOf('/') + 1)),
+				h('h1', { tabindex: -1, class: name.length > 80 && 'long' }, userText(name)),
+				h('p', { class: 'sr-only', role: 'status' }, screenReaderStatus),
+				h('p', { class: 'lead' }, describeState(lock)),
+				renderWaitEstimate(lock),
+				lock.holders.length > 0 && renderHolders(lock, canBreak),
+				lock.waiting > 0 && renderQueue(lock),
+				...cache.sections,
 			];
 		},
 	};
 }
 
-/** @param {Lock} l */
-function why(l) {
-	const first = l.holders[0];
-	const { obstacle, text, expected_ms: expected, holds } = l.why;
+/** @param {Lock} lock */
+function describeState(lock) {
+	const first = lock.holders[0];
+	const { obstacle, text } = lock.why;
+	if (obstacle === 'none') return `${describeAvailability(lock)}. A request would be granted immediately.`;
+	if (obstacle !== 'held' || !first) return [userText(text), '.'];
 	return [
-		h('p', { class: 'lead' }, obstacle === 'none' ? free(l)
-			: obstacle !== 'held' || !first ? [user(text), '.'] : [
-				l.slots ? `All ${number(l.slots)} slots are taken, by ` : 'Held by ', person(first), ' for ', lasting(first.held_ms),
-				l.held > 1 && ` and ${number(l.held - 1)} more`, l.waiting ? `; ${number(l.waiting)} ${l.waiting === 1 ? 'waits' : 'wait'}.` : '. Nobody waits.',
-			]),
-		obstacle !== 'none' && holds > 0 && h('p', { class: 'note' }, expected ? `A request that came now would wait for about ${duration(expected)}, if holds take as long as the last ${number(holds)}.`
-			: `Nobody can tell how long a request would wait: it is held for longer than any of the last ${number(holds)} times.`),
+		lock.slots ? `All ${formatNumber(lock.slots)} slots are held by ` : 'Held by ',
+		clientLabel(first),
+		' for ',
+		elapsedTime(first.held_ms),
+		lock.held > 1 && ` and ${formatNumber(lock.held - 1)} more`,
+		lock.waiting ? `, with ${pluralize(lock.waiting, 'waiter')}.` : ', with no waiters.',
 	];
 }
 
-/** @param {Lock} l */
-function free(l) {
-	const what = l.slots ? `${number(l.slots - l.held)} of ${count(l.slots, 'slot')} free` : l.held ? 'There is room beside those who hold it' : 'It is free';
-	return `${what}: a request would be granted now.`;
+/** @param {Lock} lock */
+function describeAvailability(lock) {
+	if (lock.slots) return `${formatNumber(lock.slots - lock.held)} of ${pluralize(lock.slots, 'slot')} free`;
+	return lock.held ? 'The lock can accept more holders' : 'The lock is free';
+}
+
+/** @param {Lock} lock */
+function renderWaitEstimate(lock) {
+	const { obstacle, expected_ms: estimate, holds } = lock.why;
+	const sample = `the last ${pluralize(holds, 'hold')}`;
+	const text = estimate
+		? `Estimated wait for a new request: ${formatDuration(estimate)}, based on ${sample}.`
+		: `No wait estimate is available, because the current hold has lasted longer than each of ${sample}.`;
+	return obstacle !== 'none' && holds > 0 && h('p', { class: 'note' }, text);
 }
 
 /**
- * @param {Lock} l
- * @param {boolean} mayBreak
+ * @param {Lock} lock
+ * @param {boolean} canBreak
  */
-function holders(l, mayBreak) {
-	const unusual = l.holders.some((x) => x.mode !== 'exclusive');
-	return h('section', { 'aria-labelledby': 'holders' },
-		h('h2', { id: 'holders' }, l.held > 1 ? `${number(l.held)} holders` : 'Holder'),
-		table('Holders', [{ title: 'Who' }, unusual && { title: 'Mode', wide: true }, { title: 'Held for', number: true }, { title: 'Ends', wide: true },
-			{ title: 'Token', number: true, wide: true }, mayBreak && { title: 'Break', number: true, plain: true }],
-		l.holders.map((x) => ({
-			key: String(x.token),
-			cells: [[person(x), x.value && h('small', { class: 'value' }, user(x.value))], x.mode, lasting(x.held_ms), ends(x), String(x.token),
-				!x.ended && (broken.has(x.token) ? 'told to stop' : h('button', { type: 'button', class: 'quiet', 'aria-label': `Break the hold of ${plain(x.identity)}`, onclick: () => breakHold(l, x) }, 'Break…'))],
-		}))),
-		l.held > l.holders.length && h('p', { class: 'note' }, `These are the first ${number(l.holders.length)}.`));
+function renderHolders(lock, canBreak) {
+	const showMode = lock.holders.some((holder) => holder.mode !== 'exclusive');
+	const columns = [
+		{ title: 'Client' },
+		showMode && { title: 'Mode', wideOnly: true },
+		{ title: 'Held for', numeric: true },
+		{ title: 'Ends', wideOnly: true },
+		{ title: 'Token', numeric: true, wideOnly: true },
+		canBreak && { title: 'Break', numeric: true, hideTitle: true },
+	];
+	const rows = lock.holders.map((holder) => ({
+		key: String(holder.token),
+		cells: [
+			[clientLabel(holder), holder.value && h('small', { class: 'value' }, userText(holder.value))],
+			holder.mode,
+			elapsedTime(holder.held_ms),
+			describeEnd(holder),
+			String(holder.token),
+			!holder.ended && (brokenTokens.has(holder.token) ? 'break requested' : breakButton(lock, holder)),
+		],
+	}));
+	return h(
+		'section',
+		{ 'aria-labelledby': 'holders' },
+		h('h2', { id: 'holders' }, lock.held > 1 ? `${formatNumber(lock.held)} holders` : 'Holder'),
+		table('Holders', columns, rows),
+		lock.held > lock.holders.length &&
+			h('p', { class: 'note' }, `Showing the first ${formatNumber(lock.holders.length)}.`),
+	);
 }
 
-/** @param {import('../shapes').Holder} x */
-function ends(x) {
-	if (x.ended) return `${x.ended}; the lock stays taken for ${duration(x.left_ms ?? 0)}`;
-	return x.lease ? `in ${duration(x.left_ms ?? 0)}, unless renewed` : 'with its session';
+/**
+ * @param {Lock} lock
+ * @param {Holder} holder
+ */
+function breakButton(lock, holder) {
+	const label = `Break the hold of ${escapeInvisible(holder.identity)}`;
+	const onclick = () => showBreakDialog(lock, holder);
+	return h('button', { type: 'button', class: 'secondary', 'aria-label': label, onclick }, 'Break…');
 }
 
-/** @param {Lock} l */
-const queue = (l) => h('section', { 'aria-labelledby': 'queue' },
-	h('h2', { id: 'queue' }, 'Queue ', h('small', {}, count(l.waiting, 'request'))),
-	table('Requests that wait, the next one first', [{ title: 'Place' }, { title: 'Who' }, { title: 'Waits for', number: true }, { title: 'Gives up', wide: true }],
-		l.waiters.map((w, i) => ({
-			key: `${w.identity} ${w.host} ${w.pid} ${i}`, cells: [i + 1, person(w), lasting(w.waited_ms), w.left_ms ? `in ${duration(w.left_ms)}` : 'never'],
-		}))),
-	l.waiting > l.waiters.length && h('p', { class: 'note' }, `These are the first ${number(l.waiters.length)}.`));
+/** @param {Holder} holder */
+function describeEnd(holder) {
+	const remaining = formatDuration(holder.left_ms ?? 0);
+	if (holder.ended) return `${holder.ended}; lock-delay ends in ${remaining}`;
+	return holder.lease ? `in ${remaining}, unless renewed` : 'with its session';
+}
 
-/** @param {History} past */
-function history(past) {
-	const over = past.holds.filter((x) => x.ended).toReversed();
-	return h('section', { 'aria-labelledby': 'past' },
-		h('h2', { id: 'past' }, 'Who held it before'),
-		over.length === 0 ? empty(`This node remembers no hold that has ended since ${clock(new Date(past.since))}.`)
-			: table('Holds that have ended, the last one first', [{ title: 'Who' }, { title: 'From' }, { title: 'For', number: true }, { title: 'How it ended', wide: true }],
-				over.map((x) => ({
-					key: String(x.token),
-					cells: [person(x), clock(new Date(x.began), true), duration(Date.parse(x.ended ?? '') - Date.parse(x.began)), x.how ?? ''],
-				}))));
+/** @param {Lock} lock */
+function renderQueue(lock) {
+	const columns = [
+		{ title: 'Position' },
+		{ title: 'Client' },
+		{ title: 'Waiting for', numeric: true },
+		{ title: 'Timeout', wideOnly: true },
+	];
+	const rows = lock.waiters.map((waiter, i) => ({
+		key: `${waiter.identity} ${waiter.host} ${waiter.pid} ${i}`,
+		cells: [
+			i + 1,
+			clientLabel(waiter),
+			elapsedTime(waiter.waited_ms),
+			waiter.left_ms ? `in ${formatDuration(waiter.left_ms)}` : 'none',
+		],
+	}));
+	return h(
+		'section',
+		{ 'aria-labelledby': 'queue' },
+		h('h2', { id: 'queue' }, 'Queue ', h('small', {}, pluralize(lock.waiting, 'request'))),
+		table('Waiters in queue order', columns, rows),
+		lock.waiting > lock.waiters.length &&
+			h('p', { class: 'note' }, `Showing the first ${formatNumber(lock.waiters.length)}.`),
+	);
+}
+
+/** @param {History} history */
+function renderHistory(history) {
+	const columns = [
+		{ title: 'Client' },
+		{ title: 'Started' },
+		{ title: 'Duration', numeric: true },
+		{ title: 'End reason', wideOnly: true },
+	];
+	const rows = history.holds
+		.filter((hold) => hold.ended)
+		.toReversed()
+		.map((hold) => ({
+			key: String(hold.token),
+			cells: [
+				clientLabel(hold),
+				formatTime(new Date(hold.began), true),
+				formatDuration(Date.parse(hold.ended ?? '') - Date.parse(hold.began)),
+				hold.how ?? '',
+			],
+		}));
+	return h(
+		'section',
+		{ 'aria-labelledby': 'history' },
+		h('h2', { id: 'history' }, 'History'),
+		rows.length === 0
+			? emptyState(`This node has recorded no completed holds since ${formatTime(new Date(history.since))}.`)
+			: table('Completed holds, newest first', columns, rows),
+	);
 }

@@ -1,107 +1,160 @@
-// All locks, a page at a time: as a tree by prefix, or those that were searched for.
+// The paginated list of locks, either as a tree of name prefixes or as search results.
 
-import { Refusal, ask, me } from './api.js';
-import { h, plain, user } from './dom.js';
-import { lasting, number } from './format.js';
-import { command, empty, lockLink, path, person, table, treeAddress } from './parts.js';
+import { ApiError, getJSON, getMe } from './api.js';
+import { breadcrumbs, clientLabel, emptyState, lockLink, table, treeURL } from './components.js';
+import { escapeInvisible, h, userText } from './dom.js';
+import { elapsedTime, formatNumber } from './format.js';
 
-/** @typedef {import('../shapes').Locks} Locks */
+/** @typedef {import('../types').Locks} Locks */
 
-const limit = 100;
+const pageSize = 100;
 
-// What one can search by, and how the API calls it.
-const searches = /** @type {const} */ ([
-	['name', 'prefix', 'by name', 'No lock in use has a name that begins so.'], ['holder', 'held_by', 'by holder', 'Nobody whose name contains this holds a lock.'],
-	['host', 'held_on', 'by host', 'Nobody holds a lock from a host with this name.'],
+// The id of a search mode appears in the page's URL, and param is the query parameter of the API.
+const searchModes = [
+	{ id: 'name', param: 'prefix', label: 'by name', emptyText: 'No active locks match this prefix.' },
+	{ id: 'holder', param: 'held_by', label: 'by holder', emptyText: 'No locks have a matching holder.' },
+	{ id: 'host', param: 'held_on', label: 'by host', emptyText: 'No locks are held on this host.' },
+];
+const ageFilters = /** @type {const} */ ([
+	['', 'any time'],
+	['10m', '10m+'],
+	['1h', '1h+'],
+	['24h', '1d+'],
 ]);
-const ages = /** @type {const} */ ([['', 'any time'], ['10m', '10m+'], ['1h', '1h+'], ['24h', '1d+']]);
-
-/** @param {Record<string, string>} given */
-const address = (given) => `#/locks?${new URLSearchParams(Object.entries(given).filter(([, value]) => value))}`;
 
 /**
- * @param {URLSearchParams} given
- * @returns {import('./follow.js').View}
+ * Returns the URL of this view. Empty parameters are omitted.
+ * @param {Record<string, string>} params
  */
-export function locks(given) {
-	const words = given.get('find') ?? '';
-	const by = searches.find(([name]) => name === given.get('by')) ?? searches[0];
-	const prefix = words ? (by[0] === 'name' ? words : '') : (given.get('in') ?? '');
-	const older = words ? '' : (given.get('for') ?? '');
-	const after = given.get('after') ?? '';
-	const selected = Boolean(older || (words && by[0] !== 'name'));
+const listURL = (params) => `#/locks?${new URLSearchParams(Object.entries(params).filter(([, value]) => value))}`;
+
+/**
+ * @param {URLSearchParams} params
+ * @returns {import('./refresh.js').View}
+ */
+export function lockListView(params) {
+	const search = params.get('find') ?? '';
+	const mode = searchModes.find(({ id }) => id === params.get('by')) ?? searchModes[0];
+	const prefix = search ? (mode.id === 'name' ? search : '') : (params.get('in') ?? '');
+	const minAge = search ? '' : (params.get('for') ?? '');
+	const after = params.get('after') ?? '';
+	const filterByHolder = Boolean(minAge || (search && mode.id !== 'name'));
 	/** @type {Record<string, string>} */
-	const here = words ? { find: words, by: by[0] } : { in: prefix, for: older };
+	const baseParams = search ? { find: search, by: mode.id } : { in: prefix, for: minAge };
+	const query = {
+		limit: pageSize,
+		prefix: prefix || undefined,
+		after: after || undefined,
+		delimiter: search || filterByHolder ? undefined : '/',
+		held_for: minAge || undefined,
+		[mode.param]: search || prefix || undefined,
+	};
+	const renderEmpty = () => {
+		if (search) return emptyState(mode.emptyText);
+		if (minAge || prefix)
+			return emptyState('No locks match. A lock is listed only while it has holders or waiters.');
+		return emptyState('No locks are held. Try: ', h('code', {}, 'lockd lock demo -- sleep 60'));
+	};
 	return {
-		title: words ? `Search: ${plain(words)}` : prefix ? `Locks in ${plain(prefix)}` : 'Locks',
+		title: search ? `Search: ${escapeInvisible(search)}` : prefix ? `Locks in ${escapeInvisible(prefix)}` : 'Locks',
 		watch: { prefix },
-		least: 2000, // a list that never rests cannot be read
+		minInterval: 2000, // a list that changes constantly is hard to read
 		async load(signal) {
 			/** @type {Locks} */
-			const found = await ask('locks', {
-				limit, prefix: prefix || undefined, after: after || undefined, delimiter: words || selected ? undefined : '/', held_for: older || undefined,
-				[by[1]]: words || prefix || undefined,
-			}, signal).catch((e) => (prefix ? Promise.reject(e) : allowed(e)));
-			const none = !found.locks.length && !found.groups?.length;
+			const page = await getJSON('locks', query, signal).catch((e) =>
+				prefix ? Promise.reject(e) : listAllowedPrefixes(e),
+			);
+			const isEmpty = !page.locks.length && !page.groups?.length;
 			return [
-				h('h1', { tabindex: -1 }, words ? ['Locks: ', user(words)] : 'Locks'),
-				!words && path(prefix),
-				words ? choice('Search', searches.map(([name, , title]) => [title, address({ find: words, by: name }), name === by[0]]))
-					: choice('Held for', ages.map(([age, title]) => [title, address({ ...here, for: age }), age === older])),
-				none ? nothing(words ? by[3] : older || prefix ? 'No lock is like that now. Locks are listed while somebody holds them or waits for them.' : '') : list(found, words ? '' : prefix, selected),
-				(after || found.next) && h('nav', { class: 'pages', 'aria-label': 'Pages' },
-					after && h('a', { href: address(here) }, 'First page'), found.next && h('a', { href: address({ ...here, after: found.next }), rel: 'next' }, 'Next page')),
+				h('h1', { tabindex: -1 }, search ? ['Locks: ', userText(search)] : 'Locks'),
+				!search && breadcrumbs(prefix),
+				search
+					? filterBar(
+							'Search',
+							searchModes.map(({ id, label }) => [
+								label,
+								listURL({ find: search, by: id }),
+								id === mode.id,
+							]),
+						)
+					: filterBar(
+							'Held for',
+							ageFilters.map(([age, label]) => [
+								label,
+								listURL({ ...baseParams, for: age }),
+								age === minAge,
+							]),
+						),
+				isEmpty ? renderEmpty() : renderLockTable(page, search ? '' : prefix, filterByHolder),
+				(after || page.next) &&
+					h(
+						'nav',
+						{ class: 'pagination', 'aria-label': 'Pages' },
+						after && h('a', { href: listURL(baseParams) }, 'First page'),
+						page.next &&
+							h('a', { href: listURL({ ...baseParams, after: page.next }), rel: 'next' }, 'Next page'),
+					),
 			];
 		},
 	};
 }
 
 /**
- * Returns the parts of the tree that somebody may see who may not see all of it.
- * @param {Error} problem
+ * Handles a 403 response for the root of the tree by listing the prefixes that the user may read.
+ * Rethrows the error if it has another status, or if there are no such prefixes.
+ * @param {Error} error
  * @returns {Promise<Locks>}
  */
-async function allowed(problem) {
-	if (!(problem instanceof Refusal) || problem.status !== 403) throw problem;
-	const { may = [] } = await me();
-	const groups = [...new Set(may.map((m) => m.prefix).filter(Boolean))].sort();
-	if (!groups.length) throw problem;
+async function listAllowedPrefixes(error) {
+	if (!(error instanceof ApiError) || error.status !== 403) throw error;
+	const { may: permissions = [] } = await getMe();
+	const groups = [...new Set(permissions.map((p) => p.prefix).filter(Boolean))].sort();
+	if (!groups.length) throw error;
 	return { locks: [], groups };
 }
 
 /**
  * @param {string} title
- * @param {[title: string, address: string, chosen: boolean][]} links
+ * @param {[label: string, href: string, selected: boolean][]} links
  */
-const choice = (title, links) => h('nav', { class: 'choice', 'aria-label': title }, h('span', {}, title),
-	links.map(([text, href, chosen]) => h('a', { href, 'aria-current': chosen && 'true' }, text)));
+const filterBar = (title, links) =>
+	h(
+		'nav',
+		{ class: 'filters', 'aria-label': title },
+		h('span', {}, title),
+		links.map(([label, href, selected]) => h('a', { href, 'aria-current': selected && 'true' }, label)),
+	);
 
 /**
- * @param {Locks} found
- * @param {string} prefix
- * @param {boolean} selected by their holders, of whom is told then
+ * @param {Locks} page
+ * @param {string} prefix Common prefix to omit from the names.
+ * @param {boolean} showHolder Whether the page was filtered by holder and so includes holder details.
  */
-function list(found, prefix, selected) {
-	const groups = (found.groups ?? []).map((name) => ({
-		key: `group ${name}`, cells: [h('a', { href: treeAddress(name), class: 'name group' }, user(name.slice(prefix.length))), '', '', ''],
+function renderLockTable(page, prefix, showHolder) {
+	const columns = [
+		{ title: 'Name' },
+		{ title: showHolder ? 'Held by' : 'State' },
+		showHolder && { title: 'Held for', numeric: true },
+		{ title: 'Waiting', numeric: true },
+	];
+	const groupRows = (page.groups ?? []).map((name) => ({
+		key: `group ${name}`,
+		cells: [h('a', { href: treeURL(name), class: 'name group' }, userText(name.slice(prefix.length))), '', '', ''],
 	}));
-	return table('Locks', [{ title: 'Name' }, selected ? { title: 'Held by' } : { title: 'State' }, selected && { title: 'For', number: true }, { title: 'Waiting', number: true }], [
-		...groups,
-		...found.locks.map((l) => ({
-			key: `lock ${l.name}`,
-			cells: [
-				lockLink(l.name, prefix), selected ? person({ identity: '', host: '', pid: 0, ...l }) : held(l), selected && lasting(l.held_ms ?? 0),
-				l.waiting ? h('span', { class: 'waits' }, number(l.waiting)) : '–',
-			],
-		})),
-	]);
+	const lockRows = page.locks.map((lock) => ({
+		key: `lock ${lock.name}`,
+		cells: [
+			lockLink(lock.name, prefix),
+			showHolder ? clientLabel({ identity: '', host: '', pid: 0, ...lock }) : describeState(lock),
+			showHolder && elapsedTime(lock.held_ms ?? 0),
+			lock.waiting ? h('span', { class: 'waiter-count' }, formatNumber(lock.waiting)) : '–',
+		],
+	}));
+	return table('Locks', columns, [...groupRows, ...lockRows]);
 }
 
-/** @param {import('../shapes').Summary} l */
-function held(l) {
-	if (l.slots) return `${number(l.held)} of ${number(l.slots)} slots`;
-	return l.held > 1 ? `held by ${number(l.held)}` : l.held ? 'held' : 'free';
+/** @param {import('../types').Summary} lock */
+function describeState(lock) {
+	if (lock.slots) return `${formatNumber(lock.held)} of ${formatNumber(lock.slots)} slots`;
+	return lock.held > 1 ? `${formatNumber(lock.held)} holders` : lock.held ? 'held' : 'free';
 }
-
-/** @param {string} why empty: there is no lock at all */
-const nothing = (why) => (why ? empty(why) : empty('Nobody holds a lock. Try: ', command('lockd lock demo -- sleep 60')));

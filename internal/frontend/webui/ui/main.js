@@ -1,161 +1,202 @@
-// Starts the page: its addresses, the search, and who looks at it.
+// Entry point of the web UI: routing, search and sign-in.
 
-import { Refusal, hasCredential, keepCredential } from './api.js';
-import { h, update, user } from './dom.js';
-import { follow } from './follow.js';
-import { clock, tick } from './format.js';
-import { lock } from './lock.js';
-import { locks } from './locks.js';
-import { overview } from './overview.js';
-import { sessions } from './sessions.js';
+import { ApiError, hasCredential, setCredential } from './api.js';
+import { h, patchChildren, userText } from './dom.js';
+import { formatTime, updateElapsedTimes } from './format.js';
+import { lockView } from './lock.js';
+import { lockListView } from './locks.js';
+import { overviewView } from './overview.js';
+import { refreshLoop } from './refresh.js';
+import { sessionsView } from './sessions.js';
 
 /** @param {string} id */
-const element = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
-const main = element('main');
-const state = element('state'); // why what is shown may be old
-const find = /** @type {HTMLInputElement} */ (element('find'));
+const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
+const main = byId('main');
+const staleWarning = byId('stale');
+const searchInput = /** @type {HTMLInputElement} */ (byId('search-input'));
 
-let leave = new AbortController(); // the view that is shown
-const failed = 'lockd'; // title of a view that could not be read
-let moved = false; // by a link, since the page was opened
+const errorTitle = 'lockd'; // document title if a view fails to load
+
+let viewController = new AbortController(); // stops the current view
+let hasNavigated = false; // whether the route has changed since the page was loaded
 /** @type {ReturnType<typeof setTimeout> | undefined} */
-let typing;
+let searchTimer;
 
 /**
- * Returns the view at an address: what stands behind the #.
- * @param {string} address
+ * Returns the view for a route, which is the URL fragment without the #.
+ * @param {string} route
  */
-function viewAt(address) {
-	const [path, query = ''] = address.split('?');
-	const given = new URLSearchParams(query);
-	if (path === '/locks') return locks(given);
-	if (path === '/sessions') return sessions(given);
+function resolveRoute(route) {
+	const [path, query = ''] = route.split('?');
+	const params = new URLSearchParams(query);
+	if (path === '/locks') return lockListView(params);
+	if (path === '/sessions') return sessionsView(params);
 	const name = /^\/lock\/([^/]+)$/.exec(path)?.[1];
-	return name === undefined ? overview() : lock(decodeURIComponent(name));
+	return name === undefined ? overviewView() : lockView(decodeURIComponent(name));
 }
 
-/** Shows the view at the address of the page, until it changes. */
-async function go() {
-	leave.abort();
-	const { signal } = (leave = new AbortController());
-	const address = location.hash.slice(1) || '/';
-	mark(address);
+/** Renders the view for the current URL, and refreshes it until the URL changes. */
+async function renderRoute() {
+	viewController.abort();
+	viewController = new AbortController();
+	const { signal } = viewController;
+	const route = location.hash.slice(1) || '/';
+	updateHeader(route);
 	main.setAttribute('aria-busy', 'true');
 	document.querySelector('dialog')?.close();
-	element('notice').textContent = '';
-	state.textContent = '';
-	let title = ''; // of what is shown
-	let read = ''; // when that was
+	byId('notice').textContent = '';
+	staleWarning.textContent = '';
+	let currentTitle = '';
+	let lastUpdated = '';
 	/**
-	 * @param {import('./dom.js').Child[]} parts
-	 * @param {string} as
+	 * @param {import('./dom.js').Child[]} children
+	 * @param {string} title
 	 */
-	const put = (parts, as) => {
-		const nodes = parts.filter((x) => x instanceof Node);
-		if (as === title) update(main, nodes);
-		else show(nodes, as);
-		title = as;
+	const render = (children, title) => {
+		const nodes = children.filter((child) => child instanceof Node);
+		if (title === currentTitle) patchChildren(main, nodes);
+		else replaceView(nodes, title);
+		currentTitle = title;
 	};
-	/** @param {Error} problem */
-	const fail = (problem) => {
-		if (problem instanceof Refusal && problem.status === 401) signIn(problem.message);
-		else if (title && title !== failed) state.replaceChildren(`This is from ${read}. `, user(problem.message)); // it is still worth a look
-		else put([h('h1', { tabindex: -1 }, 'This cannot be shown'), h('p', { class: 'refused' }, user(problem.message))], failed);
+	/** @param {Error} error */
+	const onError = (error) => {
+		if (error instanceof ApiError && error.status === 401) {
+			showSignIn(error.message);
+		} else if (currentTitle && currentTitle !== errorTitle) {
+			// Keep the stale data visible.
+			staleWarning.replaceChildren(`Last updated at ${lastUpdated}. `, userText(error.message));
+		} else {
+			const heading = h('h1', { tabindex: -1 }, 'Unable to load this page');
+			render([heading, h('p', { class: 'error' }, userText(error.message))], errorTitle);
+		}
 	};
-	/** @type {import('./follow.js').View} */
+	/** @type {import('./refresh.js').View} */
 	let view;
 	try {
-		view = viewAt(address);
+		view = resolveRoute(route);
 	} catch {
-		fail(new Error('The address of this page is broken.'));
+		onError(new Error('The URL is invalid.'));
 		return;
 	}
-	await follow(view, signal, (parts) => {
-		state.textContent = '';
-		read = clock(new Date(), true);
-		put(parts, `${view.title} · lockd`);
-	}, fail);
+	/** @param {import('./dom.js').Child[]} children */
+	const onLoad = (children) => {
+		staleWarning.textContent = '';
+		lastUpdated = formatTime(new Date(), true);
+		render(children, `${view.title} · lockd`);
+	};
+	await refreshLoop(view, signal, onLoad, onError);
 }
 
 /**
- * Shows another view. Whoever came by a link is taken to its beginning, whoever types a search is not.
+ * Replaces the content of the page. After a navigation, it also scrolls to the top and focuses the
+ * heading, unless the user is typing in the search box.
  * @param {Node[]} nodes
  * @param {string} title
  */
-function show(nodes, title) {
+function replaceView(nodes, title) {
 	main.replaceChildren(...nodes);
 	main.removeAttribute('aria-busy');
 	document.title = title;
-	if (moved && document.activeElement !== find) {
+	if (hasNavigated && document.activeElement !== searchInput) {
 		main.querySelector('h1')?.focus({ preventScroll: true });
 		scrollTo(0, 0);
 	}
 }
 
 /**
- * Marks in the head of the page where one is.
- * @param {string} address
+ * Highlights the navigation link for a route, and copies the route's search text to the search box.
+ * @param {string} route
  */
-function mark(address) {
+function updateHeader(route) {
 	for (const link of document.querySelectorAll('header nav a')) {
-		if (address.startsWith(link.getAttribute('data-for') ?? '/ ') || link.getAttribute('href') === `#${address}`) link.setAttribute('aria-current', 'page');
+		const prefix = link.getAttribute('data-route-prefix') ?? '/ ';
+		if (route.startsWith(prefix) || link.getAttribute('href') === `#${route}`)
+			link.setAttribute('aria-current', 'page');
 		else link.removeAttribute('aria-current');
 	}
-	if (document.activeElement !== find) find.value = new URLSearchParams(address.split('?')[1]).get('find') ?? '';
+	if (document.activeElement !== searchInput) {
+		searchInput.value = new URLSearchParams(route.split('?')[1]).get('find') ?? '';
+	}
 }
 
 /**
- * Asks who looks at the page.
- * @param {string} why
+ * Shows the sign-in form.
+ * @param {string} reason The server's authentication error.
  */
-function signIn(why) {
-	leave.abort();
-	const credential = h('input', { id: 'credential', type: 'password', autocomplete: 'current-password', required: true });
-	show([h('form', {
-		class: 'sign-in',
-		onsubmit: (/** @type {SubmitEvent} */ e) => { e.preventDefault(); become(credential.value); },
-	}, h('h1', { tabindex: -1 }, 'Who are you?'), h('p', { class: hasCredential() && 'refused' }, user(why)),
-	h('label', { for: 'credential' }, 'Credential'), credential,
-	h('p', { class: 'note' }, 'The text of your credential file. It is forgotten when you close this tab.'),
-	h('div', { class: 'buttons' }, h('button', { type: 'submit' }, 'Sign in')))], 'Sign in · lockd');
+function showSignIn(reason) {
+	viewController.abort();
+	const credential = h('input', {
+		id: 'credential',
+		type: 'password',
+		autocomplete: 'current-password',
+		required: true,
+	});
+	/** @param {SubmitEvent} e */
+	const onsubmit = (e) => {
+		e.preventDefault();
+		switchUser(credential.value);
+	};
+	const form = h(
+		'form',
+		{ class: 'sign-in', onsubmit },
+		h('h1', { tabindex: -1 }, 'Sign in'),
+		h('p', { class: hasCredential() && 'error' }, userText(reason)),
+		h('label', { for: 'credential' }, 'Credential'),
+		credential,
+		h('p', { class: 'note' }, 'Paste the contents of your credential file. It is stored until you close this tab.'),
+		h('div', { class: 'buttons' }, h('button', { type: 'submit' }, 'Sign in')),
+	);
+	replaceView([form], 'Sign in · lockd');
 	credential.focus();
 }
 
-/** @param {string} credential empty: nobody */
-function become(credential) {
-	keepCredential(credential.trim());
-	element('leave').hidden = !hasCredential();
-	go();
+/**
+ * Reloads the view with another credential. An empty string signs the user out.
+ * @param {string} credential
+ */
+function switchUser(credential) {
+	setCredential(credential.trim());
+	byId('sign-out').hidden = !hasCredential();
+	renderRoute();
 }
 
-/** Searches for what is typed. */
+/** Navigates to the results for the text in the search box. */
 function search() {
-	const words = find.value;
-	const address = words ? `#/locks?${new URLSearchParams({ find: words })}` : '#/locks';
-	if (location.hash === address) return;
-	if (location.hash.startsWith('#/locks?find=')) location.replace(address); // one step back leads out of the search
-	else location.hash = address;
+	const text = searchInput.value;
+	const hash = text ? `#/locks?${new URLSearchParams({ find: text })}` : '#/locks';
+	if (location.hash === hash) return;
+	// A search uses a single history entry, so that the Back button leaves it in one step.
+	if (location.hash.startsWith('#/locks?find=')) location.replace(hash);
+	else location.hash = hash;
 }
 
 addEventListener('hashchange', () => {
-	if (document.activeElement !== find) clearTimeout(typing); // a late search would lead away from the link that was clicked
-	moved = true;
-	go();
+	// Cancel a pending search, which would navigate away from the link that the user has clicked.
+	if (document.activeElement !== searchInput) clearTimeout(searchTimer);
+	hasNavigated = true;
+	renderRoute();
 });
 addEventListener('keydown', (e) => {
-	if (e.key !== '/' || e.ctrlKey || e.metaKey || e.altKey || /** @type {Element} */ (e.target).closest('input, select, dialog')) return;
+	if (e.key !== '/' || e.ctrlKey || e.metaKey || e.altKey) return;
+	if (/** @type {Element} */ (e.target).closest('input, select, dialog')) return;
 	e.preventDefault();
-	find.select();
+	searchInput.select();
 });
-find.addEventListener('input', () => { clearTimeout(typing); typing = setTimeout(search, 200); });
-element('search').addEventListener('submit', (e) => {
+searchInput.addEventListener('input', () => {
+	clearTimeout(searchTimer);
+	searchTimer = setTimeout(search, 200);
+});
+byId('search').addEventListener('submit', (e) => {
 	e.preventDefault();
-	clearTimeout(typing);
+	clearTimeout(searchTimer);
 	search();
 	main.focus();
 });
-element('skip').addEventListener('click', (e) => { e.preventDefault(); main.focus(); });
-element('leave').addEventListener('click', () => become(''));
-element('leave').hidden = !hasCredential();
-setInterval(tick, 1000);
-go();
+byId('skip').addEventListener('click', (e) => {
+	e.preventDefault();
+	main.focus();
+});
+byId('sign-out').addEventListener('click', () => switchUser(''));
+byId('sign-out').hidden = !hasCredential();
+setInterval(updateElapsedTimes, 1000);
+renderRoute();

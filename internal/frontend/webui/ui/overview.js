@@ -1,40 +1,64 @@
-// The cluster on one page: how it is, and what is waited for.
+// The overview: cluster health, recent activity and the most contended locks.
 
-import { ask } from './api.js';
-import { health, nodes } from './cluster.js';
+import { getJSON } from './api.js';
+import { renderCharts } from './chart.js';
+import { renderHealth, renderNodes } from './cluster.js';
+import { clientLabel, emptyState, lockLink, renderIfAllowed, table } from './components.js';
 import { h } from './dom.js';
-import { duration, lasting, number } from './format.js';
-import { empty, lockLink, part, person, table } from './parts.js';
-import { plots } from './plot.js';
+import { elapsedTime, formatDuration, formatNumber } from './format.js';
 
-/** @typedef {import('../shapes').Top} Top */
+/** @typedef {import('../types').Top} Top */
 
-/** @returns {import('./follow.js').View} */
-export const overview = () => ({
+/** @returns {import('./refresh.js').View} */
+export const overviewView = () => ({
 	title: 'Overview',
 	async load(signal) {
-		const cluster = ask('cluster', {}, signal);
-		const parts = await Promise.all([
-			part(cluster, health),
-			part(ask('timeline', {}, signal), (t) => plots(t, false)),
-			part(ask('top', { limit: 10 }, signal), contended, true),
-			part(cluster, nodes),
+		const cluster = getJSON('cluster', {}, signal);
+		const sections = await Promise.all([
+			renderIfAllowed(cluster, renderHealth),
+			renderIfAllowed(getJSON('timeline', {}, signal), (timeline) => renderCharts(timeline, false)),
+			renderIfAllowed(getJSON('top', { limit: 10 }, signal), renderContention, true),
+			renderIfAllowed(cluster, renderNodes),
 		]);
-		return parts.flat();
+		return sections.flat();
 	},
 });
 
 /** @param {Top} top */
-function contended(top) {
-	const within = duration(Math.ceil(top.window_ms / 60_000) * 60_000);
-	return h('section', { 'aria-labelledby': 'contended' },
-		h('h2', { id: 'contended' }, 'Most waited for ', h('small', {}, `in the last ${within}`)),
-		top.locks.length === 0 ? empty('Nobody has waited for a lock. ', h('a', { href: '#/locks' }, 'See all locks')) : table('Locks that were waited for most',
-			[{ title: 'Lock' }, { title: 'Waited', number: true }, { title: 'Waiting now', number: true }, { title: 'Longest', number: true, wide: true },
-				{ title: 'Granted', number: true, wide: true }, { title: 'Held by', wide: true }],
-			top.locks.map((l) => ({
-				key: l.name,
-				cells: [lockLink(l.name), duration(l.waited_ms), l.waiting ? h('span', { class: 'waits' }, number(l.waiting)) : '–', duration(l.longest_ms),
-					number(l.granted), l.held ? [person(l), ' for ', lasting(l.held_ms), l.held > 1 && `, and ${number(l.held - 1)} more`] : 'nobody'],
-			}))));
+function renderContention(top) {
+	const period = formatDuration(Math.ceil(top.window_ms / 60_000) * 60_000);
+	const columns = [
+		{ title: 'Lock' },
+		{ title: 'Total wait', numeric: true },
+		{ title: 'Waiting now', numeric: true },
+		{ title: 'Longest wait', numeric: true, wideOnly: true },
+		{ title: 'Grants', numeric: true, wideOnly: true },
+		{ title: 'Held by', wideOnly: true },
+	];
+	const rows = top.locks.map((lock) => ({
+		key: lock.name,
+		cells: [
+			lockLink(lock.name),
+			formatDuration(lock.waited_ms),
+			lock.waiting ? h('span', { class: 'waiter-count' }, formatNumber(lock.waiting)) : '–',
+			formatDuration(lock.longest_ms),
+			formatNumber(lock.granted),
+			lock.held
+				? [
+						clientLabel(lock),
+						' for ',
+						elapsedTime(lock.held_ms),
+						lock.held > 1 && `, and ${formatNumber(lock.held - 1)} more`,
+					]
+				: '–',
+		],
+	}));
+	return h(
+		'section',
+		{ 'aria-labelledby': 'contended' },
+		h('h2', { id: 'contended' }, 'Most contended locks ', h('small', {}, `in the last ${period}`)),
+		rows.length === 0
+			? emptyState('No requests have had to wait. ', h('a', { href: '#/locks' }, 'View all locks'))
+			: table('Most contended locks', columns, rows),
+	);
 }

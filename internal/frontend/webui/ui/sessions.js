@@ -1,38 +1,80 @@
-// The clients that the cluster knows, by the host on which they run.
+// The list of client sessions, grouped by host.
 
-import { ask } from './api.js';
-import { h, user } from './dom.js';
-import { count, duration } from './format.js';
-import { command, empty, table } from './parts.js';
+import { getJSON } from './api.js';
+import { emptyState, table } from './components.js';
+import { h, userText } from './dom.js';
+import { formatDuration, pluralize } from './format.js';
 
-/** @typedef {import('../shapes').Sessions} Sessions */
-
-const limit = 1000;
-const fewHosts = 5; // are shown with all their sessions
+const pageSize = 1000;
+const maxExpandedHosts = 5; // with more hosts than this, all groups start collapsed
 
 /**
- * @param {URLSearchParams} given
- * @returns {import('./follow.js').View}
+ * @param {URLSearchParams} params
+ * @returns {import('./refresh.js').View}
  */
-export const sessions = (given) => ({
+export const sessionsView = (params) => ({
 	title: 'Sessions',
 	async load(signal) {
-		const after = given.get('after') ?? undefined;
-		/** @type {Sessions} */
-		const found = await ask('sessions', { limit, after }, signal);
-		const hosts = [...Map.groupBy(found.sessions, (s) => s.host)].sort(([a, x], [b, y]) => y.length - x.length || (a < b ? -1 : 1));
+		const after = params.get('after') ?? undefined;
+		/** @type {import('../types').Sessions} */
+		const page = await getJSON('sessions', { limit: pageSize, after }, signal);
+		// Sort the hosts by number of sessions, then by name.
+		const hosts = [...Map.groupBy(page.sessions, (s) => s.host)].sort(
+			([hostA, a], [hostB, b]) => b.length - a.length || (hostA < hostB ? -1 : 1),
+		);
 		return [
 			h('h1', { tabindex: -1 }, 'Sessions'),
-			h('p', { class: 'lead' }, 'A session keeps the locks of one client. It ends when the cluster has not heard of the client for its TTL.'),
-			hosts.length === 0 && empty('No client is connected. Try: ', command('lockd lock demo -- sleep 60')),
-			...hosts.map(([host, all]) => h('details', { class: 'host', 'data-key': host, open: hosts.length <= fewHosts },
-				h('summary', {}, h('strong', {}, host ? user(host) : 'host not known'), ' ', h('span', {}, count(all.length, 'session'))),
-				host && h('p', { class: 'note' }, h('a', { href: `#/locks?${new URLSearchParams({ find: host, by: 'host' })}` }, 'Locks held on this host')),
-				table(`Sessions on ${host}`, [{ title: 'Client' }, { title: 'Pid', number: true }, { title: 'TTL', number: true }, { title: 'Session', wide: true }],
-					all.map((s) => ({ key: s.id, cells: [user(s.identity), s.pid || '–', duration(s.ttl_ms), h('code', {}, s.id)] }))))),
-			(after || found.next) && h('nav', { class: 'pages', 'aria-label': 'Pages' },
-				after && h('a', { href: '#/sessions' }, 'First page'),
-				found.next && h('a', { href: `#/sessions?${new URLSearchParams({ after: String(found.next) })}`, rel: 'next' }, 'Next page')),
+			h(
+				'p',
+				{ class: 'lead' },
+				"A session owns a client's locks. It expires if no keepalive arrives within its TTL.",
+			),
+			hosts.length === 0 && emptyState('No active sessions. Try: ', h('code', {}, 'lockd lock demo -- sleep 60')),
+			...hosts.map(([host, sessions]) => renderHost(host, sessions, hosts.length <= maxExpandedHosts)),
+			(after || page.next) &&
+				h(
+					'nav',
+					{ class: 'pagination', 'aria-label': 'Pages' },
+					after && h('a', { href: '#/sessions' }, 'First page'),
+					page.next &&
+						h(
+							'a',
+							{ href: `#/sessions?${new URLSearchParams({ after: String(page.next) })}`, rel: 'next' },
+							'Next page',
+						),
+				),
 		];
 	},
 });
+
+/**
+ * @param {string} host
+ * @param {import('../types').Session[]} sessions
+ * @param {boolean} expanded
+ */
+function renderHost(host, sessions, expanded) {
+	const locksURL = `#/locks?${new URLSearchParams({ find: host, by: 'host' })}`;
+	const columns = [
+		{ title: 'Client' },
+		{ title: 'PID', numeric: true },
+		{ title: 'TTL', numeric: true },
+		{ title: 'Session', wideOnly: true },
+	];
+	const rows = sessions.map((s) => ({
+		key: s.id,
+		cells: [userText(s.identity), s.pid || '–', formatDuration(s.ttl_ms), h('code', {}, s.id)],
+	}));
+	return h(
+		'details',
+		{ class: 'host', 'data-key': host, open: expanded },
+		h(
+			'summary',
+			{},
+			h('strong', {}, host ? userText(host) : 'Unknown host'),
+			' ',
+			h('span', {}, pluralize(sessions.length, 'session')),
+		),
+		host && h('p', { class: 'note' }, h('a', { href: locksURL }, 'Locks held on this host')),
+		table(`Sessions on ${host}`, columns, rows),
+	);
+}

@@ -1,6 +1,6 @@
-// What the JSON API answers, as far as the page reads it.
+// Response types of the JSON API. Only the fields that the web UI uses are declared.
 
-export interface Person {
+export interface ClientInfo {
   identity: string;
   host: string;
   pid: number;
@@ -14,17 +14,17 @@ export interface Summary {
   newest_token: number;
 }
 
-export interface Held extends Summary, Person {
+export interface HeldSummary extends Summary, ClientInfo {
   held_ms: number;
 }
 
 export interface Locks {
-  locks: (Summary & Partial<Held>)[];
+  locks: (Summary & Partial<HeldSummary>)[];
   groups?: string[];
   next?: string;
 }
 
-export interface Holder extends Person {
+export interface Holder extends ClientInfo {
   mode: string;
   token: number;
   held_ms: number;
@@ -35,7 +35,7 @@ export interface Holder extends Person {
   value?: string;
 }
 
-export interface Waiter extends Person {
+export interface Waiter extends ClientInfo {
   mode: string;
   waited_ms: number;
   left_ms?: number;
@@ -49,7 +49,7 @@ export interface Lock extends Summary {
   why: { obstacle: string; text: string; expected_ms: number; holds: number };
 }
 
-export interface PastHold extends Person {
+export interface PastHold extends ClientInfo {
   token: number;
   began: string;
   ended?: string;
@@ -73,12 +73,22 @@ export interface Timeline {
   minutes: Minute[];
 }
 
-export interface Top {
-  window_ms: number;
-  locks: (Person & { name: string; waited_ms: number; longest_ms: number; granted: number; waiting: number; held: number; held_ms: number })[];
+export interface Contention extends ClientInfo {
+  name: string;
+  waited_ms: number;
+  longest_ms: number;
+  granted: number;
+  waiting: number;
+  held: number;
+  held_ms: number;
 }
 
-export interface Session extends Person {
+export interface Top {
+  window_ms: number;
+  locks: Contention[];
+}
+
+export interface Session extends ClientInfo {
   id: string;
   ttl_ms: number;
 }

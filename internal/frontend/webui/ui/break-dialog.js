@@ -1,0 +1,99 @@
+// The confirmation dialog for breaking a hold.
+
+import { lockPath, postJSON } from './api.js';
+import { clientLabel } from './components.js';
+import { h, userText } from './dom.js';
+import { elapsedTime, formatDuration } from './format.js';
+
+// A session holder gets a grace period. A lease either runs until it expires or ends immediately.
+const graceOptions = [
+	['30s', '30 seconds'],
+	['2m', '2 minutes'],
+	['10m', '10 minutes'],
+];
+const leaseOptions = [
+	['30s', 'when its lease expires'],
+	['now', 'now (unsafe: it may keep running)'],
+];
+
+/** Fencing tokens of the holds that were broken from this tab. @type {Set<number>} */
+export const brokenTokens = new Set();
+
+/**
+ * @param {import('../types').Lock} lock
+ * @param {import('../types').Holder} holder
+ */
+export function showBreakDialog(lock, holder) {
+	const { lease, left_ms: remaining = 0 } = holder;
+	const reason = h('input', {
+		id: 'reason',
+		name: 'reason',
+		required: true,
+		maxlength: 200,
+		autocomplete: 'off',
+		'aria-describedby': 'reason-help',
+	});
+	const options = (lease ? leaseOptions : graceOptions).map(([value, title]) => h('option', { value }, title));
+	const grace = h('select', { id: 'grace', name: 'grace' }, options);
+	const errorMessage = h('p', { role: 'alert', class: 'error' });
+	const cancel = h('button', { type: 'button', class: 'secondary', onclick: () => dialog.close() }, 'Cancel');
+	const submit = h('button', { type: 'submit', class: 'danger' }, 'Break hold');
+	const consequence = lease
+		? `It will not be able to renew its lease, which expires in ${formatDuration(remaining)}.`
+		: 'It will be asked to stop, and loses the lock when it exits or the grace period ends.';
+	const next = lock.waiters[0];
+	const dialog = h(
+		'dialog',
+		{ 'aria-labelledby': 'break-title' },
+		h(
+			'form',
+			{ onsubmit: handleSubmit },
+			h('h2', { id: 'break-title' }, 'Break the hold on ', userText(lock.name), '?'),
+			h(
+				'p',
+				{},
+				clientLabel(holder),
+				' has held this lock for ',
+				elapsedTime(holder.held_ms),
+				`. ${consequence}`,
+				next && [' The next waiter is ', clientLabel(next), '.'],
+			),
+			h('label', { for: 'reason' }, 'Reason'),
+			reason,
+			h('p', { id: 'reason-help', class: 'note' }, 'Visible to the holder and to anyone who inspects the lock.'),
+			h('label', { for: 'grace' }, lease ? 'End the hold' : 'Grace period'),
+			grace,
+			errorMessage,
+			h('div', { class: 'buttons' }, cancel, submit),
+		),
+	);
+
+	/** @param {SubmitEvent} e */
+	async function handleSubmit(e) {
+		e.preventDefault();
+		submit.disabled = true;
+		errorMessage.textContent = '';
+		try {
+			const timing = grace.value === 'now' ? { now: true } : { grace: grace.value };
+			await postJSON(`${lockPath(lock.name)}/break`, { token: holder.token, reason: reason.value, ...timing });
+			brokenTokens.add(holder.token);
+			const selected = grace.selectedOptions[0].text;
+			const result = lease
+				? ` loses the lock ${selected}.`
+				: ` was asked to stop. It loses the lock if it does not stop within ${selected}.`;
+			document.getElementById('notice')?.replaceChildren(clientLabel(holder), result);
+			dialog.close();
+		} catch (error) {
+			errorMessage.replaceChildren(userText(/** @type {Error} */ (error).message));
+			submit.disabled = false;
+		}
+	}
+
+	dialog.addEventListener('close', () => {
+		dialog.remove();
+		// If the hold has ended, its button no longer exists and cannot take the focus back.
+		if (document.activeElement === document.body) document.querySelector('h1')?.focus();
+	});
+	document.body.append(dialog);
+	dialog.showModal();
+}

@@ -1,0 +1,144 @@
+// Bar charts of the last hour, with one bar per minute.
+
+import { h, svg } from './dom.js';
+import { formatDuration, formatNumber, formatTime } from './format.js';
+
+/**
+ * @typedef {object} Point
+ * @property {Date} time Start of the minute.
+ * @property {number} value Average number of waiters or holders during the minute.
+ * @property {string} detail Suffix for the tooltip.
+ */
+
+const barCount = 60;
+const height = 40; // in SVG units; CSS scales the chart
+
+/**
+ * @param {import('../types').Timeline} timeline
+ * @param {boolean} singleLock Whether the timeline is for one lock rather than for all locks.
+ */
+export function renderCharts(timeline, singleLock) {
+	const recent = timeline.minutes.slice(-barCount);
+	const last = recent.length - 1;
+	const lastStart = Date.now() - timeline.last_ms;
+	const minutes = recent.map((minute, i) => {
+		const length = i === last ? Math.max(timeline.last_ms, 1) : timeline.step_ms;
+		return {
+			time: new Date(lastStart - (last - i) * timeline.step_ms),
+			waiters: minute.waited_ms / length,
+			holders: minute.held_ms / length,
+			longestWait: minute.longest_ms,
+		};
+	});
+	const waiterPoints = minutes.map((m) => ({
+		time: m.time,
+		value: m.waiters,
+		detail: m.longestWait ? `, longest wait ${formatDuration(m.longestWait)}` : '',
+	}));
+	const holderPoints = minutes.map((m) => ({ time: m.time, value: m.holders, detail: '' }));
+	const headers = ['Minute', 'Waiters', 'Holders', 'Longest wait'].map((title) => h('th', { scope: 'col' }, title));
+	const rows = minutes
+		.toReversed()
+		.map((m) =>
+			h(
+				'tr',
+				{},
+				h('th', { scope: 'row' }, formatTime(m.time)),
+				h('td', {}, formatAverage(m.waiters)),
+				h('td', {}, formatAverage(m.holders)),
+				h('td', {}, m.longestWait ? formatDuration(m.longestWait) : '–'),
+			),
+		);
+	return h(
+		'section',
+		{ 'aria-labelledby': 'hour' },
+		h('h2', { id: 'hour' }, 'Last hour'),
+		h(
+			'div',
+			{ class: 'charts' },
+			renderChart('Waiting', 'waiting', describePeak, waiterPoints),
+			renderChart(
+				singleLock ? 'Held' : 'Holds',
+				'holding',
+				singleLock ? describeUtilization : describePeak,
+				holderPoints,
+			),
+		),
+		h(
+			'details',
+			{ class: 'chart-data' },
+			h('summary', {}, 'Show as table'),
+			h('table', {}, h('thead', {}, h('tr', {}, headers)), h('tbody', {}, rows)),
+		),
+	);
+}
+
+/** @param {number} n */
+const formatAverage = (n) => (n > 0 && n < 0.1 ? '<0.1' : formatNumber(n));
+
+/** @param {Point[]} points */
+const findPeak = (points) =>
+	points.reduce((a, b) => (b.value > a.value ? b : a), { time: new Date(), value: 0, detail: '' });
+
+/** @param {Point[]} points */
+function describePeak(points) {
+	const { time, value } = findPeak(points);
+	if (value < 0.1) return value ? 'almost none' : 'none';
+	return `peak ${formatNumber(value)} at ${formatTime(time)}`;
+}
+
+/**
+ * Describes the fraction of time for which a lock was held. If the lock had concurrent holders, it
+ * describes their average number instead.
+ * @param {Point[]} points
+ */
+function describeUtilization(points) {
+	const average = points.reduce((sum, p) => sum + p.value, 0) / Math.max(points.length, 1);
+	return findPeak(points).value > 1.01
+		? `${formatAverage(average)} holders on average`
+		: `${Math.round(100 * average)}% of the time`;
+}
+
+/**
+ * @param {string} title
+ * @param {string} className
+ * @param {(points: Point[]) => string} summarize
+ * @param {Point[]} points Oldest first.
+ */
+function renderChart(title, className, summarize, points) {
+	const summary = summarize(points);
+	const scale = Math.max(findPeak(points).value, 1);
+	const missing = barCount - points.length;
+	const bars = points.map((point, i) => {
+		const barHeight = point.value ? Math.max((point.value / scale) * height, 0.8) : 0;
+		return svg(
+			'g',
+			{},
+			svg('title', {}, `${formatTime(point.time)}: ${formatAverage(point.value)} on average${point.detail}`),
+			svg('rect', { class: 'hover-area', x: missing + i, y: 0, width: 1, height }),
+			svg('rect', { x: missing + i + 0.1, y: height - barHeight, width: 0.8, height: barHeight }),
+		);
+	});
+	return h(
+		'figure',
+		{ class: `chart ${className}` },
+		h('figcaption', {}, h('strong', {}, title), ' ', h('span', {}, summary)),
+		svg(
+			'svg',
+			{
+				viewBox: `0 0 ${barCount} ${height}`,
+				preserveAspectRatio: 'none',
+				role: 'img',
+				'aria-label': `${title}: ${summary}`,
+			},
+			svg(
+				'g',
+				{},
+				svg('title', {}, 'This node has no data for this period.'),
+				svg('rect', { class: 'no-data', width: missing, height }),
+			),
+			bars,
+		),
+		h('p', { class: 'axis', 'aria-hidden': 'true' }, h('span', {}, '1 hour ago'), h('span', {}, 'now')),
+	);
+}
