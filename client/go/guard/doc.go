@@ -1,18 +1,25 @@
-// Package guard helps a resource refuse holders that were overtaken.
+// Package guard lets a resource reject requests from clients that no longer hold its lock.
 //
-// A holder that is paused (a garbage collection, a stopped machine) may write after its lock went to somebody else.
-// Only the resource can refuse that: by the fencing token, a number that rises with every grant. How depends on the lock:
+// A lock holder can be paused, for example by garbage collection or a suspended virtual machine,
+// and then write after its lock was granted to another client. Only the resource can reject that
+// write. It does so by checking the fencing token, a number that increases with every grant. The
+// check depends on the lock mode:
 //
-//   - exclusive: refuse every token below the highest one seen.
-//   - shared: refuse every token below the highest floor seen. Readers have tokens of their own, and a common floor, [client.Lock.Floor], that is
-//     above the token of every writer before them. The floor of a writer is its token.
-//   - slots: no number tells who was overtaken. Ask the cluster about each new holder.
+//   - For an exclusive lock, reject every token below the highest token seen.
+//   - For a shared lock, reject every token below the highest floor seen. Each reader has its own
+//     token. Concurrent readers have a common floor, [client.Lock.Floor], which is higher than the
+//     token of every earlier writer. A writer's floor equals its token.
+//   - For a semaphore, the tokens do not show which holder lost its slot. Verify each new token
+//     with the cluster.
 //
-// [Gate] does the first two in memory, [Holders] the third; both have a Middleware for HTTP handlers.
-// For an exclusive lock, [WithFile] keeps the highest token in a file, and [Object] in object storage.
+// [Gate] implements the first two checks in memory, and [Holders] implements the third. Both
+// provide HTTP middleware. For exclusive locks, [WithFile] persists the highest token in a file,
+// and [Object] persists it in object storage.
 //
-// Guard reads too: until a resource has seen the new holder's token, the old holder can change what the new one has just read.
-// docs/fencing.md has the same checks for SQL and the shell.
+// Guard reads as well as writes. Until the resource has seen the new holder's token, the previous
+// holder can still modify data that the new holder has read.
+//
+// See docs/fencing.md for the same checks in SQL and shell scripts.
 //
 // [client.Lock.Floor]: https://pkg.go.dev/github.com/lockd/lockd/client/go#Lock.Floor
 package guard

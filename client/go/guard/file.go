@@ -12,21 +12,27 @@ import (
 	"time"
 )
 
-// lockRetry is the pause between attempts to lock a file: no context can interrupt a wait in the kernel.
-const lockRetry = 10 * time.Millisecond
+// lockRetryInterval is the delay between attempts to lock a file. WithFile polls because a context
+// cannot interrupt a blocking lock call.
+const lockRetryInterval = 10 * time.Millisecond
 
-var errBusy = errors.New("the file is locked")
+var errBusy = errors.New("file is locked")
 
-// WithFile runs use, and returns its error, unless the fence file at path has seen a higher token: that is an ErrStale. The token is that
-// of an exclusive lock. WithFile creates the file if it is missing, and syncs the token to disk before use runs.
+// WithFile checks token against the fence file at path. If the file contains a higher token,
+// WithFile returns an error that wraps [ErrStale]. Otherwise it stores token, syncs the file to
+// disk, calls fn and returns its error. The file is created if it does not exist. The token must
+// belong to an exclusive lock.
 //
-// The file stays locked while use runs (on Unix by flock), and other calls, from any process, wait for that until their ctx ends. So keep
-// use short: a process that is paused in it holds up the next holder. Never delete or replace the file.
-func WithFile(ctx context.Context, path string, token uint64, use func() error) (err error) {
+// The file stays locked while fn runs, using flock on Unix. Concurrent calls from any process wait
+// until the file is unlocked or their context is canceled. Keep fn short, because a process that is
+// paused inside it blocks the next holder.
+//
+// Never delete or replace the fence file.
+func WithFile(ctx context.Context, path string, token uint64, fn func() error) (err error) {
 	f, err := openLocked(path)
 	for errors.Is(err, errBusy) {
 		select {
-		case <-time.After(lockRetry):
+		case <-time.After(lockRetryInterval):
 			f, err = openLocked(path)
 		case <-ctx.Done():
 			err = context.Cause(ctx)
@@ -36,21 +42,21 @@ func WithFile(ctx context.Context, path string, token uint64, use func() error) 
 		return fmt.Errorf("guard: lock %q: %w", path, err)
 	}
 	defer func() {
-		if failed := f.Close(); err == nil && failed != nil {
-			err = fmt.Errorf("guard: unlock %q: %w", path, failed)
+		if closeErr := f.Close(); err == nil && closeErr != nil {
+			err = fmt.Errorf("guard: unlock %q: %w", path, closeErr)
 		}
 	}()
 	fence, err := readFence(f)
 	if err != nil {
-		return fmt.Errorf("guard: read the token in %q: %w", path, err)
+		return fmt.Errorf("guard: read token from %q: %w", path, err)
 	}
 	if token < fence {
-		return stale(path, token, fence)
+		return staleError(path, token, fence)
 	}
 	if err := writeFence(f, token); err != nil {
-		return fmt.Errorf("guard: raise the fence: %w", err)
+		return fmt.Errorf("guard: write token: %w", err)
 	}
-	return use()
+	return fn()
 }
 
 func readFence(f *os.File) (uint64, error) {
@@ -61,7 +67,8 @@ func readFence(f *os.File) (uint64, error) {
 	return strconv.ParseUint(strings.TrimSpace(lines.Text()), 10, 64)
 }
 
-// writeFence overwrites in place. A rename would leave the lock on the old file, and a crash after a truncation would lose the fence.
+// writeFence overwrites the token in place. Renaming a new file would leave the file lock on the
+// old one, and a crash after truncating would lose the token.
 func writeFence(f *os.File, token uint64) error {
 	if _, err := f.WriteAt(fmt.Appendln(nil, token), 0); err != nil {
 		return err

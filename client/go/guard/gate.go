@@ -7,47 +7,57 @@ import (
 	"sync"
 )
 
-// ErrStale is wrapped by every error that refuses a token.
+// ErrStale indicates that a token was rejected because its hold has been superseded. Use
+// [errors.Is] to test for it.
 var ErrStale = errors.New("guard: stale token")
 
-func stale(resource string, token, fence uint64) error {
-	return fmt.Errorf("%w: %d, but %q has been held exclusively with %d since", ErrStale, token, resource, fence)
+func staleError(resource string, token, fence uint64) error {
+	return fmt.Errorf("%w: %d is below the fence of %q (%d)", ErrStale, token, resource, fence)
 }
 
-// Gate admits to each resource only tokens that are not below the highest floor it has seen. The zero Gate is ready. It is safe for
-// concurrent use. It remembers one number for each resource, in memory: what must survive a restart belongs beside the data.
-type Gate struct {
-	mu    sync.Mutex
-	floor map[string]uint64
-	busy  map[string]chan struct{} // resources in use by Do; closed when that use ends
-}
-
-// Admit says whether a write with a token may go to a resource. floor is Lock.Floor of the hold. 0, the floor of a lease that another
-// program acquired, counts as the token, which is right if the lease is exclusive. The error is an ErrStale. What is admitted must be done
-// before anything with a higher floor is: use Do, or a lock of the resource's own.
+// A Gate rejects tokens that are below the highest floor it has seen for a resource. It protects
+// resources under exclusive and shared locks. For semaphores, use [Holders].
 //
-// A Gate does not protect what is guarded by a lock with slots: use Holders.
+// A Gate keeps one number per resource in memory. If the check must survive a restart, store the
+// floor with the data instead.
+//
+// The zero value is ready to use. A Gate is safe for concurrent use.
+type Gate struct {
+	mu     sync.Mutex
+	floors map[string]uint64
+	busy   map[string]chan struct{} // resources in use by Do; closed when the call returns
+}
+
+// Admit checks whether a request with the given token may access resource, and raises the
+// resource's floor if so. It returns an error that wraps [ErrStale] if the token is too old.
+//
+// The floor argument is the hold's Lock.Floor. If it is 0, as for a lease that another process
+// acquired, the token is used instead. That is correct only for exclusive holds.
+//
+// An admitted operation must finish before an operation with a higher floor starts. Use [Gate.Do]
+// or the resource's own mutex to ensure that.
 func (g *Gate) Admit(resource string, floor, token uint64) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if seen := g.floor[resource]; token < seen {
-		return stale(resource, token, seen)
+	if seen := g.floors[resource]; token < seen {
+		return staleError(resource, token, seen)
 	}
-	if g.floor == nil {
-		g.floor = make(map[string]uint64)
+	if g.floors == nil {
+		g.floors = make(map[string]uint64)
 	}
 	if floor == 0 {
 		floor = token
 	}
-	g.floor[resource] = max(g.floor[resource], floor)
+	g.floors[resource] = max(g.floors[resource], floor)
 	return nil
 }
 
-// Do runs use if Admit admits the token, and returns its error. Calls for one resource run one at a time, so a slow write of the last
-// holder cannot land after the next one has read. Do waits for its turn until ctx ends.
-func (g *Gate) Do(ctx context.Context, resource string, floor, token uint64, use func() error) error {
+// Do calls fn and returns its error if [Gate.Admit] accepts the token. Calls for the same resource
+// are serialized, so a slow write by the previous holder cannot complete after the next holder has
+// read. Do returns an error if ctx is canceled while it waits for another call.
+func (g *Gate) Do(ctx context.Context, resource string, floor, token uint64, fn func() error) error {
 	done := make(chan struct{})
-	for other := g.enter(resource, done); other != nil; other = g.enter(resource, done) {
+	for other := g.tryAcquire(resource, done); other != nil; other = g.tryAcquire(resource, done) {
 		select {
 		case <-other:
 		case <-ctx.Done():
@@ -55,15 +65,16 @@ func (g *Gate) Do(ctx context.Context, resource string, floor, token uint64, use
 		}
 	}
 	defer close(done)
-	defer g.leave(resource)
+	defer g.release(resource)
 	if err := g.Admit(resource, floor, token); err != nil {
 		return err
 	}
-	return use()
+	return fn()
 }
 
-// enter marks a resource as busy and returns nil, or returns the channel of the call that uses it.
-func (g *Gate) enter(resource string, done chan struct{}) <-chan struct{} {
+// tryAcquire marks resource as busy and returns nil. If it is already busy, tryAcquire returns the
+// channel of the call that is using it.
+func (g *Gate) tryAcquire(resource string, done chan struct{}) <-chan struct{} {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if other := g.busy[resource]; other != nil {
@@ -76,15 +87,15 @@ func (g *Gate) enter(resource string, done chan struct{}) <-chan struct{} {
 	return nil
 }
 
-func (g *Gate) leave(resource string) {
+func (g *Gate) release(resource string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.busy, resource)
 }
 
-// Forget drops what is remembered of a resource that is gone.
+// Forget discards the floor of a resource. Call it after the resource has been deleted.
 func (g *Gate) Forget(resource string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	delete(g.floor, resource)
+	delete(g.floors, resource)
 }

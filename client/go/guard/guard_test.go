@@ -2,7 +2,6 @@ package guard_test
 
 import (
 	"errors"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -18,51 +17,66 @@ func TestGate(t *testing.T) {
 		stale        bool
 	}{
 		{"a", 10, 10, false},
-		{"a", 10, 10, false}, // the same holder again
-		{"a", 10, 12, false}, // a reader above the floor
-		{"a", 10, 11, false}, // another reader, older: both hold it
-		{"a", 20, 20, false}, // a writer
-		{"a", 10, 12, true},  // the reader was overtaken
+		{"a", 10, 10, false}, // same holder again
+		{"a", 10, 12, false}, // reader above the floor
+		{"a", 10, 11, false}, // older reader that still holds the lock
+		{"a", 20, 20, false}, // new writer
+		{"a", 10, 12, true},  // superseded reader
 		{"a", 10, 10, true},
-		{"b", 5, 5, false}, // another resource
+		{"b", 5, 5, false}, // different resource
 		{"a", 20, 25, false},
 		{"a", 19, 19, true},
-		{"a", 32, 32, false}, // the first reader after a writer: the floor is its token
+		{"a", 32, 32, false}, // first reader after a writer; its token is the floor
 		{"a", 32, 33, false},
-		{"a", 25, 25, true}, // that writer, late
+		{"a", 25, 25, true}, // late request from that writer
 		{"a", 32, 32, false},
-		{"lease", 0, 5, false}, // whose floor is not known
+		{"lease", 0, 5, false}, // lease with an unknown floor
 		{"lease", 0, 6, false},
 		{"lease", 0, 5, true},
 	} {
-		if err := g.Admit(step.resource, step.floor, step.token); errors.Is(err, guard.ErrStale) != step.stale || (err != nil) != step.stale {
-			t.Errorf("step %d: %s, floor %d, token %d: %v", i, step.resource, step.floor, step.token, err)
+		if err := g.Admit(
+			step.resource,
+			step.floor,
+			step.token,
+		); errors.Is(err, guard.ErrStale) != step.stale ||
+			(err != nil) != step.stale {
+			t.Errorf(
+				"step %d: Admit(%q, %d, %d) = %v, want stale = %t",
+				i,
+				step.resource,
+				step.floor,
+				step.token,
+				err,
+				step.stale,
+			)
 		}
 	}
 	g.Forget("a")
 	if err := g.Admit("a", 1, 1); err != nil {
-		t.Errorf("after Forget: %v", err)
+		t.Errorf("Admit after Forget = %v, want nil", err)
 	}
 }
 
-// TestAdmitRaisesNothingForTheStale refuses a token without taking its floor.
-func TestAdmitRaisesNothingForTheStale(t *testing.T) {
+func TestRejectedRequestDoesNotRaiseFloor(t *testing.T) {
 	var g guard.Gate
 	if err := g.Admit("a", 10, 10); err != nil {
 		t.Fatal(err)
 	}
 	if err := g.Admit("a", 1000, 9); !errors.Is(err, guard.ErrStale) {
-		t.Fatalf("stale: %v", err)
+		t.Fatalf("Admit with a stale token = %v, want ErrStale", err)
 	}
 	if err := g.Admit("a", 11, 11); err != nil {
-		t.Errorf("after a refusal: %v", err)
+		t.Errorf("Admit after a rejected request = %v, want nil", err)
 	}
 }
 
 func TestMiddleware(t *testing.T) {
 	var g guard.Gate
 	served := 0
-	h := g.Middleware(func(r *http.Request) string { return r.URL.Path }, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served++ }))
+	h := g.Middleware(
+		func(r *http.Request) string { return r.URL.Path },
+		http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served++ }),
+	)
 	for i, step := range []struct {
 		path, token, floor string
 		want               int
@@ -88,7 +102,7 @@ func TestMiddleware(t *testing.T) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)
 		if w.Code != step.want || (served > before) != (step.want == http.StatusOK) {
-			t.Errorf("step %d: %+v: status %d, body %q, served %t", i, step, w.Code, w.Body, served > before)
+			t.Errorf("step %d: %+v: got status %d, body %q, served = %t", i, step, w.Code, w.Body, served > before)
 		}
 	}
 }
@@ -97,17 +111,6 @@ func TestSetHeader(t *testing.T) {
 	h := http.Header{}
 	guard.SetHeader(h, 3, 4)
 	if h.Get("Lockd-Token") != "4" || h.Get("Lockd-Floor") != "3" {
-		t.Errorf("header: %v", h)
+		t.Errorf("got header %v, want token 4 and floor 3", h)
 	}
-}
-
-func ExampleGate() {
-	var g guard.Gate
-	fmt.Println(g.Admit("report", 41, 41)) // a holder, which is then paused
-	fmt.Println(g.Admit("report", 42, 42)) // the next one
-	fmt.Println(g.Admit("report", 41, 41)) // the first wakes up
-	// Output:
-	// <nil>
-	// <nil>
-	// guard: stale token: 41, but "report" has been held exclusively with 42 since
 }

@@ -8,59 +8,67 @@ import (
 	"sync"
 )
 
-// Holders admits the holders of one lock by the word of the cluster. It is for locks with slots: any of their holders may be the one that
-// was overtaken, so there is no floor below which all are stale. It asks once for each new holder, and remembers the answer in memory. It
-// is safe for concurrent use.
+// Holders protects a resource under a semaphore by verifying tokens with the cluster. A floor does
+// not work for semaphores, because the holder that lost its slot need not be the oldest one.
+//
+// Holders queries the cluster once for each new token and caches the result in memory. It is safe
+// for concurrent use.
 type Holders struct {
-	// Lock is the name of the lock.
+	// Lock is the name of the semaphore.
 	Lock string
 
-	// Valid returns which of the tokens of a lock are held at this moment: the method ValidTokens of a client.Client.
+	// Valid returns the subset of tokens that currently hold the lock. It is typically the
+	// ValidTokens method of a client.Client.
 	Valid func(ctx context.Context, lock string, tokens []uint64) ([]uint64, error)
 
-	mu      sync.Mutex // guards all below
-	known   []uint64   // were valid when somebody new came last
-	changes int        // of known
+	mu         sync.Mutex // guards the fields below
+	cached     []uint64   // tokens that were valid at the last query
+	generation int        // incremented whenever cached is replaced
 }
 
-// Admit says whether a write with a token may go to the resource. Once it has admitted a holder, it refuses the one whose place that holder
-// has taken. The error is an ErrStale, or says why the cluster could not be asked. What is admitted must be done before anybody else is
-// admitted: do it under a lock of the resource's own.
+// Admit checks whether a request with the given token may access the resource. Once it has admitted
+// a new holder, it rejects the holder that previously had that slot. The error wraps [ErrStale] if
+// the token is rejected, or the error from Valid if the query fails.
+//
+// An admitted operation must finish before another holder is admitted. Use the resource's own mutex
+// to ensure that.
 func (h *Holders) Admit(ctx context.Context, token uint64) error {
 	for {
 		h.mu.Lock()
-		known, changes := h.known, h.changes
+		cached, generation := h.cached, h.generation
 		h.mu.Unlock()
-		if slices.Contains(known, token) {
+		if slices.Contains(cached, token) {
 			return nil
 		}
-		valid, err := h.Valid(ctx, h.Lock, append(slices.Clone(known), token))
+		valid, err := h.Valid(ctx, h.Lock, append(slices.Clone(cached), token))
 		if err != nil {
-			return fmt.Errorf("guard: ask who holds %q: %w", h.Lock, err)
+			return fmt.Errorf("guard: check holders of %q: %w", h.Lock, err)
 		}
 		if !slices.Contains(valid, token) {
-			return fmt.Errorf("%w: %d does not hold %q any more", ErrStale, token, h.Lock)
+			return fmt.Errorf("%w: %d no longer holds %q", ErrStale, token, h.Lock)
 		}
-		if h.learn(valid, changes) {
+		if h.updateCache(valid, generation) {
 			return nil
 		}
-		// Somebody new was admitted meanwhile, perhaps in the place of this one.
+		// A concurrent call admitted a new holder, which may have replaced this one. Check again.
 	}
 }
 
-// learn takes who is valid, unless that has changed since it was asked for.
-func (h *Holders) learn(valid []uint64, changes int) bool {
+// updateCache replaces the cached tokens. It returns false without doing so if the cache has
+// changed since generation.
+func (h *Holders) updateCache(valid []uint64, generation int) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.changes != changes {
+	if h.generation != generation {
 		return false
 	}
-	h.known, h.changes = slices.Clone(valid), changes+1
+	h.cached, h.generation = slices.Clone(valid), generation+1
 	return true
 }
 
-// Middleware hands on to next only requests whose token Admit admits. Others are answered as by Gate.Middleware, or with 503 when the
-// cluster could not be asked.
+// Middleware returns a handler that calls next only for requests whose token [Holders.Admit]
+// accepts. It rejects other requests like [Gate.Middleware], and responds with 503 Service
+// Unavailable if the cluster query fails.
 func (h *Holders) Middleware(next http.Handler) http.Handler {
 	return middleware(next, func(r *http.Request, _, token uint64) error { return h.Admit(r.Context(), token) })
 }

@@ -13,103 +13,119 @@ import (
 	"github.com/lockd/lockd/client/go/guard"
 )
 
-// cluster answers who holds the lock "pool".
-type cluster struct {
-	mu    sync.Mutex // guards all below
-	held  []uint64
-	asked int
-	err   error
-	late  func() // called between the answer and its arrival
+// fakeCluster reports the holders of the lock "pool".
+type fakeCluster struct {
+	mu           sync.Mutex // guards the fields below
+	held         []uint64
+	queries      int
+	err          error
+	beforeReturn func() // called once, after the result is computed
 }
 
-func (c *cluster) valid(_ context.Context, lock string, tokens []uint64) ([]uint64, error) {
+func (c *fakeCluster) valid(_ context.Context, lock string, tokens []uint64) ([]uint64, error) {
 	c.mu.Lock()
-	c.asked++
-	late, err := c.late, c.err
-	c.late = nil
+	c.queries++
+	beforeReturn, err := c.beforeReturn, c.err
+	c.beforeReturn = nil
 	if lock != "pool" {
-		err = fmt.Errorf("asked for %q", lock)
+		err = fmt.Errorf("unexpected lock name %q", lock)
 	}
 	valid := slices.DeleteFunc(slices.Clone(tokens), func(t uint64) bool { return !slices.Contains(c.held, t) })
 	c.mu.Unlock()
-	if late != nil {
-		late()
+	if beforeReturn != nil {
+		beforeReturn()
 	}
 	return valid, err
 }
 
-func (c *cluster) hold(tokens ...uint64) {
+func (c *fakeCluster) setHolders(tokens ...uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.held = tokens
 }
 
-// TestHolders lets holders of two slots come and go. Whoever lost a slot may write until the next one of that slot has, and no longer.
+// TestHolders checks that a holder that lost its slot is admitted only until the next holder of
+// that slot has been admitted.
 func TestHolders(t *testing.T) {
-	c := &cluster{}
+	c := &fakeCluster{}
 	h := guard.Holders{Lock: "pool", Valid: c.valid}
 	for i, step := range []struct {
-		held  []uint64
-		token uint64
-		stale bool
-		asks  int
+		held    []uint64
+		token   uint64
+		stale   bool
+		queries int
 	}{
 		{[]uint64{1, 2}, 1, false, 1},
 		{[]uint64{1, 2}, 2, false, 1},
 		{[]uint64{1, 2}, 1, false, 0},
-		{[]uint64{1, 3}, 2, false, 0}, // the next one has the slot, and has not written
+		{[]uint64{1, 3}, 2, false, 0}, // 3 has taken the slot but has not written yet
 		{[]uint64{1, 3}, 3, false, 1},
 		{[]uint64{1, 3}, 2, true, 1},
-		{[]uint64{1, 3}, 1, false, 0}, // the oldest is still there
+		{[]uint64{1, 3}, 1, false, 0}, // the oldest holder is still valid
 		{[]uint64{4, 5}, 5, false, 1},
 		{[]uint64{4, 5}, 1, true, 1},
 		{[]uint64{4, 5}, 3, true, 1},
 		{[]uint64{4, 5}, 4, false, 1},
 		{nil, 6, true, 1},
 	} {
-		c.hold(step.held...)
-		before := c.asked
-		if err := h.Admit(t.Context(), step.token); errors.Is(err, guard.ErrStale) != step.stale || (err != nil) != step.stale {
-			t.Errorf("step %d: %d while %v hold it: %v", i, step.token, step.held, err)
+		c.setHolders(step.held...)
+		before := c.queries
+		if err := h.Admit(
+			t.Context(),
+			step.token,
+		); errors.Is(err, guard.ErrStale) != step.stale ||
+			(err != nil) != step.stale {
+			t.Errorf(
+				"step %d: Admit(%d) with holders %v = %v, want stale = %t",
+				i,
+				step.token,
+				step.held,
+				err,
+				step.stale,
+			)
 		}
-		if asks := c.asked - before; asks != step.asks {
-			t.Errorf("step %d: asked %d times, not %d", i, asks, step.asks)
+		if queries := c.queries - before; queries != step.queries {
+			t.Errorf("step %d: got %d queries, want %d", i, queries, step.queries)
 		}
 	}
 }
 
-// TestHoldersOvertakenAnswer delivers the answer about a holder when the next one of its slot has been admitted already.
-func TestHoldersOvertakenAnswer(t *testing.T) {
-	c := &cluster{held: []uint64{1}}
+// TestHoldersDiscardsOutdatedResponse delays the response for one token until the next holder of
+// its slot has been admitted.
+func TestHoldersDiscardsOutdatedResponse(t *testing.T) {
+	c := &fakeCluster{held: []uint64{1}}
 	h := guard.Holders{Lock: "pool", Valid: c.valid}
-	c.late = func() {
-		c.hold(2)
+	c.beforeReturn = func() {
+		c.setHolders(2)
 		if err := h.Admit(t.Context(), 2); err != nil {
-			t.Errorf("the next holder: %v", err)
+			t.Errorf("Admit of the next holder = %v, want nil", err)
 		}
 	}
 	if err := h.Admit(t.Context(), 1); !errors.Is(err, guard.ErrStale) {
-		t.Errorf("the one before it: %v", err)
+		t.Errorf("Admit of the previous holder = %v, want ErrStale", err)
 	}
 }
 
 func TestHoldersMiddleware(t *testing.T) {
-	c := &cluster{held: []uint64{2}}
+	c := &fakeCluster{held: []uint64{2}}
 	h := guard.Holders{Lock: "pool", Valid: c.valid}
 	handler := h.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	for token, want := range map[string]int{
-		"": http.StatusPreconditionRequired, "x": http.StatusBadRequest, "1": http.StatusPreconditionFailed, "2": http.StatusOK,
+		"":  http.StatusPreconditionRequired,
+		"x": http.StatusBadRequest,
+		"1": http.StatusPreconditionFailed,
+		"2": http.StatusOK,
 		"3": http.StatusServiceUnavailable,
 	} {
 		c.err = nil
 		if token == "3" {
-			c.err = errors.New("no node answered")
+			c.err = errors.New("no node responded")
 		}
 		r := httptest.NewRequest(http.MethodPut, "/", nil)
 		r.Header.Set(guard.TokenHeader, token)
 		w := httptest.NewRecorder()
 		if handler.ServeHTTP(w, r); w.Code != want {
-			t.Errorf("token %q: status %d, body %q", token, w.Code, w.Body)
+			t.Errorf("token %q: got status %d with body %q, want %d", token, w.Code, w.Body, want)
 		}
 	}
 }

@@ -6,29 +6,42 @@ import (
 	"strconv"
 )
 
-// The headers of a request that is made under a lock.
+// HTTP headers that identify the hold under which a request is made.
 const (
-	TokenHeader = "Lockd-Token" // Lock.Token
-	FloorHeader = "Lockd-Floor" // Lock.Floor; may be left out for an exclusive lock, where it is the token
+	TokenHeader = "Lockd-Token" // the hold's fencing token
+	FloorHeader = "Lockd-Floor" // the hold's floor; optional for exclusive locks
 )
 
-// SetHeader says in the header of a request under which hold it is made.
+// SetHeader sets [TokenHeader] and [FloorHeader] in the header of an outgoing request.
 func SetHeader(h http.Header, floor, token uint64) {
 	h.Set(TokenHeader, strconv.FormatUint(token, 10))
 	h.Set(FloorHeader, strconv.FormatUint(floor, 10))
 }
 
-// Middleware hands on to next only requests whose token the gate admits for the resource that the request is about. Others are
-// answered with 428 (no token), 400 (not a number) or 412 (stale). Two requests that were admitted may run at the same time: next has to
-// order them itself, or check the token again beside its data. SerialMiddleware orders them.
+// Middleware returns a handler that calls next only for requests whose token [Gate.Admit] accepts.
+// The resource function returns the name of the resource that a request accesses. Other requests
+// are rejected with one of these status codes:
+//
+//   - 428 Precondition Required if the token is missing
+//   - 400 Bad Request if the token or the floor is malformed
+//   - 412 Precondition Failed if the token is stale
+//
+// Admitted requests can run concurrently, so next must serialize them or check the token again when
+// it writes. [Gate.SerialMiddleware] serializes them automatically.
 func (g *Gate) Middleware(resource func(*http.Request) string, next http.Handler) http.Handler {
-	return middleware(next, func(r *http.Request, floor, token uint64) error { return g.Admit(resource(r), floor, token) })
+	return middleware(
+		next,
+		func(r *http.Request, floor, token uint64) error { return g.Admit(resource(r), floor, token) },
+	)
 }
 
-// SerialMiddleware is Middleware that runs the requests for one resource one at a time, as Do does. Give the server a ReadTimeout and a
-// WriteTimeout, or a client that is paused within its request keeps the others waiting.
+// SerialMiddleware is like [Gate.Middleware] but serializes the requests for each resource, as
+// [Gate.Do] does.
+//
+// Set the server's ReadTimeout and WriteTimeout. Otherwise a client that stalls during a request
+// blocks all other clients of that resource.
 func (g *Gate) SerialMiddleware(resource func(*http.Request) string, next http.Handler) http.Handler {
-	return fenced(func(w http.ResponseWriter, r *http.Request, floor, token uint64) error {
+	return fencedHandler(func(w http.ResponseWriter, r *http.Request, floor, token uint64) error {
 		return g.Do(r.Context(), resource(r), floor, token, func() error {
 			next.ServeHTTP(w, r)
 			return nil
@@ -37,7 +50,7 @@ func (g *Gate) SerialMiddleware(resource func(*http.Request) string, next http.H
 }
 
 func middleware(next http.Handler, admit func(r *http.Request, floor, token uint64) error) http.Handler {
-	return fenced(func(w http.ResponseWriter, r *http.Request, floor, token uint64) error {
+	return fencedHandler(func(w http.ResponseWriter, r *http.Request, floor, token uint64) error {
 		err := admit(r, floor, token)
 		if err == nil {
 			next.ServeHTTP(w, r)
@@ -46,10 +59,11 @@ func middleware(next http.Handler, admit func(r *http.Request, floor, token uint
 	})
 }
 
-// fenced passes the hold that a request names to serve, and answers the request itself if that fails.
-func fenced(serve func(w http.ResponseWriter, r *http.Request, floor, token uint64) error) http.Handler {
+// fencedHandler returns a handler that passes the request's floor and token to serve. It writes an
+// error response if the headers are invalid or serve fails.
+func fencedHandler(serve func(w http.ResponseWriter, r *http.Request, floor, token uint64) error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		floor, token, status, err := hold(r.Header)
+		floor, token, status, err := parseHeaders(r.Header)
 		if err == nil {
 			status, err = http.StatusPreconditionFailed, serve(w, r, floor, token)
 			if !errors.Is(err, ErrStale) {
@@ -62,19 +76,23 @@ func fenced(serve func(w http.ResponseWriter, r *http.Request, floor, token uint
 	})
 }
 
-// hold reads the headers of a request.
-func hold(h http.Header) (floor, token uint64, status int, err error) {
+// parseHeaders returns the floor and token of a request, or an error and its HTTP status code.
+func parseHeaders(h http.Header) (floor, token uint64, status int, err error) {
 	text := h.Get(TokenHeader)
 	if text == "" {
-		return 0, 0, http.StatusPreconditionRequired, errors.New("the header " + TokenHeader + " is missing: this needs a lock")
+		return 0, 0, http.StatusPreconditionRequired, errors.New(
+			"missing header " + TokenHeader + ": this request requires a lock",
+		)
 	}
 	if token, err = strconv.ParseUint(text, 10, 64); err != nil {
-		return 0, 0, http.StatusBadRequest, errors.New("the header " + TokenHeader + " is not a number")
+		return 0, 0, http.StatusBadRequest, errors.New("invalid header " + TokenHeader + ": must be a number")
 	}
 	floor = token
 	if text = h.Get(FloorHeader); text != "" {
 		if floor, err = strconv.ParseUint(text, 10, 64); err != nil || floor > token {
-			return 0, 0, http.StatusBadRequest, errors.New("the header " + FloorHeader + " is not a number up to the token")
+			return 0, 0, http.StatusBadRequest, errors.New(
+				"invalid header " + FloorHeader + ": must be a number no greater than the token",
+			)
 		}
 	}
 	return floor, token, 0, nil

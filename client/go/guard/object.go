@@ -15,36 +15,41 @@ import (
 const (
 	fencePrefix = "lockd-fence "
 
-	maxObjectBytes = 64 << 20 // with the first line
-	maxConflicts   = 100      // of one Read or Write
+	maxObjectBytes = 64 << 20 // including the fence line
+	maxConflicts   = 100      // per call to Read or Write
 )
 
 var (
-	errConflict = errors.New("others keep changing it")
-	errTooLarge = fmt.Errorf("it is larger than %d MiB", maxObjectBytes>>20)
+	errConflict = errors.New("too many concurrent modifications")
+	errTooLarge = fmt.Errorf("object is larger than %d MiB", maxObjectBytes>>20)
 )
 
-// Object is an object of up to 64 MiB under an exclusive lock, in a store that obeys If-Match and If-None-Match on PUT, as S3 does. It is
-// safe for concurrent use.
+// An Object is an object in a store such as S3 that is protected by an exclusive lock. The store
+// must support If-Match and If-None-Match on PUT requests. The maximum object size is 64 MiB. An
+// Object is safe for concurrent use.
 //
-// The first line of the object is "lockd-fence TOKEN", and the data follows. Metadata would not do: an ETag may be a hash of the content
-// alone, and would then still match the old holder's write. Never delete the object.
+// The stored object consists of the line "lockd-fence TOKEN" followed by the data. The token is not
+// stored as metadata because an ETag may be a hash of the content alone. In that case, a
+// conditional write by the previous holder would still succeed.
+//
+// Never delete the object.
 type Object struct {
 	URL string
 
-	// Do signs and sends a request. Default: the Do of http.DefaultClient.
+	// Do signs and sends a request. If nil, [http.DefaultClient] is used.
 	Do func(*http.Request) (*http.Response, error)
 }
 
-// version is one state of an object. The zero version is a missing object.
+// A version is one state of an object. The zero value represents a missing object.
 type version struct {
 	etag  string
 	fence uint64
 	data  []byte
 }
 
-// Read raises the fence to the token and returns the data, which no earlier holder can change from then on. It creates a missing object,
-// without data. The error is an ErrStale if the object has seen a higher token.
+// Read stores token in the object and returns the data. After Read returns, earlier holders can no
+// longer modify the object. A missing object is created with empty data. The error wraps [ErrStale]
+// if the object contains a higher token.
 func (o Object) Read(ctx context.Context, token uint64) (data []byte, err error) {
 	err = o.update(ctx, token, func(v version) error {
 		if data = v.data; v.fence == token {
@@ -58,13 +63,14 @@ func (o Object) Read(ctx context.Context, token uint64) (data []byte, err error)
 	return data, nil
 }
 
-// Write replaces the data. The error is an ErrStale if the object has seen a higher token. After any other error the write may still
-// take effect, but not after a later holder has read.
+// Write replaces the data. The error wraps [ErrStale] if the object contains a higher token. After
+// any other error, the write may still take effect, but never after a later holder has called Read.
 func (o Object) Write(ctx context.Context, token uint64, data []byte) error {
 	return o.update(ctx, token, func(v version) error { return o.put(ctx, v.etag, token, data) })
 }
 
-// update checks the token against the newest version and calls replace, until that meets no conflict.
+// update fetches the object, checks the token and calls replace. It retries up to maxConflicts
+// times if the object is modified concurrently.
 func (o Object) update(ctx context.Context, token uint64, replace func(version) error) error {
 	for conflicts := 0; ; conflicts++ {
 		v, err := o.get(ctx)
@@ -72,7 +78,7 @@ func (o Object) update(ctx context.Context, token uint64, replace func(version) 
 			return fmt.Errorf("guard: read %q: %w", o.name(), err)
 		}
 		if token < v.fence {
-			return stale(o.name(), token, v.fence)
+			return staleError(o.name(), token, v.fence)
 		}
 		if err = replace(v); err == nil {
 			return nil
@@ -83,14 +89,14 @@ func (o Object) update(ctx context.Context, token uint64, replace func(version) 
 	}
 }
 
-// name is the URL without its query, which may hold a signature.
+// name returns the URL without its query string, which may contain a signature.
 func (o Object) name() string {
 	name, _, _ := strings.Cut(o.URL, "?")
 	return name
 }
 
 func (o Object) get(ctx context.Context) (version, error) {
-	// A server that compresses its answer may change the ETag.
+	// Disable compression, because it can change the ETag.
 	r, err := o.send(ctx, http.MethodGet, http.Header{"Accept-Encoding": {"identity"}}, nil)
 	switch {
 	case err != nil:
@@ -98,15 +104,15 @@ func (o Object) get(ctx context.Context) (version, error) {
 	case r.status == http.StatusNotFound:
 		return version{}, nil
 	case r.status != http.StatusOK:
-		return version{}, r.failure()
+		return version{}, r.statusError()
 	case r.etag == "":
-		return version{}, errors.New("the store has sent no ETag")
+		return version{}, errors.New("response has no ETag")
 	}
 	line, data, _ := bytes.Cut(r.body, []byte("\n"))
-	number, marked := strings.CutPrefix(string(line), fencePrefix)
+	number, hasPrefix := strings.CutPrefix(string(line), fencePrefix)
 	fence, err := strconv.ParseUint(strings.TrimSpace(number), 10, 64)
-	if !marked || err != nil {
-		return version{}, fmt.Errorf("it does not begin with a line such as %q", fencePrefix+"0")
+	if !hasPrefix || err != nil {
+		return version{}, fmt.Errorf("object does not start with a fence line such as %q", fencePrefix+"0")
 	}
 	return version{etag: r.etag, fence: fence, data: data}, nil
 }
@@ -128,9 +134,9 @@ func (o Object) put(ctx context.Context, etag string, token uint64, data []byte)
 	case http.StatusOK, http.StatusCreated, http.StatusNoContent:
 		return nil
 	case http.StatusPreconditionFailed, http.StatusConflict:
-		return fmt.Errorf("%w: %w", errConflict, r.failure())
+		return fmt.Errorf("%w: %w", errConflict, r.statusError())
 	}
-	return r.failure()
+	return r.statusError()
 }
 
 type response struct {
@@ -139,7 +145,7 @@ type response struct {
 	body   []byte
 }
 
-func (r response) failure() error { return fmt.Errorf("status %d: %.300q", r.status, r.body) }
+func (r response) statusError() error { return fmt.Errorf("status %d: %.300q", r.status, r.body) }
 
 func (o Object) send(ctx context.Context, method string, header http.Header, body []byte) (response, error) {
 	request, err := http.NewRequestWithContext(ctx, method, o.URL, bytes.NewReader(body))
@@ -151,15 +157,16 @@ func (o Object) send(ctx context.Context, method string, header http.Header, bod
 		o.Do = http.DefaultClient.Do
 	}
 	r, err := o.Do(request)
-	if failed, ok := errors.AsType[*url.Error](err); ok {
-		failed.URL = o.name()
+	if urlErr, ok := errors.AsType[*url.Error](err); ok {
+		urlErr.URL = o.name()
 	}
 	if err != nil {
 		return response{}, err
 	}
 	defer func() { _ = r.Body.Close() }()
-	if r.Request != nil && r.Request.Method != method { // its 200 would pass for that of the write
-		return response{}, errors.New("a redirect has turned the PUT into a GET: use the final URL")
+	// A redirect can turn a PUT into a GET, whose 200 would look like a successful write.
+	if r.Request != nil && r.Request.Method != method {
+		return response{}, errors.New("a redirect changed the PUT to a GET; use the final URL")
 	}
 	body, err = io.ReadAll(io.LimitReader(r.Body, maxObjectBytes+1))
 	if len(body) > maxObjectBytes {

@@ -16,30 +16,30 @@ func TestNextHolderWaitsForAdmittedWrite(t *testing.T) {
 	var gate guard.Gate
 	path := filepath.Join(t.TempDir(), "fence")
 	for name, do := range map[string]func(context.Context, uint64, func() error) error{
-		"gate": func(ctx context.Context, token uint64, use func() error) error {
-			return gate.Do(ctx, "a", token, token, use)
+		"gate": func(ctx context.Context, token uint64, fn func() error) error {
+			return gate.Do(ctx, "a", token, token, fn)
 		},
-		"file": func(ctx context.Context, token uint64, use func() error) error {
-			return guard.WithFile(ctx, path, token, use)
+		"file": func(ctx context.Context, token uint64, fn func() error) error {
+			return guard.WithFile(ctx, path, token, fn)
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			refused := func() error { return errors.New("it ran") }
+			mustNotRun := func() error { return errors.New("callback was called unexpectedly") }
 			next := make(chan error, 1)
 			err := do(t.Context(), 9, func() error {
 				go func() { next <- do(t.Context(), 10, func() error { return io.EOF }) }()
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
-				return do(ctx, 11, refused)
+				return do(ctx, 11, mustNotRun)
 			})
 			if !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("%s: beside a write: %v", name, err)
+				t.Errorf("%s: call during a write = %v, want DeadlineExceeded", name, err)
 			}
 			if err := <-next; !errors.Is(err, io.EOF) {
-				t.Errorf("%s: after the write: %v", name, err)
+				t.Errorf("%s: call after the write = %v, want the callback's error", name, err)
 			}
-			if err := do(t.Context(), 9, refused); !errors.Is(err, guard.ErrStale) {
-				t.Errorf("%s: the old holder: %v", name, err)
+			if err := do(t.Context(), 9, mustNotRun); !errors.Is(err, guard.ErrStale) {
+				t.Errorf("%s: call by the old holder = %v, want ErrStale", name, err)
 			}
 		})
 	}
