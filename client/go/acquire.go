@@ -16,222 +16,266 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// Bounds of a request. The cluster may have tighter ones.
+// Limits that the client checks before it sends a request. The cluster may enforce lower ones.
 const (
-	nameMax     = 512
-	namesMax    = 64
-	valueMax    = 64 << 10
-	identityMax = 1024
-	priorityMax = 100
-	leaseMin    = time.Second
-	leaseMax    = 30 * 24 * time.Hour
+	maxNameLen     = 512
+	maxNames       = 64
+	maxValueLen    = 64 << 10
+	maxIdentityLen = 1024
+	maxPriority    = 100
+	minLeaseTTL    = time.Second
+	maxLeaseTTL    = 30 * 24 * time.Hour
 )
 
-// Lock waits until it holds the lock, first come first served, or until ctx ends; ctx does not bound the hold.
+// Lock acquires the named lock, blocking until it is granted or ctx is canceled. The lock is
+// exclusive unless [Shared] or [Slots] is set. Requests of equal priority are granted in order of
+// arrival.
 //
-// Errors: ErrNotAcquired (MaxWait passed), ErrAlreadyHeld, ErrWrongKind, ErrInvalid, ErrClosed, and the cause of ctx with
-// ErrUnavailable if no node was reached.
+// The context applies only to the wait. Canceling it after Lock returns does not release the lock;
+// the caller must call [Lock.Unlock].
+//
+// Lock returns [ErrNotAcquired] if [MaxWait] elapses. Other common errors are [ErrAlreadyHeld],
+// [ErrWrongKind], [ErrInvalid] and [ErrClosed]. If ctx is canceled, the error wraps its cause, and
+// also [ErrUnavailable] if no node was reachable.
 func (c *Client) Lock(ctx context.Context, name string, opts ...Option) (*Lock, error) {
 	return c.acquireLock(ctx, opLock, []string{name}, wire.Forever, opts)
 }
 
-// TryLock returns ErrNotAcquired at once when others hold the lock or wait for it.
+// TryLock is like [Client.Lock] but does not wait. It returns [ErrNotAcquired] if the request
+// conflicts with a current holder or a queued request.
 func (c *Client) TryLock(ctx context.Context, name string, opts ...Option) (*Lock, error) {
 	return c.acquireLock(ctx, opTry, []string{name}, 0, opts)
 }
 
-// LockAll waits until it holds all of the names, at most 64 distinct ones: all or nothing, with one token, without holding any of
-// them while it waits.
+// LockAll is like [Client.Lock] but acquires up to 64 distinct names atomically. The names share
+// one fencing token, and none of them is held while the request waits.
 func (c *Client) LockAll(ctx context.Context, names []string, opts ...Option) (*Lock, error) {
 	return c.acquireLock(ctx, opLock, slices.Clone(names), wire.Forever, opts)
 }
 
-// TryLockAll is LockAll without waiting.
+// TryLockAll is like [Client.LockAll] but does not wait.
 func (c *Client) TryLockAll(ctx context.Context, names []string, opts ...Option) (*Lock, error) {
 	return c.acquireLock(ctx, opTry, slices.Clone(names), 0, opts)
 }
 
-func (c *Client) acquireLock(ctx context.Context, op string, names []string, wait time.Duration, opts []Option) (*Lock, error) {
-	d, err := newDemand(c, op, names, wait, opts)
+func (c *Client) acquireLock(
+	ctx context.Context,
+	op string,
+	names []string,
+	wait time.Duration,
+	opts []Option,
+) (*Lock, error) {
+	req, err := newAcquireRequest(c, op, names, wait, opts)
 	if err != nil {
 		return nil, err
 	}
-	if d.atLeast {
-		return c.lockAtLeast(ctx, d)
+	if req.atLeast {
+		return c.lockAtLeast(ctx, req)
 	}
-	r := c.acquire(ctx, d)
+	r := c.acquire(ctx, req)
 	return r.lock, r.err
 }
 
-// newDemand makes of the options what is asked for, and refuses what the protocol has no form for.
-func newDemand(c *Client, op string, names []string, wait time.Duration, opts []Option) (*demand, error) {
-	d := &demand{op: op, ask: wire.Acquire{Names: names, Mode: ModeExclusive, Wait: wait}}
-	for _, o := range opts {
-		o(d)
+// newAcquireRequest applies opts and validates the resulting request.
+func newAcquireRequest(
+	c *Client,
+	op string,
+	names []string,
+	wait time.Duration,
+	opts []Option,
+) (*acquireRequest, error) {
+	req := &acquireRequest{op: op, msg: wire.Acquire{Names: names, Mode: ModeExclusive, Wait: wait}}
+	for _, opt := range opts {
+		opt(req)
 	}
 	if wait == 0 {
-		d.ask.Wait = 0
+		req.msg.Wait = 0
 	}
-	if err := d.check(c); err != nil {
+	if err := req.validate(c); err != nil {
 		name := ""
 		if len(names) > 0 {
 			name = names[0]
 		}
 		return nil, &Error{Code: uint16(wire.Invalid), Op: op, Name: name, Known: true, Err: err}
 	}
-	d.ask.Limit, d.ask.Count, d.ask.Priority, d.ask.Value = uint32(d.slots), uint32(d.count), uint8(d.priority), slices.Clone(d.ask.Value)
-	if d.session == nil {
-		d.session = c.Session()
+	req.msg.Limit, req.msg.Count, req.msg.Priority, req.msg.Value = uint32(
+		req.slots,
+	), uint32(
+		req.count,
+	), uint8(
+		req.priority,
+	), slices.Clone(
+		req.msg.Value,
+	)
+	if req.session == nil {
+		req.session = c.Session()
 	}
-	return d, nil
+	return req, nil
 }
 
-func (d *demand) check(c *Client) error {
-	names := d.ask.Names
-	if len(names) == 0 || len(names) > namesMax {
-		return fmt.Errorf("%w: %d names; 1 to %d are possible", ErrInvalid, len(names), namesMax)
+func (req *acquireRequest) validate(c *Client) error {
+	names := req.msg.Names
+	if len(names) == 0 || len(names) > maxNames {
+		return fmt.Errorf("%w: got %d lock names, want 1 to %d", ErrInvalid, len(names), maxNames)
 	}
 	for i, name := range names {
-		if err := checkName(name); err != nil {
+		if err := validateName(name); err != nil {
 			return err
 		}
 		if slices.Contains(names[:i], name) {
-			return fmt.Errorf("%w: the name %q is there twice", ErrInvalid, name)
+			return fmt.Errorf("%w: duplicate lock name %q", ErrInvalid, name)
 		}
 	}
 	switch {
-	case d.ask.Mode == ModeSlot && (d.slots < 1 || d.slots > 1<<31):
-		return fmt.Errorf("%w: %d slots", ErrInvalid, d.slots)
-	case d.count < 0 || d.count > d.slots:
-		return fmt.Errorf("%w: %d slots at once of %d", ErrInvalid, d.count, d.slots)
-	case d.priority < 0 || d.priority > priorityMax:
-		return fmt.Errorf("%w: a priority of %d; 0 to %d are possible", ErrInvalid, d.priority, priorityMax)
-	case d.ask.Wait < 0:
-		return fmt.Errorf("%w: a MaxWait of %v", ErrInvalid, d.ask.Wait)
-	case d.ask.Delay < 0:
-		return fmt.Errorf("%w: a LockDelay of %v", ErrInvalid, d.ask.Delay)
-	case d.atLeast && d.op == opLease:
+	case req.msg.Mode == ModeSlot && (req.slots < 1 || req.slots > 1<<31):
+		return fmt.Errorf("%w: slot limit %d is out of range", ErrInvalid, req.slots)
+	case req.count < 0 || req.count > req.slots:
+		return fmt.Errorf("%w: SlotCount %d is not between 0 and the slot limit %d", ErrInvalid, req.count, req.slots)
+	case req.priority < 0 || req.priority > maxPriority:
+		return fmt.Errorf("%w: priority %d is not between 0 and %d", ErrInvalid, req.priority, maxPriority)
+	case req.msg.Wait < 0:
+		return fmt.Errorf("%w: MaxWait %v is negative", ErrInvalid, req.msg.Wait)
+	case req.msg.Delay < 0:
+		return fmt.Errorf("%w: LockDelay %v is negative", ErrInvalid, req.msg.Delay)
+	case req.atLeast && req.op == opLease:
 		return fmt.Errorf("%w: AtLeast does not apply to a lease", ErrInvalid)
-	case d.atLeast && (d.ask.MinHold <= 0 || d.ask.MinHold > leaseMax):
-		return fmt.Errorf("%w: AtLeast(%v) must be positive and at most %v", ErrInvalid, d.ask.MinHold, leaseMax)
-	case len(d.ask.Value) > valueMax:
-		return tooLong("value", len(d.ask.Value), valueMax)
-	case d.session != nil && d.session.c != c:
-		return fmt.Errorf("%w: InSession names a session of another client", ErrInvalid)
+	case req.atLeast && (req.msg.MinHold <= 0 || req.msg.MinHold > maxLeaseTTL):
+		return fmt.Errorf("%w: AtLeast(%v) must be positive and at most %v", ErrInvalid, req.msg.MinHold, maxLeaseTTL)
+	case len(req.msg.Value) > maxValueLen:
+		return tooLongError("value", len(req.msg.Value), maxValueLen)
+	case req.session != nil && req.session.c != c:
+		return fmt.Errorf("%w: the session passed to InSession belongs to another client", ErrInvalid)
 	}
 	return nil
 }
 
-func tooLong(what string, n, most int) error {
-	return fmt.Errorf("%w: the %s has %d bytes; %d are the most", ErrInvalid, what, n, most)
+func tooLongError(field string, n, limit int) error {
+	return fmt.Errorf("%w: %s is too long (%d bytes, maximum %d)", ErrInvalid, field, n, limit)
 }
 
-func checkName(name string) error {
+func validateName(name string) error {
 	switch {
 	case name == "":
-		return fmt.Errorf("%w: the name is empty", ErrInvalid)
-	case len(name) > nameMax:
-		return tooLong("name", len(name), nameMax)
+		return fmt.Errorf("%w: name is empty", ErrInvalid)
+	case len(name) > maxNameLen:
+		return tooLongError("name", len(name), maxNameLen)
 	case !utf8.ValidString(name):
-		return fmt.Errorf("%w: the name %q is not UTF-8", ErrInvalid, name)
+		return fmt.Errorf("%w: name %q is not valid UTF-8", ErrInvalid, name)
 	}
 	for _, r := range name {
 		if unicode.IsControl(r) {
-			return fmt.Errorf("%w: the name %q has a control character", ErrInvalid, name)
+			return fmt.Errorf("%w: name %q contains a control character", ErrInvalid, name)
 		}
 	}
 	return nil
 }
 
 // acquireAs sends the request with the given owner and waits for its outcome.
-func (c *Client) acquireAs(ctx context.Context, d *demand, owner uint64) result {
-	caller := ctx
-	ctx, span := c.telemetry.startWait(ctx, d)
-	began := time.Now()
-	ask := d.ask
-	ask.Owner, ask.Trace = owner, traceOf(ctx)
+func (c *Client) acquireAs(ctx context.Context, req *acquireRequest, owner uint64) result {
+	callerCtx := ctx
+	ctx, span := c.telemetry.startWait(ctx, req)
+	start := time.Now()
+	msg := req.msg
+	msg.Owner, msg.Trace = owner, encodeTrace(ctx)
 	if token, held := TokenFrom(ctx); held {
-		ask.Parent = token
+		msg.Parent = token
 	}
-	lease := ask.LeaseTTL > 0
-	if len(ask.Trace) > 0 || lease { // else the session's says the same
-		ask.Metadata = c.metadataIn(ctx, d.session.cfg.Identity, ask.Trace)
+	isLease := msg.LeaseTTL > 0
+	if len(msg.Trace) > 0 || isLease { // otherwise the session's metadata applies
+		msg.Metadata = c.callerMetadata(ctx, req.session.cfg.Identity, msg.Trace)
 	}
-	q := newCall(d.op, ask.Names[0])
-	q.values, q.acquire, q.steering = caller, &ask, d.steering
-	op := clientcore.Op{Kind: clientcore.OpAcquire, Body: q, Lease: lease, Retained: d.atLeast && !lease}
-	switch ask.Wait {
+	call := newCall(req.op, msg.Names[0])
+	call.callerCtx, call.acquire, call.hooks = callerCtx, &msg, req.hooks
+	op := clientcore.Op{Kind: clientcore.OpAcquire, Body: call, Lease: isLease, Retained: req.atLeast && !isLease}
+	switch msg.Wait {
 	case 0:
 		op.Kind = clientcore.OpTry
 	case wire.Forever:
 	default:
-		op.Wait = ask.Wait
+		op.Wait = msg.Wait
 	}
-	watched := c.watchQueue(ctx, d, q, span)
-	r := d.session.do(ctx, q, op)
-	watched()
-	c.telemetry.endWait(ctx, span, d, time.Since(began), r)
+	stopObserving := c.observeQueue(ctx, req, call, span)
+	r := req.session.do(ctx, call, op)
+	stopObserving()
+	c.telemetry.endWait(ctx, span, req, time.Since(start), r)
 	return r
 }
 
-// watchQueue tells the caller, and the trace, what a request waits for, if anybody wants to know. The function it returns ends
-// that and waits until it has ended.
-func (c *Client) watchQueue(ctx context.Context, d *demand, q *call, span trace.Span) (stop func()) {
-	if d.ask.Wait == 0 || d.onQueued == nil && !span.IsRecording() {
+// observeQueue reports the request's queue position and the current holders to the OnQueued
+// callback and the trace span, if either is in use. The returned function stops the reporting
+// goroutine and waits for it to exit.
+func (c *Client) observeQueue(
+	ctx context.Context,
+	req *acquireRequest,
+	call *pendingCall,
+	span trace.Span,
+) (stop func()) {
+	if req.msg.Wait == 0 || req.onQueued == nil && !span.IsRecording() {
 		return func() {}
 	}
-	q.queued = make(chan uint64, 1)
+	call.queued = make(chan uint64, 1)
 	ctx, cancel := context.WithCancel(ctx)
-	var watch sync.WaitGroup
-	watch.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		var ahead uint64
 		select {
-		case ahead = <-q.queued:
+		case ahead = <-call.queued:
 		case <-ctx.Done():
 			return
 		}
-		info, err := c.Get(ctx, d.ask.Names[0], Most(10)) // not Stale: the node may not have heard yet of the hold that it waits for
+		// A stale read could miss the hold that blocks this request.
+		info, err := c.Get(ctx, req.msg.Names[0], Most(10))
 		if err != nil {
-			info = LockInfo{} // then nobody is told who holds it
+			info = LockInfo{} // report the position without the holders
 		}
-		blockedBy(span, int(ahead), info.Holders)
-		if d.onQueued != nil && ctx.Err() == nil {
-			d.onQueued(Queued{Ahead: int(ahead), Holders: info.Holders})
+		linkToHolders(span, int(ahead), info.Holders)
+		if req.onQueued != nil && ctx.Err() == nil {
+			req.onQueued(Queued{Ahead: int(ahead), Holders: info.Holders})
 		}
 	})
 	return func() {
 		cancel()
-		watch.Wait()
+		wg.Wait()
 	}
 }
 
-// WithLock runs fn under the lock. The ctx of fn ends when the lock may be lost or the caller's ctx
-// ends. WithLock joins the errors of fn and Unlock. If the lock ended while fn ran, the error is an
-// ErrLockLost, unless fn called Unlock itself. After Close, the error is also an ErrClosed.
-func (c *Client) WithLock(ctx context.Context, name string, fn func(context.Context, *Lock) error, opts ...Option) error {
+// WithLock acquires the named lock, calls fn, and releases the lock when fn returns or panics. The
+// context passed to fn is canceled when ctx is canceled or the lock is no longer guaranteed to be
+// held.
+//
+// WithLock returns the errors of fn and [Lock.Unlock], combined with [errors.Join]. If the hold
+// ended while fn was running, the error matches [ErrLockLost], unless fn called Unlock itself. If
+// the hold ended because the client or session was closed, the error also matches [ErrClosed].
+func (c *Client) WithLock(
+	ctx context.Context,
+	name string,
+	fn func(context.Context, *Lock) error,
+	opts ...Option,
+) error {
 	l, err := c.Lock(ctx, name, opts...)
 	if err != nil {
 		return err
 	}
-	return c.under(ctx, l, func(ctx context.Context) error { return fn(ctx, l) })
+	return c.runLocked(ctx, l, func(ctx context.Context) error { return fn(ctx, l) })
 }
 
-// under runs fn while a hold lasts, and ends the hold after it, also if fn panics.
-func (c *Client) under(ctx context.Context, l *Lock, fn func(context.Context) error) (err error) {
+// runLocked calls fn with a context that is canceled when ctx is canceled or l ends. It releases l
+// when fn returns or panics.
+func (c *Client) runLocked(ctx context.Context, l *Lock, fn func(context.Context) error) (err error) {
 	inner, cancel := context.WithCancelCause(l.Context())
 	stop := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })
 	defer func() {
 		stop()
 		cancel(ErrReleased)
-		lost := l.loss()
-		late, done := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.RequestTimeout)
-		defer done()
-		unlocked := l.Unlock(late)
-		if lost != nil {
-			err = errors.Join(&Error{Op: opUnlock, Name: l.Name(), Known: true, Err: lost}, err)
+		lossErr := l.lossCause()
+		unlockCtx, cancelUnlock := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.RequestTimeout)
+		defer cancelUnlock()
+		unlockErr := l.Unlock(unlockCtx)
+		if lossErr != nil {
+			err = errors.Join(&Error{Op: opUnlock, Name: l.Name(), Known: true, Err: lossErr}, err)
 		} else {
-			err = errors.Join(err, unlocked)
+			err = errors.Join(err, unlockErr)
 		}
 	}()
-	return fn(&checked{Context: inner, err: func() error { return cmpErr(l.Err(), ctx.Err()) }})
+	return fn(&holdContext{Context: inner, err: func() error { return firstError(l.Err(), ctx.Err()) }})
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-// BenchmarkLock takes and gives back locks at a node in the same process: what a request costs on its whole way. Many callers share each
-// write to the disk.
+// BenchmarkLock measures the end-to-end cost of a lock and unlock against an in-process node. It
+// uses many concurrent callers so that disk writes are batched.
 func BenchmarkLock(b *testing.B) {
 	cluster := testcluster.Start(b, 1)
 	c, err := client.New(client.Config{Endpoints: cluster.Endpoints()})

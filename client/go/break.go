@@ -11,116 +11,156 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// BrokenError says who has broken a hold. It is ErrBroken and ErrLockLost.
+// A BrokenError reports that an operator broke a hold. It matches [ErrBroken] and [ErrLockLost].
 type BrokenError struct {
-	By     string // who, in his own words
+	// By is the operator's self-reported name.
+	By string
+
 	Reason string
-	Until  time.Time // the hold lasts until then, unless it is ended before; zero: it has ended at once
+
+	// Until is the end of the grace period. The hold remains valid until then unless it is released
+	// earlier. Until is zero if the hold ended immediately.
+	Until time.Time
 }
 
-// Error returns who and why.
+// Error returns a message that includes the operator and the reason, if they are known.
 func (e *BrokenError) Error() string {
-	text := "the lock is lost: somebody broke the hold"
+	text := "lock lost: broken by an operator"
 	if e.By != "" {
-		text = fmt.Sprintf("the lock is lost: %q broke the hold", e.By)
+		text = fmt.Sprintf("lock lost: broken by %q", e.By)
 	}
 	if e.Reason != "" {
-		text += fmt.Sprintf(", because: %q", e.Reason)
+		text += fmt.Sprintf(" (reason: %q)", e.Reason)
 	}
 	return text
 }
 
-// Is makes it an ErrBroken and an ErrLockLost.
+// Is reports whether target is [ErrBroken] or [ErrLockLost].
 func (e *BrokenError) Is(target error) bool { return target == ErrBroken || target == ErrLockLost }
 
-// BreakOptions say how a hold is broken.
+// BreakOptions configures [Client.Break].
 type BreakOptions struct {
-	By     string        // who does it, for its holder and in messages; the identity of the client if it is empty
-	Reason string        // for its holder, and in messages
-	Grace  time.Duration // for its holder to end by itself, at most a day
-	// Now ends the hold at once. Its holder may still believe that it holds the lock, beside the next one: only what checks tokens is safe.
+	// By names the operator in the holder's notification and in messages. It defaults to the
+	// client's identity.
+	By string
+
+	// Reason is an explanation that is included in the holder's notification and in messages.
+	Reason string
+
+	// Grace is the time the holder has to release the lock itself. The maximum is 24 hours.
+	Grace time.Duration
+
+	// Now ends the hold immediately.
+	//
+	// The previous holder may keep running alongside the next one until it is notified. This is
+	// safe only for resources that check fencing tokens.
 	Now bool
 }
 
 const (
 	opBreak    = "break"
-	opSetSlots = "set the slots of"
+	opSetSlots = "set slots of"
 )
 
-// Break ends the hold of one token against its holder's will; if another one has the lock by now, nothing happens: ErrNotHeld. The holder is told
-// at once. The lock is free when it has released it; or after the grace, but not before the holder must know that it has lost the lock, which takes
-// the TTL of its session. Break returns when the cluster has decided it.
-func (c *Client) Break(ctx context.Context, name string, token uint64, o BreakOptions) error {
-	if o.By == "" {
-		o.By = c.cfg.Identity
+// Break forcibly ends the hold with the given token. It returns [ErrNotHeld] if that token no
+// longer holds the lock, so it never affects a later holder.
+//
+// The holder is notified immediately, and the lock becomes free as soon as the holder releases it.
+// Otherwise the lock becomes free after the grace period, but not before the holder's validity
+// deadline has passed. That can take as long as the TTL of the holder's session.
+//
+// Break returns once the cluster has committed the request. It does not wait for the lock to become
+// free.
+func (c *Client) Break(ctx context.Context, name string, token uint64, opts BreakOptions) error {
+	if opts.By == "" {
+		opts.By = c.cfg.Identity
 	}
-	m := wire.Break{Trace: traceOf(ctx), Name: name, Token: token, By: o.By, Reason: o.Reason, Grace: o.Grace, Now: o.Now}
-	err := c.steer(ctx, opBreak, name, func(id uint64) wire.Message {
+	m := wire.Break{
+		Trace:  encodeTrace(ctx),
+		Name:   name,
+		Token:  token,
+		By:     opts.By,
+		Reason: opts.Reason,
+		Grace:  opts.Grace,
+		Now:    opts.Now,
+	}
+	err := c.runCommand(ctx, opBreak, name, func(id uint64) wire.Message {
 		m := m
 		m.ID = id
 		return &m
 	})
-	if o.Now && (err == nil || !asError(err).Known) { // the lease may be one of this client
-		c.leases.revoked(&wire.Revoked{Token: token, How: HowBroken, By: o.By, Reason: o.Reason})
+	if opts.Now && (err == nil || !asError(err).Known) { // this client may own the lease
+		c.leases.handleRevoked(&wire.Revoked{Token: token, How: HowBroken, By: opts.By, Reason: opts.Reason})
 	}
 	return err
 }
 
-// SetSlots changes how many slots a lock has, also while it is in use. From then on it does not matter what Slots says. Who has a slot keeps it.
-// With 0 the number of the next Slots counts again once nobody uses the lock; ErrNotHeld: that is so already.
+// SetSlots overrides the number of slots of a semaphore, even while it is in use. From then on the
+// cluster ignores the limit that requests pass to [Slots]. Current holders keep their slots.
+//
+// A value of 0 removes the override, and the limit passed to Slots applies again once the lock is
+// idle. SetSlots returns [ErrNotHeld] if there is no override to remove.
 func (c *Client) SetSlots(ctx context.Context, name string, slots int) error {
 	if slots < 0 || slots > 1<<31 {
-		return &Error{Code: uint16(wire.Invalid), Op: opSetSlots, Name: name, Known: true, Err: fmt.Errorf("%w: %d slots", ErrInvalid, slots)}
+		return &Error{
+			Code:  uint16(wire.Invalid),
+			Op:    opSetSlots,
+			Name:  name,
+			Known: true,
+			Err:   fmt.Errorf("%w: slot limit %d is out of range", ErrInvalid, slots),
+		}
 	}
-	trace := traceOf(ctx)
-	return c.steer(ctx, opSetSlots, name, func(id uint64) wire.Message {
+	trace := encodeTrace(ctx)
+	return c.runCommand(ctx, opSetSlots, name, func(id uint64) wire.Message {
 		return &wire.SetSlots{ID: id, Trace: trace, Name: name, Limit: uint32(slots)}
 	})
 }
 
-func (c *Client) steer(ctx context.Context, op, name string, request func(id uint64) wire.Message) error {
-	q := &query{op: op, name: name, changes: true, request: request}
-	m, err := c.ask(ctx, q)
+func (c *Client) runCommand(ctx context.Context, op, name string, request func(id uint64) wire.Message) error {
+	req := &rpc{op: op, name: name, mutates: true, request: request}
+	m, err := c.invoke(ctx, req)
 	if err != nil {
 		return err
 	}
-	if _, err = outcomeOf(m, op, name); errors.Is(err, ErrNotHeld) && q.unknown {
-		return nil // the first one did it, most likely; there is nothing left to do in any case
+	if _, err = parseOutcome(m, op, name); errors.Is(err, ErrNotHeld) && req.outcomeUnknown {
+		return nil // an earlier attempt probably succeeded, and nothing is left to do
 	}
 	return err
 }
 
-// breakNotice is what a hold knows of its break.
+// A breakNotice records a pending graceful break of a hold.
 type breakNotice struct {
 	cause *BrokenError
-	until time.Duration // by the clock's real time
+	until time.Duration // end of the grace period, in client time
 }
 
-// breaking records that a graceful break ends the hold at until, by the clock's real time.
-func (l *Lock) breaking(cause *BrokenError, until time.Duration) {
+// startBreak records a graceful break that ends the hold at the client time until, and notifies the
+// holder.
+func (l *Lock) startBreak(cause *BrokenError, until time.Duration) {
 	c := l.session.c
-	cause.Until = c.clock.at(until)
-	again := l.broken.Swap(&breakNotice{cause: cause, until: until}) != nil
-	if l.steering.or().stopOnBreak {
+	cause.Until = c.clock.toTime(until)
+	duplicate := l.broken.Swap(&breakNotice{cause: cause, until: until}) != nil
+	if l.hooks.orDefault().stopOnBreak {
 		l.interrupt(cause)
 	}
-	if f := l.steering.or().onBreak; f != nil && !again {
-		c.start(func(context.Context) { f(cause) })
+	if f := l.hooks.orDefault().onBreak; f != nil && !duplicate {
+		c.spawn(func(context.Context) { f(cause) })
 	}
 }
 
-func brokenBy(body any) *BrokenError {
+func newBrokenError(body any) *BrokenError {
 	m, ok := body.(*wire.Revoked)
 	if !ok {
-		panic(fmt.Sprintf("client: a hold was revoked by a %T", body))
+		panic(fmt.Sprintf("client: unexpected revocation body %T", body))
 	}
 	return &BrokenError{By: m.By, Reason: m.Reason}
 }
 
-// endedBy ends a hold that somebody else has ended. If the cluster waits for its release, Unlock sends that.
-func (d *driver) endedBy(l *Lock, e clientcore.Ended) {
+// handleRevocation ends a hold that the cluster has revoked. If the cluster still expects a
+// release, the hold stays registered so that Unlock can send it.
+func (d *driver) handleRevocation(l *Lock, e clientcore.Ended) {
 	if !e.Release {
-		d.letGo(l)
+		d.removeHold(l)
 	}
 	if b := l.broken.Load(); b != nil {
 		l.end(b.cause)
@@ -131,52 +171,62 @@ func (d *driver) endedBy(l *Lock, e clientcore.Ended) {
 
 // revocationCause returns the error for a hold that a revocation has ended.
 func revocationCause(body any) error {
-	if cause := brokenBy(body); cause.By+cause.Reason != "" {
+	if cause := newBrokenError(body); cause.By+cause.Reason != "" {
 		return cause
 	}
 	return ErrBroken
 }
 
-// DeadlockError says how a request would have waited for itself. It is ErrDeadlock, and ErrNotAcquired: whoever can do without the lock after a while can
-// do so at once.
+// A DeadlockError reports that a request was rejected because waiting would have caused a deadlock.
+// It matches [ErrDeadlock]. It also matches [ErrNotAcquired], so code that handles a [MaxWait]
+// timeout handles deadlocks too.
 type DeadlockError struct {
-	Cycle []Waiting // the request first; after the last one comes the first
+	// Cycle lists the waits that form the deadlock, starting with the rejected request. The last
+	// step is blocked by the first.
+	Cycle []Waiting
 }
 
-// Waiting is one step of a deadlock: who waits for which lock. The next one has that lock, or stands before him.
+// A DeadlockStep is one wait in a deadlock cycle. The client of the next step holds the named lock
+// or is ahead in its queue.
 type Waiting struct {
 	Person
 	Session SessionID
-	Name    string // empty, as is Person, if the access rules hide it from this client
+
+	// Name is the requested lock. Name and Person are empty if access rules hide the lock from this
+	// client.
+	Name string
 }
 
-// Error tells the cycle.
+// Error returns a description of the cycle.
 func (e *DeadlockError) Error() string {
 	if len(e.Cycle) == 0 {
 		return ErrDeadlock.Error()
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, "a deadlock: it waits for %q", e.Cycle[0].Name)
+	fmt.Fprintf(&text, "deadlock: the request waits for %q", e.Cycle[0].Name)
 	for _, w := range e.Cycle[1:] {
 		if w.Name == "" {
-			text.WriteString(", whose holder waits for a lock that you may not see")
+			text.WriteString(", whose holder waits for a lock hidden by access rules")
 			continue
 		}
 		fmt.Fprintf(&text, ", whose holder %q waits for %q", w.Identity, w.Name)
 	}
-	text.WriteString(", which is held by the one who asks")
+	text.WriteString(", which the caller holds")
 	return text.String()
 }
 
-// Is makes it an ErrDeadlock and an ErrNotAcquired.
+// Is reports whether target is [ErrDeadlock] or [ErrNotAcquired].
 func (e *DeadlockError) Is(target error) bool {
 	return target == ErrDeadlock || target == ErrNotAcquired
 }
 
-func deadlockOf(cycle []wire.Waits) *DeadlockError {
+func newDeadlockError(cycle []wire.Waits) *DeadlockError {
 	e := &DeadlockError{}
 	for _, w := range cycle {
-		e.Cycle = append(e.Cycle, Waiting{Person: person(w.Metadata), Session: SessionID(w.Life.Public()), Name: w.Name})
+		e.Cycle = append(
+			e.Cycle,
+			Waiting{Person: decodePerson(w.Metadata), Session: SessionID(w.Life.Public()), Name: w.Name},
+		)
 	}
 	return e
 }

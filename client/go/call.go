@@ -10,7 +10,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// The names of operations in errors.
+// Operation names for Error.Op.
 const (
 	opOpen     = "open session"
 	opLock     = "lock"
@@ -19,101 +19,122 @@ const (
 	opSetValue = "set value of"
 )
 
-// call is what a caller waits for. Its fields but the channels belong to the driver once it was begun.
-type call struct {
+// A pendingCall tracks one session operation until its result is delivered. Once the call is
+// started, all fields except the channels are guarded by the driver's mutex.
+type pendingCall struct {
 	op, name string
-	done     chan struct{} // closed when the result is there
+	done     chan struct{} // closed when result is set
 	result   result
-	queued   chan uint64 // room for one: that it waits behind so many; nil: nobody wants to know
 
-	// What is sent, but for what the core adds to each request.
-	acquire  *wire.Acquire                                // nil for what asks for no hold
-	change   func(id uint64, r wire.Request) wire.Message // of what is neither an acquisition nor its end
-	values   context.Context                              // of an acquisition: the caller's
-	steering *steering                                    // the same
+	// queued receives the number of waiters ahead when the request is queued. It has a buffer of
+	// one, or is nil if the position is not needed.
+	queued chan uint64
 
-	id     clientcore.CallID // 0: not begun, or begun again
-	sent   bool              // in some life
-	over   bool              // the caller has its result
-	last   *Error            // what a node said last
-	life   *life             // of the fields below
-	seq    uint64
-	first  time.Duration // when it was sent first in this life, by the clock's real time
-	waited bool
-	copies int // that were sent, and of which no node has said that they have no effect
+	// acquire is the request message, or nil if the call does not acquire a hold. The session
+	// header is filled in for each attempt.
+	acquire *wire.Acquire
 
-	nominated uint64 // log index at which it was chosen last to be the next holder
+	// buildRequest returns the message for calls other than acquire, release and cancel.
+	buildRequest func(id uint64, r wire.Request) wire.Message
+
+	callerCtx context.Context // the caller's context; acquire only
+	hooks     *holdHooks      // acquire only
+
+	id       clientcore.CallID // 0 until the call is started
+	sent     bool              // sent in any session instance
+	finished bool              // result is set
+	lastErr  *Error            // most recent error from a node
+
+	// instance is the session instance in which the call was last sent. The remaining fields
+	// apply to that instance.
+	instance *sessionInstance
+
+	seq          uint64
+	firstSent    time.Duration // client time of the first attempt
+	waited       bool
+	liveAttempts int // attempts sent and not known to have failed
+
+	nominationIndex uint64 // log index of the latest nomination as successor
 }
 
-// result is what became of a call.
+// A result is the outcome of a pendingCall.
 type result struct {
 	lock    *Lock // nil for a lease
 	outcome wire.Outcome
-	first   time.Duration // of a lease: when it was asked for first, by the clock's real time
-	waited  bool          // of a lease: nobody knows how long after first it was granted
-	life    wire.Life     // of a lease whose outcome is not known: that is lost, and in which it was asked for
-	err     error
 
-	undone <-chan struct{} // if not nil, it is closed when a lost session's grant has been released
+	// firstSent is the client time at which a lease request was first sent.
+	firstSent time.Duration
+
+	// waited reports that a lease may have been granted at any time after firstSent.
+	waited bool
+
+	// lostSession is set if the outcome of a lease request is unknown because its session was lost.
+	lostSession wire.Life
+
+	err error
+
+	// cleanupDone, if not nil, is closed once any grant to a lost session has been released.
+	cleanupDone <-chan struct{}
 }
 
-func newCall(op, name string) *call {
-	return &call{op: op, name: name, done: make(chan struct{})}
+func newCall(op, name string) *pendingCall {
+	return &pendingCall{op: op, name: name, done: make(chan struct{})}
 }
 
-// finish gives the caller its result. The first one counts.
-func (c *call) finish(r result) {
-	if !c.over {
-		c.over, c.result = true, r
+// finish delivers the result to the caller. Only the first call has an effect.
+func (c *pendingCall) finish(r result) {
+	if !c.finished {
+		c.finished, c.result = true, r
 		close(c.done)
 	}
 }
 
-// fail gives the caller an error.
-func (c *call) fail(e *Error) { c.finish(result{err: e.of(c.op, c.name)}) }
+// fail finishes the call with an error.
+func (c *pendingCall) fail(e *Error) { c.finish(result{err: e.withOp(c.op, c.name)}) }
 
-// ended waits until the result is there, and reports false if ctx has ended before.
-func (c *call) ended(ctx context.Context) bool {
-	given := ctx.Done()
-	if given == nil {
+// wait blocks until the call finishes or ctx is canceled, and reports whether the call finished.
+func (c *pendingCall) wait(ctx context.Context) bool {
+	canceled := ctx.Done()
+	if canceled == nil {
 		<-c.done
 		return true
 	}
 	select {
 	case <-c.done:
 		return true
-	case <-given:
+	case <-canceled:
 		return isClosed(c.done)
 	}
 }
 
-// do carries out an operation, and waits for its result as await does.
-func (s *Session) do(ctx context.Context, q *call, op clientcore.Op) result {
+// do starts a call and waits for its result; see await.
+func (s *Session) do(ctx context.Context, call *pendingCall, op clientcore.Op) result {
 	if err := context.Cause(ctx); err != nil {
-		q.fail(&Error{Known: true, Err: err})
-		return q.result
+		call.fail(&Error{Known: true, Err: err})
+		return call.result
 	}
-	now, ok := s.driver.enter()
+	now, ok := s.driver.beginStep()
 	if !ok {
-		q.fail(asError(s.why()))
-		return q.result
+		call.fail(asError(s.endReason()))
+		return call.result
 	}
-	s.driver.do(now, q, op)
-	s.driver.leave(now)
-	return s.await(ctx, q)
+	s.driver.startCall(now, call, op)
+	s.driver.endStep(now)
+	return s.await(ctx, call)
 }
 
-// await waits for the result of a call. When ctx ends the call is given up: then the result says so, or was faster.
-func (s *Session) await(ctx context.Context, q *call) result {
-	if !q.ended(ctx) {
+// await waits for the result of a call. If ctx is canceled first, it cancels the call. A result
+// that arrives before the cancellation takes effect is still returned.
+func (s *Session) await(ctx context.Context, call *pendingCall) result {
+	if !call.wait(ctx) {
 		cause := context.Cause(ctx)
-		s.driver.turn(func(d *driver, now time.Duration) { d.giveUp(now, q, cause) })
-		<-q.done // if there was no turn any more, the last one did it
+		s.driver.step(func(d *driver, now time.Duration) { d.cancelCall(now, call, cause) })
+		<-call.done // a driver that has stopped has already finished the call
 	}
-	return q.result
+	return call.result
 }
 
-// asError returns the *Error of an error, or makes one.
+// asError returns the *Error in err's chain, or wraps err in a new one.
 func asError(err error) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e
@@ -121,14 +142,15 @@ func asError(err error) *Error {
 	return &Error{Known: true, Err: err}
 }
 
-// errorOf returns the error of a call that ended without a hold: what a node said, or what the core found out by itself.
-func errorOf(code clientcore.Code, said any) *Error {
+// callError returns the error for a failed call. The body is the node's response, or nil if the
+// core detected the failure itself.
+func callError(code clientcore.Code, body any) *Error {
 	var outcome wire.Code
-	switch said := said.(type) {
+	switch body := body.(type) {
 	case *Error:
-		return said
+		return body
 	case *wire.Outcome:
-		outcome = said.Code
+		outcome = body.Code
 	}
 	switch code {
 	case clientcore.NotAcquired, clientcore.TimedOut:
@@ -138,6 +160,10 @@ func errorOf(code clientcore.Code, said any) *Error {
 	case clientcore.SessionLost, clientcore.SessionUnknown:
 		return &Error{Code: uint16(wire.SessionUnknown), Known: true, Err: ErrSessionExpired}
 	default:
-		return &Error{Code: uint16(outcome), Known: true, Err: fmt.Errorf("%w: it was answered %v", ErrUnavailable, code)}
+		return &Error{
+			Code:  uint16(outcome),
+			Known: true,
+			Err:   fmt.Errorf("%w: unexpected response code %v", ErrUnavailable, code),
+		}
 	}
 }

@@ -12,38 +12,44 @@ import (
 	"sync"
 )
 
-// Client reaches a cluster for any number of callers. It is safe for concurrent use.
+// A Client is a handle to a lockd cluster. It connects on demand and fails over between nodes
+// automatically. It is safe for concurrent use by multiple goroutines, and should be reused rather
+// than created for each lock.
 type Client struct {
 	cfg       Config
 	clock     clock
 	log       *slog.Logger
 	dir       *directory
-	pool      pool
+	pool      connPool
 	leases    leaseHandles
 	unclaimed unclaimedLeases
 	telemetry *telemetry
 	host      string
 
-	life context.Context // ends with Close
-	end  context.CancelCauseFunc
+	ctx    context.Context // canceled by Close
+	cancel context.CancelCauseFunc
 
-	mu       sync.Mutex     // guards all below
-	closed   bool           // no call begins any more
-	ended    bool           // nothing is started any more
-	running  sync.WaitGroup // of everything that start has started; added to under mu
-	standard *Session       // the default one
-	sessions map[*Session]struct{}
-	undoing  map[chan struct{}]struct{} // closed when a lease that nobody waits for was given back
+	mu             sync.Mutex     // guards the fields below
+	closed         bool           // no new sessions can be opened
+	stopped        bool           // no new goroutines can be started
+	running        sync.WaitGroup // background goroutines; incremented under mu
+	defaultSession *Session
+	sessions       map[*Session]struct{}
+
+	// cleanups contains one channel for each running background release. The channel is closed when
+	// the release finishes.
+	cleanups map[chan struct{}]struct{}
 }
 
-// New returns a client. It does not touch the network.
+// New returns a client with the given configuration. It does not connect to the cluster; the first
+// request does. The caller must call [Client.Close] when the client is no longer needed.
 func New(cfg Config) (*Client, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
 	host, err := os.Hostname()
 	if err != nil {
-		host = "" // it is for people only
+		host = "" // the host name is only informational
 	}
 	host = host[:min(len(host), 256)]
 	cfg.TTL = cmp.Or(cfg.TTL, DefaultTTL)
@@ -54,16 +60,28 @@ func New(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("client: %w", err)
 	}
 	c := &Client{
-		cfg: cfg, clock: newClock(cfg.Suspended), log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), dir: newDirectory(&cfg),
-		telemetry: instruments, host: host, sessions: make(map[*Session]struct{}), undoing: make(map[chan struct{}]struct{}),
+		cfg:       cfg,
+		clock:     newClock(cfg.Suspended),
+		log:       cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
+		dir:       newDirectory(&cfg),
+		telemetry: instruments,
+		host:      host,
+		sessions:  make(map[*Session]struct{}),
+		cleanups:  make(map[chan struct{}]struct{}),
 	}
 	c.pool.c = c
-	c.life, c.end = context.WithCancelCause(context.Background()) //nolint:forbidigo // a Client outlives every call; Close ends it
+	c.ctx, c.cancel = context.WithCancelCause(
+		context.Background(),
+	) //nolint:forbidigo // a Client outlives every call; Close ends it
 	return c, nil
 }
 
-// Close closes every session, which releases its locks, and every connection. It returns when the cluster has confirmed that, or
-// ctx has ended; nothing of the client runs afterwards. The error says that it was not confirmed.
+// Close closes all of the client's sessions, which releases their locks, and then closes its
+// connections. Leases that were returned to a caller are not released.
+//
+// Close waits until the cluster confirms the releases or ctx is canceled, and returns an error if
+// they were not confirmed. In both cases, all of the client's goroutines have exited when it
+// returns.
 func (c *Client) Close(ctx context.Context) error {
 	c.mu.Lock()
 	c.closed = true
@@ -73,64 +91,68 @@ func (c *Client) Close(ctx context.Context) error {
 	}
 	c.mu.Unlock()
 	errs := make([]error, len(sessions))
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, s := range sessions {
-		all.Go(func() { errs[i] = s.Close(ctx) })
+		wg.Go(func() { errs[i] = s.Close(ctx) })
 	}
-	all.Wait()
-	c.unclaimed.close(c.giveBack)
-	late := c.undone(ctx)
+	wg.Wait()
+	c.unclaimed.close(c.releaseInBackground)
+	cleanupErr := c.waitForCleanups(ctx)
 	c.mu.Lock()
-	c.ended = true
+	c.stopped = true
 	c.mu.Unlock()
-	c.end(ErrClosed)
+	c.cancel(ErrClosed)
 	c.running.Wait()
 	c.dir.attempts.Wait()
-	return errors.Join(errors.Join(errs...), late)
+	return errors.Join(errors.Join(errs...), cleanupErr)
 }
 
-// undone waits until the leases are given back that nobody waits for.
-func (c *Client) undone(ctx context.Context) error {
+// waitForCleanups waits until the background releases of abandoned leases have finished.
+func (c *Client) waitForCleanups(ctx context.Context) error {
 	c.mu.Lock()
-	undoing := slices.Collect(maps.Keys(c.undoing))
+	pending := slices.Collect(maps.Keys(c.cleanups))
 	c.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, leaseGiveBack) // the TTL of a lease may be a month
+	// A cleanup retries for the TTL of its lease, which can be 30 days.
+	ctx, cancel := context.WithTimeout(ctx, backgroundReleaseTimeout)
 	defer cancel()
-	for _, done := range undoing {
+	for _, done := range pending {
 		select {
 		case <-done:
 		case <-ctx.Done():
-			return &Error{Op: "give back leases", Err: context.Cause(ctx)}
+			return &Error{Op: "release abandoned leases", Err: context.Cause(ctx)}
 		}
 	}
 	return nil
 }
 
-// start runs f until it returns; its ctx ends with Close, which waits for it. It reports false when that has happened.
-func (c *Client) start(f func(ctx context.Context)) bool {
+// spawn runs f in a new goroutine. Close cancels the context passed to f and waits for f to return.
+// If the client has already stopped, spawn returns false without running f.
+func (c *Client) spawn(f func(ctx context.Context)) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ended {
+	if c.stopped {
 		return false
 	}
-	c.running.Go(func() { f(c.life) })
+	c.running.Go(func() { f(c.ctx) })
 	return true
 }
 
-// bound returns a ctx that ends with the client too.
-func (c *Client) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+// cancelOnClose returns a copy of ctx that is also canceled when the client is closed.
+func (c *Client) cancelOnClose(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(c.life, func() { cancel(ErrClosed) })
+	stop := context.AfterFunc(c.ctx, func() { cancel(ErrClosed) })
 	return ctx, func() {
 		stop()
 		cancel(context.Canceled)
 	}
 }
 
-// outlast returns the context with which to wait until the release of a hold is confirmed. The release ends the context of the hold, and who
-// waits with that, as the function of WithLock may, is to hear what became of it. over tells that ctx had ended before.
-func (c *Client) outlast(ctx context.Context, over bool) (context.Context, context.CancelFunc) {
-	if over || !errors.Is(context.Cause(ctx), ErrReleased) {
+// releaseContext returns the context for waiting until a release is confirmed. Releasing a hold
+// cancels the hold's context, which callers often pass to Unlock. In that case the returned context
+// ignores the cancellation and uses the request timeout instead. The alreadyDone argument reports
+// whether ctx was canceled before the release started.
+func (c *Client) releaseContext(ctx context.Context, alreadyDone bool) (context.Context, context.CancelFunc) {
+	if alreadyDone || !errors.Is(context.Cause(ctx), ErrReleased) {
 		return ctx, func() {}
 	}
 	return context.WithTimeout(context.WithoutCancel(ctx), c.cfg.RequestTimeout)

@@ -2,33 +2,38 @@ package client
 
 import "time"
 
-// clock counts from a moment of its own. It is safe for concurrent use.
+// A clock measures client time: the time since the clock was created, including any time during
+// which the host was suspended. Validity deadlines are stored in client time because Go's monotonic
+// clock may stop during a suspend. A clock is safe for concurrent use.
 type clock struct {
-	base   time.Time // with a monotonic reading
-	asleep func() time.Duration
-	slept  time.Duration // what asleep said at base
+	base          time.Time // creation time, with a monotonic reading
+	readSuspended func() time.Duration
+	baseSuspended time.Duration // value of readSuspended at base
 }
 
-func newClock(suspended func() time.Duration) clock {
-	c := clock{base: time.Now(), asleep: suspended}
-	if c.asleep == nil {
-		c.asleep = platformSuspended()
+func newClock(readSuspended func() time.Duration) clock {
+	c := clock{base: time.Now(), readSuspended: readSuspended}
+	if c.readSuspended == nil {
+		c.readSuspended = platformSuspended()
 	}
-	c.slept = c.asleep()
+	c.baseSuspended = c.readSuspended()
 	return c
 }
 
-// now returns the monotonic time, which may stand still while the host sleeps.
-func (c *clock) now() time.Duration { return time.Since(c.base) }
+// monotonic returns the time since base. It may exclude time during which the host was suspended.
+func (c *clock) monotonic() time.Duration { return time.Since(c.base) }
 
-// missed returns how much of the real time now has missed.
-func (c *clock) missed() time.Duration { return max(c.asleep()-c.slept, 0) }
+// suspended returns the time since base that the monotonic clock did not count.
+func (c *clock) suspended() time.Duration { return max(c.readSuspended()-c.baseSuspended, 0) }
 
-// real returns the time that counts everything.
-func (c *clock) real() time.Duration { return c.now() + c.missed() }
+// now returns the current client time.
+func (c *clock) now() time.Duration { return c.monotonic() + c.suspended() }
 
-// at returns the moment of a real time. It has a monotonic reading.
-func (c *clock) at(realTime time.Duration) time.Time { return c.base.Add(realTime - c.missed()) }
+// toTime converts a client time to a time.Time with a monotonic reading.
+func (c *clock) toTime(clientTime time.Duration) time.Time {
+	return c.base.Add(clientTime - c.suspended())
+}
 
-// marginOf is by how much a validity ends sooner than a hold of this span could be ended by the cluster, for the client's own slowness.
-func marginOf(span time.Duration) time.Duration { return min(span/10, time.Second) }
+// safetyMargin returns how much earlier than the cluster the client considers a hold with the given
+// TTL expired. The margin allows for scheduling delays in the client.
+func safetyMargin(ttl time.Duration) time.Duration { return min(ttl/10, time.Second) }

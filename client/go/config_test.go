@@ -22,44 +22,50 @@ import (
 	"github.com/lockd/lockd/internal/test/frames"
 )
 
-// TestConfig names every field that is wrong.
-func TestConfig(t *testing.T) {
-	good := []string{"127.0.0.1:7400"}
-	for _, c := range []struct {
+func TestConfigValidation(t *testing.T) {
+	endpoints := []string{"127.0.0.1:7400"}
+	for _, test := range []struct {
 		config client.Config
-		want   string // empty: it is right
+		want   string // field named in the error; empty if valid
 	}{
-		{client.Config{Endpoints: good}, ""},
-		{client.Config{Endpoints: good, TTL: time.Minute, Grace: time.Minute}, ""},
-		{client.Config{Endpoints: good, Prefer: client.PreferLearners}, ""},
-		{client.Config{Endpoints: good, Prefer: "followers"}, "Prefer"},
+		{client.Config{Endpoints: endpoints}, ""},
+		{client.Config{Endpoints: endpoints, TTL: time.Minute, Grace: time.Minute}, ""},
+		{client.Config{Endpoints: endpoints, Prefer: client.PreferLearners}, ""},
+		{client.Config{Endpoints: endpoints, Prefer: "followers"}, "Prefer"},
 		{client.Config{}, "Endpoints"},
 		{client.Config{Endpoints: []string{"a:1", "b"}}, "Endpoints[1]"},
-		{client.Config{Endpoints: good, TTL: time.Millisecond}, "TTL"},
-		{client.Config{Endpoints: good, TTL: time.Hour}, "TTL"},
-		{client.Config{Endpoints: good, Grace: 16 * time.Second}, "Grace"},
-		{client.Config{Endpoints: good, TTL: 5 * time.Second, Grace: 6 * time.Second}, "Grace"},
-		{client.Config{Endpoints: good, Identity: strings.Repeat("x", 1025)}, "Identity"},
-		{client.Config{Endpoints: good, RequestTimeout: -1}, "RequestTimeout"},
-		{client.Config{Endpoints: good, Credential: make([]byte, 8193)}, "Credential"},
+		{client.Config{Endpoints: endpoints, TTL: time.Millisecond}, "TTL"},
+		{client.Config{Endpoints: endpoints, TTL: time.Hour}, "TTL"},
+		{client.Config{Endpoints: endpoints, Grace: 16 * time.Second}, "Grace"},
+		{client.Config{Endpoints: endpoints, TTL: 5 * time.Second, Grace: 6 * time.Second}, "Grace"},
+		{client.Config{Endpoints: endpoints, Identity: strings.Repeat("x", 1025)}, "Identity"},
+		{client.Config{Endpoints: endpoints, RequestTimeout: -1}, "RequestTimeout"},
+		{client.Config{Endpoints: endpoints, Credential: make([]byte, 8193)}, "Credential"},
 	} {
-		_, err := client.New(c.config)
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), "Config."+c.want) {
-			t.Errorf("%+v: %v, want %q", c.config, err, c.want)
+		_, err := client.New(test.config)
+		if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), "Config."+test.want) {
+			t.Errorf("New(%+v) = %v, want an error naming field %q (none if empty)", test.config, err, test.want)
 		}
 	}
 }
 
-// certificate returns a certificate for a host, signed by itself.
-func certificate(t *testing.T, host string) (tls.Certificate, *x509.CertPool) {
+// selfSignedCert returns a self-signed certificate for host and a pool that trusts it.
+func selfSignedCert(t *testing.T, host string) (tls.Certificate, *x509.CertPool) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: host}, DNSNames: []string{host}, IsCA: true, BasicConstraintsValid: true,
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
+		SerialNumber: big.NewInt(
+			1,
+		),
+		Subject:               pkix.Name{CommonName: host},
+		DNSNames:              []string{host},
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		NotBefore:             time.Now().Add(-time.Hour),
+		NotAfter:              time.Now().Add(time.Hour),
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	if err != nil {
@@ -74,13 +80,13 @@ func certificate(t *testing.T, host string) (tls.Certificate, *x509.CertPool) {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, pool
 }
 
-// TestTLS verifies the node by the name of its endpoint, sends the credential only to one that is verified, and bounds the handshake
-// by the ctx.
+// TestTLS checks that the client verifies a node against the host name of its endpoint, sends its
+// credential only after a successful handshake, and times out a stalled handshake.
 func TestTLS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := fakenet.New()
-		cert, pool := certificate(t, "x")
-		raw, err := n.Host("x").Listen("x:1")
+		network := fakenet.New()
+		cert, pool := selfSignedCert(t, "x")
+		raw, err := network.Host("x").Listen("x:1")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -95,56 +101,62 @@ func TestTLS(t *testing.T) {
 				go serveStatus(conn, credentials)
 			}
 		}()
-		silent, err := n.Host("y").Listen("y:1")
+		unresponsive, err := network.Host("y").Listen("y:1")
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer func() { _, _ = l.Close(), silent.Close() }()
-		open := func(endpoint string, config *tls.Config) *client.Client {
+		defer func() { _, _ = l.Close(), unresponsive.Close() }()
+		newClient := func(endpoint string, config *tls.Config) *client.Client {
 			c, err := client.New(client.Config{
-				Endpoints: []string{endpoint}, Dial: n.Host("a").Dial, TLS: config, Credential: []byte("secret"), RequestTimeout: time.Second,
+				Endpoints: []string{
+					endpoint,
+				},
+				Dial:           network.Host("a").Dial,
+				TLS:            config,
+				Credential:     []byte("secret"),
+				RequestTimeout: time.Second,
 			})
 			if err != nil {
 				t.Fatal(err)
 			}
 			return c
 		}
-		for _, s := range []struct {
-			what, endpoint string
+		for _, test := range []struct {
+			name, endpoint string
 			config         *tls.Config
 			ok             bool
 		}{
 			{"verified", "x:1", &tls.Config{RootCAs: pool}, true},
-			{"another name", "x:1", &tls.Config{RootCAs: pool, ServerName: "z"}, false},
-			{"not trusted", "x:1", &tls.Config{RootCAs: x509.NewCertPool()}, false},
-			{"not trusted, not verified", "x:1", &tls.Config{InsecureSkipVerify: true}, true}, //nolint:gosec // that is the case
-			{"silent", "y:1", &tls.Config{RootCAs: pool}, false},
+			{"wrong server name", "x:1", &tls.Config{RootCAs: pool, ServerName: "z"}, false},
+			{"untrusted certificate", "x:1", &tls.Config{RootCAs: x509.NewCertPool()}, false},
+			{"unverified", "x:1", &tls.Config{InsecureSkipVerify: true}, true}, //nolint:gosec // option under test
+			{"unresponsive node", "y:1", &tls.Config{RootCAs: pool}, false},
 			{"no TLS", "x:1", nil, false},
 		} {
-			c := open(s.endpoint, s.config)
+			c := newClient(test.endpoint, test.config)
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-			began := time.Now()
-			_, err := c.Status(ctx, s.endpoint)
-			if (err == nil) != s.ok || err != nil && !errors.Is(err, client.ErrUnavailable) {
-				t.Errorf("%s: %v", s.what, err)
+			start := time.Now()
+			_, err := c.Status(ctx, test.endpoint)
+			if (err == nil) != test.ok || err != nil && !errors.Is(err, client.ErrUnavailable) {
+				t.Errorf("%s: Status error = %v, want success = %t, otherwise ErrUnavailable", test.name, err, test.ok)
 			}
-			if took := time.Since(began); took > time.Second {
-				t.Errorf("%s: took %v", s.what, took)
+			if elapsed := time.Since(start); elapsed > time.Second {
+				t.Errorf("%s: Status took %v, want at most 1s", test.name, elapsed)
 			}
 			cancel()
 			if err := c.Close(t.Context()); err != nil {
-				t.Errorf("%s: %v", s.what, err)
+				t.Errorf("%s: Close: %v", test.name, err)
 			}
-			if got := len(credentials); got > 0 != s.ok {
-				t.Errorf("%s: %d credentials were sent", s.what, got)
-			} else if s.ok && <-credentials != "secret" {
-				t.Errorf("%s: another credential", s.what)
+			if got := len(credentials); got > 0 != test.ok {
+				t.Errorf("%s: sent %d credentials, want one only after a successful handshake", test.name, got)
+			} else if test.ok && <-credentials != "secret" {
+				t.Errorf("%s: the node received the wrong credential", test.name)
 			}
 		}
 	})
 }
 
-// serveStatus welcomes a client and tells it one status.
+// serveStatus acts as a minimal node that responds to Hello and Status.
 func serveStatus(conn net.Conn, credentials chan<- string) {
 	defer func() { _ = conn.Close() }()
 	r, w := wire.NewReader(conn, wire.HelloMax), frames.NewWriter(conn)

@@ -13,304 +13,339 @@ import (
 )
 
 const (
-	// unansweredMax is how many requests one connection may leave unanswered before it is given up.
-	unansweredMax = 8192
+	// maxPendingRequests is the number of requests without a response above which a connection is
+	// closed.
+	maxPendingRequests = 8192
 
-	// breakPause bounds the pause after a connection broke, so that those of a node that died do not come to another all at once.
-	breakPause = 10 * time.Millisecond
+	// reconnectBackoff is the initial backoff after a connection breaks. Its jitter keeps the
+	// clients of a failed node from reconnecting simultaneously.
+	reconnectBackoff = 10 * time.Millisecond
 
-	// settle is how long a client waits, at most, until it moves to a node that it prefers; at least half of that. So the clients of a node do not
-	// all come at once, and none moves while the leader changes again and again.
-	settle = 20 * time.Second
+	// maxMigrationDelay is the maximum delay before a client migrates to a preferred node. The
+	// minimum is half of it. The random delay spreads out a node's clients and avoids migrations
+	// while leadership is unstable.
+	maxMigrationDelay = 20 * time.Second
 
-	// restless bounds how often the wait doubles for a client that was no better off where it moved: up to ten minutes.
-	restless = 5
+	// maxMigrationDoublings limits how often consecutive migrations double the delay. The resulting
+	// maximum is about ten minutes.
+	maxMigrationDoublings = 5
 
-	// slackMin and slackMax bound the time that a session gives to one thing when it needs a connection.
-	slackMin = 50 * time.Millisecond
-	slackMax = 3 * time.Second
+	// minConnectWait and maxConnectWait are the limits of driver.connectWait.
+	minConnectWait = 50 * time.Millisecond
+	maxConnectWait = 3 * time.Second
 
-	// steady is how long a connection has to stand so that the next pause begins small again.
-	steady = 5 * time.Second
+	// stableConnAge is how long a connection must last to reset the reconnect backoff.
+	stableConnAge = 5 * time.Second
 )
 
-// connection is one of the two connections that the core may want. Its fields belong to the driver.
-type connection struct {
-	number  clientcore.ConnID
-	cancel  context.CancelFunc
-	link    *link // nil while it is down
-	last    uint64
-	pending map[uint64]clientcore.Message
-	moveAt  time.Duration // when to connect to a better node, 0 to stay
-	next    *link         // to that; takes the place of link between two requests
+// A connSlot is one of the two connections that the core can request. It outlives individual links.
+// Its fields are guarded by the driver's mutex.
+type connSlot struct {
+	id            clientcore.ConnID
+	cancel        context.CancelFunc
+	link          *link // nil while disconnected
+	lastRequestID uint64
+	pending       map[uint64]clientcore.Message
+	migrateAt     time.Duration // when to look for a preferred node; 0 means never
+	next          *link         // replaces link once no request is in flight
 }
 
-// nodesOfConnections are the nodes that the two are connected to, 0 for none, so that each goes to another one.
-type nodesOfConnections [2]atomic.Uint64
+// connectedNodes contains the node ID for each slot, or 0 if the slot is disconnected. It is used
+// to connect the two slots to different nodes.
+type connectedNodes [2]atomic.Uint64
 
-// dial begins what the core wants: connections, one after the other, until hang.
-func (d *driver) dial(s clientcore.ConnID) {
+// openSlot starts a goroutine that keeps the slot connected until closeSlot is called.
+func (d *driver) openSlot(slotID clientcore.ConnID) {
 	ctx, cancel := context.WithCancel(d.s.ctx)
-	sl := &connection{number: s, cancel: cancel}
-	d.connections[s] = sl
-	d.c.start(func(context.Context) { d.tend(ctx, sl) })
+	slot := &connSlot{id: slotID, cancel: cancel}
+	d.slots[slotID] = slot
+	d.c.spawn(func(context.Context) { d.maintainConn(ctx, slot) })
 }
 
-func (d *driver) hang(s clientcore.ConnID) {
-	if sl := d.connections[s]; sl != nil {
-		sl.cancel()
-		d.connections[s] = nil
+func (d *driver) closeSlot(slotID clientcore.ConnID) {
+	if slot := d.slots[slotID]; slot != nil {
+		slot.cancel()
+		d.slots[slotID] = nil
 	}
 }
 
-// tend keeps a connection connected until ctx ends. It is the only goroutine that waits for the network on the connection's account, with the
-// writer of the link.
-func (d *driver) tend(ctx context.Context, sl *connection) {
-	node := &d.nodes[sl.number]
+// maintainConn connects the slot and reconnects it until ctx is canceled. Only this goroutine and
+// the link's writer block on the slot's network I/O.
+func (d *driver) maintainConn(ctx context.Context, slot *connSlot) {
+	node := &d.nodes[slot.id]
 	var l *link
 	for attempt := 0; ctx.Err() == nil; attempt++ {
 		var err error
 		if l == nil {
-			l, err = d.c.dir.connect(ctx, d.nodes[1-sl.number].Load(), d.slack(welcomeSlow))
+			l, err = d.c.dir.connect(ctx, d.nodes[1-slot.id].Load(), d.connectWait(handshakeHedgeDelay))
 		}
 		if err != nil {
-			d.turn(func(d *driver, now time.Duration) { d.troubled(now, err, refusedBy(err)) })
-			pause(ctx, attempt, roundPause, min(d.slack(roundPauseMax), roundPauseMax))
+			d.step(func(d *driver, now time.Duration) { d.handleConnectError(now, err, permanentRejection(err)) })
+			backoff(ctx, attempt, dialBackoff, min(d.connectWait(maxDialBackoff), maxDialBackoff))
 			continue
 		}
 		node.Store(l.welcome.Node)
-		began := time.Now()
-		d.turn(func(d *driver, now time.Duration) { d.connected(now, sl, l) })
+		start := time.Now()
+		d.step(func(d *driver, now time.Duration) { d.handleConnect(now, slot, l) })
 		err = l.run(ctx, func(m wire.Message) {
-			if now, ok := d.enter(); ok {
-				d.receive(now, sl, l, m)
-				d.leave(now)
+			if now, ok := d.beginStep(); ok {
+				d.receive(now, slot, l, m)
+				d.endStep(now)
 			}
 		})
 		node.Store(0)
-		d.turn(func(d *driver, now time.Duration) { d.disconnected(now, sl, l) })
+		d.step(func(d *driver, now time.Duration) { d.handleDisconnect(now, slot, l) })
 		endpoint := l.endpoint
-		if l = d.successor(sl); l != nil {
+		if l = d.takeNextLink(slot); l != nil {
 			continue
 		}
 		if ctx.Err() != nil {
 			return
 		}
-		d.c.dir.outcome(endpoint, err)
-		d.c.log.LogAttrs(ctx, slog.LevelInfo, "a connection broke", slog.String("endpoint", endpoint), slog.Any("error", err))
-		if time.Since(began) >= steady {
+		d.c.dir.recordResult(endpoint, err)
+		d.c.log.LogAttrs(
+			ctx,
+			slog.LevelInfo,
+			"connection lost",
+			slog.String("endpoint", endpoint),
+			slog.Any("error", err),
+		)
+		if time.Since(start) >= stableConnAge {
 			attempt = 0
 		}
-		pause(ctx, attempt, breakPause, roundPauseMax)
+		backoff(ctx, attempt, reconnectBackoff, maxDialBackoff)
 	}
 	if l != nil {
 		l.close()
 	}
 }
 
-// slack is how long a session that needs a connection can wait for one thing: a quarter of what is left of its validity, or what is given if
-// there is none.
-func (d *driver) slack(otherwise time.Duration) time.Duration {
+// connectWait returns how long the session can afford to wait for one step of connecting: a quarter
+// of its remaining validity. If the session is not open, it returns fallback.
+func (d *driver) connectWait(fallback time.Duration) time.Duration {
 	if until := d.s.confirmedUntil(); !until.IsZero() {
-		return min(max(time.Until(until)/4, slackMin), slackMax)
+		return min(max(time.Until(until)/4, minConnectWait), maxConnectWait)
 	}
-	return otherwise
+	return fallback
 }
 
-// refusedBy returns the refusal of a round in which all refused for good, else nil.
-func refusedBy(err error) *Error {
-	round, ok := errors.AsType[*roundError](err)
-	if !ok || !round.refused {
+// permanentRejection returns a node's error if every node rejected the connection permanently, and
+// nil otherwise.
+func permanentRejection(err error) *Error {
+	connErr, ok := errors.AsType[*connectError](err)
+	if !ok || !connErr.rejected {
 		return nil
 	}
 	e, _ := errors.AsType[*Error](err)
 	return e
 }
 
-// connected takes a new connection, unless the connection is not wanted any more: then it ends by the connection's ctx.
-func (d *driver) connected(now time.Duration, sl *connection, l *link) {
-	if d.connections[sl.number] != sl {
+// handleConnect installs a new link. If the slot has been closed, it does nothing, and the slot's
+// canceled context closes the link.
+func (d *driver) handleConnect(now time.Duration, slot *connSlot, l *link) {
+	if d.slots[slot.id] != slot {
 		return
 	}
-	sl.link, sl.pending, sl.last, sl.moveAt = l, make(map[uint64]clientcore.Message), 0, 0
-	d.lookAround(now, sl)
-	d.core.Connected(now, sl.number)
-	d.core.Receive(now, sl.number, clientcore.Leads{Itself: l.welcome.Leader == l.welcome.Node})
+	slot.link, slot.pending, slot.lastRequestID, slot.migrateAt = l, make(map[uint64]clientcore.Message), 0, 0
+	d.scheduleLearnerProbe(now, slot)
+	d.core.Connected(now, slot.id)
+	d.core.Receive(now, slot.id, clientcore.Leads{Itself: l.welcome.Leader == l.welcome.Node})
 }
 
-func (d *driver) disconnected(now time.Duration, sl *connection, l *link) {
-	if d.connections[sl.number] != sl || sl.link != l {
+func (d *driver) handleDisconnect(now time.Duration, slot *connSlot, l *link) {
+	if d.slots[slot.id] != slot || slot.link != l {
 		return
 	}
-	sl.link, sl.pending = nil, nil
-	d.core.Disconnected(now, sl.number)
+	slot.link, slot.pending = nil, nil
+	d.core.Disconnected(now, slot.id)
 }
 
-// send puts a message of the core into the send queue of a connection. It is sent after the turn.
-func (d *driver) send(now time.Duration, s clientcore.ConnID, msg clientcore.Message) {
-	sl := d.connections[s]
-	if sl == nil || sl.link == nil {
+// send queues a message from the core on the given slot. The queue is flushed at the end of the
+// step.
+func (d *driver) send(now time.Duration, slotID clientcore.ConnID, msg clientcore.Message) {
+	slot := d.slots[slotID]
+	if slot == nil || slot.link == nil {
 		return
 	}
-	sl.last++
-	id := sl.last
+	slot.lastRequestID++
+	id := slot.lastRequestID
 	if r, ok := msg.(clientcore.Request); ok {
-		d.sending(now, r)
+		d.recordAttempt(now, r)
 	}
-	err := sl.link.out.put(d.toWire(msg, id))
-	d.dirty[s] = sl.link
+	err := slot.link.out.put(d.toWire(msg, id))
+	d.dirty[slotID] = slot.link
 	if err != nil {
-		if format, ok := errors.AsType[*wire.FormatError](err); ok {
-			d.unwritable(s, msg, format)
+		if formatErr, ok := errors.AsType[*wire.FormatError](err); ok {
+			d.rejectUnencodable(slotID, msg, formatErr)
 			return
 		}
-		sl.link.close() // its reader tells when it has ended
+		slot.link.close() // the reader reports the disconnect
 		return
 	}
 	if _, ok := msg.(clientcore.KeepAlive); !ok {
-		sl.pending[id] = msg
+		slot.pending[id] = msg
 	}
-	if len(sl.pending) > unansweredMax {
-		sl.link.close() // see above
+	if len(slot.pending) > maxPendingRequests {
+		slot.link.close() // the reader reports the disconnect
 	}
 }
 
-// sending notes when an acquisition was sent first in its life.
-func (d *driver) sending(now time.Duration, r clientcore.Request) {
+// recordAttempt counts an attempt of a call and records when the call was first sent in the current
+// session instance.
+func (d *driver) recordAttempt(now time.Duration, r clientcore.Request) {
 	if r.Op.Kind == clientcore.OpRelease || r.Op.Kind == clientcore.OpCancel {
 		return
 	}
-	q := callOf(r)
-	q.sent = true
-	if q.life != d.life {
-		q.life, q.seq, q.first, q.waited, q.copies = d.life, r.Seq, now+d.missed, false, 0
+	call := requestCall(r)
+	call.sent = true
+	if call.instance != d.instance {
+		call.instance, call.seq, call.firstSent = d.instance, r.Seq, now+d.suspended
+		call.waited, call.liveAttempts = false, 0
 	}
-	q.copies++
+	call.liveAttempts++
 }
 
-// unwritable refuses a request that the protocol has no form for.
-func (d *driver) unwritable(s clientcore.ConnID, msg clientcore.Message, err *wire.FormatError) {
-	e := &Error{Code: uint16(wire.Invalid), Known: true, Err: joined(ErrInvalid, err)}
-	if told := replied(msg, clientcore.Refused, e, &wire.Reply{}, 0); told != nil {
-		d.later = append(d.later, func(d *driver, now time.Duration) { d.core.Receive(now, s, told) })
+// rejectUnencodable fails a request that cannot be encoded.
+func (d *driver) rejectUnencodable(slotID clientcore.ConnID, msg clientcore.Message, err *wire.FormatError) {
+	e := &Error{Code: uint16(wire.Invalid), Known: true, Err: wrapBoth(ErrInvalid, err)}
+	if response := coreResponse(msg, clientcore.Refused, e, &wire.Reply{}, 0); response != nil {
+		d.deferred = append(d.deferred, func(d *driver, now time.Duration) { d.core.Receive(now, slotID, response) })
 	}
 }
 
-// receive takes a message from a connection.
-func (d *driver) receive(now time.Duration, sl *connection, l *link, m wire.Message) {
-	if d.connections[sl.number] != sl || sl.link != l {
+// receive handles a message from a node.
+func (d *driver) receive(now time.Duration, slot *connSlot, l *link, m wire.Message) {
+	if d.slots[slot.id] != slot || slot.link != l {
 		return
 	}
 	if l.reader.LegacyOutcome() {
-		d.rejectIgnored(now, sl, m)
+		d.rejectIgnoredOptions(now, slot, m)
 	}
 	if n, ok := m.(*wire.Nodes); ok {
-		d.c.dir.told(l, n)
-		d.consider(now, sl, n)
-		d.core.Receive(now, sl.number, clientcore.Leads{Itself: n.Leader == l.welcome.Node})
-	} else if msg := d.fromWire(sl, m); msg != nil {
+		d.c.dir.updateNodes(l, n)
+		d.scheduleLeaderMigration(now, slot, n)
+		d.core.Receive(now, slot.id, clientcore.Leads{Itself: n.Leader == l.welcome.Node})
+	} else if msg := d.fromWire(slot, m); msg != nil {
 		if a, ok := msg.(clientcore.OpenAnswer); ok && a.Code == clientcore.Refused {
-			d.refused = errorOf(clientcore.Refused, a.Body)
-			d.s.over.Store(true) // before its callers hear of it
+			d.rejection = callError(clientcore.Refused, a.Body)
+			d.s.unusable.Store(true) // must be visible before the callers get the error
 		}
-		d.core.Receive(now, sl.number, msg)
+		d.core.Receive(now, slot.id, msg)
 	}
-	if sl.moveAt > 0 && now >= sl.moveAt {
-		sl.moveAt = 0
-		d.c.start(func(ctx context.Context) { d.move(ctx, sl, l) })
+	if slot.migrateAt > 0 && now >= slot.migrateAt {
+		slot.migrateAt = 0
+		d.c.spawn(func(ctx context.Context) { d.migrate(ctx, slot, l) })
 	}
-	if sl.next != nil && len(sl.pending) == 0 {
+	if slot.next != nil && len(slot.pending) == 0 {
 		l.close()
 	}
 }
 
-// move connects to a better node, for the next moment in which nothing is asked for over l.
-func (d *driver) move(ctx context.Context, sl *connection, l *link) {
-	next := d.c.dir.toBetter(ctx, l.welcome.Node, d.nodes[1-sl.number].Load())
-	wanted := false
-	d.turn(func(d *driver, now time.Duration) {
-		switch wanted = d.connections[sl.number] == sl && sl.link == l; {
-		case !wanted:
+// migrate connects to a preferred node. The new link replaces l once l has no requests in flight.
+func (d *driver) migrate(ctx context.Context, slot *connSlot, l *link) {
+	next := d.c.dir.connectToBetter(ctx, l.welcome.Node, d.nodes[1-slot.id].Load())
+	current := false
+	d.step(func(d *driver, now time.Duration) {
+		switch current = d.slots[slot.id] == slot && slot.link == l; {
+		case !current:
 		case next == nil:
-			d.moves = 0
-			d.lookAround(now, sl)
+			d.migrations = 0
+			d.scheduleLearnerProbe(now, slot)
 		default:
-			d.moves++
-			sl.next = next
+			d.migrations++
+			slot.next = next
 		}
 	})
-	if !wanted && next != nil {
+	if !current && next != nil {
 		next.close()
 	}
 }
 
-// lookAround plans the next search for a learner, if the client prefers them: nobody tells it that one is back. It waits longer after each move in a
-// row, as a learner may take clients and not reach the leader.
-func (d *driver) lookAround(now time.Duration, sl *connection) {
+// scheduleLearnerProbe schedules the next search for a learner if the client prefers learners. The
+// client must poll because it is not notified when a learner recovers. The delay doubles with each
+// consecutive migration, because a learner may accept clients while it cannot reach the leader.
+func (d *driver) scheduleLearnerProbe(now time.Duration, slot *connSlot) {
 	if d.c.cfg.Prefer == PreferLearners {
-		sl.moveAt = now + soon()<<min(d.moves, restless)
+		slot.migrateAt = now + migrationDelay()<<min(d.migrations, maxMigrationDoublings)
 	}
 }
 
-func soon() time.Duration { return settle/2 + rand.N(settle/2) }
+func migrationDelay() time.Duration { return maxMigrationDelay/2 + rand.N(maxMigrationDelay/2) }
 
-// successor returns the link that takes the place of one that is over, nil if there is none.
-func (d *driver) successor(sl *connection) *link {
+// takeNextLink removes and returns the link that migrate prepared for the slot, or nil.
+func (d *driver) takeNextLink(slot *connSlot) *link {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	next := sl.next
-	sl.next = nil
+	next := slot.next
+	slot.next = nil
 	return next
 }
 
-// consider plans a move to the leader if a node tells that another one leads: every command goes by way of the leader, and this
-// connection was made when nobody knew it.
-func (d *driver) consider(now time.Duration, sl *connection, n *wire.Nodes) {
-	if sl.link.leader == n.Leader || d.c.cfg.Prefer == PreferLearners {
+// scheduleLeaderMigration schedules a migration if the node reports a new leader. All commands are
+// forwarded to the leader, so a direct connection saves a hop.
+func (d *driver) scheduleLeaderMigration(now time.Duration, slot *connSlot, n *wire.Nodes) {
+	if slot.link.leader == n.Leader || d.c.cfg.Prefer == PreferLearners {
 		return
 	}
-	sl.link.leader, sl.moveAt = n.Leader, 0
-	if alone := d.connections[1-sl.number] == nil; alone && len(d.c.dir.better(sl.link.welcome.Node)) > 0 {
-		sl.moveAt = now + soon()
+	slot.link.leader, slot.migrateAt = n.Leader, 0
+	if onlySlot := d.slots[1-slot.id] == nil; onlySlot && len(d.c.dir.betterNodes(slot.link.welcome.Node)) > 0 {
+		slot.migrateAt = now + migrationDelay()
 	}
 }
 
-// fromWire returns what a message tells the core, nil if nothing.
-func (d *driver) fromWire(sl *connection, m wire.Message) clientcore.Message {
+// fromWire converts a node's message for the core. It returns nil if the core does not need the
+// message.
+func (d *driver) fromWire(slot *connSlot, m wire.Message) clientcore.Message {
 	switch m := m.(type) {
 	case *wire.KeepAliveAnswer:
-		return clientcore.KeepAliveAnswer{Life: m.Life, Number: m.Number, Code: keepAliveVerdicts[m.Verdict], Cluster: m.Clock, Cycle: m.Cycle}
+		return clientcore.KeepAliveAnswer{
+			Life:    m.Life,
+			Number:  m.Number,
+			Code:    keepAliveCodes[m.Verdict],
+			Cluster: m.Clock,
+			Cycle:   m.Cycle,
+		}
 	case *wire.Reply:
-		asked := sl.pending[m.ID]
-		delete(sl.pending, m.ID)
-		code, body := verdict(&m.Outcome, sl.link.endpoint)
-		d.noteQueued(asked, &m.Outcome)
-		return replied(asked, code, body, m, 0)
+		request := slot.pending[m.ID]
+		delete(slot.pending, m.ID)
+		code, body := translateOutcome(&m.Outcome, slot.link.endpoint)
+		d.notifyQueued(request, &m.Outcome)
+		return coreResponse(request, code, body, m, 0)
 	case *wire.Failure:
-		asked := sl.pending[m.ID]
-		delete(sl.pending, m.ID)
-		code, err := judge(asked, m, sl.link.endpoint)
-		answeredBy(asked, err)
-		code = d.ofOneCopy(asked, code, err)
-		if _, ok := asked.(clientcore.OpenRequest); ok {
-			d.trouble = err // for who gives up before there is a session
-			if err.full() {
-				d.later = append(d.later, func(d *driver, now time.Duration) { d.troubled(now, err, err) })
+		request := slot.pending[m.ID]
+		delete(slot.pending, m.ID)
+		code, err := translateFailure(request, m, slot.link.endpoint)
+		recordLastError(request, err)
+		code = d.resolveFailure(request, code, err)
+		if _, ok := request.(clientcore.OpenRequest); ok {
+			d.connectErr = err // reported to callers that time out before the session opens
+			if err.isClusterFull() {
+				d.deferred = append(
+					d.deferred,
+					func(d *driver, now time.Duration) { d.handleConnectError(now, err, err) },
+				)
 			}
 		}
-		return replied(asked, code, err, &wire.Reply{}, m.Wait)
+		return coreResponse(request, code, err, &wire.Reply{}, m.Wait)
 	case *wire.WaitOver:
-		code, body := verdict(&m.Outcome, sl.link.endpoint)
+		code, body := translateOutcome(&m.Outcome, slot.link.endpoint)
 		return clientcore.Answer{
 			Life: m.Life, Seq: m.Seq, Code: code, Token: m.Outcome.Token, Cluster: m.Clock, Body: body,
 		}
 	case *wire.Revoked:
-		d.c.leases.revoked(m)
-		return clientcore.Revoked{Life: m.Life, Token: m.Token, Pending: m.Pending, Grace: m.Grace, Cluster: m.Clock, Body: m}
+		d.c.leases.handleRevoked(m)
+		return clientcore.Revoked{
+			Life:    m.Life,
+			Token:   m.Token,
+			Pending: m.Pending,
+			Grace:   m.Grace,
+			Cluster: m.Clock,
+			Body:    m,
+		}
 	case *wire.Nominated:
-		d.nominated(m)
+		d.handleNominated(m)
 	case *wire.SuccessorReady:
-		d.successorReady(m)
+		d.handleSuccessorReady(m)
 	case *wire.SessionEnded:
 		return clientcore.Answer{Life: m.Life, Code: clientcore.SessionUnknown, Cluster: m.Clock}
 	case *wire.NoQuorum:
@@ -319,44 +354,49 @@ func (d *driver) fromWire(sl *connection, m wire.Message) clientcore.Message {
 	return nil
 }
 
-// ofOneCopy returns what a failure means to the core. It speaks for one copy of its request: another one may take effect, and then
-// somebody has to know. So such an acquisition is cancelled, and its caller told at once; one that is known to wait goes on.
-func (d *driver) ofOneCopy(asked clientcore.Message, code clientcore.Code, e *Error) clientcore.Code {
-	r, ok := asked.(clientcore.Request)
-	if !ok || r.Op.Kind == clientcore.OpRelease || r.Op.Kind == clientcore.OpCancel || publicID(r.Life) != d.life.id {
+// resolveFailure returns the code to pass to the core for a failure response. A failure applies to
+// only one attempt, and another attempt of the same request may still take effect.
+//
+// If such a request is an acquire, the call fails immediately with an unknown outcome and is
+// canceled in the cluster. The exception is a queued request that is rejected because the cluster
+// is full, which keeps waiting.
+func (d *driver) resolveFailure(request clientcore.Message, code clientcore.Code, e *Error) clientcore.Code {
+	r, ok := request.(clientcore.Request)
+	if !ok || r.Op.Kind == clientcore.OpRelease || r.Op.Kind == clientcore.OpCancel ||
+		publicID(r.Life) != d.instance.id {
 		return code
 	}
-	q := callOf(r)
+	call := requestCall(r)
 	if e.Known {
-		q.copies--
+		call.liveAttempts--
 	}
-	switch waits := q.waited && e.full(); {
-	case code != clientcore.Refused || q.copies == 0:
+	switch queued := call.waited && e.isClusterFull(); {
+	case code != clientcore.Refused || call.liveAttempts == 0:
 		return code
-	case waits:
+	case queued:
 		return clientcore.Retry
 	}
 	e.Known = false
 	if r.Op.Kind == clientcore.OpOther {
-		return code // it leaves nothing behind
+		return code // there is no grant to cancel
 	}
-	d.later = append(d.later, func(d *driver, now time.Duration) {
-		q.fail(e)
-		d.abandon(now, q)
+	d.deferred = append(d.deferred, func(d *driver, now time.Duration) {
+		call.fail(e)
+		d.abandon(now, call)
 	})
 	return clientcore.Retry
 }
 
-// noteQueued tells the caller of an acquisition that it waits.
-func (d *driver) noteQueued(asked clientcore.Message, out *wire.Outcome) {
-	r, ok := asked.(clientcore.Request)
+// notifyQueued passes the queue position to the caller if the outcome is Queued.
+func (d *driver) notifyQueued(request clientcore.Message, out *wire.Outcome) {
+	r, ok := request.(clientcore.Request)
 	if !ok || out.Code != wire.Queued {
 		return
 	}
-	q := callOf(r)
-	q.waited, q.last = true, nil
+	call := requestCall(r)
+	call.waited, call.lastErr = true, nil
 	select {
-	case q.queued <- out.Ahead:
+	case call.queued <- out.Ahead:
 	default:
 	}
 }

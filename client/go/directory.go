@@ -16,30 +16,31 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// grudge is for how long an address that did not answer is tried after all others.
-const grudge = 30 * time.Second
+// failurePenalty is how long an address is tried last after it has failed.
+const failurePenalty = 30 * time.Second
 
-// directory knows where the cluster can be reached, and connects to it. It is safe for concurrent use.
+// A directory tracks the cluster's identity and node addresses, and opens links to the nodes. It is
+// safe for concurrent use.
 type directory struct {
-	endpoints  []string // of the configuration
+	endpoints  []string // from Config.Endpoints
 	dial       func(ctx context.Context, address string) (net.Conn, error)
 	tls        *tls.Config
 	credential []byte
 	prefer     Preference
-	seed       maphash.Seed   // of this client's order of the nodes
-	attempts   sync.WaitGroup // goroutines that connect
+	seed       maphash.Seed   // determines this client's ranking of the nodes
+	attempts   sync.WaitGroup // goroutines that are connecting
 
-	mu          sync.Mutex // guards all below
-	cluster     wire.ID    // zero: not known yet
+	mu          sync.Mutex // guards the fields below
+	cluster     wire.ID    // zero until the first handshake
 	incarnation wire.ID
 	nodes       []wire.Node
 	leader      uint64
-	failed      map[string]time.Time // when an address did not answer
-	links       map[*link]struct{}   // welcomed and not closed
+	failed      map[string]time.Time // time of each address's last failure
+	links       map[*link]struct{}   // open links that completed the handshake
 	hadLeader   bool                 // the current cluster has reported a leader
 
-	// confirmed is the latest list of nodes that came with a leader. Its addresses stay in use after
-	// a list without one, which may be the outdated list of a removed node.
+	// confirmed is the latest node list that included a leader. Its addresses stay in use after a
+	// list without a leader, which may be the outdated list of a removed node.
 	confirmed []wire.Node
 }
 
@@ -57,26 +58,28 @@ func newDirectory(cfg *Config) *directory {
 	return d
 }
 
-// identity returns the cluster and incarnation that the nodes are to belong to, zero if any may do.
+// identity returns the cluster ID and incarnation that nodes must have. They are zero if any
+// cluster is acceptable.
 func (d *directory) identity() (cluster, incarnation wire.ID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.cluster, d.incarnation
 }
 
-// replaceable reports whether a cluster with a leader may replace the current one, which has never
-// reported a leader. The caller holds mu.
+// replaceableLocked reports whether the client may switch to another cluster that has a leader.
+// This is allowed only if the current cluster has never reported a leader. The caller must hold
+// d.mu.
 //
-// Otherwise one node from before a restore would keep new clients from the live cluster. An outage
-// never makes a cluster replaceable, because it may return with locks that the other one grants
-// too.
-func (d *directory) replaceable() bool { return d.cluster != (wire.ID{}) && !d.hadLeader }
+// Without this rule, one leftover node from before a restore could keep new clients away from the
+// live cluster. An outage never makes a cluster replaceable, because the cluster may recover and
+// hold locks that the other cluster also grants.
+func (d *directory) replaceableLocked() bool { return d.cluster != (wire.ID{}) && !d.hadLeader }
 
-// isReplaceable is replaceable for a caller that does not hold mu.
+// isReplaceable is like replaceableLocked but acquires d.mu.
 func (d *directory) isReplaceable() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.replaceable()
+	return d.replaceableLocked()
 }
 
 // helloIDs returns the cluster and incarnation for a Hello. They are zero if another cluster is
@@ -84,19 +87,25 @@ func (d *directory) isReplaceable() bool {
 func (d *directory) helloIDs(mayReplace bool) (cluster, incarnation wire.ID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if mayReplace && d.replaceable() {
+	if mayReplace && d.replaceableLocked() {
 		return wire.ID{}, wire.ID{}
 	}
 	return d.cluster, d.incarnation
 }
 
-// welcomed checks and records the Welcome of a link. If it selects another cluster, welcomed
-// returns the links to the previous one. The caller closes them: a session must never use both.
-func (d *directory) welcomed(l *link, mayReplace bool) (outdated []*link, err error) {
+// addLink validates the Welcome message of l and registers the link. If the client switches to
+// another cluster as a result, addLink returns the links to the previous cluster. The caller must
+// close them, because a session must never use both clusters.
+func (d *directory) addLink(l *link, mayReplace bool) (outdated []*link, err error) {
 	w := l.welcome
 	if w.Version < wire.VersionMin || w.Version > wire.VersionMax {
-		text := fmt.Sprintf("it speaks version %d, this client %d to %d", w.Version, wire.VersionMin, wire.VersionMax)
-		return nil, refusal(&wire.Goodbye{Code: wire.VersionMismatch, Text: text}, l.endpoint)
+		text := fmt.Sprintf(
+			"node uses protocol version %d, client supports %d to %d",
+			w.Version,
+			wire.VersionMin,
+			wire.VersionMax,
+		)
+		return nil, goodbyeError(&wire.Goodbye{Code: wire.VersionMismatch, Text: text}, l.endpoint)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -104,9 +113,9 @@ func (d *directory) welcomed(l *link, mayReplace bool) (outdated []*link, err er
 		d.incarnation = w.Incarnation // the previous node had not received it yet
 	}
 	if cluster, incarnation := d.cluster, d.incarnation; w.Cluster != cluster || w.Incarnation != incarnation {
-		if cluster != (wire.ID{}) && (!mayReplace || w.Leader == 0 || !d.replaceable()) {
+		if cluster != (wire.ID{}) && (!mayReplace || w.Leader == 0 || !d.replaceableLocked()) {
 			text := fmt.Sprintf("cluster %v, incarnation %v", w.Cluster, w.Incarnation)
-			return nil, refusal(&wire.Goodbye{Code: wire.WrongCluster, Text: text}, l.endpoint)
+			return nil, goodbyeError(&wire.Goodbye{Code: wire.WrongCluster, Text: text}, l.endpoint)
 		}
 		outdated = slices.Collect(maps.Keys(d.links))
 		clear(d.links)
@@ -118,15 +127,15 @@ func (d *directory) welcomed(l *link, mayReplace bool) (outdated []*link, err er
 	return outdated, nil
 }
 
-// closed removes a link from the open ones.
-func (d *directory) closed(l *link) {
+// removeLink unregisters a closed link.
+func (d *directory) removeLink(l *link) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.links, l)
 }
 
-// told records a Nodes message, unless the link belongs to a cluster that was replaced.
-func (d *directory) told(l *link, n *wire.Nodes) {
+// updateNodes records a Nodes message, unless the link belongs to a cluster that was replaced.
+func (d *directory) updateNodes(l *link, n *wire.Nodes) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if _, open := d.links[l]; open && l.welcome.Cluster == d.cluster {
@@ -134,7 +143,7 @@ func (d *directory) told(l *link, n *wire.Nodes) {
 	}
 }
 
-// setNodes records the members and the leader. The caller holds mu.
+// setNodes records the members and the leader. The caller must hold d.mu.
 func (d *directory) setNodes(nodes []wire.Node, leader uint64) {
 	d.nodes, d.leader = nodes, leader
 	d.hadLeader = d.hadLeader || leader != 0
@@ -143,54 +152,56 @@ func (d *directory) setNodes(nodes []wire.Node, leader uint64) {
 	}
 }
 
-// forget lets any cluster do. What is known of the present one is not, in another: there every session has ended.
-func (d *directory) forget() {
+// forgetCluster discards the cluster's identity and members, so that the client accepts any
+// cluster. Existing sessions are unknown to a new cluster and will be lost.
+func (d *directory) forgetCluster() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.cluster, d.incarnation, d.nodes, d.leader = wire.ID{}, wire.ID{}, nil, 0
 	d.confirmed = nil
 }
 
-// list returns the nodes, and who leads.
-func (d *directory) list() (nodes []wire.Node, leader uint64) {
+// members returns the known nodes and the ID of the leader.
+func (d *directory) members() (nodes []wire.Node, leader uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.nodes), d.leader
 }
 
-// order returns every address that is known, but that of the node to avoid: those of preferred nodes first, those that did not answer
-// of late last, and else at random, so that the clients of a node that died spread.
-func (d *directory) order(avoid uint64) []string {
+// rankedAddresses returns all known addresses, omitting the node with ID avoid. Preferred nodes are
+// first and addresses that failed recently are last. The rest are shuffled to spread out the
+// clients of a failed node.
+func (d *directory) rankedAddresses(avoid uint64) []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	maps.DeleteFunc(d.failed, func(_ string, at time.Time) bool { return time.Since(at) >= grudge })
-	all := slices.Clone(d.endpoints)
+	maps.DeleteFunc(d.failed, func(_ string, failedAt time.Time) bool { return time.Since(failedAt) >= failurePenalty })
+	addresses := slices.Clone(d.endpoints)
 	for _, n := range slices.Concat(d.confirmed, d.nodes) {
 		if n.ID == avoid && len(d.nodes) > 1 {
-			all = slices.DeleteFunc(all, func(a string) bool { return a == n.Address })
+			addresses = slices.DeleteFunc(addresses, func(a string) bool { return a == n.Address })
 			continue
 		}
 		if n.Address == "" {
 			continue
 		}
-		if !slices.Contains(all, n.Address) {
-			all = append(all, n.Address)
+		if !slices.Contains(addresses, n.Address) {
+			addresses = append(addresses, n.Address)
 		}
 	}
-	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	place := make(map[string]int) // from -len(preferred) for the best up to 0 for others
-	preferred := d.preferred()
+	rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
+	rank := make(map[string]int) // negative for preferred nodes, 0 for the rest
+	preferred := d.preferredLocked()
 	for i, n := range preferred {
-		place[n.Address] = i - len(preferred)
+		rank[n.Address] = i - len(preferred)
 	}
-	slices.SortStableFunc(all, func(a, b string) int {
-		return cmp.Or(d.failed[a].Compare(d.failed[b]), place[a]-place[b])
+	slices.SortStableFunc(addresses, func(a, b string) int {
+		return cmp.Or(d.failed[a].Compare(d.failed[b]), rank[a]-rank[b])
 	})
-	return all
+	return addresses
 }
 
-// outcome notes whether an address answered.
-func (d *directory) outcome(address string, err error) {
+// recordResult marks address as failed if err is not nil, and clears the mark otherwise.
+func (d *directory) recordResult(address string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err == nil {
@@ -200,25 +211,27 @@ func (d *directory) outcome(address string, err error) {
 	}
 }
 
-// alone reports whether the cluster has but one node.
-func (d *directory) alone() bool {
+// isSingleNode reports whether at most one node is known.
+func (d *directory) isSingleNode() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.nodes) <= 1
 }
 
-// held reports whether an address did not answer of late.
-func (d *directory) held(address string) bool {
+// failedRecently reports whether address has failed within failurePenalty.
+func (d *directory) failedRecently(address string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.silent(address)
+	return d.failedRecentlyLocked(address)
 }
 
-// silent is held for a caller that holds mu.
-func (d *directory) silent(address string) bool { return time.Since(d.failed[address]) < grudge }
+// failedRecentlyLocked is like failedRecently, but the caller must hold d.mu.
+func (d *directory) failedRecentlyLocked(address string) bool {
+	return time.Since(d.failed[address]) < failurePenalty
+}
 
-// secured speaks TLS.
-func secured(ctx context.Context, raw net.Conn, cfg *tls.Config, endpoint string) (net.Conn, error) {
+// handshakeTLS performs a client TLS handshake on raw.
+func handshakeTLS(ctx context.Context, raw net.Conn, cfg *tls.Config, endpoint string) (net.Conn, error) {
 	if cfg.ServerName == "" && !cfg.InsecureSkipVerify {
 		host, _, err := net.SplitHostPort(endpoint)
 		if err != nil {
@@ -234,13 +247,13 @@ func secured(ctx context.Context, raw net.Conn, cfg *tls.Config, endpoint string
 	return conn, nil
 }
 
-// pause waits before the next attempt: full jitter up to a bound that doubles with each.
-func pause(ctx context.Context, attempt int, first, most time.Duration) {
-	bound := min(first<<min(attempt, 16), most)
-	sleep(ctx, time.Duration(rand.Int64N(int64(bound)))+time.Millisecond)
+// backoff sleeps before a retry, using exponential backoff with full jitter.
+func backoff(ctx context.Context, attempt int, initial, maximum time.Duration) {
+	limit := min(initial<<min(attempt, 16), maximum)
+	sleep(ctx, time.Duration(rand.Int64N(int64(limit)))+time.Millisecond)
 }
 
-// sleep waits for d or the end of ctx.
+// sleep blocks until d has elapsed or ctx is canceled.
 func sleep(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -1,4 +1,7 @@
-// Package client is the Go client of lockd.
+// Package client is the Go client for lockd, a distributed lock service.
+//
+// A [Client] provides locks, semaphores, leases, leader election and watches. Most programs create
+// one Client and share it:
 //
 //	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 //	defer stop()
@@ -12,48 +15,65 @@
 //		c.Close(ctx)
 //	}()
 //	return c.WithLock(ctx, "jobs/nightly", func(ctx context.Context, l *client.Lock) error {
-//		return run(ctx, l.Token()) // ctx ends on a signal, or when the lock may be lost
+//		return run(ctx, l.Token()) // ctx is canceled on a signal or if the lock is lost
 //	})
 //
 // # Holding a lock
 //
-// A lock is held until [Lock.ValidUntil]. That time moves forwards as long as the cluster confirms the session. [Lock.Context] ends when it has
-// passed, or when the lock is unlocked or taken away, and [context.Cause] says why. So whatever takes a context stops with the lock.
+// A lock is guaranteed to be held until its validity deadline, [Lock.ValidUntil]. The client
+// extends the deadline in the background by sending keepalives. [Lock.Context] is canceled when the
+// deadline passes or the lock is released or revoked, and [context.Cause] returns the reason. Pass
+// that context to all work that requires the lock.
 //
-// [Lock.Err] looks at the clock itself, and so does Err of every context that the client gives out: a process that was stopped sees the loss as
-// soon as it asks. A context that you derive from one ends by a timer: after a suspend up to a tenth of the TTL late, at most 1 s.
+// [Lock.Err] compares the deadline with the clock on every call, and so does the Err method of
+// every context that this package returns. A process that was paused therefore detects a lost lock
+// on its first check. The Done channel and derived contexts depend on a timer. After the host
+// resumes from suspend, they can be late by a tenth of the session TTL, and at most by one second.
 //
-// A lost connection does not lose the lock. The client goes on over another node, and keeps its place in every queue, and the lock while it is
-// valid.
+// Losing a connection does not release a lock. The client fails over to another node. It keeps its
+// queue positions, and it keeps its locks if it reconnects before their deadline.
 //
-// No lock service can stop a holder that is paused between a check and a write. Send [Lock.Token] with every write, and let the resource refuse
-// a token that is too old. Package guard and [Client.CheckToken] help it.
+// No lock service can stop a holder that is paused between checking its lock and writing. To be
+// safe in that case, send the fencing token, [Lock.Token], with every write and make the resource
+// reject stale tokens. See package [github.com/lockd/lockd/client/go/guard] and
+// [Client.CheckToken].
 //
-// # Sessions and owners
+// # Sessions and nested locks
 //
-// A [Session] is what the cluster watches. One KeepAlive keeps it, and any number of locks in it. A Client has a default session, opened with the
-// first lock.
+// Every lock belongs to a [Session]. The cluster releases the locks of a session that stops sending
+// keepalives. One keepalive covers any number of locks. A Client opens its default session when it
+// first requests a lock. A [Lease] has its own TTL instead of a session and can outlive the
+// process.
 //
-// Concurrent calls compete like separate programs, even if their contexts derive from the same
-// [Lock.Context]. A call that requests a name which one of its enclosing locks still holds would
-// wait for itself. It returns [ErrAlreadyHeld] instead, or enters the lock again with [Reentrant].
+// Concurrent calls compete for a lock like separate processes, even if their contexts derive from
+// the same [Lock.Context]. A nested call that requests a name held by one of its enclosing locks
+// would deadlock. It returns [ErrAlreadyHeld] instead, unless the [Reentrant] option is set.
 //
 // # Watching
 //
-// [Client.Watch] tells what happens to locks, and [Client.Observe] who leads an election. Both are loops that end with their ctx:
+// [Client.Watch] streams lock events, and [Client.Observe] streams the leader changes of an
+// election. Both return iterators that run until their context is canceled:
 //
 //	for e, err := range c.Watch(ctx, "jobs/", client.Prefix()) {
+//		...
+//	}
 //
-// Nothing is missed when a node fails. Who was away for too long is told so, and then how things are.
+// If a node fails, the watch resumes on another node without losing events. A watcher that falls
+// too far behind receives [EventResync], followed by the current state.
 //
-// # Errors
+// # Errors and retries
 //
-// Calls fail with an [*Error]. It says what was asked for, which node answered and whether the outcome is known, and wraps one of the sentinels.
-// The client repeats a request until ctx ends, unless the cluster has refused it for good. If ctx ends while the cluster may have granted the
-// lock, the client cancels the request in the background: a grant that nobody waits for is given back.
+// A failed request returns an [*Error] that wraps one of this package's sentinel errors or the
+// cause of the context's cancellation. Use [errors.Is] to test for them. The Error also contains
+// the operation, the responding node and whether the outcome is known.
+//
+// The client retries a request until its context is canceled or the cluster rejects it permanently.
+// If the context is canceled while a lock request is in flight, the client cancels the request in
+// the background and releases the lock if it was granted.
 //
 // # Concurrency
 //
-// Everything is safe for concurrent use. Every blocking call ends with its ctx, whatever the network does. Nothing runs after [Client.Close] has
-// returned.
+// Clients, sessions, locks and leases are safe for concurrent use by multiple goroutines. Every
+// blocking call returns when its context is canceled, even if the network is unresponsive.
+// [Client.Close] stops all of the client's goroutines before it returns.
 package client

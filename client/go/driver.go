@@ -14,170 +14,192 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// sleepCheck is how often, at most, the driver looks whether the host slept. What it notices late is within the margin of
-// every validity.
-const sleepCheck = 20 * time.Millisecond
+// suspendCheckInterval is the minimum time between checks for a host suspend. The resulting delay
+// is covered by the safety margin of every validity deadline.
+const suspendCheckInterval = 20 * time.Millisecond
 
-// driver drives the core of a session. Whoever has something for it, be it a caller, the reader of a connection or the timer, takes a
-// turn: under mu, never waiting for anything. What is to be sent is written after the turn, by the same goroutine if that needs no
-// waiting: between a caller and the network, and back, there is no other goroutine to be woken. To write under mu would hold up all other
-// callers.
+// A driver runs a session's state machine, the core, and performs its I/O.
+//
+// The driver has no event loop. Callers, connection readers and the timer each run a step in their
+// own goroutine. A step holds mu and never blocks. It queues outgoing messages, and the same
+// goroutine writes them after unlocking mu if the socket is ready. This avoids a goroutine handoff
+// between the caller and the network, and keeps a slow write from blocking other callers.
 type driver struct {
 	s        *Session
 	c        *Client
-	metadata []byte // of the session
+	metadata []byte // encoded session metadata
 
-	mu    sync.Mutex // guards all below
-	core  *clientcore.Core
-	over  bool     // there are no turns any more
-	life  *life    // of the session
-	dirty [2]*link // what was put something into in this turn
+	mu       sync.Mutex // guards the fields below
+	core     *clientcore.Core
+	stopped  bool             // no more steps can run
+	instance *sessionInstance // current session instance
+	dirty    [2]*link         // links to flush at the end of this step
 
-	calls       map[clientcore.CallID]*call
-	holds       map[clientcore.CallID]*Lock
-	leased      map[*Lock]struct{}       // locks that are backed by a lease
-	successors  map[uint64]chan struct{} // by token: have room for one; the waiter that gets the lock next is ready
-	openers     []*call                  // wait for a life
-	connections [2]*connection           // nil: not wanted
-	draft       wire.Release             // filled in anew for each release: it is written before the next one
-	nodes       nodesOfConnections
-	moves       int // to better nodes, since the client last found none
+	calls  map[clientcore.CallID]*pendingCall
+	holds  map[clientcore.CallID]*Lock
+	leased map[*Lock]struct{} // locks that are backed by a lease
 
-	timer   *time.Timer
-	wakeAt  time.Duration // when the timer fires, by the monotonic clock
-	missed  time.Duration // what the core was told of sleeps
-	checked time.Duration // when that was compared last
-	trouble error         // why no node was reached last
-	refused *Error        // why the session was refused
-	closing bool
-	closed  bool    // the core has ended
-	later   []input // to be done in this turn yet
+	// successors signals a pending HandOver that the successor is ready. It is keyed by token, and
+	// each channel has a buffer of one.
+	successors map[uint64]chan struct{}
+
+	openers []*pendingCall // calls waiting for the session to open
+	slots   [2]*connSlot   // nil if the core has not requested the slot
+
+	// releaseMsg is reused for every release to avoid an allocation. Each message is encoded before
+	// the next one is built.
+	releaseMsg wire.Release
+
+	nodes      connectedNodes
+	migrations int // consecutive migrations to a preferred node
+
+	timer            *time.Timer
+	wakeAt           time.Duration // monotonic time at which the timer fires
+	suspended        time.Duration // total suspended time reported to the core
+	suspendCheckedAt time.Duration // monotonic time of the last suspend check
+	connectErr       error         // why the last attempt to connect or open the session failed
+	rejection        *Error        // why the cluster rejected the session
+	closing          bool
+	closed           bool       // the core has shut down
+	deferred         []stepFunc // run before the current step ends
 }
 
-// newDriver returns the driver of a session, with the error of its configuration: then there are no turns.
+// newDriver returns the driver for s. If the session configuration is invalid, it returns a stopped
+// driver along with the error.
 func newDriver(s *Session) (*driver, error) {
 	var id wire.ID
-	_, _ = rand.Read(id[:]) // it does not fail
-	m, err := clientcore.New(clientcore.Config{ID: id.Private(), TTL: s.cfg.TTL, Grace: s.cfg.Grace})
+	_, _ = rand.Read(id[:]) // never fails
+	core, err := clientcore.New(clientcore.Config{ID: id.Private(), TTL: s.cfg.TTL, Grace: s.cfg.Grace})
 	d := &driver{
-		s: s, c: s.c, core: m, over: err != nil, life: s.life, metadata: s.c.metadata(s.cfg.Identity, nil),
-		calls: make(map[clientcore.CallID]*call), holds: make(map[clientcore.CallID]*Lock),
-		successors: make(map[uint64]chan struct{}), leased: make(map[*Lock]struct{}),
-		timer: time.NewTimer(time.Hour), wakeAt: math.MaxInt64,
+		s:          s,
+		c:          s.c,
+		core:       core,
+		stopped:    err != nil,
+		instance:   s.instance,
+		metadata:   s.c.metadata(s.cfg.Identity, nil),
+		calls:      make(map[clientcore.CallID]*pendingCall),
+		holds:      make(map[clientcore.CallID]*Lock),
+		successors: make(map[uint64]chan struct{}),
+		leased:     make(map[*Lock]struct{}),
+		timer:      time.NewTimer(time.Hour),
+		wakeAt:     math.MaxInt64,
 	}
 	return d, err
 }
 
-// run takes the turns of the timer, and ends the session when it is closed, refused, or the client ends.
+// run handles timer events until the session's context is canceled, and then shuts down the driver.
 func (d *driver) run() {
 	defer d.timer.Stop()
-	d.turn(func(d *driver, now time.Duration) { d.core.Wake(now) })
+	d.step(func(d *driver, now time.Duration) { d.core.Wake(now) })
 	for {
 		select {
 		case <-d.timer.C:
-			d.turn(func(d *driver, now time.Duration) {
+			d.step(func(d *driver, now time.Duration) {
 				d.wakeAt = math.MaxInt64
 				d.core.Wake(now)
 			})
 		case <-d.s.ctx.Done():
-			d.turn(func(d *driver, _ time.Duration) { d.closed = true })
+			d.step(func(d *driver, _ time.Duration) { d.closed = true })
 			return
 		}
 	}
 }
 
-// turn lets something happen, and reports false if there are no turns any more.
-func (d *driver) turn(f input) bool {
-	now, ok := d.enter()
+// step runs f as one step. It returns false without running f if the driver has stopped.
+func (d *driver) step(f stepFunc) bool {
+	now, ok := d.beginStep()
 	if ok {
 		f(d, now)
-		d.leave(now)
+		d.endStep(now)
 	}
 	return ok
 }
 
-// enter begins a turn, at the time that is read in it, and reports false if there are none any more. leave has to follow.
-func (d *driver) enter() (now time.Duration, ok bool) {
+// beginStep locks d.mu and returns the current monotonic time. It returns false if the driver has
+// stopped. Otherwise the caller must call endStep.
+func (d *driver) beginStep() (now time.Duration, ok bool) {
 	d.mu.Lock()
-	if d.over {
+	if d.stopped {
 		d.mu.Unlock()
 		return 0, false
 	}
-	now = d.c.clock.now()
-	if now-d.checked >= sleepCheck || d.checked == 0 {
-		d.wakeUp(now)
+	now = d.c.clock.monotonic()
+	if now-d.suspendCheckedAt >= suspendCheckInterval || d.suspendCheckedAt == 0 {
+		d.checkSuspend(now)
 	}
 	return now, true
 }
 
-// leave carries out what follows from what happened in a turn, ends the turn, and sends what there is to be sent.
-func (d *driver) leave(now time.Duration) {
-	d.carryOut(now)
-	for len(d.later) > 0 {
-		f := d.later[0]
-		d.later = d.later[1:]
+// endStep applies the core's effects, runs the deferred functions, unlocks d.mu and flushes the
+// queued messages.
+func (d *driver) endStep(now time.Duration) {
+	d.applyEffects(now)
+	for len(d.deferred) > 0 {
+		f := d.deferred[0]
+		d.deferred = d.deferred[1:]
 		f(d, now)
-		d.carryOut(now)
+		d.applyEffects(now)
 	}
-	d.plan(now)
+	d.resetTimer(now)
 	if d.closed {
-		d.end()
+		d.shutdown()
 	}
-	dirty, crowd := d.dirty, len(d.calls) > 1
+	dirty, batch := d.dirty, len(d.calls) > 1
 	d.dirty = [2]*link{}
 	d.mu.Unlock()
 	for _, l := range dirty {
 		if l != nil {
-			l.out.flush(crowd)
+			l.out.flush(batch)
 		}
 	}
 }
 
-// carryOut carries out what the core says.
-func (d *driver) carryOut(now time.Duration) {
+// applyEffects publishes the validity deadline and drains the core's output.
+func (d *driver) applyEffects(now time.Duration) {
 	if until, ok := d.core.ValidUntil(); ok {
-		d.life.until.Store(int64(until + d.missed))
+		d.instance.until.Store(int64(until + d.suspended))
 	}
 	for out := d.core.Output(); len(out) > 0; out = d.core.Output() {
 		for _, e := range out {
-			d.effect(now, e)
+			d.applyEffect(now, e)
 		}
 	}
 }
 
-// wakeUp tells the core when the host has slept.
-func (d *driver) wakeUp(now time.Duration) {
-	d.checked = now
-	if gained := d.c.clock.missed() - d.missed; gained > time.Millisecond {
-		d.missed += gained
-		d.core.Suspended(now, gained)
+// checkSuspend notifies the core if the host was suspended since the last check.
+func (d *driver) checkSuspend(now time.Duration) {
+	d.suspendCheckedAt = now
+	if delta := d.c.clock.suspended() - d.suspended; delta > time.Millisecond {
+		d.suspended += delta
+		d.core.Suspended(now, delta)
 	}
 }
 
-// plan sets the timer for the core's deadline.
-func (d *driver) plan(now time.Duration) {
-	at, ok := d.core.Deadline()
-	if look := now + marginOf(d.s.cfg.span()); len(d.holds) > 0 && (!ok || at > look) { // the host may have slept
-		at, ok = look, true
+// resetTimer sets the timer to the core's next deadline. While locks are held, the timer fires at
+// least once per safety margin to detect a host suspend.
+func (d *driver) resetTimer(now time.Duration) {
+	deadline, ok := d.core.Deadline()
+	if nextCheck := now + safetyMargin(d.s.cfg.minLifetime()); len(d.holds) > 0 && (!ok || deadline > nextCheck) {
+		deadline, ok = nextCheck, true
 	}
-	if ok && at < d.wakeAt {
-		d.wakeAt = at
-		d.timer.Reset(at - now)
+	if ok && deadline < d.wakeAt {
+		d.wakeAt = deadline
+		d.timer.Reset(deadline - now)
 	}
 }
 
-// end leaves nothing behind: every caller has its answer, every hold its end.
-func (d *driver) end() {
-	d.over = true
+// shutdown stops the driver. It fails all pending calls and ends all holds.
+func (d *driver) shutdown() {
+	d.stopped = true
 	reason := ErrClosed
-	if d.refused != nil {
-		reason = d.refused
+	if d.rejection != nil {
+		reason = d.rejection
 	}
-	for _, q := range d.inOrder() {
-		q.fail(asError(reason))
+	for _, call := range d.sortedCalls() {
+		call.fail(asError(reason))
 	}
-	for _, q := range d.openers {
-		q.fail(asError(reason))
+	for _, call := range d.openers {
+		call.fail(asError(reason))
 	}
 	d.closeHolds()
 	d.s.end(reason)
@@ -186,268 +208,286 @@ func (d *driver) end() {
 	d.c.mu.Unlock()
 }
 
-// inOrder returns the calls in the order in which they were begun.
-func (d *driver) inOrder() []*call {
-	var list []*call
+// sortedCalls returns the pending calls in the order in which they were started.
+func (d *driver) sortedCalls() []*pendingCall {
+	var calls []*pendingCall
 	for _, id := range slices.Sorted(maps.Keys(d.calls)) {
-		list = append(list, d.calls[id])
+		calls = append(calls, d.calls[id])
 	}
-	return list
+	return calls
 }
 
-// effect carries out one effect of the core.
-func (d *driver) effect(now time.Duration, e clientcore.Effect) {
+// applyEffect performs one effect requested by the core.
+func (d *driver) applyEffect(now time.Duration, e clientcore.Effect) {
 	switch e := e.(type) {
 	case clientcore.Send:
 		d.send(now, e.Slot, e.Message)
 	case clientcore.Dial:
-		d.dial(e.Slot)
+		d.openSlot(e.Slot)
 	case clientcore.Hang:
-		d.hang(e.Slot)
+		d.closeSlot(e.Slot)
 	case clientcore.Opened:
-		d.opened(e.Life)
+		d.handleOpened(e.Life)
 	case clientcore.Jeopardy:
-		d.tell(SessionJeopardy, nil)
+		d.emit(SessionJeopardy, nil)
 	case clientcore.Safe:
-		d.tell(SessionSafe, nil)
+		d.emit(SessionSafe, nil)
 	case clientcore.Lost:
-		d.lost(e)
+		d.handleLost(e)
 	case clientcore.Acquired:
-		d.acquired(now, e)
+		d.handleAcquired(now, e)
 	case clientcore.Finished:
-		d.finished(now, e)
+		d.handleFinished(now, e)
 	case clientcore.Breaking:
 		if l := d.holds[e.Call]; l != nil {
-			l.breaking(brokenBy(e.Body), e.Until+d.missed)
+			l.startBreak(newBrokenError(e.Body), e.Until+d.suspended)
 		}
 	case clientcore.Ended:
 		if l := d.holds[e.Call]; l != nil {
-			d.endedBy(l, e)
+			d.handleRevocation(l, e)
 		}
 	case clientcore.Closed:
 		d.closed = true
 	}
 }
 
-// do begins a call in the core, also once more in another life.
-func (d *driver) do(now time.Duration, q *call, op clientcore.Op) {
+// startCall submits a call to the core. It is also used to resubmit a call in a new session
+// instance.
+func (d *driver) startCall(now time.Duration, call *pendingCall, op clientcore.Op) {
 	id, err := d.core.Do(now, op)
 	if err != nil {
-		d.unwanted(q, err)
+		d.rejectCall(call, err)
 		return
 	}
-	q.id = id
-	d.calls[id] = q
+	call.id = id
+	d.calls[id] = call
 }
 
-// unwanted ends a call that the core did not take.
-func (d *driver) unwanted(q *call, err error) {
+// rejectCall fails a call that the core cannot accept.
+func (d *driver) rejectCall(call *pendingCall, err error) {
 	e := &Error{Known: true, Err: ErrClosed}
 	switch {
-	case d.refused != nil:
-		e = d.refused
+	case d.rejection != nil:
+		e = d.rejection
 	case !d.closing && err != nil:
-		e.Err = joined(ErrOverloaded, err)
+		e.Err = wrapBoth(ErrOverloaded, err)
 	}
-	q.fail(e)
+	call.fail(e)
 }
 
-// giveUp ends a call whose caller waits no more.
-func (d *driver) giveUp(now time.Duration, q *call, cause error) {
-	if q.over {
+// cancelCall fails a call whose context was canceled, and cancels it in the cluster.
+func (d *driver) cancelCall(now time.Duration, call *pendingCall, cause error) {
+	if call.finished {
 		return
 	}
-	e := &Error{Known: !q.sent, Err: cause}
+	e := &Error{Known: !call.sent, Err: cause}
 	switch {
-	case q.last != nil:
-		*e = *q.last
-		e.Known, e.Err = !q.sent, joined(cause, q.last.Err)
-	case !d.reached():
-		e.Err = joined(cause, ErrUnavailable)
-		if d.trouble != nil {
-			e.Err = joined(e.Err, d.trouble)
+	case call.lastErr != nil:
+		*e = *call.lastErr
+		e.Known, e.Err = !call.sent, wrapBoth(cause, call.lastErr.Err)
+	case !d.isConnected():
+		e.Err = wrapBoth(cause, ErrUnavailable)
+		if d.connectErr != nil {
+			e.Err = wrapBoth(e.Err, d.connectErr)
 		}
 	}
-	q.fail(e)
-	d.openers = slices.DeleteFunc(d.openers, func(other *call) bool { return other == q })
-	if q.id != 0 {
-		d.abandon(now, q)
+	call.fail(e)
+	d.openers = slices.DeleteFunc(d.openers, func(other *pendingCall) bool { return other == call })
+	if call.id != 0 {
+		d.abandon(now, call)
 	}
 }
 
-// reached reports whether the session is open and connected.
-func (d *driver) reached() bool {
+// isConnected reports whether the session is open and has at least one connection.
+func (d *driver) isConnected() bool {
 	_, open := d.core.ValidUntil()
-	return open && (d.connections[0] != nil && d.connections[0].link != nil || d.connections[1] != nil && d.connections[1].link != nil)
+	return open && (d.slots[0] != nil && d.slots[0].link != nil || d.slots[1] != nil && d.slots[1].link != nil)
 }
 
-// awaitOpen finishes a call when there is a life.
-func (d *driver) awaitOpen(q *call) {
+// awaitOpen finishes the call as soon as the session is open.
+func (d *driver) awaitOpen(call *pendingCall) {
 	if _, open := d.core.ValidUntil(); open {
-		q.finish(result{})
+		call.finish(result{})
 		return
 	}
-	d.openers = append(d.openers, q)
+	d.openers = append(d.openers, call)
 }
 
-func (d *driver) opened(id clientcore.Life) {
-	d.life.id, d.life.ref = publicID(id), id
-	close(d.life.opened)
-	d.trouble = nil
-	for _, q := range d.openers {
-		q.finish(result{})
+func (d *driver) handleOpened(ref clientcore.Life) {
+	d.instance.id, d.instance.ref = publicID(ref), ref
+	close(d.instance.opened)
+	d.connectErr = nil
+	for _, call := range d.openers {
+		call.finish(result{})
 	}
 	d.openers = nil
-	d.tell(SessionOpened, nil)
+	d.emit(SessionOpened, nil)
 }
 
-// lost ends everything that was held in the life that is over.
-func (d *driver) lost(e clientcore.Lost) {
+// handleLost ends the holds of a lost session instance and creates the next instance.
+func (d *driver) handleLost(e clientcore.Lost) {
 	cause := ErrSessionExpired
 	if e.Cause == clientcore.LossUnknown {
 		cause = ErrSessionEnded
 	}
 	for _, id := range e.Holds {
 		if l := d.holds[id]; l != nil {
-			d.letGo(l)
+			d.removeHold(l)
 			l.end(cause)
 		}
 	}
-	// This follows the holds, because Lock.Err would otherwise end them with another cause.
-	d.life.until.Store(min(d.life.until.Load(), int64(d.c.clock.real())))
-	d.c.telemetry.lost(d.s.ctx, len(e.Holds))
-	d.c.log.LogAttrs(d.s.ctx, slog.LevelWarn, "the session is lost, and all it held",
-		slog.String("session", publicID(e.Life).String()), slog.String("cause", e.Cause.String()), slog.Int("holds", len(e.Holds)))
-	d.tell(SessionLost, ErrSessionExpired)
-	over := d.life
-	d.life = d.s.newLife()
+	// Lower the deadline only after ending the holds. Otherwise Lock.Err could end them first with
+	// a different cause.
+	d.instance.until.Store(min(d.instance.until.Load(), int64(d.c.clock.now())))
+	d.c.telemetry.recordLost(d.s.ctx, len(e.Holds))
+	d.c.log.LogAttrs(
+		d.s.ctx,
+		slog.LevelWarn,
+		"session lost; its locks are no longer held",
+		slog.String(
+			"session",
+			publicID(e.Life).String(),
+		),
+		slog.String("cause", e.Cause.String()),
+		slog.Int("holds", len(e.Holds)),
+	)
+	d.emit(SessionLost, ErrSessionExpired)
+	old := d.instance
+	d.instance = d.s.newInstance()
 	d.s.mu.Lock()
-	d.s.life = d.life
+	d.s.instance = d.instance
 	d.s.mu.Unlock()
-	over.cancel(ErrSessionExpired) // last: who waits for it is to see the next life
+	old.cancel(ErrSessionExpired) // last, so that waiters observe the new instance
 }
 
-func (d *driver) tell(kind SessionEventKind, err error) {
-	d.s.tell(SessionEvent{Kind: kind, ID: d.s.ID(), ValidUntil: d.s.ValidUntil(), Err: err})
+func (d *driver) emit(kind SessionEventKind, err error) {
+	d.s.broadcast(SessionEvent{Kind: kind, ID: d.s.ID(), ValidUntil: d.s.ValidUntil(), Err: err})
 }
 
-// acquired hands a new hold to its caller, or gives back a lease that nobody waits for any more.
-func (d *driver) acquired(now time.Duration, e clientcore.Acquired) {
-	q := d.calls[e.Call]
-	if q == nil {
+// handleAcquired delivers a grant to its caller. If the caller of a lease request has already
+// returned, the lease is released instead.
+func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
+	call := d.calls[e.Call]
+	if call == nil {
 		return
 	}
 	delete(d.calls, e.Call)
 	out, ok := e.Body.(*wire.Outcome)
 	if !ok {
-		panic(fmt.Sprintf("client: %q was granted without an outcome", q.name))
+		panic(fmt.Sprintf("client: %q was granted without an outcome", call.name))
 	}
-	ignored := q.acquire.Count > 1 && out.Slot == 0 // by a node of an earlier release, which has granted one slot
+	// An older node ignores SlotCount and grants a single slot.
+	ignored := call.acquire.Count > 1 && out.Slot == 0
 	if ignored {
-		q.fail(&Error{Code: uint16(wire.Unsupported), Known: true, Err: ErrUnsupported})
+		call.fail(&Error{Code: uint16(wire.Unsupported), Known: true, Err: ErrUnsupported})
 	}
-	if q.acquire.LeaseTTL > 0 {
-		ref := LeaseRef{Name: q.name, ID: LeaseID(q.acquire.Lease), Token: out.Token}
+	if call.acquire.LeaseTTL > 0 {
+		ref := LeaseRef{Name: call.name, ID: LeaseID(call.acquire.Lease), Token: out.Token}
 		switch {
-		case shares(q.values):
-		case q.over:
-			d.c.giveBack(ref, wire.Life{}, q.acquire.LeaseTTL)
+		case hasExternalLeaseID(call.callerCtx):
+		case call.finished:
+			d.c.releaseInBackground(ref, wire.Life{}, call.acquire.LeaseTTL)
 		default:
-			d.c.unclaimed.add(unclaimedLease{ref: ref, ttl: q.acquire.LeaseTTL})
+			d.c.unclaimed.add(unclaimedLease{ref: ref, ttl: call.acquire.LeaseTTL})
 		}
-		q.finish(result{outcome: *out, first: q.first, waited: q.waited})
+		call.finish(result{outcome: *out, firstSent: call.firstSent, waited: call.waited})
 		return
 	}
 	if ignored {
-		_, _ = d.core.Release(now, e.Call) // it was granted just now
+		_, _ = d.core.Release(now, e.Call) // cannot fail for a new grant
 		return
 	}
-	if q.acquire.MinHold > 0 {
-		q.life.lastMinHold = max(q.life.lastMinHold, out.Token)
+	if call.acquire.MinHold > 0 {
+		call.instance.lastMinHold = max(call.instance.lastMinHold, out.Token)
 	}
-	l := newLock(d.s, q, out)
+	l := newLock(d.s, call, out)
 	d.holds[e.Call] = l
 	if e.Revoked { // the caller must not see the lock before the revocation is applied
-		d.later = append(d.later, func(*driver, time.Duration) { q.finish(result{lock: l, outcome: *out}) })
+		d.deferred = append(d.deferred, func(*driver, time.Duration) { call.finish(result{lock: l, outcome: *out}) })
 		return
 	}
-	q.finish(result{lock: l, outcome: *out})
+	call.finish(result{lock: l, outcome: *out})
 }
 
-// letGo forgets a hold.
-func (d *driver) letGo(l *Lock) { delete(d.holds, l.call) }
+// removeHold stops tracking l.
+func (d *driver) removeHold(l *Lock) { delete(d.holds, l.callID) }
 
-// finished hands the outcome of a call to its caller. A try whose session was lost is tried again in the next one: whatever it was
-// granted is gone.
-func (d *driver) finished(now time.Duration, e clientcore.Finished) {
-	q := d.calls[e.Call]
-	if q == nil {
+// handleFinished delivers the result of a call that did not produce a grant. A TryLock whose
+// session was lost is retried in the next session instance, because any grant ended with the old
+// one.
+func (d *driver) handleFinished(now time.Duration, e clientcore.Finished) {
+	call := d.calls[e.Call]
+	if call == nil {
 		return
 	}
-	if e.Code == clientcore.SessionLost && q.sent && q.acquire != nil && q.acquire.LeaseTTL > 0 {
-		d.leaseUnknown(q)
+	if e.Code == clientcore.SessionLost && call.sent && call.acquire != nil && call.acquire.LeaseTTL > 0 {
+		d.failLeaseCall(call)
 	}
 	delete(d.calls, e.Call)
 	switch {
-	case e.Code == clientcore.Done, e.Code == clientcore.SessionLost && q.op == opUnlock && d.closing: // it ends with its session
-		q.finish(result{})
-	case e.Code == clientcore.SessionLost && q.op == opUnlock:
-		q.fail(&Error{Err: ErrSessionExpired}) // others may have to wait until it has expired
-	case e.Code == clientcore.SessionLost && q.acquire != nil && q.acquire.MinHold > 0:
-		d.minHoldUnknown(q)
-	case e.Code == clientcore.SessionLost && (d.closing || d.refused != nil):
-		d.unwanted(q, nil)
-	case e.Code == clientcore.SessionLost && !q.over && q.acquire != nil && q.acquire.LeaseTTL == 0:
-		d.do(now, q, clientcore.Op{Kind: clientcore.OpTry, Body: q})
+	case e.Code == clientcore.Done, e.Code == clientcore.SessionLost && call.op == opUnlock && d.closing:
+		call.finish(result{}) // closing the session also completes an unlock
+	case e.Code == clientcore.SessionLost && call.op == opUnlock:
+		// The lock may stay unavailable until the session expires in the cluster.
+		call.fail(&Error{Err: ErrSessionExpired})
+	case e.Code == clientcore.SessionLost && call.acquire != nil && call.acquire.MinHold > 0:
+		d.failMinHoldCall(call)
+	case e.Code == clientcore.SessionLost && (d.closing || d.rejection != nil):
+		d.rejectCall(call, nil)
+	case e.Code == clientcore.SessionLost && !call.finished && call.acquire != nil && call.acquire.LeaseTTL == 0:
+		d.startCall(now, call, clientcore.Op{Kind: clientcore.OpTry, Body: call})
 	default:
-		why := errorOf(e.Code, e.Body)
+		err := callError(e.Code, e.Body)
 		if e.Code == clientcore.SessionLost {
-			why.Known = !q.sent
+			err.Known = !call.sent
 		}
-		q.fail(why)
+		call.fail(err)
 	}
 }
 
-// leaseUnknown deals with a lease that may have been granted in a session that is over. It outlives that.
-func (d *driver) leaseUnknown(q *call) {
-	if shares(q.values) {
-		q.fail(&Error{Err: ErrSessionExpired})
+// failLeaseCall fails a lease request whose session was lost. The lease may have been granted and
+// would outlive the session, so it is either released or recorded for the caller to look up.
+func (d *driver) failLeaseCall(call *pendingCall) {
+	if hasExternalLeaseID(call.callerCtx) {
+		call.fail(&Error{Err: ErrSessionExpired})
 		return
 	}
-	ref := LeaseRef{Name: q.name, ID: LeaseID(q.acquire.Lease)}
-	if q.over || d.closing {
-		d.c.giveBack(ref, q.life.ref, q.acquire.LeaseTTL)
+	ref := LeaseRef{Name: call.name, ID: LeaseID(call.acquire.Lease)}
+	if call.finished || d.closing {
+		d.c.releaseInBackground(ref, call.instance.ref, call.acquire.LeaseTTL)
 		return
 	}
-	d.c.unclaimed.add(unclaimedLease{ref: ref, life: q.life.ref, ttl: q.acquire.LeaseTTL})
-	q.finish(result{life: q.life.ref, err: (&Error{Err: ErrSessionExpired}).of(q.op, q.name)})
+	d.c.unclaimed.add(unclaimedLease{ref: ref, sessionRef: call.instance.ref, ttl: call.acquire.LeaseTTL})
+	call.finish(
+		result{lostSession: call.instance.ref, err: (&Error{Err: ErrSessionExpired}).withOp(call.op, call.name)},
+	)
 }
 
-// release ends a hold, and finishes the call when the cluster has confirmed that.
-func (d *driver) release(now time.Duration, q *call, l *Lock) {
-	if d.holds[l.call] != l {
-		q.fail(&Error{Known: true, Err: ErrLockLost})
+// release sends the release of l and finishes the call when the cluster confirms it.
+func (d *driver) release(now time.Duration, call *pendingCall, l *Lock) {
+	if d.holds[l.callID] != l {
+		call.fail(&Error{Known: true, Err: ErrLockLost})
 		return
 	}
-	d.letGo(l)
-	id, err := d.core.Release(now, l.call)
-	if err != nil { // the core knew of the loss before this driver did
-		q.fail(&Error{Known: true, Err: ErrSessionExpired})
+	d.removeHold(l)
+	id, err := d.core.Release(now, l.callID)
+	if err != nil { // the core has already detected the loss of the session
+		call.fail(&Error{Known: true, Err: ErrSessionExpired})
 		return
 	}
-	q.id = id
-	d.calls[id] = q
+	call.id = id
+	d.calls[id] = call
 }
 
-// close gives up the session and all it holds.
+// close starts closing the session and ends all of its holds.
 func (d *driver) close(now time.Duration) {
 	if d.closing {
 		return
 	}
 	d.closing = true
-	d.s.over.Store(true)
+	d.s.unusable.Store(true)
 	d.closeHolds()
-	d.life.cancel(ErrReleased)
+	d.instance.cancel(ErrReleased)
 	d.core.Close(now)
 }
 
@@ -464,34 +504,36 @@ func (d *driver) closeHolds() {
 	clear(d.holds)
 }
 
-// troubled takes that no node was reached. If all of them refused for good and nothing is held, the callers are told.
-func (d *driver) troubled(now time.Duration, err error, e *Error) {
-	d.trouble = err
-	if _, open := d.core.ValidUntil(); open || e == nil {
+// handleConnectError records why the session could not connect or open. If rejection is not nil and
+// the session is not open, all pending calls fail with it.
+func (d *driver) handleConnectError(now time.Duration, err error, rejection *Error) {
+	d.connectErr = err
+	if _, open := d.core.ValidUntil(); open || rejection == nil {
 		return
 	}
-	for _, q := range d.inOrder() {
-		q.fail(e)
-		d.abandon(now, q)
+	for _, call := range d.sortedCalls() {
+		call.fail(rejection)
+		d.abandon(now, call)
 	}
-	for _, q := range d.openers {
-		q.fail(e)
+	for _, call := range d.openers {
+		call.fail(rejection)
 	}
 	d.openers = nil
 }
 
-// answeredBy takes what a node said of a call that is not over.
-func answeredBy(msg clientcore.Message, e *Error) {
+// recordLastError stores a node's error in the pending call that sent msg.
+func recordLastError(msg clientcore.Message, e *Error) {
 	if r, ok := msg.(clientcore.Request); ok {
-		callOf(r).last = e
+		requestCall(r).lastErr = e
 	}
 }
 
-// callOf returns the call that a request belongs to; of a release and of a cancel that is the acquisition.
-func callOf(r clientcore.Request) *call {
-	q, ok := r.Op.Body.(*call)
+// requestCall returns the call that r belongs to. For a release or a cancellation, it returns the
+// original acquire call.
+func requestCall(r clientcore.Request) *pendingCall {
+	call, ok := r.Op.Body.(*pendingCall)
 	if !ok {
 		panic(fmt.Sprintf("client: request %d has no call", r.Seq))
 	}
-	return q
+	return call
 }

@@ -9,31 +9,46 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// Leadership is a won election: an exclusive lock whose value is what the leader proclaims and whose token is the term.
+// A Leadership is held by the winner of an election. It is an exclusive lock whose value is
+// published to observers and whose fencing token identifies the leader's tenure.
 type Leadership struct{ *Lock }
 
-// Leader is the winner of an election.
+// Leader describes the current leader of an election.
 type Leader struct {
-	Identity string // who, in its own words
-	Host     string
-	Session  SessionID
-	Token    uint64        // the term
-	Value    []byte        // what it proclaims
-	Since    time.Duration // how long it has led
+	// Identity is the leader's self-reported name; see [Config].
+	Identity string
+
+	Host    string
+	Session SessionID
+
+	// Token is the leader's fencing token. It increases with every new leader.
+	Token uint64
+
+	// Value is the value that the leader published with Campaign or Proclaim.
+	Value []byte
+
+	// Since is the elapsed time since the leader was elected. It is not a timestamp.
+	Since time.Duration
 }
 
-// Callbacks are called by RunElection one after the other, never at once.
+// Callbacks contains the functions that [Client.RunElection] calls. They are never called
+// concurrently.
 type Callbacks struct {
-	// Lead leads. It has to return soon after its ctx, the Context of the leadership, is done. After nil or another error it
-	// resigns and campaigns again; after ErrStop RunElection ends.
+	// Lead does the leader's work. Its context is canceled when the leadership ends, and Lead must
+	// then return promptly. When Lead returns, RunElection resigns. It then campaigns again, unless
+	// Lead returned [ErrStop].
 	Lead func(ctx context.Context, l *Leadership) error
 
-	// Lost is called after Lead has returned and the leadership was given back, before the next campaign: with the
-	// ErrLockLost that ended it, else the error of Lead, else the reason why the ctx of RunElection ended, else nil. May be nil.
+	// Lost, if not nil, is called after Lead has returned and the client has resigned, and before
+	// the next campaign. Its argument is the first of the following that is not nil, or nil if
+	// there is none: the [ErrLockLost] that ended the leadership, the error returned by Lead, and
+	// the cause of the cancellation of RunElection's context.
 	Lost func(err error)
 }
 
-// Campaign waits until it leads, and proclaims value. See Lock for ctx and errors.
+// Campaign joins the named election and blocks until the caller becomes the leader. The value is
+// published to observers; see [Client.Leader]. The context, options and errors are the same as for
+// [Client.Lock].
 func (c *Client) Campaign(ctx context.Context, name string, value []byte, opts ...Option) (*Leadership, error) {
 	l, err := c.acquireLock(ctx, opCampaign, []string{name}, wire.Forever, append(slices.Clone(opts), Value(value)))
 	if err != nil {
@@ -44,16 +59,16 @@ func (c *Client) Campaign(ctx context.Context, name string, value []byte, opts .
 
 const (
 	opCampaign = "campaign for"
-	opLeader   = "ask for the leader of"
+	opLeader   = "get leader of"
 )
 
-// Proclaim replaces the value of the leader.
+// Proclaim replaces the leader's published value.
 func (l *Leadership) Proclaim(ctx context.Context, value []byte) error { return l.SetValue(ctx, value) }
 
-// Resign ends the leadership, as Unlock does.
+// Resign gives up the leadership. It is equivalent to [Lock.Unlock].
 func (l *Leadership) Resign(ctx context.Context) error { return l.Unlock(ctx) }
 
-// Leader returns who leads. ErrNoLeader: nobody does.
+// Leader returns the current leader of the named election, or [ErrNoLeader] if there is none.
 func (c *Client) Leader(ctx context.Context, name string, opts ...ReadOption) (Leader, error) {
 	info, err := c.Get(ctx, name, opts...)
 	if err != nil && !errors.Is(err, ErrNotFound) {
@@ -69,67 +84,79 @@ func (c *Client) Leader(ctx context.Context, name string, opts ...ReadOption) (L
 	return Leader{}, &Error{Op: opLeader, Name: name, Known: true, Err: ErrNoLeader}
 }
 
-// The pauses of RunElection when it leads for less than campaignSteady, or cannot campaign.
+// RunElection backs off between campaigns. The backoff is reset after a campaign or leadership that
+// lasted at least stableLeadershipAge.
 const (
-	campaignPause    = 50 * time.Millisecond
-	campaignPauseMax = 5 * time.Second
-	campaignSteady   = 10 * time.Second
+	campaignBackoff     = 50 * time.Millisecond
+	maxCampaignBackoff  = 5 * time.Second
+	stableLeadershipAge = 10 * time.Second
 )
 
-// RunElection campaigns, leads, and campaigns again, until ctx ends, Lead returns ErrStop, or the cluster refuses for good. It resigns
-// only after Lead has returned, so there is no second leader while Lead runs and the leadership is valid. It returns nil after ErrStop,
-// else why it ended.
+// RunElection campaigns in the named election, calls cb.Lead when it wins, and campaigns again when
+// Lead returns. It resigns only after Lead has returned, so no other candidate is elected while
+// Lead is running and the leadership is valid.
+//
+// RunElection returns nil if Lead returns [ErrStop]. Otherwise it runs until ctx is canceled or a
+// campaign fails permanently, and returns the reason.
 func (c *Client) RunElection(ctx context.Context, name string, cb Callbacks, opts ...Option) error {
 	if cb.Lead == nil {
-		return &Error{Code: uint16(wire.Invalid), Op: opCampaign, Name: name, Known: true, Err: joined(ErrInvalid, errors.New("Callbacks.Lead is nil"))}
+		return &Error{
+			Code:  uint16(wire.Invalid),
+			Op:    opCampaign,
+			Name:  name,
+			Known: true,
+			Err:   wrapBoth(ErrInvalid, errors.New("Callbacks.Lead is nil")),
+		}
 	}
 	for attempt := 0; ; attempt++ {
-		began := time.Now()
+		start := time.Now()
 		l, err := c.Campaign(ctx, name, nil, opts...)
 		if err == nil {
-			began = time.Now()
+			start = time.Now()
 			err = c.lead(ctx, l, cb)
 			if errors.Is(err, ErrStop) {
 				return nil
 			}
-		} else if e, ok := errors.AsType[*Error](err); ok && hopeless(e) {
+		} else if e, ok := errors.AsType[*Error](err); ok && isFatalCampaignError(e) {
 			return err
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if time.Since(began) >= campaignSteady {
+		if time.Since(start) >= stableLeadershipAge {
 			attempt = 0
 		}
-		pause(ctx, attempt, campaignPause, campaignPauseMax)
+		backoff(ctx, attempt, campaignBackoff, maxCampaignBackoff)
 	}
 }
 
-// hopeless reports whether a campaign would not fare better another time. A session that was lost, or a wait that was too long, is no
-// reason to stop.
-func hopeless(e *Error) bool {
-	return errors.Is(e, ErrClosed) || errors.Is(e, ErrDeadlock) || e.final() && !errors.Is(e, ErrNotAcquired) && !errors.Is(e, ErrLockLost)
+// isFatalCampaignError reports whether retrying the campaign would fail again. A lost session or an
+// expired MaxWait is not fatal.
+func isFatalCampaignError(e *Error) bool {
+	return errors.Is(e, ErrClosed) || errors.Is(e, ErrDeadlock) ||
+		e.isPermanent() && !errors.Is(e, ErrNotAcquired) && !errors.Is(e, ErrLockLost)
 }
 
-// lead lets the callbacks lead, and returns what Lead did.
+// lead runs the callbacks for one leadership and returns the result of Lead.
 func (c *Client) lead(ctx context.Context, l *Leadership, cb Callbacks) error {
-	var lost, result error
-	_ = c.under(ctx, l.Lock, func(ctx context.Context) error { // that the release is not confirmed yet is of no interest to Lead
-		ctx, stop := l.yielding(ctx)
+	var lossErr, leadErr error
+	// An unconfirmed release is not reported to the callbacks.
+	_ = c.runLocked(ctx, l.Lock, func(ctx context.Context) error {
+		ctx, stop := l.cancelOnYield(ctx)
 		defer stop()
-		result = cb.Lead(ctx, l)
-		lost = l.loss()
+		leadErr = cb.Lead(ctx, l)
+		lossErr = l.lossCause()
 		return nil
 	})
 	if cb.Lost != nil {
 		switch {
-		case errors.Is(lost, ErrLockLost):
-			cb.Lost(lost)
-		case result == nil && ctx.Err() != nil:
+		case errors.Is(lossErr, ErrLockLost):
+			cb.Lost(lossErr)
+		case leadErr == nil && ctx.Err() != nil:
 			cb.Lost(context.Cause(ctx))
 		default:
-			cb.Lost(result)
+			cb.Lost(leadErr)
 		}
 	}
-	return result
+	return leadErr
 }

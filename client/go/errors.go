@@ -9,72 +9,130 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// The errors of this package, to be compared with errors.Is. All but ErrStop come inside an *Error, or as the cause of a context.
+// Sentinel errors. Use [errors.Is] to test for them, because they are usually wrapped in an
+// [*Error]. Some are also used as the cause of a canceled context.
 var (
-	ErrNotAcquired     = errors.New("not acquired: others hold the lock") // TryLock, MaxWait
-	ErrLockLost        = errors.New("the lock is lost")                   // the hold expired or was revoked
-	ErrReleased        = errors.New("released")                           // this program released the hold
-	ErrNotHeld         = errors.New("no such hold (any more)")            // the hold or lease no longer exists
-	ErrAlreadyHeld     = errors.New("already held by an enclosing lock")  // also if the lease ID is in use
-	ErrWrongKind       = errors.New("the lock is in use with another kind or number of slots")
-	ErrNotFound        = errors.New("not found")
-	ErrNoLeader        = errors.New("nobody leads")                         // Client.Leader
-	ErrDeadlock        = errors.New("a deadlock: it would wait for itself") // comes in a *DeadlockError
-	ErrUnavailable     = errors.New("no node answered")                     // the ctx ended before one did
-	ErrOverloaded      = errors.New("the cluster is overloaded")
-	ErrStateFull       = errors.New("the cluster's state is full") // its memory is used up; releases, renewals and reads go on
-	ErrDiskFull        = errors.New("the cluster's disk is full")
-	ErrInvalid         = errors.New("invalid") // a field of the request breaks a rule or a limit
-	ErrVersion         = errors.New("no protocol version in common")
-	ErrUnauthenticated = errors.New("the credential is missing or wrong")
-	ErrForbidden       = errors.New("not allowed")
-	ErrClosed          = errors.New("the client is closed")
+	// ErrNotAcquired is returned when a lock is unavailable to TryLock or when MaxWait elapses.
+	ErrNotAcquired = errors.New("not acquired: the lock is in use")
 
-	// ErrStop, returned by Callbacks.Lead, ends RunElection without an error.
+	// ErrLockLost indicates that a hold expired or was revoked.
+	ErrLockLost = errors.New("lock lost")
+
+	// ErrReleased indicates that this client released the hold.
+	ErrReleased = errors.New("released")
+
+	// ErrNotHeld is returned when the hold or lease does not exist in the cluster.
+	ErrNotHeld = errors.New("hold not found or already ended")
+
+	// ErrAlreadyHeld is returned when a nested request would wait for one of its enclosing locks,
+	// or when a lease ID is already in use.
+	ErrAlreadyHeld = errors.New("already held by an enclosing lock")
+
+	// ErrWrongKind is returned when the name is in use as a semaphore and was requested as a plain
+	// lock, or vice versa, or when the number of slots differs.
+	ErrWrongKind = errors.New("lock is in use with a different kind or number of slots")
+
+	// ErrNotFound is returned when a lock is not in use or a session does not exist.
+	ErrNotFound = errors.New("not found")
+
+	// ErrNoLeader is returned by [Client.Leader] when the election has no leader.
+	ErrNoLeader = errors.New("election has no leader")
+
+	// ErrDeadlock is returned when waiting would cause a deadlock. See [DeadlockError].
+	ErrDeadlock = errors.New("deadlock detected")
+
+	// ErrUnavailable is returned when no node was able to serve the request, usually because the
+	// context was canceled first.
+	ErrUnavailable = errors.New("no node responded")
+
+	// ErrOverloaded is returned when a node or a queue has no capacity for the request.
+	ErrOverloaded = errors.New("cluster is overloaded")
+
+	// ErrStateFull is returned when the cluster has exhausted its memory budget. Releases, renewals
+	// and reads still succeed.
+	ErrStateFull = errors.New("cluster state is full")
+
+	// ErrDiskFull is returned when the cluster is out of disk space.
+	ErrDiskFull = errors.New("cluster disk is full")
+
+	// ErrInvalid is returned when an argument is malformed or exceeds a limit.
+	ErrInvalid = errors.New("invalid")
+
+	// ErrVersion is returned when the client and the node are incompatible.
+	ErrVersion = errors.New("no common protocol version")
+
+	// ErrUnauthenticated is returned when the cluster rejects the client's credential.
+	ErrUnauthenticated = errors.New("missing or invalid credential")
+
+	// ErrForbidden is returned when access rules or a quota do not permit the request.
+	ErrForbidden = errors.New("permission denied")
+
+	// ErrClosed is returned when the client or the session is closed.
+	ErrClosed = errors.New("client is closed")
+
+	// ErrStop can be returned by the Lead function of [Callbacks] to make RunElection return nil.
 	ErrStop = errors.New("stop the election")
 
-	// ErrSessionExpired is ErrLockLost too.
-	ErrSessionExpired error = lossError("the session expired")
+	// ErrSessionExpired indicates that the session expired and its locks were lost. It matches
+	// [ErrLockLost].
+	ErrSessionExpired error = lossError("session expired")
 
-	// ErrSessionEnded is the ErrSessionExpired of a lock whose session the cluster ended while it was
-	// still valid by the local clock, for example after a restore from a backup.
+	// ErrSessionEnded indicates that the cluster ended a session before its local validity
+	// deadline, for example after a restore from a backup. It matches [ErrSessionExpired].
 	ErrSessionEnded = fmt.Errorf("%w in the cluster", ErrSessionExpired)
 
-	// ErrUnsupported is ErrVersion too: a request of a later release than that of the node.
-	ErrUnsupported error = laterError("the node runs a release that does not know this request")
+	// ErrUnsupported is returned when a request needs a newer release than the node runs. It
+	// matches [ErrVersion].
+	ErrUnsupported error = unsupportedError("request not supported by the node's release")
 
-	// ErrBroken is ErrLockLost too: an operator ended the hold, or its lease was taken over. A *BrokenError says who, and why.
-	ErrBroken error = lossError("somebody else ended the hold")
+	// ErrBroken indicates that an operator broke the hold or that its lease was taken over. It
+	// matches [ErrLockLost]. A [BrokenError] provides the details.
+	ErrBroken error = lossError("hold was broken or taken over")
 )
 
-// lossError is a reason why a lock is lost.
+// A lossError is a specific cause of ErrLockLost.
 type lossError string
 
-func (l lossError) Error() string { return "the lock is lost: " + string(l) }
+func (l lossError) Error() string { return "lock lost: " + string(l) }
 
-// Is makes every reason an ErrLockLost.
+// Is reports whether target is ErrLockLost.
 func (l lossError) Is(target error) bool { return target == ErrLockLost }
 
-// laterError is what an earlier release does not know.
-type laterError string
+// An unsupportedError reports a feature that the node's release lacks.
+type unsupportedError string
 
-func (e laterError) Error() string { return string(e) }
+func (e unsupportedError) Error() string { return string(e) }
 
-// Is makes it an ErrVersion.
-func (e laterError) Is(target error) bool { return target == ErrVersion }
+// Is reports whether target is ErrVersion.
+func (e unsupportedError) Is(target error) bool { return target == ErrVersion }
 
-// Error says what failed, why, and whether its outcome is known.
+// An Error describes a failed request.
 type Error struct {
-	Code       uint16        // of client/README.md, Codes; 0: the cluster did not say it
-	Op         string        // what was asked for, such as "lock"
-	Name       string        // of the lock, or empty
-	Endpoint   string        // of the node that said it, if one did
-	Known      bool          // true: it had no effect and will have none. False: nobody knows, or a part took effect
-	RetryAfter time.Duration // what the cluster advises, 0 if nothing
-	Err        error         // a sentinel, often with a text
+	// Code is the protocol result code, or 0 if none applies. The codes are listed in
+	// client/README.md.
+	Code uint16
+
+	// Op is the operation that failed, such as "lock".
+	Op string
+
+	// Name is the name of the lock, if any.
+	Name string
+
+	// Endpoint is the address of the node that returned the error, if any.
+	Endpoint string
+
+	// Known is true if the request had no effect and will never have one. If it is false, the
+	// request may have taken effect, in whole or in part.
+	Known bool
+
+	// RetryAfter is the delay that the cluster recommends before a retry, or 0 if it gave none.
+	RetryAfter time.Duration
+
+	// Err is the underlying error. It usually wraps one of the sentinel errors.
+	Err error
 }
 
-// Error returns all of it in one line.
+// Error returns a description of the operation and its failure.
 func (e *Error) Error() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "lockd: %s", e.Op)
@@ -83,29 +141,30 @@ func (e *Error) Error() string {
 	}
 	fmt.Fprintf(&b, ": %v", e.Err)
 	if e.Endpoint != "" {
-		fmt.Fprintf(&b, " (told by %s)", e.Endpoint)
+		fmt.Fprintf(&b, " (from %s)", e.Endpoint)
 	}
 	if !e.Known {
-		b.WriteString("; the outcome is not known")
+		b.WriteString("; outcome unknown")
 	}
 	return b.String()
 }
 
-// Unwrap returns the reason.
+// Unwrap returns e.Err.
 func (e *Error) Unwrap() error { return e.Err }
 
-// implying returns err, extended to match the sentinel also if it matches the sentinel when.
-func implying(err, when, also error) error {
-	if !errors.Is(err, when) || errors.Is(err, also) {
+// alsoMatch returns an error that also matches extra if err matches target. Otherwise it returns
+// err unchanged.
+func alsoMatch(err, target, extra error) error {
+	if !errors.Is(err, target) || errors.Is(err, extra) {
 		return err
 	}
 	e := *asError(err)
-	e.Err = joined(e.Err, also)
+	e.Err = wrapBoth(e.Err, extra)
 	return &e
 }
 
-// reason is the sentinel of a code.
-func reason(code wire.Code) error {
+// codeSentinel returns the sentinel error for a protocol code.
+func codeSentinel(code wire.Code) error {
 	switch code {
 	case wire.Held, wire.TimedOut:
 		return ErrNotAcquired
@@ -137,17 +196,30 @@ func reason(code wire.Code) error {
 		return ErrDiskFull
 	case wire.StateFull:
 		return ErrStateFull
-	case wire.OK, wire.Granted, wire.Reentered, wire.Queued, wire.Cancelled, wire.StaleSeq, wire.WindowFull, wire.Embargo,
-		wire.WrongCluster, wire.NoLeader, wire.Interrupted, wire.ShuttingDown, wire.OutOfStep, wire.TooSlow:
+	case wire.OK,
+		wire.Granted,
+		wire.Reentered,
+		wire.Queued,
+		wire.Cancelled,
+		wire.StaleSeq,
+		wire.WindowFull,
+		wire.Embargo,
+		wire.WrongCluster,
+		wire.NoLeader,
+		wire.Interrupted,
+		wire.ShuttingDown,
+		wire.OutOfStep,
+		wire.TooSlow:
 	}
 	return ErrUnavailable
 }
 
-// told is the error of a code, with the words of who said it.
-func told(code wire.Code, text string) error {
-	sentinel := reason(code)
+// codeError returns the sentinel error for code, annotated with the node's text or a default
+// detail.
+func codeError(code wire.Code, text string) error {
+	sentinel := codeSentinel(code)
 	if text == "" {
-		text = advice(code)
+		text = codeDetail(code)
 	}
 	if text == "" {
 		return sentinel
@@ -155,19 +227,19 @@ func told(code wire.Code, text string) error {
 	return fmt.Errorf("%w: %s", sentinel, text)
 }
 
-// advice says more than the sentinel, and what may help.
-func advice(code wire.Code) string {
+// codeDetail returns an explanation or remedy for code, or "" if the sentinel is sufficient.
+func codeDetail(code wire.Code) string {
 	switch code {
 	case wire.Embargo:
-		return "after a restore nothing is granted until every session of the old cluster must have expired"
+		return "the cluster was restored and grants no locks until all previous sessions have expired"
 	case wire.TooManyHolds, wire.TooManyWaits:
-		return code.String() + " of this session: use another one (NewSession)"
+		return code.String() + " in this session; open another one with NewSession"
 	case wire.TooManyHere:
-		return code.String() + ": use another session for some of them"
+		return code.String() + "; spread the requests over several sessions"
 	case wire.TooManyWaiters:
-		return code.String() + " of the lock"
+		return code.String() + " for this lock"
 	case wire.BeingBroken:
-		return "the lease cannot be renewed beyond its grace, and ends by itself"
+		return "the lease cannot be renewed past the grace period and will expire"
 	case wire.WrongCluster, wire.NoLeader, wire.Interrupted, wire.ShuttingDown, wire.StaleSeq, wire.WindowFull:
 		return code.String()
 	default:
@@ -175,22 +247,34 @@ func advice(code wire.Code) string {
 	}
 }
 
-// refusal is the error of a Goodbye.
-func refusal(bye *wire.Goodbye, endpoint string) *Error {
-	return &Error{Code: uint16(bye.Code), Op: "connect", Endpoint: endpoint, Known: true, Err: told(bye.Code, bye.Text)}
+// goodbyeError converts a Goodbye message to an error.
+func goodbyeError(bye *wire.Goodbye, endpoint string) *Error {
+	return &Error{
+		Code:     uint16(bye.Code),
+		Op:       "connect",
+		Endpoint: endpoint,
+		Known:    true,
+		Err:      codeError(bye.Code, bye.Text),
+	}
 }
 
-// failure is the error of a Failure.
-func failure(f *wire.Failure, endpoint string) *Error {
-	return &Error{Code: uint16(f.Code), Endpoint: endpoint, Known: f.Known, RetryAfter: f.Wait, Err: told(f.Code, f.Text)}
+// failureError converts a Failure message to an error.
+func failureError(f *wire.Failure, endpoint string) *Error {
+	return &Error{
+		Code:       uint16(f.Code),
+		Endpoint:   endpoint,
+		Known:      f.Known,
+		RetryAfter: f.Wait,
+		Err:        codeError(f.Code, f.Text),
+	}
 }
 
-// joined is an error that is both, and reads so.
-func joined(first, second error) error { return fmt.Errorf("%w: %w", first, second) }
+// wrapBoth returns an error that wraps both errors and has the text "first: second".
+func wrapBoth(first, second error) error { return fmt.Errorf("%w: %w", first, second) }
 
-// of completes an error with what was asked for.
-func (e *Error) of(op, name string) *Error {
-	full := *e
-	full.Op, full.Name = op, name
-	return &full
+// withOp returns a copy of e with Op and Name set.
+func (e *Error) withOp(op, name string) *Error {
+	clone := *e
+	clone.Op, clone.Name = op, name
+	return &clone
 }

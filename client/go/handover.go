@@ -9,90 +9,104 @@ import (
 )
 
 const (
-	opNominate = "name the next holder of"
+	opNominate = "nominate successor for"
 	opReady    = "prepare for"
 )
 
-// Nominate chooses who gets an exclusive lock when this hold is unlocked: a waiter as Get tells it, or the first one in the queue if it is the zero
-// Waiter. That one is told to prepare. It gets the lock in the moment in which this one gives it back, whoever stands before it; if it is gone by then,
-// the next in the queue does. ErrNotHeld: nobody such waits.
+// Nominate selects the waiter that receives this exclusive lock when it is unlocked. The argument
+// is a Waiter returned by [Client.Get], or the zero Waiter for the head of the queue. Nominate
+// returns [ErrNotHeld] if there is no such waiter.
+//
+// The nominee is notified so that it can prepare; see [Prepare]. On Unlock, it receives the lock
+// regardless of its queue position. If it has left the queue by then, the lock goes to the head of
+// the queue as usual.
 func (l *Lock) Nominate(ctx context.Context, to Waiter) error {
 	if err := l.Err(); err != nil {
-		return (&Error{Known: true, Err: err}).of(opNominate, l.Name())
+		return (&Error{Known: true, Err: err}).withOp(opNominate, l.Name())
 	}
 	if l.leased != nil {
 		return &Error{Code: uint16(wire.Unsupported), Op: opNominate, Name: l.Name(), Known: true, Err: errNeedsMinHold}
 	}
-	q := newCall(opNominate, l.Name())
-	m := wire.Nominate{Trace: traceOf(ctx), Name: l.Name(), Token: l.token, Successor: to.SessionIndex, Waiter: to.Seq}
-	q.change = func(id uint64, r wire.Request) wire.Message {
+	call := newCall(opNominate, l.Name())
+	m := wire.Nominate{
+		Trace:     encodeTrace(ctx),
+		Name:      l.Name(),
+		Token:     l.token,
+		Successor: to.SessionIndex,
+		Waiter:    to.Seq,
+	}
+	call.buildRequest = func(id uint64, r wire.Request) wire.Message {
 		m.ID, m.Request = id, r
 		return &m
 	}
-	return l.session.do(ctx, q, clientcore.Op{Kind: clientcore.OpOther, Body: q}).err
+	return l.session.do(ctx, call, clientcore.Op{Kind: clientcore.OpOther, Body: call}).err
 }
 
-// HandOver passes an exclusive lock on without a gap: it nominates the next holder, waits until that is ready or patience is over, and unlocks. An error
-// of Nominate means that the lock is still held.
-func (l *Lock) HandOver(ctx context.Context, to Waiter, patience time.Duration) error {
+// HandOver transfers an exclusive lock directly to a waiter. It calls [Lock.Nominate], waits up to
+// timeout for the nominee to become ready, and then calls [Lock.Unlock]. If the nomination fails,
+// HandOver returns its error without releasing the lock.
+func (l *Lock) HandOver(ctx context.Context, to Waiter, timeout time.Duration) error {
 	ready := make(chan struct{}, 1)
-	l.session.driver.turn(func(d *driver, _ time.Duration) { d.successors[l.token] = ready })
-	defer l.session.driver.turn(func(d *driver, _ time.Duration) { delete(d.successors, l.token) })
+	l.session.driver.step(func(d *driver, _ time.Duration) { d.successors[l.token] = ready })
+	defer l.session.driver.step(func(d *driver, _ time.Duration) { delete(d.successors, l.token) })
 	if err := l.Nominate(ctx, to); err != nil {
 		return err
 	}
-	waited := time.NewTimer(patience)
-	defer waited.Stop()
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
 	select {
 	case <-ready:
-	case <-waited.C:
+	case <-timer.C:
 	case <-ctx.Done():
 	case <-l.Context().Done():
 	}
 	return l.Unlock(ctx)
 }
 
-// nominated lets a request prepare that is to get the lock next, and then tells the holder that it is ready.
-func (d *driver) nominated(m *wire.Nominated) {
-	for _, q := range d.calls {
-		if q.seq != m.Seq || q.acquire == nil || q.life != d.life || publicID(m.Life) != d.life.id {
+// handleNominated runs the Prepare callback of the nominated request and then reports to the holder
+// that the request is ready.
+func (d *driver) handleNominated(m *wire.Nominated) {
+	for _, call := range d.calls {
+		if call.seq != m.Seq || call.acquire == nil || call.instance != d.instance ||
+			publicID(m.Life) != d.instance.id {
 			continue
 		}
-		if m.Index <= q.nominated {
-			return // it was told over another connection
+		if m.Index <= call.nominationIndex {
+			return // duplicate from the other connection
 		}
-		q.nominated = m.Index
-		d.c.start(func(ctx context.Context) {
-			if f := q.steering.or().prepare; f != nil {
+		call.nominationIndex = m.Index
+		d.c.spawn(func(ctx context.Context) {
+			if f := call.hooks.orDefault().prepare; f != nil {
 				ctx, cancel := context.WithCancel(ctx)
 				defer cancel()
-				stop := context.AfterFunc(q.values, cancel)
+				stop := context.AfterFunc(call.callerCtx, cancel)
 				defer stop()
 				f(ctx)
 			}
-			d.s.ready(ctx, q.name, m.Seq)
+			d.s.sendReady(ctx, call.name, m.Seq)
 		})
 		return
 	}
 }
 
-// ready tells it. If that is lost, the holder waits no longer than it wants to.
-func (s *Session) ready(ctx context.Context, name string, target uint64) {
-	q := newCall(opReady, name)
+// sendReady reports that a nominated request is ready. Errors are ignored because the holder's wait
+// has a timeout.
+func (s *Session) sendReady(ctx context.Context, name string, target uint64) {
+	call := newCall(opReady, name)
 	m := wire.Ready{Target: target}
-	q.change = func(id uint64, r wire.Request) wire.Message {
+	call.buildRequest = func(id uint64, r wire.Request) wire.Message {
 		m.ID, m.Request = id, r
 		return &m
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.c.cfg.RequestTimeout)
 	defer cancel()
-	_ = s.do(ctx, q, clientcore.Op{Kind: clientcore.OpOther, Body: q})
+	_ = s.do(ctx, call, clientcore.Op{Kind: clientcore.OpOther, Body: call})
 }
 
-// successorReady tells a holder that the one who gets the lock next is ready.
-func (d *driver) successorReady(m *wire.SuccessorReady) {
+// handleSuccessorReady wakes up the HandOver call that waits for the successor.
+func (d *driver) handleSuccessorReady(m *wire.SuccessorReady) {
 	select {
 	case d.successors[m.Token] <- struct{}{}:
-	default: // nobody waits for it any more
+	default: // HandOver is no longer waiting
 	}
 }

@@ -15,54 +15,64 @@ const (
 	opTop     = "get top"
 )
 
-// History is who has held a lock.
+// History lists the recent holds of a lock.
 type History struct {
-	Name   string
-	Since  time.Time  // every hold that has ended since then is told
-	Holds  []PastHold // in the order in which they began
-	Silent []string   // nodes that did not answer: they may know of earlier holds
+	Name string
+
+	// Since is the start of the period that the history covers. Every hold that ended after this
+	// time is included.
+	Since time.Time
+
+	// Holds lists the holds in the order in which they were granted.
+	Holds []PastHold
+
+	// Silent lists the names of the nodes that did not respond. They may have records of earlier
+	// holds.
+	Silent []string
 }
 
-// PastHold is a hold with its times, by the clock of this machine.
+// A HoldRecord is one hold in a [History]. Its times are converted to the local clock.
 type PastHold struct {
 	Person
 	Token   uint64
 	Session SessionID // zero for a lease
 	Mode    Mode
 	Began   time.Time
-	Ended   time.Time // zero: it has not ended
-	How     How       // it ended
+	Ended   time.Time // zero if the hold has not ended
+	How     How       // why the hold ended
 }
 
-// History returns who has held a lock lately. Each node remembers the last holds of a lock since it started, so all are asked, and what any of them
-// knows is told. ErrUnsupported: they run a release that remembers none.
+// History returns the recent holds of the named lock. Each node keeps its history in memory and
+// loses it on restart, so History queries all nodes and merges their responses. It returns
+// [ErrUnsupported] if the nodes run a release that keeps no history.
 func (c *Client) History(ctx context.Context, name string) (History, error) {
 	nodes, err := c.Nodes(ctx)
 	if err != nil {
 		return History{}, err
 	}
-	trace := traceOf(ctx)
+	trace := encodeTrace(ctx)
 	request := func(id uint64) wire.Message { return &wire.History{ID: id, Trace: trace, Name: name} }
-	answers, errs := make([]answeredHistory, len(nodes)+1), make([]error, len(nodes)+1)
-	var asking sync.WaitGroup
-	for i := range answers {
-		asking.Go(func() {
+	responses, errs := make([]historyResponse, len(nodes)+1), make([]error, len(nodes)+1)
+	var wg sync.WaitGroup
+	for i := range responses {
+		wg.Go(func() {
 			var m wire.Message
-			if i == len(nodes) { // the one that is connected, which may not be reached at the address that it tells
-				m, errs[i] = c.ask(ctx, &query{op: opHistory, name: name, request: request})
+			// Also use the existing connection, in case the advertised addresses are unreachable.
+			if i == len(nodes) {
+				m, errs[i] = c.invoke(ctx, &rpc{op: opHistory, name: name, request: request})
 			} else {
-				m, errs[i] = c.askNode(ctx, opHistory, nodes[i].Address, request)
+				m, errs[i] = c.invokeNode(ctx, opHistory, nodes[i].Address, request)
 			}
 			r, ok := m.(*wire.HistoryReply)
 			if errs[i] == nil && !ok {
-				errs[i] = unexpected(m, opHistory, name)
+				errs[i] = unexpectedResponse(m, opHistory, name)
 			}
-			answers[i] = answeredHistory{r, time.Now()}
+			responses[i] = historyResponse{r, time.Now()}
 		})
 	}
-	asking.Wait()
-	answers = slices.DeleteFunc(answers, func(a answeredHistory) bool { return a.reply == nil })
-	if len(answers) == 0 {
+	wg.Wait()
+	responses = slices.DeleteFunc(responses, func(resp historyResponse) bool { return resp.reply == nil })
+	if len(responses) == 0 {
 		return History{}, errs[len(nodes)]
 	}
 	h := History{Name: name}
@@ -71,78 +81,100 @@ func (c *Client) History(ctx context.Context, name string) (History, error) {
 			h.Silent = append(h.Silent, n.Name)
 		}
 	}
-	h.merge(answers)
+	h.merge(responses)
 	return h, nil
 }
 
-// answeredHistory is what a node has told, and when.
-type answeredHistory struct {
-	reply *wire.HistoryReply
-	at    time.Time
+// A historyResponse is one node's reply and the time at which it was received.
+type historyResponse struct {
+	reply      *wire.HistoryReply
+	receivedAt time.Time
 }
 
-// merge takes the hold from who remembers longest, and from the others what he does not know: one may be behind the others.
-func (h *History) merge(answers []answeredHistory) {
-	slices.SortStableFunc(answers, func(a, b answeredHistory) int { return cmp.Compare(b.reply.Reach, a.reply.Reach) })
-	h.Since = answers[0].at.Add(-answers[0].reply.Reach)
-	known := make(map[uint64]int)
-	for _, a := range answers {
-		for _, p := range a.reply.Holds {
+// merge combines the responses of several nodes. It starts with the longest history and adds the
+// holds and end times that are missing from it, because that node may lag behind the others.
+func (h *History) merge(responses []historyResponse) {
+	slices.SortStableFunc(
+		responses,
+		func(resp, b historyResponse) int { return cmp.Compare(b.reply.Reach, resp.reply.Reach) },
+	)
+	h.Since = responses[0].receivedAt.Add(-responses[0].reply.Reach)
+	indexByToken := make(map[uint64]int)
+	for _, resp := range responses {
+		for _, p := range resp.reply.Holds {
 			hold := PastHold{
-				Person: person(p.Metadata), Token: p.Token, Session: SessionID(p.Life.Public()), Mode: p.Mode, Began: a.at.Add(-p.Began), How: p.Ended,
+				Person: decodePerson(
+					p.Metadata,
+				),
+				Token:   p.Token,
+				Session: SessionID(p.Life.Public()),
+				Mode:    p.Mode,
+				Began:   resp.receivedAt.Add(-p.Began),
+				How:     p.Ended,
 			}
 			if p.Ended != HowUnknown {
-				hold.Ended = a.at.Add(-p.Over)
+				hold.Ended = resp.receivedAt.Add(-p.Over)
 			}
-			i, ok := known[p.Token]
+			i, ok := indexByToken[p.Token]
 			switch {
 			case !ok:
-				known[p.Token] = len(h.Holds)
+				indexByToken[p.Token] = len(h.Holds)
 				h.Holds = append(h.Holds, hold)
 			case h.Holds[i].How == HowUnknown:
 				h.Holds[i] = hold
 			}
 		}
 	}
-	slices.SortFunc(h.Holds, func(a, b PastHold) int { return cmp.Compare(a.Token, b.Token) })
+	slices.SortFunc(h.Holds, func(resp, b PastHold) int { return cmp.Compare(resp.Token, b.Token) })
 }
 
-// Top is what waiting for locks has cost lately, as one node has seen it.
+// Top lists the most contended locks, as recorded by one node.
 type Top struct {
-	Window time.Duration // how long that is: five minutes, or less if the node has started since
-	Locks  []Contention  // the one that cost most first
+	// Window is the period that the statistics cover. It is five minutes, or less if the node
+	// started more recently.
+	Window time.Duration
+
+	// Locks is sorted by total wait time, highest first.
+	Locks []Contention
 }
 
-// Contention is what waiting for a lock has cost.
+// Contention contains the wait statistics of one lock.
 type Contention struct {
 	Name    string
-	Waited  time.Duration // by all requests together, also by those that still wait
-	Longest time.Duration // by one of them
-	Granted int           // how often the lock was granted
-	Waiting int           // now
-	Held    int           // by how many, now
-	Holder  Person        // the first of them
-	HeldFor time.Duration // by him
+	Waited  time.Duration // total wait time, including requests that are still queued
+	Longest time.Duration // longest wait of a single request
+	Granted int           // number of grants
+	Waiting int           // current number of waiters
+	Held    int           // current number of holders
+	Holder  Person        // first current holder
+	HeldFor time.Duration // elapsed time since the grant to Holder
 }
 
-// Top returns the locks that cost the most waiting in the last minutes, at most so many, up to 1000.
-func (c *Client) Top(ctx context.Context, most int) (Top, error) {
-	trace := traceOf(ctx)
-	m, err := c.ask(ctx, &query{op: opTop, request: func(id uint64) wire.Message {
-		return &wire.Top{ID: id, Trace: trace, Most: uint64(min(max(most, 1), wire.MostMax))}
+// Top returns the locks with the highest total wait time in the last five minutes. It returns at
+// most limit locks. The limit is clamped to the range 1 to 1000.
+func (c *Client) Top(ctx context.Context, limit int) (Top, error) {
+	trace := encodeTrace(ctx)
+	m, err := c.invoke(ctx, &rpc{op: opTop, request: func(id uint64) wire.Message {
+		return &wire.Top{ID: id, Trace: trace, Most: uint64(min(max(limit, 1), wire.MostMax))}
 	}})
 	if err != nil {
 		return Top{}, err
 	}
 	r, ok := m.(*wire.TopReply)
 	if !ok {
-		return Top{}, unexpected(m, opTop, "")
+		return Top{}, unexpectedResponse(m, opTop, "")
 	}
 	top := Top{Window: r.Window}
 	for _, l := range r.Locks {
 		top.Locks = append(top.Locks, Contention{
-			Name: l.Name, Waited: l.Waited, Longest: l.Longest, Granted: int(l.Granted), Waiting: int(l.Queue), Held: int(l.Held),
-			Holder: person(l.Metadata), HeldFor: l.Since,
+			Name:    l.Name,
+			Waited:  l.Waited,
+			Longest: l.Longest,
+			Granted: int(l.Granted),
+			Waiting: int(l.Queue),
+			Held:    int(l.Held),
+			Holder:  decodePerson(l.Metadata),
+			HeldFor: l.Since,
 		})
 	}
 	return top, nil

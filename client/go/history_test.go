@@ -12,56 +12,65 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// TestHistory: who held a lock is known after each node in turn was started again, and the times are right after the cluster stood still.
+// TestHistory checks that the history survives a restart of two of the three nodes, and that its
+// times are correct although cluster time stopped during the outage.
 func TestHistory(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, w *world) {
-		a, b := w.client("a"), w.client("b")
-		hold := func(c *client.Client, d time.Duration) {
+	withCluster(t, 3, func(t *testing.T, env *testEnv) {
+		a, b := env.newClient("a"), env.newClient("b")
+		holdFor := func(c *client.Client, d time.Duration) {
 			t.Helper()
 			l := mustLock(t, c, "x")
 			time.Sleep(d)
 			must(t, l.Unlock(t.Context()))
 		}
-		began := time.Now()
-		hold(a, time.Minute)
-		time.Sleep(time.Second) // the last node hears that the release is committed
-		w.Crash(0)
-		w.Crash(1)
-		time.Sleep(5 * time.Minute) // without a quorum
-		w.Run(0)
-		w.Run(1)
-		w.WaitReady()
-		time.Sleep(time.Second) // cluster time goes on from where it stood still
+		start := time.Now()
+		holdFor(a, time.Minute)
+		time.Sleep(time.Second) // let the last node learn that the release is committed
+		env.Crash(0)
+		env.Crash(1)
+		time.Sleep(5 * time.Minute) // no quorum
+		env.Run(0)
+		env.Run(1)
+		env.WaitReady()
+		time.Sleep(time.Second) // cluster time resumes where it stopped
 		second := time.Now()
-		hold(b, time.Minute)
+		holdFor(b, time.Minute)
 		third := time.Now()
 		held := mustLock(t, a, "x")
 		time.Sleep(time.Minute)
 		h, err := b.History(t.Context(), "x")
 		must(t, err)
-		if len(h.Holds) != 3 || len(h.Silent) != 0 || h.Since.After(began.Add(time.Second)) {
-			t.Fatalf("%+v", h)
+		if len(h.Holds) != 3 || len(h.Silent) != 0 || h.Since.After(start.Add(time.Second)) {
+			t.Fatalf("History = %+v, want all three holds and a response from every node", h)
 		}
 		for i, want := range []client.PastHold{
-			{Person: client.Person{Identity: "a"}, Began: began, Ended: began.Add(time.Minute), How: client.HowReleased},
-			{Person: client.Person{Identity: "b"}, Began: second, Ended: second.Add(time.Minute), How: client.HowReleased},
+			{
+				Person: client.Person{Identity: "a"},
+				Began:  start, Ended: start.Add(time.Minute), How: client.HowReleased,
+			},
+			{
+				Person: client.Person{Identity: "b"},
+				Began:  second, Ended: second.Add(time.Minute), How: client.HowReleased,
+			},
 			{Person: client.Person{Identity: "a"}, Began: third, Token: held.Token()},
 		} {
 			got := h.Holds[i]
-			if got.Identity != want.Identity || got.How != want.How || got.Began.Sub(want.Began).Abs() > 2*time.Second || got.Ended.Sub(want.Ended).Abs() > 2*time.Second {
-				t.Errorf("hold %d: %+v, want %+v", i, got, want)
+			if got.Identity != want.Identity || got.How != want.How ||
+				got.Began.Sub(want.Began).Abs() > 2*time.Second ||
+				got.Ended.Sub(want.Ended).Abs() > 2*time.Second {
+				t.Errorf("hold %d = %+v, want %+v", i, got, want)
 			}
 		}
 		if h, err := a.History(t.Context(), "never"); err != nil || len(h.Holds) != 0 {
-			t.Errorf("%+v, %v", h, err)
+			t.Errorf("History of an unused lock = %+v, %v, want no holds", h, err)
 		}
 	})
 }
 
-// TestTopAndWhy: what those who wait for a lock cost, and how long they will wait.
-func TestTopAndWhy(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, w *world) {
-		a, b := w.client("a"), w.client("b")
+// TestTopAndExplain checks the contention statistics and the estimated wait times.
+func TestTopAndExplain(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, env *testEnv) {
+		a, b := env.newClient("a"), env.newClient("b")
 		for range 5 {
 			l := mustLock(t, a, "x")
 			time.Sleep(10 * time.Second)
@@ -84,26 +93,29 @@ func TestTopAndWhy(t *testing.T) {
 			{[]client.Option{client.InSession(b.Session())}, 1, 16 * time.Second},
 			{[]client.Option{client.Shared()}, 2, 0},
 		} {
-			why, err := b.Why(t.Context(), "x", test.options...)
+			explanation, err := b.Why(t.Context(), "x", test.options...)
 			must(t, err)
-			if why.Ahead != test.ahead || (why.Expected-test.wait).Abs() > time.Second || test.wait > 0 && why.Holds != 5 {
-				t.Errorf("%+v, want %+v", why, test)
+			if explanation.Ahead != test.ahead || (explanation.Expected-test.wait).Abs() > time.Second ||
+				test.wait > 0 && explanation.Holds != 5 {
+				t.Errorf("got explanation %+v, want %+v", explanation, test)
 			}
 		}
 		top, err := a.Top(t.Context(), 10)
 		must(t, err)
-		if len(top.Locks) != 1 || top.Locks[0].Name != "x" || top.Locks[0].Waiting != 2 || top.Locks[0].Holder.Identity != "a" ||
-			(top.Locks[0].Waited-6*time.Second).Abs() > time.Second || (top.Locks[0].Longest-4*time.Second).Abs() > time.Second {
-			t.Errorf("%+v", top)
+		if len(top.Locks) != 1 || top.Locks[0].Name != "x" || top.Locks[0].Waiting != 2 ||
+			top.Locks[0].Holder.Identity != "a" ||
+			(top.Locks[0].Waited-6*time.Second).Abs() > time.Second ||
+			(top.Locks[0].Longest-4*time.Second).Abs() > time.Second {
+			t.Errorf("Top = %+v, want lock x held by a, with waits of 4s and 2s", top)
 		}
 		must(t, l.Unlock(t.Context()))
 	})
 }
 
-// TestListOfAHost goes on where a node has looked at enough locks.
-func TestListOfAHost(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		a, b := w.client("a"), w.client("b")
+// TestFilteredListContinuesAfterScanLimit uses more locks than a node scans for one page.
+func TestFilteredListContinuesAfterScanLimit(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		a, b := env.newClient("a"), env.newClient("b")
 		const locks = 6000
 		for i := 0; i < locks; i += 50 {
 			names := make([]string, 50)
@@ -120,59 +132,62 @@ func TestListOfAHost(t *testing.T) {
 			option client.ReadOption
 			want   string
 		}{
-			{client.HeldFor(0), "[00000x z]"}, {client.HeldFor(30 * time.Second), "[]"}, {client.HeldOn("elsewhere"), "[]"},
+			{client.HeldFor(0), "[00000x z]"},
+			{client.HeldFor(30 * time.Second), "[]"},
+			{client.HeldOn("elsewhere"), "[]"},
 		} {
 			names := []string{}
 			for s, err := range b.List(t.Context(), "", client.HeldBy("b"), test.option) {
 				must(t, err)
 				names = append(names, s.Name)
 				if s.Holder.Identity != "b" {
-					t.Errorf("%+v", s)
+					t.Errorf("List yielded %+v, want holder b", s)
 				}
 			}
 			if got := fmt.Sprint(names); got != test.want {
-				t.Errorf("%v, want %s", names, test.want)
+				t.Errorf("List = %v, want %s", names, test.want)
 			}
 		}
 		count := 0
 		for s, err := range b.List(t.Context(), "", client.HeldFor(30*time.Second)) {
 			must(t, err)
 			if count++; s.HeldFor < time.Minute || s.Holder.Identity != "a" {
-				t.Fatalf("%+v", s)
+				t.Fatalf("List yielded %+v, want holder a for at least 1m", s)
 			}
 		}
 		if count != locks {
-			t.Errorf("%d locks of %d", count, locks)
+			t.Errorf("got %d locks, want %d", count, locks)
 		}
 	})
 }
 
-// TestEarlierNode: a node of an earlier release ignores what it does not know, or refuses it. Neither is taken for an answer.
-func TestEarlierNode(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c, p := w.proxied("a")
+// TestReadsUnsupportedByOlderNode checks that the client returns ErrUnsupported whether an older
+// node rejects a request or ignores its filters.
+func TestReadsUnsupportedByOlderNode(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("a")
 		mustLock(t, c, "x")
-		p.set(func() {
-			p.up = func(m wire.Message) (toNode, toClient []wire.Message) {
+		p.locked(func() {
+			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 				switch m := m.(type) {
 				case *wire.List:
 					m.Select = false
 				case *wire.History, *wire.Top:
-					return nil, []wire.Message{&wire.Failure{ID: idOf(m), Code: wire.Unsupported, Known: true}}
+					return nil, []wire.Message{&wire.Failure{ID: requestID(m), Code: wire.Unsupported, Known: true}}
 				}
 				return []wire.Message{m}, nil
 			}
 		})
 		for s, err := range c.List(t.Context(), "", client.HeldOn("elsewhere")) {
 			if !errors.Is(err, client.ErrUnsupported) {
-				t.Errorf("%+v, %v", s, err)
+				t.Errorf("filtered List yielded %+v, %v, want ErrUnsupported", s, err)
 			}
 		}
 		if _, err := c.Top(t.Context(), 1); !errors.Is(err, client.ErrUnsupported) {
-			t.Error(err)
+			t.Errorf("Top: got %v, want ErrUnsupported", err)
 		}
 		if _, err := c.History(t.Context(), "x"); !errors.Is(err, client.ErrUnsupported) {
-			t.Error(err)
+			t.Errorf("History: got %v, want ErrUnsupported", err)
 		}
 	})
 }

@@ -14,25 +14,28 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// LeaseID names a lease.
+// A LeaseID identifies a lease. It authorizes renewing and releasing the lease, so treat it as a
+// secret.
 type LeaseID [16]byte
 
-// String returns the id in hexadecimal.
+// String returns the ID in hexadecimal.
 func (id LeaseID) String() string { return hex.EncodeToString(id[:]) }
 
-// LeaseRef is what somebody has to know to renew, release or take over a lease, from whichever program.
+// A LeaseRef contains everything that a process needs to renew, release or take over a lease.
 type LeaseRef struct {
-	Name  string // of the lock, of several any
+	Name  string // lock name; for a hold of several locks, any one of them
 	ID    LeaseID
 	Token uint64
 }
 
-// String returns the reference in one word for the shell: ID.TOKEN.NAME.
+// String returns the reference in the form ID.TOKEN.NAME, for use in scripts. [ParseLeaseRef]
+// parses it.
 func (r LeaseRef) String() string {
 	return r.ID.String() + "." + strconv.FormatUint(r.Token, 10) + "." + r.Name
 }
 
-// ParseLeaseRef parses the output of LeaseRef.String. Its errors omit s, which contains a secret.
+// ParseLeaseRef parses the output of [LeaseRef.String]. Its errors do not include s, which contains
+// a secret.
 func ParseLeaseRef(s string) (LeaseRef, error) {
 	id, rest, _ := strings.Cut(s, ".")
 	number, name, ok := strings.Cut(rest, ".")
@@ -47,8 +50,12 @@ func ParseLeaseRef(s string) (LeaseRef, error) {
 	return LeaseRef{Name: name, ID: LeaseID(raw), Token: token}, nil
 }
 
-// Lease is a hold that ends at a time and outlives the program: whoever knows its LeaseRef can renew, release and take it over.
-// It is not renewed by itself. It is safe for concurrent use.
+// A Lease is a hold with its own TTL. Unlike a [Lock], it does not belong to a session and can
+// outlive the process that acquired it. Any process that has its [LeaseRef] can renew it, release
+// it or take it over.
+//
+// The client does not renew a lease automatically; call [Lease.Renew] before it expires. A Lease is
+// safe for concurrent use.
 type Lease struct {
 	c        *Client
 	ref      LeaseRef
@@ -56,49 +63,75 @@ type Lease struct {
 	previous Previous
 	slot     int
 	behind   int
-	ctx      *checked
+	ctx      *holdContext
 	cancel   context.CancelCauseFunc
 
-	mu        sync.Mutex    // guards all below
-	until     time.Duration // end of the validity, by the clock's real time; 0 if unknown
-	look      time.Duration // interval of expiry checks; timers stop while the host sleeps
-	watched   bool          // Context was called, so ctx must be canceled on expiry
-	timer     *time.Timer   // cancels ctx on expiry; nil unless watched
-	ended     bool
-	handingOn bool                                          // a HandOn may still take effect
-	ceiling   time.Duration                                 // renewals do not extend until beyond it; 0 means no limit
-	onBreak   func(cause *BrokenError, grace time.Duration) // nil unless the lease backs a Lock
-	next      LeaseID                                       // new ID of an unconfirmed HandOn; zero if none
+	mu    sync.Mutex    // guards the fields below
+	until time.Duration // validity deadline in client time; 0 if unknown
+
+	// checkInterval is the maximum time between expiry checks. A single timer is not enough because
+	// timers stop while the host is suspended.
+	checkInterval time.Duration
+
+	watched bool        // Context was called, so ctx must be canceled on expiry
+	timer   *time.Timer // cancels ctx on expiry; nil unless watched
+	ended   bool
+
+	// A takeover with an unknown outcome may still take effect.
+	takeoverPending bool
+
+	// Upper limit for until; 0 means no limit.
+	maxUntil time.Duration
+
+	onBreak func(cause *BrokenError, grace time.Duration) // nil unless the lease backs a Lock
+
+	// New ID of an unconfirmed takeover; zero if none.
+	nextID LeaseID
 }
 
-// The names of lease operations in errors.
+// Lease operation names for Error.Op.
 const (
-	opLease   = "acquire lease"
-	opRenew   = "renew lease"
-	opRelease = "release lease"
-	opHandOn  = "take over lease"
+	opLease    = "acquire lease"
+	opRenew    = "renew lease"
+	opRelease  = "release lease"
+	opTakeOver = "take over lease"
 )
 
-// AcquireLease waits until it holds the lock for ttl, from 1 s to 30 days. See Lock for ctx and errors. A lease that is granted when the
-// caller has given up is released in the background; Close waits for that.
+// AcquireLease acquires the named lock as a [Lease], blocking until it is granted or ctx is
+// canceled. The TTL must be between 1 second and 30 days. The context, options and errors are the
+// same as for [Client.Lock].
+//
+// If the lease is granted after ctx is canceled, the client releases it in the background.
+// [Client.Close] waits for that release.
 func (c *Client) AcquireLease(ctx context.Context, name string, ttl time.Duration, opts ...Option) (*Lease, error) {
 	return c.acquireLease(ctx, name, ttl, wire.Forever, opts)
 }
 
-// TryLease is AcquireLease without waiting.
+// TryLease is like [Client.AcquireLease] but does not wait.
 func (c *Client) TryLease(ctx context.Context, name string, ttl time.Duration, opts ...Option) (*Lease, error) {
 	return c.acquireLease(ctx, name, ttl, 0, opts)
 }
 
-func (c *Client) acquireLease(ctx context.Context, name string, ttl, wait time.Duration, opts []Option) (*Lease, error) {
-	d, err := newDemand(c, opLease, []string{name}, wait, opts)
+func (c *Client) acquireLease(
+	ctx context.Context,
+	name string,
+	ttl, wait time.Duration,
+	opts []Option,
+) (*Lease, error) {
+	req, err := newAcquireRequest(c, opLease, []string{name}, wait, opts)
 	if err != nil {
 		return nil, err
 	}
 	if ttl <= 0 {
-		return nil, &Error{Code: uint16(wire.Invalid), Op: opLease, Name: name, Known: true, Err: fmt.Errorf("%w: a TTL of %v", ErrInvalid, ttl)}
+		return nil, &Error{
+			Code:  uint16(wire.Invalid),
+			Op:    opLease,
+			Name:  name,
+			Known: true,
+			Err:   fmt.Errorf("%w: TTL %v is not positive", ErrInvalid, ttl),
+		}
 	}
-	lease, err := c.requestLease(ctx, d, ttl)
+	lease, err := c.requestLease(ctx, req, ttl)
 	if err == nil && !c.unclaimed.remove(lease.ref.ID) {
 		return nil, &Error{Op: opLease, Name: name, Err: ErrClosed}
 	}
@@ -107,126 +140,133 @@ func (c *Client) acquireLease(ctx context.Context, name string, ttl, wait time.D
 
 // requestLease acquires a lease, and retries in the next session if the current one is lost. On
 // success, the caller must remove the lease from c.unclaimed.
-func (c *Client) requestLease(ctx context.Context, d *demand, ttl time.Duration) (_ *Lease, err error) {
-	name, id := d.ask.Names[0], newLeaseID(ctx)
+func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time.Duration) (_ *Lease, err error) {
+	name, id := req.msg.Names[0], newLeaseID(ctx)
 	defer func() {
 		if err != nil {
-			err = c.unclaimed.fail(id, d.op, name, err)
+			err = c.unclaimed.fail(id, req.op, name, err)
 		}
 	}()
-	d.ask.Lease, d.ask.LeaseTTL = wire.ID(id), ttl
-	began, whole := time.Now(), d.ask.Wait
+	req.msg.Lease, req.msg.LeaseTTL = wire.ID(id), ttl
+	start, maxWait := time.Now(), req.msg.Wait
 	for {
-		if whole != wire.Forever { // what is left of it, after a session was lost
-			d.ask.Wait = max(whole-time.Since(began), 0)
+		if maxWait != wire.Forever { // a retry uses the remainder of MaxWait
+			req.msg.Wait = max(maxWait-time.Since(start), 0)
 		}
-		r := c.acquire(ctx, d)
+		r := c.acquire(ctx, req)
 		switch {
 		case r.err == nil:
-			return c.granted(ctx, LeaseRef{Name: name, ID: id, Token: r.outcome.Token}, ttl, r)
-		case !errors.Is(r.err, ErrSessionExpired) || ctx.Err() != nil || shares(ctx):
-			if r.life != (wire.Life{}) { // the lease may have been granted in a lost session
-				c.giveBack(LeaseRef{Name: name, ID: id}, r.life, ttl)
+			return c.newGrantedLease(ctx, LeaseRef{Name: name, ID: id, Token: r.outcome.Token}, ttl, r)
+		case !errors.Is(r.err, ErrSessionExpired) || ctx.Err() != nil || hasExternalLeaseID(ctx):
+			if r.lostSession != (wire.Life{}) { // the lease may have been granted in a lost session
+				c.releaseInBackground(LeaseRef{Name: name, ID: id}, r.lostSession, ttl)
 			}
 			return nil, r.err
 		}
-		if r.life == (wire.Life{}) { // it was not sent
+		if r.lostSession == (wire.Life{}) { // the request was not sent
 			continue
 		}
 		ref := LeaseRef{Name: name, ID: id}
-		out, err := c.leftBehind(ctx, r.life, &ref)
+		out, err := c.findOrphanedLease(ctx, r.lostSession, &ref)
 		if err != nil {
-			c.giveBack(ref, r.life, ttl)
+			c.releaseInBackground(ref, r.lostSession, ttl)
 			return nil, err
 		}
 		if ref.Token != 0 {
-			return c.granted(ctx, ref, ttl, result{outcome: out, waited: true})
+			return c.newGrantedLease(ctx, ref, ttl, result{outcome: out, waited: true})
 		}
 	}
 }
 
-// granted returns a new lease. After a wait nobody knows how long ago the grant was: then a renewal tells until when it lasts.
-func (c *Client) granted(ctx context.Context, ref LeaseRef, ttl time.Duration, r result) (*Lease, error) {
+// newGrantedLease returns the Lease for a grant. If the request was queued, the time of the grant
+// is unknown, so the lease is renewed to establish its validity deadline.
+func (c *Client) newGrantedLease(ctx context.Context, ref LeaseRef, ttl time.Duration, r result) (*Lease, error) {
 	l := c.newLease(ctx, ref, Previous(r.outcome.Previous), r.outcome.Floor)
 	l.slot, l.behind = int(r.outcome.Slot)-1, int(r.outcome.Behind)
 	if !r.waited {
-		l.extend(r.first, ttl)
+		l.extend(r.firstSent, ttl)
 		return l, nil
 	}
 	if err := l.Renew(ctx, ttl); err != nil {
-		if !shares(ctx) {
-			c.giveBack(ref, wire.Life{}, ttl)
+		if !hasExternalLeaseID(ctx) {
+			c.releaseInBackground(ref, wire.Life{}, ttl)
 		}
 		return nil, err
 	}
 	return l, nil
 }
 
-// Lease returns a lease that another program acquired, or this one before its restart. Its validity is not known until Renew.
+// Lease returns a handle to an existing lease, such as one acquired by another process or before a
+// restart. It does not contact the cluster. The validity deadline is unknown until the first
+// successful [Lease.Renew].
 func (c *Client) Lease(ref LeaseRef) *Lease {
-	return c.newLease(c.life, ref, Previous{}, 0)
+	return c.newLease(c.ctx, ref, Previous{}, 0)
 }
 
-func (c *Client) newLease(values context.Context, ref LeaseRef, previous Previous, floor uint64) *Lease {
+func (c *Client) newLease(parent context.Context, ref LeaseRef, previous Previous, floor uint64) *Lease {
 	l := &Lease{c: c, ref: ref, floor: floor, previous: previous, slot: -1}
-	ctx, cancel := context.WithCancelCause(held{token: ref.Token}.within(values))
-	l.ctx, l.cancel = &checked{Context: ctx, err: l.Err}, cancel
+	ctx, cancel := context.WithCancelCause(holdInfo{token: ref.Token}.attach(parent))
+	l.ctx, l.cancel = &holdContext{Context: ctx, err: l.Err}, cancel
 	c.leases.add(l)
 	return l
 }
 
-// Ref returns the reference of the lease.
+// Ref returns the reference that other processes can pass to [Client.Lease].
 func (l *Lease) Ref() LeaseRef { return l.ref }
 
-// Token returns the fencing token.
+// Token returns the fencing token. See [Lock.Token].
 func (l *Lease) Token() uint64 { return l.ref.Token }
 
-// Floor returns the lowest token held at the last grant; 0 if the lease was not acquired here.
+// Floor is like [Lock.Floor]. It returns 0 for a handle created by [Client.Lease].
 func (l *Lease) Floor() uint64 { return l.floor }
 
-// Previous returns how the hold before this one ended.
+// Previous describes how the preceding hold of the lock ended.
 func (l *Lease) Previous() Previous { return l.previous }
 
-// Slot is that of Lock.Slot; -1 also if the lease was not acquired here.
+// Slot is like [Lock.Slot]: slots are numbered from 0, and -1 means that there is no slot number.
+// It also returns -1 for a handle created by [Client.Lease].
 func (l *Lease) Slot() int { return l.slot }
 
-// Context ends when the validity of the lease does: with the cause ErrLockLost, or ErrReleased. It has the values of the context
-// that the lease was asked for with.
+// Context returns a context that is canceled when the lease expires, is revoked or is released. The
+// cause matches [ErrLockLost] or [ErrReleased]. The context carries the values of the context that
+// was used to acquire the lease.
 func (l *Lease) Context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.watched = true
-	l.watch()
+	l.startTimerLocked()
 	return l.ctx
 }
 
-// watch begins to look for the end, if that is needed; mu is held.
-func (l *Lease) watch() {
+// startTimerLocked starts the expiry timer if it is needed and not yet running. The caller must
+// hold l.mu.
+func (l *Lease) startTimerLocked() {
 	if l.watched && l.timer == nil && l.until != 0 && !l.ended {
-		l.timer = time.AfterFunc(l.nap(), l.check)
+		l.timer = time.AfterFunc(l.nextCheckLocked(), l.checkExpiry)
 	}
 }
 
-// ValidUntil returns the time until which the lease is certainly held, or the zero time if that is
-// unknown. After the lease has ended, it returns the time of the end.
+// ValidUntil returns the time until which the lease is guaranteed to be held, or the zero time if
+// that is unknown. After the lease has ended, it returns the time at which it ended.
 func (l *Lease) ValidUntil() time.Time {
-	if until := l.validity(); until != 0 {
-		return l.c.clock.at(until)
+	if until := l.deadline(); until != 0 {
+		return l.c.clock.toTime(until)
 	}
 	return time.Time{}
 }
 
-func (l *Lease) validity() time.Duration {
+func (l *Lease) deadline() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.until
 }
 
-// Err returns nil while the lease is held, by the clock at this moment, or its validity is not known; else why it is not.
+// Err returns nil if the lease is still valid or its deadline is unknown. Otherwise it returns the
+// reason the lease ended. It reads the clock on every call.
 func (l *Lease) Err() error {
 	l.mu.Lock()
-	if !l.ended && l.until != 0 && l.c.clock.real() >= l.until {
-		l.stop(errLeaseOver)
+	if !l.ended && l.until != 0 && l.c.clock.now() >= l.until {
+		l.endLocked(errLeaseExpired)
 	}
 	ended := l.ended
 	l.mu.Unlock()
@@ -236,224 +276,266 @@ func (l *Lease) Err() error {
 	return context.Cause(l.ctx.Context)
 }
 
-// errLeaseOver is ErrLockLost too.
-var errLeaseOver error = lossError("the lease ran out")
+// errLeaseExpired matches ErrLockLost.
+var errLeaseExpired error = lossError("lease expired")
 
-// stop ends the lease for whoever uses it; mu is held. The first cause counts.
-func (l *Lease) stop(cause error) {
+// endLocked ends the handle and cancels its context. Only the first cause is kept. The caller must
+// hold l.mu.
+func (l *Lease) endLocked(cause error) {
 	if l.ended {
 		return
 	}
-	l.ended, l.until = true, min(l.until, l.c.clock.real())
+	l.ended, l.until = true, min(l.until, l.c.clock.now())
 	l.cancel(cause)
 	if l.timer != nil {
 		l.timer.Stop()
 	}
 }
 
-// extend advances the validity after the cluster has confirmed a request that was sent at the given
-// time. See client/README.md, Leases.
+// extend advances the validity deadline after the cluster has confirmed a request that was sent at
+// the given client time. See the section on leases in client/README.md.
 func (l *Lease) extend(sent, ttl time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	until := sent + leaseReach(ttl)
+	until := sent + leaseValidity(ttl)
 	switch {
 	case l.ended:
 		until = cmp.Or(l.until, sent)
-	case l.ceiling != 0:
-		until = min(until, l.ceiling)
+	case l.maxUntil != 0:
+		until = min(until, l.maxUntil)
 	}
 	if until > l.until {
-		l.until, l.look = until, marginOf(ttl)
+		l.until, l.checkInterval = until, safetyMargin(ttl)
 	}
-	l.watch()
+	l.startTimerLocked()
 }
 
-// leaseReach returns how long a lease is valid after its request was sent, allowing for clock drift.
-func leaseReach(ttl time.Duration) time.Duration { return ttl/100*99 - marginOf(ttl) }
+// leaseValidity returns how long a lease is valid after its request was sent, allowing for clock
+// drift.
+func leaseValidity(ttl time.Duration) time.Duration { return ttl/100*99 - safetyMargin(ttl) }
 
-// limit makes the lease end no later than until, by the clock's real time.
-func (l *Lease) limit(until time.Duration) {
+// capDeadline makes the lease end no later than the client time until.
+func (l *Lease) capDeadline(until time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.ceiling, l.until = until, min(l.until, until)
+	l.maxUntil, l.until = until, min(l.until, until)
 	if l.timer != nil && !l.ended {
-		l.timer.Reset(l.nap())
+		l.timer.Reset(l.nextCheckLocked())
 	}
 }
 
-// attemptMin is the minimum timeout of an attempt to renew, release or take over a lease.
-const attemptMin = 100 * time.Millisecond
+// minAttemptTimeout is the minimum timeout of an attempt to renew, release or take over a lease.
+const minAttemptTimeout = 100 * time.Millisecond
 
-// attemptTimeout returns the timeout of a request's first attempt. It leaves time to try other nodes
-// within span and within the remaining validity.
-func (l *Lease) attemptTimeout(span time.Duration) time.Duration {
-	if left := l.validity() - l.c.clock.real(); left > 0 {
-		span = min(span, left)
+// attemptTimeout returns the timeout for a request's first attempt. It leaves enough time to retry
+// on other nodes within ttl and before the validity deadline.
+func (l *Lease) attemptTimeout(ttl time.Duration) time.Duration {
+	if remaining := l.deadline() - l.c.clock.now(); remaining > 0 {
+		ttl = min(ttl, remaining)
 	}
-	return max(span/8, attemptMin)
+	return max(ttl/8, minAttemptTimeout)
 }
 
-// nap is how long until the end has to be looked at; mu is held.
-func (l *Lease) nap() time.Duration { return min(max(l.until-l.c.clock.real(), 0), l.look) }
+// nextCheckLocked returns the delay until the next expiry check. The caller must hold l.mu.
+func (l *Lease) nextCheckLocked() time.Duration {
+	return min(max(l.until-l.c.clock.now(), 0), l.checkInterval)
+}
 
-// check ends the lease when it is over, else looks again later.
-func (l *Lease) check() {
+// checkExpiry ends the lease if it has expired, and otherwise schedules the next check.
+func (l *Lease) checkExpiry() {
 	if l.Err() != nil {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.ended {
-		l.timer.Reset(max(l.nap(), time.Millisecond))
+		l.timer.Reset(max(l.nextCheckLocked(), time.Millisecond))
 	}
 }
 
-// Renew makes the lease last ttl from now, never shorter than it did. ErrNotHeld: it is gone.
+// Renew extends the lease so that it expires ttl from now. It never shortens the lease. It returns
+// [ErrNotHeld] if the lease no longer exists.
 func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 	var sent time.Duration
-	trace := traceOf(ctx)
-	m, err := l.c.ask(ctx, &query{
-		op: opRenew, name: l.ref.Name, changes: true, sent: func(at time.Duration) { sent = at },
+	trace := encodeTrace(ctx)
+	m, err := l.c.invoke(ctx, &rpc{
+		op: opRenew, name: l.ref.Name, mutates: true, onSend: func(now time.Duration) { sent = now },
 		timeout: l.attemptTimeout(ttl),
 		request: func(id uint64) wire.Message {
-			return &wire.RenewLease{ID: id, Trace: trace, Name: l.ref.Name, Lease: wire.ID(l.ref.ID), Token: l.ref.Token, TTL: ttl}
+			return &wire.RenewLease{
+				ID:    id,
+				Trace: trace,
+				Name:  l.ref.Name,
+				Lease: wire.ID(l.ref.ID),
+				Token: l.ref.Token,
+				TTL:   ttl,
+			}
 		},
 	})
 	if err == nil {
-		_, err = outcomeOf(m, opRenew, l.ref.Name)
+		_, err = parseOutcome(m, opRenew, l.ref.Name)
 	}
 	switch {
 	case err == nil:
 		l.extend(sent, ttl)
 	case errors.Is(err, ErrNotHeld):
-		l.gone()
+		l.markLost()
 	}
 	return err
 }
 
-// gone ends the handles to a lease that the cluster no longer has. A handle with another name is
-// unaffected, because the name in the request may have been wrong.
-func (l *Lease) gone() {
+// markLost ends the handles to a lease that no longer exists in the cluster. Handles with a
+// different lock name are not affected, because the name in this request may have been wrong.
+func (l *Lease) markLost() {
 	for _, other := range l.c.leases.withToken(l.ref.Token) {
 		if other.ref == l.ref {
-			other.over(ErrLockLost)
+			other.end(ErrLockLost)
 		}
 	}
 }
 
-func (l *Lease) over(cause error) {
+func (l *Lease) end(cause error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.stop(cause)
+	l.endLocked(cause)
 }
 
-// Release ends the lease. Every Lease of this client with the same reference ends before the request
-// is sent. Release may be repeated. It waits until the cluster confirms the release or ctx ends, and
-// in that case continues in the background. It returns ErrNotHeld if the lease was already gone.
+// Release releases the lease. All of this client's handles to the lease end before the request is
+// sent. Release returns [ErrNotHeld] if the lease no longer exists, and it is safe to retry.
+//
+// Release blocks until the cluster confirms the release. If ctx is canceled first, it returns an
+// error and the release continues in the background.
 func (l *Lease) Release(ctx context.Context) error {
-	over := ctx.Err() != nil
-	timeout := l.attemptTimeout(leaseMax)
-	defer l.c.leases.release(l.ref)()
-	ctx, cancel := l.c.outlast(ctx, over)
+	alreadyDone := ctx.Err() != nil
+	timeout := l.attemptTimeout(maxLeaseTTL)
+	defer l.c.leases.beginRelease(l.ref)()
+	ctx, cancel := l.c.releaseContext(ctx, alreadyDone)
 	defer cancel()
-	q := releaseLease(l.ref)
-	q.timeout = timeout
-	m, err := l.c.ask(ctx, q)
+	req := newReleaseRPC(l.ref)
+	req.timeout = timeout
+	m, err := l.c.invoke(ctx, req)
 	if err != nil {
 		if ctx.Err() != nil {
-			l.c.giveBack(l.ref, wire.Life{}, leaseGiveBack)
+			l.c.releaseInBackground(l.ref, wire.Life{}, backgroundReleaseTimeout)
 		}
 		return err
 	}
-	if _, err = outcomeOf(m, opRelease, l.ref.Name); errors.Is(err, ErrNotHeld) && q.unknown {
-		return nil // the first one did it, most likely; it is released in any case
+	if _, err = parseOutcome(m, opRelease, l.ref.Name); errors.Is(err, ErrNotHeld) && req.outcomeUnknown {
+		return nil // an earlier attempt probably released it
 	}
 	return err
 }
 
-func releaseLease(ref LeaseRef) *query {
-	return &query{op: opRelease, name: ref.Name, changes: true, frees: true, request: func(id uint64) wire.Message {
-		return &wire.ReleaseLease{ID: id, Name: ref.Name, Lease: wire.ID(ref.ID), Token: ref.Token}
-	}}
+func newReleaseRPC(ref LeaseRef) *rpc {
+	return &rpc{
+		op:             opRelease,
+		name:           ref.Name,
+		mutates:        true,
+		freesResources: true,
+		request: func(id uint64) wire.Message {
+			return &wire.ReleaseLease{ID: id, Name: ref.Name, Lease: wire.ID(ref.ID), Token: ref.Token}
+		},
+	}
 }
 
-// HandOn takes the lease over. It returns a lease with a new ID and token that lasts ttl from now,
-// or ErrNotHeld if the lease is gone. If the outcome is unknown, call HandOn again. If the first
-// call succeeded, the retry returns the same lease.
+// TakeOver atomically replaces the lease with a new one that has a new ID and token and expires ttl
+// from now. The old reference becomes invalid. TakeOver returns [ErrNotHeld] if the lease no longer
+// exists.
 //
-// Every Lease of this client with the old reference ends before the request is sent, because the new
-// lease may be shorter. If the cluster rejects the request, [Client.Lease] returns a new handle.
+// If the outcome is unknown, call TakeOver again on the same handle. If the first call took effect,
+// the retry returns the same new lease.
+//
+// All of this client's handles to the old lease end before the request is sent, because the new
+// lease may expire sooner. If the cluster rejects the request, call [Client.Lease] to get a new
+// handle to the old lease.
 func (l *Lease) HandOn(ctx context.Context, ttl time.Duration) (*Lease, error) {
 	if err := context.Cause(ctx); err != nil {
-		return nil, &Error{Op: opHandOn, Name: l.ref.Name, Known: true, Err: err}
+		return nil, &Error{Op: opTakeOver, Name: l.ref.Name, Known: true, Err: err}
 	}
-	if ttl < leaseMin || ttl > leaseMax {
-		err := fmt.Errorf("%w: TTL %v is not between %v and %v", ErrInvalid, ttl, leaseMin, leaseMax)
-		return nil, &Error{Code: uint16(wire.Invalid), Op: opHandOn, Name: l.ref.Name, Known: true, Err: err}
+	if ttl < minLeaseTTL || ttl > maxLeaseTTL {
+		err := fmt.Errorf("%w: TTL %v is not between %v and %v", ErrInvalid, ttl, minLeaseTTL, maxLeaseTTL)
+		return nil, &Error{Code: uint16(wire.Invalid), Op: opTakeOver, Name: l.ref.Name, Known: true, Err: err}
 	}
 	timeout := l.attemptTimeout(ttl)
-	defer l.c.leases.release(l.ref)()
-	ctx, cancel := l.c.outlast(ctx, false)
+	defer l.c.leases.beginRelease(l.ref)()
+	ctx, cancel := l.c.releaseContext(ctx, false)
 	defer cancel()
-	first := time.Duration(-1)
-	id, again := l.heir(ctx)
-	trace := traceOf(ctx)
-	metadata := l.c.metadataIn(ctx, l.c.cfg.Identity, trace)
-	m, err := l.c.ask(ctx, &query{
-		op: opHandOn, name: l.ref.Name, changes: true, timeout: timeout,
-		sent: func(at time.Duration) {
-			if first < 0 {
-				first = at
+	firstSent := time.Duration(-1)
+	id, isRetry := l.takeoverID(ctx)
+	trace := encodeTrace(ctx)
+	metadata := l.c.callerMetadata(ctx, l.c.cfg.Identity, trace)
+	m, err := l.c.invoke(ctx, &rpc{
+		op: opTakeOver, name: l.ref.Name, mutates: true, timeout: timeout,
+		onSend: func(now time.Duration) {
+			if firstSent < 0 {
+				firstSent = now
 			}
 		},
-		request: func(request uint64) wire.Message {
+		request: func(requestID uint64) wire.Message {
 			return &wire.TakeLease{
-				ID: request, Trace: trace, Name: l.ref.Name, Lease: wire.ID(l.ref.ID), Token: l.ref.Token, NewLease: wire.ID(id), TTL: ttl,
+				ID:       requestID,
+				Trace:    trace,
+				Name:     l.ref.Name,
+				Lease:    wire.ID(l.ref.ID),
+				Token:    l.ref.Token,
+				NewLease: wire.ID(id),
+				TTL:      ttl,
 				Metadata: metadata,
 			}
 		},
 	})
 	l.mu.Lock()
-	if l.handingOn = err != nil && (l.handingOn || !asError(err).Known); err == nil {
-		l.next = LeaseID{}
+	if l.takeoverPending = err != nil && (l.takeoverPending || !asError(err).Known); err == nil {
+		l.nextID = LeaseID{}
 	}
 	l.mu.Unlock()
 	if err != nil {
 		return nil, err
 	}
-	out, err := outcomeOf(m, opHandOn, l.ref.Name)
+	out, err := parseOutcome(m, opTakeOver, l.ref.Name)
 	if err != nil {
 		return nil, err
 	}
-	return l.c.granted(ctx, LeaseRef{Name: l.ref.Name, ID: id, Token: out.Token}, ttl, result{outcome: *out, first: first, waited: again})
+	return l.c.newGrantedLease(
+		ctx,
+		LeaseRef{Name: l.ref.Name, ID: id, Token: out.Token},
+		ttl,
+		result{outcome: *out, firstSent: firstSent, waited: isRetry},
+	)
 }
 
-// heir returns the id for a lease that takes the place of this one, and whether it was asked for before.
-func (l *Lease) heir(ctx context.Context) (id LeaseID, again bool) {
+// takeoverID returns the ID for the lease that replaces l, and reports whether an earlier call
+// already used that ID.
+func (l *Lease) takeoverID(ctx context.Context) (id LeaseID, isRetry bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if again = l.next != (LeaseID{}); !again {
-		l.next = newLeaseID(ctx)
+	if isRetry = l.nextID != (LeaseID{}); !isRetry {
+		l.nextID = newLeaseID(ctx)
 	}
-	return l.next, again
+	return l.nextID, isRetry
 }
 
-// outcomeOf returns what the log decided, or the error that it means.
-func outcomeOf(m wire.Message, op, name string) (*wire.Outcome, error) {
+// parseOutcome returns the outcome in a successful reply, or an error for any other response.
+func parseOutcome(m wire.Message, op, name string) (*wire.Outcome, error) {
 	r, ok := m.(*wire.Reply)
 	if !ok {
-		return nil, unexpected(m, op, name)
+		return nil, unexpectedResponse(m, op, name)
 	}
 	switch r.Outcome.Code {
 	case wire.OK, wire.Granted:
 		return &r.Outcome, nil
 	default:
-		return nil, &Error{Code: uint16(r.Outcome.Code), Op: op, Name: name, Known: true, Err: told(r.Outcome.Code, "")}
+		return nil, &Error{
+			Code:  uint16(r.Outcome.Code),
+			Op:    op,
+			Name:  name,
+			Known: true,
+			Err:   codeError(r.Outcome.Code, ""),
+		}
 	}
 }
 
-// unexpected is the error of an answer that does not belong to its request.
-func unexpected(m wire.Message, op, name string) error {
-	return &Error{Op: op, Name: name, Err: fmt.Errorf("%w: the node answered with %v", ErrUnavailable, m.Type())}
+// unexpectedResponse returns the error for a response of the wrong type.
+func unexpectedResponse(m wire.Message, op, name string) error {
+	return &Error{Op: op, Name: name, Err: fmt.Errorf("%w: unexpected response type %v", ErrUnavailable, m.Type())}
 }

@@ -26,7 +26,7 @@ type leaseKey struct {
 
 func (r LeaseRef) key() leaseKey { return leaseKey{r.ID, r.Token} }
 
-// add registers a new handle. It ends the handle if the lease is being released or handed on.
+// add registers a new handle. It ends the handle if the lease is being released or taken over.
 func (h *leaseHandles) add(l *Lease) {
 	p, token := weak.Make(l), l.ref.Token
 	// The cleanup must not keep the client alive: the client can reach l, which would then never be
@@ -46,13 +46,13 @@ func (h *leaseHandles) add(l *Lease) {
 	h.byToken[token][p] = struct{}{}
 	releasing := h.releasing[l.ref.key()] > 0
 	h.mu.Unlock()
-	handingOn := func(other *Lease) bool {
+	takeoverPending := func(other *Lease) bool {
 		other.mu.Lock()
 		defer other.mu.Unlock()
-		return other.handingOn && other.ref.ID == l.ref.ID
+		return other.takeoverPending && other.ref.ID == l.ref.ID
 	}
-	if releasing || slices.ContainsFunc(h.withToken(token), handingOn) {
-		l.over(ErrReleased)
+	if releasing || slices.ContainsFunc(h.withToken(token), takeoverPending) {
+		l.end(ErrReleased)
 	}
 }
 
@@ -80,14 +80,15 @@ func (h *leaseHandles) withToken(token uint64) (handles []*Lease) {
 func (h *leaseHandles) end(ref LeaseRef, cause error) {
 	for _, l := range h.withToken(ref.Token) {
 		if l.ref.ID == ref.ID {
-			l.over(cause)
+			l.end(cause)
 		}
 	}
 }
 
-// release ends every handle to the lease, and every handle that is created until done is called.
-// Call it before sending a request that gives up the lease: the response may be lost.
-func (h *leaseHandles) release(ref LeaseRef) (done func()) {
+// beginRelease ends every handle to the lease, including handles that are created before done is
+// called. Call it before sending a request that gives up the lease, because the response may be
+// lost.
+func (h *leaseHandles) beginRelease(ref LeaseRef) (done func()) {
 	key := ref.key()
 	h.mu.Lock()
 	if h.releasing == nil {
@@ -105,26 +106,27 @@ func (h *leaseHandles) release(ref LeaseRef) (done func()) {
 	}
 }
 
-// revoked applies a revocation to the handles of a lease. Nodes send these on a best-effort basis.
-func (h *leaseHandles) revoked(m *wire.Revoked) {
+// handleRevoked applies a revocation to the handles of a lease. Nodes send lease revocations on a
+// best-effort basis.
+func (h *leaseHandles) handleRevoked(m *wire.Revoked) {
 	if m.Life != (wire.Life{}) {
 		return // the hold belongs to a session
 	}
 	for _, l := range h.withToken(m.Token) {
 		switch {
 		case m.Pending:
-			l.breaking(brokenBy(m), m.Grace)
+			l.notifyBreak(newBrokenError(m), m.Grace)
 		case m.How == HowExpired:
-			l.over(errLeaseOver)
+			l.end(errLeaseExpired)
 		default:
-			l.over(revocationCause(m))
+			l.end(revocationCause(m))
 		}
 	}
 }
 
-// breaking reports a graceful break to the lock that the lease backs, if any. A plain lease stays
-// valid until it expires.
-func (l *Lease) breaking(cause *BrokenError, grace time.Duration) {
+// notifyBreak reports a graceful break to the lock that the lease backs, if any. A plain lease
+// stays valid until it expires.
+func (l *Lease) notifyBreak(cause *BrokenError, grace time.Duration) {
 	l.mu.Lock()
 	notify := l.onBreak
 	l.mu.Unlock()

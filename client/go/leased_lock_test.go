@@ -15,16 +15,17 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// withoutMinHold returns a client whose nodes reject a minimum hold time, as older nodes do.
-func (w *world) withoutMinHold(host string, with ...func(*client.Config)) *client.Client {
-	c, p := w.proxied(host, with...)
+// newClientWithoutMinHold returns a client whose nodes reject a minimum hold time, as older nodes
+// do.
+func (env *testEnv) newClientWithoutMinHold(host string, configure ...func(*client.Config)) *client.Client {
+	c, p := env.newProxiedClient(host, configure...)
 	p.rejectMinHold()
 	return c
 }
 
 func (p *proxy) rejectMinHold() {
-	p.set(func() {
-		p.up = func(m wire.Message) (toNode, toClient []wire.Message) {
+	p.locked(func() {
+		p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 			if a, ok := m.(*wire.Acquire); ok && a.MinHold != 0 {
 				return nil, []wire.Message{&wire.Failure{ID: a.ID, Code: wire.Unsupported, Known: true}}
 			}
@@ -34,55 +35,59 @@ func (p *proxy) rejectMinHold() {
 }
 
 // withAndWithoutMinHold runs f for both implementations of AtLeast.
-func withAndWithoutMinHold(t *testing.T, nodes int, f func(t *testing.T, w *world, c *client.Client)) {
+func withAndWithoutMinHold(t *testing.T, nodes int, f func(t *testing.T, env *testEnv, c *client.Client)) {
 	t.Helper()
 	shortTTL := func(c *client.Config) { c.TTL = 6 * time.Second }
 	t.Run("session", func(t *testing.T) {
-		bubble(t, nodes, func(t *testing.T, w *world) { f(t, w, w.client("a", shortTTL)) })
+		withCluster(t, nodes, func(t *testing.T, env *testEnv) { f(t, env, env.newClient("a", shortTTL)) })
 	})
 	t.Run("lease", func(t *testing.T) {
-		bubble(t, nodes, func(t *testing.T, w *world) { f(t, w, w.withoutMinHold("a", shortTTL)) })
+		withCluster(
+			t,
+			nodes,
+			func(t *testing.T, env *testEnv) { f(t, env, env.newClientWithoutMinHold("a", shortTTL)) },
+		)
 	})
 }
 
-func TestAtLeastKeepsTheNamesTaken(t *testing.T) {
-	withAndWithoutMinHold(t, 1, func(t *testing.T, w *world, c *client.Client) {
-		b, ctx := w.client("b"), t.Context()
+func TestAtLeastKeepsLockUnavailable(t *testing.T) {
+	withAndWithoutMinHold(t, 1, func(t *testing.T, env *testEnv, c *client.Client) {
+		b, ctx := env.newClient("b"), t.Context()
 		for _, test := range []struct{ atLeast, work time.Duration }{
 			{20 * time.Second, time.Second},
 			{20 * time.Second, 18 * time.Second},
 			{2 * time.Second, 0},
 			{2 * time.Second, 20 * time.Second},
 		} {
-			l := got[*client.Lock](t)(c.LockAll(ctx, []string{"x", "y"}, client.AtLeast(test.atLeast)))
+			l := mustGet[*client.Lock](t)(c.LockAll(ctx, []string{"x", "y"}, client.AtLeast(test.atLeast)))
 			time.Sleep(test.work)
 			must(t, l.SetValue(ctx, []byte("v")))
 			must(t, l.Unlock(ctx))
-			if left := test.atLeast - test.work; left > 0 {
-				time.Sleep(left - 500*time.Millisecond)
+			if remaining := test.atLeast - test.work; remaining > 0 {
+				time.Sleep(remaining - 500*time.Millisecond)
 				if _, err := b.TryLock(ctx, "y"); !errors.Is(err, client.ErrNotAcquired) {
-					t.Fatalf("%v: before the minimum has passed: %v", test, err)
+					t.Fatalf("%v: TryLock during the minimum hold: got %v, want ErrNotAcquired", test, err)
 				}
 				time.Sleep(2 * time.Second)
 			}
-			must(t, got[*client.Lock](t)(b.TryLock(ctx, "y")).Unlock(ctx))
+			must(t, mustGet[*client.Lock](t)(b.TryLock(ctx, "y")).Unlock(ctx))
 		}
 	})
 }
 
 func TestAtLeastWithSlotsAndBreak(t *testing.T) {
-	withAndWithoutMinHold(t, 1, func(t *testing.T, w *world, c *client.Client) {
-		b, ctx := w.client("b"), t.Context()
+	withAndWithoutMinHold(t, 1, func(t *testing.T, env *testEnv, c *client.Client) {
+		b, ctx := env.newClient("b"), t.Context()
 		mustLock(t, b, "pool", client.Slots(2))
 		notified := make(chan *client.BrokenError, 1)
-		l := got[*client.PeriodLock](t)(c.LockAtLeast(ctx, "pool", time.Hour, client.Slots(2),
+		l := mustGet[*client.PeriodLock](t)(c.LockAtLeast(ctx, "pool", time.Hour, client.Slots(2),
 			client.OnBreak(func(e *client.BrokenError) { notified <- e })))
 		if l.Slot() != 1 {
-			t.Errorf("slot %d, want 1", l.Slot())
+			t.Errorf("Slot() = %d, want 1", l.Slot())
 		}
 		must(t, b.Break(ctx, "pool", l.Token(), client.BreakOptions{By: "operator", Grace: time.Minute}))
 		if e := <-notified; e.By != "operator" || l.Err() != nil {
-			t.Errorf("notified of %v, Err = %v", e, l.Err())
+			t.Errorf("OnBreak got %v and Err() = %v, want a break by operator and a valid lock", e, l.Err())
 		}
 		if err := l.Unlock(ctx); err != nil {
 			t.Errorf("Unlock within the grace period: %v", err)
@@ -92,9 +97,9 @@ func TestAtLeastWithSlotsAndBreak(t *testing.T) {
 }
 
 func TestUnlockOfALostPeriodLock(t *testing.T) {
-	withAndWithoutMinHold(t, 1, func(t *testing.T, w *world, c *client.Client) {
-		l := got[*client.PeriodLock](t)(c.LockAtLeast(t.Context(), "x", time.Second))
-		must(t, w.client("b").Break(t.Context(), "x", l.Token(), client.BreakOptions{Now: true}))
+	withAndWithoutMinHold(t, 1, func(t *testing.T, env *testEnv, c *client.Client) {
+		l := mustGet[*client.PeriodLock](t)(c.LockAtLeast(t.Context(), "x", time.Second))
+		must(t, env.newClient("b").Break(t.Context(), "x", l.Token(), client.BreakOptions{Now: true}))
 		<-l.Context().Done()
 		if err := l.Unlock(t.Context()); !errors.Is(err, client.ErrLockLost) || !errors.Is(err, client.ErrNotHeld) {
 			t.Errorf("Unlock returned %v, want ErrLockLost and ErrNotHeld", err)
@@ -103,107 +108,115 @@ func TestUnlockOfALostPeriodLock(t *testing.T) {
 }
 
 // TestAtLeastRecoversAGrantOfALostSession loses the session before the grant arrives. The minimum
-// must not keep the name taken, because no caller has started its work.
+// hold must not keep the lock unavailable, because no caller has started its work.
 func TestAtLeastRecoversAGrantOfALostSession(t *testing.T) {
-	withAndWithoutMinHold(t, 1, func(t *testing.T, w *world, c *client.Client) {
-		holder := mustLock(t, w.client("b"), "x")
+	withAndWithoutMinHold(t, 1, func(t *testing.T, env *testEnv, c *client.Client) {
+		holder := mustLock(t, env.newClient("b"), "x")
 		acquired := make(chan error)
 		go func() { acquired <- errOf(c.LockAtLeast(t.Context(), "x", time.Hour, client.MaxWait(time.Minute))) }()
 		time.Sleep(time.Second)
-		w.cut("a")
+		env.partition("a")
 		must(t, holder.Unlock(t.Context()))
 		time.Sleep(client.DefaultTTL)
-		w.heal("a")
+		env.heal("a")
 		must(t, <-acquired)
 	})
 }
 
 func TestTryLockAtLeastRecoversAGrantOfALostSession(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c, p := w.proxied("a")
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("a")
 		mustLock(t, c, "other")
 		p.drop(wire.TypeReply)
 		acquired := make(chan error)
 		go func() { acquired <- errOf(c.TryLockAtLeast(t.Context(), "x", time.Hour)) }()
 		time.Sleep(time.Second)
-		w.cut("a")
+		env.partition("a")
 		time.Sleep(2 * client.DefaultTTL)
-		p.set(func() { p.down = nil })
-		w.heal("a")
+		p.locked(func() { p.onResponse = nil })
+		env.heal("a")
 		must(t, <-acquired)
 	})
 }
 
-func TestLostWaitKeepsAnEarlierMinimumOfItsSession(t *testing.T) {
-	withAndWithoutMinHold(t, 1, func(t *testing.T, w *world, c *client.Client) {
+func TestLostRequestKeepsEarlierMinimumHold(t *testing.T) {
+	withAndWithoutMinHold(t, 1, func(t *testing.T, env *testEnv, c *client.Client) {
 		must(t, mustLock(t, c, "x", client.AtLeast(time.Hour)).Unlock(t.Context()))
 		acquired := make(chan error)
 		go func() { acquired <- errOf(c.LockAtLeast(t.Context(), "x", time.Hour, client.MaxWait(time.Minute))) }()
 		time.Sleep(time.Second)
-		w.cut("a")
+		env.partition("a")
 		time.Sleep(client.DefaultTTL)
-		w.heal("a")
+		env.heal("a")
 		if err := <-acquired; !errors.Is(err, client.ErrNotAcquired) {
-			t.Errorf("within the minimum of the earlier hold: %v", err)
+			t.Errorf("LockAtLeast during the earlier minimum hold: got %v, want ErrNotAcquired", err)
 		}
 	})
 }
 
 func TestAtLeastSurvivesOneHungNode(t *testing.T) {
 	for hung := range 3 {
-		withAndWithoutMinHold(t, 3, func(t *testing.T, w *world, c *client.Client) {
+		withAndWithoutMinHold(t, 3, func(t *testing.T, env *testEnv, c *client.Client) {
 			l := mustLock(t, c, "x", client.AtLeast(time.Second))
 			time.Sleep(5 * time.Second)
-			for _, other := range []string{"a", w.Name((hung + 1) % 3), w.Name((hung + 2) % 3)} {
-				w.Net.Cut(other, w.Name(hung))
+			for _, other := range []string{"a", env.Name((hung + 1) % 3), env.Name((hung + 2) % 3)} {
+				env.Net.Cut(other, env.Name(hung))
 			}
 			time.Sleep(15 * time.Second)
 			if err := l.Err(); err != nil {
-				t.Errorf("node %d hangs: %v", hung, err)
+				t.Errorf("lock was lost while node %d was hung: %v", hung, err)
 			}
 		})
 	}
 }
 
 func TestLeasedLockDetectsABreakWithoutNotification(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c, p := w.proxied("a")
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("a")
 		p.rejectMinHold()
 		p.drop(wire.TypeRevoked)
 		l := mustLock(t, c, "x", client.AtLeast(time.Hour))
 		if err := l.Nominate(t.Context(), client.Waiter{}); !errors.Is(err, client.ErrUnsupported) {
-			t.Errorf("Nominate: %v", err)
+			t.Errorf("Nominate: got %v, want ErrUnsupported", err)
 		}
 		if _, err := c.Lock(l.Context(), "x"); !errors.Is(err, client.ErrAlreadyHeld) {
-			t.Errorf("nested request: %v", err)
+			t.Errorf("nested request: got %v, want ErrAlreadyHeld", err)
 		}
-		if _, err := c.LockAtLeast(l.Context(), "x", time.Hour, client.Reentrant()); !errors.Is(err, client.ErrUnsupported) {
-			t.Errorf("re-entry: %v", err)
+		if _, err := c.LockAtLeast(
+			l.Context(),
+			"x",
+			time.Hour,
+			client.Reentrant(),
+		); !errors.Is(
+			err,
+			client.ErrUnsupported,
+		) {
+			t.Errorf("re-entry: got %v, want ErrUnsupported", err)
 		}
-		must(t, w.client("b").Break(t.Context(), "x", l.Token(), client.BreakOptions{Now: true}))
+		must(t, env.newClient("b").Break(t.Context(), "x", l.Token(), client.BreakOptions{Now: true}))
 		time.Sleep(client.DefaultTTL / 2)
 		if !errors.Is(l.Err(), client.ErrLockLost) {
-			t.Errorf("connected holder: %v", l.Err())
+			t.Errorf("connected holder: Err() = %v, want ErrLockLost", l.Err())
 		}
 
 		l = mustLock(t, c, "y", client.AtLeast(time.Hour))
-		w.cut("a")
+		env.partition("a")
 		time.Sleep(client.DefaultTTL)
 		if !errors.Is(l.Err(), client.ErrLockLost) {
-			t.Errorf("disconnected holder: %v", l.Err())
+			t.Errorf("disconnected holder: Err() = %v, want ErrLockLost", l.Err())
 		}
-		w.heal("a")
+		env.heal("a")
 	})
 }
 
 func TestAtLeastIsAnOrdinaryHold(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		a, b, ctx := w.client("a"), w.client("b"), t.Context()
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		a, b, ctx := env.newClient("a"), env.newClient("b"), t.Context()
 		l := mustLock(t, a, "x", client.AtLeast(2*time.Second), client.LockDelay(time.Minute))
 		must(t, l.Unlock(ctx))
 		next := mustLock(t, b, "x", client.AtLeast(time.Hour), client.MaxWait(10*time.Second))
 		if next.Previous().How != client.HowReleased {
-			t.Errorf("a clean run is recorded as %v", next.Previous().How)
+			t.Errorf("previous hold ended as %v, want released", next.Previous().How)
 		}
 
 		successor := make(chan error)
@@ -212,36 +225,45 @@ func TestAtLeastIsAnOrdinaryHold(t *testing.T) {
 		must(t, next.HandOver(ctx, client.Waiter{}, time.Second))
 		must(t, <-successor)
 
-		if _, err := a.TryLease(ctx, "y", time.Minute, client.AtLeast(time.Minute)); !errors.Is(err, client.ErrInvalid) {
-			t.Errorf("AtLeast with a lease: %v", err)
+		if _, err := a.TryLease(
+			ctx,
+			"y",
+			time.Minute,
+			client.AtLeast(time.Minute),
+		); !errors.Is(
+			err,
+			client.ErrInvalid,
+		) {
+			t.Errorf("TryLease with AtLeast: got %v, want ErrInvalid", err)
 		}
 	})
 }
 
-// TestAtLeastValidityExcludesTheResponseDelay delays the grant. A break can happen during the delay,
-// so the validity must not start when the response arrives. Renewals must then cope with the delay.
+// TestAtLeastValidityExcludesTheResponseDelay delays the grant. A break can happen during the
+// delay, so the validity must not start when the response arrives. Renewals must also tolerate the
+// delay.
 func TestAtLeastValidityExcludesTheResponseDelay(t *testing.T) {
-	withAndWithoutMinHold(t, 1, func(t *testing.T, w *world, c *client.Client) {
+	withAndWithoutMinHold(t, 1, func(t *testing.T, env *testEnv, c *client.Client) {
 		const delay, ttl = 400 * time.Millisecond, 6 * time.Second
 		mustLock(t, c, "other")
-		w.Net.Delay("a", w.Name(0), delay)
+		env.Net.Delay("a", env.Name(0), delay)
 		l := mustLock(t, c, "x", client.AtLeast(time.Hour))
-		if left, limit := time.Until(l.ValidUntil()), ttl-2*delay; left > limit {
-			t.Errorf("the lock is valid for %v, want at most %v", left, limit)
+		if remaining, limit := time.Until(l.ValidUntil()), ttl-2*delay; remaining > limit {
+			t.Errorf("the lock is valid for %v, want at most %v", remaining, limit)
 		}
 		time.Sleep(2 * ttl)
 		must(t, l.Unlock(t.Context()))
 	})
 }
 
-// lateLeases is like withoutMinHold, but the first request for a lease succeeds only on a retry
-// after more than one TTL.
-func (w *world) lateLeases(host string) (*client.Client, *proxy) {
-	c, p := w.proxied(host)
+// newClientWithLateLease is like newClientWithoutMinHold, but the first lease request succeeds only
+// on a retry after more than one TTL.
+func (env *testEnv) newClientWithLateLease(host string) (*client.Client, *proxy) {
+	c, p := env.newProxiedClient(host)
 	p.rejectMinHold()
-	p.set(func() {
-		next, overloaded := p.up, true
-		p.up = func(m wire.Message) (toNode, toClient []wire.Message) {
+	p.locked(func() {
+		next, overloaded := p.onRequest, true
+		p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 			if a, ok := m.(*wire.Acquire); ok && a.LeaseTTL != 0 && overloaded {
 				overloaded = false
 				busy := &wire.Failure{ID: a.ID, Code: wire.Overloaded, Known: true, Wait: client.DefaultTTL}
@@ -253,15 +275,15 @@ func (w *world) lateLeases(host string) (*client.Client, *proxy) {
 	return c, p
 }
 
-// TestAtLeastIsValidAfterALateGrant checks that the caller receives a usable lock. An expired one
-// would keep the name taken for the minimum although no caller could do the work.
+// TestAtLeastIsValidAfterALateGrant checks that the caller receives a usable lock. An expired lock
+// would stay unavailable for the minimum hold time although no caller could do the work.
 func TestAtLeastIsValidAfterALateGrant(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c, _ := w.lateLeases("a")
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, _ := env.newClientWithLateLease("a")
 		l := mustLock(t, c, "x", client.AtLeast(time.Hour))
 		must(t, l.Err())
-		if left := time.Until(l.ValidUntil()); left > client.DefaultTTL {
-			t.Errorf("the lock is valid for %v, want at most the TTL", left)
+		if remaining := time.Until(l.ValidUntil()); remaining > client.DefaultTTL {
+			t.Errorf("the lock is valid for %v, want at most the TTL", remaining)
 		}
 		time.Sleep(2 * client.DefaultTTL)
 		must(t, l.Unlock(t.Context()))
@@ -272,9 +294,9 @@ func TestAtLeastIsValidAfterALateGrant(t *testing.T) {
 func (p *proxy) dropRenewals() <-chan struct{} {
 	dropped := make(chan struct{})
 	report := sync.OnceFunc(func() { close(dropped) })
-	p.set(func() {
-		next := p.up
-		p.up = func(m wire.Message) (toNode, toClient []wire.Message) {
+	p.locked(func() {
+		next := p.onRequest
+		p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 			if m.Type() == wire.TypeRenewLease {
 				report()
 				return nil, nil
@@ -285,24 +307,24 @@ func (p *proxy) dropRenewals() <-chan struct{} {
 	return dropped
 }
 
-func TestAtLeastReleasesALateGrantThatItCannotConfirm(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c, p := w.lateLeases("a")
+func TestAtLeastReleasesUnconfirmedLateGrant(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newClientWithLateLease("a")
 		p.dropRenewals()
 		ctx, cancel := context.WithTimeout(t.Context(), 2*client.DefaultTTL)
 		defer cancel()
 		if _, err := c.LockAtLeast(ctx, "x", time.Hour); !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatalf("LockAtLeast returned %v, want DeadlineExceeded", err)
 		}
-		mustLock(t, w.client("b"), "x", client.MaxWait(time.Minute))
+		mustLock(t, env.newClient("b"), "x", client.MaxWait(time.Minute))
 	})
 }
 
 func TestCloseReleasesAnUnconfirmedLease(t *testing.T) {
 	for _, atLeast := range []bool{true, false} {
-		bubble(t, 1, func(t *testing.T, w *world) {
-			c, p := w.lateLeases("a")
-			other := w.client("b")
+		withCluster(t, 1, func(t *testing.T, env *testEnv) {
+			c, p := env.newClientWithLateLease("a")
+			other := env.newClient("b")
 			renewing := p.dropRenewals()
 			result := make(chan error, 1)
 			if atLeast {
@@ -310,7 +332,7 @@ func TestCloseReleasesAnUnconfirmedLease(t *testing.T) {
 					_, err := c.LockAtLeast(t.Context(), "x", time.Hour)
 					result <- err
 				}()
-			} else { // a lease is renewed after a wait
+			} else { // a queued lease is renewed before it is returned
 				l := mustLock(t, other, "x")
 				go func() {
 					_, err := c.AcquireLease(t.Context(), "x", time.Hour)
@@ -334,10 +356,10 @@ func TestCloseReleasesAnUnconfirmedLease(t *testing.T) {
 // TestSlowDialDoesNotDelayRenewalRetries simulates a slow DNS lookup on a fast network. The retry
 // of a lost renewal must still arrive within the validity.
 func TestSlowDialDoesNotDelayRenewalRetries(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		const ttl = 6 * time.Second
 		var cached atomic.Bool
-		c, p := w.proxied("a", func(c *client.Config) {
+		c, p := env.newProxiedClient("a", func(c *client.Config) {
 			dial := c.Dial
 			c.TTL = ttl
 			c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -347,12 +369,12 @@ func TestSlowDialDoesNotDelayRenewalRetries(t *testing.T) {
 				return dial(ctx, address)
 			}
 		})
-		got[client.Status](t)(c.Status(t.Context(), "")) // opens the connection that renewals use
+		mustGet[client.Status](t)(c.Status(t.Context(), "")) // opens the connection that renewals use
 		p.rejectMinHold()
 		l := mustLock(t, c, "x", client.AtLeast(time.Hour))
 		dropped := false
-		p.set(func() {
-			p.up = func(m wire.Message) (toNode, toClient []wire.Message) {
+		p.locked(func() {
+			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 				if m.Type() == wire.TypeRenewLease && !dropped {
 					dropped = true
 					return nil, nil

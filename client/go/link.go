@@ -11,39 +11,39 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// agent is what the client calls itself.
-const agent = "lockd-go/1"
+// userAgent identifies this client in the handshake.
+const userAgent = "lockd-go/1"
 
-// link is a connection that a node has welcomed.
+// A link is a connection to a node that has completed the handshake.
 type link struct {
 	dir      *directory
 	endpoint string
 	welcome  *wire.Welcome
-	raw      net.Conn // below TLS, if there is any
+	raw      net.Conn // the connection underneath TLS, if TLS is used
 	conn     net.Conn
 	reader   *wire.Reader
 	out      *sendQueue
 	rtt      time.Duration // estimated round-trip time
 
-	leader uint64 // by the last news that came over it
+	leader uint64 // leader most recently reported on this link
 }
 
-// run reads until the connection breaks or ctx ends, hands each message to take, and sends what is put into the send queue. It returns when
-// nothing of the link runs any more.
-func (l *link) run(ctx context.Context, take func(wire.Message)) error {
-	done, written := make(chan struct{}), make(chan struct{})
+// run passes each received message to handle and writes queued messages, until the connection
+// breaks or ctx is canceled. It returns after the writer goroutine has exited.
+func (l *link) run(ctx context.Context, handle func(wire.Message)) error {
+	done, writerDone := make(chan struct{}), make(chan struct{})
 	var writeErr error
 	go func() {
-		defer close(written)
-		writeErr = l.out.write(l.conn, done)
+		defer close(writerDone)
+		writeErr = l.out.writeLoop(l.conn, done)
 		l.close()
 	}()
 	stop := context.AfterFunc(ctx, l.close)
-	err := l.read(take)
+	err := l.read(handle)
 	stop()
 	l.close()
 	close(done)
-	<-written
+	<-writerDone
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -53,78 +53,81 @@ func (l *link) run(ctx context.Context, take func(wire.Message)) error {
 	return err
 }
 
-func (l *link) read(take func(wire.Message)) error {
+func (l *link) read(handle func(wire.Message)) error {
 	for {
 		m, err := l.reader.Read()
 		if err != nil {
 			if _, ok := errors.AsType[*wire.BodyError](err); ok {
-				continue // the stream goes on behind it, and what it was the answer to is asked for again
+				continue // framing is intact, and the request will be retried
 			}
 			return err
 		}
 		if bye, ok := m.(*wire.Goodbye); ok {
-			return refusal(bye, l.endpoint)
+			return goodbyeError(bye, l.endpoint)
 		}
-		take(m)
+		handle(m)
 	}
 }
 
-// close closes the connection immediately. It bypasses TLS, which would wait for the network.
+// close closes the connection immediately. It bypasses TLS, whose Close can block on the network.
 func (l *link) close() {
 	_ = l.raw.Close() // the link is unusable either way
-	l.dir.closed(l)
+	l.dir.removeLink(l)
 }
 
-// visit marks a context in which connections are made that serve no session: a node that is full takes a few such.
-type visit struct{}
+// sessionlessKey is the context key that marks connections without a session. A node that is at its
+// connection limit still accepts a few of them.
+type sessionlessKey struct{}
 
-func visiting(ctx context.Context) context.Context { return context.WithValue(ctx, visit{}, true) }
+func withSessionless(ctx context.Context) context.Context {
+	return context.WithValue(ctx, sessionlessKey{}, true)
+}
 
-// open dials a node and performs the handshake. It calls connected, if not nil, between the two.
-// If mayReplace is true, the node's cluster can replace one without a leader.
-func (d *directory) open(ctx context.Context, endpoint string, mayReplace bool, connected func()) (*link, error) {
+// open dials a node and performs the handshake. If onDialed is not nil, it is called between the
+// two. If mayReplace is true, the node's cluster may replace a current cluster that has no leader.
+func (d *directory) open(ctx context.Context, endpoint string, mayReplace bool, onDialed func()) (*link, error) {
 	start := time.Now()
-	raw, err := d.reach(ctx, endpoint)
+	raw, err := d.dialWithTimeout(ctx, endpoint)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", endpoint, err)
 	}
 	dialed := time.Now()
-	if connected != nil {
-		connected()
+	if onDialed != nil {
+		onDialed()
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, welcomePatience, noAnswer(welcomePatience))
+	ctx, cancel := context.WithTimeoutCause(ctx, handshakeTimeout, timeoutError(handshakeTimeout))
 	defer cancel()
 	l := &link{dir: d, endpoint: endpoint, raw: raw, conn: raw, out: newSendQueue()}
 	stop := context.AfterFunc(ctx, l.close)
-	err = l.greet(ctx, d, mayReplace)
+	err = l.handshake(ctx, d, mayReplace)
 	if !stop() || err != nil {
 		l.close()
-		return nil, fmt.Errorf("connect to %s: %w", endpoint, cmpErr(context.Cause(ctx), err))
+		return nil, fmt.Errorf("connect to %s: %w", endpoint, firstError(context.Cause(ctx), err))
 	}
 	// Either step can take much longer than a round trip: the dial includes the DNS lookup, and the
 	// handshake depends on the load of the node.
 	l.rtt = min(dialed.Sub(start), time.Since(dialed))
 	if d.tls == nil {
-		l.out.quick = directOf(raw)
+		l.out.direct = newDirectWriter(raw)
 	}
 	return l, nil
 }
 
-// reach connects to an address.
-func (d *directory) reach(ctx context.Context, endpoint string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, dialPatience, noAnswer(dialPatience))
+// dialWithTimeout dials endpoint, giving up after dialTimeout.
+func (d *directory) dialWithTimeout(ctx context.Context, endpoint string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, dialTimeout, timeoutError(dialTimeout))
 	defer cancel()
 	raw, err := d.dial(ctx, endpoint)
 	if err != nil {
-		return nil, cmpErr(context.Cause(ctx), err)
+		return nil, firstError(context.Cause(ctx), err)
 	}
 	return raw, nil
 }
 
-func noAnswer(within time.Duration) error { return fmt.Errorf("no answer within %v", within) }
+func timeoutError(timeout time.Duration) error { return fmt.Errorf("no response within %v", timeout) }
 
-// cmpErr returns the first that is not nil.
-func cmpErr(errs ...error) error {
+// firstError returns the first non-nil error, or nil if there is none.
+func firstError(errs ...error) error {
 	for _, err := range errs {
 		if err != nil {
 			return err
@@ -133,19 +136,26 @@ func cmpErr(errs ...error) error {
 	return nil
 }
 
-// greet performs the TLS handshake, sends Hello and reads Welcome.
-func (l *link) greet(ctx context.Context, d *directory, mayReplace bool) error {
+// handshake performs the TLS handshake if TLS is enabled, sends Hello and reads Welcome.
+func (l *link) handshake(ctx context.Context, d *directory, mayReplace bool) error {
 	if d.tls != nil {
-		secure, err := secured(ctx, l.raw, d.tls, l.endpoint)
+		tlsConn, err := handshakeTLS(ctx, l.raw, d.tls, l.endpoint)
 		if err != nil {
 			return err
 		}
-		l.conn = secure
+		l.conn = tlsConn
 	}
 	cluster, incarnation := d.helloIDs(mayReplace)
 	hello, err := wire.Append(nil, &wire.Hello{
-		Magic: wire.Magic, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax, Role: wire.RoleClient, Cluster: cluster,
-		Incarnation: incarnation, Agent: agent, Credential: d.credential, Visitor: ctx.Value(visit{}) != nil,
+		Magic:       wire.Magic,
+		VersionMin:  wire.VersionMin,
+		VersionMax:  wire.VersionMax,
+		Role:        wire.RoleClient,
+		Cluster:     cluster,
+		Incarnation: incarnation,
+		Agent:       userAgent,
+		Credential:  d.credential,
+		Visitor:     ctx.Value(sessionlessKey{}) != nil,
 	})
 	if err != nil {
 		return err
@@ -153,22 +163,23 @@ func (l *link) greet(ctx context.Context, d *directory, mayReplace bool) error {
 	if _, err := l.conn.Write(hello); err != nil {
 		return err
 	}
-	l.reader = wire.NewReader(socket.NewReader(l.conn), wire.FrameMax) // a Welcome that names many nodes is long
+	// A Welcome can be large if the cluster has many nodes.
+	l.reader = wire.NewReader(socket.NewReader(l.conn), wire.FrameMax)
 	m, err := l.reader.Read()
 	if err != nil {
 		return err
 	}
 	switch m := m.(type) {
 	case *wire.Goodbye:
-		return refusal(m, l.endpoint)
+		return goodbyeError(m, l.endpoint)
 	case *wire.Welcome:
 		l.welcome = m
-		outdated, err := d.welcomed(l, mayReplace)
+		outdated, err := d.addLink(l, mayReplace)
 		for _, old := range outdated {
 			old.close()
 		}
 		return err
 	default:
-		return fmt.Errorf("it answers Hello with %v", m.Type())
+		return fmt.Errorf("unexpected handshake response %v", m.Type())
 	}
 }

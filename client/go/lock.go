@@ -12,118 +12,141 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// Lock is a hold. It is safe for concurrent use.
+// A Lock is a hold on one or more named locks, as returned by [Client.Lock]. It stays valid until
+// it is unlocked, its session is lost, or an operator breaks it. A Lock is safe for concurrent use
+// by multiple goroutines.
 type Lock struct {
-	session *Session
-	life    *life       // nil if leased is set
-	leased  *leasedLock // nil unless a lease backs the lock
-	call    clientcore.CallID
-	seq     uint64 // of the request that acquired it
+	session  *Session
+	instance *sessionInstance // nil if leased is set
+	leased   *leasedLock      // nil unless a lease backs the lock
+	callID   clientcore.CallID
+	seq      uint64 // sequence number of the acquire request
 
-	names    []string
-	mode     wire.Mode
-	token    uint64
-	floor    uint64
-	previous Previous
-	slot     int
-	priority int
-	behind   int
-	granted  time.Time
-	owner    uint64
-	values   context.Context // of the caller who asked for it
-	steering *steering
+	names     []string
+	mode      wire.Mode
+	token     uint64
+	floor     uint64
+	previous  Previous
+	slot      int
+	priority  int
+	behind    int
+	grantedAt time.Time
+	owner     uint64
+	callerCtx context.Context // context of the acquire call, used for its values
+	hooks     *holdHooks
 
-	ended  atomic.Bool
-	broken atomic.Pointer[breakNotice] // nil: nobody breaks it
+	interrupted atomic.Bool
+	broken      atomic.Pointer[breakNotice] // nil unless a break is pending
 
-	mu      sync.Mutex    // guards all below
-	cause   error         // why it has ended
-	closed  bool          // the cause is that the session was closed
-	over    bool          // the hold has ended; with StopOnBreak, cause is set earlier
-	until   time.Duration // the final validity, by the clock's real time
-	ctx     *checked      // nil before Context
-	cancel  context.CancelCauseFunc
-	release *call // nil before Unlock
+	mu        sync.Mutex    // guards the fields below
+	cause     error         // returned by Err
+	closed    bool          // the hold ended because its session was closed
+	holdEnded bool          // the hold has ended; with StopOnBreak, cause is set earlier
+	until     time.Duration // final validity deadline, in client time
+	ctx       *holdContext  // created by the first call to Context
+	cancel    context.CancelCauseFunc
+	release   *pendingCall // created by the first call to Unlock
 }
 
-// Previous tells how the hold before a grant ended. After HowExpired and HowBroken its holder may have left things half done.
+// Previous describes the hold that preceded a grant. If it ended with [EndExpired] or [EndBroken],
+// its holder may have left the protected resource in an inconsistent state.
 type Previous struct {
 	How   How
 	Token uint64
 }
 
-// newLock returns the hold that a call was granted.
-func newLock(s *Session, q *call, out *wire.Outcome) *Lock {
+// newLock returns the Lock for a granted call.
+func newLock(s *Session, call *pendingCall, out *wire.Outcome) *Lock {
 	return &Lock{
-		session: s, life: q.life, call: q.id, seq: q.seq, names: q.acquire.Names, token: out.Token, floor: out.Floor,
-		previous: Previous(out.Previous), slot: int(out.Slot) - 1, priority: int(q.acquire.Priority), behind: int(out.Behind), granted: time.Now(),
-		mode: q.acquire.Mode, owner: q.acquire.Owner, values: q.values, steering: q.steering,
+		session:  s,
+		instance: call.instance,
+		callID:   call.id,
+		seq:      call.seq,
+		names:    call.acquire.Names,
+		token:    out.Token,
+		floor:    out.Floor,
+		previous: Previous(
+			out.Previous,
+		),
+		slot:      int(out.Slot) - 1,
+		priority:  int(call.acquire.Priority),
+		behind:    int(out.Behind),
+		grantedAt: time.Now(),
+		mode:      call.acquire.Mode,
+		owner:     call.acquire.Owner,
+		callerCtx: call.callerCtx,
+		hooks:     call.hooks,
 	}
 }
 
-// held identifies the hold that a context belongs to.
-type held struct {
-	token uint64
-	lock  *Lock           // nil for a lease
-	outer context.Context // the context that the hold was requested with
+// holdInfo is the context value that identifies the hold a context belongs to.
+type holdInfo struct {
+	token  uint64
+	lock   *Lock           // nil for a lease
+	parent context.Context // the context that the hold was requested with
 }
 
-type heldKey struct{}
+type holdKey struct{}
 
-// within returns a context with the values of ctx, without its end, that belongs to the hold.
-func (h held) within(ctx context.Context) context.Context {
-	h.outer = ctx
-	return context.WithValue(context.WithoutCancel(ctx), heldKey{}, h)
+// attach returns a context that carries h and the values of ctx, but is not canceled with ctx.
+func (h holdInfo) attach(ctx context.Context) context.Context {
+	h.parent = ctx
+	return context.WithValue(context.WithoutCancel(ctx), holdKey{}, h)
 }
 
-// TokenFrom returns the token of the innermost lock or lease whose Context ctx comes from.
+// TokenFrom returns the fencing token of the innermost lock or lease whose context ctx derives
+// from. The boolean is false if there is none.
 func TokenFrom(ctx context.Context) (token uint64, ok bool) {
-	h, ok := ctx.Value(heldKey{}).(held)
+	h, ok := ctx.Value(holdKey{}).(holdInfo)
 	return h.token, ok
 }
 
-// checked is the context of a hold. Its Err looks at the clock, so that a process that was stopped sees the loss at once.
-type checked struct {
+// A holdContext is a context whose Err method checks the validity deadline on every call. A process
+// that was paused therefore detects the loss without waiting for a timer.
+type holdContext struct {
 	context.Context
 	err func() error
 }
 
-// Err returns why the context has ended, or nil.
-func (c *checked) Err() error {
+// Err implements context.Context.
+func (c *holdContext) Err() error {
 	if c.err() == nil {
 		return nil
 	}
-	<-c.Done() // who ended it is about to say so
+	<-c.Done() // cancellation is imminent, and Err must not return before Done is closed
 	return c.Context.Err()
 }
 
-// Name returns the name, of several the first.
+// Name returns the name of the lock. For [Client.LockAll], it returns the first name.
 func (l *Lock) Name() string { return l.names[0] }
 
-// Names returns all names.
+// Names returns the names of all locks in the hold.
 func (l *Lock) Names() []string { return slices.Clone(l.names) }
 
-// Token returns the fencing token: it rises with every grant in the cluster.
+// Token returns the fencing token. Tokens increase monotonically with every grant in the cluster.
 func (l *Lock) Token() uint64 { return l.token }
 
-// Floor returns the lowest token that may still write alongside this one; for an exclusive lock, that
-// is its own token. A resource rejects tokens below the highest floor it has seen. Slots have no
-// floor: see package guard.
+// Floor returns the lowest token that may still access the resource alongside this hold. For an
+// exclusive lock, it equals [Lock.Token]. A resource should reject tokens below the highest floor
+// it has seen. Floors do not protect semaphores; see package guard.
 //
-// With several names, Floor is the highest of their floors. That fences the earlier writers of every
-// name, but can also reject an older reader that still holds one of them. Below cluster version 5, it
-// is the floor of the first name. [Client.CheckToken] returns the exact floor of one name.
+// For a hold on several names, Floor is the highest of their floors. That fences the earlier
+// writers of every name, but can also reject an older reader that still holds one of them. Below
+// cluster version 5, it is the floor of the first name. [Client.CheckToken] returns the exact floor
+// of one name.
 func (l *Lock) Floor() uint64 { return l.floor }
 
-// Context ends when the lock may be lost, or is unlocked. Its cause is ErrReleased, or an ErrLockLost such as ErrSessionExpired.
-// It has the values of the context that the lock was requested with, but not its deadline. Requests
-// made with it are nested under the lock.
+// Context returns a context that is canceled when the lock is released or is no longer guaranteed
+// to be held. The cause is [ErrReleased] or matches [ErrLockLost].
+//
+// The context carries the values of the context that was used to acquire the lock, but not its
+// deadline or cancellation. Lock requests made with it are nested under this lock.
 func (l *Lock) Context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ctx == nil {
-		ctx, cancel := context.WithCancelCause(held{token: l.token, lock: l}.within(l.values))
-		l.ctx, l.cancel = &checked{Context: ctx, err: l.Err}, cancel
+		ctx, cancel := context.WithCancelCause(holdInfo{token: l.token, lock: l}.attach(l.callerCtx))
+		l.ctx, l.cancel = &holdContext{Context: ctx, err: l.Err}, cancel
 		if l.cause != nil {
 			cancel(l.cause)
 		}
@@ -131,12 +154,13 @@ func (l *Lock) Context() context.Context {
 	return l.ctx
 }
 
-// Err returns nil while the lock is held, by the clock at this moment, else why not.
+// Err returns nil if the lock is still held, and otherwise the reason it ended. It compares the
+// validity deadline with the clock on every call.
 func (l *Lock) Err() error {
-	if !l.ended.Load() {
-		l.expire()
+	if !l.interrupted.Load() {
+		l.checkExpiry()
 	}
-	if !l.ended.Load() {
+	if !l.interrupted.Load() {
 		return nil
 	}
 	l.mu.Lock()
@@ -144,31 +168,33 @@ func (l *Lock) Err() error {
 	return l.cause
 }
 
-// expire ends the hold if its validity has passed.
-func (l *Lock) expire() {
-	now := l.session.c.clock.real()
+// checkExpiry ends the hold if its validity deadline has passed.
+func (l *Lock) checkExpiry() {
+	now := l.session.c.clock.now()
 	if b := l.broken.Load(); b != nil && now >= b.until {
 		l.end(b.cause)
 	}
 	if l.leased != nil {
-		if err := l.leased.loss(); err != nil {
+		if err := l.leased.endCause(); err != nil {
 			l.end(err)
 		}
-	} else if int64(now) >= l.life.until.Load() {
+	} else if int64(now) >= l.instance.until.Load() {
 		l.end(ErrSessionExpired)
 	}
 }
 
-// held reports whether the hold is still valid. With StopOnBreak, it outlasts its Context.
-func (l *Lock) held() bool {
-	l.expire()
+// isHeld reports whether the hold is still valid. With StopOnBreak, a hold can be valid after its
+// context is canceled.
+func (l *Lock) isHeld() bool {
+	l.checkExpiry()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return !l.over
+	return !l.holdEnded
 }
 
-// loss returns an ErrLockLost if anything other than Unlock has ended the lock, or else nil.
-func (l *Lock) loss() error {
+// lossCause returns an error that matches ErrLockLost if anything other than Unlock has ended the
+// lock, and nil otherwise.
+func (l *Lock) lossCause() error {
 	err := l.Err()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -176,9 +202,9 @@ func (l *Lock) loss() error {
 	case !errors.Is(err, ErrReleased):
 		return err
 	case l.closed:
-		return joined(ErrLockLost, ErrClosed)
+		return wrapBoth(ErrLockLost, ErrClosed)
 	case l.release == nil: // its lease was released by reference
-		return joined(ErrLockLost, ErrReleased)
+		return wrapBoth(ErrLockLost, ErrReleased)
 	}
 	return nil
 }
@@ -191,62 +217,64 @@ func (l *Lock) close() {
 	l.end(ErrReleased)
 }
 
-// end ends the hold locally: it stops ValidUntil and cancels the Context. ValidUntil and Err change
-// together, so a caller that reads the final validity also gets the cause.
+// end ends the hold locally. It freezes ValidUntil and cancels the context. ValidUntil and Err
+// change atomically, so a caller that reads the final deadline also sees the cause.
 func (l *Lock) end(cause error) {
-	until := min(l.validity(), l.session.c.clock.real())
+	until := min(l.deadline(), l.session.c.clock.now())
 	l.mu.Lock()
-	if !l.over {
-		l.over, l.until = true, until
+	if !l.holdEnded {
+		l.holdEnded, l.until = true, until
 	}
 	l.interruptAndUnlock(cause)
 	if l.leased != nil {
-		l.leased.lease.over(cause)
+		l.leased.lease.end(cause)
 	}
 }
 
-// interrupt cancels the Context and makes Err return cause. The first cause counts.
+// interrupt cancels the context and makes Err return cause. Only the first cause is kept.
 func (l *Lock) interrupt(cause error) {
 	l.mu.Lock()
 	l.interruptAndUnlock(cause)
 }
 
-// interruptAndUnlock is interrupt for a caller that holds mu. It unlocks mu.
+// interruptAndUnlock is like interrupt, but the caller must hold l.mu. It unlocks l.mu.
 func (l *Lock) interruptAndUnlock(cause error) {
 	if l.cause != nil {
 		l.mu.Unlock()
 		return
 	}
 	l.cause = cause
-	l.ended.Store(true)
+	l.interrupted.Store(true)
 	cancel := l.cancel
 	l.mu.Unlock()
 	if cancel != nil {
 		cancel(cause)
 	}
-	l.session.c.telemetry.held(l, cause)
+	l.session.c.telemetry.recordHold(l, cause)
 }
 
-// ValidUntil returns the time until which the lock is held without further confirmation from the
-// cluster. After the hold has ended, it returns the time of the end. With StopOnBreak, the hold
-// outlasts its Context until Unlock or the end of the grace period. The result has a monotonic
-// reading.
+// ValidUntil returns the validity deadline: the time until which the lock is guaranteed to be held
+// without further contact with the cluster. After the hold has ended, it returns the time at which
+// it ended. The result has a monotonic clock reading.
+//
+// With [StopOnBreak], the hold stays valid after its context is canceled, until Unlock is called or
+// the grace period ends.
 func (l *Lock) ValidUntil() time.Time {
-	until := l.validity()
+	until := l.deadline()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.over {
+	if l.holdEnded {
 		until = l.until
 	}
-	return l.session.c.clock.at(until)
+	return l.session.c.clock.toTime(until)
 }
 
-// validity returns the end of the validity of a hold that has not ended, by the clock's real time.
-func (l *Lock) validity() (until time.Duration) {
+// deadline returns the validity deadline, in client time, of a hold that has not ended.
+func (l *Lock) deadline() (until time.Duration) {
 	if l.leased != nil {
-		until = l.leased.lease.validity()
+		until = l.leased.lease.deadline()
 	} else {
-		until = time.Duration(l.life.until.Load())
+		until = time.Duration(l.instance.until.Load())
 	}
 	if b := l.broken.Load(); b != nil {
 		until = min(until, b.until)
@@ -254,98 +282,111 @@ func (l *Lock) validity() (until time.Duration) {
 	return until
 }
 
-// Slot returns the number of the slot, from 0: the lowest that was free. Of several slots it is the lowest. -1: it has none, or the cluster numbers
-// none yet, as some of its nodes run an older release.
+// Slot returns the number of the semaphore slot that was granted, which is the lowest one that was
+// free. For a hold of several slots, it returns the lowest.
+//
+// Slots are numbered from 0 throughout this package. Only the wire protocol and package locktable
+// number them from 1.
+//
+// Slot returns -1 if the lock is not a semaphore, or if the cluster does not number slots yet
+// because some nodes run an older release.
 func (l *Lock) Slot() int { return l.slot }
 
-// Previous returns how the hold before this one ended.
+// Previous describes how the preceding hold of the lock ended.
 func (l *Lock) Previous() Previous { return l.previous }
 
-// Behind returns how many waited behind this request when it was granted.
+// Behind returns the number of requests that were queued behind this one when it was granted.
 func (l *Lock) Behind() int { return l.behind }
 
-// Session returns the session that the lock lives in.
+// Session returns the session that owns the lock.
 func (l *Lock) Session() *Session { return l.session }
 
-// Unlock ends the hold. From the call on it counts as ended here, whatever is returned. It may be repeated, and waits until the cluster
-// has confirmed it or ctx ends; the release goes on in the background then. ErrLockLost: the hold was gone before; or, if the Error is not
-// Known, the session was lost before the release was confirmed, and others may have to wait until it has expired.
+// Unlock releases the lock. The hold ends locally as soon as Unlock is called, regardless of the
+// result. It is safe to call Unlock more than once.
+//
+// Unlock blocks until the cluster confirms the release. If ctx is canceled first, it returns an
+// error and the release continues in the background.
+//
+// An error that matches [ErrLockLost] means that the hold had already ended. If the Known field of
+// that [Error] is false, the session was lost before the release was confirmed, and the lock may
+// stay unavailable until the session expires.
 func (l *Lock) Unlock(ctx context.Context) error {
-	over := ctx.Err() != nil
-	q := l.unlock()
-	ctx, cancel := l.session.c.outlast(ctx, over)
+	alreadyDone := ctx.Err() != nil
+	call := l.unlock()
+	ctx, cancel := l.session.c.releaseContext(ctx, alreadyDone)
 	defer cancel()
-	if !q.ended(ctx) {
+	if !call.wait(ctx) {
 		return &Error{Op: opUnlock, Name: l.Name(), Err: context.Cause(ctx)}
 	}
-	return implying(q.result.err, ErrNotHeld, ErrLockLost)
+	return alsoMatch(call.result.err, ErrNotHeld, ErrLockLost)
 }
 
-// unlock begins the release, once.
-func (l *Lock) unlock() *call {
-	q, first := l.releasing()
-	if !first {
-		return q
+// unlock starts the release on its first call, and returns the call that tracks it.
+func (l *Lock) unlock() *pendingCall {
+	call, created := l.releaseCall()
+	if !created {
+		return call
 	}
 	err := l.Err()
 	l.end(ErrReleased)
 	switch {
-	case errors.Is(err, ErrReleased): // with its session
-		q.finish(result{})
+	case errors.Is(err, ErrReleased): // released by closing the session
+		call.finish(result{})
 	case err != nil:
-		q.fail(&Error{Known: true, Err: err})
-		if errors.Is(err, ErrBroken) { // others need not wait for its grace
+		call.fail(&Error{Known: true, Err: err})
+		if errors.Is(err, ErrBroken) { // free the lock before the grace period ends
 			l.sendRelease(newCall(opUnlock, l.Name()))
 		}
 	default:
-		l.sendRelease(q)
+		l.sendRelease(call)
 	}
-	return q
+	return call
 }
 
-// sendRelease releases a hold that has ended locally, and reports the result to q.
-func (l *Lock) sendRelease(q *call) {
+// sendRelease releases a hold that has ended locally, and reports the result to call.
+func (l *Lock) sendRelease(call *pendingCall) {
 	if l.leased != nil {
-		l.leased.unlock(q)
+		l.leased.unlock(call)
 		return
 	}
-	now, ok := l.session.driver.enter()
+	now, ok := l.session.driver.beginStep()
 	if !ok {
-		q.finish(result{}) // the session was closed, and everything with it
+		call.finish(result{}) // closing the session released the lock
 		return
 	}
-	l.session.driver.release(now, q, l)
-	l.session.driver.leave(now)
+	l.session.driver.release(now, call, l)
+	l.session.driver.endStep(now)
 }
 
-// releasing returns the call that releases the hold, and whether it is to be begun.
-func (l *Lock) releasing() (q *call, first bool) {
+// releaseCall returns the call that releases the hold, and reports whether it was newly created.
+func (l *Lock) releaseCall() (call *pendingCall, created bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.release == nil {
-		l.release, first = newCall(opUnlock, l.Name()), true
+		l.release, created = newCall(opUnlock, l.Name()), true
 	}
-	return l.release, first
+	return l.release, created
 }
 
-// SetValue replaces the value of the hold, which anybody can read.
+// SetValue replaces the value attached to the hold. Other clients can read it with [Client.Get].
+// The maximum size is 64 KiB.
 func (l *Lock) SetValue(ctx context.Context, value []byte) error {
-	q := newCall(opSetValue, l.Name())
-	if len(value) > valueMax {
-		q.fail(&Error{Known: true, Err: tooLong("value", len(value), valueMax)})
-		return q.result.err
+	call := newCall(opSetValue, l.Name())
+	if len(value) > maxValueLen {
+		call.fail(&Error{Known: true, Err: tooLongError("value", len(value), maxValueLen)})
+		return call.result.err
 	}
 	if err := l.Err(); err != nil {
-		q.fail(&Error{Known: true, Err: err})
-		return q.result.err
+		call.fail(&Error{Known: true, Err: err})
+		return call.result.err
 	}
-	m := wire.SetValue{Trace: traceOf(ctx), Name: l.Name(), Token: l.token, Value: slices.Clone(value)}
+	m := wire.SetValue{Trace: encodeTrace(ctx), Name: l.Name(), Token: l.token, Value: slices.Clone(value)}
 	if l.leased != nil {
 		m.Lease = wire.ID(l.leased.lease.ref.ID)
 	}
-	q.change = func(id uint64, r wire.Request) wire.Message {
+	call.buildRequest = func(id uint64, r wire.Request) wire.Message {
 		m.ID, m.Request = id, r
 		return &m
 	}
-	return l.session.do(ctx, q, clientcore.Op{Kind: clientcore.OpOther, Body: q}).err
+	return l.session.do(ctx, call, clientcore.Op{Kind: clientcore.OpOther, Body: call}).err
 }

@@ -15,16 +15,17 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// takeTurns runs three concurrent critical sections on one name and checks that none overlap.
-func takeTurns(ctx context.Context, t *testing.T, c *client.Client, name string, opts ...client.Option) {
+// checkMutualExclusion runs three concurrent critical sections on one name and checks that they do
+// not overlap.
+func checkMutualExclusion(ctx context.Context, t *testing.T, c *client.Client, name string, opts ...client.Option) {
 	t.Helper()
-	var inside atomic.Int32
+	var active atomic.Int32
 	var tasks sync.WaitGroup
 	for range 3 {
 		tasks.Go(func() {
 			err := c.WithLock(ctx, name, func(context.Context, *client.Lock) error {
-				defer inside.Add(-1)
-				if inside.Add(1) > 1 {
+				defer active.Add(-1)
+				if active.Add(1) > 1 {
 					return errors.New("two tasks hold the exclusive lock")
 				}
 				time.Sleep(time.Second)
@@ -40,39 +41,39 @@ func takeTurns(ctx context.Context, t *testing.T, c *client.Client, name string,
 }
 
 func TestSiblingsExcludeEachOther(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c := w.client("c")
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c := env.newClient("c")
 		parent := mustLock(t, c, "job")
-		takeTurns(parent.Context(), t, c, "row")
-		takeTurns(parent.Context(), t, c, "row", client.Reentrant())
+		checkMutualExclusion(parent.Context(), t, c, "row")
+		checkMutualExclusion(parent.Context(), t, c, "row", client.Reentrant())
 		must(t, parent.Unlock(t.Context()))
-		takeTurns(context.WithoutCancel(parent.Context()), t, c, "job", client.Reentrant())
+		checkMutualExclusion(context.WithoutCancel(parent.Context()), t, c, "job", client.Reentrant())
 	})
 }
 
 func TestSiblingsDoNotReenterARevokedAncestor(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c, p := w.proxied("c")
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("c")
 		parent := mustLock(t, c, "job")
 		p.drop(wire.TypeRevoked)
-		must(t, w.client("b").Break(t.Context(), "job", parent.Token(), client.BreakOptions{Now: true}))
-		takeTurns(context.WithoutCancel(parent.Context()), t, c, "job", client.Reentrant())
+		must(t, env.newClient("b").Break(t.Context(), "job", parent.Token(), client.BreakOptions{Now: true}))
+		checkMutualExclusion(context.WithoutCancel(parent.Context()), t, c, "job", client.Reentrant())
 	})
 }
 
 func TestNestedRequestForAnAncestorsName(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c := w.client("c")
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c := env.newClient("c")
 		outer := mustLock(t, c, "a")
-		several := got[*client.Lock](t)(c.LockAll(outer.Context(), []string{"b", "c"}))
-		lease := got[*client.Lease](t)(c.AcquireLease(several.Context(), "d", time.Hour))
+		multi := mustGet[*client.Lock](t)(c.LockAll(outer.Context(), []string{"b", "c"}))
+		lease := mustGet[*client.Lease](t)(c.AcquireLease(multi.Context(), "d", time.Hour))
 		ctx := lease.Context()
 
-		again := got[*client.Lock](t)(c.Lock(ctx, "a", client.Reentrant()))
-		if again.Token() != outer.Token() {
-			t.Errorf("re-entry has token %d, want %d", again.Token(), outer.Token())
+		reentered := mustGet[*client.Lock](t)(c.Lock(ctx, "a", client.Reentrant()))
+		if reentered.Token() != outer.Token() {
+			t.Errorf("re-entry has token %d, want %d", reentered.Token(), outer.Token())
 		}
-		for what, err := range map[string]error{
+		for name, err := range map[string]error{
 			"same name":      errOf(c.Lock(ctx, "a")),
 			"second name":    errOf(c.TryLock(ctx, "c")),
 			"several names":  errOf(c.LockAll(ctx, []string{"x", "a"})),
@@ -81,12 +82,12 @@ func TestNestedRequestForAnAncestorsName(t *testing.T) {
 			"one of several": errOf(c.Lock(ctx, "b", client.Reentrant())),
 		} {
 			if !errors.Is(err, client.ErrAlreadyHeld) {
-				t.Errorf("%s: got %v, want ErrAlreadyHeld", what, err)
+				t.Errorf("%s: got %v, want ErrAlreadyHeld", name, err)
 			}
 		}
 
 		slot := mustLock(t, c, "pool", client.Slots(2))
-		second := got[*client.Lock](t)(c.Lock(slot.Context(), "pool", client.Slots(2)))
+		second := mustGet[*client.Lock](t)(c.Lock(slot.Context(), "pool", client.Slots(2)))
 		if _, err := c.Lock(second.Context(), "pool", client.Slots(2)); !errors.Is(err, client.ErrDeadlock) {
 			t.Errorf("third of two slots: got %v, want ErrDeadlock", err)
 		}
@@ -95,11 +96,11 @@ func TestNestedRequestForAnAncestorsName(t *testing.T) {
 
 func errOf[T any](_ T, err error) error { return err }
 
-// drop discards the node's messages of one type.
-func (p *proxy) drop(of wire.Type) {
-	p.set(func() {
-		p.down = func(m wire.Message) []wire.Message {
-			if m.Type() == of {
+// drop discards all messages of the given type that a node sends.
+func (p *proxy) drop(msgType wire.Type) {
+	p.locked(func() {
+		p.onResponse = func(m wire.Message) []wire.Message {
+			if m.Type() == msgType {
 				return nil
 			}
 			return []wire.Message{m}

@@ -8,136 +8,169 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// An Option says how a lock is asked for.
-type Option func(*demand)
+// An Option configures a lock, lease or election request.
+type Option func(*acquireRequest)
 
-// A ReadOption says how something is read.
-type ReadOption func(*reading)
+// A ReadOption configures a read request such as [Client.Get] or [Client.List].
+type ReadOption func(*readOptions)
 
-// Shared asks for a reader's hold: any number of them at once, and no exclusive one beside them.
-func Shared() Option { return func(d *demand) { d.ask.Mode = ModeShared } }
+// Shared requests the lock in shared (read) mode. Any number of shared holds can coexist, but not
+// with an exclusive hold.
+func Shared() Option { return func(req *acquireRequest) { req.msg.Mode = ModeShared } }
 
-// Slots asks for one of limit slots. All who use the lock must name the same limit.
+// Slots requests one slot of a semaphore that has limit slots. All clients of the semaphore must
+// use the same limit, unless it is overridden with [Client.SetSlots].
 func Slots(limit int) Option {
-	return func(d *demand) { d.ask.Mode, d.slots = ModeSlot, limit }
+	return func(req *acquireRequest) { req.msg.Mode, req.slots = ModeSlot, limit }
 }
 
-// MaxWait bounds the wait at the cluster too: when d has passed, ErrNotAcquired is returned.
-func MaxWait(d time.Duration) Option { return func(o *demand) { o.ask.Wait = d } }
+// MaxWait limits the time that a request waits in the queue. After d, the request fails with
+// [ErrNotAcquired]. Unlike a context deadline, the limit is also enforced by the cluster.
+func MaxWait(d time.Duration) Option { return func(req *acquireRequest) { req.msg.Wait = d } }
 
-// Reentrant lets a call enter a lock again if its ctx derives from the Context of that lock and the
-// lock is still held. Each entry needs its own Unlock. Any other call waits as usual.
-func Reentrant() Option { return func(d *demand) { d.ask.Reentrant = true } }
+// Reentrant lets a call re-enter a lock that is still held, if the call's context derives from that
+// lock's [Lock.Context]. Each entry must be unlocked separately. Calls with other contexts wait as
+// usual.
+func Reentrant() Option { return func(req *acquireRequest) { req.msg.Reentrant = true } }
 
-// LockDelay keeps the name taken for d, at most a minute, if the hold ends because its session expired, so that what the
-// old holder had sent can arrive before there is a new one.
-func LockDelay(d time.Duration) Option { return func(o *demand) { o.ask.Delay = d } }
+// LockDelay keeps the lock unavailable for d after the hold ends because its session expired. This
+// lets the previous holder's in-flight writes finish before the next holder starts. The maximum is
+// one minute.
+func LockDelay(d time.Duration) Option { return func(req *acquireRequest) { req.msg.Delay = d } }
 
-// Value is shown to whoever looks at the lock, up to 64 KiB.
-func Value(v []byte) Option { return func(d *demand) { d.ask.Value = v } }
+// Value attaches v to the hold. Other clients can read it with [Client.Get]. The maximum size is 64
+// KiB.
+func Value(v []byte) Option { return func(req *acquireRequest) { req.msg.Value = v } }
 
-// SlotCount asks for n slots at once, together with Slots. A request waits until so many are free for it, and holds none meanwhile.
-func SlotCount(n int) Option { return func(d *demand) { d.count = n } }
+// SlotCount requests n slots of a semaphore atomically. It must be combined with [Slots]. The
+// request holds no slots until all n are available.
+func SlotCount(n int) Option { return func(req *acquireRequest) { req.count = n } }
 
-// Priority lets a request stand before all with a lower one, from 0 to 100. It takes nothing from who holds the lock.
-func Priority(p int) Option { return func(d *demand) { d.priority = p } }
+// Priority sets the queue priority, from 0 (the default) to 100. A request is queued ahead of all
+// requests with a lower priority. It never preempts a current holder.
+func Priority(p int) Option { return func(req *acquireRequest) { req.priority = p } }
 
-// Under says that the request is made by a command that runs under the hold of a token, which is in its LOCKD_TOKEN: so that a deadlock with the
-// hold is found. A ctx that comes from Lock.Context says the same by itself.
-func Under(token uint64) Option { return func(d *demand) { d.ask.Parent = token } }
+// Parent declares that the request is made while holding the lock with the given token, so that the
+// cluster can detect deadlocks involving that hold. A command started by "lockd lock" finds the
+// token in the LOCKD_TOKEN environment variable.
+//
+// The parent is set automatically if the request's context derives from [Lock.Context].
+func Under(token uint64) Option { return func(req *acquireRequest) { req.msg.Parent = token } }
 
-// OnBreak is called, in a goroutine of its own, as soon as an operator breaks the hold. It lasts until BrokenError.Until, or until Unlock. Client.Close
-// waits for f, so f must not call it.
-func OnBreak(f func(*BrokenError)) Option { return func(d *demand) { d.steer().onBreak = f } }
+// OnBreak registers f to be called in a new goroutine when an operator starts a graceful break of
+// the hold. The hold stays valid until it is unlocked or the error's Until time passes.
+//
+// [Client.Close] waits for f to return, so f must not call it.
+func OnBreak(f func(*BrokenError)) Option {
+	return func(req *acquireRequest) { req.ensureHooks().onBreak = f }
+}
 
-// StopOnBreak ends the Context of a hold at once when an operator breaks it, so that what runs under it can end within the grace. Without it the
-// Context lasts for the grace.
-func StopOnBreak() Option { return func(d *demand) { d.steer().stopOnBreak = true } }
+// StopOnBreak cancels [Lock.Context] as soon as an operator starts breaking the hold, so that the
+// work can stop within the grace period. By default, the context is canceled when the grace period
+// ends.
+func StopOnBreak() Option { return func(req *acquireRequest) { req.ensureHooks().stopOnBreak = true } }
 
-// Prepare is called while the request waits, in a goroutine of its own, if the holder has chosen it to be the next one: see Lock.HandOver. When f
-// returns, the holder is told that this one is ready. The ctx of f ends with that of the request. Client.Close waits for f, so f must not call it.
-func Prepare(f func(context.Context)) Option { return func(d *demand) { d.steer().prepare = f } }
+// Prepare registers f to be called in a new goroutine if the current holder nominates this request
+// as its successor; see [Lock.HandOver]. When f returns, the holder is notified that the successor
+// is ready. The context passed to f is canceled when the request's context is canceled.
+//
+// [Client.Close] waits for f to return, so f must not call it.
+func Prepare(f func(context.Context)) Option {
+	return func(req *acquireRequest) { req.ensureHooks().prepare = f }
+}
 
-// InSession asks within a session other than the default one.
-func InSession(s *Session) Option { return func(d *demand) { d.session = s } }
+// InSession makes the request in s instead of the client's default session.
+func InSession(s *Session) Option { return func(req *acquireRequest) { req.session = s } }
 
-// OnQueued is called once, in a goroutine of its own, when the request has to wait. The call returns only after f has.
-func OnQueued(f func(Queued)) Option { return func(d *demand) { d.onQueued = f } }
+// OnQueued registers f to be called once, in a new goroutine, if the request is queued. The
+// acquiring call does not return until f has returned.
+func OnQueued(f func(Queued)) Option { return func(req *acquireRequest) { req.onQueued = f } }
 
-// Stale reads what the asked node knows, without asking the others. It is faster and may be old.
-func Stale() ReadOption { return func(r *reading) { r.stale = true } }
+// Stale reads from the connected node's local state without consulting the leader. It is faster
+// than the default linearizable read, but the result may be out of date.
+func Stale() ReadOption { return func(r *readOptions) { r.stale = true } }
 
-// Most bounds how many holders and how many waiters Get tells, from 1 to 1000.
-func Most(n int) ReadOption { return func(r *reading) { r.most = n } }
+// Limit sets the maximum number of holders, and of waiters, that [Client.Get] returns. The range is
+// 1 to 1000, and the default is 100.
+func Most(n int) ReadOption { return func(r *readOptions) { r.limit = n } }
 
-// HeldBy lists only locks with a holder whose identity contains a text. With this and the next two options a Summary tells of the first holder
-// that all of them fit.
+// HeldBy restricts [Client.List] to locks with a holder whose identity contains text.
+//
+// HeldBy, [HeldOn] and [HeldFor] can be combined. Each [Summary] then describes the first holder
+// that matches all of them.
 func HeldBy(text string) ReadOption {
-	return func(r *reading) { r.selects, r.holder = true, text }
+	return func(r *readOptions) { r.filtered, r.holder = true, text }
 }
 
-// HeldOn lists only locks with a holder on a host, named with or without its domain.
+// HeldOn restricts [Client.List] to locks with a holder on the given host. The domain may be
+// omitted.
 func HeldOn(host string) ReadOption {
-	return func(r *reading) { r.selects, r.host = true, host }
+	return func(r *readOptions) { r.filtered, r.host = true, host }
 }
 
-// HeldFor lists only locks with a holder that has held them for so long at least.
+// HeldFor restricts [Client.List] to locks that a holder has held for at least d.
 func HeldFor(d time.Duration) ReadOption {
-	return func(r *reading) { r.selects, r.heldFor = true, d }
+	return func(r *readOptions) { r.filtered, r.heldFor = true, d }
 }
 
-// AfterName lists only locks whose names come after this one, for a list in pages.
-func AfterName(name string) ReadOption { return func(r *reading) { r.afterName = name } }
+// AfterName restricts [Client.List] to locks whose names sort after name. Use it for pagination.
+func AfterName(name string) ReadOption { return func(r *readOptions) { r.afterName = name } }
 
-// AfterIndex lists only sessions that were opened after the one with this SessionInfo.Index, for a list in pages.
-func AfterIndex(index uint64) ReadOption { return func(r *reading) { r.afterIndex = index } }
+// AfterIndex restricts [Client.Sessions] to sessions whose [SessionInfo] Index is greater than
+// index. Use it for pagination.
+func AfterIndex(index uint64) ReadOption { return func(r *readOptions) { r.afterIndex = index } }
 
-// Queued tells what stands before a request that waits.
+// QueueInfo describes the position of a queued request. See [OnQueued].
 type Queued struct {
-	Ahead   int      // waiters before it, in the longest of its queues
-	Holders []Holder // who holds the lock by then; empty if that could not be read
+	// Ahead is the number of waiters ahead of the request. For a semaphore, it is the number of
+	// slots that they requested. For several names, it refers to the longest queue.
+	Ahead int
+
+	// Holders lists the current holders. It is empty if they could not be read.
+	Holders []Holder
 }
 
-// demand is what the options make of a request for a lock.
-type demand struct {
+// An acquireRequest is a lock or lease request with its options applied.
+type acquireRequest struct {
 	op       string
-	ask      wire.Acquire
-	slots    int  // of ask, not checked yet
-	count    int  // the same
-	priority int  // the same
+	msg      wire.Acquire
+	slots    int  // copied to msg after validation
+	count    int  // copied to msg after validation
+	priority int  // copied to msg after validation
 	atLeast  bool // AtLeast was given
 	session  *Session
 	onQueued func(Queued)
-	steering *steering
+	hooks    *holdHooks
 }
 
-// steering is what a hold, or a request for it, does when somebody steers it.
-type steering struct {
+// holdHooks configures how a hold or a queued request reacts to breaks, handovers and
+// higher-priority candidates.
+type holdHooks struct {
 	onBreak     func(*BrokenError)
 	stopOnBreak bool
 	prepare     func(context.Context)
-	yieldAfter  time.Duration // 0: the default
+	yieldAfter  time.Duration // 0 means defaultYieldAfter
 }
 
-var noSteering steering
+var defaultHooks holdHooks
 
-func (d *demand) steer() *steering {
-	if d.steering == nil {
-		d.steering = &steering{}
+func (req *acquireRequest) ensureHooks() *holdHooks {
+	if req.hooks == nil {
+		req.hooks = &holdHooks{}
 	}
-	return d.steering
+	return req.hooks
 }
 
-// or returns what there is, to be read.
-func (s *steering) or() *steering { return cmp.Or(s, &noSteering) }
+// orDefault returns h, or the default hooks if h is nil. The result must not be modified.
+func (h *holdHooks) orDefault() *holdHooks { return cmp.Or(h, &defaultHooks) }
 
-// reading is what the options make of a read.
-type reading struct {
+// readOptions contains the settings of a read request.
+type readOptions struct {
 	stale bool
-	most  int
+	limit int
 	lease LeaseID // if not zero, Get returns only this lease among the holders
 
-	selects      bool // of a list: by the fields below
+	filtered     bool // List applies the filters below
 	holder, host string
 	heldFor      time.Duration
 

@@ -10,36 +10,39 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// Preference says which nodes a Client connects to as long as they answer. When they do not, it goes on over any other node.
+// A Preference selects the nodes that a [Client] connects to. If no preferred node is reachable,
+// the client uses any other node.
 type Preference string
 
-// The values of Preference.
+// Node preferences.
 const (
-	// PreferLeader connects to the leader, which answers soonest.
+	// PreferLeader connects to the leader, which gives the lowest latency.
 	PreferLeader Preference = "leader"
 
-	// PreferLearners connects to learners, the nodes without a vote, so that many clients cost the leader little. Each learner gets an equal share
-	// of the clients, also after it was away. Without a learner followers take its place.
+	// PreferLearners connects to learners (non-voting nodes), to keep the load of a large number of
+	// clients off the leader. Clients are spread evenly across the learners and rebalance when a
+	// learner recovers. If there is no learner, followers are used.
 	PreferLearners Preference = "learners"
 )
 
-func (p Preference) check() error {
+func (p Preference) validate() error {
 	switch p {
 	case "", PreferLeader, PreferLearners:
 		return nil
 	}
-	return fmt.Errorf("client: Config.Prefer %q is neither %s nor %s", string(p), PreferLeader, PreferLearners)
+	return fmt.Errorf("client: Config.Prefer is %q, want %s or %s", string(p), PreferLeader, PreferLearners)
 }
 
-// preferred returns the nodes that the client prefers to all others, the best first; mu is held.
+// preferredLocked returns the preferred nodes, best first. The caller must hold d.mu.
 //
-// Where they are many, each client has an order of its own, which stays the same (rendezvous hashing: Thaler and Ravishankar, 1998). So the clients
-// of a node that died spread over the others, and no others have to move when it is back.
-func (d *directory) preferred() []wire.Node {
+// Nodes with the same role are ranked by rendezvous hashing (Thaler and Ravishankar, 1998), which
+// gives each client its own stable order. The clients of a failed node therefore spread evenly over
+// the remaining nodes, and only those clients move back when it recovers.
+func (d *directory) preferredLocked() []wire.Node {
 	if d.prefer != PreferLearners {
 		return slices.DeleteFunc(slices.Clone(d.nodes), func(n wire.Node) bool { return n.ID != d.leader })
 	}
-	load := func(n wire.Node) int { // that it has without clients
+	load := func(n wire.Node) int { // relative load of the node's role
 		switch {
 		case n.ID == d.leader:
 			return 2
@@ -54,33 +57,35 @@ func (d *directory) preferred() []wire.Node {
 	})
 }
 
-// better returns the nodes that the client prefers to this one, the best first, without those that did not answer of late.
-func (d *directory) better(than uint64) (list []wire.Node) {
+// betterNodes returns the nodes that rank above current, best first. It omits nodes that failed
+// recently.
+func (d *directory) betterNodes(current uint64) (nodes []wire.Node) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, n := range d.preferred() {
-		if n.ID == than {
+	for _, n := range d.preferredLocked() {
+		if n.ID == current {
 			break
 		}
-		if n.Address != "" && !d.silent(n.Address) {
-			list = append(list, n)
+		if n.Address != "" && !d.failedRecentlyLocked(n.Address) {
+			nodes = append(nodes, n)
 		}
 	}
-	return list
+	return nodes
 }
 
-// toBetter returns a link to a node that the client prefers to this one, and that is not to be avoided. It is nil if none answers at once.
-func (d *directory) toBetter(ctx context.Context, than, avoid uint64) *link {
-	for _, n := range d.better(than) {
+// connectToBetter returns a link to a node that ranks above current and is not avoid. It returns
+// nil if no such node responds within preferredNodeTimeout.
+func (d *directory) connectToBetter(ctx context.Context, current, avoid uint64) *link {
+	for _, n := range d.betterNodes(current) {
 		if n.ID == avoid {
 			continue
 		}
-		l, err := d.within(ctx, n.Address, betterPatience)
+		l, err := d.tryConnect(ctx, n.Address, preferredNodeTimeout)
 		switch {
 		case err != nil:
-		case l.welcome.Leader == 0 && d.prefer == PreferLearners: // it is cut off
+		case l.welcome.Leader == 0 && d.prefer == PreferLearners: // the node is partitioned
 			l.close()
-			d.outcome(n.Address, errSilent)
+			d.recordResult(n.Address, errTimeout)
 		default:
 			return l
 		}

@@ -15,65 +15,67 @@ import (
 	"github.com/lockd/lockd/internal/test/frames"
 )
 
-// proxy stands between a client and a node, and lets a test change what goes through.
+// A proxy intercepts the messages between a client and the nodes so that a test can modify them.
 type proxy struct {
 	t *testing.T
 
-	mu sync.Mutex // guards both functions
-	// up and down return what is sent on in place of a message of the client, or of the node.
-	up   func(m wire.Message) (toNode, toClient []wire.Message)
-	down func(m wire.Message) []wire.Message
+	mu sync.Mutex // guards the hooks and is held while they run
+
+	// onRequest and onResponse, if not nil, return the messages to send in place of a message from
+	// the client or from the node.
+	onRequest  func(m wire.Message) (toNode, toClient []wire.Message)
+	onResponse func(m wire.Message) []wire.Message
 }
 
-// proxied returns a client on a host whose connections all go through a proxy.
-func (w *world) proxied(host string, with ...func(*client.Config)) (*client.Client, *proxy) {
-	p := &proxy{t: w.t}
-	c := w.client(host, append(with, func(c *client.Config) {
+// newProxiedClient is like newClient, but routes all connections through the returned proxy.
+func (env *testEnv) newProxiedClient(host string, configure ...func(*client.Config)) (*client.Client, *proxy) {
+	p := &proxy{t: env.t}
+	c := env.newClient(host, append(configure, func(c *client.Config) {
 		dial := c.Dial
 		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-			far, err := dial(ctx, address)
+			nodeConn, err := dial(ctx, address)
 			if err != nil {
 				return nil, err
 			}
-			near, inner := net.Pipe()
-			p.run(inner, far)
-			return near, nil
+			clientEnd, proxyEnd := net.Pipe()
+			p.run(proxyEnd, nodeConn)
+			return clientEnd, nil
 		}
 	})...)
 	return c, p
 }
 
-// set changes what the proxy does.
-func (p *proxy) set(f func()) {
+// locked calls f with the proxy's mutex held, so that f can access the hooks and their state.
+func (p *proxy) locked(f func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f()
 }
 
-// run copies both directions until one side closes.
+// run forwards messages in both directions until either side closes.
 func (p *proxy) run(toClient, toNode net.Conn) {
-	var mu sync.Mutex // guards back
-	back := frames.NewWriter(toClient)
-	send := func(w *frames.Writer, list []wire.Message) {
-		for _, m := range list {
-			_ = w.Write(m)
+	var mu sync.Mutex // guards clientWriter
+	clientWriter := frames.NewWriter(toClient)
+	send := func(writer *frames.Writer, msgs []wire.Message) {
+		for _, m := range msgs {
+			_ = writer.Write(m)
 		}
-		_ = w.Flush()
+		_ = writer.Flush()
 	}
 	closeBoth := func() { _, _ = toClient.Close(), toNode.Close() }
 	go func() {
 		defer closeBoth()
-		r, w := wire.NewReader(toClient, wire.FrameMax), frames.NewWriter(toNode)
+		r, writer := wire.NewReader(toClient, wire.FrameMax), frames.NewWriter(toNode)
 		for m, err := r.Read(); err == nil; m, err = r.Read() {
-			onwards, answer := []wire.Message{m}, []wire.Message(nil)
-			p.set(func() {
-				if p.up != nil {
-					onwards, answer = p.up(m)
+			forward, responses := []wire.Message{m}, []wire.Message(nil)
+			p.locked(func() {
+				if p.onRequest != nil {
+					forward, responses = p.onRequest(m)
 				}
 			})
-			send(w, onwards)
+			send(writer, forward)
 			mu.Lock()
-			send(back, answer)
+			send(clientWriter, responses)
 			mu.Unlock()
 		}
 	}()
@@ -81,35 +83,35 @@ func (p *proxy) run(toClient, toNode net.Conn) {
 		defer closeBoth()
 		r := wire.NewReader(toNode, wire.FrameMax)
 		for m, err := r.Read(); err == nil; m, err = r.Read() {
-			list := []wire.Message{m}
-			p.set(func() {
-				if p.down != nil {
-					list = p.down(m)
+			msgs := []wire.Message{m}
+			p.locked(func() {
+				if p.onResponse != nil {
+					msgs = p.onResponse(m)
 				}
 			})
 			mu.Lock()
-			send(back, list)
+			send(clientWriter, msgs)
 			mu.Unlock()
 		}
 	}()
 }
 
-// refuse answers the next n requests of a type with a failure.
-func (p *proxy) refuse(of wire.Type, n int, f wire.Failure) {
-	p.set(func() {
-		p.up = func(m wire.Message) (toNode, toClient []wire.Message) {
-			if m.Type() != of || n == 0 {
+// reject responds to the next n requests of the given type with f instead of forwarding them.
+func (p *proxy) reject(msgType wire.Type, n int, f wire.Failure) {
+	p.locked(func() {
+		p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
+			if m.Type() != msgType || n == 0 {
 				return []wire.Message{m}, nil
 			}
 			n--
 			f := f
-			f.ID = idOf(m)
+			f.ID = requestID(m)
 			return nil, []wire.Message{&f}
 		}
 	})
 }
 
-func idOf(m wire.Message) uint64 {
+func requestID(m wire.Message) uint64 {
 	b, err := wire.Append(nil, m)
 	if err != nil {
 		return 0
@@ -118,46 +120,50 @@ func idOf(m wire.Message) uint64 {
 	return id
 }
 
-// TestFailures does with each failure what its code and its known say: it tells the caller, or repeats.
-func TestFailures(t *testing.T) {
-	type step struct {
+// TestFailureResponses checks which failures are returned to the caller and which are retried.
+func TestFailureResponses(t *testing.T) {
+	type testCase struct {
 		name    string
 		failure wire.Failure
-		want    error // of a lock, a value and a read; nil: repeated until it is done
+		want    error // nil if the request is retried until it succeeds
 		wait    time.Duration
 	}
-	for _, s := range []step{
-		{"forbidden", wire.Failure{Code: wire.Forbidden, Known: true, Text: "not you"}, client.ErrForbidden, 0},
+	for _, test := range []testCase{
+		{"forbidden", wire.Failure{Code: wire.Forbidden, Known: true, Text: "access denied"}, client.ErrForbidden, 0},
 		{"disk full", wire.Failure{Code: wire.DiskFull, Known: true, Wait: time.Minute}, client.ErrDiskFull, 0},
 		{"state full", wire.Failure{Code: wire.StateFull, Known: true}, client.ErrStateFull, 0},
 		{"too large", wire.Failure{Code: wire.TooLarge, Known: true}, client.ErrInvalid, 0},
 		{"unsupported", wire.Failure{Code: wire.Unsupported, Known: true}, client.ErrVersion, 0},
-		{"later and known", wire.Failure{Code: 199, Known: true}, client.ErrUnavailable, 0},
-		{"later and not known", wire.Failure{Code: 199}, nil, 0},
+		{"unrecognized code with known outcome", wire.Failure{Code: 199, Known: true}, client.ErrUnavailable, 0},
+		{"unrecognized code with unknown outcome", wire.Failure{Code: 199}, nil, 0},
 		{"overloaded", wire.Failure{Code: wire.Overloaded, Known: true, Wait: 3 * time.Second}, nil, 3 * time.Second},
 		{"no leader", wire.Failure{Code: wire.NoLeader, Known: true}, nil, 0},
 		{"interrupted", wire.Failure{Code: wire.Interrupted}, nil, 0},
 	} {
-		t.Run(s.name, func(t *testing.T) {
-			bubble(t, 3, func(t *testing.T, w *world) {
-				c, p := w.proxied("a")
+		t.Run(test.name, func(t *testing.T) {
+			withCluster(t, 3, func(t *testing.T, env *testEnv) {
+				c, p := env.newProxiedClient("a")
 				l := mustLock(t, c, "a")
-				for what, try := range map[wire.Type]func() error{
+				for msgType, send := range map[wire.Type]func() error{
 					wire.TypeAcquire:  func() error { _, err := c.Lock(t.Context(), "b"); return err },
 					wire.TypeSetValue: func() error { return l.SetValue(t.Context(), []byte("v")) },
 					wire.TypeGet:      func() error { _, err := c.Get(t.Context(), "a"); return err },
 				} {
-					p.refuse(what, 1, s.failure)
-					began := time.Now()
-					err := try()
-					if !errors.Is(err, s.want) || s.want == nil && err != nil {
-						t.Errorf("%v: %v", what, err)
+					p.reject(msgType, 1, test.failure)
+					start := time.Now()
+					err := send()
+					if !errors.Is(err, test.want) || test.want == nil && err != nil {
+						t.Errorf("%v: got %v, want %v", msgType, err, test.want)
 					}
-					if e, ok := errors.AsType[*client.Error](err); ok && (!e.Known || e.Code != uint16(s.failure.Code) || e.Endpoint == "" || e.RetryAfter != s.failure.Wait) {
-						t.Errorf("%v: %+v", what, e)
+					if e, ok := errors.AsType[*client.Error](
+						err,
+					); ok &&
+						(!e.Known || e.Code != uint16(test.failure.Code) || e.Endpoint == "" ||
+							e.RetryAfter != test.failure.Wait) {
+						t.Errorf("%v: got %+v, want an endpoint and the fields of %+v", msgType, e, test.failure)
 					}
-					if took := time.Since(began); took < s.wait || took > s.wait+2*time.Second {
-						t.Errorf("%v: took %v", what, took)
+					if elapsed := time.Since(start); elapsed < test.wait || elapsed > test.wait+2*time.Second {
+						t.Errorf("%v took %v, want about %v", msgType, elapsed, test.wait)
 					}
 				}
 			})
@@ -165,59 +171,71 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-// TestLastFailure is what an error tells beside the end of the ctx.
-func TestLastFailure(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c, p := w.proxied("a")
+// TestTimeoutIncludesLastFailure checks that a timeout error also wraps the last failure that a
+// node returned.
+func TestTimeoutIncludesLastFailure(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("a")
 		mustLock(t, c, "a")
-		for what, f := range map[wire.Type]func(ctx context.Context) error{
-			wire.TypeAcquire:    func(ctx context.Context) error { _, err := c.Lock(ctx, "b"); return err },
-			wire.TypeGet:        func(ctx context.Context) error { _, err := c.Get(ctx, "b"); return err },
-			wire.TypeRenewLease: func(ctx context.Context) error { return c.Lease(client.LeaseRef{Name: "a"}).Renew(ctx, time.Minute) },
+		for msgType, f := range map[wire.Type]func(ctx context.Context) error{
+			wire.TypeAcquire: func(ctx context.Context) error { _, err := c.Lock(ctx, "b"); return err },
+			wire.TypeGet:     func(ctx context.Context) error { _, err := c.Get(ctx, "b"); return err },
+			wire.TypeRenewLease: func(ctx context.Context) error {
+				return c.Lease(client.LeaseRef{Name: "a"}).Renew(ctx, time.Minute)
+			},
 		} {
-			p.refuse(what, 1000, wire.Failure{Code: wire.Overloaded, Known: true, Text: "busy"})
+			p.reject(msgType, 1000, wire.Failure{Code: wire.Overloaded, Known: true, Text: "busy"})
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			err := f(ctx)
 			cancel()
-			if e, ok := errors.AsType[*client.Error](err); !ok || !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, client.ErrOverloaded) || e.Code != uint16(wire.Overloaded) {
-				t.Errorf("%v: %v", what, err)
+			if e, ok := errors.AsType[*client.Error](
+				err,
+			); !ok || !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, client.ErrOverloaded) ||
+				e.Code != uint16(wire.Overloaded) {
+				t.Errorf("%v: got %v, want DeadlineExceeded and ErrOverloaded", msgType, err)
 			}
 		}
 	})
 }
 
-// TestOpenRefused tells who waits for a session, and tries anew for the next.
-func TestOpenRefused(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c, p := w.proxied("a")
-		for _, s := range []struct {
+// TestSessionOpenRejected checks that a rejected session fails the waiting calls, and that a later
+// call opens a new session.
+func TestSessionOpenRejected(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("a")
+		for _, test := range []struct {
 			code wire.Code
 			want error
-		}{{wire.Forbidden, client.ErrForbidden}, {wire.DiskFull, client.ErrDiskFull}, {wire.StateFull, client.ErrStateFull}} {
-			p.refuse(wire.TypeOpen, 1, wire.Failure{Code: s.code, Known: true})
-			if _, err := c.Lock(t.Context(), "a"); !errors.Is(err, s.want) {
-				t.Errorf("lock: %v", err)
+		}{
+			{wire.Forbidden, client.ErrForbidden},
+			{wire.DiskFull, client.ErrDiskFull},
+			{wire.StateFull, client.ErrStateFull},
+		} {
+			p.reject(wire.TypeOpen, 1, wire.Failure{Code: test.code, Known: true})
+			if _, err := c.Lock(t.Context(), "a"); !errors.Is(err, test.want) {
+				t.Errorf("Lock: got %v, want %v", err, test.want)
 			}
-			p.refuse(wire.TypeOpen, 1, wire.Failure{Code: s.code, Known: true})
-			if _, err := c.NewSession(t.Context(), client.SessionConfig{}); !errors.Is(err, s.want) {
-				t.Errorf("session: %v", err)
+			p.reject(wire.TypeOpen, 1, wire.Failure{Code: test.code, Known: true})
+			if _, err := c.NewSession(t.Context(), client.SessionConfig{}); !errors.Is(err, test.want) {
+				t.Errorf("NewSession: got %v, want %v", err, test.want)
 			}
 		}
 		must(t, mustLock(t, c, "a").Err())
 	})
 }
 
-// TestSessionOutlivesAFullCluster lets a session be lost while there is no room for the next one: it goes on when there is.
-func TestSessionOutlivesAFullCluster(t *testing.T) {
+// TestSessionReopensAfterClusterWasFull loses a session while the cluster is full. The session must
+// reopen once there is space.
+func TestSessionReopensAfterClusterWasFull(t *testing.T) {
 	for _, code := range []wire.Code{wire.DiskFull, wire.StateFull} {
 		t.Run(code.String(), func(t *testing.T) {
-			bubble(t, 1, func(t *testing.T, w *world) {
-				c, p := w.proxied("a")
-				s := got[*client.Session](t)(c.NewSession(t.Context(), client.SessionConfig{TTL: 2 * time.Second}))
-				p.refuse(wire.TypeOpen, 3, wire.Failure{Code: code, Known: true})
-				w.cut("a")
+			withCluster(t, 1, func(t *testing.T, env *testEnv) {
+				c, p := env.newProxiedClient("a")
+				s := mustGet[*client.Session](t)(c.NewSession(t.Context(), client.SessionConfig{TTL: 2 * time.Second}))
+				p.reject(wire.TypeOpen, 3, wire.Failure{Code: code, Known: true})
+				env.partition("a")
 				<-s.Context().Done()
-				w.heal("a")
+				env.heal("a")
 				time.Sleep(time.Minute)
 				must(t, mustLock(t, c, "a", client.InSession(s)).Err())
 			})
@@ -225,52 +243,53 @@ func TestSessionOutlivesAFullCluster(t *testing.T) {
 	}
 }
 
-// TestRevoked ends what somebody else ended, and nothing more.
-func TestRevoked(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c, p := w.proxied("a")
-		var life wire.Life
-		p.set(func() {
-			p.up = func(m wire.Message) (toNode, toClient []wire.Message) {
+// TestRevocation checks that a revocation ends a hold and its re-entries, but no other hold.
+func TestRevocation(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("a")
+		var sessionRef wire.Life
+		p.locked(func() {
+			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
 				if k, ok := m.(*wire.KeepAlive); ok {
-					life = k.Life
+					sessionRef = k.Life
 				}
 				return []wire.Message{m}, nil
 			}
 		})
 		l, other := mustLock(t, c, "a"), mustLock(t, c, "b")
-		again := got[*client.Lock](t)(c.Lock(l.Context(), "a", client.Reentrant()))
+		reentered := mustGet[*client.Lock](t)(c.Lock(l.Context(), "a", client.Reentrant()))
 		time.Sleep(5 * time.Second)
-		p.set(func() {
-			p.down = func(m wire.Message) []wire.Message {
+		p.locked(func() {
+			p.onResponse = func(m wire.Message) []wire.Message {
 				if m.Type() != wire.TypeKeepAliveAnswer {
 					return []wire.Message{m}
 				}
-				return []wire.Message{&wire.Revoked{Life: life, Name: "a", Token: l.Token(), How: wire.Broken}, m}
+				return []wire.Message{&wire.Revoked{Life: sessionRef, Name: "a", Token: l.Token(), How: wire.Broken}, m}
 			}
 		})
 		<-l.Context().Done()
-		<-again.Context().Done()
-		for _, l := range []*client.Lock{l, again} {
+		<-reentered.Context().Done()
+		for _, l := range []*client.Lock{l, reentered} {
 			if err := l.Err(); !errors.Is(err, client.ErrBroken) || !errors.Is(err, client.ErrLockLost) {
-				t.Errorf("cause %v", err)
+				t.Errorf("Err() = %v, want ErrBroken and ErrLockLost", err)
 			}
 		}
 		if err := l.Unlock(t.Context()); !errors.Is(err, client.ErrLockLost) {
-			t.Errorf("unlock: %v", err)
+			t.Errorf("Unlock: got %v, want ErrLockLost", err)
 		}
 		must(t, other.Err())
 	})
 }
 
-// TestSessionEnded loses everything at once when the cluster says that the session is over.
+// TestSessionEnded checks that locks end immediately when the cluster reports that their session
+// has ended.
 func TestSessionEnded(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c, p := w.proxied("a")
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("a")
 		l := mustLock(t, c, "a")
 		ended := false
-		p.set(func() {
-			p.down = func(m wire.Message) []wire.Message {
+		p.locked(func() {
+			p.onResponse = func(m wire.Message) []wire.Message {
 				k, ok := m.(*wire.KeepAliveAnswer)
 				if !ok || ended {
 					return []wire.Message{m}
@@ -281,25 +300,37 @@ func TestSessionEnded(t *testing.T) {
 		})
 		confirmed := l.ValidUntil()
 		<-l.Context().Done()
-		if left := time.Until(confirmed); left < time.Second || !errors.Is(l.Err(), client.ErrSessionExpired) {
-			t.Errorf("%v before the end of its validity: %v", left, l.Err())
+		if remaining := time.Until(
+			confirmed,
+		); remaining < time.Second ||
+			!errors.Is(l.Err(), client.ErrSessionExpired) {
+			t.Errorf(
+				"lock ended %v before its deadline with %v, want at least 1s and ErrSessionExpired",
+				remaining,
+				l.Err(),
+			)
 		}
-		if left := time.Until(l.ValidUntil()); left > 0 || !errors.Is(l.Err(), client.ErrSessionEnded) {
-			t.Errorf("after the end: valid for %v, Err = %v", left, l.Err())
+		if remaining := time.Until(l.ValidUntil()); remaining > 0 || !errors.Is(l.Err(), client.ErrSessionEnded) {
+			t.Errorf(
+				"ended lock is valid for %v with Err() = %v, want a past deadline and ErrSessionEnded",
+				remaining,
+				l.Err(),
+			)
 		}
 		must(t, mustLock(t, c, "b").Err())
 	})
 }
 
-// TestClockStoodStill ends what is held when the cluster's time shows that the own clock stood still, which nothing else tells.
-func TestClockStoodStill(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c, p := w.proxied("b")
+// TestStoppedClockIsDetected checks that locks end when the cluster time shows that the local clock
+// was stopped.
+func TestStoppedClockIsDetected(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("b")
 		l := mustLock(t, c, "a")
 		time.Sleep(10 * time.Second)
 		must(t, l.Err())
-		p.set(func() {
-			p.down = func(m wire.Message) []wire.Message {
+		p.locked(func() {
+			p.onResponse = func(m wire.Message) []wire.Message {
 				if k, ok := m.(*wire.KeepAliveAnswer); ok {
 					k.Clock += 20 * time.Second
 				}
@@ -308,24 +339,34 @@ func TestClockStoodStill(t *testing.T) {
 		})
 		time.Sleep(5 * time.Second)
 		if !errors.Is(l.Err(), client.ErrSessionExpired) {
-			t.Errorf("err %v", l.Err())
+			t.Errorf("Err() = %v, want ErrSessionExpired", l.Err())
 		}
 	})
 }
 
-// TestDoubledAndUnknown sends everything that the node says twice, with messages that nobody waits for in between.
-func TestDoubledAndUnknown(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c, p := w.proxied("a")
-		p.set(func() {
-			p.down = func(m wire.Message) []wire.Message {
+// TestDuplicateAndUnsolicitedMessages duplicates every message from the node and interleaves
+// messages that match no request.
+func TestDuplicateAndUnsolicitedMessages(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("a")
+		p.locked(func() {
+			p.onResponse = func(m wire.Message) []wire.Message {
 				if m.Type() == wire.TypeWelcome {
 					return []wire.Message{m}
 				}
 				return []wire.Message{
-					&wire.Reply{ID: 1 << 40, Outcome: wire.Outcome{Code: wire.Granted, Token: 1}}, m,
-					&wire.WaitOver{Seq: 7, Outcome: wire.Outcome{Code: wire.Granted, Token: 1}}, &wire.Revoked{Name: "a", Token: 1}, m,
-					&wire.Digest{}, &wire.NoQuorum{}, &wire.SessionEnded{}, &wire.Failure{ID: 1 << 41, Code: wire.Forbidden, Known: true},
+					&wire.Reply{ID: 1 << 40, Outcome: wire.Outcome{Code: wire.Granted, Token: 1}},
+					m,
+					&wire.WaitOver{
+						Seq:     7,
+						Outcome: wire.Outcome{Code: wire.Granted, Token: 1},
+					},
+					&wire.Revoked{Name: "a", Token: 1},
+					m,
+					&wire.Digest{},
+					&wire.NoQuorum{},
+					&wire.SessionEnded{},
+					&wire.Failure{ID: 1 << 41, Code: wire.Forbidden, Known: true},
 				}
 			}
 		})
@@ -335,28 +376,29 @@ func TestDoubledAndUnknown(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			must(t, l.Err())
 			must(t, l.Unlock(t.Context()))
-			got[[]client.Node](t)(c.Nodes(t.Context()))
+			mustGet[[]client.Node](t)(c.Nodes(t.Context()))
 		}
 	})
 }
 
-// TestSilentNode asks another node when one takes requests and answers none.
-func TestSilentNode(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, w *world) {
-		silent := uint64(0)
-		c, p := w.proxied("a", func(c *client.Config) { c.RequestTimeout = time.Second })
-		p.set(func() {
-			p.down = func(m wire.Message) []wire.Message {
+// TestReadFailsOverFromUnresponsiveNode checks that a read is retried on another node if the first
+// node accepts it but never responds.
+func TestReadFailsOverFromUnresponsiveNode(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, env *testEnv) {
+		unresponsive := uint64(0)
+		c, p := env.newProxiedClient("a", func(c *client.Config) { c.RequestTimeout = time.Second })
+		p.locked(func() {
+			p.onResponse = func(m wire.Message) []wire.Message {
 				switch m := m.(type) {
 				case *wire.Welcome:
-					if silent == 0 {
-						silent = m.Node
+					if unresponsive == 0 {
+						unresponsive = m.Node
 					}
-					if silent == m.Node {
-						m.Leader = 0 // so that the client stays there
+					if unresponsive == m.Node {
+						m.Leader = 0 // keeps the client from migrating to the leader
 					}
 				case *wire.StatusReply:
-					if m.Node == silent {
+					if m.Node == unresponsive {
 						return nil
 					}
 				}
@@ -365,20 +407,21 @@ func TestSilentNode(t *testing.T) {
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		if s := got[client.Status](t)(c.Status(ctx, "")); s.Node == silent {
-			t.Error("the silent node answered")
+		if s := mustGet[client.Status](t)(c.Status(ctx, "")); s.Node == unresponsive {
+			t.Error("Status came from the unresponsive node, want another node")
 		}
 	})
 }
 
-// TestWelcomeOfAnotherCluster is not believed, even if the node did not notice what the client asked for.
-func TestWelcomeOfAnotherCluster(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c, p := w.proxied("a")
+// TestWelcomeFromAnotherCluster checks that the client rejects a Welcome with the wrong
+// incarnation, even if the node did not check the IDs in Hello.
+func TestWelcomeFromAnotherCluster(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("a")
 		l := mustLock(t, c, "a")
 		changed := 0
-		p.set(func() {
-			p.down = func(m wire.Message) []wire.Message {
+		p.locked(func() {
+			p.onResponse = func(m wire.Message) []wire.Message {
 				if m, ok := m.(*wire.Welcome); ok {
 					changed++
 					m.Incarnation[0] ^= byte(changed)
@@ -386,13 +429,13 @@ func TestWelcomeOfAnotherCluster(t *testing.T) {
 				return []wire.Message{m}
 			}
 		})
-		w.Net.Reset("a")
+		env.Net.Reset("a")
 		time.Sleep(time.Second)
-		p.set(func() {
+		p.locked(func() {
 			if changed < 2 {
-				t.Errorf("it stayed with the first that came")
+				t.Errorf("the client accepted the first Welcome with a wrong incarnation")
 			}
 		})
-		must(t, l.Unlock(t.Context())) // its session lives there, after all
+		must(t, l.Unlock(t.Context())) // only the Welcome was altered, so the session still exists
 	})
 }

@@ -16,48 +16,53 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// limited runs a test on a cluster in which everybody together may have so much.
-func limited(t *testing.T, atMost string, f func(t *testing.T, w *world)) {
+// withQuota runs f against a cluster in which all clients share the given quota.
+func withQuota(t *testing.T, quota string, f func(t *testing.T, env *testEnv)) {
 	t.Helper()
 	rules := filepath.Join(t.TempDir(), "access.yaml")
-	must(t, os.WriteFile(rules, []byte("anonymous: { may: { hold: '' }, at_most: { "+atMost+" } }"), 0o600))
-	bubble(t, 1, func(t *testing.T, w *world) {
+	must(t, os.WriteFile(rules, []byte("anonymous: { may: { hold: '' }, at_most: { "+quota+" } }"), 0o600))
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		for {
-			s, err := w.client("operator").Status(t.Context(), "")
+			s, err := env.newClient("operator").Status(t.Context(), "")
 			must(t, err)
 			if s.ClusterVersion >= locktable.VersionAccounts {
 				break
 			}
 			time.Sleep(time.Second)
 		}
-		f(t, w)
+		f(t, env)
 	}, func(_ int, c *lockd.Config) { c.AccessFile = rules })
 }
 
-// TestSessionQuota: a program that takes the place of one that has died waits until the session of that one is over.
+// TestSessionQuota checks that a client that replaces a crashed one waits until the old session has
+// expired.
 func TestSessionQuota(t *testing.T) {
-	limited(t, "sessions: 1", func(t *testing.T, w *world) {
-		mustLock(t, w.client("a"), "a")
-		w.cut("a")
-		b := w.client("b")
+	withQuota(t, "sessions: 1", func(t *testing.T, env *testEnv) {
+		mustLock(t, env.newClient("a"), "a")
+		env.partition("a")
+		b := env.newClient("b")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := b.Lock(ctx, "b"); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "anonymous has") {
-			t.Errorf("a lock beyond the quota: %v", err)
+		if _, err := b.Lock(
+			ctx,
+			"b",
+		); !errors.Is(err, context.DeadlineExceeded) ||
+			!strings.Contains(err.Error(), "anonymous has") {
+			t.Errorf("Lock over the session quota: got %v, want DeadlineExceeded with the quota message", err)
 		}
 		l := mustLock(t, b, "b")
 		must(t, l.Unlock(t.Context()))
 	})
 }
 
-// TestHoldQuota: what is beyond it is refused, and the session goes on.
+// TestHoldQuota checks that requests over the quota are rejected and the session stays usable.
 func TestHoldQuota(t *testing.T) {
-	limited(t, "holds: 1", func(t *testing.T, w *world) {
-		c := w.client("a")
+	withQuota(t, "holds: 1", func(t *testing.T, env *testEnv) {
+		c := env.newClient("a")
 		l := mustLock(t, c, "a")
-		for range 2000 { // more than the window of a session
+		for range 2000 { // more than fit in the session's request window
 			if _, err := c.Lock(t.Context(), "b"); !errors.Is(err, client.ErrForbidden) {
-				t.Fatalf("a lock beyond the quota: %v", err)
+				t.Fatalf("Lock over the hold quota: got %v, want ErrForbidden", err)
 			}
 		}
 		must(t, l.Unlock(t.Context()))
@@ -65,15 +70,15 @@ func TestHoldQuota(t *testing.T) {
 	})
 }
 
-// TestRequestQuota: who asks for more in a second waits, and gets it.
+// TestRequestQuota checks that requests over the rate limit are delayed rather than rejected.
 func TestRequestQuota(t *testing.T) {
-	limited(t, "requests_per_second: 10", func(t *testing.T, w *world) {
-		c, began := w.client("a"), time.Now()
+	withQuota(t, "requests_per_second: 10", func(t *testing.T, env *testEnv) {
+		c, start := env.newClient("a"), time.Now()
 		for range 50 {
 			must(t, mustLock(t, c, "a").Unlock(t.Context()))
 		}
-		if took := time.Since(began); took < 8*time.Second || took > 15*time.Second {
-			t.Errorf("100 requests took %v", took)
+		if elapsed := time.Since(start); elapsed < 8*time.Second || elapsed > 15*time.Second {
+			t.Errorf("100 requests took %v, want 8s to 15s", elapsed)
 		}
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// The names of reads in errors.
+// Read operation names for Error.Op.
 const (
 	opCheck    = "check tokens"
 	opGet      = "get"
@@ -22,19 +22,19 @@ const (
 	opNodes    = "get nodes"
 )
 
-// page is how many entries of a list are asked for at once.
-const page = wire.MostMax
+// pageSize is the number of entries requested per page of a list.
+const pageSize = wire.MostMax
 
-func readingOf(opts []ReadOption) reading {
-	r := reading{most: 100}
+func newReadOptions(opts []ReadOption) readOptions {
+	r := readOptions{limit: 100}
 	for _, o := range opts {
 		o(&r)
 	}
-	r.most = min(max(r.most, 0), wire.MostMax)
+	r.limit = min(max(r.limit, 0), wire.MostMax)
 	return r
 }
 
-// CheckToken asks the cluster what a token is worth, at this moment.
+// CheckToken reports whether token currently holds the named lock. The read is linearizable.
 func (c *Client) CheckToken(ctx context.Context, name string, token uint64) (Check, error) {
 	checks, err := c.CheckTokens(ctx, []NamedToken{{Name: name, Token: token}})
 	if err != nil {
@@ -43,60 +43,70 @@ func (c *Client) CheckToken(ctx context.Context, name string, token uint64) (Che
 	return checks[0], nil
 }
 
-// CheckTokens asks for up to 1000 tokens, all at one moment.
+// CheckTokens is like [Client.CheckToken] but checks up to 1000 tokens atomically. The results are
+// in the same order as tokens.
 func (c *Client) CheckTokens(ctx context.Context, tokens []NamedToken) ([]Check, error) {
-	asked := make([]wire.Token, len(tokens))
+	batch := make([]wire.Token, len(tokens))
 	for i, t := range tokens {
-		asked[i] = wire.Token(t)
+		batch[i] = wire.Token(t)
 	}
 	name := ""
 	if len(tokens) == 1 {
 		name = tokens[0].Name
 	}
-	trace := traceOf(ctx)
-	m, err := c.ask(ctx, &query{op: opCheck, name: name, request: func(id uint64) wire.Message {
-		return &wire.CheckTokens{ID: id, Trace: trace, Tokens: asked}
+	trace := encodeTrace(ctx)
+	m, err := c.invoke(ctx, &rpc{op: opCheck, name: name, request: func(id uint64) wire.Message {
+		return &wire.CheckTokens{ID: id, Trace: trace, Tokens: batch}
 	}})
 	if err != nil {
 		return nil, err
 	}
 	r, ok := m.(*wire.TokensReply)
 	if !ok || len(r.Checks) != len(tokens) {
-		return nil, unexpected(m, opCheck, name)
+		return nil, unexpectedResponse(m, opCheck, name)
 	}
 	checks := make([]Check, len(tokens))
-	for i, k := range r.Checks {
-		checks[i] = Check(k)
+	for i, check := range r.Checks {
+		checks[i] = Check(check)
 	}
 	return checks, nil
 }
 
-// ValidTokens returns those of the tokens of a lock that living holders have. It is what a guard.Holders asks.
+// ValidTokens returns the subset of tokens that currently hold the named lock. It can be used as
+// the Valid function of a guard.Holders.
 func (c *Client) ValidTokens(ctx context.Context, name string, tokens []uint64) ([]uint64, error) {
 	var valid []uint64
-	for part := range slices.Chunk(tokens, wire.TokensMax) {
-		asked := make([]NamedToken, len(part))
-		for i, token := range part {
-			asked[i] = NamedToken{Name: name, Token: token}
+	for chunk := range slices.Chunk(tokens, wire.TokensMax) {
+		batch := make([]NamedToken, len(chunk))
+		for i, token := range chunk {
+			batch[i] = NamedToken{Name: name, Token: token}
 		}
-		checks, err := c.CheckTokens(ctx, asked)
+		checks, err := c.CheckTokens(ctx, batch)
 		if err != nil {
 			return nil, err
 		}
-		for i, k := range checks {
-			if k.Validity == TokenValid {
-				valid = append(valid, part[i])
+		for i, check := range checks {
+			if check.Validity == TokenValid {
+				valid = append(valid, chunk[i])
 			}
 		}
 	}
 	return valid, nil
 }
 
-// Get returns a lock. ErrNotFound: nobody holds it or waits for it.
+// Get returns the state of the named lock. It returns [ErrNotFound] if the lock has no holders or
+// waiters.
 func (c *Client) Get(ctx context.Context, name string, opts ...ReadOption) (LockInfo, error) {
-	o, trace := readingOf(opts), traceOf(ctx)
-	m, err := c.ask(ctx, &query{op: opGet, name: name, request: func(id uint64) wire.Message {
-		return &wire.Get{ID: id, Trace: trace, Stale: o.stale, Name: name, Most: uint64(o.most), Lease: wire.ID(o.lease)}
+	o, trace := newReadOptions(opts), encodeTrace(ctx)
+	m, err := c.invoke(ctx, &rpc{op: opGet, name: name, request: func(id uint64) wire.Message {
+		return &wire.Get{
+			ID:    id,
+			Trace: trace,
+			Stale: o.stale,
+			Name:  name,
+			Most:  uint64(o.limit),
+			Lease: wire.ID(o.lease),
+		}
 	}})
 	if err != nil {
 		return LockInfo{}, err
@@ -104,30 +114,31 @@ func (c *Client) Get(ctx context.Context, name string, opts ...ReadOption) (Lock
 	r, ok := m.(*wire.LockReply)
 	switch {
 	case !ok:
-		return LockInfo{}, unexpected(m, opGet, name)
+		return LockInfo{}, unexpectedResponse(m, opGet, name)
 	case !r.Found:
 		return LockInfo{}, &Error{Op: opGet, Name: name, Known: true, Err: ErrNotFound}
 	}
-	return lockInfo(r), nil
+	return newLockInfo(r), nil
 }
 
-// List yields the locks whose names begin with prefix, in the order of their names. An error ends it.
+// List returns an iterator over the locks whose names start with prefix, sorted by name. The
+// iteration stops after the first error.
 func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) iter.Seq2[Summary, error] {
-	o, trace := readingOf(opts), traceOf(ctx)
+	o, trace := newReadOptions(opts), encodeTrace(ctx)
 	return func(yield func(Summary, error) bool) {
 		after := o.afterName
 		for {
-			m, err := c.ask(ctx, &query{op: opList, name: prefix, request: func(id uint64) wire.Message {
+			m, err := c.invoke(ctx, &rpc{op: opList, name: prefix, request: func(id uint64) wire.Message {
 				return &wire.List{
-					ID: id, Trace: trace, Stale: o.stale, Prefix: prefix, After: after, Most: page,
-					Select: o.selects, Host: o.host, Holder: o.holder, HeldFor: o.heldFor,
+					ID: id, Trace: trace, Stale: o.stale, Prefix: prefix, After: after, Most: pageSize,
+					Select: o.filtered, Host: o.host, Holder: o.holder, HeldFor: o.heldFor,
 				}
 			}})
 			r, ok := m.(*wire.ListReply)
 			if err == nil && !ok {
-				err = unexpected(m, opList, prefix)
+				err = unexpectedResponse(m, opList, prefix)
 			}
-			if err == nil && o.selects && !r.Selected { // it has told all locks
+			if err == nil && o.filtered && !r.Selected { // an older node ignored the filters
 				err = &Error{Code: uint16(wire.Unsupported), Op: opList, Name: prefix, Known: true, Err: ErrUnsupported}
 			}
 			if err != nil {
@@ -135,9 +146,15 @@ func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) it
 				return
 			}
 			for _, l := range r.Locks {
-				s := Summary{Name: l.Name, Slots: int(l.Limit), Held: int(l.Held), Waiting: int(l.Queue), Newest: l.Newest}
-				if o.selects {
-					s.Holder, s.HeldFor = person(l.Metadata), l.HeldFor
+				s := Summary{
+					Name:    l.Name,
+					Slots:   int(l.Limit),
+					Held:    int(l.Held),
+					Waiting: int(l.Queue),
+					Newest:  l.Newest,
+				}
+				if o.filtered {
+					s.Holder, s.HeldFor = decodePerson(l.Metadata), l.HeldFor
 				}
 				if !yield(s, nil) {
 					return
@@ -152,25 +169,26 @@ func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) it
 	}
 }
 
-// Sessions yields the living sessions, oldest first. An error ends it.
+// Sessions returns an iterator over the open sessions, oldest first. The iteration stops after the
+// first error.
 func (c *Client) Sessions(ctx context.Context, opts ...ReadOption) iter.Seq2[SessionInfo, error] {
-	o, trace := readingOf(opts), traceOf(ctx)
+	o, trace := newReadOptions(opts), encodeTrace(ctx)
 	return func(yield func(SessionInfo, error) bool) {
 		after := o.afterIndex
 		for {
-			m, err := c.ask(ctx, &query{op: opSessions, request: func(id uint64) wire.Message {
-				return &wire.ListSessions{ID: id, Trace: trace, Stale: o.stale, After: after, Most: page}
+			m, err := c.invoke(ctx, &rpc{op: opSessions, request: func(id uint64) wire.Message {
+				return &wire.ListSessions{ID: id, Trace: trace, Stale: o.stale, After: after, Most: pageSize}
 			}})
 			r, ok := m.(*wire.SessionReply)
 			if err == nil && !ok {
-				err = unexpected(m, opSessions, "")
+				err = unexpectedResponse(m, opSessions, "")
 			}
 			if err != nil {
 				yield(SessionInfo{}, err)
 				return
 			}
 			for i := range r.Sessions {
-				if !yield(sessionInfo(&r.Sessions[i]), nil) {
+				if !yield(newSessionInfo(&r.Sessions[i]), nil) {
 					return
 				}
 				after = r.Sessions[i].Life.Index
@@ -182,12 +200,13 @@ func (c *Client) Sessions(ctx context.Context, opts ...ReadOption) iter.Seq2[Ses
 	}
 }
 
-// SessionInfo returns a session. ErrNotFound: there is none (any more).
+// SessionInfo returns the session with the given ID. It returns [ErrNotFound] if the session does
+// not exist or has ended.
 func (c *Client) SessionInfo(ctx context.Context, id SessionID, opts ...ReadOption) (SessionInfo, error) {
-	o, trace := readingOf(opts), traceOf(ctx)
+	o, trace := newReadOptions(opts), encodeTrace(ctx)
 	index, public := wire.ID(id).PublicIndex()
-	m, err := c.ask(ctx, &query{op: opSession, name: id.String(), request: func(request uint64) wire.Message {
-		if public { // nodes of older builds know no public ids
+	m, err := c.invoke(ctx, &rpc{op: opSession, name: id.String(), request: func(request uint64) wire.Message {
+		if public { // older nodes cannot look up a public ID
 			return &wire.ListSessions{ID: request, Trace: trace, Stale: o.stale, After: index - 1, Most: 1}
 		}
 		return &wire.GetSession{ID: request, Trace: trace, Stale: o.stale, Life: wire.Life{ID: wire.ID(id)}}
@@ -198,40 +217,52 @@ func (c *Client) SessionInfo(ctx context.Context, id SessionID, opts ...ReadOpti
 	r, ok := m.(*wire.SessionReply)
 	switch {
 	case !ok:
-		return SessionInfo{}, unexpected(m, opSession, id.String())
+		return SessionInfo{}, unexpectedResponse(m, opSession, id.String())
 	case len(r.Sessions) == 0 || public && SessionID(r.Sessions[0].Life.Public()) != id:
 		return SessionInfo{}, &Error{Op: opSession, Name: id.String(), Known: true, Err: ErrNotFound}
 	}
-	return sessionInfo(&r.Sessions[0]), nil
+	return newSessionInfo(&r.Sessions[0]), nil
 }
 
-// Status returns the status of the node at an endpoint, host:port, in one attempt. An empty
-// endpoint selects any node.
+// Status returns the status of the node at endpoint (host:port), without retrying. If endpoint is
+// empty, it returns the status of any reachable node.
 func (c *Client) Status(ctx context.Context, endpoint string) (Status, error) {
-	trace := traceOf(ctx)
+	trace := encodeTrace(ctx)
 	request := func(id uint64) wire.Message { return &wire.Status{ID: id, Trace: trace} }
 	var m wire.Message
 	var err error
 	if endpoint == "" {
-		m, err = c.ask(ctx, &query{op: opStatus, request: request})
+		m, err = c.invoke(ctx, &rpc{op: opStatus, request: request})
 	} else {
-		m, err = c.askNode(ctx, opStatus, endpoint, request)
+		m, err = c.invokeNode(ctx, opStatus, endpoint, request)
 	}
 	if err != nil {
 		return Status{}, err
 	}
 	r, ok := m.(*wire.StatusReply)
 	if !ok {
-		return Status{}, unexpected(m, opStatus, endpoint)
+		return Status{}, unexpectedResponse(m, opStatus, endpoint)
 	}
 	s := Status{
-		Node: r.Node, Agent: r.Agent, Leader: r.Leader, Term: r.Term, Commit: r.Commit, Applied: r.Index, Locks: r.Locks,
-		Sessions: r.Sessions, Clock: r.Clock, ClusterVersion: r.ClusterVersion, HeldBackBy: strings.Join(r.HeldBackBy, "; "),
-		Usage: usageOf(r), HTTP: r.HTTP, GrantsIn: r.GrantsIn, Removed: r.Removed,
+		Node:           r.Node,
+		Agent:          r.Agent,
+		Leader:         r.Leader,
+		Term:           r.Term,
+		Commit:         r.Commit,
+		Applied:        r.Index,
+		Locks:          r.Locks,
+		Sessions:       r.Sessions,
+		Clock:          r.Clock,
+		ClusterVersion: r.ClusterVersion,
+		HeldBackBy:     strings.Join(r.HeldBackBy, "; "),
+		Usage:          newUsage(r),
+		HTTP:           r.HTTP,
+		GrantsIn:       r.GrantsIn,
+		Removed:        r.Removed,
 	}
 	cluster, incarnation := c.dir.identity()
 	s.Cluster, s.Incarnation = hexID(cluster), hexID(incarnation)
-	nodes, _ := c.dir.list()
+	nodes, _ := c.dir.members()
 	if i := slices.IndexFunc(nodes, func(n wire.Node) bool { return n.ID == r.Node }); i >= 0 {
 		s.Name = nodes[i].Name
 	}
@@ -246,59 +277,64 @@ func hexID(id wire.ID) string {
 	return hex.EncodeToString(id[:])
 }
 
-// askNode asks one node, over a connection of its own.
-func (c *Client) askNode(ctx context.Context, op, endpoint string, request func(id uint64) wire.Message) (wire.Message, error) {
-	ctx, cancel := c.bound(ctx)
+// invokeNode sends one request to a specific node over a dedicated connection.
+func (c *Client) invokeNode(
+	ctx context.Context,
+	op, endpoint string,
+	request func(id uint64) wire.Message,
+) (wire.Message, error) {
+	ctx, cancel := c.cancelOnClose(ctx)
 	defer cancel()
-	ctx, done := context.WithTimeoutCause(ctx, c.cfg.RequestTimeout, errSilent)
-	defer done()
-	l, err := c.dir.open(visiting(ctx), endpoint, false, nil)
+	ctx, cancelTimeout := context.WithTimeoutCause(ctx, c.cfg.RequestTimeout, errTimeout)
+	defer cancelTimeout()
+	l, err := c.dir.open(withSessionless(ctx), endpoint, false, nil)
 	if err != nil {
-		return nil, asUnavailable(err).of(op, endpoint)
+		return nil, asUnavailable(err).withOp(op, endpoint)
 	}
-	ex := newExchange(l)
-	ended := make(chan struct{})
-	if !c.start(func(context.Context) { defer close(ended); ex.serve(ctx, c) }) {
+	rc := newRPCConn(l)
+	served := make(chan struct{})
+	if !c.spawn(func(context.Context) { defer close(served); rc.serve(ctx, c) }) {
 		l.close()
-		return nil, (&Error{Known: true, Err: ErrClosed}).of(op, endpoint)
+		return nil, (&Error{Known: true, Err: ErrClosed}).withOp(op, endpoint)
 	}
-	m, _, err := ex.ask(ctx, request)
+	m, _, err := rc.roundTrip(ctx, request)
 	cancel()
-	<-ended
+	<-served
 	if err != nil {
-		return nil, asUnavailable(err).of(op, endpoint)
+		return nil, asUnavailable(err).withOp(op, endpoint)
 	}
 	if f, ok := m.(*wire.Failure); ok {
-		return nil, failure(f, endpoint).of(op, endpoint)
+		return nil, failureError(f, endpoint).withOp(op, endpoint)
 	}
 	return m, nil
 }
 
-// asUnavailable returns what a node said, or that none did.
+// asUnavailable returns the *Error in err's chain. If there is none, it wraps err in
+// ErrUnavailable.
 func asUnavailable(err error) *Error {
 	e := asError(err)
-	if e.Err == err { //nolint:errorlint // the question is whether asError made it
+	if e.Err == err { //nolint:errorlint // tests whether asError created e
 		e.Err = fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	return e
 }
 
-// Nodes returns the nodes of the cluster as one of them knows them.
+// Nodes returns the members of the cluster, as reported by the connected node.
 func (c *Client) Nodes(ctx context.Context) ([]Node, error) {
-	m, err := c.ask(ctx, &query{op: opNodes, request: func(id uint64) wire.Message { return &wire.Status{ID: id} }})
+	m, err := c.invoke(ctx, &rpc{op: opNodes, request: func(id uint64) wire.Message { return &wire.Status{ID: id} }})
 	if err != nil {
 		return nil, err
 	}
 	r, ok := m.(*wire.StatusReply)
 	if !ok {
-		return nil, unexpected(m, opNodes, "")
+		return nil, unexpectedResponse(m, opNodes, "")
 	}
-	known, leader := c.dir.list()
+	members, leader := c.dir.members()
 	if r.Leader != 0 {
 		leader = r.Leader
 	}
-	nodes := make([]Node, len(known))
-	for i, n := range known {
+	nodes := make([]Node, len(members))
+	for i, n := range members {
 		nodes[i] = Node{ID: n.ID, Name: n.Name, Address: n.Address, Voter: n.Voter, Leader: n.ID == leader}
 	}
 	return nodes, nil

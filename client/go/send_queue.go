@@ -11,26 +11,29 @@ import (
 )
 
 const (
-	// outboxMax is how many bytes may wait for a socket that is not ready. A node that takes no more is given up. What is said at once to
-	// one that has just been reached, all that it has not answered, may be more: else it could never be reached again.
-	sendQueueMax = 4 << 20
+	// maxQueuedBytes is the maximum backlog for a socket that is not writable. A connection that
+	// exceeds it is closed. The limit does not apply to the first burst on an idle socket. After a
+	// reconnect that burst contains all pending requests, and rejecting it would prevent the
+	// session from ever recovering.
+	maxQueuedBytes = 4 << 20
 
-	// outboxKept is how large a buffer is kept for the next frames.
-	outboxKept = 64 << 10
+	// maxSpareBytes is the capacity of the largest buffer that is kept for reuse.
+	maxSpareBytes = 64 << 10
 
-	// writePatience is how long a socket may take no byte.
-	writePatience = 10 * time.Second
+	// writeTimeout is the timeout for one blocking write.
+	writeTimeout = 10 * time.Second
 )
 
-var errFull = errors.New("the node does not read: too much is waiting to be sent to it")
+var errQueueFull = errors.New("send queue is full: the node is not reading")
 
-// directWriter is a connection that can take what it has room for without waiting, be it nothing.
+// A directWriter writes as many bytes as possible without blocking, which may be none.
 type directWriter interface {
 	TryWrite(b []byte) (n int, err error)
 }
 
-// directOf returns how to write to a connection without waiting, nil if there is no way to.
-func directOf(conn net.Conn) directWriter {
+// newDirectWriter returns a directWriter for conn, or nil if conn does not support non-blocking
+// writes.
+func newDirectWriter(conn net.Conn) directWriter {
 	if w := socket.NewWriter(conn); w != nil {
 		return w
 	}
@@ -38,27 +41,29 @@ func directOf(conn net.Conn) directWriter {
 	return w
 }
 
-// sendQueue holds the frames that a connection is to send, so that who sends never waits for the network. KeepAlives go first.
+// A sendQueue buffers outgoing frames so that senders never block on the network. Keepalives are
+// sent before other frames.
 type sendQueue struct {
-	wake  chan struct{} // for the writer; one slot
-	quick directWriter  // nil: only the writer writes
+	wake   chan struct{} // wakes the writer goroutine; buffer of one
+	direct directWriter  // if nil, only the writer goroutine writes
 
-	mu             sync.Mutex // guards all below
+	mu             sync.Mutex // guards the fields below
 	urgent, normal []byte
-	rest           []byte // of what was taken; goes before all others
-	spare          []byte // room for the next frames
-	writing        bool   // somebody writes, and will take what is put meanwhile
-	err            error  // nothing can be written any more
+	partial        []byte // remainder of a partial write; sent first
+	spare          []byte // buffer for reuse
+	writing        bool   // a write is in progress, and its goroutine will also send new frames
+	err            error  // first write error
 }
 
 func newSendQueue() *sendQueue { return &sendQueue{wake: make(chan struct{}, 1)} }
 
-// put takes a message, for flush to send. A *wire.FormatError says that it breaks a limit, errFull that too much is waiting.
+// put encodes m and queues it for the next flush. It returns a *wire.FormatError if m exceeds a
+// protocol limit, and errQueueFull if the backlog is too large.
 func (q *sendQueue) put(m wire.Message) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if (q.writing || len(q.rest) > 0) && len(q.urgent)+len(q.normal)+len(q.rest) > sendQueueMax {
-		return errFull
+	if (q.writing || len(q.partial) > 0) && len(q.urgent)+len(q.normal)+len(q.partial) > maxQueuedBytes {
+		return errQueueFull
 	}
 	queue := &q.normal
 	if m.Type() == wire.TypeKeepAlive {
@@ -75,20 +80,21 @@ func (q *sendQueue) put(m wire.Message) error {
 	return nil
 }
 
-// flush sends what was put, as far as that needs no waiting; the rest is the writer's. In a crowd all of it is: he gathers what the
-// others are about to put.
-func (q *sendQueue) flush(crowd bool) {
-	const turns = 3 // then others keep this one from its own affairs
-	for range turns {
-		if q.quick == nil || crowd {
+// flush writes as many queued frames as possible without blocking, and leaves the rest to the
+// writer goroutine. If batch is true, it leaves all frames to the writer goroutine, which coalesces
+// them with the frames of concurrent callers.
+func (q *sendQueue) flush(batch bool) {
+	const maxWrites = 3 // limits the time spent on other callers' frames
+	for range maxWrites {
+		if q.direct == nil || batch {
 			break
 		}
-		b := q.take()
+		b := q.beginWrite()
 		if b == nil {
 			return
 		}
-		n, err := q.quick.TryWrite(b)
-		if q.wrote(b, n, err); n < len(b) {
+		n, err := q.direct.TryWrite(b)
+		if q.endWrite(b, n, err); n < len(b) {
 			break
 		}
 	}
@@ -98,14 +104,15 @@ func (q *sendQueue) flush(crowd bool) {
 	}
 }
 
-// take returns what is to be written next, nil if that is nothing or somebody else's affair. wrote has to follow.
-func (q *sendQueue) take() (b []byte) {
+// beginWrite returns the next buffer to write, or nil if there is none or a write is already in
+// progress. After a non-nil result, the caller must call endWrite.
+func (q *sendQueue) beginWrite() (b []byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.writing || q.err != nil {
 		return nil
 	}
-	for _, queue := range []*[]byte{&q.rest, &q.urgent, &q.normal} {
+	for _, queue := range []*[]byte{&q.partial, &q.urgent, &q.normal} {
 		if len(*queue) > 0 {
 			b, *queue, q.writing = *queue, nil, true
 			break
@@ -114,38 +121,39 @@ func (q *sendQueue) take() (b []byte) {
 	return b
 }
 
-// wrote tells what became of what was taken: n bytes of it are sent.
-func (q *sendQueue) wrote(b []byte, n int, err error) {
+// endWrite records that n bytes of b were written.
+func (q *sendQueue) endWrite(b []byte, n int, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.writing, q.err = false, err
 	if n < len(b) {
-		q.rest = b[n:]
-	} else if cap(b) <= outboxKept {
+		q.partial = b[n:]
+	} else if cap(b) <= maxSpareBytes {
 		q.spare = b[:0]
 	}
 }
 
-// write sends what is left to it, until an error, also one of flush, or until done is closed.
-func (q *sendQueue) write(conn net.Conn, done <-chan struct{}) error {
+// writeLoop is the writer goroutine. It sends queued frames until done is closed or a write fails,
+// including a write by flush.
+func (q *sendQueue) writeLoop(conn net.Conn, done <-chan struct{}) error {
 	for {
 		select {
 		case <-done:
 			return net.ErrClosed
 		case <-q.wake:
 		}
-		for b := q.take(); b != nil; b = q.take() {
-			q.wrote(b, len(b), q.send(conn, b))
+		for b := q.beginWrite(); b != nil; b = q.beginWrite() {
+			q.endWrite(b, len(b), q.send(conn, b))
 		}
-		if err := q.failed(); err != nil {
+		if err := q.writeErr(); err != nil {
 			return err
 		}
 	}
 }
 
-// send waits until all is written, and leaves the connection without a deadline.
+// send writes b with a timeout and then clears the write deadline.
 func (q *sendQueue) send(conn net.Conn, b []byte) error {
-	if err := conn.SetWriteDeadline(time.Now().Add(writePatience)); err != nil {
+	if err := conn.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return err
 	}
 	if _, err := conn.Write(b); err != nil {
@@ -154,7 +162,7 @@ func (q *sendQueue) send(conn net.Conn, b []byte) error {
 	return conn.SetWriteDeadline(time.Time{})
 }
 
-func (q *sendQueue) failed() error {
+func (q *sendQueue) writeErr() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.err

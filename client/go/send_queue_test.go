@@ -11,25 +11,26 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// narrow is a connection with little room, that calls during in the midst of a write.
-type narrow struct {
+// A limitedConn accepts a limited number of bytes without blocking. It calls onWrite once, during
+// the next write.
+type limitedConn struct {
 	net.Conn
-	room   int
-	during func()
-	sent   bytes.Buffer
+	capacity int
+	onWrite  func()
+	sent     bytes.Buffer
 }
 
-func (c *narrow) TryWrite(b []byte) (int, error) {
-	if f := c.during; f != nil {
-		c.during = nil
+func (c *limitedConn) TryWrite(b []byte) (int, error) {
+	if f := c.onWrite; f != nil {
+		c.onWrite = nil
 		f()
 	}
-	n := min(len(b), c.room)
-	c.room -= n
+	n := min(len(b), c.capacity)
+	c.capacity -= n
 	return c.sent.Write(b[:n])
 }
 
-func status(t *testing.T, id uint64) (wire.Message, []byte) {
+func statusFrame(t *testing.T, id uint64) (wire.Message, []byte) {
 	t.Helper()
 	m := &wire.Status{ID: id}
 	b, err := wire.Append(nil, m)
@@ -39,63 +40,65 @@ func status(t *testing.T, id uint64) (wire.Message, []byte) {
 	return m, b
 }
 
-// TestOutboxPrompt sends what is put without the writer: also what is put while somebody writes.
-func TestOutboxPrompt(t *testing.T) {
-	o, conn := newSendQueue(), &narrow{room: 1 << 20}
-	o.quick = conn
-	first, a := status(t, 1)
-	second, b := status(t, 2)
-	conn.during = func() {
-		if err := o.put(second); err != nil {
+// TestSendQueueWritesDirectly checks that flush sends frames without the writer goroutine,
+// including frames that are queued during a write.
+func TestSendQueueWritesDirectly(t *testing.T) {
+	q, conn := newSendQueue(), &limitedConn{capacity: 1 << 20}
+	q.direct = conn
+	first, firstFrame := statusFrame(t, 1)
+	second, secondFrame := statusFrame(t, 2)
+	conn.onWrite = func() {
+		if err := q.put(second); err != nil {
 			t.Error(err)
 		}
-		o.flush(false) // leaves it to who writes
+		q.flush(false) // the write in progress sends this frame
 		if conn.sent.Len() > 0 {
-			t.Errorf("sent %x within another write", conn.sent.Bytes())
+			t.Errorf("sent %x during another write, want nothing", conn.sent.Bytes())
 		}
 	}
-	if err := o.put(first); err != nil {
+	if err := q.put(first); err != nil {
 		t.Fatal(err)
 	}
-	o.flush(false)
-	if want := append(a, b...); !bytes.Equal(conn.sent.Bytes(), want) {
-		t.Errorf("sent %x, not %x", conn.sent.Bytes(), want)
+	q.flush(false)
+	if want := append(firstFrame, secondFrame...); !bytes.Equal(conn.sent.Bytes(), want) {
+		t.Errorf("sent %x, want %x", conn.sent.Bytes(), want)
 	}
-	if len(o.wake) > 0 {
-		t.Error("the writer was woken, for nothing")
+	if len(q.wake) > 0 {
+		t.Error("the writer goroutine was woken unnecessarily")
 	}
 }
 
-// TestOutboxWithoutRoom leaves to the writer what the connection has no room for: the rest of a frame goes before all others.
-func TestOutboxWithoutRoom(t *testing.T) {
+// TestSendQueuePartialWrite checks that the writer goroutine sends the remainder of a partially
+// written frame before any other frame.
+func TestSendQueuePartialWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		near, far := net.Pipe()
-		o, conn := newSendQueue(), &narrow{room: 3}
-		o.quick = conn
+		local, remote := net.Pipe()
+		q, conn := newSendQueue(), &limitedConn{capacity: 3}
+		q.direct = conn
 		done := make(chan struct{})
-		var all sync.WaitGroup
-		first, a := status(t, 1)
-		if err := o.put(first); err != nil {
+		var wg sync.WaitGroup
+		first, firstFrame := statusFrame(t, 1)
+		if err := q.put(first); err != nil {
 			t.Fatal(err)
 		}
-		o.flush(false)
+		q.flush(false)
 		urgent := &wire.KeepAlive{Number: 7}
-		if err := o.put(urgent); err != nil {
+		if err := q.put(urgent); err != nil {
 			t.Fatal(err)
 		}
-		o.flush(false)
-		all.Go(func() { _ = o.write(near, done) })
-		got := wire.NewReader(io.MultiReader(bytes.NewReader(conn.sent.Bytes()), far), wire.FrameMax)
+		q.flush(false)
+		wg.Go(func() { _ = q.writeLoop(local, done) })
+		reader := wire.NewReader(io.MultiReader(bytes.NewReader(conn.sent.Bytes()), remote), wire.FrameMax)
 		for _, want := range []wire.Type{wire.TypeStatus, wire.TypeKeepAlive} {
-			m, err := got.Read()
+			m, err := reader.Read()
 			if err != nil || m.Type() != want {
-				t.Errorf("read %v, %v, not %v", m, err, want)
+				t.Errorf("Read = %v, %v, want type %v", m, err, want)
 			}
 		}
-		if n := conn.sent.Len(); n != 3 || len(a) <= 3 {
-			t.Errorf("%d bytes went without the writer", n)
+		if n := conn.sent.Len(); n != 3 || len(firstFrame) <= 3 {
+			t.Errorf("wrote %d bytes directly, want 3 bytes of a longer frame", n)
 		}
 		close(done)
-		all.Wait()
+		wg.Wait()
 	})
 }

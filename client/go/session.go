@@ -14,81 +14,128 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// SessionID names one life of a session, to everybody. Nobody can do anything to the session by it.
+// A SessionID is the public ID of a session. It is not a secret and does not authorize any
+// operation. A [Session] gets a new ID each time it reopens after being lost.
 type SessionID [16]byte
 
-// String returns the id in hexadecimal.
+// String returns the ID in hexadecimal.
 func (id SessionID) String() string { return hex.EncodeToString(id[:]) }
 
-// SessionConfig says what session NewSession opens. Zero fields are taken from the Config of the client.
+// SessionConfig configures [Client.NewSession]. Zero fields default to the values in the client's
+// [Config].
 type SessionConfig struct {
 	TTL      time.Duration // see Config.TTL
 	Grace    time.Duration // see Config.Grace
 	Identity string        // see Config.Identity
 }
 
-// span is for how long the cluster keeps the session after a sign of life, whatever happens to its connection.
-func (c *SessionConfig) span() time.Duration { return min(c.TTL, cmp.Or(c.Grace, c.TTL)) }
+// minLifetime returns how long the cluster keeps the session after a keepalive, even if the
+// connection breaks.
+func (c *SessionConfig) minLifetime() time.Duration { return min(c.TTL, cmp.Or(c.Grace, c.TTL)) }
 
-func (c *SessionConfig) validate(where string) error {
+func (c *SessionConfig) validate(typeName string) error {
 	var errs []error
 	ttl := cmp.Or(c.TTL, DefaultTTL)
 	if ttl < clientcore.MinTTL || ttl > clientcore.MaxTTL {
-		errs = append(errs, fmt.Errorf("client: %s.TTL %v is not within %v to %v", where, ttl, clientcore.MinTTL, clientcore.MaxTTL))
+		errs = append(
+			errs,
+			fmt.Errorf(
+				"client: %s.TTL %v is not between %v and %v",
+				typeName,
+				ttl,
+				clientcore.MinTTL,
+				clientcore.MaxTTL,
+			),
+		)
 	}
 	if c.Grace != 0 && (c.Grace < clientcore.MinTTL || c.Grace > ttl) {
-		errs = append(errs, fmt.Errorf("client: %s.Grace %v is neither 0 nor within %v to the TTL, %v", where, c.Grace, clientcore.MinTTL, ttl))
+		errs = append(
+			errs,
+			fmt.Errorf(
+				"client: %s.Grace %v must be 0 or between %v and the TTL (%v)",
+				typeName,
+				c.Grace,
+				clientcore.MinTTL,
+				ttl,
+			),
+		)
 	}
-	if len(c.Identity) > identityMax {
-		errs = append(errs, fmt.Errorf("client: %s.Identity has %d bytes, more than %d", where, len(c.Identity), identityMax))
+	if len(c.Identity) > maxIdentityLen {
+		errs = append(
+			errs,
+			fmt.Errorf(
+				"client: %s.Identity is too long (%d bytes, maximum %d)",
+				typeName,
+				len(c.Identity),
+				maxIdentityLen,
+			),
+		)
 	}
 	return errors.Join(errs...)
 }
 
-// Session keeps a client alive in the eyes of the cluster. When the cluster could not confirm it in time, everything held in it
-// is lost, and it goes on with another id; waits go on at the end of their queues. It is safe for concurrent use.
+// A Session owns a set of locks and keeps them alive by sending keepalives. Most programs need only
+// the client's default session.
+//
+// If the cluster does not confirm a keepalive in time, the session is lost along with all of its
+// locks. It then reopens automatically with a new ID, and its pending requests rejoin the end of
+// their queues.
+//
+// A Session is safe for concurrent use by multiple goroutines.
 type Session struct {
-	c      *Client
-	cfg    SessionConfig
-	driver *driver
-	ended  chan struct{}   // closed when the driver has ended
-	ctx    context.Context // of all that the driver starts
-	stop   context.CancelCauseFunc
-	owners atomic.Uint64 // the last one that was drawn
-	over   atomic.Bool   // it is refused, closing or ended: nothing begins in it any more
+	c         *Client
+	cfg       SessionConfig
+	driver    *driver
+	ended     chan struct{}   // closed when the driver has stopped
+	ctx       context.Context // parent context of the driver's goroutines
+	stop      context.CancelCauseFunc
+	lastOwner atomic.Uint64 // most recently assigned owner ID
+	unusable  atomic.Bool   // the session is rejected, closing or closed
 
 	closedAt atomic.Pointer[time.Time] // nil until the session is closed
 
-	mu     sync.Mutex // guards all below
-	life   *life      // the present one, or the one to come
-	heard  map[*listener]struct{}
-	reason error // why the driver ended
+	mu        sync.Mutex       // guards the fields below
+	instance  *sessionInstance // current instance; may not be open yet
+	listeners map[*listener]struct{}
+	reason    error // why the driver stopped
 }
 
-// life is what others than the driver see of one life of a session.
-type life struct {
+// A sessionInstance is one session in the cluster, from the request to open it until it is lost or
+// closed. A Session goes through a sequence of instances. The type holds the state that is read
+// outside the driver.
+type sessionInstance struct {
 	id     SessionID     // set before opened is closed
-	ref    wire.Life     // contains the secret ID; set with id
-	opened chan struct{} // closed when it can hold locks
-	until  atomic.Int64  // of its validity, by the clock's real time
+	ref    wire.Life     // contains the private ID; set with id
+	opened chan struct{} // closed when the cluster has opened the session
+	until  atomic.Int64  // validity deadline, in client time
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
-	lastMinHold uint64 // highest token received with a minimum hold time; guarded by the driver's mu
+	// lastMinHold is the highest token received for a request with a minimum hold time. It is
+	// guarded by the driver's mutex.
+	lastMinHold uint64
 }
 
-// SessionEventKind is what happened to a session.
+// A SessionEventKind identifies the type of a [SessionEvent].
 type SessionEventKind uint8
 
-// The kinds of session events.
+// Session event kinds.
 const (
-	SessionOpened   SessionEventKind = iota + 1 // it can hold locks
-	SessionJeopardy                             // more than half of its validity is used up without a confirmation
-	SessionSafe                                 // it was confirmed again
-	SessionLost                                 // everything held in it is lost; Err says why
+	// SessionOpened indicates that the session is open and can hold locks.
+	SessionOpened SessionEventKind = iota + 1
+
+	// SessionJeopardy indicates that more than half of the validity period has elapsed without a
+	// confirmed keepalive.
+	SessionJeopardy
+
+	// SessionSafe indicates that a keepalive was confirmed after SessionJeopardy.
+	SessionSafe
+
+	// SessionLost indicates that the session and all of its locks were lost.
+	SessionLost
 )
 
-// String returns the kind in a word.
+// String returns the name of the kind, such as "opened".
 func (k SessionEventKind) String() string {
 	switch k {
 	case SessionOpened:
@@ -104,38 +151,39 @@ func (k SessionEventKind) String() string {
 	}
 }
 
-// SessionEvent tells what happened to a session.
+// A SessionEvent reports a change in the state of a session. See [Session.Events].
 type SessionEvent struct {
 	Kind       SessionEventKind
 	ID         SessionID
 	ValidUntil time.Time
-	Err        error // of SessionLost: why
+	Err        error // the cause, for SessionLost
 }
 
-// Session returns the default session. The first call, or the first lock, opens it.
+// Session returns the default session. It is opened in the background on first use.
 func (c *Client) Session() *Session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s := c.standard; s == nil || s.over.Load() && !c.closed {
-		c.standard = c.begin(c.fill(SessionConfig{}))
+	if s := c.defaultSession; s == nil || s.unusable.Load() && !c.closed {
+		c.defaultSession = c.startSessionLocked(c.withDefaults(SessionConfig{}))
 	}
-	return c.standard
+	return c.defaultSession
 }
 
-// NewSession opens a session, and waits until it is open.
+// NewSession opens an additional session and blocks until it is open. The session stays open until
+// it or the client is closed.
 func (c *Client) NewSession(ctx context.Context, cfg SessionConfig) (*Session, error) {
-	cfg = c.fill(cfg)
+	cfg = c.withDefaults(cfg)
 	if err := cfg.validate("SessionConfig"); err != nil {
 		return nil, &Error{Op: opOpen, Known: true, Err: fmt.Errorf("%w: %w", ErrInvalid, err)}
 	}
 	c.mu.Lock()
-	s := c.begin(cfg)
+	s := c.startSessionLocked(cfg)
 	c.mu.Unlock()
-	q := newCall(opOpen, "")
-	if !s.driver.turn(func(d *driver, _ time.Duration) { d.awaitOpen(q) }) {
-		q.fail(asError(s.why()))
+	call := newCall(opOpen, "")
+	if !s.driver.step(func(d *driver, _ time.Duration) { d.awaitOpen(call) }) {
+		call.fail(asError(s.endReason()))
 	}
-	if r := s.await(ctx, q); r.err != nil {
+	if r := s.await(ctx, call); r.err != nil {
 		s.stop(ErrReleased)
 		<-s.ended
 		return nil, r.err
@@ -143,25 +191,26 @@ func (c *Client) NewSession(ctx context.Context, cfg SessionConfig) (*Session, e
 	return s, nil
 }
 
-// fill takes what is not set from the configuration of the client.
-func (c *Client) fill(cfg SessionConfig) SessionConfig {
+// withDefaults fills the zero fields of cfg from the client's configuration.
+func (c *Client) withDefaults(cfg SessionConfig) SessionConfig {
 	cfg.TTL = cmp.Or(cfg.TTL, c.cfg.TTL)
 	cfg.Grace = cmp.Or(cfg.Grace, min(c.cfg.Grace, cfg.TTL))
 	cfg.Identity = cmp.Or(cfg.Identity, c.cfg.Identity)
 	return cfg
 }
 
-// begin starts a session; mu is held. Of a closed client it returns one that has ended.
-func (c *Client) begin(cfg SessionConfig) *Session {
+// startSessionLocked creates a session and starts its driver. If the client is closed, the returned
+// session has already ended. The caller must hold c.mu.
+func (c *Client) startSessionLocked(cfg SessionConfig) *Session {
 	s := &Session{
-		c: c, cfg: cfg, ended: make(chan struct{}), heard: make(map[*listener]struct{}),
+		c: c, cfg: cfg, ended: make(chan struct{}), listeners: make(map[*listener]struct{}),
 	}
-	s.ctx, s.stop = context.WithCancelCause(c.life)
-	s.life = s.newLife()
+	s.ctx, s.stop = context.WithCancelCause(c.ctx)
+	s.instance = s.newInstance()
 	var err error
 	s.driver, err = newDriver(s)
 	if err == nil && c.closed {
-		s.driver.over, err = true, ErrClosed
+		s.driver.stopped, err = true, ErrClosed
 	}
 	if err != nil {
 		s.end(err)
@@ -172,53 +221,54 @@ func (c *Client) begin(cfg SessionConfig) *Session {
 	return s
 }
 
-// end notes why nobody owns the session any more.
+// end marks the session as permanently ended and records the reason.
 func (s *Session) end(reason error) {
-	s.over.Store(true)
+	s.unusable.Store(true)
 	s.mu.Lock()
 	s.reason = reason
-	s.life.cancel(reason)
+	s.instance.cancel(reason)
 	s.mu.Unlock()
 	close(s.ended)
 	s.stop(reason)
 }
 
-// newLife returns a life to come.
-func (s *Session) newLife() *life {
-	l := &life{opened: make(chan struct{})}
-	ctx, cancel := context.WithCancelCause(context.WithoutCancel(s.c.life))
-	l.ctx, l.cancel = &checked{Context: ctx, err: func() error {
-		if isClosed(l.opened) && int64(s.c.clock.real()) >= l.until.Load() {
-			s.driver.turn(func(d *driver, now time.Duration) { // which ends ctx
-				d.wakeUp(now)
+// newInstance returns a session instance that is not open yet.
+func (s *Session) newInstance() *sessionInstance {
+	inst := &sessionInstance{opened: make(chan struct{})}
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(s.c.ctx))
+	inst.ctx, inst.cancel = &holdContext{Context: ctx, err: func() error {
+		if isClosed(inst.opened) && int64(s.c.clock.now()) >= inst.until.Load() {
+			s.driver.step(func(d *driver, now time.Duration) { // cancels ctx
+				d.checkSuspend(now)
 				d.core.Wake(now)
 			})
 		}
 		return ctx.Err()
 	}}, cancel
-	return l
+	return inst
 }
 
-// present returns the present life, or the one to come.
-func (s *Session) present() *life {
+// currentInstance returns the current instance, which may not be open yet.
+func (s *Session) currentInstance() *sessionInstance {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.life
+	return s.instance
 }
 
-// ID returns the id of the present life, zero while it is not open.
+// ID returns the session's current public ID, or the zero ID while the session is not open.
 func (s *Session) ID() SessionID {
-	if l := s.present(); isClosed(l.opened) {
-		return l.id
+	if inst := s.currentInstance(); isClosed(inst.opened) {
+		return inst.id
 	}
 	return SessionID{}
 }
 
-// Context ends when the present life is lost or the session is closed. While it is not open, it is that of the life to come.
-func (s *Session) Context() context.Context { return s.present().ctx }
+// Context returns a context that is canceled when the session is lost or closed. After a loss, call
+// Context again to get the context of the reopened session.
+func (s *Session) Context() context.Context { return s.currentInstance().ctx }
 
-// ValidUntil returns the time until which the session's locks are held, or the zero time while the
-// session is not open. After Close, it is no later than the time of that call.
+// ValidUntil returns the time until which the session's locks are guaranteed to be held, or the
+// zero time while the session is not open. After Close, it is no later than the time of that call.
 func (s *Session) ValidUntil() time.Time {
 	until := s.confirmedUntil()
 	if closed := s.closedAt.Load(); closed != nil && closed.Before(until) {
@@ -227,20 +277,20 @@ func (s *Session) ValidUntil() time.Time {
 	return until
 }
 
-// confirmedUntil is ValidUntil without regard to Close.
+// confirmedUntil is like ValidUntil but ignores Close.
 func (s *Session) confirmedUntil() time.Time {
-	if l := s.present(); isClosed(l.opened) {
-		return s.c.clock.at(time.Duration(l.until.Load()))
+	if inst := s.currentInstance(); isClosed(inst.opened) {
+		return s.c.clock.toTime(time.Duration(inst.until.Load()))
 	}
 	return time.Time{}
 }
 
-// Close ends the session, and with it everything held in it. It returns when the cluster has confirmed that, or ctx has ended;
-// then the session ends by itself when its TTL has passed.
+// Close closes the session and releases its locks. It blocks until the cluster confirms the
+// request. If ctx is canceled first, Close returns an error and the session expires after its TTL.
 func (s *Session) Close(ctx context.Context) error {
-	over := ctx.Err() != nil
-	s.driver.turn(func(d *driver, now time.Duration) { d.close(now) })
-	ctx, cancel := s.c.outlast(ctx, over)
+	alreadyDone := ctx.Err() != nil
+	s.driver.step(func(d *driver, now time.Duration) { d.close(now) })
+	ctx, cancel := s.c.releaseContext(ctx, alreadyDone)
 	defer cancel()
 	select {
 	case <-s.ended:
@@ -252,15 +302,15 @@ func (s *Session) Close(ctx context.Context) error {
 	return &Error{Op: "close session", Err: context.Cause(ctx)}
 }
 
-// why returns why the session has ended.
-func (s *Session) why() error {
+// endReason returns the reason the session has ended.
+func (s *Session) endReason() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.reason
 }
 
-// input is something that happens to a session, in a turn of its driver.
-type input func(o *driver, now time.Duration)
+// A stepFunc is the body of one driver step. Its now argument is the monotonic time.
+type stepFunc func(d *driver, now time.Duration)
 
 func isClosed(c <-chan struct{}) bool {
 	select {

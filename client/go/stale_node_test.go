@@ -38,44 +38,44 @@ func withOtherCluster(t *testing.T, up *atomic.Bool) func(*client.Config) {
 }
 
 func TestNewClientLeavesAClusterWithoutALeader(t *testing.T) {
-	bubble(t, 5, func(t *testing.T, w *world) {
+	withCluster(t, 5, func(t *testing.T, env *testEnv) {
 		var up atomic.Bool
 		other := withOtherCluster(t, &up)
 		for i := range 3 {
-			w.Crash(i)
+			env.Crash(i)
 		}
 		time.Sleep(10 * time.Second)
-		for i, use := range []func(context.Context, *client.Client) error{
+		for i, request := range []func(context.Context, *client.Client) error{
 			func(ctx context.Context, c *client.Client) error { _, err := c.TryLock(ctx, "a"); return err },
 			func(ctx context.Context, c *client.Client) error { _, err := c.CheckToken(ctx, "a", 1); return err },
 		} {
 			up.Store(false)
-			c := w.client(fmt.Sprint("client", i), other)
-			got[client.Status](t)(c.Status(t.Context(), "")) // connects to a stale node
+			c := env.newClient(fmt.Sprint("client", i), other)
+			mustGet[client.Status](t)(c.Status(t.Context(), "")) // connects to a stale node
 			up.Store(true)
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-			must(t, use(ctx, c))
+			must(t, request(ctx, c))
 			cancel()
 		}
 	})
 }
 
 func TestClientStaysWithItsClusterDuringAnOutage(t *testing.T) {
-	for _, size := range []int{3, 5} { // one survivor, and two
+	for _, size := range []int{3, 5} { // one and two surviving nodes
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			bubble(t, size, func(t *testing.T, w *world) {
+			withCluster(t, size, func(t *testing.T, env *testEnv) {
 				var up atomic.Bool
-				c := w.client("a", withOtherCluster(t, &up))
+				c := env.newClient("a", withOtherCluster(t, &up))
 				mustLock(t, c, "a")
 				for i := range size/2 + 1 {
-					w.Crash(i)
+					env.Crash(i)
 				}
 				up.Store(true)
 				ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second)
 				defer cancel()
-				var watching sync.WaitGroup
-				defer watching.Wait()
-				watching.Go(func() {
+				var wg sync.WaitGroup
+				defer wg.Wait()
+				wg.Go(func() {
 					for event, err := range c.Watch(ctx, "b") {
 						if err != nil && ctx.Err() == nil {
 							t.Errorf("the watch ended during the outage: %+v, %v", event, err)

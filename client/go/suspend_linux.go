@@ -7,46 +7,52 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clockTolerance is by how much two clocks may differ because they are not read at once.
+// clockTolerance is the allowed difference between two clocks that are read consecutively.
 const clockTolerance = 100 * time.Microsecond
 
-// platformSuspended returns a function that tells how long the host has slept since boot.
-func platformSuspended() func() time.Duration { return (&sleepMeter{read: readClock}).slept }
+// platformSuspended returns a function that reports the total time the host has been suspended
+// since boot.
+func platformSuspended() func() time.Duration { return (&suspendMeter{read: readClock}).suspended }
 
-// sleepMeter compares CLOCK_BOOTTIME, which counts a sleep of the host, with CLOCK_MONOTONIC, which does not.
-type sleepMeter struct {
+// A suspendMeter measures suspended time by comparing CLOCK_BOOTTIME, which includes it, with
+// CLOCK_MONOTONIC, which does not.
+type suspendMeter struct {
 	read func(clock int32) time.Duration
-	last atomic.Pointer[sleepReading]
+	last atomic.Pointer[suspendReading]
 }
 
-type sleepReading struct {
-	boot  time.Duration
-	at    time.Time // read after boot
-	slept time.Duration
+type suspendReading struct {
+	boot      time.Duration
+	readAt    time.Time // taken just after boot was read
+	suspended time.Duration
 }
 
-// slept runs for every lock and unlock. It makes one system call as long as CLOCK_BOOTTIME keeps pace with Go's clock.
-func (m *sleepMeter) slept() time.Duration {
+// suspended returns the total suspended time. It runs for every lock and unlock, so it makes only
+// one system call as long as CLOCK_BOOTTIME keeps pace with Go's monotonic clock.
+func (m *suspendMeter) suspended() time.Duration {
 	if last := m.last.Load(); last != nil {
-		awake := time.Since(last.at) // first: a pause here then looks like a sleep, and never hides one
+		// Read Go's clock first. A delay between the two reads then triggers a new measurement and
+		// cannot hide a suspend.
+		awake := time.Since(last.readAt)
 		if (m.read(unix.CLOCK_BOOTTIME) - last.boot - awake).Abs() <= clockTolerance {
-			return last.slept
+			return last.suspended
 		}
 	}
 	return m.measure()
 }
 
-// measure reads CLOCK_MONOTONIC before and after, which bounds the error. It never overestimates the sleep.
-func (m *sleepMeter) measure() (slept time.Duration) {
+// measure reads CLOCK_MONOTONIC before and after CLOCK_BOOTTIME to bound the error. It never
+// overestimates the suspended time.
+func (m *suspendMeter) measure() (suspended time.Duration) {
 	for range 10 {
 		before, boot, after := m.read(unix.CLOCK_MONOTONIC), m.read(unix.CLOCK_BOOTTIME), m.read(unix.CLOCK_MONOTONIC)
-		slept = max(boot-after, 0)
+		suspended = max(boot-after, 0)
 		if after-before <= clockTolerance {
-			m.last.Store(&sleepReading{boot: boot, at: time.Now(), slept: slept})
+			m.last.Store(&suspendReading{boot: boot, readAt: time.Now(), suspended: suspended})
 			break
 		}
 	}
-	return slept
+	return suspended
 }
 
 func readClock(id int32) time.Duration {

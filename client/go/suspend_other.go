@@ -4,5 +4,6 @@ package client
 
 import "time"
 
-// platformSuspended reports no sleep, because no clock here measures it. A sleep is noticed by the cluster's time.
+// platformSuspended returns a function that always reports zero, because no clock on this platform
+// measures suspended time. The client detects a suspend from the cluster time instead.
 func platformSuspended() func() time.Duration { return func() time.Duration { return 0 } }

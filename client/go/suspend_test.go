@@ -12,77 +12,88 @@ import (
 	"github.com/lockd/lockd/client/go"
 )
 
-// TestSuspendIsSeenWithinTheMargin stops the host for longer than what it holds is valid. No timer that waits for that knows; the
-// contexts have to end within the margin that validity has for it, however short it is.
-func TestSuspendIsSeenWithinTheMargin(t *testing.T) {
+// TestSuspendIsDetectedWithinMargin suspends the host past the validity deadline. Timers do not
+// count the suspended time, but the contexts must still be canceled within the safety margin,
+// however short the TTL is.
+func TestSuspendIsDetectedWithinMargin(t *testing.T) {
 	for _, ttl := range []time.Duration{time.Second, 4 * time.Second, 30 * time.Second} {
 		t.Run(ttl.String(), func(t *testing.T) {
-			bubble(t, 1, func(t *testing.T, w *world) {
+			withCluster(t, 1, func(t *testing.T, env *testEnv) {
 				margin := min(ttl/10, time.Second)
-				var slept atomic.Int64
-				c := w.client("a", func(c *client.Config) {
-					c.TTL, c.Suspended = ttl, func() time.Duration { return time.Duration(slept.Load()) }
+				var suspended atomic.Int64
+				c := env.newClient("a", func(c *client.Config) {
+					c.TTL, c.Suspended = ttl, func() time.Duration { return time.Duration(suspended.Load()) }
 				})
 				l := mustLock(t, c, "a")
-				lease := got[*client.Lease](t)(c.AcquireLease(t.Context(), "b", ttl))
+				lease := mustGet[*client.Lease](t)(c.AcquireLease(t.Context(), "b", ttl))
 				time.Sleep(ttl / 3)
-				w.cut("a")
-				for what, ctx := range map[string]context.Context{"lock": l.Context(), "lease": lease.Context()} {
-					slept.Add(int64(ttl))
-					began := time.Now()
+				env.partition("a")
+				for name, ctx := range map[string]context.Context{"lock": l.Context(), "lease": lease.Context()} {
+					suspended.Add(int64(ttl))
+					start := time.Now()
 					<-ctx.Done()
-					if took := time.Since(began); took > margin {
-						t.Errorf("the context of the %s ends %v after the stop", what, took)
+					if elapsed := time.Since(start); elapsed > margin {
+						t.Errorf("%s context was canceled %v after the suspend, want at most %v", name, elapsed, margin)
 					}
 				}
-				w.heal("a")
+				env.heal("a")
 			})
 		})
 	}
 }
 
-// TestFirstLookAfterASleep lets the host sleep for an hour. The first line of code that then looks at a context which the client gave
-// out sees the loss, and its cause: no timer and no other goroutine has run by then.
-func TestFirstLookAfterASleep(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		var slept atomic.Int64
-		c := w.client("a", func(c *client.Config) { c.Suspended = func() time.Duration { return time.Duration(slept.Load()) } })
-		awake := w.client("b")
-		for _, first := range []struct {
-			look func(context.Context) error
-			want error
+// TestFirstCheckAfterSuspendSeesLoss suspends the host for an hour. The first check of any context
+// from the client must report the loss and its cause, before any timer or other goroutine has run.
+func TestFirstCheckAfterSuspendSeesLoss(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		var suspended atomic.Int64
+		c := env.newClient(
+			"a",
+			func(c *client.Config) { c.Suspended = func() time.Duration { return time.Duration(suspended.Load()) } },
+		)
+		awake := env.newClient("b")
+		for _, test := range []struct {
+			check func(context.Context) error
+			want  error
 		}{{context.Context.Err, context.Canceled}, {context.Cause, client.ErrLockLost}} {
-			look := func(what string, ctx context.Context) {
+			check := func(name string, ctx context.Context) {
 				t.Helper()
 				must(t, ctx.Err())
-				slept.Add(int64(time.Hour))
-				if err := first.look(ctx); !errors.Is(err, first.want) {
-					t.Errorf("%s: %v after a sleep, not %v", what, err, first.want)
+				suspended.Add(int64(time.Hour))
+				if err := test.check(ctx); !errors.Is(err, test.want) {
+					t.Errorf("%s: got %v after the suspend, want %v", name, err, test.want)
 				}
-				time.Sleep(time.Second) // everybody else notices
+				time.Sleep(time.Second) // let the background goroutines detect the suspend
 			}
-			look("Lock", mustLock(t, c, "a").Context())
-			look("Lease", got[*client.Lease](t)(c.AcquireLease(t.Context(), "lease", time.Minute)).Context())
-			look("Session", got[*client.Session](t)(c.NewSession(t.Context(), client.SessionConfig{})).Context())
+			check("Lock", mustLock(t, c, "a").Context())
+			check("Lease", mustGet[*client.Lease](t)(c.AcquireLease(t.Context(), "lease", time.Minute)).Context())
+			check("Session", mustGet[*client.Session](t)(c.NewSession(t.Context(), client.SessionConfig{})).Context())
 			mustLock(t, c, "b")
-			look("default Session", c.Session().Context())
+			check("default Session", c.Session().Context())
 			err := c.WithLock(t.Context(), "with", func(ctx context.Context, _ *client.Lock) error {
-				look("WithLock", ctx)
+				check("WithLock", ctx)
 				return nil
 			})
 			if !errors.Is(err, client.ErrLockLost) {
-				t.Errorf("WithLock: %v", err)
+				t.Errorf("WithLock = %v, want ErrLockLost", err)
 			}
 			_ = c.WithLock(t.Context(), "outer", func(ctx context.Context, _ *client.Lock) error {
 				return awake.WithLock(ctx, "inner", func(ctx context.Context, _ *client.Lock) error {
-					look("WithLock under the lock of a client that slept", ctx)
+					check("WithLock nested under a suspended client's lock", ctx)
 					return nil
 				})
 			})
-			must(t, c.RunElection(t.Context(), "elect", client.Callbacks{Lead: func(ctx context.Context, _ *client.Leadership) error {
-				look("RunElection", ctx)
-				return client.ErrStop
-			}}))
+			must(
+				t,
+				c.RunElection(
+					t.Context(),
+					"elect",
+					client.Callbacks{Lead: func(ctx context.Context, _ *client.Leadership) error {
+						check("RunElection", ctx)
+						return client.ErrStop
+					}},
+				),
+			)
 		}
 	})
 }

@@ -14,10 +14,11 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// scope names the instrumentation.
-const scope = "github.com/lockd/lockd/client/go"
+// instrumentationScope is the OpenTelemetry scope name.
+const instrumentationScope = "github.com/lockd/lockd/client/go"
 
-// telemetry is what the client measures and traces. Names of locks are in spans only: in metrics they would have no bound.
+// telemetry records the client's metrics and spans. Lock names appear only in spans, because their
+// cardinality is unbounded.
 type telemetry struct {
 	tracer trace.Tracer
 	wait   metric.Float64Histogram
@@ -25,11 +26,29 @@ type telemetry struct {
 	losses metric.Int64Counter
 
 	acquired, notAcquired, failed []metric.RecordOption
-	waiting                       []trace.SpanStartOption
+	waitSpanOpts                  []trace.SpanStartOption
 }
 
-// seconds are the bounds of the histograms.
-var seconds = metric.WithExplicitBucketBoundaries(.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 60, 600, 3600)
+// durationBuckets are the histogram bucket boundaries, in seconds.
+var durationBuckets = metric.WithExplicitBucketBoundaries(
+	.0005,
+	.001,
+	.0025,
+	.005,
+	.01,
+	.025,
+	.05,
+	.1,
+	.25,
+	.5,
+	1,
+	2.5,
+	5,
+	10,
+	60,
+	600,
+	3600,
+)
 
 func newTelemetry(cfg *Config) (*telemetry, error) {
 	tracers, meters := cfg.TracerProvider, cfg.MeterProvider
@@ -39,33 +58,46 @@ func newTelemetry(cfg *Config) (*telemetry, error) {
 	if meters == nil {
 		meters = otel.GetMeterProvider()
 	}
-	m := meters.Meter(scope)
-	t := &telemetry{tracer: tracers.Tracer(scope)}
+	m := meters.Meter(instrumentationScope)
+	t := &telemetry{tracer: tracers.Tracer(instrumentationScope)}
 	var errs [3]error
-	t.wait, errs[0] = m.Float64Histogram("lockd.client.lock.wait.duration", metric.WithUnit("s"), seconds,
-		metric.WithDescription("from the call to the grant or the error"))
-	t.hold, errs[1] = m.Float64Histogram("lockd.client.lock.hold.duration", metric.WithUnit("s"), seconds,
-		metric.WithDescription("from the grant to the end of the hold"))
-	t.losses, errs[2] = m.Int64Counter("lockd.client.lock.lost", metric.WithDescription("holds that ended with their session"))
+	t.wait, errs[0] = m.Float64Histogram("lockd.client.lock.wait.duration", metric.WithUnit("s"), durationBuckets,
+		metric.WithDescription("Time from a lock request until it is granted or fails."))
+	t.hold, errs[1] = m.Float64Histogram("lockd.client.lock.hold.duration", metric.WithUnit("s"), durationBuckets,
+		metric.WithDescription("Time from a grant until the hold ends."))
+	t.losses, errs[2] = m.Int64Counter(
+		"lockd.client.lock.lost",
+		metric.WithDescription("Number of holds lost because their session was lost."),
+	)
 	outcome := func(s string) []metric.RecordOption {
 		return []metric.RecordOption{metric.WithAttributeSet(attribute.NewSet(attribute.String("lockd.outcome", s)))}
 	}
-	t.waiting = []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindClient)}
+	t.waitSpanOpts = []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindClient)}
 	t.acquired, t.notAcquired, t.failed = outcome("acquired"), outcome("not_acquired"), outcome("error")
 	return t, errors.Join(errs[:]...)
 }
 
-// startWait begins the span of a wait.
-func (t *telemetry) startWait(ctx context.Context, d *demand) (context.Context, trace.Span) {
-	ctx, span := t.tracer.Start(ctx, "lockd.lock.wait", t.waiting...)
+// startWait starts the span for an acquire request.
+func (t *telemetry) startWait(ctx context.Context, req *acquireRequest) (context.Context, trace.Span) {
+	ctx, span := t.tracer.Start(ctx, "lockd.lock.wait", t.waitSpanOpts...)
 	if span.IsRecording() {
-		span.SetAttributes(attribute.StringSlice("lockd.lock.name", d.ask.Names), attribute.String("lockd.lock.mode", d.ask.Mode.String()))
+		span.SetAttributes(
+			attribute.StringSlice("lockd.lock.name", req.msg.Names),
+			attribute.String("lockd.lock.mode", req.msg.Mode.String()),
+		)
 	}
 	return ctx, span
 }
 
-// endWait ends it. Not to have been granted a lock is no error.
-func (t *telemetry) endWait(ctx context.Context, span trace.Span, d *demand, took time.Duration, r result) {
+// endWait ends the span and records the wait time. ErrNotAcquired does not count as an error unless
+// it is a deadlock.
+func (t *telemetry) endWait(
+	ctx context.Context,
+	span trace.Span,
+	req *acquireRequest,
+	elapsed time.Duration,
+	r result,
+) {
 	defer span.End()
 	outcome := t.acquired
 	switch {
@@ -75,21 +107,21 @@ func (t *telemetry) endWait(ctx context.Context, span trace.Span, d *demand, too
 		outcome = t.failed
 		span.SetStatus(codes.Error, r.err.Error())
 	}
-	t.wait.Record(ctx, took.Seconds(), outcome...)
+	t.wait.Record(ctx, elapsed.Seconds(), outcome...)
 	if !span.IsRecording() {
 		return
 	}
 	if r.err == nil {
 		span.SetAttributes(
 			attribute.Int64("lockd.token", int64(r.outcome.Token)),
-			attribute.String("lockd.session.id", d.session.ID().String()),
+			attribute.String("lockd.session.id", req.session.ID().String()),
 			attribute.String("lockd.previous", r.outcome.Previous.How.String()),
 		)
 	}
 }
 
-// blockedBy links the span of a wait to those of the holders it waits for.
-func blockedBy(span trace.Span, ahead int, holders []Holder) {
+// linkToHolders links the span of a queued request to the spans of the holders that block it.
+func linkToHolders(span trace.Span, ahead int, holders []Holder) {
 	if !span.IsRecording() {
 		return
 	}
@@ -97,39 +129,44 @@ func blockedBy(span trace.Span, ahead int, holders []Holder) {
 	for i := range holders {
 		m, err := wire.DecodeMetadata(holders[i].Metadata)
 		if err != nil {
-			continue // it has another form, which is allowed
+			continue // other clients may use a different metadata format
 		}
-		if of := spanOf(m.Trace); of.IsValid() {
-			span.AddLink(trace.Link{SpanContext: of, Attributes: []attribute.KeyValue{
+		if holderSpan := decodeTrace(m.Trace); holderSpan.IsValid() {
+			span.AddLink(trace.Link{SpanContext: holderSpan, Attributes: []attribute.KeyValue{
 				attribute.String("lockd.link", "blocked_by"), attribute.Int64("lockd.token", int64(holders[i].Token)),
 			}})
 		}
 	}
 }
 
-// held tells of a hold that has ended, in a span of its own: nobody keeps one open for hours.
-func (t *telemetry) held(l *Lock, cause error) {
+// recordHold records a hold that has ended. Its span is created retroactively, so that no span
+// stays open for hours.
+func (t *telemetry) recordHold(l *Lock, cause error) {
 	now := time.Now()
-	t.hold.Record(l.values, now.Sub(l.granted).Seconds())
-	_, span := t.tracer.Start(l.values, "lockd.lock.hold", trace.WithTimestamp(l.granted))
+	t.hold.Record(l.callerCtx, now.Sub(l.grantedAt).Seconds())
+	_, span := t.tracer.Start(l.callerCtx, "lockd.lock.hold", trace.WithTimestamp(l.grantedAt))
 	if !span.IsRecording() {
 		return
 	}
-	span.SetAttributes(attribute.StringSlice("lockd.lock.name", l.names), attribute.Int64("lockd.token", int64(l.token)))
+	span.SetAttributes(
+		attribute.StringSlice("lockd.lock.name", l.names),
+		attribute.Int64("lockd.token", int64(l.token)),
+	)
 	if !errors.Is(cause, ErrReleased) {
 		span.SetStatus(codes.Error, cause.Error())
 	}
 	span.End(trace.WithTimestamp(now))
 }
 
-func (t *telemetry) lost(ctx context.Context, n int) {
+func (t *telemetry) recordLost(ctx context.Context, n int) {
 	if n > 0 {
 		t.losses.Add(ctx, int64(n))
 	}
 }
 
-// traceOf returns the trace context of ctx as it travels: trace id, span id, flags; nil if there is none.
-func traceOf(ctx context.Context) wire.TraceContext {
+// encodeTrace returns the trace ID, span ID and flags of ctx in wire format, or nil if ctx has no
+// span.
+func encodeTrace(ctx context.Context) wire.TraceContext {
 	s := trace.SpanContextFromContext(ctx)
 	if !s.IsValid() {
 		return nil
@@ -140,8 +177,8 @@ func traceOf(ctx context.Context) wire.TraceContext {
 	return append(b, byte(s.TraceFlags()))
 }
 
-// spanOf reads what traceOf wrote.
-func spanOf(b wire.TraceContext) trace.SpanContext {
+// decodeTrace is the inverse of encodeTrace.
+func decodeTrace(b wire.TraceContext) trace.SpanContext {
 	var traceID trace.TraceID
 	var spanID trace.SpanID
 	if len(b) != len(traceID)+len(spanID)+1 {

@@ -7,7 +7,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// toWire returns the message of the core as it is sent under an id.
+// toWire converts a message from the core to a wire message with the given request ID.
 func (d *driver) toWire(msg clientcore.Message, id uint64) wire.Message {
 	switch msg := msg.(type) {
 	case clientcore.OpenRequest:
@@ -19,29 +19,36 @@ func (d *driver) toWire(msg clientcore.Message, id uint64) wire.Message {
 	case clientcore.Request:
 		return d.command(msg, id)
 	default:
-		return nil // the core sends nothing else
+		return nil // the core sends no other message types
 	}
 }
 
-// command returns a command of a session, to be written before the next one is asked for.
+// command returns the wire message for a session request. The message may be reused, so it must be
+// encoded before the next call.
 func (d *driver) command(r clientcore.Request, id uint64) wire.Message {
-	q := callOf(r)
-	head := wire.Request{Life: r.Life, Seq: r.Seq, Acked: r.Acked, Seen: r.Seen}
+	call := requestCall(r)
+	header := wire.Request{Life: r.Life, Seq: r.Seq, Acked: r.Acked, Seen: r.Seen}
 	switch r.Op.Kind {
 	case clientcore.OpAcquire, clientcore.OpTry:
-		q.acquire.ID, q.acquire.Request, q.acquire.Wait = id, head, waitOf(r.Op)
-		return q.acquire
+		call.acquire.ID, call.acquire.Request, call.acquire.Wait = id, header, wireWait(r.Op)
+		return call.acquire
 	case clientcore.OpRelease:
-		d.draft = wire.Release{ID: id, Trace: q.acquire.Trace, Request: head, Name: q.name, Token: r.Op.Token}
-		return &d.draft
+		d.releaseMsg = wire.Release{
+			ID:      id,
+			Trace:   call.acquire.Trace,
+			Request: header,
+			Name:    call.name,
+			Token:   r.Op.Token,
+		}
+		return &d.releaseMsg
 	case clientcore.OpCancel:
-		return &wire.Cancel{ID: id, Trace: q.acquire.Trace, Request: head, Target: r.Op.Target, Name: q.name}
+		return &wire.Cancel{ID: id, Trace: call.acquire.Trace, Request: header, Target: r.Op.Target, Name: call.name}
 	default:
-		return q.change(id, head)
+		return call.buildRequest(id, header)
 	}
 }
 
-func waitOf(op clientcore.Op) time.Duration {
+func wireWait(op clientcore.Op) time.Duration {
 	switch {
 	case op.Kind == clientcore.OpTry:
 		return 0
@@ -52,11 +59,12 @@ func waitOf(op clientcore.Op) time.Duration {
 	}
 }
 
-// publicID returns the id by which everybody may know a session. Its own id is a secret of the client and the cluster.
-func publicID(l clientcore.Life) SessionID { return SessionID(l.Public()) }
+// publicID returns the public ID of a session. The private ID is known only to the client and the
+// cluster.
+func publicID(ref clientcore.Life) SessionID { return SessionID(ref.Public()) }
 
-// outcomes are the codes of the log in the words of the core. What is not named is a refusal.
-var outcomes = map[wire.Code]clientcore.Code{
+// outcomeCodes maps outcome codes to core codes. Any other code is a rejection.
+var outcomeCodes = map[wire.Code]clientcore.Code{
 	wire.OK:             clientcore.Done,
 	wire.Granted:        clientcore.Granted,
 	wire.Reentered:      clientcore.Granted,
@@ -66,55 +74,74 @@ var outcomes = map[wire.Code]clientcore.Code{
 	wire.Cancelled:      clientcore.Cancelled,
 	wire.NotHeld:        clientcore.NotHeld,
 	wire.SessionUnknown: clientcore.SessionUnknown,
-	wire.WindowFull:     clientcore.Retry, // it overtook those that make room for it
+	// WindowFull means that the request arrived before the acknowledgments that free its slot in
+	// the request window.
+	wire.WindowFull: clientcore.Retry,
 }
 
-// verdict returns what an outcome means to the core, and what the caller is to be told: the outcome or an *Error.
-func verdict(out *wire.Outcome, endpoint string) (clientcore.Code, any) {
-	if code, ok := outcomes[out.Code]; ok {
+// translateOutcome returns the core code for an outcome, and the value to deliver to the caller:
+// either the outcome or an *Error.
+func translateOutcome(out *wire.Outcome, endpoint string) (clientcore.Code, any) {
+	if code, ok := outcomeCodes[out.Code]; ok {
 		return code, out
 	}
-	e := &Error{Code: uint16(out.Code), Endpoint: endpoint, Known: true, Err: told(out.Code, "")}
+	e := &Error{Code: uint16(out.Code), Endpoint: endpoint, Known: true, Err: codeError(out.Code, "")}
 	if out.Code == wire.Deadlock {
-		e.Err = deadlockOf(out.Cycle)
+		e.Err = newDeadlockError(out.Cycle)
 	}
 	return clientcore.Refused, e
 }
 
-// judge returns what a failure of a request means to the core: only what had no effect, and would not fare better, is a refusal.
-// A full cluster is one to who asks for more: he should hear of it, rather than wait until somebody else has. A session goes on asking.
-func judge(asked clientcore.Message, f *wire.Failure, endpoint string) (clientcore.Code, *Error) {
-	e := failure(f, endpoint)
-	r, ok := asked.(clientcore.Request)
-	grows := ok && (r.Op.Kind == clientcore.OpAcquire || r.Op.Kind == clientcore.OpTry || r.Op.Kind == clientcore.OpOther)
-	if e.final() || grows && e.full() {
+// translateFailure returns the core code for a failure response. A request is rejected only if it
+// had no effect and a retry would fail too.
+//
+// If the cluster is full, requests that add state fail instead of being retried, so that the caller
+// sees the problem. Requests to open a session are still retried.
+func translateFailure(request clientcore.Message, f *wire.Failure, endpoint string) (clientcore.Code, *Error) {
+	e := failureError(f, endpoint)
+	r, ok := request.(clientcore.Request)
+	addsState := ok &&
+		(r.Op.Kind == clientcore.OpAcquire || r.Op.Kind == clientcore.OpTry || r.Op.Kind == clientcore.OpOther)
+	if e.isPermanent() || addsState && e.isClusterFull() {
 		return clientcore.Refused, e
 	}
 	return clientcore.Retry, e
 }
 
-// keepAliveVerdicts are the verdicts in the words of the core.
-var keepAliveVerdicts = map[wire.Verdict]clientcore.Code{
+// keepAliveCodes maps keepalive results to core codes.
+var keepAliveCodes = map[wire.Verdict]clientcore.Code{
 	wire.Renewed: clientcore.Done, wire.NotRenewed: clientcore.Retry, wire.Ended: clientcore.SessionUnknown,
 }
 
-// replied returns what an answer to a message of the core tells it, nil if that is nothing.
-func replied(asked clientcore.Message, code clientcore.Code, body any, r *wire.Reply, wait time.Duration) clientcore.Message {
-	switch asked := asked.(type) {
+// coreResponse returns the core message that responds to request, or nil if there is none.
+func coreResponse(
+	request clientcore.Message,
+	code clientcore.Code,
+	body any,
+	r *wire.Reply,
+	wait time.Duration,
+) clientcore.Message {
+	switch request := request.(type) {
 	case clientcore.OpenRequest:
-		a := clientcore.OpenAnswer{ID: asked.ID, Code: code, Index: r.Index, Cluster: r.Clock, Wait: wait}
+		response := clientcore.OpenAnswer{ID: request.ID, Code: code, Index: r.Index, Cluster: r.Clock, Wait: wait}
 		if code != clientcore.Done && code != clientcore.Retry {
-			a.Code, a.Body = clientcore.Refused, body
+			response.Code, response.Body = clientcore.Refused, body
 		}
-		return a
+		return response
 	case clientcore.CloseRequest:
 		if code == clientcore.Done || code == clientcore.SessionUnknown {
-			return clientcore.CloseAnswer{Life: asked.Life}
+			return clientcore.CloseAnswer{Life: request.Life}
 		}
-		return nil // it is repeated
+		return nil // the core retries the request
 	case clientcore.Request:
 		return clientcore.Answer{
-			Life: asked.Life, Seq: asked.Seq, Code: code, Token: r.Outcome.Token, Cluster: r.Clock, Wait: wait, Body: body,
+			Life:    request.Life,
+			Seq:     request.Seq,
+			Code:    code,
+			Token:   r.Outcome.Token,
+			Cluster: r.Clock,
+			Wait:    wait,
+			Body:    body,
 		}
 	default:
 		return nil

@@ -2,75 +2,94 @@ package client
 
 import "github.com/lockd/lockd/internal/protocol/wire"
 
-// Usage tells how full a node is.
+// Usage describes the resource usage of a node.
 type Usage struct {
 	Budgets []Budget
-	// Identities tells what this client has of what the access rules of the node allow it; who may see all locks is told of everybody.
+
+	// Identities contains the usage and quotas of this client's identity. If the client is
+	// permitted to see all locks, it covers all identities.
 	Identities []IdentityUsage
 }
 
-// Budget is how much a node has of something that it may have only so much of. What would go beyond is refused, or has to wait.
+// A Budget is a node's limit on one resource, along with the current usage. Requests that would
+// exceed the limit are rejected or delayed.
 type Budget struct {
-	// Name is state (bytes of locks, sessions and waits), connections (of clients), handshakes (of TLS, at one time), buffers (bytes of
-	// frames that have not come whole and of answers that are not read), commands (bytes without an answer), keepalives (that wait for the
-	// leader), or one that a later release knows.
-	Name  string
+	// Name identifies the resource. Later releases may add to these names:
+	//
+	//   - "state": bytes used by locks, sessions and waiters
+	//   - "connections": client connections
+	//   - "handshakes": concurrent TLS handshakes
+	//   - "buffers": bytes of partially received frames and unread responses
+	//   - "commands": bytes of commands that have no response yet
+	//   - "keepalives": keepalives that are waiting for the leader
+	Name string
+
 	Used  uint64
 	Limit uint64
-	Users []BudgetUser // who takes most, where that is known: sessions, hosts, groups of locks, of each the largest first. They overlap
+
+	// Users lists the top consumers, if they are known. It contains sessions, hosts and lock
+	// prefixes, each sorted by descending usage. The three groups overlap.
+	Users []BudgetUser
 }
 
-// BudgetUser takes a part of a budget. It is a session; or all of a host; or all locks whose names begin with Prefix.
+// A BudgetUser is a consumer of a budget: one session, all sessions on a host, or all locks whose
+// names start with Prefix.
 type BudgetUser struct {
 	Person
-	Session SessionID // zero: it is none
+	Session SessionID // zero unless the consumer is a session
 	Prefix  string
 	Used    uint64
 }
 
-// Percent returns how many percent of it are used.
+// Percent returns the usage as a percentage of the limit.
 func (b Budget) Percent() int { return int(b.Used * 100 / max(b.Limit, 1)) }
 
-// IdentityUsage is what somebody has whom access rules name, and what he may have at a time.
+// IdentityUsage reports the usage and quotas of an identity that is named in the access rules.
 type IdentityUsage struct {
 	Name string
-	Has  Quota
-	May  Quota // 0: without limit
+	Has  Quota // current usage
+	May  Quota // limits; a zero field is unlimited
 }
 
-// Quota is how much somebody has, or may have, in the whole cluster.
+// Quota contains an identity's resource counts. It is used for both usage and limits. The counts
+// are cluster-wide unless noted otherwise.
 type Quota struct {
 	Sessions uint32
-	Holds    uint32 // of locks, leases included; what somebody waits for is a part of what he may have
+	Holds    uint32 // includes leases; queued requests also count toward this limit
 	Waits    uint32
-	Requests uint32 // in a second
+	Requests uint32 // per second
 
-	Connections uint32 // to the node that was asked
+	Connections uint32 // to the responding node only
 }
 
-func identitiesOf(r *wire.StatusReply) (all []IdentityUsage) {
+func newIdentityUsages(r *wire.StatusReply) (usages []IdentityUsage) {
 	for _, i := range r.Identities {
-		all = append(all, IdentityUsage{Name: i.Name, Has: Quota(i.Has), May: Quota(i.May)})
+		usages = append(usages, IdentityUsage{Name: i.Name, Has: Quota(i.Has), May: Quota(i.May)})
 	}
-	return all
+	return usages
 }
 
-func usageOf(r *wire.StatusReply) *Usage {
+func newUsage(r *wire.StatusReply) *Usage {
 	if len(r.Budgets) == 0 {
 		return nil
 	}
-	u := &Usage{Identities: identitiesOf(r)}
+	usage := &Usage{Identities: newIdentityUsages(r)}
 	for _, b := range r.Budgets {
-		told := Budget{Name: b.Name, Used: b.Used, Limit: b.Limit}
+		budget := Budget{Name: b.Name, Used: b.Used, Limit: b.Limit}
 		for i := range b.Users {
-			of := &b.Users[i]
-			user := BudgetUser{Person: person(of.Metadata), Session: SessionID(of.Life.Public()), Prefix: of.Prefix, Used: of.Used}
-			if of.Host != "" {
-				user.Host = of.Host
+			u := &b.Users[i]
+			user := BudgetUser{
+				Person:  decodePerson(u.Metadata),
+				Session: SessionID(u.Life.Public()),
+				Prefix:  u.Prefix,
+				Used:    u.Used,
 			}
-			told.Users = append(told.Users, user)
+			if u.Host != "" {
+				user.Host = u.Host
+			}
+			budget.Users = append(budget.Users, user)
 		}
-		u.Budgets = append(u.Budgets, told)
+		usage.Budgets = append(usage.Budgets, budget)
 	}
-	return u
+	return usage
 }

@@ -17,36 +17,55 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// EventKind says what happened to a lock. Its String is a word.
+// An EventKind identifies the type of an [Event].
 type EventKind = locktypes.EventKind
 
-// What happens to a lock. A later release may know more.
+// Event kinds. Later releases may add more, so ignore kinds that you do not recognize.
 const (
-	EventGranted  = locktypes.HoldBegan
-	EventEnded    = locktypes.HoldEnded  // of a hold; Event.How tells how
-	EventWaiting  = locktypes.WaitBegan  // a request stands in the queue
-	EventGaveUp   = locktypes.WaitFailed // a request has left the queue without a grant; Event.Reason tells why
-	EventValueSet = locktypes.ValueSet   // the holder has replaced its value
-	EventBreaking = locktypes.BreakBegan // an operator breaks the hold: it ends at Event.Until, or before
-	EventSlotsSet = locktypes.SlotsSet   // an operator has set the number of slots
+	// EventGranted reports that the lock was granted.
+	EventGranted = locktypes.HoldBegan
 
-	// EventResync voids what was told before; Event.Reason tells why, if nobody has asked for it. What follows with Event.Current is how the locks are now, until
-	// EventCurrent says that this was all.
-	EventResync  = locktypes.Resync
+	// EventEnded reports that a hold ended. The How field contains the reason.
+	EventEnded = locktypes.HoldEnded
+
+	// EventWaiting reports that a request was queued.
+	EventWaiting = locktypes.WaitBegan
+
+	// EventGaveUp reports that a request left the queue without a grant. The Reason field contains
+	// the cause.
+	EventGaveUp = locktypes.WaitFailed
+
+	// EventValueSet reports that a holder replaced its value.
+	EventValueSet = locktypes.ValueSet
+
+	// EventBreaking reports that an operator started to break a hold. The hold ends no later than
+	// the time in the Until field.
+	EventBreaking = locktypes.BreakBegan
+
+	// EventSlotsSet reports that an operator changed the number of slots.
+	EventSlotsSet = locktypes.SlotsSet
+
+	// EventResync starts a snapshot of the watched locks. Discard any state built from earlier
+	// events. The events that follow have the Current field set and describe the existing holders
+	// and waiters. The Reason field explains the resync, unless it was requested with [Current].
+	EventResync = locktypes.Resync
+
+	// EventCurrent ends the snapshot that EventResync started.
 	EventCurrent = locktypes.AllTold
 )
 
-// Revision is a position in the stream of events. It is valid on every node.
+// A Revision is a position in the event stream. It is valid on every node of the cluster.
 //
-// From EventResync until just before EventCurrent, revisions have a zero Incarnation. The state is
-// incomplete at those positions, so a watch that resumes from one starts the resync again.
+// The revisions from [EventResync] up to, but not including, [EventCurrent] have a zero
+// Incarnation. The snapshot is incomplete at those positions, so a watch that resumes from one
+// restarts the resync.
 type Revision struct {
-	Incarnation [16]byte // of the cluster: another one after a restore
-	Index       uint64   // of the log
-	Place       uint64   // of the event among those of the index
+	Incarnation [16]byte // cluster incarnation; changes after a restore
+	Index       uint64   // log index
+	Place       uint64   // position among the events with the same Index
 }
 
-// String returns the revision as ParseRevision reads it.
+// String returns the revision in the format that [ParseRevision] accepts.
 func (r Revision) String() string {
 	if r.Place == math.MaxUint64 {
 		return fmt.Sprintf("%x-%d", r.Incarnation, r.Index)
@@ -54,107 +73,132 @@ func (r Revision) String() string {
 	return fmt.Sprintf("%x-%d.%d", r.Incarnation, r.Index, r.Place)
 }
 
-// ParseRevision reads what Revision.String has written.
+// ParseRevision parses the output of [Revision.String].
 func ParseRevision(s string) (Revision, error) {
-	wrong := fmt.Errorf("%w: %q is no revision, such as that of an event", ErrInvalid, s)
+	errMalformed := fmt.Errorf("%w: malformed revision %q (use the revision of an event)", ErrInvalid, s)
 	incarnation, rest, ok := strings.Cut(s, "-")
-	index, place, exact := strings.Cut(rest, ".")
+	index, position, hasPosition := strings.Cut(rest, ".")
 	r := Revision{Place: math.MaxUint64}
 	id, err := hex.DecodeString(incarnation)
 	if !ok || err != nil || copy(r.Incarnation[:], id) != len(r.Incarnation) || len(id) != len(r.Incarnation) {
-		return Revision{}, wrong
+		return Revision{}, errMalformed
 	}
 	if r.Index, err = strconv.ParseUint(index, 10, 64); err != nil {
-		return Revision{}, wrong
+		return Revision{}, errMalformed
 	}
-	if exact {
-		if r.Place, err = strconv.ParseUint(place, 10, 64); err != nil {
-			return Revision{}, wrong
+	if hasPosition {
+		if r.Place, err = strconv.ParseUint(position, 10, 64); err != nil {
+			return Revision{}, errMalformed
 		}
 	}
 	return r, nil
 }
 
-// Event is something that happened to a lock.
+// An Event describes a change to a lock. Its times are converted to the local clock.
 type Event struct {
-	Kind     EventKind
-	Name     string // of the lock. A hold or a wait of several has an event for each
-	Revision Revision
-	At       time.Time // when it happened, by the clock of this machine
-	Current  bool      // nothing has happened: it is so now, since At
+	Kind EventKind
 
-	Person             // who holds it, or did, or waits
-	Session  SessionID // zero for a lease
-	Owner    uint64    // within the session
-	Mode     Mode
-	Since    time.Time // when the hold or the wait began
-	Token    uint64    // of a hold
-	How      How       // EventEnded
-	Reason   string    // why a wait ended, such as "timed out" or "already held"; the reason of a resync or break
-	By       string    // who breaks the hold, or has
-	Until    time.Time // EventBreaking
-	Slots    int       // EventSlotsSet
+	// Name is the name of the lock. A hold or request for several locks produces one event for
+	// each.
+	Name string
+
+	Revision Revision
+
+	// At is the time of the change.
+	At time.Time
+
+	// Current is true if the event is part of a snapshot. It then describes state that has existed
+	// since At, rather than a new change.
+	Current bool
+
+	Person            // the holder or waiter
+	Session SessionID // zero for a lease
+	Owner   uint64    // distinguishes callers within the session
+	Mode    Mode
+
+	// Since is the time at which the hold was granted or the request was queued. Unlike the Since
+	// fields of [Holder], [Waiter] and [Leader], it is a timestamp.
+	Since time.Time
+
+	Token uint64 // fencing token; 0 for a queued request
+	How   How    // why the hold ended, for EventEnded
+
+	// Reason explains a resync, a break, or the end of a wait, such as "timed out" or "already
+	// held".
+	Reason string
+
+	By       string    // operator that broke or is breaking the hold
+	Until    time.Time // end of the grace period, for EventBreaking
+	Slots    int       // new number of slots, for EventSlotsSet
 	Value    []byte
 	Metadata []byte
 
-	// More is how many others hold the lock or wait for it, after the last of those that are told: of a lock with thousands of them only the
-	// first are. It is 0 but where Current is set.
+	// More is the number of holders and waiters that the snapshot omits after this one. Snapshots
+	// are truncated for locks with thousands of them. More is 0 unless Current is true.
 	More int
 }
 
-// A WatchOption says what to watch.
-type WatchOption func(*watch)
+// A WatchOption configures [Client.Watch].
+type WatchOption func(*watcher)
 
-// Prefix watches all locks whose names begin with the name.
-func Prefix() WatchOption { return func(w *watch) { w.ask.Prefix = true } }
+// Prefix watches all locks whose names start with the name passed to Watch.
+func Prefix() WatchOption { return func(w *watcher) { w.request.Prefix = true } }
 
-// Current begins with how the locks are: EventResync, their holders and waiters, EventCurrent.
-func Current() WatchOption { return func(w *watch) { w.ask.State = true } }
+// Current starts the watch with a snapshot: [EventResync], an event for each existing holder and
+// waiter, and then [EventCurrent].
+func Current() WatchOption { return func(w *watcher) { w.request.State = true } }
 
-// After resumes a watch after the event with revision r. It has no effect together with Current.
-func After(r Revision) WatchOption { return func(w *watch) { w.at = r } }
+// After resumes a watch after the event with revision r. It is ignored if [Current] is also set.
+func After(r Revision) WatchOption { return func(w *watcher) { w.revision = r } }
 
-// OnBegun is called once, as soon as the watch is in force: whoever reads a lock from then on misses nothing that happens to it afterwards. The watch goes on
-// when f returns.
-func OnBegun(f func()) WatchOption { return func(w *watch) { w.onBegun = f } }
+// OnStart registers f to be called once, when the watch is established. The watch delivers every
+// change that follows a read made during or after that call. No events are delivered until f
+// returns.
+func OnBegun(f func()) WatchOption { return func(w *watcher) { w.onStart = f } }
 
-// OnStartRevision is like OnBegun, and passes f the revision at which the watch starts. A program
-// that stops before its first event can resume from that revision with After.
-func OnStartRevision(f func(Revision)) WatchOption { return func(w *watch) { w.onStart = f } }
+// OnStartRevision is like [OnStart] but passes f the revision at which the watch starts. A process
+// that exits before its first event can resume from that revision with [After].
+func OnStartRevision(f func(Revision)) WatchOption { return func(w *watcher) { w.onStartRevision = f } }
 
 const (
 	opWatch   = "watch"
 	opObserve = "observe"
 
-	// watchSilence is how long a node may be silent. It says something every 3 s, as long as it knows that it misses nothing.
-	watchSilence = 8 * time.Second
+	// watchIdleTimeout is how long a watch waits for a message before it fails over. A node that is
+	// up to date sends a progress notification every 3 seconds.
+	watchIdleTimeout = 8 * time.Second
 )
 
-// watch is one who watches, over one node after the other.
-type watch struct {
-	c       *Client
-	ask     wire.Watch
-	at      Revision
-	syncing bool      // EventResync was yielded, and not yet EventCurrent
-	clock   time.Time // at which cluster time was 0
-	yield   func(Event, error) bool
-	stopped bool // yield does not want more
-	steady  bool // the present connection was of use
-	begun   bool // one was
-	onBegun func()
-	onStart func(Revision)
+// A watcher is the state of one watch. It persists across connections.
+type watcher struct {
+	c               *Client
+	request         wire.Watch
+	revision        Revision
+	syncing         bool      // between EventResync and EventCurrent
+	epoch           time.Time // local time that corresponds to cluster time 0
+	yield           func(Event, error) bool
+	stopped         bool // yield returned false
+	accepted        bool // the current node accepted the watch
+	started         bool // any node has accepted the watch
+	onStart         func()
+	onStartRevision func(Revision)
 }
 
-// Watch yields what happens to a lock from now on, in the order of the log, each event once, until ctx ends. An error ends it. It goes on over
-// another node when one fails. Who is so slow, or away for so long, that the nodes have forgotten what comes next gets EventResync and how the locks
-// are now. The loop may take its time: events wait at the node.
+// Watch returns an iterator over the events of the named lock. The watch starts when the iteration
+// starts. Each event is delivered once, in log order.
+//
+// The iteration ends after yielding an error, which happens when ctx is canceled or the cluster
+// rejects the watch. If a node fails, the watch resumes on another node.
+//
+// The loop body may block, because the node buffers events. If the watcher falls so far behind that
+// its next event has been discarded, it receives [EventResync], followed by the current state.
 func (c *Client) Watch(ctx context.Context, name string, opts ...WatchOption) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
-		w := &watch{c: c, ask: wire.Watch{ID: 1, Trace: traceOf(ctx), Name: name}, yield: yield}
-		for _, o := range opts {
-			o(w)
+		w := &watcher{c: c, request: wire.Watch{ID: 1, Trace: encodeTrace(ctx), Name: name}, yield: yield}
+		for _, opt := range opts {
+			opt(w)
 		}
-		ctx, cancel := c.bound(ctx)
+		ctx, cancel := c.cancelOnClose(ctx)
 		defer cancel()
 		if err := w.run(ctx); err != nil && !w.stopped {
 			yield(Event{}, err)
@@ -162,63 +206,71 @@ func (c *Client) Watch(ctx context.Context, name string, opts ...WatchOption) it
 	}
 }
 
-// run watches until ctx ends, yield wants no more, or the cluster refuses for good.
-func (w *watch) run(ctx context.Context) error {
-	passed := make(map[uint64]error) // nodes that are passed over, and what they have said
+// run watches until ctx is canceled, yield returns false, or the cluster rejects the watch
+// permanently.
+func (w *watcher) run(ctx context.Context) error {
+	excluded := make(map[uint64]error) // nodes that rejected the watch, with their errors
 	for attempt := 0; ; attempt++ {
-		l, err := w.c.dir.aside(ctx, passed, w.c.cfg.RequestTimeout)
+		l, err := w.c.dir.connectToFollower(ctx, excluded, w.c.cfg.RequestTimeout)
 		if err == nil {
-			w.steady = false
-			err = w.follow(ctx, l)
-			if w.steady {
+			w.accepted = false
+			err = w.stream(ctx, l)
+			if w.accepted {
 				attempt = 0
 			}
 		}
-		e, told := errors.AsType[*Error](err)
+		e, fromNode := errors.AsType[*Error](err)
 		switch {
 		case w.stopped:
 			return nil
 		case ctx.Err() != nil:
-			return (&Error{Known: true, Err: context.Cause(ctx)}).of(opWatch, w.ask.Name)
+			return (&Error{Known: true, Err: context.Cause(ctx)}).withOp(opWatch, w.request.Name)
 		case l == nil:
-			round, ok := errors.AsType[*roundError](err)
-			if ok && round.refused || !w.begun && errors.Is(err, ErrVersion) { // else some are being upgraded, and will be back
-				return asUnavailable(err).of(opWatch, w.ask.Name)
+			connErr, ok := errors.AsType[*connectError](err)
+			// After the watch has started, a version error indicates a rolling upgrade, so retry.
+			if ok && connErr.rejected || !w.started && errors.Is(err, ErrVersion) {
+				return asUnavailable(err).withOp(opWatch, w.request.Name)
 			}
-			clear(passed)
-		case told && e.final() && wire.Code(e.Code) != wire.Unsupported:
-			return e.of(opWatch, w.ask.Name)
-		case told && wire.Code(e.Code) != wire.TooSlow: // that is about this side
-			passed[l.welcome.Node] = e
+			clear(excluded)
+		case fromNode && e.isPermanent() && wire.Code(e.Code) != wire.Unsupported:
+			return e.withOp(opWatch, w.request.Name)
+		case fromNode && wire.Code(e.Code) != wire.TooSlow: // TooSlow is not a node failure
+			excluded[l.welcome.Node] = e
 			continue
-		case !told:
-			w.c.log.LogAttrs(ctx, slog.LevelInfo, "a watch goes on over another connection", slog.String("endpoint", l.endpoint), slog.Any("error", err))
-			w.c.dir.outcome(l.endpoint, err)
+		case !fromNode:
+			w.c.log.LogAttrs(
+				ctx,
+				slog.LevelInfo,
+				"watch connection lost; reconnecting",
+				slog.String("endpoint", l.endpoint),
+				slog.Any("error", err),
+			)
+			w.c.dir.recordResult(l.endpoint, err)
 		}
-		pause(ctx, attempt, retryPause, retryPauseMax)
+		backoff(ctx, attempt, retryBackoff, maxRetryBackoff)
 	}
 }
 
-// follow watches over one connection, and returns why that is over.
-func (w *watch) follow(ctx context.Context, l *link) error {
+// stream runs the watch on one link and returns the error that ended it.
+func (w *watcher) stream(ctx context.Context, l *link) error {
 	defer l.close()
 	stop := context.AfterFunc(ctx, l.close)
 	defer stop()
-	w.ask.Incarnation, w.ask.Index, w.ask.Place = w.at.Incarnation, w.at.Index, w.at.Place
-	ask, err := wire.Append(nil, &w.ask)
+	w.request.Incarnation, w.request.Index, w.request.Place = w.revision.Incarnation, w.revision.Index, w.revision.Place
+	frame, err := wire.Append(nil, &w.request)
 	if err != nil {
-		return &Error{Code: uint16(wire.Invalid), Known: true, Err: joined(ErrInvalid, err)}
+		return &Error{Code: uint16(wire.Invalid), Known: true, Err: wrapBoth(ErrInvalid, err)}
 	}
-	if _, err := l.conn.Write(ask); err != nil {
+	if _, err := l.conn.Write(frame); err != nil {
 		return err
 	}
 	for !w.stopped {
-		if err := l.conn.SetReadDeadline(time.Now().Add(watchSilence)); err != nil {
+		if err := l.conn.SetReadDeadline(time.Now().Add(watchIdleTimeout)); err != nil {
 			return err
 		}
 		m, err := l.reader.Read()
 		if err == nil {
-			err = w.take(m, l)
+			err = w.handleMessage(m, l)
 		}
 		if err != nil {
 			return err
@@ -227,83 +279,102 @@ func (w *watch) follow(ctx context.Context, l *link) error {
 	return nil
 }
 
-// take handles a message from the node.
-func (w *watch) take(m wire.Message, l *link) error {
+// handleMessage handles a message from the node.
+func (w *watcher) handleMessage(m wire.Message, l *link) error {
 	switch m := m.(type) {
 	case *wire.Goodbye:
-		return refusal(m, l.endpoint)
+		return goodbyeError(m, l.endpoint)
 	case *wire.Failure:
 		if m.Code == wire.Unsupported {
-			m.Text = "this node runs an older release of lockd, which cannot be watched: upgrade it"
+			m.Text = "this node runs an older release of lockd that does not support watches; upgrade it"
 		}
-		return failure(m, l.endpoint)
+		return failureError(m, l.endpoint)
 	case *wire.Nodes:
-		w.c.dir.told(l, m)
+		w.c.dir.updateNodes(l, m)
 	case *wire.Reply:
-		w.accepted(m, l.welcome.Incarnation)
+		w.handleAccepted(m, l.welcome.Incarnation)
 	case *wire.Resync:
-		w.syncing, w.ask.State = true, true // until the state is complete, a new connection requests it again
-		w.at = Revision{Index: m.Index, Place: math.MaxUint64}
-		e := Event{Kind: EventResync, Revision: w.at, At: time.Now()}
+		// If the connection breaks before the snapshot is complete, request it again.
+		w.syncing, w.request.State = true, true
+		w.revision = Revision{Index: m.Index, Place: math.MaxUint64}
+		e := Event{Kind: EventResync, Revision: w.revision, At: time.Now()}
 		if m.Reason != wire.AskedFor {
 			e.Reason = m.Reason.String()
 		}
 		w.send(e)
 	case *wire.Changed:
-		w.changed(m, l.welcome.Incarnation)
+		w.handleChanged(m, l.welcome.Incarnation)
 	}
 	return nil
 }
 
-// accepted handles the node's reply to the watch request.
-func (w *watch) accepted(m *wire.Reply, incarnation wire.ID) {
-	w.tell(m.Clock)
+// handleAccepted handles the node's reply to the watch request.
+func (w *watcher) handleAccepted(m *wire.Reply, incarnation wire.ID) {
+	w.syncClock(m.Clock)
 	switch {
-	case w.ask.State:
-		w.at = Revision{Index: m.Index, Place: math.MaxUint64}
-	case w.at.Index == 0:
-		w.at = Revision{Incarnation: incarnation, Index: m.Index, Place: math.MaxUint64}
+	case w.request.State:
+		w.revision = Revision{Index: m.Index, Place: math.MaxUint64}
+	case w.revision.Index == 0:
+		w.revision = Revision{Incarnation: incarnation, Index: m.Index, Place: math.MaxUint64}
 	}
-	if !w.begun && w.onBegun != nil {
-		w.onBegun()
+	if !w.started && w.onStart != nil {
+		w.onStart()
 	}
-	if !w.begun && w.onStart != nil {
-		w.onStart(w.at)
+	if !w.started && w.onStartRevision != nil {
+		w.onStartRevision(w.revision)
 	}
-	w.steady, w.begun = true, true
+	w.accepted, w.started = true, true
 }
 
-// changed handles an event or a progress notification.
-func (w *watch) changed(m *wire.Changed, incarnation wire.ID) {
-	at := Revision{incarnation, m.Index, m.Place}
+// handleChanged handles an event or a progress notification.
+func (w *watcher) handleChanged(m *wire.Changed, incarnation wire.ID) {
+	revision := Revision{incarnation, m.Index, m.Place}
 	if m.Place == 0 {
-		at.Place = math.MaxUint64
+		revision.Place = math.MaxUint64
 	}
-	if m.Kind != wire.AllTold || m.Index >= w.at.Index || w.at.Incarnation != incarnation {
-		w.at = at
+	if m.Kind != wire.AllTold || m.Index >= w.revision.Index || w.revision.Incarnation != incarnation {
+		w.revision = revision
 	}
 	if m.Kind == wire.AllTold {
-		w.tell(m.Clock)
+		w.syncClock(m.Clock)
 		if w.syncing {
-			w.syncing, w.ask.State = false, false
-			w.send(Event{Kind: EventCurrent, Revision: w.at, At: time.Now()})
+			w.syncing, w.request.State = false, false
+			w.send(Event{Kind: EventCurrent, Revision: w.revision, At: time.Now()})
 		}
 		return
 	}
-	if m.Place != 0 && w.clock.Add(m.Clock).After(time.Now()) { // the node had not heard how late it is
-		w.tell(m.Clock)
+	// An event in the future means that the node's earlier report of the cluster time was out of
+	// date.
+	if m.Place != 0 && w.epoch.Add(m.Clock).After(time.Now()) {
+		w.syncClock(m.Clock)
 	}
 	if w.syncing {
-		at.Incarnation = wire.ID{} // see Revision
+		revision.Incarnation = wire.ID{} // see Revision
 	}
 	e := Event{
-		Kind: m.Kind, Name: m.Name, Revision: at, At: w.clock.Add(m.Clock), Current: m.Place == 0, Person: person(m.Metadata),
-		Session: SessionID(m.Life.Public()), Owner: m.Owner, Mode: m.Mode, Since: w.clock.Add(m.Since), Token: m.Token, How: m.How,
-		Value: m.Value, Metadata: m.Metadata, More: int(m.More),
-		Reason: m.Reason, By: m.By, Slots: int(m.Slots),
+		Kind:     m.Kind,
+		Name:     m.Name,
+		Revision: revision,
+		At:       w.epoch.Add(m.Clock),
+		Current:  m.Place == 0,
+		Person:   decodePerson(m.Metadata),
+		Session: SessionID(
+			m.Life.Public(),
+		),
+		Owner:    m.Owner,
+		Mode:     m.Mode,
+		Since:    w.epoch.Add(m.Since),
+		Token:    m.Token,
+		How:      m.How,
+		Value:    m.Value,
+		Metadata: m.Metadata,
+		More:     int(m.More),
+		Reason:   m.Reason,
+		By:       m.By,
+		Slots:    int(m.Slots),
 	}
 	if m.Until != 0 {
-		e.Until = w.clock.Add(m.Until)
+		e.Until = w.epoch.Add(m.Until)
 	}
 	if m.Code != 0 {
 		e.Reason = m.Code.String()
@@ -311,38 +382,44 @@ func (w *watch) changed(m *wire.Changed, incarnation wire.ID) {
 	w.send(e)
 }
 
-// tell takes cluster time as it is now.
-func (w *watch) tell(clock time.Duration) { w.clock = time.Now().Add(-clock) }
+// syncClock records the current cluster time, which is used to convert event times.
+func (w *watcher) syncClock(clusterTime time.Duration) { w.epoch = time.Now().Add(-clusterTime) }
 
-func (w *watch) send(e Event) { w.stopped = w.stopped || !w.yield(e, nil) }
+func (w *watcher) send(e Event) { w.stopped = w.stopped || !w.yield(e, nil) }
 
-// Observe yields who leads an election, and then every change: another leader, another value, and a Leader without a Token when nobody leads. An
-// error ends it.
+// Observe returns an iterator over the leaders of the named election. It yields the current leader
+// first, and then yields again whenever the leader or its value changes. A [Leader] with a zero
+// Token means that there is no leader. The iteration stops after the first error.
 func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
-		var now, told Leader
+		var leader, reported Leader
 		first, syncing := true, false
 		for e, err := range c.Watch(ctx, name, Current()) {
 			switch {
 			case err != nil:
-				yield(Leader{}, asError(err).of(opObserve, name))
+				yield(Leader{}, asError(err).withOp(opObserve, name))
 				return
 			case e.Kind == EventResync:
-				now, syncing = Leader{}, true
+				leader, syncing = Leader{}, true
 			case e.Kind == EventCurrent:
 				syncing = false
 			case e.Mode != ModeExclusive:
 			case e.Kind == EventGranted, e.Kind == EventValueSet:
-				now = Leader{
-					Identity: e.Identity, Host: e.Host, Session: e.Session, Token: e.Token, Value: e.Value, Since: max(time.Since(e.Since), 0),
+				leader = Leader{
+					Identity: e.Identity,
+					Host:     e.Host,
+					Session:  e.Session,
+					Token:    e.Token,
+					Value:    e.Value,
+					Since:    max(time.Since(e.Since), 0),
 				}
-			case e.Kind == EventEnded && e.Token == now.Token:
-				now = Leader{}
+			case e.Kind == EventEnded && e.Token == leader.Token:
+				leader = Leader{}
 			}
-			if syncing || !first && now.Token == told.Token && bytes.Equal(now.Value, told.Value) {
+			if syncing || !first && leader.Token == reported.Token && bytes.Equal(leader.Value, reported.Value) {
 				continue
 			}
-			if first, told = false, now; !yield(now, nil) {
+			if first, reported = false, leader; !yield(leader, nil) {
 				return
 			}
 		}

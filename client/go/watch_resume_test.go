@@ -12,26 +12,26 @@ import (
 
 // TestResumeInsideResyncRestartsIt resumes from the revision of each event of a resync.
 func TestResumeInsideResyncRestartsIt(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c := w.client("a")
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c := env.newClient("a")
 		mustLock(t, c, "a")
 		mustLock(t, c, "b")
 		watch := func(option client.WatchOption) <-chan client.Event {
-			events := watching(t, c, "", client.Prefix(), option)
+			events := startWatch(t, c, "", client.Prefix(), option)
 			time.Sleep(time.Second)
 			return events
 		}
-		state, events := take(watch(client.Current())), watch(client.Current())
-		if len(state) != 4 {
-			t.Fatalf("state = %q, want 4 events", state)
+		snapshot, events := drainEvents(watch(client.Current())), watch(client.Current())
+		if len(snapshot) != 4 {
+			t.Fatalf("snapshot = %q, want 4 events", snapshot)
 		}
-		for range state {
-			e, want := <-events, state
+		for range snapshot {
+			e, want := <-events, snapshot
 			if e.Kind == client.EventCurrent {
 				want = nil
 			}
-			revision := got[client.Revision](t)(client.ParseRevision(e.Revision.String()))
-			if lines := take(watch(client.After(revision))); !slices.Equal(lines, want) {
+			revision := mustGet[client.Revision](t)(client.ParseRevision(e.Revision.String()))
+			if lines := drainEvents(watch(client.After(revision))); !slices.Equal(lines, want) {
 				t.Errorf("after %v %s: got %q, want %q", e.Kind, e.Name, lines, want)
 			}
 		}
@@ -41,15 +41,15 @@ func TestResumeInsideResyncRestartsIt(t *testing.T) {
 // TestResyncReplacesFutureRevision starts from an index that the cluster has not reached. The watch
 // must drop that index, or it would skip the events up to it after a reconnect.
 func TestResyncReplacesFutureRevision(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c := w.client("a")
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c := env.newClient("a")
 		var start client.Revision
-		plain := watching(t, c, "a", client.OnStartRevision(func(r client.Revision) { start = r }))
+		plain := startWatch(t, c, "a", client.OnStartRevision(func(r client.Revision) { start = r }))
 		time.Sleep(time.Second)
-		take(plain)
+		drainEvents(plain)
 		future := start
 		future.Index += 1000
-		events := watching(t, c, "a", client.After(future))
+		events := startWatch(t, c, "a", client.After(future))
 		time.Sleep(time.Second)
 		<-events
 		if e := <-events; e.Kind != client.EventCurrent || e.Revision != start {

@@ -8,27 +8,34 @@ import (
 	"time"
 )
 
-// ErrYielded ends the ctx of Callbacks.Lead when a candidate with a higher priority is to lead.
-var ErrYielded = errors.New("a candidate with a higher priority takes over")
+// ErrYielded is the cause with which the context of the Lead function in [Callbacks] is canceled
+// when the leader yields to a candidate with a higher priority.
+var ErrYielded = errors.New("yielding to a candidate with a higher priority")
 
 const (
-	// yieldAfter is how long a leader leads, at least, so that leadership does not go to and fro.
-	yieldAfter = 30 * time.Second
-	// yieldEvery is how often it looks for a candidate with a higher priority.
-	yieldEvery = 10 * time.Second
+	// defaultYieldAfter is the default minimum duration of a leadership. It prevents flapping.
+	defaultYieldAfter = 30 * time.Second
+
+	// yieldPollInterval is how often a leader checks for a candidate with a higher priority.
+	yieldPollInterval = 10 * time.Second
 )
 
-// YieldAfter says how long RunElection leads, at least, before it gives the leadership to a candidate with a higher Priority. The default is 30 s;
-// a negative time means never.
-func YieldAfter(d time.Duration) Option { return func(o *demand) { o.steer().yieldAfter = d } }
+// YieldAfter sets the minimum time that [Client.RunElection] leads before it yields to a candidate
+// with a higher [Priority]. The default is 30 seconds. A negative duration disables yielding.
+func YieldAfter(d time.Duration) Option {
+	return func(req *acquireRequest) { req.ensureHooks().yieldAfter = d }
+}
 
-// Yield returns when a candidate waits whose priority is higher than that of the hold, and the hold has lasted for so long. That candidate is then
-// nominated to have the lock next. It returns an error when the hold or ctx ends before.
+// Yield blocks until the lock has been held for at least after and a request with a higher priority
+// is queued. It then nominates that request as the successor and returns nil. It does not release
+// the lock.
+//
+// Yield returns an error if the hold ends or ctx is canceled first.
 func (l *Lock) Yield(ctx context.Context, after time.Duration) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(l.Context(), cancel)()
-	for wait := time.Until(l.granted.Add(after)); ; wait = yieldEvery {
+	for wait := time.Until(l.grantedAt.Add(after)); ; wait = yieldPollInterval {
 		sleep(ctx, max(wait, 0))
 		if ctx.Err() != nil {
 			return errors.Join(l.Err(), ctx.Err())
@@ -43,22 +50,23 @@ func (l *Lock) Yield(ctx context.Context, after time.Duration) error {
 	}
 }
 
-// yielding returns a ctx that ends when somebody else is to lead. stop waits until nobody looks for such a one any more.
-func (l *Leadership) yielding(ctx context.Context) (inner context.Context, stop func()) {
-	after := cmp.Or(l.steering.or().yieldAfter, yieldAfter)
+// cancelOnYield returns a context that is canceled with ErrYielded when the leader should yield.
+// The stop function ends the polling goroutine and waits for it to exit.
+func (l *Leadership) cancelOnYield(ctx context.Context) (inner context.Context, stop func()) {
+	after := cmp.Or(l.hooks.orDefault().yieldAfter, defaultYieldAfter)
 	if after < 0 {
 		return ctx, func() {}
 	}
 	outer := ctx
 	ctx, cancel := context.WithCancelCause(ctx)
-	var looking sync.WaitGroup
-	looking.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		if l.Yield(ctx, after) == nil {
 			cancel(ErrYielded)
 		}
 	})
-	return &checked{Context: ctx, err: func() error { return cmpErr(outer.Err(), ctx.Err()) }}, func() {
+	return &holdContext{Context: ctx, err: func() error { return firstError(outer.Err(), ctx.Err()) }}, func() {
 		cancel(context.Canceled)
-		looking.Wait()
+		wg.Wait()
 	}
 }

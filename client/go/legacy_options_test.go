@@ -59,25 +59,25 @@ func legacyOutcomes(cfg *client.Config) {
 	}
 }
 
-func TestOptionsThatALegacyNodeIgnoresAreRejected(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, w *world) {
-		c, ctx := w.client("a", legacyOutcomes), t.Context()
+func TestOptionsIgnoredByLegacyNodeAreRejected(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, ctx := env.newClient("a", legacyOutcomes), t.Context()
 		busy := mustLock(t, c, "busy", client.Slots(2))
 		must(t, errOf(c.Lock(busy.Context(), "nested"))) // the parent is advisory
-		for what, err := range map[string]error{
+		for name, err := range map[string]error{
 			"granted lock":  errOf(c.Lock(ctx, "free", client.Priority(1))),
 			"granted lease": errOf(c.AcquireLease(ctx, "free", time.Hour, client.Priority(1))),
 			"queued lock":   errOf(c.Lock(ctx, "busy", client.Slots(2), client.SlotCount(2))),
 		} {
 			if !errors.Is(err, client.ErrUnsupported) {
-				t.Errorf("%s: got %v, want ErrUnsupported", what, err)
+				t.Errorf("%s: got %v, want ErrUnsupported", name, err)
 			}
 		}
 		time.Sleep(time.Second)
 		if info, err := c.Get(ctx, "free"); !errors.Is(err, client.ErrNotFound) {
 			t.Errorf("the grant was not released: %+v, %v", info, err)
 		}
-		if info := got[client.LockInfo](t)(c.Get(ctx, "busy")); info.Waiting != 0 {
+		if info := mustGet[client.LockInfo](t)(c.Get(ctx, "busy")); info.Waiting != 0 {
 			t.Errorf("the wait was not canceled: %+v", info)
 		}
 	})

@@ -14,26 +14,26 @@ import (
 	"github.com/lockd/lockd/client/go"
 )
 
-// TestSpans follows a wait and a hold, and the link from who waits to who holds.
+// TestSpans checks the wait and hold spans, and the link from a waiter's span to the holder's.
 func TestSpans(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, w *world) {
+	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		recorder := tracetest.NewSpanRecorder()
 		provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder))
 		traced := func(c *client.Config) { c.TracerProvider = provider }
-		a, b := w.client("a", traced), w.client("b", traced)
+		a, b := env.newClient("a", traced), env.newClient("b", traced)
 		ctx, parent := provider.Tracer("test").Start(t.Context(), "job")
-		l := got[*client.Lock](t)(a.Lock(ctx, "a"))
-		waiting := make(chan *client.Lock)
+		l := mustGet[*client.Lock](t)(a.Lock(ctx, "a"))
+		granted := make(chan *client.Lock)
 		go func() {
 			l, err := b.Lock(t.Context(), "a")
 			if err != nil {
 				t.Error(err)
 			}
-			waiting <- l
+			granted <- l
 		}()
 		time.Sleep(time.Second)
 		must(t, l.Unlock(ctx))
-		must(t, (<-waiting).Unlock(t.Context()))
+		must(t, (<-granted).Unlock(t.Context()))
 		parent.End()
 
 		spans := func(name string) (list []sdktrace.ReadOnlySpan) {
@@ -46,26 +46,27 @@ func TestSpans(t *testing.T) {
 		}
 		waits, holds := spans("lockd.lock.wait"), spans("lockd.lock.hold")
 		if len(waits) != 2 || len(holds) != 2 {
-			t.Fatalf("%d waits, %d holds", len(waits), len(holds))
+			t.Fatalf("got %d wait spans and %d hold spans, want 2 of each", len(waits), len(holds))
 		}
-		if waits[0].Parent().SpanID() != parent.SpanContext().SpanID() || holds[0].Parent().SpanID() != parent.SpanContext().SpanID() {
-			t.Error("the spans of the first lock are no children of the caller's")
+		if waits[0].Parent().SpanID() != parent.SpanContext().SpanID() ||
+			holds[0].Parent().SpanID() != parent.SpanContext().SpanID() {
+			t.Error("the first lock's spans are not children of the caller's span")
 		}
-		if took := holds[0].EndTime().Sub(holds[0].StartTime()); took < time.Second || took > 2*time.Second {
-			t.Errorf("held for %v", took)
+		if elapsed := holds[0].EndTime().Sub(holds[0].StartTime()); elapsed < time.Second || elapsed > 2*time.Second {
+			t.Errorf("hold span lasted %v, want 1s to 2s", elapsed)
 		}
-		if took := waits[1].EndTime().Sub(waits[1].StartTime()); took < time.Second || took > 2*time.Second {
-			t.Errorf("waited for %v", took)
+		if elapsed := waits[1].EndTime().Sub(waits[1].StartTime()); elapsed < time.Second || elapsed > 2*time.Second {
+			t.Errorf("wait span lasted %v, want 1s to 2s", elapsed)
 		}
 		token := attribute.Int64("lockd.token", int64(l.Token()))
 		if !slices.Contains(waits[0].Attributes(), token) || !slices.Contains(holds[0].Attributes(), token) {
-			t.Errorf("attributes %v, %v", waits[0].Attributes(), holds[0].Attributes())
+			t.Errorf("got attributes %v and %v, want the token in both", waits[0].Attributes(), holds[0].Attributes())
 		}
 		links := waits[1].Links()
 		if len(links) != 1 || links[0].SpanContext.SpanID() != waits[0].SpanContext().SpanID() ||
 			links[0].SpanContext.TraceID() != parent.SpanContext().TraceID() ||
 			!slices.Contains(links[0].Attributes, attribute.String("lockd.link", "blocked_by")) {
-			t.Errorf("links %+v", links)
+			t.Errorf("got links %+v, want one blocked_by link to the holder's wait span", links)
 		}
 	})
 }

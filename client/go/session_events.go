@@ -5,28 +5,30 @@ import (
 	"sync"
 )
 
-// eventsKept is how many events wait for a slow listener.
-const eventsKept = 64
+// maxBufferedEvents is the number of events that are buffered for a slow listener.
+const maxBufferedEvents = 64
 
-// listener is one loop over the events of a session.
+// A listener buffers events for one iteration over Session.Events.
 type listener struct {
-	wake chan struct{} // one slot
+	wake chan struct{} // buffer of one
 
 	mu     sync.Mutex // guards events
 	events []SessionEvent
 }
 
-// Events yields what happens to the session from now on, until it is closed. Who is slow misses the oldest but never the last ones.
+// Events returns an iterator over the session's events, from the start of the iteration until the
+// session is closed. If the consumer falls more than 64 events behind, the oldest events are
+// dropped.
 func (s *Session) Events() iter.Seq[SessionEvent] {
 	return func(yield func(SessionEvent) bool) {
 		l := &listener{wake: make(chan struct{}, 1)}
 		s.mu.Lock()
-		s.heard[l] = struct{}{}
+		s.listeners[l] = struct{}{}
 		s.mu.Unlock()
 		defer func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			delete(s.heard, l)
+			delete(s.listeners, l)
 		}()
 		for {
 			if e, ok := l.next(); ok {
@@ -57,13 +59,13 @@ func (l *listener) next() (SessionEvent, bool) {
 	return e, true
 }
 
-// tell tells an event to all who listen.
-func (s *Session) tell(e SessionEvent) {
+// broadcast delivers e to all listeners without blocking.
+func (s *Session) broadcast(e SessionEvent) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for l := range s.heard {
+	for l := range s.listeners {
 		l.mu.Lock()
-		if len(l.events) == eventsKept {
+		if len(l.events) == maxBufferedEvents {
 			l.events = l.events[1:]
 		}
 		l.events = append(l.events, e)

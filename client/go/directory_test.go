@@ -7,7 +7,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-func TestListWithoutALeaderRemovesNoAddress(t *testing.T) {
+func TestLeaderlessNodeListKeepsKnownAddresses(t *testing.T) {
 	d := newDirectory(&Config{Endpoints: []string{"seed"}})
 	for _, step := range []struct {
 		node   wire.Node
@@ -19,7 +19,7 @@ func TestListWithoutALeaderRemovesNoAddress(t *testing.T) {
 		{wire.Node{ID: 3, Address: "new"}, 3, []string{"new", "seed"}},
 	} {
 		d.setNodes([]wire.Node{step.node}, step.leader)
-		if got := slices.Sorted(slices.Values(d.order(0))); !slices.Equal(got, step.want) {
+		if got := slices.Sorted(slices.Values(d.rankedAddresses(0))); !slices.Equal(got, step.want) {
 			t.Errorf("after %s: addresses = %v, want %v", step.node.Address, got, step.want)
 		}
 	}

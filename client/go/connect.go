@@ -1,0 +1,272 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+)
+
+const (
+	// dialTimeout is the timeout for dialing one address.
+	dialTimeout = 3 * time.Second
+
+	// dialHedgeDelay is how long a dial may take before another address is tried concurrently.
+	dialHedgeDelay = 250 * time.Millisecond
+
+	// handshakeTimeout is the timeout for a node's Welcome message. It is long because reconnecting
+	// would only add load to a node that is already handling thousands of handshakes. Other nodes
+	// are tried in the meantime.
+	handshakeTimeout = 30 * time.Second
+
+	// handshakeHedgeDelay is how long a handshake may take before another node is tried
+	// concurrently. Open sessions use driver.connectWait instead.
+	handshakeHedgeDelay = time.Second
+
+	// dialBackoff and maxDialBackoff are the limits of the exponential backoff for a failed
+	// address.
+	dialBackoff    = 50 * time.Millisecond
+	maxDialBackoff = 2 * time.Second
+
+	// preferredNodeTimeout is the timeout for connecting to a preferred node when a working link
+	// already exists.
+	preferredNodeTimeout = 200 * time.Millisecond
+)
+
+// connect returns a link to a node other than avoid, unless that is the only node. It chooses a
+// preferred node if one responds quickly.
+//
+// It tries the next address when an attempt fails or is slow, and retries failed addresses while
+// other attempts are still in flight. It returns an error once every address has failed. If all
+// nodes rejected the client permanently, the error wraps an *Error.
+//
+// hedgeAfter is how long a handshake may take before another node is tried concurrently. A slow
+// node is probably busy with the clients of a failed node, so hedging too early adds load to the
+// cluster.
+//
+// A link to a replaceable cluster is returned only after every address has been tried.
+func (d *directory) connect(ctx context.Context, avoid uint64, hedgeAfter time.Duration) (*link, error) {
+	attemptCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	s := &search{dir: d, avoid: avoid, hedgeAfter: hedgeAfter, updates: make(chan attemptUpdate)}
+	for _, address := range d.rankedAddresses(avoid) {
+		s.candidates = append(s.candidates, &candidate{address: address})
+	}
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	defer func() { s.setFallback(nil) }()
+	for !s.failed() {
+		cand, wait := s.next(time.Now())
+		timer.Reset(wait)
+		select {
+		case <-timer.C:
+			if s.fallback != nil && (cand == nil || cand.failures > 0) {
+				return s.takeFallback(), nil
+			}
+			if cand != nil {
+				s.startAttempt(attemptCtx, cand)
+			}
+		case update := <-s.updates:
+			l := s.handleUpdate(update)
+			if l == nil {
+				continue
+			}
+			if d.isReplaceable() {
+				s.setFallback(l)
+				continue
+			}
+			if time.Since(update.candidate.started) < dialHedgeDelay { // skip this if the cluster is busy
+				if better := d.connectToBetter(ctx, l.welcome.Node, avoid); better != nil {
+					l.close()
+					return better, nil
+				}
+			}
+			return l, nil
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+	if s.fallback != nil {
+		return s.takeFallback(), nil
+	}
+	return nil, s.fail(ctx)
+}
+
+// fail returns the error for a failed search. The avoided node may be the last one of its cluster,
+// so a second search includes it and decides whether the client forgets that cluster.
+func (s *search) fail(ctx context.Context) error {
+	if s.avoid != 0 && slices.ContainsFunc(s.candidates, (*candidate).inOtherCluster) {
+		s.keepCluster = true
+		if l, err := s.dir.connect(ctx, 0, s.hedgeAfter); err == nil {
+			l.close()
+		}
+	}
+	return s.error()
+}
+
+// A search is the state of one call to directory.connect.
+type search struct {
+	dir        *directory
+	avoid      uint64
+	hedgeAfter time.Duration
+	candidates []*candidate
+	updates    chan attemptUpdate
+
+	// fallback is a link to a node without a leader. It is used if no address leads to a cluster
+	// that has one.
+	fallback *link
+
+	// keepCluster is set if a node of the current cluster may be running although the search has
+	// failed.
+	keepCluster bool
+}
+
+// setFallback replaces the fallback link and closes the previous one.
+func (s *search) setFallback(l *link) {
+	if s.fallback != nil {
+		s.fallback.close()
+	}
+	s.fallback = l
+}
+
+// takeFallback transfers ownership of the fallback link to the caller.
+func (s *search) takeFallback() *link {
+	l := s.fallback
+	s.fallback = nil
+	return l
+}
+
+// A candidate is an address in a search.
+type candidate struct {
+	address  string
+	inFlight bool      // an attempt is in flight
+	started  time.Time // start of the latest attempt
+	hedgeAt  time.Time // while in flight, when to try another address
+	retryAt  time.Time // otherwise, when this address may be retried
+	failures int
+	err      error // error of the latest attempt
+}
+
+// inOtherCluster reports whether the latest attempt reached a node of another cluster.
+func (cand *candidate) inOtherCluster() bool {
+	e, ok := errors.AsType[*Error](cand.err)
+	return ok && wire.Code(e.Code) == wire.WrongCluster
+}
+
+// An attemptUpdate reports that an attempt has dialed successfully or has finished.
+type attemptUpdate struct {
+	candidate *candidate
+	dialed    bool
+	link      *link
+	err       error
+}
+
+// failed reports whether every address has failed and no attempt is in flight.
+func (s *search) failed() bool {
+	return !slices.ContainsFunc(s.candidates, func(cand *candidate) bool { return cand.inFlight || cand.failures == 0 })
+}
+
+// next returns the candidate to try next and the delay before trying it. The candidate is nil if
+// all are in flight.
+func (s *search) next(now time.Time) (next *candidate, wait time.Duration) {
+	for _, cand := range s.candidates {
+		if cand.inFlight {
+			wait = max(wait, cand.hedgeAt.Sub(now))
+		} else if next == nil || cand.retryAt.Before(next.retryAt) {
+			next = cand
+		}
+	}
+	if next == nil {
+		return nil, time.Hour
+	}
+	return next, max(wait, next.retryAt.Sub(now))
+}
+
+// startAttempt connects to cand in a new goroutine, which exits once it has reported its result or
+// ctx is canceled.
+func (s *search) startAttempt(ctx context.Context, cand *candidate) {
+	cand.inFlight, cand.started = true, time.Now()
+	cand.hedgeAt = cand.started.Add(dialHedgeDelay)
+	report := func(update attemptUpdate) (delivered bool) {
+		select {
+		case s.updates <- update:
+			return true
+		case <-ctx.Done():
+			return false
+		}
+	}
+	s.dir.attempts.Go(func() {
+		l, err := s.dir.open(ctx, cand.address, true, func() { report(attemptUpdate{candidate: cand, dialed: true}) })
+		if !report(attemptUpdate{candidate: cand, link: l, err: err}) && l != nil {
+			l.close()
+		}
+	})
+}
+
+// handleUpdate records an update. It returns the link if the attempt produced a usable one.
+func (s *search) handleUpdate(update attemptUpdate) *link {
+	cand, now := update.candidate, time.Now()
+	if update.dialed {
+		cand.hedgeAt = now.Add(s.hedgeAfter)
+		return nil
+	}
+	s.dir.recordResult(cand.address, update.err)
+	cand.inFlight, cand.err = false, update.err
+	cand.retryAt = now.Add(rand.N(min(dialBackoff<<min(cand.failures, 16), s.hedgeAfter, maxDialBackoff)))
+	cand.failures++
+	if update.err != nil {
+		return nil
+	}
+	if update.link.welcome.Node == s.avoid && !s.dir.isSingleNode() {
+		update.link.close()
+		cand.err, cand.retryAt = fmt.Errorf(
+			"skipped %s: the node is already in use or did not respond",
+			cand.address,
+		), now.Add(
+			maxDialBackoff,
+		)
+		return nil
+	}
+	for _, other := range s.candidates {
+		if other.inFlight && now.After(other.hedgeAt) {
+			s.dir.recordResult(other.address, errTimeout)
+		}
+	}
+	return update.link
+}
+
+// error returns the combined error of all candidates.
+func (s *search) error() error {
+	connErr := &connectError{rejected: true}
+	for _, cand := range s.candidates {
+		e, ok := errors.AsType[*Error](cand.err)
+		connErr.rejected = connErr.rejected && ok && wire.Code(e.Code).Advice() == wire.Final
+		connErr.errs = append(connErr.errs, cand.err)
+	}
+	if slices.ContainsFunc(s.candidates, (*candidate).inOtherCluster) { // the cluster was restored or replaced
+		if !s.keepCluster {
+			s.dir.forgetCluster()
+		}
+		connErr.rejected = false
+	}
+	return connErr
+}
+
+// A connectError reports that no node accepted a connection.
+type connectError struct {
+	errs     []error
+	rejected bool // every node rejected the client permanently
+}
+
+func (e *connectError) Error() string {
+	if len(e.errs) == 0 {
+		return "no known node address"
+	}
+	return errors.Join(e.errs...).Error()
+}
+
+func (e *connectError) Unwrap() []error { return e.errs }

@@ -1,0 +1,119 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
+)
+
+// An Obstacle is the reason a request cannot be granted immediately. See [Client.Explain].
+type Obstacle = locktypes.Obstacle
+
+// Obstacles to a grant.
+const (
+	// ObstacleUnknown means that the node's release does not report obstacles.
+	ObstacleUnknown = locktypes.NothingTold
+
+	// ObstacleNone means that the request would be granted immediately.
+	ObstacleNone = locktypes.NoObstacle
+
+	// ObstacleRestore means that the cluster was restored and does not grant locks yet.
+	ObstacleRestore = locktypes.NoGrants
+
+	// ObstacleKind means that the name is in use as a different kind of lock or with a different
+	// number of slots.
+	ObstacleKind = locktypes.OtherKind
+
+	// ObstacleHeld means that the request conflicts with the current holders.
+	ObstacleHeld = locktypes.HeldByOthers
+
+	// ObstacleDelay means that the lock-delay of a lost hold has not expired.
+	ObstacleDelay = locktypes.DelayedByLoss
+
+	// ObstacleQueue means that other requests are ahead in the queue.
+	ObstacleQueue = locktypes.OthersFirst
+)
+
+// An Explanation describes why a request would have to wait, and for how long.
+type Why struct {
+	Obstacle Obstacle
+
+	// Left is the maximum time until the obstacle clears, or 0 if it is unknown.
+	Left time.Duration
+
+	// Elsewhere lists the other locks that the head of the queue is waiting for. It is set only for
+	// [ObstacleQueue].
+	Elsewhere []string
+
+	// Lock is the state of the lock at the same moment. If the lock is not in use, only its Name
+	// and Index are set.
+	Lock LockInfo
+
+	// Ahead is the number of requests ahead in the queue.
+	Ahead int
+
+	// Expected is the estimated wait time, based on the durations of recent holds. It is 0 if there
+	// is no estimate.
+	Expected time.Duration
+
+	// Holds is the number of recent holds behind the estimate, or 0 if there are too few. If Holds
+	// is set and Expected is 0, the current hold has already lasted longer than all of them.
+	Holds int
+}
+
+const opExplain = "explain"
+
+// Explain reports why a request for the named lock with the given options would have to wait.
+// It does not request the lock. With [InSession], it describes that session's queued request, if
+// there is one.
+func (c *Client) Why(ctx context.Context, name string, opts ...Option) (Why, error) {
+	req := &acquireRequest{op: opExplain, msg: wire.Acquire{Names: []string{name}, Mode: ModeExclusive}}
+	for _, o := range opts {
+		o(req)
+	}
+	if err := req.validate(c); err != nil {
+		return Why{}, &Error{Code: uint16(wire.Invalid), Op: opExplain, Name: name, Known: true, Err: err}
+	}
+	trace, sessionRef := encodeTrace(ctx), wire.Life{}
+	if req.session != nil {
+		sessionRef.ID = wire.ID(req.session.ID())
+	}
+	m, err := c.invoke(ctx, &rpc{op: opExplain, name: name, request: func(id uint64) wire.Message {
+		return &wire.Get{
+			ID:    id,
+			Trace: trace,
+			Name:  name,
+			Most:  uint64(newReadOptions(nil).limit),
+			Mode:  req.msg.Mode,
+			Limit: uint32(req.slots),
+			Life:  sessionRef,
+		}
+	}})
+	if err != nil {
+		return Why{}, err
+	}
+	r, ok := m.(*wire.LockReply)
+	if !ok {
+		return Why{}, unexpectedResponse(m, opExplain, name)
+	}
+	explanation := Why{
+		Obstacle: r.Why.Obstacle, Elsewhere: r.Why.Elsewhere, Lock: LockInfo{Name: name, Index: r.Index},
+		Ahead: int(r.Forecast.Ahead), Expected: r.Forecast.Wait, Holds: int(r.Forecast.Holds),
+	}
+	if r.Found {
+		explanation.Lock = newLockInfo(r)
+	}
+	inSession := func(w Waiter) bool { return w.Session == req.session.ID() }
+	if req.session == nil {
+		explanation.Ahead = explanation.Lock.Waiting
+	} else if i := slices.IndexFunc(explanation.Lock.Waiters, inSession); i >= 0 {
+		explanation.Ahead = i // also works with nodes that do not report the position
+	}
+	if r.Why.Until != 0 {
+		explanation.Left = max(r.Why.Until-r.Clock, 0)
+	}
+	return explanation, nil
+}

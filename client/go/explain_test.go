@@ -1,0 +1,59 @@
+//go:build unix
+
+package client_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+)
+
+// TestExplain checks the obstacle that is reported for each kind of conflict.
+func TestExplain(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, env *testEnv) {
+		a, b := env.newClient("a"), env.newClient("b")
+		expect := func(name string, want client.Obstacle, opts ...client.Option) client.Why {
+			t.Helper()
+			explanation, err := b.Why(t.Context(), name, opts...)
+			if err != nil || explanation.Obstacle != want || explanation.Lock.Name != name {
+				t.Errorf("%s: got %+v, %v, want obstacle %v", name, explanation, err, want)
+			}
+			return explanation
+		}
+		expect("x", client.ObstacleNone)
+		l := mustLock(t, a, "x")
+		if explanation := expect(
+			"x",
+			client.ObstacleHeld,
+		); len(explanation.Lock.Holders) != 1 || explanation.Lock.Holders[0].Identity != "a" ||
+			explanation.Left != 0 {
+			t.Errorf("held lock: got %+v, want holder a and no time limit", explanation)
+		}
+		expect("x", client.ObstacleKind, client.Slots(3))
+		go func() { _, _ = a.LockAll(t.Context(), []string{"y", "x"}) }()
+		time.Sleep(time.Second)
+		if explanation := expect(
+			"y",
+			client.ObstacleQueue,
+			client.Shared(),
+		); len(explanation.Elsewhere) != 1 ||
+			explanation.Elsewhere[0] != "x" {
+			t.Errorf("behind a multi-name request: got %+v, want Elsewhere = [x]", explanation)
+		}
+		must(t, l.Unlock(t.Context()))
+		lease, err := a.AcquireLease(t.Context(), "l", time.Minute)
+		must(t, err)
+		if explanation := expect(
+			"l",
+			client.ObstacleHeld,
+		); explanation.Left < 50*time.Second ||
+			explanation.Left > time.Minute {
+			t.Errorf("one-minute lease: got %+v, want 50s to 1m left", explanation)
+		}
+		must(t, lease.Release(t.Context()))
+		if _, err := b.Why(t.Context(), ""); err == nil {
+			t.Error("an empty name was accepted, want an error")
+		}
+	})
+}

@@ -1,0 +1,60 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"os"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/security/impersonate"
+)
+
+// metadata returns the encoded identity, host and PID that describe this client to readers.
+func (c *Client) metadata(identity string, trace wire.TraceContext) []byte {
+	return encodeMetadata(&wire.Metadata{Identity: identity, Host: c.host, PID: uint64(os.Getpid()), Trace: trace})
+}
+
+// callerMetadata is like metadata, but describes the impersonated caller if ctx carries one.
+func (c *Client) callerMetadata(ctx context.Context, identity string, trace wire.TraceContext) []byte {
+	if caller, ok := impersonate.Of(ctx); ok {
+		return encodeMetadata(&wire.Metadata{Identity: caller.Identity, Host: caller.Host, Trace: trace})
+	}
+	return c.metadata(identity, trace)
+}
+
+func encodeMetadata(m *wire.Metadata) []byte {
+	b, err := m.Encode()
+	if err != nil {
+		return nil // metadata is informational, and its fields are already validated
+	}
+	return b
+}
+
+// hasExternalLeaseID reports whether ctx supplies the lease ID. Other requests may use the same ID,
+// so the client must never release such a lease on its own. See package impersonate.
+func hasExternalLeaseID(ctx context.Context) bool {
+	caller, _ := impersonate.Of(ctx)
+	return caller.Lease != (LeaseID{})
+}
+
+// abandon cancels a call whose caller has already received a result. It does nothing if the core
+// has finished the call.
+func (d *driver) abandon(now time.Duration, call *pendingCall) {
+	if call.callerCtx != nil && hasExternalLeaseID(call.callerCtx) {
+		// A late cancellation would release the lease, so close the dedicated session instead.
+		d.close(now)
+		return
+	}
+	_ = d.core.Abandon(now, call.id)
+}
+
+// newLeaseID returns the lease ID supplied in ctx, or a random one if there is none.
+func newLeaseID(ctx context.Context) LeaseID {
+	if caller, _ := impersonate.Of(ctx); caller.Lease != (LeaseID{}) {
+		return caller.Lease
+	}
+	var id LeaseID
+	_, _ = rand.Read(id[:]) // never fails
+	return id
+}

@@ -1,0 +1,119 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+)
+
+// AtLeast sets a minimum hold time. The lock stays unavailable to other requests until d has
+// elapsed since the grant, even if it is unlocked earlier or the process exits. Use it to run a job
+// only once when several processes start it at about the same time.
+//
+// The duration must be positive and at most 30 days. A break or a handover ends the minimum hold
+// early.
+//
+// The option does not extend the holder's own validity. The Lock still ends with its session, even
+// during the minimum hold time.
+//
+// Below cluster version 5, the client implements AtLeast with a lease that it renews. Re-entering
+// or handing over such a lock fails with [ErrUnsupported], and an Unlock before d has elapsed is
+// recorded as an expiry.
+//
+// AtLeast cannot be used with [Client.AcquireLease] or [Client.TryLease].
+func AtLeast(d time.Duration) Option {
+	return func(req *acquireRequest) { req.msg.MinHold, req.atLeast = d, true }
+}
+
+// A PeriodLock is a [Lock] with a minimum hold time; see [AtLeast]. It is safe for concurrent use.
+type PeriodLock struct{ *Lock }
+
+// Unlock is like [Lock.Unlock]. If the lock was lost, the error matches both [ErrLockLost] and
+// [ErrNotHeld].
+func (p *PeriodLock) Unlock(ctx context.Context) error {
+	return alsoMatch(p.Lock.Unlock(ctx), ErrLockLost, ErrNotHeld)
+}
+
+// LockAtLeast calls [Client.Lock] with the [AtLeast] option.
+func (c *Client) LockAtLeast(
+	ctx context.Context, name string, atLeast time.Duration, opts ...Option,
+) (*PeriodLock, error) {
+	return newPeriodLock(c.Lock(ctx, name, append(slices.Clip(opts), AtLeast(atLeast))...))
+}
+
+// TryLockAtLeast is like [Client.LockAtLeast] but does not wait.
+func (c *Client) TryLockAtLeast(
+	ctx context.Context, name string, atLeast time.Duration, opts ...Option,
+) (*PeriodLock, error) {
+	return newPeriodLock(c.TryLock(ctx, name, append(slices.Clip(opts), AtLeast(atLeast))...))
+}
+
+func newPeriodLock(l *Lock, err error) (*PeriodLock, error) {
+	if err != nil {
+		return nil, err
+	}
+	return &PeriodLock{Lock: l}, nil
+}
+
+// lockAtLeast acquires a lock with a minimum hold time. If the session is lost during the request,
+// it waits until any grant to that session has been released and then retries.
+func (c *Client) lockAtLeast(ctx context.Context, req *acquireRequest) (*Lock, error) {
+	start, maxWait := time.Now(), req.msg.Wait
+	for {
+		r := c.acquire(ctx, req)
+		if r.cleanupDone != nil {
+			select {
+			case <-r.cleanupDone:
+			case <-ctx.Done():
+			}
+		}
+		if maxWait != wire.Forever {
+			req.msg.Wait = max(maxWait-time.Since(start), 0)
+		}
+		switch {
+		case errors.Is(r.err, ErrUnsupported):
+			return c.lockWithLease(ctx, req)
+		case !errors.Is(r.err, ErrSessionExpired):
+			return r.lock, r.err
+		case ctx.Err() != nil:
+			return nil, &Error{Op: req.op, Name: req.msg.Names[0], Err: context.Cause(ctx)}
+		}
+	}
+}
+
+// failMinHoldCall fails a request with a minimum hold time after its session has ended. If the
+// request was granted but the response was lost, the lock would stay unavailable although no work
+// has started. Such a grant is released in the background.
+func (d *driver) failMinHoldCall(call *pendingCall) {
+	var cleanupDone <-chan struct{}
+	if call.sent {
+		sessionRef, lastReceived := call.instance.ref, call.instance.lastMinHold
+		cleanupDone = d.c.startCleanup(
+			call.acquire.MinHold,
+			func(ctx context.Context) { d.c.releaseRetained(ctx, sessionRef, call.name, lastReceived) },
+		)
+	}
+	if d.closing || d.rejection != nil {
+		d.rejectCall(call, nil)
+		return
+	}
+	call.finish(result{cleanupDone: cleanupDone, err: (&Error{Err: ErrSessionExpired}).withOp(call.op, call.name)})
+}
+
+// releaseRetained releases the minimum holds on name that the cluster retained for a lost session.
+// It skips tokens up to lastReceived, because a caller may have started work under them. Errors are
+// ignored because the holds eventually expire.
+func (c *Client) releaseRetained(ctx context.Context, sessionRef wire.Life, name string, lastReceived uint64) {
+	if c.awaitSessionEnd(ctx, sessionRef, name) != nil {
+		return
+	}
+	info, _ := c.Get(ctx, name, Most(wire.MostMax))
+	for _, h := range info.Holders {
+		if id := LeaseID(sessionRef.ID.RetainedLease(h.Token)); h.Token > lastReceived && id.matches(h.Lease) {
+			_, _ = c.invoke(ctx, newReleaseRPC(LeaseRef{Name: name, ID: id, Token: h.Token}))
+		}
+	}
+}

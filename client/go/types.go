@@ -1,0 +1,307 @@
+package client
+
+import (
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
+)
+
+// A Mode is the way in which a lock is held or requested: exclusive, shared or as a semaphore slot.
+type Mode = locktypes.Mode
+
+// Lock modes.
+const (
+	ModeExclusive = locktypes.Exclusive
+	ModeShared    = locktypes.Shared
+	ModeSlot      = locktypes.Slot
+)
+
+// An EndReason is the reason a hold ended.
+type How = locktypes.How
+
+// Reasons for the end of a hold.
+const (
+	HowUnknown   = locktypes.NotEnded  // not ended, or no previous hold is known
+	HowReleased  = locktypes.Released  // the holder released it
+	HowClosed    = locktypes.Closed    // its session was closed
+	HowExpired   = locktypes.Expired   // its session or lease expired
+	HowBroken    = locktypes.Broken    // an operator broke it
+	HowHandedOn  = locktypes.HandedOn  // it was handed over, or its lease was taken over
+	HowForgotten = locktypes.Forgotten // a restore from a snapshot discarded its session
+)
+
+// Validity is the status of a fencing token, as reported by [Client.CheckToken].
+type Validity = locktypes.Validity
+
+// Token statuses.
+const (
+	TokenValid = locktypes.Valid // the token belongs to a current holder
+	TokenStale = locktypes.Stale // the lock is held with other tokens
+	TokenFree  = locktypes.Free  // the lock is not held
+)
+
+// A NamedToken is a fencing token and the name of the lock it was granted for.
+type NamedToken struct {
+	Name  string
+	Token uint64
+}
+
+// Check is the result of [Client.CheckToken].
+type Check struct {
+	Validity Validity
+	Newest   uint64 // newest token of the lock, or 0 if there is none
+	Floor    uint64 // lowest token that was held at the time of the last grant
+}
+
+// Person identifies the client behind a hold, a queued request or a session. The client reports
+// these values itself, and the cluster does not verify them.
+type Person struct {
+	Identity string
+	Host     string
+	PID      int
+}
+
+// Holder describes one hold of a lock.
+type Holder struct {
+	Person
+	Token   uint64
+	Session SessionID // zero for a lease
+	Owner   uint64    // distinguishes callers within the session
+	Mode    Mode
+
+	// Since is the elapsed time between the grant and the read. It is not a timestamp.
+	Since time.Duration
+
+	Levels int      // re-entry depth, starting at 1
+	Names  []string // all locks in this hold
+	Lease  LeaseID  // zero unless the hold is a lease
+
+	// Left is the time remaining until the lease or the lock-delay expires, or 0 if the hold has
+	// neither.
+	Left time.Duration
+
+	// Ended is [EndUnknown] for an active hold. Any other value means that the hold has ended and
+	// only its lock-delay keeps the lock unavailable.
+	Ended How
+
+	Value    []byte
+	Metadata []byte       // encoded form of Person, as sent by the holder
+	Slots    []int        // semaphore slots, numbered from 0
+	Broken   *BrokenError // nil unless a break is pending
+}
+
+// Waiter describes a queued request.
+type Waiter struct {
+	Person
+	Session SessionID
+	Owner   uint64
+	Mode    Mode
+
+	// Since is the elapsed time that the request had waited when it was read. It is not a
+	// timestamp.
+	Since time.Duration
+
+	// Left is the time remaining until the request times out, or 0 if it waits indefinitely.
+	Left time.Duration
+
+	Names    []string // all locks in this request
+	Value    []byte
+	Metadata []byte
+	Priority int
+	Count    int // slots requested; 0 if the node's release does not report it
+
+	SessionIndex uint64 // log index at which the session was opened
+	Seq          uint64 // sequence number of the request within its session
+}
+
+// LockInfo is the state of a lock, as returned by [Client.Get].
+type LockInfo struct {
+	Name    string
+	Slots   int  // size of the semaphore; 0 for a read-write lock
+	Fixed   bool // Slots was overridden with SetSlots
+	Held    int  // number of holds that block other requests
+	Waiting int
+	Floor   uint64 // lowest token that was held at the time of the last grant
+	Newest  uint64 // newest token
+	Last    Previous
+	Holders []Holder      // sorted by token; truncated to the Limit option
+	Waiters []Waiter      // in queue order; truncated to the Limit option
+	Index   uint64        // log index at which the state was read
+	Age     time.Duration // for a stale read, the maximum age of the state
+}
+
+// A Summary describes one lock in the result of [Client.List].
+type Summary struct {
+	Name    string
+	Slots   int // size of the semaphore; 0 for a read-write lock
+	Held    int
+	Waiting int
+	Newest  uint64 // newest token
+
+	// Holder is the first holder that matches the HeldBy, HeldOn and HeldFor options. It is set
+	// only if at least one of them was used.
+	Holder Person
+
+	// HeldFor is the elapsed time since the grant to Holder.
+	HeldFor time.Duration
+}
+
+// SessionInfo describes an open session.
+type SessionInfo struct {
+	Person
+	ID       SessionID
+	Index    uint64 // log index at which the session was opened
+	TTL      time.Duration
+	Grace    time.Duration
+	Metadata []byte
+}
+
+// Node describes a member of the cluster.
+type Node struct {
+	ID      uint64
+	Name    string
+	Address string // client address, as host:port
+	Voter   bool
+	Leader  bool
+}
+
+// Status is the state of one node, as returned by [Client.Status].
+type Status struct {
+	Node     uint64
+	Name     string // empty if the node is not in its own member list
+	Agent    string // software name and version
+	Leader   uint64 // node ID of the leader, or 0 if unknown
+	Term     uint64
+	Commit   uint64
+	Applied  uint64
+	Locks    uint64
+	Sessions uint64
+	Clock    time.Duration // cluster time
+
+	// ClusterVersion is the version of the rules by which the nodes apply commands, or 0 if the
+	// node's release does not report it. It is raised once all members support the next version.
+	ClusterVersion uint64
+
+	// HeldBackBy lists the members that prevent raising ClusterVersion, each with the reason. It is
+	// empty if there are none.
+	HeldBackBy string
+
+	// Usage is the node's resource usage, or nil if its release does not report it.
+	Usage *Usage
+
+	// Cluster and Incarnation identify the node's cluster, in hexadecimal. A restore or recovery
+	// changes the incarnation. Each is empty until the node has received it.
+	Cluster     string
+	Incarnation string
+
+	// HTTP is the listen address of the node's HTTP port, or "off". Its host can be a loopback or
+	// wildcard address, and it starts with "https://" if the port requires TLS. It is empty if the
+	// node's release does not report it.
+	HTTP string
+
+	// GrantsIn is the time until a restored or recovered cluster grants locks. It is zero if the
+	// cluster grants them now, or if the node's release does not report it.
+	GrantsIn time.Duration
+
+	// Removed is true if the node was removed from its cluster. The other fields are then out of
+	// date.
+	Removed bool
+}
+
+// decodePerson decodes client metadata. It returns the zero Person if the metadata uses a custom
+// format, which the protocol allows.
+func decodePerson(metadata []byte) Person {
+	m, err := wire.DecodeMetadata(metadata)
+	if err != nil {
+		return Person{}
+	}
+	return Person{Identity: m.Identity, Host: m.Host, PID: int(m.PID)}
+}
+
+func newLockInfo(r *wire.LockReply) LockInfo {
+	l := &r.Lock
+	info := LockInfo{
+		Name:    l.Name,
+		Slots:   int(l.Limit),
+		Fixed:   l.Fixed,
+		Held:    int(l.Held),
+		Waiting: int(l.Queue),
+		Floor:   l.Floor,
+		Newest:  l.Newest,
+		Last:    Previous(l.Last),
+		Index:   r.Index,
+		Age:     r.Age,
+	}
+	for _, h := range l.Holders {
+		holder := Holder{
+			Person: decodePerson(
+				h.Metadata,
+			),
+			Token:   h.Token,
+			Session: SessionID(h.Life.Public()),
+			Owner:   h.Owner,
+			Mode:    h.Mode,
+			Since: max(
+				r.Clock-h.Since,
+				0,
+			),
+			Levels:   int(h.Levels),
+			Names:    h.Names,
+			Lease:    LeaseID(h.Lease),
+			Ended:    h.Ended,
+			Value:    h.Value,
+			Metadata: h.Metadata,
+		}
+		if h.Until != 0 {
+			holder.Left = max(h.Until-r.Clock, 0)
+		}
+		for _, n := range h.Slots {
+			holder.Slots = append(holder.Slots, int(n)-1)
+		}
+		if h.Ends != 0 {
+			holder.Broken = &BrokenError{
+				By:     h.BrokenBy,
+				Reason: h.Reason,
+				Until:  time.Now().Add(max(h.Ends-r.Clock, 0)),
+			}
+		}
+		info.Holders = append(info.Holders, holder)
+	}
+	for _, w := range l.Waiters {
+		waiter := Waiter{
+			Person: decodePerson(
+				w.Metadata,
+			),
+			Session:      SessionID(w.Life.Public()),
+			Owner:        w.Owner,
+			Mode:         w.Mode,
+			Since:        max(r.Clock-w.Since, 0),
+			Names:        w.Names,
+			Value:        w.Value,
+			Metadata:     w.Metadata,
+			Priority:     int(w.Priority),
+			Count:        int(w.Count),
+			SessionIndex: w.Life.Index,
+			Seq:          w.Seq,
+		}
+		if w.Until != wire.Forever {
+			waiter.Left = max(w.Until-r.Clock, 0)
+		}
+		info.Waiters = append(info.Waiters, waiter)
+	}
+	return info
+}
+
+func newSessionInfo(s *wire.Session) SessionInfo {
+	return SessionInfo{
+		Person: decodePerson(
+			s.Metadata,
+		),
+		ID:       SessionID(s.Life.Public()),
+		Index:    s.Life.Index,
+		TTL:      s.TTL,
+		Grace:    s.Grace,
+		Metadata: s.Metadata,
+	}
+}
