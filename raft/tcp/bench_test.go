@@ -10,7 +10,7 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// benchNode answers heartbeats, and acknowledges the last of the entries of each Receive.
+// benchNode replies to every heartbeat and acknowledges the last Append of each received batch.
 type benchNode struct {
 	*Transport
 	replies chan raft.Message
@@ -25,7 +25,12 @@ func (n *benchNode) Receive(ms []raft.Message) {
 		case raft.Heartbeat:
 			n.Send([]raft.Message{{From: m.To, To: m.From, Term: m.Term, Body: raft.HeartbeatReply{Round: body.Round}}})
 		case raft.Append:
-			last = raft.Message{From: m.To, To: m.From, Term: m.Term, Body: raft.AppendReply{OK: true, Match: body.Prev.Index + raft.Index(len(body.Entries))}}
+			last = raft.Message{
+				From: m.To,
+				To:   m.From,
+				Term: m.Term,
+				Body: raft.AppendReply{OK: true, Match: body.Prev.Index + raft.Index(len(body.Entries))},
+			}
 		default:
 			n.replies <- m
 		}
@@ -42,7 +47,7 @@ func (*benchNode) ReceiveSnapshot(_ context.Context, _ raft.SnapshotHeader, r io
 
 func (*benchNode) Hint(raft.Hint) {}
 
-func benchPair(b *testing.B) (x, y *benchNode) {
+func newBenchPair(b *testing.B) (local, remote *benchNode) {
 	b.Helper()
 	var peers []raft.Peer
 	nodes := make([]*benchNode, 2)
@@ -66,26 +71,27 @@ func benchPair(b *testing.B) (x, y *benchNode) {
 	return nodes[0], nodes[1]
 }
 
-// BenchmarkRoundTrip: one heartbeat and its answer at a time.
+// BenchmarkRoundTrip measures the latency of one heartbeat and its reply.
 func BenchmarkRoundTrip(b *testing.B) {
-	x, _ := benchPair(b)
+	local, _ := newBenchPair(b)
 	ms := []raft.Message{{From: peerA, To: peerB, Term: 1, Body: raft.Heartbeat{Round: 1}}}
-	took := make([]time.Duration, 0, 1<<20)
+	latencies := make([]time.Duration, 0, 1<<20)
 	b.ReportAllocs()
 	b.ResetTimer()
 	for range b.N {
-		began := time.Now()
-		x.Send(ms)
-		<-x.replies
-		took = append(took, time.Since(began))
+		start := time.Now()
+		local.Send(ms)
+		<-local.replies
+		latencies = append(latencies, time.Since(start))
 	}
 	b.StopTimer()
-	slices.Sort(took)
-	b.ReportMetric(float64(took[len(took)/2].Nanoseconds())/1e3, "p50-µs")
-	b.ReportMetric(float64(took[len(took)*99/100].Nanoseconds())/1e3, "p99-µs")
+	slices.Sort(latencies)
+	b.ReportMetric(float64(latencies[len(latencies)/2].Nanoseconds())/1e3, "p50-µs")
+	b.ReportMetric(float64(latencies[len(latencies)*99/100].Nanoseconds())/1e3, "p99-µs")
 }
 
-// BenchmarkStream: Appends of 128-byte entries in batches, pipelined, acknowledged; an operation is one entry.
+// BenchmarkStream measures the throughput of pipelined, acknowledged Appends. Each operation is one
+// 128-byte entry.
 func BenchmarkStream(b *testing.B) {
 	for _, batch := range []int{1, 64} {
 		b.Run(map[int]string{1: "batch=1", 64: "batch=64"}[batch], func(b *testing.B) {
@@ -96,15 +102,16 @@ func BenchmarkStream(b *testing.B) {
 
 func benchStream(b *testing.B, batch int) {
 	b.Helper()
-	x, y := benchPair(b)
+	local, remote := newBenchPair(b)
 	const dataBytes, window = 128, 8 << 10
 	total := (b.N/batch + 1) * batch
-	ring := min(total, 1<<16/batch*batch)
-	entries := make([]raft.Entry, ring)
+	ringSize := min(total, 1<<16/batch*batch)
+	entries := make([]raft.Entry, ringSize)
 	for i := range entries {
-		entries[i] = raft.NewEntry(raft.Position{Index: raft.Index(i + 1), Term: 1}, raft.KindCommand, make([]byte, dataBytes))
+		entries[i] = raft.NewEntry(raft.Position{Index: raft.Index(i + 1), Term: 1},
+			raft.KindCommand, make([]byte, dataBytes))
 	}
-	bodies := make([]raft.Body, ring/batch)
+	bodies := make([]raft.Body, ringSize/batch)
 	for i := range bodies {
 		prev := raft.Position{Index: raft.Index(i * batch), Term: 1}
 		bodies[i] = raft.Append{Prev: prev, Entries: entries[i*batch : (i+1)*batch]}
@@ -113,44 +120,45 @@ func benchStream(b *testing.B, batch int) {
 	b.SetBytes(int64(dataBytes + raft.EntryHeaderBytes))
 	b.ReportAllocs()
 	b.ResetTimer()
-	flying, acked := 0, 0
+	inFlight, acked := 0, 0
 	for sent := 0; sent < total; sent += batch {
-		for flying >= window {
-			flying -= ackedEntries(<-x.replies, &acked, ring)
+		for inFlight >= window {
+			inFlight -= ackedEntries(<-local.replies, &acked, ringSize)
 		}
 		ms[0] = raft.Message{From: peerA, To: peerB, Term: 1, Body: bodies[sent/batch%len(bodies)]}
-		x.Send(ms)
-		flying += batch
+		local.Send(ms)
+		inFlight += batch
 	}
-	for flying > 0 {
-		flying -= ackedEntries(<-x.replies, &acked, ring)
+	for inFlight > 0 {
+		inFlight -= ackedEntries(<-local.replies, &acked, ringSize)
 	}
 	b.StopTimer()
-	if dropped := x.Stats().DroppedLog; dropped > 0 {
-		b.Errorf("%d messages were dropped", dropped)
+	if dropped := local.Stats().DroppedLog; dropped > 0 {
+		b.Errorf("got %d dropped messages, want 0", dropped)
 	}
-	b.ReportMetric(float64(total)/float64(y.batches), "entries/receive")
+	b.ReportMetric(float64(total)/float64(remote.batches), "entries/receive")
 }
 
-// ackedEntries returns how many entries a reply acknowledges that no earlier one did; indexes go round in a ring.
-func ackedEntries(m raft.Message, acked *int, ring int) int {
-	match := int(body[raft.AppendReply](m).Match)
-	n := (match - *acked + ring) % ring
+// ackedEntries returns the number of entries that m newly acknowledges, and updates *acked. Indexes
+// wrap around at ringSize.
+func ackedEntries(m raft.Message, acked *int, ringSize int) int {
+	match := int(bodyAs[raft.AppendReply](m).Match)
+	n := (match - *acked + ringSize) % ringSize
 	if n == 0 {
-		n = ring
+		n = ringSize
 	}
-	*acked = match % ring
+	*acked = match % ringSize
 	return n
 }
 
-// BenchmarkSnapshot streams 64 MiB.
+// BenchmarkSnapshot measures the throughput of a 64 MiB snapshot.
 func BenchmarkSnapshot(b *testing.B) {
 	const size = 64 << 20
-	x, _ := benchPair(b)
+	local, _ := newBenchPair(b)
 	b.SetBytes(size)
 	b.ReportAllocs()
 	for range b.N {
-		if err := x.SendSnapshot(b.Context(), testHead, io.LimitReader(zeros{}, size)); err != nil {
+		if err := local.SendSnapshot(b.Context(), testHeader, io.LimitReader(zeroReader{}, size)); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -7,8 +7,9 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Every message is a frame: its term (8 bytes), then the fields of its body in the order of the struct, little endian,
-// the bools together in one byte before them. From and To are those of the connection.
+// Each message is encoded as one frame. The frame body holds the term (8 bytes), one byte of flags
+// if the message has boolean fields, and then the remaining fields in struct order, little-endian.
+// From and To are not encoded, because the connection determines them.
 
 const (
 	flag1 uint8 = 1 << iota
@@ -16,22 +17,23 @@ const (
 )
 
 const (
-	// appendFixed is the length of the body of an Append without its entries.
-	appendFixed = 8 + 8 + 8 + 8 + 8 + 4
-	// mostFixed is the length of the longest body without entries, that of an AppendReply.
-	mostFixed = 8 + 1 + 5*8
+	// appendHeaderBytes is the encoded size of an Append, excluding its entries.
+	appendHeaderBytes = 8 + 8 + 8 + 8 + 8 + 4
+	// maxFixedBytes is the largest encoded size of a message without entries, which is the size of
+	// an AppendReply.
+	maxFixedBytes = 8 + 1 + 5*8
 )
 
-func bit(b bool, flag uint8) uint8 {
+func flagIf(b bool, flag uint8) uint8 {
 	if b {
 		return flag
 	}
 	return 0
 }
 
-// messageBytes returns the length of m's frame, or a little more.
+// messageBytes returns an upper bound on the size of m's frame.
 func messageBytes(m *raft.Message) int {
-	n := frameHead + mostFixed
+	n := frameHeaderBytes + maxFixedBytes
 	switch b := m.Body.(type) {
 	case raft.Append:
 		n += entriesBytes(b.Entries)
@@ -48,70 +50,73 @@ func entriesBytes(entries []raft.Entry) (n int) {
 	return n
 }
 
-// appendMessage appends the frame of m to b. It fails for bodies that do not cross the wire.
+// appendMessage appends m's frame to b. It returns an error if the message type has no wire
+// encoding.
 func appendMessage(b []byte, m *raft.Message) ([]byte, error) {
 	switch body := m.Body.(type) {
 	case raft.Append:
-		b = appendAppend(b, m.Term, &body)
+		b = appendAppendHeader(b, m.Term, &body)
 		for _, e := range body.Entries {
 			b = append(b, e.Bytes()...)
 		}
 		return b, nil
 	case raft.AppendReply:
-		b = appendFlags(b, frameAppendReply, 5, m.Term, bit(body.OK, flag1)|bit(body.Stateless, flag2))
-		return appendWords(b, uint64(body.Session), uint64(body.Match), uint64(body.Prev), uint64(body.Hint.Index), uint64(body.Hint.Term)), nil
+		b = appendHeaderWithFlags(b, frameAppendReply, 5, m.Term, flagIf(body.OK, flag1)|flagIf(body.Stateless, flag2))
+		return appendUint64s(b, uint64(body.Session), uint64(body.Match), uint64(body.Prev),
+			uint64(body.Hint.Index), uint64(body.Hint.Term)), nil
 	case raft.Heartbeat:
-		b = appendFrameHead(b, frameHeartbeat, 3*8)
-		return appendWords(b, uint64(m.Term), uint64(body.Commit), body.Round), nil
+		b = appendFrameHeader(b, frameHeartbeat, 3*8)
+		return appendUint64s(b, uint64(m.Term), uint64(body.Commit), body.Round), nil
 	case raft.HeartbeatReply:
-		b = appendFlags(b, frameHeartbeatReply, 1, m.Term, bit(body.Stateless, flag1))
-		return appendWords(b, body.Round), nil
+		b = appendHeaderWithFlags(b, frameHeartbeatReply, 1, m.Term, flagIf(body.Stateless, flag1))
+		return appendUint64s(b, body.Round), nil
 	case raft.Vote:
-		b = appendFlags(b, frameVote, 3, m.Term, bit(body.Pre, flag1)|bit(body.Transfer, flag2))
-		return appendWords(b, body.Round, uint64(body.Last.Index), uint64(body.Last.Term)), nil
+		b = appendHeaderWithFlags(b, frameVote, 3, m.Term, flagIf(body.Pre, flag1)|flagIf(body.Transfer, flag2))
+		return appendUint64s(b, body.Round, uint64(body.Last.Index), uint64(body.Last.Term)), nil
 	case raft.VoteReply:
-		b = appendFlags(b, frameVoteReply, 1, m.Term, bit(body.Pre, flag1)|bit(body.Granted, flag2))
-		return appendWords(b, body.Round), nil
+		b = appendHeaderWithFlags(b, frameVoteReply, 1, m.Term, flagIf(body.Pre, flag1)|flagIf(body.Granted, flag2))
+		return appendUint64s(b, body.Round), nil
 	case raft.TimeoutNow:
-		return appendWords(appendFrameHead(b, frameTimeoutNow, 8), uint64(m.Term)), nil
+		return appendUint64s(appendFrameHeader(b, frameTimeoutNow, 8), uint64(m.Term)), nil
 	case raft.ReadIndex:
-		return appendWords(appendFrameHead(b, frameReadIndex, 2*8), uint64(m.Term), body.Read), nil
+		return appendUint64s(appendFrameHeader(b, frameReadIndex, 2*8), uint64(m.Term), body.Read), nil
 	case raft.Relayed:
 		return appendRelayed(b, m.Term, body)
 	case raft.ReadIndexReply:
-		b = appendFlags(b, frameReadIndexReply, 2, m.Term, bit(body.OK, flag1))
-		return appendWords(b, body.Read, uint64(body.Index)), nil
+		b = appendHeaderWithFlags(b, frameReadIndexReply, 2, m.Term, flagIf(body.OK, flag1))
+		return appendUint64s(b, body.Read, uint64(body.Index)), nil
 	}
-	return b, fmt.Errorf("raft/tcp: a message of type %T does not cross the wire", m.Body)
+	return b, fmt.Errorf("raft/tcp: cannot encode message of type %T", m.Body)
 }
 
-// appendAppend appends the frame of an Append up to its entries, which must follow.
-func appendAppend(b []byte, term raft.Term, a *raft.Append) []byte {
-	b = appendFrameHead(b, frameAppend, appendFixed+entriesBytes(a.Entries))
-	b = appendWords(b, uint64(term), uint64(a.Session), uint64(a.Prev.Index), uint64(a.Prev.Term), uint64(a.Commit))
+// appendAppendHeader appends the start of an Append frame to b. The caller must append the entries.
+func appendAppendHeader(b []byte, term raft.Term, a *raft.Append) []byte {
+	b = appendFrameHeader(b, frameAppend, appendHeaderBytes+entriesBytes(a.Entries))
+	b = appendUint64s(b, uint64(term), uint64(a.Session), uint64(a.Prev.Index), uint64(a.Prev.Term), uint64(a.Commit))
 	return binary.LittleEndian.AppendUint32(b, uint32(len(a.Entries)))
 }
 
-func appendFlags(b []byte, kind frameType, words int, term raft.Term, flags uint8) []byte {
-	b = appendFrameHead(b, kind, 8+1+words*8)
+func appendHeaderWithFlags(b []byte, kind frameType, words int, term raft.Term, flags uint8) []byte {
+	b = appendFrameHeader(b, kind, 8+1+words*8)
 	return append(binary.LittleEndian.AppendUint64(b, uint64(term)), flags)
 }
 
-func appendWords(b []byte, words ...uint64) []byte {
+func appendUint64s(b []byte, words ...uint64) []byte {
 	for _, w := range words {
 		b = binary.LittleEndian.AppendUint64(b, w)
 	}
 	return b
 }
 
-// decodeMessage reads a frame that appendMessage wrote; From and To are left to the caller. Entries have memory of
-// their own, one piece for all. The error wraps errFrame and says what is wrong.
+// decodeMessage decodes a frame written by appendMessage. The caller sets From and To. The entries
+// of an Append share one allocation, which does not alias the read buffer. All errors wrap
+// errFrame.
 func decodeMessage(f frame) (raft.Message, error) {
 	c := cursor{b: f.body}
 	m := raft.Message{Term: raft.Term(c.u64())}
 	switch f.kind {
 	case frameAppend:
-		a, err := decodeAppend(&c, m.Term, f.own)
+		a, err := decodeAppend(&c, m.Term, f.owned)
 		if err != nil {
 			return raft.Message{}, fmt.Errorf("%w: append: %w", errFrame, err)
 		}
@@ -145,10 +150,10 @@ func decodeMessage(f frame) (raft.Message, error) {
 	case frameReadIndexReply:
 		m.Body = raft.ReadIndexReply{OK: c.flags(flag1)&flag1 != 0, Read: c.u64(), Index: raft.Index(c.u64())}
 	default:
-		return raft.Message{}, fmt.Errorf("%w: type %d is no message", errFrame, f.kind)
+		return raft.Message{}, fmt.Errorf("%w: unknown message type %d", errFrame, f.kind)
 	}
-	if !c.end() {
-		return raft.Message{}, fmt.Errorf("%w: a %T does not fit %d bytes", errFrame, m.Body, len(f.body))
+	if !c.done() {
+		return raft.Message{}, fmt.Errorf("%w: malformed %T of %d bytes", errFrame, m.Body, len(f.body))
 	}
 	return m, nil
 }
@@ -161,18 +166,19 @@ func (c *cursor) peer() raft.PeerID {
 	return raft.PeerID{Node: raft.NodeID(c.u64()), Incarnation: c.u64()}
 }
 
-// decodeAppend also checks what every Append fulfils: its entries follow Prev without a gap, and terms do not fall.
-func decodeAppend(c *cursor, term raft.Term, own bool) (raft.Append, error) {
+// decodeAppend decodes an Append and checks that its entries follow Prev without gaps, and that
+// their terms neither decrease nor exceed the message's term.
+func decodeAppend(c *cursor, term raft.Term, owned bool) (raft.Append, error) {
 	a := raft.Append{Session: raft.Index(c.u64()), Prev: c.position(), Commit: raft.Index(c.u64())}
 	count := c.u32()
-	if c.bad || int64(count) > int64(len(c.b)/raft.EntryHeaderBytes) {
-		return raft.Append{}, fmt.Errorf("%d entries do not fit the %d bytes left", count, len(c.b))
+	if c.invalid || int64(count) > int64(len(c.b)/raft.EntryHeaderBytes) {
+		return raft.Append{}, fmt.Errorf("entry count %d is too large for the remaining %d bytes", count, len(c.b))
 	}
 	if count == 0 {
 		return a, nil
 	}
 	b := c.b
-	if !own {
+	if !owned {
 		b = append(make([]byte, 0, len(b)), b...)
 	}
 	a.Entries = make([]raft.Entry, count)
@@ -183,7 +189,8 @@ func decodeAppend(c *cursor, term raft.Term, own bool) (raft.Append, error) {
 			return raft.Append{}, fmt.Errorf("entry %d of %d: %w", i+1, count, err)
 		}
 		if e.Index() != last.Index+1 || e.Term() < last.Term || e.Term() > term {
-			return raft.Append{}, fmt.Errorf("entry %d of %d is at %v, after %v, in term %d", i+1, count, e.Position(), last, term)
+			return raft.Append{}, fmt.Errorf("entry %d of %d at %v cannot follow %v in term %d",
+				i+1, count, e.Position(), last, term)
 		}
 		a.Entries[i], last, b = e, e.Position(), rest
 	}

@@ -20,9 +20,9 @@ import (
 
 var compareEntries = cmp.Comparer(func(a, b raft.Entry) bool { return bytes.Equal(a.Bytes(), b.Bytes()) })
 
-// filled returns a message of the type of body whose fields are all different and not zero, so that a field that the
-// codec forgets or exchanges is found.
-func filled(body raft.Body) raft.Message {
+// sampleMessage returns a message of body's type with a distinct nonzero value in every field, so
+// that tests detect omitted or swapped fields.
+func sampleMessage(body raft.Body) raft.Message {
 	next := uint64(0x0102030405060708)
 	v := reflect.New(reflect.TypeOf(body)).Elem()
 	var fill func(v reflect.Value)
@@ -37,9 +37,9 @@ func filled(body raft.Body) raft.Message {
 			for _, field := range v.Fields() {
 				fill(field)
 			}
-		case reflect.Slice: // entries, which must fit the rest
+		case reflect.Slice: // filled in below
 		default:
-			panic(fmt.Sprintf("a field of kind %v", v.Kind()))
+			panic(fmt.Sprintf("unsupported field kind %v", v.Kind()))
 		}
 	}
 	fill(v)
@@ -51,14 +51,15 @@ func filled(body raft.Body) raft.Message {
 	if a, ok := m.Body.(raft.Append); ok {
 		a.Entries = []raft.Entry{
 			raft.NewEntry(raft.Position{Index: a.Prev.Index + 1, Term: a.Prev.Term}, raft.KindNoop, nil),
-			raft.NewEntry(raft.Position{Index: a.Prev.Index + 2, Term: a.Prev.Term + 1}, raft.KindCommand, []byte("data")),
+			raft.NewEntry(raft.Position{Index: a.Prev.Index + 2, Term: a.Prev.Term + 1},
+				raft.KindCommand, []byte("data")),
 		}
 		m.Body = a
 	}
 	return m
 }
 
-// wireBodies is every body that crosses the wire.
+// wireBodies lists every message type that has a wire encoding.
 var wireBodies = []raft.Body{
 	raft.Append{},
 	raft.AppendReply{},
@@ -72,9 +73,14 @@ var wireBodies = []raft.Body{
 	raft.Relayed{},
 }
 
-// relayedMessages are two with the same entries, and others.
+// relayedMessages returns messages of several types. The first two share their entries.
 func relayedMessages() []raft.Message {
-	ms := []raft.Message{filled(raft.Append{}), filled(raft.Append{}), filled(raft.AppendReply{}), filled(raft.Heartbeat{})}
+	ms := []raft.Message{
+		sampleMessage(raft.Append{}),
+		sampleMessage(raft.Append{}),
+		sampleMessage(raft.AppendReply{}),
+		sampleMessage(raft.Heartbeat{}),
+	}
 	first, _ := ms[0].Body.(raft.Append)
 	second, _ := ms[1].Body.(raft.Append)
 	second.Entries = first.Entries
@@ -95,7 +101,7 @@ func mustEncode(tb testing.TB, m raft.Message) []byte {
 	return b
 }
 
-// decodeStream reads frames of messages up to the end of b.
+// decodeStream decodes all message frames in b.
 func decodeStream(b []byte, buffer int) (ms []raft.Message, err error) {
 	r := newFrameReader(bytes.NewReader(b), buffer, maxFrameBytes)
 	for {
@@ -118,27 +124,27 @@ func TestCodecRoundTrip(t *testing.T) {
 	var stream []byte
 	var want []raft.Message
 	for _, body := range wireBodies {
-		for _, m := range []raft.Message{filled(body), {Term: 1, Body: body}} {
+		for _, m := range []raft.Message{sampleMessage(body), {Term: 1, Body: body}} {
 			b := mustEncode(t, m)
 			if got := messageBytes(&m); got < len(b) {
-				t.Errorf("%T: messageBytes is %d for %d bytes", body, got, len(b))
+				t.Errorf("%T: messageBytes = %d, want at least %d", body, got, len(b))
 			}
 			stream, want = append(stream, b...), append(want, m)
 		}
 	}
-	for _, buffer := range []int{16, 64, readBuffer} {
+	for _, buffer := range []int{16, 64, readBufferBytes} {
 		got, err := decodeStream(stream, buffer)
 		if err != nil {
-			t.Fatalf("buffer of %d: %v", buffer, err)
+			t.Fatalf("buffer size %d: %v", buffer, err)
 		}
 		if diff := cmp.Diff(want, got, compareEntries); diff != "" {
-			t.Errorf("buffer of %d: %s", buffer, diff)
+			t.Errorf("buffer size %d: messages differ (-want +got):\n%s", buffer, diff)
 		}
 	}
 }
 
-// TestEveryBoolHasItsBit: bools that share a byte are told apart.
-func TestEveryBoolHasItsBit(t *testing.T) {
+// Boolean fields that share the flags byte must use different bits.
+func TestBoolFieldsUseDistinctBits(t *testing.T) {
 	for _, body := range wireBodies {
 		for i := range reflect.TypeOf(body).NumField() {
 			v := reflect.New(reflect.TypeOf(body)).Elem()
@@ -148,37 +154,50 @@ func TestEveryBoolHasItsBit(t *testing.T) {
 			v.Field(i).SetBool(true)
 			var m raft.Message
 			m.Body, _ = reflect.TypeAssert[raft.Body](v)
-			got, err := decodeStream(mustEncode(t, m), readBuffer)
+			got, err := decodeStream(mustEncode(t, m), readBufferBytes)
 			if diff := cmp.Diff([]raft.Message{m}, got); diff != "" || err != nil {
-				t.Errorf("%s error %v", diff, err)
+				t.Errorf("messages differ (-want +got):\n%s\nerror: %v", diff, err)
 			}
 		}
 	}
 }
 
-// TestInstallDoesNotCrossTheWire: it is made by the receiving node.
-func TestInstallDoesNotCrossTheWire(t *testing.T) {
+// Install has no wire encoding, because the receiving node creates it locally.
+func TestInstallIsNotEncodable(t *testing.T) {
 	for _, body := range []raft.Body{raft.Install{}, nil} {
 		before := []byte("x")
 		if b, err := appendMessage(before, &raft.Message{Body: body}); err == nil || string(b) != "x" {
-			t.Errorf("%T: encoded as %q, error %v", body, b, err)
+			t.Errorf("%T: got buffer %q, error %v; want an unchanged buffer and an error", body, b, err)
 		}
 	}
 }
 
-// TestWireFormat fixes the bytes of the protocol: a change of the golden file is a change of the version.
+// TestWireFormat compares the encoding with a golden file. Any change to the encoded bytes requires
+// a new protocol version.
 func TestWireFormat(t *testing.T) {
 	var b strings.Builder
 	for _, body := range wireBodies {
-		fmt.Fprintf(&b, "%T\n%s", body, hex.Dump(mustEncode(t, filled(body))))
+		fmt.Fprintf(&b, "%T\n%s", body, hex.Dump(mustEncode(t, sampleMessage(body))))
 	}
-	h := hello{purpose: forSnapshot, cluster: testCluster, from: peerA, to: peerB, boot: 0x0102030405060708, reply: "host:7401"}
+	h := hello{
+		kind:    connSnapshot,
+		cluster: testCluster,
+		from:    peerA,
+		to:      peerB,
+		boot:    0x0102030405060708,
+		address: "host:7401",
+	}
 	fmt.Fprintf(&b, "hello\n%s", hex.Dump(h.encode()))
-	by := Identity{Cluster: testCluster, ID: peerB, Boot: 7, Status: Status{Empty: true, Detail: []byte("detail")}}
-	a := answer{code: CodeClone, reason: "reason", by: by}
-	fmt.Fprintf(&b, "answer\n%s", hex.Dump(a.encode()))
+	identity := Identity{
+		Cluster: testCluster,
+		ID:      peerB,
+		Boot:    7,
+		Status:  Status{Empty: true, Detail: []byte("detail")},
+	}
+	resp := helloResponse{code: CodeClone, reason: "reason", identity: identity}
+	fmt.Fprintf(&b, "hello response\n%s", hex.Dump(resp.encode()))
 	fmt.Fprintf(&b, "snapshot\n%s", hex.Dump(encodeStream(t, []byte("the data"))))
-	fmt.Fprintf(&b, "verdict\n%s", hex.Dump(encodeVerdict(errors.New("no"))))
+	fmt.Fprintf(&b, "snapshot result\n%s", hex.Dump(encodeResult(errors.New("no"))))
 	golden := filepath.Join("testdata", "wire.golden")
 	if os.Getenv("REWRITE") != "" {
 		if err := os.WriteFile(golden, []byte(b.String()), 0o600); err != nil {
@@ -190,22 +209,26 @@ func TestWireFormat(t *testing.T) {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(string(want), b.String()); diff != "" {
-		t.Errorf("the wire format has changed (REWRITE=1 accepts it): %s", diff)
+		t.Errorf("wire format changed; run with REWRITE=1 to update the golden file (-want +got):\n%s", diff)
 	}
 }
 
-// TestBadAppends: entries that do not fit their frame, their place or their term are refused before the core sees them.
-func TestBadAppends(t *testing.T) {
+// The decoder rejects entries with an invalid size, index, term or checksum before they reach the
+// core.
+func TestDecodeInvalidAppend(t *testing.T) {
 	entry := func(index raft.Index, term raft.Term) raft.Entry {
 		return raft.NewEntry(raft.Position{Index: index, Term: term}, raft.KindCommand, []byte("data"))
 	}
 	encode := func(term raft.Term, entries ...raft.Entry) []byte {
-		return mustEncode(t, raft.Message{Term: term, Body: raft.Append{Prev: raft.Position{Index: 5, Term: 2}, Entries: entries}})
+		return mustEncode(
+			t,
+			raft.Message{Term: term, Body: raft.Append{Prev: raft.Position{Index: 5, Term: 2}, Entries: entries}},
+		)
 	}
-	damaged := encode(3, entry(6, 3), entry(7, 3))
-	damaged[len(damaged)-1] ^= 1
-	many := encode(3, entry(6, 3))
-	many[frameHead+appendFixed-1] = 0xff
+	corrupt := encode(3, entry(6, 3), entry(7, 3))
+	corrupt[len(corrupt)-1] ^= 1
+	badCount := encode(3, entry(6, 3))
+	badCount[frameHeaderBytes+appendHeaderBytes-1] = 0xff
 	trailing := encode(3, entry(6, 3))
 	trailing[0]++
 	trailing = append(trailing, 0)
@@ -213,56 +236,60 @@ func TestBadAppends(t *testing.T) {
 		name, want string
 		frame      []byte
 	}{
-		{"sound", "", encode(3, entry(6, 2), entry(7, 3))},
-		{"gap", "entry 2 of 2 is at {8 3}, after {6 2}", encode(3, entry(6, 2), entry(8, 3))},
-		{"overlap", "entry 1 of 1 is at {5 2}, after {5 2}", encode(3, entry(5, 2))},
-		{"falling term", "entry 2 of 2 is at {7 2}, after {6 3}", encode(3, entry(6, 3), entry(7, 2))},
-		{"term of the future", "in term 3", encode(3, entry(6, 4))},
-		{"damaged", "entry 2 of 2: raft: bad entry: checksum", damaged},
-		{"count", "4278190081 entries do not fit", many},
-		{"trailing", "does not fit", trailing},
+		{"valid", "", encode(3, entry(6, 2), entry(7, 3))},
+		{"gap", "entry 2 of 2 at {8 3} cannot follow {6 2}", encode(3, entry(6, 2), entry(8, 3))},
+		{"overlap", "entry 1 of 1 at {5 2} cannot follow {5 2}", encode(3, entry(5, 2))},
+		{"decreasing term", "entry 2 of 2 at {7 2} cannot follow {6 3}", encode(3, entry(6, 3), entry(7, 2))},
+		{"future term", "in term 3", encode(3, entry(6, 4))},
+		{"corrupt", "entry 2 of 2: raft: bad entry: checksum", corrupt},
+		{"count", "entry count 4278190081 is too large", badCount},
+		{"trailing", "malformed raft.Append", trailing},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			_, err := decodeStream(test.frame, readBuffer)
-			if test.want == "" && err != nil || test.want != "" && (!errors.Is(err, errFrame) || !strings.Contains(err.Error(), test.want)) {
+			_, err := decodeStream(test.frame, readBufferBytes)
+			if test.want == "" && err != nil || test.want != "" &&
+				(!errors.Is(err, errFrame) || !strings.Contains(err.Error(), test.want)) {
 				t.Errorf("got error %v, want %q", err, test.want)
 			}
 		})
 	}
 }
 
-// TestFrameMemoryFollowsItsBytes: who only claims that a large frame follows gets no memory for it.
-func TestFrameMemoryFollowsItsBytes(t *testing.T) {
-	claim := appendFrameHead(nil, frameAppend, maxFrameBytes-1)
+// The reader allocates memory as data arrives, so a large length prefix alone cannot cause a large
+// allocation.
+func TestLargeFrameAllocatesIncrementally(t *testing.T) {
+	header := appendFrameHeader(nil, frameAppend, maxFrameBytes-1)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	if _, err := decodeStream(claim, 16); !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Fatalf("error %v", err)
+	if _, err := decodeStream(header, 16); !errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Fatalf("got error %v, want ErrUnexpectedEOF", err)
 	}
 	runtime.ReadMemStats(&after)
-	if n := after.TotalAlloc - before.TotalAlloc; n > 2*growStep {
-		t.Errorf("%d bytes were allocated for a claim", n)
+	if n := after.TotalAlloc - before.TotalAlloc; n > 2*initialBodyBytes {
+		t.Errorf("allocated %d bytes for a frame header alone, want at most 2*initialBodyBytes", n)
 	}
-	large := filled(raft.Append{})
-	a := body[raft.Append](large)
+	large := sampleMessage(raft.Append{})
+	a := bodyAs[raft.Append](large)
 	last := a.Entries[1].Position()
 	for i := range raft.Index(5) {
-		at := raft.Position{Index: last.Index + 1 + i, Term: last.Term}
-		a.Entries = append(a.Entries, raft.NewEntry(at, raft.KindCommand, noise(raft.MaxDataBytes)))
+		pos := raft.Position{Index: last.Index + 1 + i, Term: last.Term}
+		a.Entries = append(a.Entries, raft.NewEntry(pos, raft.KindCommand, randomBytes(raft.MaxDataBytes)))
 	}
 	large.Body = a
-	ms, err := decodeStream(mustEncode(t, large), readBuffer)
+	ms, err := decodeStream(mustEncode(t, large), readBufferBytes)
 	if diff := cmp.Diff([]raft.Message{large}, ms, compareEntries); diff != "" || err != nil {
-		t.Errorf("a large frame came back differently, error %v", err)
+		t.Errorf("large frame changed in a round trip (error: %v)", err)
 	}
 }
 
-// TestEntriesOutliveTheBuffer: what was delivered stays as it is while the next frames are read.
-func TestEntriesOutliveTheBuffer(t *testing.T) {
-	first := command(peerA, peerB, 1, 10)
-	second := command(peerA, peerB, 1, 10)
-	second.Body = raft.Append{Entries: []raft.Entry{raft.NewEntry(raft.Position{Index: 1, Term: 1}, raft.KindCommand, []byte("0123456789"))}}
+// Decoded entries remain valid when later frames overwrite the read buffer.
+func TestEntriesDoNotAliasReadBuffer(t *testing.T) {
+	first := newAppend(peerA, peerB, 1, 10)
+	second := newAppend(peerA, peerB, 1, 10)
+	second.Body = raft.Append{
+		Entries: []raft.Entry{raft.NewEntry(raft.Position{Index: 1, Term: 1}, raft.KindCommand, []byte("0123456789"))},
+	}
 	got, err := decodeStream(append(mustEncode(t, first), mustEncode(t, second)...), 128)
 	if err != nil {
 		t.Fatal(err)
@@ -272,41 +299,48 @@ func TestEntriesOutliveTheBuffer(t *testing.T) {
 	}
 }
 
-// TestBadRelayed: a relayed message inside another, or one that shares entries of another place, is refused.
-func TestBadRelayed(t *testing.T) {
+// The decoder rejects Relayed frames that are nested or truncated, or that share entries
+// incorrectly.
+func TestDecodeInvalidRelayed(t *testing.T) {
 	entries := []raft.Entry{raft.NewEntry(raft.Position{Index: 6, Term: 2}, raft.KindCommand, []byte("data"))}
 	message := func(prev raft.Index, entries []raft.Entry) raft.Message {
-		return raft.Message{From: peerA, To: peerB, Term: 3, Body: raft.Append{Prev: raft.Position{Index: prev, Term: 2}, Entries: entries}}
+		return raft.Message{
+			From: peerA,
+			To:   peerB,
+			Term: 3,
+			Body: raft.Append{Prev: raft.Position{Index: prev, Term: 2}, Entries: entries},
+		}
 	}
 	relayed := func(ms ...raft.Message) []byte {
 		return mustEncode(t, raft.Message{Body: raft.NewRelayed(ms...)})
 	}
-	// The frame of the one message of a Relayed begins after the term of that, and after From, To, the flag and the sum.
-	const flag, inner = frameHead + 8 + 2*16, frameHead + 8 + relayedFixed
-	first := relayed(message(5, nil))
-	first[flag] = flag1
+	// The first inner frame starts after the outer term and the From, To, flag and checksum fields.
+	const flagOffset, innerOffset = frameHeaderBytes + 8 + 2*16, frameHeaderBytes + 8 + relayedHeaderBytes
+	noPrevious := relayed(message(5, nil))
+	noPrevious[flagOffset] = flag1
 	nested := relayed(message(5, nil))
-	nested[inner+4] = byte(frameRelayed)
+	nested[innerOffset+4] = byte(frameRelayed)
 	short := relayed(message(5, nil))
-	short[inner]++
-	empty := relayed(message(5, entries), message(5, entries), message(5, nil))
-	empty[len(empty)-(frameHead+appendFixed)-5] = flag1
-	other := relayed(message(5, entries), message(4, nil))
-	other[len(other)-(frameHead+appendFixed)-5] = flag1
+	short[innerOffset]++
+	valid := relayed(message(5, entries), message(5, entries), message(5, nil))
+	valid[len(valid)-(frameHeaderBytes+appendHeaderBytes)-5] = flag1
+	wrongPrev := relayed(message(5, entries), message(4, nil))
+	wrongPrev[len(wrongPrev)-(frameHeaderBytes+appendHeaderBytes)-5] = flag1
 	tests := []struct {
 		name, want string
 		frame      []byte
 	}{
-		{"sound", "", empty},
-		{"nothing to share", "message 0: it has no entries to share", first},
-		{"nested", "message 0 is relayed itself", nested},
-		{"short", "message 0 does not fit", short},
-		{"entries of another place", "message 1: the message before it has no entries that follow", other},
+		{"valid", "", valid},
+		{"no previous message", "message 0: invalid shared-entries flag", noPrevious},
+		{"nested", "message 0 is a nested Relayed", nested},
+		{"short", "message 0 has an invalid length", short},
+		{"different log position", "message 1: previous message has no matching entries", wrongPrev},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			_, err := decodeStream(test.frame, readBuffer)
-			if test.want == "" && err != nil || test.want != "" && (!errors.Is(err, errFrame) || !strings.Contains(err.Error(), test.want)) {
+			_, err := decodeStream(test.frame, readBufferBytes)
+			if test.want == "" && err != nil || test.want != "" &&
+				(!errors.Is(err, errFrame) || !strings.Contains(err.Error(), test.want)) {
 				t.Errorf("got error %v, want %q", err, test.want)
 			}
 		})

@@ -9,7 +9,7 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-func conform(t *testing.T, config *tls.Config) {
+func testConformance(t *testing.T, config *tls.Config) {
 	t.Helper()
 	rafttest.TestTransport(t, func(*testing.T) rafttest.OpenTransport {
 		return func(t *testing.T, id raft.PeerID) (raft.Transport, string) {
@@ -23,6 +23,6 @@ func conform(t *testing.T, config *tls.Config) {
 	})
 }
 
-func TestConformance(t *testing.T) { conform(t, nil) }
+func TestConformance(t *testing.T) { testConformance(t, nil) }
 
-func TestConformanceTLS(t *testing.T) { conform(t, tcp.SelfSigned(t)) }
+func TestConformanceTLS(t *testing.T) { testConformance(t, tcp.SelfSigned(t)) }

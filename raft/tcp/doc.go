@@ -1,43 +1,54 @@
-// Package tcp carries the messages and snapshots of package raft over TCP, with or without TLS.
+// Package tcp implements raft.Transport over TCP, with optional TLS.
 //
 // # Connections
 //
-// Every node dials every peer it names and sends only on the connections it dialed; what it accepts it reads. The other
-// direction of a connection carries a few control frames. So there is nothing to agree on when two nodes dial each
-// other at once, and the end of a process is seen on two sockets. A peer that is not named but has connected is answered
-// at the address it gave in its handshake: a leader may reach a node that has no configuration yet, or an old one.
+// Each node dials all of its peers. It sends messages only on the connections that it dialed, and
+// receives them on the connections that it accepted. The reverse direction of a connection carries
+// only control frames. Simultaneous dials therefore need no coordination, and a process exit is
+// visible on two sockets. If a node that is not listed in SetPeers connects, replies go to the
+// address that it advertised in its handshake. This lets a leader reach a node whose configuration
+// is missing or outdated.
 //
-// A handshake precedes all else: protocol version, cluster, who dials, who is expected, and a boot number drawn at each
-// start. What does not fit is refused with a reason, which both sides log. Messages bear neither From nor To on the wire;
-// they have those of the handshake, so nobody can speak for another. Of two processes with the same PeerID and different
-// boot numbers (a copied data directory) the second is refused as long as the first one answers.
+// Every connection starts with a handshake. It contains the protocol version, the cluster ID, the
+// IDs of the dialer and the expected peer, and a boot ID that is generated at each start. On a
+// mismatch, the connection is rejected and both sides log the reason. Messages take their From and
+// To fields from the handshake, so a peer cannot send a message on behalf of another. Two processes
+// with the same PeerID and different boot IDs indicate a copied data directory. The second process
+// is rejected as long as the first one responds to pings.
 //
 // The first byte of an accepted connection shows whether the dialer uses TLS. Both sides therefore
-// report a mismatch as a TLSError, and a node can accept both protocols while TLS is being enabled.
+// report a mismatch as a [TLSError], and a node can accept both protocols while TLS is being
+// enabled.
 //
 // # Sending
 //
-// Each peer has a lane: a queue for log traffic, a queue for everything else, which goes first, and one goroutine that
-// writes whatever is queued with one system call. Queues are bounded in messages and bytes. When the log queue is full
-// the newest message is dropped, since what is queued before it is still an unbroken prefix that the follower can use;
-// when the urgent queue is full the oldest half is dropped, since newer heartbeats and votes supersede older ones. A lane
-// without a connection keeps a little for the moment it has one. Without TLS, Send itself writes a small batch to
-// an idle connection, as far as the socket takes it at once: that costs less than to wake the goroutine.
+// Each peer has two send queues: a log queue for Appends and their replies, and an urgent queue for
+// all other messages, which has priority. One goroutine per peer writes the queued messages in
+// batches, with one system call per batch. Without TLS, Send writes a small batch to an idle
+// connection itself, up to the amount that the socket accepts without blocking. This is cheaper
+// than waking the goroutine.
+//
+// The queues are bounded; see [Limits]. A full log queue drops the newest message, because the
+// queued messages still form a contiguous prefix that the follower can use. A full urgent queue
+// drops its oldest half, because newer heartbeats and votes supersede older ones. While a peer is
+// disconnected, its queues hold a few messages to send once it is connected.
 //
 // # Snapshots
 //
-// Each snapshot has a connection of its own: header, chunks with offset and CRC32C, footer with length and sum of the
-// whole, and the receiver's verdict. Both sides show signs of life while user code is slow, so silence means that the
-// network or the peer is gone.
+// Each snapshot uses a separate connection. The sender writes a header, chunks with an offset and a
+// CRC32C, and a footer with the total length and checksum. The receiver then responds with the
+// result. Both sides send keepalives while application code is busy, so an idle timeout means that
+// the network or the peer has failed.
 //
-// # Questions
+// # RPCs
 //
-// Ask and Options.Answer carry questions of the caller's own making, each on a connection of its own, between nodes that need
-// not be of one cluster yet: how a cluster is formed, joined and administered is not this package's business.
+// [Transport.Call] and Options.Answer exchange application-defined requests and responses, using
+// one connection per call. The two nodes do not have to belong to the same cluster. Applications
+// can use RPCs to create, join and administer a cluster, which this package does not implement.
 //
 // # Concurrency
 //
-// A Transport has one goroutine that accepts, one for each accepted connection, two for each peer it sends to. Close
-// returns when all have ended. No mutex is held while I/O waits, so everything works in a testing/synctest bubble with an
-// injected Listener and Dial.
+// A Transport runs one goroutine to accept connections, one for each accepted connection, and two
+// for each peer that it sends to. Close waits for all of them to exit. No mutex is held during
+// blocking I/O, so a Transport with a custom Listener and Dial works in a testing/synctest bubble.
 package tcp

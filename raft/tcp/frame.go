@@ -9,17 +9,21 @@ import (
 	"io"
 )
 
-// A frame is a length (4 bytes, little endian, of what follows), a type (1 byte) and a body.
+// A frame consists of a length (4 bytes, little-endian), a type (1 byte) and a body. The length
+// covers the type and the body.
 const (
-	frameHead     = 4 + 1
-	maxFrameBytes = 32 << 20 // length at most; an Append holds about as many bytes as the core puts into one
-	readBuffer    = 64 << 10
-	growStep      = 1 << 20 // memory given for a large frame before its bytes are there
+	frameHeaderBytes = 4 + 1
+	// maxFrameBytes is the maximum frame length. In practice, the core's limit on the size of an
+	// Append determines the size of the largest frames.
+	maxFrameBytes   = 32 << 20
+	readBufferBytes = 64 << 10
+	// initialBodyBytes is the maximum memory allocated for a frame before its body arrives.
+	initialBodyBytes = 1 << 20
 )
 
 type frameType uint8
 
-// The types of frames are part of the protocol.
+// Frame type values are part of the wire protocol.
 const (
 	frameAppend frameType = 1 + iota
 	frameAppendReply
@@ -30,101 +34,101 @@ const (
 	frameTimeoutNow
 	frameReadIndex
 	frameReadIndexReply
-	frameRelayed // nodes of the first release do not know it
+	frameRelayed // not supported by the first release
 )
 
 const (
-	// framePing asks whether the other side is alive, framePong says so.
+	// framePing checks that the other side is alive. The response is framePong.
 	framePing frameType = 64 + iota
 	framePong
-	// frameBye precedes the end of a connection that does not mean the end of the process.
+	// frameBye announces that the connection is about to close although the process keeps running.
 	frameBye
 )
 
 const (
-	frameSnapshot frameType = 96 + iota // header of a snapshot stream
+	frameSnapshot frameType = 96 + iota // snapshot header
 	frameChunk
 	frameFooter
-	frameAlive
-	frameVerdict
+	frameKeepAlive
+	frameResult
 )
 
-// errFrame is wrapped by all errors about bytes that a peer sent.
+// errFrame is wrapped by all errors that report malformed data from a peer.
 var errFrame = errors.New("raft/tcp: bad frame")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func appendFrameHead(b []byte, kind frameType, body int) []byte {
-	return append(binary.LittleEndian.AppendUint32(b, uint32(1+body)), byte(kind))
+func appendFrameHeader(b []byte, kind frameType, bodyLen int) []byte {
+	return append(binary.LittleEndian.AppendUint32(b, uint32(1+bodyLen)), byte(kind))
 }
 
-// controlFrame returns a frame without a body.
-func controlFrame(kind frameType) []byte { return appendFrameHead(nil, kind, 0) }
+// controlFrame returns an encoded frame with an empty body.
+func controlFrame(kind frameType) []byte { return appendFrameHeader(nil, kind, 0) }
 
-// frame is one received frame. Its body is valid until the next call of frameReader.next, except when own: then the
-// memory is nobody else's.
+// frame is a received frame. If owned is true, body is a separate allocation that the caller may
+// keep. Otherwise body is valid only until the next call to frameReader.next.
 type frame struct {
-	kind frameType
-	body []byte
-	own  bool
+	kind  frameType
+	body  []byte
+	owned bool
 }
 
-// frameReader takes frames from a stream. Frames that fit the buffer are not copied.
+// frameReader reads frames from a stream. Frames that fit in its buffer are not copied.
 type frameReader struct {
-	in    *bufio.Reader
-	limit int
-	spent int // length in the buffer of the frame that was returned last
+	in       *bufio.Reader
+	limit    int
+	consumed int // buffered bytes of the last returned frame
 }
 
-func newFrameReader(r io.Reader, buffer, limit int) *frameReader {
-	return &frameReader{in: bufio.NewReaderSize(r, buffer), limit: limit}
+func newFrameReader(r io.Reader, bufSize, limit int) *frameReader {
+	return &frameReader{in: bufio.NewReaderSize(r, bufSize), limit: limit}
 }
 
-// next returns the next frame. io.EOF means that the stream ended between two frames.
+// next returns the next frame. It returns io.EOF if the stream ends at a frame boundary.
 func (r *frameReader) next() (frame, error) {
-	_, _ = r.in.Discard(r.spent)
-	r.spent = 0
-	head, err := r.in.Peek(frameHead)
+	_, _ = r.in.Discard(r.consumed)
+	r.consumed = 0
+	header, err := r.in.Peek(frameHeaderBytes)
 	if err != nil {
-		if len(head) > 0 && errors.Is(err, io.EOF) {
+		if len(header) > 0 && errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
 		return frame{}, err
 	}
-	length, kind := binary.LittleEndian.Uint32(head), frameType(head[4])
+	length, kind := binary.LittleEndian.Uint32(header), frameType(header[4])
 	if length < 1 || int64(length) > int64(r.limit) {
 		return frame{}, fmt.Errorf("%w: length %d is outside 1 to %d", errFrame, length, r.limit)
 	}
 	total := 4 + int(length)
 	if total > r.in.Size() {
-		_, _ = r.in.Discard(frameHead)
+		_, _ = r.in.Discard(frameHeaderBytes)
 		body, err := readGrowing(r.in, int(length)-1)
 		return frame{kind, body, true}, err
 	}
-	whole, err := r.in.Peek(total)
+	data, err := r.in.Peek(total)
 	if err != nil {
-		return frame{}, unexpected(err)
+		return frame{}, noEOF(err)
 	}
-	r.spent = total
-	return frame{kind, whole[frameHead:], false}, nil
+	r.consumed = total
+	return frame{kind, data[frameHeaderBytes:], false}, nil
 }
 
-// ready reports whether next would return a frame without waiting.
-func (r *frameReader) ready() bool {
-	buffered := r.in.Buffered() - r.spent
-	if buffered < frameHead {
+// hasFrame reports whether next would return a frame without blocking.
+func (r *frameReader) hasFrame() bool {
+	buffered := r.in.Buffered() - r.consumed
+	if buffered < frameHeaderBytes {
 		return false
 	}
-	b, _ := r.in.Peek(r.spent + frameHead)
-	return uint64(buffered) >= 4+uint64(binary.LittleEndian.Uint32(b[r.spent:]))
+	b, _ := r.in.Peek(r.consumed + frameHeaderBytes)
+	return uint64(buffered) >= 4+uint64(binary.LittleEndian.Uint32(b[r.consumed:]))
 }
 
-// readGrowing reads n bytes, and takes memory only a step ahead of what has arrived.
+// readGrowing reads n bytes. It grows its buffer as data arrives instead of trusting n.
 func readGrowing(r io.Reader, n int) ([]byte, error) {
-	b := make([]byte, min(n, growStep))
+	b := make([]byte, min(n, initialBodyBytes))
 	for got := 0; ; {
 		if _, err := io.ReadFull(r, b[got:]); err != nil {
-			return nil, unexpected(err)
+			return nil, noEOF(err)
 		}
 		if got = len(b); got == n {
 			return b, nil
@@ -135,23 +139,23 @@ func readGrowing(r io.Reader, n int) ([]byte, error) {
 	}
 }
 
-func unexpected(err error) error {
+func noEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}
 	return err
 }
 
-// cursor takes fixed-size fields from the front of a body. After the first one that is missing, all are zero and bad
-// is set.
+// cursor reads fixed-size fields from the start of a frame body. If the body is too short, it sets
+// invalid and returns zero for all remaining fields.
 type cursor struct {
-	b   []byte
-	bad bool
+	b       []byte
+	invalid bool
 }
 
 func (c *cursor) take(n int) []byte {
 	if len(c.b) < n {
-		c.bad, c.b = true, nil
+		c.invalid, c.b = true, nil
 		return nil
 	}
 	field := c.b[:n]
@@ -187,14 +191,14 @@ func (c *cursor) u64() uint64 {
 	return 0
 }
 
-// flags takes a byte of which only the bits in known may be set.
-func (c *cursor) flags(known uint8) uint8 {
+// flags reads one byte and marks the cursor invalid if any bit outside mask is set.
+func (c *cursor) flags(mask uint8) uint8 {
 	f := c.u8()
-	if f&^known != 0 {
-		c.bad = true
+	if f&^mask != 0 {
+		c.invalid = true
 	}
 	return f
 }
 
-// end reports whether the body was exactly as long as its fields.
-func (c *cursor) end() bool { return !c.bad && len(c.b) == 0 }
+// done reports whether all fields were valid and no bytes remain.
+func (c *cursor) done() bool { return !c.invalid && len(c.b) == 0 }

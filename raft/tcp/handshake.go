@@ -16,274 +16,284 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Both sides begin with magic (8 bytes), version (2) and length (2) of the rest, so that any two versions can at least
-// refuse each other. Who dials says hello, who listens answers; then frames follow.
+// The dialer sends a hello, and the listener sends a response. Frames follow after that. Both
+// handshake messages start with a preamble of magic (8 bytes), version (2) and body length (2), so
+// that any two versions can at least reject each other cleanly.
 const (
-	magic          = "lockraft"
-	version        = 1
-	preambleBytes  = len(magic) + 2 + 2
-	maxHelloBytes  = 1 + 16 + 16 + 16 + 8 + 1 + raft.MaxAddressBytes
-	maxAnswerBytes = 1 + 16 + 16 + 8 + 1 + 2 + MaxDetailBytes + 1 + maxReasonBytes
-	maxReasonBytes = 255
+	magic            = "lockraft"
+	version          = 1
+	preambleBytes    = len(magic) + 2 + 2
+	maxHelloBytes    = 1 + 16 + 16 + 16 + 8 + 1 + raft.MaxAddressBytes
+	maxResponseBytes = 1 + 16 + 16 + 8 + 1 + 2 + MaxDetailBytes + 1 + maxReasonBytes
+	maxReasonBytes   = 255
 )
 
-// purpose is what a connection is for.
-type purpose uint8
+// connType is the kind of traffic that a connection carries.
+type connType uint8
 
 const (
-	forMessages purpose = 1 + iota
-	forSnapshot
-	forProbe
-	forAsk
+	connMessages connType = 1 + iota
+	connSnapshot
+	connProbe
+	connRPC
 )
 
-// Code says why a connection was refused.
+// Code identifies the reason why a connection was rejected.
 type Code uint8
 
-// The codes are part of the protocol.
+// Code values are part of the wire protocol.
 const (
-	codeWelcome  Code = 0
-	CodeVersion  Code = 1 // the two speak different versions of the protocol
-	CodeCluster  Code = 2 // they belong to different clusters
-	CodeIdentity Code = 3 // who answers is not who was expected
-	CodeClone    Code = 4 // another process with the same PeerID is alive
-	CodeNotReady Code = 5 // the node has not been started yet
+	codeOK       Code = 0
+	CodeVersion  Code = 1 // the protocol versions differ
+	CodeCluster  Code = 2 // the nodes belong to different clusters
+	CodeIdentity Code = 3 // the listener is not the expected peer
+	CodeClone    Code = 4 // another process with the same PeerID is running
+	CodeNotReady Code = 5 // the node has not been started
 	CodeBusy     Code = 6 // too many connections
-	CodeBad      Code = 7 // the hello made no sense
+	CodeBad      Code = 7 // the hello is malformed
 	CodeTLS      Code = 8 // the TLS settings or certificates are incompatible
-	codes             = 9
+	numCodes          = 9
 )
 
-// level is Info for what each first start of a cluster brings.
-func (c Code) level() slog.Level {
+// logLevel returns the level at which to log a rejection. CodeNotReady is normal while a cluster is
+// starting.
+func (c Code) logLevel() slog.Level {
 	if c == CodeNotReady {
 		return slog.LevelInfo
 	}
 	return slog.LevelWarn
 }
 
-// RefusedError is the error of a connection that the other side refused, or that we refuse.
+// RefusedError reports that either side rejected a connection during the handshake.
 type RefusedError struct {
 	Code   Code
 	Reason string
-	// Remote is the address, and By what the refusing node said of itself.
+	// Remote is the address of the node that rejected the connection, and By is the identity that
+	// it reported.
 	Remote string
 	By     Identity
 }
 
 func (r *RefusedError) Error() string {
-	return fmt.Sprintf("raft/tcp: refused by %s: %s", r.Remote, r.Reason)
+	return fmt.Sprintf("raft/tcp: connection rejected by %s: %s", r.Remote, r.Reason)
 }
 
-func refuse(code Code, format string, args ...any) *RefusedError {
+func refusedErrorf(code Code, format string, args ...any) *RefusedError {
 	return &RefusedError{Code: code, Reason: fmt.Sprintf(format, args...)}
 }
 
-// errHandshake is wrapped by errors about bytes that are no handshake.
+// errHandshake is wrapped by errors that report a malformed handshake.
 var errHandshake = errors.New("raft/tcp: bad handshake")
 
+// hello is the dialer's handshake message.
 type hello struct {
-	purpose  purpose
+	kind     connType
 	cluster  [16]byte
 	from, to raft.PeerID
 	boot     uint64
-	// reply is where from listens.
-	reply string
+	// address is the dialer's advertised address.
+	address string
 }
 
 func (h *hello) encode() []byte {
-	return preamble(func(b []byte) []byte {
-		b = append(b, byte(h.purpose))
+	return encodeWithPreamble(func(b []byte) []byte {
+		b = append(b, byte(h.kind))
 		b = append(b, h.cluster[:]...)
-		b = appendWords(b, uint64(h.from.Node), h.from.Incarnation, uint64(h.to.Node), h.to.Incarnation, h.boot)
-		b = append(b, byte(len(h.reply)))
-		return append(b, h.reply...)
+		b = appendUint64s(b, uint64(h.from.Node), h.from.Incarnation, uint64(h.to.Node), h.to.Incarnation, h.boot)
+		b = append(b, byte(len(h.address)))
+		return append(b, h.address...)
 	})
 }
 
 func decodeHello(b []byte) (hello, error) {
 	c := cursor{b: b}
-	h := hello{purpose: purpose(c.u8())}
+	h := hello{kind: connType(c.u8())}
 	copy(h.cluster[:], c.take(len(h.cluster)))
 	h.from, h.to, h.boot = c.peer(), c.peer(), c.u64()
-	h.reply = string(c.take(int(c.u8())))
-	if !c.end() || h.purpose < forMessages || h.purpose > forAsk {
-		return hello{}, fmt.Errorf("%w: hello of %d bytes for purpose %d", errHandshake, len(b), h.purpose)
+	h.address = string(c.take(int(c.u8())))
+	if !c.done() || h.kind < connMessages || h.kind > connRPC {
+		return hello{}, fmt.Errorf("%w: malformed hello (%d bytes, connection type %d)", errHandshake, len(b), h.kind)
 	}
 	return h, nil
 }
 
-type answer struct {
-	code   Code
-	reason string
-	by     Identity
+// helloResponse is the listener's handshake message.
+type helloResponse struct {
+	code     Code
+	reason   string
+	identity Identity
 }
 
-func (a *answer) encode() []byte {
-	reason := a.reason[:min(len(a.reason), maxReasonBytes)]
-	return preamble(func(b []byte) []byte {
-		b = append(b, byte(a.code))
-		b = append(b, a.by.Cluster[:]...)
-		b = appendWords(b, uint64(a.by.ID.Node), a.by.ID.Incarnation, a.by.Boot)
-		b = append(b, bit(a.by.Status.Empty, flag1))
-		b = binary.LittleEndian.AppendUint16(b, uint16(len(a.by.Status.Detail)))
-		b = append(b, a.by.Status.Detail...)
+func (resp *helloResponse) encode() []byte {
+	reason := resp.reason[:min(len(resp.reason), maxReasonBytes)]
+	return encodeWithPreamble(func(b []byte) []byte {
+		b = append(b, byte(resp.code))
+		b = append(b, resp.identity.Cluster[:]...)
+		b = appendUint64s(b, uint64(resp.identity.ID.Node), resp.identity.ID.Incarnation, resp.identity.Boot)
+		b = append(b, flagIf(resp.identity.Status.Empty, flag1))
+		b = binary.LittleEndian.AppendUint16(b, uint16(len(resp.identity.Status.Detail)))
+		b = append(b, resp.identity.Status.Detail...)
 		b = append(b, byte(len(reason)))
 		return append(b, reason...)
 	})
 }
 
-func decodeAnswer(b []byte) (answer, error) {
+func decodeHelloResponse(b []byte) (helloResponse, error) {
 	c := cursor{b: b}
-	a := answer{code: Code(c.u8())}
-	copy(a.by.Cluster[:], c.take(len(a.by.Cluster)))
-	a.by.ID, a.by.Boot = c.peer(), c.u64()
-	a.by.Status.Empty = c.flags(flag1) != 0
+	resp := helloResponse{code: Code(c.u8())}
+	copy(resp.identity.Cluster[:], c.take(len(resp.identity.Cluster)))
+	resp.identity.ID, resp.identity.Boot = c.peer(), c.u64()
+	resp.identity.Status.Empty = c.flags(flag1) != 0
 	if detail := c.take(int(c.u16())); len(detail) > 0 {
-		a.by.Status.Detail = append([]byte(nil), detail...)
+		resp.identity.Status.Detail = append([]byte(nil), detail...)
 	}
-	a.reason = string(c.take(int(c.u8())))
-	if !c.end() {
-		return answer{}, fmt.Errorf("%w: answer of %d bytes", errHandshake, len(b))
+	resp.reason = string(c.take(int(c.u8())))
+	if !c.done() {
+		return helloResponse{}, fmt.Errorf("%w: malformed response (%d bytes)", errHandshake, len(b))
 	}
-	return a, nil
+	return resp, nil
 }
 
-// preamble puts magic, version and length before a body.
-func preamble(body func([]byte) []byte) []byte {
+// encodeWithPreamble returns the preamble followed by the bytes that appendBody appends.
+func encodeWithPreamble(appendBody func([]byte) []byte) []byte {
 	b := append(make([]byte, 0, preambleBytes+maxHelloBytes), magic...)
 	b = binary.LittleEndian.AppendUint16(b, version)
 	b = append(b, 0, 0)
-	b = body(b)
+	b = appendBody(b)
 	binary.LittleEndian.PutUint16(b[preambleBytes-2:], uint16(len(b)-preambleBytes))
 	return b
 }
 
-// readPreamble reads one side of a handshake, of at most limit bytes. Of another version the error is a *RefusedError.
-func readPreamble(r io.Reader, limit int) ([]byte, error) {
-	var head [preambleBytes]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return nil, unexpected(err)
+// readHandshake reads one handshake message and returns its body, which must not exceed limit
+// bytes. It returns a *RefusedError if the protocol version differs.
+func readHandshake(r io.Reader, limit int) ([]byte, error) {
+	var preamble [preambleBytes]byte
+	if _, err := io.ReadFull(r, preamble[:]); err != nil {
+		return nil, noEOF(err)
 	}
-	if string(head[:len(magic)]) != magic {
-		return nil, fmt.Errorf("%w: it begins with %q", errHandshake, head[:len(magic)])
+	if string(preamble[:len(magic)]) != magic {
+		return nil, fmt.Errorf("%w: invalid magic %q", errHandshake, preamble[:len(magic)])
 	}
-	c := cursor{b: head[len(magic):]}
+	c := cursor{b: preamble[len(magic):]}
 	v, n := c.u16(), int(c.u16())
 	if v != version {
 		_, _ = io.CopyN(io.Discard, r, int64(n))
-		return nil, refuse(CodeVersion, "protocol version %d, want %d", v, version)
+		return nil, refusedErrorf(CodeVersion, "protocol version %d, want %d", v, version)
 	}
 	if n > limit {
-		return nil, fmt.Errorf("%w: %d bytes, at most %d", errHandshake, n, limit)
+		return nil, fmt.Errorf("%w: size %d exceeds the maximum of %d bytes", errHandshake, n, limit)
 	}
 	body := make([]byte, n)
 	_, err := io.ReadFull(r, body)
-	return body, unexpected(err)
+	return body, noEOF(err)
 }
 
-// link is a connection. Reads and writes go through TLS if there is any; fail ends the socket below it at once. Writers
-// take turns by a channel, as those who wait for the mutex inside a net.Conn would stop the clock of a synctest bubble.
-type link struct {
+// peerConn is a connection to another node. Reads and writes use TLS if it is enabled.
+//
+// Writers are serialized by a channel, because a goroutine that is blocked on the mutex inside a
+// net.Conn would stop the clock of a synctest bubble.
+type peerConn struct {
 	net.Conn
-	socket net.Conn
-	turn   chan struct{}
-	rest   []byte // of a batch that the socket took in part: the next turn writes it first
+	socket    net.Conn
+	writeLock chan struct{}
+	// pending is the unwritten remainder of a batch. The next writer must write it first.
+	pending []byte
 
 	mu    sync.Mutex // guards the field below
 	cause error
 }
 
-func newLink(socket net.Conn) *link {
-	return &link{Conn: socket, socket: socket, turn: make(chan struct{}, 1)}
+func newPeerConn(socket net.Conn) *peerConn {
+	return &peerConn{Conn: socket, socket: socket, writeLock: make(chan struct{}, 1)}
 }
 
-// fail ends the connection; the first cause stays.
-func (k *link) fail(cause error) {
-	k.blame(cause)
-	_ = k.socket.Close()
+// closeWithError records cause and immediately closes the underlying socket, bypassing TLS.
+func (pc *peerConn) closeWithError(cause error) {
+	pc.setCause(cause)
+	_ = pc.socket.Close()
 }
 
-// blame says why the connection is about to end.
-func (k *link) blame(cause error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.cause == nil {
-		k.cause = cause
+// setCause records why the connection is closing. Only the first non-nil cause is kept.
+func (pc *peerConn) setCause(cause error) {
+	pc.mu.Lock()
+	defer pc.mu.Unlock()
+	if pc.cause == nil {
+		pc.cause = cause
 	}
 }
 
-func (k *link) failure() error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.cause
+func (pc *peerConn) closeCause() error {
+	pc.mu.Lock()
+	defer pc.mu.Unlock()
+	return pc.cause
 }
 
-// Write writes b in one turn.
-func (k *link) Write(b []byte) (int, error) {
-	k.turn <- struct{}{}
-	defer func() { <-k.turn }()
-	return k.Conn.Write(b)
+// Write writes b while holding the write lock.
+func (pc *peerConn) Write(b []byte) (int, error) {
+	pc.writeLock <- struct{}{}
+	defer func() { <-pc.writeLock }()
+	return pc.Conn.Write(b)
 }
 
-// send writes a frame beside whatever other goroutines write.
-func (k *link) send(b []byte, patience time.Duration) error {
-	timer := time.NewTimer(patience)
+// send writes a frame after any pending data. It is safe to call concurrently with other writers.
+func (pc *peerConn) send(b []byte, timeout time.Duration) error {
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
-	case k.turn <- struct{}{}:
+	case pc.writeLock <- struct{}{}:
 	case <-timer.C:
 		return os.ErrDeadlineExceeded
 	}
-	defer func() { <-k.turn }()
-	_ = k.SetWriteDeadline(time.Now().Add(patience))
-	if err := k.writeRest(); err != nil {
+	defer func() { <-pc.writeLock }()
+	_ = pc.SetWriteDeadline(time.Now().Add(timeout))
+	if err := pc.writePending(); err != nil {
 		return err
 	}
-	_, err := k.Conn.Write(b)
+	_, err := pc.Conn.Write(b)
 	return err
 }
 
-// writeRest completes the last batch. The caller has the turn.
-func (k *link) writeRest() error {
-	if k.rest == nil {
+// writePending writes the remainder of the last batch. The caller must hold the write lock.
+func (pc *peerConn) writePending() error {
+	if pc.pending == nil {
 		return nil
 	}
-	n, err := k.Conn.Write(k.rest)
-	if k.rest = k.rest[n:]; len(k.rest) == 0 {
-		k.rest = nil
+	n, err := pc.Conn.Write(pc.pending)
+	if pc.pending = pc.pending[n:]; len(pc.pending) == 0 {
+		pc.pending = nil
 	}
 	return err
 }
 
-// sendAlive shows a sign of life, unless somebody is writing, which is one.
-func (k *link) sendAlive() error {
+// sendKeepAlive sends a keepalive frame unless another write is in progress, which has the same
+// effect.
+func (pc *peerConn) sendKeepAlive() error {
 	select {
-	case k.turn <- struct{}{}:
+	case pc.writeLock <- struct{}{}:
 	default:
 		return nil
 	}
-	defer func() { <-k.turn }()
-	_, err := k.Conn.Write(controlFrame(frameAlive))
+	defer func() { <-pc.writeLock }()
+	_, err := pc.Conn.Write(controlFrame(frameKeepAlive))
 	return err
 }
 
-// dial connects to address and performs the handshake.
-// The error wraps raft.ErrUnreachable or is a *RefusedError.
-func (t *Transport) dial(ctx context.Context, address string, h hello) (*link, Identity, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.o.Limits.Handshake)
+// dial connects to address and performs the handshake. The error wraps raft.ErrUnreachable or is a
+// *RefusedError.
+func (t *Transport) dial(ctx context.Context, address string, h hello) (*peerConn, Identity, error) {
+	ctx, cancel := context.WithTimeout(ctx, t.opts.Limits.Handshake)
 	defer cancel()
 	socket, err := t.connect(ctx, address)
 	if err != nil {
 		return nil, Identity{}, fmt.Errorf("%w: %w", raft.ErrUnreachable, err)
 	}
-	tuneSocket(socket, t.o.Limits.Write)
-	k := newLink(socket)
-	if t.o.TLS != nil && !t.o.DialPlaintext {
-		k.Conn = tls.Client(socket, clientTLS(t.o.TLS, address))
+	tuneSocket(socket, t.opts.Limits.Write)
+	pc := newPeerConn(socket)
+	if t.opts.TLS != nil && !t.opts.DialPlaintext {
+		pc.Conn = tls.Client(socket, clientTLS(t.opts.TLS, address))
 	}
-	stop := context.AfterFunc(ctx, func() { k.fail(context.Cause(ctx)) })
-	by, err := t.dialHandshake(k, address, h)
+	stop := context.AfterFunc(ctx, func() { pc.closeWithError(context.Cause(ctx)) })
+	identity, err := t.dialHandshake(pc, address, h)
 	if err == nil && !stop() {
 		err = fmt.Errorf("%w: handshake: %w", raft.ErrUnreachable, context.Cause(ctx))
 	}
@@ -293,13 +303,13 @@ func (t *Transport) dial(ctx context.Context, address string, h hello) (*link, I
 		return nil, Identity{}, err
 	}
 	t.stats.dialed.Add(1)
-	return k, by, nil
+	return pc, identity, nil
 }
 
 func (t *Transport) connect(ctx context.Context, address string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.o.Limits.Connect)
+	ctx, cancel := context.WithTimeout(ctx, t.opts.Limits.Connect)
 	defer cancel()
-	return t.o.Dial(ctx, address)
+	return t.opts.Dial(ctx, address)
 }
 
 func clientTLS(config *tls.Config, address string) *tls.Config {
@@ -314,38 +324,45 @@ func clientTLS(config *tls.Config, address string) *tls.Config {
 	return config
 }
 
-func (t *Transport) greet(k *link, h hello) (Identity, error) {
-	h.cluster, h.from, h.boot, h.reply = t.o.Cluster, t.o.Self, t.o.Boot, t.o.Advertise
-	if _, err := k.Write(h.encode()); err != nil {
+// exchangeHello sends h with this node's identity and returns the identity of the listener.
+func (t *Transport) exchangeHello(pc *peerConn, h hello) (Identity, error) {
+	h.cluster, h.from, h.boot, h.address = t.opts.Cluster, t.opts.Self, t.opts.Boot, t.opts.Advertise
+	if _, err := pc.Write(h.encode()); err != nil {
 		return Identity{}, fmt.Errorf("%w: handshake: %w", raft.ErrUnreachable, err)
 	}
-	remote := k.socket.RemoteAddr().String()
-	body, err := readPreamble(k, maxAnswerBytes)
-	if refusal, ok := errors.AsType[*RefusedError](err); ok {
-		refusal.Remote = remote
-		return Identity{}, refusal
+	remote := pc.socket.RemoteAddr().String()
+	body, err := readHandshake(pc, maxResponseBytes)
+	if refused, ok := errors.AsType[*RefusedError](err); ok {
+		refused.Remote = remote
+		return Identity{}, refused
 	}
 	if err != nil {
 		return Identity{}, fmt.Errorf("%w: handshake: %w", raft.ErrUnreachable, err)
 	}
-	a, err := decodeAnswer(body)
+	resp, err := decodeHelloResponse(body)
 	switch {
 	case err != nil:
 		return Identity{}, fmt.Errorf("%w: %w", raft.ErrUnreachable, err)
-	case a.code != codeWelcome:
-		return a.by, &RefusedError{Code: a.code, Reason: a.reason, Remote: remote, By: a.by}
-	case h.purpose < forProbe && (a.by.Cluster != t.o.Cluster || a.by.ID != h.to):
-		return a.by, &RefusedError{CodeIdentity, fmt.Sprintf("it is %v of cluster %x", a.by.ID, a.by.Cluster), remote, a.by}
+	case resp.code != codeOK:
+		return resp.identity, &RefusedError{Code: resp.code, Reason: resp.reason, Remote: remote, By: resp.identity}
+	case h.kind < connProbe && (resp.identity.Cluster != t.opts.Cluster || resp.identity.ID != h.to):
+		return resp.identity, &RefusedError{
+			CodeIdentity,
+			fmt.Sprintf("unexpected node %v of cluster %x", resp.identity.ID, resp.identity.Cluster),
+			remote,
+			resp.identity,
+		}
 	}
-	return a.by, nil
+	return resp.identity, nil
 }
 
-// Probe asks the node that listens at address who it is, whatever its cluster. It works before Start, on both sides.
+// Probe returns the identity of the node at address, which may belong to any cluster. Neither side
+// needs to be started.
 func (t *Transport) Probe(ctx context.Context, address string) (Identity, error) {
-	k, by, err := t.dial(ctx, address, hello{purpose: forProbe})
+	pc, identity, err := t.dial(ctx, address, hello{kind: connProbe})
 	if err != nil {
-		return by, fmt.Errorf("probe %s: %w", address, err)
+		return identity, fmt.Errorf("probe %s: %w", address, err)
 	}
-	_ = k.socket.Close()
-	return by, nil
+	_ = pc.socket.Close()
+	return identity, nil
 }

@@ -13,348 +13,362 @@ import (
 )
 
 const (
-	deliverMessages = 512 // in one call of Handler.Receive
-	lingerBytes     = 64 << 10
-	// waitSteps is in how many steps this process waits for an answer. It may be stopped meanwhile, and the answer then waits in the socket
-	// when it goes on: so a stop of any length counts as one step.
-	waitSteps = 4
+	maxReceiveBatch = 512 // maximum messages per Handler.Receive call
+	maxLingerBytes  = 64 << 10
+	// timeoutSteps is the number of intervals into which a timeout is divided. If this process is
+	// paused, the response may already be in the socket when it resumes. A pause of any length
+	// therefore uses up only one interval.
+	timeoutSteps = 4
 )
 
-// inbound is a connection that a peer dialed to send us messages.
-type inbound struct {
-	*link
-	peer  raft.PeerID
-	boot  uint64
-	reply string
-	pong  chan struct{}
-	ended chan struct{} // closed when nothing is read any more
+// inboundConn is an accepted connection on which a peer sends messages.
+type inboundConn struct {
+	*peerConn
+	peer    raft.PeerID
+	boot    uint64
+	address string
+	pong    chan struct{}
+	done    chan struct{} // closed when the read loop has exited
 }
 
-// dismiss ends the connection on purpose, and tells the peer that this is not the end of our process.
-func (c *inbound) dismiss(cause error) {
-	c.blame(cause) // first, as the peer may hang up at once
-	_ = c.send(controlFrame(frameBye), farewell)
-	c.fail(cause)
+// closeGracefully closes the connection after notifying the peer that this process is still
+// running.
+func (c *inboundConn) closeGracefully(cause error) {
+	// Record the cause first, because the peer may close the connection immediately.
+	c.setCause(cause)
+	_ = c.send(controlFrame(frameBye), byeTimeout)
+	c.closeWithError(cause)
 }
 
-func (t *Transport) accept(ctx context.Context) {
-	const minPause, maxPause = 5 * time.Millisecond, time.Second
-	for pause := minPause; ; {
+func (t *Transport) acceptLoop(ctx context.Context) {
+	const minDelay, maxDelay = 5 * time.Millisecond, time.Second
+	for delay := minDelay; ; {
 		conn, err := t.listener.Accept()
 		if err != nil {
 			if ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 				return
 			}
-			// Out of file descriptors, most likely.
+			// The most likely cause is running out of file descriptors, so retry with backoff.
 			t.log.Error("cannot accept connections", "error", err.Error())
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(pause):
+			case <-time.After(delay):
 			}
-			pause = min(2*pause, maxPause)
+			delay = min(2*delay, maxDelay)
 			continue
 		}
-		pause = minPause
+		delay = minDelay
 		select {
-		case t.handshakes <- struct{}{}:
+		case t.handshakeSem <- struct{}{}:
 			t.wg.Go(func() { t.serve(ctx, conn) })
 		default:
-			t.logRefusal(ctx, conn, hello{}, refuse(CodeBusy, "%d handshakes are going on", maxHandshakes))
+			t.logRejection(ctx, conn, hello{},
+				refusedErrorf(CodeBusy, "too many concurrent handshakes (maximum %d)", maxHandshakes))
 			_ = conn.Close()
 		}
 	}
 }
 
-// serve handles an accepted connection until the connection or ctx ends.
+// serve handles an accepted connection until it closes or ctx is done.
 func (t *Transport) serve(ctx context.Context, conn net.Conn) {
-	k := newLink(conn)
-	stop := context.AfterFunc(ctx, func() { k.fail(ErrClosed) })
+	pc := newPeerConn(conn)
+	stop := context.AfterFunc(ctx, func() { pc.closeWithError(ErrClosed) })
 	defer stop()
-	defer k.fail(nil)
-	tuneSocket(conn, t.o.Limits.Write)
-	_ = k.SetDeadline(time.Now().Add(t.o.Limits.Handshake))
-	c, h, err := t.meet(ctx, k)
-	<-t.handshakes
+	defer pc.closeWithError(nil)
+	tuneSocket(conn, t.opts.Limits.Write)
+	_ = pc.SetDeadline(time.Now().Add(t.opts.Limits.Handshake))
+	c, h, err := t.acceptHandshake(ctx, pc)
+	<-t.handshakeSem
 	if err != nil {
-		var refusal *RefusedError
-		if !errors.As(err, &refusal) {
-			refusal = refuse(CodeBad, "%v", err)
+		var refused *RefusedError
+		if !errors.As(err, &refused) {
+			refused = refusedErrorf(CodeBad, "%v", err)
 		}
 		if ctx.Err() == nil {
-			t.logRefusal(ctx, conn, h, refusal)
-			linger(k)
+			t.logRejection(ctx, conn, h, refused)
+			linger(pc)
 		}
 		return
 	}
-	switch _ = k.SetDeadline(time.Time{}); h.purpose {
-	case forMessages:
+	switch _ = pc.SetDeadline(time.Time{}); h.kind {
+	case connMessages:
 		t.stats.accepted.Add(1)
-		t.listen(ctx, c)
-	case forSnapshot:
-		t.receiveSnapshot(ctx, k, h)
-		<-t.streams
-	case forProbe:
-		linger(k)
-	case forAsk:
-		if err := t.answerAsk(ctx, k, h); err != nil && ctx.Err() == nil {
-			t.log.Warn("a question was not answered", "remote", conn.RemoteAddr().String(), "from", h.from.String(), "error", err.Error())
+		t.serveMessages(ctx, c)
+	case connSnapshot:
+		t.receiveSnapshot(ctx, pc, h)
+		<-t.snapshotSem
+	case connProbe:
+		linger(pc)
+	case connRPC:
+		if err := t.serveRPC(ctx, pc, h); err != nil && ctx.Err() == nil {
+			t.log.Warn("failed to serve peer RPC", "remote", conn.RemoteAddr().String(),
+				"from", h.from.String(), "error", err.Error())
 		}
-		<-t.asks
-		linger(k)
+		<-t.rpcSem
+		linger(pc)
 	}
 }
 
-// addressOf returns where a peer listens, empty for one that is not known yet.
+// addressOf returns the address of peer, or "" if it is unknown.
 func (t *Transport) addressOf(peer raft.PeerID) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if l := t.lanes[peer]; l != nil {
-		return l.address
+	if ps := t.senders[peer]; ps != nil {
+		return ps.address
 	}
 	return ""
 }
 
 // linger waits for the other side to close. Closing with unread bytes would reset the connection
 // and could discard the last response or TLS alert.
-func linger(k *link) {
-	_ = k.SetReadDeadline(time.Now().Add(time.Second))
-	_, _ = io.CopyN(io.Discard, k.socket, lingerBytes)
+func linger(pc *peerConn) {
+	_ = pc.SetReadDeadline(time.Now().Add(time.Second))
+	_, _ = io.CopyN(io.Discard, pc.socket, maxLingerBytes)
 }
 
-func (t *Transport) logRefusal(ctx context.Context, conn net.Conn, h hello, r *RefusedError) {
+func (t *Transport) logRejection(ctx context.Context, conn net.Conn, h hello, r *RefusedError) {
 	t.stats.refusals.Add(1)
-	if hushed, ok := t.refusals.allow(r.Code, time.Now()); ok {
-		t.log.Log(ctx, r.Code.level(), "refused a connection", "address", t.addressOf(h.from), "peer", h.from.String(),
-			"remote", conn.RemoteAddr().String(), "code", int(r.Code), "reason", r.Reason, "more_like_this", hushed)
+	if suppressed, ok := t.rejectionLimiters.allow(r.Code, time.Now()); ok {
+		t.log.Log(ctx, r.Code.logLevel(), "rejected connection", "address", t.addressOf(h.from),
+			"peer", h.from.String(),
+			"remote", conn.RemoteAddr().String(), "code", int(r.Code), "reason", r.Reason, "more_like_this", suppressed)
 	}
 }
 
-// meet performs the handshake of an accepted connection and sends the answer, also for a refusal.
-func (t *Transport) meet(ctx context.Context, k *link) (*inbound, hello, error) {
-	r, err := t.negotiate(k)
+// acceptHandshake performs the handshake on an accepted connection. It also sends a response if it
+// rejects the hello.
+func (t *Transport) acceptHandshake(ctx context.Context, pc *peerConn) (*inboundConn, hello, error) {
+	r, err := t.negotiate(pc)
 	if err != nil {
 		return nil, hello{}, err
 	}
-	body, err := readPreamble(r, maxHelloBytes)
+	body, err := readHandshake(r, maxHelloBytes)
 	var h hello
 	if err == nil {
 		h, err = decodeHello(body)
 	}
-	c := &inbound{
-		link: k, peer: h.from, boot: h.boot, reply: h.reply, pong: make(chan struct{}, 1), ended: make(chan struct{}),
+	c := &inboundConn{
+		peerConn: pc, peer: h.from, boot: h.boot, address: h.address, pong: make(chan struct{},
+			1), done: make(chan struct{}),
 	}
-	var refusal *RefusedError
-	if err != nil && !errors.As(err, &refusal) {
+	var refused *RefusedError
+	if err != nil && !errors.As(err, &refused) {
 		return nil, h, err
 	}
-	if refusal == nil {
-		refusal = t.check(ctx, h, c)
+	if refused == nil {
+		refused = t.checkHello(ctx, h, c)
 	}
-	a := answer{by: t.identity()}
-	if refusal != nil {
-		a.code, a.reason = refusal.Code, refusal.Reason
+	resp := helloResponse{identity: t.identity()}
+	if refused != nil {
+		resp.code, resp.reason = refused.Code, refused.Reason
 	}
-	if _, err = k.Write(a.encode()); err == nil && refusal != nil {
-		err = refusal
+	if _, err = pc.Write(resp.encode()); err == nil && refused != nil {
+		err = refused
 	}
-	if err != nil && refusal == nil {
-		t.leave(c)
-		if h.purpose == forSnapshot {
-			<-t.streams
+	if err != nil && refused == nil {
+		t.unregister(c)
+		if h.kind == connSnapshot {
+			<-t.snapshotSem
 		}
-		if h.purpose == forAsk {
-			<-t.asks
+		if h.kind == connRPC {
+			<-t.rpcSem
 		}
 	}
 	return c, h, err
 }
 
-// check validates a hello and registers the connection. It returns nil if the hello is accepted.
-func (t *Transport) check(ctx context.Context, h hello, c *inbound) *RefusedError {
+// checkHello validates h and registers the connection. It returns nil if h is accepted.
+//
+// The reasons that it returns are sent to the dialer, which may run an older release.
+func (t *Transport) checkHello(ctx context.Context, h hello, c *inboundConn) *RefusedError {
 	switch {
-	case h.purpose == forProbe:
+	case h.kind == connProbe:
 		return nil
-	case h.purpose == forAsk:
-		return t.admitAsk()
-	case h.cluster != t.o.Cluster:
-		t.expected(h)
-		return refuse(CodeCluster, "this is cluster %x, not %x", t.o.Cluster, h.cluster)
-	case h.to != t.o.Self:
-		t.expected(h)
-		return refuse(CodeIdentity, "this is node %v, not %v", t.o.Self, h.to)
-	case h.from == t.o.Self && h.boot == t.o.Boot:
-		return refuse(CodeIdentity, "node %v has dialed itself", h.from)
-	case h.from == t.o.Self:
-		return t.cloned(c, t.o.Boot)
+	case h.kind == connRPC:
+		return t.admitRPC()
+	case h.cluster != t.opts.Cluster:
+		t.reportMisdirected(h)
+		return refusedErrorf(CodeCluster, "this is cluster %x, not %x", t.opts.Cluster, h.cluster)
+	case h.to != t.opts.Self:
+		t.reportMisdirected(h)
+		return refusedErrorf(CodeIdentity, "this is node %v, not %v", t.opts.Self, h.to)
+	case h.from == t.opts.Self && h.boot == t.opts.Boot:
+		return refusedErrorf(CodeIdentity, "node %v has dialed itself", h.from)
+	case h.from == t.opts.Self:
+		return t.rejectClone(c, t.opts.Boot)
 	case h.from.Node == 0:
-		return refuse(CodeBad, "the hello names no sender")
-	case t.started() == nil:
-		return refuse(CodeNotReady, "node %v has not been started yet", t.o.Self)
-	case h.purpose == forSnapshot:
-		return t.admitStream(h)
+		return refusedErrorf(CodeBad, "the hello names no sender")
+	case t.currentHandler() == nil:
+		return refusedErrorf(CodeNotReady, "node %v has not been started yet", t.opts.Self)
+	case h.kind == connSnapshot:
+		return t.admitSnapshot(h)
 	}
-	return t.admit(ctx, c)
+	return t.admitPeer(ctx, c)
 }
 
-// expected reports a dialer that expects a different node at this address.
-func (t *Transport) expected(h hello) {
-	if h.purpose == forMessages && t.o.Events.Expected != nil {
-		t.o.Events.Expected(Asker{Cluster: h.cluster, ID: h.from, Address: h.reply})
+// reportMisdirected reports a dialer that expects a different node at this address.
+func (t *Transport) reportMisdirected(h hello) {
+	if h.kind == connMessages && t.opts.Events.Expected != nil {
+		t.opts.Events.Expected(Asker{Cluster: h.cluster, ID: h.from, Address: h.address})
 	}
 }
 
-func (t *Transport) admitStream(h hello) *RefusedError {
+func (t *Transport) admitSnapshot(h hello) *RefusedError {
 	t.mu.RLock()
 	c := t.accepted[h.from]
 	t.mu.RUnlock()
 	if c != nil && c.boot != h.boot {
-		return refuse(CodeBusy, "another process of node %v is connected", h.from)
+		return refusedErrorf(CodeBusy, "another process of node %v is connected", h.from)
 	}
 	select {
-	case t.streams <- struct{}{}:
+	case t.snapshotSem <- struct{}{}:
 		return nil
 	default:
-		return refuse(CodeBusy, "%d snapshots are being received", maxStreams)
+		return refusedErrorf(CodeBusy, "%d snapshots are being received", maxSnapshots)
 	}
 }
 
-func (t *Transport) admitAsk() *RefusedError {
-	if t.o.Answer == nil {
-		return refuse(CodeNotReady, "node %v answers no questions", t.o.Self)
+func (t *Transport) admitRPC() *RefusedError {
+	if t.opts.Answer == nil {
+		return refusedErrorf(CodeNotReady, "node %v answers no questions", t.opts.Self)
 	}
 	select {
-	case t.asks <- struct{}{}:
+	case t.rpcSem <- struct{}{}:
 		return nil
 	default:
-		return refuse(CodeBusy, "%d questions are being answered", maxAsks)
+		return refusedErrorf(CodeBusy, "%d questions are being answered", maxRPCs)
 	}
 }
 
-// admit makes c the connection of its peer. When there is one with another boot number already, that process is asked
-// whether it is alive: a restart leaves dead connections behind, a copied data directory does not.
-func (t *Transport) admit(ctx context.Context, c *inbound) *RefusedError {
+// admitPeer registers c as the connection from its peer. If the peer already has a connection with
+// a different boot ID, admitPeer pings it. After a restart, the old connection is dead and is
+// replaced. If it responds, the data directory was copied, and c is rejected.
+func (t *Transport) admitPeer(ctx context.Context, c *inboundConn) *RefusedError {
 	for {
-		other, refusal := t.enter(c)
+		other, refused := t.register(c)
 		if other == nil {
-			return refusal
+			return refused
 		}
-		if t.alive(ctx, other) {
-			return t.cloned(c, other.boot)
+		if t.ping(ctx, other) {
+			return t.rejectClone(c, other.boot)
 		}
-		other.fail(errSilent)
-		t.leave(other)
+		other.closeWithError(errUnresponsive)
+		t.unregister(other)
 	}
 }
 
-func (t *Transport) cloned(c *inbound, boot uint64) *RefusedError {
-	if t.o.Events.Clone != nil {
-		t.o.Events.Clone(Clone{Peer: c.peer, Boot: boot, Second: c.boot, Remote: c.socket.RemoteAddr().String()})
+func (t *Transport) rejectClone(c *inboundConn, boot uint64) *RefusedError {
+	if t.opts.Events.Clone != nil {
+		t.opts.Events.Clone(Clone{Peer: c.peer, Boot: boot, Second: c.boot, Remote: c.socket.RemoteAddr().String()})
 	}
-	return refuse(CodeClone, "two processes claim to be node %v: boot %x, which is alive, and boot %x", c.peer, boot, c.boot)
+	return refusedErrorf(CodeClone, "two processes claim to be node %v: boot %x, which is alive, and boot %x",
+		c.peer, boot, c.boot)
 }
 
-// enter registers c, or returns the connection of another process with the same PeerID.
-func (t *Transport) enter(c *inbound) (other *inbound, refusal *RefusedError) {
-	var older *inbound
+// register adds c to t.accepted. If a different process with the same PeerID is connected, register
+// returns that connection instead.
+func (t *Transport) register(c *inboundConn) (other *inboundConn, refused *RefusedError) {
+	var replaced *inboundConn
 	t.mu.Lock()
 	defer func() {
 		t.mu.Unlock()
-		if older != nil {
-			older.fail(errReplaced)
+		if replaced != nil {
+			replaced.closeWithError(errReplaced)
 		}
 	}()
 	old := t.accepted[c.peer]
 	switch {
 	case t.closed:
-		return nil, refuse(CodeNotReady, "node %v is closing", t.o.Self)
+		return nil, refusedErrorf(CodeNotReady, "node %v is closing", t.opts.Self)
 	case old == nil && len(t.accepted) >= maxAccepted:
-		return nil, refuse(CodeBusy, "%d peers are connected", maxAccepted)
+		return nil, refusedErrorf(CodeBusy, "%d peers are connected", maxAccepted)
 	case old != nil && old.boot != c.boot:
 		return old, nil
 	}
-	older, t.accepted[c.peer] = old, c
-	switch l := t.lanes[c.peer]; {
-	case l == nil && c.reply != "":
-		t.startLane(c.peer, c.reply, false)
-	case l != nil && !l.named && l.address != c.reply:
-		t.stopLane(l)
-		t.startLane(c.peer, c.reply, false)
-	case l != nil && l.named:
-		l.kickOff() // the peer is back
+	replaced, t.accepted[c.peer] = old, c
+	switch ps := t.senders[c.peer]; {
+	case ps == nil && c.address != "":
+		t.startSender(c.peer, c.address, false)
+	case ps != nil && !ps.listed && ps.address != c.address:
+		t.stopSender(ps)
+		t.startSender(c.peer, c.address, false)
+	case ps != nil && ps.listed:
+		ps.dialNow() // the peer is reachable again
 	}
 	return nil, nil
 }
 
-// leave takes c off the register, if it is there.
-func (t *Transport) leave(c *inbound) {
+// unregister removes c from t.accepted if it is still the peer's current connection.
+func (t *Transport) unregister(c *inboundConn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.accepted[c.peer] != c {
 		return
 	}
 	delete(t.accepted, c.peer)
-	if l := t.lanes[c.peer]; l != nil && !l.named {
-		t.stopLane(l)
+	if ps := t.senders[c.peer]; ps != nil && !ps.listed {
+		t.stopSender(ps)
 	}
 }
 
-// hears reports whether a peer has a connection to this node.
-func (t *Transport) hears(peer raft.PeerID) bool {
+// hasInbound reports whether peer has a connection to this node.
+func (t *Transport) hasInbound(peer raft.PeerID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.accepted[peer] != nil
 }
 
-// alive asks the process behind c for an answer.
-func (t *Transport) alive(ctx context.Context, c *inbound) bool {
+// ping reports whether the process at the other end of c responds within the CloneCheck timeout.
+func (t *Transport) ping(ctx context.Context, c *inboundConn) bool {
 	select {
-	case <-c.pong: // of an earlier question
+	case <-c.pong: // discard a stale pong
 	default:
 	}
-	patience := t.o.Limits.CloneCheck
-	if c.send(controlFrame(framePing), patience) != nil {
+	timeout := t.opts.Limits.CloneCheck
+	if c.send(controlFrame(framePing), timeout) != nil {
 		return false
 	}
-	step := time.NewTicker(patience / waitSteps)
-	defer step.Stop()
-	for range waitSteps {
+	ticker := time.NewTicker(timeout / timeoutSteps)
+	defer ticker.Stop()
+	for range timeoutSteps {
 		select {
 		case <-c.pong:
 			return true
-		case <-c.ended:
+		case <-c.done:
 			return false
 		case <-ctx.Done():
 			return false
-		case <-step.C:
+		case <-ticker.C:
 		}
 	}
 	return false
 }
 
-// listen delivers what the peer sends until the connection ends.
-func (t *Transport) listen(ctx context.Context, c *inbound) {
+// serveMessages delivers the peer's messages until the connection closes. An unexpected disconnect
+// is reported as a hint.
+func (t *Transport) serveMessages(ctx context.Context, c *inboundConn) {
 	log := t.log.With("address", t.addressOf(c.peer), "peer", c.peer.String())
-	log.Info("peer has connected", "remote", c.socket.RemoteAddr().String())
-	c.fail(t.deliver(c))
-	t.leave(c)
-	close(c.ended)
-	cause := c.failure()
+	log.Info("peer connected", "remote", c.socket.RemoteAddr().String())
+	c.closeWithError(t.readLoop(c))
+	t.unregister(c)
+	close(c.done)
+	cause := c.closeCause()
 	if ctx.Err() != nil || errors.Is(cause, errDeliberate) {
 		return
 	}
 	if errors.Is(cause, errFrame) {
-		log.Error("closed the connection of a peer", "cause", cause.Error())
+		log.Error("closed inbound peer connection", "cause", cause.Error())
 		return
 	}
-	log.Info("peer has gone", "cause", cause.Error())
-	t.hint(c.peer, cause, false)
+	log.Info("peer disconnected", "cause", cause.Error())
+	t.sendHint(c.peer, cause, false)
 }
 
-// deliver reads messages and hands over together what has arrived together.
-func (t *Transport) deliver(c *inbound) error {
-	handler := t.started()
-	r := newFrameReader(socket.NewReader(c.Conn), readBuffer, maxFrameBytes)
+// readLoop reads messages and passes those that arrived together to the handler in one batch.
+func (t *Transport) readLoop(c *inboundConn) error {
+	handler := t.currentHandler()
+	r := newFrameReader(socket.NewReader(c.Conn), readBufferBytes, maxFrameBytes)
 	var batch []raft.Message
 	var offset int64
 	for {
@@ -370,12 +384,12 @@ func (t *Transport) deliver(c *inbound) error {
 		default:
 			var m raft.Message
 			m, err = decodeMessage(f)
-			m.From, m.To = c.peer, t.o.Self
+			m.From, m.To = c.peer, t.opts.Self
 			if err == nil {
 				batch = append(batch, m)
 			}
 		}
-		if len(batch) > 0 && (err != nil || len(batch) == deliverMessages || !r.ready()) {
+		if len(batch) > 0 && (err != nil || len(batch) == maxReceiveBatch || !r.hasFrame()) {
 			t.stats.received.Add(uint64(len(batch)))
 			handler.Receive(batch)
 			batch = nil
@@ -383,6 +397,6 @@ func (t *Transport) deliver(c *inbound) error {
 		if err != nil {
 			return fmt.Errorf("after %d bytes: %w", offset, err)
 		}
-		offset += int64(frameHead + len(f.body))
+		offset += int64(frameHeaderBytes + len(f.body))
 	}
 }

@@ -15,45 +15,46 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-// victimEnv holds the address of the survivor in the process that is to be killed.
-const victimEnv = "LOCKD_TCP_VICTIM_OF"
+// childEnv is the environment variable that makes the test binary run as the child process. Its
+// value is the parent's address.
+const childEnv = "LOCKD_TCP_TEST_PARENT"
 
 func TestMain(m *testing.M) {
-	if survivor := os.Getenv(victimEnv); survivor != "" {
-		victim(survivor)
+	if parentAddr := os.Getenv(childEnv); parentAddr != "" {
+		runChild(parentAddr)
 	}
 	os.Exit(m.Run())
 }
 
-// survivorNode tells of the first message and of hints.
-type survivorNode struct {
+// signalHandler is a raft.Handler that reports received messages and hints on channels.
+type signalHandler struct {
 	connected chan struct{}
-	hints     chan time.Time
-	log       chan raft.Hint
+	hintTimes chan time.Time
+	hints     chan raft.Hint
 }
 
-func (s *survivorNode) Receive([]raft.Message) {
+func (s *signalHandler) Receive([]raft.Message) {
 	select {
 	case s.connected <- struct{}{}:
 	default:
 	}
 }
 
-func (s *survivorNode) Hint(h raft.Hint) {
+func (s *signalHandler) Hint(h raft.Hint) {
 	now := time.Now()
 	select {
-	case s.hints <- now:
-		s.log <- h
+	case s.hintTimes <- now:
+		s.hints <- h
 	default:
 	}
 }
 
-func (*survivorNode) ReceiveSnapshot(context.Context, raft.SnapshotHeader, io.Reader) error {
+func (*signalHandler) ReceiveSnapshot(context.Context, raft.SnapshotHeader, io.Reader) error {
 	return nil
 }
 
-func newNode(self raft.PeerID) (*tcp.Transport, *survivorNode, error) {
-	n := &survivorNode{make(chan struct{}, 1), make(chan time.Time, 2), make(chan raft.Hint, 2)}
+func newNode(self raft.PeerID) (*tcp.Transport, *signalHandler, error) {
+	n := &signalHandler{make(chan struct{}, 1), make(chan time.Time, 2), make(chan raft.Hint, 2)}
 	tr, err := tcp.New(tcp.Options{Cluster: [16]byte{1}, Self: self, Listen: "127.0.0.1:0"})
 	if err != nil {
 		return nil, nil, err
@@ -61,33 +62,34 @@ func newNode(self raft.PeerID) (*tcp.Transport, *survivorNode, error) {
 	return tr, n, tr.Start(n)
 }
 
-var survivorID, victimID = raft.PeerID{Node: 1}, raft.PeerID{Node: 2}
+var parentID, childID = raft.PeerID{Node: 1}, raft.PeerID{Node: 2}
 
-// victim exchanges a message with the survivor, and waits for the end.
-func victim(survivor string) {
-	tr, n, err := newNode(victimID)
+// runChild exchanges a message with the parent and then waits to be killed.
+func runChild(parentAddr string) {
+	tr, n, err := newNode(childID)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	tr.SetPeers([]raft.Peer{{ID: survivorID, Address: survivor}})
+	tr.SetPeers([]raft.Peer{{ID: parentID, Address: parentAddr}})
 	fmt.Println(tr.Addr())
-	tr.Send([]raft.Message{{From: victimID, To: survivorID, Term: 1, Body: raft.TimeoutNow{}}})
+	tr.Send([]raft.Message{{From: childID, To: parentID, Term: 1, Body: raft.TimeoutNow{}}})
 	<-n.connected
 	fmt.Println("connected")
-	_, _ = io.Copy(io.Discard, os.Stdin) // ends with the parent
+	_, _ = io.Copy(io.Discard, os.Stdin) // exit when the parent does
 	os.Exit(0)
 }
 
-// TestKillGivesHints: kill -9 of a process is seen on both connections with it, and then that nothing listens there.
-func TestKillGivesHints(t *testing.T) {
-	tr, n, err := newNode(survivorID)
+// Killing a peer process produces a hint for each of its two connections, followed by a Refused
+// hint once nothing is listening on its address.
+func TestKilledPeerProducesHints(t *testing.T) {
+	tr, n, err := newNode(parentID)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = tr.Close() }()
 	child := exec.CommandContext(t.Context(), os.Args[0])
-	child.Env = append(os.Environ(), victimEnv+"="+tr.Addr().String())
+	child.Env = append(os.Environ(), childEnv+"="+tr.Addr().String())
 	child.Stderr = os.Stderr
 	if _, err := child.StdinPipe(); err != nil {
 		t.Fatal(err)
@@ -101,29 +103,29 @@ func TestKillGivesHints(t *testing.T) {
 	}
 	lines := bufio.NewScanner(out)
 	if !lines.Scan() {
-		t.Fatal("the victim says nothing")
+		t.Fatal("child process did not print its address")
 	}
-	tr.SetPeers([]raft.Peer{{ID: victimID, Address: strings.TrimSpace(lines.Text())}})
+	tr.SetPeers([]raft.Peer{{ID: childID, Address: strings.TrimSpace(lines.Text())}})
 	<-n.connected
-	tr.Send([]raft.Message{{From: survivorID, To: victimID, Term: 1, Body: raft.TimeoutNow{}}})
+	tr.Send([]raft.Message{{From: parentID, To: childID, Term: 1, Body: raft.TimeoutNow{}}})
 	if !lines.Scan() || lines.Text() != "connected" {
-		t.Fatalf("the victim says %q", lines.Text())
+		t.Fatalf("child process printed %q, want \"connected\"", lines.Text())
 	}
-	killed := time.Now()
+	killTime := time.Now()
 	if err := child.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		at, hint := <-n.hints, <-n.log
-		if hint.Peer != victimID {
-			t.Errorf("hint %v", hint)
+		hintTime, hint := <-n.hintTimes, <-n.hints
+		if hint.Peer != childID {
+			t.Errorf("got hint %v, want a hint about the child", hint)
 		}
-		t.Logf("%v after kill -9: %v", at.Sub(killed), hint)
+		t.Logf("%v after kill -9: %v", hintTime.Sub(killTime), hint)
 	}
-	for refused := false; !refused; { // it is dialed again
-		at, hint := <-n.hints, <-n.log
+	for refused := false; !refused; { // wait for a redial
+		hintTime, hint := <-n.hintTimes, <-n.hints
 		refused = hint.Refused
-		t.Logf("%v after kill -9: %v", at.Sub(killed), hint)
+		t.Logf("%v after kill -9: %v", hintTime.Sub(killTime), hint)
 	}
 	_ = child.Wait()
 }

@@ -25,11 +25,11 @@ type MismatchLog struct {
 }
 
 type mismatch struct {
-	err *TLSError
-	at  time.Time
+	err      *TLSError
+	lastSeen time.Time
 }
 
-func expired(_ string, m mismatch) bool { return time.Since(m.at) > mismatchTTL }
+func isExpired(_ string, m mismatch) bool { return time.Since(m.lastSeen) > mismatchTTL }
 
 // add records e and returns it.
 func (l *MismatchLog) add(e *TLSError) *TLSError {
@@ -42,7 +42,7 @@ func (l *MismatchLog) add(e *TLSError) *TLSError {
 	if e.Inbound {
 		entries = l.inbound
 	}
-	maps.DeleteFunc(entries, expired)
+	maps.DeleteFunc(entries, isExpired)
 	if _, ok := entries[e.Address]; ok || len(entries) < maxMismatches {
 		entries[e.Address] = mismatch{e, time.Now()}
 	}
@@ -55,8 +55,8 @@ func (l *MismatchLog) add(e *TLSError) *TLSError {
 func (l *MismatchLog) Recent() []*TLSError {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	maps.DeleteFunc(l.outbound, expired)
-	maps.DeleteFunc(l.inbound, expired)
+	maps.DeleteFunc(l.outbound, isExpired)
+	maps.DeleteFunc(l.inbound, isExpired)
 	var list []*TLSError
 	for _, m := range l.outbound {
 		list = append(list, m.err)
@@ -71,4 +71,4 @@ func (l *MismatchLog) Recent() []*TLSError {
 }
 
 // Mismatches returns the log in which the transport records TLS mismatches.
-func (t *Transport) Mismatches() *MismatchLog { return t.o.Mismatches }
+func (t *Transport) Mismatches() *MismatchLog { return t.opts.Mismatches }

@@ -15,104 +15,113 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Options configure a Transport. Cluster, Self and one of Listener and Listen are required.
+// Options configures a Transport. Cluster, Self, and either Listener or Listen are required.
 type Options struct {
-	// Cluster is the same on all nodes of one cluster and on no others.
+	// Cluster is the cluster ID. It must be the same on all nodes of a cluster and unique to it.
 	Cluster [16]byte
-	// Self is who we are.
+	// Self is the ID of this node.
 	Self raft.PeerID
-	// Boot tells the runs of one data directory apart. Zero: drawn at random.
+	// Boot is the boot ID, which distinguishes processes that use the same data directory. If zero,
+	// a random value is used.
 	Boot uint64
 
-	// Listener takes connections; the Transport closes it. If it is nil, New listens at the TCP address Listen.
+	// Listener accepts connections and is closed by the Transport. If it is nil, New listens on the
+	// TCP address Listen.
 	Listener net.Listener
 	Listen   string
-	// Advertise is where a peer that does not name us yet can answer us. Default: the address of the listener.
+	// Advertise is the address used to reply to this node by peers that do not list it yet. It
+	// defaults to the listener's address.
 	Advertise string
-	// Dial opens connections. Default: a net.Dialer for TCP.
+	// Dial opens connections. If nil, a net.Dialer for TCP is used.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// TLS, if not nil, is used on both sides of every connection: it needs certificates for a server, and RootCAs.
-	// An empty ServerName is replaced by the host that is dialed.
+	// TLS, if not nil, is used for both inbound and outbound connections. It must contain a server
+	// certificate and RootCAs. If ServerName is empty, the dialed host is used.
 	TLS *tls.Config
 	// AcceptPlaintext also accepts connections without TLS, which are not authenticated, and
-	// DialPlaintext dials without TLS. They have no effect if TLS is nil. To enable TLS on a running
-	// cluster, restart each node with both, then with AcceptPlaintext, then with neither. A failed
-	// TLS connection is never retried in plaintext.
+	// DialPlaintext dials without TLS. They have no effect if TLS is nil. To enable TLS on a
+	// running cluster, restart each node with both, then with AcceptPlaintext, then with neither. A
+	// failed TLS connection is never retried in plaintext.
 	AcceptPlaintext, DialPlaintext bool
-	// Mismatches records the connections that fail because of TLS settings or certificates.
-	// Default: a new log.
+	// Mismatches records the connections that fail because of TLS settings or certificates. If nil,
+	// a new log is created.
 	Mismatches *MismatchLog
 
-	// Answer answers what other nodes ask by Transport.Ask; its error is told to who asked. Several calls may run at a time, before
-	// Start too; ctx ends with the Transport, and after a minute. Nil: this node answers nothing.
-	Answer func(ctx context.Context, from Asker, question []byte) ([]byte, error)
+	// Answer handles the requests that other nodes send with Transport.Call. The text of its error
+	// is returned to the caller. It may be called concurrently, and before Start. Its context is
+	// canceled after one minute or when the Transport closes. If nil, all RPCs are rejected.
+	Answer func(ctx context.Context, from Asker, req []byte) ([]byte, error)
 
-	// Logger receives connections, refusals and losses. Default: nothing is logged.
+	// Logger logs established, rejected and lost connections. If nil, nothing is logged.
 	Logger *slog.Logger
-	// Events are told what concerns the node as a whole.
+	// Events holds callbacks for events that affect the whole node.
 	Events Events
-	// Seed of the jitter between dials.
+	// Seed seeds the random jitter of the dial backoff.
 	Seed uint64
-	// Limits; each zero field has its default.
+	// Limits sets queue sizes and timeouts.
 	Limits Limits
 }
 
-// Limits bound memory and patience.
+// Limits holds the queue sizes and timeouts of a Transport. A zero field selects the default.
 type Limits struct {
-	// LogMessages and LogBytes bound what is queued of Appends and their replies for one peer. Default 16,384 and 64 MiB.
-	// The bytes are mostly entries, which the sender holds anyway.
+	// LogMessages and LogBytes limit the Appends and AppendReplies queued for one peer. The
+	// defaults are 16,384 and 64 MiB. Most of the bytes are entries that the sender keeps in memory
+	// anyway.
 	LogMessages int
 	LogBytes    int
-	// UrgentMessages bounds what is queued of everything else for one peer. Default 4,096.
+	// UrgentMessages limits all other messages queued for one peer. The default is 4,096.
 	UrgentMessages int
-	// Connect bounds how long a dial waits for the peer's kernel. When the network has lost two of its packets the kernel waits longer before each
-	// further one; a fresh dial finds sooner that the way is open again. Default 1.5 s.
+	// Connect is the timeout for establishing a TCP connection. After two lost packets, the kernel
+	// backs off its retransmissions, so a new dial detects a repaired network sooner. The default
+	// is 1.5 s.
 	Connect time.Duration
-	// Handshake bounds a dial with its handshake. Default 5 s.
+	// Handshake is the timeout for a dial, including its handshake. The default is 5 s.
 	Handshake time.Duration
-	// Write bounds one write of messages to a peer that takes nothing. Default 10 s.
+	// Write is the timeout for writing one batch of messages. The default is 10 s.
 	Write time.Duration
-	// Silence is how long a snapshot stream may go without a byte. Default 10 s.
+	// Silence is the idle timeout of a snapshot stream. The default is 10 s.
 	Silence time.Duration
-	// CloneCheck is how long the older connection of a PeerID has to answer when a second process claims to be it.
-	// Default 1 s.
+	// CloneCheck is the time that a connected peer has to respond to a ping when a second process
+	// connects with the same PeerID. The default is 1 s.
 	CloneCheck time.Duration
-	// MinBackoff and MaxBackoff bound the pause between dials of one peer. Defaults 10 ms and 1 s.
+	// MinBackoff and MaxBackoff bound the delay between dials to one peer. The defaults are 10 ms
+	// and 1 s.
 	MinBackoff, MaxBackoff time.Duration
 }
 
-// Events are callbacks that must not block. A nil func is not called.
+// Events holds optional callbacks. They must not block.
 type Events struct {
-	// Clone: two living processes claim to be Peer; the newer was refused. Whoever hears this should not trust the
-	// votes and acknowledgements of that peer any more.
+	// Clone is called when two running processes have the same PeerID and the newer one is
+	// rejected. That peer's votes and acknowledgments should no longer be trusted.
 	Clone func(Clone)
-	// Refused: a node refused our connection. With CodeClone it holds us for a copy of a process that is alive.
+	// Refused is called when a peer rejects a message connection from this node. CodeClone means
+	// that the peer considers this node a copy of another running process.
 	Refused func(RefusedError)
-	// Expected is called, also before Start, for each inbound message connection that is refused
-	// because the dialer expects another cluster or another peer at this address. The argument
-	// identifies the dialer. Snapshots, probes and Ask do not trigger it.
+	// Expected is called for each inbound message connection that is rejected because the dialer
+	// expects another cluster or another peer at this address. The argument identifies the dialer.
+	// It may be called before Start. Snapshots, probes and RPCs do not trigger it.
 	Expected func(Asker)
 }
 
-// Clone describes two processes with one PeerID.
+// Clone describes two processes that have the same PeerID.
 type Clone struct {
 	Peer         raft.PeerID
-	Boot, Second uint64 // of the process that was there first, and of the one refused
-	Remote       string // where the second one dialed from
+	Boot, Second uint64 // boot IDs of the original and the rejected process
+	Remote       string // remote address of the rejected process
 }
 
-// Status is what a node tells whoever probes it. The zero Status says that the node belongs to a cluster already.
+// Status is the state that a node reports to probes. The zero value describes a node that already
+// belongs to a cluster.
 type Status struct {
-	// Empty: the node has neither log nor configuration and may be created.
+	// Empty reports that the node has no log or configuration and can be bootstrapped.
 	Empty bool
-	// Detail is the caller's own, at most MaxDetailBytes.
+	// Detail is application-defined data of at most MaxDetailBytes.
 	Detail []byte
 }
 
-// MaxDetailBytes bounds Status.Detail.
+// MaxDetailBytes is the maximum size of Status.Detail.
 const MaxDetailBytes = 1024
 
-// Identity is what a listening node says of itself.
+// Identity describes a listening node, as reported in its handshake.
 type Identity struct {
 	Cluster [16]byte
 	ID      raft.PeerID
@@ -120,19 +129,20 @@ type Identity struct {
 	Status  Status
 }
 
-// Stats count since New. Dropped messages never reached a socket.
+// Stats holds cumulative message and connection counts since New. Dropped messages were never
+// written to a socket.
 type Stats struct {
 	Sent, Received             uint64
 	DroppedLog, DroppedUrgent  uint64
 	Dialed, Accepted, Refusals uint64
 }
 
-func (o *Options) complete(ctx context.Context) error {
+func (o *Options) init(ctx context.Context) error {
 	if o.Cluster == [16]byte{} {
 		return errors.New("raft/tcp: Options.Cluster is zero")
 	}
 	if o.Self.Node == 0 {
-		return errors.New("raft/tcp: Options.Self has no node id")
+		return errors.New("raft/tcp: Options.Self has no node ID")
 	}
 	for o.Boot == 0 {
 		var b [8]byte
@@ -148,7 +158,7 @@ func (o *Options) complete(ctx context.Context) error {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	o.Mismatches = cmp.Or(o.Mismatches, new(MismatchLog))
-	o.Limits.complete()
+	o.Limits.setDefaults()
 	if o.Listener == nil {
 		listener, err := new(net.ListenConfig).Listen(ctx, "tcp", o.Listen)
 		if err != nil {
@@ -164,7 +174,7 @@ func (o *Options) complete(ctx context.Context) error {
 	return nil
 }
 
-func (l *Limits) complete() {
+func (l *Limits) setDefaults() {
 	l.LogMessages = cmp.Or(l.LogMessages, 16<<10)
 	l.LogBytes = cmp.Or(l.LogBytes, 64<<20)
 	l.UrgentMessages = cmp.Or(l.UrgentMessages, 4<<10)

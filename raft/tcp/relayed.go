@@ -8,13 +8,17 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// A Relayed frame holds messages: for each From and To (32 bytes), whether its entries are those of the message before it (1 byte), the
-// sum that From has made (4 bytes), and the frame of the message, then without entries. A leader sends most members the same entries; they cross the wire once.
-const relayedFixed = 2*16 + 1 + 4
+// A Relayed frame contains a sequence of messages. Each message has a header of relayedHeaderBytes,
+// followed by its own frame. The header holds From and To (32 bytes), a shared-entries flag (1
+// byte), and the checksum computed by the original sender (4 bytes).
+//
+// If the flag is set, the frame omits its entries, which equal those of the previous message. A
+// leader sends the same entries to most members, so this transmits them only once.
+const relayedHeaderBytes = 2*16 + 1 + 4
 
 func relayedBytes(ms []raft.Message) (n int) {
 	for i := range ms {
-		n += relayedFixed + frameHead + mostFixed
+		n += relayedHeaderBytes + frameHeaderBytes + maxFixedBytes
 		if a, ok := ms[i].Body.(raft.Append); ok && !sameEntries(ms, i) {
 			n += entriesBytes(a.Entries)
 		}
@@ -22,30 +26,30 @@ func relayedBytes(ms []raft.Message) (n int) {
 	return n
 }
 
-// sameEntries reports whether message i has the entries of the one before it.
+// sameEntries reports whether ms[i] has the same entries as ms[i-1].
 func sameEntries(ms []raft.Message, i int) bool {
 	if i == 0 {
 		return false
 	}
 	a, ok := ms[i].Body.(raft.Append)
-	before, also := ms[i-1].Body.(raft.Append)
-	return ok && also && a.SameEntries(before)
+	prev, prevOK := ms[i-1].Body.(raft.Append)
+	return ok && prevOK && a.SameEntries(prev)
 }
 
 func appendRelayed(b []byte, term raft.Term, r raft.Relayed) ([]byte, error) {
 	start, ms := len(b), r.Messages
 	if len(r.Sums) != len(ms) {
-		return b, errors.New("raft/tcp: a relayed message without its sum")
+		return b, errors.New("raft/tcp: relayed message has no checksum")
 	}
-	b = appendWords(appendFrameHead(b, frameRelayed, 0), uint64(term))
+	b = appendUint64s(appendFrameHeader(b, frameRelayed, 0), uint64(term))
 	for i := range ms {
 		m := ms[i]
 		if _, nested := m.Body.(raft.Relayed); nested {
-			return b[:start], errors.New("raft/tcp: a relayed message cannot be relayed again")
+			return b[:start], errors.New("raft/tcp: cannot encode a nested Relayed message")
 		}
 		same := sameEntries(ms, i)
-		b = appendWords(b, uint64(m.From.Node), m.From.Incarnation, uint64(m.To.Node), m.To.Incarnation)
-		b = binary.LittleEndian.AppendUint32(append(b, bit(same, flag1)), r.Sums[i])
+		b = appendUint64s(b, uint64(m.From.Node), m.From.Incarnation, uint64(m.To.Node), m.To.Incarnation)
+		b = binary.LittleEndian.AppendUint32(append(b, flagIf(same, flag1)), r.Sums[i])
 		if a, ok := m.Body.(raft.Append); ok && same {
 			a.Entries = nil
 			m.Body = a
@@ -61,18 +65,18 @@ func appendRelayed(b []byte, term raft.Term, r raft.Relayed) ([]byte, error) {
 
 func decodeRelayed(c *cursor) (raft.Relayed, error) {
 	var ms []raft.Message
-	var sums []uint32
+	var checksums []uint32
 	for len(c.b) > 0 {
 		from, to := c.peer(), c.peer()
 		same := c.flags(flag1) != 0
-		sums = append(sums, c.u32())
+		checksums = append(checksums, c.u32())
 		length := int64(c.u32())
-		if c.bad || length < 1 || length > int64(len(c.b)) {
-			return raft.Relayed{}, fmt.Errorf("message %d does not fit", len(ms))
+		if c.invalid || length < 1 || length > int64(len(c.b)) {
+			return raft.Relayed{}, fmt.Errorf("message %d has an invalid length", len(ms))
 		}
 		f := frame{kind: frameType(c.u8()), body: c.take(int(length) - 1)}
 		if f.kind == frameRelayed {
-			return raft.Relayed{}, fmt.Errorf("message %d is relayed itself", len(ms))
+			return raft.Relayed{}, fmt.Errorf("message %d is a nested Relayed", len(ms))
 		}
 		m, err := decodeMessage(f)
 		if err != nil {
@@ -86,18 +90,18 @@ func decodeRelayed(c *cursor) (raft.Relayed, error) {
 		}
 		ms = append(ms, m)
 	}
-	return raft.Relayed{Messages: ms, Sums: sums}, nil
+	return raft.Relayed{Messages: ms, Sums: checksums}, nil
 }
 
-// shareEntries gives m the entries of the message before it.
-func shareEntries(m *raft.Message, before []raft.Message) error {
+// shareEntries makes m share the entries of the last message in prev.
+func shareEntries(m *raft.Message, prev []raft.Message) error {
 	a, ok := m.Body.(raft.Append)
-	if !ok || len(before) == 0 || len(a.Entries) > 0 {
-		return errors.New("it has no entries to share")
+	if !ok || len(prev) == 0 || len(a.Entries) > 0 {
+		return errors.New("invalid shared-entries flag")
 	}
-	last, ok := before[len(before)-1].Body.(raft.Append)
+	last, ok := prev[len(prev)-1].Body.(raft.Append)
 	if !ok || len(last.Entries) == 0 || last.Prev != a.Prev || last.Entries[len(last.Entries)-1].Term() > m.Term {
-		return errors.New("the message before it has no entries that follow")
+		return errors.New("previous message has no matching entries")
 	}
 	a.Entries = last.Entries
 	m.Body = a

@@ -13,10 +13,10 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// errLocal wraps the error of the Reader that a snapshot is read from.
-var errLocal = errors.New("raft/tcp: cannot read the snapshot to be sent")
+// errSnapshotSource is wrapped by errors from the reader passed to SendSnapshot.
+var errSnapshotSource = errors.New("raft/tcp: cannot read outgoing snapshot")
 
-// RejectedError says that the receiver of a snapshot did not accept it.
+// RejectedError reports that the receiver rejected a snapshot.
 type RejectedError struct {
 	Peer   raft.PeerID
 	Reason string
@@ -26,39 +26,41 @@ func (e *RejectedError) Error() string {
 	return fmt.Sprintf("raft/tcp: snapshot rejected by node %v: %s", e.Peer, e.Reason)
 }
 
-// SendSnapshot implements raft.Transport. A failing r gives its error, a receiver that does not accept a *RejectedError,
-// a peer out of reach or silent an error that wraps raft.ErrUnreachable.
-func (t *Transport) SendSnapshot(ctx context.Context, head raft.SnapshotHeader, r io.Reader) error {
+// SendSnapshot implements raft.Transport. If reading r fails, the returned error wraps the read
+// error. It wraps a [*RejectedError] if the receiver rejects the snapshot, and raft.ErrUnreachable
+// if the peer is unreachable or times out.
+func (t *Transport) SendSnapshot(ctx context.Context, header raft.SnapshotHeader, r io.Reader) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	address, err := t.beginSending(head, &cancel)
+	address, err := t.registerSnapshot(header, &cancel)
 	if err != nil {
 		return err
 	}
-	defer t.endSending(&cancel)
-	k, _, err := t.dial(ctx, address, hello{purpose: forSnapshot, to: head.To})
+	defer t.unregisterSnapshot(&cancel)
+	pc, _, err := t.dial(ctx, address, hello{kind: connSnapshot, to: header.To})
 	if err != nil {
-		return fmt.Errorf("send snapshot to %v at %s: %w", head.To, address, err)
+		return fmt.Errorf("send snapshot to %v at %s: %w", header.To, address, err)
 	}
-	defer k.fail(nil)
-	stop := context.AfterFunc(ctx, func() { k.fail(context.Cause(ctx)) })
+	defer pc.closeWithError(nil)
+	stop := context.AfterFunc(ctx, func() { pc.closeWithError(context.Cause(ctx)) })
 	defer stop()
-	if err := t.stream(k, head, &endingReader{ctx, r}); err != nil {
+	if err := t.streamSnapshot(pc, header, &contextReader{ctx, r}); err != nil {
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}
-		return fmt.Errorf("send snapshot to %v at %s: %w", head.To, address, err)
+		return fmt.Errorf("send snapshot to %v at %s: %w", header.To, address, err)
 	}
 	return nil
 }
 
-// endingReader fails once ctx has ended, so that nothing is sent after Close has returned: the connection ends a little later.
-type endingReader struct {
-	ctx context.Context //nolint:containedctx // It lives as long as one SendSnapshot.
+// contextReader fails once ctx is done. The connection is closed asynchronously, so without this
+// check, data could still be sent after Close has returned.
+type contextReader struct {
+	ctx context.Context //nolint:containedctx // scoped to one SendSnapshot call
 	r   io.Reader
 }
 
-func (r *endingReader) Read(p []byte) (int, error) {
+func (r *contextReader) Read(p []byte) (int, error) {
 	n, err := r.r.Read(p)
 	if r.ctx.Err() != nil {
 		return 0, context.Cause(r.ctx)
@@ -66,85 +68,89 @@ func (r *endingReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (t *Transport) beginSending(head raft.SnapshotHeader, cancel *context.CancelCauseFunc) (address string, err error) {
+func (t *Transport) registerSnapshot(
+	header raft.SnapshotHeader,
+	cancel *context.CancelCauseFunc,
+) (address string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	l := t.lanes[head.To]
+	ps := t.senders[header.To]
 	switch {
 	case t.closed:
 		return "", ErrClosed
-	case head.From != t.o.Self:
-		return "", fmt.Errorf("raft/tcp: a snapshot from %v cannot be sent by %v", head.From, t.o.Self)
-	case l == nil:
-		return "", fmt.Errorf("%w: %v is no peer", raft.ErrUnreachable, head.To)
+	case header.From != t.opts.Self:
+		return "", fmt.Errorf("raft/tcp: snapshot sender %v is not this node (%v)", header.From, t.opts.Self)
+	case ps == nil:
+		return "", fmt.Errorf("%w: unknown peer %v", raft.ErrUnreachable, header.To)
 	}
-	t.sending[cancel] = struct{}{}
-	return l.address, nil
+	t.snapshotCancels[cancel] = struct{}{}
+	return ps.address, nil
 }
 
-func (t *Transport) endSending(cancel *context.CancelCauseFunc) {
+func (t *Transport) unregisterSnapshot(cancel *context.CancelCauseFunc) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.sending, cancel)
+	delete(t.snapshotCancels, cancel)
 }
 
-// stream sends everything and returns the receiver's verdict. The receiver shows signs of life all the time, so one
-// goroutine that listens to it, and ends the connection when there is silence, frees a blocked write too.
-func (t *Transport) stream(k *link, head raft.SnapshotHeader, r io.Reader) error {
-	verdict := make(chan error, 1)
+// streamSnapshot sends the snapshot and returns the receiver's result. The receiver sends
+// keepalives throughout. One goroutine reads them and closes the connection after an idle timeout,
+// which also interrupts a blocked write.
+func (t *Transport) streamSnapshot(pc *peerConn, header raft.SnapshotHeader, r io.Reader) error {
+	result := make(chan error, 1)
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		err := readVerdict(idle(k, t.o.Limits.Silence), head.To)
-		verdict <- err
-		k.fail(err)
+		err := readResult(withIdleTimeout(pc, t.opts.Limits.Silence), header.To)
+		result <- err
+		pc.closeWithError(err)
 	})
-	quiet := t.keepAlive(k, k.fail)
+	stopKeepAlives := t.startKeepAlives(pc, pc.closeWithError)
 	defer func() {
-		k.fail(nil) // frees those that are waited for
-		quiet()
+		pc.closeWithError(nil) // unblock the goroutines before waiting for them
+		stopKeepAlives()
 		wg.Wait()
 	}()
-	err := writeStream(k, head, r)
-	if err == nil || !errors.Is(err, errLocal) {
-		// What the receiver has said, or not said, tells more than a failed write.
-		return <-verdict
+	err := writeStream(pc, header, r)
+	if err == nil || !errors.Is(err, errSnapshotSource) {
+		// The receiver's result, or the lack of one, is more informative than a write error.
+		return <-result
 	}
 	return err
 }
 
-func readVerdict(in io.Reader, from raft.PeerID) error {
-	r := newFrameReader(in, frameHead+maxVerdictBytes, 1+maxVerdictBytes)
+func readResult(in io.Reader, from raft.PeerID) error {
+	r := newFrameReader(in, frameHeaderBytes+maxResultBytes, 1+maxResultBytes)
 	for {
 		f, err := r.next()
 		switch {
 		case err != nil:
-			return fmt.Errorf("%w: no verdict: %w", raft.ErrUnreachable, err)
-		case f.kind == frameAlive:
-		case f.kind == frameVerdict && len(f.body) == 1 && f.body[0] == 0:
+			return fmt.Errorf("%w: read snapshot result: %w", raft.ErrUnreachable, err)
+		case f.kind == frameKeepAlive:
+		case f.kind == frameResult && len(f.body) == 1 && f.body[0] == 0:
 			return nil
-		case f.kind == frameVerdict && len(f.body) > 0 && f.body[0] == 1:
+		case f.kind == frameResult && len(f.body) > 0 && f.body[0] == 1:
 			return &RejectedError{from, string(f.body[1:])}
 		default:
-			return fmt.Errorf("%w: type %d with %d bytes is no verdict", errFrame, f.kind, len(f.body))
+			return fmt.Errorf("%w: invalid snapshot result (type %d, %d bytes)", errFrame, f.kind, len(f.body))
 		}
 	}
 }
 
-// keepAlive shows signs of life on k until quiet is called; if it cannot, it says so to lost.
-func (t *Transport) keepAlive(k *link, lost func(error)) (quiet func()) {
-	const perSilence = 4
+// startKeepAlives sends keepalives on pc until stop is called. It calls onError if a write fails.
+func (t *Transport) startKeepAlives(pc *peerConn, onError func(error)) (stop func()) {
+	const keepAlivesPerTimeout = 4
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		ticker := time.NewTicker(t.o.Limits.Silence / perSilence)
+		ticker := time.NewTicker(t.opts.Limits.Silence / keepAlivesPerTimeout)
 		defer ticker.Stop()
 		for {
 			select {
 			case <-done:
 				return
 			case <-ticker.C:
-				if err := k.sendAlive(); err != nil {
-					lost(err)
+				if err := pc.sendKeepAlive(); err != nil {
+					onError(err)
 					return
 				}
 			}
@@ -156,51 +162,55 @@ func (t *Transport) keepAlive(k *link, lost func(error)) (quiet func()) {
 	}
 }
 
-// receiveSnapshot hands the stream on k to the Handler and tells the sender how it ended.
-func (t *Transport) receiveSnapshot(ctx context.Context, k *link, h hello) {
+// receiveSnapshot passes the stream on pc to the Handler and returns the result to the sender.
+func (t *Transport) receiveSnapshot(ctx context.Context, pc *peerConn, h hello) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	in := newStreamReader(idle(k, t.o.Limits.Silence))
-	head, err := in.header()
-	if err == nil && (head.From != h.from || head.To != t.o.Self) {
-		err = fmt.Errorf("%w: header names %v to %v, the connection is %v to %v", errFrame, head.From, head.To, h.from, t.o.Self)
+	in := newStreamReader(withIdleTimeout(pc, t.opts.Limits.Silence))
+	header, err := in.readHeader()
+	if err == nil && (header.From != h.from || header.To != t.opts.Self) {
+		err = fmt.Errorf("%w: header names %v to %v, the connection is %v to %v",
+			errFrame, header.From, header.To, h.from, t.opts.Self)
 	}
 	if err == nil {
-		quiet := t.keepAlive(k, cancel)
-		err = t.started().ReceiveSnapshot(ctx, head, in)
-		quiet()
+		stopKeepAlives := t.startKeepAlives(pc, cancel)
+		err = t.currentHandler().ReceiveSnapshot(ctx, header, in)
+		stopKeepAlives()
 		if err == nil {
 			err = in.finish()
 		}
 	}
 	if err != nil {
-		t.log.Warn("did not accept a snapshot", "peer", h.from.String(), "error", err.Error())
+		t.log.Warn("rejected snapshot", "peer", h.from.String(), "error", err.Error())
 	}
-	if k.send(encodeVerdict(err), t.o.Limits.Silence) == nil {
-		lingerUntil(k, time.Now().Add(t.o.Limits.Silence))
+	if pc.send(encodeResult(err), t.opts.Limits.Silence) == nil {
+		lingerUntil(pc, time.Now().Add(t.opts.Limits.Silence))
 	}
 }
 
-// lingerUntil discards what a sender still sends after the verdict, so that no reset overtakes the verdict.
-func lingerUntil(k *link, deadline time.Time) {
-	_ = k.SetReadDeadline(deadline)
-	_, _ = io.Copy(io.Discard, k)
+// lingerUntil discards any data that arrives after the result was sent. Closing with unread data
+// would reset the connection and could discard the result.
+func lingerUntil(pc *peerConn, deadline time.Time) {
+	_ = pc.SetReadDeadline(deadline)
+	_, _ = io.Copy(io.Discard, pc)
 }
 
-// idleReader fails when nothing has come for a while.
-type idleReader struct {
+// idleTimeoutReader fails if no data arrives within the timeout.
+type idleTimeoutReader struct {
 	conn    net.Conn
-	silence time.Duration
+	timeout time.Duration
 }
 
-func idle(conn net.Conn, silence time.Duration) io.Reader { return idleReader{conn, silence} }
+func withIdleTimeout(conn net.Conn, timeout time.Duration) io.Reader {
+	return idleTimeoutReader{conn, timeout}
+}
 
-func (r idleReader) Read(p []byte) (n int, err error) {
-	for range waitSteps {
-		_ = r.conn.SetReadDeadline(time.Now().Add(r.silence / waitSteps))
+func (r idleTimeoutReader) Read(p []byte) (n int, err error) {
+	for range timeoutSteps {
+		_ = r.conn.SetReadDeadline(time.Now().Add(r.timeout / timeoutSteps))
 		if n, err = r.conn.Read(p); !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
 	}
-	return n, fmt.Errorf("nothing for %v: %w", r.silence, err)
+	return n, fmt.Errorf("nothing for %v: %w", r.timeout, err)
 }

@@ -19,104 +19,112 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-var testHead = raft.SnapshotHeader{
-	From: peerA, To: peerB, Term: 3, Session: 2,
-	Mark: raft.Mark{Position: raft.Position{Index: 9, Term: 2}, Config: raft.Config{Index: 2, Voters: []raft.Peer{{ID: peerA, Address: "a"}}}},
+var testHeader = raft.SnapshotHeader{
+	From:    peerA,
+	To:      peerB,
+	Term:    3,
+	Session: 2,
+	Mark: raft.Mark{
+		Position: raft.Position{Index: 9, Term: 2},
+		Config:   raft.Config{Index: 2, Voters: []raft.Peer{{ID: peerA, Address: "a"}}},
+	},
 }
 
-// zeros never ends.
-type zeros struct{}
+// zeroReader is an infinite stream of zero bytes.
+type zeroReader struct{}
 
-func (zeros) Read(p []byte) (int, error) {
+func (zeroReader) Read(p []byte) (int, error) {
 	clear(p)
 	return len(p), nil
 }
 
-func noise(n int) []byte {
+func randomBytes(n int) []byte {
 	b := make([]byte, n)
 	_, _ = rand.NewChaCha8([32]byte{byte(n)}).Read(b)
 	return b
 }
 
-// readStream reads a stream as a Handler would.
-func readStream(b []byte) (head raft.SnapshotHeader, data []byte, err error) {
+// readStream decodes the snapshot stream in b.
+func readStream(b []byte) (header raft.SnapshotHeader, data []byte, err error) {
 	s := newStreamReader(bytes.NewReader(b))
-	if head, err = s.header(); err != nil {
-		return head, nil, err
+	if header, err = s.readHeader(); err != nil {
+		return header, nil, err
 	}
 	data, err = io.ReadAll(s)
-	return head, data, err
+	return header, data, err
 }
 
 func encodeStream(tb testing.TB, data []byte) []byte {
 	tb.Helper()
 	var b bytes.Buffer
-	if err := writeStream(&b, testHead, bytes.NewReader(data)); err != nil {
+	if err := writeStream(&b, testHeader, bytes.NewReader(data)); err != nil {
 		tb.Fatal(err)
 	}
 	return b.Bytes()
 }
 
 func TestStreamRoundTrip(t *testing.T) {
-	for _, size := range []int{0, 1, chunkBytes - 1, chunkBytes, chunkBytes + 1, 3 * chunkBytes} {
-		data := noise(size)
-		head, got, err := readStream(encodeStream(t, data))
+	for _, size := range []int{0, 1, maxChunkBytes - 1, maxChunkBytes, maxChunkBytes + 1, 3 * maxChunkBytes} {
+		data := randomBytes(size)
+		header, got, err := readStream(encodeStream(t, data))
 		if err != nil {
 			t.Fatalf("%d bytes: %v", size, err)
 		}
-		if diff := cmp.Diff(testHead, head); diff != "" {
+		if diff := cmp.Diff(testHeader, header); diff != "" {
 			t.Error(diff)
 		}
 		if !bytes.Equal(got, data) {
-			t.Errorf("%d bytes came back as %d others", size, len(got))
+			t.Errorf("data changed in a round trip: wrote %d bytes, read %d", size, len(got))
 		}
 	}
 }
 
-// TestStreamDamage flips every byte of a stream, and cuts it everywhere: no damage goes unnoticed.
-func TestStreamDamage(t *testing.T) {
-	data := noise(300)
-	whole := encodeStream(t, data)
-	for i := range whole {
-		bad := bytes.Clone(whole)
-		bad[i] ^= 0x10
-		if _, _, err := readStream(bad); err == nil {
-			t.Errorf("a flipped bit in byte %d went unnoticed", i)
+// The reader detects a flipped bit or a truncation at every offset of a stream.
+func TestStreamDetectsCorruption(t *testing.T) {
+	data := randomBytes(300)
+	stream := encodeStream(t, data)
+	for i := range stream {
+		corrupt := bytes.Clone(stream)
+		corrupt[i] ^= 0x10
+		if _, _, err := readStream(corrupt); err == nil {
+			t.Errorf("flipped bit in byte %d was not detected", i)
 		}
-		if _, _, err := readStream(whole[:i]); !errors.Is(err, io.ErrUnexpectedEOF) {
-			t.Errorf("a cut at byte %d gave error %v", i, err)
+		if _, _, err := readStream(stream[:i]); !errors.Is(err, io.ErrUnexpectedEOF) {
+			t.Errorf("truncated at byte %d: got error %v, want ErrUnexpectedEOF", i, err)
 		}
 	}
 }
 
-// TestStreamOrder: chunks that are missing, twice there, exchanged or too large are errors that say where.
-func TestStreamOrder(t *testing.T) {
-	whole := encodeStream(t, noise(3*chunkBytes))
-	frames := splitFrames(t, whole)
-	head, one, two, three, footer := frames[0], frames[1], frames[2], frames[3], frames[4]
-	fat := appendFrameHead(nil, frameChunk, chunkFixed+chunkBytes+1)
-	fat = seal(append(fat, make([]byte, chunkFixed+chunkBytes+1)...))
-	empty := seal(append(appendFrameHead(nil, frameChunk, chunkFixed), make([]byte, chunkFixed)...))
-	alive := controlFrame(frameAlive)
+// Missing, duplicate, reordered and oversized chunks produce errors that include the offset.
+func TestStreamRejectsInvalidChunks(t *testing.T) {
+	stream := encodeStream(t, randomBytes(3*maxChunkBytes))
+	frames := splitFrames(t, stream)
+	header, one, two, three, footer := frames[0], frames[1], frames[2], frames[3], frames[4]
+	oversized := appendFrameHeader(nil, frameChunk, chunkHeaderBytes+maxChunkBytes+1)
+	oversized = setChecksum(append(oversized, make([]byte, chunkHeaderBytes+maxChunkBytes+1)...))
+	empty := setChecksum(append(appendFrameHeader(nil, frameChunk, chunkHeaderBytes),
+		make([]byte, chunkHeaderBytes)...))
+	keepAlive := controlFrame(frameKeepAlive)
 	tests := []struct {
 		name   string
 		frames [][]byte
 		want   string
 	}{
-		{"whole", [][]byte{alive, head, alive, one, two, alive, three, footer}, ""},
-		{"missing", [][]byte{head, one, three, footer}, "snapshot at byte 262144: chunk of byte 524288"},
-		{"twice", [][]byte{head, one, one, two, three, footer}, "snapshot at byte 262144: chunk of byte 0"},
-		{"exchanged", [][]byte{head, two, one, three, footer}, "snapshot at byte 0: chunk of byte 262144"},
-		{"footer too early", [][]byte{head, one, footer}, "snapshot at byte 262144: footer of 786432 bytes"},
-		{"no footer", [][]byte{head, one, two, three}, "snapshot is cut at byte 786432"},
-		{"too large", [][]byte{head, fat}, "snapshot at byte 0: type 97 with 262157 bytes"},
-		{"empty chunk", [][]byte{head, empty}, "snapshot at byte 0: type 97 with 12 bytes"},
+		{"complete", [][]byte{keepAlive, header, keepAlive, one, two, keepAlive, three, footer}, ""},
+		{"missing", [][]byte{header, one, three, footer}, "snapshot at byte 262144: chunk of byte 524288"},
+		{"duplicate", [][]byte{header, one, one, two, three, footer}, "snapshot at byte 262144: chunk of byte 0"},
+		{"reordered", [][]byte{header, two, one, three, footer}, "snapshot at byte 0: chunk of byte 262144"},
+		{"footer too early", [][]byte{header, one, footer}, "snapshot at byte 262144: footer of 786432 bytes"},
+		{"no footer", [][]byte{header, one, two, three}, "snapshot is cut at byte 786432"},
+		{"too large", [][]byte{header, oversized}, "snapshot at byte 0: type 97 with 262157 bytes"},
+		{"empty chunk", [][]byte{header, empty}, "snapshot at byte 0: type 97 with 12 bytes"},
 		{"no header", [][]byte{one, two}, "begins with type 97"},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			_, _, err := readStream(bytes.Join(test.frames, nil))
-			if test.want == "" && err != nil || test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want)) {
+			if test.want == "" && err != nil || test.want != "" &&
+				(err == nil || !strings.Contains(err.Error(), test.want)) {
 				t.Errorf("got error %v, want %q", err, test.want)
 			}
 		})
@@ -132,28 +140,28 @@ func splitFrames(t *testing.T, b []byte) (frames [][]byte) {
 	return frames
 }
 
-// wakingConn is the connection of a process that was stopped until its deadline had passed, while data came.
-type wakingConn struct {
+// resumedConn simulates a process that was paused past its read deadline while data arrived.
+type resumedConn struct {
 	net.Conn
 	reads int
 }
 
-func (*wakingConn) SetReadDeadline(time.Time) error { return nil }
+func (*resumedConn) SetReadDeadline(time.Time) error { return nil }
 
-func (c *wakingConn) Read(p []byte) (int, error) {
+func (c *resumedConn) Read(p []byte) (int, error) {
 	if c.reads++; c.reads == 1 {
 		return 0, os.ErrDeadlineExceeded
 	}
 	return len(p), nil
 }
 
-func TestStopOfTheProcessEndsNoStream(t *testing.T) {
-	if n, err := idle(&wakingConn{}, time.Second).Read(make([]byte, 8)); n != 8 || err != nil {
-		t.Errorf("the first read after a stop gives %d bytes, %v", n, err)
+func TestIdleTimeoutToleratesProcessPause(t *testing.T) {
+	if n, err := withIdleTimeout(&resumedConn{}, time.Second).Read(make([]byte, 8)); n != 8 || err != nil {
+		t.Errorf("first Read after a pause = %d, %v; want 8, nil", n, err)
 	}
 }
 
-// slowReader waits before it gives its data.
+// slowReader delays its first Read.
 type slowReader struct {
 	wait time.Duration
 	data io.Reader
@@ -165,89 +173,92 @@ func (r *slowReader) Read(p []byte) (int, error) {
 	return r.data.Read(p)
 }
 
-// TestSnapshotMayBeSlow: user code on either side may take long, as long as both processes live.
-func TestSnapshotMayBeSlow(t *testing.T) {
+// A transfer does not time out while application code on either side is slow.
+func TestSnapshotToleratesSlowApplication(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newPipeNet()
 		b := net.start(t, peerB)
 		a := net.start(t, peerA, b.peer)
-		data := noise(1 << 20)
+		data := randomBytes(1 << 20)
 		b.onSnapshot = func(_ context.Context, r io.Reader) error {
 			time.Sleep(time.Hour)
 			got, err := io.ReadAll(r)
 			time.Sleep(time.Hour)
 			if !bytes.Equal(got, data) {
-				t.Errorf("received %d bytes, not the %d sent", len(got), len(data))
+				t.Errorf("received data differs: got %d bytes, sent %d", len(got), len(data))
 			}
 			return err
 		}
-		began := time.Now()
-		if err := a.SendSnapshot(t.Context(), testHead, &slowReader{time.Hour, bytes.NewReader(data)}); err != nil {
+		start := time.Now()
+		if err := a.SendSnapshot(t.Context(), testHeader, &slowReader{time.Hour, bytes.NewReader(data)}); err != nil {
 			t.Error(err)
 		}
-		if took := time.Since(began); took < 2*time.Hour {
-			t.Errorf("it took %v only", took)
+		if elapsed := time.Since(start); elapsed < 2*time.Hour {
+			t.Errorf("transfer took %v, want at least 2h", elapsed)
 		}
 		closeAll(t, a, b)
 	})
 }
 
-// TestSnapshotFromASilentSender: the receiver gives up when the sender's host has vanished.
-func TestSnapshotFromASilentSender(t *testing.T) {
+// The receiver times out if the sender's host stops responding.
+func TestSnapshotReceiverIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newPipeNet()
 		b := net.start(t, peerB)
-		ended := make(chan error, 1)
+		errc := make(chan error, 1)
 		b.onSnapshot = func(_ context.Context, r io.Reader) error {
 			_, err := io.Copy(io.Discard, r)
-			ended <- err
+			errc <- err
 			return err
 		}
-		conn, _ := greet(t, net, b.peer.Address, (&hello{forSnapshot, testCluster, peerA, peerB, 1, ""}).encode())
+		conn, _ := rawHandshake(t, net, b.peer.Address,
+			(&hello{connSnapshot, testCluster, peerA, peerB, 1, ""}).encode())
 		go func() { _, _ = io.Copy(io.Discard, conn) }()
-		whole := encodeStream(t, noise(2*chunkBytes))
-		if _, err := conn.Write(whole[:len(whole)-chunkBytes]); err != nil {
+		stream := encodeStream(t, randomBytes(2*maxChunkBytes))
+		if _, err := conn.Write(stream[:len(stream)-maxChunkBytes]); err != nil {
 			t.Fatal(err)
 		}
-		began := time.Now()
-		err := <-ended
-		if took, want := time.Since(began), b.o.Limits.Silence; took != want || !strings.Contains(err.Error(), "cut at byte 262144: nothing for 10s") {
-			t.Errorf("after %v, want %v: error %v", took, want, err)
+		start := time.Now()
+		err := <-errc
+		if elapsed, want := time.Since(start), b.opts.Limits.Silence; elapsed != want ||
+			!strings.Contains(err.Error(), "cut at byte 262144: nothing for 10s") {
+			t.Errorf("failed after %v, want an idle timeout after %v (error: %v)", elapsed, want, err)
 		}
 		_ = conn.Close()
 		closeAll(t, b)
 	})
 }
 
-// TestSnapshotToASilentReceiver: the sender gives up when the receiver's host has vanished.
-func TestSnapshotToASilentReceiver(t *testing.T) {
+// The sender times out if the receiver's host stops responding.
+func TestSnapshotSenderIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newPipeNet()
 		listener := net.listen("silent")
 		a := net.start(t, peerA, raft.Peer{ID: peerB, Address: "silent"})
 		sent := make(chan error, 1)
-		go func() { sent <- a.SendSnapshot(t.Context(), testHead, zeros{}) }()
-		for range 2 { // the lane's and the snapshot's
+		go func() { sent <- a.SendSnapshot(t.Context(), testHeader, zeroReader{}) }()
+		for range 2 { // one connection for messages and one for the snapshot
 			conn, err := listener.Accept()
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, _ = readPreamble(conn, maxHelloBytes)
-			welcome := answer{by: Identity{Cluster: testCluster, ID: peerB}}
-			_, _ = conn.Write(welcome.encode())
+			_, _ = readHandshake(conn, maxHelloBytes)
+			resp := helloResponse{identity: Identity{Cluster: testCluster, ID: peerB}}
+			_, _ = conn.Write(resp.encode())
 			defer func() { _ = conn.Close() }()
 		}
-		began := time.Now()
+		start := time.Now()
 		err := <-sent
-		if took, want := time.Since(began), a.o.Limits.Silence; took != want || !errors.Is(err, raft.ErrUnreachable) {
-			t.Errorf("after %v, want %v: error %v", took, want, err)
+		if elapsed, want := time.Since(start), a.opts.Limits.Silence; elapsed != want ||
+			!errors.Is(err, raft.ErrUnreachable) {
+			t.Errorf("failed after %v, want ErrUnreachable after %v (error: %v)", elapsed, want, err)
 		}
 		closeAll(t, a)
 		_ = listener.Close()
 	})
 }
 
-// TestSnapshotReceiverMustReadAll: a Handler that accepts without having read to the footer has not seen it whole.
+// A snapshot is rejected if the Handler returns nil without reading all of its data.
 func TestSnapshotReceiverMustReadAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newPipeNet()
@@ -258,40 +269,42 @@ func TestSnapshotReceiverMustReadAll(t *testing.T) {
 			return err
 		}
 		var rejected *RejectedError
-		err := a.SendSnapshot(t.Context(), testHead, bytes.NewReader(noise(1001)))
+		err := a.SendSnapshot(t.Context(), testHeader, bytes.NewReader(randomBytes(1001)))
 		if !errors.As(err, &rejected) || !strings.Contains(rejected.Reason, "stopped at byte 1000") {
-			t.Errorf("got error %v, want a rejection", err)
+			t.Errorf("got error %v, want a RejectedError at byte 1000", err)
 		}
-		if err := a.SendSnapshot(t.Context(), testHead, bytes.NewReader(noise(1000))); err != nil {
-			t.Errorf("all data read, the end not seen: %v", err)
+		if err := a.SendSnapshot(t.Context(), testHeader, bytes.NewReader(randomBytes(1000))); err != nil {
+			t.Errorf("handler read all data but not EOF: got error %v, want nil", err)
 		}
 		closeAll(t, a, b)
 	})
 }
 
-// TestSnapshotInAForeignName: the header must say what the handshake said.
-func TestSnapshotInAForeignName(t *testing.T) {
+// The sender and receiver in a snapshot header must match the handshake.
+func TestSnapshotRejectsForgedSender(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newPipeNet()
 		b := net.start(t, peerB)
 		b.onSnapshot = func(context.Context, io.Reader) error {
-			t.Error("it was delivered")
+			t.Error("snapshot with a forged sender was delivered")
 			return nil
 		}
-		stranger := raft.PeerID{Node: 3}
-		conn, _ := greet(t, net, b.peer.Address, (&hello{forSnapshot, testCluster, stranger, peerB, 1, ""}).encode())
-		go func() { _, _ = conn.Write(encodeStream(t, noise(10))) }()
-		f, err := newFrameReader(conn, readBuffer, maxVerdictBytes).next()
-		if err != nil || f.kind != frameVerdict || f.body[0] != 1 || !strings.Contains(string(f.body), "header names 1.a to 2.b") {
-			t.Errorf("verdict %d %q, error %v", f.kind, f.body, err)
+		otherPeer := raft.PeerID{Node: 3}
+		conn, _ := rawHandshake(t, net, b.peer.Address,
+			(&hello{connSnapshot, testCluster, otherPeer, peerB, 1, ""}).encode())
+		go func() { _, _ = conn.Write(encodeStream(t, randomBytes(10))) }()
+		f, err := newFrameReader(conn, readBufferBytes, maxResultBytes).next()
+		if err != nil || f.kind != frameResult || f.body[0] != 1 ||
+			!strings.Contains(string(f.body), "header names 1.a to 2.b") {
+			t.Errorf("got frame type %d, body %q, error %v; want a rejection", f.kind, f.body, err)
 		}
 		_ = conn.Close()
 		closeAll(t, b)
 	})
 }
 
-// TestSnapshotsAreBounded: more streams than a node wants to receive at a time are refused.
-func TestSnapshotsAreBounded(t *testing.T) {
+// A node receives at most maxSnapshots snapshots concurrently and rejects additional ones.
+func TestConcurrentSnapshotLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newPipeNet()
 		b := net.start(t, peerB)
@@ -301,24 +314,24 @@ func TestSnapshotsAreBounded(t *testing.T) {
 			return err
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error, maxStreams)
-		for range maxStreams {
-			go func() { ended <- a.SendSnapshot(ctx, testHead, &slowReader{time.Hour, zeros{}}) }()
+		errc := make(chan error, maxSnapshots)
+		for range maxSnapshots {
+			go func() { errc <- a.SendSnapshot(ctx, testHeader, &slowReader{time.Hour, zeroReader{}}) }()
 		}
 		synctest.Wait()
-		var refusal *RefusedError
-		if err := a.SendSnapshot(ctx, testHead, zeros{}); !errors.As(err, &refusal) || refusal.Code != CodeBusy {
-			t.Errorf("got error %v, want a refusal", err)
+		var refused *RefusedError
+		if err := a.SendSnapshot(ctx, testHeader, zeroReader{}); !errors.As(err, &refused) || refused.Code != CodeBusy {
+			t.Errorf("got error %v, want CodeBusy", err)
 		}
 		cancel()
-		for range maxStreams {
-			if err := <-ended; !errors.Is(err, context.Canceled) {
+		for range maxSnapshots {
+			if err := <-errc; !errors.Is(err, context.Canceled) {
 				t.Error(err)
 			}
 		}
 		synctest.Wait()
-		if err := a.SendSnapshot(t.Context(), testHead, bytes.NewReader(noise(10))); err != nil {
-			t.Errorf("when the others have ended: %v", err)
+		if err := a.SendSnapshot(t.Context(), testHeader, bytes.NewReader(randomBytes(10))); err != nil {
+			t.Errorf("SendSnapshot after the other transfers finished: %v", err)
 		}
 		closeAll(t, a, b)
 	})

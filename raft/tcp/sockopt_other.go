@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// tuneSocket makes a TCP connection fit for small urgent messages, and bounds how long a peer that answers nothing goes
-// unnoticed. All of it is best effort.
-func tuneSocket(conn net.Conn, patience time.Duration) {
+// tuneSocket configures a TCP connection for low latency, and limits the time to detect an
+// unresponsive peer. Errors are ignored.
+func tuneSocket(conn net.Conn, timeout time.Duration) {
 	if c, ok := conn.(*net.TCPConn); ok {
 		_ = c.SetNoDelay(true)
-		_ = c.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: patience / 2, Interval: patience / 5, Count: 3})
+		_ = c.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: timeout / 2, Interval: timeout / 5, Count: 3})
 	}
 }

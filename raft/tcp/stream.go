@@ -10,131 +10,135 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// A snapshot stream is a header frame, chunk frames and a footer frame, all little endian, with alive frames anywhere
-// between them:
+// A snapshot stream consists of a header frame, chunk frames and a footer frame. Keepalive frames
+// may appear between them. All integers are little-endian.
 //
-//	header  CRC32C of the rest (4), From (16), To (16), Term (8), Session (8), Mark
-//	chunk   CRC32C of the rest (4), offset (8), data (1 to 256 KiB)
+//	header  CRC32C of the rest (4), From (16), To (16), Term (8), Session (8), SnapshotMeta
+//	chunk   CRC32C of the rest (4), offset (8), data (1 byte to 256 KiB)
 //	footer  CRC32C of the rest (4), length of all data (8), CRC32C of all data (4)
 //
-// The receiver answers with alive frames and one verdict frame: 0 for accepted, else 1 and a reason.
+// The receiver sends keepalive frames and one result frame. The result is 0 if the snapshot was
+// accepted, and otherwise 1 followed by the text of the error.
 const (
-	chunkBytes      = 256 << 10
-	chunkFixed      = 4 + 8
-	footerFixed     = 4 + 8 + 4
-	maxHeaderBytes  = 1 << 20
-	maxVerdictBytes = 1 + 1024
+	maxChunkBytes    = 256 << 10
+	chunkHeaderBytes = 4 + 8
+	footerBytes      = 4 + 8 + 4
+	maxHeaderBytes   = 1 << 20
+	maxResultBytes   = 1 + 1024
 )
 
-// writeStream writes r as a stream to w, each frame in one Write. Errors of r wrap errLocal.
-func writeStream(w io.Writer, head raft.SnapshotHeader, r io.Reader) error {
-	if _, err := w.Write(appendHeader(nil, head)); err != nil {
+// writeStream encodes r as a snapshot stream, with one Write per frame. Errors from r are wrapped
+// with errSnapshotSource.
+func writeStream(w io.Writer, header raft.SnapshotHeader, r io.Reader) error {
+	if _, err := w.Write(appendHeader(nil, header)); err != nil {
 		return err
 	}
 	var offset uint64
-	var sum uint32
-	buf := make([]byte, frameHead+chunkFixed+chunkBytes)
-	data := buf[frameHead+chunkFixed:]
+	var checksum uint32
+	buf := make([]byte, frameHeaderBytes+chunkHeaderBytes+maxChunkBytes)
+	data := buf[frameHeaderBytes+chunkHeaderBytes:]
 	for {
 		n, err := io.ReadFull(r, data)
 		last := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 		if err != nil && !last {
-			return fmt.Errorf("%w: at byte %d: %w", errLocal, offset+uint64(n), err)
+			return fmt.Errorf("%w: at byte %d: %w", errSnapshotSource, offset+uint64(n), err)
 		}
 		if n > 0 {
-			frame := buf[:frameHead+chunkFixed+n]
-			appendFrameHead(frame[:0], frameChunk, chunkFixed+n)
-			binary.LittleEndian.PutUint64(frame[frameHead+4:], offset)
-			seal(frame)
+			frame := buf[:frameHeaderBytes+chunkHeaderBytes+n]
+			appendFrameHeader(frame[:0], frameChunk, chunkHeaderBytes+n)
+			binary.LittleEndian.PutUint64(frame[frameHeaderBytes+4:], offset)
+			setChecksum(frame)
 			if _, err := w.Write(frame); err != nil {
 				return err
 			}
 			offset += uint64(n)
-			sum = crc32.Update(sum, castagnoli, data[:n])
+			checksum = crc32.Update(checksum, castagnoli, data[:n])
 		}
 		if last {
 			break
 		}
 	}
-	footer := appendFrameHead(nil, frameFooter, footerFixed)
+	footer := appendFrameHeader(nil, frameFooter, footerBytes)
 	footer = binary.LittleEndian.AppendUint64(append(footer, 0, 0, 0, 0), offset)
-	footer = binary.LittleEndian.AppendUint32(footer, sum)
-	_, err := w.Write(seal(footer))
+	footer = binary.LittleEndian.AppendUint32(footer, checksum)
+	_, err := w.Write(setChecksum(footer))
 	return err
 }
 
-// seal puts the sum of a frame's body at its beginning.
-func seal(frame []byte) []byte {
-	body := frame[frameHead:]
+// setChecksum stores the checksum of a frame's body in the first four bytes of the body.
+func setChecksum(frame []byte) []byte {
+	body := frame[frameHeaderBytes:]
 	binary.LittleEndian.PutUint32(body, crc32.Checksum(body[4:], castagnoli))
 	return frame
 }
 
-func sealed(body []byte) bool {
+func hasValidChecksum(body []byte) bool {
 	return len(body) >= 4 && binary.LittleEndian.Uint32(body) == crc32.Checksum(body[4:], castagnoli)
 }
 
-func appendHeader(b []byte, head raft.SnapshotHeader) []byte {
-	body := appendWords(make([]byte, 4), uint64(head.From.Node), head.From.Incarnation, uint64(head.To.Node), head.To.Incarnation,
-		uint64(head.Term), uint64(head.Session))
-	body = head.Mark.AppendBinary(body)
-	b = appendFrameHead(b, frameSnapshot, len(body))
-	return seal(append(b, body...))
+func appendHeader(b []byte, header raft.SnapshotHeader) []byte {
+	body := appendUint64s(make([]byte, 4), uint64(header.From.Node), header.From.Incarnation,
+		uint64(header.To.Node), header.To.Incarnation,
+		uint64(header.Term), uint64(header.Session))
+	body = header.Mark.AppendBinary(body)
+	b = appendFrameHeader(b, frameSnapshot, len(body))
+	return setChecksum(append(b, body...))
 }
 
 func decodeHeader(body []byte) (raft.SnapshotHeader, error) {
-	if !sealed(body) {
-		return raft.SnapshotHeader{}, fmt.Errorf("%w: snapshot header of %d bytes has a wrong checksum", errFrame, len(body))
+	if !hasValidChecksum(body) {
+		return raft.SnapshotHeader{}, fmt.Errorf("%w: snapshot header of %d bytes has a wrong checksum",
+			errFrame, len(body))
 	}
 	c := cursor{b: body[4:]}
-	head := raft.SnapshotHeader{From: c.peer(), To: c.peer(), Term: raft.Term(c.u64()), Session: raft.Index(c.u64())}
-	mark, err := raft.DecodeMark(c.b)
+	header := raft.SnapshotHeader{From: c.peer(), To: c.peer(), Term: raft.Term(c.u64()), Session: raft.Index(c.u64())}
+	meta, err := raft.DecodeMark(c.b)
 	if err != nil {
 		return raft.SnapshotHeader{}, fmt.Errorf("%w: snapshot header: %w", errFrame, err)
 	}
-	head.Mark = mark
-	return head, nil
+	header.Mark = meta
+	return header, nil
 }
 
-func encodeVerdict(err error) []byte {
+func encodeResult(err error) []byte {
 	body := []byte{0}
 	if err != nil {
 		body[0] = 1
 		reason := err.Error()
-		body = append(body, reason[:min(len(reason), maxVerdictBytes-1)]...)
+		body = append(body, reason[:min(len(reason), maxResultBytes-1)]...)
 	}
-	return append(appendFrameHead(nil, frameVerdict, len(body)), body...)
+	return append(appendFrameHeader(nil, frameResult, len(body)), body...)
 }
 
-// streamReader is the data of a stream. It gives io.EOF only when the footer has confirmed all of it; any other end is
-// an error that says where.
+// streamReader reads the data of a snapshot stream. It returns io.EOF only after verifying the
+// footer. Any other end of the stream is an error that includes the offset.
 type streamReader struct {
-	frames *frameReader
-	offset uint64 // of the end of chunk
-	sum    uint32 // of the data before offset
-	chunk  []byte // not yet read
-	err    error
+	frames   *frameReader
+	offset   uint64 // stream offset of the end of chunk
+	checksum uint32 // CRC32C of the data before offset
+	chunk    []byte // unread part of the current chunk
+	err      error
 }
 
 func newStreamReader(r io.Reader) *streamReader {
-	const largest = chunkFixed + chunkBytes
-	return &streamReader{frames: newFrameReader(r, frameHead+largest, maxHeaderBytes)}
+	const maxBodyBytes = chunkHeaderBytes + maxChunkBytes
+	return &streamReader{frames: newFrameReader(r, frameHeaderBytes+maxBodyBytes, maxHeaderBytes)}
 }
 
-// next skips signs of life.
+// next returns the next frame that is not a keepalive.
 func (s *streamReader) next() (frame, error) {
 	for {
 		f, err := s.frames.next()
-		if err != nil || f.kind != frameAlive {
+		if err != nil || f.kind != frameKeepAlive {
 			return f, err
 		}
 	}
 }
 
-func (s *streamReader) header() (raft.SnapshotHeader, error) {
+func (s *streamReader) readHeader() (raft.SnapshotHeader, error) {
 	f, err := s.next()
 	if err != nil {
-		return raft.SnapshotHeader{}, fmt.Errorf("snapshot header: %w", unexpected(err))
+		return raft.SnapshotHeader{}, fmt.Errorf("snapshot header: %w", noEOF(err))
 	}
 	if f.kind != frameSnapshot {
 		return raft.SnapshotHeader{}, fmt.Errorf("%w: a snapshot begins with type %d", errFrame, f.kind)
@@ -144,7 +148,7 @@ func (s *streamReader) header() (raft.SnapshotHeader, error) {
 
 func (s *streamReader) Read(p []byte) (int, error) {
 	for len(s.chunk) == 0 && s.err == nil && len(p) > 0 {
-		s.chunk, s.err = s.advance()
+		s.chunk, s.err = s.readChunk()
 	}
 	if s.err != nil {
 		return 0, s.err
@@ -154,42 +158,42 @@ func (s *streamReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (s *streamReader) advance() ([]byte, error) {
+func (s *streamReader) readChunk() ([]byte, error) {
 	f, err := s.next()
 	if err != nil {
-		return nil, fmt.Errorf("raft/tcp: snapshot is cut at byte %d: %w", s.offset, unexpected(err))
+		return nil, fmt.Errorf("raft/tcp: snapshot is cut at byte %d: %w", s.offset, noEOF(err))
 	}
-	if !sealed(f.body) {
-		return nil, s.damage("wrong checksum in a frame of type %d", f.kind)
+	if !hasValidChecksum(f.body) {
+		return nil, s.corruptf("wrong checksum in a frame of type %d", f.kind)
 	}
 	c := cursor{b: f.body[4:]}
-	at := c.u64()
+	offset := c.u64()
 	switch {
-	case f.kind == frameChunk && len(c.b) > 0 && len(c.b) <= chunkBytes:
-		if at != s.offset {
-			return nil, s.damage("chunk of byte %d", at)
+	case f.kind == frameChunk && len(c.b) > 0 && len(c.b) <= maxChunkBytes:
+		if offset != s.offset {
+			return nil, s.corruptf("chunk of byte %d", offset)
 		}
 		s.offset += uint64(len(c.b))
-		s.sum = crc32.Update(s.sum, castagnoli, c.b)
+		s.checksum = crc32.Update(s.checksum, castagnoli, c.b)
 		return c.b, nil
 	case f.kind == frameFooter:
-		sum := c.u32()
-		if !c.end() || at != s.offset || sum != s.sum {
-			return nil, s.damage("footer of %d bytes with sum %08x, received sum %08x", at, sum, s.sum)
+		checksum := c.u32()
+		if !c.done() || offset != s.offset || checksum != s.checksum {
+			return nil, s.corruptf("footer of %d bytes with sum %08x, received sum %08x", offset, checksum, s.checksum)
 		}
 		return nil, io.EOF
 	}
-	return nil, s.damage("type %d with %d bytes", f.kind, len(f.body))
+	return nil, s.corruptf("type %d with %d bytes", f.kind, len(f.body))
 }
 
-func (s *streamReader) damage(format string, args ...any) error {
+func (s *streamReader) corruptf(format string, args ...any) error {
 	return fmt.Errorf("%w: snapshot at byte %d: %s", errFrame, s.offset, fmt.Sprintf(format, args...))
 }
 
-// finish checks that everything was read, and that the footer was there.
+// finish checks that all data was read and that the stream ends with a valid footer.
 func (s *streamReader) finish() error {
-	var one [1]byte
-	if n, err := io.ReadFull(s, one[:]); n > 0 {
+	var buf [1]byte
+	if n, err := io.ReadFull(s, buf[:]); n > 0 {
 		return fmt.Errorf("raft/tcp: the receiver of a snapshot stopped at byte %d", s.offset-uint64(len(s.chunk))-1)
 	} else if !errors.Is(err, io.EOF) {
 		return err

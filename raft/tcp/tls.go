@@ -73,15 +73,15 @@ func (e *TLSError) Closed() bool { return e.Reason == reasonClosed }
 
 // inboundMismatch records a mismatch on an accepted connection. An empty address is replaced by the
 // remote host.
-func (t *Transport) inboundMismatch(k *link, address, reason string, cause error) *RefusedError {
+func (t *Transport) inboundMismatch(pc *peerConn, address, reason string, cause error) *RefusedError {
 	if address == "" {
-		address = k.socket.RemoteAddr().String()
+		address = pc.socket.RemoteAddr().String()
 		if host, _, err := net.SplitHostPort(address); err == nil {
 			address = host
 		}
 	}
-	e := t.o.Mismatches.add(&TLSError{Address: address, Inbound: true, Reason: reason, Err: cause})
-	return refuse(CodeTLS, "%v", e)
+	e := t.opts.Mismatches.add(&TLSError{Address: address, Inbound: true, Reason: reason, Err: cause})
+	return refusedErrorf(CodeTLS, "%v", e)
 }
 
 // replayConn is a connection whose first bytes were already read from the socket.
@@ -95,26 +95,26 @@ func (c *replayConn) Read(b []byte) (int, error) { return c.r.Read(b) }
 
 // negotiate detects whether an accepted connection uses TLS and, if so, completes the handshake. It
 // returns the reader of the hello. The error is a *RefusedError for a mismatch.
-func (t *Transport) negotiate(k *link) (io.Reader, error) {
+func (t *Transport) negotiate(pc *peerConn) (io.Reader, error) {
 	first := make([]byte, 1)
-	if _, err := io.ReadFull(k.socket, first); err != nil {
-		return nil, unexpected(err)
+	if _, err := io.ReadFull(pc.socket, first); err != nil {
+		return nil, noEOF(err)
 	}
-	r := io.MultiReader(bytes.NewReader(first), k.socket)
+	r := io.MultiReader(bytes.NewReader(first), pc.socket)
 	switch isTLS := first[0] == tlsHandshakeRecord; {
-	case isTLS && t.o.TLS != nil:
-		return k, t.acceptTLS(k, r)
+	case isTLS && t.opts.TLS != nil:
+		return pc, t.acceptTLS(pc, r)
 	case isTLS:
-		return nil, t.refuseTLS(k, r)
-	case t.o.TLS != nil && !t.o.AcceptPlaintext:
-		return nil, t.refusePlaintext(k, r)
+		return nil, t.rejectTLS(pc, r)
+	case t.opts.TLS != nil && !t.opts.AcceptPlaintext:
+		return nil, t.rejectPlaintext(pc, r)
 	}
 	return r, nil
 }
 
-func (t *Transport) acceptTLS(k *link, r io.Reader) error {
-	conn := tls.Server(&replayConn{k.socket, r}, t.o.TLS)
-	k.Conn = conn
+func (t *Transport) acceptTLS(pc *peerConn, r io.Reader) error {
+	conn := tls.Server(&replayConn{pc.socket, r}, t.opts.TLS)
+	pc.Conn = conn
 	err := conn.Handshake() //nolint:noctx // the socket has a deadline and is closed with the transport
 	reason := handshakeReason(err)
 	if reason == "" {
@@ -122,32 +122,33 @@ func (t *Transport) acceptTLS(k *link, r io.Reader) error {
 	}
 	// A dialer that rejects the name in a certificate sends a generic alert, but its server name
 	// indication shows which name it expects.
-	own, wanted := t.o.TLS.ServerName, conn.ConnectionState().ServerName
-	if reason == reasonOwnRejected && own != "" && wanted != "" && wanted != own {
-		reason, err = reasonOwnName, fmt.Errorf("%.255q instead of %q", wanted, own)
+	ownName, requestedName := t.opts.TLS.ServerName, conn.ConnectionState().ServerName
+	if reason == reasonOwnRejected && ownName != "" && requestedName != "" && requestedName != ownName {
+		reason, err = reasonOwnName, fmt.Errorf("%.255q instead of %q", requestedName, ownName)
 	}
-	return t.inboundMismatch(k, "", reason, err)
+	return t.inboundMismatch(pc, "", reason, err)
 }
 
-// refuseTLS responds to a TLS handshake in plaintext, which shows the dialer that TLS is off here.
-func (t *Transport) refuseTLS(k *link, r io.Reader) error {
+// rejectTLS responds to a TLS handshake in plaintext, so that the dialer can detect that this node
+// does not use TLS.
+func (t *Transport) rejectTLS(pc *peerConn, r io.Reader) error {
 	var header [tlsHeaderBytes]byte
 	if _, err := io.ReadFull(r, header[:]); err != nil {
-		return unexpected(err)
+		return noEOF(err)
 	}
 	if _, err := io.CopyN(io.Discard, r, int64(binary.BigEndian.Uint16(header[3:]))); err != nil {
-		return unexpected(err)
+		return noEOF(err)
 	}
-	refusal := t.inboundMismatch(k, "", reasonPeerTLS, nil)
-	a := answer{code: CodeTLS, reason: "this node does not use TLS"}
-	_, _ = k.Write(a.encode()) // the connection is refused either way
-	return refusal
+	refused := t.inboundMismatch(pc, "", reasonPeerTLS, nil)
+	resp := helloResponse{code: CodeTLS, reason: "this node does not use TLS"}
+	_, _ = pc.Write(resp.encode()) // the connection is rejected either way
+	return refused
 }
 
-// refusePlaintext responds to a plaintext hello. The response omits the identity of this node,
+// rejectPlaintext responds to a plaintext hello. The response omits the identity of this node,
 // because the dialer is not authenticated.
-func (t *Transport) refusePlaintext(k *link, r io.Reader) error {
-	body, err := readPreamble(r, maxHelloBytes)
+func (t *Transport) rejectPlaintext(pc *peerConn, r io.Reader) error {
+	body, err := readHandshake(r, maxHelloBytes)
 	if err != nil {
 		return err
 	}
@@ -155,21 +156,21 @@ func (t *Transport) refusePlaintext(k *link, r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	refusal := t.inboundMismatch(k, t.addressOf(h.from), reasonDialsPlain, nil)
-	a := answer{code: CodeTLS, reason: "this node requires TLS"}
-	_, _ = k.Write(a.encode()) // the connection is refused either way
-	return refusal
+	refused := t.inboundMismatch(pc, t.addressOf(h.from), reasonDialsPlain, nil)
+	resp := helloResponse{code: CodeTLS, reason: "this node requires TLS"}
+	_, _ = pc.Write(resp.encode()) // the connection is rejected either way
+	return refused
 }
 
-// dialHandshake performs the TLS handshake, if any, and exchanges the hello and its answer.
-func (t *Transport) dialHandshake(k *link, address string, h hello) (Identity, error) {
+// dialHandshake performs the TLS handshake, if any, and exchanges the hello and its response.
+func (t *Transport) dialHandshake(pc *peerConn, address string, h hello) (Identity, error) {
 	unreachable := func(reason string, cause error) (Identity, error) {
 		if reason != "" {
-			cause = t.o.Mismatches.add(&TLSError{Address: address, Reason: reason, Err: cause})
+			cause = t.opts.Mismatches.add(&TLSError{Address: address, Reason: reason, Err: cause})
 		}
 		return Identity{}, fmt.Errorf("%w: handshake: %w", raft.ErrUnreachable, cause)
 	}
-	if conn, ok := k.Conn.(*tls.Conn); ok {
+	if conn, ok := pc.Conn.(*tls.Conn); ok {
 		err := conn.Handshake() //nolint:noctx // dial closes the socket when its context ends
 		_, isPlaintext := errors.AsType[tls.RecordHeaderError](err)
 		switch {
@@ -181,15 +182,15 @@ func (t *Transport) dialHandshake(k *link, address string, h hello) (Identity, e
 			return unreachable(handshakeReason(err), err)
 		}
 	}
-	by, err := t.greet(k, h)
-	if refusal, ok := errors.AsType[*RefusedError](err); ok && refusal.Code == CodeTLS {
+	identity, err := t.exchangeHello(pc, h)
+	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Code == CodeTLS {
 		return unreachable(reasonRequiresTLS, nil)
 	}
 	// In TLS 1.3 the server verifies the dialer's certificate after the dialer's handshake ends.
 	if alert := remoteAlert(err); alert != nil {
 		return unreachable(handshakeReason(alert), alert)
 	}
-	return by, err
+	return identity, err
 }
 
 // remoteAlert returns the error for a TLS alert from the peer, if err wraps one.
@@ -200,8 +201,8 @@ func remoteAlert(err error) *net.OpError {
 	return nil
 }
 
-// handshakeReason describes the error of a TLS handshake. It returns "" for nil and for a failure
-// of the network.
+// handshakeReason returns the TLSError.Reason for a TLS handshake error. It returns "" if err is
+// nil or a network error.
 func handshakeReason(err error) string {
 	if alert := remoteAlert(err); alert != nil {
 		switch alert.Err.Error() { // the type of the alert is not exported

@@ -35,8 +35,8 @@ func tlsPair(t *testing.T, changeA, changeB func(*Options)) (a, b *node) {
 		})
 	}
 	a, b = open(peerA, "a", changeA), open(peerB, "b", changeB)
-	a.begin(t, b.peer)
-	b.begin(t, a.peer)
+	a.startWithPeers(t, b.peer)
+	b.startWithPeers(t, a.peer)
 	time.Sleep(3 * time.Second)
 	synctest.Wait()
 	return a, b
@@ -86,7 +86,7 @@ func wantMismatch(t *testing.T, nd *node, reason string, inbound bool) {
 	if len(got) != 1 || got[0].Reason != reason || got[0].Inbound != inbound {
 		t.Errorf("node %v reports %v, want %q with Inbound = %t", nd.peer.ID, got, reason, inbound)
 	}
-	if nd.logged("TLS mismatch", reason) == 0 {
+	if nd.countLogLines("TLS mismatch", reason) == 0 {
 		t.Errorf("node %v did not log %q", nd.peer.ID, reason)
 	}
 }
@@ -97,17 +97,17 @@ func TestTLSStages(t *testing.T) {
 		for to := range require + 1 {
 			synctest.Test(t, func(t *testing.T) {
 				config := nodeTLS(t)
-				at := func(stage int) func(*Options) {
+				withStage := func(stage int) func(*Options) {
 					return func(o *Options) {
 						if stage != off {
 							o.TLS, o.AcceptPlaintext, o.DialPlaintext = config, stage != require, stage == allow
 						}
 					}
 				}
-				a, b := tlsPair(t, at(from), at(to))
-				a.heartbeat(peerB, 1)
+				a, b := tlsPair(t, withStage(from), withStage(to))
+				a.sendHeartbeat(peerB, 1)
 				want := from >= prefer && to != off || from < prefer && to != require
-				if got := len(b.seen()) == 1; got != want {
+				if got := len(b.messages()) == 1; got != want {
 					t.Errorf("stage %d to stage %d: delivered = %t, want %t", from, to, got, want)
 				}
 				for _, nd := range []*node{a, b} {
@@ -121,7 +121,7 @@ func TestTLSStages(t *testing.T) {
 	}
 }
 
-func TestTLSMismatchIsNamedOnBothSides(t *testing.T) {
+func TestTLSMismatchIsReportedOnBothSides(t *testing.T) {
 	tests := []struct {
 		name string
 		// change returns the configurations of both nodes, given two equal ones.
@@ -167,9 +167,9 @@ func TestTLSMismatchIsNamedOnBothSides(t *testing.T) {
 				a, b := tlsPair(t, withTLS(configA), withTLS(configB))
 				wantMismatch(t, a, test.reasonA, false)
 				wantMismatch(t, b, test.reasonB, test.inboundB)
-				by, err := a.Probe(t.Context(), b.peer.Address)
+				identity, err := a.Probe(t.Context(), b.peer.Address)
 				if _, ok := errors.AsType[*TLSError](err); !ok || !errors.Is(err, raft.ErrUnreachable) {
-					t.Errorf("Probe = %v, %v; want a TLSError that wraps ErrUnreachable", by, err)
+					t.Errorf("Probe = %v, %v; want a TLSError that wraps ErrUnreachable", identity, err)
 				}
 
 				closeAll(t, b)
@@ -182,35 +182,36 @@ func TestTLSMismatchIsNamedOnBothSides(t *testing.T) {
 	}
 }
 
-func TestPlaintextDialerLearnsNoIdentity(t *testing.T) {
+func TestPlaintextDialerReceivesNoIdentity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := newPipeNet()
 		b := network.open(t, peerB, withTLS(nodeTLS(t)))
-		probe := hello{purpose: forProbe, cluster: testCluster, from: peerA, boot: 1}
-		conn, a := greet(t, network, b.peer.Address, probe.encode())
+		probe := hello{kind: connProbe, cluster: testCluster, from: peerA, boot: 1}
+		conn, resp := rawHandshake(t, network, b.peer.Address, probe.encode())
 		_ = conn.Close()
-		if a.code != CodeTLS || a.by.Cluster != [16]byte{} || !a.by.ID.IsZero() || a.by.Boot != 0 {
-			t.Errorf("answer = %+v, want CodeTLS and no identity", a)
+		if resp.code != CodeTLS || resp.identity.Cluster != [16]byte{} || !resp.identity.ID.IsZero() ||
+			resp.identity.Boot != 0 {
+			t.Errorf("response = %+v, want CodeTLS and no identity", resp)
 		}
 		wantMismatch(t, b, reasonDialsPlain, true)
 	})
 }
 
-// A released node without TLS reads the start of a TLS handshake and closes the connection.
-func TestSilentCloseOfTLSHandshakeIsNamed(t *testing.T) {
+// An older release without TLS reads the start of a TLS handshake and closes the connection.
+func TestCloseDuringTLSHandshakeIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newPipeNet().open(t, peerA, func(o *Options) {
 			o.TLS = nodeTLS(t)
 			o.Dial = func(context.Context, string) (net.Conn, error) {
-				near, far := net.Pipe()
+				client, server := net.Pipe()
 				go func() {
-					_, _ = far.Read(make([]byte, lingerBytes))
-					_ = far.Close()
+					_, _ = server.Read(make([]byte, maxLingerBytes))
+					_ = server.Close()
 				}()
-				return near, nil
+				return client, nil
 			}
 		})
-		a.begin(t, raft.Peer{ID: peerB, Address: "b:1"})
+		a.startWithPeers(t, raft.Peer{ID: peerB, Address: "b:1"})
 		synctest.Wait()
 		wantMismatch(t, a, reasonClosed, false)
 	})

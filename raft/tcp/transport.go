@@ -13,45 +13,48 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Causes for which we end a connection ourselves; they say nothing about the peer's process.
+// These errors mark connections that were closed deliberately. They do not indicate that the peer
+// has failed, so they produce no hint.
 var (
-	errDeliberate = errors.New("raft/tcp: connection ended on purpose")
-	errRemoved    = deliberate("the peer was removed")
-	errReplaced   = deliberate("the peer has a newer connection")
-	errSilent     = deliberate("another process claims to be the peer, and this one does not answer")
-	errBye        = deliberate("the peer said goodbye")
+	errDeliberate   = errors.New("raft/tcp: connection closed deliberately")
+	errRemoved      = newDeliberateError("the peer was removed")
+	errReplaced     = newDeliberateError("connection replaced by a newer one from the peer")
+	errUnresponsive = newDeliberateError(
+		"peer did not respond to a ping, and another process has connected with its ID",
+	)
+	errBye = newDeliberateError("peer closed the connection gracefully")
 )
 
 type deliberateError string
 
-func deliberate(text string) error           { return deliberateError(text) }
+func newDeliberateError(text string) error   { return deliberateError(text) }
 func (e deliberateError) Error() string      { return "raft/tcp: " + string(e) }
 func (deliberateError) Is(target error) bool { return target == errDeliberate }
 
-// ErrClosed is returned by Start and SendSnapshot of a closed Transport.
-var ErrClosed = deliberate("the transport is closed")
+// ErrClosed is returned by Start and SendSnapshot after the Transport is closed.
+var ErrClosed = newDeliberateError("the transport is closed")
 
-// Transport is a raft.Transport over TCP.
+// Transport implements raft.Transport over TCP.
 type Transport struct {
-	o          Options
-	log        *slog.Logger
-	listener   net.Listener
-	handshakes chan struct{} // one element for each handshake that is going on
-	asks       chan struct{} // and for each question that is being answered
-	streams    chan struct{} // one element for each snapshot that is being received
-	refusals   limiters
-	stats      counters
-	stopAccept context.CancelCauseFunc
-	wg         sync.WaitGroup
+	opts              Options
+	log               *slog.Logger
+	listener          net.Listener
+	handshakeSem      chan struct{} // semaphore for concurrent inbound handshakes
+	rpcSem            chan struct{} // semaphore for concurrent inbound RPCs
+	snapshotSem       chan struct{} // semaphore for concurrent inbound snapshots
+	rejectionLimiters logLimiters
+	stats             counters
+	stopAccept        context.CancelCauseFunc
+	wg                sync.WaitGroup
 
-	mu       sync.RWMutex // guards the fields below
-	handler  raft.Handler
-	closed   bool
-	status   Status
-	founded  bool // SetPeers has named somebody
-	lanes    map[raft.PeerID]*lane
-	accepted map[raft.PeerID]*inbound
-	sending  map[*context.CancelCauseFunc]struct{} // of snapshots
+	mu              sync.RWMutex // guards the fields below
+	handler         raft.Handler
+	closed          bool
+	status          Status
+	hadPeers        bool // SetPeers was called with at least one peer
+	senders         map[raft.PeerID]*peerSender
+	accepted        map[raft.PeerID]*inboundConn
+	snapshotCancels map[*context.CancelCauseFunc]struct{} // outbound snapshots in progress
 }
 
 var _ raft.Transport = (*Transport)(nil)
@@ -62,43 +65,45 @@ type counters struct {
 
 const (
 	maxHandshakes = 128
-	maxStreams    = 4
+	maxSnapshots  = 4
 	maxAccepted   = 2 * raft.MaxPeers
 )
 
-// New listens, and answers probes from now on. Messages and snapshots are refused until Start.
-func New(o Options) (*Transport, error) {
-	ctx, cancel := ownLife()
-	if err := o.complete(ctx); err != nil {
+// New returns a Transport that is listening and responds to probes. It rejects messages and
+// snapshots until Start is called.
+func New(opts Options) (*Transport, error) {
+	ctx, cancel := newRootContext()
+	if err := opts.init(ctx); err != nil {
 		cancel(nil)
 		return nil, err
 	}
 	t := &Transport{
-		o:          o,
-		log:        o.Logger,
-		listener:   o.Listener,
-		handshakes: make(chan struct{}, maxHandshakes),
-		asks:       make(chan struct{}, maxAsks),
-		streams:    make(chan struct{}, maxStreams),
-		stopAccept: cancel,
-		lanes:      map[raft.PeerID]*lane{},
-		accepted:   map[raft.PeerID]*inbound{},
-		sending:    map[*context.CancelCauseFunc]struct{}{},
+		opts:            opts,
+		log:             opts.Logger,
+		listener:        opts.Listener,
+		handshakeSem:    make(chan struct{}, maxHandshakes),
+		rpcSem:          make(chan struct{}, maxRPCs),
+		snapshotSem:     make(chan struct{}, maxSnapshots),
+		stopAccept:      cancel,
+		senders:         map[raft.PeerID]*peerSender{},
+		accepted:        map[raft.PeerID]*inboundConn{},
+		snapshotCancels: map[*context.CancelCauseFunc]struct{}{},
 	}
-	t.wg.Go(func() { t.accept(ctx) })
+	t.wg.Go(func() { t.acceptLoop(ctx) })
 	return t, nil
 }
 
-// ownLife makes a context that ends by Close alone: what runs in it outlives every call.
-func ownLife() (context.Context, context.CancelCauseFunc) {
-	return context.WithCancelCause(context.Background()) //nolint:forbidigo // there is no caller to take it from
+// newRootContext returns a context for background goroutines, which outlive the call that starts
+// them.
+func newRootContext() (context.Context, context.CancelCauseFunc) {
+	return context.WithCancelCause(context.Background()) //nolint:forbidigo // there is no parent context
 }
 
 // Addr returns the address of the listener.
 func (t *Transport) Addr() net.Addr { return t.listener.Addr() }
 
-// SetStatus says what probes are told from now on. Detail beyond MaxDetailBytes is cut off. Once SetPeers has named
-// somebody the node belongs to a cluster, and is not Empty whatever its Status says.
+// SetStatus sets the status reported to probes. Detail is truncated to MaxDetailBytes. Once
+// SetPeers has been called with any peer, the node belongs to a cluster and never reports Empty.
 func (t *Transport) SetStatus(s Status) {
 	s.Detail = append([]byte(nil), s.Detail[:min(len(s.Detail), MaxDetailBytes)]...)
 	t.mu.Lock()
@@ -110,16 +115,21 @@ func (t *Transport) identity() Identity {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	s := t.status
-	s.Empty = s.Empty && !t.founded
-	return Identity{Cluster: t.o.Cluster, ID: t.o.Self, Boot: t.o.Boot, Status: s}
+	s.Empty = s.Empty && !t.hadPeers
+	return Identity{Cluster: t.opts.Cluster, ID: t.opts.Self, Boot: t.opts.Boot, Status: s}
 }
 
-// Stats returns the counters.
+// Stats returns the current counter values.
 func (t *Transport) Stats() Stats {
 	c := &t.stats
 	return Stats{
-		Sent: c.sent.Load(), Received: c.received.Load(), DroppedLog: c.droppedLog.Load(), DroppedUrgent: c.droppedUrgent.Load(),
-		Dialed: c.dialed.Load(), Accepted: c.accepted.Load(), Refusals: c.refusals.Load(),
+		Sent:          c.sent.Load(),
+		Received:      c.received.Load(),
+		DroppedLog:    c.droppedLog.Load(),
+		DroppedUrgent: c.droppedUrgent.Load(),
+		Dialed:        c.dialed.Load(),
+		Accepted:      c.accepted.Load(),
+		Refusals:      c.refusals.Load(),
 	}
 }
 
@@ -131,23 +141,25 @@ func (t *Transport) Start(h raft.Handler) error {
 		return ErrClosed
 	}
 	if t.handler != nil {
-		return errors.New("raft/tcp: started twice")
+		return errors.New("raft/tcp: transport already started")
 	}
 	t.handler = h
 	return nil
 }
 
-func (t *Transport) started() raft.Handler {
+// currentHandler returns the handler, or nil before Start.
+func (t *Transport) currentHandler() raft.Handler {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.handler
 }
 
-// SetPeers implements raft.Transport; it may be called before Start. A peer whose address changes is dialed at once.
+// SetPeers implements raft.Transport. It may be called before Start. If a peer's address changes,
+// the new address is dialed immediately.
 func (t *Transport) SetPeers(peers []raft.Peer) {
 	want := make(map[raft.PeerID]string, len(peers))
 	for _, p := range peers {
-		if p.ID != t.o.Self {
+		if p.ID != t.opts.Self {
 			want[p.ID] = p.Address
 		}
 	}
@@ -156,53 +168,54 @@ func (t *Transport) SetPeers(peers []raft.Peer) {
 	if t.closed {
 		return
 	}
-	t.founded = t.founded || len(peers) > 0
-	for id, l := range t.lanes {
-		if _, named := want[id]; l.named && !named {
-			t.stopLane(l)
+	t.hadPeers = t.hadPeers || len(peers) > 0
+	for id, ps := range t.senders {
+		if _, listed := want[id]; ps.listed && !listed {
+			t.stopSender(ps)
 			if c := t.accepted[id]; c != nil {
-				t.wg.Go(func() { c.dismiss(errRemoved) })
+				t.wg.Go(func() { c.closeGracefully(errRemoved) })
 			}
 		}
 	}
 	for id, address := range want {
-		l := t.lanes[id]
-		if l != nil && l.address == address {
-			l.named = true
-			l.kickOff()
+		ps := t.senders[id]
+		if ps != nil && ps.address == address {
+			ps.listed = true
+			ps.dialNow()
 			continue
 		}
-		if l != nil {
-			t.stopLane(l)
+		if ps != nil {
+			t.stopSender(ps)
 		}
-		t.startLane(id, address, true)
+		t.startSender(id, address, true)
 	}
 }
 
-// startLane makes and runs a lane; mu is held.
-func (t *Transport) startLane(peer raft.PeerID, address string, named bool) {
-	ctx, cancel := ownLife()
-	l := &lane{
-		t: t, peer: peer, address: address, cancel: cancel, named: named,
+// startSender creates and starts the sender for a peer. The caller must hold t.mu.
+func (t *Transport) startSender(peer raft.PeerID, address string, listed bool) {
+	ctx, cancel := newRootContext()
+	ps := &peerSender{
+		t: t, peer: peer, address: address, cancel: cancel, listed: listed,
 		log:    t.log.With("address", address, "peer", peer.String()),
-		random: rand.New(rand.NewPCG(t.o.Seed, uint64(peer.Node)^peer.Incarnation)),
+		random: rand.New(rand.NewPCG(t.opts.Seed, uint64(peer.Node)^peer.Incarnation)),
 		wake:   make(chan struct{}, 1),
-		kick:   make(chan struct{}, 1),
+		redial: make(chan struct{}, 1),
 	}
-	if named {
-		l.kickOff()
+	if listed {
+		ps.dialNow()
 	}
-	t.lanes[peer] = l
-	t.wg.Go(func() { l.run(ctx) })
+	t.senders[peer] = ps
+	t.wg.Go(func() { ps.run(ctx) })
 }
 
-// stopLane ends a lane; mu is held.
-func (t *Transport) stopLane(l *lane) {
-	l.cancel(errRemoved)
-	delete(t.lanes, l.peer)
+// stopSender stops and removes ps. The caller must hold t.mu.
+func (t *Transport) stopSender(ps *peerSender) {
+	ps.cancel(errRemoved)
+	delete(t.senders, ps.peer)
 }
 
-// Send implements raft.Transport. Messages whose From is somebody else, or whose To is nobody we know, are dropped.
+// Send implements raft.Transport. It drops messages that are not from this node or are addressed to
+// an unknown peer.
 func (t *Transport) Send(ms []raft.Message) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -211,23 +224,23 @@ func (t *Transport) Send(ms []raft.Message) {
 		for n < len(ms) && ms[n].To == ms[0].To {
 			n++
 		}
-		if l := t.lanes[ms[0].To]; l != nil {
-			l.push(ms[:n])
+		if ps := t.senders[ms[0].To]; ps != nil {
+			ps.push(ms[:n])
 		}
 		ms = ms[n:]
 	}
 }
 
-// Close implements raft.Transport. It must not be called from a Handler's method.
+// Close implements raft.Transport. It must not be called from a Handler method.
 func (t *Transport) Close() error {
 	t.mu.Lock()
 	first := !t.closed
 	t.closed = true
-	for _, l := range t.lanes {
-		l.cancel(ErrClosed)
+	for _, ps := range t.senders {
+		ps.cancel(ErrClosed)
 	}
-	clear(t.lanes)
-	for cancel := range t.sending {
+	clear(t.senders)
+	for cancel := range t.snapshotCancels {
 		(*cancel)(ErrClosed)
 	}
 	t.mu.Unlock()
@@ -240,39 +253,41 @@ func (t *Transport) Close() error {
 	return err
 }
 
-func (t *Transport) hint(peer raft.PeerID, cause error, refused bool) {
-	if h := t.started(); h != nil {
+func (t *Transport) sendHint(peer raft.PeerID, cause error, refused bool) {
+	if h := t.currentHandler(); h != nil {
 		h.Hint(raft.Hint{Peer: peer, Reason: cause.Error(), Refused: refused})
 	}
 }
 
-// limiter lets the same thing be logged once in a while. One goroutine uses it at a time.
-type limiter struct {
-	kind   Code
-	at     time.Time
-	hushed int
+// logLimiter limits repeated log messages with the same Code to one per logInterval. It is not safe
+// for concurrent use.
+type logLimiter struct {
+	code       Code
+	lastLogged time.Time
+	suppressed int
 }
 
-const logPause = 30 * time.Second
+const logInterval = 30 * time.Second
 
-// allow reports whether to log, and how many were kept back since the last time.
-func (m *limiter) allow(kind Code, now time.Time) (hushed int, ok bool) {
-	if !m.at.IsZero() && kind == m.kind && now.Sub(m.at) < logPause {
-		m.hushed++
+// allow reports whether a message should be logged. If so, it also returns the number of messages
+// suppressed since the last one.
+func (l *logLimiter) allow(code Code, now time.Time) (suppressed int, ok bool) {
+	if !l.lastLogged.IsZero() && code == l.code && now.Sub(l.lastLogged) < logInterval {
+		l.suppressed++
 		return 0, false
 	}
-	hushed, m.kind, m.at, m.hushed = m.hushed, kind, now, 0
-	return hushed, true
+	suppressed, l.code, l.lastLogged, l.suppressed = l.suppressed, code, now, 0
+	return suppressed, true
 }
 
-// limiters is a limiter for each Code, for many goroutines.
-type limiters struct {
+// logLimiters holds a logLimiter for each Code. It is safe for concurrent use.
+type logLimiters struct {
 	mu     sync.Mutex // guards the field below
-	byCode [codes]limiter
+	byCode [numCodes]logLimiter
 }
 
-func (m *limiters) allow(code Code, now time.Time) (hushed int, ok bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.byCode[min(int(code), codes-1)].allow(code, now)
+func (l *logLimiters) allow(code Code, now time.Time) (suppressed int, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.byCode[min(int(code), numCodes-1)].allow(code, now)
 }

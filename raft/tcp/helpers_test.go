@@ -18,7 +18,7 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// pipeNet is a network of net.Pipes, for synctest bubbles.
+// pipeNet is an in-memory network of net.Pipe connections for use in synctest bubbles.
 type pipeNet struct {
 	mu        sync.Mutex // guards the fields below
 	listeners map[string]*pipeListener
@@ -56,12 +56,17 @@ func (n *pipeNet) dial(ctx context.Context, name string) (net.Conn, error) {
 	n.dials[name]++
 	n.mu.Unlock()
 	if l == nil {
-		return nil, &net.OpError{Op: "dial", Net: "pipe", Addr: pipeAddr(name), Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
+		return nil, &net.OpError{
+			Op:   "dial",
+			Net:  "pipe",
+			Addr: pipeAddr(name),
+			Err:  os.NewSyscallError("connect", syscall.ECONNREFUSED),
+		}
 	}
-	near, far := net.Pipe()
+	client, server := net.Pipe()
 	select {
-	case l.conns <- far:
-		return near, nil
+	case l.conns <- server:
+		return client, nil
 	case <-l.done:
 		return nil, syscall.ECONNREFUSED
 	case <-ctx.Done():
@@ -69,7 +74,7 @@ func (n *pipeNet) dial(ctx context.Context, name string) (net.Conn, error) {
 	}
 }
 
-func (n *pipeNet) dialed(name string) int {
+func (n *pipeNet) dialCount(name string) int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.dials[name]
@@ -98,7 +103,8 @@ func (l *pipeListener) Close() error {
 
 func (l *pipeListener) Addr() net.Addr { return pipeAddr(l.name) }
 
-// node is a Transport in a bubble, with its Handler, log and events.
+// node is a Transport together with a Handler that records its messages, hints, events and log
+// output.
 type node struct {
 	*Transport
 	peer raft.Peer
@@ -115,8 +121,8 @@ type node struct {
 }
 
 type timed[T any] struct {
-	what T
-	at   time.Time
+	value T
+	time  time.Time
 }
 
 var (
@@ -126,7 +132,8 @@ var (
 	peerB        = raft.PeerID{Node: 2, Incarnation: 0xb}
 )
 
-// open makes a node that listens at the name of its PeerID; change may alter the options.
+// open creates a node whose address is the string form of its PeerID. If change is not nil, it is
+// applied to the options first.
 func (n *pipeNet) open(t *testing.T, id raft.PeerID, change func(*Options)) *node {
 	t.Helper()
 	nd := &node{}
@@ -134,8 +141,8 @@ func (n *pipeNet) open(t *testing.T, id raft.PeerID, change func(*Options)) *nod
 		Cluster: testCluster, Self: id, Listener: n.listen(id.String()), Dial: n.dial,
 		Logger: slog.New(slog.NewTextHandler(nd, nil)),
 		Events: Events{
-			Clone:   func(c Clone) { nd.with(func() { nd.clones = append(nd.clones, c) }) },
-			Refused: func(r RefusedError) { nd.with(func() { nd.refusals = append(nd.refusals, r) }) },
+			Clone:   func(c Clone) { nd.withLock(func() { nd.clones = append(nd.clones, c) }) },
+			Refused: func(r RefusedError) { nd.withLock(func() { nd.refusals = append(nd.refusals, r) }) },
 		},
 	}
 	if change != nil {
@@ -153,11 +160,11 @@ func (n *pipeNet) open(t *testing.T, id raft.PeerID, change func(*Options)) *nod
 func (n *pipeNet) start(t *testing.T, id raft.PeerID, peers ...raft.Peer) *node {
 	t.Helper()
 	nd := n.open(t, id, nil)
-	nd.begin(t, peers...)
+	nd.startWithPeers(t, peers...)
 	return nd
 }
 
-func (nd *node) begin(t *testing.T, peers ...raft.Peer) {
+func (nd *node) startWithPeers(t *testing.T, peers ...raft.Peer) {
 	t.Helper()
 	if err := nd.Start(nd); err != nil {
 		t.Fatal(err)
@@ -165,15 +172,15 @@ func (nd *node) begin(t *testing.T, peers ...raft.Peer) {
 	nd.SetPeers(peers)
 }
 
-func (nd *node) with(f func()) {
+func (nd *node) withLock(f func()) {
 	nd.mu.Lock()
 	defer nd.mu.Unlock()
 	f()
 }
 
-// Write takes the lines of the log.
+// Write records log output.
 func (nd *node) Write(p []byte) (int, error) {
-	nd.with(func() { nd.log.Write(p) })
+	nd.withLock(func() { nd.log.Write(p) })
 	return len(p), nil
 }
 
@@ -181,7 +188,7 @@ func (nd *node) Receive(ms []raft.Message) {
 	if nd.onReceive != nil {
 		nd.onReceive(ms)
 	}
-	nd.with(func() { nd.received = append(nd.received, ms...) })
+	nd.withLock(func() { nd.received = append(nd.received, ms...) })
 }
 
 func (nd *node) ReceiveSnapshot(ctx context.Context, _ raft.SnapshotHeader, r io.Reader) error {
@@ -189,34 +196,34 @@ func (nd *node) ReceiveSnapshot(ctx context.Context, _ raft.SnapshotHeader, r io
 }
 
 func (nd *node) Hint(h raft.Hint) {
-	nd.with(func() { nd.hints = append(nd.hints, timed[raft.Hint]{h, time.Now()}) })
+	nd.withLock(func() { nd.hints = append(nd.hints, timed[raft.Hint]{h, time.Now()}) })
 }
 
-// seen waits until the bubble is quiet and returns what was received.
-func (nd *node) seen() []raft.Message {
+// messages waits until all goroutines are blocked and returns the received messages.
+func (nd *node) messages() []raft.Message {
 	synctest.Wait()
 	nd.mu.Lock()
 	defer nd.mu.Unlock()
 	return slices.Clone(nd.received)
 }
 
-func (nd *node) hinted() []timed[raft.Hint] {
+func (nd *node) receivedHints() []timed[raft.Hint] {
 	synctest.Wait()
 	nd.mu.Lock()
 	defer nd.mu.Unlock()
 	return slices.Clone(nd.hints)
 }
 
-// told returns the events.
-func (nd *node) told() ([]Clone, []RefusedError) {
+// events returns the recorded Clone and Refused events.
+func (nd *node) events() ([]Clone, []RefusedError) {
 	synctest.Wait()
 	nd.mu.Lock()
 	defer nd.mu.Unlock()
 	return slices.Clone(nd.clones), slices.Clone(nd.refusals)
 }
 
-// logged counts the lines of the log that contain all of parts.
-func (nd *node) logged(parts ...string) (n int) {
+// countLogLines returns the number of log lines that contain all of parts.
+func (nd *node) countLogLines(parts ...string) (n int) {
 	synctest.Wait()
 	nd.mu.Lock()
 	defer nd.mu.Unlock()
@@ -228,14 +235,14 @@ func (nd *node) logged(parts ...string) (n int) {
 	return n
 }
 
-func (nd *node) heartbeat(to raft.PeerID, round uint64) raft.Message {
+func (nd *node) sendHeartbeat(to raft.PeerID, round uint64) raft.Message {
 	m := raft.Message{From: nd.peer.ID, To: to, Term: 1, Body: raft.Heartbeat{Round: round}}
 	nd.Send([]raft.Message{m})
 	return m
 }
 
-// command returns an Append of one entry of about size bytes, the index-th of the log.
-func command(from, to raft.PeerID, index raft.Index, size int) raft.Message {
+// newAppend returns an Append with one entry at index that has size bytes of data.
+func newAppend(from, to raft.PeerID, index raft.Index, size int) raft.Message {
 	e := raft.NewEntry(raft.Position{Index: index, Term: 1}, raft.KindCommand, make([]byte, size))
 	prev := raft.Position{Index: index - 1, Term: 1}
 	if index == 1 {
@@ -244,8 +251,8 @@ func command(from, to raft.PeerID, index raft.Index, size int) raft.Message {
 	return raft.Message{From: from, To: to, Term: 1, Body: raft.Append{Prev: prev, Entries: []raft.Entry{e}}}
 }
 
-// body returns the body of m, which is zero when it is of another type.
-func body[B raft.Body](m raft.Message) B {
+// bodyAs returns the body of m, or the zero value if the body has a different type.
+func bodyAs[B raft.Body](m raft.Message) B {
 	b, _ := m.Body.(B)
 	return b
 }
