@@ -11,37 +11,37 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// OpenStorage opens one and the same place: the first call makes an empty storage there, each further one, after the
-// Close of the one before, finds what was left.
+// OpenStorage opens the storage at a fixed location. The first call creates an empty storage. Each
+// later call follows a Close and must return a storage with the same contents.
 type OpenStorage func() (raft.Storage, error)
 
-// TestStorage checks that an implementation of raft.Storage keeps the promises of the interface. It calls place once
-// for every test, for an empty place to keep a storage in. Faults of the disk are beyond it.
-func TestStorage(t *testing.T, place func(t *testing.T) OpenStorage) {
+// TestStorage checks that an implementation of raft.Storage conforms to the interface. It calls
+// setup once per subtest to obtain a new, empty location. It does not inject disk faults.
+func TestStorage(t *testing.T, setup func(t *testing.T) OpenStorage) {
 	t.Helper()
 	tests := []struct {
 		name string
 		run  func(s *storageTest)
 	}{
-		{"Empty", (*storageTest).empty},
-		{"KeepsEntriesAndHardState", (*storageTest).keeps},
-		{"WritesInOrder", (*storageTest).order},
-		{"Truncates", (*storageTest).truncates},
-		{"TruncatesAcrossReopening", (*storageTest).truncatesOften},
-		{"KeepsConfigs", (*storageTest).configs},
-		{"KeepsTheConfigAtItsBase", (*storageTest).configsAndCompaction},
-		{"ResetForgetsTheLogAndNothingElse", (*storageTest).resets},
-		{"ResetAmongOtherWrites", (*storageTest).resetsAmongOthers},
-		{"ReadIsBounded", (*storageTest).readBounded},
-		{"ReadGivesTheBytesThatWereWritten", (*storageTest).readBytes},
-		{"LargestEntry", (*storageTest).largest},
-		{"CompactsOnlyWhatItMay", (*storageTest).compacts},
-		{"ReadsWhileItWrites", (*storageTest).readsWhileWriting},
-		{"GrowsAndShrinks", (*storageTest).churn},
+		{"Empty", (*storageTest).testEmpty},
+		{"KeepsEntriesAndHardState", (*storageTest).testPersistence},
+		{"WritesInOrder", (*storageTest).testWriteOrder},
+		{"Truncates", (*storageTest).testTruncate},
+		{"TruncatesAcrossReopens", (*storageTest).testRepeatedTruncate},
+		{"KeepsConfigs", (*storageTest).testConfigs},
+		{"KeepsBaseConfig", (*storageTest).testConfigsAndCompaction},
+		{"ResetDiscardsOnlyTheLog", (*storageTest).testReset},
+		{"ResetWithinBatch", (*storageTest).testResetWithinBatch},
+		{"ReadIsBounded", (*storageTest).testReadLimits},
+		{"ReadReturnsWrittenBytes", (*storageTest).testReadBytes},
+		{"LargestEntry", (*storageTest).testLargestEntry},
+		{"CompactRespectsIndex", (*storageTest).testCompact},
+		{"ConcurrentReadAndWrite", (*storageTest).testConcurrentRead},
+		{"GrowsAndShrinks", (*storageTest).testChurn},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			s := &storageTest{T: t, open: place(t)}
+			s := &storageTest{T: t, open: setup(t)}
 			s.reopen()
 			test.run(s)
 			s.check()
@@ -54,20 +54,20 @@ func TestStorage(t *testing.T, place func(t *testing.T) OpenStorage) {
 	}
 }
 
-// storageTest is a storage beside a plain model of what it must hold.
+// storageTest holds the storage under test and a model of its expected contents.
 type storageTest struct {
 	*testing.T
 	raft.Storage
 	open OpenStorage
 
-	hard    raft.HardState
-	base    raft.Position // at least; the storage may hold more
-	origin  raft.Mark     // of the last Reset
-	entries []raft.Entry  // from index 1 on; those up to origin are the zero Entry
-	seq     uint64
+	hard      raft.HardState
+	base      raft.Position // highest allowed base; the storage may retain more
+	lastReset raft.Mark     // from the last Reset
+	entries   []raft.Entry  // entries[i] has index i+1; zero up to lastReset
+	seq       uint64
 }
 
-// reopen closes the storage and compares what it holds after opening it again.
+// reopen closes and reopens the storage, and compares the loaded state with the model.
 func (s *storageTest) reopen() {
 	s.Helper()
 	if s.Storage != nil {
@@ -98,7 +98,7 @@ func (s *storageTest) compareState(got raft.State) {
 		s.Fatalf("base is %+v, want %+v or lower", got.Base, s.base)
 	}
 	if want := s.configAt(got.Base.Index); !reflect.DeepEqual(got.Base.Config, want) {
-		s.Errorf("configuration at the base, %d, is %+v, want %+v", got.Base.Index, got.Base.Config, want)
+		s.Errorf("configuration at base index %d is %+v, want %+v", got.Base.Index, got.Base.Config, want)
 	}
 	var runs []raft.TermRun
 	var configs []string
@@ -122,9 +122,9 @@ func (s *storageTest) compareState(got raft.State) {
 	}
 }
 
-// configAt returns the configuration in force at an index.
+// configAt returns the configuration in effect at index i.
 func (s *storageTest) configAt(i raft.Index) raft.Config {
-	for _, e := range slices.Backward(s.entries[s.origin.Index:i]) {
+	for _, e := range slices.Backward(s.entries[s.lastReset.Index:i]) {
 		if e.Kind() == raft.KindConfig {
 			c, err := raft.DecodeConfig(e.Index(), e.Data())
 			if err != nil {
@@ -133,12 +133,12 @@ func (s *storageTest) configAt(i raft.Index) raft.Config {
 			return c
 		}
 	}
-	return s.origin.Config
+	return s.lastReset.Config
 }
 
 func (s *storageTest) last() raft.Index { return raft.Index(len(s.entries)) }
 
-// write stores ws and does the same to the model.
+// write applies ws to both the storage and the model.
 func (s *storageTest) write(ws ...raft.Write) {
 	s.Helper()
 	for i := range ws {
@@ -153,7 +153,7 @@ func (s *storageTest) write(ws ...raft.Write) {
 
 func (s *storageTest) apply(w raft.Write) {
 	if w.Reset.Index != 0 {
-		s.base, s.origin, s.entries = w.Reset.Position, w.Reset, make([]raft.Entry, w.Reset.Index)
+		s.base, s.lastReset, s.entries = w.Reset.Position, w.Reset, make([]raft.Entry, w.Reset.Index)
 	}
 	if w.Hard != (raft.HardState{}) {
 		s.hard = w.Hard
@@ -164,23 +164,24 @@ func (s *storageTest) apply(w raft.Write) {
 	s.entries = append(s.entries, w.Entries...)
 }
 
-// more returns n entries that follow the last one.
-func (s *storageTest) more(n int, term raft.Term, size int) []raft.Entry {
+// nextEntries returns n entries that follow the last entry of the model.
+func (s *storageTest) nextEntries(n int, term raft.Term, size int) []raft.Entry {
 	return Entries(s.last()+1, term, n, size)
 }
 
-// Entries returns n commands of a term, each of so many bytes of data that tell index and term.
+// Entries returns n consecutive command entries in the given term, starting at index first. Each
+// has size bytes of data, derived from its index and term.
 func Entries(first raft.Index, term raft.Term, n, size int) []raft.Entry {
 	list := make([]raft.Entry, n)
 	for i := range list {
-		at := raft.Position{Index: first + raft.Index(i), Term: term}
-		data := bytes.Repeat(fmt.Appendf(nil, "%d/%d ", at.Index, at.Term), size/4+1)[:size]
-		list[i] = raft.NewEntry(at, raft.KindCommand, data)
+		pos := raft.Position{Index: first + raft.Index(i), Term: term}
+		data := bytes.Repeat(fmt.Appendf(nil, "%d/%d ", pos.Index, pos.Term), size/4+1)[:size]
+		list[i] = raft.NewEntry(pos, raft.KindCommand, data)
 	}
 	return list
 }
 
-// check reads the whole log, in one go and one by one, and compares it.
+// check compares the whole log with the model, using both large and single-entry reads.
 func (s *storageTest) check() {
 	s.Helper()
 	s.checkRead(s.base.Index+1, 1<<30)
@@ -196,60 +197,66 @@ func (s *storageTest) checkRead(lo raft.Index, maxBytes int) {
 		}
 		for _, e := range got {
 			if lo > s.last() || !bytes.Equal(e.Bytes(), s.entries[lo-1].Bytes()) {
-				s.Fatalf("Read gives %.40q where entry %d was written", e.Bytes(), lo)
+				s.Fatalf("Read returned %.40q, want entry %d as written", e.Bytes(), lo)
 			}
 			lo++
 		}
 	}
 }
 
-func (s *storageTest) empty() {
+func (s *storageTest) testEmpty() {
 	s.write()
 	s.write(raft.Write{})
 	if _, err := s.Read(1, 1, 100); err == nil {
-		s.Error("Read of an entry that was never written gives no error")
+		s.Error("Read of a missing entry succeeded, want an error")
 	}
 	if base, err := s.Compact(0); err != nil || base != (raft.Position{}) {
-		s.Errorf("Compact(0) of an empty log = %v, %v", base, err)
+		s.Errorf("Compact(0) of an empty log = %v, %v; want the zero position", base, err)
 	}
 }
 
-func (s *storageTest) keeps() {
+func (s *storageTest) testPersistence() {
 	s.write(raft.Write{Hard: raft.HardState{Term: 1}})
 	s.write(raft.Write{Hard: raft.HardState{Term: 2, Vote: raft.PeerID{Node: 3, Incarnation: 4}}})
 	s.reopen()
-	s.write(raft.Write{Entries: s.more(3, 2, 10)})
+	s.write(raft.Write{Entries: s.nextEntries(3, 2, 10)})
 	s.check()
 	s.reopen()
-	s.write(raft.Write{Hard: raft.HardState{Term: 5}, Entries: s.more(2, 4, 0)})
+	s.write(raft.Write{Hard: raft.HardState{Term: 5}, Entries: s.nextEntries(2, 4, 0)})
 }
 
-func (s *storageTest) order() {
-	first := raft.Write{Hard: raft.HardState{Term: 1}, Entries: s.more(5, 1, 8)}
-	s.write(first,
+func (s *storageTest) testWriteOrder() {
+	first := raft.Write{Hard: raft.HardState{Term: 1}, Entries: s.nextEntries(5, 1, 8)}
+	s.write(
+		first,
 		raft.Write{},
 		raft.Write{TruncateFrom: 4, Entries: Entries(4, 2, 3, 8)},
 		raft.Write{Hard: raft.HardState{Term: 3}},
-		raft.Write{TruncateFrom: 6, Hard: raft.HardState{Term: 4, Vote: raft.PeerID{Node: 1}}, Entries: Entries(6, 4, 1, 8)})
+		raft.Write{
+			TruncateFrom: 6,
+			Hard:         raft.HardState{Term: 4, Vote: raft.PeerID{Node: 1}},
+			Entries:      Entries(6, 4, 1, 8),
+		},
+	)
 }
 
-func (s *storageTest) truncates() {
-	s.write(raft.Write{Entries: s.more(10, 1, 20)})
-	s.write(raft.Write{Entries: s.more(10, 2, 20)})
+func (s *storageTest) testTruncate() {
+	s.write(raft.Write{Entries: s.nextEntries(10, 1, 20)})
+	s.write(raft.Write{Entries: s.nextEntries(10, 2, 20)})
 	s.write(raft.Write{TruncateFrom: 15})
 	s.check()
 	s.reopen()
-	s.write(raft.Write{TruncateFrom: 15}) // nothing is there
+	s.write(raft.Write{TruncateFrom: 15}) // no-op
 	s.write(raft.Write{TruncateFrom: 11, Entries: Entries(11, 3, 2, 20)})
 	s.check()
 	s.reopen()
 	s.write(raft.Write{TruncateFrom: 1})
 	s.check()
 	s.reopen()
-	s.write(raft.Write{Entries: s.more(3, 4, 20)})
+	s.write(raft.Write{Entries: s.nextEntries(3, 4, 20)})
 }
 
-func (s *storageTest) truncatesOften() {
+func (s *storageTest) testRepeatedTruncate() {
 	for term := raft.Term(1); term < 40; term++ {
 		from := s.last() + 1
 		if term%3 != 0 {
@@ -263,21 +270,21 @@ func (s *storageTest) truncatesOften() {
 	}
 }
 
-func (s *storageTest) configs() {
+func (s *storageTest) testConfigs() {
 	s.write(raft.Write{Entries: []raft.Entry{configEntry(1, 1), configEntry(2, 1), configEntry(3, 2)}})
 	s.reopen()
 	s.write(raft.Write{TruncateFrom: 3})
 	s.reopen()
 	s.write(raft.Write{Entries: []raft.Entry{configEntry(3, 4), Entries(4, 4, 1, 0)[0]}})
 	s.reopen()
-	// The configuration of a snapshot replaces all others, those after it included.
-	s.write(raft.Write{Reset: mark(2, 4)})
+	// The configuration of a snapshot replaces all configurations in the log, including later ones.
+	s.write(raft.Write{Reset: testMeta(2, 4)})
 	s.reopen()
-	s.write(raft.Write{Entries: s.more(3, 5, 10)})
+	s.write(raft.Write{Entries: s.nextEntries(3, 5, 10)})
 }
 
-// configsAndCompaction has configurations come and go, while the log is cut from both ends.
-func (s *storageTest) configsAndCompaction() {
+// testConfigsAndCompaction appends configuration entries while truncating and compacting the log.
+func (s *storageTest) testConfigsAndCompaction() {
 	for round := range raft.Index(40) {
 		term := raft.Term(round + 1)
 		from := max(s.base.Index+1, s.last()+1-min(s.last(), round%13))
@@ -289,100 +296,104 @@ func (s *storageTest) configsAndCompaction() {
 }
 
 func configEntry(i raft.Index, term raft.Term) raft.Entry {
-	return raft.NewEntry(raft.Position{Index: i, Term: term}, raft.KindConfig, mark(i, term).Config.AppendBinary(nil))
+	return raft.NewEntry(raft.Position{Index: i, Term: term}, raft.KindConfig,
+		testMeta(i, term).Config.AppendBinary(nil))
 }
 
-// mark has a configuration that tells index and term.
-func mark(i raft.Index, term raft.Term) raft.Mark {
+// testMeta returns snapshot metadata whose configuration is derived from the index and term.
+func testMeta(i raft.Index, term raft.Term) raft.Mark {
 	id := raft.PeerID{Node: raft.NodeID(i), Incarnation: uint64(term)}
 	c := raft.Config{Index: i, Voters: []raft.Peer{{ID: id, Address: "somewhere"}}}
 	return raft.Mark{Position: raft.Position{Index: i, Term: term}, Config: c}
 }
 
-func (s *storageTest) resets() {
+func (s *storageTest) testReset() {
 	hard := raft.HardState{Term: 7, Vote: raft.PeerID{Node: 2, Incarnation: 9}}
-	s.write(raft.Write{Hard: hard, Entries: s.more(20, 3, 50)})
-	s.write(raft.Write{Reset: mark(100, 5)})
+	s.write(raft.Write{Hard: hard, Entries: s.nextEntries(20, 3, 50)})
+	s.write(raft.Write{Reset: testMeta(100, 5)})
 	if _, err := s.Read(20, 20, 100); !errors.Is(err, raft.ErrCompacted) {
-		s.Errorf("Read below the base gives %v, want ErrCompacted", err)
+		s.Errorf("Read below the base: got error %v, want ErrCompacted", err)
 	}
 	s.reopen()
-	s.write(raft.Write{Entries: s.more(3, 7, 50)})
+	s.write(raft.Write{Entries: s.nextEntries(3, 7, 50)})
 	s.check()
 	s.reopen()
-	// A snapshot may also lie within the log, when that disagrees with it.
-	s.write(raft.Write{Reset: mark(102, 6)})
+	// A snapshot's index may be within the log if the log conflicts with it.
+	s.write(raft.Write{Reset: testMeta(102, 6)})
 	s.reopen()
-	s.write(raft.Write{Entries: s.more(1, 7, 50)})
+	s.write(raft.Write{Entries: s.nextEntries(1, 7, 50)})
 }
 
-func (s *storageTest) resetsAmongOthers() {
-	s.write(raft.Write{Entries: s.more(5, 1, 10)})
+func (s *storageTest) testResetWithinBatch() {
+	s.write(raft.Write{Entries: s.nextEntries(5, 1, 10)})
 	s.write(
 		raft.Write{Hard: raft.HardState{Term: 3}, Entries: Entries(6, 2, 2, 10)},
-		raft.Write{Reset: mark(50, 2), Entries: Entries(51, 3, 1, 10)},
+		raft.Write{Reset: testMeta(50, 2), Entries: Entries(51, 3, 1, 10)},
 		raft.Write{Hard: raft.HardState{Term: 4}},
-		raft.Write{Reset: mark(60, 3), Hard: raft.HardState{Term: 5}},
+		raft.Write{Reset: testMeta(60, 3), Hard: raft.HardState{Term: 5}},
 		raft.Write{Entries: Entries(61, 5, 3, 10)})
 }
 
-func (s *storageTest) readBounded() {
-	s.write(raft.Write{Entries: s.more(100, 1, 1000)})
-	one := s.entries[0].Size()
+func (s *storageTest) testReadLimits() {
+	s.write(raft.Write{Entries: s.nextEntries(100, 1, 1000)})
+	entrySize := s.entries[0].Size()
 	for _, n := range []int{1, 3, 10} {
-		got, err := s.Read(5, 90, n*one)
+		got, err := s.Read(5, 90, n*entrySize)
 		size := 0
 		for _, e := range got {
 			size += e.Size()
 		}
-		if err != nil || len(got) == 0 || size > (n+1)*one {
-			s.Errorf("Read of at most %d bytes gives %d entries of %d bytes, %v", n*one, len(got), size, err)
+		if err != nil || len(got) == 0 || size > (n+1)*entrySize {
+			s.Errorf("Read with a limit of %d bytes: got %d entries of %d bytes, error %v",
+				n*entrySize, len(got), size, err)
 		}
 	}
 	for _, hi := range []raft.Index{5, 6, 7} {
 		got, err := s.Read(5, hi, 1<<30)
 		if err != nil || len(got) == 0 || got[0].Index() != 5 || got[len(got)-1].Index() > hi {
-			s.Errorf("Read(5, %d) gives %v, %v", hi, got, err)
+			s.Errorf("Read(5, %d) = %v, %v; want entries in that range", hi, got, err)
 		}
 	}
 }
 
-func (s *storageTest) readBytes() {
+func (s *storageTest) testReadBytes() {
 	noop := raft.NewEntry(raft.Position{Index: 1, Term: 9}, raft.KindNoop, nil)
 	s.write(raft.Write{Entries: []raft.Entry{noop}})
 	for size := range 70 {
-		s.write(raft.Write{Entries: s.more(1, 9, size)})
+		s.write(raft.Write{Entries: s.nextEntries(1, 9, size)})
 	}
 }
 
-func (s *storageTest) largest() {
-	s.write(raft.Write{Entries: s.more(1, 1, raft.MaxDataBytes)})
-	s.write(raft.Write{Entries: s.more(3, 1, 1)}, raft.Write{Entries: Entries(5, 1, 2, raft.MaxDataBytes)})
+func (s *storageTest) testLargestEntry() {
+	s.write(raft.Write{Entries: s.nextEntries(1, 1, raft.MaxDataBytes)})
+	s.write(raft.Write{Entries: s.nextEntries(3, 1, 1)}, raft.Write{Entries: Entries(5, 1, 2, raft.MaxDataBytes)})
 }
 
-func (s *storageTest) compacts() {
+func (s *storageTest) testCompact() {
 	for range 50 {
-		s.write(raft.Write{Hard: raft.HardState{Term: 2, Vote: raft.PeerID{Node: 1}}, Entries: s.more(20, 1, 1000)})
+		s.write(
+			raft.Write{Hard: raft.HardState{Term: 2, Vote: raft.PeerID{Node: 1}}, Entries: s.nextEntries(20, 1, 1000)},
+		)
 	}
 	for upTo := range s.last() + 1 {
 		s.compact(upTo)
 		if upTo%171 != 0 && upTo != s.last() {
 			continue
 		}
-		base := s.compact(upTo / 2) // is done already
+		base := s.compact(upTo / 2) // already compacted
 		if base.Index > 0 {
 			if _, err := s.Read(base.Index, base.Index, 100); !errors.Is(err, raft.ErrCompacted) {
-				s.Errorf("Read of entry %d, which was compacted, gives %v", base.Index, err)
+				s.Errorf("Read of compacted entry %d: got error %v, want ErrCompacted", base.Index, err)
 			}
 		}
 		s.check()
 		s.reopen()
 		s.check()
 	}
-	s.write(raft.Write{Entries: s.more(5, 3, 10)})
+	s.write(raft.Write{Entries: s.nextEntries(5, 3, 10)})
 }
 
-// compact drops what it may, which must not be more than it was asked to.
+// compact compacts the storage and checks that it discards no entries after upTo.
 func (s *storageTest) compact(upTo raft.Index) raft.Position {
 	s.Helper()
 	base, err := s.Compact(upTo)
@@ -390,17 +401,17 @@ func (s *storageTest) compact(upTo raft.Index) raft.Position {
 		s.Fatalf("Compact(%d) = %v, %v", upTo, base, err)
 	}
 	if base.Index < s.base.Index {
-		s.Fatalf("Compact(%d): the base falls from %v to %v", upTo, s.base, base)
+		s.Fatalf("Compact(%d): base decreased from %v to %v", upTo, s.base, base)
 	}
-	if base.Index > 0 && base.Index > s.origin.Index && base != s.entries[base.Index-1].Position() {
-		s.Fatalf("Compact(%d): the base is %v, the entry was %v", upTo, base, s.entries[base.Index-1].Position())
+	if base.Index > 0 && base.Index > s.lastReset.Index && base != s.entries[base.Index-1].Position() {
+		s.Fatalf("Compact(%d): got base %v, want %v", upTo, base, s.entries[base.Index-1].Position())
 	}
 	s.base = base
 	return base
 }
 
-func (s *storageTest) readsWhileWriting() {
-	s.write(raft.Write{Entries: s.more(10, 1, 100)})
+func (s *storageTest) testConcurrentRead() {
+	s.write(raft.Write{Entries: s.nextEntries(10, 1, 100)})
 	written := make(chan raft.Index, 1)
 	failed := make(chan error, 1)
 	go func() {
@@ -415,10 +426,10 @@ func (s *storageTest) readsWhileWriting() {
 		}
 	}()
 	for range 200 {
-		s.write(raft.Write{Entries: s.more(10, 1, 100)})
+		s.write(raft.Write{Entries: s.nextEntries(10, 1, 100)})
 		select {
 		case written <- s.last():
-		default: // the reader is busy with an earlier one
+		default: // the reader is still busy
 		}
 	}
 	close(written)
@@ -427,7 +438,7 @@ func (s *storageTest) readsWhileWriting() {
 	}
 }
 
-func (s *storageTest) churn() {
+func (s *storageTest) testChurn() {
 	for round := range raft.Index(60) {
 		term := raft.Term(round + 1)
 		from := max(s.base.Index+1, s.last()+1-min(s.last(), round%11))
@@ -436,7 +447,7 @@ func (s *storageTest) churn() {
 			s.compact(s.last() - 10)
 		}
 		if round == 33 {
-			s.write(raft.Write{Reset: mark(s.last()+1000, term)})
+			s.write(raft.Write{Reset: testMeta(s.last()+1000, term)})
 		}
 		if round%8 == 7 {
 			s.reopen()

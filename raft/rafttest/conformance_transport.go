@@ -12,47 +12,48 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// OpenTransport makes the transport of one node, not started, and says where its peers find it. All transports that one
-// OpenTransport makes reach each other. Closing one is the end of its process.
+// OpenTransport creates an unstarted transport for one node and returns it with its address. All
+// transports from the same OpenTransport must be able to reach each other. Closing a transport
+// simulates the exit of its process.
 type OpenTransport func(t *testing.T, id raft.PeerID) (tr raft.Transport, address string)
 
-// patience is how long a condition may take that holds at once when all is well.
-const patience = 30 * time.Second
+// waitTimeout is the timeout for conditions that normally hold almost immediately.
+const waitTimeout = 30 * time.Second
 
-// TestTransport checks that an implementation of raft.Transport does what the interface says. newWorld is called for
-// each test; what it makes is closed by the test.
-func TestTransport(t *testing.T, newWorld func(t *testing.T) OpenTransport) {
+// TestTransport checks that an implementation of raft.Transport conforms to the interface. It calls
+// setup once per subtest, and closes the transports that it opens.
+func TestTransport(t *testing.T, setup func(t *testing.T) OpenTransport) {
 	t.Helper()
 	tests := []struct {
 		name string
-		run  func(t *transports)
+		run  func(t *transportTest)
 	}{
-		{"EveryBodyArrivesAsSent", testEveryBody},
-		{"SliceIsTheCallersAgain", testSliceIsTheCallersAgain},
-		{"OneReceiveOnePeer", testOneReceiveOnePeer},
+		{"DeliversAllMessageTypes", testAllMessageTypes},
+		{"SendDoesNotRetainSlice", testSendDoesNotRetainSlice},
+		{"ReceiveBatchHasOneSender", testBatchHasOneSender},
 		{"SendNeverBlocks", testSendNeverBlocks},
 		{"UrgentOvertakesLogTraffic", testUrgentOvertakes},
-		{"RemovedPeerGetsNothing", testRemovedPeer},
-		{"UnnamedPeerIsAnswered", testUnnamedPeer},
-		{"SnapshotArrivesWhole", testSnapshot},
+		{"RemovedPeerReceivesNothing", testRemovedPeer},
+		{"ReplyToUnlistedPeer", testUnlistedPeer},
+		{"SnapshotArrivesIntact", testSnapshot},
 		{"SnapshotIsRejected", testSnapshotRejected},
 		{"SnapshotSourceFails", testSnapshotSourceFails},
 		{"SnapshotSenderDies", testSnapshotSenderDies},
 		{"SnapshotReceiverDies", testSnapshotReceiverDies},
-		{"SnapshotIsCancelled", testSnapshotCancelled},
-		{"DeathOfAPeerGivesHints", testHints},
-		{"RestartedPeerIsReachedAgain", testRestart},
-		{"CloseWaitsForTheHandler", testCloseWaits},
+		{"SnapshotIsCanceled", testSnapshotCanceled},
+		{"ClosedPeerProducesHints", testHints},
+		{"ReconnectsToRestartedPeer", testRestart},
+		{"CloseWaitsForHandler", testCloseWaits},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			test.run(&transports{T: t, open: newWorld(t)})
+			test.run(&transportTest{T: t, open: setup(t)})
 		})
 	}
 }
 
-// transports is a test and its nodes.
-type transports struct {
+// transportTest holds the nodes of one subtest.
+type transportTest struct {
 	*testing.T
 
 	open  OpenTransport
@@ -60,29 +61,29 @@ type transports struct {
 	nodes []*transportNode
 }
 
-// start opens and starts n nodes that name each other.
-func (w *transports) start(n int) []*transportNode {
-	w.Helper()
+// start starts n nodes and makes them peers of each other.
+func (t *transportTest) start(n int) []*transportNode {
+	t.Helper()
 	for range n {
-		w.add(peerID(len(w.nodes) + 1))
+		t.add(peerID(len(t.nodes) + 1))
 	}
-	for _, node := range w.nodes {
-		node.tr.SetPeers(w.peers)
+	for _, node := range t.nodes {
+		node.tr.SetPeers(t.peers)
 	}
-	return w.nodes
+	return t.nodes
 }
 
-// add opens and starts one more node, which nobody names.
-func (w *transports) add(id raft.PeerID) *transportNode {
-	w.Helper()
-	tr, address := w.open(w.T, id)
+// add starts one more node without calling SetPeers on any node.
+func (t *transportTest) add(id raft.PeerID) *transportNode {
+	t.Helper()
+	tr, address := t.open(t.T, id)
 	node := &transportNode{id: id, address: address, tr: tr, changed: make(chan struct{})}
-	w.Cleanup(func() { _ = tr.Close() })
+	t.Cleanup(func() { _ = tr.Close() })
 	if err := tr.Start(node); err != nil {
-		w.Fatalf("start %v: %v", id, err)
+		t.Fatalf("start %v: %v", id, err)
 	}
-	w.peers = append(w.peers, raft.Peer{ID: id, Address: address})
-	w.nodes = append(w.nodes, node)
+	t.peers = append(t.peers, raft.Peer{ID: id, Address: address})
+	t.nodes = append(t.nodes, node)
 	return node
 }
 
@@ -90,22 +91,23 @@ func peerID(n int) raft.PeerID {
 	return raft.PeerID{Node: raft.NodeID(n), Incarnation: uint64(1000 + n)}
 }
 
-// transportNode is a Handler that remembers everything.
+// transportNode is a raft.Handler that records all messages and hints.
 type transportNode struct {
 	id      raft.PeerID
 	address string
 	tr      raft.Transport
 
-	// onReceive and onSnapshot, if not nil, run inside the calls of the Handler. They are set before anything is sent.
+	// onReceive and onSnapshot, if not nil, are called by the Handler methods. They must be set
+	// before anything is sent.
 	onReceive  func([]raft.Message)
-	onSnapshot func(ctx context.Context, head raft.SnapshotHeader, r io.Reader) error
+	onSnapshot func(ctx context.Context, header raft.SnapshotHeader, r io.Reader) error
 
 	mu       sync.Mutex // guards the fields below
 	changed  chan struct{}
 	received []raft.Message
 	hints    []raft.Hint
-	mixed    bool // one Receive had messages of two peers
-	active   int  // calls of the Handler
+	mixed    bool // a Receive call had messages from different peers
+	active   int  // number of Handler calls in progress
 }
 
 func (n *transportNode) Receive(ms []raft.Message) {
@@ -122,13 +124,13 @@ func (n *transportNode) Receive(ms []raft.Message) {
 	})
 }
 
-func (n *transportNode) ReceiveSnapshot(ctx context.Context, head raft.SnapshotHeader, r io.Reader) error {
+func (n *transportNode) ReceiveSnapshot(ctx context.Context, header raft.SnapshotHeader, r io.Reader) error {
 	n.enter()
 	defer n.leave()
 	if n.onSnapshot == nil {
-		return errors.New("no snapshot is expected")
+		return errors.New("unexpected snapshot")
 	}
-	return n.onSnapshot(ctx, head, r)
+	return n.onSnapshot(ctx, header, r)
 }
 
 func (n *transportNode) Hint(h raft.Hint) {
@@ -148,20 +150,20 @@ func (n *transportNode) update(change func()) {
 	n.changed = make(chan struct{})
 }
 
-// await waits until holds, which runs under the mutex, is true. It calls again, if not nil, every now and then, as
-// delivery is best effort.
-func (n *transportNode) await(t *testing.T, what string, again func(), holds func() bool) {
+// waitFor blocks until cond, which runs with n.mu held, returns true. Because delivery is best
+// effort, it calls send periodically if send is not nil.
+func (n *transportNode) waitFor(t *testing.T, desc string, send func(), cond func() bool) {
 	t.Helper()
-	deadline := time.NewTimer(patience)
+	deadline := time.NewTimer(waitTimeout)
 	defer deadline.Stop()
 	retry := time.NewTicker(100 * time.Millisecond)
 	defer retry.Stop()
-	if again != nil {
-		again()
+	if send != nil {
+		send()
 	}
 	for {
 		n.mu.Lock()
-		ok, changed := holds(), n.changed
+		ok, changed := cond(), n.changed
 		n.mu.Unlock()
 		if ok {
 			return
@@ -169,16 +171,16 @@ func (n *transportNode) await(t *testing.T, what string, again func(), holds fun
 		select {
 		case <-changed:
 		case <-retry.C:
-			if again != nil {
-				again()
+			if send != nil {
+				send()
 			}
 		case <-deadline.C:
-			t.Fatalf("node %v waited in vain for %s", n.id, what)
+			t.Fatalf("node %v timed out waiting for %s", n.id, desc)
 		}
 	}
 }
 
-// has reports whether a message equal to m was received; under the mutex.
+// has reports whether a message equal to m was received. The caller must hold n.mu.
 func (n *transportNode) has(m raft.Message) bool {
 	for _, r := range n.received {
 		if reflect.DeepEqual(r, m) {
@@ -188,9 +190,9 @@ func (n *transportNode) has(m raft.Message) bool {
 	return false
 }
 
-// connect makes sure that messages go from a to b.
+// connect waits until a message from a reaches b.
 func connect(t *testing.T, a, b *transportNode) {
 	t.Helper()
 	m := raft.Message{From: a.id, To: b.id, Term: 1, Body: raft.TimeoutNow{}}
-	b.await(t, "a first message", func() { a.tr.Send([]raft.Message{m}) }, func() bool { return b.has(m) })
+	b.waitFor(t, "the first message", func() { a.tr.Send([]raft.Message{m}) }, func() bool { return b.has(m) })
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-func testEveryBody(t *transports) {
+func testAllMessageTypes(t *transportTest) {
 	nodes := t.start(2)
 	a, b := nodes[0], nodes[1]
 	entries := []raft.Entry{
@@ -33,16 +33,17 @@ func testEveryBody(t *transports) {
 		raft.ReadIndex{Read: 9},
 		raft.ReadIndexReply{Read: 9, OK: true, Index: 5},
 	}
-	for _, way := range [][2]*transportNode{{a, b}, {b, a}} {
-		from, to := way[0], way[1]
+	for _, pair := range [][2]*transportNode{{a, b}, {b, a}} {
+		from, to := pair[0], pair[1]
 		for _, body := range bodies {
 			m := raft.Message{From: from.id, To: to.id, Term: 4, Body: body}
-			to.await(t.T, fmt.Sprintf("%T from %v", body, from.id), func() { from.tr.Send([]raft.Message{m}) }, func() bool { return to.has(m) })
+			to.waitFor(t.T, fmt.Sprintf("%T from %v", body, from.id),
+				func() { from.tr.Send([]raft.Message{m}) }, func() bool { return to.has(m) })
 		}
 	}
 }
 
-func testSliceIsTheCallersAgain(t *transports) {
+func testSendDoesNotRetainSlice(t *transportTest) {
 	nodes := t.start(2)
 	a, b := nodes[0], nodes[1]
 	connect(t.T, a, b)
@@ -54,17 +55,17 @@ func testSliceIsTheCallersAgain(t *transports) {
 		ms[0] = raft.Message{From: a.id, To: b.id, Term: 666, Body: raft.TimeoutNow{}}
 	}
 	last := raft.Message{From: a.id, To: b.id, Term: 2, Body: raft.Heartbeat{Round: rounds}}
-	b.await(t.T, "the last message", func() { a.tr.Send([]raft.Message{last}) }, func() bool { return b.has(last) })
+	b.waitFor(t.T, "the last message", func() { a.tr.Send([]raft.Message{last}) }, func() bool { return b.has(last) })
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, m := range b.received {
 		if m.Term == 666 {
-			t.Fatal("a message was delivered as it was after Send returned")
+			t.Fatal("Send retained the slice: received a message that was stored in it after Send returned")
 		}
 	}
 }
 
-func testOneReceiveOnePeer(t *transports) {
+func testBatchHasOneSender(t *transportTest) {
 	nodes := t.start(3)
 	for _, to := range nodes {
 		for _, from := range nodes {
@@ -90,30 +91,31 @@ func testOneReceiveOnePeer(t *transports) {
 				continue
 			}
 			last := raft.Message{From: from.id, To: to.id, Term: 3, Body: raft.HeartbeatReply{Round: 50}}
-			to.await(t.T, "the last message", func() { from.tr.Send([]raft.Message{last}) }, func() bool { return to.has(last) })
+			to.waitFor(t.T, "the last message", func() { from.tr.Send([]raft.Message{last}) },
+				func() bool { return to.has(last) })
 		}
 		to.mu.Lock()
 		if to.mixed {
-			t.Errorf("one Receive of node %v had messages of two peers", to.id)
+			t.Errorf("node %v got messages from different peers in one Receive call", to.id)
 		}
 		for _, m := range to.received {
 			if m.To != to.id {
-				t.Errorf("node %v received a message to %v", to.id, m.To)
+				t.Errorf("node %v received a message addressed to %v", to.id, m.To)
 			}
 		}
 		to.mu.Unlock()
 	}
 }
 
-// testSendNeverBlocks sends to a peer that takes nothing, to one that is not there and to one that nobody named.
-func testSendNeverBlocks(t *transports) {
+// testSendNeverBlocks sends to a blocked peer, a closed peer and an unknown peer.
+func testSendNeverBlocks(t *transportTest) {
 	a, b := t.add(peerID(1)), t.add(peerID(2))
 	release := make(chan struct{})
-	stuck := make(chan struct{}, 1)
+	blocked := make(chan struct{}, 1)
 	b.onReceive = func(ms []raft.Message) {
 		if ms[0].Term > 1 {
 			select {
-			case stuck <- struct{}{}:
+			case blocked <- struct{}{}:
 			default:
 			}
 			<-release
@@ -126,7 +128,7 @@ func testSendNeverBlocks(t *transports) {
 	a.tr.SetPeers(append(t.peers, raft.Peer{ID: peerID(3), Address: address}))
 	connect(t.T, a, b)
 	a.tr.Send([]raft.Message{{From: a.id, To: b.id, Term: 2, Body: raft.TimeoutNow{}}})
-	<-stuck
+	<-blocked
 	data := make([]byte, 64<<10)
 	sent := make(chan struct{})
 	go func() {
@@ -135,7 +137,12 @@ func testSendNeverBlocks(t *transports) {
 			for _, to := range []raft.PeerID{b.id, peerID(3), peerID(4)} {
 				e := raft.NewEntry(raft.Position{Index: i + 1, Term: 2}, raft.KindCommand, data)
 				a.tr.Send([]raft.Message{
-					{From: a.id, To: to, Term: 2, Body: raft.Append{Prev: raft.Position{Index: i, Term: 2}, Entries: []raft.Entry{e}}},
+					{
+						From: a.id,
+						To:   to,
+						Term: 2,
+						Body: raft.Append{Prev: raft.Position{Index: i, Term: 2}, Entries: []raft.Entry{e}},
+					},
 					{From: a.id, To: to, Term: 2, Body: raft.Heartbeat{Round: uint64(i)}},
 				})
 			}
@@ -143,21 +150,21 @@ func testSendNeverBlocks(t *transports) {
 	}()
 	select {
 	case <-sent:
-	case <-time.After(patience):
-		t.Error("Send blocks when a peer takes nothing")
+	case <-time.After(waitTimeout):
+		t.Error("Send blocked on a peer that is not reading")
 	}
 	close(release)
 	<-sent
 }
 
-func testUrgentOvertakes(t *transports) {
+func testUrgentOvertakes(t *transportTest) {
 	a, b := t.add(peerID(1)), t.add(peerID(2))
 	release := make(chan struct{})
-	stuck := make(chan struct{}, 1)
+	blocked := make(chan struct{}, 1)
 	b.onReceive = func(ms []raft.Message) {
 		if ms[0].Term == 2 {
 			select {
-			case stuck <- struct{}{}:
+			case blocked <- struct{}{}:
 			default:
 			}
 			<-release
@@ -166,78 +173,95 @@ func testUrgentOvertakes(t *transports) {
 	a.tr.SetPeers(t.peers)
 	connect(t.T, a, b)
 	a.tr.Send([]raft.Message{{From: a.id, To: b.id, Term: 2, Body: raft.TimeoutNow{}}})
-	<-stuck
-	const appends = 48 // of 1 MiB: more than fits the buffers on the way
+	<-blocked
+	const appends = 48 // 1 MiB each, enough to fill all socket buffers
 	data := make([]byte, raft.MaxDataBytes)
 	for i := range raft.Index(appends) {
 		e := raft.NewEntry(raft.Position{Index: i + 1, Term: 2}, raft.KindCommand, data)
-		a.tr.Send([]raft.Message{{From: a.id, To: b.id, Term: 3, Body: raft.Append{Prev: raft.Position{Index: i, Term: min(raft.Term(i), 2)}, Entries: []raft.Entry{e}}}})
+		a.tr.Send(
+			[]raft.Message{
+				{
+					From: a.id,
+					To:   b.id,
+					Term: 3,
+					Body: raft.Append{
+						Prev:    raft.Position{Index: i, Term: min(raft.Term(i), 2)},
+						Entries: []raft.Entry{e},
+					},
+				},
+			},
+		)
 	}
 	vote := raft.Message{From: a.id, To: b.id, Term: 3, Body: raft.Vote{Pre: true}}
 	a.tr.Send([]raft.Message{vote})
 	close(release)
 	last := raft.Message{From: a.id, To: b.id, Term: 3, Body: raft.AppendReply{Match: 1}}
-	b.await(t.T, "the last of the log traffic", func() { a.tr.Send([]raft.Message{last}) }, func() bool { return b.has(last) })
+	b.waitFor(t.T, "the last log message", func() { a.tr.Send([]raft.Message{last}) },
+		func() bool { return b.has(last) })
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	voted, after := false, 0
+	sawVote, overtaken := false, 0
 	for _, m := range b.received {
 		switch m.Body.(type) {
 		case raft.Vote:
-			voted = true
+			sawVote = true
 		case raft.Append:
-			if voted {
-				after++
+			if sawVote {
+				overtaken++
 			}
 		}
 	}
-	if !voted {
-		t.Error("the vote was lost behind log traffic")
+	if !sawVote {
+		t.Error("Vote was dropped because of log traffic")
 	}
-	if after == 0 {
-		t.Error("the vote has overtaken nothing")
+	if overtaken == 0 {
+		t.Error("Vote arrived after all Appends, want it to overtake some")
 	}
 }
 
-func testRemovedPeer(t *transports) {
+func testRemovedPeer(t *transportTest) {
 	nodes := t.start(3)
 	a, b, c := nodes[0], nodes[1], nodes[2]
 	for _, to := range []*transportNode{b, c} {
 		connect(t.T, a, to)
 	}
-	// If b's first dial completed after the removal, a would treat b as a connected, unnamed peer
+	// If b's first dial completed after the removal, a would treat b as a connected, unlisted peer
 	// and deliver messages to it.
 	connect(t.T, b, a)
 	b.tr.SetPeers(nil)
 	a.tr.SetPeers([]raft.Peer{{ID: c.id, Address: c.address}})
-	// Whatever was on its way when the peer was removed comes from before; an address that is used again proves that the
-	// last of it has come.
-	after := raft.Message{From: a.id, To: b.id, Term: 9, Body: raft.TimeoutNow{}}
+	// Send messages to b while it is removed, and then add it again. Once a new message reaches b,
+	// any earlier one would have arrived too.
+	whileRemoved := raft.Message{From: a.id, To: b.id, Term: 9, Body: raft.TimeoutNow{}}
 	for i := range uint64(20) {
-		a.tr.Send([]raft.Message{after})
+		a.tr.Send([]raft.Message{whileRemoved})
 		m := raft.Message{From: a.id, To: c.id, Term: 2, Body: raft.Heartbeat{Round: i}}
-		c.await(t.T, "a message to the peer that stays", func() { a.tr.Send([]raft.Message{m}) }, func() bool { return c.has(m) })
+		c.waitFor(t.T, "a message to the remaining peer", func() { a.tr.Send([]raft.Message{m}) },
+			func() bool { return c.has(m) })
 	}
 	a.tr.SetPeers(t.peers)
-	connectAgain := raft.Message{From: a.id, To: b.id, Term: 10, Body: raft.TimeoutNow{}}
-	b.await(t.T, "a message once it is a peer again", func() { a.tr.Send([]raft.Message{connectAgain}) }, func() bool { return b.has(connectAgain) })
+	afterReadd := raft.Message{From: a.id, To: b.id, Term: 10, Body: raft.TimeoutNow{}}
+	b.waitFor(t.T, "a message after being added again", func() { a.tr.Send([]raft.Message{afterReadd}) },
+		func() bool { return b.has(afterReadd) })
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.has(after) {
-		t.Error("a removed peer got a message")
+	if b.has(whileRemoved) {
+		t.Error("removed peer received a message")
 	}
 }
 
-// testUnnamedPeer: a node without a configuration must be able to answer the leader that wants to bring it one.
-func testUnnamedPeer(t *transports) {
+// testUnlistedPeer checks that a node without a configuration can reply to the leader that is
+// sending it one.
+func testUnlistedPeer(t *transportTest) {
 	a, b := t.add(peerID(1)), t.add(peerID(2))
 	a.tr.SetPeers(t.peers)
 	connect(t.T, a, b)
 	m := raft.Message{From: b.id, To: a.id, Term: 2, Body: raft.AppendReply{Session: 3}}
-	a.await(t.T, "the answer of a node that names nobody", func() { b.tr.Send([]raft.Message{m}) }, func() bool { return a.has(m) })
+	a.waitFor(t.T, "a reply from a node without peers", func() { b.tr.Send([]raft.Message{m}) },
+		func() bool { return a.has(m) })
 }
 
-func testHints(t *transports) {
+func testHints(t *transportTest) {
 	// Node b only sends to a, and c only receives from a, so each direction must produce a hint. No
 	// peer is removed beforehand, because closing its connection would produce a hint too.
 	a, b, c := t.add(peerID(1)), t.add(peerID(2)), t.add(peerID(3))
@@ -249,7 +273,7 @@ func testHints(t *transports) {
 		t.Fatal(err)
 	}
 	for _, node := range []*transportNode{b, c} {
-		node.await(t.T, "a hint", nil, func() bool {
+		node.waitFor(t.T, "a hint", nil, func() bool {
 			for _, h := range node.hints {
 				if h.Peer == a.id && h.Reason != "" {
 					return true
@@ -262,14 +286,14 @@ func testHints(t *transports) {
 		node.mu.Lock()
 		for _, h := range node.hints {
 			if h.Peer != a.id && node != a {
-				t.Errorf("node %v got a hint against a living peer: %v", node.id, h)
+				t.Errorf("node %v got a hint about a running peer: %v", node.id, h)
 			}
 		}
 		node.mu.Unlock()
 	}
 }
 
-func testRestart(t *transports) {
+func testRestart(t *transportTest) {
 	nodes := t.start(2)
 	a, b := nodes[0], nodes[1]
 	connect(t.T, a, b)
@@ -277,50 +301,51 @@ func testRestart(t *transports) {
 	if err := b.tr.Close(); err != nil {
 		t.Fatal(err)
 	}
-	again := t.add(b.id)
-	peers := []raft.Peer{{ID: a.id, Address: a.address}, {ID: b.id, Address: again.address}}
-	again.tr.SetPeers(peers)
+	restarted := t.add(b.id)
+	peers := []raft.Peer{{ID: a.id, Address: a.address}, {ID: b.id, Address: restarted.address}}
+	restarted.tr.SetPeers(peers)
 	a.tr.SetPeers(peers)
-	connect(t.T, a, again)
+	connect(t.T, a, restarted)
 	m := raft.Message{From: b.id, To: a.id, Term: 7, Body: raft.TimeoutNow{}}
-	a.await(t.T, "a message of the restarted peer", func() { again.tr.Send([]raft.Message{m}) }, func() bool { return a.has(m) })
+	a.waitFor(t.T, "a message from the restarted peer", func() { restarted.tr.Send([]raft.Message{m}) },
+		func() bool { return a.has(m) })
 }
 
-func testCloseWaits(t *transports) {
+func testCloseWaits(t *transportTest) {
 	a, b := t.add(peerID(1)), t.add(peerID(2))
-	stuck, release := make(chan struct{}), make(chan struct{})
+	blocked, release := make(chan struct{}), make(chan struct{})
 	b.onReceive = func(ms []raft.Message) {
 		if ms[0].Term == 2 {
-			close(stuck)
+			close(blocked)
 			<-release
 		}
 	}
-	begun, ended := cutReceiver(b)
+	started, result := observeSnapshot(b)
 	a.tr.SetPeers(t.peers)
 	connect(t.T, a, b)
-	go func() { _ = a.tr.SendSnapshot(t.Context(), snapshotHeader(a, b, t.peers), endless{}) }()
-	<-begun
+	go func() { _ = a.tr.SendSnapshot(t.Context(), snapshotHeader(a, b, t.peers), infiniteReader{}) }()
+	<-started
 	a.tr.Send([]raft.Message{{From: a.id, To: b.id, Term: 2, Body: raft.TimeoutNow{}}})
-	<-stuck
+	<-blocked
 	closed := make(chan error, 1)
 	go func() { closed <- b.tr.Close() }()
-	if err := awaitError(t.T, "the end of the stream", ended); err == nil {
-		t.Error("the receiver took a cut stream for a whole one")
+	if err := waitForResult(t.T, "ReceiveSnapshot to return", result); err == nil {
+		t.Error("receiver read a truncated snapshot without an error")
 	}
 	for range 1000 {
 		runtime.Gosched()
 	}
 	if len(closed) > 0 {
-		t.Error("Close returned while the Handler was at work")
+		t.Error("Close returned during a Handler call")
 	}
 	close(release)
-	if err := awaitError(t.T, "the end of Close", closed); err != nil {
+	if err := waitForResult(t.T, "Close to return", closed); err != nil {
 		t.Errorf("Close: %v", err)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.active > 0 {
-		t.Errorf("%d calls of the Handler go on after Close", b.active)
+		t.Errorf("got %d active Handler calls after Close, want 0", b.active)
 	}
 	if err := b.tr.Close(); err != nil {
 		t.Errorf("second Close: %v", err)

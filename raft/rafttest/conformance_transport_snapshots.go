@@ -16,32 +16,38 @@ import (
 
 func snapshotHeader(from, to *transportNode, peers []raft.Peer) raft.SnapshotHeader {
 	return raft.SnapshotHeader{
-		From: from.id, To: to.id, Term: 5, Session: 6,
-		Mark: raft.Mark{Position: raft.Position{Index: 100, Term: 4}, Config: raft.Config{Index: 6, Voters: peers[:1], Learners: peers[1:2]}},
+		From:    from.id,
+		To:      to.id,
+		Term:    5,
+		Session: 6,
+		Mark: raft.Mark{
+			Position: raft.Position{Index: 100, Term: 4},
+			Config:   raft.Config{Index: 6, Voters: peers[:1], Learners: peers[1:2]},
+		},
 	}
 }
 
-func testSnapshot(t *transports) {
+func testSnapshot(t *transportTest) {
 	nodes := t.start(2)
 	a, b := nodes[0], nodes[1]
-	head := snapshotHeader(a, b, t.peers)
+	header := snapshotHeader(a, b, t.peers)
 	for _, size := range []int{0, 1, 256 << 10, 3<<20 + 17} {
 		data := randomBytes(size)
-		var gotHead raft.SnapshotHeader
+		var gotHeader raft.SnapshotHeader
 		var got []byte
-		b.onSnapshot = func(_ context.Context, head raft.SnapshotHeader, r io.Reader) (err error) {
-			gotHead = head
+		b.onSnapshot = func(_ context.Context, header raft.SnapshotHeader, r io.Reader) (err error) {
+			gotHeader = header
 			got, err = io.ReadAll(r)
 			return err
 		}
-		if err := a.tr.SendSnapshot(t.Context(), head, bytes.NewReader(data)); err != nil {
+		if err := a.tr.SendSnapshot(t.Context(), header, bytes.NewReader(data)); err != nil {
 			t.Fatalf("%d bytes: %v", size, err)
 		}
-		if !reflect.DeepEqual(gotHead, head) {
-			t.Errorf("header: got %+v, want %+v", gotHead, head)
+		if !reflect.DeepEqual(gotHeader, header) {
+			t.Errorf("header: got %+v, want %+v", gotHeader, header)
 		}
 		if !bytes.Equal(got, data) {
-			t.Errorf("%d bytes arrived as %d others", size, len(got))
+			t.Errorf("received data differs: sent %d bytes, got %d", size, len(got))
 		}
 	}
 }
@@ -52,27 +58,28 @@ func randomBytes(n int) []byte {
 	return b
 }
 
-func testSnapshotRejected(t *transports) {
+func testSnapshotRejected(t *transportTest) {
 	nodes := t.start(2)
 	a, b := nodes[0], nodes[1]
 	b.onSnapshot = func(_ context.Context, _ raft.SnapshotHeader, r io.Reader) error {
 		_, _ = io.CopyN(io.Discard, r, 10)
-		return errors.New("it tastes bad")
+		return errors.New("rejected by test handler")
 	}
 	err := a.tr.SendSnapshot(t.Context(), snapshotHeader(a, b, t.peers), bytes.NewReader(randomBytes(8<<20)))
-	if err == nil || !strings.Contains(err.Error(), "it tastes bad") {
-		t.Errorf("got error %v, want the reason of the receiver", err)
+	if err == nil || !strings.Contains(err.Error(), "rejected by test handler") {
+		t.Errorf("got error %v, want the receiver's error text", err)
 	}
 }
 
-// brokenSource gives data, then waits until it may fail, if it has to wait, and fails.
-type brokenSource struct {
+// failingReader returns data and then err. If wait is not nil, it blocks on wait before returning
+// err.
+type failingReader struct {
 	data io.Reader
 	wait chan struct{}
 	err  error
 }
 
-func (s *brokenSource) Read(p []byte) (int, error) {
+func (s *failingReader) Read(p []byte) (int, error) {
 	if n, err := s.data.Read(p); err == nil {
 		return n, nil
 	}
@@ -82,106 +89,108 @@ func (s *brokenSource) Read(p []byte) (int, error) {
 	return 0, s.err
 }
 
-// cutReceiver makes to report how the stream it receives ends, and when it has begun.
-func cutReceiver(to *transportNode) (begun chan struct{}, ended chan error) {
-	begun, ended = make(chan struct{}), make(chan error, 1)
+// observeSnapshot sets a snapshot handler on to. The handler closes started after reading 1 MiB,
+// and sends its final error on result.
+func observeSnapshot(to *transportNode) (started chan struct{}, result chan error) {
+	started, result = make(chan struct{}), make(chan error, 1)
 	to.onSnapshot = func(_ context.Context, _ raft.SnapshotHeader, r io.Reader) error {
 		if _, err := io.CopyN(io.Discard, r, 1<<20); err != nil {
-			ended <- err
+			result <- err
 			return err
 		}
-		close(begun)
+		close(started)
 		_, err := io.Copy(io.Discard, r)
-		ended <- err
+		result <- err
 		return err
 	}
-	return begun, ended
+	return started, result
 }
 
-func awaitError(t *testing.T, what string, c <-chan error) error {
+func waitForResult(t *testing.T, desc string, c <-chan error) error {
 	t.Helper()
 	select {
 	case err := <-c:
 		return err
-	case <-time.After(patience):
-		t.Fatalf("waited in vain for %s", what)
+	case <-time.After(waitTimeout):
+		t.Fatalf("timed out waiting for %s", desc)
 		return nil
 	}
 }
 
-func testSnapshotSourceFails(t *transports) {
+func testSnapshotSourceFails(t *transportTest) {
 	nodes := t.start(2)
 	a, b := nodes[0], nodes[1]
-	_, ended := cutReceiver(b)
-	broken := errors.New("source is broken")
-	err := a.tr.SendSnapshot(t.Context(), snapshotHeader(a, b, t.peers), &brokenSource{data: bytes.NewReader(randomBytes(2 << 20)), err: broken})
-	if !errors.Is(err, broken) {
-		t.Errorf("got error %v, want that of the source", err)
+	_, result := observeSnapshot(b)
+	errSource := errors.New("source failed")
+	err := a.tr.SendSnapshot(t.Context(), snapshotHeader(a, b, t.peers),
+		&failingReader{data: bytes.NewReader(randomBytes(2 << 20)), err: errSource})
+	if !errors.Is(err, errSource) {
+		t.Errorf("got error %v, want the source's error", err)
 	}
-	if err := awaitError(t.T, "the end of the stream", ended); err == nil {
-		t.Error("the receiver took a cut stream for a whole one")
+	if err := waitForResult(t.T, "ReceiveSnapshot to return", result); err == nil {
+		t.Error("receiver read a truncated snapshot without an error")
 	}
 }
 
-func testSnapshotSenderDies(t *transports) {
+func testSnapshotSenderDies(t *transportTest) {
 	nodes := t.start(2)
 	a, b := nodes[0], nodes[1]
-	begun, ended := cutReceiver(b)
-	source := &brokenSource{data: bytes.NewReader(randomBytes(2 << 20)), wait: make(chan struct{}), err: io.EOF}
+	started, result := observeSnapshot(b)
+	source := &failingReader{data: bytes.NewReader(randomBytes(2 << 20)), wait: make(chan struct{}), err: io.EOF}
 	sent := make(chan error, 1)
 	go func() { sent <- a.tr.SendSnapshot(t.Context(), snapshotHeader(a, b, t.peers), source) }()
-	<-begun
+	<-started
 	if err := a.tr.Close(); err != nil {
 		t.Fatal(err)
 	}
 	close(source.wait)
-	if err := awaitError(t.T, "the end of SendSnapshot", sent); err == nil {
-		t.Error("SendSnapshot of a closed transport returned nil")
+	if err := waitForResult(t.T, "SendSnapshot to return", sent); err == nil {
+		t.Error("SendSnapshot on a closed transport succeeded, want an error")
 	}
-	if err := awaitError(t.T, "the end of the stream", ended); err == nil {
-		t.Error("the receiver took a cut stream for a whole one")
+	if err := waitForResult(t.T, "ReceiveSnapshot to return", result); err == nil {
+		t.Error("receiver read a truncated snapshot without an error")
 	}
 }
 
-func testSnapshotReceiverDies(t *transports) {
+func testSnapshotReceiverDies(t *transportTest) {
 	nodes := t.start(2)
 	a, b := nodes[0], nodes[1]
-	begun, ended := cutReceiver(b)
+	started, result := observeSnapshot(b)
 	sent := make(chan error, 1)
-	head := snapshotHeader(a, b, t.peers)
-	go func() { sent <- a.tr.SendSnapshot(t.Context(), head, endless{}) }()
-	<-begun
+	header := snapshotHeader(a, b, t.peers)
+	go func() { sent <- a.tr.SendSnapshot(t.Context(), header, infiniteReader{}) }()
+	<-started
 	if err := b.tr.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := awaitError(t.T, "the end of SendSnapshot", sent); err == nil {
-		t.Error("SendSnapshot to a dead peer returned nil")
+	if err := waitForResult(t.T, "SendSnapshot to return", sent); err == nil {
+		t.Error("SendSnapshot to a closed peer succeeded, want an error")
 	}
-	if err := awaitError(t.T, "the end of the stream", ended); err == nil {
-		t.Error("the receiver took a cut stream for a whole one")
+	if err := waitForResult(t.T, "ReceiveSnapshot to return", result); err == nil {
+		t.Error("receiver read a truncated snapshot without an error")
 	}
-	if err := a.tr.SendSnapshot(t.Context(), head, strings.NewReader("x")); !errors.Is(err, raft.ErrUnreachable) {
-		t.Errorf("to a peer that is not there: got error %v, want ErrUnreachable", err)
+	if err := a.tr.SendSnapshot(t.Context(), header, strings.NewReader("x")); !errors.Is(err, raft.ErrUnreachable) {
+		t.Errorf("SendSnapshot after the peer closed: got error %v, want ErrUnreachable", err)
 	}
 }
 
-type endless struct{}
+type infiniteReader struct{}
 
-func (endless) Read(p []byte) (int, error) { return len(p), nil }
+func (infiniteReader) Read(p []byte) (int, error) { return len(p), nil }
 
-func testSnapshotCancelled(t *transports) {
+func testSnapshotCanceled(t *transportTest) {
 	nodes := t.start(2)
 	a, b := nodes[0], nodes[1]
-	begun, ended := cutReceiver(b)
+	started, result := observeSnapshot(b)
 	ctx, cancel := context.WithCancel(t.Context())
 	sent := make(chan error, 1)
-	go func() { sent <- a.tr.SendSnapshot(ctx, snapshotHeader(a, b, t.peers), endless{}) }()
-	<-begun
+	go func() { sent <- a.tr.SendSnapshot(ctx, snapshotHeader(a, b, t.peers), infiniteReader{}) }()
+	<-started
 	cancel()
-	if err := awaitError(t.T, "the end of SendSnapshot", sent); !errors.Is(err, context.Canceled) {
-		t.Errorf("got error %v, want that of the context", err)
+	if err := waitForResult(t.T, "SendSnapshot to return", sent); !errors.Is(err, context.Canceled) {
+		t.Errorf("got error %v, want context.Canceled", err)
 	}
-	if err := awaitError(t.T, "the end of the stream", ended); err == nil {
-		t.Error("the receiver took a cut stream for a whole one")
+	if err := waitForResult(t.T, "ReceiveSnapshot to return", result); err == nil {
+		t.Error("receiver read a truncated snapshot without an error")
 	}
 }

@@ -9,28 +9,28 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Coverage counts what has happened: faults, changes of role, and rare paths.
+// Coverage counts the events of a simulation by name: faults, role changes and rare code paths.
 type Coverage map[string]int
 
-// What a World counts by itself, beside the changes of role.
+// These are the Coverage keys that a World records in addition to role changes.
 const (
-	FaultCut        = "message stopped by a cut"
+	FaultCut        = "message dropped by a cut link"
 	FaultLoss       = "message lost"
 	FaultDuplicate  = "message duplicated"
-	FaultReorder    = "message overtaken"
+	FaultReorder    = "message reordered"
 	Relayed         = "message relayed"
 	RelayMissed     = "message sent directly after its relay failed"
-	CrashInWrite    = "crash in a write"
+	CrashInWrite    = "crash during a write"
 	PowerCut        = "power cut"
 	FatalStop       = "node stopped by an error"
 	Compacted       = "log compacted"
-	Fetched         = "entries read for a peer"
-	AppliedFromDisk = "entries read to be applied"
+	Fetched         = "entries read from disk for a peer"
+	AppliedFromDisk = "entries read from disk to be applied"
 	SnapshotSent    = "snapshot sent"
 	SnapshotFailed  = "snapshot lost"
 	Installed       = "snapshot installed"
-	Transferred     = "transfer begun"
-	Retired         = "damaged log retired its node"
+	Transferred     = "leadership transfer started"
+	Retired         = "node retired by a corrupt log"
 	LearnerAdded    = "learner added"
 	LearnerRemoved  = "learner removed"
 	LearnerPromoted = "learner promoted"
@@ -39,14 +39,14 @@ const (
 	VoterReplaced   = "voter replaced"
 	EnteredJoint    = "joint configuration entered"
 	LeftJoint       = "joint configuration left"
-	LedStateless    = "leader without state"
+	LedStateless    = "stateless leader elected"
 	ReadOnLeader    = "read on a leader"
-	ReadOnFollower  = "read on another node"
+	ReadOnFollower  = "read on a follower"
 )
 
-func (c Coverage) hit(what string) { c[what]++ }
+func (c Coverage) hit(key string) { c[key]++ }
 
-// Faults returns the names of the faults that a Swarm may draw.
+// Faults returns the names of the faults that a Swarm can enable.
 func Faults() []string {
 	names := make([]string, len(faults))
 	for i, f := range faults {
@@ -55,21 +55,49 @@ func Faults() []string {
 	return names
 }
 
-// Expected returns what a large set of seeds must meet at least once each.
+// Expected returns the Coverage keys that a large set of seeds must each hit at least once.
 func Expected() []string {
 	want := []string{
-		FaultCut, FaultLoss, FaultDuplicate, FaultReorder, FaultHint, Relayed, RelayMissed,
-		CrashInWrite, PowerCut, FatalStop, Retired,
-		PlaceWritten, PlaceApplied, PlaceInstalled, PlaceCompacted, PlaceReceived,
-		Compacted, Fetched, AppliedFromDisk, SnapshotSent, SnapshotFailed, Installed, Transferred,
-		LearnerAdded, LearnerRemoved, LearnerPromoted, VoterRemoved, VoterDemoted, VoterReplaced, EnteredJoint, LeftJoint,
-		LedStateless, ReadOnLeader, ReadOnFollower,
+		FaultCut,
+		FaultLoss,
+		FaultDuplicate,
+		FaultReorder,
+		FaultHint,
+		Relayed,
+		RelayMissed,
+		CrashInWrite,
+		PowerCut,
+		FatalStop,
+		Retired,
+		PlaceWritten,
+		PlaceApplied,
+		PlaceInstalled,
+		PlaceCompacted,
+		PlaceReceived,
+		Compacted,
+		Fetched,
+		AppliedFromDisk,
+		SnapshotSent,
+		SnapshotFailed,
+		Installed,
+		Transferred,
+		LearnerAdded,
+		LearnerRemoved,
+		LearnerPromoted,
+		VoterRemoved,
+		VoterDemoted,
+		VoterReplaced,
+		EnteredJoint,
+		LeftJoint,
+		LedStateless,
+		ReadOnLeader,
+		ReadOnFollower,
 	}
 	for _, f := range faults {
 		want = append(want, f.name)
 	}
-	for _, refused := range refusals {
-		want = append(want, refusal(refused))
+	for _, err := range expectedErrors {
+		want = append(want, errorEvent(err))
 	}
 	for _, t := range [][2]raft.Role{
 		{raft.Follower, raft.PreCandidate},
@@ -79,26 +107,26 @@ func Expected() []string {
 		{raft.Candidate, raft.PreCandidate},
 		{raft.Candidate, raft.Follower},
 		{raft.Leader, raft.Follower},
-		{raft.Follower, raft.Candidate}, // asked to by the leader
+		{raft.Follower, raft.Candidate}, // leadership transfer
 	} {
-		want = append(want, transition(t[0], t[1]))
+		want = append(want, transitionEvent(t[0], t[1]))
 	}
 	return want
 }
 
-// Add adds the counts of another Coverage.
+// Add adds the counts in other to c.
 func (c Coverage) Add(other Coverage) {
-	for what, n := range other {
-		c[what] += n
+	for key, n := range other {
+		c[key] += n
 	}
 }
 
-// Missing returns what has never happened of what should have, sorted.
+// Missing returns the keys in want whose count is zero, in sorted order.
 func (c Coverage) Missing(want []string) []string {
 	var missing []string
-	for _, what := range want {
-		if c[what] == 0 {
-			missing = append(missing, what)
+	for _, key := range want {
+		if c[key] == 0 {
+			missing = append(missing, key)
 		}
 	}
 	slices.Sort(missing)
@@ -107,14 +135,14 @@ func (c Coverage) Missing(want []string) []string {
 
 func (c Coverage) String() string {
 	var b strings.Builder
-	for _, what := range slices.Sorted(maps.Keys(c)) {
-		fmt.Fprintf(&b, "%12d  %s\n", c[what], what)
+	for _, key := range slices.Sorted(maps.Keys(c)) {
+		fmt.Fprintf(&b, "%12d  %s\n", c[key], key)
 	}
 	return b.String()
 }
 
-func transition(from, to raft.Role) string { return from.String() + " to " + to.String() }
+func transitionEvent(from, to raft.Role) string { return from.String() + " to " + to.String() }
 
-func standingText(s raft.Standing) string {
+func formatSoftState(s raft.Standing) string {
 	return fmt.Sprintf("%v in term %d, leader %s, configuration %d", s.Role, s.Term, shortID(s.Leader), s.Config)
 }

@@ -8,117 +8,121 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// Losses of what was durable are bounded, so that recovery stays possible: at any time a minority of the voters may have
-// lost their log or their state, and only while no change of the configuration is under way.
+// Loss of durable data is limited so that the cluster can always recover. At most a minority of the
+// voters may be missing their log or state at any time, and no loss is injected during a
+// configuration change.
 
-// mayLose reports whether a node may lose what is on its disk.
-func (s *Sim) mayLose(n *Node) bool {
+// canLoseData reports whether n can lose its durable data within those limits.
+func (s *Sim) canLoseData(n *Node) bool {
 	w := s.World
-	l := w.Leader()
-	if l == nil || !l.ready() || w.now < w.check.configAt+2*time.Second+8*s.Swarm.Heartbeat {
+	leader := w.Leader()
+	if leader == nil || !leader.isReadyLeader() ||
+		w.now < w.checker.lastConfigChange+2*time.Second+8*s.Swarm.Heartbeat {
 		return false
 	}
-	config := l.engine.Config()
-	if config.Joint() || config.Index > w.check.commit.Index {
+	config := leader.engine.Config()
+	if config.Joint() || config.Index > w.checker.commit.Index {
 		return false
 	}
-	for _, other := range s.places {
-		if c, err := other.configNow(); err != nil || c.Index > config.Index || other.paused {
+	for _, other := range s.slots {
+		if c, err := other.latestConfig(); err != nil || c.Index > config.Index || other.paused {
 			return false
 		}
 	}
 	if !config.IsVoter(n.id) {
-		return !n.lost()
+		return !n.hasLostData()
 	}
 	lost := 1
 	for _, p := range config.Voters {
-		if w.nodes[p.ID].lost() {
+		if w.nodes[p.ID].hasLostData() {
 			lost++
 		}
 	}
-	return !n.lost() && lost <= (len(config.Voters)-1)/2
+	return !n.hasLostData() && lost <= (len(config.Voters)-1)/2
 }
 
-// configNow returns the newest configuration that the node knows.
-func (n *Node) configNow() (raft.Config, error) {
+// latestConfig returns the node's most recent configuration.
+func (n *Node) latestConfig() (raft.Config, error) {
 	if n.engine != nil {
 		return n.engine.Config(), nil
 	}
-	return n.store.ledger.config()
+	return n.store.mem.config()
 }
 
-// lost reports whether the node lacks its log, or a state that its log cannot give it back.
-func (n *Node) lost() bool {
-	if n.retired || n.store.damaged {
+// hasLostData reports whether the node has lost its log, or a state that it cannot rebuild from its
+// log.
+func (n *Node) hasLostData() bool {
+	if n.retired || n.store.corrupted {
 		return true
 	}
 	if n.engine != nil {
 		status, _ := n.engine.Status()
 		return status.Stateless
 	}
-	return n.machine.Mark().Index < n.store.ledger.base.Index
+	return n.machine.Mark().Index < n.store.mem.base.Index
 }
 
-func (s *Sim) rot(lasts time.Duration) bool {
-	n := s.anyone()
-	if !n.Running() || !s.mayLose(n) || !n.store.rot() {
+func (s *Sim) corruptLog(duration time.Duration) bool {
+	n := s.randomNode()
+	if !n.Running() || !s.canLoseData(n) || !n.store.corrupt() {
 		return false
 	}
-	n.doomed = true
-	s.World.After(lasts, "restart", func() { s.crashNode(n, 0) })
+	n.expectFatal = true
+	s.World.After(duration, "restart", func() { s.crashNode(n, 0) })
 	return true
 }
 
-func (s *Sim) wipe(lasts time.Duration) bool {
-	n := s.anyone()
-	if n.retired || !s.mayLose(n) {
+func (s *Sim) wipe(duration time.Duration) bool {
+	n := s.randomNode()
+	if n.retired || !s.canLoseData(n) {
 		return false
 	}
 	s.kill(n, true)
 	n.retired = true
-	s.replace(n, lasts)
+	s.replace(n, duration)
 	return true
 }
 
-// loseState throws a state away. A leader has the longest log, and back at once it may be the only one who can lead.
-func (s *Sim) loseState(lasts time.Duration) bool {
-	n := s.anyone()
-	if l := s.World.Leader(); l != nil && s.World.chance(0.5) {
-		n, lasts = l, 0
+// loseState discards a node's state. It often picks the leader and restarts it immediately, because
+// that node has the longest log and may be the only one that can win the election.
+func (s *Sim) loseState(duration time.Duration) bool {
+	n := s.randomNode()
+	if leader := s.World.Leader(); leader != nil && s.World.chance(0.5) {
+		n, duration = leader, 0
 	}
-	if !s.mayLose(n) {
+	if !s.canLoseData(n) {
 		return false
 	}
 	s.kill(n, s.World.chance(0.5))
 	n.machine.Lose()
-	s.World.After(lasts, "restart", func() { s.start(n) })
+	s.World.After(duration, "restart", func() { s.start(n) })
 	return true
 }
 
-// start starts a node. One that finds its log damaged makes room for another.
+// start starts n. If its log is corrupt, n is retired and replaced.
 func (s *Sim) start(n *Node) {
-	if n.Running() || n.retired || s.places[n.id.Node-1] != n {
+	if n.Running() || n.retired || s.slots[n.id.Node-1] != n {
 		return
 	}
 	err := n.Start()
 	switch {
 	case err == nil:
-	case errors.Is(err, wal.ErrRetired) && n.store.damaged:
-		s.World.cover.hit(Retired)
+	case errors.Is(err, wal.ErrRetired) && n.store.corrupted:
+		s.World.coverage.hit(Retired)
 		n.retired = true
 		s.replace(n, time.Second)
 	case n.store.full:
-	case n.store.armed:
-		n.store.armed = false
+	case n.store.syncFailPending:
+		n.store.syncFailPending = false
 	default:
-		s.World.Fail("%v does not start: %v", n, err)
+		s.World.Fail("%v failed to start: %v", n, err)
 	}
 }
 
-// replace lets another node take the place of one that is over.
-func (s *Sim) replace(n *Node, after time.Duration) {
-	place := int(n.id.Node - 1)
-	next := s.bear(place, n.id.Incarnation+1)
-	s.places[place] = next
-	s.World.After(after, "another node starts", func() { s.start(next) })
+// replace creates a successor for the retired node n and starts it after delay.
+func (s *Sim) replace(n *Node, delay time.Duration) {
+	slot := int(n.id.Node - 1)
+	next := s.newNode(slot, n.id.Incarnation+1)
+	s.slots[slot] = next
+	s.World.After(delay, "replacement starts", func() { s.start(next) })
 }

@@ -14,56 +14,61 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// SectorBytes is what a Disk writes atomically.
+// SectorBytes is the size of an atomic write to a Disk.
 const SectorBytes = 512
 
-// ErrPowerCut is returned by every operation of a Disk from a planned power cut on until Crash.
+// ErrPowerCut is returned by all Disk operations from a scheduled power cut until the next call to
+// Crash.
 var ErrPowerCut = errors.New("rafttest: power cut")
 
-// Disk is a directory in memory that can lose power. It is a wal.FS with the semantics of a real one at their worst:
-// what was not synced may survive a power cut or not, sector by sector and name by name, as the seed decides. The same
-// calls with the same seed give the same disk. It is safe for concurrent use.
+// Disk is an in-memory wal.FS that simulates power loss and I/O errors. It provides only the
+// weakest guarantees of a real file system. After a power cut, each unsynced sector and each
+// unsynced directory change independently survives or is lost. The outcome is determined by the
+// seed and the sequence of calls. A Disk is safe for concurrent use.
 type Disk struct {
 	mu      sync.Mutex
 	rand    *rand.Rand
-	names   map[string]*diskFile // as programs see them
-	durable map[string]*diskFile // as they survive
-	pending []nameChange
-	life    int // of the machine; files opened in an earlier one are closed
+	names   map[string]*diskFile // the current directory
+	durable map[string]*diskFile // the directory as of the last sync
+	pending []dirChange
+	epoch   int // incremented on each restart, which closes all files
 
 	ops      int
-	cutAt    int // the operation at which power is lost; 0 for never
-	cut      bool
+	cutAt    int // operation at which power is lost; 0 means never
+	powerOff bool
 	syncs    int
-	failAt   int   // the sync that fails; 0 for none
-	room     int64 // bytes that fit on the disk; 0 for no limit
-	allocate int64 // bytes in use
+	failAt   int   // number of the sync that fails; 0 means none
+	capacity int64 // in bytes; 0 means unlimited
+	used     int64 // allocated bytes
 	calls    int
 	shortage shortage
 }
 
-// shortage is a time in which the operating system refuses calls.
+// shortage is a range of calls that fail because the operating system is out of a resource.
 type shortage struct {
-	from, to int // the first call, and the one after the last
+	from, to int // half-open range of call numbers
 	err      syscall.Errno
-	life     int // it ends with the process
+	epoch    int // the shortage ends when the process restarts
 }
 
-// nameChange is a change of the directory that is not durable yet: a new name, a renaming or a removal.
-type nameChange struct {
+// dirChange is an unsynced directory change. It is a creation if from is empty, a removal if to is
+// empty, and otherwise a rename.
+type dirChange struct {
 	from, to string
 	file     *diskFile
 }
 
-// diskFile is a file's contents: what programs see and what survives, equal but for the dirty and the lost sectors.
+// diskFile holds the cached and the durable contents of a file. They differ only in the dirty
+// extents.
 type diskFile struct {
-	seen    []byte
-	safe    []byte
+	cached  []byte
+	durable []byte
 	dirty   []extent
-	sectors int64 // allocated
+	sectors int64 // number of allocated sectors
 }
 
-// extent is a range of sectors; lost ones are no longer known to be dirty, as a flush of theirs has failed.
+// extent is a range of dirty sectors. It is marked lost when a sync fails, after which later syncs
+// skip it.
 type extent struct {
 	from, to int64
 	lost     bool
@@ -78,146 +83,154 @@ func NewDisk(seed uint64) *Disk {
 	}
 }
 
-// Ops returns how many operations have changed the disk or made a change durable: the places for a CutAt.
+// Ops returns the number of operations that have modified or synced the disk. CutAt counts the same
+// operations.
 func (d *Disk) Ops() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.ops
 }
 
-// Calls returns how many calls the disk has had: the places for a Starve.
+// Calls returns the number of calls to the disk and its files. FailCalls counts the same calls.
 func (d *Disk) Calls() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.calls
 }
 
-// Syncs returns how many times a file was flushed: the places for a FailSync.
+// Syncs returns the number of file syncs. FailSync counts the same syncs.
 func (d *Disk) Syncs() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.syncs
 }
 
-// CutAt plans a power cut in the middle of the n-th operation from now; 1 is the next one.
+// CutAt schedules a power cut during the nth operation from now, where 1 is the next operation.
 func (d *Disk) CutAt(n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.cutAt = d.ops + n
 }
 
-// FailSync makes the n-th flush of a file from now fail with EIO. As on Linux the next one succeeds without having
-// written what the failed one has lost, and reads go on to show it until the machine is restarted.
+// FailSync makes the nth file sync from now fail with EIO. As on Linux, the next sync succeeds
+// without writing the lost data, and reads keep returning that data until Crash is called.
 func (d *Disk) FailSync(n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.failAt = d.syncs + n
 }
 
-// Starve plans a shortage: from the n-th call from now on the operating system refuses so many calls, with EMFILE or ENFILE only
-// those that open a file, with any other error all. A call that is refused has no effect. A new process begins without it.
+// FailCalls simulates a resource shortage. Starting with the nth call from now, the given number of
+// calls fail with err and have no effect. EMFILE and ENFILE affect only the calls that open a file.
+// The shortage ends when the process restarts.
 func (d *Disk) Starve(n, calls int, err syscall.Errno) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.shortage = shortage{d.calls + n, d.calls + n + calls, err, d.life}
+	d.shortage = shortage{d.calls + n, d.calls + n + calls, err, d.epoch}
 }
 
-// starved counts a call, and returns its error if it is refused.
-func (d *Disk) starved(op string, opens bool) error {
+// countCall counts a call and returns an error if the call falls within a shortage.
+func (d *Disk) countCall(op string, opensFile bool) error {
 	d.calls++
 	s := d.shortage
-	if s.life != d.life || d.calls < s.from || d.calls >= s.to || !opens && (s.err == syscall.EMFILE || s.err == syscall.ENFILE) {
+	if s.epoch != d.epoch || d.calls < s.from || d.calls >= s.to || !opensFile &&
+		(s.err == syscall.EMFILE || s.err == syscall.ENFILE) {
 		return nil
 	}
 	return &os.PathError{Op: op, Path: "disk", Err: s.err}
 }
 
-// SetFull limits the disk to so many bytes; 0 is no limit. Beyond, writes give ENOSPC.
+// SetCapacity limits the size of the disk in bytes. Writes that exceed it fail with ENOSPC. Zero
+// means unlimited.
 func (d *Disk) SetFull(bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.room = bytes
+	d.capacity = bytes
 }
 
-// Used returns the bytes in use.
+// Used returns the number of allocated bytes.
 func (d *Disk) Used() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.allocate
+	return d.used
 }
 
-// FlipBit turns over a bit of a file, on the disk and in every cache. Bits are counted from the file's beginning.
+// FlipBit inverts one bit in both the cached and the durable contents of a file. Bits are numbered
+// from the start of the file.
 func (d *Disk) FlipBit(name string, bit int64) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	f := d.names[name]
-	if f == nil || bit/8 >= int64(len(f.seen)) {
-		return fmt.Errorf("rafttest: no bit %d in %s", bit, name)
+	if f == nil || bit/8 >= int64(len(f.cached)) {
+		return fmt.Errorf("rafttest: bit %d is out of range for %s", bit, name)
 	}
-	f.seen[bit/8] ^= 1 << (bit % 8)
-	if bit/8 < int64(len(f.safe)) {
-		f.safe[bit/8] ^= 1 << (bit % 8)
+	f.cached[bit/8] ^= 1 << (bit % 8)
+	if bit/8 < int64(len(f.durable)) {
+		f.durable[bit/8] ^= 1 << (bit % 8)
 	}
 	return nil
 }
 
-// Contents returns what a program would read of a file; nil if there is none.
+// Contents returns a copy of the current contents of a file, or nil if the file does not exist.
 func (d *Disk) Contents(name string) []byte {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if f := d.names[name]; f != nil {
-		return slices.Clone(f.seen)
+		return slices.Clone(f.cached)
 	}
 	return nil
 }
 
-// Kill ends the process: open files are closed, and what was written is still there, durable or not.
+// Kill simulates a process exit. It closes all open files and keeps all written data, including
+// unsynced data.
 func (d *Disk) Kill() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.life++
+	d.epoch++
 }
 
-// Resume undoes a planned power cut: only the process was ended, in the middle of that operation.
+// Resume turns a scheduled power cut into a process exit during the same operation. No data is
+// lost.
 func (d *Disk) Resume() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.life++
-	d.cut, d.cutAt = false, 0
+	d.epoch++
+	d.powerOff, d.cutAt = false, 0
 }
 
-// Crash cuts the power and turns it on again. Of what was not durable each sector and each change of a name survives
-// or does not.
+// Crash simulates a power cut and a restart. Each unsynced sector and directory change is randomly
+// kept or lost.
 func (d *Disk) Crash() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.life++
-	d.cut, d.cutAt, d.failAt = false, 0, 0
+	d.epoch++
+	d.powerOff, d.cutAt, d.failAt = false, 0, 0
 	for _, c := range d.pending {
 		if d.rand.IntN(2) == 0 {
 			c.apply(d.durable)
 		}
 	}
 	d.pending = nil
-	// A file may have lost its name and keep it too; the order of the names keeps the dice in order.
+	// A file can appear under two names, so visit each file once. Sorting the names keeps the
+	// random draws deterministic.
 	all := maps.Clone(d.names)
 	maps.Copy(all, d.durable)
-	done := map[*diskFile]bool{}
+	visited := map[*diskFile]bool{}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if f := all[name]; !done[f] {
+		if f := all[name]; !visited[f] {
 			f.crash(d.rand)
-			done[f] = true
+			visited[f] = true
 		}
 	}
 	d.names = maps.Clone(d.durable)
-	d.allocate = 0
+	d.used = 0
 	for _, f := range d.names {
-		d.allocate += f.sectors * SectorBytes
+		d.used += f.sectors * SectorBytes
 	}
 }
 
-// apply makes the change where it still makes sense: changes are lost one by one.
-func (c nameChange) apply(names map[string]*diskFile) {
+// apply applies c to names. It does nothing if c depends on an earlier change that was lost.
+func (c dirChange) apply(names map[string]*diskFile) {
 	switch {
 	case c.from == "":
 		names[c.to] = c.file
@@ -234,44 +247,44 @@ func (f *diskFile) crash(r *rand.Rand) {
 	for _, e := range f.dirty {
 		for s := e.from; s < e.to; s++ {
 			if r.IntN(2) == 0 && !e.lost {
-				f.keep(s, s+1)
+				f.persist(s, s+1)
 			}
 		}
 	}
 	f.dirty = nil
-	f.seen = slices.Clone(f.safe)
-	f.sectors = sectorsOf(int64(len(f.seen)))
+	f.cached = slices.Clone(f.durable)
+	f.sectors = sectorCount(int64(len(f.cached)))
 }
 
-// keep makes sectors durable.
-func (f *diskFile) keep(from, to int64) {
-	end := min(to*SectorBytes, int64(len(f.seen)))
-	if n := end - int64(len(f.safe)); n > 0 {
-		f.safe = append(f.safe, make([]byte, n)...)
+// persist makes the sectors in [from, to) durable.
+func (f *diskFile) persist(from, to int64) {
+	end := min(to*SectorBytes, int64(len(f.cached)))
+	if n := end - int64(len(f.durable)); n > 0 {
+		f.durable = append(f.durable, make([]byte, n)...)
 	}
-	copy(f.safe[from*SectorBytes:end], f.seen[from*SectorBytes:end])
+	copy(f.durable[from*SectorBytes:end], f.cached[from*SectorBytes:end])
 }
 
-func sectorsOf(bytes int64) int64 { return (bytes + SectorBytes - 1) / SectorBytes }
+func sectorCount(bytes int64) int64 { return (bytes + SectorBytes - 1) / SectorBytes }
 
-// step counts an operation. The error is ErrPowerCut when the power fails in it; it may then have had its effect, but
-// nobody is told.
-func (d *Disk) step() error {
-	if d.cut {
+// countOp counts an operation and returns ErrPowerCut if the power is off. The operation during
+// which the power fails may still take effect.
+func (d *Disk) countOp() error {
+	if d.powerOff {
 		return ErrPowerCut
 	}
 	d.ops++
 	if d.ops == d.cutAt {
-		d.cut = true
+		d.powerOff = true
 		return ErrPowerCut
 	}
 	return nil
 }
 
-func (d *Disk) change(c nameChange) error {
-	wasCut := d.cut
-	err := d.step()
-	if wasCut {
+func (d *Disk) changeDir(c dirChange) error {
+	wasOff := d.powerOff
+	err := d.countOp()
+	if wasOff {
 		return err
 	}
 	c.apply(d.names)
@@ -279,11 +292,12 @@ func (d *Disk) change(c nameChange) error {
 	return err
 }
 
-// Open opens a file for reading and writing; with create it must not exist yet.
+// Open opens a file for reading and writing. If create is true, the file is created and must not
+// already exist.
 func (d *Disk) Open(name string, create bool) (wal.File, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err := d.starved("open", true); err != nil {
+	if err := d.countCall("open", true); err != nil {
 		return nil, err
 	}
 	f := d.names[name]
@@ -294,68 +308,68 @@ func (d *Disk) Open(name string, create bool) (wal.File, error) {
 		return nil, fmt.Errorf("create %s: %w", name, os.ErrExist)
 	case create:
 		f = &diskFile{}
-		if err := d.change(nameChange{to: name, file: f}); err != nil {
+		if err := d.changeDir(dirChange{to: name, file: f}); err != nil {
 			return nil, err
 		}
-	case d.cut:
+	case d.powerOff:
 		return nil, ErrPowerCut
 	}
-	return &diskHandle{disk: d, file: f, life: d.life}, nil
+	return &diskHandle{disk: d, file: f, epoch: d.epoch}, nil
 }
 
-// Rename gives a file another name, atomically.
+// Rename atomically renames a file.
 func (d *Disk) Rename(from, to string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err := d.starved("rename", false); err != nil {
+	if err := d.countCall("rename", false); err != nil {
 		return err
 	}
 	f := d.names[from]
 	if f == nil {
 		return fmt.Errorf("rename %s: %w", from, os.ErrNotExist)
 	}
-	return d.change(nameChange{from: from, to: to, file: f})
+	return d.changeDir(dirChange{from: from, to: to, file: f})
 }
 
-// Remove removes a name.
+// Remove removes a file.
 func (d *Disk) Remove(name string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err := d.starved("remove", false); err != nil {
+	if err := d.countCall("remove", false); err != nil {
 		return err
 	}
 	f := d.names[name]
 	if f == nil {
 		return fmt.Errorf("remove %s: %w", name, os.ErrNotExist)
 	}
-	if !d.cut {
-		d.allocate -= f.sectors * SectorBytes
+	if !d.powerOff {
+		d.used -= f.sectors * SectorBytes
 		f.sectors = 0
 	}
-	return d.change(nameChange{from: name, file: f})
+	return d.changeDir(dirChange{from: name, file: f})
 }
 
 // List returns the names of all files, sorted.
 func (d *Disk) List() ([]string, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err := d.starved("list", true); err != nil {
+	if err := d.countCall("list", true); err != nil {
 		return nil, err
 	}
-	if d.cut {
+	if d.powerOff {
 		return nil, ErrPowerCut
 	}
 	return slices.Sorted(maps.Keys(d.names)), nil
 }
 
-// SyncDir makes the names durable.
+// SyncDir makes all directory changes durable.
 func (d *Disk) SyncDir() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err := d.starved("fsync", false); err != nil {
+	if err := d.countCall("fsync", false); err != nil {
 		return err
 	}
-	if err := d.step(); err != nil {
+	if err := d.countOp(); err != nil {
 		return err
 	}
 	d.pending = nil
@@ -367,34 +381,35 @@ func (d *Disk) SyncDir() error {
 type diskHandle struct {
 	disk   *Disk
 	file   *diskFile
-	life   int
+	epoch  int
 	closed bool
 }
 
-// use locks the disk for an operation on an open file.
-func (h *diskHandle) use() (unlock func(), err error) {
+// lock locks the disk and checks that the file is usable. The caller must call unlock even if err
+// is not nil.
+func (h *diskHandle) lock() (unlock func(), err error) {
 	h.disk.mu.Lock()
 	switch {
-	case h.closed || h.life != h.disk.life:
+	case h.closed || h.epoch != h.disk.epoch:
 		err = os.ErrClosed
-	case h.disk.cut:
+	case h.disk.powerOff:
 		err = ErrPowerCut
 	default:
-		err = h.disk.starved("use", false)
+		err = h.disk.countCall("use", false)
 	}
 	return h.disk.mu.Unlock, err
 }
 
 func (h *diskHandle) ReadAt(p []byte, off int64) (int, error) {
-	unlock, err := h.use()
+	unlock, err := h.lock()
 	defer unlock()
 	if err != nil {
 		return 0, err
 	}
-	if off >= int64(len(h.file.seen)) {
+	if off >= int64(len(h.file.cached)) {
 		return 0, io.EOF
 	}
-	n := copy(p, h.file.seen[off:])
+	n := copy(p, h.file.cached[off:])
 	if n < len(p) {
 		return n, io.EOF
 	}
@@ -402,20 +417,20 @@ func (h *diskHandle) ReadAt(p []byte, off int64) (int, error) {
 }
 
 func (h *diskHandle) WriteAt(p []byte, off int64) (int, error) {
-	unlock, err := h.use()
+	unlock, err := h.lock()
 	defer unlock()
 	if err != nil || len(p) == 0 {
 		return 0, err
 	}
 	n := len(p)
-	if need := sectorsOf(off+int64(n)) - h.file.sectors; need > 0 {
-		if d := h.disk; d.room > 0 && d.allocate+need*SectorBytes > d.room {
+	if need := sectorCount(off+int64(n)) - h.file.sectors; need > 0 {
+		if d := h.disk; d.capacity > 0 && d.used+need*SectorBytes > d.capacity {
 			return 0, &os.PathError{Op: "write", Path: "disk", Err: syscall.ENOSPC}
 		}
 		h.file.sectors += need
-		h.disk.allocate += need * SectorBytes
+		h.disk.used += need * SectorBytes
 	}
-	err = h.disk.step()
+	err = h.disk.countOp()
 	h.file.write(p, off)
 	if err != nil {
 		return 0, err
@@ -424,11 +439,11 @@ func (h *diskHandle) WriteAt(p []byte, off int64) (int, error) {
 }
 
 func (f *diskFile) write(p []byte, off int64) {
-	if n := off + int64(len(p)) - int64(len(f.seen)); n > 0 {
-		f.seen = append(f.seen, make([]byte, n)...)
+	if n := off + int64(len(p)) - int64(len(f.cached)); n > 0 {
+		f.cached = append(f.cached, make([]byte, n)...)
 	}
-	copy(f.seen[off:], p)
-	e := extent{from: off / SectorBytes, to: sectorsOf(off + int64(len(p)))}
+	copy(f.cached[off:], p)
+	e := extent{from: off / SectorBytes, to: sectorCount(off + int64(len(p)))}
 	if n := len(f.dirty); n > 0 && !f.dirty[n-1].lost && f.dirty[n-1].to >= e.from && f.dirty[n-1].from <= e.from {
 		f.dirty[n-1].to = max(f.dirty[n-1].to, e.to)
 		return
@@ -437,14 +452,14 @@ func (f *diskFile) write(p []byte, off int64) {
 }
 
 func (h *diskHandle) Sync() error {
-	unlock, err := h.use()
+	unlock, err := h.lock()
 	defer unlock()
 	if err != nil {
 		return err
 	}
 	d, f := h.disk, h.file
 	d.syncs++
-	if err := d.step(); err != nil {
+	if err := d.countOp(); err != nil {
 		return err
 	}
 	if d.syncs == d.failAt {
@@ -458,7 +473,7 @@ func (h *diskHandle) Sync() error {
 		if e.lost {
 			lost = append(lost, e)
 		} else {
-			f.keep(e.from, e.to)
+			f.persist(e.from, e.to)
 		}
 	}
 	f.dirty = lost
@@ -466,9 +481,9 @@ func (h *diskHandle) Sync() error {
 }
 
 func (h *diskHandle) Size() (int64, error) {
-	unlock, err := h.use()
+	unlock, err := h.lock()
 	defer unlock()
-	return int64(len(h.file.seen)), err
+	return int64(len(h.file.cached)), err
 }
 
 func (h *diskHandle) Close() error {

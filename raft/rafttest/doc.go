@@ -1,4 +1,8 @@
-// Package rafttest holds what package raft is tested with, for the use of others too: readable scenario scripts
-// (RunScripts), a simulator that runs whole clusters in virtual time under faults (World), and suites that every
-// implementation of raft.Storage and raft.Transport should pass (TestStorage, TestTransport).
+// Package rafttest provides tools for testing package raft and code that is built on it:
+//
+//   - [RunScripts] runs scenario scripts that control every message, write and timer.
+//   - [World] simulates a cluster deterministically in virtual time. [Run] and [RunWith] add a
+//     workload and random faults.
+//   - [TestStorage] and [TestTransport] are conformance suites for implementations of raft.Storage
+//     and raft.Transport.
 package rafttest

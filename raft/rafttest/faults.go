@@ -6,14 +6,15 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// fault is something that breaks. It mends itself after a while where it can.
+// fault is a failure that the nemesis can inject.
 type fault struct {
 	name string
-	// strike reports whether the fault could strike whom it has chosen.
-	strike func(s *Sim, lasts time.Duration) bool
+	// inject starts the fault and, where possible, schedules its repair after duration. It reports
+	// whether the fault was applicable to the chosen node.
+	inject func(s *Sim, duration time.Duration) bool
 }
 
-// faults are all that a Swarm may draw.
+// faults lists the faults that a Swarm can enable.
 var faults = []fault{
 	{FaultCrash, (*Sim).crash},
 	{FaultBlackout, (*Sim).blackout},
@@ -21,194 +22,197 @@ var faults = []fault{
 	{FaultOneWay, (*Sim).cutOneWay},
 	{FaultIsolation, (*Sim).isolate},
 	{FaultPartition, (*Sim).partition},
-	{FaultPartial, (*Sim).cutSome},
+	{FaultPartial, (*Sim).cutRandomLinks},
 	{FaultSlowLink, (*Sim).slowLink},
-	{FaultBurst, (*Sim).loseMuch},
-	{FaultStall, (*Sim).stall},
+	{FaultBurst, (*Sim).lossBurst},
+	{FaultStall, (*Sim).stallDisk},
 	{FaultSync, (*Sim).failSync},
 	{FaultFull, (*Sim).fillDisk},
-	{FaultRot, (*Sim).rot},
+	{FaultRot, (*Sim).corruptLog},
 	{FaultWipe, (*Sim).wipe},
 	{FaultStateLost, (*Sim).loseState},
 	{FaultTransfer, (*Sim).transfer},
-	{FaultShortage, (*Sim).takeDescriptors},
+	{FaultShortage, (*Sim).exhaustDescriptors},
 }
 
-// The faults that a Swarm may draw, and those that are there all the time.
+// These are the fault names, used as keys in Swarm.Faults and Coverage. FaultHint is controlled by
+// Swarm.HintsEvery instead of Swarm.Faults.
 const (
 	FaultCrash     = "fault: crash and restart"
-	FaultBlackout  = "fault: power cut of all nodes"
-	FaultPause     = "fault: node stopped for a while"
-	FaultOneWay    = "fault: one direction cut"
-	FaultIsolation = "fault: node cut off"
-	FaultPartition = "fault: network in two parts"
-	FaultPartial   = "fault: some links cut"
+	FaultBlackout  = "fault: power cut on all nodes"
+	FaultPause     = "fault: node paused"
+	FaultOneWay    = "fault: one-way link failure"
+	FaultIsolation = "fault: node isolated"
+	FaultPartition = "fault: network partition"
+	FaultPartial   = "fault: partial connectivity"
 	FaultSlowLink  = "fault: slow link"
-	FaultBurst     = "fault: heavy loss for a while"
-	FaultStall     = "fault: disk stalls"
-	FaultSync      = "fault: sync fails"
-	FaultFull      = "fault: disk full, and room again"
+	FaultBurst     = "fault: burst of message loss"
+	FaultStall     = "fault: disk stall"
+	FaultSync      = "fault: sync failure"
+	FaultFull      = "fault: disk full"
 	FaultRot       = "fault: bit rot in the log"
 	FaultWipe      = "fault: directory wiped"
-	FaultStateLost = "fault: state thrown away"
-	FaultTransfer  = "fault: transfer of leadership"
-	FaultShortage  = "fault: no descriptors for a while"
-	FaultHint      = "fault: groundless hint"
+	FaultStateLost = "fault: state lost"
+	FaultTransfer  = "fault: leadership transfer"
+	FaultShortage  = "fault: out of file descriptors"
+	FaultHint      = "fault: false hint"
 )
 
-// nemesis lets faults happen.
-func (s *Sim) nemesis() {
+// startNemesis schedules the random faults and false hints that the Swarm enables.
+func (s *Sim) startNemesis() {
 	w := s.World
-	var drawn []fault
+	var enabled []fault
 	for _, f := range faults {
 		if s.Swarm.Faults[f.name] {
-			drawn = append(drawn, f)
+			enabled = append(enabled, f)
 		}
 	}
-	if len(drawn) > 0 {
-		s.every(s.Swarm.FaultEvery, "nemesis", func() {
-			f := drawn[w.rand.IntN(len(drawn))]
-			if l := w.Leader(); l != nil && w.chance(0.5) {
-				s.question(l, 10)
+	if len(enabled) > 0 {
+		s.repeat(s.Swarm.FaultEvery, "nemesis", func() {
+			f := enabled[w.rand.IntN(len(enabled))]
+			if leader := w.Leader(); leader != nil && w.chance(0.5) {
+				s.scheduleReads(leader, 10)
 			}
-			if f.strike(s, w.exp(s.Swarm.FaultLasts)) {
-				w.cover.hit(f.name)
-				w.trace.note(w.now, nil, f.name, nil)
+			if f.inject(s, w.expDelay(s.Swarm.FaultLasts)) {
+				w.coverage.hit(f.name)
+				w.trace.record(w.now, nil, f.name, nil)
 			}
 		})
 	}
 	if s.Swarm.HintsEvery > 0 {
-		s.every(s.Swarm.HintsEvery, "hint", func() {
-			if n, l := s.anyone(), w.Leader(); n.Running() && l != nil && l != n {
-				n.Suspect(l.id)
-				w.cover.hit(FaultHint)
+		s.repeat(s.Swarm.HintsEvery, "hint", func() {
+			if n, leader := s.randomNode(), w.Leader(); n.Running() && leader != nil && leader != n {
+				n.Suspect(leader.id)
+				w.coverage.hit(FaultHint)
 			}
 		})
 	}
 }
 
-// question reads from a node that leads now, a few times in the time in which it may lose its leadership without
-// knowing.
-func (s *Sim) question(n *Node, times int) {
-	if times == 0 || s.Swarm.Reads == 0 {
+// scheduleReads sends count reads to n, about one per heartbeat interval. This checks for stale
+// reads from a leader that was deposed without noticing.
+func (s *Sim) scheduleReads(n *Node, count int) {
+	if count == 0 || s.Swarm.Reads == 0 {
 		return
 	}
-	s.World.After(s.World.about(s.Swarm.Heartbeat), "question", func() {
+	s.World.After(s.World.jitter(s.Swarm.Heartbeat), "leader read", func() {
 		if n.Running() {
 			n.Read(func(*raft.Request) {})
-			s.question(n, times-1)
+			s.scheduleReads(n, count-1)
 		}
 	})
 }
 
-// every does something again and again, as long as there are faults.
-func (s *Sim) every(mean time.Duration, label string, f func()) {
+// repeat calls f at random intervals with the given mean until fault injection stops.
+func (s *Sim) repeat(mean time.Duration, label string, f func()) {
 	w := s.World
-	w.After(w.exp(mean), label, func() {
-		if !s.calm {
+	w.After(w.expDelay(mean), label, func() {
+		if !s.faultsStopped {
 			f()
-			s.every(mean, label, f)
+			s.repeat(mean, label, f)
 		}
 	})
 }
 
-// anyone draws a node; the leader more often than others, as it has most to lose.
-func (s *Sim) anyone() *Node {
+// randomNode returns a random node. It favors the leader, where faults have the most effect.
+func (s *Sim) randomNode() *Node {
 	w := s.World
-	if l := w.Leader(); l != nil && w.chance(0.3) && s.places[l.id.Node-1] == l {
-		return l
+	if leader := w.Leader(); leader != nil && w.chance(0.3) && s.slots[leader.id.Node-1] == leader {
+		return leader
 	}
-	return s.places[w.rand.IntN(len(s.places))]
+	return s.slots[w.rand.IntN(len(s.slots))]
 }
 
-// running draws a node whose process runs, or nil.
-func (s *Sim) running() *Node {
-	if n := s.anyone(); n.Running() && !n.paused {
+// randomRunningNode picks a random node and returns it, or nil if that node is down or paused.
+func (s *Sim) randomRunningNode() *Node {
+	if n := s.randomNode(); n.Running() && !n.paused {
 		return n
 	}
 	return nil
 }
 
-func (s *Sim) crash(lasts time.Duration) bool {
-	n := s.running()
+func (s *Sim) crash(duration time.Duration) bool {
+	n := s.randomRunningNode()
 	if n == nil {
 		return false
 	}
-	s.crashNode(n, lasts)
+	s.crashNode(n, duration)
 	return true
 }
 
-func (s *Sim) crashNode(n *Node, lasts time.Duration) {
+func (s *Sim) crashNode(n *Node, downtime time.Duration) {
 	s.kill(n, s.World.chance(0.5))
-	s.World.After(lasts, "restart", func() { s.start(n) })
+	s.World.After(downtime, "restart", func() { s.start(n) })
 }
 
-// CrashNode ends a process without loss of power or with it, and starts it again after a while.
-func (s *Sim) CrashNode(n *Node, lasts time.Duration) { s.crashNode(n, lasts) }
+// CrashNode crashes n and restarts it after downtime. The crash is randomly a process exit or a
+// power cut.
+func (s *Sim) CrashNode(n *Node, downtime time.Duration) { s.crashNode(n, downtime) }
 
-// kill ends a process. Its connections end with it, which the others may notice.
-func (s *Sim) kill(n *Node, power bool) {
+// kill crashes n. Each other node has a 50% chance of detecting the closed connection.
+func (s *Sim) kill(n *Node, powerCut bool) {
 	w := s.World
 	if !n.Running() {
 		return
 	}
-	n.Crash(power)
-	for _, other := range s.places {
+	n.Crash(powerCut)
+	for _, other := range s.slots {
 		if other != n && other.Running() && w.chance(0.5) {
-			other.after(w.about(3*time.Millisecond), "connection reset", func() { other.Suspect(n.id) })
+			other.after(w.jitter(3*time.Millisecond), "connection reset", func() { other.Suspect(n.id) })
 		}
 	}
 }
 
-// crashAt crashes a node at one of the places where it is worst. Those that are rare get more than their share.
-func (s *Sim) crashAt(n *Node, place string) bool {
+// crashAt randomly crashes n at a crash point and reports whether it did. Points that are rarely
+// reached get a higher probability.
+func (s *Sim) crashAt(n *Node, point string) bool {
 	p := s.Swarm.CrashAt
-	if place == PlaceInstalled || place == PlaceReceived {
+	if point == PlaceInstalled || point == PlaceReceived {
 		p *= 20
 	}
-	if s.calm || !s.World.chance(p) {
+	if s.faultsStopped || !s.World.chance(p) {
 		return false
 	}
-	s.crashNode(n, s.World.exp(s.Swarm.FaultLasts))
+	s.crashNode(n, s.World.expDelay(s.Swarm.FaultLasts))
 	return true
 }
 
-func (s *Sim) blackout(lasts time.Duration) bool {
-	for _, n := range s.places {
+func (s *Sim) blackout(duration time.Duration) bool {
+	for _, n := range s.slots {
 		if n.Running() {
 			n.Crash(true)
-			s.World.After(s.World.about(lasts), "restart", func() { s.start(n) })
+			s.World.After(s.World.jitter(duration), "restart", func() { s.start(n) })
 		}
 	}
 	return true
 }
 
-func (s *Sim) pause(lasts time.Duration) bool {
-	n := s.running()
+func (s *Sim) pause(duration time.Duration) bool {
+	n := s.randomRunningNode()
 	if n == nil {
 		return false
 	}
 	n.Pause()
-	life := n.life
-	s.World.After(lasts, "goes on", func() {
-		if n.life == life {
+	epoch := n.epoch
+	s.World.After(duration, "resume", func() {
+		if n.epoch == epoch {
 			n.Resume()
 		}
 	})
 	return true
 }
 
-func (s *Sim) cutOneWay(lasts time.Duration) bool {
-	a, b := s.anyone(), s.anyone()
+func (s *Sim) cutOneWay(duration time.Duration) bool {
+	a, b := s.randomNode(), s.randomNode()
 	if a == b {
 		return false
 	}
-	s.cut(lasts, func(from, to *Node) bool { return from == a && to == b })
+	s.cut(duration, func(from, to *Node) bool { return from == a && to == b })
 	return true
 }
 
-func (s *Sim) isolate(lasts time.Duration) bool {
-	n := s.anyone()
+func (s *Sim) isolate(duration time.Duration) bool {
+	n := s.randomNode()
 	in, out := true, true
 	switch s.World.rand.IntN(4) {
 	case 0:
@@ -216,92 +220,92 @@ func (s *Sim) isolate(lasts time.Duration) bool {
 	case 1:
 		out = false
 	}
-	s.cut(lasts, func(from, to *Node) bool { return from == n && out || to == n && in })
+	s.cut(duration, func(from, to *Node) bool { return from == n && out || to == n && in })
 	return true
 }
 
-func (s *Sim) partition(lasts time.Duration) bool {
-	side := s.World.rand.IntN(1 << len(s.places))
-	s.cut(lasts, func(from, to *Node) bool { return side>>from.id.Node&1 != side>>to.id.Node&1 })
+func (s *Sim) partition(duration time.Duration) bool {
+	sideMask := s.World.rand.IntN(1 << len(s.slots))
+	s.cut(duration, func(from, to *Node) bool { return sideMask>>from.id.Node&1 != sideMask>>to.id.Node&1 })
 	return true
 }
 
-func (s *Sim) cutSome(lasts time.Duration) bool {
-	some := s.World.rand.Uint64()
-	s.cut(lasts, func(from, to *Node) bool {
+func (s *Sim) cutRandomLinks(duration time.Duration) bool {
+	seed := s.World.rand.Uint64()
+	s.cut(duration, func(from, to *Node) bool {
 		low, high := min(from.id.Node, to.id.Node), max(from.id.Node, to.id.Node)
-		return mix(some, uint64(low)<<8|uint64(high))%3 == 0
+		return mix(seed, uint64(low)<<8|uint64(high))%3 == 0
 	})
 	return true
 }
 
-// cut ends the links for which which is true, and restores them later.
-func (s *Sim) cut(lasts time.Duration, which func(from, to *Node) bool) {
+// cut cuts the links for which match returns true, and restores them after duration.
+func (s *Sim) cut(duration time.Duration, match func(from, to *Node) bool) {
 	set := func(cut bool) {
-		for _, from := range s.places {
-			for _, to := range s.places {
-				if from != to && which(from, to) {
+		for _, from := range s.slots {
+			for _, to := range s.slots {
+				if from != to && match(from, to) {
 					s.World.net.Cut(from.id.Node, to.id.Node, cut)
 				}
 			}
 		}
 	}
 	set(true)
-	places := s.places
-	s.World.After(lasts, "links restored", func() {
-		now := s.places
-		s.places = places
+	slots := s.slots
+	s.World.After(duration, "links restored", func() {
+		current := s.slots
+		s.slots = slots
 		set(false)
-		s.places = now
+		s.slots = current
 	})
 }
 
-func (s *Sim) slowLink(lasts time.Duration) bool {
-	a, b := s.anyone(), s.anyone()
-	s.World.net.Slow(a.id.Node, b.id.Node, s.World.exp(2*s.Swarm.Heartbeat))
-	s.World.After(lasts, "link is fast again", func() { s.World.net.Slow(a.id.Node, b.id.Node, 0) })
+func (s *Sim) slowLink(duration time.Duration) bool {
+	a, b := s.randomNode(), s.randomNode()
+	s.World.net.Slow(a.id.Node, b.id.Node, s.World.expDelay(2*s.Swarm.Heartbeat))
+	s.World.After(duration, "link speed restored", func() { s.World.net.Slow(a.id.Node, b.id.Node, 0) })
 	return a != b
 }
 
-func (s *Sim) loseMuch(lasts time.Duration) bool {
-	bad := s.Swarm.Network
-	bad.Loss = 0.3
-	s.World.net.SetOptions(bad)
-	s.World.After(lasts, "loss ends", func() {
-		if !s.calm {
+func (s *Sim) lossBurst(duration time.Duration) bool {
+	lossy := s.Swarm.Network
+	lossy.Loss = 0.3
+	s.World.net.SetOptions(lossy)
+	s.World.After(duration, "loss burst ends", func() {
+		if !s.faultsStopped {
 			s.World.net.SetOptions(s.Swarm.Network)
 		}
 	})
 	return true
 }
 
-func (s *Sim) stall(lasts time.Duration) bool {
-	n := s.running()
+func (s *Sim) stallDisk(duration time.Duration) bool {
+	n := s.randomRunningNode()
 	if n == nil {
 		return false
 	}
-	n.store.stalledTill = s.World.now + lasts + s.World.exp(s.Swarm.Election)
+	n.store.stalledUntil = s.World.now + duration + s.World.expDelay(s.Swarm.Election)
 	return true
 }
 
-func (s *Sim) failSync(lasts time.Duration) bool {
-	n := s.running()
+func (s *Sim) failSync(duration time.Duration) bool {
+	n := s.randomRunningNode()
 	if n == nil {
 		return false
 	}
-	n.store.failSync, n.doomed = true, true
-	s.World.After(lasts, "restart", func() { s.start(n) })
+	n.store.failSync, n.expectFatal = true, true
+	s.World.After(duration, "restart", func() { s.start(n) })
 	return true
 }
 
-func (s *Sim) fillDisk(lasts time.Duration) bool {
-	n := s.running()
+func (s *Sim) fillDisk(duration time.Duration) bool {
+	n := s.randomRunningNode()
 	if n == nil || n.store.full {
 		return false
 	}
 	n.store.setFull(true)
 	n.engine.LowDisk(true)
-	s.World.After(lasts, "room again", func() {
+	s.World.After(duration, "disk space freed", func() {
 		n.store.setFull(false)
 		if n.Running() {
 			n.engine.LowDisk(false)
@@ -310,30 +314,30 @@ func (s *Sim) fillDisk(lasts time.Duration) bool {
 	return true
 }
 
-func (s *Sim) takeDescriptors(lasts time.Duration) bool {
-	n := s.running()
-	if n == nil || n.store.short {
+func (s *Sim) exhaustDescriptors(duration time.Duration) bool {
+	n := s.randomRunningNode()
+	if n == nil || n.store.outOfFDs {
 		return false
 	}
-	n.store.setShort(true)
-	s.World.After(lasts, "descriptors again", func() { n.store.setShort(false) })
+	n.store.setOutOfFDs(true)
+	s.World.After(duration, "file descriptors freed", func() { n.store.setOutOfFDs(false) })
 	return true
 }
 
-// transfer asks for a hand-over. Now and then the leader hears nothing more from then on, the election of its successor
-// included.
-func (s *Sim) transfer(lasts time.Duration) bool {
-	l := s.World.Leader()
-	if l == nil || l.paused {
+// transfer starts a leadership transfer. Sometimes it also cuts all links to the leader, so that
+// the leader misses the election of its successor.
+func (s *Sim) transfer(duration time.Duration) bool {
+	leader := s.World.Leader()
+	if leader == nil || leader.paused {
 		return false
 	}
 	to := raft.PeerID{}
 	if s.World.chance(0.7) {
-		to = s.anyone().id
+		to = s.randomNode().id
 	}
-	l.Transfer(to)
+	leader.Transfer(to)
 	if s.World.chance(0.3) {
-		s.cut(lasts, func(_, to *Node) bool { return to == l })
+		s.cut(duration, func(_, to *Node) bool { return to == leader })
 	}
 	return true
 }

@@ -2,30 +2,30 @@ package rafttest
 
 import "github.com/lockd/lockd/raft"
 
-// sent: what a message promises is durable when it leaves.
-func (c *checker) sent(n *Node, m raft.Message) {
+// checkSend checks that the state on which a message depends is durable when the message is sent.
+func (c *checker) checkSend(n *Node, m raft.Message) {
 	w := c.world
-	w.trace.note(w.now, n, "sends", m)
-	ledger := n.store.ledger
+	w.trace.record(w.now, n, "sends", m)
+	mem := n.store.mem
 	switch b := m.Body.(type) {
 	case raft.Vote:
 		if b.Pre {
 			return
 		}
-		c.voted(n, m.Term, n.id)
+		c.checkVoteDurable(n, m.Term, n.id)
 	case raft.VoteReply:
 		switch {
 		case b.Pre:
-			return // promises nothing
+			return // a PreVote reply depends on no durable state
 		case b.Granted:
-			c.voted(n, m.Term, m.To)
+			c.checkVoteDurable(n, m.Term, m.To)
 		}
 	case raft.AppendReply:
-		if b.OK && m.Term == ledger.hard.Term && b.Match > ledger.last() {
-			w.Fail("%v acknowledges %d, its log is durable up to %d", n, b.Match, ledger.last())
+		if b.OK && m.Term == mem.hard.Term && b.Match > mem.last() {
+			w.Fail("%v acknowledged index %d, but its log is durable only up to %d", n, b.Match, mem.last())
 		}
 	case raft.TimeoutNow:
-		c.handsOver(n, m)
+		c.checkTimeoutNow(n, m)
 	case raft.ReadIndex:
 		return
 	case raft.ReadIndexReply:
@@ -33,72 +33,76 @@ func (c *checker) sent(n *Node, m raft.Message) {
 			return
 		}
 	}
-	if m.Term > ledger.hard.Term {
-		w.Fail("%v speaks in term %d, durable is %d", n, m.Term, ledger.hard.Term)
+	if m.Term > mem.hard.Term {
+		w.Fail("%v sent a message in term %d, but its durable term is %d", n, m.Term, mem.hard.Term)
 	}
 }
 
-// handsOver: who is told to stand for election has all that its leader has. (A leader that leaves the configuration may
-// tell the best there is.)
-func (c *checker) handsOver(n *Node, m raft.Message) {
+// checkTimeoutNow checks that the target of a leadership transfer has the leader's entire log. A
+// leader that is leaving the configuration is exempt, because it picks the most up-to-date voter
+// available.
+func (c *checker) checkTimeoutNow(n *Node, m raft.Message) {
 	status, _ := n.engine.Status()
 	last := status.Last
-	if config := status.Config; config.Index == last.Index && !config.Joint() && n.store.ledger.last() < last.Index {
-		last.Index-- // it ended the joint configuration in the turn in which it told, and after that
+	if config := status.Config; config.Index == last.Index && !config.Joint() && n.store.mem.last() < last.Index {
+		// The leader left the joint configuration after sending TimeoutNow, in the same iteration.
+		last.Index--
 	}
-	if status.Transfer == m.To && !c.world.nodes[m.To].store.ledger.covers(last) {
-		c.world.Fail("%v hands over to %v, which lacks %+v", n, m.To, last)
+	if status.Transfer == m.To && !c.world.nodes[m.To].store.mem.covers(last) {
+		c.world.Fail("%v transferred leadership to %v, which lacks entry %+v", n, m.To, last)
 	}
 }
 
-// voted: a vote is durable when it leaves. It is as good if a later term is: the node can never vote in this one again.
-func (c *checker) voted(n *Node, term raft.Term, to raft.PeerID) {
-	b := ballot{n.id, term}
-	have, ok := c.votes[b]
-	if !ok && n.store.ledger.hard.Term > term {
-		c.votes[b] = to
+// checkVoteDurable checks that a vote is durable when it is sent. A higher durable term is also
+// sufficient, because the node can then never vote in this term again.
+func (c *checker) checkVoteDurable(n *Node, term raft.Term, to raft.PeerID) {
+	key := voteKey{n.id, term}
+	prev, ok := c.votes[key]
+	if !ok && n.store.mem.hard.Term > term {
+		c.votes[key] = to
 		return
 	}
-	if have != to {
-		c.world.Fail("%v votes for %v in term %d; the durable vote is for %v", n, to, term, have)
+	if prev != to {
+		c.world.Fail("%v voted for %v in term %d, but its durable vote is for %v", n, to, term, prev)
 	}
 }
 
-// applies: state machine safety (Raft, Figure 3). Every node applies the same entries, in order, without a gap; only
-// what is committed, and is durable on the node itself.
-func (c *checker) applies(n *Node, b raft.Batch) {
+// checkApply checks state machine safety (Raft, Figure 3). All nodes must apply the same entries in
+// order and without gaps. Each entry must be committed, and durable on the node that applies it.
+func (c *checker) checkApply(n *Node, b raft.Batch) {
 	w := c.world
 	before, _ := n.machine.Applied()
 	for i, e := range b.Entries {
 		if e.Index() != before.Index+1+raft.Index(i) {
-			w.Fail("%v applies entry %d after %d", n, e.Index(), before.Index+raft.Index(i))
+			w.Fail("%v applied entry %d after entry %d", n, e.Index(), before.Index+raft.Index(i))
 			return
 		}
-		if e.Index() > n.store.ledger.last() {
-			w.Fail("%v applies entry %d, its log is durable up to %d", n, e.Index(), n.store.ledger.last())
+		if e.Index() > n.store.mem.last() {
+			w.Fail("%v applied entry %d, but its log is durable only up to %d", n, e.Index(), n.store.mem.last())
 		}
-		c.fix(n, e)
+		c.recordApplied(n, e)
 	}
 	last := b.Entries[len(b.Entries)-1].Index()
 	if last > c.commit.Index {
-		w.Fail("%v applies entry %d, committed is %d", n, last, c.commit.Index)
+		w.Fail("%v applied entry %d, but the commit index is %d", n, last, c.commit.Index)
 	}
 	if b.Config.Index > last {
-		w.Fail("%v applies up to %d with the configuration of entry %d", n, last, b.Config.Index)
+		w.Fail("%v applied entries up to %d with the configuration from later entry %d", n, last, b.Config.Index)
 	}
 }
 
-// fix: an index that has been applied anywhere is fixed for ever, and no command is applied at two of them.
-func (c *checker) fix(n *Node, e raft.Entry) {
-	entry := appliedEntry{e.Term(), entrySum(e)}
+// recordApplied checks that the entry applied at an index is the same on all nodes, and that no
+// command is applied at two indexes.
+func (c *checker) recordApplied(n *Node, e raft.Entry) {
+	entry := appliedEntry{e.Term(), entryChecksum(e)}
 	switch i := int(e.Index()); {
 	case i <= len(c.applied):
 		if c.applied[i-1] != entry {
-			c.world.Fail("state machine safety: %v applies another entry %d: %v", n, i, e)
+			c.world.Fail("state machine safety: %v applied a different entry at index %d: %v", n, i, e)
 		}
 		return
 	case i > len(c.applied)+1:
-		c.world.Fail("%v applies entry %d, nobody has applied %d", n, i, len(c.applied)+1)
+		c.world.Fail("%v applied entry %d before any node applied entry %d", n, i, len(c.applied)+1)
 		return
 	}
 	c.applied = append(c.applied, entry)
@@ -106,51 +110,53 @@ func (c *checker) fix(n *Node, e raft.Entry) {
 		return
 	}
 	if id, ok := c.world.opt.CommandID(e.Data()); ok {
-		if at, twice := c.commands[id]; twice {
-			c.world.Fail("command %d is applied at %d and at %d", id, at, e.Index())
+		if index, duplicate := c.commands[id]; duplicate {
+			c.world.Fail("command %d was applied at both index %d and index %d", id, index, e.Index())
 		}
 		c.commands[id] = e.Index()
 	}
 }
 
-// hasApplied: equal logs make equal states.
-func (c *checker) hasApplied(n *Node) {
-	at, sum := n.machine.Applied()
-	have, ok := c.states[at.Index]
+// checkStateHash checks that applying the same log produces the same state on all nodes.
+func (c *checker) checkStateHash(n *Node) {
+	pos, hash := n.machine.Applied()
+	prev, ok := c.stateHashes[pos.Index]
 	if !ok {
-		c.states[at.Index] = sum
-	} else if have != sum {
-		c.world.Fail("%v has another state at %d than an earlier node", n, at.Index)
+		c.stateHashes[pos.Index] = hash
+	} else if prev != hash {
+		c.world.Fail("state of %v at index %d differs from that of another node", n, pos.Index)
 	}
 }
 
-// hasInstalled: a state that did not come from the log is one that a node had at that entry.
-func (c *checker) hasInstalled(n *Node) {
-	at, sum := n.machine.Applied()
-	if at.Index == 0 {
+// checkRestoredState checks that a state loaded from a snapshot or from disk equals the state that
+// a node produced at that index.
+func (c *checker) checkRestoredState(n *Node) {
+	pos, hash := n.machine.Applied()
+	if pos.Index == 0 {
 		return
 	}
-	if have, ok := c.states[at.Index]; !ok || have != sum {
-		c.world.Fail("%v has a state at %d that no node had there", n, at.Index)
+	if prev, ok := c.stateHashes[pos.Index]; !ok || prev != hash {
+		c.world.Fail("%v restored a state at index %d that no node produced", n, pos.Index)
 	}
 }
 
-// acknowledged: what a client was told has happened is there, and stays.
-func (c *checker) acknowledged(n *Node, r *raft.Request, data []byte) {
-	want := entrySum(raft.NewEntry(r.At, raft.KindCommand, data))
+// checkProposalResult checks that an acknowledged command was applied at the reported position.
+func (c *checker) checkProposalResult(n *Node, r *raft.Request, data []byte) {
+	want := entryChecksum(raft.NewEntry(r.At, raft.KindCommand, data))
 	if i := int(r.At.Index); i == 0 || i > len(c.applied) || c.applied[i-1] != (appliedEntry{r.At.Term, want}) {
-		c.world.Fail("%v acknowledges a command at %+v, where another one or none is applied", n, r.At)
+		c.world.Fail("%v acknowledged a command at %+v, but it was not applied there", n, r.At)
 	}
 	c.acked = max(c.acked, r.At.Index)
 }
 
-// begun returns what a read that begins now must see: all that is known to be committed anywhere.
-func (c *checker) begun() raft.Index { return max(c.commit.Index, c.acked) }
+// minReadIndex returns the lowest index that a linearizable read starting now may observe.
+func (c *checker) minReadIndex() raft.Index { return max(c.commit.Index, c.acked) }
 
-// answered: a read sees everything that was committed when it began.
-func (c *checker) answered(n *Node, begun raft.Index, r *raft.Request) {
-	at, _ := n.machine.Applied()
-	if r.At.Index < begun || at.Index < r.At.Index {
-		c.world.Fail("stale read: %v reads at %d, its state at %d; %d was committed before the read began", n, r.At.Index, at.Index, begun)
+// checkReadResult checks that a read observes all entries that were committed when it started.
+func (c *checker) checkReadResult(n *Node, minIndex raft.Index, r *raft.Request) {
+	pos, _ := n.machine.Applied()
+	if r.At.Index < minIndex || pos.Index < r.At.Index {
+		c.world.Fail("stale read: %v returned index %d with state at %d, but %d was committed before the read started",
+			n, r.At.Index, pos.Index, minIndex)
 	}
 }

@@ -12,48 +12,53 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Machine is a state machine that can lose power.
+// Machine is a raft.StateMachine that can simulate crashes and data loss.
 type Machine interface {
 	raft.StateMachine
-	// Crash takes back what is not durable.
+	// Crash discards all changes that are not durable.
 	Crash()
-	// Lose takes away everything: the state was damaged, and thrown away.
+	// Lose discards the entire state, as if it had been found corrupt.
 	Lose()
-	// Applied returns the last entry that the state reflects, and a sum of the state.
+	// Applied returns the position of the last applied entry and a hash of the state.
 	Applied() (raft.Position, uint64)
 }
 
-// Process is a Machine with other parts of a program around it, which are told how the process fares. They must not call the Node
-// before they return, but for After.
+// Process can be implemented by a Machine to receive lifecycle notifications for its node. Its
+// methods must not call any Node method other than After.
 type Process interface {
+	// Started is called when the process starts.
 	Started()
+	// Standing is called when the node's role, term, leader or configuration changes.
 	Standing(s raft.Standing)
-	// Resumed tells that it goes on after it was stopped for so long.
-	Resumed(after time.Duration)
-	// Ended tells that the process is gone, before the next one starts.
+	// Resumed is called when the process resumes, with the duration of the pause.
+	Resumed(paused time.Duration)
+	// Ended is called when the process exits, before any restart.
 	Ended()
 }
 
-// Registers is a Machine of a few registers. What is durable runs behind what is applied.
+// Registers is a Machine with a small set of integer registers. Its durable state lags behind its
+// applied state.
 type Registers struct {
 	rand    *rand.Rand
-	flush   float64 // how likely a batch makes the state durable
-	state   registers
-	durable registers
+	flush   float64 // probability that a batch makes the state durable
+	state   registerState
+	durable registerState
 }
 
-type registers struct {
-	mark   raft.Mark
-	sum    uint64 // of all commands
+type registerState struct {
+	meta   raft.Mark
+	hash   uint64 // hash of all applied commands
 	values [registerCount]uint64
 }
 
 const registerCount = 8
 
-// NewRegisters returns a Machine without a state, which becomes durable after a batch with probability flush.
+// NewRegisters returns an empty Registers whose state becomes durable after each batch with
+// probability flush.
 func NewRegisters(r *rand.Rand, flush float64) *Registers { return &Registers{rand: r, flush: flush} }
 
-// RegisterCommand encodes a write of a register. The value, which must be no other command's, identifies the command.
+// RegisterCommand encodes a command that writes value to a register. The value identifies the
+// command and must be unique.
 func RegisterCommand(register int, value uint64, padding int) []byte {
 	b := make([]byte, 9, 9+padding)
 	b[0] = byte(register % registerCount)
@@ -61,94 +66,95 @@ func RegisterCommand(register int, value uint64, padding int) []byte {
 	return b[:9+padding]
 }
 
-// RegisterCommandID returns the value that identifies a command.
+// RegisterCommandID returns the value that identifies a command encoded by RegisterCommand.
 func RegisterCommandID(data []byte) (id uint64, ok bool) {
-	_, id, ok = registerValue(data)
+	_, id, ok = decodeRegisterCommand(data)
 	return id, ok
 }
 
-// registerValue returns the value that identifies a command.
-func registerValue(data []byte) (register int, value uint64, ok bool) {
+// decodeRegisterCommand decodes a command encoded by RegisterCommand.
+func decodeRegisterCommand(data []byte) (register int, value uint64, ok bool) {
 	if len(data) < 9 || data[0] >= registerCount {
 		return 0, 0, false
 	}
 	return int(data[0]), binary.LittleEndian.Uint64(data[1:]), true
 }
 
-// Apply carries out commands. Each one's result is what its register held before.
+// Apply implements raft.StateMachine. The result of each command is the previous value of its
+// register.
 func (r *Registers) Apply(b raft.Batch) {
 	for i, e := range b.Entries {
-		r.state.mark.Position = e.Position()
+		r.state.meta.Position = e.Position()
 		if e.Kind() != raft.KindCommand {
 			continue
 		}
-		register, value, ok := registerValue(e.Data())
+		register, value, ok := decodeRegisterCommand(e.Data())
 		if !ok {
 			continue
 		}
 		b.Results[i] = r.state.values[register]
 		r.state.values[register] = value
-		r.state.sum = mix(r.state.sum, value)
+		r.state.hash = mix(r.state.hash, value)
 	}
-	r.state.mark.Config, r.state.mark.Installed = b.Config, false
+	r.state.meta.Config, r.state.meta.Installed = b.Config, false
 	if r.rand.Float64() < r.flush {
 		r.durable = r.state
 	}
 }
 
-// Mark returns how far the state is durable.
-func (r *Registers) Mark() raft.Mark { return r.durable.mark }
+// Mark returns the metadata of the durable state.
+func (r *Registers) Mark() raft.Mark { return r.durable.meta }
 
-// Value returns what a register holds.
+// Value returns the current value of a register.
 func (r *Registers) Value(register int) uint64 { return r.state.values[register%registerCount] }
 
-// Applied returns the last entry that the state reflects, and a sum of the state.
+// Applied implements Machine.
 func (r *Registers) Applied() (raft.Position, uint64) {
-	sum := r.state.sum
+	hash := r.state.hash
 	for _, v := range r.state.values {
-		sum = mix(sum, v)
+		hash = mix(hash, v)
 	}
-	return r.state.mark.Position, sum
+	return r.state.meta.Position, hash
 }
 
-// Crash takes back what is not durable.
+// Crash implements Machine.
 func (r *Registers) Crash() { r.state = r.durable }
 
-// Lose takes away everything.
-func (r *Registers) Lose() { r.state, r.durable = registers{}, registers{} }
+// Lose implements Machine.
+func (r *Registers) Lose() { r.state, r.durable = registerState{}, registerState{} }
 
-// Snapshot returns the present state or the durable one, as chance will have it.
+// Snapshot implements raft.StateMachine. It randomly returns the current or the durable state.
 func (r *Registers) Snapshot() (raft.Snapshot, error) {
 	s := r.state
 	if r.rand.IntN(2) == 0 {
 		s = r.durable
 	}
-	if s.mark.Index == 0 {
-		return nil, errors.New("rafttest: there is no state to take a snapshot of")
+	if s.meta.Index == 0 {
+		return nil, errors.New("rafttest: cannot snapshot an empty state")
 	}
-	b := binary.LittleEndian.AppendUint64(nil, s.sum)
+	b := binary.LittleEndian.AppendUint64(nil, s.hash)
 	for _, v := range s.values {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
-	return &registersSnapshot{Reader: bytes.NewReader(b), mark: s.mark}, nil
+	return &registersSnapshot{Reader: bytes.NewReader(b), meta: s.meta}, nil
 }
 
 type registersSnapshot struct {
 	io.Reader
-	mark raft.Mark
+	meta raft.Mark
 }
 
-func (s *registersSnapshot) Mark() raft.Mark { return s.mark }
+func (s *registersSnapshot) Mark() raft.Mark { return s.meta }
 func (s *registersSnapshot) Close() error    { return nil }
 
-// Restore reads a snapshot.
-func (r *Registers) Restore(mark raft.Mark, from io.Reader) (raft.Installation, error) {
+// Restore implements raft.StateMachine.
+func (r *Registers) Restore(meta raft.Mark, src io.Reader) (raft.Installation, error) {
 	var b [8 * (1 + registerCount)]byte
-	if _, err := io.ReadFull(from, b[:]); err != nil {
+	if _, err := io.ReadFull(src, b[:]); err != nil {
 		return nil, fmt.Errorf("rafttest: restore: %w", err)
 	}
-	s := registers{mark: mark, sum: binary.LittleEndian.Uint64(b[:])}
-	s.mark.Installed = true
+	s := registerState{meta: meta, hash: binary.LittleEndian.Uint64(b[:])}
+	s.meta.Installed = true
 	for i := range s.values {
 		s.values[i] = binary.LittleEndian.Uint64(b[8*(i+1):])
 	}
@@ -157,7 +163,7 @@ func (r *Registers) Restore(mark raft.Mark, from io.Reader) (raft.Installation, 
 
 type registersInstallation struct {
 	machine *Registers
-	state   registers
+	state   registerState
 }
 
 func (i *registersInstallation) Commit() error {

@@ -8,25 +8,26 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Ledger is a log and hard state in memory that is durable at once: the Storage of a simulated node, or the record of
-// what another Storage has made durable.
+// MemStorage is an in-memory raft.Storage whose writes are immediately durable. It serves as the
+// log of a simulated node, or as a model of the data that another Storage has made durable.
 type Ledger struct {
-	hard    raft.HardState
-	base    raft.Mark
-	entries []raft.Entry
-	chains  []uint64 // of each entry: a sum of the whole log up to it
-	origin  uint64   // the same of the base
-	chainOf func(raft.Position) uint64
-	// changed, if set, is called for every entry that is added, with its sum, and after every Write.
-	added   func(e raft.Entry, chain uint64)
-	changed func(raft.Write)
+	hard      raft.HardState
+	base      raft.Mark
+	entries   []raft.Entry
+	logHashes []uint64 // hash of the log up to each entry
+	baseHash  uint64   // hash of the log up to base
+	logHashAt func(raft.Position) uint64
+	// If set, onAppend is called with each appended entry and its log hash, and onWrite is called
+	// after each raft.Write.
+	onAppend func(e raft.Entry, logHash uint64)
+	onWrite  func(raft.Write)
 }
 
 var _ raft.Storage = (*Ledger)(nil)
 
 func (l *Ledger) last() raft.Index { return l.base.Index + raft.Index(len(l.entries)) }
 
-// term returns the term of an entry; false if the ledger does not hold it.
+// term returns the term of the entry at index i, or false if that entry is not in the log.
 func (l *Ledger) term(i raft.Index) (raft.Term, bool) {
 	switch {
 	case i == l.base.Index:
@@ -42,13 +43,13 @@ func (l *Ledger) lastPosition() raft.Position {
 	return raft.Position{Index: l.last(), Term: t}
 }
 
-// covers reports whether an entry with this position is durable here, or was before it was compacted.
+// covers reports whether the log contains the entry at p or has been compacted past it.
 func (l *Ledger) covers(p raft.Position) bool {
 	t, ok := l.term(p.Index)
 	return p.Index < l.base.Index || ok && t == p.Term
 }
 
-// Load returns what the ledger holds.
+// Load implements raft.Storage.
 func (l *Ledger) Load() (raft.State, error) {
 	s := raft.State{Hard: l.hard, Base: l.base, Last: l.last()}
 	for _, e := range l.entries {
@@ -62,14 +63,14 @@ func (l *Ledger) Load() (raft.State, error) {
 	return s, nil
 }
 
-// Write takes effect at once.
+// Write implements raft.Storage.
 func (l *Ledger) Write(ws []raft.Write) error {
 	for _, w := range ws {
 		if err := l.apply(w); err != nil {
 			return err
 		}
-		if l.changed != nil {
-			l.changed(w)
+		if l.onWrite != nil {
+			l.onWrite(w)
 		}
 	}
 	return nil
@@ -77,10 +78,10 @@ func (l *Ledger) Write(ws []raft.Write) error {
 
 func (l *Ledger) apply(w raft.Write) error {
 	if w.Reset.Index > 0 {
-		l.base, l.entries, l.chains = w.Reset, nil, nil
+		l.base, l.entries, l.logHashes = w.Reset, nil, nil
 		l.base.Installed = false
-		if l.chainOf != nil {
-			l.origin = l.chainOf(w.Reset.Position)
+		if l.logHashAt != nil {
+			l.baseHash = l.logHashAt(w.Reset.Position)
 		}
 	}
 	if w.Hard != (raft.HardState{}) {
@@ -88,44 +89,44 @@ func (l *Ledger) apply(w raft.Write) error {
 	}
 	if i := w.TruncateFrom; i > 0 {
 		if i <= l.base.Index || i > l.last()+1 {
-			return fmt.Errorf("rafttest: truncate from %d: the log holds %d to %d", i, l.base.Index+1, l.last())
+			return fmt.Errorf("rafttest: truncate from %d: log contains entries %d to %d", i, l.base.Index+1, l.last())
 		}
 		n := i - l.base.Index - 1
-		l.entries, l.chains = slices.Clip(l.entries[:n]), l.chains[:n]
+		l.entries, l.logHashes = slices.Clip(l.entries[:n]), l.logHashes[:n]
 	}
 	for _, e := range w.Entries {
 		if e.Index() != l.last()+1 {
-			return fmt.Errorf("rafttest: entry %d follows %d", e.Index(), l.last())
+			return fmt.Errorf("rafttest: entry %d does not follow last index %d", e.Index(), l.last())
 		}
-		chain := l.chain(e)
+		logHash := l.hashWith(e)
 		l.entries = append(l.entries, e)
-		l.chains = append(l.chains, chain)
-		if l.added != nil {
-			l.added(e, chain)
+		l.logHashes = append(l.logHashes, logHash)
+		if l.onAppend != nil {
+			l.onAppend(e, logHash)
 		}
 	}
 	return nil
 }
 
-// chain returns the sum of the log with e at its end.
-func (l *Ledger) chain(e raft.Entry) uint64 {
-	before := l.origin
-	if n := len(l.chains); n > 0 {
-		before = l.chains[n-1]
+// hashWith returns the hash of the log with e appended.
+func (l *Ledger) hashWith(e raft.Entry) uint64 {
+	prev := l.baseHash
+	if n := len(l.logHashes); n > 0 {
+		prev = l.logHashes[n-1]
 	}
-	return mix(mix(before, entrySum(e)), uint64(e.Term()))
+	return mix(mix(prev, entryChecksum(e)), uint64(e.Term()))
 }
 
-// entrySum returns the checksum that an entry carries, which covers all of it.
-func entrySum(e raft.Entry) uint64 { return uint64(binary.LittleEndian.Uint32(e.Bytes()[4:])) }
+// entryChecksum returns the checksum stored in e, which covers the whole entry.
+func entryChecksum(e raft.Entry) uint64 { return uint64(binary.LittleEndian.Uint32(e.Bytes()[4:])) }
 
-// Read returns entries.
+// Read implements raft.Storage.
 func (l *Ledger) Read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error) {
 	if lo <= l.base.Index {
-		return nil, fmt.Errorf("rafttest: read entry %d, the first is %d: %w", lo, l.base.Index+1, raft.ErrCompacted)
+		return nil, fmt.Errorf("rafttest: read entry %d: first index is %d: %w", lo, l.base.Index+1, raft.ErrCompacted)
 	}
 	if hi < lo || lo > l.last() {
-		return nil, fmt.Errorf("rafttest: read entries %d to %d of a log that ends at %d", lo, hi, l.last())
+		return nil, fmt.Errorf("rafttest: read entries %d to %d: last index is %d", lo, hi, l.last())
 	}
 	all := l.entries[lo-l.base.Index-1 : min(hi, l.last())-l.base.Index]
 	n, size := 1, all[0].Size()
@@ -136,7 +137,7 @@ func (l *Ledger) Read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error) {
 	return all[:n:n], nil
 }
 
-// Compact drops entries up to an index.
+// Compact implements raft.Storage.
 func (l *Ledger) Compact(upTo raft.Index) (raft.Position, error) {
 	upTo = min(upTo, l.last())
 	if upTo <= l.base.Index {
@@ -154,18 +155,18 @@ func (l *Ledger) Compact(upTo raft.Index) (raft.Position, error) {
 		l.base.Config = config
 	}
 	l.base.Position = l.entries[n-1].Position()
-	l.origin = l.chains[n-1]
-	l.entries, l.chains = l.entries[n:], l.chains[n:]
+	l.baseHash = l.logHashes[n-1]
+	l.entries, l.logHashes = l.entries[n:], l.logHashes[n:]
 	return l.base.Position, nil
 }
 
-// Close does nothing.
+// Close implements raft.Storage. It does nothing.
 func (l *Ledger) Close() error { return nil }
 
-// config returns the configuration in force at the end of the log.
+// config returns the latest configuration in the log.
 func (l *Ledger) config() (raft.Config, error) { return l.configBefore(l.last() + 1) }
 
-// configBefore returns the configuration in force just before an entry.
+// configBefore returns the configuration in effect just before index i.
 func (l *Ledger) configBefore(i raft.Index) (raft.Config, error) {
 	for _, e := range slices.Backward(l.entries) {
 		if e.Kind() == raft.KindConfig && e.Index() < i {
@@ -175,10 +176,10 @@ func (l *Ledger) configBefore(i raft.Index) (raft.Config, error) {
 	return l.base.Config, nil
 }
 
-// sum returns a sum of the whole log.
-func (l *Ledger) sum() uint64 {
-	if n := len(l.chains); n > 0 {
-		return l.chains[n-1]
+// hash returns a hash of the whole log.
+func (l *Ledger) hash() uint64 {
+	if n := len(l.logHashes); n > 0 {
+		return l.logHashes[n-1]
 	}
-	return l.origin
+	return l.baseHash
 }

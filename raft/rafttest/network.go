@@ -8,17 +8,18 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// NetworkOptions are how a network behaves all the time.
+// NetworkOptions configures the baseline behavior of a Network.
 type NetworkOptions struct {
-	Loss      float64       // part of the messages that is lost
-	Duplicate float64       // part that arrives twice
-	Delay     time.Duration // the least
-	Jitter    time.Duration // the mean of what is added, exponentially; it lets messages overtake each other
-	InOrder   bool          // no message of a link overtakes another
+	Loss      float64       // probability that a message is lost
+	Duplicate float64       // probability that a message is delivered twice
+	Delay     time.Duration // minimum delay
+	// Jitter is the mean of an exponentially distributed extra delay, which can reorder messages.
+	Jitter  time.Duration
+	InOrder bool // prevents reordering within a link
 }
 
-// Network carries messages and snapshots between nodes. Links are directed and belong to places, that is to NodeIDs:
-// who comes back with another incarnation has the same cable.
+// Network carries messages and snapshots between nodes. Links are directed and are identified by
+// NodeID, so a new incarnation of a node uses the same links.
 type Network struct {
 	world *World
 	opt   NetworkOptions
@@ -28,125 +29,125 @@ type Network struct {
 type link struct{ from, to raft.NodeID }
 
 type linkState struct {
-	cut  bool
-	slow time.Duration // added to every delay
-	last time.Duration // when the last message arrives
+	cut         bool
+	extraDelay  time.Duration // extra delay
+	lastArrival time.Duration // latest scheduled arrival time
 }
 
-func (t *Network) link(from, to raft.NodeID) *linkState {
-	l := t.links[link{from, to}]
+func (nw *Network) link(from, to raft.NodeID) *linkState {
+	l := nw.links[link{from, to}]
 	if l == nil {
 		l = &linkState{}
-		t.links[link{from, to}] = l
+		nw.links[link{from, to}] = l
 	}
 	return l
 }
 
-// SetOptions changes how the network behaves.
-func (t *Network) SetOptions(opt NetworkOptions) { t.opt = opt }
+// SetOptions replaces the network's options.
+func (nw *Network) SetOptions(opt NetworkOptions) { nw.opt = opt }
 
-// Cut ends or restores what goes from one place to another, in this direction alone.
-func (t *Network) Cut(from, to raft.NodeID, cut bool) { t.link(from, to).cut = cut }
+// Cut cuts or restores the link from one node to another. The reverse direction is unaffected.
+func (nw *Network) Cut(from, to raft.NodeID, cut bool) { nw.link(from, to).cut = cut }
 
-// Reaches reports whether what goes from one place to another is not cut.
-func (t *Network) Reaches(from, to raft.NodeID) bool { return !t.link(from, to).cut }
+// Reaches reports whether the link from one node to another is intact.
+func (nw *Network) Reaches(from, to raft.NodeID) bool { return !nw.link(from, to).cut }
 
-// Slow adds a delay to all that goes from one place to another.
-func (t *Network) Slow(from, to raft.NodeID, d time.Duration) { t.link(from, to).slow = d }
+// Slow sets an extra delay on the link from one node to another.
+func (nw *Network) Slow(from, to raft.NodeID, d time.Duration) { nw.link(from, to).extraDelay = d }
 
-// Heal restores all links.
-func (t *Network) Heal() {
-	for _, l := range t.links {
-		l.cut, l.slow = false, 0
+// Heal restores all links and removes their extra delays.
+func (nw *Network) Heal() {
+	for _, l := range nw.links {
+		l.cut, l.extraDelay = false, 0
 	}
 }
 
-// delay draws how long something takes over a link.
-func (t *Network) delay(l *linkState) time.Duration {
-	d := t.opt.Delay + l.slow
-	if t.opt.Jitter > 0 {
-		d += t.world.exp(t.opt.Jitter)
+// delay returns a random transmission delay for l.
+func (nw *Network) delay(l *linkState) time.Duration {
+	d := nw.opt.Delay + l.extraDelay
+	if nw.opt.Jitter > 0 {
+		d += nw.world.expDelay(nw.opt.Jitter)
 	}
 	return d
 }
 
-// send lets messages arrive, or not.
-func (t *Network) send(ms []raft.Message) {
-	w := t.world
+// send schedules the delivery of messages, subject to cut links, loss and duplication.
+func (nw *Network) send(ms []raft.Message) {
+	w := nw.world
 	for _, m := range ms {
-		l := t.link(m.From.Node, m.To.Node)
+		l := nw.link(m.From.Node, m.To.Node)
 		if l.cut {
-			w.cover.hit(FaultCut)
+			w.coverage.hit(FaultCut)
 			continue
 		}
-		if w.chance(t.opt.Loss) {
-			w.cover.hit(FaultLoss)
+		if w.chance(nw.opt.Loss) {
+			w.coverage.hit(FaultLoss)
 			continue
 		}
-		t.carry(l, m)
-		if w.chance(t.opt.Duplicate) {
-			w.cover.hit(FaultDuplicate)
-			t.carry(l, m)
+		nw.transmit(l, m)
+		if w.chance(nw.opt.Duplicate) {
+			w.coverage.hit(FaultDuplicate)
+			nw.transmit(l, m)
 		}
 	}
 }
 
-func (t *Network) carry(l *linkState, m raft.Message) {
-	at := t.world.now + t.delay(l)
+func (nw *Network) transmit(l *linkState, m raft.Message) {
+	at := nw.world.now + nw.delay(l)
 	switch {
-	case at >= l.last:
-		l.last = at
-	case t.opt.InOrder:
-		at = l.last
+	case at >= l.lastArrival:
+		l.lastArrival = at
+	case nw.opt.InOrder:
+		at = l.lastArrival
 	default:
-		t.world.cover.hit(FaultReorder)
+		nw.world.coverage.hit(FaultReorder)
 	}
-	t.world.schedule(event{at: at, label: "message", run: func() { t.deliver(m) }})
+	nw.world.schedule(event{at: at, label: "message", run: func() { nw.deliver(m) }})
 }
 
-func (t *Network) deliver(m raft.Message) {
-	w := t.world
+func (nw *Network) deliver(m raft.Message) {
+	w := nw.world
 	n := w.nodes[m.To]
 	if n == nil || n.engine == nil {
 		return
 	}
 	w.trace.mixMessage(m)
-	w.trace.note(w.now, n, "gets", m)
+	w.trace.record(w.now, n, "receives", m)
 	n.inbox.messages = append(n.inbox.messages, m)
-	n.poke()
+	n.scheduleIteration()
 }
 
-// stream carries a snapshot. done is called when the sender knows how it ended.
-func (t *Network) stream(head raft.SnapshotHeader, data []byte, done func(error)) {
-	w := t.world
-	l := t.link(head.From.Node, head.To.Node)
-	w.After(t.delay(l)+w.about(w.opt.Times.Snapshot), "snapshot", func() {
-		err := t.receive(l, head, data)
-		back := t.link(head.To.Node, head.From.Node)
-		if back.cut && err == nil {
-			err = errStreamCut // it has arrived, but nobody tells the sender
+// stream transfers a snapshot and calls done when the result reaches the sender.
+func (nw *Network) stream(header raft.SnapshotHeader, data []byte, done func(error)) {
+	w := nw.world
+	l := nw.link(header.From.Node, header.To.Node)
+	w.After(nw.delay(l)+w.jitter(w.opt.Times.Snapshot), "snapshot", func() {
+		err := nw.receive(l, header, data)
+		reverse := nw.link(header.To.Node, header.From.Node)
+		if reverse.cut && err == nil {
+			err = errStreamBroken // the snapshot arrived, but the response is lost
 		}
-		w.After(t.delay(back), "snapshot answered", func() { done(err) })
+		w.After(nw.delay(reverse), "snapshot response", func() { done(err) })
 	})
 }
 
-func (t *Network) receive(l *linkState, head raft.SnapshotHeader, data []byte) error {
-	w := t.world
-	n := w.nodes[head.To]
-	if l.cut || n == nil || n.engine == nil || n.paused || w.chance(2*t.opt.Loss) {
-		w.cover.hit(SnapshotFailed)
-		return errStreamCut
+func (nw *Network) receive(l *linkState, header raft.SnapshotHeader, data []byte) error {
+	w := nw.world
+	n := w.nodes[header.To]
+	if l.cut || n == nil || n.engine == nil || n.paused || w.chance(2*nw.opt.Loss) {
+		w.coverage.hit(SnapshotFailed)
+		return errStreamBroken
 	}
-	made, err := n.machine.Restore(head.Mark, bytes.NewReader(data))
+	staged, err := n.machine.Restore(header.Mark, bytes.NewReader(data))
 	if err != nil {
 		return err
 	}
-	w.trace.note(w.now, n, "has received a snapshot", head.Mark.Position)
-	if n.crashes(PlaceReceived) {
-		return errStreamCut
+	w.trace.record(w.now, n, "receives a snapshot", header.Mark.Position)
+	if n.maybeCrash(PlaceReceived) {
+		return errStreamBroken
 	}
-	n.call("offer", func(e *raft.Engine, now time.Duration) { e.Offer(now, head, made) })
+	n.call("offer", func(e *raft.Engine, now time.Duration) { e.Offer(now, header, staged) })
 	return nil
 }
 
-var errStreamCut = io.ErrUnexpectedEOF
+var errStreamBroken = io.ErrUnexpectedEOF

@@ -9,46 +9,46 @@ import (
 	"github.com/lockd/lockd/raft/relay"
 )
 
-// Node is one identity in a World: a Core in an Engine, with a log, a state machine and a clock of its own. It is driven
-// as raft.Node drives its engine: what waits is taken in first, then the time; a job of the disk lane ends with its
-// Then messages.
+// Node is a simulated peer in a World. It has a raft.Engine, a log, a state machine and its own
+// clock. It drives the Engine in the same order as raft.Node. Each iteration handles pending inputs
+// before timers, and the Then messages of a write are sent when the write completes.
 type Node struct {
 	world   *World
 	id      raft.PeerID
-	life    int // counts starts and ends
+	epoch   int // incremented on each start and exit
 	engine  *raft.Engine
 	machine Machine
 	store   store
 	clock   clock
 
-	router   *relay.Router // nil: messages go directly
-	inbox    inbox
-	poked    bool // a turn is on its way
-	turning  bool
-	wakeAt   time.Duration // when the timer fires; zero if it is not set
-	paused   bool
-	pausedAt time.Duration
-	deferred []func() // what came to an end while the process was stopped
-	disk     diskJob
-	apply    applyJob
-	calls    map[*raft.Request]func(*raft.Request)
+	router        *relay.Router // nil if relaying is disabled
+	inbox         inbox
+	loopScheduled bool // a loop iteration is scheduled
+	inLoop        bool
+	wakeAt        time.Duration // when the timer fires; zero if it is not set
+	paused        bool
+	pausedAt      time.Duration
+	deferred      []func() // events that became due during the pause
+	disk          diskJob
+	apply         applyJob
+	callbacks     map[*raft.Request]func(*raft.Request)
 
-	// What the checker knows of the node.
-	at        raft.Standing
-	term      raft.Term // durable
+	// The checker tracks the following state for this node.
+	softState raft.Standing
+	term      raft.Term // durable term
 	commit    raft.Index
-	last      raft.Index // end of the log in memory
-	appliedTo raft.Index
-	config    raft.Config // in force at the end of the turn before
+	last      raft.Index // last index of the in-memory log
+	applied   raft.Index
+	config    raft.Config // configuration after the previous iteration
 
-	transferTill time.Duration // by the node's clock: a transfer must have ended
+	transferDeadline time.Duration // on the node's clock
 
-	retired bool  // the log is damaged: this identity is over
-	doomed  bool  // an error of the disk has been planted: the node must stop
-	failure error // why it has stopped by itself
+	retired     bool  // the log is corrupt or wiped, so the node never restarts
+	expectFatal bool  // a disk error was injected, so a fatal error is expected
+	fatalErr    error // the fatal error that stopped the node
 }
 
-// inbox is what waits for the next turn.
+// inbox holds the inputs for the next loop iteration.
 type inbox struct {
 	messages  []raft.Message
 	calls     []func(*raft.Engine, time.Duration)
@@ -56,145 +56,153 @@ type inbox struct {
 	reads     []*raft.Request
 }
 
-// clock is a node's monotonic clock: it starts anywhere and runs a little too fast or too slow.
+// clock is a node's monotonic clock. It has an arbitrary origin and drifts from World time.
 type clock struct {
 	origin time.Duration
-	start  time.Duration // in the World's time
-	drift  int64         // in millionths
+	start  time.Duration // World time at which the clock read origin
+	drift  int64         // in parts per million
 }
 
 func (c clock) read(now time.Duration) time.Duration {
-	passed := int64(now - c.start)
-	return c.origin + time.Duration(passed+passed*c.drift/1_000_000)
+	elapsed := int64(now - c.start)
+	return c.origin + time.Duration(elapsed+elapsed*c.drift/1_000_000)
 }
 
-// when returns a moment at which the clock shows at least t.
+// when returns a World time at which the clock reads at least t.
 func (c clock) when(now, t time.Duration) time.Duration {
-	left := max(int64(t-c.read(now)), 0)
-	return now + time.Duration(left-left*c.drift/(1_000_000+c.drift)) + 2
+	remaining := max(int64(t-c.read(now)), 0)
+	return now + time.Duration(remaining-remaining*c.drift/(1_000_000+c.drift)) + 2
 }
 
-// AddNode gives birth to an identity, with an empty directory. It does not run yet.
+// AddNode adds a node with an empty disk. The node is not started.
 func (w *World) AddNode(id raft.PeerID) *Node {
-	n := &Node{world: w, id: id, calls: map[*raft.Request]func(*raft.Request){}}
+	n := &Node{world: w, id: id, callbacks: map[*raft.Request]func(*raft.Request){}}
 	n.machine = w.opt.NewMachine(n)
 	n.store = newStore(n)
 	w.nodes[id] = n
-	w.order = append(w.order, n)
+	w.nodeList = append(w.nodeList, n)
 	return n
 }
 
-// ID returns the node's identity.
+// ID returns the node's ID.
 func (n *Node) ID() raft.PeerID { return n.id }
 
-// World returns where the node lives.
+// World returns the World that contains the node.
 func (n *Node) World() *World { return n.world }
 
 // Machine returns the node's state machine.
 func (n *Node) Machine() Machine { return n.machine }
 
-// Engine returns what runs, or nil.
+// Engine returns the node's Engine, or nil if the node is not running.
 func (n *Node) Engine() *raft.Engine { return n.engine }
 
-// Running reports whether the node's process is there; it may be paused.
+// Running reports whether the node's process is running. A paused node counts as running.
 func (n *Node) Running() bool { return n.engine != nil }
 
-// Paused reports whether the process is stopped for the moment.
+// Paused reports whether the node's process is paused.
 func (n *Node) Paused() bool { return n.paused }
 
-// Retired reports whether the identity is over for good: its log was found damaged, or is gone.
+// Retired reports whether the node is permanently stopped because its log was corrupt or wiped.
 func (n *Node) Retired() bool { return n.retired }
 
-// Leads reports whether the node takes itself for the leader.
-func (n *Node) Leads() bool { return n.engine != nil && n.at.Role == raft.Leader }
+// IsLeader reports whether the node is in the leader role. It may be a stale leader.
+func (n *Node) Leads() bool { return n.engine != nil && n.softState.Role == raft.Leader }
 
-// Standing returns what the node takes itself for.
-func (n *Node) Standing() raft.Standing { return n.at }
+// SoftState returns the node's current role, term, leader and configuration index.
+func (n *Node) Standing() raft.Standing { return n.softState }
 
 func (n *Node) String() string { return "node " + shortID(n.id) }
 
 // Clock reads the node's monotonic clock.
 func (n *Node) Clock() time.Duration { return n.clock.read(n.world.now) }
 
-// When returns a moment of the World, from now on, at which the node's clock shows at least t.
+// When returns a World time, no earlier than now, at which the node's clock reads at least t.
 func (n *Node) When(t time.Duration) time.Duration { return n.clock.when(n.world.now, t) }
 
-// After lets f happen in the node's process when d has passed: not if that has ended by then, and if it is stopped, when it goes on.
+// After schedules f to run in the node's process after d. If the process exits first, f is dropped.
+// If the process is paused, f runs when it resumes.
 func (n *Node) After(d time.Duration, label string, f func()) { n.after(max(d, 0), label, f) }
 
-// SetDrift lets the node's clock run fast or slow from its next start on, in millionths.
+// SetDrift sets the drift of the node's clock in parts per million. It should be called before
+// Start.
 func (n *Node) SetDrift(drift int64) { n.clock.drift = drift }
 
-// Bootstrap writes the first configuration.
+// Bootstrap writes the initial configuration to the node's log.
 func (n *Node) Bootstrap(c raft.Config) error { return n.store.bootstrap(c) }
 
-// found begins the log behind a state.
-func (n *Node) found(f Founder, first raft.Config) error {
-	mark, err := f.Found(n, first)
+// bootstrapFromState creates the initial state with b and starts the log after it.
+func (n *Node) bootstrapFromState(b Founder, first raft.Config) error {
+	meta, err := b.Found(n, first)
 	if err != nil {
 		return err
 	}
-	n.world.check.founded(n, mark)
-	return n.store.found(mark)
+	n.world.checker.setInitialState(n, meta)
+	return n.store.bootstrapFromState(meta)
 }
 
-// Start starts the process. The error wraps wal.ErrRetired if the log is damaged: the identity is then over.
+// Start starts the node's process. If the log is corrupt, the error wraps wal.ErrRetired and the
+// node can never start again.
 func (n *Node) Start() error {
 	w := n.world
 	state, err := n.store.open()
 	if err != nil {
-		w.trace.note(w.now, n, "cannot open its log", err.Error())
+		w.trace.record(w.now, n, "fails to open its log", err.Error())
 		return err
 	}
-	n.life++
+	n.epoch++
 	n.clock.origin = time.Duration(w.rand.Int64N(int64(time.Hour)))
 	n.clock.start = w.now
 	opt := w.opt.Core
 	opt.ID, opt.Seed, opt.FirstRound = n.id, w.rand.Uint64(), w.rand.Uint64()>>1
-	mark := n.machine.Mark()
-	w.trace.note(w.now, n, "starts", fmt.Sprintf("%+v, log %d to %d/%d, state %d", state.Hard, state.Base.Index+1,
-		n.store.ledger.last(), n.store.ledger.lastPosition().Term, mark.Index))
-	engine, err := raft.NewEngine(n.clock.read(w.now), opt, w.opt.Engine, state, mark)
+	meta := n.machine.Mark()
+	w.trace.record(w.now, n, "starts", fmt.Sprintf("%+v, log %d to %d/%d, state %d", state.Hard, state.Base.Index+1,
+		n.store.mem.last(), n.store.mem.lastPosition().Term, meta.Index))
+	engine, err := raft.NewEngine(n.clock.read(w.now), opt, w.opt.Engine, state, meta)
 	if err != nil {
-		w.Fail("%v does not start: %v", n, err)
+		w.Fail("%v failed to start: %v", n, err)
 		return err
 	}
 	n.engine = engine
 	if w.opt.Relay {
 		o := relay.Options{
-			Self: n.id, Seed: w.rand.Uint64(), Fewest: 2, Group: 1 + w.rand.IntN(3), Heartbeat: opt.Heartbeat, Hold: w.about(w.opt.Network.Delay),
+			Self:      n.id,
+			Seed:      w.rand.Uint64(),
+			Fewest:    2,
+			Group:     1 + w.rand.IntN(3),
+			Heartbeat: opt.Heartbeat,
+			Hold:      w.jitter(w.opt.Network.Delay),
 		}
 		if w.chance(0.5) {
 			o.Direct = func(id raft.PeerID) bool { return engine.Config().IsVoter(id) }
 		}
 		n.router = relay.NewRouter(o)
 	}
-	n.doomed, n.failure = false, nil
-	w.check.started(n, state, mark)
+	n.expectFatal, n.fatalErr = false, nil
+	w.checker.checkStart(n, state, meta)
 	if p, ok := n.machine.(Process); ok {
 		p.Started()
 	}
-	n.poke()
+	n.scheduleIteration()
 	return nil
 }
 
-// poke lets the node take a turn.
-func (n *Node) poke() {
+// scheduleIteration runs or schedules an iteration of the event loop.
+func (n *Node) scheduleIteration() {
 	switch {
-	case n.engine == nil || n.paused || n.poked:
+	case n.engine == nil || n.paused || n.loopScheduled:
 		return
-	case n.world.opt.Times.Loop == 0 && !n.turning:
-		n.turn()
+	case n.world.opt.Times.Loop == 0 && !n.inLoop:
+		n.runIteration()
 		return
 	}
-	n.poked = true
-	n.after(n.world.about(n.world.opt.Times.Loop), "turn", n.turn)
+	n.loopScheduled = true
+	n.after(n.world.jitter(n.world.opt.Times.Loop), "loop iteration", n.runIteration)
 }
 
-// turn does what raft.Node's loop does between two waits.
-func (n *Node) turn() {
+// runIteration performs one iteration of the event loop of raft.Node.
+func (n *Node) runIteration() {
 	w := n.world
-	n.poked, n.turning = false, true
+	n.loopScheduled, n.inLoop = false, true
 	in := n.inbox
 	n.inbox = inbox{}
 	now := n.clock.read(w.now)
@@ -215,30 +223,30 @@ func (n *Node) turn() {
 		n.engine.Wake(now)
 	}
 	work := n.engine.Turn(now)
-	before := n.at
-	w.check.turned(n)
-	if p, ok := n.machine.(Process); ok && n.at != before {
-		p.Standing(n.at)
+	before := n.softState
+	w.checker.checkIteration(n)
+	if p, ok := n.machine.(Process); ok && n.softState != before {
+		p.Standing(n.softState)
 	}
-	n.do(work)
-	n.turning = false
+	n.dispatch(work)
+	n.inLoop = false
 	if n.engine != nil {
-		n.arm()
+		n.armTimer()
 	}
 }
 
-// relay passes on what is for others, and returns what is for this node.
+// relay forwards messages for other nodes and returns the messages for this node.
 func (n *Node) relay(now time.Duration, ms []raft.Message) []raft.Message {
-	own, on := n.router.Receive(now, ms)
-	n.world.net.send(on)
+	local, forward := n.router.Receive(now, ms)
+	n.world.net.send(forward)
 	if at, ok := n.router.Deadline(); ok {
-		n.after(max(n.When(at)-n.world.now, 0), "answers gathered", func() { n.world.net.send(n.router.Wake(n.Clock())) })
+		n.after(max(n.When(at)-n.world.now, 0), "relay flush", func() { n.world.net.send(n.router.Wake(n.Clock())) })
 	}
-	return own
+	return local
 }
 
-// arm sets the timer.
-func (n *Node) arm() {
+// armTimer sets the timer to the engine's next deadline.
+func (n *Node) armTimer() {
 	const never = time.Duration(1) << 60
 	w := n.world
 	deadline := n.engine.Deadline()
@@ -253,14 +261,14 @@ func (n *Node) arm() {
 	n.after(at-w.now, "timer", func() {
 		if n.wakeAt == at {
 			n.wakeAt = 0
-			n.poke()
+			n.scheduleIteration()
 		}
 	})
 }
 
-// after lets something happen to this life of the node. A process that is stopped does it when it goes on.
+// after implements After. The event is bound to the current epoch of the node.
 func (n *Node) after(d time.Duration, label string, f func()) {
-	n.world.schedule(event{at: n.world.now + d, node: n, life: n.life, label: label, run: func() {
+	n.world.schedule(event{at: n.world.now + d, node: n, epoch: n.epoch, label: label, run: func() {
 		if n.paused {
 			n.deferred = append(n.deferred, f)
 			return
@@ -269,132 +277,133 @@ func (n *Node) after(d time.Duration, label string, f func()) {
 	}})
 }
 
-// call passes something to the node's next turn.
-func (n *Node) call(what string, f func(*raft.Engine, time.Duration)) {
-	n.world.trace.note(n.world.now, n, what, nil)
+// call queues f for the next loop iteration.
+func (n *Node) call(label string, f func(*raft.Engine, time.Duration)) {
+	n.world.trace.record(n.world.now, n, label, nil)
 	n.inbox.calls = append(n.inbox.calls, f)
-	n.poke()
+	n.scheduleIteration()
 }
 
-// Propose passes a proposal; done is called with the answer, and never if the node ends before. An answer without an
-// error is checked against what has been applied.
+// Propose submits a proposal and calls done with the result. If the node exits first, done is never
+// called. A successful result is checked against the applied entries.
 func (n *Node) Propose(p raft.Proposal, done func(*raft.Request)) {
 	r := &raft.Request{Proposal: p}
-	n.calls[r] = func(r *raft.Request) {
+	n.callbacks[r] = func(r *raft.Request) {
 		if r.Err == nil {
-			n.world.check.acknowledged(n, r, p.Data)
+			n.world.checker.checkProposalResult(n, r, p.Data)
 		}
 		done(r)
 	}
 	n.inbox.proposals = append(n.inbox.proposals, r)
-	n.poke()
+	n.scheduleIteration()
 }
 
-// Read passes a read; done is called when the state machine has come far enough, and never if the node ends before. An
-// answer without an error is checked against all that was committed when Read was called.
+// Read submits a linearizable read and calls done once the state machine has caught up. If the node
+// exits first, done is never called. A successful result is checked against the entries that were
+// committed when Read was called.
 func (n *Node) Read(done func(*raft.Request)) {
 	r := &raft.Request{}
-	begun := n.world.check.begun()
-	n.calls[r] = func(r *raft.Request) {
+	minIndex := n.world.checker.minReadIndex()
+	n.callbacks[r] = func(r *raft.Request) {
 		if r.Err == nil {
-			n.world.check.answered(n, begun, r)
+			n.world.checker.checkReadResult(n, minIndex, r)
 		}
 		done(r)
 	}
 	n.inbox.reads = append(n.inbox.reads, r)
-	n.poke()
+	n.scheduleIteration()
 }
 
-// Reconfigure passes a change of the configuration.
+// Reconfigure submits a configuration change and calls done with the result.
 func (n *Node) Reconfigure(base raft.Index, next raft.Config, done func(*raft.Request)) {
 	r := &raft.Request{}
-	n.calls[r] = done
+	n.callbacks[r] = done
 	n.call("reconfigure", func(e *raft.Engine, now time.Duration) { e.Reconfigure(now, base, next, r) })
 }
 
-// Transfer asks the node to hand over leadership.
+// Transfer starts a leadership transfer to the given peer.
 func (n *Node) Transfer(to raft.PeerID) {
 	n.call("transfer", func(e *raft.Engine, now time.Duration) {
 		if e.Transfer(now, to) == nil {
-			n.transferTill = now + n.world.opt.Core.ElectionTimeout
-			n.world.cover.hit(Transferred)
+			n.transferDeadline = now + n.world.opt.Core.ElectionTimeout
+			n.world.coverage.hit(Transferred)
 		}
 	})
 }
 
-// Suspect gives the node a hint that another one is gone.
+// Suspect sends the node a hint that peer has failed.
 func (n *Node) Suspect(peer raft.PeerID) {
 	n.call("suspect", func(e *raft.Engine, now time.Duration) { e.Suspect(now, peer, raft.CauseConnection) })
 }
 
-// Pause stops the process, as SIGSTOP does: its clock goes on, and what comes for it waits.
+// Pause suspends the process like SIGSTOP. Its clock keeps running, and its inputs are queued.
 func (n *Node) Pause() {
 	n.paused, n.pausedAt = true, n.world.now
-	n.world.trace.note(n.world.now, n, "is stopped", nil)
+	n.world.trace.record(n.world.now, n, "pauses", nil)
 }
 
-// Resume lets the process go on.
+// Resume resumes a paused process.
 func (n *Node) Resume() {
 	if !n.paused {
 		return
 	}
 	n.paused = false
-	n.world.trace.note(n.world.now, n, "goes on", nil)
+	n.world.trace.record(n.world.now, n, "resumes", nil)
 	if p, ok := n.machine.(Process); ok {
 		p.Resumed(n.world.now - n.pausedAt)
 	}
-	list := n.deferred
+	deferred := n.deferred
 	n.deferred = nil
-	for _, f := range list {
-		n.after(time.Duration(n.world.rand.IntN(200))*time.Microsecond, "goes on", f)
+	for _, f := range deferred {
+		n.after(time.Duration(n.world.rand.IntN(200))*time.Microsecond, "resume", f)
 	}
 	n.wakeAt = 0
-	n.poke()
+	n.scheduleIteration()
 }
 
-// Crash ends the process; with power, of what was not synced anything may be lost. What was under way at that moment
-// may have happened or not.
-func (n *Node) Crash(power bool) {
+// Crash kills the process. If powerCut is true, unsynced data may be lost. Jobs that were in
+// progress may or may not take effect.
+func (n *Node) Crash(powerCut bool) {
 	if n.engine == nil {
 		return
 	}
 	w := n.world
-	w.trace.note(w.now, n, "crashes", fmt.Sprintf("power cut %v", power))
+	w.trace.record(w.now, n, "crashes", fmt.Sprintf("power cut %v", powerCut))
 	n.apply.crash(n)
-	n.store.crash(n.disk, power)
+	n.store.crash(n.disk, powerCut)
 	n.machine.Crash()
-	n.end()
+	n.exit()
 }
 
-// end forgets everything that lives in the process.
-func (n *Node) end() {
-	n.life++
+// exit discards all volatile state of the process.
+func (n *Node) exit() {
+	n.epoch++
 	if p, ok := n.machine.(Process); ok {
 		p.Ended()
 	}
 	if n.router != nil {
-		n.world.cover[Relayed] += int(n.router.Stats().Relayed)
-		n.world.cover[RelayMissed] += int(n.router.Stats().Missed)
+		n.world.coverage[Relayed] += int(n.router.Stats().Relayed)
+		n.world.coverage[RelayMissed] += int(n.router.Stats().Missed)
 	}
 	n.engine, n.router, n.inbox, n.deferred = nil, nil, inbox{}, nil
-	n.poked, n.turning, n.paused, n.wakeAt = false, false, false, 0
+	n.loopScheduled, n.inLoop, n.paused, n.wakeAt = false, false, false, 0
 	n.disk, n.apply = diskJob{}, applyJob{}
-	n.store.failSync, n.store.stalledTill = false, 0
-	clear(n.calls)
-	n.world.check.ended(n)
-	n.at, n.commit = raft.Standing{}, 0
+	n.store.failSync, n.store.stalledUntil = false, 0
+	clear(n.callbacks)
+	n.world.checker.resetVolatile(n)
+	n.softState, n.commit = raft.Standing{}, 0
 }
 
-// fail is the end of a node that does not trust itself.
+// fail stops the node after a fatal error. This is a violation unless a disk error was injected.
 func (n *Node) fail(err error) {
 	w := n.world
-	w.trace.note(w.now, n, "stops", err.Error())
-	if !n.doomed {
-		w.Fail("%v stops: %v", n, err)
+	w.trace.record(w.now, n, "stops", err.Error())
+	if !n.expectFatal {
+		w.Fail("%v stopped with an unexpected error: %v", n, err)
 	}
-	n.failure = err
-	w.cover.hit(FatalStop)
+	n.fatalErr = err
+	w.coverage.hit(FatalStop)
 	n.Crash(w.chance(0.5))
 }
 
-var errPlanted = errors.New("rafttest: planted error of the disk")
+var errInjected = errors.New("rafttest: injected disk error")

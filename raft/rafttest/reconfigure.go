@@ -6,29 +6,30 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// administrate looks after the configuration: who has lost its log is replaced by who lives in its place now; and while
-// there are faults and nobody is lost, nodes come and go.
-func (s *Sim) administrate() {
+// scheduleReconfigure simulates an administrator who periodically changes the configuration. Nodes
+// that have lost their log are replaced by their successors. While faults are being injected and no
+// member has lost data, random membership changes are made too.
+func (s *Sim) scheduleReconfigure() {
 	w := s.World
-	w.After(w.about(4*s.Swarm.Election), "administrator", func() {
+	w.After(w.jitter(4*s.Swarm.Election), "reconfiguration", func() {
 		s.reconfigure()
-		s.administrate()
+		s.scheduleReconfigure()
 	})
 }
 
 func (s *Sim) reconfigure() {
 	w := s.World
-	l := w.Leader()
-	if l == nil || l.paused {
+	leader := w.Leader()
+	if leader == nil || leader.paused {
 		return
 	}
-	config := l.engine.Config()
-	next, change := s.mend(config)
+	config := leader.engine.Config()
+	next, change := s.nextRepair(config)
 	if change == "" {
-		if s.calm || !s.Swarm.Changes || s.wounded(config) || w.chance(0.5) {
+		if s.faultsStopped || !s.Swarm.Changes || s.hasMemberWithDataLoss(config) || w.chance(0.5) {
 			return
 		}
-		next, change = s.vary(config)
+		next, change = s.randomChange(config)
 	}
 	if change == "" {
 		return
@@ -37,29 +38,30 @@ func (s *Sim) reconfigure() {
 	if w.chance(0.02) {
 		base--
 	}
-	soon := w.about(2 * (w.opt.Times.Sync + w.opt.Network.Delay))
+	delay := w.jitter(2 * (w.opt.Times.Sync + w.opt.Network.Delay))
 	switch {
 	case w.chance(0.3):
-		w.After(soon, "administrator in a hurry", s.reconfigure)
-	case !s.calm && s.Swarm.Faults[FaultCrash] && w.chance(0.3):
-		w.After(soon, "crash in a change", func() { s.crashNode(l, w.exp(s.Swarm.FaultLasts)) })
+		w.After(delay, "overlapping reconfiguration", s.reconfigure)
+	case !s.faultsStopped && s.Swarm.Faults[FaultCrash] && w.chance(0.3):
+		w.After(delay, "crash during reconfiguration", func() { s.crashNode(leader, w.expDelay(s.Swarm.FaultLasts)) })
 	}
-	l.Reconfigure(base, next, func(r *raft.Request) {
+	leader.Reconfigure(base, next, func(r *raft.Request) {
 		if r.Err != nil {
-			w.cover.hit(refusal(r.Err))
+			w.coverage.hit(errorEvent(r.Err))
 			return
 		}
-		w.cover.hit(change)
+		w.coverage.hit(change)
 	})
 }
 
-func (s *Sim) wounded(c raft.Config) bool {
-	return slices.ContainsFunc(c.Peers(), func(p raft.Peer) bool { return s.World.nodes[p.ID].lost() })
+func (s *Sim) hasMemberWithDataLoss(c raft.Config) bool {
+	return slices.ContainsFunc(c.Peers(), func(p raft.Peer) bool { return s.World.nodes[p.ID].hasLostData() })
 }
 
-// mend returns the next step that replaces a retired node: its successor comes as a learner, and takes over its vote
-// when it has caught up.
-func (s *Sim) mend(c raft.Config) (next raft.Config, change string) {
+// nextRepair returns the next configuration change toward replacing a retired node. The successor
+// joins as a learner and becomes a voter once it has caught up. If no member is retired, change is
+// "".
+func (s *Sim) nextRepair(c raft.Config) (next raft.Config, change string) {
 	next = raft.Config{Voters: slices.Clone(c.Voters), Learners: slices.Clone(c.Learners)}
 	for i, p := range c.Learners {
 		if s.World.nodes[p.ID].retired {
@@ -71,50 +73,51 @@ func (s *Sim) mend(c raft.Config) (next raft.Config, change string) {
 		if !s.World.nodes[p.ID].retired {
 			continue
 		}
-		heir := raft.Peer{ID: s.places[p.ID.Node-1].id}
-		at := slices.Index(c.Learners, heir)
-		if at < 0 {
-			next.Learners = append(next.Learners, heir)
+		successor := raft.Peer{ID: s.slots[p.ID.Node-1].id}
+		learnerIdx := slices.Index(c.Learners, successor)
+		if learnerIdx < 0 {
+			next.Learners = append(next.Learners, successor)
 			return next, LearnerAdded
 		}
-		next.Learners = slices.Delete(next.Learners, at, at+1)
-		next.Voters[i] = heir
+		next.Learners = slices.Delete(next.Learners, learnerIdx, learnerIdx+1)
+		next.Voters[i] = successor
 		return next, VoterReplaced
 	}
 	return next, ""
 }
 
-// vary returns any step to another configuration.
-func (s *Sim) vary(c raft.Config) (next raft.Config, change string) {
+// randomChange returns a random successor of c. If it finds none, change is "".
+func (s *Sim) randomChange(c raft.Config) (next raft.Config, change string) {
 	r := s.World.rand
 	next = raft.Config{Voters: slices.Clone(c.Voters), Learners: slices.Clone(c.Learners)}
-	n := s.places[r.IntN(len(s.places))]
+	n := s.slots[r.IntN(len(s.slots))]
 	p := raft.Peer{ID: n.id}
-	voter, learner := slices.Index(c.Voters, p), slices.Index(c.Learners, p)
+	voterIdx, learnerIdx := slices.Index(c.Voters, p), slices.Index(c.Learners, p)
 	switch {
-	case voter >= 0 && len(c.Voters) > 1 && r.IntN(2) == 0:
-		next.Voters = slices.Delete(next.Voters, voter, voter+1)
+	case voterIdx >= 0 && len(c.Voters) > 1 && r.IntN(2) == 0:
+		next.Voters = slices.Delete(next.Voters, voterIdx, voterIdx+1)
 		if r.IntN(2) == 0 {
-			return s.alsoPromote(next, VoterRemoved)
+			return s.maybePromoteLearners(next, VoterRemoved)
 		}
 		next.Learners = append(next.Learners, p)
 		return next, VoterDemoted
-	case learner >= 0 && r.IntN(4) == 0:
-		next.Learners = slices.Delete(next.Learners, learner, learner+1)
+	case learnerIdx >= 0 && r.IntN(4) == 0:
+		next.Learners = slices.Delete(next.Learners, learnerIdx, learnerIdx+1)
 		return next, LearnerRemoved
-	case learner >= 0:
-		next.Learners = slices.Delete(next.Learners, learner, learner+1)
+	case learnerIdx >= 0:
+		next.Learners = slices.Delete(next.Learners, learnerIdx, learnerIdx+1)
 		next.Voters = append(next.Voters, p)
 		return next, LearnerPromoted
-	case voter < 0:
+	case voterIdx < 0:
 		next.Learners = append(next.Learners, p)
 		return next, LearnerAdded
 	}
 	return next, ""
 }
 
-// alsoPromote makes one change of two: every learner becomes a voter in the same step, or none.
-func (s *Sim) alsoPromote(c raft.Config, change string) (raft.Config, string) {
+// maybePromoteLearners promotes all learners with probability 1/2, so that one change can both add
+// and remove voters.
+func (s *Sim) maybePromoteLearners(c raft.Config, change string) (raft.Config, string) {
 	if s.World.chance(0.5) {
 		c.Voters, c.Learners = append(c.Voters, c.Learners...), nil
 	}

@@ -9,54 +9,81 @@ import (
 	"github.com/cockroachdb/datadriven"
 )
 
-// RunScripts runs every script (*.txt) of a directory as a subtest that bears the file's name without its ending. A
-// script drives real engines, one for each node, with a network, disks and clocks that move only as it says, and shows
-// all they do; `go test -rewrite` writes the present outcome into it. The same script always shows the same.
+// RunScripts runs each *.txt script in dir as a subtest named after the file. A script drives one
+// real raft.Engine per node, and controls the network, the disks and the clocks. Scripts are
+// deterministic. The output of each command is compared with the expected output in the file, which
+// `go test -rewrite` updates.
 //
-// A script is read by people. Its commands, with N, M for nodes (3, or 3.1 for the second life of node 3's disk):
+// In the commands below, N and M are peer IDs, such as 3, or 3.1 for incarnation 1 of node 3.
 //
-//	cluster voters=1,2,3 [learners=4] [spare=5] [heartbeat=60ms] [inflight=n] [inflight-bytes=n] [append-bytes=n]
-//	        [uncommitted=n] [cache=n] [keep=n] [stall=2s]    begin; spare nodes have an empty disk
+// Setup:
 //
-//	propose N x [term=2] [own] [n=3] [size=100]   propose x (or x1 to x3), padded to a size; own: as the leader's own
-//	read N a                                 read on a node, under a name
+//	cluster voters=1,2,3 [learners=4] [spare=5] [heartbeat=60ms] [stall=2s] [inflight=n]
+//	        [inflight-bytes=n] [append-bytes=n] [uncommitted=n] [cache=n] [keep=n]
+//	                             create a cluster; spare nodes have an empty disk
+//
+// Requests:
+//
+//	propose N x [term=2] [own] [n=3] [size=100]
+//	                             propose x, or x1 to x3, padded to size; own sets Proposal.Own
+//	read N a                     start a read named a
 //	reconfigure N voters=1,2 [learners=4] [base=7]
-//	transfer N [to=M]
-//	suspect N of=M                           a hint that M's process is gone
+//	                             change the configuration
+//	transfer N [to=M]            transfer leadership
+//	suspect N peer=M             send N a hint that M has failed
 //
-//	deliver [from=N] [to=M] [type=append] [n=1] [together]   hand over messages; together: in one turn of the receiver
-//	drop, duplicate, hold, release           the same messages: lose, copy, put aside, put back
-//	reverse                                  turn the order of the messages around
-//	network                                  show what is on its way
-//	cut N -> M, cut N -- M, isolate N, heal [N -- M]   break and mend links
-//	settle [all]                             deliver and finish everything, until nothing moves
+// Network, where FILTER is [from=N] [to=M] [type=append] [n=1]:
 //
-//	manual disk|apply|snapshots|fetches [N …]   from now on, wait for persist, apply, stream, fetch
-//	auto disk|apply|snapshots|fetches [N …]
-//	persist N [full|error]                   the disk finishes its write, finds no room, or fails
-//	lowdisk N [over]                         the disk is short of room, or no longer
-//	apply N                                  the state machine finishes its job
-//	fetch N                                  entries that left memory have been read for a peer
-//	stream N M [fail|lost|keep]              send a snapshot; lost: N never hears that it arrived; keep: for offer
-//	offer M                                  the kept snapshot arrives again
-//	checkpoint N                             the state machine makes its state durable
-//	forget N                                 the state machine loses its durable state (N must be down)
-//	damage N from=5                          the disk loses entries that were durable (N must be down)
+//	deliver FILTER [batch]       deliver messages; batch uses one iteration per receiver
+//	drop FILTER                  drop messages
+//	duplicate FILTER             duplicate messages
+//	hold FILTER                  delay messages until they are released
+//	release FILTER               release held messages
+//	reverse                      reverse the order of the messages in flight
+//	network                      print the messages in flight
+//	cut N -> M, cut N -- M       cut a link in one or both directions
+//	isolate N                    cut all links of N
+//	heal [N -- M]                restore one link or all links
+//	settle [all]                 run until the cluster is idle; all prints every event
 //
-//	tick 100ms                               time passes; who is due wakes, messages stay on their way
-//	run 5s [all]                             time passes in a whole world: everything arrives at once
-//	lapse 1s [N …]                           time passes and nobody wakes, as if the processes were stopped
-//	wake N
-//	campaign N                               time passes for N until it stands for election
-//	elect N                                  N becomes leader; its first entry is replicated and applied
-//	crash N [written=1]                      kill it; of the writes under way so many have reached the disk
-//	restart N                                with what its disk held
-//	wipe N as=N.1                            N's disk is replaced: another peer on the same node
+// Disk and state machine, where JOB is disk, apply, snapshots or fetches:
 //
-//	status [N …], peers N, log N, state N    roles and indices, a leader's view, the durable log, the state machine
+//	manual JOB [N …]             complete jobs only on persist, apply, stream or fetch
+//	auto JOB [N …]               complete jobs automatically (the default)
+//	persist N [full|error]       complete the pending write, or fail it
+//	lowdisk N [off]              set or clear the low disk space condition
+//	apply N                      complete the pending apply or install job
+//	fetch N                      complete the oldest disk read for a peer
+//	stream N M [fail|lost|keep]  send a snapshot; lost drops the response; keep saves a copy
+//	offer M                      deliver the saved snapshot again
+//	checkpoint N                 make the state durable
+//	dropstate N                  delete the durable state; N must be down
+//	truncate N from=5            delete durable log entries; N must be down
 //
-// The test fails when two nodes lead one term, when two state machines apply different entries at one index, or when a
-// disk holds two votes in one term, whatever the script expects.
+// Time and processes:
+//
+//	tick 100ms                   advance time and fire timers, without delivering messages
+//	run 5s [all]                 advance time, fire timers and deliver messages immediately
+//	advance 1s [N …]             advance clocks without firing timers, as during a pause
+//	wake N                       fire the expired timers of N
+//	campaign N                   advance the clock of N until it campaigns
+//	elect N                      elect N, and replicate and apply its first entry
+//	crash N [written=1]          kill N; written is how many pending writes reached the disk
+//	restart N                    restart N from its disk
+//	wipe N as=N.1                restart N as a new peer with an empty disk
+//
+// Inspection:
+//
+//	status [N …]                 print roles and indexes
+//	peers N                      print a leader's replication progress
+//	log N                        print the durable log
+//	state N                      print the state machine
+//
+// The older spellings lapse, forget, damage, together, over and of= are accepted for advance,
+// dropstate, truncate, batch, off and peer=.
+//
+// Regardless of the expected output, a script fails if a term has two leaders, if two nodes apply
+// different entries at the same index, or if a node persists two votes in one term.
 func RunScripts(t *testing.T, dir string) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*.txt"))
@@ -68,7 +95,7 @@ func RunScripts(t *testing.T, dir string) {
 			w := newScriptWorld()
 			datadriven.RunTest(t, file, func(t *testing.T, d *datadriven.TestData) string {
 				t.Helper()
-				out := w.do(d)
+				out := w.exec(d)
 				for _, v := range w.violations {
 					t.Errorf("%s: %s", d.Pos, v)
 				}
@@ -78,7 +105,7 @@ func RunScripts(t *testing.T, dir string) {
 	}
 }
 
-// scriptCommands are the words of the language. A command returns its own answer; what the nodes do goes to w.out.
+// scriptCommands maps command names to their implementations, which write their output to w.out.
 var scriptCommands = map[string]func(w *scriptWorld, a scriptArgs) error{
 	"cluster":     (*scriptWorld).cluster,
 	"propose":     (*scriptWorld).propose,
@@ -106,11 +133,11 @@ var scriptCommands = map[string]func(w *scriptWorld, a scriptArgs) error{
 	"stream":      (*scriptWorld).stream,
 	"offer":       (*scriptWorld).offer,
 	"checkpoint":  (*scriptWorld).checkpoint,
-	"forget":      (*scriptWorld).forget,
-	"damage":      (*scriptWorld).damage,
+	"dropstate":   (*scriptWorld).dropState,
+	"truncate":    (*scriptWorld).truncate,
 	"tick":        (*scriptWorld).tick,
 	"run":         (*scriptWorld).run,
-	"lapse":       (*scriptWorld).lapse,
+	"advance":     (*scriptWorld).advance,
 	"wake":        (*scriptWorld).wake,
 	"campaign":    (*scriptWorld).campaign,
 	"elect":       (*scriptWorld).elect,
@@ -121,10 +148,15 @@ var scriptCommands = map[string]func(w *scriptWorld, a scriptArgs) error{
 	"peers":       (*scriptWorld).peers,
 	"log":         (*scriptWorld).log,
 	"state":       (*scriptWorld).state,
+
+	// Older spellings, for existing scripts outside this repository.
+	"lapse":  (*scriptWorld).advance,
+	"forget": (*scriptWorld).dropState,
+	"damage": (*scriptWorld).truncate,
 }
 
-// do runs one command and returns what it shows.
-func (w *scriptWorld) do(d *datadriven.TestData) string {
+// exec runs one command and returns its output.
+func (w *scriptWorld) exec(d *datadriven.TestData) string {
 	w.out.Reset()
 	command, ok := scriptCommands[d.Cmd]
 	if !ok {

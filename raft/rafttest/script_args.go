@@ -12,10 +12,10 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// scriptArgs are the arguments of a command: words, and key=value.
+// scriptArgs holds the arguments of a command, which are positional words and key=value pairs.
 type scriptArgs struct{ *datadriven.TestData }
 
-// word returns the i-th word that is no key=value.
+// word returns the ith positional argument, or "" if there is none.
 func (a scriptArgs) word(i int) string {
 	words := a.words()
 	if i >= len(words) {
@@ -34,9 +34,9 @@ func (a scriptArgs) words() []string {
 	return words
 }
 
-func (a scriptArgs) flag(word string) bool { return slices.Contains(a.words(), word) }
+func (a scriptArgs) hasFlag(word string) bool { return slices.Contains(a.words(), word) }
 
-// value returns the value of a key, or an empty string.
+// value returns the value of key, or "" if it is absent.
 func (a scriptArgs) value(key string) string {
 	for _, arg := range a.CmdArgs {
 		if arg.Key == key && len(arg.Vals) > 0 {
@@ -46,11 +46,11 @@ func (a scriptArgs) value(key string) string {
 	return ""
 }
 
-// number returns the value of a key, or the default.
-func (a scriptArgs) number(key string, otherwise int) (int, error) {
+// number returns the integer value of key, or def if it is absent.
+func (a scriptArgs) number(key string, def int) (int, error) {
 	s := a.value(key)
 	if s == "" {
-		return otherwise, nil
+		return def, nil
 	}
 	n, err := strconv.Atoi(s)
 	if err != nil {
@@ -66,7 +66,7 @@ func (a scriptArgs) duration(s string) (time.Duration, error) {
 	return time.ParseDuration(s)
 }
 
-// peer parses the id of a peer: its node, and after a dot its incarnation.
+// peer parses a peer ID of the form "node" or "node.incarnation".
 func (a scriptArgs) peer(s string) (raft.PeerID, error) {
 	node, incarnation, _ := strings.Cut(s, ".")
 	n, err := strconv.ParseUint(node, 10, 64)
@@ -80,7 +80,7 @@ func (a scriptArgs) peer(s string) (raft.PeerID, error) {
 	return id, err
 }
 
-// peerList parses the ids in the value of a key.
+// peerList parses the value of key as a comma-separated list of peer IDs.
 func (a scriptArgs) peerList(key string) ([]raft.Peer, error) {
 	var peers []raft.Peer
 	for s := range strings.SplitSeq(a.value(key), ",") {
@@ -96,7 +96,7 @@ func (a scriptArgs) peerList(key string) ([]raft.Peer, error) {
 	return peers, nil
 }
 
-// config reads voters= and learners=.
+// config parses the voters and learners arguments.
 func (a scriptArgs) config() (c raft.Config, err error) {
 	if c.Voters, err = a.peerList("voters"); err != nil {
 		return c, err

@@ -1,6 +1,7 @@
 package rafttest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -8,9 +9,9 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// propose passes one proposal, or n numbered ones in one turn.
+// propose submits one proposal, or n numbered proposals in one loop iteration.
 func (w *scriptWorld) propose(a scriptArgs) error {
-	n, err := w.running(a, a.word(0))
+	n, err := w.runningNode(a, a.word(0))
 	if err != nil {
 		return err
 	}
@@ -26,28 +27,28 @@ func (w *scriptWorld) propose(a scriptArgs) error {
 			name = fmt.Sprintf("%s%d", name, i+1)
 		}
 		data := name + strings.Repeat(".", max(0, size-len(name)))
-		r := &raft.Request{Proposal: raft.Proposal{Term: raft.Term(term), Own: a.flag("own"), Data: []byte(data)}}
+		r := &raft.Request{Proposal: raft.Proposal{Term: raft.Term(term), Own: a.hasFlag("own"), Data: []byte(data)}}
 		w.requests[r] = name
 		n.engine.Propose(n.now(), r)
 	}
-	n.pump()
+	n.runUntilIdle()
 	return nil
 }
 
 func (w *scriptWorld) read(a scriptArgs) error {
-	n, err := w.running(a, a.word(0))
+	n, err := w.runningNode(a, a.word(0))
 	if err != nil {
 		return err
 	}
 	r := &raft.Request{}
 	w.requests[r] = "read " + a.word(1)
 	n.engine.Read(n.now(), r)
-	n.pump()
+	n.runUntilIdle()
 	return nil
 }
 
 func (w *scriptWorld) reconfigure(a scriptArgs) error {
-	n, err := w.running(a, a.word(0))
+	n, err := w.runningNode(a, a.word(0))
 	if err != nil {
 		return err
 	}
@@ -60,14 +61,14 @@ func (w *scriptWorld) reconfigure(a scriptArgs) error {
 		return err
 	}
 	r := &raft.Request{}
-	w.requests[r] = "config " + showConfig(next)
+	w.requests[r] = "config " + formatConfig(next)
 	n.engine.Reconfigure(n.now(), raft.Index(base), next, r)
-	n.pump()
+	n.runUntilIdle()
 	return nil
 }
 
 func (w *scriptWorld) transfer(a scriptArgs) error {
-	n, err := w.running(a, a.word(0))
+	n, err := w.runningNode(a, a.word(0))
 	if err != nil {
 		return err
 	}
@@ -78,21 +79,21 @@ func (w *scriptWorld) transfer(a scriptArgs) error {
 		}
 	}
 	err = n.engine.Transfer(n.now(), to)
-	n.pump()
+	n.runUntilIdle()
 	return err
 }
 
 func (w *scriptWorld) suspect(a scriptArgs) error {
-	n, err := w.running(a, a.word(0))
+	n, err := w.runningNode(a, a.word(0))
 	if err != nil {
 		return err
 	}
-	of, err := a.peer(a.value("of"))
+	peer, err := a.peer(cmp.Or(a.value("peer"), a.value("of")))
 	if err != nil {
 		return err
 	}
-	n.engine.Suspect(n.now(), of, raft.CauseConnection)
-	n.pump()
+	n.engine.Suspect(n.now(), peer, raft.CauseConnection)
+	n.runUntilIdle()
 	return nil
 }
 
@@ -101,7 +102,7 @@ func (w *scriptWorld) manual(a scriptArgs) error { return w.setAuto(a, false) }
 func (w *scriptWorld) auto(a scriptArgs) error { return w.setAuto(a, true) }
 
 func (w *scriptWorld) setAuto(a scriptArgs, auto bool) error {
-	nodes, err := w.chosen(a, 1)
+	nodes, err := w.selectNodes(a, 1)
 	if err != nil {
 		return err
 	}
@@ -116,36 +117,36 @@ func (w *scriptWorld) setAuto(a scriptArgs, auto bool) error {
 		case "fetches":
 			n.autoFetch = auto
 		default:
-			return fmt.Errorf("%q is none of disk, apply, snapshots, fetches", a.word(0))
+			return fmt.Errorf("unknown job %q (want disk, apply, snapshots or fetches)", a.word(0))
 		}
 		if auto {
-			n.pump()
+			n.runUntilIdle()
 		}
 	}
 	return nil
 }
 
-// persist ends the write that the disk has.
+// persist completes the node's pending write.
 func (w *scriptWorld) persist(a scriptArgs) error {
-	n, err := w.running(a, a.word(0))
+	n, err := w.runningNode(a, a.word(0))
 	switch {
 	case err != nil:
 		return err
 	case len(n.writing) == 0:
-		return fmt.Errorf("the disk of %v has nothing to write", n.id)
-	case a.flag("full"):
+		return fmt.Errorf("node %v has no pending write", n.id)
+	case a.hasFlag("full"):
 		n.finishWrite(fmt.Errorf("write: %w", raft.ErrDiskFull))
-	case a.flag("error"):
+	case a.hasFlag("error"):
 		n.finishWrite(errors.New("sync: input/output error"))
 	default:
 		n.finishWrite(nil)
 	}
-	n.pump()
+	n.runUntilIdle()
 	return nil
 }
 
 func (w *scriptWorld) apply(a scriptArgs) error {
-	n, err := w.running(a, a.word(0))
+	n, err := w.runningNode(a, a.word(0))
 	switch {
 	case err != nil:
 		return err
@@ -154,28 +155,28 @@ func (w *scriptWorld) apply(a scriptArgs) error {
 	case n.installing != nil:
 		n.finishInstall()
 	default:
-		return fmt.Errorf("the state machine of %v has nothing to do", n.id)
+		return fmt.Errorf("node %v has no pending apply job", n.id)
 	}
-	n.pump()
+	n.runUntilIdle()
 	return nil
 }
 
-// fetch ends the oldest reading of entries for a peer.
+// fetch completes the node's oldest pending disk read for a peer.
 func (w *scriptWorld) fetch(a scriptArgs) error {
-	n, err := w.running(a, a.word(0))
+	n, err := w.runningNode(a, a.word(0))
 	if err == nil && len(n.fetches) == 0 {
-		err = fmt.Errorf("%v has nothing to read", n.id)
+		err = fmt.Errorf("node %v has no pending fetch", n.id)
 	}
 	if err != nil {
 		return err
 	}
 	n.finishFetch()
-	n.pump()
+	n.runUntilIdle()
 	return nil
 }
 
 func (w *scriptWorld) stream(a scriptArgs) error {
-	n, err := w.running(a, a.word(0))
+	n, err := w.runningNode(a, a.word(0))
 	if err != nil {
 		return err
 	}
@@ -183,49 +184,49 @@ func (w *scriptWorld) stream(a scriptArgs) error {
 	if err != nil {
 		return err
 	}
-	for _, o := range n.orders {
-		if o.To == to {
-			n.stream(o, a.word(2))
+	for _, req := range n.snapshots {
+		if req.To == to {
+			n.stream(req, a.word(2))
 			return nil
 		}
 	}
-	return fmt.Errorf("%v is not to send a snapshot to %v", n.id, to)
+	return fmt.Errorf("node %v has no pending snapshot for %v", n.id, to)
 }
 
-// offer delivers the kept snapshot once more.
+// offer delivers the saved snapshot again.
 func (w *scriptWorld) offer(a scriptArgs) error {
-	n, err := w.running(a, a.word(0))
-	if err == nil && w.kept == nil {
-		err = errors.New("no snapshot was kept")
+	n, err := w.runningNode(a, a.word(0))
+	if err == nil && w.savedSnapshot == nil {
+		err = errors.New("no snapshot was saved with keep")
 	}
 	if err != nil {
 		return err
 	}
-	n.accept(w.kept)
+	n.receiveSnapshot(w.savedSnapshot)
 	return nil
 }
 
 func (w *scriptWorld) checkpoint(a scriptArgs) error {
-	n, err := w.running(a, a.word(0))
+	n, err := w.runningNode(a, a.word(0))
 	if err != nil {
 		return err
 	}
 	n.machine.durable = n.machine.state.clone()
-	n.engine.Durable(n.machine.durable.mark.Index)
-	n.pump()
+	n.engine.Durable(n.machine.durable.meta.Index)
+	n.runUntilIdle()
 	return nil
 }
 
-func (w *scriptWorld) forget(a scriptArgs) error {
-	n, err := w.down(a)
+func (w *scriptWorld) dropState(a scriptArgs) error {
+	n, err := w.stoppedNode(a)
 	if err == nil {
 		n.machine = scriptMachine{}
 	}
 	return err
 }
 
-func (w *scriptWorld) damage(a scriptArgs) error {
-	n, err := w.down(a)
+func (w *scriptWorld) truncate(a scriptArgs) error {
+	n, err := w.stoppedNode(a)
 	if err != nil {
 		return err
 	}
@@ -234,10 +235,10 @@ func (w *scriptWorld) damage(a scriptArgs) error {
 		n.disk.entries = n.disk.entries[:i-n.disk.base.Index-1]
 		return nil
 	}
-	return errors.Join(err, fmt.Errorf("the disk holds no entry %d", from))
+	return errors.Join(err, fmt.Errorf("log has no entry %d", from))
 }
 
-func (w *scriptWorld) down(a scriptArgs) (*scriptNode, error) {
+func (w *scriptWorld) stoppedNode(a scriptArgs) (*scriptNode, error) {
 	n, err := w.node(a, a.word(0))
 	if err == nil && n.engine != nil {
 		err = fmt.Errorf("node %v is up", n.id)
@@ -245,32 +246,32 @@ func (w *scriptWorld) down(a scriptArgs) (*scriptNode, error) {
 	return n, err
 }
 
-// crash ends a process. Of the writes under way some may have reached the disk, though nobody was told.
+// crash kills a node. Some of its pending writes may reach the disk without being acknowledged.
 func (w *scriptWorld) crash(a scriptArgs) error {
-	n, err := w.running(a, a.word(0))
+	n, err := w.runningNode(a, a.word(0))
 	if err != nil {
 		return err
 	}
 	written, err := a.number("written", 0)
 	if err != nil || written > len(n.writing) {
-		return errors.Join(err, fmt.Errorf("%d writes are under way", len(n.writing)))
+		return errors.Join(err, fmt.Errorf("node has %d pending writes", len(n.writing)))
 	}
-	if bad := n.disk.write(n.writing[:written]); bad != nil {
-		w.violate("%v: %v", n.id, bad)
+	if writeErr := n.disk.write(n.writing[:written]); writeErr != nil {
+		w.reportViolation("%v: %v", n.id, writeErr)
 	}
 	n.stop()
 	return nil
 }
 
 func (w *scriptWorld) restart(a scriptArgs) error {
-	n, err := w.down(a)
+	n, err := w.stoppedNode(a)
 	if err != nil {
 		return err
 	}
 	return n.start()
 }
 
-// wipe gives the node an empty disk, so that it comes back as another peer.
+// wipe restarts a node with an empty disk and a new peer ID.
 func (w *scriptWorld) wipe(a scriptArgs) error {
 	n, err := w.node(a, a.word(0))
 	if err != nil {
@@ -289,11 +290,11 @@ func (w *scriptWorld) wipe(a scriptArgs) error {
 }
 
 func (w *scriptWorld) lowDisk(a scriptArgs) error {
-	n, err := w.running(a, a.word(0))
+	n, err := w.runningNode(a, a.word(0))
 	if err != nil {
 		return err
 	}
-	n.engine.LowDisk(!a.flag("over"))
-	n.pump()
+	n.engine.LowDisk(!a.hasFlag("off") && !a.hasFlag("over"))
+	n.runUntilIdle()
 	return nil
 }

@@ -8,12 +8,12 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// scriptDisk is the durable part of a node's log: what a raft.Storage would hold.
+// scriptDisk holds a node's durable log and hard state.
 type scriptDisk struct {
 	hard    raft.HardState
 	base    raft.Mark
 	entries []raft.Entry
-	votes   map[raft.Term]raft.PeerID // ever written; two in one term are a violation
+	votes   map[raft.Term]raft.PeerID // every vote written, to detect double voting
 }
 
 func (d *scriptDisk) last() raft.Index { return d.base.Index + raft.Index(len(d.entries)) }
@@ -31,21 +31,21 @@ func (d *scriptDisk) load() raft.State {
 	return s
 }
 
-// write makes ws durable. The error says which rule of raft.Write they break.
+// write makes ws durable. It returns an error if they violate the contract of raft.Write.
 func (d *scriptDisk) write(ws []raft.Write) (err error) {
 	for _, w := range ws {
 		if w.Reset.Index > 0 {
 			d.base, d.entries = w.Reset, nil
 		}
 		if w.Hard != (raft.HardState{}) {
-			err = errors.Join(err, d.vote(w.Hard))
+			err = errors.Join(err, d.setHardState(w.Hard))
 		}
 		if w.TruncateFrom > 0 {
 			d.entries = d.entries[:max(w.TruncateFrom, d.base.Index+1)-d.base.Index-1]
 		}
 		for _, e := range w.Entries {
 			if e.Index() != d.last()+1 {
-				err = errors.Join(err, fmt.Errorf("entry %d is written after %d", e.Index(), d.last()))
+				err = errors.Join(err, fmt.Errorf("entry %d does not follow last index %d", e.Index(), d.last()))
 			}
 			d.entries = append(d.entries, e)
 		}
@@ -53,12 +53,12 @@ func (d *scriptDisk) write(ws []raft.Write) (err error) {
 	return err
 }
 
-func (d *scriptDisk) vote(h raft.HardState) (err error) {
+func (d *scriptDisk) setHardState(h raft.HardState) (err error) {
 	if h.Term < d.hard.Term {
-		err = fmt.Errorf("term %d is written after %d", h.Term, d.hard.Term)
+		err = fmt.Errorf("term %d written after term %d", h.Term, d.hard.Term)
 	}
-	if before, ok := d.votes[h.Term]; ok && before != h.Vote {
-		err = fmt.Errorf("votes for %v and %v in term %d", before, h.Vote, h.Term)
+	if prev, ok := d.votes[h.Term]; ok && prev != h.Vote {
+		err = fmt.Errorf("voted for both %v and %v in term %d", prev, h.Vote, h.Term)
 	}
 	if !h.Vote.IsZero() {
 		d.votes[h.Term] = h.Vote
@@ -72,7 +72,7 @@ func (d *scriptDisk) read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error)
 		return nil, fmt.Errorf("read %d: %w", lo, raft.ErrCompacted)
 	}
 	if hi > d.last() {
-		return nil, fmt.Errorf("read %d to %d: the disk ends at %d", lo, hi, d.last())
+		return nil, fmt.Errorf("read %d to %d: last index is %d", lo, hi, d.last())
 	}
 	all := d.entries[lo-d.base.Index-1 : hi-d.base.Index]
 	n, size := 1, all[0].Size()
@@ -87,21 +87,23 @@ func (d *scriptDisk) compact(upTo raft.Index) raft.Position {
 	for len(d.entries) > 0 && d.entries[0].Index() <= upTo {
 		e := d.entries[0]
 		if e.Kind() == raft.KindConfig {
-			d.base.Config, _ = raft.DecodeConfig(e.Index(), e.Data()) // the core has made it
+			// Encoded by the core, so valid.
+			d.base.Config, _ = raft.DecodeConfig(e.Index(), e.Data())
 		}
 		d.base.Position, d.entries = e.Position(), d.entries[1:]
 	}
 	return d.base.Position
 }
 
-// scriptMachine is a state machine that remembers the commands it was given. It is durable when told so.
+// scriptMachine is a state machine that records the commands it applies. The checkpoint command
+// makes its state durable.
 type scriptMachine struct {
 	state   scriptState
 	durable scriptState
 }
 
 type scriptState struct {
-	mark     raft.Mark
+	meta     raft.Mark
 	commands []string
 }
 
@@ -120,24 +122,24 @@ func (m *scriptMachine) apply(entries []raft.Entry, config raft.Config) []any {
 			results[i] = len(m.state.commands)
 		}
 	}
-	m.state.mark = raft.Mark{Position: entries[len(entries)-1].Position(), Config: config}
+	m.state.meta = raft.Mark{Position: entries[len(entries)-1].Position(), Config: config}
 	return results
 }
 
-// scriptSnapshot is a state on its way to, or lying ready beside, a state machine.
+// scriptSnapshot is a snapshot that is in flight, or staged for installation into target.
 type scriptSnapshot struct {
 	scriptState
-	head raft.SnapshotHeader
-	into *scriptMachine
+	header raft.SnapshotHeader
+	target *scriptMachine
 }
 
 // Commit implements raft.Installation.
 func (s *scriptSnapshot) Commit() error {
-	s.into.state = s.clone()
-	s.into.state.mark.Installed = true
-	s.into.durable = s.into.state.clone()
+	s.target.state = s.clone()
+	s.target.state.meta.Installed = true
+	s.target.durable = s.target.state.clone()
 	return nil
 }
 
-// Discard implements raft.Installation; there is nothing to remove.
+// Discard implements raft.Installation. It does nothing.
 func (s *scriptSnapshot) Discard() {}

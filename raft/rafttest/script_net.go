@@ -8,176 +8,177 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// send puts messages on their way; a broken link swallows them. Of very many it shows the first and the last.
+// send puts messages in flight, dropping those on cut links. For a large batch, it prints only the
+// first and the last.
 func (w *scriptWorld) send(ms []raft.Message) {
-	const many = 20
+	const maxPrinted = 20
 	for i, m := range ms {
-		what := showMessage(m)
-		if w.broken[scriptLink{m.From.Node, m.To.Node}] {
-			what += " (cut off)"
+		line := formatMessage(m)
+		if w.cutLinks[scriptLink{m.From.Node, m.To.Node}] {
+			line += " (dropped)"
 		} else {
-			w.net = append(w.net, m)
+			w.inFlight = append(w.inFlight, m)
 		}
 		switch {
-		case len(ms) <= many || i == 0 || i == len(ms)-1:
-			w.detail("%s", what)
+		case len(ms) <= maxPrinted || i == 0 || i == len(ms)-1:
+			w.verbosef("%s", line)
 		case i == 1:
-			w.detail("...")
+			w.verbosef("...")
 		}
 	}
 }
 
-// hand gives messages to the node they are for, in one turn.
-func (w *scriptWorld) hand(ms []raft.Message) {
+// deliverBatch delivers messages to their common recipient in one loop iteration.
+func (w *scriptWorld) deliverBatch(ms []raft.Message) {
 	for _, n := range w.nodes {
 		if n.id == ms[0].To && n.engine != nil {
 			n.engine.Receive(n.now(), ms)
-			n.pump()
+			n.runUntilIdle()
 		}
 	}
 }
 
-// pick takes the messages out of list that the arguments describe.
-func (a scriptArgs) pick(list []raft.Message) (picked, rest []raft.Message, err error) {
+// filter splits list into the messages that match the arguments and the rest.
+func (a scriptArgs) filter(list []raft.Message) (matched, rest []raft.Message, err error) {
 	limit, err := a.number("n", len(list))
 	if err != nil {
 		return nil, list, err
 	}
 	for _, m := range list {
-		fits := (a.value("from") == "" || a.value("from") == m.From.String()) &&
+		matches := (a.value("from") == "" || a.value("from") == m.From.String()) &&
 			(a.value("to") == "" || a.value("to") == m.To.String()) &&
 			(a.value("type") == "" || a.value("type") == messageName(m))
-		if fits && len(picked) < limit {
-			picked = append(picked, m)
+		if matches && len(matched) < limit {
+			matched = append(matched, m)
 		} else {
 			rest = append(rest, m)
 		}
 	}
-	if len(picked) == 0 {
+	if len(matched) == 0 {
 		err = errors.New("no such message")
 	}
-	return picked, rest, err
+	return matched, rest, err
 }
 
 func (w *scriptWorld) deliver(a scriptArgs) error {
-	picked, rest, err := a.pick(w.net)
-	w.net = rest
-	for len(picked) > 0 {
-		turn := picked[:1]
-		if a.flag("together") {
-			to := picked[0].To
-			turn = slices.Clone(picked)
-			turn = slices.DeleteFunc(turn, func(m raft.Message) bool { return m.To != to })
-			picked = slices.DeleteFunc(picked, func(m raft.Message) bool { return m.To == to })
+	matched, rest, err := a.filter(w.inFlight)
+	w.inFlight = rest
+	for len(matched) > 0 {
+		batch := matched[:1]
+		if a.hasFlag("batch") || a.hasFlag("together") {
+			to := matched[0].To
+			batch = slices.Clone(matched)
+			batch = slices.DeleteFunc(batch, func(m raft.Message) bool { return m.To != to })
+			matched = slices.DeleteFunc(matched, func(m raft.Message) bool { return m.To == to })
 		} else {
-			picked = picked[1:]
+			matched = matched[1:]
 		}
 		w.indent = ""
-		for _, m := range turn {
-			w.printf("%s", showMessage(m))
+		for _, m := range batch {
+			w.printf("%s", formatMessage(m))
 		}
 		w.indent = "  "
-		w.hand(turn)
+		w.deliverBatch(batch)
 	}
 	return err
 }
 
 func (w *scriptWorld) drop(a scriptArgs) error {
-	picked, rest, err := a.pick(w.net)
-	w.net = rest
-	w.showMessages(picked)
+	matched, rest, err := a.filter(w.inFlight)
+	w.inFlight = rest
+	w.printMessages(matched)
 	return err
 }
 
 func (w *scriptWorld) duplicate(a scriptArgs) error {
-	picked, _, err := a.pick(w.net)
-	w.net = append(w.net, picked...)
-	w.showMessages(picked)
+	matched, _, err := a.filter(w.inFlight)
+	w.inFlight = append(w.inFlight, matched...)
+	w.printMessages(matched)
 	return err
 }
 
 func (w *scriptWorld) hold(a scriptArgs) error {
-	picked, rest, err := a.pick(w.net)
-	w.net, w.held = rest, append(w.held, picked...)
-	w.showMessages(picked)
+	matched, rest, err := a.filter(w.inFlight)
+	w.inFlight, w.held = rest, append(w.held, matched...)
+	w.printMessages(matched)
 	return err
 }
 
 func (w *scriptWorld) release(a scriptArgs) error {
-	picked, rest, err := a.pick(w.held)
-	w.held, w.net = rest, append(w.net, picked...)
-	w.showMessages(picked)
+	matched, rest, err := a.filter(w.held)
+	w.held, w.inFlight = rest, append(w.inFlight, matched...)
+	w.printMessages(matched)
 	return err
 }
 
 func (w *scriptWorld) reverse(scriptArgs) error {
-	slices.Reverse(w.net)
-	w.showMessages(w.net)
+	slices.Reverse(w.inFlight)
+	w.printMessages(w.inFlight)
 	return nil
 }
 
 func (w *scriptWorld) network(scriptArgs) error {
-	w.showMessages(w.net)
+	w.printMessages(w.inFlight)
 	for _, m := range w.held {
-		w.printf("%s (held)", showMessage(m))
+		w.printf("%s (held)", formatMessage(m))
 	}
 	return nil
 }
 
-func (w *scriptWorld) showMessages(ms []raft.Message) {
+func (w *scriptWorld) printMessages(ms []raft.Message) {
 	for _, m := range ms {
-		w.printf("%s", showMessage(m))
+		w.printf("%s", formatMessage(m))
 	}
 }
 
-// cut breaks one direction (->) or both (--) between two nodes. What is on its way arrives.
+// cut cuts a link in one direction (->) or both (--). Messages already in flight are unaffected.
 func (w *scriptWorld) cut(a scriptArgs) error {
 	links, err := a.links()
 	for _, l := range links {
-		w.broken[l] = true
+		w.cutLinks[l] = true
 	}
 	return err
 }
 
-// links reads N -> M or N -- M.
+// links parses the arguments N -> M or N -- M.
 func (a scriptArgs) links() ([]scriptLink, error) {
 	from, err1 := a.peer(a.word(0))
 	to, err2 := a.peer(a.word(2))
-	there, back := scriptLink{from.Node, to.Node}, scriptLink{to.Node, from.Node}
+	forward, reverse := scriptLink{from.Node, to.Node}, scriptLink{to.Node, from.Node}
 	switch {
 	case err1 != nil || err2 != nil:
 		return nil, errors.Join(err1, err2)
 	case a.word(1) == "->":
-		return []scriptLink{there}, nil
+		return []scriptLink{forward}, nil
 	case a.word(1) == "--":
-		return []scriptLink{there, back}, nil
+		return []scriptLink{forward, reverse}, nil
 	}
-	return nil, fmt.Errorf("%q is neither -> nor --", a.word(1))
+	return nil, fmt.Errorf("invalid link direction %q (want -> or --)", a.word(1))
 }
 
-// isolate cuts nodes off from all others, in both directions. What is on its way arrives.
+// isolate cuts all links to and from the given nodes. Messages already in flight are unaffected.
 func (w *scriptWorld) isolate(a scriptArgs) error {
-	nodes, err := w.chosen(a, 0)
+	nodes, err := w.selectNodes(a, 0)
 	for _, n := range nodes {
 		for _, other := range w.nodes {
 			if other.id.Node != n.id.Node {
-				w.broken[scriptLink{n.id.Node, other.id.Node}] = true
-				w.broken[scriptLink{other.id.Node, n.id.Node}] = true
+				w.cutLinks[scriptLink{n.id.Node, other.id.Node}] = true
+				w.cutLinks[scriptLink{other.id.Node, n.id.Node}] = true
 			}
 		}
 	}
 	return err
 }
 
-// heal mends the named link, or all.
+// heal restores the given link, or all links.
 func (w *scriptWorld) heal(a scriptArgs) error {
 	if len(a.words()) == 0 {
-		clear(w.broken)
+		clear(w.cutLinks)
 		return nil
 	}
 	links, err := a.links()
 	for _, l := range links {
-		delete(w.broken, l)
+		delete(w.cutLinks, l)
 	}
 	return err
 }

@@ -9,34 +9,34 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// scriptNode is one node: an engine while it is up, and what outlives it.
+// scriptNode is a node in a script. Its disk and durable state survive restarts.
 type scriptNode struct {
 	w         *scriptWorld
 	id        raft.PeerID
 	opt       raft.Options
 	engineOpt raft.EngineOptions
 	starts    uint64
-	skew      time.Duration // how far its clock is ahead of the world's
+	skew      time.Duration // offset of the node's clock from scriptWorld.now
 
 	autoDisk, autoApply, autoStream, autoFetch bool
 
 	disk    scriptDisk
 	machine scriptMachine
 
-	engine     *raft.Engine // nil while it is down
-	writing    []raft.Write // with the disk
+	engine     *raft.Engine // nil while the node is down
+	writing    []raft.Write // pending writes
 	applying   raft.ApplyJob
 	installing raft.Installation
-	orders     []raft.SnapshotOrder
+	snapshots  []raft.SnapshotOrder
 	fetches    []raft.Fetch
 	commit     raft.Index
-	standing   raft.Standing
+	softState  raft.Standing
 }
 
 func (n *scriptNode) now() time.Duration { return n.w.now + n.skew }
 
-// due returns when the node must be woken, in the world's time.
-func (n *scriptNode) due() time.Duration {
+// deadline returns the node's next timer deadline in world time.
+func (n *scriptNode) deadline() time.Duration {
 	d := n.engine.Deadline()
 	if d > n.now()+time.Hour {
 		return d
@@ -44,40 +44,40 @@ func (n *scriptNode) due() time.Duration {
 	return d - n.skew
 }
 
-// start brings the node up with what its disk and its state machine hold.
+// start starts the node from its disk and durable state.
 func (n *scriptNode) start() error {
 	n.machine.load()
 	n.starts++
 	n.opt.FirstRound = n.starts << scriptRoundBits
-	e, err := raft.NewEngine(n.now(), n.opt, n.engineOpt, n.disk.load(), n.machine.durable.mark)
+	e, err := raft.NewEngine(n.now(), n.opt, n.engineOpt, n.disk.load(), n.machine.durable.meta)
 	if err != nil {
 		return fmt.Errorf("node %v: %w", n.id, err)
 	}
-	n.engine, n.commit, n.standing = e, 0, raft.Standing{}
-	n.pump()
+	n.engine, n.commit, n.softState = e, 0, raft.Standing{}
+	n.runUntilIdle()
 	return nil
 }
 
-// stop ends the process; what is not on disk is gone.
+// stop kills the node and discards its volatile state.
 func (n *scriptNode) stop() {
-	n.engine, n.writing, n.applying, n.installing, n.orders, n.fetches = nil, nil, raft.ApplyJob{}, nil, nil, nil
+	n.engine, n.writing, n.applying, n.installing, n.snapshots, n.fetches = nil, nil, raft.ApplyJob{}, nil, nil, nil
 }
 
 func (n *scriptNode) wake() {
 	n.engine.Wake(n.now())
-	n.pump()
+	n.runUntilIdle()
 }
 
-// pump does what the engine wants done, and what the disk and the state machine do by themselves, until nothing is left.
-func (n *scriptNode) pump() {
+// runUntilIdle runs the engine and completes automatic jobs until no work remains.
+func (n *scriptNode) runUntilIdle() {
 	for n.engine != nil {
-		n.take(n.engine.Turn(n.now()))
+		n.dispatch(n.engine.Turn(n.now()))
 		if n.engine == nil {
 			return
 		}
-		n.showCommit()
+		n.printCommit()
 		switch {
-		case len(n.writing) > 0 && (n.autoDisk || scriptIdle(n.writing)):
+		case len(n.writing) > 0 && (n.autoDisk || allWritesEmpty(n.writing)):
 			n.finishWrite(nil)
 		case n.autoApply && n.applying.Last > 0:
 			n.finishApply()
@@ -91,15 +91,15 @@ func (n *scriptNode) pump() {
 	}
 }
 
-// take does the work of a turn, or leaves it for the script to finish.
-func (n *scriptNode) take(work raft.Work) {
+// dispatch performs the work from one loop iteration, or stores it as pending jobs.
+func (n *scriptNode) dispatch(work raft.Work) {
 	if work.Standing != nil {
-		n.showStanding(*work.Standing)
+		n.printSoftState(*work.Standing)
 	}
 	n.w.send(work.Send)
 	if len(work.Write) > 0 {
 		n.writing = work.Write
-		n.showWrites(work.Write)
+		n.printWrites(work.Write)
 	}
 	if work.Apply.Last > 0 {
 		n.applying = work.Apply
@@ -107,16 +107,16 @@ func (n *scriptNode) take(work raft.Work) {
 	if work.Install != nil {
 		n.installing = work.Install
 	}
-	for _, made := range work.Discard {
-		if snap, ok := made.(*scriptSnapshot); ok {
-			n.w.printf("%v discards the snapshot at %v", n.id, snap.mark.Index)
+	for _, staged := range work.Discard {
+		if snap, ok := staged.(*scriptSnapshot); ok {
+			n.w.printf("%v discards the snapshot at %v", n.id, snap.meta.Index)
 		}
 	}
-	for _, o := range work.Snapshots {
-		n.w.printf("%v is to send a snapshot to %v", n.id, o.To)
-		n.orders = append(n.orders, o)
+	for _, req := range work.Snapshots {
+		n.w.printf("%v schedules a snapshot for %v", n.id, req.To)
+		n.snapshots = append(n.snapshots, req)
 	}
-	n.showRequests(work.Done)
+	n.printResults(work.Done)
 	if work.Fatal != nil {
 		n.w.printf("%v FAILED: %v", n.id, work.Fatal)
 		n.stop()
@@ -130,17 +130,17 @@ func (n *scriptNode) take(work raft.Work) {
 	}
 }
 
-func scriptIdle(ws []raft.Write) bool {
+func allWritesEmpty(ws []raft.Write) bool {
 	return !slices.ContainsFunc(ws, func(w raft.Write) bool { return !w.Empty() })
 }
 
-// finishWrite ends the write under way: durable, or with an error.
+// finishWrite completes the pending write. If err is not nil, the write fails with err.
 func (n *scriptNode) finishWrite(err error) {
 	ws := n.writing
 	n.writing = nil
 	if err == nil {
-		if bad := n.disk.write(ws); bad != nil {
-			n.w.violate("%v: %v", n.id, bad)
+		if writeErr := n.disk.write(ws); writeErr != nil {
+			n.w.reportViolation("%v: %v", n.id, writeErr)
 		}
 		var then []raft.Message
 		for _, w := range ws {
@@ -158,7 +158,7 @@ func (n *scriptNode) finishApply() {
 	if entries == nil {
 		var err error
 		if entries, err = n.disk.read(job.First, job.Last, job.MaxBytes); err != nil {
-			n.w.violate("%v: apply: %v", n.id, err)
+			n.w.reportViolation("%v: apply: %v", n.id, err)
 			return
 		}
 	}
@@ -166,72 +166,73 @@ func (n *scriptNode) finishApply() {
 	for _, e := range entries {
 		n.w.checkApplied(n.id, e)
 	}
-	n.detail("%v applies %s", n.id, showEntries(entries))
-	n.engine.Durable(n.machine.durable.mark.Index)
+	n.verbosef("%v applies %s", n.id, formatEntries(entries))
+	n.engine.Durable(n.machine.durable.meta.Index)
 	n.engine.ApplyDone(entries, results)
 }
 
 func (n *scriptNode) finishInstall() {
-	made := n.installing
+	staged := n.installing
 	n.installing = nil
-	err := made.Commit()
-	n.w.printf("%v takes over the snapshot at %d", n.id, n.machine.state.mark.Index)
+	err := staged.Commit()
+	n.w.printf("%v installs the snapshot at %d", n.id, n.machine.state.meta.Index)
 	n.engine.InstallDone(err)
 }
 
-// finishFetch reads what a peer lacks, as the disk holds it now.
+// finishFetch completes the oldest pending fetch, using the current contents of the disk.
 func (n *scriptNode) finishFetch() {
 	f := n.fetches[0]
 	n.fetches = n.fetches[1:]
 	entries, err := n.disk.read(f.Lo, f.Hi, f.MaxBytes)
 	if err != nil {
-		n.detail("%v cannot read for %v: %v", n.id, f.Peer, err)
+		n.verbosef("%v fails to read entries for %v: %v", n.id, f.Peer, err)
 	} else {
-		n.detail("%v reads %d to %d for %v from the disk", n.id, f.Lo, f.Lo+raft.Index(len(entries))-1, f.Peer)
+		n.verbosef("%v reads entries %d to %d from disk for %v", n.id, f.Lo, f.Lo+raft.Index(len(entries))-1, f.Peer)
 	}
 	n.engine.FetchDone(n.now(), f, entries, err)
 }
 
-// stream sends a snapshot of the state as it is now. how: fail, lost or nothing.
-func (n *scriptNode) stream(o raft.SnapshotOrder, how string) {
-	n.orders = slices.DeleteFunc(n.orders, func(p raft.SnapshotOrder) bool { return p == o })
+// stream sends a snapshot of the current state. The mode is "fail", "lost", "keep", or "" for a
+// normal transfer.
+func (n *scriptNode) stream(req raft.SnapshotOrder, mode string) {
+	n.snapshots = slices.DeleteFunc(n.snapshots, func(p raft.SnapshotOrder) bool { return p == req })
 	snap := &scriptSnapshot{scriptState: n.machine.state.clone()}
-	snap.head = raft.SnapshotHeader{From: n.id, To: o.To, Term: o.Term, Session: o.Session, Mark: snap.mark}
+	snap.header = raft.SnapshotHeader{From: n.id, To: req.To, Term: req.Term, Session: req.Session, Mark: snap.meta}
 	arrived := false
 	for _, to := range n.w.nodes {
-		if to.id == o.To && to.engine != nil && how != "fail" && !n.w.broken[scriptLink{n.id.Node, to.id.Node}] {
-			to.accept(snap)
+		if to.id == req.To && to.engine != nil && mode != "fail" && !n.w.cutLinks[scriptLink{n.id.Node, to.id.Node}] {
+			to.receiveSnapshot(snap)
 			arrived = true
 		}
 	}
-	if how == "keep" {
-		n.w.kept = snap
+	if mode == "keep" {
+		n.w.savedSnapshot = snap
 	}
 	switch {
 	case n.engine == nil:
 		return
-	case arrived && how != "lost":
-		n.engine.SnapshotDone(n.now(), o, snap.mark.Index, nil)
+	case arrived && mode != "lost":
+		n.engine.SnapshotDone(n.now(), req, snap.meta.Index, nil)
 	default:
-		n.engine.SnapshotDone(n.now(), o, 0, errors.New("the stream was cut"))
+		n.engine.SnapshotDone(n.now(), req, 0, errors.New("snapshot stream broken"))
 	}
-	n.pump()
+	n.runUntilIdle()
 }
 
-// accept takes in a snapshot that has arrived whole.
-func (n *scriptNode) accept(snap *scriptSnapshot) {
-	mine := *snap
-	mine.into = &n.machine
-	n.w.printf("%v has received a snapshot at %d from %v", n.id, snap.mark.Index, snap.head.From)
-	n.engine.Offer(n.now(), snap.head, &mine)
-	n.pump()
+// receiveSnapshot offers a completely received snapshot to the engine.
+func (n *scriptNode) receiveSnapshot(snap *scriptSnapshot) {
+	staged := *snap
+	staged.target = &n.machine
+	n.w.printf("%v receives a snapshot at %d from %v", n.id, snap.meta.Index, snap.header.From)
+	n.engine.Offer(n.now(), snap.header, &staged)
+	n.runUntilIdle()
 }
 
-// checkApplied holds all state machines to one sequence.
+// checkApplied checks that all nodes apply the same entry at each index.
 func (w *scriptWorld) checkApplied(id raft.PeerID, e raft.Entry) {
 	entry := string(e.Bytes())
-	if before, ok := w.applied[e.Index()]; ok && before != entry {
-		w.violate("%v applies another entry %d than a node before it", id, e.Index())
+	if prev, ok := w.applied[e.Index()]; ok && prev != entry {
+		w.reportViolation("%v applied a different entry at index %d than an earlier node", id, e.Index())
 	}
 	w.applied[e.Index()] = entry
 }

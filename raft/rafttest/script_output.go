@@ -11,106 +11,107 @@ func (w *scriptWorld) printf(format string, args ...any) {
 	fmt.Fprintf(&w.out, w.indent+format+"\n", args...)
 }
 
-// detail shows what a brief command leaves out.
-func (w *scriptWorld) detail(format string, args ...any) {
+// verbosef is like printf, but prints nothing during commands with brief output.
+func (w *scriptWorld) verbosef(format string, args ...any) {
 	if !w.brief {
 		w.printf(format, args...)
 	}
 }
 
-func (n *scriptNode) detail(format string, args ...any) { n.w.detail(format, args...) }
+func (n *scriptNode) verbosef(format string, args ...any) { n.w.verbosef(format, args...) }
 
-// showStanding also holds the nodes to one leader in a term.
-func (n *scriptNode) showStanding(s raft.Standing) {
-	before := n.standing
-	n.standing = s
+// printSoftState prints a change of role, term, leader or configuration. It also checks that each
+// term has at most one leader.
+func (n *scriptNode) printSoftState(s raft.Standing) {
+	before := n.softState
+	n.softState = s
 	if s.Role == raft.Leader {
 		if other, ok := n.w.leaders[s.Term]; ok && other != n.id {
-			n.w.violate("%v and %v both lead term %d", other, n.id, s.Term)
+			n.w.reportViolation("%v and %v are both leaders in term %d", other, n.id, s.Term)
 		}
 		n.w.leaders[s.Term] = n.id
 	}
 	if s.Role == before.Role && s.Term == before.Term && s.Leader == before.Leader {
-		n.detail("%v is in configuration %d", n.id, s.Config)
+		n.verbosef("%v uses config %d", n.id, s.Config)
 		return
 	}
 	if n.w.brief && s.Role == raft.Follower && before.Role != raft.Leader {
-		return // who follows whom is no news
+		return // brief output omits routine follower changes
 	}
-	what := fmt.Sprintf("%v is %v in term %d", n.id, s.Role, s.Term)
+	line := fmt.Sprintf("%v is %v in term %d", n.id, s.Role, s.Term)
 	if s.Role == raft.Follower && !s.Leader.IsZero() {
-		what += fmt.Sprintf(", led by %v", s.Leader)
+		line += fmt.Sprintf(", leader is %v", s.Leader)
 	}
-	n.w.printf("%s", what)
+	n.w.printf("%s", line)
 }
 
-func (n *scriptNode) showCommit() {
+func (n *scriptNode) printCommit() {
 	status, _ := n.engine.Status()
 	if status.Commit != n.commit {
 		n.commit = status.Commit
-		n.detail("%v commits %d", n.id, n.commit)
+		n.verbosef("%v commits %d", n.id, n.commit)
 	}
 }
 
-func (n *scriptNode) showWrites(ws []raft.Write) {
+func (n *scriptNode) printWrites(ws []raft.Write) {
 	for _, w := range ws {
 		if w.Empty() {
 			continue
 		}
 		var parts []string
 		if w.Reset.Index > 0 {
-			parts = append(parts, fmt.Sprintf("reset to %s", showPosition(w.Reset.Position)))
+			parts = append(parts, fmt.Sprintf("reset to %s", formatPosition(w.Reset.Position)))
 		}
 		if w.Hard != (raft.HardState{}) {
-			parts = append(parts, showHard(w.Hard))
+			parts = append(parts, formatHardState(w.Hard))
 		}
 		if w.TruncateFrom > 0 {
 			parts = append(parts, fmt.Sprintf("truncate from %d", w.TruncateFrom))
 		}
 		if len(w.Entries) > 0 {
-			parts = append(parts, showEntries(w.Entries))
+			parts = append(parts, formatEntries(w.Entries))
 		}
-		n.detail("%v writes #%d: %s", n.id, w.Seq, strings.Join(parts, ", "))
+		n.verbosef("%v writes #%d: %s", n.id, w.Seq, strings.Join(parts, ", "))
 	}
 }
 
-// showRequests shows what has been answered, of many the first and the last.
-func (n *scriptNode) showRequests(done []*raft.Request) {
-	const many = 4
+// printResults prints completed requests. For a large batch, it prints only the first and the last.
+func (n *scriptNode) printResults(done []*raft.Request) {
+	const maxPrinted = 4
 	for i, r := range done {
 		switch {
-		case len(done) <= many || i == 0 || i == len(done)-1:
-			n.showRequest(r)
+		case len(done) <= maxPrinted || i == 0 || i == len(done)-1:
+			n.printResult(r)
 		case i == 1:
 			n.w.printf("...")
 		}
 	}
 }
 
-func (n *scriptNode) showRequest(r *raft.Request) {
+func (n *scriptNode) printResult(r *raft.Request) {
 	name := n.w.requests[r]
 	switch {
 	case r.Err != nil:
-		n.w.printf("%v answers %s: %v", n.id, name, r.Err)
+		n.w.printf("%v responds to %s: %v", n.id, name, r.Err)
 	case strings.HasPrefix(name, "read "):
-		n.w.printf("%v answers %s: index %d", n.id, name, r.At.Index)
+		n.w.printf("%v responds to %s: index %d", n.id, name, r.At.Index)
 	case r.Result == nil:
-		n.w.printf("%v answers %s: done at %s", n.id, name, showPosition(r.At))
+		n.w.printf("%v responds to %s: applied at %s", n.id, name, formatPosition(r.At))
 	default:
-		n.w.printf("%v answers %s: command %v, at %s", n.id, name, r.Result, showPosition(r.At))
+		n.w.printf("%v responds to %s: applied at %s as command %v", n.id, name, formatPosition(r.At), r.Result)
 	}
 }
 
-func showHard(h raft.HardState) string {
+func formatHardState(h raft.HardState) string {
 	if h.Vote.IsZero() {
 		return fmt.Sprintf("term %d", h.Term)
 	}
 	return fmt.Sprintf("term %d vote %v", h.Term, h.Vote)
 }
 
-func showPosition(p raft.Position) string { return fmt.Sprintf("%d/%d", p.Index, p.Term) }
+func formatPosition(p raft.Position) string { return fmt.Sprintf("%d/%d", p.Index, p.Term) }
 
-func showPeers(peers []raft.Peer) string {
+func formatPeers(peers []raft.Peer) string {
 	names := make([]string, len(peers))
 	for i, p := range peers {
 		names[i] = p.ID.String()
@@ -118,54 +119,54 @@ func showPeers(peers []raft.Peer) string {
 	return strings.Join(names, ",")
 }
 
-func showConfig(c raft.Config) string {
-	s := showPeers(c.Voters)
+func formatConfig(c raft.Config) string {
+	s := formatPeers(c.Voters)
 	if c.Joint() {
-		s += " and " + showPeers(c.Outgoing)
+		s += " and " + formatPeers(c.Outgoing)
 	}
 	if len(c.Learners) > 0 {
-		s += " with learner " + showPeers(c.Learners)
+		s += " with learner " + formatPeers(c.Learners)
 	}
 	return s
 }
 
-func showEntry(e raft.Entry) string {
-	at := showPosition(e.Position())
+func formatEntry(e raft.Entry) string {
+	pos := formatPosition(e.Position())
 	switch e.Kind() {
 	case raft.KindNoop:
-		return at + " noop"
+		return pos + " noop"
 	case raft.KindConfig:
 		c, err := raft.DecodeConfig(e.Index(), e.Data())
 		if err != nil {
-			return at + " " + err.Error()
+			return pos + " " + err.Error()
 		}
-		return at + " config " + showConfig(c)
+		return pos + " config " + formatConfig(c)
 	case raft.KindCommand:
 		name, padding, _ := strings.Cut(string(e.Data()), ".")
 		if padding != "" {
 			name += fmt.Sprintf(" (%d bytes)", len(e.Data()))
 		}
-		return at + " " + name
+		return pos + " " + name
 	}
-	return at + " " + e.Kind().String()
+	return pos + " " + e.Kind().String()
 }
 
-// showEntries shows entries, of a long run the ends.
-func showEntries(entries []raft.Entry) string {
-	const ends = 3
+// formatEntries formats a list of entries, omitting the middle of a long list.
+func formatEntries(entries []raft.Entry) string {
+	const edge = 3
 	var parts []string
 	for i, e := range entries {
 		switch {
-		case i < ends || i >= len(entries)-ends:
-			parts = append(parts, showEntry(e))
-		case i == ends:
+		case i < edge || i >= len(entries)-edge:
+			parts = append(parts, formatEntry(e))
+		case i == edge:
 			parts = append(parts, "...")
 		}
 	}
 	return "[" + strings.Join(parts, ", ") + "]"
 }
 
-// messageName is what scripts call a message.
+// messageName returns the name of m's type in scripts.
 func messageName(m raft.Message) string {
 	name := strings.ToLower(strings.TrimPrefix(fmt.Sprintf("%T", m.Body), "raft."))
 	switch b := m.Body.(type) {
@@ -181,101 +182,105 @@ func messageName(m raft.Message) string {
 	return name
 }
 
-func showMessage(m raft.Message) string {
-	return fmt.Sprintf("%v>%v term %d %s%s", m.From, m.To, m.Term, messageName(m), showBody(m.Body))
+func formatMessage(m raft.Message) string {
+	return fmt.Sprintf("%v>%v term %d %s%s", m.From, m.To, m.Term, messageName(m), formatBody(m.Body))
 }
 
-func showBody(body raft.Body) string {
+func formatBody(body raft.Body) string {
 	switch b := body.(type) {
 	case raft.Append:
-		return fmt.Sprintf(" after %s %s commit %d%s", showPosition(b.Prev), showEntries(b.Entries), b.Commit, showSession(b.Session))
+		return fmt.Sprintf(" after %s %s commit %d%s",
+			formatPosition(b.Prev), formatEntries(b.Entries), b.Commit, formatSession(b.Session))
 	case raft.AppendReply:
-		s := fmt.Sprintf(" no: %d, perhaps %s", b.Prev, showPosition(b.Hint))
+		s := fmt.Sprintf(" rejected prev %d hint %s", b.Prev, formatPosition(b.Hint))
 		if b.OK {
 			s = fmt.Sprintf(" match %d", b.Match)
 		}
 		if b.Stateless {
-			s += " without state"
+			s += " stateless"
 		}
-		return s + showSession(b.Session)
+		return s + formatSession(b.Session)
 	case raft.Heartbeat:
-		return fmt.Sprintf(" round %s commit %d", showRound(b.Round), b.Commit)
+		return fmt.Sprintf(" round %s commit %d", formatRound(b.Round), b.Commit)
 	case raft.HeartbeatReply:
-		return fmt.Sprintf(" round %s", showRound(b.Round))
+		return fmt.Sprintf(" round %s", formatRound(b.Round))
 	case raft.Vote:
-		s := fmt.Sprintf(" last %s round %s", showPosition(b.Last), showRound(b.Round))
+		s := fmt.Sprintf(" last %s round %s", formatPosition(b.Last), formatRound(b.Round))
 		if b.Transfer {
-			s += " by transfer"
+			s += " transfer"
 		}
 		return s
 	case raft.VoteReply:
 		if b.Granted {
-			return fmt.Sprintf(" yes round %s", showRound(b.Round))
+			return fmt.Sprintf(" granted round %s", formatRound(b.Round))
 		}
-		return fmt.Sprintf(" no round %s", showRound(b.Round))
+		return fmt.Sprintf(" rejected round %s", formatRound(b.Round))
 	case raft.ReadIndex:
-		return fmt.Sprintf(" %s", showRound(b.Read))
+		return fmt.Sprintf(" %s", formatRound(b.Read))
 	case raft.ReadIndexReply:
 		if b.OK {
-			return fmt.Sprintf(" %s: index %d", showRound(b.Read), b.Index)
+			return fmt.Sprintf(" %s: index %d", formatRound(b.Read), b.Index)
 		}
-		return fmt.Sprintf(" %s: no", showRound(b.Read))
+		return fmt.Sprintf(" %s: rejected", formatRound(b.Read))
 	}
 	return ""
 }
 
-// scriptRoundBits hold the rounds of one life of a node.
+// scriptRoundBits is the number of low bits of a round that count rounds. The high bits count the
+// starts of the node.
 const scriptRoundBits = 32
 
-// showRound shows a number that a node has drawn, in its later lives after the number of that life.
-func showRound(r uint64) string {
-	life, round := r>>scriptRoundBits, r&(1<<scriptRoundBits-1)
-	if life <= 1 {
+// formatRound formats a round number. After a restart, the format is "start.round".
+func formatRound(r uint64) string {
+	start, round := r>>scriptRoundBits, r&(1<<scriptRoundBits-1)
+	if start <= 1 {
 		return fmt.Sprint(round)
 	}
-	return fmt.Sprintf("%d.%d", life, round)
+	return fmt.Sprintf("%d.%d", start, round)
 }
 
-// showSession names a session other than that of the first configuration.
-func showSession(s raft.Index) string {
+// formatSession formats a replication session, or returns "" for the session of the initial
+// configuration.
+func formatSession(s raft.Index) string {
 	if s <= 1 {
 		return ""
 	}
 	return fmt.Sprintf(" session %d", s)
 }
 
-// status shows where nodes stand.
+// status prints the role and indexes of nodes.
 func (w *scriptWorld) status(a scriptArgs) error {
-	nodes, err := w.chosen(a, 0)
+	nodes, err := w.selectNodes(a, 0)
 	for _, n := range nodes {
 		if n.engine == nil {
 			w.printf("%v is down", n.id)
 			continue
 		}
 		s, applied := n.engine.Status()
-		what := fmt.Sprintf("%v %v term %d, log %d to %s, stable %d, commit %d, applied %d, config %d: %s",
-			s.ID, s.Role, s.Term, s.Base.Index+1, showPosition(s.Last), s.Stable, s.Commit, applied, s.Config.Index, showConfig(s.Config))
+		line := fmt.Sprintf("%v %v term %d, log %d to %s, stable %d, commit %d, applied %d, config %d: %s",
+			s.ID, s.Role, s.Term, s.Base.Index+1, formatPosition(s.Last), s.Stable, s.Commit,
+			applied, s.Config.Index, formatConfig(s.Config))
 		if s.Stateless {
-			what += ", without state"
+			line += ", stateless"
 		}
 		if !s.Transfer.IsZero() {
-			what += fmt.Sprintf(", handing over to %v", s.Transfer)
+			line += fmt.Sprintf(", transferring to %v", s.Transfer)
 		}
-		w.printf("%s", what)
+		w.printf("%s", line)
 	}
 	return err
 }
 
-// peers shows what a leader knows of the others.
+// peers prints a leader's replication progress for each member.
 func (w *scriptWorld) peers(a scriptArgs) error {
-	n, err := w.running(a, a.word(0))
+	n, err := w.runningNode(a, a.word(0))
 	if err != nil {
 		return err
 	}
 	s, _ := n.engine.Status()
 	for _, p := range s.Peers {
 		if p.ID == n.id {
-			w.printf("%v itself, match %d", p.ID, p.Match)
+			w.printf("%v self, match %d", p.ID, p.Match)
 			continue
 		}
 		w.printf("%v %s, match %d, next %d", p.ID, p.State, p.Match, p.Next)
@@ -283,23 +288,25 @@ func (w *scriptWorld) peers(a scriptArgs) error {
 	return nil
 }
 
-// log shows what a node's disk holds.
+// log prints a node's durable log.
 func (w *scriptWorld) log(a scriptArgs) error {
 	n, err := w.node(a, a.word(0))
 	if err != nil {
 		return err
 	}
-	w.printf("%s, after %s %s", showHard(n.disk.hard), showPosition(n.disk.base.Position), showEntries(n.disk.entries))
+	w.printf("%s, after %s %s",
+		formatHardState(n.disk.hard), formatPosition(n.disk.base.Position), formatEntries(n.disk.entries))
 	return nil
 }
 
-// state shows what a node's state machine holds.
+// state prints the contents of a node's state machine.
 func (w *scriptWorld) state(a scriptArgs) error {
 	n, err := w.node(a, a.word(0))
 	if err != nil {
 		return err
 	}
 	m := n.machine
-	w.printf("at %s: %s; durable at %s", showPosition(m.state.mark.Position), strings.Join(m.state.commands, " "), showPosition(m.durable.mark.Position))
+	w.printf("at %s: %s; durable at %s", formatPosition(m.state.meta.Position),
+		strings.Join(m.state.commands, " "), formatPosition(m.durable.meta.Position))
 	return nil
 }

@@ -10,38 +10,39 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// scriptWorld is all that a script can touch: nodes, the network between them, the time, and what is shown.
+// scriptWorld holds the state of a running script: the nodes, the network, the time and the output.
 type scriptWorld struct {
-	now      time.Duration
-	nodes    []*scriptNode // in the order of PeerID
-	net      []raft.Message
-	held     []raft.Message
-	broken   map[scriptLink]bool
-	kept     *scriptSnapshot // for offer
-	requests map[*raft.Request]string
+	now           time.Duration
+	nodes         []*scriptNode // sorted by PeerID
+	inFlight      []raft.Message
+	held          []raft.Message
+	cutLinks      map[scriptLink]bool
+	savedSnapshot *scriptSnapshot // saved for the offer command
+	requests      map[*raft.Request]string
 
 	out    strings.Builder
-	brief  bool   // show roles, requests and snapshots only
-	indent string // of what a delivery sets off
+	brief  bool   // print only roles, results and snapshots
+	indent string // prefix for the effects of a delivered message
 
 	leaders    map[raft.Term]raft.PeerID
 	applied    map[raft.Index]string
 	violations []string
 }
 
-// scriptLink is one direction between two nodes.
-type scriptLink struct{ from, to raft.NodeID }
+// scriptLink is a directed link between two nodes.
+type scriptLink struct{ from, dst raft.NodeID }
 
 func newScriptWorld() *scriptWorld {
 	return &scriptWorld{
-		broken:   make(map[scriptLink]bool),
+		cutLinks: make(map[scriptLink]bool),
 		requests: make(map[*raft.Request]string),
 		leaders:  make(map[raft.Term]raft.PeerID),
 		applied:  make(map[raft.Index]string),
 	}
 }
 
-// cluster begins anew, with nodes that hold the same first configuration, and spare ones that hold nothing.
+// cluster resets the world. Members start with the initial configuration on disk, and spare nodes
+// start with an empty disk.
 func (w *scriptWorld) cluster(a scriptArgs) error {
 	*w = *newScriptWorld()
 	config, err := a.config()
@@ -57,12 +58,24 @@ func (w *scriptWorld) cluster(a scriptArgs) error {
 		return err
 	}
 	for _, p := range slices.Concat(config.Peers(), spare) {
-		n := &scriptNode{w: w, id: p.ID, opt: opt, engineOpt: engine, autoDisk: true, autoApply: true, autoStream: true, autoFetch: true}
+		n := &scriptNode{
+			w:          w,
+			id:         p.ID,
+			opt:        opt,
+			engineOpt:  engine,
+			autoDisk:   true,
+			autoApply:  true,
+			autoStream: true,
+			autoFetch:  true,
+		}
 		n.opt.ID, n.opt.Seed = p.ID, uint64(p.ID.Node)
 		n.disk.votes = make(map[raft.Term]raft.PeerID)
 		if config.Contains(p.ID) {
 			first := raft.NewEntry(raft.Position{Index: 1, Term: 1}, raft.KindConfig, config.AppendBinary(nil))
-			err = errors.Join(err, n.disk.write([]raft.Write{{Hard: raft.HardState{Term: 1}, Entries: []raft.Entry{first}}}))
+			err = errors.Join(
+				err,
+				n.disk.write([]raft.Write{{Hard: raft.HardState{Term: 1}, Entries: []raft.Entry{first}}}),
+			)
 		}
 		w.nodes = append(w.nodes, n)
 	}
@@ -79,21 +92,21 @@ func (w *scriptWorld) sortNodes() {
 }
 
 func scriptOptions(a scriptArgs) (o raft.Options, e raft.EngineOptions, err error) {
-	for key, to := range map[string]*int{
+	for key, dst := range map[string]*int{
 		"inflight": &o.MaxInflight, "inflight-bytes": &o.MaxInflightBytes, "append-bytes": &o.MaxAppendBytes,
 		"uncommitted": &o.MaxUncommittedBytes, "cache": &o.CacheBytes, "keep": &e.KeepEntries,
 	} {
-		n, bad := a.number(key, 0)
-		*to, err = n, errors.Join(err, bad)
+		n, parseErr := a.number(key, 0)
+		*dst, err = n, errors.Join(err, parseErr)
 	}
-	for key, to := range map[string]*time.Duration{"heartbeat": &o.Heartbeat, "stall": &o.DiskStall} {
-		d, bad := a.duration(a.value(key))
-		*to, err = d, errors.Join(err, bad)
+	for key, dst := range map[string]*time.Duration{"heartbeat": &o.Heartbeat, "stall": &o.DiskStall} {
+		d, parseErr := a.duration(a.value(key))
+		*dst, err = d, errors.Join(err, parseErr)
 	}
 	return o, e, err
 }
 
-// node returns the node that s names.
+// node returns the node with peer ID s.
 func (w *scriptWorld) node(a scriptArgs, s string) (*scriptNode, error) {
 	id, err := a.peer(s)
 	if err != nil {
@@ -104,11 +117,11 @@ func (w *scriptWorld) node(a scriptArgs, s string) (*scriptNode, error) {
 			return n, nil
 		}
 	}
-	return nil, fmt.Errorf("no node %v", id)
+	return nil, fmt.Errorf("unknown node %v", id)
 }
 
-// running returns the node that s names if it is up.
-func (w *scriptWorld) running(a scriptArgs, s string) (*scriptNode, error) {
+// runningNode is like node, but returns an error if the node is down.
+func (w *scriptWorld) runningNode(a scriptArgs, s string) (*scriptNode, error) {
 	n, err := w.node(a, s)
 	if err == nil && n.engine == nil {
 		err = fmt.Errorf("node %v is down", n.id)
@@ -116,8 +129,9 @@ func (w *scriptWorld) running(a scriptArgs, s string) (*scriptNode, error) {
 	return n, err
 }
 
-// chosen returns the nodes that the words from i on name, or all.
-func (w *scriptWorld) chosen(a scriptArgs, i int) ([]*scriptNode, error) {
+// selectNodes returns the nodes named by the positional arguments from index i on, or all nodes if
+// there are none.
+func (w *scriptWorld) selectNodes(a scriptArgs, i int) ([]*scriptNode, error) {
 	words := a.words()
 	if len(words) <= i {
 		return w.nodes, nil
@@ -133,35 +147,35 @@ func (w *scriptWorld) chosen(a scriptArgs, i int) ([]*scriptNode, error) {
 	return list, nil
 }
 
-// tick lets time pass: who has fallen due wakes, in the order of time; messages stay on their way.
+// tick advances time and fires timers in order. It delivers no messages.
 func (w *scriptWorld) tick(a scriptArgs) error {
 	d, err := a.duration(a.word(0))
 	if err != nil {
 		return err
 	}
-	return w.pass(d, func() error { return nil })
+	return w.runTimers(d, func() error { return nil })
 }
 
-// run lets time pass in a world where everything arrives at once and every node keeps up.
+// run advances time, delivering all messages immediately.
 func (w *scriptWorld) run(a scriptArgs) error {
 	d, err := a.duration(a.word(0))
 	if err != nil {
 		return err
 	}
-	w.brief = !a.flag("all")
-	if err := w.quiesce(); err != nil {
+	w.brief = !a.hasFlag("all")
+	if err := w.drainNetwork(); err != nil {
 		return err
 	}
-	return w.pass(d, w.quiesce)
+	return w.runTimers(d, w.drainNetwork)
 }
 
-func (w *scriptWorld) pass(d time.Duration, after func() error) error {
-	const enough = 1_000_000
+func (w *scriptWorld) runTimers(d time.Duration, afterTimer func() error) error {
+	const maxSteps = 1_000_000
 	target := w.now + d
-	for range enough {
+	for range maxSteps {
 		var next *scriptNode
 		for _, n := range w.nodes {
-			if n.engine != nil && n.due() <= target && (next == nil || n.due() < next.due()) {
+			if n.engine != nil && n.deadline() <= target && (next == nil || n.deadline() < next.deadline()) {
 				next = n
 			}
 		}
@@ -169,17 +183,17 @@ func (w *scriptWorld) pass(d time.Duration, after func() error) error {
 			w.now = target
 			return nil
 		}
-		w.now = max(w.now, next.due())
+		w.now = max(w.now, next.deadline())
 		next.wake()
-		if err := after(); err != nil {
+		if err := afterTimer(); err != nil {
 			return err
 		}
 	}
-	return errors.New("time does not pass: a deadline stands still")
+	return errors.New("time is not advancing: a timer keeps firing")
 }
 
-// lapse lets time pass while nobody wakes.
-func (w *scriptWorld) lapse(a scriptArgs) error {
+// advance moves clocks forward without firing timers.
+func (w *scriptWorld) advance(a scriptArgs) error {
 	d, err := a.duration(a.word(0))
 	if err != nil {
 		return err
@@ -188,7 +202,7 @@ func (w *scriptWorld) lapse(a scriptArgs) error {
 		w.now += d
 		return nil
 	}
-	nodes, err := w.chosen(a, 1)
+	nodes, err := w.selectNodes(a, 1)
 	for _, n := range nodes {
 		n.skew += d
 	}
@@ -196,7 +210,7 @@ func (w *scriptWorld) lapse(a scriptArgs) error {
 }
 
 func (w *scriptWorld) wake(a scriptArgs) error {
-	n, err := w.running(a, a.word(0))
+	n, err := w.runningNode(a, a.word(0))
 	if err != nil {
 		return err
 	}
@@ -204,93 +218,95 @@ func (w *scriptWorld) wake(a scriptArgs) error {
 	return nil
 }
 
-// campaign lets time pass for one node, until it stands for election.
+// campaign advances one node's clock until it starts an election.
 func (w *scriptWorld) campaign(a scriptArgs) error {
-	n, err := w.running(a, a.word(0))
+	n, err := w.runningNode(a, a.word(0))
 	if err != nil {
 		return err
 	}
-	const enough = 100
-	for range enough {
+	const maxSteps = 100
+	for range maxSteps {
 		if role := n.engine.Standing().Role; role != raft.Follower {
 			return nil
 		}
-		if n.due() > w.now+time.Hour {
+		if n.deadline() > w.now+time.Hour {
 			break
 		}
-		n.skew += max(0, n.due()-w.now)
+		n.skew += max(0, n.deadline()-w.now)
 		n.wake()
 	}
-	return fmt.Errorf("%v does not stand for election", n.id)
+	return fmt.Errorf("node %v did not campaign", n.id)
 }
 
-// elect makes a node the leader, with its first entry in force wherever it can get.
+// elect makes a node the leader and replicates its first entry to all reachable nodes.
 func (w *scriptWorld) elect(a scriptArgs) error {
 	w.brief = true
-	w.now += time.Second // the others must have lost sight of a leader before
+	w.now += time.Second // let the other nodes time out on any previous leader
 	if err := w.campaign(a); err != nil {
 		return err
 	}
-	if err := w.rest(); err != nil {
+	if err := w.settleAll(); err != nil {
 		return err
 	}
-	n, err := w.running(a, a.word(0))
+	n, err := w.runningNode(a, a.word(0))
 	if err == nil && n.engine.Standing().Role != raft.Leader {
 		err = fmt.Errorf("%v was not elected", n.id)
 	}
 	return err
 }
 
-// settle delivers and finishes everything that is under way.
+// settle delivers all messages and completes all automatic jobs.
 func (w *scriptWorld) settle(a scriptArgs) error {
-	w.brief = !a.flag("all")
-	return w.rest()
+	w.brief = !a.hasFlag("all")
+	return w.settleAll()
 }
 
-// rest lets everything come to rest. A moment passes for leaders, as they put off what may soon be said with something
-// else: the news of a commit.
-func (w *scriptWorld) rest() error {
-	const moment = 5 * time.Millisecond
-	if err := w.quiesce(); err != nil {
+// settleAll runs the cluster until it is idle. It also advances each leader's clock slightly,
+// because a leader delays announcing a new commit index in order to piggyback it on another
+// message.
+func (w *scriptWorld) settleAll() error {
+	const commitDelay = 5 * time.Millisecond
+	if err := w.drainNetwork(); err != nil {
 		return err
 	}
 	for _, n := range w.nodes {
 		if n.engine != nil && n.engine.Standing().Role == raft.Leader {
-			n.skew += moment
-			if n.due() <= w.now {
+			n.skew += commitDelay
+			if n.deadline() <= w.now {
 				n.wake()
 			}
 		}
 	}
-	return w.quiesce()
+	return w.drainNetwork()
 }
 
-func (w *scriptWorld) quiesce() error {
-	const enough = 100_000
-	for range enough {
+func (w *scriptWorld) drainNetwork() error {
+	const maxSteps = 100_000
+	for range maxSteps {
 		switch {
-		case len(w.net) > 0:
-			m := w.net[0]
-			w.net = w.net[1:]
-			w.hand([]raft.Message{m})
+		case len(w.inFlight) > 0:
+			m := w.inFlight[0]
+			w.inFlight = w.inFlight[1:]
+			w.deliverBatch([]raft.Message{m})
 		case !w.streamNext():
 			return nil
 		}
 	}
-	return errors.New("the cluster does not settle")
+	return errors.New("cluster did not settle")
 }
 
-// streamNext sends the first snapshot that some node has been told to send by itself.
+// streamNext sends the first pending snapshot of a node in automatic mode, and reports whether
+// there was one.
 func (w *scriptWorld) streamNext() bool {
 	for _, n := range w.nodes {
-		if n.autoStream && n.engine != nil && len(n.orders) > 0 {
-			n.stream(n.orders[0], "")
+		if n.autoStream && n.engine != nil && len(n.snapshots) > 0 {
+			n.stream(n.snapshots[0], "")
 			return true
 		}
 	}
 	return false
 }
 
-func (w *scriptWorld) violate(format string, args ...any) {
+func (w *scriptWorld) reportViolation(format string, args ...any) {
 	w.violations = append(w.violations, fmt.Sprintf(format, args...))
 }

@@ -8,56 +8,63 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Sim is one seed's run: a World, the Workload that uses it, the administrator that changes its configuration, and the
-// faults it meets.
+// Sim is the simulation of one seed. It runs a Workload on a World while injecting faults and
+// changing the configuration.
 type Sim struct {
 	Swarm Swarm
 	World *World
 
-	load   Workload
-	lost   bool
-	places []*Node // who lives in each place now; place i has NodeID i+1
-	calm   bool    // no faults any more
-	quiet  bool    // no requests any more
-	value  uint64
+	workload       Workload
+	loseCluster    bool
+	slots          []*Node // slots[i] is the current incarnation of NodeID i+1
+	faultsStopped  bool
+	clientsStopped bool
+	lastValue      uint64
 }
 
-// Report is what came of a run.
+// Report is the result of a simulation.
 type Report struct {
 	Swarm    Swarm
 	Steps    int
 	Hash     uint64
-	Time     time.Duration // virtual
-	Index    raft.Index    // committed
-	Answered int           // requests
+	Time     time.Duration // elapsed virtual time
+	Index    raft.Index    // final commit index
+	Answered int           // number of successful requests
 	Coverage Coverage
 	Trace    []string
 	Err      error
 }
 
-// Run runs a Swarm: some time with faults, then the repair of all that is broken, after which the cluster must work
-// again and all nodes must become equal.
+// Run simulates s with a workload that reads and writes Registers. It injects faults for s.Duration
+// and then repairs them. The cluster must then serve requests again, and all nodes must converge.
 func Run(s Swarm) Report {
-	return RunWith(s, &registerLoad{swarm: s}, SimOptions{CommandID: RegisterCommandID})
+	return RunWith(s, &registerWorkload{swarm: s}, SimOptions{CommandID: RegisterCommandID})
 }
 
-// SimOptions say how a Workload is run. CommandID and Beside are those of WorldOptions.
+// SimOptions configures RunWith. CommandID and Beside are passed to WorldOptions.
 type SimOptions struct {
 	CommandID func(data []byte) (id uint64, ok bool)
 	Beside    Timeline
-	// Lost ends the cluster for good after the time with faults, instead of its repair.
+	// Lost simulates the loss of the whole cluster. After the fault phase, all nodes lose power and
+	// the run ends without a repair phase.
 	Lost bool
 }
 
-// RunWith runs a Swarm with any Workload.
-func RunWith(s Swarm, load Workload, o SimOptions) Report {
-	sim := &Sim{Swarm: s, load: load, lost: o.Lost}
-	sim.World = s.world(sim.crashAt, load, o)
+// RunWith is like Run, but uses the given Workload.
+func RunWith(s Swarm, workload Workload, o SimOptions) Report {
+	sim := &Sim{Swarm: s, workload: workload, loseCluster: o.Lost}
+	sim.World = s.newWorld(sim.crashAt, workload, o)
 	err := sim.run()
 	w := sim.World
 	report := Report{
-		Swarm: s, Steps: w.Steps(), Hash: w.Hash(), Time: w.Now(), Index: w.Committed().Index, Answered: load.Answered(),
-		Coverage: w.Coverage(), Err: err,
+		Swarm:    s,
+		Steps:    w.Steps(),
+		Hash:     w.Hash(),
+		Time:     w.Now(),
+		Index:    w.Committed().Index,
+		Answered: workload.Answered(),
+		Coverage: w.Coverage(),
+		Err:      err,
 	}
 	if err != nil {
 		report.Trace = w.Trace()
@@ -71,42 +78,42 @@ func (s *Sim) run() (err error) {
 			err = fmt.Errorf("%w: at %v: panic: %v\n%s", ErrViolation, s.World.now, r, debug.Stack())
 		}
 	}()
-	if err := s.found(); err != nil {
+	if err := s.bootstrap(); err != nil {
 		return err
 	}
-	s.load.Begin(s)
-	s.nemesis()
-	s.administrate()
-	s.supervise()
+	s.workload.Begin(s)
+	s.startNemesis()
+	s.scheduleReconfigure()
+	s.scheduleRestarts()
 	if err := s.World.Run(s.Swarm.Duration); err != nil {
 		return err
 	}
-	if s.lost {
-		for _, n := range s.places {
+	if s.loseCluster {
+		for _, n := range s.slots {
 			n.Crash(true)
 		}
 		return nil
 	}
-	return s.settle()
+	return s.repair()
 }
 
-// found makes the first nodes of the cluster.
-func (s *Sim) found() error {
+// bootstrap creates and starts the initial nodes.
+func (s *Sim) bootstrap() error {
 	var first raft.Config
 	for i := range s.Swarm.Voters + s.Swarm.Spares {
-		n := s.bear(i, 1)
-		s.places = append(s.places, n)
+		n := s.newNode(i, 1)
+		s.slots = append(s.slots, n)
 		if i < s.Swarm.Voters {
 			first.Voters = append(first.Voters, raft.Peer{ID: n.id})
 		}
 	}
-	founder, founds := s.load.(Founder)
-	for i, n := range s.places {
+	bootstrapper, fromState := s.workload.(Founder)
+	for i, n := range s.slots {
 		var err error
 		switch {
-		case founds && i == 0:
-			err = n.found(founder, first)
-		case !founds && (i == 0 || i < s.Swarm.Voters && !s.Swarm.Alone):
+		case fromState && i == 0:
+			err = n.bootstrapFromState(bootstrapper, first)
+		case !fromState && (i == 0 || i < s.Swarm.Voters && !s.Swarm.Alone):
 			err = n.Bootstrap(first)
 		}
 		if err != nil {
@@ -119,103 +126,107 @@ func (s *Sim) found() error {
 	return nil
 }
 
-func (s *Sim) bear(place int, incarnation uint64) *Node {
-	n := s.World.AddNode(raft.PeerID{Node: raft.NodeID(place + 1), Incarnation: incarnation})
+func (s *Sim) newNode(slot int, incarnation uint64) *Node {
+	n := s.World.AddNode(raft.PeerID{Node: raft.NodeID(slot + 1), Incarnation: incarnation})
 	if d := s.Swarm.Drift; d > 0 {
 		n.SetDrift(s.World.rand.Int64N(2*d+1) - d)
 	}
 	return n
 }
 
-// supervise starts again who has stopped, sooner or later.
-func (s *Sim) supervise() {
-	s.World.After(s.World.about(4*s.Swarm.FaultLasts), "supervisor", func() {
-		s.start(s.anyone())
-		s.supervise()
+// scheduleRestarts periodically restarts a random node if it is down.
+func (s *Sim) scheduleRestarts() {
+	s.World.After(s.World.jitter(4*s.Swarm.FaultLasts), "supervisor", func() {
+		s.start(s.randomNode())
+		s.scheduleRestarts()
 	})
 }
 
-// settle ends all faults and demands that the cluster comes to order.
-func (s *Sim) settle() error {
+// repair stops all faults and checks that the cluster recovers.
+func (s *Sim) repair() error {
 	w := s.World
-	s.calm = true
+	s.faultsStopped = true
 	w.net.Heal()
-	brief := s.Swarm.Heartbeat / 20
-	w.net.SetOptions(NetworkOptions{Delay: brief, Jitter: brief})
+	shortDelay := s.Swarm.Heartbeat / 20
+	w.net.SetOptions(NetworkOptions{Delay: shortDelay, Jitter: shortDelay})
 	t := &w.opt.Times
-	t.Loop, t.Sync, t.Apply, t.Snapshot = min(t.Loop, brief), min(t.Sync, brief), min(t.Apply, brief), min(t.Snapshot, s.Swarm.Election)
-	for _, n := range s.places {
+	t.Loop, t.Sync, t.Apply, t.Snapshot = min(t.Loop, shortDelay), min(t.Sync,
+		shortDelay), min(t.Apply, shortDelay), min(t.Snapshot, s.Swarm.Election)
+	for _, n := range s.slots {
 		s.heal(n)
 	}
-	s.load.Calm()
-	// A window of one message of one entry is slow, so who lags far behind gets more time.
-	bound := 40*s.Swarm.Election + 20*time.Second + time.Duration(s.lag())*10*brief
-	if err := s.await("a leader", 20*s.Swarm.Election, func() error {
-		if n := w.Leader(); n == nil || !n.ready() {
+	s.workload.Calm()
+	// Allow extra time for lagging nodes, because replication may be limited to one entry in
+	// flight.
+	timeout := 40*s.Swarm.Election + 20*time.Second + time.Duration(s.maxLag())*10*shortDelay
+	if err := s.waitFor("a leader", 20*s.Swarm.Election, func() error {
+		if n := w.Leader(); n == nil || !n.isReadyLeader() {
 			return fmt.Errorf("the leader is %v", n)
 		}
 		return nil
 	}); err != nil {
 		return err
 	}
-	answered := s.load.Answered()
-	if err := s.await("an answer to a new request", bound, func() error {
-		if s.load.Answered() <= answered {
-			return fmt.Errorf("%d answers before and after", answered)
+	succeeded := s.workload.Answered()
+	if err := s.waitFor("a successful request", timeout, func() error {
+		if s.workload.Answered() <= succeeded {
+			return fmt.Errorf("the number of successful requests is still %d", succeeded)
 		}
 		return nil
 	}); err != nil {
 		return err
 	}
-	if err := s.await("an orderly configuration", bound, s.orderly); err != nil {
+	if err := s.waitFor("a stable configuration", timeout, s.checkConfigStable); err != nil {
 		return err
 	}
-	if err := s.await("the end of all work", bound+quietMost, s.load.Quiet); err != nil {
+	if err := s.waitFor("the workload to finish", timeout+maxDrainTime, s.workload.Quiet); err != nil {
 		return err
 	}
-	if err := s.await("an orderly configuration", bound, s.orderly); err != nil { // old damage may have been found meanwhile
+	// Check again, because latent corruption may have been detected in the meantime.
+	if err := s.waitFor("a stable configuration", timeout, s.checkConfigStable); err != nil {
 		return err
 	}
-	s.quiet = true
-	return s.await("equal nodes", bound, s.equal)
+	s.clientsStopped = true
+	return s.waitFor("all nodes to converge", timeout, s.checkConverged)
 }
 
-// quietMost is how long the end of all work may take beyond what any other step may.
-const quietMost = 5 * time.Minute
+// maxDrainTime is the extra time allowed for the workload to finish.
+const maxDrainTime = 5 * time.Minute
 
-// Places returns who lives in each place now. The slice must not be changed.
-func (s *Sim) Places() []*Node { return s.places }
+// Nodes returns the current incarnation of each NodeID, in order. The caller must not modify the
+// slice.
+func (s *Sim) Places() []*Node { return s.slots }
 
-// heal lets a node run undisturbed.
+// heal clears all faults of n, and resumes or restarts it.
 func (s *Sim) heal(n *Node) {
-	n.store.stalledTill, n.store.failSync = 0, false
+	n.store.stalledUntil, n.store.failSync = 0, false
 	n.store.setFull(false)
-	n.store.setShort(false)
+	n.store.setOutOfFDs(false)
 	n.Resume()
 	if !n.Running() {
 		s.start(n)
 	}
 }
 
-// lag returns how many entries the slowest node lacks.
-func (s *Sim) lag() (entries raft.Index) {
-	for _, n := range s.places {
-		entries = max(entries, s.World.check.commit.Index-min(s.World.check.commit.Index, n.store.ledger.last()))
+// maxLag returns the number of committed entries that the slowest node is missing.
+func (s *Sim) maxLag() (entries raft.Index) {
+	for _, n := range s.slots {
+		entries = max(entries, s.World.checker.commit.Index-min(s.World.checker.commit.Index, n.store.mem.last()))
 	}
 	return entries
 }
 
-// await lets time pass until a condition holds.
-func (s *Sim) await(what string, bound time.Duration, missing func() error) error {
+// waitFor runs the World until cond returns nil. It reports a liveness violation after timeout.
+func (s *Sim) waitFor(desc string, timeout time.Duration, cond func() error) error {
 	w := s.World
-	began := w.now
+	start := w.now
 	for {
-		err := missing()
+		err := cond()
 		if err == nil {
 			return nil
 		}
-		if w.now-began > bound {
-			w.Fail("liveness: no sight of %s within %v of the end of all faults: %v", what, bound, err)
+		if w.now-start > timeout {
+			w.Fail("liveness: timed out waiting for %s, %v after faults stopped: %v", desc, timeout, err)
 		}
 		if err := w.Run(w.now + s.Swarm.Heartbeat); err != nil {
 			return err
@@ -223,8 +234,8 @@ func (s *Sim) await(what string, bound time.Duration, missing func() error) erro
 	}
 }
 
-// ready reports whether the node leads, and has committed an entry of its own.
-func (n *Node) ready() bool {
+// isReadyLeader reports whether the node is the leader and has committed an entry in its term.
+func (n *Node) isReadyLeader() bool {
 	if !n.Leads() {
 		return false
 	}
@@ -232,48 +243,61 @@ func (n *Node) ready() bool {
 	return status.Ready
 }
 
-// orderly reports what the configuration still lacks: those who live in the places and no others, in one step.
-func (s *Sim) orderly() error {
-	l := s.World.Leader()
-	if l == nil {
+// checkConfigStable returns an error if there is no leader, or if its configuration is joint or
+// contains a retired node.
+func (s *Sim) checkConfigStable() error {
+	leader := s.World.Leader()
+	if leader == nil {
 		return fmt.Errorf("no leader")
 	}
-	config := l.engine.Config()
+	config := leader.engine.Config()
 	if config.Joint() {
-		return fmt.Errorf("%+v is joint", config)
+		return fmt.Errorf("configuration %+v is joint", config)
 	}
 	for _, p := range config.Peers() {
 		if s.World.nodes[p.ID].retired {
-			return fmt.Errorf("%v is retired and takes part", p.ID)
+			return fmt.Errorf("retired node %v is still a member", p.ID)
 		}
 	}
 	return nil
 }
 
-// equal reports which node that takes part differs from the leader, in its log or its state.
-func (s *Sim) equal() error {
-	l := s.World.Leader()
-	if l == nil {
+// checkConverged returns an error if the log or state of any member differs from the leader's.
+func (s *Sim) checkConverged() error {
+	leader := s.World.Leader()
+	if leader == nil {
 		return fmt.Errorf("no leader")
 	}
-	want, applied := l.engine.Status()
+	want, applied := leader.engine.Status()
 	if want.Commit != want.Last.Index || applied != want.Commit {
-		return fmt.Errorf("%v: log to %d, committed %d, applied %d", l, want.Last.Index, want.Commit, applied)
+		return fmt.Errorf("%v: last index %d, commit index %d, applied index %d",
+			leader, want.Last.Index, want.Commit, applied)
 	}
-	_, sum := l.machine.Applied()
-	for _, p := range l.engine.Config().Peers() {
+	_, wantHash := leader.machine.Applied()
+	for _, p := range leader.engine.Config().Peers() {
 		n := s.World.nodes[p.ID]
 		if n.engine == nil {
-			return fmt.Errorf("%v does not run", n)
+			return fmt.Errorf("%v is not running", n)
 		}
-		have, applied := n.engine.Status()
-		_, state := n.machine.Applied()
-		if have.Last != want.Last || have.Commit != want.Commit || applied != want.Commit || state != sum || have.Stateless {
-			return fmt.Errorf("%v has the log to %+v, committed %d, applied %d, state %x; %v has it to %+v, applied %d, state %x",
-				n, have.Last, have.Commit, applied, state, l, want.Last, want.Commit, sum)
+		got, applied := n.engine.Status()
+		_, gotHash := n.machine.Applied()
+		if got.Last != want.Last || got.Commit != want.Commit || applied != want.Commit ||
+			gotHash != wantHash || got.Stateless {
+			return fmt.Errorf(
+				"%v has last %+v, commit %d, applied %d, state %x; leader %v has last %+v, applied %d, state %x",
+				n,
+				got.Last,
+				got.Commit,
+				applied,
+				gotHash,
+				leader,
+				want.Last,
+				want.Commit,
+				wantHash,
+			)
 		}
-		if chain := n.store.ledger.sum(); chain != l.store.ledger.sum() {
-			return fmt.Errorf("the log of %v differs from that of %v", n, l)
+		if logHash := n.store.mem.hash(); logHash != leader.store.mem.hash() {
+			return fmt.Errorf("the log of %v differs from that of %v", n, leader)
 		}
 	}
 	return nil

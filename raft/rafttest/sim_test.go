@@ -14,19 +14,20 @@ import (
 	"github.com/lockd/lockd/raft/rafttest"
 )
 
-// The simulator runs LOCKD_SEEDS seeds, from LOCKD_SEED on. A failure shows the last LOCKD_TRACE events of its run.
+// The simulator runs LOCKD_SEEDS seeds, starting at LOCKD_SEED. A failure prints the last
+// LOCKD_TRACE events of its run.
 const (
 	defaultSeeds = 60
 	defaultTrace = 200
-	// coverageSeeds is how many seeds must, between them, meet everything there is to meet.
-	coverageSeeds = 1000
+	// minCoverageSeeds is the number of seeds from which TestSim requires full coverage.
+	minCoverageSeeds = 1000
 )
 
-func envNumber(t *testing.T, name string, otherwise uint64) uint64 {
+func envUint(t *testing.T, name string, def uint64) uint64 {
 	t.Helper()
 	text := os.Getenv(name)
 	if text == "" {
-		return otherwise
+		return def
 	}
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
@@ -35,14 +36,14 @@ func envNumber(t *testing.T, name string, otherwise uint64) uint64 {
 	return n
 }
 
-// TestSim lets each seed draw a cluster and its misfortunes, and checks what must always hold.
+// TestSim checks the invariants on a random cluster with random faults for each seed.
 func TestSim(t *testing.T) {
-	seeds, first := envNumber(t, "LOCKD_SEEDS", defaultSeeds), envNumber(t, "LOCKD_SEED", 1)
-	trace := int(envNumber(t, "LOCKD_TRACE", defaultTrace))
+	seeds, first := envUint(t, "LOCKD_SEEDS", defaultSeeds), envUint(t, "LOCKD_SEED", 1)
+	trace := int(envUint(t, "LOCKD_TRACE", defaultTrace))
 	var (
 		next  atomic.Uint64
 		wg    sync.WaitGroup
-		mu    sync.Mutex // guards the fields below
+		mu    sync.Mutex // guards total
 		total = totals{Coverage: rafttest.Coverage{}}
 	)
 	for range runtime.GOMAXPROCS(0) {
@@ -54,14 +55,14 @@ func TestSim(t *testing.T) {
 				}
 				swarm := rafttest.DrawSwarm(first + i)
 				swarm.TraceEvents = trace
-				began := time.Now()
+				start := time.Now()
 				r := rafttest.Run(swarm)
-				took := time.Since(began)
+				elapsed := time.Since(start)
 				mu.Lock()
-				total.add(r, took)
+				total.add(r, elapsed)
 				if r.Err != nil {
-					t.Errorf("seed %d: %v\noptions: %v\nthe last events:\n%s\nreplay: %s",
-						swarm.Seed, r.Err, swarm, strings.Join(r.Trace, "\n"), replay(swarm.Seed))
+					t.Errorf("seed %d: %v\noptions: %v\nlast events:\n%s\nreplay: %s",
+						swarm.Seed, r.Err, swarm, strings.Join(r.Trace, "\n"), replayCommand(swarm.Seed))
 				}
 				mu.Unlock()
 			}
@@ -69,45 +70,45 @@ func TestSim(t *testing.T) {
 	}
 	wg.Wait()
 	t.Logf("\n%v", &total)
-	if missing := total.Missing(rafttest.Expected()); seeds >= coverageSeeds && len(missing) > 0 && !t.Failed() {
-		t.Errorf("%d seeds have never met: %s", seeds, strings.Join(missing, "; "))
+	if missing := total.Missing(rafttest.Expected()); seeds >= minCoverageSeeds && len(missing) > 0 && !t.Failed() {
+		t.Errorf("%d seeds did not cover: %s", seeds, strings.Join(missing, "; "))
 	}
 }
 
-func replay(seed uint64) string {
+func replayCommand(seed uint64) string {
 	return fmt.Sprintf("LOCKD_SEED=%d LOCKD_SEEDS=1 LOCKD_TRACE=2000 go test ./raft/rafttest -run '^TestSim$' -v", seed)
 }
 
-// TestSimSameSeedSameCourse runs seeds twice: a simulation that cannot be repeated is of no use.
-func TestSimSameSeedSameCourse(t *testing.T) {
-	first := envNumber(t, "LOCKD_SEED", 1)
+// The same seed must produce the same run, so that failures can be replayed.
+func TestSimIsDeterministic(t *testing.T) {
+	first := envUint(t, "LOCKD_SEED", 1)
 	hashes := map[uint64]uint64{}
 	for seed := first; seed < first+6; seed++ {
 		swarm := rafttest.DrawSwarm(seed)
 		swarm.Duration /= 4
 		a, b := rafttest.Run(swarm), rafttest.Run(swarm)
 		if a.Hash != b.Hash || a.Steps != b.Steps || a.Index != b.Index {
-			t.Errorf("seed %d takes two courses: %d events to index %d with sum %x, and %d to %d with %x",
+			t.Errorf("seed %d is not deterministic: got %d events, index %d, hash %x; then %d, %d, %x",
 				seed, a.Steps, a.Index, a.Hash, b.Steps, b.Index, b.Hash)
 		}
 		if other, ok := hashes[a.Hash]; ok {
-			t.Errorf("seeds %d and %d take the same course", other, seed)
+			t.Errorf("seeds %d and %d have the same hash, want different runs", other, seed)
 		}
 		hashes[a.Hash] = seed
 	}
 }
 
-// totals sums up many runs.
+// totals accumulates the reports of many runs.
 type totals struct {
 	rafttest.Coverage
-	seeds    int
-	steps    [2]int // without and with the log
-	spent    [2]time.Duration
-	virtual  time.Duration
-	answered int
+	seeds       int
+	steps       [2]int // indexed by 0 without the WAL and 1 with it
+	wallTime    [2]time.Duration
+	virtualTime time.Duration
+	succeeded   int
 }
 
-func (s *totals) add(r rafttest.Report, took time.Duration) {
+func (s *totals) add(r rafttest.Report, elapsed time.Duration) {
 	kind := 0
 	if r.Swarm.WAL {
 		kind = 1
@@ -115,16 +116,18 @@ func (s *totals) add(r rafttest.Report, took time.Duration) {
 	s.Add(r.Coverage)
 	s.seeds++
 	s.steps[kind] += r.Steps
-	s.spent[kind] += took
-	s.virtual += r.Time
-	s.answered += r.Answered
+	s.wallTime[kind] += elapsed
+	s.virtualTime += r.Time
+	s.succeeded += r.Answered
 }
 
 func (s *totals) String() string {
-	text := fmt.Sprintf("%d seeds, %v of virtual time, %d requests answered\n", s.seeds, s.virtual.Round(time.Second), s.answered)
-	for kind, name := range []string{"without the log", "with the log"} {
+	text := fmt.Sprintf("%d seeds, %v of virtual time, %d successful requests\n",
+		s.seeds, s.virtualTime.Round(time.Second), s.succeeded)
+	for kind, name := range []string{"without WAL", "with WAL"} {
 		if s.steps[kind] > 0 {
-			text += fmt.Sprintf("%s: %d events, %.0f events/s on each core\n", name, s.steps[kind], float64(s.steps[kind])/s.spent[kind].Seconds())
+			text += fmt.Sprintf("%s: %d events, %.0f events/s per core\n",
+				name, s.steps[kind], float64(s.steps[kind])/s.wallTime[kind].Seconds())
 		}
 	}
 	return text + s.Coverage.String()

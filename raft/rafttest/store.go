@@ -13,51 +13,52 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// store is the log of a simulated node: a Ledger, or a wal.Log over a Disk with a Ledger beside it that records what
-// has been promised to be durable.
+// store is the log of a simulated node. It is either a MemStorage alone, or a wal.Log on a Disk. In
+// the second case, the MemStorage records the writes that the WAL has acknowledged as durable.
 type store struct {
-	node   *Node
-	ledger *Ledger
-	disk   *Disk
-	files  *tap
-	log    *wal.Log
-	// limbo holds the writes that a crash interrupted: they may be there at the next start, or not.
-	limbo []raft.Write
+	node  *Node
+	mem   *Ledger
+	disk  *Disk
+	files *writeTracker
+	log   *wal.Log
+	// uncertain holds the writes that a crash interrupted. They may or may not be present after a
+	// restart.
+	uncertain []raft.Write
 
-	stalledTill time.Duration // no write ends before
-	failSync    bool          // the next write fails
-	armed       bool          // the next flush of the Disk fails, whatever it is for
-	full        bool
-	short       bool // nothing can be opened
-	damaged     bool
+	stalledUntil    time.Duration // no write completes before this time
+	failSync        bool          // the next write fails
+	syncFailPending bool          // a Disk sync failure is scheduled but has not occurred
+	full            bool
+	outOfFDs        bool // no file descriptors are available
+	corrupted       bool
 }
 
 func newStore(n *Node) store {
 	w := n.world
-	s := store{node: n, ledger: &Ledger{chainOf: w.check.chainOf}}
-	s.ledger.added = func(e raft.Entry, chain uint64) { w.check.added(n, e, chain) }
-	s.ledger.changed = func(write raft.Write) { w.check.wrote(n, write) }
+	s := store{node: n, mem: &Ledger{logHashAt: w.checker.logHashAt}}
+	s.mem.onAppend = func(e raft.Entry, logHash uint64) { w.checker.checkAppend(n, e, logHash) }
+	s.mem.onWrite = func(write raft.Write) { w.checker.checkWrite(n, write) }
 	if w.opt.WAL {
 		s.disk = NewDisk(w.rand.Uint64())
-		s.files = newTap(s.disk)
+		s.files = newWriteTracker(s.disk)
 	}
 	return s
 }
 
-func (s *store) options() wal.Options {
+func (s *store) walOptions() wal.Options {
 	return wal.Options{
 		FS:           s.files,
 		Identity:     wal.Identity{Peer: s.node.id},
 		SegmentBytes: s.node.world.opt.SegmentBytes,
 		Background: func(task func()) {
-			s.node.after(s.node.world.about(time.Millisecond), "segment prepared", task)
+			s.node.after(s.node.world.jitter(time.Millisecond), "segment prepared", task)
 		},
 	}
 }
 
 func (s *store) bootstrap(c raft.Config) error {
 	if s.disk != nil {
-		log, err := wal.Create(s.options())
+		log, err := wal.Create(s.walOptions())
 		if err == nil {
 			err = errors.Join(raft.Bootstrap(log, c), log.Close())
 		}
@@ -65,71 +66,72 @@ func (s *store) bootstrap(c raft.Config) error {
 			return err
 		}
 	}
-	return raft.Bootstrap(s.ledger, c)
+	return raft.Bootstrap(s.mem, c)
 }
 
-// found writes a log that begins behind a state.
-func (s *store) found(mark raft.Mark) error {
-	begin := []raft.Write{{Seq: 1, Reset: mark, Hard: raft.HardState{Term: mark.Term}}}
+// bootstrapFromState writes an empty log that starts after meta.
+func (s *store) bootstrapFromState(meta raft.Mark) error {
+	writes := []raft.Write{{Seq: 1, Reset: meta, Hard: raft.HardState{Term: meta.Term}}}
 	if s.disk != nil {
-		log, err := wal.Create(s.options())
+		log, err := wal.Create(s.walOptions())
 		if err == nil {
-			err = errors.Join(log.Write(begin), log.Close())
+			err = errors.Join(log.Write(writes), log.Close())
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return s.ledger.Write(begin)
+	return s.mem.Write(writes)
 }
 
-// open returns what a node finds at its start.
+// open opens the log and returns its state.
 func (s *store) open() (raft.State, error) {
 	if s.disk == nil {
-		if s.damaged {
+		if s.corrupted {
 			return raft.State{}, fmt.Errorf("rafttest: %w", wal.ErrRetired)
 		}
-		return s.ledger.Load()
+		return s.mem.Load()
 	}
 	_, exists, err := wal.Inspect(s.files)
 	open := wal.Open
 	if err == nil && !exists {
 		open = wal.Create
 	}
-	if s.log, err = open(s.options()); err != nil {
+	if s.log, err = open(s.walOptions()); err != nil {
 		return raft.State{}, err
 	}
 	state, err := s.log.Load()
 	if err != nil {
 		return raft.State{}, err
 	}
-	s.damaged = false // what was flipped held nothing
+	s.corrupted = false // any flipped bit was in unused space
 	if err := s.reconcile(state); err != nil {
-		s.node.world.Fail("%v has lost what was durable: %v", s.node, err)
+		s.node.world.Fail("%v lost durable data: %v", s.node, err)
 		return raft.State{}, err
 	}
 	return state, nil
 }
 
-// reconcile compares what the log holds with what it has promised to hold, and with what it may hold beyond.
+// reconcile checks that the WAL contains exactly the acknowledged writes, plus a prefix of the
+// uncertain writes. It updates s.mem to match.
 func (s *store) reconcile(state raft.State) error {
-	limbo := s.limbo
-	s.limbo = nil
-	for !s.agrees(state) {
-		if len(limbo) == 0 {
-			have, _ := s.ledger.Load()
-			return fmt.Errorf("it holds %s, promised was %s", stateText(state), stateText(have))
+	uncertain := s.uncertain
+	s.uncertain = nil
+	for !s.matches(state) {
+		if len(uncertain) == 0 {
+			want, _ := s.mem.Load()
+			return fmt.Errorf("got %s, want %s", formatState(state), formatState(want))
 		}
-		if err := s.ledger.Write(limbo[:1]); err != nil {
+		if err := s.mem.Write(uncertain[:1]); err != nil {
 			return err
 		}
-		limbo = limbo[1:]
+		uncertain = uncertain[1:]
 	}
-	if _, err := s.ledger.Compact(state.Base.Index); err != nil {
+	if _, err := s.mem.Compact(state.Base.Index); err != nil {
 		return err
 	}
-	if s.ledger.base.Position != state.Base.Position || s.ledger.base.Config.Index != state.Base.Config.Index {
-		return fmt.Errorf("it begins after %+v, promised was %+v", state.Base, s.ledger.base)
+	if s.mem.base.Position != state.Base.Position || s.mem.base.Config.Index != state.Base.Config.Index {
+		return fmt.Errorf("got base %+v, want %+v", state.Base, s.mem.base)
 	}
 	for i := state.Base.Index + 1; i <= state.Last; {
 		entries, err := s.log.Read(i, state.Last, 1<<20)
@@ -137,8 +139,8 @@ func (s *store) reconcile(state raft.State) error {
 			return err
 		}
 		for _, e := range entries {
-			if want := s.ledger.entries[i-state.Base.Index-1]; !slices.Equal(e.Bytes(), want.Bytes()) {
-				return fmt.Errorf("entry %d is %v, written was %v", i, e, want)
+			if want := s.mem.entries[i-state.Base.Index-1]; !slices.Equal(e.Bytes(), want.Bytes()) {
+				return fmt.Errorf("entry %d is %v, want %v", i, e, want)
 			}
 			i++
 		}
@@ -146,122 +148,126 @@ func (s *store) reconcile(state raft.State) error {
 	return nil
 }
 
-func (s *store) agrees(state raft.State) bool {
+func (s *store) matches(state raft.State) bool {
 	last := state.Base.Term
 	if n := len(state.Runs); n > 0 {
 		last = state.Runs[n-1].Term
 	}
-	return state.Hard == s.ledger.hard && state.Base.Index >= s.ledger.base.Index &&
-		s.ledger.lastPosition() == raft.Position{Index: state.Last, Term: last}
+	return state.Hard == s.mem.hard && state.Base.Index >= s.mem.base.Index &&
+		s.mem.lastPosition() == raft.Position{Index: state.Last, Term: last}
 }
 
-func stateText(s raft.State) string {
-	return fmt.Sprintf("term %d vote %v, log after %d/%d to %d with terms %v", s.Hard.Term, s.Hard.Vote, s.Base.Index, s.Base.Term, s.Last, s.Runs)
+func formatState(s raft.State) string {
+	return fmt.Sprintf("term %d vote %v, log after %d/%d to %d with terms %v",
+		s.Hard.Term, s.Hard.Vote, s.Base.Index, s.Base.Term, s.Last, s.Runs)
 }
 
 func (s *store) write(ws []raft.Write) error {
 	if s.failSync {
-		return s.writeBadly(ws)
+		return s.writeWithSyncError(ws)
 	}
 	if s.disk == nil {
 		switch {
 		case s.full:
 			return fmt.Errorf("rafttest: %w", raft.ErrDiskFull)
-		case s.short:
+		case s.outOfFDs:
 			return fmt.Errorf("rafttest: %w", raft.ErrShortage)
 		}
-		return s.ledger.Write(ws)
+		return s.mem.Write(ws)
 	}
 	if err := s.log.Write(ws); err != nil {
-		if s.armed && errors.Is(err, syscall.EIO) { // the write before was refused, and came to no flush
-			s.armed, s.limbo = false, ws
+		// The failure was scheduled for an earlier write that never synced.
+		if s.syncFailPending && errors.Is(err, syscall.EIO) {
+			s.syncFailPending, s.uncertain = false, ws
 			return err
 		}
-		expected := s.full && errors.Is(err, raft.ErrDiskFull) || s.short && errors.Is(err, raft.ErrShortage)
+		expected := s.full && errors.Is(err, raft.ErrDiskFull) || s.outOfFDs && errors.Is(err, raft.ErrShortage)
 		if !expected {
 			s.node.world.Fail("%v cannot write its log: %v", s.node, err)
 		}
 		return err
 	}
-	return s.ledger.Write(ws)
+	return s.mem.Write(ws)
 }
 
-// writeBadly fails, and may have written something.
-func (s *store) writeBadly(ws []raft.Write) error {
+// writeWithSyncError injects a sync error into a write, which may be partially applied.
+func (s *store) writeWithSyncError(ws []raft.Write) error {
 	s.failSync = false
 	if s.disk == nil {
-		if err := s.ledger.Write(ws[:s.node.world.rand.IntN(len(ws)+1)]); err != nil {
+		if err := s.mem.Write(ws[:s.node.world.rand.IntN(len(ws)+1)]); err != nil {
 			return err
 		}
-		return errPlanted
+		return errInjected
 	}
 	s.disk.FailSync(1)
 	err := s.log.Write(ws)
-	s.armed = !errors.Is(err, syscall.EIO) // nothing was flushed: it is still to come
+	s.syncFailPending = !errors.Is(err, syscall.EIO) // no sync occurred, so a later one fails
 	if err == nil {
-		return s.ledger.Write(ws)
+		return s.mem.Write(ws)
 	}
-	s.limbo = ws
+	s.uncertain = ws
 	return err
 }
 
 func (s *store) read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error) {
 	if s.log == nil {
-		return s.ledger.Read(lo, hi, maxBytes)
+		return s.mem.Read(lo, hi, maxBytes)
 	}
 	return s.log.Read(lo, hi, maxBytes)
 }
 
 func (s *store) compact(upTo raft.Index) (raft.Position, error) {
 	if s.log == nil {
-		return s.ledger.Compact(upTo - min(upTo, raft.Index(s.node.world.rand.IntN(3)))) // a storage may keep more
+		// A Storage may retain more entries than requested.
+		return s.mem.Compact(upTo - min(upTo, raft.Index(s.node.world.rand.IntN(3))))
 	}
 	base, err := s.log.Compact(upTo)
 	if err != nil {
 		return base, err
 	}
-	return s.ledger.Compact(base.Index)
+	return s.mem.Compact(base.Index)
 }
 
-// crash ends the process in the middle of a job.
-func (s *store) crash(job diskJob, power bool) {
+// crash simulates a crash during job.
+func (s *store) crash(job diskJob, powerCut bool) {
 	w := s.node.world
 	writing := len(job.writes) > 0 && !job.idle
 	if writing {
-		w.cover.hit(CrashInWrite)
+		w.coverage.hit(CrashInWrite)
 	}
 	if s.disk == nil {
 		switch {
-		case writing && !s.full && !s.short:
-			_ = s.ledger.Write(job.writes[:w.rand.IntN(len(job.writes)+1)]) // a Ledger takes what an engine gives
+		case writing && !s.full && !s.outOfFDs:
+			// An Engine's writes are always valid.
+			_ = s.mem.Write(job.writes[:w.rand.IntN(len(job.writes)+1)])
 		case job.compact > 0 && w.chance(0.5):
-			_, _ = s.ledger.Compact(job.compact) // as above
+			_, _ = s.mem.Compact(job.compact) // cannot fail for valid entries
 		}
 		return
 	}
-	if power {
+	if powerCut {
 		s.disk.CutAt(1 + w.rand.IntN(10))
 	}
-	if power || w.chance(0.5) {
-		switch { // whatever comes of it
+	if powerCut || w.chance(0.5) {
+		switch { // a crashing node never sees the result
 		case writing:
-			s.limbo = job.writes
+			s.uncertain = job.writes
 			_ = s.log.Write(job.writes)
 		case job.compact > 0:
 			_, _ = s.log.Compact(job.compact)
 		}
 	}
-	if power {
-		w.cover.hit(PowerCut)
+	if powerCut {
+		w.coverage.hit(PowerCut)
 		s.disk.Crash()
-		s.armed = false
+		s.syncFailPending = false
 	} else {
 		s.disk.Kill()
 	}
 	s.log = nil
 }
 
-// setFull takes away the room on the disk, or gives it back.
+// setFull makes the disk full or restores its capacity.
 func (s *store) setFull(full bool) {
 	s.full = full
 	if s.disk == nil {
@@ -273,22 +279,23 @@ func (s *store) setFull(full bool) {
 	}
 }
 
-// setShort takes away the descriptors that the process has not used yet, or gives them back.
-func (s *store) setShort(short bool) {
-	s.short = short
+// setOutOfFDs makes opening files fail with EMFILE, or succeed again.
+func (s *store) setOutOfFDs(outOfFDs bool) {
+	s.outOfFDs = outOfFDs
 	if s.disk == nil {
 		return
 	}
 	s.disk.Starve(0, 0, 0)
-	if short {
+	if outOfFDs {
 		s.disk.Starve(1, math.MaxInt32, syscall.EMFILE)
 	}
 }
 
-// rot damages the log where the damage can be told from a torn write, and reports whether there is such a place.
-func (s *store) rot() bool {
+// corrupt flips a bit of the log at an offset where the corruption is distinguishable from a torn
+// write. It reports whether it found such an offset.
+func (s *store) corrupt() bool {
 	if s.disk == nil {
-		s.damaged = true
+		s.corrupted = true
 		return true
 	}
 	r := s.node.world.rand
@@ -297,13 +304,13 @@ func (s *store) rot() bool {
 		return false
 	}
 	name := names[r.IntN(len(names))]
-	if !strings.HasSuffix(name, ".wal") || s.files.last[name] == nil {
+	if !strings.HasSuffix(name, ".wal") || s.files.lastOffset[name] == nil {
 		return false
 	}
-	bytes := max(*s.files.last[name], headerBytes)
-	s.damaged = s.disk.FlipBit(name, r.Int64N(8*bytes)) == nil
-	return s.damaged
+	limit := max(*s.files.lastOffset[name], segmentHeaderBytes)
+	s.corrupted = s.disk.FlipBit(name, r.Int64N(8*limit)) == nil
+	return s.corrupted
 }
 
-// headerBytes is the size of the header of a segment.
-const headerBytes = 4096
+// segmentHeaderBytes is the size of the header of a WAL segment.
+const segmentHeaderBytes = 4096

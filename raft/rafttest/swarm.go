@@ -8,18 +8,19 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Swarm is what one seed draws: the size of the cluster, its limits, its work, and which faults it meets how often. A
-// fault that is always there hides what only happens without it, so each seed leaves some out.
+// Swarm holds the randomized parameters of one simulation: the cluster size, limits, workload and
+// faults. As in swarm testing, each seed enables only a subset of the faults, because a fault that
+// is always present can mask bugs that occur only without it.
 type Swarm struct {
 	Seed   uint64
 	Voters int
-	Spares int // nodes that are taken in later
+	Spares int // nodes that start outside the configuration
 	WAL    bool
 
-	Duration  time.Duration // of the time with faults
+	Duration  time.Duration // length of the fault phase
 	Heartbeat time.Duration
 	Election  time.Duration
-	Drift     int64 // of the clocks, in millionths
+	Drift     int64 // maximum clock drift, in parts per million
 	Times     Times
 	Network   NetworkOptions
 
@@ -29,26 +30,26 @@ type Swarm struct {
 	KeepEntries    int
 	MaxApplyBytes  int
 	SegmentBytes   int64
-	Flush          float64 // how likely a batch makes the state durable
+	Flush          float64 // probability that a batch makes the state durable
 
 	Clients int
-	Think   time.Duration // a client's mean time between two requests
+	Think   time.Duration // mean delay between a client's requests
 	Reads   float64
 	Padding int
 
-	FaultEvery time.Duration   // mean time between two faults
-	FaultLasts time.Duration   // mean time that one lasts
-	Faults     map[string]bool // those that may happen
-	CrashAt    float64         // how likely a crash is at each place where it is worst
-	Changes    bool            // of the configuration, at random
-	HintsEvery time.Duration   // mean time between two groundless hints
-	Alone      bool            // the first configuration is written on one node alone
-	Relay      bool            // messages go by way of other nodes
+	FaultEvery time.Duration   // mean time between faults
+	FaultLasts time.Duration   // mean duration of a fault
+	Faults     map[string]bool // enabled faults, by name
+	CrashAt    float64         // probability of a crash at each crash point
+	Changes    bool            // enables random configuration changes
+	HintsEvery time.Duration   // mean time between false hints; 0 disables them
+	Alone      bool            // only the first node gets the initial configuration
+	Relay      bool            // enables message relaying
 
-	TraceEvents int // how many of the last events a failure shows; not drawn
+	TraceEvents int // number of events to report on failure; not randomized
 }
 
-// DrawSwarm draws the options of a seed.
+// NewSwarm returns the parameters derived from seed.
 func DrawSwarm(seed uint64) Swarm {
 	r := rand.New(rand.NewPCG(seed, 0))
 	s := Swarm{
@@ -94,11 +95,13 @@ func DrawSwarm(seed uint64) Swarm {
 		Alone:      r.IntN(4) == 0,
 	}
 	s.Election = s.Heartbeat * pick[time.Duration](r, 6, 10, 16)
-	if r.IntN(8) > 0 { // else an election may take longer than the patience of the next candidate
+	// Usually make the election timeout long enough for an election to finish.
+	if r.IntN(8) > 0 {
 		s.Election = max(s.Election, 6*(s.Network.Delay+2*s.Network.Jitter+s.Times.Sync+s.Times.Loop))
 	}
-	// An Append that was overtaken is refused, and what follows it sent again: over a network without order a wide window is mostly
-	// repeats, and a seed of them takes minutes and shows nothing.
+	// A reordered Append is rejected, and all later ones are resent. On a network that reorders
+	// heavily, a large window mostly produces retransmissions, so the seed would run for minutes
+	// without testing anything new.
 	if !s.Network.InOrder && s.Network.Jitter >= 20*time.Millisecond {
 		s.MaxInflight = min(s.MaxInflight, 8)
 	}
@@ -114,10 +117,10 @@ func DrawSwarm(seed uint64) Swarm {
 	return s
 }
 
-func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
+func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
 
-// world makes the World of a Swarm.
-func (s Swarm) world(crashAt func(*Node, string) bool, load Workload, o SimOptions) *World {
+// newWorld creates a World with the parameters in s.
+func (s Swarm) newWorld(crashAt func(*Node, string) bool, workload Workload, o SimOptions) *World {
 	return NewWorld(WorldOptions{
 		Seed: s.Seed,
 		Core: raft.Options{
@@ -125,7 +128,7 @@ func (s Swarm) world(crashAt func(*Node, string) bool, load Workload, o SimOptio
 			MaxAppendBytes: s.MaxAppendBytes, MaxInflight: s.MaxInflight, CacheBytes: s.CacheBytes,
 		},
 		Engine:       raft.EngineOptions{KeepEntries: s.KeepEntries, MaxApplyBytes: s.MaxApplyBytes},
-		NewMachine:   load.Machine,
+		NewMachine:   workload.Machine,
 		CommandID:    o.CommandID,
 		Beside:       o.Beside,
 		WAL:          s.WAL,

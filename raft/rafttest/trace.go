@@ -8,25 +8,25 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// trace remembers the last events, and a sum of all.
+// trace holds the most recent events in a ring buffer, and a hash of all events.
 type trace struct {
 	hash uint64
-	ring []traced
+	ring []traceEvent
 	next int
 }
 
-// traced is one line of a trace. Its parts are put into words only when somebody wants to read them.
-type traced struct {
-	at   time.Duration
-	node *Node
-	what string
-	args any
+// traceEvent is one line of a trace. It is formatted only when the trace is read.
+type traceEvent struct {
+	at     time.Duration
+	node   *Node
+	action string
+	args   any
 }
 
-func newTrace(n int) trace { return trace{ring: make([]traced, 0, n)} }
+func newTrace(n int) trace { return trace{ring: make([]traceEvent, 0, n)} }
 
-func (t *trace) note(at time.Duration, n *Node, what string, args any) {
-	line := traced{at, n, what, args}
+func (t *trace) record(at time.Duration, n *Node, action string, args any) {
+	line := traceEvent{at, n, action, args}
 	if len(t.ring) < cap(t.ring) {
 		t.ring = append(t.ring, line)
 		return
@@ -38,7 +38,7 @@ func (t *trace) note(at time.Duration, n *Node, what string, args any) {
 	t.next = (t.next + 1) % len(t.ring)
 }
 
-// mix adds numbers to the sum.
+// mix adds values to the hash.
 func (t *trace) mix(values ...uint64) {
 	for _, v := range values {
 		t.hash = mix(t.hash, v)
@@ -58,7 +58,7 @@ func hashString(s string) uint64 {
 	return h
 }
 
-// mixMessage adds what tells one message from another.
+// mixMessage adds the identifying fields of m to the hash.
 func (t *trace) mixMessage(m raft.Message) {
 	t.mix(uint64(m.From.Node)<<32|uint64(m.To.Node), uint64(m.Term))
 	switch b := m.Body.(type) {
@@ -89,15 +89,15 @@ func (t *trace) lines() []string {
 	lines := make([]string, 0, len(t.ring))
 	for i := range t.ring {
 		l := t.ring[(t.next+i)%len(t.ring)]
-		who := "world"
+		source := "world"
 		if l.node != nil {
-			who = l.node.String()
+			source = l.node.String()
 		}
 		text := ""
 		switch a := l.args.(type) {
 		case nil:
 		case raft.Message:
-			text = " " + messageText(a)
+			text = " " + formatTraceMessage(a)
 		case string:
 			text = " " + a
 		case fmt.Stringer:
@@ -105,27 +105,29 @@ func (t *trace) lines() []string {
 		default:
 			text = fmt.Sprintf(" %+v", a)
 		}
-		lines = append(lines, fmt.Sprintf("%12v  %-6s %s%s", l.at, who, l.what, text))
+		lines = append(lines, fmt.Sprintf("%12v  %-6s %s%s", l.at, source, l.action, text))
 	}
 	return lines
 }
 
-func messageText(m raft.Message) string {
-	head := fmt.Sprintf("%s→%s t%d ", shortID(m.From), shortID(m.To), m.Term)
+func formatTraceMessage(m raft.Message) string {
+	prefix := fmt.Sprintf("%s→%s t%d ", shortID(m.From), shortID(m.To), m.Term)
 	switch b := m.Body.(type) {
 	case raft.Append:
 		var entries strings.Builder
 		for _, e := range b.Entries {
 			fmt.Fprintf(&entries, " %d/%d %v", e.Index(), e.Term(), e.Kind())
 		}
-		return head + fmt.Sprintf("Append s%d after %d/%d commit %d:", b.Session, b.Prev.Index, b.Prev.Term, b.Commit) + entries.String()
+		return prefix + fmt.Sprintf("Append s%d after %d/%d commit %d:",
+			b.Session, b.Prev.Index, b.Prev.Term, b.Commit) + entries.String()
 	case nil:
-		return head + "nothing"
+		return prefix + "<nil>"
 	}
-	return head + fmt.Sprintf("%T%+v", m.Body, m.Body)[len("raft."):]
+	return prefix + fmt.Sprintf("%T%+v", m.Body, m.Body)[len("raft."):]
 }
 
-// shortID names a peer in a trace: node 3, and its second life as 3b.
+// shortID formats a peer ID for traces. For example, node 3 is "3", and its second incarnation is
+// "3b".
 func shortID(id raft.PeerID) string {
 	if id.Incarnation <= 1 || id.Incarnation > 26 {
 		return fmt.Sprint(id.Node)

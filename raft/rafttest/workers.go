@@ -9,53 +9,53 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// diskJob is what the disk lane is at.
+// diskJob is the disk worker's current job.
 type diskJob struct {
 	writes  []raft.Write
 	idle    bool
 	compact raft.Index
 }
 
-// applyJob is what the apply lane is at.
+// applyJob is the apply worker's current job.
 type applyJob struct {
 	job     raft.ApplyJob
 	install raft.Installation
 }
 
-// do hands out the work of a turn, in the order of raft.Node.
-func (n *Node) do(work raft.Work) {
+// dispatch starts the work from one loop iteration, in the same order as raft.Node.
+func (n *Node) dispatch(work raft.Work) {
 	w := n.world
 	n.send(work.Send)
 	switch {
 	case len(work.Write) > 0:
 		n.disk = diskJob{writes: work.Write, idle: work.Idle}
-		took := w.about(w.opt.Times.Sync)
+		delay := w.jitter(w.opt.Times.Sync)
 		if work.Idle {
-			took = 0
+			delay = 0
 		}
-		n.after(took, "written", n.written)
+		n.after(delay, "written", n.finishWrite)
 	case work.Compact > 0:
 		n.disk = diskJob{compact: work.Compact}
-		n.after(w.about(w.opt.Times.Sync), "compacted", n.compacted)
+		n.after(w.jitter(w.opt.Times.Sync), "compacted", n.finishCompact)
 	}
 	switch {
 	case work.Apply.Last > 0:
 		n.apply = applyJob{job: work.Apply}
-		n.after(w.about(w.opt.Times.Apply), "applied", n.applied)
+		n.after(w.jitter(w.opt.Times.Apply), "applied", n.finishApply)
 	case work.Install != nil:
 		n.apply = applyJob{install: work.Install}
-		n.after(w.about(w.opt.Times.Apply), "installed", n.installed)
+		n.after(w.jitter(w.opt.Times.Apply), "installed", n.finishInstall)
 	}
 	for _, f := range work.Fetches {
-		n.after(w.about(w.opt.Times.Sync), "fetched", func() { n.fetch(f) })
+		n.after(w.jitter(w.opt.Times.Sync), "fetched", func() { n.fetch(f) })
 	}
-	for _, o := range work.Snapshots {
-		n.after(w.about(w.opt.Times.Apply), "snapshot taken", func() { n.sendSnapshot(o) })
+	for _, req := range work.Snapshots {
+		n.after(w.jitter(w.opt.Times.Apply), "snapshot taken", func() { n.sendSnapshot(req) })
 	}
-	for _, made := range work.Discard {
-		made.Discard()
+	for _, staged := range work.Discard {
+		staged.Discard()
 	}
-	n.answer(work.Done)
+	n.completeRequests(work.Done)
 	if work.Standing != nil && n.router != nil {
 		n.router.SetPeers(n.engine.Config().Peers())
 	}
@@ -66,7 +66,7 @@ func (n *Node) do(work raft.Work) {
 
 func (n *Node) send(ms []raft.Message) {
 	for _, m := range ms {
-		n.world.check.sent(n, m)
+		n.world.checker.checkSend(n, m)
 	}
 	if n.router != nil {
 		ms = n.router.Send(n.Clock(), ms)
@@ -74,20 +74,21 @@ func (n *Node) send(ms []raft.Message) {
 	n.world.net.send(ms)
 }
 
-func (n *Node) answer(done []*raft.Request) {
+func (n *Node) completeRequests(done []*raft.Request) {
 	for _, r := range done {
-		f := n.calls[r]
-		delete(n.calls, r)
+		f := n.callbacks[r]
+		delete(n.callbacks, r)
 		if f != nil {
 			f(r)
 		}
 	}
 }
 
-// written ends a job of writing.
-func (n *Node) written() {
-	if left := n.store.stalledTill - n.world.now; left > 0 {
-		n.after(min(left, 20*time.Millisecond), "written", n.written) // the stall may end early
+// finishWrite completes the disk worker's write.
+func (n *Node) finishWrite() {
+	if remaining := n.store.stalledUntil - n.world.now; remaining > 0 {
+		// Poll, as the stall may end early.
+		n.after(min(remaining, 20*time.Millisecond), "written", n.finishWrite)
 		return
 	}
 	job := n.disk
@@ -96,8 +97,8 @@ func (n *Node) written() {
 	if !job.idle {
 		err = n.store.write(job.writes)
 	}
-	n.world.trace.note(n.world.now, n, "has written", writtenText{job.writes, err})
-	if err == nil && !job.idle && n.crashes(PlaceWritten) {
+	n.world.trace.record(n.world.now, n, "finishes write", writeSummary{job.writes, err})
+	if err == nil && !job.idle && n.maybeCrash(PlaceWritten) {
 		return
 	}
 	if err == nil {
@@ -106,32 +107,32 @@ func (n *Node) written() {
 		}
 	}
 	n.inbox.calls = append(n.inbox.calls, func(e *raft.Engine, now time.Duration) { e.WriteDone(now, err) })
-	n.poke()
+	n.scheduleIteration()
 }
 
-func (n *Node) compacted() {
+func (n *Node) finishCompact() {
 	job := n.disk
 	n.disk = diskJob{}
 	base, err := n.store.compact(job.compact)
-	n.world.cover.hit(Compacted)
-	if n.crashes(PlaceCompacted) {
+	n.world.coverage.hit(Compacted)
+	if n.maybeCrash(PlaceCompacted) {
 		return
 	}
-	n.call("has compacted", func(e *raft.Engine, _ time.Duration) { e.CompactDone(base, err) })
+	n.call("finishes compaction", func(e *raft.Engine, _ time.Duration) { e.CompactDone(base, err) })
 }
 
-// applied ends a job of applying.
-func (n *Node) applied() {
-	batch, err := n.batch(n.apply.job)
+// finishApply completes the apply worker's batch.
+func (n *Node) finishApply() {
+	batch, err := n.loadBatch(n.apply.job)
 	n.apply = applyJob{}
 	if err != nil {
 		n.fail(err)
 		return
 	}
-	n.world.check.applies(n, batch)
+	n.world.checker.checkApply(n, batch)
 	n.machine.Apply(batch)
-	n.world.check.hasApplied(n)
-	if n.crashes(PlaceApplied) {
+	n.world.checker.checkStateHash(n)
+	if n.maybeCrash(PlaceApplied) {
 		return
 	}
 	durable := n.machine.Mark().Index
@@ -139,14 +140,14 @@ func (n *Node) applied() {
 		e.Durable(durable)
 		e.ApplyDone(batch.Entries, batch.Results)
 	})
-	n.poke()
+	n.scheduleIteration()
 }
 
-func (n *Node) batch(job raft.ApplyJob) (raft.Batch, error) {
+func (n *Node) loadBatch(job raft.ApplyJob) (raft.Batch, error) {
 	entries := job.Entries
 	if entries == nil {
 		var err error
-		n.world.cover.hit(AppliedFromDisk)
+		n.world.coverage.hit(AppliedFromDisk)
 		if entries, err = n.store.read(job.First, job.Last, job.MaxBytes); err != nil {
 			return raft.Batch{}, fmt.Errorf("read log: %w", err)
 		}
@@ -155,83 +156,84 @@ func (n *Node) batch(job raft.ApplyJob) (raft.Batch, error) {
 	return raft.Batch{Entries: entries, Results: make([]any, len(entries)), Config: job.Config(last)}, nil
 }
 
-func (n *Node) installed() {
-	made := n.apply.install
+func (n *Node) finishInstall() {
+	staged := n.apply.install
 	n.apply = applyJob{}
-	err := made.Commit()
-	n.world.check.hasInstalled(n)
-	n.world.cover.hit(Installed)
-	if n.crashes(PlaceInstalled) {
+	err := staged.Commit()
+	n.world.checker.checkRestoredState(n)
+	n.world.coverage.hit(Installed)
+	if n.maybeCrash(PlaceInstalled) {
 		return
 	}
-	n.call("has installed", func(e *raft.Engine, _ time.Duration) { e.InstallDone(err) })
+	n.call("finishes snapshot install", func(e *raft.Engine, _ time.Duration) { e.InstallDone(err) })
 }
 
-// crashes reports whether the node ends here.
-func (n *Node) crashes(place string) bool {
+// maybeCrash calls WorldOptions.CrashAt for a crash point and reports whether the node crashed.
+func (n *Node) maybeCrash(point string) bool {
 	f := n.world.opt.CrashAt
-	if f == nil || !f(n, place) {
+	if f == nil || !f(n, point) {
 		return false
 	}
-	n.world.cover.hit(place)
+	n.world.coverage.hit(point)
 	return true
 }
 
-// crash lets what was under way happen, or not.
+// crash completes the interrupted job with probability 1/2.
 func (a applyJob) crash(n *Node) {
 	switch {
 	case !n.world.chance(0.5):
 	case a.install != nil:
-		_ = a.install.Commit() // whatever comes of it
+		_ = a.install.Commit() // a crashing node never sees the result
 	case a.job.Last > 0:
-		if batch, err := n.batch(a.job); err == nil {
-			n.world.check.applies(n, batch)
+		if batch, err := n.loadBatch(a.job); err == nil {
+			n.world.checker.checkApply(n, batch)
 			n.machine.Apply(batch)
-			n.world.check.hasApplied(n)
+			n.world.checker.checkStateHash(n)
 		}
 	}
 }
 
 func (n *Node) fetch(f raft.Fetch) {
 	entries, err := n.store.read(f.Lo, f.Hi, f.MaxBytes)
-	n.world.cover.hit(Fetched)
-	n.call("has fetched", func(e *raft.Engine, now time.Duration) { e.FetchDone(now, f, entries, err) })
+	n.world.coverage.hit(Fetched)
+	n.call("finishes fetch", func(e *raft.Engine, now time.Duration) { e.FetchDone(now, f, entries, err) })
 }
 
-func (n *Node) sendSnapshot(o raft.SnapshotOrder) {
+func (n *Node) sendSnapshot(req raft.SnapshotOrder) {
 	w := n.world
 	s, err := n.machine.Snapshot()
 	if err != nil {
-		n.snapshotDone(o, 0, err)
+		n.snapshotDone(req, 0, err)
 		return
 	}
-	mark := s.Mark()
+	meta := s.Mark()
 	data, err := io.ReadAll(s)
 	if err != nil {
 		w.Fail("%v cannot read its snapshot: %v", n, err)
 		return
 	}
-	w.cover.hit(SnapshotSent)
-	life := n.life
-	head := raft.SnapshotHeader{From: n.id, To: o.To, Term: o.Term, Session: o.Session, Mark: mark}
-	w.net.stream(head, data, func(err error) {
-		if n.life == life {
-			n.snapshotDone(o, mark.Index, err)
+	w.coverage.hit(SnapshotSent)
+	epoch := n.epoch
+	header := raft.SnapshotHeader{From: n.id, To: req.To, Term: req.Term, Session: req.Session, Mark: meta}
+	w.net.stream(header, data, func(err error) {
+		if n.epoch == epoch {
+			n.snapshotDone(req, meta.Index, err)
 		}
 	})
 }
 
-func (n *Node) snapshotDone(o raft.SnapshotOrder, index raft.Index, err error) {
-	n.call("has sent a snapshot", func(e *raft.Engine, now time.Duration) { e.SnapshotDone(now, o, index, err) })
+func (n *Node) snapshotDone(req raft.SnapshotOrder, index raft.Index, err error) {
+	n.call("finishes sending a snapshot",
+		func(e *raft.Engine, now time.Duration) { e.SnapshotDone(now, req, index, err) })
 }
 
-// writtenText puts writes into words.
-type writtenText struct {
+// writeSummary formats writes for the trace.
+type writeSummary struct {
 	writes []raft.Write
 	err    error
 }
 
-func (t writtenText) String() string {
+func (t writeSummary) String() string {
 	var b strings.Builder
 	for _, w := range t.writes {
 		fmt.Fprintf(&b, "[%d:", w.Seq)

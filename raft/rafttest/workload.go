@@ -7,153 +7,159 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Workload is what the cluster of a Sim is used for.
+// Workload is the application that runs on the cluster of a Sim.
 type Workload interface {
-	// Machine makes the state machine of a node whose directory is empty.
+	// Machine creates the state machine for a new node.
 	Machine(n *Node) Machine
-	// Begin is called when the first nodes have been started.
+	// Begin is called once the initial nodes have started.
 	Begin(s *Sim)
-	// Answered returns how many requests have been answered.
+	// Answered returns the number of requests that have succeeded.
 	Answered() int
-	// Calm is called when the last fault has ended, and Quiet when no more requests are to be made.
+	// Calm is called when fault injection stops.
 	Calm()
-	// Quiet returns what is still to happen then, which must not take longer than for ever; nil if nothing is.
+	// Quiet is first called when the workload should stop making requests, and is then polled until
+	// it returns nil. A non-nil error describes the outstanding work, which must eventually finish.
 	Quiet() error
 }
 
-// Founder is a Workload whose cluster begins with a state, on its first node alone, instead of with an entry of a log.
+// Bootstrapper is implemented by a Workload that starts its cluster from an initial state on the
+// first node, instead of from a configuration entry in the log.
 type Founder interface {
-	// Found makes the state of the first node durable, with this configuration in it, and returns where the log begins.
+	// Found durably stores the initial state of node n, including the configuration first. It
+	// returns the metadata of that state, after which the log starts.
 	Found(n *Node, first raft.Config) (raft.Mark, error)
 }
 
-// registerLoad is a Workload of clients that write and read registers.
-type registerLoad struct {
+// registerWorkload is a Workload of clients that read and write Registers.
+type registerWorkload struct {
 	swarm   Swarm
 	clients []*client
 }
 
 // Machine implements Workload.
-func (l *registerLoad) Machine(n *Node) Machine { return NewRegisters(n.World().Rand(), l.swarm.Flush) }
+func (l *registerWorkload) Machine(n *Node) Machine {
+	return NewRegisters(n.World().Rand(), l.swarm.Flush)
+}
 
 // Begin implements Workload.
-func (l *registerLoad) Begin(s *Sim) {
+func (l *registerWorkload) Begin(s *Sim) {
 	for range s.Swarm.Clients {
 		c := &client{sim: s}
 		l.clients = append(l.clients, c)
-		c.think()
+		c.scheduleRequest()
 	}
 }
 
 // Answered implements Workload.
-func (l *registerLoad) Answered() int {
+func (l *registerWorkload) Answered() int {
 	n := 0
 	for _, c := range l.clients {
-		n += c.answered
+		n += c.succeeded
 	}
 	return n
 }
 
 // Calm implements Workload.
-func (l *registerLoad) Calm() {}
+func (l *registerWorkload) Calm() {}
 
 // Quiet implements Workload.
-func (l *registerLoad) Quiet() error { return nil }
+func (l *registerWorkload) Quiet() error { return nil }
 
-// client asks one thing after the other, of the node it takes for the leader or of any other. It never repeats a
-// command: what has no answer has an unknown outcome.
+// client sends one request at a time, usually to the node that it expects to be the leader. It
+// never retries a command, so the outcome of a request that times out is unknown.
 type client struct {
-	sim      *Sim
-	guess    raft.PeerID
-	number   uint64 // of the request under way
-	answered int
+	sim        *Sim
+	leaderHint raft.PeerID
+	seq        uint64 // sequence number of the request in flight
+	succeeded  int
 }
 
-// think waits, then asks. In the end clients take their time: a window of one small message must do for a peer that
-// has to catch up.
-func (c *client) think() {
+// scheduleRequest sends the next request after a random delay. Clients slow down once faults have
+// stopped, so that a lagging peer can catch up even with a window of one small message.
+func (c *client) scheduleRequest() {
 	w, mean := c.sim.World, c.sim.Swarm.Think
-	if c.sim.calm {
+	if c.sim.faultsStopped {
 		mean = max(mean, 4*c.sim.Swarm.Heartbeat)
 	}
-	w.After(w.exp(mean), "client", c.ask)
+	w.After(w.expDelay(mean), "client", c.sendRequest)
 }
 
-func (c *client) ask() {
+func (c *client) sendRequest() {
 	s, w := c.sim, c.sim.World
-	if s.quiet {
+	if s.clientsStopped {
 		return
 	}
-	c.number++
-	number := c.number
-	n := w.nodes[c.guess]
+	c.seq++
+	seq := c.seq
+	n := w.nodes[c.leaderHint]
 	if n == nil || !n.Running() || w.chance(0.1) {
-		n = s.places[w.rand.IntN(len(s.places))]
+		n = s.slots[w.rand.IntN(len(s.slots))]
 	}
 	if !n.Running() {
-		c.think()
+		c.scheduleRequest()
 		return
 	}
-	w.After(4*s.Swarm.Election, "client gives up", func() {
-		if c.number == number {
-			c.guess = raft.PeerID{}
-			c.number++
-			c.ask()
+	w.After(4*s.Swarm.Election, "client timeout", func() {
+		if c.seq == seq {
+			c.leaderHint = raft.PeerID{}
+			c.seq++
+			c.sendRequest()
 		}
 	})
-	done := func(r *raft.Request) { c.answer(number, r.Err) }
+	done := func(r *raft.Request) { c.handleResponse(seq, r.Err) }
 	if w.chance(s.Swarm.Reads) {
 		n.Read(func(r *raft.Request) {
 			if r.Err == nil {
-				w.cover.hit(readBy(n))
+				w.coverage.hit(readEvent(n))
 			}
 			done(r)
 		})
 		return
 	}
-	s.value++
-	p := raft.Proposal{Data: RegisterCommand(w.rand.IntN(registerCount), s.value, w.rand.IntN(s.Swarm.Padding+1))}
+	s.lastValue++
+	p := raft.Proposal{Data: RegisterCommand(w.rand.IntN(registerCount), s.lastValue, w.rand.IntN(s.Swarm.Padding+1))}
 	if w.chance(0.1) {
-		p.Term = n.at.Term
+		p.Term = n.softState.Term
 	}
 	n.Propose(p, done)
 }
 
-// answer goes on after a request.
-func (c *client) answer(number uint64, err error) {
-	var elsewhere *raft.NotLeaderError
+// handleResponse records a result and, unless the request has timed out, schedules the next one.
+func (c *client) handleResponse(seq uint64, err error) {
+	var notLeader *raft.NotLeaderError
 	switch {
 	case err == nil:
-		c.answered++
-	case errors.As(err, &elsewhere):
-		c.guess = elsewhere.Leader
+		c.succeeded++
+	case errors.As(err, &notLeader):
+		c.leaderHint = notLeader.Leader
 	default:
-		c.sim.World.cover.hit(refusal(err))
+		c.sim.World.coverage.hit(errorEvent(err))
 	}
-	if number == c.number {
-		c.number++
-		c.think()
+	if seq == c.seq {
+		c.seq++
+		c.scheduleRequest()
 	}
 }
 
-func readBy(n *Node) string {
+func readEvent(n *Node) string {
 	if n.Leads() {
 		return ReadOnLeader
 	}
 	return ReadOnFollower
 }
 
-// refusals are the answers that a Coverage counts, but for a *NotLeaderError.
-var refusals = []error{
+// expectedErrors lists the request errors that a large set of seeds must produce. A
+// *raft.NotLeaderError is not counted.
+var expectedErrors = []error{
 	raft.ErrUnknown, raft.ErrTransferring, raft.ErrTermOver, raft.ErrNoState, raft.ErrDiskFull, raft.ErrShortage,
 	raft.ErrConfigChanged, raft.ErrConfigPending, raft.ErrNotCaughtUp,
 }
 
-// refusal names an error for the Coverage.
-func refusal(err error) string {
-	for _, known := range refusals {
-		if errors.Is(err, known) {
-			return "refused: " + strings.TrimPrefix(known.Error(), "raft: ")
+// errorEvent returns the Coverage key for a request error.
+func errorEvent(err error) string {
+	for _, target := range expectedErrors {
+		if errors.Is(err, target) {
+			return "refused: " + strings.TrimPrefix(target.Error(), "raft: ")
 		}
 	}
 	return "refused: " + err.Error()

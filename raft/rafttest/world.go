@@ -9,47 +9,52 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// WorldOptions say what a World is made of.
+// WorldOptions configures a World.
 type WorldOptions struct {
-	// Seed decides everything that is left to chance.
+	// Seed determines all random choices.
 	Seed uint64
-	// Core and Engine are the options of every node; the node's ID and the seed of its timeouts are filled in.
+	// Core and Engine are the options for every node. The World sets each node's ID and random
+	// seed.
 	Core   raft.Options
 	Engine raft.EngineOptions
-	// NewMachine makes the state machine of a node whose directory is empty.
+	// NewMachine creates the state machine for a new node.
 	NewMachine func(*Node) Machine
-	// CommandID returns what tells a command from all others, if that can be told. Each is applied at most once.
+	// CommandID returns the unique ID of a command, if it has one. The World checks that each ID is
+	// applied at only one index.
 	CommandID func(data []byte) (id uint64, ok bool)
-	// WAL puts package wal over a Disk below every node; without it the log is a Ledger alone. SegmentBytes is the size
-	// of its segments.
+	// WAL makes each node use package wal on a Disk, with segments of SegmentBytes. Otherwise,
+	// nodes use a MemStorage.
 	WAL          bool
 	SegmentBytes int64
-	// Times of what a node does for itself.
+	// Times sets the latency of each node's local operations.
 	Times Times
-	// Network is how the network behaves when nothing is broken.
+	// Network sets the behavior of the network in the absence of faults.
 	Network NetworkOptions
-	// CrashAt, if not nil, is asked at the places where a crash is worst, which the names below tell; if it crashes the
-	// node there, it returns true.
-	CrashAt func(n *Node, place string) bool
-	// Beside, if not nil, is a list of events of its own that takes turns with that of the World.
+	// CrashAt, if not nil, is called at each crash point, such as CrashAfterWrite. It must return
+	// true if it crashed the node.
+	CrashAt func(n *Node, point string) bool
+	// Beside, if not nil, is an external event source whose events are interleaved with the
+	// World's.
 	Beside Timeline
-	// Relay lets messages go by way of other nodes, as package relay does it.
+	// Relay enables forwarding of messages through other nodes with package relay.
 	Relay bool
-	// TraceEvents is how many of the last events a failure shows. Default 200.
+	// TraceEvents is the number of recent events that Trace returns. The default is 200.
 	TraceEvents int
 }
 
-// Timeline is a list of events in the World's time. At one moment those of the World come first.
+// Timeline is a source of events in World time. If events are due at the same time, the World's own
+// events run first.
 type Timeline interface {
-	// Next returns when the first event is due; false if there is none.
+	// Next returns the time of the next event, or false if there is none.
 	Next() (at time.Duration, ok bool)
-	// Advance tells how late it is, before anything happens at that moment.
+	// Advance is called when time advances, before any event at the new time runs.
 	Advance(now time.Duration)
-	// Step lets the first event happen. An error ends the World.
+	// Step runs the next event. An error stops the World.
 	Step() error
 }
 
-// Places for WorldOptions.CrashAt. In all of them the disk knows what the engine does not know yet.
+// These are the crash points for WorldOptions.CrashAt. At each of them, the disk has changed, but
+// the engine has not been notified yet.
 const (
 	PlaceWritten   = "crash: after a write, before its messages"
 	PlaceApplied   = "crash: after applying"
@@ -58,18 +63,21 @@ const (
 	PlaceReceived  = "crash: after receiving a snapshot"
 )
 
-// Times are how long a node's own work takes: each is drawn anew between half of it and one and a half.
+// Times holds the mean latencies of a node's local operations. Each actual latency is uniformly
+// distributed between 0.5 and 1.5 times the mean.
 type Times struct {
-	Loop     time.Duration // from an input to the turn that takes it; zero for at once
-	Sync     time.Duration // a write to the log
-	Apply    time.Duration // a batch
-	Snapshot time.Duration // a stream
+	Loop     time.Duration // delay before an input is processed; 0 means immediately
+	Sync     time.Duration // one log write
+	Apply    time.Duration // one apply batch
+	Snapshot time.Duration // one snapshot transfer
 }
 
-// World is a cluster of Raft nodes in virtual time: real cores and engines, and on request the real log, over clocks,
-// disks and a network that fail as they are told. It has one goroutine, the caller's, and a list of what is to happen,
-// in order of time; the same options give the same course of events. After every event it checks what must always
-// hold, and it stops at the first thing that does not. A World is not safe for concurrent use.
+// World simulates a Raft cluster in virtual time. It runs real cores and engines, and optionally
+// the real WAL, on simulated clocks, disks and network links into which faults can be injected.
+//
+// Events run in time order on the caller's goroutine, so the same options always produce the same
+// run. The World checks the safety invariants after every event and stops at the first violation. A
+// World is not safe for concurrent use.
 type World struct {
 	opt    WorldOptions
 	rand   *rand.Rand
@@ -77,39 +85,39 @@ type World struct {
 	events eventHeap
 	seq    uint64
 	steps  int
-	// instant counts the events of one moment.
-	instant int
-	err     error
+	// sameTimeEvents counts the events that have run since time last advanced.
+	sameTimeEvents int
+	err            error
 
-	net   *Network
-	nodes map[raft.PeerID]*Node // all that ever were
-	order []*Node               // the same, in the order of their birth
-	check *checker
-	trace trace
-	cover Coverage
+	net      *Network
+	nodes    map[raft.PeerID]*Node // all nodes, including retired ones
+	nodeList []*Node               // the same nodes, in creation order
+	checker  *checker
+	trace    trace
+	coverage Coverage
 }
 
-// NewWorld makes a World without nodes.
+// NewWorld returns a World with no nodes.
 func NewWorld(opt WorldOptions) *World {
 	if opt.TraceEvents == 0 {
 		opt.TraceEvents = 200
 	}
 	w := &World{
-		opt:   opt,
-		rand:  rand.New(rand.NewPCG(opt.Seed, 1)),
-		nodes: map[raft.PeerID]*Node{},
-		trace: newTrace(opt.TraceEvents),
-		cover: Coverage{},
+		opt:      opt,
+		rand:     rand.New(rand.NewPCG(opt.Seed, 1)),
+		nodes:    map[raft.PeerID]*Node{},
+		trace:    newTrace(opt.TraceEvents),
+		coverage: Coverage{},
 	}
 	w.net = &Network{world: w, opt: opt.Network, links: map[link]*linkState{}}
 	if w.opt.CommandID == nil {
 		w.opt.CommandID = func([]byte) (uint64, bool) { return 0, false }
 	}
-	w.check = newChecker(w)
+	w.checker = newChecker(w)
 	return w
 }
 
-// Now returns the time since the World began.
+// Now returns the virtual time since the World was created.
 func (w *World) Now() time.Duration { return w.now }
 
 // Rand returns the World's source of randomness.
@@ -118,36 +126,37 @@ func (w *World) Rand() *rand.Rand { return w.rand }
 // Network returns the network between the nodes.
 func (w *World) Network() *Network { return w.net }
 
-// Coverage returns how often what has happened. It goes on to change.
-func (w *World) Coverage() Coverage { return w.cover }
+// Coverage returns the World's event counts. The map keeps changing as the World runs.
+func (w *World) Coverage() Coverage { return w.coverage }
 
-// Steps returns how many events have happened.
+// Steps returns the number of events that have run.
 func (w *World) Steps() int { return w.steps }
 
-// Hash returns a number that differs, almost surely, between two courses of events.
+// Hash returns a hash of all events so far. Different runs almost certainly have different hashes.
 func (w *World) Hash() uint64 { return w.trace.hash }
 
-// Nodes returns all nodes that ever were, in the order of their birth. The slice must not be changed.
-func (w *World) Nodes() []*Node { return w.order }
+// Nodes returns all nodes in creation order, including retired ones. The caller must not modify the
+// slice.
+func (w *World) Nodes() []*Node { return w.nodeList }
 
-// Node returns the node with an identity, or nil.
+// Node returns the node with the given ID, or nil if there is none.
 func (w *World) Node(id raft.PeerID) *Node { return w.nodes[id] }
 
-// Leader returns the node that leads in the newest term, or nil.
+// Leader returns the leader with the highest term, or nil if there is none.
 func (w *World) Leader() *Node {
 	var best *Node
-	for _, n := range w.order {
-		if n.Leads() && (best == nil || n.at.Term > best.at.Term) {
+	for _, n := range w.nodeList {
+		if n.Leads() && (best == nil || n.softState.Term > best.softState.Term) {
 			best = n
 		}
 	}
 	return best
 }
 
-// Committed returns the newest position that any node knows to be committed.
-func (w *World) Committed() raft.Position { return w.check.commit }
+// Committed returns the highest position that any node has committed.
+func (w *World) Committed() raft.Position { return w.checker.commit }
 
-// After lets f happen when d has passed. The label names it in the trace.
+// After schedules f to run after d. The label identifies the event in the World's hash.
 func (w *World) After(d time.Duration, label string, f func()) {
 	w.schedule(event{at: w.now + max(d, 0), label: label, run: f})
 }
@@ -158,19 +167,19 @@ func (w *World) schedule(e event) {
 	w.events.push(e)
 }
 
-// Run lets everything happen that is due up to a time, and returns the first violation.
+// Run runs all events that are due at or before until, and returns the first violation.
 func (w *World) Run(until time.Duration) error {
 	for w.err == nil {
-		if at, ok := w.beside(); ok && at <= until {
-			w.stepBeside(at)
+		if at, ok := w.nextExternal(); ok && at <= until {
+			w.stepExternal(at)
 			continue
 		}
 		if len(w.events) == 0 || w.events[0].at > until {
 			break
 		}
 		e := w.events.pop()
-		w.progress(e.at)
-		if e.node != nil && e.node.life != e.life {
+		w.advance(e.at)
+		if e.node != nil && e.node.epoch != e.epoch {
 			continue
 		}
 		w.steps++
@@ -178,13 +187,14 @@ func (w *World) Run(until time.Duration) error {
 		e.run()
 	}
 	if w.err == nil {
-		w.pass(max(w.now, until))
+		w.setTime(max(w.now, until))
 	}
 	return w.err
 }
 
-// beside returns when the next event of the other list is due, if it is due before those of the World.
-func (w *World) beside() (at time.Duration, ok bool) {
+// nextExternal returns the time of the next event of WorldOptions.Beside, if it precedes the
+// World's next event.
+func (w *World) nextExternal() (at time.Duration, ok bool) {
 	if w.opt.Beside == nil {
 		return 0, false
 	}
@@ -192,79 +202,81 @@ func (w *World) beside() (at time.Duration, ok bool) {
 	return at, ok && (len(w.events) == 0 || at < w.events[0].at)
 }
 
-func (w *World) stepBeside(at time.Duration) {
-	w.progress(at)
+func (w *World) stepExternal(at time.Duration) {
+	w.advance(at)
 	w.steps++
 	if err := w.opt.Beside.Step(); err != nil && w.err == nil {
 		w.Fail("%v", err)
 	}
 }
 
-// pass lets time pass, here and beside.
-func (w *World) pass(to time.Duration) {
+// setTime sets the current time and notifies WorldOptions.Beside.
+func (w *World) setTime(to time.Duration) {
 	w.now = to
 	if w.opt.Beside != nil {
 		w.opt.Beside.Advance(to)
 	}
 }
 
-// progress moves time on. If it stands still for ever, something goes round in circles.
-func (w *World) progress(to time.Duration) {
-	const many = 100_000
+// advance moves to the time of the next event. It reports a livelock if too many events run without
+// time advancing.
+func (w *World) advance(to time.Duration) {
+	const maxSameTimeEvents = 100_000
 	if to > w.now {
-		w.pass(to)
-		w.instant = 0
+		w.setTime(to)
+		w.sameTimeEvents = 0
 		return
 	}
-	if w.instant++; w.instant > many {
-		w.Fail("time stands still: %d events", many)
+	if w.sameTimeEvents++; w.sameTimeEvents > maxSameTimeEvents {
+		w.Fail("livelock: time did not advance for %d events", maxSameTimeEvents)
 	}
 }
 
-// Fail ends the World, for the first violation that is found.
+// Fail records a violation and stops the World. Only the first violation is kept.
 func (w *World) Fail(format string, args ...any) {
 	if w.err == nil {
 		w.err = fmt.Errorf("%w: at %v: %s", ErrViolation, w.now, fmt.Sprintf(format, args...))
-		w.trace.note(w.now, nil, "VIOLATION", w.err.Error())
+		w.trace.record(w.now, nil, "VIOLATION", w.err.Error())
 	}
 }
 
-// ErrViolation is wrapped by the error of a World in which something has happened that must never happen.
+// ErrViolation is wrapped by the error of a World in which an invariant was violated.
 var ErrViolation = errors.New("rafttest: violation")
 
-// Trace returns the last events, oldest first, one a line.
+// Trace returns the most recent events as lines of text, oldest first.
 func (w *World) Trace() []string { return w.trace.lines() }
 
-// about draws a time between half of d and one and a half.
-func (w *World) about(d time.Duration) time.Duration {
+// jitter returns a uniformly random duration between 0.5d and 1.5d.
+func (w *World) jitter(d time.Duration) time.Duration {
 	if d <= 0 {
 		return 0
 	}
 	return d/2 + time.Duration(w.rand.Int64N(int64(d)+1))
 }
 
-// exp draws a time with the mean d.
-func (w *World) exp(d time.Duration) time.Duration {
+// expDelay returns an exponentially distributed duration with mean d.
+func (w *World) expDelay(d time.Duration) time.Duration {
 	return time.Duration(w.rand.ExpFloat64() * float64(d))
 }
 
-// chance is true with probability p.
+// chance returns true with probability p.
 func (w *World) chance(p float64) bool { return p > 0 && w.rand.Float64() < p }
 
-// event is something that is to happen. One that belongs to a node does not happen once that life of the node is over.
+// event is a scheduled action. If node is set, the event is dropped once that node's epoch has
+// changed.
 type event struct {
 	at    time.Duration
 	seq   uint64
 	node  *Node
-	life  int
+	epoch int
 	label string
 	run   func()
 }
 
-// eventHeap holds events in order of time, those of one time in the order in which they were added.
+// eventHeap is a min-heap of events, ordered by time and then by insertion order.
 type eventHeap []event
 
-func (h eventHeap) before(i, j int) bool {
+func (h eventHeap) less(i, j int) bool {
 	return h[i].at < h[j].at || h[i].at == h[j].at && h[i].seq < h[j].seq
 }
 
@@ -272,12 +284,12 @@ func (h *eventHeap) push(e event) {
 	*h = append(*h, e)
 	s := *h
 	for i := len(s) - 1; i > 0; {
-		up := (i - 1) / 2
-		if !s.before(i, up) {
+		parent := (i - 1) / 2
+		if !s.less(i, parent) {
 			break
 		}
-		s[i], s[up] = s[up], s[i]
-		i = up
+		s[i], s[parent] = s[parent], s[i]
+		i = parent
 	}
 }
 
@@ -289,18 +301,18 @@ func (h *eventHeap) pop() event {
 	s = s[:n]
 	*h = s
 	for i := 0; ; {
-		down := 2*i + 1
-		if down >= n {
+		child := 2*i + 1
+		if child >= n {
 			break
 		}
-		if down+1 < n && s.before(down+1, down) {
-			down++
+		if child+1 < n && s.less(child+1, child) {
+			child++
 		}
-		if !s.before(down, i) {
+		if !s.less(child, i) {
 			break
 		}
-		s[i], s[down] = s[down], s[i]
-		i = down
+		s[i], s[child] = s[child], s[i]
+		i = child
 	}
 	return top
 }
