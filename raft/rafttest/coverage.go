@@ -14,23 +14,23 @@ type Coverage map[string]int
 
 // These are the Coverage keys that a World records in addition to role changes.
 const (
-	FaultCut        = "message dropped by a cut link"
+	FaultCut        = "message stopped by a cut"
 	FaultLoss       = "message lost"
 	FaultDuplicate  = "message duplicated"
-	FaultReorder    = "message reordered"
+	FaultReorder    = "message overtaken"
 	Relayed         = "message relayed"
 	RelayMissed     = "message sent directly after its relay failed"
-	CrashInWrite    = "crash during a write"
+	CrashInWrite    = "crash in a write"
 	PowerCut        = "power cut"
 	FatalStop       = "node stopped by an error"
 	Compacted       = "log compacted"
-	Fetched         = "entries read from disk for a peer"
-	AppliedFromDisk = "entries read from disk to be applied"
+	Fetched         = "entries read for a peer"
+	AppliedFromDisk = "entries read to be applied"
 	SnapshotSent    = "snapshot sent"
 	SnapshotFailed  = "snapshot lost"
 	Installed       = "snapshot installed"
-	Transferred     = "leadership transfer started"
-	Retired         = "node retired by a corrupt log"
+	Transferred     = "transfer begun"
+	Retired         = "damaged log retired its node"
 	LearnerAdded    = "learner added"
 	LearnerRemoved  = "learner removed"
 	LearnerPromoted = "learner promoted"
@@ -39,9 +39,9 @@ const (
 	VoterReplaced   = "voter replaced"
 	EnteredJoint    = "joint configuration entered"
 	LeftJoint       = "joint configuration left"
-	LedStateless    = "stateless leader elected"
+	LedStateless    = "leader without state"
 	ReadOnLeader    = "read on a leader"
-	ReadOnFollower  = "read on a follower"
+	ReadOnFollower  = "read on another node"
 )
 
 func (c Coverage) hit(key string) { c[key]++ }

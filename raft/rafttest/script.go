@@ -82,6 +82,8 @@ import (
 // The older spellings lapse, forget, damage, together, over and of= are accepted for advance,
 // dropstate, truncate, batch, off and peer=.
 //
+// The wording of the output is stable, because scripts in other repositories compare against it.
+//
 // Regardless of the expected output, a script fails if a term has two leaders, if two nodes apply
 // different entries at the same index, or if a node persists two votes in one term.
 func RunScripts(t *testing.T, dir string) {

@@ -72,7 +72,7 @@ func (d *scriptDisk) read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error)
 		return nil, fmt.Errorf("read %d: %w", lo, raft.ErrCompacted)
 	}
 	if hi > d.last() {
-		return nil, fmt.Errorf("read %d to %d: last index is %d", lo, hi, d.last())
+		return nil, fmt.Errorf("read %d to %d: the disk ends at %d", lo, hi, d.last())
 	}
 	all := d.entries[lo-d.base.Index-1 : hi-d.base.Index]
 	n, size := 1, all[0].Size()

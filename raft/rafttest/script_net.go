@@ -15,7 +15,7 @@ func (w *scriptWorld) send(ms []raft.Message) {
 	for i, m := range ms {
 		line := formatMessage(m)
 		if w.cutLinks[scriptLink{m.From.Node, m.To.Node}] {
-			line += " (dropped)"
+			line += " (cut off)"
 		} else {
 			w.inFlight = append(w.inFlight, m)
 		}

@@ -113,7 +113,7 @@ func (n *scriptNode) dispatch(work raft.Work) {
 		}
 	}
 	for _, req := range work.Snapshots {
-		n.w.printf("%v schedules a snapshot for %v", n.id, req.To)
+		n.w.printf("%v is to send a snapshot to %v", n.id, req.To)
 		n.snapshots = append(n.snapshots, req)
 	}
 	n.printResults(work.Done)
@@ -175,7 +175,7 @@ func (n *scriptNode) finishInstall() {
 	staged := n.installing
 	n.installing = nil
 	err := staged.Commit()
-	n.w.printf("%v installs the snapshot at %d", n.id, n.machine.state.meta.Index)
+	n.w.printf("%v takes over the snapshot at %d", n.id, n.machine.state.meta.Index)
 	n.engine.InstallDone(err)
 }
 
@@ -185,9 +185,9 @@ func (n *scriptNode) finishFetch() {
 	n.fetches = n.fetches[1:]
 	entries, err := n.disk.read(f.Lo, f.Hi, f.MaxBytes)
 	if err != nil {
-		n.verbosef("%v fails to read entries for %v: %v", n.id, f.Peer, err)
+		n.verbosef("%v cannot read for %v: %v", n.id, f.Peer, err)
 	} else {
-		n.verbosef("%v reads entries %d to %d from disk for %v", n.id, f.Lo, f.Lo+raft.Index(len(entries))-1, f.Peer)
+		n.verbosef("%v reads %d to %d for %v from the disk", n.id, f.Lo, f.Lo+raft.Index(len(entries))-1, f.Peer)
 	}
 	n.engine.FetchDone(n.now(), f, entries, err)
 }
@@ -214,7 +214,7 @@ func (n *scriptNode) stream(req raft.SnapshotOrder, mode string) {
 	case arrived && mode != "lost":
 		n.engine.SnapshotDone(n.now(), req, snap.meta.Index, nil)
 	default:
-		n.engine.SnapshotDone(n.now(), req, 0, errors.New("snapshot stream broken"))
+		n.engine.SnapshotDone(n.now(), req, 0, errors.New("the stream was cut"))
 	}
 	n.runUntilIdle()
 }
@@ -223,7 +223,7 @@ func (n *scriptNode) stream(req raft.SnapshotOrder, mode string) {
 func (n *scriptNode) receiveSnapshot(snap *scriptSnapshot) {
 	staged := *snap
 	staged.target = &n.machine
-	n.w.printf("%v receives a snapshot at %d from %v", n.id, snap.meta.Index, snap.header.From)
+	n.w.printf("%v has received a snapshot at %d from %v", n.id, snap.meta.Index, snap.header.From)
 	n.engine.Offer(n.now(), snap.header, &staged)
 	n.runUntilIdle()
 }

@@ -32,7 +32,7 @@ func (n *scriptNode) printSoftState(s raft.Standing) {
 		n.w.leaders[s.Term] = n.id
 	}
 	if s.Role == before.Role && s.Term == before.Term && s.Leader == before.Leader {
-		n.verbosef("%v uses config %d", n.id, s.Config)
+		n.verbosef("%v is in configuration %d", n.id, s.Config)
 		return
 	}
 	if n.w.brief && s.Role == raft.Follower && before.Role != raft.Leader {
@@ -40,7 +40,7 @@ func (n *scriptNode) printSoftState(s raft.Standing) {
 	}
 	line := fmt.Sprintf("%v is %v in term %d", n.id, s.Role, s.Term)
 	if s.Role == raft.Follower && !s.Leader.IsZero() {
-		line += fmt.Sprintf(", leader is %v", s.Leader)
+		line += fmt.Sprintf(", led by %v", s.Leader)
 	}
 	n.w.printf("%s", line)
 }
@@ -92,13 +92,13 @@ func (n *scriptNode) printResult(r *raft.Request) {
 	name := n.w.requests[r]
 	switch {
 	case r.Err != nil:
-		n.w.printf("%v responds to %s: %v", n.id, name, r.Err)
+		n.w.printf("%v answers %s: %v", n.id, name, r.Err)
 	case strings.HasPrefix(name, "read "):
-		n.w.printf("%v responds to %s: index %d", n.id, name, r.At.Index)
+		n.w.printf("%v answers %s: index %d", n.id, name, r.At.Index)
 	case r.Result == nil:
-		n.w.printf("%v responds to %s: applied at %s", n.id, name, formatPosition(r.At))
+		n.w.printf("%v answers %s: done at %s", n.id, name, formatPosition(r.At))
 	default:
-		n.w.printf("%v responds to %s: applied at %s as command %v", n.id, name, formatPosition(r.At), r.Result)
+		n.w.printf("%v answers %s: command %v, at %s", n.id, name, r.Result, formatPosition(r.At))
 	}
 }
 
@@ -192,12 +192,12 @@ func formatBody(body raft.Body) string {
 		return fmt.Sprintf(" after %s %s commit %d%s",
 			formatPosition(b.Prev), formatEntries(b.Entries), b.Commit, formatSession(b.Session))
 	case raft.AppendReply:
-		s := fmt.Sprintf(" rejected prev %d hint %s", b.Prev, formatPosition(b.Hint))
+		s := fmt.Sprintf(" no: %d, perhaps %s", b.Prev, formatPosition(b.Hint))
 		if b.OK {
 			s = fmt.Sprintf(" match %d", b.Match)
 		}
 		if b.Stateless {
-			s += " stateless"
+			s += " without state"
 		}
 		return s + formatSession(b.Session)
 	case raft.Heartbeat:
@@ -207,21 +207,21 @@ func formatBody(body raft.Body) string {
 	case raft.Vote:
 		s := fmt.Sprintf(" last %s round %s", formatPosition(b.Last), formatRound(b.Round))
 		if b.Transfer {
-			s += " transfer"
+			s += " by transfer"
 		}
 		return s
 	case raft.VoteReply:
 		if b.Granted {
-			return fmt.Sprintf(" granted round %s", formatRound(b.Round))
+			return fmt.Sprintf(" yes round %s", formatRound(b.Round))
 		}
-		return fmt.Sprintf(" rejected round %s", formatRound(b.Round))
+		return fmt.Sprintf(" no round %s", formatRound(b.Round))
 	case raft.ReadIndex:
 		return fmt.Sprintf(" %s", formatRound(b.Read))
 	case raft.ReadIndexReply:
 		if b.OK {
 			return fmt.Sprintf(" %s: index %d", formatRound(b.Read), b.Index)
 		}
-		return fmt.Sprintf(" %s: rejected", formatRound(b.Read))
+		return fmt.Sprintf(" %s: no", formatRound(b.Read))
 	}
 	return ""
 }
@@ -261,10 +261,10 @@ func (w *scriptWorld) status(a scriptArgs) error {
 			s.ID, s.Role, s.Term, s.Base.Index+1, formatPosition(s.Last), s.Stable, s.Commit,
 			applied, s.Config.Index, formatConfig(s.Config))
 		if s.Stateless {
-			line += ", stateless"
+			line += ", without state"
 		}
 		if !s.Transfer.IsZero() {
-			line += fmt.Sprintf(", transferring to %v", s.Transfer)
+			line += fmt.Sprintf(", handing over to %v", s.Transfer)
 		}
 		w.printf("%s", line)
 	}
@@ -280,7 +280,7 @@ func (w *scriptWorld) peers(a scriptArgs) error {
 	s, _ := n.engine.Status()
 	for _, p := range s.Peers {
 		if p.ID == n.id {
-			w.printf("%v self, match %d", p.ID, p.Match)
+			w.printf("%v itself, match %d", p.ID, p.Match)
 			continue
 		}
 		w.printf("%v %s, match %d, next %d", p.ID, p.State, p.Match, p.Next)

@@ -235,7 +235,7 @@ func (w *scriptWorld) campaign(a scriptArgs) error {
 		n.skew += max(0, n.deadline()-w.now)
 		n.wake()
 	}
-	return fmt.Errorf("node %v did not campaign", n.id)
+	return fmt.Errorf("%v does not stand for election", n.id)
 }
 
 // elect makes a node the leader and replicates its first entry to all reachable nodes.
