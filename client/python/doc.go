@@ -1,2 +1,3 @@
-// Package python runs the tests of the Python client, of small.py and of the examples in Python against real nodes. There is no Go to import.
+// Package python tests the Python client, small.py and the Python examples against real nodes. It
+// has no Go API.
 package python

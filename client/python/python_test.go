@@ -19,8 +19,8 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// python returns the first python3 on the PATH that has the modules.
-func python(t *testing.T, modules string) string {
+// findPython returns the first python3 on the PATH that can import the given modules.
+func findPython(t *testing.T, modules string) string {
 	t.Helper()
 	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
 		program := filepath.Join(dir, "python3")
@@ -28,7 +28,7 @@ func python(t *testing.T, modules string) string {
 			return program
 		}
 	}
-	const missing = "no python3 on the PATH has %s: see client/python/README.md"
+	const missing = "no python3 on the PATH can import %s (see client/python/README.md)"
 	if os.Getenv("CI") != "true" {
 		t.Skipf(missing, modules)
 	}
@@ -36,7 +36,8 @@ func python(t *testing.T, modules string) string {
 	return ""
 }
 
-// The scenarios run embedded sources, so that the test cache and planted bugs apply to them.
+// The scenarios run from embedded sources so that the test cache tracks them and planted bugs apply
+// to them.
 //
 //go:embed lockd/*.py tests/driver.py
 var sources embed.FS
@@ -50,23 +51,26 @@ func TestScenarios(t *testing.T) {
 	if err := os.Rename(filepath.Join(dir, "tests", "driver.py"), filepath.Join(dir, "driver.py")); err != nil {
 		t.Fatal(err)
 	}
-	clients.Run(t, python(t, "msgpack"), "-B", filepath.Join(dir, "driver.py"))
+	clients.Run(t, findPython(t, "msgpack"), "-B", filepath.Join(dir, "driver.py"))
 }
 
-// TestPython runs what the scenarios cannot show.
+// TestPython runs the Python unit tests, which cover behavior outside the shared scenarios.
 func TestPython(t *testing.T) {
 	t.Parallel()
-	for _, module := range []string{"blocking", "async", "faults", "settings", "session", "small", "examples"} {
-		t.Run(module, func(t *testing.T) { unittest(t, python(t, "msgpack"), module, nil) })
+	for _, module := range []string{
+		"blocking", "async", "faults", "settings", "session", "small", "examples", "deprecated", "imports",
+	} {
+		t.Run(module, func(t *testing.T) { runUnitTests(t, findPython(t, "msgpack"), module, nil) })
 	}
 }
 
 func TestTelemetry(t *testing.T) {
-	unittest(t, python(t, "msgpack, opentelemetry.sdk"), "telemetry", nil)
+	runUnitTests(t, findPython(t, "msgpack, opentelemetry.sdk"), "telemetry", nil)
 }
 
 func TestTLS(t *testing.T) {
-	server := httptest.NewTLSServer(nil) // for its certificate, which names 127.0.0.1 and example.com
+	// The server only supplies a certificate, which is valid for 127.0.0.1 and example.com.
+	server := httptest.NewTLSServer(nil)
 	server.Close()
 	key, err := x509.MarshalPKCS8PrivateKey(server.TLS.Certificates[0].PrivateKey)
 	if err != nil {
@@ -74,18 +78,25 @@ func TestTLS(t *testing.T) {
 	}
 	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 	file := filepath.Join(t.TempDir(), "all.pem")
-	if err := os.WriteFile(file, append(certificate, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...), 0o600); err != nil {
+	if err := os.WriteFile(file,
+		append(certificate, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("TEST_PEM", file)
-	config := &tls.Config{MinVersion: tls.VersionTLS13, Certificates: server.TLS.Certificates, ClientAuth: tls.RequireAnyClientCert}
-	unittest(t, python(t, "msgpack"), "tls", config)
+	config := &tls.Config{
+		MinVersion:   tls.VersionTLS13,
+		Certificates: server.TLS.Certificates,
+		ClientAuth:   tls.RequireAnyClientCert,
+	}
+	runUnitTests(t, findPython(t, "msgpack"), "tls", config)
 }
 
-// unittest runs tests/test_MODULE.py against a node of its own. An error in the client's thread fails it too, and so does a leak.
-func unittest(t *testing.T, program, module string, config *tls.Config) {
+// runUnitTests runs tests/test_MODULE.py against a new node. It also fails if the output shows an
+// exception in the client's thread or a resource leak.
+func runUnitTests(t *testing.T, program, module string, config *tls.Config) {
 	t.Helper()
-	cluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Memory, c.DataDir, c.ClientTLS = true, "", config })
+	cluster := testcluster.Start(t, 1,
+		func(_ int, c *lockd.Config) { c.Memory, c.DataDir, c.ClientTLS = true, "", config })
 	cmd := exec.CommandContext(t.Context(), program, "-B", "-m", "unittest", "-v", "tests.test_"+module)
 	cmd.Env = append(os.Environ(), "LOCKD_ENDPOINTS="+cluster.Endpoints()[0])
 	out, err := cmd.CombinedOutput()

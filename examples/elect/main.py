@@ -1,4 +1,4 @@
-"""Keeps one active worker among replicas. Start it several times, and kill the one that leads.
+"""Leader election: keep one replica active. Start several copies, then kill the leader.
 
 LOCKD_ENDPOINTS=127.0.0.1:7400 python3 examples/elect/main.py --name worker-a
 """
@@ -12,9 +12,9 @@ import lockd
 
 
 async def main(name: str) -> None:
-    """Campaigns until TERM or Ctrl-C. Both cancel the work and resign, so a standby leads immediately."""
+    """Run for election until SIGTERM or Ctrl-C, then resign so that a standby takes over."""
     campaign = asyncio.create_task(lead(name))
-    with contextlib.suppress(NotImplementedError):  # Windows has no TERM
+    with contextlib.suppress(NotImplementedError):  # not supported on Windows
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, campaign.cancel)
     with contextlib.suppress(asyncio.CancelledError):
         await campaign
@@ -24,18 +24,18 @@ async def lead(name: str) -> None:
     async with lockd.AsyncClient(identity=name, ttl=10) as client:
         async for term in client.campaign("scheduler", value=f"{name}.example.org:8080"):
             try:
-                async with term:  # cancels the work before another replica can lead
-                    print(f"{name} leads, term {term.token}", flush=True)
+                async with term:  # cancels the work before another replica can be elected
+                    print(f"{name} is the leader, term {term.token}", flush=True)
                     await schedule(term.token)
             except lockd.Lost as lost:
-                print(f"{name} leads no more: {lost}", flush=True)
+                print(f"{name} lost leadership: {lost}", flush=True)
 
 
 async def schedule(term: int) -> None:
-    """Stands for your work."""
+    """Placeholder for the leader's work."""
     while True:
         await asyncio.sleep(1)
-        print("scheduling, each write with term", term, flush=True)
+        print("scheduling with term", term, flush=True)
 
 
 if __name__ == "__main__":

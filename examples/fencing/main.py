@@ -1,4 +1,4 @@
-"""Shows why a lock needs a token. A holder pauses, loses its lock, wakes up and writes. The store refuses the write.
+"""Fencing: a store rejects the write of a holder that lost its lock during a pause.
 
 LOCKD_ENDPOINTS=127.0.0.1:7400 python3 examples/fencing/main.py
 """
@@ -11,24 +11,25 @@ import lockd
 
 
 class Store:
-    """A resource that refuses tokens below the highest floor that it has seen."""
+    """A resource that rejects tokens below the highest floor it has received."""
 
     def __init__(self) -> None:
-        self.mutex = threading.Lock()  # makes one step of check and write
+        self.mutex = threading.Lock()  # makes the check and the write atomic
         self.floor = 0
         self.value = ""
 
     def put(self, value: str, floor: int, token: int) -> str:
         with self.mutex:
             if token < self.floor:
-                return "refused"
+                return "rejected"
             self.floor, self.value = max(self.floor, floor), value
             return "stored"
 
 
 def main() -> None:
     store = Store()
-    with lockd.Client() as paused:  # its session ends with this block, as it would during a long pause
+    # The session ends with this block, which simulates expiry during a long pause.
+    with lockd.Client() as paused:
         first = paused.lock("ledger")
         print(f"first holder, token {first.token}:", store.put("first", first.floor, first.token))
 
@@ -36,9 +37,10 @@ def main() -> None:
         print(f"second holder, token {second.token}:", store.put("second", second.floor, second.token))
         print("first holder again:", store.put("too late", first.floor, first.token))
         check = client.check_token("ledger", first.token)
-        print(f"the cluster says: {check.validity}, the newest token is {check.newest}")
+        print(f"first token is {check.validity}; the newest token is {check.newest}")
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # unwinds the with blocks, which release the lock
+    # Exit normally on SIGTERM, so that the with blocks release the lock.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     main()

@@ -1,4 +1,4 @@
-"""Does a piece of work under a lock: of all processes that try, one does it at a time.
+"""Mutual exclusion: run a task under a lock, so that only one process runs it at a time.
 
 LOCKD_ENDPOINTS=127.0.0.1:7400 python3 examples/mutex/main.py
 """
@@ -13,12 +13,13 @@ def main() -> None:
     with lockd.Client() as client, client.lock("orders/settle") as lock:
         print(f"holding orders/settle with token {lock.token}")
         if lock.previous == "expired":
-            print("the last holder died: what it left may be half done")
+            print("the previous holder expired; its work may be incomplete")
         for order in (1, 2, 3):
-            lock.check()  # raises lockd.Lost before anybody else can get the lock
+            lock.check()  # raises lockd.Lost before another client can acquire the lock
             print(f"settling order {order} with token {lock.token}")
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # unwinds the with blocks, which release the lock
+    # Exit normally on SIGTERM, so that the with blocks release the lock.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     main()

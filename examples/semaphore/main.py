@@ -1,4 +1,4 @@
-"""Lets at most three processes at a time use a license.
+"""Semaphore: allow at most three processes to use a license at the same time.
 
 LOCKD_ENDPOINTS=127.0.0.1:7400 python3 examples/semaphore/main.py
 """
@@ -12,12 +12,13 @@ import lockd
 def main() -> None:
     try:
         with lockd.Client() as client, client.lock("licenses/render", slots=3, wait=30) as lock:
-            print(f"got a license, {lock.behind} wait for one")
+            print(f"acquired a license, {lock.behind} waiting")
             print(f"rendering in slot {lock.slot}")
     except lockd.NotAcquired:
-        sys.exit("all three licenses have been in use for half a minute")
+        sys.exit("no license became available within 30 seconds")
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # unwinds the with blocks, which release the slot
+    # Exit normally on SIGTERM, so that the with blocks release the slot.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     main()

@@ -1,15 +1,15 @@
-"""Distributed locks, leases and leader election with lockd.
+"""Client for lockd, a service for distributed locks, leases and leader election.
 
     with lockd.Client() as client, client.lock("jobs/nightly") as lock:
         settle(lock.token)
 
-AsyncClient is the same for asyncio.
+AsyncClient provides the same API for asyncio.
 """
 
-from ._async import Acquiring, AsyncClient, AsyncLeasedLock, AsyncLock, AsyncWatch
+from ._async import Acquiring, AsyncClient, AsyncLeasedLock, AsyncLock, AsyncWatch, PendingLock
 from ._base import LockOptions
 from ._blocking import Client, LeasedLock, Lock, Watch
-from ._views import Event, Holder, TokenCheck
+from ._views import EndReason, Event, Holder, TokenCheck
 from .errors import (
     Broken,
     Closed,
@@ -21,13 +21,14 @@ from .errors import (
     NotAcquired,
     NotHeld,
     Refused,
+    Rejected,
     Unauthenticated,
     Unavailable,
     WrongKind,
 )
 from .holds import Hold, Lease
 from .session import Session
-from .wire import BROKEN, CLOSED, EXCLUSIVE, EXPIRED, FREE, HANDED_ON, RELEASED, SHARED, SLOT, STALE, VALID
+from .wire import BROKEN, CLOSED, EXCLUSIVE, EXPIRED, FREE, HANDED_ON, HANDED_OVER, RELEASED, SHARED, SLOT, STALE, VALID
 
 __all__ = [
     "BROKEN",
@@ -36,6 +37,7 @@ __all__ = [
     "EXPIRED",
     "FREE",
     "HANDED_ON",
+    "HANDED_OVER",
     "RELEASED",
     "SHARED",
     "SLOT",
@@ -50,6 +52,7 @@ __all__ = [
     "Client",
     "Closed",
     "Deadlock",
+    "EndReason",
     "Error",
     "Event",
     "Forbidden",
@@ -63,7 +66,9 @@ __all__ = [
     "Lost",
     "NotAcquired",
     "NotHeld",
+    "PendingLock",
     "Refused",
+    "Rejected",
     "Session",
     "TokenCheck",
     "Unauthenticated",

@@ -1,4 +1,4 @@
-"""The client for asyncio."""
+"""The asyncio client."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ._grant import Grant
 from ._tasks import current_task
 from ._views import Event, Holder, TokenCheck
 from ._watch import Feed
-from ._worker import Job, Worker, completion, notify
+from ._worker import Job, Worker, call_when_done, wait_for_future
 from .errors import Broken, Error, Lost
 
 if TYPE_CHECKING:
@@ -25,83 +25,95 @@ L = TypeVar("L", bound="AsyncLock")
 
 
 class AsyncLock(BaseLock):
-    """A held lock. If it is lost, the body of its async with block is cancelled, and the block raises Lost."""
+    """A held lock that can be used as an asynchronous context manager.
+
+    If the lock is lost inside an async with block, the body is canceled and the block raises Lost.
+    """
 
     def __init__(self, worker: Worker, grant: Grant) -> None:
         super().__init__(worker, grant)
-        self._body: asyncio.Task[Any] | None = None
+        self._body_task: asyncio.Task[Any] | None = None
         self._interrupted = False
         self._earlier_cancels = 0
         self._ended: asyncio.Event | None = None
 
     async def __aenter__(self) -> Self:
-        if self._body:
-            raise RuntimeError("the lock is in an async with block already")
+        if self._body_task:
+            raise RuntimeError("the lock is already in use by an async with block")
         if error := self._grant.error():
             await self.__aexit__(None, error, None)
             raise error
-        self._body = current_task()
+        self._body_task = current_task()
         if sys.version_info >= (3, 11):
-            self._earlier_cancels = self._body.cancelling()
+            self._earlier_cancels = self._body_task.cancelling()
         self.on_lost(self._interrupt)
         return self
 
-    async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
-        body, self._body = self._body, None
+    async def __aexit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
+        task, self._body_task = self._body_task, None
         cancelled_by_loss = self._interrupted
-        if sys.version_info >= (3, 11) and body and self._interrupted:
-            cancelled_by_loss = body.uncancel() <= self._earlier_cancels
-        with self._leaving(raised):
+        if sys.version_info >= (3, 11) and task and self._interrupted:
+            cancelled_by_loss = task.uncancel() <= self._earlier_cancels
+        with self._handle_release_errors(exc):
             await self.release()
-        if cancelled_by_loss and isinstance(raised, asyncio.CancelledError):
+        if cancelled_by_loss and isinstance(exc, asyncio.CancelledError):
             self.check()
 
     def _interrupt(self, _: Lost) -> None:
-        if self._body:
-            self._interrupted = self._body.cancel()
+        if self._body_task:
+            self._interrupted = self._body_task.cancel()
 
     async def release(self) -> None:
-        """See Lock.release. The release goes on if the caller is cancelled."""
-        with self._releasing() as job:
+        """Release the lock, like Lock.release. The release continues if the caller is canceled."""
+        with self._release_job() as job:
             if job:
                 await job.async_result()
 
     async def set_value(self, value: str | bytes) -> None:
-        """Replaces what others see when they look at the lock."""
+        """Replace the value that other clients can read from the lock."""
         await self._set_value(value).async_result()
 
     async def wait_ended(self) -> None:
-        """Waits until the hold is lost or released."""
+        """Wait until the lock is lost or released."""
         if not self.held:
             return
         if not self._ended:
             self._ended = asyncio.Event()
-            notify(self._watch_end(), self._ended.set)
+            call_when_done(self._end_future(), self._ended.set)
         await self._ended.wait()
 
     def on_lost(self, callback: Callable[[Lost], object]) -> None:
-        """Calls back in the running event loop when the hold is lost, or soon if it is."""
+        """Run callback in the current event loop when the lock is lost.
+
+        If the lock is already lost, the callback is scheduled immediately.
+        """
         if lost := self.lost:
             asyncio.get_running_loop().call_soon(callback, lost)
         else:
-            notify(self._watch_end(), lambda: self.lost and callback(self.lost))
+            call_when_done(self._end_future(), lambda: self.lost and callback(self.lost))
 
     def on_breaking(self, callback: Callable[[Broken], object]) -> None:
-        """Calls back in the running event loop when an operator breaks the hold, so that the work can end within the grace."""
+        """Run callback in the current event loop when an operator breaks the lock.
+
+        The callback runs at the start of the grace period, so the holder can finish its work.
+        """
         if not self._grant.inherited:
-            notify(self._grant.breaking, lambda: callback(self._grant.breaking.result()))
+            call_when_done(self._grant.breaking, lambda: callback(self._grant.breaking.result()))
 
 
 class AsyncLeasedLock(AsyncLock, BaseLease):
-    """A lock that is held for a time, and outlives its process. Nothing renews it but renew."""
+    """A lock with its own TTL that outlives the process. It is not renewed automatically."""
 
     async def renew(self, ttl: float) -> None:
-        """Makes it last for ttl seconds from now, and never shortens it. Raises Lost or NotHeld if it is over."""
+        """Extend the lease to ttl seconds from now. A renewal never shortens a lease.
+
+        Raises Lost or NotHeld if the lease has ended.
+        """
         await self._renew(ttl).async_result()
 
 
-class Acquiring(Coroutine[Any, Any, L]):
-    """A coroutine that returns a lock, and that async with accepts too."""
+class PendingLock(Coroutine[Any, Any, L]):
+    """A coroutine that returns a lock. It can be awaited or used with async with."""
 
     def __init__(self, work: Coroutine[Any, Any, L]) -> None:
         self._work = work
@@ -122,19 +134,22 @@ class Acquiring(Coroutine[Any, Any, L]):
         self._lock = await self._work
         return await self._lock.__aenter__()
 
-    async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
-        await self._lock.__aexit__(kind, raised, traceback)
+    async def __aexit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
+        await self._lock.__aexit__(exc_type, exc, traceback)
 
 
 class AsyncWatch(Generic[T]):
-    """An async iterator over changes. It is in force once it is entered by async with, or first read."""
+    """An asynchronous iterator over lock changes.
+
+    The watch starts when its async with block is entered or the first item is requested.
+    """
 
     def __init__(self, feed: Feed[T]) -> None:
         self._feed = feed
         weakref.finalize(self, feed.close)
 
     async def __aenter__(self) -> Self:
-        await self._feed.begin().async_result()
+        await self._feed.start().async_result()
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -151,12 +166,15 @@ class AsyncWatch(Generic[T]):
         raise StopAsyncIteration
 
     async def aclose(self) -> None:
-        """Ends the iteration."""
+        """Stop the watch and end the iteration."""
         self._feed.close()
 
 
 class AsyncClient(BaseClient):
-    """A client of one cluster, for asyncio. A request for a lock that is cancelled leaves nothing behind."""
+    """An asyncio client for a lockd cluster.
+
+    Canceling a pending lock request removes it from the queue and releases any late grant.
+    """
 
     async def __aenter__(self) -> Self:
         return self
@@ -165,63 +183,84 @@ class AsyncClient(BaseClient):
         await self.aclose()
 
     async def aclose(self) -> None:
-        """Frees all locks but leases, and ends all waits and watches. It waits for the cluster, at most for the timeout."""
-        await completion(self._worker.close())
+        """Release all locks except leases, and stop all pending requests and watches.
 
-    def lock(self, *names: str, **options: Unpack[LockOptions]) -> Acquiring[AsyncLock]:
-        """Waits until it holds all of the names, under one token. Use it with async with, or await it."""
-        return Acquiring(self._acquire(AsyncLock, names, options, None))
+        Waits up to the client's timeout for the cluster to respond.
+        """
+        await wait_for_future(self._worker.close())
 
-    def lease(self, *names: str, ttl: float, **options: Unpack[LockOptions]) -> Acquiring[AsyncLeasedLock]:
-        """Is like lock, but the hold lasts for ttl seconds, whatever becomes of this process."""
-        return Acquiring(self._acquire(AsyncLeasedLock, names, options, ttl))
+    def lock(self, *names: str, **options: Unpack[LockOptions]) -> PendingLock[AsyncLock]:
+        """Acquire all the named locks atomically, with a single fencing token.
 
-    def renew_lease(self, ref: str, ttl: float) -> Acquiring[AsyncLeasedLock]:
-        """Renews a lease by its reference, and returns it."""
-        return Acquiring(self._leased(self._renew_lease(ref, ttl)))
+        Await the result or use it with async with.
+        """
+        return PendingLock(self._acquire(AsyncLock, names, options, None))
 
-    def take_lease(self, ref: str, ttl: float) -> Acquiring[AsyncLeasedLock]:
-        """Takes a lease over, with a new token and a new reference."""
-        return Acquiring(self._leased(self._take_lease(ref, ttl)))
+    def lease(self, *names: str, ttl: float, **options: Unpack[LockOptions]) -> PendingLock[AsyncLeasedLock]:
+        """Acquire a lease, which lasts for ttl seconds even if this process exits.
+
+        The options are the same as for lock().
+        """
+        return PendingLock(self._acquire(AsyncLeasedLock, names, options, ttl))
+
+    def renew_lease(self, ref: str, ttl: float) -> PendingLock[AsyncLeasedLock]:
+        """Renew the lease identified by ref and return it."""
+        return PendingLock(self._wait_for_lease(self._renew_lease(ref, ttl)))
+
+    def take_lease(self, ref: str, ttl: float) -> PendingLock[AsyncLeasedLock]:
+        """Take over the lease identified by ref. The new lease has a new token and reference."""
+        return PendingLock(self._wait_for_lease(self._take_lease(ref, ttl)))
 
     async def release_lease(self, ref: str) -> None:
-        """Ends a lease by its reference. Raises NotHeld if it is gone."""
+        """Release the lease identified by ref. Raises NotHeld if the lease has ended."""
         await self._release_lease(ref).async_result()
 
     async def campaign(self, name: str, value: str | bytes = b"") -> AsyncGenerator[AsyncLock, None]:
-        """Yields a lock each time this client is elected. Enter it by async with, so that its loss cancels the work."""
+        """Run for election, and yield a lock each time this client becomes the leader.
+
+        Use the lock with async with, so that losing leadership cancels the work.
+        """
         while True:
-            term = await self.lock(name, value=value)
+            lock = await self.lock(name, value=value)
             try:
-                yield term
+                yield lock
             finally:
                 with contextlib.suppress(Error):
-                    await term.release()
+                    await lock.release()
 
     async def leader(self, name: str) -> Holder | None:
-        """Returns who leads an election."""
-        return await Job.limited(self._worker, lambda engine: engine.leader(name)).async_result()
+        """Return the leader of an election, or None if there is no leader."""
+        return await Job.with_timeout(self._worker, lambda engine: engine.leader(name)).async_result()
 
     async def holders(self, name: str) -> list[Holder]:
-        """Returns who holds a lock, at most 1,000 of them."""
-        return await Job.limited(self._worker, lambda engine: engine.holders(name)).async_result()
+        """Return up to 1,000 holders of a lock."""
+        return await Job.with_timeout(self._worker, lambda engine: engine.holders(name)).async_result()
 
     async def check_token(self, name: str, token: int) -> TokenCheck:
-        """Asks the cluster whether a living holder has the token."""
-        return (await Job.limited(self._worker, lambda engine: engine.check((name, token))).async_result())[0]
+        """Check whether token belongs to a current holder of the lock."""
+        return (await Job.with_timeout(self._worker, lambda engine: engine.check((name, token))).async_result())[0]
 
-    def watch(self, name: str, *, prefix: bool = False, current: bool = False, after: str | None = None) -> AsyncWatch[Event]:
-        """Yields each event of a lock, or of all with a prefix. It begins now, with the current state, or after a revision."""
+    def watch(
+        self, name: str, *, prefix: bool = False, current: bool = False, after: str | None = None
+    ) -> AsyncWatch[Event]:
+        """Return an iterator over the events of a lock. See Client.watch for the options."""
         return AsyncWatch(self._watch(name, prefix, current, after))
 
     def observe(self, name: str) -> AsyncWatch[Holder | None]:
-        """Yields who leads an election, and then each change of leader or value."""
+        """Return an iterator that yields the current leader, then each new leader or value.
+
+        The iterator yields None when the election has no leader.
+        """
         return AsyncWatch(self._observe(name))
 
-    async def _acquire(self, kind: type[L], names: tuple[str, ...], options: LockOptions, ttl: float | None) -> L:
-        with self._acquiring(names, options, ttl) as job:
+    async def _acquire(self, lock_class: type[L], names: tuple[str, ...], options: LockOptions, ttl: float | None) -> L:
+        with self._acquire_job(names, options, ttl) as job:
             grant = await job.async_result()
-        return kind(self._worker, grant)
+        return lock_class(self._worker, grant)
 
-    async def _leased(self, job: Job[Grant]) -> AsyncLeasedLock:
+    async def _wait_for_lease(self, job: Job[Grant]) -> AsyncLeasedLock:
         return AsyncLeasedLock(self._worker, await job.async_result())
+
+
+# Deprecated alias.
+Acquiring = PendingLock

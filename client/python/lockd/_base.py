@@ -1,4 +1,4 @@
-"""What the blocking and the async client share: everything but the waiting."""
+"""Base classes with the non-blocking logic that Client and AsyncClient share."""
 
 from __future__ import annotations
 
@@ -11,59 +11,61 @@ from concurrent.futures import Future
 from typing import TypedDict
 
 from . import _config, _telemetry, wire
+from ._connection import log
 from ._engine import LeaseRef
 from ._grant import Grant
-from ._link import log
 from ._request import Request, lease_nanoseconds, to_bytes, wait_nanoseconds
-from ._views import HOWS, Event, Holder, How, word
-from ._watch import Cursor, Feed, Leaders
+from ._views import END_REASONS, EndReason, Event, Holder, enum_name
+from ._watch import Cursor, Feed, LeaderTracker
 from ._worker import Job, Worker
 from .errors import Broken, Closed, Error, Lost, NotHeld, Unavailable, invalid
 from .wire import nanoseconds
 
-_IDENTITY_MAX, _CREDENTIAL_MAX = 1024, 8192
+_MAX_IDENTITY_SIZE, _MAX_CREDENTIAL_SIZE = 1024, 8192
 
 
 class LockOptions(TypedDict, total=False):
-    """How a lock is asked for. Times are seconds."""
+    """Options for acquiring a lock. Durations are in seconds."""
 
     wait: float | None
-    """The longest wait, after which NotAcquired is raised. 0 is a try. Default: for ever."""
+    """Maximum time to wait before raising NotAcquired. 0 means do not wait. Default: no limit."""
     shared: bool
-    """Hold it together with other readers."""
+    """Acquire the lock in shared (read) mode."""
     slots: int
-    """Hold one of so many slots, as of a semaphore."""
+    """Use the lock as a semaphore with this number of slots."""
     count: int
-    """With slots: hold so many at once."""
+    """Number of slots to acquire. Requires slots. Default: 1."""
     priority: int
-    """From 0 to 100: stand before all waiters with a lower one."""
+    """Queue priority, from 0 to 100. Higher priorities are granted first."""
     delay: float
-    """Keep the name taken for so long if the hold ends by expiry."""
+    """Lock-delay: how long the lock stays unavailable if the hold expires."""
     value: str | bytes
-    """What others see when they look at the lock."""
+    """Value that other clients can read from the lock."""
     parent: BaseLock | None
-    """The lock under which this one is asked for. A request that would wait for it raises Deadlock."""
+    """Enclosing lock. The request raises Deadlock if it would have to wait for the parent."""
     reentrant: bool
-    """With parent: re-enter the lock if the parent or one of its ancestors holds it."""
+    """Re-enter the lock if the parent or one of its ancestors holds it. Requires parent."""
 
 
 class _LostBeforeRelease(Lost, NotHeld):
-    """A loss that only the response to the release revealed."""
+    """Raised when the response to a release shows that the lock had already been lost."""
 
 
 class BaseLock:
-    """A hold. Its properties never block, and any thread may read them."""
+    """Base class for held locks. Its properties are thread-safe and never block."""
 
     def __init__(self, worker: Worker, grant: Grant) -> None:
         self._worker, self._grant = worker, grant
-        self._record = _telemetry.holding(grant)
-        self._once = threading.Lock()  # the first release takes it for good
+        self._record_hold = _telemetry.start_hold(grant)
+        # Acquired by the first call to release() and never unlocked.
+        self._release_once = threading.Lock()
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {', '.join(self.names)} token={self.token} held={self.held}>"
 
     @property
     def names(self) -> tuple[str, ...]:
+        """The names of the held locks."""
         return self._grant.names
 
     @property
@@ -81,105 +83,129 @@ class BaseLock:
 
     @property
     def behind(self) -> int:
-        """How many waited at the time of the grant."""
+        """The number of waiters that were queued when the lock was granted."""
         return int(self._grant.outcome[5])
 
     @property
-    def previous(self) -> How:
-        """How the hold before ended. After "expired", "broken" or "forgotten", its work may be half done."""
-        return word(HOWS, self._grant.outcome[6][0])
+    def previous(self) -> EndReason:
+        """The reason the previous hold ended.
+
+        After "expired", "broken" or "forgotten", the previous holder's work may be incomplete.
+        """
+        return enum_name(END_REASONS, self._grant.outcome[6][0])
 
     @property
     def slot(self) -> int | None:
-        """The number of the slot, from 0; of several the lowest."""
+        """The lowest zero-based slot number that is held, or None if the lock has no slots."""
         outcome = self._grant.outcome
         return outcome[7] - 1 if len(outcome) > 7 and outcome[7] else None
 
     @property
     def held(self) -> bool:
-        """Whether it is held, by the clock of this moment. Once false, it stays false."""
+        """Whether the lock is still held.
+
+        Each access reads the clock. Once false, it stays false.
+        """
         return self._grant.error() is None
 
     @property
     def valid_for(self) -> float:
-        """For how many seconds it is held if nothing more is heard from the cluster."""
-        return self._grant.left() / wire.SECOND
+        """The number of seconds for which the lock stays valid without further confirmation."""
+        return self._grant.remaining() / wire.SECOND
 
     @property
     def lost(self) -> Lost | None:
-        """Why it was lost; None while it is held, and after a release in time."""
+        """The error that describes the loss, or None if the lock is held or was released."""
         error = self._grant.error()
         return error if isinstance(error, Lost) else None
 
     @property
     def breaking(self) -> Broken | None:
-        """Set once an operator breaks the hold. It lasts until the operator's grace is over."""
+        """A Broken error if an operator has broken the lock, and otherwise None.
+
+        The lock stays held until the end of the operator's grace period.
+        """
         grace = self._grant.grace
         return grace.error if grace and isinstance(grace.error, Broken) else None
 
     def check(self) -> None:
-        """Raises Lost if the hold is lost, and NotHeld if it was released."""
+        """Raise Lost if the lock was lost, or NotHeld if it was released."""
         if error := self._grant.error():
             raise error
 
-    def _watch_end(self) -> Future[Error]:
-        """Returns the future of the end. The timer of a lease starts only here, so that a dropped lease can be collected."""
+    def _end_future(self) -> Future[Error]:
+        """Return a future that completes when the hold ends.
+
+        A lease's expiry timer starts here, so an unused lease can be garbage collected.
+        """
         grant = self._grant
         if ttl := grant.unwatched_ttl:
             grant.unwatched_ttl = 0
-            with contextlib.suppress(Closed):  # closing ends it too
-                self._worker.soon(lambda: grant.deadline.watch(ttl, grant.ended, grant.expire))
+            with contextlib.suppress(Closed):  # closing the client also ends the lease
+                self._worker.call_soon(lambda: grant.deadline.watch(ttl, grant.ended, grant.expire))
         return grant.ended
 
     def _set_value(self, value: str | bytes) -> Job[None]:
         self.check()
-        return Job.limited(self._worker, lambda engine: engine.set_value(self._grant, to_bytes(value)))
+        return Job.with_timeout(self._worker, lambda engine: engine.set_value(self._grant, to_bytes(value)))
 
     def _renew(self, ttl: float) -> Job[None]:
         self.check()
-        return Job.limited(self._worker, lambda engine: engine.extend(self._grant, lease_nanoseconds(ttl)))
+        return Job.with_timeout(self._worker, lambda engine: engine.extend(self._grant, lease_nanoseconds(ttl)))
 
     @contextlib.contextmanager
-    def _releasing(self) -> Iterator[Job[None] | None]:
-        """Ends the hold here, and yields the job that tells the cluster, if one is needed."""
-        if self._grant.inherited or not self._once.acquire(blocking=False):
+    def _release_job(self) -> Iterator[Job[None] | None]:
+        """End the hold locally and yield the job that sends the release, or None if unneeded."""
+        if self._grant.inherited or not self._release_once.acquire(blocking=False):
             yield None
             return
-        ended_by_ref = isinstance(self._grant.error(), NotHeld)  # that request may have been refused
+        # A release or takeover by reference ends the local hold even if the cluster rejects it,
+        # so the release is still sent.
+        ended_by_ref = isinstance(self._grant.error(), NotHeld)
         self._grant.end_by_release()
         try:
-            yield Job.limited(self._worker, lambda engine: engine.release(self._grant))
+            yield Job.with_timeout(self._worker, lambda engine: engine.release(self._grant))
         except Error:
             if not self.lost and not ended_by_ref:
                 raise
         finally:
-            self._record()
+            self._record_hold()
         if lost := self.lost:
             raise lost
 
     @contextlib.contextmanager
-    def _leaving(self, raised: BaseException | None) -> Iterator[None]:
-        """Wraps the release at the end of a with block. An exception of the block has priority."""
+    def _handle_release_errors(self, exc: BaseException | None) -> Iterator[None]:
+        """Handle errors from the release at the end of a with block.
+
+        An exception raised by the block takes precedence over a release error.
+        """
         try:
             yield
         except Unavailable as error:
-            log.warning("the release of %s goes on in the background: %s", self.names[0], error)
+            log.warning("releasing %s in the background: %s", self.names[0], error)
         except Error as error:
-            if raised is not None:
+            if exc is not None:
                 return
-            if isinstance(error, NotHeld) and self._grant.lease == wire.NOBODY:
+            if isinstance(error, NotHeld) and self._grant.lease == wire.NO_ID:
                 raise _LostBeforeRelease(error.code, f"{self.names[0]}: the hold ended before its release") from error
             raise
 
 
 class BaseLease(BaseLock):
+    """Base class for leases."""
+
     @property
     def ref(self) -> str:
-        """What another process needs to renew, release or take over the lease. Keep it as you would a password."""
-        return str(LeaseRef.of(self._grant))
+        """The reference with which any process can renew, release or take over the lease.
+
+        Treat it as a secret.
+        """
+        return str(LeaseRef.from_grant(self._grant))
 
 
 class BaseClient:
+    """Base class for Client and AsyncClient."""
+
     def __init__(
         self,
         endpoints: str | Iterable[str] | None = None,
@@ -192,21 +218,26 @@ class BaseClient:
         server_name: str | None = None,
         credential: str | bytes | None = None,
     ) -> None:
-        """Makes a client. It connects at its first request. Times are seconds.
+        """Create a client. It connects on the first request. Durations are in seconds.
 
-        endpoints: HOST:PORT of some nodes. Default: LOCKD_ENDPOINTS, or 127.0.0.1:7400.
-        ttl: how long the cluster keeps the locks of a silent client.
-        grace: if not 0, how long it keeps them after the connection has closed.
-        identity: tells people who holds a lock. Default: host:pid.
-        timeout: how long the cluster may take to answer, apart from the wait for a lock.
-        tls: Default: as LOCKD_TLS, LOCKD_CACERT, LOCKD_CERT and LOCKD_KEY say.
-        server_name: the name in the nodes' certificates. Default: LOCKD_SERVER_NAME, or the host of the endpoint.
-        credential: for access rules. Default: the content of LOCKD_CREDENTIAL_FILE.
+        Args:
+            endpoints: HOST:PORT addresses of one or more nodes. Default: LOCKD_ENDPOINTS, or
+                127.0.0.1:7400.
+            ttl: How long the cluster keeps the locks of an unresponsive client.
+            grace: If nonzero, how long the cluster keeps the locks after the connection closes.
+            identity: Human-readable name of this client, shown as the holder. Default: host:pid.
+            timeout: Request timeout. It does not include time spent waiting for a lock.
+            tls: Whether to use TLS, or the SSL context to use. Default: configured by LOCKD_TLS,
+                LOCKD_CACERT, LOCKD_CERT and LOCKD_KEY.
+            server_name: Name to verify in the nodes' certificates. Default: LOCKD_SERVER_NAME, or
+                the host of the endpoint.
+            credential: Secret that authenticates the client. Default: the contents of the file
+                named by LOCKD_CREDENTIAL_FILE.
         """
         if not timeout > 0:
-            raise invalid(f"timeout is {timeout}: it must be above 0")
-        if identity and len(identity.encode()) > _IDENTITY_MAX:
-            raise invalid(f"the identity has more than {_IDENTITY_MAX} bytes")
+            raise invalid(f"invalid timeout {timeout}: must be positive")
+        if identity and len(identity.encode()) > _MAX_IDENTITY_SIZE:
+            raise invalid(f"identity is longer than {_MAX_IDENTITY_SIZE} bytes")
         self._config = _config.Config(
             endpoints=_config.read_endpoints(endpoints),
             ttl=nanoseconds("ttl", ttl),
@@ -214,24 +245,27 @@ class BaseClient:
             identity=identity,
             timeout=timeout,
             tls=_config.read_tls(tls),
-            server_name=server_name or _config.variable("LOCKD_SERVER_NAME"),
+            server_name=server_name or _config.getenv("LOCKD_SERVER_NAME"),
             credential=_config.read_credential(credential),
         )
-        if len(self._config.credential or b"") > _CREDENTIAL_MAX:
-            raise invalid(f"the credential has more than {_CREDENTIAL_MAX} bytes")
-        self._workers: dict[int, Worker] = {}  # by process: the child of a fork gets a session of its own
+        if len(self._config.credential or b"") > _MAX_CREDENTIAL_SIZE:
+            raise invalid(f"credential is longer than {_MAX_CREDENTIAL_SIZE} bytes")
+        # Keyed by process ID, so that a forked child gets its own session.
+        self._workers: dict[int, Worker] = {}
 
     @property
     def _worker(self) -> Worker:
         return self._workers.get(os.getpid()) or self._workers.setdefault(os.getpid(), Worker(self._config))
 
     @contextlib.contextmanager
-    def _acquiring(self, names: tuple[str, ...], options: LockOptions, ttl: float | None = None) -> Iterator[Job[Grant]]:
-        request = self._request(names, options, ttl)
-        with _telemetry.waiting(request):
-            yield Job(self._worker, lambda engine: engine.acquire(request), self._worker.engine.give_back)
+    def _acquire_job(
+        self, names: tuple[str, ...], options: LockOptions, ttl: float | None = None
+    ) -> Iterator[Job[Grant]]:
+        request = self._build_request(names, options, ttl)
+        with _telemetry.trace_wait(request):
+            yield Job(self._worker, lambda engine: engine.acquire(request), self._worker.engine.release_in_background)
 
-    def _request(self, names: tuple[str, ...], options: LockOptions, ttl: float | None) -> Request:
+    def _build_request(self, names: tuple[str, ...], options: LockOptions, ttl: float | None) -> Request:
         _check_request(names, options)
         parent = options.get("parent")
         if parent:
@@ -253,29 +287,34 @@ class BaseClient:
         )
 
     def _renew_lease(self, ref: str, ttl: float) -> Job[Grant]:
-        return Job.limited(self._worker, lambda engine: engine.renew_lease(LeaseRef.parse(ref), lease_nanoseconds(ttl)))
+        return Job.with_timeout(
+            self._worker, lambda engine: engine.renew_lease(LeaseRef.parse(ref), lease_nanoseconds(ttl))
+        )
 
     def _take_lease(self, ref: str, ttl: float) -> Job[Grant]:
-        undo = self._worker.engine.give_back
-        return Job.limited(self._worker, lambda engine: engine.take_lease(LeaseRef.parse(ref), lease_nanoseconds(ttl)), undo)
+        undo = self._worker.engine.release_in_background
+        return Job.with_timeout(
+            self._worker, lambda engine: engine.take_lease(LeaseRef.parse(ref), lease_nanoseconds(ttl)), undo
+        )
 
     def _release_lease(self, ref: str) -> Job[None]:
-        return Job.limited(self._worker, lambda engine: engine.release_lease(LeaseRef.parse(ref)))
+        return Job.with_timeout(self._worker, lambda engine: engine.release_lease(LeaseRef.parse(ref)))
 
     def _watch(self, name: str, prefix: bool, current: bool, after: str | None) -> Feed[Event]:
         return Feed(self._worker, Cursor(name, prefix=prefix, current=current, after=after), lambda event: [event])
 
     def _observe(self, name: str) -> Feed[Holder | None]:
-        return Feed(self._worker, Cursor(name, current=True), Leaders())
+        return Feed(self._worker, Cursor(name, current=True), LeaderTracker())
 
 
 def _check_request(names: tuple[str, ...], options: LockOptions) -> None:
-    """Refuses what the cluster would misunderstand. The cluster checks the rest."""
+    """Reject arguments that cannot be encoded unambiguously. The cluster validates the rest."""
     if unknown := options.keys() - LockOptions.__annotations__.keys():
-        raise TypeError(f"unknown option {min(unknown)!r}: there are {', '.join(LockOptions.__annotations__)}")
+        valid = ", ".join(LockOptions.__annotations__)
+        raise TypeError(f"unknown option {min(unknown)!r} (valid options: {valid})")
     if not all(isinstance(name, str) for name in names):
-        raise TypeError(f"each name is an argument of type str, but they are {names!r}")
+        raise TypeError(f"lock names must be separate str arguments, got {names!r}")
     if options.get("shared") and "slots" in options:
-        raise invalid("a lock is shared or has slots, not both")
+        raise invalid("shared and slots are mutually exclusive")
     if options.get("reentrant") and "parent" not in options:
-        raise invalid("reentrant needs parent: the lock that the caller holds, or None")
+        raise invalid("reentrant requires parent (the enclosing lock, or None)")

@@ -1,4 +1,4 @@
-"""The client for blocking code."""
+"""The blocking client."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ T = TypeVar("T")
 
 
 class Lock(BaseLock):
-    """A held lock. The end of a with block releases it, and raises Lost if it was lost before."""
+    """A held lock that can be used as a context manager.
+
+    Leaving a with block releases the lock, and raises Lost if the lock was lost in the meantime.
+    """
 
     def __enter__(self) -> Self:
         if error := self._grant.error():
@@ -30,61 +33,70 @@ class Lock(BaseLock):
             raise error
         return self
 
-    def __exit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
-        with self._leaving(raised):
+    def __exit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
+        with self._handle_release_errors(exc):
             self.release()
 
     def release(self) -> None:
-        """Ends the hold. Raises Lost if it was lost before. A second call does nothing."""
-        with self._releasing() as job:
+        """Release the lock. Raises Lost if it was already lost. Later calls do nothing."""
+        with self._release_job() as job:
             if job:
                 job.result()
 
     def set_value(self, value: str | bytes) -> None:
-        """Replaces what others see when they look at the lock."""
+        """Replace the value that other clients can read from the lock."""
         self._set_value(value).result()
 
     def wait_ended(self, timeout: float | None = None) -> bool:
-        """Waits until the hold is lost or released, at most for the timeout. Returns whether it is."""
+        """Wait until the lock is lost or released. Return False if the timeout expires first."""
         if self.held:
-            concurrent.futures.wait([self._watch_end()], timeout)
+            concurrent.futures.wait([self._end_future()], timeout)
         return not self.held
 
     def on_lost(self, callback: Callable[[Lost], object]) -> None:
-        """Calls back in a new thread when the hold is lost, or at once if it is."""
+        """Run callback in a new thread when the lock is lost, or immediately if it already is."""
 
-        def ended(_: object) -> None:
+        def on_end(_: object) -> None:
             if lost := self.lost:
-                _in_thread(callback, lost)
+                _run_in_thread(callback, lost)
 
         if self.held:
-            self._watch_end().add_done_callback(ended)
+            self._end_future().add_done_callback(on_end)
         else:
-            ended(None)
+            on_end(None)
 
     def on_breaking(self, callback: Callable[[Broken], object]) -> None:
-        """Calls back in a new thread when an operator breaks the hold, so that the work can end within the grace."""
+        """Run callback in a new thread when an operator breaks the lock.
+
+        The callback runs at the start of the grace period, so the holder can finish its work.
+        """
         if not self._grant.inherited:
-            self._grant.breaking.add_done_callback(lambda breaking: _in_thread(callback, breaking.result()))
+            self._grant.breaking.add_done_callback(lambda breaking: _run_in_thread(callback, breaking.result()))
 
 
 class LeasedLock(Lock, BaseLease):
-    """A lock that is held for a time, and outlives its process. Nothing renews it but renew."""
+    """A lock with its own TTL that outlives the process. It is not renewed automatically."""
 
     def renew(self, ttl: float) -> None:
-        """Makes it last for ttl seconds from now, and never shortens it. Raises Lost or NotHeld if it is over."""
+        """Extend the lease to ttl seconds from now. A renewal never shortens a lease.
+
+        Raises Lost or NotHeld if the lease has ended.
+        """
         self._renew(ttl).result()
 
 
 class Watch(Generic[T]):
-    """An iterator over changes, for one reader. It is in force once it is entered by with, or first read."""
+    """An iterator over lock changes. Only one thread may read from it.
+
+    The watch starts when its with block is entered or the first item is requested.
+    """
 
     def __init__(self, feed: Feed[T]) -> None:
         self._feed = feed
         weakref.finalize(self, feed.close)
 
     def __enter__(self) -> Self:
-        self._feed.begin().result()
+        self._feed.start().result()
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -101,12 +113,12 @@ class Watch(Generic[T]):
         raise StopIteration
 
     def close(self) -> None:
-        """Ends the iteration. Any thread may call it."""
+        """Stop the watch and end the iteration. This method can be called from any thread."""
         self._feed.close()
 
 
 class Client(BaseClient):
-    """A client of one cluster. Its methods block, and many threads may call them at once."""
+    """A blocking client for a lockd cluster. It is thread-safe."""
 
     def __enter__(self) -> Self:
         return self
@@ -115,63 +127,87 @@ class Client(BaseClient):
         self.close()
 
     def close(self) -> None:
-        """Frees all locks but leases, and ends all waits and watches. It waits for the cluster, at most for the timeout."""
+        """Release all locks except leases, and stop all pending requests and watches.
+
+        Waits up to the client's timeout for the cluster to respond.
+        """
         self._worker.close().result()
 
     def lock(self, *names: str, **options: Unpack[LockOptions]) -> Lock:
-        """Waits until it holds all of the names, under one token. It holds none of them while it waits."""
-        with self._acquiring(names, options) as job:
+        """Acquire all the named locks atomically, with a single fencing token.
+
+        None of the locks is held while the request waits.
+        """
+        with self._acquire_job(names, options) as job:
             grant = job.result()
         return Lock(self._worker, grant)
 
     def lease(self, *names: str, ttl: float, **options: Unpack[LockOptions]) -> LeasedLock:
-        """Is like lock, but the hold lasts for ttl seconds, whatever becomes of this process."""
-        with self._acquiring(names, options, ttl) as job:
+        """Acquire a lease, which lasts for ttl seconds even if this process exits.
+
+        The options are the same as for lock().
+        """
+        with self._acquire_job(names, options, ttl) as job:
             grant = job.result()
         return LeasedLock(self._worker, grant)
 
     def renew_lease(self, ref: str, ttl: float) -> LeasedLock:
-        """Renews a lease by its reference, and returns it."""
+        """Renew the lease identified by ref and return it."""
         return LeasedLock(self._worker, self._renew_lease(ref, ttl).result())
 
     def take_lease(self, ref: str, ttl: float) -> LeasedLock:
-        """Takes a lease over, with a new token and a new reference."""
+        """Take over the lease identified by ref. The new lease has a new token and reference."""
         return LeasedLock(self._worker, self._take_lease(ref, ttl).result())
 
     def release_lease(self, ref: str) -> None:
-        """Ends a lease by its reference. Raises NotHeld if it is gone."""
+        """Release the lease identified by ref. Raises NotHeld if the lease has ended."""
         self._release_lease(ref).result()
 
     def campaign(self, name: str, value: str | bytes = b"") -> Generator[Lock, None, None]:
-        """Yields a lock each time this client is elected. It resigns when the body of the loop ends."""
+        """Run for election, and yield a lock each time this client becomes the leader.
+
+        The client resigns at the end of each loop iteration.
+        """
         while True:
-            term = self.lock(name, value=value)
+            lock = self.lock(name, value=value)
             try:
-                yield term
+                yield lock
             finally:
                 with contextlib.suppress(Error):
-                    term.release()
+                    lock.release()
 
     def leader(self, name: str) -> Holder | None:
-        """Returns who leads an election."""
-        return Job.limited(self._worker, lambda engine: engine.leader(name)).result()
+        """Return the leader of an election, or None if there is no leader."""
+        return Job.with_timeout(self._worker, lambda engine: engine.leader(name)).result()
 
     def holders(self, name: str) -> list[Holder]:
-        """Returns who holds a lock, at most 1,000 of them."""
-        return Job.limited(self._worker, lambda engine: engine.holders(name)).result()
+        """Return up to 1,000 holders of a lock."""
+        return Job.with_timeout(self._worker, lambda engine: engine.holders(name)).result()
 
     def check_token(self, name: str, token: int) -> TokenCheck:
-        """Asks the cluster whether a living holder has the token."""
-        return Job.limited(self._worker, lambda engine: engine.check((name, token))).result()[0]
+        """Check whether token belongs to a current holder of the lock."""
+        return Job.with_timeout(self._worker, lambda engine: engine.check((name, token))).result()[0]
 
-    def watch(self, name: str, *, prefix: bool = False, current: bool = False, after: str | None = None) -> Watch[Event]:
-        """Yields each event of a lock, or of all with a prefix. It begins now, with the current state, or after a revision."""
+    def watch(
+        self, name: str, *, prefix: bool = False, current: bool = False, after: str | None = None
+    ) -> Watch[Event]:
+        """Return an iterator over the events of a lock. By default, it yields only new events.
+
+        Args:
+            name: The lock to watch.
+            prefix: Watch all locks whose names start with name.
+            current: Yield the current holders and waiters first.
+            after: Resume after the event with this revision.
+        """
         return Watch(self._watch(name, prefix, current, after))
 
     def observe(self, name: str) -> Watch[Holder | None]:
-        """Yields who leads an election, and then each change of leader or value."""
+        """Return an iterator that yields the current leader, then each new leader or value.
+
+        The iterator yields None when the election has no leader.
+        """
         return Watch(self._observe(name))
 
 
-def _in_thread(callback: Callable[[T], object], argument: T) -> None:
+def _run_in_thread(callback: Callable[[T], object], argument: T) -> None:
     threading.Thread(target=callback, args=(argument,), name="lockd callback", daemon=True).start()

@@ -1,4 +1,4 @@
-"""The settings of a client, from its arguments and the environment."""
+"""Client configuration, read from constructor arguments and environment variables."""
 
 from __future__ import annotations
 
@@ -19,9 +19,11 @@ _DEFAULT_PORT = 7400
 
 @dataclass(frozen=True)
 class Config:
+    """Validated client settings."""
+
     endpoints: list[str]
     ttl: int  # nanoseconds
-    grace: int
+    grace: int  # nanoseconds
     identity: str | None
     timeout: float  # seconds
     tls: ssl.SSLContext | None = None
@@ -29,64 +31,68 @@ class Config:
     credential: bytes | None = field(default=None, repr=False)
 
     @property
-    def span(self) -> int:
-        """How long the cluster keeps the session after a KeepAlive, whatever happens to the connection."""
+    def effective_ttl(self) -> int:
+        """The minimum time, in nanoseconds, that the session survives after a KeepAlive.
+
+        This is the grace period if one is set, because the connection can close at any time.
+        """
         return min(self.ttl, self.grace or self.ttl)
 
     @property
-    def patience(self) -> float:
-        """The seconds that a node may be silent before another one is tried."""
-        return min(max(self.span / wire.SECOND / 5, 0.2), 1)
+    def response_timeout(self) -> float:
+        """The number of seconds to wait for a node to respond before trying another node."""
+        return min(max(self.effective_ttl / wire.SECOND / 5, 0.2), 1)
 
     def metadata(self, trace: bytes | None = None) -> bytes:
         host, pid = socket.gethostname(), os.getpid()
         return wire.pack([f"{host}:{pid}" if self.identity is None else self.identity, host, pid, trace])
 
 
-def host_and_port(endpoint: str) -> tuple[str, int]:
+def parse_endpoint(endpoint: str) -> tuple[str, int]:
     match = _ENDPOINT.fullmatch(endpoint)
     if match and (match["host"] or "").count(":") != 1:
         port = int(match["port"] or _DEFAULT_PORT)
         if 0 < port < 1 << 16:
             return match["ipv6"] or match["host"], port
-    raise invalid(f"the endpoint {endpoint!r} is not HOST:PORT, such as 127.0.0.1:7400 or [::1]:7400")
+    raise invalid(f"invalid endpoint {endpoint!r}: expected HOST:PORT, such as 127.0.0.1:7400 or [::1]:7400")
 
 
-def variable(name: str) -> str | None:
+def getenv(name: str) -> str | None:
     return os.environ.get(name, "").strip() or None
 
 
-def read_endpoints(given: str | Iterable[str] | None) -> list[str]:
-    if given is None:
-        given = variable("LOCKD_ENDPOINTS") or f"127.0.0.1:{_DEFAULT_PORT}"
-    endpoints = (given if isinstance(given, str) else ",".join(given)).replace(",", " ").split()
+def read_endpoints(value: str | Iterable[str] | None) -> list[str]:
+    if value is None:
+        value = getenv("LOCKD_ENDPOINTS") or f"127.0.0.1:{_DEFAULT_PORT}"
+    endpoints = (value if isinstance(value, str) else ",".join(value)).replace(",", " ").split()
     if not endpoints:
-        raise invalid("there are no endpoints: name the client port of at least one node")
+        raise invalid("no endpoints: specify the client address of at least one node")
     for endpoint in endpoints:
-        host_and_port(endpoint)
+        parse_endpoint(endpoint)
     return endpoints
 
 
-def read_credential(given: str | bytes | None) -> bytes | None:
-    if given is None and (file := variable("LOCKD_CREDENTIAL_FILE")):
+def read_credential(value: str | bytes | None) -> bytes | None:
+    if value is None and (file := getenv("LOCKD_CREDENTIAL_FILE")):
         try:
             return Path(file).read_bytes().removeprefix(b"\xef\xbb\xbf").strip()
         except OSError as error:
             raise invalid(f"LOCKD_CREDENTIAL_FILE: {error}") from error
-    return given.strip().encode() if isinstance(given, str) else given
+    return value.strip().encode() if isinstance(value, str) else value
 
 
-def read_tls(given: ssl.SSLContext | bool | None) -> ssl.SSLContext | None:
-    if isinstance(given, ssl.SSLContext):
-        return given
-    authorities, certificate, key = variable("LOCKD_CACERT"), variable("LOCKD_CERT"), variable("LOCKD_KEY")
-    if given is False or not (given or authorities or certificate or _is_true("LOCKD_TLS")):
+def read_tls(value: ssl.SSLContext | bool | None) -> ssl.SSLContext | None:
+    if isinstance(value, ssl.SSLContext):
+        return value
+    ca_file, certificate, key = getenv("LOCKD_CACERT"), getenv("LOCKD_CERT"), getenv("LOCKD_KEY")
+    if value is False or not (value or ca_file or certificate or _is_true("LOCKD_TLS")):
         return None
     try:
-        context = ssl.create_default_context(cafile=authorities)
+        context = ssl.create_default_context(cafile=ca_file)
     except OSError as error:
-        raise invalid(f"LOCKD_CACERT={authorities}: {error}") from error
-    # Python 3.13 sets this flag, and then refuses authorities without keyUsage, which openssl makes and the nodes accept.
+        raise invalid(f"LOCKD_CACERT={ca_file}: {error}") from error
+    # Python 3.13 sets this flag, which rejects CA certificates without a keyUsage extension.
+    # OpenSSL generates such certificates, and the nodes accept them.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if certificate:
         try:
@@ -97,7 +103,7 @@ def read_tls(given: ssl.SSLContext | bool | None) -> ssl.SSLContext | None:
 
 
 def _is_true(name: str) -> bool:
-    word = (variable(name) or "false").lower()
-    if word not in ("1", "t", "true", "0", "f", "false"):
-        raise invalid(f"{name} is {word!r}: say true or false")
-    return word in ("1", "t", "true")
+    value = (getenv(name) or "false").lower()
+    if value not in ("1", "t", "true", "0", "f", "false"):
+        raise invalid(f"invalid value {value!r} for {name}: expected true or false")
+    return value in ("1", "t", "true")

@@ -1,4 +1,4 @@
-"""The operations of a client. They run in its own event loop, for blocking and async callers alike."""
+"""Client operations. They run in the worker's event loop for both Client and AsyncClient."""
 
 from __future__ import annotations
 
@@ -11,36 +11,39 @@ import re
 from typing import NamedTuple
 
 from . import _telemetry, wire
-from ._channel import Call, Channel
 from ._config import Config
-from ._grant import Grant, accepted, margin, reach
+from ._connection import Dialer
+from ._grant import Grant, check_outcome, safety_margin, validity_period
 from ._leases import LeaseRegistry
-from ._life import Life, lease_grant
-from ._link import Directory
 from ._request import Request
+from ._session_state import SessionState, lease_grant
 from ._tasks import Tasks, time_limit
-from ._views import VALIDITIES, Holder, TokenCheck, read_holders, word
-from .errors import Deadlock, Error, Lost, NotAcquired, NotHeld, Unavailable, invalid, refusal
+from ._transport import Call, Transport
+from ._views import VALIDITIES, Holder, TokenCheck, enum_name, read_holders
+from .errors import Deadlock, Error, Lost, NotAcquired, NotHeld, Unavailable, error_for_code, invalid
 from .wire import Fields
 
-CLOSED = "the client is closed"
-_HOLDERS_LINKED = 10
+CLOSED_MESSAGE = "the client is closed"
+_MAX_LINKED_HOLDERS = 10
 
 
 class LeaseRef(NamedTuple):
+    """Identifies a lease. Its string form is ID.TOKEN.NAME."""
+
     name: str
     id: bytes
     token: int
 
     @classmethod
-    def of(cls, grant: Grant) -> LeaseRef:
+    def from_grant(cls, grant: Grant) -> LeaseRef:
         return cls(grant.names[0], grant.lease, grant.token)
 
     @classmethod
     def parse(cls, text: str) -> LeaseRef:
         match = re.fullmatch(r"\s*([0-9a-fA-F]{32})\.([0-9]{1,19})\.([^\r\n]+)\s*", text)
         if not match:
-            raise invalid("invalid lease reference: expected ID.TOKEN.NAME")  # the text may hold a secret
+            # The error omits the text, which may contain a secret.
+            raise invalid("invalid lease reference: expected ID.TOKEN.NAME")
         return cls(match[3], bytes.fromhex(match[1]), int(match[2]))
 
     def __str__(self) -> str:
@@ -48,190 +51,215 @@ class LeaseRef(NamedTuple):
 
 
 class Engine:
+    """Implements the operations of one client. Its methods must run in the worker's thread."""
+
     def __init__(self, config: Config) -> None:
         self.config = config
-        self.directory = Directory(config)
-        self.channel = Channel(config, self.directory)
-        self.calls = Tasks()  # of the application; close cancels them
-        self.chores = Tasks()  # that give something back; close waits for them
-        self._opening: asyncio.Lock | None = None
-        self._owners = itertools.count(1 << 32)  # above those that the caller of a Session picks
+        self.dialer = Dialer(config)
+        self.transport = Transport(config, self.dialer)
+        self.calls = Tasks()  # application requests; close() cancels them
+        self.background = Tasks()  # commands and cleanup; close() waits for them
+        self._session: SessionState | None = None
+        self._open_lock: asyncio.Lock | None = None
+        # Generated owner IDs start above the range that Session callers use.
+        self._owner_ids = itertools.count(1 << 32)
         self._leases = LeaseRegistry()
-        self._heirs: dict[LeaseRef, bytes] = {}  # the new ids of takeovers without an answer
+        # The new lease ID of each takeover that was canceled before its response arrived.
+        self._takeover_ids: dict[LeaseRef, bytes] = {}
 
-    def limit(self, wait: int = 0) -> contextlib.AbstractContextManager[None]:
-        """Raises Unavailable if the block takes longer than the wait and the timeout together."""
+    @property
+    def current_session(self) -> SessionState | None:
+        """The open session, or None. An ended session unregisters from the transport."""
+        return self._session if self.transport.listener is self._session else None
+
+    def timeout_scope(self, wait: int = 0) -> contextlib.AbstractContextManager[None]:
+        """Return a context manager that raises Unavailable after wait plus the client's timeout."""
         seconds = wait / wire.SECOND + self.config.timeout
 
         def error() -> Error:
-            problem = self.directory.problem or self.channel.problem or f"no word from {', '.join(self.config.endpoints)}"
-            return Unavailable(f"lockd did not answer within {seconds:g} s: {problem}")
+            endpoints = ", ".join(self.config.endpoints)
+            cause = self.dialer.last_error or self.transport.last_error or f"no response from {endpoints}"
+            return Unavailable(f"lockd did not respond within {seconds:g} s: {cause}")
 
         return time_limit(None if wait == wire.FOREVER else seconds, error)
 
-    async def life(self) -> Life:
-        """Returns the session, and opens one if there is none."""
-        self._opening = self._opening or asyncio.Lock()  # Python 3.9 ties it to the loop in which it is made
-        async with self._opening:
-            while not ((life := self.channel.life) and life.alive()):
-                await Life.open(self.config, self.channel, self.chores)
-            return life
+    async def ensure_session(self) -> SessionState:
+        """Return the current session, opening one if necessary."""
+        # The lock is created lazily because Python 3.9 binds it to the current event loop.
+        self._open_lock = self._open_lock or asyncio.Lock()
+        async with self._open_lock:
+            while not ((session := self.current_session) and session.is_alive()):
+                self._session = await SessionState.open(self.config, self.transport, self.background)
+            return session
 
     async def close(self) -> None:
-        self._leases.end_all(Lost(CLOSED))
+        self._leases.end_all(Lost(CLOSED_MESSAGE))
         self.calls.cancel()
-        if self.channel.life:
-            self.channel.life.end(CLOSED)
-        with contextlib.suppress(Unavailable), self.limit():
+        if session := self.current_session:
+            session.end(CLOSED_MESSAGE)
+        with contextlib.suppress(Unavailable), self.timeout_scope():
             await self.calls.join()
-            await self.chores.join()
+            await self.background.join()
 
     # Locks.
 
     async def acquire(self, request: Request) -> Grant:
-        """Waits for the grant. If the session is lost meanwhile, it retries in a new session."""
-        with self.limit(request.wait):
+        """Acquire a lock. If the session is lost while waiting, retry in a new session."""
+        with self.timeout_scope(request.wait):
             while True:
-                life = await self.life()
+                session = await self.ensure_session()
                 try:
-                    grant = await self._reenter(life, request) or await self.acquire_in(life, request)
+                    grant = await self._reenter(session, request) or await self.acquire_in_session(session, request)
                 except Lost:
                     if request.parent:
                         raise
-                    # Or a try might fail at its own earlier grant. As a chore, its time limit cannot swallow a cancellation.
-                    await self.chores.run(life.close_at_cluster())
+                    # Close the old session first, or a non-blocking retry could conflict with its
+                    # own earlier grant. A separate task keeps the timeout of the close from
+                    # swallowing a cancellation.
+                    await self.background.run(session.send_close())
                 else:
                     grant.ancestors = request.ancestors
-                    _telemetry.granted(grant)
+                    _telemetry.record_grant(grant)
                     return grant
 
-    async def _reenter(self, life: Life, request: Request) -> Grant | None:
-        """Re-enters the lock if an ancestor holds it, and otherwise returns None.
+    async def _reenter(self, session: SessionState, request: Request) -> Grant | None:
+        """Re-enter the lock if an ancestor holds it. Otherwise, return None.
 
         Only a re-entry shares an owner with another hold, so siblings exclude each other.
         """
-        held = (grant for grant in request.ancestors if grant in life.grants and not grant.error())
+        held = (grant for grant in request.ancestors if grant in session.grants and not grant.error())
         holders = (grant for grant in held if grant.mode != wire.SLOT and set(grant.names) & set(request.names))
         if request.mode == wire.SLOT or not (ancestor := next(holders, None)):
             return None
         if not request.reentrant or request.mode != ancestor.mode or len(ancestor.names) > 1:
-            raise refusal(wire.ALREADY_HELD, f"{', '.join(request.names)}: already held")
+            raise error_for_code(wire.ALREADY_HELD, f"{', '.join(request.names)}: already held")
         # The ancestor's hold can end while the request is in flight.
         with contextlib.suppress(NotAcquired, Deadlock):
-            grant = await self.acquire_in(life, dataclasses.replace(request, owner=ancestor.owner, wait=0))
+            grant = await self.acquire_in_session(session, dataclasses.replace(request, owner=ancestor.owner, wait=0))
             if grant.token == ancestor.token:
                 return grant
             with contextlib.suppress(NotHeld):
                 await self.release(grant)  # a sibling may have entered this new hold too
         return None
 
-    async def acquire_in(self, life: Life, request: Request, give_up: float | None = None) -> Grant:
+    async def acquire_in_session(self, session: SessionState, request: Request, timeout: float | None = None) -> Grant:
+        """Acquire a lock in the given session. The optional timeout is in seconds."""
         if not request.names:
-            raise invalid("name at least one lock")
+            raise invalid("at least one lock name is required")
         trace = _telemetry.trace_context()
         request = dataclasses.replace(
             request,
-            owner=request.owner or next(self._owners),
-            lease=os.urandom(16) if request.lease_ttl else wire.NOBODY,
+            owner=request.owner or next(self._owner_ids),
+            lease=os.urandom(16) if request.lease_ttl else wire.NO_ID,
             metadata=self.config.metadata(trace) if trace or request.lease_ttl else None,
         )
         wire.check_sendable(request.fields())
         queued = asyncio.Event()
-        linking = self.calls.start(self._link_to_holders(request.names[0], queued)) if _telemetry.recording() else None
+        link_task = (
+            self.calls.start(self._link_to_holders(request.names[0], queued)) if _telemetry.is_recording() else None
+        )
         try:
-            grant = await life.acquire(request, queued.set, give_up)
+            grant = await session.acquire(request, queued.set, timeout)
         finally:
-            if linking:
-                linking.cancel()
-        return await self._fresh(grant, request.lease_ttl) if request.lease_ttl else grant
+            if link_task:
+                link_task.cancel()
+        return await self._init_lease(grant, request.lease_ttl) if request.lease_ttl else grant
 
     async def _link_to_holders(self, name: str, queued: asyncio.Event) -> None:
         await queued.wait()
-        if lock := await self.get(name, _HOLDERS_LINKED):
-            _telemetry.blocked_by(lock[7] or [])
+        if lock := await self.get(name, _MAX_LINKED_HOLDERS):
+            _telemetry.link_to_holders(lock[7] or [])
 
     async def release(self, grant: Grant) -> None:
-        await self.chores.run(self._release(grant))
+        await self.background.run(self._release(grant))
 
-    def give_back(self, grant: Grant) -> None:
-        """Releases a grant for which nobody waits any more."""
-        self.chores.start(self._release(grant))
+    def release_in_background(self, grant: Grant) -> None:
+        """Release a grant whose caller is no longer waiting for it."""
+        self.background.start(self._release(grant))
 
     async def _release(self, grant: Grant) -> None:
         grant.end_by_release()
-        if grant.lease != wire.NOBODY:
-            await self.release_lease(LeaseRef.of(grant))
-        elif (life := self.channel.life) and grant in life.grants:
-            life.grants.remove(grant)
-            with contextlib.suppress(Lost):  # the end of the session releases it too
-                accepted(grant.names[0], await life.command(wire.RELEASE, [grant.names[0], grant.token]))
+        if grant.lease != wire.NO_ID:
+            await self.release_lease(LeaseRef.from_grant(grant))
+        elif (session := self.current_session) and grant in session.grants:
+            session.grants.remove(grant)
+            with contextlib.suppress(Lost):  # ending the session also releases the lock
+                check_outcome(grant.names[0], await session.command(wire.RELEASE, [grant.names[0], grant.token]))
 
     async def set_value(self, grant: Grant, value: bytes) -> None:
-        await self.command(await self.life(), wire.SET_VALUE, [grant.names[0], grant.token, grant.lease, value])
+        await self.command(
+            await self.ensure_session(), wire.SET_VALUE, [grant.names[0], grant.token, grant.lease, value]
+        )
 
-    async def command(self, life: Life, kind: int, fields: Fields) -> None:
-        accepted(fields[0], await self.chores.run(life.command(kind, fields)))
+    async def command(self, session: SessionState, kind: int, fields: Fields) -> None:
+        check_outcome(fields[0], await self.background.run(session.command(kind, fields)))
 
     # Leases.
 
     async def renew_lease(self, ref: LeaseRef, ttl: int) -> Grant:
         outcome, sent = await self.renew(ref, ttl)
         outcome[1] = ref.token
-        return self._registered(lease_grant((ref.name,), outcome, ref.id, sent, ttl), ttl)
+        return self._register_lease(lease_grant((ref.name,), outcome, ref.id, sent, ttl), ttl)
 
     async def renew(self, ref: LeaseRef, ttl: int) -> tuple[Fields, int]:
-        """Returns the outcome, and the time from which the TTL counts."""
-        call = _call(wire.RENEW_LEASE, [*ref, ttl])
+        """Renew a lease. Return the outcome and the time from which the new TTL is measured."""
+        call = _new_call(wire.RENEW_LEASE, [*ref, ttl])
         try:
             with self._leases.renewing(ref.name, ref.id):
-                return accepted(ref.name, await self.channel.ask(call)), call.answered_sent
+                return check_outcome(ref.name, await self.transport.request(call)), call.attempt_sent
         except NotHeld:
-            self._leases.end(ref.id, Lost("the lease is gone"))
+            self._leases.end(ref.id, Lost("the lease no longer exists"))
             raise
 
     async def extend(self, grant: Grant, ttl: int) -> None:
-        _, sent = await self.renew(LeaseRef.of(grant), ttl)
-        grant.deadline.extend(sent + reach(ttl))
+        _, sent = await self.renew(LeaseRef.from_grant(grant), ttl)
+        grant.deadline.extend(sent + validity_period(ttl))
         if error := grant.error():
             raise error
 
     async def take_lease(self, ref: LeaseRef, ttl: int) -> Grant:
-        # A caller who tries again after a timeout gets what the first try was granted, at a time that nobody knows.
-        earlier = self._heirs.pop(ref, None)
-        heir = earlier or os.urandom(16)
-        call = _call(wire.TAKE_LEASE, [*ref, heir, ttl, self.config.metadata(_telemetry.trace_context())])
+        # A retry after a timeout reuses the lease ID, so it receives the grant of the earlier
+        # attempt. The time of that grant is unknown, so the lease is then renewed.
+        earlier_id = self._takeover_ids.pop(ref, None)
+        new_id = earlier_id or os.urandom(16)
+        call = _new_call(wire.TAKE_LEASE, [*ref, new_id, ttl, self.config.metadata(_telemetry.trace_context())])
         try:
             with self._leases.ending(ref.id):
-                outcome = accepted(ref.name, await self.channel.ask(call))
+                outcome = check_outcome(ref.name, await self.transport.request(call))
         except asyncio.CancelledError:
-            self._heirs[ref] = heir
+            self._takeover_ids[ref] = new_id
             raise
-        return await self._fresh(lease_grant((ref.name,), outcome, heir, -ttl if earlier else call.first_sent, ttl), ttl)
+        sent = -ttl if earlier_id else call.first_sent
+        return await self._init_lease(lease_grant((ref.name,), outcome, new_id, sent, ttl), ttl)
 
     async def release_lease(self, ref: LeaseRef) -> None:
-        call = _call(wire.RELEASE_LEASE, [*ref])
+        call = _new_call(wire.RELEASE_LEASE, [*ref])
 
         async def release() -> Fields:
             with self._leases.ending(ref.id):
-                return await self.channel.ask(call)
+                return await self.transport.request(call)
 
-        with self._leases.ending(ref.id):  # the task starts later, and can outlast this call
-            reply = await self.chores.run(release())
-        if reply[3][0] != wire.GONE or call.copies == 1:  # else an earlier copy has released it
-            accepted(ref.name, reply)
+        with self._leases.ending(ref.id):  # the task starts later and may outlive this call
+            reply = await self.background.run(release())
+        # After a retry, GONE means that an earlier attempt released the lease.
+        if reply[3][0] != wire.GONE or call.attempts == 1:
+            check_outcome(ref.name, reply)
 
-    async def _fresh(self, grant: Grant, ttl: int) -> Grant:
-        """A new lease counts from when it was first asked for. If that was long ago, this renews it."""
+    async def _init_lease(self, grant: Grant, ttl: int) -> Grant:
+        """Register a new lease, renewing it first if the request was slow.
+
+        The validity of a new lease is measured from the time its request was first sent.
+        """
         try:
-            if grant.deadline.left() < reach(ttl) - margin(ttl):
-                _, sent = await self.renew(LeaseRef.of(grant), ttl)
+            if grant.deadline.remaining() < validity_period(ttl) - safety_margin(ttl):
+                _, sent = await self.renew(LeaseRef.from_grant(grant), ttl)
                 grant = lease_grant(grant.names, grant.outcome, grant.lease, sent, ttl)
         except (Error, asyncio.CancelledError):
-            self.give_back(grant)
+            self.release_in_background(grant)
             raise
-        return self._registered(grant, ttl)
+        return self._register_lease(grant, ttl)
 
-    def _registered(self, grant: Grant, ttl: int) -> Grant:
+    def _register_lease(self, grant: Grant, ttl: int) -> Grant:
         self._leases.add(grant)
         grant.unwatched_ttl = ttl
         return grant
@@ -239,20 +267,20 @@ class Engine:
     # Reads.
 
     async def check(self, *tokens: tuple[str, int]) -> list[TokenCheck]:
-        checks = (await self.channel.ask(_call(wire.CHECK_TOKENS, [tokens])))[3]
-        return [TokenCheck(word(VALIDITIES, check[0]), check[1], check[2]) for check in checks or []]
+        checks = (await self.transport.request(_new_call(wire.CHECK_TOKENS, [tokens])))[3]
+        return [TokenCheck(enum_name(VALIDITIES, check[0]), check[1], check[2]) for check in checks or []]
 
-    async def get(self, name: str, most: int) -> Fields | None:
-        found, lock = (await self.channel.ask(_call(wire.GET, [False, name, most])))[4:6]
+    async def get(self, name: str, limit: int) -> Fields | None:
+        found, lock = (await self.transport.request(_new_call(wire.GET, [False, name, limit])))[4:6]
         return list(lock) if found else None
 
     async def holders(self, name: str) -> list[Holder]:
-        return read_holders(await self.get(name, wire.ENTRIES_MAX))
+        return read_holders(await self.get(name, wire.MAX_ENTRIES))
 
     async def leader(self, name: str) -> Holder | None:
         return next((holder for holder in await self.holders(name) if holder.mode == "exclusive"), None)
 
 
-def _call(kind: int, fields: Fields) -> Call:
+def _new_call(kind: int, fields: Fields) -> Call:
     wire.check_sendable(fields)
     return Call(kind, lambda: fields)

@@ -1,4 +1,4 @@
-"""What was granted, and until when the client may believe in it. Any thread may ask."""
+"""Grants and their validity deadlines. Any thread may query them."""
 
 from __future__ import annotations
 
@@ -11,101 +11,114 @@ from collections.abc import Callable
 from concurrent.futures import Future, InvalidStateError
 
 from . import wire
-from .errors import Broken, Error, Lost, describe, refusal
+from .errors import Broken, Error, Lost, describe, error_for_code
 from .wire import Fields
 
 
-def margin(span: int) -> int:
-    return min(span // 10, wire.SECOND)
+def safety_margin(ttl: int) -> int:
+    """Return how much earlier than the cluster the client considers a TTL expired."""
+    return min(ttl // 10, wire.SECOND)
 
 
-def reach(span: int) -> int:
-    """How long a confirmation holds, from when its request was sent. See Clocks in client/README.md."""
-    return span // 100 * 99 - margin(span)
+def validity_period(ttl: int) -> int:
+    """Return how long a confirmed request keeps a hold valid, measured from its send time.
+
+    See "Clocks" in client/README.md.
+    """
+    return ttl // 100 * 99 - safety_margin(ttl)
 
 
-def accepted(name: str, reply: Fields) -> Fields:
-    """Returns the outcome of a Reply, or raises the refusal that it is."""
+def check_outcome(name: str, reply: Fields) -> Fields:
+    """Return the outcome of a Reply, or raise Rejected if the outcome is an error."""
     outcome: Fields = reply[3]
     if outcome[0] not in (wire.OK, wire.GRANTED, wire.REENTERED):
-        raise refusal(outcome[0], f"{name}: {describe(outcome[0])}")
+        raise error_for_code(outcome[0], f"{name}: {describe(outcome[0])}")
     return outcome
 
 
 class Deadline:
-    """A time that can be put off until it has passed."""
+    """A deadline that can be extended until it expires."""
 
     def __init__(self, until: int, error: Lost) -> None:
         self.until, self.error = until, error
-        self._mutex = threading.RLock()  # so that no thread sees it pass while another puts it off
+        # The mutex prevents an extension after another thread has observed the expiry.
+        self._mutex = threading.RLock()
 
-    def left(self) -> int:
+    def remaining(self) -> int:
         with self._mutex:
             return max(self.until - wire.now(), 0)
 
     def extend(self, until: int) -> bool:
         with self._mutex:
-            later = wire.now() < self.until < until
-            if later:
+            extended = wire.now() < self.until < until
+            if extended:
                 self.until = until
-            return later
+            return extended
 
-    def watch(self, span: int, ended: Future[Error], passed: Callable[[], None]) -> None:
-        """Calls passed in time, unless ended comes first. It looks often: timers stand still while the machine sleeps."""
+    def watch(self, ttl: int, ended: Future[Error], on_expired: Callable[[], None]) -> None:
+        """Call on_expired when the deadline expires, unless the ended future completes first.
+
+        The clock is polled because timers do not advance while the machine is suspended.
+        """
         if ended.done():
             return
-        if left := self.left():
-            asyncio.get_running_loop().call_later(min(left, margin(span) / 2) / wire.SECOND, self.watch, span, ended, passed)
+        if remaining := self.remaining():
+            asyncio.get_running_loop().call_later(
+                min(remaining, safety_margin(ttl) / 2) / wire.SECOND, self.watch, ttl, ended, on_expired
+            )
         else:
-            passed()
+            on_expired()
 
 
 class Grant:
-    """One hold, or one level of it."""
+    """The client-side state of a hold. Each re-entry has its own Grant."""
 
     def __init__(self, names: tuple[str, ...], outcome: Fields, deadline: Deadline, owner: int, lease: bytes) -> None:
         self.names, self.outcome, self.deadline, self.owner, self.lease = names, outcome, deadline, owner, lease
         self.token: int = outcome[1]
-        self.ended: Future[Error] = Future()  # with Lost, or with NotHeld after a release
+        self.ended: Future[Error] = Future()  # result is Lost, or NotHeld after a release
         self.breaking: Future[Broken] = Future()
-        self.grace: Deadline | None = None  # of a hold that an operator breaks
+        self.grace: Deadline | None = None  # set when an operator breaks the hold
         self.mode = wire.EXCLUSIVE
         self.ancestors: tuple[Grant, ...] = ()  # the enclosing holds, innermost first
-        self.unwatched_ttl = 0  # of a lease, until somebody waits for its end
+        self.unwatched_ttl = 0  # TTL of a lease whose expiry timer has not started
         self._pid = os.getpid()
 
     @property
     def inherited(self) -> bool:
-        """Whether this process is a fork of the holder. It must not touch the mutexes then."""
+        """Whether this process is a forked child of the holder.
+
+        A child must not use the mutexes.
+        """
         return self._pid != os.getpid()
 
     def error(self) -> Error | None:
-        """Returns why the hold is over, by the clock of this moment."""
+        """Check the deadlines, and return the error that ended the hold or None if it is held."""
         if self.inherited:
-            return Lost("the hold belongs to the process that this one was forked from")
+            return Lost("the hold belongs to the parent of this forked process")
         self.expire()
         return copy.copy(self.ended.result()) if self.ended.done() else None
 
-    def left(self) -> int:
-        return 0 if self.error() else min(self.deadline.left(), (self.grace or self.deadline).left())
+    def remaining(self) -> int:
+        return 0 if self.error() else min(self.deadline.remaining(), (self.grace or self.deadline).remaining())
 
     def expire(self) -> None:
         for deadline in (self.grace, self.deadline):
-            if deadline and not deadline.left():
+            if deadline and not deadline.remaining():
                 self.end(deadline.error)
 
     def end(self, error: Error) -> None:
-        with contextlib.suppress(InvalidStateError):  # the first cause counts
+        with contextlib.suppress(InvalidStateError):  # keep the first error
             self.ended.set_result(error)
 
     def end_by_release(self) -> None:
         self.expire()
-        self.end(refusal(wire.NOT_HELD, f"{self.names[0]}: released"))
+        self.end(error_for_code(wire.NOT_HELD, f"{self.names[0]}: released"))
 
-    def revoke(self, grace: Deadline, span: int) -> None:
+    def revoke(self, grace: Deadline, ttl: int) -> None:
         if self.grace and self.grace.until <= grace.until:
             return
         self.grace = grace
-        grace.watch(span, self.ended, self.expire)
+        grace.watch(ttl, self.ended, self.expire)
         if isinstance(grace.error, Broken) and not self.breaking.done():
             self.breaking.set_result(grace.error)

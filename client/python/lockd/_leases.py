@@ -8,16 +8,17 @@ from collections.abc import Iterator
 
 from . import wire
 from ._grant import Grant
-from .errors import Error, refusal
+from .errors import Error, error_for_code
 
 
 class LeaseRegistry:
-    """Refers to grants weakly, because a program may leave a lease to another process."""
+    """Tracks leases by weak reference, because a program may leave a lease to another process."""
 
     def __init__(self) -> None:
         self._grants: weakref.WeakSet[Grant] = weakref.WeakSet()
         self._ending: list[bytes] = []  # the lease ID of each pending release or takeover
-        self._renewing: dict[object, bytes] = {}  # pending renewals that no such request overlaps
+        # Pending renewals that do not overlap a release or takeover.
+        self._renewing: dict[object, bytes] = {}
 
     def add(self, grant: Grant) -> None:
         self._grants.add(grant)
@@ -32,7 +33,7 @@ class LeaseRegistry:
 
     @contextlib.contextmanager
     def ending(self, lease: bytes) -> Iterator[None]:
-        """Wraps a release or takeover. The local lease ends first, as the response may be lost."""
+        """Wrap a release or takeover. The lease ends locally first, as the response may be lost."""
         for grant in [grant for grant in self._grants if grant.lease == lease]:
             grant.end_by_release()
         self._renewing = {key: other for key, other in self._renewing.items() if other != lease}
@@ -44,13 +45,13 @@ class LeaseRegistry:
 
     @contextlib.contextmanager
     def renewing(self, name: str, lease: bytes) -> Iterator[None]:
-        """Wraps a renewal, and raises NotHeld if a release or takeover overlaps it."""
+        """Wrap a renewal. Raises NotHeld if a release or takeover overlaps it."""
         key = object()
         if lease not in self._ending:
             self._renewing[key] = lease
         try:
             yield
             if key not in self._renewing:
-                raise refusal(wire.GONE, f"{name}: released or taken over during the renewal")
+                raise error_for_code(wire.GONE, f"{name}: released or taken over during the renewal")
         finally:
             self._renewing.pop(key, None)

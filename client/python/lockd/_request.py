@@ -1,4 +1,4 @@
-"""What a caller asks for."""
+"""The parameters of an Acquire request."""
 
 from __future__ import annotations
 
@@ -6,10 +6,11 @@ from dataclasses import dataclass, field
 
 from . import wire
 from ._grant import Grant
-from .errors import Refused, invalid, refusal
+from .errors import Rejected, error_for_code, invalid
 from .wire import Fields
 
-_SLOT_FIELD = 7  # of an outcome; nodes that ignore count and priority do not send it
+# Index of the slot in an outcome. Nodes that ignore count and priority omit this field.
+_SLOT_FIELD = 7
 
 
 def to_bytes(value: str | bytes) -> bytes:
@@ -21,44 +22,46 @@ def wait_nanoseconds(wait: float | None) -> int:
 
 
 def lease_nanoseconds(ttl: float) -> int:
-    if span := wire.nanoseconds("ttl", ttl):
-        return span
-    raise invalid("the ttl of a lease must be above 0")
+    if duration := wire.nanoseconds("ttl", ttl):
+        return duration
+    raise invalid("lease ttl must be positive")
 
 
 @dataclass(frozen=True)
 class Request:
-    """The fields of an Acquire. Times are nanoseconds."""
+    """The fields of an Acquire request. Durations are in nanoseconds."""
 
     names: tuple[str, ...]
     mode: int = wire.EXCLUSIVE
     limit: int = 0
     wait: int = wire.FOREVER
-    owner: int = 0  # 0: a new one
+    owner: int = 0  # 0 means generate a new owner ID
     reentrant: bool = False
     delay: int = 0
-    lease: bytes = wire.NOBODY
+    lease: bytes = wire.NO_ID
     lease_ttl: int = 0
     value: bytes = b""
     metadata: bytes | None = None
     priority: int = 0
     count: int = 0
     parent: int = 0
-    ancestors: tuple[Grant, ...] = ()  # the parent and the holds that enclose it, innermost first
-    made: int = field(default_factory=wire.now)
+    # The parent and its enclosing holds, innermost first.
+    ancestors: tuple[Grant, ...] = ()
+    created_at: int = field(default_factory=wire.now)
 
     def fields(self) -> Fields:
-        """Returns them with what is left of the wait."""
-        wait = self.wait if self.wait in (0, wire.FOREVER) else max(self.made + self.wait - wire.now(), 1)
+        """Return the wire fields, with the wait reduced by the time that has already elapsed."""
+        wait = self.wait if self.wait in (0, wire.FOREVER) else max(self.created_at + self.wait - wire.now(), 1)
         return [
             *(self.names, self.mode, self.limit, wait, self.owner, self.reentrant, self.delay),
             *(self.lease, self.lease_ttl, self.value, self.metadata, self.priority, self.count, self.parent),
         ]
 
-    def ignored(self, outcome: Fields) -> Refused | None:
-        """Returns an error if a node granted or queued the request but ignored part of it.
+    def unsupported_option_error(self, outcome: Fields) -> Rejected | None:
+        """Return an error if a node granted or queued the request but ignored an option.
 
-        The parent is exempt: it only enables deadlock detection, and does not affect the grant.
+        The parent option is exempt, because it only enables deadlock detection and does not affect
+        the grant.
         """
         if outcome[0] not in (wire.GRANTED, wire.REENTERED, wire.QUEUED):
             return None
@@ -69,4 +72,6 @@ class Request:
             option = "priority"
         else:
             return None
-        return refusal(wire.UNSUPPORTED, f"{self.names[0]}: the node does not support {option}: upgrade it")
+        return error_for_code(
+            wire.UNSUPPORTED, f"{self.names[0]}: the node does not support {option} (upgrade the node)"
+        )

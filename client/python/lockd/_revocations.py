@@ -7,7 +7,8 @@ from collections.abc import Collection
 from ._grant import Deadline, Grant
 from .errors import Broken
 
-SPARE = 1024  # revocations stored in addition to one for each hold and each pending request
+# The number of revocations stored in addition to one for each hold and each pending request.
+SPARE_CAPACITY = 1024
 
 
 class Revocations:
@@ -22,21 +23,21 @@ class Revocations:
         self._highest_evicted = 0
 
     def add(self, token: int, deadline: Deadline) -> None:
-        """Stores the deadline unless the token already has an earlier one."""
+        """Store the deadline, unless the token already has an earlier one."""
         if token not in self._deadlines or deadline.until < self._deadlines[token].until:
             self._deadlines[token] = deadline
 
     def trim(self, grants: Collection[Grant], pending: int) -> None:
-        """Evicts old revocations, but none that belongs to an existing grant."""
-        if len(self._deadlines) <= len(grants) + pending + SPARE:
+        """Evict old revocations, except those of existing grants."""
+        if len(self._deadlines) <= len(grants) + pending + SPARE_CAPACITY:
             return
         unclaimed = sorted(self._deadlines.keys() - {grant.token for grant in grants})
-        for token in unclaimed[: -(pending + SPARE // 2)]:
+        for token in unclaimed[: -(pending + SPARE_CAPACITY // 2)]:
             del self._deadlines[token]
             self._highest_evicted = max(self._highest_evicted, token)
 
     def find(self, token: int, grants: Collection[Grant]) -> Deadline | None:
-        """Returns the deadline of a new grant. It may re-enter one of the existing grants."""
+        """Return the revocation deadline of a new grant, which may re-enter an existing grant."""
         if token in self._deadlines:
             return self._deadlines[token]
         if token <= self._highest_evicted and all(grant.token != token for grant in grants):

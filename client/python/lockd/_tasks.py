@@ -1,4 +1,4 @@
-"""Small tools for the tasks of the client's own event loop."""
+"""Task helpers for the worker's event loop."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 class Tasks:
-    """Tasks that go on when nobody waits for them."""
+    """A set of tasks that keep running even if no caller awaits them."""
 
     def __init__(self) -> None:
         self._running: set[asyncio.Task[Any]] = set()
@@ -21,11 +21,11 @@ class Tasks:
     def start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         task = asyncio.create_task(work)
         self._running.add(task)
-        task.add_done_callback(self._ended)
+        task.add_done_callback(self._on_done)
         return task
 
     async def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Waits for the work, which goes on if the caller is cancelled."""
+        """Run work in a new task and return its result. Canceling the caller does not stop it."""
         task = self.start(work)
         await asyncio.wait([task])
         return task.result()
@@ -38,10 +38,11 @@ class Tasks:
         while self._running:
             await asyncio.wait(self._running)
 
-    def _ended(self, task: asyncio.Task[Any]) -> None:
+    def _on_done(self, task: asyncio.Task[Any]) -> None:
         self._running.remove(task)
         if not task.cancelled():
-            with contextlib.suppress(Error):  # any other error is a bug, and the loop logs it
+            # Any other exception is a bug, which the event loop logs.
+            with contextlib.suppress(Error):
                 task.result()
 
 
@@ -53,18 +54,21 @@ def current_task() -> asyncio.Task[Any]:
 
 @contextlib.contextmanager
 def time_limit(seconds: float | None, error: Callable[[], Error]) -> Iterator[None]:
-    """Cancels the block after the seconds, and raises the error. Unlike asyncio.wait_for it never drops a result."""
-    task, passed = current_task(), False
+    """Cancel the block after a timeout and raise the result of error().
+
+    Unlike asyncio.wait_for, this never discards a result.
+    """
+    task, timed_out = current_task(), False
 
     def interrupt() -> None:
-        nonlocal passed
-        passed = task.cancel()
+        nonlocal timed_out
+        timed_out = task.cancel()
 
     timer = None if seconds is None else asyncio.get_running_loop().call_later(seconds, interrupt)
     try:
         yield
     except asyncio.CancelledError:
-        if passed:
+        if timed_out:
             raise error() from None
         raise
     finally:

@@ -1,4 +1,4 @@
-"""What the cluster tells of locks."""
+"""Result types for queries and watches, and functions that decode them."""
 
 from __future__ import annotations
 
@@ -12,21 +12,28 @@ from .wire import Fields
 T = TypeVar("T")
 
 Mode = Literal["unknown", "exclusive", "shared", "slot"]
-How = Literal["unknown", "released", "closed", "expired", "broken", "handed on", "forgotten"]
+EndReason = Literal["unknown", "released", "closed", "expired", "broken", "handed on", "forgotten"]
 Validity = Literal["unknown", "valid", "stale", "free"]
 Kind = Literal["current", "granted", "ended", "waiting", "gave-up", "value", "breaking", "slots", "resync"]
 
 MODES: tuple[Mode, ...] = ("unknown", "exclusive", "shared", "slot")
-HOWS: tuple[How, ...] = ("unknown", "released", "closed", "expired", "broken", "handed on", "forgotten")
+END_REASONS: tuple[EndReason, ...] = ("unknown", "released", "closed", "expired", "broken", "handed on", "forgotten")
 VALIDITIES: tuple[Validity, ...] = ("unknown", "valid", "stale", "free")
 KINDS: tuple[Kind, ...] = ("current", "granted", "ended", "waiting", "gave-up", "value", "breaking", "slots")
 
 
 @dataclass(frozen=True)
 class TokenCheck:
-    """What a token is worth. It is true only if the token is valid."""
+    """The result of checking a fencing token. It is truthy only if the token is valid.
 
-    validity: Validity  # stale: others hold the lock; free: nobody does
+    Attributes:
+        validity: "valid" if the token belongs to a current holder, "stale" if the lock has other
+            holders, or "free" if it has none.
+        newest: The newest token of the lock, or 0 if the lock is not in use.
+        floor: The lowest token that was held at the time of the last grant.
+    """
+
+    validity: Validity
     newest: int
     floor: int
 
@@ -36,7 +43,7 @@ class TokenCheck:
 
 @dataclass(frozen=True)
 class Holder:
-    """Who holds a lock, or leads an election."""
+    """The holder of a lock, or the leader of an election."""
 
     token: int
     mode: Mode
@@ -48,32 +55,39 @@ class Holder:
 
 @dataclass(frozen=True)
 class Event:
-    """Something that happened to a lock. "resync" voids all before it; the state follows, and "current" ends that."""
+    """A change to a lock.
+
+    A "resync" event invalidates all earlier events. It is followed by the current state, and a
+    "current" event marks the end of that state.
+    """
 
     kind: Kind
-    revision: str  # for watch(after=...)
+    revision: str  # pass to watch(after=...) to resume after this event
     name: str = ""
-    current: bool = False  # nothing happened: this is part of the state
+    current: bool = False  # true if the event describes existing state, not a change
     token: int = 0
     mode: Mode = "unknown"
     value: bytes = b""
     identity: str = ""
     host: str = ""
     pid: int = 0
-    how: How = "unknown"  # the hold ended
-    by: str = ""  # who breaks the hold
-    reason: str = ""  # of a break, or of a wait that was given up
+    how: EndReason = "unknown"  # reason the hold ended
+    by: str = ""  # operator who broke the hold
+    reason: str = ""  # reason for a break or an abandoned wait
     slots: int = 0
-    more: int = 0  # holders and waiters that the state leaves out
+    more: int = 0  # number of holders and waiters omitted from the state
 
 
-def word(words: tuple[T, ...], number: int) -> T:
-    """A later release may send numbers that have no word here."""
-    return words[number if number < len(words) else 0]
+def enum_name(names: tuple[T, ...], value: int) -> T:
+    """Return the name of an enum value. Values from newer releases map to the first name."""
+    return names[value if value < len(names) else 0]
 
 
 def read_metadata(metadata: bytes | None) -> tuple[str, str, int, bytes]:
-    """Returns identity, host, pid and trace. Other clients may put anything there."""
+    """Return the identity, host, PID and trace context from a holder's metadata.
+
+    Other clients may store arbitrary bytes, so malformed metadata yields empty values.
+    """
     with contextlib.suppress(ValueError, TypeError):
         identity, host, pid, trace = wire.unpack(metadata or b"")[:4]
         if isinstance(identity, str) and isinstance(host, str) and isinstance(pid, int):
@@ -82,5 +96,5 @@ def read_metadata(metadata: bytes | None) -> tuple[str, str, int, bytes]:
 
 
 def read_holders(lock: Fields | None) -> list[Holder]:
-    living = [holder for holder in (lock and lock[7]) or [] if not holder[9]]
-    return [Holder(h[0], word(MODES, h[3]), h[10] or b"", *read_metadata(h[11])[:3]) for h in living]
+    active = [holder for holder in (lock and lock[7]) or [] if not holder[9]]
+    return [Holder(h[0], enum_name(MODES, h[3]), h[10] or b"", *read_metadata(h[11])[:3]) for h in active]

@@ -1,4 +1,4 @@
-"""Follows locks over one node after the other. See Watching in client/README.md."""
+"""Watches that resume on another node after a failure. See "Watching" in client/README.md."""
 
 from __future__ import annotations
 
@@ -10,71 +10,74 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Generic, NamedTuple, TypeVar
 
 from . import _telemetry, wire
+from ._connection import CONNECTION_ERRORS, Connection, Dialer, backoff, log
 from ._engine import Engine
-from ._link import LINK_ERRORS, Directory, Link, backoff, log
-from ._views import HOWS, KINDS, MODES, Event, Holder, read_metadata, word
+from ._views import END_REASONS, KINDS, MODES, Event, Holder, enum_name, read_metadata
 from ._worker import Job, Worker
-from .errors import Closed, Refused, describe, invalid, refusal
+from .errors import Closed, Rejected, describe, error_for_code, invalid
 from .wire import Fields
 
 T = TypeVar("T")
 
-_LAST_PLACE = 2**64 - 1
-_SILENCE_SECONDS = 8
-_BUFFER_MAX = 256  # more events wait at the node
+_MAX_OFFSET = 2**64 - 1
+_READ_TIMEOUT = 8
+_MAX_BUFFERED = 256  # further events are buffered by the node
 
 
 class Revision(NamedTuple):
-    incarnation: bytes = wire.NOBODY
+    """A position in the event stream: a log index and an offset within that entry's events."""
+
+    incarnation: bytes = wire.NO_ID
     log_index: int = 0
-    place: int = 0
+    offset: int = 0
 
     @classmethod
     def parse(cls, text: str) -> Revision:
         match = re.fullmatch(r"([0-9a-fA-F]{32})-([0-9]{1,19})(?:\.([0-9]{1,19}))?", text.strip())
         if not match:
-            raise invalid(f"{text!r} is no revision, such as that of an event")
-        return cls(bytes.fromhex(match[1]), int(match[2]), int(match[3] or _LAST_PLACE))
+            raise invalid(f"invalid revision {text!r}: expected the revision of an event")
+        return cls(bytes.fromhex(match[1]), int(match[2]), int(match[3] or _MAX_OFFSET))
 
     def __str__(self) -> str:
-        return f"{self.incarnation.hex()}-{self.log_index}" + ("" if self.place == _LAST_PLACE else f".{self.place}")
+        return f"{self.incarnation.hex()}-{self.log_index}" + ("" if self.offset == _MAX_OFFSET else f".{self.offset}")
 
 
 class Cursor:
-    """Knows how far a watch has come, and makes events of messages."""
+    """Tracks the position of a watch and converts messages to events."""
 
     def __init__(self, name: str, *, prefix: bool = False, current: bool = False, after: str | None = None) -> None:
         self._name, self._prefix = name, prefix
-        self._needs_state = current  # until all of it has come, a new connection begins anew
+        # True until the complete state has arrived. A new connection then requests it again.
+        self._needs_state = current
         self._syncing = False
-        self._at = Revision.parse(after) if after else Revision()
+        self._revision = Revision.parse(after) if after else Revision()
         wire.check_sendable(self.fields())
 
     def fields(self) -> Fields:
-        return [self._name, self._prefix, self._needs_state, *self._at]
+        return [self._name, self._prefix, self._needs_state, *self._revision]
 
     def read(self, incarnation: bytes, kind: int, fields: Fields) -> Event | None:
-        if kind == wire.REPLY and not self._at.log_index and not self._needs_state:
-            self._at = Revision(incarnation, fields[1], _LAST_PLACE)
+        if kind == wire.REPLY and not self._revision.log_index and not self._needs_state:
+            self._revision = Revision(incarnation, fields[1], _MAX_OFFSET)
         elif kind == wire.RESYNC:
             self._syncing = self._needs_state = True
             # No cluster has this incarnation, so resuming from an incomplete state resyncs again.
-            self._at = Revision(wire.NOBODY, max(fields[1], 1), _LAST_PLACE)
-            return Event("resync", str(self._at))
+            self._revision = Revision(wire.NO_ID, max(fields[1], 1), _MAX_OFFSET)
+            return Event("resync", str(self._revision))
         elif kind == wire.CHANGED:
-            change, index, place = fields[:3]
-            caught_up = index >= self._at.log_index or incarnation != self._at.incarnation
+            change, index, offset = fields[:3]
+            caught_up = index >= self._revision.log_index or incarnation != self._revision.incarnation
             if (change and not self._syncing) or (not change and caught_up):
-                self._at = Revision(incarnation, index, place or _LAST_PLACE)
+                self._revision = Revision(incarnation, index, offset or _MAX_OFFSET)
             if 0 < change < len(KINDS):
-                return _event(str(self._at), fields)
+                return _decode_event(str(self._revision), fields)
             if not change and self._syncing:
                 self._syncing = self._needs_state = False
-                return Event("current", str(self._at))
+                return Event("current", str(self._revision))
         return None
 
 
-def _event(revision: str, changed: Fields) -> Event:
+def _decode_event(revision: str, changed: Fields) -> Event:
     identity, host, pid, _ = read_metadata(changed[14])
     return Event(
         kind=KINDS[changed[0]],
@@ -82,12 +85,12 @@ def _event(revision: str, changed: Fields) -> Event:
         name=changed[4],
         current=changed[2] == 0,
         token=changed[9],
-        mode=word(MODES, changed[7]),
+        mode=enum_name(MODES, changed[7]),
         value=changed[13] or b"",
         identity=identity,
         host=host,
         pid=pid,
-        how=word(HOWS, changed[11]),
+        how=enum_name(END_REASONS, changed[11]),
         by=changed[16],
         reason=describe(changed[12]) if changed[12] else changed[17],
         slots=changed[15],
@@ -95,12 +98,12 @@ def _event(revision: str, changed: Fields) -> Event:
     )
 
 
-class Leaders:
-    """Makes the changes of leader of the events of an election."""
+class LeaderTracker:
+    """Converts the events of an election into leader changes."""
 
     def __init__(self) -> None:
         self._leader: Holder | None = None
-        self._told: tuple[int, bytes] | None = None
+        self._last_reported: tuple[int, bytes] | None = None
         self._syncing = True
 
     def __call__(self, event: Event) -> Iterator[Holder | None]:
@@ -113,79 +116,86 @@ class Leaders:
         elif event.kind == "ended" and self._leader and event.token == self._leader.token:
             self._leader = None
         state = (self._leader.token, self._leader.value) if self._leader else (0, b"")
-        if not self._syncing and state != self._told:
-            self._told = state
+        if not self._syncing and state != self._last_reported:
+            self._last_reported = state
             yield self._leader
 
 
 class Feed(Generic[T]):
-    """Fills items in the worker's thread. The reader takes them out in its own, so a cancelled read loses none."""
+    """Buffers the items of a watch.
+
+    The worker thread appends items and the reader removes them in its own thread, so a canceled
+    read never loses an item.
+    """
 
     def __init__(self, worker: Worker, cursor: Cursor, convert: Callable[[Event], Iterable[T]]) -> None:
         self.items: collections.deque[T] = collections.deque()
         self.closed = False
         self._worker, self._cursor, self._convert = worker, cursor, convert
         self._task: asyncio.Task[None] | None = None
-        self._begun = False
+        self._started = False
         self._failures = 0
 
-    def begin(self) -> Job[None]:
-        """The job ends when the watch is in force."""
-        return Job.limited(self._worker, lambda engine: self._until(engine, lambda: self._begun))
+    def start(self) -> Job[None]:
+        """Return a job that completes when the watch has started."""
+        return Job.with_timeout(self._worker, lambda engine: self._wait_until(engine, lambda: self._started))
 
     def fill(self) -> Job[None]:
-        """The job ends when there is an item, or the feed is closed."""
-        return Job(self._worker, lambda engine: self._until(engine, lambda: bool(self.items)))
+        """Return a job that completes when an item is available or the feed is closed."""
+        return Job(self._worker, lambda engine: self._wait_until(engine, lambda: bool(self.items)))
 
     def close(self) -> None:
         self.closed = True
         with contextlib.suppress(Closed):
-            self._worker.soon(lambda: self._task and self._task.cancel())
+            self._worker.call_soon(lambda: self._task and self._task.cancel())
 
-    async def _until(self, engine: Engine, condition: Callable[[], bool]) -> None:
+    async def _wait_until(self, engine: Engine, condition: Callable[[], bool]) -> None:
         while not self.closed and not condition():
             if not self._task:
-                self._news, self._wanted = asyncio.Event(), asyncio.Event()
-                self._task = engine.calls.start(self._run(engine.directory))
-                self._task.add_done_callback(lambda _: self._news.set())
+                self._updated, self._read_requested = asyncio.Event(), asyncio.Event()
+                self._task = engine.calls.start(self._run(engine.dialer))
+                self._task.add_done_callback(lambda _: self._updated.set())
             if self._task.done():
                 self._task.result()
-            self._wanted.set()
-            self._news.clear()
-            await self._news.wait()
+            self._read_requested.set()
+            self._updated.clear()
+            await self._updated.wait()
 
-    async def _run(self, directory: Directory) -> None:
-        too_old: set[str] = set()
+    async def _run(self, dialer: Dialer) -> None:
+        unsupported_nodes: set[str] = set()
         while True:
-            link = await directory.connect()
+            conn = await dialer.connect()
             try:
-                await self._follow(link)
-            except Refused as error:
-                if error.code == wire.UNSUPPORTED:  # during an upgrade other nodes may be newer
-                    if link.address in too_old and not self._begun:
-                        raise refusal(error.code, "the nodes run a release of lockd that cannot watch: upgrade them") from None
-                    too_old.add(link.address)
-                elif error.code not in wire.REPEAT:
+                await self._stream(conn)
+            except Rejected as error:
+                # During a rolling upgrade, other nodes may already support watches.
+                if error.code == wire.UNSUPPORTED:
+                    if conn.address in unsupported_nodes and not self._started:
+                        raise error_for_code(
+                            error.code, "the nodes do not support watches (upgrade the cluster)"
+                        ) from None
+                    unsupported_nodes.add(conn.address)
+                elif error.code not in wire.RETRYABLE_CODES:
                     raise
-            except LINK_ERRORS as error:
-                log.info("a watch leaves %s: %s", link.address, error)
+            except CONNECTION_ERRORS as error:
+                log.info("watch disconnected from %s: %s", conn.address, error)
             finally:
-                link.close()
-            directory.avoid(link.address)
+                conn.close()
+            dialer.deprioritize(conn.address)
             await asyncio.sleep(backoff(self._failures))
             self._failures += 1
 
-    async def _follow(self, link: Link) -> None:
-        link.send(wire.WATCH, [1, _telemetry.trace_context(), *self._cursor.fields()])
+    async def _stream(self, conn: Connection) -> None:
+        conn.send(wire.WATCH, [1, _telemetry.trace_context(), *self._cursor.fields()])
         while True:
-            kind, fields = await link.read(_SILENCE_SECONDS)
+            kind, fields = await conn.read(_READ_TIMEOUT)
             if kind == wire.FAILURE:
-                raise refusal(fields[1], fields[4])
+                raise error_for_code(fields[1], fields[4])
             if kind == wire.REPLY:
-                self._begun, self._failures = True, 0
-            if event := self._cursor.read(link.incarnation, kind, fields):
+                self._started, self._failures = True, 0
+            if event := self._cursor.read(conn.incarnation, kind, fields):
                 self.items.extend(self._convert(event))
-            self._news.set()
-            while len(self.items) >= _BUFFER_MAX:
-                self._wanted.clear()
-                await self._wanted.wait()
+            self._updated.set()
+            while len(self.items) >= _MAX_BUFFERED:
+                self._read_requested.clear()
+                await self._read_requested.wait()

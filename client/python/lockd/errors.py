@@ -1,4 +1,4 @@
-"""What the client raises."""
+"""Exceptions raised by the client."""
 
 _OUTCOMES = {
     5: "held",
@@ -16,14 +16,14 @@ _OUTCOMES = {
     17: "too many holds",
     18: "too many waits",
     19: "too many waiters",
-    20: "too many of the session here",
+    20: "too many requests from this session for the lock",
     22: "deadlock",
     23: "being broken",
 }
 
 
 class Error(Exception):
-    """The base of all errors of lockd."""
+    """Base class for all lockd exceptions."""
 
 
 class Closed(Error):
@@ -31,26 +31,36 @@ class Closed(Error):
 
 
 class Unavailable(Error, TimeoutError):
-    """The cluster did not answer in time. The request may still take effect."""
+    """The cluster did not respond in time. The request may still take effect."""
 
 
 class Lost(Error):
-    """The hold, or its session, is over. Somebody else may get the lock."""
+    """The hold or its session has ended, and another client may acquire the lock."""
 
 
 class Broken(Lost):
-    """An operator has broken the hold."""
+    """An operator broke the hold.
+
+    Attributes:
+        by: The operator's name.
+        reason: The reason that the operator provided.
+    """
 
     def __init__(self, by: str, reason: str) -> None:
         super().__init__(by, reason)
         self.by, self.reason = by, reason
 
     def __str__(self) -> str:
-        return f"{self.by or 'an operator'} has broken the hold: {self.reason or 'no reason given'}"
+        return f"hold broken by {self.by or 'an operator'}: {self.reason or 'no reason value'}"
 
 
-class Refused(Error):
-    """The final answer to a request or a connection. client/README.md lists the codes."""
+class Rejected(Error):
+    """A request or connection failed with an error that is not retried.
+
+    Attributes:
+        code: The protocol error code. See "Codes" in client/README.md.
+        text: The error message, which may be empty.
+    """
 
     def __init__(self, code: int, text: str = "") -> None:
         super().__init__(f"{text or describe(code)} (code {code})")
@@ -60,35 +70,35 @@ class Refused(Error):
         return type(self), (self.code, self.text)
 
 
-class NotAcquired(Refused):
-    """The lock was not granted within the wait."""
+class NotAcquired(Rejected):
+    """The lock was not granted within the wait time."""
 
 
-class NotHeld(Refused):
-    """The hold was released, or the lease is gone."""
+class NotHeld(Rejected):
+    """The lock was released, or the lease no longer exists."""
 
 
-class WrongKind(Refused):
+class WrongKind(Rejected):
     """The name is in use as another kind of lock, or with another number of slots."""
 
 
-class Deadlock(Refused):
+class Deadlock(Rejected):
     """The request would wait for its own parent."""
 
 
-class Invalid(Refused, ValueError):
-    """An argument breaks a rule or a limit."""
+class Invalid(Rejected, ValueError):
+    """An argument is invalid or exceeds a limit."""
 
 
-class Unauthenticated(Refused):
-    """The node does not accept the credential, or the client does not accept the node's certificate."""
+class Unauthenticated(Rejected):
+    """The node rejected the credential, or the client rejected the node's certificate."""
 
 
-class Forbidden(Refused):
+class Forbidden(Rejected):
     """The access rules do not allow the request."""
 
 
-_CODES: dict[type[Refused], tuple[int, ...]] = {
+_CODES: dict[type[Rejected], tuple[int, ...]] = {
     NotAcquired: (5, 6, 7, 16),
     NotHeld: (8, 9),
     WrongKind: (11,),
@@ -100,13 +110,20 @@ _CODES: dict[type[Refused], tuple[int, ...]] = {
 
 
 def describe(code: int) -> str:
-    return _OUTCOMES.get(code, "refused")
+    """Return a short description of an outcome code."""
+    return _OUTCOMES.get(code, "rejected")
 
 
-def refusal(code: int, text: str = "") -> Refused:
-    """Returns the error that a code stands for."""
-    return next((kind for kind, codes in _CODES.items() if code in codes), Refused)(code, text)
+def error_for_code(code: int, text: str = "") -> Rejected:
+    """Return the exception for a protocol error code."""
+    return next((kind for kind, codes in _CODES.items() if code in codes), Rejected)(code, text)
 
 
-def invalid(text: str) -> Refused:
-    return refusal(15, text)
+def invalid(text: str) -> Rejected:
+    """Return an Invalid exception with the given message."""
+    return error_for_code(15, text)
+
+
+# Deprecated aliases.
+Refused = Rejected
+refusal = error_for_code

@@ -1,4 +1,4 @@
-"""What a Session holds."""
+"""The hold types that Session returns."""
 
 from __future__ import annotations
 
@@ -9,26 +9,30 @@ from .wire import SECOND, Fields, now
 
 
 class Hold:
-    """A lock, or several, that a Session holds."""
+    """One or more locks held by a Session."""
 
     def __init__(self, names: Sequence[str], outcome: Fields) -> None:
         self.names = names
         self.token: int = outcome[1]
         self.floor: int = outcome[2]
         self.behind: int = outcome[5]
-        self.how_previous: int = outcome[6][0]
-        self.token_previous: int = outcome[6][1]
-        self.revoked: int | None = None  # how somebody else ended it
+        self.previous_end_reason: int = outcome[6][0]
+        self.previous_token: int = outcome[6][1]
+        self.revoked: int | None = None  # the end reason, if the hold was revoked
+
+        # Deprecated aliases.
+        self.how_previous = self.previous_end_reason
+        self.token_previous = self.previous_token
 
 
 class Lease(Hold):
-    """A hold with a time of its own, which outlives its Session."""
+    """A hold with its own TTL that outlives its Session."""
 
     def __init__(self, names: Sequence[str], outcome: Fields, lease: bytes) -> None:
         super().__init__(names, outcome)
         self.id = lease
-        self.until = 0  # by wire.now()
+        self.until = 0  # validity deadline on the wire.now() clock
 
     def valid(self) -> float:
-        """How many seconds longer it is held, if it is not renewed and not taken over."""
+        """Return the remaining validity in seconds, assuming no renewal or takeover."""
         return max(self.until - now(), 0) / SECOND

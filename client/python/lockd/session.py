@@ -1,4 +1,4 @@
-"""Session: one life of a session, with the numbers of the protocol. Most programs are better served by Client."""
+"""A low-level API for a single session, using protocol constants. Prefer Client."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from . import wire
 from ._config import Config, read_endpoints
 from ._engine import Engine, LeaseRef
-from ._grant import Grant, reach
+from ._grant import Grant, validity_period
 from ._request import Request, lease_nanoseconds, wait_nanoseconds
 from ._views import VALIDITIES
 from ._worker import Job, Worker
-from .errors import Closed, Lost, NotHeld, Refused
+from .errors import Closed, Lost, NotHeld, Rejected
 from .holds import Hold, Lease
 from .wire import SECOND, nanoseconds
 
@@ -28,25 +28,33 @@ _LOCK_FIELDS = ("name", "limit", "held", "queue", "floor", "newest", "last", "ho
 
 
 class Session:
-    """Is kept alive until it is closed or lost; then its methods raise Lost. They block, and many threads may call them."""
+    """A session that is kept alive until it is closed or lost.
+
+    The methods block and are thread-safe. After the session ends, they raise Lost.
+    """
 
     def __init__(self, endpoints: Iterable[str], ttl: float = 15.0, grace: float = 0.0, identity: str = "") -> None:
-        config = Config(read_endpoints(endpoints), nanoseconds("ttl", ttl), nanoseconds("grace", grace), identity, timeout=ttl)
+        config = Config(
+            read_endpoints(endpoints), nanoseconds("ttl", ttl), nanoseconds("grace", grace), identity, timeout=ttl
+        )
         self._worker = Worker(config)
-        self._holds: dict[int, tuple[Hold, list[Grant]]] = {}  # by token, with a grant for each level; the worker's alone
-        self._leases: weakref.WeakSet[Lease] = weakref.WeakSet()  # used only in the worker's thread
+        # These collections are accessed only in the worker thread. _holds maps each token to its
+        # hold and to one grant for each level of re-entry.
+        self._holds: dict[int, tuple[Hold, list[Grant]]] = {}
+        self._leases: weakref.WeakSet[Lease] = weakref.WeakSet()
         try:
-            self._life = Job(self._worker, Engine.life).result()
+            self._state = Job(self._worker, Engine.ensure_session).result()
         except BaseException as error:
             connected = self.address is not None
             self._worker.close()
-            if isinstance(error, Refused) and not connected:
+            if isinstance(error, Rejected) and not connected:
                 raise Lost(str(error)) from error
             raise
-        self._life.ended.add_done_callback(lambda _: self._worker.close())
-        self.index: int = self._life.name[1]
-        # The public id, by which a program finds its own holds in get. See Private ids in client/README.md.
-        self.id = b"publ" + self.index.to_bytes(8, "big") + hashlib.sha256(self._life.name[0]).digest()[:4]
+        self._state.ended.add_done_callback(lambda _: self._worker.close())
+        self.index: int = self._state.ref[1]
+        # The public session ID, which identifies this session's holds in the result of get(). See
+        # client/README.md.
+        self.id = b"publ" + self.index.to_bytes(8, "big") + hashlib.sha256(self._state.ref[0]).digest()[:4]
 
     def __enter__(self) -> Self:
         return self
@@ -56,25 +64,25 @@ class Session:
 
     @property
     def address(self) -> str | None:
-        """The node that the session is connected to, None while it is not."""
-        return next((link.address for link in self._worker.engine.channel.links.copy()), None)
+        """The address of the connected node, or None while disconnected."""
+        return next((conn.address for conn in self._worker.engine.transport.connections.copy()), None)
 
     @property
     def lost(self) -> str | None:
-        """Why the session is over, None while it is not."""
+        """The reason the session ended, or None if it is still open."""
         if self._worker.inherited:
-            return "the session belongs to the process that this one was forked from"
-        if self._life.ended.done():
-            return str(self._life.ended.result())
-        return None if self._life.deadline.left() else str(self._life.deadline.error)
+            return "the session belongs to the parent of this forked process"
+        if self._state.ended.done():
+            return str(self._state.ended.result())
+        return None if self._state.deadline.remaining() else str(self._state.deadline.error)
 
     def valid(self) -> float:
-        """How many seconds longer everything is held if nothing is heard any more; 0: it is lost."""
-        return 0 if self.lost else self._life.deadline.left() / SECOND
+        """Return the remaining validity in seconds, or 0 if the session is lost."""
+        return 0 if self.lost else self._state.deadline.remaining() / SECOND
 
     def jeopardy(self) -> bool:
-        """Whether more than half of the validity has been used up without a confirmation."""
-        return self.valid() <= reach(self._worker.engine.config.span) / 2 / SECOND
+        """Return whether half of the validity period has elapsed without a confirmation."""
+        return self.valid() <= validity_period(self._worker.engine.config.effective_ttl) / 2 / SECOND
 
     def acquire(
         self,
@@ -88,16 +96,18 @@ class Session:
         delay: float = 0,
         value: bytes = b"",
     ) -> Hold:
-        """Acquires all of the names, or raises Refused with the code of the outcome.
+        """Acquire all the named locks, or raise Rejected with the outcome code.
 
-        wait: seconds that the cluster bounds, 0 for a try, None for ever. timeout: seconds after which this client gives up.
+        wait is the maximum time in the queue, enforced by the cluster. 0 means do not wait, and
+        None means no limit. timeout is the time after which the client cancels the request. Both
+        are in seconds.
         """
         request = Request(
             names, mode, limit, wait_nanoseconds(wait), owner or 0, reentrant, nanoseconds("delay", delay), value=value
         )
 
         async def acquire(engine: Engine) -> Hold:
-            grant = await engine.acquire_in(self._life, request, timeout)
+            grant = await engine.acquire_in_session(self._state, request, timeout)
             hold, levels = self._holds.setdefault(grant.token, (Hold(names, grant.outcome), []))
             levels.append(grant)
             grant.breaking.add_done_callback(lambda _: setattr(hold, "revoked", wire.BROKEN))
@@ -106,46 +116,52 @@ class Session:
         return self._run(acquire)
 
     def release(self, hold: Hold) -> None:
-        """Ends a hold, or one level of it."""
+        """Release a hold, or one level of a re-entered hold."""
 
         async def release(engine: Engine) -> None:
             if hold.token in self._holds:
                 _, levels = self._holds[hold.token]
-                self._life.grants.remove(levels.pop())
+                self._state.grants.remove(levels.pop())
                 if not levels:
                     del self._holds[hold.token]
-            await engine.command(self._life, wire.RELEASE, [hold.names[0], hold.token])
+            await engine.command(self._state, wire.RELEASE, [hold.names[0], hold.token])
 
         self._run(release)
 
     def set_value(self, hold: Hold, value: bytes) -> None:
-        fields = [hold.names[0], hold.token, getattr(hold, "id", wire.NOBODY), value]
-        self._run(lambda engine: engine.command(self._life, wire.SET_VALUE, fields))
+        """Replace the value that other clients can read from the lock."""
+        fields = [hold.names[0], hold.token, getattr(hold, "id", wire.NO_ID), value]
+        self._run(lambda engine: engine.command(self._state, wire.SET_VALUE, fields))
 
-    def lease(self, *names: str, ttl: float, wait: float | None = 0, timeout: float | None = None, value: bytes = b"") -> Lease:
-        """Acquires a lease of ttl seconds, which outlives the session."""
+    def lease(
+        self, *names: str, ttl: float, wait: float | None = 0, timeout: float | None = None, value: bytes = b""
+    ) -> Lease:
+        """Acquire a lease that lasts for ttl seconds and outlives the session."""
         request = Request(names, wait=wait_nanoseconds(wait), lease_ttl=lease_nanoseconds(ttl), value=value)
 
         async def acquire(engine: Engine) -> Lease:
-            return self._lease(await engine.acquire_in(self._life, request, timeout))
+            return self._track_lease(await engine.acquire_in_session(self._state, request, timeout))
 
         return self._run(acquire)
 
     def renew(self, lease: Lease, ttl: float) -> None:
-        span = lease_nanoseconds(ttl)
+        """Extend the lease to ttl seconds from now."""
+        ttl_ns = lease_nanoseconds(ttl)
 
         async def renew(engine: Engine) -> None:
             try:
-                _, sent = await engine.renew(_ref(lease), span)
+                _, sent = await engine.renew(_ref(lease), ttl_ns)
             except NotHeld:
                 self._invalidate(lease)
                 raise
-            lease.until = max(lease.until, sent + reach(span))
+            lease.until = max(lease.until, sent + validity_period(ttl_ns))
             self._leases.add(lease)
 
         self._run(renew)
 
     def release_lease(self, lease: Lease) -> None:
+        """Release a lease."""
+
         async def release(engine: Engine) -> None:
             self._invalidate(lease)
             await engine.release_lease(_ref(lease))
@@ -153,40 +169,48 @@ class Session:
         self._run(release)
 
     def take(self, lease: Lease, ttl: float) -> Lease:
-        """Takes a lease over, with a new token and ID. It reads only names, id and token."""
-        span = lease_nanoseconds(ttl)
+        """Take over a lease, and return a new lease with a new token and ID.
+
+        Only the names, id and token attributes of lease are used.
+        """
+        ttl_ns = lease_nanoseconds(ttl)
 
         async def take(engine: Engine) -> Lease:
             self._invalidate(lease)
-            return self._lease(await engine.take_lease(_ref(lease), span))
+            return self._track_lease(await engine.take_lease(_ref(lease), ttl_ns))
 
         taken = self._run(take)
         taken.names = lease.names
         return taken
 
     def check(self, *tokens: tuple[str, int]) -> list[int]:
-        """Says of each (name, token) whether it is VALID, STALE or FREE."""
+        """Return VALID, STALE or FREE for each (name, token) pair."""
         return [VALIDITIES.index(check.validity) for check in self._run(lambda engine: engine.check(*tokens))]
 
-    def get(self, name: str, most: int = 10) -> dict[str, Any] | None:
-        """Returns what the cluster tells of a lock, or None if nobody holds it and nobody waits."""
-        lock = self._run(lambda engine: engine.get(name, most))
+    def get(self, name: str, limit: int = 10, *, most: int | None = None) -> dict[str, Any] | None:
+        """Return the state of a lock, or None if it has no holders or waiters.
+
+        limit is the maximum number of holders and of waiters to return. most is a deprecated alias
+        for limit.
+        """
+        lock = self._run(lambda engine: engine.get(name, limit if most is None else most))
         return dict(zip(_LOCK_FIELDS, lock)) if lock else None
 
     def close(self) -> None:
-        """Ends the session and releases all it holds."""
-        if not self.lost:  # else the cluster is being told
-            # With a limit: in a signal handler, the interrupted code may hold a mutex that the worker needs.
+        """End the session and release all its locks."""
+        if not self.lost:  # a lost session is already being closed
+            # The wait needs a timeout. In a signal handler, the interrupted code may hold a mutex
+            # that the worker needs.
             concurrent.futures.wait([self._worker.close()], self._worker.engine.config.timeout)
 
-    def _lease(self, grant: Grant) -> Lease:
+    def _track_lease(self, grant: Grant) -> Lease:
         lease = Lease(grant.names, grant.outcome, grant.lease)
         lease.until = grant.deadline.until
         self._leases.add(lease)
         return lease
 
     def _invalidate(self, lease: Lease) -> None:
-        """Ends the validity of a lease and of its copies in this session."""
+        """Invalidate a lease and all copies of it in this session."""
         for copy in [lease, *self._leases]:
             if copy.id == lease.id:
                 copy.until = 0
@@ -202,3 +226,7 @@ class Session:
 
 def _ref(lease: Lease) -> LeaseRef:
     return LeaseRef(lease.names[0], lease.id, lease.token)
+
+
+# Deprecated alias.
+Refused = Rejected

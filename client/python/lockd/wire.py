@@ -1,4 +1,4 @@
-"""The numbers, times and frames of client/messages.md."""
+"""Protocol constants and message encoding. See client/messages.md."""
 
 import struct
 import sys
@@ -7,12 +7,12 @@ from typing import Any
 
 import msgpack
 
-from .errors import Refused as Refused
+from .errors import Rejected as Rejected
 from .errors import invalid
 
-Fields = list[Any]  # the body of a message, or a struct in it
+Fields = list[Any]  # a message body or a nested struct
 
-HELLO, WELCOME, GOODBYE, KEEPALIVE, KEEPALIVE_ANSWER = 0x01, 0x02, 0x03, 0x04, 0x05
+HELLO, WELCOME, GOODBYE, KEEPALIVE, KEEPALIVE_RESPONSE = 0x01, 0x02, 0x03, 0x04, 0x05
 OPEN, CLOSE, ACQUIRE, RELEASE, CANCEL, SET_VALUE = 0x10, 0x11, 0x12, 0x13, 0x14, 0x15
 RENEW_LEASE, RELEASE_LEASE, TAKE_LEASE, READY = 0x16, 0x17, 0x18, 0x1C
 CHECK_TOKENS, GET, WATCH = 0x20, 0x21, 0x28
@@ -20,32 +20,37 @@ WAIT_OVER, REVOKED, SESSION_ENDED, CHANGED, RESYNC, NODES, NOMINATED = 0x40, 0x4
 REPLY, FAILURE = 0x80, 0x81
 
 EXCLUSIVE, SHARED, SLOT = 1, 2, 3
-RENEWED, ENDED = 1, 3  # verdicts on a KeepAlive
-VALID, STALE, FREE = 1, 2, 3  # what CheckTokens says
-RELEASED, CLOSED, EXPIRED, BROKEN, HANDED_ON = 1, 2, 3, 4, 5  # how a hold ended
+RENEWED, ENDED = 1, 3  # KeepAlive results
+VALID, STALE, FREE = 1, 2, 3  # CheckTokens results
+RELEASED, CLOSED, EXPIRED, BROKEN, HANDED_OVER = 1, 2, 3, 4, 5  # end reasons
 OK, GRANTED, REENTERED, QUEUED, CANCELLED, NOT_HELD, GONE, SESSION_UNKNOWN = 1, 2, 3, 4, 7, 8, 9, 12
 ALREADY_HELD = 10
 UNSUPPORTED, WRONG_CLUSTER, UNAUTHENTICATED = 101, 104, 105
-ELSEWHERE = range(109, 114)  # failures after which another node is tried
-REPEAT = range(107, 114)  # all failures after which a request is repeated
+FAILOVER_CODES = range(109, 114)  # failures that are retried on another node
+RETRYABLE_CODES = range(107, 114)  # all failures that are retried
 
-FRAME_MAX, BODY_MAX, WINDOW, SEEN_MAX, ENTRIES_MAX = 1 << 20, (1 << 20) - 1024, 1024, 64, 1000
+MAX_FRAME_SIZE = 1 << 20
+MAX_BODY_SIZE = MAX_FRAME_SIZE - 1024
+WINDOW = 1024  # size of a session's request window
+MAX_SEEN = 64  # finished waits reported in one command
+MAX_ENTRIES = 1000  # holders or waiters returned by one Get
 SECOND = 10**9
 FOREVER = 2**63 - 1
-NOBODY = bytes(16)
+NO_ID = bytes(16)
 HEADER = struct.Struct(">IB")
 
 
 def now() -> int:
-    """Nanoseconds of a clock that never goes back, and counts while the machine sleeps."""
+    """Return a monotonic time in nanoseconds that includes time spent suspended."""
     if sys.platform == "win32":
         return time.monotonic_ns()
     return time.clock_gettime_ns(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
 def nanoseconds(what: str, seconds: float) -> int:
+    """Convert seconds to nanoseconds. The what argument names the value in error messages."""
     if not 0 <= seconds < FOREVER / SECOND:
-        raise invalid(f"{what} is {seconds}: it must be a finite number of seconds, and not negative")
+        raise invalid(f"invalid {what} {seconds}: must be a finite, non-negative number of seconds")
     return int(seconds * SECOND)
 
 
@@ -56,15 +61,31 @@ def pack(fields: Fields) -> bytes:
 def unpack(body: bytes) -> Fields:
     fields = msgpack.unpackb(body, raw=False, unicode_errors="replace")
     if not isinstance(fields, list):
-        raise ValueError("the body is no array")
+        raise ValueError("message body is not an array")
     return fields
 
 
 def check_sendable(fields: Fields) -> None:
-    """Refuses arguments that fit no frame. A node would close the connection at every repeat."""
+    """Raise Invalid if the fields cannot be encoded or do not fit in a frame.
+
+    A node would close the connection on every retry of such a request.
+    """
     try:
         size = len(pack(fields))
     except (TypeError, ValueError, OverflowError) as error:
-        raise invalid(f"an argument cannot be sent: {error}") from error
-    if size > BODY_MAX:
-        raise invalid(f"the request has {size} bytes, more than the {BODY_MAX} that fit a frame")
+        raise invalid(f"cannot encode argument: {error}") from error
+    if size > MAX_BODY_SIZE:
+        raise invalid(f"request size {size} exceeds the maximum of {MAX_BODY_SIZE} bytes")
+
+
+# Deprecated aliases.
+BODY_MAX = MAX_BODY_SIZE
+ELSEWHERE = FAILOVER_CODES
+ENTRIES_MAX = MAX_ENTRIES
+FRAME_MAX = MAX_FRAME_SIZE
+HANDED_ON = HANDED_OVER
+KEEPALIVE_ANSWER = KEEPALIVE_RESPONSE
+NOBODY = NO_ID
+REPEAT = RETRYABLE_CODES
+SEEN_MAX = MAX_SEEN
+Refused = Rejected

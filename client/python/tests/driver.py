@@ -1,4 +1,7 @@
-"""Lets the scenarios of internal/test/clients drive AsyncClient. The doc.go there describes the lines."""
+"""Driver that runs the shared client scenarios against AsyncClient.
+
+The driver protocol is documented in internal/test/clients/doc.go.
+"""
 
 from __future__ import annotations
 
@@ -29,15 +32,15 @@ def write(request: Line, **fields: object) -> None:
     print(json.dumps({"id": request["id"], **fields}, default=bytes.decode), flush=True)
 
 
-def answer(request: Line, task: asyncio.Task[Line | None]) -> None:
+def write_response(request: Line, task: asyncio.Task[Line | None]) -> None:
     try:
         write(request, **task.result() or {})
     except asyncio.CancelledError:
         write(request, error="cancelled")
     except lockd.Error as error:
         by_class = next((ERRORS[base] for base in type(error).__mro__ if base in ERRORS), "other")
-        word = CODES.get(getattr(error, "code", 0)) or by_class
-        write(request, error=word, message=str(error))
+        error_name = CODES.get(getattr(error, "code", 0)) or by_class
+        write(request, error=error_name, message=str(error))
 
 
 def pick(source: object, *names: str) -> Line:
@@ -45,30 +48,31 @@ def pick(source: object, *names: str) -> Line:
 
 
 class Driver:
-    """Has a method for each op."""
+    """Implements each operation of the driver protocol as a method."""
 
     def __init__(self) -> None:
         self.tasks: dict[int, asyncio.Task[Line | None]] = {}
         self.locks: dict[int, lockd.AsyncLock] = {}
         self.refs: dict[int, str] = {}
-        self.finished: dict[int, asyncio.Event] = {}  # ends the body of a with request
-        self.campaigns: list[object] = []  # one that is dropped resigns
+        # Events that end the bodies of "with" requests.
+        self.finished: dict[int, asyncio.Event] = {}
+        self.campaigns: list[object] = []  # referenced here because a collected campaign resigns
 
     def options(self, request: Line) -> lockd.LockOptions:
         keys = ("shared", "slots", "count", "priority", "value", "reentrant")
-        given = {key: request[key] for key in keys if key in request}
+        options = {key: request[key] for key in keys if key in request}
         if "wait_ms" in request:
-            given["wait"] = request["wait_ms"] / 1000
+            options["wait"] = request["wait_ms"] / 1000
         if "parent" in request:
-            given["parent"] = self.locks[request["parent"]]
-        return cast(lockd.LockOptions, given)
+            options["parent"] = self.locks[request["parent"]]
+        return cast(lockd.LockOptions, options)
 
     def start(self, request: Line) -> None:
         op = "with_lock" if request["op"] == "with" else request["op"]
         task = self.tasks[request["id"]] = asyncio.create_task(getattr(self, op)(request))
-        task.add_done_callback(lambda _: answer(request, task))
+        task.add_done_callback(lambda _: write_response(request, task))
 
-    def keep(self, request: Line, lock: lockd.AsyncLock) -> Line:
+    def track(self, request: Line, lock: lockd.AsyncLock) -> Line:
         self.locks[request["id"]] = lock
         if isinstance(lock, lockd.AsyncLeasedLock):
             self.refs[request["id"]] = lock.ref
@@ -88,7 +92,7 @@ class Driver:
         await self.client.aclose()
 
     async def lock(self, request: Line) -> Line:
-        return self.keep(request, await self.client.lock(*request["names"], **self.options(request)))
+        return self.track(request, await self.client.lock(*request["names"], **self.options(request)))
 
     async def with_lock(self, request: Line) -> None:
         finished = self.finished[request["id"]] = asyncio.Event()
@@ -102,24 +106,24 @@ class Driver:
     async def campaign(self, request: Line) -> Line:
         terms = self.client.campaign(request["name"], request["value"])
         self.campaigns.append(terms)
-        return self.keep(request, await terms.__anext__())
+        return self.track(request, await terms.__anext__())
 
     async def lease(self, request: Line) -> Line:
         ttl = request["ttl_ms"] / 1000
-        return self.keep(request, await self.client.lease(request["name"], ttl=ttl, **self.options(request)))
+        return self.track(request, await self.client.lease(request["name"], ttl=ttl, **self.options(request)))
 
     async def adopt(self, request: Line) -> None:
         self.refs[request["id"]] = request["ref"]
 
     async def renew(self, request: Line) -> None:
-        of, ttl = request["of"], request["ttl_ms"] / 1000
-        if isinstance(lease := self.locks.get(of), lockd.AsyncLeasedLock):
+        target, ttl = request["of"], request["ttl_ms"] / 1000
+        if isinstance(lease := self.locks.get(target), lockd.AsyncLeasedLock):
             await lease.renew(ttl)
         else:
-            self.locks[of] = await self.client.renew_lease(self.refs[of], ttl)
+            self.locks[target] = await self.client.renew_lease(self.refs[target], ttl)
 
     async def take(self, request: Line) -> Line:
-        return self.keep(request, await self.client.take_lease(self.refs[request["of"]], request["ttl_ms"] / 1000))
+        return self.track(request, await self.client.take_lease(self.refs[request["of"]], request["ttl_ms"] / 1000))
 
     async def held(self, request: Line) -> Line:
         lock = self.locks[request["of"]]
@@ -149,8 +153,8 @@ class Driver:
                 write(request, event="leader", **pick(leader, "token", "value", "identity"))
 
     async def watch(self, request: Line) -> None:
-        given = {key: request[key] for key in ("prefix", "current", "after") if key in request}
-        async with self.client.watch(request["name"], **given) as events:
+        options = {key: request[key] for key in ("prefix", "current", "after") if key in request}
+        async with self.client.watch(request["name"], **options) as events:
             async for event in events:
                 write(request, event="change", **pick(event, "kind", "name", "token", "how", "value", "revision"))
 

@@ -1,4 +1,4 @@
-"""What the tests share. python_test.go starts a node, and names it in LOCKD_ENDPOINTS."""
+"""Shared test helpers. python_test.go starts a node and sets LOCKD_ENDPOINTS to its address."""
 
 import contextlib
 import faulthandler
@@ -13,41 +13,41 @@ import small
 from lockd import wire
 
 NODE = os.environ["LOCKD_ENDPOINTS"]
-PATIENCE = 60
+TIMEOUT = 60
 BREAK = 0x19
 
-faulthandler.dump_traceback_later(4 * PATIENCE, exit=True)  # a test that hangs shows where
+faulthandler.dump_traceback_later(4 * TIMEOUT, exit=True)  # print a traceback if a test hangs
 
 
-def until(condition: Callable[[], object]) -> None:
-    end = time.monotonic() + PATIENCE
+def wait_until(condition: Callable[[], object]) -> None:
+    end = time.monotonic() + TIMEOUT
     while not condition():
-        assert time.monotonic() < end, "the condition did not come true"
+        assert time.monotonic() < end, "timed out waiting for the condition"
         time.sleep(0.005)
 
 
-def waiters(name: str) -> int:
-    with lockd.Session([NODE], ttl=PATIENCE) as session:
+def count_waiters(name: str) -> int:
+    with lockd.Session([NODE], ttl=TIMEOUT) as session:
         return int((session.get(name) or {}).get("queue", 0))
 
 
 def break_hold(name: str, token: int, grace: int) -> None:
-    operator = small.Session(NODE, PATIENCE)
-    operator._ask(BREAK, name, token, "oncall", "stuck", grace * wire.SECOND, False)
+    operator = small.Session(NODE, TIMEOUT)
+    operator._call(BREAK, name, token, "oncall", "stuck", grace * wire.SECOND, False)
     operator.close()
 
 
-def suspended(seconds: int) -> contextlib.AbstractContextManager[object]:
-    """Moves the clock as a suspend does. Timers do not notice."""
+def simulate_suspend(seconds: int) -> contextlib.AbstractContextManager[object]:
+    """Simulate a system suspend by advancing the clock without firing timers."""
     now = wire.now
     return mock.patch.object(wire, "now", lambda: now() + seconds * wire.SECOND)
 
 
 class ClientTest(unittest.TestCase):
-    """Gives each test a name of its own and two clients."""
+    """Base class that provides each test with a unique lock name and two clients."""
 
     def setUp(self) -> None:
         self.name = self.id()
-        self.client, self.other = lockd.Client(ttl=600, timeout=PATIENCE), lockd.Client(ttl=600, timeout=PATIENCE)
+        self.client, self.other = lockd.Client(ttl=600, timeout=TIMEOUT), lockd.Client(ttl=600, timeout=TIMEOUT)
         self.addCleanup(self.client.close)
         self.addCleanup(self.other.close)

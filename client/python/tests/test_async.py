@@ -3,14 +3,14 @@ import sys
 import unittest
 
 import lockd
-from tests.support import PATIENCE, break_hold, suspended, until
+from tests.support import TIMEOUT, break_hold, simulate_suspend, wait_until
 
 
 class AsyncTest(unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self) -> None:
         asyncio.get_running_loop().set_debug(False)
         self.name = self.id()
-        self.client = lockd.AsyncClient(ttl=600, timeout=PATIENCE)
+        self.client = lockd.AsyncClient(ttl=600, timeout=TIMEOUT)
         self.addAsyncCleanup(self.client.aclose)
 
     async def test_loss_cancels_the_body(self) -> None:
@@ -18,36 +18,36 @@ class AsyncTest(unittest.IsolatedAsyncioTestCase):
         with self.assertRaises(lockd.Broken):
             async with self.client.lock(self.name) as lock:
                 break_hold(self.name, lock.token, grace=0)
-                finished = await asyncio.sleep(PATIENCE, True)
+                finished = await asyncio.sleep(TIMEOUT, True)
         self.assertFalse(finished)
         self.assertEqual(await self.client.holders(self.name), [])
 
-    async def test_blocked_loop_sees_the_loss(self) -> None:
+    async def test_blocked_loop_detects_loss(self) -> None:
         with self.assertRaises(lockd.Lost):
             async with self.client.lock(self.name) as lock:
-                with suspended(600):
+                with simulate_suspend(600):
                     held = lock.held
         self.assertFalse(held)
-        await asyncio.sleep(0)  # no cancellation comes late
+        await asyncio.sleep(0)  # a late cancellation would be raised here
 
-    async def test_blocked_loop_stops_no_keepalive(self) -> None:
+    async def test_keepalives_continue_while_loop_is_blocked(self) -> None:
         async with lockd.AsyncClient(ttl=8) as client, client.lock(self.name) as lock:
-            left = [lock.valid_for]
+            remaining = [lock.valid_for]
 
             def renewed() -> bool:
-                left.append(lock.valid_for)
-                return left[-1] > left[-2]
+                remaining.append(lock.valid_for)
+                return remaining[-1] > remaining[-2]
 
-            until(renewed)
+            wait_until(renewed)
             self.assertTrue(lock.held)
 
-    @unittest.skipIf(sys.version_info < (3, 11), "tasks do not count their cancellations")
-    async def test_loss_hides_no_other_cancellation(self) -> None:
+    @unittest.skipIf(sys.version_info < (3, 11), "requires Task.cancelling()")
+    async def test_loss_does_not_swallow_other_cancellation(self) -> None:
         async def work() -> None:
             async with self.client.lock(self.name) as lock:
                 try:
                     break_hold(self.name, lock.token, grace=0)
-                    await asyncio.sleep(PATIENCE)
+                    await asyncio.sleep(TIMEOUT)
                 finally:
                     task.cancel()
                     await asyncio.sleep(0)
@@ -56,25 +56,25 @@ class AsyncTest(unittest.IsolatedAsyncioTestCase):
         await asyncio.wait([task])
         self.assertTrue(task.cancelled())
 
-    async def test_grant_that_meets_a_cancellation_is_released(self) -> None:
-        with lockd.Client(timeout=PATIENCE) as other:
-            for acquiring in (self.client.lock(self.name), self.client.lease(self.name, ttl=600)):
-                task = asyncio.create_task(acquiring)
+    async def test_grant_racing_with_cancellation_is_released(self) -> None:
+        with lockd.Client(timeout=TIMEOUT) as other:
+            for pending in (self.client.lock(self.name), self.client.lease(self.name, ttl=600)):
+                task = asyncio.create_task(pending)
                 await asyncio.sleep(0)
-                until(lambda: other.holders(self.name))
+                wait_until(lambda: other.holders(self.name))
                 self.assertTrue(task.cancel())
                 await asyncio.wait([task])
-                until(lambda: not other.holders(self.name))
+                wait_until(lambda: not other.holders(self.name))
 
-    async def test_cancelled_release_goes_on(self) -> None:
+    async def test_cancelled_release_completes(self) -> None:
         lock = await self.client.lock(self.name)
         task = asyncio.create_task(lock.release())
         await asyncio.sleep(0)
         task.cancel()
         await lock.wait_ended()
-        self.assertGreater((await self.client.lock(self.name, wait=PATIENCE)).token, lock.token)
+        self.assertGreater((await self.client.lock(self.name, wait=TIMEOUT)).token, lock.token)
 
-    async def test_more_cancellations_than_the_window(self) -> None:
+    async def test_cancellations_exceed_request_window(self) -> None:
         await self.client.lock(self.name)
         names = [f"{self.name}/{number}" for number in range(1500)]
         tasks = [asyncio.create_task(self.client.lock(name)) for name in names]
@@ -82,10 +82,12 @@ class AsyncTest(unittest.IsolatedAsyncioTestCase):
         for task in tasks:
             task.cancel()
         await asyncio.wait(tasks)
-        locks = await asyncio.gather(*(self.client.lock(*names[i : i + 50], wait=PATIENCE) for i in range(0, len(names), 50)))
+        locks = await asyncio.gather(
+            *(self.client.lock(*names[i : i + 50], wait=TIMEOUT) for i in range(0, len(names), 50))
+        )
         self.assertTrue(all(lock.held for lock in locks))
 
-    async def test_cancelled_read_loses_no_event(self) -> None:
+    async def test_cancelled_read_does_not_lose_events(self) -> None:
         async with self.client.watch(self.name) as events:
             read = asyncio.create_task(events.__anext__())
             await asyncio.sleep(0)

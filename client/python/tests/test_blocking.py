@@ -6,7 +6,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import lockd
-from tests.support import PATIENCE, ClientTest, break_hold, suspended, until, waiters
+from tests.support import TIMEOUT, ClientTest, break_hold, count_waiters, simulate_suspend, wait_until
 
 
 class BlockingTest(ClientTest):
@@ -19,13 +19,13 @@ class BlockingTest(ClientTest):
         self.assertRaises(lockd.NotHeld, lock.check)
         lock.release()
 
-    def test_with_reports_a_close(self) -> None:
+    def test_with_raises_lost_if_client_is_closed(self) -> None:
         lock, lease = self.client.lock(self.name), self.other.lease(self.name + "/lease", ttl=600)
         for client, hold in ((self.client, lock), (self.other, lease)):
             with self.assertRaisesRegex(lockd.Lost, "closed"), hold:
                 client.close()
 
-    def test_threads_take_turns(self) -> None:
+    def test_threads_exclude_each_other(self) -> None:
         tokens = []
 
         def work(_: int) -> None:
@@ -38,7 +38,7 @@ class BlockingTest(ClientTest):
         self.assertEqual(tokens, sorted(2 * list(set(tokens))))
         self.assertEqual(len(tokens), 80)
 
-    def test_parent(self) -> None:
+    def test_parent_allows_reentry_and_detects_deadlock(self) -> None:
         with self.client.lock(self.name) as outer:
             with self.client.lock(self.name, parent=outer, reentrant=True) as inner:
                 self.assertEqual(inner.token, outer.token)
@@ -47,26 +47,26 @@ class BlockingTest(ClientTest):
             self.assertRaises(lockd.Deadlock, self.other.lock, self.name, parent=outer)
         self.assertEqual(self.client.holders(self.name), [])
 
-    def test_suspend_shows_at_once(self) -> None:
+    def test_suspend_is_detected_immediately(self) -> None:
         lock = self.client.lock(self.name)
-        with self.assertRaises(lockd.Lost), lock, suspended(600):
+        with self.assertRaises(lockd.Lost), lock, simulate_suspend(600):
             held = lock.held
         self.assertFalse(held)
         self.assertGreater(self.client.lock(self.name).token, lock.token)
 
-    def test_suspend_is_told_unasked(self) -> None:
-        told: queue.Queue[lockd.Lost] = queue.Queue()
-        self.client.lock(self.name).on_lost(told.put)
-        self.client.lease(self.name + "/lease", ttl=600).on_lost(told.put)
-        with suspended(600):
-            reasons = {str(told.get(timeout=PATIENCE / 2)) for _ in range(2)}
-        self.assertEqual(reasons, {"the cluster did not confirm the session in time", "the lease ran out"})
+    def test_suspend_triggers_on_lost(self) -> None:
+        errors: queue.Queue[lockd.Lost] = queue.Queue()
+        self.client.lock(self.name).on_lost(errors.put)
+        self.client.lease(self.name + "/lease", ttl=600).on_lost(errors.put)
+        with simulate_suspend(600):
+            reasons = {str(errors.get(timeout=TIMEOUT / 2)) for _ in range(2)}
+        self.assertEqual(reasons, {"the cluster did not confirm the session in time", "the lease expired"})
 
-    def test_child_of_a_fork_holds_nothing_and_frees_nothing(self) -> None:
+    def test_forked_child_cannot_hold_or_release_parent_locks(self) -> None:
         lock = self.client.lock(self.name)
         if (child := os.fork()) == 0:
             try:
-                signal.alarm(PATIENCE)
+                signal.alarm(TIMEOUT)
                 self.assertRaisesRegex(lockd.Lost, "forked", lock.check)
                 self.assertTrue(lock.wait_ended())
                 lock.release()
@@ -79,7 +79,7 @@ class BlockingTest(ClientTest):
         self.assertEqual(os.waitpid(child, 0)[1], 0)
         self.assertTrue(lock.held and self.client.check_token(self.name, lock.token))
 
-    def test_child_does_not_keep_the_connection_of_a_dead_parent(self) -> None:
+    def test_forked_child_does_not_keep_parent_connection_open(self) -> None:
         reader, writer = os.pipe()
         self.addCleanup(os.close, reader)
         self.addCleanup(os.close, writer)
@@ -93,11 +93,11 @@ class BlockingTest(ClientTest):
             finally:
                 os._exit(1)
         self.assertEqual(os.waitpid(parent, 0)[1], 0)
-        self.assertTrue(self.client.lock(self.name, wait=PATIENCE).held)
+        self.assertTrue(self.client.lock(self.name, wait=TIMEOUT).held)
 
-    def test_interrupt_leaves_the_queue(self) -> None:
+    def test_interrupt_cancels_wait(self) -> None:
         def interrupt() -> None:
-            until(lambda: waiters(self.name))
+            wait_until(lambda: count_waiters(self.name))
             signal.pthread_kill(main, signal.SIGINT)
 
         main = threading.get_ident()
@@ -105,28 +105,28 @@ class BlockingTest(ClientTest):
         self.other.lock(self.name)
         threading.Thread(target=interrupt).start()
         self.assertRaises(KeyboardInterrupt, self.client.lock, self.name)
-        until(lambda: not waiters(self.name))
+        wait_until(lambda: not count_waiters(self.name))
 
-    def test_break_is_told_before_its_grace_is_over(self) -> None:
-        told: queue.Queue[lockd.Broken] = queue.Queue()
+    def test_on_breaking_runs_during_grace_period(self) -> None:
+        errors: queue.Queue[lockd.Broken] = queue.Queue()
         with self.client.lock(self.name) as lock:
-            lock.on_breaking(told.put)
+            lock.on_breaking(errors.put)
             break_hold(self.name, lock.token, grace=300)
-            self.assertEqual(str(told.get(timeout=PATIENCE)), "oncall has broken the hold: stuck")
+            self.assertEqual(str(errors.get(timeout=TIMEOUT)), "hold broken by oncall: stuck")
             self.assertTrue(lock.breaking and 0 < lock.valid_for <= 300)
 
     def test_campaign_resigns_after_each_term(self) -> None:
         with self.other.observe(self.name) as leaders:
             self.assertIsNone(next(leaders))
-            for number, term in enumerate(self.client.campaign(self.name, "a")):
-                term.set_value("b")
+            for number, lock in enumerate(self.client.campaign(self.name, "a")):
+                lock.set_value("b")
                 if number == 1:
                     break
             values = [leader and leader.value for _, leader in zip(range(6), leaders)]
         self.assertEqual(values, [b"a", b"b", None] * 2)
         self.assertIsNone(self.other.leader(self.name))
 
-    def test_slow_reader_misses_no_event(self) -> None:
+    def test_slow_reader_receives_all_events(self) -> None:
         names = [f"{self.name}/{number:02}" for number in range(64)]
         with self.other.watch(self.name, prefix=True) as events:
             for _ in range(5):
@@ -147,19 +147,20 @@ class BlockingTest(ClientTest):
     def test_close_ends_the_thread(self) -> None:
         self.client.lock(self.name)
         self.client.close()
-        until(lambda: all(thread.name != "lockd" for thread in threading.enumerate()))
+        wait_until(lambda: all(thread.name != "lockd" for thread in threading.enumerate()))
         self.assertRaises(lockd.Closed, self.client.lock, self.name)
 
     def test_bad_requests_leave_the_session_usable(self) -> None:
         lock = self.client.lock(self.name)
         for names in [(), ("",), ("a", "a"), ("a" * 513,), ("\udc80",)]:
             self.assertRaises(lockd.Invalid, self.client.lock, *names)
-        for option, value in {"wait": -1, "slots": 0, "priority": -1, "value": bytes(2 << 20), "reentrant": True}.items():
+        invalid_options = {"wait": -1, "slots": 0, "priority": -1, "value": bytes(2 << 20), "reentrant": True}
+        for option, value in invalid_options.items():
             self.assertRaises(lockd.Invalid, self.client.lock, "a", **{option: value})
         self.assertRaises(lockd.Invalid, self.client.lease, "a", ttl=0)
         self.assertRaisesRegex(TypeError, "'timeout'.*wait", self.client.lock, "a", timeout=1)
         lock.release()
 
-    def test_errors_cross_processes(self) -> None:
+    def test_errors_can_be_pickled(self) -> None:
         for error in (lockd.NotAcquired(5, "a: held"), lockd.Broken("oncall", "stuck")):
             self.assertEqual(repr(pickle.loads(pickle.dumps(error))), repr(error))

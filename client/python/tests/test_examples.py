@@ -1,4 +1,4 @@
-"""Runs examples/*/main.py, and the programs in the README."""
+"""Tests that run examples/*/main.py and the programs in the README."""
 
 from __future__ import annotations
 
@@ -9,82 +9,89 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.support import PATIENCE, ClientTest, break_hold, until, waiters
+from tests.support import TIMEOUT, ClientTest, break_hold, count_waiters, wait_until
 
 PACKAGE = Path(__file__).parents[1]
 README_PROGRAMS = re.findall(r"```python\n(import .*?)```", (PACKAGE / "README.md").read_text("utf-8"), re.DOTALL)
 
 
 class ExamplesTest(ClientTest):
-    def start(self, example: str, *arguments: str) -> subprocess.Popen[str]:
-        return self.python(str(PACKAGE.parents[1] / "examples" / example / "main.py"), *arguments)
+    def start_example(self, example: str, *arguments: str) -> subprocess.Popen[str]:
+        return self.start_python(str(PACKAGE.parents[1] / "examples" / example / "main.py"), *arguments)
 
-    def python(self, *arguments: str) -> subprocess.Popen[str]:
-        signal.signal(signal.SIGINT, signal.default_int_handler)  # an ignored signal would be inherited
+    def start_python(self, *arguments: str) -> subprocess.Popen[str]:
+        # The child would inherit an ignored SIGINT.
+        signal.signal(signal.SIGINT, signal.default_int_handler)
         command = [sys.executable, "-B", *arguments]
-        process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env={**os.environ, "PYTHONPATH": str(PACKAGE)})
+        process = subprocess.Popen(
+            command, stdout=subprocess.PIPE, text=True, env={**os.environ, "PYTHONPATH": str(PACKAGE)}
+        )
         self.addCleanup(process.__exit__, None, None, None)
         self.addCleanup(process.kill)
         return process
 
     def output(self, process: subprocess.Popen[str]) -> str:
-        output, _ = process.communicate(timeout=PATIENCE)
+        output, _ = process.communicate(timeout=TIMEOUT)
         self.assertEqual(process.returncode, 0)
         return output
 
-    def line(self, process: subprocess.Popen[str], start: str) -> str:
+    def read_line(self, process: subprocess.Popen[str], prefix: str) -> str:
         assert process.stdout
-        return next(line for line in process.stdout if line.startswith(start)).strip()
+        return next(line for line in process.stdout if line.startswith(prefix)).strip()
 
     def test_mutex(self) -> None:
         with self.client.lock("orders/settle"):
-            process = self.start("mutex")
-            until(lambda: waiters("orders/settle"))
+            process = self.start_example("mutex")
+            wait_until(lambda: count_waiters("orders/settle"))
         self.assertRegex(self.output(process), r"with token (\d+)\nsettling order 1 with token \1")
 
     def test_semaphore(self) -> None:
         slots = [self.client.lock("licenses/render", slots=3) for _ in range(3)]
-        process = self.start("semaphore")
-        until(lambda: waiters("licenses/render"))
+        process = self.start_example("semaphore")
+        wait_until(lambda: count_waiters("licenses/render"))
         slots[1].release()
-        self.assertIn("got a license, 0 wait", self.output(process))
+        self.assertIn("acquired a license, 0 waiting", self.output(process))
 
     def test_lease(self) -> None:
-        reference = self.output(self.start("lease", "begin"))
+        reference = self.output(self.start_example("lease", "begin"))
         self.assertEqual(len(self.client.holders("import/2026")), 1)
-        self.assertIn("finishing with token", self.output(self.start("lease", "finish", reference)))
+        self.assertIn("finishing with token", self.output(self.start_example("lease", "finish", reference)))
         self.assertEqual(self.client.holders("import/2026"), [])
 
     def test_fencing(self) -> None:
-        self.assertRegex(self.output(self.start("fencing")), r"stored\n.*stored\n.*refused\nthe cluster says: stale")
+        self.assertRegex(
+            self.output(self.start_example("fencing")), r"stored\n.*stored\n.*rejected\nfirst token is stale"
+        )
 
     def test_elect(self) -> None:
-        process = self.start("elect", "--name", "a")
-        break_hold("scheduler", int(self.line(process, "a leads, term").split()[-1]), grace=0)
-        self.assertIn("stuck", self.line(process, "a leads no more"))
-        self.line(process, "a leads, term")
+        process = self.start_example("elect", "--name", "a")
+        break_hold("scheduler", int(self.read_line(process, "a is the leader, term").split()[-1]), grace=0)
+        self.assertIn("stuck", self.read_line(process, "a lost leadership"))
+        self.read_line(process, "a is the leader, term")
         process.send_signal(signal.SIGINT)
         self.output(process)
         self.assertIsNone(self.client.leader("scheduler"))
 
     def test_watch(self) -> None:
         with self.client.lock("jobs/a"):
-            process = self.start("watch")
-            self.assertEqual(self.line(process, ""), "1 jobs at work")
-        self.assertRegex(self.line(process, ""), "jobs/a ended: .*; 0 jobs at work")
+            process = self.start_example("watch")
+            self.assertEqual(self.read_line(process, ""), "1 jobs running")
+        self.assertRegex(self.read_line(process, ""), "jobs/a ended: .*; 0 jobs running")
 
     def test_readme(self) -> None:
         programs = [program for program in README_PROGRAMS if "SIGTERM" not in program]
         self.assertEqual(len(programs), 2)
         for program in programs:
-            self.assertRegex(subprocess.check_output([sys.executable, "-Bc", program], cwd=PACKAGE, text=True), r"token \d+")
+            self.assertRegex(
+                subprocess.check_output([sys.executable, "-Bc", program], cwd=PACKAGE, text=True), r"token \d+"
+            )
 
     def test_readme_programs_release_on_sigterm(self) -> None:
         programs = [program for program in README_PROGRAMS if "SIGTERM" in program]
         self.assertEqual(len(programs), 2)
         for program in programs:
-            process = self.python("-c", program)
-            self.line(process, "working with token")
+            process = self.start_python("-c", program)
+            self.read_line(process, "working with token")
             process.terminate()
             self.output(process)
             self.assertEqual(self.client.holders("scheduler"), [])

@@ -1,4 +1,4 @@
-"""Rare schedules, and programs of an unusual shape."""
+"""Tests for race conditions and unusual program structures."""
 
 import asyncio
 import contextlib
@@ -14,13 +14,13 @@ from unittest import mock
 import lockd
 from lockd import wire
 from lockd._config import Config
+from lockd._connection import Connection, Dialer
 from lockd._grant import Deadline
-from lockd._life import Life
-from lockd._link import Directory, Link
-from lockd._revocations import SPARE, Revocations
+from lockd._revocations import SPARE_CAPACITY, Revocations
+from lockd._session_state import SessionState
 from lockd._worker import Job
-from lockd.errors import Refused
-from tests.support import NODE, PATIENCE, ClientTest, suspended, until
+from lockd.errors import Rejected
+from tests.support import NODE, TIMEOUT, ClientTest, simulate_suspend, wait_until
 
 AFTER_MAIN = """
 import socket, sys, threading, lockd
@@ -41,7 +41,7 @@ threading.Thread(target=work).start()
 
 
 async def serve_stale_node(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Acts as a node of another cluster that has no leader. It responds only to Hello."""
+    """Simulate a leaderless node of another cluster. It responds only to Hello."""
     await reader.read(1)
     body = wire.pack([1, b"c" * 16, b"i" * 16, 1, 0, 0, [], 0, []])
     writer.write(wire.HEADER.pack(len(body) + 1, wire.WELCOME) + body)
@@ -54,40 +54,40 @@ class FaultsTest(ClientTest):
         async def run() -> None:
             async with await asyncio.start_server(serve_stale_node, "127.0.0.1") as server:
                 stale = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
-                directory = Directory(Config([stale, NODE], PATIENCE * wire.SECOND, 0, None, PATIENCE))
+                dialer = Dialer(Config([stale, NODE], TIMEOUT * wire.SECOND, 0, None, TIMEOUT))
                 try:
-                    first = await directory._dial(stale)
-                    second = await directory._dial(NODE)
-                    self.assertEqual(directory.links, {second}, f"the link to {first.address} must be closed")
-                    with self.assertRaises(Refused):
-                        await directory._dial(stale)
+                    first = await dialer._dial(stale)
+                    second = await dialer._dial(NODE)
+                    self.assertEqual(dialer.connections, {second}, f"the connection to {first.address} was not closed")
+                    with self.assertRaises(Rejected):
+                        await dialer._dial(stale)
                 finally:
-                    for link in list(directory.links):
-                        link.close()
+                    for conn in list(dialer.connections):
+                        conn.close()
 
         asyncio.run(run())
 
     def test_cluster_that_had_a_leader_is_kept(self) -> None:
-        directory = Directory(Config([NODE], PATIENCE * wire.SECOND, 0, None, PATIENCE))
+        dialer = Dialer(Config([NODE], TIMEOUT * wire.SECOND, 0, None, TIMEOUT))
 
         def welcome(cluster: bytes, incarnation: bytes, leader: int) -> None:
-            link = Link(directory, NODE, mock.Mock(), mock.Mock())
-            directory._welcomed(link, [1, cluster, incarnation, 1, 0, 0, [], leader, []])
+            conn = Connection(dialer, NODE, mock.Mock(), mock.Mock())
+            dialer._handle_welcome(conn, [1, cluster, incarnation, 1, 0, 0, [], leader, []])
 
-        welcome(b"a" * 16, wire.NOBODY, 1)  # the node has not received the incarnation yet
-        directory.update(next(iter(directory.links)), 1, [[1, "n1", "live:7400"]])
+        welcome(b"a" * 16, wire.NO_ID, 1)  # the node has not received the incarnation yet
+        dialer.update(next(iter(dialer.connections)), 1, [[1, "n1", "live:7400"]])
         welcome(b"a" * 16, b"i" * 16, 0)
-        self.assertIn("live:7400", directory.addresses())
-        self.assertEqual(len(directory.links), 2)
+        self.assertIn("live:7400", dialer.addresses())
+        self.assertEqual(len(dialer.connections), 2)
         for cluster in b"a" * 16, b"b" * 16:
-            with self.assertRaises(Refused):
+            with self.assertRaises(Rejected):
                 welcome(cluster, b"j" * 16, 1)
 
     def test_names_resolve_after_the_main_thread_has_ended(self) -> None:
-        output = subprocess.check_output([sys.executable, "-B", "-c", AFTER_MAIN, NODE, str(PATIENCE)], text=True)
+        output = subprocess.check_output([sys.executable, "-B", "-c", AFTER_MAIN, NODE, str(TIMEOUT)], text=True)
         self.assertEqual(output, "connected\n")
 
-    def test_lease_is_released_after_a_refused_takeover(self) -> None:
+    def test_lease_is_released_after_rejected_takeover(self) -> None:
         with self.client.lease(self.name, ttl=600) as lease:
             self.assertRaises(lockd.Invalid, self.client.take_lease, lease.ref, 0.001)
         self.assertEqual(self.client.holders(self.name), [])
@@ -97,22 +97,22 @@ class FaultsTest(ClientTest):
             taken = self.client.take_lease(lease.ref, 600)
         self.assertTrue(self.client.check_token(self.name, taken.token))
 
-    def test_loss_that_only_the_release_detects(self) -> None:
+    def test_release_detects_unreported_loss(self) -> None:
         with self.assertRaises(lockd.NotHeld) as caught, self.client.lock(self.name) as lock:
-            life = self.client._worker.engine.channel.life
-            assert life
-            Job(self.client._worker, lambda _: life.command(wire.RELEASE, [self.name, lock.token])).result()
+            session = self.client._worker.engine.current_session
+            assert session
+            Job(self.client._worker, lambda _: session.command(wire.RELEASE, [self.name, lock.token])).result()
         self.assertIsInstance(caught.exception, lockd.Lost)
 
     def test_revocations_are_bounded_and_never_dropped(self) -> None:
         grants = [self.client.lock(self.name + suffix)._grant for suffix in ("/intact", "/broken")]
         intact, broken = (grant.token for grant in grants)
         revocations, deadline = Revocations(), Deadline(1, lockd.Broken("oncall", "stuck"))
-        tokens = range(broken, broken + 3 * SPARE)
+        tokens = range(broken, broken + 3 * SPARE_CAPACITY)
         for token in tokens:
             revocations.add(token, deadline)
             revocations.trim(grants, pending=1)
-        self.assertLessEqual(len(revocations._deadlines), SPARE + 3)
+        self.assertLessEqual(len(revocations._deadlines), SPARE_CAPACITY + 3)
         self.assertTrue(all(revocations.find(token, grants) for token in tokens))
         self.assertIs(revocations.find(broken, grants), deadline)
         self.assertIsNone(revocations.find(intact, grants))
@@ -120,10 +120,10 @@ class FaultsTest(ClientTest):
 
     def test_orphan_is_found_beyond_a_truncated_list(self) -> None:
         kept, orphan = (self.client.lease(self.name, ttl=600, slots=2) for _ in range(2))
-        life = self.client._worker.engine.channel.life
-        assert life
-        with mock.patch.object(wire, "ENTRIES_MAX", 1):
-            Job(self.client._worker, lambda _: life._release_orphan(self.name, orphan._grant.lease)).result()
+        session = self.client._worker.engine.current_session
+        assert session
+        with mock.patch.object(wire, "MAX_ENTRIES", 1):
+            Job(self.client._worker, lambda _: session._release_orphan(self.name, orphan._grant.lease)).result()
         self.assertEqual([holder.token for holder in self.other.holders(self.name)], [kept.token])
 
     def test_error_omits_the_secret_of_a_bad_reference(self) -> None:
@@ -131,26 +131,26 @@ class FaultsTest(ClientTest):
             self.client.release_lease("5e" * 16 + ".1")
         self.assertNotIn("5e5e", str(caught.exception))
 
-    def test_dropped_lease_is_forgotten(self) -> None:
+    def test_unreferenced_lease_is_garbage_collected(self) -> None:
         grant = weakref.ref(self.client.lease(self.name, ttl=600)._grant)
-        self.client.holders(self.name)  # the client's thread has gone on
+        self.client.holders(self.name)  # wait until the worker has dropped its references
         gc.collect()
         self.assertIsNone(grant())
 
-    def test_dropped_lease_still_calls_back(self) -> None:
+    def test_unreferenced_lease_still_triggers_on_lost(self) -> None:
         losses: queue.Queue[lockd.Lost] = queue.Queue()
         self.client.lease(self.name, ttl=600).on_lost(losses.put)
         self.client.holders(self.name)
         gc.collect()
-        with suspended(600):
-            self.assertIn("ran out", str(losses.get(timeout=PATIENCE)))
+        with simulate_suspend(600):
+            self.assertIn("expired", str(losses.get(timeout=TIMEOUT)))
 
-    def test_cancellation_at_the_time_limit_of_close_counts(self) -> None:
+    def test_cancellation_during_session_close_is_not_lost(self) -> None:
         closing = threading.Semaphore(0)
         closed: list[asyncio.Event] = []
 
-        async def close_at_cluster(_: Life) -> None:
-            """Takes a cancellation for its own time limit, as it does when both come in one turn."""
+        async def send_close(_: SessionState) -> None:
+            """Swallow a cancellation, as happens when it coincides with the timeout."""
             closed.append(asyncio.Event())
             closing.release()
             with contextlib.suppress(asyncio.CancelledError):
@@ -162,13 +162,13 @@ class FaultsTest(ClientTest):
                 event.set()
 
         worker = self.client._worker
-        with self.other.lock(self.name), mock.patch.object(Life, "close_at_cluster", close_at_cluster):
+        with self.other.lock(self.name), mock.patch.object(SessionState, "send_close", send_close):
             waiter = ThreadPoolExecutor().submit(self.client.lock, self.name, shared=True)
-            until(lambda: worker.engine.channel.life)
-            life = worker.engine.channel.life
-            assert life
-            worker.soon(lambda: life.end("lost"))
-            for _ in ("the end of the session", "the waiter"):
-                self.assertTrue(closing.acquire(timeout=PATIENCE))
-            worker.soon(cancel)
-        self.assertIsInstance(waiter.exception(PATIENCE), lockd.Closed)
+            wait_until(lambda: worker.engine.current_session)
+            session = worker.engine.current_session
+            assert session
+            worker.call_soon(lambda: session.end("lost"))
+            for _ in range(2):  # one close by the ending session and one by the waiter
+                self.assertTrue(closing.acquire(timeout=TIMEOUT))
+            worker.call_soon(cancel)
+        self.assertIsInstance(waiter.exception(TIMEOUT), lockd.Closed)

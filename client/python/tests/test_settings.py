@@ -5,19 +5,22 @@ import unittest
 from unittest import mock
 
 import lockd
-from lockd._config import host_and_port, read_credential, read_endpoints
+from lockd._config import parse_endpoint, read_credential, read_endpoints
 
 
 class SettingsTest(unittest.TestCase):
-    def test_endpoints_as_people_type_them(self) -> None:
+    def test_endpoint_parsing(self) -> None:
         with mock.patch.dict(os.environ, LOCKD_ENDPOINTS=" a:1, b ,[::1]:2,[::1],\r\n"):
-            addresses = [host_and_port(endpoint) for endpoint in read_endpoints(None)]
+            addresses = [parse_endpoint(endpoint) for endpoint in read_endpoints(None)]
         self.assertEqual(addresses, [("a", 1), ("b", 7400), ("::1", 2), ("::1", 7400)])
-        for wrong in ("http://a:1", "a:b", "a:70000", "a:", "::1", ""):
-            self.assertRaisesRegex(lockd.Invalid, "endpoint", lockd.Client, wrong)
+        for endpoint in ("http://a:1", "a:b", "a:70000", "a:", "::1", ""):
+            self.assertRaisesRegex(lockd.Invalid, "endpoint", lockd.Client, endpoint)
 
-    def test_credential_file_from_an_editor(self) -> None:
-        with tempfile.NamedTemporaryFile(buffering=0) as file, mock.patch.dict(os.environ, LOCKD_CREDENTIAL_FILE=file.name):
+    def test_credential_file_with_bom_and_crlf(self) -> None:
+        with (
+            tempfile.NamedTemporaryFile(buffering=0) as file,
+            mock.patch.dict(os.environ, LOCKD_CREDENTIAL_FILE=file.name),
+        ):
             file.write("secret\r\n".encode("utf-8-sig"))
             self.assertEqual(read_credential(None), b"secret")
 
@@ -30,7 +33,7 @@ class SettingsTest(unittest.TestCase):
         with lockd.Client(ttl=0.5) as client:
             self.assertRaisesRegex(lockd.Invalid, "(?i)ttl", client.lock, "a")
 
-    def test_no_node_answers(self) -> None:
+    def test_unreachable_node_raises_unavailable(self) -> None:
         with socket.socket() as unused:
             unused.bind(("127.0.0.1", 0))
             address = f"127.0.0.1:{unused.getsockname()[1]}"

@@ -6,7 +6,7 @@ from opentelemetry.sdk.metrics.export import InMemoryMetricReader
 from opentelemetry.sdk.trace import Span, SpanProcessor, TracerProvider
 
 import lockd
-from tests.support import ClientTest, break_hold, until
+from tests.support import ClientTest, break_hold, wait_until
 
 
 class Recorder(SpanProcessor):
@@ -27,7 +27,7 @@ class TelemetryTest(ClientTest):
         with trace.get_tracer("test").start_as_current_span("job"):
             lock = self.client.lock(self.name)
         waiter = ThreadPoolExecutor().submit(self.other.lock, self.name)
-        until(lambda: recorder.spans[-1].links)
+        wait_until(lambda: recorder.spans[-1].links)
         break_hold(self.name, lock.token, grace=0)
         lock.wait_ended()
         self.assertRaises(lockd.Broken, lock.release)

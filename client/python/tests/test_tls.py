@@ -4,21 +4,25 @@ import unittest
 from unittest import mock
 
 import lockd
-from tests.support import PATIENCE
+from tests.support import TIMEOUT
 
-PEM = os.environ["TEST_PEM"]  # a certificate that is its own authority, and its key
+PEM = os.environ["TEST_PEM"]  # a self-signed certificate and its key
 
 
 class TLSTest(unittest.TestCase):
     def test_from_the_environment(self) -> None:
         variables = {"LOCKD_CACERT": PEM, "LOCKD_CERT": PEM, "LOCKD_KEY": PEM, "LOCKD_SERVER_NAME": "example.com"}
-        with mock.patch.dict(os.environ, variables), lockd.Client(timeout=PATIENCE) as client, client.watch("a") as events:
+        with (
+            mock.patch.dict(os.environ, variables),
+            lockd.Client(timeout=TIMEOUT) as client,
+            client.watch("a") as events,
+        ):
             self.assertEqual(client.lock("a").token, next(events).token)
 
     def test_unknown_authority(self) -> None:
         with lockd.Client(tls=True) as client:
             self.assertRaisesRegex(lockd.Unauthenticated, "certificate", client.lock, "a")
 
-    def test_wrong_name(self) -> None:
+    def test_server_name_mismatch(self) -> None:
         with lockd.Client(tls=ssl.create_default_context(cafile=PEM), server_name="other.test") as client:
             self.assertRaisesRegex(lockd.Unauthenticated, "other.test", client.lock, "a")

@@ -1,0 +1,226 @@
+"""Connections to nodes, and node discovery."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import logging
+import os
+import random
+import ssl
+
+from . import wire
+from ._config import Config, parse_endpoint
+from .errors import Rejected, error_for_code
+from .wire import Fields
+
+log = logging.getLogger("lockd")
+
+# Errors caused by a broken connection or a malformed message.
+CONNECTION_ERRORS = (OSError, ValueError, LookupError, TypeError)
+_CONNECT_TIMEOUT, _HANDSHAKE_TIMEOUT = 5, 30
+_ROUNDS_BEFORE_WARNING = 6
+
+
+def backoff(failures: int) -> float:
+    """Return the retry delay in seconds, using exponential backoff with jitter."""
+    return 0.025 * (1 << min(failures, 5)) * random.uniform(0.75, 1)
+
+
+class Connection:
+    """A connection to a node."""
+
+    def __init__(
+        self, dialer: Dialer, address: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        self.address = address
+        self.handshake_done = False
+        self.incarnation = wire.NO_ID
+        self.socket = writer.get_extra_info("socket")
+        self._dialer, self._reader, self._writer = dialer, reader, writer
+        dialer.connections.add(self)
+
+    def send(self, kind: int, fields: Fields) -> None:
+        if self in self._dialer.connections and not self._writer.is_closing():
+            body = wire.pack(fields)
+            self._writer.write(wire.HEADER.pack(len(body) + 1, kind) + body)
+
+    async def read(self, timeout: float | None = None) -> tuple[int, Fields]:
+        """Return the type and fields of the next message.
+
+        Raises Rejected if the node sends Goodbye. Closes the connection if no message arrives
+        within timeout seconds.
+        """
+        timer = asyncio.get_running_loop().call_later(timeout, self.close) if timeout else None
+        try:
+            length, kind = wire.HEADER.unpack(await self._reader.readexactly(wire.HEADER.size))
+            if not 2 <= length <= wire.MAX_FRAME_SIZE:
+                raise ConnectionError("invalid frame: the address is not a lockd client port, or it requires TLS")
+            fields = wire.unpack(await self._reader.readexactly(length - 1))
+        except asyncio.IncompleteReadError:
+            hint = " during the handshake (check the port, TLS settings and client certificate)"
+            raise ConnectionError("connection closed" + (hint if self.incarnation == wire.NO_ID else "")) from None
+        finally:
+            if timer:
+                timer.cancel()
+        if kind == wire.GOODBYE:
+            raise error_for_code(fields[0], fields[1])
+        if kind == wire.NODES:
+            self._dialer.update(self, fields[0], fields[1])
+        return kind, fields
+
+    def close(self) -> None:
+        if self in self._dialer.connections:
+            self._dialer.connections.remove(self)
+            self._writer.transport.abort()
+
+
+class Dialer:
+    """Tracks the addresses of a cluster's nodes and opens connections to them."""
+
+    def __init__(self, config: Config) -> None:
+        self.connections: set[Connection] = set()
+        self.last_error = ""  # cause of the most recent connection failure
+        self._config = config
+        self._discovered: list[str] = []
+        self._cluster = [wire.NO_ID, wire.NO_ID]  # cluster ID and incarnation
+        self._failed_at: dict[str, int] = {}
+        # A cluster that has never reported a leader can be replaced by a cluster that has one.
+        self._had_leader = False
+
+    def update(self, conn: Connection, leader: int, nodes: list[Fields] | None) -> None:
+        """Record the leader and members, unless the connection belongs to a replaced cluster."""
+        if conn in self.connections:
+            # Keep known addresses if the list has no leader, as it may come from a removed node.
+            kept = self._discovered if self._had_leader and not leader else []
+            self._discovered = list({*kept, *(node[2] for node in nodes or [] if node[2])})
+            self._had_leader = self._had_leader or leader != 0
+
+    def _handle_welcome(self, conn: Connection, welcome: Fields) -> None:
+        """Record a Welcome message.
+
+        Raises Rejected if the message is from another cluster that cannot replace the current one.
+        """
+        cluster, incarnation, leader = welcome[1], welcome[2], welcome[7]
+        # A new node may not have received the incarnation yet.
+        incarnations = {incarnation, self._cluster[1]} - {wire.NO_ID}
+        if cluster != self._cluster[0] or len(incarnations) > 1:
+            if self._cluster[0] != wire.NO_ID and (self._had_leader or not leader):
+                raise error_for_code(wire.WRONG_CLUSTER, "the node belongs to another cluster")
+            for old in [old for old in self.connections if old.handshake_done]:
+                old.close()  # a session must never use two clusters
+            self._cluster, self._had_leader = [cluster, incarnation], False
+        elif incarnation != wire.NO_ID:
+            self._cluster = [cluster, incarnation]
+        conn.handshake_done, conn.incarnation, self.last_error = True, incarnation, ""
+        self.update(conn, leader, welcome[8])
+        if not self._had_leader:
+            self.deprioritize(conn.address)
+
+    def deprioritize(self, address: str) -> None:
+        """Move an address to the end of the dialing order."""
+        self._failed_at[address] = wire.now()
+
+    def addresses(self) -> list[str]:
+        """Return all addresses in dialing order, with recently failed addresses last."""
+        configured = self._config.endpoints
+        return sorted(
+            {*configured, *self._discovered},
+            key=lambda a: (self._failed_at.get(a, 0), a not in configured, random.random()),
+        )
+
+    def detach(self) -> None:
+        """Close a forked child's copies of the sockets, so nodes can detect the parent's exit."""
+        with open(os.devnull, "rb") as null:
+            for conn in self.connections:
+                if conn.socket and conn.socket.fileno() >= 0:
+                    os.dup2(null.fileno(), conn.socket.fileno(), inheritable=False)
+
+    async def connect(self) -> Connection:
+        """Dial the nodes until one completes the handshake, or raise Rejected.
+
+        A slow attempt continues concurrently with attempts on other nodes.
+        """
+        attempts: dict[str, asyncio.Task[Connection | None]] = {}
+        errors: dict[str, Exception] = {}
+        rounds = itertools.count()
+        try:
+            while True:
+                for address in self.addresses():
+                    if address not in attempts:
+                        attempts[address] = asyncio.create_task(self._try_dial(address, errors))
+                        if conn := await _wait_for_attempt(attempts, self._config.response_timeout):
+                            return conn
+                self._handle_rejections(errors)
+                if (failures := next(rounds)) == _ROUNDS_BEFORE_WARNING:
+                    log.warning("cannot reach any lockd node, retrying: %s", self.last_error or ", ".join(attempts))
+                if conn := await _wait_for_attempt(attempts, min(backoff(failures), self._config.response_timeout)):
+                    return conn
+        finally:
+            for attempt in attempts.values():
+                attempt.cancel()
+                attempt.add_done_callback(_close_unused)
+
+    def _handle_rejections(self, errors: dict[str, Exception]) -> None:
+        """Handle non-retryable rejections once every address has failed."""
+        if any(address not in errors for address in self.addresses()):
+            return
+        permanent = [e for e in errors.values() if isinstance(e, Rejected) and e.code not in wire.RETRYABLE_CODES]
+        # The cluster was restored or recreated, so restart from the configured endpoints.
+        if any(error.code == wire.WRONG_CLUSTER for error in permanent):
+            self._cluster, self._discovered = [wire.NO_ID, wire.NO_ID], []
+            errors.clear()
+        elif permanent:
+            raise permanent[0]
+
+    async def _try_dial(self, address: str, errors: dict[str, Exception]) -> Connection | None:
+        try:
+            return await self._dial(address)
+        except ssl.SSLCertVerificationError as error:
+            errors[address] = error_for_code(
+                wire.UNAUTHENTICATED, f"verify certificate of {address}: {error.verify_message}"
+            )
+        except (*CONNECTION_ERRORS, Rejected, asyncio.TimeoutError) as error:
+            errors[address] = error
+        self.deprioritize(address)
+        self.last_error = f"{address}: {str(errors[address]) or type(errors[address]).__name__}"
+        return None
+
+    async def _dial(self, address: str) -> Connection:
+        config = self._config
+        host, port = parse_endpoint(address)
+        opening = asyncio.open_connection(
+            host, port, ssl=config.tls, server_hostname=config.server_name if config.tls else None
+        )
+        conn = Connection(self, address, *await asyncio.wait_for(opening, _CONNECT_TIMEOUT))
+        cluster = self._cluster if self._had_leader else [wire.NO_ID, wire.NO_ID]
+        try:
+            conn.send(wire.HELLO, ["lockd", 1, 1, 1, *cluster, "lockd-python/1", config.credential, 0, 0, 0])
+            kind, welcome = await conn.read(_HANDSHAKE_TIMEOUT)
+            if kind != wire.WELCOME:
+                raise ConnectionError(f"unexpected message type 0x{kind:02x}, expected Welcome")
+            self._handle_welcome(conn, welcome)
+        except BaseException:
+            conn.close()
+            raise
+        return conn
+
+
+async def _wait_for_attempt(attempts: dict[str, asyncio.Task[Connection | None]], timeout: float) -> Connection | None:
+    """Wait up to timeout seconds for an attempt to finish, and return its connection, if any.
+
+    Finished attempts are removed from attempts.
+    """
+    if attempts:
+        await asyncio.wait(attempts.values(), timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+    else:
+        await asyncio.sleep(timeout)
+    for address in list(attempts):
+        if attempts[address].done() and (conn := attempts.pop(address).result()):
+            return conn
+    return None
+
+
+def _close_unused(attempt: asyncio.Task[Connection | None]) -> None:
+    if not attempt.cancelled() and (conn := attempt.result()):
+        conn.close()

@@ -1,0 +1,296 @@
+"""The state of one session: its keepalives, commands and holds."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import os
+import random
+from collections.abc import Callable
+from concurrent.futures import Future
+
+from . import wire
+from ._config import Config
+from ._connection import Connection, log
+from ._grant import Deadline, Grant, check_outcome, safety_margin, validity_period
+from ._request import Request
+from ._revocations import Revocations
+from ._tasks import Tasks, time_limit
+from ._transport import Call, Transport
+from ._window import RequestWindow
+from .errors import Broken, Error, Lost, Rejected, Unavailable, error_for_code
+from .wire import Fields
+
+_CLUSTER_TIME_FIELD = {
+    wire.KEEPALIVE_RESPONSE: 4,
+    wire.REPLY: 2,
+    wire.WAIT_OVER: 3,
+    wire.REVOKED: 5,
+    wire.SESSION_ENDED: 3,
+}
+# Keepalive interval while requests are waiting. After a failover, the cluster ends a session that
+# has waiters but no holds if it is silent for one second.
+_WAITING_KEEPALIVE_INTERVAL = 0.5
+_ENDED_MESSAGE = "the cluster ended the session"
+
+
+class SessionState:
+    """An open session. It cannot be reopened after it ends."""
+
+    @classmethod
+    async def open(cls, config: Config, transport: Transport, background: Tasks) -> SessionState:
+        session_id, metadata = b"priv" + os.urandom(12), config.metadata()
+        call = Call(wire.OPEN, lambda: [session_id, config.ttl, config.grace, metadata])
+        reply = await transport.request(call)
+        check_outcome("open session", reply)
+        return cls(config, transport, background, [session_id, reply[1]], call.first_sent, reply[2])
+
+    def __init__(
+        self, config: Config, transport: Transport, background: Tasks, ref: Fields, sent: int, cluster_time: int
+    ) -> None:
+        self.ref = ref  # the session ID and the index of the log entry that opened it
+        self.deadline = Deadline(
+            sent + validity_period(config.effective_ttl), Lost("the cluster did not confirm the session in time")
+        )
+        self.ended: Future[Error] = Future()
+        self.grants: set[Grant] = set()
+        self._config, self._transport, self._background = config, transport, background
+        self._incarnation = next((conn.incarnation for conn in transport.connections), None)
+        self._window = RequestWindow()
+        self._calls: dict[int, Call] = {}  # keyed by sequence number
+        self._revocations = Revocations()
+        # The send time and cluster time of the last confirmed request, which set the deadline.
+        self._confirmed_sent, self._confirmed_cluster_time = sent, cluster_time
+        self._keepalive_number = 0
+        self._pending_keepalives: dict[int, int] = {}  # send time of each unconfirmed KeepAlive
+        self._loop = asyncio.get_running_loop()
+        first_keepalive = sent + config.effective_ttl * random.uniform(0.1, 0.2)
+        self._timer = self._loop.call_later((first_keepalive - wire.now()) / wire.SECOND, self._on_keepalive_timer)
+        transport.listener = self
+        self.deadline.watch(config.effective_ttl, self.ended, self._expire)
+
+    def is_alive(self) -> bool:
+        self._expire()
+        return not self.ended.done()
+
+    def end(self, reason: str) -> None:
+        """End all holds and pending commands, then send Close to the cluster."""
+        if self.ended.done():
+            return
+        log.info("session ended: %s", reason)
+        self._transport.listener = None
+        self._timer.cancel()
+        self._window.close()
+        for grant in self.grants:
+            grant.end(Lost(reason))
+        for call in self._calls.values():
+            call.finish(Lost(reason))
+        self._background.start(self.send_close())
+        self.ended.set_result(Lost(reason))
+
+    async def send_close(self) -> None:
+        with contextlib.suppress(Unavailable), time_limit(self._config.ttl / wire.SECOND, Unavailable):
+            await self._transport.request(Call(wire.CLOSE, lambda: [self.ref]))
+
+    def _expire(self) -> None:
+        if not self.deadline.remaining():
+            self.end(str(self.deadline.error))
+
+    def _require_alive(self) -> None:
+        if not self.is_alive():
+            raise Lost(str(self.ended.result()))
+
+    # Commands.
+
+    async def command(self, kind: int, fields: Fields, cancel_target: int = 0) -> Fields:
+        """Send a command other than Acquire and return its Reply.
+
+        Run this as a background task, so that cancellation cannot abandon a sequence number.
+        """
+        wire.check_sendable(fields)
+        seq = await self._window.next_seq(cancel_target)
+        try:
+            return await self._send_command(seq, Call(kind, lambda: fields))
+        finally:
+            self._window.acknowledge(seq)
+
+    async def acquire(self, request: Request, on_queued: Callable[[], None], timeout: float | None) -> Grant:
+        """Send an Acquire and wait for the grant.
+
+        On any error the request is canceled, which also releases the lock if it was granted.
+        """
+        seq = await self._window.next_seq()
+
+        def handle_queued(outcome: Fields) -> None:
+            if error := request.unsupported_option_error(outcome):
+                call.finish(error)
+                return
+            self._window.acknowledge(seq)
+            self._schedule_keepalive_within(_WAITING_KEEPALIVE_INTERVAL)
+            on_queued()
+
+        call = Call(wire.ACQUIRE, request.fields, handle_queued)
+        try:
+            with time_limit(timeout, Unavailable):
+                reply = await self._send_command(seq, call)
+            if error := request.unsupported_option_error(reply[3]):
+                raise error
+        except asyncio.CancelledError:
+            self._background.start(self._cancel(seq, request))
+            raise
+        except Unavailable:
+            code = await self._background.run(self._cancel(seq, request))
+            detail = "; the grant was released" if code == wire.GRANTED else ""
+            raise error_for_code(code, "wait abandoned" + detail) from None
+        except Error:
+            if call.attempts:
+                with contextlib.suppress(Error):
+                    await self._background.run(self._cancel(seq, request))
+            self._window.acknowledge(seq)
+            raise
+        self._window.acknowledge(seq, wait_ended=request.wait != 0)
+        outcome = check_outcome(", ".join(request.names), reply)
+        if request.lease_ttl:
+            return lease_grant(request.names, outcome, request.lease, call.first_sent, request.lease_ttl)
+        grant = Grant(request.names, outcome, self.deadline, request.owner, wire.NO_ID)
+        grant.mode = request.mode
+        if grace := self._revocations.find(grant.token, self.grants):
+            grant.revoke(grace, self._config.effective_ttl)
+        self.grants.add(grant)
+        return grant
+
+    async def _send_command(self, seq: int, call: Call) -> Fields:
+        self._require_alive()
+        command_fields, seen = call.fields, self._window.take_seen()
+        call.fields = lambda: [[self.ref, seq, self._window.acked, seen], *command_fields()]
+        self._calls[seq] = call
+        try:
+            reply = await self._transport.request(call)
+        except (Rejected, asyncio.CancelledError):
+            self._window.seen += seen  # the cluster may not have received them
+            raise
+        finally:
+            del self._calls[seq]
+        if reply[3][0] == wire.SESSION_UNKNOWN:
+            self.end(_ENDED_MESSAGE)
+        self._require_alive()
+        return reply
+
+    async def _cancel(self, seq: int, request: Request) -> int:
+        """Cancel an Acquire and return the outcome code."""
+        try:
+            return int((await self.command(wire.CANCEL, [seq, request.names[0]], cancel_target=seq))[3][0])
+        except Lost:
+            if request.lease_ttl:
+                await self._release_orphan(request.names[0], request.lease)
+            raise
+        finally:
+            self._window.acknowledge(seq, wait_ended=True)
+
+    async def _release_orphan(self, name: str, lease: bytes) -> None:
+        """Release a lease whose grant may not have reached the client.
+
+        The session is closed first, so the lease cannot be granted after the lookup.
+        """
+        await self._transport.request(Call(wire.CLOSE, lambda: [self.ref]))
+        # The last field selects the lease. Older nodes ignore it and return other holders too.
+        query = [False, name, wire.MAX_ENTRIES, 0, 0, [bytes(16), 0], lease]
+        lock = (await self._transport.request(Call(wire.GET, lambda: query)))[5]
+        # A node with access rules returns this fingerprint instead of the lease ID.
+        fingerprint = b"publ" + hashlib.sha256(lease).digest()[:12]
+        if token := next((holder[0] for holder in lock[7] or [] if holder[7] in (lease, fingerprint)), 0):
+            await self._transport.request(Call(wire.RELEASE_LEASE, lambda: [name, lease, token]))
+
+    # KeepAlives.
+
+    def handle_connect(self, conn: Connection) -> None:
+        if self._incarnation not in (None, conn.incarnation):
+            self.end("the cluster was restored or replaced")
+        elif self.is_alive():
+            self._send_keepalive(conn)
+
+    def _on_keepalive_timer(self) -> None:
+        if not self.is_alive():
+            return
+        self._timer = self._loop.call_later(self._config.effective_ttl / 5 / wire.SECOND, self._on_keepalive_timer)
+        if self._calls:
+            self._schedule_keepalive_within(_WAITING_KEEPALIVE_INTERVAL)
+        for conn in self._transport.connections:
+            self._send_keepalive(conn)
+        if not self._transport.connections:
+            self._transport.start_failover()
+
+    def _schedule_keepalive_within(self, seconds: float) -> None:
+        if self._timer.when() > self._loop.time() + seconds:
+            self._timer.cancel()
+            self._timer = self._loop.call_later(seconds, self._on_keepalive_timer)
+
+    def _send_keepalive(self, conn: Connection) -> None:
+        self._keepalive_number += 1
+        self._pending_keepalives[self._keepalive_number] = wire.now()
+        conn.send(wire.KEEPALIVE, [self.ref, self._keepalive_number, 0])
+        self._loop.call_later(self._config.response_timeout, self._on_keepalive_timeout, self._keepalive_number)
+
+    def _on_keepalive_timeout(self, number: int) -> None:
+        if number in self._pending_keepalives and self.is_alive():
+            self._transport.start_failover()
+
+    def _confirm(self, conn: Connection, number: int, cluster_time: int) -> None:
+        sent = self._pending_keepalives[number]
+        if self.deadline.extend(sent + validity_period(self._config.effective_ttl)):
+            self._confirmed_sent, self._confirmed_cluster_time = sent, cluster_time
+        self._pending_keepalives = {n: sent_at for n, sent_at in self._pending_keepalives.items() if n > number}
+        if len(self._transport.connections) > 1:
+            # Send a KeepAlive now, or the cluster would treat the closing of the other connection
+            # as a client disconnect.
+            self._schedule_keepalive_within(0)
+        self._transport.confirm(conn)
+
+    # Messages.
+
+    def handle_message(self, conn: Connection, kind: int, fields: Fields) -> None:
+        if (
+            self.is_alive()
+            and kind in _CLUSTER_TIME_FIELD
+            and self._clock_was_paused(fields[_CLUSTER_TIME_FIELD[kind]])
+        ):
+            self.end("the local clock was paused")
+        if self.ended.done() or not fields or not isinstance(fields[0], list) or fields[0][:2] != self.ref:
+            return
+        if kind == wire.SESSION_ENDED or (kind == wire.KEEPALIVE_RESPONSE and fields[2] == wire.ENDED):
+            self.end(_ENDED_MESSAGE)
+        elif kind == wire.KEEPALIVE_RESPONSE and fields[2] == wire.RENEWED and fields[1] in self._pending_keepalives:
+            self._confirm(conn, fields[1], fields[4])
+        elif kind == wire.WAIT_OVER and fields[1] in self._calls:
+            # Without the session ref, a WaitOver has the same layout as a Reply.
+            self._calls[fields[1]].finish(fields[1:])
+        elif kind == wire.NOMINATED and fields[1] in self._calls:
+            self._background.start(self.command(wire.READY, [fields[1]]))
+        elif kind == wire.REVOKED:
+            self._revoke(fields[2], *fields[6:10])
+
+    def _clock_was_paused(self, cluster_time: int) -> bool:
+        """Return whether the local clock was paused, for example by a hypervisor.
+
+        Cluster time never runs fast, so it can only get ahead if the local clock stopped.
+        """
+        elapsed = wire.now() - self._confirmed_sent
+        drift = cluster_time - self._confirmed_cluster_time - elapsed
+        return self._confirmed_cluster_time > 0 and drift > safety_margin(self._config.effective_ttl) + elapsed // 100
+
+    def _revoke(self, token: int, pending: bool = False, grace: int = 0, by: str = "", reason: str = "") -> None:
+        # A node sends a revocation before it confirms a later KeepAlive, so the last confirmed
+        # KeepAlive was sent before the break.
+        latest = self._confirmed_sent + validity_period(max(grace, self._config.ttl))
+        until = min(wire.now() + grace, latest) if pending else 0
+        deadline = Deadline(until, Broken(by, reason))
+        self._revocations.add(token, deadline)
+        self._revocations.trim(self.grants, len(self._calls))
+        for grant in self.grants:
+            if grant.token == token:
+                grant.revoke(deadline, self._config.effective_ttl)
+
+
+def lease_grant(names: tuple[str, ...], outcome: Fields, lease: bytes, sent: int, ttl: int) -> Grant:
+    return Grant(names, outcome, Deadline(sent + validity_period(ttl), Lost("the lease expired")), 0, lease)

@@ -1,0 +1,227 @@
+"""Request delivery, with retries and failover between nodes."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Callable
+from typing import Protocol
+
+from . import _telemetry, wire
+from ._config import Config
+from ._connection import CONNECTION_ERRORS, Connection, Dialer, backoff, log
+from ._tasks import Tasks
+from .errors import Error, Rejected, error_for_code
+from .wire import Fields
+
+
+class Listener(Protocol):
+    """The interface through which a Transport notifies the open session."""
+
+    def handle_connect(self, conn: Connection) -> None:
+        """Handle a new connection, before pending requests are sent on it."""
+
+    def handle_message(self, conn: Connection, kind: int, fields: Fields) -> None:
+        """Handle a message from a node."""
+
+    def end(self, reason: str) -> None:
+        """End the session because the cluster rejected the connection."""
+
+
+class Call:
+    """A request that is waiting for its response.
+
+    The fields callback returns the fields that follow the request ID and trace context. It is
+    called for each attempt.
+    """
+
+    def __init__(
+        self,
+        kind: int,
+        fields: Callable[[], Fields],
+        on_queued: Callable[[Fields], None] = lambda _: None,
+    ) -> None:
+        self.kind, self.fields, self.on_queued = kind, fields, on_queued
+        self.trace = _telemetry.trace_context()
+        self.response: asyncio.Future[Fields | Error] = asyncio.get_running_loop().create_future()
+        self.first_sent = 0
+        self.attempt_sent = 0  # send time of the attempt that received the response
+        self.attempts = 0  # number of attempts that may take effect
+        self.failures = 0
+        self.retry_timers: dict[Connection, asyncio.TimerHandle] = {}
+
+    def finish(self, response: Fields | Error) -> None:
+        if not self.response.done():
+            self.response.set_result(response)
+
+
+class Transport:
+    """Sends requests to the cluster and retries them until they complete.
+
+    A transport normally has one connection. If that connection becomes unresponsive, the transport
+    opens a second one, sends requests on both, and keeps the one that responds first.
+    """
+
+    def __init__(self, config: Config, dialer: Dialer) -> None:
+        self.listener: Listener | None = None  # the open session, if any
+        # Maps each connection to its in-flight attempts: request ID -> (call, send time).
+        self.connections: dict[Connection, dict[int, tuple[Call, int]]] = {}
+        self.last_error = ""  # text of the most recent Failure message
+        self._response_timeout, self._dialer = config.response_timeout, dialer
+        self._calls: dict[Call, None] = {}  # used as an ordered set
+        self._ids = itertools.count(1)
+        self._tasks = Tasks()
+        self._connecting: asyncio.Task[None] | None = None
+        # Number of connections opened since the last call to confirm().
+        self._unconfirmed_connections = 0
+        # Failover is delayed until this time, so the newest connection has time to respond.
+        self._next_failover = 0.0
+
+    async def request(self, call: Call) -> Fields:
+        """Send the request, retrying as needed, and return the fields of the response.
+
+        Raises Rejected if the request fails with an error that is not retryable.
+        """
+        self._calls[call] = None
+        try:
+            for conn in self.connections:
+                self._send(call, conn)
+            if not self.connections:
+                self.start_failover()
+            response = await call.response
+        finally:
+            del self._calls[call]
+            for timer in call.retry_timers.values():
+                timer.cancel()
+            if not self._calls and not self.listener:
+                self._stop_connecting()
+        if isinstance(response, Error):
+            raise response
+        return response
+
+    def start_failover(self) -> None:
+        """Connect to another node, unless a connection attempt is already in progress."""
+        if not self._connecting and (not self.connections or asyncio.get_running_loop().time() >= self._next_failover):
+            for conn in self.connections:
+                self._dialer.deprioritize(conn.address)
+            self._connecting = self._tasks.start(self._connect())
+
+    def confirm(self, conn: Connection) -> None:
+        """Mark a connection as healthy and close all others."""
+        self._unconfirmed_connections, self._next_failover = 0, 0
+        self._stop_connecting()
+        for other in [other for other in self.connections if other is not conn]:
+            self._drop(other)
+
+    def _stop_connecting(self) -> None:
+        if self._connecting:
+            self._connecting.cancel()
+            self._connecting = None
+
+    async def _connect(self) -> None:
+        if self._unconfirmed_connections and not self.connections:
+            await asyncio.sleep(min(backoff(self._unconfirmed_connections - 1), self._response_timeout))
+        try:
+            conn = await self._dialer.connect()
+        except Rejected as error:
+            self._connecting = None
+            if not self.connections:
+                for call in self._calls:
+                    call.finish(error)
+                if self.listener:
+                    self.listener.end(str(error))
+            return
+        self._connecting = None
+        self._add(conn)
+
+    def _add(self, conn: Connection) -> None:
+        # Keep the oldest connection, because the whole cluster may just be slow.
+        for extra in list(self.connections)[1:]:
+            self._drop(extra)
+        self.connections[conn] = {}
+        self._unconfirmed_connections += 1
+        self._next_failover = (
+            asyncio.get_running_loop().time() + self._response_timeout * min(self._unconfirmed_connections, 8) / 2
+        )
+        self._tasks.start(self._read_loop(conn))
+        if self.listener:
+            self.listener.handle_connect(conn)
+        for call in self._calls:
+            self._send(call, conn)
+
+    def _drop(self, conn: Connection) -> None:
+        conn.close()
+        del self.connections[conn]
+        for call in self._calls:
+            self._schedule_retry(call, conn, None)
+
+    def _send(self, call: Call, conn: Connection) -> None:
+        if call.response.done():
+            return
+        request_id, now = next(self._ids), wire.now()
+        call.first_sent = call.first_sent or now
+        call.attempts += 1
+        self.connections[conn][request_id] = call, now
+        conn.send(call.kind, [request_id, call.trace, *call.fields()])
+        self._schedule_retry(call, conn, self._response_timeout)
+
+    def _schedule_retry(self, call: Call, conn: Connection, seconds: float | None, *, failover: bool = True) -> None:
+        def retry() -> None:
+            if failover and not call.response.done():
+                self.start_failover()
+            self._send(call, conn)
+
+        if timer := call.retry_timers.pop(conn, None):
+            timer.cancel()
+        if seconds is not None:
+            call.retry_timers[conn] = asyncio.get_running_loop().call_later(seconds, retry)
+
+    async def _read_loop(self, conn: Connection) -> None:
+        try:
+            while True:
+                kind, fields = await conn.read()
+                if conn not in self.connections:
+                    return
+                if self.listener:
+                    self.listener.handle_message(conn, kind, fields)
+                if kind >= wire.REPLY and fields[0] in self.connections[conn]:
+                    self._handle_response(conn, kind, fields)
+        except (*CONNECTION_ERRORS, Rejected) as error:
+            if conn in self.connections:
+                log.info("connection to %s closed: %s", conn.address, error)
+                self._dialer.deprioritize(conn.address)
+                self._drop(conn)
+                if self._calls or self.listener:
+                    self.start_failover()
+
+    def _handle_response(self, conn: Connection, kind: int, fields: Fields) -> None:
+        call, sent = self.connections[conn].pop(fields[0])
+        if call.response.done():
+            return
+        if kind == wire.FAILURE:
+            self._handle_failure(call, conn, fields)
+            return
+        self.last_error = ""
+        # With an open session, only a KeepAlive response confirms a connection, because a lagging
+        # node can still forward commands.
+        if not self.listener:
+            self.confirm(conn)
+        if kind == wire.REPLY and fields[3][0] == wire.QUEUED:
+            self._schedule_retry(call, conn, None)
+            call.on_queued(fields[3])
+        else:
+            call.attempt_sent = sent
+            call.finish(fields)
+
+    def _handle_failure(self, call: Call, conn: Connection, fields: Fields) -> None:
+        code, definite, retry_after, text = fields[1:5]
+        if definite:
+            call.attempts -= 1
+            if code not in wire.RETRYABLE_CODES:
+                call.finish(error_for_code(code, text))
+                return
+        self.last_error = f"{conn.address}: {text}"
+        self._schedule_retry(call, conn, max(retry_after / wire.SECOND, backoff(call.failures)), failover=False)
+        call.failures += 1
+        if code in wire.FAILOVER_CODES:
+            self.start_failover()
