@@ -1,2 +1,3 @@
-// Package typescript tests the TypeScript client and its examples against real nodes. There is no Go to import.
+// Package typescript tests the TypeScript client and its examples against real nodes. It has no Go
+// API.
 package typescript

@@ -24,7 +24,8 @@ import (
 
 const tsc = "../../node_modules/.bin/tsc"
 
-// The tests compile embedded sources, so that the test cache and planted bugs apply to them.
+// The tests compile embedded sources so that the test cache tracks them and planted bugs apply to
+// them.
 //
 //go:embed README.md tsconfig*.json src/*.ts test/*.ts
 var sources embed.FS
@@ -38,13 +39,16 @@ func TestTypeScript(t *testing.T) {
 	t.Run("node", func(t *testing.T) {
 		t.Parallel()
 		env := startNodeWithTLS(t)
-		for _, name := range []string{"parsing", "client", "faults", "examples"} {
-			t.Run(name, func(t *testing.T) { run(t, env, "node", "--test-reporter=spec", filepath.Join(tests, name+".test.js")) })
+		for _, name := range []string{"parsing", "client", "faults", "examples", "deprecated"} {
+			t.Run(name, func(t *testing.T) {
+				run(t, env, "node", "--test-reporter=spec", filepath.Join(tests, name+".test.js"))
+			})
 		}
 	})
 }
 
-// build compiles a copy of the package, with tests and examples, and returns the directory of the compiled tests.
+// build compiles a copy of the package, including its tests and examples, and returns the directory
+// of the compiled tests.
 func build(t *testing.T) string {
 	t.Helper()
 	for _, program := range []string{"node", tsc} {
@@ -52,7 +56,7 @@ func build(t *testing.T) string {
 			if os.Getenv("CI") == "true" {
 				t.Fatal(err)
 			}
-			t.Skipf("this test needs Node.js, and npm ci in the root of the repository: %v", err)
+			t.Skipf("this test requires Node.js and npm ci in the repository root: %v", err)
 		}
 	}
 	modules, err := filepath.Abs("../../node_modules")
@@ -70,12 +74,13 @@ func build(t *testing.T) string {
 	return filepath.Join(root, "build", "client", "typescript", "test")
 }
 
-// startNodeWithTLS starts a node that asks for a client certificate, and returns the variables by which a client reaches it.
+// startNodeWithTLS starts a node that requires a client certificate, and returns the environment
+// variables that configure a client for it.
 func startNodeWithTLS(t *testing.T) []string {
 	t.Helper()
-	donor := httptest.NewTLSServer(nil) // only for its self-signed certificate
-	donor.Close()
-	cert := donor.TLS.Certificates[0]
+	certServer := httptest.NewTLSServer(nil) // supplies a self-signed certificate
+	certServer.Close()
+	cert := certServer.TLS.Certificates[0]
 	key, err := x509.MarshalPKCS8PrivateKey(cert.PrivateKey)
 	check(t, err)
 	certFile, keyFile := filepath.Join(t.TempDir(), "cert.pem"), filepath.Join(t.TempDir(), "key.pem")
@@ -84,15 +89,21 @@ func startNodeWithTLS(t *testing.T) []string {
 		os.WriteFile(keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600),
 	))
 	cluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) {
-		c.ClientTLS = &tls.Config{Certificates: []tls.Certificate{cert}, ClientAuth: tls.RequireAnyClientCert, MinVersion: tls.VersionTLS13}
+		c.ClientTLS = &tls.Config{
+			Certificates: []tls.Certificate{cert},
+			ClientAuth:   tls.RequireAnyClientCert,
+			MinVersion:   tls.VersionTLS13,
+		}
 	})
 	return []string{
-		"LOCKD_ENDPOINTS=" + strings.Join(cluster.Endpoints(), ","), "LOCKD_SERVER_NAME=" + donor.Certificate().DNSNames[0],
+		"LOCKD_ENDPOINTS=" + strings.Join(cluster.Endpoints(),
+			","), "LOCKD_SERVER_NAME=" + certServer.Certificate().DNSNames[0],
 		"LOCKD_CACERT=" + certFile, "LOCKD_CERT=" + certFile, "LOCKD_KEY=" + keyFile,
 	}
 }
 
-// run fails unless the program succeeds and exits by itself, which a leaked socket or timer would prevent.
+// run runs a program and fails the test unless it exits successfully within the timeout. A leaked
+// socket or timer prevents Node.js from exiting.
 func run(t *testing.T, env []string, program string, args ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

@@ -1,4 +1,4 @@
-// Keeps one active worker among replicas. Start it several times, and stop the one that leads.
+// Leader election: keep one replica active. Start several copies, then stop the leader.
 //
 //   npm ci && npm run build
 //   LOCKD_ENDPOINTS=127.0.0.1:7400 node client/typescript/build/examples/elect/main.js worker-a
@@ -13,18 +13,21 @@ for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stop.abor
 await using client = new Client({ identity: name });
 try {
   for await (const term of client.campaign("scheduler", { value: `${name}.example.org:8080`, signal: stop.signal })) {
-    console.log(`${name} leads, term ${term.token}`);
+    console.log(`${name} is the leader, term ${term.token}`);
     await schedule(term.token, term.signal);
-    console.log(`${name} no longer leads: ${term.signal.reason}`);
+    console.log(`${name} lost leadership: ${term.signal.reason}`);
   }
 } catch (error) {
   if (error !== stop.signal.reason) throw error;
 }
 
-/** Stands for your scheduler. It returns when the signal aborts, because another replica may lead from then on. */
+/**
+ * Placeholder for the leader's work. It returns when the signal aborts, because another replica may
+ * then be elected.
+ */
 async function schedule(term: number, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
-    console.log(`scheduling, each write with term ${term}`);
+    console.log(`scheduling with term ${term}`);
     await setTimeout(1000, undefined, { signal }).catch(() => {});
   }
 }

@@ -1,4 +1,5 @@
-// A holder loses its lock and writes anyway. The store refuses the write, because it has seen a newer token.
+// Fencing: a store rejects the write of a holder that lost its lock, because the store has already
+// received a newer token.
 //
 //   npm ci && npm run build
 //   LOCKD_ENDPOINTS=127.0.0.1:7400 node client/typescript/build/examples/fencing/main.js
@@ -7,9 +8,9 @@ import { Client } from "lockd";
 
 const store = { value: "", token: 0 };
 
-/** Checks and writes in one step. A database does the same in one statement. */
-function write(value: string, token: number): "accepted" | "refused" {
-  if (token < store.token) return "refused";
+/** Checks the token and writes atomically. A database would use a single statement. */
+function write(value: string, token: number): "accepted" | "rejected" {
+  if (token < store.token) return "rejected";
   Object.assign(store, { value, token });
   return "accepted";
 }
@@ -21,7 +22,7 @@ for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stop.abor
 await using paused = new Client();
 const first = await paused.lock("ledger", { signal: stop.signal });
 console.log(`first holder: ${write("first", first.token)}`);
-await paused.close(); // Stands for a long pause, in which the session expires.
+await paused.close(); // Simulate a long pause during which the session expires.
 
 await using client = new Client();
 await using second = await client.lock("ledger", { signal: stop.signal });
@@ -29,4 +30,4 @@ console.log(`second holder: ${write("second", second.token)}`);
 console.log(`first holder again: ${write("too late", first.token)}`);
 
 const { validity } = await client.checkToken("ledger", first.token);
-console.log(`the cluster says that the first token is ${validity}`);
+console.log(`first token is ${validity}`);

@@ -1,4 +1,5 @@
-// Passes a hold from one process to the next. "begin" prints a reference, and "finish REFERENCE" takes the lease over.
+// Leases: "begin" acquires a lease and prints its reference. In a later process, "finish REFERENCE"
+// takes over the lease.
 //
 //   npm ci && npm run build
 //   LOCKD_ENDPOINTS=127.0.0.1:7400 node client/typescript/build/examples/lease/main.js begin
@@ -20,6 +21,6 @@ if (command === "begin") {
   await using lease = await client.takeLease(ref, { ttl: 60_000, signal: stop.signal });
   console.log(`finishing with token ${lease.token}`);
 } else {
-  console.error("usage: begin, or finish REFERENCE");
+  console.error("usage: main.js begin | finish REFERENCE");
   process.exitCode = 2;
 }

@@ -1,4 +1,4 @@
-// Runs a piece of work under a lock, so that only one process does it at a time.
+// Mutual exclusion: run a task under a lock, so that only one process runs it at a time.
 //
 //   npm ci && npm run build
 //   LOCKD_ENDPOINTS=127.0.0.1:7400 node client/typescript/build/examples/mutex/main.js
@@ -13,10 +13,10 @@ for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stop.abor
 await using client = new Client();
 await using lock = await client.lock("orders/settle", { signal: stop.signal });
 console.log(`holding ${lock.name} with token ${lock.token}`);
-if (lock.previous.how === "expired") console.log("the last holder died: its work may be half done");
+if (lock.previous.how === "expired") console.log("the previous holder expired; its work may be incomplete");
 await settle(lock.token, AbortSignal.any([lock.signal, stop.signal]));
 
-/** Stands for your work. It stops when the signal aborts, and sends the token with every write. */
+/** Placeholder for real work, which should stop on abort and send the token with every write. */
 async function settle(token: number, signal: AbortSignal): Promise<void> {
   await setTimeout(100, undefined, { signal });
   console.log(`settled the orders with token ${token}`);

@@ -1,4 +1,4 @@
-// Lets at most three processes use a license at a time.
+// Semaphore: allow at most three processes to use a license at the same time.
 //
 //   npm ci && npm run build
 //   LOCKD_ENDPOINTS=127.0.0.1:7400 node client/typescript/build/examples/semaphore/main.js
@@ -15,8 +15,9 @@ await using license = await client.tryLock("licenses/render", { slots: 3, wait: 
 
 if (license) {
   console.log(`rendering with license ${license.slot}`);
-  await setTimeout(100, undefined, { signal: AbortSignal.any([license.signal, stop.signal]) }); // Stands for your work.
+  // Placeholder for real work.
+  await setTimeout(100, undefined, { signal: AbortSignal.any([license.signal, stop.signal]) });
 } else {
-  console.error("all three licenses have been in use for half a minute");
+  console.error("no license became available within 30 seconds");
   process.exitCode = 1;
 }

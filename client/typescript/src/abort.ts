@@ -1,16 +1,19 @@
 import { setMaxListeners } from "node:events";
 
-/** setTimeout fires at once for a longer delay. */
-const MAX_TIMER = 2 ** 31 - 1;
+/** The maximum delay that setTimeout supports. It fires immediately for longer delays. */
+const MAX_TIMER_DELAY = 2 ** 31 - 1;
 
-/** Calls the listener when the signal aborts, or now if it has. */
+/** Calls the listener when the signal aborts, or immediately if it has already aborted. */
 export function onAbort(signal: AbortSignal | undefined, listener: () => void): Disposable {
   if (signal?.aborted) listener();
   else signal?.addEventListener("abort", listener, { once: true });
   return { [Symbol.dispose]: () => signal?.removeEventListener("abort", listener) };
 }
 
-/** An AbortController that follows other signals until it is disposed. AbortSignal.any leaks with long-lived signals on Node 20. */
+/**
+ * An AbortController that aborts when any of its parent signals does, until it is disposed. It
+ * replaces AbortSignal.any, which leaks memory with long-lived signals on Node.js 20.
+ */
 export class Scope extends AbortController implements Disposable {
   readonly #listeners: Disposable[];
   #timer: NodeJS.Timeout | undefined;
@@ -21,10 +24,16 @@ export class Scope extends AbortController implements Disposable {
     this.#listeners = parents.map((parent) => onAbort(parent, () => this.abort(parent?.reason)));
   }
 
-  /** Calls the function after a delay, unless the scope is disposed first. A scope has one timer. */
+  /**
+   * Runs the callback after a delay, unless the scope is disposed first. A new call replaces the
+   * previous timer.
+   */
   after(delay: number, callback: () => void): void {
     clearTimeout(this.#timer);
-    this.#timer = delay > MAX_TIMER ? setTimeout(() => this.after(delay - MAX_TIMER, callback), MAX_TIMER) : setTimeout(callback, delay);
+    this.#timer =
+      delay > MAX_TIMER_DELAY
+        ? setTimeout(() => this.after(delay - MAX_TIMER_DELAY, callback), MAX_TIMER_DELAY)
+        : setTimeout(callback, delay);
   }
 
   [Symbol.dispose](): void {
@@ -39,7 +48,7 @@ export interface Deferred<T> {
   reject(reason: unknown): void;
 }
 
-/** Promise.withResolvers, which Node 20 lacks. */
+/** Equivalent to Promise.withResolvers, which Node.js 20 lacks. */
 export function deferred<T = void>(): Deferred<T> {
   let resolve: (value: T) => void = ignore;
   let reject: (reason: unknown) => void = ignore;
@@ -49,7 +58,7 @@ export function deferred<T = void>(): Deferred<T> {
   return { promise, resolve, reject };
 }
 
-/** Waits for the promise until the signal aborts. The work behind the promise goes on. */
+/** Waits for the promise, or rejects when the signal aborts. The underlying work continues. */
 export async function abortable<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   const result = deferred<T>();
   using _ = onAbort(signal, () => result.reject(signal?.reason));
@@ -65,7 +74,7 @@ export async function sleep(delay: number, signal: AbortSignal | undefined, wake
   await abortable(done.promise, signal).finally(() => clearTimeout(timer));
 }
 
-/** The pause before a retry: 25 ms, doubled up to 800 ms, with jitter. */
+/** Returns the retry delay: exponential backoff from 25 ms to 800 ms, plus jitter. */
 export function backoff(attempt: number): number {
   return 25 * 2 ** Math.min(attempt, 5) * (1 + Math.random() / 4);
 }

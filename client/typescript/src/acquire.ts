@@ -19,36 +19,42 @@ const MAX_LINKED_HOLDERS = 10;
 /** The position of the slot in an outcome. Nodes that ignore count and priority do not send it. */
 const SLOT_FIELD = 7;
 
-/** All times are in milliseconds. `signal` aborts the wait, not the hold. */
+/**
+ * Options for acquiring a lock. Durations are in milliseconds. `signal` aborts only the wait and
+ * has no effect once the lock is held.
+ */
 export interface LockOptions extends CallOptions {
-  /** The longest time in the queue, after which the call rejects with not-acquired. Default: no limit. */
+  /** The maximum time to wait before rejecting with `not-acquired`. Default: no limit. */
   wait?: number | undefined;
-  /** Asks as a reader. Readers hold the lock together. */
+  /** Acquires the lock in shared (read) mode. */
   shared?: boolean | undefined;
-  /** Makes the lock a semaphore with this many slots. All its users must give the same number. */
+  /** Uses the lock as a semaphore with this many slots. All clients must use the same number. */
   slots?: number | undefined;
-  /** How many of the slots to take. Default: 1. */
+  /** The number of slots to acquire. Default: 1. */
   count?: number | undefined;
-  /** From 0 to 100. A request waits ahead of those with a lower priority. */
+  /** The queue priority, from 0 to 100. Higher priorities are granted first. */
   priority?: number | undefined;
-  /** What others see when they read or watch the lock, up to 64 KiB. */
+  /** A value of up to 64 KiB that other clients can read or watch. */
   value?: string | Uint8Array | undefined;
-  /** Keeps the lock taken for this long if the hold expires. */
+  /** How long the lock stays unavailable if the hold expires. */
   lockDelay?: number | undefined;
-  /** The hold under which this one is taken. The cluster then refuses a deadlock, and the wait ends if the parent does. */
+  /**
+   * The enclosing hold. Setting it enables deadlock detection, and aborts the wait if the parent
+   * ends.
+   */
   parent?: Hold | undefined;
-  /** Re-enters the lock if `parent` or one of its ancestors holds it. Release each level. */
+  /** Re-enters the lock if `parent` or an ancestor holds it. Each level must be released. */
   reentrant?: boolean | undefined;
   /** Called once if the request has to wait, with the number of waiters ahead of it. */
   onQueued?: ((ahead: number) => void) | undefined;
 }
 
 export interface LeaseOptions extends Omit<LockOptions, "reentrant"> {
-  /** How long the lease lasts, from a second to 30 days. */
+  /** The duration of the lease, from 1 second to 30 days. */
   ttl: number;
 }
 
-/** One call for a lock or a lease. If its session is lost while it waits, it asks again in the next one. */
+/** A request for a lock or lease. If the session is lost, it is retried in a new session. */
 export class Acquisition {
   readonly #context: Context;
   readonly #names: Names;
@@ -56,7 +62,7 @@ export class Acquisition {
   readonly #mode: Mode;
   readonly #value: Buffer;
   readonly #wait: number;
-  readonly #began: number;
+  readonly #startTime: number;
   readonly #ancestors: BaseHold[];
   #span: WaitSpan | undefined;
   #queued = false;
@@ -68,15 +74,15 @@ export class Acquisition {
     this.#mode = options.slots ? "slot" : options.shared ? "shared" : "exclusive";
     this.#value = checkBytes("value", options.value ?? "");
     this.#wait = options.wait ?? Infinity;
-    this.#began = context.clock.now();
-    this.#ancestors = options.parent instanceof BaseHold ? options.parent.lineage() : [];
+    this.#startTime = context.clock.now();
+    this.#ancestors = options.parent instanceof BaseHold ? options.parent.activeAncestry() : [];
   }
 
   lock(): Promise<SessionLock> {
     return this.#run(async (session, signal) => {
       const reentry = await this.#reenter(session, signal);
       const owner = reentry?.owner ?? this.#context.newOwner();
-      const grant = reentry?.grant ?? (await this.#ask(session, { owner }, signal));
+      const grant = reentry?.grant ?? (await this.#sendAcquire(session, { owner }, signal));
       if (!session.check()) throw session.signal.reason;
       return new SessionLock(this.#context, this.#names, grant, session, { id: owner, mode: this.#mode });
     });
@@ -85,12 +91,12 @@ export class Acquisition {
   lease(ttl: number): Promise<Lease> {
     checkTTL("ttl", ttl);
     return this.#run(async (session, signal) => {
-      if (this.#holdingAncestor(session)) throw this.#alreadyHeld();
+      if (this.#findHoldingAncestor(session)) throw this.#alreadyHeldError();
       const id = randomBytes(16);
       const request = { owner: this.#context.newOwner(), leaseId: id, leaseTTL: ttl };
       const sent = this.#context.clock.now();
-      const grant = await this.#ask(session, request, signal).catch(async (error: unknown) => {
-        // Once the cluster has ended the session, it cannot grant the request any more.
+      const grant = await this.#sendAcquire(session, request, signal).catch(async (error: unknown) => {
+        // After the session is closed, the request can no longer be granted.
         await session.closed?.then(() => releaseOrphan(this.#context, this.#names[0], id));
         throw error;
       });
@@ -99,7 +105,7 @@ export class Acquisition {
   }
 
   /** Returns the innermost ancestor that holds one of the names in the session. */
-  #holdingAncestor(session: Session): { hold: Hold; owner: Owner } | undefined {
+  #findHoldingAncestor(session: Session): { hold: Hold; owner: Owner } | undefined {
     if (this.#mode === "slot") return undefined;
     for (const hold of this.#ancestors) {
       const owner = hold instanceof SessionLock ? hold.ownerIn(session) : undefined;
@@ -111,23 +117,24 @@ export class Acquisition {
 
   /** Re-enters the lock if an ancestor holds it, and otherwise returns undefined. */
   async #reenter(session: Session, signal: AbortSignal): Promise<{ grant: Grant; owner: number } | undefined> {
-    const ancestor = this.#holdingAncestor(session);
+    const ancestor = this.#findHoldingAncestor(session);
     if (!ancestor) return undefined;
     const { hold, owner } = ancestor;
-    if (!this.#options.reentrant || owner.mode !== this.#mode || hold.names.length > 1) throw this.#alreadyHeld();
+    if (!this.#options.reentrant || owner.mode !== this.#mode || hold.names.length > 1) throw this.#alreadyHeldError();
     // The ancestor's hold can end while the request is in flight.
     try {
-      const grant = await this.#ask(session, { owner: owner.id, noWait: true }, signal);
+      const grant = await this.#sendAcquire(session, { owner: owner.id, noWait: true }, signal);
       if (grant.token === hold.token) return { grant, owner: owner.id };
-      await session.commands.run(Type.Release, [this.#names[0], grant.token]); // A sibling may have entered it too.
+      // This is a new hold, which a sibling may have entered too.
+      await session.commands.run(Type.Release, [this.#names[0], grant.token]);
     } catch (error) {
       if (!hasCode(error, "not-acquired", "already-held")) throw error;
     }
     return undefined;
   }
 
-  #alreadyHeld(): LockdError {
-    return wireError(Code.AlreadyHeld, `${this.#names.join(", ")}: an enclosing hold has this lock already`);
+  #alreadyHeldError(): LockdError {
+    return wireError(Code.AlreadyHeld, `${this.#names.join(", ")}: already held by an enclosing hold`);
   }
 
   async #run<T extends Hold>(attempt: Attempt<T>): Promise<T> {
@@ -136,7 +143,7 @@ export class Acquisition {
     using scope = new Scope(call.signal, this.#options.parent?.signal);
     scope.signal.throwIfAborted();
     this.#span = context.telemetry.startWait(this.#names, this.#mode);
-    const granted = context.background(this.#inAnySession(attempt, scope.signal));
+    const granted = context.background(this.#retryAcrossSessions(attempt, scope.signal));
     try {
       const hold = await abortable(granted, scope.signal);
       if (hold instanceof BaseHold) hold.setAncestors(this.#ancestors);
@@ -144,12 +151,12 @@ export class Acquisition {
       return hold;
     } catch (error) {
       this.#span?.failed(error);
-      void context.background(granted.then((unwanted) => unwanted.release(), ignore));
+      void context.background(granted.then((hold) => hold.release(), ignore));
       throw error;
     }
   }
 
-  async #inAnySession<T>(attempt: Attempt<T>, signal: AbortSignal): Promise<T> {
+  async #retryAcrossSessions<T>(attempt: Attempt<T>, signal: AbortSignal): Promise<T> {
     for (;;) {
       const session = await this.#context.session(signal);
       try {
@@ -160,11 +167,11 @@ export class Acquisition {
     }
   }
 
-  async #ask(session: Session, request: Request, signal: AbortSignal): Promise<Grant> {
+  async #sendAcquire(session: Session, request: Request, signal: AbortSignal): Promise<Grant> {
     const { owner, noWait, leaseId = NO_ID, leaseTTL = 0 } = request;
     const { slots = 0, count = 0, priority = 0, lockDelay = 0, reentrant, parent } = this.#options;
     const trace = this.#span?.trace;
-    // Without metadata of its own, a hold is shown with that of its session.
+    // A hold without metadata inherits the metadata of its session.
     const metadata = trace || leaseTTL ? this.#context.metadata(trace) : null;
     const fields = (): Value[] => [
       this.#names,
@@ -183,22 +190,25 @@ export class Acquisition {
       parent?.token ?? 0,
     ];
     const onQueued = (ahead: number) => this.#reportQueued(ahead);
-    const ignored = (outcome: Fields) => this.#ignored(outcome);
-    const outcome = await session.commands.acquire({ name: this.#names[0], trace, fields, onQueued, ignored }, signal);
+    const unsupportedOptionError = (outcome: Fields) => this.#unsupportedOptionError(outcome);
+    const outcome = await session.commands.acquire(
+      { name: this.#names[0], trace, fields, onQueued, unsupportedOptionError },
+      signal,
+    );
     return readGrant(checkOutcome(outcome, ...this.#names));
   }
 
   /**
-   * Returns an error if a node granted or queued the request but ignored part of it. The parent is
-   * exempt: it only enables deadlock detection, and does not affect the grant.
+   * Returns an error if a node granted or queued the request but ignored an option. `parent` is
+   * exempt, because it only enables deadlock detection and does not affect the grant.
    */
-  #ignored(outcome: Fields): LockdError | undefined {
+  #unsupportedOptionError(outcome: Fields): LockdError | undefined {
     const { count = 0, priority = 0 } = this.#options;
     const granted = outcome.number(0) === Code.Granted || outcome.number(0) === Code.Reentered;
     if (!granted && outcome.number(0) !== Code.Queued) return undefined;
     const oldNode = !outcome.has(SLOT_FIELD);
     const unsupported = (option: string) =>
-      new LockdError("unsupported", `${this.#names[0]}: the node does not support ${option}: upgrade it`);
+      new LockdError("unsupported", `${this.#names[0]}: the node does not support ${option} (upgrade the node)`);
     if (count > 1 && (oldNode || (granted && outcome.number(SLOT_FIELD) === 0))) return unsupported("count");
     return priority > 0 && oldNode ? unsupported("priority") : undefined;
   }
@@ -206,8 +216,8 @@ export class Acquisition {
   #remainingWait(): number | bigint {
     if (this.#wait === Infinity) return FOREVER;
     if (this.#wait === 0) return 0;
-    // A repeat must not turn a wait into a try.
-    return Math.max(nanoseconds(this.#began + this.#wait - this.#context.clock.now()), 1);
+    // The minimum is 1 ns, because 0 would turn the retry into a non-blocking request.
+    return Math.max(nanoseconds(this.#startTime + this.#wait - this.#context.clock.now()), 1);
   }
 
   #reportQueued(ahead: number): void {
@@ -215,8 +225,8 @@ export class Acquisition {
     this.#queued = true;
     queueMicrotask(() => this.#options.onQueued?.(ahead));
     this.#span?.queued(ahead, async () => {
-      const answer = await this.#context.request(Type.Get, getRequest(this.#names[0], MAX_LINKED_HOLDERS));
-      return readHolderTraces(answer.fields);
+      const response = await this.#context.request(Type.Get, getRequest(this.#names[0], MAX_LINKED_HOLDERS));
+      return readHolderTraces(response.fields);
     });
   }
 }
@@ -231,11 +241,11 @@ interface Request {
   leaseTTL?: number;
 }
 
-function checkNames(given: string | readonly string[]): Names {
-  const names = [given].flat().map(checkName);
+function checkNames(input: string | readonly string[]): Names {
+  const names = [input].flat().map(checkName);
   const [first, ...rest] = names;
   if (!first || names.length > MAX_NAMES || new Set(names).size < names.length) {
-    throw invalid("the list of names", given, `1 to ${MAX_NAMES} different names`);
+    throw invalid("lock names", input, `1 to ${MAX_NAMES} distinct names`);
   }
   return [first, ...rest];
 }
@@ -247,7 +257,7 @@ function checkOptions(options: LockOptions): LockOptions {
   checkInteger("priority", priority, 0, MAX_PRIORITY);
   if (slots !== undefined) checkInteger("slots", slots, 1, MAX_SLOTS);
   if (slots && shared) throw invalid("shared", shared, "either shared or slots");
-  if (count !== undefined && !slots) throw invalid("count", count, "it only together with slots");
+  if (count !== undefined && !slots) throw invalid("count", count, "slots to be set as well");
   if (count !== undefined) checkInteger("count", count, 1, slots);
   return options;
 }

@@ -21,7 +21,10 @@ import { Type } from "./wire.js";
 
 const PAGE_SIZE = 1000;
 
-/** A client of one cluster, with one session at a time. It connects at its first call, and keeps the process alive until it is closed. */
+/**
+ * A client for a lockd cluster. It connects on the first call, uses one session at a time, and
+ * keeps the process alive until it is closed.
+ */
 export class Client implements AsyncDisposable {
   readonly #context: Context;
   #closed: Promise<void> | undefined;
@@ -30,12 +33,15 @@ export class Client implements AsyncDisposable {
     this.#context = new Context(resolveConfig(options));
   }
 
-  /** Waits for a lock, first come, first served. Several names are granted together, with one token. */
+  /**
+   * Acquires a lock, waiting in FIFO order. Multiple names are granted atomically with a single
+   * fencing token.
+   */
   async lock(names: string | readonly string[], options: LockOptions = {}): Promise<Lock> {
     return await new Acquisition(this.#context, names, options).lock();
   }
 
-  /** Returns the lock if it is free now or within `wait`, else undefined. */
+  /** Acquires a lock if it is free now or within `wait`. Otherwise, returns undefined. */
   async tryLock(names: string | readonly string[], options: LockOptions = {}): Promise<Lock | undefined> {
     try {
       return await this.lock(names, { ...options, wait: options.wait ?? 0 });
@@ -46,69 +52,87 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Runs the function under a lock, and then releases the lock. It rejects if the lock was lost or
-   * the client was closed while the function ran.
+   * Runs `work` while holding a lock, and then releases the lock. It rejects if the lock was lost
+   * or the client was closed while `work` ran.
    */
-  async withLock<T>(names: string | readonly string[], work: (lock: Lock) => T | Promise<T>, options: LockOptions = {}): Promise<T> {
+  async withLock<T>(
+    names: string | readonly string[],
+    work: (lock: Lock) => T | Promise<T>,
+    options: LockOptions = {},
+  ): Promise<T> {
     await using lock = await this.lock(names, options);
     lock.signal.throwIfAborted();
     const result = await work(lock);
     if (hasCode(lock.signal.reason, "released")) return result;
     lock.signal.throwIfAborted();
-    // A revocation may still be in flight. Other errors of the release do not affect the result.
+    // A revocation may still be in flight. Other release errors do not affect the result.
     await lock.release().catch((error: unknown) => {
-      if (hasCode(error, "not-held")) throw new LockLostError(`the hold of ${lock.name} ended before its release`);
+      if (hasCode(error, "not-held")) throw new LockLostError(`${lock.name} was lost before it was released`);
     });
     return result;
   }
 
-  /** Waits for a lease: a hold that lasts for `ttl` milliseconds, with or without this client. */
+  /** Acquires a lease, which lasts for `ttl` milliseconds even if this client exits. */
   async lease(names: string | readonly string[], options: LeaseOptions): Promise<Lease> {
     return await new Acquisition(this.#context, names, options).lease(options.ttl);
   }
 
-  /** Renews a lease by its reference, and returns it. The token stays the same. */
+  /** Renews the lease identified by `ref` and returns it. The token does not change. */
   async renewLease(ref: string, { ttl, signal }: CallOptions & { ttl: number }): Promise<Lease> {
     return await renewLease(this.#context, parseRef(ref), ttl, signal);
   }
 
-  /** Takes a lease over, with a new token and a new reference. After an abort or a timeout, call it again: it may have worked. */
+  /**
+   * Takes over a lease. The new lease has a new token and reference. An aborted or timed-out call
+   * may have succeeded, so retry it to obtain the result.
+   */
   async takeLease(ref: string, { ttl, signal }: CallOptions & { ttl: number }): Promise<Lease> {
     using scope = this.#context.scope(signal);
     return await takeLease(this.#context, parseRef(ref), ttl, scope.signal);
   }
 
-  /** Ends a lease by its reference. */
+  /** Releases the lease identified by `ref`. */
   async releaseLease(ref: string, { signal }: CallOptions = {}): Promise<void> {
     await this.#context.finish(releaseLease(this.#context, parseRef(ref)), signal);
   }
 
   /**
-   * Yields a lock for each term that this client wins. When the body of the loop ends, it resigns and campaigns again.
-   * `signal` aborts both the campaign and the signal of the current term.
+   * Runs for election, and yields a lock each time this client becomes the leader. After each loop
+   * iteration, the client resigns and campaigns again. `signal` aborts both the campaign and the
+   * signal of the current lock.
    */
   campaign(name: string, options: CampaignOptions = {}): AsyncGenerator<Lock, void> {
     return campaign(this.#context, name, options);
   }
 
-  /** Returns who leads an election, or undefined if nobody does. */
+  /** Returns the leader of an election, or undefined if there is no leader. */
   async leader(name: string, options: CallOptions = {}): Promise<Holder | undefined> {
     return (await this.get(name, options))?.holders.find(({ mode }) => mode === "exclusive");
   }
 
-  /** Yields who leads now, and then each new leader or value. It yields undefined when nobody leads. */
+  /**
+   * Yields the current leader, and then each new leader or value. It yields undefined when there is
+   * no leader.
+   */
   observe(name: string, { signal }: CallOptions = {}): AsyncGenerator<Holder | undefined, void> {
     return leaders(this.watch(name, { signal, current: true }));
   }
 
-  /** Yields what happens to a lock, each event once and in order. It starts with the loop; events wait at the node for a slow one. */
+  /**
+   * Yields the events of a lock in order, without duplicates. The watch starts when iteration
+   * starts. If the consumer is slow, the node buffers the events.
+   */
   watch(name: string, options: WatchOptions = {}): AsyncGenerator<WatchEvent, void> {
     return new Watcher(this.#context, name, options).events();
   }
 
-  /** Asks the cluster whether a token belongs to a living holder of the lock. */
+  /** Checks whether a token belongs to a current holder of the lock. */
   async checkToken(name: string, token: number, { signal }: CallOptions = {}): Promise<TokenCheck> {
-    const { fields } = await this.#context.request(Type.CheckTokens, [[[checkName(name), checkInteger("the token", token, 0)]]], signal);
+    const { fields } = await this.#context.request(
+      Type.CheckTokens,
+      [[[checkName(name), checkInteger("token", token, 0)]]],
+      signal,
+    );
     return readTokenCheck(fields.struct(3).struct(0));
   }
 
@@ -117,7 +141,7 @@ export class Client implements AsyncDisposable {
     return readLockInfo((await this.#context.request(Type.Get, getRequest(checkName(name)), signal)).fields);
   }
 
-  /** Yields the locks in use whose names begin with the prefix, sorted by name. */
+  /** Yields the active locks whose names start with the prefix, sorted by name. */
   async *list(prefix = "", { signal }: CallOptions = {}): AsyncGenerator<LockSummary, void> {
     for (let after = "", more = true; more; ) {
       const { fields } = await this.#context.request(Type.List, [false, checkPrefix(prefix), after, PAGE_SIZE], signal);
@@ -130,7 +154,10 @@ export class Client implements AsyncDisposable {
     }
   }
 
-  /** Ends all calls and frees all locks, but not leases. It waits for the cluster for the TTL at most, and never rejects. */
+  /**
+   * Aborts all pending calls and releases all locks except leases. It waits at most one TTL for the
+   * cluster to respond, and never rejects.
+   */
   close(): Promise<void> {
     this.#closed ??= this.#context.close();
     return this.#closed;

@@ -1,29 +1,39 @@
 import { deferred, Scope } from "./abort.js";
 import { hasCode, messageOf } from "./errors.js";
 import type { Value } from "./msgpack.js";
-import { Sequence } from "./sequence.js";
-import type { Session } from "./session.js";
+import { RequestWindow } from "./request-window.js";
 import type { Request, Transport } from "./transport.js";
 import { Code, type Fields, Type } from "./wire.js";
+
+/** The parts of a session that its commands depend on. */
+export interface CommandSession {
+  readonly ref: readonly [id: Buffer, index: number];
+  readonly signal: AbortSignal;
+  throwIfEnded(outcome: Fields): void;
+  markLost(reason: string): void;
+}
 
 export interface AcquireCommand {
   name: string;
   trace: Buffer | undefined;
-  /** The fields after `request`. Called for each copy. */
+  /** Returns the fields that follow the command header. Called for each attempt. */
   fields(): Value[];
   onQueued(ahead: number): void;
   /** Returns an error if the outcome shows that the node ignored part of the request. */
-  ignored(outcome: Fields): Error | undefined;
+  unsupportedOptionError(outcome: Fields): Error | undefined;
 }
 
-/** Runs the commands of one session, each exactly once. All reject with the session's reason when it ends. */
+/**
+ * Runs each command of a session exactly once. When the session ends, pending commands reject with
+ * its abort reason.
+ */
 export class Commands {
-  readonly #session: Session;
+  readonly #session: CommandSession;
   readonly #transport: Transport;
-  readonly #sequence = new Sequence();
+  readonly #window = new RequestWindow();
   readonly #waits = new Map<number, (outcome: Fields) => void>();
 
-  constructor(session: Session, transport: Transport) {
+  constructor(session: CommandSession, transport: Transport) {
     this.#session = session;
     this.#transport = transport;
   }
@@ -33,24 +43,27 @@ export class Commands {
     return this.#waits.size;
   }
 
-  /** Runs any command but Acquire, and returns its outcome. */
+  /** Runs a command other than Acquire and returns its outcome. */
   async run(type: number, fields: Value[], trace?: Buffer): Promise<Fields> {
-    return await this.#runAs(await this.#sequence.next(this.#session.signal), { type, trace, fields: () => fields });
+    return await this.#runWithSeq(await this.#window.next(this.#session.signal), { type, trace, fields: () => fields });
   }
 
   /**
    * Returns the final outcome of an Acquire. If the signal aborts or the node ignored part of the
    * request, it cancels the request, which releases a grant, and then rejects.
    */
-  async acquire({ name, trace, fields, onQueued, ignored }: AcquireCommand, signal: AbortSignal): Promise<Fields> {
+  async acquire(
+    { name, trace, fields, onQueued, unsupportedOptionError }: AcquireCommand,
+    signal: AbortSignal,
+  ): Promise<Fields> {
     using scope = new Scope(this.#session.signal, signal);
-    const seq = await this.#sequence.next(scope.signal);
+    const seq = await this.#window.next(scope.signal);
     const waitOver = deferred<Fields>();
     this.#waits.set(seq, waitOver.resolve);
     const isQueued = (reply: Fields): boolean => {
       const outcome = reply.struct(3);
-      if (outcome.number(0) !== Code.Queued || ignored(outcome)) return false;
-      this.#sequence.acknowledge(seq);
+      if (outcome.number(0) !== Code.Queued || unsupportedOptionError(outcome)) return false;
+      this.#window.acknowledge(seq);
       onQueued(outcome.number(4));
       return true;
     };
@@ -60,55 +73,56 @@ export class Commands {
         waitOver.promise,
       ]);
       this.#session.throwIfEnded(outcome);
-      const error = ignored(outcome);
+      const error = unsupportedOptionError(outcome);
       if (error) throw error;
       return outcome;
     } catch (error) {
-      // A refusal speaks of one copy only. Unless the request itself is invalid, another copy may have been granted.
+      // A rejection applies to one attempt only. Unless the request itself is invalid, another
+      // attempt may have been granted.
       if (scope.signal.aborted || !hasCode(error, "invalid")) await this.#cancel(seq, name);
       throw error;
     } finally {
       scope.abort(null);
       this.#waits.delete(seq);
-      this.#sequence.acknowledge(seq);
-      this.#sequence.addSeen(seq);
+      this.#window.acknowledge(seq);
+      this.#window.addSeen(seq);
     }
   }
 
-  waitOver(seq: number, outcome: Fields): void {
+  handleWaitOver(seq: number, outcome: Fields): void {
     this.#waits.get(seq)?.(outcome);
   }
 
   async #cancel(target: number, name: string): Promise<void> {
-    const seq = await this.#sequence.nextForCancel(target, this.#session.signal);
-    await this.#runAs(seq, { type: Type.Cancel, fields: () => [target, name] });
+    const seq = await this.#window.nextForCancel(target, this.#session.signal);
+    await this.#runWithSeq(seq, { type: Type.Cancel, fields: () => [target, name] });
   }
 
-  async #runAs(seq: number, request: Request): Promise<Fields> {
+  async #runWithSeq(seq: number, request: Request): Promise<Fields> {
     try {
       const outcome = await this.#send(seq, request, this.#session.signal);
       this.#session.throwIfEnded(outcome);
       return outcome;
     } catch (error) {
-      // Otherwise the KeepAlives would keep a lock alive that nobody uses.
-      if (request.type === Type.Release || request.type === Type.Cancel) this.#session.lose(messageOf(error));
+      // End the session, or its keepalives would keep the abandoned lock held.
+      if (request.type === Type.Release || request.type === Type.Cancel) this.#session.markLost(messageOf(error));
       throw error;
     } finally {
-      this.#sequence.acknowledge(seq);
+      this.#window.acknowledge(seq);
     }
   }
 
   async #send(seq: number, request: Request, signal: AbortSignal): Promise<Fields> {
-    let seen = this.#sequence.takeSeen();
-    const fields = () => [[this.#session.life, seq, Math.min(this.#sequence.acked, seq - 1), seen], ...request.fields()];
+    let seen = this.#window.takeSeen();
+    const fields = () => [[this.#session.ref, seq, Math.min(this.#window.acked, seq - 1), seen], ...request.fields()];
     const isQueued = (reply: Fields): boolean => {
-      seen = []; // Any reply shows that the cluster has read the list.
+      seen = []; // Any reply shows that the cluster has received the list.
       return request.isQueued?.(reply) ?? false;
     };
     try {
       return (await this.#transport.request({ ...request, fields, isQueued }, signal)).fields.struct(3);
     } finally {
-      this.#sequence.addSeen(...seen);
+      this.#window.addSeen(...seen);
     }
   }
 }

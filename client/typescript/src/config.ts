@@ -5,24 +5,39 @@ import { type ConnectionOptions, createSecureContext } from "node:tls";
 import { LockdError, messageOf } from "./errors.js";
 import { checkBytes, checkDuration, checkTTL, invalid } from "./validate.js";
 
-/** A session is in jeopardy when half of its validity has passed without a confirmation, and safe when one comes. */
+/**
+ * The state of a session. It changes to `jeopardy` when half of the validity period has elapsed
+ * without a confirmation, and to `safe` when a confirmation arrives.
+ */
 export type SessionState = "open" | "jeopardy" | "safe" | "lost";
 
-/** All times are in milliseconds. */
+/** Options for creating a client. Durations are in milliseconds. */
 export interface ClientOptions {
-  /** host:port of some nodes, as a list or separated by commas. Default: LOCKD_ENDPOINTS, or 127.0.0.1:7400. */
+  /**
+   * The host:port addresses of one or more nodes, as an array or a comma-separated string. Default:
+   * LOCKD_ENDPOINTS, or 127.0.0.1:7400.
+   */
   endpoints?: string | readonly string[] | undefined;
-  /** How long the cluster keeps the locks of a silent client. Default: 15,000. */
+  /** How long the cluster keeps the locks of an unresponsive client. Default: 15,000. */
   ttl?: number | undefined;
-  /** If set, the cluster frees the locks this long after the connection closed. At most the TTL. */
+  /**
+   * If set, the cluster releases the locks this long after the connection closes. It must not
+   * exceed `ttl`.
+   */
   grace?: number | undefined;
-  /** How long a call waits for a cluster that does not answer. It does not limit the time in a queue. Default: 30,000. */
+  /** The request timeout. It does not limit time spent waiting for a lock. Default: 30,000. */
   timeout?: number | undefined;
-  /** Tells people who holds a lock. Default: host:pid. */
+  /** A human-readable name for this client, shown as the holder. Default: host:pid. */
   identity?: string | undefined;
-  /** true, or options of tls.connect. Default: from LOCKD_TLS, LOCKD_CACERT, LOCKD_CERT, LOCKD_KEY and LOCKD_SERVER_NAME. */
+  /**
+   * Whether to use TLS, or the options for tls.connect. Default: configured by LOCKD_TLS,
+   * LOCKD_CACERT, LOCKD_CERT, LOCKD_KEY and LOCKD_SERVER_NAME.
+   */
   tls?: boolean | ConnectionOptions | undefined;
-  /** Proves who the client is. Default: the content of LOCKD_CREDENTIAL_FILE. */
+  /**
+   * The secret that authenticates the client. Default: the contents of the file named by
+   * LOCKD_CREDENTIAL_FILE.
+   */
   credential?: string | Uint8Array | undefined;
   /** Called when the state of the session changes. */
   onSession?: ((state: SessionState) => void) | undefined;
@@ -32,10 +47,10 @@ export interface Config {
   endpoints: string[];
   ttl: number;
   grace: number;
-  /** The time that validity is computed from: the grace if there is one, else the TTL. */
-  span: number;
-  /** How long a node may leave a message unanswered before the client tries another one. */
-  patience: number;
+  /** The duration on which validity is based: the grace period if set, and otherwise the TTL. */
+  effectiveTTL: number;
+  /** How long to wait for a node to respond before trying another node. */
+  responseTimeout: number;
   timeout: number;
   identity: string;
   tls: ConnectionOptions | undefined;
@@ -47,14 +62,14 @@ export function resolveConfig(options: ClientOptions): Config {
   const ttl = checkTTL("ttl", options.ttl ?? 15_000);
   const grace = options.grace ? checkTTL("grace", options.grace) : 0;
   if (grace > ttl) throw invalid("grace", grace, `at most the ttl, ${ttl}`);
-  const span = grace || ttl;
+  const effectiveTTL = grace || ttl;
   const credential = options.credential ?? fileFromEnv("LOCKD_CREDENTIAL_FILE") ?? "";
   return {
     endpoints: resolveEndpoints(options.endpoints ?? env("LOCKD_ENDPOINTS") ?? "127.0.0.1:7400"),
     ttl,
     grace,
-    span,
-    patience: Math.min(span / 5, 1000),
+    effectiveTTL,
+    responseTimeout: Math.min(effectiveTTL / 5, 1000),
     timeout: checkDuration("timeout", options.timeout ?? 30_000, 1),
     identity: checkBytes("identity", options.identity ?? `${hostname()}:${process.pid}`, 1024).toString(),
     tls: resolveTLS(options.tls ?? tlsFromEnv()),
@@ -63,11 +78,11 @@ export function resolveConfig(options: ClientOptions): Config {
   };
 }
 
-function resolveEndpoints(given: string | readonly string[]): string[] {
-  const endpoints = String(given)
+function resolveEndpoints(input: string | readonly string[]): string[] {
+  const endpoints = String(input)
     .split(/[\s,]+/)
     .filter(Boolean);
-  if (endpoints.length === 0) throw invalid("endpoints", given, "host:port of at least one node");
+  if (endpoints.length === 0) throw invalid("endpoints", input, "host:port of at least one node");
   return endpoints.map(parseEndpoint).map(({ host, port }) => (isIPv6(host) ? `[${host}]:${port}` : `${host}:${port}`));
 }
 
@@ -75,7 +90,7 @@ export function parseEndpoint(endpoint: string): { host: string; port: number } 
   const match = /^(?:\[(.+)\]|([^:/[\]]+))(?::(\d+))?$/.exec(isIPv6(endpoint) ? `[${endpoint}]` : endpoint);
   const host = match?.[1] ?? match?.[2];
   const port = Number(match?.[3] ?? 7400);
-  if (!host || port < 1 || port > 65535) throw invalid("the endpoint", endpoint, "host:port, such as 127.0.0.1:7400");
+  if (!host || port < 1 || port > 65535) throw invalid("endpoint", endpoint, "host:port, such as 127.0.0.1:7400");
   return { host, port };
 }
 
@@ -84,7 +99,7 @@ function resolveTLS(tls: boolean | ConnectionOptions): ConnectionOptions | undef
   try {
     return { ...tls, secureContext: tls.secureContext ?? createSecureContext(tls) };
   } catch (cause) {
-    throw new LockdError("invalid", `load the TLS certificates: ${messageOf(cause)}`, { cause });
+    throw new LockdError("invalid", `load TLS certificates: ${messageOf(cause)}`, { cause });
   }
 }
 
@@ -112,6 +127,6 @@ function fileFromEnv(name: string): string | undefined {
   } catch (cause) {
     throw new LockdError("invalid", `read ${name}: ${messageOf(cause)}`, { cause });
   }
-  if (!text) throw invalid(name, path, "a file that is not empty");
+  if (!text) throw invalid(name, path, "a non-empty file");
   return text;
 }

@@ -7,13 +7,13 @@ import type { Value } from "./msgpack.js";
 import { type Fields, frame, type Message, NO_ID, readMessages, Type } from "./wire.js";
 
 const CONNECT_TIMEOUT = 5000;
-/** A node that takes over the clients of another one can be slow to welcome them. */
+/** The handshake can be slow on a node that is absorbing the clients of a failed node. */
 const WELCOME_TIMEOUT = 30_000;
 
-/** One socket to one node. */
+/** A connection to a node. */
 export class Connection {
   readonly endpoint: string;
-  /** Changes when the cluster is restored. Known after the handshake. */
+  /** The cluster incarnation, which changes on a restore. It is set by the handshake. */
   incarnation: Buffer = NO_ID;
   readonly #socket: net.Socket;
   readonly #messages: AsyncGenerator<Message, void>;
@@ -25,7 +25,7 @@ export class Connection {
     socket.setNoDelay().setTimeout(CONNECT_TIMEOUT);
     socket.on("connect", () => socket.setTimeout(0));
     socket.on("timeout", () => socket.destroy(new Error("connect timed out")));
-    socket.on("error", ignore); // read reports it
+    socket.on("error", ignore); // read() reports the error.
     this.endpoint = endpoint;
     this.#socket = socket;
     this.#messages = readMessages(socket);
@@ -36,7 +36,7 @@ export class Connection {
     this.send(Type.Hello, ["lockd", 1, 1, 1, cluster, incarnation, "lockd-typescript/1", credential, 0, 0, 0, false]);
     try {
       const { type, fields } = await this.read(WELCOME_TIMEOUT);
-      if (type !== Type.Welcome) throw new Error("this is not the client port of lockd");
+      if (type !== Type.Welcome) throw new Error("unexpected handshake response: not a lockd client port");
       this.incarnation = fields.bytes(2);
       return fields;
     } catch (cause) {
@@ -44,7 +44,8 @@ export class Connection {
       const untrusted = this.#socket instanceof tls.TLSSocket && this.#socket.authorizationError;
       const alert = cause instanceof Error && "code" in cause && /^(ERR_SSL_|EPROTO$)/.test(String(cause.code));
       if (untrusted || alert) throw new LockdError("tls", messageOf(cause).trim(), { cause });
-      if (this.#socket.readableEnded) throw new Error("the node closed the connection at once: does it need TLS?", { cause });
+      if (this.#socket.readableEnded)
+        throw new Error("the node closed the connection during the handshake (it may require TLS)", { cause });
       throw cause;
     }
   }
@@ -53,15 +54,18 @@ export class Connection {
     const socket = this.#socket;
     if (!socket.writable) return;
     if (!socket.writableCorked) {
-      socket.cork(); // The frames of one tick share one system call.
+      socket.cork(); // Batch the frames of one tick into a single system call.
       process.nextTick(() => socket.uncork());
     }
     socket.write(frame(type, fields));
   }
 
-  /** Returns the next message. It rejects when the connection ends, with a LockdError if the node said why. */
+  /**
+   * Returns the next message. It rejects when the connection closes, with a LockdError if the node
+   * sent a reason.
+   */
   async read(timeout?: number): Promise<Message> {
-    const timer = timeout && setTimeout(() => this.#socket.destroy(new Error("the node does not answer")), timeout);
+    const timer = timeout && setTimeout(() => this.#socket.destroy(new Error("read timed out")), timeout);
     const { value } = await this.#messages.next().finally(() => clearTimeout(timer));
     if (!value) throw new Error("the node closed the connection");
     if (value.type === Type.Goodbye) throw wireError(value.fields.number(0), value.fields.string(1));

@@ -8,14 +8,14 @@ import { LeaseRegistry } from "./lease-registry.js";
 import { encode, type Value } from "./msgpack.js";
 import { Session } from "./session.js";
 import { Telemetry } from "./telemetry.js";
-import { type Answer, Transport } from "./transport.js";
+import { type Response, Transport } from "./transport.js";
 
 export interface CallOptions {
   /** Aborts the call, which then rejects with the reason of the signal. */
   signal?: AbortSignal | undefined;
 }
 
-/** What a client shares with its locks, leases and watches. */
+/** The state that a client shares with its locks, leases and watches. */
 export class Context {
   readonly config: Config;
   readonly clock: Clock = new Clock();
@@ -32,15 +32,15 @@ export class Context {
   constructor(config: Config) {
     this.config = config;
     this.dialer = new Dialer(config);
-    this.transport = new Transport(this.dialer, this.clock, config.patience);
+    this.transport = new Transport(this.dialer, this.clock, config.responseTimeout);
   }
 
-  /** Aborts when the client begins to close. */
+  /** Aborts when the client starts closing. */
   get closing(): AbortSignal {
     return this.#closing.signal;
   }
 
-  /** Returns the living session, and opens one if there is none. */
+  /** Returns the current session, opening one if necessary. */
   async session(signal: AbortSignal): Promise<Session> {
     while (!this.#session?.check()) {
       signal.throwIfAborted();
@@ -52,7 +52,8 @@ export class Context {
 
   async #open(): Promise<void> {
     try {
-      await this.#session?.closed; // Until then, the new session would find the locks of the old one taken.
+      // Wait for the old session to close, or its locks would block the new session.
+      await this.#session?.closed;
       this.#session = await Session.open(this);
     } finally {
       this.#opening = undefined;
@@ -67,7 +68,10 @@ export class Context {
     return encode([this.config.identity, hostname(), process.pid, trace ?? null]);
   }
 
-  /** Limits a call by its signal, the life of the client and the timeout. The time it may `wait` adds to that, once a node was reached. */
+  /**
+   * Returns a scope that aborts when the signal aborts, the client closes or the timeout expires.
+   * If the client has ever connected to a node, `wait` is added to the timeout.
+   */
   scope(signal: AbortSignal | undefined, wait = 0): Scope {
     const scope = new Scope(signal, this.closing);
     const timeOut = () => scope.abort(this.transport.unavailable());
@@ -75,20 +79,26 @@ export class Context {
     return scope;
   }
 
-  /** Sends a request that needs no session. */
-  async request(type: number, fields: Value[], signal?: AbortSignal): Promise<Answer> {
+  /** Sends a request that does not require a session. */
+  async request(type: number, fields: Value[], signal?: AbortSignal): Promise<Response> {
     using scope = this.scope(signal);
-    return await this.transport.request({ type, trace: this.telemetry.currentTrace(), fields: () => fields }, scope.signal);
+    return await this.transport.request(
+      { type, trace: this.telemetry.currentTrace(), fields: () => fields },
+      scope.signal,
+    );
   }
 
-  /** Registers work that close waits for, even if its caller has left. */
+  /** Registers work that `close` waits for, even if the original caller has stopped waiting. */
   background<T>(work: Promise<T>): Promise<T> {
     const done: Promise<unknown> = work.catch(ignore).then(() => this.#background.delete(done));
     this.#background.add(done);
     return work;
   }
 
-  /** Waits for work that cannot be taken back. If the caller gives up, the work goes on in the background. */
+  /**
+   * Waits for work that cannot be canceled. If the call aborts, the work continues in the
+   * background.
+   */
   async finish<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
     using scope = this.scope(signal);
     return await abortable(this.background(work), scope.signal);
@@ -96,7 +106,7 @@ export class Context {
 
   async close(): Promise<void> {
     this.#closing.abort(new LockdError("closed", "the client is closed"));
-    // After a TTL the cluster frees the locks by itself.
+    // After one TTL, the cluster releases the locks anyway.
     await sleep(Math.min(this.config.timeout, this.config.ttl), undefined, this.#drain());
     this.transport.close(this.closing.reason);
   }

@@ -4,18 +4,21 @@ import { Connection } from "./connection.js";
 import { hasCode, LockdError, messageOf } from "./errors.js";
 import { type Fields, NO_ID } from "./wire.js";
 
-/** Knows the nodes of the cluster, and finds one that answers. */
+/** Tracks the addresses of a cluster's nodes and opens connections to them. */
 export class Dialer {
-  /** Whether a node has ever welcomed this client. Until then, a failure is most likely a wrong setting. */
+  /**
+   * Whether a handshake has ever succeeded. Until then, failures usually indicate a configuration
+   * error.
+   */
   everConnected = false;
   readonly #config: Config;
   #cluster = NO_ID;
   #incarnation = NO_ID;
-  /** Whether the current cluster has reported a leader. If not, a cluster with a leader can replace it. */
+  /** A cluster that has never reported a leader can be replaced by a cluster that has one. */
   #hadLeader = false;
   /** The connections to the current cluster. */
   readonly #connections = new Set<Connection>();
-  /** The least recently tried comes first. */
+  /** The known endpoints, least recently tried first. */
   #endpoints: Set<string>;
   readonly #errors = new Map<string, unknown>();
 
@@ -28,21 +31,21 @@ export class Dialer {
     return [...this.#endpoints];
   }
 
-  /** Why the last attempt at each endpoint failed. */
-  get problems(): string[] {
+  /** The most recent error for each endpoint. */
+  get lastErrors(): string[] {
     return [...this.#errors].map(([endpoint, error]) => `${endpoint}: ${messageOf(error)}`);
   }
 
-  /** Records the leader and the members, unless the connection belongs to a cluster that was replaced. */
+  /** Records the leader and members, unless the connection belongs to a replaced cluster. */
   update(connection: Connection, leader: boolean, nodes: Fields[]): void {
     if (!this.#connections.has(connection)) return;
-    // A list without a leader removes no address, because it may come from a removed node.
-    this.#learn(nodes, this.#hadLeader && !leader ? this.endpoints : []);
+    // Keep known addresses if the list has no leader, because it may come from a removed node.
+    this.#updateEndpoints(nodes, this.#hadLeader && !leader ? this.endpoints : []);
     this.#hadLeader ||= leader;
   }
 
-  /** Records a Welcome. Throws if it comes from another cluster that cannot replace the current one. */
-  #welcomed(connection: Connection, welcome: Fields): void {
+  /** Records a Welcome. Throws if it is from a cluster that cannot replace the current one. */
+  #handleWelcome(connection: Connection, welcome: Fields): void {
     const leader = welcome.number(7) !== 0;
     // A new node may not have the incarnation yet.
     const incarnations = [this.#incarnation, connection.incarnation].filter((id) => !id.equals(NO_ID));
@@ -62,13 +65,20 @@ export class Dialer {
     this.update(connection, leader, welcome.structs(8));
   }
 
-  #learn(nodes: Fields[], kept: string[] = []): void {
-    const known = new Set([...this.#config.endpoints, ...kept, ...shuffled(nodes.map((node) => node.string(2)).filter(Boolean))]);
+  #updateEndpoints(nodes: Fields[], kept: string[] = []): void {
+    const known = new Set([
+      ...this.#config.endpoints,
+      ...kept,
+      ...shuffled(nodes.map((node) => node.string(2)).filter(Boolean)),
+    ]);
     this.#endpoints = new Set([...this.endpoints.filter((endpoint) => known.has(endpoint)), ...known]);
     for (const endpoint of this.#errors.keys()) if (!known.has(endpoint)) this.#errors.delete(endpoint);
   }
 
-  /** Tries the nodes in turn, `avoid` last, until one answers or they refuse for good. A slow attempt goes on beside the next ones. */
+  /**
+   * Dials the nodes in order, with `avoid` last, until a handshake succeeds or the client is
+   * permanently rejected. A slow attempt continues concurrently with attempts on other nodes.
+   */
   async dial(signal: AbortSignal, avoid?: string): Promise<Connection> {
     using race = new Scope(signal);
     const pending = new Set<string>();
@@ -92,14 +102,16 @@ export class Dialer {
       for (let round = 0; ; round++) {
         for (const endpoint of this.endpoints) {
           race.signal.throwIfAborted();
-          if (!pending.has(endpoint)) await sleep(this.#config.patience / 2, race.signal, attempt(endpoint));
+          if (!pending.has(endpoint)) await sleep(this.#config.responseTimeout / 2, race.signal, attempt(endpoint));
         }
-        // A session that only waits ends after a second without a connection, so the pauses stay well below that.
+        // A session with waiters but no holds ends after one second without a connection, so the
+        // backoff stays well below one second.
         await sleep(backoff(round) / 2, race.signal);
-        // Attempts at silent nodes overlap, so there may never be a moment without one.
+        // Attempts on unresponsive nodes overlap, so waiting until none is pending could take
+        // forever.
         if (this.endpoints.every((endpoint) => failed.has(endpoint))) {
           failed.clear();
-          this.#handleRefusals();
+          this.#handleRejections();
         }
       }
     } catch (error) {
@@ -115,7 +127,7 @@ export class Dialer {
       connection = new Connection(endpoint, this.#config.tls);
       using _ = onAbort(signal, () => connection?.close());
       const [cluster, incarnation] = this.#hadLeader ? [this.#cluster, this.#incarnation] : [NO_ID, NO_ID];
-      this.#welcomed(connection, await connection.handshake(cluster, incarnation, this.#config.credential));
+      this.#handleWelcome(connection, await connection.handshake(cluster, incarnation, this.#config.credential));
       this.#moveToEnd(endpoint);
       this.#errors.delete(endpoint);
       this.everConnected = true;
@@ -127,19 +139,21 @@ export class Dialer {
     }
   }
 
-  /** Once all nodes have failed, throws if another round cannot help. */
-  #handleRefusals(): void {
+  /** Throws if retrying cannot succeed. Called after all nodes have failed. */
+  #handleRejections(): void {
     const errors = [...this.#errors.values()];
     if (errors.some((error) => hasCode(error, "wrong-cluster"))) {
       // The cluster was restored or replaced: start again from the configured endpoints.
       this.#cluster = this.#incarnation = NO_ID;
-      this.#learn([]);
+      this.#updateEndpoints([]);
       return;
     }
-    const refusals = errors.filter((error) => error instanceof LockdError).filter(({ code }) => code !== "unavailable");
-    const [cause] = refusals;
-    if (cause && (!this.everConnected || refusals.length === errors.length)) {
-      throw new LockdError(cause.code, this.problems.join("; "), { cause });
+    const rejections = errors
+      .filter((error) => error instanceof LockdError)
+      .filter(({ code }) => code !== "unavailable");
+    const [cause] = rejections;
+    if (cause && (!this.everConnected || rejections.length === errors.length)) {
+      throw new LockdError(cause.code, this.lastErrors.join("; "), { cause });
     }
   }
 

@@ -5,26 +5,26 @@ import type { Lock } from "./lock.js";
 import type { Holder } from "./views.js";
 import type { WatchEvent } from "./watch.js";
 
-/** After each shorter term, the pause before the next campaign grows. */
-const STEADY_TERM = 10_000;
+/** If leadership lasts less than this long, the backoff before the next campaign increases. */
+const STABLE_LEADERSHIP = 10_000;
 
 export type CampaignOptions = Pick<LockOptions, "signal" | "value" | "priority" | "lockDelay" | "onQueued">;
 
 export async function* campaign(context: Context, name: string, options: CampaignOptions): AsyncGenerator<Lock, void> {
   const { signal } = options;
-  for (let shortTerms = 0; ; shortTerms++) {
+  for (let attempt = 0; ; attempt++) {
     {
-      await using term = await new Acquisition(context, name, options).lock();
-      using _ = onAbort(signal, () => term.interrupt(signal?.reason));
-      const began = context.clock.now();
-      yield term;
-      if (context.clock.now() - began >= STEADY_TERM) shortTerms = 0;
+      await using lock = await new Acquisition(context, name, options).lock();
+      using _ = onAbort(signal, () => lock.interrupt(signal?.reason));
+      const startTime = context.clock.now();
+      yield lock;
+      if (context.clock.now() - startTime >= STABLE_LEADERSHIP) attempt = 0;
     }
-    await sleep(backoff(shortTerms), signal);
+    await sleep(backoff(attempt), signal);
   }
 }
 
-/** Turns the events of one lock, beginning with its state, into the changes of its leader. */
+/** Converts the events of a lock, starting with its current state, into leader changes. */
 export async function* leaders(events: AsyncIterable<WatchEvent>): AsyncGenerator<Holder | undefined, void> {
   let leader: Holder | undefined;
   let reported: string | undefined;

@@ -1,4 +1,4 @@
-/** What went wrong. The manual explains each code. */
+/** Identifies the cause of a LockdError. The README describes each code. */
 export type ErrorCode =
   | "not-acquired"
   | "already-held"
@@ -19,7 +19,10 @@ export type ErrorCode =
   | "closed"
   | "refused";
 
-/** Every error of this client. A call that its signal aborts rejects with the reason of the signal instead. */
+/**
+ * The base class for all client errors. An aborted call rejects with the reason of its signal
+ * instead.
+ */
 export class LockdError extends Error {
   override name = "LockdError";
   readonly code: ErrorCode;
@@ -30,7 +33,7 @@ export class LockdError extends Error {
   }
 }
 
-/** Somebody else may hold the lock from now on. */
+/** The lock was lost, and another client may now hold it. */
 export class LockLostError extends LockdError {
   override name = "LockLostError";
 
@@ -39,7 +42,7 @@ export class LockLostError extends LockdError {
   }
 }
 
-/** An operator has broken the hold. */
+/** An operator broke the hold. */
 export class LockBrokenError extends LockLostError {
   override name = "LockBrokenError";
   override readonly code = "broken";
@@ -47,49 +50,49 @@ export class LockBrokenError extends LockLostError {
   readonly reason: string;
 
   constructor(name: string, by: string, reason: string) {
-    super(`${by || "an operator"} broke the hold of ${JSON.stringify(name)}${reason && `: ${reason}`}`);
+    super(`hold of ${JSON.stringify(name)} broken by ${by || "an operator"}${reason && `: ${reason}`}`);
     this.by = by;
     this.reason = reason;
   }
 }
 
 const WIRE_ERRORS: Record<number, [ErrorCode, string]> = {
-  5: ["not-acquired", "others hold the lock or wait for it"],
+  5: ["not-acquired", "the lock is held or has waiters"],
   6: ["not-acquired", "the wait timed out"],
-  7: ["not-acquired", "the wait was cancelled"],
+  7: ["not-acquired", "the wait was canceled"],
   8: ["not-held", "the lock is not held with this token"],
   9: ["not-held", "the lease has ended"],
-  10: ["already-held", "the parent holds this lock already"],
+  10: ["already-held", "the parent already holds this lock"],
   11: ["wrong-kind", "the lock is in use as another kind, or with another number of slots"],
   15: ["invalid", "the request is invalid"],
-  16: ["not-acquired", "the cluster was restored and grants nothing yet"],
+  16: ["not-acquired", "the cluster was restored and is not granting locks yet"],
   17: ["limit", "the session holds too many locks"],
-  18: ["limit", "the session waits for too many locks"],
+  18: ["limit", "the session is waiting for too many locks"],
   19: ["limit", "the lock has too many waiters"],
   20: ["limit", "the session has too many requests for this lock"],
   22: ["deadlock", "the request would wait for its own parent"],
-  23: ["broken", "an operator has broken the lease"],
+  23: ["broken", "an operator broke the lease"],
   100: ["invalid", "the request is malformed"],
-  101: ["unsupported", "the node does not know this request"],
-  102: ["invalid", "the request or its answer is too large"],
-  103: ["unsupported", "client and node have no protocol version in common"],
+  101: ["unsupported", "the node does not support this request"],
+  102: ["invalid", "the request or its response is too large"],
+  103: ["unsupported", "the client and the node have no protocol version in common"],
   104: ["wrong-cluster", "the node belongs to another cluster"],
-  105: ["unauthenticated", "the credential is missing or wrong"],
-  106: ["forbidden", "the access rules forbid this"],
+  105: ["unauthenticated", "the credential is missing or invalid"],
+  106: ["forbidden", "the access rules do not allow this request"],
   107: ["unavailable", "the node is overloaded"],
-  108: ["unavailable", "the disk of the node is full"],
+  108: ["unavailable", "the node's disk is full"],
   109: ["unavailable", "the cluster has no leader"],
-  110: ["unavailable", "the answer of the leader was lost"],
+  110: ["unavailable", "the leader's response was lost"],
   111: ["unavailable", "the node is shutting down"],
-  112: ["unavailable", "the connection is out of step"],
+  112: ["unavailable", "the connection is out of sync"],
   113: ["unavailable", "the connection is too slow"],
   114: ["limit", "the cluster is full"],
 };
 
-/** The error for a code of the protocol, in the words of the node if it sent any. */
+/** Returns the error for a protocol error code. A non-empty `text` replaces the default message. */
 export function wireError(wireCode: number, text = ""): LockdError {
-  const [code, meaning] = WIRE_ERRORS[wireCode] ?? ["refused", `the cluster answered with code ${wireCode}`];
-  return new LockdError(code, text || meaning);
+  const [code, defaultMessage] = WIRE_ERRORS[wireCode] ?? ["refused", `the cluster responded with code ${wireCode}`];
+  return new LockdError(code, text || defaultMessage);
 }
 
 export function hasCode(error: unknown, ...codes: ErrorCode[]): boolean {

@@ -1,13 +1,13 @@
 import { ignore, Scope } from "./abort.js";
 import type { CallOptions, Context } from "./context.js";
 import { hasCode, LockdError } from "./errors.js";
-import type { Ending, Grant } from "./views.js";
+import type { EndReason, Grant } from "./views.js";
 
 export type Names = readonly [string, ...string[]];
 
-/** What locks and leases have in common. */
+/** The interface shared by locks and leases. */
 export interface Hold extends AsyncDisposable {
-  /** The first of the names. */
+  /** The first element of `names`. */
   readonly name: string;
   readonly names: readonly string[];
   /** The fencing token. Send it with every write. */
@@ -17,23 +17,32 @@ export interface Hold extends AsyncDisposable {
    * resource rejects tokens below the highest floor that it has received.
    */
   readonly floor: number;
-  /** How the hold before this one ended. */
-  readonly previous: { readonly how: Ending; readonly token: number };
-  /** How many requests waited behind this one when it was granted. */
+  /** The end reason and token of the previous hold. */
+  readonly previous: { readonly how: EndReason; readonly token: number };
+  /** The number of waiters that were queued when the lock was granted. */
   readonly behind: number;
-  /** With `slots`: the number of the slot, from 0. */
+  /** The zero-based slot number, or undefined if the lock has no slots. */
   readonly slot: number | undefined;
-  /** Aborts when the hold is lost or released. `aborted` and `throwIfAborted` read the clock, so they also work in synchronous code. */
+  /**
+   * Aborts when the hold is lost or released. `aborted` and `throwIfAborted` read the clock, so
+   * they are also accurate in synchronous code.
+   */
   readonly signal: AbortSignal;
-  /** Whether it is held at this moment, by the clock. */
+  /** Whether the hold is still valid. Each access reads the clock. */
   readonly held: boolean;
-  /** For how many milliseconds it stays held if nothing more comes from the cluster. */
+  /** The number of milliseconds for which the hold stays valid without further confirmation. */
   readonly remaining: number;
-  /** Ends the hold, and may be called again. It rejects if the hold was lost before. If the call aborts, the release still goes on. */
+  /**
+   * Releases the hold. It is idempotent, and rejects if the hold was already lost. If the call is
+   * aborted, the release continues in the background.
+   */
   release(options?: CallOptions): Promise<void>;
 }
 
-/** Timers do not count a suspend, so a hold with a deadline of its own polls the clock. This is the smallest margin. */
+/**
+ * Timers do not advance during a suspend, so a hold with its own deadline polls the clock. The
+ * interval equals the smallest safety margin.
+ */
 const POLL_INTERVAL = 100;
 
 export abstract class BaseHold implements Hold {
@@ -63,18 +72,18 @@ export abstract class BaseHold implements Hold {
     checkBeforeReads(this.#controller.signal, () => this.check());
   }
 
-  /** Ends the hold if its time is up. */
+  /** Ends the hold if its deadline has expired. */
   protected abstract check(): void;
   protected abstract get validUntil(): number;
   protected abstract sendRelease(): Promise<void>;
 
-  // A getter, so that logging a hold does not print the configuration with its credential.
+  // This is a getter so that logging a hold does not print the credential in the configuration.
   protected get context(): Context {
     return this.#context;
   }
 
-  /** Returns this hold and the holds that enclose it, innermost first, without the ended ones. */
-  lineage(): BaseHold[] {
+  /** Returns this hold and its enclosing holds, innermost first, omitting those that have ended. */
+  activeAncestry(): BaseHold[] {
     return [this, ...this.#ancestors].filter((hold) => hold.held);
   }
 
@@ -107,12 +116,12 @@ export abstract class BaseHold implements Hold {
     if (lost) throw this.#endReason;
   }
 
-  /** Releases without throwing: an error here would hide the one that ends the block. */
+  /** Releases the hold and ignores errors, which would mask an error thrown by the block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release().catch(ignore);
   }
 
-  /** Asks the holder to stop. The hold lasts until it is released. */
+  /** Aborts `signal` so that the holder stops its work. The hold lasts until it is released. */
   interrupt(reason: unknown): void {
     this.#controller.abort(reason);
   }
@@ -121,7 +130,7 @@ export abstract class BaseHold implements Hold {
     if (!this.held) throw this.#endReason;
   }
 
-  /** Ends the hold for its holder. The first reason counts. */
+  /** Ends the hold locally. Only the first call has an effect. */
   end(reason: LockdError): void {
     if (this.#endReason) return;
     this.#endReason = reason;
@@ -132,14 +141,18 @@ export abstract class BaseHold implements Hold {
 
   protected onEnd?(reason: LockdError): void;
 
-  /** Makes sure that the signal aborts on time even if nobody reads it. */
+  /** Starts a timer that aborts the signal at the deadline even if the signal is never read. */
   protected watchDeadline(): void {
     clearTimeout(this.#timer);
-    if (this.held) this.#timer = setTimeout(() => this.watchDeadline(), Math.min(this.remaining, POLL_INTERVAL)).unref();
+    if (this.held)
+      this.#timer = setTimeout(() => this.watchDeadline(), Math.min(this.remaining, POLL_INTERVAL)).unref();
   }
 }
 
-/** After a blocked event loop or a suspend, the application can run before any timer does. So the signal checks when it is read. */
+/**
+ * Makes the signal call `check` whenever it is read. After a suspend or a blocked event loop,
+ * application code can run before any timer fires.
+ */
 function checkBeforeReads(signal: AbortSignal, check: () => void): void {
   const checked = (property: string): unknown => {
     check();

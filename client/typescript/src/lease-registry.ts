@@ -5,14 +5,20 @@ interface Entry {
   end(reason: LockdError): void;
 }
 
-/** Finds the leases of a client by token. It refers to them weakly, because a program may leave a lease to another one. */
+/**
+ * Tracks the leases of a client by token. It uses weak references, because a program may leave a
+ * lease to another process.
+ */
 export class LeaseRegistry {
-  /** The new ids of takeovers that got no answer, by the id of the old lease. Only a repeat with that id finds the grant. */
-  readonly unansweredTakeovers: Map<string, Buffer> = new Map();
+  /**
+   * The new lease ID of each takeover that received no response, keyed by the old lease ID. A retry
+   * must reuse the new ID to receive the grant.
+   */
+  readonly pendingTakeoverIds: Map<string, Buffer> = new Map();
   readonly #byToken = new Map<number, Set<WeakRef<Entry>>>();
   /** The token of each pending release or takeover. */
   readonly #ending = new Set<{ token: number }>();
-  /** The pending renewals that no release or takeover overlaps. */
+  /** The pending renewals that do not overlap a release or takeover. */
   readonly #renewing = new Set<{ token: number }>();
   readonly #collected = new FinalizationRegistry<[number, WeakRef<Entry>]>(([token, ref]) => {
     const refs = this.#byToken.get(token);
@@ -31,7 +37,7 @@ export class LeaseRegistry {
   }
 
   /** Sends a release or takeover. The local lease ends first, because the response may be lost. */
-  async ending<T>(token: number, reason: LockdError, send: () => Promise<T>): Promise<T> {
+  async trackEnd<T>(token: number, reason: LockdError, send: () => Promise<T>): Promise<T> {
     const request = { token };
     this.#ending.add(request);
     for (const renewal of this.#renewing) if (renewal.token === token) this.#renewing.delete(renewal);
@@ -44,7 +50,7 @@ export class LeaseRegistry {
   }
 
   /** Sends a renewal, and rejects with not-held if a release or takeover overlaps it. */
-  async renewing<T>(token: number, send: () => Promise<T>): Promise<T> {
+  async trackRenewal<T>(token: number, send: () => Promise<T>): Promise<T> {
     const renewal = { token };
     if (![...this.#ending].some((request) => request.token === token)) this.#renewing.add(renewal);
     try {

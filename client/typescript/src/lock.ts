@@ -9,9 +9,12 @@ import { NO_ID, Type } from "./wire.js";
 
 /** A hold that lasts until it is released, or until the session of its client ends. */
 export interface Lock extends Hold {
-  /** Aborts with a LockBrokenError when an operator breaks the hold. `signal` follows at the end of the grace period. */
+  /**
+   * Aborts with a LockBrokenError when an operator breaks the hold. `signal` aborts later, at the
+   * end of the grace period.
+   */
   readonly breaking: AbortSignal;
-  /** Replaces the value that others see, such as the address of a leader. */
+  /** Replaces the value that other clients can read, such as the address of a leader. */
   setValue(value: string | Uint8Array, options?: CallOptions): Promise<void>;
 }
 
@@ -51,7 +54,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     await this.context.finish(this.#command(Type.SetValue, NO_ID, checkBytes("value", value)), signal);
   }
 
-  revoked(revocation: Revocation): void {
+  revoke(revocation: Revocation): void {
     if (this.#revocation && this.#revocation.until <= revocation.until) return;
     this.#revocation = revocation;
     this.#breaking.abort(revocation.error);
@@ -81,7 +84,11 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
   }
 
   async #command(type: number, ...rest: Buffer[]): Promise<void> {
-    const outcome = await this.#session.commands.run(type, [this.name, this.token, ...rest], this.context.telemetry.currentTrace());
+    const outcome = await this.#session.commands.run(
+      type,
+      [this.name, this.token, ...rest],
+      this.context.telemetry.currentTrace(),
+    );
     checkOutcome(outcome, this.name);
   }
 }

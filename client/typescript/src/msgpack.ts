@@ -1,10 +1,11 @@
-// The part of msgpack that the protocol uses. npm does not install the dependencies of a linked path, so the client has none.
+// A minimal MessagePack codec for the types that the protocol uses. The client avoids dependencies
+// because npm does not install them for a package linked by path.
 
 export type Value = null | boolean | number | bigint | string | Uint8Array | readonly Value[];
 
 const MAX_DEPTH = 8;
 
-/** Encodes a value. Numbers must be integers that are not negative. */
+/** Encodes a value. Numbers must be non-negative integers. */
 export function encode(value: Value): Buffer {
   const parts: Uint8Array[] = [];
   append(parts, value);
@@ -29,7 +30,10 @@ function append(parts: Uint8Array[], value: Value): void {
   }
 }
 
-/** Writes a tag and n in the first width that fits. The widths of one type have consecutive tags. */
+/**
+ * Encodes a tag followed by n in the smallest width that fits. Each type uses consecutive tags for
+ * its widths.
+ */
 function header(firstTag: number, n: number | bigint, widths = [1, 2, 4, 8]): Buffer {
   const width = widths.find((bytes) => n < 256 ** bytes) ?? 8;
   const buffer = Buffer.allocUnsafe(9);
@@ -38,7 +42,7 @@ function header(firstTag: number, n: number | bigint, widths = [1, 2, 4, 8]): Bu
   return buffer.subarray(8 - width);
 }
 
-/** Decodes exactly one value, or throws. It rounds numbers above 2^53, which the protocol allows. */
+/** Decodes exactly one value, or throws. As the protocol permits, it rounds numbers above 2^53. */
 export function decode(buffer: Buffer): Value {
   let offset = 0;
 
@@ -74,6 +78,6 @@ export function decode(buffer: Buffer): Value {
   }
 
   const value = next(0);
-  if (offset < buffer.length) throw new Error("msgpack: bytes follow the value");
+  if (offset < buffer.length) throw new Error("msgpack: trailing bytes after the value");
   return value;
 }

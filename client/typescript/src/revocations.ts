@@ -5,7 +5,7 @@ export const SPARE_REVOCATIONS = 1024;
 
 export interface Revocation {
   error: LockBrokenError;
-  /** When the holder has to stop. */
+  /** The deadline by which the holder must stop. */
   until: number;
 }
 
@@ -26,7 +26,7 @@ export class Revocations {
     if (revocation.until < (this.#byToken.get(token)?.until ?? Infinity)) this.#byToken.set(token, revocation);
   }
 
-  /** Evicts old revocations, but none that belongs to an existing hold. */
+  /** Evicts old revocations, except those of existing holds. */
   trim(holds: Holds, pending: number): void {
     if (this.#byToken.size <= holds.size + pending + SPARE_REVOCATIONS) return;
     const held = new Set(Array.from(holds, (hold) => hold.token));

@@ -1,78 +1,93 @@
 import { randomBytes } from "node:crypto";
 import { ignore, Scope } from "./abort.js";
-import { margin, reach } from "./clock.js";
-import { Commands } from "./commands.js";
-import type { SessionState } from "./config.js";
+import { type Clock, safetyMargin, validityPeriod } from "./clock.js";
+import { type CommandSession, Commands } from "./commands.js";
+import type { Config, SessionState } from "./config.js";
 import type { Connection } from "./connection.js";
-import type { Context } from "./context.js";
 import { LockBrokenError, type LockdError, LockLostError } from "./errors.js";
 import { type Revocation, Revocations } from "./revocations.js";
-import type { Answer, Listener } from "./transport.js";
+import type { Listener, Response, Transport } from "./transport.js";
 import { checkOutcome } from "./views.js";
 import { Code, type Fields, type Message, nanoseconds, Type } from "./wire.js";
 
 const RENEWED = 1;
 const ENDED = 3;
-/** The longest time between KeepAlives while the session waits for a lock. Only they show that its node has gone silent. */
+/**
+ * The maximum keepalive interval while requests are waiting. Keepalives are the only way to detect
+ * an unresponsive node during a wait.
+ */
 const WAITING_INTERVAL = 500;
 
-/** The position of the cluster time in each message that begins with the life of a session. */
-const CLUSTER_TIME: Record<number, number> = {
-  [Type.KeepAliveAnswer]: 4,
+/** The position of the cluster time in each message that starts with a session ref. */
+const CLUSTER_TIME_FIELD: Record<number, number> = {
+  [Type.KeepAliveResponse]: 4,
   [Type.WaitOver]: 3,
   [Type.Revoked]: 5,
   [Type.SessionEnded]: 3,
   [Type.Nominated]: 4,
 };
 
-/** What a session tells a lock that is held in it. */
+/** The parts of a client that a session depends on. */
+export interface SessionContext {
+  readonly config: Config;
+  readonly clock: Clock;
+  readonly transport: Transport;
+  readonly closing: AbortSignal;
+  metadata(): Buffer;
+  background<T>(work: Promise<T>): Promise<T>;
+}
+
+/** The interface through which a session notifies its locks. */
 export interface HoldListener {
   name: string;
   token: number;
-  revoked(revocation: Revocation): void;
+  revoke(revocation: Revocation): void;
   end(reason: LockdError): void;
 }
 
-/** One life of a session: it sends KeepAlives and knows until when its locks are held. Once ended, it stays ended. */
-export class Session implements Listener {
-  readonly life: readonly [id: Buffer, index: number];
+/**
+ * An open session. It sends keepalives and tracks the validity deadline of its locks. It cannot be
+ * reopened after it ends.
+ */
+export class Session implements Listener, CommandSession {
+  readonly ref: readonly [id: Buffer, index: number];
   readonly commands: Commands;
-  /** After the end: settles when the cluster has ended the session too, or cannot be asked any more. */
+  /** Set when the session ends. Resolves when the Close request completes or fails. */
   closed: Promise<unknown> | undefined;
-  readonly #context: Context;
+  readonly #context: SessionContext;
   readonly #incarnation: Buffer;
   readonly #ended = new Scope();
   readonly #timer: NodeJS.Timeout;
   readonly #holds = new Set<HoldListener>();
   readonly #revocations = new Revocations();
-  /** The send times of unconfirmed KeepAlives, by number. */
+  /** The send time of each unconfirmed keepalive, keyed by its number. */
   readonly #keepAlives = new Map<number, number>();
   #lastNumber = 0;
   #lastKeepAlive: number;
-  /** The send time of the newest confirmed message, and the cluster time of its answer. */
+  /** The send time of the last confirmed request, and the cluster time in its response. */
   #confirmed: { sent: number; clusterTime: number };
   #inJeopardy = false;
 
-  static async open(context: Context): Promise<Session> {
+  static async open(context: SessionContext): Promise<Session> {
     const { config, transport, closing } = context;
     const id = Buffer.concat([Buffer.from("priv"), randomBytes(12)]);
     const fields = [id, nanoseconds(config.ttl), nanoseconds(config.grace), context.metadata()];
-    const answer = await transport.request({ type: Type.Open, fields: () => fields }, closing);
+    const response = await transport.request({ type: Type.Open, fields: () => fields }, closing);
     closing.throwIfAborted();
-    checkOutcome(answer.fields.struct(3));
-    return new Session(context, id, answer);
+    checkOutcome(response.fields.struct(3));
+    return new Session(context, id, response);
   }
 
-  private constructor(context: Context, id: Buffer, opened: Answer) {
+  private constructor(context: SessionContext, id: Buffer, opened: Response) {
     const { config, transport } = context;
-    this.life = [id, opened.fields.number(1)];
+    this.ref = [id, opened.fields.number(1)];
     this.commands = new Commands(this, transport);
     this.#context = context;
     this.#incarnation = opened.incarnation;
     this.#confirmed = { sent: opened.firstSent, clusterTime: opened.fields.milliseconds(2) };
-    this.#lastKeepAlive = opened.firstSent - (Math.random() * config.span) / 10;
-    // Timers do not count a suspend, so the session polls the clock.
-    this.#timer = setInterval(() => this.#tick(), margin(config.span) / 4);
+    this.#lastKeepAlive = opened.firstSent - (Math.random() * config.effectiveTTL) / 10;
+    // Timers do not advance during a suspend, so the session polls the clock.
+    this.#timer = setInterval(() => this.#tick(), safetyMargin(config.effectiveTTL) / 4);
     context.closing.addEventListener("abort", this.#close);
     transport.listener = this;
     this.#report("open");
@@ -84,74 +99,83 @@ export class Session implements Listener {
   }
 
   get validUntil(): number {
-    return this.#confirmed.sent + reach(this.#context.config.span);
+    return this.#confirmed.sent + validityPeriod(this.#context.config.effectiveTTL);
   }
 
-  /** Ends the session if its time is up, and returns whether it still lives. */
+  /** Ends the session if its deadline has expired, and returns whether it is still open. */
   check(): boolean {
-    if (this.#context.clock.now() >= this.validUntil) this.lose("the cluster did not confirm it in time");
+    if (this.#context.clock.now() >= this.validUntil) this.markLost("not confirmed by the cluster in time");
     return !this.signal.aborted;
   }
 
-  lose(why: string): void {
+  markLost(reason: string): void {
     if (this.signal.aborted) return;
     this.#report("lost");
-    this.#end(new LockLostError(`the session is lost: ${why}`));
+    this.#end(new LockLostError(`session lost: ${reason}`));
   }
 
   addHold(hold: HoldListener): void {
     const revocation = this.#revocations.find(hold.name, hold.token, this.#holds);
     this.#holds.add(hold);
-    if (revocation) hold.revoked(revocation);
+    if (revocation) hold.revoke(revocation);
   }
 
   removeHold(hold: HoldListener): void {
     this.#holds.delete(hold);
   }
 
-  connected(connection: Connection): void {
-    if (!connection.incarnation.equals(this.#incarnation)) this.lose("the cluster was restored or replaced");
+  handleConnect(connection: Connection): void {
+    if (!connection.incarnation.equals(this.#incarnation)) this.markLost("the cluster was restored or replaced");
     if (this.check()) this.#sendKeepAlive(connection);
   }
 
-  received(connection: Connection, { type, fields }: Message): void {
+  handleMessage(connection: Connection, { type, fields }: Message): void {
     if (type === Type.Reply) this.#checkClusterTime(fields.milliseconds(2));
-    const position = CLUSTER_TIME[type];
-    if (position === undefined || !this.#isOwn(fields.struct(0)) || !this.#checkClusterTime(fields.milliseconds(position))) return;
+    const position = CLUSTER_TIME_FIELD[type];
+    if (
+      position === undefined ||
+      !this.#isOwnRef(fields.struct(0)) ||
+      !this.#checkClusterTime(fields.milliseconds(position))
+    )
+      return;
     switch (type) {
-      case Type.KeepAliveAnswer:
-        this.#keepAliveAnswered(connection, fields);
+      case Type.KeepAliveResponse:
+        this.#handleKeepAliveResponse(connection, fields);
         break;
       case Type.WaitOver:
-        this.commands.waitOver(fields.number(1), fields.struct(4));
+        this.commands.handleWaitOver(fields.number(1), fields.struct(4));
         break;
-      case Type.Nominated: // This client has nothing to prepare, so the holder need not wait.
+      // This client needs no preparation for a handover, so it reports that it is ready.
+      case Type.Nominated:
         this.commands.run(Type.Ready, [fields.number(1)]).catch(ignore);
         break;
       case Type.Revoked:
-        this.#revoked(fields);
+        this.#handleRevoked(fields);
         break;
       case Type.SessionEnded:
-        this.lose("the cluster has ended it");
+        this.markLost("ended by the cluster");
     }
   }
 
-  /** Throws if the session has ended, or if the outcome of one of its commands says so. */
+  /** Throws if the session has ended or the outcome shows that ended by the cluster. */
   throwIfEnded(outcome: Fields): void {
-    if (outcome.number(0) === Code.SessionUnknown) this.lose("the cluster has ended it");
+    if (outcome.number(0) === Code.SessionUnknown) this.markLost("ended by the cluster");
     this.signal.throwIfAborted();
   }
 
-  #isOwn(life: Fields): boolean {
-    return life.bytes(0).equals(this.life[0]) && life.number(1) === this.life[1];
+  #isOwnRef(ref: Fields): boolean {
+    return ref.bytes(0).equals(this.ref[0]) && ref.number(1) === this.ref[1];
   }
 
-  /** Like check, but also notices a pause that no clock of this machine has counted, as a hypervisor can cause. */
+  /** Like `check`, but also detects a pause that the local clocks missed, such as a paused VM. */
   #checkClusterTime(clusterTime: number): boolean {
     const { clock, config } = this.#context;
-    const since = this.#confirmed;
-    if (since.clusterTime > 0 && clusterTime - since.clusterTime > 1.01 * (clock.now() - since.sent) + margin(config.span)) {
-      this.lose("the clock of this machine stood still");
+    const confirmed = this.#confirmed;
+    if (
+      confirmed.clusterTime > 0 &&
+      clusterTime - confirmed.clusterTime > 1.01 * (clock.now() - confirmed.sent) + safetyMargin(config.effectiveTTL)
+    ) {
+      this.markLost("the local clock was paused");
     }
     return this.check();
   }
@@ -160,15 +184,15 @@ export class Session implements Listener {
     if (!this.check()) return;
     const { clock, config, transport } = this.#context;
     const now = clock.now();
-    const interval = Math.min(config.span / 6, this.commands.pending > 0 ? WAITING_INTERVAL : Infinity);
+    const interval = Math.min(config.effectiveTTL / 6, this.commands.pending > 0 ? WAITING_INTERVAL : Infinity);
     if (now - this.#lastKeepAlive >= interval) {
       this.#lastKeepAlive = now;
       for (const connection of transport.connections) this.#sendKeepAlive(connection);
-      if (transport.connections.length === 0) transport.suspect();
+      if (transport.connections.length === 0) transport.startFailover();
     }
     const [oldest = now] = this.#keepAlives.values();
-    if (now - oldest >= config.patience) transport.suspect();
-    const inJeopardy = now - this.#confirmed.sent >= reach(config.span) / 2;
+    if (now - oldest >= config.responseTimeout) transport.startFailover();
+    const inJeopardy = now - this.#confirmed.sent >= validityPeriod(config.effectiveTTL) / 2;
     if (inJeopardy !== this.#inJeopardy) {
       this.#inJeopardy = inJeopardy;
       this.#report(this.#inJeopardy ? "jeopardy" : "safe");
@@ -177,34 +201,36 @@ export class Session implements Listener {
 
   #sendKeepAlive(connection: Connection): void {
     this.#keepAlives.set(++this.#lastNumber, this.#context.clock.now());
-    connection.send(Type.KeepAlive, [this.life, this.#lastNumber, 0]);
+    connection.send(Type.KeepAlive, [this.ref, this.#lastNumber, 0]);
   }
 
-  #keepAliveAnswered(connection: Connection, answer: Fields): void {
-    const number = answer.number(1);
-    const verdict = answer.number(2);
+  #handleKeepAliveResponse(connection: Connection, response: Fields): void {
+    const number = response.number(1);
+    const status = response.number(2);
     const sent = this.#keepAlives.get(number);
-    if (verdict === ENDED) this.lose("the cluster has ended it");
-    if (verdict !== RENEWED || sent === undefined) return;
-    this.#confirmed = { sent, clusterTime: answer.milliseconds(4) };
+    if (status === ENDED) this.markLost("ended by the cluster");
+    if (status !== RENEWED || sent === undefined) return;
+    this.#confirmed = { sent, clusterTime: response.milliseconds(4) };
     for (const older of this.#keepAlives.keys()) if (older <= number) this.#keepAlives.delete(older);
     const { transport } = this.#context;
-    const hadTwo = transport.connections.length > 1;
+    const hadMultiple = transport.connections.length > 1;
     transport.confirm(connection);
-    // The cluster sees the other connection close, and must learn that the client is still there.
-    if (hadTwo) this.#sendKeepAlive(connection);
+    // Send a keepalive now, or the cluster would treat the closing of the other connection as a
+    // client disconnect.
+    if (hadMultiple) this.#sendKeepAlive(connection);
   }
 
-  #revoked(message: Fields): void {
+  #handleRevoked(message: Fields): void {
     const { clock, config } = this.#context;
     const token = message.number(2);
     const grace = message.boolean(6) ? message.milliseconds(7) : 0;
-    // The last confirmed KeepAlive was sent before the break, so the time that the cluster waits began after it.
-    const until = Math.min(clock.now() + grace, this.#confirmed.sent + reach(Math.max(grace, config.ttl)));
+    // The last confirmed keepalive was sent before the break, so the cluster's grace period started
+    // after that send time.
+    const until = Math.min(clock.now() + grace, this.#confirmed.sent + validityPeriod(Math.max(grace, config.ttl)));
     const revocation = { until, error: new LockBrokenError(message.string(1), message.string(8), message.string(9)) };
     this.#revocations.add(token, revocation);
     this.#revocations.trim(this.#holds, this.commands.pending);
-    for (const hold of this.#holds) if (hold.token === token) hold.revoked(revocation);
+    for (const hold of this.#holds) if (hold.token === token) hold.revoke(revocation);
   }
 
   readonly #close = (): void => this.#end(this.#context.closing.reason);
@@ -214,8 +240,8 @@ export class Session implements Listener {
     clearInterval(this.#timer);
     closing.removeEventListener("abort", this.#close);
     transport.listener = undefined;
-    // Close frees the locks, so it goes out only after the holders were told below.
-    const close = Promise.resolve().then(() => transport.request({ type: Type.Close, fields: () => [this.life] }));
+    // Close releases the locks, so it is deferred until the holders have been notified below.
+    const close = Promise.resolve().then(() => transport.request({ type: Type.Close, fields: () => [this.ref] }));
     this.closed = this.#context.background(close).catch(ignore);
     this.#ended.abort(reason);
     for (const hold of this.#holds) hold.end(reason);

@@ -7,22 +7,31 @@ import type { Grant, HolderTrace, Mode } from "./views.js";
 const SCOPE = "lockd";
 const SECONDS = {
   unit: "s",
-  advice: { explicitBucketBoundaries: [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 60, 600, 3600] },
+  advice: {
+    explicitBucketBoundaries: [
+      0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 60, 600, 3600,
+    ],
+  },
 };
 
 export interface WaitSpan {
-  /** The trace context as the protocol carries it. */
+  /** The trace context in wire format. */
   trace: Buffer | undefined;
-  /** Links the span to those of the holders. It reads them only if the span is recorded. */
+  /** Links the span to the holders' spans. It calls `readHolders` only if the span is recording. */
   queued(ahead: number, readHolders: () => Promise<HolderTrace[]>): void;
   granted(grant: Grant): void;
   failed(error: unknown): void;
 }
 
-/** Spans and metrics, named as in the Go client. It does nothing unless the application has @opentelemetry/api. */
+/**
+ * Records spans and metrics with the same names as the Go client. It does nothing unless the
+ * application has installed `@opentelemetry/api`.
+ */
 export class Telemetry {
   readonly #api = loadAPI();
-  #instruments: { provider: otel.MeterProvider; wait: otel.Histogram; hold: otel.Histogram; lost: otel.Counter } | undefined;
+  #instruments:
+    | { provider: otel.MeterProvider; wait: otel.Histogram; hold: otel.Histogram; lost: otel.Counter }
+    | undefined;
 
   currentTrace(): Buffer | undefined {
     return this.#encode(this.#api?.trace.getActiveSpan());
@@ -31,11 +40,11 @@ export class Telemetry {
   startWait(names: readonly string[], mode: Mode): WaitSpan | undefined {
     const api = this.#api;
     if (!api) return undefined;
-    const began = performance.now();
+    const startTime = performance.now();
     const attributes = { "lockd.lock.name": [...names], "lockd.lock.mode": mode };
     const span = api.trace.getTracer(SCOPE).startSpan("lockd.lock.wait", { kind: api.SpanKind.CLIENT, attributes });
     const end = (outcome: string): void => {
-      this.#metrics(api).wait.record((performance.now() - began) / 1000, { "lockd.outcome": outcome });
+      this.#metrics(api).wait.record((performance.now() - startTime) / 1000, { "lockd.outcome": outcome });
       span.end();
     };
     return {
@@ -63,19 +72,22 @@ export class Telemetry {
   startHold(names: readonly string[], token: number): (reason: unknown) => void {
     const api = this.#api;
     if (!api) return ignore;
-    const began = performance.now();
+    const startTime = performance.now();
     const attributes = { "lockd.lock.name": [...names], "lockd.token": token };
     const span = api.trace.getTracer(SCOPE).startSpan("lockd.lock.hold", { attributes });
     return (reason) => {
       const { hold, lost } = this.#metrics(api);
-      hold.record((performance.now() - began) / 1000);
+      hold.record((performance.now() - startTime) / 1000);
       if (hasCode(reason, "lost")) lost.add(1);
       if (reason instanceof LockLostError) span.setStatus({ code: api.SpanStatusCode.ERROR, message: reason.message });
       span.end();
     };
   }
 
-  /** The application may register its provider after it has made the client. */
+  /**
+   * Returns the instruments of the current provider, which may be registered after the client is
+   * created.
+   */
   #metrics(api: typeof otel) {
     const provider = api.metrics.getMeterProvider();
     if (this.#instruments?.provider !== provider) {
@@ -100,18 +112,25 @@ export class Telemetry {
 function linkHolders(span: otel.Span, holders: HolderTrace[]): void {
   for (const { token, trace } of holders) {
     if (trace?.length !== 25 || !span.isRecording()) continue;
-    const context = { traceId: trace.toString("hex", 0, 16), spanId: trace.toString("hex", 16, 24), traceFlags: trace.readUInt8(24) };
+    const context = {
+      traceId: trace.toString("hex", 0, 16),
+      spanId: trace.toString("hex", 16, 24),
+      traceFlags: trace.readUInt8(24),
+    };
     span.addLink({ context, attributes: { "lockd.link": "blocked_by", "lockd.token": token } });
   }
 }
 
-/** Looks beside the main program first: a package that npm has linked does not see the modules of the application. */
+/**
+ * Loads the OpenTelemetry API if it is installed. It resolves from the main program first, because
+ * a linked package cannot resolve the application's modules.
+ */
 function loadAPI(): typeof otel | undefined {
   for (const base of [process.argv[1] ?? "", import.meta.url]) {
     try {
       return createRequire(base)("@opentelemetry/api");
     } catch {
-      // It is not installed there.
+      // Try the next location.
     }
   }
   return undefined;

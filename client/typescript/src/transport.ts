@@ -6,114 +6,126 @@ import { LockdError, wireError } from "./errors.js";
 import type { Value } from "./msgpack.js";
 import { Code, type Fields, type Message, Type } from "./wire.js";
 
-/** No retries go to a node that owes this many answers. */
-const MAX_UNANSWERED = 1024;
+/** Retries are paused on a connection that has this many requests in flight. */
+const MAX_IN_FLIGHT = 1024;
 
 export interface Request {
   type: number;
   trace?: Buffer | undefined;
-  /** The fields after id and trace. Called for each copy that is sent. */
+  /** Returns the fields that follow the request ID and trace context. Called for each attempt. */
   fields(): Value[];
-  /** Whether an answer only says "queued". The request then stays open, and goes out again on each new connection. */
-  isQueued?(answer: Fields): boolean;
+  /**
+   * Returns whether a response only reports that the request is queued. A queued request stays
+   * pending and is resent on each new connection.
+   */
+  isQueued?(response: Fields): boolean;
 }
 
-export interface Answer {
+export interface Response {
   fields: Fields;
   incarnation: Buffer;
-  /** When the first copy of the request was sent. */
+  /** The send time of the first attempt. */
   firstSent: number;
-  /** When the answered copy was sent. */
+  /** The send time of the attempt that received this response. */
   sent: number;
 }
 
-/** The session's side of a Transport. */
+/** The interface through which a Transport notifies the open session. */
 export interface Listener {
-  connected(connection: Connection): void;
-  received(connection: Connection, message: Message): void;
+  handleConnect(connection: Connection): void;
+  handleMessage(connection: Connection, message: Message): void;
 }
 
 interface Call {
   request: Request;
-  result: Deferred<Answer>;
+  result: Deferred<Response>;
   firstSent?: number;
 }
 
-/** A connection, and the requests that wait for an answer on it. */
-interface Link {
+/** A connection and its in-flight requests. */
+interface ConnectionState {
   connection: Connection;
-  unanswered: Map<number, { call: Call; sent: number; attempt: number }>;
+  inFlight: Map<number, { call: Call; sent: number; attempt: number }>;
   retries: Map<Call, NodeJS.Timeout>;
 }
 
 /**
- * Repeats requests until the cluster answers them. It normally has one connection. When that one is slow, it opens a second one,
- * sends everything on both, and keeps the one that reaches the leader first.
+ * Sends requests to the cluster and retries them until they complete.
+ *
+ * A transport normally has one connection. If that connection is slow, the transport opens a second
+ * one, sends requests on both, and keeps the one that reaches the leader first.
  */
 export class Transport {
   listener: Listener | undefined;
   readonly #dialer: Dialer;
   readonly #clock: Clock;
-  readonly #patience: number;
+  readonly #responseTimeout: number;
   readonly #calls = new Set<Call>();
-  readonly #links = new Map<Connection, Link>();
+  readonly #states = new Map<Connection, ConnectionState>();
   readonly #closed = new Scope();
   #dialing: Scope | undefined;
   #lastId = 0;
   #lastFailure = "";
-  /** When the newest connection was made. */
+  /** The time at which the newest connection was opened. */
   #connectedAt = 0;
-  /** How many connections were made since one last reached the leader. */
-  #unproven = 0;
+  /** The number of connections opened since the last call to `confirm`. */
+  #unconfirmedConnections = 0;
 
-  constructor(dialer: Dialer, clock: Clock, patience: number) {
+  constructor(dialer: Dialer, clock: Clock, responseTimeout: number) {
     this.#dialer = dialer;
     this.#clock = clock;
-    this.#patience = patience;
+    this.#responseTimeout = responseTimeout;
   }
 
   get connections(): Connection[] {
-    return [...this.#links.keys()];
+    return [...this.#states.keys()];
   }
 
-  /** Sends a request until it has a final answer, or the signal aborts. The request must be safe to repeat. */
-  async request(request: Request, signal: AbortSignal = this.#closed.signal): Promise<Answer> {
+  /** Sends an idempotent request, retrying until it completes or the signal aborts. */
+  async request(request: Request, signal: AbortSignal = this.#closed.signal): Promise<Response> {
     this.#closed.signal.throwIfAborted();
     signal.throwIfAborted();
     const call: Call = { request, result: deferred() };
     this.#calls.add(call);
     try {
-      for (const link of this.#links.values()) this.#send(link, call, 0);
-      if (this.#links.size === 0) void this.#dial();
+      for (const state of this.#states.values()) this.#send(state, call, 0);
+      if (this.#states.size === 0) void this.#dial();
       return await abortable(call.result.promise, signal);
     } finally {
       this.#calls.delete(call);
-      for (const link of this.#links.values()) cancelRetry(link, call);
+      for (const state of this.#states.values()) cancelRetry(state, call);
     }
   }
 
-  /** Reports an overdue answer: the node may be stopped or cut off. */
-  suspect(): void {
+  /**
+   * Connects to another node because a response is overdue. The current node may be stopped or
+   * partitioned.
+   */
+  startFailover(): void {
     const [, second] = this.connections;
-    // Each new connection gets more time than the one before, in case the whole cluster is just slow.
-    if (this.#clock.now() - this.#connectedAt < this.#patience * Math.min(this.#unproven || 1, 5)) return;
+    // The timeout grows with each new connection, in case the whole cluster is slow.
+    const timeout = this.#responseTimeout * Math.min(this.#unconfirmedConnections || 1, 5);
+    if (this.#clock.now() - this.#connectedAt < timeout) return;
     if (second) this.#drop(second);
     void this.#dial();
   }
 
-  /** Reports that a connection reaches the leader. It becomes the only one. */
+  /** Records that a connection reaches the leader, and closes all other connections. */
   confirm(connection: Connection): void {
-    this.#unproven = 0;
+    this.#unconfirmedConnections = 0;
     this.#lastFailure = "";
     this.#dialing?.abort();
     this.#dialing = undefined;
     for (const other of this.connections) if (other !== connection) this.#drop(other);
   }
 
-  /** The error for a caller whose time is up. */
+  /** Returns the error for a call that timed out. */
   unavailable(): LockdError {
-    const problems = [this.#lastFailure, ...this.#dialer.problems].filter(Boolean).join("; ");
-    return new LockdError("unavailable", `the cluster did not answer in time (${problems || this.#dialer.endpoints.join(", ")})`);
+    const details = [this.#lastFailure, ...this.#dialer.lastErrors].filter(Boolean).join("; ");
+    return new LockdError(
+      "unavailable",
+      `the cluster did not respond in time (${details || this.#dialer.endpoints.join(", ")})`,
+    );
   }
 
   close(reason: unknown): void {
@@ -127,92 +139,98 @@ export class Transport {
     using scope = new Scope(this.#closed.signal);
     this.#dialing = scope;
     try {
-      if (this.#unproven > 1 && this.#links.size === 0) await sleep(backoff(this.#unproven - 2) / 4, scope.signal);
+      if (this.#unconfirmedConnections > 1 && this.#states.size === 0)
+        await sleep(backoff(this.#unconfirmedConnections - 2) / 4, scope.signal);
       const connection = await this.#dialer.dial(scope.signal, this.connections[0]?.endpoint);
       if (scope.signal.aborted) connection.close();
       else void this.#serve(connection);
     } catch (error) {
-      if (!scope.signal.aborted && this.#links.size === 0) this.#rejectAll(error);
+      if (!scope.signal.aborted && this.#states.size === 0) this.#rejectAll(error);
     } finally {
       if (this.#dialing === scope) this.#dialing = undefined;
     }
   }
 
   async #serve(connection: Connection): Promise<void> {
-    const link: Link = { connection, unanswered: new Map(), retries: new Map() };
-    this.#links.set(connection, link);
+    const state: ConnectionState = { connection, inFlight: new Map(), retries: new Map() };
+    this.#states.set(connection, state);
     this.#connectedAt = this.#clock.now();
-    this.#unproven++;
+    this.#unconfirmedConnections++;
     try {
-      this.listener?.connected(connection);
-      for (const call of this.#calls) this.#send(link, call, 0);
+      this.listener?.handleConnect(connection);
+      for (const call of this.#calls) this.#send(state, call, 0);
       for (;;) {
         const message = await connection.read();
-        if (!this.#links.has(connection)) return;
-        this.#receive(link, message);
+        if (!this.#states.has(connection)) return;
+        this.#receive(state, message);
       }
     } catch {
       this.#drop(connection);
-      if (this.#links.size === 0 && (this.listener || this.#calls.size > 0)) void this.#dial();
+      if (this.#states.size === 0 && (this.listener || this.#calls.size > 0)) void this.#dial();
     }
   }
 
-  #receive(link: Link, message: Message): void {
-    this.listener?.received(link.connection, message);
-    if (message.type === Type.Nodes) this.#dialer.update(link.connection, message.fields.number(0) !== 0, message.fields.structs(1));
-    if (message.type >= Type.Reply) this.#answer(link, message);
+  #receive(state: ConnectionState, message: Message): void {
+    this.listener?.handleMessage(state.connection, message);
+    if (message.type === Type.Nodes)
+      this.#dialer.update(state.connection, message.fields.number(0) !== 0, message.fields.structs(1));
+    if (message.type >= Type.Reply) this.#handleResponse(state, message);
   }
 
-  #answer(link: Link, { type, fields }: Message): void {
+  #handleResponse(state: ConnectionState, { type, fields }: Message): void {
     const id = fields.number(0);
-    const copy = link.unanswered.get(id);
-    link.unanswered.delete(id);
-    if (!copy || !this.#calls.has(copy.call)) return;
-    const { call, sent, attempt } = copy;
+    const pending = state.inFlight.get(id);
+    state.inFlight.delete(id);
+    if (!pending || !this.#calls.has(pending.call)) return;
+    const { call, sent, attempt } = pending;
     if (type === Type.Failure) {
       const error = wireError(fields.number(1), fields.string(4));
-      const known = fields.boolean(2);
-      if (known && error.code !== "unavailable") {
+      const definite = fields.boolean(2);
+      if (definite && error.code !== "unavailable") {
         call.result.reject(error);
       } else {
         this.#lastFailure = error.message;
         const busy = fields.number(1) === Code.Overloaded || fields.number(1) === Code.DiskFull;
-        this.#retry(link, call, attempt + 1, Math.max(fields.milliseconds(3), backoff(attempt)), busy);
+        this.#retry(state, call, attempt + 1, Math.max(fields.milliseconds(3), backoff(attempt)), busy);
       }
       return;
     }
-    cancelRetry(link, call);
-    // A node that lags can pass on answers yet fail to confirm KeepAlives. So a session picks its connection by those.
-    if (!this.listener) this.confirm(link.connection);
+    cancelRetry(state, call);
+    // With an open session, only a keepalive response confirms a connection, because a lagging node
+    // can still forward responses.
+    if (!this.listener) this.confirm(state.connection);
     if (call.request.isQueued?.(fields)) return;
-    call.result.resolve({ fields, incarnation: link.connection.incarnation, sent, firstSent: call.firstSent ?? sent });
+    call.result.resolve({ fields, incarnation: state.connection.incarnation, sent, firstSent: call.firstSent ?? sent });
   }
 
-  #send(link: Link, call: Call, attempt: number): void {
+  #send(state: ConnectionState, call: Call, attempt: number): void {
     const { type, trace, fields } = call.request;
     const id = ++this.#lastId;
     const sent = this.#clock.now();
     call.firstSent ??= sent;
-    link.unanswered.set(id, { call, sent, attempt });
-    link.connection.send(type, [id, trace ?? null, ...fields()]);
-    this.#retry(link, call, attempt + 1, this.#patience);
+    state.inFlight.set(id, { call, sent, attempt });
+    state.connection.send(type, [id, trace ?? null, ...fields()]);
+    this.#retry(state, call, attempt + 1, this.#responseTimeout);
   }
 
-  /** A cluster that has said it is `busy` gets no further connections. */
-  #retry(link: Link, call: Call, attempt: number, delay: number, busy = false): void {
-    cancelRetry(link, call);
+  /**
+   * Schedules a retry. If the cluster reported that it is `busy`, the retry does not trigger a
+   * failover.
+   */
+  #retry(state: ConnectionState, call: Call, attempt: number, delay: number, busy = false): void {
+    cancelRetry(state, call);
     const timer = setTimeout(() => {
-      if (link.unanswered.size < MAX_UNANSWERED) this.#send(link, call, attempt);
-      else this.#retry(link, call, attempt, this.#patience);
+      if (state.inFlight.size < MAX_IN_FLIGHT) this.#send(state, call, attempt);
+      else this.#retry(state, call, attempt, this.#responseTimeout);
       // Timers can fire a little early.
-      if (!busy && this.#clock.now() - (call.firstSent ?? 0) >= 0.9 * this.#patience) this.suspect();
+      if (!busy && this.#clock.now() - (call.firstSent ?? 0) >= 0.9 * this.#responseTimeout) this.startFailover();
     }, delay);
-    link.retries.set(call, timer);
+    state.retries.set(call, timer);
   }
 
   #drop(connection: Connection): void {
-    this.#links.get(connection)?.retries.forEach(clearTimeout);
-    this.#links.delete(connection);
+    this.#states.get(connection)?.retries.forEach(clearTimeout);
+    this.#states.delete(connection);
     connection.close();
   }
 
@@ -221,7 +239,7 @@ export class Transport {
   }
 }
 
-function cancelRetry(link: Link, call: Call): void {
-  clearTimeout(link.retries.get(call));
-  link.retries.delete(call);
+function cancelRetry(state: ConnectionState, call: Call): void {
+  clearTimeout(state.retries.get(call));
+  state.retries.delete(call);
 }

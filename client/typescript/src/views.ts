@@ -1,4 +1,4 @@
-// What the cluster tells about locks, and how it is read from the messages.
+// Result types for queries, and functions that decode them from messages.
 
 import { createHash } from "node:crypto";
 import { wireError } from "./errors.js";
@@ -6,29 +6,32 @@ import { decode } from "./msgpack.js";
 import { Code, Fields } from "./wire.js";
 
 export const MODES = ["exclusive", "shared", "slot"] as const;
-const ENDINGS = ["unknown", "released", "closed", "expired", "broken", "handed on", "forgotten"] as const;
+const END_REASONS = ["unknown", "released", "closed", "expired", "broken", "handed on", "forgotten"] as const;
 const VALIDITIES = ["valid", "stale", "free"] as const;
 
 export type Mode = (typeof MODES)[number];
-/** How a hold ended. After expired, broken and forgotten, its holder may have left work half done. */
-export type Ending = (typeof ENDINGS)[number];
+/**
+ * The reason a hold ended. After `expired`, `broken` or `forgotten`, the holder's work may be
+ * incomplete.
+ */
+export type EndReason = (typeof END_REASONS)[number];
 
 export interface Grant {
   token: number;
   floor: number;
-  previous: { how: Ending; token: number };
+  previous: { how: EndReason; token: number };
   behind: number;
   slot: number | undefined;
 }
 
-/** Who holds a lock or waits for it, in that client's own words. */
-export interface Requester {
+/** Describes the client that holds or waits for a lock, as reported by that client. */
+export interface ClientInfo {
   identity: string;
   host: string;
   pid: number;
 }
 
-export interface Waiter extends Requester {
+export interface Waiter extends ClientInfo {
   mode: Mode;
   since: Date;
   value: Buffer;
@@ -40,26 +43,29 @@ export interface Holder extends Waiter {
 
 export interface LockSummary {
   name: string;
-  /** 0 for a lock without slots. */
+  /** The number of slots, or 0 if the lock is not a semaphore. */
   slots: number;
-  /** Includes holds that have expired and whose lock-delay still runs. */
+  /** The number of holders, including expired holds whose lock-delay has not elapsed. */
   holderCount: number;
   waiterCount: number;
 }
 
 export interface LockInfo extends LockSummary {
-  /** The first 1,000 at most. */
+  /** Up to 1,000 holders. */
   holders: Holder[];
-  /** The first 1,000 at most, in the order of the queue. */
+  /** Up to 1,000 waiters, in queue order. */
   waiters: Waiter[];
 }
 
 export interface TokenCheck {
-  /** valid: its holder lives. stale: others hold the lock. free: nobody does. */
+  /**
+   * `valid` if the token belongs to a current holder, `stale` if the lock has other holders, or
+   * `free` if it has none.
+   */
   validity: (typeof VALIDITIES)[number];
   /** The newest token of the lock, or 0 if the lock is not in use. */
   newest: number;
-  /** The lowest token held at the last grant. */
+  /** The lowest token that was held at the time of the last grant. */
   floor: number;
 }
 
@@ -67,15 +73,17 @@ export function readMode(number: number): Mode {
   return MODES[number - 1] ?? "exclusive";
 }
 
-export function readEnding(number: number): Ending {
-  return ENDINGS[number] ?? "unknown";
+export function readEndReason(number: number): EndReason {
+  return END_REASONS[number] ?? "unknown";
 }
 
-/** Throws unless the outcome is a success. The message begins with the names of the locks. */
+/** Throws if the outcome is an error. The error message starts with the lock names. */
 export function checkOutcome(outcome: Fields, ...names: string[]): Fields {
   const code = outcome.number(0);
   if (code === Code.OK || code === Code.Granted || code === Code.Reentered) return outcome;
-  const cycle = outcome.structs(8).map((step) => `${readRequester(step.bytes(3)).identity} waits for ${step.string(2)}`);
+  const cycle = outcome
+    .structs(8)
+    .map((step) => `${readClientInfo(step.bytes(3)).identity} waits for ${step.string(2)}`);
   throw wireError(code, [names.join(", "), wireError(code).message, cycle.join(", ")].filter(Boolean).join(": "));
 }
 
@@ -86,35 +94,41 @@ export function readGrant(outcome: Fields): Grant {
     token: outcome.number(1),
     floor: outcome.number(2),
     behind: outcome.number(5),
-    previous: { how: readEnding(previous.number(0)), token: previous.number(1) },
+    previous: { how: readEndReason(previous.number(0)), token: previous.number(1) },
     slot: slot > 0 ? slot - 1 : undefined,
   };
 }
 
-/** Other clients may put anything into the metadata. What has another form reads as empty. */
-function readMetadata(metadata: Buffer): { requester: Requester; trace?: Buffer } {
+/**
+ * Decodes client metadata. Other clients may store arbitrary bytes, so malformed metadata yields
+ * empty values.
+ */
+function readMetadata(metadata: Buffer): { client: ClientInfo; trace?: Buffer } {
   try {
     const fields = new Fields(decode(metadata));
-    return { requester: { identity: fields.string(0), host: fields.string(1), pid: fields.number(2) }, trace: fields.bytes(3) };
+    return {
+      client: { identity: fields.string(0), host: fields.string(1), pid: fields.number(2) },
+      trace: fields.bytes(3),
+    };
   } catch {
-    return { requester: { identity: "", host: "", pid: 0 } };
+    return { client: { identity: "", host: "", pid: 0 } };
   }
 }
 
-export function readRequester(metadata: Buffer): Requester {
-  return readMetadata(metadata).requester;
+export function readClientInfo(metadata: Buffer): ClientInfo {
+  return readMetadata(metadata).client;
 }
 
 export function readSummary(lock: Fields): LockSummary {
   return { name: lock.string(0), slots: lock.number(1), holderCount: lock.number(2), waiterCount: lock.number(3) };
 }
 
-/** The fields of a linearizable Get. The functions below read its LockReply. */
-export function getRequest(name: string, most = 1000): [boolean, string, number] {
-  return [false, name, most];
+/** Returns the fields of a linearizable Get. The functions below decode its LockReply. */
+export function getRequest(name: string, limit = 1000): [boolean, string, number] {
+  return [false, name, limit];
 }
 
-function livingHolders(reply: Fields): Fields[] {
+function activeHolders(reply: Fields): Fields[] {
   const holders = reply.struct(5).structs(7);
   return holders.filter((holder) => holder.number(9) === 0);
 }
@@ -124,14 +138,17 @@ export function readLockInfo(reply: Fields): LockInfo | undefined {
   const epoch = Date.now() - reply.milliseconds(2);
   const lock = reply.struct(5);
   const read = (entry: Fields, value: Buffer, metadata: Buffer): Waiter => ({
-    ...readRequester(metadata),
+    ...readClientInfo(metadata),
     mode: readMode(entry.number(3)),
     since: new Date(epoch + entry.milliseconds(4)),
     value,
   });
   return {
     ...readSummary(lock),
-    holders: livingHolders(reply).map((holder) => ({ ...read(holder, holder.bytes(10), holder.bytes(11)), token: holder.number(0) })),
+    holders: activeHolders(reply).map((holder) => ({
+      ...read(holder, holder.bytes(10), holder.bytes(11)),
+      token: holder.number(0),
+    })),
     waiters: lock.structs(8).map((waiter) => read(waiter, waiter.bytes(7), waiter.bytes(8))),
   };
 }
@@ -142,13 +159,18 @@ export interface HolderTrace {
 }
 
 export function readHolderTraces(reply: Fields): HolderTrace[] {
-  return livingHolders(reply).map((holder) => ({ token: holder.number(0), trace: readMetadata(holder.bytes(11)).trace }));
+  return activeHolders(reply).map((holder) => ({
+    token: holder.number(0),
+    trace: readMetadata(holder.bytes(11)).trace,
+  }));
 }
 
-/** Finds the token of a lease. A node with access rules shows a fingerprint in place of its id. */
+/** Returns the token of a lease. A node with access rules sends a fingerprint instead of the ID. */
 export function readLeaseToken(reply: Fields, id: Buffer): number | undefined {
   const fingerprint = Buffer.concat([Buffer.from("publ"), createHash("sha256").update(id).digest()], id.length);
-  const found = livingHolders(reply).find((holder) => holder.bytes(7).equals(id) || holder.bytes(7).equals(fingerprint));
+  const found = activeHolders(reply).find(
+    (holder) => holder.bytes(7).equals(id) || holder.bytes(7).equals(fingerprint),
+  );
   return found?.number(0);
 }
 

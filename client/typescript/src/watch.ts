@@ -3,22 +3,27 @@ import type { Connection } from "./connection.js";
 import type { CallOptions, Context } from "./context.js";
 import { hasCode, LockdError, wireError } from "./errors.js";
 import { checkName, checkPrefix, invalid } from "./validate.js";
-import { type Ending, type Holder, readEnding, readMode, readRequester, type Waiter } from "./views.js";
+import { type EndReason, type Holder, readClientInfo, readEndReason, readMode, type Waiter } from "./views.js";
 import { type Fields, type Message, NO_ID, Type } from "./wire.js";
 
-/** A node that hears from the leader sends something every 3 s. */
-const MAX_SILENCE = 8000;
-const LAST_PLACE = 2n ** 64n - 1n;
-const GAVE_UP: Record<number, string> = { 6: "timed out", 7: "cancelled", 10: "already held", 12: "session ended" };
+/** A node that is in contact with the leader sends a message at least every 3 seconds. */
+const READ_TIMEOUT = 8000;
+const MAX_OFFSET = 2n ** 64n - 1n;
+const WAIT_END_REASONS: Record<number, string> = {
+  6: "timed out",
+  7: "cancelled",
+  10: "already held",
+  12: "session ended",
+};
 
 export interface WatchOptions extends CallOptions {
-  /** Watches all locks whose names begin with the name. */
+  /** Treats the name as a prefix and watches all matching locks. */
   prefix?: boolean | undefined;
-  /** Begins with the current state: resync, the holders and waiters, current. */
+  /** Starts with a `resync` event, the current holders and waiters, and a `current` event. */
   current?: boolean | undefined;
-  /** Continues after the event with this revision. */
+  /** Resumes after the event with this revision. */
   after?: string | undefined;
-  /** Called once when the watch is in force. It misses nothing that happens from then on. */
+  /** Called once when the watch has started. All later events are delivered. */
   onStart?: (() => void) | undefined;
 }
 
@@ -26,20 +31,23 @@ interface Change {
   name: string;
   revision: string;
   at: Date;
-  /** True if this is part of the state that follows a resync, and not news. */
+  /** True if the event describes existing state after a resync, rather than a change. */
   current: boolean;
-  /** In such a state: how many more holders and waiters the lock has than are listed. */
+  /** During a resync, the number of holders and waiters that were omitted. */
   more: number;
 }
 
-/** After resync, forget what you know. The state follows as granted and waiting events, and current ends it. */
+/**
+ * A change to a lock. A `resync` event invalidates all earlier events. The current state follows as
+ * `granted` and `waiting` events, and a `current` event marks the end of that state.
+ */
 export type WatchEvent =
   | { kind: "resync"; revision: string }
   | { kind: "current"; revision: string }
   | (Change & Holder & { kind: "granted" })
   | (Change & Holder & { kind: "value" })
   | (Change & Holder & { kind: "breaking"; by: string; reason: string; until: Date })
-  | (Change & Holder & { kind: "ended"; how: Ending; by: string; reason: string })
+  | (Change & Holder & { kind: "ended"; how: EndReason; by: string; reason: string })
   | (Change & Waiter & { kind: "waiting" })
   | (Change & Waiter & { kind: "gave-up"; reason: string })
   | (Change & { kind: "slots"; slots: number });
@@ -47,27 +55,27 @@ export type WatchEvent =
 interface Revision {
   incarnation: Buffer;
   index: number;
-  /** 0 stands for the end of the index. */
-  place: number;
+  /** The position within the events of the log entry. 0 means the end of the entry. */
+  offset: number;
 }
 
-function formatRevision({ incarnation, index, place }: Revision): string {
-  return `${incarnation.toString("hex")}-${index}${place ? `.${place}` : ""}`;
+function formatRevision({ incarnation, index, offset }: Revision): string {
+  return `${incarnation.toString("hex")}-${index}${offset ? `.${offset}` : ""}`;
 }
 
 function parseRevision(text: string): Revision {
-  const [, incarnation, index, place = 0] = /^\s*([\da-f]{32})-(\d{1,16})(?:\.(\d{1,16}))?\s*$/i.exec(text) ?? [];
+  const [, incarnation, index, offset = 0] = /^\s*([\da-f]{32})-(\d{1,16})(?:\.(\d{1,16}))?\s*$/i.exec(text) ?? [];
   if (!incarnation) throw invalid("after", text, "the revision of an event");
-  return { incarnation: Buffer.from(incarnation, "hex"), index: Number(index), place: Number(place) };
+  return { incarnation: Buffer.from(incarnation, "hex"), index: Number(index), offset: Number(offset) };
 }
 
-/** Follows locks on a connection of its own, and resumes on another node when that fails. */
+/** Watches locks on a dedicated connection, and resumes on another node after a failure. */
 export class Watcher {
   readonly #context: Context;
   readonly #name: string;
   readonly #options: WatchOptions;
   #revision: Revision;
-  /** True until the whole state has arrived. A new connection then asks for it again. */
+  /** True until the complete state has arrived. A new connection then requests it again. */
   #needsState: boolean;
   #started = false;
   #failures = 0;
@@ -78,7 +86,8 @@ export class Watcher {
     this.#context = context;
     this.#name = options.prefix ? checkPrefix(name) : checkName(name);
     this.#options = options;
-    this.#revision = options.after === undefined ? { incarnation: NO_ID, index: 0, place: 0 } : parseRevision(options.after);
+    this.#revision =
+      options.after === undefined ? { incarnation: NO_ID, index: 0, offset: 0 } : parseRevision(options.after);
     this.#needsState = Boolean(options.current);
   }
 
@@ -90,10 +99,10 @@ export class Watcher {
     for (;;) {
       connection = await dialer.dial(scope.signal, connection?.endpoint);
       try {
-        yield* this.#follow(connection, scope.signal);
+        yield* this.#stream(connection, scope.signal);
       } catch (error) {
         scope.signal.throwIfAborted();
-        // During an upgrade, another node may know how to watch.
+        // During a rolling upgrade, another node may already support watches.
         const tryOthers = hasCode(error, "unsupported") && (this.#started || this.#failures < dialer.endpoints.length);
         if (error instanceof LockdError && error.code !== "unavailable" && !tryOthers) throw error;
       } finally {
@@ -103,14 +112,23 @@ export class Watcher {
     }
   }
 
-  async *#follow(connection: Connection, signal: AbortSignal): AsyncGenerator<WatchEvent, void> {
-    const { incarnation, index, place } = this.#revision;
+  async *#stream(connection: Connection, signal: AbortSignal): AsyncGenerator<WatchEvent, void> {
+    const { incarnation, index, offset } = this.#revision;
     const trace = this.#context.telemetry.currentTrace() ?? null;
     const prefix = Boolean(this.#options.prefix);
-    connection.send(Type.Watch, [1, trace, this.#name, prefix, this.#needsState, incarnation, index, place || LAST_PLACE]);
+    connection.send(Type.Watch, [
+      1,
+      trace,
+      this.#name,
+      prefix,
+      this.#needsState,
+      incarnation,
+      index,
+      offset || MAX_OFFSET,
+    ]);
     for (;;) {
       signal.throwIfAborted();
-      const event = this.#receive(await connection.read(MAX_SILENCE), connection);
+      const event = this.#receive(await connection.read(READ_TIMEOUT), connection);
       if (event) yield event;
     }
   }
@@ -124,7 +142,8 @@ export class Watcher {
         this.#context.dialer.update(connection, fields.number(0) !== 0, fields.structs(1));
         break;
       case Type.Reply:
-        if (this.#revision.index === 0 && !this.#needsState) this.#revision = { incarnation, index: fields.number(1), place: 0 };
+        if (this.#revision.index === 0 && !this.#needsState)
+          this.#revision = { incarnation, index: fields.number(1), offset: 0 };
         if (!this.#started) queueMicrotask(() => this.#options.onStart?.());
         this.#epoch = Date.now() - fields.milliseconds(2);
         this.#started = true;
@@ -133,25 +152,26 @@ export class Watcher {
       case Type.Resync:
         this.#needsState = true;
         // No cluster has this incarnation, so resuming from an incomplete state resyncs again.
-        this.#revision = { incarnation: NO_ID, index: Math.max(fields.number(1), 1), place: 0 };
+        this.#revision = { incarnation: NO_ID, index: Math.max(fields.number(1), 1), offset: 0 };
         return { kind: "resync", revision: formatRevision(this.#revision) };
       case Type.Changed:
-        return this.#changed(fields, { incarnation, index: fields.number(1), place: fields.number(2) });
+        return this.#handleChanged(fields, { incarnation, index: fields.number(1), offset: fields.number(2) });
     }
     return undefined;
   }
 
-  #changed(message: Fields, revision: Revision): WatchEvent | undefined {
+  #handleChanged(message: Fields, revision: Revision): WatchEvent | undefined {
     const epoch = Date.now() - message.milliseconds(3);
     const isHeartbeat = message.number(0) === 0;
     if (!isHeartbeat) {
       if (!this.#needsState) this.#revision = revision;
-      this.#epoch = Math.min(this.#epoch, epoch); // No event lies in the future.
+      this.#epoch = Math.min(this.#epoch, epoch); // Event times must not be in the future.
       return readEvent(message, this.#revision, this.#epoch);
     }
     this.#epoch = epoch;
-    // A node that lags must not move the revision back.
-    if (revision.index >= this.#revision.index || !revision.incarnation.equals(this.#revision.incarnation)) this.#revision = revision;
+    // A lagging node must not move the revision backward.
+    if (revision.index >= this.#revision.index || !revision.incarnation.equals(this.#revision.incarnation))
+      this.#revision = revision;
     if (!this.#needsState) return undefined;
     this.#needsState = false;
     return { kind: "current", revision: formatRevision(this.#revision) };
@@ -169,7 +189,7 @@ function readEvent(message: Fields, revision: Revision, epoch: number): WatchEve
   };
   const waiter = {
     ...change,
-    ...readRequester(message.bytes(14)),
+    ...readClientInfo(message.bytes(14)),
     mode: readMode(message.number(7)),
     since: date(8),
     value: message.bytes(13),
@@ -180,11 +200,11 @@ function readEvent(message: Fields, revision: Revision, epoch: number): WatchEve
     case 1:
       return { kind: "granted", ...holder };
     case 2:
-      return { kind: "ended", ...holder, ...operator, how: readEnding(message.number(11)) };
+      return { kind: "ended", ...holder, ...operator, how: readEndReason(message.number(11)) };
     case 3:
       return { kind: "waiting", ...waiter };
     case 4:
-      return { kind: "gave-up", ...waiter, reason: GAVE_UP[message.number(12)] ?? "unknown" };
+      return { kind: "gave-up", ...waiter, reason: WAIT_END_REASONS[message.number(12)] ?? "unknown" };
     case 5:
       return { kind: "value", ...holder };
     case 6:
@@ -192,6 +212,6 @@ function readEvent(message: Fields, revision: Revision, epoch: number): WatchEve
     case 7:
       return { kind: "slots", ...change, slots: message.number(15) };
     default:
-      return undefined; // A kind of a later release.
+      return undefined; // Ignore event kinds from newer releases.
   }
 }

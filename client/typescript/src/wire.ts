@@ -7,7 +7,7 @@ export const Type = {
   Welcome: 0x02,
   Goodbye: 0x03,
   KeepAlive: 0x04,
-  KeepAliveAnswer: 0x05,
+  KeepAliveResponse: 0x05,
   Open: 0x10,
   Close: 0x11,
   Acquire: 0x12,
@@ -55,7 +55,10 @@ export function nanoseconds(milliseconds: number): number {
   return Math.ceil(milliseconds * 1e6);
 }
 
-/** The fields of a message or a struct, by position. A missing field reads as zero; one of another type throws. */
+/**
+ * The fields of a message or struct, accessed by position. A missing field returns the zero value,
+ * and a field of the wrong type throws.
+ */
 export class Fields {
   readonly #values: readonly Value[];
 
@@ -115,14 +118,15 @@ export function frame(type: number, fields: readonly Value[]): Buffer {
   return bytes;
 }
 
-/** Splits a byte stream into messages. It reads no more of the stream than its consumer asks for. */
+/** Splits a byte stream into messages. It reads from the stream only on demand. */
 export async function* readMessages(stream: AsyncIterable<Buffer>): AsyncGenerator<Message, void> {
   let buffer: Buffer = Buffer.alloc(0);
   for await (const chunk of stream) {
     buffer = Buffer.concat([buffer, chunk]);
     while (buffer.length >= 4) {
       const length = buffer.readUInt32BE();
-      if (length < 2 || length > MAX_FRAME) throw new Error("this is not the client port of lockd, or it needs TLS");
+      if (length < 2 || length > MAX_FRAME)
+        throw new Error("invalid frame: the address is not a lockd client port, or it requires TLS");
       if (buffer.length < 4 + length) break;
       yield { type: buffer.readUInt8(4), fields: new Fields(decode(buffer.subarray(5, 4 + length))) };
       buffer = buffer.subarray(4 + length);

@@ -1,4 +1,5 @@
-// What the shared scenarios cannot show. typescript_test.go starts a node with TLS, and sets the LOCKD_ variables.
+// Tests for behavior that the shared scenarios do not cover. typescript_test.go starts a node with
+// TLS and sets the LOCKD_* environment variables.
 
 import assert from "node:assert/strict";
 import { getEventListeners, once } from "node:events";
@@ -23,14 +24,14 @@ function advanceWallClock(t: TestContext): void {
   t.mock.method(Date, "now", () => now() + HOUR);
 }
 
-/** Acts out a suspend: the monotonic clock and the timers miss an hour. */
+/** Simulates a one-hour suspend, during which the monotonic clock and timers do not advance. */
 function suspend(t: TestContext): void {
   const uptime = os.uptime;
   t.mock.method(os, "uptime", () => uptime() + HOUR / 1000);
   advanceWallClock(t);
 }
 
-/** Acts out a blocked event loop: the clocks have moved, but no timer has run. */
+/** Simulates a blocked event loop, in which all clocks advance but no timer fires. */
 function block(t: TestContext): void {
   const now = performance.now.bind(performance);
   t.mock.method(performance, "now", () => now() + HOUR);
@@ -46,7 +47,7 @@ const probes: Record<string, (hold: Hold) => void> = {
 
 for (const pause of [suspend, block]) {
   for (const [name, probe] of Object.entries(probes)) {
-    test(`${name} tells of the loss right after a ${pause.name}`, async (t) => {
+    test(`${name} reports the loss immediately after a ${pause.name}`, async (t) => {
       await using client = connect();
       await using lock = await client.lock(t.name);
       await using lease = await client.lease(`${t.name}/lease`, { ttl: HOUR });
@@ -58,7 +59,7 @@ for (const pause of [suspend, block]) {
   }
 }
 
-test("listeners hear of a suspend, and the next call gets a new session", async (t) => {
+test("a suspend notifies listeners, and the next call opens a new session", async (t) => {
   const states: SessionState[] = [];
   await using client = new Client({ ttl: 120_000, onSession: (state) => states.push(state) });
   const holds = [await client.lock(t.name), await client.lease(`${t.name}/lease`, { ttl: HOUR })];
@@ -69,7 +70,9 @@ test("listeners hear of a suspend, and the next call gets a new session", async 
   assert.deepEqual(states, ["open", "lost", "open"]);
 });
 
-test("setting the wall clock loses nothing", { skip: process.platform !== "linux" && "only Linux tells it from a suspend" }, async (t) => {
+test("a wall clock change does not end a hold", {
+  skip: process.platform !== "linux" && "requires Linux",
+}, async (t) => {
   await using client = connect();
   await using lock = await client.lock(t.name);
   advanceWallClock(t);
@@ -91,18 +94,21 @@ test("withLock returns the result, releases after an error, and reports a loss",
   );
 });
 
-test("a signal limits the wait but not the hold, and keeps no listener", async (t) => {
+test("a signal aborts only the wait, and its listener is removed", async (t) => {
   await using client = connect();
   const stop = new AbortController();
   await using lock = await client.lock(t.name, { signal: stop.signal });
   assert.deepEqual(getEventListeners(stop.signal, "abort"), []);
-  await assert.rejects(client.lock(t.name, { signal: stop.signal, onQueued: () => stop.abort(new RangeError()) }), RangeError);
+  await assert.rejects(
+    client.lock(t.name, { signal: stop.signal, onQueued: () => stop.abort(new RangeError()) }),
+    RangeError,
+  );
   assert.equal(lock.signal.aborted, false);
   assert.equal(await client.tryLock(t.name), undefined);
   assert.doesNotMatch(inspect([client, lock], { depth: null }), /credential/);
 });
 
-test("a parent allows re-entry and reveals a deadlock", async (t) => {
+test("a parent allows re-entry and enables deadlock detection", async (t) => {
   await using client = connect();
   await using other = connect();
   await using parent = await client.lock(t.name);
@@ -112,13 +118,14 @@ test("a parent allows re-entry and reveals a deadlock", async (t) => {
   assert.equal((await client.checkToken(t.name, parent.token)).validity, "valid");
 });
 
-test("more calls than the window holds can be aborted, granted and listed", async () => {
+test("calls that exceed the request window can be aborted, granted and listed", async () => {
   await using client = connect();
   await client.lock("opens the session");
   const names = Array.from({ length: 1100 }, (_, i) => `many/${i}`).sort();
   const calls = names.map((name) => {
     const stop = new AbortController();
-    process.nextTick(() => stop.abort()); // After the requests were sent, and before any answer.
+    // Abort after the request is sent but before its response.
+    process.nextTick(() => stop.abort());
     return assert.rejects(client.lock(name, { signal: stop.signal }), { name: "AbortError" });
   });
   await Promise.all(calls);
@@ -128,16 +135,16 @@ test("more calls than the window holds can be aborted, granted and listed", asyn
   assert.deepEqual(listed, names);
 });
 
-test("a lease that is granted as its session ends does not stay behind", async (t) => {
+test("a lease that is granted as its session ends is not leaked", async (t) => {
   await using client = connect();
   await client.lock("opens the session");
-  const asked = client.lease(t.name, { ttl: 24 * HOUR, wait: 0 });
+  const pending = client.lease(t.name, { ttl: 24 * HOUR, wait: 0 });
   process.nextTick(() => suspend(t));
-  await using lease = await asked;
+  await using lease = await pending;
   assert.equal((await client.leader(t.name))?.token, lease.token);
 });
 
-test("a campaign goes on after a loss, and resigns only after the body of its loop", async (t) => {
+test("a campaign continues after a loss, and resigns only after the loop body", async (t) => {
   await using client = connect();
   const stop = new AbortController();
   const terms = new Set<number>();
@@ -154,7 +161,7 @@ test("a campaign goes on after a loss, and resigns only after the body of its lo
   assert.equal(await client.leader(t.name), undefined);
 });
 
-test("a watch misses nothing after onStart, and ends with its client", async (t) => {
+test("a watch delivers all events after onStart, and ends with its client", async (t) => {
   await using client = connect();
   const started = deferred();
   const events = client.watch(t.name, { onStart: started.resolve });
@@ -169,11 +176,12 @@ test("a watch misses nothing after onStart, and ends with its client", async (t)
   await assert.rejects(events.next(), { code: "closed" });
 });
 
-test("wrong arguments are refused, and the session lives on", async (t) => {
+test("invalid arguments are rejected without ending the session", async (t) => {
   await using client = connect();
   await using lock = await client.lock(t.name);
-  for (const names of ["", "a\n", "\ud800", "é".repeat(257), [], ["a", "a"]]) await assert.rejects(client.lock(names), { code: "invalid" });
-  const wrong: LockOptions[] = [
+  for (const names of ["", "a\n", "\ud800", "é".repeat(257), [], ["a", "a"]])
+    await assert.rejects(client.lock(names), { code: "invalid" });
+  const invalidOptions: LockOptions[] = [
     { wait: -1 },
     { wait: NaN },
     { slots: 0 },
@@ -182,15 +190,15 @@ test("wrong arguments are refused, and the session lives on", async (t) => {
     { slots: 2, shared: true },
     { lockDelay: HOUR },
   ];
-  for (const options of wrong) await assert.rejects(client.lock("a", options), { code: "invalid" });
+  for (const options of invalidOptions) await assert.rejects(client.lock("a", options), { code: "invalid" });
   await assert.rejects(client.releaseLease("a.1.b"), /ID.TOKEN.NAME/);
   await assert.rejects(client.releaseLease(`${"5e".repeat(16)}.1`), (error: Error) => !error.message.includes("5e5e"));
-  await using patient = new Client({ ttl: HOUR });
-  await assert.rejects(patient.lock("a"), { code: "invalid", message: /ttl/i });
+  await using longTTLClient = new Client({ ttl: HOUR });
+  await assert.rejects(longTTLClient.lock("a"), { code: "invalid", message: /ttl/i });
   assert(lock.held);
 });
 
-test("an untrusted certificate, a wrong name and a missing client certificate are errors", async () => {
+test("an untrusted certificate, a server name mismatch and a missing client certificate fail", async () => {
   const ca = readFileSync(process.env.LOCKD_CACERT ?? "");
   const [cert, key, servername] = [ca, readFileSync(process.env.LOCKD_KEY ?? ""), process.env.LOCKD_SERVER_NAME];
   for (const tls of [
@@ -203,7 +211,7 @@ test("an untrusted certificate, a wrong name and a missing client certificate ar
   }
 });
 
-test("a client that never reaches a node names the address", async () => {
+test("the error for an unreachable node includes its address", async () => {
   await using server = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
   await once(server, "listening");
   const endpoints = `127.0.0.1:${(server.address() as AddressInfo).port}`;
@@ -243,5 +251,9 @@ test("metrics count waits, holds and losses", async (t) => {
     client.withLock(t.name, () => suspend(t)),
     LockLostError,
   );
-  assert.deepEqual(recorded, ["lockd.client.lock.wait.duration", "lockd.client.lock.hold.duration", "lockd.client.lock.lost"]);
+  assert.deepEqual(recorded, [
+    "lockd.client.lock.wait.duration",
+    "lockd.client.lock.hold.duration",
+    "lockd.client.lock.lost",
+  ]);
 });

@@ -1,8 +1,18 @@
-// The driver for the scenarios of internal/test/clients, whose doc.go defines these lines.
+// Driver for the shared client scenarios. The driver protocol is documented in
+// internal/test/clients/doc.go.
 
 import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
-import { Client, type Hold, type Holder, type Lease, type Lock, LockdError, LockLostError, type LockOptions } from "lockd";
+import {
+  Client,
+  type Hold,
+  type Holder,
+  type Lease,
+  type Lock,
+  LockdError,
+  LockLostError,
+  type LockOptions,
+} from "lockd";
 
 interface Request {
   id: number;
@@ -33,7 +43,7 @@ let client: Client;
 const calls = new Map<number, AbortController>();
 const locks = new Map<number, Lock>();
 const leases = new Map<number, Lease>();
-/** Ends the function of a with request. */
+/** Callbacks that end the functions of "with" requests. */
 const finishers = new Map<number, () => void>();
 const refs = new Map<number, string>();
 
@@ -42,10 +52,10 @@ function write(line: object): void {
 }
 
 function find<T>(map: Map<number, T>, id: number): T {
-  return map.get(id) ?? assert.fail(`request ${id} made no such hold`);
+  return map.get(id) ?? assert.fail(`request ${id} did not create a hold`);
 }
 
-function holdOf(id: number): Hold | undefined {
+function findHold(id: number): Hold | undefined {
   return locks.get(id) ?? leases.get(id);
 }
 
@@ -55,7 +65,7 @@ function options(r: Request, signal: AbortSignal): LockOptions {
   return { shared, slots, count, priority, value, reentrant, parent, wait: r.wait_ms, signal };
 }
 
-function keepLock(id: number, lock: Lock): object {
+function trackLock(id: number, lock: Lock): object {
   locks.set(id, lock);
   lock.signal.addEventListener("abort", () => {
     if (lock.signal.reason instanceof LockLostError) write({ id, event: "lost", error: lock.signal.reason.code });
@@ -63,7 +73,7 @@ function keepLock(id: number, lock: Lock): object {
   return { token: lock.token, floor: lock.floor, previous: lock.previous.how, slot: lock.slot };
 }
 
-function keepLease(id: number, lease: Lease): object {
+function trackLease(id: number, lease: Lease): object {
   leases.set(id, lease);
   refs.set(id, lease.ref);
   return { token: lease.token, ref: lease.ref };
@@ -75,10 +85,16 @@ function describe(leader: Holder | undefined): object {
 
 const operations: Record<string, (request: Request, signal: AbortSignal) => unknown> = {
   connect({ endpoints, ttl_ms, identity, credential }) {
-    client = new Client({ endpoints, ttl: ttl_ms, identity, credential, onSession: (state) => console.error("session", state) });
+    client = new Client({
+      endpoints,
+      ttl: ttl_ms,
+      identity,
+      credential,
+      onSession: (state) => console.error("session", state),
+    });
   },
   close: () => client.close(),
-  lock: async (r, signal) => keepLock(r.id, await client.lock(r.names, options(r, signal))),
+  lock: async (r, signal) => trackLock(r.id, await client.lock(r.names, options(r, signal))),
   with: ({ id, name }) =>
     client.withLock(name, async ({ token }) => {
       write({ id, event: "entered", token });
@@ -87,18 +103,18 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
   finish: (r) => find(finishers, r.of)(),
   async campaign({ id, name, value }, signal) {
     const term = await client.campaign(name, { value, signal }).next();
-    return keepLock(id, term.value ?? assert.fail("the campaign has ended"));
+    return trackLock(id, term.value ?? assert.fail("the campaign has ended"));
   },
-  lease: async (r, signal) => keepLease(r.id, await client.lease(r.name, { ...options(r, signal), ttl: r.ttl_ms })),
+  lease: async (r, signal) => trackLease(r.id, await client.lease(r.name, { ...options(r, signal), ttl: r.ttl_ms })),
   adopt: (r) => void refs.set(r.id, r.ref),
   async renew({ of, ttl_ms: ttl }) {
     if (leases.has(of)) await find(leases, of).renew({ ttl });
-    else keepLease(of, await client.renewLease(find(refs, of), { ttl }));
+    else trackLease(of, await client.renewLease(find(refs, of), { ttl }));
   },
-  take: async (r) => keepLease(r.id, await client.takeLease(find(refs, r.of), { ttl: r.ttl_ms })),
-  held: (r) => ({ held: holdOf(r.of)?.held, valid: Boolean(holdOf(r.of)?.remaining) }),
+  take: async (r) => trackLease(r.id, await client.takeLease(find(refs, r.of), { ttl: r.ttl_ms })),
+  held: (r) => ({ held: findHold(r.of)?.held, valid: Boolean(findHold(r.of)?.remaining) }),
   set_value: (r) => find(locks, r.of).setValue(r.value),
-  release: (r) => holdOf(r.of)?.release() ?? client.releaseLease(find(refs, r.of)),
+  release: (r) => findHold(r.of)?.release() ?? client.releaseLease(find(refs, r.of)),
   cancel: (r) => calls.get(r.of)?.abort(),
   check: async (r) => ({ validity: (await client.checkToken(r.name, r.token)).validity }),
   leader: async (r) => describe(await client.leader(r.name)),
@@ -112,7 +128,7 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
   },
 };
 
-async function answer(request: Request): Promise<void> {
+async function handleRequest(request: Request): Promise<void> {
   const { id, op } = request;
   const call = new AbortController();
   calls.set(id, call);
@@ -128,5 +144,5 @@ async function answer(request: Request): Promise<void> {
   }
 }
 
-for await (const line of createInterface({ input: process.stdin })) void answer(JSON.parse(line));
+for await (const line of createInterface({ input: process.stdin })) void handleRequest(JSON.parse(line));
 process.exit();

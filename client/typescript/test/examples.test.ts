@@ -29,7 +29,11 @@ function startNode(...args: string[]) {
     child.kill();
     return (await exited)[0];
   };
-  return { stop, line: async () => String((await lines.next()).value), [Symbol.asyncDispose]: async () => void (await stop()) };
+  return {
+    stop,
+    line: async () => String((await lines.next()).value),
+    [Symbol.asyncDispose]: async () => void (await stop()),
+  };
 }
 
 test("mutex", async () => {
@@ -49,25 +53,25 @@ test("lease", async () => {
 });
 
 test("fencing", async () => {
-  assert.match(await run("fencing"), /accepted\n.*accepted\n.*refused\n.*stale\n$/);
+  assert.match(await run("fencing"), /accepted\n.*accepted\n.*rejected\n.*stale\n$/);
 });
 
 test("elect", async () => {
   await using a = start("elect", "a");
-  assert.match(await a.line(), /^a leads/);
+  assert.match(await a.line(), /^a is the leader/);
   await using b = start("elect", "b");
   assert.equal(await a.stop(), 0);
-  assert.match(await b.line(), /^b leads/);
+  assert.match(await b.line(), /^b is the leader/);
 });
 
 test("watch", async () => {
   await using client = new Client({ ttl: 120_000, identity: "worker" });
   const lock = await client.lock("jobs/a");
   await using watch = start("watch");
-  assert.equal(await watch.line(), "worker works on jobs/a");
-  assert.equal(await watch.line(), "1 jobs at work");
+  assert.equal(await watch.line(), "worker is running jobs/a");
+  assert.equal(await watch.line(), "1 jobs running");
   await lock.release();
-  assert.equal(await watch.line(), "jobs/a released; 0 jobs at work");
+  assert.equal(await watch.line(), "jobs/a released; 0 jobs running");
 });
 
 test("the election in the README resigns on SIGTERM", async () => {

@@ -1,4 +1,4 @@
-// Schedules that need a hand inside the client. typescript_test.go starts the node.
+// Fault injection tests that use the client's internals. typescript_test.go starts the node.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -16,7 +16,7 @@ import { Revocations, SPARE_REVOCATIONS } from "../src/revocations.js";
 import { Code, Fields, NO_ID, Type } from "../src/wire.js";
 
 const TTL = 600_000;
-const PATIENCE = 60_000;
+const TIMEOUT = 60_000;
 const NOMINATE = 0x1b;
 const SUCCESSOR_READY = 0x48;
 
@@ -37,17 +37,19 @@ test("a recovered cluster is found while two of its old nodes are silent", async
   const endpoints = [await listen(t), await listen(t), await listen(t)];
   let cluster = Buffer.alloc(16, 1);
   let silent: Deferred<Fields> | undefined;
-  t.mock.method(Connection.prototype, "handshake", async function (this: Connection, named: Buffer) {
+  t.mock.method(Connection.prototype, "handshake", async function (this: Connection, expectedCluster: Buffer) {
     if (this.endpoint !== endpoints[0]) {
-      silent?.reject(new Error("connect timed out")); // The attempts at the silent nodes always overlap.
+      // Attempts on the silent nodes always overlap.
+      silent?.reject(new Error("connect timed out"));
       silent = deferred();
       return await silent.promise;
     }
-    if (!named.equals(NO_ID) && !named.equals(cluster)) throw new LockdError("wrong-cluster", "recovered");
+    if (!expectedCluster.equals(NO_ID) && !expectedCluster.equals(cluster))
+      throw new LockdError("wrong-cluster", "recovered");
     return new Fields([1, cluster]);
   });
-  const dialer = new Dialer({ ...resolveConfig({ endpoints, tls: false }), patience: 2 });
-  const signal = AbortSignal.timeout(PATIENCE);
+  const dialer = new Dialer({ ...resolveConfig({ endpoints, tls: false }), responseTimeout: 2 });
+  const signal = AbortSignal.timeout(TIMEOUT);
   (await dialer.dial(signal)).close();
   cluster = Buffer.alloc(16, 2);
   const connection = await dialer.dial(signal);
@@ -59,15 +61,16 @@ test("a cluster that never had a leader is replaced by one that has, but not the
   const endpoints = [await listen(t), await listen(t)];
   const [stale, live] = endpoints;
   let liveIsUp = false;
-  t.mock.method(Connection.prototype, "handshake", async function (this: Connection, named: Buffer) {
+  t.mock.method(Connection.prototype, "handshake", async function (this: Connection, expectedCluster: Buffer) {
     if (this.endpoint === live && !liveIsUp) throw new Error("connection refused");
     const cluster = Buffer.alloc(16, this.endpoint === live ? 2 : 1);
-    if (!named.equals(NO_ID) && !named.equals(cluster)) throw new LockdError("wrong-cluster", "another cluster");
+    if (!expectedCluster.equals(NO_ID) && !expectedCluster.equals(cluster))
+      throw new LockdError("wrong-cluster", "another cluster");
     this.incarnation = cluster;
     return new Fields([1, cluster, cluster, 1, 0, 0, [], this.endpoint === live ? 1 : 0, []]);
   });
   const dialer = new Dialer(resolveConfig({ endpoints, tls: false }));
-  const signal = AbortSignal.timeout(PATIENCE);
+  const signal = AbortSignal.timeout(TIMEOUT);
   const first = await dialer.dial(signal);
   t.after(() => first.close());
   const closeFirst = t.mock.method(first, "close");
@@ -91,7 +94,7 @@ test("a cluster is kept when its incarnation arrives late and when it loses its 
     return new Fields([1, cluster, incarnation, 1, 0, 0, [], 1, []]);
   });
   const dialer = new Dialer(resolveConfig({ endpoints, tls: false }));
-  const signal = AbortSignal.timeout(PATIENCE);
+  const signal = AbortSignal.timeout(TIMEOUT);
   const first = await dialer.dial(signal);
   t.after(() => first.close());
   incarnation = Buffer.alloc(16, 3);
@@ -107,7 +110,7 @@ test("a cluster is kept when its incarnation arrives late and when it loses its 
   assert.equal(first.closed, false);
 });
 
-test("a takeover that was aborted can be repeated", async (t) => {
+test("an aborted takeover can be retried", async (t) => {
   await using client = new Client({ ttl: TTL });
   const old = await client.lease(t.name, { ttl: TTL });
   const stop = new AbortController();
@@ -119,36 +122,36 @@ test("a takeover that was aborted can be repeated", async (t) => {
   await assert.rejects(client.takeLease(old.ref, { ttl: TTL }), { code: "not-held" });
 });
 
-test("withLock starts no work under a lock that is lost already", async (t) => {
+test("withLock does not run the function if the lock is already lost", async (t) => {
   await using client = new Client({ ttl: TTL });
   const context = newContext(t);
   const lock = await new Acquisition(context, t.name, {}).lock();
-  (await context.session(context.closing)).lose("between the grant and the work");
+  (await context.session(context.closing)).markLost("between the grant and the work");
   t.mock.method(client, "lock", async () => lock);
   const work = t.mock.fn();
   await assert.rejects(client.withLock(t.name, work), { code: "lost" });
   assert.equal(work.mock.callCount(), 0);
 });
 
-test("a grace goes to the cluster, and shortens the validity", async (t) => {
+test("the grace period is sent to the cluster and shortens the validity", async (t) => {
   const send = t.mock.method(Connection.prototype, "send");
-  await using lock = await new Acquisition(newContext(t, PATIENCE), t.name, {}).lock();
+  await using lock = await new Acquisition(newContext(t, TIMEOUT), t.name, {}).lock();
   const open = send.mock.calls.find((call) => call.arguments[0] === Type.Open);
-  assert.deepEqual(open?.arguments[1].slice(3, 5), [TTL * 1e6, PATIENCE * 1e6]);
-  assert(lock.held && lock.remaining < PATIENCE);
+  assert.deepEqual(open?.arguments[1].slice(3, 5), [TTL * 1e6, TIMEOUT * 1e6]);
+  assert(lock.held && lock.remaining < TIMEOUT);
 });
 
-test("a waiter that is nominated says that it is ready", { timeout: PATIENCE }, async (t) => {
+test("a nominated waiter reports that it is ready", { timeout: TIMEOUT }, async (t) => {
   await using client = new Client({ ttl: TTL });
   const context = newContext(t);
   const lock = await new Acquisition(context, t.name, {}).lock();
   const session = await context.session(context.closing);
   const [queued, ready] = [deferred<number>(), deferred<number>()];
   context.transport.listener = {
-    connected: (connection) => session.connected(connection),
-    received: (connection, message) => {
+    handleConnect: (connection) => session.handleConnect(connection),
+    handleMessage: (connection, message) => {
       if (message.type === SUCCESSOR_READY) ready.resolve(message.fields.number(2));
-      session.received(connection, message);
+      session.handleMessage(connection, message);
     },
   };
   const waiting = client.lock(t.name, { onQueued: queued.resolve });

@@ -12,45 +12,55 @@ import { FOREVER, readMessages } from "../src/wire.js";
 const examples = readFileSync("../messages.md", "utf8").matchAll(/^```\r?\n([\da-f]{8} +length.*?)^```/gms);
 const frames = Array.from(examples, ([, lines = ""]) => Buffer.from(lines.replace(/ .*|\s/g, ""), "hex"));
 
-test("the frames of the specification are read byte by byte", async () => {
+test("example frames from the specification can be read one byte at a time", async () => {
   assert(frames.length > 30);
   const types: number[] = [];
-  for await (const { type } of readMessages(Readable.from(Array.from(Buffer.concat(frames), (byte) => Buffer.of(byte))))) types.push(type);
+  for await (const { type } of readMessages(
+    Readable.from(Array.from(Buffer.concat(frames), (byte) => Buffer.of(byte))),
+  ))
+    types.push(type);
   assert.deepEqual(
     types,
     frames.map((frame) => frame[4]),
   );
 });
 
-test("their bodies encode to the same bytes, and no truncated one decodes", () => {
+test("example bodies round-trip, and truncated bodies are rejected", () => {
   for (const body of frames.map((frame) => frame.subarray(5))) {
     const rounded = body.includes(encode(FOREVER));
     if (!rounded) assert.deepEqual(encode(decode(body)), body);
-    for (let length = 0; length < body.length; length++) assert.throws(() => decode(body.subarray(0, length)), /truncated/);
+    for (let length = 0; length < body.length; length++)
+      assert.throws(() => decode(body.subarray(0, length)), /truncated/);
   }
 });
 
-test("values survive at the edges of each width", () => {
+test("values round-trip at each width boundary", () => {
   for (const n of [0, 15, 16, 31, 32, 127, 128, 255, 256, 65535, 65536]) {
     const value = [n, n * 65536, Number.MAX_SAFE_INTEGER - n, "x".repeat(n), Buffer.alloc(n), Array(n).fill(true)];
     assert.deepEqual(decode(encode(value)), value);
   }
 });
 
-test("malformed input is refused", async () => {
+test("malformed input is rejected", async () => {
   for (const hex of ["ddffffffff", "c6ffffffff", "0000", "c1", `${"91".repeat(9)}00`])
     assert.throws(() => decode(Buffer.from(hex, "hex")), /msgpack/);
-  await assert.rejects(readMessages(Readable.from(Buffer.from("HTTP/1.1 400"))).next(), /not the client port/);
+  await assert.rejects(readMessages(Readable.from(Buffer.from("HTTP/1.1 400"))).next(), /not a lockd client port/);
 });
 
-test("settings are read as people type them", () => {
-  assert.deepEqual(resolveConfig({ endpoints: " a, b:1 ,::1,[::1]:2,\r\n" }).endpoints, ["a:7400", "b:1", "[::1]:7400", "[::1]:2"]);
+test("settings are normalized and validated", () => {
+  assert.deepEqual(resolveConfig({ endpoints: " a, b:1 ,::1,[::1]:2,\r\n" }).endpoints, [
+    "a:7400",
+    "b:1",
+    "[::1]:7400",
+    "[::1]:2",
+  ]);
   assert.equal(resolveConfig({ credential: "\ufeffsecret\r\n" }).credential.toString(), "secret");
-  for (const endpoints of ["", "http://a:1", "a:0", "a:70000", "a:b"]) assert.throws(() => resolveConfig({ endpoints }), /host:port/);
-  assert.throws(() => resolveConfig({ ttl: 15 }), /ttl is 15: expected milliseconds/);
+  for (const endpoints of ["", "http://a:1", "a:0", "a:70000", "a:b"])
+    assert.throws(() => resolveConfig({ endpoints }), /host:port/);
+  assert.throws(() => resolveConfig({ ttl: 15 }), /invalid ttl 15: expected milliseconds/);
 });
 
-test("LOCKD_CREDENTIAL_FILE is read as editors write it, unless the option is given", (t) => {
+test("LOCKD_CREDENTIAL_FILE may be UTF-8 or UTF-16, and the option overrides it", (t) => {
   const directory = mkdtempSync(join(tmpdir(), "lockd-"));
   const file = join(directory, "credential");
   process.env.LOCKD_CREDENTIAL_FILE = file;
@@ -65,5 +75,5 @@ test("LOCKD_CREDENTIAL_FILE is read as editors write it, unless the option is gi
     assert.equal(resolveConfig({}).credential.toString(), "secret");
   }
   writeFileSync(file, "\n");
-  assert.throws(() => resolveConfig({}), /not empty/);
+  assert.throws(() => resolveConfig({}), /non-empty file/);
 });
