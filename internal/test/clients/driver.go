@@ -15,26 +15,29 @@ import (
 )
 
 const (
-	identity   = "client under test"
-	maxUnread  = 4096 // lines of a driver
-	shownLines = 40   // of the exchange, when a scenario fails
+	identity = "client under test"
+	// maxBufferedLines limits the unread output of a driver.
+	maxBufferedLines = 4096
+	// maxLoggedLines limits the transcript that is logged when a scenario fails.
+	maxLoggedLines = 40
 )
 
-// driver is the process of a client under test. Its methods are for the goroutine of the test, and fail the test.
+// A driver is a subprocess that runs the client under test. Its methods must be called from the
+// test goroutine, and they fail the test on error.
 type driver struct {
-	s     *scene
+	s     *fixture
 	proxy *proxy
 	pid   int
 	stdin io.Writer
-	lines chan string // closed at the end of the output
+	lines chan string // closed when standard output reaches EOF
 
 	lastID     int
-	unclaimed  []Answer
+	unread     []Response
 	transcript []string
 }
 
-// connect starts a driver and makes its client.
-func (s *scene) connect(ttl time.Duration) *driver {
+// connect starts a driver and creates its client.
+func (s *fixture) connect(ttl time.Duration) *driver {
 	s.Helper()
 	d := s.startDriver()
 	d.call(d.connectRequest(ttl))
@@ -45,13 +48,14 @@ func (d *driver) connectRequest(ttl time.Duration) Request {
 	return Request{Op: "connect", Endpoints: d.proxy.endpoints, TTLMillis: ttl.Milliseconds(), Identity: identity}
 }
 
-func (s *scene) startDriver() *driver {
+func (s *fixture) startDriver() *driver {
 	s.Helper()
-	d := &driver{s: s, proxy: s.startProxy(), lines: make(chan string, maxUnread)}
+	d := &driver{s: s, proxy: s.startProxy(), lines: make(chan string, maxBufferedLines)}
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(s.Context(), s.command[0], s.command[1:]...)
 	cmd.Stderr = &stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // signals must also reach a driver behind a wrapper script
+	// Use a process group so that signals also reach a driver started by a wrapper script.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	stdin, err := cmd.StdinPipe()
 	s.must(err)
@@ -66,7 +70,7 @@ func (s *scene) startDriver() *driver {
 		}
 		err := cmd.Wait()
 		if s.Failed() {
-			last := d.transcript[max(0, len(d.transcript)-shownLines):]
+			last := d.transcript[max(0, len(d.transcript)-maxLoggedLines):]
 			s.Logf("driver %d (%v):\n%s\n%s", d.pid, err, strings.Join(last, "\n"), &stderr)
 		}
 	})
@@ -85,7 +89,7 @@ func (d *driver) signal(signal syscall.Signal) {
 	d.s.must(syscall.Kill(-d.pid, signal))
 }
 
-// send returns the id of the request, and does not wait for its answer.
+// send sends a request and returns its ID without waiting for the response.
 func (d *driver) send(r Request) int {
 	d.s.Helper()
 	d.lastID++
@@ -99,71 +103,73 @@ func (d *driver) send(r Request) int {
 }
 
 func (d *driver) find(id int, event string) int {
-	return slices.IndexFunc(d.unclaimed, func(a Answer) bool { return a.ID == id && a.Event == event })
+	return slices.IndexFunc(d.unread, func(resp Response) bool { return resp.ID == id && resp.Event == event })
 }
 
-// next waits for the next such event of a request; with "" for its answer.
-func (d *driver) next(id int, event string) Answer {
+// next waits for the next event of the given type for request id. If event is empty, it waits for
+// the response.
+func (d *driver) next(id int, event string) Response {
 	d.s.Helper()
-	limit := time.After(patience)
+	timeout := time.After(stepTimeout)
 	for {
 		if i := d.find(id, event); i >= 0 {
-			a := d.unclaimed[i]
-			d.unclaimed = slices.Delete(d.unclaimed, i, i+1)
-			return a
+			resp := d.unread[i]
+			d.unread = slices.Delete(d.unread, i, i+1)
+			return resp
 		}
 		select {
 		case line, ok := <-d.lines:
 			if !ok {
-				d.s.Fatal("the driver has exited")
+				d.s.Fatal("driver exited unexpectedly")
 			}
 			d.transcript = append(d.transcript, "← "+line)
-			var a Answer
-			d.s.must(json.Unmarshal([]byte(line), &a))
-			d.unclaimed = append(d.unclaimed, a)
-		case <-limit:
-			d.s.Fatalf("waited %v for a line with id %d and event %q", patience, id, event)
+			var resp Response
+			d.s.must(json.Unmarshal([]byte(line), &resp))
+			d.unread = append(d.unread, resp)
+		case <-timeout:
+			d.s.Fatalf("timed out after %v waiting for a line with id %d and event %q", stepTimeout, id, event)
 		}
 	}
 }
 
-func (d *driver) succeeds(id int) Answer {
+func (d *driver) wantSuccess(id int) Response {
 	d.s.Helper()
-	a := d.next(id, "")
-	if a.Error != "" {
-		d.s.Fatalf("request %d failed: %s: %s", id, a.Error, a.Message)
+	resp := d.next(id, "")
+	if resp.Error != "" {
+		d.s.Fatalf("request %d failed: %s: %s", id, resp.Error, resp.Message)
 	}
-	return a
+	return resp
 }
 
-func (d *driver) fails(id int, want string) {
+func (d *driver) wantError(id int, want string) {
 	d.s.Helper()
-	if a := d.next(id, ""); a.Error != want {
-		d.s.Fatalf("request %d: got error %q (%s), want %q", id, a.Error, a.Message, want)
+	if resp := d.next(id, ""); resp.Error != want {
+		d.s.Fatalf("request %d: got error %q (%s), want %q", id, resp.Error, resp.Message, want)
 	}
 }
 
-func (d *driver) call(r Request) Answer {
+func (d *driver) call(r Request) Response {
 	d.s.Helper()
-	return d.succeeds(d.send(r))
+	return d.wantSuccess(d.send(r))
 }
 
-func (d *driver) refused(r Request, want string) {
+func (d *driver) callWantError(r Request, want string) {
 	d.s.Helper()
-	d.fails(d.send(r), want)
+	d.wantError(d.send(r), want)
 }
 
-// held reports whether the client considers a hold held. An ended hold must have no validity left.
-func (d *driver) held(hold Answer) bool {
+// held reports whether the client considers the hold valid. It fails the test if an ended hold
+// still reports remaining validity.
+func (d *driver) held(hold Response) bool {
 	d.s.Helper()
-	a := d.call(Request{Op: "held", Of: hold.ID})
-	if !a.Held && a.Valid {
-		d.s.Fatalf("the hold of request %d has ended, but its validity has not", hold.ID)
+	resp := d.call(Request{Op: "held", Of: hold.ID})
+	if !resp.Held && resp.Valid {
+		d.s.Fatalf("request %d: hold has ended but still reports remaining validity", hold.ID)
 	}
-	return a.Held
+	return resp.Held
 }
 
-func (d *driver) release(hold Answer) {
+func (d *driver) release(hold Response) {
 	d.s.Helper()
 	d.call(Request{Op: "release", Of: hold.ID})
 }
@@ -171,7 +177,7 @@ func (d *driver) release(hold Answer) {
 func (d *driver) cancel(id int) {
 	d.s.Helper()
 	d.call(Request{Op: "cancel", Of: id})
-	d.fails(id, "cancelled")
+	d.wantError(id, "cancelled")
 }
 
 func lock(names ...string) Request { return Request{Op: "lock", Names: names} }
@@ -180,7 +186,7 @@ func lease(name string, ttl time.Duration) Request {
 	return Request{Op: "lease", Name: name, TTLMillis: ttl.Milliseconds()}
 }
 
-func try(r Request) Request {
+func nonBlocking(r Request) Request {
 	r.WaitMillis = new(0)
 	return r
 }

@@ -17,7 +17,8 @@ import (
 	"github.com/lockd/lockd/internal/test/clients"
 )
 
-// The test binary is its own driver, so the race detector and planted bugs reach the client in it.
+// TestMain lets the test binary act as its own driver, so the race detector and planted bugs also
+// apply to the client under test.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 2 && os.Args[1] == "driver" {
 		new(goDriver).run()
@@ -37,7 +38,9 @@ func TestGo(t *testing.T) {
 
 type goDriver struct {
 	client *client.Client
-	holds  sync.Map // by request ID: a *client.Lock, a *client.Lease, or the channel that finish closes
+	// holds maps a request ID to a *client.Lock, a *client.Lease, or the channel that the finish
+	// operation closes.
+	holds sync.Map
 }
 
 func (d *goDriver) run() {
@@ -50,24 +53,31 @@ func (d *goDriver) run() {
 		switch r.Op {
 		case "connect":
 			var err error
-			d.client, err = client.New(client.Config{Endpoints: r.Endpoints, TTL: ttl(r), Identity: r.Identity, Credential: []byte(r.Credential)})
-			write(r, clients.Answer{}, err)
+			d.client, err = client.New(
+				client.Config{
+					Endpoints:  r.Endpoints,
+					TTL:        ttl(r),
+					Identity:   r.Identity,
+					Credential: []byte(r.Credential),
+				},
+			)
+			write(r, clients.Response{}, err)
 		case "cancel":
 			cancels[r.Of]()
-			write(r, clients.Answer{}, nil)
+			write(r, clients.Response{}, nil)
 		default:
-			ctx, cancel := context.WithCancel(d.enclosing(r))
+			ctx, cancel := context.WithCancel(d.parentContext(r))
 			cancels[r.ID] = cancel
 			go func() {
-				a, err := d.do(ctx, r)
-				write(r, a, err)
+				resp, err := d.handle(ctx, r)
+				write(r, resp, err)
 			}()
 		}
 	}
 }
 
-// enclosing returns a context with the values of the request's parent lock, if it has one.
-func (d *goDriver) enclosing(r clients.Request) context.Context {
+// parentContext returns a context with the values of the request's parent lock, if it has one.
+func (d *goDriver) parentContext(r clients.Request) context.Context {
 	hold, _ := d.holds.Load(r.Parent)
 	if parent, ok := hold.(*client.Lock); ok {
 		return context.WithoutCancel(parent.Context())
@@ -75,19 +85,19 @@ func (d *goDriver) enclosing(r clients.Request) context.Context {
 	return context.Background()
 }
 
-func write(r clients.Request, a clients.Answer, err error) {
-	a.ID = r.ID
+func write(r clients.Request, resp clients.Response, err error) {
+	resp.ID = r.ID
 	if err != nil {
-		a.Error, a.Message = apitypes.TroubleOf(err).Code, err.Error()
+		resp.Error, resp.Message = apitypes.TroubleOf(err).Code, err.Error()
 	}
 	if errors.Is(err, client.ErrClosed) {
-		a.Error = "closed"
+		resp.Error = "closed"
 	} else if errors.Is(err, context.Canceled) {
-		a.Error = "cancelled"
+		resp.Error = "cancelled"
 	} else if errors.Is(err, client.ErrAlreadyHeld) {
-		a.Error = "already-held"
+		resp.Error = "already-held"
 	}
-	if err := json.NewEncoder(os.Stdout).Encode(a); err != nil {
+	if err := json.NewEncoder(os.Stdout).Encode(resp); err != nil {
 		panic(err)
 	}
 }
@@ -111,110 +121,111 @@ func options(r clients.Request) []client.Option {
 	return opts
 }
 
-func (d *goDriver) do(ctx context.Context, r clients.Request) (none clients.Answer, _ error) {
+func (d *goDriver) handle(ctx context.Context, r clients.Request) (zero clients.Response, _ error) {
 	switch r.Op {
 	case "close":
-		return none, d.client.Close(ctx)
+		return zero, d.client.Close(ctx)
 	case "lock":
 		l, err := d.client.LockAll(ctx, r.Names, options(r)...)
 		if err != nil {
-			return none, err
+			return zero, err
 		}
-		return d.keepLock(r, l), nil
+		return d.trackLock(r, l), nil
 	case "campaign":
 		l, err := d.client.Campaign(ctx, r.Name, []byte(r.Value))
 		if err != nil {
-			return none, err
+			return zero, err
 		}
-		return d.keepLock(r, l.Lock), nil
+		return d.trackLock(r, l.Lock), nil
 	case "lease":
 		l, err := d.client.AcquireLease(ctx, r.Name, ttl(r), options(r)...)
-		return d.keepLease(r, l, err)
+		return d.trackLease(r, l, err)
 	case "adopt":
 		ref, err := client.ParseLeaseRef(r.Ref)
-		return d.keepLease(r, d.client.Lease(ref), err)
+		return d.trackLease(r, d.client.Lease(ref), err)
 	case "check":
 		check, err := d.client.CheckToken(ctx, r.Name, r.Token)
-		return clients.Answer{Validity: check.Validity.String()}, err
+		return clients.Response{Validity: check.Validity.String()}, err
 	case "leader":
 		l, err := d.client.Leader(ctx, r.Name)
 		if errors.Is(err, client.ErrNoLeader) {
-			return none, nil
+			return zero, nil
 		}
-		return clients.Answer{Token: l.Token, Value: string(l.Value), Identity: l.Identity}, err
+		return clients.Response{Token: l.Token, Value: string(l.Value), Identity: l.Identity}, err
 	case "observe":
 		for l, err := range d.client.Observe(ctx, r.Name) {
 			if err != nil {
-				return none, err
+				return zero, err
 			}
-			write(r, clients.Answer{Event: "leader", Token: l.Token, Value: string(l.Value), Identity: l.Identity}, nil)
+			write(r, clients.Response{Event: "leader", Token: l.Token, Value: string(l.Value), Identity: l.Identity},
+				nil)
 		}
-		return none, nil
+		return zero, nil
 	case "watch":
-		return none, d.watch(ctx, r)
+		return zero, d.watch(ctx, r)
 	case "with":
-		return none, d.withLock(ctx, r)
+		return zero, d.withLock(ctx, r)
 	}
-	return d.useHold(ctx, r)
+	return d.handleHoldOp(ctx, r)
 }
 
 func (d *goDriver) withLock(ctx context.Context, r clients.Request) error {
 	return d.client.WithLock(ctx, r.Name, func(_ context.Context, l *client.Lock) error {
 		finished := make(chan struct{})
 		d.holds.Store(r.ID, finished)
-		write(r, clients.Answer{Event: "entered", Token: l.Token()}, nil)
+		write(r, clients.Response{Event: "entered", Token: l.Token()}, nil)
 		<-finished
 		return nil
 	})
 }
 
-func (d *goDriver) useHold(ctx context.Context, r clients.Request) (none clients.Answer, _ error) {
+func (d *goDriver) handleHoldOp(ctx context.Context, r clients.Request) (zero clients.Response, _ error) {
 	hold, _ := d.holds.Load(r.Of)
 	switch l := hold.(type) {
 	case chan struct{}:
 		close(l)
-		return none, nil
+		return zero, nil
 	case *client.Lock:
 		switch r.Op {
 		case "held":
-			return clients.Answer{Held: l.Err() == nil, Valid: l.ValidUntil().After(time.Now())}, nil
+			return clients.Response{Held: l.Err() == nil, Valid: l.ValidUntil().After(time.Now())}, nil
 		case "set_value":
-			return none, l.SetValue(ctx, []byte(r.Value))
+			return zero, l.SetValue(ctx, []byte(r.Value))
 		case "release":
-			return none, l.Unlock(ctx)
+			return zero, l.Unlock(ctx)
 		}
 	case *client.Lease:
 		switch r.Op {
 		case "held":
-			return clients.Answer{Held: l.Err() == nil, Valid: l.ValidUntil().After(time.Now())}, nil
+			return clients.Response{Held: l.Err() == nil, Valid: l.ValidUntil().After(time.Now())}, nil
 		case "renew":
-			return none, l.Renew(ctx, ttl(r))
+			return zero, l.Renew(ctx, ttl(r))
 		case "take":
 			next, err := l.HandOn(ctx, ttl(r))
-			return d.keepLease(r, next, err)
+			return d.trackLease(r, next, err)
 		case "release":
-			return none, l.Release(ctx)
+			return zero, l.Release(ctx)
 		}
 	}
-	return none, fmt.Errorf("no op %q for %T", r.Op, hold)
+	return zero, fmt.Errorf("unsupported op %q for %T", r.Op, hold)
 }
 
-func (d *goDriver) keepLock(r clients.Request, l *client.Lock) clients.Answer {
+func (d *goDriver) trackLock(r clients.Request, l *client.Lock) clients.Response {
 	d.holds.Store(r.ID, l)
 	context.AfterFunc(l.Context(), func() {
 		if cause := context.Cause(l.Context()); errors.Is(cause, client.ErrLockLost) {
-			write(r, clients.Answer{Event: "lost"}, cause)
+			write(r, clients.Response{Event: "lost"}, cause)
 		}
 	})
-	return clients.Answer{Token: l.Token(), Floor: l.Floor(), Previous: l.Previous().How.String(), Slot: l.Slot()}
+	return clients.Response{Token: l.Token(), Floor: l.Floor(), Previous: l.Previous().How.String(), Slot: l.Slot()}
 }
 
-func (d *goDriver) keepLease(r clients.Request, l *client.Lease, err error) (clients.Answer, error) {
+func (d *goDriver) trackLease(r clients.Request, l *client.Lease, err error) (clients.Response, error) {
 	if err != nil {
-		return clients.Answer{}, err
+		return clients.Response{}, err
 	}
 	d.holds.Store(r.ID, l)
-	return clients.Answer{Token: l.Token(), Ref: l.Ref().String()}, nil
+	return clients.Response{Token: l.Token(), Ref: l.Ref().String()}, nil
 }
 
 func (d *goDriver) watch(ctx context.Context, r clients.Request) error {
@@ -236,8 +247,14 @@ func (d *goDriver) watch(ctx context.Context, r clients.Request) error {
 		if err != nil {
 			return err
 		}
-		write(r, clients.Answer{
-			Event: "change", Kind: e.Kind.String(), Name: e.Name, Token: e.Token, How: e.How.String(), Value: string(e.Value), Revision: e.Revision.String(),
+		write(r, clients.Response{
+			Event:    "change",
+			Kind:     e.Kind.String(),
+			Name:     e.Name,
+			Token:    e.Token,
+			How:      e.How.String(),
+			Value:    string(e.Value),
+			Revision: e.Revision.String(),
 		}, nil)
 	}
 	return nil

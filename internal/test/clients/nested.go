@@ -4,65 +4,66 @@ package clients
 
 import client "github.com/lockd/lockd/client/go"
 
-func under(parent Answer, r Request) Request {
+func withParent(parent Response, r Request) Request {
 	r.Parent = parent.ID
 	return r
 }
 
-func reenter(parent Answer, name string) Request {
+func reenter(parent Response, name string) Request {
 	return Request{Op: "lock", Names: []string{name}, Parent: parent.ID, Reentrant: true}
 }
 
-// siblingsTakeTurns requests one lock twice under a parent that does not hold it.
-func siblingsTakeTurns(s *scene) {
+// siblingsExcludeEachOther requests the same lock twice under a parent that does not hold it.
+func siblingsExcludeEachOther(s *fixture) {
 	d := s.connect(longTTL)
 	parent := d.call(lock("job"))
-	for _, r := range []Request{reenter(parent, "row"), under(parent, lock("row"))} {
+	for _, r := range []Request{reenter(parent, "row"), withParent(parent, lock("row"))} {
 		first := d.call(r)
-		d.refused(try(r), "not-acquired")
+		d.callWantError(nonBlocking(r), "not-acquired")
 		waiter := d.send(r)
 		s.awaitLock("row", 1, 1)
 		d.release(first)
-		second := d.succeeds(waiter)
+		second := d.wantSuccess(waiter)
 		equal(s, "the second sibling has a newer token", second.Token > first.Token, true)
 		d.release(second)
 	}
 }
 
-func reentersAncestors(s *scene) {
+func reentersAncestors(s *fixture) {
 	d := s.connect(longTTL)
 	outer := d.call(lock("a"))
-	middle := d.call(under(outer, lock("b")))
+	middle := d.call(withParent(outer, lock("b")))
 	inner := d.call(reenter(middle, "a"))
 	equal(s, "token of the grandparent's lock", inner.Token, outer.Token)
 	innermost := d.call(reenter(inner, "b"))
-	equal(s, "token of the lock in between", innermost.Token, middle.Token)
+	equal(s, "token of the intermediate lock", innermost.Token, middle.Token)
 	d.release(innermost)
 	d.release(inner)
 	equal(s, "token after the inner release", s.holder("a").Token, outer.Token)
 
-	d.refused(under(middle, lock("a")), "already-held")
-	d.refused(under(middle, lock("c", "a")), "already-held")
-	d.refused(under(middle, lease("a", longTTL)), "already-held")
+	d.callWantError(withParent(middle, lock("a")), "already-held")
+	d.callWantError(withParent(middle, lock("c", "a")), "already-held")
+	d.callWantError(withParent(middle, lease("a", longTTL)), "already-held")
 	both := d.call(lock("x", "y"))
-	d.refused(under(both, lock("y")), "already-held")
+	d.callWantError(withParent(both, lock("y")), "already-held")
 }
 
-// endedAncestorIsNotReentered ends an ancestor's hold, after which its descendants are siblings.
-func endedAncestorIsNotReentered(s *scene) {
+// endedAncestorIsNotReentered checks that requests contend as siblings once the ancestor's hold has
+// ended.
+func endedAncestorIsNotReentered(s *fixture) {
 	d := s.connect(longTTL)
 	released := d.call(lock("released"))
-	child := d.call(under(released, lock("child")))
+	child := d.call(withParent(released, lock("child")))
 	d.release(released)
 	d.call(reenter(child, "released"))
-	d.refused(try(reenter(child, "released")), "not-acquired")
+	d.callWantError(nonBlocking(reenter(child, "released")), "not-acquired")
 
 	// The revocation is still in flight, so the client considers the ancestor held.
 	broken := d.call(lock("broken"))
-	d.proxy.set(dropRevocations)
-	s.must(s.rival.Break(s.step(), "broken", broken.Token, client.BreakOptions{Now: true}))
+	d.proxy.setFilter(dropRevocations)
+	s.must(s.rival.Break(s.stepContext(), "broken", broken.Token, client.BreakOptions{Now: true}))
 	first := d.call(reenter(broken, "broken"))
-	d.refused(try(reenter(broken, "broken")), "not-acquired")
+	d.callWantError(nonBlocking(reenter(broken, "broken")), "not-acquired")
 	d.release(first)
 	equal(s, "holders after the release", s.info("broken").Held, 0)
 }

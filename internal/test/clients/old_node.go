@@ -10,9 +10,9 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// oldNode makes the cluster behave like a node of release 0.1.0. That node ignores the optional
-// fields of an Acquire, and its outcomes lack the optional fields.
-func oldNode(_ *link, m wire.Message) wire.Message {
+// oldNode is a filter that simulates release 0.1.0, which ignores the optional fields of an Acquire
+// and omits the optional fields of an outcome.
+func oldNode(_ *proxyConn, m wire.Message) wire.Message {
 	switch m := m.(type) {
 	case *wire.Acquire:
 		m.Priority, m.Count, m.Parent = 0, 0, 0
@@ -42,15 +42,15 @@ func withShortOutcome(m wire.Message, outcome *wire.Outcome) wire.Message {
 	frame[header] = arrayOfSeven
 	frame = frame[:len(frame)-removedSize]
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-lengthSize))
-	return frames{m, frame}
+	return rawFrames{m, frame}
 }
 
-// ignoredOptions requires that a request fails and leaves nothing behind if the node ignores one
-// of its options, whether the node grants or queues the request.
-func ignoredOptions(s *scene) {
+// ignoredOptions checks that a request fails without leaving a hold or waiter if the node ignores
+// one of its options. It covers both granted and queued requests.
+func ignoredOptions(s *fixture) {
 	d := s.connect(longTTL)
 	kept := d.call(lock("kept"))
-	d.proxy.set(oldNode)
+	d.proxy.setFilter(oldNode)
 	ttl := longTTL.Milliseconds()
 	for _, r := range []Request{
 		{Op: "lock", Names: []string{"a"}, Slots: 2, Count: 2},
@@ -58,17 +58,17 @@ func ignoredOptions(s *scene) {
 		{Op: "lease", Name: "a", TTLMillis: ttl, Slots: 2, Count: 2},
 		{Op: "lease", Name: "a", TTLMillis: ttl, Slots: 2, Priority: 1},
 	} {
-		for _, granted := range []Request{r, try(r)} {
-			d.refused(granted, "unsupported")
+		for _, granted := range []Request{r, nonBlocking(r)} {
+			d.callWantError(granted, "unsupported")
 			s.awaitLock("a", 0, 0)
 		}
 		blocker := s.rivalLock("a", client.Slots(2), client.SlotCount(2))
-		d.refused(r, "unsupported")
+		d.callWantError(r, "unsupported")
 		s.awaitLock("a", 1, 0)
 		s.rivalUnlock(blocker)
 	}
-	// These requests mean the same without their optional fields.
+	// These requests have the same effect without their optional fields.
 	d.call(Request{Op: "lock", Names: []string{"a"}, Slots: 2, Count: 1})
-	d.call(under(kept, lock("b")))
+	d.call(withParent(kept, lock("b")))
 	equal(s, "the session's other lock is held", d.held(kept), true)
 }

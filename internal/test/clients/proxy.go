@@ -12,29 +12,30 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// A filter returns what the proxy passes on in place of a message, in either direction; nil drops it. Many goroutines call it at once.
-type filter func(*link, wire.Message) wire.Message
+// A filter returns the message that the proxy forwards in place of the original, or nil to drop it.
+// Filters apply in both directions and are called concurrently.
+type filter func(*proxyConn, wire.Message) wire.Message
 
-// proxy stands between one client and all nodes. It is safe for concurrent use.
+// A proxy forwards traffic between one client and all nodes. It is safe for concurrent use.
 type proxy struct {
-	endpoints []string // one for each node
-	running   sync.WaitGroup
+	endpoints []string // one listener address per node
+	wg        sync.WaitGroup
 
-	mu     sync.Mutex // guards all below
+	mu     sync.Mutex // guards the fields below
 	nodes  []string
 	filter filter
-	links  []*link
+	conns  []*proxyConn
 }
 
-// link is one connection of the client.
-type link struct {
-	cut    context.CancelFunc
+// A proxyConn is one client connection through the proxy.
+type proxyConn struct {
+	cancel context.CancelFunc
 	silent atomic.Bool
 }
 
-func (s *scene) startProxy() *proxy {
+func (s *fixture) startProxy() *proxy {
 	p := &proxy{nodes: s.cluster.Endpoints(), filter: passAll}
-	s.Cleanup(p.running.Wait)
+	s.Cleanup(p.wg.Wait)
 	var listeners []net.Listener
 	for range p.nodes {
 		l, err := new(net.ListenConfig).Listen(s.Context(), "tcp", "127.0.0.1:0")
@@ -43,7 +44,7 @@ func (s *scene) startProxy() *proxy {
 		listeners, p.endpoints = append(listeners, l), append(p.endpoints, l.Addr().String())
 	}
 	for node, l := range listeners {
-		p.running.Go(func() { p.accept(s.Context(), l, node) })
+		p.wg.Go(func() { p.accept(s.Context(), l, node) })
 	}
 	return p
 }
@@ -54,44 +55,45 @@ func (p *proxy) accept(ctx context.Context, l net.Listener, node int) {
 		if err != nil {
 			return
 		}
-		p.running.Go(func() { p.serve(ctx, conn, node) })
+		p.wg.Go(func() { p.serve(ctx, conn, node) })
 	}
 }
 
 func (p *proxy) serve(ctx context.Context, toClient net.Conn, node int) {
 	defer func() { _ = toClient.Close() }()
-	ctx, cut := context.WithCancel(ctx)
-	defer cut()
-	l := &link{cut: cut}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	c := &proxyConn{cancel: cancel}
 	p.mu.Lock()
-	p.links = append(p.links, l)
+	p.conns = append(p.conns, c)
 	address := p.nodes[node]
 	p.mu.Unlock()
 	toNode, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return
 	}
-	p.running.Go(func() { p.forward(ctx, l, toClient, toNode) })
-	p.running.Go(func() { p.forward(ctx, l, toNode, toClient) })
+	p.wg.Go(func() { p.forward(ctx, c, toClient, toNode) })
+	p.wg.Go(func() { p.forward(ctx, c, toNode, toClient) })
 	<-ctx.Done()
 	_ = toNode.Close()
 }
 
-func (p *proxy) forward(ctx context.Context, l *link, from, to net.Conn) {
-	defer l.cut()
+func (p *proxy) forward(ctx context.Context, c *proxyConn, from, to net.Conn) {
+	defer c.cancel()
 	for r := wire.NewReader(from, wire.FrameMax); ; {
 		m, err := r.Read()
 		if err != nil {
 			return
 		}
 		p.mu.Lock()
-		p.hideNodes(m)
+		p.rewriteAddresses(m)
 		filter := p.filter
 		p.mu.Unlock()
-		if ctx.Err() != nil { // the link was cut, and this filter may be meant for the next one
+		// The connection is closed, and the filter may be intended for the next connection.
+		if ctx.Err() != nil {
 			return
 		}
-		if m = filter(l, m); m == nil || l.silent.Load() {
+		if m = filter(c, m); m == nil || c.silent.Load() {
 			continue
 		}
 		frame := encode(m)
@@ -101,15 +103,15 @@ func (p *proxy) forward(ctx context.Context, l *link, from, to net.Conn) {
 	}
 }
 
-// frames is a filter result that replaces a message with encoded frames.
-type frames struct {
+// rawFrames is a filter result that replaces a message with pre-encoded frames.
+type rawFrames struct {
 	wire.Message
 	encoded []byte
 }
 
 // encode returns the bytes to send for m, or nil if m cannot be encoded.
 func encode(m wire.Message) []byte {
-	if f, ok := m.(frames); ok {
+	if f, ok := m.(rawFrames); ok {
 		return f.encoded
 	}
 	frame, err := wire.Append(nil, m)
@@ -119,8 +121,9 @@ func encode(m wire.Message) []byte {
 	return frame
 }
 
-// hideNodes replaces the addresses of nodes with those of the proxy, or the client would go around it. The caller holds mu.
-func (p *proxy) hideNodes(m wire.Message) {
+// rewriteAddresses replaces node addresses in m with proxy addresses, so the client cannot bypass
+// the proxy. The caller must hold p.mu.
+func (p *proxy) rewriteAddresses(m wire.Message) {
 	var nodes []wire.Node
 	if welcome, ok := m.(*wire.Welcome); ok {
 		nodes = welcome.Nodes
@@ -128,59 +131,60 @@ func (p *proxy) hideNodes(m wire.Message) {
 		nodes = changed.Nodes
 	}
 	for i, n := range nodes {
-		if at := slices.Index(p.nodes, n.Address); at >= 0 {
-			nodes[i].Address = p.endpoints[at]
+		if index := slices.Index(p.nodes, n.Address); index >= 0 {
+			nodes[i].Address = p.endpoints[index]
 		}
 	}
 }
 
-func passAll(_ *link, m wire.Message) wire.Message { return m }
+func passAll(_ *proxyConn, m wire.Message) wire.Message { return m }
 
-func dropAll(*link, wire.Message) wire.Message { return nil }
+func dropAll(*proxyConn, wire.Message) wire.Message { return nil }
 
-func cutLink(l *link, _ wire.Message) wire.Message {
-	l.cut()
+func disconnect(c *proxyConn, _ wire.Message) wire.Message {
+	c.cancel()
 	return nil
 }
 
-func (p *proxy) set(f filter) {
+func (p *proxy) setFilter(f filter) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.filter = f
 }
 
-// once applies a filter to the next message of a type, and passes all others. The result reports whether that message has come.
-func (p *proxy) once(of wire.Type, f filter) func() bool {
+// once applies f to the next message of the given type and forwards all others. The returned
+// function reports whether that message has arrived.
+func (p *proxy) once(typ wire.Type, f filter) func() bool {
 	var done atomic.Bool
-	p.set(func(l *link, m wire.Message) wire.Message {
-		if m.Type() == of && done.CompareAndSwap(false, true) {
-			return f(l, m)
+	p.setFilter(func(c *proxyConn, m wire.Message) wire.Message {
+		if m.Type() == typ && done.CompareAndSwap(false, true) {
+			return f(c, m)
 		}
 		return m
 	})
 	return done.Load
 }
 
-// reset cuts all connections. The filter applies to the next ones.
+// reset closes all connections and sets the filter for new ones.
 func (p *proxy) reset(f filter) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, l := range p.links {
-		l.cut()
+	for _, c := range p.conns {
+		c.cancel()
 	}
-	p.links, p.filter = nil, f
+	p.conns, p.filter = nil, f
 }
 
-// silence leaves the present connections open, and passes nothing on them any more.
+// silence drops all further messages on the existing connections without closing them.
 func (p *proxy) silence() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, l := range p.links {
-		l.silent.Store(true)
+	for _, c := range p.conns {
+		c.silent.Store(true)
 	}
 }
 
-// redirect leads new connections to other nodes.
+// redirect sends new connections to the given nodes.
 func (p *proxy) redirect(nodes []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -10,37 +10,38 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-func dropRevocations(_ *link, m wire.Message) wire.Message {
+func dropRevocations(_ *proxyConn, m wire.Message) wire.Message {
 	if m.Type() == wire.TypeRevoked {
 		return nil
 	}
 	return m
 }
 
-// delayReplies holds back the replies on each connection until that connection has carried
-// revocations of count tokens. Before the replies, it inserts revocations of extra higher tokens.
+// delayReplies returns a filter that withholds the replies on a connection until revocations for
+// count tokens have been sent on it. It then injects extra revocations with higher tokens, followed
+// by the replies.
 func delayReplies(count, extra int) filter {
 	var mu sync.Mutex
-	replies := map[*link][]byte{}
-	revoked := map[*link]map[uint64]bool{}
-	return func(l *link, m wire.Message) wire.Message {
+	replies := map[*proxyConn][]byte{}
+	revoked := map[*proxyConn]map[uint64]bool{}
+	return func(c *proxyConn, m wire.Message) wire.Message {
 		mu.Lock()
 		defer mu.Unlock()
-		if len(revoked[l]) == count {
+		if len(revoked[c]) == count {
 			return m
 		}
 		if m.Type() == wire.TypeReply {
-			replies[l] = append(replies[l], encode(m)...)
+			replies[c] = append(replies[c], encode(m)...)
 			return nil
 		}
 		revocation, ok := m.(*wire.Revoked)
 		if !ok {
 			return m
 		}
-		if revoked[l] == nil {
-			revoked[l] = map[uint64]bool{}
+		if revoked[c] == nil {
+			revoked[c] = map[uint64]bool{}
 		}
-		if revoked[l][revocation.Token] = true; len(revoked[l]) < count {
+		if revoked[c][revocation.Token] = true; len(revoked[c]) < count {
 			return m
 		}
 		batch := encode(m)
@@ -48,16 +49,16 @@ func delayReplies(count, extra int) filter {
 			revocation.Token++
 			batch = append(batch, encode(revocation)...)
 		}
-		return frames{m, append(batch, replies[l]...)}
+		return rawFrames{m, append(batch, replies[c]...)}
 	}
 }
 
-// breakBeforeGrants breaks count holds before the client receives their grants, and requires that
-// the client holds none of them afterward.
+// breakBeforeGrants breaks count holds before the client receives their grants, and checks that the
+// client holds none of them afterward.
 func (d *driver) breakBeforeGrants(prefix string, count, extra int) {
 	s := d.s
 	s.Helper()
-	d.proxy.set(delayReplies(count, extra))
+	d.proxy.setFilter(delayReplies(count, extra))
 	requests := make([]int, count)
 	for i := range requests {
 		requests[i] = d.send(lock(prefix + strconv.Itoa(i)))
@@ -65,15 +66,15 @@ func (d *driver) breakBeforeGrants(prefix string, count, extra int) {
 	for i := range requests {
 		name := prefix + strconv.Itoa(i)
 		s.awaitLock(name, 1, 0)
-		s.must(s.rival.Break(s.step(), name, s.holder(name).Token, client.BreakOptions{}))
+		s.must(s.rival.Break(s.stepContext(), name, s.holder(name).Token, client.BreakOptions{}))
 	}
 	for _, id := range requests {
-		d.revokedOnArrival(id)
+		d.wantRevoked(id)
 	}
 }
 
-// revokedOnArrival requires that a request either reports the break or returns an ended hold.
-func (d *driver) revokedOnArrival(id int) {
+// wantRevoked checks that a request either reports the break or returns an ended hold.
+func (d *driver) wantRevoked(id int) {
 	d.s.Helper()
 	if a := d.next(id, ""); a.Error == "" {
 		equal(d.s, "a broken lock is held", d.held(a), false)
@@ -82,15 +83,16 @@ func (d *driver) revokedOnArrival(id int) {
 	}
 }
 
-func revocationsBeforeGrants(s *scene) {
+func revocationsBeforeGrants(s *fixture) {
 	d := s.connect(longTTL)
 	kept := d.call(lock("kept"))
 	d.breakBeforeGrants("many/", 70, 0)
 	equal(s, "the session's other lock is held", d.held(kept), true)
 }
 
-// revocationFlood sends more revocations than a client stores between a revocation and its grant.
-func revocationFlood(s *scene) {
+// revocationFlood sends more revocations than a client can store between a revocation and its
+// grant.
+func revocationFlood(s *fixture) {
 	d := s.connect(longTTL)
 	d.call(lock("opens the session"))
 	d.breakBeforeGrants("flood/", 1, 5000)
@@ -98,26 +100,27 @@ func revocationFlood(s *scene) {
 
 // brokenWhileDisconnected breaks two holds immediately while the client is disconnected. The
 // client has received the grant of only one of them.
-func brokenWhileDisconnected(s *scene) {
+func brokenWhileDisconnected(s *fixture) {
 	d := s.connect(longTTL)
 	kept, hold := d.call(lock("kept")), d.call(lock("a"))
 	blocker := s.rivalLock("b")
 	waiter := d.send(lock("b"))
 	s.awaitLock("b", 1, 1)
-	d.proxy.reset(cutLink)
+	d.proxy.reset(disconnect)
 	s.rivalUnlock(blocker)
 	for _, name := range []string{"a", "b"} {
-		s.must(s.rival.Break(s.step(), name, s.holder(name).Token, client.BreakOptions{Now: true}))
+		s.must(s.rival.Break(s.stepContext(), name, s.holder(name).Token, client.BreakOptions{Now: true}))
 	}
 	d.proxy.reset(passAll)
 	equal(s, "cause", d.next(hold.ID, "lost").Error, "broken")
 	equal(s, "held", d.held(hold), false)
-	d.revokedOnArrival(waiter)
+	d.wantRevoked(waiter)
 	equal(s, "the session's other lock is held", d.held(kept), true)
 }
 
-// wrapperReportsEnd ends a lock while a function runs under the client's with-lock wrapper.
-func wrapperReportsEnd(s *scene) {
+// wrapperReportsEnd ends a lock while a function runs under the client's with-lock helper, and
+// checks that the helper returns an error.
+func wrapperReportsEnd(s *fixture) {
 	d := s.connect(longTTL)
 	run := func(name string, during func(token uint64)) string {
 		id := d.send(Request{Op: "with", Name: name})
@@ -125,17 +128,18 @@ func wrapperReportsEnd(s *scene) {
 		d.call(Request{Op: "finish", Of: id})
 		return d.next(id, "").Error
 	}
-	equal(s, "error of an undisturbed run", run("a", func(uint64) {}), "")
+	equal(s, "error from a normal run", run("a", func(uint64) {}), "")
 	equal(s, "holders after the run", s.info("a").Held, 0)
 
-	d.proxy.set(dropRevocations) // only the response to the release shows the break
+	// Only the response to the release reveals the break.
+	d.proxy.setFilter(dropRevocations)
 	got := run("b", func(token uint64) {
-		s.must(s.rival.Break(s.step(), "b", token, client.BreakOptions{Now: true}))
+		s.must(s.rival.Break(s.stepContext(), "b", token, client.BreakOptions{Now: true}))
 	})
 	if got != "lost" && got != "broken" && got != "not-held" {
 		s.Fatalf("error after a break: got %q, want lost, broken or not-held", got)
 	}
-	d.proxy.set(passAll)
+	d.proxy.setFilter(passAll)
 	if got := run("c", func(uint64) { d.call(Request{Op: "close"}) }); got != "lost" && got != "closed" {
 		s.Fatalf("error after close: got %q, want lost or closed", got)
 	}

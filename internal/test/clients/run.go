@@ -7,32 +7,32 @@ import (
 	"testing"
 )
 
-// The scenarios that wait longest come first.
+// scenarios lists the slowest scenarios first.
 var scenarios = []struct {
 	name  string
 	nodes int
-	run   func(*scene)
+	run   func(*fixture)
 }{
-	{"watch leaves a silent node", 3, watchLeavesSilentNode},
+	{"watch fails over from a silent node", 3, watchFailsOver},
 	{"session outlives its TTL", 1, sessionOutlivesTTL},
-	{"loss is signalled", 1, lossIsSignalled},
+	{"loss is signaled", 1, lossIsSignaled},
 	{"late confirmation", 1, lateConfirmation},
 	{"stopped process", 1, stoppedProcess},
-	{"dropped answers", 1, droppedAnswers},
+	{"dropped responses", 1, droppedResponses},
 	{"silent connection", 3, silentConnection},
 	{"killed nodes", 3, killedNodes},
 	{"lease expires", 1, leaseExpires},
-	{"clock stood still", 1, clockStoodStill},
+	{"paused clock", 1, pausedClock},
 	{"replaced cluster", 1, replacedCluster},
-	{"cut answers", 1, cutAnswers},
-	{"interrupted answers", 1, interruptedAnswers},
+	{"disconnect before response", 1, disconnectBeforeResponse},
+	{"interrupted responses", 1, interruptedResponses},
 	{"missed grant", 1, missedGrant},
 	{"cancelled waits", 1, cancelledWaits},
 	{"cancelled grants", 1, cancelledGrants},
 	{"exclusive", 1, exclusive},
 	{"shared", 1, shared},
 	{"slots", 1, slots},
-	{"several names", 1, severalNames},
+	{"multiple names", 1, multipleNames},
 	{"many locks", 1, manyLocks},
 	{"close", 1, closeEndsSession},
 	{"break", 1, brokenHolds},
@@ -40,9 +40,9 @@ var scenarios = []struct {
 	{"election", 1, election},
 	{"watch has no gaps", 1, watchHasNoGaps},
 	{"watch resyncs", 1, watchResyncs},
-	{"watch resumes within the state", 1, watchResumesWithinState},
+	{"watch resumes during a resync", 1, watchResumesDuringResync},
 	{"ignored options", 1, ignoredOptions},
-	{"siblings take turns", 1, siblingsTakeTurns},
+	{"siblings exclude each other", 1, siblingsExcludeEachOther},
 	{"ancestors are reentered", 1, reentersAncestors},
 	{"ended ancestor", 1, endedAncestorIsNotReentered},
 	{"revocations before grants", 1, revocationsBeforeGrants},
@@ -54,27 +54,30 @@ var scenarios = []struct {
 	{"credentials", 0, credentials},
 }
 
-// maxRunning is how many scenarios run at once. They mostly wait, so the limit of t.Parallel, one for each CPU, would be too low.
-const maxRunning = 10
+// maxConcurrentScenarios limits how many scenarios run concurrently. Scenarios spend most of their
+// time waiting, so t.Parallel's limit of one per CPU would be too low.
+const maxConcurrentScenarios = 10
 
-// Run runs every scenario as a subtest against the driver that the command starts, in the directory and the environment of the test.
-// It returns when all have ended. The package needs no TestMain.
+// Run runs each scenario as a subtest and returns when all have finished. The command starts a
+// driver, which inherits the test's working directory and environment. The calling package does not
+// need a TestMain.
 func Run(t *testing.T, command ...string) {
 	t.Helper()
-	var all sync.WaitGroup
-	running := make(chan struct{}, maxRunning)
+	var wg sync.WaitGroup
+	sem := make(chan struct{}, maxConcurrentScenarios)
 	for _, scenario := range scenarios {
-		running <- struct{}{}
-		all.Go(func() {
-			defer func() { <-running }()
+		sem <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-sem }()
 			t.Run(scenario.name, func(t *testing.T) {
-				s := &scene{T: t, command: command}
-				if scenario.nodes > 0 { // else the scenario starts its own
+				s := &fixture{T: t, command: command}
+				// A scenario with zero nodes starts its own cluster.
+				if scenario.nodes > 0 {
 					s.startCluster(scenario.nodes, "")
 				}
 				scenario.run(s)
 			})
 		})
 	}
-	all.Wait()
+	wg.Wait()
 }

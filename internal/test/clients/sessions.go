@@ -14,16 +14,17 @@ import (
 	"github.com/lockd/lockd/internal/security/access"
 )
 
-func sessionOutlivesTTL(s *scene) {
+func sessionOutlivesTTL(s *fixture) {
 	const ttl = 7 * time.Second // long enough for a busy machine
 	d := s.connect(ttl)
 	hold := d.call(lock("a"))
-	d.refused(Request{Op: "lock", Names: []string{"a"}, WaitMillis: new(int(ttl.Milliseconds()) + 500)}, "not-acquired")
+	d.callWantError(Request{Op: "lock", Names: []string{"a"}, WaitMillis: new(int(ttl.Milliseconds()) + 500)},
+		"not-acquired")
 	equal(s, "held", d.held(hold), true)
 	equal(s, "token", s.holder("a").Token, hold.Token)
 }
 
-func closeEndsSession(s *scene) {
+func closeEndsSession(s *fixture) {
 	d := s.connect(longTTL)
 	hold := d.call(lock("a"))
 	s.rivalLock("b")
@@ -33,21 +34,23 @@ func closeEndsSession(s *scene) {
 	equal(s, "holders", s.info("a").Held, 0)
 	equal(s, "waiters", s.info("b").Waiting, 0)
 	equal(s, "held", d.held(hold), false)
-	d.fails(waiter, "closed")
-	d.refused(lock("c"), "closed")
+	d.wantError(waiter, "closed")
+	d.callWantError(lock("c"), "closed")
 }
 
-// lossIsSignalled cuts a holder off, and never asks it whether it holds the lock: its own timer has to tell.
-func lossIsSignalled(s *scene) {
+// lossIsSignaled partitions a holder and never queries the lock's state, so the client's own timer
+// must report the loss.
+func lossIsSignaled(s *fixture) {
 	d := s.connect(shortTTL)
 	hold := d.call(lock("a"))
-	d.proxy.set(dropAll)
+	d.proxy.setFilter(dropAll)
 	s.rivalLock("a")
-	// The signal is due by now, but a busy machine may not have run the driver. Requests that do nothing show that it has run.
+	// The event is due, but the driver may not have been scheduled on a busy machine. No-op
+	// requests ensure that it has run.
 	const maxRoundTrips = 30
 	for i := 0; d.find(hold.ID, "lost") < 0; i++ {
 		if i == maxRoundTrips {
-			s.Fatal("another client holds the lock, and the loss was not signalled")
+			s.Fatal("no lost event after another client acquired the lock")
 		}
 		time.Sleep(pollInterval)
 		d.call(Request{Op: "cancel", Of: hold.ID})
@@ -59,39 +62,41 @@ func lossIsSignalled(s *scene) {
 	equal(s, "the lost lock is held in the next session", d.held(hold), false)
 }
 
-// lateConfirmation delays the last answer that a holder gets. A client that counts from its arrival holds on for too long.
-func lateConfirmation(s *scene) {
+// lateConfirmation delays the last keepalive response. A client that measures validity from the
+// arrival of the response would hold the lock too long.
+func lateConfirmation(s *fixture) {
 	d := s.connect(shortTTL)
 	hold := d.call(lock("a"))
-	d.proxy.once(wire.TypeKeepAliveAnswer, func(_ *link, m wire.Message) wire.Message {
-		d.proxy.set(dropAll)
+	d.proxy.once(wire.TypeKeepAliveAnswer, func(_ *proxyConn, m wire.Message) wire.Message {
+		d.proxy.setFilter(dropAll)
 		time.Sleep(shortTTL / 2)
 		return m
 	})
 	s.rivalLock("a")
-	equal(s, "held beside the next holder", d.held(hold), false)
+	equal(s, "held after another client acquired the lock", d.held(hold), false)
 }
 
-// stoppedProcess has the question ready when the holder wakes up, and no node tells it anything.
-func stoppedProcess(s *scene) {
+// stoppedProcess stops the holder until its lock expires. The first request after it resumes must
+// report the loss, without any message from a node.
+func stoppedProcess(s *fixture) {
 	d := s.connect(shortTTL)
 	hold := d.call(Request{Op: "campaign", Name: "a", Value: "v"})
 	d.signal(syscall.SIGSTOP)
-	d.proxy.set(dropAll)
+	d.proxy.setFilter(dropAll)
 	s.rivalLock("a")
-	question := d.send(Request{Op: "held", Of: hold.ID})
+	query := d.send(Request{Op: "held", Of: hold.ID})
 	d.signal(syscall.SIGCONT)
-	equal(s, "held beside the next holder", d.succeeds(question).Held, false)
+	equal(s, "held after another client acquired the lock", d.wantSuccess(query).Held, false)
 	equal(s, "cause", d.next(hold.ID, "lost").Error, "lost")
 }
 
-// clockStoodStill acts out a suspend that none of the client's clocks has counted: only cluster time shows it.
-func clockStoodStill(s *scene) {
+// pausedClock simulates a suspend that the client's clocks miss. Only the cluster time reveals it.
+func pausedClock(s *fixture) {
 	d := s.connect(shortTTL)
 	hold := d.call(lock("a"))
-	d.proxy.set(func(_ *link, m wire.Message) wire.Message {
-		if answer, ok := m.(*wire.KeepAliveAnswer); ok {
-			answer.Clock += time.Hour
+	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
+		if resp, ok := m.(*wire.KeepAliveAnswer); ok {
+			resp.Clock += time.Hour
 		}
 		return m
 	})
@@ -99,8 +104,8 @@ func clockStoodStill(s *scene) {
 	equal(s, "held", d.held(hold), false)
 }
 
-// replacedCluster puts another cluster at the same address, as a restore does.
-func replacedCluster(s *scene) {
+// replacedCluster starts a different cluster at the same address, as a restore does.
+func replacedCluster(s *fixture) {
 	d := s.connect(longTTL)
 	hold := d.call(lock("a"))
 	s.startCluster(1, "")
@@ -110,37 +115,39 @@ func replacedCluster(s *scene) {
 	equal(s, "token in the new cluster", d.call(lock("a")).Token, s.holder("a").Token)
 }
 
-func brokenHolds(s *scene) {
+func brokenHolds(s *fixture) {
 	d := s.connect(longTTL)
 	kept := d.call(lock("kept"))
 	for _, c := range []struct {
-		name    string
-		options client.BreakOptions
-		away    bool
+		name        string
+		options     client.BreakOptions
+		partitioned bool
 	}{
-		{"at once", client.BreakOptions{Now: true}, false},
-		{"with a grace", client.BreakOptions{Grace: 100 * time.Millisecond}, false},
-		{"while away", client.BreakOptions{}, true},
+		{"immediately", client.BreakOptions{Now: true}, false},
+		{"with a grace period", client.BreakOptions{Grace: 100 * time.Millisecond}, false},
+		{"while partitioned", client.BreakOptions{}, true},
 	} {
 		hold := d.call(lock(c.name))
-		if c.away {
-			d.proxy.set(dropAll)
+		if c.partitioned {
+			d.proxy.setFilter(dropAll)
 		}
-		s.must(s.rival.Break(s.step(), c.name, hold.Token, c.options))
-		if c.away {
+		s.must(s.rival.Break(s.stepContext(), c.name, hold.Token, c.options))
+		if c.partitioned {
 			d.proxy.reset(passAll)
 		}
 		equal(s, c.name+": cause", d.next(hold.ID, "lost").Error, "broken")
 		equal(s, c.name+": held", d.held(hold), false)
-		d.next(d.send(Request{Op: "release", Of: hold.ID}), "") // it may report the loss, but has to free the lock
+		// The release may report the loss, but it must free the lock.
+		d.next(d.send(Request{Op: "release", Of: hold.ID}), "")
 		s.awaitLock(c.name, 0, 0)
 	}
 	equal(s, "the session's other lock is held", d.held(kept), true)
 }
 
-func credentials(s *scene) {
+func credentials(s *fixture) {
 	const credential = "the credential of billing"
-	rules := fmt.Sprintf("identities:\n  billing:\n    credentials: [%v]\n    may: [{ hold: billing/ }]\n", access.HashOf([]byte(credential)))
+	rules := fmt.Sprintf("identities:\n  billing:\n    credentials: [%v]\n    may: [{ hold: billing/ }]\n",
+		access.HashOf([]byte(credential)))
 	file := filepath.Join(s.TempDir(), "access.yaml")
 	s.must(os.WriteFile(file, []byte(rules), 0o600))
 	s.startCluster(1, file)
@@ -150,17 +157,17 @@ func credentials(s *scene) {
 	connect.Credential = credential
 	d.call(connect)
 	hold := d.call(lock("billing/a"))
-	d.refused(lock("payroll/a"), "forbidden")
-	d.refused(Request{Op: "watch", Name: "payroll/a"}, "forbidden")
+	d.callWantError(lock("payroll/a"), "forbidden")
+	d.callWantError(Request{Op: "watch", Name: "payroll/a"}, "forbidden")
 	d.proxy.reset(passAll)
 	d.release(hold)
 
 	d = s.startDriver()
 	connect = d.connectRequest(longTTL)
 	connect.Credential = "wrong"
-	answer := d.next(d.send(connect), "")
-	if answer.Error == "" { // the client connects at its first use
-		answer = d.next(d.send(lock("billing/a")), "")
+	resp := d.next(d.send(connect), "")
+	if resp.Error == "" { // the client connects on first use
+		resp = d.next(d.send(lock("billing/a")), "")
 	}
-	equal(s, "error with a wrong credential", answer.Error, "unauthenticated")
+	equal(s, "error with a wrong credential", resp.Error, "unauthenticated")
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// sees requires the next event of a watch, and returns it.
-func (d *driver) sees(watch int, kind, name string, token uint64) Answer {
+// wantEvent checks the next event of a watch and returns it.
+func (d *driver) wantEvent(watch int, kind, name string, token uint64) Response {
 	d.s.Helper()
 	e := d.next(watch, "change")
 	if e.Kind != kind || e.Name != name || e.Token != token {
@@ -17,115 +17,116 @@ func (d *driver) sees(watch int, kind, name string, token uint64) Answer {
 	return e
 }
 
-func (d *driver) seesHold(watch int, name string, token uint64) {
+func (d *driver) wantGrantAndRelease(watch int, name string, token uint64) {
 	d.s.Helper()
-	d.sees(watch, "granted", name, token)
-	equal(d.s, "how the hold ended", d.sees(watch, "ended", name, token).How, "released")
+	d.wantEvent(watch, "granted", name, token)
+	equal(d.s, "end reason", d.wantEvent(watch, "ended", name, token).How, "released")
 }
 
-// watchFree watches a prefix under which nothing is held, and returns when the watch is in force.
-func (d *driver) watchFree(prefix string) int {
+// startWatch watches a prefix that has no held locks, and returns once the watch has started.
+func (d *driver) startWatch(prefix string) int {
 	d.s.Helper()
 	watch := d.send(Request{Op: "watch", Name: prefix, Prefix: true, Current: true})
-	d.sees(watch, "resync", "", 0)
-	d.sees(watch, "current", "", 0)
+	d.wantEvent(watch, "resync", "", 0)
+	d.wantEvent(watch, "current", "", 0)
 	return watch
 }
 
-// rivalHold takes a lock, releases it, and returns the token.
-func (s *scene) rivalHold(name string) uint64 {
+// rivalLockUnlock acquires and releases a lock, and returns the token.
+func (s *fixture) rivalLockUnlock(name string) uint64 {
 	s.Helper()
 	l := s.rivalLock(name)
 	s.rivalUnlock(l)
 	return l.Token()
 }
 
-func watchHasNoGaps(s *scene) {
+func watchHasNoGaps(s *fixture) {
 	d := s.connect(longTTL)
-	watch := d.watchFree("w/")
-	d.proxy.set(dropAll)
-	s.rivalHold("elsewhere")
-	missed := s.rivalHold("w/a")
+	watch := d.startWatch("w/")
+	d.proxy.setFilter(dropAll)
+	s.rivalLockUnlock("elsewhere")
+	missed := s.rivalLockUnlock("w/a")
 	d.proxy.reset(passAll)
-	d.seesHold(watch, "w/a", missed)
+	d.wantGrantAndRelease(watch, "w/a", missed)
 
-	// One entry of the log makes two events, and the connection breaks between them.
-	d.proxy.set(func(l *link, m wire.Message) wire.Message {
+	// One log entry produces two events, and the connection fails between them.
+	d.proxy.setFilter(func(l *proxyConn, m wire.Message) wire.Message {
 		if changed, ok := m.(*wire.Changed); ok && changed.Name == "w/b" {
 			l.silent.Store(true)
 		}
 		return m
 	})
-	both, err := s.rival.LockAll(s.step(), []string{"w/a", "w/b"})
+	both, err := s.rival.LockAll(s.stepContext(), []string{"w/a", "w/b"})
 	s.must(err)
-	revision := d.sees(watch, "granted", "w/a", both.Token()).Revision
+	revision := d.wantEvent(watch, "granted", "w/a", both.Token()).Revision
 	d.proxy.reset(passAll)
-	later := s.rivalHold("w/c")
+	later := s.rivalLockUnlock("w/c")
 	resumed := d.send(Request{Op: "watch", Name: "w/", Prefix: true, After: revision})
 	for _, id := range []int{watch, resumed} {
-		d.sees(id, "granted", "w/b", both.Token())
-		d.seesHold(id, "w/c", later)
+		d.wantEvent(id, "granted", "w/b", both.Token())
+		d.wantGrantAndRelease(id, "w/c", later)
 		d.cancel(id)
 	}
 }
 
-func watchResyncs(s *scene) {
+func watchResyncs(s *fixture) {
 	d := s.connect(longTTL)
 	hold := s.rivalLock("a", client.Value([]byte("v")))
 	s.rivalLock("ab")
-	d.proxy.once(wire.TypeChanged, func(l *link, _ wire.Message) wire.Message {
+	d.proxy.once(wire.TypeChanged, func(l *proxyConn, _ wire.Message) wire.Message {
 		l.silent.Store(true)
 		return nil
 	})
 	watch := d.send(Request{Op: "watch", Name: "a", Current: true})
-	d.sees(watch, "resync", "", 0)
+	d.wantEvent(watch, "resync", "", 0)
 
-	otherIncarnation := func(_ *link, m wire.Message) wire.Message {
+	otherIncarnation := func(_ *proxyConn, m wire.Message) wire.Message {
 		if w, ok := m.(*wire.Watch); ok {
 			w.Incarnation[0]++
 		}
 		return m
 	}
-	// First the connection breaks in the middle of the state. Then the node does not know the client's revision.
+	// First the connection fails during the resync. Then the node does not recognize the client's
+	// revision.
 	for _, f := range []filter{passAll, otherIncarnation} {
 		d.proxy.reset(f)
-		d.sees(watch, "resync", "", 0)
-		equal(s, "value", d.sees(watch, "granted", "a", hold.Token()).Value, "v")
-		d.sees(watch, "current", "", 0)
+		d.wantEvent(watch, "resync", "", 0)
+		equal(s, "value", d.wantEvent(watch, "granted", "a", hold.Token()).Value, "v")
+		d.wantEvent(watch, "current", "", 0)
 	}
 	s.rivalUnlock(hold)
-	d.sees(watch, "ended", "a", hold.Token())
+	d.wantEvent(watch, "ended", "a", hold.Token())
 }
 
-func watchLeavesSilentNode(s *scene) {
+func watchFailsOver(s *fixture) {
 	d := s.connect(longTTL)
-	watch := d.watchFree("a")
+	watch := d.startWatch("a")
 	d.proxy.silence()
-	d.seesHold(watch, "a", s.rivalHold("a"))
+	d.wantGrantAndRelease(watch, "a", s.rivalLockUnlock("a"))
 }
 
-// watchResumesWithinState resumes from each revision of a resync. Only the last one may skip the
-// state, because the state is incomplete until then.
-func watchResumesWithinState(s *scene) {
+// watchResumesDuringResync resumes from each revision of a resync. Only the last revision may skip
+// the state, because the state is incomplete until then.
+func watchResumesDuringResync(s *fixture) {
 	d := s.connect(longTTL)
 	a, b := s.rivalLock("w/a"), s.rivalLock("w/b")
 	readState := func(watch int) []string {
 		s.Helper()
 		return []string{
-			d.sees(watch, "resync", "", 0).Revision,
-			d.sees(watch, "granted", "w/a", a.Token()).Revision,
-			d.sees(watch, "granted", "w/b", b.Token()).Revision,
-			d.sees(watch, "current", "", 0).Revision,
+			d.wantEvent(watch, "resync", "", 0).Revision,
+			d.wantEvent(watch, "granted", "w/a", a.Token()).Revision,
+			d.wantEvent(watch, "granted", "w/b", b.Token()).Revision,
+			d.wantEvent(watch, "current", "", 0).Revision,
 		}
 	}
 	resume := func(revision string) int {
 		return d.send(Request{Op: "watch", Name: "w/", Prefix: true, After: revision})
 	}
 	revisions := readState(d.send(Request{Op: "watch", Name: "w/", Prefix: true, Current: true}))
-	later := s.rivalHold("w/c")
+	later := s.rivalLockUnlock("w/c")
 	last := len(revisions) - 1
 	for _, revision := range revisions[:last] {
 		readState(resume(revision))
 	}
-	d.seesHold(resume(revisions[last]), "w/c", later)
+	d.wantGrantAndRelease(resume(revisions[last]), "w/c", later)
 }

@@ -1,6 +1,6 @@
 package clients
 
-// Request is a line that a driver reads. The package comment says which fields each op has.
+// Request is a line of input to a driver. The package comment lists the fields of each operation.
 type Request struct {
 	ID         int      `json:"id"`
 	Op         string   `json:"op"`
@@ -26,8 +26,9 @@ type Request struct {
 	After      string   `json:"after,omitempty"`
 }
 
-// Answer is a line that a driver writes: an answer, or an event if Event is set.
-type Answer struct {
+// Response is a line of output from a driver. It is an event if Event is set, and otherwise the
+// result of a request.
+type Response struct {
 	ID       int    `json:"id"`
 	Event    string `json:"event,omitempty"`
 	Error    string `json:"error,omitempty"`
