@@ -17,8 +17,8 @@ import (
 	"github.com/lockd/lockd/internal/security/access"
 )
 
-const accessHelp = `A node with --access-file lets each client do only what the rules in that file
-allow. Who a client is follows from its --credential-file or its certificate.
+const accessHelp = `A node started with --access-file enforces access rules (ACLs) and quotas.
+Clients authenticate with --credential-file or with a TLS client certificate.
 
 Examples:
 lockd access credential billing.credential
@@ -26,46 +26,56 @@ lockd access check --access-file access.yaml billing hold billing/invoices`
 
 func (p *program) accessCommand() *cli.Command {
 	return &cli.Command{
-		Name: "access", Category: groupOperate, Usage: "make credentials and try the rules", UsageText: "lockd access COMMAND", Description: accessHelp,
+		Name:        "access",
+		Category:    groupCluster,
+		Usage:       "Manage credentials and test access rules (ACLs)",
+		UsageText:   "lockd access COMMAND",
+		Description: accessHelp,
 		Subcommands: []*cli.Command{
 			{
-				Name: "credential", Usage: "make a credential, or show the hash of one", UsageText: "lockd access credential FILE",
-				Description: `Writes a new credential to FILE, unless it is there, and prints its hash for the
-rules. Give FILE to the client, which names it with --credential-file.
+				Name:      "credential",
+				Usage:     "Create a credential and print its hash",
+				UsageText: "lockd access credential FILE",
+				Description: `Writes a new credential to FILE if the file does not exist, and prints the hash
+to put in the access rules. Clients pass the file with --credential-file.
 
 Examples:
 lockd access credential billing.credential`,
-				Action: p.action(makeCredential),
+				Action: p.action(runAccessCredential),
 			},
 			{
-				Name: "check", Usage: "say whether an identity may do something", UsageText: "lockd access check [flags] IDENTITY VERB [NAME]",
-				Description: `VERB is see, watch, hold, break or admin. Without NAME, it is about all locks.
-It exits with 0 if a rule allows it, and with 1 if none does.
+				Name:      "check",
+				Usage:     "Check whether an identity has a permission",
+				UsageText: "lockd access check [flags] IDENTITY VERB [NAME]",
+				Description: `VERB is see, watch, hold, break or admin. Without NAME, the check applies to all
+locks. Exits with 0 if a rule grants the permission, and with 1 otherwise.
 
 Examples:
 lockd access check --access-file access.yaml billing hold billing/invoices
 lockd access check --access-file access.yaml oncall admin`,
 				Flags: []cli.Flag{&cli.StringFlag{
-					Name: "access-file", EnvVars: []string{"LOCKD_ACCESS_FILE"}, Usage: "`FILE` of the rules, YAML",
+					Name: "access-file", EnvVars: []string{"LOCKD_ACCESS_FILE"}, Usage: "Access rules `FILE` (YAML)",
 				}},
-				Action: p.action(checkAccess),
+				Action: p.action(runAccessCheck),
 			},
 			{
-				Name: "usage", Usage: "show what each identity has, and may have", UsageText: "lockd access usage [flags]",
-				Description: `It tells of the whole cluster, but for the connections, which are those to one
-node. Who may see all locks is shown everybody, others are
-shown themselves.
+				Name:      "usage",
+				Usage:     "Show the usage and quotas of each identity",
+				UsageText: "lockd access usage [flags]",
+				Description: `Connections are counted on the responding node; all other figures are
+cluster-wide. Callers with the "see" permission on all locks get every identity.
+Other callers get only their own.
 
 Examples:
 lockd access usage
 lockd access usage -o json`,
-				Action: p.action(accessUsage),
+				Action: p.action(runAccessUsage),
 			},
 		},
 	}
 }
 
-func makeCredential(_ context.Context, c *call) error {
+func runAccessCredential(_ context.Context, c *cmdContext) error {
 	args, err := c.args("FILE")
 	if err != nil {
 		return err
@@ -78,7 +88,7 @@ func makeCredential(_ context.Context, c *call) error {
 		if err = errors.Join(err, f.Close()); err != nil {
 			return err
 		}
-		c.say("a new credential is in %s", args[0])
+		c.say("wrote a new credential to %s", args[0])
 	case !errors.Is(err, fs.ErrExist):
 		return err
 	}
@@ -87,41 +97,41 @@ func makeCredential(_ context.Context, c *call) error {
 		return err
 	}
 	if strings.TrimSpace(string(text)) == "" {
-		return fmt.Errorf("%s is empty: remove it, and a new credential is made", args[0])
+		return fmt.Errorf("%s is empty; delete it to generate a new credential", args[0])
 	}
 	fmt.Fprintln(c.out, access.HashOf(text))
 	return nil
 }
 
-// quotaShown is how much an identity has of something, and may have; no limit: as much as it wants.
-type quotaShown struct {
+// quotaView is an identity's usage of one resource. A zero Limit means unlimited.
+type quotaView struct {
 	Used  uint32 `json:"used"`
 	Limit uint32 `json:"limit,omitempty"`
 }
 
-func (q quotaShown) String() string {
+func (q quotaView) String() string {
 	if q.Limit == 0 {
 		return strconv.FormatUint(uint64(q.Used), 10)
 	}
 	return fmt.Sprintf("%d of %d", q.Used, q.Limit)
 }
 
-// identityShown is a line of "lockd access usage".
-type identityShown struct {
-	Identity string     `json:"identity"`
-	Sessions quotaShown `json:"sessions"`
-	Holds    quotaShown `json:"holds"`
-	Waits    quotaShown `json:"waits"`
-	Requests quotaShown `json:"requests_per_second"`
+// identityView is one row of "lockd access usage".
+type identityView struct {
+	Identity string    `json:"identity"`
+	Sessions quotaView `json:"sessions"`
+	Holds    quotaView `json:"holds"`
+	Waits    quotaView `json:"waits"`
+	Requests quotaView `json:"requests_per_second"`
 
-	Connections quotaShown `json:"connections"` // to the node that was asked
+	Connections quotaView `json:"connections"` // on the responding node only
 }
 
-func accessUsage(ctx context.Context, c *call) error {
+func runAccessUsage(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	return c.ask(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
 		s, err := cl.Status(ctx, "")
 		if err != nil {
 			return err
@@ -129,32 +139,33 @@ func accessUsage(ctx context.Context, c *call) error {
 		if s.Usage == nil {
 			return client.ErrUnsupported
 		}
-		return c.listIdentities(s.Usage.Identities)
+		return c.printIdentities(s.Usage.Identities)
 	})
 }
 
-func (c *call) listIdentities(identities []client.IdentityUsage) error {
+func (c *cmdContext) printIdentities(identities []client.IdentityUsage) error {
 	l := c.list("identity", "SESSIONS", "HOLDS", "WAITS", "REQUESTS/S", "CONNECTIONS")
 	l.none = "the node has no access rules"
 	for _, i := range identities {
-		shown := identityShown{
+		view := identityView{
 			i.Name,
-			quotaShown{i.Has.Sessions, i.May.Sessions},
-			quotaShown{i.Has.Holds, i.May.Holds},
-			quotaShown{i.Has.Waits, i.May.Waits},
-			quotaShown{i.Has.Requests, i.May.Requests},
-			quotaShown{i.Has.Connections, i.May.Connections},
+			quotaView{i.Has.Sessions, i.May.Sessions},
+			quotaView{i.Has.Holds, i.May.Holds},
+			quotaView{i.Has.Waits, i.May.Waits},
+			quotaView{i.Has.Requests, i.May.Requests},
+			quotaView{i.Has.Connections, i.May.Connections},
 		}
-		if err := l.add(shown, i.Name, shown.Sessions.String(), shown.Holds.String(), shown.Waits.String(), shown.Requests.String(),
-			shown.Connections.String()); err != nil {
+		if err := l.add(view, i.Name, view.Sessions.String(), view.Holds.String(),
+			view.Waits.String(), view.Requests.String(),
+			view.Connections.String()); err != nil {
 			return err
 		}
 	}
 	return l.end()
 }
 
-// allowed is the answer of "lockd access check".
-type allowed struct {
+// accessCheckView is the JSON output of "lockd access check".
+type accessCheckView struct {
 	Identity string `json:"identity"`
 	Verb     string `json:"verb"`
 	Name     string `json:"name"`
@@ -163,44 +174,45 @@ type allowed struct {
 	Rule     string `json:"rule,omitempty"`
 }
 
-func checkAccess(_ context.Context, c *call) error {
-	wanted := []string{"IDENTITY", "VERB", "NAME"}
-	if c.flags.NArg() == len(wanted)-1 {
-		wanted = wanted[:len(wanted)-1]
+func runAccessCheck(_ context.Context, c *cmdContext) error {
+	argNames := []string{"IDENTITY", "VERB", "NAME"}
+	if c.flags.NArg() == len(argNames)-1 {
+		argNames = argNames[:len(argNames)-1]
 	}
-	args, err := c.args(wanted...)
+	args, err := c.args(argNames...)
 	if err != nil {
 		return err
 	}
 	file := c.flags.String("access-file")
 	if file == "" {
-		return c.usage("--access-file is missing: it names the file of the rules")
+		return c.usageErrorf("missing --access-file")
 	}
 	rules, err := access.Open(file)
 	if err != nil {
 		return err
 	}
-	who, verb, name := rules.Rules().Identity(args[0]), access.Verb(strings.ToLower(args[1])), ""
+	identity, verb, name := rules.Rules().Identity(args[0]), access.Verb(strings.ToLower(args[1])), ""
 	if len(args) == 3 {
 		name = args[2]
 	}
 	switch {
-	case who == nil:
-		return c.usage("%s has no identity %q: it has %s", file, args[0], strings.Join(rules.Rules().Identities(), ", "))
+	case identity == nil:
+		return c.usageErrorf("%s has no identity %q (available: %s)",
+			file, args[0], strings.Join(rules.Rules().Identities(), ", "))
 	case !verb.Known():
-		return c.usage("%q is none of see, watch, hold, break and admin", args[1])
+		return c.usageErrorf("invalid verb %q (use see, watch, hold, break or admin)", args[1])
 	}
-	grant, ok := who.May(verb, name)
+	grant, ok := identity.May(verb, name)
 	if c.json {
-		shown := allowed{Identity: who.Name, Verb: string(verb), Name: name, Allowed: ok}
+		view := accessCheckView{Identity: identity.Name, Verb: string(verb), Name: name, Allowed: ok}
 		if ok {
-			shown.Line, shown.Rule = grant.Line, grant.String()
+			view.Line, view.Rule = grant.Line, grant.String()
 		}
-		err = c.printJSON(shown)
+		err = c.printJSON(view)
 	} else if ok {
-		fmt.Fprintf(c.out, "yes, by line %d of %s: %s\n", grant.Line, file, grant)
+		fmt.Fprintf(c.out, "yes: allowed by line %d of %s: %s\n", grant.Line, file, grant)
 	} else {
-		fmt.Fprintln(c.out, "no:", who.Refusal(verb, name))
+		fmt.Fprintln(c.out, "no:", identity.Refusal(verb, name))
 	}
 	if err == nil && !ok {
 		err = &failure{code: exitFailure}

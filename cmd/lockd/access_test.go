@@ -28,18 +28,18 @@ func TestAccessCommands(t *testing.T) {
 		code int
 		says string
 	}{
-		{"team hold jobs/a", 0, "yes, by line 2"},
+		{"team hold jobs/a", 0, "yes: allowed by line 2"},
 		{"team HOLD other", exitFailure, `no: team may hold only locks whose names begin with "jobs/", not "other"`},
 		{"team admin", exitFailure, "no: team may not administer the cluster"},
-		{"nobody see a", exitUsage, "it has anonymous, team"},
-		{"team kill a", exitUsage, "none of see, watch, hold, break and admin"},
+		{"nobody see a", exitUsage, "available: anonymous, team"},
+		{"team kill a", exitUsage, "use see, watch, hold, break or admin"},
 	} {
 		out, errs, code := runProcess(t, "", append([]string{"access", "check", "--access-file", rules}, strings.Fields(test.args)...)...)
 		if code != test.code || !strings.Contains(out+errs, test.says) {
 			t.Errorf("%s: %d, %s%s; want %d, %s", test.args, code, out, errs, test.code, test.says)
 		}
 	}
-	if _, errs, code := runProcess(t, "", "access", "check", "team", "admin"); code != exitUsage || !strings.Contains(errs, "--access-file is missing") {
+	if _, errs, code := runProcess(t, "", "access", "check", "team", "admin"); code != exitUsage || !strings.Contains(errs, "missing --access-file") {
 		t.Errorf("without a file: %d, %s", code, errs)
 	}
 	audit := filepath.Join(t.TempDir(), "audit.log")

@@ -23,7 +23,7 @@ func isLoopback(host string) bool {
 	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
-// resolve returns the IP addresses of a host, or none if the lookup fails.
+// resolve returns the IP addresses of host, or nil if the lookup fails.
 func resolve(ctx context.Context, host string) []netip.Addr {
 	ctx, cancel := context.WithTimeout(ctx, tryingTime)
 	defer cancel()
@@ -34,7 +34,7 @@ func resolve(ctx context.Context, host string) []netip.Addr {
 	return ips
 }
 
-// sameHost reports whether two hosts are equal or have an IP address in common.
+// SameHost reports whether two hosts are equal or have an IP address in common.
 func sameHost(ctx context.Context, a, b string) bool {
 	if strings.EqualFold(a, b) {
 		return true
@@ -47,9 +47,9 @@ func sameAddress(ctx context.Context, a, b string) bool {
 	return a != "" && portOf(a) == portOf(b) && sameHost(ctx, hostOf(a), hostOf(b))
 }
 
-// onThisMachine reports whether the host of an address is a loopback or interface address.
+// IsLocal reports whether the host of address resolves to a loopback or interface address.
 func onThisMachine(ctx context.Context, address string) bool {
-	interfaces, _ := net.InterfaceAddrs() // without them, only loopback addresses count
+	interfaces, _ := net.InterfaceAddrs() // on error, only loopback addresses match
 	return slices.ContainsFunc(resolve(ctx, hostOf(address)), func(ip netip.Addr) bool {
 		return ip.IsLoopback() || slices.ContainsFunc(interfaces, func(a net.Addr) bool {
 			prefix, err := netip.ParsePrefix(a.String())

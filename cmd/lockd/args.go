@@ -10,38 +10,39 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// words is a command line that has been read as far as needed to say which command it means.
+// A Line is a parsed command line.
 //
-// Package cli stops reading flags at the first word that is none, and then takes "ls -o json" or "lock NAME --try -- CMD" for a
-// command without flags and a few more arguments, silently. So the words are put in order before it sees them: a flag may
-// stand anywhere before "--", and a global one behind its command too.
+// Package cli stops parsing flags at the first positional argument, so it would silently treat the
+// flags in "ls jobs/ -o json" as arguments. A Line accepts flags anywhere before "--", including
+// global flags after the command, and Normalize puts them in the order that package cli requires.
 type words struct {
-	levels []level  // the program, and then each command of the path
-	names  []string // what is neither flag nor command, before "--"
-	rest   []string // "--" and what follows
-	help   bool     // somebody asked for help
-	topic  bool     // by "help COMMAND": then there must be such a command
+	levels []level  // the program, followed by each subcommand
+	names  []string // positional arguments before "--"
+	rest   []string // "--" and everything after it
+	help   bool     // help was requested
+	topic  bool     // help was requested as "help COMMAND", so COMMAND must exist
 }
 
-// level is one command of the path.
+// A Level is the program or one subcommand on a command line.
 type level struct {
 	name     string
 	flags    []cli.Flag
 	commands []*cli.Command
-	given    []string // the flags that were given, as --name=value
+	args     []string // flags on the command line, as --name=value
 }
 
-// overridden returns the flags for one value that were given several ones: only the last one counts.
+// Overridden returns the single-value flags that were repeated with different values. The last
+// value of such a flag takes effect.
 func (l *level) overridden() []string {
 	var names []string
 	last := map[string]string{}
-	for _, g := range l.given {
+	for _, g := range l.args {
 		name, _, _ := strings.Cut(g, "=")
 		i := slices.IndexFunc(l.flags, func(f cli.Flag) bool { return "--"+f.Names()[0] == name })
-		if _, list := l.flags[i].(*cli.StringSliceFlag); list {
+		if _, isList := l.flags[i].(*cli.StringSliceFlag); isList {
 			continue
 		}
-		if before, ok := last[name]; ok && before != g && !slices.Contains(names, name) {
+		if previous, ok := last[name]; ok && previous != g && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 		last[name] = g
@@ -49,7 +50,7 @@ func (l *level) overridden() []string {
 	return names
 }
 
-// path returns the names of the commands.
+// Path returns the names of the subcommands, outermost first.
 func (w *words) path() []string {
 	var path []string
 	for _, l := range w.levels[1:] {
@@ -60,11 +61,11 @@ func (w *words) path() []string {
 
 func (w *words) last() *level { return &w.levels[len(w.levels)-1] }
 
-// given returns the names of all flags that were given.
+// FlagNames returns the names of all flags on the command line.
 func (w *words) given() []string {
 	var names []string
 	for _, l := range w.levels {
-		for _, f := range l.given {
+		for _, f := range l.args {
 			name, _, _ := strings.Cut(strings.TrimPrefix(f, "--"), "=")
 			names = append(names, name)
 		}
@@ -72,19 +73,21 @@ func (w *words) given() []string {
 	return names
 }
 
-// ordered returns the words as package cli wants them: each flag behind its command, and everything else behind "--".
+// Normalize returns the arguments in the order that package cli requires: each flag directly after
+// its command, and all positional arguments after "--".
 func (w *words) ordered() []string {
 	var out []string
 	for _, l := range w.levels {
 		out = append(out, l.name)
-		out = append(out, l.given...)
+		out = append(out, l.args...)
 	}
 	out = append(out, "--")
 	out = append(out, w.names...)
 	return append(out, w.rest...)
 }
 
-// read reads the words behind the program's name.
+// Parse parses args, which must not include the program name. On error it also returns the part of
+// the line that was parsed.
 func read(app *cli.App, args []string) (*words, error) {
 	w := &words{levels: []level{{name: app.Name, flags: app.Flags, commands: app.Commands}}}
 	for i := 0; i < len(args); i++ {
@@ -96,13 +99,13 @@ func read(app *cli.App, args []string) (*words, error) {
 		case arg == "-h" || arg == "--help":
 			w.help = true
 		case len(arg) > 1 && arg[0] == '-':
-			next, err := w.flag(args, i)
+			next, err := w.parseFlag(args, i)
 			if err != nil {
 				return w, err
 			}
 			i = next
 		default:
-			if err := w.word(arg); err != nil {
+			if err := w.parseWord(arg); err != nil {
 				return w, err
 			}
 		}
@@ -110,18 +113,19 @@ func read(app *cli.App, args []string) (*words, error) {
 	return w, nil
 }
 
-// flag takes args[i], a flag, with its value, and returns the index of the last word it took.
-func (w *words) flag(args []string, i int) (int, error) {
-	name, value, given := strings.Cut(args[i], "=")
+// parseFlag consumes the flag args[i] and its value. It returns the index of the last argument
+// consumed.
+func (w *words) parseFlag(args []string, i int) (int, error) {
+	name, value, hasValue := strings.Cut(args[i], "=")
 	bare := strings.TrimLeft(name, "-")
-	l, f := w.find(bare)
+	l, f := w.findFlag(bare)
 	switch {
 	case f == nil:
 		return i, w.unknownFlag(name)
-	case given:
+	case hasValue:
 	case takesValue(f):
 		if i+1 == len(args) || args[i+1] == "--" {
-			return i, w.usage(fmt.Sprintf("%s needs a value", name))
+			return i, w.usage(fmt.Sprintf("missing value for %s", name))
 		}
 		i++
 		value = args[i]
@@ -131,14 +135,14 @@ func (w *words) flag(args []string, i int) (int, error) {
 	if _, ok := f.(*cli.DurationFlag); ok {
 		value = withUnit(value)
 		if _, err := time.ParseDuration(value); err != nil {
-			return i, w.usage(fmt.Sprintf("%s %q is no time such as 500ms, 10s or 1h", name, value))
+			return i, w.usage(fmt.Sprintf("invalid duration %q for %s (use e.g. 500ms, 10s or 24h)", value, name))
 		}
 	}
-	l.given = append(l.given, "--"+f.Names()[0]+"="+value)
+	l.args = append(l.args, "--"+f.Names()[0]+"="+value)
 	return i, nil
 }
 
-// withUnit returns a time with its unit: a bare number is seconds, as for flock(1), timeout(1) and sleep(1).
+// withUnit appends "s" to a bare number. This matches flock(1), timeout(1) and sleep(1).
 func withUnit(value string) string {
 	if _, err := strconv.ParseFloat(value, 64); err == nil {
 		return value + "s"
@@ -146,8 +150,8 @@ func withUnit(value string) string {
 	return value
 }
 
-// find looks for a flag in the innermost command first.
-func (w *words) find(name string) (*level, cli.Flag) {
+// findFlag looks up a flag by name, starting at the innermost command.
+func (w *words) findFlag(name string) (*level, cli.Flag) {
 	for i := len(w.levels) - 1; i >= 0; i-- {
 		for _, f := range w.levels[i].flags {
 			if slices.Contains(f.Names(), name) {
@@ -158,8 +162,9 @@ func (w *words) find(name string) (*level, cli.Flag) {
 	return nil, nil
 }
 
-// word takes a word that is no flag: a command as long as there are some to choose from, then an argument.
-func (w *words) word(word string) error {
+// parseWord consumes an argument that is not a flag. It selects a subcommand if the current command
+// has any, and is a positional argument otherwise.
+func (w *words) parseWord(word string) error {
 	l := w.last()
 	if len(l.commands) == 0 {
 		w.names = append(w.names, word)
@@ -175,11 +180,11 @@ func (w *words) word(word string) error {
 			return nil
 		}
 	}
-	return w.usage(fmt.Sprintf("unknown command %q%s", word, didYouMean(word, visible(l.commands), "")))
+	return w.usage(fmt.Sprintf("unknown command %q%s", word, didYouMean(word, visibleNames(l.commands), "")))
 }
 
-// visible returns the names of the commands that the help lists.
-func visible(commands []*cli.Command) []string {
+// visibleNames returns the names of the commands that are not hidden.
+func visibleNames(commands []*cli.Command) []string {
 	var names []string
 	for _, c := range commands {
 		if !c.Hidden {
@@ -190,22 +195,22 @@ func visible(commands []*cli.Command) []string {
 }
 
 func oneOf(commands []*cli.Command) string {
-	names := visible(commands)
+	names := visibleNames(commands)
 	last := len(names) - 1
 	return strings.Join(names[:last], ", ") + " or " + names[last]
 }
 
 func (w *words) unknownFlag(name string) error {
-	var known []string
+	var candidates []string
 	for _, l := range w.levels {
 		for _, f := range l.flags {
-			known = append(known, f.Names()...)
+			candidates = append(candidates, f.Names()...)
 		}
 	}
-	return w.usage(fmt.Sprintf("unknown flag %s%s", name, didYouMean(strings.TrimLeft(name, "-"), known, "--")))
+	return w.usage(fmt.Sprintf("unknown flag %s%s", name, didYouMean(strings.TrimLeft(name, "-"), candidates, "--")))
 }
 
-// usage makes an error about the words that were read so far.
+// UsageError returns a usage error that refers to the help of the command parsed so far.
 func (w *words) usage(text string) error { return &usageError{text: text, path: w.path()} }
 
 func takesValue(f cli.Flag) bool {
@@ -213,12 +218,13 @@ func takesValue(f cli.Flag) bool {
 	return ok && d.TakesValue()
 }
 
-// didYouMean returns a question that names the closest of the known words, empty when none is close.
-func didYouMean(word string, known []string, prefix string) string {
-	best, least := "", max(1, len(word)/3)+1
-	for _, k := range known {
-		if d := distance(word, k); d < least && len(k) > 1 {
-			best, least = k, d
+// Suggest returns a "did you mean" suffix for the candidate closest to word, or "" if no candidate
+// is close.
+func didYouMean(word string, candidates []string, prefix string) string {
+	best, minDistance := "", max(1, len(word)/3)+1
+	for _, k := range candidates {
+		if d := editDistance(word, k); d < minDistance && len(k) > 1 {
+			best, minDistance = k, d
 		}
 	}
 	if best == "" {
@@ -227,9 +233,10 @@ func didYouMean(word string, known []string, prefix string) string {
 	return fmt.Sprintf("; did you mean %s%s?", prefix, best)
 }
 
-// distance is the number of letters to insert, delete, replace or swap with their neighbour to make b of a.
-func distance(a, b string) int {
-	before, row := make([]int, len(b)+1), make([]int, len(b)+1)
+// editDistance returns the number of insertions, deletions, substitutions and adjacent
+// transpositions needed to turn a into b.
+func editDistance(a, b string) int {
+	previousRow, row := make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j
 	}
@@ -243,10 +250,10 @@ func distance(a, b string) int {
 			}
 			next[j+1] = min(row[j]+cost, row[j+1]+1, next[j]+1)
 			if i > 0 && j > 0 && a[i] == b[j-1] && a[i-1] == b[j] {
-				next[j+1] = min(next[j+1], before[j-1]+1)
+				next[j+1] = min(next[j+1], previousRow[j-1]+1)
 			}
 		}
-		before, row = row, next
+		previousRow, row = row, next
 	}
 	return row[len(b)]
 }

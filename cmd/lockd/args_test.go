@@ -43,40 +43,40 @@ func TestWrongUsage(t *testing.T) {
 	for _, test := range []struct{ given, says, hint string }{
 		{"lok", `unknown command "lok"; did you mean lock?`, "lockd help"},
 		{"help lokc", `unknown command "lokc"; did you mean lock?`, "lockd help"},
-		{"lock a --ttl 1h", "--ttl 1h is not from 1s to 10m: it says how soon others get the lock when lockd dies", "lockd help lock"},
+		{"lock a --ttl 1h", "invalid --ttl 1h: must be between 1s and 10m (the TTL is renewed while lockd runs)", "lockd help lock"},
 		{"frobnicate", `unknown command "frobnicate"`, "lockd help"},
 		{"lease acqire x", `unknown command "acqire"; did you mean acquire?`, "lockd help lease"},
-		{"lease", "a command is missing: acquire, renew, release, take or show", "lockd help lease"},
+		{"lease", "missing command: use acquire, renew, release, take or show", "lockd help lease"},
 		{"lock a --trry -- x", "unknown flag --trry; did you mean --try?", "lockd help lock"},
 		{"lock a --ouptut json", "unknown flag --ouptut; did you mean --output?", "lockd help lock"},
-		{"lock a --ttl", "--ttl needs a value", "lockd help lock"},
-		{"lock a --ttl -- x", "--ttl needs a value", "lockd help lock"},
-		{"lock a --ttl soon -- x", `--ttl "soon" is no time such as 500ms, 10s or 1h`, "lockd help lock"},
-		{"lock", "NAME is missing: it stands before --", "lockd help lock"},
-		{"lock -- x", "NAME is missing: it stands before --", "lockd help lock"},
-		{"lock a --", "COMMAND is missing behind --", "lockd help lock"},
-		{"lock a b -- x", `unexpected argument "b": put a command behind --, and --all before several names`, "lockd help lock"},
-		{"lock a -c x -- y", "-c STRING and -- COMMAND exclude each other", "lockd help lock"},
-		{"lock a --try --wait 1s -- x", "--try and --wait exclude each other", "lockd help lock"},
-		{"lock a --shared --slots 3", "--shared and --slots exclude each other", "lockd help lock"},
-		{"lock a --slots 0", "--slots 0: say at least 1", "lockd help lock"},
-		{"lock a -E 256", "--conflict-exit-code 256 is not between 0 and 255", "lockd help lock"},
-		{"lock a --ttl 4s --stop-time 3s", "--stop-time 3s is more than half of --ttl, or --grace, 4s", "lockd help lock"},
-		{"lock a --at-least 5s", "--at-least is for a COMMAND; to hold a lock for a time: lockd lease acquire", "lockd help lock"},
-		{"lock a --at-least 0 -- x", "--at-least 0s is not between 1s and 720h", "lockd help lock"},
-		{"lock a —try -- x", `"—try" begins with a long dash, as text programs write it: type --try`, "lockd help lock"},
-		{"lock a — x", `"—" begins with a long dash, as text programs write it: type --`, "lockd help lock"},
+		{"lock a --ttl", "missing value for --ttl", "lockd help lock"},
+		{"lock a --ttl -- x", "missing value for --ttl", "lockd help lock"},
+		{"lock a --ttl soon -- x", `invalid duration "soon" for --ttl (use e.g. 500ms, 10s or 24h)`, "lockd help lock"},
+		{"lock", "missing lock name before --", "lockd help lock"},
+		{"lock -- x", "missing lock name before --", "lockd help lock"},
+		{"lock a --", "missing command after --", "lockd help lock"},
+		{"lock a b -- x", `unexpected argument "b": put the command after --, or use --all for several locks`, "lockd help lock"},
+		{"lock a -c x -- y", "-c STRING and -- COMMAND are mutually exclusive", "lockd help lock"},
+		{"lock a --try --wait 1s -- x", "--try and --wait are mutually exclusive", "lockd help lock"},
+		{"lock a --shared --slots 3", "--shared and --slots are mutually exclusive", "lockd help lock"},
+		{"lock a --slots 0", "invalid --slots 0: must be at least 1", "lockd help lock"},
+		{"lock a -E 256", "invalid --conflict-exit-code 256: must be between 0 and 255", "lockd help lock"},
+		{"lock a --ttl 4s --stop-time 3s", "invalid --stop-time 3s: must be at most half of --ttl or --grace (4s)", "lockd help lock"},
+		{"lock a --at-least 5s", "--at-least requires a COMMAND; to hold a lock for a fixed time, use lockd lease acquire", "lockd help lock"},
+		{"lock a --at-least 0 -- x", "invalid --at-least 0s: must be between 1s and 720h", "lockd help lock"},
+		{"lock a —try -- x", `"—try" starts with a typographic dash; use --try`, "lockd help lock"},
+		{"lock a — x", `"—" starts with a typographic dash; use --`, "lockd help lock"},
 		{"ls a b", `unexpected argument "b"`, "lockd help ls"},
 		{"ls a -", `unexpected argument "-"`, "lockd help ls"},
 		{"ls a -- -b", `unexpected argument "-b"`, "lockd help ls"},
-		{"ls -o yaml", `unknown output "yaml": say table or json`, "lockd help ls"},
-		{"--prefer voters ls", `unknown nodes "voters" to prefer: say leader or learners`, "lockd help ls"},
-		{"show", "NAME is missing", "lockd help show"},
-		{"check-token a x", `TOKEN "x" is no number`, "lockd help check-token"},
+		{"ls -o yaml", `invalid output format "yaml" (use table or json)`, "lockd help ls"},
+		{"--prefer voters ls", `invalid --prefer "voters" (use leader or learners)`, "lockd help ls"},
+		{"show", "missing NAME", "lockd help show"},
+		{"check-token a x", `invalid token "x": must be a number`, "lockd help check-token"},
 		{"lease renew nonsense", `invalid: a lease reference is ID.TOKEN.NAME, as returned with the lease`, "lockd help lease renew"},
-		{"session show 12", `ID "12" is not 32 hexadecimal digits`, "lockd help session show"},
-		{"completion tcsh", `no completion for "tcsh": say bash, zsh or fish`, "lockd help completion"},
-		{"bench --clients 0", "--clients 0 is not between 1 and 10000", "lockd help bench"},
+		{"session show 12", `invalid session ID "12": must be 32 hexadecimal digits`, "lockd help session show"},
+		{"completion tcsh", `unsupported shell "tcsh" (use bash, zsh or fish)`, "lockd help completion"},
+		{"bench --clients 0", "invalid --clients 0: must be between 1 and 10000", "lockd help bench"},
 	} {
 		out, errs, code := runHere(t, strings.Fields(test.given)...)
 		want := "lockd: " + test.says + "\n       see: " + test.hint + "\n"
@@ -114,7 +114,7 @@ func TestCommandThatCannotRun(t *testing.T) {
 	}{
 		{"no-such-command-here", exitNotFound, "no-such-command-here: command not found"},
 		{"./no/such/file", exitNotFound, "./no/such/file: command not found"},
-		{"./main.go", exitNotExecutable, "./main.go: cannot be executed: permission denied"},
+		{"./main.go", exitNotExecutable, "./main.go: cannot execute: permission denied"},
 	} {
 		_, errs, code := runHere(t, "lock", "a", "-e", "127.0.0.1:1", "--", test.command)
 		if code != test.code || errs != "lockd: "+test.says+"\n" {
@@ -158,11 +158,11 @@ func TestListsAddUp(t *testing.T) {
 // TestRepeatedFlags that take one value: the last one counts, so that a wrapper's flags can be overridden. A node's operator is told.
 func TestRepeatedFlags(t *testing.T) {
 	out, errs, code := checked(t, "--name", "a", "--log-level", "warn", "--name", "b", "--log-level=warn")
-	if code != 0 || !strings.Contains(out, "\nname: b #") || errs != "lockd: --name is given more than once: the last one counts\n" {
+	if code != 0 || !strings.Contains(out, "\nname: b #") || errs != "lockd: --name was given more than once; using the last value\n" {
 		t.Errorf("code %d, %s%s", code, errs, out)
 	}
 	_, errs, code = runHere(t, "lock", "a", "-c", "first", "-c", "second")
-	if code != exitUsage || !strings.Contains(errs, "--command is given more than once") {
+	if code != exitUsage || !strings.Contains(errs, "--command may be given only once") {
 		t.Errorf("code %d, %s", code, errs)
 	}
 	w, err := read((&program{}).app(), strings.Fields("-e n1 lock a --ttl 5s -e n2 --ttl 6s"))

@@ -20,23 +20,31 @@ const maxBenchClients = 10_000
 
 func (p *program) benchCommand() *cli.Command {
 	return &cli.Command{
-		Name: "bench", Category: groupOperate, Usage: "measure acquire and release against a cluster", UsageText: "lockd bench [flags]",
-		Description: `Each client has its own connection and session, and acquires and releases again
-and again: a lock of its own, or with --lock all of them the same one.
+		Name:      "bench",
+		Category:  groupCluster,
+		Usage:     "Benchmark lock acquisition and release",
+		UsageText: "lockd bench [flags]",
+		Description: `Each client opens its own connection and session, and acquires and releases a
+lock in a loop. By default each client uses a separate lock. With --lock, all
+clients contend for the same one.
 
 Examples:
 lockd bench --clients 64 --time 30s
-lockd bench --clients 16 --lock hot      # hand-overs of one lock`,
+lockd bench --clients 16 --lock hot      # one contended lock`,
 		Flags: []cli.Flag{
-			&cli.IntFlag{Name: "clients", Value: 16, Usage: "`N` clients at once"},
-			&cli.DurationFlag{Name: "time", Value: 10 * time.Second, Usage: "for how long, `TIME`"},
-			&cli.StringFlag{Name: "lock", Usage: "one `NAME` for all of them", DefaultText: "each its own"},
+			&cli.IntFlag{Name: "clients", Value: 16, Usage: "Run `N` concurrent clients"},
+			&cli.DurationFlag{Name: "time", Value: 10 * time.Second, Usage: "Benchmark `DURATION`"},
+			&cli.StringFlag{
+				Name:        "lock",
+				Usage:       "Contend for the single lock `NAME`",
+				DefaultText: "one lock per client",
+			},
 		},
-		Action: p.action(bench),
+		Action: p.action(runBench),
 	}
 }
 
-// benchResult is what was measured.
+// benchResult is the JSON output of "lockd bench". A pair is one acquire and one release.
 type benchResult struct {
 	Clients int     `json:"clients"`
 	Took    int64   `json:"took_ms"`
@@ -50,25 +58,25 @@ type benchResult struct {
 	Max     float64 `json:"max_ms"`
 }
 
-// benchRun is one measurement.
+// benchRun accumulates the measurements of all clients.
 type benchRun struct {
 	pairs atomic.Uint64
 
-	mu     sync.Mutex // guards the fields below
-	times  histogram
-	failed []error
+	mu        sync.Mutex // guards the fields below
+	latencies histogram
+	errs      []error
 }
 
-func bench(ctx context.Context, c *call) error {
+func runBench(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	n, limit := c.flags.Int("clients"), c.flags.Duration("time")
+	n, duration := c.flags.Int("clients"), c.flags.Duration("time")
 	if n < 1 || n > maxBenchClients {
-		return c.usage("--clients %d is not between 1 and %d", n, maxBenchClients)
+		return c.usageErrorf("invalid --clients %d: must be between 1 and %d", n, maxBenchClients)
 	}
-	if limit <= 0 {
-		return c.usage("--time %v: say how long", limit)
+	if duration <= 0 {
+		return c.usageErrorf("invalid --time %v: must be positive", duration)
 	}
 	names, salt := make([]string, n), rand.Uint64()
 	for i := range names {
@@ -76,44 +84,45 @@ func bench(ctx context.Context, c *call) error {
 	}
 	clients, err := c.benchClients(ctx, names)
 	defer func() {
-		var all sync.WaitGroup
+		var wg sync.WaitGroup
 		for _, cl := range clients {
-			all.Go(func() { _ = c.disconnect(ctx, cl) })
+			wg.Go(func() { _ = c.disconnect(ctx, cl) })
 		}
-		all.Wait()
+		wg.Wait()
 	}()
 	if err != nil {
 		return err
 	}
 	r := new(benchRun)
-	began := time.Now()
-	r.run(ctx, c, clients, names, limit)
-	return c.printBench(r, n, time.Since(began))
+	start := time.Now()
+	r.run(ctx, c, clients, names, duration)
+	return c.printBench(r, n, time.Since(start))
 }
 
-// benchClients returns a client for each lock. It lets them open their sessions, so that what is measured is locks alone.
-func (c *call) benchClients(ctx context.Context, names []string) ([]*client.Client, error) {
+// benchClients returns one client per lock name. It opens their sessions in advance, so that the
+// benchmark measures only lock operations.
+func (c *cmdContext) benchClients(ctx context.Context, names []string) ([]*client.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
 	clients, errs := make([]*client.Client, 0, len(names)), make([]error, len(names))
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, name := range names {
 		cl, err := c.connect()
 		if err != nil {
 			return clients, err
 		}
 		clients = append(clients, cl)
-		all.Go(func() {
+		wg.Go(func() {
 			l, err := cl.TryLock(ctx, name)
 			if err == nil {
 				err = l.Unlock(ctx)
 			}
-			if !errors.Is(err, client.ErrNotAcquired) { // another one has just opened its session
+			if !errors.Is(err, client.ErrNotAcquired) { // clients may contend for one lock
 				errs[i] = err
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 	for _, err := range errs {
 		if err != nil {
 			return clients, err
@@ -122,51 +131,58 @@ func (c *call) benchClients(ctx context.Context, names []string) ([]*client.Clie
 	return clients, nil
 }
 
-// run measures until the limit or ctx ends.
-func (r *benchRun) run(ctx context.Context, c *call, clients []*client.Client, names []string, limit time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// run runs the clients until duration has passed or ctx is done.
+func (r *benchRun) run(
+	ctx context.Context,
+	c *cmdContext,
+	clients []*client.Client,
+	names []string,
+	duration time.Duration,
+) {
+	ctx, cancel := context.WithTimeout(ctx, duration)
 	defer cancel()
 	bar := c.progress("measuring")
 	defer bar.end()
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, cl := range clients {
-		all.Go(func() { r.work(ctx, cl, names[i]) })
+		wg.Go(func() { r.runClient(ctx, cl, names[i]) })
 	}
-	began := time.Now()
+	start := time.Now()
 	tick := time.NewTicker(progressEvery)
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		select {
 		case <-tick.C:
-			passed := time.Since(began)
-			bar.show(passed.Seconds()/limit.Seconds(), fmt.Sprintf("%.0f pairs/s", float64(r.pairs.Load())/passed.Seconds()))
+			elapsed := time.Since(start)
+			bar.show(elapsed.Seconds()/duration.Seconds(),
+				fmt.Sprintf("%.0f pairs/s", float64(r.pairs.Load())/elapsed.Seconds()))
 		case <-ctx.Done():
 		}
 	}
-	all.Wait()
+	wg.Wait()
 }
 
-// work is one client. It ends with the first thing that fails.
-func (r *benchRun) work(ctx context.Context, cl *client.Client, name string) {
-	var times histogram
-	var failed error
-	for failed == nil && ctx.Err() == nil {
-		began := time.Now()
-		if failed = pair(ctx, cl, name); failed == nil {
-			times.add(time.Since(began))
+// runClient acquires and releases a lock in a loop. It stops at the first error.
+func (r *benchRun) runClient(ctx context.Context, cl *client.Client, name string) {
+	var latencies histogram
+	var err error
+	for err == nil && ctx.Err() == nil {
+		start := time.Now()
+		if err = lockAndUnlock(ctx, cl, name); err == nil {
+			latencies.add(time.Since(start))
 			r.pairs.Add(1)
 		}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.times.merge(&times)
-	if failed != nil && ctx.Err() == nil { // else it was the end of the time that ended a wait
-		r.failed = append(r.failed, failed)
+	r.latencies.merge(&latencies)
+	if err != nil && ctx.Err() == nil { // ignore errors caused by the end of the benchmark
+		r.errs = append(r.errs, err)
 	}
 }
 
-// pair acquires and releases.
-func pair(ctx context.Context, cl *client.Client, name string) error {
+// lockAndUnlock acquires the named lock and releases it.
+func lockAndUnlock(ctx context.Context, cl *client.Client, name string) error {
 	l, err := cl.Lock(ctx, name)
 	if err != nil {
 		return err
@@ -176,28 +192,50 @@ func pair(ctx context.Context, cl *client.Client, name string) error {
 	return l.Unlock(ctx)
 }
 
-func (c *call) printBench(r *benchRun, clients int, took time.Duration) error {
+func (c *cmdContext) printBench(r *benchRun, clients int, elapsed time.Duration) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	pairs := r.pairs.Load()
 	result := benchResult{
-		Clients: clients, Took: apitypes.Milliseconds(took), Pairs: pairs, Rate: math.Round(float64(pairs) / took.Seconds()), Errors: len(r.failed),
-		P50: r.times.quantile(0.5), P90: r.times.quantile(0.9), P99: r.times.quantile(0.99), P999: r.times.quantile(0.999), Max: r.times.quantile(1),
+		Clients: clients,
+		Took:    apitypes.Milliseconds(elapsed),
+		Pairs:   pairs,
+		Rate:    math.Round(float64(pairs) / elapsed.Seconds()),
+		Errors:  len(r.errs),
+		P50: r.latencies.quantile(
+			0.5,
+		),
+		P90:  r.latencies.quantile(0.9),
+		P99:  r.latencies.quantile(0.99),
+		P999: r.latencies.quantile(0.999),
+		Max:  r.latencies.quantile(1),
 	}
 	var err error
 	if c.json {
 		err = c.printJSON(result)
 	} else {
-		_, err = fmt.Fprintf(c.out, "clients  %d\npairs    %d in %s\nrate     %.0f pairs/s\nlatency  p50 %.2f ms, p90 %.2f ms, p99 %.2f ms, p99.9 %.2f ms, max %.2f ms\n",
-			clients, pairs, apitypes.About(took), result.Rate, result.P50, result.P90, result.P99, result.P999, result.Max)
+		_, err = fmt.Fprintf(
+			c.out,
+			"clients  %d\npairs    %d in %s\nrate     %.0f pairs/s\nlatency  p50 %.2f ms, p90 %.2f ms, p99 %.2f ms, p99.9 %.2f ms, max %.2f ms\n",
+			clients,
+			pairs,
+			apitypes.About(elapsed),
+			result.Rate,
+			result.P50,
+			result.P90,
+			result.P99,
+			result.P999,
+			result.Max,
+		)
 	}
-	if err == nil && len(r.failed) > 0 {
-		return fmt.Errorf("%s; the first: %w", plural(len(r.failed), "client failed", "clients failed"), r.failed[0])
+	if err == nil && len(r.errs) > 0 {
+		return fmt.Errorf("%s; first error: %w", plural(len(r.errs), "client failed", "clients failed"), r.errs[0])
 	}
 	return err
 }
 
-// histogram counts durations in buckets, each a hundredth wider than the one before: from 1 µs to more than an hour.
+// histogram counts durations from 1 µs to over an hour. Each bucket is 1% wider than the previous
+// one.
 type histogram [2300]uint64
 
 const bucketGrowth = 1.01
@@ -213,7 +251,8 @@ func (h *histogram) merge(other *histogram) {
 	}
 }
 
-// quantile returns, in milliseconds, the upper end of the bucket that holds the q-th part of what was counted; 0 if that is nothing.
+// quantile returns the upper bound of the bucket that contains quantile q, in milliseconds. It
+// returns 0 for an empty histogram.
 func (h *histogram) quantile(q float64) float64 {
 	var total, seen uint64
 	for _, n := range h {

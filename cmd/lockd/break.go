@@ -18,81 +18,98 @@ import (
 
 func (p *program) breakCommand() *cli.Command {
 	return &cli.Command{
-		Name: "break", Category: groupSteer, Usage: "take a lock from its holder", UsageText: "lockd break NAME [flags]",
-		Description: `Tells the holder who breaks its hold and why, and waits until the lock is free:
-when the holder has ended, or after the grace, but not before the holder must
-know of the loss, which takes the ttl of its session. A command that runs under
-"lockd lock" or "lockd elect" gets TERM at once.
+		Name:      "break",
+		Category:  groupLockAdmin,
+		Usage:     "Revoke a lock from its holder",
+		UsageText: "lockd break NAME [flags]",
+		Description: `Asks the holder to stop, and waits until the lock is free. The lock is freed
+when the holder exits or the grace period ends, but never before the holder is
+guaranteed to have noticed, which can take one session TTL. A command that runs
+under "lockd lock" or "lockd elect" receives SIGTERM immediately.
 
-Only the hold that is there now is broken, or the one of --token. The next
-holder is told that the hold before was broken.
+Only the current hold, or the hold selected by --token, is broken. The next
+holder is notified that the previous hold was broken.
 
-With --now nobody waits: the holder may believe for a while that it still has
-the lock. Only what checks the fencing token is safe then.
+--now frees the lock immediately. The holder may keep acting as if it held the
+lock, so only resources that check fencing tokens are safe.
 
 Examples:
-lockd break jobs/nightly --reason "hangs since 02:00"
+lockd break jobs/nightly --reason "stuck since 02:00"
 lockd break gpu --token 97123 --grace 5m`,
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "reason", Usage: "`TEXT` for the holder, and for who looks at the lock"},
-			&cli.DurationFlag{Name: "grace", Value: 30 * time.Second, Usage: "`TIME` for the holder to end by itself"},
-			&cli.BoolFlag{Name: "now", Usage: "do not wait: two may believe that they hold the lock"},
-			&cli.Uint64Flag{Name: "token", Usage: "break the hold with this `TOKEN`, and no other"},
-			&cli.BoolFlag{Name: "no-wait", Usage: "return when the holder is told"},
+			&cli.StringFlag{Name: "reason", Usage: "Reason `TEXT`, shown to the holder and to observers"},
+			&cli.DurationFlag{
+				Name:  "grace",
+				Value: 30 * time.Second,
+				Usage: "Give the holder `DURATION` to release the lock",
+			},
+			&cli.BoolFlag{Name: "now", Usage: "Free the lock immediately; unsafe without fencing"},
+			&cli.Uint64Flag{Name: "token", Usage: "Break only the hold with this fencing `TOKEN`"},
+			&cli.BoolFlag{Name: "no-wait", Usage: "Do not wait for the lock to become free"},
 		},
-		Action: p.action(breakHold),
+		Action: p.action(runBreak),
 	}
 }
 
-func breakHold(ctx context.Context, c *call) error {
+func runBreak(ctx context.Context, c *cmdContext) error {
 	args, err := c.args("NAME")
 	if err != nil {
 		return err
 	}
 	name, f := args[0], c.flags
 	if f.Bool("now") && f.IsSet("grace") {
-		return c.usage("--now and --grace exclude each other")
+		return c.usageErrorf("--now and --grace are mutually exclusive")
 	}
-	return c.with(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
 		h, err := c.holderToBreak(ctx, cl, name)
 		if err != nil {
 			return err
 		}
-		asking, cancel := context.WithTimeout(ctx, c.timeout())
+		reqCtx, cancel := context.WithTimeout(ctx, c.timeout())
 		defer cancel()
-		o := client.BreakOptions{By: operator(), Reason: f.String("reason"), Grace: f.Duration("grace"), Now: f.Bool("now")}
-		if err := cl.Break(asking, name, h.Token, o); errors.Is(err, client.ErrNotHeld) {
-			return &failure{code: exitFailure, err: fmt.Errorf("%q: the hold with token %d is gone already; nothing was broken", name, h.Token)}
+		opts := client.BreakOptions{
+			By:     operatorName(),
+			Reason: f.String("reason"),
+			Grace:  f.Duration("grace"),
+			Now:    f.Bool("now"),
+		}
+		if err := cl.Break(reqCtx, name, h.Token, opts); errors.Is(err, client.ErrNotHeld) {
+			return &failure{
+				code: exitFailure,
+				err:  fmt.Errorf("break %q: the hold with token %d has already ended", name, h.Token),
+			}
 		} else if err != nil {
 			return err
 		}
-		if o.Now {
-			c.say("%q is taken from %s, who may still believe to hold it: only what checks the token, %d, is safe", name, h.Identity, h.Token)
+		if opts.Now {
+			c.say("revoked %q from %s, which may still be using it; only resources that reject token %d are safe",
+				name, h.Identity, h.Token)
 			return nil
 		}
-		c.say("%s, who has held %q for %s, is told to leave it", h.Identity, name, apitypes.About(h.Since))
+		c.say("asked %s to release %q (held for %s)", h.Identity, name, apitypes.About(h.Since))
 		if f.Bool("no-wait") {
 			return nil
 		}
-		return c.awaitEnd(ctx, cl, name, h)
+		return c.waitForBreak(ctx, cl, name, h)
 	})
 }
 
-// operator says who runs this program: whoever called sudo, if somebody did.
-func operator() string {
+// operatorName returns user@host for the user who runs the program, or for the user who invoked
+// sudo. It returns "" if either part is unknown.
+func operatorName() string {
 	name := cmp.Or(os.Getenv("SUDO_USER"), os.Getenv("USER"), os.Getenv("LOGNAME"))
 	host, err := os.Hostname()
 	if name == "" || err != nil {
-		return "" // the identity of the client says enough
+		return ""
 	}
 	return name + "@" + host
 }
 
-// holderToBreak returns the hold that is to be broken: the one of --token, or the only one.
-func (c *call) holderToBreak(ctx context.Context, cl *client.Client, name string) (client.Holder, error) {
+// holderToBreak returns the hold selected by --token, or the lock's only hold.
+func (c *cmdContext) holderToBreak(ctx context.Context, cl *client.Client, name string) (client.Holder, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
-	info, err := cl.Get(ctx, name, client.Most(mostTold))
+	info, err := cl.Get(ctx, name, client.Most(maxListed))
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		return client.Holder{}, err
 	}
@@ -103,57 +120,63 @@ func (c *call) holderToBreak(ctx context.Context, cl *client.Client, name string
 	case len(holders) == 1:
 		return holders[0], nil
 	case c.flags.IsSet("token"):
-		return client.Holder{}, &failure{code: exitFailure, err: fmt.Errorf("%q: no hold has the token %d (any more)", name, c.flags.Uint64("token"))}
+		return client.Holder{}, &failure{
+			code: exitFailure,
+			err:  fmt.Errorf("%q has no active hold with token %d", name, c.flags.Uint64("token")),
+		}
 	case len(holders) == 0:
-		return client.Holder{}, &failure{code: exitFailure, err: fmt.Errorf("nobody holds %q", name)}
+		return client.Holder{}, &failure{code: exitFailure, err: fmt.Errorf("%q is not held", name)}
 	}
 	return client.Holder{}, &failure{
-		code: exitFailure, err: fmt.Errorf("%d hold %q: say which one, by --token", len(holders), name),
-		hint: "see who: lockd show " + name,
+		code: exitFailure, err: fmt.Errorf("%q has %d holders; select one with --token", name, len(holders)),
+		hint: "list the holders with: lockd show " + name,
 	}
 }
 
-// awaitEnd waits until a broken hold has ended.
-func (c *call) awaitEnd(ctx context.Context, cl *client.Client, name string, h client.Holder) error {
-	const pause = 200 * time.Millisecond
-	began := time.Now()
+// waitForBreak polls until the broken hold h has ended.
+func (c *cmdContext) waitForBreak(ctx context.Context, cl *client.Client, name string, h client.Holder) error {
+	const pollInterval = 200 * time.Millisecond
+	start := time.Now()
 	for {
-		asking, cancel := context.WithTimeout(ctx, c.timeout())
-		check, err := cl.CheckToken(asking, name, h.Token)
+		reqCtx, cancel := context.WithTimeout(ctx, c.timeout())
+		check, err := cl.CheckToken(reqCtx, name, h.Token)
 		cancel()
 		if err != nil {
 			return err
 		}
 		if check.Validity != client.TokenValid {
-			c.say("%q is taken from %s after %s", name, h.Identity, apitypes.About(time.Since(began)))
+			c.say("revoked %q from %s after %s", name, h.Identity, apitypes.About(time.Since(start)))
 			return nil
 		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-time.After(pause):
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
 func (p *program) slotsCommand() *cli.Command {
 	return &cli.Command{
-		Name: "slots", Category: groupSteer, Usage: "change how many slots a lock has", UsageText: "lockd slots NAME NUMBER\nlockd slots NAME reset",
-		Description: `Changes the number while the lock is in use. From then on it does not matter
-which number the programs name that use the lock. Who has a slot keeps it: with
-fewer slots than holders nobody gets one until there is room.
+		Name:      "slots",
+		Category:  groupLockAdmin,
+		Usage:     "Change the number of slots of a semaphore",
+		UsageText: "lockd slots NAME NUMBER\nlockd slots NAME reset",
+		Description: `Resizes a semaphore while it is in use. The new size overrides the --slots value
+of all clients. Current holders keep their slots; after a decrease, no slot is
+granted until enough of them have been released.
 
-With "reset" the number that programs name counts again, once nobody uses the
-lock.
+"reset" removes the override. The clients' value applies again once the lock is
+idle.
 
 Examples:
 lockd slots gpu 6
 lockd slots gpu reset`,
-		Action: p.action(setSlots),
+		Action: p.action(runSlots),
 	}
 }
 
-func setSlots(ctx context.Context, c *call) error {
+func runSlots(ctx context.Context, c *cmdContext) error {
 	args, err := c.args("NAME", "NUMBER")
 	if err != nil {
 		return err
@@ -161,21 +184,21 @@ func setSlots(ctx context.Context, c *call) error {
 	slots := 0
 	if args[1] != "reset" {
 		if slots, err = strconv.Atoi(args[1]); err != nil || slots < 1 {
-			return c.usage("NUMBER %q is neither a number from 1 on nor \"reset\"", args[1])
+			return c.usageErrorf("invalid NUMBER %q (use a positive integer or \"reset\")", args[1])
 		}
 	}
-	return c.ask(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
 		err := cl.SetSlots(ctx, args[0], slots)
 		switch {
 		case slots == 0 && errors.Is(err, client.ErrNotHeld):
-			c.say("the number of slots of %q was not changed before", args[0])
+			c.say("%q has no slot override to reset", args[0])
 			return nil
 		case err != nil:
 			return err
 		case slots == 0:
-			c.say("%q has as many slots as the next program names that uses it alone", args[0])
+			c.say("reset the slots of %q; the clients' value applies once the lock is idle", args[0])
 		default:
-			c.say("%q has %d slots now", args[0], slots)
+			c.say("%q now has %d slots", args[0], slots)
 		}
 		return nil
 	})

@@ -10,16 +10,18 @@ import (
 	"github.com/lockd/lockd/internal/platform/proctree"
 )
 
-// child is a command with all that it started, which has the terminal if this program had it.
+// A child is a supervised command and its descendants. It owns the terminal if this process was in
+// the foreground when the command started.
 type child struct {
 	processes
-	events   <-chan proctree.Event
-	relay    func(syscall.Signal) // see proctree.Tree.Relay; nil if there is no guardian
-	pid      int
-	terminal int // descriptor of the terminal that was given to it, -1 for none
+	events <-chan proctree.Event
+	relay  func(syscall.Signal) // see proctree.Tree.Relay; nil without a guardian
+	pid    int
+	ttyFD  int // file descriptor of the terminal, or -1
 }
 
-// processes are a *proctree.Tree, or a *proctree.Running that this program has not started.
+// processes is implemented by *proctree.Tree and, for processes that lockd did not start, by
+// *proctree.Running.
 type processes interface {
 	Signal(s syscall.Signal)
 	Stop()
@@ -28,27 +30,28 @@ type processes interface {
 	Leave()
 }
 
-// findProgram returns the file to run, or the failure with the exit code that shells use for it.
+// LookPath resolves the name of an executable. Its error carries the exit code that a shell would
+// use.
 func findProgram(name string) (string, error) {
 	path, err := exec.LookPath(name)
 	if err == nil || errors.Is(err, exec.ErrDot) {
-		return path, nil // what stands in the current directory was named on purpose
+		return path, nil // allow executables in the current directory
 	}
-	return "", notStarted(name, err)
+	return "", startError(name, err)
 }
 
-func notStarted(name string, err error) error {
+func startError(name string, err error) error {
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
 		return &failure{code: exitNotFound, err: errors.New(name + ": command not found")}
 	}
 	if cause, ok := errors.AsType[*exec.Error](err); ok {
 		err = cause.Err
 	}
-	return &failure{code: exitNotExecutable, err: errors.New(name + ": cannot be executed: " + err.Error())}
+	return &failure{code: exitNotExecutable, err: errors.New(name + ": cannot execute: " + err.Error())}
 }
 
-// number returns the number of a signal.
-func number(s os.Signal) syscall.Signal {
-	n, _ := s.(syscall.Signal) // every signal is one
+// signalNumber converts s to a syscall.Signal.
+func signalNumber(s os.Signal) syscall.Signal {
+	n, _ := s.(syscall.Signal) // always succeeds for signals from os/signal
 	return n
 }

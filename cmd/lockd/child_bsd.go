@@ -9,5 +9,5 @@ const (
 	setTermios = unix.TIOCSETA
 )
 
-// processEnd returns a channel that is closed when a process has ended.
-func processEnd(pid int) (<-chan struct{}, error) { return pollProcess(pid) }
+// NotifyExit returns a channel that is closed when the process exits.
+func processEnd(pid int) (<-chan struct{}, error) { return pollExit(pid) }

@@ -11,25 +11,26 @@ const (
 	setTermios = unix.TCSETS
 )
 
-// processEnd returns a channel that is closed when a process has ended.
+// NotifyExit returns a channel that is closed when the process exits.
 func processEnd(pid int) (<-chan struct{}, error) {
 	fd, err := unix.PidfdOpen(pid, 0)
-	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) { // an old kernel, a sandbox
-		return pollProcess(pid)
+	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) { // old kernel or sandbox
+		return pollExit(pid)
 	}
 	if err != nil {
 		return nil, err
 	}
-	over := make(chan struct{})
+	exited := make(chan struct{})
 	go func() {
-		defer close(over)
+		defer close(exited)
 		defer func() { _ = unix.Close(fd) }()
 		for {
-			const forever = -1
-			if _, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, forever); !errors.Is(err, unix.EINTR) {
+			const noTimeout = -1
+			if _, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}},
+				noTimeout); !errors.Is(err, unix.EINTR) {
 				return
 			}
 		}
 	}()
-	return over, nil
+	return exited, nil
 }

@@ -11,33 +11,35 @@ import (
 	"github.com/lockd/lockd/internal/platform/proctree"
 )
 
-// startChild runs a program with the standard streams of this one.
-func startChild(what proctree.Command) (*child, error) {
-	tree, err := proctree.Start(what)
+// startChild starts a command that inherits the standard streams.
+func startChild(cmd proctree.Command) (*child, error) {
+	tree, err := proctree.Start(cmd)
 	if err != nil {
-		return nil, notStarted(what.Args[0], err)
+		return nil, startError(cmd.Args[0], err)
 	}
-	return &child{processes: tree, events: tree.Events, relay: tree.Relay, pid: tree.PID, terminal: -1}, nil
+	return &child{processes: tree, events: tree.Events, relay: tree.Relay, pid: tree.PID, ttyFD: -1}, nil
 }
 
-func (c *child) end() {}
+func (c *child) close() {}
 
 func (c *child) suspend() bool { return false }
 
 func (c *child) resume() {}
 
-func (c *child) readsLines() bool { return false }
+func (c *child) isCanonicalMode() bool { return false }
 
 func reapOrphans() {}
 
-// catchable are the signals that are handed on to a child.
+// ForwardedSignals returns the signals that are forwarded to a command.
 func catchable() []os.Signal { return []os.Signal{os.Interrupt, syscall.SIGTERM} }
 
-// endsWait reports whether a signal ends a program that has no child yet.
-func endsWait(os.Signal) bool { return true }
+// interruptsWait reports whether a signal aborts the wait for a lock.
+func interruptsWait(os.Signal) bool { return true }
 
-func lockFor(_ context.Context, c *call, _ *demand) error {
-	return c.usage("--for is not there on this system")
+func lockForProcess(_ context.Context, c *cmdContext, _ *lockRequest) error {
+	return c.usageErrorf("--for is not supported on this platform")
 }
 
-func (c *call) keepFor(*demand, *client.Lock, *signals, stopRequests) error { return nil }
+func (c *cmdContext) holdForProcess(*lockRequest, *client.Lock, *signals, stopRequests) error {
+	return nil
+}

@@ -12,103 +12,109 @@ import (
 	"github.com/lockd/lockd/internal/platform/proctree"
 )
 
-// startChild runs a program with the standard streams of this one. What went wrong has the exit code that shells use for it.
-func startChild(what proctree.Command) (*child, error) {
-	terminal := -1
-	for _, f := range []*os.File{os.Stdout, os.Stdin} { // a pager reads the terminal though its standard input is something else
+// startChild starts a command that inherits the standard streams. Its error carries the exit code
+// that a shell would use.
+func startChild(cmd proctree.Command) (*child, error) {
+	ttyFD := -1
+	// Check stdout too, because a pager reads the terminal even if its stdin is a pipe.
+	for _, f := range []*os.File{os.Stdout, os.Stdin} {
 		if fd := int(f.Fd()); foreground(fd) {
-			what.Terminal, terminal = f, fd
+			cmd.Terminal, ttyFD = f, fd
 		}
 	}
-	tree, err := proctree.Start(what)
+	tree, err := proctree.Start(cmd)
 	if err != nil {
-		return nil, notStarted(what.Args[0], err)
+		return nil, startError(cmd.Args[0], err)
 	}
-	if terminal >= 0 {
-		signal.Ignore(syscall.SIGTTOU) // this program is in the background of its terminal now
+	if ttyFD >= 0 {
+		signal.Ignore(syscall.SIGTTOU) // this process is now in the background
 	}
-	return &child{processes: tree, events: tree.Events, relay: tree.Relay, pid: tree.PID, terminal: terminal}, nil
+	return &child{processes: tree, events: tree.Events, relay: tree.Relay, pid: tree.PID, ttyFD: ttyFD}, nil
 }
 
-// end gives the terminal back to this program when the command has ended.
-func (c *child) end() {
-	c.takeBack()
-	if c.terminal >= 0 {
+// close reclaims the terminal after the command has exited.
+func (c *child) close() {
+	c.reclaimTerminal()
+	if c.ttyFD >= 0 {
 		signal.Reset(syscall.SIGTTOU)
 	}
 }
 
-// suspend stops this program as its child was stopped, so that the shell goes on, and returns when the shell continues it.
-// A child without the terminal was stopped by somebody who will also continue it.
+// suspend stops this process after the child was stopped, which returns control to the shell. It
+// blocks until the shell continues the job. If the child does not own the terminal, suspend returns
+// false: the sender of the stop signal is responsible for continuing it.
 func (c *child) suspend() (suspended bool) {
-	if c.terminal < 0 {
+	if c.ttyFD < 0 {
 		return false
 	}
 	continued := make(chan os.Signal, 1)
 	signal.Notify(continued, syscall.SIGCONT)
 	defer signal.Stop(continued)
-	c.takeBack()
+	c.reclaimTerminal()
 	if syscall.Kill(0, syscall.SIGSTOP) == nil {
-		<-continued // the stop may come a moment after the call
+		<-continued // SIGSTOP may take effect after Kill returns
 	}
 	return true
 }
 
-// resume continues a suspended child, with the terminal if the shell put this program into its foreground.
+// resume continues a suspended child. The child gets the terminal back if the shell continued the
+// job in the foreground.
 func (c *child) resume() {
-	if foreground(c.terminal) {
-		setForeground(c.terminal, c.pid)
+	if foreground(c.ttyFD) {
+		setForeground(c.ttyFD, c.pid)
 	}
 	c.Signal(syscall.SIGCONT)
 }
 
-// takeBack makes this program's group the one that reads the terminal, unless the shell does: then the user put this program into
-// the background.
-func (c *child) takeBack() {
-	if c.terminal < 0 {
+// reclaimTerminal moves this process group to the foreground. It does nothing if the shell is in
+// the foreground, which means that the user has moved the job to the background.
+func (c *child) reclaimTerminal() {
+	if c.ttyFD < 0 {
 		return
 	}
-	group, err := unix.IoctlGetInt(c.terminal, unix.TIOCGPGRP)
-	if shell, e := syscall.Getpgid(syscall.Getppid()); err == nil && (e != nil || group != shell) {
-		setForeground(c.terminal, syscall.Getpgrp())
+	group, err := unix.IoctlGetInt(c.ttyFD, unix.TIOCGPGRP)
+	if shell, shellErr := syscall.Getpgid(syscall.Getppid()); err == nil && (shellErr != nil || group != shell) {
+		setForeground(c.ttyFD, syscall.Getpgrp())
 	}
 }
 
-// readsLines reports whether the command leaves it to the terminal to put lines together. A shell or another program at its own prompt does
-// not: there Ctrl-C takes back what was typed.
-func (c *child) readsLines() bool {
-	if c.terminal < 0 {
+// isCanonicalMode reports whether the child's terminal is in canonical (line) mode. Interactive
+// shells and line editors turn that mode off, and use Ctrl-C to discard the current input.
+func (c *child) isCanonicalMode() bool {
+	if c.ttyFD < 0 {
 		return false
 	}
-	state, err := unix.IoctlGetTermios(c.terminal, getTermios)
+	state, err := unix.IoctlGetTermios(c.ttyFD, getTermios)
 	return err == nil && state.Lflag&unix.ICANON != 0
 }
 
-// foreground reports whether this program's group is the one that reads the terminal.
-func foreground(terminal int) bool {
-	group, err := unix.IoctlGetInt(terminal, unix.TIOCGPGRP)
+// IsForeground reports whether this process group is the foreground group of the terminal fd.
+func foreground(fd int) bool {
+	group, err := unix.IoctlGetInt(fd, unix.TIOCGPGRP)
 	return err == nil && group == syscall.Getpgrp()
 }
 
-// setForeground fails only when the terminal is gone, and then there is nothing to give.
-func setForeground(terminal, group int) {
-	_ = unix.IoctlSetPointerInt(terminal, unix.TIOCSPGRP, group)
+// SetForeground makes group the foreground process group of the terminal fd. It ignores errors,
+// which occur only if the terminal has been closed.
+func setForeground(fd, group int) {
+	_ = unix.IoctlSetPointerInt(fd, unix.TIOCSPGRP, group)
 }
 
-// reapOrphans lets those end for good that this program has not started: the first process of a container is given them.
+// ReapOrphans prevents zombie processes if lockd runs as PID 1, which inherits the orphans of a
+// container. Otherwise it does nothing.
 func reapOrphans() {
 	if os.Getpid() != 1 {
 		return
 	}
 	signal.Ignore(syscall.SIGCHLD)
-	for { // those that have ended already
+	for { // reap existing zombies
 		if pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil); err != nil || pid == 0 {
 			return
 		}
 	}
 }
 
-// catchable are the signals that are handed on to a child.
+// ForwardedSignals returns the signals that are forwarded to a command.
 func catchable() []os.Signal {
 	return []os.Signal{
 		syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT,
@@ -116,7 +122,7 @@ func catchable() []os.Signal {
 	}
 }
 
-// endsWait reports whether a signal ends a program that has no child yet.
-func endsWait(s os.Signal) bool {
+// interruptsWait reports whether a signal aborts the wait for a lock.
+func interruptsWait(s os.Signal) bool {
 	return s != syscall.SIGUSR1 && s != syscall.SIGUSR2 && s != syscall.SIGWINCH
 }

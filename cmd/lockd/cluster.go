@@ -12,14 +12,15 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-const clusterHelp = `-e or LOCKD_ENDPOINTS selects the cluster, and --http overrides them. Without
-access rules, commands that change the cluster work only on a node's machine.
+const clusterHelp = `Select the cluster with -e or LOCKD_ENDPOINTS, or a single node with --http.
+Without access rules, commands that change the cluster must run on a node's
+host.
 
-To add a node, start it with an empty data directory and --join with the address
-of any member, or with the --initial-cluster list extended by the new node. It
-joins as a learner and is promoted once it has caught up. To replace a lost
-node, start an empty one with the same name and its usual flags. The running
-nodes need no restart.
+To add a node, start it with an empty data directory and either --join with the
+address of any member, or the --initial-cluster list plus the new node. It joins
+as a learner and is promoted once it has caught up. To replace a lost node,
+start an empty one with the same name and flags. The other nodes do not need a
+restart.
 
 Examples:
 lockd -e n1,n2,n3 cluster status
@@ -41,26 +42,29 @@ Examples:
 lockd cluster remove n3`
 
 func (p *program) clusterCommand() *cli.Command {
-	order := func(name, usage, about string, kind lockd.OrderKind, force bool) *cli.Command {
+	adminCommand := func(name, usage, description string, kind lockd.OrderKind, hasForce bool) *cli.Command {
 		flags := []cli.Flag{httpFlag()}
-		if force {
-			flags = append(flags, &cli.BoolFlag{Name: "force", Usage: "do it even if no healthy majority of the voters is left"})
+		if hasForce {
+			flags = append(flags, &cli.BoolFlag{Name: "force", Usage: "Proceed even if no healthy quorum would remain"})
 		}
-		text := "lockd cluster " + name + " NODE [flags]"
+		usageText := "lockd cluster " + name + " NODE [flags]"
 		if kind == lockd.OrderTransfer {
-			text = "lockd cluster " + name + " [NODE] [flags]"
+			usageText = "lockd cluster " + name + " [NODE] [flags]"
 		}
 		return &cli.Command{
-			Name: name, Usage: usage, UsageText: text, Description: about, Flags: flags,
-			Action: p.action(func(ctx context.Context, c *call) error { return orderCluster(ctx, c, kind) }),
+			Name: name, Usage: usage, UsageText: usageText, Description: description, Flags: flags,
+			Action: p.action(func(ctx context.Context, c *cmdContext) error { return runAdminCommand(ctx, c, kind) }),
 		}
 	}
 	return &cli.Command{
-		Name: "cluster", Category: groupOperate, Usage: "create a cluster, see and change its nodes", UsageText: "lockd cluster COMMAND",
+		Name:        "cluster",
+		Category:    groupCluster,
+		Usage:       "Manage cluster membership and leadership",
+		UsageText:   "lockd cluster COMMAND",
 		Description: clusterHelp,
 		Subcommands: []*cli.Command{
 			{
-				Name: "init", Usage: "create a cluster on a node that waits for one", UsageText: "lockd cluster init [flags]",
+				Name: "init", Usage: "Bootstrap a new cluster", UsageText: "lockd cluster init [flags]",
 				Description: `Run it once, on a node that was started with --join. The other waiting nodes
 then join the new cluster. Nodes with --initial-cluster or --bootstrap-expect
 create their cluster automatically. The command fails if an endpoint already
@@ -68,82 +72,108 @@ belongs to a cluster.
 
 Examples:
 lockd cluster init`,
-				Flags: []cli.Flag{httpFlag()}, Action: p.action(initCluster),
+				Flags: []cli.Flag{httpFlag()}, Action: p.action(runClusterInit),
 			},
 			clusterStatusCommand(p),
 			{
-				Name: "join", Usage: "let a node that has no cluster join one", UsageText: "lockd cluster join ADDRESS [flags]",
-				Description: `Run it on the machine of the new node, which was started with --join or
---bootstrap-expect. ADDRESS is the gossip port of any node of the cluster. The
-leader lets the new node in as a learner. The command can be repeated. Put
-ADDRESS into the --join of the new node too, for its next start.
+				Name:      "join",
+				Usage:     "Join a waiting node to an existing cluster",
+				UsageText: "lockd cluster join ADDRESS [flags]",
+				Description: `Run it on the host of the new node, which must have been started with --join or
+--bootstrap-expect. ADDRESS is the gossip address of any member. The leader adds
+the new node as a learner. The command is idempotent. Also add ADDRESS to the
+node's --join setting, for its next start.
 
 Examples:
 lockd cluster join n1:7402`,
-				Flags: []cli.Flag{httpFlag()}, Action: p.action(joinCluster),
+				Flags:  []cli.Flag{httpFlag()},
+				Action: p.action(runClusterJoin),
 			},
 			{
-				Name: "members", Usage: "list the nodes of the cluster", UsageText: "lockd cluster members [flags]",
-				Description: "Shows the members of the cluster, and what gossip knows of them.\n\nExamples:\nlockd cluster members -o json",
-				Flags:       []cli.Flag{httpFlag()}, Action: p.action(listMembers),
+				Name: "members", Usage: "List the cluster members", UsageText: "lockd cluster members [flags]",
+				Description: `Lists the members of the cluster with their roles, addresses and gossip status.
+
+Examples:
+lockd cluster members -o json`,
+				Flags: []cli.Flag{httpFlag()}, Action: p.action(runClusterMembers),
 			},
-			order("remove", "take a node out of the cluster", removeHelp, lockd.OrderRemove, true),
-			order("promote", "make a learner a voter", promoteHelp, lockd.OrderPromote, false),
-			order("demote", "make a voter a learner", "The leader promotes the node again, unless it was started with --non-voter.\n\nExamples:\nlockd cluster demote n4", lockd.OrderDemote, true),
-			order("transfer", "hand leadership to a voter", "Without NODE it goes to the voter with the longest log.\n\nExamples:\nlockd cluster transfer n2", lockd.OrderTransfer, false),
-			clusterHealthCommand(p), recoverCommand(p), endWaitCommand(p),
+			adminCommand("remove", "Remove a node from the cluster", removeHelp, lockd.OrderRemove, true),
+			adminCommand("promote", "Promote a learner to voter", promoteHelp, lockd.OrderPromote, false),
+			adminCommand(
+				"demote",
+				"Demote a voter to learner",
+				`Autopilot promotes the node again unless it was started with --non-voter.
+
+Examples:
+lockd cluster demote n4`,
+				lockd.OrderDemote,
+				true,
+			),
+			adminCommand(
+				"transfer",
+				"Transfer leadership to another voter",
+				`Without NODE, the voter with the longest log becomes the leader.
+
+Examples:
+lockd cluster transfer n2`,
+				lockd.OrderTransfer,
+				false,
+			),
+			clusterHealthCommand(p),
+			recoverCommand(p),
+			endWaitCommand(p),
 		},
 	}
 }
 
-func initCluster(ctx context.Context, c *call) error {
+func runClusterInit(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	return c.tell(c.change(ctx, toInit, "create a cluster", "/cluster/init", struct{}{}))
+	return c.printResult(c.change(ctx, toInit, "create a cluster", "/cluster/init", struct{}{}))
 }
 
-func orderCluster(ctx context.Context, c *call, kind lockd.OrderKind) error {
-	o := lockd.Order{Kind: kind, Force: c.flags.Bool("force")}
+func runAdminCommand(ctx context.Context, c *cmdContext, kind lockd.OrderKind) error {
+	request := lockd.Order{Kind: kind, Force: c.flags.Bool("force")}
 	if kind != lockd.OrderTransfer || c.flags.Args().Present() {
 		args, err := c.args("NODE")
 		if err != nil {
 			return err
 		}
-		o.Node = args[0]
+		request.Node = args[0]
 	}
-	action := string(kind) + " " + o.Node
+	action := string(kind) + " " + request.Node
 	if kind == lockd.OrderTransfer {
-		action = "transfer leadership to " + orElse(o.Node, "any voter")
+		action = "transfer leadership to " + orElse(request.Node, "any voter")
 	}
-	return c.tell(c.change(ctx, toChange, action, "/cluster/order", o))
+	return c.printResult(c.change(ctx, toChange, action, "/cluster/order", request))
 }
 
-// tell says what an order has done.
-func (c *call) tell(done lockd.OrderDone, err error) error {
+// printResult prints the result of an admin command, or returns err if it is not nil.
+func (c *cmdContext) printResult(result lockd.OrderDone, err error) error {
 	if err != nil {
 		return err
 	}
 	if c.json {
-		return c.printJSON(done)
+		return c.printJSON(result)
 	}
-	c.say("%s", done.Done)
+	c.say("%s", result.Done)
 	return nil
 }
 
-// memberShown is what is told of a node of the cluster.
-type memberShown struct {
+// memberView is one row of "lockd cluster members".
+type memberView struct {
 	Name   string `json:"name"`
 	ID     string `json:"id"`
-	Role   string `json:"role"` // leader, voter, learner, or joining: it asks to be let in
+	Role   string `json:"role"` // leader, voter, learner, joining or none
 	Raft   string `json:"raft"`
 	Client string `json:"client"`
-	Gossip string `json:"gossip"` // alive, failed, left; empty: not known
+	Gossip string `json:"gossip"` // alive, failed or left; empty if unknown
 	Zone   string `json:"zone,omitempty"`
 	Build  string `json:"build,omitempty"`
 }
 
-func listMembers(ctx context.Context, c *call) error {
+func runClusterMembers(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
@@ -154,48 +184,49 @@ func listMembers(ctx context.Context, c *call) error {
 		return &failure{code: exitUnavailable, err: errors.New(removed), hint: "select a member with -e"}
 	}
 	var gossip []lockd.GossipMember
-	if err := c.http(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {
+	if err := c.doJSON(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {
 		return err
 	}
 	l := c.list("node", "ROLE", "raft", "client", "GOSSIP", "ZONE", "BUILD")
 	for _, m := range mergeMembers(c.target.status, gossip) {
-		if err := l.add(m, m.Name, m.Role, m.Raft, m.Client, orDash(m.Gossip), orDash(m.Zone), orDash(m.Build)); err != nil {
+		if err := l.add(m, m.Name, m.Role, m.Raft, m.Client, orDash(m.Gossip), orDash(m.Zone),
+			orDash(m.Build)); err != nil {
 			return err
 		}
 	}
 	return l.end()
 }
 
-// mergeMembers puts together what the configuration and what gossip say.
-func mergeMembers(s lockd.NodeStatus, gossip []lockd.GossipMember) (list []memberShown) {
+// mergeMembers combines the Raft configuration with the gossip member list, sorted by name.
+func mergeMembers(s lockd.NodeStatus, gossip []lockd.GossipMember) (members []memberView) {
 	for _, n := range s.Nodes {
-		m := memberShown{Name: n.Name, ID: n.ID, Role: "learner", Raft: n.Raft, Client: n.Client}
+		m := memberView{Name: n.Name, ID: n.ID, Role: "learner", Raft: n.Raft, Client: n.Client}
 		switch {
 		case n.ID == s.LeaderID || s.LeaderID == "" && n.Name == s.Leader: // Releases up to 0.2.0 omit the ID.
 			m.Role = "leader"
 		case n.Voter:
 			m.Role = "voter"
 		}
-		list = append(list, m)
+		members = append(members, m)
 	}
 	for _, g := range gossip {
-		i := slices.IndexFunc(list, func(m memberShown) bool { return m.ID == g.ID })
+		i := slices.IndexFunc(members, func(m memberView) bool { return m.ID == g.ID })
 		if i < 0 {
 			role := "none"
 			if g.Joining {
 				role = "joining"
 			}
-			list = append(list, memberShown{Name: g.Name, ID: g.ID, Role: role, Raft: g.Raft, Client: g.Client})
-			i = len(list) - 1
+			members = append(members, memberView{Name: g.Name, ID: g.ID, Role: role, Raft: g.Raft, Client: g.Client})
+			i = len(members) - 1
 		}
-		m := &list[i]
+		m := &members[i]
 		m.Gossip, m.Zone, m.Build = g.Status, g.Zone, g.Build
 		if m.Client == "" {
 			m.Client = g.Client
 		}
 	}
-	slices.SortFunc(list, func(a, b memberShown) int { return strings.Compare(a.Name+a.ID, b.Name+b.ID) })
-	return list
+	slices.SortFunc(members, func(a, b memberView) int { return strings.Compare(a.Name+a.ID, b.Name+b.ID) })
+	return members
 }
 
 func orDash(s string) string {

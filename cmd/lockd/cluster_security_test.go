@@ -23,14 +23,14 @@ func TestClusterStatusShowsSecurityWarnings(t *testing.T) {
 	}
 	for want, status := range map[string]lockd.NodeStatus{
 		"TLS mismatch with n2:7401":                  {Mismatches: []string{"TLS mismatch with n2:7401"}},
-		"tls_mode allow; it has had no client":       {TLS: &lockd.TLSStatus{Mode: lockd.TLSAllow}},
+		"tls_mode allow; no client has connected":       {TLS: &lockd.TLSStatus{Mode: lockd.TLSAllow}},
 		"10.0.0.7 (client port, no TLS, 2 open conn": {TLS: &lockd.TLSStatus{InsecureClients: clients}},
 		"10.0.0.9 (http port, no certificate, last":  {TLS: &lockd.TLSStatus{InsecureClients: clients}},
-		"and 1 more": {TLS: &lockd.TLSStatus{InsecureClients: make([]lockd.InsecureClient, maxInsecureShown+1)}},
+		"and 1 more": {TLS: &lockd.TLSStatus{InsecureClients: make([]lockd.InsecureClient, maxInsecureClients+1)}},
 	} {
 		var found []string
-		for _, f := range clusterOf(status, nil, nil, nil).Wrong {
-			found = append(found, f.Found)
+		for _, f := range newClusterView(status, nil, nil, nil).Findings {
+			found = append(found, f.Detail)
 		}
 		if !strings.Contains(strings.Join(found, "\n"), want) {
 			t.Errorf("findings %q do not contain %q", found, want)
@@ -42,8 +42,8 @@ func TestTLSMismatchReplacesTheAdviceToRecover(t *testing.T) {
 	t.Parallel()
 	const mismatch = "TLS mismatch with n2:7401: the peer requires TLS"
 	status := lockd.NodeStatus{Cluster: "1", Mismatches: []string{mismatch}}
-	got := clusterOf(status, nil, nil, errors.New("no leader is known: "+mismatch)).Wrong
-	if len(got) != 1 || got[0].Verdict != verdictProblem || !strings.Contains(got[0].Do, "enable-tls.md") {
+	got := newClusterView(status, nil, nil, errors.New("no leader is known: "+mismatch)).Findings
+	if len(got) != 1 || got[0].Severity != verdictProblem || !strings.Contains(got[0].Advice, "enable-tls.md") {
 		t.Errorf("findings = %+v, want one problem with advice about TLS", got)
 	}
 }

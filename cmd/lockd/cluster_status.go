@@ -18,40 +18,47 @@ import (
 
 func clusterStatusCommand(p *program) *cli.Command {
 	return &cli.Command{
-		Name: "status", Usage: "show the cluster on one screen, and what is wrong with it", UsageText: "lockd cluster status [flags]",
-		Description: `Shows the leader, how many nodes may fail, the state of each node, and advice
-for each problem. Exit code 1: there is a problem, such as endpoints that belong
-to different clusters; 69: the node has no cluster, or the cluster no leader.
+		Name: "status", Usage: "Show a cluster overview and any problems", UsageText: "lockd cluster status [flags]",
+		Description: `Shows the leader, the failure tolerance, the state of each node, and advice for
+each problem. Exits with 1 if there is a problem, such as endpoints that belong
+to different clusters, and with 69 if the node has no cluster or the cluster has
+no leader.
 
 Examples:
 lockd cluster status
 lockd -e n1,n2,n3 cluster status -o json`,
-		Flags: []cli.Flag{httpFlag()}, Action: p.action(showCluster),
+		Flags: []cli.Flag{httpFlag()}, Action: p.action(runClusterStatus),
 	}
 }
 
-// clusterShown is what is told of the cluster.
-type clusterShown struct {
-	Cluster string        `json:"cluster"` // empty: the node that was asked has none
-	Asked   string        `json:"asked"`   // name of that node
-	Leader  string        `json:"leader"`  // empty: none is known
-	Term    uint64        `json:"term"`
-	Quorum  string        `json:"quorum"`
-	Margin  *int          `json:"margin"` // how many more voters may fail; null: nobody knows
-	Nodes   []serverShown `json:"nodes"`
-	Wrong   []finding     `json:"wrong"`
+// clusterView is the output of "lockd cluster status".
+type clusterView struct {
+	Cluster  string             `json:"cluster"` // empty if the responding node has no cluster
+	Via      string             `json:"asked"`   // name of the responding node
+	Leader   string             `json:"leader"`  // empty if unknown
+	Term     uint64             `json:"term"`
+	Quorum   string             `json:"quorum"`
+	Margin   *int               `json:"margin"` // voter failures tolerated; nil if unknown
+	Nodes    []memberHealthView `json:"nodes"`
+	Findings []finding          `json:"wrong"`
 }
 
-// serverShown is one of its nodes.
-type serverShown struct {
-	memberShown
-	State   string `json:"state"`           // empty: no leader tells
-	Contact int64  `json:"last_contact_ms"` // since the leader last heard of it; negative: never, or no leader tells
-	Behind  uint64 `json:"behind"`          // entries that it does not have yet
-	Relay   string `json:"relay,omitempty"` // the node by way of which the leader reaches it; empty: directly
+// memberHealthView is a member together with the leader's view of its health.
+type memberHealthView struct {
+	memberView
+	// State is the result of healthState. It is empty if there is no leader.
+	State string `json:"state"`
+	// Contact is the time since the leader's last contact with the member. It is negative if there
+	// has been no contact or there is no leader.
+	Contact int64 `json:"last_contact_ms"`
+	// Behind is the number of log entries that the member lacks.
+	Behind uint64 `json:"behind"`
+	// Relay is the node via which the leader reaches the member. It is empty for a direct
+	// connection.
+	Relay string `json:"relay,omitempty"`
 }
 
-func showCluster(ctx context.Context, c *call) error {
+func runClusterStatus(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
@@ -61,62 +68,74 @@ func showCluster(ctx context.Context, c *call) error {
 	s := c.target.status
 	var gossip []lockd.GossipMember
 	var h *lockd.ClusterHealth
-	if err := c.http(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {
+	if err := c.doJSON(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {
 		return err
 	}
-	var unknown error
+	var healthErr error
 	if s.Removed != "" {
-		unknown = errors.New(s.Removed)
+		healthErr = errors.New(s.Removed)
 	} else if s.Cluster != "" {
-		unknown = c.http(ctx, http.MethodGet, "/cluster/health", nil, &h)
+		healthErr = c.doJSON(ctx, http.MethodGet, "/cluster/health", nil, &h)
 	}
-	shown := clusterOf(s, gossip, h, unknown)
+	view := newClusterView(s, gossip, h, healthErr)
 	split := &findings{}
 	if len(c.probes.inCluster(c.target.id())) > 0 || c.target.waiting() {
 		split.endpoints(c.probes)
 	}
-	shown.Wrong = append(append([]finding{}, split.list...), shown.Wrong...)
-	if err := c.printCluster(shown); err != nil {
+	view.Findings = append(append([]finding{}, split.list...), view.Findings...)
+	if err := c.printCluster(view); err != nil {
 		return err
 	}
 	switch {
 	case s.Cluster == "" || h == nil:
 		return &failure{code: exitUnavailable}
-	case slices.ContainsFunc(shown.Wrong, func(f finding) bool { return f.Verdict == verdictProblem }):
+	case slices.ContainsFunc(view.Findings, func(f finding) bool { return f.Severity == verdictProblem }):
 		return &failure{code: exitFailure}
 	}
 	return nil
 }
 
-// clusterOf combines a node's status, its gossip members and the leader's health report. If h is
-// nil, unknown is the reason.
-func clusterOf(s lockd.NodeStatus, gossip []lockd.GossipMember, h *lockd.ClusterHealth, unknown error) clusterShown {
-	shown := clusterShown{Cluster: s.Cluster, Asked: s.Node, Leader: s.Leader, Term: s.Term, Nodes: []serverShown{}, Wrong: []finding{}}
+// newClusterView combines a node's status, its gossip members and the leader's health report. If h
+// is nil, healthErr is the reason.
+func newClusterView(
+	s lockd.NodeStatus,
+	gossip []lockd.GossipMember,
+	h *lockd.ClusterHealth,
+	healthErr error,
+) clusterView {
+	view := clusterView{
+		Cluster:  s.Cluster,
+		Via:      s.Node,
+		Leader:   s.Leader,
+		Term:     s.Term,
+		Nodes:    []memberHealthView{},
+		Findings: []finding{},
+	}
 	f := &findings{}
 	f.otherClusters(s, gossip)
 	switch {
 	case s.Cluster == "":
-		shown.Quorum = "not known"
-		f.problem("cluster", s.Node, waitingAdvice(s, gossip), "it has no cluster yet: %s", orDash(s.Waits))
+		view.Quorum = "unknown"
+		f.problem("cluster", s.Node, waitingAdvice(s, gossip), "not in a cluster yet: %s", orDash(s.Waits))
 	case h != nil:
-		shown.Leader, shown.Term, shown.Margin = h.Leader, h.Term, &h.Margin
-		shown.Quorum = quorumOf(h)
+		view.Leader, view.Term, view.Margin = h.Leader, h.Term, &h.Margin
+		view.Quorum = quorumOf(h)
 		f.quorum(h, nil)
 	default:
-		shown.Quorum = "not known"
-		f.quorum(nil, unknown)
+		view.Quorum = "unknown"
+		f.quorum(nil, healthErr)
 	}
 	for _, m := range mergeMembers(s, gossip) {
 		foreign := slices.ContainsFunc(gossip, func(g lockd.GossipMember) bool {
 			return g.ID == m.ID && isForeign(s, g)
 		})
 		if m.Role == "none" && m.Gossip != "alive" {
-			continue // it was removed, and is gone
+			continue // removed and no longer running
 		}
 		if m.Name == s.Node && m.Build == "" {
 			m.Build = s.Version
 		}
-		shown.Nodes = append(shown.Nodes, serverOf(m, h))
+		view.Nodes = append(view.Nodes, newMemberHealthView(m, h))
 		if m.Name != s.Node && !foreign && h != nil { // without a leader, the member list may be outdated
 			f.member(m)
 		}
@@ -124,48 +143,53 @@ func clusterOf(s lockd.NodeStatus, gossip []lockd.GossipMember, h *lockd.Cluster
 	f.duplicateNames(s.Nodes)
 	f.keys(gossip)
 	f.security(s)
-	f.builds(shown.Nodes)
+	f.builds(view.Nodes)
 	f.grants(s)
 	if s.Disk.Full {
-		f.problem("space", s.Node, "make room: what grows the state is refused", "its disk is full")
+		f.problem("space", s.Node, "free up disk space; requests that add state are rejected", "the disk is full")
 	}
-	for _, one := range f.list {
-		if one.Verdict != verdictOK {
-			shown.Wrong = append(shown.Wrong, one)
+	for _, item := range f.list {
+		if item.Severity != verdictOK {
+			view.Findings = append(view.Findings, item)
 		}
 	}
-	return shown
+	return view
 }
 
 func quorumOf(h *lockd.ClusterHealth) string {
-	return fmt.Sprintf("%d of %s healthy, %d needed: %s", h.Healthy, plural(h.Voters, "voter", "voters"), h.Needed, marginOf(h.Margin))
+	return fmt.Sprintf("%d of %s healthy, %d needed: %s",
+		h.Healthy, plural(h.Voters, "voter", "voters"), h.Needed, formatMargin(h.Margin))
 }
 
-func serverOf(m memberShown, h *lockd.ClusterHealth) serverShown {
-	shown := serverShown{memberShown: m, Contact: -1}
+func newMemberHealthView(m memberView, h *lockd.ClusterHealth) memberHealthView {
+	view := memberHealthView{memberView: m, Contact: -1}
 	if h == nil {
-		return shown
+		return view
 	}
 	for _, s := range h.Servers {
 		if s.ID == m.ID {
-			shown.Role, shown.State, shown.Contact, shown.Behind, shown.Relay = s.Role, stateOf(s), s.Contact, s.Behind, s.Relay
+			view.Role, view.State, view.Contact, view.Behind, view.Relay = s.Role, healthState(
+				s,
+			), s.Contact, s.Behind, s.Relay
 		}
 	}
-	return shown
+	return view
 }
 
-// member reports a node that takes part in gossip and is not a member of the cluster.
-func (f *findings) member(m memberShown) {
+// CheckNonMember reports a node that takes part in gossip but is not a member of the cluster. The
+// role is "joining" or "none" for such a node.
+func (f *findings) member(m memberView) {
 	switch {
 	case m.Role == "joining" && m.Gossip == "alive":
-		f.warn("members", m.Name, "if it has not just started, check its log and the leader's log",
-			"it is waiting to join")
+		f.warn("members", m.Name, "if the node did not just start, check its log and the leader's log",
+			"waiting to join")
 	case m.Role == "none" && m.Gossip == "alive":
-		f.warn("members", m.Name, "it was removed: stop it; with an empty directory it can come back as a new node", "running, but not a member")
+		f.warn("members", m.Name, "stop the removed node; it can rejoin as a new node with an empty data directory",
+			"running, but not a member")
 	}
 }
 
-// duplicateNames reports each member that has the name of an earlier member.
+// CheckDuplicateNames reports each member that has the same name as an earlier member.
 func (f *findings) duplicateNames(members []lockd.NodeState) {
 	byName := map[string]lockd.NodeState{}
 	for _, m := range members {
@@ -177,8 +201,9 @@ func (f *findings) duplicateNames(members []lockd.NodeState) {
 	}
 }
 
-// waitingAdvice returns the advice for a node without a cluster. It names "cluster join" and
-// "cluster init" only for a node that accepts them: one with gossip and without a list of members.
+// JoinAdvice returns the advice for a node without a cluster. It suggests "cluster join" and
+// "cluster init" only if the node accepts them, which requires gossip and no --initial-cluster
+// list.
 func waitingAdvice(s lockd.NodeStatus, gossip []lockd.GossipMember) string {
 	switch {
 	case s.RestoreBlocked:
@@ -195,26 +220,28 @@ func waitingAdvice(s lockd.NodeStatus, gossip []lockd.GossipMember) string {
 		"for a new cluster, start as many nodes as --bootstrap-expect requires, or else run lockd cluster init once"
 }
 
-const restoreWaitAdvice = "wait until the old cluster's holders have lost their locks; " +
-	"if all of them have stopped: lockd cluster end-wait"
+const restoreWaitAdvice = "wait until the locks of the old cluster have expired; " +
+	"if all old holders have stopped, run: lockd cluster end-wait"
 
 func restoreWait(ms int64) string {
-	return "the cluster was restored, and grants nothing for another " + apitypes.About(time.Duration(ms)*time.Millisecond)
+	return "the cluster was restored and grants no locks for another " + apitypes.About(
+		time.Duration(ms)*time.Millisecond,
+	)
 }
 
-// grants reports the wait after a restore.
+// CheckEmbargo reports the embargo that follows a restore or recovery.
 func (f *findings) grants(s lockd.NodeStatus) {
 	if s.GrantsIn > 0 {
 		f.warn("grants", "cluster", restoreWaitAdvice, "%s", restoreWait(s.GrantsIn))
 	}
 }
 
-// isForeign reports whether a gossip member is running in a cluster other than that of s.
+// IsForeign reports whether g is a live gossip member of a cluster other than that of s.
 func isForeign(s lockd.NodeStatus, g lockd.GossipMember) bool {
 	return g.Status == "alive" && s.Cluster != "" && g.Cluster != "" && g.Cluster != s.Cluster
 }
 
-// otherClusters reports the signs of a second cluster that a node has found.
+// CheckOtherClusters reports any evidence of a second cluster that a node has found.
 func (f *findings) otherClusters(s lockd.NodeStatus, gossip []lockd.GossipMember) {
 	const advice = "two clusters can grant the same lock: find out which one is wrong, stop its nodes, " +
 		"and start them with empty data directories and --join with a member of the other"
@@ -229,7 +256,8 @@ func (f *findings) otherClusters(s lockd.NodeStatus, gossip []lockd.GossipMember
 	}
 }
 
-// endpoints reports endpoints that belong to different clusters.
+// CheckEndpoints reports endpoints that belong to different clusters. The argument has one
+// description per cluster.
 func (f *findings) endpoints(s survey) {
 	if lines := s.describe(); len(lines) > 1 {
 		f.problem("clusters", "endpoints", strings.ReplaceAll(differentClusters.remedy, "\n", "; "),
@@ -237,21 +265,23 @@ func (f *findings) endpoints(s survey) {
 	}
 }
 
-// builds tells of an upgrade that has not come to its end.
-func (f *findings) builds(nodes []serverShown) {
-	by := map[string][]string{}
+// CheckBuilds reports an unfinished upgrade. The argument maps each version to the nodes that run
+// it.
+func (f *findings) builds(nodes []memberHealthView) {
+	byVersion := map[string][]string{}
 	for _, n := range nodes {
 		if n.Build != "" && n.Gossip != "left" {
-			by[n.Build] = append(by[n.Build], n.Name)
+			byVersion[n.Build] = append(byVersion[n.Build], n.Name)
 		}
 	}
-	if len(by) > 1 {
-		f.warn("versions", "cluster", "finish the upgrade: the same version on all nodes; lockd doctor compares them", "%s", eachOf(by))
+	if len(byVersion) > 1 {
+		f.warn("versions", "cluster", "finish the upgrade so that all nodes run the same version; see lockd doctor",
+			"%s", formatGroups(byVersion))
 	}
 }
 
 // printCluster prints the cluster, its nodes and its problems.
-func (c *call) printCluster(s clusterShown) error {
+func (c *cmdContext) printCluster(s clusterView) error {
 	if c.json {
 		return c.printJSON(s)
 	}
@@ -259,8 +289,8 @@ func (c *call) printCluster(s clusterShown) error {
 	if s.Term > 0 {
 		leader += ", term " + strconv.FormatUint(s.Term, 10)
 	}
-	const head = "cluster  %s\nleader   %s\nquorum   %s\nvia      %s (%s)\n\n"
-	_, err := fmt.Fprintf(c.out, head, orDash(s.Cluster), leader, s.Quorum, plain(s.Asked), c.target.address)
+	const header = "cluster  %s\nleader   %s\nquorum   %s\nvia      %s (%s)\n\n"
+	_, err := fmt.Fprintf(c.out, header, orDash(s.Cluster), leader, s.Quorum, plain(s.Via), c.target.address)
 	if err != nil {
 		return err
 	}
@@ -274,9 +304,10 @@ func (c *call) printCluster(s clusterShown) error {
 			contact = apitypes.About(time.Duration(n.Contact) * time.Millisecond)
 		}
 		if n.Relay != "" {
-			contact += " by way of " + n.Relay
+			contact += " via " + n.Relay
 		}
-		if err := l.add(n, n.Name, n.Role, orDash(n.State), contact, behind, orDash(n.Gossip), orDash(n.Build)); err != nil {
+		if err := l.add(n, n.Name, n.Role, orDash(n.State), contact, behind, orDash(n.Gossip),
+			orDash(n.Build)); err != nil {
 			return err
 		}
 	}
@@ -284,10 +315,10 @@ func (c *call) printCluster(s clusterShown) error {
 		return err
 	}
 	width := max(columns(c.out), defaultColumns) - gap
-	for _, one := range s.Wrong {
-		lines := wrap(one.Verdict+": "+one.Of+": "+one.Found, width)
-		if one.Do != "" {
-			lines = append(lines, wrap("→ "+one.Do, width)...)
+	for _, item := range s.Findings {
+		lines := wrap(item.Severity+": "+item.Subject+": "+item.Detail, width)
+		if item.Advice != "" {
+			lines = append(lines, wrap("→ "+item.Advice, width)...)
 		}
 		if _, err := fmt.Fprintf(c.out, "\n%s\n", strings.Join(lines, "\n  ")); err != nil {
 			return err
@@ -296,14 +327,18 @@ func (c *call) printCluster(s clusterShown) error {
 	return nil
 }
 
-func joinCluster(ctx context.Context, c *call) error {
+func runClusterJoin(ctx context.Context, c *cmdContext) error {
 	args, err := c.args("ADDRESS")
 	if err != nil {
 		return err
 	}
-	done, err := c.change(ctx, toJoin, "join "+args[0], "/cluster/join", lockd.JoinOrder{Seed: args[0]})
+	result, err := c.change(ctx, toJoin, "join "+args[0], "/cluster/join", lockd.JoinOrder{Seed: args[0]})
 	if err != nil && strings.Contains(err.Error(), lockd.NobodyMet) {
-		err = &failure{code: exitFailure, err: err, hint: "ADDRESS is the gossip port of a node of the cluster (its --listen-gossip)"}
+		err = &failure{
+			code: exitFailure,
+			err:  err,
+			hint: "ADDRESS must be the gossip address (--listen-gossip) of a cluster member",
+		}
 	}
-	return c.tell(done, err)
+	return c.printResult(result, err)
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // clusterStatus runs the command, and reads what it tells as JSON.
-func clusterStatus(t *testing.T, http string) (s clusterShown, code int) {
+func clusterStatus(t *testing.T, http string) (s clusterView, code int) {
 	t.Helper()
 	out, errs, code := runProcess(t, "", "cluster", "status", "--http", http, "-o", "json")
 	if err := json.Unmarshal([]byte(out), &s); err != nil {
@@ -37,11 +37,11 @@ func TestClusterStatus(t *testing.T) {
 		return code == 0 && s.Margin != nil && *s.Margin == 1
 	})
 	s, _ := clusterStatus(t, http)
-	if len(s.Nodes) != 3 || s.Leader == "" || s.Term == 0 || len(s.Cluster) != 32 || s.Asked != "n1" || len(s.Wrong) != 0 {
+	if len(s.Nodes) != 3 || s.Leader == "" || s.Term == 0 || len(s.Cluster) != 32 || s.Via != "n1" || len(s.Findings) != 0 {
 		t.Errorf("whole: %+v", s)
 	}
 	for _, n := range s.Nodes {
-		if !strings.HasPrefix(n.State, "well") || n.Role == "learner" || (n.Role == "leader") != (n.Name == s.Leader) {
+		if !strings.HasPrefix(n.State, "healthy") || n.Role == "learner" || (n.Role == "leader") != (n.Name == s.Leader) {
 			t.Errorf("whole: %+v", n)
 		}
 	}
@@ -50,13 +50,13 @@ func TestClusterStatus(t *testing.T) {
 		out, _, code := runProcess(t, "", "cluster", "status", "--http", http)
 		fits(t, out)
 		return code == exitFailure && strings.Contains(out, "2 of 3 voters healthy, 2 needed: 0 more may fail\n") &&
-			strings.Contains(strings.Join(strings.Fields(out), " "), "problem: cluster: 2 of 3 voters healthy, 2 needed: 0 more may fail; unhealthy: n3 → look at their logs")
+			strings.Contains(strings.Join(strings.Fields(out), " "), "problem: cluster: 2 of 3 voters healthy, 2 needed: 0 more may fail; unhealthy: n3 → check the logs")
 	})
 	c.Crash(1)
 	until(t, "the loss of the majority is told", func() bool {
 		out, _, code := runProcess(t, "", "cluster", "status", "--http", http)
 		fits(t, out)
-		return code == exitUnavailable && strings.Contains(out, "quorum   not known\n") && strings.Contains(out, "no leader is known") && strings.Contains(out, "n3 ")
+		return code == exitUnavailable && strings.Contains(out, "quorum   unknown\n") && strings.Contains(out, "no leader is known") && strings.Contains(out, "n3 ")
 	})
 }
 
@@ -95,10 +95,10 @@ func TestClusterJoin(t *testing.T) {
 	}
 	var one, two lockd.Config
 	first, second := waiting("n1", &one), waiting("n2", &two)
-	if s, code := clusterStatus(t, second); code != exitUnavailable || s.Cluster != "" || len(s.Wrong) == 0 || !strings.Contains(s.Wrong[0].Do, "lockd cluster join") {
+	if s, code := clusterStatus(t, second); code != exitUnavailable || s.Cluster != "" || len(s.Findings) == 0 || !strings.Contains(s.Findings[0].Advice, "lockd cluster join") {
 		t.Errorf("waiting: code %d, %+v", code, s)
 	}
-	if _, errs, code := runProcess(t, "", "cluster", "join", "--http", second, "127.0.0.1:1"); code != exitFailure || !strings.Contains(errs, "127.0.0.1:1") || !strings.Contains(errs, "gossip port") {
+	if _, errs, code := runProcess(t, "", "cluster", "join", "--http", second, "127.0.0.1:1"); code != exitFailure || !strings.Contains(errs, "127.0.0.1:1") || !strings.Contains(errs, "gossip address") {
 		t.Errorf("nobody there: code %d, %s", code, errs)
 	}
 	if _, errs, code := runProcess(t, "", "cluster", "join", "--http", second); code != exitUsage {
@@ -113,7 +113,7 @@ func TestClusterJoin(t *testing.T) {
 		}
 	}
 	s, code := clusterStatus(t, second)
-	judged(t, "in the clear", &findings{s.Wrong}, "keys", verdictWarning, "not encrypted")
+	judged(t, "in the clear", &findings{s.Findings}, "keys", verdictWarning, "not encrypted")
 	if code != 0 || len(s.Nodes) != 2 || s.Leader != "n1" {
 		t.Errorf("code %d, %+v", code, s)
 	}
@@ -124,12 +124,12 @@ func TestClusterStatusReportsDuplicateNames(t *testing.T) {
 	status := lockd.NodeStatus{Cluster: "1", Leader: "n2", LeaderID: "b", Nodes: []lockd.NodeState{
 		{Name: "n2", ID: "a", Raft: "h1:7401", Voter: true}, {Name: "n2", ID: "b", Raft: "h2:7401", Voter: true},
 	}}
-	shown := clusterOf(status, nil, &lockd.ClusterHealth{}, nil)
+	shown := newClusterView(status, nil, &lockd.ClusterHealth{}, nil)
 	if shown.Nodes[0].Role != "voter" || shown.Nodes[1].Role != "leader" {
 		t.Errorf("nodes = %+v, want only b as the leader", shown.Nodes)
 	}
-	namesBoth := func(f finding) bool { return strings.Contains(f.Found, "a at h1:7401 and b at h2:7401") }
-	if !slices.ContainsFunc(shown.Wrong, namesBoth) {
-		t.Errorf("findings = %+v, want one that names both members", shown.Wrong)
+	namesBoth := func(f finding) bool { return strings.Contains(f.Detail, "a at h1:7401 and b at h2:7401") }
+	if !slices.ContainsFunc(shown.Findings, namesBoth) {
+		t.Errorf("findings = %+v, want one that names both members", shown.Findings)
 	}
 }

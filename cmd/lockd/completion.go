@@ -12,8 +12,8 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
-// Each script hands the words up to the cursor to the hidden command "complete", which prints what may stand there: a candidate, a tab,
-// an explanation.
+// The completion scripts pass the words up to the cursor to the hidden "complete" command. It
+// prints one candidate per line, followed by a tab and a description.
 const bashCompletion = `# lockd completion for bash: source <(lockd completion bash)
 _lockd() {
 	local IFS=$'\n' cur=${COMP_WORDS[COMP_CWORD]}
@@ -54,15 +54,22 @@ complete -c lockd -a '(__lockd_complete)'
 `
 
 const (
-	completeTimeout = 700 * time.Millisecond // for the names of locks
-	completeMost    = 100
+	completeTimeout = 700 * time.Millisecond // for listing lock names
+	maxCompletions  = 100
 )
 
 func (p *program) completionCommand() *cli.Command {
 	return &cli.Command{
-		Name: "completion", Category: groupOther, Usage: "print a script that completes commands in a shell", UsageText: "lockd completion bash|zsh|fish",
-		Description: "Completes commands, flags and the names of locks.\n\nExamples:\nsource <(lockd completion bash)         # in ~/.bashrc\nlockd completion fish | source",
-		Action: p.action(func(_ context.Context, c *call) error {
+		Name:      "completion",
+		Category:  groupOther,
+		Usage:     "Generate a shell completion script",
+		UsageText: "lockd completion bash|zsh|fish",
+		Description: `The script completes commands, flags and lock names.
+
+Examples:
+source <(lockd completion bash)         # in ~/.bashrc
+lockd completion fish | source`,
+		Action: p.action(func(_ context.Context, c *cmdContext) error {
 			args, err := c.args("SHELL")
 			if err != nil {
 				return err
@@ -70,7 +77,7 @@ func (p *program) completionCommand() *cli.Command {
 			scripts := map[string]string{"bash": bashCompletion, "zsh": zshCompletion, "fish": fishCompletion}
 			script, ok := scripts[args[0]]
 			if !ok {
-				return c.usage("no completion for %q: say bash, zsh or fish", args[0])
+				return c.usageErrorf("unsupported shell %q (use bash, zsh or fish)", args[0])
 			}
 			_, err = fmt.Fprint(c.out, script)
 			return err
@@ -78,16 +85,16 @@ func (p *program) completionCommand() *cli.Command {
 	}
 }
 
-// completeCommand is what the scripts call.
+// completeCommand returns the hidden command that the completion scripts call.
 func (p *program) completeCommand() *cli.Command {
 	return &cli.Command{
 		Name: "complete", Hidden: true, UsageText: "lockd complete -- WORD...",
-		Action: p.action(func(ctx context.Context, c *call) error {
-			_, given := splitCommand(c.flags.Args().Slice())
-			if len(given) == 0 {
+		Action: p.action(func(ctx context.Context, c *cmdContext) error {
+			_, args := splitCommand(c.flags.Args().Slice())
+			if len(args) == 0 {
 				return nil
 			}
-			for _, line := range c.complete(ctx, given[:len(given)-1], given[len(given)-1]) {
+			for _, line := range c.complete(ctx, args[:len(args)-1], args[len(args)-1]) {
 				fmt.Fprintln(c.out, line)
 			}
 			return nil
@@ -95,21 +102,21 @@ func (p *program) completeCommand() *cli.Command {
 	}
 }
 
-// complete returns what may stand where the last word has begun.
-func (c *call) complete(ctx context.Context, before []string, last string) []string {
-	w, err := read(c.app(), before)
-	if err != nil || w.rest != nil {
-		return nil // behind "--", or behind a flag that needs a value: nothing of lockd
+// complete returns the candidates for a partial word that follows the given words.
+func (c *cmdContext) complete(ctx context.Context, preceding []string, partial string) []string {
+	line, err := read(c.app(), preceding)
+	if err != nil || line.rest != nil {
+		return nil // the shell completes flag values and the arguments after "--"
 	}
-	var found []string
-	add := func(word, explanation string) {
-		if strings.HasPrefix(word, last) {
-			found = append(found, word+"\t"+explanation)
+	var candidates []string
+	add := func(word, description string) {
+		if strings.HasPrefix(word, partial) {
+			candidates = append(candidates, word+"\t"+description)
 		}
 	}
-	switch l := w.last(); {
-	case strings.HasPrefix(last, "-"):
-		for _, l := range slices.Backward(w.levels) {
+	switch l := line.last(); {
+	case strings.HasPrefix(partial, "-"):
+		for _, l := range slices.Backward(line.levels) {
 			for _, f := range l.flags {
 				if d, ok := f.(cli.DocGenerationFlag); ok {
 					add("--"+f.Names()[0], strings.ReplaceAll(d.GetUsage(), "`", ""))
@@ -126,16 +133,18 @@ func (c *call) complete(ctx context.Context, before []string, last string) []str
 		for _, shell := range []string{"bash", "zsh", "fish"} {
 			add(shell, "")
 		}
-	case len(w.names) == 0 && slices.Contains([]string{"lock", "elect", "ls", "show", "leader", "watch", "check-token"}, l.name):
-		for _, name := range c.lockNames(ctx, last) {
+	case len(line.names) == 0 &&
+		slices.Contains([]string{"lock", "elect", "ls", "show", "leader", "watch", "check-token"}, l.name):
+		for _, name := range c.lockNames(ctx, partial) {
 			add(name, "")
 		}
 	}
-	return found
+	return candidates
 }
 
-// lockNames returns some locks that exist, if a node answers quickly.
-func (c *call) lockNames(ctx context.Context, prefix string) []string {
+// lockNames returns up to maxCompletions lock names that start with prefix. It ignores errors and
+// gives up after completeTimeout.
+func (c *cmdContext) lockNames(ctx context.Context, prefix string) []string {
 	cl, err := c.connect()
 	if err != nil {
 		return nil
@@ -144,11 +153,11 @@ func (c *call) lockNames(ctx context.Context, prefix string) []string {
 	defer cancel()
 	var names []string
 	for s, err := range cl.List(ctx, prefix, client.Stale()) {
-		if err != nil || len(names) == completeMost {
+		if err != nil || len(names) == maxCompletions {
 			break
 		}
 		names = append(names, s.Name)
 	}
-	_ = cl.Close(ctx) // it holds nothing
+	_ = cl.Close(ctx) // the client holds no locks
 	return names
 }

@@ -20,25 +20,25 @@ import (
 
 const defaultPort = "7400"
 
-// connect returns a client that is configured by the global flags and then by the given functions.
-// It does not use the network.
-func (c *call) connect(with ...func(*client.Config)) (*client.Client, error) {
+// connect returns a client that is configured by the global flags and then by options. It does not
+// use the network.
+func (c *cmdContext) connect(options ...func(*client.Config)) (*client.Client, error) {
 	c.connected = true
 	config, err := c.clientConfig()
 	if err != nil {
 		return nil, err
 	}
-	for _, w := range with {
-		w(&config)
+	for _, option := range options {
+		option(&config)
 	}
 	return client.New(config)
 }
 
 // clientConfig returns the client configuration that the global flags describe.
-func (c *call) clientConfig() (config client.Config, err error) {
+func (c *cmdContext) clientConfig() (config client.Config, err error) {
 	for _, e := range c.flags.StringSlice("endpoints") {
 		if scheme, rest, ok := strings.Cut(e, "://"); ok {
-			return config, c.usage("the endpoint %q is not host:port: leave out %s://, and say %s",
+			return config, c.usageErrorf("invalid endpoint %q: use host:port without %s://, such as %s",
 				e, scheme, strings.TrimRight(rest, "/"))
 		}
 	}
@@ -46,10 +46,10 @@ func (c *call) clientConfig() (config client.Config, err error) {
 	switch config.Prefer {
 	case "", client.PreferLeader, client.PreferLearners:
 	default:
-		return config, c.usage("unknown nodes %q to prefer: say %s or %s",
+		return config, c.usageErrorf("invalid --prefer %q (use %s or %s)",
 			config.Prefer, client.PreferLeader, client.PreferLearners)
 	}
-	if config.TLS, err = c.tls(); err != nil {
+	if config.TLS, err = c.tlsConfig(); err != nil {
 		return config, err
 	}
 	if c.verbose {
@@ -59,21 +59,21 @@ func (c *call) clientConfig() (config client.Config, err error) {
 	return config, err
 }
 
-// credential returns what proves who calls, nil if no flag names a file with it.
-func (c *call) credential() ([]byte, error) {
+// credential returns the contents of --credential-file, or nil if the flag is not set.
+func (c *cmdContext) credential() ([]byte, error) {
 	file := c.flags.String("credential-file")
 	if file == "" {
 		return nil, nil
 	}
 	text, err := textfile.Read(file)
 	if err != nil {
-		return nil, fmt.Errorf("credential: %w", err)
+		return nil, fmt.Errorf("read credential: %w", err)
 	}
 	return bytes.TrimSpace(text), nil
 }
 
-// endpoints returns the endpoints with their ports.
-func (c *call) endpoints() []string {
+// endpoints returns the endpoints, with the default port added where it is missing.
+func (c *cmdContext) endpoints() []string {
 	endpoints := slices.Clone(c.flags.StringSlice("endpoints"))
 	for i, e := range endpoints {
 		endpoints[i] = withPort(e, defaultPort)
@@ -81,7 +81,7 @@ func (c *call) endpoints() []string {
 	return endpoints
 }
 
-// withPort adds a port to an address that has none.
+// WithPort appends port to address if it has none.
 func withPort(address, port string) string {
 	if _, _, err := net.SplitHostPort(address); err == nil {
 		return address
@@ -92,8 +92,8 @@ func withPort(address, port string) string {
 	return address + ":" + port
 }
 
-// tls returns the configuration of TLS, nil if no flag asks for it.
-func (c *call) tls() (*tls.Config, error) {
+// tlsConfig returns the client's TLS configuration, or nil if no flag enables TLS.
+func (c *cmdContext) tlsConfig() (*tls.Config, error) {
 	ca, cert, key := c.flags.String("cacert"), c.flags.String("cert"), c.flags.String("key")
 	if !c.flags.Bool("tls") && ca == "" && cert == "" {
 		return nil, nil
@@ -106,11 +106,11 @@ func (c *call) tls() (*tls.Config, error) {
 		}
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("--cacert: %s holds no certificate in PEM", ca)
+			return nil, fmt.Errorf("--cacert: %s contains no PEM certificate", ca)
 		}
 	}
 	if (cert == "") != (key == "") {
-		return nil, c.usage("--cert and --key go together")
+		return nil, c.usageErrorf("--cert and --key must be used together")
 	}
 	if cert != "" {
 		pair, err := tls.LoadX509KeyPair(cert, key)
@@ -122,18 +122,18 @@ func (c *call) tls() (*tls.Config, error) {
 	return config, nil
 }
 
-// timeout is how long the cluster may take to answer.
-func (c *call) timeout() time.Duration { return c.flags.Duration("timeout") }
+// timeout returns the timeout for one request to the cluster.
+func (c *cmdContext) timeout() time.Duration { return c.flags.Duration("timeout") }
 
-// ask runs f with a client and the time limit of one question to the cluster.
-func (c *call) ask(ctx context.Context, f func(context.Context, *client.Client) error) error {
+// query calls f with a new client and a context that is limited by --timeout.
+func (c *cmdContext) query(ctx context.Context, f func(context.Context, *client.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
-	return c.with(ctx, f)
+	return c.withClient(ctx, f)
 }
 
-// with runs f with a client.
-func (c *call) with(ctx context.Context, f func(context.Context, *client.Client) error) error {
+// withClient calls f with a new client, and closes the client afterward.
+func (c *cmdContext) withClient(ctx context.Context, f func(context.Context, *client.Client) error) error {
 	cl, err := c.connect()
 	if err != nil {
 		return err
@@ -141,31 +141,37 @@ func (c *call) with(ctx context.Context, f func(context.Context, *client.Client)
 	return errors.Join(f(ctx, cl), c.disconnect(ctx, cl))
 }
 
-// each runs f for all that a list yields. Each answer of the cluster may take as long as one question, and the whole list as long as it
-// is; the time that f takes, for instance to write to a slow reader, does not count.
-func each[T any](ctx context.Context, most time.Duration, list func(context.Context) iter.Seq2[T, error], f func(T) error) error {
+// forEach calls f for each item of list. The timeout applies to each item separately, so a long
+// list is not cut off. Time spent in f, such as writing to a slow pipe, is not counted.
+func forEach[T any](
+	ctx context.Context,
+	timeout time.Duration,
+	list func(context.Context) iter.Seq2[T, error],
+	f func(T) error,
+) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silence := time.AfterFunc(most, func() { cancel(context.DeadlineExceeded) })
-	defer silence.Stop()
-	for one, err := range list(ctx) {
-		silence.Stop()
+	timer := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
+	defer timer.Stop()
+	for item, err := range list(ctx) {
+		timer.Stop()
 		if err == nil {
-			err = f(one)
+			err = f(item)
 		}
 		if err != nil {
 			return err
 		}
-		silence.Reset(most)
+		timer.Reset(timeout)
 	}
 	return nil
 }
 
-// disconnect closes a client, also when ctx has ended. What it could not give back is free when its session expires.
-func (c *call) disconnect(ctx context.Context, cl *client.Client) error {
+// disconnect closes cl, even if ctx is done. Locks that cannot be released are freed when the
+// session expires.
+func (c *cmdContext) disconnect(ctx context.Context, cl *client.Client) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
-	if c.unheard {
+	if c.releaseTimedOut {
 		cancel()
 	}
 	err := cl.Close(ctx)

@@ -32,11 +32,11 @@ func TestLongListsAreNotCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := 0
 		read := func(int) error { n++; time.Sleep(time.Minute); return nil }
-		if err := each(t.Context(), limit, pages(4*time.Second, 4*time.Second, 4*time.Second), read); err != nil || n != 3 {
+		if err := forEach(t.Context(), limit, pages(4*time.Second, 4*time.Second, 4*time.Second), read); err != nil || n != 3 {
 			t.Errorf("%d of 3, %v", n, err)
 		}
 		n = 0
-		if err := each(t.Context(), limit, pages(time.Second, 6*time.Second), read); !errors.Is(err, context.DeadlineExceeded) || n != 1 {
+		if err := forEach(t.Context(), limit, pages(time.Second, 6*time.Second), read); !errors.Is(err, context.DeadlineExceeded) || n != 1 {
 			t.Errorf("an answer that is late: %d, %v", n, err)
 		}
 	})

@@ -19,15 +19,18 @@ import (
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
-// Times that a diagnosis takes at most, after the command has failed.
+// Timeouts for the diagnosis that follows a failed command.
 const (
-	askingTime  = time.Second             // to ask a node how it is
-	tryingTime  = time.Second             // to connect to a port, or to shake hands
-	hearingTime = 1500 * time.Millisecond // for whoever listens to speak or to hang up: a Raft port does so after a second
+	diagnoseTimeout = time.Second // for a status request
+	// DialTimeout limits a connection attempt or a TLS handshake.
+	tryingTime = time.Second
+	// ReadTimeout limits the wait for a peer to respond or close the connection. A Raft port closes
+	// it after one second.
+	hearingTime = 1500 * time.Millisecond
 )
 
-// embargo is the code of the protocol for a cluster that was restored and grants nothing yet.
-const embargo = 16
+// codeEmbargo is the protocol's error code for a restored cluster that grants no locks yet.
+const codeEmbargo = 16
 
 // Hints for a certificate or credential that was sent and matches no identity.
 const (
@@ -38,7 +41,7 @@ const (
 )
 
 // withIdentityHint replaces the advice to pass a credential or certificate if the user passed one.
-func (c *call) withIdentityHint(err error) error {
+func (c *cmdContext) withIdentityHint(err error) error {
 	var specific string
 	switch {
 	case c.flags.String("credential-file") != "": // takes precedence over a certificate
@@ -55,101 +58,106 @@ func (c *call) withIdentityHint(err error) error {
 	return &failure{code: code, err: err, hint: strings.Replace(hint, apitypes.AddIdentity, specific, 1)}
 }
 
-// diagnosed replaces a generic client error with its cause. If no node was available, it examines
-// each endpoint.
-func (c *call) diagnosed(ctx context.Context, err error) error {
-	if told, ok := errors.AsType[*client.Error](err); ok && told.Code == embargo {
-		return restored.about(orElse(told.Name, "this"), nil)
+// diagnoseError replaces a generic client error with a specific one. If no node was available, it probes
+// each endpoint to find the cause.
+func (c *cmdContext) diagnoseError(ctx context.Context, err error) error {
+	if clientErr, ok := errors.AsType[*client.Error](err); ok && clientErr.Code == codeEmbargo {
+		return restored.about(orElse(clientErr.Name, "this"), nil)
 	}
 	code, _ := verdict(err)
-	_, decided := errors.AsType[*failure](err)
-	if !c.connected || decided || code != exitUnavailable || !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded) {
+	_, hasCode := errors.AsType[*failure](err)
+	if !c.connected || hasCode || code != exitUnavailable || !errors.Is(err, client.ErrUnavailable) &&
+		!errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
 	c.detail("%v", err)
-	config, errTLS := c.tls()
-	if errTLS != nil {
-		return err // it would have been told before
+	config, tlsErr := c.tlsConfig()
+	if tlsErr != nil {
+		return err // the command has already reported this error
 	}
 	endpoints := c.endpoints()
-	found := make([]error, len(endpoints))
-	var all sync.WaitGroup
-	for i, at := range endpoints {
-		all.Go(func() { found[i] = c.examineNode(ctx, at, config) })
+	errs := make([]error, len(endpoints))
+	var wg sync.WaitGroup
+	for i, addr := range endpoints {
+		wg.Go(func() { errs[i] = c.diagnoseEndpoint(ctx, addr, config) })
 	}
-	all.Wait()
-	return together(found)
+	wg.Wait()
+	return together(errs)
 }
 
-// heldError says that a lock was not acquired.
+// heldError reports that a lock was not acquired because it is held.
 type heldError string
 
-func (e heldError) Error() string { return string(e) }
+func (getErr heldError) Error() string { return string(getErr) }
 
-// unheld corrects an error that says that others hold a lock if nobody does.
-func unheld(ctx context.Context, cl *client.Client, d *demand, err error) error {
-	if _, held := errors.AsType[heldError](err); !held || d.wait <= 0 {
+// checkStillHeld replaces a heldError after a timed-out wait if none of the locks is held.
+func checkStillHeld(ctx context.Context, cl *client.Client, req *lockRequest, err error) error {
+	if _, held := errors.AsType[heldError](err); !held || req.wait <= 0 {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, askingTime)
+	ctx, cancel := context.WithTimeout(ctx, diagnoseTimeout)
 	defer cancel()
-	for _, name := range d.names {
-		if info, e := cl.Get(ctx, name); e != nil && !errors.Is(e, client.ErrNotFound) || info.Held > 0 {
+	for _, name := range req.names {
+		if info, getErr := cl.Get(ctx, name); getErr != nil && !errors.Is(getErr, client.ErrNotFound) || info.Held > 0 {
 			return err
 		}
 	}
-	return &failure{code: d.conflict, err: fmt.Errorf(freeAgain.says, apitypes.Quoted(d.names)), hint: freeAgain.remedy}
+	return &failure{
+		code: req.conflictCode,
+		err:  fmt.Errorf(freeAgain.says, apitypes.Quoted(req.names)),
+		hint: freeAgain.remedy,
+	}
 }
 
-// together combines the errors of several endpoints, with each message and each hint once. It skips
-// nil errors. The exit code is the first one other than exitUnavailable, if there is one.
-func together(found []error) error {
-	var says, hints []string
-	all := &failure{code: exitUnavailable}
-	for _, err := range found {
+// Join combines several errors and removes duplicate messages and hints. It skips nil errors. The
+// exit code is the first one other than Unavailable, if there is one.
+func together(errs []error) error {
+	var messages, hints []string
+	joined := &failure{code: exitUnavailable}
+	for _, err := range errs {
 		if err == nil {
 			continue
 		}
 		code, hint := verdict(err)
-		if all.code == exitUnavailable {
-			all.code = code
+		if joined.code == exitUnavailable {
+			joined.code = code
 		}
-		if text := strings.TrimPrefix(err.Error(), "lockd: "); !slices.Contains(says, text) {
-			says = append(says, text)
+		if text := strings.TrimPrefix(err.Error(), "lockd: "); !slices.Contains(messages, text) {
+			messages = append(messages, text)
 		}
 		if hint != "" && !slices.Contains(hints, hint) {
 			hints = append(hints, hint)
 		}
 	}
-	all.err, all.hint = errors.New(strings.Join(says, "\n")), strings.Join(hints, "\n")
-	return all
+	joined.err, joined.hint = errors.New(strings.Join(messages, "\n")), strings.Join(hints, "\n")
+	return joined
 }
 
-// examineNode says what is wrong with an endpoint, or with the cluster behind it.
-func (c *call) examineNode(ctx context.Context, at string, config *tls.Config) error {
+// diagnoseEndpoint returns an error that explains why an endpoint or its cluster is unavailable.
+func (c *cmdContext) diagnoseEndpoint(ctx context.Context, addr string, config *tls.Config) error {
 	cl, err := c.connect()
 	if err != nil {
 		return &failure{code: exitUnavailable, err: err}
 	}
-	defer func() { _ = c.disconnect(ctx, cl) }() // it only asked
-	asking, cancel := context.WithTimeout(ctx, askingTime)
+	defer func() { _ = c.disconnect(ctx, cl) }() // the client has no session
+	reqCtx, cancel := context.WithTimeout(ctx, diagnoseTimeout)
 	defer cancel()
-	s, err := cl.Status(asking, at)
+	s, err := cl.Status(reqCtx, addr)
 	switch {
 	case err != nil:
-		return examinePort(ctx, at, config)
+		return examinePort(ctx, addr, config)
 	case s.Leader != 0:
-		return tooSlow.about(at, nil)
+		return tooSlow.about(addr, nil)
 	}
-	nodes, err := cl.Nodes(asking)
+	nodes, err := cl.Nodes(reqCtx)
 	if err != nil {
 		return leaderless.about("", nil)
 	}
 	var down []string
-	for _, n := range askAll(ctx, cl, nodes) {
+	for _, n := range queryNodes(ctx, cl, nodes) {
 		switch n.Role {
 		case "leader":
-			return cutOff.about(at, nil)
+			return cutOff.about(addr, nil)
 		case "unreachable":
 			down = append(down, n.Name)
 		}
@@ -157,52 +165,54 @@ func (c *call) examineNode(ctx context.Context, at string, config *tls.Config) e
 	if len(down) == 0 {
 		return leaderless.about("", nil)
 	}
-	return leaderless.about(": "+strings.Join(down, ", ")+" cannot be reached", nil)
+	return leaderless.about(": "+strings.Join(down, ", ")+" unreachable", nil)
 }
 
-// examinePort finds out who listens at an address where no node of lockd has answered.
-func examinePort(ctx context.Context, at string, config *tls.Config) error {
-	conn, err := (&net.Dialer{Timeout: tryingTime}).DialContext(ctx, "tcp", at)
+// ClientPort probes an address that did not respond to the client protocol, and returns an error
+// that describes what it found. If config is not nil, it probes with TLS.
+func examinePort(ctx context.Context, addr string, config *tls.Config) error {
+	conn, err := (&net.Dialer{Timeout: tryingTime}).DialContext(ctx, "tcp", addr)
 	if err != nil {
-		return unreached(err).about(at, reasonOf(err))
+		return classifyDialError(err).about(addr, syscallCause(err))
 	}
 	if config != nil {
-		return examineTLS(ctx, conn, at, config)
+		return probeTLS(ctx, conn, addr, config)
 	}
-	defer func() { _ = conn.Close() }() // it was only tried
-	const question = "GET /health HTTP/1.0\r\n\r\n"
-	answer := make([]byte, len("HTTP/"))
+	defer func() { _ = conn.Close() }()
+	const request = "GET /health HTTP/1.0\r\n\r\n"
+	response := make([]byte, len("HTTP/"))
 	err = conn.SetDeadline(time.Now().Add(hearingTime))
 	if err == nil {
-		_, err = conn.Write([]byte(question))
+		_, err = conn.Write([]byte(request))
 	}
 	n := 0
 	if err == nil {
-		n, err = conn.Read(answer)
+		n, err = conn.Read(response)
 	}
 	switch {
-	case bytes.HasPrefix(answer, []byte("HTTP/")):
-		return httpPort.about(at, nil)
-	case errors.Is(err, os.ErrDeadlineExceeded), n > 0: // a node of lockd says that this is no HTTP
-		return silent.about(at, nil)
-	case secured(ctx, at):
-		return wantsTLS.about(at, nil)
+	case bytes.HasPrefix(response, []byte("HTTP/")):
+		return httpPort.about(addr, nil)
+	// A client port responds with a protocol error.
+	case errors.Is(err, os.ErrDeadlineExceeded), n > 0:
+		return silent.about(addr, nil)
+	case servesTLS(ctx, addr):
+		return wantsTLS.about(addr, nil)
 	}
-	return notClientPort.about(at, nil)
+	return notClientPort.about(addr, nil)
 }
 
-// reasonOf is what the system says of an address that cannot be reached, without the address.
-func reasonOf(err error) error {
-	if call, ok := errors.AsType[*os.SyscallError](err); ok {
-		return call.Err
+// syscallCause returns the system call error in err without the address, or nil if there is none.
+func syscallCause(err error) error {
+	if syscallErr, ok := errors.AsType[*os.SyscallError](err); ok {
+		return syscallErr.Err
 	}
 	return nil
 }
 
-func unreached(err error) *trouble {
-	_, unknown := errors.AsType[*net.DNSError](err)
+func classifyDialError(err error) *trouble {
+	_, isDNSError := errors.AsType[*net.DNSError](err)
 	switch {
-	case unknown:
+	case isDNSError:
 		return &hostUnknown
 	case errors.Is(err, errRefused):
 		return &nobodyListens
@@ -210,72 +220,77 @@ func unreached(err error) *trouble {
 	return &notReached
 }
 
-// unheard says why nobody has answered at what should be the HTTP port of a node.
-func unheard(at string, err error) error {
-	t := unreached(err)
-	dialled, _ := errors.AsType[*net.OpError](err)
+// HTTPError explains why a request to the HTTP port at addr failed.
+func unheard(addr string, err error) error {
+	problem := classifyDialError(err)
+	opErr, _ := errors.AsType[*net.OpError](err)
 	switch {
-	case t == &nobodyListens:
-		t = &noHTTPPort
-	case t == &hostUnknown, dialled != nil && dialled.Op == "dial":
+	case problem == &nobodyListens:
+		problem = &noHTTPPort
+	case problem == &hostUnknown, opErr != nil && opErr.Op == "dial":
 	case errors.Is(err, context.DeadlineExceeded):
-		t = &silent
+		problem = &silent
 	case errors.Is(err, http.ErrSchemeMismatch):
-		t = &httpSpeaksNoTLS
+		problem = &httpSpeaksNoTLS
 	default:
-		if t = untrusted(err); t == &notClientPort {
-			t = &notHTTPPort
+		if problem = classifyTLSError(err); problem == &notClientPort {
+			problem = &notHTTPPort
 		}
 	}
-	return t.about(at, nil)
+	return problem.about(addr, nil)
 }
 
-// secured reports whether a port speaks TLS, with whatever certificate.
-func secured(ctx context.Context, at string) bool {
+// servesTLS reports whether a TLS handshake with addr succeeds. It does not verify the
+// certificate.
+func servesTLS(ctx context.Context, addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, tryingTime)
 	defer cancel()
-	conn, err := (&tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}}).DialContext(ctx, "tcp", at) //nolint:gosec // nothing is said there
+	conn, err := (&tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}}).DialContext(
+		ctx,
+		"tcp",
+		addr,
+	) //nolint:gosec // no data is sent
 	if err == nil {
-		_ = conn.Close() // it was only tried
+		_ = conn.Close()
 	}
 	return err == nil
 }
 
-// examineTLS finds out why a handshake fails, and closes the connection.
-func examineTLS(ctx context.Context, conn net.Conn, at string, config *tls.Config) error {
-	defer func() { _ = conn.Close() }() // it was only tried
+// probeTLS explains why a TLS connection fails. It closes conn.
+func probeTLS(ctx context.Context, conn net.Conn, addr string, config *tls.Config) error {
+	defer func() { _ = conn.Close() }()
 	config = config.Clone()
-	if host, _, err := net.SplitHostPort(at); err == nil && config.ServerName == "" {
+	if host, _, err := net.SplitHostPort(addr); err == nil && config.ServerName == "" {
 		config.ServerName = host
 	}
 	ctx, cancel := context.WithTimeout(ctx, tryingTime)
 	defer cancel()
-	speaks := tls.Client(conn, config)
-	err := speaks.HandshakeContext(ctx)
-	if err == nil { // with TLS 1.3 the node looks at the client's certificate afterwards
-		if err = speaks.SetReadDeadline(time.Now().Add(hearingTime)); err == nil {
-			_, err = speaks.Read(make([]byte, 1))
+	tlsConn := tls.Client(conn, config)
+	err := tlsConn.HandshakeContext(ctx)
+	if err == nil { // with TLS 1.3, a client certificate is rejected only after the handshake
+		if err = tlsConn.SetReadDeadline(time.Now().Add(hearingTime)); err == nil {
+			_, err = tlsConn.Read(make([]byte, 1))
 		}
 	}
-	return untrusted(err).about(at, err)
+	return classifyTLSError(err).about(addr, err)
 }
 
-func untrusted(err error) *trouble {
-	_, isPlain := errors.AsType[tls.RecordHeaderError](err)
-	_, isForeign := errors.AsType[x509.UnknownAuthorityError](err)
-	_, isOther := errors.AsType[x509.HostnameError](err)
+func classifyTLSError(err error) *trouble {
+	_, isPlaintext := errors.AsType[tls.RecordHeaderError](err)
+	_, isUnknownCA := errors.AsType[x509.UnknownAuthorityError](err)
+	_, isWrongName := errors.AsType[x509.HostnameError](err)
 	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
-	_, refuses := errors.AsType[tls.AlertError](err)
+	_, isAlert := errors.AsType[tls.AlertError](err)
 	switch {
-	case isPlain:
+	case isPlaintext:
 		return &speaksNoTLS
-	case isForeign:
+	case isUnknownCA:
 		return &otherAuthority
-	case isOther:
+	case isWrongName:
 		return &otherName
 	case isInvalid && invalid.Reason == x509.Expired:
 		return &notValidNow
-	case refuses || strings.Contains(fmt.Sprint(err), "remote error: tls: "):
+	case isAlert || strings.Contains(fmt.Sprint(err), "remote error: tls: "):
 		return &wantsCertificate
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
 		return &silent

@@ -17,19 +17,19 @@ func TestEndpointsOfNoUse(t *testing.T) {
 	at, waiting := c.Addresses(0), waitingNode(t)
 	cert, _ := certify(t)
 	for _, test := range []struct{ args, says, next string }{
-		{"-e " + at.HTTP, "is an HTTP port", "name the client port"},
-		{"-e " + at.Raft, "is not the client port of a node", "name the client port"},
-		{"-e 127.0.0.1:1", "127.0.0.1:1 refuses connections", "is lockd running there?"},
-		{"-e 127.0.0.1:1,127.0.0.1:2", "127.0.0.1:1 refuses connections: nobody listens there: connection refused\n       127.0.0.1:2 refuses", "is lockd running there?"},
-		{"-e " + waiting.Client, "takes connections and does not answer", "lockd health --ready says whom it waits for"},
-		{"--cacert " + cert + " -e " + at.Client, "speaks no TLS", "leave out --tls"},
+		{"-e " + at.HTTP, "is an HTTP port", "use the client port"},
+		{"-e " + at.Raft, "is not the client port of a node", "use the client port"},
+		{"-e 127.0.0.1:1", "no node is listening on 127.0.0.1:1", "is lockd running?"},
+		{"-e 127.0.0.1:1,127.0.0.1:2", "no node is listening on 127.0.0.1:1: connection refused\n       no node is listening on 127.0.0.1:2", "is lockd running?"},
+		{"-e " + waiting.Client, "accepts connections but does not respond", "run lockd health --ready"},
+		{"--cacert " + cert + " -e " + at.Client, "does not support TLS", "omit --tls"},
 	} {
 		args := append(strings.Fields(test.args), "--timeout", "300ms", "show", "a")
 		if _, errs, code := runProcess(t, "", args...); code != exitUnavailable || !strings.Contains(errs, test.says) || strings.Count(errs, test.next) != 1 {
 			t.Errorf("%s: code %d, %s", test.args, code, errs)
 		}
 	}
-	if _, errs, code := runProcess(t, "", "-e", "http://n1/", "ls"); code != exitUsage || !strings.Contains(errs, "is not host:port: leave out http://, and say n1") {
+	if _, errs, code := runProcess(t, "", "-e", "http://n1/", "ls"); code != exitUsage || !strings.Contains(errs, "use host:port without http://, such as n1") {
 		t.Errorf("a URL: code %d, %s", code, errs)
 	}
 	if _, errs, code := runProcess(t, "", "cluster", "members", "--http", at.Client); code != exitUnavailable || !strings.Contains(errs, "is not the HTTP port") {
@@ -46,6 +46,6 @@ func TestClusterWithoutALeader(t *testing.T) {
 	c.Crash(2)
 	until(t, "the node that is left has noticed", func() bool {
 		_, errs, code := runProcess(t, c.Addresses(0).Client, "--timeout", "300ms", "lock", "a", "--", "true")
-		return code == exitUnavailable && strings.Contains(errs, "the cluster has no leader: "+c.Name(1)+", "+c.Name(2)+" cannot be reached")
+		return code == exitUnavailable && strings.Contains(errs, "the cluster has no leader: "+c.Name(1)+", "+c.Name(2)+" unreachable")
 	})
 }

@@ -15,14 +15,16 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-const doctorHelp = `Finds problems of a node and its cluster, and prints advice. A running node
-checks its own disk, processors and limits, and the ports, clocks, versions and
-keys of the other nodes. -e or LOCKD_ENDPOINTS selects the cluster; without them
-the command uses the node of this machine. If no node runs here, it checks what
-a first start with the settings of "lockd serve" needs. It changes nothing, but
-writes a hundred small records to the disk of the data directory.
+const doctorHelp = `Checks a node and its cluster, and prints advice for each problem. A running
+node checks its own disk, CPUs and resource limits, and the ports, clocks,
+versions and gossip keys of its peers.
 
-Exit code 1: there is a problem. Warnings alone end with 0.
+-e or LOCKD_ENDPOINTS selects the cluster; the default is the local node. If no
+node is running on this host, doctor runs preflight checks with the settings of
+"lockd serve". It changes nothing, but measures fsync latency by writing 100
+small records to the data volume.
+
+Exits with 1 if it finds a problem. Warnings alone exit with 0.
 
 Examples:
 lockd doctor
@@ -36,75 +38,80 @@ func (p *program) doctorCommand() *cli.Command {
 		httpFlag(), configFlag(),
 	}
 	return &cli.Command{
-		Name: "doctor", Category: groupOperate, Usage: "find what is wrong, before the first start and later", UsageText: "lockd doctor [flags]",
+		Name:        "doctor",
+		Category:    groupCluster,
+		Usage:       "Diagnose problems with a node or cluster",
+		UsageText:   "lockd doctor [flags]",
 		Description: doctorHelp,
-		Flags: append(flags, settingFlags("name", "cluster-name", "data-dir", "initial-cluster", "join", "bootstrap-expect", "listen-client", "listen-raft",
-			"listen-gossip", "listen-http", "advertise-client", "advertise-raft", "advertise-gossip", "tls-cert", "tls-key", "tls-ca", "tls-client-ca",
+		Flags: append(flags, settingFlags("name", "cluster-name", "data-dir", "initial-cluster",
+			"join", "bootstrap-expect", "listen-client", "listen-raft",
+			"listen-gossip", "listen-http", "advertise-client", "advertise-raft",
+			"advertise-gossip", "tls-cert", "tls-key", "tls-ca", "tls-client-ca",
 			"min-free", "max-connections")...),
-		Action: p.action(examine),
+		Action: p.action(runDoctor),
 	}
 }
 
-// Verdicts of a finding.
+// Severities of a Finding.
 const (
 	verdictOK      = "ok"
 	verdictWarning = "warning"
 	verdictProblem = "problem"
 )
 
-// finding is one thing that was looked at.
+// A Finding is the result of one check.
 type finding struct {
-	Check   string `json:"check"`
-	Of      string `json:"of"` // a node, an address or a path
-	Verdict string `json:"verdict"`
-	Found   string `json:"found"`
-	Do      string `json:"do,omitempty"`
+	Check    string `json:"check"`
+	Subject  string `json:"of"` // a node, an address or a path
+	Severity string `json:"verdict"`
+	Detail   string `json:"found"`
+	Advice   string `json:"do,omitempty"`
 }
 
-// findings are made one by one. The check and whose it is stand for all that follow.
+// A Report collects findings. The zero value is an empty report.
 type findings struct{ list []finding }
 
-func (f *findings) ok(check, of, format string, args ...any) {
-	f.list = append(f.list, finding{check, of, verdictOK, fmt.Sprintf(format, args...), ""})
+func (f *findings) ok(check, subject, format string, args ...any) {
+	f.list = append(f.list, finding{check, subject, verdictOK, fmt.Sprintf(format, args...), ""})
 }
 
-func (f *findings) warn(check, of, do, format string, args ...any) {
-	f.list = append(f.list, finding{check, of, verdictWarning, fmt.Sprintf(format, args...), do})
+func (f *findings) warn(check, subject, advice, format string, args ...any) {
+	f.list = append(f.list, finding{check, subject, verdictWarning, fmt.Sprintf(format, args...), advice})
 }
 
-func (f *findings) problem(check, of, do, format string, args ...any) {
-	f.list = append(f.list, finding{check, of, verdictProblem, fmt.Sprintf(format, args...), do})
+func (f *findings) problem(check, subject, advice, format string, args ...any) {
+	f.list = append(f.list, finding{check, subject, verdictProblem, fmt.Sprintf(format, args...), advice})
 }
 
-// count returns how many have a verdict.
-func (f *findings) count(verdict string) (n int) {
-	for _, one := range f.list {
-		if one.Verdict == verdict {
+// Count returns the number of findings with the given severity.
+func (f *findings) count(severity string) (n int) {
+	for _, item := range f.list {
+		if item.Severity == severity {
 			n++
 		}
 	}
 	return n
 }
 
-func examine(ctx context.Context, c *call) error {
+func runDoctor(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	settings, err := c.settings()
+	settings, err := c.loadSettings()
 	if err != nil {
 		return err
 	}
 	f := &findings{}
-	running, err := c.selectToExamine(ctx, settings)
+	running, err := c.selectDoctorTarget(ctx, settings)
 	switch {
 	case err != nil:
 	case running:
 		err = f.node(ctx, c, settings)
 	default:
-		c.say("no node runs here: this is what a first start would find")
+		c.say("no node is running on this host; running preflight checks")
 		f.endpoints(c.probes)
 		if c.probes != nil && len(c.probes.clusters()) == 0 {
-			f.warn("clusters", "endpoints", "if the cluster should be running, see: lockd status",
+			f.warn("clusters", "endpoints", "if the cluster should be running, check: lockd status",
 				"no response from %s", strings.Join(c.endpoints(), ", "))
 		}
 		err = f.start(ctx, settings)
@@ -115,18 +122,18 @@ func examine(ctx context.Context, c *call) error {
 	return c.printFindings(f)
 }
 
-// node runs the checks of the selected node.
-func (f *findings) node(ctx context.Context, c *call, settings *loaded) error {
+// checkRunningNode runs the diagnostics of the selected node and adds the findings to report.
+func (f *findings) node(ctx context.Context, c *cmdContext, settings *loaded) error {
 	node := &lockd.Checkup{}
 	err := c.post(ctx, "/doctor", struct{}{}, node, func() {
-		where := "remotely"
+		location := "remotely"
 		if onThisMachine(ctx, c.target.address) {
-			where = "here"
+			location = "locally"
 		}
-		c.say("%s runs %s; checking %s", c.target.status.Node, where, c.target)
+		c.say("%s is running %s; checking %s", c.target.status.Node, location, c.target)
 	})
 	if e, ok := errors.AsType[*responseError](err); ok && e.status == http.StatusNotFound {
-		return fmt.Errorf("%s runs a release without lockd doctor", c.target)
+		return fmt.Errorf("%s runs a release that does not support lockd doctor", c.target)
 	}
 	if err != nil {
 		return together([]error{c.probes.split(), err})
@@ -144,39 +151,43 @@ func (f *findings) node(ctx context.Context, c *call, settings *loaded) error {
 	return nil
 }
 
-// configFlag names the file of settings for commands that only look at them.
+// configFlag returns the --config flag for commands that read a node's settings without running it.
 func configFlag() cli.Flag {
-	return &cli.StringFlag{Name: "config", EnvVars: []string{"LOCKD_CONFIG"}, Usage: "YAML `FILE` of settings, as for lockd serve"}
+	return &cli.StringFlag{
+		Name:    "config",
+		EnvVars: []string{"LOCKD_CONFIG"},
+		Usage:   "Node configuration `FILE` (YAML), as for lockd serve",
+	}
 }
 
-// settings returns those that a node of this machine would have, as far as the command has flags for them.
-func (c *call) settings() (*loaded, error) {
+// loadSettings loads the node settings from --config, the environment and the command's flags.
+func (c *cmdContext) loadSettings() (*loaded, error) {
 	given := func(name string) bool { return slices.Contains(c.given, name) }
 	l, err := loadSettings(c.flags.String("config"), c.flags, given)
 	if err != nil {
-		return nil, &failure{code: exitUsage, err: err, hint: (&usageError{path: pathOf(c.flags)}).hint()}
+		return nil, &failure{code: exitUsage, err: err, hint: (&usageError{path: commandPath(c.flags)}).hint()}
 	}
 	return l, nil
 }
 
 // hasNodeSettings reports whether the command line or the environment configures a node.
-func (c *call) hasNodeSettings() bool {
+func (c *cmdContext) hasNodeSettings() bool {
 	return c.flags.IsSet("config") || slices.ContainsFunc(everySetting(), func(s setting) bool {
 		return c.flagGiven(s.name) || os.Getenv(s.variable()) != ""
 	})
 }
 
-// selectToExamine selects the node that doctor checks. It returns false if doctor is to check a
-// first start on this machine instead.
-func (c *call) selectToExamine(ctx context.Context, l *loaded) (running bool, err error) {
+// selectDoctorTarget selects the node to check. It returns false if doctor should run the preflight
+// checks instead.
+func (c *cmdContext) selectDoctorTarget(ctx context.Context, l *loaded) (running bool, err error) {
 	c.local = here(l.ListenHTTP)
 	if c.flags.IsSet("http") {
 		return true, c.selectNode(ctx, toDiagnose)
 	}
-	// Settings on the command line describe this machine's node, whatever the endpoints are.
-	described := c.flagGiven("config") ||
+	// Node settings on the command line refer to the local node, regardless of the endpoints.
+	hasSettings := c.flagGiven("config") ||
 		slices.ContainsFunc(everySetting(), func(s setting) bool { return c.flagGiven(s.name) })
-	if c.flagGiven("endpoints") && !described {
+	if c.flagGiven("endpoints") && !hasSettings {
 		return true, c.selectNode(ctx, toDiagnose)
 	}
 	local := parseTarget(c.local)
@@ -193,63 +204,65 @@ func (c *call) selectToExamine(ctx context.Context, l *loaded) (running bool, er
 	switch {
 	case !running && (c.hasNodeSettings() || !listening):
 		return false, nil
-	case running && described && local.err != nil:
+	case running && hasSettings && local.err != nil:
 		return true, local.err
-	case running && (local.waiting() || described && len(c.probes.clusters()) == 0):
+	case running && (local.waiting() || hasSettings && len(c.probes.clusters()) == 0):
 		c.target = local
 		return true, nil
 	}
 	return true, c.selectNode(ctx, toDiagnose)
 }
 
-// cluster checks the quorum and the gossip of the selected node's cluster.
-func (f *findings) cluster(ctx context.Context, c *call, joined bool) {
+// checkCluster checks the quorum and the gossip state of the selected node's cluster.
+func (f *findings) cluster(ctx context.Context, c *cmdContext, joined bool) {
 	var gossip []lockd.GossipMember
-	errGossip := c.http(ctx, http.MethodGet, "/gossip", nil, &gossip)
+	gossipErr := c.doJSON(ctx, http.MethodGet, "/gossip", nil, &gossip)
 	s := c.target.status
 	f.otherClusters(s, gossip)
 	f.grants(s)
 	if joined {
 		var h lockd.ClusterHealth
-		err := c.http(ctx, http.MethodGet, "/cluster/health", nil, &h)
+		err := c.doJSON(ctx, http.MethodGet, "/cluster/health", nil, &h)
 		f.quorum(&h, err)
 	} else {
 		f.warn("quorum", "cluster", waitingAdvice(s, gossip),
-			"the node has not found its cluster yet: %s", orDash(s.Waits))
+			"the node has not joined a cluster yet: %s", orDash(s.Waits))
 	}
 	f.security(s)
-	if errGossip != nil {
-		f.problem("keys", "cluster", "", "%v", errGossip)
+	if gossipErr != nil {
+		f.problem("keys", "cluster", "", "%v", gossipErr)
 		return
 	}
 	f.keys(gossip)
 }
 
-// printFindings writes them, and what to do below each.
-func (c *call) printFindings(f *findings) error {
-	l := c.list("VERDICT", "CHECK", "OF", "FOUND")
-	verdict, check, of := 0, 0, 0
-	for _, one := range f.list {
-		verdict, check, of = max(verdict, len(one.Verdict)), max(check, len(one.Check)), max(of, len(one.Of))
+// printFindings prints each finding and its advice. It returns an error if any finding is a
+// problem.
+func (c *cmdContext) printFindings(f *findings) error {
+	l := c.list("STATUS", "CHECK", "SUBJECT", "DETAILS")
+	severityWidth, checkWidth, subjectWidth := 0, 0, 0
+	for _, item := range f.list {
+		severityWidth, checkWidth, subjectWidth = max(severityWidth, len(item.Severity)), max(checkWidth,
+			len(item.Check)), max(subjectWidth, len(item.Subject))
 	}
-	width := max(columns(c.out), defaultColumns) - verdict - check - of - 3*gap
-	for _, one := range f.list {
+	width := max(columns(c.out), defaultColumns) - severityWidth - checkWidth - subjectWidth - 3*gap
+	for _, item := range f.list {
 		if c.json {
-			if err := l.add(one); err != nil {
+			if err := l.add(item); err != nil {
 				return err
 			}
 			continue
 		}
-		lead := []string{one.Verdict, one.Check, one.Of}
-		lines := wrap(one.Found, max(width, shortest))
-		if one.Do != "" {
-			lines = append(lines, wrap("→ "+one.Do, max(width, shortest))...)
+		prefix := []string{item.Severity, item.Check, item.Subject}
+		lines := wrap(item.Detail, max(width, shortest))
+		if item.Advice != "" {
+			lines = append(lines, wrap("→ "+item.Advice, max(width, shortest))...)
 		}
 		for _, line := range lines {
-			if err := l.add(nil, append(lead, line)...); err != nil {
+			if err := l.add(nil, append(prefix, line)...); err != nil {
 				return err
 			}
-			lead = []string{"", "", ""}
+			prefix = []string{"", "", ""}
 		}
 	}
 	if err := l.end(); err != nil {
@@ -257,8 +270,15 @@ func (c *call) printFindings(f *findings) error {
 	}
 	problems, warnings := f.count(verdictProblem), f.count(verdictWarning)
 	if problems > 0 {
-		return &failure{code: exitFailure, err: fmt.Errorf("%s, %s", plural(problems, "problem", "problems"), plural(warnings, "warning", "warnings"))}
+		return &failure{
+			code: exitFailure,
+			err: fmt.Errorf(
+				"%s, %s",
+				plural(problems, "problem", "problems"),
+				plural(warnings, "warning", "warnings"),
+			),
+		}
 	}
-	c.say("no problem, %s", plural(warnings, "warning", "warnings"))
+	c.say("no problems, %s", plural(warnings, "warning", "warnings"))
 	return nil
 }

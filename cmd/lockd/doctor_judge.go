@@ -16,267 +16,324 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// Limits beyond which something is told.
+// Thresholds for warnings and problems.
 const (
-	syncSlow    = 10 * time.Millisecond  // p99: every grant waits for the disk of a majority
-	syncTooSlow = 200 * time.Millisecond // p99: a fifth of the time after which a leader is missed
-	aheadMuch   = time.Second            // of wall clocks, which decide nothing but seed the tokens of a restored cluster
-	aheadFar    = 10 * time.Minute       // certificates and token seeds go wrong
-	fasterMuch  = 0.001                  // of clock rates
-	fasterWrong = 0.01                   // the bound that two holders are kept apart by
-	filesSpare  = 512                    // besides those of clients
-	filesFew    = 1024
+	// fsyncWarning applies to the p99 latency. Every grant waits for an fsync on a majority.
+	fsyncWarning = 10 * time.Millisecond
+	// fsyncProblem is a fifth of the election timeout.
+	fsyncProblem = 200 * time.Millisecond
+	// offsetWarning applies to the wall clock offset between nodes. Wall clocks do not affect
+	// locks, but they seed the tokens of a restored cluster.
+	offsetWarning = time.Second
+	// offsetProblem is an offset that breaks certificate validation and token seeds.
+	offsetProblem = 10 * time.Minute
+	// driftWarning applies to the relative difference between clock rates.
+	driftWarning = 0.001
+	// driftProblem is the maximum drift under which mutual exclusion is guaranteed.
+	driftProblem = 0.01
+	// reservedFiles is the number of file descriptors needed in addition to client connections.
+	reservedFiles = 512
+	minFiles      = 1024
 )
 
-// host judges the machine of a node.
+// CheckHost checks the disk, clock, file limit and CPUs of a node's host.
 func (f *findings) host(h lockd.Host, l *loaded) {
-	f.disk(h.Disk)
-	f.clock(h)
-	want := uint64(max(l.MaxConnections, 0)) + filesSpare
-	const raise = "raise the limit of open files: LimitNOFILE= of the unit, or ulimit -n"
+	f.checkDisk(h.Disk)
+	f.checkClock(h)
+	needed := uint64(max(l.MaxConnections, 0)) + reservedFiles
+	const raiseAdvice = "raise the open file limit with LimitNOFILE= in the systemd unit, or with ulimit -n"
 	switch {
 	case h.Files == 0:
 	case h.FilesOpen*10 > h.Files*8:
-		f.problem("files", "this node", raise, "%d of %d files are open", h.FilesOpen, h.Files)
-	case h.Files < filesFew:
-		f.problem("files", "this node", raise, "at most %d files may be open: too few for a log, a state and clients", h.Files)
-	case h.Files < want:
-		f.warn("files", "this node", raise+"; or lower --max-connections", "at most %d files may be open, and up to %d connections want %d", h.Files, l.MaxConnections, want)
+		f.problem("files", "this node", raiseAdvice, "%d of %d file descriptors in use", h.FilesOpen, h.Files)
+	case h.Files < minFiles:
+		f.problem("files", "this node", raiseAdvice, "the open file limit of %d is too low to run a node", h.Files)
+	case h.Files < needed:
+		f.warn("files", "this node", raiseAdvice+", or lower --max-connections",
+			"the open file limit is %d, but %d connections need %d", h.Files, l.MaxConnections, needed)
 	default:
-		f.ok("files", "this node", "%d of %d are open", h.FilesOpen, h.Files)
+		f.ok("files", "this node", "%d of %d file descriptors in use", h.FilesOpen, h.Files)
 	}
-	f.processors(h)
+	f.checkCPUs(h)
 }
 
-// budgets judges how full a node is.
+// CheckBudgets warns about each budget of a node that is nearly exhausted.
 func (f *findings) budgets(c *lockd.Checkup) {
-	var told []string
+	var parts []string
 	for _, b := range c.Budgets {
 		if percent := b.Percent(); percent >= nearlyFull {
-			do := fmt.Sprintf("\"lockd status %s\" shows who takes most; docs/limits.md has the settings", c.Node)
-			f.warn("budgets", "this node", do, "%s %d %% full: what goes beyond it is refused, or has to wait", b.Name, percent)
+			advice := fmt.Sprintf(
+				"run \"lockd status %s\" to see the top consumers; see docs/limits.md for the settings",
+				c.Node,
+			)
+			f.warn("budgets", "this node", advice, "%s %d%% full; requests over the limit are rejected or delayed",
+				b.Name, percent)
 		} else {
-			told = append(told, fmt.Sprintf("%s %d %%", b.Name, percent))
+			parts = append(parts, fmt.Sprintf("%s %d%%", b.Name, percent))
 		}
 	}
-	if len(told) > 0 {
-		f.ok("budgets", "this node", "in use: %s", strings.Join(told, ", "))
+	if len(parts) > 0 {
+		f.ok("budgets", "this node", "usage: %s", strings.Join(parts, ", "))
 	}
 }
 
-func (f *findings) processors(h lockd.Host) {
-	has := fmt.Sprintf("%s, GOMAXPROCS %d", plural(h.Processors, "processor", "processors"), h.Parallel)
+func (f *findings) checkCPUs(h lockd.Host) {
+	detail := fmt.Sprintf("%s, GOMAXPROCS %d", plural(h.Processors, "CPU", "CPUs"), h.Parallel)
 	if h.Quota == 0 {
-		f.ok("processors", "this node", "%s", has)
+		f.ok("processors", "this node", "%s", detail)
 		return
 	}
-	has += fmt.Sprintf(", of which its control group may use %.3g", h.Quota)
+	detail += fmt.Sprintf(", cgroup quota %.3g", h.Quota)
 	if h.Throttled > 0 {
-		has += fmt.Sprintf("; it was throttled %d times", h.Throttled)
+		detail += fmt.Sprintf("; throttled %d times", h.Throttled)
 	}
-	switch most := max(int(math.Ceil(h.Quota)), 2) + diskThreads; { // as the runtime and lockd serve choose
+	switch maxProcs := max(int(math.Ceil(h.Quota)), 2) + diskThreads; { // the default of lockd serve
 	case h.Quota < 1:
-		f.warn("processors", "this node", "give it a whole one: it is throttled in each tenth of a second, and a leader that stands still is replaced", "%s", has)
-	case h.Parallel > most:
-		f.warn("processors", "this node", fmt.Sprintf("start it with GOMAXPROCS=%d in its environment: with more threads it uses up the quota and is throttled", most), "%s", has)
+		f.warn("processors", "this node",
+			"allow at least one full CPU; the node is throttled every 100ms, and a stalled leader is replaced", "%s",
+			detail)
+	case h.Parallel > maxProcs:
+		f.warn("processors", "this node",
+			fmt.Sprintf("set GOMAXPROCS=%d; more threads exhaust the quota and cause throttling", maxProcs), "%s",
+			detail)
 	default:
-		f.ok("processors", "this node", "%s", has)
+		f.ok("processors", "this node", "%s", detail)
 	}
 }
 
-func (f *findings) disk(d lockd.DiskCheck) {
+func (f *findings) checkDisk(d lockd.DiskCheck) {
 	if d.Path == "" {
-		f.warn("disk", "this node", "give it a --data-dir, unless everything may be lost with the process", "everything is kept in memory")
+		f.warn("disk", "this node", "set --data-dir, unless losing all state on exit is acceptable",
+			"all state is kept in memory")
 		return
 	}
-	const slow = "use a disk of its own, an SSD or NVMe, not one over a network; every grant waits for it"
-	took := fmt.Sprintf("%d records became durable in %s, each in %s at p50, %s at p99, %s at most", d.Records, d.Path, short(d.P50), short(d.P99), short(d.Max))
+	const slowAdvice = "use a dedicated local SSD or NVMe disk; every grant waits for an fsync"
+	latency := fmt.Sprintf("fsync latency of %d writes in %s: p50 %s, p99 %s, max %s",
+		d.Records, d.Path, formatLatency(d.P50), formatLatency(d.P99), formatLatency(d.Max))
 	switch {
 	case d.Error != "":
-		f.problem("disk", "this node", "the user of lockd must be able to write there", "%s", d.Error)
+		f.problem("disk", "this node", "make the directory writable for the user that runs lockd", "%s", d.Error)
 	case d.Kind != "" && d.Kind != "nfs" && d.Kind != "smb":
-		f.problem("disk", "this node", "use a directory on a disk: what a node has voted must outlive the machine", "%s is in memory: %s", d.Path, d.Kind)
+		f.problem("disk", "this node", "use a directory on persistent storage; Raft votes must survive a reboot",
+			"%s is on an in-memory file system: %s", d.Path, d.Kind)
 	case d.Kind != "":
-		f.warn("disk", "this node", "use a disk of the machine's own: a server of files that forgets or stalls makes nodes that do", "%s; %s", d.Kind, took)
-	case d.P99 > syncTooSlow:
-		f.problem("disk", "this node", slow, "%s: too slow for a leader", took)
-	case d.P99 > syncSlow:
-		f.warn("disk", "this node", slow, "%s", took)
+		f.warn("disk", "this node", "use a local disk; a network file system can stall or lose writes", "%s; %s",
+			d.Kind, latency)
+	case d.P99 > fsyncProblem:
+		f.problem("disk", "this node", slowAdvice, "%s: too slow for a leader", latency)
+	case d.P99 > fsyncWarning:
+		f.warn("disk", "this node", slowAdvice, "%s", latency)
 	default:
-		f.ok("disk", "this node", "%s", took)
+		f.ok("disk", "this node", "%s", latency)
 	}
-	free, mark := size(d.Free).about(), size(d.Mark).about()
-	const room = "make room: new locks are refused below that mark (--min-free)"
+	free, minFree := size(d.Free).about(), size(d.Mark).about()
+	const spaceAdvice = "free up disk space; new locks are rejected below --min-free"
 	switch {
 	case d.Free == 0 && d.Error != "":
 	case d.Free < d.Mark:
-		f.problem("space", "this node", room, "%s free, less than %s", free, mark)
+		f.problem("space", "this node", spaceAdvice, "%s free, below the minimum of %s", free, minFree)
 	case d.Free < 2*d.Mark:
-		f.warn("space", "this node", room, "%s free, not far from %s", free, mark)
+		f.warn("space", "this node", spaceAdvice, "%s free, close to the minimum of %s", free, minFree)
 	case d.Free > 0:
 		f.ok("space", "this node", "%s free", free)
 	}
 }
 
-func (f *findings) clock(h lockd.Host) {
-	const ntp = "run a time service, such as chrony: systemctl enable --now chrony"
+func (f *findings) checkClock(h lockd.Host) {
+	const ntpAdvice = "run an NTP service such as chrony: systemctl enable --now chrony"
 	switch {
 	case h.ClockError != "":
-		f.problem("clock", "this node", "set the clock: no cluster can be created, restored or recovered by this one", "%s", h.ClockError)
+		f.problem("clock", "this node",
+			"correct the clock; until then this node cannot create, restore or recover a cluster", "%s", h.ClockError)
 	case h.Sync.Known && !h.Sync.Synced:
-		f.warn("clock", "this node", ntp, "the clock is not synchronized, says the kernel")
+		f.warn("clock", "this node", ntpAdvice, "the kernel reports that the clock is not synchronized")
 	case h.Sync.Known:
-		f.ok("clock", "this node", "synchronized by NTP, to %s at worst", apitypes.About(time.Duration(h.Sync.Error)*time.Millisecond))
+		f.ok("clock", "this node", "synchronized by NTP, maximum error %s",
+			apitypes.About(time.Duration(h.Sync.Error)*time.Millisecond))
 	default:
-		f.ok("clock", "this node", "%s; whether it is synchronized is not known", apitypes.Moment(h.Time))
+		f.ok("clock", "this node", "%s; synchronization status unknown", apitypes.Moment(h.Time))
 	}
 }
 
-// certificate judges how long the certificate of a node is good for.
-func (f *findings) certificate(from, until, now time.Time) {
-	if until.IsZero() {
+// CheckCertificate checks the remaining validity of a node's certificate. It does nothing if
+// notAfter is zero.
+func (f *findings) certificate(notBefore, notAfter, now time.Time) {
+	if notAfter.IsZero() {
 		return
 	}
-	const renew = "renew its file: the node takes it in within ten seconds"
-	switch left := until.Sub(now); {
-	case left <= 0:
-		f.problem("tls", "this node", renew, "the certificate has expired, %s ago: new connections fail", apitypes.About(-left))
-	case certs.Due(from, until, now):
-		f.warn("tls", "this node", renew, "the certificate ends in %s", apitypes.About(left))
+	const renewAdvice = "renew the certificate; the node reloads the file within ten seconds"
+	switch remaining := notAfter.Sub(now); {
+	case remaining <= 0:
+		f.problem("tls", "this node", renewAdvice, "the certificate expired %s ago; new connections fail",
+			apitypes.About(-remaining))
+	case certs.Due(notBefore, notAfter, now):
+		f.warn("tls", "this node", renewAdvice, "the certificate expires in %s", apitypes.About(remaining))
 	default:
-		f.ok("tls", "this node", "the certificate is good for another %s", apitypes.About(left))
+		f.ok("tls", "this node", "the certificate is valid for another %s", apitypes.About(remaining))
 	}
 }
 
-// peers judges the way to the other nodes.
+// CheckPeers checks the ports and clocks of a node's peers.
 func (f *findings) peers(c *lockd.Checkup) {
-	for _, own := range []struct{ port, at string }{{"client", c.Listens.Client}, {"raft", c.Listens.Raft}, {"gossip", c.Listens.Gossip}, {"http", c.Listens.HTTP}} {
-		if own.at != "" {
-			f.ok("ports", "this node", "%s port %s", own.port, own.at)
+	for _, listener := range []struct{ port, addr string }{{"client", c.Listens.Client}, {"raft", c.Listens.Raft}, {"gossip", c.Listens.Gossip}, {"http", c.Listens.HTTP}} {
+		if listener.addr != "" {
+			f.ok("ports", "this node", "%s port %s", listener.port, listener.addr)
 		}
 	}
 	for _, p := range c.Peers {
-		f.reach(p.Name, "Raft", p.Raft, p.RaftError, "is it running? Else let TCP through to that port; nothing is decided with it otherwise")
+		f.checkPeerPort(
+			p.Name,
+			"Raft",
+			p.Raft,
+			p.RaftError,
+			"check that the node is running and that the firewall allows TCP to this port; Raft replication requires it",
+		)
 		if p.Client != "" {
-			f.reach(p.Name, "client", p.Client, p.ClientError, "let TCP through to that port: nodes pass on there what clients ask")
+			f.checkPeerPort(p.Name, "client", p.Client, p.ClientError,
+				"allow TCP to this port; nodes forward client requests to it")
 		}
 		if p.Gossip != "" {
-			f.reach(p.Name, "gossip (UDP)", p.Gossip, p.UDPError, "let UDP through to that port, both ways")
-			f.reach(p.Name, "gossip (TCP)", p.Gossip, p.TCPError, "let TCP through to that port; if it answers: compare the keys, lockd keyring list")
+			f.checkPeerPort(p.Name, "gossip (UDP)", p.Gossip, p.UDPError, "allow UDP to this port in both directions")
+			f.checkPeerPort(p.Name, "gossip (TCP)", p.Gossip, p.TCPError,
+				"allow TCP to this port; if it is open, compare the gossip keys with lockd keyring list")
 		}
 		if p.RaftError == "" {
-			f.compared(p.Name, p.Clock)
+			f.checkPeerClock(p.Name, p.Clock)
 		}
 	}
 }
 
-func (f *findings) reach(name, port, at, err, do string) {
+func (f *findings) checkPeerPort(name, port, addr, err, advice string) {
 	if err != "" {
-		f.problem("ports", name, do, "%s port %s: %s", port, at, err)
+		f.problem("ports", name, advice, "%s port %s: %s", port, addr, err)
 		return
 	}
-	f.ok("ports", name, "%s port %s answers", port, at)
+	f.ok("ports", name, "%s port %s is reachable", port, addr)
 }
 
-// compared judges the clock of another node. What may be an error of the measurement is no finding.
-func (f *findings) compared(name string, k lockd.ClockCheck) {
-	if !k.Known {
+// checkPeerClock checks the offset and drift of a peer's clock. Differences within the measurement
+// error are ignored.
+func (f *findings) checkPeerClock(name string, check lockd.ClockCheck) {
+	if !check.Known {
 		return
 	}
-	way := "ahead of"
-	if k.Ahead < 0 {
-		way = "behind"
+	direction := "ahead of"
+	if check.Ahead < 0 {
+		direction = "behind"
 	}
-	found := fmt.Sprintf("%s %s this node's (± %s); runs %s", short(k.Ahead.Abs()), way, short(k.Uncertainty), rate(k))
-	ahead, faster := k.Ahead.Abs()-k.Uncertainty, math.Abs(k.Faster)-k.Uncertain
-	const ntp = "run a time service on both, such as chrony"
+	detail := fmt.Sprintf("%s %s this node (± %s); %s",
+		formatLatency(check.Ahead.Abs()), direction, formatLatency(check.Uncertainty), formatDrift(check))
+	offset, drift := check.Ahead.Abs()-check.Uncertainty, math.Abs(check.Faster)-check.Uncertain
+	const ntpAdvice = "run an NTP service such as chrony on both hosts"
 	switch {
-	case faster > fasterWrong:
-		f.problem("clock", name, "find out whose clock is wrong, and take that machine out: by more than 1 % two may hold one lock, and tokens alone keep them apart", "%s", found)
-	case ahead > aheadFar:
-		f.problem("clock", name, ntp+": certificates and the first token of a restored cluster go by it", "%s", found)
-	case faster > fasterMuch || ahead > aheadMuch:
-		f.warn("clock", name, ntp, "%s", found)
+	case drift > driftProblem:
+		f.problem(
+			"clock",
+			name,
+			"take the host with the faulty clock out of service; with more than 1% drift, two clients can hold the same lock, and only fencing tokens protect the resource",
+			"%s",
+			detail,
+		)
+	case offset > offsetProblem:
+		f.problem(
+			"clock",
+			name,
+			ntpAdvice+"; certificates and the first token of a restored cluster depend on the wall clock",
+			"%s",
+			detail,
+		)
+	case drift > driftWarning || offset > offsetWarning:
+		f.warn("clock", name, ntpAdvice, "%s", detail)
 	default:
-		f.ok("clock", name, "%s", found)
+		f.ok("clock", name, "%s", detail)
 	}
 }
 
-func rate(k lockd.ClockCheck) string {
-	if k.Uncertain > fasterWrong || k.Uncertain == 0 {
-		return "at a rate that could not be measured"
+func formatDrift(check lockd.ClockCheck) string {
+	if check.Uncertain > driftProblem || check.Uncertain == 0 {
+		return "drift could not be measured"
 	}
-	than := "faster"
-	if k.Faster < 0 {
-		than = "slower"
+	direction := "faster"
+	if check.Faster < 0 {
+		direction = "slower"
 	}
-	return fmt.Sprintf("%.2f %% %s (± %.2f)", math.Abs(k.Faster)*100, than, k.Uncertain*100)
+	return fmt.Sprintf("runs %.2f%% %s (± %.2f)", math.Abs(check.Faster)*100, direction, check.Uncertain*100)
 }
 
-// rules compares the access rules of the nodes.
+// CheckAccessRules checks that all nodes have the same access rules.
 func (f *findings) rules(c *lockd.Checkup) {
-	if c.Rules == "" { // a node of an earlier release has answered
+	if c.Rules == "" { // older releases do not report their rules
 		return
 	}
-	by := nodesBy(c, "rules "+c.Rules, func(p lockd.PeerCheck) string {
+	groups := groupNodes(c, "rules "+c.Rules, func(p lockd.PeerCheck) string {
 		if p.Rules == "" {
 			return ""
 		}
 		return "rules " + p.Rules
 	})
 	switch {
-	case len(by) > 1:
-		f.problem("access", "cluster", "give all nodes the same --access-file, and send HUP: a client may do more on one node than on another", "%s", eachOf(by))
+	case len(groups) > 1:
+		f.problem(
+			"access",
+			"cluster",
+			"use the same --access-file on all nodes and send SIGHUP; otherwise a client's permissions depend on the node",
+			"%s",
+			formatGroups(groups),
+		)
 	case c.Rules != "none":
-		f.ok("access", "cluster", "the same rules on %s", plural(len(by["rules "+c.Rules]), "node", "nodes"))
+		f.ok("access", "cluster", "the same rules on %s", plural(len(groups["rules "+c.Rules]), "node", "nodes"))
 	}
 }
 
-// nodesBy returns the names of the nodes by what they tell. Those that tell nothing are left out.
-func nodesBy(c *lockd.Checkup, own string, told func(lockd.PeerCheck) string) map[string][]string {
-	by := map[string][]string{own: {c.Node}}
+// groupNodes groups the node names by a property. The local node has the value own. Peers for which
+// value returns "" are omitted.
+func groupNodes(c *lockd.Checkup, own string, value func(lockd.PeerCheck) string) map[string][]string {
+	groups := map[string][]string{own: {c.Node}}
 	for _, p := range c.Peers {
-		if t := told(p); t != "" {
-			by[t] = append(by[t], p.Name)
+		if t := value(p); t != "" {
+			groups[t] = append(groups[t], p.Name)
 		}
 	}
-	return by
+	return groups
 }
 
-// versions compares what nodes run.
+// CheckVersions checks that all nodes run the same release.
 func (f *findings) versions(c *lockd.Checkup) {
-	by := nodesBy(c, c.Version, func(p lockd.PeerCheck) string { return p.Version })
-	if len(by) == 1 {
-		f.ok("versions", "cluster", "%s on %s", c.Version, plural(len(by[c.Version]), "node", "nodes"))
+	groups := groupNodes(c, c.Version, func(p lockd.PeerCheck) string { return p.Version })
+	if len(groups) == 1 {
+		f.ok("versions", "cluster", "%s on %s", c.Version, plural(len(groups[c.Version]), "node", "nodes"))
 		return
 	}
-	found := eachOf(by)
-	switch apart, known := minorsApart(slices.Collect(maps.Keys(by))); {
-	case !known:
-		f.warn("versions", "cluster", "finish the upgrade: the same version on all nodes", "%s", found)
-	case apart > 1:
-		f.problem("versions", "cluster", "upgrade by one minor version at a time, all nodes each time", "%s: %d minor versions apart", found, apart)
+	detail := formatGroups(groups)
+	switch spread, ok := minorVersionSpread(slices.Collect(maps.Keys(groups))); {
+	case !ok:
+		f.warn("versions", "cluster", "finish the upgrade so that all nodes run the same version", "%s", detail)
+	case spread > 1:
+		f.problem("versions", "cluster", "upgrade all nodes one minor version at a time", "%s: %d minor versions apart",
+			detail, spread)
 	default:
-		f.warn("versions", "cluster", "finish the upgrade: the same version on all nodes", "%s: %s apart", found, plural(apart, "minor version", "minor versions"))
+		f.warn("versions", "cluster", "finish the upgrade so that all nodes run the same version", "%s: %s apart",
+			detail, plural(spread, "minor version", "minor versions"))
 	}
 }
 
-// eachOf says who runs which version.
-func eachOf(by map[string][]string) string {
-	var told []string
-	for _, v := range slices.Sorted(maps.Keys(by)) {
-		slices.Sort(by[v])
-		told = append(told, v+" on "+strings.Join(by[v], ", "))
+// formatGroups formats groups of nodes as "a on n1, n2; b on n3".
+func formatGroups(groups map[string][]string) string {
+	var parts []string
+	for _, v := range slices.Sorted(maps.Keys(groups)) {
+		slices.Sort(groups[v])
+		parts = append(parts, v+" on "+strings.Join(groups[v], ", "))
 	}
-	return strings.Join(told, "; ")
+	return strings.Join(parts, "; ")
 }
 
-// otherMajor is further apart than any two minor versions.
-const otherMajor = 1000
+// minorsPerMajor makes a major version difference larger than any minor version difference.
+const minorsPerMajor = 1000
 
-// minorsApart returns how many minor versions lie between the first and the last; not known if one of them is no release.
-func minorsApart(versions []string) (apart int, known bool) {
-	var all []int
+// minorVersionSpread returns the number of minor versions between the oldest and the newest
+// version. It returns false if any of them is not a release version.
+func minorVersionSpread(versions []string) (spread int, ok bool) {
+	var minors []int
 	for _, v := range versions {
 		parts := strings.SplitN(strings.TrimPrefix(v, "v"), ".", 3)
 		if len(parts) < 3 || v[0] != 'v' {
@@ -287,87 +344,90 @@ func minorsApart(versions []string) (apart int, known bool) {
 		if errors.Join(err1, err2) != nil {
 			return 0, false
 		}
-		all = append(all, major*otherMajor+minor)
+		minors = append(minors, major*minorsPerMajor+minor)
 	}
-	return slices.Max(all) - slices.Min(all), true
+	return slices.Max(minors) - slices.Min(minors), true
 }
 
 // Advice about the quorum.
 const (
-	unhealthyAdvice = "look at their logs and restart them; to replace a lost node, start an empty one with the " +
-		"same name and its usual flags; if a node with another name has replaced it: lockd cluster remove NODE"
-	noQuorumAdvice = "start the stopped voters with their data: more than half must run and reach each other; " +
+	unhealthyAdvice = "check the logs of the unhealthy nodes and restart them; to replace a lost node, start an empty one with the " +
+		"same name and flags; if its replacement has another name, run: lockd cluster remove NODE"
+	noQuorumAdvice = "start the stopped voters with their data; a majority must be running and connected; " +
 		"if a majority is lost permanently, see: lockd help cluster recover"
 	addVotersAdvice = "three voters tolerate one failure, and five tolerate two: start empty nodes with --join " +
 		"and the Raft or gossip address of a member"
 )
 
-// quorum reports how many voters may fail. If err is not nil, it is the reason why h is missing.
+// CheckQuorum reports how many voter failures the cluster tolerates. If err is not nil, it is the
+// reason why h is missing.
 func (f *findings) quorum(h *lockd.ClusterHealth, err error) {
 	if err != nil {
 		advice := "check the logs and run lockd doctor on the other nodes; never recover a cluster that has a leader"
 		switch {
 		case strings.Contains(err.Error(), lockd.Removed):
-			advice = "" // the error contains it
+			advice = "" // the error includes the advice
 		case strings.Contains(err.Error(), "no leader is known"):
 			advice = noQuorumAdvice
 		}
 		f.problem("quorum", "cluster", advice, "%v", err)
 		return
 	}
-	found := quorumOf(h)
-	var unwell []string
+	detail := quorumOf(h)
+	var unhealthy []string
 	for _, s := range h.Servers {
 		if !s.Fit {
-			unwell = append(unwell, s.Name)
+			unhealthy = append(unhealthy, s.Name)
 		}
 	}
 	switch {
 	case h.Margin < 0:
-		f.problem("quorum", "cluster", noQuorumAdvice, "%s", found)
-	case len(unwell) > 0:
-		f.problem("quorum", "cluster", unhealthyAdvice, "%s; unhealthy: %s", found, strings.Join(unwell, ", "))
+		f.problem("quorum", "cluster", noQuorumAdvice, "%s", detail)
+	case len(unhealthy) > 0:
+		f.problem("quorum", "cluster", unhealthyAdvice, "%s; unhealthy: %s", detail, strings.Join(unhealthy, ", "))
 	case h.Margin == 0:
-		f.warn("quorum", "cluster", addVotersAdvice, "%s", found)
+		f.warn("quorum", "cluster", addVotersAdvice, "%s", detail)
 	default:
-		f.ok("quorum", "cluster", "%s", found)
+		f.ok("quorum", "cluster", "%s", detail)
 	}
 }
 
-// keys judges whether all who gossip can hear each other.
+// CheckKeys checks that all live gossip members use the same encryption key.
 func (f *findings) keys(gossip []lockd.GossipMember) {
 	primaries, rings := map[string][]string{}, map[string][]string{}
-	heard := 0
+	alive := 0
 	for _, g := range gossip {
 		if g.Status != "alive" {
 			continue
 		}
-		heard++
+		alive++
 		primaries[g.Key] = append(primaries[g.Key], g.Name)
 		all := slices.Sorted(slices.Values(g.Keys))
 		rings[strings.Join(all, " ")] = append(rings[strings.Join(all, " ")], g.Name)
 	}
-	const rotate = "finish the rotation of the keys: lockd keyring list shows who has which"
-	switch _, open := primaries[""]; {
-	case heard < 2:
-		return // nobody gossips with this node
-	case open && len(primaries) == 1:
-		f.warn("keys", "gossip", "create a key: lockd keyring generate, then --gossip-key-file on every node", "it is not encrypted: whoever reaches the port can pretend to be a node")
+	const rotateAdvice = "finish the key rotation; lockd keyring list shows the keys of each node"
+	switch _, unencrypted := primaries[""]; {
+	case alive < 2:
+		return // the node has no gossip peers
+	case unencrypted && len(primaries) == 1:
+		f.warn("keys", "gossip", "create a key with lockd keyring generate, and set --gossip-key-file on every node",
+			"gossip is not encrypted; any host that can reach the port can impersonate a node")
 	case len(primaries) > 1:
-		var told []string
+		var parts []string
 		for _, k := range slices.Sorted(maps.Keys(primaries)) {
-			told = append(told, cmp.Or(k, "nothing")+": "+strings.Join(primaries[k], ", "))
+			parts = append(parts, cmp.Or(k, "no key")+": "+strings.Join(primaries[k], ", "))
 		}
-		f.problem("keys", "gossip", rotate, "nodes encrypt with different keys: %s", strings.Join(told, "; "))
+		f.problem("keys", "gossip", rotateAdvice, "nodes encrypt with different keys: %s", strings.Join(parts, "; "))
 	case len(rings) > 1 || strings.Contains(slices.Collect(maps.Keys(rings))[0], " "):
-		f.warn("keys", "gossip", rotate, "all encrypt with one key, and some nodes still accept others")
+		f.warn("keys", "gossip", rotateAdvice, "all nodes encrypt with the same key, but some still accept other keys")
 	default:
-		f.ok("keys", "gossip", "all encrypt with %s and accept no other", slices.Collect(maps.Keys(primaries))[0])
+		f.ok("keys", "gossip", "all nodes encrypt with %s and accept no other key",
+			slices.Collect(maps.Keys(primaries))[0])
 	}
 }
 
-// short is a small duration for people.
-func short(d time.Duration) string {
+// formatLatency formats d with more precision than apitypes.About if it is under a second.
+func formatLatency(d time.Duration) string {
 	switch {
 	case d < time.Millisecond:
 		return d.Round(time.Microsecond).String()
@@ -377,11 +437,11 @@ func short(d time.Duration) string {
 	return apitypes.About(d)
 }
 
-// about is the size for people, in the largest unit of which it has one.
+// Approx formats s in the largest unit that does not exceed it, with four significant digits.
 func (s size) about() string {
 	for _, u := range sizeUnits {
-		if s >= u.of {
-			return fmt.Sprintf("%.4g %s", float64(s)/float64(u.of), u.name)
+		if s >= u.bytes {
+			return fmt.Sprintf("%.4g %s", float64(s)/float64(u.bytes), u.name)
 		}
 	}
 	return s.String()

@@ -16,8 +16,8 @@ func judged(t *testing.T, what string, f *findings, check, verdict, says string)
 	t.Helper()
 	found := false
 	for _, one := range f.list {
-		found = found || one.Check == check && one.Verdict == verdict && strings.Contains(one.Found, says)
-		if one.Of == "" || one.Found == "" || (one.Verdict != verdictOK) != (one.Do != "") {
+		found = found || one.Check == check && one.Severity == verdict && strings.Contains(one.Detail, says)
+		if one.Subject == "" || one.Detail == "" || (one.Severity != verdictOK) != (one.Advice != "") {
 			t.Errorf("%s: %+v", what, one)
 		}
 	}
@@ -38,28 +38,28 @@ func TestDoctorJudgesTheHost(t *testing.T) {
 		what, check, verdict, says string
 		change                     func(h *lockd.Host)
 	}{
-		{"well", "disk", verdictOK, "200µs at p50, 1ms at p99", func(*lockd.Host) {}},
+		{"well", "disk", verdictOK, "p50 200µs, p99 1ms", func(*lockd.Host) {}},
 		{"well", "space", verdictOK, "10 GiB free", func(*lockd.Host) {}},
 		{"well", "clock", verdictOK, "synchronized by NTP", func(*lockd.Host) {}},
 		{"well", "files", verdictOK, "40 of 65536", func(*lockd.Host) {}},
-		{"well", "processors", verdictOK, "4 processors, GOMAXPROCS 6", func(*lockd.Host) {}},
-		{"slow", "disk", verdictWarning, "11ms at p99", func(h *lockd.Host) { h.Disk.P99 = 11 * time.Millisecond }},
+		{"well", "processors", verdictOK, "4 CPUs, GOMAXPROCS 6", func(*lockd.Host) {}},
+		{"slow", "disk", verdictWarning, "p99 11ms", func(h *lockd.Host) { h.Disk.P99 = 11 * time.Millisecond }},
 		{"too slow", "disk", verdictProblem, "too slow for a leader", func(h *lockd.Host) { h.Disk.P99 = 300 * time.Millisecond }},
 		{"not to be written", "disk", verdictProblem, "permission denied", func(h *lockd.Host) { h.Disk.Error = "permission denied" }},
-		{"memory", "disk", verdictProblem, "/d is in memory: tmpfs", func(h *lockd.Host) { h.Disk.Kind = "tmpfs" }},
-		{"remote", "disk", verdictWarning, "nfs; 100 records", func(h *lockd.Host) { h.Disk.Kind = "nfs" }},
+		{"memory", "disk", verdictProblem, "/d is on an in-memory file system: tmpfs", func(h *lockd.Host) { h.Disk.Kind = "tmpfs" }},
+		{"remote", "disk", verdictWarning, "nfs; fsync latency of 100 writes", func(h *lockd.Host) { h.Disk.Kind = "nfs" }},
 		{"none", "disk", verdictWarning, "in memory", func(h *lockd.Host) { h.Disk = lockd.DiskCheck{} }},
-		{"full", "space", verdictProblem, "100 MiB free, less than 512 MiB", func(h *lockd.Host) { h.Disk.Free = 100 << 20 }},
-		{"nearly full", "space", verdictWarning, "600 MiB free, not far from", func(h *lockd.Host) { h.Disk.Free = 600 << 20 }},
+		{"full", "space", verdictProblem, "100 MiB free, below the minimum of 512 MiB", func(h *lockd.Host) { h.Disk.Free = 100 << 20 }},
+		{"nearly full", "space", verdictWarning, "600 MiB free, close to the minimum", func(h *lockd.Host) { h.Disk.Free = 600 << 20 }},
 		{"no NTP", "clock", verdictWarning, "not synchronized", func(h *lockd.Host) { h.Sync.Synced = false }},
-		{"NTP unknown", "clock", verdictOK, "is not known", func(h *lockd.Host) { h.Sync = lockd.ClockSync{} }},
+		{"NTP unknown", "clock", verdictOK, "status unknown", func(h *lockd.Host) { h.Sync = lockd.ClockSync{} }},
 		{"before the build", "clock", verdictProblem, "before the build", func(h *lockd.Host) { h.ClockError = "the clock is before the build" }},
-		{"few files", "files", verdictProblem, "at most 256", func(h *lockd.Host) { h.Files = 256 }},
-		{"fewer files than clients", "files", verdictWarning, "at most 4096", func(h *lockd.Host) { h.Files = 4096 }},
+		{"few files", "files", verdictProblem, "limit of 256", func(h *lockd.Host) { h.Files = 256 }},
+		{"fewer files than clients", "files", verdictWarning, "limit is 4096", func(h *lockd.Host) { h.Files = 4096 }},
 		{"files used up", "files", verdictProblem, "60000 of 65536", func(h *lockd.Host) { h.FilesOpen = 60000 }},
-		{"quota", "processors", verdictWarning, "may use 2; it was throttled 7 times", func(h *lockd.Host) { h.Quota, h.Throttled = 2, 7 }},
-		{"small quota", "processors", verdictWarning, "may use 0.5", func(h *lockd.Host) { h.Quota = 0.5 }},
-		{"fitting quota", "processors", verdictOK, "may use 4", func(h *lockd.Host) { h.Quota = 4 }},
+		{"quota", "processors", verdictWarning, "quota 2; throttled 7 times", func(h *lockd.Host) { h.Quota, h.Throttled = 2, 7 }},
+		{"small quota", "processors", verdictWarning, "quota 0.5", func(h *lockd.Host) { h.Quota = 0.5 }},
+		{"fitting quota", "processors", verdictOK, "quota 4", func(h *lockd.Host) { h.Quota = 4 }},
 	} {
 		h, f := wellHost(), &findings{}
 		test.change(&h)
@@ -74,8 +74,8 @@ func TestDoctorJudgesTheHost(t *testing.T) {
 func TestDoctorJudgesBudgets(t *testing.T) {
 	f := &findings{}
 	f.budgets(&lockd.Checkup{Node: "n1", Budgets: []lockd.Budget{{Name: "state", Used: 80, Limit: 100}, {Name: "connections", Used: 79, Limit: 100}}})
-	judged(t, "one is nearly full", f, "budgets", verdictWarning, "state 80 % full")
-	judged(t, "the other is not", f, "budgets", verdictOK, "connections 79 %")
+	judged(t, "one is nearly full", f, "budgets", verdictWarning, "state 80% full")
+	judged(t, "the other is not", f, "budgets", verdictOK, "connections 79%")
 	f = &findings{}
 	if f.budgets(&lockd.Checkup{}); len(f.list) > 0 {
 		t.Errorf("of a node that does not tell: %+v", f.list)
@@ -91,19 +91,19 @@ func TestDoctorJudgesTheOthers(t *testing.T) {
 		what, check, verdict, says string
 		change                     func(p *lockd.PeerCheck)
 	}{
-		{"well", "ports", verdictOK, "Raft port b:1 answers", func(*lockd.PeerCheck) {}},
-		{"well", "ports", verdictOK, "client port b:2 answers", func(*lockd.PeerCheck) {}},
-		{"well", "ports", verdictOK, "gossip (UDP) port 1.2.3.4:3 answers", func(*lockd.PeerCheck) {}},
-		{"well", "ports", verdictOK, "gossip (TCP) port 1.2.3.4:3 answers", func(*lockd.PeerCheck) {}},
-		{"well", "clock", verdictOK, "1ms ahead of this node's (± 1ms); runs 0.01 % faster (± 0.05)", func(*lockd.PeerCheck) {}},
+		{"well", "ports", verdictOK, "Raft port b:1 is reachable", func(*lockd.PeerCheck) {}},
+		{"well", "ports", verdictOK, "client port b:2 is reachable", func(*lockd.PeerCheck) {}},
+		{"well", "ports", verdictOK, "gossip (UDP) port 1.2.3.4:3 is reachable", func(*lockd.PeerCheck) {}},
+		{"well", "ports", verdictOK, "gossip (TCP) port 1.2.3.4:3 is reachable", func(*lockd.PeerCheck) {}},
+		{"well", "clock", verdictOK, "1ms ahead of this node (± 1ms); runs 0.01% faster (± 0.05)", func(*lockd.PeerCheck) {}},
 		{"no Raft", "ports", verdictProblem, "Raft port b:1: refused", func(p *lockd.PeerCheck) { p.RaftError = "refused" }},
 		{"no clients", "ports", verdictProblem, "client port b:2: refused", func(p *lockd.PeerCheck) { p.ClientError = "refused" }},
 		{"no UDP", "ports", verdictProblem, "(UDP) port 1.2.3.4:3: silent", func(p *lockd.PeerCheck) { p.UDPError = "silent" }},
 		{"no stream", "ports", verdictProblem, "(TCP) port 1.2.3.4:3: EOF", func(p *lockd.PeerCheck) { p.TCPError = "EOF" }},
 		{"ahead", "clock", verdictWarning, "2s ahead of", func(p *lockd.PeerCheck) { p.Clock.Ahead = 2 * time.Second }},
 		{"behind", "clock", verdictProblem, "1h behind", func(p *lockd.PeerCheck) { p.Clock.Ahead = -time.Hour }},
-		{"a bit fast", "clock", verdictWarning, "runs 0.20 % faster", func(p *lockd.PeerCheck) { p.Clock.Faster = 0.002 }},
-		{"too slow", "clock", verdictProblem, "runs 2.00 % slower", func(p *lockd.PeerCheck) { p.Clock.Faster = -0.02 }},
+		{"a bit fast", "clock", verdictWarning, "runs 0.20% faster", func(p *lockd.PeerCheck) { p.Clock.Faster = 0.002 }},
+		{"too slow", "clock", verdictProblem, "runs 2.00% slower", func(p *lockd.PeerCheck) { p.Clock.Faster = -0.02 }},
 		{"not measured", "clock", verdictOK, "could not be measured", func(p *lockd.PeerCheck) { p.Clock.Faster, p.Clock.Uncertain = 0.02, 0.03 }},
 		{"one minor apart", "versions", verdictWarning, "v1.2.0 on n1; v1.3.1 on n2: 1 minor version apart", func(p *lockd.PeerCheck) { p.Version = "v1.3.1" }},
 		{"patches", "versions", verdictWarning, "0 minor versions apart", func(p *lockd.PeerCheck) { p.Version = "v1.2.7" }},
@@ -162,7 +162,7 @@ func TestDoctorJudgesTheCluster(t *testing.T) {
 		{verdictWarning, "1 of 1 voter healthy", health(1, 1, 0), nil},
 		{verdictWarning, "2 of 2 voters", health(2, 2, 0), nil},
 		{verdictProblem, "unhealthy: c", health(3, 2, 0), nil},
-		{verdictProblem, "nothing can be decided", health(3, 1, -1), nil},
+		{verdictProblem, "quorum lost", health(3, 1, -1), nil},
 		{verdictProblem, "no leader", lockd.ClusterHealth{}, errors.New("no leader")},
 	} {
 		f := &findings{}
@@ -178,12 +178,12 @@ func TestDoctorJudgesTheCluster(t *testing.T) {
 		verdict, says string
 		members       []lockd.GossipMember
 	}{
-		{verdictOK, "all encrypt with k1", []lockd.GossipMember{member("n1", "k1", "k1"), member("n2", "k1", "k1"), gone}},
+		{verdictOK, "all nodes encrypt with k1", []lockd.GossipMember{member("n1", "k1", "k1"), member("n2", "k1", "k1"), gone}},
 		{verdictWarning, "not encrypted", []lockd.GossipMember{member("n1", ""), member("n2", "")}},
 		{verdictProblem, "different keys: k1: n1; k2: n2", []lockd.GossipMember{member("n1", "k1", "k1", "k2"), member("n2", "k2", "k2", "k1")}},
-		{verdictProblem, "nothing: n2", []lockd.GossipMember{member("n1", "k1", "k1"), member("n2", "")}},
-		{verdictWarning, "still accept others", []lockd.GossipMember{member("n1", "k1", "k1"), member("n2", "k1", "k1", "k2")}},
-		{verdictWarning, "still accept others", []lockd.GossipMember{member("n1", "k1", "k1", "k2"), member("n2", "k1", "k2", "k1")}},
+		{verdictProblem, "no key: n2", []lockd.GossipMember{member("n1", "k1", "k1"), member("n2", "")}},
+		{verdictWarning, "still accept other keys", []lockd.GossipMember{member("n1", "k1", "k1"), member("n2", "k1", "k1", "k2")}},
+		{verdictWarning, "still accept other keys", []lockd.GossipMember{member("n1", "k1", "k1", "k2"), member("n2", "k1", "k2", "k1")}},
 	} {
 		f := &findings{}
 		f.keys(test.members)
@@ -204,13 +204,13 @@ func TestDoctorJudgesDoors(t *testing.T) {
 		err           error
 		verdict, says string
 	}{
-		{nil, verdictOK, "answers"},
-		{refused, verdictOK, "nobody listens there yet"},
+		{nil, verdictOK, "is reachable"},
+		{refused, verdictOK, "no node is listening yet"},
 		{&net.DNSError{Err: "no such host", Name: "n2"}, verdictProblem, "no such host"},
 		{errors.New("i/o timeout"), verdictProblem, "i/o timeout"},
 	} {
 		f := &findings{}
-		f.door("n2", "Raft", "n2:7401", test.err)
+		f.addDialResult("n2", "Raft", "n2:7401", test.err)
 		judged(t, "a door", f, "ports", test.verdict, test.says)
 	}
 	for listens, want := range map[string]string{

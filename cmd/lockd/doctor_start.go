@@ -14,132 +14,137 @@ import (
 	"github.com/lockd/lockd/membership"
 )
 
-// knockTime is how long another machine may take to say whether somebody listens.
-const knockTime = 3 * time.Second
+// peerDialTimeout limits a connection attempt to another host.
+const peerDialTimeout = 3 * time.Second
 
-// start judges what a first start with the settings would find.
+// Preflight checks whether a node could start on this host with the given settings.
 func (f *findings) start(ctx context.Context, l *loaded) error {
 	config, tls, err := l.node()
 	if err != nil {
 		return err
 	}
 	if l.TLSCert != "" {
-		f.ok("tls", "this node", "the files of TLS can be read and belong together")
+		f.ok("tls", "this node", "the TLS files are readable and consistent")
 		from, until := tls.clients.Validity()
 		f.certificate(from, until, time.Now())
 	}
 	host := lockd.CheckHost(ctx, config.DataDir)
 	host.Disk.Mark = config.MinFree
 	f.host(host, l)
-	for _, p := range []struct{ name, flag, at string }{
+	for _, p := range []struct{ name, flag, addr string }{
 		{"client", "--listen-client", config.ListenClient},
 		{"Raft", "--listen-raft", config.ListenRaft},
 		{"HTTP", "--listen-http", config.ListenHTTP},
 		{"gossip", "--listen-gossip", config.ListenGossip},
 	} {
-		if p.at != lockd.Off {
-			f.bind(ctx, p.name, p.flag, p.at)
+		if p.addr != lockd.Off {
+			f.checkBind(ctx, p.name, p.flag, p.addr)
 		}
 	}
-	f.others(ctx, config)
+	f.dialPeers(ctx, config)
 	return nil
 }
 
-// bind tries whether a port is free, and looks who has it if not.
-func (f *findings) bind(ctx context.Context, name, flag, at string) {
+// checkBind checks that the node could listen on addr.
+func (f *findings) checkBind(ctx context.Context, name, flag, addr string) {
 	var err error
-	open := func(c io.Closer, e error) {
-		if e == nil {
-			e = c.Close()
+	record := func(c io.Closer, listenErr error) {
+		if listenErr == nil {
+			listenErr = c.Close()
 		}
-		err = errors.Join(err, e)
+		err = errors.Join(err, listenErr)
 	}
 	var listen net.ListenConfig
-	l, e := listen.Listen(ctx, "tcp", at)
-	open(l, e)
+	l, listenErr := listen.Listen(ctx, "tcp", addr)
+	record(l, listenErr)
 	if name == "gossip" {
-		p, e := listen.ListenPacket(ctx, "udp", at)
-		open(p, e)
+		p, listenErr := listen.ListenPacket(ctx, "udp", addr)
+		record(p, listenErr)
 	}
 	switch {
 	case err == nil:
-		f.ok("ports", "this node", "%s port %s is free", name, at)
+		f.ok("ports", "this node", "%s port %s is free", name, addr)
 	case errors.Is(err, errAddressInUse):
-		whose := "somebody who does not take connections has it"
-		if conn, err := (&net.Dialer{Timeout: knockTime}).DialContext(ctx, "tcp", here(at)); err == nil {
-			_ = conn.Close() // it was only tried
-			whose = "another process answers there"
+		owner := "held by a process that does not accept connections"
+		if conn, err := (&net.Dialer{Timeout: peerDialTimeout}).DialContext(ctx, "tcp", here(addr)); err == nil {
+			_ = conn.Close()
+			owner = "another process is listening"
 		}
-		f.problem("ports", "this node", "stop the other process (see: ss -ltnup), or choose another port with "+flag, "%s port %s is taken: %s", name, at, whose)
+		f.problem("ports", "this node", "stop the other process (see ss -ltnup), or choose another port with "+flag,
+			"%s port %s is in use: %s", name, addr, owner)
 	case errors.Is(err, errAddressUnknown):
-		f.problem("ports", "this node", "name an address of this machine (see: ip address) with "+flag, "%s port %s: this machine has no such address", name, at)
+		f.problem("ports", "this node", "choose an address of this host (see ip address) with "+flag,
+			"%s port %s: the address does not belong to this host", name, addr)
 	default:
-		f.problem("ports", "this node", "choose another address with "+flag, "%s port %s: %v", name, at, err)
+		f.problem("ports", "this node", "choose another address with "+flag, "%s port %s: %v", name, addr, err)
 	}
 }
 
-// others knocks at the nodes that the settings name.
-func (f *findings) others(ctx context.Context, config lockd.Config) {
-	type door struct{ name, port, at string }
-	var doors []door
+// dialPeers checks the TCP connectivity to the initial cluster members and the gossip seeds.
+func (f *findings) dialPeers(ctx context.Context, config lockd.Config) {
+	type peer struct{ name, port, addr string }
+	var peers []peer
 	for _, m := range config.InitialCluster {
 		if m.Name != config.Name {
-			doors = append(doors, door{m.Name, "Raft", m.Raft})
+			peers = append(peers, peer{m.Name, "Raft", m.Raft})
 		}
 	}
 	for _, text := range config.Join {
 		seed, err := membership.ParseSeed(text)
 		if err != nil {
-			continue // the settings have been judged
+			continue // the settings were validated earlier
 		}
-		found, err := seed.Resolve(ctx)
+		addrs, err := seed.Resolve(ctx)
 		if err != nil {
-			f.problem("ports", text, "look at the name, and at the name service", "%v", err)
+			f.problem("ports", text, "check the host name and the DNS configuration", "%v", err)
 		}
-		for _, at := range found {
-			doors = append(doors, door{text, "gossip (TCP)", at.String()})
+		for _, addr := range addrs {
+			peers = append(peers, peer{text, "gossip (TCP)", addr.String()})
 		}
 	}
-	answers := make([]error, len(doors))
-	var knocking sync.WaitGroup
-	for i, d := range doors {
-		knocking.Go(func() {
-			conn, err := (&net.Dialer{Timeout: knockTime}).DialContext(ctx, "tcp", d.at)
+	errs := make([]error, len(peers))
+	var wg sync.WaitGroup
+	for i, d := range peers {
+		wg.Go(func() {
+			conn, err := (&net.Dialer{Timeout: peerDialTimeout}).DialContext(ctx, "tcp", d.addr)
 			if err == nil {
 				err = conn.Close()
 			}
-			answers[i] = err
+			errs[i] = err
 		})
 	}
-	knocking.Wait()
-	for i, d := range doors {
-		f.door(d.name, d.port, d.at, answers[i])
+	wg.Wait()
+	for i, d := range peers {
+		f.addDialResult(d.name, d.port, d.addr, errs[i])
 	}
 	if len(config.Join) > 0 {
-		f.ok("ports", "gossip", "UDP is tried once the node runs: lockd doctor")
+		f.ok("ports", "gossip", "UDP is not checked until the node is running; run lockd doctor again then")
 	}
 }
 
-// door judges what knocking has brought. Whoever refuses was reached: the node is not started yet.
-func (f *findings) door(name, port, at string, err error) {
-	_, unknown := errors.AsType[*net.DNSError](err)
+// addDialResult adds the finding for a connection attempt. A refused connection is not a problem,
+// because the host is reachable and its node may not have started yet.
+func (f *findings) addDialResult(name, port, addr string, err error) {
+	_, isDNSError := errors.AsType[*net.DNSError](err)
 	switch {
 	case err == nil:
-		f.ok("ports", name, "%s port %s answers", port, at)
+		f.ok("ports", name, "%s port %s is reachable", port, addr)
 	case errors.Is(err, errRefused):
-		f.ok("ports", name, "%s port %s can be reached, and nobody listens there yet", port, at)
-	case unknown:
-		f.problem("ports", name, "look at the name, and at the name service", "%s port %s: %v", port, at, err)
+		f.ok("ports", name, "%s port %s is reachable, but no node is listening yet", port, addr)
+	case isDNSError:
+		f.problem("ports", name, "check the host name and the DNS configuration", "%s port %s: %v", port, addr, err)
 	default:
-		f.problem("ports", name, fmt.Sprintf("let TCP through to %s; is the machine up?", at), "%s port %s: %v", port, at, err)
+		f.problem("ports", name, fmt.Sprintf("check that the host is up and that the firewall allows TCP to %s", addr),
+			"%s port %s: %v", port, addr, err)
 	}
 }
 
-// here is where this machine reaches what listens at an address: it may listen on all of them.
-func here(listens string) string {
-	host, port, err := net.SplitHostPort(listens)
+// Dialable returns the address at which this host reaches a local listener. It replaces a wildcard
+// host with the loopback address.
+func here(listenAddr string) string {
+	host, port, err := net.SplitHostPort(listenAddr)
 	if err != nil {
-		return listens
+		return listenAddr
 	}
 	ip, err := netip.ParseAddr(host)
 	switch {

@@ -41,15 +41,15 @@ func TestDoctorOfACluster(t *testing.T) {
 	})
 	out, errs, _ := runProcess(t, "", "doctor", "--http", c.Addresses(0).HTTP, "-o", "json")
 	f := findingsOf(t, out)
-	if !strings.Contains(errs, "n1 runs here") {
+	if !strings.Contains(errs, "n1 is running locally") {
 		t.Errorf("%s", errs)
 	}
 	for _, want := range []struct{ check, says string }{
-		{"ports", "Raft port " + c.Addresses(1).Raft + " answers"},
-		{"ports", "client port " + c.Addresses(2).Client + " answers"},
+		{"ports", "Raft port " + c.Addresses(1).Raft + " is reachable"},
+		{"ports", "client port " + c.Addresses(2).Client + " is reachable"},
 		{"quorum", "3 of 3 voters healthy, 2 needed: 1 more may fail"},
 		{"versions", "on 3 nodes"},
-		{"clock", "this node's (±"},
+		{"clock", "this node (±"},
 	} {
 		judged(t, "a whole cluster", f, want.check, verdictOK, want.says)
 	}
@@ -66,7 +66,7 @@ func TestDoctorOfACluster(t *testing.T) {
 	until(t, "the loss of a node is told", func() bool {
 		out, _, code := runProcess(t, "", "doctor", "--http", c.Addresses(0).HTTP)
 		fits(t, strings.ReplaceAll(out, dir, "/var/lib/lockd"))
-		return code == exitFailure && strings.Contains(out, "unhealthy: n3") && strings.Contains(out, "→ is it running?")
+		return code == exitFailure && strings.Contains(out, "unhealthy: n3") && strings.Contains(out, "→ check that the node")
 	})
 }
 
@@ -91,7 +91,7 @@ func TestDoctorBeforeTheFirstStart(t *testing.T) {
 		found := findingsOf(t, out)
 		all := len(found.list)
 		found.list = slices.DeleteFunc(found.list, func(f finding) bool {
-			return strings.Contains(f.Found, "too slow for a leader") || strings.Contains(f.Found, "is in memory:")
+			return strings.Contains(f.Detail, "too slow for a leader") || strings.Contains(f.Detail, "is in memory:")
 		})
 		if len(found.list) < all { // the disk of this machine is busy, or is a tmpfs
 			want = exitFailure
@@ -107,15 +107,15 @@ func TestDoctorBeforeTheFirstStart(t *testing.T) {
 	if well.count(verdictProblem) > 0 {
 		t.Errorf("%+v", well.list)
 	}
-	judged(t, "taken", run(exitFailure, "--listen-raft", taken.Addr().String()), "ports", verdictProblem, "is taken: another process answers there")
-	judged(t, "not ours", run(exitFailure, "--listen-raft", "192.0.2.1:7401"), "ports", verdictProblem, "no such address")
+	judged(t, "taken", run(exitFailure, "--listen-raft", taken.Addr().String()), "ports", verdictProblem, "is in use: another process is listening")
+	judged(t, "not ours", run(exitFailure, "--listen-raft", "192.0.2.1:7401"), "ports", verdictProblem, "does not belong to this host")
 	listed := run(0, "--name", "n1", "--initial-cluster", "n1=127.0.0.1:1,n2="+taken.Addr().String()+",n3=127.0.0.1:2")
-	judged(t, "a list", listed, "ports", verdictOK, "Raft port "+taken.Addr().String()+" answers")
-	judged(t, "a list", listed, "ports", verdictOK, "127.0.0.1:2 can be reached, and nobody listens there yet")
+	judged(t, "a list", listed, "ports", verdictOK, "Raft port "+taken.Addr().String()+" is reachable")
+	judged(t, "a list", listed, "ports", verdictOK, "127.0.0.1:2 is reachable, but no node is listening yet")
 	seeds := run(exitFailure, "--name", "n1", "--join", taken.Addr().String()+",n2.invalid", "--listen-gossip", packets.LocalAddr().String())
-	judged(t, "a seed", seeds, "ports", verdictOK, "gossip (TCP) port "+taken.Addr().String()+" answers")
+	judged(t, "a seed", seeds, "ports", verdictOK, "gossip (TCP) port "+taken.Addr().String()+" is reachable")
 	judged(t, "a seed that is unknown", seeds, "ports", verdictProblem, "n2.invalid")
-	judged(t, "UDP is taken", seeds, "ports", verdictProblem, "gossip port "+packets.LocalAddr().String()+" is taken: somebody who does not take connections")
+	judged(t, "UDP is taken", seeds, "ports", verdictProblem, "gossip port "+packets.LocalAddr().String()+" is in use: held by a process that does not accept connections")
 
 	for _, test := range []struct {
 		code int
@@ -123,8 +123,8 @@ func TestDoctorBeforeTheFirstStart(t *testing.T) {
 		args []string
 	}{
 		{exitUsage, "not host:port", []string{"--listen-raft", "nowhere"}},
-		{exitUsage, "no number", []string{"--max-connections", "many"}},
-		{exitUnavailable, "--http names the HTTP port", []string{"--http", "127.0.0.1:1"}},
+		{exitUsage, "invalid number", []string{"--max-connections", "many"}},
+		{exitUnavailable, "address with --http", []string{"--http", "127.0.0.1:1"}},
 	} {
 		if _, errs, code := runProcess(t, "", append([]string{"doctor", "--data-dir", dir}, test.args...)...); code != test.code || !strings.Contains(errs, test.says) {
 			t.Errorf("%v: code %d, %s", test.args, code, errs)

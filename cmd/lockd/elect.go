@@ -11,13 +11,13 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
-const electHelp = `The command runs while this candidate is the leader. When the leadership is
-lost, the command is stopped as under "lockd lock" and the candidate campaigns
-again, unless --once is set or lockd has received TERM or INT. When the command
+const electHelp = `Runs the command while this candidate is the leader. If leadership is lost, the
+command is stopped as under "lockd lock" and the candidate campaigns again,
+unless --once is set or lockd has received SIGTERM or SIGINT. When the command
 exits, the candidate resigns and exits with the command's exit code.
 
-LOCKD_TOKEN is the term: send it with every write. Without a command, lockd
-prints each term that it wins and runs until INT or TERM.
+LOCKD_TOKEN is the fencing token of the leadership; send it with every write.
+Without a command, lockd prints each grant and runs until SIGINT or SIGTERM.
 
 Examples:
 lockd elect scheduler --value "$(hostname):8080" -- ./scheduler
@@ -27,32 +27,37 @@ lockd leader scheduler`
 func (p *program) electCommand() *cli.Command {
 	flags := slices.Concat(waitFlags(), holdFlags(), commandFlags())
 	return &cli.Command{
-		Name: "elect", Category: groupHold, Usage: "run a command while leading an election",
+		Name: "elect", Category: groupLock, Usage: "Run a command as the leader of an election",
 		UsageText:   "lockd elect NAME [flags] -- COMMAND [ARGUMENT...]\nlockd elect NAME [flags]",
 		Description: electHelp,
 		Flags: append([]cli.Flag{
-			&cli.BoolFlag{Name: "once", Usage: "do not campaign again after a loss; exit code 76"},
-			&cli.DurationFlag{Name: "yield-after", Value: 30 * time.Second, Usage: "lead for this `TIME` before a candidate with a higher --priority takes over; 0 never yields"},
+			&cli.BoolFlag{Name: "once", Usage: "Exit with 76 after losing leadership instead of campaigning again"},
+			&cli.DurationFlag{
+				Name:  "yield-after",
+				Value: 30 * time.Second,
+				Usage: "Lead for at least `DURATION` before yielding to a candidate with a higher --priority; 0 never yields",
+			},
 		}, flags...),
-		Action: p.bare(elect),
+		Action: p.rawAction(runElect),
 	}
 }
 
-// elect campaigns and leads, and campaigns again after each loss unless --once is set or TERM or
-// INT has arrived.
-func elect(ctx context.Context, c *call) error {
-	d, err := c.demand()
+// runElect campaigns and leads. It campaigns again after each loss, unless --once is set or SIGTERM
+// or SIGINT has arrived.
+func runElect(ctx context.Context, c *cmdContext) error {
+	req, err := c.parseLockRequest()
 	if err != nil {
 		return err
 	}
-	d.election, d.yieldAfter = true, c.flags.Duration("yield-after")
-	return c.hold(ctx, d, func(ctx context.Context, cl *client.Client, s *client.Session, caught *signals) error {
-		for {
-			err := c.once(ctx, d, cl, s, caught)
-			if f, ok := errors.AsType[*failure](err); !ok || !f.lost || c.terminating || c.flags.Bool("once") {
-				return err
+	req.election, req.yieldAfter = true, c.flags.Duration("yield-after")
+	return c.withSession(ctx, req,
+		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *signals) error {
+			for {
+				err := c.holdOnce(ctx, req, cl, s, sigs)
+				if f, ok := errors.AsType[*failure](err); !ok || !f.lost || c.terminating || c.flags.Bool("once") {
+					return err
+				}
+				c.say("%v; campaigning again", err)
 			}
-			c.say("%v; campaigning again", err)
-		}
-	})
+		})
 }

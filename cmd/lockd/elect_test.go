@@ -44,7 +44,7 @@ func TestElectRunsTheCommandOfTheLeader(t *testing.T) {
 	if code := second.code(); code != 6 {
 		t.Errorf("code %d, %s", code, second.err.String())
 	}
-	if _, errs, code := runProcess(t, endpoint, "leader", "scheduler"); code != exitFailure || errs != "lockd: nobody leads \"scheduler\"\n" {
+	if _, errs, code := runProcess(t, endpoint, "leader", "scheduler"); code != exitFailure || errs != "lockd: election \"scheduler\" has no leader\n" {
 		t.Errorf("code %d, %s", code, errs)
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// clusterID identifies one incarnation of a cluster. Both fields are hexadecimal. The cluster is
-// empty for a node that has none, and the incarnation until the node has received it.
+// A ClusterID identifies one incarnation of a cluster. Both fields are hexadecimal. The cluster is
+// empty for a node without a cluster, and the incarnation is empty until the node has received it.
 type clusterID struct{ cluster, incarnation string }
 
 func clusterIDOf(s lockd.NodeStatus) clusterID {
@@ -43,7 +43,7 @@ func (id clusterID) String() string {
 	return "cluster " + id.cluster + ", incarnation " + id.incarnation
 }
 
-// A probe is the result of one status request to a client port.
+// A Probe is the result of one status request to a client port.
 type probe struct {
 	endpoint  string
 	connected bool // the TCP connection was established
@@ -58,11 +58,11 @@ func (p probe) id() clusterID { return clusterID{p.status.Cluster, p.status.Inca
 // until it has a cluster.
 func (p probe) timedOut() bool { return p.connected && errors.Is(p.err, context.DeadlineExceeded) }
 
-// A survey is a list of probes, in the order of their endpoints.
+// A Survey is a list of probes, in the order of their endpoints.
 type survey []probe
 
-// gather calls f concurrently for 0 to n-1 and waits for all calls. Their context ends after limit,
-// or statusTimeout after the first call has returned true, so that one unresponsive node does not
+// gather calls f concurrently for 0 to n-1 and waits for all calls. Their context is canceled after
+// limit, or StatusTimeout after the first call returns true, so that one unresponsive node does not
 // delay a command for the whole limit.
 func gather(ctx context.Context, limit time.Duration, n int, f func(ctx context.Context, i int) bool) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -70,19 +70,19 @@ func gather(ctx context.Context, limit time.Duration, n int, f func(ctx context.
 	grace := time.AfterFunc(limit, cancel)
 	defer grace.Stop()
 	startGrace := sync.OnceFunc(func() { grace.Reset(statusTimeout) })
-	var calls sync.WaitGroup
+	var wg sync.WaitGroup
 	for i := range n {
-		calls.Go(func() {
+		wg.Go(func() {
 			if f(ctx, i) {
 				startGrace()
 			}
 		})
 	}
-	calls.Wait()
+	wg.Wait()
 }
 
-// survey requests the status of every endpoint, and waits no longer than limit.
-func (c *call) survey(ctx context.Context, endpoints []string, limit time.Duration) survey {
+// Survey requests the status of every endpoint, and waits no longer than limit.
+func (c *cmdContext) survey(ctx context.Context, endpoints []string, limit time.Duration) survey {
 	s := make(survey, len(endpoints))
 	gather(ctx, limit, len(s), func(ctx context.Context, i int) bool {
 		s[i] = c.probe(ctx, endpoints[i])
@@ -93,7 +93,7 @@ func (c *call) survey(ctx context.Context, endpoints []string, limit time.Durati
 
 // probe requests the status of one endpoint. It uses a separate client, because a client rejects
 // every cluster but the first one that it has connected to.
-func (c *call) probe(ctx context.Context, endpoint string) probe {
+func (c *cmdContext) probe(ctx context.Context, endpoint string) probe {
 	p := probe{endpoint: endpoint}
 	config, err := c.clientConfig()
 	if err != nil {
@@ -124,8 +124,8 @@ func (c *call) probe(ctx context.Context, endpoint string) probe {
 	return p
 }
 
-// otherMembers returns the client addresses of the members of a cluster, except for those in s.
-func (c *call) otherMembers(ctx context.Context, s survey) (addresses []string) {
+// OtherMembers returns the client addresses of the cluster members that are not in s.
+func (c *cmdContext) otherMembers(ctx context.Context, s survey) (addresses []string) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
 	cl, err := c.connect(func(config *client.Config) { config.Endpoints = s.endpoints() })
@@ -153,15 +153,15 @@ func (s survey) filter(keep func(probe) bool) survey {
 	return slices.DeleteFunc(slices.Clone(s), func(p probe) bool { return !keep(p) })
 }
 
-// failed returns the probes that received no status.
+// Failed returns the probes that received no status.
 func (s survey) failed() survey { return s.filter(func(p probe) bool { return p.err != nil }) }
 
-// inCluster returns the probes of the nodes of a cluster.
+// InCluster returns the probes of the nodes that belong to the given cluster.
 func (s survey) inCluster(id clusterID) survey {
 	return s.filter(func(p probe) bool { return p.err == nil && p.id().matches(id) })
 }
 
-// id returns the ID of a group that clusters has returned. It is zero for an empty group.
+// id returns the ID of a group returned by Clusters. It is zero for an empty group.
 func (s survey) id() (id clusterID) {
 	for _, p := range s {
 		id = clusterID{p.status.Cluster, cmp.Or(id.incarnation, p.status.Incarnation)}
@@ -173,7 +173,7 @@ func (s survey) hasLeader() bool {
 	return slices.ContainsFunc(s, func(p probe) bool { return p.status.Leader != 0 })
 }
 
-// clusters groups the successful probes by cluster and incarnation.
+// Clusters groups the successful probes by cluster and incarnation.
 func (s survey) clusters() (groups []survey) {
 	for _, p := range s {
 		i := slices.IndexFunc(groups, func(g survey) bool { return g.id().matches(p.id()) })
@@ -188,7 +188,7 @@ func (s survey) clusters() (groups []survey) {
 	return groups
 }
 
-// primary returns the first cluster that has a leader, or else the first cluster. It is
+// Primary returns the first cluster that has a leader, or else the first cluster. The result is
 // unambiguous if it is the only cluster, or the only one with a leader.
 func (s survey) primary() (group survey, unambiguous bool) {
 	groups := s.clusters()
@@ -202,7 +202,7 @@ func (s survey) primary() (group survey, unambiguous bool) {
 	return nil, true
 }
 
-// describe returns one line for each cluster, with its endpoints and IDs.
+// Describe returns one line for each cluster, with its endpoints and IDs.
 func (s survey) describe() (lines []string) {
 	for _, g := range s.clusters() {
 		leader := "no leader"
@@ -214,7 +214,7 @@ func (s survey) describe() (lines []string) {
 	return lines
 }
 
-// split returns an error if the endpoints belong to different clusters.
+// SplitError returns an error if the endpoints belong to different clusters.
 func (s survey) split() error {
 	if lines := s.describe(); len(lines) > 1 {
 		return differentClusters.about(":\n"+strings.Join(lines, "\n"), nil)
@@ -222,15 +222,15 @@ func (s survey) split() error {
 	return nil
 }
 
-// explain returns the reason why a probe has failed, with advice.
-func (c *call) explain(ctx context.Context, p probe) error {
+// explain returns an error that describes why a probe failed, with advice.
+func (c *cmdContext) explain(ctx context.Context, p probe) error {
 	rejection, fromClient := errors.AsType[*client.Error](p.err)
-	config, err := c.tls()
+	config, err := c.tlsConfig()
 	switch {
 	case !fromClient || rejection.Code != 0 || err != nil:
 		return p.err
 	case p.timedOut():
-		if _, err := speaksTLS(ctx, p.endpoint, false, min(c.timeout(), tryingTime)); err == nil {
+		if _, err := detectTLS(ctx, p.endpoint, false, min(c.timeout(), tryingTime)); err == nil {
 			return httpPort.about(p.endpoint, nil)
 		}
 		return waitsForCluster.about(p.endpoint, nil)

@@ -10,7 +10,8 @@ import (
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
-// The codes the program ends with, besides those of a command it ran.
+// Exit codes of lockd. The lock and elect commands can also return the code of the command they
+// ran.
 const (
 	exitFailure       = apitypes.ExitFailure
 	exitUsage         = apitypes.ExitUsage
@@ -20,13 +21,13 @@ const (
 	exitDenied        = apitypes.ExitDenied
 	exitNotExecutable = 126
 	exitNotFound      = 127
-	exitSignal        = 128 // and the signal's number
+	exitSignal        = 128 // plus the signal number
 )
 
-// usageError says that the words of the command line make no sense.
+// A UsageError reports an invalid command line.
 type usageError struct {
 	text string
-	path []string // of the command, for the hint
+	path []string // subcommand names, for the hint
 }
 
 func (e *usageError) Error() string { return e.text }
@@ -35,13 +36,15 @@ func (e *usageError) hint() string {
 	return "see: " + strings.Join(append([]string{"lockd help"}, e.path...), " ")
 }
 
-// failure is an error with what it means for the end of the program.
+// An Error is an error with an explicit exit code.
 type failure struct {
 	code int
-	err  error  // nil: nothing is to be said
-	hint string // what to do next; empty: what the error itself suggests
+	err  error  // nil to exit without a message
+	hint string // suggested remedy; if empty, it is derived from Err
 	of   *trouble
-	lost bool // the lock was lost; code does not imply that, because -E and commands can use any code
+	// LockLost reports that the lock was lost. Code does not imply this, because -E and commands
+	// can use any code.
+	lost bool
 }
 
 func (f *failure) Error() string {
@@ -53,7 +56,7 @@ func (f *failure) Error() string {
 
 func (f *failure) Unwrap() error { return f.err }
 
-// verdict returns the exit code of an error, and the hint for it.
+// Status returns the exit code for err and a hint for the user, which may be empty.
 func verdict(err error) (code int, hint string) {
 	if err == nil {
 		return 0, ""
@@ -71,17 +74,18 @@ func verdict(err error) (code int, hint string) {
 			break
 		}
 	}
-	if f, decided := errors.AsType[*failure](err); decided { // also for 0: a command's own, or that of -E
+	// The code may be 0, from a command or from -E.
+	if f, ok := errors.AsType[*failure](err); ok {
 		code, hint = f.code, orElse(f.hint, hint)
 	}
 	return code, hint
 }
 
-// complain tells people what went wrong and what to do next, and returns the exit code.
-func (p *program) complain(err error) int {
+// reportError prints err and its hint to standard error, and returns the exit code.
+func (p *program) reportError(err error) int {
 	code, hint := verdict(err)
-	_, signalled := errors.AsType[*signalError](err)
-	if f, ok := errors.AsType[*failure](err); err == nil || signalled || ok && f.err == nil {
+	_, signaled := errors.AsType[*signalError](err)
+	if f, ok := errors.AsType[*failure](err); err == nil || signaled || ok && f.err == nil {
 		return code
 	}
 	label := "lockd: "
@@ -94,13 +98,13 @@ func (p *program) complain(err error) int {
 	}
 	lines := strings.Split(text, "\n")
 	for i := range lines {
-		lines[i] = plain(lines[i]) // what a node says may quote other people's text
+		lines[i] = plain(lines[i]) // errors from a node may quote untrusted text
 	}
 	fmt.Fprintln(p.err, label+strings.Join(lines, "\n       "))
 	return code
 }
 
-// colored reports whether w is a terminal whose user has nothing against colors.
+// UseColor reports whether w is a terminal and the environment permits color.
 func (p *program) colored(w io.Writer) bool {
 	return os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb" && isTerminal(w)
 }

@@ -17,30 +17,38 @@ import (
 func (p *program) healthCommand() *cli.Command {
 	flags := []cli.Flag{
 		httpFlag(),
-		&cli.BoolFlag{Name: "ready", Usage: "fail too while the node cannot serve: it starts, or knows no leader"},
+		&cli.BoolFlag{
+			Name:  "ready",
+			Usage: "Check readiness instead: also fail while the node is starting or has no leader",
+		},
 		configFlag(),
 	}
 	return &cli.Command{
-		Name: "health", Category: groupOperate, Usage: "tell whether the node of this machine lives, for probes", UsageText: "lockd health [flags]",
-		Description: `Checks one node, not its cluster, and needs no other program in a container.
-Restart a node that is not alive. Do not restart one that is not ready: it is
-waiting for its disk or for other nodes. By default the settings of "lockd
-serve" locate the node; -e selects another one. LOCKD_ENDPOINTS applies only if
-the endpoints' cluster has no node on this machine. Exit code 1: the check has
-failed, or the node did not respond.
+		Name:      "health",
+		Category:  groupCluster,
+		Usage:     "Check the liveness or readiness of the local node",
+		UsageText: "lockd health [flags]",
+		Description: `Checks one node, not its cluster. Use it for liveness and readiness probes.
+Restart a node only if its liveness check fails; a node that is not ready is
+waiting for its disk or for other nodes.
+
+By default the settings of "lockd serve" locate the node, and -e selects another
+one. LOCKD_ENDPOINTS applies only if its cluster has no node on this host.
+Exits with 1 if the check fails or the node does not respond.
 
 Examples:
 lockd health
 lockd health --ready --timeout 1s`,
-		Flags: append(flags, settingFlags("listen-http")...), Action: p.action(tellHealth),
+		Flags:  append(flags, settingFlags("listen-http")...),
+		Action: p.action(runHealth),
 	}
 }
 
-func tellHealth(ctx context.Context, c *call) error {
+func runHealth(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	settings, err := c.settings()
+	settings, err := c.loadSettings()
 	if err != nil {
 		return err
 	}
@@ -49,26 +57,26 @@ func tellHealth(ctx context.Context, c *call) error {
 		path = pathReady
 	}
 	var text []byte
-	if err = c.selectToCheck(ctx, settings); err == nil {
+	if err = c.selectHealthTarget(ctx, settings); err == nil {
 		text, err = c.fetch(ctx, http.MethodGet, path, nil)
 	}
 	if err != nil {
 		_, hint := verdict(err)
-		return &failure{code: exitFailure, err: err, hint: hint} // the one code that probes know
+		return &failure{code: exitFailure, err: err, hint: hint} // probes expect exit code 1
 	}
 	_, err = c.out.Write(text)
 	return err
 }
 
-// selectToCheck selects the node for a health check.
-func (c *call) selectToCheck(ctx context.Context, l *loaded) error {
+// selectHealthTarget selects the node for a health check.
+func (c *cmdContext) selectHealthTarget(ctx context.Context, l *loaded) error {
 	c.local = here(l.ListenHTTP)
 	if c.flags.IsSet("http") {
 		return c.selectNode(ctx, toCheck)
 	}
 	if !c.flagGiven("endpoints") && c.checksLocalNode(ctx) {
 		if l.ListenHTTP == lockd.Off {
-			return errors.New("the node of this machine has no HTTP port: listen_http is off")
+			return errors.New("the local node has no HTTP port: listen_http is off")
 		}
 		c.target = parseTarget(c.local)
 		return nil
@@ -80,23 +88,23 @@ func (c *call) selectToCheck(ctx context.Context, l *loaded) error {
 	return err
 }
 
-// checksLocalNode reports whether a health check without -e is a probe of this machine's node.
+// checksLocalNode reports whether a health check without -e is a probe of the local node.
 //
 // A node's environment often contains LOCKD_ENDPOINTS. Its probe must pass while the other nodes
 // are down, and fail while it is down itself. The variable therefore applies only if it names a
 // cluster that has no member at the local address.
-func (c *call) checksLocalNode(ctx context.Context) bool {
+func (c *cmdContext) checksLocalNode(ctx context.Context) bool {
 	if !c.flags.IsSet("endpoints") || c.hasNodeSettings() {
 		return true
 	}
 	limit := c.timeout() / 4 // leaves time for the check itself
 	local := parseTarget(c.local)
-	identifying, cancel := context.WithTimeout(ctx, limit)
+	identifyCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if !c.identify(identifying, local) {
+	if !c.identify(identifyCtx, local) {
 		return !noNodeListens(local.err) || c.expectsLocalNode(ctx)
 	}
-	if !local.waiting() && !c.listsEndpoint(identifying, local) {
+	if !local.waiting() && !c.listsEndpoint(identifyCtx, local) {
 		probes := c.survey(ctx, c.endpoints(), limit)
 		if len(probes.clusters()) > 0 && len(probes.inCluster(local.id())) == 0 {
 			return false
@@ -108,7 +116,7 @@ func (c *call) checksLocalNode(ctx context.Context) bool {
 
 // expectsLocalNode reports whether an endpoint or a member of its cluster is on this machine and
 // does not respond.
-func (c *call) expectsLocalNode(ctx context.Context) bool {
+func (c *cmdContext) expectsLocalNode(ctx context.Context) bool {
 	c.probes = c.survey(ctx, c.endpoints(), c.timeout())
 	isLocal := func(p probe) bool { return onThisMachine(ctx, p.endpoint) }
 	cluster, _ := c.probes.primary()
@@ -120,18 +128,21 @@ func (c *call) expectsLocalNode(ctx context.Context) bool {
 
 func clusterHealthCommand(p *program) *cli.Command {
 	return &cli.Command{
-		Name: "health", Usage: "show how many nodes may fail, and how each one is", UsageText: "lockd cluster health [flags]",
-		Description: `Shows what the leader sees; any node can be asked. Exit code 1: a node is not
-well. The report is up to a second behind.
+		Name:      "health",
+		Usage:     "Show the failure tolerance and the health of each node",
+		UsageText: "lockd cluster health [flags]",
+		Description: `Shows the leader's view of the cluster, which may be up to a second old. Any
+node can respond. Exits with 1 if a node is unhealthy.
 
 Examples:
 lockd cluster health
 lockd -e n1,n2,n3 cluster health -o json`,
-		Flags: []cli.Flag{httpFlag()}, Action: p.action(showHealth),
+		Flags:  []cli.Flag{httpFlag()},
+		Action: p.action(runClusterHealth),
 	}
 }
 
-func showHealth(ctx context.Context, c *call) error {
+func runClusterHealth(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
@@ -139,20 +150,20 @@ func showHealth(ctx context.Context, c *call) error {
 		return err
 	}
 	var h lockd.ClusterHealth
-	if err := c.http(ctx, http.MethodGet, "/cluster/health", nil, &h); err != nil {
+	if err := c.doJSON(ctx, http.MethodGet, "/cluster/health", nil, &h); err != nil {
 		return err
 	}
-	well := h.Margin >= 0
+	healthy := h.Margin >= 0
 	for _, s := range h.Servers {
-		well = well && s.Fit
+		healthy = healthy && s.Fit
 	}
-	if err := c.printHealth(h); err != nil || well {
+	if err := c.printHealth(h); err != nil || healthy {
 		return err
 	}
-	return &failure{code: exitFailure, err: errors.New("not every node is healthy"), hint: unhealthyAdvice}
+	return &failure{code: exitFailure, err: errors.New("some nodes are unhealthy"), hint: unhealthyAdvice}
 }
 
-func (c *call) printHealth(h lockd.ClusterHealth) error {
+func (c *cmdContext) printHealth(h lockd.ClusterHealth) error {
 	if c.json {
 		return c.printJSON(h)
 	}
@@ -162,7 +173,8 @@ func (c *call) printHealth(h lockd.ClusterHealth) error {
 		if s.Contact >= 0 && s.Role != "leader" {
 			contact = apitypes.About(time.Duration(s.Contact) * time.Millisecond)
 		}
-		if err := l.add(s, s.Name, s.Role, stateOf(s), contact, strconv.FormatUint(s.Behind, 10), orDash(s.Gossip)); err != nil {
+		if err := l.add(s, s.Name, s.Role, healthState(s), contact, strconv.FormatUint(s.Behind, 10),
+			orDash(s.Gossip)); err != nil {
 			return err
 		}
 	}
@@ -176,20 +188,20 @@ func (c *call) printHealth(h lockd.ClusterHealth) error {
 	return nil
 }
 
-// stateOf says how a node is, and since when.
-func stateOf(s lockd.ServerHealth) string {
+// healthState returns the state of a node and how long it has been in that state.
+func healthState(s lockd.ServerHealth) string {
 	switch {
 	case s.Fit:
-		return "well, " + apitypes.About(time.Duration(s.Healthy)*time.Millisecond)
+		return "healthy, " + apitypes.About(time.Duration(s.Healthy)*time.Millisecond)
 	case s.Silent > 0:
-		return "silent, " + apitypes.About(time.Duration(s.Silent)*time.Millisecond)
+		return "unreachable, " + apitypes.About(time.Duration(s.Silent)*time.Millisecond)
 	}
-	return "unwell"
+	return "unhealthy"
 }
 
-func marginOf(margin int) string {
+func formatMargin(margin int) string {
 	if margin < 0 {
-		return "nothing can be decided"
+		return "quorum lost"
 	}
 	return plural(margin, "more may fail", "more may fail")
 }

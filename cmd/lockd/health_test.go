@@ -23,7 +23,7 @@ func TestClusterHealth(t *testing.T) {
 			out, errs, code = runProcess(t, "", "cluster", "health", "--http", c.Addresses(i).HTTP)
 			return code == 0
 		})
-		if strings.Count(out, "well, ") != 3 || !strings.Contains(errs, "3 of 3 voters healthy, 2 needed: 1 more may fail") {
+		if strings.Count(out, "healthy, ") != 3 || !strings.Contains(errs, "3 of 3 voters healthy, 2 needed: 1 more may fail") {
 			t.Errorf("node %d: %s%s", i, out, errs)
 		}
 		fits(t, out)
@@ -31,7 +31,7 @@ func TestClusterHealth(t *testing.T) {
 	c.Crash(2)
 	until(t, "the loss of a node is told", func() bool {
 		_, errs, code := runProcess(t, "", "cluster", "health", "--http", c.Addresses(0).HTTP)
-		return code == exitFailure && strings.Contains(errs, "2 of 3 voters healthy, 2 needed: 0 more may fail") && strings.Contains(errs, "not every node is healthy")
+		return code == exitFailure && strings.Contains(errs, "2 of 3 voters healthy, 2 needed: 0 more may fail") && strings.Contains(errs, "some nodes are unhealthy")
 	})
 }
 
@@ -80,7 +80,7 @@ func TestHealth(t *testing.T) {
 		{"health --http " + waiting.HTTP, 0, "ok\n"},
 		{"health --ready --http " + waiting.HTTP, 1, "waiting for n2, n3"},
 		{"health --listen-http off", 1, "has no HTTP port: listen_http is off"},
-		{"health --http 127.0.0.1:1", 1, "refuses connections"},
+		{"health --http 127.0.0.1:1", 1, "no node is listening"},
 	} {
 		out, errs, code := runProcess(t, "", strings.Fields(test.args)...)
 		if code != test.code || !strings.Contains(out+errs, test.says) {

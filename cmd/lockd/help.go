@@ -15,27 +15,38 @@ import (
 const (
 	defaultColumns = 80
 	defaultRows    = 24
-	helpIndent     = 26 // where the explanation of a flag begins
-	everyCommand   = "Flags of every command (-e, -o, TLS, ...): lockd help"
+	helpIndent     = 26 // column at which flag descriptions start
+	everyCommand   = "Run \"lockd help\" for the global flags (-e, -o, TLS, ...)."
 )
 
-// commandHelp is what the help and the man page say about a command.
+// A page is the content of a command's help and man page.
 type commandHelp struct {
 	summary, usage, description, examples string
 	commands, flags                       []helpItem
 }
 
-// helpItem is a command or a flag in a list.
+// An entry is a command or a flag in a list.
 type helpItem struct{ category, term, text string }
 
-// helpOf returns the help of the command at the end of a path, or of the program.
+// newPage returns the page of the command at path, or of the program if path is empty.
 func helpOf(app *cli.App, path []string) commandHelp {
-	c := &cli.Command{Usage: app.Usage, UsageText: app.UsageText, Description: app.Description, Subcommands: app.Commands, Flags: app.Flags}
+	c := &cli.Command{
+		Usage:       app.Usage,
+		UsageText:   app.UsageText,
+		Description: app.Description,
+		Subcommands: app.Commands,
+		Flags:       app.Flags,
+	}
 	for _, name := range path {
 		c = cmp.Or(c.Command(name), c)
 	}
 	description, examples, _ := strings.Cut(c.Description, "Examples:")
-	h := commandHelp{summary: c.Usage, usage: c.UsageText, description: strings.TrimSpace(description), examples: strings.TrimSpace(examples)}
+	h := commandHelp{
+		summary:     c.Usage,
+		usage:       c.UsageText,
+		description: strings.TrimSpace(description),
+		examples:    strings.TrimSpace(examples),
+	}
 	for _, sub := range c.VisibleCommands() {
 		h.commands = append(h.commands, helpItem{sub.Category, sub.Name, sub.Usage})
 	}
@@ -49,11 +60,11 @@ func helpOf(app *cli.App, path []string) commandHelp {
 }
 
 func flagHelp(f cli.DocGenerationFlag) helpItem {
-	var spelled []string
-	for _, name := range slices.Backward(f.Names()) { // the short one first
-		spelled = append(spelled, dashes(name))
+	var names []string
+	for _, name := range slices.Backward(f.Names()) { // short name first
+		names = append(names, withDashes(name))
 	}
-	item := helpItem{term: strings.Join(spelled, ", "), text: f.GetUsage()}
+	item := helpItem{term: strings.Join(names, ", "), text: f.GetUsage()}
 	if c, ok := f.(cli.CategorizableFlag); ok {
 		item.category = c.GetCategory()
 	}
@@ -70,21 +81,22 @@ func flagHelp(f cli.DocGenerationFlag) helpItem {
 	return item
 }
 
-// printHelp explains the command at the end of a path, or the program.
+// Print writes the help of the command at path, or of the program if path is empty.
 func printHelp(w io.Writer, app *cli.App, path []string) {
 	h := helpOf(app, path)
-	fmt.Fprintf(w, "%s - %s\n\nUsage:\n%s\n", strings.Join(append([]string{app.Name}, path...), " "), h.summary, indent(h.usage))
+	fmt.Fprintf(w, "%s - %s\n\nUsage:\n%s\n",
+		strings.Join(append([]string{app.Name}, path...), " "), h.summary, indent(h.usage))
 	if h.description != "" {
 		fmt.Fprintf(w, "\n%s\n", h.description)
 	}
 	for i, c := range h.commands {
-		if beginsCategory(h.commands, i) {
+		if startsCategory(h.commands, i) {
 			fmt.Fprintf(w, "\n%s:\n", orElse(c.category, "Commands"))
 		}
 		fmt.Fprintf(w, "  %-14s %s\n", c.term, c.text)
 	}
 	for i, f := range h.flags {
-		if beginsCategory(h.flags, i) {
+		if startsCategory(h.flags, i) {
 			fmt.Fprintf(w, "\n%s:\n", orElse(f.category, "Flags"))
 		}
 		printFlag(w, f)
@@ -97,7 +109,7 @@ func printHelp(w io.Writer, app *cli.App, path []string) {
 	}
 }
 
-func beginsCategory(items []helpItem, i int) bool {
+func startsCategory(items []helpItem, i int) bool {
 	return i == 0 || items[i].category != items[i-1].category
 }
 
@@ -112,25 +124,25 @@ func indent(text string) string {
 }
 
 func printFlag(w io.Writer, f helpItem) {
-	head := f.term
-	if len(head)+2 >= helpIndent {
-		fmt.Fprintf(w, "  %s\n", head)
-		head = ""
+	term := f.term
+	if len(term)+2 >= helpIndent {
+		fmt.Fprintf(w, "  %s\n", term)
+		term = ""
 	}
 	for _, line := range wrap(f.text, defaultColumns-helpIndent) {
-		fmt.Fprintf(w, "  %-*s%s\n", helpIndent-2, head, line)
-		head = ""
+		fmt.Fprintf(w, "  %-*s%s\n", helpIndent-2, term, line)
+		term = ""
 	}
 }
 
-func dashes(name string) string {
+func withDashes(name string) string {
 	if len(name) == 1 {
 		return "-" + name
 	}
 	return "--" + name
 }
 
-// defaultOf returns a flag's default for people, empty when there is none worth telling.
+// FlagDefault returns the default value to show for a flag, or "" if there is none.
 func defaultOf(f cli.DocGenerationFlag) string {
 	switch f := f.(type) {
 	case *cli.BoolFlag:
@@ -164,7 +176,7 @@ func orElse(s, other string) string {
 	return s
 }
 
-// wrap breaks a text into lines of at most width columns.
+// Wrap breaks text at spaces into lines of at most width columns. It does not split long words.
 func wrap(text string, width int) []string {
 	var lines []string
 	var line string

@@ -32,7 +32,7 @@ func TestForExampleCoversChildren(t *testing.T) {
 	p.signal(syscall.SIGKILL)
 	defer openGate(t, gate)
 	until(t, "the keeper waits for the child", func() bool {
-		return strings.Contains(p.err.String(), "the lock is held as long as these run")
+		return strings.Contains(p.err.String(), "holding the lock until these processes exit")
 	})
 }
 

@@ -16,71 +16,86 @@ import (
 
 func (p *program) historyCommand() *cli.Command {
 	return &cli.Command{
-		Name: "history", Category: groupLook, Usage: "show who has held a lock", UsageText: "lockd history NAME [flags]",
-		Description: `Shows the last holds of a lock: who had it, from when to when, and how it ended.
-Each node remembers the last 20 of a lock since it started, fewer if very many
-locks are in use. All nodes are asked, and the answer says how far back it goes.
+		Name:      "history",
+		Category:  groupInspect,
+		Usage:     "Show the recent holders of a lock",
+		UsageText: "lockd history NAME [flags]",
+		Description: `Shows the recent holds of a lock: the holder, the start and end time, and the
+end reason. Each node keeps the last 20 holds per lock in memory, or fewer if
+many locks are in use. The command queries all nodes and reports how far back
+the history is complete.
 
-Exit code 1 with --at: nobody held it then, or nobody remembers.
+With --at, exits with 1 if the lock was not held then or there is no record.
 
 Examples:
 lockd history jobs/nightly
 lockd history jobs/nightly --at 02:00                # last night
 lockd history jobs/nightly --at '2026-01-31 02:00'`,
 		Flags: []cli.Flag{&cli.StringFlag{
-			Name: "at", Usage: "only who held it at `TIME` of this machine: 02:00, 02:00:30, '2026-01-31 02:00' or RFC 3339",
+			Name: "at", Usage: "Show only the holders at local `TIME`: 02:00, 02:00:30, '2026-01-31 02:00' or RFC 3339",
 		}},
-		Action: p.action(history),
+		Action: p.action(runHistory),
 	}
 }
 
-func history(ctx context.Context, c *call) error {
+func runHistory(ctx context.Context, c *cmdContext) error {
 	args, err := c.args("NAME")
 	if err != nil {
 		return err
 	}
-	var at span
+	var at timeSpan
 	if c.flags.IsSet("at") {
 		if at, err = parseTime(c.flags.String("at"), time.Now()); err != nil {
-			return c.usage("--at: %v", err)
+			return c.usageErrorf("--at: %v", err)
 		}
 	}
-	return c.ask(ctx, func(ctx context.Context, cl *client.Client) error {
+	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
 		h, err := cl.History(ctx, args[0])
 		if err != nil {
 			return err
 		}
 		if len(h.Silent) > 0 {
-			c.say("%s did not answer, and may know more", strings.Join(h.Silent, ", "))
+			c.say("no response from %s; the history may be incomplete", strings.Join(h.Silent, ", "))
 		}
-		if at != (span{}) {
-			h.Holds = slices.DeleteFunc(h.Holds, func(p client.PastHold) bool { return !at.meets(p) })
+		if at != (timeSpan{}) {
+			h.Holds = slices.DeleteFunc(h.Holds, func(p client.PastHold) bool { return !at.overlaps(p) })
 		}
-		if err := c.printHistory(h); err != nil || at == (span{}) || len(h.Holds) > 0 {
+		if err := c.printHistory(h); err != nil || at == (timeSpan{}) || len(h.Holds) > 0 {
 			return err
 		}
 		if at.from.Before(h.Since) {
-			return &failure{code: exitFailure, err: fmt.Errorf("nobody remembers who held %q then, only from %s on", h.Name, h.Since.Format(time.DateTime))}
+			return &failure{
+				code: exitFailure,
+				err: fmt.Errorf(
+					"no record of %q at that time; the history starts at %s",
+					h.Name,
+					h.Since.Format(time.DateTime),
+				),
+			}
 		}
-		return &failure{code: exitFailure, err: fmt.Errorf("nobody held %q at %s", h.Name, at.from.Format(time.DateTime))}
+		return &failure{
+			code: exitFailure,
+			err:  fmt.Errorf("%q was not held at %s", h.Name, at.from.Format(time.DateTime)),
+		}
 	})
 }
 
-func (c *call) printHistory(h client.History) error {
+func (c *cmdContext) printHistory(h client.History) error {
 	if c.json {
 		return c.printJSON(apitypes.HistoryOf(h))
 	}
 	l := c.list("holder", "FROM", "TO", "ENDED", "TOKEN")
-	l.none = fmt.Sprintf("no hold of %q is remembered", h.Name)
+	l.none = fmt.Sprintf("no history for %q", h.Name)
 	for _, p := range h.Holds {
-		to, how := "now", "-"
+		to, reason := "now", "-"
 		if p.How != client.HowUnknown {
-			to, how = p.Ended.Format(time.DateTime), p.How.String()
+			to, reason = p.Ended.Format(time.DateTime), p.How.String()
 			if day := p.Began.Format(time.DateOnly); strings.HasPrefix(to, day) {
 				to = strings.TrimSpace(strings.TrimPrefix(to, day))
 			}
 		}
-		if err := l.add(nil, fullName(p.Person), p.Began.Format(time.DateTime), to, how, strconv.FormatUint(p.Token, 10)); err != nil {
+		if err := l.add(nil, formatClient(p.Person), p.Began.Format(time.DateTime), to,
+			reason, strconv.FormatUint(p.Token, 10)); err != nil {
 			return err
 		}
 	}
@@ -91,28 +106,29 @@ func (c *call) printHistory(h client.History) error {
 	return err
 }
 
-// fullName says who somebody is, and where.
-func fullName(p client.Person) string {
+// formatClient returns a client's identity, plus its host and PID unless the identity contains the
+// host.
+func formatClient(p client.Person) string {
 	if p.Host == "" || strings.Contains(p.Identity, p.Host) {
 		return p.Identity
 	}
 	return fmt.Sprintf("%s on %s, pid %d", p.Identity, p.Host, p.PID)
 }
 
-// span is a time as people say it: 02:00 lasts a minute.
-type span struct{ from, to time.Time }
+// timeSpan is the interval that a user-supplied time denotes. For example, 02:00 spans one minute.
+type timeSpan struct{ from, to time.Time }
 
-// meets reports whether somebody held a lock then.
-func (s span) meets(p client.PastHold) bool {
+// overlaps reports whether the hold was active at any time during s.
+func (s timeSpan) overlaps(p client.PastHold) bool {
 	return p.Began.Before(s.to) && (p.How == client.HowUnknown || !p.Ended.Before(s.from))
 }
 
-// parseTime reads a time of this machine. Without a day, it is the last one that is not to come.
-func parseTime(text string, now time.Time) (span, error) {
-	for _, form := range []struct {
-		layout string
-		lasts  time.Duration
-		day    bool // it is told
+// parseTime parses a local time. A time without a date refers to its most recent occurrence.
+func parseTime(text string, now time.Time) (timeSpan, error) {
+	for _, format := range []struct {
+		layout    string
+		precision time.Duration
+		hasDate   bool
 	}{
 		{"15:04", time.Minute, false},
 		{"15:04:05", time.Second, false},
@@ -122,17 +138,17 @@ func parseTime(text string, now time.Time) (span, error) {
 		{"2006-01-02T15:04:05", time.Second, true},
 		{time.RFC3339, time.Second, true},
 	} {
-		t, err := time.ParseInLocation(form.layout, text, now.Location())
+		t, err := time.ParseInLocation(format.layout, text, now.Location())
 		if err != nil {
 			continue
 		}
-		if !form.day {
+		if !format.hasDate {
 			t = time.Date(now.Year(), now.Month(), now.Day(), t.Hour(), t.Minute(), t.Second(), 0, now.Location())
 			if t.After(now) {
 				t = t.AddDate(0, 0, -1)
 			}
 		}
-		return span{t, t.Add(form.lasts)}, nil
+		return timeSpan{t, t.Add(format.precision)}, nil
 	}
-	return span{}, fmt.Errorf("%q is no time: say 02:00, or '2006-01-02 02:00'", text)
+	return timeSpan{}, fmt.Errorf("invalid time %q (use e.g. 02:00 or '2006-01-02 02:00')", text)
 }

@@ -31,8 +31,8 @@ func TestHistoryAfterARestart(t *testing.T) {
 		t.Errorf("code %d, %s%s", code, out, errs)
 	}
 	for at, says := range map[string]string{
-		time.Now().Add(time.Second).Format(time.DateTime): `lockd: nobody held "jobs/a" at `,
-		"2020-01-01 02:00": `lockd: nobody remembers who held "jobs/a" then, only from `,
+		time.Now().Add(time.Second).Format(time.DateTime): `lockd: "jobs/a" was not held at `,
+		"2020-01-01 02:00": `lockd: no record of "jobs/a" at that time; the history starts at `,
 	} {
 		if out, errs, code := runProcess(t, endpoint, "history", "jobs/a", "--at", at); code != exitFailure || out != "" || !strings.HasPrefix(errs, says) {
 			t.Errorf("at %s: code %d, %s%s", at, code, out, errs)
@@ -75,7 +75,7 @@ func TestTimesOfPeople(t *testing.T) {
 		{client.PastHold{Began: at(1)}, false},
 		{client.PastHold{Began: at(-60)}, true},
 	} {
-		if hour.meets(test.hold) != test.met {
+		if hour.overlaps(test.hold) != test.met {
 			t.Errorf("%+v", test)
 		}
 	}

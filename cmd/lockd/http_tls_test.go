@@ -32,9 +32,9 @@ func TestHTTPPortWithTLS(t *testing.T) {
 		{plain.URL, []string{"--credential-file", credential}, exitDenied, "shown: Bearer secret\n"},
 		{plain.URL, []string{"--cacert", ca, "--credential-file", credential}, exitDenied, "shown:\n"},
 		{plain.URL, []string{"--credential-file", "missing"}, exitFailure, "credential: open missing"},
-		{secured.URL, nil, exitUnavailable, "an authority that is not trusted"},
+		{secured.URL, nil, exitUnavailable, "an untrusted CA"},
 		{strings.TrimPrefix(secured.URL, "https://"), []string{"--cacert", ca, "--credential-file", credential}, exitDenied, "shown: Bearer secret\n"},
-		{strings.TrimPrefix(secured.URL, "https://"), []string{"--credential-file", credential}, exitUnavailable, "an authority that is not trusted"},
+		{strings.TrimPrefix(secured.URL, "https://"), []string{"--credential-file", credential}, exitUnavailable, "an untrusted CA"},
 		{strings.Replace(plain.URL, "http:", "https:", 1), nil, exitUnavailable, "without https://"},
 	} {
 		if _, errs, code := runProcess(t, "", append(test.flags, "cluster", "status", "--http", test.http)...); code != test.code || !strings.Contains(errs, test.says) {
@@ -56,7 +56,7 @@ func TestNodeBehindTLS(t *testing.T) {
 		t.Errorf("health: %d, %s%s", code, out, errs)
 	}
 	_, errs, code = runHere(t, "doctor", "--listen-http", at, "--listen-client", "127.0.0.1:0", "--listen-raft", "127.0.0.1:0", "--data-dir", t.TempDir())
-	if code != exitUnavailable || !strings.Contains(errs, "--cacert FILE must hold the authority") {
+	if code != exitUnavailable || !strings.Contains(errs, "pass the CA that signed the node certificates") {
 		t.Errorf("doctor: %d, %s", code, errs)
 	}
 }

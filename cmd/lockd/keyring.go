@@ -14,10 +14,11 @@ import (
 	"github.com/lockd/lockd/membership"
 )
 
-const keyringHelp = `All nodes of a cluster share a key that encrypts their gossip. A node takes its
-first one from --gossip-key-file and keeps its keys in its data directory. To
-change the key: install a new one on all nodes, use it, remove the old one.
-Every step needs all nodes of the cluster, and the same step again is safe.
+const keyringHelp = `All nodes share a key that encrypts gossip. A node reads its first key from
+--gossip-key-file and stores its keyring in the data directory.
+
+To rotate the key, run install, use and remove, in that order. Each step is
+idempotent and requires all nodes to be reachable.
 
 Examples:
 (umask 077; lockd keyring generate > gossip.key)
@@ -26,49 +27,63 @@ lockd keyring use 1f2e3d4c5b6a7988
 lockd keyring remove 8897a6b5c4d3e2f1`
 
 func (p *program) keyringCommand() *cli.Command {
-	step := func(name, usage string, kind lockd.KeyOrderKind) *cli.Command {
+	keyCommand := func(name, usage string, kind lockd.KeyOrderKind) *cli.Command {
 		return &cli.Command{
-			Name: name, Usage: usage, UsageText: "lockd keyring " + name + " KEY-ID [flags]", Flags: []cli.Flag{httpFlag()},
-			Description: "KEY-ID names a key, as lockd keyring list shows it.\n\nExamples:\nlockd keyring " + name + " 1f2e3d4c5b6a7988",
-			Action: p.action(func(ctx context.Context, c *call) error {
+			Name:        name,
+			Usage:       usage,
+			UsageText:   "lockd keyring " + name + " KEY-ID [flags]",
+			Flags:       []cli.Flag{httpFlag()},
+			Description: "KEY-ID is an ID from lockd keyring list.\n\nExamples:\nlockd keyring " + name + " 1f2e3d4c5b6a7988",
+			Action: p.action(func(ctx context.Context, c *cmdContext) error {
 				args, err := c.args("KEY-ID")
 				if err != nil {
 					return err
 				}
 				if _, err := membership.ParseKeyID(args[0]); err != nil {
-					return c.usage("%v", err)
+					return c.usageErrorf("%v", err)
 				}
-				order := lockd.KeyOrder{Kind: kind, Key: args[0]}
-				return c.tell(c.change(ctx, toChange, name+" key "+args[0], "/keyring", order))
+				request := lockd.KeyOrder{Kind: kind, Key: args[0]}
+				return c.printResult(c.change(ctx, toChange, name+" key "+args[0], "/keyring", request))
 			}),
 		}
 	}
 	return &cli.Command{
-		Name: "keyring", Category: groupOperate, Usage: "see and change the gossip keys", UsageText: "lockd keyring COMMAND",
+		Name:        "keyring",
+		Category:    groupCluster,
+		Usage:       "Manage gossip encryption keys",
+		UsageText:   "lockd keyring COMMAND",
 		Description: keyringHelp,
 		Subcommands: []*cli.Command{
 			{
-				Name: "generate", Usage: "generate a key", UsageText: "lockd keyring generate",
+				Name:        "generate",
+				Usage:       "Generate a gossip key",
+				UsageText:   "lockd keyring generate",
 				Description: "Prints a new key. Keep it secret.\n\nExamples:\n(umask 077; lockd keyring generate > gossip.key)",
-				Action:      p.action(generateKey),
+				Action:      p.action(runKeyringGenerate),
 			},
 			{
-				Name: "list", Usage: "list the keys of every node", UsageText: "lockd keyring list [flags]",
-				Description: "Shows the id of each key, not the key.\n\nExamples:\nlockd keyring list",
-				Flags:       []cli.Flag{httpFlag()}, Action: p.action(listKeys),
+				Name: "list", Usage: "List the keys of each node", UsageText: "lockd keyring list [flags]",
+				Description: "Shows key IDs only, never the keys themselves.\n\nExamples:\nlockd keyring list",
+				Flags:       []cli.Flag{httpFlag()}, Action: p.action(runKeyringList),
 			},
 			{
-				Name: "install", Usage: "let all nodes know a new key", UsageText: "lockd keyring install [flags] < FILE",
-				Description: "The key is read from standard input, so that no list of processes shows it.\n\nExamples:\nlockd keyring install < gossip.key",
-				Flags:       []cli.Flag{httpFlag()}, Action: p.action(installKey),
+				Name:      "install",
+				Usage:     "Install a new key on all nodes",
+				UsageText: "lockd keyring install [flags] < FILE",
+				Description: `Reads the key from standard input, to keep it out of the process list.
+
+Examples:
+lockd keyring install < gossip.key`,
+				Flags:  []cli.Flag{httpFlag()},
+				Action: p.action(runKeyringInstall),
 			},
-			step("use", "encrypt with a key that all nodes know", lockd.KeyUse),
-			step("remove", "forget a key that no node encrypts with", lockd.KeyRemove),
+			keyCommand("use", "Make an installed key the primary key", lockd.KeyUse),
+			keyCommand("remove", "Remove a key that is no longer primary", lockd.KeyRemove),
 		},
 	}
 }
 
-func generateKey(_ context.Context, c *call) error {
+func runKeyringGenerate(_ context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
@@ -76,34 +91,34 @@ func generateKey(_ context.Context, c *call) error {
 	return err
 }
 
-func installKey(ctx context.Context, c *call) error {
+func runKeyringInstall(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	const most = 1 << 10
-	text, err := io.ReadAll(io.LimitReader(c.in, most))
+	const maxKeySize = 1 << 10
+	text, err := io.ReadAll(io.LimitReader(c.in, maxKeySize))
 	if err != nil {
 		return err
 	}
 	k, err := membership.ParseKey(string(text))
 	if err != nil {
-		return c.usage("standard input: %v", err)
+		return c.usageErrorf("standard input: %v", err)
 	}
-	order := lockd.KeyOrder{Kind: lockd.KeyInstall, Key: k.String()}
+	request := lockd.KeyOrder{Kind: lockd.KeyInstall, Key: k.String()}
 	c.secret = true
-	done, err := c.change(ctx, toChange, "install key "+k.ID().String(), "/keyring", order)
-	done.Done += "; next: lockd keyring use " + k.ID().String()
-	return c.tell(done, err)
+	result, err := c.change(ctx, toChange, "install key "+k.ID().String(), "/keyring", request)
+	result.Done += "; next: lockd keyring use " + k.ID().String()
+	return c.printResult(result, err)
 }
 
-// keysShown are the keys of a node.
-type keysShown struct {
+// keyringView is one row of "lockd keyring list".
+type keyringView struct {
 	Node    string   `json:"node"`
-	Primary string   `json:"primary"` // that it encrypts with
+	Primary string   `json:"primary"` // ID of the key used for encryption
 	Keys    []string `json:"keys"`
 }
 
-func listKeys(ctx context.Context, c *call) error {
+func runKeyringList(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
@@ -111,16 +126,17 @@ func listKeys(ctx context.Context, c *call) error {
 		return err
 	}
 	var gossip []lockd.GossipMember
-	if err := c.http(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {
+	if err := c.doJSON(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {
 		return err
 	}
-	l := c.list("node", "ENCRYPTS WITH", "KNOWS TOO")
+	l := c.list("node", "PRIMARY KEY", "OTHER KEYS")
 	for _, g := range gossip {
 		if g.Status != "alive" {
 			continue
 		}
 		others := slices.DeleteFunc(slices.Clone(g.Keys), func(k string) bool { return k == g.Key })
-		if err := l.add(keysShown{g.Name, g.Key, g.Keys}, g.Name, orDash(g.Key), orDash(strings.Join(others, " "))); err != nil {
+		if err := l.add(keyringView{g.Name, g.Key, g.Keys}, g.Name, orDash(g.Key),
+			orDash(strings.Join(others, " "))); err != nil {
 			return err
 		}
 	}

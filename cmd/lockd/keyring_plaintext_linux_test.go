@@ -15,7 +15,7 @@ import (
 func TestKeyIsNotSentToAnotherMachineInPlaintext(t *testing.T) {
 	node := (&mockNode{id: 1}).start(t)
 	p := &program{out: io.Discard, err: io.Discard}
-	app := &cli.App{Flags: globalFlags(), Action: p.action(func(ctx context.Context, c *call) error {
+	app := &cli.App{Flags: globalFlags(), Action: p.action(func(ctx context.Context, c *cmdContext) error {
 		// The first address is reserved for documentation. It is only compared, never contacted.
 		reply := survey{{endpoint: "192.0.2.1:7400", connected: true, status: client.Status{HTTP: ":7403"}}}
 		targets := c.candidates(ctx, reply, toChange)

@@ -34,7 +34,7 @@ func TestLockForAScript(t *testing.T) {
 		t.Errorf("while the script runs another one acquires it: code %d", code)
 	}
 	second, _ := run("exit 9", "--try")
-	if code := second.code(); code != exitNotAcquired || !strings.Contains(second.err.String(), "others hold it") {
+	if code := second.code(); code != exitNotAcquired || !strings.Contains(second.err.String(), "held by another client") {
 		t.Errorf("the second script: code %d, %s", code, second.err.String())
 	}
 	if err := syscall.Kill(p.Process.Pid, syscall.SIGKILL); err != nil {

@@ -17,86 +17,87 @@ import (
 	"github.com/lockd/lockd/internal/platform/proctree"
 )
 
-// keeperVariable makes lockd the keeper of a lock that it takes for another process. A silent one leaves the standard error to others, once it
-// has the lock.
+// keeperVariable marks a lockd process as a keeper, which holds a lock in the background for
+// another process. A silent keeper closes its standard error once it has the lock.
 const (
 	keeperVariable = "LOCKD_KEEPER"
-	keeperSpeaks   = "speaks"
+	keeperVerbose  = "speaks"
 	keeperSilent   = "silent"
 )
 
-// errProcessEnded ends the wait for a lock that nobody needs any more.
-var errProcessEnded = errors.New("the process that the lock was for has ended")
+// errProcessExited cancels the wait for a lock if the --for process exits.
+var errProcessExited = errors.New("the process given with --for has exited")
 
-// lockFor takes a lock for a process that runs already, as a shell script that names itself ($$). A keeper, this program started again, asks
-// for the lock and holds it, and this program returns when it has it.
-func lockFor(ctx context.Context, c *call, d *demand) error {
-	how := os.Getenv(keeperVariable)
-	if how == "" {
+// lockForProcess implements --for. It re-executes lockd as a keeper, which acquires and holds the
+// lock. The original process returns once the keeper has the lock.
+func lockForProcess(ctx context.Context, c *cmdContext, req *lockRequest) error {
+	mode := os.Getenv(keeperVariable)
+	if mode == "" {
 		return c.startKeeper()
 	}
 	if err := os.Unsetenv(keeperVariable); err != nil {
 		return err
 	}
-	signal.Ignore(syscall.SIGPIPE) // whoever started the keeper may be gone
-	over, err := processEnd(d.process)
+	signal.Ignore(syscall.SIGPIPE) // the parent may have exited
+	exited, err := processEnd(req.pid)
 	if err != nil {
-		return c.usage("--for %d: %v", d.process, err)
+		return c.usageErrorf("--for %d: %v", req.pid, err)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {
-		<-over
-		cancel(errProcessEnded)
+		<-exited
+		cancel(errProcessExited)
 	}()
-	d.over, d.silent = over, how == keeperSilent
-	return c.lock(ctx, d)
+	req.exited, req.silent = exited, mode == keeperSilent
+	return c.holdLock(ctx, req)
 }
 
-// startKeeper starts a keeper and waits until it has the lock, or has ended.
-func (c *call) startKeeper() error {
-	program, err := os.Executable()
+// startKeeper starts a keeper and waits until it has acquired the lock or exited.
+func (c *cmdContext) startKeeper() error {
+	executable, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	caught := catchSignals(catchable()...)
-	defer caught.stop()
-	keeper := exec.Command(program, os.Args[1:]...) //nolint:noctx // it outlives this program
-	how := keeperSpeaks
-	if sameFile(os.Stdout, os.Stderr) { // as in "$(lockd ... 2>&1)", which waits until nobody has it open
-		how = keeperSilent
+	sigs := catchSignals(catchable()...)
+	defer sigs.stop()
+	keeper := exec.Command(executable, os.Args[1:]...) //nolint:noctx // the keeper outlives this process
+	mode := keeperVerbose
+	// In "$(lockd ... 2>&1)" the shell waits until every writer has closed the pipe.
+	if isSamePipe(os.Stdout, os.Stderr) {
+		mode = keeperSilent
 	}
-	keeper.Env = append(os.Environ(), keeperVariable+"="+how)
+	keeper.Env = append(os.Environ(), keeperVariable+"="+mode)
 	keeper.Stderr = os.Stderr
-	keeper.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // what is typed is for the script
-	said, err := keeper.StdoutPipe()
+	keeper.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // detach from the terminal's signals
+	stdout, err := keeper.StdoutPipe()
 	if err != nil {
 		return err
 	}
 	if err := keeper.Start(); err != nil {
-		return fmt.Errorf("start a keeper of the lock: %w", err)
+		return fmt.Errorf("start background process: %w", err)
 	}
-	answered := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
 		for {
 			select {
-			case s := <-caught.c:
-				_ = keeper.Process.Signal(s) // it ends the wait, and then this program
-			case <-answered:
+			case s := <-sigs.c:
+				_ = keeper.Process.Signal(s) // the keeper exits, which ends this process too
+			case <-done:
 				return
 			}
 		}
 	}()
-	grant, err := io.ReadAll(said)
-	close(answered)
+	token, err := io.ReadAll(stdout)
+	close(done)
 	if err != nil {
 		return err
 	}
-	if len(grant) > 0 {
-		_, err := c.out.Write(grant)
+	if len(token) > 0 {
+		_, err := c.out.Write(token)
 		return err
 	}
-	_ = keeper.Wait() // ProcessState tells, and the keeper has said why
+	_ = keeper.Wait() // the keeper has printed its own error
 	code := keeper.ProcessState.ExitCode()
 	if status, ok := keeper.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 		code = exitSignal + int(status.Signal())
@@ -104,25 +105,32 @@ func (c *call) startKeeper() error {
 	return &failure{code: code}
 }
 
-// keepFor prints the token and holds the lock until a signal arrives, or until the process and all
-// processes with the token in their environment have exited.
-func (c *call) keepFor(d *demand, l *client.Lock, caught *signals, stops stopRequests) error {
+// holdForProcess prints the token and holds the lock until a signal arrives, or until the process
+// and all processes with the token in their environment have exited.
+func (c *cmdContext) holdForProcess(req *lockRequest, l *client.Lock, sigs *signals, stops stopRequests) error {
 	if _, err := fmt.Fprintln(c.out, l.Token()); err != nil {
 		return err
 	}
-	if err := c.letGo(d.silent); err != nil {
+	if err := c.detachOutput(req.silent); err != nil {
 		return err
 	}
-	running := proctree.Watch(d.process, fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()), d.over)
+	running := proctree.Watch(req.pid, fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()), req.exited)
 	s := &supervisor{
-		hold: l, stops: stops, signals: caught, stopTime: d.stopTime, untilLast: true, released: true, say: c.say,
+		hold:            l,
+		stops:           stops,
+		signals:         sigs,
+		stopTime:        req.stopTime,
+		untilLast:       true,
+		releaseOnSignal: true,
+		say:             c.say,
 	}
-	s.watch(&child{processes: running, events: running.Events, terminal: -1})
+	s.watch(&child{processes: running, events: running.Events, ttyFD: -1})
 	return nil
 }
 
-// letGo closes the standard output, for which "$(lockd ...)" waits, and the standard error too if that is the same there.
-func (c *call) letGo(silent bool) error {
+// detachOutput closes standard output, which lets "$(lockd ...)" complete. If silent is set, it
+// also closes standard error.
+func (c *cmdContext) detachOutput(silent bool) error {
 	files := []*os.File{os.Stdout}
 	if silent {
 		files = append(files, os.Stderr)
@@ -132,29 +140,30 @@ func (c *call) letGo(silent bool) error {
 		if err := f.Close(); err != nil {
 			return err
 		}
-		if _, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0); err != nil { // takes its number, so that nothing else does
+		// Occupy the descriptor, so that no other file reuses it.
+		if _, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// pollProcess returns a channel that is closed when a process has ended, and looks for that again and again.
-func pollProcess(pid int) (<-chan struct{}, error) {
+// pollExit polls a process and returns a channel that is closed when it exits.
+func pollExit(pid int) (<-chan struct{}, error) {
 	if err := syscall.Kill(pid, 0); errors.Is(err, syscall.ESRCH) {
 		return nil, err
 	}
-	over := make(chan struct{})
+	exited := make(chan struct{})
 	go func() {
-		defer close(over)
+		defer close(exited)
 		for !errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
 			time.Sleep(200 * time.Millisecond)
 		}
 	}()
-	return over, nil
+	return exited, nil
 }
 
-func sameFile(a, b *os.File) bool {
+func isSamePipe(a, b *os.File) bool {
 	first, err := a.Stat()
 	second, e := b.Stat()
 	return err == nil && e == nil && first.Mode()&os.ModeNamedPipe != 0 && os.SameFile(first, second)

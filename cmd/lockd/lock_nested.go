@@ -21,7 +21,8 @@ import (
 const tokensVariable = "LOCKD_TOKENS"
 
 const (
-	// maxEnclosing limits tokensVariable, which otherwise grows with each job that queues a follow-up.
+	// maxEnclosing limits the length of tokensVariable, which otherwise grows with each job that
+	// queues a follow-up.
 	maxEnclosing = 64
 	// awaitedInterval is how often a background request checks whether its command now waits for it.
 	awaitedInterval = 300 * time.Millisecond
@@ -72,8 +73,8 @@ func blockedTokens(ancestors *proctree.Ancestors, enclosing []uint64) []uint64 {
 // so that a deadlock is reported. A background process has no parent lock and simply queues, which
 // lets a job schedule its own follow-up. If the command starts to wait for it later, the request is
 // canceled and sent again. A request with --wait always ends, so it has no parent lock.
-func (c *call) requestLock(
-	ctx context.Context, d *demand, s *client.Session, send func(context.Context, []client.Option) error,
+func (c *cmdContext) requestLock(
+	ctx context.Context, req *lockRequest, s *client.Session, send func(context.Context, []client.Option) error,
 ) error {
 	var enclosing []uint64
 	if !c.flags.IsSet("wait") {
@@ -82,54 +83,55 @@ func (c *call) requestLock(
 	ancestors := new(proctree.Ancestors)
 	for blocked := blockedTokens(ancestors, enclosing); ; {
 		attempt, cancel := context.WithCancelCause(ctx)
-		options := append(slices.Clone(d.options), client.InSession(s), client.OnQueued(func(q client.Queued) {
+		options := append(slices.Clone(req.options), client.InSession(s), client.OnQueued(func(q client.Queued) {
 			if c.heldBy(blocked, q.Holders) {
 				cancel(errNested)
 				return
 			}
 			if c.heldBy(enclosing, q.Holders) {
-				c.say("waiting until the enclosing command releases %s; it must not wait for this process", apitypes.Quoted(d.names))
+				c.say("waiting until the enclosing command releases %s; it must not wait for this process",
+					apitypes.Quoted(req.names))
 			}
-			c.queued(q)
+			c.handleQueued(q)
 		}))
-		if d.wait > 0 {
-			options = append(options, client.MaxWait(d.wait))
+		if req.wait > 0 {
+			options = append(options, client.MaxWait(req.wait))
 		}
 		if len(blocked) > 0 {
 			options = append(options, client.Under(blocked[0]))
 		}
 		var monitor sync.WaitGroup
-		var later []uint64
+		var nowBlocked []uint64
 		monitor.Go(func() {
-			if later = awaitMoreBlocked(attempt, ancestors, enclosing, len(blocked)); later != nil {
+			if nowBlocked = awaitMoreBlocked(attempt, ancestors, enclosing, len(blocked)); nowBlocked != nil {
 				cancel(errAwaited)
 			}
 		})
 		err := send(attempt, options)
-		c.answered()
+		c.endWaitReport()
 		cancel(nil)
 		monitor.Wait()
 		switch cause := context.Cause(attempt); {
 		case err == nil:
 			return nil
 		case errors.Is(cause, errNested):
-			return nested(d.names)
+			return nestedLockError(req.names)
 		case errors.Is(err, client.ErrDeadlock):
-			return deadlocked(d.names, err)
+			return deadlockError(req.names, err)
 		case !errors.Is(cause, errAwaited):
 			return err
 		}
-		blocked = later
+		blocked = nowBlocked
 	}
 }
 
-// awaitMoreBlocked returns the blocked enclosing locks once there are more than known of them in
-// two consecutive checks. It returns nil if ctx ends first or all of them are blocked already.
-func awaitMoreBlocked(ctx context.Context, ancestors *proctree.Ancestors, enclosing []uint64, known int) []uint64 {
+// awaitMoreBlocked returns the blocked enclosing locks once two consecutive checks find more than n
+// of them. It returns nil if ctx is done first or all of them are already blocked.
+func awaitMoreBlocked(ctx context.Context, ancestors *proctree.Ancestors, enclosing []uint64, n int) []uint64 {
 	var previous []uint64
-	for known < len(enclosing) && paused(ctx, awaitedInterval) {
+	for n < len(enclosing) && sleep(ctx, awaitedInterval) {
 		blocked := blockedTokens(ancestors, enclosing)
-		if len(blocked) > known && slices.Equal(blocked, previous) {
+		if len(blocked) > n && slices.Equal(blocked, previous) {
 			return blocked
 		}
 		previous = blocked
@@ -139,29 +141,32 @@ func awaitMoreBlocked(ctx context.Context, ancestors *proctree.Ancestors, enclos
 
 // heldBy reports whether a queued request cannot be granted until one of tokens is released. A
 // request for a slot can also be granted when any other holder leaves.
-func (c *call) heldBy(tokens []uint64, holders []client.Holder) bool {
-	ours := func(h client.Holder) bool { return slices.Contains(tokens, h.Token) }
-	if !slices.ContainsFunc(holders, ours) {
+func (c *cmdContext) heldBy(tokens []uint64, holders []client.Holder) bool {
+	isEnclosing := func(h client.Holder) bool { return slices.Contains(tokens, h.Token) }
+	if !slices.ContainsFunc(holders, isEnclosing) {
 		return false
 	}
-	return !c.flags.IsSet("slots") || !slices.ContainsFunc(holders, func(h client.Holder) bool { return !ours(h) })
+	return !c.flags.IsSet("slots") ||
+		!slices.ContainsFunc(holders, func(h client.Holder) bool { return !isEnclosing(h) })
 }
 
-// deadlocked returns the failure for a request that the cluster rejected as a deadlock.
-func deadlocked(names []string, err error) error {
+// deadlockError returns the error for a request that the cluster rejected as a deadlock.
+func deadlockError(names []string, err error) error {
 	d, ok := errors.AsType[*client.DeadlockError](err)
 	if ok && len(d.Cycle) == 1 {
-		return nested(names)
+		return nestedLockError(names)
 	}
 	return &failure{
-		code: exitFailure, err: err,
-		hint: "take locks in the same order everywhere, or all at once: --all; or --wait TIME, if this command may go on without",
+		code: exitFailure,
+		err:  err,
+		hint: "acquire locks in a consistent order, or together with --all; use --wait if the command can continue without the lock",
 	}
 }
 
-func nested(names []string) error {
+func nestedLockError(names []string) error {
 	return &failure{
-		code: exitFailure, err: fmt.Errorf("%s: this command runs under that lock already, and would wait for itself", apitypes.Quoted(names)),
-		hint: "leave the inner lockd out; or --wait TIME, if the outer command will not wait for this one",
+		code: exitFailure, err: fmt.Errorf("%s: already held by the enclosing command; waiting would deadlock",
+			apitypes.Quoted(names)),
+		hint: "remove the inner lockd, or use --wait if the outer command does not wait for this one",
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // selfDeadlock is part of the error for a request that would deadlock with its own command.
-const selfDeadlock = "would wait for itself"
+const selfDeadlock = "waiting would deadlock"
 
 // nestedScript prepares "lockd lock" with a script in which $0 is lockd.
 func nestedScript(t *testing.T, endpoint, script string, args ...string) *process {

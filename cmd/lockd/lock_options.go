@@ -8,136 +8,139 @@ import (
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
-// demand is what a command line asks for.
-type demand struct {
-	names      []string
-	path       string   // of the program to run
-	argv       []string // empty: no command
-	options    []client.Option
-	try, all   bool
-	wait       time.Duration // 0: for ever
-	conflict   int
-	ttl        time.Duration
-	grace      time.Duration
-	atLeast    time.Duration
-	process    int             // for which the lock is taken, 0: none
-	over       <-chan struct{} // closed when that has ended
-	silent     bool            // nothing is said once the lock is held
-	value      []byte
-	election   bool // the lock is a leadership
-	stopTime   time.Duration
-	yieldAfter time.Duration // of a leadership, 0: it is not given to anybody with a higher priority
+// A lockRequest is the parsed command line of lock, elect or lease acquire.
+type lockRequest struct {
+	names        []string
+	path         string   // executable of the command
+	argv         []string // empty if there is no command
+	options      []client.Option
+	try, all     bool
+	wait         time.Duration // 0 means forever
+	conflictCode int
+	ttl          time.Duration
+	grace        time.Duration
+	atLeast      time.Duration
+	pid          int             // process given with --for, or 0
+	exited       <-chan struct{} // closed when that process exits
+	silent       bool            // close standard error once the lock is held
+	value        []byte
+	election     bool // campaign for leadership
+	stopTime     time.Duration
+	yieldAfter   time.Duration // minimum time as leader; 0 never yields
 }
 
-// longestTTL is the longest that the cluster gives a session.
-const longestTTL = 10 * time.Minute
+// maxSessionTTL is the maximum session TTL that the cluster accepts.
+const maxSessionTTL = 10 * time.Minute
 
-// silence is how long the lock outlives the last sign of life.
-func (d *demand) silence() time.Duration {
-	if d.grace > 0 {
-		return min(d.ttl, d.grace)
+// minExpiry returns the shortest time after which the cluster may free the lock of an unresponsive
+// client.
+func (req *lockRequest) minExpiry() time.Duration {
+	if req.grace > 0 {
+		return min(req.ttl, req.grace)
 	}
-	return d.ttl
+	return req.ttl
 }
 
-// demand parses the command line. It also looks up the command, so that a missing program is
-// reported before the lock is acquired.
-func (c *call) demand() (*demand, error) {
+// parseLockRequest parses the command line. It also looks up the command, so that a missing program
+// is reported before the lock is acquired.
+func (c *cmdContext) parseLockRequest() (*lockRequest, error) {
 	f := c.flags
-	d := &demand{
-		try: f.Bool("try"), all: f.Bool("all"), wait: f.Duration("wait"), conflict: f.Int("conflict-exit-code"),
+	req := &lockRequest{
+		try: f.Bool("try"), all: f.Bool("all"), wait: f.Duration("wait"), conflictCode: f.Int("conflict-exit-code"),
 		ttl: f.Duration("ttl"), grace: f.Duration("grace"), stopTime: f.Duration("stop-time"),
-		atLeast: f.Duration("at-least"), process: f.Int("for"),
+		atLeast: f.Duration("at-least"), pid: f.Int("for"),
 	}
-	d.value = []byte(f.String("value"))
-	d.names, d.argv = splitCommand(f.Args().Slice())
+	req.value = []byte(f.String("value"))
+	req.names, req.argv = splitCommand(f.Args().Slice())
 	if f.IsSet("command") {
-		if len(d.argv) > 0 {
-			return nil, c.usage("-c STRING and -- COMMAND exclude each other")
+		if len(req.argv) > 0 {
+			return nil, c.usageErrorf("-c STRING and -- COMMAND are mutually exclusive")
 		}
-		d.argv = shellCommand(f.String("command"))
+		req.argv = shellCommand(f.String("command"))
 	}
-	if f.IsSet("wait") && d.wait <= 0 {
-		d.try = true
+	if f.IsSet("wait") && req.wait <= 0 {
+		req.try = true
 	}
-	if d.stopTime == 0 {
-		d.stopTime = min(5*time.Second, d.silence()/3)
+	if req.stopTime == 0 {
+		req.stopTime = min(5*time.Second, req.minExpiry()/3)
 	}
-	if err := c.check(d); err != nil {
+	if err := c.validateLockFlags(req); err != nil {
 		return nil, err
 	}
-	if err := c.checkCommand(d); err != nil {
+	if err := c.validateCommandFlags(req); err != nil {
 		return nil, err
 	}
-	d.options = c.options()
+	req.options = c.lockOptions()
 	var err error
-	if len(d.argv) > 0 {
-		d.path, err = findProgram(d.argv[0])
+	if len(req.argv) > 0 {
+		req.path, err = findProgram(req.argv[0])
 	}
-	return d, err
+	return req, err
 }
 
-// check rejects invalid or conflicting options for the lock.
-func (c *call) check(d *demand) error {
+// validateLockFlags rejects invalid or conflicting lock options.
+func (c *cmdContext) validateLockFlags(req *lockRequest) error {
 	switch f := c.flags; {
-	case len(d.names) == 0:
-		return c.usage("NAME is missing: it stands before --")
-	case len(d.names) > 1 && c.flags.Command.Name == "elect":
-		return c.unexpected(d.names[1], ": put the command after --")
-	case len(d.names) > 1 && !d.all:
-		return c.unexpected(d.names[1], ": put a command behind --, and --all before several names")
+	case len(req.names) == 0:
+		return c.usageErrorf("missing lock name before --")
+	case len(req.names) > 1 && c.flags.Command.Name == "elect":
+		return c.unexpectedArg(req.names[1], ": put the command after --")
+	case len(req.names) > 1 && !req.all:
+		return c.unexpectedArg(req.names[1], ": put the command after --, or use --all for several locks")
 	case f.Bool("shared") && f.Int("take") != 0:
-		return c.usage("--shared and --take exclude each other")
+		return c.usageErrorf("--shared and --take are mutually exclusive")
 	case f.Bool("shared") && f.IsSet("slots"):
-		return c.usage("--shared and --slots exclude each other")
+		return c.usageErrorf("--shared and --slots are mutually exclusive")
 	case f.IsSet("slots") && f.Int("slots") < 1:
-		return c.usage("--slots %d: say at least 1", f.Int("slots"))
+		return c.usageErrorf("invalid --slots %d: must be at least 1", f.Int("slots"))
 	case f.Int("take") != 0 && !f.IsSet("slots"):
-		return c.usage("--take requires --slots")
+		return c.usageErrorf("--take requires --slots")
 	case f.Int("take") < 0 || f.Int("take") > f.Int("slots"):
-		return c.usage("--take %d is not between 1 and --slots %d", f.Int("take"), f.Int("slots"))
+		return c.usageErrorf("invalid --take %d: must be between 1 and --slots %d", f.Int("take"), f.Int("slots"))
 	case f.Bool("try") && f.IsSet("wait"):
-		return c.usage("--try and --wait exclude each other")
-	case d.conflict < 0 || d.conflict > 255:
-		return c.usage("--conflict-exit-code %d is not between 0 and 255", d.conflict)
-	case d.ttl < time.Second || d.ttl > longestTTL:
-		return c.usage("--ttl %s is not from 1s to 10m: it says how soon others get the lock when lockd dies", apitypes.Short(d.ttl))
-	case d.stopTime < 0 || d.stopTime > d.silence()/2:
-		return c.usage("--stop-time %v is more than half of --ttl, or --grace, %v", d.stopTime, d.silence())
+		return c.usageErrorf("--try and --wait are mutually exclusive")
+	case req.conflictCode < 0 || req.conflictCode > 255:
+		return c.usageErrorf("invalid --conflict-exit-code %d: must be between 0 and 255", req.conflictCode)
+	case req.ttl < time.Second || req.ttl > maxSessionTTL:
+		return c.usageErrorf("invalid --ttl %s: must be between 1s and 10m (the TTL is renewed while lockd runs)",
+			apitypes.Short(req.ttl))
+	case req.stopTime < 0 || req.stopTime > req.minExpiry()/2:
+		return c.usageErrorf("invalid --stop-time %v: must be at most half of --ttl or --grace (%v)",
+			req.stopTime, req.minExpiry())
 	}
 	return nil
 }
 
-// checkCommand rejects options that conflict with the presence or absence of a command. An option
-// that merely has nothing to act on gets a warning, because the lock is still useful.
-func (c *call) checkCommand(d *demand) error {
+// validateCommandFlags rejects options that conflict with the presence or absence of a command. An
+// option that merely has no effect produces a warning.
+func (c *cmdContext) validateCommandFlags(req *lockRequest) error {
 	const maxAtLeast = 30 * 24 * time.Hour
 	f := c.flags
-	supervises := len(d.argv) > 0 || d.process != 0
+	hasCommand := len(req.argv) > 0 || req.pid != 0
 	switch {
-	case f.IsSet("for") && d.process < 1:
-		return c.usage("invalid process ID %d for --for", d.process)
+	case f.IsSet("for") && req.pid < 1:
+		return c.usageErrorf("invalid process ID %d for --for", req.pid)
 	case f.IsSet("for") && f.IsSet("command"):
-		return c.usage("--for and -c (--command) exclude each other")
-	case f.IsSet("for") && len(d.argv) > 0:
-		return c.usage("--for and -- COMMAND exclude each other")
-	case len(d.argv) == 0 && slices.Contains(f.Args().Slice(), "--"):
-		return c.usage("COMMAND is missing behind --")
-	case f.IsSet("at-least") && (d.atLeast < time.Second || d.atLeast > maxAtLeast):
-		return c.usage("--at-least %s is not between 1s and 720h", apitypes.Short(d.atLeast))
-	case f.IsSet("at-least") && !supervises:
-		return c.usage("--at-least is for a COMMAND; to hold a lock for a time: lockd lease acquire")
+		return c.usageErrorf("--for and -c (--command) are mutually exclusive")
+	case f.IsSet("for") && len(req.argv) > 0:
+		return c.usageErrorf("--for and -- COMMAND are mutually exclusive")
+	case len(req.argv) == 0 && slices.Contains(f.Args().Slice(), "--"):
+		return c.usageErrorf("missing command after --")
+	case f.IsSet("at-least") && (req.atLeast < time.Second || req.atLeast > maxAtLeast):
+		return c.usageErrorf("invalid --at-least %s: must be between 1s and 720h", apitypes.Short(req.atLeast))
+	case f.IsSet("at-least") && !hasCommand:
+		return c.usageErrorf("--at-least requires a COMMAND; to hold a lock for a fixed time, use lockd lease acquire")
 	}
-	if !supervises && f.Bool("until-last") {
+	if !hasCommand && f.Bool("until-last") {
 		c.say("warning: --until-last has no effect without a COMMAND")
 	}
-	if !supervises && f.IsSet("stop-time") {
+	if !hasCommand && f.IsSet("stop-time") {
 		c.say("warning: --stop-time has no effect without a COMMAND")
 	}
 	return nil
 }
 
-// splitCommand divides arguments at the first "--".
+// splitCommand splits args at the first "--".
 func splitCommand(args []string) (names, argv []string) {
 	i := slices.Index(args, "--")
 	if i < 0 {
@@ -146,8 +149,8 @@ func splitCommand(args []string) (names, argv []string) {
 	return args[:i], args[i+1:]
 }
 
-// options returns the client options that the flags select.
-func (c *call) options() []client.Option {
+// lockOptions returns the client options that the flags select.
+func (c *cmdContext) lockOptions() []client.Option {
 	var options []client.Option
 	f := c.flags
 	if f.Bool("shared") {

@@ -49,8 +49,8 @@ func optionRows() map[string]optionRow {
 		"command":    {held: func(h *pairHold) bool { return h.started != "" }},
 		"for":        {held: func(h *pairHold) bool { return h.stdout == fmt.Sprintln(h.holder.Token) }},
 
-		"try":                {args: "--try", scenario: func(c *pairCase) { c.contend("others hold it") }},
-		"wait":               {args: "--wait 1h", scenario: func(c *pairCase) { c.contend("others held it for 10ms") }},
+		"try":                {args: "--try", scenario: func(c *pairCase) { c.contend("held by another client") }},
+		"wait":               {args: "--wait 1h", scenario: func(c *pairCase) { c.contend("timed out after 10ms") }},
 		"conflict-exit-code": {args: "-E 33", scenario: func(c *pairCase) { c.contend("not acquired") }},
 		"until-last":         {args: "--until-last", scenario: (*pairCase).outliveCommand},
 		"stop-time":          {args: "--stop-time 40ms", scenario: (*pairCase).ignoreTerm},
@@ -181,7 +181,7 @@ func (c *pairCase) outliveCommand() {
 	r := c.start(c.newName(), `sh -c 'echo >"$0/started"; read go <"$0/pipe"' "$dir" &
 		until [ -s "$dir/started" ]; do sleep 0.01; done`)
 	h := r.granted()
-	r.expect("the lock is held as long as these run")
+	r.expect("holding the lock until these processes exit")
 	check, err := c.node.client.CheckToken(c.t.Context(), r.name, h.Token)
 	if err != nil || check.Validity != client.TokenValid {
 		c.t.Errorf("the lock was released: %+v, %v", check, err)

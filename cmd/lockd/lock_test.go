@@ -119,7 +119,7 @@ func TestLockTellsWhatIsWrong(t *testing.T) {
 	endpoint := server(t)
 	mustLock(t, holder(t, endpoint), "taken")
 	_, errs, _ := runProcess(t, endpoint, "lock", "taken", "--try", "--", "true")
-	if want := "lockd: \"taken\" not acquired: others hold it\n       see who holds it: lockd show taken\n"; errs != want {
+	if want := "lockd: \"taken\" not acquired: held by another client\n       list the holders with: lockd show taken\n"; errs != want {
 		t.Errorf("%s, want %s", errs, want)
 	}
 	_, errs, code := runProcess(t, "127.0.0.1:1", "lock", "a", "--timeout", "100ms", "--", "true")
@@ -210,7 +210,7 @@ func TestLockLostKillsBeforeTheNextHolder(t *testing.T) {
 	if line := next(t, lines); line != "TERM" {
 		t.Errorf("the command says %q", line)
 	}
-	if code := p.code(); code != exitLost || !strings.Contains(p.err.String(), "lost while sh ran") {
+	if code := p.code(); code != exitLost || !strings.Contains(p.err.String(), `lost "a" while sh was running`) {
 		t.Errorf("code %d, %s", code, p.err.String())
 	}
 	allGone(t, lines)
@@ -424,7 +424,7 @@ func TestLockOutlivesASilentServer(t *testing.T) {
 	if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
 		t.Fatal(err)
 	}
-	if code := p.code(); code != 9 || !strings.Contains(p.err.String(), "has not answered the release") {
+	if code := p.code(); code != 9 || !strings.Contains(p.err.String(), "did not confirm the release") {
 		t.Errorf("code %d, %s", code, p.err.String())
 	}
 }

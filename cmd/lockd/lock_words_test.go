@@ -59,7 +59,7 @@ func TestLockWithinItself(t *testing.T) {
 	endpoint := server(t)
 	for _, inner := range []string{`"$0" lock a -- true`, `"$0" lock b -- env ` + asProgram + `=1 "$0" lock a --shared -- true`, `"$0" lease acquire a`} {
 		p := command(t, endpoint, "lock", "a", "--", "sh", "-c", asProgram+"=1; export "+asProgram+"; "+inner, os.Args[0])
-		if code := p.start().code(); code != exitFailure || !strings.Contains(p.err.String(), "would wait for itself") {
+		if code := p.start().code(); code != exitFailure || !strings.Contains(p.err.String(), "waiting would deadlock") {
 			t.Errorf("%s: code %d, %s", inner, code, p.err.String())
 		}
 	}

@@ -14,26 +14,32 @@ import (
 
 func (p *program) manCommand() *cli.Command {
 	return &cli.Command{
-		Name: "man", Category: groupOther, Usage: "write the man pages into a directory", UsageText: "lockd man DIRECTORY",
-		Description: "Writes one page for each command, with the text of its help.\n\nExamples:\nlockd man ~/.local/share/man/man1    # then: man lockd-lock",
-		Action: p.action(func(_ context.Context, c *call) error {
+		Name: "man", Category: groupOther, Usage: "Generate man pages", UsageText: "lockd man DIRECTORY",
+		Description: `Writes one man page for each command into DIRECTORY.
+
+Examples:
+lockd man ~/.local/share/man/man1    # then: man lockd-lock`,
+		Action: p.action(func(_ context.Context, c *cmdContext) error {
 			args, err := c.args("DIRECTORY")
 			if err != nil {
 				return err
 			}
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
-				return fmt.Errorf("create the directory for man pages: %w", err)
+				return fmt.Errorf("create man page directory: %w", err)
 			}
-			return writeManPages(args[0], p.app(), nil) // a new app: parsing has put the environment into the flags of this one
+			// Use a new app, because parsing has stored environment values as flag defaults in the
+			// current one.
+			return writeManPages(args[0], p.app(), nil)
 		}),
 	}
 }
 
-// writeManPages writes the page of the command at the end of a path, and those of the commands below it.
+// WriteManPages writes a man page for the program and for each visible command into dir. The
+// version and the date (YYYY-MM-DD) appear in the page footers.
 func writeManPages(dir string, app *cli.App, path []string) error {
 	h := helpOf(app, path)
-	if err := os.WriteFile(filepath.Join(dir, manName(path)+".1"), []byte(manPage(h, path)), 0o644); err != nil {
-		return fmt.Errorf("write a man page: %w", err)
+	if err := os.WriteFile(filepath.Join(dir, manName(path)+".1"), []byte(formatManPage(h, path)), 0o644); err != nil {
+		return fmt.Errorf("write man page: %w", err)
 	}
 	for _, c := range h.commands {
 		if err := writeManPages(dir, app, append(slices.Clone(path), c.term)); err != nil {
@@ -45,20 +51,20 @@ func writeManPages(dir string, app *cli.App, path []string) error {
 
 func manName(path []string) string { return strings.Join(append([]string{"lockd"}, path...), "-") }
 
-// manPage formats a help in the language of man(7).
-func manPage(h commandHelp, path []string) string {
-	var page strings.Builder
+// formatManPage formats a page with the man(7) macros.
+func formatManPage(h commandHelp, path []string) string {
+	var b strings.Builder
 	name := manName(path)
 	date, _, _ := strings.Cut(orElse(buildSetting(buildInfo(), "vcs.time"), time.Now().Format(time.RFC3339)), "T")
-	fmt.Fprintf(&page, ".TH %s 1 %s \"lockd %s\" \"lockd manual\"\n.nh\n.ad l\n", strings.ToUpper(name), date, version())
-	fmt.Fprintf(&page, ".SH NAME\n%s \\- %s\n", name, roff(h.summary))
-	fmt.Fprintf(&page, ".SH SYNOPSIS\n.nf\n%s\n.fi\n", roff(h.usage))
+	fmt.Fprintf(&b, ".TH %s 1 %s \"lockd %s\" \"lockd manual\"\n.nh\n.ad l\n", strings.ToUpper(name), date, version())
+	fmt.Fprintf(&b, ".SH NAME\n%s \\- %s\n", name, roff(h.summary))
+	fmt.Fprintf(&b, ".SH SYNOPSIS\n.nf\n%s\n.fi\n", roff(h.usage))
 	if h.description != "" {
-		fmt.Fprintf(&page, ".SH DESCRIPTION\n%s\n", strings.ReplaceAll(roff(h.description), "\n\n", "\n.PP\n"))
+		fmt.Fprintf(&b, ".SH DESCRIPTION\n%s\n", strings.ReplaceAll(roff(h.description), "\n\n", "\n.PP\n"))
 	}
-	manList(&page, "COMMANDS", h.commands)
-	manList(&page, "OPTIONS", h.flags)
-	fmt.Fprintf(&page, ".SH EXAMPLES\n.nf\n%s\n.fi\n", roff(h.examples))
+	writeManList(&b, "COMMANDS", h.commands)
+	writeManList(&b, "OPTIONS", h.flags)
+	fmt.Fprintf(&b, ".SH EXAMPLES\n.nf\n%s\n.fi\n", roff(h.examples))
 	var related []string
 	for i := range path {
 		related = append(related, manName(path[:i]))
@@ -66,24 +72,40 @@ func manPage(h commandHelp, path []string) string {
 	for _, c := range h.commands {
 		related = append(related, name+"-"+c.term)
 	}
-	fmt.Fprintf(&page, ".SH SEE ALSO\n.BR %s (1)\n", strings.ReplaceAll(strings.Join(related, " (1),\n.BR "), "-", `\-`))
-	return page.String()
+	fmt.Fprintf(&b, ".SH SEE ALSO\n.BR %s (1)\n", strings.ReplaceAll(strings.Join(related, " (1),\n.BR "), "-", `\-`))
+	return b.String()
 }
 
-func manList(page *strings.Builder, title string, items []helpItem) {
+func writeManList(b *strings.Builder, title string, items []helpItem) {
 	for i, item := range items {
 		if i == 0 {
-			fmt.Fprintf(page, ".SH %s\n", title)
+			fmt.Fprintf(b, ".SH %s\n", title)
 		}
-		if item.category != "" && beginsCategory(items, i) {
-			fmt.Fprintf(page, ".SS %s\n", roff(item.category))
+		if item.category != "" && startsCategory(items, i) {
+			fmt.Fprintf(b, ".SS %s\n", roff(item.category))
 		}
-		fmt.Fprintf(page, ".TP\n\\fB%s\\fR\n%s\n", roff(item.term), roff(item.text))
+		fmt.Fprintf(b, ".TP\n\\fB%s\\fR\n%s\n", roff(item.term), roff(item.text))
 	}
 }
 
-// roff escapes what the formatter would take for a request, or would print as a character that a shell does not understand.
+// escapeRoff escapes characters that roff would interpret, or would replace with typographic
+// variants that break shell examples.
 func roff(text string) string {
-	escape := strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "~", `\(ti`, "^", `\(ha`, "\n.", "\n\\&.")
+	escape := strings.NewReplacer(
+		`\`,
+		`\e`,
+		"-",
+		`\-`,
+		"'",
+		`\(aq`,
+		"`",
+		`\(ga`,
+		"~",
+		`\(ti`,
+		"^",
+		`\(ha`,
+		"\n.",
+		"\n\\&.",
+	)
 	return escape.Replace("\n" + text)[1:]
 }

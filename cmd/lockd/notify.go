@@ -11,50 +11,54 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// How the service manager is kept informed while a node starts.
+// Timing of the startup notifications.
 const (
-	lookEvery      = time.Second
-	othersPatience = 8 * time.Second // after which a node that waits for others only has started, as far as its manager is concerned
-	askedPatience  = time.Minute     // that the manager is asked for, again and again, while the node is busy with itself
+	pollInterval = time.Second
+	// maxPeerWait is how long a node waits for other nodes before it reports readiness anyway.
+	maxPeerWait = 8 * time.Second
+	// timeoutExtension is the additional startup time that each notification requests.
+	timeoutExtension = time.Minute
 )
 
-// startup tells the service manager how a start goes on.
+// A Startup reports the progress of a node's startup to systemd.
 //
-// "systemctl start" returns when the node is ready, and the manager kills a node that is not ready in time. So a node that has much to
-// read asks for more time. One that waits for others must be ready before it serves: whoever starts the nodes one after another would
-// never get to the next.
+// "systemctl start" blocks until the node is ready, and systemd kills a node that takes too long. A
+// node that is loading or catching up therefore keeps extending the timeout. A node that is waiting
+// for its peers reports readiness before it can serve, because starting the nodes one at a time
+// would otherwise deadlock.
 type startup struct {
-	tell      func(ctx context.Context, state string) (heard bool) // sd_notify(3)
+	// Notify sends a state as defined by sd_notify(3), and reports whether it was delivered.
+	tell      func(ctx context.Context, state string) (delivered bool)
 	listening func() bool
 	status    func(ctx context.Context) (lockd.NodeStatus, error)
 }
 
-// run tells until the node serves, or ctx ends.
-func (s *startup) run(ctx context.Context, serves <-chan struct{}) {
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
-	var waited time.Duration // for others
+// Run sends notifications until serving is closed or ctx is done.
+func (s *startup) run(ctx context.Context, serving <-chan struct{}) {
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
+	var waited time.Duration // time spent waiting for peers
 	last := ""
 	for {
 		select {
-		case <-serves:
-			s.tell(ctx, "READY=1\nSTATUS=started; how it is now: lockd health --ready")
+		case <-serving:
+			s.tell(ctx, "READY=1\nSTATUS=started; for the current state, run: lockd health --ready")
 			return
 		case <-ctx.Done():
 			return
-		case <-look.C:
+		case <-ticker.C:
 		}
-		state, others := s.look(ctx)
-		if others {
-			waited += lookEvery
+		state, waitingForPeers := s.state(ctx)
+		if waitingForPeers {
+			waited += pollInterval
 		}
 		state = "STATUS=" + strings.ReplaceAll(state, "\n", "; ")
-		if waited < othersPatience {
-			state = fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\n%s", askedPatience.Microseconds(), state)
+		if waited < maxPeerWait {
+			state = fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\n%s", timeoutExtension.Microseconds(), state)
 		} else {
 			state = "READY=1\n" + state
 		}
-		if state == last && waited >= othersPatience {
+		if state == last && waited >= maxPeerWait {
 			continue
 		}
 		if s.tell(ctx, state) {
@@ -63,46 +67,47 @@ func (s *startup) run(ctx context.Context, serves <-chan struct{}) {
 	}
 }
 
-// look says what keeps the node from serving, and whether only other nodes can change that.
-func (s *startup) look(ctx context.Context) (state string, others bool) {
+// state describes why the node is not serving yet, and reports whether it is waiting for peers.
+func (s *startup) state(ctx context.Context) (state string, waitingForPeers bool) {
 	if !s.listening() {
-		return "reads what it has on disk", false
+		return "loading data from disk", false
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookEvery)
+	ctx, cancel := context.WithTimeout(ctx, pollInterval)
 	defer cancel()
-	switch at, err := s.status(ctx); {
+	switch status, err := s.status(ctx); {
 	case err != nil:
-		return "does not answer: " + err.Error(), false
-	case at.Cluster == "" && at.Waits == "":
-		return "looks for the other nodes", true
-	case at.Cluster == "":
-		return "has no cluster yet: " + at.Waits, true
-	case at.Leader == "":
-		return "waits for a majority of the nodes: no leader is known", true
+		return "not responding: " + err.Error(), false
+	case status.Cluster == "" && status.Waits == "":
+		return "discovering peers", true
+	case status.Cluster == "":
+		return "waiting for a cluster: " + status.Waits, true
+	case status.Leader == "":
+		return "waiting for a quorum: no leader is known", true
 	default:
-		return "catches up with " + at.Leader + ", which leads", false
+		return "catching up with leader " + status.Leader, false
 	}
 }
 
-// notifySocket is the variable with the socket of the service manager.
+// SocketVariable is the environment variable that contains systemd's notification socket.
 const notifySocket = "NOTIFY_SOCKET"
 
-// notifySystemd tells the service manager, if one started this program and wants to know, how it is (sd_notify(3)).
+// Notify sends a state to systemd as defined by sd_notify(3). It does nothing if SocketVariable is
+// not set.
 func notifySystemd(ctx context.Context, state string) error {
 	socket := os.Getenv(notifySocket)
 	if socket == "" {
 		return nil
 	}
 	if strings.HasPrefix(socket, "@") {
-		socket = "\x00" + socket[1:] // the abstract name space of Linux
+		socket = "\x00" + socket[1:] // Linux abstract namespace
 	}
 	conn, err := new(net.Dialer).DialContext(ctx, "unixgram", socket)
 	if err != nil {
 		return err
 	}
 	_, err = conn.Write([]byte(state))
-	if closed := conn.Close(); err == nil {
-		err = closed
+	if closeErr := conn.Close(); err == nil {
+		err = closeErr
 	}
 	return err
 }

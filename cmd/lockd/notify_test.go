@@ -50,10 +50,10 @@ func TestManagerIsToldHowTheStartGoes(t *testing.T) {
 		ready     bool // before it serves
 		says      string
 	}{
-		{"reads", false, lockd.NodeStatus{}, false, "STATUS=reads what it has on disk"},
-		{"has no cluster", true, waits, true, "STATUS=has no cluster yet: n2 and n3; are missing"},
-		{"has no leader", true, leaderless, true, "STATUS=waits for a majority"},
-		{"is behind", true, behind, false, "STATUS=catches up with n2"},
+		{"reads", false, lockd.NodeStatus{}, false, "STATUS=loading data from disk"},
+		{"has no cluster", true, waits, true, "STATUS=waiting for a cluster: n2 and n3; are missing"},
+		{"has no leader", true, leaderless, true, "STATUS=waiting for a quorum"},
+		{"is behind", true, behind, false, "STATUS=catching up with leader n2"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// printJSON writes a value as people and jq like to read it.
-func (c *call) printJSON(v any) error {
+// PrintJSON writes v to standard output as indented JSON.
+func (c *cmdContext) printJSON(v any) error {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return err
@@ -19,17 +19,20 @@ func (c *call) printJSON(v any) error {
 	return err
 }
 
-// list writes values one by one, as an array with one of them on each line, or as rows of a table.
+// A List prints items as a table, or as a JSON array with one element per line. JSON is streamed; a
+// table is buffered until Flush.
 type list struct {
-	c     *call
+	c     *cmdContext
 	table table
 	count int
-	none  string // what people are told of an empty list
+	none  string // message for an empty table on a terminal
 }
 
-func (c *call) list(head ...string) *list { return &list{c: c, table: table{head: head}, none: "none"} }
+func (c *cmdContext) list(header ...string) *list {
+	return &list{c: c, table: table{head: header}, none: "none"}
+}
 
-// add takes a value and its row.
+// Add appends an item. It uses v for JSON output and row for a table.
 func (l *list) add(v any, row ...string) error {
 	l.count++
 	if !l.c.json {
@@ -40,20 +43,20 @@ func (l *list) add(v any, row ...string) error {
 	if err != nil {
 		return err
 	}
-	before := ",\n"
+	separator := ",\n"
 	if l.count == 1 {
-		before = "["
+		separator = "["
 	}
-	_, err = fmt.Fprintf(l.c.out, "%s%s", before, b)
+	_, err = fmt.Fprintf(l.c.out, "%s%s", separator, b)
 	return err
 }
 
-// end writes what is left.
+// Flush completes the output.
 func (l *list) end() error {
 	var err error
 	switch {
 	case !l.c.json && l.count == 0:
-		if isTerminal(l.c.out) { // people wonder whether it has worked; scripts read an empty list
+		if isTerminal(l.c.out) { // scripts expect no output for an empty list
 			l.c.say("%s", l.none)
 		}
 	case !l.c.json:
@@ -66,18 +69,21 @@ func (l *list) end() error {
 	return err
 }
 
-// table is what people read: columns as wide as they need to be.
+// A Table is a text table whose columns are sized to their content.
 type table struct {
-	head []string // a name in small letters: the column can be shortened
+	// Header contains the column names, which are printed in uppercase. A lowercase name marks a
+	// column that may be truncated.
+	head []string
 	rows [][]string
 }
 
 const (
-	gap      = 2  // between two columns
-	shortest = 12 // of a column that is shortened
+	gap      = 2  // spaces between columns
+	shortest = 12 // minimum width of a truncated column
 )
 
-// write writes the table. On a terminal, width > 0, the widest column that can be shortened gives way for the others.
+// Write writes the table to w. If width is positive, it truncates the widest truncatable columns
+// until the table fits.
 func (t *table) write(w io.Writer, width int) error {
 	if len(t.rows) == 0 {
 		return nil
@@ -108,15 +114,15 @@ func (t *table) write(w io.Writer, width int) error {
 	writeRow := func(row []string) {
 		var line strings.Builder
 		for i, cell := range row {
-			fmt.Fprintf(&line, "%-*s", widths[i]+gap, shorten(plain(cell), widths[i]))
+			fmt.Fprintf(&line, "%-*s", widths[i]+gap, truncate(plain(cell), widths[i]))
 		}
 		b.WriteString(strings.TrimRight(line.String(), " ") + "\n")
 	}
-	head := make([]string, len(t.head))
+	header := make([]string, len(t.head))
 	for i, h := range t.head {
-		head[i] = strings.ToUpper(h)
+		header[i] = strings.ToUpper(h)
 	}
-	writeRow(head)
+	writeRow(header)
 	for _, row := range t.rows {
 		writeRow(row)
 	}
@@ -124,8 +130,8 @@ func (t *table) write(w io.Writer, width int) error {
 	return err
 }
 
-// shorten cuts the middle out of a text that is too wide: names differ at their ends.
-func shorten(s string, width int) string {
+// truncate shortens s to width by cutting out the middle, because names tend to differ at the end.
+func truncate(s string, width int) string {
 	runes := []rune(s)
 	if len(runes) <= width {
 		return s
@@ -134,7 +140,7 @@ func shorten(s string, width int) string {
 	return string(runes[:left]) + "…" + string(runes[len(runes)-(width-1-left):])
 }
 
-// printable is a value of a lock as text if it is one.
+// FormatValue returns a lock's value as sanitized text, or its size if it is not valid UTF-8.
 func printable(v []byte) string {
 	if !utf8.Valid(v) {
 		return fmt.Sprintf("%d bytes", len(v))
@@ -142,7 +148,8 @@ func printable(v []byte) string {
 	return plain(string(v))
 }
 
-// plain is text of others that cannot steer a terminal: it has no control characters and no marks that turn the direction of writing.
+// Sanitize replaces control characters and bidirectional marks with spaces, so that untrusted text
+// cannot manipulate a terminal.
 func plain(s string) string {
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsGraphic(r) {

@@ -10,13 +10,13 @@ import (
 func TestTextOfOthersIsPlain(t *testing.T) {
 	const theirs = "a\x1b[2Jb\rc\u009bd\u202ee"
 	var out, errs strings.Builder
-	c := &call{program: &program{out: &out, err: &errs}}
+	c := &cmdContext{program: &program{out: &out, err: &errs}}
 	l := c.list("CLIENT")
 	if err := errors.Join(l.add(nil, theirs), l.end()); err != nil {
 		t.Fatal(err)
 	}
 	c.say("held by %s", theirs)
-	if code := c.complain(errors.New(theirs + "\nnext")); code != exitFailure {
+	if code := c.reportError(errors.New(theirs + "\nnext")); code != exitFailure {
 		t.Errorf("code %d", code)
 	}
 	if want := "CLIENT\na [2Jb c d e\n"; out.String() != want {

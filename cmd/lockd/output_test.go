@@ -39,16 +39,16 @@ func sampleLock() client.LockInfo {
 	}
 }
 
-func capture(asJSON bool, f func(*call) error) (string, error) {
+func capture(asJSON bool, f func(*cmdContext) error) (string, error) {
 	var out bytes.Buffer
-	c := &call{program: &program{out: &out, err: io.Discard}, json: asJSON}
+	c := &cmdContext{program: &program{out: &out, err: io.Discard}, json: asJSON}
 	err := f(c)
 	return out.String(), err
 }
 
 func TestLockIsShown(t *testing.T) {
 	for name, asJSON := range map[string]bool{"show.txt": false, "show.json": true} {
-		out, err := capture(asJSON, func(c *call) error { return c.printLock(sampleLock()) })
+		out, err := capture(asJSON, func(c *cmdContext) error { return c.printLock(sampleLock()) })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -78,15 +78,15 @@ func TestStatusIsShown(t *testing.T) {
 		}},
 		{Name: "connections", Used: 17_000, Limit: 20_000, Users: []client.BudgetUser{{Person: client.Person{Host: "10.20.30.50"}, Used: 16_000}}},
 	}}
-	nodes := []nodeShown{
-		showNode(client.Node{ID: 1, Name: "n1", Address: "10.20.30.41:7400", Voter: true}, client.Status{Node: 1, Leader: 1, Term: 12, Commit: 123_456, Applied: 123_456, Locks: 1_000_000, Sessions: 10_000, Agent: "lockd v1.0.0", Usage: usage}, nil),
-		showNode(client.Node{ID: 2, Name: "n2", Address: "10.20.30.42:7400", Voter: true}, client.Status{Node: 2, Leader: 1, Term: 12, Commit: 123_456, Applied: 123_455, Locks: 1_000_000, Sessions: 10_000, Agent: "lockd v1.0.0"}, nil),
-		showNode(client.Node{ID: 3, Name: "n3", Address: "10.20.30.43:7400", Voter: true}, client.Status{}, client.ErrUnavailable),
-		showNode(client.Node{ID: 4, Name: "n4", Address: "10.20.30.44:7400"}, client.Status{Node: 4, Leader: 1, Term: 12, Agent: "lockd v1.0.0"}, nil),
+	nodes := []nodeView{
+		newNodeView(client.Node{ID: 1, Name: "n1", Address: "10.20.30.41:7400", Voter: true}, client.Status{Node: 1, Leader: 1, Term: 12, Commit: 123_456, Applied: 123_456, Locks: 1_000_000, Sessions: 10_000, Agent: "lockd v1.0.0", Usage: usage}, nil),
+		newNodeView(client.Node{ID: 2, Name: "n2", Address: "10.20.30.42:7400", Voter: true}, client.Status{Node: 2, Leader: 1, Term: 12, Commit: 123_456, Applied: 123_455, Locks: 1_000_000, Sessions: 10_000, Agent: "lockd v1.0.0"}, nil),
+		newNodeView(client.Node{ID: 3, Name: "n3", Address: "10.20.30.43:7400", Voter: true}, client.Status{}, client.ErrUnavailable),
+		newNodeView(client.Node{ID: 4, Name: "n4", Address: "10.20.30.44:7400"}, client.Status{Node: 4, Leader: 1, Term: 12, Agent: "lockd v1.0.0"}, nil),
 	}
 	for name, only := range map[string]string{"status.txt": "", "status.json": "", "status_node.txt": "n1", "status_node.json": "n1", "status_old.txt": "n2"} {
 		asJSON := strings.HasSuffix(name, ".json")
-		out, err := capture(asJSON, func(c *call) error { return c.printStatus(nodes, only) })
+		out, err := capture(asJSON, func(c *cmdContext) error { return c.printStatus(nodes, only) })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -98,7 +98,7 @@ func TestStatusIsShown(t *testing.T) {
 			fits(t, out)
 		}
 	}
-	if _, err := capture(false, func(c *call) error { return c.printStatus(nodes[1:], "") }); err == nil {
+	if _, err := capture(false, func(c *cmdContext) error { return c.printStatus(nodes[1:], "") }); err == nil {
 		t.Error("no leader, no error")
 	} else if code, hint := verdict(err); code != exitUnavailable || hint == "" {
 		t.Errorf("code %d, hint %q", code, hint)
@@ -107,11 +107,11 @@ func TestStatusIsShown(t *testing.T) {
 
 // TestEmptyListIsStillAList for those who read JSON, and nothing at all for people.
 func TestEmptyListIsStillAList(t *testing.T) {
-	out, err := capture(true, func(c *call) error { return c.list("name").end() })
+	out, err := capture(true, func(c *cmdContext) error { return c.list("name").end() })
 	if err != nil || out != "[]\n" {
 		t.Errorf("%q, %v", out, err)
 	}
-	out, err = capture(false, func(c *call) error { return c.list("name").end() })
+	out, err = capture(false, func(c *cmdContext) error { return c.list("name").end() })
 	if err != nil || out != "" {
 		t.Errorf("%q, %v", out, err)
 	}
@@ -152,7 +152,7 @@ func TestDurationsForPeople(t *testing.T) {
 func TestColors(t *testing.T) {
 	var b bytes.Buffer
 	p := &program{err: &b}
-	if p.complain(client.ErrForbidden); strings.Contains(b.String(), "\x1b") {
+	if p.reportError(client.ErrForbidden); strings.Contains(b.String(), "\x1b") {
 		t.Errorf("colors in a file: %q", b.String())
 	}
 	t.Setenv("NO_COLOR", "1")

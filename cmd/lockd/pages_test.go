@@ -24,7 +24,7 @@ func TestConfigurationPage(t *testing.T) {
 	for _, s := range everySetting() {
 		if s.category != category {
 			category = s.category
-			fmt.Fprintf(&text, "\n### %s\n\n| setting | default | meaning |\n|---|---|---|\n", orElse(category, "The node"))
+			fmt.Fprintf(&text, "\n### %s\n\n| Setting | Default | Description |\n|---|---|---|\n", orElse(category, "General"))
 		}
 		usual := ""
 		if f, ok := s.flag(defaults).(cli.DocGenerationFlag); ok && defaultOf(f) != "" {
@@ -75,9 +75,9 @@ func withoutSettings(c *cli.Command) string {
 	case 0:
 		return ""
 	case len(all):
-		return "\nBeside these it takes every [setting](configuration.md).\n"
+		return "\nThe command also accepts every [node setting](configuration.md).\n"
 	}
-	return "\n[Settings](configuration.md) that it takes too: " + strings.Join(names, ", ") + ".\n"
+	return "\nThe command also accepts these [node settings](configuration.md): " + strings.Join(names, ", ") + ".\n"
 }
 
 // shown finds commands in a page: in scripts, but for lines that install files named lockd, and in sentences.
@@ -114,8 +114,8 @@ func TestTroublesPage(t *testing.T) {
 	for _, group := range []struct {
 		title string
 		list  []*trouble
-	}{{"A node or a cluster cannot be used", foundTroubles}, {"The cluster refuses a request", toldTroubles}} {
-		fmt.Fprintf(&text, "\n## %s\n\n| message | why | what to do | exit |\n|---|---|---|---|\n", group.title)
+	}{{"Connection and availability errors", foundTroubles}, {"Rejected requests", toldTroubles}} {
+		fmt.Fprintf(&text, "\n## %s\n\n| Message | Cause | Remedy | Exit code |\n|---|---|---|---|\n", group.title)
 		for _, one := range group.list {
 			says := one.says
 			if one.err != nil {
@@ -128,7 +128,7 @@ func TestTroublesPage(t *testing.T) {
 	docgen.Check(t, docs("troubleshooting.md"), "messages", text.String()[1:])
 }
 
-var code = regexp.MustCompile(`LOCKD_\w+|lockd (cluster |session |snapshot )?(status|health|doctor|ls|list|show|version|serve|keyring|members|remove|restore|end-wait)( --?\w+)*( json| NAME)?|--?[a-z]+(-[a-z]+)*( [A-Z]+\b(:[A-Z0-9]+)?)?`)
+var code = regexp.MustCompile(`LOCKD_\w+|lockd (cluster |session |snapshot )?(status|health|doctor|ls|list|show|version|serve|keyring|members|remove|restore|end-wait)( --?\w+)*( json| NAME)?|\B--?[a-z]+(-[a-z]+)*( [A-Z]+\b(:[A-Z0-9]+)?)?`)
 
 // asCode marks the flags, variables and commands in a text that are not marked yet.
 func asCode(text string) string {

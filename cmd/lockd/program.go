@@ -14,77 +14,78 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
-// program is one run of lockd, with what it reads and writes.
+// A program is one run of lockd, with its standard streams.
 type program struct {
 	in       *os.File
 	out, err io.Writer
 	given    []string // names of the flags on the command line
 }
 
-// call is one command at work.
-type call struct {
+// A cmdContext holds the parsed flags and the state of the running command.
+type cmdContext struct {
 	*program
-	flags          *cli.Context
-	given          []string // names of the flags on the command line; others may be set by the environment
-	json           bool
-	quiet, verbose bool
-	connected      bool                 // it has tried to speak to the cluster
-	terminating    bool                 // TERM or INT arrived while the command ran
-	tellWait       func() (stop func()) // begins to tell what a request waits for
-	waitOver       func()               // ends that; nil: it has not begun
-	unheard        bool                 // the cluster did not answer when something was given back: it will not be waited for once more
+	flags           *cli.Context
+	given           []string
+	json            bool
+	quiet, verbose  bool
+	connected       bool                 // a client was created
+	terminating     bool                 // SIGTERM or SIGINT arrived during the command
+	startWaitReport func() (stop func()) // starts reporting why a request is waiting
+	stopWaitReport  func()               // stops that report; nil if none is running
+	releaseTimedOut bool                 // a release timed out, so disconnect must not wait
 
 	nodeSelection
 }
 
-// Groups of commands in the help.
+// Command categories in the help.
 const (
-	groupHold    = "Holding"
-	groupLook    = "Looking"
-	groupSteer   = "Steering"
-	groupOperate = "Operating"
-	groupOther   = "Other"
+	groupLock      = "Lock commands"
+	groupInspect   = "Inspection commands"
+	groupLockAdmin = "Lock administration"
+	groupCluster   = "Cluster administration"
+	groupOther     = "Other commands"
 )
 
-// run runs the command that the arguments name, and returns the exit code.
+// run executes the command line and returns the exit code.
 func (p *program) run(ctx context.Context, args []string) int {
 	reapOrphans()
-	forgetEmptyVariables()
+	unsetEmptyVariables()
 	app := p.app()
 	if len(args) > 0 && args[0] == "--version" {
 		args = append([]string{"version"}, args[1:]...)
 	}
-	w, err := read(app, args)
+	line, err := read(app, args)
 	switch {
-	case w.help && (err == nil || !w.topic):
-		printHelp(p.out, app, w.path())
+	case line.help && (err == nil || !line.topic):
+		printHelp(p.out, app, line.path())
 		return 0
 	case err != nil:
-		return p.complain(err)
-	case len(w.last().commands) > 0: // no command, or a group of commands without the one that is meant
+		return p.reportError(err)
+	case len(line.last().commands) > 0: // a command or subcommand is missing
 		if len(args) > 0 {
-			return p.complain(w.usage("a command is missing: " + oneOf(w.last().commands)))
+			return p.reportError(line.usage("missing command: use " + oneOf(line.last().commands)))
 		}
 		printHelp(p.out, app, nil)
 		return 0
 	}
-	for _, name := range w.last().overridden() {
+	for _, name := range line.last().overridden() {
 		switch {
 		case name == "--command":
-			return p.complain(w.usage("--command is given more than once: each of them would be a command"))
-		case w.levels[1].name == "serve":
-			fmt.Fprintf(p.err, "lockd: %s is given more than once: the last one counts\n", name)
+			return p.reportError(line.usage("--command may be given only once"))
+		case line.levels[1].name == "serve":
+			fmt.Fprintf(p.err, "lockd: %s was given more than once; using the last value\n", name)
 		}
 	}
-	p.given = w.given()
-	return p.complain(app.RunContext(ctx, w.ordered()))
+	p.given = line.given()
+	return p.reportError(app.RunContext(ctx, line.ordered()))
 }
 
-// forgetEmptyVariables: an empty variable says nothing. Compose files and units make one where a variable of their own is not set.
-func forgetEmptyVariables() {
+// unsetEmptyVariables removes empty LOCKD_* variables, so that they count as unset. Compose files
+// and systemd units produce them when they expand an undefined variable.
+func unsetEmptyVariables() {
 	for _, v := range os.Environ() {
 		if name, value, _ := strings.Cut(v, "="); value == "" && strings.HasPrefix(name, "LOCKD_") {
-			_ = os.Unsetenv(name) // it was set, so its name is one
+			_ = os.Unsetenv(name) // cannot fail for an existing name
 		}
 	}
 }
@@ -92,55 +93,79 @@ func forgetEmptyVariables() {
 func (p *program) app() *cli.App {
 	app := &cli.App{
 		Name:      "lockd",
-		Usage:     "named locks, leases and leader elections that survive their nodes",
+		Usage:     "Distributed locks, leases and leader election",
 		UsageText: "lockd [flags] COMMAND [flags] [ARGUMENT...]",
-		Description: `Data go to standard output, everything else to standard error.
-Exit codes: 0 done, 1 failed, 2 wrong usage, 69 no node answered, 75 not
-acquired, 76 lock lost while the command ran, 77 not allowed, 126 and 127
-command not executable and not found, 128+n ended by signal n. Under "lock" and
-"elect": else that of the command.
+		Description: `Results go to standard output and messages to standard error.
+Run "lockd help COMMAND" for details on a command.
+
+Exit codes: 0 success, 1 failure, 2 usage error, 69 cluster unavailable, 75 lock
+not acquired, 76 lock lost, 77 permission denied, 126 command not executable,
+127 command not found, 128+n terminated by signal n. Otherwise lock and elect
+return the command's exit code.
 
 Examples:
-lockd serve --dev                          # one node, in memory
-lockd lock jobs/nightly -- ./nightly.sh    # run it when nobody else does
-lockd show jobs/nightly                    # who holds it, who waits`,
+lockd serve --dev                          # start an in-memory node
+lockd lock jobs/nightly -- ./nightly.sh    # run a command under a lock
+lockd show jobs/nightly                    # list holders and waiters`,
 		Flags: globalFlags(),
 		Commands: []*cli.Command{
-			p.lockCommand(), p.electCommand(), p.leaseCommand(),
-			p.breakCommand(), p.slotsCommand(),
-			p.lsCommand(), p.showCommand(), p.whyCommand(), p.watchCommand(), p.historyCommand(), p.topCommand(), p.leaderCommand(),
-			p.checkTokenCommand(), p.sessionCommand(), p.statusCommand(),
-			p.serveCommand(), p.healthCommand(), p.doctorCommand(), p.clusterCommand(), p.keyringCommand(),
-			p.accessCommand(), p.tlsCommand(), p.setupCommand(), p.snapshotCommand(), p.benchCommand(),
-			p.completionCommand(), p.completeCommand(), p.manCommand(), p.versionCommand(),
+			p.lockCommand(),
+			p.electCommand(),
+			p.leaseCommand(),
+			p.breakCommand(),
+			p.slotsCommand(),
+			p.lsCommand(),
+			p.showCommand(),
+			p.whyCommand(),
+			p.watchCommand(),
+			p.historyCommand(),
+			p.topCommand(),
+			p.leaderCommand(),
+			p.checkTokenCommand(),
+			p.sessionCommand(),
+			p.statusCommand(),
+			p.serveCommand(),
+			p.healthCommand(),
+			p.doctorCommand(),
+			p.clusterCommand(),
+			p.keyringCommand(),
+			p.accessCommand(),
+			p.tlsCommand(),
+			p.setupCommand(),
+			p.snapshotCommand(),
+			p.benchCommand(),
+			p.completionCommand(),
+			p.completeCommand(),
+			p.manCommand(),
+			p.versionCommand(),
 		},
 		HideHelp: true, HideVersion: true,
 		Reader: p.in, Writer: p.out, ErrWriter: p.err,
-		ExitErrHandler: func(*cli.Context, error) {}, // run returns the code
+		ExitErrHandler: func(*cli.Context, error) {}, // run handles errors
 	}
-	app.OnUsageError = usageOf
-	var finish func(commands []*cli.Command)
-	finish = func(commands []*cli.Command) {
+	app.OnUsageError = onUsageError
+	var configure func(commands []*cli.Command)
+	configure = func(commands []*cli.Command) {
 		for _, c := range commands {
-			c.HideHelp, c.OnUsageError = true, usageOf
-			finish(c.Subcommands)
+			c.HideHelp, c.OnUsageError = true, onUsageError
+			configure(c.Subcommands)
 		}
 	}
-	finish(app.Commands)
+	configure(app.Commands)
 	return app
 }
 
-// usageOf takes what package cli finds wrong with a flag's value, instead of letting it print the whole help.
-func usageOf(flags *cli.Context, err error, _ bool) error {
-	return &usageError{text: strings.Replace(err.Error(), " for flag -", " for --", 1), path: pathOf(flags)}
+// onUsageError converts a flag error from package cli, which would otherwise print the whole help.
+func onUsageError(flags *cli.Context, err error, _ bool) error {
+	return &usageError{text: strings.Replace(err.Error(), " for flag -", " for --", 1), path: commandPath(flags)}
 }
 
-// pathOf returns the names of the commands that lead to the one at work.
-func pathOf(flags *cli.Context) []string {
+// commandPath returns the names of the running command and its parents, outermost first.
+func commandPath(flags *cli.Context) []string {
 	var path []string
-	for _, up := range flags.Lineage() {
-		if up.Command != nil && up.Command.Name != "" && up.Command.Name != "lockd" {
-			path = append(path, up.Command.Name)
+	for _, parent := range flags.Lineage() {
+		if parent.Command != nil && parent.Command.Name != "" && parent.Command.Name != "lockd" {
+			path = append(path, parent.Command.Name)
 		}
 	}
 	slices.Reverse(path)
@@ -151,40 +176,71 @@ func globalFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringSliceFlag{
 			Name: "endpoints", Aliases: []string{"e"}, EnvVars: []string{"LOCKD_ENDPOINTS"},
-			Usage: "client ports of some nodes, `HOST:PORT`,...; selects the cluster",
+			Usage: "Client addresses of one or more nodes, `HOST:PORT`,...",
 			Value: cli.NewStringSlice("127.0.0.1:7400"),
 		},
 		&cli.StringFlag{
 			Name: "prefer", EnvVars: []string{"LOCKD_PREFER"}, Value: string(client.PreferLeader),
-			Usage: "`NODES` to connect to while they answer: leader, or learners where there are very many clients",
+			Usage: "Preferred `NODES` to connect to: leader, or learners for very many clients",
 		},
 		&cli.DurationFlag{
 			Name: "timeout", EnvVars: []string{"LOCKD_TIMEOUT"}, Value: defaultTimeout,
-			Usage: "longest `TIME` to wait for the cluster; not the wait for a lock",
+			Usage: "Request timeout `DURATION`; does not limit the wait for a lock",
 		},
 		&cli.StringFlag{
 			Name: "output", Aliases: []string{"o"}, EnvVars: []string{"LOCKD_OUTPUT"}, Value: "table",
-			Usage: "`FORMAT` of the data: table or json",
+			Usage: "Output `FORMAT`: table or json",
 		},
-		&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "say nothing but errors on standard error"},
-		&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "say more: queues, connections"},
-		&cli.BoolFlag{Name: "tls", EnvVars: []string{"LOCKD_TLS"}, Usage: "speak TLS; --cacert and --cert do so too", Category: tlsCategory},
-		&cli.StringFlag{Name: "cacert", EnvVars: []string{"LOCKD_CACERT"}, Usage: "`FILE` of the authorities to trust, PEM", Category: tlsCategory},
-		&cli.StringFlag{Name: "cert", EnvVars: []string{"LOCKD_CERT"}, Usage: "`FILE` of the client's certificate, PEM", Category: tlsCategory},
-		&cli.StringFlag{Name: "key", EnvVars: []string{"LOCKD_KEY"}, Usage: "`FILE` of its key, PEM", Category: tlsCategory},
-		&cli.StringFlag{Name: "server-name", EnvVars: []string{"LOCKD_SERVER_NAME"}, Usage: "`NAME` in the nodes' certificates, if not the host's", Category: tlsCategory},
-		&cli.StringFlag{Name: "credential-file", EnvVars: []string{"LOCKD_CREDENTIAL_FILE"}, Usage: "`FILE` with a credential for the cluster", Category: tlsCategory},
+		&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "Print only errors to standard error"},
+		&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "Print queue and connection details"},
+		&cli.BoolFlag{
+			Name:     "tls",
+			EnvVars:  []string{"LOCKD_TLS"},
+			Usage:    "Connect with TLS; implied by --cacert and --cert",
+			Category: securityCategory,
+		},
+		&cli.StringFlag{
+			Name:     "cacert",
+			EnvVars:  []string{"LOCKD_CACERT"},
+			Usage:    "CA certificate `FILE` for verifying nodes (PEM)",
+			Category: securityCategory,
+		},
+		&cli.StringFlag{
+			Name:     "cert",
+			EnvVars:  []string{"LOCKD_CERT"},
+			Usage:    "Client certificate `FILE` for mTLS (PEM)",
+			Category: securityCategory,
+		},
+		&cli.StringFlag{
+			Name:     "key",
+			EnvVars:  []string{"LOCKD_KEY"},
+			Usage:    "Client private key `FILE` for mTLS (PEM)",
+			Category: securityCategory,
+		},
+		&cli.StringFlag{
+			Name:     "server-name",
+			EnvVars:  []string{"LOCKD_SERVER_NAME"},
+			Usage:    "Verify node certificates against `NAME` instead of the host name",
+			Category: securityCategory,
+		},
+		&cli.StringFlag{
+			Name:     "credential-file",
+			EnvVars:  []string{"LOCKD_CREDENTIAL_FILE"},
+			Usage:    "Authenticate with the credential in `FILE`",
+			Category: securityCategory,
+		},
 	}
 }
 
-const tlsCategory = "Security"
+const securityCategory = "Security"
 
-// action makes the action of a command: signals end its context, and the run with their code.
-func (p *program) action(do func(context.Context, *call) error) cli.ActionFunc {
-	return p.bare(func(ctx context.Context, c *call) error {
+// action adapts run to a cli.ActionFunc. SIGINT and SIGTERM cancel its context and determine the
+// exit code.
+func (p *program) action(run func(context.Context, *cmdContext) error) cli.ActionFunc {
+	return p.rawAction(func(ctx context.Context, c *cmdContext) error {
 		ctx, stop := untilSignal(ctx)
 		defer stop()
-		err := do(ctx, c)
+		err := run(ctx, c)
 		if s := stoppedBy(ctx); err != nil && s != nil {
 			return s
 		}
@@ -192,58 +248,65 @@ func (p *program) action(do func(context.Context, *call) error) cli.ActionFunc {
 	})
 }
 
-// bare is action for a command that takes care of signals itself.
-func (p *program) bare(do func(context.Context, *call) error) cli.ActionFunc {
+// rawAction is like action, for a command that handles signals itself.
+func (p *program) rawAction(run func(context.Context, *cmdContext) error) cli.ActionFunc {
 	return func(flags *cli.Context) error {
-		c := &call{program: p, flags: flags, given: p.given, quiet: flags.Bool("quiet"), verbose: flags.Bool("verbose")}
+		c := &cmdContext{
+			program: p,
+			flags:   flags,
+			given:   p.given,
+			quiet:   flags.Bool("quiet"),
+			verbose: flags.Bool("verbose"),
+		}
 		switch format := flags.String("output"); format {
 		case "json":
 			c.json = true
 		case "table":
 		default:
-			return c.usage("unknown output %q: say table or json", format)
+			return c.usageErrorf("invalid output format %q (use table or json)", format)
 		}
-		return c.withIdentityHint(c.diagnosed(flags.Context, do(flags.Context, c)))
+		return c.withIdentityHint(c.diagnoseError(flags.Context, run(flags.Context, c)))
 	}
 }
 
-// usage makes an error about the arguments of the command at work.
-func (c *call) usage(format string, args ...any) error {
-	return &usageError{text: fmt.Sprintf(format, args...), path: pathOf(c.flags)}
+// usageErrorf returns a usage error for the running command.
+func (c *cmdContext) usageErrorf(format string, args ...any) error {
+	return &usageError{text: fmt.Sprintf(format, args...), path: commandPath(c.flags)}
 }
 
-// args returns exactly the arguments that the names stand for.
-func (c *call) args(names ...string) ([]string, error) {
-	given := c.flags.Args().Slice()
-	if i := slices.Index(given, "--"); i >= 0 { // the end of the flags: what follows may begin with a dash
-		given = slices.Delete(given, i, i+1)
+// args returns the positional arguments. It fails unless there is exactly one for each name.
+func (c *cmdContext) args(names ...string) ([]string, error) {
+	args := c.flags.Args().Slice()
+	if i := slices.Index(args, "--"); i >= 0 { // arguments after "--" may start with a dash
+		args = slices.Delete(args, i, i+1)
 	}
-	if len(given) < len(names) {
-		return nil, c.usage("%s is missing", names[len(given)])
+	if len(args) < len(names) {
+		return nil, c.usageErrorf("missing %s", names[len(args)])
 	}
-	if len(given) > len(names) {
-		return nil, c.unexpected(given[len(names)], "")
+	if len(args) > len(names) {
+		return nil, c.unexpectedArg(args[len(names)], "")
 	}
-	return given, nil
+	return args, nil
 }
 
-// unexpected refuses an argument too many. Text programs make long dashes of "--", and people copy them.
-func (c *call) unexpected(arg, remedy string) error {
+// unexpectedArg returns the error for an extra argument. It detects the typographic dashes that
+// word processors substitute for "--".
+func (c *cmdContext) unexpectedArg(arg, remedy string) error {
 	if strings.IndexAny(arg, "–—") == 0 {
-		return c.usage("%q begins with a long dash, as text programs write it: type --%s", arg, strings.TrimLeft(arg, "-–—"))
+		return c.usageErrorf("%q starts with a typographic dash; use --%s", arg, strings.TrimLeft(arg, "-–—"))
 	}
-	return c.usage("unexpected argument %q%s", arg, remedy)
+	return c.usageErrorf("unexpected argument %q%s", arg, remedy)
 }
 
-// say tells people what goes on.
-func (c *call) say(format string, args ...any) {
+// Infof prints a message to standard error unless Quiet is set.
+func (c *cmdContext) say(format string, args ...any) {
 	if !c.quiet {
 		fmt.Fprintln(c.err, "lockd: "+plain(fmt.Sprintf(format, args...)))
 	}
 }
 
-// detail tells people who asked for it what goes on.
-func (c *call) detail(format string, args ...any) {
+// Verbosef prints a message to standard error if Verbose is set.
+func (c *cmdContext) detail(format string, args ...any) {
 	if c.verbose {
 		fmt.Fprintln(c.err, "lockd: "+plain(fmt.Sprintf(format, args...)))
 	}
@@ -251,5 +314,5 @@ func (c *call) detail(format string, args ...any) {
 
 const (
 	defaultTimeout = 5 * time.Second
-	closeTimeout   = 3 * time.Second // for giving back what is held, at the end
+	closeTimeout   = 3 * time.Second // for releasing locks on exit
 )

@@ -9,47 +9,50 @@ import (
 
 const progressEvery = 200 * time.Millisecond
 
-// progress is a line on a terminal that tells how far something is. Elsewhere it is silent.
+// A Progress is a status line that is redrawn in place. It prints nothing unless standard error is
+// a terminal.
 type progress struct {
-	w     io.Writer // nil: silent
-	what  string
-	shown time.Time
+	w         io.Writer // nil if disabled
+	label     string
+	lastDrawn time.Time
 }
 
-func (c *call) progress(what string) *progress {
-	p := &progress{what: what}
+func (c *cmdContext) progress(label string) *progress {
+	p := &progress{label: label}
 	if !c.quiet && isTerminal(c.err) {
 		p.w = c.err
 	}
 	return p
 }
 
-// show draws the line anew, but not more often than people can read. A part below 0 is not known.
-func (p *progress) show(part float64, text string) {
-	if p.w == nil || time.Since(p.shown) < progressEvery/2 {
+// Update redraws the line, at a limited rate. A negative fraction omits the progress bar.
+func (p *progress) show(fraction float64, text string) {
+	if p.w == nil || time.Since(p.lastDrawn) < progressEvery/2 {
 		return
 	}
-	p.shown = time.Now()
+	p.lastDrawn = time.Now()
 	const width = 24
-	if part >= 0 {
-		done := int(min(part, 1) * width)
-		text = fmt.Sprintf("[%s%s] %3.0f %%  %s", strings.Repeat("#", done), strings.Repeat(" ", width-done), min(part, 1)*100, text)
+	if fraction >= 0 {
+		done := int(min(fraction, 1) * width)
+		text = fmt.Sprintf("[%s%s] %3.0f %%  %s",
+			strings.Repeat("#", done), strings.Repeat(" ", width-done), min(fraction, 1)*100, text)
 	}
-	line := plain(p.what + "  " + text)
-	if runes, width := []rune(line), columns(p.w); len(runes) >= width { // a line that breaks cannot be drawn anew
+	line := plain(p.label + "  " + text)
+	// A wrapped line cannot be redrawn.
+	if runes, width := []rune(line), columns(p.w); len(runes) >= width {
 		line = string(runes[:max(width-2, 0)]) + "…"
 	}
 	fmt.Fprint(p.w, "\r\x1b[K"+line)
 }
 
-// end takes the line away.
+// Clear erases the line.
 func (p *progress) end() {
-	if p.w != nil && !p.shown.IsZero() {
+	if p.w != nil && !p.lastDrawn.IsZero() {
 		fmt.Fprint(p.w, "\r\x1b[K")
 	}
 }
 
-// megabytes is a size for people.
+// FormatBytes formats a size in binary units.
 func megabytes(n int64) string {
 	switch {
 	case n < 1<<10:

@@ -28,7 +28,7 @@ func TestLeaseFromTheShell(t *testing.T) {
 		return strings.TrimSuffix(out, "\n"), errs
 	}
 	ref, errs := lease(0, "acquire", "backups/db", "--ttl", "2h", "--value", "step 1")
-	if parsed, err := client.ParseLeaseRef(ref); err != nil || parsed.Name != "backups/db" || !strings.Contains(errs, "lease of \"backups/db\" until ") {
+	if parsed, err := client.ParseLeaseRef(ref); err != nil || parsed.Name != "backups/db" || !strings.Contains(errs, "leased \"backups/db\" until ") {
 		t.Fatalf("%q, %v, %s", ref, err, errs)
 	}
 	lease(exitNotAcquired, "acquire", "backups/db", "--try")
@@ -109,8 +109,8 @@ func TestReaders(t *testing.T) {
 		shape(t, out, strings.Fields(test.keys)...)
 	}
 	for args, says := range map[string]string{
-		"show nothing": "lockd: nobody holds \"nothing\" or waits for it\n",
-		"session show 00000000000000000000000000000001": "lockd: session 00000000000000000000000000000001 does not live (any more)\n",
+		"show nothing": "lockd: \"nothing\" has no holders or waiters\n",
+		"session show 00000000000000000000000000000001": "lockd: session 00000000000000000000000000000001 not found or expired\n",
 	} {
 		if _, errs, code := runProcess(t, endpoint, strings.Fields(args)...); code != exitFailure || errs != says {
 			t.Errorf("%s: code %d, %s", args, code, errs)
@@ -149,7 +149,7 @@ func TestStatusOfThreeNodes(t *testing.T) {
 		out, errs, code = runProcess(t, endpoints, "status")
 		return code == 0
 	})
-	if errs != "lockd: n3 cannot be reached; 0 more nodes may fail\n" || !strings.Contains(out, "unreachable") {
+	if errs != "lockd: n3 unreachable; 0 more nodes may fail\n" || !strings.Contains(out, "unreachable") {
 		t.Errorf("code %d, %s%s", code, out, errs)
 	}
 }
@@ -186,10 +186,10 @@ func TestSnapshotGoesRound(t *testing.T) {
 
 	data := filepath.Join(dir, "restored")
 	for _, given := range []struct{ wait, says string }{
-		{"--wait=10m", "every session of the old cluster has ended"}, {"--wait=1m", "a session of the old cluster with a longer TTL may"},
+		{"--wait=10m", "every session of the old cluster expires first"}, {"--wait=1m", "a session of the old cluster with a longer TTL may"},
 	} {
 		if _, errs, code = runProcess(t, "", "snapshot", "restore", file, "--data-dir", data+given.wait, given.wait); code != 0 ||
-			!strings.Contains(errs, given.says) || !strings.Contains(errs, "leases taken or renewed since it was saved are not known") {
+			!strings.Contains(errs, given.says) || !strings.Contains(errs, "leases acquired or renewed after the snapshot are lost") {
 			t.Errorf("with %s: %s", given.wait, errs)
 		}
 	}
@@ -222,7 +222,7 @@ func TestSnapshotGoesRound(t *testing.T) {
 	if _, errs, code := runProcess(t, "", "snapshot", "inspect", damaged); code != exitFailure || !strings.Contains(errs, damaged) {
 		t.Errorf("a snapshot that is cut off: code %d, %s", code, errs)
 	}
-	if _, errs, code := runProcess(t, "", "snapshot", "save", filepath.Join(dir, "x"), "--http", "127.0.0.1:1"); code != exitUnavailable || !strings.Contains(errs, "--http names") {
+	if _, errs, code := runProcess(t, "", "snapshot", "save", filepath.Join(dir, "x"), "--http", "127.0.0.1:1"); code != exitUnavailable || !strings.Contains(errs, "address with --http") {
 		t.Errorf("no node: code %d, %s", code, errs)
 	}
 }

@@ -33,7 +33,7 @@ func TestClusterRecover(t *testing.T) {
 		c.Crash(i)
 	}
 	_, errs, code = runProcess(t, "", "cluster", "recover", "--data-dir", dir)
-	if code != exitFailure || !strings.Contains(errs, "2 of 3 are needed") || !strings.Contains(errs, "confirmed, on a terminal or by --yes") {
+	if code != exitFailure || !strings.Contains(errs, "2 of 3 needed for a quorum") || !strings.Contains(errs, "run on a terminal, or pass --yes") {
 		t.Errorf("unconfirmed: code %d, %s", code, errs)
 	}
 	if _, err := os.Stat(dir + ".before-recovery-1"); !errors.Is(err, os.ErrNotExist) {

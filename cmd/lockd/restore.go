@@ -20,15 +20,24 @@ import (
 
 func inspectCommand(p *program) *cli.Command {
 	return &cli.Command{
-		Name: "inspect", Usage: "check a saved state and tell what is in it", UsageText: "lockd snapshot inspect FILE",
-		Description: "Reads all of the file, without a cluster. It may be the data directory of a node\nthat is stopped; - is standard input.\n\nExamples:\nlockd snapshot inspect lockd.snap\nlockd snapshot inspect lockd.snap -o json",
-		Action:      p.action(inspectSnapshot),
+		Name:      "inspect",
+		Usage:     "Verify a snapshot and summarize its contents",
+		UsageText: "lockd snapshot inspect FILE",
+		Description: `Reads and verifies the whole file. No cluster is needed. FILE may also be the
+data directory of a stopped node, or - for standard input.
+
+Examples:
+lockd snapshot inspect lockd.snap
+lockd snapshot inspect lockd.snap -o json`,
+		Action: p.action(runSnapshotInspect),
 	}
 }
 
 func restoreCommand(p *program) *cli.Command {
 	return &cli.Command{
-		Name: "restore", Usage: "start a new cluster from a snapshot", UsageText: "lockd snapshot restore FILE [flags]",
+		Name:      "restore",
+		Usage:     "Restore a snapshot into a new cluster",
+		UsageText: "lockd snapshot restore FILE [flags]",
 		Description: `Creates the data directory of the first node of a new cluster. Stop all nodes of
 the old cluster, and run this command on any one of them. Then start that node
 with its usual configuration, and the others with empty data directories.
@@ -37,7 +46,7 @@ FILE may be compressed with gzip, or be the data directory of a stopped node;
 - is standard input. All sessions end, leases are kept, and every new token is
 higher than all old ones.
 
-` + waitHelp + `
+` + embargoHelp + `
 
 A lease that was acquired or renewed after the snapshot was saved is unknown to
 the new cluster. Its name can be granted when the wait ends, although its holder
@@ -46,52 +55,61 @@ may rely on it for up to 30 days. Only fencing tokens protect against that.
 Examples:
 lockd snapshot restore lockd.snap --name n1 --data-dir /var/lib/lockd
 lockd snapshot restore lockd.snap --config /etc/lockd/lockd.yaml --replace`,
-		Flags: append(settingFlags("name", "cluster-name", "data-dir", "initial-cluster", "token-floor", "no-wait"),
-			configFlag(), waitFlag(),
-			&cli.BoolFlag{Name: "replace", Usage: "replace the stopped node in the data directory, and keep its files"}),
-		Action: p.action(restoreSnapshot),
+		Flags: append(
+			settingFlags("name", "cluster-name", "data-dir", "initial-cluster", "token-floor", "no-wait"),
+			configFlag(),
+			embargoFlag(),
+			&cli.BoolFlag{
+				Name:  "replace",
+				Usage: "Replace the stopped node in the data directory, keeping its old files",
+			},
+		),
+		Action: p.action(runSnapshotRestore),
 	}
 }
 
-// waitHelp describes waitFlag.
-const waitHelp = `Nothing is granted for ten minutes after the start, the maximum session TTL,
-because a client may still rely on a lock of the old cluster. A longer wait that
-remains from an earlier restore or recovery continues. --wait and --no-wait
-replace both: use --wait 1m if no TTL exceeded a minute, and --no-wait if the
-old cluster has been down for that long.`
+// embargoHelp describes embargoFlag.
+const embargoHelp = `The new cluster grants no locks for ten minutes (the maximum session TTL) after
+it starts, because a client may still rely on a lock of the old cluster. A
+longer embargo from an earlier restore or recovery continues. --wait and
+--no-wait override both: use --wait 1m if no TTL exceeded a minute, and
+--no-wait if the old cluster has been down for that long.`
 
-func waitFlag() cli.Flag {
-	return &cli.DurationFlag{Name: "wait", Usage: "grant nothing for this `TIME` after the start", DefaultText: "10m"}
+func embargoFlag() cli.Flag {
+	return &cli.DurationFlag{Name: "wait", Usage: "Grant no locks for `DURATION` after the start", DefaultText: "10m"}
 }
 
-// waitFor returns the wait that --wait and the no-wait setting request. Zero selects the default.
-func (c *call) waitFor(noWait bool) (wait time.Duration, none bool, err error) {
+// embargo returns the embargo that --wait and the no-wait setting request. A zero wait selects the
+// default, unless none is true.
+func (c *cmdContext) embargo(noWait bool) (wait time.Duration, none bool, err error) {
 	wait = c.flags.Duration("wait")
-	switch given := c.flags.IsSet("wait"); {
-	case given && noWait:
-		return 0, false, c.usage("--wait and --no-wait exclude each other")
+	switch isSet := c.flags.IsSet("wait"); {
+	case isSet && noWait:
+		return 0, false, c.usageErrorf("--wait and --no-wait are mutually exclusive")
 	case wait < 0:
-		return 0, false, c.usage("--wait %v is negative", wait)
-	case given && wait == 0:
+		return 0, false, c.usageErrorf("invalid --wait %v: must not be negative", wait)
+	case isSet && wait == 0:
 		return 0, true, nil
 	}
 	return wait, noWait, nil
 }
 
-// sayWait prints the wait of a new cluster and what it protects. Earlier is the remainder of a wait
+// printEmbargo explains the embargo of a new cluster. The earlier argument is the remaining embargo
 // in the state from which the cluster starts.
-func (c *call) sayWait(wait, earlier time.Duration) {
+func (c *cmdContext) printEmbargo(wait, earlier time.Duration) {
 	switch {
 	case wait == 0:
-		c.say("locks are granted immediately after the start: no holder of the old cluster may still be running")
+		c.say(
+			"locks will be granted immediately after the start; make sure that no holder of the old cluster is still running",
+		)
 	case wait == earlier:
-		c.say("nothing is granted for %v after the start: the wait of an earlier restore or recovery continues",
+		c.say("no locks will be granted for %v after the start: the wait of an earlier restore or recovery continues",
 			apitypes.About(wait))
 	case wait < lockd.DefaultWaitFor:
-		c.say("nothing is granted for %v after the start; a session of the old cluster with a longer TTL may "+
+		c.say("no locks will be granted for %v after the start; a session of the old cluster with a longer TTL may "+
 			"still rely on its locks then", apitypes.About(wait))
 	default:
-		c.say("nothing is granted for %v after the start: by then every session of the old cluster has ended",
+		c.say("no locks will be granted for %v after the start, so that every session of the old cluster expires first",
 			apitypes.About(wait))
 	}
 	if wait < earlier {
@@ -99,36 +117,37 @@ func (c *call) sayWait(wait, earlier time.Duration) {
 			apitypes.About(earlier))
 	}
 	if wait > 0 {
-		c.say("to end the wait early once the cluster runs: lockd cluster end-wait")
+		c.say("to end the wait early once the cluster is running: lockd cluster end-wait")
 	}
 }
 
-// sayNextSteps prints how to start a restored or recovered cluster. Before is the directory that
-// contains the old files, if any.
-func (c *call) sayNextSteps(name, before string) {
-	if before != "" {
-		c.say("the old files are kept in %s", before)
+// printNextSteps explains how to start a restored or recovered cluster. If oldDir is not empty, it
+// contains the old files.
+func (c *cmdContext) printNextSteps(name, oldDir string) {
+	if oldDir != "" {
+		c.say("the old files are kept in %s", oldDir)
 	}
 	c.say("next, start %s with its usual configuration", name)
 	c.say("then start the other nodes with their usual configuration and empty data directories")
 }
 
-// warn prints warnings about the safety of a result. Unlike say, it ignores --quiet.
-func (c *call) warn(warnings ...string) {
+// Warn prints warnings about the safety of a result. Unlike Infof, it ignores Quiet.
+func (c *cmdContext) warn(warnings ...string) {
 	for _, w := range warnings {
 		fmt.Fprintln(c.err, "lockd: warning: "+plain(w))
 	}
 }
 
-// warnOfLog prints a warning if the state of a data directory lacks the entries in its log.
-func (c *call) warnOfLog(info lockd.SnapshotInfo) {
+// warnIfLogUnreadable prints a warning if the state of a data directory lacks the entries in its
+// log.
+func (c *cmdContext) warnIfLogUnreadable(info lockd.SnapshotInfo) {
 	if info.LogError != nil {
 		c.warn(fmt.Sprintf("the log is unreadable, so changes after index %d are missing: %v",
 			info.Index, info.LogError))
 	}
 }
 
-// settingFlags are flags for some of the settings of a node.
+// Flags returns the flags for the named settings, without help categories.
 func settingFlags(names ...string) (flags []cli.Flag) {
 	defaults := defaultSettings()
 	for _, s := range everySetting() {
@@ -140,8 +159,8 @@ func settingFlags(names ...string) (flags []cli.Flag) {
 	return flags
 }
 
-// snapshotShown is what is told of a saved state.
-type snapshotShown struct {
+// snapshotView is the JSON output of "lockd snapshot inspect".
+type snapshotView struct {
 	File        string   `json:"file"`
 	Bytes       int64    `json:"bytes"`
 	Saved       string   `json:"saved_at"`
@@ -154,23 +173,36 @@ type snapshotShown struct {
 	Token       uint64   `json:"newest_token"`
 	Incarnation string   `json:"incarnation"`
 	Voters      []string `json:"voters"`
-	GrantsIn    int64    `json:"grants_in_ms,omitempty"` // remaining wait of an earlier restore or recovery
+	// GrantsIn is the remaining embargo of an earlier restore or recovery.
+	GrantsIn int64 `json:"grants_in_ms,omitempty"`
 }
 
-func shownSnapshot(file string, i lockd.SnapshotInfo) snapshotShown {
-	return snapshotShown{
-		file, i.Bytes, apitypes.Moment(i.Saved), i.Index, i.Term, i.Records, i.Locks, i.Sessions, apitypes.Milliseconds(i.Clock), i.Token,
-		hex.EncodeToString(i.Incarnation[:]), append([]string{}, i.Voters...), apitypes.Milliseconds(i.GrantsIn),
+func newSnapshotView(file string, info lockd.SnapshotInfo) snapshotView {
+	return snapshotView{
+		file,
+		info.Bytes,
+		apitypes.Moment(info.Saved),
+		info.Index,
+		info.Term,
+		info.Records,
+		info.Locks,
+		info.Sessions,
+		apitypes.Milliseconds(info.Clock),
+		info.Token,
+		hex.EncodeToString(info.Incarnation[:]),
+		append([]string{},
+			info.Voters...),
+		apitypes.Milliseconds(info.GrantsIn),
 	}
 }
 
-func inspectSnapshot(_ context.Context, c *call) error {
+func runSnapshotInspect(_ context.Context, c *cmdContext) error {
 	args, err := c.args("FILE")
 	if err != nil {
 		return err
 	}
 	var info lockd.SnapshotInfo
-	if in := c.piped(args[0]); in != nil {
+	if in := c.stdinIfDash(args[0]); in != nil {
 		info, err = lockd.InspectFrom(in)
 	} else {
 		info, err = lockd.Inspect(args[0])
@@ -178,21 +210,21 @@ func inspectSnapshot(_ context.Context, c *call) error {
 	if err != nil {
 		return err
 	}
-	c.warnOfLog(info)
+	c.warnIfLogUnreadable(info)
 	if c.json {
-		return c.printJSON(shownSnapshot(args[0], info))
+		return c.printJSON(newSnapshotView(args[0], info))
 	}
-	l := c.list("WHAT", "VALUE")
+	l := c.list("FIELD", "VALUE")
 	for _, row := range [][2]string{
-		{"file", args[0] + ", " + megabytes(info.Bytes) + ", whole"},
-		{"saved", savedAt(info.Saved)},
+		{"file", args[0] + ", " + megabytes(info.Bytes) + ", verified"},
+		{"saved", formatSaveTime(info.Saved)},
 		{"as of", fmt.Sprintf("index %d, term %d", info.Index, info.Term)},
 		{"locks", strconv.Itoa(info.Locks)},
 		{"sessions", strconv.Itoa(info.Sessions)},
 		{"newest token", strconv.FormatUint(info.Token, 10)},
 		{"cluster time", apitypes.About(info.Clock)},
 		{"incarnation", hex.EncodeToString(info.Incarnation[:])},
-		{"wait left", waitLeft(info.GrantsIn)},
+		{"embargo", formatEmbargo(info.GrantsIn)},
 	} {
 		if err := l.add(nil, row[0], row[1]); err != nil {
 			return err
@@ -206,29 +238,29 @@ func inspectSnapshot(_ context.Context, c *call) error {
 	return l.end()
 }
 
-func waitLeft(d time.Duration) string {
+func formatEmbargo(d time.Duration) string {
 	if d == 0 {
 		return "none"
 	}
 	return apitypes.About(d)
 }
 
-func savedAt(t time.Time) string {
+func formatSaveTime(t time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}
 	return t.Local().Format(time.DateTime)
 }
 
-// piped returns standard input if a file is named -, else nil.
-func (c *call) piped(file string) *os.File {
+// stdinIfDash returns standard input if file is "-", and nil otherwise.
+func (c *cmdContext) stdinIfDash(file string) *os.File {
 	if file == "-" {
 		return c.in
 	}
 	return nil
 }
 
-func restoreSnapshot(ctx context.Context, c *call) error {
+func runSnapshotRestore(ctx context.Context, c *cmdContext) error {
 	args, err := c.args("FILE")
 	if err != nil {
 		return err
@@ -238,62 +270,62 @@ func restoreSnapshot(ctx context.Context, c *call) error {
 		return err
 	}
 	bar := c.progress("restoring")
-	options.Snapshot, options.From = args[0], c.piped(args[0])
+	options.Snapshot, options.From = args[0], c.stdinIfDash(args[0])
 	options.Progress = func(read, total int64) {
-		part := -1.0
+		fraction := -1.0
 		if total > 0 {
-			part = float64(read) / float64(total)
+			fraction = float64(read) / float64(total)
 		}
-		bar.show(part, megabytes(read))
+		bar.show(fraction, megabytes(read))
 	}
 	options.Confirm = func(r lockd.Restored) error {
 		bar.end()
 		c.say("%s contains incarnation %x at index %d, saved %s; its voters were %s",
-			args[0], r.Incarnation, r.Index, savedAt(r.Saved), strings.Join(r.Voters, ", "))
+			args[0], r.Incarnation, r.Index, formatSaveTime(r.Saved), strings.Join(r.Voters, ", "))
 		if r.ReplacedCluster != "" {
 			c.say("replacing node %s of cluster %s in %s", options.Name, r.ReplacedCluster, options.DataDir)
 		}
 		return nil
 	}
-	done, err := lockd.Restore(ctx, options)
+	result, err := lockd.Restore(ctx, options)
 	bar.end()
 	if err != nil {
 		return err
 	}
-	return c.printRestored(&options, &done)
+	return c.printRestored(&options, &result)
 }
 
-func (c *call) printRestored(o *lockd.RestoreOptions, done *lockd.Restored) error {
-	c.warnOfLog(done.SnapshotInfo)
-	c.warn(done.Warnings...)
+func (c *cmdContext) printRestored(opts *lockd.RestoreOptions, result *lockd.Restored) error {
+	c.warnIfLogUnreadable(result.SnapshotInfo)
+	c.warn(result.Warnings...)
 	if c.json {
 		return c.printJSON(struct {
-			snapshotShown
+			snapshotView
 			DataDir string `json:"data_dir"`
 			Before  string `json:"old_data_dir,omitempty"`
 			Seed    uint64 `json:"tokens_above"`
 			Wait    bool   `json:"waits"`
 			WaitFor int64  `json:"wait_ms"`
 		}{
-			shownSnapshot(o.Snapshot, done.SnapshotInfo), o.DataDir, done.Before, done.Seed, done.Wait,
-			apitypes.Milliseconds(done.WaitFor),
+			newSnapshotView(opts.Snapshot, result.SnapshotInfo), opts.DataDir, result.Before, result.Seed, result.Wait,
+			apitypes.Milliseconds(result.WaitFor),
 		})
 	}
 	c.say("restored %s into %s as node %s of a new cluster %q: %s, tokens above %d",
-		o.Snapshot, o.DataDir, o.Name, o.ClusterName, plural(done.Locks, "lock", "locks"), done.Seed)
-	c.sayWait(done.WaitFor, done.GrantsIn)
-	if done.WaitFor < locktable.LeaseMax {
-		c.say("leases taken or renewed since it was saved are not known: their names can be granted after " +
+		opts.Snapshot, opts.DataDir, opts.Name, opts.ClusterName, plural(result.Locks, "lock", "locks"), result.Seed)
+	c.printEmbargo(result.WaitFor, result.GrantsIn)
+	if result.WaitFor < locktable.LeaseMax {
+		c.say("leases acquired or renewed after the snapshot are lost: their locks can be granted after " +
 			"the wait, and only fencing tokens protect their resources")
 	}
-	c.sayNextSteps(o.Name, done.Before)
+	c.printNextSteps(opts.Name, result.Before)
 	return nil
 }
 
-func (c *call) restoreOptions() (o lockd.RestoreOptions, err error) {
-	settings, err := c.settings()
+func (c *cmdContext) restoreOptions() (opts lockd.RestoreOptions, err error) {
+	settings, err := c.loadSettings()
 	if err != nil {
-		return o, err
+		return opts, err
 	}
 	config, err := settings.config()
 	if err == nil {
@@ -302,15 +334,15 @@ func (c *call) restoreOptions() (o lockd.RestoreOptions, err error) {
 		err = config.Validate()
 	}
 	if err != nil {
-		return o, c.usage("%v", asWritten(err))
+		return opts, c.usageErrorf("%v", asWritten(err))
 	}
-	o = lockd.RestoreOptions{
+	opts = lockd.RestoreOptions{
 		Name: config.Name, ClusterName: config.ClusterName, DataDir: config.DataDir,
 		InitialCluster: config.InitialCluster, TokenFloor: config.TokenFloor, Replace: c.flags.Bool("replace"),
 	}
 	if c.verbose {
-		o.Logger = slog.New(slog.NewTextHandler(c.err, nil))
+		opts.Logger = slog.New(slog.NewTextHandler(c.err, nil))
 	}
-	o.WaitFor, o.NoWait, err = c.waitFor(config.NoWait)
-	return o, err
+	opts.WaitFor, opts.NoWait, err = c.embargo(config.NoWait)
+	return opts, err
 }

@@ -21,12 +21,16 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-const serveHelp = `Settings come from flags, then LOCKD_* variables (--min-free is LOCKD_MIN_FREE),
-then the YAML file of --config (min_free: 1GiB), then defaults. HUP reads the
-file again: the log level, the TLS files and the access file take effect, the
-rest needs a restart. TERM or INT stops gracefully, a second one stops at once.
-OTEL_* variables send traces and metrics; /metrics on the HTTP port needs none
-of them.
+const serveHelp = `Settings are taken from flags, LOCKD_* environment variables, the --config file
+and defaults, in that order of precedence. For example, --min-free is
+LOCKD_MIN_FREE in the environment and min_free in the file.
+
+SIGHUP reloads the log level, the TLS files and the access rules; other changes
+require a restart. SIGTERM or SIGINT starts a graceful shutdown, and a second
+signal stops the node immediately.
+
+OTEL_* variables configure the export of OpenTelemetry traces and metrics. The
+HTTP port serves Prometheus metrics at /metrics without them.
 
 Examples:
 lockd serve --dev
@@ -40,44 +44,47 @@ lockd serve --config /etc/lockd.yaml --check-config`
 func (p *program) serveCommand() *cli.Command {
 	defaults := defaultSettings()
 	flags := []cli.Flag{
-		&cli.StringFlag{Name: "config", EnvVars: []string{"LOCKD_CONFIG"}, Usage: "YAML `FILE` of settings"},
-		&cli.BoolFlag{Name: "check-config", Usage: "print the settings and where each comes from, and end"},
+		&cli.StringFlag{Name: "config", EnvVars: []string{"LOCKD_CONFIG"}, Usage: "Configuration `FILE` (YAML)"},
+		&cli.BoolFlag{
+			Name:  "check-config",
+			Usage: "Validate and print the effective settings and their sources, then exit",
+		},
 	}
 	for _, s := range everySetting() {
 		flags = append(flags, s.flag(defaults))
 	}
 	return &cli.Command{
-		Name: "serve", Category: groupOperate, Usage: "run a node", UsageText: "lockd serve [flags]",
-		Description: serveHelp, Flags: flags, Action: p.bare(serve),
+		Name: "serve", Category: groupCluster, Usage: "Run a server node", UsageText: "lockd serve [flags]",
+		Description: serveHelp, Flags: flags, Action: p.rawAction(runServe),
 	}
 }
 
-// daemon is a node with what surrounds it.
+// A daemon runs a node, and manages its logging, certificates, signals and configuration reloads.
 type daemon struct {
-	*call
-	load  func() (*loaded, error)
-	now   *loaded
-	level *slog.LevelVar
-	log   *slog.Logger
-	tls   *nodeTLS
+	*cmdContext
+	load     func() (*loaded, error)
+	settings *loaded
+	level    *slog.LevelVar
+	log      *slog.Logger
+	tls      *nodeTLS
 
-	server     *lockd.Server
-	audit      *audit.Log // nil: there is none
-	atTerminal bool       // the log went to one at the start
+	server            *lockd.Server
+	audit             *audit.Log // nil if auditing is disabled
+	startedOnTerminal bool       // standard error was a terminal at startup
 }
 
-func serve(ctx context.Context, c *call) error {
+func runServe(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
 	given := func(name string) bool { return slices.Contains(c.given, name) }
-	d := &daemon{call: c, level: new(slog.LevelVar), atTerminal: isTerminal(c.err)}
+	d := &daemon{cmdContext: c, level: new(slog.LevelVar), startedOnTerminal: isTerminal(c.err)}
 	d.load = func() (*loaded, error) { return loadSettings(c.flags.String("config"), c.flags, given) }
 	var err error
-	if d.now, err = d.load(); err != nil {
+	if d.settings, err = d.load(); err != nil {
 		return &failure{code: exitUsage, err: err, hint: "see: lockd help serve"}
 	}
-	config, tls, err := d.now.node()
+	config, tls, err := d.settings.node()
 	if err != nil {
 		return err
 	}
@@ -89,17 +96,18 @@ func serve(ctx context.Context, c *call) error {
 	switch {
 	case errors.Is(err, errAddressInUse):
 		return &failure{
-			code: exitFailure, err: err,
-			hint: "another process listens there, perhaps another lockd (see: ss -ltnup); stop it, or choose another port: lockd help serve",
+			code: exitFailure,
+			err:  err,
+			hint: "another process, possibly another lockd, is using the port (see ss -ltnup); stop it or choose another port",
 		}
 	case errors.Is(err, errAddressUnknown):
-		return &failure{code: exitFailure, err: err, hint: "name an address of this machine (see: ip address)"}
+		return &failure{code: exitFailure, err: err, hint: "use an address of this host (see ip address)"}
 	}
 	return err
 }
 
 func (d *daemon) printSettings(w io.Writer) error {
-	if err := d.now.print(w); err != nil {
+	if err := d.settings.print(w); err != nil {
 		return err
 	}
 	for _, v := range telemetryEnvironment(os.Environ()) {
@@ -108,36 +116,39 @@ func (d *daemon) printSettings(w io.Writer) error {
 	return nil
 }
 
-// memoryShare is how many percent of the memory of its container the daemon takes for the heap: the rest is for what the runtime does not count.
-const memoryShare = 90
+// heapPercent is the share of the container's memory limit that the Go runtime may use. The rest is
+// headroom for memory that the runtime does not track.
+const heapPercent = 90
 
-// diskThreads run beside those that the processors have work for: a write to disk holds one until it is done.
+// DiskThreads is the number that a node adds to GOMAXPROCS, because a disk write occupies a thread
+// until it completes.
 const diskThreads = 2
 
-// addProcessors raises the number of threads that run at once, which the runtime has taken from the processors and from the quota of
-// the control group. What the environment says stays.
-func addProcessors() {
+// raiseGOMAXPROCS adds config.DiskThreads to the runtime's default, unless the environment sets
+// GOMAXPROCS.
+func raiseGOMAXPROCS() {
 	if os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + diskThreads)
 	}
 }
 
-// run runs the node until a signal ends it.
+// run runs the node until a signal stops it.
 func (d *daemon) run(ctx context.Context, config lockd.Config) error {
-	addProcessors()
-	// The collector works harder near the limit of a container, instead of being killed there. GOMEMLIMIT goes first.
+	raiseGOMAXPROCS()
+	// A soft limit makes the garbage collector work harder near the container's memory limit, which
+	// avoids an OOM kill.
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(int64(lockd.MemoryLimit() / 100 * memoryShare))
+		debug.SetMemoryLimit(int64(lockd.MemoryLimit() / 100 * heapPercent))
 	}
-	level, err := parseLevel(d.now.LogLevel)
+	level, err := parseLevel(d.settings.LogLevel)
 	if err != nil {
 		return err
 	}
 	d.level.Set(level)
-	t := d.telemetry(ctx)
-	defer d.sendLast(ctx, t)
-	if err := relaxTimers(); err != nil {
-		d.log.Debug("timers stay as exact as they are, which costs some CPU", "error", err)
+	t := d.setUpTelemetry(ctx)
+	defer d.flushTelemetry(ctx, t)
+	if err := setTimerSlack(); err != nil {
+		d.log.Debug("cannot set timer slack; CPU usage may be slightly higher", "error", err)
 	}
 	if err := d.tls.observe(t); err != nil {
 		return err
@@ -146,108 +157,121 @@ func (d *daemon) run(ctx context.Context, config lockd.Config) error {
 	if err := d.openAudit(&config, t); err != nil {
 		return err
 	}
-	serves := make(chan struct{})
+	serving := make(chan struct{})
 	config.Ready = func(a lockd.Addresses) {
-		d.log.Info("serving", "name", d.now.Name, "client", a.Client, "raft", a.Raft, "http", a.HTTP, "version", version())
-		close(serves)
+		d.log.Info("serving", "name", d.settings.Name, "client", a.Client, "raft", a.Raft,
+			"http", a.HTTP, "version", version())
+		close(serving)
 	}
-	if d.now.Dev {
-		d.log.Warn("everything is kept in memory and is gone when this process ends")
+	if d.settings.Dev {
+		d.log.Warn("running in dev mode; all state is lost on exit")
 	}
 	server, err := lockd.New(config)
 	if err != nil {
 		return err
 	}
 	d.server = server
-	var beside sync.WaitGroup
+	var wg sync.WaitGroup
 	stopped := make(chan struct{})
-	defer beside.Wait()
+	defer wg.Wait()
 	defer close(stopped)
-	running, stop := context.WithCancel(ctx)
+	runCtx, stop := context.WithCancel(ctx)
 	defer stop()
-	caught := make(chan os.Signal, manySignals)
-	signal.Notify(caught, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-	defer signal.Stop(caught)
-	beside.Go(func() { d.obey(ctx, caught, stop, server.Close, stopped) })
-	beside.Go(func() { d.tls.run(running, d.log) })
-	defer d.runAudit(ctx, &beside)()
-	beside.Go(func() { d.tellStart(running, server, serves) })
-	return server.Run(running)
+	sigs := make(chan os.Signal, manySignals)
+	signal.Notify(sigs, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer signal.Stop(sigs)
+	wg.Go(func() { d.handleSignals(ctx, sigs, stop, server.Close, stopped) })
+	wg.Go(func() { d.tls.run(runCtx, d.log) })
+	defer d.runAudit(ctx, &wg)()
+	wg.Go(func() { d.notifyStartup(runCtx, server, serving) })
+	return server.Run(runCtx)
 }
 
-// telemetry sets up what the environment asks for, and begins the log.
-func (d *daemon) telemetry(ctx context.Context) *telemetry.Telemetry {
-	t := telemetry.Setup(ctx, telemetry.Options{Service: "lockd", Version: version(), Instance: d.now.Name, Logs: d.logHandler()})
+// setUpTelemetry creates the logger and the exporters that the environment configures.
+func (d *daemon) setUpTelemetry(ctx context.Context) *telemetry.Telemetry {
+	t := telemetry.Setup(ctx,
+		telemetry.Options{Service: "lockd", Version: version(), Instance: d.settings.Name, Logs: d.logHandler()})
 	d.log = t.Logger
 	if t.Problem != nil {
-		d.log.Warn("telemetry that the environment asks for is left out", "error", t.Problem)
+		d.log.Warn("ignoring invalid telemetry configuration", "error", t.Problem)
 	}
 	return t
 }
 
-// sendLast sends what is left of the telemetry. That nobody takes it does not make the end of the node a failure.
-func (d *daemon) sendLast(ctx context.Context, t *telemetry.Telemetry) {
+// flushTelemetry exports the remaining telemetry. A failure is logged and does not affect the exit
+// code.
+func (d *daemon) flushTelemetry(ctx context.Context, t *telemetry.Telemetry) {
 	if err := t.Shutdown(context.WithoutCancel(ctx)); err != nil {
-		d.log.Warn("the last traces and metrics were not sent", "error", err)
+		d.log.Warn("failed to flush traces and metrics", "error", err)
 	}
 }
 
 func (d *daemon) logHandler() slog.Handler {
 	options := &slog.HandlerOptions{Level: d.level}
-	if d.now.LogFormat == "json" {
+	if d.settings.LogFormat == "json" {
 		return slog.NewJSONHandler(d.err, options)
 	}
 	return slog.NewTextHandler(d.err, options)
 }
 
-// tellStart keeps the service manager informed until the node serves.
-func (d *daemon) tellStart(ctx context.Context, server *lockd.Server, serves <-chan struct{}) {
+// notifyStartup reports the startup progress to systemd until the node is serving.
+func (d *daemon) notifyStartup(ctx context.Context, server *lockd.Server, serving <-chan struct{}) {
 	if os.Getenv(notifySocket) == "" {
 		return
 	}
 	warned := false
-	tell := func(ctx context.Context, state string) bool {
+	notify := func(ctx context.Context, state string) bool {
 		err := notifySystemd(ctx, state)
 		if err != nil && !warned {
-			d.log.Warn("the service manager was not told", "error", err)
+			d.log.Warn("failed to notify systemd", "error", err)
 			warned = true
 		}
 		return err == nil
 	}
-	s := startup{tell: tell, listening: func() bool { return server.Addresses().Client != "" }, status: server.Status}
-	s.run(ctx, serves)
+	s := startup{tell: notify, listening: func() bool { return server.Addresses().Client != "" }, status: server.Status}
+	s.run(ctx, serving)
 }
 
-// tellStop asks the service manager for as long as a graceful stop may take.
-func (d *daemon) tellStop(ctx context.Context) {
-	most := d.now.DrainTimeout + telemetry.ShutdownMax + closeTimeout
-	if err := notifySystemd(ctx, fmt.Sprintf("STOPPING=1\nEXTEND_TIMEOUT_USEC=%d", most.Microseconds())); err != nil {
-		d.log.Warn("the service manager was not told", "error", err)
+// notifyStopping asks systemd to allow enough time for a graceful shutdown.
+func (d *daemon) notifyStopping(ctx context.Context) {
+	timeout := d.settings.DrainTimeout + telemetry.ShutdownMax + closeTimeout
+	if err := notifySystemd(ctx,
+		fmt.Sprintf("STOPPING=1\nEXTEND_TIMEOUT_USEC=%d", timeout.Microseconds())); err != nil {
+		d.log.Warn("failed to notify systemd", "error", err)
 	}
 }
 
-// orphaned reports whether a node in memory was run at a terminal that has been closed: nobody will miss it, and its ports are in the way.
-func (d *daemon) orphaned() bool { return d.now.Dev && d.atTerminal && !isTerminal(d.err) }
+// isOrphaned reports whether a dev node has lost the terminal that it was started on. Such a node
+// exits on SIGHUP to free its ports.
+func (d *daemon) isOrphaned() bool {
+	return d.settings.Dev && d.startedOnTerminal && !isTerminal(d.err)
+}
 
-// obey does what signals ask for until the server has stopped.
-func (d *daemon) obey(ctx context.Context, caught <-chan os.Signal, stop func(), crash func() error, stopped <-chan struct{}) {
-	ends := 0
+// handleSignals handles reload and shutdown signals until stopped is closed.
+func (d *daemon) handleSignals(
+	ctx context.Context,
+	sigs <-chan os.Signal,
+	stop func(),
+	forceStop func() error,
+	stopped <-chan struct{},
+) {
+	stopSignals := 0
 	for {
 		select {
-		case s := <-caught:
-			if s == syscall.SIGHUP && !d.orphaned() {
+		case s := <-sigs:
+			if s == syscall.SIGHUP && !d.isOrphaned() {
 				d.reload()
 				continue
 			}
-			if ends++; ends == 1 {
-				d.log.Info("stopping gracefully; another signal stops at once", "signal", s.String())
-				d.tellStop(ctx)
+			if stopSignals++; stopSignals == 1 {
+				d.log.Info("shutting down gracefully; send another signal to stop immediately", "signal", s.String())
+				d.notifyStopping(ctx)
 				stop()
 				continue
 			}
-			d.log.Warn("stopping at once", "signal", s.String())
-			if err := crash(); err != nil {
-				d.log.Error("stopping at once failed", "error", err)
+			d.log.Warn("stopping immediately", "signal", s.String())
+			if err := forceStop(); err != nil {
+				d.log.Error("failed to stop immediately", "error", err)
 			}
 		case <-stopped:
 			return
@@ -255,7 +279,7 @@ func (d *daemon) obey(ctx context.Context, caught <-chan os.Signal, stop func(),
 	}
 }
 
-// reload reads the settings again and applies what needs no restart.
+// reload reloads the settings and applies those that do not require a restart.
 func (d *daemon) reload() {
 	d.reopenAudit()
 	next, err := d.load()
@@ -266,23 +290,23 @@ func (d *daemon) reload() {
 		err = errors.Join(d.tls.reload(&next.settings), d.server.ReloadAccess())
 	}
 	if err != nil {
-		d.log.Error("the settings stay as they were", "error", err)
+		d.log.Error("reload failed; keeping the current settings", "error", err)
 		return
 	}
 	if level, err := parseLevel(next.LogLevel); err == nil {
 		d.level.Set(level)
 	}
-	var changed, later []string
+	var changed, needRestart []string
 	for _, s := range everySetting() {
-		if text(s.field(&next.settings)) == text(s.field(&d.now.settings)) {
+		if formatValue(s.field(&next.settings)) == formatValue(s.field(&d.settings.settings)) {
 			continue
 		}
 		if s.reloaded {
 			changed = append(changed, s.key())
 		} else {
-			later = append(later, s.key())
+			needRestart = append(needRestart, s.key())
 		}
 	}
-	d.now = next
-	d.log.Info("settings read again", "changed", changed, "after_restart", later)
+	d.settings = next
+	d.log.Info("reloaded settings", "changed", changed, "after_restart", needRestart)
 }

@@ -11,38 +11,39 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// reopenMax is how long it may take to open the audit log again.
-const reopenMax = time.Second
+// auditReopenTimeout limits the time to reopen the audit log.
+const auditReopenTimeout = time.Second
 
-// openAudit lets the node write an audit log, if the settings name one.
+// openAudit opens the audit log, if one is configured, and connects it to the node.
 func (d *daemon) openAudit(config *lockd.Config, t *telemetry.Telemetry) (err error) {
-	if d.now.Audit == "" {
+	if d.settings.Audit == "" {
 		return nil
 	}
-	if d.audit, err = audit.Open(d.now.Audit); err != nil {
-		return fmt.Errorf("the audit log: %w", err)
+	if d.audit, err = audit.Open(d.settings.Audit); err != nil {
+		return fmt.Errorf("open audit log: %w", err)
 	}
 	config.Audit = func(r lockd.AuditRecord) { d.audit.Write(r) }
 	return d.audit.Observe(t.MeterProvider)
 }
 
-// runAudit writes the audit log until the function that it returns is called: the last clients of a node that stops are in it.
-func (d *daemon) runAudit(ctx context.Context, beside *sync.WaitGroup) (end func()) {
+// runAudit writes the audit log in the background until stop is called. It ignores the cancellation
+// of ctx, so that requests during shutdown are recorded too.
+func (d *daemon) runAudit(ctx context.Context, wg *sync.WaitGroup) (stop func()) {
 	if d.audit == nil {
 		return func() {}
 	}
-	ctx, end = context.WithCancel(context.WithoutCancel(ctx))
-	beside.Go(func() { d.audit.Run(ctx, d.log) })
-	return end
+	ctx, stop = context.WithCancel(context.WithoutCancel(ctx))
+	wg.Go(func() { d.audit.Run(ctx, d.log) })
+	return stop
 }
 
 func (d *daemon) reopenAudit() {
 	if d.audit == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), reopenMax)
+	ctx, cancel := context.WithTimeout(context.Background(), auditReopenTimeout)
 	defer cancel()
 	if err := d.audit.Reopen(ctx); err != nil {
-		d.log.Error("the audit log goes on in its old file", "error", err)
+		d.log.Error("failed to reopen the audit log; still writing to the old file", "error", err)
 	}
 }

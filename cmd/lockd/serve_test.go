@@ -108,12 +108,12 @@ func TestServe(t *testing.T) {
 		p.signal(syscall.SIGHUP)
 	}
 	rewriteFile("log_level: debug\nheartbeat: 40ms\n")
-	r := logged(t, log, "settings read again")
+	r := logged(t, log, "reloaded settings")
 	if got := []any{r["changed"], r["after_restart"]}; !equalJSON(got, `[["log_level"],["heartbeat"]]`) {
 		t.Errorf("%v", r)
 	}
 	rewriteFile("log_lvel: debug\n")
-	r = logged(t, log, "the settings stay as they were")
+	r = logged(t, log, "reload failed; keeping the current settings")
 	if text, ok := r["error"].(string); !ok || !strings.Contains(text, ":1: unknown key") {
 		t.Errorf("%v", r)
 	}
@@ -174,20 +174,20 @@ func TestServeSaysWhatTakesItsPort(t *testing.T) {
 	}
 	defer func() { _ = l.Close() }()
 	p := command(t, "", "serve", "--dev", "--listen-client", l.Addr().String(), "--listen-raft", "127.0.0.1:0", "--listen-http", "off").start()
-	if code := p.code(); code != exitFailure || !strings.Contains(p.err.String(), "another process listens there") {
+	if code := p.code(); code != exitFailure || !strings.Contains(p.err.String(), "is using the port") {
 		t.Errorf("code %d, %s", code, p.err.String())
 	}
 }
 
 // TestServeSecondSignal stops at once; the first one only asks.
 func TestServeSecondSignal(t *testing.T) {
-	d := &daemon{now: &loaded{}, call: &call{program: &program{err: io.Discard}}, log: slog.New(slog.DiscardHandler)}
+	d := &daemon{settings: &loaded{}, cmdContext: &cmdContext{program: &program{err: io.Discard}}, log: slog.New(slog.DiscardHandler)}
 	caught, stopped := make(chan os.Signal), make(chan struct{})
 	asked, crashed := make(chan struct{}), make(chan struct{})
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		d.obey(t.Context(), caught, func() { close(asked) }, func() error { close(crashed); return nil }, stopped)
+		d.handleSignals(t.Context(), caught, func() { close(asked) }, func() error { close(crashed); return nil }, stopped)
 	}()
 	caught <- syscall.SIGTERM
 	<-asked
@@ -204,7 +204,7 @@ func TestServeSecondSignal(t *testing.T) {
 
 // TestSettingsReachTheNode: what is written as a setting arrives in the Config under its name.
 func TestSettingsReachTheNode(t *testing.T) {
-	l := &loaded{settings: *defaultSettings(), from: map[string]string{}}
+	l := &loaded{settings: *defaultSettings(), sources: map[string]string{}}
 	l.InitialCluster = []string{"lockd-1=a:1", "b=b:1"}
 	c, err := l.config()
 	if err != nil {
@@ -229,12 +229,12 @@ func TestProcessorsFollowTheRuntime(t *testing.T) {
 	defer runtime.GOMAXPROCS(before)
 	granted := runtime.NumCPU() + 5
 	runtime.GOMAXPROCS(granted)
-	if addProcessors(); runtime.GOMAXPROCS(0) != granted+diskThreads {
+	if raiseGOMAXPROCS(); runtime.GOMAXPROCS(0) != granted+diskThreads {
 		t.Errorf("%d threads run at once, want %d", runtime.GOMAXPROCS(0), granted+diskThreads)
 	}
 	t.Setenv("GOMAXPROCS", "3")
 	runtime.GOMAXPROCS(3)
-	if addProcessors(); runtime.GOMAXPROCS(0) != 3 {
+	if raiseGOMAXPROCS(); runtime.GOMAXPROCS(0) != 3 {
 		t.Errorf("%d threads run at once, the environment says 3", runtime.GOMAXPROCS(0))
 	}
 }

@@ -13,30 +13,33 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// nodeTLS is the certificates of a node: one of its own, which it shows to clients and to other nodes.
+// TLS holds a node's certificate stores. The node presents the same certificate to clients and
+// peers.
 type nodeTLS struct {
 	files   [4]string
-	clients *certs.Store // the client port; nil: no TLS
-	nodes   *certs.Store // between nodes; nil: no TLS
+	clients *certs.Store // for the client port; nil without TLS
+	nodes   *certs.Store // for peer connections; nil without TLS
 }
 
 func tlsFiles(s *settings) [4]string { return [4]string{s.TLSCert, s.TLSKey, s.TLSCA, s.TLSClientCA} }
 
-// openTLS reads the files, and gives the configuration of the node what follows from them.
+// openTLS loads the TLS files and sets the TLS fields of c.
 func openTLS(s *settings, c *lockd.Config) (*nodeTLS, error) {
 	t := &nodeTLS{files: tlsFiles(s)}
 	switch {
 	case t.files == [4]string{}:
 		return t, nil
 	case s.TLSCert == "":
-		return nil, errors.New("tls_cert is missing: the other TLS files mean nothing without it")
+		return nil, errors.New("tls_cert is required when other TLS files are set")
 	case s.TLSCA == "" && len(s.InitialCluster) > 1:
-		return nil, errors.New("tls_ca is missing: the nodes need it to know each other")
+		return nil, errors.New("tls_ca is required so that the nodes can authenticate each other")
 	}
 	var err error
 	if s.TLSCA != "" {
 		node := certs.NodeName(s.ClusterName)
-		if t.nodes, err = certs.Open(certs.Options{Cert: s.TLSCert, Key: s.TLSKey, CA: s.TLSCA, Node: node}); err != nil {
+		if t.nodes, err = certs.Open(
+			certs.Options{Cert: s.TLSCert, Key: s.TLSKey, CA: s.TLSCA, Node: node},
+		); err != nil {
 			return nil, err
 		}
 		if c.RaftTLS, err = t.nodes.Peer(); err != nil {
@@ -61,52 +64,55 @@ func (t *nodeTLS) stores() []*certs.Store {
 	return stores
 }
 
-// run takes in what changes in the files until ctx ends.
+// Run reloads the files when they change and logs expiry warnings, until ctx is done.
 func (t *nodeTLS) run(ctx context.Context, log *slog.Logger) {
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, s := range t.stores() {
-		all.Go(func() { s.Run(ctx, log) })
+		wg.Go(func() { s.Run(ctx, log) })
 	}
-	if t.clients != nil { // both ports show the same certificate
-		all.Go(func() { warnOfEnd(ctx, log, t.clients.Validity) })
+	if t.clients != nil { // both stores have the same certificate
+		wg.Go(func() { warnBeforeExpiry(ctx, log, t.clients.Validity) })
 	}
-	all.Wait()
+	wg.Wait()
 }
 
-// How often a certificate that ends soon is looked for, and told.
+// Intervals for certificate expiry checks and warnings.
 const (
-	lookForEnd = time.Minute
-	tellOfEnd  = 24 * time.Hour
+	expiryCheckInterval = time.Minute
+	expiryWarnInterval  = 24 * time.Hour
 )
 
-// warnOfEnd warns of a certificate that ends soon, at once and then once a day, until ctx ends.
-func warnOfEnd(ctx context.Context, log *slog.Logger, validity func() (from, until time.Time)) {
-	look := time.NewTicker(lookForEnd)
-	defer look.Stop()
-	var told, of time.Time
+// warnBeforeExpiry logs a warning as soon as the certificate is due for renewal, and then once a
+// day. It returns when ctx is done.
+func warnBeforeExpiry(ctx context.Context, log *slog.Logger, validity func() (notBefore, notAfter time.Time)) {
+	ticker := time.NewTicker(expiryCheckInterval)
+	defer ticker.Stop()
+	var warnedAt, warnedExpiry time.Time
 	for {
-		from, until := validity()
-		if now := time.Now(); certs.Due(from, until, now) && (of != until || now.Sub(told) >= tellOfEnd) {
-			log.WarnContext(ctx, "the certificate ends soon: renew its file, and the node takes it in", "not_after", until, "left", apitypes.About(until.Sub(now)))
-			told, of = now, until
+		notBefore, notAfter := validity()
+		if now := time.Now(); certs.Due(notBefore, notAfter, now) &&
+			(warnedExpiry != notAfter || now.Sub(warnedAt) >= expiryWarnInterval) {
+			log.WarnContext(ctx, "certificate expires soon; replace the file and the node will reload it",
+				"not_after", notAfter, "left", apitypes.About(notAfter.Sub(now)))
+			warnedAt, warnedExpiry = now, notAfter
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-look.C:
+		case <-ticker.C:
 		}
 	}
 }
 
-// observe shows when the certificates expire.
-func (t *nodeTLS) observe(to *telemetry.Telemetry) error {
-	return certs.Observe(to.MeterProvider, map[string]*certs.Store{"client": t.clients, "raft": t.nodes})
+// Observe exports the expiry times of the certificates as metrics.
+func (t *nodeTLS) observe(tel *telemetry.Telemetry) error {
+	return certs.Observe(tel.MeterProvider, map[string]*certs.Store{"client": t.clients, "raft": t.nodes})
 }
 
-// reload reads the files again. Other files than those the node began with need a restart.
+// Reload rereads the TLS files. It fails if s names different files, which requires a restart.
 func (t *nodeTLS) reload(s *settings) error {
 	if tlsFiles(s) != t.files {
-		return errors.New("other names of TLS files need a restart; the contents of the files do not")
+		return errors.New("changing the paths of TLS files requires a restart; only their contents are reloaded")
 	}
 	var errs []error
 	for _, store := range t.stores() {

@@ -24,17 +24,17 @@ func TestEndOfACertificateIsTold(t *testing.T) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			warnOfEnd(ctx, slog.New(slog.NewTextHandler(&log, nil)), validity)
+			warnBeforeExpiry(ctx, slog.New(slog.NewTextHandler(&log, nil)), validity)
 		}()
 		told := func() int {
 			synctest.Wait()
-			return strings.Count(log.String(), "the certificate ends soon")
+			return strings.Count(log.String(), "certificate expires soon")
 		}
 		verdict := func() string {
 			f := &findings{}
 			from, until := validity()
 			f.certificate(from, until, time.Now())
-			return f.list[0].Verdict
+			return f.list[0].Severity
 		}
 		time.Sleep(70 * day)
 		if told() != 0 || verdict() != verdictOK {

@@ -16,33 +16,54 @@ import (
 
 func (p *program) sessionCommand() *cli.Command {
 	return &cli.Command{
-		Name: "session", Category: groupLook, Usage: "list the sessions of the clients, or show one", UsageText: "lockd session COMMAND",
-		Description: "A session is what keeps a client's locks: it expires when the cluster has not\nheard of the client for its TTL.\n\nExamples:\nlockd session list\nlockd session show \"$LOCKD_SESSION\"",
+		Name:      "session",
+		Category:  groupInspect,
+		Usage:     "List and inspect client sessions",
+		UsageText: "lockd session COMMAND",
+		Description: `A session owns a client's locks. It expires if the cluster receives no keepalive
+within the session's TTL.
+
+Examples:
+lockd session list
+lockd session show "$LOCKD_SESSION"`,
 		Subcommands: []*cli.Command{
 			{
-				Name: "list", Usage: "list the living sessions, oldest first", UsageText: "lockd session list [flags]",
-				Flags: []cli.Flag{staleFlag()}, Description: "Examples:\nlockd session list -o json", Action: p.action(listSessions),
+				Name:      "list",
+				Usage:     "List active sessions, oldest first",
+				UsageText: "lockd session list [flags]",
+				Flags: []cli.Flag{
+					staleFlag(),
+				},
+				Description: "Examples:\nlockd session list -o json",
+				Action:      p.action(runSessionList),
 			},
 			{
-				Name: "show", Usage: "show one session", UsageText: "lockd session show ID [flags]",
-				Flags: []cli.Flag{staleFlag()}, Description: "Examples:\nlockd session show 6f1c0a52e0b84d3e9a7a4c1d2b3e4f50", Action: p.action(showSession),
+				Name:      "show",
+				Usage:     "Show a session",
+				UsageText: "lockd session show ID [flags]",
+				Flags: []cli.Flag{
+					staleFlag(),
+				},
+				Description: "Examples:\nlockd session show 6f1c0a52e0b84d3e9a7a4c1d2b3e4f50",
+				Action:      p.action(runSessionShow),
 			},
 		},
 	}
 }
 
-func listSessions(ctx context.Context, c *call) error {
+func runSessionList(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	return c.with(ctx, func(ctx context.Context, cl *client.Client) error {
-		l := c.list("ID", "client", "TTL", "SINCE ENTRY")
-		l.none = "no client has a session"
+	return c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
+		l := c.list("ID", "client", "TTL", "LOG INDEX")
+		l.none = "no active sessions"
 		sessions := func(ctx context.Context) iter.Seq2[client.SessionInfo, error] {
-			return cl.Sessions(ctx, c.reading()...)
+			return cl.Sessions(ctx, c.readOptions()...)
 		}
-		err := each(ctx, c.timeout(), sessions, func(s client.SessionInfo) error {
-			return l.add(apitypes.SessionOf(s), s.ID.String(), s.Identity, apitypes.About(s.TTL), strconv.FormatUint(s.Index, 10))
+		err := forEach(ctx, c.timeout(), sessions, func(s client.SessionInfo) error {
+			return l.add(apitypes.SessionOf(s), s.ID.String(), s.Identity, apitypes.About(s.TTL),
+				strconv.FormatUint(s.Index, 10))
 		})
 		if err != nil {
 			return err
@@ -51,19 +72,19 @@ func listSessions(ctx context.Context, c *call) error {
 	})
 }
 
-func showSession(ctx context.Context, c *call) error {
+func runSessionShow(ctx context.Context, c *cmdContext) error {
 	args, err := c.args("ID")
 	if err != nil {
 		return err
 	}
 	raw, err := hex.DecodeString(args[0])
 	if err != nil || len(raw) != len(client.SessionID{}) {
-		return c.usage("ID %q is not 32 hexadecimal digits", args[0])
+		return c.usageErrorf("invalid session ID %q: must be 32 hexadecimal digits", args[0])
 	}
-	return c.ask(ctx, func(ctx context.Context, cl *client.Client) error {
-		s, err := cl.SessionInfo(ctx, client.SessionID(raw), c.reading()...)
+	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
+		s, err := cl.SessionInfo(ctx, client.SessionID(raw), c.readOptions()...)
 		if errors.Is(err, client.ErrNotFound) {
-			return &failure{code: exitFailure, err: fmt.Errorf("session %s does not live (any more)", args[0])}
+			return &failure{code: exitFailure, err: fmt.Errorf("session %s not found or expired", args[0])}
 		}
 		if err != nil {
 			return err

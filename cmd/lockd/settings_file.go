@@ -15,13 +15,16 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// loaded is the settings with where each of them comes from: "flag --name", "LOCKD_NAME", "file:line" or "default".
+// A Config holds the effective settings of a node and records the source of each.
 type loaded struct {
 	settings
-	from map[string]string // by name
+	// sources maps the name of a setting to "flag --name", "LOCKD_NAME" or "file:line". Defaults
+	// have no entry.
+	sources map[string]string
 }
 
-// flagged is how the command line and the environment are asked for a setting.
+// A FlagSet provides the values of flags and their environment variables. *cli.Context implements
+// it.
 type flagged interface {
 	IsSet(name string) bool
 	String(name string) string
@@ -29,10 +32,11 @@ type flagged interface {
 	Bool(name string) bool
 }
 
-// loadSettings reads the file, if there is one, and lets the environment and then the flags stand above it. Every error is
-// reported, with the place it is in.
-func loadSettings(file string, flags flagged, given func(name string) bool) (*loaded, error) {
-	l := &loaded{settings: *defaultSettings(), from: map[string]string{}}
+// Load reads the settings from file, if it is not empty, and overrides them with flags. The
+// onCommandLine function distinguishes flags from environment variables. The error lists every
+// invalid value with its source.
+func loadSettings(file string, flags flagged, onCommandLine func(name string) bool) (*loaded, error) {
+	l := &loaded{settings: *defaultSettings(), sources: map[string]string{}}
 	var errs []error
 	if file != "" {
 		errs = append(errs, l.readFile(file)...)
@@ -41,12 +45,12 @@ func loadSettings(file string, flags flagged, given func(name string) bool) (*lo
 		if !flags.IsSet(s.name) {
 			continue
 		}
-		if s.name == "data-dir" && !given(s.name) && given("dev") && flags.Bool("dev") {
-			continue // the flag wins over the variable, which the image always sets
+		if s.name == "data-dir" && !onCommandLine(s.name) && onCommandLine("dev") && flags.Bool("dev") {
+			continue // --dev overrides LOCKD_DATA_DIR, which the container image sets
 		}
-		l.from[s.name] = s.variable()
-		if given(s.name) {
-			l.from[s.name] = "flag --" + s.name
+		l.sources[s.name] = s.variable()
+		if onCommandLine(s.name) {
+			l.sources[s.name] = "flag --" + s.name
 		}
 		var value string
 		switch s.field(&l.settings).(type) {
@@ -57,40 +61,40 @@ func loadSettings(file string, flags flagged, given func(name string) bool) (*lo
 		default:
 			value = flags.String(s.name)
 		}
-		if err := set(s.field(&l.settings), value); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", l.from[s.name], err))
+		if err := parseValue(s.field(&l.settings), value); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", l.sources[s.name], err))
 		}
 	}
-	l.tidy()
+	l.normalize()
 	return l, errors.Join(errs...)
 }
 
-// tidy converts keywords to lowercase, replaces 0 with the default where 0 is not a valid value,
-// and scales the default of --min-free to the data volume.
-func (l *loaded) tidy() {
+// normalize converts keywords to lowercase, replaces 0 with the default where 0 is not a valid
+// value, and scales the default of --min-free to the data volume.
+func (l *loaded) normalize() {
 	for _, word := range []*string{&l.LogLevel, &l.LogFormat, &l.GossipProfile, &l.Relay} {
 		*word = strings.ToLower(*word)
 	}
 	defaults := defaultSettings()
 	for _, s := range everySetting() {
 		if s.name == "drain-timeout" || s.name == "min-free" {
-			continue // 0 is what it says
+			continue // 0 is a valid value
 		}
-		usual := text(s.field(defaults))
-		switch text(s.field(&l.settings)) {
-		case usual:
+		defaultValue := formatValue(s.field(defaults))
+		switch formatValue(s.field(&l.settings)) {
+		case defaultValue:
 		case "0", "0s", "0B":
-			if set(s.field(&l.settings), usual) == nil {
-				l.from[s.name] += ": 0 stands for the default"
+			if parseValue(s.field(&l.settings), defaultValue) == nil {
+				l.sources[s.name] += ": 0 selects the default"
 			}
 		}
 	}
-	if l.from["min-free"] == "" {
+	if l.sources["min-free"] == "" {
 		l.MinFree = size(lockd.DefaultMinFreeFor(l.DataDir))
 	}
 }
 
-// readFile reads a YAML file of keys and values.
+// readFile loads the settings in a YAML file.
 func (l *loaded) readFile(file string) []error {
 	data, err := textfile.Read(file)
 	if err != nil {
@@ -98,44 +102,51 @@ func (l *loaded) readFile(file string) []error {
 	}
 	for i, line := range bytes.Split(data, []byte("\n")) {
 		if !utf8.Valid(line) {
-			return []error{fmt.Errorf("%s:%d: not UTF-8: save the file in that encoding", file, i+1)}
+			return []error{fmt.Errorf("%s:%d: invalid UTF-8; save the file as UTF-8", file, i+1)}
 		}
 	}
-	documents := yaml.NewDecoder(bytes.NewReader(data))
-	var document, more yaml.Node
-	switch err := documents.Decode(&document); {
+	decoder := yaml.NewDecoder(bytes.NewReader(data))
+	var document, extra yaml.Node
+	switch err := decoder.Decode(&document); {
 	case errors.Is(err, io.EOF):
-		return nil // empty
+		return nil // empty file
 	case err != nil:
-		return []error{atLine(file, err)}
+		return []error{yamlError(file, err)}
 	}
-	switch err := documents.Decode(&more); {
+	switch err := decoder.Decode(&extra); {
 	case errors.Is(err, io.EOF):
 	case err != nil:
-		return []error{atLine(file, err)}
-	case more.Content[0].Tag != "!!null":
-		return []error{fmt.Errorf("%s:%d: a second document begins after the line ---: put all settings into one", file, more.Content[0].Line)}
+		return []error{yamlError(file, err)}
+	case extra.Content[0].Tag != "!!null":
+		return []error{
+			fmt.Errorf(
+				"%s:%d: unexpected second YAML document after ---; put all settings in one document",
+				file,
+				extra.Content[0].Line,
+			),
+		}
 	}
 	root := document.Content[0]
 	if root.Tag == "!!null" {
-		return nil // nothing but comments
+		return nil // only comments
 	}
 	if root.Kind != yaml.MappingNode {
-		return []error{fmt.Errorf("%s:%d: not a list of keys with values", file, root.Line)}
+		return []error{fmt.Errorf("%s:%d: expected a mapping of keys to values", file, root.Line)}
 	}
 	var errs []error
 	seen := map[string]int{}
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		key, value := root.Content[i], root.Content[i+1]
-		if err := l.take(file, key, value, seen); err != nil {
+		if err := l.setFromYAML(file, key, value, seen); err != nil {
 			errs = append(errs, fmt.Errorf("%s:%d: %w", file, key.Line, err))
 		}
 	}
 	return errs
 }
 
-// atLine names the place of a mistake in the form of a file as all other errors do. Package yaml leaves out the first line's number.
-func atLine(file string, err error) error {
+// yamlError formats a YAML syntax error as file:line: message. Package yaml omits the number for
+// line 1.
+func yamlError(file string, err error) error {
 	text := strings.TrimPrefix(err.Error(), "yaml: ")
 	line := "1"
 	if rest, ok := strings.CutPrefix(text, "line "); ok {
@@ -144,46 +155,47 @@ func atLine(file string, err error) error {
 	return fmt.Errorf("%s:%s: %s", file, line, text)
 }
 
-// take takes one key of the file.
-func (l *loaded) take(file string, key, value *yaml.Node, seen map[string]int) error {
+// setFromYAML applies one key of the file. The seen map records the line of each key, to detect
+// duplicates.
+func (l *loaded) setFromYAML(file string, key, value *yaml.Node, seen map[string]int) error {
 	all := everySetting()
 	i := slices.IndexFunc(all, func(s setting) bool { return s.key() == key.Value })
 	if i < 0 {
-		known := make([]string, len(all))
+		keys := make([]string, len(all))
 		for i, s := range all {
-			known[i] = s.key()
+			keys[i] = s.key()
 		}
-		return fmt.Errorf("unknown key %q%s", key.Value, didYouMean(key.Value, known, ""))
+		return fmt.Errorf("unknown key %q%s", key.Value, didYouMean(key.Value, keys, ""))
 	}
 	if line, ok := seen[key.Value]; ok {
-		return fmt.Errorf("%s stands in line %d already", key.Value, line)
+		return fmt.Errorf("duplicate key %s (first set on line %d)", key.Value, line)
 	}
 	seen[key.Value] = key.Line
-	l.from[all[i].name] = fmt.Sprintf("%s:%d", file, key.Line)
+	l.sources[all[i].name] = fmt.Sprintf("%s:%d", file, key.Line)
 	field := all[i].field(&l.settings)
 	if list, ok := field.(*[]string); ok && value.Kind == yaml.SequenceNode {
 		var items []string
 		if err := value.Decode(&items); err != nil {
-			return fmt.Errorf("%s: not a list of texts", key.Value)
+			return fmt.Errorf("%s: expected a list of strings", key.Value)
 		}
-		return set(list, strings.Join(items, ","))
+		return parseValue(list, strings.Join(items, ","))
 	}
 	if value.Kind != yaml.ScalarNode || value.Tag == "!!null" {
-		return fmt.Errorf("%s: a value is missing, or not a single one", key.Value)
+		return fmt.Errorf("%s: expected a single value", key.Value)
 	}
-	if err := set(field, value.Value); err != nil {
+	if err := parseValue(field, value.Value); err != nil {
 		return fmt.Errorf("%s: %w", key.Value, err)
 	}
 	return nil
 }
 
-// print writes the settings in force as a file that could be read again, with where each of them comes from.
+// Print writes the effective settings as a valid configuration file, with each source in a comment.
 func (l *loaded) print(w io.Writer) error {
 	root := &yaml.Node{Kind: yaml.MappingNode}
 	for _, s := range everySetting() {
 		key := &yaml.Node{Kind: yaml.ScalarNode, Value: s.key()}
 		value := new(yaml.Node)
-		var encoded any = text(s.field(&l.settings))
+		var encoded any = formatValue(s.field(&l.settings))
 		switch p := s.field(&l.settings).(type) {
 		case *bool:
 			encoded = *p
@@ -200,7 +212,7 @@ func (l *loaded) print(w io.Writer) error {
 		if value.Kind == yaml.SequenceNode {
 			value.Style = yaml.FlowStyle
 		}
-		value.LineComment = orElse(l.from[s.name], "default")
+		value.LineComment = orElse(l.sources[s.name], "default")
 		root.Content = append(root.Content, key, value)
 	}
 	out, err := yaml.Marshal(root)
@@ -211,12 +223,12 @@ func (l *loaded) print(w io.Writer) error {
 	return err
 }
 
-// secretWords are in the names of variables that may hold what must not be shown.
+// secretWords mark the names of environment variables whose values must be masked.
 var secretWords = []string{"HEADERS", "KEY", "SECRET", "PASSWORD", "TOKEN", "CREDENTIAL"}
 
-// telemetryEnvironment returns the variables that decide where telemetry goes, those with secrets masked.
+// TelemetryEnv returns the sorted OTEL_* variables in environ, with secret values masked.
 func telemetryEnvironment(environ []string) []string {
-	var found []string
+	var vars []string
 	for _, v := range environ {
 		name, _, _ := strings.Cut(v, "=")
 		if !strings.HasPrefix(name, "OTEL_") {
@@ -225,8 +237,8 @@ func telemetryEnvironment(environ []string) []string {
 		if slices.ContainsFunc(secretWords, func(w string) bool { return strings.Contains(name, w) }) {
 			v = name + "=(masked)"
 		}
-		found = append(found, v)
+		vars = append(vars, v)
 	}
-	slices.Sort(found)
-	return found
+	slices.Sort(vars)
+	return vars
 }

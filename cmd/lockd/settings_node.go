@@ -14,7 +14,7 @@ import (
 	"github.com/lockd/lockd/membership"
 )
 
-// node returns what the settings mean for a node, with its certificates, or all that keeps them from making one.
+// Node returns the validated node configuration and its certificates. Any error is a usage error.
 func (l *loaded) node() (lockd.Config, *nodeTLS, error) {
 	config, err := l.config()
 	var tls *nodeTLS
@@ -25,19 +25,20 @@ func (l *loaded) node() (lockd.Config, *nodeTLS, error) {
 		err = config.Validate()
 	}
 	if err != nil {
-		err = &failure{code: exitUsage, err: l.placed(asWritten(err)), hint: "see: lockd help serve"}
+		err = &failure{code: exitUsage, err: l.addSources(asWritten(err)), hint: "see: lockd help serve"}
 	}
 	return config, tls, err
 }
 
-// placed says of each line of an error where the setting was given that it names.
-func (l *loaded) placed(err error) error {
+// addSources prefixes each line of err with the source of the setting that the line mentions.
+func (l *loaded) addSources(err error) error {
 	lines := strings.Split(err.Error(), "\n")
 	for i, line := range lines {
 		for _, s := range everySetting() {
-			named := strings.HasPrefix(line, s.key()) || strings.Contains(s.key(), "_") && strings.Contains(line, s.key())
-			if from := l.from[s.name]; named && from != "" {
-				lines[i] = from + ": " + line
+			mentioned := strings.HasPrefix(line, s.key()) || strings.Contains(s.key(), "_") &&
+				strings.Contains(line, s.key())
+			if source := l.sources[s.name]; mentioned && source != "" {
+				lines[i] = source + ": " + line
 				break
 			}
 		}
@@ -45,9 +46,9 @@ func (l *loaded) placed(err error) error {
 	return errors.New(strings.Join(lines, "\n"))
 }
 
-// asWritten names the settings in an error of a Config as they are written here.
+// UseSettingNames replaces the lockd.Config field names in err with the keys of the settings.
 func asWritten(err error) error {
-	named := err.Error()
+	message := err.Error()
 	for _, s := range everySetting() {
 		var field strings.Builder
 		for word := range strings.SplitSeq(s.name, "-") {
@@ -56,33 +57,67 @@ func asWritten(err error) error {
 			}
 			field.WriteString(strings.ToUpper(word[:1]) + word[1:])
 		}
-		named = regexp.MustCompile(`\b`+field.String()+`\b`).ReplaceAllString(named, s.key())
+		message = regexp.MustCompile(`\b`+field.String()+`\b`).ReplaceAllString(message, s.key())
 	}
-	return errors.New(strings.ReplaceAll(named, "Memory", "dev"))
+	return errors.New(strings.ReplaceAll(message, "Memory", "dev"))
 }
 
-// config returns what the settings mean for a node.
+// ServerConfig converts the settings to a lockd.Config, without loading certificates or calling
+// Validate.
 func (l *loaded) config() (lockd.Config, error) {
 	c := lockd.Config{
-		Name: l.Name, ClusterName: l.ClusterName, DataDir: l.DataDir, Memory: l.Dev,
-		ListenClient: l.ListenClient, ListenRaft: l.ListenRaft, ListenHTTP: l.ListenHTTP,
-		AdvertiseClient: l.AdvertiseClient, AdvertiseRaft: l.AdvertiseRaft,
-		Join: l.Join, BootstrapExpect: l.BootstrapExpect, NonVoter: l.NonVoter, DeclaredSize: l.DeclaredSize, ReplaceAfter: l.ReplaceAfter,
-		LeaveOnTerminate: l.LeaveOnTerminate, Zone: l.Zone, ListenGossip: l.ListenGossip, AdvertiseGossip: l.AdvertiseGossip,
-		GossipProfile: membership.Profile(l.GossipProfile),
-		Pprof:         l.Pprof, LockClasses: l.LockClasses, MinFree: cmp.Or(uint64(l.MinFree), 1), TokenFloor: l.TokenFloor, NoWait: l.NoWait,
-		AccessFile: l.AccessFile, NoLoopbackTrust: l.NoLoopbackTrust, TLSMode: lockd.TLSMode(l.TLSMode),
-		MaxClusterVersion: l.MaxClusterVersion, MaxState: uint64(l.MaxState),
-		DrainTimeout: cmp.Or(l.DrainTimeout, 1), Heartbeat: l.Heartbeat, ElectionTimeout: l.ElectionTimeout, NoFailureHints: l.NoFailureHints, Relay: lockd.Relay(l.Relay),
+		Name:             l.Name,
+		ClusterName:      l.ClusterName,
+		DataDir:          l.DataDir,
+		Memory:           l.Dev,
+		ListenClient:     l.ListenClient,
+		ListenRaft:       l.ListenRaft,
+		ListenHTTP:       l.ListenHTTP,
+		AdvertiseClient:  l.AdvertiseClient,
+		AdvertiseRaft:    l.AdvertiseRaft,
+		Join:             l.Join,
+		BootstrapExpect:  l.BootstrapExpect,
+		NonVoter:         l.NonVoter,
+		DeclaredSize:     l.DeclaredSize,
+		ReplaceAfter:     l.ReplaceAfter,
+		LeaveOnTerminate: l.LeaveOnTerminate,
+		Zone:             l.Zone,
+		ListenGossip:     l.ListenGossip,
+		AdvertiseGossip:  l.AdvertiseGossip,
+		GossipProfile:    membership.Profile(l.GossipProfile),
+		Pprof:            l.Pprof,
+		LockClasses:      l.LockClasses,
+		MinFree: cmp.Or(uint64(l.MinFree),
+			1),
+		TokenFloor:        l.TokenFloor,
+		NoWait:            l.NoWait,
+		AccessFile:        l.AccessFile,
+		NoLoopbackTrust:   l.NoLoopbackTrust,
+		TLSMode:           lockd.TLSMode(l.TLSMode),
+		MaxClusterVersion: l.MaxClusterVersion,
+		MaxState:          uint64(l.MaxState),
+		DrainTimeout: cmp.Or(
+			l.DrainTimeout,
+			1,
+		),
+		Heartbeat:       l.Heartbeat,
+		ElectionTimeout: l.ElectionTimeout,
+		NoFailureHints:  l.NoFailureHints,
+		Relay:           lockd.Relay(l.Relay),
 		Limits: lockd.Limits{
-			Connections: l.MaxConnections, InFlight: l.MaxInFlight, QueueBytes: int(l.MaxQueue),
-			HelloTimeout: l.HelloTimeout, WriteTimeout: l.WriteTimeout, BodyTimeout: l.BodyTimeout, IdleTimeout: l.IdleTimeout,
+			Connections:  l.MaxConnections,
+			InFlight:     l.MaxInFlight,
+			QueueBytes:   int(l.MaxQueue),
+			HelloTimeout: l.HelloTimeout,
+			WriteTimeout: l.WriteTimeout,
+			BodyTimeout:  l.BodyTimeout,
+			IdleTimeout:  l.IdleTimeout,
 		},
 	}
-	if l.Dev && l.from["data-dir"] == "" {
+	if l.Dev && l.sources["data-dir"] == "" {
 		c.DataDir = ""
 	}
-	if len(l.Join) == 0 && l.BootstrapExpect == 0 && l.from["listen-gossip"] == "" {
+	if len(l.Join) == 0 && l.BootstrapExpect == 0 && l.sources["listen-gossip"] == "" {
 		c.ListenGossip = lockd.Off
 	}
 	var errs []error
@@ -104,7 +139,7 @@ func (l *loaded) config() (lockd.Config, error) {
 	for _, item := range l.InitialCluster {
 		name, raft, ok := strings.Cut(item, "=")
 		if !ok {
-			errs = append(errs, fmt.Errorf("initial_cluster: %q is not NAME=HOST:PORT", item))
+			errs = append(errs, fmt.Errorf("initial_cluster: invalid member %q (use NAME=HOST:PORT)", item))
 			continue
 		}
 		c.InitialCluster = append(c.InitialCluster, lockd.Member{Name: name, Raft: raft})
@@ -113,18 +148,22 @@ func (l *loaded) config() (lockd.Config, error) {
 		errs = append(errs, err)
 	}
 	if l.LogFormat != "text" && l.LogFormat != "json" {
-		errs = append(errs, fmt.Errorf("log_format: %q is neither text nor json", l.LogFormat))
+		errs = append(errs, fmt.Errorf("log_format: invalid format %q (use text or json)", l.LogFormat))
 	}
 	return c, errors.Join(errs...)
 }
 
 func parseLevel(name string) (slog.Level, error) {
 	levels := map[string]slog.Level{
-		"debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "warning": slog.LevelWarn, "error": slog.LevelError,
+		"debug":   slog.LevelDebug,
+		"info":    slog.LevelInfo,
+		"warn":    slog.LevelWarn,
+		"warning": slog.LevelWarn,
+		"error":   slog.LevelError,
 	}
 	level, ok := levels[name]
 	if !ok {
-		return 0, fmt.Errorf("log_level: %q is not debug, info, warn or error", name)
+		return 0, fmt.Errorf("log_level: invalid level %q (use debug, info, warn or error)", name)
 	}
 	return level, nil
 }

@@ -44,15 +44,15 @@ advertise_raft: {a: b}
 `)
 	_, errs, code := checked(t, "--config", file)
 	want := strings.ReplaceAll(`lockd: FILE:3: unknown key "listen_cleint"; did you mean listen_client?
-       FILE:4: drain_timeout: "soon" is no time such as 500ms, 10s or 1h
-       FILE:7: max_connections: "many" is no number
-       FILE:8: name stands in line 2 already
-       FILE:9: min_free: "1 GB" is no size such as 4MiB or 1GiB (in steps of 1024)
-       FILE:10: pprof: "perhaps" is neither true nor false
-       FILE:11: heartbeat: a value is missing, or not a single one
-       FILE:12: lock_classes: not a list of texts
-       FILE:13: token_floor: "-1" is no number
-       FILE:14: advertise_raft: a value is missing, or not a single one
+       FILE:4: drain_timeout: invalid duration "soon" (use e.g. 500ms, 10s or 24h)
+       FILE:7: max_connections: invalid number "many"
+       FILE:8: duplicate key name (first set on line 2)
+       FILE:9: min_free: invalid size "1 GB" (use binary units, e.g. 4MiB or 1GiB)
+       FILE:10: pprof: invalid boolean "perhaps" (use true or false)
+       FILE:11: heartbeat: expected a single value
+       FILE:12: lock_classes: expected a list of strings
+       FILE:13: token_floor: invalid number "-1"
+       FILE:14: advertise_raft: expected a single value
        see: lockd help serve
 `, "FILE", file)
 	if diff := cmp.Diff(want, errs); diff != "" || code != exitUsage {
@@ -63,11 +63,11 @@ advertise_raft: {a: b}
 func TestFileThatIsNone(t *testing.T) {
 	for text, says := range map[string]string{
 		"name: [":                        "FILE:1: did not find expected node content",
-		"- a\n- b\n":                     "FILE:1: not a list of keys with values",
+		"- a\n- b\n":                     "FILE:1: expected a mapping of keys to values",
 		"a: b\n\tc: d\n":                 "FILE:2: found a tab character",
-		"name: n1\n---\ninitial_cluster": "FILE:3: a second document begins after the line ---",
-		"# Z\xfcrich\nname: n1\n":        "FILE:1: not UTF-8",
-		"heartbeat: 10\n":                `FILE:1: heartbeat: "10" has no unit: say 10s for seconds, or 10ms`,
+		"name: n1\n---\ninitial_cluster": "FILE:3: unexpected second YAML document after ---",
+		"# Z\xfcrich\nname: n1\n":        "FILE:1: invalid UTF-8",
+		"heartbeat: 10\n":                `FILE:1: heartbeat: missing unit in duration "10" (use e.g. 10s or 10ms)`,
 		"\n\nlisten_raft: here\n":        `FILE:3: listen_raft "here" is not host:port`,
 		"listen_http: here\n":            `FILE:1: listen_http "here" is not host:port`,
 	} {
@@ -100,7 +100,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 			t.Errorf("%s: code %d, %s", name, code, errs)
 		}
 		for _, want := range []string{
-			"name: n1 #", "pprof: true #", "log_level: warning #", "log_format: json #", "min_free: 0B #", "drain_timeout: 20s #", ":7: 0 stands for the default",
+			"name: n1 #", "pprof: true #", "log_level: warning #", "log_format: json #", "min_free: 0B #", "drain_timeout: 20s #", ":7: 0 selects the default",
 		} {
 			if !strings.Contains(out, want) {
 				t.Errorf("%s: %s is missing in\n%s", name, want, out)
@@ -188,16 +188,16 @@ func TestSecretsAreMasked(t *testing.T) {
 // TestSettingsThatMakeNoNode are refused before anything is opened.
 func TestSettingsThatMakeNoNode(t *testing.T) {
 	for _, test := range []struct{ args, says string }{
-		{"--initial-cluster a", `initial_cluster: "a" is not NAME=HOST:PORT`},
-		{"--log-level loud", `log_level: "loud" is not debug, info, warn or error`},
-		{"--log-format xml", `log_format: "xml" is neither text nor json`},
+		{"--initial-cluster a", `initial_cluster: invalid member "a" (use NAME=HOST:PORT)`},
+		{"--log-level loud", `log_level: invalid level "loud" (use debug, info, warn or error)`},
+		{"--log-format xml", `log_format: invalid format "xml" (use text or json)`},
 		{"--listen-client nowhere", `listen_client "nowhere" is not host:port`},
 		{"--dev --data-dir /tmp/x", "data_dir and dev exclude each other"},
-		{"--tls-key x", "tls_cert is missing"},
-		{"--tls-cert x --tls-key y --initial-cluster lockd-1=a:1,b=b:1", "tls_ca is missing"},
+		{"--tls-key x", "tls_cert is required"},
+		{"--tls-cert x --tls-key y --initial-cluster lockd-1=a:1,b=b:1", "tls_ca is required"},
 		{"--tls-cert no.pem --tls-key no.key", "no.pem"},
 		{"--heartbeat 1s --election-timeout 2s", "election_timeout 2s is less than five times heartbeat 1s"},
-		{"--max-connections x", `flag --max-connections: "x" is no number`},
+		{"--max-connections x", `flag --max-connections: invalid number "x"`},
 	} {
 		_, errs, code := checked(t, strings.Fields(test.args)...)
 		if code != exitUsage || !strings.Contains(errs, test.says) {
@@ -222,10 +222,10 @@ func TestEverySetting(t *testing.T) {
 		seen[field] = s.name
 		sample := samples[typeName(field)]
 		var fresh settings
-		if err := set(s.field(&fresh), sample); err != nil || text(s.field(&fresh)) != sample {
-			t.Errorf("%s: %q becomes %q, %v", s.name, sample, text(s.field(&fresh)), err)
+		if err := parseValue(s.field(&fresh), sample); err != nil || formatValue(s.field(&fresh)) != sample {
+			t.Errorf("%s: %q becomes %q, %v", s.name, sample, formatValue(s.field(&fresh)), err)
 		}
-		if err := set(s.field(new(settings)), text(field)); err != nil && text(field) != "" {
+		if err := parseValue(s.field(new(settings)), formatValue(field)); err != nil && formatValue(field) != "" {
 			t.Errorf("%s: its default: %v", s.name, err)
 		}
 	}

@@ -17,10 +17,11 @@ import (
 	"github.com/lockd/lockd/membership"
 )
 
-const setupHelp = `Creates the files for a cluster with mutual TLS, a gossip key, access rules and
-an audit log. It writes only local files: a CA, a client certificate for the
-identity "admin", and an archive NAME.tar for each node. Extract each archive
-as root into /etc/lockd on its machine and start the systemd unit.
+const setupHelp = `Generates the files for a cluster with mutual TLS (mTLS), gossip encryption,
+access rules and an audit log. It writes only local files: a CA, a client
+certificate for the identity "admin", and an archive NAME.tar for each node.
+Extract each archive as root into /etc/lockd on its host and start the systemd
+unit.
 
 IP is the address that the node listens on. Each HOST is an additional DNS name
 or IP address for its certificate. With --join, the nodes are added to a running
@@ -46,12 +47,12 @@ identities:
 
 func (p *program) setupCommand() *cli.Command {
 	return &cli.Command{
-		Name: "setup", Category: groupOperate, Usage: "create the files for a secure cluster",
-		UsageText: "lockd setup [flags] NAME=IP[,HOST...]...", Description: setupHelp, Action: p.action(setup),
+		Name: "setup", Category: groupCluster, Usage: "Generate the configuration for a secure cluster",
+		UsageText: "lockd setup [flags] NAME=IP[,HOST...]...", Description: setupHelp, Action: p.action(runSetup),
 		Flags: []cli.Flag{
-			&cli.StringSliceFlag{Name: "join", Usage: "gossip addresses of running nodes, `SEED`,..."},
+			&cli.StringSliceFlag{Name: "join", Usage: "Gossip addresses of running nodes, `SEED`,..."},
 			hostFlag(), clusterNameFlag("lockd, or the CA's cluster with --join"), daysFlag("365"), dirFlag(),
-			&cli.BoolFlag{Name: "force", Usage: "with --join, replace the existing files of these nodes"},
+			&cli.BoolFlag{Name: "force", Usage: "With --join, overwrite the existing files of these nodes"},
 		},
 	}
 }
@@ -71,11 +72,11 @@ type setupNode struct {
 }
 
 // address returns the node's IP address with the port of a default listen address.
-func (n setupNode) address(byDefault string) string {
-	return netip.AddrPortFrom(n.ip, netip.MustParseAddrPort(byDefault).Port()).String()
+func (n setupNode) address(defaultAddr string) string {
+	return netip.AddrPortFrom(n.ip, netip.MustParseAddrPort(defaultAddr).Port()).String()
 }
 
-func setup(_ context.Context, c *call) error {
+func runSetup(_ context.Context, c *cmdContext) error {
 	nodes, err := c.setupNodes()
 	if err != nil {
 		return err
@@ -115,7 +116,7 @@ func setup(_ context.Context, c *call) error {
 }
 
 // setupNodes parses the NAME=IP[,HOST...] arguments.
-func (c *call) setupNodes() ([]setupNode, error) {
+func (c *cmdContext) setupNodes() ([]setupNode, error) {
 	args, err := c.argList("NAME=IP")
 	if err != nil {
 		return nil, err
@@ -128,10 +129,10 @@ func (c *call) setupNodes() ([]setupNode, error) {
 			node.ip = node.ip.Unmap()
 		}
 		if !node.ip.IsValid() {
-			return nil, c.usage("invalid node %q: use NAME=IP without a port, such as n1=10.0.0.1", arg)
+			return nil, c.usageErrorf("invalid node %q: use NAME=IP without a port, such as n1=10.0.0.1", arg)
 		}
 		if i := slices.IndexFunc(nodes, func(n setupNode) bool { return n.ip == node.ip }); i >= 0 {
-			return nil, c.usage("nodes %q and %q have the same address %s", nodes[i].name, node.name, node.ip)
+			return nil, c.usageErrorf("nodes %q and %q have the same address %s", nodes[i].name, node.name, node.ip)
 		}
 		nodes = append(nodes, node)
 	}
@@ -141,11 +142,12 @@ func (c *call) setupNodes() ([]setupNode, error) {
 // createClusterFiles adds the CA, the gossip key, the access rules and the administrator's files.
 func (b *certBatch) createClusterFiles(nodes []setupNode) (*clusterFiles, error) {
 	if b.flags.Bool("force") {
-		return nil, b.usage("--force requires --join; the CA of an existing cluster is never replaced")
+		return nil, b.usageErrorf("--force requires --join; the CA of an existing cluster is never replaced")
 	}
-	sized := lockd.Config{Name: lockd.DefaultName, Memory: true, BootstrapExpect: len(nodes)}
-	if err := sized.Validate(); err != nil {
-		return nil, b.usage("too many nodes for a new cluster; add the others later with --join (%v)", asWritten(err))
+	config := lockd.Config{Name: lockd.DefaultName, Memory: true, BootstrapExpect: len(nodes)}
+	if err := config.Validate(); err != nil {
+		return nil, b.usageErrorf("too many nodes for a new cluster; add the others later with --join (%v)",
+			asWritten(err))
 	}
 	if err := b.createCA(b.now.AddDate(0, 0, max(b.days, defaultCADays))); err != nil {
 		return nil, err
@@ -174,7 +176,7 @@ func (b *certBatch) createClusterFiles(nodes []setupNode) (*clusterFiles, error)
 func (b *certBatch) loadClusterFiles(seeds []string) (*clusterFiles, error) {
 	for _, seed := range seeds {
 		if _, err := membership.ParseSeed(seed); err != nil {
-			return nil, b.usage("invalid --join: %v", err)
+			return nil, b.usageErrorf("invalid --join: %v", err)
 		}
 	}
 	if err := b.loadCA(); err != nil {

@@ -7,16 +7,17 @@ import (
 	"syscall"
 )
 
-// signals are those that were sent to this program, from the moment they are caught.
+// Signals buffers the signals that this process receives.
 type signals struct{ c chan os.Signal }
 
-// manySignals may arrive before they are handled; more of them are lost.
+// SignalBuffer is the number of unhandled signals to buffer. Further signals are dropped.
 const manySignals = 16
 
-// catchSignals begins to catch signals. What the parent ignores, as nohup does with SIGHUP, stays ignored, here and in a child.
-func catchSignals(which ...os.Signal) *signals {
+// CatchSignals starts catching the given signals. A signal that was ignored at startup, such as
+// SIGHUP under nohup, stays ignored in this process and its children.
+func catchSignals(sigs ...os.Signal) *signals {
 	s := &signals{c: make(chan os.Signal, manySignals)}
-	for _, sig := range which {
+	for _, sig := range sigs {
 		if !signal.Ignored(sig) {
 			signal.Notify(s.c, sig)
 		}
@@ -24,12 +25,12 @@ func catchSignals(which ...os.Signal) *signals {
 	return s
 }
 
-// stop leaves the signals to what they usually do.
+// Stop restores the default handling of the signals.
 func (s *signals) stop() { signal.Stop(s.c) }
 
-// ending returns a context that is canceled with a *signalError when a signal that ends a wait
-// arrives. After the returned function has been called, each such signal is either the context's
-// cause or can be read from c.
+// Context returns a context that is canceled with an *exit.SignalError when a signal interrupts the
+// wait. After the returned function has been called, each such signal is either the context's cause
+// or still buffered in s.
 func (s *signals) ending(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	done := make(chan struct{})
@@ -38,7 +39,7 @@ func (s *signals) ending(ctx context.Context) (context.Context, func()) {
 		for {
 			select {
 			case sig := <-s.c:
-				if number, ok := sig.(syscall.Signal); ok && endsWait(sig) {
+				if number, ok := sig.(syscall.Signal); ok && interruptsWait(sig) {
 					cancel(&signalError{number})
 					if stoppedBy(ctx) == nil { // ctx ended first
 						s.putBack(sig)
@@ -64,11 +65,12 @@ func (s *signals) putBack(sig os.Signal) {
 	}
 }
 
-// terminates reports whether a signal asks the program to exit. Other signals, such as HUP, may
+// isTermination reports whether sig asks the program to exit. Other signals, such as SIGHUP, may
 // only ask a command to reload.
-func terminates(sig os.Signal) bool { return sig == syscall.SIGTERM || sig == os.Interrupt }
+func isTermination(sig os.Signal) bool { return sig == syscall.SIGTERM || sig == os.Interrupt }
 
-// untilSignal returns a context that ends with the first signal that asks the program to stop. The second one ends the program.
+// InterruptContext returns a context that is canceled by the first SIGINT or SIGTERM. A second
+// signal terminates the process.
 func untilSignal(ctx context.Context) (context.Context, func()) {
 	s := catchSignals(os.Interrupt, syscall.SIGTERM)
 	ctx, release := s.ending(ctx)
@@ -80,13 +82,13 @@ func untilSignal(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-// signalError says that a signal ended the program.
+// A SignalError reports that a signal interrupted the program.
 type signalError struct{ signal syscall.Signal }
 
 func (e *signalError) Error() string { return e.signal.String() }
 
-// stoppedBy returns the signal that ended ctx, nil if something else did.
+// SignalCause returns the signal error that canceled ctx, or nil if there is none.
 func stoppedBy(ctx context.Context) *signalError {
-	cause, _ := context.Cause(ctx).(*signalError) //nolint:errorlint // the cause is set as it is
+	cause, _ := context.Cause(ctx).(*signalError) //nolint:errorlint // the cause is never wrapped
 	return cause
 }

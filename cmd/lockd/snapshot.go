@@ -17,7 +17,10 @@ const defaultHTTPPort = "7403"
 
 func (p *program) snapshotCommand() *cli.Command {
 	return &cli.Command{
-		Name: "snapshot", Category: groupOperate, Usage: "save, inspect or restore the state of a cluster", UsageText: "lockd snapshot COMMAND",
+		Name:        "snapshot",
+		Category:    groupCluster,
+		Usage:       "Back up, inspect and restore the cluster state",
+		UsageText:   "lockd snapshot COMMAND",
 		Description: "Examples:\nlockd snapshot save lockd.snap\nlockd snapshot inspect lockd.snap",
 		Subcommands: []*cli.Command{
 			saveCommand(p), inspectCommand(p), restoreCommand(p),
@@ -27,44 +30,45 @@ func (p *program) snapshotCommand() *cli.Command {
 
 func saveCommand(p *program) *cli.Command {
 	return &cli.Command{
-		Name: "save", Usage: "save the state of a running cluster to a file",
+		Name: "save", Usage: "Save a snapshot of a running cluster",
 		UsageText: "lockd snapshot save FILE [flags]",
-		Description: `The snapshot includes every change that was acknowledged before the command
-started. The command fails if the node cannot confirm that with a leader.
---stale saves the node's local state instead, which may be of any age.
+		Description: `The snapshot is linearizable: it includes every change that was acknowledged
+before the command started. The command fails if the node cannot confirm that
+with the leader. --stale saves the node's local state instead, which may be
+arbitrarily old.
 
-The snapshot is written to a temporary file, verified and then renamed. - is
-standard output.
+The snapshot is written to a temporary file, verified and then renamed. Use - as
+FILE to write to standard output.
 
 Examples:
 lockd snapshot save lockd-$(date +%F).snap -e n1,n2,n3
 lockd snapshot save survivor.snap --stale --http n1:7403`,
 		Flags: []cli.Flag{
-			httpFlag(), &cli.BoolFlag{Name: "stale", Usage: "save the node's local state, even if it lacks changes"},
+			httpFlag(), &cli.BoolFlag{Name: "stale", Usage: "Save the node's local state, even if it is outdated"},
 		},
-		Action: p.action(saveSnapshot),
+		Action: p.action(runSnapshotSave),
 	}
 }
 
-// saved is the JSON output of snapshot save.
-type saved struct {
+// saveResult is the JSON output of "lockd snapshot save".
+type saveResult struct {
 	File  string `json:"file"`
 	Bytes int64  `json:"bytes"`
 	Took  int64  `json:"took_ms"`
 	Index uint64 `json:"index"`
 	Stale bool   `json:"stale"`
 
-	Cluster string `json:"cluster"` // ID
+	Cluster string `json:"cluster"` // cluster ID
 	Node    string `json:"node"`
 }
 
-func saveSnapshot(ctx context.Context, c *call) error {
+func runSnapshotSave(ctx context.Context, c *cmdContext) error {
 	args, err := c.args("FILE")
 	if err != nil {
 		return err
 	}
 	start := time.Now()
-	result := saved{File: args[0], Stale: c.flags.Bool("stale")}
+	result := saveResult{File: args[0], Stale: c.flags.Bool("stale")}
 	download := func(w io.Writer) (err error) {
 		result.Index, result.Bytes, err = c.downloadSnapshot(ctx, w, result.Stale)
 		return err
@@ -80,13 +84,15 @@ func saveSnapshot(ctx context.Context, c *call) error {
 	if result.Stale {
 		c.warn("this snapshot is the node's local state and may lack acknowledged changes")
 	}
-	took := time.Since(start)
-	result.Took, result.Cluster, result.Node = apitypes.Milliseconds(took), c.target.status.Cluster, c.target.status.Node
+	elapsed := time.Since(start)
+	result.Took, result.Cluster, result.Node = apitypes.Milliseconds(
+		elapsed,
+	), c.target.status.Cluster, c.target.status.Node
 	if c.json && result.File != "-" {
 		return c.printJSON(result)
 	}
 	c.say("saved %s from %s: index %d, %s in %s",
-		result.File, c.target, result.Index, megabytes(result.Bytes), apitypes.About(took))
+		result.File, c.target, result.Index, megabytes(result.Bytes), apitypes.About(elapsed))
 	return nil
 }
 
@@ -106,7 +112,8 @@ func writeAtomically(name string, write func(io.Writer) error) error {
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	// Some systems cannot sync a directory, and a drop box cannot be opened.
+	// Syncing the directory is best effort: some systems do not support it, and the directory may
+	// be write-only.
 	if dir, err := os.Open(filepath.Dir(name)); err == nil {
 		_, _ = dir.Sync(), dir.Close()
 	}

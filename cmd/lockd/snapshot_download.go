@@ -19,13 +19,17 @@ const (
 	pathSnapshot = "/snapshot"
 	staleHint    = "use another node, or accept missing changes with --stale"
 
-	snapshotStall = time.Minute           // maximum time without data during a transfer
-	appliedPoll   = 20 * time.Millisecond // between status requests to a node that is catching up
+	snapshotIdleTimeout = time.Minute           // maximum time without data during a transfer
+	appliedPollInterval = 20 * time.Millisecond // between status requests to a node that is catching up
 )
 
 // downloadSnapshot selects a node, copies its snapshot to w and verifies the checksum. It returns
 // the index of the last entry and the size in bytes.
-func (c *call) downloadSnapshot(ctx context.Context, w io.Writer, stale bool) (index uint64, size int64, err error) {
+func (c *cmdContext) downloadSnapshot(
+	ctx context.Context,
+	w io.Writer,
+	stale bool,
+) (index uint64, size int64, err error) {
 	if err := c.selectNode(ctx, toBackUp); err != nil {
 		return 0, 0, err
 	}
@@ -41,16 +45,17 @@ func (c *call) downloadSnapshot(ctx context.Context, w io.Writer, stale bool) (i
 	if err != nil {
 		return 0, 0, err
 	}
-	defer func() { _ = response.Body.Close() }() // read only
+	defer func() { _ = response.Body.Close() }()
 	host := response.Request.URL.Host
 	if response.StatusCode != http.StatusOK {
-		why, _ := io.ReadAll(io.LimitReader(response.Body, refusalMax))
-		return 0, 0, fmt.Errorf("get a snapshot from %s: %s: %s", host, response.Status, strings.TrimSpace(string(why)))
+		reason, _ := io.ReadAll(io.LimitReader(response.Body, refusalMax))
+		return 0, 0, fmt.Errorf("get a snapshot from %s: %s: %s",
+			host, response.Status, strings.TrimSpace(string(reason)))
 	}
 	if !stale && minIndex == 0 && response.Header.Get(admin.HeaderConsistency) != admin.Linearizable {
 		return 0, 0, &failure{code: exitFailure, hint: staleHint, err: fmt.Errorf("%s: %w", host, lockd.ErrStale)}
 	}
-	t := &transfer{from: response.Body, to: w, bar: c.progress("saving"), abort: cancel}
+	t := &teeReader{src: response.Body, dst: w, bar: c.progress("saving"), abort: cancel}
 	defer t.bar.end()
 	head, err := checkpoint.Verify(bufio.NewReaderSize(t, 256<<10))
 	switch {
@@ -71,12 +76,12 @@ func (c *call) downloadSnapshot(ctx context.Context, w io.Writer, stale bool) (i
 //
 // Releases up to 0.2.0 send their local state unchecked. Their /ready performs a linearizable read,
 // so the commit index that they report afterward covers every change acknowledged before it.
-func (c *call) minSnapshotIndex(ctx context.Context) (uint64, error) {
+func (c *cmdContext) minSnapshotIndex(ctx context.Context) (uint64, error) {
 	response, err := c.send(ctx, c.target, http.MethodHead, pathSnapshot, nil)
 	if err != nil {
 		return 0, err
 	}
-	_ = response.Body.Close() // empty
+	_ = response.Body.Close()
 	if response.Header.Get(admin.HeaderConsistency) != "" {
 		return 0, nil
 	}
@@ -86,11 +91,11 @@ func (c *call) minSnapshotIndex(ctx context.Context) (uint64, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
-	poll := time.NewTicker(appliedPoll)
+	poll := time.NewTicker(appliedPollInterval)
 	defer poll.Stop()
 	for commit := uint64(0); ; <-poll.C {
 		var s lockd.NodeStatus
-		if err := c.http(ctx, http.MethodGet, "/status", nil, &s); err != nil {
+		if err := c.doJSON(ctx, http.MethodGet, "/status", nil, &s); err != nil {
 			return 0, err
 		}
 		if commit == 0 {
@@ -102,10 +107,11 @@ func (c *call) minSnapshotIndex(ctx context.Context) (uint64, error) {
 	}
 }
 
-// transfer is a reader that copies the data that it reads to a writer, and shows the progress.
-type transfer struct {
-	from  io.Reader
-	to    io.Writer
+// teeReader copies the data that it reads to a writer. It also shows the progress and aborts a
+// stalled download.
+type teeReader struct {
+	src   io.Reader
+	dst   io.Writer
 	bar   *progress
 	abort context.CancelCauseFunc // interrupts a read
 
@@ -113,13 +119,13 @@ type transfer struct {
 	writeErr error
 }
 
-var errStalled = errors.New("the node has sent no data for " + snapshotStall.String())
+var errStalled = errors.New("the node has sent no data for " + snapshotIdleTimeout.String())
 
-func (t *transfer) Read(b []byte) (int, error) {
-	stalled := time.AfterFunc(snapshotStall, func() { t.abort(errStalled) })
-	n, err := t.from.Read(b)
+func (t *teeReader) Read(b []byte) (int, error) {
+	stalled := time.AfterFunc(snapshotIdleTimeout, func() { t.abort(errStalled) })
+	n, err := t.src.Read(b)
 	stalled.Stop()
-	if _, t.writeErr = t.to.Write(b[:n]); t.writeErr != nil {
+	if _, t.writeErr = t.dst.Write(b[:n]); t.writeErr != nil {
 		return 0, t.writeErr
 	}
 	t.size += int64(n)

@@ -17,27 +17,32 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// statusTimeout is how long one node may take to tell how it is; the others are told without it.
+// StatusTimeout limits the status request to one node, so that an unresponsive node does not delay
+// the results of the others.
 const statusTimeout = 2 * time.Second
 
 func (p *program) statusCommand() *cli.Command {
 	return &cli.Command{
-		Name: "status", Category: groupOperate, Usage: "show the state of every node", UsageText: "lockd status [NODE] [flags]",
-		Description: `Shows the state of every node. FULL is the usage of the node's fullest budget.
-With NODE it shows each budget of that node and its top consumers. Exit code 69:
-no node responded, or there is no leader; 1: the endpoints belong to different
-clusters.
+		Name:      "status",
+		Category:  groupCluster,
+		Usage:     "Show the status of each node",
+		UsageText: "lockd status [NODE] [flags]",
+		Description: `Shows the status of each node. FULL is the usage of the node's fullest budget.
+With NODE, shows each budget of that node and its top consumers.
+
+Exits with 69 if no node responds or there is no leader, and with 1 if the
+endpoints belong to different clusters.
 
 Examples:
 lockd status -e n1,n2,n3
 lockd status n1
 lockd status -o json`,
-		Action: p.action(status),
+		Action: p.action(runStatus),
 	}
 }
 
-// nodeShown is what is told of a node.
-type nodeShown struct {
+// nodeView is one row of "lockd status". Older releases do not report Version and Budgets.
+type nodeView struct {
 	Name       string `json:"name"`
 	Address    string `json:"address"`
 	Role       string `json:"role"` // leader, follower, learner, removed or unreachable
@@ -47,25 +52,25 @@ type nodeShown struct {
 	Locks      uint64 `json:"locks"`
 	Sessions   uint64 `json:"sessions"`
 	Agent      string `json:"agent,omitempty"`
-	Version    uint64 `json:"cluster_version,omitempty"` // none: a release that does not tell
+	Version    uint64 `json:"cluster_version,omitempty"`
 	HeldBackBy string `json:"cluster_version_held_back_by,omitempty"`
 	Error      string `json:"error,omitempty"`
 
-	Budgets []budgetShown `json:"budgets,omitempty"` // none: a release that does not tell
+	Budgets []budgetView `json:"budgets,omitempty"`
 
-	GrantsIn int64 `json:"grants_in_ms,omitempty"` // after a restore: time until locks are granted
+	GrantsIn int64 `json:"grants_in_ms,omitempty"` // remaining embargo after a restore
 
 	foreign bool // a node of another cluster or incarnation has responded at the address
 }
 
-func status(ctx context.Context, c *call) error {
-	var only string
+func runStatus(ctx context.Context, c *cmdContext) error {
+	var nodeName string
 	if c.flags.Args().Present() {
 		args, err := c.args("NODE")
 		if err != nil {
 			return err
 		}
-		only = args[0]
+		nodeName = args[0]
 	}
 	var probes survey
 	if endpoints := c.endpoints(); len(endpoints) > 1 {
@@ -83,37 +88,38 @@ func status(ctx context.Context, c *call) error {
 	if err != nil {
 		return err
 	}
-	nodes, err := c.nodeStatuses(ctx, cl, only)
+	nodes, err := c.nodeStatuses(ctx, cl, nodeName)
 	if err = errors.Join(err, c.disconnect(ctx, cl)); err == nil {
 		probes = c.addMembers(ctx, probes, nodes)
-		err = c.printStatus(nodes, only)
+		err = c.printStatus(nodes, nodeName)
 	}
-	if split := probes.split(); split != nil {
-		return together([]error{split, err})
+	if splitErr := probes.split(); splitErr != nil {
+		return together([]error{splitErr, err})
 	}
 	return err
 }
 
-// nodeStatuses returns the status of every member. It fails if only is set and names no member.
-func (c *call) nodeStatuses(ctx context.Context, cl *client.Client, only string) ([]nodeShown, error) {
+// nodeStatuses returns the status of every member. It fails if nodeName is set and matches no
+// member.
+func (c *cmdContext) nodeStatuses(ctx context.Context, cl *client.Client, nodeName string) ([]nodeView, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
 	nodes, err := cl.Nodes(ctx)
 	if err != nil {
 		return nil, err
 	}
-	named := func(n client.Node) bool { return n.Name == only || n.Address == only }
-	if only != "" && !slices.ContainsFunc(nodes, named) {
-		err := fmt.Errorf("the cluster has no node %q", only)
-		return nil, &failure{code: exitFailure, err: err, hint: "lockd status shows their names"}
+	matches := func(n client.Node) bool { return n.Name == nodeName || n.Address == nodeName }
+	if nodeName != "" && !slices.ContainsFunc(nodes, matches) {
+		err := fmt.Errorf("the cluster has no node %q", nodeName)
+		return nil, &failure{code: exitFailure, err: err, hint: "run lockd status to list the nodes"}
 	}
-	return askAll(ctx, cl, nodes), nil
+	return queryNodes(ctx, cl, nodes), nil
 }
 
 // addMembers adds all members to a survey if another cluster has responded at the address of one.
 // Clients connect to the members' addresses as well as to the endpoints.
-func (c *call) addMembers(ctx context.Context, probes survey, nodes []nodeShown) survey {
-	if !slices.ContainsFunc(nodes, func(n nodeShown) bool { return n.foreign }) {
+func (c *cmdContext) addMembers(ctx context.Context, probes survey, nodes []nodeView) survey {
+	if !slices.ContainsFunc(nodes, func(n nodeView) bool { return n.foreign }) {
 		return probes
 	}
 	var addresses []string
@@ -125,15 +131,16 @@ func (c *call) addMembers(ctx context.Context, probes survey, nodes []nodeShown)
 	return append(probes, c.survey(ctx, addresses, statusTimeout)...)
 }
 
-// printStatus shows the nodes, or only one of them in detail.
-func (c *call) printStatus(nodes []nodeShown, only string) error {
+// printStatus prints all nodes, or the details of one node if nodeName is set.
+func (c *cmdContext) printStatus(nodes []nodeView, nodeName string) error {
 	l := c.list("node", "address", "ROLE", "TERM", "APPLIED", "LOCKS", "SESSIONS", "FULL")
-	shown := nodes
-	if only != "" {
-		shown = slices.DeleteFunc(slices.Clone(nodes), func(n nodeShown) bool { return n.Name != only && n.Address != only })
+	views := nodes
+	if nodeName != "" {
+		views = slices.DeleteFunc(slices.Clone(nodes),
+			func(n nodeView) bool { return n.Name != nodeName && n.Address != nodeName })
 	}
-	for _, n := range shown {
-		cells := []string{n.Name, n.Address, n.Role, "-", "-", "-", "-", fullest(n.Budgets)}
+	for _, n := range views {
+		cells := []string{n.Name, n.Address, n.Role, "-", "-", "-", "-", maxUsage(n.Budgets)}
 		if n.Error == "" {
 			for i, v := range []uint64{n.Term, n.Applied, n.Locks, n.Sessions} {
 				cells[i+3] = strconv.FormatUint(v, 10)
@@ -147,97 +154,100 @@ func (c *call) printStatus(nodes []nodeShown, only string) error {
 		return err
 	}
 	switch {
-	case only == "":
-		c.sayFull(nodes)
+	case nodeName == "":
+		c.warnAboutBudgets(nodes)
 	case !c.json:
-		if err := c.printBudgets(shown[0].Budgets); err != nil {
+		if err := c.printBudgets(views[0].Budgets); err != nil {
 			return err
 		}
 	}
-	c.sayVersion(nodes)
-	if i := slices.IndexFunc(nodes, func(n nodeShown) bool { return n.Role == "leader" && n.GrantsIn > 0 }); i >= 0 {
+	c.printVersionHoldback(nodes)
+	if i := slices.IndexFunc(nodes, func(n nodeView) bool { return n.Role == "leader" && n.GrantsIn > 0 }); i >= 0 {
 		c.say("%s; %s", restoreWait(nodes[i].GrantsIn), restoreWaitAdvice)
 	}
-	return c.judge(nodes)
+	return c.checkAvailability(nodes)
 }
 
-// sayVersion tells which nodes keep the cluster at an older version than the newest that one of them knows.
-func (c *call) sayVersion(nodes []nodeShown) {
-	i := slices.IndexFunc(nodes, func(n nodeShown) bool { return n.HeldBackBy != "" })
+// printVersionHoldback reports the nodes that prevent an upgrade of the cluster version, if any.
+func (c *cmdContext) printVersionHoldback(nodes []nodeView) {
+	i := slices.IndexFunc(nodes, func(n nodeView) bool { return n.HeldBackBy != "" })
 	if i >= 0 {
-		c.say("cluster version %d; it is not raised yet because of %s", nodes[i].Version, nodes[i].HeldBackBy)
+		c.say("cluster version %d; the upgrade is held back by %s", nodes[i].Version, nodes[i].HeldBackBy)
 	}
 }
 
-// askAll asks all nodes at once.
-func askAll(ctx context.Context, cl *client.Client, nodes []client.Node) []nodeShown {
+// queryNodes requests the status of all nodes concurrently, and returns the results sorted by name.
+func queryNodes(ctx context.Context, cl *client.Client, nodes []client.Node) []nodeView {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	shown := make([]nodeShown, len(nodes))
-	var all sync.WaitGroup
+	views := make([]nodeView, len(nodes))
+	var wg sync.WaitGroup
 	for i, n := range nodes {
-		all.Go(func() {
+		wg.Go(func() {
 			s, err := cl.Status(ctx, n.Address)
-			shown[i] = showNode(n, s, err)
+			views[i] = newNodeView(n, s, err)
 		})
 	}
-	all.Wait()
-	slices.SortFunc(shown, func(a, b nodeShown) int { return strings.Compare(a.Name, b.Name) })
-	return shown
+	wg.Wait()
+	slices.SortFunc(views, func(a, b nodeView) int { return strings.Compare(a.Name, b.Name) })
+	return views
 }
 
-func showNode(n client.Node, s client.Status, err error) nodeShown {
-	shown := nodeShown{Name: n.Name, Address: n.Address, Role: "follower"}
+func newNodeView(n client.Node, s client.Status, err error) nodeView {
+	view := nodeView{Name: n.Name, Address: n.Address, Role: "follower"}
 	switch {
 	case err != nil:
-		shown.Role, shown.Error = "unreachable", err.Error()
+		view.Role, view.Error = "unreachable", err.Error()
 		rejection, ok := errors.AsType[*client.Error](err)
-		shown.foreign = ok && rejection.Code == uint16(wire.WrongCluster)
-		return shown
+		view.foreign = ok && rejection.Code == uint16(wire.WrongCluster)
+		return view
 	case s.Removed:
-		shown.Role, shown.Error = "removed", lockd.Removed
-		return shown
+		view.Role, view.Error = "removed", lockd.Removed
+		return view
 	case s.Leader == n.ID:
-		shown.Role = "leader"
+		view.Role = "leader"
 	case !n.Voter:
-		shown.Role = "learner"
+		view.Role = "learner"
 	}
-	shown.Term, shown.Commit, shown.Applied = s.Term, s.Commit, s.Applied
-	shown.Locks, shown.Sessions, shown.Agent = s.Locks, s.Sessions, s.Agent
-	shown.GrantsIn = s.GrantsIn.Milliseconds()
-	shown.Version, shown.HeldBackBy, shown.Budgets = s.ClusterVersion, s.HeldBackBy, showBudgets(s.Usage)
-	return shown
+	view.Term, view.Commit, view.Applied = s.Term, s.Commit, s.Applied
+	view.Locks, view.Sessions, view.Agent = s.Locks, s.Sessions, s.Agent
+	view.GrantsIn = s.GrantsIn.Milliseconds()
+	view.Version, view.HeldBackBy, view.Budgets = s.ClusterVersion, s.HeldBackBy, newBudgetViews(s.Usage)
+	return view
 }
 
-// judge reports unreachable and removed nodes, and fails if there is no leader.
-func (c *call) judge(nodes []nodeShown) error {
+// checkAvailability reports unreachable and removed nodes. It returns an error if there is no
+// leader.
+func (c *cmdContext) checkAvailability(nodes []nodeView) error {
 	var down []string
-	leads := false
+	hasLeader := false
 	for _, n := range nodes {
-		leads = leads || n.Role == "leader"
+		hasLeader = hasLeader || n.Role == "leader"
 		switch n.Role {
 		case "unreachable":
 			down = append(down, n.Name)
 		case "removed":
-			c.say("%s was removed from the cluster: stop it, and take it out of the endpoints", n.Name)
+			c.say("%s was removed from the cluster; stop it and remove it from the endpoints", n.Name)
 		}
 	}
 	switch {
-	case !leads:
+	case !hasLeader:
 		return &failure{
-			code: exitUnavailable, err: errors.New("the nodes have no leader"),
-			hint: "more than half of them must run and reach each other's Raft ports; see their logs",
+			code: exitUnavailable,
+			err:  errors.New("the cluster has no leader"),
+			hint: "a majority of the voters must be running and able to reach each other's Raft ports; check their logs",
 		}
 	case len(down) > 0:
-		spare := (len(nodes)-1)/2 - len(down)
-		c.say("%s cannot be reached; %s", strings.Join(down, ", "), plural(spare, "more node may fail", "more nodes may fail"))
+		tolerance := (len(nodes)-1)/2 - len(down)
+		c.say("%s unreachable; %s",
+			strings.Join(down, ", "), plural(tolerance, "more node may fail", "more nodes may fail"))
 	}
 	return nil
 }
 
-func plural(n int, one, many string) string {
+func plural(n int, singular, pluralForm string) string {
 	if n == 1 {
-		return "1 " + one
+		return "1 " + singular
 	}
-	return fmt.Sprintf("%d %s", n, many)
+	return fmt.Sprintf("%d %s", n, pluralForm)
 }

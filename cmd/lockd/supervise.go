@@ -12,70 +12,74 @@ import (
 	"github.com/lockd/lockd/internal/platform/proctree"
 )
 
-// hold is what a command runs under: a *client.Lock.
+// A Hold is the lock under which a command runs. *client.Lock implements it.
 type hold interface {
-	Context() context.Context // ends with the hold
-	Err() error               // nil as long as it is held
-	ValidUntil() time.Time    // moves forwards while the cluster confirms it
+	Context() context.Context // canceled when the hold ends
+	Err() error               // nil while the lock is held
+	ValidUntil() time.Time    // advances with each confirmed keepalive
 }
 
-// supervisor runs a command for as long as a lock is held, and no longer.
+// A Supervisor runs a command only for as long as a lock is held.
 //
-// The command and its descendants receive TERM when the lock is lost, when its validity is about to
-// end because the cluster has not confirmed it, or when a stop request arrives. They receive KILL
-// before the validity ends, and at most stopTime after a loss. The command's guardian also has that
-// deadline, in case this program is stopped or killed.
+// The command and its descendants receive SIGTERM when the lock is lost, when its validity is about
+// to end without confirmation from the cluster, or when a stop request arrives. They receive
+// SIGKILL before the validity ends, and at most StopTime after a loss. The guardian process (see
+// package proctree) enforces the same deadline in case this process is stopped or killed.
 type supervisor struct {
-	hold      hold
-	stops     stopRequests
-	signals   *signals
-	stopTime  time.Duration // from TERM to the end of the validity
-	untilLast bool          // hold the lock until the command's descendants have exited too
-	released  bool          // signals release the lock instead of being forwarded
-	say       func(format string, args ...any)
-	leaving   func() // called before the first TERM or INT is forwarded; may be nil
+	hold            hold
+	stops           stopRequests
+	signals         *signals
+	stopTime        time.Duration // time from SIGTERM to the end of the validity
+	untilLast       bool          // also wait for the command's descendants
+	releaseOnSignal bool          // signals release the lock and are not forwarded
+	say             func(format string, args ...any)
+	// OnTerminate, if not nil, is called before the first SIGTERM or SIGINT is forwarded.
+	leaving func()
 
-	child     *child
-	killAt    time.Time // the guardian's deadline
-	final     bool      // killAt no longer follows the lock's validity
-	stopBy    time.Time // deadline of a stop request, zero if there is none
-	lost      error     // why the command was stopped, nil if it was not
-	ended     *ended    // nil while the command runs
-	forbidden bool      // some process cannot be signaled
+	child         *child
+	killAt        time.Time // the guardian's deadline
+	deadlineFixed bool      // killAt no longer follows the lock's validity
+	stopBy        time.Time // deadline of a stop request, zero if there is none
+	lost          error     // why the command was stopped, nil if it was not
+	result        *ended    // nil while the command is running
+	forbidden     bool      // a process cannot be signaled
 
-	terminating bool                    // TERM or INT has arrived
-	received    map[os.Signal]time.Time // when this program last received each signal
-	arrived     []os.Signal             // received and not yet forwarded
-	settled     *time.Timer             // fires when arrived is to be forwarded
-	unrelayed   []os.Signal             // received by the guardian and not yet relayed
-	relayDue    *time.Timer             // fires when unrelayed is to be relayed
-	interrupts  int
-	typed       time.Time // when Ctrl-C was last typed
+	terminating  bool                    // SIGTERM or SIGINT has arrived
+	received     map[os.Signal]time.Time // when each signal was last received
+	pending      []os.Signal             // received and not yet forwarded
+	forwardTimer *time.Timer             // fires when pending is to be forwarded
+	unrelayed    []os.Signal             // received by the guardian and not yet relayed
+	relayTimer   *time.Timer             // fires when unrelayed is to be relayed
+	interrupts   int
+	lastCtrlC    time.Time
 }
 
-// errUnconfirmed is why a command is stopped before its lock is lost.
-var errUnconfirmed = errors.New("the cluster has not confirmed the lock for too long")
+// errUnconfirmed is the reason for stopping a command whose lock is about to expire.
+var errUnconfirmed = errors.New("the cluster did not confirm the lock in time")
 
 const (
-	// killLead is how long before the end of the validity a command is killed: the time that a busy machine may take for it.
-	killLead = 500 * time.Millisecond
-	// settleTime is for how long the same signal is the same event: timeout(1) signals lockd, and then its process group.
-	settleTime = 20 * time.Millisecond
-	// relayTime is how long a signal to the guardian waits for the same signal to reach this program.
-	relayTime = 100 * time.Millisecond
-	// sameEventTime is the period within which a signal to both processes counts as one event.
-	sameEventTime = 500 * time.Millisecond
-	// insistTime is within how long Ctrl-C must be typed again to kill the command.
-	insistTime = 3 * time.Second
+	// killMargin is how long before the end of the validity a command is killed. It allows for
+	// scheduling delays on a busy host.
+	killMargin = 500 * time.Millisecond
+	// coalesceWindow is the period within which duplicate signals are merged. For example,
+	// timeout(1) signals lockd and then its process group.
+	coalesceWindow = 20 * time.Millisecond
+	// relayDelay is how long a signal to the guardian is held back, in case this process receives
+	// the same signal.
+	relayDelay = 100 * time.Millisecond
+	// sameEventWindow is the period within which a signal to both processes counts as one event.
+	sameEventWindow = 500 * time.Millisecond
+	// doubleInterruptWindow is the period within which a second Ctrl-C kills the command.
+	doubleInterruptWindow = 3 * time.Second
 )
 
-// ended is how a command ended.
+// A Result describes how a command ended.
 type ended struct {
-	code int   // as a shell tells it
-	lost error // not nil: the lock was lost while it ran, or was about to be
+	code int   // exit code, or 128+n for signal n
+	lost error // non-nil if the lock was lost or about to be lost
 }
 
-// run runs the command to its end.
+// Run starts a command and supervises it until it exits.
 func (s *supervisor) run(path string, argv, env []string) (ended, error) {
 	s.killAt = s.deadline(s.hold.ValidUntil())
 	c, err := startChild(proctree.Command{Path: path, Args: argv, Env: env, UntilLast: s.untilLast, Deadline: s.killAt})
@@ -88,38 +92,38 @@ func (s *supervisor) run(path string, argv, env []string) (ended, error) {
 // watch supervises a running command until it has ended.
 func (s *supervisor) watch(c *child) ended {
 	s.child = c
-	defer c.end()
+	defer c.close()
 	s.received = map[os.Signal]time.Time{}
-	s.settled, s.relayDue = time.NewTimer(0), time.NewTimer(0)
-	s.settled.Stop()
-	s.relayDue.Stop()
-	alarm := time.NewTimer(s.check())
-	defer alarm.Stop()
-	held := s.hold.Context().Done()
+	s.forwardTimer, s.relayTimer = time.NewTimer(0), time.NewTimer(0)
+	s.forwardTimer.Stop()
+	s.relayTimer.Stop()
+	timer := time.NewTimer(s.check())
+	defer timer.Stop()
+	holdDone := s.hold.Context().Done()
 	for {
 		select {
 		case e, ok := <-s.child.events:
-			if !ok || s.learn(e) {
-				return ended{code: s.ended.code, lost: s.lost}
+			if !ok || s.handleEvent(e) {
+				return ended{code: s.result.code, lost: s.lost}
 			}
 		case sig := <-s.signals.c:
-			if s.released && endsWait(sig) {
-				s.leave()
+			if s.releaseOnSignal && interruptsWait(sig) {
+				s.detach()
 				return ended{}
 			}
 			s.receive(sig)
-		case <-s.settled.C:
+		case <-s.forwardTimer.C:
 			s.forward()
-		case <-s.relayDue.C:
+		case <-s.relayTimer.C:
 			s.relay()
 		case r := <-s.stops:
 			s.stopBy = earliest(s.stopBy, r.until)
 			s.stop(r.cause, "")
-		case <-held:
-			held = nil // check handles the loss
-		case <-alarm.C:
+		case <-holdDone:
+			holdDone = nil // check handles the loss
+		case <-timer.C:
 		}
-		alarm.Reset(s.check())
+		timer.Reset(s.check())
 	}
 }
 
@@ -127,7 +131,7 @@ func (s *supervisor) watch(c *child) ended {
 // deadline. It returns the time until the next check.
 func (s *supervisor) check() time.Duration {
 	const never = time.Hour
-	if s.final {
+	if s.deadlineFixed {
 		return never
 	}
 	until := s.hold.ValidUntil() // before Err, because a loss also changes ValidUntil
@@ -136,17 +140,17 @@ func (s *supervisor) check() time.Duration {
 		return never
 	}
 	until = earliest(until, s.stopBy)
-	left := time.Until(until)
+	remaining := time.Until(until)
 	if s.lost != nil { // after a stop request the lock is still held, up to the end of the grace period
 		s.killBefore(until)
-		return max(left/4, settleTime)
+		return max(remaining/4, coalesceWindow)
 	}
-	if left <= s.stopTime {
+	if remaining <= s.stopTime {
 		s.abort(errUnconfirmed)
 		return never
 	}
 	s.killBefore(until)
-	return max(min(left-s.stopTime, left/4), time.Millisecond)
+	return max(min(remaining-s.stopTime, remaining/4), time.Millisecond)
 }
 
 // earliest returns the earlier of two deadlines. The zero time means no deadline.
@@ -159,7 +163,7 @@ func earliest(a, b time.Time) time.Time {
 
 // deadline returns when to kill a command whose lock is valid until then.
 func (s *supervisor) deadline(until time.Time) time.Time {
-	return until.Add(-min(killLead, s.stopTime/2))
+	return until.Add(-min(killMargin, s.stopTime/2))
 }
 
 func (s *supervisor) killBefore(until time.Time) {
@@ -169,104 +173,106 @@ func (s *supervisor) killBefore(until time.Time) {
 	}
 }
 
-// stop sends TERM to the command, unless it was stopped before or has finished. The detail is
+// stop sends SIGTERM to the command, unless it was stopped before or has finished. The detail is
 // appended to the message.
-func (s *supervisor) stop(why error, detail string) {
+func (s *supervisor) stop(cause error, detail string) {
 	if s.lost != nil || s.finished() {
 		return
 	}
-	s.lost = why
-	if s.ended == nil {
-		s.say("%v; the command is being stopped%s", why, detail)
+	s.lost = cause
+	if s.result == nil {
+		s.say("%v; stopping the command%s", cause, detail)
 	}
 	s.child.Stop()
 }
 
 // finished reports whether the lock is no longer needed although the events have not ended yet.
-func (s *supervisor) finished() bool { return s.ended != nil && !s.untilLast && s.lost == nil }
+func (s *supervisor) finished() bool { return s.result != nil && !s.untilLast && s.lost == nil }
 
-// abort stops the command after a loss and fixes the time of KILL: at most stopTime from now, and
-// before the validity ends.
-func (s *supervisor) abort(why error) {
-	s.final = true
+// abort stops the command after a loss and fixes the time of SIGKILL: at most StopTime from now,
+// and before the validity ends.
+func (s *supervisor) abort(cause error) {
+	s.deadlineFixed = true
 	if s.finished() {
 		return
 	}
-	s.stop(why, fmt.Sprintf(" (TERM now, KILL within %v)", s.stopTime.Round(time.Millisecond)))
+	s.stop(cause, fmt.Sprintf(" (SIGTERM now, SIGKILL within %v)", s.stopTime.Round(time.Millisecond)))
 	until := s.hold.ValidUntil()
-	if errors.Is(why, client.ErrBroken) || errors.Is(why, client.ErrSessionEnded) {
+	if errors.Is(cause, client.ErrBroken) || errors.Is(cause, client.ErrSessionEnded) {
 		// The cluster has ended the hold ahead of its confirmed validity. The command keeps its time
 		// to clean up, but killAt still limits that time to the last confirmed validity.
 		until = time.Time{}
-		if broken, ok := errors.AsType[*client.BrokenError](why); ok {
+		if broken, ok := errors.AsType[*client.BrokenError](cause); ok {
 			until = broken.Until
 		}
 	}
 	at := s.deadline(earliest(until, time.Now().Add(s.stopTime)))
-	if !errors.Is(why, errUnconfirmed) {
+	if !errors.Is(cause, errUnconfirmed) {
 		at = earliest(at, s.killAt)
 	}
 	s.killAt = at
 	s.child.KillIn(time.Until(at))
 }
 
-// leave stops supervising the processes. If they were being stopped, it kills them, because nothing
-// would do so later.
-func (s *supervisor) leave() {
+// detach stops supervising the processes. If they were being stopped, it kills them, because
+// nothing would do so later.
+func (s *supervisor) detach() {
 	if s.lost != nil {
 		s.child.Kill()
 	}
 	s.child.Leave()
 }
 
-// learn takes note of what happened to the command, and reports whether there is nothing left to wait for.
-func (s *supervisor) learn(e proctree.Event) (done bool) {
+// handleEvent processes an event from the process tree, and reports whether supervision is
+// complete.
+func (s *supervisor) handleEvent(e proctree.Event) (done bool) {
 	switch e.What {
 	case proctree.Stopped:
-		s.pause()
+		s.handleSuspend()
 	case proctree.Heard:
 		s.scheduleRelay(e.Signal)
 	case proctree.Broadcast:
 		if e.Signal == syscall.SIGINT {
-			s.interrupted()
+			s.handleCtrlC()
 		}
 	case proctree.Forbidden:
 		s.forbidden = true
-		s.say("process %d (%s) belongs to another user: lockd cannot end it, not even when the lock is lost", e.PID, e.Name)
+		s.say("process %d (%s) belongs to another user; lockd cannot stop it if the lock is lost", e.PID, e.Name)
 	case proctree.Ended:
-		s.end(e)
+		s.handleExit(e)
 	}
-	return s.ended != nil && s.lost != nil && s.forbidden
+	return s.result != nil && s.lost != nil && s.forbidden
 }
 
-// end decides what becomes of those that the command has left running. Nobody works for a lock that is lost.
-func (s *supervisor) end(e proctree.Event) {
-	s.ended = &ended{code: e.Code}
+// handleExit records the exit of the command and deals with its remaining descendants. They are
+// killed if the lock is lost.
+func (s *supervisor) handleExit(e proctree.Event) {
+	s.result = &ended{code: e.Code}
 	if err := s.hold.Err(); err != nil && s.lost == nil {
 		s.lost = err
 		s.child.Kill()
 	}
-	if s.lost != nil && e.Code == exitSignal+int(syscall.SIGKILL) && !time.Now().Add(settleTime).Before(s.killAt) {
+	if s.lost != nil && e.Code == exitSignal+int(syscall.SIGKILL) && !time.Now().Add(coalesceWindow).Before(s.killAt) {
 		s.say("the command did not exit in time and was killed")
 	}
 	if e.Left == 0 || s.lost != nil {
 		return
 	}
-	who := fmt.Sprintf("%s (%d)", e.Name, e.PID)
+	survivors := fmt.Sprintf("%s (%d)", e.Name, e.PID)
 	if e.Left > 1 {
-		who += fmt.Sprintf(" and %d more", e.Left-1)
+		survivors += fmt.Sprintf(" and %d more", e.Left-1)
 	}
 	if s.untilLast {
-		s.say("the command has ended; the lock is held as long as these run: %s", who)
+		s.say("the command exited; holding the lock until these processes exit: %s", survivors)
 		return
 	}
-	s.say("still running, without the lock now: %s; --until-last would hold it", who)
+	s.say("still running without the lock: %s; use --until-last to keep holding it", survivors)
 	s.child.Leave()
 }
 
-// pause lets the user's shell go on while the command is suspended. The lock is not renewed meanwhile: if it was lost, the command
-// does not get to run another instruction.
-func (s *supervisor) pause() {
+// handleSuspend returns control to the shell while the command is suspended. The lock is not
+// renewed during that time. If it was lost, the command is killed instead of resumed.
+func (s *supervisor) handleSuspend() {
 	if !s.child.suspend() {
 		return
 	}

@@ -98,8 +98,8 @@ func TestLockTellsWhatIsLeft(t *testing.T) {
 		flag, says string
 		free       int
 	}{
-		{"--shared=false", "still running, without the lock now: sh (", 0},
-		{"--until-last", "the lock is held as long as these run: sh (", exitNotAcquired},
+		{"--shared=false", "still running without the lock: sh (", 0},
+		{"--until-last", "holding the lock until these processes exit: sh (", exitNotAcquired},
 	} {
 		gate := fifo(t)
 		p := command(t, endpoint, "lock", "a", test.flag, "--", "sh", "-c", opened+`sh -c 'read go <"$GO"' >/dev/null 2>&1 & exit 3`)

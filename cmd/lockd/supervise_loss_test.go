@@ -97,7 +97,7 @@ func TestBreakNowKillsACommandThatIgnoresTerm(t *testing.T) {
 		expectLine(t, lines, "ready")
 		if test.graceful {
 			breakHolder(t, c, args[1], client.BreakOptions{Grace: time.Hour})
-			until(t, "the command is being stopped", func() bool { return strings.Contains(p.err.String(), "being stopped") })
+			until(t, "the command is being stopped", func() bool { return strings.Contains(p.err.String(), "stopping the command") })
 		}
 		breakHolder(t, c, args[1], client.BreakOptions{Now: true})
 		if code := p.code(); code != exitLost || !strings.Contains(p.err.String(), "was killed") {

@@ -7,38 +7,38 @@ import (
 	"time"
 )
 
-// receive schedules a signal that this program received for forwarding.
+// receive schedules a signal that this process received for forwarding.
 func (s *supervisor) receive(sig os.Signal) {
-	s.terminating = s.terminating || terminates(sig)
+	s.terminating = s.terminating || isTermination(sig)
 	s.received[sig] = time.Now()
-	if s.arrived = append(s.arrived, sig); len(s.arrived) == 1 {
-		s.settled.Reset(settleTime)
+	if s.pending = append(s.pending, sig); len(s.pending) == 1 {
+		s.forwardTimer.Reset(coalesceWindow)
 	}
 }
 
-// scheduleRelay queues a signal that the guardian received. The guardian is the command's
-// parent, so "kill $PPID" reaches it instead of this program.
+// scheduleRelay queues a signal that the guardian received. The guardian is the command's parent,
+// so "kill $PPID" reaches it instead of this process.
 func (s *supervisor) scheduleRelay(sig os.Signal) {
-	s.terminating = s.terminating || terminates(sig)
-	if time.Since(s.received[sig]) < sameEventTime {
+	s.terminating = s.terminating || isTermination(sig)
+	if time.Since(s.received[sig]) < sameEventWindow {
 		return
 	}
 	if s.unrelayed = append(s.unrelayed, sig); len(s.unrelayed) == 1 {
-		s.relayDue.Reset(relayTime)
+		s.relayTimer.Reset(relayDelay)
 	}
 }
 
-// forward sends the command the signals that this program received.
+// forward sends the command the signals that this process received.
 func (s *supervisor) forward() {
-	s.deliver(s.arrived, s.child.Signal)
-	s.arrived = nil
+	s.deliver(s.pending, s.child.Signal)
+	s.pending = nil
 }
 
-// relay sends the command the signals that only the guardian received. If this program received one
+// relay sends the command the signals that only the guardian received. If this process received one
 // too, the sender signaled every process, as systemd does, and the command already has it.
 func (s *supervisor) relay() {
 	s.deliver(slices.DeleteFunc(s.unrelayed, func(sig os.Signal) bool {
-		return time.Since(s.received[sig]) < sameEventTime
+		return time.Since(s.received[sig]) < sameEventWindow
 	}), s.child.relay)
 	s.unrelayed = nil
 }
@@ -55,24 +55,24 @@ func (s *supervisor) deliver(signals []os.Signal, send func(syscall.Signal)) {
 				return
 			}
 		}
-		if s.leaving != nil && terminates(sig) {
+		if s.leaving != nil && isTermination(sig) {
 			s.leaving()
 			s.leaving = nil
 		}
-		send(number(sig))
+		send(signalNumber(sig))
 	}
 }
 
-// interrupted handles a Ctrl-C that the terminal sent to the command. A second one kills the
+// handleCtrlC handles a Ctrl-C that the terminal sent to the command. A second one kills the
 // command, unless it edits its own input, as an interactive shell does.
-func (s *supervisor) interrupted() {
+func (s *supervisor) handleCtrlC() {
 	s.terminating = true
-	if !s.child.readsLines() {
+	if !s.child.isCanonicalMode() {
 		return
 	}
 	now := time.Now()
-	if now.Sub(s.typed) < insistTime {
+	if now.Sub(s.lastCtrlC) < doubleInterruptWindow {
 		s.child.Kill()
 	}
-	s.typed = now
+	s.lastCtrlC = now
 }

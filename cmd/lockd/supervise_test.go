@@ -309,7 +309,7 @@ func TestIgnoredSignalsStayIgnored(t *testing.T) {
 
 // TestEnvironmentIsReplaced: what lockd tells the command counts, not what lockd inherited under the same names.
 func TestEnvironmentIsReplaced(t *testing.T) {
-	got := replaceEnvironment(
+	got := mergeEnv(
 		[]string{"PATH=/bin", "LOCKD_TOKEN=1", "LOCKD_TOKEN_FILE=x", "TRACEPARENT=old", "LOCKD_LOCK=outer", "EMPTY="},
 		[]string{"LOCKD_LOCK=inner", "LOCKD_TOKEN=2"})
 	want := []string{"PATH=/bin", "LOCKD_TOKEN_FILE=x", "EMPTY=", "LOCKD_LOCK=inner", "LOCKD_TOKEN=2"}

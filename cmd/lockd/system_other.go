@@ -10,8 +10,8 @@ const (
 	errAddressUnknown = syscall.EADDRNOTAVAIL
 )
 
-// shellCommand returns the arguments that run a script in the shell of this system.
+// ShellCommand returns the arguments that run script in the system shell.
 func shellCommand(script string) []string { return []string{"/bin/sh", "-c", script} }
 
-// checkDataDirSupport fails on a system where a node cannot keep its data on disk.
+// CheckDataDirSupport returns an error if a node cannot store data on this platform.
 func checkDataDirSupport() error { return nil }

@@ -5,19 +5,21 @@ import (
 	"syscall"
 )
 
-// Winsock has error numbers of its own, which do not match syscall.ECONNREFUSED and the like.
+// Winsock error numbers, which differ from syscall.ECONNREFUSED and the like.
 const (
 	errRefused        = syscall.Errno(10061)
 	errAddressInUse   = syscall.Errno(10048)
 	errAddressUnknown = syscall.Errno(10049)
 )
 
-// shellCommand uses PowerShell, because cmd.exe does not understand how Go quotes an argument.
+// ShellCommand returns the arguments that run script in PowerShell. It avoids cmd.exe, which does
+// not understand Go's argument quoting.
 func shellCommand(script string) []string {
 	return []string{"powershell", "-NoProfile", "-Command", script}
 }
 
-// checkDataDirSupport fails: the log and the checkpoint flush and lock directories in ways that Windows lacks.
+// CheckDataDirSupport returns an error, because the log and the checkpoint need to sync and lock
+// directories in ways that Windows does not support.
 func checkDataDirSupport() error {
-	return errors.New("a node cannot keep its data on Windows: use --dev, or run the node on Linux")
+	return errors.New("data directories are not supported on Windows; use --dev, or run the node on Linux")
 }

@@ -14,29 +14,29 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// A purpose is the reason why a command needs an HTTP port. It decides which nodes qualify, and
+// A Purpose is the reason why a command needs an HTTP port. It determines which nodes qualify, and
 // what happens if the endpoints belong to different clusters.
 type purpose int
 
 const (
 	toRead     purpose = iota // any node of the only cluster, or of the only one with a leader
-	toChange                  // like toRead
+	toChange                  // like ToRead
 	toBackUp                  // any node, but only if all endpoints belong to one cluster
 	toDiagnose                // any node; the command reports different clusters itself
 	toCheck                   // the node at an endpoint, and no other member
 	toInit                    // a node at an endpoint, if no endpoint has a cluster
-	toJoin                    // a node without a cluster, on this machine or at an endpoint
+	toJoin                    // a node without a cluster, on this host or at an endpoint
 )
 
-// A target is the HTTP port of a node.
+// A Target is the HTTP port of a node.
 type target struct {
 	address   string // host:port
 	tlsOnly   bool   // never use plaintext
-	anonymous bool   // send no credential: the address is on loopback, and the node may be elsewhere
-	remote    bool   // the endpoints have led to this address, and it is on another machine
+	anonymous bool   // send no credential: the loopback address may belong to another node
+	remote    bool   // discovered via the endpoints, and on another host
 
-	status lockd.NodeStatus // zero until identify has succeeded
-	err    error            // of identify
+	status lockd.NodeStatus // zero until Identify succeeds
+	err    error            // error from Identify
 }
 
 // nodeSelection is the result of selectNode.
@@ -67,11 +67,11 @@ func (t *target) String() string {
 
 func (t *target) id() clusterID { return clusterIDOf(t.status) }
 
-// waiting reports whether the node is running and has no cluster yet.
+// Waiting reports whether the node is running and has no cluster yet.
 func (t *target) waiting() bool { return t.err == nil && t.status.Cluster == "" }
 
-// identify reads the status of a node into t, and reports whether that has succeeded.
-func (c *call) identify(ctx context.Context, t *target) bool {
+// Identify reads the status of a node into t, and reports whether it succeeded.
+func (c *cmdContext) identify(ctx context.Context, t *target) bool {
 	var text []byte
 	if text, t.err = c.fetchFrom(ctx, t, http.MethodGet, "/status", nil); t.err != nil {
 		return false
@@ -83,10 +83,10 @@ func (c *call) identify(ctx context.Context, t *target) bool {
 }
 
 // flagGiven reports whether a flag is on the command line, as opposed to in the environment.
-func (c *call) flagGiven(name string) bool { return slices.Contains(c.given, name) }
+func (c *cmdContext) flagGiven(name string) bool { return slices.Contains(c.given, name) }
 
-// localHTTP returns the address at which a node of this machine would have its HTTP port.
-func (c *call) localHTTP() string {
+// localHTTP returns the address at which a node on this host would have its HTTP port.
+func (c *cmdContext) localHTTP() string {
 	listen := cmp.Or(c.local, os.Getenv("LOCKD_LISTEN_HTTP"))
 	if listen == "" || listen == lockd.Off {
 		return lockd.DefaultListenHTTP
@@ -94,12 +94,12 @@ func (c *call) localHTTP() string {
 	return here(listen)
 }
 
-// selectNode sets c.target to the node that receives the command's HTTP requests. --http and
-// LOCKD_HTTP name it directly. Otherwise the endpoints select it, and without endpoints it is the
-// node at the default address.
-func (c *call) selectNode(ctx context.Context, p purpose) error {
+// Select sets c.Target to the node that receives the command's HTTP requests. --http and LOCKD_HTTP
+// name it directly. Otherwise the endpoints select it, and without endpoints it is the node at the
+// default address.
+func (c *cmdContext) selectNode(ctx context.Context, p purpose) error {
 	if c.flags.String("http") == "" && c.flags.IsSet("endpoints") {
-		return c.usage("--http is empty: omit it to use the endpoints")
+		return c.usageErrorf("--http is empty: omit it to use the endpoints")
 	}
 	if c.flags.IsSet("http") || !c.flags.IsSet("endpoints") {
 		return c.selectNamed(ctx, parseTarget(c.flags.String("http")), p)
@@ -110,7 +110,8 @@ func (c *call) selectNode(ctx context.Context, p purpose) error {
 	cluster, _ := c.probes.primary()
 	if p == toInit && cluster != nil {
 		return &failure{
-			code: exitFailure, err: fmt.Errorf("%s has a cluster already: %s", cluster[0].endpoint, cluster.id()),
+			code: exitFailure, err: fmt.Errorf("%s already belongs to a cluster: %s",
+				cluster[0].endpoint, cluster.id()),
 			hint: "to add a node to it, see: lockd help cluster\n" +
 				"to create a separate cluster, name its first node with -e or --http",
 		}
@@ -128,7 +129,7 @@ func (c *call) selectNode(ctx context.Context, p purpose) error {
 
 // selectNamed selects a node by its HTTP address. Unless --http is on the command line, it also
 // checks that the node and the endpoints belong to one cluster.
-func (c *call) selectNamed(ctx context.Context, t *target, p purpose) error {
+func (c *cmdContext) selectNamed(ctx context.Context, t *target, p purpose) error {
 	c.target = t
 	inherited := c.flags.IsSet("http") && !c.flagGiven("http")
 	mustMatch := inherited && c.flagGiven("endpoints")
@@ -137,7 +138,7 @@ func (c *call) selectNamed(ctx context.Context, t *target, p purpose) error {
 	}
 	if !c.identify(ctx, t) {
 		if code, _ := verdict(t.err); !mustMatch && (p == toChange || p == toBackUp) && code != exitUnavailable {
-			return nil // the node decides about the request itself, and writes a denial to its audit log
+			return nil // the node authorizes the request itself, and audits a denial
 		}
 		return t.err
 	}
@@ -163,7 +164,7 @@ func (c *call) selectNamed(ctx context.Context, t *target, p purpose) error {
 
 // checkInherited returns an error unless the node at LOCKD_HTTP belongs to the cluster that -e
 // selects. Either setting could be the mistake, so neither takes precedence.
-func (c *call) checkInherited(ctx context.Context, t *target, p purpose) error {
+func (c *cmdContext) checkInherited(ctx context.Context, t *target, p purpose) error {
 	cluster, _ := c.probes.primary()
 	if len(c.probes.inCluster(t.id())) > 0 || c.qualifies(ctx, t, cluster, p) {
 		return nil
@@ -181,7 +182,7 @@ func (c *call) checkInherited(ctx context.Context, t *target, p purpose) error {
 //
 // Nodes without a leader grant nothing, so they do not block the repair of the live cluster. They
 // do block a backup: they may have the real data, next to a wiped node that leads a new cluster.
-func (c *call) checkSplit(id clusterID, p purpose) error {
+func (c *cmdContext) checkSplit(id clusterID, p purpose) error {
 	err := c.probes.split()
 	if err == nil || p == toDiagnose {
 		return nil
@@ -195,14 +196,14 @@ func (c *call) checkSplit(id clusterID, p purpose) error {
 	return nil
 }
 
-// noNodeListens reports whether an error of an HTTP request means that no node has that port.
+// NoNodeListens reports whether an error from HTTPError means that no node has that HTTP port.
 func noNodeListens(err error) bool {
 	f, ok := errors.AsType[*failure](err)
 	return ok && slices.Contains([]*trouble{&noHTTPPort, &notHTTPPort, &hostUnknown, &notReached}, f.of)
 }
 
-// selectToRead selects a node for a command that only reads, and names it on standard error.
-func (c *call) selectToRead(ctx context.Context) error {
+// SelectToRead selects a node for a read-only command, and prints which node it selected.
+func (c *cmdContext) selectToRead(ctx context.Context) error {
 	err := c.selectNode(ctx, toRead)
 	if err == nil {
 		c.say("reading from %s", c.target)

@@ -14,15 +14,15 @@ import (
 
 // discover returns the verified HTTP ports of the cluster at the endpoints, best first. It returns
 // at least one, or the reason why there is none. cluster is empty if no endpoint has responded.
-func (c *call) discover(ctx context.Context, cluster survey, p purpose) ([]*target, error) {
-	from := slices.Concat(cluster, c.probes.failed())
+func (c *cmdContext) discover(ctx context.Context, cluster survey, p purpose) ([]*target, error) {
+	sources := slices.Concat(cluster, c.probes.failed())
 	switch {
 	case p == toJoin && (len(c.probes) > 1 || !c.flagGiven("endpoints")):
-		from = c.probes.failed() // the members are not the node that joins
+		sources = c.probes.failed() // the members are not the node that joins
 	case cluster != nil && p != toDiagnose:
-		from = cluster
+		sources = cluster
 	}
-	targets := c.candidates(ctx, from, p)
+	targets := c.candidates(ctx, sources, p)
 	found := c.verify(ctx, targets, cluster, p)
 	if len(found) == 0 && cluster != nil && p != toCheck && p != toJoin {
 		members := c.survey(ctx, c.otherMembers(ctx, cluster), statusTimeout).inCluster(cluster.id())
@@ -33,12 +33,12 @@ func (c *call) discover(ctx context.Context, cluster survey, p purpose) ([]*targ
 		return found[:1], nil
 	case len(found) > 0:
 		return found, nil
-	case p == toJoin && len(from) == 0:
-		return nil, unusable(targets[0])
+	case p == toJoin && len(sources) == 0:
+		return nil, unusableError(targets[0])
 	}
-	reasons := make([]error, len(from))
-	gather(ctx, c.timeout()+hearingTime, len(from), func(ctx context.Context, i int) bool {
-		reasons[i] = c.whyUnusable(ctx, from[i], targets)
+	reasons := make([]error, len(sources))
+	gather(ctx, c.timeout()+hearingTime, len(sources), func(ctx context.Context, i int) bool {
+		reasons[i] = c.explainUnusable(ctx, sources[i], targets)
 		return false
 	})
 	return nil, together(reasons)
@@ -46,7 +46,7 @@ func (c *call) discover(ctx context.Context, cluster survey, p purpose) ([]*targ
 
 // httpAddresses returns the addresses at which the node behind a probe may have its HTTP port, the
 // most likely one first. Any other node may be listening there, so each must be verified.
-func (c *call) httpAddresses(p probe) []string {
+func (c *cmdContext) httpAddresses(p probe) []string {
 	listen := p.status.HTTP
 	atEndpoint := net.JoinHostPort(hostOf(p.endpoint), cmp.Or(portOf(listen), defaultHTTPPort))
 	switch host := hostOf(listen); {
@@ -66,11 +66,11 @@ func (c *call) httpAddresses(p probe) []string {
 }
 
 // candidates returns a target for each distinct HTTP address of the probes.
-func (c *call) candidates(ctx context.Context, from survey, p purpose) (targets []*target) {
+func (c *cmdContext) candidates(ctx context.Context, sources survey, p purpose) (targets []*target) {
 	if p == toJoin {
 		targets = append(targets, &target{address: c.localHTTP()})
 	}
-	for _, probe := range from {
+	for _, probe := range sources {
 		for _, address := range c.httpAddresses(probe) {
 			anonymous := isLoopback(hostOf(address)) && !onThisMachine(ctx, probe.endpoint)
 			tlsOnly := c.requiresTLS(probe, address, p)
@@ -89,11 +89,11 @@ func (c *call) candidates(ctx context.Context, from survey, p purpose) (targets 
 // requiresTLS reports whether to skip protocol detection for an HTTP address. Detection is not
 // authenticated, so a host on the network path could obtain a gossip key or forge a backup. That
 // host could also block the client port, so a failed probe does not permit plaintext for those.
-func (c *call) requiresTLS(from probe, address string, p purpose) bool {
-	if from.err == nil {
-		return from.httpTLS
+func (c *cmdContext) requiresTLS(source probe, address string, p purpose) bool {
+	if source.err == nil {
+		return source.httpTLS
 	}
-	config, _ := c.tls() // send reports the error
+	config, _ := c.tlsConfig() // Send reports the error
 	return config != nil && (p == toChange || p == toBackUp) && !isLoopback(hostOf(address))
 }
 
@@ -105,14 +105,15 @@ func findTarget(targets []*target, address string) *target {
 }
 
 // verify identifies the node at each target, and returns the targets that qualify, best first.
-func (c *call) verify(ctx context.Context, targets []*target, cluster survey, p purpose) (found []*target) {
+func (c *cmdContext) verify(ctx context.Context, targets []*target, cluster survey, p purpose) (found []*target) {
 	qualified := make([]bool, len(targets))
 	gather(ctx, c.timeout(), len(targets), func(ctx context.Context, i int) bool {
 		t := targets[i]
 		if c.identify(ctx, t) {
 			qualified[i] = c.qualifies(ctx, t, cluster, p)
 		} else if code, _ := verdict(t.err); p == toCheck && code == exitDenied && !t.anonymous {
-			// Unlike /status, a health check needs no right, so the address must suffice.
+			// Unlike /status, a health check needs no permission, so a matching address must
+			// suffice.
 			qualified[i] = slices.ContainsFunc(c.probes, func(p probe) bool {
 				return p.connected && slices.Index(c.httpAddresses(p), t.address) == 0
 			})
@@ -129,7 +130,7 @@ func (c *call) verify(ctx context.Context, targets []*target, cluster survey, p 
 }
 
 // qualifies reports whether an identified node may receive the command's requests.
-func (c *call) qualifies(ctx context.Context, t *target, cluster survey, p purpose) bool {
+func (c *cmdContext) qualifies(ctx context.Context, t *target, cluster survey, p purpose) bool {
 	switch {
 	case p == toJoin && t.waiting() && (t.address == c.localHTTP() || c.flags.IsSet("http")):
 		// The endpoints may name the cluster to join, unless they name another waiting node.
@@ -149,15 +150,15 @@ func (s survey) hasNode(name string) bool {
 	return slices.ContainsFunc(s, func(p probe) bool { return p.status.Name == name })
 }
 
-// listsEndpoint reports whether an endpoint is the client address of a member of t's cluster.
-func (c *call) listsEndpoint(ctx context.Context, t *target) bool {
+// ListsEndpoint reports whether an endpoint is the client address of a member of t's cluster.
+func (c *cmdContext) listsEndpoint(ctx context.Context, t *target) bool {
 	return slices.ContainsFunc(t.status.Nodes, func(n lockd.NodeState) bool {
 		return slices.ContainsFunc(c.endpoints(), func(e string) bool { return sameAddress(ctx, n.Client, e) })
 	})
 }
 
 // ownsEndpoint reports whether t is the node at one of the endpoints that have not responded.
-func (c *call) ownsEndpoint(ctx context.Context, t *target) bool {
+func (c *cmdContext) ownsEndpoint(ctx context.Context, t *target) bool {
 	advertised := c.clientAddress(ctx, t)
 	return slices.ContainsFunc(c.probes.failed(), func(p probe) bool {
 		if sameAddress(ctx, advertised, p.endpoint) {
@@ -173,7 +174,7 @@ func (c *call) ownsEndpoint(ctx context.Context, t *target) bool {
 
 // clientAddress returns the advertised client address of a node, or an empty string. Earlier
 // releases report it only in the list of members or, without a cluster, in that of gossip members.
-func (c *call) clientAddress(ctx context.Context, t *target) string {
+func (c *cmdContext) clientAddress(ctx context.Context, t *target) string {
 	if t.status.Client != "" {
 		return t.status.Client
 	}
@@ -195,7 +196,7 @@ func (c *call) clientAddress(ctx context.Context, t *target) string {
 }
 
 // rank sorts targets by preference. Equal ones stay in the order of the endpoints.
-func (c *call) rank(targets []*target, cluster survey, p purpose) {
+func (c *cmdContext) rank(targets []*target, cluster survey, p purpose) {
 	var newest lockd.NodeStatus // a node that was just removed still lists itself and its leader
 	for _, t := range targets {
 		if t.status.Commit > newest.Commit {
@@ -221,8 +222,8 @@ func (c *call) rank(targets []*target, cluster survey, p purpose) {
 	slices.SortStableFunc(targets, func(a, b *target) int { return score(b) - score(a) })
 }
 
-// whyUnusable returns the reason why an endpoint has not led to an HTTP port that qualifies.
-func (c *call) whyUnusable(ctx context.Context, p probe, targets []*target) error {
+// explainUnusable returns the reason why an endpoint did not lead to an HTTP port that qualifies.
+func (c *cmdContext) explainUnusable(ctx context.Context, p probe, targets []*target) error {
 	addresses := c.httpAddresses(p)
 	for _, address := range addresses {
 		t := findTarget(targets, address)
@@ -242,13 +243,13 @@ func (c *call) whyUnusable(ctx context.Context, p probe, targets []*target) erro
 	case isLoopback(hostOf(p.status.HTTP)) && (t.anonymous || t.err == nil || noNodeListens(t.err)):
 		return httpOnLoopback.about(fmt.Sprintf("%s (HTTP port %s)", node, t.address), nil)
 	case p.status.HTTP == "" && (t.err == nil || noNodeListens(t.err)):
-		return httpNotReported.about(node, unusable(t))
+		return httpNotReported.about(node, unusableError(t))
 	}
-	return unusable(t)
+	return unusableError(t)
 }
 
-// unusable returns the error for a target that has not qualified.
-func unusable(t *target) error {
+// unusableError returns the error for a target that did not qualify.
+func unusableError(t *target) error {
 	if t.err != nil {
 		return t.err
 	}

@@ -192,7 +192,7 @@ func TestEndpointsSelectTheCluster(t *testing.T) {
 				texts(prodID), texts(devID),
 			},
 			invocation{
-				name + "/down", nil, "-e " + down + " " + command, exitUnavailable, texts(down + " refuses"),
+				name + "/down", nil, "-e " + down + " " + command, exitUnavailable, texts("no node is listening on " + down),
 				texts(devID),
 			},
 		)
@@ -204,9 +204,9 @@ func TestEndpointsSelectTheCluster(t *testing.T) {
 			"health", nil, "-e " + prod.Client + " health --ready", 0, texts("node prod of cluster " + prodID),
 			nil,
 		},
-		invocation{"health down", nil, "-e " + down + " health", exitFailure, texts(down + " refuses"), nil},
+		invocation{"health down", nil, "-e " + down + " health", exitFailure, texts("no node is listening on " + down), nil},
 		invocation{
-			"doctor down", nil, "-e " + down + " doctor", exitUnavailable, texts(down + " refuses"),
+			"doctor down", nil, "-e " + down + " doctor", exitUnavailable, texts("no node is listening on " + down),
 			texts(devID),
 		},
 		invocation{
@@ -249,7 +249,7 @@ func TestEndpointsSelectTheCluster(t *testing.T) {
 		invocation{
 			"a probe fails while only other nodes run",
 			texts("LOCKD_ENDPOINTS="+prod.Client, "LOCKD_LISTEN_HTTP="+down),
-			"health", exitFailure, texts(down + " refuses"), nil,
+			"health", exitFailure, texts("no node is listening for HTTP on " + down), nil,
 		},
 	)...)
 }
@@ -269,7 +269,7 @@ func TestHealthWithInheritedEndpoints(t *testing.T) {
 	} {
 		t.Setenv("LOCKD_ENDPOINTS", test.endpoints)
 		p := &program{out: io.Discard, err: io.Discard}
-		app := &cli.App{Flags: globalFlags(), Action: p.action(func(ctx context.Context, c *call) error {
+		app := &cli.App{Flags: globalFlags(), Action: p.action(func(ctx context.Context, c *cmdContext) error {
 			c.local = test.http
 			if got := c.checksLocalNode(ctx); got != test.wantLocal {
 				t.Errorf("%s: checksLocalNode() = %t, want %t", test.name, got, test.wantLocal)
@@ -289,7 +289,7 @@ func TestDoctorFollowsTheEndpoints(t *testing.T) {
 	firstStart := " --listen-client 127.0.0.1:0 --listen-raft 127.0.0.1:0 --min-free 1B --data-dir " + t.TempDir()
 	for _, test := range []struct{ endpoints, local, flags, want string }{
 		{prod.Client, dev.HTTP, "", "checking node prod of cluster " + prodID},
-		{prod.Client, down, firstStart, "what a first start would find"},
+		{prod.Client, down, firstStart, "running preflight checks"},
 		{down, down, firstStart, "no response from " + down},
 		{prod.Client + "," + dev.Client, dev.HTTP, "", "the endpoints belong to different clusters"},
 	} {
@@ -373,7 +373,7 @@ func TestHTTPPortIsVerified(t *testing.T) {
 		},
 		invocation{
 			"loopback of another machine", nil, remove(remote), exitUnavailable,
-			texts("own machine only", "--access-file"), texts("sending"),
+			texts("only from its own host", "--access-file"), texts("sending"),
 		},
 		invocation{"skips an unreachable port", nil, remove(remote, healthy), 0, texts("done by m1"), texts(devID)},
 		invocation{"skips a node without a leader", nil, remove(cutOff, healthy), 0, texts("done by m1"), nil},
@@ -443,7 +443,7 @@ func TestEndpointsOfNodesWithoutACluster(t *testing.T) {
 	})
 	checkInvocations(t, second.HTTP,
 		invocation{
-			"no second init", endpoints, "cluster init", exitFailure, texts("has a cluster already"),
+			"no second init", endpoints, "cluster init", exitFailure, texts("already belongs to a cluster"),
 			texts("sending"),
 		},
 		invocation{
@@ -470,9 +470,9 @@ func TestAdviceForANodeWithoutACluster(t *testing.T) {
 		{nil, []lockd.GossipMember{self, member}, "automatically", false},
 		{nil, []lockd.GossipMember{self}, "--bootstrap-expect", true},
 	} {
-		wrong := clusterOf(lockd.NodeStatus{Node: "n1", InitialCluster: test.list}, test.gossip, nil, nil).Wrong
-		if !strings.Contains(wrong[0].Do, test.want) ||
-			strings.Contains(wrong[0].Do, "lockd cluster") != test.commands ||
+		wrong := newClusterView(lockd.NodeStatus{Node: "n1", InitialCluster: test.list}, test.gossip, nil, nil).Findings
+		if !strings.Contains(wrong[0].Advice, test.want) ||
+			strings.Contains(wrong[0].Advice, "lockd cluster") != test.commands ||
 			strings.Contains(fmt.Sprint(wrong), "removed") {
 			t.Errorf("%+v: got %+v", test, wrong)
 		}
@@ -482,7 +482,7 @@ func TestAdviceForANodeWithoutACluster(t *testing.T) {
 func TestClusterStatusReportsOtherClusters(t *testing.T) {
 	s := lockd.NodeStatus{Node: "n1", Cluster: "aa", Conflict: "cluster cc expects a member here"}
 	gossip := []lockd.GossipMember{{Name: "n2", ID: "2", Status: "alive", Cluster: "bb"}}
-	f := &findings{clusterOf(s, gossip, &lockd.ClusterHealth{Margin: 1}, nil).Wrong}
+	f := &findings{newClusterView(s, gossip, &lockd.ClusterHealth{Margin: 1}, nil).Findings}
 	judged(t, "conflict", f, "clusters", verdictProblem, s.Conflict)
 	judged(t, "gossip", f, "clusters", verdictProblem, "belongs to cluster bb")
 	if len(f.list) != 2 {

@@ -14,7 +14,7 @@ func TestReportedTLSIsNotDowngraded(t *testing.T) {
 	m := (&mockNode{id: 1, reports: func(http string) string { return "https://" + http }}).start(t)
 	checkInvocations(t, closedPort(t), invocation{
 		args: "-e " + m.client + " keyring use " + membership.NewKey().ID().String(), code: exitUnavailable,
-		want: texts("no TLS"), omit: texts("sending"),
+		want: texts("does not support TLS"), omit: texts("sending"),
 	})
 }
 
@@ -34,7 +34,7 @@ func TestBlockedClientPortDoesNotPermitPlaintext(t *testing.T) {
 	} {
 		flags := flag.NewFlagSet("lockd", flag.ContinueOnError)
 		flags.Bool("tls", test.tls, "")
-		c := &call{flags: cli.NewContext(nil, flags, nil)}
+		c := &cmdContext{flags: cli.NewContext(nil, flags, nil)}
 		if got := c.requiresTLS(probe{err: errors.New("blocked")}, test.address, test.purpose); got != test.want {
 			t.Errorf("%+v: got %t", test, got)
 		}

@@ -14,7 +14,7 @@ func TestTopOnATerminal(t *testing.T) {
 	until(t, "it waits", func() bool { w, _ := waiting(t, c, "taken"); return w == 1 })
 	p, master, said := onTerminal(t, endpoint, `before=$(stty -g); "$0" top; [ "$before" = "$(stty -g)" ] && echo as before`)
 	for range 2 { // the screen is redrawn
-		expect(t, said, "waits of the last ")
+		expect(t, said, "lock contention in the last ")
 		expect(t, said, "taken  ")
 	}
 	if _, err := master.WriteString("q"); err != nil {

@@ -7,10 +7,10 @@ import (
 	"os"
 )
 
-// isTerminal reports whether people read what is written to w.
+// IsTerminal reports whether w is a terminal.
 func isTerminal(w io.Writer) bool { return columns(w) > 0 }
 
-// columns returns the width of the terminal w, 0 if it is none.
+// Width returns the number of columns of w, or 0 if w is not a terminal.
 func columns(w io.Writer) int {
 	f, ok := w.(*os.File)
 	if !ok {
@@ -22,7 +22,7 @@ func columns(w io.Writer) int {
 	return defaultColumns
 }
 
-// sizeOf returns the size of the terminal w, 0 if it is none.
+// Size returns the size of w, or zeros if w is not a terminal.
 func sizeOf(w io.Writer) (width, rows int) {
 	if columns(w) == 0 {
 		return 0, 0
@@ -30,7 +30,7 @@ func sizeOf(w io.Writer) (width, rows int) {
 	return defaultColumns, defaultRows
 }
 
-// keyboard is not there: an interrupt ends what others end by a key.
+// A Keyboard reads single key presses. It is not supported on this platform.
 type keyboard struct{}
 
 func openKeyboard(*os.File) *keyboard { return nil }

@@ -10,17 +10,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// isTerminal reports whether people read what is written to w.
+// IsTerminal reports whether w is a terminal.
 func isTerminal(w io.Writer) bool { return columns(w) > 0 }
 
-// columns returns the width of the terminal w, 0 if it is none.
+// Width returns the number of columns of w, or 0 if w is not a terminal.
 func columns(w io.Writer) int {
 	width, _ := sizeOf(w)
 	return width
 }
 
-// sizeOf returns the size of the terminal w, 0 if it is none.
-func sizeOf(w io.Writer) (columns, rows int) {
+// Size returns the size of w, or zeros if w is not a terminal.
+func sizeOf(w io.Writer) (width, rows int) {
 	f, ok := w.(*os.File)
 	if !ok {
 		return 0, 0
@@ -32,39 +32,41 @@ func sizeOf(w io.Writer) (columns, rows int) {
 	return cmp.Or(int(size.Col), defaultColumns), cmp.Or(int(size.Row), defaultRows)
 }
 
-// keyboard tells which keys are pressed, without waiting for a line and without showing them. Those that make signals go on doing so.
+// A Keyboard reads single key presses without echo. Keys such as Ctrl-C still generate signals.
 type keyboard struct {
-	terminal int
-	before   *unix.Termios
+	fd    int
+	saved *unix.Termios
 }
 
-// openKeyboard returns nil if f is no terminal, or another program reads it.
+// OpenKeyboard switches the terminal f to unbuffered input. It returns nil if f is not a terminal
+// or this process is in the background.
 func openKeyboard(f *os.File) *keyboard {
-	k := &keyboard{terminal: int(f.Fd())}
-	state, err := unix.IoctlGetTermios(k.terminal, getTermios)
-	if err != nil || !foreground(k.terminal) {
+	k := &keyboard{fd: int(f.Fd())}
+	state, err := unix.IoctlGetTermios(k.fd, getTermios)
+	if err != nil || !foreground(k.fd) {
 		return nil
 	}
-	k.before = state
-	now := *state
-	now.Lflag &^= unix.ICANON | unix.ECHO
-	now.Cc[unix.VMIN], now.Cc[unix.VTIME] = 0, 1 // a read waits for at most a tenth of a second
-	if err := unix.IoctlSetTermios(k.terminal, setTermios, &now); err != nil {
+	k.saved = state
+	raw := *state
+	raw.Lflag &^= unix.ICANON | unix.ECHO
+	raw.Cc[unix.VMIN], raw.Cc[unix.VTIME] = 0, 1 // reads time out after 100ms
+	if err := unix.IoctlSetTermios(k.fd, setTermios, &raw); err != nil {
 		return nil
 	}
 	return k
 }
 
-// pressed returns a key, 0 if none is pressed for a tenth of a second.
+// ReadKey returns the next key, or 0 if none is pressed within 100ms.
 func (k *keyboard) pressed() byte {
 	var key [1]byte
-	if n, err := unix.Read(k.terminal, key[:]); n == 1 && err == nil {
+	if n, err := unix.Read(k.fd, key[:]); n == 1 && err == nil {
 		return key[0]
 	}
 	return 0
 }
 
-// close gives the terminal back as it was.
+// Close restores the terminal's original mode.
 func (k *keyboard) close() {
-	_ = unix.IoctlSetTermios(k.terminal, setTermios, k.before) // it fails when the terminal is gone
+	// Fails only if the terminal is closed.
+	_ = unix.IoctlSetTermios(k.fd, setTermios, k.saved)
 }

@@ -18,9 +18,9 @@ const (
 // caName is the base name of the CA's files.
 const caName = "ca"
 
-const tlsHelp = `Creates a certificate authority (CA) and certificates for mutual TLS. These
-commands only read and write local files. Private keys are ECDSA P-256, with
-file mode 0600. To create all files for a new cluster, use lockd setup.
+const tlsHelp = `Creates a certificate authority (CA) and certificates for mutual TLS (mTLS).
+These commands only read and write local files. Private keys are ECDSA P-256,
+with file mode 0600. To create all files for a new cluster, use lockd setup.
 
 Examples:
 lockd tls ca
@@ -62,63 +62,66 @@ lockd tls renew ca.pem`
 
 func (p *program) tlsCommand() *cli.Command {
 	const certDays = "365"
-	issuer := func(flags ...cli.Flag) []cli.Flag {
+	withCAFlags := func(flags ...cli.Flag) []cli.Flag {
 		return append(flags, dirFlag(),
 			&cli.StringFlag{Name: "ca", Usage: "CA certificate `FILE`; by default ca.pem in --dir"},
 			&cli.StringFlag{Name: "ca-key", Usage: "CA private key `FILE`; by default ca.key next to --ca"})
 	}
 	return &cli.Command{
-		Name: "tls", Category: groupOperate, Usage: "create a CA and certificates", UsageText: "lockd tls COMMAND",
+		Name:        "tls",
+		Category:    groupCluster,
+		Usage:       "Create a CA and certificates for mTLS",
+		UsageText:   "lockd tls COMMAND",
 		Description: tlsHelp,
 		Subcommands: []*cli.Command{
 			{
-				Name: "ca", Usage: "create a certificate authority", UsageText: "lockd tls ca [flags]",
-				Description: tlsCAHelp, Action: p.action(createCA),
+				Name: "ca", Usage: "Create a certificate authority", UsageText: "lockd tls ca [flags]",
+				Description: tlsCAHelp, Action: p.action(runTLSCA),
 				Flags: []cli.Flag{clusterNameFlag("lockd"), daysFlag("1825"), dirFlag()},
 			},
 			{
-				Name: "node", Usage: "create node certificates", UsageText: "lockd tls node [flags] NAME[=HOST,...]...",
-				Description: tlsNodeHelp, Action: p.action(createNodeCerts),
-				Flags: issuer(hostFlag(), clusterNameFlag("the CA's cluster"), daysFlag(certDays), forceFlag()),
+				Name: "node", Usage: "Create node certificates", UsageText: "lockd tls node [flags] NAME[=HOST,...]...",
+				Description: tlsNodeHelp, Action: p.action(runTLSNode),
+				Flags: withCAFlags(hostFlag(), clusterNameFlag("the CA's cluster"), daysFlag(certDays), forceFlag()),
 			},
 			{
-				Name: "client", Usage: "create client certificates", UsageText: "lockd tls client [flags] NAME...",
-				Description: tlsClientHelp, Action: p.action(createClientCerts),
-				Flags: issuer(daysFlag(certDays), forceFlag()),
+				Name: "client", Usage: "Create client certificates", UsageText: "lockd tls client [flags] NAME...",
+				Description: tlsClientHelp, Action: p.action(runTLSClient),
+				Flags: withCAFlags(daysFlag(certDays), forceFlag()),
 			},
 			{
-				Name: "renew", Usage: "extend certificates", UsageText: "lockd tls renew [flags] FILE...",
-				Description: tlsRenewHelp, Action: p.action(renewCerts),
-				Flags: issuer(daysFlag(certDays + ", or 1825 for a CA")),
+				Name: "renew", Usage: "Renew certificates", UsageText: "lockd tls renew [flags] FILE...",
+				Description: tlsRenewHelp, Action: p.action(runTLSRenew),
+				Flags: withCAFlags(daysFlag(certDays + ", or 1825 for a CA")),
 			},
 		},
 	}
 }
 
 func dirFlag() cli.Flag {
-	return &cli.StringFlag{Name: "dir", Value: ".", Usage: "`DIRECTORY` of the CA and of new files"}
+	return &cli.StringFlag{Name: "dir", Value: ".", Usage: "`DIRECTORY` for the CA and new files"}
 }
 
-func daysFlag(byDefault string) cli.Flag {
-	return &cli.StringFlag{Name: "days", Usage: "validity in `DAYS`; by default " + byDefault}
+func daysFlag(defaultText string) cli.Flag {
+	return &cli.StringFlag{Name: "days", Usage: "Validity in `DAYS`; by default " + defaultText}
 }
 
-func clusterNameFlag(byDefault string) cli.Flag {
+func clusterNameFlag(defaultText string) cli.Flag {
 	return &cli.StringFlag{
 		Name: "cluster-name", EnvVars: []string{"LOCKD_CLUSTER_NAME"},
-		Usage: "`NAME` of the cluster; by default " + byDefault,
+		Usage: "Cluster `NAME`; by default " + defaultText,
 	}
 }
 
 func hostFlag() cli.Flag {
-	return &cli.StringSliceFlag{Name: "host", Usage: "additional DNS names or IP addresses for every node, `HOST`,..."}
+	return &cli.StringSliceFlag{Name: "host", Usage: "Additional DNS names or IP addresses for every node, `HOST`,..."}
 }
 
 func forceFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "force", Usage: "replace existing certificates and keys"}
+	return &cli.BoolFlag{Name: "force", Usage: "Overwrite existing certificates and keys"}
 }
 
-func createCA(_ context.Context, c *call) error {
+func runTLSCA(_ context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
@@ -132,21 +135,23 @@ func createCA(_ context.Context, c *call) error {
 	return b.commit()
 }
 
-func createNodeCerts(_ context.Context, c *call) error {
+func runTLSNode(_ context.Context, c *cmdContext) error {
 	return c.issueEach("NAME", func(b *certBatch, arg string) error {
 		_, err := b.addNode(parseNodeSpec(arg))
 		return err
 	})
 }
 
-func createClientCerts(_ context.Context, c *call) error {
+func runTLSClient(_ context.Context, c *cmdContext) error {
 	return c.issueEach("NAME", (*certBatch).addClient)
 }
 
-func renewCerts(_ context.Context, c *call) error { return c.issueEach("FILE", (*certBatch).renew) }
+func runTLSRenew(_ context.Context, c *cmdContext) error {
+	return c.issueEach("FILE", (*certBatch).renew)
+}
 
 // issueEach loads the CA, calls add for each argument, and writes the resulting files.
-func (c *call) issueEach(argName string, add func(b *certBatch, arg string) error) error {
+func (c *cmdContext) issueEach(argName string, add func(b *certBatch, arg string) error) error {
 	args, err := c.argList(argName)
 	if err != nil {
 		return err
@@ -167,14 +172,14 @@ func (c *call) issueEach(argName string, add func(b *certBatch, arg string) erro
 }
 
 // argList returns the arguments of a command that takes one or more of the same kind.
-func (c *call) argList(name string) ([]string, error) {
+func (c *cmdContext) argList(name string) ([]string, error) {
 	args := slices.DeleteFunc(c.flags.Args().Slice(), func(arg string) bool { return arg == "--" })
 	if len(args) == 0 {
-		return nil, c.usage("%s is missing", name)
+		return nil, c.usageErrorf("missing %s", name)
 	}
 	for _, arg := range args {
 		if strings.IndexAny(arg, "–—") == 0 {
-			return nil, c.unexpected(arg, "")
+			return nil, c.unexpectedArg(arg, "")
 		}
 	}
 	return args, nil

@@ -18,7 +18,7 @@ import (
 
 // certBatch collects the files of one command in memory, so that an error writes none of them.
 type certBatch struct {
-	*call
+	*cmdContext
 	dir   string
 	days  int // 0 selects the default for each kind of certificate
 	now   time.Time
@@ -28,20 +28,20 @@ type certBatch struct {
 }
 
 // newCertBatch validates the flags that all certificate commands share.
-func (c *call) newCertBatch() (*certBatch, error) {
+func (c *cmdContext) newCertBatch() (*certBatch, error) {
 	for _, name := range []string{"cacert", "cert", "key"} {
 		if slices.Contains(c.given, name) {
-			return nil, c.usage("--%s is for connecting to a cluster and has no effect on this command", name)
+			return nil, c.usageErrorf("--%s is for connecting to a cluster and has no effect on this command", name)
 		}
 	}
-	b := &certBatch{call: c, dir: c.flags.String("dir"), now: time.Now().UTC()}
+	b := &certBatch{cmdContext: c, dir: c.flags.String("dir"), now: time.Now().UTC()}
 	if b.dir == "" {
-		return nil, c.usage("--dir is empty")
+		return nil, c.usageErrorf("--dir is empty")
 	}
 	if c.flags.IsSet("days") {
 		var err error
 		if b.days, err = strconv.Atoi(c.flags.String("days")); err != nil || b.days < 1 || b.days > maxDays {
-			return nil, c.usage("invalid --days %q: use a number from 1 to %d", c.flags.String("days"), maxDays)
+			return nil, c.usageErrorf("invalid --days %q: use a number from 1 to %d", c.flags.String("days"), maxDays)
 		}
 	}
 	return b, nil
@@ -110,14 +110,14 @@ func (b *certBatch) addClient(name string) error {
 // reuse the name of a node for a client or the reverse.
 func (b *certBatch) addLeaf(name string, issued *certs.Issued) error {
 	if strings.EqualFold(name, caName) || strings.EqualFold(name+".key", gossipKeyFile) {
-		return b.usage("invalid name %q: the file name %s.key is reserved", name, name)
+		return b.usageErrorf("invalid name %q: the file name %s.key is reserved", name, name)
 	}
 	path := b.path(name + ".pem")
 	if old, err := certs.ReadCertificates(path); err == nil && certKind(old[0]) != certKind(issued.Certificate) {
-		return b.usage("%s is a %s; choose another name", path, certKind(old[0]))
+		return b.usageErrorf("%s is a %s; choose another name", path, certKind(old[0]))
 	}
 	if _, caKey := b.caFiles(); isSamePath(caKey, b.path(name+".key")) {
-		return b.usage("%s is the key of the CA; choose another name", caKey)
+		return b.usageErrorf("%s is the key of the CA; choose another name", caKey)
 	}
 	b.warnIfShortened(path, issued, defaultCertDays)
 	b.addPair(name, issued, b.flags.Bool("force"))
@@ -165,7 +165,7 @@ func (b *certBatch) warnIfShortened(file string, issued *certs.Issued, defaultDa
 // classify turns an invalid name or host into a usage error.
 func (b *certBatch) classify(err error) error {
 	if errors.Is(err, certs.ErrInvalid) {
-		return b.usage("%v", err)
+		return b.usageErrorf("%v", err)
 	}
 	return err
 }

@@ -20,8 +20,8 @@ const (
 	secretDirMode  = 0o700
 )
 
-// outputFile is a file that "lockd tls" or "lockd setup" writes. Its exported fields are the JSON
-// output of these commands.
+// A File is a file that "lockd tls" or "lockd setup" writes. Its JSON encoding is the output of
+// these commands.
 type outputFile struct {
 	Path     string    `json:"file"`
 	Kind     string    `json:"kind"`
@@ -57,14 +57,14 @@ func certKind(cert *x509.Certificate) string {
 	return "client certificate"
 }
 
-// isSamePath reports whether two paths refer to the same existing file.
+// IsSamePath reports whether two paths refer to the same existing file.
 func isSamePath(a, b string) bool {
 	infoA, errA := os.Stat(a)
 	infoB, errB := os.Stat(b)
 	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
 
-// writeAll writes all files or none. Replacements are staged under temporary names and renamed
+// WriteAll writes all files or none. Replacements are staged under temporary names and renamed
 // after every write has succeeded, so a full disk cannot separate a certificate from its key.
 func writeAll(files []outputFile) (err error) {
 	targets, err := stagingPaths(files)

@@ -62,7 +62,7 @@ func TestTLS(t *testing.T) {
 		t.Fatal("no address")
 	}
 	http, _ := where["http"].(string)
-	if out, _, _ := runProcess(t, endpoint, "doctor", "--http", http); !strings.Contains(out, "the certificate is good for another 1h") && !strings.Contains(out, "the certificate is good for another 59m") {
+	if out, _, _ := runProcess(t, endpoint, "doctor", "--http", http); !strings.Contains(out, "the certificate is valid for another 1h") && !strings.Contains(out, "the certificate is valid for another 59m") {
 		t.Errorf("the doctor says nothing of the certificate:\n%s", out)
 	}
 	for _, test := range []struct {
@@ -75,10 +75,10 @@ func TestTLS(t *testing.T) {
 		{[]string{"--cacert", cert, "--cert", strange, "--key", strangeKey}, exitUnavailable, "tls: "},
 		{[]string{"--cacert", strange, "--cert", cert, "--key", key}, exitUnavailable, "signed by unknown authority"},
 		{[]string{"--cacert", cert, "--cert", cert, "--key", key, "--server-name", "elsewhere"}, exitUnavailable, "elsewhere"},
-		{[]string{"--cert", cert}, exitUsage, "--cert and --key go together"},
-		{[]string{"--cacert", key}, exitFailure, "holds no certificate"},
+		{[]string{"--cert", cert}, exitUsage, "--cert and --key must be used together"},
+		{[]string{"--cacert", key}, exitFailure, "contains no PEM certificate"},
 		{[]string{"--cacert", "no.pem"}, exitFailure, "no.pem"},
-		{nil, exitUnavailable, "speaks TLS, and this command does not"},
+		{nil, exitUnavailable, "requires TLS"},
 	} {
 		args := append(test.flags, "lock", "a", "--timeout", "2s", "--", "true")
 		if _, errs, code := runProcess(t, endpoint, args...); code != test.code || !strings.Contains(errs, test.says) {

@@ -15,8 +15,8 @@ func TestTelemetryNeverStopsTheCommand(t *testing.T) {
 	t.Parallel()
 	at := server(t)
 	for _, test := range []struct{ variable, says string }{
-		{"OTEL_TRACES_EXPORTER=zipkin", `left out: OTEL_TRACES_EXPORTER="zipkin"`},
-		{"OTEL_SDK_DISABLED=yes", `left out: OTEL_SDK_DISABLED is "yes"`},
+		{"OTEL_TRACES_EXPORTER=zipkin", `telemetry configuration: OTEL_TRACES_EXPORTER="zipkin"`},
+		{"OTEL_SDK_DISABLED=yes", `telemetry configuration: OTEL_SDK_DISABLED is "yes"`},
 		{"OTEL_LOGS_EXPORTER=anything", ""},
 		{"OTEL_METRICS_EXPORTER=prometheus", ""},
 		{"OTEL_METRICS_EXPORTER=console", `"lockd-command"`},
@@ -36,10 +36,10 @@ func TestTelemetryNeverFailsTheNode(t *testing.T) {
 	p, log := serving(t, "--data-dir", filepath.Join(t.TempDir(), "data"))
 	p.Env = append(p.Env, "OTEL_TRACES_EXPORTER=zipkin", "OTEL_METRICS_EXPORTER=otlp", "OTEL_EXPORTER_OTLP_ENDPOINT=http://127.0.0.1:1")
 	p.start()
-	logged(t, log, "telemetry that the environment asks for is left out")
+	logged(t, log, "ignoring invalid telemetry configuration")
 	logged(t, log, "serving")
 	p.signal(syscall.SIGTERM)
-	logged(t, log, "the last traces and metrics were not sent")
+	logged(t, log, "failed to flush traces and metrics")
 	if code := p.code(); code != 0 {
 		t.Errorf("code %d", code)
 	}

@@ -16,19 +16,19 @@ import (
 
 func (p *program) versionCommand() *cli.Command {
 	return &cli.Command{
-		Name: "version", Category: groupOther, Usage: "print the version, the commit and the formats", UsageText: "lockd version",
-		Description: `The formats are the versions that this build supports: of the client protocol,
-of the cluster, and of the data directory.
+		Name: "version", Category: groupOther, Usage: "Print version information", UsageText: "lockd version",
+		Description: `Prints the release, the commit, and the supported versions of three formats: the
+client protocol, the cluster version and the data directory.
 
 Examples:
 lockd version
 lockd version -o json`,
-		Action: p.action(showVersion),
+		Action: p.action(runVersion),
 	}
 }
 
-// buildShown describes a build of lockd.
-type buildShown struct {
+// buildView is the output of "lockd version".
+type buildView struct {
 	Version  string `json:"version"`
 	Commit   string `json:"commit"` // empty if the Go tool did not record it
 	Go       string `json:"go"`
@@ -52,7 +52,7 @@ func (r versionRange) String() string {
 	return fmt.Sprintf("%d-%d", r.Min, r.Max)
 }
 
-func showVersion(_ context.Context, c *call) error {
+func runVersion(_ context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
@@ -60,17 +60,18 @@ func showVersion(_ context.Context, c *call) error {
 	if c.json {
 		return c.printJSON(b)
 	}
-	// One line, as scripts cut the version out of it.
+	// Scripts parse this line, so its format must not change.
 	_, err := fmt.Fprintf(c.out, "lockd %s (%s, %s) commit %.12s, formats %s/%s/%s\n",
-		b.Version, b.Go, b.Platform, orElse(b.Commit, "unknown"), b.Formats.Protocol, b.Formats.Cluster, b.Formats.DataDir)
+		b.Version, b.Go, b.Platform, orElse(b.Commit, "unknown"), b.Formats.Protocol,
+		b.Formats.Cluster, b.Formats.DataDir)
 	return err
 }
 
-// pseudoVersion finds the commit in the version that "go install" gives to a commit without a tag.
+// pseudoVersion matches the commit hash in a Go module pseudo-version.
 var pseudoVersion = regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{12})$`)
 
-func describeBuild(info *debug.BuildInfo) buildShown {
-	b := buildShown{
+func describeBuild(info *debug.BuildInfo) buildView {
+	b := buildView{
 		Version: info.Main.Version, Commit: buildSetting(info, "vcs.revision"),
 		Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
 	}
@@ -91,7 +92,7 @@ func describeBuild(info *debug.BuildInfo) buildShown {
 
 func version() string { return describeBuild(buildInfo()).Version }
 
-// buildInfo returns what the Go tool recorded about the source of this program.
+// buildInfo returns the build information of this binary. It never returns nil.
 func buildInfo() *debug.BuildInfo {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		return info

@@ -26,15 +26,15 @@ func TestWaitIsLoggedOnce(t *testing.T) {
 		{
 			client.Why{Obstacle: client.ObstacleHeld, Lock: lock, Ahead: 2, Expected: 90 * time.Second, Holds: 7},
 			time.Hour,
-			"lockd: waiting: \"a\" is held by db1:7 for 1m; 2 ahead in the queue; expected wait: about 1m30s, going by the last 7 holds\n",
+			"lockd: waiting: \"a\" is held by db1:7 for 1m; 2 ahead in the queue; expected wait: about 1m30s, based on the last 7 holds\n",
 		},
-		{client.Why{Obstacle: client.ObstacleQueue, Lock: lock, Elsewhere: []string{"b"}}, time.Hour, "lockd: waiting: \"b\" must be free too\n"},
+		{client.Why{Obstacle: client.ObstacleQueue, Lock: lock, Elsewhere: []string{"b"}}, time.Hour, "lockd: waiting: \"b\" must also be free\n"},
 		{client.Why{Lock: lock}, time.Hour, "lockd: waiting: \"a\" is held by db1:7 for 1m; next in the queue\n"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var said bytes.Buffer
-			c := &call{program: &program{err: &said}, flags: cli.NewContext(nil, flag.NewFlagSet("", flag.ContinueOnError), nil)}
-			stop := c.tellWaiting(t.Context(), func(context.Context) (client.Why, error) { return test.why, nil })
+			c := &cmdContext{program: &program{err: &said}, flags: cli.NewContext(nil, flag.NewFlagSet("", flag.ContinueOnError), nil)}
+			stop := c.reportWait(t.Context(), func(context.Context) (client.Why, error) { return test.why, nil })
 			time.Sleep(test.took)
 			stop()
 			if said.String() != test.want {

@@ -52,7 +52,7 @@ func TestWatchCommand(t *testing.T) {
 			rest = after
 		}
 	}
-	if says := `lockd: the command failed for the event "ended" of jobs/new: exit status 1`; !strings.Contains(runs.err.String(), says) {
+	if says := `lockd: the command failed for event "ended" of jobs/new: exit status 1`; !strings.Contains(runs.err.String(), says) {
 		t.Errorf("%s, want %s", runs.err.String(), says)
 	}
 	people.signal(syscall.SIGTERM)
@@ -88,9 +88,9 @@ func TestWatchRefuses(t *testing.T) {
 	defer func() { _ = silent.Close() }()
 	for args, want := range map[string]string{
 		"watch a b":                       `unexpected argument "b"`,
-		"watch --after 5":                 `--after "5" is no revision`,
+		"watch --after 5":                 `invalid revision "5" for --after`,
 		"watch a -- no-such-command-here": "no-such-command-here: command not found",
-		"watch a":                         "takes connections and does not answer",
+		"watch a":                         "accepts connections but does not respond",
 	} {
 		words := append([]string{"-e", silent.Addr().String(), "--timeout", "100ms"}, strings.Fields(args)...)
 		if _, errs, code := runHere(t, words...); code == 0 || !strings.Contains(errs, want) {

@@ -13,31 +13,37 @@ import (
 
 func (p *program) whyCommand() *cli.Command {
 	return &cli.Command{
-		Name: "why", Category: groupLook, Usage: "tell why a lock is not granted", UsageText: "lockd why NAME [flags]",
-		Description: `Says what would keep a request for the lock waiting if it came now: who
-holds it, who is before it in the queue and waits for what, a delay after a hold
-that was lost, or a cluster that was restored and grants nothing yet. If the
-lock was held often enough lately, it says how long the wait will take.
+		Name:      "why",
+		Category:  groupInspect,
+		Usage:     "Explain why a lock is not available",
+		UsageText: "lockd why NAME [flags]",
+		Description: `Explains what a request for the lock would have to wait for: the current
+holders, earlier waiters in the queue, a lock-delay, or the embargo after a
+restore. If the lock has enough recent history, it also estimates the wait.
 
 Examples:
 lockd why jobs/nightly
-lockd why config --shared        # why a reader waits
+lockd why config --shared        # for a reader
 lockd why gpu -o json`,
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "shared", Usage: "of a request to hold it beside others (a reader)"},
-			&cli.IntFlag{Name: "slots", Usage: "of a request for one of `N` slots", DefaultText: "as many as the lock has"},
+			&cli.BoolFlag{Name: "shared", Usage: "Explain a shared (reader) request"},
+			&cli.IntFlag{
+				Name:        "slots",
+				Usage:       "Explain a request for one of `N` slots",
+				DefaultText: "the lock's slot count",
+			},
 		},
-		Action: p.action(why),
+		Action: p.action(runWhy),
 	}
 }
 
-func why(ctx context.Context, c *call) error {
+func runWhy(ctx context.Context, c *cmdContext) error {
 	args, err := c.args("NAME")
 	if err != nil {
 		return err
 	}
-	return c.ask(ctx, func(ctx context.Context, cl *client.Client) error {
-		w, err := cl.Why(ctx, args[0], c.options()...)
+	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
+		w, err := cl.Why(ctx, args[0], c.lockOptions()...)
 		if err == nil && w.Obstacle == client.ObstacleKind && !c.flags.IsSet("slots") && !c.flags.IsSet("shared") {
 			w, err = cl.Why(ctx, args[0], client.Slots(w.Lock.Slots))
 		}
@@ -49,19 +55,19 @@ func why(ctx context.Context, c *call) error {
 		}
 		_, err = fmt.Fprintln(c.out, plain(apitypes.Reason(w)))
 		if w.Holds > 0 {
-			_, err = fmt.Fprintln(c.out, "expected wait: "+expected(w))
+			_, err = fmt.Fprintln(c.out, "expected wait: "+formatEstimate(w))
 		}
 		if w.Lock.Held+w.Lock.Waiting > 1 && isTerminal(c.out) {
-			c.say("see all of them: lockd show %s", args[0])
+			c.say("list all holders and waiters with: lockd show %s", args[0])
 		}
 		return err
 	})
 }
 
-// expected tells how long a request will wait, and how one can know.
-func expected(w client.Why) string {
+// formatEstimate describes the expected wait and the basis of the estimate.
+func formatEstimate(w client.Why) string {
 	if w.Expected == 0 {
-		return fmt.Sprintf("unknown, as it is held for longer than any of the last %d times", w.Holds)
+		return fmt.Sprintf("unknown; the current hold is longer than any of the last %d", w.Holds)
 	}
-	return fmt.Sprintf("about %s, going by the last %d holds", apitypes.About(w.Expected.Round(time.Second)), w.Holds)
+	return fmt.Sprintf("about %s, based on the last %d holds", apitypes.About(w.Expected.Round(time.Second)), w.Holds)
 }

@@ -10,7 +10,7 @@ import (
 
 // TestServeRelaxesTimers: the threads that Go's runtime starts before main have the slack too: one of them is its monitor.
 func TestServeRelaxesTimers(t *testing.T) {
-	if err := relaxTimers(); err != nil {
+	if err := setTimerSlack(); err != nil {
 		t.Skipf("the kernel does not let us: %v", err)
 	}
 	p, log := serving(t, "--dev")

@@ -1,0 +1,117 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+)
+
+// Timing of the status messages for a waiting request.
+const (
+	waitStatusDelay    = time.Second     // before the first message on a terminal
+	waitStatusInterval = 2 * time.Second // between updates on a terminal
+	// waitLogDelay precedes the only message if standard error is not a terminal. It keeps short
+	// waits out of cron emails.
+	waitLogDelay = 10 * time.Second
+)
+
+// handleQueued reports the holders and the queue position of a waiting request.
+func (c *cmdContext) handleQueued(q client.Queued) {
+	holders := "held"
+	if len(q.Holders) > 0 {
+		holders = "held by " + apitypes.HoldersOf(q.Holders, len(q.Holders))
+	}
+	position := "next in the queue"
+	if q.Ahead > 0 {
+		position = fmt.Sprintf("%d ahead in the queue", q.Ahead)
+	}
+	c.detail("waiting: %s, %s", holders, position)
+	if !c.verbose && !c.quiet {
+		c.endWaitReport()
+		c.stopWaitReport = c.startWaitReport()
+	}
+}
+
+// endWaitReport stops the report that handleQueued started, if any.
+func (c *cmdContext) endWaitReport() {
+	if c.stopWaitReport != nil {
+		c.stopWaitReport()
+		c.stopWaitReport = nil
+	}
+}
+
+// reportWait reports why a request is waiting, until stop is called.
+func (c *cmdContext) reportWait(ctx context.Context, explain func(context.Context) (client.Why, error)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		line, delay := c.progress("lockd: waiting:"), waitStatusDelay
+		if line.w == nil {
+			delay = waitLogDelay
+		}
+		defer line.end()
+		for sleep(ctx, delay) {
+			text, err := c.waitReason(ctx, explain)
+			switch {
+			case err != nil: // retry; the lock request reports its own errors
+			case line.w == nil:
+				c.say("waiting: %s", text)
+				return
+			default:
+				line.show(-1, text)
+				delay = waitStatusInterval
+			}
+		}
+	}()
+	return func() {
+		cancel()
+		<-done
+	}
+}
+
+// waitReason describes why a queued request is waiting.
+func (c *cmdContext) waitReason(
+	ctx context.Context,
+	explain func(context.Context) (client.Why, error),
+) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout())
+	defer cancel()
+	w, err := explain(ctx)
+	if err != nil {
+		return "", err
+	}
+	position := "; next in the queue"
+	if w.Ahead > 0 {
+		position = fmt.Sprintf("; %d ahead in the queue", w.Ahead)
+	}
+	text := apitypes.Obstacle(w, position)
+	switch {
+	// This request is first in the queue.
+	case w.Obstacle == client.ObstacleQueue && w.Ahead == 0 && len(w.Elsewhere) > 0:
+		text = apitypes.Quoted(w.Elsewhere) + " must also be free"
+	case w.Obstacle == client.ObstacleUnknown: // older releases report no obstacle
+		text = fmt.Sprintf("%q is held by %s%s", w.Lock.Name, apitypes.HoldersOf(w.Lock.Holders, w.Lock.Held), position)
+	case w.Obstacle == client.ObstacleQueue && w.Ahead == 0, w.Obstacle == client.ObstacleNone:
+		text = "the lock is being granted"
+	}
+	if w.Holds > 0 {
+		text += "; expected wait: " + formatEstimate(w)
+	}
+	return text, nil
+}
+
+// sleep waits for d. It returns false if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
