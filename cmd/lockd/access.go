@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/platform/textfile"
 	"github.com/lockd/lockd/internal/security/access"
 )
@@ -88,7 +89,7 @@ func runAccessCredential(_ context.Context, c *cmdContext) error {
 		if err = errors.Join(err, f.Close()); err != nil {
 			return err
 		}
-		c.say("wrote a new credential to %s", args[0])
+		c.Infof("wrote a new credential to %s", args[0])
 	case !errors.Is(err, fs.ErrExist):
 		return err
 	}
@@ -99,7 +100,7 @@ func runAccessCredential(_ context.Context, c *cmdContext) error {
 	if strings.TrimSpace(string(text)) == "" {
 		return fmt.Errorf("%s is empty; delete it to generate a new credential", args[0])
 	}
-	fmt.Fprintln(c.out, access.HashOf(text))
+	fmt.Fprintln(c.Stdout, access.HashOf(text))
 	return nil
 }
 
@@ -144,8 +145,8 @@ func runAccessUsage(ctx context.Context, c *cmdContext) error {
 }
 
 func (c *cmdContext) printIdentities(identities []client.IdentityUsage) error {
-	l := c.list("identity", "SESSIONS", "HOLDS", "WAITS", "REQUESTS/S", "CONNECTIONS")
-	l.none = "the node has no access rules"
+	l := c.NewList("identity", "SESSIONS", "HOLDS", "WAITS", "REQUESTS/S", "CONNECTIONS")
+	l.EmptyMessage = "the node has no access rules"
 	for _, i := range identities {
 		view := identityView{
 			i.Name,
@@ -155,13 +156,13 @@ func (c *cmdContext) printIdentities(identities []client.IdentityUsage) error {
 			quotaView{i.Has.Requests, i.May.Requests},
 			quotaView{i.Has.Connections, i.May.Connections},
 		}
-		if err := l.add(view, i.Name, view.Sessions.String(), view.Holds.String(),
+		if err := l.Add(view, i.Name, view.Sessions.String(), view.Holds.String(),
 			view.Waits.String(), view.Requests.String(),
 			view.Connections.String()); err != nil {
 			return err
 		}
 	}
-	return l.end()
+	return l.Flush()
 }
 
 // accessCheckView is the JSON output of "lockd access check".
@@ -203,19 +204,19 @@ func runAccessCheck(_ context.Context, c *cmdContext) error {
 		return c.usageErrorf("invalid verb %q (use see, watch, hold, break or admin)", args[1])
 	}
 	grant, ok := identity.May(verb, name)
-	if c.json {
+	if c.JSON {
 		view := accessCheckView{Identity: identity.Name, Verb: string(verb), Name: name, Allowed: ok}
 		if ok {
 			view.Line, view.Rule = grant.Line, grant.String()
 		}
-		err = c.printJSON(view)
+		err = c.PrintJSON(view)
 	} else if ok {
-		fmt.Fprintf(c.out, "yes: allowed by line %d of %s: %s\n", grant.Line, file, grant)
+		fmt.Fprintf(c.Stdout, "yes: allowed by line %d of %s: %s\n", grant.Line, file, grant)
 	} else {
-		fmt.Fprintln(c.out, "no:", identity.Refusal(verb, name))
+		fmt.Fprintln(c.Stdout, "no:", identity.Refusal(verb, name))
 	}
 	if err == nil && !ok {
-		err = &failure{code: exitFailure}
+		err = &exit.Error{Code: exit.Failure}
 	}
 	return err
 }

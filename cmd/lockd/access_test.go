@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
 // TestAccessCommands: a credential is made once, and its hash in a file of rules lets its owner in.
@@ -29,24 +31,24 @@ func TestAccessCommands(t *testing.T) {
 		says string
 	}{
 		{"team hold jobs/a", 0, "yes: allowed by line 2"},
-		{"team HOLD other", exitFailure, `no: team may hold only locks whose names begin with "jobs/", not "other"`},
-		{"team admin", exitFailure, "no: team may not administer the cluster"},
-		{"nobody see a", exitUsage, "available: anonymous, team"},
-		{"team kill a", exitUsage, "use see, watch, hold, break or admin"},
+		{"team HOLD other", exit.Failure, `no: team may hold only locks whose names begin with "jobs/", not "other"`},
+		{"team admin", exit.Failure, "no: team may not administer the cluster"},
+		{"nobody see a", exit.Usage, "available: anonymous, team"},
+		{"team kill a", exit.Usage, "use see, watch, hold, break or admin"},
 	} {
 		out, errs, code := runProcess(t, "", append([]string{"access", "check", "--access-file", rules}, strings.Fields(test.args)...)...)
 		if code != test.code || !strings.Contains(out+errs, test.says) {
 			t.Errorf("%s: %d, %s%s; want %d, %s", test.args, code, out, errs, test.code, test.says)
 		}
 	}
-	if _, errs, code := runProcess(t, "", "access", "check", "team", "admin"); code != exitUsage || !strings.Contains(errs, "missing --access-file") {
+	if _, errs, code := runProcess(t, "", "access", "check", "team", "admin"); code != exit.Usage || !strings.Contains(errs, "missing --access-file") {
 		t.Errorf("without a file: %d, %s", code, errs)
 	}
 	audit := filepath.Join(t.TempDir(), "audit.log")
 	p, log := serving(t, "--dev", "--access-file", rules, "--audit", audit)
 	p.start()
 	endpoint, _ := logged(t, log, "serving")["client"].(string)
-	if _, errs, code := runProcess(t, endpoint, "lock", "jobs/a", "--", "true"); code != exitDenied || !strings.Contains(errs, "add --credential-file") {
+	if _, errs, code := runProcess(t, endpoint, "lock", "jobs/a", "--", "true"); code != exit.Denied || !strings.Contains(errs, "add --credential-file") {
 		t.Errorf("without a credential: %d, %s", code, errs)
 	}
 	if _, errs, code := runProcess(t, endpoint, "--credential-file", credential, "lock", "jobs/a", "--", "true"); code != 0 {

@@ -6,11 +6,16 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/urfave/cli/v2"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
+	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
 // TestFlagsStandAnywhere: package cli alone takes every one of these for a command without flags.
 func TestFlagsStandAnywhere(t *testing.T) {
-	app := (&program{out: io.Discard, err: io.Discard}).app()
+	app := newProgram(nil, io.Discard, io.Discard).app()
 	for _, test := range []struct{ given, want string }{
 		{"ls", "lockd ls --"},
 		{"ls -o json", "lockd --output=json ls --"},
@@ -27,12 +32,12 @@ func TestFlagsStandAnywhere(t *testing.T) {
 		{"lock - -- cmd", "lockd lock -- - -- cmd"},
 		{"lock help -- x", "lockd lock -- help -- x"},
 	} {
-		w, err := read(app, strings.Fields(test.given))
+		w, err := cmdline.Parse(app, strings.Fields(test.given))
 		if err != nil {
 			t.Errorf("%s: %v", test.given, err)
 			continue
 		}
-		if diff := cmp.Diff(test.want, strings.Join(w.ordered(), " ")); diff != "" {
+		if diff := cmp.Diff(test.want, strings.Join(w.Normalize(), " ")); diff != "" {
 			t.Errorf("%s: %s", test.given, diff)
 		}
 	}
@@ -80,7 +85,7 @@ func TestWrongUsage(t *testing.T) {
 	} {
 		out, errs, code := runHere(t, strings.Fields(test.given)...)
 		want := "lockd: " + test.says + "\n       see: " + test.hint + "\n"
-		if code != exitUsage || out != "" || errs != want {
+		if code != exit.Usage || out != "" || errs != want {
 			t.Errorf("%s: code %d, standard output %q, standard error\n%swant\n%s", test.given, code, out, errs, want)
 		}
 	}
@@ -89,19 +94,8 @@ func TestWrongUsage(t *testing.T) {
 func TestBadEnvironmentIsNamed(t *testing.T) {
 	t.Setenv("LOCKD_TIMEOUT", "soon")
 	_, errs, code := runHere(t, "ls")
-	if code != exitUsage || !strings.Contains(errs, "LOCKD_TIMEOUT") || !strings.Contains(errs, "soon") {
+	if code != exit.Usage || !strings.Contains(errs, "LOCKD_TIMEOUT") || !strings.Contains(errs, "soon") {
 		t.Errorf("code %d, %s", code, errs)
-	}
-}
-
-func TestDidYouMean(t *testing.T) {
-	known := []string{"acquire", "release", "renew", "o"}
-	for word, want := range map[string]string{
-		"acqire": "; did you mean acquire?", "relaese": "; did you mean release?", "renews": "; did you mean renew?", "x": "", "entirely": "",
-	} {
-		if got := didYouMean(word, known, ""); got != want {
-			t.Errorf("%s: %q, want %q", word, got, want)
-		}
 	}
 }
 
@@ -112,9 +106,9 @@ func TestCommandThatCannotRun(t *testing.T) {
 		code    int
 		says    string
 	}{
-		{"no-such-command-here", exitNotFound, "no-such-command-here: command not found"},
-		{"./no/such/file", exitNotFound, "./no/such/file: command not found"},
-		{"./main.go", exitNotExecutable, "./main.go: cannot execute: permission denied"},
+		{"no-such-command-here", exit.NotFound, "no-such-command-here: command not found"},
+		{"./no/such/file", exit.NotFound, "./no/such/file: command not found"},
+		{"./main.go", exit.NotExecutable, "./main.go: cannot execute: permission denied"},
 	} {
 		_, errs, code := runHere(t, "lock", "a", "-e", "127.0.0.1:1", "--", test.command)
 		if code != test.code || errs != "lockd: "+test.says+"\n" {
@@ -126,27 +120,27 @@ func TestCommandThatCannotRun(t *testing.T) {
 // TestListsAddUp: a node that loses a part of --initial-cluster creates a cluster of its own, and grants locks that others hold.
 func TestListsAddUp(t *testing.T) {
 	var lists int
-	for _, s := range everySetting() {
-		if _, ok := s.field(defaultSettings()).(*[]string); !ok {
+	for _, s := range config.Settings() {
+		if _, ok := s.Flag(config.Defaults()).(*cli.StringSliceFlag); !ok {
 			continue
 		}
 		lists++
 		items := []string{"n1", "n2", "n3"}
-		if s.name == "initial-cluster" {
+		if s.Name == "initial-cluster" {
 			items = []string{"n1=127.0.0.1:1", "n2=127.0.0.1:2", "n3=127.0.0.1:3"}
 		}
 		shows := func(how string, args ...string) {
 			t.Helper()
 			out, errs, code := checked(t, append(args, "--name", "n1")...)
-			want := s.key() + ": [" + strings.Join(items, ", ") + "]"
+			want := s.Key() + ": [" + strings.Join(items, ", ") + "]"
 			if code != 0 || !strings.Contains(strings.ReplaceAll(out, "'", ""), want) {
 				t.Errorf("%s: code %d, %s%s; want %s", how, code, errs, out, want)
 			}
 		}
-		shows("flags", "--"+s.name, items[0], "--"+s.name+"="+items[1]+","+items[2])
-		shows("a file", "--config", writeFile(t, "lockd.yaml", s.key()+":\n  - "+items[0]+"\n  - "+items[1]+", "+items[2]+"\n"))
-		t.Run(s.variable(), func(t *testing.T) {
-			t.Setenv(s.variable(), items[0]+", "+items[1]+","+items[2])
+		shows("flags", "--"+s.Name, items[0], "--"+s.Name+"="+items[1]+","+items[2])
+		shows("a file", "--config", writeFile(t, "lockd.yaml", s.Key()+":\n  - "+items[0]+"\n  - "+items[1]+", "+items[2]+"\n"))
+		t.Run(s.EnvVar(), func(t *testing.T) {
+			t.Setenv(s.EnvVar(), items[0]+", "+items[1]+","+items[2])
 			shows("the environment")
 		})
 	}
@@ -162,14 +156,14 @@ func TestRepeatedFlags(t *testing.T) {
 		t.Errorf("code %d, %s%s", code, errs, out)
 	}
 	_, errs, code = runHere(t, "lock", "a", "-c", "first", "-c", "second")
-	if code != exitUsage || !strings.Contains(errs, "--command may be given only once") {
+	if code != exit.Usage || !strings.Contains(errs, "--command may be given only once") {
 		t.Errorf("code %d, %s", code, errs)
 	}
-	w, err := read((&program{}).app(), strings.Fields("-e n1 lock a --ttl 5s -e n2 --ttl 6s"))
+	w, err := cmdline.Parse(newProgram(nil, io.Discard, io.Discard).app(), strings.Fields("-e n1 lock a --ttl 5s -e n2 --ttl 6s"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff("lockd --endpoints=n1 --endpoints=n2 lock --ttl=5s --ttl=6s -- a", strings.Join(w.ordered(), " ")); diff != "" {
+	if diff := cmp.Diff("lockd --endpoints=n1 --endpoints=n2 lock --ttl=5s --ttl=6s -- a", strings.Join(w.Normalize(), " ")); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -80,7 +82,7 @@ func runBench(ctx context.Context, c *cmdContext) error {
 	}
 	names, salt := make([]string, n), rand.Uint64()
 	for i := range names {
-		names[i] = orElse(c.flags.String("lock"), fmt.Sprintf("bench/%d/%d", salt, i))
+		names[i] = cmp.Or(c.flags.String("lock"), fmt.Sprintf("bench/%d/%d", salt, i))
 	}
 	clients, err := c.benchClients(ctx, names)
 	defer func() {
@@ -141,20 +143,20 @@ func (r *benchRun) run(
 ) {
 	ctx, cancel := context.WithTimeout(ctx, duration)
 	defer cancel()
-	bar := c.progress("measuring")
-	defer bar.end()
+	bar := c.NewProgress("measuring")
+	defer bar.Clear()
 	var wg sync.WaitGroup
 	for i, cl := range clients {
 		wg.Go(func() { r.runClient(ctx, cl, names[i]) })
 	}
 	start := time.Now()
-	tick := time.NewTicker(progressEvery)
+	tick := time.NewTicker(output.ProgressInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		select {
 		case <-tick.C:
 			elapsed := time.Since(start)
-			bar.show(elapsed.Seconds()/duration.Seconds(),
+			bar.Update(elapsed.Seconds()/duration.Seconds(),
 				fmt.Sprintf("%.0f pairs/s", float64(r.pairs.Load())/elapsed.Seconds()))
 		case <-ctx.Done():
 		}
@@ -211,25 +213,17 @@ func (c *cmdContext) printBench(r *benchRun, clients int, elapsed time.Duration)
 		Max:  r.latencies.quantile(1),
 	}
 	var err error
-	if c.json {
-		err = c.printJSON(result)
+	if c.JSON {
+		err = c.PrintJSON(result)
 	} else {
-		_, err = fmt.Fprintf(
-			c.out,
-			"clients  %d\npairs    %d in %s\nrate     %.0f pairs/s\nlatency  p50 %.2f ms, p90 %.2f ms, p99 %.2f ms, p99.9 %.2f ms, max %.2f ms\n",
-			clients,
-			pairs,
-			apitypes.About(elapsed),
-			result.Rate,
-			result.P50,
-			result.P90,
-			result.P99,
-			result.P999,
-			result.Max,
-		)
+		const format = "clients  %d\npairs    %d in %s\nrate     %.0f pairs/s\n" +
+			"latency  p50 %.2f ms, p90 %.2f ms, p99 %.2f ms, p99.9 %.2f ms, max %.2f ms\n"
+		_, err = fmt.Fprintf(c.Stdout, format, clients, pairs, apitypes.About(elapsed), result.Rate,
+			result.P50, result.P90, result.P99, result.P999, result.Max)
 	}
 	if err == nil && len(r.errs) > 0 {
-		return fmt.Errorf("%s; first error: %w", plural(len(r.errs), "client failed", "clients failed"), r.errs[0])
+		return fmt.Errorf("%s; first error: %w",
+			output.Plural(len(r.errs), "client failed", "clients failed"), r.errs[0])
 	}
 	return err
 }

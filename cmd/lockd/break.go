@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -22,10 +22,10 @@ func (p *program) breakCommand() *cli.Command {
 		Category:  groupLockAdmin,
 		Usage:     "Revoke a lock from its holder",
 		UsageText: "lockd break NAME [flags]",
-		Description: `Asks the holder to stop, and waits until the lock is free. The lock is freed
-when the holder exits or the grace period ends, but never before the holder is
-guaranteed to have noticed, which can take one session TTL. A command that runs
-under "lockd lock" or "lockd elect" receives SIGTERM immediately.
+		Description: `Notifies the holder and waits until the lock is free. The lock is freed when the
+holder exits or the grace period ends, but never before the holder is guaranteed
+to have noticed, which can take one session TTL. A command that runs under
+"lockd lock" or "lockd elect" receives SIGTERM immediately.
 
 Only the current hold, or the hold selected by --token, is broken. The next
 holder is notified that the previous hold was broken.
@@ -44,7 +44,11 @@ lockd break gpu --token 97123 --grace 5m`,
 				Usage: "Give the holder `DURATION` to release the lock",
 			},
 			&cli.BoolFlag{Name: "now", Usage: "Free the lock immediately; unsafe without fencing"},
-			&cli.Uint64Flag{Name: "token", Usage: "Break only the hold with this fencing `TOKEN`"},
+			&cli.Uint64Flag{
+				Name:        "token",
+				Usage:       "Break only the hold with this fencing `TOKEN`",
+				DefaultText: "the only hold",
+			},
 			&cli.BoolFlag{Name: "no-wait", Usage: "Do not wait for the lock to become free"},
 		},
 		Action: p.action(runBreak),
@@ -74,19 +78,19 @@ func runBreak(ctx context.Context, c *cmdContext) error {
 			Now:    f.Bool("now"),
 		}
 		if err := cl.Break(reqCtx, name, h.Token, opts); errors.Is(err, client.ErrNotHeld) {
-			return &failure{
-				code: exitFailure,
-				err:  fmt.Errorf("break %q: the hold with token %d has already ended", name, h.Token),
+			return &exit.Error{
+				Code: exit.Failure,
+				Err:  fmt.Errorf("break %q: the hold with token %d has already ended", name, h.Token),
 			}
 		} else if err != nil {
 			return err
 		}
 		if opts.Now {
-			c.say("revoked %q from %s, which may still be using it; only resources that reject token %d are safe",
+			c.Infof("revoked %q from %s, which may still be using it; only resources that reject token %d are safe",
 				name, h.Identity, h.Token)
 			return nil
 		}
-		c.say("asked %s to release %q (held for %s)", h.Identity, name, apitypes.About(h.Since))
+		c.Infof("notified %s to release %q (held for %s)", h.Identity, name, apitypes.About(h.Since))
 		if f.Bool("no-wait") {
 			return nil
 		}
@@ -120,16 +124,16 @@ func (c *cmdContext) holderToBreak(ctx context.Context, cl *client.Client, name 
 	case len(holders) == 1:
 		return holders[0], nil
 	case c.flags.IsSet("token"):
-		return client.Holder{}, &failure{
-			code: exitFailure,
-			err:  fmt.Errorf("%q has no active hold with token %d", name, c.flags.Uint64("token")),
+		return client.Holder{}, &exit.Error{
+			Code: exit.Failure,
+			Err:  fmt.Errorf("%q has no active hold with token %d", name, c.flags.Uint64("token")),
 		}
 	case len(holders) == 0:
-		return client.Holder{}, &failure{code: exitFailure, err: fmt.Errorf("%q is not held", name)}
+		return client.Holder{}, &exit.Error{Code: exit.Failure, Err: fmt.Errorf("%q is not held", name)}
 	}
-	return client.Holder{}, &failure{
-		code: exitFailure, err: fmt.Errorf("%q has %d holders; select one with --token", name, len(holders)),
-		hint: "list the holders with: lockd show " + name,
+	return client.Holder{}, &exit.Error{
+		Code: exit.Failure, Err: fmt.Errorf("%q has %d holders; select one with --token", name, len(holders)),
+		Hint: "list the holders with: lockd show " + name,
 	}
 }
 
@@ -145,7 +149,7 @@ func (c *cmdContext) waitForBreak(ctx context.Context, cl *client.Client, name s
 			return err
 		}
 		if check.Validity != client.TokenValid {
-			c.say("revoked %q from %s after %s", name, h.Identity, apitypes.About(time.Since(start)))
+			c.Infof("revoked %q from %s after %s", name, h.Identity, apitypes.About(time.Since(start)))
 			return nil
 		}
 		select {
@@ -154,52 +158,4 @@ func (c *cmdContext) waitForBreak(ctx context.Context, cl *client.Client, name s
 		case <-time.After(pollInterval):
 		}
 	}
-}
-
-func (p *program) slotsCommand() *cli.Command {
-	return &cli.Command{
-		Name:      "slots",
-		Category:  groupLockAdmin,
-		Usage:     "Change the number of slots of a semaphore",
-		UsageText: "lockd slots NAME NUMBER\nlockd slots NAME reset",
-		Description: `Resizes a semaphore while it is in use. The new size overrides the --slots value
-of all clients. Current holders keep their slots; after a decrease, no slot is
-granted until enough of them have been released.
-
-"reset" removes the override. The clients' value applies again once the lock is
-idle.
-
-Examples:
-lockd slots gpu 6
-lockd slots gpu reset`,
-		Action: p.action(runSlots),
-	}
-}
-
-func runSlots(ctx context.Context, c *cmdContext) error {
-	args, err := c.args("NAME", "NUMBER")
-	if err != nil {
-		return err
-	}
-	slots := 0
-	if args[1] != "reset" {
-		if slots, err = strconv.Atoi(args[1]); err != nil || slots < 1 {
-			return c.usageErrorf("invalid NUMBER %q (use a positive integer or \"reset\")", args[1])
-		}
-	}
-	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
-		err := cl.SetSlots(ctx, args[0], slots)
-		switch {
-		case slots == 0 && errors.Is(err, client.ErrNotHeld):
-			c.say("%q has no slot override to reset", args[0])
-			return nil
-		case err != nil:
-			return err
-		case slots == 0:
-			c.say("reset the slots of %q; the clients' value applies once the lock is idle", args[0])
-		default:
-			c.say("%q now has %d slots", args[0], slots)
-		}
-		return nil
-	})
 }

@@ -1,14 +1,19 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -130,7 +135,7 @@ func runClusterInit(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	return c.printResult(c.change(ctx, toInit, "create a cluster", "/cluster/init", struct{}{}))
+	return c.printResult(c.admin.Change(ctx, adminclient.ToInit, "create a cluster", "/cluster/init", struct{}{}))
 }
 
 func runAdminCommand(ctx context.Context, c *cmdContext, kind lockd.OrderKind) error {
@@ -144,9 +149,9 @@ func runAdminCommand(ctx context.Context, c *cmdContext, kind lockd.OrderKind) e
 	}
 	action := string(kind) + " " + request.Node
 	if kind == lockd.OrderTransfer {
-		action = "transfer leadership to " + orElse(request.Node, "any voter")
+		action = "transfer leadership to " + cmp.Or(request.Node, "any voter")
 	}
-	return c.printResult(c.change(ctx, toChange, action, "/cluster/order", request))
+	return c.printResult(c.admin.Change(ctx, adminclient.ToChange, action, "/cluster/order", request))
 }
 
 // printResult prints the result of an admin command, or returns err if it is not nil.
@@ -154,10 +159,10 @@ func (c *cmdContext) printResult(result lockd.OrderDone, err error) error {
 	if err != nil {
 		return err
 	}
-	if c.json {
-		return c.printJSON(result)
+	if c.JSON {
+		return c.PrintJSON(result)
 	}
-	c.say("%s", result.Done)
+	c.Infof("%s", result.Done)
 	return nil
 }
 
@@ -177,24 +182,24 @@ func runClusterMembers(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	if err := c.selectToRead(ctx); err != nil {
+	if err := c.admin.SelectToRead(ctx); err != nil {
 		return err
 	}
-	if removed := c.target.status.Removed; removed != "" {
-		return &failure{code: exitUnavailable, err: errors.New(removed), hint: "select a member with -e"}
+	if removed := c.admin.Target.Status.Removed; removed != "" {
+		return &exit.Error{Code: exit.Unavailable, Err: errors.New(removed), Hint: "select a member with -e"}
 	}
 	var gossip []lockd.GossipMember
-	if err := c.doJSON(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {
+	if err := c.admin.DoJSON(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {
 		return err
 	}
-	l := c.list("node", "ROLE", "raft", "client", "GOSSIP", "ZONE", "BUILD")
-	for _, m := range mergeMembers(c.target.status, gossip) {
-		if err := l.add(m, m.Name, m.Role, m.Raft, m.Client, orDash(m.Gossip), orDash(m.Zone),
-			orDash(m.Build)); err != nil {
+	l := c.NewList("node", "ROLE", "raft", "client", "GOSSIP", "ZONE", "BUILD")
+	for _, m := range mergeMembers(c.admin.Target.Status, gossip) {
+		if err := l.Add(m, m.Name, m.Role, m.Raft, m.Client, output.OrDash(m.Gossip), output.OrDash(m.Zone),
+			output.OrDash(m.Build)); err != nil {
 			return err
 		}
 	}
-	return l.end()
+	return l.Flush()
 }
 
 // mergeMembers combines the Raft configuration with the gossip member list, sorted by name.
@@ -229,9 +234,45 @@ func mergeMembers(s lockd.NodeStatus, gossip []lockd.GossipMember) (members []me
 	return members
 }
 
-func orDash(s string) string {
-	if s == "" {
-		return "-"
+func runClusterJoin(ctx context.Context, c *cmdContext) error {
+	args, err := c.args("ADDRESS")
+	if err != nil {
+		return err
 	}
-	return s
+	result, err := c.admin.Change(ctx, adminclient.ToJoin, "join "+args[0], "/cluster/join",
+		lockd.JoinOrder{Seed: args[0]})
+	if err != nil && strings.Contains(err.Error(), lockd.NobodyMet) {
+		err = &exit.Error{
+			Code: exit.Failure,
+			Err:  err,
+			Hint: "ADDRESS must be the gossip address (--listen-gossip) of a cluster member",
+		}
+	}
+	return c.printResult(result, err)
+}
+
+func endWaitCommand(p *program) *cli.Command {
+	return &cli.Command{
+		Name: "end-wait", Usage: "End the embargo after a restore or recovery",
+		UsageText: "lockd cluster end-wait [flags]",
+		Description: `A restored or recovered cluster grants no locks until those of the old cluster
+have expired. This command ends that embargo immediately. Run it only if no
+client still relies on a lock or lease of the old cluster. It requires cluster
+version 5, and has no effect if there is no embargo.
+
+Examples:
+lockd cluster end-wait`,
+		Flags: []cli.Flag{httpFlag()},
+		Action: p.action(func(ctx context.Context, c *cmdContext) error {
+			if _, err := c.args(); err != nil {
+				return err
+			}
+			result, err := c.admin.Change(ctx, adminclient.ToChange, "end the wait", "/cluster/end-wait", struct{}{})
+			if e, ok := errors.AsType[*adminclient.ResponseError](err); ok && e.StatusCode == http.StatusNotFound {
+				err = fmt.Errorf("%s runs a release that cannot end the wait: "+
+					"upgrade all nodes, or restore a snapshot with --no-wait", c.admin.Target)
+			}
+			return c.printResult(result, err)
+		}),
+	}
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/internal/security/tlsmux"
 	"github.com/lockd/lockd/lockd"
 )
@@ -23,10 +24,10 @@ func TestClusterStatusShowsSecurityWarnings(t *testing.T) {
 	}
 	for want, status := range map[string]lockd.NodeStatus{
 		"TLS mismatch with n2:7401":                  {Mismatches: []string{"TLS mismatch with n2:7401"}},
-		"tls_mode allow; no client has connected":       {TLS: &lockd.TLSStatus{Mode: lockd.TLSAllow}},
+		"tls_mode allow; no client has connected":    {TLS: &lockd.TLSStatus{Mode: lockd.TLSAllow}},
 		"10.0.0.7 (client port, no TLS, 2 open conn": {TLS: &lockd.TLSStatus{InsecureClients: clients}},
 		"10.0.0.9 (http port, no certificate, last":  {TLS: &lockd.TLSStatus{InsecureClients: clients}},
-		"and 1 more": {TLS: &lockd.TLSStatus{InsecureClients: make([]lockd.InsecureClient, maxInsecureClients+1)}},
+		"and 1 more": {TLS: &lockd.TLSStatus{InsecureClients: make([]lockd.InsecureClient, doctor.MaxInsecureClients+1)}},
 	} {
 		var found []string
 		for _, f := range newClusterView(status, nil, nil, nil).Findings {
@@ -43,7 +44,7 @@ func TestTLSMismatchReplacesTheAdviceToRecover(t *testing.T) {
 	const mismatch = "TLS mismatch with n2:7401: the peer requires TLS"
 	status := lockd.NodeStatus{Cluster: "1", Mismatches: []string{mismatch}}
 	got := newClusterView(status, nil, nil, errors.New("no leader is known: "+mismatch)).Findings
-	if len(got) != 1 || got[0].Severity != verdictProblem || !strings.Contains(got[0].Advice, "enable-tls.md") {
+	if len(got) != 1 || got[0].Severity != doctor.Problem || !strings.Contains(got[0].Advice, "enable-tls.md") {
 		t.Errorf("findings = %+v, want one problem with advice about TLS", got)
 	}
 }

@@ -12,6 +12,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/lockd"
 )
@@ -40,7 +45,7 @@ type clusterView struct {
 	Quorum   string             `json:"quorum"`
 	Margin   *int               `json:"margin"` // voter failures tolerated; nil if unknown
 	Nodes    []memberHealthView `json:"nodes"`
-	Findings []finding          `json:"wrong"`
+	Findings []doctor.Finding   `json:"wrong"`
 }
 
 // memberHealthView is a member together with the leader's view of its health.
@@ -62,35 +67,35 @@ func runClusterStatus(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	if err := c.selectNode(ctx, toDiagnose); err != nil {
+	if err := c.admin.Select(ctx, adminclient.ToDiagnose); err != nil {
 		return err
 	}
-	s := c.target.status
+	s := c.admin.Target.Status
 	var gossip []lockd.GossipMember
 	var h *lockd.ClusterHealth
-	if err := c.doJSON(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {
+	if err := c.admin.DoJSON(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {
 		return err
 	}
 	var healthErr error
 	if s.Removed != "" {
 		healthErr = errors.New(s.Removed)
 	} else if s.Cluster != "" {
-		healthErr = c.doJSON(ctx, http.MethodGet, "/cluster/health", nil, &h)
+		healthErr = c.admin.DoJSON(ctx, http.MethodGet, "/cluster/health", nil, &h)
 	}
 	view := newClusterView(s, gossip, h, healthErr)
-	split := &findings{}
-	if len(c.probes.inCluster(c.target.id())) > 0 || c.target.waiting() {
-		split.endpoints(c.probes)
+	split := &doctor.Report{}
+	if len(c.admin.Probes.InCluster(c.admin.Target.ID())) > 0 || c.admin.Target.Waiting() {
+		split.CheckEndpoints(c.admin.Probes.Describe())
 	}
-	view.Findings = append(append([]finding{}, split.list...), view.Findings...)
+	view.Findings = append(append([]doctor.Finding{}, split.Findings...), view.Findings...)
 	if err := c.printCluster(view); err != nil {
 		return err
 	}
 	switch {
 	case s.Cluster == "" || h == nil:
-		return &failure{code: exitUnavailable}
-	case slices.ContainsFunc(view.Findings, func(f finding) bool { return f.Severity == verdictProblem }):
-		return &failure{code: exitFailure}
+		return &exit.Error{Code: exit.Unavailable}
+	case slices.ContainsFunc(view.Findings, func(f doctor.Finding) bool { return f.Severity == doctor.Problem }):
+		return &exit.Error{Code: exit.Failure}
 	}
 	return nil
 }
@@ -109,25 +114,26 @@ func newClusterView(
 		Leader:   s.Leader,
 		Term:     s.Term,
 		Nodes:    []memberHealthView{},
-		Findings: []finding{},
+		Findings: []doctor.Finding{},
 	}
-	f := &findings{}
-	f.otherClusters(s, gossip)
+	report := &doctor.Report{}
+	report.CheckOtherClusters(s, gossip)
 	switch {
 	case s.Cluster == "":
 		view.Quorum = "unknown"
-		f.problem("cluster", s.Node, waitingAdvice(s, gossip), "not in a cluster yet: %s", orDash(s.Waits))
+		report.AddProblem("cluster", s.Node, doctor.JoinAdvice(s, gossip), "not in a cluster yet: %s",
+			output.OrDash(s.Waits))
 	case h != nil:
 		view.Leader, view.Term, view.Margin = h.Leader, h.Term, &h.Margin
-		view.Quorum = quorumOf(h)
-		f.quorum(h, nil)
+		view.Quorum = doctor.FormatQuorum(h)
+		report.CheckQuorum(h, nil)
 	default:
 		view.Quorum = "unknown"
-		f.quorum(nil, healthErr)
+		report.CheckQuorum(nil, healthErr)
 	}
 	for _, m := range mergeMembers(s, gossip) {
 		foreign := slices.ContainsFunc(gossip, func(g lockd.GossipMember) bool {
-			return g.ID == m.ID && isForeign(s, g)
+			return g.ID == m.ID && doctor.IsForeign(s, g)
 		})
 		if m.Role == "none" && m.Gossip != "alive" {
 			continue // removed and no longer running
@@ -137,28 +143,24 @@ func newClusterView(
 		}
 		view.Nodes = append(view.Nodes, newMemberHealthView(m, h))
 		if m.Name != s.Node && !foreign && h != nil { // without a leader, the member list may be outdated
-			f.member(m)
+			report.CheckNonMember(m.Name, m.Role, m.Gossip)
 		}
 	}
-	f.duplicateNames(s.Nodes)
-	f.keys(gossip)
-	f.security(s)
-	f.builds(view.Nodes)
-	f.grants(s)
+	report.CheckDuplicateNames(s.Nodes)
+	report.CheckKeys(gossip)
+	report.CheckSecurity(s)
+	report.CheckBuilds(groupByVersion(view.Nodes))
+	report.CheckEmbargo(s)
 	if s.Disk.Full {
-		f.problem("space", s.Node, "free up disk space; requests that add state are rejected", "the disk is full")
+		report.AddProblem("space", s.Node, "free up disk space; requests that add state are rejected",
+			"the disk is full")
 	}
-	for _, item := range f.list {
-		if item.Severity != verdictOK {
+	for _, item := range report.Findings {
+		if item.Severity != doctor.OK {
 			view.Findings = append(view.Findings, item)
 		}
 	}
 	return view
-}
-
-func quorumOf(h *lockd.ClusterHealth) string {
-	return fmt.Sprintf("%d of %s healthy, %d needed: %s",
-		h.Healthy, plural(h.Voters, "voter", "voters"), h.Needed, formatMargin(h.Margin))
 }
 
 func newMemberHealthView(m memberView, h *lockd.ClusterHealth) memberHealthView {
@@ -168,133 +170,41 @@ func newMemberHealthView(m memberView, h *lockd.ClusterHealth) memberHealthView 
 	}
 	for _, s := range h.Servers {
 		if s.ID == m.ID {
-			view.Role, view.State, view.Contact, view.Behind, view.Relay = s.Role, healthState(
-				s,
-			), s.Contact, s.Behind, s.Relay
+			view.Role, view.State = s.Role, healthState(s)
+			view.Contact, view.Behind, view.Relay = s.Contact, s.Behind, s.Relay
 		}
 	}
 	return view
 }
 
-// CheckNonMember reports a node that takes part in gossip but is not a member of the cluster. The
-// role is "joining" or "none" for such a node.
-func (f *findings) member(m memberView) {
-	switch {
-	case m.Role == "joining" && m.Gossip == "alive":
-		f.warn("members", m.Name, "if the node did not just start, check its log and the leader's log",
-			"waiting to join")
-	case m.Role == "none" && m.Gossip == "alive":
-		f.warn("members", m.Name, "stop the removed node; it can rejoin as a new node with an empty data directory",
-			"running, but not a member")
-	}
-}
-
-// CheckDuplicateNames reports each member that has the same name as an earlier member.
-func (f *findings) duplicateNames(members []lockd.NodeState) {
-	byName := map[string]lockd.NodeState{}
-	for _, m := range members {
-		if other, ok := byName[m.Name]; ok {
-			f.warn("members", m.Name, "remove one of them by its ID: lockd cluster remove ID",
-				"two members have this name: %s at %s and %s at %s", other.ID, other.Raft, m.ID, m.Raft)
-		}
-		byName[m.Name] = m
-	}
-}
-
-// JoinAdvice returns the advice for a node without a cluster. It suggests "cluster join" and
-// "cluster init" only if the node accepts them, which requires gossip and no --initial-cluster
-// list.
-func waitingAdvice(s lockd.NodeStatus, gossip []lockd.GossipMember) string {
-	switch {
-	case s.RestoreBlocked:
-		return "keep one restored node, and start all other nodes with empty data directories"
-	case slices.ContainsFunc(gossip, func(g lockd.GossipMember) bool { return g.Status == "alive" && g.Cluster != "" }):
-		return "a cluster is running, and its leader admits this node automatically: check that it has a leader, " +
-			"and that the nodes can reach each other's Raft ports"
-	case len(s.InitialCluster) > 0 || len(gossip) == 0:
-		return "for a new cluster, start all listed nodes with the same --initial-cluster; " +
-			"to join a running one, make sure that it has a leader and that this node can reach the Raft port " +
-			"of a member in the list"
-	}
-	return "to join a running cluster: lockd cluster join ADDRESS, with the gossip address of a member; " +
-		"for a new cluster, start as many nodes as --bootstrap-expect requires, or else run lockd cluster init once"
-}
-
-const restoreWaitAdvice = "wait until the locks of the old cluster have expired; " +
-	"if all old holders have stopped, run: lockd cluster end-wait"
-
-func restoreWait(ms int64) string {
-	return "the cluster was restored and grants no locks for another " + apitypes.About(
-		time.Duration(ms)*time.Millisecond,
-	)
-}
-
-// CheckEmbargo reports the embargo that follows a restore or recovery.
-func (f *findings) grants(s lockd.NodeStatus) {
-	if s.GrantsIn > 0 {
-		f.warn("grants", "cluster", restoreWaitAdvice, "%s", restoreWait(s.GrantsIn))
-	}
-}
-
-// IsForeign reports whether g is a live gossip member of a cluster other than that of s.
-func isForeign(s lockd.NodeStatus, g lockd.GossipMember) bool {
-	return g.Status == "alive" && s.Cluster != "" && g.Cluster != "" && g.Cluster != s.Cluster
-}
-
-// CheckOtherClusters reports any evidence of a second cluster that a node has found.
-func (f *findings) otherClusters(s lockd.NodeStatus, gossip []lockd.GossipMember) {
-	const advice = "two clusters can grant the same lock: find out which one is wrong, stop its nodes, " +
-		"and start them with empty data directories and --join with a member of the other"
-	if s.Conflict != "" {
-		f.problem("clusters", s.Node, advice, "%s", s.Conflict)
-	}
-	for _, g := range gossip {
-		if isForeign(s, g) {
-			f.problem("clusters", g.Name, advice, "the gossip member at %s belongs to cluster %s, not to %s",
-				g.Gossip, g.Cluster, s.Cluster)
-		}
-	}
-}
-
-// CheckEndpoints reports endpoints that belong to different clusters. The argument has one
-// description per cluster.
-func (f *findings) endpoints(s survey) {
-	if lines := s.describe(); len(lines) > 1 {
-		f.problem("clusters", "endpoints", strings.ReplaceAll(differentClusters.remedy, "\n", "; "),
-			differentClusters.says, ": "+strings.Join(lines, "; "))
-	}
-}
-
-// CheckBuilds reports an unfinished upgrade. The argument maps each version to the nodes that run
-// it.
-func (f *findings) builds(nodes []memberHealthView) {
-	byVersion := map[string][]string{}
+// groupByVersion maps each version to the names of the nodes that run it. It omits nodes that have
+// left or whose version is unknown.
+func groupByVersion(nodes []memberHealthView) map[string][]string {
+	groups := map[string][]string{}
 	for _, n := range nodes {
 		if n.Build != "" && n.Gossip != "left" {
-			byVersion[n.Build] = append(byVersion[n.Build], n.Name)
+			groups[n.Build] = append(groups[n.Build], n.Name)
 		}
 	}
-	if len(byVersion) > 1 {
-		f.warn("versions", "cluster", "finish the upgrade so that all nodes run the same version; see lockd doctor",
-			"%s", formatGroups(byVersion))
-	}
+	return groups
 }
 
 // printCluster prints the cluster, its nodes and its problems.
 func (c *cmdContext) printCluster(s clusterView) error {
-	if c.json {
-		return c.printJSON(s)
+	if c.JSON {
+		return c.PrintJSON(s)
 	}
-	leader := orDash(s.Leader)
+	leader := output.OrDash(s.Leader)
 	if s.Term > 0 {
 		leader += ", term " + strconv.FormatUint(s.Term, 10)
 	}
 	const header = "cluster  %s\nleader   %s\nquorum   %s\nvia      %s (%s)\n\n"
-	_, err := fmt.Fprintf(c.out, header, orDash(s.Cluster), leader, s.Quorum, plain(s.Via), c.target.address)
+	_, err := fmt.Fprintf(c.Stdout, header, output.OrDash(s.Cluster), leader, s.Quorum,
+		output.Sanitize(s.Via), c.admin.Target.Address)
 	if err != nil {
 		return err
 	}
-	l := c.list("node", "ROLE", "STATE", "CONTACT", "BEHIND", "GOSSIP", "build")
+	l := c.NewList("node", "ROLE", "STATE", "CONTACT", "BEHIND", "GOSSIP", "build")
 	for _, n := range s.Nodes {
 		contact, behind := "-", "-"
 		if n.State != "" {
@@ -306,39 +216,23 @@ func (c *cmdContext) printCluster(s clusterView) error {
 		if n.Relay != "" {
 			contact += " via " + n.Relay
 		}
-		if err := l.add(n, n.Name, n.Role, orDash(n.State), contact, behind, orDash(n.Gossip),
-			orDash(n.Build)); err != nil {
+		if err := l.Add(n, n.Name, n.Role, output.OrDash(n.State), contact, behind, output.OrDash(n.Gossip),
+			output.OrDash(n.Build)); err != nil {
 			return err
 		}
 	}
-	if err := l.end(); err != nil {
+	if err := l.Flush(); err != nil {
 		return err
 	}
-	width := max(columns(c.out), defaultColumns) - gap
+	width := max(terminal.Width(c.Stdout), terminal.DefaultWidth) - output.ColumnGap
 	for _, item := range s.Findings {
-		lines := wrap(item.Severity+": "+item.Subject+": "+item.Detail, width)
+		lines := output.Wrap(item.Severity+": "+item.Subject+": "+item.Detail, width)
 		if item.Advice != "" {
-			lines = append(lines, wrap("→ "+item.Advice, width)...)
+			lines = append(lines, output.Wrap("→ "+item.Advice, width)...)
 		}
-		if _, err := fmt.Fprintf(c.out, "\n%s\n", strings.Join(lines, "\n  ")); err != nil {
+		if _, err := fmt.Fprintf(c.Stdout, "\n%s\n", strings.Join(lines, "\n  ")); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-func runClusterJoin(ctx context.Context, c *cmdContext) error {
-	args, err := c.args("ADDRESS")
-	if err != nil {
-		return err
-	}
-	result, err := c.change(ctx, toJoin, "join "+args[0], "/cluster/join", lockd.JoinOrder{Seed: args[0]})
-	if err != nil && strings.Contains(err.Error(), lockd.NobodyMet) {
-		err = &failure{
-			code: exitFailure,
-			err:  err,
-			hint: "ADDRESS must be the gossip address (--listen-gossip) of a cluster member",
-		}
-	}
-	return c.printResult(result, err)
 }

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -49,14 +51,14 @@ func TestClusterStatus(t *testing.T) {
 	until(t, "the loss of a node is told", func() bool {
 		out, _, code := runProcess(t, "", "cluster", "status", "--http", http)
 		fits(t, out)
-		return code == exitFailure && strings.Contains(out, "2 of 3 voters healthy, 2 needed: 0 more may fail\n") &&
+		return code == exit.Failure && strings.Contains(out, "2 of 3 voters healthy, 2 needed: 0 more may fail\n") &&
 			strings.Contains(strings.Join(strings.Fields(out), " "), "problem: cluster: 2 of 3 voters healthy, 2 needed: 0 more may fail; unhealthy: n3 → check the logs")
 	})
 	c.Crash(1)
 	until(t, "the loss of the majority is told", func() bool {
 		out, _, code := runProcess(t, "", "cluster", "status", "--http", http)
 		fits(t, out)
-		return code == exitUnavailable && strings.Contains(out, "quorum   unknown\n") && strings.Contains(out, "no leader is known") && strings.Contains(out, "n3 ")
+		return code == exit.Unavailable && strings.Contains(out, "quorum   unknown\n") && strings.Contains(out, "no leader is known") && strings.Contains(out, "n3 ")
 	})
 }
 
@@ -74,11 +76,11 @@ func gossiping(t *testing.T, c *lockd.Config, seeds ...string) {
 // TestClusterJoin: a node that waits tells so, is told where a cluster is, and is in it.
 func TestClusterJoin(t *testing.T) {
 	t.Parallel()
-	waiting := func(name string, config *lockd.Config) string {
-		gossiping(t, config)
-		config.Name, config.Memory, config.Logger = name, true, slog.New(slog.DiscardHandler)
-		config.ListenClient, config.ListenRaft, config.ListenHTTP = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-		s, err := lockd.New(*config)
+	waiting := func(name string, cfg *lockd.Config) string {
+		gossiping(t, cfg)
+		cfg.Name, cfg.Memory, cfg.Logger = name, true, slog.New(slog.DiscardHandler)
+		cfg.ListenClient, cfg.ListenRaft, cfg.ListenHTTP = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+		s, err := lockd.New(*cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -95,13 +97,13 @@ func TestClusterJoin(t *testing.T) {
 	}
 	var one, two lockd.Config
 	first, second := waiting("n1", &one), waiting("n2", &two)
-	if s, code := clusterStatus(t, second); code != exitUnavailable || s.Cluster != "" || len(s.Findings) == 0 || !strings.Contains(s.Findings[0].Advice, "lockd cluster join") {
+	if s, code := clusterStatus(t, second); code != exit.Unavailable || s.Cluster != "" || len(s.Findings) == 0 || !strings.Contains(s.Findings[0].Advice, "lockd cluster join") {
 		t.Errorf("waiting: code %d, %+v", code, s)
 	}
-	if _, errs, code := runProcess(t, "", "cluster", "join", "--http", second, "127.0.0.1:1"); code != exitFailure || !strings.Contains(errs, "127.0.0.1:1") || !strings.Contains(errs, "gossip address") {
+	if _, errs, code := runProcess(t, "", "cluster", "join", "--http", second, "127.0.0.1:1"); code != exit.Failure || !strings.Contains(errs, "127.0.0.1:1") || !strings.Contains(errs, "gossip address") {
 		t.Errorf("nobody there: code %d, %s", code, errs)
 	}
-	if _, errs, code := runProcess(t, "", "cluster", "join", "--http", second); code != exitUsage {
+	if _, errs, code := runProcess(t, "", "cluster", "join", "--http", second); code != exit.Usage {
 		t.Errorf("no address: code %d, %s", code, errs)
 	}
 	if _, errs, code := runProcess(t, "", "cluster", "init", "--http", first); code != 0 {
@@ -113,7 +115,7 @@ func TestClusterJoin(t *testing.T) {
 		}
 	}
 	s, code := clusterStatus(t, second)
-	judged(t, "in the clear", &findings{s.Findings}, "keys", verdictWarning, "not encrypted")
+	judged(t, "in the clear", &doctor.Report{Findings: s.Findings}, "keys", doctor.Warning, "not encrypted")
 	if code != 0 || len(s.Nodes) != 2 || s.Leader != "n1" {
 		t.Errorf("code %d, %+v", code, s)
 	}
@@ -128,7 +130,7 @@ func TestClusterStatusReportsDuplicateNames(t *testing.T) {
 	if shown.Nodes[0].Role != "voter" || shown.Nodes[1].Role != "leader" {
 		t.Errorf("nodes = %+v, want only b as the leader", shown.Nodes)
 	}
-	namesBoth := func(f finding) bool { return strings.Contains(f.Detail, "a at h1:7401 and b at h2:7401") }
+	namesBoth := func(f doctor.Finding) bool { return strings.Contains(f.Detail, "a at h1:7401 and b at h2:7401") }
 	if !slices.ContainsFunc(shown.Findings, namesBoth) {
 		t.Errorf("findings = %+v, want one that names both members", shown.Findings)
 	}

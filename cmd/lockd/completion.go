@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 )
 
 // The completion scripts pass the words up to the cursor to the hidden "complete" command. It
@@ -79,7 +80,7 @@ lockd completion fish | source`,
 			if !ok {
 				return c.usageErrorf("unsupported shell %q (use bash, zsh or fish)", args[0])
 			}
-			_, err = fmt.Fprint(c.out, script)
+			_, err = fmt.Fprint(c.Stdout, script)
 			return err
 		}),
 	}
@@ -95,7 +96,7 @@ func (p *program) completeCommand() *cli.Command {
 				return nil
 			}
 			for _, line := range c.complete(ctx, args[:len(args)-1], args[len(args)-1]) {
-				fmt.Fprintln(c.out, line)
+				fmt.Fprintln(c.Stdout, line)
 			}
 			return nil
 		}),
@@ -104,8 +105,8 @@ func (p *program) completeCommand() *cli.Command {
 
 // complete returns the candidates for a partial word that follows the given words.
 func (c *cmdContext) complete(ctx context.Context, preceding []string, partial string) []string {
-	line, err := read(c.app(), preceding)
-	if err != nil || line.rest != nil {
+	line, err := cmdline.Parse(c.app(), preceding)
+	if err != nil || line.Rest != nil {
 		return nil // the shell completes flag values and the arguments after "--"
 	}
 	var candidates []string
@@ -114,27 +115,27 @@ func (c *cmdContext) complete(ctx context.Context, preceding []string, partial s
 			candidates = append(candidates, word+"\t"+description)
 		}
 	}
-	switch l := line.last(); {
+	switch l := line.Last(); {
 	case strings.HasPrefix(partial, "-"):
-		for _, l := range slices.Backward(line.levels) {
-			for _, f := range l.flags {
+		for _, l := range slices.Backward(line.Levels) {
+			for _, f := range l.Flags {
 				if d, ok := f.(cli.DocGenerationFlag); ok {
 					add("--"+f.Names()[0], strings.ReplaceAll(d.GetUsage(), "`", ""))
 				}
 			}
 		}
-	case len(l.commands) > 0:
-		for _, sub := range l.commands {
+	case len(l.Commands) > 0:
+		for _, sub := range l.Commands {
 			if !sub.Hidden {
 				add(sub.Name, sub.Usage)
 			}
 		}
-	case l.name == "completion":
+	case l.Name == "completion":
 		for _, shell := range []string{"bash", "zsh", "fish"} {
 			add(shell, "")
 		}
-	case len(line.names) == 0 &&
-		slices.Contains([]string{"lock", "elect", "ls", "show", "leader", "watch", "check-token"}, l.name):
+	case len(line.Args) == 0 &&
+		slices.Contains([]string{"lock", "elect", "ls", "show", "leader", "watch", "check-token"}, l.Name):
 		for _, name := range c.lockNames(ctx, partial) {
 			add(name, "")
 		}

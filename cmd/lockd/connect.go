@@ -9,12 +9,13 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/netaddr"
 	"github.com/lockd/lockd/internal/platform/textfile"
 )
 
@@ -24,39 +25,39 @@ const defaultPort = "7400"
 // use the network.
 func (c *cmdContext) connect(options ...func(*client.Config)) (*client.Client, error) {
 	c.connected = true
-	config, err := c.clientConfig()
+	cfg, err := c.clientConfig()
 	if err != nil {
 		return nil, err
 	}
 	for _, option := range options {
-		option(&config)
+		option(&cfg)
 	}
-	return client.New(config)
+	return client.New(cfg)
 }
 
 // clientConfig returns the client configuration that the global flags describe.
-func (c *cmdContext) clientConfig() (config client.Config, err error) {
+func (c *cmdContext) clientConfig() (cfg client.Config, err error) {
 	for _, e := range c.flags.StringSlice("endpoints") {
 		if scheme, rest, ok := strings.Cut(e, "://"); ok {
-			return config, c.usageErrorf("invalid endpoint %q: use host:port without %s://, such as %s",
+			return cfg, c.usageErrorf("invalid endpoint %q: use host:port without %s://, such as %s",
 				e, scheme, strings.TrimRight(rest, "/"))
 		}
 	}
-	config = client.Config{Endpoints: c.endpoints(), Prefer: client.Preference(c.flags.String("prefer"))}
-	switch config.Prefer {
+	cfg = client.Config{Endpoints: c.endpoints(), Prefer: client.Preference(c.flags.String("prefer"))}
+	switch cfg.Prefer {
 	case "", client.PreferLeader, client.PreferLearners:
 	default:
-		return config, c.usageErrorf("invalid --prefer %q (use %s or %s)",
-			config.Prefer, client.PreferLeader, client.PreferLearners)
+		return cfg, c.usageErrorf("invalid --prefer %q (use %s or %s)",
+			cfg.Prefer, client.PreferLeader, client.PreferLearners)
 	}
-	if config.TLS, err = c.tlsConfig(); err != nil {
-		return config, err
+	if cfg.TLS, err = c.tlsConfig(); err != nil {
+		return cfg, err
 	}
-	if c.verbose {
-		config.Logger = slog.New(slog.NewTextHandler(c.err, nil))
+	if c.Verbose {
+		cfg.Logger = slog.New(slog.NewTextHandler(c.Stderr, nil))
 	}
-	config.Credential, err = c.credential()
-	return config, err
+	cfg.Credential, err = c.credential()
+	return cfg, err
 }
 
 // credential returns the contents of --credential-file, or nil if the flag is not set.
@@ -76,20 +77,9 @@ func (c *cmdContext) credential() ([]byte, error) {
 func (c *cmdContext) endpoints() []string {
 	endpoints := slices.Clone(c.flags.StringSlice("endpoints"))
 	for i, e := range endpoints {
-		endpoints[i] = withPort(e, defaultPort)
+		endpoints[i] = netaddr.WithPort(e, defaultPort)
 	}
 	return endpoints
-}
-
-// WithPort appends port to address if it has none.
-func withPort(address, port string) string {
-	if _, _, err := net.SplitHostPort(address); err == nil {
-		return address
-	}
-	if ip := net.ParseIP(address); ip != nil {
-		return net.JoinHostPort(address, port)
-	}
-	return address + ":" + port
 }
 
 // tlsConfig returns the client's TLS configuration, or nil if no flag enables TLS.
@@ -98,14 +88,14 @@ func (c *cmdContext) tlsConfig() (*tls.Config, error) {
 	if !c.flags.Bool("tls") && ca == "" && cert == "" {
 		return nil, nil
 	}
-	config := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: c.flags.String("server-name")}
+	cfg := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: c.flags.String("server-name")}
 	if ca != "" {
 		pem, err := textfile.Read(ca)
 		if err != nil {
 			return nil, fmt.Errorf("--cacert: %w", err)
 		}
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(pem) {
+		cfg.RootCAs = x509.NewCertPool()
+		if !cfg.RootCAs.AppendCertsFromPEM(pem) {
 			return nil, fmt.Errorf("--cacert: %s contains no PEM certificate", ca)
 		}
 	}
@@ -117,9 +107,9 @@ func (c *cmdContext) tlsConfig() (*tls.Config, error) {
 		if err != nil {
 			return nil, fmt.Errorf("--cert, --key: %w", err)
 		}
-		config.Certificates = []tls.Certificate{pair}
+		cfg.Certificates = []tls.Certificate{pair}
 	}
-	return config, nil
+	return cfg, nil
 }
 
 // timeout returns the timeout for one request to the cluster.
@@ -176,8 +166,34 @@ func (c *cmdContext) disconnect(ctx context.Context, cl *client.Client) error {
 	}
 	err := cl.Close(ctx)
 	if ctx.Err() != nil || errors.Is(err, client.ErrUnavailable) {
-		c.detail("the cluster did not confirm the end of the session; it will expire")
+		c.Verbosef("the cluster did not confirm the end of the session; it will expire")
 		return nil
 	}
 	return err
+}
+
+const (
+	defaultTimeout = 5 * time.Second
+	closeTimeout   = 3 * time.Second // for releasing locks on exit
+)
+
+// newAdminClient returns a client for the nodes' HTTP ports. It does not use the network.
+func (c *cmdContext) newAdminClient() *adminclient.Client {
+	return &adminclient.Client{Options: adminclient.Options{
+		Endpoints: adminclient.Flag[[]string]{
+			Value: c.endpoints(), IsSet: c.flags.IsSet("endpoints"), OnCommandLine: c.flagGiven("endpoints"),
+		},
+		HTTP: adminclient.Flag[string]{
+			Value: c.flags.String("http"), IsSet: c.flags.IsSet("http"), OnCommandLine: c.flagGiven("http"),
+		},
+		Timeout:       c.timeout(),
+		HasClientCert: c.flags.String("cert") != "",
+		ClientConfig:  c.clientConfig,
+		Connect:       c.connect,
+		Disconnect:    c.disconnect,
+		TLSConfig:     c.tlsConfig,
+		Credential:    c.credential,
+		Logf:          c.Infof,
+		UsageErrorf:   c.usageErrorf,
+	}}
 }

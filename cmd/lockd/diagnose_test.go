@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
@@ -25,14 +26,14 @@ func TestEndpointsOfNoUse(t *testing.T) {
 		{"--cacert " + cert + " -e " + at.Client, "does not support TLS", "omit --tls"},
 	} {
 		args := append(strings.Fields(test.args), "--timeout", "300ms", "show", "a")
-		if _, errs, code := runProcess(t, "", args...); code != exitUnavailable || !strings.Contains(errs, test.says) || strings.Count(errs, test.next) != 1 {
+		if _, errs, code := runProcess(t, "", args...); code != exit.Unavailable || !strings.Contains(errs, test.says) || strings.Count(errs, test.next) != 1 {
 			t.Errorf("%s: code %d, %s", test.args, code, errs)
 		}
 	}
-	if _, errs, code := runProcess(t, "", "-e", "http://n1/", "ls"); code != exitUsage || !strings.Contains(errs, "use host:port without http://, such as n1") {
+	if _, errs, code := runProcess(t, "", "-e", "http://n1/", "ls"); code != exit.Usage || !strings.Contains(errs, "use host:port without http://, such as n1") {
 		t.Errorf("a URL: code %d, %s", code, errs)
 	}
-	if _, errs, code := runProcess(t, "", "cluster", "members", "--http", at.Client); code != exitUnavailable || !strings.Contains(errs, "is not the HTTP port") {
+	if _, errs, code := runProcess(t, "", "cluster", "members", "--http", at.Client); code != exit.Unavailable || !strings.Contains(errs, "is not the HTTP port") {
 		t.Errorf("the client port for --http: code %d, %s", code, errs)
 	}
 }
@@ -46,6 +47,6 @@ func TestClusterWithoutALeader(t *testing.T) {
 	c.Crash(2)
 	until(t, "the node that is left has noticed", func() bool {
 		_, errs, code := runProcess(t, c.Addresses(0).Client, "--timeout", "300ms", "lock", "a", "--", "true")
-		return code == exitUnavailable && strings.Contains(errs, "the cluster has no leader: "+c.Name(1)+", "+c.Name(2)+" unreachable")
+		return code == exit.Unavailable && strings.Contains(errs, "the cluster has no leader: "+c.Name(1)+", "+c.Name(2)+" unreachable")
 	})
 }

@@ -5,13 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
+	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/netaddr"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -34,63 +41,21 @@ lockd doctor --data-dir /var/lib/lockd --listen-raft n1:7401 \
 lockd -e n1,n2,n3 doctor -o json`
 
 func (p *program) doctorCommand() *cli.Command {
-	flags := []cli.Flag{
-		httpFlag(), configFlag(),
-	}
+	flags := append([]cli.Flag{httpFlag(), configFlag()}, config.Flags(
+		"name", "cluster-name", "data-dir", "initial-cluster", "join", "bootstrap-expect",
+		"listen-client", "listen-raft", "listen-gossip", "listen-http",
+		"advertise-client", "advertise-raft", "advertise-gossip",
+		"tls-cert", "tls-key", "tls-ca", "tls-client-ca", "min-free", "max-connections",
+	)...)
 	return &cli.Command{
 		Name:        "doctor",
 		Category:    groupCluster,
 		Usage:       "Diagnose problems with a node or cluster",
 		UsageText:   "lockd doctor [flags]",
 		Description: doctorHelp,
-		Flags: append(flags, settingFlags("name", "cluster-name", "data-dir", "initial-cluster",
-			"join", "bootstrap-expect", "listen-client", "listen-raft",
-			"listen-gossip", "listen-http", "advertise-client", "advertise-raft",
-			"advertise-gossip", "tls-cert", "tls-key", "tls-ca", "tls-client-ca",
-			"min-free", "max-connections")...),
-		Action: p.action(runDoctor),
+		Flags:       flags,
+		Action:      p.action(runDoctor),
 	}
-}
-
-// Severities of a Finding.
-const (
-	verdictOK      = "ok"
-	verdictWarning = "warning"
-	verdictProblem = "problem"
-)
-
-// A Finding is the result of one check.
-type finding struct {
-	Check    string `json:"check"`
-	Subject  string `json:"of"` // a node, an address or a path
-	Severity string `json:"verdict"`
-	Detail   string `json:"found"`
-	Advice   string `json:"do,omitempty"`
-}
-
-// A Report collects findings. The zero value is an empty report.
-type findings struct{ list []finding }
-
-func (f *findings) ok(check, subject, format string, args ...any) {
-	f.list = append(f.list, finding{check, subject, verdictOK, fmt.Sprintf(format, args...), ""})
-}
-
-func (f *findings) warn(check, subject, advice, format string, args ...any) {
-	f.list = append(f.list, finding{check, subject, verdictWarning, fmt.Sprintf(format, args...), advice})
-}
-
-func (f *findings) problem(check, subject, advice, format string, args ...any) {
-	f.list = append(f.list, finding{check, subject, verdictProblem, fmt.Sprintf(format, args...), advice})
-}
-
-// Count returns the number of findings with the given severity.
-func (f *findings) count(severity string) (n int) {
-	for _, item := range f.list {
-		if item.Severity == severity {
-			n++
-		}
-	}
-	return n
 }
 
 func runDoctor(ctx context.Context, c *cmdContext) error {
@@ -101,184 +66,160 @@ func runDoctor(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
-	f := &findings{}
+	report := &doctor.Report{}
 	running, err := c.selectDoctorTarget(ctx, settings)
 	switch {
 	case err != nil:
 	case running:
-		err = f.node(ctx, c, settings)
+		err = c.checkRunningNode(ctx, report, settings)
 	default:
-		c.say("no node is running on this host; running preflight checks")
-		f.endpoints(c.probes)
-		if c.probes != nil && len(c.probes.clusters()) == 0 {
-			f.warn("clusters", "endpoints", "if the cluster should be running, check: lockd status",
+		c.Infof("no node is running on this host; running preflight checks")
+		report.CheckEndpoints(c.admin.Probes.Describe())
+		if c.admin.Probes != nil && len(c.admin.Probes.Clusters()) == 0 {
+			report.AddWarning("clusters", "endpoints", "if the cluster should be running, check: lockd status",
 				"no response from %s", strings.Join(c.endpoints(), ", "))
 		}
-		err = f.start(ctx, settings)
+		err = report.Preflight(ctx, settings)
 	}
 	if err != nil {
 		return err
 	}
-	return c.printFindings(f)
+	return c.printFindings(report)
 }
 
 // checkRunningNode runs the diagnostics of the selected node and adds the findings to report.
-func (f *findings) node(ctx context.Context, c *cmdContext, settings *loaded) error {
+func (c *cmdContext) checkRunningNode(ctx context.Context, report *doctor.Report, settings *config.Config) error {
 	node := &lockd.Checkup{}
-	err := c.post(ctx, "/doctor", struct{}{}, node, func() {
+	err := c.admin.Post(ctx, "/doctor", struct{}{}, node, func() {
 		location := "remotely"
-		if onThisMachine(ctx, c.target.address) {
+		if netaddr.IsLocal(ctx, c.admin.Target.Address) {
 			location = "locally"
 		}
-		c.say("%s is running %s; checking %s", c.target.status.Node, location, c.target)
+		c.Infof("%s is running %s; checking %s", c.admin.Target.Status.Node, location, c.admin.Target)
 	})
-	if e, ok := errors.AsType[*responseError](err); ok && e.status == http.StatusNotFound {
-		return fmt.Errorf("%s runs a release that does not support lockd doctor", c.target)
+	if e, ok := errors.AsType[*adminclient.ResponseError](err); ok && e.StatusCode == http.StatusNotFound {
+		return fmt.Errorf("%s runs a release that does not support lockd doctor", c.admin.Target)
 	}
 	if err != nil {
-		return together([]error{c.probes.split(), err})
+		return exit.Join([]error{c.admin.Probes.SplitError(), err})
 	}
-	if len(c.probes.inCluster(c.target.id())) > 0 || c.target.waiting() {
-		f.endpoints(c.probes)
+	if len(c.admin.Probes.InCluster(c.admin.Target.ID())) > 0 || c.admin.Target.Waiting() {
+		report.CheckEndpoints(c.admin.Probes.Describe())
 	}
-	f.host(node.Host, settings)
-	f.budgets(node)
-	f.certificate(node.CertificateFrom, node.CertificateUntil, time.Now())
-	f.peers(node)
-	f.versions(node)
-	f.rules(node)
-	f.cluster(ctx, c, node.Joined)
+	report.CheckHost(node.Host, settings)
+	report.CheckBudgets(node)
+	report.CheckCertificate(node.CertificateFrom, node.CertificateUntil, time.Now())
+	report.CheckPeers(node)
+	report.CheckVersions(node)
+	report.CheckAccessRules(node)
+	c.checkCluster(ctx, report, node.Joined)
 	return nil
-}
-
-// configFlag returns the --config flag for commands that read a node's settings without running it.
-func configFlag() cli.Flag {
-	return &cli.StringFlag{
-		Name:    "config",
-		EnvVars: []string{"LOCKD_CONFIG"},
-		Usage:   "Node configuration `FILE` (YAML), as for lockd serve",
-	}
-}
-
-// loadSettings loads the node settings from --config, the environment and the command's flags.
-func (c *cmdContext) loadSettings() (*loaded, error) {
-	given := func(name string) bool { return slices.Contains(c.given, name) }
-	l, err := loadSettings(c.flags.String("config"), c.flags, given)
-	if err != nil {
-		return nil, &failure{code: exitUsage, err: err, hint: (&usageError{path: commandPath(c.flags)}).hint()}
-	}
-	return l, nil
-}
-
-// hasNodeSettings reports whether the command line or the environment configures a node.
-func (c *cmdContext) hasNodeSettings() bool {
-	return c.flags.IsSet("config") || slices.ContainsFunc(everySetting(), func(s setting) bool {
-		return c.flagGiven(s.name) || os.Getenv(s.variable()) != ""
-	})
 }
 
 // selectDoctorTarget selects the node to check. It returns false if doctor should run the preflight
 // checks instead.
-func (c *cmdContext) selectDoctorTarget(ctx context.Context, l *loaded) (running bool, err error) {
-	c.local = here(l.ListenHTTP)
+func (c *cmdContext) selectDoctorTarget(ctx context.Context, settings *config.Config) (running bool, err error) {
+	c.admin.LocalHTTP = netaddr.Dialable(settings.ListenHTTP)
 	if c.flags.IsSet("http") {
-		return true, c.selectNode(ctx, toDiagnose)
+		return true, c.admin.Select(ctx, adminclient.ToDiagnose)
 	}
 	// Node settings on the command line refer to the local node, regardless of the endpoints.
 	hasSettings := c.flagGiven("config") ||
-		slices.ContainsFunc(everySetting(), func(s setting) bool { return c.flagGiven(s.name) })
+		slices.ContainsFunc(config.Settings(), func(s config.Setting) bool { return c.flagGiven(s.Name) })
 	if c.flagGiven("endpoints") && !hasSettings {
-		return true, c.selectNode(ctx, toDiagnose)
+		return true, c.admin.Select(ctx, adminclient.ToDiagnose)
 	}
-	local := parseTarget(c.local)
-	running = l.ListenHTTP != lockd.Off && (c.identify(ctx, local) || !noNodeListens(local.err))
+	local := adminclient.ParseTarget(c.admin.LocalHTTP)
+	running = settings.ListenHTTP != lockd.Off && (c.admin.Identify(ctx, local) || !diagnose.NoNodeListens(local.Err))
 	if !c.flags.IsSet("endpoints") {
-		c.target = local
+		c.admin.Target = local
 		if running {
-			return true, local.err
+			return true, local.Err
 		}
 		return false, nil
 	}
-	c.probes = c.survey(ctx, c.endpoints(), c.timeout())
-	listening := slices.ContainsFunc(c.probes, func(p probe) bool { return p.connected })
+	c.admin.Probes = c.admin.Survey(ctx, c.endpoints(), c.timeout())
+	listening := slices.ContainsFunc(c.admin.Probes, func(p adminclient.Probe) bool { return p.Connected })
 	switch {
 	case !running && (c.hasNodeSettings() || !listening):
 		return false, nil
-	case running && hasSettings && local.err != nil:
-		return true, local.err
-	case running && (local.waiting() || hasSettings && len(c.probes.clusters()) == 0):
-		c.target = local
+	case running && hasSettings && local.Err != nil:
+		return true, local.Err
+	case running && (local.Waiting() || hasSettings && len(c.admin.Probes.Clusters()) == 0):
+		c.admin.Target = local
 		return true, nil
 	}
-	return true, c.selectNode(ctx, toDiagnose)
+	return true, c.admin.Select(ctx, adminclient.ToDiagnose)
 }
 
 // checkCluster checks the quorum and the gossip state of the selected node's cluster.
-func (f *findings) cluster(ctx context.Context, c *cmdContext, joined bool) {
+func (c *cmdContext) checkCluster(ctx context.Context, report *doctor.Report, joined bool) {
 	var gossip []lockd.GossipMember
-	gossipErr := c.doJSON(ctx, http.MethodGet, "/gossip", nil, &gossip)
-	s := c.target.status
-	f.otherClusters(s, gossip)
-	f.grants(s)
+	gossipErr := c.admin.DoJSON(ctx, http.MethodGet, "/gossip", nil, &gossip)
+	s := c.admin.Target.Status
+	report.CheckOtherClusters(s, gossip)
+	report.CheckEmbargo(s)
 	if joined {
 		var h lockd.ClusterHealth
-		err := c.doJSON(ctx, http.MethodGet, "/cluster/health", nil, &h)
-		f.quorum(&h, err)
+		err := c.admin.DoJSON(ctx, http.MethodGet, "/cluster/health", nil, &h)
+		report.CheckQuorum(&h, err)
 	} else {
-		f.warn("quorum", "cluster", waitingAdvice(s, gossip),
-			"the node has not joined a cluster yet: %s", orDash(s.Waits))
+		report.AddWarning("quorum", "cluster", doctor.JoinAdvice(s, gossip),
+			"the node has not joined a cluster yet: %s", output.OrDash(s.Waits))
 	}
-	f.security(s)
+	report.CheckSecurity(s)
 	if gossipErr != nil {
-		f.problem("keys", "cluster", "", "%v", gossipErr)
+		report.AddProblem("keys", "cluster", "", "%v", gossipErr)
 		return
 	}
-	f.keys(gossip)
+	report.CheckKeys(gossip)
 }
 
 // printFindings prints each finding and its advice. It returns an error if any finding is a
 // problem.
-func (c *cmdContext) printFindings(f *findings) error {
-	l := c.list("STATUS", "CHECK", "SUBJECT", "DETAILS")
+func (c *cmdContext) printFindings(report *doctor.Report) error {
+	l := c.NewList("STATUS", "CHECK", "SUBJECT", "DETAILS")
 	severityWidth, checkWidth, subjectWidth := 0, 0, 0
-	for _, item := range f.list {
-		severityWidth, checkWidth, subjectWidth = max(severityWidth, len(item.Severity)), max(checkWidth,
-			len(item.Check)), max(subjectWidth, len(item.Subject))
+	for _, item := range report.Findings {
+		severityWidth = max(severityWidth, len(item.Severity))
+		checkWidth = max(checkWidth, len(item.Check))
+		subjectWidth = max(subjectWidth, len(item.Subject))
 	}
-	width := max(columns(c.out), defaultColumns) - severityWidth - checkWidth - subjectWidth - 3*gap
-	for _, item := range f.list {
-		if c.json {
-			if err := l.add(item); err != nil {
+	width := max(terminal.Width(c.Stdout), terminal.DefaultWidth)
+	width -= severityWidth + checkWidth + subjectWidth + 3*output.ColumnGap
+	for _, item := range report.Findings {
+		if c.JSON {
+			if err := l.Add(item); err != nil {
 				return err
 			}
 			continue
 		}
 		prefix := []string{item.Severity, item.Check, item.Subject}
-		lines := wrap(item.Detail, max(width, shortest))
+		lines := output.Wrap(item.Detail, max(width, output.MinColumnWidth))
 		if item.Advice != "" {
-			lines = append(lines, wrap("→ "+item.Advice, max(width, shortest))...)
+			lines = append(lines, output.Wrap("→ "+item.Advice, max(width, output.MinColumnWidth))...)
 		}
 		for _, line := range lines {
-			if err := l.add(nil, append(prefix, line)...); err != nil {
+			if err := l.Add(nil, append(prefix, line)...); err != nil {
 				return err
 			}
 			prefix = []string{"", "", ""}
 		}
 	}
-	if err := l.end(); err != nil {
+	if err := l.Flush(); err != nil {
 		return err
 	}
-	problems, warnings := f.count(verdictProblem), f.count(verdictWarning)
+	problems, warnings := report.Count(doctor.Problem), report.Count(doctor.Warning)
 	if problems > 0 {
-		return &failure{
-			code: exitFailure,
-			err: fmt.Errorf(
+		return &exit.Error{
+			Code: exit.Failure,
+			Err: fmt.Errorf(
 				"%s, %s",
-				plural(problems, "problem", "problems"),
-				plural(warnings, "warning", "warnings"),
+				output.Plural(problems, "problem", "problems"),
+				output.Plural(warnings, "warning", "warnings"),
 			),
 		}
 	}
-	c.say("no problems, %s", plural(warnings, "warning", "warnings"))
+	c.Infof("no problems, %s", output.Plural(warnings, "warning", "warnings"))
 	return nil
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 )
 
 const electHelp = `Runs the command while this candidate is the leader. If leadership is lost, the
@@ -35,7 +37,8 @@ func (p *program) electCommand() *cli.Command {
 			&cli.DurationFlag{
 				Name:  "yield-after",
 				Value: 30 * time.Second,
-				Usage: "Lead for at least `DURATION` before yielding to a candidate with a higher --priority; 0 never yields",
+				Usage: "Lead for at least `DURATION` before yielding to a candidate with a higher --priority; " +
+					"0 never yields",
 			},
 		}, flags...),
 		Action: p.rawAction(runElect),
@@ -51,13 +54,14 @@ func runElect(ctx context.Context, c *cmdContext) error {
 	}
 	req.election, req.yieldAfter = true, c.flags.Duration("yield-after")
 	return c.withSession(ctx, req,
-		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *signals) error {
+		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
 			for {
 				err := c.holdOnce(ctx, req, cl, s, sigs)
-				if f, ok := errors.AsType[*failure](err); !ok || !f.lost || c.terminating || c.flags.Bool("once") {
+				if f, ok := errors.AsType[*exit.Error](err); !ok || !f.LockLost ||
+					c.terminating || c.flags.Bool("once") {
 					return err
 				}
-				c.say("%v; campaigning again", err)
+				c.Infof("%v; campaigning again", err)
 			}
 		})
 }

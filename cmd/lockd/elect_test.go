@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -23,7 +25,7 @@ func TestElectRunsTheCommandOfTheLeader(t *testing.T) {
 		return p.start(), lines
 	}
 	first, firstLines := start("host1:80")
-	firstTerm := next(t, firstLines)
+	firstTerm := pipetest.ReadLine(t, firstLines)
 	second, secondLines := start("host2:80")
 	until(t, "the second is a candidate", func() bool { w, _ := waiting(t, c, "scheduler"); return w == 1 })
 	out, errs, code := runProcess(t, endpoint, "leader", "scheduler")
@@ -37,14 +39,14 @@ func TestElectRunsTheCommandOfTheLeader(t *testing.T) {
 	if code := first.code(); code != 6 {
 		t.Errorf("code %d, %s", code, first.err.String())
 	}
-	if secondTerm := next(t, secondLines); secondTerm <= firstTerm {
+	if secondTerm := pipetest.ReadLine(t, secondLines); secondTerm <= firstTerm {
 		t.Errorf("term %s after term %s", secondTerm, firstTerm)
 	}
 	second.signal(syscall.SIGTERM)
 	if code := second.code(); code != 6 {
 		t.Errorf("code %d, %s", code, second.err.String())
 	}
-	if _, errs, code := runProcess(t, endpoint, "leader", "scheduler"); code != exitFailure || errs != "lockd: election \"scheduler\" has no leader\n" {
+	if _, errs, code := runProcess(t, endpoint, "leader", "scheduler"); code != exit.Failure || errs != "lockd: election \"scheduler\" has no leader\n" {
 		t.Errorf("code %d, %s", code, errs)
 	}
 }
@@ -56,7 +58,7 @@ func TestElectCampaignsAgain(t *testing.T) {
 	endpoint := server(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = wire.Addr().String() })
 	wire.plug(t, endpoint)
 	for _, once := range []string{"", "--once"} {
-		name, lines := pipe(t)
+		name, lines := pipetest.Listen(t)
 		args := append([]string{"elect", "a", "--ttl", "2s"}, strings.Fields(once)...)
 		p := command(t, wire.Addr().String(), append(args, "--", "sh", "-c", opened+`echo "$LOCKD_TOKEN" >&3; while :; do sleep 0.05; done`)...)
 		p.Env = append(p.Env, "PIPE="+name)
@@ -65,7 +67,7 @@ func TestElectCampaignsAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.start()
-		first := next(t, lines)
+		first := pipetest.ReadLine(t, lines)
 		wire.pull()
 		c := holder(t, endpoint)
 		until(t, "the term has ended", func() bool {
@@ -74,14 +76,14 @@ func TestElectCampaignsAgain(t *testing.T) {
 		})
 		wire.mend()
 		if once == "" {
-			if second := next(t, lines); second <= first {
+			if second := pipetest.ReadLine(t, lines); second <= first {
 				t.Errorf("term %s after term %s", second, first)
 			}
 			p.signal(syscall.SIGTERM)
 			if code := p.code(); code != 128+15 || !strings.Contains(p.err.String(), "campaigning again") {
 				t.Errorf("code %d, %s", code, p.err.String())
 			}
-		} else if code := p.code(); code != exitLost {
+		} else if code := p.code(); code != exit.LockLost {
 			t.Errorf("code %d, %s", code, p.err.String())
 		}
 		_ = keep.Close()

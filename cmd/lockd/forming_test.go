@@ -18,6 +18,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )
@@ -332,7 +333,7 @@ func (r *race) missing() (list []string) {
 }
 
 func (n *racer) status(ctx context.Context) (s lockd.NodeStatus, err error) {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, adminclient.StatusTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.host+":7403/status", nil)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -31,7 +32,7 @@ func TestClusterHealth(t *testing.T) {
 	c.Crash(2)
 	until(t, "the loss of a node is told", func() bool {
 		_, errs, code := runProcess(t, "", "cluster", "health", "--http", c.Addresses(0).HTTP)
-		return code == exitFailure && strings.Contains(errs, "2 of 3 voters healthy, 2 needed: 0 more may fail") && strings.Contains(errs, "some nodes are unhealthy")
+		return code == exit.Failure && strings.Contains(errs, "2 of 3 voters healthy, 2 needed: 0 more may fail") && strings.Contains(errs, "some nodes are unhealthy")
 	})
 }
 

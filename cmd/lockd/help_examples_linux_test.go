@@ -5,18 +5,20 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 )
 
 // runExample starts a shell script that consists of a help text's example, from the line that
 // contains from to the end, followed by more.
-func runExample(t *testing.T, endpoint, help, from, more string) (*process, <-chan string) {
+func runExample(t *testing.T, endpoint, helpText, from, more string) (*process, <-chan string) {
 	t.Helper()
-	start := strings.Index(help, from)
+	start := strings.Index(helpText, from)
 	if start < 0 {
 		t.Fatalf("the help has no example with %q", from)
 	}
 	p := command(t, endpoint)
-	script := opened + `lockd() { ` + asProgram + `=1 "$0" "$@"; }; ` + help[start:] + "\n" + more
+	script := opened + `lockd() { ` + asProgram + `=1 "$0" "$@"; }; ` + helpText[start:] + "\n" + more
 	p.Path, p.Args = "/bin/sh", []string{"sh", "-c", script, os.Args[0]}
 	lines := p.withPipe()
 	return p.start(), lines
@@ -26,7 +28,7 @@ func runExample(t *testing.T, endpoint, help, from, more string) (*process, <-ch
 // exited.
 func TestForExampleCoversChildren(t *testing.T) {
 	endpoint := server(t)
-	gate := fifo(t)
+	gate := pipetest.Mkfifo(t)
 	p, lines := runExample(t, endpoint, lockHelp, "LOCKD_TOKEN=$(", `sh -c 'echo ready >&3; read go <"`+gate+`"'; :`)
 	expectLine(t, lines, "ready")
 	p.signal(syscall.SIGKILL)

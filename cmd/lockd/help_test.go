@@ -15,6 +15,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/urfave/cli/v2"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
+	"github.com/lockd/lockd/cmd/lockd/internal/help"
 	"github.com/lockd/lockd/internal/test/docgen"
 )
 
@@ -54,7 +56,7 @@ func paths(commands []*cli.Command, before ...string) [][]string {
 
 // TestHelp of every command fits a terminal of 80 columns, and has an example. docs/cli.md shows what it says.
 func TestHelp(t *testing.T) {
-	app := (&program{out: io.Discard, err: io.Discard}).app()
+	app := newProgram(nil, io.Discard, io.Discard).app()
 	for _, path := range append(paths(app.Commands), nil) {
 		out, errs, code := runHere(t, append([]string{"help"}, path...)...)
 		if code != 0 || errs != "" {
@@ -82,12 +84,12 @@ func TestHelp(t *testing.T) {
 
 // TestExamplesAreCommands: every example of every help names commands and flags that exist.
 func TestExamplesAreCommands(t *testing.T) {
-	app := (&program{out: io.Discard, err: io.Discard}).app()
+	app := newProgram(nil, io.Discard, io.Discard).app()
 	var examples int
 	for _, path := range append(paths(app.Commands), nil) {
 		out, _, _ := runHere(t, append([]string{"help"}, path...)...)
 		_, text, _ := strings.Cut(out, "\nExamples:\n")
-		text, _, _ = strings.Cut(text, everyCommand)
+		text, _, _ = strings.Cut(text, help.Footer)
 		n, err := readExamples(app, text)
 		if examples += n; err != nil {
 			t.Errorf("help %v: %v", path, err)
@@ -106,7 +108,7 @@ func readExamples(app *cli.App, script string) (n int, err error) {
 			continue
 		}
 		n++
-		if _, wrong := read(app, strings.Fields(m[1])); wrong != nil {
+		if _, wrong := cmdline.Parse(app, strings.Fields(m[1])); wrong != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", strings.TrimSpace(line), wrong))
 		}
 	}

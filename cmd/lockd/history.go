@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -55,7 +56,7 @@ func runHistory(ctx context.Context, c *cmdContext) error {
 			return err
 		}
 		if len(h.Silent) > 0 {
-			c.say("no response from %s; the history may be incomplete", strings.Join(h.Silent, ", "))
+			c.Infof("no response from %s; the history may be incomplete", strings.Join(h.Silent, ", "))
 		}
 		if at != (timeSpan{}) {
 			h.Holds = slices.DeleteFunc(h.Holds, func(p client.PastHold) bool { return !at.overlaps(p) })
@@ -64,28 +65,28 @@ func runHistory(ctx context.Context, c *cmdContext) error {
 			return err
 		}
 		if at.from.Before(h.Since) {
-			return &failure{
-				code: exitFailure,
-				err: fmt.Errorf(
+			return &exit.Error{
+				Code: exit.Failure,
+				Err: fmt.Errorf(
 					"no record of %q at that time; the history starts at %s",
 					h.Name,
 					h.Since.Format(time.DateTime),
 				),
 			}
 		}
-		return &failure{
-			code: exitFailure,
-			err:  fmt.Errorf("%q was not held at %s", h.Name, at.from.Format(time.DateTime)),
+		return &exit.Error{
+			Code: exit.Failure,
+			Err:  fmt.Errorf("%q was not held at %s", h.Name, at.from.Format(time.DateTime)),
 		}
 	})
 }
 
 func (c *cmdContext) printHistory(h client.History) error {
-	if c.json {
-		return c.printJSON(apitypes.HistoryOf(h))
+	if c.JSON {
+		return c.PrintJSON(apitypes.HistoryOf(h))
 	}
-	l := c.list("holder", "FROM", "TO", "ENDED", "TOKEN")
-	l.none = fmt.Sprintf("no history for %q", h.Name)
+	l := c.NewList("holder", "FROM", "TO", "ENDED", "TOKEN")
+	l.EmptyMessage = fmt.Sprintf("no history for %q", h.Name)
 	for _, p := range h.Holds {
 		to, reason := "now", "-"
 		if p.How != client.HowUnknown {
@@ -94,15 +95,15 @@ func (c *cmdContext) printHistory(h client.History) error {
 				to = strings.TrimSpace(strings.TrimPrefix(to, day))
 			}
 		}
-		if err := l.add(nil, formatClient(p.Person), p.Began.Format(time.DateTime), to,
+		if err := l.Add(nil, formatClient(p.Person), p.Began.Format(time.DateTime), to,
 			reason, strconv.FormatUint(p.Token, 10)); err != nil {
 			return err
 		}
 	}
-	if err := l.end(); err != nil || c.flags.IsSet("at") {
+	if err := l.Flush(); err != nil || c.flags.IsSet("at") {
 		return err
 	}
-	_, err := fmt.Fprintf(c.out, "complete since %s\n", h.Since.Format(time.DateTime))
+	_, err := fmt.Fprintf(c.Stdout, "complete since %s\n", h.Since.Format(time.DateTime))
 	return err
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
@@ -34,7 +35,7 @@ func TestHistoryAfterARestart(t *testing.T) {
 		time.Now().Add(time.Second).Format(time.DateTime): `lockd: "jobs/a" was not held at `,
 		"2020-01-01 02:00": `lockd: no record of "jobs/a" at that time; the history starts at `,
 	} {
-		if out, errs, code := runProcess(t, endpoint, "history", "jobs/a", "--at", at); code != exitFailure || out != "" || !strings.HasPrefix(errs, says) {
+		if out, errs, code := runProcess(t, endpoint, "history", "jobs/a", "--at", at); code != exit.Failure || out != "" || !strings.HasPrefix(errs, says) {
 			t.Errorf("at %s: code %d, %s%s", at, code, out, errs)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
 // TestHTTPPortWithTLS: a credential reaches the HTTP port, never in the clear if TLS was asked for, and each mistake has a message of its own.
@@ -28,14 +30,14 @@ func TestHTTPPortWithTLS(t *testing.T) {
 		code  int
 		says  string
 	}{
-		{secured.URL, []string{"--cacert", ca, "--credential-file", credential}, exitDenied, "shown: Bearer secret\n       the given credential is not in"},
-		{plain.URL, []string{"--credential-file", credential}, exitDenied, "shown: Bearer secret\n"},
-		{plain.URL, []string{"--cacert", ca, "--credential-file", credential}, exitDenied, "shown:\n"},
-		{plain.URL, []string{"--credential-file", "missing"}, exitFailure, "credential: open missing"},
-		{secured.URL, nil, exitUnavailable, "an untrusted CA"},
-		{strings.TrimPrefix(secured.URL, "https://"), []string{"--cacert", ca, "--credential-file", credential}, exitDenied, "shown: Bearer secret\n"},
-		{strings.TrimPrefix(secured.URL, "https://"), []string{"--credential-file", credential}, exitUnavailable, "an untrusted CA"},
-		{strings.Replace(plain.URL, "http:", "https:", 1), nil, exitUnavailable, "without https://"},
+		{secured.URL, []string{"--cacert", ca, "--credential-file", credential}, exit.Denied, "shown: Bearer secret\n       the credential is not in"},
+		{plain.URL, []string{"--credential-file", credential}, exit.Denied, "shown: Bearer secret\n"},
+		{plain.URL, []string{"--cacert", ca, "--credential-file", credential}, exit.Denied, "shown:\n"},
+		{plain.URL, []string{"--credential-file", "missing"}, exit.Failure, "credential: open missing"},
+		{secured.URL, nil, exit.Unavailable, "an untrusted CA"},
+		{strings.TrimPrefix(secured.URL, "https://"), []string{"--cacert", ca, "--credential-file", credential}, exit.Denied, "shown: Bearer secret\n"},
+		{strings.TrimPrefix(secured.URL, "https://"), []string{"--credential-file", credential}, exit.Unavailable, "an untrusted CA"},
+		{strings.Replace(plain.URL, "http:", "https:", 1), nil, exit.Unavailable, "without https://"},
 	} {
 		if _, errs, code := runProcess(t, "", append(test.flags, "cluster", "status", "--http", test.http)...); code != test.code || !strings.Contains(errs, test.says) {
 			t.Errorf("%s %v: %d, %s; want %d, %s", test.http, test.flags, code, errs, test.code, test.says)
@@ -56,7 +58,7 @@ func TestNodeBehindTLS(t *testing.T) {
 		t.Errorf("health: %d, %s%s", code, out, errs)
 	}
 	_, errs, code = runHere(t, "doctor", "--listen-http", at, "--listen-client", "127.0.0.1:0", "--listen-raft", "127.0.0.1:0", "--data-dir", t.TempDir())
-	if code != exitUnavailable || !strings.Contains(errs, "pass the CA that signed the node certificates") {
+	if code != exit.Unavailable || !strings.Contains(errs, "pass the CA that signed the node certificates") {
 		t.Errorf("doctor: %d, %s", code, errs)
 	}
 }

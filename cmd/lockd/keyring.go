@@ -10,6 +10,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )
@@ -29,11 +31,12 @@ lockd keyring remove 8897a6b5c4d3e2f1`
 func (p *program) keyringCommand() *cli.Command {
 	keyCommand := func(name, usage string, kind lockd.KeyOrderKind) *cli.Command {
 		return &cli.Command{
-			Name:        name,
-			Usage:       usage,
-			UsageText:   "lockd keyring " + name + " KEY-ID [flags]",
-			Flags:       []cli.Flag{httpFlag()},
-			Description: "KEY-ID is an ID from lockd keyring list.\n\nExamples:\nlockd keyring " + name + " 1f2e3d4c5b6a7988",
+			Name:      name,
+			Usage:     usage,
+			UsageText: "lockd keyring " + name + " KEY-ID [flags]",
+			Flags:     []cli.Flag{httpFlag()},
+			Description: "KEY-ID is an ID from lockd keyring list.\n\n" +
+				"Examples:\nlockd keyring " + name + " 1f2e3d4c5b6a7988",
 			Action: p.action(func(ctx context.Context, c *cmdContext) error {
 				args, err := c.args("KEY-ID")
 				if err != nil {
@@ -43,7 +46,8 @@ func (p *program) keyringCommand() *cli.Command {
 					return c.usageErrorf("%v", err)
 				}
 				request := lockd.KeyOrder{Kind: kind, Key: args[0]}
-				return c.printResult(c.change(ctx, toChange, name+" key "+args[0], "/keyring", request))
+				action := name + " key " + args[0]
+				return c.printResult(c.admin.Change(ctx, adminclient.ToChange, action, "/keyring", request))
 			}),
 		}
 	}
@@ -55,11 +59,12 @@ func (p *program) keyringCommand() *cli.Command {
 		Description: keyringHelp,
 		Subcommands: []*cli.Command{
 			{
-				Name:        "generate",
-				Usage:       "Generate a gossip key",
-				UsageText:   "lockd keyring generate",
-				Description: "Prints a new key. Keep it secret.\n\nExamples:\n(umask 077; lockd keyring generate > gossip.key)",
-				Action:      p.action(runKeyringGenerate),
+				Name:      "generate",
+				Usage:     "Generate a gossip key",
+				UsageText: "lockd keyring generate",
+				Description: "Prints a new key. Keep it secret.\n\nExamples:\n(umask 077; " +
+					"lockd keyring generate > gossip.key)",
+				Action: p.action(runKeyringGenerate),
 			},
 			{
 				Name: "list", Usage: "List the keys of each node", UsageText: "lockd keyring list [flags]",
@@ -87,7 +92,7 @@ func runKeyringGenerate(_ context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintln(c.out, membership.NewKey())
+	_, err := fmt.Fprintln(c.Stdout, membership.NewKey())
 	return err
 }
 
@@ -96,7 +101,7 @@ func runKeyringInstall(ctx context.Context, c *cmdContext) error {
 		return err
 	}
 	const maxKeySize = 1 << 10
-	text, err := io.ReadAll(io.LimitReader(c.in, maxKeySize))
+	text, err := io.ReadAll(io.LimitReader(c.stdin, maxKeySize))
 	if err != nil {
 		return err
 	}
@@ -105,8 +110,8 @@ func runKeyringInstall(ctx context.Context, c *cmdContext) error {
 		return c.usageErrorf("standard input: %v", err)
 	}
 	request := lockd.KeyOrder{Kind: lockd.KeyInstall, Key: k.String()}
-	c.secret = true
-	result, err := c.change(ctx, toChange, "install key "+k.ID().String(), "/keyring", request)
+	c.admin.Secret = true
+	result, err := c.admin.Change(ctx, adminclient.ToChange, "install key "+k.ID().String(), "/keyring", request)
 	result.Done += "; next: lockd keyring use " + k.ID().String()
 	return c.printResult(result, err)
 }
@@ -122,23 +127,23 @@ func runKeyringList(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	if err := c.selectToRead(ctx); err != nil {
+	if err := c.admin.SelectToRead(ctx); err != nil {
 		return err
 	}
 	var gossip []lockd.GossipMember
-	if err := c.doJSON(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {
+	if err := c.admin.DoJSON(ctx, http.MethodGet, "/gossip", nil, &gossip); err != nil {
 		return err
 	}
-	l := c.list("node", "PRIMARY KEY", "OTHER KEYS")
+	l := c.NewList("node", "PRIMARY KEY", "OTHER KEYS")
 	for _, g := range gossip {
 		if g.Status != "alive" {
 			continue
 		}
 		others := slices.DeleteFunc(slices.Clone(g.Keys), func(k string) bool { return k == g.Key })
-		if err := l.add(keyringView{g.Name, g.Key, g.Keys}, g.Name, orDash(g.Key),
-			orDash(strings.Join(others, " "))); err != nil {
+		if err := l.Add(keyringView{g.Name, g.Key, g.Keys}, g.Name, output.OrDash(g.Key),
+			output.OrDash(strings.Join(others, " "))); err != nil {
 			return err
 		}
 	}
-	return l.end()
+	return l.Flush()
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -97,8 +98,8 @@ func (c *cmdContext) printLease(l *client.Lease, ttl time.Duration) error {
 	if p := l.Previous(); p.How != client.HowUnknown {
 		previous = p.How.String()
 	}
-	if c.json {
-		return c.printJSON(
+	if c.JSON {
+		return c.PrintJSON(
 			leaseView{
 				ref.String(),
 				ref.Name,
@@ -110,9 +111,9 @@ func (c *cmdContext) printLease(l *client.Lease, ttl time.Duration) error {
 			},
 		)
 	}
-	c.say("leased %q until %s, token %d%s",
+	c.Infof("leased %q until %s, token %d%s",
 		ref.Name, time.Now().Add(ttl).Format(time.DateTime), ref.Token, previousHoldWarning(l.Previous()))
-	_, err := fmt.Fprintln(c.out, ref)
+	_, err := fmt.Fprintln(c.Stdout, ref)
 	return err
 }
 
@@ -123,7 +124,7 @@ func runLeaseAcquire(ctx context.Context, c *cmdContext) error {
 	}
 	ttl := c.flags.Duration("ttl")
 	return c.withSession(ctx, req,
-		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *signals) error {
+		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
 			acquire := cl.AcquireLease
 			if req.try {
 				acquire = cl.TryLease
@@ -194,7 +195,7 @@ func runLeaseRelease(ctx context.Context, c *cmdContext) error {
 		if err := cl.Lease(ref).Release(ctx); err != nil {
 			return err
 		}
-		c.say("released the lease on %q", ref.Name)
+		c.Infof("released the lease on %q", ref.Name)
 		return nil
 	})
 }

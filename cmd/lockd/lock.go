@@ -11,6 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -47,10 +49,11 @@ export LOCKD_TOKEN                                      # and its children`
 
 func (p *program) lockCommand() *cli.Command {
 	return &cli.Command{
-		Name:        "lock",
-		Category:    groupLock,
-		Usage:       "Run a command while holding a lock",
-		UsageText:   "lockd lock NAME [flags] -- COMMAND [ARGUMENT...]\nlockd lock NAME [flags] -c STRING\nlockd lock NAME [flags]",
+		Name:     "lock",
+		Category: groupLock,
+		Usage:    "Run a command while holding a lock",
+		UsageText: "lockd lock NAME [flags] -- COMMAND [ARGUMENT...]\nlockd lock NAME [flags] -c STRING\n" +
+			"lockd lock NAME [flags]",
 		Description: lockHelp,
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "shared", Usage: "Acquire in shared (reader) mode"},
@@ -84,7 +87,7 @@ func waitFlags() []cli.Flag {
 		&cli.IntFlag{
 			Name:    "conflict-exit-code",
 			Aliases: []string{"E"},
-			Value:   exitNotAcquired,
+			Value:   exit.NotAcquired,
 			Usage:   "Exit `CODE` if the lock is not acquired",
 		},
 	}
@@ -132,7 +135,7 @@ func runLock(ctx context.Context, c *cmdContext) error {
 
 func (c *cmdContext) holdLock(ctx context.Context, req *lockRequest) error {
 	return c.withSession(ctx, req,
-		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *signals) error {
+		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
 			return c.holdOnce(ctx, req, cl, s, sigs)
 		})
 }
@@ -143,12 +146,12 @@ func (c *cmdContext) holdOnce(
 	req *lockRequest,
 	cl *client.Client,
 	s *client.Session,
-	sigs *signals,
+	sigs *supervise.Signals,
 ) error {
-	stops := newStopRequests()
+	stops := supervise.NewStopRequests()
 	var l *client.Lock
 	err := c.acquire(ctx, req, s, sigs, func(ctx context.Context, options []client.Option) (err error) {
-		l, err = req.send(ctx, cl, append(options, stops.onBreak()))
+		l, err = req.send(ctx, cl, append(options, stops.OnBreak()))
 		return err
 	})
 	if l != nil {
@@ -157,9 +160,9 @@ func (c *cmdContext) holdOnce(
 	if err != nil {
 		return err // includes a signal that arrived together with the grant
 	}
-	c.detail("acquired %s, token %d%s", apitypes.Quoted(req.names), l.Token(), previousHoldWarning(l.Previous()))
+	c.Verbosef("acquired %s, token %d%s", apitypes.Quoted(req.names), l.Token(), previousHoldWarning(l.Previous()))
 	if req.yieldAfter > 0 {
-		defer stops.onYield(ctx, req, l)()
+		defer stops.OnYield(ctx, l, req.yieldAfter, req.stopTime)()
 	}
 	if req.pid != 0 {
 		return c.holdForProcess(req, l, sigs, stops)
@@ -174,15 +177,15 @@ func (c *cmdContext) holdOnce(
 func (c *cmdContext) withSession(
 	ctx context.Context,
 	req *lockRequest,
-	f func(context.Context, *client.Client, *client.Session, *signals) error,
+	f func(context.Context, *client.Client, *client.Session, *supervise.Signals) error,
 ) error {
-	sigs := catchSignals(catchable()...)
-	defer sigs.stop()
+	sigs := supervise.CatchSignals(supervise.ForwardedSignals()...)
+	defer sigs.Stop()
 	t, ctx := c.startTracing(ctx)
 	defer t.stop(ctx)
-	cl, err := c.connect(func(config *client.Config) {
-		config.TTL, config.Grace = req.ttl, req.grace
-		config.TracerProvider, config.MeterProvider = t.TracerProvider, t.MeterProvider
+	cl, err := c.connect(func(cfg *client.Config) {
+		cfg.TTL, cfg.Grace = req.ttl, req.grace
+		cfg.TracerProvider, cfg.MeterProvider = t.TracerProvider, t.MeterProvider
 	})
 	if err != nil {
 		return err
@@ -201,13 +204,17 @@ func (c *cmdContext) withSession(
 
 // openSession opens a session within --timeout. The separate timeout distinguishes an unavailable
 // cluster from a lock that is held.
-func (c *cmdContext) openSession(ctx context.Context, sigs *signals, cl *client.Client) (*client.Session, error) {
-	waitCtx, release := sigs.ending(ctx)
+func (c *cmdContext) openSession(
+	ctx context.Context,
+	sigs *supervise.Signals,
+	cl *client.Client,
+) (*client.Session, error) {
+	waitCtx, release := sigs.Context(ctx)
 	openCtx, cancel := context.WithTimeout(waitCtx, c.timeout())
 	s, err := cl.NewSession(openCtx, client.SessionConfig{})
 	cancel()
 	release()
-	if sigErr := stoppedBy(waitCtx); sigErr != nil {
+	if sigErr := supervise.SignalCause(waitCtx); sigErr != nil {
 		return nil, sigErr
 	}
 	return s, err
@@ -216,19 +223,19 @@ func (c *cmdContext) openSession(ctx context.Context, sigs *signals, cl *client.
 // acquire requests a lock or lease with send until it is granted, --wait has passed or a signal
 // arrives. If a signal arrives together with the grant, it returns the signal's error.
 func (c *cmdContext) acquire(
-	ctx context.Context, req *lockRequest, s *client.Session, sigs *signals,
+	ctx context.Context, req *lockRequest, s *client.Session, sigs *supervise.Signals,
 	send func(context.Context, []client.Option) error,
 ) error {
-	waitCtx, release := sigs.ending(ctx)
+	waitCtx, release := sigs.Context(ctx)
 	reqCtx, cancel := req.withWaitTimeout(waitCtx)
 	err := c.requestLock(reqCtx, req, s, send)
 	timedOut := errors.Is(context.Cause(reqCtx), client.ErrNotAcquired)
 	cancel()
 	release()
-	if sigErr := stoppedBy(waitCtx); sigErr != nil {
+	if sigErr := supervise.SignalCause(waitCtx); sigErr != nil {
 		return sigErr
 	}
-	if _, deadlock := errors.AsType[*failure](err); err == nil || deadlock {
+	if _, deadlock := errors.AsType[*exit.Error](err); err == nil || deadlock {
 		return err
 	}
 	if timedOut || errors.Is(err, client.ErrNotAcquired) {
@@ -253,7 +260,8 @@ func (req *lockRequest) send(ctx context.Context, cl *client.Client, options []c
 	}
 }
 
-// withWaitTimeout also limits the wait by the local clock, because cluster time stops without a leader.
+// withWaitTimeout also limits the wait by the local clock, because cluster time stops without a
+// leader.
 func (req *lockRequest) withWaitTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if req.wait <= 0 {
 		return context.WithCancel(ctx)
@@ -263,39 +271,48 @@ func (req *lockRequest) withWaitTimeout(ctx context.Context) (context.Context, c
 }
 
 func (c *cmdContext) notAcquired(req *lockRequest) error {
-	if c.quiet {
-		return &failure{code: req.conflictCode} // cron emails any output
+	if c.Quiet {
+		return &exit.Error{Code: req.conflictCode} // cron emails any output
 	}
 	reason := "held by another client"
 	if req.wait > 0 {
 		reason = fmt.Sprintf("timed out after %v", req.wait)
 	}
-	return &failure{
-		code: req.conflictCode, err: heldError(apitypes.Quoted(req.names) + " not acquired: " + reason),
-		hint: "list the holders with: lockd show " + req.names[0],
+	return &exit.Error{
+		Code: req.conflictCode, Err: heldError(apitypes.Quoted(req.names) + " not acquired: " + reason),
+		Hint: "list the holders with: lockd show " + req.names[0],
 	}
 }
 
 // holdUntilStopped prints the grant and holds the lock until it is lost, or until a signal or a
 // stop request arrives.
-func (c *cmdContext) holdUntilStopped(ctx context.Context, sigs *signals, l *client.Lock, stops stopRequests) error {
+func (c *cmdContext) holdUntilStopped(
+	ctx context.Context,
+	sigs *supervise.Signals,
+	l *client.Lock,
+	stops supervise.StopRequests,
+) error {
 	if err := c.printGrant(l); err != nil {
 		return err
 	}
-	waitCtx, release := sigs.ending(ctx)
+	waitCtx, release := sigs.Context(ctx)
 	var cause error
 	select {
 	case <-waitCtx.Done():
 	case r := <-stops:
-		cause = r.cause
+		cause = r.Cause
 	case <-l.Context().Done():
 		cause = context.Cause(l.Context())
 	}
 	release()
-	if cause == nil || stoppedBy(waitCtx) != nil {
+	if cause == nil || supervise.SignalCause(waitCtx) != nil {
 		return nil //nolint:nilerr // a signal is the normal way to end
 	}
-	return &failure{code: exitLost, lost: true, err: fmt.Errorf("%s: %w", apitypes.Quoted(l.Names()), cause)}
+	return &exit.Error{
+		Code:     exit.LockLost,
+		LockLost: true,
+		Err:      fmt.Errorf("%s: %w", apitypes.Quoted(l.Names()), cause),
+	}
 }
 
 // unlock releases l. If the cluster does not respond, the lock is freed when the session ends.
@@ -306,7 +323,7 @@ func (c *cmdContext) unlock(ctx context.Context, req *lockRequest, l *client.Loc
 	err := l.Unlock(ctx)
 	c.releaseTimedOut = ctx.Err() != nil
 	if err != nil && !lost && !errors.Is(err, client.ErrLockLost) {
-		c.say("the cluster did not confirm the release; %s stays locked until the session expires",
+		c.Infof("the cluster did not confirm the release; %s stays locked until the session expires",
 			apitypes.Quoted(req.names))
 	}
 }
@@ -324,25 +341,24 @@ type grantView struct {
 
 func (c *cmdContext) printGrant(l *client.Lock) error {
 	g := grantView{
-		l.Names(),
-		l.Token(),
-		l.Session().ID().String(),
-		apitypes.Moment(l.ValidUntil()),
-		l.Behind(),
-		l.Previous().How.String(),
-		nil,
+		Names:      l.Names(),
+		Token:      l.Token(),
+		Session:    l.Session().ID().String(),
+		ValidUntil: apitypes.Moment(l.ValidUntil()),
+		Behind:     l.Behind(),
+		Previous:   l.Previous().How.String(),
 	}
 	if c.flags.IsSet("slots") {
 		if n := l.Slot(); n >= 0 {
 			g.Slot = &n
 		}
 	}
-	if c.json {
-		return c.printJSON(g)
+	if c.JSON {
+		return c.PrintJSON(g)
 	}
-	_, err := fmt.Fprintf(c.out, "token    %d\nsession  %s\nname     %s\n",
+	_, err := fmt.Fprintf(c.Stdout, "token    %d\nsession  %s\nname     %s\n",
 		g.Token, g.Session, strings.Join(g.Names, "\n         "))
-	c.say("lock acquired; press Ctrl-C or send SIGTERM to release it")
+	c.Infof("lock acquired; press Ctrl-C or send SIGTERM to release it")
 	return err
 }
 
@@ -356,28 +372,38 @@ func previousHoldWarning(p client.Previous) string {
 }
 
 // superviseCommand runs the command under the lock and returns its exit code as an *exit.Error.
-func (c *cmdContext) superviseCommand(req *lockRequest, l *client.Lock, sigs *signals, stops stopRequests) error {
-	s := &supervisor{
-		hold: l, stops: stops, signals: sigs, stopTime: req.stopTime, untilLast: c.flags.Bool("until-last"), say: c.say,
+func (c *cmdContext) superviseCommand(
+	req *lockRequest,
+	l *client.Lock,
+	sigs *supervise.Signals,
+	stops supervise.StopRequests,
+) error {
+	s := &supervise.Supervisor{
+		Hold:      l,
+		Stops:     stops,
+		Signals:   sigs,
+		StopTime:  req.stopTime,
+		UntilLast: c.flags.Bool("until-last"),
+		Logf:      c.Infof,
 	}
 	if req.election {
 		// An error only means that no other candidate is waiting.
-		s.leaving = func() { go func() { _ = l.Nominate(l.Context(), client.Waiter{}) }() }
+		s.OnTerminate = func() { go func() { _ = l.Nominate(l.Context(), client.Waiter{}) }() }
 	}
-	result, err := s.run(req.path, req.argv, c.commandEnv(l.Context(), req, l))
-	c.terminating = s.terminating
+	result, err := s.Run(req.path, req.argv, c.commandEnv(l.Context(), req, l))
+	c.terminating = s.Terminating()
 	switch {
 	case err != nil:
 		return err
-	case result.lost == nil:
-		return &failure{code: result.code}
+	case result.Lost == nil:
+		return &exit.Error{Code: result.Code}
 	case req.election:
-		return &failure{
-			code: exitLost,
-			lost: true,
-			err:  fmt.Errorf("lost leadership of %q: %w", req.names[0], result.lost),
+		return &exit.Error{
+			Code:     exit.LockLost,
+			LockLost: true,
+			Err:      fmt.Errorf("lost leadership of %q: %w", req.names[0], result.Lost),
 		}
 	}
-	err = fmt.Errorf("lost %s while %s was running: %w", apitypes.Quoted(req.names), req.argv[0], result.lost)
-	return &failure{code: exitLost, lost: true, err: err}
+	err = fmt.Errorf("lost %s while %s was running: %w", apitypes.Quoted(req.names), req.argv[0], result.Lost)
+	return &exit.Error{Code: exit.LockLost, LockLost: true, Err: err}
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 )
 
 // TestAtLeastIsBrokenLikeAnyLock, immediately or gracefully, and the break ends the minimum too.
@@ -20,7 +22,7 @@ func TestAtLeastIsBrokenLikeAnyLock(t *testing.T) {
 		p.start()
 		expectLine(t, lines, "ready")
 		breakHolder(t, c, name, o)
-		if code := p.code(); code != exitLost {
+		if code := p.code(); code != exit.LockLost {
 			t.Errorf("%s: code %d, %s", name, code, p.err.String())
 		}
 		mustLock(t, c, name)
@@ -31,7 +33,7 @@ func TestAtLeastIsBrokenLikeAnyLock(t *testing.T) {
 func TestAtLeastEndsAsARelease(t *testing.T) {
 	t.Parallel()
 	endpoint, c := currentServer(t)
-	gate := fifo(t)
+	gate := pipetest.Mkfifo(t)
 	script := opened + `echo ready >&3; read go <"` + gate + `"`
 	p := command(t, endpoint, "lock", "a", "--at-least", "2s", "--lock-delay", "1m", "-c", script)
 	lines := p.withPipe()
@@ -57,7 +59,7 @@ func TestAtLeastEndsAsARelease(t *testing.T) {
 func TestInvalidTakeIsRejected(t *testing.T) {
 	for _, args := range []string{"--take 2", "--slots 2 --take 3", "--slots 2 --take -1"} {
 		_, errs, code := runHere(t, append([]string{"lock", "a"}, strings.Fields(args)...)...)
-		if code != exitUsage || !strings.Contains(errs, "--take") || !strings.Contains(errs, "--slots") {
+		if code != exit.Usage || !strings.Contains(errs, "--take") || !strings.Contains(errs, "--slots") {
 			t.Errorf("%s: code %d, %s", args, code, errs)
 		}
 	}

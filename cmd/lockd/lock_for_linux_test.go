@@ -6,6 +6,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -25,22 +27,22 @@ func TestLockForAScript(t *testing.T) {
 		_, _, code := runProcess(t, endpoint, "lock", "a", "--try", "--", "true")
 		return code
 	}
-	gate := fifo(t)
+	gate := pipetest.Mkfifo(t)
 	p, lines := run(`echo "$LOCKD_TOKEN" >&3; sh -c 'read go <"` + gate + `"' >/dev/null 2>&1; exit 0`)
-	if token := next(t, lines); len(token) < 15 {
+	if token := pipetest.ReadLine(t, lines); len(token) < 15 {
 		t.Errorf("token %q", token)
 	}
-	if code := try(); code != exitNotAcquired {
+	if code := try(); code != exit.NotAcquired {
 		t.Errorf("while the script runs another one acquires it: code %d", code)
 	}
 	second, _ := run("exit 9", "--try")
-	if code := second.code(); code != exitNotAcquired || !strings.Contains(second.err.String(), "held by another client") {
+	if code := second.code(); code != exit.NotAcquired || !strings.Contains(second.err.String(), "held by another client") {
 		t.Errorf("the second script: code %d, %s", code, second.err.String())
 	}
 	if err := syscall.Kill(p.Process.Pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	if code := try(); code != exitNotAcquired {
+	if code := try(); code != exit.NotAcquired {
 		t.Errorf("while the work of a killed script goes on another one acquires it: code %d", code)
 	}
 	if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
@@ -61,7 +63,7 @@ func TestLockForAScriptIsLost(t *testing.T) {
 	p.Path, p.Args = "/bin/sh", []string{"sh", "-c", forScript + `(` + escaping + `)`, os.Args[0], "--ttl", "2s"}
 	lines := p.withPipe()
 	p.start()
-	worker := next(t, lines)
+	worker := pipetest.ReadLine(t, lines)
 	wire.pull()
 	out, errs, code := runProcess(t, endpoint, "lock", "a", "--", "sh", "-c", `grep -qs ") [^Z]" /proc/`+worker+`/stat && echo alive || echo dead`)
 	if code != 0 || out != "dead\n" {

@@ -11,10 +11,10 @@ import (
 	"os/exec"
 	"os/signal"
 	"syscall"
-	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/platform/proctree"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 )
 
 // keeperVariable marks a lockd process as a keeper, which holds a lock in the background for
@@ -39,7 +39,7 @@ func lockForProcess(ctx context.Context, c *cmdContext, req *lockRequest) error 
 		return err
 	}
 	signal.Ignore(syscall.SIGPIPE) // the parent may have exited
-	exited, err := processEnd(req.pid)
+	exited, err := supervise.NotifyExit(req.pid)
 	if err != nil {
 		return c.usageErrorf("--for %d: %v", req.pid, err)
 	}
@@ -59,8 +59,8 @@ func (c *cmdContext) startKeeper() error {
 	if err != nil {
 		return err
 	}
-	sigs := catchSignals(catchable()...)
-	defer sigs.stop()
+	sigs := supervise.CatchSignals(supervise.ForwardedSignals()...)
+	defer sigs.Stop()
 	keeper := exec.Command(executable, os.Args[1:]...) //nolint:noctx // the keeper outlives this process
 	mode := keeperVerbose
 	// In "$(lockd ... 2>&1)" the shell waits until every writer has closed the pipe.
@@ -81,7 +81,7 @@ func (c *cmdContext) startKeeper() error {
 	go func() {
 		for {
 			select {
-			case s := <-sigs.c:
+			case s := <-sigs.C:
 				_ = keeper.Process.Signal(s) // the keeper exits, which ends this process too
 			case <-done:
 				return
@@ -94,37 +94,41 @@ func (c *cmdContext) startKeeper() error {
 		return err
 	}
 	if len(token) > 0 {
-		_, err := c.out.Write(token)
+		_, err := c.Stdout.Write(token)
 		return err
 	}
 	_ = keeper.Wait() // the keeper has printed its own error
 	code := keeper.ProcessState.ExitCode()
 	if status, ok := keeper.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-		code = exitSignal + int(status.Signal())
+		code = exit.SignalBase + int(status.Signal())
 	}
-	return &failure{code: code}
+	return &exit.Error{Code: code}
 }
 
 // holdForProcess prints the token and holds the lock until a signal arrives, or until the process
 // and all processes with the token in their environment have exited.
-func (c *cmdContext) holdForProcess(req *lockRequest, l *client.Lock, sigs *signals, stops stopRequests) error {
-	if _, err := fmt.Fprintln(c.out, l.Token()); err != nil {
+func (c *cmdContext) holdForProcess(
+	req *lockRequest,
+	l *client.Lock,
+	sigs *supervise.Signals,
+	stops supervise.StopRequests,
+) error {
+	if _, err := fmt.Fprintln(c.Stdout, l.Token()); err != nil {
 		return err
 	}
 	if err := c.detachOutput(req.silent); err != nil {
 		return err
 	}
-	running := proctree.Watch(req.pid, fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()), req.exited)
-	s := &supervisor{
-		hold:            l,
-		stops:           stops,
-		signals:         sigs,
-		stopTime:        req.stopTime,
-		untilLast:       true,
-		releaseOnSignal: true,
-		say:             c.say,
+	s := &supervise.Supervisor{
+		Hold:            l,
+		Stops:           stops,
+		Signals:         sigs,
+		StopTime:        req.stopTime,
+		UntilLast:       true,
+		ReleaseOnSignal: true,
+		Logf:            c.Infof,
 	}
-	s.watch(&child{processes: running, events: running.Events, ttyFD: -1})
+	s.Attach(req.pid, fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()), req.exited)
 	return nil
 }
 
@@ -134,7 +138,7 @@ func (c *cmdContext) detachOutput(silent bool) error {
 	files := []*os.File{os.Stdout}
 	if silent {
 		files = append(files, os.Stderr)
-		c.err = io.Discard
+		c.Stderr = io.Discard
 	}
 	for _, f := range files {
 		if err := f.Close(); err != nil {
@@ -146,21 +150,6 @@ func (c *cmdContext) detachOutput(silent bool) error {
 		}
 	}
 	return nil
-}
-
-// pollExit polls a process and returns a channel that is closed when it exits.
-func pollExit(pid int) (<-chan struct{}, error) {
-	if err := syscall.Kill(pid, 0); errors.Is(err, syscall.ESRCH) {
-		return nil, err
-	}
-	exited := make(chan struct{})
-	go func() {
-		defer close(exited)
-		for !errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
-			time.Sleep(200 * time.Millisecond)
-		}
-	}()
-	return exited, nil
 }
 
 func isSamePipe(a, b *os.File) bool {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/platform/proctree"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
@@ -24,7 +25,8 @@ const (
 	// maxEnclosing limits the length of tokensVariable, which otherwise grows with each job that
 	// queues a follow-up.
 	maxEnclosing = 64
-	// awaitedInterval is how often a background request checks whether its command now waits for it.
+	// awaitedInterval is how often a background request checks whether its command now waits for
+	// it.
 	awaitedInterval = 300 * time.Millisecond
 )
 
@@ -89,7 +91,7 @@ func (c *cmdContext) requestLock(
 				return
 			}
 			if c.heldBy(enclosing, q.Holders) {
-				c.say("waiting until the enclosing command releases %s; it must not wait for this process",
+				c.Infof("waiting until the enclosing command releases %s; it must not wait for this process",
 					apitypes.Quoted(req.names))
 			}
 			c.handleQueued(q)
@@ -156,17 +158,18 @@ func deadlockError(names []string, err error) error {
 	if ok && len(d.Cycle) == 1 {
 		return nestedLockError(names)
 	}
-	return &failure{
-		code: exitFailure,
-		err:  err,
-		hint: "acquire locks in a consistent order, or together with --all; use --wait if the command can continue without the lock",
+	return &exit.Error{
+		Code: exit.Failure,
+		Err:  err,
+		Hint: "acquire locks in a consistent order, or together with --all; " +
+			"use --wait if the command can continue without the lock",
 	}
 }
 
 func nestedLockError(names []string) error {
-	return &failure{
-		code: exitFailure, err: fmt.Errorf("%s: already held by the enclosing command; waiting would deadlock",
+	return &exit.Error{
+		Code: exit.Failure, Err: fmt.Errorf("%s: already held by the enclosing command; waiting would deadlock",
 			apitypes.Quoted(names)),
-		hint: "remove the inner lockd, or use --wait if the outer command does not wait for this one",
+		Hint: "remove the inner lockd, or use --wait if the outer command does not wait for this one",
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 )
 
 // selfDeadlock is part of the error for a request that would deadlock with its own command.
@@ -48,7 +50,7 @@ func TestJobQueuesItsOwnFollowUp(t *testing.T) {
 		followUp + ` & cat "$GO" & wait $!`,
 		`(timeout 100 ` + followUp + ` &); read go <"$GO"`, // an orphan that leads a process group
 	} {
-		gate := fifo(t)
+		gate := pipetest.Mkfifo(t)
 		p := nestedScript(t, endpoint, script, "a")
 		p.Env = append(p.Env, "GO="+gate)
 		lines := p.withPipe()
@@ -56,7 +58,7 @@ func TestJobQueuesItsOwnFollowUp(t *testing.T) {
 		until(t, script+": the follow-up is queued", func() bool { w, _ := waiting(t, c, "a"); return w == 1 })
 		openGate(t, gate)
 		expectLine(t, lines, "second")
-		allGone(t, lines)
+		pipetest.WaitClosed(t, lines)
 		if code := p.code(); code != 0 {
 			t.Errorf("%s: code %d, %s", script, code, p.err.String())
 		}
@@ -123,7 +125,7 @@ func TestBackgroundRequestIsNoPartOfADeadlock(t *testing.T) {
 	runsManyCommands(t)
 	t.Parallel()
 	endpoint, c := currentServer(t)
-	gateA, gateB := fifo(t), fifo(t)
+	gateA, gateB := pipetest.Mkfifo(t), pipetest.Mkfifo(t)
 	queued := func(name string) {
 		until(t, "a request waits for "+name, func() bool { w, _ := waiting(t, c, name); return w == 1 })
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
 // optionRow describes how to set one option of lock or elect and how to observe its effect.
@@ -77,7 +78,7 @@ func TestOptionPairs(t *testing.T) {
 	runsManyCommands(t)
 	node := newPairNode(t)
 	rows, unused := optionRows(), optionRows()
-	p := &program{out: io.Discard, err: io.Discard}
+	p := newProgram(nil, io.Discard, io.Discard)
 	var cases []*pairCase
 	for _, verb := range []*cli.Command{p.lockCommand(), p.electCommand()} {
 		for i, first := range verb.Flags {
@@ -118,7 +119,7 @@ func (c *pairCase) test(t *testing.T) {
 			continue
 		}
 		_, errs, code := runHere(t, c.arguments("a", "true", 1)...)
-		if code != exitUsage || !strings.Contains(errs, conflict.wordA) || !strings.Contains(errs, conflict.wordB) {
+		if code != exit.Usage || !strings.Contains(errs, conflict.wordA) || !strings.Contains(errs, conflict.wordB) {
 			t.Errorf("want a usage error with %q and %q, got code %d, %s", conflict.wordA, conflict.wordB, code, errs)
 		}
 		return
@@ -143,7 +144,7 @@ func (c *pairCase) contend(message string) {
 	} else if !c.has("try") {
 		extra = []string{"--try"}
 	}
-	want := exitNotAcquired
+	want := exit.NotAcquired
 	if c.has("conflict-exit-code") {
 		want = 33
 	}
@@ -209,7 +210,7 @@ func (c *pairCase) loseOnce() {
 	r := c.start(c.newName(), pairScript)
 	r.granted()
 	breakHolder(c.t, c.node.client, r.name, client.BreakOptions{Now: true})
-	if code := r.wait(); code != exitLost {
+	if code := r.wait(); code != exit.LockLost {
 		c.t.Errorf("code %d, %s", code, r.err.String())
 	}
 }

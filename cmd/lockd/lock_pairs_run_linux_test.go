@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd"
 )
@@ -145,7 +146,7 @@ type pairRun struct {
 // start runs lockd in this process, except with --for, which has to start the program again.
 func (c *pairCase) start(name, script string, extra ...string) *pairRun {
 	t := c.t
-	path := fifo(t)
+	path := pipetest.Mkfifo(t)
 	r := &pairRun{pairCase: c, name: name, dir: filepath.Dir(path), out: &said{}, err: &said{}}
 	gate, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -160,7 +161,7 @@ func (c *pairCase) start(name, script string, extra ...string) *pairRun {
 		var code int
 		go func() {
 			defer close(exited)
-			code = (&program{in: os.Stdin, out: r.out, err: r.err}).run(ctx, c.arguments(name, script, 0, extra...))
+			code = newProgram(os.Stdin, r.out, r.err).run(ctx, c.arguments(name, script, 0, extra...))
 		}()
 		r.wait = func() int { closed(t, exited); return code }
 	}

@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -90,10 +92,10 @@ func TestLockExitCodes(t *testing.T) {
 		{"TAKEN -n -E 0 -- true", "-n -E 0 TAKEN true", 0},
 		{"TAKEN -w 0.2s -E 44 -- true", "-w 0.2 -E 44 TAKEN true", 44},
 		{"TAKEN --try --shared -E 5 -- true", "-n -s -E 5 TAKEN true", 5},
-		{"TAKEN --try -- true", "", exitNotAcquired},
-		{"FREE -- /etc", "", exitNotExecutable},
-		{"FREE -- no-such-command-here", "", exitNotFound},
-		{"FREE extra -- true", "", exitUsage},
+		{"TAKEN --try -- true", "", exit.NotAcquired},
+		{"FREE -- /etc", "", exit.NotExecutable},
+		{"FREE -- no-such-command-here", "", exit.NotFound},
+		{"FREE extra -- true", "", exit.Usage},
 	} {
 		args := strings.Fields(strings.NewReplacer("FREE", "free", "TAKEN", "taken").Replace(test.lockd))
 		if _, errs, code := runProcess(t, endpoint, append([]string{"lock"}, args...)...); code != test.code {
@@ -123,11 +125,11 @@ func TestLockTellsWhatIsWrong(t *testing.T) {
 		t.Errorf("%s, want %s", errs, want)
 	}
 	_, errs, code := runProcess(t, "127.0.0.1:1", "lock", "a", "--timeout", "100ms", "--", "true")
-	if code != exitUnavailable || !strings.Contains(errs, "connection refused") || !strings.Contains(errs, "lockd serve --dev") {
+	if code != exit.Unavailable || !strings.Contains(errs, "connection refused") || !strings.Contains(errs, "lockd serve --dev") {
 		t.Errorf("no node: code %d, %s", code, errs)
 	}
 	_, errs, code = runProcess(t, endpoint, "lock", "taken", "--slots", "3", "--try", "--", "true")
-	if code != exitFailure || !strings.Contains(errs, "another kind") || !strings.Contains(errs, "lockd show") {
+	if code != exit.Failure || !strings.Contains(errs, "another kind") || !strings.Contains(errs, "lockd show") {
 		t.Errorf("another kind: code %d, %s", code, errs)
 	}
 }
@@ -140,9 +142,9 @@ func TestLockForwardsSignals(t *testing.T) {
 		p := command(t, endpoint, "lock", "a", "--", "sh", "-c", fmt.Sprintf(opened+`trap 'echo got >&3; exit 42' %d; `+forever, int(sig)))
 		lines := p.withPipe()
 		p.start()
-		next(t, lines)
+		pipetest.ReadLine(t, lines)
 		p.signal(sig)
-		if line := next(t, lines); line != "got" {
+		if line := pipetest.ReadLine(t, lines); line != "got" {
 			t.Errorf("%v: the command says %q", sig, line)
 		}
 		if code := p.code(); code != 42 {
@@ -156,16 +158,16 @@ func TestLockSecondInterruptKillsTheCommand(t *testing.T) {
 	p := command(t, server(t), "lock", "a", "--", "sh", "-c", opened+`trap 'echo first >&3' INT; `+forever)
 	lines := p.withPipe()
 	p.start()
-	next(t, lines)
+	pipetest.ReadLine(t, lines)
 	p.signal(os.Interrupt)
-	if line := next(t, lines); line != "first" {
+	if line := pipetest.ReadLine(t, lines); line != "first" {
 		t.Errorf("the command says %q", line)
 	}
 	p.signal(os.Interrupt)
 	if code := p.code(); code != 128+9 {
 		t.Errorf("code %d", code)
 	}
-	allGone(t, lines)
+	pipetest.WaitClosed(t, lines)
 }
 
 // TestLockSignalWhileWaiting ends the wait at once, gives the place in the queue back and starts nothing.
@@ -201,19 +203,19 @@ func TestLockLostKillsBeforeTheNextHolder(t *testing.T) {
 		opened+`trap 'echo TERM >&3' TERM; (trap '' TERM; while :; do sleep 0.05; done) & echo $$ >&3; while :; do sleep 0.05; done`)
 	lines := p.withPipe()
 	p.start()
-	pid := next(t, lines)
+	pid := pipetest.ReadLine(t, lines)
 	other := command(t, endpoint, "lock", "a", "--", "sh", "-c", "kill -0 "+pid+" && echo alive || echo dead")
 	other.start()
 	c := holder(t, endpoint)
 	until(t, "the next one waits", func() bool { w, _ := waiting(t, c, "a"); return w == 1 })
 	wire.pull()
-	if line := next(t, lines); line != "TERM" {
+	if line := pipetest.ReadLine(t, lines); line != "TERM" {
 		t.Errorf("the command says %q", line)
 	}
-	if code := p.code(); code != exitLost || !strings.Contains(p.err.String(), `lost "a" while sh was running`) {
+	if code := p.code(); code != exit.LockLost || !strings.Contains(p.err.String(), `lost "a" while sh was running`) {
 		t.Errorf("code %d, %s", code, p.err.String())
 	}
-	allGone(t, lines)
+	pipetest.WaitClosed(t, lines)
 	if code := other.code(); code != 0 || other.out.String() != "dead\n" {
 		t.Errorf("when the next one holds the lock, the command before is %s (code %d, %s)", other.out.String(), code, other.err.String())
 	}
@@ -233,12 +235,12 @@ func TestField14CommandAliveAtTheEndOfTheValidityIsKilled(t *testing.T) {
 		p := command(t, wire.Addr().String(), "lock", "a", "--ttl", "2s", "--", "sh", "-c", opened+script)
 		lines := p.withPipe()
 		p.start()
-		next(t, lines)
+		pipetest.ReadLine(t, lines)
 		wire.pull()
-		if code := p.code(); code != exitLost {
+		if code := p.code(); code != exit.LockLost {
 			t.Errorf("code %d, %s", code, p.err.String())
 		}
-		allGone(t, lines)
+		pipetest.WaitClosed(t, lines)
 		wire.mend()
 	}
 }
@@ -250,19 +252,19 @@ func TestField18LockIsNotFreeBeforeTheCommandHasEnded(t *testing.T) {
 	for _, args := range [][]string{{"lock", "a"}, {"elect", "a"}} {
 		p := command(t, endpoint, append(args, "--", "sh", "-c", opened+`trap 'echo stopping >&3; read go <"$GO"; echo stopped >&3; exit 0' TERM; `+forever)...)
 		lines := p.withPipe()
-		gate := fifo(t)
+		gate := pipetest.Mkfifo(t)
 		p.Env = append(p.Env, "GO="+gate)
 		p.start()
-		next(t, lines)
+		pipetest.ReadLine(t, lines)
 		p.signal(syscall.SIGTERM)
-		next(t, lines)
-		if _, _, code := runProcess(t, endpoint, "lock", "a", "--try", "--", "true"); code != exitNotAcquired {
+		pipetest.ReadLine(t, lines)
+		if _, _, code := runProcess(t, endpoint, "lock", "a", "--try", "--", "true"); code != exit.NotAcquired {
 			t.Errorf("%v: while the command stops, another one acquires the lock: code %d", args, code)
 		}
 		if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
 			t.Fatal(err)
 		}
-		next(t, lines)
+		pipetest.ReadLine(t, lines)
 		if code := p.code(); code != 0 {
 			t.Errorf("%v: code %d, %s", args, code, p.err.String())
 		}
@@ -278,7 +280,7 @@ func TestLockWaitsForItsTurn(t *testing.T) {
 	c := holder(t, endpoint)
 	l := mustLock(t, c, "a")
 	var all []*process
-	name, lines := pipe(t)
+	name, lines := pipetest.Listen(t)
 	for i := range 3 {
 		p := command(t, endpoint, "lock", "a", "-v", "--", "sh", "-c", fmt.Sprintf(`echo %d >"$PIPE"`, i))
 		p.Env = append(p.Env, "PIPE="+name)
@@ -294,7 +296,7 @@ func TestLockWaitsForItsTurn(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, p := range all {
-		if line := next(t, lines); line != strconv.Itoa(i) {
+		if line := pipetest.ReadLine(t, lines); line != strconv.Itoa(i) {
 			t.Errorf("%s comes as number %d", line, i)
 		}
 		if code := p.code(); code != 0 {
@@ -349,11 +351,11 @@ func TestLockModes(t *testing.T) {
 		code int
 	}{
 		{"shared --shared", 0},
-		{"shared", exitNotAcquired},
+		{"shared", exit.NotAcquired},
 		{"slots --slots 2", 0},
 		{"--all a c", 0},
-		{"--all a b c", exitNotAcquired},
-		{"b --wait 0s", exitNotAcquired},
+		{"--all a b c", exit.NotAcquired},
+		{"b --wait 0s", exit.NotAcquired},
 	} {
 		args := append([]string{"lock"}, strings.Fields(test.args)...)
 		if !strings.Contains(test.args, "--wait") {
@@ -368,7 +370,7 @@ func TestLockModes(t *testing.T) {
 		t.Errorf("code %d, %q", code, out)
 	}
 	mustLock(t, holder(t, endpoint), "slots", client.Slots(2))
-	if _, _, code := runProcess(t, endpoint, "lock", "slots", "--slots", "2", "--try", "--", "true"); code != exitNotAcquired {
+	if _, _, code := runProcess(t, endpoint, "lock", "slots", "--slots", "2", "--try", "--", "true"); code != exit.NotAcquired {
 		t.Errorf("a third of two slots: code %d", code)
 	}
 }
@@ -416,10 +418,10 @@ func TestLockOutlivesASilentServer(t *testing.T) {
 	wire.plug(t, endpoint)
 	p := command(t, wire.Addr().String(), "lock", "a", "--ttl", "1m", "--", "sh", "-c", opened+`echo ready >&3; read go <"$GO"; exit 9`)
 	lines := p.withPipe()
-	gate := fifo(t)
+	gate := pipetest.Mkfifo(t)
 	p.Env = append(p.Env, "GO="+gate)
 	p.start()
-	next(t, lines)
+	pipetest.ReadLine(t, lines)
 	wire.pull()
 	if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
 		t.Fatal(err)

@@ -28,8 +28,8 @@ func (c *cmdContext) handleQueued(q client.Queued) {
 	if q.Ahead > 0 {
 		position = fmt.Sprintf("%d ahead in the queue", q.Ahead)
 	}
-	c.detail("waiting: %s, %s", holders, position)
-	if !c.verbose && !c.quiet {
+	c.Verbosef("waiting: %s, %s", holders, position)
+	if !c.Verbose && !c.Quiet {
 		c.endWaitReport()
 		c.stopWaitReport = c.startWaitReport()
 	}
@@ -49,20 +49,20 @@ func (c *cmdContext) reportWait(ctx context.Context, explain func(context.Contex
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		line, delay := c.progress("lockd: waiting:"), waitStatusDelay
-		if line.w == nil {
+		line, delay := c.NewProgress("lockd: waiting:"), waitStatusDelay
+		if !line.Enabled() {
 			delay = waitLogDelay
 		}
-		defer line.end()
+		defer line.Clear()
 		for sleep(ctx, delay) {
 			text, err := c.waitReason(ctx, explain)
 			switch {
 			case err != nil: // retry; the lock request reports its own errors
-			case line.w == nil:
-				c.say("waiting: %s", text)
+			case !line.Enabled():
+				c.Infof("waiting: %s", text)
 				return
 			default:
-				line.show(-1, text)
+				line.Update(-1, text)
 				delay = waitStatusInterval
 			}
 		}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
 // TestQuietIsQuiet: cron mails every word, and a job that another host runs is no news.
@@ -46,7 +48,7 @@ func TestLeaseTellsItsEnd(t *testing.T) {
 // TestLockOncePerPeriod: the second of two hosts with the same timetable finds the name taken, though the job is done.
 func TestLockOncePerPeriod(t *testing.T) {
 	endpoint := server(t)
-	for _, want := range []int{7, exitNotAcquired} {
+	for _, want := range []int{7, exit.NotAcquired} {
 		if _, errs, code := runProcess(t, endpoint, "lock", "jobs/mail", "--at-least", "50s", "--try", "-c", `[ "$LOCKD_TOKEN" -gt 0 ] && exit 7`); code != want {
 			t.Errorf("code %d, want %d, %s", code, want, errs)
 		}
@@ -59,7 +61,7 @@ func TestLockWithinItself(t *testing.T) {
 	endpoint := server(t)
 	for _, inner := range []string{`"$0" lock a -- true`, `"$0" lock b -- env ` + asProgram + `=1 "$0" lock a --shared -- true`, `"$0" lease acquire a`} {
 		p := command(t, endpoint, "lock", "a", "--", "sh", "-c", asProgram+"=1; export "+asProgram+"; "+inner, os.Args[0])
-		if code := p.start().code(); code != exitFailure || !strings.Contains(p.err.String(), "waiting would deadlock") {
+		if code := p.start().code(); code != exit.Failure || !strings.Contains(p.err.String(), "waiting would deadlock") {
 			t.Errorf("%s: code %d, %s", inner, code, p.err.String())
 		}
 	}

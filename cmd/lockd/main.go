@@ -1,9 +1,14 @@
-// Command lockd is the lock service: its daemon and its command line.
+// Lockd is the server and the command line client of the lockd distributed lock service.
 //
-//	lockd serve --dev                        one node, in memory
-//	lockd lock jobs/nightly -- ./nightly.sh  run a command under a lock
+// To start an in-memory node and run a command under a lock:
 //
-// `lockd help` lists the commands, `lockd help COMMAND` explains one with examples.
+//	lockd serve --dev
+//	lockd lock jobs/nightly -- ./nightly.sh
+//
+// Run "lockd help" for a list of commands, and "lockd help COMMAND" for details and examples.
+//
+// Each command or command group is defined in the file of the same name. The packages under
+// internal contain the supporting code, such as configuration, output and process supervision.
 package main
 
 import (
@@ -12,6 +17,6 @@ import (
 )
 
 func main() {
-	p := &program{in: os.Stdin, out: os.Stdout, err: os.Stderr}
+	p := newProgram(os.Stdin, os.Stdout, os.Stderr)
 	os.Exit(p.run(context.Background(), os.Args[1:]))
 }

@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	}
 	// Under nohup, or behind & in a script, the tests' commands would inherit these signals as ignored. Caught ones are not inherited.
 	for _, s := range []os.Signal{os.Interrupt, syscall.SIGHUP} {
-		if signal.Ignored(s) && os.Getenv("TEST_IGNORES_HANGUP") == "" {
+		if signal.Ignored(s) {
 			signal.Notify(make(chan os.Signal, 1), s)
 		}
 	}
@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 func runHere(t *testing.T, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
 	var out, errs bytes.Buffer
-	p := &program{in: os.Stdin, out: &out, err: &errs}
+	p := newProgram(os.Stdin, &out, &errs)
 	code = p.run(t.Context(), args)
 	return out.String(), errs.String(), code
 }

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/help"
 )
 
 func TestManPagesHaveTheWordsOfTheHelp(t *testing.T) {
@@ -14,10 +16,12 @@ func TestManPagesHaveTheWordsOfTheHelp(t *testing.T) {
 	if _, errs, code := runHere(t, "man", dir); code != 0 {
 		t.Fatalf("code %d, %s", code, errs)
 	}
-	app := (&program{out: io.Discard, err: io.Discard}).app()
+	unescape := strings.NewReplacer(`\e`, `\`, `\-`, "-", `\(aq`, "'", `\(ga`, "`", `\(ti`, "~", `\(ha`, "^")
+	app := newProgram(nil, io.Discard, io.Discard).app()
 	for _, path := range append(paths(app.Commands), nil) {
-		page, err := os.ReadFile(filepath.Join(dir, manName(path)+".1"))
-		if hidden := manName(path) == "lockd-complete"; hidden != (err != nil) {
+		name := strings.Join(append([]string{"lockd"}, path...), "-")
+		page, err := os.ReadFile(filepath.Join(dir, name+".1"))
+		if hidden := name == "lockd-complete"; hidden != (err != nil) {
 			t.Fatalf("%v: hidden: %t, reading its page: %v", path, hidden, err)
 		} else if hidden {
 			continue
@@ -25,18 +29,12 @@ func TestManPagesHaveTheWordsOfTheHelp(t *testing.T) {
 		if strings.Contains(string(page), "127.0.0.9") {
 			t.Errorf("the page of %v shows the environment", path)
 		}
-		help, _, _ := runHere(t, append([]string{"help"}, path...)...)
-		for word := range strings.FieldsSeq(strings.TrimSuffix(help, everyCommand+"\n")) {
-			if !strings.HasSuffix(word, ":") && !strings.Contains(string(page), strings.TrimPrefix(roff(word), `\&`)) {
+		helpText, _, _ := runHere(t, append([]string{"help"}, path...)...)
+		text := unescape.Replace(string(page))
+		for word := range strings.FieldsSeq(strings.TrimSuffix(helpText, help.Footer+"\n")) {
+			if !strings.HasSuffix(word, ":") && !strings.Contains(text, word) {
 				t.Errorf("the page of %v lacks %q", path, word)
 			}
 		}
-	}
-}
-
-func TestRoffEscapes(t *testing.T) {
-	got := roff("./a --b \\\n.c\n'd'")
-	if want := `\&./a \-\-b \e` + "\n" + `\&.c` + "\n" + `\(aqd\(aq`; got != want {
-		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -4,19 +4,21 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
 // Text that other people chose cannot steer the terminal of who looks at it.
 func TestTextOfOthersIsPlain(t *testing.T) {
 	const theirs = "a\x1b[2Jb\rc\u009bd\u202ee"
 	var out, errs strings.Builder
-	c := &cmdContext{program: &program{out: &out, err: &errs}}
-	l := c.list("CLIENT")
-	if err := errors.Join(l.add(nil, theirs), l.end()); err != nil {
+	c := &cmdContext{program: newProgram(nil, &out, &errs)}
+	l := c.NewList("CLIENT")
+	if err := errors.Join(l.Add(nil, theirs), l.Flush()); err != nil {
 		t.Fatal(err)
 	}
-	c.say("held by %s", theirs)
-	if code := c.reportError(errors.New(theirs + "\nnext")); code != exitFailure {
+	c.Infof("held by %s", theirs)
+	if code := c.reportError(errors.New(theirs + "\nnext")); code != exit.Failure {
 		t.Errorf("code %d", code)
 	}
 	if want := "CLIENT\na [2Jb c d e\n"; out.String() != want {

@@ -11,6 +11,8 @@ import (
 	"unicode/utf8"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -41,7 +43,8 @@ func sampleLock() client.LockInfo {
 
 func capture(asJSON bool, f func(*cmdContext) error) (string, error) {
 	var out bytes.Buffer
-	c := &cmdContext{program: &program{out: &out, err: io.Discard}, json: asJSON}
+	c := &cmdContext{program: newProgram(nil, &out, io.Discard)}
+	c.JSON = asJSON
 	err := f(c)
 	return out.String(), err
 }
@@ -100,40 +103,8 @@ func TestStatusIsShown(t *testing.T) {
 	}
 	if _, err := capture(false, func(c *cmdContext) error { return c.printStatus(nodes[1:], "") }); err == nil {
 		t.Error("no leader, no error")
-	} else if code, hint := verdict(err); code != exitUnavailable || hint == "" {
+	} else if code, hint := exit.Status(err); code != exit.Unavailable || hint == "" {
 		t.Errorf("code %d, hint %q", code, hint)
-	}
-}
-
-// TestEmptyListIsStillAList for those who read JSON, and nothing at all for people.
-func TestEmptyListIsStillAList(t *testing.T) {
-	out, err := capture(true, func(c *cmdContext) error { return c.list("name").end() })
-	if err != nil || out != "[]\n" {
-		t.Errorf("%q, %v", out, err)
-	}
-	out, err = capture(false, func(c *cmdContext) error { return c.list("name").end() })
-	if err != nil || out != "" {
-		t.Errorf("%q, %v", out, err)
-	}
-}
-
-// TestTableGivesWay on a terminal, in the columns that can be shortened and nowhere else.
-func TestTableGivesWay(t *testing.T) {
-	long := "warehouse/europe/west/shelf-0001/" + strings.Repeat("x", 60) + "/bin-17"
-	table := table{head: []string{"name", "TOKEN"}, rows: [][]string{{long, "903812345678001"}, {"short", "1"}}}
-	var narrow, pipe strings.Builder
-	if err := table.write(&narrow, 80); err != nil {
-		t.Fatal(err)
-	}
-	if err := table.write(&pipe, 0); err != nil {
-		t.Fatal(err)
-	}
-	fits(t, narrow.String())
-	if s := narrow.String(); !strings.Contains(s, "903812345678001") || !strings.Contains(s, "…") || !strings.Contains(s, "/bin-17") {
-		t.Errorf("on a terminal:\n%s", s)
-	}
-	if !strings.Contains(pipe.String(), long) {
-		t.Errorf("in a pipe:\n%s", pipe.String())
 	}
 }
 
@@ -151,12 +122,12 @@ func TestDurationsForPeople(t *testing.T) {
 // TestColors only where people look, and who sets NO_COLOR wants none there either.
 func TestColors(t *testing.T) {
 	var b bytes.Buffer
-	p := &program{err: &b}
+	p := newProgram(nil, nil, &b)
 	if p.reportError(client.ErrForbidden); strings.Contains(b.String(), "\x1b") {
 		t.Errorf("colors in a file: %q", b.String())
 	}
 	t.Setenv("NO_COLOR", "1")
-	if p.colored(os.Stderr) {
+	if terminal.UseColor(os.Stderr) {
 		t.Error("NO_COLOR is not heeded")
 	}
 }

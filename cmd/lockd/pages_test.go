@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -12,6 +13,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
+	"github.com/lockd/lockd/cmd/lockd/internal/help"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/test/docgen"
 )
 
@@ -20,30 +25,30 @@ func docs(name string) string { return filepath.Join("..", "..", "docs", name) }
 // TestConfigurationPage: the page lists every setting as lockd serve knows it.
 func TestConfigurationPage(t *testing.T) {
 	var text strings.Builder
-	defaults, category := defaultSettings(), "-"
-	for _, s := range everySetting() {
-		if s.category != category {
-			category = s.category
-			fmt.Fprintf(&text, "\n### %s\n\n| Setting | Default | Description |\n|---|---|---|\n", orElse(category, "General"))
+	defaults, category := config.Defaults(), "-"
+	for _, s := range config.Settings() {
+		if s.Category != category {
+			category = s.Category
+			fmt.Fprintf(&text, "\n### %s\n\n| Setting | Default | Description |\n|---|---|---|\n", cmp.Or(category, "General"))
 		}
 		usual := ""
-		if f, ok := s.flag(defaults).(cli.DocGenerationFlag); ok && defaultOf(f) != "" {
-			usual = "`" + defaultOf(f) + "`"
+		if f, ok := s.Flag(defaults).(cli.DocGenerationFlag); ok && help.FlagDefault(f) != "" {
+			usual = "`" + help.FlagDefault(f) + "`"
 		}
-		fmt.Fprintf(&text, "| `--%s` | %s | %s |\n", s.name, usual, asCode(s.usage))
+		fmt.Fprintf(&text, "| `--%s` | %s | %s |\n", s.Name, usual, asCode(s.Usage))
 	}
 	docgen.Check(t, docs("configuration.md"), "settings", text.String()[1:])
 }
 
 // TestCommandPage: the page shows the help of every command. Settings of a node are named there, and explained on their own page.
 func TestCommandPage(t *testing.T) {
-	app := (&program{out: io.Discard, err: io.Discard}).app()
+	app := newProgram(nil, io.Discard, io.Discard).app()
 	var text strings.Builder
 	show := func(path []string, settings string) {
-		var help strings.Builder
-		printHelp(&help, app, path)
+		var helpText strings.Builder
+		help.Print(&helpText, app, path)
 		fmt.Fprintf(&text, "\n## %s\n\n```text\n%s```\n%s", strings.Join(append([]string{"lockd"}, path...), " "),
-			strings.TrimSuffix(help.String(), "\n"+everyCommand+"\n"), settings)
+			strings.TrimSuffix(helpText.String(), "\n"+help.Footer+"\n"), settings)
 	}
 	show(nil, "")
 	var below func(commands []*cli.Command, before []string)
@@ -63,9 +68,13 @@ func TestCommandPage(t *testing.T) {
 
 // withoutSettings takes the settings of a node from the flags of a command, and returns a sentence that names them.
 func withoutSettings(c *cli.Command) string {
-	all, names := everySetting(), []string{}
+	all, names := config.Settings(), []string{}
 	c.Flags = slices.DeleteFunc(c.Flags, func(f cli.Flag) bool {
-		is := slices.ContainsFunc(all, func(s setting) bool { return s.name == f.Names()[0] })
+		// Some commands have a flag of their own with the name of a setting, such as break --no-wait.
+		doc, ok := f.(cli.DocGenerationFlag)
+		is := ok && slices.ContainsFunc(all, func(s config.Setting) bool {
+			return s.Name == f.Names()[0] && s.Usage == doc.GetUsage()
+		})
 		if is {
 			names = append(names, "`--"+f.Names()[0]+"`")
 		}
@@ -97,7 +106,7 @@ func TestManualHasCommands(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, m := range shown.FindAllStringSubmatch(string(text), -1) {
-			n, err := readExamples((&program{out: io.Discard, err: io.Discard}).app(), m[1]+m[2])
+			n, err := readExamples(newProgram(nil, io.Discard, io.Discard).app(), m[1]+m[2])
 			if examples += n; err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
@@ -111,19 +120,22 @@ func TestManualHasCommands(t *testing.T) {
 // TestTroublesPage: the page says what the program says.
 func TestTroublesPage(t *testing.T) {
 	var text strings.Builder
-	for _, group := range []struct {
-		title string
-		list  []*trouble
-	}{{"Connection and availability errors", foundTroubles}, {"Rejected requests", toldTroubles}} {
-		fmt.Fprintf(&text, "\n## %s\n\n| Message | Cause | Remedy | Exit code |\n|---|---|---|---|\n", group.title)
-		for _, one := range group.list {
-			says := one.says
-			if one.err != nil {
-				says = one.err.Error()
-			}
-			says = strings.ReplaceAll(strings.TrimSuffix(says, "%s"), "%s", "…")
-			fmt.Fprintf(&text, "| %s | %s | %s | %d |\n", says, one.cause, asCode(strings.ReplaceAll(one.remedy, "\n", "; ")), one.code)
-		}
+	heading := func(title string) {
+		fmt.Fprintf(&text, "\n## %s\n\n| Message | Cause | Remedy | Exit code |\n|---|---|---|---|\n", title)
+	}
+	row := func(message, cause, remedy string, code int) {
+		// A placeholder that directly follows a word stands for optional details, and is omitted.
+		message = strings.ReplaceAll(strings.ReplaceAll(" "+message, " %s", " …"), "%s", "")[1:]
+		remedy = asCode(strings.ReplaceAll(remedy, "\n", "; "))
+		fmt.Fprintf(&text, "| %s | %s | %s | %d |\n", message, cause, remedy, code)
+	}
+	heading("Connection and availability errors")
+	for _, p := range diagnose.Problems {
+		row(p.Format, p.Cause, p.Remedy, p.Code)
+	}
+	heading("Rejected requests")
+	for _, e := range apitypes.Troubles {
+		row(e.Err.Error(), e.Cause, e.Remedy, e.Exit)
 	}
 	docgen.Check(t, docs("troubleshooting.md"), "messages", text.String()[1:])
 }

@@ -21,6 +21,8 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -100,7 +102,7 @@ func (p *process) code() int {
 		p.t.Fatalf("%v does not end; it says %s", p.Args[1:], p.err.String())
 	}
 	if status, ok := p.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-		return exitSignal + int(status.Signal())
+		return exit.SignalBase + int(status.Signal())
 	}
 	return p.ProcessState.ExitCode()
 }
@@ -122,7 +124,7 @@ func runProcess(t *testing.T, endpoint string, args ...string) (stdout, stderr s
 
 // withPipe gives the commands of a process a pipe to tell the test what they do: $PIPE, opened by their first line.
 func (p *process) withPipe() <-chan string {
-	name, lines := pipe(p.t)
+	name, lines := pipetest.Listen(p.t)
 	p.Env = append(p.Env, "PIPE="+name)
 	return lines
 }
@@ -284,3 +286,6 @@ func shape(t *testing.T, text string, keys ...string) {
 		}
 	}
 }
+
+// forever makes a script wait without ending by itself; the shell takes signals between the short sleeps.
+const forever = `echo ready >&3; while :; do sleep 0.05; done`

@@ -2,39 +2,33 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/help"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 )
 
 // A program is one run of lockd, with its standard streams.
 type program struct {
-	in       *os.File
-	out, err io.Writer
-	given    []string // names of the flags on the command line
+	output.Printer
+	stdin     *os.File
+	flagNames []string // flags on the command line, as opposed to in the environment
 }
 
-// A cmdContext holds the parsed flags and the state of the running command.
-type cmdContext struct {
-	*program
-	flags           *cli.Context
-	given           []string
-	json            bool
-	quiet, verbose  bool
-	connected       bool                 // a client was created
-	terminating     bool                 // SIGTERM or SIGINT arrived during the command
-	startWaitReport func() (stop func()) // starts reporting why a request is waiting
-	stopWaitReport  func()               // stops that report; nil if none is running
-	releaseTimedOut bool                 // a release timed out, so disconnect must not wait
-
-	nodeSelection
+func newProgram(stdin *os.File, stdout, stderr io.Writer) *program {
+	return &program{Printer: output.Printer{Stdout: stdout, Stderr: stderr}, stdin: stdin}
 }
 
 // Command categories in the help.
@@ -48,36 +42,36 @@ const (
 
 // run executes the command line and returns the exit code.
 func (p *program) run(ctx context.Context, args []string) int {
-	reapOrphans()
+	supervise.ReapOrphans()
 	unsetEmptyVariables()
 	app := p.app()
 	if len(args) > 0 && args[0] == "--version" {
 		args = append([]string{"version"}, args[1:]...)
 	}
-	line, err := read(app, args)
+	line, err := cmdline.Parse(app, args)
 	switch {
-	case line.help && (err == nil || !line.topic):
-		printHelp(p.out, app, line.path())
+	case line.Help && (err == nil || !line.HelpTopic):
+		help.Print(p.Stdout, app, line.Path())
 		return 0
 	case err != nil:
 		return p.reportError(err)
-	case len(line.last().commands) > 0: // a command or subcommand is missing
+	case len(line.Last().Commands) > 0: // a command or subcommand is missing
 		if len(args) > 0 {
-			return p.reportError(line.usage("missing command: use " + oneOf(line.last().commands)))
+			return p.reportError(line.UsageError("missing command: use " + cmdline.JoinNames(line.Last().Commands)))
 		}
-		printHelp(p.out, app, nil)
+		help.Print(p.Stdout, app, nil)
 		return 0
 	}
-	for _, name := range line.last().overridden() {
+	for _, name := range line.Last().Overridden() {
 		switch {
 		case name == "--command":
-			return p.reportError(line.usage("--command may be given only once"))
-		case line.levels[1].name == "serve":
-			fmt.Fprintf(p.err, "lockd: %s was given more than once; using the last value\n", name)
+			return p.reportError(line.UsageError("--command may be given only once"))
+		case line.Levels[1].Name == "serve":
+			fmt.Fprintf(p.Stderr, "lockd: %s was given more than once; using the last value\n", name)
 		}
 	}
-	p.given = line.given()
-	return p.reportError(app.RunContext(ctx, line.ordered()))
+	p.flagNames = line.FlagNames()
+	return p.reportError(app.RunContext(ctx, line.Normalize()))
 }
 
 // unsetEmptyVariables removes empty LOCKD_* variables, so that they count as unset. Compose files
@@ -140,7 +134,7 @@ lockd show jobs/nightly                    # list holders and waiters`,
 			p.versionCommand(),
 		},
 		HideHelp: true, HideVersion: true,
-		Reader: p.in, Writer: p.out, ErrWriter: p.err,
+		Reader: p.stdin, Writer: p.Stdout, ErrWriter: p.Stderr,
 		ExitErrHandler: func(*cli.Context, error) {}, // run handles errors
 	}
 	app.OnUsageError = onUsageError
@@ -157,7 +151,10 @@ lockd show jobs/nightly                    # list holders and waiters`,
 
 // onUsageError converts a flag error from package cli, which would otherwise print the whole help.
 func onUsageError(flags *cli.Context, err error, _ bool) error {
-	return &usageError{text: strings.Replace(err.Error(), " for flag -", " for --", 1), path: commandPath(flags)}
+	return &exit.UsageError{
+		Message: strings.Replace(err.Error(), " for flag -", " for --", 1),
+		Command: commandPath(flags),
+	}
 }
 
 // commandPath returns the names of the running command and its parents, outermost first.
@@ -234,85 +231,25 @@ func globalFlags() []cli.Flag {
 
 const securityCategory = "Security"
 
-// action adapts run to a cli.ActionFunc. SIGINT and SIGTERM cancel its context and determine the
-// exit code.
-func (p *program) action(run func(context.Context, *cmdContext) error) cli.ActionFunc {
-	return p.rawAction(func(ctx context.Context, c *cmdContext) error {
-		ctx, stop := untilSignal(ctx)
-		defer stop()
-		err := run(ctx, c)
-		if s := stoppedBy(ctx); err != nil && s != nil {
-			return s
-		}
-		return err
-	})
-}
-
-// rawAction is like action, for a command that handles signals itself.
-func (p *program) rawAction(run func(context.Context, *cmdContext) error) cli.ActionFunc {
-	return func(flags *cli.Context) error {
-		c := &cmdContext{
-			program: p,
-			flags:   flags,
-			given:   p.given,
-			quiet:   flags.Bool("quiet"),
-			verbose: flags.Bool("verbose"),
-		}
-		switch format := flags.String("output"); format {
-		case "json":
-			c.json = true
-		case "table":
-		default:
-			return c.usageErrorf("invalid output format %q (use table or json)", format)
-		}
-		return c.withIdentityHint(c.diagnoseError(flags.Context, run(flags.Context, c)))
+// reportError prints err and its hint to standard error, and returns the exit code.
+func (p *program) reportError(err error) int {
+	code, hint := exit.Status(err)
+	_, signaled := errors.AsType[*exit.SignalError](err)
+	if f, ok := errors.AsType[*exit.Error](err); err == nil || signaled || ok && f.Err == nil {
+		return code
 	}
-}
-
-// usageErrorf returns a usage error for the running command.
-func (c *cmdContext) usageErrorf(format string, args ...any) error {
-	return &usageError{text: fmt.Sprintf(format, args...), path: commandPath(c.flags)}
-}
-
-// args returns the positional arguments. It fails unless there is exactly one for each name.
-func (c *cmdContext) args(names ...string) ([]string, error) {
-	args := c.flags.Args().Slice()
-	if i := slices.Index(args, "--"); i >= 0 { // arguments after "--" may start with a dash
-		args = slices.Delete(args, i, i+1)
+	label := "lockd: "
+	if terminal.UseColor(p.Stderr) {
+		label = "\x1b[1;31mlockd:\x1b[0m "
 	}
-	if len(args) < len(names) {
-		return nil, c.usageErrorf("missing %s", names[len(args)])
+	text := strings.TrimPrefix(err.Error(), "lockd: ")
+	if hint != "" {
+		text += "\n" + hint
 	}
-	if len(args) > len(names) {
-		return nil, c.unexpectedArg(args[len(names)], "")
+	lines := strings.Split(text, "\n")
+	for i := range lines {
+		lines[i] = output.Sanitize(lines[i]) // errors from a node may quote untrusted text
 	}
-	return args, nil
+	fmt.Fprintln(p.Stderr, label+strings.Join(lines, "\n       "))
+	return code
 }
-
-// unexpectedArg returns the error for an extra argument. It detects the typographic dashes that
-// word processors substitute for "--".
-func (c *cmdContext) unexpectedArg(arg, remedy string) error {
-	if strings.IndexAny(arg, "–—") == 0 {
-		return c.usageErrorf("%q starts with a typographic dash; use --%s", arg, strings.TrimLeft(arg, "-–—"))
-	}
-	return c.usageErrorf("unexpected argument %q%s", arg, remedy)
-}
-
-// Infof prints a message to standard error unless Quiet is set.
-func (c *cmdContext) say(format string, args ...any) {
-	if !c.quiet {
-		fmt.Fprintln(c.err, "lockd: "+plain(fmt.Sprintf(format, args...)))
-	}
-}
-
-// Verbosef prints a message to standard error if Verbose is set.
-func (c *cmdContext) detail(format string, args ...any) {
-	if c.verbose {
-		fmt.Fprintln(c.err, "lockd: "+plain(fmt.Sprintf(format, args...)))
-	}
-}
-
-const (
-	defaultTimeout = 5 * time.Second
-	closeTimeout   = 3 * time.Second // for releasing locks on exit
-)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -31,7 +32,7 @@ func TestLeaseFromTheShell(t *testing.T) {
 	if parsed, err := client.ParseLeaseRef(ref); err != nil || parsed.Name != "backups/db" || !strings.Contains(errs, "leased \"backups/db\" until ") {
 		t.Fatalf("%q, %v, %s", ref, err, errs)
 	}
-	lease(exitNotAcquired, "acquire", "backups/db", "--try")
+	lease(exit.NotAcquired, "acquire", "backups/db", "--try")
 	lease(9, "acquire", "backups/db", "--wait", "100ms", "-E", "9")
 	lease(0, "renew", ref, "--ttl", "3h")
 	out, _ := lease(0, "show", ref)
@@ -40,8 +41,8 @@ func TestLeaseFromTheShell(t *testing.T) {
 	}
 	taken, _ := lease(0, "take", ref, "--ttl", "1h", "-o", "json")
 	shape(t, taken, "lease", "name", "reference", "token", "ttl_ms", "valid_until", "previous")
-	lease(exitFailure, "renew", ref)
-	_, errs = lease(exitFailure, "release", ref)
+	lease(exit.Failure, "renew", ref)
+	_, errs = lease(exit.Failure, "release", ref)
 	if !strings.Contains(errs, "no such hold (any more)") || !strings.Contains(errs, "lockd show") {
 		t.Error(errs)
 	}
@@ -112,7 +113,7 @@ func TestReaders(t *testing.T) {
 		"show nothing": "lockd: \"nothing\" has no holders or waiters\n",
 		"session show 00000000000000000000000000000001": "lockd: session 00000000000000000000000000000001 not found or expired\n",
 	} {
-		if _, errs, code := runProcess(t, endpoint, strings.Fields(args)...); code != exitFailure || errs != says {
+		if _, errs, code := runProcess(t, endpoint, strings.Fields(args)...); code != exit.Failure || errs != says {
 			t.Errorf("%s: code %d, %s", args, code, errs)
 		}
 	}
@@ -141,7 +142,7 @@ func TestStatusOfThreeNodes(t *testing.T) {
 		!strings.Contains(out, holds.Session().ID().String()+"  the-test") || !strings.Contains(out, "locks jobs/…") || !strings.Contains(out, "from 127.0.0.1") {
 		t.Errorf("code %d, %s%s", code, out, errs)
 	}
-	if out, errs, code := runProcess(t, endpoints, "status", "n9"); code != exitFailure || out != "" || !strings.Contains(errs, `no node "n9"`) {
+	if out, errs, code := runProcess(t, endpoints, "status", "n9"); code != exit.Failure || out != "" || !strings.Contains(errs, `no node "n9"`) {
 		t.Errorf("code %d, %s%s", code, out, errs)
 	}
 	c.Crash(2)
@@ -193,13 +194,13 @@ func TestSnapshotGoesRound(t *testing.T) {
 			t.Errorf("with %s: %s", given.wait, errs)
 		}
 	}
-	if _, errs, code = runProcess(t, "", "snapshot", "restore", file, "--data-dir", data, "--no-wait", "--wait", "1m"); code != exitUsage {
+	if _, errs, code = runProcess(t, "", "snapshot", "restore", file, "--data-dir", data, "--no-wait", "--wait", "1m"); code != exit.Usage {
 		t.Errorf("with both: code %d, %s", code, errs)
 	}
 	if _, errs, code = runProcess(t, "", "snapshot", "restore", file, "--data-dir", data, "--name", "n1", "--no-wait"); code != 0 {
 		t.Fatal(errs)
 	}
-	if _, errs, code := runProcess(t, "", "snapshot", "restore", file, "--data-dir", data, "--name", "n1"); code != exitFailure {
+	if _, errs, code := runProcess(t, "", "snapshot", "restore", file, "--data-dir", data, "--name", "n1"); code != exit.Failure {
 		t.Errorf("a restore into a directory that is in use: code %d, %s", code, errs)
 	}
 	restored := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.DataDir = data })
@@ -219,10 +220,10 @@ func TestSnapshotGoesRound(t *testing.T) {
 	if err := os.WriteFile(damaged, whole[:len(whole)-3], 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, errs, code := runProcess(t, "", "snapshot", "inspect", damaged); code != exitFailure || !strings.Contains(errs, damaged) {
+	if _, errs, code := runProcess(t, "", "snapshot", "inspect", damaged); code != exit.Failure || !strings.Contains(errs, damaged) {
 		t.Errorf("a snapshot that is cut off: code %d, %s", code, errs)
 	}
-	if _, errs, code := runProcess(t, "", "snapshot", "save", filepath.Join(dir, "x"), "--http", "127.0.0.1:1"); code != exitUnavailable || !strings.Contains(errs, "address with --http") {
+	if _, errs, code := runProcess(t, "", "snapshot", "save", filepath.Join(dir, "x"), "--http", "127.0.0.1:1"); code != exit.Unavailable || !strings.Contains(errs, "address with --http") {
 		t.Errorf("no node: code %d, %s", code, errs)
 	}
 }

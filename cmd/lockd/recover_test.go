@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -22,7 +23,7 @@ func TestClusterRecover(t *testing.T) {
 			dir = c.DataDir
 		}
 	})
-	if _, errs, code := runProcess(t, "", "cluster", "recover", "--data-dir", dir, "--yes"); code != exitFailure || !strings.Contains(errs, "another lockd process runs with it") {
+	if _, errs, code := runProcess(t, "", "cluster", "recover", "--data-dir", dir, "--yes"); code != exit.Failure || !strings.Contains(errs, "another lockd process runs with it") {
 		t.Errorf("of a node that runs: code %d, %s", code, errs)
 	}
 	ref, errs, code := runProcess(t, c.Addresses(2).Client, "lease", "acquire", "kept", "--ttl", "5h", "-q")
@@ -33,7 +34,7 @@ func TestClusterRecover(t *testing.T) {
 		c.Crash(i)
 	}
 	_, errs, code = runProcess(t, "", "cluster", "recover", "--data-dir", dir)
-	if code != exitFailure || !strings.Contains(errs, "2 of 3 needed for a quorum") || !strings.Contains(errs, "run on a terminal, or pass --yes") {
+	if code != exit.Failure || !strings.Contains(errs, "2 of 3 needed for a quorum") || !strings.Contains(errs, "run on a terminal, or pass --yes") {
 		t.Errorf("unconfirmed: code %d, %s", code, errs)
 	}
 	if _, err := os.Stat(dir + ".before-recovery-1"); !errors.Is(err, os.ErrNotExist) {
@@ -49,7 +50,7 @@ func TestClusterRecover(t *testing.T) {
 		t.Errorf("the lease is lost: %s", errs)
 	}
 	one.Stop(0)
-	if _, errs, code := runProcess(t, "", "cluster", "recover", "--data-dir", dir, "--yes"); code != exitFailure || !strings.Contains(errs, "the only voter") {
+	if _, errs, code := runProcess(t, "", "cluster", "recover", "--data-dir", dir, "--yes"); code != exit.Failure || !strings.Contains(errs, "the only voter") {
 		t.Errorf("recovered again: code %d, %s", code, errs)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
 // surface returns every command, and with each its flags and variables, a line for each.
@@ -41,7 +43,7 @@ func TestReleased(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	app := (&program{out: io.Discard, err: io.Discard}).app()
+	app := newProgram(nil, io.Discard, io.Discard).app()
 	now := map[string]bool{}
 	for _, line := range surface("lockd", app.Flags, app.Commands) {
 		now[line] = true
@@ -51,7 +53,7 @@ func TestReleased(t *testing.T) {
 			t.Errorf("%s is gone", line)
 		}
 	}
-	codes := [...]int{exitFailure, exitUsage, exitUnavailable, exitNotAcquired, exitLost, exitDenied, exitNotExecutable, exitNotFound, exitSignal}
+	codes := [...]int{exit.Failure, exit.Usage, exit.Unavailable, exit.NotAcquired, exit.LockLost, exit.Denied, exit.NotExecutable, exit.NotFound, exit.SignalBase}
 	if codes != [...]int{1, 2, 69, 75, 76, 77, 126, 127, 128} {
 		t.Errorf("exit codes have changed: %v", codes)
 	}

@@ -4,6 +4,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -14,10 +15,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
+	gocmp "github.com/google/go-cmp/cmp"
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/internal/test/testcluster"
@@ -41,10 +43,10 @@ func TestCommandsInTheTableOfRights(t *testing.T) {
 			walk(c.Subcommands, before+c.Name+" ")
 		}
 	}
-	walk((&program{out: io.Discard, err: io.Discard}).app().Commands, "")
+	walk(newProgram(nil, io.Discard, io.Discard).app().Commands, "")
 	slices.Sort(told)
 	slices.Sort(there)
-	if diff := cmp.Diff(there, slices.Compact(told)); diff != "" {
+	if diff := gocmp.Diff(there, slices.Compact(told)); diff != "" {
 		t.Errorf("the commands, and those in the table of docs/security.md:\n%s", diff)
 	}
 }
@@ -66,13 +68,13 @@ func TestRightsOfCommands(t *testing.T) {
 	t.Setenv("LOCKD_HTTP", node.Addresses(0).HTTP)
 	examples := examplesFor(t, node.Addresses(0).Client)
 	for command, need := range needs {
-		args := orElse(examples[command], command)
+		args := cmp.Or(examples[command], command)
 		if need.Right != "none" {
-			if errs, code := runAs(t, without(command), args); code != exitDenied || !strings.Contains(errs, " "+need.Right) {
+			if errs, code := runAs(t, without(command), args); code != exit.Denied || !strings.Contains(errs, " "+need.Right) {
 				t.Errorf("lockd %s, without the right %s: %d, %s", args, need.Right, code, errs)
 			}
 		}
-		if errs, code := runAs(t, with(command), args); code == exitDenied || code == exitUsage || code == exitUnavailable {
+		if errs, code := runAs(t, with(command), args); code == exit.Denied || code == exit.Usage || code == exit.Unavailable {
 			t.Errorf("lockd %s, with the right %s: %d, %s", args, need.Right, code, errs)
 		}
 	}
@@ -92,7 +94,7 @@ func grants(need docgen.Need) (right, others string) {
 	case about == "all locks":
 		return need.Right + ": ''", need.Right + ": a/, " + others
 	default:
-		return fmt.Sprintf("%s: '%s'", need.Right, orElse(about, "a/")), others
+		return fmt.Sprintf("%s: '%s'", need.Right, cmp.Or(about, "a/")), others
 	}
 }
 
@@ -146,7 +148,7 @@ func runAs(t *testing.T, who, args string) (errs string, code int) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	var said bytes.Buffer
-	p := &program{in: key, out: alarm(cancel), err: &said}
+	p := newProgram(key, alarm(cancel), &said)
 	code = p.run(ctx, strings.Fields(args))
 	return said.String(), code
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/membership"
 )
@@ -176,23 +177,23 @@ func (c *pageCluster) run(t *testing.T, cert, args string) (output string, code 
 // tlsConfig returns a client configuration with the named certificate; "" selects none.
 func (c *pageCluster) tlsConfig(t *testing.T, cert string) *tls.Config {
 	t.Helper()
-	config := &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: x509.NewCertPool()}
-	config.RootCAs.AppendCertsFromPEM([]byte(dirContents(t, c.dir)["ca.pem"]))
+	cfg := &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: x509.NewCertPool()}
+	cfg.RootCAs.AppendCertsFromPEM([]byte(dirContents(t, c.dir)["ca.pem"]))
 	if cert != "" {
 		pair, err := tls.LoadX509KeyPair(filepath.Join(c.dir, cert+".pem"), filepath.Join(c.dir, cert+".key"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
+		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
-	return config
+	return cfg
 }
 
 // acceptsTLS reports whether a server accepts the client's certificate. In TLS 1.3, a rejection is
 // an alert that arrives after the client has completed its side of the handshake.
-func acceptsTLS(t *testing.T, address string, config *tls.Config) bool {
+func acceptsTLS(t *testing.T, address string, cfg *tls.Config) bool {
 	t.Helper()
-	dialed, err := (&tls.Dialer{Config: config}).DialContext(t.Context(), "tcp", address)
+	dialed, err := (&tls.Dialer{Config: cfg}).DialContext(t.Context(), "tcp", address)
 	conn, ok := dialed.(*tls.Conn)
 	if !ok {
 		t.Errorf("dial %s: %v", address, err)
@@ -208,12 +209,12 @@ func (c *pageCluster) checkTLS(t *testing.T) {
 	var checks sync.WaitGroup
 	defer checks.Wait()
 	for _, cert := range []string{"", "admin", "n1", "other/admin", "other/n1"} {
-		config := c.tlsConfig(t, cert)
+		cfg := c.tlsConfig(t, cert)
 		for node := 1; node <= 4; node++ {
 			for port, want := range map[int]bool{7400: cert == "admin" || cert == "n1", 7401: cert == "n1"} {
 				address := fmt.Sprintf("%s%d:%d", c.network, node, port)
 				checks.Go(func() {
-					if got := acceptsTLS(t, address, config); got != want {
+					if got := acceptsTLS(t, address, cfg); got != want {
 						t.Errorf("%s accepts certificate %q: got %t, want %t", address, cert, got, want)
 					}
 				})
@@ -229,8 +230,8 @@ func (c *pageCluster) checkTLS(t *testing.T) {
 		t.Errorf("reported HTTP address: %q, %v; want one that requires TLS", s.HTTP, err)
 	}
 	plaintext := []string{"lease", "acquire", "jobs/plaintext", "--timeout", "200ms"}
-	if _, errs, code := runProcess(t, c.network+"1", plaintext...); code != exitUnavailable {
-		t.Errorf("plaintext client: exit code %d, want %d: %s", code, exitUnavailable, errs)
+	if _, errs, code := runProcess(t, c.network+"1", plaintext...); code != exit.Unavailable {
+		t.Errorf("plaintext client: exit code %d, want %d: %s", code, exit.Unavailable, errs)
 	}
 }
 
@@ -251,8 +252,8 @@ func (c *pageCluster) checkAccess(t *testing.T) {
 		{"stranger", "lease acquire billing/invoices"},
 		{"billing", "snapshot save -"},
 	} {
-		if out, code := c.run(t, test.cert, test.args); code != exitDenied {
-			t.Errorf("lockd %s as %s: exit code %d, want %d: %s", test.args, test.cert, code, exitDenied, out)
+		if out, code := c.run(t, test.cert, test.args); code != exit.Denied {
+			t.Errorf("lockd %s as %s: exit code %d, want %d: %s", test.args, test.cert, code, exit.Denied, out)
 		}
 	}
 }

@@ -10,12 +10,17 @@ import (
 	"os/signal"
 	"runtime"
 	"runtime/debug"
-	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/netaddr"
+	"github.com/lockd/lockd/cmd/lockd/internal/systemd"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/security/audit"
 	"github.com/lockd/lockd/lockd"
@@ -42,7 +47,7 @@ lockd serve --name n1 --data-dir /var/lib/lockd --join n1,n2,n3 \
 lockd serve --config /etc/lockd.yaml --check-config`
 
 func (p *program) serveCommand() *cli.Command {
-	defaults := defaultSettings()
+	defaults := config.Defaults()
 	flags := []cli.Flag{
 		&cli.StringFlag{Name: "config", EnvVars: []string{"LOCKD_CONFIG"}, Usage: "Configuration `FILE` (YAML)"},
 		&cli.BoolFlag{
@@ -50,8 +55,8 @@ func (p *program) serveCommand() *cli.Command {
 			Usage: "Validate and print the effective settings and their sources, then exit",
 		},
 	}
-	for _, s := range everySetting() {
-		flags = append(flags, s.flag(defaults))
+	for _, s := range config.Settings() {
+		flags = append(flags, s.Flag(defaults))
 	}
 	return &cli.Command{
 		Name: "serve", Category: groupCluster, Usage: "Run a server node", UsageText: "lockd serve [flags]",
@@ -59,14 +64,17 @@ func (p *program) serveCommand() *cli.Command {
 	}
 }
 
+// signalBuffer is the number of unhandled signals to buffer.
+const signalBuffer = 16
+
 // A daemon runs a node, and manages its logging, certificates, signals and configuration reloads.
 type daemon struct {
 	*cmdContext
-	load     func() (*loaded, error)
-	settings *loaded
+	load     func() (*config.Config, error)
+	settings *config.Config
 	level    *slog.LevelVar
 	log      *slog.Logger
-	tls      *nodeTLS
+	tls      *config.TLS
 
 	server            *lockd.Server
 	audit             *audit.Log // nil if auditing is disabled
@@ -77,40 +85,40 @@ func runServe(ctx context.Context, c *cmdContext) error {
 	if _, err := c.args(); err != nil {
 		return err
 	}
-	given := func(name string) bool { return slices.Contains(c.given, name) }
-	d := &daemon{cmdContext: c, level: new(slog.LevelVar), startedOnTerminal: isTerminal(c.err)}
-	d.load = func() (*loaded, error) { return loadSettings(c.flags.String("config"), c.flags, given) }
+	d := &daemon{cmdContext: c, level: new(slog.LevelVar), startedOnTerminal: terminal.IsTerminal(c.Stderr)}
+	d.load = func() (*config.Config, error) { return config.Load(c.flags.String("config"), c.flags, c.flagGiven) }
 	var err error
 	if d.settings, err = d.load(); err != nil {
-		return &failure{code: exitUsage, err: err, hint: "see: lockd help serve"}
+		return &exit.Error{Code: exit.Usage, Err: err, Hint: "see: lockd help serve"}
 	}
-	config, tls, err := d.settings.node()
+	cfg, tls, err := d.settings.Node()
 	if err != nil {
 		return err
 	}
 	d.tls = tls
 	if c.flags.Bool("check-config") {
-		return d.printSettings(c.out)
+		return d.printSettings(c.Stdout)
 	}
-	err = d.run(ctx, config)
+	err = d.run(ctx, cfg)
 	switch {
-	case errors.Is(err, errAddressInUse):
-		return &failure{
-			code: exitFailure,
-			err:  err,
-			hint: "another process, possibly another lockd, is using the port (see ss -ltnup); stop it or choose another port",
+	case errors.Is(err, netaddr.ErrInUse):
+		return &exit.Error{
+			Code: exit.Failure,
+			Err:  err,
+			Hint: "another process, possibly another lockd, is using the port (see ss -ltnup); " +
+				"stop it or choose another port",
 		}
-	case errors.Is(err, errAddressUnknown):
-		return &failure{code: exitFailure, err: err, hint: "use an address of this host (see ip address)"}
+	case errors.Is(err, netaddr.ErrNotAvailable):
+		return &exit.Error{Code: exit.Failure, Err: err, Hint: "use an address of this host (see ip address)"}
 	}
 	return err
 }
 
 func (d *daemon) printSettings(w io.Writer) error {
-	if err := d.settings.print(w); err != nil {
+	if err := d.settings.Print(w); err != nil {
 		return err
 	}
-	for _, v := range telemetryEnvironment(os.Environ()) {
+	for _, v := range config.TelemetryEnv(os.Environ()) {
 		fmt.Fprintln(w, "# "+v)
 	}
 	return nil
@@ -120,27 +128,23 @@ func (d *daemon) printSettings(w io.Writer) error {
 // headroom for memory that the runtime does not track.
 const heapPercent = 90
 
-// DiskThreads is the number that a node adds to GOMAXPROCS, because a disk write occupies a thread
-// until it completes.
-const diskThreads = 2
-
 // raiseGOMAXPROCS adds config.DiskThreads to the runtime's default, unless the environment sets
 // GOMAXPROCS.
 func raiseGOMAXPROCS() {
 	if os.Getenv("GOMAXPROCS") == "" {
-		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + diskThreads)
+		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + config.DiskThreads)
 	}
 }
 
 // run runs the node until a signal stops it.
-func (d *daemon) run(ctx context.Context, config lockd.Config) error {
+func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	raiseGOMAXPROCS()
 	// A soft limit makes the garbage collector work harder near the container's memory limit, which
 	// avoids an OOM kill.
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(int64(lockd.MemoryLimit() / 100 * heapPercent))
 	}
-	level, err := parseLevel(d.settings.LogLevel)
+	level, err := config.ParseLogLevel(d.settings.LogLevel)
 	if err != nil {
 		return err
 	}
@@ -150,15 +154,16 @@ func (d *daemon) run(ctx context.Context, config lockd.Config) error {
 	if err := setTimerSlack(); err != nil {
 		d.log.Debug("cannot set timer slack; CPU usage may be slightly higher", "error", err)
 	}
-	if err := d.tls.observe(t); err != nil {
+	if err := d.tls.Observe(t); err != nil {
 		return err
 	}
-	config.Logger, config.TracerProvider, config.MeterProvider, config.Metrics = t.Logger, t.TracerProvider, t.MeterProvider, t.Metrics
-	if err := d.openAudit(&config, t); err != nil {
+	cfg.Logger, cfg.Metrics = t.Logger, t.Metrics
+	cfg.TracerProvider, cfg.MeterProvider = t.TracerProvider, t.MeterProvider
+	if err := d.openAudit(&cfg, t); err != nil {
 		return err
 	}
 	serving := make(chan struct{})
-	config.Ready = func(a lockd.Addresses) {
+	cfg.Ready = func(a lockd.Addresses) {
 		d.log.Info("serving", "name", d.settings.Name, "client", a.Client, "raft", a.Raft,
 			"http", a.HTTP, "version", version())
 		close(serving)
@@ -166,7 +171,7 @@ func (d *daemon) run(ctx context.Context, config lockd.Config) error {
 	if d.settings.Dev {
 		d.log.Warn("running in dev mode; all state is lost on exit")
 	}
-	server, err := lockd.New(config)
+	server, err := lockd.New(cfg)
 	if err != nil {
 		return err
 	}
@@ -177,11 +182,11 @@ func (d *daemon) run(ctx context.Context, config lockd.Config) error {
 	defer close(stopped)
 	runCtx, stop := context.WithCancel(ctx)
 	defer stop()
-	sigs := make(chan os.Signal, manySignals)
+	sigs := make(chan os.Signal, signalBuffer)
 	signal.Notify(sigs, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(sigs)
 	wg.Go(func() { d.handleSignals(ctx, sigs, stop, server.Close, stopped) })
-	wg.Go(func() { d.tls.run(runCtx, d.log) })
+	wg.Go(func() { d.tls.Run(runCtx, d.log) })
 	defer d.runAudit(ctx, &wg)()
 	wg.Go(func() { d.notifyStartup(runCtx, server, serving) })
 	return server.Run(runCtx)
@@ -209,33 +214,37 @@ func (d *daemon) flushTelemetry(ctx context.Context, t *telemetry.Telemetry) {
 func (d *daemon) logHandler() slog.Handler {
 	options := &slog.HandlerOptions{Level: d.level}
 	if d.settings.LogFormat == "json" {
-		return slog.NewJSONHandler(d.err, options)
+		return slog.NewJSONHandler(d.Stderr, options)
 	}
-	return slog.NewTextHandler(d.err, options)
+	return slog.NewTextHandler(d.Stderr, options)
 }
 
 // notifyStartup reports the startup progress to systemd until the node is serving.
 func (d *daemon) notifyStartup(ctx context.Context, server *lockd.Server, serving <-chan struct{}) {
-	if os.Getenv(notifySocket) == "" {
+	if os.Getenv(systemd.SocketVariable) == "" {
 		return
 	}
 	warned := false
 	notify := func(ctx context.Context, state string) bool {
-		err := notifySystemd(ctx, state)
+		err := systemd.Notify(ctx, state)
 		if err != nil && !warned {
 			d.log.Warn("failed to notify systemd", "error", err)
 			warned = true
 		}
 		return err == nil
 	}
-	s := startup{tell: notify, listening: func() bool { return server.Addresses().Client != "" }, status: server.Status}
-	s.run(ctx, serving)
+	s := systemd.Startup{
+		Notify:    notify,
+		Listening: func() bool { return server.Addresses().Client != "" },
+		Status:    server.Status,
+	}
+	s.Run(ctx, serving)
 }
 
 // notifyStopping asks systemd to allow enough time for a graceful shutdown.
 func (d *daemon) notifyStopping(ctx context.Context) {
 	timeout := d.settings.DrainTimeout + telemetry.ShutdownMax + closeTimeout
-	if err := notifySystemd(ctx,
+	if err := systemd.Notify(ctx,
 		fmt.Sprintf("STOPPING=1\nEXTEND_TIMEOUT_USEC=%d", timeout.Microseconds())); err != nil {
 		d.log.Warn("failed to notify systemd", "error", err)
 	}
@@ -244,7 +253,7 @@ func (d *daemon) notifyStopping(ctx context.Context) {
 // isOrphaned reports whether a dev node has lost the terminal that it was started on. Such a node
 // exits on SIGHUP to free its ports.
 func (d *daemon) isOrphaned() bool {
-	return d.settings.Dev && d.startedOnTerminal && !isTerminal(d.err)
+	return d.settings.Dev && d.startedOnTerminal && !terminal.IsTerminal(d.Stderr)
 }
 
 // handleSignals handles reload and shutdown signals until stopped is closed.
@@ -284,29 +293,66 @@ func (d *daemon) reload() {
 	d.reopenAudit()
 	next, err := d.load()
 	if err == nil {
-		_, err = next.config()
+		_, err = next.ServerConfig()
 	}
 	if err == nil {
-		err = errors.Join(d.tls.reload(&next.settings), d.server.ReloadAccess())
+		err = errors.Join(d.tls.Reload(&next.Values), d.server.ReloadAccess())
 	}
 	if err != nil {
 		d.log.Error("reload failed; keeping the current settings", "error", err)
 		return
 	}
-	if level, err := parseLevel(next.LogLevel); err == nil {
+	if level, err := config.ParseLogLevel(next.LogLevel); err == nil {
 		d.level.Set(level)
 	}
 	var changed, needRestart []string
-	for _, s := range everySetting() {
-		if formatValue(s.field(&next.settings)) == formatValue(s.field(&d.settings.settings)) {
+	for _, s := range config.Settings() {
+		if s.Format(&next.Values) == s.Format(&d.settings.Values) {
 			continue
 		}
-		if s.reloaded {
-			changed = append(changed, s.key())
+		if s.Reloadable {
+			changed = append(changed, s.Key())
 		} else {
-			needRestart = append(needRestart, s.key())
+			needRestart = append(needRestart, s.Key())
 		}
 	}
 	d.settings = next
 	d.log.Info("reloaded settings", "changed", changed, "after_restart", needRestart)
+}
+
+// auditReopenTimeout limits the time to reopen the audit log.
+const auditReopenTimeout = time.Second
+
+// openAudit opens the audit log, if one is configured, and connects it to the node.
+func (d *daemon) openAudit(cfg *lockd.Config, t *telemetry.Telemetry) (err error) {
+	if d.settings.Audit == "" {
+		return nil
+	}
+	if d.audit, err = audit.Open(d.settings.Audit); err != nil {
+		return fmt.Errorf("open audit log: %w", err)
+	}
+	cfg.Audit = func(r lockd.AuditRecord) { d.audit.Write(r) }
+	return d.audit.Observe(t.MeterProvider)
+}
+
+// runAudit writes the audit log in the background until stop is called. It ignores the cancellation
+// of ctx, so that requests during shutdown are recorded too.
+func (d *daemon) runAudit(ctx context.Context, wg *sync.WaitGroup) (stop func()) {
+	if d.audit == nil {
+		return func() {}
+	}
+	ctx, stop = context.WithCancel(context.WithoutCancel(ctx))
+	wg.Go(func() { d.audit.Run(ctx, d.log) })
+	return stop
+}
+
+func (d *daemon) reopenAudit() {
+	if d.audit == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), auditReopenTimeout)
+	defer cancel()
+	if err := d.audit.Reopen(ctx); err != nil {
+		d.log.Error("failed to reopen the audit log; still writing to the old file", "error", err)
+	}
 }

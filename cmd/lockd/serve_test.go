@@ -16,7 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
 // record is a line of a node's log.
@@ -161,7 +162,7 @@ func TestServeRefusesASecondDaemon(t *testing.T) {
 	first.start()
 	logged(t, log, "serving")
 	second := command(t, "", "serve", "--data-dir", dir, "--listen-client", "127.0.0.1:0", "--listen-raft", "127.0.0.1:0", "--listen-http", "off").start()
-	if code := second.code(); code != exitFailure || !strings.Contains(second.err.String(), dir) {
+	if code := second.code(); code != exit.Failure || !strings.Contains(second.err.String(), dir) {
 		t.Errorf("code %d, %s", code, second.err.String())
 	}
 }
@@ -174,14 +175,14 @@ func TestServeSaysWhatTakesItsPort(t *testing.T) {
 	}
 	defer func() { _ = l.Close() }()
 	p := command(t, "", "serve", "--dev", "--listen-client", l.Addr().String(), "--listen-raft", "127.0.0.1:0", "--listen-http", "off").start()
-	if code := p.code(); code != exitFailure || !strings.Contains(p.err.String(), "is using the port") {
+	if code := p.code(); code != exit.Failure || !strings.Contains(p.err.String(), "is using the port") {
 		t.Errorf("code %d, %s", code, p.err.String())
 	}
 }
 
 // TestServeSecondSignal stops at once; the first one only asks.
 func TestServeSecondSignal(t *testing.T) {
-	d := &daemon{settings: &loaded{}, cmdContext: &cmdContext{program: &program{err: io.Discard}}, log: slog.New(slog.DiscardHandler)}
+	d := &daemon{settings: &config.Config{}, cmdContext: &cmdContext{program: newProgram(nil, io.Discard, io.Discard)}, log: slog.New(slog.DiscardHandler)}
 	caught, stopped := make(chan os.Signal), make(chan struct{})
 	asked, crashed := make(chan struct{}), make(chan struct{})
 	done := make(chan struct{})
@@ -202,26 +203,6 @@ func TestServeSecondSignal(t *testing.T) {
 	<-done
 }
 
-// TestSettingsReachTheNode: what is written as a setting arrives in the Config under its name.
-func TestSettingsReachTheNode(t *testing.T) {
-	l := &loaded{settings: *defaultSettings(), sources: map[string]string{}}
-	l.InitialCluster = []string{"lockd-1=a:1", "b=b:1"}
-	c, err := l.config()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(c.InitialCluster) != 2 || c.InitialCluster[1] != (lockd.Member{Name: "b", Raft: "b:1"}) {
-		t.Errorf("%+v", c.InitialCluster)
-	}
-	if c.DataDir != defaultDataDir || c.MinFree != lockd.DefaultMinFree || c.Limits.QueueBytes != 4<<20 || c.Limits.IdleTimeout != 30*time.Minute {
-		t.Errorf("%+v", c)
-	}
-	l.Dev = true
-	if c, _ := l.config(); !c.Memory || c.DataDir != "" {
-		t.Errorf("--dev: %+v", c)
-	}
-}
-
 // TestProcessorsFollowTheRuntime, which knows the quota of a container, and not the number that the machine has.
 func TestProcessorsFollowTheRuntime(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "")
@@ -229,8 +210,8 @@ func TestProcessorsFollowTheRuntime(t *testing.T) {
 	defer runtime.GOMAXPROCS(before)
 	granted := runtime.NumCPU() + 5
 	runtime.GOMAXPROCS(granted)
-	if raiseGOMAXPROCS(); runtime.GOMAXPROCS(0) != granted+diskThreads {
-		t.Errorf("%d threads run at once, want %d", runtime.GOMAXPROCS(0), granted+diskThreads)
+	if raiseGOMAXPROCS(); runtime.GOMAXPROCS(0) != granted+config.DiskThreads {
+		t.Errorf("%d threads run at once, want %d", runtime.GOMAXPROCS(0), granted+config.DiskThreads)
 	}
 	t.Setenv("GOMAXPROCS", "3")
 	runtime.GOMAXPROCS(3)

@@ -11,6 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -56,19 +58,19 @@ func runSessionList(ctx context.Context, c *cmdContext) error {
 		return err
 	}
 	return c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
-		l := c.list("ID", "client", "TTL", "LOG INDEX")
-		l.none = "no active sessions"
+		l := c.NewList("ID", "client", "TTL", "LOG INDEX")
+		l.EmptyMessage = "no active sessions"
 		sessions := func(ctx context.Context) iter.Seq2[client.SessionInfo, error] {
 			return cl.Sessions(ctx, c.readOptions()...)
 		}
 		err := forEach(ctx, c.timeout(), sessions, func(s client.SessionInfo) error {
-			return l.add(apitypes.SessionOf(s), s.ID.String(), s.Identity, apitypes.About(s.TTL),
+			return l.Add(apitypes.SessionOf(s), s.ID.String(), s.Identity, apitypes.About(s.TTL),
 				strconv.FormatUint(s.Index, 10))
 		})
 		if err != nil {
 			return err
 		}
-		return l.end()
+		return l.Flush()
 	})
 }
 
@@ -84,18 +86,18 @@ func runSessionShow(ctx context.Context, c *cmdContext) error {
 	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
 		s, err := cl.SessionInfo(ctx, client.SessionID(raw), c.readOptions()...)
 		if errors.Is(err, client.ErrNotFound) {
-			return &failure{code: exitFailure, err: fmt.Errorf("session %s not found or expired", args[0])}
+			return &exit.Error{Code: exit.Failure, Err: fmt.Errorf("session %s not found or expired", args[0])}
 		}
 		if err != nil {
 			return err
 		}
-		if c.json {
-			return c.printJSON(apitypes.SessionOf(s))
+		if c.JSON {
+			return c.PrintJSON(apitypes.SessionOf(s))
 		}
-		fmt.Fprintf(c.out, "session  %s\nclient   %s\nhost     %s\npid      %d\nttl      %s\nopened   at index %d\n",
-			s.ID, plain(s.Identity), plain(s.Host), s.PID, apitypes.About(s.TTL), s.Index)
+		fmt.Fprintf(c.Stdout, "session  %s\nclient   %s\nhost     %s\npid      %d\nttl      %s\nopened   at index %d\n",
+			s.ID, output.Sanitize(s.Identity), output.Sanitize(s.Host), s.PID, apitypes.About(s.TTL), s.Index)
 		if s.Grace > 0 {
-			fmt.Fprintf(c.out, "grace    %s after a disconnect\n", apitypes.About(s.Grace))
+			fmt.Fprintf(c.Stdout, "grace    %s after a disconnect\n", apitypes.About(s.Grace))
 		}
 		return nil
 	})

@@ -5,9 +5,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
 func writeFile(t *testing.T, name, text string) string {
@@ -55,7 +56,7 @@ advertise_raft: {a: b}
        FILE:14: advertise_raft: expected a single value
        see: lockd help serve
 `, "FILE", file)
-	if diff := cmp.Diff(want, errs); diff != "" || code != exitUsage {
+	if diff := cmp.Diff(want, errs); diff != "" || code != exit.Usage {
 		t.Errorf("code %d: %s", code, diff)
 	}
 }
@@ -74,12 +75,12 @@ func TestFileThatIsNone(t *testing.T) {
 		file := writeFile(t, "lockd.yaml", text)
 		_, errs, code := checked(t, "--config", file)
 		says = strings.ReplaceAll(says, "FILE", file)
-		if !strings.Contains(errs, says) || (code == exitUsage) != (says != "") {
+		if !strings.Contains(errs, says) || (code == exit.Usage) != (says != "") {
 			t.Errorf("%q: code %d, %s", text, code, errs)
 		}
 	}
 	_, errs, code := checked(t, "--config", "no/such/file.yaml")
-	if code != exitUsage || !strings.Contains(errs, "--config: open no/such/file.yaml: no such file") {
+	if code != exit.Usage || !strings.Contains(errs, "--config: open no/such/file.yaml: no such file") {
 		t.Errorf("code %d, %s", code, errs)
 	}
 }
@@ -200,67 +201,12 @@ func TestSettingsThatMakeNoNode(t *testing.T) {
 		{"--max-connections x", `flag --max-connections: invalid number "x"`},
 	} {
 		_, errs, code := checked(t, strings.Fields(test.args)...)
-		if code != exitUsage || !strings.Contains(errs, test.says) {
+		if code != exit.Usage || !strings.Contains(errs, test.says) {
 			t.Errorf("%s: code %d, %s", test.args, code, errs)
 		}
 	}
 	if _, errs, code := checked(t, "--dev"); code != 0 {
 		t.Errorf("--dev: code %d, %s", code, errs)
-	}
-}
-
-// TestEverySetting can be set by its flag, its variable and its key, and has a default that can be read.
-func TestEverySetting(t *testing.T) {
-	defaults := defaultSettings()
-	samples := map[string]string{"*string": "x", "*bool": "true", "*int": "7", "*uint64": "8", "*time.Duration": "9s", "*main.size": "3KiB", "*[]string": "a,b"}
-	seen := map[any]string{}
-	for _, s := range everySetting() {
-		field := s.field(defaults)
-		if other, ok := seen[field]; ok {
-			t.Errorf("%s and %s are the same field", s.name, other)
-		}
-		seen[field] = s.name
-		sample := samples[typeName(field)]
-		var fresh settings
-		if err := parseValue(s.field(&fresh), sample); err != nil || formatValue(s.field(&fresh)) != sample {
-			t.Errorf("%s: %q becomes %q, %v", s.name, sample, formatValue(s.field(&fresh)), err)
-		}
-		if err := parseValue(s.field(new(settings)), formatValue(field)); err != nil && formatValue(field) != "" {
-			t.Errorf("%s: its default: %v", s.name, err)
-		}
-	}
-}
-
-func typeName(field any) string {
-	switch field.(type) {
-	case *string:
-		return "*string"
-	case *bool:
-		return "*bool"
-	case *int:
-		return "*int"
-	case *uint64:
-		return "*uint64"
-	case *time.Duration:
-		return "*time.Duration"
-	case *size:
-		return "*main.size"
-	default:
-		return "*[]string"
-	}
-}
-
-func TestSizes(t *testing.T) {
-	for text, want := range map[string]size{"0": 0, "1": 1, "512MiB": 512 << 20, "4 KiB": 4096, "3GiB": 3 << 30, "10B": 10} {
-		var s size
-		if err := s.parse(text); err != nil || s != want {
-			t.Errorf("%s: %d, %v", text, s, err)
-		}
-	}
-	for _, text := range []string{"", "x", "-1", "1.5GiB", "1GB", "99999999999GiB"} {
-		if s := new(size); s.parse(text) == nil {
-			t.Errorf("%q is %d", text, *s)
-		}
 	}
 }
 

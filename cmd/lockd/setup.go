@@ -1,15 +1,21 @@
 package main
 
 import (
+	"archive/tar"
+	"bytes"
 	"context"
 	"fmt"
 	"net/netip"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
+	"go.yaml.in/yaml/v3"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/certfile"
+	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/internal/platform/textfile"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/security/certs"
@@ -103,15 +109,15 @@ func runSetup(_ context.Context, c *cmdContext) error {
 		if err != nil {
 			return fmt.Errorf("create archive for %s: %w", node.name, err)
 		}
-		b.files = append(b.files, outputFile{
+		b.files = append(b.files, certfile.File{
 			Path: b.path(node.name + ".tar"), Kind: "node archive", Secret: true,
-			data: archive, replace: c.flags.Bool("force"),
+			Data: archive, Replace: c.flags.Bool("force"),
 		})
 	}
 	if err := b.commit(); err != nil {
 		return err
 	}
-	c.say("on each node, as root: tar -xf NAME.tar -C %s && systemctl enable --now lockd", configDir)
+	c.Infof("on each node, as root: tar -xf NAME.tar -C %s && systemctl enable --now lockd", configDir)
 	return nil
 }
 
@@ -144,16 +150,16 @@ func (b *certBatch) createClusterFiles(nodes []setupNode) (*clusterFiles, error)
 	if b.flags.Bool("force") {
 		return nil, b.usageErrorf("--force requires --join; the CA of an existing cluster is never replaced")
 	}
-	config := lockd.Config{Name: lockd.DefaultName, Memory: true, BootstrapExpect: len(nodes)}
-	if err := config.Validate(); err != nil {
+	cfg := lockd.Config{Name: lockd.DefaultName, Memory: true, BootstrapExpect: len(nodes)}
+	if err := cfg.Validate(); err != nil {
 		return nil, b.usageErrorf("too many nodes for a new cluster; add the others later with --join (%v)",
-			asWritten(err))
+			config.UseSettingNames(err))
 	}
 	if err := b.createCA(b.now.AddDate(0, 0, max(b.days, defaultCADays))); err != nil {
 		return nil, err
 	}
 	shared := &clusterFiles{
-		caCert: b.files[0].data, gossipKey: []byte(membership.NewKey().String() + "\n"), rules: []byte(initialRules),
+		caCert: b.files[0].Data, gossipKey: []byte(membership.NewKey().String() + "\n"), rules: []byte(initialRules),
 		expect: len(nodes),
 	}
 	var endpoints []string
@@ -166,9 +172,9 @@ func (b *certBatch) createClusterFiles(nodes []setupNode) (*clusterFiles, error)
 		return nil, err
 	}
 	b.files = append(b.files,
-		outputFile{Path: b.path(gossipKeyFile), Kind: "gossip key", Secret: true, data: shared.gossipKey},
-		outputFile{Path: b.path(accessFile), Kind: "access rules", data: shared.rules},
-		outputFile{Path: b.path(adminName + ".env"), Kind: "shell variables", data: adminEnv(dir, endpoints)})
+		certfile.File{Path: b.path(gossipKeyFile), Kind: "gossip key", Secret: true, Data: shared.gossipKey},
+		certfile.File{Path: b.path(accessFile), Kind: "access rules", Data: shared.rules},
+		certfile.File{Path: b.path(adminName + ".env"), Kind: "shell variables", Data: adminEnv(dir, endpoints)})
 	return shared, b.addClient(adminName)
 }
 
@@ -215,4 +221,83 @@ func adminEnv(dir string, endpoints []string) []byte {
 		script = fmt.Appendf(script, "export %s='%s'\n", v[0], strings.ReplaceAll(v[1], "'", `'\''`))
 	}
 	return script
+}
+
+// The layout of the packaged systemd unit.
+const (
+	configDir   = "/etc/lockd"
+	unitDataDir = "/var/lib/lockd"
+	auditLog    = "/var/log/lockd/audit.log"
+	serviceUser = "lockd"
+
+	groupReadableMode = 0o640
+)
+
+// nodeConfig is the configuration file of a node. It repeats the unit's data directory for
+// commands that run outside the unit, such as "lockd snapshot restore --config".
+type nodeConfig struct {
+	Name            string   `yaml:"name"`
+	ClusterName     string   `yaml:"cluster_name"`
+	DataDir         string   `yaml:"data_dir"`
+	ListenClient    string   `yaml:"listen_client"`
+	ListenRaft      string   `yaml:"listen_raft"`
+	ListenGossip    string   `yaml:"listen_gossip"`
+	ListenHTTP      string   `yaml:"listen_http"`
+	Join            []string `yaml:"join,flow"`
+	BootstrapExpect int      `yaml:"bootstrap_expect,omitempty"`
+	GossipKeyFile   string   `yaml:"gossip_key_file"`
+	TLSCert         string   `yaml:"tls_cert"`
+	TLSKey          string   `yaml:"tls_key"`
+	TLSCA           string   `yaml:"tls_ca"`
+	TLSClientCA     string   `yaml:"tls_client_ca"`
+	AccessFile      string   `yaml:"access_file"`
+	NoLoopbackTrust bool     `yaml:"no_loopback_trust"`
+	Audit           string   `yaml:"audit"`
+}
+
+// nodeArchive returns a tar archive of a node's configuration directory. The archive records the
+// owner of each file by name, so extracting it as root makes the keys readable by the service user
+// only. It has no directory entry, which leaves the permissions of the directory unchanged.
+func nodeArchive(node setupNode, cluster string, issued *certs.Issued, shared *clusterFiles) ([]byte, error) {
+	const dir = configDir + "/"
+	cfg, err := yaml.Marshal(nodeConfig{
+		Name: node.name, ClusterName: cluster, DataDir: unitDataDir,
+		ListenClient: node.address(lockd.DefaultListenClient), ListenRaft: node.address(lockd.DefaultListenRaft),
+		ListenGossip: node.address(lockd.DefaultListenGossip), ListenHTTP: node.address(lockd.DefaultListenHTTP),
+		Join: shared.seeds, BootstrapExpect: shared.expect, GossipKeyFile: dir + gossipKeyFile,
+		TLSCert: dir + "node.pem", TLSKey: dir + "node.key", TLSCA: dir + "ca.pem", TLSClientCA: dir + "ca.pem",
+		AccessFile: dir + accessFile, NoLoopbackTrust: true, Audit: auditLog,
+	})
+	if err != nil {
+		return nil, err
+	}
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	for _, f := range []certfile.File{
+		{Path: "lockd.env", Data: fmt.Appendf(nil, "LOCKD_CONFIG=%slockd.yaml\n", dir)},
+		{Path: "lockd.yaml", Data: cfg},
+		{Path: accessFile, Data: shared.rules},
+		{Path: "ca.pem", Data: shared.caCert},
+		{Path: "node.pem", Data: issued.CertPEM},
+		{Path: "node.key", Data: issued.KeyPEM, Secret: true},
+		{Path: gossipKeyFile, Data: shared.gossipKey, Secret: true},
+	} {
+		header := &tar.Header{
+			Name: f.Path, Size: int64(len(f.Data)), ModTime: time.Now().Truncate(time.Second),
+			Mode: groupReadableMode, Uname: "root", Gname: serviceUser,
+		}
+		if f.Secret {
+			header.Mode, header.Uname = certfile.SecretFileMode, serviceUser
+		}
+		if err := w.WriteHeader(header); err != nil {
+			return nil, err
+		}
+		if _, err := w.Write(f.Data); err != nil {
+			return nil, err
+		}
+	}
+	if err := w.Close(); err != nil {
+		return nil, err
+	}
+	return archive.Bytes(), nil
 }

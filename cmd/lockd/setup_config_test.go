@@ -10,6 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -61,8 +64,8 @@ func TestHintNamesUnknownIdentity(t *testing.T) {
 	generate(t, ".", "tls client stranger")
 	node := testcluster.Start(t, 1, testcluster.OpenHTTP, func(_ int, c *lockd.Config) {
 		c.DataDir, c.Memory, c.AccessFile, c.NoLoopbackTrust = "", true, accessFile, true
-		files := &settings{TLSCert: "node.pem", TLSKey: "node.key", TLSClientCA: "ca.pem"}
-		if _, err := openTLS(files, c); err != nil {
+		files := &config.Values{TLSCert: "node.pem", TLSKey: "node.key", TLSClientCA: "ca.pem"}
+		if _, err := config.OpenTLS(files, c); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -72,12 +75,12 @@ func TestHintNamesUnknownIdentity(t *testing.T) {
 	t.Setenv("LOCKD_CERT", "stranger.pem")
 	t.Setenv("LOCKD_KEY", "stranger.key")
 	for flags, want := range map[string]string{
-		"": unknownCertificate,
-		"--credential-file " + writeFile(t, "credential", "wrong"): unknownCredential,
+		"": diagnose.UnknownCertificateHint,
+		"--credential-file " + writeFile(t, "credential", "wrong"): diagnose.UnknownCredentialHint,
 	} {
 		for _, command := range []string{"lock a --try ", "snapshot save s.snap "} {
 			_, errs, code := runHere(t, strings.Fields(command+flags)...)
-			if code != exitDenied || !strings.Contains(errs, want) {
+			if code != exit.Denied || !strings.Contains(errs, want) {
 				t.Errorf("lockd %s: exit code %d, %s; want %q", command+flags, code, errs, want)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
@@ -55,10 +56,10 @@ func TestSnapshotSaveChecksReleasedNode(t *testing.T) {
 		message          string
 	}{
 		{"current", releasedNode(t, true, index, whole), "--stale=false", 0, "from node n1 of cluster c0ffee"},
-		{"no leader", releasedNode(t, false, index, whole), "--stale=false", exitFailure, "--stale"},
+		{"no leader", releasedNode(t, false, index, whole), "--stale=false", exit.Failure, "--stale"},
 		{"no leader, opted out", releasedNode(t, false, index, whole), "--stale", 0, "may lack"},
-		{"older state", releasedNode(t, true, index+1, whole), "--stale=false", exitFailure, "was committed"},
-		{"truncated", releasedNode(t, true, index, whole[:len(whole)-1]), "--stale", exitFailure, "incomplete"},
+		{"older state", releasedNode(t, true, index+1, whole), "--stale=false", exit.Failure, "was committed"},
+		{"truncated", releasedNode(t, true, index, whole[:len(whole)-1]), "--stale", exit.Failure, "incomplete"},
 	} {
 		dir := t.TempDir()
 		file := filepath.Join(dir, "lockd.snap")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,18 +9,19 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd"
 )
-
-// StatusTimeout limits the status request to one node, so that an unresponsive node does not delay
-// the results of the others.
-const statusTimeout = 2 * time.Second
 
 func (p *program) statusCommand() *cli.Command {
 	return &cli.Command{
@@ -72,17 +74,17 @@ func runStatus(ctx context.Context, c *cmdContext) error {
 		}
 		nodeName = args[0]
 	}
-	var probes survey
+	var probes adminclient.Survey
 	if endpoints := c.endpoints(); len(endpoints) > 1 {
-		probes = c.survey(ctx, endpoints, min(c.timeout(), statusTimeout))
+		probes = c.admin.Survey(ctx, endpoints, min(c.timeout(), adminclient.StatusTimeout))
 	}
-	cl, err := c.connect(func(config *client.Config) {
-		cluster, _ := probes.primary()
-		if cluster.hasLeader() { // a removed node has an outdated list of members
-			cluster = cluster.filter(func(p probe) bool { return p.status.Leader != 0 })
+	cl, err := c.connect(func(cfg *client.Config) {
+		cluster, _ := probes.Primary()
+		if cluster.HasLeader() { // a removed node has an outdated list of members
+			cluster = cluster.Filter(func(p adminclient.Probe) bool { return p.Status.Leader != 0 })
 		}
 		if cluster != nil {
-			config.Endpoints = cluster.endpoints()
+			cfg.Endpoints = cluster.Endpoints()
 		}
 	})
 	if err != nil {
@@ -93,8 +95,8 @@ func runStatus(ctx context.Context, c *cmdContext) error {
 		probes = c.addMembers(ctx, probes, nodes)
 		err = c.printStatus(nodes, nodeName)
 	}
-	if splitErr := probes.split(); splitErr != nil {
-		return together([]error{splitErr, err})
+	if splitErr := probes.SplitError(); splitErr != nil {
+		return exit.Join([]error{splitErr, err})
 	}
 	return err
 }
@@ -111,29 +113,29 @@ func (c *cmdContext) nodeStatuses(ctx context.Context, cl *client.Client, nodeNa
 	matches := func(n client.Node) bool { return n.Name == nodeName || n.Address == nodeName }
 	if nodeName != "" && !slices.ContainsFunc(nodes, matches) {
 		err := fmt.Errorf("the cluster has no node %q", nodeName)
-		return nil, &failure{code: exitFailure, err: err, hint: "run lockd status to list the nodes"}
+		return nil, &exit.Error{Code: exit.Failure, Err: err, Hint: "run lockd status to list the nodes"}
 	}
 	return queryNodes(ctx, cl, nodes), nil
 }
 
 // addMembers adds all members to a survey if another cluster has responded at the address of one.
 // Clients connect to the members' addresses as well as to the endpoints.
-func (c *cmdContext) addMembers(ctx context.Context, probes survey, nodes []nodeView) survey {
+func (c *cmdContext) addMembers(ctx context.Context, probes adminclient.Survey, nodes []nodeView) adminclient.Survey {
 	if !slices.ContainsFunc(nodes, func(n nodeView) bool { return n.foreign }) {
 		return probes
 	}
 	var addresses []string
 	for _, n := range nodes {
-		if (n.Error == "" || n.foreign) && !slices.Contains(probes.endpoints(), n.Address) {
+		if (n.Error == "" || n.foreign) && !slices.Contains(probes.Endpoints(), n.Address) {
 			addresses = append(addresses, n.Address)
 		}
 	}
-	return append(probes, c.survey(ctx, addresses, statusTimeout)...)
+	return append(probes, c.admin.Survey(ctx, addresses, adminclient.StatusTimeout)...)
 }
 
 // printStatus prints all nodes, or the details of one node if nodeName is set.
 func (c *cmdContext) printStatus(nodes []nodeView, nodeName string) error {
-	l := c.list("node", "address", "ROLE", "TERM", "APPLIED", "LOCKS", "SESSIONS", "FULL")
+	l := c.NewList("node", "address", "ROLE", "TERM", "APPLIED", "LOCKS", "SESSIONS", "FULL")
 	views := nodes
 	if nodeName != "" {
 		views = slices.DeleteFunc(slices.Clone(nodes),
@@ -146,24 +148,24 @@ func (c *cmdContext) printStatus(nodes []nodeView, nodeName string) error {
 				cells[i+3] = strconv.FormatUint(v, 10)
 			}
 		}
-		if err := l.add(n, cells...); err != nil {
+		if err := l.Add(n, cells...); err != nil {
 			return err
 		}
 	}
-	if err := l.end(); err != nil {
+	if err := l.Flush(); err != nil {
 		return err
 	}
 	switch {
 	case nodeName == "":
 		c.warnAboutBudgets(nodes)
-	case !c.json:
+	case !c.JSON:
 		if err := c.printBudgets(views[0].Budgets); err != nil {
 			return err
 		}
 	}
 	c.printVersionHoldback(nodes)
 	if i := slices.IndexFunc(nodes, func(n nodeView) bool { return n.Role == "leader" && n.GrantsIn > 0 }); i >= 0 {
-		c.say("%s; %s", restoreWait(nodes[i].GrantsIn), restoreWaitAdvice)
+		c.Infof("%s; %s", doctor.FormatEmbargo(nodes[i].GrantsIn), doctor.EmbargoAdvice)
 	}
 	return c.checkAvailability(nodes)
 }
@@ -172,13 +174,13 @@ func (c *cmdContext) printStatus(nodes []nodeView, nodeName string) error {
 func (c *cmdContext) printVersionHoldback(nodes []nodeView) {
 	i := slices.IndexFunc(nodes, func(n nodeView) bool { return n.HeldBackBy != "" })
 	if i >= 0 {
-		c.say("cluster version %d; the upgrade is held back by %s", nodes[i].Version, nodes[i].HeldBackBy)
+		c.Infof("cluster version %d; the upgrade is held back by %s", nodes[i].Version, nodes[i].HeldBackBy)
 	}
 }
 
 // queryNodes requests the status of all nodes concurrently, and returns the results sorted by name.
 func queryNodes(ctx context.Context, cl *client.Client, nodes []client.Node) []nodeView {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, adminclient.StatusTimeout)
 	defer cancel()
 	views := make([]nodeView, len(nodes))
 	var wg sync.WaitGroup
@@ -227,27 +229,128 @@ func (c *cmdContext) checkAvailability(nodes []nodeView) error {
 		case "unreachable":
 			down = append(down, n.Name)
 		case "removed":
-			c.say("%s was removed from the cluster; stop it and remove it from the endpoints", n.Name)
+			c.Infof("%s was removed from the cluster; stop it and remove it from the endpoints", n.Name)
 		}
 	}
 	switch {
 	case !hasLeader:
-		return &failure{
-			code: exitUnavailable,
-			err:  errors.New("the cluster has no leader"),
-			hint: "a majority of the voters must be running and able to reach each other's Raft ports; check their logs",
+		return &exit.Error{
+			Code: exit.Unavailable,
+			Err:  errors.New("the cluster has no leader"),
+			Hint: "a majority of the voters must be running and able to reach each other's Raft ports; " +
+				"check their logs",
 		}
 	case len(down) > 0:
 		tolerance := (len(nodes)-1)/2 - len(down)
-		c.say("%s unreachable; %s",
-			strings.Join(down, ", "), plural(tolerance, "more node may fail", "more nodes may fail"))
+		c.Infof("%s unreachable; %s",
+			strings.Join(down, ", "), output.Plural(tolerance, "more node may fail", "more nodes may fail"))
 	}
 	return nil
 }
 
-func plural(n int, singular, pluralForm string) string {
-	if n == 1 {
-		return "1 " + singular
+// budgetView is the usage of one budget of a node.
+type budgetView struct {
+	Budget  string         `json:"budget"`
+	Used    uint64         `json:"used"` // bytes or a count; see format
+	Limit   uint64         `json:"limit"`
+	Percent int            `json:"percent"`
+	Users   []consumerView `json:"users,omitempty"` // top consumers
+}
+
+// consumerView is a session, a host or a group of locks that uses part of a budget.
+type consumerView struct {
+	Used     uint64 `json:"used"`
+	Session  string `json:"session,omitempty"`
+	Identity string `json:"identity,omitempty"`
+	Host     string `json:"host,omitempty"`
+	PID      int    `json:"pid,omitempty"`
+	Prefix   string `json:"prefix,omitempty"` // lock name prefix
+}
+
+func newBudgetViews(u *client.Usage) (views []budgetView) {
+	if u == nil {
+		return nil
 	}
-	return fmt.Sprintf("%d %s", n, pluralForm)
+	for _, b := range u.Budgets {
+		s := budgetView{Budget: b.Name, Used: b.Used, Limit: b.Limit, Percent: b.Percent()}
+		for _, t := range b.Users {
+			consumer := consumerView{Used: t.Used, Identity: t.Identity, Host: t.Host, PID: t.PID, Prefix: t.Prefix}
+			if t.Session != (client.SessionID{}) {
+				consumer.Session = t.Session.String()
+			}
+			s.Users = append(s.Users, consumer)
+		}
+		views = append(views, s)
+	}
+	return views
+}
+
+func (b budgetView) format(n uint64) string {
+	if slices.Contains([]string{"state", "buffers", "commands", "disk"}, b.Budget) {
+		return config.Size(n).Approx()
+	}
+	return strconv.FormatUint(n, 10)
+}
+
+// maxUsage returns the usage of the fullest budget as a percentage.
+func maxUsage(budgets []budgetView) string {
+	if len(budgets) == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%d%%",
+		slices.MaxFunc(budgets, func(a, b budgetView) int { return a.Percent - b.Percent }).Percent)
+}
+
+// printBudgets prints the budgets of a node and their top consumers.
+func (c *cmdContext) printBudgets(budgets []budgetView) error {
+	if len(budgets) == 0 {
+		c.Infof("the node runs a release that does not report budgets")
+		return nil
+	}
+	t := output.Table{Header: []string{"BUDGET", "FULL", "USED", "LIMIT"}}
+	consumers := output.Table{Header: []string{"BUDGET", "USED", "SESSION", "consumer"}}
+	for _, b := range budgets {
+		t.Rows = append(t.Rows, []string{b.Budget, fmt.Sprintf("%d%%", b.Percent), b.format(b.Used), b.format(b.Limit)})
+		for _, u := range b.Users {
+			consumers.Rows = append(consumers.Rows,
+				[]string{b.Budget, b.format(u.Used), cmp.Or(u.Session, "-"), u.label()})
+		}
+	}
+	for _, t := range []output.Table{t, consumers} {
+		if len(t.Rows) == 0 {
+			continue
+		}
+		fmt.Fprintln(c.Stdout)
+		if err := t.Write(c.Stdout, terminal.Width(c.Stdout)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// label returns the name of the consumer for a table.
+func (t consumerView) label() string {
+	switch {
+	case t.Prefix != "":
+		return "locks " + t.Prefix + "…"
+	case t.Session == "":
+		return "from " + t.Host
+	}
+	return cmp.Or(t.Identity, t.Host)
+}
+
+// warnAboutBudgets reports the budgets that are full or nearly full.
+func (c *cmdContext) warnAboutBudgets(nodes []nodeView) {
+	for _, n := range nodes {
+		for _, b := range n.Budgets {
+			switch {
+			case b.Budget == "disk" && b.Percent >= 100:
+				c.Infof("%s: the disk is full and new locks are rejected; free some space or lower --min-free", n.Name)
+			case b.Percent >= doctor.BudgetWarningPercent:
+				c.Infof("%s: %s %d%% full, %s of %s; run \"lockd status %s\" to see the top consumers",
+					n.Name, b.Budget, b.Percent, b.format(b.Used),
+					b.format(b.Limit), n.Name)
+			}
+		}
+	}
 }

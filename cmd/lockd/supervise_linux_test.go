@@ -8,6 +8,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 )
 
 // escaping is a command whose work is done by a process in a session of its own that heeds nothing. It tells its pid.
@@ -24,13 +27,13 @@ func TestLockHolderThatIsKilledOrStopped(t *testing.T) {
 		p := command(t, endpoint, "lock", "a", "--ttl", "2s", "--", "sh", "-c", opened+escaping)
 		lines := p.withPipe()
 		p.start()
-		worker := next(t, lines)
+		worker := pipetest.ReadLine(t, lines)
 		p.signal(sig)
 		out, errs, code := runProcess(t, endpoint, "lock", "a", "--", "sh", "-c", "grep -qs '^State:.[^ZX]' /proc/"+worker+"/status && echo alive || echo dead")
 		if code != 0 || out != "dead\n" {
 			t.Errorf("%v: when the next one holds the lock, the worker is %s (code %d, %s)", sig, out, code, errs)
 		}
-		allGone(t, lines)
+		pipetest.WaitClosed(t, lines)
 	}
 }
 
@@ -54,7 +57,7 @@ func TestLockSignalReachesTheCommandOnce(t *testing.T) {
 		lines := p.withPipe()
 		p.start()
 		all := []int{p.Process.Pid}
-		for pid := range strings.FieldsSeq(next(t, lines)) {
+		for pid := range strings.FieldsSeq(pipetest.ReadLine(t, lines)) {
 			n, err := strconv.Atoi(pid)
 			if err != nil {
 				t.Fatal(err)
@@ -62,9 +65,9 @@ func TestLockSignalReachesTheCommandOnce(t *testing.T) {
 			all = append(all, n)
 		}
 		send(p.Process.Pid, all)
-		got := next(t, lines)
+		got := pipetest.ReadLine(t, lines)
 		p.signal(syscall.SIGTERM) // is handed on after whatever else is
-		if end := next(t, lines); got != "got" || end != "end" {
+		if end := pipetest.ReadLine(t, lines); got != "got" || end != "end" {
 			t.Errorf("%s: the command says %q, %q", how, got, end)
 		}
 		if code := p.code(); code != 7 {
@@ -99,9 +102,9 @@ func TestLockTellsWhatIsLeft(t *testing.T) {
 		free       int
 	}{
 		{"--shared=false", "still running without the lock: sh (", 0},
-		{"--until-last", "holding the lock until these processes exit: sh (", exitNotAcquired},
+		{"--until-last", "holding the lock until these processes exit: sh (", exit.NotAcquired},
 	} {
-		gate := fifo(t)
+		gate := pipetest.Mkfifo(t)
 		p := command(t, endpoint, "lock", "a", test.flag, "--", "sh", "-c", opened+`sh -c 'read go <"$GO"' >/dev/null 2>&1 & exit 3`)
 		p.Env = append(p.Env, "GO="+gate)
 		lines := p.withPipe()
@@ -116,7 +119,7 @@ func TestLockTellsWhatIsLeft(t *testing.T) {
 		if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
 			t.Fatal(err)
 		}
-		allGone(t, lines)
+		pipetest.WaitClosed(t, lines)
 		if code := p.code(); code != 3 {
 			t.Errorf("%s: code %d, %s", test.flag, code, p.err.String())
 		}

@@ -3,14 +3,14 @@
 package main
 
 import (
-	"errors"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -47,32 +47,8 @@ func breakHolder(t *testing.T, c *client.Client, name string, o client.BreakOpti
 // expectLine fails unless the command's next line is want.
 func expectLine(t *testing.T, lines <-chan string, want string) {
 	t.Helper()
-	if got := next(t, lines); got != want {
+	if got := pipetest.ReadLine(t, lines); got != want {
 		t.Fatalf("the command printed %q, want %q", got, want)
-	}
-}
-
-// TestLossKillsWithinStopTime checks that a validity that lasts much longer does not delay KILL.
-func TestLossKillsWithinStopTime(t *testing.T) {
-	for _, cause := range []error{errTest, client.ErrBroken, &client.BrokenError{Until: time.Now().Add(time.Hour)}} {
-		h := newHold(t, time.Hour)
-		s := supervise(t, h, 100*time.Millisecond, `trap '' TERM; `+forever)
-		h.lose(cause)
-		if e := s.wait(t); e.code != exitSignal+int(syscall.SIGKILL) || !errors.Is(e.lost, cause) {
-			t.Errorf("%v: %+v", cause, e)
-		}
-	}
-}
-
-func TestCommandCanCleanUpAfterTheClusterEndsItsSession(t *testing.T) {
-	h := newHold(t, time.Hour)
-	s := supervise(t, h, 10*time.Minute, `trap 'sleep 0.1; exit 3' TERM; `+forever)
-	h.mu.Lock() // the validity and the error change together
-	h.until = time.Now()
-	h.lose(client.ErrSessionEnded)
-	h.mu.Unlock()
-	if e := s.wait(t); e.code != 3 || !errors.Is(e.lost, client.ErrSessionExpired) {
-		t.Errorf("%+v", e)
 	}
 }
 
@@ -100,10 +76,10 @@ func TestBreakNowKillsACommandThatIgnoresTerm(t *testing.T) {
 			until(t, "the command is being stopped", func() bool { return strings.Contains(p.err.String(), "stopping the command") })
 		}
 		breakHolder(t, c, args[1], client.BreakOptions{Now: true})
-		if code := p.code(); code != exitLost || !strings.Contains(p.err.String(), "was killed") {
+		if code := p.code(); code != exit.LockLost || !strings.Contains(p.err.String(), "was killed") {
 			t.Errorf("%s: code %d, %s", test.args, code, p.err.String())
 		}
-		allGone(t, lines)
+		pipetest.WaitClosed(t, lines)
 	}
 }
 
@@ -120,7 +96,7 @@ func TestBrokenCommandCanCleanUp(t *testing.T) {
 		expectLine(t, lines, "ready")
 		breakHolder(t, c, "a", o)
 		expectLine(t, lines, "clean")
-		if code := p.code(); code != exitLost || strings.Contains(p.err.String(), "killed") {
+		if code := p.code(); code != exit.LockLost || strings.Contains(p.err.String(), "killed") {
 			t.Errorf("%+v: code %d, %s", o, code, p.err.String())
 		}
 	}
@@ -152,7 +128,7 @@ func TestElectExitsIfTheTermEndsDuringShutdown(t *testing.T) {
 		if strings.Contains(p.err.String(), "campaigning again") {
 			t.Fatalf("%s: %s", name, p.err.String())
 		}
-		if code := p.code(); code != exitLost {
+		if code := p.code(); code != exit.LockLost {
 			t.Errorf("%s: code %d, %s", name, code, p.err.String())
 		}
 	}
@@ -162,44 +138,8 @@ func TestElectExitsIfTheTermEndsDuringShutdown(t *testing.T) {
 func TestElectConflictCodeIsNoLoss(t *testing.T) {
 	endpoint := server(t)
 	mustLock(t, holder(t, endpoint), "a")
-	if _, errs, code := runProcess(t, endpoint, "elect", "a", "--try", "-E", "76"); code != exitLost {
+	if _, errs, code := runProcess(t, endpoint, "elect", "a", "--try", "-E", "76"); code != exit.LockLost {
 		t.Errorf("code %d, %s", code, errs)
-	}
-}
-
-func TestOnlyTermAndIntNominate(t *testing.T) {
-	for _, sig := range catchable() {
-		var nominated, sent bool
-		s := &supervisor{leaving: func() { nominated = true }}
-		s.deliver([]os.Signal{sig}, func(syscall.Signal) { sent = true })
-		if want := sig == syscall.SIGTERM || sig == syscall.SIGINT; nominated != want || !sent {
-			t.Errorf("%v: nominated %t, want %t; sent %t", sig, nominated, want, sent)
-		}
-	}
-}
-
-// TestSignalSurvivesTheEndOfAWait: a signal that races with the end of a wait either ends the wait
-// or remains readable.
-func TestSignalSurvivesTheEndOfAWait(t *testing.T) {
-	for range 200 {
-		s := &signals{make(chan os.Signal, manySignals)}
-		s.c <- syscall.SIGTERM
-		waiting, release := s.ending(t.Context())
-		release()
-		if ended, readable := stoppedBy(waiting) != nil, len(s.c) == 1; ended == readable {
-			t.Fatalf("ended the wait: %t, readable: %t", ended, readable)
-		}
-	}
-}
-
-// TestSignalToTheParentReachesTheCommand as if it had been sent to lockd.
-func TestSignalToTheParentReachesTheCommand(t *testing.T) {
-	for _, name := range []string{"TERM", "INT", "HUP", "USR1"} {
-		script := `trap 'exit 42' ` + name + `; echo ready >&3; kill -` + name + ` $PPID; ` + forever
-		s := supervise(t, newHold(t, time.Hour), time.Second, script)
-		if e := s.wait(t); e.code != 42 || e.lost != nil {
-			t.Errorf("%s: %+v", name, e)
-		}
 	}
 }
 
@@ -211,7 +151,7 @@ func TestSessionVariableIsThePublicID(t *testing.T) {
 		p := command(t, endpoint, verb, verb, "-c", opened+`echo "$LOCKD_SESSION" >&3; `+forever)
 		lines := p.withPipe()
 		p.start()
-		id := next(t, lines)
+		id := pipetest.ReadLine(t, lines)
 		info, err := c.Get(t.Context(), verb)
 		if err != nil || info.Holders[0].Session.String() != id {
 			t.Errorf("%s: LOCKD_SESSION=%s, but the lock is %+v, %v", verb, id, info, err)

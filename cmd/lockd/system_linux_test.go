@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// terminal is a pseudo terminal: what a user types goes to the master, and the shell's jobs run on the slave.
-func terminal(t *testing.T) (master, slave *os.File) {
+// testTerminal is a pseudo terminal: what a user types goes to the master, and the shell's jobs run on the slave.
+func testTerminal(t *testing.T) (master, slave *os.File) {
 	t.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
@@ -41,7 +41,7 @@ func terminal(t *testing.T) (master, slave *os.File) {
 // onTerminal runs a script of a shell with job control on a terminal, and returns what appears there, line by line.
 func onTerminal(t *testing.T, endpoint, script string) (p *process, master *os.File, said <-chan string) {
 	t.Helper()
-	master, slave := terminal(t)
+	master, slave := testTerminal(t)
 	p = &process{t: t, ended: make(chan struct{})}
 	p.Cmd = exec.CommandContext(t.Context(), "/bin/sh", "-c", script, os.Args[0])
 	p.Env = append(os.Environ(), asProgram+"=1", "LOCKD_ENDPOINTS="+endpoint, "TERM=dumb")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,6 +18,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/netaddr"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
@@ -45,7 +50,7 @@ func (m *mockNode) name() string { return fmt.Sprintf("m%d", m.id) }
 
 func listenAt(t *testing.T, host, port string) net.Listener {
 	t.Helper()
-	l, err := net.Listen("tcp", net.JoinHostPort(orElse(host, "127.0.0.1"), orElse(port, "0")))
+	l, err := net.Listen("tcp", net.JoinHostPort(cmp.Or(host, "127.0.0.1"), cmp.Or(port, "0")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -181,8 +186,8 @@ func TestEndpointsSelectTheCluster(t *testing.T) {
 	down, file := closedPort(t), filepath.Join(t.TempDir(), "state.snap")
 	var all []invocation
 	for command, code := range map[string]int{
-		"cluster members": 0, "keyring list": 0, "snapshot save " + file: 0, "cluster remove unknown": exitFailure,
-		"keyring use 1f2e3d4c5b6a7988": exitFailure, "cluster init": exitFailure,
+		"cluster members": 0, "keyring list": 0, "snapshot save " + file: 0, "cluster remove unknown": exit.Failure,
+		"keyring use 1f2e3d4c5b6a7988": exit.Failure, "cluster init": exit.Failure,
 	} {
 		name := strings.Join(strings.Fields(command)[:2], " ")
 		all = append(all,
@@ -192,7 +197,7 @@ func TestEndpointsSelectTheCluster(t *testing.T) {
 				texts(prodID), texts(devID),
 			},
 			invocation{
-				name + "/down", nil, "-e " + down + " " + command, exitUnavailable, texts("no node is listening on " + down),
+				name + "/down", nil, "-e " + down + " " + command, exit.Unavailable, texts("no node is listening on " + down),
 				texts(devID),
 			},
 		)
@@ -204,13 +209,13 @@ func TestEndpointsSelectTheCluster(t *testing.T) {
 			"health", nil, "-e " + prod.Client + " health --ready", 0, texts("node prod of cluster " + prodID),
 			nil,
 		},
-		invocation{"health down", nil, "-e " + down + " health", exitFailure, texts("no node is listening on " + down), nil},
+		invocation{"health down", nil, "-e " + down + " health", exit.Failure, texts("no node is listening on " + down), nil},
 		invocation{
-			"doctor down", nil, "-e " + down + " doctor", exitUnavailable, texts("no node is listening on " + down),
+			"doctor down", nil, "-e " + down + " doctor", exit.Unavailable, texts("no node is listening on " + down),
 			texts(devID),
 		},
 		invocation{
-			"no HTTP port", nil, "-e " + noHTTP.Client + " cluster members", exitUnavailable,
+			"no HTTP port", nil, "-e " + noHTTP.Client + " cluster members", exit.Unavailable,
 			texts("has no HTTP port"), nil,
 		},
 		invocation{
@@ -218,7 +223,7 @@ func TestEndpointsSelectTheCluster(t *testing.T) {
 			texts(devID), nil,
 		},
 		invocation{
-			"--http is empty", nil, "-e " + prod.Client + " cluster remove x --http=", exitUsage,
+			"--http is empty", nil, "-e " + prod.Client + " cluster remove x --http=", exit.Usage,
 			texts("--http is empty"), texts("sending"),
 		},
 		invocation{
@@ -227,11 +232,11 @@ func TestEndpointsSelectTheCluster(t *testing.T) {
 			texts("warning: using node dev", prodID), nil,
 		},
 		invocation{
-			"-e contradicts LOCKD_HTTP", inherited, "-e " + prod.Client + " cluster remove dev", exitUsage,
+			"-e contradicts LOCKD_HTTP", inherited, "-e " + prod.Client + " cluster remove dev", exit.Usage,
 			texts(prodID, devID, "unset LOCKD_HTTP"), texts("sending"),
 		},
 		invocation{
-			"-e is down, LOCKD_HTTP is not", inherited, "-e " + down + " cluster remove dev", exitUsage, nil,
+			"-e is down, LOCKD_HTTP is not", inherited, "-e " + down + " cluster remove dev", exit.Usage, nil,
 			texts("sending"),
 		},
 		invocation{
@@ -249,7 +254,7 @@ func TestEndpointsSelectTheCluster(t *testing.T) {
 		invocation{
 			"a probe fails while only other nodes run",
 			texts("LOCKD_ENDPOINTS="+prod.Client, "LOCKD_LISTEN_HTTP="+down),
-			"health", exitFailure, texts("no node is listening for HTTP on " + down), nil,
+			"health", exit.Failure, texts("no node is listening for HTTP on " + down), nil,
 		},
 	)...)
 }
@@ -268,9 +273,9 @@ func TestHealthWithInheritedEndpoints(t *testing.T) {
 		{"no local node", other.client, down, false},
 	} {
 		t.Setenv("LOCKD_ENDPOINTS", test.endpoints)
-		p := &program{out: io.Discard, err: io.Discard}
+		p := newProgram(nil, io.Discard, io.Discard)
 		app := &cli.App{Flags: globalFlags(), Action: p.action(func(ctx context.Context, c *cmdContext) error {
-			c.local = test.http
+			c.admin.LocalHTTP = test.http
 			if got := c.checksLocalNode(ctx); got != test.wantLocal {
 				t.Errorf("%s: checksLocalNode() = %t, want %t", test.name, got, test.wantLocal)
 			}
@@ -296,7 +301,7 @@ func TestDoctorFollowsTheEndpoints(t *testing.T) {
 		t.Setenv("LOCKD_ENDPOINTS", test.endpoints)
 		t.Setenv("LOCKD_LISTEN_HTTP", test.local)
 		out, errs, code := runHere(t, strings.Fields("doctor -o json"+test.flags)...)
-		if !strings.Contains(out+errs, test.want) || (code != 0) != (findingsOf(t, out).count(verdictProblem) > 0) {
+		if !strings.Contains(out+errs, test.want) || (code != 0) != (findingsOf(t, out).Count(doctor.Problem) > 0) {
 			t.Errorf("%+v: exit code %d\n%s%s", test, code, out, errs)
 		}
 	}
@@ -312,28 +317,28 @@ func TestEndpointsOfDifferentClusters(t *testing.T) {
 	named := texts("different clusters", one.Client+": cluster "+oneID, two.Client+": cluster "+twoID)
 	withStale := "-e " + stale.client + "," + one.Client + " "
 	checkInvocations(t, one.HTTP,
-		invocation{"status", nil, both + "status", exitFailure, named, nil},
-		invocation{"cluster status", nil, both + "cluster status", exitFailure, named, nil},
-		invocation{"remove", nil, both + "cluster remove x", exitFailure, named, texts("sending")},
-		invocation{"snapshot", nil, both + "snapshot save " + file, exitFailure, named, nil},
+		invocation{"status", nil, both + "status", exit.Failure, named, nil},
+		invocation{"cluster status", nil, both + "cluster status", exit.Failure, named, nil},
+		invocation{"remove", nil, both + "cluster remove x", exit.Failure, named, texts("sending")},
+		invocation{"snapshot", nil, both + "snapshot save " + file, exit.Failure, named, nil},
 		invocation{
 			"remove with LOCKD_HTTP", texts("LOCKD_HTTP="+one.HTTP, "LOCKD_ENDPOINTS="+one.Client+","+two.Client),
-			"cluster remove x", exitFailure, named, texts("sending"),
+			"cluster remove x", exit.Failure, named, texts("sending"),
 		},
 		invocation{
-			"two incarnations", nil, "-e " + original.client + "," + restored.client + " cluster remove x", exitFailure,
+			"two incarnations", nil, "-e " + original.client + "," + restored.client + " cluster remove x", exit.Failure,
 			texts("incarnation 01", "incarnation 02"), texts("done by"),
 		},
 		invocation{
-			"a member's address is in another cluster", nil, "-e " + original.client + " status", exitFailure,
+			"a member's address is in another cluster", nil, "-e " + original.client + " status", exit.Failure,
 			texts("different clusters", restored.client+": cluster"), nil,
 		},
 		invocation{
-			"status with a stale node", nil, withStale + "status", exitFailure,
+			"status with a stale node", nil, withStale + "status", exit.Failure,
 			texts(mockCluster, "(no leader)"), nil,
 		},
 		invocation{
-			"snapshot with a stale node", nil, withStale + "snapshot save " + file, exitFailure,
+			"snapshot with a stale node", nil, withStale + "snapshot save " + file, exit.Failure,
 			texts(mockCluster), nil,
 		},
 		invocation{
@@ -355,9 +360,9 @@ func TestHTTPPortIsVerified(t *testing.T) {
 	former := (&mockNode{id: 9, removed: lockd.Removed}).start(t)
 	readOnly := (&mockNode{id: 4, localOnly: true}).start(t)
 	withMember := (&mockNode{id: 5, reports: reporting(lockd.Off), members: []*mockNode{healthy}}).start(t)
-	wildcard := (&mockNode{id: 6, reports: func(http string) string { return "[::]:" + portOf(http) }}).start(t)
+	wildcard := (&mockNode{id: 6, reports: func(http string) string { return "[::]:" + netaddr.Port(http) }}).start(t)
 	network := loopbackNet(t)
-	released := (&mockNode{id: 7, host: network + ".1", httpPort: defaultHTTPPort, reports: reporting("")}).start(t)
+	released := (&mockNode{id: 7, host: network + ".1", httpPort: adminclient.DefaultHTTPPort, reports: reporting("")}).start(t)
 	releasedElsewhere := (&mockNode{id: 8, host: network + ".2", reports: reporting("")}).start(t)
 	remove := func(nodes ...*mockNode) string {
 		var endpoints []string
@@ -372,30 +377,30 @@ func TestHTTPPortIsVerified(t *testing.T) {
 			texts("remove x: sending the request to node m1 of cluster " + mockCluster), nil,
 		},
 		invocation{
-			"loopback of another machine", nil, remove(remote), exitUnavailable,
+			"loopback of another machine", nil, remove(remote), exit.Unavailable,
 			texts("only from its own host", "--access-file"), texts("sending"),
 		},
 		invocation{"skips an unreachable port", nil, remove(remote, healthy), 0, texts("done by m1"), texts(devID)},
 		invocation{"skips a node without a leader", nil, remove(cutOff, healthy), 0, texts("done by m1"), nil},
 		invocation{
-			"status of a removed node", nil, "-e " + former.client + " status", exitUnavailable,
+			"status of a removed node", nil, "-e " + former.client + " status", exit.Unavailable,
 			texts("m9 was removed"), nil,
 		},
 		invocation{"skips a removed node", nil, remove(former, healthy), 0, texts("done by m1"), nil},
 		invocation{
-			"members of a removed node", nil, "-e " + former.client + " cluster members", exitUnavailable,
+			"members of a removed node", nil, "-e " + former.client + " cluster members", exit.Unavailable,
 			texts(lockd.Removed), nil,
 		},
 		invocation{"skips a node that forbids it", nil, remove(readOnly, healthy), 0, texts("done by m1"), nil},
 		invocation{
-			"every node forbids it", nil, remove(readOnly), exitFailure,
+			"every node forbids it", nil, remove(readOnly), exit.Failure,
 			texts("local requests only", "--access-file"), nil,
 		},
 		invocation{"uses another member", nil, remove(withMember), 0, texts("done by m1"), nil},
 		invocation{"wildcard address", nil, remove(wildcard), 0, texts("done by m6"), nil},
 		invocation{"released node", nil, remove(released), 0, texts("done by m7"), nil},
 		invocation{
-			"released node with another port", nil, remove(releasedElsewhere), exitUnavailable,
+			"released node with another port", nil, remove(releasedElsewhere), exit.Unavailable,
 			texts("--http HOST:PORT"), texts("sending"),
 		},
 		invocation{
@@ -434,7 +439,7 @@ func TestEndpointsOfNodesWithoutACluster(t *testing.T) {
 	first, second := nodeWithoutCluster(t, "n1", network+".1"), nodeWithoutCluster(t, "n2", network+".2")
 	endpoints := texts("LOCKD_ENDPOINTS=" + first.Client)
 	checkInvocations(t, second.HTTP, invocation{
-		"init ignores another local node", endpoints, "--timeout 200ms cluster init", exitUnavailable,
+		"init ignores another local node", endpoints, "--timeout 200ms cluster init", exit.Unavailable,
 		texts(first.Client + " does not respond"), texts("sending"),
 	})
 	checkInvocations(t, first.HTTP, invocation{
@@ -443,16 +448,16 @@ func TestEndpointsOfNodesWithoutACluster(t *testing.T) {
 	})
 	checkInvocations(t, second.HTTP,
 		invocation{
-			"no second init", endpoints, "cluster init", exitFailure, texts("already belongs to a cluster"),
+			"no second init", endpoints, "cluster init", exit.Failure, texts("already belongs to a cluster"),
 			texts("sending"),
 		},
 		invocation{
-			"join goes to the new node", endpoints, "cluster join " + closedPort(t), exitFailure,
+			"join goes to the new node", endpoints, "cluster join " + closedPort(t), exit.Failure,
 			texts("to node n2", lockd.NobodyMet), nil,
 		},
 	)
 	checkInvocations(t, closedPort(t), invocation{
-		"join without a local node", endpoints, "cluster join " + first.Gossip, exitUnavailable, nil, texts("sending"),
+		"join without a local node", endpoints, "cluster join " + first.Gossip, exit.Unavailable, nil, texts("sending"),
 	})
 }
 
@@ -482,10 +487,10 @@ func TestAdviceForANodeWithoutACluster(t *testing.T) {
 func TestClusterStatusReportsOtherClusters(t *testing.T) {
 	s := lockd.NodeStatus{Node: "n1", Cluster: "aa", Conflict: "cluster cc expects a member here"}
 	gossip := []lockd.GossipMember{{Name: "n2", ID: "2", Status: "alive", Cluster: "bb"}}
-	f := &findings{newClusterView(s, gossip, &lockd.ClusterHealth{Margin: 1}, nil).Findings}
-	judged(t, "conflict", f, "clusters", verdictProblem, s.Conflict)
-	judged(t, "gossip", f, "clusters", verdictProblem, "belongs to cluster bb")
-	if len(f.list) != 2 {
-		t.Errorf("got %+v, want two findings", f.list)
+	f := &doctor.Report{Findings: newClusterView(s, gossip, &lockd.ClusterHealth{Margin: 1}, nil).Findings}
+	judged(t, "conflict", f, "clusters", doctor.Problem, s.Conflict)
+	judged(t, "gossip", f, "clusters", doctor.Problem, "belongs to cluster bb")
+	if len(f.Findings) != 2 {
+		t.Errorf("got %+v, want two findings", f.Findings)
 	}
 }

@@ -15,13 +15,16 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/certfile"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
 // generate runs a command with --dir and returns the files that it reports.
-func generate(t *testing.T, dir, command string) []outputFile {
+func generate(t *testing.T, dir, command string) []certfile.File {
 	t.Helper()
 	out, errs, code := runHere(t, append(strings.Fields(command), "--dir", dir, "-o", "json")...)
-	var files []outputFile
+	var files []certfile.File
 	if err := json.Unmarshal([]byte(out), &files); code != 0 || err != nil {
 		t.Fatalf("lockd %s: exit code %d, %v: %s", command, code, err, errs)
 	}
@@ -46,7 +49,9 @@ func dirContents(t *testing.T, dir string) map[string]string {
 	return contents
 }
 
-func validDays(f outputFile) int { return int(time.Until(f.NotAfter).Round(24*time.Hour).Hours()) / 24 }
+func validDays(f certfile.File) int {
+	return int(time.Until(f.NotAfter).Round(24*time.Hour).Hours()) / 24
+}
 
 func TestTLSCommandsWriteCertificates(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "new", "prod")
@@ -124,39 +129,39 @@ func TestTLSCommandErrorsChangeNoFiles(t *testing.T) {
 		command, message string
 		code             int
 	}{
-		{"tls ca", "ca.pem: file already exists", exitFailure},
-		{"tls ca extra", "unexpected argument", exitUsage},
-		{"tls ca --cluster-name a/b", "invalid cluster name", exitUsage},
-		{"tls node", "missing NAME", exitUsage},
-		{"tls node n2 n1", "use --force", exitFailure},
-		{"tls node n2 N2", "written twice", exitUsage},
-		{"tls node n2 n3=10.0.0.3:7400", "without a port", exitUsage},
-		{"tls node n2=", `invalid host ""`, exitUsage},
-		{"tls node n2 --days 0", "invalid --days", exitUsage},
-		{"tls node n2 --days 1y", "invalid --days", exitUsage},
-		{"tls node n2 --days 36501", "invalid --days", exitUsage},
-		{"tls node n2 —days", "typographic dash", exitUsage},
-		{"tls node n2 --dir missing", "lockd tls ca", exitFailure},
-		{"tls node n2 --ca n1.pem --ca-key n1.key", "not a CA", exitFailure},
-		{"tls node n2 --key ca.key", "no effect", exitUsage},
-		{"tls node admin --force", "is a client certificate", exitUsage},
-		{"tls client n1 --force", "is a node certificate", exitUsage},
-		{"tls client a node.lockd.lockd", "reserved", exitUsage},
-		{"tls client CA --force", "reserved", exitUsage},
-		{"tls client gossip --force", "reserved", exitUsage},
-		{"tls client link --force", "not a regular file", exitFailure},
-		{"tls client ../a", "invalid name", exitUsage},
-		{"tls renew n1.pem n1.key", "no PEM certificate", exitFailure},
-		{"setup n2=10.0.0.2", "already exists", exitFailure},
-		{"setup n2=10.0.0.2", "written; to add nodes to the existing cluster, pass --join", exitFailure},
-		{"tls ca", "written; use another --dir", exitFailure},
-		{"setup n2=10.0.0.2 --force", "--force requires --join", exitUsage},
-		{"setup n2", "use NAME=IP", exitUsage},
-		{"setup n2=n2.example.com", "use NAME=IP", exitUsage},
-		{"setup n2=0.0.0.0", "invalid host", exitUsage},
-		{"setup n2=10.0.0.2 n3=10.0.0.2", "same address", exitUsage},
-		{"setup n2=10.0.0.2 --join n1:0", "invalid --join", exitUsage},
-		{"setup n1=10.0.0.1 --join n2", "use --force", exitFailure},
+		{"tls ca", "ca.pem: file already exists", exit.Failure},
+		{"tls ca extra", "unexpected argument", exit.Usage},
+		{"tls ca --cluster-name a/b", "invalid cluster name", exit.Usage},
+		{"tls node", "missing NAME", exit.Usage},
+		{"tls node n2 n1", "use --force", exit.Failure},
+		{"tls node n2 N2", "written twice", exit.Usage},
+		{"tls node n2 n3=10.0.0.3:7400", "without a port", exit.Usage},
+		{"tls node n2=", `invalid host ""`, exit.Usage},
+		{"tls node n2 --days 0", "invalid --days", exit.Usage},
+		{"tls node n2 --days 1y", "invalid --days", exit.Usage},
+		{"tls node n2 --days 36501", "invalid --days", exit.Usage},
+		{"tls node n2 —days", "typographic dash", exit.Usage},
+		{"tls node n2 --dir missing", "lockd tls ca", exit.Failure},
+		{"tls node n2 --ca n1.pem --ca-key n1.key", "not a CA", exit.Failure},
+		{"tls node n2 --key ca.key", "no effect", exit.Usage},
+		{"tls node admin --force", "is a client certificate", exit.Usage},
+		{"tls client n1 --force", "is a node certificate", exit.Usage},
+		{"tls client a node.lockd.lockd", "reserved", exit.Usage},
+		{"tls client CA --force", "reserved", exit.Usage},
+		{"tls client gossip --force", "reserved", exit.Usage},
+		{"tls client link --force", "not a regular file", exit.Failure},
+		{"tls client ../a", "invalid name", exit.Usage},
+		{"tls renew n1.pem n1.key", "no PEM certificate", exit.Failure},
+		{"setup n2=10.0.0.2", "already exists", exit.Failure},
+		{"setup n2=10.0.0.2", "written; to add nodes to the existing cluster, pass --join", exit.Failure},
+		{"tls ca", "written; use another --dir", exit.Failure},
+		{"setup n2=10.0.0.2 --force", "--force requires --join", exit.Usage},
+		{"setup n2", "use NAME=IP", exit.Usage},
+		{"setup n2=n2.example.com", "use NAME=IP", exit.Usage},
+		{"setup n2=0.0.0.0", "invalid host", exit.Usage},
+		{"setup n2=10.0.0.2 n3=10.0.0.2", "same address", exit.Usage},
+		{"setup n2=10.0.0.2 --join n1:0", "invalid --join", exit.Usage},
+		{"setup n1=10.0.0.1 --join n2", "use --force", exit.Failure},
 	} {
 		out, errs, code := runHere(t, strings.Fields(test.command)...)
 		if code != test.code || out != "" || !strings.Contains(errs, test.message) {
@@ -166,19 +171,6 @@ func TestTLSCommandErrorsChangeNoFiles(t *testing.T) {
 		if diff := cmp.Diff(before, dirContents(t, dir)); diff != "" {
 			t.Fatalf("lockd %s changed files:\n%s", test.command, diff)
 		}
-	}
-}
-
-func TestWriteAllRollsBackAfterFailedWrite(t *testing.T) {
-	old := writeFile(t, "old", "original")
-	dir := filepath.Dir(old)
-	err := writeAll([]outputFile{
-		{Path: old, data: []byte("replaced"), replace: true},
-		{Path: filepath.Join(dir, "new")},
-		{Path: filepath.Join(dir, "new", "below-a-file")},
-	})
-	if diff := cmp.Diff(map[string]string{"old": "original"}, dirContents(t, dir)); err == nil || diff != "" {
-		t.Errorf("writeAll = %v; files (-want +got):\n%s", err, diff)
 	}
 }
 

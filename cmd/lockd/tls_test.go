@@ -16,6 +16,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
 // certify makes a certificate that signs itself, for 127.0.0.1 and the names, and returns the files of it and its key.
@@ -71,14 +73,14 @@ func TestTLS(t *testing.T) {
 		says  string
 	}{
 		{[]string{"--cacert", cert, "--cert", cert, "--key", key}, 0, ""},
-		{[]string{"--cacert", cert}, exitUnavailable, "certificate required"},
-		{[]string{"--cacert", cert, "--cert", strange, "--key", strangeKey}, exitUnavailable, "tls: "},
-		{[]string{"--cacert", strange, "--cert", cert, "--key", key}, exitUnavailable, "signed by unknown authority"},
-		{[]string{"--cacert", cert, "--cert", cert, "--key", key, "--server-name", "elsewhere"}, exitUnavailable, "elsewhere"},
-		{[]string{"--cert", cert}, exitUsage, "--cert and --key must be used together"},
-		{[]string{"--cacert", key}, exitFailure, "contains no PEM certificate"},
-		{[]string{"--cacert", "no.pem"}, exitFailure, "no.pem"},
-		{nil, exitUnavailable, "requires TLS"},
+		{[]string{"--cacert", cert}, exit.Unavailable, "certificate required"},
+		{[]string{"--cacert", cert, "--cert", strange, "--key", strangeKey}, exit.Unavailable, "tls: "},
+		{[]string{"--cacert", strange, "--cert", cert, "--key", key}, exit.Unavailable, "signed by unknown authority"},
+		{[]string{"--cacert", cert, "--cert", cert, "--key", key, "--server-name", "elsewhere"}, exit.Unavailable, "elsewhere"},
+		{[]string{"--cert", cert}, exit.Usage, "--cert and --key must be used together"},
+		{[]string{"--cacert", key}, exit.Failure, "contains no PEM certificate"},
+		{[]string{"--cacert", "no.pem"}, exit.Failure, "no.pem"},
+		{nil, exit.Unavailable, "requires TLS"},
 	} {
 		args := append(test.flags, "lock", "a", "--timeout", "2s", "--", "true")
 		if _, errs, code := runProcess(t, endpoint, args...); code != test.code || !strings.Contains(errs, test.says) {

@@ -10,6 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -47,11 +49,11 @@ func runTop(ctx context.Context, c *cmdContext) error {
 		if err != nil {
 			return err
 		}
-		if c.json {
-			return c.printJSON(apitypes.TopOf(t))
+		if c.JSON {
+			return c.PrintJSON(apitypes.TopOf(t))
 		}
-		if c.flags.Bool("once") || !isTerminal(c.out) {
-			_, err := fmt.Fprint(c.out, formatTop(t, columns(c.out)))
+		if c.flags.Bool("once") || !terminal.IsTerminal(c.Stdout) {
+			_, err := fmt.Fprint(c.Stdout, formatTop(t, terminal.Width(c.Stdout)))
 			return err
 		}
 		return c.followTop(ctx, cl)
@@ -68,23 +70,23 @@ func (c *cmdContext) queryTop(ctx context.Context, cl *client.Client, limit int)
 func (c *cmdContext) followTop(ctx context.Context, cl *client.Client) error {
 	// Alternate screen, hidden cursor.
 	const enter, leave = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[?1049l"
-	if _, err := fmt.Fprint(c.out, enter); err != nil {
+	if _, err := fmt.Fprint(c.Stdout, enter); err != nil {
 		return err
 	}
-	defer fmt.Fprint(c.out, leave)
-	keys := openKeyboard(c.in)
+	defer fmt.Fprint(c.Stdout, leave)
+	keys := terminal.OpenKeyboard(c.stdin)
 	if keys != nil {
-		defer keys.close()
+		defer keys.Close()
 	}
 	for ctx.Err() == nil {
-		width, rows := sizeOf(c.out)
+		width, rows := terminal.Size(c.Stdout)
 		t, err := c.queryTop(ctx, cl, min(rows, maxTopRows))
 		text := formatTop(t, width)
 		if err != nil { // possibly temporary, so show it and retry
-			text = strings.Join(wrap(plain(err.Error()), max(width, 1)), "\n")
+			text = strings.Join(output.Wrap(output.Sanitize(err.Error()), max(width, 1)), "\n")
 		}
 		lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
-		if _, err := fmt.Fprint(c.out,
+		if _, err := fmt.Fprint(c.Stdout,
 			"\x1b[H"+strings.Join(lines[:min(len(lines), max(rows, 1))], "\x1b[K\n")+"\x1b[K\x1b[J"); err != nil {
 			return err
 		}
@@ -96,12 +98,12 @@ func (c *cmdContext) followTop(ctx context.Context, cl *client.Client) error {
 }
 
 // waitForQuit waits for the given time. It returns true early if the user presses q or ctx is done.
-func waitForQuit(ctx context.Context, keys *keyboard, wait time.Duration) bool {
+func waitForQuit(ctx context.Context, keys *terminal.Keyboard, wait time.Duration) bool {
 	if keys == nil {
 		return !sleep(ctx, wait)
 	}
 	for start := time.Now(); time.Since(start) < wait; {
-		if key := keys.pressed(); key == 'q' || key == 'Q' || ctx.Err() != nil {
+		if key := keys.ReadKey(); key == 'q' || key == 'Q' || ctx.Err() != nil {
 			return true
 		}
 	}
@@ -116,13 +118,13 @@ func formatTop(t client.Top, width int) string {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "lock contention in the last %s\n\n", window)
-	tbl := table{head: []string{"name", "WAITED", "WAITING", "GRANTED", "LONGEST", "holder"}}
+	tbl := output.Table{Header: []string{"name", "WAITED", "WAITING", "GRANTED", "LONGEST", "holder"}}
 	for _, l := range t.Locks {
 		holder := "-"
 		if l.Held > 0 {
 			holder = apitypes.HoldersOf([]client.Holder{{Person: l.Holder, Since: l.HeldFor}}, l.Held)
 		}
-		tbl.rows = append(tbl.rows, []string{
+		tbl.Rows = append(tbl.Rows, []string{
 			l.Name,
 			apitypes.About(l.Waited),
 			strconv.Itoa(l.Waiting),
@@ -131,6 +133,6 @@ func formatTop(t client.Top, width int) string {
 			holder,
 		})
 	}
-	_ = tbl.write(&b, width) // writes to a strings.Builder cannot fail
+	_ = tbl.Write(&b, width) // writes to a strings.Builder cannot fail
 	return b.String()
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -57,12 +58,12 @@ func runVersion(_ context.Context, c *cmdContext) error {
 		return err
 	}
 	b := describeBuild(buildInfo())
-	if c.json {
-		return c.printJSON(b)
+	if c.JSON {
+		return c.PrintJSON(b)
 	}
 	// Scripts parse this line, so its format must not change.
-	_, err := fmt.Fprintf(c.out, "lockd %s (%s, %s) commit %.12s, formats %s/%s/%s\n",
-		b.Version, b.Go, b.Platform, orElse(b.Commit, "unknown"), b.Formats.Protocol,
+	_, err := fmt.Fprintf(c.Stdout, "lockd %s (%s, %s) commit %.12s, formats %s/%s/%s\n",
+		b.Version, b.Go, b.Platform, cmp.Or(b.Commit, "unknown"), b.Formats.Protocol,
 		b.Formats.Cluster, b.Formats.DataDir)
 	return err
 }
@@ -76,7 +77,7 @@ func describeBuild(info *debug.BuildInfo) buildView {
 		Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
 	}
 	if m := pseudoVersion.FindStringSubmatch(b.Version); m != nil {
-		b.Commit = orElse(b.Commit, m[1])
+		b.Commit = cmp.Or(b.Commit, m[1])
 	}
 	if b.Version == "" || b.Version == "(devel)" {
 		b.Version = "devel"

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"flag"
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,7 +34,7 @@ func TestWaitIsLoggedOnce(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var said bytes.Buffer
-			c := &cmdContext{program: &program{err: &said}, flags: cli.NewContext(nil, flag.NewFlagSet("", flag.ContinueOnError), nil)}
+			c := &cmdContext{program: newProgram(nil, io.Discard, &said), flags: cli.NewContext(nil, flag.NewFlagSet("", flag.ContinueOnError), nil)}
 			stop := c.reportWait(t.Context(), func(context.Context) (client.Why, error) { return test.why, nil })
 			time.Sleep(test.took)
 			stop()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,6 +16,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -72,13 +75,13 @@ func runWatch(ctx context.Context, c *cmdContext) error {
 				text)
 		}
 		if c.flags.Bool("current") {
-			c.say("warning: --after has no effect together with --current")
+			c.Infof("warning: --after has no effect together with --current")
 		}
 		options = append(options, client.After(r))
 	}
 	handle := c.printEvent
 	if len(argv) > 0 {
-		path, err := findProgram(argv[0])
+		path, err := supervise.LookPath(argv[0])
 		if err != nil {
 			return err
 		}
@@ -110,10 +113,10 @@ func (c *cmdContext) checkReachable(ctx context.Context, cl *client.Client) erro
 }
 
 func (c *cmdContext) printEvent(e client.Event) error {
-	if c.json {
+	if c.JSON {
 		line, err := json.Marshal(apitypes.EventOf(e))
 		if err == nil {
-			_, err = fmt.Fprintf(c.out, "%s\n", line)
+			_, err = fmt.Fprintf(c.Stdout, "%s\n", line)
 		}
 		return err
 	}
@@ -125,13 +128,13 @@ func (c *cmdContext) printEvent(e client.Event) error {
 	if time.Since(e.At) > 12*time.Hour { // include the date for old events
 		timestamp = e.At.Local().Format(time.DateTime)
 	}
-	_, err := fmt.Fprintln(c.out, plain(timestamp+"  "+text))
+	_, err := fmt.Fprintln(c.Stdout, output.Sanitize(timestamp+"  "+text))
 	return err
 }
 
 // formatEvent returns a one-line description of e, or "" if the event is not shown in text output.
 func formatEvent(e client.Event) string {
-	name, elapsed := orElse(formatClient(e.Person), "unknown client"), apitypes.About(max(e.At.Sub(e.Since), 0))
+	name, elapsed := cmp.Or(formatClient(e.Person), "unknown client"), apitypes.About(max(e.At.Sub(e.Since), 0))
 	hold := fmt.Sprintf("%s, token %d", name, e.Token)
 	if e.Mode != client.ModeExclusive {
 		hold += ", " + e.Mode.String()
@@ -153,7 +156,7 @@ func formatEvent(e client.Event) string {
 	case e.Kind == client.EventGaveUp:
 		text += fmt.Sprintf("%s gave up after %s: %s", name, elapsed, e.Reason)
 	case e.Kind == client.EventValueSet:
-		text += fmt.Sprintf("value of %s: %s", hold, printable(e.Value))
+		text += fmt.Sprintf("value of %s: %s", hold, output.FormatValue(e.Value))
 	case e.Kind == client.EventBreaking:
 		text += fmt.Sprintf("being revoked from %s, grace period until %s", hold, e.Until.Local().Format(time.TimeOnly))
 	case e.Kind == client.EventSlotsSet:
@@ -197,37 +200,13 @@ func (c *cmdContext) runEventCommand(ctx context.Context, e client.Event, path s
 		vars = append(vars, "LOCKD_EVENT_"+v[0]+"="+v[1])
 	}
 	command := exec.CommandContext(ctx, path)
-	command.Args, command.Env, command.Stdout, command.Stderr = argv, mergeEnv(os.Environ(), vars), c.out, c.err
+	command.Args, command.Env, command.Stdout, command.Stderr = argv, mergeEnv(os.Environ(), vars), c.Stdout, c.Stderr
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
 	command.WaitDelay = closeTimeout
 	err := command.Run()
 	if exitErr, ok := errors.AsType[*exec.ExitError](err); ok && ctx.Err() == nil {
-		c.say("the command failed for event %q of %s: %v", view.Event, orElse(view.Name, "the watch"), exitErr)
+		c.Infof("the command failed for event %q of %s: %v", view.Event, cmp.Or(view.Name, "the watch"), exitErr)
 		return nil
 	}
 	return err
-}
-
-// followLeader prints the current leader and every later change.
-func (c *cmdContext) followLeader(ctx context.Context, name string) error {
-	return c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
-		if err := c.checkReachable(ctx, cl); err != nil {
-			return err
-		}
-		for l, err := range cl.Observe(ctx, name) {
-			if err != nil {
-				return err
-			}
-			line := []byte(orElse(printable(l.Value), plain(l.Identity)))
-			if c.json {
-				if line, err = json.Marshal(newLeaderView(l)); err != nil {
-					return err
-				}
-			}
-			if _, err := fmt.Fprintf(c.out, "%s\n", line); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
 // TestWatchCommand: what three watches say of the same events: for people, for programs, and by a command.
@@ -56,7 +57,7 @@ func TestWatchCommand(t *testing.T) {
 		t.Errorf("%s, want %s", runs.err.String(), says)
 	}
 	people.signal(syscall.SIGTERM)
-	if code := people.code(); code != exitSignal+int(syscall.SIGTERM) || people.err.String() != "" {
+	if code := people.code(); code != exit.SignalBase+int(syscall.SIGTERM) || people.err.String() != "" {
 		t.Errorf("code %d after TERM; it says %s", code, people.err.String())
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -50,15 +52,15 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 		if err != nil {
 			return err
 		}
-		if c.json {
-			return c.printJSON(apitypes.WhyOf(args[0], w))
+		if c.JSON {
+			return c.PrintJSON(apitypes.WhyOf(args[0], w))
 		}
-		_, err = fmt.Fprintln(c.out, plain(apitypes.Reason(w)))
+		_, err = fmt.Fprintln(c.Stdout, output.Sanitize(apitypes.Reason(w)))
 		if w.Holds > 0 {
-			_, err = fmt.Fprintln(c.out, "expected wait: "+formatEstimate(w))
+			_, err = fmt.Fprintln(c.Stdout, "expected wait: "+formatEstimate(w))
 		}
-		if w.Lock.Held+w.Lock.Waiting > 1 && isTerminal(c.out) {
-			c.say("list all holders and waiters with: lockd show %s", args[0])
+		if w.Lock.Held+w.Lock.Waiting > 1 && terminal.IsTerminal(c.Stdout) {
+			c.Infof("list all holders and waiters with: lockd show %s", args[0])
 		}
 		return err
 	})

@@ -1,0 +1,56 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/urfave/cli/v2"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+)
+
+func (p *program) checkTokenCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "check-token",
+		Category:  groupInspect,
+		Usage:     "Check whether a fencing token is still valid",
+		UsageText: "lockd check-token NAME TOKEN",
+		Description: `Prints "valid", "stale" (another client holds the lock) or "free" (the lock is
+not held). Exits with 0 if the token is valid, and with 1 otherwise. The lock
+can be lost right after the check, so the resource must still check the token of
+each write.
+
+Examples:
+lockd check-token jobs/nightly "$LOCKD_TOKEN" || exit`,
+		Action: p.action(runCheckToken),
+	}
+}
+
+func runCheckToken(ctx context.Context, c *cmdContext) error {
+	args, err := c.args("NAME", "TOKEN")
+	if err != nil {
+		return err
+	}
+	token, err := strconv.ParseUint(args[1], 10, 64)
+	if err != nil {
+		return c.usageErrorf("invalid token %q: must be a number", args[1])
+	}
+	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
+		check, err := cl.CheckToken(ctx, args[0], token)
+		if err != nil {
+			return err
+		}
+		if c.JSON {
+			err = c.PrintJSON(apitypes.CheckOf(client.NamedToken{Name: args[0], Token: token}, check))
+		} else {
+			_, err = fmt.Fprintln(c.Stdout, check.Validity)
+		}
+		if err == nil && check.Validity != client.TokenValid {
+			return &exit.Error{Code: exit.Failure}
+		}
+		return err
+	})
+}

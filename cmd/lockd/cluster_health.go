@@ -1,0 +1,90 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/lockd"
+)
+
+func clusterHealthCommand(p *program) *cli.Command {
+	return &cli.Command{
+		Name:      "health",
+		Usage:     "Show the failure tolerance and the health of each node",
+		UsageText: "lockd cluster health [flags]",
+		Description: `Shows the leader's view of the cluster, which may be up to a second old. Any
+node can respond. Exits with 1 if a node is unhealthy.
+
+Examples:
+lockd cluster health
+lockd -e n1,n2,n3 cluster health -o json`,
+		Flags:  []cli.Flag{httpFlag()},
+		Action: p.action(runClusterHealth),
+	}
+}
+
+func runClusterHealth(ctx context.Context, c *cmdContext) error {
+	if _, err := c.args(); err != nil {
+		return err
+	}
+	if err := c.admin.SelectToRead(ctx); err != nil {
+		return err
+	}
+	var h lockd.ClusterHealth
+	if err := c.admin.DoJSON(ctx, http.MethodGet, "/cluster/health", nil, &h); err != nil {
+		return err
+	}
+	healthy := h.Margin >= 0
+	for _, s := range h.Servers {
+		healthy = healthy && s.Fit
+	}
+	if err := c.printHealth(h); err != nil || healthy {
+		return err
+	}
+	return &exit.Error{Code: exit.Failure, Err: errors.New("some nodes are unhealthy"), Hint: doctor.UnhealthyAdvice}
+}
+
+func (c *cmdContext) printHealth(h lockd.ClusterHealth) error {
+	if c.JSON {
+		return c.PrintJSON(h)
+	}
+	l := c.NewList("node", "ROLE", "STATE", "CONTACT", "BEHIND", "GOSSIP")
+	for _, s := range h.Servers {
+		contact := "-"
+		if s.Contact >= 0 && s.Role != "leader" {
+			contact = apitypes.About(time.Duration(s.Contact) * time.Millisecond)
+		}
+		if err := l.Add(s, s.Name, s.Role, healthState(s), contact, strconv.FormatUint(s.Behind, 10),
+			output.OrDash(s.Gossip)); err != nil {
+			return err
+		}
+	}
+	if err := l.Flush(); err != nil {
+		return err
+	}
+	c.Infof("%s", doctor.FormatQuorum(&h))
+	if h.Why != "" {
+		c.Infof("autopilot: %s: %s", h.Action, h.Why)
+	}
+	return nil
+}
+
+// healthState returns the state of a node and how long it has been in that state.
+func healthState(s lockd.ServerHealth) string {
+	switch {
+	case s.Fit:
+		return "healthy, " + apitypes.About(time.Duration(s.Healthy)*time.Millisecond)
+	case s.Silent > 0:
+		return "unreachable, " + apitypes.About(time.Duration(s.Silent)*time.Millisecond)
+	}
+	return "unhealthy"
+}

@@ -1,0 +1,164 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/lockd"
+)
+
+func recoverCommand(p *program) *cli.Command {
+	return &cli.Command{
+		Name:      "recover",
+		Usage:     "Recover a cluster that has lost its quorum",
+		UsageText: "lockd cluster recover [flags]",
+		Description: `Use this command only if a majority of the voters is permanently lost. Stop all
+nodes, and run it on the survivor with the longest log; it shows the last entry
+before it asks for confirmation. The node becomes the first node of a new
+cluster and keeps every entry in its log. Entries that only other nodes had are
+lost.
+
+All sessions end, leases and values are kept, and every new token is higher than
+all old ones. The old files are kept. Start the node with its usual
+configuration, and then the others with empty data directories. Never start a
+node with its old data again.
+
+` + embargoHelp + `
+
+Examples:
+lockd cluster recover --data-dir /var/lib/lockd
+lockd cluster recover --config /etc/lockd/lockd.yaml --yes`,
+		Flags: append(config.Flags("data-dir", "token-floor", "no-wait"), configFlag(), embargoFlag(),
+			&cli.BoolFlag{Name: "yes", Usage: "Skip the confirmation prompt"}),
+		Action: p.action(func(ctx context.Context, c *cmdContext) error {
+			if _, err := c.args(); err != nil {
+				return err
+			}
+			return c.recoverCluster(ctx)
+		}),
+	}
+}
+
+// errNotConfirmed reports that the user did not confirm the recovery.
+var errNotConfirmed = errors.New("recovery not confirmed; nothing was changed")
+
+func (c *cmdContext) recoverCluster(ctx context.Context) error {
+	if err := config.CheckDataDirSupport(); err != nil {
+		return err
+	}
+	settings, err := c.loadSettings()
+	if err != nil {
+		return err
+	}
+	options := lockd.RecoverOptions{
+		DataDir: settings.DataDir, TokenFloor: settings.TokenFloor,
+		Confirm: func(r lockd.Recovery) error { return c.confirmRecovery(ctx, r) },
+	}
+	if options.WaitFor, options.NoWait, err = c.embargo(settings.NoWait); err != nil {
+		return err
+	}
+	if c.Verbose {
+		options.Logger = slog.New(slog.NewTextHandler(c.Stderr, nil))
+	}
+	result, err := lockd.Recover(ctx, options)
+	if err != nil {
+		return err
+	}
+	c.Warn(result.Warnings...)
+	if c.JSON {
+		return c.PrintJSON(recoveryView{
+			result.Name, result.ClusterName, options.DataDir, result.Before, append([]string{},
+				result.Voters...), result.Index, result.Term,
+			result.Locks, result.Token, result.Seed, result.Wait, apitypes.Milliseconds(result.WaitFor),
+		})
+	}
+	c.Infof("recovered %s as node %s of a new cluster %q: index %d, tokens above %d",
+		options.DataDir, result.Name, result.ClusterName, result.Index, result.Seed)
+	c.printEmbargo(result.WaitFor, result.GrantsIn)
+	c.printNextSteps(result.Name, result.Before)
+	return nil
+}
+
+// recoveryView is the JSON output of "lockd cluster recover".
+type recoveryView struct {
+	Name    string   `json:"name"`
+	Cluster string   `json:"cluster_name"`
+	DataDir string   `json:"data_dir"`
+	Before  string   `json:"old_data_dir"`
+	Voters  []string `json:"old_voters"`
+	Index   uint64   `json:"index"`
+	Term    uint64   `json:"term"`
+	Locks   int      `json:"locks"`
+	Token   uint64   `json:"newest_token"`
+	Seed    uint64   `json:"tokens_above"`
+	Wait    bool     `json:"waits"`
+	WaitFor int64    `json:"wait_ms"`
+}
+
+// confirmRecovery describes the old cluster and requests confirmation, unless --yes is set.
+func (c *cmdContext) confirmRecovery(ctx context.Context, r lockd.Recovery) error {
+	role := "is a voter"
+	switch {
+	case r.Removed:
+		role = "was removed or was being removed; recover one of the voters instead if you can"
+	case !r.Votes:
+		role = "is a learner"
+	}
+	if c.Quiet && c.flags.Bool("yes") {
+		return nil
+	}
+	fmt.Fprintf(c.Stderr, `lockd: %s of cluster %s %s
+  cluster  %s
+  voters   %s: %d of %d needed for a quorum
+  log      ends at entry %d of term %d; the checkpoint ends at entry %d
+  term     %d%s
+If %d of the voters can still run, start them instead, and nothing is lost.
+Recovery keeps this node's whole log, committed or not. Later grants, releases
+and renewals are lost. No node may run with its old data again.
+`,
+		r.Name, r.ClusterName, role, r.Cluster, strings.Join(r.Voters, ", "), r.Needed, len(r.Voters),
+		r.Index, r.Term, r.Checkpoint, r.Heard, laterTermNote(r), r.Needed)
+	for _, addr := range r.Voters {
+		if conn, err := (&net.Dialer{Timeout: diagnose.DialTimeout}).DialContext(ctx, "tcp", addr); err == nil {
+			_ = conn.Close()
+			fmt.Fprintf(c.Stderr, "WARNING: %s is reachable. If the old cluster is still running without this node,\n"+
+				"there will be two clusters that grant the same locks.\n", addr)
+		}
+	}
+	if c.flags.Bool("yes") {
+		return nil
+	}
+	if !terminal.IsTerminal(c.stdin) {
+		return fmt.Errorf("%w (run on a terminal, or pass --yes)", errNotConfirmed)
+	}
+	fmt.Fprintf(c.Stderr, "Type the cluster name to confirm: ")
+	line, err := bufio.NewReader(c.stdin).ReadString('\n')
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	if strings.TrimSpace(line) != r.ClusterName {
+		return errNotConfirmed
+	}
+	return nil
+}
+
+// laterTermNote returns a message suffix if the node has seen a later term than that of its last
+// log entry.
+func laterTermNote(r lockd.Recovery) string {
+	if r.Heard > r.Term {
+		return ": later elections took place, so another survivor may have a longer log"
+	}
+	return ""
+}

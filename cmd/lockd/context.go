@@ -1,0 +1,142 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+)
+
+// A cmdContext holds the parsed flags and the state of the running command.
+type cmdContext struct {
+	*program
+	flags *cli.Context
+	admin *adminclient.Client
+
+	connected       bool                 // a client was created
+	terminating     bool                 // SIGTERM or SIGINT arrived during the command
+	startWaitReport func() (stop func()) // starts reporting why a request is waiting
+	stopWaitReport  func()               // stops that report; nil if none is running
+	releaseTimedOut bool                 // a release timed out, so disconnect must not wait
+}
+
+// action adapts run to a cli.ActionFunc. SIGINT and SIGTERM cancel its context and determine the
+// exit code.
+func (p *program) action(run func(context.Context, *cmdContext) error) cli.ActionFunc {
+	return p.rawAction(func(ctx context.Context, c *cmdContext) error {
+		ctx, stop := supervise.InterruptContext(ctx)
+		defer stop()
+		err := run(ctx, c)
+		if s := supervise.SignalCause(ctx); err != nil && s != nil {
+			return s
+		}
+		return err
+	})
+}
+
+// rawAction is like action, for a command that handles signals itself.
+func (p *program) rawAction(run func(context.Context, *cmdContext) error) cli.ActionFunc {
+	return func(flags *cli.Context) error {
+		p.Quiet, p.Verbose = flags.Bool("quiet"), flags.Bool("verbose")
+		c := &cmdContext{program: p, flags: flags}
+		c.admin = c.newAdminClient()
+		switch format := flags.String("output"); format {
+		case "json":
+			c.JSON = true
+		case "table":
+		default:
+			return c.usageErrorf("invalid output format %q (use table or json)", format)
+		}
+		return c.withIdentityHint(c.diagnoseError(flags.Context, run(flags.Context, c)))
+	}
+}
+
+// usageErrorf returns a usage error for the running command.
+func (c *cmdContext) usageErrorf(format string, args ...any) error {
+	return &exit.UsageError{Message: fmt.Sprintf(format, args...), Command: commandPath(c.flags)}
+}
+
+// args returns the positional arguments. It fails unless there is exactly one for each name.
+func (c *cmdContext) args(names ...string) ([]string, error) {
+	args := c.flags.Args().Slice()
+	if i := slices.Index(args, "--"); i >= 0 { // arguments after "--" may start with a dash
+		args = slices.Delete(args, i, i+1)
+	}
+	if len(args) < len(names) {
+		return nil, c.usageErrorf("missing %s", names[len(args)])
+	}
+	if len(args) > len(names) {
+		return nil, c.unexpectedArg(args[len(names)], "")
+	}
+	return args, nil
+}
+
+// argList returns the arguments of a command that takes one or more of the same kind.
+func (c *cmdContext) argList(name string) ([]string, error) {
+	args := slices.DeleteFunc(c.flags.Args().Slice(), func(arg string) bool { return arg == "--" })
+	if len(args) == 0 {
+		return nil, c.usageErrorf("missing %s", name)
+	}
+	for _, arg := range args {
+		if strings.IndexAny(arg, "–—") == 0 {
+			return nil, c.unexpectedArg(arg, "")
+		}
+	}
+	return args, nil
+}
+
+// unexpectedArg returns the error for an extra argument. It detects the typographic dashes that
+// word processors substitute for "--".
+func (c *cmdContext) unexpectedArg(arg, remedy string) error {
+	if strings.IndexAny(arg, "–—") == 0 {
+		return c.usageErrorf("%q starts with a typographic dash; use --%s", arg, strings.TrimLeft(arg, "-–—"))
+	}
+	return c.usageErrorf("unexpected argument %q%s", arg, remedy)
+}
+
+// flagGiven reports whether a flag is on the command line, as opposed to in the environment.
+func (c *cmdContext) flagGiven(name string) bool { return slices.Contains(c.flagNames, name) }
+
+func httpFlag() cli.Flag {
+	return &cli.StringFlag{
+		Name: "http", EnvVars: []string{"LOCKD_HTTP"}, Value: "127.0.0.1:" + adminclient.DefaultHTTPPort,
+		Usage: "HTTP address of a node, `HOST:PORT`; overrides --endpoints; prefix with https:// to require TLS",
+	}
+}
+
+// configFlag returns the --config flag for commands that read a node's settings without running it.
+func configFlag() cli.Flag {
+	return &cli.StringFlag{
+		Name:    "config",
+		EnvVars: []string{"LOCKD_CONFIG"},
+		Usage:   "Node configuration `FILE` (YAML), as for lockd serve",
+	}
+}
+
+// loadSettings loads the node settings from --config, the environment and the command's flags.
+func (c *cmdContext) loadSettings() (*config.Config, error) {
+	settings, err := config.Load(c.flags.String("config"), c.flags, c.flagGiven)
+	if err != nil {
+		return nil, &exit.Error{
+			Code: exit.Usage,
+			Err:  err,
+			Hint: (&exit.UsageError{Command: commandPath(c.flags)}).Hint(),
+		}
+	}
+	return settings, nil
+}
+
+// hasNodeSettings reports whether the command line or the environment configures a node.
+func (c *cmdContext) hasNodeSettings() bool {
+	return c.flags.IsSet("config") || slices.ContainsFunc(config.Settings(), func(s config.Setting) bool {
+		return c.flagGiven(s.Name) || os.Getenv(s.EnvVar()) != ""
+	})
+}

@@ -1,0 +1,123 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+)
+
+// codeEmbargo is the protocol's error code for a restored cluster that grants no locks yet.
+const codeEmbargo = 16
+
+// withIdentityHint replaces the advice to pass a credential or certificate if the user passed one.
+func (c *cmdContext) withIdentityHint(err error) error {
+	var specific string
+	switch {
+	case c.flags.String("credential-file") != "": // takes precedence over a certificate
+		specific = diagnose.UnknownCredentialHint
+	case c.flags.String("cert") != "":
+		specific = diagnose.UnknownCertificateHint
+	default:
+		return err
+	}
+	code, hint := exit.Status(err)
+	if !strings.Contains(hint, apitypes.AddIdentity) {
+		return err
+	}
+	return &exit.Error{Code: code, Err: err, Hint: strings.Replace(hint, apitypes.AddIdentity, specific, 1)}
+}
+
+// diagnoseError replaces a generic client error with a specific one. If no node was available, it
+// probes each endpoint to find the cause.
+func (c *cmdContext) diagnoseError(ctx context.Context, err error) error {
+	if clientErr, ok := errors.AsType[*client.Error](err); ok && clientErr.Code == codeEmbargo {
+		return diagnose.Embargo.Wrap(cmp.Or(clientErr.Name, "this"), nil)
+	}
+	code, _ := exit.Status(err)
+	_, hasCode := errors.AsType[*exit.Error](err)
+	unreachable := errors.Is(err, client.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)
+	if !c.connected || hasCode || code != exit.Unavailable || !unreachable {
+		return err
+	}
+	c.Verbosef("%v", err)
+	cfg, tlsErr := c.tlsConfig()
+	if tlsErr != nil {
+		return err // connect would have reported this
+	}
+	endpoints := c.endpoints()
+	errs := make([]error, len(endpoints))
+	var wg sync.WaitGroup
+	for i, addr := range endpoints {
+		wg.Go(func() { errs[i] = c.diagnoseEndpoint(ctx, addr, cfg) })
+	}
+	wg.Wait()
+	return exit.Join(errs)
+}
+
+// heldError reports that a lock was not acquired because it is held.
+type heldError string
+
+func (e heldError) Error() string { return string(e) }
+
+// checkStillHeld replaces a heldError after a timed-out wait if none of the locks is held.
+func checkStillHeld(ctx context.Context, cl *client.Client, req *lockRequest, err error) error {
+	if _, held := errors.AsType[heldError](err); !held || req.wait <= 0 {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, diagnose.StatusTimeout)
+	defer cancel()
+	for _, name := range req.names {
+		if info, getErr := cl.Get(ctx, name); getErr != nil && !errors.Is(getErr, client.ErrNotFound) || info.Held > 0 {
+			return err
+		}
+	}
+	return &exit.Error{
+		Code: req.conflictCode,
+		Err:  fmt.Errorf(diagnose.NoLongerHeld.Format, apitypes.Quoted(req.names)),
+		Hint: diagnose.NoLongerHeld.Remedy,
+	}
+}
+
+// diagnoseEndpoint returns an error that explains why an endpoint or its cluster is unavailable.
+func (c *cmdContext) diagnoseEndpoint(ctx context.Context, addr string, cfg *tls.Config) error {
+	cl, err := c.connect()
+	if err != nil {
+		return &exit.Error{Code: exit.Unavailable, Err: err}
+	}
+	defer func() { _ = c.disconnect(ctx, cl) }() // the client has no session
+	reqCtx, cancel := context.WithTimeout(ctx, diagnose.StatusTimeout)
+	defer cancel()
+	s, err := cl.Status(reqCtx, addr)
+	switch {
+	case err != nil:
+		return diagnose.ClientPort(ctx, addr, cfg)
+	case s.Leader != 0:
+		return diagnose.Timeout.Wrap(addr, nil)
+	}
+	nodes, err := cl.Nodes(reqCtx)
+	if err != nil {
+		return diagnose.NoLeader.Wrap("", nil)
+	}
+	var down []string
+	for _, n := range queryNodes(ctx, cl, nodes) {
+		switch n.Role {
+		case "leader":
+			return diagnose.Isolated.Wrap(addr, nil)
+		case "unreachable":
+			down = append(down, n.Name)
+		}
+	}
+	if len(down) == 0 {
+		return diagnose.NoLeader.Wrap("", nil)
+	}
+	return diagnose.NoLeader.Wrap(": "+strings.Join(down, ", ")+" unreachable", nil)
+}

@@ -1,0 +1,201 @@
+package adminclient
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/security/tlsmux"
+	"github.com/lockd/lockd/lockd"
+)
+
+// changeTimeout is the minimum timeout for a POST request. It exceeds the node's own timeout for
+// admin commands, so that the node can report the outcome.
+const changeTimeout = 45 * time.Second
+
+// Paths that require no authentication.
+const (
+	PathHealth = "/health"
+	PathReady  = "/ready"
+)
+
+// MaxErrorBody is the maximum number of bytes to read from the body of an error response.
+const MaxErrorBody = 1 << 10
+
+// A ResponseError is an HTTP response with a status other than 200.
+type ResponseError struct {
+	StatusCode int
+	Body       string
+}
+
+func (e *ResponseError) Error() string { return e.Body }
+
+// Change selects a node and sends it an admin command. It first prints the action, the cluster and
+// the node.
+func (c *Client) Change(ctx context.Context, p Purpose, action, path string, request any) (lockd.OrderDone, error) {
+	var result lockd.OrderDone
+	if err := c.Select(ctx, p); err != nil {
+		return result, err
+	}
+	err := c.Post(ctx, path, request, &result, func() { c.Logf("%s: sending the request to %s", action, c.Target) })
+	return result, err
+}
+
+// Post sends a request to the selected node and decodes the response into result. It calls announce
+// before each attempt. It tries the next node only after a 403 response, when the request has had
+// no effect.
+func (c *Client) Post(ctx context.Context, path string, request, result any, announce func()) error {
+	body, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	for {
+		announce()
+		err := c.DoJSON(ctx, http.MethodPost, path, body, result)
+		if e, ok := errors.AsType[*ResponseError](err); !ok || e.StatusCode != http.StatusForbidden {
+			return err
+		}
+		if len(c.spares) == 0 {
+			return diagnose.LocalOnly.Wrap(c.Target.String(), err)
+		}
+		c.Logf("%s does not accept the request from this host", c.Target.Address)
+		c.Target, c.spares = c.spares[0], c.spares[1:]
+	}
+}
+
+// DoJSON sends a request to the selected node and decodes the JSON response into result.
+func (c *Client) DoJSON(ctx context.Context, method, path string, body []byte, result any) error {
+	text, err := c.Fetch(ctx, method, path, body)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(text, result)
+}
+
+// Fetch sends a request to the selected node and returns the response body.
+func (c *Client) Fetch(ctx context.Context, method, path string, body []byte) ([]byte, error) {
+	return c.fetchFrom(ctx, c.Target, method, path, body)
+}
+
+// fetchFrom sends a request to t and returns the response body. A status other than 200 results in
+// a *ResponseError.
+func (c *Client) fetchFrom(ctx context.Context, t *Target, method, path string, body []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.responseTimeout(method))
+	defer cancel()
+	response, err := c.Send(ctx, t, method, path, body)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = response.Body.Close() }()
+	const maxBody = 4 << 20
+	text, err := io.ReadAll(io.LimitReader(response.Body, maxBody))
+	if err == nil && response.StatusCode != http.StatusOK {
+		err = &ResponseError{response.StatusCode, strings.TrimSpace(string(text))}
+	}
+	return text, err
+}
+
+// responseTimeout returns the timeout for a request with the given method.
+func (c *Client) responseTimeout(method string) time.Duration {
+	if method == http.MethodPost {
+		return max(c.Timeout, changeTimeout)
+	}
+	return c.Timeout
+}
+
+// Send sends a request to t, with the credential if there is one. It uses TLS if the port does. The
+// caller must close the response body.
+func (c *Client) Send(ctx context.Context, t *Target, method, path string, body []byte) (*http.Response, error) {
+	address, useTLS := t.Address, t.tlsOnly
+	request, err := http.NewRequestWithContext(ctx, method, "http://"+address+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, c.UsageErrorf("--http: %v", err)
+	}
+	cfg, tlsErr := c.TLSConfig()
+	preferTLS := cfg != nil || tlsErr != nil
+	if !useTLS {
+		if useTLS, err = detectTLS(ctx, address, preferTLS, c.Timeout); err != nil {
+			return nil, diagnose.HTTPError(address, err)
+		}
+	}
+	if c.Secret && method == http.MethodPost && t.remote && !useTLS {
+		return nil, diagnose.KeyInPlaintext.Wrap(t.String(), nil)
+	}
+	transport := &http.Transport{
+		ResponseHeaderTimeout: c.responseTimeout(method),
+		DisableKeepAlives:     true,
+	} // uses no proxy
+	downgraded := !useTLS && preferTLS
+	if useTLS {
+		if tlsErr != nil {
+			return nil, tlsErr
+		}
+		request.URL.Scheme, transport.TLSClientConfig = "https", cfg
+	}
+	request.Header.Set("Content-Type", "application/json")
+	credential, credentialErr := c.Credential() // the error matters only if the node requires a credential
+	switch {
+	// Health checks carry no secrets, and probes must work without the CA certificate.
+	case path == PathHealth || path == PathReady:
+		transport.TLSClientConfig = &tls.Config{InsecureSkipVerify: true} //nolint:gosec // see above
+	case len(credential) > 0 && !downgraded && !t.anonymous:
+		request.Header.Set("Authorization", "Bearer "+string(credential))
+	}
+	response, err := (&http.Client{Transport: transport}).Do(request)
+	if err != nil {
+		return nil, diagnose.HTTPError(address, err)
+	}
+	if response.Header.Get("WWW-Authenticate") == "" {
+		return response, nil
+	}
+	if credentialErr != nil {
+		_ = response.Body.Close()
+		return nil, credentialErr
+	}
+	reason, err := io.ReadAll(io.LimitReader(response.Body, MaxErrorBody))
+	_ = response.Body.Close()
+	return nil, &exit.Error{
+		Code: exit.Denied, Err: errors.Join(errors.New(strings.TrimSpace(string(reason))), err),
+		Hint: c.deniedHint(response),
+	}
+}
+
+// deniedHint returns the hint for a request that the access rules of an HTTP port rejected.
+func (c *Client) deniedHint(response *http.Response) string {
+	if response.StatusCode == http.StatusUnauthorized {
+		if response.Request.Header.Get("Authorization") != "" {
+			return diagnose.UnknownCredentialHint
+		}
+		if response.TLS != nil && c.HasClientCert {
+			return diagnose.UnknownCertificateHint
+		}
+	}
+	return "pass the --credential-file, or --cert and --key, of an identity with the admin permission"
+}
+
+// detectTLS reports whether to use TLS on an HTTP port: either the port requires it, or the port
+// offers it and preferTLS is set. It sends one plaintext request that contains no secret.
+func detectTLS(ctx context.Context, address string, preferTLS bool, timeout time.Duration) (bool, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+PathHealth, nil)
+	if err != nil {
+		return false, err
+	}
+	response, err := (&http.Transport{ResponseHeaderTimeout: timeout, DisableKeepAlives: true}).RoundTrip(request)
+	if err != nil {
+		return false, err
+	}
+	// Net/http's response to plaintext on a TLS port.
+	required := response.StatusCode == http.StatusBadRequest && response.ProtoMinor == 0
+	return required || preferTLS && response.Header.Get(tlsmux.OptionalHeader) != "", response.Body.Close()
+}
+
+// DefaultHTTPPort is the port to use for an HTTP address that has none.
+const DefaultHTTPPort = "7403"

@@ -1,0 +1,198 @@
+package adminclient
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/netaddr"
+	"github.com/lockd/lockd/lockd"
+)
+
+// A Purpose is the reason why a command needs an HTTP port. It determines which nodes qualify, and
+// what happens if the endpoints belong to different clusters.
+type Purpose int
+
+// The purposes, and the nodes that qualify for each.
+const (
+	ToRead     Purpose = iota // any node of the only cluster, or of the only one with a leader
+	ToChange                  // like ToRead
+	ToBackUp                  // any node, but only if all endpoints belong to one cluster
+	ToDiagnose                // any node; the command reports different clusters itself
+	ToCheck                   // the node at an endpoint, and no other member
+	ToInit                    // a node at an endpoint, if no endpoint has a cluster
+	ToJoin                    // a node without a cluster, on this host or at an endpoint
+)
+
+// A Target is the HTTP port of a node.
+type Target struct {
+	Address   string // host:port
+	tlsOnly   bool   // never use plaintext
+	anonymous bool   // send no credential: the loopback address may belong to another node
+	remote    bool   // discovered via the endpoints, and on another host
+
+	Status lockd.NodeStatus // zero until Identify succeeds
+	Err    error            // error from Identify
+}
+
+// ParseTarget parses an HTTP address. The scheme and the port are optional.
+func ParseTarget(text string) *Target {
+	address, tlsOnly := strings.CutPrefix(text, "https://")
+	address = strings.TrimRight(strings.TrimPrefix(address, "http://"), "/")
+	return &Target{Address: netaddr.WithPort(address, DefaultHTTPPort), tlsOnly: tlsOnly}
+}
+
+// String names the node, its cluster and its address.
+func (t *Target) String() string {
+	switch {
+	case t.Status.Node == "":
+		return "the node at " + t.Address
+	case t.Status.Cluster == "":
+		return fmt.Sprintf("node %s (%s), which has no cluster yet", t.Status.Node, t.Address)
+	}
+	return fmt.Sprintf("node %s of cluster %s (%s)", t.Status.Node, t.Status.Cluster, t.Address)
+}
+
+// ID returns the cluster of an identified node.
+func (t *Target) ID() ClusterID { return newClusterID(t.Status) }
+
+// Waiting reports whether the node is running and has no cluster yet.
+func (t *Target) Waiting() bool { return t.Err == nil && t.Status.Cluster == "" }
+
+// Identify reads the status of a node into t, and reports whether it succeeded.
+func (c *Client) Identify(ctx context.Context, t *Target) bool {
+	var text []byte
+	if text, t.Err = c.fetchFrom(ctx, t, http.MethodGet, "/status", nil); t.Err != nil {
+		return false
+	}
+	if err := json.Unmarshal(text, &t.Status); err != nil || t.Status.Node == "" {
+		t.Err = diagnose.NotHTTPPort.Wrap(t.Address, nil)
+	}
+	return t.Err == nil
+}
+
+// localHTTP returns the address at which a node on this host would have its HTTP port.
+func (c *Client) localHTTP() string {
+	listen := cmp.Or(c.LocalHTTP, os.Getenv("LOCKD_LISTEN_HTTP"))
+	if listen == "" || listen == lockd.Off {
+		return lockd.DefaultListenHTTP
+	}
+	return netaddr.Dialable(listen)
+}
+
+// Select sets c.Target to the node that receives the command's HTTP requests. --http and LOCKD_HTTP
+// name it directly. Otherwise the endpoints select it, and without endpoints it is the node at the
+// default address.
+func (c *Client) Select(ctx context.Context, p Purpose) error {
+	if c.HTTP.Value == "" && c.Endpoints.IsSet {
+		return c.UsageErrorf("--http is empty: omit it to use the endpoints")
+	}
+	if c.HTTP.IsSet || !c.Endpoints.IsSet {
+		return c.selectNamed(ctx, ParseTarget(c.HTTP.Value), p)
+	}
+	if c.Probes == nil {
+		c.Probes = c.Survey(ctx, c.Endpoints.Value, c.Timeout)
+	}
+	cluster, _ := c.Probes.Primary()
+	if p == ToInit && cluster != nil {
+		return &exit.Error{
+			Code: exit.Failure, Err: fmt.Errorf("%s already belongs to a cluster: %s",
+				cluster[0].Endpoint, cluster.id()),
+			Hint: "to add a node to it, see: lockd help cluster\n" +
+				"to create a separate cluster, name its first node with -e or --http",
+		}
+	}
+	if err := c.checkSplit(cluster.id(), p); err != nil {
+		return err
+	}
+	found, err := c.discover(ctx, cluster, p)
+	if err != nil {
+		return exit.Join([]error{c.Probes.SplitError(), err})
+	}
+	c.Target, c.spares = found[0], found[1:]
+	return nil
+}
+
+// selectNamed selects a node by its HTTP address. Unless --http is on the command line, it also
+// checks that the node and the endpoints belong to one cluster.
+func (c *Client) selectNamed(ctx context.Context, t *Target, p Purpose) error {
+	c.Target = t
+	inherited := c.HTTP.IsSet && !c.HTTP.OnCommandLine
+	mustMatch := inherited && c.Endpoints.OnCommandLine
+	if p == ToCheck && !mustMatch {
+		return nil
+	}
+	if !c.Identify(ctx, t) {
+		if code, _ := exit.Status(t.Err); !mustMatch && (p == ToChange || p == ToBackUp) && code != exit.Unavailable {
+			return nil // the node authorizes the request itself, and audits a denial
+		}
+		return t.Err
+	}
+	switch {
+	case mustMatch:
+		c.Probes = c.Survey(ctx, c.Endpoints.Value, c.Timeout)
+		if err := c.checkInherited(ctx, t, p); err != nil {
+			return err
+		}
+	case !c.Endpoints.IsSet || p != ToDiagnose && (!inherited || t.Waiting()):
+		return nil
+	default:
+		c.Probes = c.Survey(ctx, c.Endpoints.Value, StatusTimeout)
+	}
+	if len(c.Probes.InCluster(t.ID())) > 0 {
+		return c.checkSplit(t.ID(), p)
+	}
+	if lines := c.Probes.Describe(); len(lines) > 0 && !t.Waiting() {
+		c.Logf("warning: using %s, which is not in the cluster of the endpoints: %s", t, strings.Join(lines, "; "))
+	}
+	return nil
+}
+
+// checkInherited returns an error unless the node at LOCKD_HTTP belongs to the cluster that -e
+// selects. Either setting could be the mistake, so neither takes precedence.
+func (c *Client) checkInherited(ctx context.Context, t *Target, p Purpose) error {
+	cluster, _ := c.Probes.Primary()
+	if len(c.Probes.InCluster(t.ID())) > 0 || c.qualifies(ctx, t, cluster, p) {
+		return nil
+	}
+	selected := strings.Join(c.Probes.Describe(), "; ")
+	if selected == "" {
+		selected = strings.Join(c.Endpoints.Value, ", ") + " (no response)"
+	}
+	return diagnose.ConflictingHTTP.Wrap(fmt.Sprintf(":\n-e selects %s\nLOCKD_HTTP selects node %s at %s: %s",
+		selected, t.Status.Node, t.Address, t.ID()), nil)
+}
+
+// checkSplit returns an error if the endpoints belong to different clusters and the command cannot
+// safely continue with the cluster id. It prints a warning if the command can.
+//
+// Nodes without a leader grant nothing, so they do not block the repair of the live cluster. They
+// do block a backup: they may have the real data, next to a wiped node that leads a new cluster.
+func (c *Client) checkSplit(id ClusterID, p Purpose) error {
+	err := c.Probes.SplitError()
+	if err == nil || p == ToDiagnose {
+		return nil
+	}
+	live, unambiguous := c.Probes.Primary()
+	if !unambiguous || p == ToBackUp || !live.id().matches(id) {
+		return err
+	}
+	c.Logf("warning: using the only cluster that has a leader; stop the nodes of the others: %s",
+		strings.Join(c.Probes.Describe(), "; "))
+	return nil
+}
+
+// SelectToRead selects a node for a read-only command, and prints which node it selected.
+func (c *Client) SelectToRead(ctx context.Context) error {
+	err := c.Select(ctx, ToRead)
+	if err == nil {
+		c.Logf("reading from %s", c.Target)
+	}
+	return err
+}

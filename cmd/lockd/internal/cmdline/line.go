@@ -1,0 +1,227 @@
+package cmdline
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+)
+
+// A Line is a parsed command line.
+//
+// Package cli stops parsing flags at the first positional argument, so it would silently treat the
+// flags in "ls jobs/ -o json" as arguments. A Line accepts flags anywhere before "--", including
+// global flags after the command, and Normalize puts them in the order that package cli requires.
+type Line struct {
+	Levels    []Level  // the program, followed by each subcommand
+	Args      []string // positional arguments before "--"
+	Rest      []string // "--" and everything after it
+	Help      bool     // help was requested
+	HelpTopic bool     // help was requested as "help COMMAND", so COMMAND must exist
+}
+
+// A Level is the program or one subcommand on a command line.
+type Level struct {
+	Name     string
+	Flags    []cli.Flag
+	Commands []*cli.Command
+	args     []string // flags on the command line, as --name=value
+}
+
+// Overridden returns the single-value flags that were repeated with different values. The last
+// value of such a flag takes effect.
+func (l *Level) Overridden() []string {
+	var names []string
+	last := map[string]string{}
+	for _, g := range l.args {
+		name, _, _ := strings.Cut(g, "=")
+		i := slices.IndexFunc(l.Flags, func(f cli.Flag) bool { return "--"+f.Names()[0] == name })
+		if _, isList := l.Flags[i].(*cli.StringSliceFlag); isList {
+			continue
+		}
+		if previous, ok := last[name]; ok && previous != g && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+		last[name] = g
+	}
+	return names
+}
+
+// Path returns the names of the subcommands, outermost first.
+func (line *Line) Path() []string {
+	var path []string
+	for _, l := range line.Levels[1:] {
+		path = append(path, l.Name)
+	}
+	return path
+}
+
+// Last returns the innermost command.
+func (line *Line) Last() *Level { return &line.Levels[len(line.Levels)-1] }
+
+// FlagNames returns the names of all flags on the command line.
+func (line *Line) FlagNames() []string {
+	var names []string
+	for _, l := range line.Levels {
+		for _, f := range l.args {
+			name, _, _ := strings.Cut(strings.TrimPrefix(f, "--"), "=")
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// Normalize returns the arguments in the order that package cli requires: each flag directly after
+// its command, and all positional arguments after "--".
+func (line *Line) Normalize() []string {
+	var out []string
+	for _, l := range line.Levels {
+		out = append(out, l.Name)
+		out = append(out, l.args...)
+	}
+	out = append(out, "--")
+	out = append(out, line.Args...)
+	return append(out, line.Rest...)
+}
+
+// Parse parses args, which must not include the program name. On error it also returns the part of
+// the line that was parsed.
+func Parse(app *cli.App, args []string) (*Line, error) {
+	line := &Line{Levels: []Level{{Name: app.Name, Flags: app.Flags, Commands: app.Commands}}}
+	for i := 0; i < len(args); i++ {
+		arg := args[i]
+		switch {
+		case arg == "--":
+			line.Rest = args[i:]
+			return line, nil
+		case arg == "-h" || arg == "--help":
+			line.Help = true
+		case len(arg) > 1 && arg[0] == '-':
+			next, err := line.parseFlag(args, i)
+			if err != nil {
+				return line, err
+			}
+			i = next
+		default:
+			if err := line.parseWord(arg); err != nil {
+				return line, err
+			}
+		}
+	}
+	return line, nil
+}
+
+// parseFlag consumes the flag args[i] and its value. It returns the index of the last argument
+// consumed.
+func (line *Line) parseFlag(args []string, i int) (int, error) {
+	name, value, hasValue := strings.Cut(args[i], "=")
+	bare := strings.TrimLeft(name, "-")
+	l, f := line.findFlag(bare)
+	switch {
+	case f == nil:
+		return i, line.unknownFlag(name)
+	case hasValue:
+	case takesValue(f):
+		if i+1 == len(args) || args[i+1] == "--" {
+			return i, line.UsageError(fmt.Sprintf("missing value for %s", name))
+		}
+		i++
+		value = args[i]
+	default:
+		value = "true"
+	}
+	if _, ok := f.(*cli.DurationFlag); ok {
+		value = withUnit(value)
+		if _, err := time.ParseDuration(value); err != nil {
+			return i, line.UsageError(fmt.Sprintf("invalid duration %q for %s (use e.g. 500ms, 10s or 24h)",
+				value, name))
+		}
+	}
+	l.args = append(l.args, "--"+f.Names()[0]+"="+value)
+	return i, nil
+}
+
+// withUnit appends "s" to a bare number. This matches flock(1), timeout(1) and sleep(1).
+func withUnit(value string) string {
+	if _, err := strconv.ParseFloat(value, 64); err == nil {
+		return value + "s"
+	}
+	return value
+}
+
+// findFlag looks up a flag by name, starting at the innermost command.
+func (line *Line) findFlag(name string) (*Level, cli.Flag) {
+	for i := len(line.Levels) - 1; i >= 0; i-- {
+		for _, f := range line.Levels[i].Flags {
+			if slices.Contains(f.Names(), name) {
+				return &line.Levels[i], f
+			}
+		}
+	}
+	return nil, nil
+}
+
+// parseWord consumes an argument that is not a flag. It selects a subcommand if the current command
+// has any, and is a positional argument otherwise.
+func (line *Line) parseWord(word string) error {
+	l := line.Last()
+	if len(l.Commands) == 0 {
+		line.Args = append(line.Args, word)
+		return nil
+	}
+	if word == "help" && len(line.Levels) == 1 {
+		line.Help, line.HelpTopic = true, true
+		return nil
+	}
+	for _, c := range l.Commands {
+		if c.HasName(word) {
+			line.Levels = append(line.Levels, Level{Name: c.Name, Flags: c.Flags, Commands: c.Subcommands})
+			return nil
+		}
+	}
+	return line.UsageError(fmt.Sprintf("unknown command %q%s", word, Suggest(word, visibleNames(l.Commands), "")))
+}
+
+// visibleNames returns the names of the commands that are not hidden.
+func visibleNames(commands []*cli.Command) []string {
+	var names []string
+	for _, c := range commands {
+		if !c.Hidden {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// JoinNames lists the visible commands as "a, b or c".
+func JoinNames(commands []*cli.Command) string {
+	names := visibleNames(commands)
+	last := len(names) - 1
+	return strings.Join(names[:last], ", ") + " or " + names[last]
+}
+
+func (line *Line) unknownFlag(name string) error {
+	var candidates []string
+	for _, l := range line.Levels {
+		for _, f := range l.Flags {
+			candidates = append(candidates, f.Names()...)
+		}
+	}
+	return line.UsageError(fmt.Sprintf("unknown flag %s%s",
+		name, Suggest(strings.TrimLeft(name, "-"), candidates, "--")))
+}
+
+// UsageError returns a usage error that refers to the help of the command parsed so far.
+func (line *Line) UsageError(text string) error {
+	return &exit.UsageError{Message: text, Command: line.Path()}
+}
+
+func takesValue(f cli.Flag) bool {
+	d, ok := f.(cli.DocGenerationFlag)
+	return ok && d.TakesValue()
+}

@@ -1,0 +1,246 @@
+package config
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
+	"github.com/lockd/lockd/internal/platform/textfile"
+	"github.com/lockd/lockd/lockd"
+)
+
+// A Config holds the effective settings of a node and records the source of each.
+type Config struct {
+	Values
+	// sources maps the name of a setting to "flag --name", "LOCKD_NAME" or "file:line". Defaults
+	// have no entry.
+	sources map[string]string
+}
+
+// A FlagSet provides the values of flags and their environment variables. *cli.Context implements
+// it.
+type FlagSet interface {
+	IsSet(name string) bool
+	String(name string) string
+	StringSlice(name string) []string
+	Bool(name string) bool
+}
+
+// Load reads the settings from file, if it is not empty, and overrides them with flags. The
+// onCommandLine function distinguishes flags from environment variables. The error lists every
+// invalid value with its source.
+func Load(file string, flags FlagSet, onCommandLine func(name string) bool) (*Config, error) {
+	c := &Config{Values: *Defaults(), sources: map[string]string{}}
+	var errs []error
+	if file != "" {
+		errs = append(errs, c.readFile(file)...)
+	}
+	for _, s := range Settings() {
+		if !flags.IsSet(s.Name) {
+			continue
+		}
+		if s.Name == "data-dir" && !onCommandLine(s.Name) && onCommandLine("dev") && flags.Bool("dev") {
+			continue // --dev overrides LOCKD_DATA_DIR, which the container image sets
+		}
+		c.sources[s.Name] = s.EnvVar()
+		if onCommandLine(s.Name) {
+			c.sources[s.Name] = "flag --" + s.Name
+		}
+		var value string
+		switch s.field(&c.Values).(type) {
+		case *bool:
+			value = fmt.Sprint(flags.Bool(s.Name))
+		case *[]string:
+			value = strings.Join(flags.StringSlice(s.Name), ",")
+		default:
+			value = flags.String(s.Name)
+		}
+		if err := parseValue(s.field(&c.Values), value); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", c.sources[s.Name], err))
+		}
+	}
+	c.normalize()
+	return c, errors.Join(errs...)
+}
+
+// normalize converts keywords to lowercase, replaces 0 with the default where 0 is not a valid
+// value, and scales the default of --min-free to the data volume.
+func (c *Config) normalize() {
+	for _, word := range []*string{&c.LogLevel, &c.LogFormat, &c.GossipProfile, &c.Relay} {
+		*word = strings.ToLower(*word)
+	}
+	defaults := Defaults()
+	for _, s := range Settings() {
+		if s.Name == "drain-timeout" || s.Name == "min-free" {
+			continue // 0 is a valid value
+		}
+		defaultValue := formatValue(s.field(defaults))
+		switch formatValue(s.field(&c.Values)) {
+		case defaultValue:
+		case "0", "0s", "0B":
+			if parseValue(s.field(&c.Values), defaultValue) == nil {
+				c.sources[s.Name] += ": 0 selects the default"
+			}
+		}
+	}
+	if c.sources["min-free"] == "" {
+		c.MinFree = Size(lockd.DefaultMinFreeFor(c.DataDir))
+	}
+}
+
+// readFile loads the settings in a YAML file.
+func (c *Config) readFile(file string) []error {
+	data, err := textfile.Read(file)
+	if err != nil {
+		return []error{fmt.Errorf("--config: %w", err)}
+	}
+	for i, line := range bytes.Split(data, []byte("\n")) {
+		if !utf8.Valid(line) {
+			return []error{fmt.Errorf("%s:%d: invalid UTF-8; save the file as UTF-8", file, i+1)}
+		}
+	}
+	decoder := yaml.NewDecoder(bytes.NewReader(data))
+	var document, extra yaml.Node
+	switch err := decoder.Decode(&document); {
+	case errors.Is(err, io.EOF):
+		return nil // empty file
+	case err != nil:
+		return []error{yamlError(file, err)}
+	}
+	switch err := decoder.Decode(&extra); {
+	case errors.Is(err, io.EOF):
+	case err != nil:
+		return []error{yamlError(file, err)}
+	case extra.Content[0].Tag != "!!null":
+		return []error{
+			fmt.Errorf(
+				"%s:%d: unexpected second YAML document after ---; put all settings in one document",
+				file,
+				extra.Content[0].Line,
+			),
+		}
+	}
+	root := document.Content[0]
+	if root.Tag == "!!null" {
+		return nil // only comments
+	}
+	if root.Kind != yaml.MappingNode {
+		return []error{fmt.Errorf("%s:%d: expected a mapping of keys to values", file, root.Line)}
+	}
+	var errs []error
+	seen := map[string]int{}
+	for i := 0; i+1 < len(root.Content); i += 2 {
+		key, value := root.Content[i], root.Content[i+1]
+		if err := c.setFromYAML(file, key, value, seen); err != nil {
+			errs = append(errs, fmt.Errorf("%s:%d: %w", file, key.Line, err))
+		}
+	}
+	return errs
+}
+
+// yamlError formats a YAML syntax error as file:line: message. Package yaml omits the number for
+// line 1.
+func yamlError(file string, err error) error {
+	text := strings.TrimPrefix(err.Error(), "yaml: ")
+	line := "1"
+	if rest, ok := strings.CutPrefix(text, "line "); ok {
+		line, text, _ = strings.Cut(rest, ": ")
+	}
+	return fmt.Errorf("%s:%s: %s", file, line, text)
+}
+
+// setFromYAML applies one key of the file. The seen map records the line of each key, to detect
+// duplicates.
+func (c *Config) setFromYAML(file string, key, value *yaml.Node, seen map[string]int) error {
+	all := Settings()
+	i := slices.IndexFunc(all, func(s Setting) bool { return s.Key() == key.Value })
+	if i < 0 {
+		keys := make([]string, len(all))
+		for i, s := range all {
+			keys[i] = s.Key()
+		}
+		return fmt.Errorf("unknown key %q%s", key.Value, cmdline.Suggest(key.Value, keys, ""))
+	}
+	if line, ok := seen[key.Value]; ok {
+		return fmt.Errorf("duplicate key %s (first set on line %d)", key.Value, line)
+	}
+	seen[key.Value] = key.Line
+	c.sources[all[i].Name] = fmt.Sprintf("%s:%d", file, key.Line)
+	field := all[i].field(&c.Values)
+	if list, ok := field.(*[]string); ok && value.Kind == yaml.SequenceNode {
+		var items []string
+		if err := value.Decode(&items); err != nil {
+			return fmt.Errorf("%s: expected a list of strings", key.Value)
+		}
+		return parseValue(list, strings.Join(items, ","))
+	}
+	if value.Kind != yaml.ScalarNode || value.Tag == "!!null" {
+		return fmt.Errorf("%s: expected a single value", key.Value)
+	}
+	if err := parseValue(field, value.Value); err != nil {
+		return fmt.Errorf("%s: %w", key.Value, err)
+	}
+	return nil
+}
+
+// Print writes the effective settings as a valid configuration file, with each source in a comment.
+func (c *Config) Print(w io.Writer) error {
+	root := &yaml.Node{Kind: yaml.MappingNode}
+	for _, s := range Settings() {
+		key := &yaml.Node{Kind: yaml.ScalarNode, Value: s.Key()}
+		value := new(yaml.Node)
+		var encoded any = formatValue(s.field(&c.Values))
+		switch p := s.field(&c.Values).(type) {
+		case *bool:
+			encoded = *p
+		case *int:
+			encoded = *p
+		case *uint64:
+			encoded = *p
+		case *[]string:
+			encoded = *p
+		}
+		if err := value.Encode(encoded); err != nil {
+			return err
+		}
+		if value.Kind == yaml.SequenceNode {
+			value.Style = yaml.FlowStyle
+		}
+		value.LineComment = cmp.Or(c.sources[s.Name], "default")
+		root.Content = append(root.Content, key, value)
+	}
+	out, err := yaml.Marshal(root)
+	if err != nil {
+		return err
+	}
+	_, err = w.Write(out)
+	return err
+}
+
+// secretWords mark the names of environment variables whose values must be masked.
+var secretWords = []string{"HEADERS", "KEY", "SECRET", "PASSWORD", "TOKEN", "CREDENTIAL"}
+
+// TelemetryEnv returns the sorted OTEL_* variables in environ, with secret values masked.
+func TelemetryEnv(environ []string) []string {
+	var vars []string
+	for _, v := range environ {
+		name, _, _ := strings.Cut(v, "=")
+		if !strings.HasPrefix(name, "OTEL_") {
+			continue
+		}
+		if slices.ContainsFunc(secretWords, func(w string) bool { return strings.Contains(name, w) }) {
+			v = name + "=(masked)"
+		}
+		vars = append(vars, v)
+	}
+	slices.Sort(vars)
+	return vars
+}

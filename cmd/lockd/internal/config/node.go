@@ -1,0 +1,171 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"regexp"
+	"strings"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/platform/textfile"
+	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/membership"
+)
+
+// Node returns the validated node configuration and its certificates. Any error is a usage error.
+func (c *Config) Node() (lockd.Config, *TLS, error) {
+	cfg, err := c.ServerConfig()
+	var tls *TLS
+	if err == nil {
+		tls, err = OpenTLS(&c.Values, &cfg)
+	}
+	if err == nil {
+		err = cfg.Validate()
+	}
+	if err != nil {
+		err = &exit.Error{Code: exit.Usage, Err: c.addSources(UseSettingNames(err)), Hint: "see: lockd help serve"}
+	}
+	return cfg, tls, err
+}
+
+// addSources prefixes each line of err with the source of the setting that the line mentions.
+func (c *Config) addSources(err error) error {
+	lines := strings.Split(err.Error(), "\n")
+	for i, line := range lines {
+		for _, s := range Settings() {
+			mentioned := strings.HasPrefix(line, s.Key()) ||
+				strings.Contains(s.Key(), "_") && strings.Contains(line, s.Key())
+			if source := c.sources[s.Name]; mentioned && source != "" {
+				lines[i] = source + ": " + line
+				break
+			}
+		}
+	}
+	return errors.New(strings.Join(lines, "\n"))
+}
+
+// UseSettingNames replaces the lockd.Config field names in err with the keys of the settings.
+func UseSettingNames(err error) error {
+	message := err.Error()
+	for _, s := range Settings() {
+		var field strings.Builder
+		for word := range strings.SplitSeq(s.Name, "-") {
+			if word == "http" || word == "tls" {
+				word = strings.ToUpper(word)
+			}
+			field.WriteString(strings.ToUpper(word[:1]) + word[1:])
+		}
+		message = regexp.MustCompile(`\b`+field.String()+`\b`).ReplaceAllString(message, s.Key())
+	}
+	return errors.New(strings.ReplaceAll(message, "Memory", "dev"))
+}
+
+// ServerConfig converts the settings to a lockd.Config, without loading certificates or calling
+// Validate.
+func (c *Config) ServerConfig() (lockd.Config, error) {
+	cfg := lockd.Config{
+		Name:              c.Name,
+		ClusterName:       c.ClusterName,
+		DataDir:           c.DataDir,
+		Memory:            c.Dev,
+		ListenClient:      c.ListenClient,
+		ListenRaft:        c.ListenRaft,
+		ListenHTTP:        c.ListenHTTP,
+		AdvertiseClient:   c.AdvertiseClient,
+		AdvertiseRaft:     c.AdvertiseRaft,
+		Join:              c.Join,
+		BootstrapExpect:   c.BootstrapExpect,
+		NonVoter:          c.NonVoter,
+		DeclaredSize:      c.DeclaredSize,
+		ReplaceAfter:      c.ReplaceAfter,
+		LeaveOnTerminate:  c.LeaveOnTerminate,
+		Zone:              c.Zone,
+		ListenGossip:      c.ListenGossip,
+		AdvertiseGossip:   c.AdvertiseGossip,
+		GossipProfile:     membership.Profile(c.GossipProfile),
+		Pprof:             c.Pprof,
+		LockClasses:       c.LockClasses,
+		MinFree:           cmp.Or(uint64(c.MinFree), 1), // 0 would select the default
+		TokenFloor:        c.TokenFloor,
+		NoWait:            c.NoWait,
+		AccessFile:        c.AccessFile,
+		NoLoopbackTrust:   c.NoLoopbackTrust,
+		TLSMode:           lockd.TLSMode(c.TLSMode),
+		MaxClusterVersion: c.MaxClusterVersion,
+		MaxState:          uint64(c.MaxState),
+		DrainTimeout:      cmp.Or(c.DrainTimeout, 1), // 0 would select the default
+		Heartbeat:         c.Heartbeat,
+		ElectionTimeout:   c.ElectionTimeout,
+		NoFailureHints:    c.NoFailureHints,
+		Relay:             lockd.Relay(c.Relay),
+		Limits: lockd.Limits{
+			Connections:  c.MaxConnections,
+			InFlight:     c.MaxInFlight,
+			QueueBytes:   int(c.MaxQueue),
+			HelloTimeout: c.HelloTimeout,
+			WriteTimeout: c.WriteTimeout,
+			BodyTimeout:  c.BodyTimeout,
+			IdleTimeout:  c.IdleTimeout,
+		},
+	}
+	if c.Dev && c.sources["data-dir"] == "" {
+		cfg.DataDir = ""
+	}
+	if len(c.Join) == 0 && c.BootstrapExpect == 0 && c.sources["listen-gossip"] == "" {
+		cfg.ListenGossip = lockd.Off
+	}
+	var errs []error
+	if !c.Dev {
+		errs = append(errs, CheckDataDirSupport())
+	}
+	if c.GossipKeyFile != "" {
+		key, err := textfile.Read(c.GossipKeyFile)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("gossip_key_file: %w", err))
+		}
+		cfg.GossipKey = strings.TrimSpace(string(key))
+	}
+	if c.AccessFile != "" {
+		if _, err := access.Open(c.AccessFile); err != nil {
+			errs = append(errs, fmt.Errorf("access_file: %w", err))
+		}
+	}
+	for _, item := range c.InitialCluster {
+		name, raft, ok := strings.Cut(item, "=")
+		if !ok {
+			errs = append(errs, fmt.Errorf("initial_cluster: invalid member %q (use NAME=HOST:PORT)", item))
+			continue
+		}
+		cfg.InitialCluster = append(cfg.InitialCluster, lockd.Member{Name: name, Raft: raft})
+	}
+	if _, err := ParseLogLevel(c.LogLevel); err != nil {
+		errs = append(errs, err)
+	}
+	if c.LogFormat != "text" && c.LogFormat != "json" {
+		errs = append(errs, fmt.Errorf("log_format: invalid format %q (use text or json)", c.LogFormat))
+	}
+	return cfg, errors.Join(errs...)
+}
+
+// ParseLogLevel parses the value of the log_level setting.
+func ParseLogLevel(name string) (slog.Level, error) {
+	levels := map[string]slog.Level{
+		"debug":   slog.LevelDebug,
+		"info":    slog.LevelInfo,
+		"warn":    slog.LevelWarn,
+		"warning": slog.LevelWarn,
+		"error":   slog.LevelError,
+	}
+	level, ok := levels[name]
+	if !ok {
+		return 0, fmt.Errorf("log_level: invalid level %q (use debug, info, warn or error)", name)
+	}
+	return level, nil
+}
+
+// DiskThreads is the number of threads that a node adds to GOMAXPROCS, because a disk write
+// occupies a thread until it completes.
+const DiskThreads = 2

@@ -1,0 +1,430 @@
+package config
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/membership"
+)
+
+// Values holds the value of every node setting. Settings describes the fields.
+type Values struct {
+	Dev            bool
+	Name           string
+	ClusterName    string
+	DataDir        string
+	InitialCluster []string
+
+	Join              []string
+	BootstrapExpect   int
+	NonVoter          bool
+	DeclaredSize      int
+	MaxClusterVersion uint64
+	MaxState          Size
+	ReplaceAfter      time.Duration
+	LeaveOnTerminate  bool
+	Zone              string
+
+	ListenClient, ListenRaft, ListenGossip, ListenHTTP string
+	AdvertiseClient, AdvertiseRaft, AdvertiseGossip    string
+	GossipKeyFile, GossipProfile                       string
+
+	TLSCert, TLSKey, TLSCA, TLSClientCA string
+	TLSMode                             string
+	AccessFile                          string
+	NoLoopbackTrust                     bool
+
+	LogLevel, LogFormat string
+	Audit               string
+	Pprof               bool
+	LockClasses         []string
+
+	MinFree         Size
+	TokenFloor      uint64
+	NoWait          bool
+	DrainTimeout    time.Duration
+	Heartbeat       time.Duration
+	ElectionTimeout time.Duration
+	NoFailureHints  bool
+	Relay           string
+
+	MaxConnections, MaxInFlight                          int
+	MaxQueue                                             Size
+	HelloTimeout, WriteTimeout, BodyTimeout, IdleTimeout time.Duration
+}
+
+const defaultDataDir = "lockd-data"
+
+// Defaults returns the default value of every setting.
+func Defaults() *Values {
+	return &Values{
+		Name:            lockd.DefaultName,
+		ClusterName:     lockd.DefaultClusterName,
+		DataDir:         defaultDataDir,
+		ListenClient:    lockd.DefaultListenClient,
+		ListenRaft:      lockd.DefaultListenRaft,
+		ListenHTTP:      lockd.DefaultListenHTTP,
+		LogLevel:        "info",
+		LogFormat:       "text",
+		TLSMode:         string(lockd.TLSRequire),
+		ListenGossip:    lockd.DefaultListenGossip,
+		GossipProfile:   string(membership.Default),
+		ReplaceAfter:    lockd.DefaultReplaceAfter,
+		MinFree:         lockd.DefaultMinFree,
+		DrainTimeout:    lockd.DefaultDrainTimeout,
+		Heartbeat:       lockd.DefaultHeartbeat,
+		ElectionTimeout: lockd.DefaultElection,
+		Relay:           string(lockd.RelayAuto),
+		MaxConnections:  20_000,
+		MaxInFlight:     1024,
+		MaxQueue:        4 << 20,
+		HelloTimeout:    5 * time.Second,
+		WriteTimeout:    10 * time.Second,
+		BodyTimeout:     10 * time.Second,
+		IdleTimeout:     30 * time.Minute,
+	}
+}
+
+// A Setting describes one node setting. The setting "a-name" is the flag --a-name, the environment
+// variable LOCKD_A_NAME, and the key a_name in the configuration file.
+type Setting struct {
+	Name, Category, Usage string
+	Reloadable            bool // takes effect on SIGHUP
+	field                 func(*Values) any
+}
+
+// Key returns the name of the setting in the configuration file.
+func (s *Setting) Key() string { return strings.ReplaceAll(s.Name, "-", "_") }
+
+// EnvVar returns the name of the environment variable for the setting.
+func (s *Setting) EnvVar() string { return "LOCKD_" + strings.ToUpper(s.Key()) }
+
+const (
+	categoryMembership    = "Membership"
+	categoryNetwork       = "Network"
+	categoryTLS           = "TLS and access"
+	categoryObservability = "Logs and metrics"
+	categoryTuning        = "Tuning"
+)
+
+// Settings returns all settings, in the order in which they are documented.
+func Settings() []Setting { return append(clusterSettings(), operationSettings()...) }
+
+// clusterSettings lists the settings for identity, membership, addresses and security.
+func clusterSettings() []Setting {
+	return []Setting{
+		{
+			Name:  "dev",
+			Usage: "Run a single in-memory node for development",
+			field: func(s *Values) any { return &s.Dev },
+		},
+		{
+			Name:  "name",
+			Usage: "Node `NAME`, unique within the cluster",
+			field: func(s *Values) any { return &s.Name },
+		},
+		{
+			Name:  "cluster-name",
+			Usage: "Cluster `NAME`",
+			field: func(s *Values) any { return &s.ClusterName },
+		},
+		{
+			Name:  "data-dir",
+			Usage: "Data `DIRECTORY`",
+			field: func(s *Values) any { return &s.DataDir },
+		},
+		{
+			Name:  "initial-cluster",
+			Usage: "Raft addresses of all initial members, `NAME=HOST:PORT`,...; must be the same on every node",
+			field: func(s *Values) any { return &s.InitialCluster },
+		},
+
+		{
+			Name: "join", Category: categoryMembership,
+			Usage: "Gossip addresses of other nodes, `SEED`,...: host:port, dns+host:port, srv+name or file:///path",
+			field: func(s *Values) any { return &s.Join },
+		},
+		{
+			Name: "bootstrap-expect", Category: categoryMembership,
+			Usage: "Bootstrap a cluster once exactly `N` nodes with this setting have discovered each other",
+			field: func(s *Values) any { return &s.BootstrapExpect },
+		},
+		{
+			Name: "non-voter", Category: categoryMembership,
+			Usage: "Remain a learner, which serves reads and forwards writes but does not vote",
+			field: func(s *Values) any { return &s.NonVoter },
+		},
+		{
+			Name: "max-cluster-version", Category: categoryMembership,
+			Usage: "Limit the cluster version to `N`, to allow a rollback; 0 means no limit",
+			field: func(s *Values) any { return &s.MaxClusterVersion },
+		},
+		{
+			Name: "declared-size", Category: categoryMembership,
+			Usage: "Maintain `N` voters by replacing dead ones with learners; 0 disables replacement",
+			field: func(s *Values) any { return &s.DeclaredSize },
+		},
+		{
+			Name: "replace-after", Category: categoryMembership,
+			Usage: "Consider a voter dead after `DURATION` without contact",
+			field: func(s *Values) any { return &s.ReplaceAfter },
+		},
+		{
+			Name: "leave-on-terminate", Category: categoryMembership,
+			Usage: "Leave the cluster permanently on graceful shutdown",
+			field: func(s *Values) any { return &s.LeaveOnTerminate },
+		},
+		{
+			Name: "zone", Category: categoryMembership,
+			Usage: "Zone or site `NAME`, shown by lockd cluster members",
+			field: func(s *Values) any { return &s.Zone },
+		},
+		{
+			Name: "listen-gossip", Category: categoryMembership,
+			Usage: "Gossip listen `ADDRESS` (UDP and TCP), or off; used with --join and --bootstrap-expect",
+			field: func(s *Values) any { return &s.ListenGossip },
+		},
+		{
+			Name: "advertise-gossip", Category: categoryMembership,
+			Usage: "Gossip `ADDRESS` to advertise to other nodes, as IP:port",
+			field: func(s *Values) any { return &s.AdvertiseGossip },
+		},
+		{
+			Name: "gossip-key-file", Category: categoryMembership,
+			Usage: "Initial gossip encryption key `FILE`; see lockd keyring",
+			field: func(s *Values) any { return &s.GossipKeyFile },
+		},
+		{
+			Name: "gossip-profile", Category: categoryMembership,
+			Usage: "Gossip timing `PROFILE`: default, lan, wan or fast",
+			field: func(s *Values) any { return &s.GossipProfile },
+		},
+
+		{
+			Name: "listen-client", Category: categoryNetwork,
+			Usage: "Client listen `ADDRESS`",
+			field: func(s *Values) any { return &s.ListenClient },
+		},
+		{
+			Name: "listen-raft", Category: categoryNetwork,
+			Usage: "Raft listen `ADDRESS`",
+			field: func(s *Values) any { return &s.ListenRaft },
+		},
+		{
+			Name: "listen-http", Category: categoryNetwork,
+			Usage: "HTTP listen `ADDRESS` for health checks, metrics and administration, or off",
+			field: func(s *Values) any { return &s.ListenHTTP },
+		},
+		{
+			Name: "advertise-client", Category: categoryNetwork,
+			Usage: "Client `ADDRESS` to advertise, if different from the listen address",
+			field: func(s *Values) any { return &s.AdvertiseClient },
+		},
+		{
+			Name: "advertise-raft", Category: categoryNetwork,
+			Usage: "Raft `ADDRESS` to advertise, if different from the one in --initial-cluster",
+			field: func(s *Values) any { return &s.AdvertiseRaft },
+		},
+
+		{
+			Name: "tls-cert", Category: categoryTLS,
+			Usage: "Node certificate `FILE` (PEM); enables TLS",
+			field: func(s *Values) any { return &s.TLSCert },
+		},
+		{
+			Name: "tls-key", Category: categoryTLS,
+			Usage: "Node private key `FILE` (PEM)",
+			field: func(s *Values) any { return &s.TLSKey },
+		},
+		{
+			Name: "tls-ca", Category: categoryTLS,
+			Usage: "CA `FILE` for node certificates (PEM); enables mTLS between nodes",
+			field: func(s *Values) any { return &s.TLSCA },
+		},
+		{
+			Name: "tls-client-ca", Category: categoryTLS,
+			Usage: "CA `FILE` for client certificates (PEM); requires mTLS from clients",
+			field: func(s *Values) any { return &s.TLSClientCA },
+		},
+		{
+			Name: "tls-mode", Category: categoryTLS,
+			Usage: "TLS `MODE`, for enabling TLS with rolling restarts: allow, prefer, optional-client-cert or require",
+			field: func(s *Values) any { return &s.TLSMode },
+		},
+		{
+			Name: "access-file", Category: categoryTLS,
+			Usage: "Access rules (ACL) `FILE` in YAML, the same on all nodes; without it, all clients have full access",
+			field: func(s *Values) any { return &s.AccessFile },
+		},
+		{
+			Name: "no-loopback-trust", Category: categoryTLS,
+			Usage: "Treat loopback HTTP requests as remote; use behind a reverse proxy",
+			field: func(s *Values) any { return &s.NoLoopbackTrust },
+		},
+	}
+}
+
+// operationSettings lists the settings for logs, metrics and tuning.
+func operationSettings() []Setting {
+	return []Setting{
+		{
+			Name: "log-level", Category: categoryObservability, Reloadable: true,
+			Usage: "Log `LEVEL`: debug, info, warn or error",
+			field: func(s *Values) any { return &s.LogLevel },
+		},
+		{
+			Name: "log-format", Category: categoryObservability,
+			Usage: "Log `FORMAT`: text or json",
+			field: func(s *Values) any { return &s.LogFormat },
+		},
+		{
+			Name: "audit", Category: categoryObservability,
+			Usage: "Audit log `FILE`, or stderr, with a JSON line per change or denied request; reopened on SIGHUP",
+			field: func(s *Values) any { return &s.Audit },
+		},
+		{
+			Name: "pprof", Category: categoryObservability,
+			Usage: "Serve /debug/pprof on the HTTP port",
+			field: func(s *Values) any { return &s.Pprof },
+		},
+		{
+			Name: "lock-classes", Category: categoryObservability,
+			Usage: "Lock name prefixes that get separate histograms, `PREFIX`,...",
+			field: func(s *Values) any { return &s.LockClasses },
+		},
+
+		{
+			Name:     "min-free",
+			Category: categoryTuning,
+			Usage: "Minimum free disk `SIZE` for granting new locks; on a volume under 2GiB, " +
+				"the default is a quarter of the volume",
+			field: func(s *Values) any { return &s.MinFree },
+		},
+		{
+			Name:     "max-state",
+			Category: categoryTuning,
+			Usage: "Maximum memory `SIZE` for locks, sessions and waiters; 0 means 40% of the memory limit, " +
+				"or less on a volume of up to 512MiB",
+			field: func(s *Values) any { return &s.MaxState },
+		},
+		{
+			Name: "token-floor", Category: categoryTuning,
+			Usage: "Highest `TOKEN` that any resource has seen; use if the node's clock is wrong",
+			field: func(s *Values) any { return &s.TokenFloor },
+		},
+		{
+			Name: "no-wait", Category: categoryTuning,
+			Usage: "Grant locks immediately after a restore; safe only if all sessions of the old cluster have ended",
+			field: func(s *Values) any { return &s.NoWait },
+		},
+		{
+			Name: "drain-timeout", Category: categoryTuning,
+			Usage: "Maximum `DURATION` of a graceful shutdown",
+			field: func(s *Values) any { return &s.DrainTimeout },
+		},
+		{
+			Name: "heartbeat", Category: categoryTuning,
+			Usage: "Raft heartbeat `INTERVAL`",
+			field: func(s *Values) any { return &s.Heartbeat },
+		},
+		{
+			Name: "election-timeout", Category: categoryTuning,
+			Usage: "Start an election after `DURATION` without a leader",
+			field: func(s *Values) any { return &s.ElectionTimeout },
+		},
+		{
+			Name:     "no-failure-hints",
+			Category: categoryTuning,
+			Usage: "Disable fast failover and rely on the election timeout; " +
+				"for hosts that often pause for half a second",
+			field: func(s *Values) any { return &s.NoFailureHints },
+		},
+		{
+			Name:     "relay",
+			Category: categoryTuning,
+			Usage: "Replicate via relay nodes; `MODE` is auto (learners, with seven or more members), " +
+				"on (all nodes) or off",
+			field: func(s *Values) any { return &s.Relay },
+		},
+		{
+			Name: "max-connections", Category: categoryTuning,
+			Usage: "Maximum `NUMBER` of client connections",
+			field: func(s *Values) any { return &s.MaxConnections },
+		},
+		{
+			Name: "max-in-flight", Category: categoryTuning,
+			Usage: "Maximum `NUMBER` of in-flight requests per connection",
+			field: func(s *Values) any { return &s.MaxInFlight },
+		},
+		{
+			Name: "max-queue", Category: categoryTuning,
+			Usage: "Maximum `SIZE` of the responses and events queued for one client",
+			field: func(s *Values) any { return &s.MaxQueue },
+		},
+		{
+			Name: "hello-timeout", Category: categoryTuning,
+			Usage: "Maximum `DURATION` for a new connection to send its Hello message",
+			field: func(s *Values) any { return &s.HelloTimeout },
+		},
+		{
+			Name: "write-timeout", Category: categoryTuning,
+			Usage: "Disconnect a client that does not read for `DURATION`",
+			field: func(s *Values) any { return &s.WriteTimeout },
+		},
+		{
+			Name: "body-timeout", Category: categoryTuning,
+			Usage: "Maximum `DURATION` for receiving one complete message",
+			field: func(s *Values) any { return &s.BodyTimeout },
+		},
+		{
+			Name: "idle-timeout", Category: categoryTuning,
+			Usage: "Disconnect a client that is idle for `DURATION`",
+			field: func(s *Values) any { return &s.IdleTimeout },
+		},
+	}
+}
+
+// Format returns the value of the setting in v as a string.
+func (s *Setting) Format(v *Values) string { return formatValue(s.field(v)) }
+
+// Flag returns the command line flag for the setting. Non-boolean values are parsed as strings, so
+// that invalid values produce the same error in flags, variables and files.
+func (s *Setting) Flag(defaults *Values) cli.Flag {
+	env := []string{s.EnvVar()}
+	field := s.field(defaults)
+	switch field.(type) {
+	case *bool:
+		return &cli.BoolFlag{Name: s.Name, Category: s.Category, Usage: s.Usage, EnvVars: env}
+	case *[]string: // a repeated flag adds to the list
+		return &cli.StringSliceFlag{
+			Name:        s.Name,
+			Category:    s.Category,
+			Usage:       s.Usage,
+			EnvVars:     env,
+			DefaultText: formatValue(field),
+		}
+	}
+	return &cli.StringFlag{
+		Name:        s.Name,
+		Category:    s.Category,
+		Usage:       s.Usage,
+		EnvVars:     env,
+		DefaultText: formatValue(field),
+	}
+}
+
+// Flags returns the flags for the named settings, without help categories.
+func Flags(names ...string) (flags []cli.Flag) {
+	defaults := Defaults()
+	for _, s := range Settings() {
+		if slices.Contains(names, s.Name) {
+			s.Category = ""
+			flags = append(flags, s.Flag(defaults))
+		}
+	}
+	return flags
+}

@@ -1,0 +1,124 @@
+package config
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/lockd/lockd/internal/observability/telemetry"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/security/certs"
+	"github.com/lockd/lockd/lockd"
+)
+
+// TLS holds a node's certificate stores. The node presents the same certificate to clients and
+// peers.
+type TLS struct {
+	files   [4]string
+	clients *certs.Store // for the client port; nil without TLS
+	nodes   *certs.Store // for peer connections; nil without TLS
+}
+
+func tlsFiles(s *Values) [4]string { return [4]string{s.TLSCert, s.TLSKey, s.TLSCA, s.TLSClientCA} }
+
+// OpenTLS loads the TLS files and sets the TLS fields of c.
+func OpenTLS(s *Values, c *lockd.Config) (*TLS, error) {
+	t := &TLS{files: tlsFiles(s)}
+	switch {
+	case t.files == [4]string{}:
+		return t, nil
+	case s.TLSCert == "":
+		return nil, errors.New("tls_cert is required when other TLS files are set")
+	case s.TLSCA == "" && len(s.InitialCluster) > 1:
+		return nil, errors.New("tls_ca is required so that the nodes can authenticate each other")
+	}
+	var err error
+	if s.TLSCA != "" {
+		node := certs.NodeName(s.ClusterName)
+		opts := certs.Options{Cert: s.TLSCert, Key: s.TLSKey, CA: s.TLSCA, Node: node}
+		if t.nodes, err = certs.Open(opts); err != nil {
+			return nil, err
+		}
+		if c.RaftTLS, err = t.nodes.Peer(); err != nil {
+			return nil, err
+		}
+		c.PeerTLS, c.CheckNode = c.RaftTLS, t.nodes.CheckNode
+	}
+	if t.clients, err = certs.Open(certs.Options{Cert: s.TLSCert, Key: s.TLSKey, CA: s.TLSClientCA}); err != nil {
+		return nil, err
+	}
+	c.ClientTLS, err = t.clients.Server(t.nodes)
+	return t, err
+}
+
+func (t *TLS) stores() []*certs.Store {
+	var stores []*certs.Store
+	for _, s := range []*certs.Store{t.clients, t.nodes} {
+		if s != nil {
+			stores = append(stores, s)
+		}
+	}
+	return stores
+}
+
+// Validity returns the validity period of the node's certificate. TLS must be enabled.
+func (t *TLS) Validity() (notBefore, notAfter time.Time) { return t.clients.Validity() }
+
+// Run reloads the files when they change and logs expiry warnings, until ctx is done.
+func (t *TLS) Run(ctx context.Context, log *slog.Logger) {
+	var wg sync.WaitGroup
+	for _, s := range t.stores() {
+		wg.Go(func() { s.Run(ctx, log) })
+	}
+	if t.clients != nil { // both stores have the same certificate
+		wg.Go(func() { warnBeforeExpiry(ctx, log, t.clients.Validity) })
+	}
+	wg.Wait()
+}
+
+// Intervals for certificate expiry checks and warnings.
+const (
+	expiryCheckInterval = time.Minute
+	expiryWarnInterval  = 24 * time.Hour
+)
+
+// warnBeforeExpiry logs a warning as soon as the certificate is due for renewal, and then once a
+// day. It returns when ctx is done.
+func warnBeforeExpiry(ctx context.Context, log *slog.Logger, validity func() (notBefore, notAfter time.Time)) {
+	ticker := time.NewTicker(expiryCheckInterval)
+	defer ticker.Stop()
+	var warnedAt, warnedExpiry time.Time
+	for {
+		notBefore, notAfter := validity()
+		if now := time.Now(); certs.Due(notBefore, notAfter, now) &&
+			(warnedExpiry != notAfter || now.Sub(warnedAt) >= expiryWarnInterval) {
+			log.WarnContext(ctx, "certificate expires soon; replace the file and the node will reload it",
+				"not_after", notAfter, "left", apitypes.About(notAfter.Sub(now)))
+			warnedAt, warnedExpiry = now, notAfter
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+	}
+}
+
+// Observe exports the expiry times of the certificates as metrics.
+func (t *TLS) Observe(tel *telemetry.Telemetry) error {
+	return certs.Observe(tel.MeterProvider, map[string]*certs.Store{"client": t.clients, "raft": t.nodes})
+}
+
+// Reload rereads the TLS files. It fails if s names different files, which requires a restart.
+func (t *TLS) Reload(s *Values) error {
+	if tlsFiles(s) != t.files {
+		return errors.New("changing the paths of TLS files requires a restart; only their contents are reloaded")
+	}
+	var errs []error
+	for _, store := range t.stores() {
+		errs = append(errs, store.Reload())
+	}
+	return errors.Join(errs...)
+}

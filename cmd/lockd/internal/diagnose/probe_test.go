@@ -1,0 +1,36 @@
+package diagnose
+
+import (
+	"context"
+	"crypto/x509"
+	"io"
+	"net"
+	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/netaddr"
+)
+
+func TestNoNodeListens(t *testing.T) {
+	const addr = "n1:7403"
+	for _, test := range []struct {
+		err  error
+		want bool
+	}{
+		{&net.OpError{Op: "dial", Err: netaddr.ErrRefused}, true},
+		{&net.DNSError{Err: "no such host", Name: "n1"}, true},
+		{io.EOF, true},
+		{context.DeadlineExceeded, false},
+		{x509.UnknownAuthorityError{}, false},
+	} {
+		err := HTTPError(addr, test.err)
+		if got := NoNodeListens(err); got != test.want {
+			t.Errorf("NoNodeListens(%q) = %t, want %t", err, got, test.want)
+		}
+	}
+}
+
+func TestNoNodeListensUsesOutermostProblem(t *testing.T) {
+	if err := HTTPNotReported.Wrap("n1", HTTPNotListening.Wrap("n1:7403", nil)); NoNodeListens(err) {
+		t.Errorf("NoNodeListens(%q) = true, want false", err)
+	}
+}

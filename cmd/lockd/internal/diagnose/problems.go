@@ -1,0 +1,282 @@
+package diagnose
+
+import (
+	"fmt"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/lockd"
+)
+
+// A Problem is a known cause of failure, with its message and remedy. docs/troubleshooting.md is
+// generated from these texts.
+type Problem struct {
+	Code   int
+	Format string // message format; %s is an address or a name
+	Cause  string // explanation, for the documentation
+	Remedy string // hint for the user
+}
+
+// Wrap returns the problem as an error about subject. If cause is not nil, it is appended to the
+// message.
+func (p *Problem) Wrap(subject string, cause error) error {
+	err := fmt.Errorf(p.Format, subject)
+	if cause != nil {
+		err = fmt.Errorf("%w: %w", err, cause)
+	}
+	return &exit.Error{Code: p.Code, Err: &problemError{p, err}, Hint: p.Remedy}
+}
+
+// problemError records which Problem an error was created from.
+type problemError struct {
+	problem *Problem
+	err     error
+}
+
+func (e *problemError) Error() string { return e.err.Error() }
+func (e *problemError) Unwrap() error { return e.err }
+
+const clientPortRemedy = "use the client port, which is 7400 unless listen_client is set: -e HOST:7400"
+
+const remoteAdminRemedy = "run the command on the host of a node; " +
+	"for remote use, start the nodes with --listen-http on a reachable address and --access-file FILE"
+
+// Problems with an endpoint or its cluster.
+var (
+	NotListening = &Problem{
+		Code:   exit.Unavailable,
+		Format: "no node is listening on %s",
+		Cause:  "The node is not running, is still loading its data, or listens only on loopback (the default).",
+		Remedy: "is lockd running? Check with lockd health on that host, " +
+			"or start a test node with lockd serve --dev\n" +
+			"to select other nodes, use -e HOST:PORT,... or LOCKD_ENDPOINTS",
+	}
+	UnknownHost = &Problem{
+		Code:   exit.Unavailable,
+		Format: "cannot resolve %s",
+		Cause:  "The host name is misspelled or missing from DNS.",
+		Remedy: "check the spelling, or use the IP address",
+	}
+	Unreachable = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s is unreachable",
+		Cause:  "The host is down, or a firewall or a missing route drops the packets.",
+		Remedy: "allow TCP to that port, or select other nodes with -e",
+	}
+	IsHTTPPort = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s is an HTTP port, not the client port of a node",
+		Cause:  "Port 7403 is for health checks and `--http`.",
+		Remedy: clientPortRemedy,
+	}
+	NotClientPort = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s is not the client port of a node: the connection was closed immediately",
+		Cause:  "The address is a Raft port (7401) or a gossip port (7402), or belongs to another service.",
+		Remedy: clientPortRemedy,
+	}
+	TLSRequired = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s requires TLS",
+		Cause:  "The node has a `tls_cert`, and the client is not configured for TLS.",
+		Remedy: "pass the CA certificate with --cacert FILE, or set LOCKD_CACERT",
+	}
+	TLSUnsupported = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s does not support TLS",
+		Cause:  "A flag or an environment variable enables TLS in the client, but the node has no certificate.",
+		Remedy: "omit --tls, --cacert and --cert and unset LOCKD_TLS, LOCKD_CACERT and LOCKD_CERT, " +
+			"or enable TLS on the node with --tls-cert",
+	}
+	UntrustedCA = &Problem{
+		Code:   exit.Unavailable,
+		Format: "the certificate of %s is signed by an untrusted CA",
+		Cause:  "`--cacert` is missing or contains a different CA.",
+		Remedy: "pass the CA that signed the node certificates with --cacert FILE",
+	}
+	WrongCertName = &Problem{
+		Code:   exit.Unavailable,
+		Format: "the certificate of %s is not valid for this address",
+		Cause:  "The certificate does not include the host name or IP address of the endpoint.",
+		Remedy: "connect with a name in the certificate, set --server-name NAME, " +
+			"or issue a certificate for this address",
+	}
+	CertExpired = &Problem{
+		Code:   exit.Unavailable,
+		Format: "the certificate of %s has expired or is not yet valid",
+		Cause:  "The certificate was not renewed, or a clock is wrong.",
+		Remedy: "check the clocks, or replace the certificate file; the node reloads it automatically",
+	}
+	ClientCertRequired = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s requires a client certificate",
+		Cause:  "The node has a `tls_client_ca`, which enables mTLS.",
+		Remedy: "pass --cert FILE and --key FILE, or set LOCKD_CERT and LOCKD_KEY",
+	}
+	Unresponsive = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s accepts connections but does not respond",
+		Cause:  "The node is waiting for the other members of a new cluster, or is paused or overloaded.",
+		Remedy: "on that host, run lockd health --ready to see what the node is waiting for, " +
+			"and lockd doctor to check its resources",
+	}
+	NoLeader = &Problem{
+		Code:   exit.Unavailable,
+		Format: "the cluster has no leader%s",
+		Cause: "The cluster has lost its quorum. No locks are granted or released until it returns, " +
+			"and no data is lost.",
+		Remedy: "start the nodes that lockd status reports as unreachable; " +
+			"check their logs and the connectivity between their Raft ports",
+	}
+	Isolated = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s has no contact with the cluster's leader",
+		Cause:  "The node was removed, or the leader cannot reach it.",
+		Remedy: "select other nodes with -e; to find the cause, run lockd cluster status with only this endpoint",
+	}
+	Timeout = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s is healthy, but the request timed out",
+		Cause:  "The cluster is overloaded, its disks are slow, or it is electing a leader.",
+		Remedy: "retry with a longer --timeout; run lockd doctor on a node to check its resources",
+	}
+	NotHTTPPort = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s is not the HTTP port of a node",
+		Cause:  "`--http` or `LOCKD_HTTP` points to another port or service.",
+		Remedy: "use the HTTP port, which is 7403 unless listen_http is set: --http HOST:7403",
+	}
+	HTTPWithoutTLS = &Problem{
+		Code:   exit.Unavailable,
+		Format: "the HTTP port %s does not support TLS",
+		Cause:  "The port is on loopback, or the node has no access rules.",
+		Remedy: "use --http HOST:7403 without https://",
+	}
+	HTTPNotListening = &Problem{
+		Code:   exit.Unavailable,
+		Format: "no node is listening for HTTP on %s",
+		Cause: "The node is not running or is still loading its data, " +
+			"or its HTTP port is off or on loopback (the default).",
+		Remedy: "is lockd running? Pass the node's --listen-http address with --http",
+	}
+	HTTPOnLoopback = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s accepts admin requests only from its own host",
+		Cause:  "The HTTP port listens on loopback, which is the default.",
+		Remedy: remoteAdminRemedy,
+	}
+	LocalOnly = &Problem{
+		Code:   exit.Failure,
+		Format: "%s rejected the request",
+		Cause:  "Without access rules, the HTTP port accepts changes and `lockd doctor` over loopback only.",
+		Remedy: remoteAdminRemedy,
+	}
+	KeyInPlaintext = &Problem{
+		Code:   exit.Failure,
+		Format: "the key was not sent to %s: the connection is not encrypted",
+		Cause:  "The node is on another host. Its HTTP port uses TLS only if it has a certificate and access rules.",
+		Remedy: "run the command on the host of a node; to send the key unencrypted, pass --http HOST:PORT",
+	}
+	HTTPOff = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s has no HTTP port",
+		Cause:  "The node runs with `--listen-http off`.",
+		Remedy: "select another node with -e, or restart this one with --listen-http ADDRESS",
+	}
+	HTTPNotReported = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s does not report its HTTP port, and the default port is unusable",
+		Cause:  "The node runs release 0.2.0 or earlier, and its HTTP port is on loopback or is not 7403.",
+		Remedy: "run the command on the host of a node, or specify the port with --http HOST:PORT",
+	}
+	WrongNode = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s does not belong to the endpoints",
+		Cause:  "A proxy or a port mapping leads to another node.",
+		Remedy: "specify the node's HTTP port with --http HOST:PORT",
+	}
+	WaitingForCluster = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s does not respond, and its HTTP port was not found",
+		Cause: "A node does not respond on its client port until it has a cluster. " +
+			"It may also be paused or overloaded.",
+		Remedy: "run the command on that host; if the HTTP port is not 7403, specify it with --http HOST:PORT",
+	}
+	ConflictingHTTP = &Problem{
+		Code:   exit.Usage,
+		Format: "LOCKD_HTTP does not match the endpoints%s",
+		Cause:  "`-e` is on the command line, and the inherited `LOCKD_HTTP` names a node of another cluster.",
+		Remedy: "unset LOCKD_HTTP to use the endpoints, or pass --http HOST:PORT to use that node",
+	}
+	DifferentClusters = &Problem{
+		Code:   exit.Failure,
+		Format: "the endpoints belong to different clusters%s",
+		Cause: "The list is wrong, a wiped node has created its own cluster, " +
+			"or a node from before a restore is running. " +
+			"Two clusters with a leader can grant the same lock.",
+		Remedy: "correct the endpoints, " +
+			"or stop the nodes of the wrong cluster and start them with empty data directories\n" +
+			"to work on one of the clusters, pass only its endpoints with -e",
+	}
+	Removed = &Problem{
+		Code:   exit.Unavailable,
+		Format: lockd.Removed,
+		Cause: "The node was removed with `lockd cluster remove` or replaced by autopilot. " +
+			"Recovering it would create a second cluster that grants the same locks.",
+		Remedy: "stop the node and do not recover it; it can rejoin as a new node with an empty data directory",
+	}
+	Embargo = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s was not granted: the cluster was restored and grants no locks yet",
+		Cause:  "The locks of the old cluster must expire first.",
+		Remedy: "lockd status shows the remaining time; if all old holders have stopped, " +
+			"lockd cluster end-wait ends it",
+	}
+	NoLongerHeld = &Problem{
+		Code:   exit.NotAcquired,
+		Format: "%s was not acquired in time, but is not held now",
+		Cause:  "The lock was just released, or the cluster was restored and grants no locks yet.",
+		Remedy: "retry; after a restore, lockd cluster status shows the remaining wait",
+	}
+)
+
+// Problems lists all problems, in the order in which they are documented.
+var Problems = []*Problem{
+	NotListening,
+	UnknownHost,
+	Unreachable,
+	Unresponsive,
+	IsHTTPPort,
+	NotClientPort,
+	HTTPNotListening,
+	NotHTTPPort,
+	HTTPWithoutTLS,
+	HTTPOnLoopback,
+	LocalOnly,
+	HTTPOff,
+	HTTPNotReported,
+	WrongNode,
+	WaitingForCluster,
+	ConflictingHTTP,
+	DifferentClusters,
+	KeyInPlaintext,
+	TLSRequired,
+	TLSUnsupported,
+	UntrustedCA,
+	WrongCertName,
+	CertExpired,
+	ClientCertRequired,
+	NoLeader,
+	Isolated,
+	Removed,
+	Timeout,
+	Embargo,
+	NoLongerHeld,
+}
+
+// Hints for a certificate or credential that was sent and matches no identity.
+const (
+	UnknownCredentialHint = "the credential is not in the access rules: " +
+		"check the file, or ask an administrator to add its hash to an identity"
+	UnknownCertificateHint = "the client certificate is not in the access rules: " +
+		"ask an administrator to add its name to an identity, and to check that the nodes have a tls_client_ca"
+)

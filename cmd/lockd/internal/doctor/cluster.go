@@ -1,0 +1,160 @@
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/lockd"
+)
+
+// Advice about the quorum.
+const (
+	UnhealthyAdvice = "check the logs of the unhealthy nodes and restart them; to replace a lost node, " +
+		"start an empty one with the same name and flags; " +
+		"if its replacement has another name, run: lockd cluster remove NODE"
+	noQuorumAdvice = "start the stopped voters with their data; a majority must be running and connected; " +
+		"if a majority is lost permanently, see: lockd help cluster recover"
+	addVotersAdvice = "three voters tolerate one failure, and five tolerate two: start empty nodes with --join " +
+		"and the Raft or gossip address of a member"
+)
+
+// CheckQuorum reports how many voter failures the cluster tolerates. If err is not nil, it is the
+// reason why h is missing.
+func (r *Report) CheckQuorum(h *lockd.ClusterHealth, err error) {
+	if err != nil {
+		advice := "check the logs and run lockd doctor on the other nodes; never recover a cluster that has a leader"
+		switch {
+		case strings.Contains(err.Error(), lockd.Removed):
+			advice = "" // the error includes the advice
+		case strings.Contains(err.Error(), "no leader is known"):
+			advice = noQuorumAdvice
+		}
+		r.AddProblem("quorum", "cluster", advice, "%v", err)
+		return
+	}
+	detail := FormatQuorum(h)
+	var unhealthy []string
+	for _, s := range h.Servers {
+		if !s.Fit {
+			unhealthy = append(unhealthy, s.Name)
+		}
+	}
+	switch {
+	case h.Margin < 0:
+		r.AddProblem("quorum", "cluster", noQuorumAdvice, "%s", detail)
+	case len(unhealthy) > 0:
+		r.AddProblem("quorum", "cluster", UnhealthyAdvice, "%s; unhealthy: %s", detail, strings.Join(unhealthy, ", "))
+	case h.Margin == 0:
+		r.AddWarning("quorum", "cluster", addVotersAdvice, "%s", detail)
+	default:
+		r.AddOK("quorum", "cluster", "%s", detail)
+	}
+}
+
+// FormatQuorum summarizes the health of the voters and the failure tolerance.
+func FormatQuorum(h *lockd.ClusterHealth) string {
+	return fmt.Sprintf("%d of %s healthy, %d needed: %s",
+		h.Healthy, output.Plural(h.Voters, "voter", "voters"), h.Needed, formatMargin(h.Margin))
+}
+
+func formatMargin(margin int) string {
+	if margin < 0 {
+		return "quorum lost"
+	}
+	return fmt.Sprintf("%d more may fail", margin)
+}
+
+// CheckNonMember reports a node that takes part in gossip but is not a member of the cluster. The
+// role is "joining" or "none" for such a node.
+func (r *Report) CheckNonMember(name, role, gossipStatus string) {
+	switch {
+	case role == "joining" && gossipStatus == "alive":
+		r.AddWarning("members", name, "if the node did not just start, check its log and the leader's log",
+			"waiting to join")
+	case role == "none" && gossipStatus == "alive":
+		r.AddWarning("members", name, "stop the removed node; it can rejoin as a new node with an empty data directory",
+			"running, but not a member")
+	}
+}
+
+// CheckDuplicateNames reports each member that has the same name as an earlier member.
+func (r *Report) CheckDuplicateNames(members []lockd.NodeState) {
+	byName := map[string]lockd.NodeState{}
+	for _, m := range members {
+		if other, ok := byName[m.Name]; ok {
+			r.AddWarning("members", m.Name, "remove one of them by its ID: lockd cluster remove ID",
+				"two members have this name: %s at %s and %s at %s", other.ID, other.Raft, m.ID, m.Raft)
+		}
+		byName[m.Name] = m
+	}
+}
+
+// JoinAdvice returns the advice for a node without a cluster. It suggests "cluster join" and
+// "cluster init" only if the node accepts them, which requires gossip and no --initial-cluster
+// list.
+func JoinAdvice(s lockd.NodeStatus, gossip []lockd.GossipMember) string {
+	switch {
+	case s.RestoreBlocked:
+		return "keep one restored node, and start all other nodes with empty data directories"
+	case slices.ContainsFunc(gossip, func(g lockd.GossipMember) bool { return g.Status == "alive" && g.Cluster != "" }):
+		return "a cluster is running, and its leader admits this node automatically: check that it has a leader, " +
+			"and that the nodes can reach each other's Raft ports"
+	case len(s.InitialCluster) > 0 || len(gossip) == 0:
+		return "for a new cluster, start all listed nodes with the same --initial-cluster; " +
+			"to join a running one, make sure that it has a leader and that this node can reach the Raft port " +
+			"of a member in the list"
+	}
+	return "to join a running cluster: lockd cluster join ADDRESS, with the gossip address of a member; " +
+		"for a new cluster, start as many nodes as --bootstrap-expect requires, or else run lockd cluster init once"
+}
+
+// EmbargoAdvice is the advice for a cluster that grants no locks after a restore or recovery.
+const EmbargoAdvice = "wait until the locks of the old cluster have expired; " +
+	"if all old holders have stopped, run: lockd cluster end-wait"
+
+// FormatEmbargo describes an embargo that lasts for another ms milliseconds.
+func FormatEmbargo(ms int64) string {
+	remaining := time.Duration(ms) * time.Millisecond
+	return "the cluster was restored and grants no locks for another " + apitypes.About(remaining)
+}
+
+// CheckEmbargo reports the embargo that follows a restore or recovery.
+func (r *Report) CheckEmbargo(s lockd.NodeStatus) {
+	if s.GrantsIn > 0 {
+		r.AddWarning("grants", "cluster", EmbargoAdvice, "%s", FormatEmbargo(s.GrantsIn))
+	}
+}
+
+// IsForeign reports whether g is a live gossip member of a cluster other than that of s.
+func IsForeign(s lockd.NodeStatus, g lockd.GossipMember) bool {
+	return g.Status == "alive" && s.Cluster != "" && g.Cluster != "" && g.Cluster != s.Cluster
+}
+
+// CheckOtherClusters reports any evidence of a second cluster that a node has found.
+func (r *Report) CheckOtherClusters(s lockd.NodeStatus, gossip []lockd.GossipMember) {
+	const advice = "two clusters can grant the same lock: find out which one is wrong, stop its nodes, " +
+		"and start them with empty data directories and --join with a member of the other"
+	if s.Conflict != "" {
+		r.AddProblem("clusters", s.Node, advice, "%s", s.Conflict)
+	}
+	for _, g := range gossip {
+		if IsForeign(s, g) {
+			r.AddProblem("clusters", g.Name, advice, "the gossip member at %s belongs to cluster %s, not to %s",
+				g.Gossip, g.Cluster, s.Cluster)
+		}
+	}
+}
+
+// CheckEndpoints reports endpoints that belong to different clusters. The argument has one
+// description per cluster.
+func (r *Report) CheckEndpoints(lines []string) {
+	if len(lines) > 1 {
+		r.AddProblem("clusters", "endpoints", strings.ReplaceAll(diagnose.DifferentClusters.Remedy, "\n", "; "),
+			diagnose.DifferentClusters.Format, ": "+strings.Join(lines, "; "))
+	}
+}

@@ -1,0 +1,167 @@
+package doctor
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/lockd"
+)
+
+// Thresholds for warnings and problems.
+const (
+	// fsyncWarning applies to the p99 latency. Every grant waits for an fsync on a majority.
+	fsyncWarning = 10 * time.Millisecond
+	// fsyncProblem is a fifth of the election timeout.
+	fsyncProblem = 200 * time.Millisecond
+	// offsetWarning applies to the wall clock offset between nodes. Wall clocks do not affect
+	// locks, but they seed the tokens of a restored cluster.
+	offsetWarning = time.Second
+	// offsetProblem is an offset that breaks certificate validation and token seeds.
+	offsetProblem = 10 * time.Minute
+	// driftWarning applies to the relative difference between clock rates.
+	driftWarning = 0.001
+	// driftProblem is the maximum drift under which mutual exclusion is guaranteed.
+	driftProblem = 0.01
+	// reservedFiles is the number of file descriptors needed in addition to client connections.
+	reservedFiles = 512
+	minFiles      = 1024
+)
+
+// CheckHost checks the disk, clock, file limit and CPUs of a node's host.
+func (r *Report) CheckHost(h lockd.Host, settings *config.Config) {
+	r.checkDisk(h.Disk)
+	r.checkClock(h)
+	needed := uint64(max(settings.MaxConnections, 0)) + reservedFiles
+	const raiseAdvice = "raise the open file limit with LimitNOFILE= in the systemd unit, or with ulimit -n"
+	switch {
+	case h.Files == 0:
+	case h.FilesOpen*10 > h.Files*8:
+		r.AddProblem("files", "this node", raiseAdvice, "%d of %d file descriptors in use", h.FilesOpen, h.Files)
+	case h.Files < minFiles:
+		r.AddProblem("files", "this node", raiseAdvice, "the open file limit of %d is too low to run a node", h.Files)
+	case h.Files < needed:
+		r.AddWarning("files", "this node", raiseAdvice+", or lower --max-connections",
+			"the open file limit is %d, but %d connections need %d", h.Files, settings.MaxConnections, needed)
+	default:
+		r.AddOK("files", "this node", "%d of %d file descriptors in use", h.FilesOpen, h.Files)
+	}
+	r.checkCPUs(h)
+}
+
+// CheckBudgets warns about each budget of a node that is nearly exhausted.
+func (r *Report) CheckBudgets(c *lockd.Checkup) {
+	var parts []string
+	for _, b := range c.Budgets {
+		if percent := b.Percent(); percent >= BudgetWarningPercent {
+			advice := fmt.Sprintf(
+				"run \"lockd status %s\" to see the top consumers; see docs/limits.md for the settings",
+				c.Node,
+			)
+			r.AddWarning("budgets", "this node", advice,
+				"%s %d%% full; requests over the limit are rejected or delayed",
+				b.Name, percent)
+		} else {
+			parts = append(parts, fmt.Sprintf("%s %d%%", b.Name, percent))
+		}
+	}
+	if len(parts) > 0 {
+		r.AddOK("budgets", "this node", "usage: %s", strings.Join(parts, ", "))
+	}
+}
+
+func (r *Report) checkCPUs(h lockd.Host) {
+	detail := fmt.Sprintf("%s, GOMAXPROCS %d", output.Plural(h.Processors, "CPU", "CPUs"), h.Parallel)
+	if h.Quota == 0 {
+		r.AddOK("processors", "this node", "%s", detail)
+		return
+	}
+	detail += fmt.Sprintf(", cgroup quota %.3g", h.Quota)
+	if h.Throttled > 0 {
+		detail += fmt.Sprintf("; throttled %d times", h.Throttled)
+	}
+	switch maxProcs := max(int(math.Ceil(h.Quota)), 2) + config.DiskThreads; { // the default of lockd serve
+	case h.Quota < 1:
+		r.AddWarning("processors", "this node",
+			"allow at least one full CPU; the node is throttled every 100ms, and a stalled leader is replaced", "%s",
+			detail)
+	case h.Parallel > maxProcs:
+		r.AddWarning("processors", "this node",
+			fmt.Sprintf("set GOMAXPROCS=%d; more threads exhaust the quota and cause throttling", maxProcs), "%s",
+			detail)
+	default:
+		r.AddOK("processors", "this node", "%s", detail)
+	}
+}
+
+func (r *Report) checkDisk(d lockd.DiskCheck) {
+	if d.Path == "" {
+		r.AddWarning("disk", "this node", "set --data-dir, unless losing all state on exit is acceptable",
+			"all state is kept in memory")
+		return
+	}
+	const slowAdvice = "use a dedicated local SSD or NVMe disk; every grant waits for an fsync"
+	latency := fmt.Sprintf("fsync latency of %d writes in %s: p50 %s, p99 %s, max %s",
+		d.Records, d.Path, formatLatency(d.P50), formatLatency(d.P99), formatLatency(d.Max))
+	switch {
+	case d.Error != "":
+		r.AddProblem("disk", "this node", "make the directory writable for the user that runs lockd", "%s", d.Error)
+	case d.Kind != "" && d.Kind != "nfs" && d.Kind != "smb":
+		r.AddProblem("disk", "this node", "use a directory on persistent storage; Raft votes must survive a reboot",
+			"%s is on an in-memory file system: %s", d.Path, d.Kind)
+	case d.Kind != "":
+		r.AddWarning("disk", "this node", "use a local disk; a network file system can stall or lose writes", "%s; %s",
+			d.Kind, latency)
+	case d.P99 > fsyncProblem:
+		r.AddProblem("disk", "this node", slowAdvice, "%s: too slow for a leader", latency)
+	case d.P99 > fsyncWarning:
+		r.AddWarning("disk", "this node", slowAdvice, "%s", latency)
+	default:
+		r.AddOK("disk", "this node", "%s", latency)
+	}
+	free, minFree := config.Size(d.Free).Approx(), config.Size(d.Mark).Approx()
+	const spaceAdvice = "free up disk space; new locks are rejected below --min-free"
+	switch {
+	case d.Free == 0 && d.Error != "":
+	case d.Free < d.Mark:
+		r.AddProblem("space", "this node", spaceAdvice, "%s free, below the minimum of %s", free, minFree)
+	case d.Free < 2*d.Mark:
+		r.AddWarning("space", "this node", spaceAdvice, "%s free, close to the minimum of %s", free, minFree)
+	case d.Free > 0:
+		r.AddOK("space", "this node", "%s free", free)
+	}
+}
+
+func (r *Report) checkClock(h lockd.Host) {
+	const ntpAdvice = "run an NTP service such as chrony: systemctl enable --now chrony"
+	switch {
+	case h.ClockError != "":
+		r.AddProblem("clock", "this node",
+			"correct the clock; until then this node cannot create, restore or recover a cluster", "%s", h.ClockError)
+	case h.Sync.Known && !h.Sync.Synced:
+		r.AddWarning("clock", "this node", ntpAdvice, "the kernel reports that the clock is not synchronized")
+	case h.Sync.Known:
+		r.AddOK("clock", "this node", "synchronized by NTP, maximum error %s",
+			apitypes.About(time.Duration(h.Sync.Error)*time.Millisecond))
+	default:
+		r.AddOK("clock", "this node", "%s; synchronization status unknown", apitypes.Moment(h.Time))
+	}
+}
+
+// formatLatency formats d with more precision than apitypes.About if it is under a second.
+func formatLatency(d time.Duration) string {
+	switch {
+	case d < time.Millisecond:
+		return d.Round(time.Microsecond).String()
+	case d < time.Second:
+		return d.Round(10 * time.Microsecond).String()
+	}
+	return apitypes.About(d)
+}
+
+// BudgetWarningPercent is the usage of a budget at which lockd starts to warn.
+const BudgetWarningPercent = 80

@@ -1,0 +1,115 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/security/certs"
+	"github.com/lockd/lockd/lockd"
+)
+
+// MaxInsecureClients is the maximum number of insecure clients in a finding. /status lists more.
+const MaxInsecureClients = 5
+
+// CheckSecurity reports a transitional TLS mode and peers with incompatible security settings.
+func (r *Report) CheckSecurity(s lockd.NodeStatus) {
+	const advice = "compare the TLS settings, gossip keys and cluster names; see docs/enable-tls.md"
+	// A node that is isolated by TLS must not be advised to recover or create a cluster.
+	for i, earlier := range r.Findings {
+		if strings.Contains(earlier.Detail, "TLS mismatch with ") {
+			r.Findings[i].Advice = advice
+		}
+	}
+	for _, m := range s.Mismatches {
+		if !slices.ContainsFunc(r.Findings, func(earlier Finding) bool { return strings.Contains(earlier.Detail, m) }) {
+			r.AddWarning("security", s.Node, advice, "%s", m)
+		}
+	}
+	if s.TLS == nil {
+		return
+	}
+	detail := "no client has connected without TLS or a required certificate since startup"
+	if clients := s.TLS.InsecureClients; len(clients) > 0 {
+		detail = "tls_mode require would reject " + describeInsecure(clients, time.Now())
+	}
+	r.AddWarning("tls", s.Node, "update the clients, then restart each node in the next mode; see docs/enable-tls.md",
+		"running with the transitional tls_mode %s; %s", s.TLS.Mode, detail)
+}
+
+func describeInsecure(clients []lockd.InsecureClient, now time.Time) string {
+	var parts []string
+	for _, c := range clients[:min(len(clients), MaxInsecureClients)] {
+		missing, activity := "no TLS", output.Plural(c.Connections, "open connection", "open connections")
+		if c.Lacks != "tls" {
+			missing = "no " + c.Lacks
+		}
+		if c.Connections == 0 {
+			activity = "last seen " + apitypes.About(max(now.Sub(c.LastSeen), 0)) + " ago"
+		}
+		parts = append(parts, fmt.Sprintf("%s (%s port, %s, %s)", c.Host, c.Port, missing, activity))
+	}
+	if more := len(clients) - len(parts); more > 0 {
+		parts = append(parts, fmt.Sprintf("and %d more", more))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// CheckCertificate checks the remaining validity of a node's certificate. It does nothing if
+// notAfter is zero.
+func (r *Report) CheckCertificate(notBefore, notAfter, now time.Time) {
+	if notAfter.IsZero() {
+		return
+	}
+	const renewAdvice = "renew the certificate; the node reloads the file within ten seconds"
+	switch remaining := notAfter.Sub(now); {
+	case remaining <= 0:
+		r.AddProblem("tls", "this node", renewAdvice, "the certificate expired %s ago; new connections fail",
+			apitypes.About(-remaining))
+	case certs.Due(notBefore, notAfter, now):
+		r.AddWarning("tls", "this node", renewAdvice, "the certificate expires in %s", apitypes.About(remaining))
+	default:
+		r.AddOK("tls", "this node", "the certificate is valid for another %s", apitypes.About(remaining))
+	}
+}
+
+// CheckKeys checks that all live gossip members use the same encryption key.
+func (r *Report) CheckKeys(gossip []lockd.GossipMember) {
+	primaries, rings := map[string][]string{}, map[string][]string{}
+	alive := 0
+	for _, g := range gossip {
+		if g.Status != "alive" {
+			continue
+		}
+		alive++
+		primaries[g.Key] = append(primaries[g.Key], g.Name)
+		all := slices.Sorted(slices.Values(g.Keys))
+		rings[strings.Join(all, " ")] = append(rings[strings.Join(all, " ")], g.Name)
+	}
+	const rotateAdvice = "finish the key rotation; lockd keyring list shows the keys of each node"
+	switch _, unencrypted := primaries[""]; {
+	case alive < 2:
+		return // the node has no gossip peers
+	case unencrypted && len(primaries) == 1:
+		r.AddWarning("keys", "gossip",
+			"create a key with lockd keyring generate, and set --gossip-key-file on every node",
+			"gossip is not encrypted; any host that can reach the port can impersonate a node")
+	case len(primaries) > 1:
+		var parts []string
+		for _, k := range slices.Sorted(maps.Keys(primaries)) {
+			parts = append(parts, cmp.Or(k, "no key")+": "+strings.Join(primaries[k], ", "))
+		}
+		r.AddProblem("keys", "gossip", rotateAdvice, "nodes encrypt with different keys: %s", strings.Join(parts, "; "))
+	case len(rings) > 1 || strings.Contains(slices.Collect(maps.Keys(rings))[0], " "):
+		r.AddWarning("keys", "gossip", rotateAdvice,
+			"all nodes encrypt with the same key, but some still accept other keys")
+	default:
+		r.AddOK("keys", "gossip", "all nodes encrypt with %s and accept no other key",
+			slices.Collect(maps.Keys(primaries))[0])
+	}
+}

@@ -1,0 +1,2 @@
+// Package netaddr parses and compares host:port addresses.
+package netaddr

@@ -1,0 +1,134 @@
+package output
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+)
+
+// A List prints items as a table, or as a JSON array with one element per line. JSON is streamed; a
+// table is buffered until Flush.
+type List struct {
+	printer      *Printer
+	table        Table
+	count        int
+	EmptyMessage string // message for an empty table on a terminal
+}
+
+// NewList returns an empty list with the given columns. See Table.Header.
+func (p *Printer) NewList(header ...string) *List {
+	return &List{printer: p, table: Table{Header: header}, EmptyMessage: "none"}
+}
+
+// Add appends an item. It uses v for JSON output and row for a table.
+func (l *List) Add(v any, row ...string) error {
+	l.count++
+	if !l.printer.JSON {
+		l.table.Rows = append(l.table.Rows, row)
+		return nil
+	}
+	b, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	separator := ",\n"
+	if l.count == 1 {
+		separator = "["
+	}
+	_, err = fmt.Fprintf(l.printer.Stdout, "%s%s", separator, b)
+	return err
+}
+
+// Flush completes the output.
+func (l *List) Flush() error {
+	var err error
+	switch {
+	case !l.printer.JSON && l.count == 0:
+		if terminal.IsTerminal(l.printer.Stdout) { // scripts expect no output for an empty list
+			l.printer.Infof("%s", l.EmptyMessage)
+		}
+	case !l.printer.JSON:
+		err = l.table.Write(l.printer.Stdout, terminal.Width(l.printer.Stdout))
+	case l.count == 0:
+		_, err = fmt.Fprintln(l.printer.Stdout, "[]")
+	default:
+		_, err = fmt.Fprintln(l.printer.Stdout, "]")
+	}
+	return err
+}
+
+// A Table is a text table whose columns are sized to their content.
+type Table struct {
+	// Header contains the column names, which are printed in uppercase. A lowercase name marks a
+	// column that may be truncated.
+	Header []string
+	Rows   [][]string
+}
+
+// Table layout.
+const (
+	ColumnGap      = 2  // spaces between columns
+	MinColumnWidth = 12 // minimum width of a truncated column
+)
+
+// Write writes the table to w. If width is positive, it truncates the widest truncatable columns
+// until the table fits.
+func (t *Table) Write(w io.Writer, width int) error {
+	if len(t.Rows) == 0 {
+		return nil
+	}
+	widths := make([]int, len(t.Header))
+	total := -ColumnGap
+	for i, h := range t.Header {
+		widths[i] = len(h)
+		for _, row := range t.Rows {
+			widths[i] = max(widths[i], utf8.RuneCountInString(row[i]))
+		}
+		total += widths[i] + ColumnGap
+	}
+	for width > 0 && total > width {
+		widest := -1
+		for i, h := range t.Header {
+			if h == strings.ToLower(h) && widths[i] > MinColumnWidth && (widest < 0 || widths[i] > widths[widest]) {
+				widest = i
+			}
+		}
+		if widest < 0 {
+			break
+		}
+		widths[widest]--
+		total--
+	}
+	var b strings.Builder
+	writeRow := func(row []string) {
+		var line strings.Builder
+		for i, cell := range row {
+			fmt.Fprintf(&line, "%-*s", widths[i]+ColumnGap, truncate(Sanitize(cell), widths[i]))
+		}
+		b.WriteString(strings.TrimRight(line.String(), " ") + "\n")
+	}
+	header := make([]string, len(t.Header))
+	for i, h := range t.Header {
+		header[i] = strings.ToUpper(h)
+	}
+	writeRow(header)
+	for _, row := range t.Rows {
+		writeRow(row)
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+// truncate shortens s to width by cutting out the middle, because names tend to differ at the end.
+func truncate(s string, width int) string {
+	runes := []rune(s)
+	if len(runes) <= width {
+		return s
+	}
+	left := (width - 1) / 2
+	return string(runes[:left]) + "…" + string(runes[len(runes)-(width-1-left):])
+}

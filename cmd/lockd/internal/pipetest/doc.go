@@ -1,0 +1,3 @@
+// Package pipetest provides named pipes through which tests observe shell scripts. It is available
+// only on Unix.
+package pipetest

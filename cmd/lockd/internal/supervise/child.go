@@ -1,0 +1,58 @@
+package supervise
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/platform/proctree"
+)
+
+// A child is a supervised command and its descendants. It owns the terminal if this process was in
+// the foreground when the command started.
+type child struct {
+	processes
+	events <-chan proctree.Event
+	relay  func(syscall.Signal) // see proctree.Tree.Relay; nil without a guardian
+	pid    int
+	ttyFD  int // file descriptor of the terminal, or -1
+}
+
+// processes is implemented by *proctree.Tree and, for processes that lockd did not start, by
+// *proctree.Running.
+type processes interface {
+	Signal(s syscall.Signal)
+	Stop()
+	Kill()
+	KillIn(d time.Duration)
+	Leave()
+}
+
+// LookPath resolves the name of an executable. Its error carries the exit code that a shell would
+// use.
+func LookPath(name string) (string, error) {
+	path, err := exec.LookPath(name)
+	if err == nil || errors.Is(err, exec.ErrDot) {
+		return path, nil // allow executables in the current directory
+	}
+	return "", startError(name, err)
+}
+
+func startError(name string, err error) error {
+	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
+		return &exit.Error{Code: exit.NotFound, Err: errors.New(name + ": command not found")}
+	}
+	if cause, ok := errors.AsType[*exec.Error](err); ok {
+		err = cause.Err
+	}
+	return &exit.Error{Code: exit.NotExecutable, Err: errors.New(name + ": cannot execute: " + err.Error())}
+}
+
+// signalNumber converts s to a syscall.Signal.
+func signalNumber(s os.Signal) syscall.Signal {
+	n, _ := s.(syscall.Signal) // always succeeds for signals from os/signal
+	return n
+}

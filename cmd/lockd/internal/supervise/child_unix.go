@@ -1,0 +1,138 @@
+//go:build unix
+
+package supervise
+
+import (
+	"errors"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/internal/platform/proctree"
+)
+
+// startChild starts a command that inherits the standard streams. Its error carries the exit code
+// that a shell would use.
+func startChild(cmd proctree.Command) (*child, error) {
+	ttyFD := -1
+	// Check stdout too, because a pager reads the terminal even if its stdin is a pipe.
+	for _, f := range []*os.File{os.Stdout, os.Stdin} {
+		if fd := int(f.Fd()); terminal.IsForeground(fd) {
+			cmd.Terminal, ttyFD = f, fd
+		}
+	}
+	tree, err := proctree.Start(cmd)
+	if err != nil {
+		return nil, startError(cmd.Args[0], err)
+	}
+	if ttyFD >= 0 {
+		signal.Ignore(syscall.SIGTTOU) // this process is now in the background
+	}
+	return &child{processes: tree, events: tree.Events, relay: tree.Relay, pid: tree.PID, ttyFD: ttyFD}, nil
+}
+
+// close reclaims the terminal after the command has exited.
+func (c *child) close() {
+	c.reclaimTerminal()
+	if c.ttyFD >= 0 {
+		signal.Reset(syscall.SIGTTOU)
+	}
+}
+
+// suspend stops this process after the child was stopped, which returns control to the shell. It
+// blocks until the shell continues the job. If the child does not own the terminal, suspend returns
+// false: the sender of the stop signal is responsible for continuing it.
+func (c *child) suspend() (suspended bool) {
+	if c.ttyFD < 0 {
+		return false
+	}
+	continued := make(chan os.Signal, 1)
+	signal.Notify(continued, syscall.SIGCONT)
+	defer signal.Stop(continued)
+	c.reclaimTerminal()
+	if syscall.Kill(0, syscall.SIGSTOP) == nil {
+		<-continued // SIGSTOP may take effect after Kill returns
+	}
+	return true
+}
+
+// resume continues a suspended child. The child gets the terminal back if the shell continued the
+// job in the foreground.
+func (c *child) resume() {
+	if terminal.IsForeground(c.ttyFD) {
+		terminal.SetForeground(c.ttyFD, c.pid)
+	}
+	c.Signal(syscall.SIGCONT)
+}
+
+// reclaimTerminal moves this process group to the foreground. It does nothing if the shell is in
+// the foreground, which means that the user has moved the job to the background.
+func (c *child) reclaimTerminal() {
+	if c.ttyFD < 0 {
+		return
+	}
+	group, err := unix.IoctlGetInt(c.ttyFD, unix.TIOCGPGRP)
+	if shell, shellErr := syscall.Getpgid(syscall.Getppid()); err == nil && (shellErr != nil || group != shell) {
+		terminal.SetForeground(c.ttyFD, syscall.Getpgrp())
+	}
+}
+
+// isCanonicalMode reports whether the child's terminal is in canonical (line) mode. Interactive
+// shells and line editors turn that mode off, and use Ctrl-C to discard the current input.
+func (c *child) isCanonicalMode() bool {
+	return c.ttyFD >= 0 && terminal.IsCanonical(c.ttyFD)
+}
+
+// ReapOrphans prevents zombie processes if lockd runs as PID 1, which inherits the orphans of a
+// container. Otherwise it does nothing.
+func ReapOrphans() {
+	if os.Getpid() != 1 {
+		return
+	}
+	signal.Ignore(syscall.SIGCHLD)
+	for { // reap existing zombies
+		if pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil); err != nil || pid == 0 {
+			return
+		}
+	}
+}
+
+// ForwardedSignals returns the signals that are forwarded to a command.
+func ForwardedSignals() []os.Signal {
+	return []os.Signal{
+		syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT,
+		syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH,
+	}
+}
+
+// interruptsWait reports whether a signal aborts the wait for a lock.
+func interruptsWait(s os.Signal) bool {
+	return s != syscall.SIGUSR1 && s != syscall.SIGUSR2 && s != syscall.SIGWINCH
+}
+
+// pollExit polls a process and returns a channel that is closed when it exits.
+func pollExit(pid int) (<-chan struct{}, error) {
+	if err := syscall.Kill(pid, 0); errors.Is(err, syscall.ESRCH) {
+		return nil, err
+	}
+	exited := make(chan struct{})
+	go func() {
+		defer close(exited)
+		for !errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
+			time.Sleep(200 * time.Millisecond)
+		}
+	}()
+	return exited, nil
+}
+
+// Attach supervises a process that lockd did not start, together with all processes whose
+// environment contains the given NAME=value entry. The exited channel must be the result of
+// NotifyExit for pid. Attach returns when supervision ends.
+func (s *Supervisor) Attach(pid int, envEntry string, exited <-chan struct{}) {
+	running := proctree.Watch(pid, envEntry, exited)
+	s.watch(&child{processes: running, events: running.Events, ttyFD: -1})
+}

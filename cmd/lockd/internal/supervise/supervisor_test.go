@@ -1,0 +1,210 @@
+//go:build unix
+
+package supervise
+
+import (
+	"context"
+	"errors"
+	"os"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+)
+
+// fakeHold is a Hold whose validity and loss are controlled by the test.
+type fakeHold struct {
+	ctx  context.Context
+	lose context.CancelCauseFunc
+
+	mu    sync.Mutex // guards the fields below
+	until time.Time
+}
+
+func newHold(t *testing.T, valid time.Duration) *fakeHold {
+	ctx, lose := context.WithCancelCause(t.Context())
+	return &fakeHold{ctx: ctx, lose: lose, until: time.Now().Add(valid)}
+}
+
+func (h *fakeHold) Context() context.Context { return h.ctx }
+func (h *fakeHold) Err() error               { return context.Cause(h.ctx) }
+
+func (h *fakeHold) ValidUntil() time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.until
+}
+
+func (h *fakeHold) confirm(valid time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.until = time.Now().Add(valid)
+}
+
+// runningScript is a supervised shell script.
+type runningScript struct {
+	*Supervisor
+	lines <-chan string
+	end   chan Result
+}
+
+// startScript starts a script and waits until it writes "ready" to file descriptor 3.
+func startScript(t *testing.T, h Hold, stopTime time.Duration, script string) *runningScript {
+	t.Helper()
+	name, lines := pipetest.Listen(t)
+	s := &runningScript{lines: lines, end: make(chan Result, 1)}
+	s.Supervisor = &Supervisor{
+		Hold:     h,
+		Signals:  &Signals{make(chan os.Signal, signalBuffer)},
+		StopTime: stopTime,
+		Logf:     func(string, ...any) {},
+	}
+	env := append(os.Environ(), "PIPE="+name)
+	go func() {
+		res, err := s.Run("/bin/sh", []string{"sh", "-c", `exec 3>"$PIPE"; ` + script}, env)
+		if err != nil {
+			t.Error(err)
+		}
+		s.end <- res
+	}()
+	if line := pipetest.ReadLine(t, lines); line != "ready" {
+		t.Fatalf("got line %q, want \"ready\"", line)
+	}
+	return s
+}
+
+func (s *runningScript) wait(t *testing.T) Result {
+	t.Helper()
+	select {
+	case res := <-s.end:
+		return res
+	case <-time.After(30 * time.Second):
+		t.Fatal("timed out waiting for the command to exit")
+		return Result{}
+	}
+}
+
+// loopForever is a script that reports readiness and never exits. The shell handles signals between
+// the sleeps.
+const loopForever = `echo ready >&3; while :; do sleep 0.05; done`
+
+var errTest = errors.New("simulated lock loss")
+
+func TestExitCodeIsPreserved(t *testing.T) {
+	for script, want := range map[string]int{
+		"exit 0": 0, "exit 7": 7, "kill -KILL $$": 128 + 9, "kill -TERM $$": 128 + 15,
+	} {
+		s := startScript(t, newHold(t, time.Hour), time.Second, "echo ready >&3; "+script)
+		if res := s.wait(t); res.Code != want || res.Lost != nil {
+			t.Errorf("%s: got %+v, want code %d and no loss", script, res, want)
+		}
+	}
+}
+
+func TestLossSendsTermImmediately(t *testing.T) {
+	h := newHold(t, time.Hour)
+	s := startScript(t, h, 10*time.Minute, `trap 'echo cleanup >&3; exit 3' TERM; `+loopForever)
+	h.lose(errTest)
+	if line := pipetest.ReadLine(t, s.lines); line != "cleanup" {
+		t.Errorf("got line %q, want \"cleanup\"", line)
+	}
+	if res := s.wait(t); res.Code != 3 || !errors.Is(res.Lost, errTest) {
+		t.Errorf("got %+v, want code 3 and a lost lock", res)
+	}
+}
+
+func TestLossKillsBeforeValidityEnds(t *testing.T) {
+	h := newHold(t, 3*time.Second)
+	s := startScript(t, h, time.Second, `trap '' TERM; `+loopForever)
+	h.lose(errTest)
+	res := s.wait(t)
+	if res.Code != exit.SignalBase+int(syscall.SIGKILL) || !errors.Is(res.Lost, errTest) {
+		t.Errorf("got %+v, want death by SIGKILL and a lost lock", res)
+	}
+	if margin := h.ValidUntil().Sub(s.killAt); margin <= 0 {
+		t.Errorf("killed %v before the end of the validity, want a positive margin", margin)
+	}
+	pipetest.WaitClosed(t, s.lines)
+}
+
+// The validity can already have ended when the loss is detected, such as after a system suspend.
+func TestLateLossKillsImmediately(t *testing.T) {
+	h := newHold(t, time.Hour)
+	s := startScript(t, h, 10*time.Minute, `trap '' TERM; `+loopForever)
+	h.confirm(-time.Second)
+	h.lose(errTest)
+	if res := s.wait(t); res.Code != exit.SignalBase+int(syscall.SIGKILL) || res.Lost == nil {
+		t.Errorf("got %+v, want death by SIGKILL and a lost lock", res)
+	}
+}
+
+// The command must be stopped while the lock is still valid, so that it gets its full stop time.
+func TestUnconfirmedLockStopsTheCommand(t *testing.T) {
+	h := newHold(t, time.Hour)
+	h.confirm(10*time.Minute + 2*time.Second)
+	s := startScript(t, h, 10*time.Minute, `trap 'exit 0' TERM; `+loopForever)
+	if res := s.wait(t); res.Code != 0 || !errors.Is(res.Lost, errUnconfirmed) || h.Err() != nil {
+		t.Errorf("got %+v and lock error %v, want code 0, errUnconfirmed and a valid lock", res, h.Err())
+	}
+}
+
+func TestConfirmationExtendsDeadline(t *testing.T) {
+	h := newHold(t, 3*time.Second)
+	s := startScript(t, h, time.Second, `echo ready >&3; sleep 3`)
+	h.confirm(time.Hour)
+	if res := s.wait(t); res.Code != 0 || res.Lost != nil {
+		t.Errorf("got %+v, want code 0 and no loss", res)
+	}
+}
+
+func TestLossKillsBackgroundProcesses(t *testing.T) {
+	h := newHold(t, time.Hour)
+	s := startScript(
+		t,
+		h,
+		10*time.Minute,
+		`(trap '' TERM; while :; do sleep 0.05; done) & trap 'exit 0' TERM; `+loopForever,
+	)
+	h.lose(errTest)
+	if res := s.wait(t); res.Code != 0 || res.Lost == nil {
+		t.Errorf("got %+v, want code 0 and a lost lock", res)
+	}
+	pipetest.WaitClosed(t, s.lines)
+}
+
+func TestSuspendedCommandHandlesTerm(t *testing.T) {
+	h := newHold(t, time.Hour)
+	s := startScript(t, h, 10*time.Minute, `trap 'exit 4' TERM; echo ready >&3; kill -STOP $$; `+loopForever)
+	h.lose(errTest)
+	if res := s.wait(t); res.Code != 4 {
+		t.Errorf("got %+v, want code 4", res)
+	}
+}
+
+// A long remaining validity must not delay SIGKILL.
+func TestLossKillsWithinStopTime(t *testing.T) {
+	for _, cause := range []error{errTest, client.ErrBroken, &client.BrokenError{Until: time.Now().Add(time.Hour)}} {
+		h := newHold(t, time.Hour)
+		s := startScript(t, h, 100*time.Millisecond, `trap '' TERM; `+loopForever)
+		h.lose(cause)
+		if res := s.wait(t); res.Code != exit.SignalBase+int(syscall.SIGKILL) || !errors.Is(res.Lost, cause) {
+			t.Errorf("%v: got %+v, want death by SIGKILL and a lost lock", cause, res)
+		}
+	}
+}
+
+func TestCommandCanCleanUpAfterSessionEnds(t *testing.T) {
+	h := newHold(t, time.Hour)
+	s := startScript(t, h, 10*time.Minute, `trap 'sleep 0.1; exit 3' TERM; `+loopForever)
+	h.mu.Lock() // the validity and the error change together
+	h.until = time.Now()
+	h.lose(client.ErrSessionEnded)
+	h.mu.Unlock()
+	if res := s.wait(t); res.Code != 3 || !errors.Is(res.Lost, client.ErrSessionExpired) {
+		t.Errorf("got %+v, want code 3 and a lost lock", res)
+	}
+}

@@ -1,0 +1,179 @@
+package main
+
+import (
+	"slices"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+)
+
+// A lockRequest is the parsed command line of lock, elect or lease acquire.
+type lockRequest struct {
+	names        []string
+	path         string   // executable of the command
+	argv         []string // empty if there is no command
+	options      []client.Option
+	try, all     bool
+	wait         time.Duration // 0 means forever
+	conflictCode int
+	ttl          time.Duration
+	grace        time.Duration
+	atLeast      time.Duration
+	pid          int             // process given with --for, or 0
+	exited       <-chan struct{} // closed when that process exits
+	silent       bool            // close standard error once the lock is held
+	value        []byte
+	election     bool // campaign for leadership
+	stopTime     time.Duration
+	yieldAfter   time.Duration // minimum time as leader; 0 never yields
+}
+
+// maxSessionTTL is the maximum session TTL that the cluster accepts.
+const maxSessionTTL = 10 * time.Minute
+
+// minExpiry returns the shortest time after which the cluster may free the lock of an unresponsive
+// client.
+func (req *lockRequest) minExpiry() time.Duration {
+	if req.grace > 0 {
+		return min(req.ttl, req.grace)
+	}
+	return req.ttl
+}
+
+// parseLockRequest parses the command line. It also looks up the command, so that a missing program
+// is reported before the lock is acquired.
+func (c *cmdContext) parseLockRequest() (*lockRequest, error) {
+	f := c.flags
+	req := &lockRequest{
+		try: f.Bool("try"), all: f.Bool("all"), wait: f.Duration("wait"), conflictCode: f.Int("conflict-exit-code"),
+		ttl: f.Duration("ttl"), grace: f.Duration("grace"), stopTime: f.Duration("stop-time"),
+		atLeast: f.Duration("at-least"), pid: f.Int("for"),
+	}
+	req.value = []byte(f.String("value"))
+	req.names, req.argv = splitCommand(f.Args().Slice())
+	if f.IsSet("command") {
+		if len(req.argv) > 0 {
+			return nil, c.usageErrorf("-c STRING and -- COMMAND are mutually exclusive")
+		}
+		req.argv = supervise.ShellCommand(f.String("command"))
+	}
+	if f.IsSet("wait") && req.wait <= 0 {
+		req.try = true
+	}
+	if req.stopTime == 0 {
+		req.stopTime = min(5*time.Second, req.minExpiry()/3)
+	}
+	if err := c.validateLockFlags(req); err != nil {
+		return nil, err
+	}
+	if err := c.validateCommandFlags(req); err != nil {
+		return nil, err
+	}
+	req.options = c.lockOptions()
+	var err error
+	if len(req.argv) > 0 {
+		req.path, err = supervise.LookPath(req.argv[0])
+	}
+	return req, err
+}
+
+// validateLockFlags rejects invalid or conflicting lock options.
+func (c *cmdContext) validateLockFlags(req *lockRequest) error {
+	switch f := c.flags; {
+	case len(req.names) == 0:
+		return c.usageErrorf("missing lock name before --")
+	case len(req.names) > 1 && c.flags.Command.Name == "elect":
+		return c.unexpectedArg(req.names[1], ": put the command after --")
+	case len(req.names) > 1 && !req.all:
+		return c.unexpectedArg(req.names[1], ": put the command after --, or use --all for several locks")
+	case f.Bool("shared") && f.Int("take") != 0:
+		return c.usageErrorf("--shared and --take are mutually exclusive")
+	case f.Bool("shared") && f.IsSet("slots"):
+		return c.usageErrorf("--shared and --slots are mutually exclusive")
+	case f.IsSet("slots") && f.Int("slots") < 1:
+		return c.usageErrorf("invalid --slots %d: must be at least 1", f.Int("slots"))
+	case f.Int("take") != 0 && !f.IsSet("slots"):
+		return c.usageErrorf("--take requires --slots")
+	case f.Int("take") < 0 || f.Int("take") > f.Int("slots"):
+		return c.usageErrorf("invalid --take %d: must be between 1 and --slots %d", f.Int("take"), f.Int("slots"))
+	case f.Bool("try") && f.IsSet("wait"):
+		return c.usageErrorf("--try and --wait are mutually exclusive")
+	case req.conflictCode < 0 || req.conflictCode > 255:
+		return c.usageErrorf("invalid --conflict-exit-code %d: must be between 0 and 255", req.conflictCode)
+	case req.ttl < time.Second || req.ttl > maxSessionTTL:
+		return c.usageErrorf("invalid --ttl %s: must be between 1s and 10m (the TTL is renewed while lockd runs)",
+			apitypes.Short(req.ttl))
+	case req.stopTime < 0 || req.stopTime > req.minExpiry()/2:
+		return c.usageErrorf("invalid --stop-time %v: must be at most half of --ttl or --grace (%v)",
+			req.stopTime, req.minExpiry())
+	}
+	return nil
+}
+
+// validateCommandFlags rejects options that conflict with the presence or absence of a command. An
+// option that merely has no effect produces a warning.
+func (c *cmdContext) validateCommandFlags(req *lockRequest) error {
+	const maxAtLeast = 30 * 24 * time.Hour
+	f := c.flags
+	hasCommand := len(req.argv) > 0 || req.pid != 0
+	switch {
+	case f.IsSet("for") && req.pid < 1:
+		return c.usageErrorf("invalid process ID %d for --for", req.pid)
+	case f.IsSet("for") && f.IsSet("command"):
+		return c.usageErrorf("--for and -c (--command) are mutually exclusive")
+	case f.IsSet("for") && len(req.argv) > 0:
+		return c.usageErrorf("--for and -- COMMAND are mutually exclusive")
+	case len(req.argv) == 0 && slices.Contains(f.Args().Slice(), "--"):
+		return c.usageErrorf("missing command after --")
+	case f.IsSet("at-least") && (req.atLeast < time.Second || req.atLeast > maxAtLeast):
+		return c.usageErrorf("invalid --at-least %s: must be between 1s and 720h", apitypes.Short(req.atLeast))
+	case f.IsSet("at-least") && !hasCommand:
+		return c.usageErrorf("--at-least requires a COMMAND; to hold a lock for a fixed time, use lockd lease acquire")
+	}
+	if !hasCommand && f.Bool("until-last") {
+		c.Infof("warning: --until-last has no effect without a COMMAND")
+	}
+	if !hasCommand && f.IsSet("stop-time") {
+		c.Infof("warning: --stop-time has no effect without a COMMAND")
+	}
+	return nil
+}
+
+// splitCommand splits args at the first "--".
+func splitCommand(args []string) (names, argv []string) {
+	i := slices.Index(args, "--")
+	if i < 0 {
+		return args, nil
+	}
+	return args[:i], args[i+1:]
+}
+
+// lockOptions returns the client options that the flags select.
+func (c *cmdContext) lockOptions() []client.Option {
+	var options []client.Option
+	f := c.flags
+	if f.Bool("shared") {
+		options = append(options, client.Shared())
+	}
+	if n := f.Int("slots"); n > 0 {
+		options = append(options, client.Slots(n))
+	}
+	if n := f.Int("take"); n > 0 {
+		options = append(options, client.SlotCount(n))
+	}
+	if n := f.Int("priority"); n != 0 {
+		options = append(options, client.Priority(n))
+	}
+	if d := f.Duration("at-least"); d > 0 {
+		options = append(options, client.AtLeast(d))
+	}
+	if d := f.Duration("lock-delay"); d != 0 {
+		options = append(options, client.LockDelay(d))
+	}
+	if f.IsSet("value") {
+		options = append(options, client.Value([]byte(f.String("value"))))
+	}
+	return options
+}

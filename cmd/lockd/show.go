@@ -1,0 +1,102 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+)
+
+// maxListed is the maximum number of holders, and of waiters, to request for one lock.
+const maxListed = 1000
+
+func (p *program) showCommand() *cli.Command {
+	return &cli.Command{
+		Name:        "show",
+		Category:    groupInspect,
+		Usage:       "Show the holders and waiters of a lock",
+		UsageText:   "lockd show NAME [flags]",
+		Description: "Examples:\nlockd show jobs/nightly\nlockd show jobs/nightly -o json",
+		Flags:       []cli.Flag{staleFlag()},
+		Action: p.action(func(ctx context.Context, c *cmdContext) error {
+			args, err := c.args("NAME")
+			if err != nil {
+				return err
+			}
+			return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
+				info, err := cl.Get(ctx, args[0], append(c.readOptions(), client.Most(maxListed))...)
+				if errors.Is(err, client.ErrNotFound) {
+					return &exit.Error{Code: exit.Failure, Err: fmt.Errorf("%q has no holders or waiters", args[0])}
+				}
+				if err != nil {
+					return err
+				}
+				return c.printLock(info)
+			})
+		}),
+	}
+}
+
+func (c *cmdContext) printLock(info client.LockInfo) error {
+	if c.JSON {
+		return c.PrintJSON(apitypes.LockOf(info))
+	}
+	fmt.Fprintf(c.Stdout, "%s: %s, %d held, %d waiting\nnewest token %d",
+		output.FormatValue([]byte(info.Name)), formatKind(info.Slots), info.Held, info.Waiting, info.Newest)
+	if info.Last.How != client.HowUnknown {
+		fmt.Fprintf(c.Stdout, "; last end reason: %s", info.Last.How)
+	}
+	fmt.Fprintln(c.Stdout)
+	if len(info.Holders) > 0 {
+		l := c.NewList("holder", "MODE", "TOKEN", "HELD", "ends", "value")
+		for _, h := range info.Holders {
+			if err := l.Add(nil, h.Identity, h.Mode.String(), strconv.FormatUint(h.Token, 10),
+				apitypes.About(h.Since), formatHoldEnd(h), output.FormatValue(h.Value)); err != nil {
+				return err
+			}
+		}
+		fmt.Fprintln(c.Stdout)
+		if err := l.Flush(); err != nil {
+			return err
+		}
+	}
+	if len(info.Waiters) == 0 {
+		return nil
+	}
+	l := c.NewList("#", "waiter", "MODE", "WAITED", "TIMEOUT")
+	for n, w := range info.Waiters {
+		if err := l.Add(nil, strconv.Itoa(n+1), w.Identity, w.Mode.String(), apitypes.About(w.Since),
+			formatRemaining(w.Left, "never")); err != nil {
+			return err
+		}
+	}
+	fmt.Fprintln(c.Stdout)
+	return l.Flush()
+}
+
+// formatHoldEnd describes when a hold ends.
+func formatHoldEnd(h client.Holder) string {
+	switch {
+	case h.Ended != client.HowUnknown:
+		return fmt.Sprintf("%s; lock-delay for %s", h.Ended, apitypes.About(h.Left))
+	case h.Lease != client.LeaseID{}:
+		return "lease, in " + apitypes.About(h.Left)
+	default:
+		return "with its session"
+	}
+}
+
+func formatRemaining(d time.Duration, ifZero string) string {
+	if d == 0 {
+		return ifZero
+	}
+	return "in " + apitypes.About(d)
+}

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"strconv"
+
+	"github.com/urfave/cli/v2"
+
+	client "github.com/lockd/lockd/client/go"
+)
+
+func (p *program) slotsCommand() *cli.Command {
+	return &cli.Command{
+		Name:      "slots",
+		Category:  groupLockAdmin,
+		Usage:     "Change the number of slots of a semaphore",
+		UsageText: "lockd slots NAME NUMBER\nlockd slots NAME reset",
+		Description: `Resizes a semaphore while it is in use. The new size overrides the --slots value
+of all clients. Current holders keep their slots; after a decrease, no slot is
+granted until enough of them have been released.
+
+"reset" removes the override. The clients' value applies again once the lock is
+idle.
+
+Examples:
+lockd slots gpu 6
+lockd slots gpu reset`,
+		Action: p.action(runSlots),
+	}
+}
+
+func runSlots(ctx context.Context, c *cmdContext) error {
+	args, err := c.args("NAME", "NUMBER")
+	if err != nil {
+		return err
+	}
+	slots := 0
+	if args[1] != "reset" {
+		if slots, err = strconv.Atoi(args[1]); err != nil || slots < 1 {
+			return c.usageErrorf("invalid NUMBER %q (use a positive integer or \"reset\")", args[1])
+		}
+	}
+	return c.query(ctx, func(ctx context.Context, cl *client.Client) error {
+		err := cl.SetSlots(ctx, args[0], slots)
+		switch {
+		case slots == 0 && errors.Is(err, client.ErrNotHeld):
+			c.Infof("%q has no slot override to reset", args[0])
+			return nil
+		case err != nil:
+			return err
+		case slots == 0:
+			c.Infof("reset the slots of %q; the clients' value applies once the lock is idle", args[0])
+		default:
+			c.Infof("%q now has %d slots", args[0], slots)
+		}
+		return nil
+	})
+}

@@ -1,0 +1,141 @@
+package main
+
+import (
+	"context"
+	"encoding/hex"
+	"fmt"
+	"os"
+	"strconv"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/lockd"
+)
+
+func inspectCommand(p *program) *cli.Command {
+	return &cli.Command{
+		Name:      "inspect",
+		Usage:     "Verify a snapshot and summarize its contents",
+		UsageText: "lockd snapshot inspect FILE",
+		Description: `Reads and verifies the whole file. No cluster is needed. FILE may also be the
+data directory of a stopped node, or - for standard input.
+
+Examples:
+lockd snapshot inspect lockd.snap
+lockd snapshot inspect lockd.snap -o json`,
+		Action: p.action(runSnapshotInspect),
+	}
+}
+
+// snapshotView is the JSON output of "lockd snapshot inspect".
+type snapshotView struct {
+	File        string   `json:"file"`
+	Bytes       int64    `json:"bytes"`
+	Saved       string   `json:"saved_at"`
+	Index       uint64   `json:"index"`
+	Term        uint64   `json:"term"`
+	Records     int      `json:"records"`
+	Locks       int      `json:"locks"`
+	Sessions    int      `json:"sessions"`
+	Clock       int64    `json:"cluster_time_ms"`
+	Token       uint64   `json:"newest_token"`
+	Incarnation string   `json:"incarnation"`
+	Voters      []string `json:"voters"`
+	// GrantsIn is the remaining embargo of an earlier restore or recovery.
+	GrantsIn int64 `json:"grants_in_ms,omitempty"`
+}
+
+func newSnapshotView(file string, info lockd.SnapshotInfo) snapshotView {
+	return snapshotView{
+		file,
+		info.Bytes,
+		apitypes.Moment(info.Saved),
+		info.Index,
+		info.Term,
+		info.Records,
+		info.Locks,
+		info.Sessions,
+		apitypes.Milliseconds(info.Clock),
+		info.Token,
+		hex.EncodeToString(info.Incarnation[:]),
+		append([]string{},
+			info.Voters...),
+		apitypes.Milliseconds(info.GrantsIn),
+	}
+}
+
+func runSnapshotInspect(_ context.Context, c *cmdContext) error {
+	args, err := c.args("FILE")
+	if err != nil {
+		return err
+	}
+	var info lockd.SnapshotInfo
+	if in := c.stdinIfDash(args[0]); in != nil {
+		info, err = lockd.InspectFrom(in)
+	} else {
+		info, err = lockd.Inspect(args[0])
+	}
+	if err != nil {
+		return err
+	}
+	c.warnIfLogUnreadable(info)
+	if c.JSON {
+		return c.PrintJSON(newSnapshotView(args[0], info))
+	}
+	l := c.NewList("FIELD", "VALUE")
+	for _, row := range [][2]string{
+		{"file", args[0] + ", " + output.FormatBytes(info.Bytes) + ", verified"},
+		{"saved", formatSaveTime(info.Saved)},
+		{"as of", fmt.Sprintf("index %d, term %d", info.Index, info.Term)},
+		{"locks", strconv.Itoa(info.Locks)},
+		{"sessions", strconv.Itoa(info.Sessions)},
+		{"newest token", strconv.FormatUint(info.Token, 10)},
+		{"cluster time", apitypes.About(info.Clock)},
+		{"incarnation", hex.EncodeToString(info.Incarnation[:])},
+		{"embargo", formatEmbargo(info.GrantsIn)},
+	} {
+		if err := l.Add(nil, row[0], row[1]); err != nil {
+			return err
+		}
+	}
+	for _, v := range info.Voters {
+		if err := l.Add(nil, "voter", v); err != nil {
+			return err
+		}
+	}
+	return l.Flush()
+}
+
+func formatEmbargo(d time.Duration) string {
+	if d == 0 {
+		return "none"
+	}
+	return apitypes.About(d)
+}
+
+func formatSaveTime(t time.Time) string {
+	if t.IsZero() {
+		return "-"
+	}
+	return t.Local().Format(time.DateTime)
+}
+
+// stdinIfDash returns standard input if file is "-", and nil otherwise.
+func (c *cmdContext) stdinIfDash(file string) *os.File {
+	if file == "-" {
+		return c.stdin
+	}
+	return nil
+}
+
+// warnIfLogUnreadable prints a warning if the state of a data directory lacks the entries in its
+// log.
+func (c *cmdContext) warnIfLogUnreadable(info lockd.SnapshotInfo) {
+	if info.LogError != nil {
+		c.Warn(fmt.Sprintf("the log is unreadable, so changes after index %d are missing: %v",
+			info.Index, info.LogError))
+	}
+}
