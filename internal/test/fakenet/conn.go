@@ -16,112 +16,115 @@ type conn struct {
 	in, out       *pipe
 	closed        chan struct{}
 	once          sync.Once
-	reading       deadline
-	writing       deadline
+	readDeadline  deadline
+	writeDeadline deadline
 }
 
 func newConn(n *Network, local, remote Addr, in, out *pipe) *conn {
 	c := &conn{net: n, local: local, remote: remote, in: in, out: out, closed: make(chan struct{})}
-	c.reading.set(time.Time{})
-	c.writing.set(time.Time{})
+	c.readDeadline.set(time.Time{})
+	c.writeDeadline.set(time.Time{})
 	return c
 }
 
-// Read reads what has arrived, and waits for something to.
+// Read reads the available data into b. It blocks until some data has arrived.
 func (c *conn) Read(b []byte) (int, error) {
 	for {
-		late := c.reading.passed()
-		if isClosed(late) {
-			return 0, c.error("read", os.ErrDeadlineExceeded)
+		expired := c.readDeadline.done()
+		if isClosed(expired) {
+			return 0, c.wrapError("read", os.ErrDeadlineExceeded)
 		}
-		n, wait, changed, err := c.in.take(b)
+		n, delay, changed, err := c.in.read(b)
 		if n > 0 || err != nil || len(b) == 0 {
-			return n, c.error("read", err)
+			return n, c.wrapError("read", err)
 		}
-		c.pause(changed, wait, late)
+		c.wait(changed, delay, expired)
 	}
 }
 
-// Write writes all of b, and waits for room.
+// Write writes all of b. It blocks while the send buffer is full.
 func (c *conn) Write(b []byte) (int, error) {
 	written := 0
 	for {
-		late := c.writing.passed()
-		if isClosed(late) {
-			return written, c.error("write", os.ErrDeadlineExceeded)
+		expired := c.writeDeadline.done()
+		if isClosed(expired) {
+			return written, c.wrapError("write", os.ErrDeadlineExceeded)
 		}
-		n, changed, err := c.out.put(b[written:])
+		n, changed, err := c.out.write(b[written:])
 		written += n
 		if err != nil || written == len(b) {
-			return written, c.error("write", err)
+			return written, c.wrapError("write", err)
 		}
-		c.pause(changed, 0, late)
+		c.wait(changed, 0, expired)
 	}
 }
 
-// TryWrite writes as much of b as there is room for, and waits for nothing: what a TCP socket offers through its descriptor.
+// TryWrite writes as much of b as fits in the send buffer and does not block, like a write to a
+// nonblocking TCP socket.
 func (c *conn) TryWrite(b []byte) (n int, err error) {
-	if isClosed(c.writing.passed()) {
-		return 0, c.error("write", os.ErrDeadlineExceeded)
+	if isClosed(c.writeDeadline.done()) {
+		return 0, c.wrapError("write", os.ErrDeadlineExceeded)
 	}
-	n, _, err = c.out.put(b)
-	return n, c.error("write", err)
+	n, _, err = c.out.write(b)
+	return n, c.wrapError("write", err)
 }
 
-// pause waits until a pipe has changed, some time has passed, a deadline has, or the connection is closed.
-func (c *conn) pause(changed <-chan struct{}, wait time.Duration, late <-chan struct{}) {
+// wait blocks until changed or expired is closed, the connection is closed, or delay has passed. A
+// zero delay means no time limit.
+func (c *conn) wait(changed <-chan struct{}, delay time.Duration, expired <-chan struct{}) {
 	var arrival <-chan time.Time
-	if wait > 0 {
-		t := time.NewTimer(wait)
+	if delay > 0 {
+		t := time.NewTimer(delay)
 		defer t.Stop()
 		arrival = t.C
 	}
 	select {
 	case <-changed:
 	case <-arrival:
-	case <-late:
+	case <-expired:
 	case <-c.closed:
 	}
 }
 
-// error dresses an error as the package net does; io.EOF stays bare.
-func (c *conn) error(op string, err error) error {
+// wrapError wraps err in a *net.OpError. Like package net, it returns io.EOF unwrapped.
+func (c *conn) wrapError(op string, err error) error {
 	if err == nil || errors.Is(err, io.EOF) {
 		return err
 	}
 	return &net.OpError{Op: op, Net: "mem", Source: c.local, Addr: c.remote, Err: err}
 }
 
-// Close closes both directions: the other side reads io.EOF behind what was written, and cannot write any more.
+// Close closes both directions. The peer reads the remaining data followed by io.EOF, and its
+// writes fail.
 func (c *conn) Close() error {
-	err := c.error("close", net.ErrClosed)
+	err := c.wrapError("close", net.ErrClosed)
 	c.once.Do(func() {
 		err = nil
 		close(c.closed)
-		c.out.closeSent()
+		c.out.closeWrite()
 		c.in.closeRead()
 		for _, p := range []*pipe{c.in, c.out} {
-			if p.over() {
-				c.net.forget(p)
+			if p.isClosed() {
+				c.net.removePipe(p)
 			}
 		}
-		c.reading.set(time.Time{})
-		c.writing.set(time.Time{})
+		c.readDeadline.set(time.Time{})
+		c.writeDeadline.set(time.Time{})
 	})
 	return err
 }
 
-// CloseWrite ends the stream to the other side, which can still write.
+// CloseWrite closes the sending direction. The peer can still write.
 func (c *conn) CloseWrite() error {
-	c.out.closeSent()
+	c.out.closeWrite()
 	return nil
 }
 
-// drop resets a connection that was never accepted.
-func (c *conn) drop() {
+// abort resets a connection that was never accepted.
+func (c *conn) abort() {
 	for _, p := range []*pipe{c.in, c.out} {
 		p.reset("")
-		c.net.forget(p)
+		c.net.removePipe(p)
 	}
 }
 
@@ -131,38 +134,40 @@ func (c *conn) LocalAddr() net.Addr { return c.local }
 // RemoteAddr returns the address of the other end.
 func (c *conn) RemoteAddr() net.Addr { return c.remote }
 
-// SetDeadline sets both deadlines.
+// SetDeadline sets the read and write deadlines.
 func (c *conn) SetDeadline(t time.Time) error {
-	c.reading.set(t)
-	c.writing.set(t)
+	c.readDeadline.set(t)
+	c.writeDeadline.set(t)
 	return nil
 }
 
-// SetReadDeadline ends Read, the present one too, at t; the zero time means never.
+// SetReadDeadline sets the deadline for pending and future Read calls. A zero t means no deadline.
 func (c *conn) SetReadDeadline(t time.Time) error {
-	c.reading.set(t)
+	c.readDeadline.set(t)
 	return nil
 }
 
-// SetWriteDeadline ends Write, the present one too, at t; the zero time means never.
+// SetWriteDeadline sets the deadline for pending and future Write calls. A zero t means no
+// deadline.
 func (c *conn) SetWriteDeadline(t time.Time) error {
-	c.writing.set(t)
+	c.writeDeadline.set(t)
 	return nil
 }
 
-// deadline is a time that can be waited for and moved. The zero deadline has no time, and is not ready before set.
+// deadline is a resettable deadline that goroutines can wait for. The set method must be called
+// before first use.
 type deadline struct {
-	mu    sync.Mutex // guards all below
-	timer *time.Timer
-	moved uint64        // how often it was set
-	late  chan struct{} // closed when it has passed
+	mu         sync.Mutex // guards the fields below
+	timer      *time.Timer
+	generation uint64        // incremented by set, to invalidate earlier timers
+	expired    chan struct{} // closed when the deadline passes
 }
 
-// passed returns a channel that is closed when the deadline has passed.
-func (d *deadline) passed() <-chan struct{} {
+// done returns a channel that is closed when the deadline passes.
+func (d *deadline) done() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.late
+	return d.expired
 }
 
 func (d *deadline) set(t time.Time) {
@@ -171,24 +176,24 @@ func (d *deadline) set(t time.Time) {
 	if d.timer != nil {
 		d.timer.Stop()
 	}
-	d.moved++
-	if d.late == nil || isClosed(d.late) {
-		d.late = make(chan struct{})
+	d.generation++
+	if d.expired == nil || isClosed(d.expired) {
+		d.expired = make(chan struct{})
 	}
 	if t.IsZero() {
 		return
 	}
-	left := time.Until(t)
-	if left <= 0 {
-		close(d.late)
+	remaining := time.Until(t)
+	if remaining <= 0 {
+		close(d.expired)
 		return
 	}
-	moved := d.moved
-	d.timer = time.AfterFunc(left, func() {
+	generation := d.generation
+	d.timer = time.AfterFunc(remaining, func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		if d.moved == moved {
-			close(d.late)
+		if d.generation == generation {
+			close(d.expired)
 		}
 	})
 }

@@ -1,9 +1,13 @@
-// Package fakenet is a network in memory, for tests of clients and servers in a testing/synctest bubble.
+// Package fakenet provides an in-memory network for testing clients and servers inside a
+// testing/synctest bubble.
 //
-// Hosts listen and dial, by addresses of the form host:port. Their connections are net.Conns as TCP's are: bounded buffers (who
-// writes to a reader that does not read blocks), deadlines, a close that the other side reads as io.EOF, a reset. A test cuts,
-// delays and resets them. Datagrams are lost as UDP's are. What was written into a cut stands still and arrives once it is healed, as TCP sends it again; as long as
-// the cut lasts, nobody learns of anything.
+// Hosts listen and dial using host:port addresses. Connections implement net.Conn and behave like
+// TCP: they have bounded buffers, so a write blocks if the peer does not read, and they support
+// deadlines, orderly close and reset. Datagrams behave like UDP and can be lost.
 //
-// Time passes only by the clock of the bubble, and nothing waits while it holds a mutex.
+// A test can cut or delay the link between two hosts and reset a host's connections. Data written
+// to a cut link is delivered when the link is healed, as if TCP had retransmitted it. Until then,
+// neither end sees an error.
+//
+// The package uses only the bubble's clock and never blocks while holding a mutex.
 package fakenet

@@ -7,62 +7,70 @@ import (
 	"time"
 )
 
-// packetBacklog is how many datagrams a socket keeps for a reader that is late; more are lost, as the kernel's are.
+// packetBacklog is the maximum number of unread datagrams that a socket queues. Further datagrams
+// are dropped.
 const packetBacklog = 1024
 
-// datagram is one on its way.
+// datagram is a packet in flight.
 type datagram struct {
 	data []byte
 	from Addr
 }
 
-// packetConn is a socket for datagrams: a net.PacketConn.
+// packetConn is a datagram socket. It implements net.PacketConn.
 type packetConn struct {
-	net     *Network
-	host    string
-	at      Addr
-	queue   chan datagram
-	once    sync.Once
-	closed  chan struct{}
-	reading deadline
+	net          *Network
+	host         string
+	addr         Addr
+	queue        chan datagram
+	once         sync.Once
+	closed       chan struct{}
+	readDeadline deadline
 }
 
-// ListenPacket opens a socket for datagrams at host:port, as Listen does for connections; the two do not share their ports. A datagram
-// into a cut, to nobody, or to one that does not read is lost, and nobody is told.
+// ListenPacket opens a datagram socket on address, which is interpreted as in [Host.Listen].
+// Datagram ports are separate from stream ports. A datagram is silently dropped if the link is cut,
+// no socket is bound to the destination, or the destination's queue is full.
 func (h *Host) ListenPacket(address string) (net.PacketConn, error) {
 	n := h.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	at, err := h.bind(address, func(at string) bool { return n.sockets[at] != nil })
+	addr, err := h.bind(address, func(addr string) bool { return n.sockets[addr] != nil })
 	if err != nil {
 		return nil, err
 	}
-	c := &packetConn{net: n, host: h.name, at: Addr(at), queue: make(chan datagram, packetBacklog), closed: make(chan struct{})}
-	c.reading.set(time.Time{})
-	n.sockets[at] = c
+	c := &packetConn{
+		net:    n,
+		host:   h.name,
+		addr:   Addr(addr),
+		queue:  make(chan datagram, packetBacklog),
+		closed: make(chan struct{}),
+	}
+	c.readDeadline.set(time.Time{})
+	n.sockets[addr] = c
 	return c, nil
 }
 
-// ReadFrom waits for a datagram; what does not fit into b is lost.
+// ReadFrom waits for a datagram and copies it into b. A datagram longer than b is truncated.
 func (c *packetConn) ReadFrom(b []byte) (int, net.Addr, error) {
 	for {
-		late := c.reading.passed()
+		expired := c.readDeadline.done()
 		if isClosed(c.closed) {
-			return 0, nil, &net.OpError{Op: "read", Net: "mem", Addr: c.at, Err: net.ErrClosed}
+			return 0, nil, &net.OpError{Op: "read", Net: "mem", Addr: c.addr, Err: net.ErrClosed}
 		}
-		if isClosed(late) {
-			return 0, nil, &net.OpError{Op: "read", Net: "mem", Addr: c.at, Err: os.ErrDeadlineExceeded}
+		if isClosed(expired) {
+			return 0, nil, &net.OpError{Op: "read", Net: "mem", Addr: c.addr, Err: os.ErrDeadlineExceeded}
 		}
 		select {
 		case d := <-c.queue:
 			return copy(b, d.data), d.from, nil
 		case <-c.closed:
-		case <-late:
+		case <-expired:
 		}
 	}
 }
 
-// WriteTo sends a datagram; nobody learns whether it arrives.
+// WriteTo sends a datagram. It does not report whether the datagram is delivered.
 func (c *packetConn) WriteTo(b []byte, to net.Addr) (int, error) {
 	if isClosed(c.closed) {
 		return 0, &net.OpError{Op: "write", Net: "mem", Addr: to, Err: net.ErrClosed}
@@ -72,12 +80,12 @@ func (c *packetConn) WriteTo(b []byte, to net.Addr) (int, error) {
 		return 0, &net.OpError{Op: "write", Net: "mem", Addr: to, Err: err}
 	}
 	c.net.mu.Lock()
-	s := c.net.ways[way{c.host, host}]
+	s := c.net.links[link{c.host, host}]
 	c.net.mu.Unlock()
 	if s.cut {
 		return len(b), nil
 	}
-	d := datagram{data: append([]byte(nil), b...), from: c.at}
+	d := datagram{data: append([]byte(nil), b...), from: c.addr}
 	if s.delay <= 0 {
 		c.net.deliver(to.String(), d)
 	} else {
@@ -86,7 +94,8 @@ func (c *packetConn) WriteTo(b []byte, to net.Addr) (int, error) {
 	return len(b), nil
 }
 
-// deliver hands a datagram to whoever listens there, if there is room.
+// deliver queues d on the socket bound to the given address. It drops d if there is no such socket
+// or its queue is full.
 func (n *Network) deliver(to string, d datagram) {
 	n.mu.Lock()
 	c := n.sockets[to]
@@ -100,31 +109,32 @@ func (n *Network) deliver(to string, d datagram) {
 	}
 }
 
-// Close ends the socket; ReadFrom returns at once.
+// Close closes the socket and unblocks pending ReadFrom calls.
 func (c *packetConn) Close() error {
-	err := error(&net.OpError{Op: "close", Net: "mem", Addr: c.at, Err: net.ErrClosed})
+	err := error(&net.OpError{Op: "close", Net: "mem", Addr: c.addr, Err: net.ErrClosed})
 	c.once.Do(func() {
 		err = nil
 		c.net.mu.Lock()
-		delete(c.net.sockets, string(c.at))
+		delete(c.net.sockets, string(c.addr))
 		c.net.mu.Unlock()
 		close(c.closed)
-		c.reading.set(time.Time{})
+		c.readDeadline.set(time.Time{})
 	})
 	return err
 }
 
-// LocalAddr returns where the socket is.
-func (c *packetConn) LocalAddr() net.Addr { return c.at }
+// LocalAddr returns the socket's address.
+func (c *packetConn) LocalAddr() net.Addr { return c.addr }
 
-// SetDeadline sets the deadline of ReadFrom; WriteTo never waits.
+// SetDeadline sets the read deadline. WriteTo never blocks and needs no deadline.
 func (c *packetConn) SetDeadline(t time.Time) error { return c.SetReadDeadline(t) }
 
-// SetReadDeadline ends ReadFrom, the present one too, at t; the zero time means never.
+// SetReadDeadline sets the deadline for pending and future ReadFrom calls. A zero t means no
+// deadline.
 func (c *packetConn) SetReadDeadline(t time.Time) error {
-	c.reading.set(t)
+	c.readDeadline.set(t)
 	return nil
 }
 
-// SetWriteDeadline does nothing, as WriteTo never waits.
+// SetWriteDeadline does nothing, because WriteTo never blocks.
 func (c *packetConn) SetWriteDeadline(time.Time) error { return nil }

@@ -24,12 +24,12 @@ func listenPacket(t *testing.T, n *fakenet.Network, host string) net.PacketConn 
 func sendPacket(t *testing.T, c net.PacketConn, to, text string) {
 	t.Helper()
 	if n, err := c.WriteTo([]byte(text), fakenet.Addr(to)); n != len(text) || err != nil {
-		t.Fatalf("sent %d of %q, %v", n, text, err)
+		t.Fatalf("sent %d bytes of %q: %v", n, text, err)
 	}
 }
 
-// arrives reads what comes within a second of the bubble; empty if nothing does.
-func arrives(t *testing.T, c net.PacketConn) string {
+// receivePacket returns the next datagram, or "" if none arrives within a second.
+func receivePacket(t *testing.T, c net.PacketConn) string {
 	t.Helper()
 	must(t, c.SetReadDeadline(time.Now().Add(time.Second)))
 	b := make([]byte, 100)
@@ -38,7 +38,7 @@ func arrives(t *testing.T, c net.PacketConn) string {
 		return ""
 	}
 	if err != nil || from.String() != "a:7402" {
-		t.Fatalf("read from %v, %v", from, err)
+		t.Fatalf("ReadFrom: got sender %v and error %v, want a:7402 and no error", from, err)
 	}
 	return string(b[:n])
 }
@@ -49,28 +49,29 @@ func TestPackets(t *testing.T) {
 		a, b := listenPacket(t, n, "a"), listenPacket(t, n, "b")
 		sendPacket(t, a, "b:7402", "one")
 		sendPacket(t, a, "b:7402", "two")
-		sendPacket(t, a, "c:7402", "to nobody")
-		if one, two, end := arrives(t, b), arrives(t, b), arrives(t, b); one != "one" || two != "two" || end != "" {
-			t.Errorf("arrived: %q, %q, %q", one, two, end)
+		sendPacket(t, a, "c:7402", "no listener")
+		if one, two, extra := receivePacket(t, b), receivePacket(t, b), receivePacket(t, b); one != "one" ||
+			two != "two" || extra != "" {
+			t.Errorf("received %q, %q, %q; want \"one\", \"two\" and nothing else", one, two, extra)
 		}
 
 		n.CutOneWay("a", "b")
 		sendPacket(t, a, "b:7402", "lost")
 		n.Heal("a", "b")
-		if got := arrives(t, b); got != "" {
-			t.Errorf("%q came through a cut", got)
+		if got := receivePacket(t, b); got != "" {
+			t.Errorf("received %q over a cut link, want nothing", got)
 		}
 
 		n.Delay("a", "b", 700*time.Millisecond)
-		began := time.Now()
+		start := time.Now()
 		sendPacket(t, a, "b:7402", "late")
-		if got := arrives(t, b); got != "late" || time.Since(began) != 700*time.Millisecond {
-			t.Errorf("%q came after %v", got, time.Since(began))
+		if got := receivePacket(t, b); got != "late" || time.Since(start) != 700*time.Millisecond {
+			t.Errorf("received %q after %v, want \"late\" after 700ms", got, time.Since(start))
 		}
 	})
 }
 
-func TestPacketsFindNoRoom(t *testing.T) {
+func TestPacketsDroppedWhenQueueIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := fakenet.New()
 		a, b := listenPacket(t, n, "a"), listenPacket(t, n, "b")
@@ -78,45 +79,45 @@ func TestPacketsFindNoRoom(t *testing.T) {
 			sendPacket(t, a, "b:7402", "x")
 		}
 		got := 0
-		for arrives(t, b) != "" {
+		for receivePacket(t, b) != "" {
 			got++
 		}
 		if got == 0 || got >= 5000 {
-			t.Errorf("%d of 5000 arrived at a socket that was not read", got)
+			t.Errorf("received %d of 5000 datagrams, want some but not all", got)
 		}
 	})
 }
 
-func TestPacketSocketCloses(t *testing.T) {
+func TestPacketConnClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := fakenet.New()
 		c := listenPacket(t, n, "a")
 		if _, err := n.Host("a").ListenPacket("a:7402"); err == nil {
-			t.Error("two sockets at one address")
+			t.Error("ListenPacket on an address in use succeeded, want an error")
 		}
 		if _, err := n.Host("b").ListenPacket("a:7402"); err == nil {
-			t.Error("a socket at another host's address")
+			t.Error("ListenPacket on another host's address succeeded, want an error")
 		}
-		ended := make(chan error)
+		readErr := make(chan error)
 		go func() {
 			_, _, err := c.ReadFrom(nil)
-			ended <- err
+			readErr <- err
 		}()
 		synctest.Wait()
 		must(t, c.Close())
-		if err := <-ended; !errors.Is(err, net.ErrClosed) {
-			t.Errorf("a reader of a closed socket got %v", err)
+		if err := <-readErr; !errors.Is(err, net.ErrClosed) {
+			t.Errorf("pending ReadFrom after Close: got %v, want net.ErrClosed", err)
 		}
 		if _, err := c.WriteTo([]byte("x"), fakenet.Addr("b:1")); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("a write to a closed socket: %v", err)
+			t.Errorf("WriteTo after Close: got %v, want net.ErrClosed", err)
 		}
 		if err := c.Close(); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("closed twice: %v", err)
+			t.Errorf("second Close: got %v, want net.ErrClosed", err)
 		}
-		if again, err := n.Host("a").ListenPacket("a:7402"); err != nil {
-			t.Errorf("the address of a closed socket: %v", err)
+		if reopened, err := n.Host("a").ListenPacket("a:7402"); err != nil {
+			t.Errorf("ListenPacket on the address of a closed socket: %v", err)
 		} else {
-			must(t, again.Close())
+			must(t, reopened.Close())
 		}
 	})
 }

@@ -8,117 +8,123 @@ import (
 	"time"
 )
 
-// window is how many bytes may be on their way in one direction: sent and not yet read.
+// window is the maximum number of unread bytes in one direction of a connection.
 const window = 64 << 10
 
 // pipe is one direction of a connection.
 type pipe struct {
-	way way
+	link link
 
-	mu      sync.Mutex // guards all below
-	state   state
-	flight  []segment // in the order they were sent
-	size    int       // bytes of flight
-	sent    end       // how the sender's end is
-	read    end       // how the reader's end is
-	changed chan struct{}
+	mu       sync.Mutex // guards the fields below
+	state    linkState
+	inFlight []segment // unread segments, oldest first
+	size     int       // total bytes in inFlight
+	writer   pipeEnd
+	reader   pipeEnd
+	changed  chan struct{}
 }
 
-// segment is what was written at once, or the end of the stream when it has no data.
+// segment is the data of one write. A segment without data marks the end of the stream.
 type segment struct {
-	data []byte
-	at   time.Time // when it arrives
+	data    []byte
+	arrival time.Time
 }
 
-// end is how one end of a pipe is.
-type end struct {
-	closed bool  // by its own side
-	err    error // a reset that it has heard of
-	told   bool  // a reset, or a close of the reader, that it will hear of when the way is not cut
+// pipeEnd is the state of one end of a pipe.
+type pipeEnd struct {
+	closed       bool  // closed locally
+	err          error // set once a reset has reached this end
+	resetPending bool  // a reset will reach this end when the link is not cut
 }
 
-func newPipe(w way, s state) *pipe { return &pipe{way: w, state: s, changed: make(chan struct{})} }
+func newPipe(l link, s linkState) *pipe {
+	return &pipe{link: l, state: s, changed: make(chan struct{})}
+}
 
-// notify wakes who waits; mu is held.
+// notify wakes all goroutines that are waiting on the pipe. p.mu must be held.
 func (p *pipe) notify() {
 	close(p.changed)
 	p.changed = make(chan struct{})
 }
 
-func (p *pipe) set(s state) {
+func (p *pipe) setState(s linkState) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.state = s
-	p.hear()
+	p.deliverResets()
 	p.notify()
 }
 
-// hear lets both ends learn what they were told, unless the way is cut; mu is held.
-func (p *pipe) hear() {
+// deliverResets delivers pending resets to both ends, unless the link is cut. p.mu must be held.
+func (p *pipe) deliverResets() {
 	if p.state.cut {
 		return
 	}
-	for _, e := range []*end{&p.sent, &p.read} {
-		if e.told && e.err == nil {
+	for _, e := range []*pipeEnd{&p.writer, &p.reader} {
+		if e.resetPending && e.err == nil {
 			e.err = syscall.ECONNRESET
 		}
 	}
 }
 
-// reset breaks the pipe from the side of a host: that side knows at once.
+// reset resets the pipe. The end on the given host fails immediately, even if the link is cut.
 func (p *pipe) reset(host string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.sent.told, p.read.told = true, true
-	if p.way.from == host {
-		p.sent.err = syscall.ECONNRESET
+	p.writer.resetPending, p.reader.resetPending = true, true
+	if p.link.from == host {
+		p.writer.err = syscall.ECONNRESET
 	}
-	if p.way.to == host {
-		p.read.err = syscall.ECONNRESET
+	if p.link.to == host {
+		p.reader.err = syscall.ECONNRESET
 	}
-	p.hear()
+	p.deliverResets()
 	p.notify()
 }
 
-// put takes as much of b as there is room for.
-func (p *pipe) put(b []byte) (n int, changed <-chan struct{}, err error) {
+// write appends as much of b as fits in the window. The returned channel is closed when the pipe
+// next changes.
+func (p *pipe) write(b []byte) (n int, changed <-chan struct{}, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case p.sent.closed:
+	case p.writer.closed:
 		return 0, nil, net.ErrClosed
-	case p.sent.err != nil:
-		return 0, nil, p.sent.err
+	case p.writer.err != nil:
+		return 0, nil, p.writer.err
 	}
 	n = min(len(b), window-p.size)
 	if n > 0 {
-		p.flight = append(p.flight, segment{data: append([]byte(nil), b[:n]...), at: time.Now().Add(p.state.delay)})
+		p.inFlight = append(p.inFlight,
+			segment{data: append([]byte(nil), b[:n]...), arrival: time.Now().Add(p.state.delay)})
 		p.size += n
 		p.notify()
 	}
 	return n, p.changed, nil
 }
 
-// take reads what has arrived. When nothing has, wait is how long the first of what is on its way still needs, 0 if nothing is.
-func (p *pipe) take(b []byte) (n int, wait time.Duration, changed <-chan struct{}, err error) {
+// read copies the data that has arrived into b. If there is none, wait is the time until the next
+// segment arrives, or 0 if no segment can arrive until the pipe changes.
+func (p *pipe) read(b []byte) (n int, wait time.Duration, changed <-chan struct{}, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case p.read.closed:
+	case p.reader.closed:
 		return 0, 0, nil, net.ErrClosed
-	case p.read.err != nil:
-		return 0, 0, nil, p.read.err
+	case p.reader.err != nil:
+		return 0, 0, nil, p.reader.err
 	case len(b) == 0:
 		return 0, 0, nil, nil
 	case p.state.cut:
 		return 0, 0, p.changed, nil
 	}
-	for n < len(b) && len(p.flight) > 0 {
-		first := &p.flight[0]
-		if wait = time.Until(first.at); wait > 0 {
+	for n < len(b) && len(p.inFlight) > 0 {
+		first := &p.inFlight[0]
+		if wait = time.Until(first.arrival); wait > 0 {
 			break
 		}
-		if len(first.data) == 0 { // stays, for the next read
+		// Keep the end marker, so that later reads also return io.EOF.
+		if len(first.data) == 0 {
 			if n == 0 {
 				return 0, 0, nil, io.EOF
 			}
@@ -128,7 +134,7 @@ func (p *pipe) take(b []byte) (n int, wait time.Duration, changed <-chan struct{
 		n += m
 		first.data = first.data[m:]
 		if len(first.data) == 0 {
-			p.flight = p.flight[1:]
+			p.inFlight = p.inFlight[1:]
 		}
 	}
 	if n > 0 {
@@ -138,30 +144,30 @@ func (p *pipe) take(b []byte) (n int, wait time.Duration, changed <-chan struct{
 	return n, wait, p.changed, nil
 }
 
-// closeSent ends the stream behind what was written.
-func (p *pipe) closeSent() {
+// closeWrite appends the end-of-stream marker after the data already written.
+func (p *pipe) closeWrite() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.sent.closed {
-		p.sent.closed = true
-		p.flight = append(p.flight, segment{at: time.Now().Add(p.state.delay)})
+	if !p.writer.closed {
+		p.writer.closed = true
+		p.inFlight = append(p.inFlight, segment{arrival: time.Now().Add(p.state.delay)})
 		p.notify()
 	}
 }
 
-// closeRead lets the sender hear that nobody reads.
+// closeRead closes the reading end and resets the writing end.
 func (p *pipe) closeRead() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.read.closed = true
-	p.sent.told = true
-	p.hear()
+	p.reader.closed = true
+	p.writer.resetPending = true
+	p.deliverResets()
 	p.notify()
 }
 
-// over reports whether both ends are closed.
-func (p *pipe) over() bool {
+// isClosed reports whether both ends are closed.
+func (p *pipe) isClosed() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.sent.closed && p.read.closed
+	return p.writer.closed && p.reader.closed
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/lockd/lockd/internal/test/fakenet"
 )
 
-// pair connects host a to host b.
-func pair(t *testing.T, n *fakenet.Network) (a, b net.Conn) {
+// connPair returns the two ends of a connection from host a to host b.
+func connPair(t *testing.T, n *fakenet.Network) (a, b net.Conn) {
 	t.Helper()
 	l, err := n.Host("b").Listen(":7400")
 	if err != nil {
@@ -45,78 +45,80 @@ func mustRead(t *testing.T, c net.Conn, want string) {
 	t.Helper()
 	b := make([]byte, len(want))
 	if _, err := io.ReadFull(c, b); err != nil || string(b) != want {
-		t.Fatalf("read %q, %v, want %q", b, err, want)
+		t.Fatalf("ReadFull = %q, %v; want %q", b, err, want)
 	}
 }
 
 func mustWrite(t *testing.T, c net.Conn, s string) {
 	t.Helper()
 	if n, err := c.Write([]byte(s)); n != len(s) || err != nil {
-		t.Fatalf("wrote %d of %q, %v", n, s, err)
+		t.Fatalf("wrote %d bytes of %q: %v", n, s, err)
 	}
 }
 
 func TestStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b := pair(t, fakenet.New())
+		a, b := connPair(t, fakenet.New())
 		mustWrite(t, a, "hello")
 		mustWrite(t, a, " world")
 		mustRead(t, b, "hello world")
 		mustWrite(t, b, "bye")
 		mustRead(t, a, "bye")
 		if got, want := a.RemoteAddr().String(), b.LocalAddr().String(); got != want || got != "b:7400" {
-			t.Errorf("remote address %s of one end, local %s of the other", got, want)
+			t.Errorf("a.RemoteAddr = %s, b.LocalAddr = %s; want b:7400 for both", got, want)
 		}
 		if got, want := a.LocalAddr().String(), b.RemoteAddr().String(); got != want {
-			t.Errorf("local address %s of one end, remote %s of the other", got, want)
+			t.Errorf("a.LocalAddr = %s, b.RemoteAddr = %s; want them equal", got, want)
 		}
 		mustWrite(t, a, "last")
 		must(t, a.Close())
 		mustRead(t, b, "last")
 		for range 2 {
 			if n, err := b.Read(make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) {
-				t.Fatalf("read %d, %v behind the end", n, err)
+				t.Fatalf("Read after peer closed = %d, %v; want 0, EOF", n, err)
 			}
 		}
 		if _, err := b.Write([]byte("x")); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("write to a closed connection: %v", err)
+			t.Errorf("Write after peer closed: got %v, want ECONNRESET", err)
 		}
 		if _, err := a.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("read of the closed end: %v", err)
+			t.Errorf("Read after Close: got %v, want net.ErrClosed", err)
 		}
 		if err := a.Close(); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("second close: %v", err)
+			t.Errorf("second Close: got %v, want net.ErrClosed", err)
 		}
 	})
 }
 
-// TestCloseWrite closes one direction only.
+// TestCloseWrite checks that the peer can still write after a half-close.
 func TestCloseWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b := pair(t, fakenet.New())
+		a, b := connPair(t, fakenet.New())
 		half, ok := a.(interface{ CloseWrite() error })
 		if !ok {
-			t.Fatalf("%T has no CloseWrite", a)
+			t.Fatalf("%T has no CloseWrite method", a)
 		}
 		must(t, half.CloseWrite())
 		if _, err := b.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-			t.Fatalf("read behind the end: %v", err)
+			t.Fatalf("Read after peer's CloseWrite: got %v, want EOF", err)
 		}
 		mustWrite(t, b, "still")
 		mustRead(t, a, "still")
 	})
 }
 
-// TestReaderThatDoesNotRead blocks the writer, whose deadline, or close, ends that.
-func TestReaderThatDoesNotRead(t *testing.T) {
+// TestWriteBlocksWhenBufferIsFull checks that a write blocks until its deadline passes, the peer
+// reads, or the peer closes the connection.
+func TestWriteBlocksWhenBufferIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b := pair(t, fakenet.New())
+		a, b := connPair(t, fakenet.New())
 		must(t, a.SetWriteDeadline(time.Now().Add(time.Second)))
 		big := bytes.Repeat([]byte("x"), 100<<10)
-		began := time.Now()
+		start := time.Now()
 		n, err := a.Write(big)
-		if !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) != time.Second || n == 0 || n == len(big) {
-			t.Fatalf("wrote %d in %v: %v", n, time.Since(began), err)
+		if !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(start) != time.Second || n == 0 || n == len(big) {
+			t.Fatalf("Write returned %d after %v with error %v, want a partial write that times out after 1s",
+				n, time.Since(start), err)
 		}
 		must(t, a.SetWriteDeadline(time.Time{}))
 		done := make(chan error, 1)
@@ -126,7 +128,7 @@ func TestReaderThatDoesNotRead(t *testing.T) {
 		}()
 		synctest.Wait()
 		if got, err := io.ReadFull(b, make([]byte, len(big))); err != nil {
-			t.Fatalf("read %d: %v", got, err)
+			t.Fatalf("ReadFull = %d, %v; want all data", got, err)
 		}
 		if err := <-done; err != nil {
 			t.Fatal(err)
@@ -138,23 +140,24 @@ func TestReaderThatDoesNotRead(t *testing.T) {
 		synctest.Wait()
 		must(t, b.Close())
 		if err := <-done; !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("write to who has closed: %v", err)
+			t.Errorf("blocked Write after peer closed: got %v, want ECONNRESET", err)
 		}
 	})
 }
 
-func TestDeadlineMoves(t *testing.T) {
+func TestDeadlineChangeAffectsPendingRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b := pair(t, fakenet.New())
+		a, b := connPair(t, fakenet.New())
 		must(t, a.SetReadDeadline(time.Now().Add(time.Hour)))
-		began := time.Now()
+		start := time.Now()
 		time.AfterFunc(time.Second, func() { must(t, a.SetReadDeadline(time.Now())) })
-		if _, err := a.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) != time.Second {
-			t.Fatalf("read ended after %v: %v", time.Since(began), err)
+		if _, err := a.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) ||
+			time.Since(start) != time.Second {
+			t.Fatalf("Read returned after %v with error %v, want a timeout after 1s", time.Since(start), err)
 		}
 		var timeout net.Error
 		if _, err := a.Read(make([]byte, 1)); !errors.As(err, &timeout) || !timeout.Timeout() {
-			t.Fatalf("read after the deadline: %v", err)
+			t.Fatalf("Read after the deadline: got %v, want a timeout", err)
 		}
 		must(t, a.SetReadDeadline(time.Time{}))
 		mustWrite(t, b, "x")
@@ -162,11 +165,11 @@ func TestDeadlineMoves(t *testing.T) {
 	})
 }
 
-// TestCut lets what was written stand still, in order, until the cut is healed; nobody learns of a close meanwhile.
+// TestCut checks that a cut link holds back both data and the peer's close until it is healed.
 func TestCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := fakenet.New()
-		a, b := pair(t, n)
+		a, b := connPair(t, n)
 		mustWrite(t, a, "1")
 		n.CutOneWay("a", "b")
 		mustWrite(t, a, "2")
@@ -174,7 +177,7 @@ func TestCut(t *testing.T) {
 		mustRead(t, a, "back")
 		must(t, b.SetReadDeadline(time.Now().Add(time.Minute)))
 		if _, err := b.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatalf("read beyond a cut: %v", err)
+			t.Fatalf("Read on a cut link: got %v, want a timeout", err)
 		}
 		must(t, b.SetReadDeadline(time.Time{}))
 		n.Cut("a", "b")
@@ -182,15 +185,15 @@ func TestCut(t *testing.T) {
 		mustWrite(t, a, "3")
 		n.Heal("a", "b")
 		if _, err := a.Write([]byte("4")); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("write after the heal: %v", err)
+			t.Errorf("Write after Heal: got %v, want ECONNRESET", err)
 		}
 	})
 }
 
-func TestHealDelivers(t *testing.T) {
+func TestHealDeliversBufferedData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := fakenet.New()
-		a, b := pair(t, n)
+		a, b := connPair(t, n)
 		n.Cut("a", "b")
 		mustWrite(t, a, "123")
 		time.AfterFunc(time.Second, func() { n.Heal("a", "b") })
@@ -198,7 +201,7 @@ func TestHealDelivers(t *testing.T) {
 	})
 }
 
-func TestDialBeyondACut(t *testing.T) {
+func TestDialBlocksOnCutLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := fakenet.New()
 		l, err := n.Host("b").Listen("b:7400")
@@ -210,7 +213,7 @@ func TestDialBeyondACut(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if _, err := n.Host("a").Dial(ctx, "b:7400"); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("dial: %v", err)
+			t.Fatalf("Dial on a cut link: got %v, want context.DeadlineExceeded", err)
 		}
 		time.AfterFunc(time.Second, func() { n.Heal("a", "b") })
 		c, err := n.Host("a").Dial(t.Context(), "b:7400")
@@ -221,7 +224,7 @@ func TestDialBeyondACut(t *testing.T) {
 		n.Cut("a", "c")
 		c, err = n.Host("c").Dial(t.Context(), "b:7400")
 		if err != nil {
-			t.Fatalf("a cut elsewhere: %v", err)
+			t.Fatalf("Dial while an unrelated link is cut: %v", err)
 		}
 		must(t, c.Close())
 	})
@@ -230,19 +233,19 @@ func TestDialBeyondACut(t *testing.T) {
 func TestDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := fakenet.New()
-		a, b := pair(t, n)
+		a, b := connPair(t, n)
 		n.Delay("a", "b", 100*time.Millisecond)
-		began := time.Now()
+		start := time.Now()
 		mustWrite(t, a, "one")
 		time.Sleep(50 * time.Millisecond)
 		mustWrite(t, a, "two")
 		mustRead(t, b, "one")
-		if d := time.Since(began); d != 100*time.Millisecond {
-			t.Errorf("arrived after %v", d)
+		if d := time.Since(start); d != 100*time.Millisecond {
+			t.Errorf("first write arrived after %v, want 100ms", d)
 		}
 		mustRead(t, b, "two")
-		if d := time.Since(began); d != 150*time.Millisecond {
-			t.Errorf("arrived after %v", d)
+		if d := time.Since(start); d != 150*time.Millisecond {
+			t.Errorf("second write arrived after %v, want 150ms", d)
 		}
 	})
 }
@@ -250,16 +253,16 @@ func TestDelay(t *testing.T) {
 func TestReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := fakenet.New()
-		a, b := pair(t, n)
+		a, b := connPair(t, n)
 		n.Cut("a", "b")
 		n.Reset("b")
 		if _, err := b.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("the host that was reset reads %v", err)
+			t.Errorf("Read on the reset host: got %v, want ECONNRESET", err)
 		}
-		mustWrite(t, a, "nobody told me")
+		mustWrite(t, a, "write before heal")
 		n.Heal("a", "b")
 		if _, err := a.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("the other host reads %v", err)
+			t.Errorf("Read on the peer after Heal: got %v, want ECONNRESET", err)
 		}
 	})
 }
@@ -271,29 +274,29 @@ func TestListen(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		at := l.Addr().String()
-		if _, err := n.Host("b").Listen(at); !errors.Is(err, syscall.EADDRINUSE) {
-			t.Errorf("second listener: %v", err)
+		addr := l.Addr().String()
+		if _, err := n.Host("b").Listen(addr); !errors.Is(err, syscall.EADDRINUSE) {
+			t.Errorf("second Listen: got %v, want EADDRINUSE", err)
 		}
 		for _, bad := range []string{"b", "b:x", "b:70000", "c:1"} {
 			if _, err := n.Host("b").Listen(bad); err == nil {
-				t.Errorf("b listens at %q", bad)
+				t.Errorf("Listen(%q) on host b succeeded, want an error", bad)
 			}
 		}
-		c, err := n.Host("a").Dial(t.Context(), at)
+		c, err := n.Host("a").Dial(t.Context(), addr)
 		if err != nil {
 			t.Fatal(err)
 		}
-		must(t, l.Close()) // before it was accepted
+		must(t, l.Close()) // c has not been accepted
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("read of a connection that was never accepted: %v", err)
+			t.Errorf("Read on an unaccepted connection: got %v, want ECONNRESET", err)
 		}
 		must(t, c.Close())
 		if _, err := l.Accept(); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("accept: %v", err)
+			t.Errorf("Accept after Close: got %v, want net.ErrClosed", err)
 		}
-		if _, err := n.Host("a").Dial(t.Context(), at); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Errorf("dial: %v", err)
+		if _, err := n.Host("a").Dial(t.Context(), addr); !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Errorf("Dial after Close: got %v, want ECONNREFUSED", err)
 		}
 	})
 }
