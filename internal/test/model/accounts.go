@@ -2,30 +2,30 @@ package model
 
 import "github.com/lockd/lockd/lockd/locktable"
 
-// usage returns what an account has: what its living sessions hold and wait for, and its leases.
+// usage counts an account's live sessions, their holds and waiters, and its leases.
 func (m *Model) usage(name string) (u locktable.AccountUsage) {
 	u.Name = name
-	for _, s := range m.living {
+	for _, s := range m.sessions {
 		if s.account != name {
 			continue
 		}
 		u.Sessions++
 		u.Holds += len(s.holds)
-		for _, w := range s.waits {
+		for _, w := range s.waiters {
 			if w.outcome.Code == 0 {
 				u.Waits++
 			}
 		}
 	}
 	for _, h := range m.holds {
-		if h.client == nil && h.nobody == locktable.NotEnded && h.account == name {
+		if h.session == nil && h.delayReason == locktable.NotEnded && h.account == name {
 			u.Holds++
 		}
 	}
 	return u
 }
 
-// Usage returns what accounts have, of those names, that have anything.
+// Usage returns the usage of the named accounts, omitting those with no sessions and no holds.
 func (m *Model) Usage(names ...string) (all []locktable.AccountUsage) {
 	for _, name := range names {
 		if u := m.usage(name); u.Sessions+u.Holds > 0 {
@@ -35,8 +35,9 @@ func (m *Model) Usage(names ...string) (all []locktable.AccountUsage) {
 	return all
 }
 
-// full reports whether an account may have no more holds: each wait may become one.
-func (m *Model) full(name string, limit *locktable.Account) bool {
+// atHoldQuota reports whether an account has reached its hold quota. Waiters count toward the
+// quota, because each may become a hold.
+func (m *Model) atHoldQuota(name string, quota *locktable.Account) bool {
 	u := m.usage(name)
-	return limit != nil && limit.Holds > 0 && u.Holds+u.Waits >= int(limit.Holds)
+	return quota != nil && quota.Holds > 0 && u.Holds+u.Waits >= int(quota.Holds)
 }

@@ -8,60 +8,62 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// deadline is the end of a lease, of a lock-delay, or of the limit of a wait. Those of one time end in the order of what they end.
+// deadline is the scheduled end of a lease, a lock-delay or a wait. Deadlines with the same time
+// fire in order of log index and then token.
 type deadline struct {
 	at           time.Duration
-	index, token uint64 // token 0: of a wait
-	end          func()
+	index, token uint64 // token is 0 for a wait timeout
+	fire         func()
 }
 
 func (m *Model) schedule(d deadline) {
 	if d.at == locktable.Forever {
 		return
 	}
-	place, _ := slices.BinarySearchFunc(m.due, d, func(a, b deadline) int {
+	i, _ := slices.BinarySearchFunc(m.deadlines, d, func(a, b deadline) int {
 		return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.index, b.index), cmp.Compare(a.token, b.token))
 	})
-	m.due = slices.Insert(m.due, place, d)
+	m.deadlines = slices.Insert(m.deadlines, i, d)
 }
 
-// endsAt schedules the end of a hold that no session has. By then it may have been renewed, or be gone.
-func (m *Model) endsAt(h *hold, at time.Duration) {
+// scheduleHoldEnd schedules the end of a lease or lock-delay. The deadline has no effect if the
+// hold has been renewed or removed by the time it fires.
+func (m *Model) scheduleHoldEnd(h *hold, at time.Duration) {
 	h.until = at
 	m.schedule(deadline{at, h.index, h.token, func() {
 		if m.holds[h.token] == h && h.until == at {
-			how := locktable.Expired
+			reason := locktable.Expired
 			if h.broken != nil {
-				how = locktable.Broken
+				reason = locktable.Broken
 			}
 			if h.retainedAs != locktable.NotEnded {
 				h.delay = 0
 			}
-			m.end(h, cmp.Or(h.nobody, h.retainedAs, how), at)
+			m.endHold(h, cmp.Or(h.delayReason, h.retainedAs, reason), at)
 		}
 	}})
 }
 
-// timesOut schedules the end of a wait's limit.
-func (m *Model) timesOut(w *wait) {
+// scheduleTimeout schedules the timeout of a waiter.
+func (m *Model) scheduleTimeout(w *waiter) {
 	m.schedule(deadline{w.until, w.index, 0, func() {
 		switch {
-		case w.outcome.Code != 0 || w.client.waits[w.seq] != w:
-		case w.client.how != locktable.NotEnded:
-			m.drop(w)
+		case w.outcome.Code != 0 || w.session.waiters[w.seq] != w:
+		case w.session.endReason != locktable.NotEnded:
+			m.dropWaiter(w)
 		default:
-			m.giveUp(w, locktable.TimedOut)
+			m.failWaiter(w, locktable.TimedOut)
 		}
 	}})
 }
 
-// fireDue ends what is due, one after another, each at its own time.
+// fireDue fires the deadlines that are due, in order. Each one runs with m.now set to its own time.
 func (m *Model) fireDue() {
-	for len(m.due) > 0 && m.due[0].at <= m.clock {
-		d := m.due[0]
-		m.due = m.due[1:]
+	for len(m.deadlines) > 0 && m.deadlines[0].at <= m.clock {
+		d := m.deadlines[0]
+		m.deadlines = m.deadlines[1:]
 		m.now = max(m.now, d.at)
-		d.end()
+		d.fire()
 		m.promoteFreed()
 	}
 	m.now = m.clock

@@ -6,36 +6,39 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// node is what may wait for ever: a *wait, or a *hold that waits for what was asked for under it.
+// node is a vertex of the wait-for graph. It is either a *waiter, or a *hold, which waits for the
+// requests that name it as their parent.
 type node any
 
-// stuck is whatever cannot go on, whatever the others do.
-type stuck struct {
-	m     *Model
-	waits []*wait // all of them, stuck or not
-	nodes map[node]bool
+// blockedSet is the set of waiters and holds that can never make progress.
+type blockedSet struct {
+	m       *Model
+	waiters []*waiter // all waiters, blocked or not
+	nodes   map[node]bool
 }
 
-// stuck begins with everything and takes out what can go on, until nothing more can. It counts requests that are in no queue yet as if they were.
-func (m *Model) stuck(more ...*wait) *stuck {
-	s := &stuck{m: m, waits: more, nodes: map[node]bool{}}
-	for _, c := range m.living {
-		for _, w := range c.waits {
-			if m.waiting(w) {
-				s.waits = append(s.waits, w)
+// findBlocked computes the blocked set. It starts with all waiters and holds, and repeatedly
+// removes those that can make progress. The extra waiters are treated as if they were already
+// queued.
+func (m *Model) findBlocked(extra ...*waiter) *blockedSet {
+	s := &blockedSet{m: m, waiters: extra, nodes: map[node]bool{}}
+	for _, sess := range m.sessions {
+		for _, w := range sess.waiters {
+			if m.isWaiting(w) {
+				s.waiters = append(s.waiters, w)
 			}
 		}
 	}
-	for _, w := range s.waits {
+	for _, w := range s.waiters {
 		s.nodes[w] = true
 	}
 	for _, h := range m.holds {
 		s.nodes[h] = true
 	}
-	for before := -1; before != len(s.nodes); {
-		before = len(s.nodes)
+	for prevSize := -1; prevSize != len(s.nodes); {
+		prevSize = len(s.nodes)
 		for n := range s.nodes {
-			if len(s.obstacles(n)) == 0 {
+			if len(s.blockers(n)) == 0 {
 				delete(s.nodes, n)
 			}
 		}
@@ -43,74 +46,77 @@ func (m *Model) stuck(more ...*wait) *stuck {
 	return s
 }
 
-// obstacles returns the stuck nodes because of which a node cannot go on.
-func (s *stuck) obstacles(n node) []node {
-	var all []node
+// blockers returns the blocked nodes that prevent n from making progress.
+func (s *blockedSet) blockers(n node) []node {
+	var result []node
 	switch n := n.(type) {
 	case *hold:
 		return s.children(n)
-	case *wait:
-		for _, name := range n.ask.Names {
+	case *waiter:
+		for _, name := range n.req.Names {
 			if l := s.m.locks[name]; l != nil {
-				all = append(all, s.obstaclesAt(l, n)...)
+				result = append(result, s.blockersAt(l, n)...)
 			}
 		}
 	}
-	return all
+	return result
 }
 
-// children returns those that have to be over before a hold is released. A lease and a lock-delay end by themselves.
-func (s *stuck) children(h *hold) []node {
-	if h.client == nil || !s.m.valid(h) {
+// children returns the blocked nodes that must finish before h is released. Leases and lock-delays
+// have no children, because they expire on their own.
+func (s *blockedSet) children(h *hold) []node {
+	if h.session == nil || !s.m.valid(h) {
 		return nil
 	}
-	var all []node
+	var result []node
 	for n := range s.nodes {
 		switch child := n.(type) {
 		case *hold:
 			if child.parent == h.token {
-				all = append(all, n)
+				result = append(result, n)
 			}
-		case *wait:
-			if child.ask.Parent == h.token {
-				all = append(all, n)
+		case *waiter:
+			if child.req.Parent == h.token {
+				result = append(result, n)
 			}
 		}
 	}
-	return all
+	return result
 }
 
-// obstaclesAt returns them for a wait and one of its locks: none if those that can go on make room enough.
-func (s *stuck) obstaclesAt(l *lock, w *wait) []node {
-	var all []node
+// blockersAt returns the blocked nodes that keep w from acquiring l. It returns nil if the
+// unblocked nodes will free enough slots.
+func (s *blockedSet) blockersAt(l *lock, w *waiter) []node {
+	var result []node
 	count := 0
-	note := func(n node, mode locktable.Mode, slots int) {
-		if s.nodes[n] && (w.ask.Mode != locktable.Shared || mode == locktable.Exclusive) {
-			all, count = append(all, n), count+slots
+	consider := func(n node, mode locktable.Mode, slots int) {
+		if s.nodes[n] && (w.req.Mode != locktable.Shared || mode == locktable.Exclusive) {
+			result, count = append(result, n), count+slots
 		}
 	}
 	for _, h := range l.holders {
-		note(h, h.mode, h.count)
+		consider(h, h.mode, h.count)
 	}
-	for _, o := range s.waits {
-		if o.before(w.place) && slices.Contains(o.ask.Names, l.name) {
-			note(o, o.ask.Mode, countOf(o.ask))
+	for _, o := range s.waiters {
+		if o.before(w.queuePos) && slices.Contains(o.req.Names, l.name) {
+			consider(o, o.req.Mode, slotCount(o.req))
 		}
 	}
-	if w.ask.Mode == locktable.Slot && count+countOf(w.ask) <= int(l.limit) {
+	if w.req.Mode == locktable.Slot && count+slotCount(w.req) <= int(l.limit) {
 		return nil
 	}
-	return all
+	return result
 }
 
-// onCycle reports whether a request waits for itself. Who merely stands behind a deadlock does not.
-func (s *stuck) onCycle(w *wait) bool {
+// onCycle reports whether w transitively waits for itself. It returns false for a waiter that is
+// merely queued behind a deadlock.
+func (s *blockedSet) onCycle(w *waiter) bool {
 	if !s.nodes[w] {
 		return false
 	}
-	reached := s.obstacles(w)
+	reached := s.blockers(w)
 	for i := 0; i < len(reached); i++ {
-		for _, n := range s.obstacles(reached[i]) {
+		for _, n := range s.blockers(reached[i]) {
 			if !slices.Contains(reached, n) {
 				reached = append(reached, n)
 			}

@@ -1,7 +1,11 @@
-// Package model is the specification of lockd's replicated state machine, written against docs/guarantees.md and as simply as it can be:
-// maps and lists, no tree, no cache, no budget, no stored format. It shares only the commands and the replies with lockd/locktable.
+// Package model is an executable specification of lockd's replicated state machine. It implements
+// docs/guarantees.md as simply as possible, using only maps and slices. It has no trees, caches,
+// budgets or storage format, and shares only the command and reply types with lockd/locktable.
 //
-// It is what lockd/locktable is compared with, reply by reply and effect by effect, over random histories and in the simulator of the
-// service, and what internal/test/checker follows the log of a real cluster with. What it leaves out: entries have no budget here, so a
-// history must not change more than an entry may (locktable.EntryRecordsMax) at once.
+// The tests in this package and the simulator in internal/test/sim compare every reply and effect
+// of lockd/locktable with the model. Package internal/test/checker uses the model to replay the log
+// of a real cluster.
+//
+// The model does not limit the work done per log entry. Comparisons are therefore valid only if no
+// entry changes more records than the lock table allows per entry.
 package model

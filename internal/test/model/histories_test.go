@@ -17,56 +17,60 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// TestHistories compares the table with the model over LOCKD_HISTORIES (2,000) random histories: every reply, every
-// effect, and the state after every entry.
+// TestHistories applies random commands to both the lock table and the model, and compares the
+// reply, the effects and the state after every entry. LOCKD_HISTORIES sets the number of random
+// histories (default 2,000).
 func TestHistories(t *testing.T) {
 	if err := flag.Set("rapid.checks", cmp.Or(os.Getenv("LOCKD_HISTORIES"), "2000")); err != nil {
 		t.Fatal(err)
 	}
-	if err := flag.Set("test.short", "false"); err != nil { // rapid would run a fifth of them, which need not meet every outcome
+	// In short mode rapid runs only a fifth of the checks, which may not cover every outcome.
+	if err := flag.Set("test.short", "false"); err != nil {
 		t.Fatal(err)
 	}
-	met := map[string]int{}
+	counts := map[string]int{}
 	rapid.Check(t, func(t *rapid.T) {
 		h := newHistory(t)
-		h.met = met
+		h.counts = counts
 		for range 1 + roll(t, "entries", 120) {
 			h.step(t)
 		}
 	})
 	entries := 0
 	for code := locktable.OK; code <= locktable.WaitQuota; code++ {
-		entries += met[code.String()]
-		// The limits of a session and of a lock are beyond short histories; they have tests of their own.
-		if met[code.String()] == 0 && (code < locktable.TooManyHolds || code >= locktable.Ignored) {
-			t.Errorf("no entry of any history was answered with %q", code)
+		entries += counts[code.String()]
+		// Short histories cannot reach the per-session and per-lock limits, which have their own
+		// tests.
+		if counts[code.String()] == 0 && (code < locktable.TooManyHolds || code >= locktable.Ignored) {
+			t.Errorf("result code %q never occurred", code)
 		}
 	}
-	for _, effect := range []string{"opened", "ended", "wait over", "revoked", "changed"} {
-		if met[effect] == 0 {
-			t.Errorf("no entry of any history had the effect %q", effect)
+	for _, effect := range []string{"opened", "ended", "wait ended", "revoked", "changed"} {
+		if counts[effect] == 0 {
+			t.Errorf("effect %q never occurred", effect)
 		}
 	}
-	for name := range steering {
-		if met[name] == 0 {
-			t.Errorf("no entry of any history shows: %s", name)
+	for name := range requiredScenarios {
+		if counts[name] == 0 {
+			t.Errorf("scenario %q never occurred", name)
 		}
 	}
-	t.Logf("%d entries: %v", entries, met)
+	t.Logf("%d entries: %v", entries, counts)
 }
 
-// history is a log that is applied to both, and what its entries may refer to.
+// history generates a random log and applies it to both the lock table and the model. It tracks the
+// sessions, tokens and commands that later entries can refer to.
 type history struct {
 	table *locktable.Table
 	model *model.Model
 
 	index, term uint64
 	clock       time.Duration
-	lives       []session.Life
+	sessions    []session.Life
 	seqs        map[session.Life]uint64
-	tokens      []uint64 // 0 at first
-	past        []locktable.Command
-	met         map[string]int // replies and effects, by name
+	tokens      []uint64 // granted tokens, preceded by 0
+	commands    []locktable.Command
+	counts      map[string]int // occurrences of each result code, effect and scenario
 }
 
 var names = []string{"a", "b", "c"}
@@ -74,7 +78,7 @@ var names = []string{"a", "b", "c"}
 func newHistory(t *rapid.T) *history {
 	h := &history{
 		table: locktable.NewTable(), model: model.New(), term: 1,
-		lives: []session.Life{{}}, seqs: map[session.Life]uint64{}, tokens: []uint64{0},
+		sessions: []session.Life{{}}, seqs: map[session.Life]uint64{}, tokens: []uint64{0},
 	}
 	h.apply(t, &locktable.Incarnate{Incarnation: [16]byte{1}, Seed: 1000})
 	const newest = locktable.VersionMax
@@ -87,12 +91,14 @@ func newHistory(t *rapid.T) *history {
 	return h
 }
 
-// roll draws a number below n. Unlike the generators of rapid it favours none, but still shrinks to 0.
+// roll returns a random number in [0, n). Unlike rapid's generators it is unbiased, but it still
+// shrinks toward 0.
 func roll(t *rapid.T, label string, n int) int { return int(rapid.Uint64().Draw(t, label) % uint64(n)) }
 
-func pick[T any](t *rapid.T, label string, from []T) T { return from[roll(t, label, len(from))] }
+func pick[T any](t *rapid.T, label string, values []T) T { return values[roll(t, label, len(values))] }
 
-// step applies one drawn entry, now and then after the node was started again from its records.
+// step applies one random command. It sometimes first advances the clock, reloads the table from
+// its records, or starts a new term.
 func (h *history) step(t *rapid.T) {
 	switch roll(t, "time", 16) {
 	case 15:
@@ -109,56 +115,73 @@ func (h *history) step(t *rapid.T) {
 	if roll(t, "election", 16) == 15 {
 		h.term++
 	}
-	cmd := h.draw(t)
-	if roll(t, "repeat", 10) == 9 && len(h.past) > 0 {
-		cmd = pick(t, "past", h.past) // a late duplicate
+	cmd := h.randomCommand(t)
+	if roll(t, "repeat", 10) == 9 && len(h.commands) > 0 {
+		cmd = pick(t, "duplicate", h.commands) // a delayed duplicate
 	} else {
-		h.onBehalf(t, cmd)
+		h.maybeSetAccount(t, cmd)
 	}
 	h.apply(t, cmd)
 }
 
-func (h *history) draw(t *rapid.T) locktable.Command {
-	if roll(t, "steer", h.steersOneIn()) == 1 {
-		return h.steer(t)
+func (h *history) randomCommand(t *rapid.T) locktable.Command {
+	if roll(t, "advanced", h.advancedOneIn()) == 1 {
+		return h.advancedCommand(t)
 	}
 	switch n := roll(t, "command", 100); {
 	case n < 4:
 		return h.open(t)
 	case n < 5:
-		return &locktable.Close{Session: h.life(t)}
+		return &locktable.Close{Session: h.randomSession(t)}
 	case n < 9:
-		e := &locktable.Expire{Term: h.decidedIn(t), Waiters: roll(t, "waiters", 2) == 1}
-		for range roll(t, "lives", 3) * roll(t, "any", 2) {
-			e.Lives = append(e.Lives, h.life(t))
+		e := &locktable.Expire{Term: h.randomTerm(t), Waiters: roll(t, "waiters", 2) == 1}
+		for range roll(t, "sessions", 3) * roll(t, "any", 2) {
+			e.Lives = append(e.Lives, h.randomSession(t))
 		}
 		return e
 	case n < 10:
-		return &locktable.EndEmbargo{Term: h.decidedIn(t)}
+		return &locktable.EndEmbargo{Term: h.randomTerm(t)}
 	case n < 15:
-		return &locktable.Tick{Term: h.decidedIn(t)}
+		return &locktable.Tick{Term: h.randomTerm(t)}
 	case n < 16 && roll(t, "upgrade", 4) == 0:
-		return &locktable.Upgrade{Term: h.decidedIn(t), Version: 1 + uint64(roll(t, "version", locktable.VersionMax))}
+		return &locktable.Upgrade{Term: h.randomTerm(t), Version: 1 + uint64(roll(t, "version", locktable.VersionMax))}
 	case n < 16:
-		pause := pick(t, "pause", []time.Duration{-1, 0, time.Second})
+		embargo := pick(t, "pause", []time.Duration{-1, 0, time.Second})
 		return &locktable.Incarnate{
-			Incarnation: [16]byte{0: byte(roll(t, "incarnation", 9))}, Seed: 5000, Wait: pause,
+			Incarnation: [16]byte{0: byte(roll(t, "incarnation", 9))}, Seed: 5000, Wait: embargo,
 			Exact: roll(t, "exact", 2) == 1, ResetEmbargo: roll(t, "reset", 2) == 1,
 		}
 	case n < 35:
-		return &locktable.Release{Request: h.request(t), Name: h.name(t), Token: h.token(t)}
+		return &locktable.Release{Request: h.request(t), Name: h.randomName(t), Token: h.randomToken(t)}
 	case n < 46:
-		c := &locktable.Cancel{Request: h.request(t), Name: h.name(t)}
+		c := &locktable.Cancel{Request: h.request(t), Name: h.randomName(t)}
 		c.Target = c.Seq + 1 - min(c.Seq+1, uint64(roll(t, "back", 6)))
 		return c
 	case n < 50:
-		return &locktable.SetValue{Request: h.request(t), Name: h.name(t), Token: h.token(t), LeaseID: h.leaseID(t), Value: []byte{7}}
+		return &locktable.SetValue{
+			Request: h.request(t),
+			Name:    h.randomName(t),
+			Token:   h.randomToken(t),
+			LeaseID: h.randomLeaseID(t),
+			Value:   []byte{7},
+		}
 	case n < 53:
-		return &locktable.RenewLease{Name: h.name(t), ID: h.leaseID(t), Token: h.token(t), TTL: h.leaseTTL(t)}
+		return &locktable.RenewLease{
+			Name:  h.randomName(t),
+			ID:    h.randomLeaseID(t),
+			Token: h.randomToken(t),
+			TTL:   h.randomLeaseTTL(t),
+		}
 	case n < 56:
-		return &locktable.ReleaseLease{Name: h.name(t), ID: h.leaseID(t), Token: h.token(t)}
+		return &locktable.ReleaseLease{Name: h.randomName(t), ID: h.randomLeaseID(t), Token: h.randomToken(t)}
 	case n < 60:
-		return &locktable.TakeLease{Name: h.name(t), ID: h.leaseID(t), Token: h.token(t), NewID: h.leaseID(t), TTL: h.leaseTTL(t)}
+		return &locktable.TakeLease{
+			Name:  h.randomName(t),
+			ID:    h.randomLeaseID(t),
+			Token: h.randomToken(t),
+			NewID: h.randomLeaseID(t),
+			TTL:   h.randomLeaseTTL(t),
+		}
 	default:
 		return h.acquire(t, h.request(t))
 	}
@@ -166,120 +189,127 @@ func (h *history) draw(t *rapid.T) locktable.Command {
 
 var accounts = []string{"billing", "mail"}
 
-// onBehalf lets a client's command come from somebody who may have so much, which is little enough to be met.
-func (h *history) onBehalf(t *rapid.T, cmd locktable.Command) {
-	if h.model.Version() < locktable.VersionAccounts && roll(t, "account too soon", 60) > 0 || roll(t, "account", 3) == 0 {
+// maybeSetAccount sometimes assigns cmd to an account, with quotas that are low enough to be
+// reached.
+func (h *history) maybeSetAccount(t *rapid.T, cmd locktable.Command) {
+	if h.model.Version() < locktable.VersionAccounts && roll(t, "account before upgrade", 60) > 0 ||
+		roll(t, "account", 3) == 0 {
 		return
 	}
 	limit := func(label string, n int) uint32 { return uint32(max(roll(t, label, 3*n)-n, 0)) }
 	locktable.SetAccount(cmd, &locktable.Account{
-		Name: pick(t, "of", accounts), Sessions: limit("sessions", 4), Holds: limit("holds", 9), Waits: limit("waits", 4),
+		Name: pick(t, "account name", accounts), Sessions: limit("sessions", 4), Holds: limit("holds",
+			9), Waits: limit("waits", 4),
 	})
 }
 
 func (h *history) open(t *rapid.T) locktable.Command {
 	return &locktable.Open{
-		ID:    session.ID{15: byte((1 + roll(t, "id", 31)) % 4)}, // rarely of zeros
+		ID:    session.ID{15: byte((1 + roll(t, "id", 31)) % 4)}, // includes the zero ID
 		TTL:   pick(t, "ttl", []time.Duration{time.Second, 15 * time.Second, session.TTLMax}),
 		Grace: pick(t, "grace", []time.Duration{0, 0, time.Second}),
 	}
 }
 
-func (h *history) acquire(t *rapid.T, q locktable.Request) *locktable.Acquire {
+func (h *history) acquire(t *rapid.T, req locktable.Request) *locktable.Acquire {
 	a := &locktable.Acquire{
-		Request: q, Owner: rapid.Uint64Range(1, 3).Draw(t, "owner"),
+		Request: req, Owner: rapid.Uint64Range(1, 3).Draw(t, "owner"),
 		Mode: pick(t, "mode", []locktable.Mode{locktable.Exclusive, locktable.Exclusive, locktable.Shared}),
 		Wait: pick(t, "wait", []time.Duration{0, time.Second, 3 * time.Second, locktable.Forever, locktable.Forever}),
 	}
 	if roll(t, "several", 4) == 0 {
-		a.Names = pick(t, "names", [][]string{{"a", "b"}, {"b", "a"}, {"b", "c"}, {"a", "b", "c"}, {"a", "c"}, {"a", "a"}, {}})
+		a.Names = pick(t, "names",
+			[][]string{{"a", "b"}, {"b", "a"}, {"b", "c"}, {"a", "b", "c"}, {"a", "c"}, {"a", "a"}, {}})
 	} else {
-		a.Names = []string{h.name(t)}
+		a.Names = []string{h.randomName(t)}
 	}
-	// One name is a lock of slots, most of the time.
+	// Lock "c" is usually a semaphore, and the others usually are not.
 	if (a.Names != nil && slices.Contains(a.Names, "c")) != (roll(t, "kind", 10) == 9) {
 		a.Mode, a.Limit = locktable.Slot, uint32((1 + roll(t, "limit", 2)))
 	}
 	switch roll(t, "option", 9) {
 	case 0, 5:
 		a.Reentrant = true
-		if last := len(h.past); last > 0 && roll(t, "once more", 2) == 0 {
-			if before, ok := h.past[last-1].(*locktable.Acquire); ok { // the same, perhaps of the same owner
-				a.Names, a.Mode, a.Limit, a.Owner = before.Names, before.Mode, before.Limit, before.Owner
+		if last := len(h.commands); last > 0 && roll(t, "repeat last", 2) == 0 {
+			// Repeat the previous request, possibly from the same session.
+			if prev, ok := h.commands[last-1].(*locktable.Acquire); ok {
+				a.Names, a.Mode, a.Limit, a.Owner = prev.Names, prev.Mode, prev.Limit, prev.Owner
 			}
 		}
 	case 1, 2:
 		a.Delay = time.Duration((1 + roll(t, "delay", 20))) * 100 * time.Millisecond
 	case 3, 8:
-		if a.LeaseTTL = h.leaseTTL(t); a.LeaseTTL > 0 || h.table.Version() > 1 && roll(t, "ttl forgotten", 4) == 0 {
-			a.LeaseID = h.leaseID(t)
+		a.LeaseTTL = h.randomLeaseTTL(t)
+		if a.LeaseTTL > 0 || h.table.Version() > 1 && roll(t, "lease without ttl", 4) == 0 {
+			a.LeaseID = h.randomLeaseID(t)
 		}
 	case 4:
 		a.Value = []byte{1, 2}
 	}
-	if roll(t, "more", 30) > 0 == (h.model.Version() >= locktable.VersionSteering) {
-		h.askForMore(t, a)
+	if roll(t, "advanced options", 30) > 0 == (h.model.Version() >= locktable.VersionSteering) {
+		h.addAdvancedOptions(t, a)
 	}
-	h.addMinimum(t, a)
+	h.addMinHold(t, a)
 	h.copyLease(t, a)
 	return a
 }
 
-// request draws a request: most of them are the next one of their session, some are older, newer, or repeat a number.
-func (h *history) request(t *rapid.T) locktable.Request { return h.requestOf(t, h.life(t)) }
+// request returns a random request header. Most headers have the session's next sequence number,
+// but some repeat or skip numbers.
+func (h *history) request(t *rapid.T) locktable.Request { return h.requestFor(t, h.randomSession(t)) }
 
-func (h *history) requestOf(t *rapid.T, life session.Life) locktable.Request {
-	seq := h.seqs[life] + 1
+func (h *history) requestFor(t *rapid.T, ref session.Life) locktable.Request {
+	seq := h.seqs[ref] + 1
 	if roll(t, "jump", 8) == 0 {
 		seq = rapid.Uint64Range(max(seq, 4)-3, seq+2).Draw(t, "seq")
 	}
-	q := locktable.Request{Session: life, Seq: seq}
+	req := locktable.Request{Session: ref, Seq: seq}
 	if rapid.Bool().Draw(t, "ack") {
-		q.Acked = seq - min(seq, rapid.Uint64Range(1, 6).Draw(t, "behind"))
+		req.Acked = seq - min(seq, rapid.Uint64Range(1, 6).Draw(t, "behind"))
 	}
 	for range roll(t, "seen", 3) {
-		q.Seen = append(q.Seen, seq-min(seq, rapid.Uint64Range(0, 6).Draw(t, "seen back")))
+		req.Seen = append(req.Seen, seq-min(seq, rapid.Uint64Range(0, 6).Draw(t, "seen offset")))
 	}
 	if roll(t, "far", 61) == 60 {
-		q.Seq += session.WindowMax
+		req.Seq += session.WindowMax
 	} else {
-		h.seqs[life] = max(h.seqs[life], seq)
+		h.seqs[ref] = max(h.seqs[ref], seq)
 	}
-	return q
+	return req
 }
 
-// life draws a session: most of the time one that lives.
-func (h *history) life(t *rapid.T) session.Life {
-	living := slices.Collect(h.model.Lives())
-	if len(living) == 0 || roll(t, "any life", 12) == 11 {
-		return pick(t, "life", h.lives)
+// randomSession returns a random session, usually a live one.
+func (h *history) randomSession(t *rapid.T) session.Life {
+	live := slices.Collect(h.model.Lives())
+	if len(live) == 0 || roll(t, "any session", 12) == 11 {
+		return pick(t, "session", h.sessions)
 	}
-	return pick(t, "living", living).Life
+	return pick(t, "live session", live).Life
 }
 
-func (h *history) token(t *rapid.T) uint64 {
+func (h *history) randomToken(t *rapid.T) uint64 {
 	last := len(h.tokens) - 1
 	return h.tokens[last-roll(t, "token", min(last, 4)+1)]
 }
 
-func (h *history) name(t *rapid.T) string { return pick(t, "name", names) }
+func (h *history) randomName(t *rapid.T) string { return pick(t, "name", names) }
 
-func (h *history) leaseID(t *rapid.T) session.ID {
+func (h *history) randomLeaseID(t *rapid.T) session.ID {
 	return session.ID{0: byte(1+roll(t, "lease", 4)) % 4}
 }
 
-func (h *history) leaseTTL(t *rapid.T) time.Duration {
+func (h *history) randomLeaseTTL(t *rapid.T) time.Duration {
 	return pick(t, "lease ttl", []time.Duration{time.Second, 3 * time.Second, 3 * time.Second, 30 * time.Second, 0})
 }
 
-func (h *history) decidedIn(t *rapid.T) uint64 {
+func (h *history) randomTerm(t *rapid.T) uint64 {
 	if roll(t, "other term", 10) == 0 {
 		return h.term - 1
 	}
 	return h.term
 }
 
-// apply applies a command to both and compares.
+// apply applies cmd to the table and the model and compares the results.
 func (h *history) apply(t *rapid.T, cmd locktable.Command) {
 	h.index++
 	stamp := h.clock
@@ -293,52 +323,59 @@ func (h *history) apply(t *rapid.T, cmd locktable.Command) {
 		t.Fatal(err)
 	}
 	reply, effects := h.model.Apply(h.index, h.term, cmd, stamp)
-	where := entry{h, cmd}
-	t.Logf("%v → %+v", where, reply)
+	desc := entry{h, cmd}
+	t.Logf("%v → %+v", desc, reply)
 	if got.Reply != reply || !slices.Equal(got.Effects, effects) {
-		t.Fatalf("%v: reply and effects: -model +table\n%s", where, cmp.Or(diff(reply, got.Reply), diff(effects, got.Effects)))
+		t.Fatalf("%v: reply or effects differ (-model +table):\n%s",
+			desc, cmp.Or(diff(reply, got.Reply), diff(effects, got.Effects)))
 	}
-	h.compare(t, where)
-	h.past = append(h.past, cmd)
-	h.note(reply, effects)
-	if h.met != nil {
-		for name, shown := range steering {
-			if shown(h, cmd, reply, effects) {
-				h.met[name]++
+	h.compare(t, desc)
+	h.commands = append(h.commands, cmd)
+	h.record(reply, effects)
+	if h.counts != nil {
+		for name, occurred := range requiredScenarios {
+			if occurred(appliedEntry{h, cmd, reply, effects}) {
+				h.counts[name]++
 			}
 		}
 	}
 }
 
-// note keeps what later commands may refer to.
-func (h *history) note(reply locktable.Reply, effects []locktable.Effect) {
-	h.grantedBy(reply)
-	if h.met != nil {
-		h.met[reply.Code.String()]++
+// record counts the outcome of an entry and saves the tokens and sessions that it created.
+func (h *history) record(reply locktable.Reply, effects []locktable.Effect) {
+	h.recordToken(reply)
+	if h.counts != nil {
+		h.counts[reply.Code.String()]++
 	}
 	for _, e := range effects {
-		if h.met != nil {
-			h.met[effectNames[e.Kind]]++
+		if h.counts != nil {
+			h.counts[effectNames[e.Kind]]++
 		}
-		h.grantedBy(e.Reply)
+		h.recordToken(e.Reply)
 		if e.Kind == locktable.Opened {
-			h.lives = append(h.lives, e.Session)
+			h.sessions = append(h.sessions, e.Session)
 		}
 	}
 }
 
 var effectNames = map[locktable.EffectKind]string{
-	locktable.Opened: "opened", locktable.Ended: "ended", locktable.WaitOver: "wait over", locktable.Revoked: "revoked",
-	locktable.Changed: "changed", locktable.Breaking: "breaking", locktable.Nominated: "nominated", locktable.SuccessorReady: "successor ready",
+	locktable.Opened:         "opened",
+	locktable.Ended:          "ended",
+	locktable.WaitOver:       "wait ended",
+	locktable.Revoked:        "revoked",
+	locktable.Changed:        "changed",
+	locktable.Breaking:       "breaking",
+	locktable.Nominated:      "nominated",
+	locktable.SuccessorReady: "successor ready",
 }
 
-func (h *history) grantedBy(r locktable.Reply) {
+func (h *history) recordToken(r locktable.Reply) {
 	if r.Code == locktable.Granted && !slices.Contains(h.tokens, r.Token) {
 		h.tokens = append(h.tokens, r.Token)
 	}
 }
 
-// entry names the last entry.
+// entry describes the most recent entry in failure messages.
 type entry struct {
 	h   *history
 	cmd locktable.Command
@@ -348,52 +385,60 @@ func (e entry) String() string {
 	return fmt.Sprintf("at %v, term %d, entry %d, %T %+v", e.h.model.Clock(), e.h.term, e.h.index, e.cmd, e.cmd)
 }
 
-// compare compares the states.
-func (h *history) compare(t *rapid.T, where entry) {
+// compare checks that the table and the model are in the same state.
+func (h *history) compare(t *rapid.T, desc entry) {
 	if got, want := slices.Collect(h.table.Accounts()), h.model.Usage(accounts...); !slices.Equal(got, want) {
-		t.Fatalf("%v: accounts: -model +table\n%s", where, diff(want, got))
+		t.Fatalf("%v: accounts differ (-model +table):\n%s", desc, diff(want, got))
 	}
 	if h.table.Clock() != h.model.Clock() || h.table.Counter() != h.model.Counter() {
-		t.Fatalf("%v: clock and counter: %v and %d, not %v and %d", where, h.table.Clock(), h.table.Counter(), h.model.Clock(), h.model.Counter())
+		t.Fatalf("%v: got clock %v and counter %d, want %v and %d",
+			desc, h.table.Clock(), h.table.Counter(), h.model.Clock(), h.model.Counter())
 	}
 	if got, want := slices.Collect(h.table.Lives()), slices.Collect(h.model.Lives()); !slices.Equal(got, want) {
-		t.Fatalf("%v: lives: -model +table\n%s", where, diff(want, got))
+		t.Fatalf("%v: sessions differ (-model +table):\n%s", desc, diff(want, got))
 	}
 	for s := range h.model.Lives() {
-		if got, want := slices.Collect(h.table.Revocations(s.Life.ID)), h.model.Revocations(s.Life.ID); !slices.Equal(got, want) {
-			t.Fatalf("%v: revocations: -model +table\n%s", where, diff(want, got))
+		got, want := slices.Collect(h.table.Revocations(s.Life.ID)), h.model.Revocations(s.Life.ID)
+		if !slices.Equal(got, want) {
+			t.Fatalf("%v: revocations differ (-model +table):\n%s", desc, diff(want, got))
 		}
 	}
 	if got, want := h.table.Names(""), h.model.Names(); !slices.Equal(got, want) {
-		t.Fatalf("%v: names: %v, not %v", where, got, want)
+		t.Fatalf("%v: got names %v, want %v", desc, got, want)
 	}
 	for _, name := range names {
 		got, exists := h.table.Lock(name, 100)
-		want, wanted := h.model.Lock(name)
-		if exists != wanted || got.Limit != want.Limit || got.Fixed != want.Fixed || got.Held != want.Held || got.Queue != want.Queue || got.Floor != want.Floor ||
-			!slices.EqualFunc(got.Holders, want.Holders, sameHolder) || !slices.EqualFunc(got.Waiters, want.Waiters, sameWaiter) {
-			t.Fatalf("%v: %s: -model +table\n%s", where, name, diff(want, got))
+		want, wantExists := h.model.Lock(name)
+		if exists != wantExists || got.Limit != want.Limit || got.Fixed != want.Fixed ||
+			got.Held != want.Held || got.Queue != want.Queue || got.Floor != want.Floor ||
+			!slices.EqualFunc(got.Holders, want.Holders, sameHolder) ||
+			!slices.EqualFunc(got.Waiters, want.Waiters, sameWaiter) {
+			t.Fatalf("%v: lock %s differs (-model +table):\n%s", desc, name, diff(want, got))
 		}
 		for _, token := range h.tokens[max(0, len(h.tokens)-4):] {
 			if got, want := h.table.CheckToken(name, token).Validity, h.model.CheckToken(name, token); got != want {
-				t.Fatalf("%v: token %d of %s: %d, not %d", where, token, name, got, want)
+				t.Fatalf("%v: token %d of %s: got validity %d, want %d", desc, token, name, got, want)
 			}
 		}
 	}
 }
 
 func sameHolder(a, b locktable.Holder) bool {
-	return a.Token == b.Token && a.Session == b.Session && a.Owner == b.Owner && a.Mode == b.Mode && a.Levels == b.Levels &&
-		slices.Equal(a.Names, b.Names) && a.Lease == b.Lease && a.Until == b.Until && a.Ended == b.Ended && slices.Equal(a.Value, b.Value) &&
-		slices.Equal(a.Slots, b.Slots) && (a.Broken == b.Broken || a.Broken != nil && b.Broken != nil && *a.Broken == *b.Broken)
+	return a.Token == b.Token && a.Session == b.Session && a.Owner == b.Owner &&
+		a.Mode == b.Mode && a.Levels == b.Levels &&
+		slices.Equal(a.Names, b.Names) && a.Lease == b.Lease && a.Until == b.Until &&
+		a.Ended == b.Ended && slices.Equal(a.Value, b.Value) &&
+		slices.Equal(a.Slots, b.Slots) &&
+		(a.Broken == b.Broken || a.Broken != nil && b.Broken != nil && *a.Broken == *b.Broken)
 }
 
 func sameWaiter(a, b locktable.Waiter) bool {
 	return a.Session == b.Session && a.Seq == b.Seq && a.Owner == b.Owner && a.Mode == b.Mode && a.Until == b.Until &&
-		slices.Equal(a.Names, b.Names) && slices.Equal(a.Value, b.Value) && a.Priority == b.Priority && a.Count == b.Count
+		slices.Equal(a.Names, b.Names) && slices.Equal(a.Value, b.Value) && a.Priority == b.Priority &&
+		a.Count == b.Count
 }
 
-// restart builds the table anew from its records.
+// restart rebuilds the table from its records, as a restarted node does.
 func (h *history) restart(t *rapid.T) {
 	all := h.table.All()
 	l, err := locktable.NewLoader(all.Index, all.Term, all.Meta)

@@ -7,44 +7,51 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// badness orders how holds end: of several names the next holder hears the worst.
-var badness = []locktable.How{
-	locktable.NotEnded, locktable.Released, locktable.HandedOn, locktable.Closed, locktable.Broken, locktable.Expired, locktable.Forgotten,
+// endSeverity lists the end reasons from least to most severe. A grant of several locks reports the
+// most severe reason among their previous holds.
+var endSeverity = []locktable.How{
+	locktable.NotEnded,
+	locktable.Released,
+	locktable.HandedOn,
+	locktable.Closed,
+	locktable.Broken,
+	locktable.Expired,
+	locktable.Forgotten,
 }
 
-// grant makes a hold.
+// grant assigns the next token to h and adds it to its locks. A positive leaseTTL makes it a lease.
 func (m *Model) grant(h *hold, leaseTTL time.Duration) locktable.Reply {
 	m.counter++
 	h.token, h.index, h.levels = m.counter, m.index, 1
 	m.holds[h.token] = h
 	r := locktable.Reply{Code: locktable.Granted, Index: m.index, Token: h.token}
 	if leaseTTL > 0 {
-		if h.client != nil {
-			h.account = h.client.account
+		if h.session != nil {
+			h.account = h.session.account
 		}
-		h.client = nil
-		m.endsAt(h, sum(m.clock, leaseTTL))
+		h.session = nil
+		m.scheduleHoldEnd(h, addSaturating(m.clock, leaseTTL))
 		r.Deadline = h.until
 	} else {
-		h.client.holds[h.token] = h
+		h.session.holds[h.token] = h
 	}
 	for _, name := range h.names {
 		l := m.locks[name]
-		m.number(h, l)
+		m.assignSlots(h, l)
 		l.holders = append(l.holders, h)
-		if slices.Index(badness, l.last.How) > slices.Index(badness, r.Previous.How) {
-			r.Previous = l.last
+		if slices.Index(endSeverity, l.lastEnd.How) > slices.Index(endSeverity, r.Previous.How) {
+			r.Previous = l.lastEnd
 		}
-		m.setFloor(l)
+		m.initFloor(l)
 		if m.version > 1 {
 			l.floor = l.holders[0].token
 		} else if h.mode == locktable.Exclusive {
 			l.floor = h.token
 		}
-		r.Behind = max(r.Behind, m.queued(l))
+		r.Behind = max(r.Behind, m.queueLen(l))
 	}
 	r.Floor, r.Slot = m.floor(h, h.names[0]), h.slot()
-	m.changed(h.names)
+	m.emitChanged(h.names)
 	return r
 }
 
@@ -59,37 +66,46 @@ func (m *Model) floor(h *hold, name string) uint64 {
 	return floor
 }
 
-func (m *Model) grantWait(w *wait) {
-	m.leaveQueues(w)
+func (m *Model) grantWaiter(w *waiter) {
+	m.dequeue(w)
 	w.outcome.Code = locktable.Granted
-	m.decide(w, m.grant(m.holdOf(w.client, w.ask), w.ask.LeaseTTL))
+	m.resolveWaiter(w, m.grant(m.newHold(w.session, w.req), w.req.LeaseTTL))
 }
 
-// holdOf returns what a request asks for.
-func (m *Model) holdOf(s *client, a *locktable.Acquire) *hold {
+// newHold returns the hold that an acquire request describes.
+func (m *Model) newHold(s *sessionState, a *locktable.Acquire) *hold {
 	h := &hold{
-		client: s, owner: a.Owner, names: a.Names, mode: a.Mode, delay: a.Delay, lease: a.LeaseID, value: a.Value, count: countOf(a), parent: a.Parent,
+		session: s,
+		owner:   a.Owner,
+		names:   a.Names,
+		mode:    a.Mode,
+		delay:   a.Delay,
+		lease:   a.LeaseID,
+		value:   a.Value,
+		count:   slotCount(a),
+		parent:  a.Parent,
 	}
-	m.extendMinimum(h, a.MinHold)
+	m.extendMinHold(h, a.MinHold)
 	return h
 }
 
-// decide ends a wait. How many wait behind a hold is told with the grant only, and not kept, as is its slot.
-func (m *Model) decide(w *wait, r locktable.Reply) {
-	m.effect(locktable.Effect{Kind: locktable.WaitOver, Session: w.client.Life, Seq: w.seq, Reply: r})
+// resolveWaiter ends a wait with the outcome r. The Behind and Slot fields appear in the effect but
+// are not stored.
+func (m *Model) resolveWaiter(w *waiter, r locktable.Reply) {
+	m.emit(locktable.Effect{Kind: locktable.WaitOver, Session: w.session.Life, Seq: w.seq, Reply: r})
 	r.Behind, r.Slot = 0, 0
 	w.outcome = r
 }
 
-// changed tells the watchers of the names.
-func (m *Model) changed(names []string) {
+// emitChanged emits a Changed effect for each name, for delivery to watchers.
+func (m *Model) emitChanged(names []string) {
 	for _, name := range names {
-		m.effect(locktable.Effect{Kind: locktable.Changed, Name: name, Token: m.newest(m.locks[name])})
+		m.emit(locktable.Effect{Kind: locktable.Changed, Name: name, Token: m.newestToken(m.locks[name])})
 	}
 }
 
-// newest returns the newest token that somebody holds the lock by, 0 if nobody does.
-func (m *Model) newest(l *lock) uint64 {
+// newestToken returns the highest token among the valid holds of l, or 0 if there are none.
+func (m *Model) newestToken(l *lock) uint64 {
 	for _, h := range slices.Backward(l.holders) {
 		if m.valid(h) {
 			return h.token
@@ -98,40 +114,41 @@ func (m *Model) newest(l *lock) uint64 {
 	return 0
 }
 
-// end ends a hold as of the cluster time at. If it ended badly, it stays as nobody's until its lock-delay is over.
-func (m *Model) end(h *hold, how locktable.How, at time.Duration) {
-	if m.retain(h, how, at) {
+// endHold ends h as of the cluster time at. After an abnormal end, the hold stays in place without
+// a holder until its lock-delay has passed.
+func (m *Model) endHold(h *hold, reason locktable.How, at time.Duration) {
+	if m.retain(h, reason, at) {
 		return
 	}
-	if h.broken != nil && !bad(how) {
-		how, h.delay = locktable.Broken, 0 // its own side ended it, as the operator asked
+	if h.broken != nil && !isAbnormal(reason) {
+		reason, h.delay = locktable.Broken, 0 // the holder complied with the break
 	}
-	nobodys := h.nobody != locktable.NotEnded
-	if h.client == nil && !nobodys {
-		m.revoked(h, how)
+	inLockDelay := h.delayReason != locktable.NotEnded
+	if h.session == nil && !inLockDelay {
+		m.emitRevoked(h, reason)
 	}
 	for _, name := range h.names {
-		m.locks[name].last = locktable.Ending{How: how, Token: h.token}
+		m.locks[name].lastEnd = locktable.Ending{How: reason, Token: h.token}
 	}
-	if h.client != nil {
-		delete(h.client.holds, h.token)
+	if h.session != nil {
+		delete(h.session.holds, h.token)
 	}
-	if until := sum(at, h.delay); !nobodys && bad(how) && h.delay > 0 && m.now < until {
-		h.client, h.nobody, h.value, h.broken = nil, how, nil, nil
+	if until := addSaturating(at, h.delay); !inLockDelay && isAbnormal(reason) && h.delay > 0 && m.now < until {
+		h.session, h.delayReason, h.value, h.broken = nil, reason, nil, nil
 		h.retainedAs = locktable.NotEnded
-		m.endsAt(h, until)
+		m.scheduleHoldEnd(h, until)
 	} else {
 		for _, name := range h.names {
-			m.free(m.locks[name])
+			m.markFreed(m.locks[name])
 		}
-		m.remove(h)
+		m.removeHold(h)
 	}
-	if !nobodys {
-		m.changed(h.names)
+	if !inLockDelay {
+		m.emitChanged(h.names)
 	}
 }
 
-func (m *Model) remove(h *hold) {
+func (m *Model) removeHold(h *hold) {
 	delete(m.holds, h.token)
 	for _, name := range h.names {
 		l := m.locks[name]
@@ -139,35 +156,37 @@ func (m *Model) remove(h *hold) {
 	}
 }
 
-func (m *Model) revoked(h *hold, how locktable.How) {
+func (m *Model) emitRevoked(h *hold, reason locktable.How) {
 	for _, name := range h.names {
-		m.effect(locktable.Effect{Kind: locktable.Revoked, Session: h.life(), Name: name, Token: h.token, How: how})
+		m.emit(locktable.Effect{
+			Kind: locktable.Revoked, Session: h.sessionRef(), Name: name, Token: h.token, How: reason,
+		})
 	}
 }
 
-// giveUp ends a wait without a grant.
-func (m *Model) giveUp(w *wait, code locktable.Code) {
+// failWaiter ends a wait with the given code instead of a grant.
+func (m *Model) failWaiter(w *waiter, code locktable.Code) {
 	m.withdraw(w)
-	m.decide(w, locktable.Reply{Code: code, Index: m.index})
+	m.resolveWaiter(w, locktable.Reply{Code: code, Index: m.index})
 }
 
-// drop forgets a wait: its outcome was seen, or its session is dead.
-func (m *Model) drop(w *wait) {
+// dropWaiter deletes a waiter whose outcome the client has acknowledged or whose session has ended.
+func (m *Model) dropWaiter(w *waiter) {
 	if w.outcome.Code == 0 {
 		m.withdraw(w)
 	}
-	delete(w.client.waits, w.seq)
+	delete(w.session.waiters, w.seq)
 }
 
-func (m *Model) withdraw(w *wait) {
-	for _, name := range w.ask.Names {
-		m.free(m.locks[name])
+func (m *Model) withdraw(w *waiter) {
+	for _, name := range w.req.Names {
+		m.markFreed(m.locks[name])
 	}
-	m.leaveQueues(w)
+	m.dequeue(w)
 }
 
-func (m *Model) leaveQueues(w *wait) {
-	for _, name := range w.ask.Names {
+func (m *Model) dequeue(w *waiter) {
+	for _, name := range w.req.Names {
 		l := m.locks[name]
 		l.queue = without(l.queue, w)
 	}

@@ -8,139 +8,154 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Model is the state.
+// Model is the state of the reference state machine.
 type Model struct {
 	index, counter uint64
 	clock          time.Duration
-	now            time.Duration // the clock, or the time of the deadline that is firing
+	now            time.Duration // equals clock, except while a deadline fires
 	embargo        time.Duration
 	incarnation    [16]byte
-	version        uint64 // of the cluster
+	version        uint64 // cluster version
 
-	living  map[session.ID]*client
-	dead    []*client // that still have something
-	locks   map[string]*lock
-	holds   map[uint64]*hold            // by token
-	endings map[string]locktable.Ending // how the last hold of a name ended badly that is no lock now
-	due     []deadline                  // in their order
+	sessions      map[session.ID]*sessionState
+	endedSessions []*sessionState // ended sessions that are not yet cleaned up
+	locks         map[string]*lock
+	holds         map[uint64]*hold // by token
+	// endings records the abnormal end of the last hold of each deleted lock.
+	endings   map[string]locktable.Ending
+	deadlines []deadline // in firing order
 
-	asked   string  // by the request that runs
-	freed   []*lock // something left these
-	left    []*lock // these had somebody to grant to while nothing could be granted
-	effects []locktable.Effect
+	requestKey string  // identifies the request being executed
+	freed      []*lock // locks that lost a hold or waiter and need promotion
+	deferred   []*lock // locks with grants that an embargo has deferred
+	effects    []locktable.Effect
 }
 
-// client is a session.
-type client struct {
+// sessionState is the state of a session.
+type sessionState struct {
 	session.Terms
-	acked   uint64
-	results map[uint64]result
-	holds   map[uint64]*hold // by token
-	waits   map[uint64]*wait // by number, decided ones until they are seen
-	revoked []locktable.Revocation
-	account string
-	how     locktable.How // NotEnded while it lives
-	at      time.Duration // of the end
-	died    uint64        // index of the end
+	acked       uint64
+	results     map[uint64]result
+	holds       map[uint64]*hold   // by token
+	waiters     map[uint64]*waiter // by sequence number; kept until acknowledged
+	revocations []locktable.Revocation
+	account     string
+	endReason   locktable.How // NotEnded while the session is live
+	endedAt     time.Duration // cluster time of the end
+	endIndex    uint64        // log index of the end
 }
 
-// result is the stored answer to a request.
+// result is the stored reply to a request.
 type result struct {
-	reply locktable.Reply
-	asked string // empty if that is not known
+	reply      locktable.Reply
+	requestKey string // identifies the request; empty if unknown
 }
 
-// lock is a name that somebody holds or waits for.
+// lock is the state of a lock that has holders, waiters or a fixed slot limit.
 type lock struct {
-	name    string
-	limit   uint32 // of slots; 0 = read-write
-	fixed   bool   // by SetSlots
-	lapses  bool   // it was fixed, and counts until nobody uses the lock
-	floor   uint64
-	floored bool
-	last    locktable.Ending
-	holders []*hold // by token
-	queue   []*wait // in their order, the undecided
-	shut    place   // the first waiter that it did not admit before something left it
+	name         string
+	limit        uint32 // number of slots; 0 for a read-write lock
+	fixed        bool   // the limit was set by SetSlots
+	limitLapsing bool   // the fixed limit was removed but applies until the lock is unused
+	floor        uint64
+	hasFloor     bool
+	lastEnd      locktable.Ending
+	holders      []*hold   // in token order
+	queue        []*waiter // unresolved waiters, in queue order
+	firstBlocked queuePos  // first waiter that was blocked before the lock was freed
 }
 
+// hold is a grant to a session or a lease, or the lock-delay that remains after one.
 type hold struct {
 	token, index uint64
-	client       *client // nil for a lease and for nobody's hold
+	session      *sessionState // nil for a lease or a lock-delay
 	owner        uint64
 	names        []string
 	mode         locktable.Mode
 	levels       int
 	delay        time.Duration
 	lease        session.ID
-	account      string        // of a lease
-	until        time.Duration // of a lease or a lock-delay
+	account      string        // set for leases only
+	until        time.Duration // end of the lease or lock-delay
 	takenFrom    uint64
-	nobody       locktable.How // how it ended, if only its lock-delay is left
+	delayReason  locktable.How // end reason, if only the lock-delay remains
 	value        []byte
-	count        int                 // of slots
-	slots        map[string][]uint32 // their numbers in each lock; those that were granted before cluster version 3 have none
-	parent       uint64              // token
-	broken       *locktable.BreakMark
-	successor    *wait
-	minUntil     time.Duration // end of the minimum hold time of a session hold
-	retainedAs   locktable.How // how the session hold ended, if this lease only enforces its minimum
+	count        int // number of slots
+	// slots lists the slot numbers in each lock. Holds granted before cluster version 3 have none.
+	slots     map[string][]uint32
+	parent    uint64 // token of the parent hold
+	broken    *locktable.BreakMark
+	successor *waiter
+	minUntil  time.Duration // end of a session hold's minimum hold time
+	// retainedAs is the end reason of the original session hold if this lease only enforces its
+	// minimum hold time.
+	retainedAs locktable.How
 }
 
-type wait struct {
-	place
+// waiter is a queued acquire request.
+type waiter struct {
+	queuePos
 	seq     uint64
-	client  *client
-	ask     *locktable.Acquire
+	session *sessionState
+	req     *locktable.Acquire
 	until   time.Duration
-	outcome locktable.Reply // Code 0 while it waits
+	outcome locktable.Reply // Code is 0 until the wait is resolved
 }
 
-// place is where a request stands: who has a higher priority is before all with a lower one.
-type place struct {
+// queuePos is a position in a queue. Waiters are ordered by descending priority and then by log
+// index.
+type queuePos struct {
 	priority uint8
 	index    uint64
 }
 
-func (p place) before(q place) bool {
+func (p queuePos) before(q queuePos) bool {
 	return p.priority > q.priority || p.priority == q.priority && p.index < q.index
 }
 
-// New returns the empty state.
+// New returns an empty Model.
 func New() *Model {
 	return &Model{
-		version: locktable.VersionFirst, living: map[session.ID]*client{}, locks: map[string]*lock{}, holds: map[uint64]*hold{},
-		endings: map[string]locktable.Ending{},
+		version:  locktable.VersionFirst,
+		sessions: map[session.ID]*sessionState{},
+		locks:    map[string]*lock{},
+		holds:    map[uint64]*hold{},
+		endings:  map[string]locktable.Ending{},
 	}
 }
 
-// Apply applies an entry. The effects are valid until the next call.
-func (m *Model) Apply(index, term uint64, cmd locktable.Command, stamp time.Duration) (locktable.Reply, []locktable.Effect) {
+// Apply applies a log entry and returns its reply and effects. The effects are valid until the next
+// call.
+func (m *Model) Apply(
+	index, term uint64,
+	cmd locktable.Command,
+	stamp time.Duration,
+) (locktable.Reply, []locktable.Effect) {
 	m.index, m.effects = index, m.effects[:0]
-	decided := term
+	proposalTerm := term
 	switch c := cmd.(type) {
 	case *locktable.Expire:
-		decided = max(c.Term, 1)
+		proposalTerm = max(c.Term, 1)
 	case *locktable.Tick:
-		decided = max(c.Term, 1)
+		proposalTerm = max(c.Term, 1)
 	case *locktable.Upgrade:
-		decided = max(c.Term, 1)
+		proposalTerm = max(c.Term, 1)
 	case *locktable.EndBroken:
-		decided = max(c.Term, 1)
+		proposalTerm = max(c.Term, 1)
 	case *locktable.EndEmbargo:
-		decided = max(c.Term, 1)
+		proposalTerm = max(c.Term, 1)
 	}
-	if decided != term {
+	if proposalTerm != term {
 		return locktable.Reply{Code: locktable.Ignored, Index: index}, nil
 	}
 	m.clock = max(m.clock, stamp)
 	m.fireDue()
 	reply := locktable.Reply{Code: locktable.Invalid}
-	known := m.version >= locktable.VersionSteering || !steers(cmd)
+	supported := m.version >= locktable.VersionSteering || !needsVersion3(cmd)
 	if a, ok := cmd.(*locktable.Acquire); ok && a.MinHold > 0 && m.version < locktable.VersionMinHold {
-		known = false
+		supported = false
 	}
-	if known && (m.version >= locktable.VersionAccounts || locktable.Needs(cmd) < locktable.VersionAccounts) {
+	if supported && (m.version >= locktable.VersionAccounts || locktable.Needs(cmd) < locktable.VersionAccounts) {
 		reply = m.execute(cmd)
 	}
 	if reply.Index == 0 {
@@ -154,25 +169,25 @@ func (m *Model) execute(cmd locktable.Command) locktable.Reply {
 	case *locktable.Open:
 		return m.open(c)
 	case *locktable.Close:
-		s := m.alive(c.Session)
+		s := m.findSession(c.Session)
 		if s == nil {
 			return locktable.Reply{Code: locktable.SessionUnknown}
 		}
-		m.die(s, locktable.Closed)
-		m.collect()
+		m.endSession(s, locktable.Closed)
+		m.cleanUpSessions()
 	case *locktable.Expire:
-		for _, life := range c.Lives {
-			if s := m.alive(life); s != nil && !c.Waiters {
-				m.die(s, locktable.Expired)
+		for _, ref := range c.Lives {
+			if s := m.findSession(ref); s != nil && !c.Waiters {
+				m.endSession(s, locktable.Expired)
 			} else if s != nil && s.onlyWaits() {
-				m.die(s, locktable.Closed)
+				m.endSession(s, locktable.Closed)
 			}
 		}
-		m.collect()
+		m.cleanUpSessions()
 	case *locktable.Tick:
 		m.tick()
 	case *locktable.Upgrade:
-		if m.version == 1 && len(m.dead) > 0 {
+		if m.version == 1 && len(m.endedSessions) > 0 {
 			return locktable.Reply{Code: locktable.Ignored}
 		}
 		m.version = max(m.version, c.Version)
@@ -193,21 +208,21 @@ func (m *Model) execute(cmd locktable.Command) locktable.Reply {
 	case *locktable.TakeLease:
 		return m.takeLease(c)
 	default:
-		return m.steer(cmd)
+		return m.executeAdvanced(cmd)
 	}
 	return locktable.Reply{Code: locktable.OK}
 }
 
-func (m *Model) effect(e locktable.Effect) { m.effects = append(m.effects, e) }
+func (m *Model) emit(e locktable.Effect) { m.effects = append(m.effects, e) }
 
-// sum adds a length to a time without going beyond all time.
-func sum(from, length time.Duration) time.Duration {
-	if length >= locktable.Forever-from {
+// addSaturating returns t+d, capped at locktable.Forever.
+func addSaturating(t, d time.Duration) time.Duration {
+	if d >= locktable.Forever-t {
 		return locktable.Forever
 	}
-	return from + length
+	return t + d
 }
 
-func without[T comparable](list []T, gone T) []T {
-	return slices.DeleteFunc(list, func(x T) bool { return x == gone })
+func without[T comparable](list []T, elem T) []T {
+	return slices.DeleteFunc(list, func(x T) bool { return x == elem })
 }

@@ -8,30 +8,34 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-func (m *Model) alive(life session.Life) *client {
-	if s := m.living[life.ID]; s != nil && s.Life == life {
+func (m *Model) findSession(ref session.Life) *sessionState {
+	if s := m.sessions[ref.ID]; s != nil && s.Life == ref {
 		return s
 	}
 	return nil
 }
 
-// belongs gives a session to who uses it, unless he would have more than he may by that. A session that belonged to nobody is his in any case.
-func (m *Model) belongs(s *client, to *locktable.Account) bool {
-	before := s.account
-	if to == nil || before == to.Name {
+// assignAccount moves s to the given account and reports whether it succeeded. It fails if the move
+// would exceed the account's quotas, unless the session had no account before.
+func (m *Model) assignAccount(s *sessionState, account *locktable.Account) bool {
+	prevAccount := s.account
+	if account == nil || prevAccount == account.Name {
 		return true
 	}
-	s.account = to.Name
-	u := m.usage(to.Name)
-	if before == "" || (to.Sessions == 0 || u.Sessions <= int(to.Sessions)) && (to.Holds == 0 || u.Holds+u.Waits <= int(to.Holds)) && (to.Waits == 0 || u.Waits <= int(to.Waits)) {
+	s.account = account.Name
+	u := m.usage(account.Name)
+	withinQuota := (account.Sessions == 0 || u.Sessions <= int(account.Sessions)) &&
+		(account.Holds == 0 || u.Holds+u.Waits <= int(account.Holds)) &&
+		(account.Waits == 0 || u.Waits <= int(account.Waits))
+	if prevAccount == "" || withinQuota {
 		return true
 	}
-	s.account = before
+	s.account = prevAccount
 	return false
 }
 
-func (s *client) onlyWaits() bool {
-	for _, w := range s.waits {
+func (s *sessionState) onlyWaits() bool {
+	for _, w := range s.waiters {
 		if w.outcome.Code == 0 {
 			return len(s.holds) == 0
 		}
@@ -40,67 +44,72 @@ func (s *client) onlyWaits() bool {
 }
 
 func (m *Model) open(c *locktable.Open) locktable.Reply {
-	if c.TTL < session.TTLMin || c.TTL > session.TTLMax || c.Grace != 0 && (c.Grace < session.TTLMin || c.Grace > c.TTL) ||
+	if c.TTL < session.TTLMin || c.TTL > session.TTLMax ||
+		c.Grace != 0 && (c.Grace < session.TTLMin || c.Grace > c.TTL) ||
 		len(c.Metadata) > session.MetadataMax || m.version > 1 && c.ID == (session.ID{}) {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
-	s := m.living[c.ID]
+	s := m.sessions[c.ID]
 	if s == nil {
 		if c.For != nil {
 			if c.For.Sessions > 0 && m.usage(c.For.Name).Sessions >= int(c.For.Sessions) {
 				return locktable.Reply{Code: locktable.SessionQuota}
 			}
 		}
-		s = &client{
+		s = &sessionState{
 			Terms:   session.Terms{Life: session.Life{ID: c.ID, Index: m.index}, TTL: c.TTL, Grace: c.Grace},
-			results: map[uint64]result{}, holds: map[uint64]*hold{}, waits: map[uint64]*wait{},
+			results: map[uint64]result{}, holds: map[uint64]*hold{}, waiters: map[uint64]*waiter{},
 		}
-		m.belongs(s, c.For)
-		m.living[c.ID] = s
-		m.effect(locktable.Effect{Kind: locktable.Opened, Session: s.Life})
+		m.assignAccount(s, c.For)
+		m.sessions[c.ID] = s
+		m.emit(locktable.Effect{Kind: locktable.Opened, Session: s.Life})
 	}
 	return locktable.Reply{Code: locktable.OK, Index: s.Life.Index}
 }
 
-// die ends a session: from here on it holds nothing and waits for nothing, though its records are still there.
-func (m *Model) die(s *client, how locktable.How) {
-	s.how, s.at, s.died = how, m.clock, m.index
-	delete(m.living, s.Life.ID)
-	m.dead = append(m.dead, s)
-	m.effect(locktable.Effect{Kind: locktable.Ended, Session: s.Life, How: how})
+// endSession marks s as ended. Its holds and waiters become invalid immediately, but remain in
+// place until they are cleaned up.
+func (m *Model) endSession(s *sessionState, reason locktable.How) {
+	s.endReason, s.endedAt, s.endIndex = reason, m.clock, m.index
+	delete(m.sessions, s.Life.ID)
+	m.endedSessions = append(m.endedSessions, s)
+	m.emit(locktable.Effect{Kind: locktable.Ended, Session: s.Life, How: reason})
 }
 
-// collect removes what the dead have, in the order in which they died, were opened and got it, and then grants what came free.
-func (m *Model) collect() {
-	slices.SortFunc(m.dead, func(a, b *client) int {
-		return cmp.Or(cmp.Compare(a.died, b.died), cmp.Compare(a.Life.Index, b.Life.Index))
+// cleanUpSessions removes the holds and waiters of ended sessions and then promotes waiters.
+// Sessions are processed in the order in which they ended, and then in the order in which they were
+// opened. Their records are removed in creation order.
+func (m *Model) cleanUpSessions() {
+	slices.SortFunc(m.endedSessions, func(a, b *sessionState) int {
+		return cmp.Or(cmp.Compare(a.endIndex, b.endIndex), cmp.Compare(a.Life.Index, b.Life.Index))
 	})
-	for _, s := range m.dead {
-		type had struct {
+	for _, s := range m.endedSessions {
+		type record struct {
 			index, token uint64
-			end          func()
+			remove       func()
 		}
-		var all []had
+		var records []record
 		for _, h := range s.holds {
-			all = append(all, had{h.index, h.token, func() { m.end(h, s.how, s.at) }})
+			records = append(records, record{h.index, h.token, func() { m.endHold(h, s.endReason, s.endedAt) }})
 		}
-		for _, w := range s.waits {
-			all = append(all, had{w.index, ^uint64(0), func() { m.drop(w) }})
+		for _, w := range s.waiters {
+			records = append(records, record{w.index, ^uint64(0), func() { m.dropWaiter(w) }})
 		}
-		slices.SortFunc(all, func(a, b had) int { return cmp.Or(cmp.Compare(a.index, b.index), cmp.Compare(a.token, b.token)) })
-		for _, x := range all {
-			x.end()
+		slices.SortFunc(records,
+			func(a, b record) int { return cmp.Or(cmp.Compare(a.index, b.index), cmp.Compare(a.token, b.token)) })
+		for _, r := range records {
+			r.remove()
 		}
 	}
-	m.dead = nil
+	m.endedSessions = nil
 	m.promoteFreed()
 }
 
 func (m *Model) tick() {
-	for m.clock >= m.embargo && len(m.left) > 0 {
-		m.readmit(m.left[0])
+	for m.clock >= m.embargo && len(m.deferred) > 0 {
+		m.grantDeferred(m.deferred[0])
 	}
-	m.collect()
+	m.cleanUpSessions()
 }
 
 func (m *Model) endEmbargo() locktable.Reply {
@@ -112,8 +121,8 @@ func (m *Model) endEmbargo() locktable.Reply {
 	return locktable.Reply{Code: locktable.OK}
 }
 
-// incarnate starts a new cluster from the state of a backup. It ends all sessions and pauses
-// grants.
+// incarnate starts a new cluster incarnation from the state of a backup. It ends all sessions and
+// starts an embargo.
 func (m *Model) incarnate(c *locktable.Incarnate) locktable.Reply {
 	switch c.Incarnation {
 	case [16]byte{}:
@@ -130,25 +139,26 @@ func (m *Model) incarnate(c *locktable.Incarnate) locktable.Reply {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
 	if !first {
-		pause := c.Wait
-		if pause < 0 {
-			pause = locktable.EmbargoMin
-			for _, s := range m.living {
-				pause = max(pause, s.TTL)
+		embargo := c.Wait
+		if embargo < 0 {
+			embargo = locktable.EmbargoMin
+			for _, s := range m.sessions {
+				embargo = max(embargo, s.TTL)
 			}
 		}
 		if c.ResetEmbargo {
 			m.embargo = 0
 		}
-		m.embargo = max(m.embargo, sum(m.clock, pause))
+		m.embargo = max(m.embargo, addSaturating(m.clock, embargo))
 	}
 	m.counter, m.incarnation = seed, c.Incarnation
-	// Those that the incarnation before ended and nobody has collected yet end with this one, like the others.
-	for _, s := range m.dead {
-		s.at, s.died = m.clock, m.index
+	// Sessions that ended in the previous incarnation and are not yet cleaned up are treated as
+	// ending now, together with the live ones.
+	for _, s := range m.endedSessions {
+		s.endedAt, s.endIndex = m.clock, m.index
 	}
-	for terms := range m.Lives() {
-		m.die(m.living[terms.Life.ID], locktable.Forgotten)
+	for params := range m.Lives() {
+		m.endSession(m.sessions[params.Life.ID], locktable.Forgotten)
 	}
 	return locktable.Reply{Code: locktable.OK, Token: m.counter}
 }

@@ -6,8 +6,9 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// number gives a hold the lowest free slots of a lock. It keeps them until it is gone.
-func (m *Model) number(h *hold, l *lock) {
+// assignSlots assigns the lowest free slot numbers of l to h. The hold keeps them until it is
+// removed.
+func (m *Model) assignSlots(h *hold, l *lock) {
 	if m.version < locktable.VersionSteering || h.mode != locktable.Slot {
 		return
 	}
@@ -15,13 +16,13 @@ func (m *Model) number(h *hold, l *lock) {
 		h.slots = map[string][]uint32{}
 	}
 	for n := uint32(0); len(h.slots[l.name]) < h.count; n++ {
-		if !slices.ContainsFunc(l.holders, func(o *hold) bool { return slices.Contains(o.slots[l.name], n) }) {
+		if !slices.ContainsFunc(l.holders, func(other *hold) bool { return slices.Contains(other.slots[l.name], n) }) {
 			h.slots[l.name] = append(h.slots[l.name], n)
 		}
 	}
 }
 
-// slot returns the number that a holder is told, from 1.
+// slot returns the 1-based slot number that is reported to the holder, or 0 if it has none.
 func (h *hold) slot() uint32 {
 	if numbers := h.slots[h.names[0]]; len(numbers) > 0 {
 		return numbers[0] + 1
@@ -29,34 +30,34 @@ func (h *hold) slot() uint32 {
 	return 0
 }
 
-func (m *Model) setSlots(q *locktable.SetSlots) locktable.Reply {
-	if !validName(q.Name) || q.Limit > locktable.SlotsMax {
+func (m *Model) setSlots(cmd *locktable.SetSlots) locktable.Reply {
+	if !validName(cmd.Name) || cmd.Limit > locktable.SlotsMax {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
-	m.settle(q.Name)
-	l := m.locks[q.Name]
+	m.cleanUp(cmd.Name)
+	l := m.locks[cmd.Name]
 	switch {
-	case q.Limit == 0 && (l == nil || !l.fixed):
+	case cmd.Limit == 0 && (l == nil || !l.fixed):
 		return locktable.Reply{Code: locktable.Gone}
-	case q.Limit == 0:
-		l.fixed, l.lapses = false, true
-		m.vanish(l)
+	case cmd.Limit == 0:
+		l.fixed, l.limitLapsing = false, true
+		m.deleteIfUnused(l)
 		return locktable.Reply{Code: locktable.OK}
 	case l == nil:
-		l = m.create(q.Name, q.Limit)
-		m.setFloor(l)
+		l = m.getOrCreateLock(cmd.Name, cmd.Limit)
+		m.initFloor(l)
 	case l.limit == 0:
 		return locktable.Reply{Code: locktable.WrongKind}
 	}
-	before := l.limit
-	l.limit = q.Limit
-	if q.Limit < before && slices.ContainsFunc(l.queue, m.stuck().onCycle) {
-		l.limit = before
+	oldLimit := l.limit
+	l.limit = cmd.Limit
+	if cmd.Limit < oldLimit && slices.ContainsFunc(l.queue, m.findBlocked().onCycle) {
+		l.limit = oldLimit
 		return locktable.Reply{Code: locktable.Deadlock}
 	}
-	l.limit = before
-	m.free(l)
-	l.limit, l.fixed, l.lapses = q.Limit, true, false
+	l.limit = oldLimit
+	m.markFreed(l)
+	l.limit, l.fixed, l.limitLapsing = cmd.Limit, true, false
 	m.promoteFreed()
 	return locktable.Reply{Code: locktable.OK}
 }

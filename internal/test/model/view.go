@@ -17,14 +17,16 @@ func (m *Model) Clock() time.Duration { return m.clock }
 // Version returns the cluster version.
 func (m *Model) Version() uint64 { return m.version }
 
-// Counter returns the last token that was granted.
+// Counter returns the most recently granted token.
 func (m *Model) Counter() uint64 { return m.counter }
 
-// Lives iterates over the living sessions in the order in which they were opened.
+// LiveParams returns an iterator over the parameters of the live sessions, in the order in which
+// they were opened.
 func (m *Model) Lives() iter.Seq[session.Terms] {
-	living := slices.SortedFunc(maps.Values(m.living), func(a, b *client) int { return cmp.Compare(a.Life.Index, b.Life.Index) })
+	live := slices.SortedFunc(maps.Values(m.sessions),
+		func(a, b *sessionState) int { return cmp.Compare(a.Life.Index, b.Life.Index) })
 	return func(yield func(session.Terms) bool) {
-		for _, s := range living {
+		for _, s := range live {
 			if !yield(s.Terms) {
 				return
 			}
@@ -32,7 +34,7 @@ func (m *Model) Lives() iter.Seq[session.Terms] {
 	}
 }
 
-// Names returns the names of the locks that somebody holds or waits for, or that have a fixed number of slots, in their order.
+// Names returns the sorted names of the locks that have holders, waiters or a fixed slot limit.
 func (m *Model) Names() []string {
 	var names []string
 	for name := range m.locks {
@@ -44,26 +46,33 @@ func (m *Model) Names() []string {
 	return names
 }
 
-// Lock returns the lock of this name; ok tells whether it is one of Names.
+// Lock returns a view of the named lock. It reports false if the name is not in [Model.Names].
 func (m *Model) Lock(name string) (v locktable.View, ok bool) {
 	l := m.locks[name]
 	if l == nil {
 		return v, false
 	}
-	v = locktable.View{Name: name, Limit: l.limit, Fixed: l.fixed, Floor: l.floor, Queue: m.queued(l)}
+	v = locktable.View{Name: name, Limit: l.limit, Fixed: l.fixed, Floor: l.floor, Queue: m.queueLen(l)}
 	for _, h := range l.holders {
-		if m.keepsOut(h) {
+		if m.holdCounts(h) {
 			v.Held++
 		}
 		if m.blocks(h) {
-			v.Holders = append(v.Holders, viewHold(h, name))
+			v.Holders = append(v.Holders, holderView(h, name))
 		}
 	}
 	for _, w := range l.queue {
-		if m.waiting(w) {
+		if m.isWaiting(w) {
 			v.Waiters = append(v.Waiters, locktable.Waiter{
-				Session: w.client.Life, Seq: w.seq, Owner: w.ask.Owner, Mode: w.ask.Mode, Until: w.until, Names: w.ask.Names, Value: w.ask.Value,
-				Priority: w.priority, Count: countOf(w.ask),
+				Session:  w.session.Life,
+				Seq:      w.seq,
+				Owner:    w.req.Owner,
+				Mode:     w.req.Mode,
+				Until:    w.until,
+				Names:    w.req.Names,
+				Value:    w.req.Value,
+				Priority: w.priority,
+				Count:    slotCount(w.req),
 			})
 		}
 	}
@@ -73,20 +82,29 @@ func (m *Model) Lock(name string) (v locktable.View, ok bool) {
 	return v, true
 }
 
-func viewHold(h *hold, of string) locktable.Holder {
+func holderView(h *hold, name string) locktable.Holder {
 	v := locktable.Holder{
-		Token: h.token, Owner: h.owner, Mode: h.mode, Levels: h.levels, Names: h.names, Lease: h.lease, Until: h.until, Ended: h.nobody, Value: h.value,
-		Slots: h.slots[of], Broken: h.broken,
+		Token:  h.token,
+		Owner:  h.owner,
+		Mode:   h.mode,
+		Levels: h.levels,
+		Names:  h.names,
+		Lease:  h.lease,
+		Until:  h.until,
+		Ended:  h.delayReason,
+		Value:  h.value,
+		Slots:  h.slots[name],
+		Broken: h.broken,
 	}
-	if h.client != nil && h.client.how == locktable.NotEnded {
-		v.Session = h.client.Life
-	} else if h.client != nil {
-		v.Ended, v.Until, v.Value = h.client.how, h.takenUntil(), nil
+	if h.session != nil && h.session.endReason == locktable.NotEnded {
+		v.Session = h.session.Life
+	} else if h.session != nil {
+		v.Ended, v.Until, v.Value = h.session.endReason, h.blockedUntil(), nil
 	}
 	return v
 }
 
-// Hold returns the names of the hold of this token, nil if there is none.
+// Hold returns the lock names of the hold with this token, or nil if there is no such hold.
 func (m *Model) Hold(token uint64) []string {
 	if h := m.holds[token]; h != nil {
 		return h.names
@@ -96,21 +114,21 @@ func (m *Model) Hold(token uint64) []string {
 
 // Revocations returns the unexpired revocations of a live session, oldest first.
 func (m *Model) Revocations(id session.ID) []locktable.Revocation {
-	s := m.living[id]
+	s := m.sessions[id]
 	if s == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(s.revoked), func(r locktable.Revocation) bool {
+	return slices.DeleteFunc(slices.Clone(s.revocations), func(r locktable.Revocation) bool {
 		return m.clock >= r.At+locktable.RevocationRetention
 	})
 }
 
-// CheckToken says what a token of a name is worth.
+// CheckToken returns the validity of a token for the named lock.
 func (m *Model) CheckToken(name string, token uint64) locktable.Validity {
-	switch h := m.hold(name, token); {
+	switch h := m.findHold(name, token); {
 	case h != nil && m.valid(h):
 		return locktable.Valid
-	case m.locks[name] != nil && m.newest(m.locks[name]) != 0:
+	case m.locks[name] != nil && m.newestToken(m.locks[name]) != 0:
 		return locktable.Past
 	default:
 		return locktable.Free

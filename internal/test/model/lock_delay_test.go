@@ -8,9 +8,10 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// TestTwoDelaysEndTogether has two locks whose lock-delays end at one time, and a request that waits for both. The first one's end
-// grants it, as the other is due too: the grant must know of both how their last holds ended.
-func TestTwoDelaysEndTogether(t *testing.T) {
+// TestLockDelaysEndingTogether covers a request that waits for two locks whose lock-delays end at
+// the same time. The end of the first delay grants the request, because the second is also due. The
+// grant must take into account how the previous holds of both locks ended.
+func TestLockDelaysEndingTogether(t *testing.T) {
 	table := locktable.NewTable()
 	index := uint64(0)
 	apply := func(at time.Duration, cmd locktable.Command) locktable.Applied {
@@ -28,9 +29,16 @@ func TestTwoDelaysEndTogether(t *testing.T) {
 		reply := apply(0, &locktable.Open{ID: session.ID{id}, TTL: time.Second}).Reply
 		return session.Life{ID: session.ID{id}, Index: reply.Index}
 	}
-	acquire := func(life session.Life, wait, delay time.Duration, names ...string) locktable.Command {
+	acquire := func(ref session.Life, wait, delay time.Duration, names ...string) locktable.Command {
 		return &locktable.Acquire{
-			Request: locktable.Request{Session: life, Seq: 1}, Names: names, Mode: locktable.Exclusive, Wait: wait, Delay: delay,
+			Request: locktable.Request{
+				Session: ref,
+				Seq:     1,
+			},
+			Names: names,
+			Mode:  locktable.Exclusive,
+			Wait:  wait,
+			Delay: delay,
 		}
 	}
 	first, second, third := open(1), open(2), open(3)
@@ -40,7 +48,9 @@ func TestTwoDelaysEndTogether(t *testing.T) {
 	apply(10*time.Second, acquire(third, locktable.Forever, 0, "b", "a"))
 	effects := apply(20*time.Second, &locktable.Tick{Term: 1}).Effects
 	granted := effects[len(effects)-1].Reply
-	if want := (locktable.Ending{How: locktable.Expired, Token: last}); granted.Code != locktable.Granted || granted.Previous != want {
-		t.Errorf("%v: the hold before is %+v, not %+v", granted.Code, granted.Previous, want)
+	if want := (locktable.Ending{How: locktable.Expired, Token: last}); granted.Code != locktable.Granted ||
+		granted.Previous != want {
+		t.Errorf("got %v with previous hold %+v, want a grant with previous hold %+v",
+			granted.Code, granted.Previous, want)
 	}
 }
