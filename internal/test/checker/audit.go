@@ -15,65 +15,69 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// Auditor writes down what a node applies. Its Applied is to be the node's lockd.Config.Applied. Each entry is one write, so a node that
-// is killed loses no entry that it answered for.
+// Auditor records the log entries that a node applies. Set lockd.Config.Applied to its Applied
+// method. Each entry is recorded with a single write, so killing the node loses no entry that it
+// has acknowledged to a client.
 type Auditor struct {
 	clock func() int64
 
-	mu    sync.Mutex // guards the fields below
-	file  *os.File
-	line  []byte
-	fails error
+	mu   sync.Mutex // guards the fields below
+	file *os.File
+	line []byte
+	err  error
 }
 
-// OpenAuditor returns the Auditor of a node that writes to a file, behind what earlier lives of the node have written there.
+// OpenAuditor returns an Auditor for the named node. It appends to the file at path, preserving the
+// records of earlier runs of the node.
 func OpenAuditor(path, node string) (*Auditor, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("history: %w", err)
+		return nil, fmt.Errorf("checker: %w", err)
 	}
 	a := &Auditor{clock: Now, file: f}
-	// The line before may be torn.
+	// Start with a newline, because the previous run may have left a partial line.
 	if _, err := fmt.Fprintf(f, "\nnode %q\n", node); err != nil {
-		return nil, fmt.Errorf("history: %w", errors.Join(err, f.Close()))
+		return nil, fmt.Errorf("checker: %w", errors.Join(err, f.Close()))
 	}
 	return a, nil
 }
 
-// UseClock makes the Auditor read another clock than [Now], for a history within a simulation. It is called before anything else.
+// UseClock replaces [Now] as the Auditor's clock, for use in simulations. It must be called before
+// any other method.
 func (a *Auditor) UseClock(clock func() int64) { a.clock = clock }
 
-// Applied writes down an entry. It is safe for concurrent use.
+// Applied records an entry. It is safe for concurrent use.
 func (a *Auditor) Applied(e lockd.Entry) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	b := appendEntry(a.line[:0], &Entry{Entry: e, At: a.clock()})
 	a.line = b
-	if _, err := a.file.Write(b); err != nil && a.fails == nil {
-		a.fails = fmt.Errorf("history: audit: %w", err)
+	if _, err := a.file.Write(b); err != nil && a.err == nil {
+		a.err = fmt.Errorf("checker: write audit: %w", err)
 	}
 }
 
-// Close closes the file, and returns the first error that there was.
+// Close closes the file. The returned error includes the first write error, if any.
 func (a *Auditor) Close() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return errors.Join(a.fails, a.file.Close())
+	return errors.Join(a.err, a.file.Close())
 }
 
-// Audit is what one node has applied, in the order in which it told: after a start it may go back, and after a snapshot jump.
+// Audit lists the entries that one node applied, in the order in which it recorded them. Indexes
+// may repeat after a restart and skip ahead after a snapshot is installed.
 type Audit struct {
 	Node    string
 	Entries []Entry
 }
 
-// Entry is one entry that a node applied.
+// Entry is a log entry that a node applied.
 type Entry struct {
 	lockd.Entry
-	At int64 // when it was applied
+	At int64 // time at which the entry was applied
 }
 
-// appendEntry appends the line of an entry.
+// appendEntry appends the audit line for e to b.
 func appendEntry(b []byte, e *Entry) []byte {
 	b = strconv.AppendUint(b, e.Index, 10)
 	b = strconv.AppendUint(append(b, ' '), e.Term, 10)
@@ -81,60 +85,64 @@ func appendEntry(b []byte, e *Entry) []byte {
 	b = strconv.AppendUint(append(b, ' '), e.Token, 10)
 	b = hex.AppendEncode(append(b, ' '), e.Hash[:])
 	b = base64.StdEncoding.AppendEncode(append(b, ' '), e.Command)
-	return append(b, " .\n"...) // a line without the full stop is torn
+	return append(b, " .\n"...) // the period marks the line as complete
 }
 
-// ReadAudit reads the file of an Auditor. A line that is cut off where a life of the node ended is left out.
+// ReadAudit reads a file written by an [Auditor]. It ignores a truncated line at the end of each
+// run of the node.
 func ReadAudit(path string) (*Audit, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("history: %w", err)
+		return nil, fmt.Errorf("checker: %w", err)
 	}
 	a, err := readAudit(f)
 	if err = errors.Join(err, f.Close()); err != nil {
-		return nil, fmt.Errorf("history: audit %s: %w", path, err)
+		return nil, fmt.Errorf("checker: read audit %s: %w", path, err)
 	}
 	return a, nil
 }
 
 func readAudit(src io.Reader) (*Audit, error) {
 	a := &Audit{}
-	var torn error
-	err := eachLine(src, func(number int, line string, whole bool) error {
+	var truncatedErr error
+	err := eachLine(src, func(lineNum int, line string, complete bool) error {
 		switch {
 		case strings.HasPrefix(line, "node "):
 			name, err := strconv.Unquote(line[len("node "):])
-			if err != nil || !whole {
-				return nil //nolint:nilerr // the node was killed while it began
+			if err != nil || !complete {
+				return nil //nolint:nilerr // the node was killed while writing the header
 			}
 			if a.Node != "" && a.Node != name {
-				return fmt.Errorf("line %d: it is of node %q, and the lines before are of %q", number, name, a.Node)
+				return fmt.Errorf("line %d: header names node %q, but earlier lines belong to %q",
+					lineNum, name, a.Node)
 			}
-			a.Node, torn = name, nil
+			a.Node, truncatedErr = name, nil
 			return nil
 		case line == "":
 			return nil
-		case torn != nil:
-			return torn
+		case truncatedErr != nil:
+			return truncatedErr
 		}
 		e, err := parseEntry(line)
-		if err != nil || !whole {
-			torn = fmt.Errorf("line %d: %q is no entry, and no life of the node ends here: %w", number, line, err)
+		if err != nil || !complete {
+			truncatedErr = fmt.Errorf("line %d: malformed entry %q is not the last line of a run: %w",
+				lineNum, line, err)
 			return nil
 		}
 		a.Entries = append(a.Entries, e)
 		return nil
 	})
 	if err == nil && a.Node == "" {
-		err = errors.New("it does not name its node")
+		err = errors.New("missing node header")
 	}
 	return a, err
 }
 
-// eachLine calls f with every line without its end; whole is false for a last one that has none.
-func eachLine(src io.Reader, f func(number int, line string, whole bool) error) error {
+// eachLine calls f for each line of src, without the trailing newline. The complete argument is
+// false for a final line that has no newline.
+func eachLine(src io.Reader, f func(lineNum int, line string, complete bool) error) error {
 	r := bufio.NewReaderSize(src, 1<<20)
-	for number := 1; ; number++ {
+	for lineNum := 1; ; lineNum++ {
 		line, err := r.ReadString('\n')
 		if err != nil && !errors.Is(err, io.EOF) {
 			return err
@@ -142,14 +150,14 @@ func eachLine(src io.Reader, f func(number int, line string, whole bool) error) 
 		if line == "" {
 			return nil
 		}
-		text, whole := strings.CutSuffix(line, "\n")
-		if err := f(number, text, whole); err != nil {
+		text, complete := strings.CutSuffix(line, "\n")
+		if err := f(lineNum, text, complete); err != nil {
 			return err
 		}
 	}
 }
 
-var errFields = errors.New("it has not the fields of an entry")
+var errFields = errors.New("missing or malformed fields")
 
 func parseEntry(line string) (e Entry, err error) {
 	var fields [7]string
@@ -163,16 +171,18 @@ func parseEntry(line string) (e Entry, err error) {
 	if fields[6] != "." {
 		return e, errFields
 	}
-	number := func(text string) uint64 {
-		n, bad := strconv.ParseUint(text, 10, 63)
-		err = errors.Join(err, bad)
+	parseUint := func(text string) uint64 {
+		n, parseErr := strconv.ParseUint(text, 10, 63)
+		err = errors.Join(err, parseErr)
 		return n
 	}
-	e.Index, e.Term, e.At, e.Token = number(fields[0]), number(fields[1]), int64(number(fields[2])), number(fields[3])
-	if n, bad := hex.Decode(e.Hash[:], []byte(fields[4][:min(len(fields[4]), 2*len(e.Hash))])); bad != nil || n != len(e.Hash) {
+	e.Index, e.Term = parseUint(fields[0]), parseUint(fields[1])
+	e.At, e.Token = int64(parseUint(fields[2])), parseUint(fields[3])
+	if n, parseErr := hex.Decode(e.Hash[:], []byte(fields[4][:min(len(fields[4]), 2*len(e.Hash))])); parseErr != nil ||
+		n != len(e.Hash) {
 		return e, errFields
 	}
-	var bad error
-	e.Command, bad = base64.StdEncoding.DecodeString(fields[5])
-	return e, errors.Join(err, bad)
+	var parseErr error
+	e.Command, parseErr = base64.StdEncoding.DecodeString(fields[5])
+	return e, errors.Join(err, parseErr)
 }

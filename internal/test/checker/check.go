@@ -9,76 +9,83 @@ import (
 	"time"
 )
 
-// Options say what is known of a run, and what is demanded of it.
+// Options describes the conditions of a run and the requirements that it must meet.
 type Options struct {
 	Minimum Minimum
-	// Faults are how often each kind of fault was injected and hit something. A kind with 0 is a violation.
+	// Faults counts, for each kind of fault, the injections that took effect. A count of 0 is a
+	// violation.
 	Faults map[string]int64
-	// Skewed are processes whose clocks ran more than 1 % fast or slow, or stood still without telling: what they believe of their holds is not
-	// demanded to be true. What the log says of them is.
+	// Skewed lists the processes whose clocks drifted by more than 1% or stopped undetectably.
+	// Their validity deadlines are not checked, but their responses are still compared with the
+	// log.
 	Skewed []string
-	// LeadersSkewed: clocks of nodes were skewed so; when sessions expire is not checked.
+	// LeadersSkewed indicates that the clocks of nodes were skewed in the same way. It disables the
+	// checks of session expiry times.
 	LeadersSkewed bool
-	// Unfenced are resources that do not check tokens, for a control run: their lost updates are counted and are no violation.
+	// Unfenced lists the resources that do not check fencing tokens, for control runs. Their lost
+	// updates are counted in [Result.Lost] and are not violations.
 	Unfenced []string
-	// Late is how much later than the guarantee says a session may expire, for pauses of leaders and machines. 0: lateness is not checked.
+	// ExpirySlack is how much later than guaranteed a session may expire, to allow for paused
+	// leaders and machines. If it is 0, late expiry is not checked.
 	Late time.Duration
-	// Partitions are the times in which nodes were cut off, while nothing else went wrong. Other processes than those of a Partition may lose
-	// nothing in the whole run.
+	// Partitions lists the network partitions of a run that had no other faults. Processes that
+	// were never partitioned must not lose any hold or session during the run.
 	Partitions []Partition
-	// Served is within what time of the end of each Partition every process must be granted something.
+	// RecoveryTimeout is the time after each partition heals within which every process must be
+	// granted a lock.
 	Served time.Duration
-	// SearchLimit bounds the search of one lock's history. Default 10 s.
+	// SearchLimit is the timeout for the linearizability search of one lock's history. The default
+	// is 10 seconds.
 	SearchLimit time.Duration
-	// Dir is where pictures of failed searches are written. Empty: nowhere.
+	// Dir is the directory for visualizations of failed searches. If it is empty, none are written.
 	Dir string
 }
 
-// Minimum is how much must be in a run.
+// Minimum specifies the least amount of activity that a run must contain to be meaningful.
 type Minimum struct {
 	Operations, Grants, Writes int64
-	Searched                   int64 // locks whose histories were searched
-	HandOvers                  int64 // in all Partitions together
+	Searched                   int64 // locks checked by the linearizability search
+	HandOvers                  int64 // total over all partitions
 	Kinds                      map[Kind]int64
 }
 
-// Verdict is what a check has found.
+// Result holds the statistics and violations that [Check] found.
 type Verdict struct {
-	Operations int64 // that were recorded, notes not counted
-	Unknown    int64 // of these, how many had no known outcome
-	Happened   int64 // requests whose outcome the client did not hear, and that are in the log
-	Never      int64 // requests whose outcome the client did not hear, and that are not
-	Grants     int64 // that clients heard of
+	Operations int64 // recorded operations, excluding Held and Lost
+	Unknown    int64 // operations with an unknown outcome
+	Happened   int64 // requests without a response that are in the log
+	Never      int64 // requests without a response that are not in the log
+	Grants     int64 // grants that clients received
 	Writes     int64 // that resources accepted
-	Lost       int64 // updates that were lost at Unfenced resources
+	Lost       int64 // lost updates at unfenced resources
 
-	Entries  int64 // of the log
-	Answers  int64 // of the cluster, compared with the specification
-	Reads    int64 // of these, linearizable reads
-	Renewals int64 // KeepAlives that were confirmed
-	Expiries int64 // sessions that ended because their time ran out, with renewals known
-	Searched int64 // locks whose histories were searched
-	TooLong  int64 // locks whose histories are too long to be searched
+	Entries  int64 // log entries
+	Answers  int64 // responses compared with the model
+	Reads    int64 // responses to linearizable reads
+	Renewals int64 // confirmed keepalives
+	Expiries int64 // expired sessions whose TTL is known
+	Searched int64 // locks checked by the linearizability search
+	TooLong  int64 // locks whose histories were too long to search
 
-	Partitions []Parted // as in Options
+	Partitions []Parted // one per element of Options.Partitions
 
-	Violations []Violation // the first ones of each check
-	Count      int64       // of all violations
+	Violations []Violation // the first few violations of each check
+	Count      int64       // total number of violations
 }
 
-// Violation is something that must not be.
+// Violation describes a failed check.
 type Violation struct {
-	Check string   // which check found it
-	Text  string   // what is wrong
-	Shown []string // the few operations, answers or entries that show it
+	Check string   // name of the check
+	Text  string   // description of the problem
+	Shown []string // the operations, responses or entries involved
 }
 
-// String returns the violation in a few lines.
+// String formats the violation, with one line per detail.
 func (v Violation) String() string {
 	return strings.Join(append([]string{v.Check + ": " + v.Text}, v.Shown...), "\n    ")
 }
 
-// Err returns an error that tells all violations that were kept, nil if there are none.
+// Err returns an error that lists the retained violations, or nil if there are none.
 func (v *Verdict) Err() error {
 	if v.Count == 0 {
 		return nil
@@ -90,67 +97,68 @@ func (v *Verdict) Err() error {
 	return errors.Join(errs...)
 }
 
-// shownMost is how many violations of one check are kept.
-const shownMost = 10
+// maxViolationsPerCheck is the number of violations that are retained for each check.
+const maxViolationsPerCheck = 10
 
-// report gathers what the checks find.
+// report accumulates the results of the checks.
 type report struct {
 	Verdict
 
-	kept  map[string]int
-	kinds map[Kind]int64
+	countByCheck map[string]int
+	countByKind  map[Kind]int64
 }
 
-// add notes a violation. What shows it is printed only if it is kept.
-func (r *report) add(check, text string, shown ...any) {
+// add records a violation. The details are formatted only if the violation is retained.
+func (r *report) add(check, text string, details ...any) {
 	r.Count++
-	if r.kept[check]++; r.kept[check] > shownMost {
+	if r.countByCheck[check]++; r.countByCheck[check] > maxViolationsPerCheck {
 		return
 	}
 	v := Violation{Check: check, Text: text}
-	for _, x := range shown {
+	for _, x := range details {
 		v.Shown = append(v.Shown, fmt.Sprint(x))
 	}
 	r.Violations = append(r.Violations, v)
 }
 
-// Check decides whether a history and the audits of all nodes can both be true, and whether there is enough in them. An error means that
-// nothing could be decided, and is a failure like a violation.
+// Check verifies that the client history and the audits of all nodes are consistent with each other
+// and with lockd's guarantees, and that the run meets o.Minimum. An error means that the check
+// could not be completed; callers must treat it as a failure.
 func Check(h *History, audits []*Audit, o Options) (*Verdict, error) {
-	r := &report{kept: map[string]int{}}
-	log := agree(audits, r)
+	r := &report{countByCheck: map[string]int{}}
+	log := mergeAudits(audits, r)
 	r.Entries = int64(len(log))
-	count(h, r)
-	t := gather(h.Frames)
-	w := replay(log, t, r)
-	if w != nil {
-		w.answers()
-		w.granted(h.Operations)
-		w.sessions()
-		w.revocations()
-		w.realTime()
-		w.expiry(o)
-		w.partitions(h, audits, o)
+	countOperations(h, r)
+	t := buildTraffic(h.Frames)
+	rp := replay(log, t, r)
+	if rp != nil {
+		rp.checkResponses()
+		rp.checkOperations(h.Operations)
+		rp.checkSessions()
+		rp.checkRevocations()
+		rp.checkRealTime()
+		rp.checkExpiry(o)
+		rp.checkPartitions(h, audits, o)
 	}
-	tokens(claimsOf(h.Operations), r)
-	tokens(claimsIn(t), r)
-	outcomes(t, w, r)
-	order(t, r)
-	validity(h, t, o.Skewed, r)
-	fencing(h.Operations, o.Unfenced, r)
-	if err := search(h, t.withMinimum(), o, r); err != nil {
+	checkTokens(grantsFromOperations(h.Operations), r)
+	checkTokens(grantsFromTraffic(t), r)
+	checkSingleOutcome(t, rp, r)
+	checkQueueOrder(t, r)
+	checkValidity(h, t, o.Skewed, r)
+	checkFencing(h.Operations, o.Unfenced, r)
+	if err := checkLinearizability(h, t.minHoldTokens(), o, r); err != nil {
 		return nil, err
 	}
-	enough(o, r)
+	checkMinimum(o, r)
 	return &r.Verdict, nil
 }
 
-// count counts what is in the history.
-func count(h *History, r *report) {
-	r.kinds = map[Kind]int64{}
+// countOperations adds the operation counts of h to r.
+func countOperations(h *History, r *report) {
+	r.countByKind = map[Kind]int64{}
 	for i := range h.Operations {
 		o := &h.Operations[i]
-		r.kinds[o.Kind]++
+		r.countByKind[o.Kind]++
 		if o.Kind == Held || o.Kind == Lost {
 			continue
 		}
@@ -166,28 +174,28 @@ func count(h *History, r *report) {
 	}
 }
 
-// enough checks that the run shows anything.
-func enough(o Options, r *report) {
-	demand := func(what string, got, least int64) {
-		if got < least {
-			r.add("traffic", fmt.Sprintf("%d %s are too few; %d are demanded", got, what, least))
+// checkMinimum checks that the run had enough activity and that every fault took effect.
+func checkMinimum(o Options, r *report) {
+	require := func(name string, got, want int64) {
+		if got < want {
+			r.add("traffic", fmt.Sprintf("got %d %s, want at least %d", got, name, want))
 		}
 	}
-	demand("operations", r.Operations, o.Minimum.Operations)
-	demand("grants", r.Grants, o.Minimum.Grants)
-	demand("accepted writes", r.Writes, o.Minimum.Writes)
-	demand("searched locks", r.Searched, o.Minimum.Searched)
+	require("operations", r.Operations, o.Minimum.Operations)
+	require("grants", r.Grants, o.Minimum.Grants)
+	require("accepted writes", r.Writes, o.Minimum.Writes)
+	require("searched locks", r.Searched, o.Minimum.Searched)
 	handOvers := int64(0)
 	for _, p := range r.Partitions {
 		handOvers += p.HandOvers
 	}
-	demand("hand-overs of locks of clients that were cut off", handOvers, o.Minimum.HandOvers)
+	require("handovers from partitioned clients", handOvers, o.Minimum.HandOvers)
 	for _, kind := range slices.Sorted(maps.Keys(o.Minimum.Kinds)) {
-		demand(fmt.Sprintf("operations of kind %q", kind), r.kinds[kind], o.Minimum.Kinds[kind])
+		require(fmt.Sprintf("operations of kind %q", kind), r.countByKind[kind], o.Minimum.Kinds[kind])
 	}
 	for _, fault := range slices.Sorted(maps.Keys(o.Faults)) {
 		if o.Faults[fault] <= 0 {
-			r.add("traffic", fmt.Sprintf("the fault %q has hit nothing", fault))
+			r.add("traffic", fmt.Sprintf("fault %q never took effect", fault))
 		}
 	}
 }

@@ -2,23 +2,23 @@ package checker
 
 import "testing"
 
-const operations = 500 // of a history
+const numOperations = 500 // per generated history
 
-// histories returns how many of a whole number of histories are tried: fewer in the short form, which is for the race detector. The
-// checkers are the same for each of them.
-func histories(whole int) int {
+// numHistories returns n, or a tenth of n in short mode, which is used with the race detector.
+// Every history goes through the same checks.
+func numHistories(n int) int {
 	if testing.Short() {
-		return whole / 10
+		return n / 10
 	}
-	return whole
+	return n
 }
 
-// TestCleanHistories: what can be true is found to be true.
+// TestCleanHistories checks that correct histories produce no violations.
 func TestCleanHistories(t *testing.T) {
-	var all Verdict
-	n := histories(200)
+	var total Verdict
+	n := numHistories(200)
 	for seed := range uint64(n) {
-		s := newWorld(t, seed, 6, 3).run(operations)
+		s := newGenerator(t, seed, 6, 3).run(numOperations)
 		v, err := Check(s.h, s.audits, Options{})
 		if err != nil {
 			t.Fatal(err)
@@ -26,25 +26,26 @@ func TestCleanHistories(t *testing.T) {
 		if err := v.Err(); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		all.Grants += v.Grants
-		all.Writes += v.Writes
-		all.Unknown += v.Unknown
-		all.Happened += v.Happened
-		all.Never += v.Never
-		all.Answers += v.Answers
-		all.Reads += v.Reads
-		all.Renewals += v.Renewals
-		all.Expiries += v.Expiries
-		all.Searched += v.Searched
-		all.TooLong += v.TooLong
+		total.Grants += v.Grants
+		total.Writes += v.Writes
+		total.Unknown += v.Unknown
+		total.Happened += v.Happened
+		total.Never += v.Never
+		total.Answers += v.Answers
+		total.Reads += v.Reads
+		total.Renewals += v.Renewals
+		total.Expiries += v.Expiries
+		total.Searched += v.Searched
+		total.TooLong += v.TooLong
 	}
-	for what, count := range map[string]int64{
-		"grants": all.Grants, "writes": all.Writes, "unknown": all.Unknown, "happened": all.Happened, "never": all.Never, "reads": all.Reads,
-		"renewals": all.Renewals, "expiries": all.Expiries, "searched": all.Searched,
+	for category, count := range map[string]int64{
+		"grants": total.Grants, "writes": total.Writes, "unknown": total.Unknown, "reads": total.Reads,
+		"unacked applied": total.Happened, "unacked dropped": total.Never,
+		"renewals": total.Renewals, "expiries": total.Expiries, "searched": total.Searched,
 	} {
 		if count < int64(n/4) {
-			t.Errorf("%d histories have no more than %d %s: they show nothing of them", n, count, what)
+			t.Errorf("%d histories have only %d in category %q, too few to exercise the checks", n, count, category)
 		}
 	}
-	t.Logf("%+v", all)
+	t.Logf("%+v", total)
 }

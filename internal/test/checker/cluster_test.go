@@ -18,7 +18,8 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// TestCluster records three real nodes and real clients, while leaders crash and clients are cut off, and checks what they did.
+// TestCluster records and checks a run of three real nodes and real clients, during which leaders
+// crash and clients are partitioned.
 func TestCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startRun(t, 6, func(d time.Duration) { time.Sleep(d) })
@@ -26,54 +27,54 @@ func TestCluster(t *testing.T) {
 			time.Sleep(1500 * time.Millisecond)
 			leader := c.leader()
 			c.nodes.Crash(leader)
-			cut := fmt.Sprint("client", round)
+			host := fmt.Sprint("client", round)
 			for i := range 3 {
-				c.nodes.Net.Cut(cut, c.nodes.Name(i))
+				c.nodes.Net.Cut(host, c.nodes.Name(i))
 			}
 			time.Sleep(2500 * time.Millisecond)
 			c.nodes.Run(leader)
 			c.nodes.WaitReady()
 			for i := range 3 {
-				c.nodes.Net.Heal(cut, c.nodes.Name(i))
+				c.nodes.Net.Heal(host, c.nodes.Name(i))
 			}
 		}
-		v := c.end()
+		v := c.stopAndCheck()
 		if err := v.Err(); err != nil {
 			t.Error(err)
 		}
 		if v.Expiries < 1 || v.Reads < 20 || v.Renewals < 50 || v.Answers < 500 {
-			t.Errorf("that is too little: %+v", *v)
+			t.Errorf("too little activity in the run: %+v", *v)
 		}
 		t.Logf("%+v", *v)
 	})
 }
 
-// clusterRun is a cluster with clients that record.
+// clusterRun is a test cluster with recording clients.
 type clusterRun struct {
 	t        *testing.T
 	dir      string
-	pass     func(time.Duration) // lets time pass in the bubble
+	sleep    func(time.Duration) // advances the bubble's clock
 	nodes    *testcluster.Cluster
 	auditors []*Auditor
 	files    []string
 	stop     context.CancelFunc
 	workers  sync.WaitGroup
-	resource fenced
+	resource fencedCounter
 }
 
-// fenced is a resource that checks tokens.
-type fenced struct {
+// fencedCounter is a resource that rejects writes with stale fencing tokens.
+type fencedCounter struct {
 	mu                    sync.Mutex // guards the fields below
 	highest, value, order uint64
 }
 
-func (f *fenced) read() uint64 {
+func (f *fencedCounter) read() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.value
 }
 
-func (f *fenced) write(token, value uint64) (order uint64, ok bool) {
+func (f *fencedCounter) write(token, value uint64) (order uint64, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if token < f.highest {
@@ -83,10 +84,10 @@ func (f *fenced) write(token, value uint64) (order uint64, ok bool) {
 	return f.order, true
 }
 
-func startRun(t *testing.T, clients int, pass func(time.Duration)) *clusterRun {
-	c := &clusterRun{t: t, dir: t.TempDir(), pass: pass}
-	begin := time.Now()
-	clock := func() int64 { return int64(time.Since(begin)) + 1 }
+func startRun(t *testing.T, clients int, sleep func(time.Duration)) *clusterRun {
+	c := &clusterRun{t: t, dir: t.TempDir(), sleep: sleep}
+	start := time.Now()
+	clock := func() int64 { return int64(time.Since(start)) + 1 }
 	for i := range 3 {
 		a, err := OpenAuditor(filepath.Join(c.dir, fmt.Sprint("audit-", i)), fmt.Sprint("n", i))
 		if err != nil {
@@ -100,7 +101,7 @@ func startRun(t *testing.T, clients int, pass func(time.Duration)) *clusterRun {
 	c.stop = stop
 	for i := range clients {
 		r := c.recorder(fmt.Sprint("client", i), clock)
-		c.workers.Go(func() { c.work(ctx, i, r) })
+		c.workers.Go(func() { c.runClient(ctx, i, r) })
 	}
 	return c
 }
@@ -124,12 +125,12 @@ func (c *clusterRun) leader() int {
 			return i
 		}
 	}
-	c.t.Fatal("nobody leads")
+	c.t.Fatal("cluster has no leader")
 	return 0
 }
 
-// work is a client that does one thing after the other.
-func (c *clusterRun) work(ctx context.Context, i int, r *Recorder) {
+// runClient performs random operations until ctx is done.
+func (c *clusterRun) runClient(ctx context.Context, i int, r *Recorder) {
 	cl, err := client.New(client.Config{
 		Endpoints: c.nodes.Endpoints(), TTL: time.Second, Dial: r.Dial(c.nodes.Net.Host(fmt.Sprint("client", i)).Dial),
 	})
@@ -137,24 +138,26 @@ func (c *clusterRun) work(ctx context.Context, i int, r *Recorder) {
 		c.t.Error(err)
 		return
 	}
-	defer func() { _ = cl.Close(context.WithoutCancel(ctx)) }() // a client that was cut off may not be able to
-	dice := rand.New(rand.NewPCG(uint64(i), 5))
+	// Close may fail for a partitioned client.
+	defer func() { _ = cl.Close(context.WithoutCancel(ctx)) }()
+	rng := rand.New(rand.NewPCG(uint64(i), 5))
 	for n := 0; ctx.Err() == nil; n++ {
-		key := fmt.Sprintf("k%d/%d", dice.IntN(2), n/20)
-		short, cancel := context.WithTimeout(ctx, 700*time.Millisecond)
-		switch dice.IntN(6) {
+		key := fmt.Sprintf("k%d/%d", rng.IntN(2), n/20)
+		opCtx, cancel := context.WithTimeout(ctx, 700*time.Millisecond)
+		switch rng.IntN(6) {
 		case 0:
-			c.query(short, cl, r, key)
+			c.query(opCtx, cl, r, key)
 		case 1:
-			c.lock(short, cl, r, Operation{Kind: Acquire, Keys: []string{"s"}, Mode: Shared}, dice, client.Shared())
+			c.lock(opCtx, cl, r, Operation{Kind: Acquire, Keys: []string{"s"}, Mode: Shared}, rng, client.Shared())
 		case 2:
-			c.lock(short, cl, r, Operation{Kind: Acquire, Keys: []string{"n"}, Mode: Slot, Limit: 2}, dice, client.Slots(2))
+			c.lock(opCtx, cl, r, Operation{Kind: Acquire, Keys: []string{"n"}, Mode: Slot, Limit: 2},
+				rng, client.Slots(2))
 		case 3:
-			c.lease(short, cl, r, dice)
+			c.lease(opCtx, cl, r, rng)
 		case 4:
-			c.lock(short, cl, r, Operation{Kind: Acquire, Keys: []string{key}, Mode: Exclusive, Try: true}, dice)
+			c.lock(opCtx, cl, r, Operation{Kind: Acquire, Keys: []string{key}, Mode: Exclusive, Try: true}, rng)
 		default:
-			c.lock(short, cl, r, Operation{Kind: Acquire, Keys: []string{"counter"}, Mode: Exclusive}, dice)
+			c.lock(opCtx, cl, r, Operation{Kind: Acquire, Keys: []string{"counter"}, Mode: Exclusive}, rng)
 		}
 		cancel()
 	}
@@ -173,17 +176,24 @@ func (c *clusterRun) query(ctx context.Context, cl *client.Client, r *Recorder, 
 		p.Done(err)
 		return
 	}
-	p.End(OK, "", func(o *Operation) { o.Index, o.Token = info.Index, holderOf(info) })
+	p.End(OK, "", func(o *Operation) { o.Index, o.Token = info.Index, lastHolderToken(info) })
 }
 
-func holderOf(info client.LockInfo) (token uint64) {
+func lastHolderToken(info client.LockInfo) (token uint64) {
 	for _, h := range info.Holders {
 		token = h.Token
 	}
 	return token
 }
 
-func (c *clusterRun) lock(ctx context.Context, cl *client.Client, r *Recorder, o Operation, dice *rand.Rand, opts ...client.Option) {
+func (c *clusterRun) lock(
+	ctx context.Context,
+	cl *client.Client,
+	r *Recorder,
+	o Operation,
+	rng *rand.Rand,
+	opts ...client.Option,
+) {
 	p := r.Begin(o)
 	lock := cl.Lock
 	if o.Try {
@@ -195,16 +205,17 @@ func (c *clusterRun) lock(ctx context.Context, cl *client.Client, r *Recorder, o
 		return
 	}
 	if o.Keys[0] == "counter" {
-		c.write(r, l, dice)
+		c.write(r, l, rng)
 	}
-	c.pass(time.Duration(dice.IntN(20)) * time.Millisecond)
-	if dice.IntN(30) == 0 {
+	c.sleep(time.Duration(rng.IntN(20)) * time.Millisecond)
+	if rng.IntN(30) == 0 {
 		select {
 		case <-l.Context().Done():
 			r.Note(Operation{Kind: Lost, Keys: o.Keys, Token: l.Token()})
 			return
 		case <-time.After(2 * time.Second):
-			if ctx.Err() != nil { // the release is to be answered
+			// The release below needs a context that has not expired.
+			if ctx.Err() != nil {
 				ctx = context.WithoutCancel(ctx)
 			}
 		}
@@ -214,11 +225,11 @@ func (c *clusterRun) lock(ctx context.Context, cl *client.Client, r *Recorder, o
 	q.Done(l.Unlock(ctx))
 }
 
-func (c *clusterRun) write(r *Recorder, l *client.Lock, dice *rand.Rand) {
+func (c *clusterRun) write(r *Recorder, l *client.Lock, rng *rand.Rand) {
 	for range 3 {
 		value := c.resource.read()
 		p := r.Begin(Operation{Kind: Write, Keys: []string{"resource"}, Token: l.Token()})
-		c.pass(time.Duration(dice.IntN(10)) * time.Millisecond)
+		c.sleep(time.Duration(rng.IntN(10)) * time.Millisecond)
 		if l.Err() != nil {
 			p.End(Refused, "lost", nil)
 			return
@@ -232,7 +243,7 @@ func (c *clusterRun) write(r *Recorder, l *client.Lock, dice *rand.Rand) {
 	}
 }
 
-func (c *clusterRun) lease(ctx context.Context, cl *client.Client, r *Recorder, dice *rand.Rand) {
+func (c *clusterRun) lease(ctx context.Context, cl *client.Client, r *Recorder, rng *rand.Rand) {
 	keys := []string{"lease"}
 	p := r.Begin(Operation{Kind: Acquire, Keys: keys, Mode: Exclusive, Lease: true})
 	l, err := cl.AcquireLease(ctx, "lease", time.Second)
@@ -240,11 +251,11 @@ func (c *clusterRun) lease(ctx context.Context, cl *client.Client, r *Recorder, 
 	if err != nil {
 		return
 	}
-	if dice.IntN(2) == 0 {
+	if rng.IntN(2) == 0 {
 		p = r.Begin(Operation{Kind: Renew, Keys: keys, Token: l.Token(), Lease: true})
 		p.Granted(l, l.Renew(ctx, 2*time.Second))
 	}
-	if dice.IntN(2) == 0 {
+	if rng.IntN(2) == 0 {
 		p = r.Begin(Operation{Kind: HandOn, Keys: keys, Before: l.Token(), Mode: Exclusive, Lease: true})
 		next, err := l.HandOn(ctx, time.Second)
 		p.Granted(next, err)
@@ -257,11 +268,11 @@ func (c *clusterRun) lease(ctx context.Context, cl *client.Client, r *Recorder, 
 	p.Done(l.Release(ctx))
 }
 
-// end ends the clients and checks everything.
-func (c *clusterRun) end() *Verdict {
+// stopAndCheck stops the clients and checks the recorded history.
+func (c *clusterRun) stopAndCheck() *Verdict {
 	c.stop()
 	c.workers.Wait()
-	time.Sleep(3 * time.Second) // whatever the clients left behind expires
+	time.Sleep(3 * time.Second) // let the remaining sessions and leases expire
 	synctest.Wait()
 	h, err := Read(c.files...)
 	if err != nil {
@@ -281,14 +292,22 @@ func (c *clusterRun) end() *Verdict {
 		})
 	}
 	v, err := Check(h, audits, Options{
-		Minimum: Minimum{Operations: 500, Grants: 200, Writes: 50, Searched: 20, Kinds: map[Kind]int64{Renew: 5, HandOn: 5, Query: 30}},
-		Faults:  map[string]int64{"leader crashes": 4}, Late: 2 * time.Second, Dir: c.dir,
+		Minimum: Minimum{
+			Operations: 500,
+			Grants:     200,
+			Writes:     50,
+			Searched:   20,
+			Kinds:      map[Kind]int64{Renew: 5, HandOn: 5, Query: 30},
+		},
+		Faults: map[string]int64{"leader crashes": 4},
+		Late:   2 * time.Second,
+		Dir:    c.dir,
 	})
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	if slices.ContainsFunc(audits, func(a *Audit) bool { return len(a.Entries) == 0 }) {
-		c.t.Error("a node has audited nothing")
+		c.t.Error("a node has an empty audit")
 	}
 	return v
 }

@@ -1,30 +1,42 @@
-// Package checker records what clients of a cluster saw and what its nodes did, and decides whether both can be true.
+// Package checker records what the clients of a cluster observed and what its nodes applied, and
+// verifies that the two are consistent with lockd's guarantees.
 //
 // # Recording
 //
-// Each process of a workload has a [Recorder], which writes a line when an operation begins and a line when it ends, each with one
-// write, so that a process that is killed loses nothing: an operation without an end is one whose outcome nobody knows. Its
-// [Recorder.Dial], as Config.Dial of the client, also notes every frame that the process exchanges with the cluster, and with it the index, the
-// session and the number of each request and the sending of each KeepAlive, which the client's API keeps to itself. Each node
-// has an [Auditor] as lockd.Config.Applied, which writes down every entry that the node applies and the hash of the state after it.
+// Each workload process has a [Recorder], which writes one line when an operation starts and
+// another when it ends. Each line is a single write, so killing the process loses no completed
+// record. An operation without an end line has an unknown outcome.
 //
-//	r := history.NewRecorder(file, "worker-3")
-//	c, err := client.New(client.Config{Endpoints: …, Dial: r.Dial(dial)})
-//	p := r.Begin(history.Operation{Kind: history.Acquire, Keys: []string{"a"}, Mode: history.Exclusive})
+//	r := checker.NewRecorder(file, "worker-3")
+//	c, err := client.New(client.Config{Endpoints: endpoints, Dial: r.Dial(dial)})
+//	p := r.Begin(checker.Operation{Kind: checker.Acquire, Keys: []string{"a"}, Mode: checker.Exclusive})
 //	l, err := c.Lock(ctx, "a")
 //	p.Granted(l, err)
 //
-// All times are nanoseconds of CLOCK_MONOTONIC ([Now]), read past the runtime: all processes must run on one machine, and a runtime
-// whose clock a test has changed does not change what is recorded.
+// [Recorder.Dial] additionally records the protocol frames that the process exchanges with the
+// cluster. The frames contain details that the client API hides: the log index, session and
+// sequence number of each request, and the send time of each keepalive.
+//
+// Each node has an [Auditor], installed as lockd.Config.Applied, which records every applied entry
+// and the resulting state hash.
+//
+// All timestamps are CLOCK_MONOTONIC nanoseconds, read directly from the kernel by [Now]. All
+// processes must therefore run on the same machine. Tests that skew the Go runtime's clock do not
+// affect the timestamps.
 //
 // # Checking
 //
-// [Check] needs no search: the audits say in which order everything happened, and the specification
-// (internal/test/model, which shares nothing with lockd/locktable but commands and replies) says what each entry must have answered. Every
-// answer that reached a client is compared with that, and the order of the log with real time: that is a linearization, hence a proof. Beside it
-// the guarantees are checked directly, without the specification, from what clients saw alone: tokens, overlaps of validity, fencing,
-// order of waiters, one outcome of each request, times of expiry. Short histories of single locks are also given to
-// porcupine, which knows neither of the two. Whatever is not decided, and a run with too little in it, counts as a violation.
+// [Check] verifies linearizability without a search. The audits provide the order of all commands,
+// and replaying them through internal/test/model provides the expected responses. The model shares
+// only command and reply types with lockd/locktable. Check compares every response that a client
+// received with the model, and verifies that the log order is consistent with real time. If both
+// hold, the log is a valid linearization.
 //
-// All checks but the search take O(n log n).
+// Check also verifies several guarantees independently of the model: token order, mutual exclusion
+// of validity intervals, fencing, queue order, a single outcome per request, and expiry times. In
+// addition, it passes short single-lock histories to the Porcupine linearizability checker, which
+// uses neither the log nor the model. An inconclusive search counts as a violation, and so does a
+// run with too little activity.
+//
+// All checks except the Porcupine search take O(n log n) time.
 package checker

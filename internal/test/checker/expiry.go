@@ -8,47 +8,50 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// expiry checks that no session ended by its time before its time: the TTL has passed since its last confirmed KeepAlive was sent. Where
-// it is asked for, also that none ended too late: a dead one is gone within the TTL and a second of the last KeepAlive that it can have sent, or
-// of the start of the leader that ended it.
-func (w *witness) expiry(o Options) {
+// checkExpiry checks that no session expired before its TTL had passed since its last confirmed
+// keepalive was sent. If o.ExpirySlack is set, it also checks that no session expired late. A
+// session must expire within its TTL plus one second, counted from its last keepalive or from the
+// start of the term that expired it, whichever is later.
+func (rp *replayer) checkExpiry(o Options) {
 	if o.LeadersSkewed {
 		return
 	}
-	began := map[uint64]int64{} // of each term
-	for i := range w.log {
-		if _, ok := began[w.log[i].Term]; !ok {
-			began[w.log[i].Term] = w.log[i].At
+	termStart := map[uint64]int64{} // time of the first entry of each term
+	for i := range rp.log {
+		if _, ok := termStart[rp.log[i].Term]; !ok {
+			termStart[rp.log[i].Term] = rp.log[i].At
 		}
 	}
-	for life, ended := range w.ended {
-		span, known := w.t.spans[life.ID]
-		if ended.how != locktable.Expired || !known {
+	for ref, ended := range rp.ended {
+		ttl, hasTTL := rp.traffic.ttls[ref.ID]
+		if ended.reason != locktable.Expired || !hasTTL {
 			continue
 		}
-		w.r.Expiries++
-		e := &w.log[ended.entry]
-		var confirmed, sent *renewal
-		for i := range w.t.renewals[life] {
-			k := &w.t.renewals[life][i]
-			if k.at > 0 && k.verdict == wire.Renewed && (confirmed == nil || k.sent > confirmed.sent) {
-				confirmed = k
+		rp.report.Expiries++
+		e := &rp.log[ended.offset]
+		var confirmed, lastSent *renewal
+		for i := range rp.traffic.renewals[ref] {
+			ka := &rp.traffic.renewals[ref][i]
+			if ka.received > 0 && ka.status == wire.Renewed && (confirmed == nil || ka.sent > confirmed.sent) {
+				confirmed = ka
 			}
-			sent = k
+			lastSent = ka
 		}
-		if confirmed != nil && e.At < confirmed.sent+int64(span/100*99) {
-			w.r.add("expiry", fmt.Sprintf("session %v of %v expired %v after the sending of a KeepAlive that was confirmed", life, span,
-				time.Duration(e.At-confirmed.sent)), beat{life, confirmed}, seen{"log", e})
+		if confirmed != nil && e.At < confirmed.sent+int64(ttl/100*99) {
+			text := fmt.Sprintf("session %v with TTL %v expired only %v after a confirmed keepalive was sent", ref, ttl,
+				time.Duration(e.At-confirmed.sent))
+			rp.report.add("expiry", text, sessionRenewal{ref, confirmed}, nodeEntry{"log", e})
 		}
-		if o.Late > 0 && sent != nil {
-			w.late(beat{life, sent}, e, began[e.Term], span+time.Second+o.Late)
+		if o.Late > 0 && lastSent != nil {
+			rp.checkLateExpiry(sessionRenewal{ref, lastSent}, e, termStart[e.Term], ttl+time.Second+o.Late)
 		}
 	}
 }
 
-func (w *witness) late(last beat, e *Entry, began int64, most time.Duration) {
-	if took := time.Duration(e.At - max(last.k.sent, began)); took > most {
-		w.r.add("expiry", fmt.Sprintf("session %v expired %v after its last KeepAlive and the start of its leader, more than %v", last.life, took, most),
-			last, seen{"log", e})
+func (rp *replayer) checkLateExpiry(last sessionRenewal, e *Entry, termStart int64, limit time.Duration) {
+	if elapsed := time.Duration(e.At - max(last.ka.sent, termStart)); elapsed > limit {
+		text := fmt.Sprintf("session %v expired %v after its last keepalive or the start of the term, want at most %v",
+			last.ref, elapsed, limit)
+		rp.report.add("expiry", text, last, nodeEntry{"log", e})
 	}
 }

@@ -16,44 +16,46 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// A process that is killed loses nothing but the end of its last line.
-func TestKilledRecorder(t *testing.T) {
+// Killing a process in the middle of a write loses only its last line.
+func TestReadTruncatedHistory(t *testing.T) {
 	var b bytes.Buffer
 	r := NewRecorder(&b, "one")
 	p := r.Begin(Operation{Kind: Acquire, Keys: []string{"a b", "\n"}, Mode: Exclusive})
 	p.End(OK, "", func(o *Operation) { o.Token, o.Until = 7, 9 })
 	r.Begin(Operation{Kind: Release, Keys: []string{"a b"}, Token: 7})
 	r.Note(Operation{Kind: Lost, Keys: []string{"a b"}, Token: 7})
-	whole := b.String()
-	last := strings.LastIndex(strings.TrimSuffix(whole, "\n"), "\n") + 1
-	for cut := last; cut < len(whole); cut++ {
+	data := b.String()
+	last := strings.LastIndex(strings.TrimSuffix(data, "\n"), "\n") + 1
+	for size := last; size < len(data); size++ {
 		path := filepath.Join(t.TempDir(), "history")
-		if err := os.WriteFile(path, []byte(whole[:cut]+"\nprocess \"two\"\nbegin 1 5 {\"kind\":\"query\"}\n"), 0o600); err != nil {
+		if err := os.WriteFile(path, []byte(data[:size]+"\nprocess \"two\"\nbegin 1 5 {\"kind\":\"query\"}\n"),
+			0o600); err != nil {
 			t.Fatal(err)
 		}
 		h, err := Read(path)
 		if err != nil {
-			t.Fatalf("cut at %d: %v", cut, err)
+			t.Fatalf("truncated at byte %d: %v", size, err)
 		}
 		if len(h.Operations) < 3 || len(h.Operations) > 4 {
-			t.Fatalf("cut at %d: %d operations", cut, len(h.Operations))
+			t.Fatalf("truncated at byte %d: got %d operations, want 3 or 4", size, len(h.Operations))
 		}
 		for _, o := range h.Operations {
 			switch {
 			case o.Process == "two" && (o.Kind != Query || o.End() != forever):
-				t.Errorf("cut at %d: %v", cut, &o)
-			case o.Kind == Acquire && (o.Token != 7 || o.Until != 9 || o.Outcome != OK || o.Return < o.Call || o.Keys[1] != "\n"):
-				t.Errorf("cut at %d: %v", cut, &o)
+				t.Errorf("truncated at byte %d: got %v, want an unfinished query", size, &o)
+			case o.Kind == Acquire &&
+				(o.Token != 7 || o.Until != 9 || o.Outcome != OK || o.Return < o.Call || o.Keys[1] != "\n"):
+				t.Errorf("truncated at byte %d: got %v, want the completed acquire", size, &o)
 			case o.Kind == Release && (o.Outcome != Unknown || o.End() != forever):
-				t.Errorf("cut at %d: %v", cut, &o)
+				t.Errorf("truncated at byte %d: got %v, want an unfinished release", size, &o)
 			}
 		}
 	}
 }
 
-func TestBadHistories(t *testing.T) {
+func TestReadRejectsMalformedHistory(t *testing.T) {
 	for _, text := range []string{
-		"process \"a\"\nbegin 1 2 {\nbegin 3 4 {}\n", // torn, and the process goes on
+		"process \"a\"\nbegin 1 2 {\nbegin 3 4 {}\n", // truncated line followed by more records
 		"process \"a\"\nend 1 2 {}\nend 1 2 {}\n",
 		"process \"a\"\n> 1 2 AAAA\n> 1 2 AAAA\n",
 		"process \"a\"\nnonsense 1 2\nnonsense 1 2\n",
@@ -63,22 +65,28 @@ func TestBadHistories(t *testing.T) {
 			t.Fatal(err)
 		}
 		if h, err := Read(path); err == nil {
-			t.Errorf("%q is read as %+v", text, h)
+			t.Errorf("Read of %q = %+v, want an error", text, h)
 		}
 	}
 }
 
-// An audit of several lives of a node, each killed in the middle of a line.
-func TestTornAudit(t *testing.T) {
+// The audit covers three runs of a node, each of which was killed in the middle of a line.
+func TestReadTruncatedAudit(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit")
-	for life := range uint64(3) {
+	for run := range uint64(3) {
 		a, err := OpenAuditor(path, "n1")
 		if err != nil {
 			t.Fatal(err)
 		}
 		a.UseClock(func() int64 { return 77 })
 		for i := range uint64(4) {
-			a.Applied(lockd.Entry{Index: 10*life + i, Term: life, Token: i, Command: []byte{1, 2, 3, byte(i)}, Hash: [16]byte{15: 1}})
+			a.Applied(lockd.Entry{
+				Index:   10*run + i,
+				Term:    run,
+				Token:   i,
+				Command: []byte{1, 2, 3, byte(i)},
+				Hash:    [16]byte{15: 1},
+			})
 		}
 		if err := a.Close(); err != nil {
 			t.Fatal(err)
@@ -87,7 +95,7 @@ func TestTornAudit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.Truncate(path, info.Size()-3-int64(life)*15); err != nil {
+		if err := os.Truncate(path, info.Size()-3-int64(run)*15); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -96,34 +104,37 @@ func TestTornAudit(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(audit.Entries) != 9 || audit.Node != "n1" {
-		t.Fatalf("%d entries of %s, want 9 of n1", len(audit.Entries), audit.Node)
+		t.Fatalf("got %d entries from node %s, want 9 from n1", len(audit.Entries), audit.Node)
 	}
 	for i, e := range audit.Entries {
-		life, n := uint64(i/3), uint64(i%3)
-		if e.Index != 10*life+n || e.Term != life || e.Token != n || len(e.Command) != 4 || e.Command[3] != byte(n) || e.Hash[15] != 1 || e.At != 77 {
-			t.Errorf("entry %d is %+v", i, e)
+		run, n := uint64(i/3), uint64(i%3)
+		if e.Index != 10*run+n || e.Term != run || e.Token != n || len(e.Command) != 4 ||
+			e.Command[3] != byte(n) || e.Hash[15] != 1 || e.At != 77 {
+			t.Errorf("entry %d = %+v, which differs from the recorded entry", i, e)
 		}
 	}
 	for _, text := range []string{
-		"node \"a\"\n1 2 3\n1 2 3\n",                   // torn in the middle of a life
-		"1 1 1 1 00000000000000000000000000000000 .\n", // of no node
+		"node \"a\"\n1 2 3\n1 2 3\n",                   // truncated line in the middle of a run
+		"1 1 1 1 00000000000000000000000000000000 .\n", // no node header
 		"node \"a\"\nnode \"b\"\n",
 	} {
 		if a, err := readAudit(strings.NewReader(text)); err == nil {
-			t.Errorf("%q is read as %+v", text, a)
+			t.Errorf("readAudit(%q) = %+v, want an error", text, a)
 		}
 	}
 }
 
-// The tap notes every frame, whole, however the stream comes in pieces; and nothing that proves an identity.
+// The tap reassembles frames however the stream is fragmented, and never records credentials.
 func TestTap(t *testing.T) {
 	var b bytes.Buffer
 	r := NewRecorder(&b, "one")
-	ours, theirs := net.Pipe()
-	c := &tap{Conn: ours, r: r, id: 4}
+	local, remote := net.Pipe()
+	c := &tap{Conn: local, r: r, id: 4}
 	var stream []byte
 	for _, m := range []wire.Message{
-		&wire.Hello{Magic: wire.Magic, VersionMin: 1, VersionMax: 1, Role: wire.RoleClient, Credential: []byte("secret")},
+		&wire.Hello{
+			Magic: wire.Magic, VersionMin: 1, VersionMax: 1, Role: wire.RoleClient, Credential: []byte("secret"),
+		},
 		&wire.KeepAlive{Life: wire.Life{Index: 3}, Number: 1}, &wire.Get{ID: 5, Name: "x"},
 	} {
 		var err error
@@ -133,9 +144,9 @@ func TestTap(t *testing.T) {
 	}
 	go func() {
 		for i := range stream {
-			_, _ = theirs.Write(stream[i : i+1])
+			_, _ = remote.Write(stream[i : i+1])
 		}
-		_, _ = io.Copy(io.Discard, theirs)
+		_, _ = io.Copy(io.Discard, remote)
 	}()
 	if _, err := io.ReadFull(c, make([]byte, len(stream))); err != nil {
 		t.Fatal(err)
@@ -163,25 +174,25 @@ func TestTap(t *testing.T) {
 				in++
 			}
 		default:
-			t.Errorf("%T is noted", f.Message)
+			t.Errorf("recorded unexpected message %T", f.Message)
 		}
 	}
 	if in != 2 || out != 2 || r.Err() != nil {
-		t.Errorf("%d frames in and %d out, want 2 each", in, out)
+		t.Errorf("got %d inbound and %d outbound frames, want 2 each", in, out)
 	}
 }
 
-type broken struct{}
+type failingWriter struct{}
 
-func (broken) Write([]byte) (int, error) { return 0, errors.New("full") }
+func (failingWriter) Write([]byte) (int, error) { return 0, errors.New("full") }
 
-func TestRecorderTellsOfItsDisk(t *testing.T) {
-	if r := NewRecorder(broken{}, "one"); r.Err() == nil {
-		t.Error("what could not be written is no error")
+func TestRecorderReportsWriteError(t *testing.T) {
+	if r := NewRecorder(failingWriter{}, "one"); r.Err() == nil {
+		t.Error("Err = nil after a failed write, want an error")
 	}
 }
 
-func TestOutcomesOfErrors(t *testing.T) {
+func TestDoneMapsErrorToOutcome(t *testing.T) {
 	for _, c := range []struct {
 		err  error
 		want Outcome
@@ -199,18 +210,18 @@ func TestOutcomesOfErrors(t *testing.T) {
 			t.Fatal(err)
 		}
 		if h, err := Read(path); err != nil || h.Operations[0].Outcome != c.want {
-			t.Errorf("%v is recorded as %+v, %v", c.err, h, err)
+			t.Errorf("wrong outcome for error %v: Read = %+v, %v", c.err, h, err)
 		}
 	}
 }
 
-// Too little in a run, and a fault that has hit nothing, are violations.
-func TestTooLittle(t *testing.T) {
-	s := newWorld(t, 1, 6, 3).run(operations)
+// Too little activity is a violation, and so is a fault that never took effect.
+func TestMinimumActivity(t *testing.T) {
+	s := newGenerator(t, 1, 6, 3).run(numOperations)
 	for name, o := range map[string]Options{
-		"operations": {Minimum: Minimum{Operations: operations + 1}},
-		"grants":     {Minimum: Minimum{Grants: operations}},
-		"writes":     {Minimum: Minimum{Writes: operations}},
+		"operations": {Minimum: Minimum{Operations: numOperations + 1}},
+		"grants":     {Minimum: Minimum{Grants: numOperations}},
+		"writes":     {Minimum: Minimum{Writes: numOperations}},
 		"searches":   {Minimum: Minimum{Searched: 1000}},
 		"kinds":      {Minimum: Minimum{Kinds: map[Kind]int64{SetValue: 1}}},
 		"faults":     {Faults: map[string]int64{"kill": 3, "pause": 0}},
@@ -220,85 +231,119 @@ func TestTooLittle(t *testing.T) {
 			t.Fatal(err)
 		}
 		if v.Count != 1 || v.Violations[0].Check != "traffic" {
-			t.Errorf("too few %s: %v", name, v.Err())
+			t.Errorf("too few %s: got %v, want one traffic violation", name, v.Err())
 		}
 	}
 	if v, err := Check(&History{}, nil, Options{}); err != nil || v.Count == 0 {
-		t.Errorf("a run without nodes passes: %+v, %v", v, err)
+		t.Errorf("Check without audits = %+v, %v; want a violation", v, err)
 	}
 }
 
-// A search that is not decided in its time is a violation.
-func TestUndecidedSearch(t *testing.T) {
-	s := newWorld(t, 1, 6, 3).run(operations)
+// A search that times out is a violation.
+func TestSearchTimeout(t *testing.T) {
+	s := newGenerator(t, 1, 6, 3).run(numOperations)
 	v, err := Check(s.h, s.audits, Options{SearchLimit: time.Nanosecond, Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if v.Count == 0 || v.Violations[0].Check != "search" || !strings.Contains(v.Violations[0].Text, "not decided") {
-		t.Errorf("an undecided search passes: %v", v.Err())
+	if v.Count == 0 || v.Violations[0].Check != "search" || !strings.Contains(v.Violations[0].Text, "timed out") {
+		t.Errorf("got %v, want a search timeout violation", v.Err())
 	}
 }
 
-// At a resource that checks nothing lost updates are counted; a paused holder loses some.
-func TestUnfenced(t *testing.T) {
+// Lost updates at an unfenced resource are counted but are not violations. Here a paused holder
+// overwrites the next holder's update.
+func TestUnfencedResource(t *testing.T) {
 	write := func(process string, call int64, token, before, order uint64) Operation {
-		return Operation{Process: process, Kind: Write, Keys: []string{"r"}, Token: token, Before: before, Order: order, Call: call, Return: call + 1, Outcome: OK}
+		return Operation{
+			Process: process,
+			Kind:    Write,
+			Keys:    []string{"r"},
+			Token:   token,
+			Before:  before,
+			Order:   order,
+			Call:    call,
+			Return:  call + 1,
+			Outcome: OK,
+		}
 	}
 	ops := []Operation{write("a", 1, 1, 0, 1), write("b", 3, 2, 1, 2), write("a", 5, 1, 1, 3), write("b", 7, 2, 2, 4)}
-	r := &report{kept: map[string]int{}}
-	if fencing(ops, []string{"r"}, r); r.Lost != 1 || r.Count != 0 {
-		t.Errorf("%d lost updates and %d violations, want 1 and none", r.Lost, r.Count)
+	r := &report{countByCheck: map[string]int{}}
+	if checkFencing(ops, []string{"r"}, r); r.Lost != 1 || r.Count != 0 {
+		t.Errorf("got %d lost updates and %d violations, want 1 and 0", r.Lost, r.Count)
 	}
-	r = &report{kept: map[string]int{}}
-	if fencing(ops, nil, r); r.Count != 2 {
-		t.Errorf("%d violations, want the lost update and the old token", r.Count)
+	r = &report{countByCheck: map[string]int{}}
+	if checkFencing(ops, nil, r); r.Count != 2 {
+		t.Errorf("got %d violations, want 2 (the lost update and the stale token)", r.Count)
 	}
 }
 
-// Late: a session that outlives its TTL by much is found where lateness counts.
+// A session that expires long after its TTL is a violation only if ExpirySlack is set.
 func TestLateExpiry(t *testing.T) {
-	s := newWorld(t, 3, 6, 3).run(operations)
+	s := newGenerator(t, 3, 6, 3).run(numOperations)
 	planted := false
 	for i := range s.audits[0].Entries {
-		if commandLine(s.audits[0].Entries[i].Command)[:2] == "Ex" {
-			s.entries(s.audits[0].Entries[i].Index, func(e *Entry) { e.At += int64(time.Minute) })
+		if formatCommand(s.audits[0].Entries[i].Command)[:2] == "Ex" {
+			s.forEachCopy(s.audits[0].Entries[i].Index, func(e *Entry) { e.At += int64(time.Minute) })
 			planted = true
 		}
 	}
-	for late, want := range map[time.Duration]bool{0: false, 10 * time.Second: true} {
-		v, err := Check(s.h, s.audits, Options{Late: late})
+	for slack, want := range map[time.Duration]bool{0: false, 10 * time.Second: true} {
+		v, err := Check(s.h, s.audits, Options{Late: slack})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if !planted || v.Count > 0 != want {
-			t.Errorf("late %v: %v", late, v.Err())
+			t.Errorf("slack %v: got %v, want violation = %t", slack, v.Err(), want)
 		}
 	}
 }
 
-// A picture of a failed search is written.
-func TestPicture(t *testing.T) {
+// A failed search writes an HTML visualization.
+func TestSearchVisualization(t *testing.T) {
 	dir := t.TempDir()
 	h := &History{Operations: []Operation{
-		{Process: "a", ID: 1, Kind: Acquire, Keys: []string{"x"}, Mode: Exclusive, Token: 1, Call: 1, Return: 2, Until: 100, Outcome: OK},
-		{Process: "b", ID: 2, Kind: Acquire, Keys: []string{"x"}, Mode: Exclusive, Token: 2, Call: 3, Return: 4, Until: 100, Outcome: OK},
+		{
+			Process: "a",
+			ID:      1,
+			Kind:    Acquire,
+			Keys:    []string{"x"},
+			Mode:    Exclusive,
+			Token:   1,
+			Call:    1,
+			Return:  2,
+			Until:   100,
+			Outcome: OK,
+		},
+		{
+			Process: "b",
+			ID:      2,
+			Kind:    Acquire,
+			Keys:    []string{"x"},
+			Mode:    Exclusive,
+			Token:   2,
+			Call:    3,
+			Return:  4,
+			Until:   100,
+			Outcome: OK,
+		},
 		{Process: "a", ID: 3, Kind: Release, Keys: []string{"x"}, Token: 1, Call: 5, Return: 6, Outcome: OK},
 	}}
-	r := &report{kept: map[string]int{}}
-	if err := search(h, nil, Options{Dir: dir}, r); err != nil {
+	r := &report{countByCheck: map[string]int{}}
+	if err := checkLinearizability(h, nil, Options{Dir: dir}, r); err != nil {
 		t.Fatal(err)
 	}
 	page, err := os.ReadFile(filepath.Join(dir, "search-1.html"))
 	if err != nil || r.Count != 1 || !bytes.Contains(page, []byte("b#2 acquire x token 2")) {
-		t.Errorf("%d violations, a picture of %d bytes, %v", r.Count, len(page), err)
+		t.Errorf("got %d violations, a %d-byte visualization and error %v; want 1 violation and a page that shows b#2",
+			r.Count, len(page), err)
 	}
 }
 
 // BenchmarkCheck checks a million operations on a thousand locks.
 func BenchmarkCheck(b *testing.B) {
 	const n = 1_000_000
-	s := newWorld(b, 1, 50, 1000).run(n)
+	s := newGenerator(b, 1, 50, 1000).run(n)
 	b.ResetTimer()
 	for b.Loop() {
 		v, err := Check(s.h, s.audits, Options{})

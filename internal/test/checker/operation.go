@@ -8,82 +8,94 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Kind says what an operation does.
+// Kind is the type of an operation.
 type Kind string
 
-// The kinds.
+// Operation kinds.
 const (
-	Acquire  Kind = "acquire"   // a lock, a lease, slots, several names, a leadership
-	Release  Kind = "release"   // what Token names
-	Renew    Kind = "renew"     // a lease
-	HandOn   Kind = "hand-on"   // a lease: Before is its token, Token the new one in the end
-	SetValue Kind = "set-value" // an election's leader proclaims
-	Query    Kind = "query"     // who holds it
-	Held     Kind = "held"      // the process believes, at Call, that it holds Token until Until; see [Recorder.Note]
-	Lost     Kind = "lost"      // the process has learned that it holds Token no more; see [Recorder.Note]
-	Write    Kind = "write"     // an increment at the resource named Keys[0], under Token
+	Acquire  Kind = "acquire"   // acquire locks, slots, a lease or a leadership
+	Release  Kind = "release"   // release the hold with Token
+	Renew    Kind = "renew"     // renew a lease
+	HandOn   Kind = "hand-on"   // replace lease token Before with the new Token
+	SetValue Kind = "set-value" // publish a value as the leader of an election
+	Query    Kind = "query"     // read the current holder
+	Held     Kind = "held"      // at time Call, Token is valid until Until
+	Lost     Kind = "lost"      // the process detected the loss of Token
+	Write    Kind = "write"     // increment resource Keys[0], fenced by Token
 )
 
-// Mode says how a lock is held.
+// Mode is the mode in which a lock is held.
 type Mode string
 
-// The modes.
+// Lock modes.
 const (
 	Exclusive Mode = "exclusive"
 	Shared    Mode = "shared"
 	Slot      Mode = "slot"
 )
 
-// Outcome says how an operation ended.
+// Outcome is the result of an operation.
 type Outcome string
 
-// The outcomes.
+// Operation outcomes.
 const (
-	Unknown Outcome = ""        // nobody told: it may have happened, and may still happen
-	OK      Outcome = "ok"      // it happened
-	Refused Outcome = "refused" // it had no effect and will have none
+	Unknown Outcome = ""        // may have taken effect, or may still do so
+	OK      Outcome = "ok"      // took effect
+	Refused Outcome = "refused" // had no effect and never will
 )
 
-// Operation is what one process did and saw. Which fields mean something depends on the Kind; names of fields are short in the file.
+// Operation is one action of a process, together with its result. The Kind determines which fields
+// are used.
 type Operation struct {
 	Process string `json:"-"`
-	ID      uint64 `json:"-"` // within the process, from 1
+	ID      uint64 `json:"-"` // unique within the process, starting at 1
 
 	Kind  Kind     `json:"kind,omitempty"`
-	Keys  []string `json:"keys,omitempty"`  // names of the lock, or of the resource
-	Mode  Mode     `json:"mode,omitempty"`  // of an Acquire
-	Limit int      `json:"limit,omitempty"` // of a Slot lock
-	Lease bool     `json:"lease,omitempty"` // it does not live with the session
-	Try   bool     `json:"try,omitempty"`   // of an Acquire: it does not wait
-	// Reentrant: of an Acquire that may enter a hold of its own once more, which has then the same token.
+	Keys  []string `json:"keys,omitempty"`  // lock names, or the resource name
+	Mode  Mode     `json:"mode,omitempty"`  // for Acquire
+	Limit int      `json:"limit,omitempty"` // number of slots, for mode Slot
+	Lease bool     `json:"lease,omitempty"` // the hold is not tied to a session
+	Try   bool     `json:"try,omitempty"`   // the Acquire does not wait
+	// Reentrant is set for an Acquire that may reenter an existing hold and return its token.
 	Reentrant bool `json:"reentrant,omitempty"`
 
-	Call   int64 `json:"-"` // when it began
-	Return int64 `json:"-"` // when it ended; 0: it did not
+	Call   int64 `json:"-"` // start time
+	Return int64 `json:"-"` // end time; 0 if the operation did not finish
 
 	Outcome Outcome `json:"outcome,omitempty"`
-	Reason  string  `json:"reason,omitempty"` // why it was refused, or is not known
-	Token   uint64  `json:"token,omitempty"`  // of the hold; of a Query the newest holder's, 0 if there is none
-	Index   uint64  `json:"index,omitempty"`  // of the log, if the process was told
+	// Reason explains a rejected or unknown outcome.
+	Reason string `json:"reason,omitempty"`
+	// Token is the hold's token. For a Query it is the newest holder's token, or 0 if there is no
+	// holder.
+	Token uint64 `json:"token,omitempty"`
+	// Index is the log index, if the response included it.
+	Index uint64 `json:"index,omitempty"`
 
-	// Until is until when the process believes, at the end of the operation, that it holds. A hold is valid from the Return of its Acquire
-	// to the latest Until that was told before its Release began or it was Lost.
+	// Until is the hold's validity deadline at the end of the operation. A hold is considered valid
+	// from the Return of its Acquire to the latest recorded Until, but not beyond the start of its
+	// Release or a Lost record.
 	Until int64 `json:"until,omitempty"`
 
-	Before uint64 `json:"before,omitempty"` // of a Write: the value that was read, one less than the one written; of a HandOn: the old token
-	Order  uint64 `json:"order,omitempty"`  // of a Write that was accepted: its place among all that the resource accepted, from 1
+	// Before is the value that a Write read and then incremented. For a HandOver it is the old
+	// token.
+	Before uint64 `json:"before,omitempty"`
+	// Order is the 1-based position of an accepted Write among all writes that the resource
+	// accepted.
+	Order uint64 `json:"order,omitempty"`
 }
 
-// Now returns the nanoseconds of CLOCK_MONOTONIC, asked of the kernel: it is not the clock of the runtime, which a test may have changed.
+// Now returns the CLOCK_MONOTONIC time in nanoseconds. It bypasses the Go runtime's clock, which a
+// test may have skewed.
 func Now() int64 {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &t); err != nil {
-		panic(fmt.Sprintf("history: CLOCK_MONOTONIC: %v", err)) // every Linux has it
+		panic(fmt.Sprintf("checker: read CLOCK_MONOTONIC: %v", err)) // always available on Linux
 	}
 	return t.Nano()
 }
 
-// End returns when the operation ended, the end of all time if it did not.
+// End returns the time at which the operation ended, or the maximum int64 if it did not finish or
+// its outcome is unknown.
 func (o *Operation) End() int64 {
 	if o.Return == 0 || o.Outcome == Unknown {
 		return forever
@@ -93,7 +105,7 @@ func (o *Operation) End() int64 {
 
 const forever int64 = 1<<63 - 1
 
-// String returns the operation in one line, for people.
+// String returns a one-line description of the operation.
 func (o *Operation) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s#%d %s %s", o.Process, o.ID, o.Kind, strings.Join(o.Keys, ","))
@@ -106,12 +118,12 @@ func (o *Operation) String() string {
 	if o.Kind == Write {
 		fmt.Fprintf(&b, " %d→%d (write %d)", o.Before, o.Before+1, o.Order)
 	}
-	fmt.Fprintf(&b, " [%s, %s]", moment(o.Call), moment(o.End()))
+	fmt.Fprintf(&b, " [%s, %s]", formatTime(o.Call), formatTime(o.End()))
 	if o.Index > 0 {
 		fmt.Fprintf(&b, " at %d", o.Index)
 	}
 	if o.Until > 0 {
-		fmt.Fprintf(&b, " valid until %s", moment(o.Until))
+		fmt.Fprintf(&b, " valid until %s", formatTime(o.Until))
 	}
 	if o.Outcome == Unknown {
 		b.WriteString(" unknown")
@@ -124,7 +136,7 @@ func (o *Operation) String() string {
 	return b.String()
 }
 
-func moment(at int64) string {
+func formatTime(at int64) string {
 	if at == forever {
 		return "…"
 	}

@@ -11,96 +11,125 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Partition is a time in which a minority of the nodes, and some processes of clients with them, were cut off from all others.
+// Partition describes a period during which a minority of the nodes, together with some client
+// processes, was isolated from the rest.
 type Partition struct {
-	From, To  int64    // when all links had been cut, and when the first of them was healed
-	Nodes     []string // of the minority, as their audits name them
-	Processes []string // of clients on its side
-	Heard     bool     // what the others send reaches them: they may learn what the majority has decided
+	From, To  int64    // when the last link was cut and the first was healed
+	Nodes     []string // minority nodes, named as in their audits
+	Processes []string // client processes on the minority side
+	// OneWay is set if messages from the majority still reached the minority, whose clients may
+	// then observe the majority's decisions.
+	Heard bool
 }
 
-// Parted is what a check has found about one Partition.
+// PartitionResult holds the statistics of one [Partition].
 type Parted struct {
-	Tried     int64         // acquires of the minority's clients that were under way
-	Late      int64         // grants that came to them just after the cut, decided before it
-	News      int64         // grants by the majority that they heard of
-	Lost      int64         // their holds that ended by their own validity
-	HandOvers int64         // of these, how many the majority granted to one of its own clients before the network was healed
-	Soonest   time.Duration // least time from the end of such a validity to that grant
-	Grants    int64         // to the majority's clients meanwhile
-	Served    time.Duration // from the healing until every process had been granted something
+	// Attempts counts the acquires of minority clients that were in flight during the partition.
+	Tried int64
+	// LateGrants counts the grants that minority clients received just after the cut and that were
+	// decided before it.
+	Late int64
+	// ObservedGrants counts the majority's grants that reached minority clients in a one-way
+	// partition.
+	News int64
+	// Lost counts the holds of minority clients that ended because their validity deadline passed.
+	Lost int64
+	// HandOvers counts the lost holds whose locks were granted to majority clients before the
+	// partition healed.
+	HandOvers int64
+	// MinHandOverGap is the shortest time from the validity deadline of a lost hold to the next
+	// grant.
+	Soonest time.Duration
+	// Grants counts the grants to majority clients during the partition.
+	Grants int64
+	// RecoveryTime is the time from healing until every process had been granted a lock.
+	Served time.Duration
 }
 
-// partedSlack is how long after a cut an answer that was decided before may arrive, and how much later than the first node a majority's
-// may apply an entry.
-const partedSlack = int64(time.Second)
+// partitionSlack is the maximum time after a cut at which a response to an earlier decision may
+// arrive. It is also the maximum time by which the majority may lag behind the first node that
+// applies an entry.
+const partitionSlack = int64(time.Second)
 
-// parting is a Partition that is being checked.
-type parting struct {
+// partitionCheck holds the state for checking one partition.
+type partitionCheck struct {
 	Partition
 	Parted
 
-	*witness
+	*replayer
 
-	majority map[uint64]int64 // when a node of the majority has first applied each entry
-	beliefs  []*belief
-	released map[uint64]int64 // by token: when its release began
-	byKey    map[string][]uint64
-	owner    map[uint64]string // of a token: the process that heard of its grant
+	majorityApplied map[uint64]int64 // earliest time a majority node applied each index
+	intervals       []*holdInterval
+	released        map[uint64]int64 // start time of the release, by token
+	byKey           map[string][]uint64
+	owner           map[uint64]string // process that received the grant, by token
 }
 
-// partitions checks what happened while nodes were cut off: the minority decides nothing and confirms nothing, what its clients hold ends by
-// their own validity before anybody else is granted it, the majority goes on and loses nothing, and afterwards everybody is served.
-func (w *witness) partitions(h *History, audits []*Audit, o Options) {
+// checkPartitions checks the following properties for each partition:
+//   - The minority commits no entries and confirms no keepalives.
+//   - A hold of a minority client passes its validity deadline before the lock is granted again.
+//   - The majority keeps granting locks, and its clients lose no holds or sessions.
+//   - Every process is granted a lock soon after the partition heals.
+func (rp *replayer) checkPartitions(h *History, audits []*Audit, o Options) {
 	if len(o.Partitions) == 0 {
 		return
 	}
-	known := &parting{
-		witness: w, beliefs: beliefs(h.Operations, reaches(w.t)), released: map[uint64]int64{}, byKey: map[string][]uint64{}, owner: map[uint64]string{},
+	base := &partitionCheck{
+		replayer:  rp,
+		intervals: holdIntervals(h.Operations, sessionDeadlines(rp.traffic)),
+		released:  map[uint64]int64{},
+		byKey:     map[string][]uint64{},
+		owner:     map[uint64]string{},
 	}
-	slices.SortFunc(known.beliefs, func(a, b *belief) int { return cmp.Compare(a.token, b.token) })
+	slices.SortFunc(base.intervals, func(a, b *holdInterval) int { return cmp.Compare(a.token, b.token) })
 	for i := range h.Operations {
 		switch op := &h.Operations[i]; {
-		case op.Kind == Release && known.released[op.Token] == 0:
-			known.released[op.Token] = op.Call
+		case op.Kind == Release && base.released[op.Token] == 0:
+			base.released[op.Token] = op.Call
 		case op.Kind == Acquire && op.Outcome == OK:
-			known.owner[op.Token] = op.Process
+			base.owner[op.Token] = op.Process
 		}
 	}
-	for token, g := range w.grants {
+	for token, g := range rp.grants {
 		for _, name := range g.names {
-			known.byKey[name] = append(known.byKey[name], token)
+			base.byKey[name] = append(base.byKey[name], token)
 		}
 	}
-	for _, tokens := range known.byKey {
+	for _, tokens := range base.byKey {
 		slices.Sort(tokens)
 	}
 	for _, part := range o.Partitions {
-		p := *known
+		p := *base
 		p.Partition = part
-		p.applied(audits)
-		p.operations(h.Operations)
-		p.renewals()
-		p.handOvers()
-		p.served(h.Operations, o.Served)
-		p.enough()
-		w.r.Partitions = append(w.r.Partitions, p.Parted)
+		p.checkCommits(audits)
+		p.checkGrants(h.Operations)
+		p.checkRenewals()
+		p.checkHandOvers()
+		p.checkRecovery(h.Operations, o.Served)
+		p.checkActivity()
+		rp.report.Partitions = append(rp.report.Partitions, p.Parted)
 	}
-	w.untouched(h.Operations, o.Partitions)
+	rp.checkUnpartitionedClients(h.Operations, o.Partitions)
 }
 
-// bad notes a violation.
-func (p *parting) bad(text string, shown ...any) {
-	p.r.add("partition", fmt.Sprintf("%q were cut off from %s to %s, and %s", p.Nodes, moment(p.From), moment(p.To), text), shown...)
+// fail records a violation for this partition.
+func (p *partitionCheck) fail(text string, details ...any) {
+	p.report.add("partition",
+		fmt.Sprintf("partition of %q from %s to %s: %s", p.Nodes, formatTime(p.From), formatTime(p.To), text),
+		details...)
 }
 
-// within reports whether something is in the partition, and not so early that it may have been decided before.
-func (p *parting) within(at int64) bool { return at > p.From+partedSlack && at <= p.To }
+// isDuring reports whether the given time is within the partition, excluding the initial
+// partitionSlack.
+func (p *partitionCheck) isDuring(at int64) bool { return at > p.From+partitionSlack && at <= p.To }
 
-func (p *parting) minority(process string) bool { return slices.Contains(p.Processes, process) }
+func (p *partitionCheck) isMinority(process string) bool {
+	return slices.Contains(p.Processes, process)
+}
 
-// when returns when a node had first applied the entry that granted a token, the end of all time if the log does not grant it.
-func (p *parting) when(token uint64) (index uint64, at int64) {
+// grantEntry returns the index of the entry that granted token and the earliest time at which it
+// was applied. The time is forever if the log does not grant the token.
+func (p *partitionCheck) grantEntry(token uint64) (index uint64, at int64) {
 	g, ok := p.grants[token]
 	if !ok {
 		return 0, forever
@@ -108,56 +137,59 @@ func (p *parting) when(token uint64) (index uint64, at int64) {
 	return g.index, p.log[g.index-p.log[0].Index].At
 }
 
-// decided reports whether a node of the majority had applied an entry soon after somebody else knew of it.
-func (p *parting) decided(index uint64, known int64) bool {
-	at, ok := p.majority[index]
-	return ok && at <= known+partedSlack
+// appliedByMajority reports whether a majority node applied the entry no later than partitionSlack
+// after it was observed elsewhere.
+func (p *partitionCheck) appliedByMajority(index uint64, observed int64) bool {
+	at, ok := p.majorityApplied[index]
+	return ok && at <= observed+partitionSlack
 }
 
-// applied checks that the minority commits nothing: what any node applies one of the majority has applied, too.
-func (p *parting) applied(audits []*Audit) {
-	p.majority = map[uint64]int64{}
+// checkCommits checks that the minority commits nothing on its own: every entry applied during the
+// partition must also be applied by a majority node.
+func (p *partitionCheck) checkCommits(audits []*Audit) {
+	p.majorityApplied = map[uint64]int64{}
 	for _, a := range audits {
 		if slices.Contains(p.Nodes, a.Node) {
 			continue
 		}
 		for i := range a.Entries {
 			e := &a.Entries[i]
-			if before, ok := p.majority[e.Index]; !ok || e.At < before {
-				p.majority[e.Index] = e.At
+			if prev, ok := p.majorityApplied[e.Index]; !ok || e.At < prev {
+				p.majorityApplied[e.Index] = e.At
 			}
 		}
 	}
 	for i := range p.log {
-		if e := &p.log[i]; p.within(e.At) && !p.decided(e.Index, e.At) {
-			p.bad("an entry was applied by them alone", seen{"log", e})
+		if e := &p.log[i]; p.isDuring(e.At) && !p.appliedByMajority(e.Index, e.At) {
+			p.fail("entry was applied only by the minority", nodeEntry{"log", e})
 		}
 	}
 }
 
-// operations checks that no acquire of the minority's clients is granted but by the majority, and counts what both sides do.
-func (p *parting) operations(list []Operation) {
-	for i := range list {
-		o := &list[i]
+// checkGrants checks that minority clients receive no grants except those decided by the majority,
+// and counts the activity on both sides.
+func (p *partitionCheck) checkGrants(ops []Operation) {
+	for i := range ops {
+		o := &ops[i]
 		if o.Kind != Acquire && o.Kind != HandOn {
 			continue
 		}
 		granted := o.Outcome == OK
-		if !p.minority(o.Process) {
-			if granted && p.within(o.Return) {
+		if !p.isMinority(o.Process) {
+			if granted && p.isDuring(o.Return) {
 				p.Grants++
 			}
 			continue
 		}
-		if o.Call < p.To && (o.Return == 0 || o.Return > p.From+partedSlack) {
+		if o.Call < p.To && (o.Return == 0 || o.Return > p.From+partitionSlack) {
 			p.Tried++
 		}
 		switch {
-		case granted && o.Return > p.From && o.Return <= p.From+partedSlack:
+		case granted && o.Return > p.From && o.Return <= p.From+partitionSlack:
 			p.Late++
-		case granted && p.within(o.Return):
-			if index, _ := p.when(o.Token); !p.Heard || !p.decided(index, o.Return) {
-				p.bad("a client on their side was granted something", o)
+		case granted && p.isDuring(o.Return):
+			if index, _ := p.grantEntry(o.Token); !p.Heard || !p.appliedByMajority(index, o.Return) {
+				p.fail("minority client received a grant", o)
 				continue
 			}
 			p.News++
@@ -165,43 +197,46 @@ func (p *parting) operations(list []Operation) {
 	}
 }
 
-// renewals checks that the minority confirms no session.
-func (p *parting) renewals() {
-	for life, list := range p.t.renewals {
-		for i := range list {
-			k := &list[i]
-			if p.minority(k.process) && p.within(k.at) && k.verdict == wire.Renewed && (!p.Heard || k.sent > p.From) {
-				p.bad("a session on their side was renewed", beat{life, k})
+// checkRenewals checks that the minority confirms no keepalives.
+func (p *partitionCheck) checkRenewals() {
+	for ref, keepAlives := range p.traffic.renewals {
+		for i := range keepAlives {
+			ka := &keepAlives[i]
+			if p.isMinority(ka.process) && p.isDuring(ka.received) && ka.status == wire.Renewed &&
+				(!p.Heard || ka.sent > p.From) {
+				p.fail("minority session was renewed", sessionRenewal{ref, ka})
 			}
 		}
 	}
 }
 
-// handOvers checks that what the minority's clients held was granted to nobody before they knew that it had ended.
-func (p *parting) handOvers() {
-	for _, x := range p.beliefs {
-		if !p.minority(x.process) || x.mode != Exclusive || x.to <= p.From || x.from >= p.To {
+// checkHandOvers checks that no lock held by a minority client is granted again before the client's
+// validity deadline.
+func (p *partitionCheck) checkHandOvers() {
+	for _, iv := range p.intervals {
+		if !p.isMinority(iv.process) || iv.mode != Exclusive || iv.to <= p.From || iv.from >= p.To {
 			continue
 		}
-		released, ok := p.released[x.token]
-		alone := (!ok || released > x.to) && x.to <= p.To // nothing but its validity has ended it
-		if alone {
+		released, ok := p.released[iv.token]
+		expired := (!ok || released > iv.to) && iv.to <= p.To // ended only by its validity deadline
+		if expired {
 			p.Lost++
 		}
-		for _, key := range x.keys {
+		for _, key := range iv.keys {
 			tokens := p.byKey[key]
-			next, _ := slices.BinarySearch(tokens, x.token+1)
+			next, _ := slices.BinarySearch(tokens, iv.token+1)
 			if next == len(tokens) {
 				continue
 			}
-			index, at := p.when(tokens[next])
-			if at < x.to {
-				p.bad(fmt.Sprintf("%s was granted to somebody else while one of their clients held it", key), holding{x}, seen{"log", &p.log[index-p.log[0].Index]})
+			index, at := p.grantEntry(tokens[next])
+			if at < iv.to {
+				p.fail(fmt.Sprintf("%s was granted again while a minority client still held it", key),
+					intervalHeap{iv}, nodeEntry{"log", &p.log[index-p.log[0].Index]})
 				continue
 			}
-			if owner := p.owner[tokens[next]]; alone && at <= p.To && owner != "" && !p.minority(owner) {
-				if wait := time.Duration(at - x.to); p.HandOvers == 0 || wait < p.Soonest {
-					p.Soonest = wait
+			if owner := p.owner[tokens[next]]; expired && at <= p.To && owner != "" && !p.isMinority(owner) {
+				if gap := time.Duration(at - iv.to); p.HandOvers == 0 || gap < p.Soonest {
+					p.Soonest = gap
 				}
 				p.HandOvers++
 			}
@@ -209,11 +244,11 @@ func (p *parting) handOvers() {
 	}
 }
 
-// served checks that every process is granted something soon after the network was healed.
-func (p *parting) served(list []Operation, limit time.Duration) {
+// checkRecovery checks that every process is granted a lock within limit after the partition heals.
+func (p *partitionCheck) checkRecovery(ops []Operation, limit time.Duration) {
 	first := map[string]int64{}
-	for i := range list {
-		o := &list[i]
+	for i := range ops {
+		o := &ops[i]
 		if _, ok := first[o.Process]; !ok {
 			first[o.Process] = forever
 		}
@@ -223,41 +258,43 @@ func (p *parting) served(list []Operation, limit time.Duration) {
 	}
 	for _, process := range sortedKeys(first) {
 		if first[process] == forever || time.Duration(first[process]-p.To) > limit {
-			p.bad(fmt.Sprintf("%s was granted nothing within %v of the healing", process, limit))
+			p.fail(fmt.Sprintf("%s received no grant within %v after healing", process, limit))
 			continue
 		}
 		p.Served = max(p.Served, time.Duration(first[process]-p.To))
 	}
 }
 
-// enough checks that the partition shows anything.
-func (p *parting) enough() {
+// checkActivity checks that both sides were active during the partition.
+func (p *partitionCheck) checkActivity() {
 	if p.Tried == 0 {
-		p.bad("none of their clients asked for anything")
+		p.fail("no minority client attempted an acquire")
 	}
 	if p.Grants == 0 {
-		p.bad("the others granted nothing to their own clients")
+		p.fail("no majority client received a grant")
 	}
 }
 
-// untouched checks that clients that were never cut off lose nothing.
-func (w *witness) untouched(list []Operation, partitions []Partition) {
-	cut := func(process string) bool {
+// checkUnpartitionedClients checks that clients that were never partitioned lost no holds or
+// sessions.
+func (rp *replayer) checkUnpartitionedClients(ops []Operation, partitions []Partition) {
+	wasPartitioned := func(process string) bool {
 		return slices.ContainsFunc(partitions, func(p Partition) bool { return slices.Contains(p.Processes, process) })
 	}
-	for i := range list {
-		if o := &list[i]; o.Kind == Lost && !cut(o.Process) {
-			w.r.add("partition", "a client that was never cut off has lost what it held", o)
+	for i := range ops {
+		if o := &ops[i]; o.Kind == Lost && !wasPartitioned(o.Process) {
+			rp.report.add("partition", "unpartitioned client lost a hold", o)
 		}
 	}
-	for _, q := range w.t.commands {
-		m, ok := q.message.(*wire.Open)
-		if !ok || len(q.answers) == 0 || cut(q.process) {
+	for _, req := range rp.traffic.commands {
+		m, ok := req.message.(*wire.Open)
+		if !ok || len(req.responses) == 0 || wasPartitioned(req.process) {
 			continue
 		}
-		l := session.Life{ID: m.Session, Index: q.answers[0].index}
-		if ended, dead := w.ended[l]; dead && ended.how == locktable.Expired {
-			w.r.add("partition", fmt.Sprintf("session %v of %s, which was never cut off, has expired", l, q.process), seen{"log", &w.log[ended.entry]})
+		ref := session.Life{ID: m.Session, Index: req.responses[0].index}
+		if ended, hasEnded := rp.ended[ref]; hasEnded && ended.reason == locktable.Expired {
+			rp.report.add("partition", fmt.Sprintf("session %v of unpartitioned client %s expired", ref, req.process),
+				nodeEntry{"log", &rp.log[ended.offset]})
 		}
 	}
 }

@@ -12,52 +12,78 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// parted is a run of five nodes in which n1 and n2 are cut off for ten seconds, and the process "away" with them.
-type parted struct {
-	h      *History
-	audits []*Audit // n1 to n5
-	w      *witness
-	o      Options
+// partitionRun is a synthetic run of five nodes in which n1, n2 and the client "minority" are
+// partitioned for ten seconds.
+type partitionRun struct {
+	history *History
+	audits  []*Audit // n1 to n5
+	rp      *replayer
+	opts    Options
 }
 
 const second = int64(time.Second)
 
-// at returns a time in the run in milliseconds. The partition is from 10,000 to 20,000.
+// at converts milliseconds since the start of the run to a timestamp. The partition lasts from
+// 10,000 to 20,000.
 func at(ms int64) int64 { return second + ms*int64(time.Millisecond) }
 
-var homeLife, awayLife = session.Life{ID: session.ID{1}, Index: 1}, session.Life{ID: session.ID{2}, Index: 1}
+var majorityRef, minorityRef = session.Life{ID: session.ID{1}, Index: 1}, session.Life{ID: session.ID{2}, Index: 1}
 
-// newParted returns a run that is as it should be: "away" holds a when it is cut off, until its validity ends; then "home" is granted it.
-func newParted() *parted {
-	p := &parted{h: &History{}, w: &witness{r: &report{kept: map[string]int{}}, ended: map[session.Life]end{}, grants: map[uint64]*grant{}}}
-	p.o = Options{Served: 5 * time.Second, Partitions: []Partition{{From: at(10_000), To: at(20_000), Nodes: []string{"n1", "n2"}, Processes: []string{"away"}}}}
+// newPartitionRun returns a correct run. The client "minority" holds lock a when the partition
+// starts. After its validity deadline passes, the lock is granted to the client "majority".
+func newPartitionRun() *partitionRun {
+	p := &partitionRun{
+		history: &History{},
+		rp: &replayer{
+			report: &report{countByCheck: map[string]int{}},
+			ended:  map[session.Life]sessionEnd{},
+			grants: map[uint64]*grant{},
+		},
+	}
+	p.opts = Options{
+		Served: 5 * time.Second,
+		Partitions: []Partition{
+			{From: at(10_000), To: at(20_000), Nodes: []string{"n1", "n2"}, Processes: []string{"minority"}},
+		},
+	}
 	for _, name := range []string{"n1", "n2", "n3", "n4", "n5"} {
 		p.audits = append(p.audits, &Audit{Node: name})
 	}
-	p.entry(8900, 8910, 8920)
-	p.grant("a", "away", 8800, 9000, 12_000)
-	p.op(Operation{Process: "away", Kind: Lost, Token: 1, Call: at(12_000), Return: at(12_000), Outcome: OK})
-	p.op(Operation{Process: "away", Kind: Release, Token: 1, Call: at(12_010)})
-	p.entry(14_000, 14_010, 20_300)
-	p.grant("a", "home", 9500, 14_050, 18_000)
-	p.op(Operation{Process: "home", Kind: Release, Token: 2, Call: at(14_500), Return: at(14_600), Outcome: OK})
-	p.entry(20_400, 20_410, 20_500)
-	p.grant("b", "away", 11_000, 20_700, 24_000)
-	p.entry(20_800, 20_810, 20_900)
-	p.grant("c", "home", 20_100, 21_000, 24_000)
-	p.w.t = &traffic{
-		commands: []*request{{process: "home", message: &wire.Open{Session: homeLife.ID}, answers: []answer{{index: 1}}}},
-		renewals: map[session.Life][]renewal{awayLife: {{process: "away", sent: at(9900), at: at(9950), verdict: wire.Renewed}}},
+	p.addEntry(8900, 8910, 8920)
+	p.addGrant("a", "minority", 8800, 9000, 12_000)
+	p.addOperation(Operation{
+		Process: "minority", Kind: Lost, Token: 1, Call: at(12_000), Return: at(12_000), Outcome: OK,
+	})
+	p.addOperation(Operation{Process: "minority", Kind: Release, Token: 1, Call: at(12_010)})
+	p.addEntry(14_000, 14_010, 20_300)
+	p.addGrant("a", "majority", 9500, 14_050, 18_000)
+	p.addOperation(Operation{
+		Process: "majority", Kind: Release, Token: 2, Call: at(14_500), Return: at(14_600), Outcome: OK,
+	})
+	p.addEntry(20_400, 20_410, 20_500)
+	p.addGrant("b", "minority", 11_000, 20_700, 24_000)
+	p.addEntry(20_800, 20_810, 20_900)
+	p.addGrant("c", "majority", 20_100, 21_000, 24_000)
+	p.rp.traffic = &traffic{
+		commands: []*request{
+			{process: "majority", message: &wire.Open{Session: majorityRef.ID}, responses: []response{{index: 1}}},
+		},
+		renewals: map[session.Life][]renewal{
+			minorityRef: {{process: "minority", sent: at(9900), received: at(9950), status: wire.Renewed}},
+		},
 	}
 	return p
 }
 
-func (p *parted) op(o Operation) { p.h.Operations = append(p.h.Operations, o) }
+func (p *partitionRun) addOperation(o Operation) {
+	p.history.Operations = append(p.history.Operations, o)
+}
 
-// entry adds an entry of the log: applied by the first node, by the others of the majority, and by the minority.
-func (p *parted) entry(first, majority, minority int64) {
-	e := Entry{Entry: lockd.Entry{Index: uint64(len(p.w.log) + 1), Term: 1}, At: at(first)}
-	p.w.log = append(p.w.log, e)
+// addEntry appends a log entry. The arguments are the times at which it is applied by the first
+// node, by the majority and by the minority.
+func (p *partitionRun) addEntry(first, majority, minority int64) {
+	e := Entry{Entry: lockd.Entry{Index: uint64(len(p.rp.log) + 1), Term: 1}, At: at(first)}
+	p.rp.log = append(p.rp.log, e)
 	for i, a := range p.audits {
 		if e.At = at(majority); i < 2 {
 			e.At = at(minority)
@@ -66,111 +92,152 @@ func (p *parted) entry(first, majority, minority int64) {
 	}
 }
 
-// grant adds the grant of the last entry, with the next token.
-func (p *parted) grant(key, process string, call, back, until int64) {
-	token := uint64(len(p.w.grants) + 1)
-	p.w.grants[token] = &grant{index: uint64(len(p.w.log)), names: []string{key}}
-	p.op(Operation{
-		Process: process, Kind: Acquire, Keys: []string{key}, Mode: Exclusive, Token: token, Call: at(call), Return: at(back), Until: at(until), Outcome: OK,
+// addGrant records that the last entry granted key to process with the next token.
+func (p *partitionRun) addGrant(key, process string, call, ret, until int64) {
+	token := uint64(len(p.rp.grants) + 1)
+	p.rp.grants[token] = &grant{index: uint64(len(p.rp.log)), names: []string{key}}
+	p.addOperation(Operation{
+		Process: process,
+		Kind:    Acquire,
+		Keys:    []string{key},
+		Mode:    Exclusive,
+		Token:   token,
+		Call:    at(call),
+		Return:  at(ret),
+		Until:   at(until),
+		Outcome: OK,
 	})
 }
 
-func (p *parted) check() *Verdict {
-	p.h.sort()
-	p.w.partitions(p.h, p.audits, p.o)
-	enough(p.o, p.w.r)
-	return &p.w.r.Verdict
+func (p *partitionRun) check() *Verdict {
+	p.history.sort()
+	p.rp.checkPartitions(p.history, p.audits, p.opts)
+	checkMinimum(p.opts, p.rp.report)
+	return &p.rp.report.Verdict
 }
 
-// acquire returns the Acquire of a token.
-func (p *parted) acquire(token uint64) *Operation {
-	return &p.h.Operations[slices.IndexFunc(p.h.Operations, func(o Operation) bool { return o.Kind == Acquire && o.Token == token })]
+// acquire returns the Acquire operation that was granted token.
+func (p *partitionRun) acquire(token uint64) *Operation {
+	return p.find(func(o Operation) bool { return o.Kind == Acquire && o.Token == token })
+}
+
+// find returns the first operation that satisfies match.
+func (p *partitionRun) find(match func(Operation) bool) *Operation {
+	return &p.history.Operations[slices.IndexFunc(p.history.Operations, match)]
 }
 
 func TestPartition(t *testing.T) {
-	p := newParted()
-	p.o.Minimum.HandOvers = 1
+	p := newPartitionRun()
+	p.opts.Minimum.HandOvers = 1
 	v := p.check()
 	if err := v.Err(); err != nil {
 		t.Fatal(err)
 	}
 	want := Parted{Tried: 1, Lost: 1, HandOvers: 1, Soonest: 2 * time.Second, Grants: 1, Served: time.Second}
 	if got := v.Partitions[0]; got != want {
-		t.Errorf("%+v, want %+v", got, want)
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
-// TestPartitionNews: who hears the majority may learn that it was granted something, and who has just been cut off what was decided before.
-func TestPartitionNews(t *testing.T) {
-	p := newParted()
-	p.o.Partitions[0].Heard = true
-	p.entry(15_000, 15_010, 15_020)
-	p.grant("d", "away", 9000, 15_030, 16_000)
-	p.entry(10_200, 13_000, 10_200)
-	p.grant("e", "away", 9000, 10_300, 11_000)
+// A minority client may receive a grant from the majority in a one-way partition. It may also
+// receive, just after the cut, a grant that was decided before it.
+func TestPartitionAllowedGrants(t *testing.T) {
+	p := newPartitionRun()
+	p.opts.Partitions[0].Heard = true
+	p.addEntry(15_000, 15_010, 15_020)
+	p.addGrant("d", "minority", 9000, 15_030, 16_000)
+	p.addEntry(10_200, 13_000, 10_200)
+	p.addGrant("e", "minority", 9000, 10_300, 11_000)
 	v := p.check()
 	if err := v.Err(); err != nil {
 		t.Fatal(err)
 	}
 	if got := v.Partitions[0]; got.News != 1 || got.Late != 1 {
-		t.Errorf("%+v, want one grant of each kind", got)
+		t.Errorf("got %+v, want one observed grant and one late grant", got)
 	}
 }
 
-// TestPartitionPlanted plants anomalies into the history of a partition, and requires that each is found.
-func TestPartitionPlanted(t *testing.T) {
+// TestPartitionAnomalies plants anomalies in a partition run and checks that each one is detected.
+func TestPartitionAnomalies(t *testing.T) {
 	for _, c := range []struct {
-		name, text string
-		plant      func(p *parted)
+		name, want string
+		plant      func(p *partitionRun)
 	}{
-		{"the minority commits", "applied by them alone", func(p *parted) { p.entry(15_000, 20_200, 15_000) }},
-		{"the minority commits for ever", "applied by them alone", func(p *parted) {
-			p.entry(15_000, 0, 15_000)
+		{"minority commits first", "applied only by the minority", func(p *partitionRun) {
+			p.addEntry(15_000, 20_200, 15_000)
+		}},
+		{"majority never applies an entry", "applied only by the minority", func(p *partitionRun) {
+			p.addEntry(15_000, 0, 15_000)
 			for _, a := range p.audits[2:] {
 				a.Entries = a.Entries[:len(a.Entries)-1]
 			}
 		}},
-		{"the minority grants", "granted something", func(p *parted) { p.acquire(3).Return = at(15_000) }},
-		{"the minority is told without hearing", "granted something", func(p *parted) {
-			p.entry(15_000, 15_010, 20_200)
-			p.grant("d", "away", 9000, 15_030, 16_000)
-		}},
-		{"the minority grants what the majority has not", "granted something", func(p *parted) {
-			p.o.Partitions[0].Heard = true
+		{"minority grants a lock", "minority client received a grant", func(p *partitionRun) {
 			p.acquire(3).Return = at(15_000)
 		}},
-		{"the minority confirms", "was renewed", func(p *parted) {
-			p.w.t.renewals[awayLife] = append(p.w.t.renewals[awayLife], renewal{process: "away", sent: at(9900), at: at(15_000), verdict: wire.Renewed})
+		{"grant crosses a two-way partition", "minority client received a grant", func(p *partitionRun) {
+			p.addEntry(15_000, 15_010, 20_200)
+			p.addGrant("d", "minority", 9000, 15_030, 16_000)
 		}},
-		{"the minority confirms what was sent later", "was renewed", func(p *parted) {
-			p.o.Partitions[0].Heard = true
-			p.w.t.renewals[awayLife] = append(p.w.t.renewals[awayLife], renewal{process: "away", sent: at(10_500), at: at(15_000), verdict: wire.Renewed})
+		{"minority grants a lock in a one-way partition", "minority client received a grant", func(p *partitionRun) {
+			p.opts.Partitions[0].Heard = true
+			p.acquire(3).Return = at(15_000)
 		}},
-		{"handed over too early", "while one of their clients held it", func(p *parted) {
+		{"minority confirms a keepalive", "was renewed", func(p *partitionRun) {
+			p.rp.traffic.renewals[minorityRef] = append(p.rp.traffic.renewals[minorityRef],
+				renewal{process: "minority", sent: at(9900), received: at(15_000), status: wire.Renewed})
+		}},
+		{"minority confirms a keepalive sent after a one-way cut", "was renewed", func(p *partitionRun) {
+			p.opts.Partitions[0].Heard = true
+			p.rp.traffic.renewals[minorityRef] = append(p.rp.traffic.renewals[minorityRef],
+				renewal{process: "minority", sent: at(10_500), received: at(15_000), status: wire.Renewed})
+		}},
+		{"handover before the validity deadline", "still held it", func(p *partitionRun) {
 			p.acquire(1).Until = at(14_001)
-			p.h.Operations[slices.IndexFunc(p.h.Operations, func(o Operation) bool { return o.Kind == Lost })].Call = at(14_001)
-			p.h.Operations[slices.IndexFunc(p.h.Operations, func(o Operation) bool { return o.Kind == Release })].Call = at(14_001)
+			p.find(func(o Operation) bool { return o.Kind == Lost }).Call = at(14_001)
+			p.find(func(o Operation) bool { return o.Kind == Release }).Call = at(14_001)
 		}},
-		{"handed over to nobody", "0 hand-overs", func(p *parted) { delete(p.w.grants, 2) }},
-		{"handed over after the healing", "0 hand-overs", func(p *parted) { p.w.grants[2].index = 3 }},
-		{"handed over among themselves", "0 hand-overs", func(p *parted) { p.acquire(2).Process = "away"; p.o.Partitions[0].Heard = true }},
-		{"released and handed over", "0 hand-overs", func(p *parted) { p.op(Operation{Process: "away", Kind: Release, Token: 1, Call: at(11_000)}) }},
-		{"served too late", "nothing within", func(p *parted) { p.acquire(3).Return = at(25_001) }},
-		{"never served", "nothing within", func(p *parted) { p.acquire(4).Outcome = Unknown }},
-		{"a client of the majority has lost", "has lost what it held", func(p *parted) {
-			p.op(Operation{Process: "home", Kind: Lost, Token: 2, Call: at(14_200), Return: at(14_200), Outcome: OK})
+		{"no handover", "got 0 handovers", func(p *partitionRun) {
+			delete(p.rp.grants, 2)
 		}},
-		{"a session of the majority expires", "has expired", func(p *parted) { p.w.ended[homeLife] = end{entry: 1, how: locktable.Expired} }},
-		{"nobody of the minority asks", "asked for anything", func(p *parted) { p.acquire(3).Call = at(20_001) }},
-		{"the majority grants nothing", "granted nothing to their own", func(p *parted) { p.acquire(2).Return = at(20_001) }},
+		{"handover after healing", "got 0 handovers", func(p *partitionRun) {
+			p.rp.grants[2].index = 3
+		}},
+		{"handover within the minority", "got 0 handovers", func(p *partitionRun) {
+			p.acquire(2).Process = "minority"
+			p.opts.Partitions[0].Heard = true
+		}},
+		{"handover after a release", "got 0 handovers", func(p *partitionRun) {
+			p.addOperation(Operation{Process: "minority", Kind: Release, Token: 1, Call: at(11_000)})
+		}},
+		{"slow recovery", "no grant within", func(p *partitionRun) {
+			p.acquire(3).Return = at(25_001)
+		}},
+		{"no recovery", "no grant within", func(p *partitionRun) {
+			p.acquire(4).Outcome = Unknown
+		}},
+		{"majority client loses a hold", "lost a hold", func(p *partitionRun) {
+			p.addOperation(Operation{
+				Process: "majority", Kind: Lost, Token: 2, Call: at(14_200), Return: at(14_200), Outcome: OK,
+			})
+		}},
+		{"majority session expires", "of unpartitioned client", func(p *partitionRun) {
+			p.rp.ended[majorityRef] = sessionEnd{offset: 1, reason: locktable.Expired}
+		}},
+		{"minority clients are idle", "no minority client attempted", func(p *partitionRun) {
+			p.acquire(3).Call = at(20_001)
+		}},
+		{"majority grants nothing", "no majority client received", func(p *partitionRun) {
+			p.acquire(2).Return = at(20_001)
+		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := newParted()
-			p.o.Minimum.HandOvers = 1
+			p := newPartitionRun()
+			p.opts.Minimum.HandOvers = 1
 			c.plant(p)
 			v := p.check()
-			if !slices.ContainsFunc(v.Violations, func(x Violation) bool { return strings.Contains(x.Text, c.text) }) {
-				t.Errorf("it is not found; found is %v", v.Err())
+			if !slices.ContainsFunc(v.Violations, func(x Violation) bool { return strings.Contains(x.Text, c.want) }) {
+				t.Errorf("got %v, want a violation containing %q", v.Err(), c.want)
 			}
 		})
 	}

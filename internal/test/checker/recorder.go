@@ -13,70 +13,73 @@ import (
 	"github.com/lockd/lockd/client/go"
 )
 
-// Recorder writes down what one process does and sees. It is safe for concurrent use. Each line is one write, so with a file as its
-// writer nothing of a process that is killed is lost, but perhaps the last half of a line.
+// Recorder records the operations and network traffic of one process. It is safe for concurrent
+// use. Each line is a single write, so if the writer is a file, killing the process loses at most
+// part of the last line.
 type Recorder struct {
 	clock func() int64
 
-	mu    sync.Mutex // guards the fields below
-	w     io.Writer
-	line  []byte
-	last  uint64 // operation or connection that was numbered
-	fails error
+	mu     sync.Mutex // guards the fields below
+	w      io.Writer
+	line   []byte
+	lastID uint64 // last ID assigned to an operation or connection
+	err    error
 }
 
-// NewRecorder returns the Recorder of a process, whose name is its own in the whole history, also if the writer appends to what another
-// process of that name has written: a process that was started again goes on under another name.
+// NewRecorder returns a Recorder that writes to w. The process name must be unique within the
+// history. A restarted process must use a new name, even if it appends to the same file.
 func NewRecorder(w io.Writer, process string) *Recorder {
 	r := &Recorder{w: w, clock: Now}
-	r.write(func(b []byte) []byte { return append(append(b, "process "...), strconv.Quote(process)...) })
+	r.writeLine(func(b []byte) []byte { return append(append(b, "process "...), strconv.Quote(process)...) })
 	return r
 }
 
-// UseClock makes the Recorder read another clock than [Now], for a history within a simulation. It is called before anything else.
+// UseClock replaces [Now] as the Recorder's clock, for use in simulations. It must be called before
+// any other method.
 func (r *Recorder) UseClock(clock func() int64) { r.clock = clock }
 
-// Err returns the first error of the writer. A history with one is no history.
+// Err returns the write errors that have occurred. If it is not nil, the history is incomplete and
+// must not be checked.
 func (r *Recorder) Err() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.fails
+	return r.err
 }
 
-// write writes one line.
-func (r *Recorder) write(text func(b []byte) []byte) {
+// writeLine writes the line that appendText produces.
+func (r *Recorder) writeLine(appendText func(b []byte) []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.line = append(text(r.line[:0]), '\n')
+	r.line = append(appendText(r.line[:0]), '\n')
 	if _, err := r.w.Write(r.line); err != nil {
-		r.fails = errors.Join(r.fails, fmt.Errorf("history: record: %w", err))
+		r.err = errors.Join(r.err, fmt.Errorf("checker: write history: %w", err))
 	}
 }
 
-func (r *Recorder) number() uint64 {
+func (r *Recorder) nextID() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.last++
-	return r.last
+	r.lastID++
+	return r.lastID
 }
 
-// event writes what an operation is known to be at its begin or end.
-func (r *Recorder) event(what string, o *Operation, at int64) {
+// writeOperation writes a begin, end or note record for o.
+func (r *Recorder) writeOperation(recordType string, o *Operation, at int64) {
 	text, err := json.Marshal(o)
 	if err != nil {
-		panic(fmt.Sprintf("history: %v", err)) // every Operation can be written
+		panic(fmt.Sprintf("checker: %v", err)) // an Operation always marshals
 	}
-	r.write(func(b []byte) []byte {
-		b = append(append(b, what...), ' ')
+	r.writeLine(func(b []byte) []byte {
+		b = append(append(b, recordType...), ' ')
 		b = append(strconv.AppendUint(b, o.ID, 10), ' ')
 		b = append(strconv.AppendInt(b, at, 10), ' ')
 		return append(b, text...)
 	})
 }
 
-// frame writes a frame that came in ('<') or went out ('>') over a connection.
-func (r *Recorder) frame(conn uint64, direction byte, at int64, frame []byte) {
-	r.write(func(b []byte) []byte {
+// writeFrame writes a frame that was received ('<') or sent ('>') on a connection.
+func (r *Recorder) writeFrame(conn uint64, direction byte, at int64, frame []byte) {
+	r.writeLine(func(b []byte) []byte {
 		b = append(b, direction, ' ')
 		b = append(strconv.AppendUint(b, conn, 10), ' ')
 		b = append(strconv.AppendInt(b, at, 10), ' ')
@@ -84,41 +87,43 @@ func (r *Recorder) frame(conn uint64, direction byte, at int64, frame []byte) {
 	})
 }
 
-// Begin writes down that an operation begins, with all that is known of it.
+// Begin records the start of an operation. The caller records its result through the returned
+// Pending.
 func (r *Recorder) Begin(o Operation) *Pending {
-	o.ID = r.number()
+	o.ID = r.nextID()
 	p := &Pending{r: r, op: o}
-	r.event("begin", &o, r.clock())
+	r.writeOperation("begin", &o, r.clock())
 	return p
 }
 
-// Note writes down an operation that takes no time: Held and Lost.
+// Note records an instantaneous operation, such as Held or Lost.
 func (r *Recorder) Note(o Operation) {
-	o.ID = r.number()
-	r.event("note", &o, r.clock())
+	o.ID = r.nextID()
+	r.writeOperation("note", &o, r.clock())
 }
 
-// Believes notes that the process believes that it holds what it was granted under the token, until the time that the hold tells.
+// NoteHeld records the current validity deadline of h. It does nothing if the deadline has passed.
 func (r *Recorder) Believes(h Hold, keys ...string) {
-	if left := time.Until(h.ValidUntil()); left > 0 {
-		r.Note(Operation{Kind: Held, Keys: keys, Token: h.Token(), Until: r.clock() + int64(left)})
+	if remaining := time.Until(h.ValidUntil()); remaining > 0 {
+		r.Note(Operation{Kind: Held, Keys: keys, Token: h.Token(), Until: r.clock() + int64(remaining)})
 	}
 }
 
-// Pending is an operation that has begun and not ended. It is for one goroutine.
+// Pending is an operation in progress. It is not safe for concurrent use.
 type Pending struct {
 	r  *Recorder
 	op Operation
 }
 
-// End writes down how the operation ended: with these outcome, reason and whatever else set changes. Set may be nil.
+// End records the end of the operation with the given outcome and reason. If set is not nil, End
+// first calls it to fill in the result fields.
 func (p *Pending) End(outcome Outcome, reason string, set func(o *Operation)) {
 	at := p.r.clock()
 	if set != nil {
 		set(&p.op)
 	}
 	p.op.Outcome, p.op.Reason = outcome, reason
-	p.r.event("end", &p.op, at)
+	p.r.writeOperation("end", &p.op, at)
 }
 
 // Hold is a *client.Lock or a *client.Lease.
@@ -127,7 +132,8 @@ type Hold interface {
 	ValidUntil() time.Time
 }
 
-// Granted ends an Acquire or a HandOn by what the client's library returned.
+// Granted records the end of an Acquire, Renew or HandOver from the values that the client library
+// returned.
 func (p *Pending) Granted(h Hold, err error) {
 	if err != nil {
 		p.Done(err)
@@ -139,7 +145,7 @@ func (p *Pending) Granted(h Hold, err error) {
 	})
 }
 
-// Done ends any other operation by the error that the client's library returned.
+// Done records the end of an operation from the error that the client library returned.
 func (p *Pending) Done(err error) {
 	if err == nil {
 		p.End(OK, "", nil)

@@ -7,27 +7,28 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// revocations checks that no keepalive was confirmed, as of a revocation or later, to a client that
-// had not received the revocation.
-func (w *witness) revocations() {
-	for _, r := range w.revoked {
-		received, ok := w.t.revoked[r.Token]
-		for i := range w.t.renewals[r.Session] {
-			k := &w.t.renewals[r.Session][i]
-			if k.at != 0 && k.verdict == wire.Renewed && k.index >= r.Index && (!ok || k.at < received) {
-				text := fmt.Sprintf("a keepalive was confirmed before the revocation of token %d at entry %d was sent",
+// checkRevocations checks that a client receives a revocation before any keepalive confirmation
+// whose index is at or after the revocation's.
+func (rp *replayer) checkRevocations() {
+	for _, r := range rp.revoked {
+		received, ok := rp.traffic.revoked[r.Token]
+		for i := range rp.traffic.renewals[r.Session] {
+			ka := &rp.traffic.renewals[r.Session][i]
+			if ka.received != 0 && ka.status == wire.Renewed && ka.index >= r.Index && (!ok || ka.received < received) {
+				text := fmt.Sprintf(
+					"keepalive was confirmed before the client received the revocation of token %d at entry %d",
 					r.Token, r.Index)
-				w.r.add("revocations", text, beat{r.Session, k})
+				rp.report.add("revocations", text, sessionRenewal{r.Session, ka})
 				break
 			}
 		}
 	}
 }
 
-// noteRevocation records the revocation of a session hold. Below cluster version 5, a restarted
-// node may fail to send it.
-func (w *witness) noteRevocation(index uint64, e *locktable.Effect) {
-	if e.Session != (wire.Life{}) && w.model.Version() >= locktable.VersionMinHold {
-		w.revoked = append(w.revoked, locktable.Revocation{Session: e.Session, Token: e.Token, Index: index})
+// recordRevocation records the revocation of a session hold. It does nothing below cluster version
+// 5, where a restarted node may fail to send the revocation.
+func (rp *replayer) recordRevocation(index uint64, e *locktable.Effect) {
+	if e.Session != (wire.Life{}) && rp.model.Version() >= locktable.VersionMinHold {
+		rp.revoked = append(rp.revoked, locktable.Revocation{Session: e.Session, Token: e.Token, Index: index})
 	}
 }

@@ -9,12 +9,12 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// newestWorld returns a world at the newest cluster version.
-func newestWorld(t *testing.T, seed uint64, people int) *world {
+// newUpgradedGenerator returns a generator whose table is at the newest cluster version.
+func newUpgradedGenerator(t *testing.T, seed uint64, clients int) *generator {
 	t.Helper()
-	w := newWorld(t, seed, people, 3)
-	w.apply(w.now, &locktable.Upgrade{Term: 1, Version: locktable.VersionMax})
-	return w
+	g := newGenerator(t, seed, clients, 3)
+	g.apply(g.now, &locktable.Upgrade{Term: 1, Version: locktable.VersionMax})
+	return g
 }
 
 func checkSample(t *testing.T, s *sample) *Verdict {
@@ -28,25 +28,25 @@ func checkSample(t *testing.T, s *sample) *Verdict {
 
 func TestKeepAliveMustFollowRevocation(t *testing.T) {
 	for _, order := range []string{"before", "after", "never"} {
-		w := newestWorld(t, 1, 1)
-		p := w.people[0]
-		w.rise(p)
-		token := w.apply(p.free, &locktable.Acquire{
-			Request: locktable.Request{Session: p.life, Seq: 1}, Names: []string{"a"}, Mode: locktable.Exclusive,
+		g := newUpgradedGenerator(t, 1, 1)
+		c := g.clients[0]
+		g.startClient(c)
+		token := g.apply(c.idleAt, &locktable.Acquire{
+			Request: locktable.Request{Session: c.ref, Seq: 1}, Names: []string{"a"}, Mode: locktable.Exclusive,
 		}).Token
-		w.apply(w.now, &locktable.Break{Name: "a", Token: token, Now: true})
-		revoked := &wire.Revoked{Life: p.life, Name: "a", Token: token, How: wire.Broken, Index: w.index}
-		if p.free = w.now + 1; order == "before" {
-			w.frame(p, false, p.free, revoked)
+		g.apply(g.now, &locktable.Break{Name: "a", Token: token, Now: true})
+		revoked := &wire.Revoked{Life: c.ref, Name: "a", Token: token, How: wire.Broken, Index: g.index}
+		if c.idleAt = g.now + 1; order == "before" {
+			g.addFrame(c, false, c.idleAt, revoked)
 		}
-		w.keepAlive(p)
+		g.keepAlive(c)
 		if order == "after" {
-			w.frame(p, false, p.free+1, revoked)
+			g.addFrame(c, false, c.idleAt+1, revoked)
 		}
-		v := checkSample(t, w.run(0))
+		v := checkSample(t, g.run(0))
 		found := slices.ContainsFunc(v.Violations, func(x Violation) bool { return x.Check == "revocations" })
 		if want := order != "before"; found != want {
-			t.Errorf("revocation sent %s: violation found is %t, want %t: %v", order, found, want, v.Err())
+			t.Errorf("revocation sent %s: got violation = %t, want %t: %v", order, found, want, v.Err())
 		}
 	}
 }
@@ -54,13 +54,13 @@ func TestKeepAliveMustFollowRevocation(t *testing.T) {
 func TestHistoriesWithMinimumHoldTimesPass(t *testing.T) {
 	retained := 0
 	for seed := range uint64(20) {
-		w := newestWorld(t, seed, 6)
-		w.minHold = 50 * time.Millisecond
-		if err := checkSample(t, w.run(operations)).Err(); err != nil {
+		g := newUpgradedGenerator(t, seed, 6)
+		g.minHold = 50 * time.Millisecond
+		if err := checkSample(t, g.run(numOperations)).Err(); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		for _, o := range w.ops {
-			if o.Kind == Release && !o.Lease && w.table.CheckToken(o.Keys[0], o.Token).Validity == locktable.Valid {
+		for _, o := range g.ops {
+			if o.Kind == Release && !o.Lease && g.table.CheckToken(o.Keys[0], o.Token).Validity == locktable.Valid {
 				retained++
 			}
 		}

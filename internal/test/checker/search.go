@@ -12,22 +12,23 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Limits of a search, beyond which it may take for ever.
+// Limits of the linearizability search, whose running time is exponential in the worst case.
 const (
-	searchOperations = 200
-	searchProcesses  = 10
-	searchLimit      = 10 * time.Second
+	maxSearchOperations = 200
+	maxSearchProcesses  = 10
+	defaultSearchLimit  = 10 * time.Second
 )
 
-// step is an operation on one lock as the search sees it. A hold that was not given back ended at some moment after its validity, unseen.
+// step is an operation on one lock in the linearizability search. A hold that was never released
+// has an implicit end step at some time after its validity deadline.
 type step struct {
-	kind   stepKind
-	token  uint64
-	before uint64 // of a HandOn
-	mode   Mode
-	limit  int
-	known  map[uint64]bool // of a query: the tokens that the history tells of
-	show   *Operation      // nil: an end that nobody saw
+	kind     stepKind
+	token    uint64
+	oldToken uint64 // old token, for stepHandOver
+	mode     Mode
+	limit    int
+	known    map[uint64]bool // tokens that appear in the history, for stepQuery
+	op       *Operation      // nil for an implicit end
 }
 
 type stepKind uint8
@@ -35,27 +36,28 @@ type stepKind uint8
 const (
 	stepGrant stepKind = iota
 	stepEnd
-	stepHandOn
+	stepHandOver
 	stepQuery
 )
 
-// holder is one of those who hold the lock.
+// holder is a current holder of the lock.
 type holder struct {
 	token uint64
 	mode  Mode
 }
 
-// lockState is a lock as the search sees it.
+// lockState is the state of a lock in the search.
 type lockState struct {
 	highest uint64
 	holders []holder
 }
 
-// search looks, lock by lock and from what the client's library told alone, for an order that explains everything. It knows neither the log nor the
-// specification of the service: only that a lock excludes and that its tokens rise.
+// checkLinearizability uses Porcupine to search for a linearization of each lock's operations. It
+// uses only what the client library reported, not the log or internal/test/model. Its specification
+// is just mutual exclusion and increasing tokens.
 //
-// The holds whose tokens are in withMinimum may end at any time after their release.
-func search(h *History, withMinimum map[uint64]bool, o Options, r *report) error {
+// The holds whose tokens are in minHoldTokens may end at any time after their release starts.
+func checkLinearizability(h *History, minHoldTokens map[uint64]bool, o Options, r *report) error {
 	byKey := map[string][]*Operation{}
 	for i := range h.Operations {
 		switch op := &h.Operations[i]; op.Kind {
@@ -67,96 +69,107 @@ func search(h *History, withMinimum map[uint64]bool, o Options, r *report) error
 		}
 	}
 	for _, key := range sortedKeys(byKey) {
-		steps, processes := stepsOf(byKey[key], o.Skewed)
-		deferEnds(steps, withMinimum)
-		if len(steps) > searchOperations || processes > searchProcesses {
+		steps, processes := buildSteps(byKey[key], o.Skewed)
+		deferEnds(steps, minHoldTokens)
+		if len(steps) > maxSearchOperations || processes > maxSearchProcesses {
 			r.TooLong++
 			continue
 		}
 		r.Searched++
-		result, info := porcupine.CheckOperationsVerbose(lockModel, steps, cmp.Or(o.SearchLimit, searchLimit))
+		result, info := porcupine.CheckOperationsVerbose(lockModel, steps, cmp.Or(o.SearchLimit, defaultSearchLimit))
 		if result == porcupine.Ok {
 			continue
 		}
-		text := fmt.Sprintf("no order explains what happened to %s", key)
+		text := fmt.Sprintf("history of lock %s is not linearizable", key)
 		if result == porcupine.Unknown {
-			text = fmt.Sprintf("it is not decided whether some order explains what happened to %s", key)
+			text = fmt.Sprintf("linearizability search for lock %s timed out", key)
 		}
-		var shown []any
+		var details []any
 		for _, op := range byKey[key] {
-			shown = append(shown, op)
+			details = append(details, op)
 		}
 		if o.Dir != "" {
 			path := filepath.Join(o.Dir, fmt.Sprintf("search-%d.html", r.Searched))
-			if err := picture(path, info); err != nil {
+			if err := writeVisualization(path, info); err != nil {
 				return err
 			}
-			shown = append(shown, "picture: "+path)
+			details = append(details, "visualization: "+path)
 		}
-		r.add("search", text, shown...)
+		r.add("search", text, details...)
 	}
 	return nil
 }
 
-// deferEnds lets the end of each hold with a minimum take effect after its release has returned.
-func deferEnds(steps []porcupine.Operation, withMinimum map[uint64]bool) {
+// deferEnds allows the end of each hold with a minimum hold time to take effect after its release
+// has returned.
+func deferEnds(steps []porcupine.Operation, minHoldTokens map[uint64]bool) {
 	for i := range steps {
-		if x, _ := steps[i].Input.(step); x.kind == stepEnd && withMinimum[x.token] {
+		if x, _ := steps[i].Input.(step); x.kind == stepEnd && minHoldTokens[x.token] {
 			steps[i].Return = forever
 		}
 	}
 }
 
-func picture(path string, info porcupine.LinearizationInfo) error {
+func writeVisualization(path string, info porcupine.LinearizationInfo) error {
 	f, err := os.Create(path)
 	if err != nil {
-		return fmt.Errorf("history: %w", err)
+		return fmt.Errorf("checker: %w", err)
 	}
 	if err := cmp.Or(porcupine.Visualize(lockModel, info, f), f.Close()); err != nil {
-		return fmt.Errorf("history: picture: %w", err)
+		return fmt.Errorf("checker: write visualization: %w", err)
 	}
 	return nil
 }
 
-// steps gathers the steps of one lock.
-type steps struct {
-	list    []porcupine.Operation
-	clients map[string]int
-	known   map[uint64]bool  // tokens that the history tells of
-	given   map[uint64]bool  // those that were given back
-	ends    map[uint64]int64 // when a hold can have ended by itself
-	again   map[uint64]int   // how often a hold was entered once more and not left yet
+// stepBuilder converts the operations on one lock to steps.
+type stepBuilder struct {
+	steps       []porcupine.Operation
+	clients     map[string]int
+	known       map[uint64]bool  // tokens that appear in the history
+	released    map[uint64]bool  // tokens that were released or handed over
+	earliestEnd map[uint64]int64 // earliest time at which each hold can end implicitly
+	reentries   map[uint64]int   // reentrant acquires that are not yet released
 }
 
-// stepsOf returns the steps of one lock, and how many processes took part.
-func stepsOf(operations []*Operation, skewed []string) ([]porcupine.Operation, int) {
-	s := &steps{
-		clients: map[string]int{}, known: map[uint64]bool{}, given: map[uint64]bool{}, ends: map[uint64]int64{}, again: map[uint64]int{},
+// buildSteps returns the steps for one lock's operations and the number of processes involved.
+func buildSteps(operations []*Operation, skewed []string) ([]porcupine.Operation, int) {
+	s := &stepBuilder{
+		clients:     map[string]int{},
+		known:       map[uint64]bool{},
+		released:    map[uint64]bool{},
+		earliestEnd: map[uint64]int64{},
+		reentries:   map[uint64]int{},
 	}
 	for _, o := range operations {
 		if _, ok := s.clients[o.Process]; !ok {
 			s.clients[o.Process] = len(s.clients)
 		}
 		if o.Outcome != OK {
-			s.perhaps(o)
+			s.addUnconfirmed(o)
 			continue
 		}
-		s.happened(o)
-		if _, held := s.ends[o.Token]; held && !slices.Contains(skewed, o.Process) {
-			s.ends[o.Token] = max(s.ends[o.Token], o.Until)
+		s.addSuccessful(o)
+		if _, held := s.earliestEnd[o.Token]; held && !slices.Contains(skewed, o.Process) {
+			s.earliestEnd[o.Token] = max(s.earliestEnd[o.Token], o.Until)
 		}
 	}
-	for i, token := range slices.Sorted(maps.Keys(s.ends)) {
-		if !s.given[token] {
+	for i, token := range slices.Sorted(maps.Keys(s.earliestEnd)) {
+		if !s.released[token] {
 			end := step{kind: stepEnd, token: token}
-			s.list = append(s.list, porcupine.Operation{ClientId: len(s.clients) + i, Input: end, Call: s.ends[token], Return: forever})
+			s.steps = append(s.steps, porcupine.Operation{
+				ClientId: len(s.clients) + i,
+				Input:    end,
+				Call:     s.earliestEnd[token],
+				Return:   forever,
+			})
 		}
 	}
-	return s.list, len(s.clients)
+	return s.steps, len(s.clients)
 }
 
-// perhaps takes an operation that may have ended a hold, for all that its process knows.
-func (s *steps) perhaps(o *Operation) {
+// addUnconfirmed handles an operation that did not succeed. A release or handover may have ended
+// the hold anyway, so the implicit end may occur from its start onward.
+func (s *stepBuilder) addUnconfirmed(o *Operation) {
 	token := o.Token
 	switch o.Kind {
 	case HandOn:
@@ -165,63 +178,65 @@ func (s *steps) perhaps(o *Operation) {
 	default:
 		return
 	}
-	if until, held := s.ends[token]; held {
-		s.ends[token] = min(until, o.Call)
+	if until, held := s.earliestEnd[token]; held {
+		s.earliestEnd[token] = min(until, o.Call)
 	}
 }
 
-func (s *steps) happened(o *Operation) {
-	x := step{token: o.Token, mode: o.Mode, limit: o.Limit, known: s.known, show: o}
+func (s *stepBuilder) addSuccessful(o *Operation) {
+	x := step{token: o.Token, mode: o.Mode, limit: o.Limit, known: s.known, op: o}
 	call := o.Call
 	switch o.Kind {
 	case Acquire:
 		if s.known[o.Token] && o.Reentrant {
-			s.again[o.Token]++
+			s.reentries[o.Token]++
 			return
 		}
 		x.kind = stepGrant
-		s.known[o.Token], s.ends[o.Token] = true, o.Call
+		s.known[o.Token], s.earliestEnd[o.Token] = true, o.Call
 	case HandOn:
-		x.kind, x.before = stepHandOn, o.Before
-		s.known[o.Token], s.ends[o.Token], s.given[o.Before] = true, o.Call, true
+		x.kind, x.oldToken = stepHandOver, o.Before
+		s.known[o.Token], s.earliestEnd[o.Token], s.released[o.Before] = true, o.Call, true
 	case Release:
-		if s.again[o.Token] > 0 {
-			s.again[o.Token]--
+		if s.reentries[o.Token] > 0 {
+			s.reentries[o.Token]--
 			return
 		}
 		x.kind = stepEnd
-		s.given[o.Token] = true
-		// The release of a lease that has run out succeeds if an earlier attempt, of which nothing was heard, may have done it.
+		s.released[o.Token] = true
+		// Releasing an expired lease succeeds if an earlier attempt with an unknown outcome may
+		// have released it.
 		if o.Lease {
-			call = min(call, s.ends[o.Token])
+			call = min(call, s.earliestEnd[o.Token])
 		}
 	case Query:
 		x.kind = stepQuery
 	default:
 		return
 	}
-	s.list = append(s.list, porcupine.Operation{ClientId: s.clients[o.Process], Input: x, Call: call, Return: o.Return})
+	s.steps = append(s.steps,
+		porcupine.Operation{ClientId: s.clients[o.Process], Input: x, Call: call, Return: o.Return})
 }
 
-// lockModel is the specification of one lock that a search needs.
+// lockModel is the sequential specification of a single lock.
 var lockModel = porcupine.Model{
 	Init: func() any { return lockState{} },
 	Equal: func(a, b any) bool {
-		one, _ := a.(lockState)
-		two, _ := b.(lockState)
-		return one.equal(two)
+		x, _ := a.(lockState)
+		y, _ := b.(lockState)
+		return x.equal(y)
 	},
 	Step: func(state, input, _ any) (bool, any) {
 		before, _ := state.(lockState)
 		x, _ := input.(step)
-		return before.after(x)
+		return before.apply(x)
 	},
 	DescribeOperation: func(input, _ any) string {
 		s, _ := input.(step)
-		if s.show == nil {
+		if s.op == nil {
 			return fmt.Sprintf("token %d ends", s.token)
 		}
-		return s.show.String()
+		return s.op.String()
 	},
 	DescribeState: func(state any) string { return fmt.Sprintf("%+v", state) },
 }
@@ -234,8 +249,8 @@ func (s lockState) index(token uint64) int {
 	return slices.IndexFunc(s.holders, func(h holder) bool { return h.token == token })
 }
 
-// after returns the state after a step, and whether the step can be.
-func (s lockState) after(x step) (bool, lockState) {
+// apply reports whether x is legal in state s, and returns the resulting state.
+func (s lockState) apply(x step) (bool, lockState) {
 	switch x.kind {
 	case stepGrant:
 		if x.token <= s.highest || !s.admits(x.mode, x.limit) {
@@ -248,8 +263,8 @@ func (s lockState) after(x step) (bool, lockState) {
 			return false, s
 		}
 		return true, lockState{s.highest, slices.Delete(slices.Clone(s.holders), i, i+1)}
-	case stepHandOn:
-		i := s.index(x.before)
+	case stepHandOver:
+		i := s.index(x.oldToken)
 		if i < 0 || x.token <= s.highest {
 			return false, s
 		}
@@ -257,7 +272,8 @@ func (s lockState) after(x step) (bool, lockState) {
 		next.holders[i].token = x.token
 		return true, next
 	default:
-		// A token that nobody tells of was granted to somebody who did not hear of it.
+		// A token that is not in the history was granted to a client that never received the
+		// response, so the query cannot be checked.
 		if x.known[x.token] || x.token == 0 {
 			newest := uint64(0)
 			for _, h := range s.holders {

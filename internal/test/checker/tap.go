@@ -9,11 +9,14 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-const frameHeader = 5 // length of what follows it but for these four bytes, and the type
+const frameHeaderSize = 5 // a 4-byte length and a type byte; the length includes the type
 
-// Dial returns dial, with all frames of its connections noted: those that go out before they are sent, those that come in before the client gets
-// them. It understands nothing that TLS has encrypted. A nil dial is TCP.
-func (r *Recorder) Dial(dial func(ctx context.Context, address string) (net.Conn, error)) func(ctx context.Context, address string) (net.Conn, error) {
+// Dial wraps dial so that the frames on its connections are recorded. Outbound frames are recorded
+// before they are sent, and inbound frames before the client reads them. TLS connections cannot be
+// decoded. If dial is nil, plain TCP is used.
+func (r *Recorder) Dial(
+	dial func(ctx context.Context, address string) (net.Conn, error),
+) func(ctx context.Context, address string) (net.Conn, error) {
 	if dial == nil {
 		dial = func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
@@ -24,65 +27,67 @@ func (r *Recorder) Dial(dial func(ctx context.Context, address string) (net.Conn
 		if err != nil {
 			return nil, err
 		}
-		return &tap{Conn: c, r: r, id: r.number()}, nil
+		return &tap{Conn: c, r: r, id: r.nextID()}, nil
 	}
 }
 
-// tap is a connection whose frames are noted.
+// tap is a connection that records its frames.
 type tap struct {
 	net.Conn
 
 	r  *Recorder
 	id uint64
 
-	in, out stream
+	in, out frameSplitter
 }
 
 func (t *tap) Read(b []byte) (int, error) {
 	n, err := t.Conn.Read(b)
-	t.in.add(b[:n], func(frame []byte) { t.r.frame(t.id, '<', t.r.clock(), frame) })
+	t.in.add(b[:n], func(frame []byte) { t.r.writeFrame(t.id, '<', t.r.clock(), frame) })
 	return n, err
 }
 
 func (t *tap) Write(b []byte) (int, error) {
-	t.out.add(b, func(frame []byte) { t.r.frame(t.id, '>', t.r.clock(), frame) })
+	t.out.add(b, func(frame []byte) { t.r.writeFrame(t.id, '>', t.r.clock(), frame) })
 	return t.Conn.Write(b)
 }
 
-// stream finds the frames in one direction of a connection.
-type stream struct {
-	mu   sync.Mutex // guards the fields below
-	rest []byte     // of a frame that is not there as a whole
-	lost bool       // it is no stream of frames
+// frameSplitter splits one direction of a connection into frames.
+type frameSplitter struct {
+	mu      sync.Mutex // guards the fields below
+	buf     []byte     // start of an incomplete frame
+	invalid bool       // the stream is not valid framing and is ignored
 }
 
-func (s *stream) add(b []byte, take func(frame []byte)) {
+func (s *frameSplitter) add(b []byte, onFrame func(frame []byte)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.lost {
+	if s.invalid {
 		return
 	}
-	s.rest = append(s.rest, b...)
-	from := 0
-	for len(s.rest)-from >= frameHeader {
-		size := int(binary.BigEndian.Uint32(s.rest[from:]))
+	s.buf = append(s.buf, b...)
+	offset := 0
+	for len(s.buf)-offset >= frameHeaderSize {
+		size := int(binary.BigEndian.Uint32(s.buf[offset:]))
 		if size < 1 || size > wire.FrameMax {
-			s.lost = true
+			s.invalid = true
 			return
 		}
-		if len(s.rest)-from < 4+size {
+		if len(s.buf)-offset < 4+size {
 			break
 		}
-		frame := s.rest[from : from+4+size]
-		if noted(wire.Type(frame[4])) {
-			take(frame)
+		frame := s.buf[offset : offset+4+size]
+		if shouldRecord(wire.Type(frame[4])) {
+			onFrame(frame)
 		}
-		from += 4 + size
+		offset += 4 + size
 	}
-	s.rest = append(s.rest[:0], s.rest[from:]...)
+	s.buf = append(s.buf[:0], s.buf[offset:]...)
 }
 
-// noted reports whether a message says anything of locks and sessions. What says who a client is must not be written down.
-func noted(t wire.Type) bool {
-	return t != wire.TypeHello && t != wire.TypeWelcome && t != wire.TypeGoodbye && t != wire.TypeNodes && t != wire.TypeNoQuorum
+// shouldRecord reports whether messages of type t concern locks or sessions. Handshake messages
+// must not be recorded, because they contain credentials.
+func shouldRecord(t wire.Type) bool {
+	return t != wire.TypeHello && t != wire.TypeWelcome && t != wire.TypeGoodbye &&
+		t != wire.TypeNodes && t != wire.TypeNoQuorum
 }

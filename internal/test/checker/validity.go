@@ -13,51 +13,55 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// belief is the time in which a process believed that it held something.
-type belief struct {
+// holdInterval is the interval during which a process considered a hold valid.
+type holdInterval struct {
 	token    uint64
 	process  string
 	keys     []string
 	mode     Mode
 	limit    int
 	from, to int64
-	shows    []*Operation
+	evidence []*Operation
 }
 
-// validity checks that holders which exclude each other never believe at one moment that they hold: by what their clients' library told them,
-// and by the KeepAlives that were confirmed to them.
-func validity(h *History, t *traffic, skewed []string, r *report) {
-	byKey := map[string][]*belief{}
-	for _, x := range beliefs(h.Operations, reaches(t)) {
-		if slices.Contains(skewed, x.process) || x.to <= x.from {
+// checkValidity checks that the validity intervals of conflicting holds never overlap. The
+// intervals are derived both from what the client library reported and from confirmed keepalives.
+func checkValidity(h *History, t *traffic, skewed []string, r *report) {
+	byKey := map[string][]*holdInterval{}
+	for _, iv := range holdIntervals(h.Operations, sessionDeadlines(t)) {
+		if slices.Contains(skewed, iv.process) || iv.to <= iv.from {
 			continue
 		}
-		for _, key := range x.keys {
-			byKey[key] = append(byKey[key], x)
+		for _, key := range iv.keys {
+			byKey[key] = append(byKey[key], iv)
 		}
 	}
 	for _, key := range sortedKeys(byKey) {
 		list := byKey[key]
-		slices.SortFunc(list, func(a, b *belief) int { return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.token, b.token)) })
-		overlaps(key, list, r)
+		slices.SortFunc(list, func(a, b *holdInterval) int {
+			return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.token, b.token))
+		})
+		checkOverlaps(key, list, r)
 	}
 }
 
-// reaches returns until when the session of each token is valid, as its client works it out from what was confirmed.
-func reaches(t *traffic) map[uint64]int64 {
+// sessionDeadlines maps the token of each session hold to the session's final validity deadline,
+// computed from the confirmed keepalives in the same way as the client does.
+func sessionDeadlines(t *traffic) map[uint64]int64 {
 	sessions := map[session.Life]int64{}
 	byToken := map[uint64]int64{}
-	for _, q := range t.commands {
-		switch m := q.message.(type) {
+	for _, req := range t.commands {
+		switch m := req.message.(type) {
 		case *wire.Open:
-			if len(q.answers) > 0 {
-				l := session.Life{ID: m.Session, Index: q.answers[0].index}
-				sessions[l] = t.reach(l, q.call, q.answers[0].at)
+			if len(req.responses) > 0 {
+				ref := session.Life{ID: m.Session, Index: req.responses[0].index}
+				sessions[ref] = t.sessionDeadline(ref, req.call, req.responses[0].received)
 			}
 		case *wire.Acquire:
-			for _, a := range q.answers {
-				if until, ok := sessions[life(m.Request.Life)]; ok && m.LeaseTTL == 0 && a.outcome.Code == wire.Granted {
-					byToken[a.outcome.Token] = until
+			for _, resp := range req.responses {
+				if until, ok := sessions[sessionRef(m.Request.Life)]; ok && m.LeaseTTL == 0 &&
+					resp.outcome.Code == wire.Granted {
+					byToken[resp.outcome.Token] = until
 				}
 			}
 		}
@@ -65,30 +69,32 @@ func reaches(t *traffic) map[uint64]int64 {
 	return byToken
 }
 
-// reach returns until when a session is valid that was asked for at one time and told to be open at another.
-func (t *traffic) reach(l session.Life, asked, opened int64) int64 {
-	span := t.spans[l.ID]
-	carries := int64(span/100*99 - min(span/10, time.Second))
-	until := asked + carries
+// sessionDeadline returns the final validity deadline of a session whose Open was sent and
+// confirmed at the given times. It returns 0 if the confirmation arrived too late.
+func (t *traffic) sessionDeadline(ref session.Life, sent, opened int64) int64 {
+	ttl := t.ttls[ref.ID]
+	validFor := int64(ttl/100*99 - min(ttl/10, time.Second))
+	until := sent + validFor
 	if opened > until {
 		return 0
 	}
-	list := slices.Clone(t.renewals[l])
-	slices.SortFunc(list, func(a, b renewal) int { return cmp.Compare(a.at, b.at) })
-	for _, k := range list {
-		if k.at > 0 && k.verdict == wire.Renewed && k.at < until { // later ones come to a client that has given up
-			until = max(until, k.sent+carries)
+	list := slices.Clone(t.renewals[ref])
+	slices.SortFunc(list, func(a, b renewal) int { return cmp.Compare(a.received, b.received) })
+	for _, ka := range list {
+		// The client ignores confirmations that arrive after the deadline.
+		if ka.received > 0 && ka.status == wire.Renewed && ka.received < until {
+			until = max(until, ka.sent+validFor)
 		}
 	}
 	return until
 }
 
-// beliefs puts together what is known of each token.
-func beliefs(operations []Operation, reaches map[uint64]int64) []*belief {
-	known := map[uint64]*belief{}
+// holdIntervals returns the validity interval of each token.
+func holdIntervals(operations []Operation, deadlines map[uint64]int64) []*holdInterval {
+	byToken := map[uint64]*holdInterval{}
 	ends := map[uint64]int64{}
 	end := func(token uint64, at int64) {
-		if before, ok := ends[token]; !ok || at < before {
+		if prev, ok := ends[token]; !ok || at < prev {
 			ends[token] = at
 		}
 	}
@@ -104,86 +110,99 @@ func beliefs(operations []Operation, reaches map[uint64]int64) []*belief {
 		if o.Outcome != OK || o.Token == 0 {
 			continue
 		}
-		x := known[o.Token]
+		iv := byToken[o.Token]
 		switch o.Kind {
 		case Acquire, HandOn:
-			if x == nil {
-				x = &belief{token: o.Token, process: o.Process, keys: o.Keys, mode: o.Mode, limit: o.Limit, from: o.Return, to: reaches[o.Token]}
-				if before := known[o.Before]; o.Kind == HandOn && before != nil {
-					x.keys, x.mode, x.limit = before.keys, before.mode, before.limit
+			if iv == nil {
+				iv = &holdInterval{
+					token:   o.Token,
+					process: o.Process,
+					keys:    o.Keys,
+					mode:    o.Mode,
+					limit:   o.Limit,
+					from:    o.Return,
+					to:      deadlines[o.Token],
 				}
-				known[o.Token] = x
+				if prev := byToken[o.Before]; o.Kind == HandOn && prev != nil {
+					iv.keys, iv.mode, iv.limit = prev.keys, prev.mode, prev.limit
+				}
+				byToken[o.Token] = iv
 			}
 		case Renew, Held:
 		default:
 			continue
 		}
-		if x != nil && o.Until > 0 {
-			x.to = max(x.to, o.Until)
-			x.shows = append(x.shows[:min(1, len(x.shows))], o) // the first and the last
+		if iv != nil && o.Until > 0 {
+			iv.to = max(iv.to, o.Until)
+			iv.evidence = append(iv.evidence[:min(1, len(iv.evidence))], o) // keep the first and the last
 		}
 	}
 	for token, at := range ends {
-		if x := known[token]; x != nil {
-			x.to = min(x.to, at)
+		if iv := byToken[token]; iv != nil {
+			iv.to = min(iv.to, at)
 		}
 	}
-	return slices.Collect(maps.Values(known))
+	return slices.Collect(maps.Values(byToken))
 }
 
-// overlaps goes through the beliefs of one lock, in the order in which they began.
-func overlaps(key string, list []*belief, r *report) {
-	var last, alone *belief // that ends last; among the exclusive ones
-	var slots holding
-	for _, x := range list {
-		against := last
-		switch x.mode {
+// checkOverlaps reports conflicting intervals of one lock. The intervals must be sorted by start
+// time.
+func checkOverlaps(key string, list []*holdInterval, r *report) {
+	// Track the interval that ends last, overall and among the exclusive holds.
+	var last, lastExclusive *holdInterval
+	var slots intervalHeap
+	for _, iv := range list {
+		conflict := last
+		switch iv.mode {
 		case Shared:
-			against = alone
+			conflict = lastExclusive
 		case Slot:
-			against = alone
-			for len(slots) > 0 && slots[0].to <= x.from {
+			conflict = lastExclusive
+			for len(slots) > 0 && slots[0].to <= iv.from {
 				heap.Pop(&slots)
 			}
-			if heap.Push(&slots, x); x.limit > 0 && len(slots) > x.limit {
-				r.add("validity", fmt.Sprintf("%d hold the %d slots of %s at %s", len(slots), x.limit, key, moment(x.from)), slots)
+			if heap.Push(&slots, iv); iv.limit > 0 && len(slots) > iv.limit {
+				r.add("validity", fmt.Sprintf("%d holders share the %d slots of %s at %s",
+					len(slots), iv.limit, key, formatTime(iv.from)), slots)
 			}
 		case Exclusive:
 		}
-		if against != nil && against.to > x.from {
-			r.add("validity", fmt.Sprintf("two hold %s at %s", key, moment(x.from)), holding{against, x})
+		if conflict != nil && conflict.to > iv.from {
+			r.add("validity", fmt.Sprintf("conflicting holds on %s at %s", key, formatTime(iv.from)),
+				intervalHeap{conflict, iv})
 		}
-		if last == nil || x.to > last.to {
-			last = x
+		if last == nil || iv.to > last.to {
+			last = iv
 		}
-		if x.mode != Shared && x.mode != Slot && (alone == nil || x.to > alone.to) {
-			alone = x
+		if iv.mode != Shared && iv.mode != Slot && (lastExclusive == nil || iv.to > lastExclusive.to) {
+			lastExclusive = iv
 		}
 	}
 }
 
-// holding is a heap of those that hold, whoever ends first at the top.
-type holding []*belief
+// intervalHeap is a min-heap of intervals, ordered by end time.
+type intervalHeap []*holdInterval
 
-func (e holding) Len() int           { return len(e) }
-func (e holding) Less(i, j int) bool { return e[i].to < e[j].to }
-func (e holding) Swap(i, j int)      { e[i], e[j] = e[j], e[i] }
-func (e *holding) Push(x any) {
-	added, _ := x.(*belief)
-	*e = append(*e, added)
+func (h intervalHeap) Len() int           { return len(h) }
+func (h intervalHeap) Less(i, j int) bool { return h[i].to < h[j].to }
+func (h intervalHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *intervalHeap) Push(x any) {
+	added, _ := x.(*holdInterval)
+	*h = append(*h, added)
 }
 
-func (e *holding) Pop() any {
-	last := (*e)[len(*e)-1]
-	*e = (*e)[:len(*e)-1]
+func (h *intervalHeap) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
 	return last
 }
 
-func (e holding) String() string {
+func (h intervalHeap) String() string {
 	var lines []string
-	for _, x := range e {
-		lines = append(lines, fmt.Sprintf("%s holds token %d (%s) from %s to %s", x.process, x.token, x.mode, moment(x.from), moment(x.to)))
-		for _, o := range x.shows {
+	for _, iv := range h {
+		lines = append(lines, fmt.Sprintf("%s holds token %d (%s) from %s to %s",
+			iv.process, iv.token, iv.mode, formatTime(iv.from), formatTime(iv.to)))
+		for _, o := range iv.evidence {
 			lines = append(lines, "    as of "+o.String())
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// commandLine returns a command for people.
-func commandLine(data []byte) string {
+// formatCommand returns a human-readable form of an encoded command.
+func formatCommand(data []byte) string {
 	if len(data) == 0 {
 		return "no command"
 	}

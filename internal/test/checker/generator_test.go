@@ -1,0 +1,465 @@
+package checker
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/session"
+)
+
+// sample is a generated run. It is correct until a test plants an anomaly in it.
+type sample struct {
+	h      *History
+	audits []*Audit
+}
+
+// generator produces samples. It runs simulated clients against a real lock table. The clients
+// acquire locks, write to resources, crash and lose responses. The generator shares no logic with
+// the checks.
+type generator struct {
+	t     testing.TB
+	rng   *rand.Rand
+	table *locktable.Table
+	index uint64
+	now   int64 // time of the last entry
+	audit []Entry
+
+	clients   []*simClient
+	processes int
+	ops       []Operation
+	frames    []Frame
+	requests  uint64
+	resources map[string]*resource
+	blocked   map[commandKey]*simClient
+	keys      int
+	minHold   time.Duration // used by every second session hold; requires cluster version 5
+}
+
+type resource struct{ highest, value, order uint64 }
+
+// simClient is a simulated client. After a crash it is reused for a new process.
+type simClient struct {
+	process         string
+	ref             session.Life
+	idleAt          int64 // when its current operation ends
+	seq             uint64
+	lastKeepAlive   int64 // send time of the last keepalive
+	keepAliveNumber uint64
+	until           int64 // validity deadline
+	dead            bool
+	hold            *simHold
+	wait            *pendingWait
+}
+
+type simHold struct {
+	token uint64
+	keys  []string
+	mode  locktable.Mode
+	lease session.ID
+}
+
+type pendingWait struct {
+	op  int // index in generator.ops
+	req *wire.Acquire
+}
+
+const (
+	simTTL               = time.Second
+	simKeepAliveInterval = 200 * time.Millisecond
+	simValidity          = simTTL/100*99 - simTTL/10
+)
+
+func newGenerator(t testing.TB, seed uint64, clients, keys int) *generator {
+	g := &generator{
+		t: t, rng: rand.New(rand.NewPCG(seed, 7)), table: locktable.NewTable(),
+		index: 1, now: int64(time.Hour), keys: keys,
+		resources: map[string]*resource{}, blocked: map[commandKey]*simClient{},
+	}
+	incarnate := locktable.Encode(&locktable.Incarnate{Incarnation: [16]byte{1}, Seed: 5000})
+	if _, err := g.table.Apply(1, 1, incarnate); err != nil {
+		t.Fatal(err)
+	}
+	g.index++
+	if err := g.table.Skip(g.index, 1); err != nil {
+		t.Fatal(err)
+	}
+	g.recordEntry(nil)
+	for range clients {
+		g.clients = append(g.clients, &simClient{idleAt: g.now, dead: true})
+	}
+	return g
+}
+
+func (g *generator) recordEntry(command []byte) {
+	e := Entry{Entry: lockd.Entry{Index: g.index, Term: 1, Command: command, Token: g.table.Counter()}, At: g.now}
+	hash, _ := g.table.Hash()
+	binary.BigEndian.PutUint64(e.Hash[:8], hash[0])
+	binary.BigEndian.PutUint64(e.Hash[8:], hash[1])
+	g.audit = append(g.audit, e)
+}
+
+func (g *generator) randomDelay(limit time.Duration) int64 { return 1 + g.rng.Int64N(int64(limit)) }
+
+// apply applies cmd shortly after the time call and notifies the waiters that it grants.
+func (g *generator) apply(call int64, cmd locktable.Command) locktable.Reply {
+	g.now = max(g.now+1, call+g.randomDelay(2*time.Millisecond))
+	g.index++
+	data := locktable.Encode(cmd)
+	locktable.SetStamp(data, time.Duration(g.now))
+	applied, err := g.table.Apply(g.index, 1, data)
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	effects := slices.Clone(applied.Effects)
+	g.recordEntry(data)
+	for _, e := range effects {
+		if e.Kind == locktable.WaitOver {
+			g.finishWait(&e)
+		}
+	}
+	return applied.Reply
+}
+
+func (g *generator) addFrame(c *simClient, out bool, at int64, m wire.Message) {
+	g.frames = append(g.frames, Frame{Process: c.process, Conn: 1, At: at, Out: out, Message: m})
+}
+
+func outcomeOf(r locktable.Reply) wire.Outcome {
+	return wire.Outcome{
+		Code:     wire.Code(r.Code),
+		Token:    r.Token,
+		Floor:    r.Floor,
+		Deadline: r.Deadline,
+		Ahead:    uint64(r.Ahead),
+		Behind:   uint64(r.Behind),
+		Previous: wire.Ending{How: r.Previous.How, Token: r.Previous.Token},
+	}
+}
+
+// finishWait delivers a grant to a waiting client.
+func (g *generator) finishWait(e *locktable.Effect) {
+	id := commandKey{kind: wire.TypeAcquire, id: e.Session.ID, index: e.Session.Index, seq: e.Seq}
+	c := g.blocked[id]
+	if c == nil || c.dead {
+		return
+	}
+	delete(g.blocked, id)
+	at := g.now + g.randomDelay(2*time.Millisecond)
+	g.addFrame(c, false, at,
+		&wire.WaitOver{Life: wireRef(c.ref), Seq: e.Seq, Index: e.Reply.Index, Outcome: outcomeOf(e.Reply)})
+	g.recordGrant(c, c.wait.op, at, c.wait.req, e.Reply.Token)
+	c.wait, c.idleAt = nil, at
+}
+
+func (g *generator) recordGrant(c *simClient, op int, at int64, req *wire.Acquire, token uint64) {
+	o := &g.ops[op]
+	o.Return, o.Outcome, o.Token, o.Until = at, OK, token, c.until
+	if c.hold = (&simHold{token, req.Names, req.Mode, req.Lease}); req.LeaseTTL > 0 {
+		o.Until = o.Call + int64(req.LeaseTTL)/100*90
+	}
+}
+
+func wireRef(ref session.Life) wire.Life { return wire.Life{ID: ref.ID, Index: ref.Index} }
+
+func (g *generator) nextID() uint64 { g.requests++; return g.requests }
+
+// run generates the given number of operations and returns the sample.
+func (g *generator) run(operations int) *sample {
+	for len(g.ops) < operations {
+		c := g.nextClient()
+		switch {
+		case c.dead:
+			g.startClient(c)
+		case c.idleAt-c.lastKeepAlive > int64(simKeepAliveInterval):
+			g.keepAlive(c)
+		case g.rng.IntN(100) == 0:
+			g.crash(c)
+		case c.hold == nil && g.rng.IntN(5) == 0:
+			g.query(c)
+		case c.hold == nil:
+			g.acquire(c)
+		case g.rng.IntN(3) > 0 && c.hold.mode == locktable.Exclusive:
+			g.write(c)
+		case c.hold.lease != (session.ID{}):
+			g.stepLease(c)
+		default:
+			g.release(c)
+		}
+	}
+	h := &History{Operations: g.ops, Frames: g.frames}
+	h.sort()
+	return &sample{h: h, audits: g.audits()}
+}
+
+// nextClient returns the client that is due first. A waiting client is due only for its next
+// keepalive.
+func (g *generator) nextClient() *simClient {
+	return slices.MinFunc(g.clients, func(a, b *simClient) int { return cmp.Compare(a.due(), b.due()) })
+}
+
+func (c *simClient) due() int64 {
+	if c.wait != nil {
+		c.idleAt = max(c.idleAt, c.lastKeepAlive+int64(simKeepAliveInterval)+1)
+	}
+	return c.idleAt
+}
+
+// audits returns the audits of three nodes. The first is complete, the second repeats some entries
+// as after a restart, and the third skips some as after a snapshot.
+func (g *generator) audits() []*Audit {
+	all := g.audit
+	half, third := len(all)/2, len(all)/3
+	restarted := slices.Concat(all[:half], all[third:])
+	skipped := slices.Concat(all[:third], all[half:])
+	return []*Audit{
+		{Node: "n1", Entries: slices.Clone(all)},
+		{Node: "n2", Entries: restarted},
+		{Node: "n3", Entries: skipped},
+	}
+}
+
+// startClient expires the previous session of c, if any, and starts a new process with a new
+// session.
+func (g *generator) startClient(c *simClient) {
+	if c.ref.Index > 0 {
+		g.apply(c.idleAt, &locktable.Expire{Term: 1, Lives: []session.Life{c.ref}})
+	}
+	g.processes++
+	*c = simClient{process: fmt.Sprint("c", g.processes), idleAt: max(c.idleAt, g.now)}
+	call := c.idleAt + g.randomDelay(time.Millisecond)
+	open := &wire.Open{ID: g.nextID(), Session: wire.ID{byte(g.processes >> 8), byte(g.processes)}, TTL: simTTL}
+	g.addFrame(c, true, call, open)
+	reply := g.apply(call, &locktable.Open{ID: open.Session, TTL: simTTL})
+	at := g.now + g.randomDelay(time.Millisecond)
+	g.addFrame(c, false, at, &wire.Reply{ID: open.ID, Index: reply.Index, Outcome: outcomeOf(reply)})
+	c.ref = session.Life{ID: open.Session, Index: reply.Index}
+	c.idleAt, c.lastKeepAlive, c.until = at, call, call+int64(simValidity)
+}
+
+func (g *generator) keepAlive(c *simClient) {
+	if c.idleAt-g.audit[len(g.audit)-1].At > int64(simTTL) {
+		g.apply(c.idleAt, &locktable.Tick{Term: 1})
+	}
+	c.keepAliveNumber++
+	sent := c.idleAt + g.randomDelay(time.Millisecond)
+	g.addFrame(c, true, sent, &wire.KeepAlive{Life: wireRef(c.ref), Number: c.keepAliveNumber})
+	c.lastKeepAlive, c.idleAt = sent, max(sent, g.now)+g.randomDelay(3*time.Millisecond)
+	g.now = max(g.now, c.idleAt-1)
+	g.addFrame(c, false, c.idleAt,
+		&wire.KeepAliveAnswer{Life: wireRef(c.ref), Number: c.keepAliveNumber, Verdict: wire.Renewed, Index: g.index})
+	c.until = sent + int64(simValidity)
+}
+
+// crash terminates c, possibly with an acquire in flight.
+func (g *generator) crash(c *simClient) {
+	c.dead = true
+	if c.wait != nil {
+		delete(g.blocked,
+			commandKey{kind: wire.TypeAcquire, id: c.ref.ID, index: c.ref.Index, seq: c.wait.req.Request.Seq})
+	}
+	c.wait = nil
+	if c.hold == nil && g.rng.IntN(2) == 0 {
+		c.seq++
+		call := c.idleAt + g.randomDelay(time.Millisecond)
+		req := g.randomAcquire(c)
+		g.ops = append(g.ops, g.newOperation(c, call,
+			Operation{Kind: Acquire, Keys: req.Names, Mode: modeOf(req.Mode), Limit: int(req.Limit)}))
+		g.addFrame(c, true, call, req)
+		if g.rng.IntN(2) == 0 {
+			g.apply(call, commandOf(req))
+		}
+	}
+	c.idleAt = max(g.now, c.lastKeepAlive+int64(simTTL)+g.randomDelay(100*time.Millisecond))
+}
+
+func (g *generator) newOperation(c *simClient, call int64, o Operation) Operation {
+	o.Process, o.ID, o.Call = c.process, g.nextID(), call
+	return o
+}
+
+func modeOf(m wire.Mode) Mode { return []Mode{"", Exclusive, Shared, Slot}[m] }
+
+func commandOf(a *wire.Acquire) *locktable.Acquire {
+	return &locktable.Acquire{
+		Request: requestOf(a.Request), Names: a.Names, Mode: a.Mode, Limit: a.Limit, Wait: a.Wait, Owner: a.Owner,
+		LeaseID: a.Lease, LeaseTTL: a.LeaseTTL, MinHold: a.MinHold,
+	}
+}
+
+func requestOf(q wire.Request) locktable.Request {
+	return locktable.Request{Session: sessionRef(q.Life), Seq: q.Seq, Acked: q.Acked, Seen: q.Seen}
+}
+
+// randomAcquire returns a random acquire request.
+func (g *generator) randomAcquire(c *simClient) *wire.Acquire {
+	a := &wire.Acquire{
+		ID:      g.nextID(),
+		Request: wire.Request{Life: wireRef(c.ref), Seq: c.seq, Acked: c.seq - 1, Seen: []uint64{c.seq - 1}},
+		Mode:    wire.Exclusive,
+		Wait:    []time.Duration{0, wire.Forever}[g.rng.IntN(2)],
+		Owner:   c.seq,
+		Names:   []string{fmt.Sprint("x", g.rng.IntN(g.keys))},
+	}
+	switch g.rng.IntN(8) {
+	case 0, 1:
+		a.Names, a.Mode = []string{"shared"}, wire.Mode(1+g.rng.IntN(2))
+	case 2, 3:
+		a.Names, a.Mode, a.Limit = []string{"slots"}, wire.Slot, 2
+	case 4:
+		a.Names = []string{"x0", "x1"}
+	case 5:
+		a.Names, a.Lease, a.LeaseTTL = []string{"lease"}, wire.ID{1, byte(g.requests >> 8), byte(g.requests)}, simTTL
+	}
+	if a.LeaseTTL == 0 && a.ID%2 == 0 {
+		a.MinHold = g.minHold
+	}
+	return a
+}
+
+func (g *generator) acquire(c *simClient) {
+	c.seq++
+	call := c.idleAt + g.randomDelay(time.Millisecond)
+	req := g.randomAcquire(c)
+	opIndex := len(g.ops)
+	g.ops = append(g.ops, g.newOperation(c, call, Operation{
+		Kind:  Acquire,
+		Keys:  req.Names,
+		Mode:  modeOf(req.Mode),
+		Limit: int(req.Limit),
+		Try:   req.Wait == 0,
+		Lease: req.LeaseTTL > 0,
+	}))
+	g.addFrame(c, true, call, req)
+	reply := g.apply(call, commandOf(req))
+	at := g.now + g.randomDelay(time.Millisecond)
+	g.addFrame(c, false, at, &wire.Reply{ID: req.ID, Index: reply.Index, Outcome: outcomeOf(reply)})
+	c.idleAt = at
+	switch reply.Code {
+	case locktable.Granted:
+		g.recordGrant(c, opIndex, at, req, reply.Token)
+	case locktable.Queued:
+		c.wait = &pendingWait{opIndex, req}
+		g.blocked[commandKey{kind: wire.TypeAcquire, id: c.ref.ID, index: c.ref.Index, seq: c.seq}] = c
+	case locktable.Held:
+		g.ops[opIndex].Return, g.ops[opIndex].Outcome, g.ops[opIndex].Reason = at, Refused, "not acquired"
+	default:
+		g.t.Fatalf("acquire: unexpected result %v", reply.Code)
+	}
+}
+
+func (g *generator) release(c *simClient) {
+	c.seq++
+	call := c.idleAt + g.randomDelay(time.Millisecond)
+	q := &wire.Release{
+		ID:      g.nextID(),
+		Request: wire.Request{Life: wireRef(c.ref), Seq: c.seq, Acked: c.seq - 1, Seen: []uint64{c.seq - 1}},
+		Name:    c.hold.keys[0],
+		Token:   c.hold.token,
+	}
+	o := g.newOperation(c, call, Operation{Kind: Release, Keys: c.hold.keys, Token: c.hold.token})
+	g.addFrame(c, true, call, q)
+	reply := g.apply(call, &locktable.Release{Request: requestOf(q.Request), Name: q.Name, Token: q.Token})
+	if reply.Code != locktable.OK {
+		g.t.Fatalf("release: got %v, want OK", reply.Code)
+	}
+	at := g.now + g.randomDelay(time.Millisecond)
+	g.addFrame(c, false, at, &wire.Reply{ID: q.ID, Index: reply.Index, Outcome: outcomeOf(reply)})
+	// Occasionally the caller times out before the library receives the response.
+	if o.Outcome, o.Return = OK, at; g.rng.IntN(50) == 0 {
+		o.Outcome, o.Return = Unknown, 0
+	}
+	g.ops = append(g.ops, o)
+	c.hold, c.idleAt = nil, at
+}
+
+// stepLease renews, hands over or releases the client's lease.
+func (g *generator) stepLease(c *simClient) {
+	call := c.idleAt + g.randomDelay(time.Millisecond)
+	name, token, id := c.hold.keys[0], c.hold.token, c.hold.lease
+	var m wire.Message
+	var cmd locktable.Command
+	o := g.newOperation(c, call, Operation{Kind: Renew, Keys: c.hold.keys, Token: token, Lease: true})
+	requestID := g.nextID()
+	switch g.rng.IntN(4) {
+	case 0:
+		m = &wire.RenewLease{ID: requestID, Name: name, Lease: id, Token: token, TTL: simTTL}
+		cmd = &locktable.RenewLease{Name: name, ID: id, Token: token, TTL: simTTL}
+	case 1:
+		next := session.ID{2, byte(requestID >> 8), byte(requestID)}
+		m = &wire.TakeLease{ID: requestID, Name: name, Lease: id, Token: token, NewLease: next, TTL: simTTL}
+		cmd = &locktable.TakeLease{Name: name, ID: id, Token: token, NewID: next, TTL: simTTL}
+		o.Kind, o.Before = HandOn, token
+		c.hold.lease = next
+	default:
+		m = &wire.ReleaseLease{ID: requestID, Name: name, Lease: id, Token: token}
+		cmd = &locktable.ReleaseLease{Name: name, ID: id, Token: token}
+		o.Kind = Release
+	}
+	g.addFrame(c, true, call, m)
+	reply := g.apply(call, cmd)
+	at := g.now + g.randomDelay(time.Millisecond)
+	g.addFrame(c, false, at, &wire.Reply{ID: requestID, Index: reply.Index, Outcome: outcomeOf(reply)})
+	switch o.Return, o.Outcome = at, OK; {
+	case reply.Code == locktable.Gone:
+		o.Outcome, o.Reason, c.hold = Refused, "gone", nil
+	case o.Kind == Release:
+		c.hold = nil
+	default:
+		o.Token, o.Until, c.hold.token = reply.Token, call+int64(simTTL)/100*90, reply.Token
+	}
+	g.ops = append(g.ops, o)
+	c.idleAt = at
+}
+
+func (g *generator) query(c *simClient) {
+	call := c.idleAt + g.randomDelay(time.Millisecond)
+	q := &wire.Get{ID: g.nextID(), Name: fmt.Sprint("x", g.rng.IntN(g.keys)), Most: 10}
+	g.addFrame(c, true, call, q)
+	g.now = max(g.now, call)
+	at := g.now + g.randomDelay(time.Millisecond)
+	v, found := g.table.Lock(q.Name, 10)
+	lock := wire.Lock{Name: q.Name, Held: uint64(v.Held), Queue: uint64(v.Queue), Floor: v.Floor}
+	o := g.newOperation(c, call,
+		Operation{Kind: Query, Keys: []string{q.Name}, Outcome: OK, Return: at, Index: g.index})
+	for _, h := range v.Holders {
+		lock.Holders = append(lock.Holders, wire.Holder{Token: h.Token})
+		o.Token = h.Token
+	}
+	g.ops = append(g.ops, o)
+	g.addFrame(c, false, at, &wire.LockReply{ID: q.ID, Index: g.index, Found: found, Lock: lock})
+	c.idleAt = at
+}
+
+// write increments the counter of the resource that the client's lock protects.
+func (g *generator) write(c *simClient) {
+	call := c.idleAt + g.randomDelay(time.Millisecond)
+	key := "r/" + c.hold.keys[0]
+	r := g.resources[key]
+	if r == nil {
+		r = &resource{}
+		g.resources[key] = r
+	}
+	o := g.newOperation(c, call, Operation{
+		Kind:    Write,
+		Keys:    []string{key},
+		Token:   c.hold.token,
+		Before:  r.value,
+		Outcome: Refused,
+		Return:  call + g.randomDelay(time.Millisecond),
+	})
+	g.now = max(g.now, o.Return)
+	if o.Token >= r.highest {
+		r.highest, r.value, r.order = o.Token, r.value+1, r.order+1
+		o.Outcome, o.Order = OK, r.order
+	}
+	g.ops = append(g.ops, o)
+	c.idleAt = o.Return
+}

@@ -1,0 +1,28 @@
+package checker
+
+import (
+	"testing"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/session"
+)
+
+// A delayed duplicate of an Open may reopen its session ID, but only after the first session has
+// ended.
+func TestDelayedDuplicateOpen(t *testing.T) {
+	ref, ok := session.Life{ID: session.ID{1}, Index: 10}, wire.Outcome{Code: wire.OK}
+	rp := &replayer{log: []Entry{{Entry: lockd.Entry{Index: 20}}}, ended: map[session.Life]sessionEnd{ref: {offset: 0}}}
+	for secondIndex, allowed := range map[uint64]bool{10: true, 15: false, 25: true} {
+		open := &request{
+			commandKey: commandKey{kind: wire.TypeOpen, id: ref.ID}, message: &wire.Open{Session: ref.ID},
+			responses: []response{{index: ref.Index, outcome: ok}, {index: secondIndex, outcome: ok}},
+		}
+		r := &report{countByCheck: map[string]int{}}
+		checkSingleOutcome(&traffic{commands: []*request{open}}, rp, r)
+		if (r.Count == 0) != allowed {
+			t.Errorf("session open from entry 10 to 20, reopened at %d: got %d violations, want allowed = %t",
+				secondIndex, r.Count, allowed)
+		}
+	}
+}
