@@ -2,49 +2,51 @@ package sim
 
 import "time"
 
-// never is a time that does not come.
+// never is a time that the simulation does not reach.
 const never = time.Duration(1<<63 - 1)
 
-// clock is a monotonic clock that runs at a rate of its own.
+// clock is a simulated monotonic clock that drifts relative to virtual time and can be stopped.
 type clock struct {
-	base  time.Duration
-	drift int           // parts per million
-	lost  time.Duration // time in which it stood still
-	stood time.Duration // since when it stands still, true time
-	still bool
+	base      time.Duration
+	drift     int           // parts per million
+	skipped   time.Duration // total time spent stopped
+	stoppedAt time.Duration // virtual time of the last call to stop
+	stopped   bool
 }
 
-// at reads the clock.
+// at returns the clock's reading at virtual time now.
 func (c *clock) at(now time.Duration) time.Duration {
-	if c.still {
-		now = c.stood
+	if c.stopped {
+		now = c.stoppedAt
 	}
-	now -= c.lost
+	now -= c.skipped
 	return c.base + now + now/1_000_000*time.Duration(c.drift) + now%1_000_000*time.Duration(c.drift)/1_000_000
 }
 
-// when returns a true time, little later than the first, at which the clock shows at least t if it does not stop until then.
-func (c *clock) when(t time.Duration) time.Duration {
-	now := t - c.base + c.lost
-	for range 4 { // each step leaves less than a hundredth of the error
-		now += t - c.running(now)
+// timeOf returns a virtual time at which the clock reads at least t, assuming that it is not
+// stopped before then. The result is slightly later than the earliest such time.
+func (c *clock) timeOf(t time.Duration) time.Duration {
+	now := t - c.base + c.skipped
+	for range 4 { // each iteration reduces the error by a factor of over 100
+		now += t - c.atIfRunning(now)
 	}
 	return now + time.Microsecond
 }
 
-// running reads the clock as if it ran.
-func (c *clock) running(now time.Duration) time.Duration {
-	d := *c
-	d.still = false
-	return d.at(now)
+// atIfRunning is like at, but ignores that the clock is currently stopped.
+func (c *clock) atIfRunning(now time.Duration) time.Duration {
+	running := *c
+	running.stopped = false
+	return running.at(now)
 }
 
-// stop lets the clock stand still, and start lets it go on; start returns how much it missed.
-func (c *clock) stop(now time.Duration) { c.still, c.stood = true, now }
+// stop freezes the clock, as a suspend of the host does.
+func (c *clock) stop(now time.Duration) { c.stopped, c.stoppedAt = true, now }
 
+// start restarts a stopped clock and returns how long it was stopped.
 func (c *clock) start(now time.Duration) time.Duration {
-	missed := now - c.stood
-	c.still = false
-	c.lost += missed
+	missed := now - c.stoppedAt
+	c.stopped = false
+	c.skipped += missed
 	return missed
 }

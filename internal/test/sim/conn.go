@@ -6,76 +6,80 @@ import (
 	"github.com/lockd/lockd/internal/clientcore"
 )
 
-// conn is a connection of a program to a server: a stream in each direction, in order and without loss until it breaks. Each end
-// learns of the break on its own.
+// conn is a simulated connection between a client process and a server. It delivers messages
+// reliably and in order in each direction until it breaks. The two ends detect a break
+// independently.
 type conn struct {
-	w       *world
-	program *program
+	env     *environment
+	process *clientProcess
 	slot    clientcore.ConnID
-	server  *place
+	server  *endpoint
 	broken  bool
-	closed  bool             // the server has seen the end of it
-	arrival [2]time.Duration // of the last message to the server, to the program
+	closed  bool             // the server has closed its end
+	arrival [2]time.Duration // delivery time of the latest message, by direction
 }
 
-// The two directions of a connection.
+// Directions of a connection, used as indexes into conn.arrival.
 const (
-	toServer  = 0
-	toProgram = 1
+	toServer = 0
+	toClient = 1
 )
 
-// carry delivers something in the order of the stream.
-func (c *conn) carry(direction int, deliver func()) {
-	at := c.w.now + c.w.between(20*time.Microsecond, c.w.opts.streamMost)
-	if !c.w.healed && c.w.chance(c.w.opts.stall) {
-		c.w.hit("stream stall")
-		at += c.w.between(0, c.w.opts.lateMost)
+// transmit schedules deliver after a random delay, preserving the order of messages in the given
+// direction.
+func (c *conn) transmit(direction int, deliver func()) {
+	at := c.env.now + c.env.between(20*time.Microsecond, c.env.opts.maxLatency)
+	if !c.env.healed && c.env.chance(c.env.opts.stallRate) {
+		c.env.hit("connection stalled")
+		at += c.env.between(0, c.env.opts.maxStall)
 	}
 	c.arrival[direction] = max(c.arrival[direction], at)
-	c.w.at(c.arrival[direction], func() {
+	c.env.at(c.arrival[direction], func() {
 		if !c.broken {
 			deliver()
 		}
 	})
 }
 
-// toServer sends a message of the program.
-func (c *conn) toServer(msg any) {
-	c.carry(toServer, func() { c.server.receive(c, msg) })
+// sendToServer sends a message from the client process to the server.
+func (c *conn) sendToServer(msg any) {
+	c.transmit(toServer, func() { c.server.receive(c, msg) })
 }
 
-// tell sends a message of the server.
-func (c *conn) tell(msg any) {
+// sendToClient sends a message from the server to the client process.
+func (c *conn) sendToClient(msg any) {
 	if c.closed {
 		return
 	}
-	c.carry(toProgram, func() { c.program.receive(c, msg) })
+	c.transmit(toClient, func() { c.process.receive(c, msg) })
 }
 
-// sever breaks the connection. What is under way is lost; each end sees it after a while of its own.
+// sever breaks the connection. Messages in flight are lost, and each end detects the break after
+// its own random delay.
 func (c *conn) sever() {
 	if c.broken {
 		return
 	}
 	c.broken = true
-	w := c.w
-	w.tracef("slot %d of program %d breaks", c.slot, c.program.id)
-	w.after(w.between(0, w.opts.noticeMost), func() { c.program.disconnected(c) })
-	w.after(w.between(0, w.opts.noticeMost), func() { c.server.receive(c, nil) })
+	env := c.env
+	env.tracef("connection %d of client %d breaks", c.slot, c.process.id)
+	env.after(env.between(0, env.opts.maxDetectDelay), func() { c.process.onDisconnect(c) })
+	env.after(env.between(0, env.opts.maxDetectDelay), func() { c.server.receive(c, nil) })
 }
 
-// hangUp closes the connection on the server's side: the program hears of it behind what it was told before.
+// hangUp closes the connection from the server side. The client receives all earlier messages
+// before it sees the disconnect.
 func (c *conn) hangUp() {
 	if c.broken || c.closed {
 		return
 	}
 	c.closed = true
-	c.w.tracef("program %d is hung up on slot %d", c.program.id, c.slot)
-	c.carry(toProgram, func() {
+	c.env.tracef("server closes the connection of client %d in slot %d", c.process.id, c.slot)
+	c.transmit(toClient, func() {
 		c.broken = true
-		c.program.disconnected(c)
+		c.process.onDisconnect(c)
 	})
 }
 
-// close notes that the server has seen the end of the connection.
+// close marks the server's end of the connection as closed.
 func (c *conn) close() { c.closed = true }

@@ -7,26 +7,66 @@ import (
 	"github.com/lockd/lockd/raft/rafttest"
 )
 
-// Expected returns what a large set of seeds must meet at least once each: every fault, and every path that is rare.
+// Expected returns the names of the faults and rare code paths that a large batch of seeds must
+// exercise at least once.
 func Expected() []string {
 	want := []string{
-		// of programs and their connections
-		"break", "stream stall", "client pause", "suspend", "kill", "leave", "abandoned", "second node", "jeopardy", "session lost",
-		"campaign", "tokens checked", "lease renewed", "lease released", "lease forgotten", "lease ran out", "lease taken over",
-		"lease not taken over", "lease lost", "hold retained", "revocation sent on a new connection",
-		// between the nodes
-		"loss", "double", "late", "service message stopped by a cut", "forwarded", "interrupted", "no leader", "no quorum", "disconnected", "deserted waiter",
-		"crowded",
-		// of leaders
-		"leadership", "upgrade", "tick", "expired", "expire refused", "round of another leadership", "late turn",
-		"round of a stale leader",
-		"answer waits for its index",
-		// of states
-		"flushed", "crash in a flush", "state damaged", "state installed", "hung up after an install", "backup", "restore",
-		"restore without waiting",
+		// Clients and their connections.
+		"break",
+		"connection stalled",
+		"client pause",
+		"client suspend",
+		"client kill",
+		"client exit",
+		"call abandoned",
+		"second connection",
+		"jeopardy",
+		"session lost",
+		"campaign",
+		"tokens checked",
+		"lease renewed",
+		"lease released",
+		"lease abandoned",
+		"lease expired",
+		"lease taken over",
+		"lease takeover rejected",
+		"lease lost",
+		"hold retained",
+		"revocation sent on a new connection",
+		// Traffic between nodes.
+		"service message dropped",
+		"service message duplicated",
+		"service message delayed",
+		"service message dropped by a partition",
+		"command forwarded",
+		"forwarded command timed out",
+		"no leader",
+		"no quorum",
+		"disconnect reported",
+		"disconnected waiter expired",
+		"client limit reached",
+		// Leaders.
+		"leadership",
+		"upgrade",
+		"tick",
+		"session expired",
+		"expiry proposal failed",
+		"round finished after leadership ended",
+		"leader loop stalled",
+		"round started by a stale leader",
+		"response held for its read index",
+		// State machines.
+		"checkpoint flushed",
+		"crash during a checkpoint flush",
+		"checkpoint corrupt",
+		"snapshot replaced the lock table",
+		"connection closed after a snapshot",
+		"backup",
+		"restore",
+		"restore without embargo",
 	}
 	for _, kind := range rafttest.Expected() {
-		// Who reads and writes registers counts how it was refused; the service has its own counts.
+		// Skip the counters of rafttest's register workload, which this simulator replaces.
 		if !strings.HasPrefix(kind, "refused: ") && !strings.HasPrefix(kind, "read on ") {
 			want = append(want, kind)
 		}
@@ -35,8 +75,8 @@ func Expected() []string {
 	return want
 }
 
-// Stats are the figures of a run.
+// Stats holds the counters of a run.
 type Stats struct {
 	Commits, Grants, Rounds int
-	Faults                  map[string]int // how often what has happened: faults, and rare paths
+	Faults                  map[string]int // occurrences of each fault and rare code path
 }

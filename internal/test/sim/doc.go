@@ -1,34 +1,51 @@
-// Package sim is the simulator of the whole service: nodes that run the real parts of lockd, programs that use them through the real
-// session machine, and a judge, on one goroutine and in virtual time: a queue of events, in which nothing waits.
+// Package sim is a deterministic simulator of the whole lock service. It runs nodes and clients
+// that are built from lockd's production code, injects faults, and checks the results against an
+// oracle. Everything runs on one goroutine, driven by a queue of events in virtual time.
 //
-// # What is real and what is not
+// # Production code and models
 //
-// Real, the code that production runs: raft.Core in its Engine, with wal.Log over a simulated disk in every third seed; replica.Replica
-// over the twin of the checkpoint, so that the durable state runs behind the applied one, a crash takes back what was not flushed, and
-// snapshots travel in the real encoding; leader.Core with session.Keeper; locktable.Table; clientcore.Core.
+// The simulator runs the following production code:
+//   - raft.Core and raft.Engine. Every third seed also uses wal.Log on a simulated disk.
+//   - replica.Replica with an in-memory checkpoint store. As in production, the durable state lags
+//     behind the applied state, a crash loses unflushed changes, and snapshots use the real
+//     encoding.
+//   - leader.Core, session.Keeper and locktable.Table.
+//   - clientcore.Core, the client's session state machine.
 //
-// Plumbing written for the simulator, beside goroutines and sockets that cannot be driven step by step: the order in which a node's
-// loops take turns, and the client port (front.go, beats.go), which follows internal/frontend/server rule by rule: who listens to a session,
-// one way to the leader, batches of KeepAlives, answers that wait for their index.
+// Code that depends on goroutines and sockets cannot be executed step by step, so this package
+// models it. server.go models a node's event loops. client_port.go and keepalives.go model
+// internal/frontend/server: session subscriptions, forwarding to the leader, keepalive batching,
+// and holding back responses until their read index is applied.
 //
-// # The world
+// # Faults
 //
-// The faults of raft, its disks, its network and its configuration are those of raft/rafttest, whose Workload this package is. Programs
-// stop, die and leave, their connections break, and each has a clock of its own, at a rate within the 1 % that the guarantees assume, which
-// may stand still too. Between the nodes' client ports messages are lost, doubled and late. In some seeds all nodes are lost, and another
-// cluster begins with a backup that is not the newest, in an incarnation of its own.
+// The simulation is a rafttest.Workload, so raft/rafttest injects the faults of nodes, disks, the
+// Raft network and the membership. This package adds the following faults:
+//   - Client processes pause, crash and exit, and their connections break.
+//   - Each client's clock drifts within the 1% that the guarantees assume, and stops while its host
+//     is suspended.
+//   - Messages between the client ports of the nodes are dropped, duplicated and delayed.
+//   - In some seeds all nodes are lost, and a new cluster incarnation is restored from an outdated
+//     backup.
 //
-// # What is checked
+// # Checks
 //
-// After every event: the invariants of raft and of its disks, by rafttest. At every entry, in the moment in which the first node applies
-// it and nobody can have learnt of it yet: the judge applies it to a table of its own and to internal/test/model, and compares with what
-// the programs believe, so that a grant is found that comes while another holder is still sure of itself, however short that is. At every
-// entry on every node: the hash of the state. At every answer that leaves a node: that it is the one outcome of its request, and
-// committed. In the end, when all faults are over: a leader, an orderly configuration, a lock for every worker, an end of every call,
-// nothing left behind, the dead expired in time and nobody else, and equal nodes.
+// After every event, rafttest checks the invariants of Raft and its storage.
 //
-// # Use
+// When the first node applies a log entry, and before any client can observe it, the oracle applies
+// the entry to its own lock table and to internal/test/model. It then compares the result with the
+// holds that the clients consider valid. This detects a grant that overlaps with an earlier hold,
+// however briefly. Whenever any node applies an entry, its state hash must match the oracle's.
+// Every response that a node sends must match the single committed outcome of its request.
 //
-// [Run] runs one seed, which draws its options; the same seed takes the same course. The tests run many; a failure prints the command
-// that replays it, and a batch of seeds in which something of [Expected] never happened fails.
+// After the faults end, the system must recover. The cluster must have a leader, a stable
+// configuration and identical state on all nodes. Every worker must acquire a lock, every call must
+// complete, and no hold or waiter may remain. The sessions of killed clients must expire in time,
+// and no other session may expire.
+//
+// # Usage
+//
+// [Run] simulates one seed. The seed determines the options and all events, so a run can be
+// replayed exactly. The tests run many seeds and print the replay command on failure. A large batch
+// of seeds also fails if an event in [Expected] never occurred.
 package sim

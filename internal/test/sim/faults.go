@@ -2,46 +2,47 @@ package sim
 
 import "time"
 
-// faults plans what goes wrong with the programs and their connections, until the world is healed.
-func (w *world) faults() {
-	o := &w.opts
-	long := 2 * o.ttl
-	program := func() *program { return w.programs[w.rand.IntN(len(w.programs))] }
-	w.again(o.breaks, func() {
-		if c := program().conns[w.rand.IntN(2)]; c != nil {
-			w.hit("break")
+// scheduleFaults schedules the faults of client processes and their connections. They recur until
+// the environment is healed.
+func (env *environment) scheduleFaults() {
+	o := &env.opts
+	maxDuration := 2 * o.ttl
+	randomProcess := func() *clientProcess { return env.processes[env.rand.IntN(len(env.processes))] }
+	env.repeat(o.disconnectInterval, func() {
+		if c := randomProcess().conns[env.rand.IntN(2)]; c != nil {
+			env.hit("break")
 			c.sever()
 		}
 	})
-	w.again(o.clientPause, func() {
-		w.hit("client pause")
-		program().pause(w.between(0, long), false)
+	env.repeat(o.pauseInterval, func() {
+		env.hit("client pause")
+		randomProcess().pause(env.between(0, maxDuration), false)
 	})
-	w.again(o.suspend, func() {
-		w.hit("suspend")
-		program().pause(w.between(0, long), true)
+	env.repeat(o.suspendInterval, func() {
+		env.hit("client suspend")
+		randomProcess().pause(env.between(0, maxDuration), true)
 	})
-	w.again(o.kill, func() { w.kill(program(), w.between(0, long)) })
-	w.again(o.leave, func() { program().leave() })
+	env.repeat(o.killInterval, func() { env.kill(randomProcess(), env.between(0, maxDuration)) })
+	env.repeat(o.exitInterval, func() { randomProcess().exit() })
 }
 
-// kill ends a program, and starts another in its place after a while.
-func (w *world) kill(p *program, d time.Duration) {
+// kill crashes p and restarts it after d.
+func (env *environment) kill(p *clientProcess, d time.Duration) {
 	if !p.alive {
 		return
 	}
-	w.hit("kill")
+	env.hit("client kill")
 	p.kill()
-	w.after(d, func() {
-		if !p.alive && !w.judge.resting {
+	env.after(d, func() {
+		if !p.alive && !env.oracle.windingDown {
 			p.start()
 		}
 	})
 }
 
-// revive starts the programs that were killed.
-func (w *world) revive() {
-	for _, p := range w.programs {
+// restartClients starts every client process that is not running.
+func (env *environment) restartClients() {
+	for _, p := range env.processes {
 		if !p.alive {
 			p.start()
 		}

@@ -8,169 +8,180 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// outside is a request outside of any session: a command about a lease, or tokens to be checked.
-type outside struct {
-	number  uint64            // of the attempt
-	command locktable.Command // nil: tokens are to be checked
-	tokens  []token
+// sessionlessRequest is a request that does not belong to a session: a lease command, a break, or a
+// token check.
+type sessionlessRequest struct {
+	number  uint64            // identifies the attempt
+	command locktable.Command // nil for a token check
+	tokens  []lockToken
 }
 
-// outsideReply is the answer to it.
-type outsideReply struct {
+// sessionlessResponse is the response to a sessionlessRequest.
+type sessionlessResponse struct {
 	number uint64
-	retry  bool // nobody knows what became of it
+	retry  bool // the outcome is unknown
 	reply  locktable.Reply
 	checks []locktable.Check
-	index  uint64 // of the state in which the tokens were checked
+	index  uint64 // log index at which the tokens were checked
 }
 
-// token is a token of a name.
-type token struct {
+// lockToken is a fencing token together with the name of its lock.
+type lockToken struct {
 	name  string
 	token uint64
 }
 
-// ask is a request outside of any session, in all its attempts.
-type ask struct {
-	msg    outside
-	sent   time.Duration // true time of the present attempt
-	real   time.Duration // the same by the program's clock
-	at     uint64        // the last entry that was committed when it was made
-	then   func(*outsideReply)
-	number uint64 // of the present attempt; 0: there is no connection
+// sessionlessCall tracks a sessionlessRequest across retries. The times and the index describe the
+// current attempt.
+type sessionlessCall struct {
+	msg          sessionlessRequest
+	sent         time.Duration // send time in virtual time
+	sentBootTime time.Duration // send time on the client's boot clock
+	minIndex     uint64        // last committed index at the send time
+	onResponse   func(*sessionlessResponse)
+	number       uint64 // 0 if the client had no connection
 }
 
-// askAgain is how long an attempt may take.
-const askAgain = 700 * time.Millisecond
+// attemptTimeout is the time after which a sessionless request is retried.
+const attemptTimeout = 700 * time.Millisecond
 
-// request asks for something, over any connection, until it is answered.
-func (p *program) request(msg outside, then func(*outsideReply)) {
-	p.attempt(&ask{msg: msg, then: then})
+// call sends msg on any open connection, retrying until it receives a response, and passes the
+// response to onResponse.
+func (p *clientProcess) call(msg sessionlessRequest, onResponse func(*sessionlessResponse)) {
+	p.attempt(&sessionlessCall{msg: msg, onResponse: onResponse})
 }
 
-func (p *program) attempt(a *ask) {
-	w := p.w
-	slot := w.rand.IntN(2)
+func (p *clientProcess) attempt(call *sessionlessCall) {
+	env := p.env
+	slot := env.rand.IntN(2)
 	if p.conns[slot] == nil {
 		slot = 1 - slot
 	}
-	a.number = 0
+	call.number = 0
 	if c := p.conns[slot]; c != nil {
-		p.asked++
-		a.number = p.asked
-		msg := a.msg
-		msg.number = a.number
-		a.sent, a.real, a.at = w.now, p.real(), w.judge.index()
-		p.asks[a.number] = a
+		p.lastAttempt++
+		call.number = p.lastAttempt
+		msg := call.msg
+		msg.number = call.number
+		call.sent, call.sentBootTime, call.minIndex = env.now, p.bootTime(), env.oracle.index()
+		p.sessionlessCalls[call.number] = call
 		p.transmit(c, &msg)
 	}
-	number := a.number
-	p.later(askAgain, func(time.Duration) {
-		if number == 0 || p.asks[number] == a {
-			delete(p.asks, number)
-			p.attempt(a)
+	number := call.number
+	p.after(attemptTimeout, func(time.Duration) {
+		if number == 0 || p.sessionlessCalls[number] == call {
+			delete(p.sessionlessCalls, number)
+			p.attempt(call)
 		}
 	})
 }
 
-// told takes an answer. One to an earlier attempt counts no more.
-func (p *program) told(t *outsideReply) {
-	a := p.asks[t.number]
-	if a == nil || t.retry {
-		return // the next attempt comes
+// handleSessionlessResponse completes a call. It ignores responses to earlier attempts.
+func (p *clientProcess) handleSessionlessResponse(resp *sessionlessResponse) {
+	call := p.sessionlessCalls[resp.number]
+	if call == nil || resp.retry {
+		return // the attempt timer retries the call if necessary
 	}
-	delete(p.asks, t.number)
-	a.then(t)
+	delete(p.sessionlessCalls, resp.number)
+	call.onResponse(resp)
 }
 
-// lease is a lease as its owner knows it.
+// lease is the holder's view of a lease.
 type lease struct {
 	name  string
 	job   job
 	token uint64
 	ttl   time.Duration
-	until time.Duration // by the program's clock, as CLOCK_BOOTTIME reads it; 0: nobody has said
+	// until is the validity deadline on the client's boot clock, or 0 before the first confirmed
+	// renewal.
+	until time.Duration
 }
 
-// extend moves the validity to what a confirmation carries, only ever forwards.
+// extend advances the validity deadline after a renewal that was sent at the given time is
+// confirmed. The deadline never moves back.
 func (l *lease) extend(sent time.Duration) {
 	margin := min(l.ttl/10, time.Second)
 	l.until = max(l.until, sent+l.ttl/100*99-margin)
 }
 
-// holds reports whether the program believes that it has the lease.
-func (p *program) has(l *lease) bool { return p.alive && p.real() < l.until }
+// isLeaseValid reports whether the client considers l valid now.
+func (p *clientProcess) isLeaseValid(l *lease) bool { return p.alive && p.bootTime() < l.until }
 
-// leased takes over a lease that was granted to a call. How long ago that was nobody knows: a renewal tells.
-func (wk *worker) leased(e clientcore.Acquired) {
-	p, w := wk.p, wk.p.w
-	w.stats.Grants++
-	l := &lease{name: wk.job.names[0], job: wk.job, token: e.Token, ttl: wk.job.lease}
-	w.tracef("program %d leases %v by token %d", p.id, wk.job.names, e.Token)
+// onLeaseGranted starts managing a lease that an acquire call was granted. The time of the grant is
+// unknown, so the lease is not considered valid until its first renewal.
+func (wk *worker) onLeaseGranted(e clientcore.Acquired) {
+	p, env := wk.p, wk.p.env
+	env.stats.Grants++
+	l := &lease{name: wk.job.names[0], job: wk.job, token: e.Token, ttl: wk.job.leaseTTL}
+	env.tracef("client %d acquires a lease on %v with token %d", p.id, wk.job.names, e.Token)
 	delete(p.calls, e.Call)
-	if w.healed {
-		wk.rounds++
+	if env.healed {
+		wk.grants++
 	}
-	if wk.given {
-		p.giveBack(l)
+	if wk.abandoned {
+		p.releaseLease(l)
 	} else {
-		p.own(l)
+		p.addLease(l)
 	}
-	wk.over(e.Call)
+	wk.onCallDone(e.Call)
 }
 
-// own renews a lease now and then, until it is given back, handed on or lost.
-func (p *program) own(l *lease) {
+// addLease renews l periodically until it is released, handed over or lost.
+func (p *clientProcess) addLease(l *lease) {
 	p.leases = append(p.leases, l)
 	p.renew(l)
 }
 
-func (p *program) disown(l *lease) {
-	p.leases = slices.DeleteFunc(p.leases, func(o *lease) bool { return o == l })
+func (p *clientProcess) removeLease(l *lease) {
+	p.leases = slices.DeleteFunc(p.leases, func(other *lease) bool { return other == l })
 }
 
-func (p *program) renew(l *lease) {
-	w := p.w
-	cluster := w.judge.clusters
-	asked := &ask{msg: outside{command: &locktable.RenewLease{Name: l.name, ID: l.job.leaseID, Token: l.token, TTL: l.ttl}}}
-	asked.then = func(t *outsideReply) {
-		if t.reply.Code == locktable.BeingBroken {
-			w.hit("lease not renewed, as it is broken")
-			p.later(2*l.ttl, func(time.Duration) { p.disown(l) }) // it is believed in until its time is over
-			return
-		}
-		if t.reply.Code != locktable.OK {
-			w.hit("lease lost")
-			p.disown(l)
-			return
-		}
-		w.hit("lease renewed")
-		l.job.cluster = cluster
-		l.extend(asked.real)
-		w.judge.renewedLease(l.token, asked.sent, l.ttl)
-		p.later(w.between(0, l.ttl), func(time.Duration) { p.decide(l) })
+func (p *clientProcess) renew(l *lease) {
+	env := p.env
+	cluster := env.oracle.clusters
+	call := &sessionlessCall{
+		msg: sessionlessRequest{
+			command: &locktable.RenewLease{Name: l.name, ID: l.job.leaseID, Token: l.token, TTL: l.ttl},
+		},
 	}
-	p.attempt(asked)
+	call.onResponse = func(resp *sessionlessResponse) {
+		if resp.reply.Code == locktable.BeingBroken {
+			env.hit("renewal of a broken lease rejected")
+			p.after(2*l.ttl, func(time.Duration) { p.removeLease(l) }) // valid until it expires
+			return
+		}
+		if resp.reply.Code != locktable.OK {
+			env.hit("lease lost")
+			p.removeLease(l)
+			return
+		}
+		env.hit("lease renewed")
+		l.job.cluster = cluster
+		l.extend(call.sentBootTime)
+		env.oracle.recordLeaseRenewal(l.token, call.sent, l.ttl)
+		p.after(env.between(0, l.ttl), func(time.Duration) { p.stepLease(l) })
+	}
+	p.attempt(call)
 }
 
-// decide goes on with a lease, or ends it.
-func (p *program) decide(l *lease) {
-	w := p.w
+// stepLease randomly renews, releases, abandons or hands over l.
+func (p *clientProcess) stepLease(l *lease) {
+	env := p.env
 	if !slices.Contains(p.leases, l) {
 		return
 	}
-	switch n := w.rand.IntN(6); {
-	case w.judge.resting || n == 0:
-		p.disown(l)
-		p.giveBack(l)
+	switch n := env.rand.IntN(6); {
+	case env.oracle.windingDown || n == 0:
+		p.removeLease(l)
+		p.releaseLease(l)
 	case n == 1:
-		w.hit("lease forgotten")
-		p.disown(l) // a job that ended without a word
+		env.hit("lease abandoned")
+		p.removeLease(l) // like a job that exits without releasing its lease
 	case n == 2:
-		p.disown(l) // whoever is given the reference may take it over at once
-		w.programs[w.rand.IntN(len(w.programs))].takeOver(l)
+		p.removeLease(l) // the successor may take the lease over immediately
+		env.processes[env.rand.IntN(len(env.processes))].takeOver(l)
 	default:
-		// Sometimes shorter than before, which must not move the deadline back.
+		// Sometimes renew with a shorter TTL, which must not move the deadline back.
 		if n == 3 {
 			l.ttl = max(locktable.LeaseMin, l.ttl/2)
 		}
@@ -178,52 +189,61 @@ func (p *program) decide(l *lease) {
 	}
 }
 
-func (p *program) giveBack(l *lease) {
-	p.request(outside{command: &locktable.ReleaseLease{Name: l.name, ID: l.job.leaseID, Token: l.token}}, func(t *outsideReply) {
-		if t.reply.Code == locktable.OK {
-			p.w.hit("lease released")
-		}
-	})
+func (p *clientProcess) releaseLease(l *lease) {
+	p.call(sessionlessRequest{command: &locktable.ReleaseLease{Name: l.name, ID: l.job.leaseID, Token: l.token}},
+		func(resp *sessionlessResponse) {
+			if resp.reply.Code == locktable.OK {
+				p.env.hit("lease released")
+			}
+		})
 }
 
-// takeOver takes a lease over from another program.
-func (p *program) takeOver(l *lease) {
-	w := p.w
-	if !p.alive || p.leaving {
+// takeOver takes over l from its previous holder.
+func (p *clientProcess) takeOver(l *lease) {
+	env := p.env
+	if !p.alive || p.exiting {
 		return
 	}
 	next := *l
-	next.job.leaseID, next.until = w.drawID(), 0
+	next.job.leaseID, next.until = env.randomID(), 0
 	cmd := &locktable.TakeLease{Name: l.name, ID: l.job.leaseID, Token: l.token, NewID: next.job.leaseID, TTL: l.ttl}
-	p.input(func(time.Duration) {
-		p.request(outside{command: cmd}, func(t *outsideReply) {
-			if t.reply.Code != locktable.Granted {
-				w.hit("lease not taken over")
+	p.post(func(time.Duration) {
+		p.call(sessionlessRequest{command: cmd}, func(resp *sessionlessResponse) {
+			if resp.reply.Code != locktable.Granted {
+				env.hit("lease takeover rejected")
 				return
 			}
-			w.hit("lease taken over")
-			next.token = t.reply.Token
-			p.own(&next)
+			env.hit("lease taken over")
+			next.token = resp.reply.Token
+			p.addLease(&next)
 		})
 	})
 }
 
-// checkTokens asks what the tokens that the program knows are worth, as a resource would.
-func (p *program) checkTokens() {
-	w := p.w
+// checkTokens queries the validity of one of the client's tokens and of the preceding token, as a
+// fenced resource would.
+func (p *clientProcess) checkTokens() {
+	env := p.env
 	if len(p.holds) == 0 {
 		return
 	}
-	b := p.holds[w.rand.IntN(len(p.holds))]
-	asked := &ask{msg: outside{tokens: []token{{b.job.names[0], b.token}, {b.job.names[0], b.token - 1}}}}
-	asked.then = func(t *outsideReply) {
-		w.hit("tokens checked")
-		if t.index < asked.at {
-			w.fail("program %d: tokens are checked at %d, and %d was applied when that was asked", p.id, t.index, asked.at)
+	hold := p.holds[env.rand.IntN(len(p.holds))]
+	call := &sessionlessCall{
+		msg: sessionlessRequest{
+			tokens: []lockToken{{hold.job.names[0], hold.token}, {hold.job.names[0], hold.token - 1}},
+		},
+	}
+	call.onResponse = func(resp *sessionlessResponse) {
+		env.hit("tokens checked")
+		if resp.index < call.minIndex {
+			env.fail("client %d: stale token check at index %d, but index %d was applied before the request was sent",
+				p.id, resp.index, call.minIndex)
 		}
-		if slices.Contains(p.holds, b) && w.judge.sureOf(p, b) && t.checks[0].Validity != locktable.Valid {
-			w.fail("program %d holds %s by token %d, which is said to be %v", p.id, b.job.names[0], b.token, t.checks[0].Validity)
+		if slices.Contains(p.holds, hold) && env.oracle.reliesOn(p, hold) &&
+			resp.checks[0].Validity != locktable.Valid {
+			env.fail("client %d holds %s with token %d, but the token check returned %v",
+				p.id, hold.job.names[0], hold.token, resp.checks[0].Validity)
 		}
 	}
-	p.attempt(asked)
+	p.attempt(call)
 }

@@ -11,116 +11,155 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// options are what a seed draws: what the programs do, what befalls raft and its disks, and how the nodes talk to each other.
-// Probabilities are in 1,000.
+// options holds the parameters that are generated from a seed: the client workload, the faults of
+// Raft and its disks, and the behavior of the network between the client ports. Rates are per
+// 1,000.
 type options struct {
-	programs programOptions
-	raft     rafttest.Swarm
+	client clientOptions
+	raft   rafttest.Swarm
 
-	loss, double, late int
-	delayMost          time.Duration // of a message between nodes
-	decideMost         time.Duration // between a decision of the leader and its proposal
-	flushMost          time.Duration // until a flush of the checkpoint begins
-	crashInFlush       int
-	backup             time.Duration // mean time between two backups; 0: there are none
-	lost               bool          // all nodes are lost in the end of the faults, and a backup is restored
-	crowded            bool          // one node has no place for clients, as connections that nobody closes fill it, also after a restart
+	dropRate, duplicateRate, lateRate int // rates of faults for messages between nodes
+
+	maxPeerLatency  time.Duration // maximum latency between nodes
+	maxProposeDelay time.Duration // maximum time from a leader's decision to its proposal
+	maxFlushDelay   time.Duration // maximum time before a checkpoint flush starts
+	flushCrashRate  int
+	backupInterval  time.Duration // mean time between backups; 0 disables them
+	// restore causes all nodes to be lost at the end of the fault phase. The cluster is then
+	// restored from a backup.
+	restore bool
+	// saturated causes idle connections to use up one node's client limit, even after a restart.
+	saturated bool
 }
 
-// programOptions say what the programs do and what happens to them. Probabilities are in 1,000. The times of faults are means; 0 means that
-// the world does not know the fault.
-type programOptions struct {
+// clientOptions configures the workload and the faults of the client processes. Rates are per
+// 1,000.
+type clientOptions struct {
 	clients, workers, names int
 
-	ttl        time.Duration
-	grace      int           // clients in 1,000 that ask for release on disconnect
-	drift      int           // most parts per million of a clock, at most 4,900
-	streamMost time.Duration // of a message between client and node
-	noticeMost time.Duration // until an end sees that its connection broke
-	stall      int           // messages of a stream
-	lateMost   time.Duration // and for how long
+	ttl            time.Duration
+	graceRate      int           // rate of clients that release their locks on disconnect
+	maxDrift       int           // maximum clock drift in parts per million, up to 4,900
+	maxLatency     time.Duration // maximum latency between a client and a node
+	maxDetectDelay time.Duration // maximum time to detect a broken connection
+	stallRate      int           // rate of messages that stall their connection
+	maxStall       time.Duration // maximum delay of a stalled or late message
 
-	breaks, clientPause, suspend, kill, leave time.Duration
+	// The mean time between faults of each kind. Zero disables the fault.
+	disconnectInterval, pauseInterval, suspendInterval, killInterval, exitInterval time.Duration
 
-	hold, think time.Duration // of the workers
-	abandon     int           // calls in 1,000 that are given up
-	leases      int           // jobs in 1,000 that ask for a lease
-	elections   int           // jobs in 1,000 that stand for election
-	checks      int           // turns in 1,000 that check tokens
-	steer       int           // turns in 1,000 in which somebody breaks a hold, and requests that ask for what steering brings
+	maxHoldTime, maxThinkTime time.Duration // maximum time that a worker holds a lock or idles
+	abandonRate               int           // rate of calls that are canceled
+	leaseRate                 int           // rate of jobs that request a lease
+	electionRate              int           // rate of jobs that campaign in an election
+	checkRate                 int           // rate of iterations that check tokens
+	// advancedRate is the rate at which workers use breaks, nominations, priorities, parent holds
+	// and minimum holds.
+	advancedRate int
 
-	trace func(string) // nil, or what prints every line of the trace
+	trace func(string) // if not nil, called with each line of the trace
 }
 
-// leaseMost returns the longest TTL of a lease.
-func (o *programOptions) leaseMost() time.Duration { return locktable.LeaseMin + o.ttl }
+// maxLeaseTTL returns the maximum TTL of a lease.
+func (o *clientOptions) maxLeaseTTL() time.Duration { return locktable.LeaseMin + o.ttl }
 
-// String prints what is drawn about the programs.
-func (o *programOptions) String() string {
+// String formats the client options for a failure report.
+func (o *clientOptions) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "clients=%d workers=%d names=%d ttl=%v grace=%d drift=%dppm stream=%v notice=%v stall=%d latest=%v", o.clients, o.workers,
-		o.names, o.ttl, o.grace, o.drift, o.streamMost, o.noticeMost, o.stall, o.lateMost)
-	fmt.Fprintf(&b, " break=%v client-pause=%v suspend=%v kill=%v leave=%v", o.breaks, o.clientPause, o.suspend, o.kill, o.leave)
-	fmt.Fprintf(&b, " hold=%v think=%v abandon=%d leases=%d elections=%d checks=%d steer=%d", o.hold, o.think, o.abandon, o.leases, o.elections, o.checks,
-		o.steer)
+	fmt.Fprintf(&b,
+		"clients=%d workers=%d names=%d ttl=%v grace=%d drift=%dppm latency=%v detect=%v stall=%d max-stall=%v",
+		o.clients, o.workers, o.names, o.ttl, o.graceRate, o.maxDrift, o.maxLatency, o.maxDetectDelay, o.stallRate,
+		o.maxStall)
+	fmt.Fprintf(&b, " disconnect=%v client-pause=%v suspend=%v kill=%v exit=%v",
+		o.disconnectInterval, o.pauseInterval, o.suspendInterval, o.killInterval, o.exitInterval)
+	fmt.Fprintf(&b, " hold=%v think=%v abandon=%d leases=%d elections=%d checks=%d advanced=%d",
+		o.maxHoldTime, o.maxThinkTime, o.abandonRate, o.leaseRate, o.electionRate, o.checkRate,
+		o.advancedRate)
 	return b.String()
 }
 
-// draw draws the options of a seed.
-func draw(seed uint64, rng *rand.Rand) options {
-	pick := func(ds ...time.Duration) time.Duration { return ds[rng.IntN(len(ds))] }
-	chance := func(ps ...int) int { return ps[rng.IntN(len(ps))] }
+// randomOptions generates the options for a seed.
+func randomOptions(seed uint64, rng *rand.Rand) options {
+	pickDuration := func(values ...time.Duration) time.Duration { return values[rng.IntN(len(values))] }
+	pickInt := func(values ...int) int { return values[rng.IntN(len(values))] }
 	const ms, s = time.Millisecond, time.Second
 	o := options{
-		programs: programOptions{
-			clients: 2 + rng.IntN(4), workers: 1 + rng.IntN(3), names: 1 + rng.IntN(3),
-			ttl:   pick(session.TTLMin, session.TTLMin, 1500*ms, 3*s, 6*s),
-			grace: chance(0, 0, 300, 1000), drift: chance(0, 500, 4_900),
-			streamMost: pick(ms, 20*ms), noticeMost: pick(10*ms, s, 5*s), stall: chance(0, 2, 20), lateMost: pick(s, 5*s, 20*s),
-			hold: pick(10*ms, 200*ms, 2*s), think: pick(ms, 50*ms, 500*ms), abandon: chance(0, 50, 400),
-			leases: chance(0, 100, 300), elections: chance(0, 100, 300), checks: chance(0, 100, 500), steer: chance(0, 100, 500),
+		client: clientOptions{
+			clients:        2 + rng.IntN(4),
+			workers:        1 + rng.IntN(3),
+			names:          1 + rng.IntN(3),
+			ttl:            pickDuration(session.TTLMin, session.TTLMin, 1500*ms, 3*s, 6*s),
+			graceRate:      pickInt(0, 0, 300, 1000),
+			maxDrift:       pickInt(0, 500, 4_900),
+			maxLatency:     pickDuration(ms, 20*ms),
+			maxDetectDelay: pickDuration(10*ms, s, 5*s),
+			stallRate:      pickInt(0, 2, 20),
+			maxStall:       pickDuration(s, 5*s, 20*s),
+			maxHoldTime:    pickDuration(10*ms, 200*ms, 2*s),
+			maxThinkTime:   pickDuration(ms, 50*ms, 500*ms),
+			abandonRate:    pickInt(0, 50, 400),
+			leaseRate:      pickInt(0, 100, 300),
+			electionRate:   pickInt(0, 100, 300),
+			checkRate:      pickInt(0, 100, 500),
+			advancedRate:   pickInt(0, 100, 500),
 		},
-		raft: rafttest.DrawSwarm(seed),
-		loss: chance(0, 10, 100, 300), double: chance(0, 50, 300), late: chance(0, 5, 50),
-		delayMost: pick(ms, 10*ms, 150*ms), decideMost: pick(100*time.Microsecond, 5*ms, 300*ms), flushMost: pick(0, 10*ms, s),
-		crashInFlush: chance(0, 0, 2, 50), crowded: seed%4 == 0,
+		raft:            rafttest.DrawSwarm(seed),
+		dropRate:        pickInt(0, 10, 100, 300),
+		duplicateRate:   pickInt(0, 50, 300),
+		lateRate:        pickInt(0, 5, 50),
+		maxPeerLatency:  pickDuration(ms, 10*ms, 150*ms),
+		maxProposeDelay: pickDuration(100*time.Microsecond, 5*ms, 300*ms),
+		maxFlushDelay:   pickDuration(0, 10*ms, s),
+		flushCrashRate:  pickInt(0, 0, 2, 50),
+		saturated:       seed%4 == 0,
 	}
-	p := &o.programs
-	for _, fault := range []*time.Duration{&p.breaks, &p.clientPause, &p.suspend, &p.kill, &p.leave} {
-		*fault = pick(0, 0, p.ttl, 3*p.ttl, 10*p.ttl)
+	client := &o.client
+	for _, interval := range []*time.Duration{
+		&client.disconnectInterval, &client.pauseInterval, &client.suspendInterval,
+		&client.killInterval, &client.exitInterval,
+	} {
+		*interval = pickDuration(0, 0, client.ttl, 3*client.ttl, 10*client.ttl)
 	}
-	// The guarantees assume clocks within 1 % of each other. Raft itself is tested with worse ones.
-	o.raft.Drift = int64(p.drift)
-	o.raft.Duration = pick(10*s, 20*s, 30*s)
+	// The guarantees assume that clock rates differ by at most 1%. Raft's own simulator tests
+	// larger drift.
+	o.raft.Drift = int64(client.maxDrift)
+	o.raft.Duration = pickDuration(10*s, 20*s, 30*s)
 	o.raft.TraceEvents = 60
-	// Where every entry travels or is applied alone, the cluster takes some dozens a second. More programs than that serves repeat what
-	// is not answered in time, and so keep it from ever being so.
-	if o.raft.MaxInflight == 1 || o.raft.MaxApplyBytes == 1 || o.raft.Times.Apply > 10*ms && o.raft.MaxApplyBytes < 1<<20 {
-		p.clients, p.workers, p.ttl, p.think = min(p.clients, 3), 1, max(p.ttl, 3*s), max(p.think, 50*ms)
+	// If entries are replicated or applied one at a time, the cluster handles only a few dozen per
+	// second. Reduce the load, or else retries of timed-out requests keep the cluster overloaded
+	// forever.
+	if o.raft.MaxInflight == 1 || o.raft.MaxApplyBytes == 1 ||
+		o.raft.Times.Apply > 10*ms && o.raft.MaxApplyBytes < 1<<20 {
+		client.clients, client.workers = min(client.clients, 3), 1
+		client.ttl, client.maxThinkTime = max(client.ttl, 3*s), max(client.maxThinkTime, 50*ms)
 	}
-	// Where the log keeps one entry, a node that falls behind is sent a snapshot, and answers no KeepAlive until it has taken it in.
-	// If it applies its entries one by one as well, it falls behind again and again.
+	// If the log retains a single entry, a lagging node needs a snapshot and cannot respond to
+	// keepalives until it has installed it. If the node also applies entries one at a time, it
+	// falls behind repeatedly. Both cases need a longer TTL.
 	if o.raft.KeepEntries == 1 {
-		p.ttl = max(p.ttl, 3*s)
+		client.ttl = max(client.ttl, 3*s)
 		if o.raft.MaxApplyBytes == 1 {
-			p.ttl = max(p.ttl, 10*s)
+			client.ttl = max(client.ttl, 10*s)
 		}
 	}
-	// Raft deposes a leader that hears nothing soon enough to hide what it would do wrong as long as it believes in itself. So in some
-	// seeds nothing else befalls raft than that another takes over, now and then behind the leader's back.
+	// Raft normally deposes an isolated leader so quickly that the mistakes of a stale leader stay
+	// hidden. To expose them, some seeds use a long election timeout and inject only leadership
+	// transfers, some of which the old leader does not notice.
 	if seed%4 == 1 {
 		o.raft.Voters, o.raft.Election = max(o.raft.Voters, 3), max(o.raft.Election, 16*o.raft.Heartbeat)
 		o.raft.Faults, o.raft.FaultEvery, o.raft.FaultLasts = map[string]bool{rafttest.FaultTransfer: true}, 500*ms, 2*s
 	}
-	if o.lost = rng.IntN(5) == 0; o.lost {
-		o.backup = pick(s, 5*s)
+	if o.restore = rng.IntN(5) == 0; o.restore {
+		o.backupInterval = pickDuration(s, 5*s)
 		o.raft.Duration /= 2
 	}
 	return o
 }
 
-// String prints every option.
+// String formats all options for a failure report.
 func (o *options) String() string {
-	return fmt.Sprintf("%v loss=%d double=%d late=%d delay=%v decide=%v flush=%v crash-in-flush=%d backup=%v lost=%t crowded=%t raft=%v", &o.programs, o.loss, o.double, o.late,
-		o.delayMost, o.decideMost, o.flushMost, o.crashInFlush, o.backup, o.lost, o.crowded, o.raft)
+	return fmt.Sprintf("%v drop=%d duplicate=%d late=%d peer-latency=%v propose=%v flush=%v crash-in-flush=%d "+
+		"backup=%v restore=%t saturated=%t raft=%v",
+		&o.client, o.dropRate, o.duplicateRate, o.lateRate, o.maxPeerLatency, o.maxProposeDelay, o.maxFlushDelay,
+		o.flushCrashRate, o.backupInterval, o.restore, o.saturated, o.raft)
 }

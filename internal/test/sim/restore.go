@@ -11,21 +11,22 @@ import (
 	"github.com/lockd/lockd/raft/rafttest"
 )
 
-// backup is what an operator keeps: the stream of a node's checkpoint.
+// backup is a saved snapshot of a node's checkpoint.
 type backup struct {
-	mark   raft.Mark
-	stream []byte
-	at     time.Duration
+	meta    raft.Mark
+	stream  []byte
+	savedAt time.Duration
 }
 
-// birthday is what the wall clocks show when a run begins.
-var birthday = time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
+// epoch is the wall clock time at the start of a run.
+var epoch = time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
 
-func (s *service) wall(at time.Duration) time.Time { return birthday.Add(at) }
+func (s *simulation) wallTime(at time.Duration) time.Time { return epoch.Add(at) }
 
-// Found implements rafttest.Founder: a cluster begins with an incarnation, and after a disaster with what the backup holds.
-func (s *service) Found(n *rafttest.Node, first raft.Config) (raft.Mark, error) {
-	m := s.states[n.ID()]
+// Found implements rafttest.Founder. It bootstraps a new cluster incarnation, starting from the
+// backup if there is one.
+func (s *simulation) Found(n *rafttest.Node, first raft.Config) (raft.Mark, error) {
+	m := s.machines[n.ID()]
 	cmd := &locktable.Incarnate{Exact: true}
 	for i := range cmd.Incarnation {
 		cmd.Incarnation[i] = byte(s.rand.Uint32())
@@ -33,37 +34,37 @@ func (s *service) Found(n *rafttest.Node, first raft.Config) (raft.Mark, error) 
 	var saved time.Time
 	var counter uint64
 	if s.backup != nil {
-		if err := m.load(s.backup); err != nil {
+		if err := m.loadBackup(s.backup); err != nil {
 			return raft.Mark{}, err
 		}
-		saved, cmd.Wait = s.wall(s.backup.at), s.embargo
+		saved, cmd.Wait = s.wallTime(s.backup.savedAt), s.embargo
 		m.replica.View(func(t *locktable.Table) { counter = t.Counter() })
 	}
 	var err error
-	if cmd.Seed, err = locktable.TokenSeed(s.wall(s.now), birthday, saved, counter); err != nil {
+	if cmd.Seed, err = locktable.TokenSeed(s.wallTime(s.now), epoch, saved, counter); err != nil {
 		return raft.Mark{}, err
 	}
-	mark, err := m.replica.Found(first, cmd)
+	meta, err := m.replica.Found(first, cmd)
 	if err != nil {
 		return raft.Mark{}, err
 	}
-	s.judge.found(uint64(mark.Index), uint64(mark.Term), locktable.Encode(cmd))
-	m.replica.View(func(t *locktable.Table) { s.judge.compare(m.server.place, t) })
-	return mark, nil
+	s.oracle.bootstrap(uint64(meta.Index), uint64(meta.Term), locktable.Encode(cmd))
+	m.replica.View(func(t *locktable.Table) { s.oracle.checkState(m.server.nodeIndex, t) })
+	return meta, nil
 }
 
-// load takes the state of a backup, as an operator's restore does.
-func (m *state) load(b *backup) error {
+// loadBackup replaces the node's state with b, as a restore does.
+func (m *stateMachine) loadBackup(b *backup) error {
 	store := checkpoint.OpenMemory(m.media)
-	nothing := func(checkpoint.Record) error { return nil }
-	if err := store.Load(nothing); err != nil {
+	discard := func(checkpoint.Record) error { return nil }
+	if err := store.Load(discard); err != nil {
 		return err
 	}
-	staged, err := store.Restore(b.mark, bytes.NewReader(b.stream))
+	staged, err := store.Restore(b.meta, bytes.NewReader(b.stream))
 	if err != nil {
 		return err
 	}
-	if err := staged.Load(nothing); err != nil {
+	if err := staged.Load(discard); err != nil {
 		return err
 	}
 	if err := staged.Commit(); err != nil {
@@ -73,9 +74,10 @@ func (m *state) load(b *backup) error {
 	return nil
 }
 
-// save takes a backup of any node that has a state.
-func (s *service) save() {
-	n := s.sim.Places()[s.rand.IntN(len(s.sim.Places()))]
+// saveBackup takes a backup from a random node. It does nothing if that node is down or has no
+// state.
+func (s *simulation) saveBackup() {
+	n := s.cluster.Places()[s.rand.IntN(len(s.cluster.Places()))]
 	snapshot, err := n.Machine().Snapshot()
 	if !n.Running() || err != nil {
 		return
@@ -86,26 +88,28 @@ func (s *service) save() {
 		return
 	}
 	s.hit("backup")
-	s.backup = &backup{mark: snapshot.Mark(), stream: stream, at: s.now}
+	s.backup = &backup{meta: snapshot.Mark(), stream: stream, savedAt: s.now}
 }
 
-// disaster follows the loss of all nodes: a while later another cluster begins with the backup. It reports false if there is none.
-func (s *service) disaster() bool {
+// prepareRestore simulates the downtime after all nodes are lost and rolls the oracle back to the
+// backup. It reports false if there is no backup or the run has failed.
+func (s *simulation) prepareRestore() bool {
 	if s.backup == nil || s.err != nil {
 		return false
 	}
 	s.hit("restore")
-	s.tracef("all nodes are lost; the backup is of entry %d", s.backup.mark.Index)
-	down := s.between(0, s.opts.ttl)
+	s.tracef("all nodes lost; restoring the backup at index %d", s.backup.meta.Index)
+	downtime := s.between(0, s.opts.ttl)
 	s.embargo = -1
-	if s.chance(500) { // the operator knows that nobody can believe any more that he holds something
-		s.hit("restore without waiting")
-		down, s.embargo = 2*s.opts.ttl+2*s.opts.leaseMost()+time.Second, 0
+	// Stay down until every hold has expired, which makes the embargo unnecessary.
+	if s.chance(500) {
+		s.hit("restore without embargo")
+		downtime, s.embargo = 2*s.opts.ttl+2*s.opts.maxLeaseTTL()+time.Second, 0
 	}
-	s.run(s.now + down)
+	s.run(s.now + downtime)
 	s.generation++
 	s.offset = s.now
-	clear(s.states)
-	s.judge.goBack(uint64(s.backup.mark.Index))
+	clear(s.machines)
+	s.oracle.rollBack(uint64(s.backup.meta.Index))
 	return s.err == nil
 }

@@ -10,28 +10,33 @@ import (
 	"github.com/lockd/lockd/raft/rafttest"
 )
 
-// Result is what a run came to.
+// Result is the outcome of a run.
 type Result struct {
 	Options string
 	Stats   Stats
 	Raft    rafttest.Coverage
-	Steps   int           // events of all kinds
-	Virtual time.Duration // how long it took in the world
+	Steps   int           // number of events
+	Virtual time.Duration // virtual time elapsed
 	WAL     bool
-	Hash    uint64 // of everything that happened: the same for the same seed
-	Err     error  // what was wrong
-	Tail    string // the last events
+	Hash    uint64 // hash of all events; equal for equal seeds
+	Err     error  // first failure, or nil
+	Tail    string // last lines of the trace, if Err is set
 }
 
-// Run runs one seed. Show, if it is not nil, is given every line of the service's trace.
-func Run(seed uint64, show func(string)) Result {
+// Run simulates one seed. If logLine is not nil, it is called with each line of the service trace.
+func Run(seed uint64, logLine func(string)) Result {
 	rng := rand.New(rand.NewPCG(seed, 0x736572766963))
-	opts := draw(seed, rng)
-	opts.programs.trace = show
-	s := &service{drawn: opts, swarm: opts.raft, world: newWorld(opts.programs, rng), states: map[raft.PeerID]*state{}}
+	opts := randomOptions(seed, rng)
+	opts.client.trace = logLine
+	s := &simulation{
+		config:      opts,
+		swarm:       opts.raft,
+		environment: newEnvironment(opts.client, rng),
+		machines:    map[raft.PeerID]*stateMachine{},
+	}
 	r := Result{Options: opts.String(), Raft: rafttest.Coverage{}, WAL: opts.raft.WAL}
-	raftRun := func(swarm rafttest.Swarm, lost bool) {
-		report := rafttest.RunWith(swarm, s, rafttest.SimOptions{Beside: s, Lost: lost})
+	runCluster := func(swarm rafttest.Swarm, loseAllNodes bool) {
+		report := rafttest.RunWith(swarm, s, rafttest.SimOptions{Beside: s, Lost: loseAllNodes})
 		r.Raft.Add(report.Coverage)
 		r.Steps += report.Steps
 		r.Virtual += report.Time
@@ -40,14 +45,14 @@ func Run(seed uint64, show func(string)) Result {
 			r.Err = report.Err
 		}
 		if r.Err != nil {
-			r.Tail = s.tail() + "\nthe last events of raft:\n" + strings.Join(report.Trace, "\n")
+			r.Tail = s.tail() + "\nlast Raft events:\n" + strings.Join(report.Trace, "\n")
 		}
 	}
-	raftRun(opts.raft, opts.lost)
-	if r.Err == nil && opts.lost && s.disaster() {
+	runCluster(opts.raft, opts.restore)
+	if r.Err == nil && opts.restore && s.prepareRestore() {
 		next := opts.raft
 		next.Seed += 1 << 32
-		raftRun(next, false)
+		runCluster(next, false)
 	}
 	if r.Err == nil {
 		r.Err = s.err
@@ -56,8 +61,9 @@ func Run(seed uint64, show func(string)) Result {
 	return r
 }
 
-// Failure describes a failed run, and how to see it again.
+// Failure describes a failed run and includes the command that replays it.
 func (r Result) Failure(seed uint64) string {
-	return fmt.Sprintf("seed %d: %v\noptions: %s\n%s\nreplay: LOCKD_SEED=%d LOCKD_SEEDS=1 LOCKD_TRACE=1 go test ./internal/test/sim/ -run '^TestSimSeeds$' -v",
+	return fmt.Sprintf("seed %d: %v\noptions: %s\n%s\n"+
+		"replay: LOCKD_SEED=%d LOCKD_SEEDS=1 LOCKD_TRACE=1 go test ./internal/test/sim/ -run '^TestSimSeeds$' -v",
 		seed, r.Err, r.Options, r.Tail, seed)
 }

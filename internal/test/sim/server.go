@@ -10,84 +10,86 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// server is what a node's process has around its raft and its state: the part that leads, and the part that faces clients and other
-// nodes. All but what follows an applied entry at once happens in one loop, which takes what arrived in its order.
+// server models the parts of a node's process other than Raft and the state machine: the leader
+// loop and the client port. Callbacks for applied entries run synchronously. Everything else runs
+// in one loop that handles messages in arrival order.
 type server struct {
-	*service
-	*state
-	place int // counts from zero
-	boot  int
-	up    bool
+	*simulation
+	*stateMachine
+	nodeIndex int // zero-based
+	boot      int
+	up        bool
 
-	inbox    []any
-	draining bool // the loop will look into the inbox
+	inbox          []any
+	drainScheduled bool // a call to drain is scheduled
 
-	standing raft.Standing
-	core     *leader.Core
-	watch    *watch
-	applies  raft.Position
-	skipped  time.Duration // of its stops, what a leader must not count
-	turned   time.Duration // when the leader's last turn was, true time
-	planned  time.Duration // of its next one
-	unserved []*command    // that wait for the leader's own first entry
+	softState     raft.Standing
+	core          *leader.Core
+	expiryMonitor *expiryMonitor
+	lastApplied   raft.Position
+	skipped       time.Duration // time spent paused that a leader must not count toward TTLs
+	lastStep      time.Duration // virtual time of the last leader step
+	nextStep      time.Duration // virtual time of the next leader step
+	deferred      []*command    // waiting for the first entry of the leader's term
 
-	front
+	clientPort
 }
 
-// pace is how long the leader's turns are apart that are taken for KeepAlives and rounds.
-const pace = 10 * time.Millisecond
+// minStepInterval is the minimum time between leader steps that are triggered by keepalives and
+// quorum rounds.
+const minStepInterval = 10 * time.Millisecond
 
-func newServer(m *state) *server {
-	n := &server{service: m.s, state: m, place: int(m.node.ID().Node - 1), planned: never}
-	n.front = newFront(n)
+func newServer(m *stateMachine) *server {
+	n := &server{simulation: m.sim, stateMachine: m, nodeIndex: int(m.node.ID().Node - 1), nextStep: never}
+	n.clientPort = newClientPort(n)
 	return n
 }
 
-func (n *server) started() {
+func (n *server) onStart() {
 	n.boots++
 	n.boot = n.boots
-	n.up, n.planned, n.skipped = true, never, 0
-	n.standing = raft.Standing{}
-	n.applies = raft.Position{Index: n.replica.Mark().Index, Term: n.replica.Mark().Term}
-	n.tracef("node %d starts at %d", n.place, n.applies.Index)
-	n.crowd()
-	n.sweep()
+	n.up, n.nextStep, n.skipped = true, never, 0
+	n.softState = raft.Standing{}
+	n.lastApplied = raft.Position{Index: n.replica.Mark().Index, Term: n.replica.Mark().Term}
+	n.tracef("node %d starts at index %d", n.nodeIndex, n.lastApplied.Index)
+	n.fillWithIdleConns()
+	n.monitorQuorum()
 }
 
-// ended forgets what only the process knew. Its connections end with it.
-func (n *server) ended() {
-	n.tracef("node %d ends", n.place)
-	n.up, n.draining, n.inbox, n.unserved = false, false, nil, nil
-	n.core, n.watch = nil, nil
+// onStop discards the volatile state of the process and breaks its connections.
+func (n *server) onStop() {
+	n.tracef("node %d stops", n.nodeIndex)
+	n.up, n.drainScheduled, n.inbox, n.deferred = false, false, nil, nil
+	n.core, n.expiryMonitor = nil, nil
 	for _, c := range n.clients {
 		c.sever()
 	}
-	n.front = newFront(n)
+	n.clientPort = newClientPort(n)
 }
 
-func (n *server) resumed(after time.Duration) {
-	n.skipped += max(0, after-session.StallMax)
+func (n *server) onResume(paused time.Duration) {
+	n.skipped += max(0, paused-session.StallMax)
 }
 
-// awake is how long the node has been awake, as far as a leader may count it.
-func (n *server) awake() time.Duration { return n.now - n.skipped }
+// activeTime returns the virtual time minus the pauses that a leader must not count toward TTLs.
+func (n *server) activeTime() time.Duration { return n.now - n.skipped }
 
-// receive puts something into the inbox. A process that is stopped looks into it when it goes on.
+// receive queues msg for the server loop. A paused process handles it after resuming.
 func (n *server) receive(msg any) {
 	if !n.up {
 		return
 	}
 	n.inbox = append(n.inbox, msg)
-	if n.draining {
+	if n.drainScheduled {
 		return
 	}
-	n.draining = true
+	n.drainScheduled = true
 	n.node.After(n.between(0, 100*time.Microsecond), "server", n.drain)
 }
 
-// drain takes what has arrived.
+// drain handles all queued messages.
 func (n *server) drain() {
-	n.draining = false
+	n.drainScheduled = false
 	for len(n.inbox) > 0 && n.err == nil && n.up {
 		msg := n.inbox[0]
 		n.inbox = n.inbox[1:]
@@ -98,214 +100,222 @@ func (n *server) drain() {
 func (n *server) handle(msg any) {
 	switch m := msg.(type) {
 	case raft.Standing:
-		n.stands(m)
-	case fromClient:
-		n.fromClient(m)
-	case forward:
-		n.forwarded(m)
-	case outcome:
-		n.outcomes(m)
+		n.handleSoftState(m)
+	case clientMessage:
+		n.handleClientMessage(m)
+	case forwardRequest:
+		n.handleForwardRequest(m)
+	case forwardResponse:
+		n.handleForwardResponse(m)
 	case digest:
-		n.digested(m)
-	case digestAnswer:
-		n.answered(m)
-	case parted:
-		n.disconnected(m)
-	case roundOver:
-		n.roundOver(m)
+		n.handleDigest(m)
+	case digestResponse:
+		n.handleDigestResponse(m)
+	case disconnectReport:
+		n.handleDisconnectReport(m)
+	case roundResult:
+		n.handleRoundResult(m)
 	case func():
 		m()
 	}
 }
 
-// stands follows raft: a leadership begins, or is over.
-func (n *server) stands(s raft.Standing) {
-	n.standing = s
-	leads := s.Role == raft.Leader
-	if n.core != nil && (!leads || n.core.Term() != s.Term) {
-		n.tracef("node %d leads term %d no more", n.place, n.core.Term())
+// handleSoftState starts or ends a leadership in response to a change of Raft's state.
+func (n *server) handleSoftState(s raft.Standing) {
+	n.softState = s
+	isLeader := s.Role == raft.Leader
+	if n.core != nil && (!isLeader || n.core.Term() != s.Term) {
+		n.tracef("node %d is no longer the leader of term %d", n.nodeIndex, n.core.Term())
 		n.core.End()
-		n.core, n.watch = nil, nil
+		n.core, n.expiryMonitor = nil, nil
 	}
-	if leads && n.core == nil {
-		n.tracef("node %d leads term %d", n.place, s.Term)
+	if isLeader && n.core == nil {
+		n.tracef("node %d becomes the leader of term %d", n.nodeIndex, s.Term)
 		n.core = leader.NewCore(s.Term, n.node.Clock())
-		n.watch = n.judge.watch(n.place)
+		n.expiryMonitor = n.oracle.newExpiryMonitor(n.nodeIndex)
 		n.hit("leadership")
-		n.turnAt(n.now)
+		n.scheduleStep(n.now)
 	}
-	n.reroute()
-	n.beatNow()
+	n.retryWaiting()
+	n.scheduleFlush()
 }
 
-// applied follows an entry: the leader first, then whom it concerns.
-func (n *server) applied(a replica.Applied) {
-	n.applies = raft.Position{Index: a.Index, Term: a.Term}
+// onApplied passes an applied entry to the leader core and then to the subscribed clients.
+func (n *server) onApplied(a replica.Applied) {
+	n.lastApplied = raft.Position{Index: a.Index, Term: a.Term}
 	if n.core != nil {
 		n.core.Applied(n.node.Clock(), a)
 		switch {
 		case n.core.Serving():
 			for _, e := range a.Effects {
 				if e.Kind == locktable.Opened {
-					n.watch.began(e.Session, n.awake())
+					n.expiryMonitor.startSession(e.Session, n.activeTime())
 				}
 			}
 		case a.Term == n.core.Term():
-			n.turnAt(n.now)
+			n.scheduleStep(n.now)
 		}
 	}
-	n.tell(a)
-	n.release()
+	n.notifySubscribers(a)
+	n.deliverHeld()
 }
 
-// installed tells that a snapshot has replaced the state.
-func (n *server) installed() {
-	n.hit("state installed")
+// onSnapshotInstalled is called after a snapshot has replaced the node's state.
+func (n *server) onSnapshotInstalled() {
+	n.hit("snapshot replaced the lock table")
 	n.replica.View(func(t *locktable.Table) {
 		index, term := t.Index()
-		n.applies = raft.Position{Index: raft.Index(index), Term: raft.Term(term)}
-		n.judge.compare(n.place, t)
+		n.lastApplied = raft.Position{Index: raft.Index(index), Term: raft.Term(term)}
+		n.oracle.checkState(n.nodeIndex, t)
 	})
-	n.hangUp()
-	n.release()
+	n.closeSessionConns()
+	n.deliverHeld()
 }
 
-// turnAt makes the leader take a turn at a true time, or earlier.
-func (n *server) turnAt(at time.Duration) {
+// scheduleStep schedules a leader step at the given virtual time, unless an earlier step is already
+// scheduled.
+func (n *server) scheduleStep(at time.Duration) {
 	at = max(at, n.now)
-	if at >= n.planned {
+	if at >= n.nextStep {
 		return
 	}
-	n.planned = at
-	n.node.After(at-n.now, "turn of the leader", func() {
-		if n.planned == at {
-			n.planned = never
-			n.turn()
+	n.nextStep = at
+	n.node.After(at-n.now, "leader step", func() {
+		if n.nextStep == at {
+			n.nextStep = never
+			n.stepLeader()
 		}
 	})
 }
 
-// soon makes it take a turn when the pace allows.
-func (n *server) soon() { n.turnAt(n.turned + pace) }
+// scheduleNextStep schedules a leader step as soon as minStepInterval allows.
+func (n *server) scheduleNextStep() { n.scheduleStep(n.lastStep + minStepInterval) }
 
-// turn is a turn of the leader's loop.
-func (n *server) turn() {
-	r := n.core
-	if r == nil {
+// stepLeader runs one iteration of the leader loop.
+func (n *server) stepLeader() {
+	core := n.core
+	if core == nil {
 		return
 	}
-	n.turned = n.now
+	n.lastStep = n.now
 	var d leader.Decision
-	var old bool
+	var canUpgrade bool
 	now := n.node.Clock()
 	n.replica.View(func(t *locktable.Table) {
-		old = t.Version() < locktable.VersionMax
-		d = r.Decide(now, n.applies, t)
+		canUpgrade = t.Version() < locktable.VersionMax
+		d = core.Decide(now, n.lastApplied, t)
 		if d.Began {
-			for terms := range t.Lives() {
-				n.watch.began(terms.Life, n.awake())
+			for params := range t.Lives() {
+				n.expiryMonitor.startSession(params.Life, n.activeTime())
 			}
 		}
 	})
 	if d.Began {
-		n.tracef("node %d serves term %d at %d", n.place, r.Term(), n.applies.Index)
-		n.serve()
+		n.tracef("node %d starts serving term %d at index %d", n.nodeIndex, core.Term(), n.lastApplied.Index)
+		n.startServing()
 	}
 	if d.Late > 0 {
-		n.hit("late turn")
+		n.hit("leader loop stalled")
 	}
 	if d.Round != 0 {
-		n.beginRound(r, d.Round)
+		n.startRound(core, d.Round)
 	}
-	n.decided(d.Clock, d.Answers)
-	for _, life := range d.Expire {
-		n.watch.expiring(life, n.awake())
+	n.routeKeepAliveResponses(d.Clock, d.Answers)
+	for _, ref := range d.Expire {
+		n.expiryMonitor.checkExpiry(ref, n.activeTime())
 	}
 	if d.Expiring {
-		n.expire(r)
+		n.expire(core)
 	}
 	if len(d.Deserted) > 0 {
-		n.hit("deserted waiter")
-		n.own(r, &locktable.Expire{Term: uint64(r.Term()), Lives: d.Deserted, Waiters: true}, func(error) {})
+		n.hit("disconnected waiter expired")
+		n.proposeInternal(core, &locktable.Expire{Term: uint64(core.Term()), Lives: d.Deserted, Waiters: true},
+			func(error) {})
 	}
 	n.endBroken(d.Broken)
 	if d.Tick {
 		n.hit("tick")
-		n.own(r, &locktable.Tick{Term: uint64(r.Term())}, func(err error) {
-			r.TickOver()
+		n.proposeInternal(core, &locktable.Tick{Term: uint64(core.Term())}, func(err error) {
+			core.TickOver()
 			if err == nil {
-				n.turnAt(n.now)
+				n.scheduleStep(n.now)
 			}
 		})
 	}
-	if old && n.chance(5) {
+	if canUpgrade && n.chance(5) {
 		n.hit("upgrade")
-		n.own(r, &locktable.Upgrade{Term: uint64(r.Term()), Version: 1 + uint64(n.rand.IntN(locktable.VersionMax))}, func(error) {})
+		n.proposeInternal(core,
+			&locktable.Upgrade{Term: uint64(core.Term()), Version: 1 + uint64(n.rand.IntN(locktable.VersionMax))},
+			func(error) {})
 	}
 	if d.Unfit {
 		n.hit("unfit leader")
 		n.node.Transfer(raft.PeerID{})
 	}
-	n.turnAt(n.offset + n.node.When(now+d.Wait))
+	n.scheduleStep(n.offset + n.node.When(now+d.Wait))
 }
 
-// roundOver is the end of a quorum round.
-type roundOver struct {
+// roundResult is the result of a quorum round.
+type roundResult struct {
 	core   *leader.Core
 	number uint64
 	index  raft.Index
 	err    error
 }
 
-func (n *server) beginRound(r *leader.Core, number uint64) {
+func (n *server) startRound(core *leader.Core, number uint64) {
 	n.stats.Rounds++
-	for place := range n.sim.Places() {
-		if n.service.up(place) && n.serverAt(place).core != nil && n.serverAt(place).core.Term() > r.Term() {
-			n.hit("round of a stale leader")
+	for nodeIndex := range n.cluster.Places() {
+		if n.simulation.isUp(nodeIndex) && n.serverAt(nodeIndex).core != nil &&
+			n.serverAt(nodeIndex).core.Term() > core.Term() {
+			n.hit("round started by a stale leader")
 		}
 	}
-	n.node.Read(func(q *raft.Request) {
-		n.receive(roundOver{r, number, q.At.Index, q.Err})
+	n.node.Read(func(req *raft.Request) {
+		n.receive(roundResult{core, number, req.At.Index, req.Err})
 	})
 }
 
-// roundOver counts a round whose answer cannot be that of another leader.
-func (n *server) roundOver(m roundOver) {
+// handleRoundResult reports a quorum round to the leader core that started it. The round counts as
+// failed if the node is no longer the leader of that term, because another leader may have
+// confirmed the read.
+func (n *server) handleRoundResult(m roundResult) {
 	if s := n.node.Standing(); m.err == nil && (s.Role != raft.Leader || s.Term != m.core.Term()) {
-		n.hit("round of another leadership")
+		n.hit("round finished after leadership ended")
 		m.err = errDeposed
 	}
 	m.core.RoundOver(m.number, m.index, m.err)
 	if m.err == nil && n.core == m.core {
-		n.soon()
+		n.scheduleNextStep()
 	}
 }
 
-// expire ends the sessions that are due, entry by entry.
-func (n *server) expire(r *leader.Core) {
-	lives := r.Due()
-	if len(lives) == 0 {
+// expire proposes the expiry of the sessions that are due, one log entry at a time.
+func (n *server) expire(core *leader.Core) {
+	refs := core.Due()
+	if len(refs) == 0 {
 		return
 	}
-	n.own(r, &locktable.Expire{Term: uint64(r.Term()), Lives: lives}, func(err error) {
+	n.proposeInternal(core, &locktable.Expire{Term: uint64(core.Term()), Lives: refs}, func(err error) {
 		if err != nil {
-			n.hit("expire refused")
+			n.hit("expiry proposal failed")
 		}
-		r.Settle(lives)
-		n.expire(r)
+		core.Settle(refs)
+		n.expire(core)
 	})
 }
 
-// own proposes a command of the leader's own, in the term in which it was decided. Between the decision and the log lies a while.
-func (n *server) own(r *leader.Core, cmd locktable.Command, then func(error)) {
+// proposeInternal proposes a command that the leader generated, after a random delay. The proposal
+// is valid only in the term of core. The callback done runs only if that leadership has not ended.
+func (n *server) proposeInternal(core *leader.Core, cmd locktable.Command, done func(error)) {
 	data := locktable.Encode(cmd)
-	n.node.After(n.between(0, n.drawn.decideMost), "own proposal", func() {
-		locktable.SetStamp(data, r.Stamp(n.node.Clock()))
-		n.node.Propose(raft.Proposal{Term: r.Term(), Own: true, Data: data}, func(q *raft.Request) {
-			err := q.Err
+	n.node.After(n.between(0, n.config.maxProposeDelay), "internal proposal", func() {
+		locktable.SetStamp(data, core.Stamp(n.node.Clock()))
+		n.node.Propose(raft.Proposal{Term: core.Term(), Own: true, Data: data}, func(req *raft.Request) {
+			err := req.Err
 			n.receive(func() {
-				if n.core == r {
-					then(err)
+				if n.core == core {
+					done(err)
 				}
 			})
 		})

@@ -14,12 +14,12 @@ import (
 	"github.com/lockd/lockd/raft/rafttest"
 )
 
-// number returns a number from the environment.
-func number(t *testing.T, name string, otherwise uint64) uint64 {
+// envUint returns the value of the named environment variable, or fallback if it is unset.
+func envUint(t *testing.T, name string, fallback uint64) uint64 {
 	t.Helper()
 	s := os.Getenv(name)
 	if s == "" {
-		return otherwise
+		return fallback
 	}
 	n, err := strconv.ParseUint(s, 10, 64)
 	if err != nil {
@@ -28,13 +28,13 @@ func number(t *testing.T, name string, otherwise uint64) uint64 {
 	return n
 }
 
-// coverageSeeds is how many seeds must, between them, meet everything there is to meet.
+// coverageSeeds is the minimum batch size for which every event in sim.Expected must occur.
 const coverageSeeds = 500
 
-// totals sums up many runs.
+// totals accumulates the results of many runs.
 type totals struct {
 	stats    sim.Stats
-	coverage rafttest.Coverage // of the service, and of raft below it
+	coverage rafttest.Coverage // service and Raft events
 	seeds    int
 	steps    int
 	virtual  time.Duration
@@ -51,18 +51,19 @@ func (s *totals) add(r sim.Result) {
 	s.virtual += r.Virtual
 }
 
-// TestSimSeeds runs LOCKD_SEEDS seeds, beginning with LOCKD_SEED. With LOCKD_TRACE=1 it prints every line of their traces.
+// TestSimSeeds runs LOCKD_SEEDS seeds, starting at LOCKD_SEED. With LOCKD_TRACE=1 it logs their
+// full traces.
 func TestSimSeeds(t *testing.T) {
-	first, seeds := number(t, "LOCKD_SEED", 1), number(t, "LOCKD_SEEDS", 60)
-	var show func(string)
+	first, seeds := envUint(t, "LOCKD_SEED", 1), envUint(t, "LOCKD_SEEDS", 60)
+	var logLine func(string)
 	workers := runtime.GOMAXPROCS(0)
 	if os.Getenv("LOCKD_TRACE") != "" {
-		show, workers = func(line string) { t.Log(line) }, 1
+		logLine, workers = func(line string) { t.Log(line) }, 1
 	}
 	var next atomic.Uint64
 	var mu sync.Mutex // guards total
 	total := totals{coverage: rafttest.Coverage{}}
-	began := time.Now()
+	start := time.Now()
 	var wg sync.WaitGroup
 	for range workers {
 		wg.Go(func() {
@@ -71,7 +72,7 @@ func TestSimSeeds(t *testing.T) {
 				if i >= seeds {
 					return
 				}
-				r := sim.Run(first+i, show)
+				r := sim.Run(first+i, logLine)
 				mu.Lock()
 				total.add(r)
 				if r.Err != nil {
@@ -82,28 +83,31 @@ func TestSimSeeds(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	took := time.Since(began)
+	elapsed := time.Since(start)
 	if !t.Failed() {
-		t.Logf("%d seeds, %v of virtual time, %d events, %d commits, %d grants, %d quorum rounds in %v: %.0f events/s\n%v", total.seeds,
-			total.virtual.Round(time.Second), total.steps, total.stats.Commits, total.stats.Grants, total.stats.Rounds,
-			took.Round(time.Millisecond), float64(total.steps)/took.Seconds(), total.coverage)
+		t.Logf(
+			"%d seeds, %v of virtual time, %d events, %d commits, %d grants, %d quorum rounds in %v: %.0f events/s\n%v",
+			total.seeds, total.virtual.Round(time.Second), total.steps, total.stats.Commits, total.stats.Grants,
+			total.stats.Rounds, elapsed.Round(time.Millisecond), float64(total.steps)/elapsed.Seconds(), total.coverage)
 		if missing := total.coverage.Missing(sim.Expected()); seeds >= coverageSeeds && len(missing) > 0 {
-			t.Errorf("%d seeds have never met: %s", seeds, strings.Join(missing, "; "))
+			t.Errorf("events that never occurred in %d seeds: %s", seeds, strings.Join(missing, "; "))
 		}
 	}
 }
 
-// TestSimSameSeedSameTrace runs seeds twice: a simulation that cannot be repeated is of no use.
+// TestSimSameSeedSameTrace checks that runs are deterministic and that different seeds produce
+// different traces.
 func TestSimSameSeedSameTrace(t *testing.T) {
-	first := number(t, "LOCKD_SEED", 1)
+	first := envUint(t, "LOCKD_SEED", 1)
 	hashes := map[uint64]uint64{}
 	for seed := first; seed < first+5; seed++ {
 		a, b := sim.Run(seed, nil), sim.Run(seed, nil)
 		if a.Hash != b.Hash || a.Steps != b.Steps {
-			t.Errorf("seed %d takes two courses: %x with %d events, then %x with %d events", seed, a.Hash, a.Steps, b.Hash, b.Steps)
+			t.Errorf("seed %d is not deterministic: got hash %x with %d events, then %x with %d events",
+				seed, a.Hash, a.Steps, b.Hash, b.Steps)
 		}
 		if other, ok := hashes[a.Hash]; ok {
-			t.Errorf("seeds %d and %d take the same course", other, seed)
+			t.Errorf("seeds %d and %d produced the same trace", other, seed)
 		}
 		hashes[a.Hash] = seed
 	}

@@ -10,132 +10,133 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// job is what a worker asks for.
+// job holds the parameters of a worker's request.
 type job struct {
 	names    []string
 	mode     locktable.Mode
 	limit    uint32
 	owner    uint64
 	delay    time.Duration
-	token    uint64 // of SetValue
+	token    uint64 // for SetValue and Nominate
 	value    []byte
 	election bool
-	lease    time.Duration // the TTL, if it asks for one
+	leaseTTL time.Duration // TTL of the lease; 0 for a session hold
 	leaseID  session.ID
-	cluster  int // that has granted it
+	cluster  int // value of oracle.clusters at the time of the grant
 	priority uint8
 	parent   uint64
 	minHold  time.Duration
-	nominate bool // it is no SetValue, but names the next holder
+	nominate bool // selects Nominate instead of SetValue
 }
 
-// worker is a part of a program that takes locks and gives them back, one after another.
+// worker acquires and releases locks in a loop within a client process.
 type worker struct {
-	p      *program
-	number int
-	turns  uint64
-	job    job
-	call   clientcore.CallID // 0 while it thinks, or has a lease
-	given  bool              // it has given the call up
-	rounds int               // locks it held since the faults ended
+	p          *clientProcess
+	number     int
+	iterations uint64
+	job        job
+	call       clientcore.CallID // 0 while idle, and once a lease is granted
+	abandoned  bool              // the current call was canceled
+	grants     int               // locks acquired since the faults ended
 }
 
-func newWorker(p *program, number int) *worker {
+func newWorker(p *clientProcess, number int) *worker {
 	wk := &worker{p: p, number: number}
 	wk.think()
 	return wk
 }
 
-// later does something after a while, if the program is the same then.
-func (p *program) later(d time.Duration, do func(now time.Duration)) {
+// after runs fn in the process after d, unless the process has terminated by then.
+func (p *clientProcess) after(d time.Duration, fn func(now time.Duration)) {
 	boot := p.boot
-	p.w.after(d, func() {
+	p.env.after(d, func() {
 		if p.boot == boot {
-			p.input(do)
+			p.post(fn)
 		}
 	})
 }
 
-// think waits before the next lock.
+// think schedules the next acquire after a random idle time.
 func (wk *worker) think() {
 	wk.call = 0
-	boot, turn := wk.p.boot, wk.turns
-	wk.p.w.after(wk.p.w.between(0, wk.p.w.opts.think), func() {
-		if wk.p.boot == boot && wk.turns == turn && !wk.p.w.judge.resting {
-			wk.p.input(func(now time.Duration) { wk.ask(now) })
+	boot, iteration := wk.p.boot, wk.iterations
+	wk.p.env.after(wk.p.env.between(0, wk.p.env.opts.maxThinkTime), func() {
+		if wk.p.boot == boot && wk.iterations == iteration && !wk.p.env.oracle.windingDown {
+			wk.p.post(func(now time.Duration) { wk.acquire(now) })
 		}
 	})
 }
 
-// ask asks for a lock.
-func (wk *worker) ask(now time.Duration) {
-	w := wk.p.w
-	if wk.p.leaving {
+// acquire requests a random lock.
+func (wk *worker) acquire(now time.Duration) {
+	env := wk.p.env
+	if wk.p.exiting {
 		return
 	}
-	wk.turns++
-	wk.given = false
-	if w.opts.checks > 0 && w.chance(w.opts.checks) {
+	wk.iterations++
+	wk.abandoned = false
+	if env.opts.checkRate > 0 && env.chance(env.opts.checkRate) {
 		wk.p.checkTokens()
 	}
-	if w.steers() {
+	if env.useAdvancedFeature() {
 		wk.p.breakHold()
 	}
-	wk.job = w.drawJob()
-	if w.steers() {
-		wk.job.priority = uint8(w.rand.IntN(3))
+	wk.job = env.randomJob()
+	if env.useAdvancedFeature() {
+		wk.job.priority = uint8(env.rand.IntN(3))
 		if len(wk.p.holds) > 0 {
-			wk.job.parent = wk.p.holds[w.rand.IntN(len(wk.p.holds))].token
+			wk.job.parent = wk.p.holds[env.rand.IntN(len(wk.p.holds))].token
 		}
-		if wk.job.lease == 0 && w.rand.IntN(3) == 0 {
-			wk.job.minHold = w.between(time.Millisecond, w.opts.ttl)
+		if wk.job.leaseTTL == 0 && env.rand.IntN(3) == 0 {
+			wk.job.minHold = env.between(time.Millisecond, env.opts.ttl)
 		}
 	}
-	wk.job.owner = uint64(wk.number)<<32 | wk.turns
-	op := clientcore.Op{Kind: clientcore.OpAcquire, Body: wk.job, Lease: wk.job.lease > 0}
-	switch w.rand.IntN(4) {
+	wk.job.owner = uint64(wk.number)<<32 | wk.iterations
+	op := clientcore.Op{Kind: clientcore.OpAcquire, Body: wk.job, Lease: wk.job.leaseTTL > 0}
+	switch env.rand.IntN(4) {
 	case 0:
 		op.Kind = clientcore.OpTry
 	case 1:
-		op.Wait = w.between(time.Millisecond, 2*w.opts.ttl)
+		op.Wait = env.between(time.Millisecond, 2*env.opts.ttl)
 	}
 	id, err := wk.p.core.Do(now, op)
 	if err != nil {
-		w.fail("program %d: %v", wk.p.id, err)
+		env.fail("client %d: %v", wk.p.id, err)
 		return
 	}
 	wk.call = id
 	wk.p.calls[id] = wk
-	if w.chance(w.opts.abandon) {
-		soon := []time.Duration{10 * time.Millisecond, 300 * time.Millisecond, w.opts.ttl}[w.rand.IntN(3)]
-		wk.p.later(w.between(0, soon), func(now time.Duration) { wk.abandon(now, id) })
+	if env.chance(env.opts.abandonRate) {
+		maxDelay := []time.Duration{10 * time.Millisecond, 300 * time.Millisecond, env.opts.ttl}[env.rand.IntN(3)]
+		wk.p.after(env.between(0, maxDelay), func(now time.Duration) { wk.abandon(now, id) })
 	}
 }
 
-// drawJob draws what to ask for. A name is always used with the same kind of lock.
-func (w *world) drawJob() job {
-	first := w.rand.IntN(w.opts.names)
-	j := job{names: []string{name(first)}, mode: locktable.Exclusive}
+// randomJob generates the parameters of an acquire request. A given name is always used either as a
+// semaphore or as a read-write lock.
+func (env *environment) randomJob() job {
+	first := env.rand.IntN(env.opts.names)
+	j := job{names: []string{lockName(first)}, mode: locktable.Exclusive}
 	switch {
 	case first == 2:
 		j.mode, j.limit = locktable.Slot, 2
-	case w.opts.names > 1 && w.rand.IntN(5) == 0:
-		j.names = []string{name(0), name(1)}
+	case env.opts.names > 1 && env.rand.IntN(5) == 0:
+		j.names = []string{lockName(0), lockName(1)}
 	}
-	if j.mode == locktable.Exclusive && w.rand.IntN(4) == 0 {
+	if j.mode == locktable.Exclusive && env.rand.IntN(4) == 0 {
 		j.mode = locktable.Shared
 	}
-	if w.rand.IntN(4) == 0 {
-		j.delay = w.between(0, time.Second)
+	if env.rand.IntN(4) == 0 {
+		j.delay = env.between(0, time.Second)
 	}
 	switch {
-	case w.opts.elections > 0 && w.chance(w.opts.elections):
-		w.hit("campaign")
+	case env.opts.electionRate > 0 && env.chance(env.opts.electionRate):
+		env.hit("campaign")
 		return job{names: []string{"election"}, mode: locktable.Exclusive, value: []byte{byte(first)}, election: true}
-	case w.opts.leases > 0 && w.chance(w.opts.leases):
-		j.lease = w.between(locktable.LeaseMin, w.opts.leaseMost())
-		j.leaseID = w.drawID()
-		if w.rand.IntN(2) == 0 {
+	case env.opts.leaseRate > 0 && env.chance(env.opts.leaseRate):
+		j.leaseTTL = env.between(locktable.LeaseMin, env.opts.maxLeaseTTL())
+		j.leaseID = env.randomID()
+		if env.rand.IntN(2) == 0 {
 			j.names = []string{"lease"}
 			j.mode, j.limit = locktable.Exclusive, 0
 		}
@@ -143,71 +144,73 @@ func (w *world) drawJob() job {
 	return j
 }
 
-func (w *world) drawID() (id session.ID) {
+func (env *environment) randomID() (id session.ID) {
 	for i := range id {
-		id[i] = byte(w.rand.Uint32())
+		id[i] = byte(env.rand.Uint32())
 	}
 	return id
 }
 
-func name(i int) string { return fmt.Sprintf("lock/%d", i) }
+func lockName(i int) string { return fmt.Sprintf("lock/%d", i) }
 
-// abandon gives the call up, if it is not over: the context of the caller ended.
+// abandon cancels the call if it is still in progress, as if the caller's context had been
+// canceled.
 func (wk *worker) abandon(now time.Duration, id clientcore.CallID) {
-	if wk.call != id || wk.p.leaving {
+	if wk.call != id || wk.p.exiting {
 		return
 	}
-	wk.p.w.hit("abandoned")
-	wk.p.forget(id)
-	wk.given = true
-	// It may be lost in this very moment: Lost tells.
+	wk.p.env.hit("call abandoned")
+	wk.p.removeHold(id)
+	wk.abandoned = true
+	// The session may have been lost just now, in which case a Lost effect follows.
 	if err := wk.p.core.Abandon(now, id); err != nil && !errors.Is(err, clientcore.ErrNotACall) {
-		wk.p.w.fail("program %d gives up call %d: %v", wk.p.id, id, err)
+		wk.p.env.fail("client %d: abandon call %d: %v", wk.p.id, id, err)
 	}
 }
 
-// acquired holds the lock for a while, and now and then publishes a value.
-func (wk *worker) acquired(b *belief) {
-	w := wk.p.w
-	w.stats.Grants++
-	b.job.cluster = w.judge.clusters
-	if w.healed {
-		wk.rounds++
+// onAcquired schedules the release of a new hold. It sometimes also publishes a value or nominates
+// a successor.
+func (wk *worker) onAcquired(hold *localHold) {
+	env := wk.p.env
+	env.stats.Grants++
+	hold.job.cluster = env.oracle.clusters
+	if env.healed {
+		wk.grants++
 	}
-	if w.rand.IntN(8) == 0 || b.job.election {
-		wk.p.later(0, func(now time.Duration) { wk.publish(now, b) })
+	if env.rand.IntN(8) == 0 || hold.job.election {
+		wk.p.after(0, func(now time.Duration) { wk.publish(now, hold) })
 	}
-	if b.job.mode == locktable.Exclusive && w.steers() {
-		wk.p.later(0, func(now time.Duration) { wk.nominate(now, b) })
+	if hold.job.mode == locktable.Exclusive && env.useAdvancedFeature() {
+		wk.p.after(0, func(now time.Duration) { wk.nominate(now, hold) })
 	}
-	hold := w.opts.hold
-	if w.steers() {
-		hold = 4 * w.opts.ttl // so that its end is left to who breaks it
+	maxHold := env.opts.maxHoldTime
+	if env.useAdvancedFeature() {
+		maxHold = 4 * env.opts.ttl // long enough for a break to end the hold
 	}
-	wk.p.later(w.between(0, hold), func(now time.Duration) { wk.release(now, b.call) })
+	wk.p.after(env.between(0, maxHold), func(now time.Duration) { wk.release(now, hold.call) })
 }
 
-func (wk *worker) publish(now time.Duration, b *belief) {
-	if wk.p.leaving {
+func (wk *worker) publish(now time.Duration, hold *localHold) {
+	if wk.p.exiting {
 		return
 	}
-	j := b.job
-	j.token = b.token
+	j := hold.job
+	j.token = hold.token
 	j.value = []byte{1}
 	if _, err := wk.p.core.Do(now, clientcore.Op{Kind: clientcore.OpOther, Body: j}); err != nil {
-		wk.p.w.fail("program %d: %v", wk.p.id, err)
+		wk.p.env.fail("client %d: %v", wk.p.id, err)
 	}
 }
 
-// nominate names whoever is first in the queue to be the next holder.
-func (wk *worker) nominate(now time.Duration, b *belief) {
-	if wk.p.leaving {
+// nominate nominates the first waiter as the next holder.
+func (wk *worker) nominate(now time.Duration, hold *localHold) {
+	if wk.p.exiting {
 		return
 	}
-	j := b.job
-	j.token, j.nominate = b.token, true
+	j := hold.job
+	j.token, j.nominate = hold.token, true
 	if _, err := wk.p.core.Do(now, clientcore.Op{Kind: clientcore.OpOther, Body: j}); err != nil {
-		wk.p.w.fail("program %d: %v", wk.p.id, err)
+		wk.p.env.fail("client %d: %v", wk.p.id, err)
 	}
 }
 
@@ -217,16 +220,16 @@ func (wk *worker) release(now time.Duration, call clientcore.CallID) {
 	}
 	id, err := wk.p.core.Release(now, call)
 	if err != nil {
-		return // it was lost or given up: Lost or Finished tells
+		return // the hold was lost or abandoned; a Lost or Finished effect follows
 	}
-	wk.p.forget(call)
+	wk.p.removeHold(call)
 	delete(wk.p.calls, call)
 	wk.call = id
 	wk.p.calls[id] = wk
 }
 
-// over goes on with the next lock.
-func (wk *worker) over(id clientcore.CallID) {
+// onCallDone starts the next iteration if id is the worker's current call.
+func (wk *worker) onCallDone(id clientcore.CallID) {
 	if wk.call == id {
 		wk.think()
 	}

@@ -1,0 +1,144 @@
+package sim
+
+import (
+	"github.com/lockd/lockd/internal/clientcore"
+	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/session"
+)
+
+// useAdvancedFeature randomly decides whether a worker uses a feature such as a break or a
+// priority. It returns false after the faults end, so that every worker can acquire a lock.
+func (env *environment) useAdvancedFeature() bool {
+	return env.opts.advancedRate > 0 && !env.healed && env.chance(env.opts.advancedRate)
+}
+
+// breakHold breaks a random hold, as an operator would after inspecting the lock. It prefers the
+// hold of an unreachable client.
+func (p *clientProcess) breakHold() {
+	env := p.env
+	names := env.oracle.table.Names("")
+	if len(names) == 0 {
+		return
+	}
+	name := names[env.rand.IntN(len(names))]
+	v, _ := env.oracle.table.Lock(name, 1<<10)
+	if len(v.Holders) == 0 {
+		return
+	}
+	token := v.Holders[env.rand.IntN(len(v.Holders))].Token
+	if hold := env.unreachableHold(); hold != nil {
+		name, token = hold.job.names[0], hold.token
+	}
+	cmd := &locktable.Break{Name: name, Token: token, Grace: env.between(0, 2*env.opts.ttl), Now: env.rand.IntN(4) == 0}
+	if env.rand.IntN(2) == 0 {
+		cmd.Grace /= 20
+	}
+	env.oracle.broken[token] = true
+	if cmd.Now {
+		env.oracle.forceBroken[token] = true
+	}
+	p.call(sessionlessRequest{command: cmd}, func(resp *sessionlessResponse) {
+		if resp.reply.Code == locktable.OK {
+			env.hit("break")
+		}
+	})
+}
+
+// unreachableHold returns a hold of a paused or disconnected client, or nil if there is none. Such
+// holds are the hardest to break safely, because the holder cannot be notified.
+func (env *environment) unreachableHold() *localHold {
+	for _, p := range env.processes {
+		if len(p.holds) > 0 && (p.pausedUntil > env.now || p.conns[0] == nil && p.conns[1] == nil) {
+			return p.holds[env.rand.IntN(len(p.holds))]
+		}
+	}
+	return nil
+}
+
+// handleBreak records that one of the client's holds is being broken or has been ended by a break.
+func (p *clientProcess) handleBreak(e clientcore.Effect) {
+	env := p.env
+	switch e := e.(type) {
+	case clientcore.Breaking:
+		env.hit("break notification received")
+		for _, hold := range p.holds {
+			if hold.call == e.Call {
+				hold.until = e.Until
+			}
+		}
+	case clientcore.Ended:
+		if !env.oracle.broken[e.Token] {
+			env.fail("client %d: hold with token %d ended, but no break was requested", p.id, e.Token)
+		}
+		p.removeHold(e.Call)
+		if !e.Release { // otherwise the worker releases the hold
+			env.hit("hold broken")
+			p.finishCall(e.Call)
+		}
+	}
+}
+
+// sendRevocations sends a session's revocations and pending breaks to a newly subscribed
+// connection.
+func (n *server) sendRevocations(c *clientConn, id session.ID) {
+	n.replica.View(func(t *locktable.Table) {
+		for r := range t.Revocations(id) {
+			n.hit("revocation sent on a new connection")
+			c.sendToClient(clientcore.Revoked{Life: clientRef(r.Session), Token: r.Token})
+		}
+		for b := range t.BrokenOf(id) {
+			n.hit("break notification sent on a new connection")
+			c.sendToClient(clientcore.Revoked{
+				Life: clientRef(b.Session), Token: b.Token, Pending: true, Grace: b.Grace,
+			})
+		}
+	})
+}
+
+// notifyRevoked notifies the subscribers of a session that one of its holds is being broken or has
+// been revoked.
+func (n *server) notifyRevoked(e locktable.Effect, table *locktable.Table) {
+	m := clientcore.Revoked{Life: clientRef(e.Session), Token: e.Token, Cluster: table.Clock()}
+	if e.Kind == locktable.Breaking {
+		b, _ := table.BreakOf(e.Name, e.Token)
+		m.Pending, m.Grace = true, b.Grace
+	}
+	for _, c := range n.subscribers[e.Session.ID] {
+		c.sendToClient(m)
+	}
+}
+
+// endBroken proposes the commands that end broken holds whose deadline has passed.
+func (n *server) endBroken(ends []*locktable.EndBroken) {
+	core := n.core
+	for _, end := range ends {
+		n.proposeInternal(core, end, func(error) { core.EndBrokenOver(n.node.Clock(), end.Token) })
+	}
+}
+
+// reliesOn reports whether p considers hold valid and is entitled to. An immediate break voids the
+// guarantee, because it does not wait for the holder.
+func (o *oracle) reliesOn(p *clientProcess, hold *localHold) bool {
+	return !o.forceBroken[hold.token] && p.isHoldValid(hold)
+}
+
+// checkRevoked fails if a client still relies on a hold one TTL after a break ended it.
+func (o *oracle) checkRevoked(p *clientProcess, hold *localHold) {
+	if at, ok := o.revokedAt[hold.token]; ok && o.env.now > at+o.env.opts.ttl && p.isHoldValid(hold) {
+		o.env.fail("client %d still holds token %d, which was revoked %v ago", p.id, hold.token, o.env.now-at)
+	}
+}
+
+// downgrade removes the options from cmd that this node's cluster version does not support. It
+// reports whether the resulting command is supported.
+func (n *server) downgrade(cmd locktable.Command) bool {
+	var version uint64
+	n.replica.View(func(t *locktable.Table) { version = t.Version() })
+	if a, ok := cmd.(*locktable.Acquire); ok && locktable.Needs(a) > version {
+		a.MinHold = 0 // a real client would fall back to a lease
+		if locktable.Needs(a) > version {
+			a.Priority, a.Parent = 0, 0
+		}
+	}
+	return locktable.Needs(cmd) <= version
+}

@@ -1,0 +1,383 @@
+package sim
+
+import (
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/internal/clientcore"
+)
+
+// clientProcess simulates an application that uses lockd. It consists of the production client
+// state machine, its connections, and workers that acquire locks.
+type clientProcess struct {
+	env         *environment
+	id          int
+	boot        int // number of earlier processes with this id
+	alive       bool
+	exiting     bool // the process is closing its session
+	clock       clock
+	pausedUntil time.Duration // virtual time at which the current pause ends
+	inbox       []func(now time.Duration)
+	nextWake    time.Duration
+
+	core        *clientcore.Core
+	slotEnabled [2]bool
+	conns       [2]*conn
+
+	workers []*worker
+	calls   map[clientcore.CallID]*worker
+	holds   []*localHold
+	// keepAliveSent records the virtual send time of each keepalive, by session and number.
+	keepAliveSent    map[clientcore.Life]map[uint64]time.Duration
+	sessionlessCalls map[uint64]*sessionlessCall // calls in flight, by attempt number
+	lastAttempt      uint64
+	leases           []*lease
+}
+
+// localHold is the holder's view of a hold.
+type localHold struct {
+	call  clientcore.CallID
+	ref   clientcore.Life
+	job   job
+	token uint64
+	// until is the time on the client's clock at which a break ends the hold, or 0 if the hold is
+	// not being broken.
+	until time.Duration
+}
+
+func newClientProcess(env *environment, id int) *clientProcess {
+	p := &clientProcess{env: env, id: id, nextWake: never}
+	p.clock = clock{base: env.between(0, time.Hour), drift: env.randomDrift()}
+	p.start()
+	return p
+}
+
+// start starts or restarts the process with a new session.
+func (p *clientProcess) start() {
+	cfg := clientcore.Config{TTL: p.env.opts.ttl}
+	binary.BigEndian.PutUint64(cfg.ID[:], p.env.rand.Uint64())
+	cfg.ID[8], cfg.ID[9] = byte(p.id), byte(p.boot)
+	if p.env.chance(p.env.opts.graceRate) {
+		cfg.Grace = max(clientcore.MinTTL, p.env.opts.ttl/2)
+	}
+	core, err := clientcore.New(cfg)
+	if err != nil {
+		p.env.fail("%v", err)
+		return
+	}
+	p.core, p.alive, p.exiting, p.pausedUntil, p.nextWake = core, true, false, 0, never
+	p.slotEnabled, p.conns, p.inbox = [2]bool{}, [2]*conn{}, nil
+	p.calls = map[clientcore.CallID]*worker{}
+	p.holds = nil
+	p.keepAliveSent = map[clientcore.Life]map[uint64]time.Duration{}
+	p.sessionlessCalls, p.leases = map[uint64]*sessionlessCall{}, nil
+	p.workers = nil
+	for i := range p.env.opts.workers {
+		p.workers = append(p.workers, newWorker(p, i))
+	}
+	p.post(func(now time.Duration) { p.core.Wake(now) })
+}
+
+// kill terminates the process without closing its session. Its connections break.
+func (p *clientProcess) kill() {
+	p.env.tracef("client %d terminates", p.id)
+	p.alive = false
+	if p.clock.stopped {
+		p.clock.start(p.env.now)
+	}
+	p.boot++
+	p.holds, p.leases = nil, nil
+	for _, c := range p.conns {
+		if c != nil {
+			c.sever()
+		}
+	}
+}
+
+// exit starts a graceful shutdown. The process closes its session and terminates when the close is
+// confirmed.
+func (p *clientProcess) exit() {
+	if !p.alive || p.exiting {
+		return
+	}
+	p.env.hit("client exit")
+	p.exiting = true
+	p.post(func(now time.Duration) { p.core.Close(now) })
+}
+
+// finishExit terminates a process whose session has been closed and schedules its restart.
+func (p *clientProcess) finishExit() {
+	p.kill()
+	p.env.after(p.env.between(0, p.env.opts.ttl), func() {
+		if !p.alive && !p.env.oracle.windingDown {
+			p.start()
+		}
+	})
+}
+
+// post runs fn in the process with the process's clock reading. If the process is paused, fn runs
+// when it resumes.
+func (p *clientProcess) post(fn func(now time.Duration)) {
+	if !p.alive {
+		return
+	}
+	if p.pausedUntil > p.env.now || len(p.inbox) > 0 {
+		p.inbox = append(p.inbox, fn)
+		return
+	}
+	fn(p.clock.at(p.env.now))
+	p.processOutput()
+}
+
+// pause stops the process for d. If suspend is true, its clock stops too, as when the host is
+// suspended.
+func (p *clientProcess) pause(d time.Duration, suspend bool) {
+	if !p.alive || p.pausedUntil > p.env.now {
+		return
+	}
+	p.pausedUntil = p.env.now + d
+	if suspend {
+		p.clock.stop(p.env.now)
+	}
+	p.env.tracef("client %d pauses for %v, suspended: %t", p.id, d, suspend)
+	boot := p.boot
+	p.env.after(d, func() {
+		if p.boot != boot || !p.alive {
+			return
+		}
+		var missed time.Duration
+		if p.clock.stopped {
+			missed = p.clock.start(p.env.now)
+		}
+		waiting := p.inbox
+		p.inbox = nil
+		if missed > 0 {
+			p.post(func(now time.Duration) { p.core.Suspended(now, missed) })
+		}
+		for _, fn := range waiting {
+			p.post(fn)
+		}
+		p.post(func(now time.Duration) { p.core.Wake(now) })
+	})
+}
+
+// receive handles a message that arrives on c.
+func (p *clientProcess) receive(c *conn, msg any) {
+	p.post(func(now time.Duration) {
+		if p.conns[c.slot] != c {
+			return
+		}
+		switch msg := msg.(type) {
+		case *sessionlessResponse:
+			p.handleSessionlessResponse(msg)
+		case clientcore.Message:
+			p.core.Receive(now, c.slot, msg)
+		}
+	})
+}
+
+// onDisconnect handles the loss of c and reconnects.
+func (p *clientProcess) onDisconnect(c *conn) {
+	p.post(func(now time.Duration) {
+		if p.conns[c.slot] != c {
+			return
+		}
+		p.conns[c.slot] = nil
+		p.core.Disconnected(now, c.slot)
+		p.dial(c.slot)
+	})
+}
+
+// dial connects the given slot to a random node, retrying until it succeeds. The two slots never
+// connect to the same node.
+func (p *clientProcess) dial(slot clientcore.ConnID) {
+	env, boot := p.env, p.boot
+	env.after(env.between(time.Millisecond, 50*time.Millisecond), func() {
+		if p.boot != boot || !p.slotEnabled[slot] || p.conns[slot] != nil {
+			return
+		}
+		n := env.endpoints[env.rand.IntN(len(env.endpoints))]
+		if other := p.conns[1-slot]; !n.isAccepting() || other != nil && other.server == n {
+			p.dial(slot)
+			return
+		}
+		p.post(func(now time.Duration) {
+			if !n.isAccepting() || !p.slotEnabled[slot] || p.conns[slot] != nil {
+				p.dial(slot)
+				return
+			}
+			c := &conn{env: env, process: p, slot: slot, server: n}
+			n.accept(c)
+			env.tracef("client %d connects slot %d to %v", p.id, slot, n)
+			p.conns[slot] = c
+			if slot == 1 {
+				env.hit("second connection")
+			}
+			p.core.Connected(now, slot)
+		})
+	})
+}
+
+// processOutput executes the effects that the client core has produced, checks the validity of the
+// session, and schedules the next wake-up.
+func (p *clientProcess) processOutput() {
+	for out := p.core.Output(); len(out) > 0; out = p.core.Output() {
+		for _, e := range slices.Clone(out) {
+			p.handleEffect(e)
+		}
+	}
+	p.checkSession()
+	if at, ok := p.core.Deadline(); ok {
+		p.scheduleWake(p.clock.timeOf(at))
+	}
+}
+
+func (p *clientProcess) scheduleWake(at time.Duration) {
+	at = max(at, p.env.now)
+	if at >= p.nextWake {
+		return
+	}
+	p.nextWake = at
+	boot := p.boot
+	p.env.at(at, func() {
+		if p.boot != boot || p.nextWake != at {
+			return
+		}
+		p.nextWake = never
+		p.post(func(now time.Duration) { p.core.Wake(now) })
+	})
+}
+
+func (p *clientProcess) handleEffect(e clientcore.Effect) {
+	env := p.env
+	switch e := e.(type) {
+	case clientcore.Send:
+		p.send(e.Slot, e.Message)
+	case clientcore.Dial:
+		p.slotEnabled[e.Slot] = true
+		p.dial(e.Slot)
+	case clientcore.Hang:
+		p.slotEnabled[e.Slot] = false
+		if c := p.conns[e.Slot]; c != nil {
+			p.conns[e.Slot] = nil
+			c.sever()
+		}
+	case clientcore.Opened:
+		env.tracef("client %d opened session %x@%d", p.id, e.Life.ID[8:], e.Life.Index)
+	case clientcore.Lost:
+		env.tracef("client %d lost session %x@%d: %v", p.id, e.Life.ID[8:], e.Life.Index, e.Cause)
+		env.hit("session lost")
+		if env.healed && env.now > env.oracle.settledAt {
+			env.fail("client %d lost session %x@%d after the faults ended: %v",
+				p.id, e.Life.ID[8:], e.Life.Index, e.Cause)
+		}
+		for _, id := range e.Holds {
+			p.removeHold(id)
+			p.finishCall(id)
+		}
+	case clientcore.Acquired:
+		p.onAcquired(e)
+	case clientcore.Finished:
+		p.finishCall(e.Call)
+	case clientcore.Breaking, clientcore.Ended:
+		p.handleBreak(e)
+	case clientcore.Jeopardy:
+		env.hit("jeopardy")
+	case clientcore.Closed:
+		if !p.exiting {
+			env.fail("client %d: core closed unexpectedly: %v", p.id, e.Reason)
+			return
+		}
+		p.finishExit()
+	case clientcore.Safe:
+	}
+}
+
+// send sends msg on the connection in the given slot. To simulate a stall between reading the clock
+// and sending, the process sometimes pauses before a keepalive.
+func (p *clientProcess) send(slot clientcore.ConnID, msg clientcore.Message) {
+	c := p.conns[slot]
+	if c == nil {
+		return
+	}
+	if msg, ok := msg.(clientcore.KeepAlive); ok {
+		if p.keepAliveSent[msg.Life] == nil {
+			p.keepAliveSent[msg.Life] = map[uint64]time.Duration{}
+		}
+		p.keepAliveSent[msg.Life][msg.Number] = p.env.now
+		if !p.env.healed && p.env.opts.pauseInterval > 0 && p.env.chance(2) {
+			p.env.hit("client pause")
+			p.pause(p.env.between(0, 2*p.env.opts.ttl), false)
+		}
+	}
+	p.transmit(c, msg)
+}
+
+// transmit sends msg on c as soon as the process is not paused.
+func (p *clientProcess) transmit(c *conn, msg any) {
+	boot := p.boot
+	p.env.at(max(p.pausedUntil, p.env.now), func() {
+		if p.boot == boot && !c.broken {
+			c.sendToServer(msg)
+		}
+	})
+}
+
+// bootTime returns the time on the process's boot clock. Like CLOCK_BOOTTIME, that clock keeps
+// running during a suspend.
+func (p *clientProcess) bootTime() time.Duration {
+	c := clock{base: p.clock.base, drift: p.clock.drift}
+	return c.at(p.env.now)
+}
+
+// isSessionValid reports whether the client would consider its session valid if it read its clocks
+// now.
+func (p *clientProcess) isSessionValid() bool {
+	until, ok := p.core.ValidUntil()
+	now := p.clock.at(p.env.now)
+	if p.clock.stopped { // CLOCK_BOOTTIME keeps running
+		now += p.env.now - p.clock.stoppedAt
+	}
+	return p.alive && ok && now < until
+}
+
+// isHoldValid reports whether the client would consider hold valid if it read its clocks now.
+func (p *clientProcess) isHoldValid(hold *localHold) bool {
+	now := p.clock.at(p.env.now)
+	if p.clock.stopped {
+		now += p.env.now - p.clock.stoppedAt
+	}
+	return p.isSessionValid() && (hold.until == 0 || now < hold.until)
+}
+
+func (p *clientProcess) onAcquired(e clientcore.Acquired) {
+	wk := p.calls[e.Call]
+	if wk == nil {
+		p.env.fail("client %d: grant for unknown call %d", p.id, e.Call)
+		return
+	}
+	if wk.job.leaseTTL > 0 {
+		wk.onLeaseGranted(e)
+		return
+	}
+	ref, _ := p.core.Life()
+	hold := &localHold{call: e.Call, ref: ref, job: wk.job, token: e.Token}
+	p.holds = append(p.holds, hold)
+	p.env.tracef("client %d holds %v with token %d", p.id, hold.job.names, hold.token)
+	wk.onAcquired(hold)
+}
+
+func (p *clientProcess) removeHold(id clientcore.CallID) {
+	p.holds = slices.DeleteFunc(p.holds, func(hold *localHold) bool { return hold.call == id })
+}
+
+// finishCall notifies the worker that started the call that it has completed.
+func (p *clientProcess) finishCall(id clientcore.CallID) {
+	wk := p.calls[id]
+	if wk == nil {
+		return
+	}
+	delete(p.calls, id)
+	wk.onCallDone(id)
+}

@@ -1,0 +1,53 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/lockd/lockd/session"
+)
+
+// expiryMonitor tracks the keepalives that one leader receives, independently of its Keeper, to
+// detect premature expiry. All times exclude the node's pauses; see server.activeTime.
+type expiryMonitor struct {
+	oracle   *oracle
+	node     int
+	lastSeen map[session.Life]time.Duration
+	expiring map[session.Life]struct{}
+}
+
+// newExpiryMonitor returns the monitor for a new leadership of the given node.
+func (o *oracle) newExpiryMonitor(node int) *expiryMonitor {
+	return &expiryMonitor{
+		oracle:   o,
+		node:     node,
+		lastSeen: map[session.Life]time.Duration{},
+		expiring: map[session.Life]struct{}{},
+	}
+}
+
+// startSession records that the leader has started tracking a session, which receives its full TTL.
+func (m *expiryMonitor) startSession(ref session.Life, now time.Duration) { m.lastSeen[ref] = now }
+
+// recordKeepAlive records that the leader has received ka.
+func (m *expiryMonitor) recordKeepAlive(ka session.KeepAlive, now time.Duration) {
+	if prev, ok := m.lastSeen[ka.Life]; ok {
+		m.lastSeen[ka.Life] = max(prev, now-ka.Age)
+	}
+}
+
+// checkExpiry checks that the leader was active for the session's full TTL without receiving a
+// keepalive.
+func (m *expiryMonitor) checkExpiry(ref session.Life, now time.Duration) {
+	if _, ok := m.expiring[ref]; ok {
+		return // the expiry was proposed earlier and is not yet applied
+	}
+	m.expiring[ref] = struct{}{}
+	lastSeen, ok := m.lastSeen[ref]
+	if !ok {
+		m.oracle.env.fail("node %d expires untracked session %v", m.node, ref)
+		return
+	}
+	if period := m.oracle.renewalPeriods[ref]; now-lastSeen < period-period/100-time.Millisecond {
+		m.oracle.env.fail("node %d expires session %v after only %v of active time", m.node, ref, now-lastSeen)
+	}
+}
