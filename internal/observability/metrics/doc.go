@@ -1,3 +1,4 @@
-// Package metrics has the instruments of a node: the parts of the node tell them what happens, and they ask for its state when somebody looks.
-// docs/monitoring.md lists them.
+// Package metrics defines the OpenTelemetry instruments of a node. Components report events through
+// callbacks, and gauges are read from the node at collection time. docs/monitoring.md lists all
+// metrics.
 package metrics

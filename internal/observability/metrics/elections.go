@@ -8,77 +8,86 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// electionCounters show what led to elections.
+// electionCounters counts elections by cause.
 type electionCounters struct {
-	hints, campaigns, won, early metric.Int64ObservableCounter
-	causes                       [raft.Causes]metric.MeasurementOption
+	hints, campaigns, won, earlyVotes metric.Int64ObservableCounter
+	causes                            [raft.Causes]metric.MeasurementOption
 }
 
-func (e *electionCounters) make(k *observableMaker) {
+func (e *electionCounters) create(b *observableBuilder) {
 	for c := range raft.Causes {
 		e.causes[c] = metric.WithAttributeSet(attribute.NewSet(attribute.String("lockd.cause", c.String())))
 	}
-	e.hints = k.counter("lockd.raft.hints", "{hint}", "Hints that the leader is gone which brought an election forward, unless it was heard again in time.")
-	e.campaigns = k.counter("lockd.raft.campaigns", "{campaign}", "Times that this node asked the others for their votes.")
-	e.won = k.counter("lockd.raft.elections.won", "{election}", "Elections that this node has won.")
-	e.early = k.counter("lockd.raft.early_votes", "{vote}", "Votes that this node promised to another because of a hint alone.")
+	e.hints = b.counter(
+		"lockd.raft.hints",
+		"{hint}",
+		"Leader failure hints that scheduled an early election. It is canceled if the leader responds in time.",
+	)
+	e.campaigns = b.counter("lockd.raft.campaigns", "{campaign}", "Election campaigns started by this node.")
+	e.won = b.counter("lockd.raft.elections.won", "{election}", "Elections won by this node.")
+	e.earlyVotes = b.counter("lockd.raft.early_votes", "{vote}",
+		"Votes granted by this node based only on a leader failure hint.")
 }
 
-func (e *electionCounters) observe(to metric.Observer, n raft.Elections) {
+func (e *electionCounters) observe(observer metric.Observer, n raft.Elections) {
 	for c := range raft.Causes {
 		if c.IsHint() {
-			to.ObserveInt64(e.hints, int64(n.Hints[c]), e.causes[c])
+			observer.ObserveInt64(e.hints, int64(n.Hints[c]), e.causes[c])
 		}
-		to.ObserveInt64(e.campaigns, int64(n.Campaigns[c]), e.causes[c])
-		to.ObserveInt64(e.won, int64(n.Won[c]), e.causes[c])
+		observer.ObserveInt64(e.campaigns, int64(n.Campaigns[c]), e.causes[c])
+		observer.ObserveInt64(e.won, int64(n.Won[c]), e.causes[c])
 	}
-	to.ObserveInt64(e.early, int64(n.EarlyVotes))
+	observer.ObserveInt64(e.earlyVotes, int64(n.EarlyVotes))
 }
 
-// gossipInstruments show what gossip sees.
+// gossipInstruments reports gossip membership and failure detection.
 type gossipInstruments struct {
 	health, members                   metric.Int64ObservableGauge
 	suspicions, failures, refutations metric.Int64ObservableCounter
 }
 
-func (g *gossipInstruments) make(k *observableMaker) {
-	g.health = k.gauge("lockd.gossip.health_score", "", "0 while the node keeps up with its own probes, up to 7. Above 0 nobody believes its suspicions.")
-	g.members = k.gauge("lockd.gossip.members", "{member}", "Members that the node knows, itself too.")
-	g.suspicions = k.counter("lockd.gossip.suspicions", "{suspicion}", "Members that did not answer a probe.")
-	g.failures = k.counter("lockd.gossip.failures", "{failure}", "Members that were taken for dead.")
-	g.refutations = k.counter("lockd.gossip.refutations", "{refutation}", "Times that others took this node for dead, or suspected it, and it told them otherwise.")
+func (g *gossipInstruments) create(b *observableBuilder) {
+	g.health = b.gauge("lockd.gossip.health_score", "",
+		"Local gossip health, from 0 (healthy) to 7 (behind on probes). Above 0, the node's suspicions are ignored.")
+	g.members = b.gauge("lockd.gossip.members", "{member}", "Gossip members known to this node, including itself.")
+	g.suspicions = b.counter("lockd.gossip.suspicions", "{suspicion}",
+		"Times a member was suspected after a failed probe.")
+	g.failures = b.counter("lockd.gossip.failures", "{failure}", "Times a member was declared failed.")
+	g.refutations = b.counter("lockd.gossip.refutations", "{refutation}",
+		"Times this node refuted a report that it was suspect or failed.")
 }
 
-func (g *gossipInstruments) observe(to metric.Observer, from *membership.Gossip) {
+func (g *gossipInstruments) observe(observer metric.Observer, gossip *membership.Gossip) {
 	count := map[membership.Status]int64{membership.Alive: 0, membership.Failed: 0, membership.Left: 0}
-	for _, m := range from.Members() {
+	for _, m := range gossip.Members() {
 		count[m.Status]++
 	}
 	for status, n := range count {
-		to.ObserveInt64(g.members, n, metric.WithAttributes(attribute.String("lockd.member.status", status.String())))
+		observer.ObserveInt64(g.members, n,
+			metric.WithAttributes(attribute.String("lockd.member.status", status.String())))
 	}
-	seen := from.Counts()
-	to.ObserveInt64(g.health, int64(from.Health()))
-	to.ObserveInt64(g.suspicions, int64(seen.Suspicions))
-	to.ObserveInt64(g.failures, int64(seen.Failures))
-	to.ObserveInt64(g.refutations, int64(seen.Refutations))
+	counts := gossip.Counts()
+	observer.ObserveInt64(g.health, int64(gossip.Health()))
+	observer.ObserveInt64(g.suspicions, int64(counts.Suspicions))
+	observer.ObserveInt64(g.failures, int64(counts.Failures))
+	observer.ObserveInt64(g.refutations, int64(counts.Refutations))
 }
 
-// observableMaker makes instruments that are asked for their values, and collects what goes wrong.
-type observableMaker struct {
-	meter metric.Meter
-	made  []metric.Observable
-	errs  []error
+// observableBuilder creates observable instruments and collects the errors.
+type observableBuilder struct {
+	meter       metric.Meter
+	instruments []metric.Observable
+	errs        []error
 }
 
-func (k *observableMaker) counter(name, unit, description string) metric.Int64ObservableCounter {
-	c, err := k.meter.Int64ObservableCounter(name, metric.WithUnit(unit), metric.WithDescription(description))
-	k.made, k.errs = append(k.made, c), append(k.errs, err)
+func (b *observableBuilder) counter(name, unit, description string) metric.Int64ObservableCounter {
+	c, err := b.meter.Int64ObservableCounter(name, metric.WithUnit(unit), metric.WithDescription(description))
+	b.instruments, b.errs = append(b.instruments, c), append(b.errs, err)
 	return c
 }
 
-func (k *observableMaker) gauge(name, unit, description string) metric.Int64ObservableGauge {
-	g, err := k.meter.Int64ObservableGauge(name, metric.WithUnit(unit), metric.WithDescription(description))
-	k.made, k.errs = append(k.made, g), append(k.errs, err)
+func (b *observableBuilder) gauge(name, unit, description string) metric.Int64ObservableGauge {
+	g, err := b.meter.Int64ObservableGauge(name, metric.WithUnit(unit), metric.WithDescription(description))
+	b.instruments, b.errs = append(b.instruments, g), append(b.errs, err)
 	return g
 }

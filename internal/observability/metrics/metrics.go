@@ -18,36 +18,36 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// classesMax bounds Config.LockClasses: each class is a set of histograms.
-const classesMax = 64
+// maxClasses limits the length of Config.LockClasses, because each class adds a set of histograms.
+const maxClasses = 64
 
-// Scope is the name under which the service makes its metrics and spans.
+// Scope is the instrumentation scope of the node's metrics and spans.
 const Scope = "github.com/lockd/lockd/lockd"
 
-// otherClass is the class of every name without one of the configured prefixes.
+// otherClass is the class of lock names that match no configured prefix.
 const otherClass = "other"
 
-// Boundaries of histograms, in seconds.
+// Histogram bucket boundaries, in seconds.
 var (
 	shortBounds = []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10}
 	longBounds  = []float64{.001, .005, .01, .05, .1, .5, 1, 5, 10, 30, 60, 300, 900, 3600, 14400, 86400}
 )
 
-// Metrics are the instruments of a node. What happens often has its attributes made beforehand. Names of locks are never among them:
-// only the configured classes are.
+// Metrics holds the instruments of a node. The attribute sets of frequent events are precomputed.
+// To bound cardinality, attributes contain only the configured lock classes and never lock names.
 type Metrics struct {
-	meter   metric.Meter
-	classes []string // prefixes, the longest first
-	leads   atomic.Bool
-	term    atomic.Uint64 // of the newest leader that was seen
+	meter    metric.Meter
+	classes  []string // name prefixes, longest first
+	isLeader atomic.Bool
+	term     atomic.Uint64 // term of the last known leader
 
 	calls        metric.Float64Histogram
 	waits, holds metric.Float64Histogram
 	lost         metric.Int64Counter
 
-	fsync, commit, apply, round, late metric.Float64Histogram
-	elections, expired, unfit, slow   metric.Int64Counter
-	snapshots                         metric.Int64Counter
+	fsync, commit, apply, round, stall metric.Float64Histogram
+	elections, expired, unfit, slow    metric.Int64Counter
+	snapshots                          metric.Int64Counter
 
 	flush, delayed, backup metric.Float64Histogram
 	flushed                metric.Int64Counter
@@ -56,24 +56,24 @@ type Metrics struct {
 	keepAlives, forwarded                     metric.Int64Counter
 	clients, nodes                            atomic.Int64
 
-	callSets map[call][]metric.RecordOption
-	sets     []classSets // in the order of classes; the last one is for all others
+	callAttrs  map[callKey][]metric.RecordOption
+	classAttrs []classAttrs // parallel to classes, plus a final entry for otherClass
 }
 
-// call is a kind of answer.
-type call struct {
+// callKey identifies a request type and its response code.
+type callKey struct {
 	kind wire.Type
 	code wire.Code
 }
 
-// classSets are the attributes of what is told of one class.
-type classSets struct {
+// classAttrs holds the precomputed attributes for one lock class.
+type classAttrs struct {
 	waits map[locktable.Code][]metric.RecordOption
 	holds map[locktable.How][]metric.RecordOption
 	lost  map[locktable.How][]metric.AddOption
 }
 
-// New makes the instruments. A nil provider makes ones that do nothing.
+// New creates the instruments. If provider is nil, they record nothing.
 func New(provider metric.MeterProvider, classes []string) (*Metrics, error) {
 	if provider == nil {
 		provider = noop.NewMeterProvider()
@@ -83,130 +83,145 @@ func New(provider metric.MeterProvider, classes []string) (*Metrics, error) {
 	}
 	m := &Metrics{meter: provider.Meter(Scope), classes: slices.Clone(classes)}
 	slices.SortStableFunc(m.classes, func(a, b string) int { return len(b) - len(a) })
-	m.makeSets()
-	k := &maker{meter: m.meter}
-	m.makeLockInstruments(k)
-	m.makeRaftInstruments(k)
-	m.makeFrontInstruments(k)
-	if err := errors.Join(k.errs...); err != nil {
-		return nil, fmt.Errorf("lockd: make metrics: %w", err)
+	m.initAttrs()
+	b := &builder{meter: m.meter}
+	m.createLockInstruments(b)
+	m.createRaftInstruments(b)
+	m.createServerInstruments(b)
+	if err := errors.Join(b.errs...); err != nil {
+		return nil, fmt.Errorf("lockd: create metrics: %w", err)
 	}
 	return m, nil
 }
 
-// CheckClasses reports what is wrong with lockd.Config.LockClasses.
+// CheckClasses validates lockd.Config.LockClasses.
 func CheckClasses(classes []string) error {
-	if len(classes) > classesMax {
-		return fmt.Errorf("LockClasses has %d prefixes; %d are the most", len(classes), classesMax)
+	if len(classes) > maxClasses {
+		return fmt.Errorf("LockClasses has %d prefixes; the maximum is %d", len(classes), maxClasses)
 	}
 	for i, c := range classes {
 		switch {
 		case c == "" || c == otherClass:
-			return fmt.Errorf("LockClasses: %q cannot be a prefix: it stands for all other names", c)
+			return fmt.Errorf("LockClasses: %q is reserved for unmatched names and cannot be a prefix", c)
 		case len(c) > locktable.NameMax:
-			return fmt.Errorf("LockClasses: a prefix has %d bytes; %d are the most", len(c), locktable.NameMax)
+			return fmt.Errorf("LockClasses: a prefix has %d bytes; the maximum is %d", len(c), locktable.NameMax)
 		case slices.Contains(classes[:i], c):
-			return fmt.Errorf("LockClasses names %q twice", c)
+			return fmt.Errorf("LockClasses lists %q twice", c)
 		}
 	}
 	return nil
 }
 
-func (m *Metrics) makeLockInstruments(k *maker) {
-	m.waits = k.histogram("lockd.lock.wait.duration", "From a request for a lock to its end, in cluster time. Counted by the leader.", longBounds)
-	m.holds = k.histogram("lockd.lock.hold.duration", "From a grant to the end of the hold, in cluster time. Counted by the leader.", longBounds)
-	m.lost = k.counter("lockd.lock.lost", "{hold}", "Holds that their holders did not end. Counted by the leader.")
-	m.expired = k.counter("lockd.session.expired", "{session}", "Sessions whose time ran out. Counted by the leader.")
-	m.flush = k.histogram("lockd.checkpoint.flush.duration", "To make a set of changes durable in the checkpoint.", shortBounds)
-	m.flushed = k.counter("lockd.checkpoint.flushed", "{record}", "Records written to the checkpoint.")
-	m.delayed = k.histogram("lockd.checkpoint.delay.duration", "How long entries were held up by a checkpoint that cannot follow.", shortBounds)
-	m.backup = k.histogram("lockd.checkpoint.keep.duration", "To write a verified backup copy of the checkpoint.", longBounds)
+func (m *Metrics) createLockInstruments(b *builder) {
+	m.waits = b.histogram("lockd.lock.wait.duration",
+		"Time from an acquire request to its outcome, in cluster time. Leader only.", longBounds)
+	m.holds = b.histogram("lockd.lock.hold.duration",
+		"Time from a grant to the end of the hold, in cluster time. Leader only.", longBounds)
+	m.lost = b.counter("lockd.lock.lost", "{hold}",
+		"Holds that ended without being released by their holder. Leader only.")
+	m.expired = b.counter("lockd.session.expired", "{session}", "Sessions that expired. Leader only.")
+	m.flush = b.histogram("lockd.checkpoint.flush.duration", "Time to flush a batch of changes to the checkpoint.",
+		shortBounds)
+	m.flushed = b.counter("lockd.checkpoint.flushed", "{record}", "Records written to the checkpoint.")
+	m.delayed = b.histogram("lockd.checkpoint.delay.duration",
+		"Time for which applying entries was delayed because the checkpoint lagged.", shortBounds)
+	m.backup = b.histogram("lockd.checkpoint.keep.duration",
+		"Time to write and verify a backup copy of the checkpoint.", longBounds)
 }
 
-func (m *Metrics) makeRaftInstruments(k *maker) {
-	m.fsync = k.histogram("lockd.raft.fsync.duration", "To make a batch of the log durable.", shortBounds)
-	m.commit = k.histogram("lockd.raft.commit.duration", "From a command's proposal to its commit. Counted by the leader.", shortBounds)
-	m.apply = k.histogram("lockd.raft.apply.duration", "Of the batch of entries that a command was applied in. Counted by the leader.", shortBounds)
-	m.round = k.histogram("lockd.raft.round.duration", "Of a quorum round that confirms sessions.", shortBounds)
-	m.late = k.histogram("lockd.leader.late.duration", "How much too late turns of the leader came.", shortBounds)
-	m.elections = k.counter("lockd.raft.elections", "{election}", "Leaders that this node has seen begin.")
-	m.unfit = k.counter("lockd.leader.unfit", "{time}", "Times that this node gave leadership away because it was too slow.")
-	m.slow = k.counter("lockd.raft.slow_writes", "{write}", "Writes to the log that took unusually long.")
-	m.snapshots = k.counter("lockd.raft.snapshots", "{snapshot}", "Snapshots that were sent or received, or could not be.")
+func (m *Metrics) createRaftInstruments(b *builder) {
+	m.fsync = b.histogram("lockd.raft.fsync.duration", "Time to write and sync a batch of log entries.", shortBounds)
+	m.commit = b.histogram("lockd.raft.commit.duration",
+		"Time from the proposal of a command to its commit. Leader only.", shortBounds)
+	m.apply = b.histogram("lockd.raft.apply.duration",
+		"Time to apply the batch of entries that contained a command. Leader only.", shortBounds)
+	m.round = b.histogram("lockd.raft.round.duration", "Duration of a quorum round that confirms keepalives.",
+		shortBounds)
+	m.stall = b.histogram("lockd.leader.late.duration", "Scheduling delay of the leader loop.", shortBounds)
+	m.elections = b.counter("lockd.raft.elections", "{election}", "Leader elections observed by this node.")
+	m.unfit = b.counter("lockd.leader.unfit", "{time}", "Times this node gave up leadership because it was too slow.")
+	m.slow = b.counter("lockd.raft.slow_writes", "{write}", "Log writes that were unusually slow.")
+	m.snapshots = b.counter("lockd.raft.snapshots", "{snapshot}", "Snapshot transfers, including failed ones.")
 }
 
-func (m *Metrics) makeFrontInstruments(k *maker) {
-	m.calls = k.histogram("rpc.server.call.duration", "From a request's arrival to its answer.", shortBounds)
-	m.badFrames = k.counter("lockd.wire.bad_frames", "{frame}", "Frames whose body was not of the shape of its type, and streams that made no sense.")
-	m.goodbyes = k.counter("lockd.wire.goodbyes", "{connection}", "Connections that this node refused or closed, by the reason.")
-	m.overloaded = k.counter("lockd.overloaded", "{refusal}", "Requests and connections refused because too much waits.")
-	m.noQuorum = k.counter("lockd.no_quorum", "{time}", "Times that clients were told of a node without a quorum.")
-	m.keepAlives = k.counter("lockd.keepalives.forwarded", "{keepalive}", "KeepAlives sent on to the leader.")
-	m.forwarded = k.counter("lockd.commands.forwarded", "{command}", "Commands sent on to the leader.")
+func (m *Metrics) createServerInstruments(b *builder) {
+	m.calls = b.histogram("rpc.server.call.duration", "Time from the arrival of a request to its response.",
+		shortBounds)
+	m.badFrames = b.counter("lockd.wire.bad_frames", "{frame}", "Malformed frame bodies and invalid streams.")
+	m.goodbyes = b.counter("lockd.wire.goodbyes", "{connection}",
+		"Connections that this node rejected or closed, by reason.")
+	m.overloaded = b.counter("lockd.overloaded", "{refusal}",
+		"Requests and connections rejected because the node was overloaded.")
+	m.noQuorum = b.counter("lockd.no_quorum", "{time}", "Times this node notified its clients that it has no quorum.")
+	m.keepAlives = b.counter("lockd.keepalives.forwarded", "{keepalive}", "Keepalives forwarded to the leader.")
+	m.forwarded = b.counter("lockd.commands.forwarded", "{command}", "Commands forwarded to the leader.")
 }
 
-// maker makes instruments and collects what goes wrong.
-type maker struct {
+// builder creates synchronous instruments and collects the errors.
+type builder struct {
 	meter metric.Meter
 	errs  []error
 }
 
-func (k *maker) histogram(name, description string, bounds []float64) metric.Float64Histogram {
-	h, err := k.meter.Float64Histogram(name, metric.WithUnit("s"), metric.WithDescription(description), metric.WithExplicitBucketBoundaries(bounds...))
-	k.errs = append(k.errs, err)
+func (b *builder) histogram(name, description string, bounds []float64) metric.Float64Histogram {
+	h, err := b.meter.Float64Histogram(name, metric.WithUnit("s"), metric.WithDescription(description),
+		metric.WithExplicitBucketBoundaries(bounds...))
+	b.errs = append(b.errs, err)
 	return h
 }
 
-func (k *maker) counter(name, unit, description string) metric.Int64Counter {
-	c, err := k.meter.Int64Counter(name, metric.WithUnit(unit), metric.WithDescription(description))
-	k.errs = append(k.errs, err)
+func (b *builder) counter(name, unit, description string) metric.Int64Counter {
+	c, err := b.meter.Int64Counter(name, metric.WithUnit(unit), metric.WithDescription(description))
+	b.errs = append(b.errs, err)
 	return c
 }
 
-// makeSets makes the attributes of all that happens often.
-func (m *Metrics) makeSets() {
+// initAttrs precomputes the attribute sets of frequent events.
+func (m *Metrics) initAttrs() {
 	for _, class := range append(slices.Clone(m.classes), otherClass) {
-		of := attribute.String("lockd.lock.class", class)
-		c := classSets{
+		classAttr := attribute.String("lockd.lock.class", class)
+		c := classAttrs{
 			waits: make(map[locktable.Code][]metric.RecordOption),
 			holds: make(map[locktable.How][]metric.RecordOption), lost: make(map[locktable.How][]metric.AddOption),
 		}
 		ends := []locktable.Code{locktable.Granted, locktable.TimedOut, locktable.Cancelled, locktable.AlreadyHeld}
 		for _, end := range ends {
-			c.waits[end] = []metric.RecordOption{set(of, attribute.String("lockd.wait.end", end.String()))}
+			c.waits[end] = []metric.RecordOption{withAttrs(classAttr, attribute.String("lockd.wait.end", end.String()))}
 		}
 		for _, end := range []locktable.How{locktable.Released, locktable.Closed, locktable.HandedOn} {
-			c.holds[end] = []metric.RecordOption{set(of, attribute.String("lockd.hold.end", end.String()))}
+			c.holds[end] = []metric.RecordOption{withAttrs(classAttr, attribute.String("lockd.hold.end", end.String()))}
 		}
 		for _, end := range []locktable.How{locktable.Expired, locktable.Broken, locktable.Forgotten} {
-			c.holds[end] = []metric.RecordOption{set(of, attribute.String("lockd.hold.end", end.String()))}
-			c.lost[end] = []metric.AddOption{set(of, attribute.String("lockd.hold.end", end.String()))}
+			c.holds[end] = []metric.RecordOption{withAttrs(classAttr, attribute.String("lockd.hold.end", end.String()))}
+			c.lost[end] = []metric.AddOption{withAttrs(classAttr, attribute.String("lockd.hold.end", end.String()))}
 		}
-		m.sets = append(m.sets, c)
+		m.classAttrs = append(m.classAttrs, c)
 	}
-	m.makeCallSets()
+	m.initCallAttrs()
 }
 
-// Applied notes what an entry ended. The leader counts for all, so that what the nodes tell can be added up.
+// Applied records the waits and holds that an entry ended. Only the leader records them, so that
+// the metrics can be summed across nodes.
 func (m *Metrics) Applied(a replica.Applied) {
-	if len(a.Timings) == 0 || !m.leads.Load() {
+	if len(a.Timings) == 0 || !m.isLeader.Load() {
 		return
 	}
 	for _, t := range a.Timings {
-		sets := &m.sets[m.class(t.Name)]
+		attrs := &m.classAttrs[m.classIndex(t.Name)]
 		if t.How == locktable.NotEnded {
-			seconds(m.waits, t.Took, sets.waits[t.Code]...)
+			recordSeconds(m.waits, t.Took, attrs.waits[t.Code]...)
 			continue
 		}
-		seconds(m.holds, t.Took, sets.holds[t.How]...)
-		if lost := sets.lost[t.How]; lost != nil {
-			m.lost.Add(nobody(), 1, lost...)
+		recordSeconds(m.holds, t.Took, attrs.holds[t.How]...)
+		if lost := attrs.lost[t.How]; lost != nil {
+			m.lost.Add(noSpan(), 1, lost...)
 		}
 	}
 }
 
-// class returns the place of the longest prefix of a name.
-func (m *Metrics) class(name string) int {
+// classIndex returns the index of the longest prefix that matches name, or len(m.classes) if none
+// does.
+func (m *Metrics) classIndex(name string) int {
 	for i, prefix := range m.classes {
 		if strings.HasPrefix(name, prefix) {
 			return i
@@ -215,13 +230,14 @@ func (m *Metrics) class(name string) int {
 	return len(m.classes)
 }
 
-func set(attributes ...attribute.KeyValue) metric.MeasurementOption {
+func withAttrs(attributes ...attribute.KeyValue) metric.MeasurementOption {
 	return metric.WithAttributeSet(attribute.NewSet(attributes...))
 }
 
-// nobody is the context of what belongs to no request: the instruments look in it for a span.
-func nobody() context.Context { return context.Background() } //nolint:forbidigo // see above
+// noSpan returns the context for measurements that belong to no request. Instruments use the
+// context only to find a span for exemplars.
+func noSpan() context.Context { return context.Background() } //nolint:forbidigo // see above
 
-func seconds(h metric.Float64Histogram, d time.Duration, o ...metric.RecordOption) {
-	h.Record(nobody(), d.Seconds(), o...)
+func recordSeconds(h metric.Float64Histogram, d time.Duration, o ...metric.RecordOption) {
+	h.Record(noSpan(), d.Seconds(), o...)
 }

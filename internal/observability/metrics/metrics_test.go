@@ -20,91 +20,107 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// meters returns the metrics of a node and what shows them to Prometheus.
-func meters(t *testing.T, classes ...string) (*Metrics, func() string) {
+// newTestMetrics returns a Metrics and a function that scrapes it in the Prometheus format.
+func newTestMetrics(t *testing.T, classes ...string) (*Metrics, func() string) {
 	t.Helper()
-	all := telemetry.Setup(t.Context(), telemetry.Options{Service: "lockd"})
-	t.Cleanup(func() { _ = all.Shutdown(context.Background()) })
-	m, err := New(all.MeterProvider, classes)
+	providers := telemetry.Setup(t.Context(), telemetry.Options{Service: "lockd"})
+	t.Cleanup(func() { _ = providers.Shutdown(context.Background()) })
+	m, err := New(providers.MeterProvider, classes)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return m, func() string {
 		w := httptest.NewRecorder()
-		all.Metrics.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", nil))
+		providers.Metrics.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", nil))
 		if w.Code != http.StatusOK {
-			t.Fatalf("the page is answered %d: %s", w.Code, w.Body)
+			t.Fatalf("GET /metrics: got %d %s, want 200", w.Code, w.Body)
 		}
 		return w.Body.String()
 	}
 }
 
-func wantLines(t *testing.T, page string, lines ...string) {
+func wantLines(t *testing.T, text string, lines ...string) {
 	t.Helper()
 	have := make(map[string]bool)
-	var ours []string
-	for line := range strings.Lines(page) {
+	var lockdLines []string
+	for line := range strings.Lines(text) {
 		have[strings.TrimSpace(line)] = true
 		if strings.HasPrefix(line, "lockd_") || strings.HasPrefix(line, "rpc_") {
-			ours = append(ours, line)
+			lockdLines = append(lockdLines, line)
 		}
 	}
 	for _, line := range lines {
 		if !have[line] {
-			t.Errorf("the page lacks %s\nof\n%s", line, strings.Join(ours, ""))
+			t.Errorf("missing line %s in:\n%s", line, strings.Join(lockdLines, ""))
 			return
 		}
 	}
 }
 
-func TestMetricsOfLocksAreByClass(t *testing.T) {
-	m, page := meters(t, "jobs/", "jobs/nightly/")
+func TestLockMetricsByClass(t *testing.T) {
+	m, scrape := newTestMetrics(t, "jobs/", "jobs/nightly/")
 	timings := []locktable.Timing{
 		{Name: "jobs/a", Took: 20 * time.Millisecond, Code: locktable.Granted},
 		{Name: "jobs/nightly/b", Took: time.Minute, Code: locktable.TimedOut},
 		{Name: "jobs/a", Took: 2 * time.Second, How: locktable.Released},
 		{Name: "users/42", Took: time.Hour, How: locktable.Expired},
 	}
-	m.Applied(replica.Applied{Timings: timings}) // a follower's, which the leader counts
-	if text := page(); strings.Contains(text, "lockd_lock_wait") {
-		t.Errorf("a follower counts waits:\n%s", text)
+	m.Applied(replica.Applied{Timings: timings}) // ignored on a follower
+	if text := scrape(); strings.Contains(text, "lockd_lock_wait") {
+		t.Errorf("follower recorded waits:\n%s", text)
 	}
 	m.LeaderEvents().Began(3, 0)
 	m.Applied(replica.Applied{Timings: timings})
-	text := page()
-	wantLines(t, text,
+	text := scrape()
+	wantLines(
+		t,
+		text,
 		`lockd_lock_wait_duration_seconds_sum{lockd_lock_class="jobs/",lockd_wait_end="granted"} 0.02`,
-		`lockd_lock_wait_duration_seconds_bucket{lockd_lock_class="jobs/nightly/",lockd_wait_end="timed out",le="60"} 1`,
+		`lockd_lock_wait_duration_seconds_bucket{lockd_lock_class="jobs/nightly/",`+
+			`lockd_wait_end="timed out",le="60"} 1`,
 		`lockd_lock_hold_duration_seconds_count{lockd_hold_end="released",lockd_lock_class="jobs/"} 1`,
 		`lockd_lock_hold_duration_seconds_sum{lockd_hold_end="expired",lockd_lock_class="other"} 3600`,
-		`lockd_lock_lost_total{lockd_hold_end="expired",lockd_lock_class="other"} 1`)
+		`lockd_lock_lost_total{lockd_hold_end="expired",lockd_lock_class="other"} 1`,
+	)
 	if strings.Contains(text, "users/42") {
-		t.Error("the page names a lock")
+		t.Error("metrics contain a lock name")
 	}
 	m.LeaderEvents().Ended(3)
 	m.Applied(replica.Applied{Timings: timings})
-	wantLines(t, page(), `lockd_lock_lost_total{lockd_hold_end="expired",lockd_lock_class="other"} 1`) // no more
+	// Unchanged.
+	wantLines(t, scrape(), `lockd_lock_lost_total{lockd_hold_end="expired",lockd_lock_class="other"} 1`)
 }
 
-// TestMetricsAreBounded: ten thousand names make as many series as one.
-func TestMetricsAreBounded(t *testing.T) {
-	m, page := meters(t, "jobs/")
+// TestMetricsCardinalityIsBounded checks that the number of series does not depend on the number of
+// lock names.
+func TestMetricsCardinalityIsBounded(t *testing.T) {
+	m, scrape := newTestMetrics(t, "jobs/")
 	m.LeaderEvents().Began(1, 0)
 	for i := range 10_000 {
-		m.Applied(replica.Applied{Timings: []locktable.Timing{{Name: fmt.Sprintf("user/%d", i), Took: 1, Code: locktable.Granted}}})
-		m.ServerEvents().Request(server.Request{Type: wire.TypeAcquire, Code: wire.Granted, Name: fmt.Sprintf("user/%d", i), Took: 1})
+		m.Applied(
+			replica.Applied{
+				Timings: []locktable.Timing{{Name: fmt.Sprintf("user/%d", i), Took: 1, Code: locktable.Granted}},
+			},
+		)
+		m.ServerEvents().Request(server.Request{
+			Type: wire.TypeAcquire, Code: wire.Granted, Name: fmt.Sprintf("user/%d", i), Took: 1,
+		})
 	}
-	text := page()
-	wantLines(t, text,
+	text := scrape()
+	wantLines(
+		t,
+		text,
 		`lockd_lock_wait_duration_seconds_count{lockd_lock_class="other",lockd_wait_end="granted"} 10000`,
-		`rpc_server_call_duration_seconds_count{rpc_method="lockd.v1.Lock/Acquire",rpc_response_status_code="GRANTED",rpc_system_name="lockd"} 10000`)
+		`rpc_server_call_duration_seconds_count{rpc_method="lockd.v1.Lock/Acquire",`+
+			`rpc_response_status_code="GRANTED",rpc_system_name="lockd"} 10000`,
+	)
 	if n := strings.Count(text, "duration_seconds_count{"); n != 2 {
-		t.Errorf("%d series of histograms instead of 2", n)
+		t.Errorf("got %d histogram series, want 2", n)
 	}
 }
 
-func TestMetricsRefuseBadClasses(t *testing.T) {
-	many := make([]string, classesMax+1)
+func TestNewRejectsInvalidClasses(t *testing.T) {
+	many := make([]string, maxClasses+1)
 	for i := range many {
 		many[i] = fmt.Sprint(i)
 	}
@@ -114,26 +130,26 @@ func TestMetricsRefuseBadClasses(t *testing.T) {
 	}{
 		{[]string{""}, "cannot be a prefix"},
 		{[]string{"other"}, "cannot be a prefix"},
-		{[]string{"a/", "b/", "a/"}, `names "a/" twice`},
+		{[]string{"a/", "b/", "a/"}, `lists "a/" twice`},
 		{[]string{strings.Repeat("x", 513)}, "has 513 bytes"},
-		{many, "has 65 prefixes; 64 are the most"},
+		{many, "has 65 prefixes; the maximum is 64"},
 	} {
 		if _, err := New(nil, test.classes); err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%.60q: %v; want %s", test.classes, err, test.want)
+			t.Errorf("New(%.60q) = %v, want an error containing %q", test.classes, err, test.want)
 		}
 	}
 }
 
-func TestMetricsOfRequests(t *testing.T) {
-	m, page := meters(t)
+func TestRequestMetrics(t *testing.T) {
+	m, scrape := newTestMetrics(t)
 	e := m.ServerEvents()
 	for kind := wire.TypeOpen; kind <= wire.TypeWatch; kind++ {
 		if server.Method(kind) == "" {
 			continue
 		}
 		e.Request(server.Request{Type: kind, Code: wire.OK, Took: time.Millisecond})
-		if m.callSets[call{kind, wire.NoLeader}] == nil {
-			t.Errorf("no attributes for %v answered with %v", kind, wire.NoLeader)
+		if m.callAttrs[callKey{kind, wire.NoLeader}] == nil {
+			t.Errorf("no attributes for request %v with code %v", kind, wire.NoLeader)
 		}
 	}
 	e.Request(server.Request{Type: wire.TypeAcquire, Code: wire.Overloaded})
@@ -145,10 +161,15 @@ func TestMetricsOfRequests(t *testing.T) {
 	e.KeepAlives(40)
 	e.Forwarded(7)
 	e.NoQuorum(time.Second)
-	wantLines(t, page(),
-		`rpc_server_call_duration_seconds_count{rpc_method="lockd.v1.Session/Open",rpc_response_status_code="OK",rpc_system_name="lockd"} 1`,
-		`rpc_server_call_duration_seconds_count{rpc_method="lockd.v1.Lock/Acquire",rpc_response_status_code="HELD",rpc_system_name="lockd"} 1`,
-		`rpc_server_call_duration_seconds_count{error_type="OVERLOADED",rpc_method="lockd.v1.Lock/Acquire",rpc_response_status_code="OVERLOADED",rpc_system_name="lockd"} 1`,
+	wantLines(
+		t,
+		scrape(),
+		`rpc_server_call_duration_seconds_count{rpc_method="lockd.v1.Session/Open",`+
+			`rpc_response_status_code="OK",rpc_system_name="lockd"} 1`,
+		`rpc_server_call_duration_seconds_count{rpc_method="lockd.v1.Lock/Acquire",`+
+			`rpc_response_status_code="HELD",rpc_system_name="lockd"} 1`,
+		`rpc_server_call_duration_seconds_count{error_type="OVERLOADED",rpc_method="lockd.v1.Lock/Acquire",`+
+			`rpc_response_status_code="OVERLOADED",rpc_system_name="lockd"} 1`,
 		`lockd_overloaded_total{lockd_what="request"} 1`,
 		`lockd_overloaded_total{lockd_what="connection"} 1`,
 		`lockd_wire_goodbyes_total{lockd_reason="out of step"} 1`,
@@ -156,18 +177,19 @@ func TestMetricsOfRequests(t *testing.T) {
 		`lockd_wire_bad_frames_total{lockd_what="body"} 1`,
 		`lockd_keepalives_forwarded_total 40`,
 		`lockd_commands_forwarded_total 7`,
-		`lockd_no_quorum_total 1`)
+		`lockd_no_quorum_total 1`,
+	)
 }
 
-// failing is a log whose disk fails.
-type failing struct{ raft.Storage }
+// fullStorage is a raft.Storage whose writes fail with ErrDiskFull.
+type fullStorage struct{ raft.Storage }
 
-func (failing) Write([]raft.Write) error { return raft.ErrDiskFull }
+func (fullStorage) Write([]raft.Write) error { return raft.ErrDiskFull }
 
-func TestMetricsOfTheLog(t *testing.T) {
-	m, page := meters(t)
-	if err := m.Storage(failing{}).Write(nil); !errors.Is(err, raft.ErrDiskFull) {
-		t.Errorf("the error of the disk became %v", err)
+func TestRaftMetrics(t *testing.T) {
+	m, scrape := newTestMetrics(t)
+	if err := m.Storage(fullStorage{}).Write(nil); !errors.Is(err, raft.ErrDiskFull) {
+		t.Errorf("Write = %v, want ErrDiskFull", err)
 	}
 	leader := raft.PeerID{Node: 1, Incarnation: 1}
 	m.Standing(raft.Standing{Term: 1})
@@ -188,7 +210,7 @@ func TestMetricsOfTheLog(t *testing.T) {
 	r.Flushed(100, time.Millisecond)
 	r.Delayed(time.Millisecond)
 	r.BackedUp(time.Second, nil)
-	wantLines(t, page(),
+	wantLines(t, scrape(),
 		`lockd_raft_fsync_duration_seconds_count 1`,
 		`lockd_raft_elections_total 2`,
 		`lockd_raft_commit_duration_seconds_sum 0.002`,
@@ -205,8 +227,8 @@ func TestMetricsOfTheLog(t *testing.T) {
 		`lockd_checkpoint_keep_duration_seconds_count 1`)
 }
 
-func TestMetricsOfTheState(t *testing.T) {
-	m, page := meters(t)
+func TestStateGauges(t *testing.T) {
+	m, scrape := newTestMetrics(t)
 	table := locktable.NewTable()
 	index := uint64(0)
 	apply := func(cmd locktable.Command) locktable.Reply {
@@ -217,27 +239,34 @@ func TestMetricsOfTheState(t *testing.T) {
 		}
 		return applied.Reply
 	}
-	life := session.Life{ID: session.ID{1}, Index: apply(&locktable.Open{ID: session.ID{1}, TTL: time.Minute}).Index}
+	ref := session.Life{ID: session.ID{1}, Index: apply(&locktable.Open{ID: session.ID{1}, TTL: time.Minute}).Index}
 	for seq := range uint64(2) {
 		apply(&locktable.Acquire{
-			Request: locktable.Request{Session: life, Seq: seq + 1}, Names: []string{"x"}, Mode: locktable.Exclusive, Wait: time.Hour, Owner: seq,
+			Request: locktable.Request{
+				Session: ref,
+				Seq:     seq + 1,
+			},
+			Names: []string{"x"},
+			Mode:  locktable.Exclusive,
+			Wait:  time.Hour,
+			Owner: seq,
 		})
 	}
 	self, other := raft.PeerID{Node: 1, Incarnation: 1}, raft.PeerID{Node: 2, Incarnation: 1}
-	var asked error
+	var statusErr error
 	stop, err := m.Observe(Observed{
 		Table: func(f func(*locktable.Table)) { f(table) },
 		Status: func(context.Context) (raft.Status, raft.Index, error) {
 			return raft.Status{
 				ID: self, Role: raft.Leader, Leader: self, Term: 4, Last: raft.Position{Index: 90}, Commit: 80,
 				Peers: []raft.PeerStatus{{ID: self, Match: 90}, {ID: other, Match: 60}},
-			}, 79, asked
+			}, 79, statusErr
 		},
 		Name: func(id raft.PeerID) string { return fmt.Sprint("n", id.Node) },
 		Free: func() (uint64, error) { return 1 << 30, nil },
 
 		Relays:  func() (uint64, uint64) { return 7, 1 },
-		Budgets: func(show func(string, uint64, uint64)) { show("state", 3, 4) },
+		Budgets: func(observe func(string, uint64, uint64)) { observe("state", 3, 4) },
 		Identities: func() []server.Identity {
 			return []server.Identity{{Name: "billing", Has: access.Quota{Holds: 5}, May: access.Quota{Holds: 9}}}
 		},
@@ -247,43 +276,53 @@ func TestMetricsOfTheState(t *testing.T) {
 	}
 	m.ServerEvents().Connections(12, 2)
 	state := []string{
-		`lockd_locks 1`, `lockd_holds 1`, `lockd_waiters 1`, `lockd_sessions 1`, `lockd_sessions_dead 0`,
-		`lockd_connections{lockd_role="client"} 12`, `lockd_connections{lockd_role="node"} 2`, `lockd_disk_free_bytes 1.073741824e+09`,
-		`lockd_budget_used{lockd_budget="state"} 3`, `lockd_budget_limit{lockd_budget="state"} 4`,
-		`lockd_identity_used{lockd_identity="billing",lockd_quota="holds"} 5`, `lockd_identity_limit{lockd_identity="billing",lockd_quota="holds"} 9`,
+		`lockd_locks 1`,
+		`lockd_holds 1`,
+		`lockd_waiters 1`,
+		`lockd_sessions 1`,
+		`lockd_sessions_dead 0`,
+		`lockd_connections{lockd_role="client"} 12`,
+		`lockd_connections{lockd_role="node"} 2`,
+		`lockd_disk_free_bytes 1.073741824e+09`,
+		`lockd_budget_used{lockd_budget="state"} 3`,
+		`lockd_budget_limit{lockd_budget="state"} 4`,
+		`lockd_identity_used{lockd_identity="billing",lockd_quota="holds"} 5`,
+		`lockd_identity_limit{lockd_identity="billing",lockd_quota="holds"} 9`,
 	}
-	wantLines(t, page(), append(state,
+	wantLines(t, scrape(), append(state,
 		`lockd_raft_is_leader 1`, `lockd_raft_has_leader 1`, `lockd_raft_term 4`, `lockd_raft_commit_index 80`,
 		`lockd_raft_applied_index 79`, `lockd_raft_follower_lag{lockd_node_name="n2"} 30`)...)
 
-	asked = errors.New("no answer") // a node that is stuck shows the rest
-	wantLines(t, page(), state...)
-	if strings.Contains(page(), "lockd_raft_term") {
-		t.Error("gauges of raft are shown though the node has not answered")
+	statusErr = errors.New("timeout") // the other gauges must survive a stuck Raft loop
+	wantLines(t, scrape(), state...)
+	if strings.Contains(scrape(), "lockd_raft_term") {
+		t.Error("Raft gauges are exported although Status failed")
 	}
 	if err := stop(); err != nil {
 		t.Fatal(err)
 	}
-	if text := page(); strings.Contains(text, "lockd_locks") {
-		t.Errorf("a node that has stopped goes on showing its state:\n%s", text)
+	if text := scrape(); strings.Contains(text, "lockd_locks") {
+		t.Errorf("gauges are still exported after stop:\n%s", text)
 	}
 }
 
-// BenchmarkMetrics is what a request costs the leader in instruments: its answer, and its place in the log.
+// BenchmarkMetrics measures the instrumentation cost of one request on the leader.
 func BenchmarkMetrics(b *testing.B) {
-	all := telemetry.Setup(b.Context(), telemetry.Options{Service: "lockd"})
-	defer func() { _ = all.Shutdown(b.Context()) }()
-	m, err := New(all.MeterProvider, []string{"jobs/", "shop/", "users/"})
+	providers := telemetry.Setup(b.Context(), telemetry.Options{Service: "lockd"})
+	defer func() { _ = providers.Shutdown(b.Context()) }()
+	m, err := New(providers.MeterProvider, []string{"jobs/", "shop/", "users/"})
 	if err != nil {
 		b.Fatal(err)
 	}
-	m.leads.Store(true)
-	answered, leads := m.ServerEvents(), m.LeaderEvents()
-	applied := replica.Applied{Timings: []locktable.Timing{{Name: "users/42", Took: time.Millisecond, Code: locktable.Granted}}}
+	m.isLeader.Store(true)
+	serverEvents, leaderEvents := m.ServerEvents(), m.LeaderEvents()
+	applied := replica.Applied{
+		Timings: []locktable.Timing{{Name: "users/42", Took: time.Millisecond, Code: locktable.Granted}},
+	}
 	b.ReportAllocs()
 	for b.Loop() {
 		m.Applied(applied)
-		leads.Command(time.Millisecond, time.Microsecond)
-		answered.Request(server.Request{Type: wire.TypeAcquire, Code: wire.Granted, Took: time.Millisecond})
+		leaderEvents.Command(time.Millisecond, time.Microsecond)
+		serverEvents.Request(server.Request{Type: wire.TypeAcquire, Code: wire.Granted, Took: time.Millisecond})
 	}
 }

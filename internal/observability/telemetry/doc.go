@@ -1,24 +1,33 @@
-// Package telemetry sets up the OpenTelemetry SDK for a program: traces, metrics and logs. All other packages use the API only and
-// get their providers from here through their Configs.
+// Package telemetry sets up the OpenTelemetry SDK for traces, metrics and logs. All other packages
+// use only the OpenTelemetry API and receive their providers through their configuration.
 //
-//	t := telemetry.Setup(ctx, telemetry.Options{Service: "lockd", Version: version, Logs: slog.NewTextHandler(os.Stderr, nil)})
+//	t := telemetry.Setup(ctx, telemetry.Options{Service: "lockd", Version: version, Logs: handler})
 //	defer t.Shutdown(context.WithoutCancel(ctx))
 //
-// Telemetry never stops the work. What the environment asks for and cannot have is left out, and told once: Telemetry.Problem.
+// Telemetry errors are never fatal. Invalid settings are ignored and reported in Telemetry.Err.
 //
-// # What decides
+// # Configuration
 //
-// The standard environment variables do: OTEL_TRACES_EXPORTER, OTEL_METRICS_EXPORTER and OTEL_LOGS_EXPORTER (otlp, console, none;
-// metrics also prometheus, which listens on a port of its own), OTEL_EXPORTER_OTLP_* (endpoint, protocol, headers, certificate,
-// timeout), OTEL_TRACES_SAMPLER and its _ARG, OTEL_SERVICE_NAME, OTEL_RESOURCE_ATTRIBUTES, OTEL_BSP_*, OTEL_METRIC_EXPORT_INTERVAL.
-// Unlike the SDK's own, the defaults of this package cost nothing: the exporter is *none*, and with one the sampler is
-// parentbased_traceidratio of one in a hundred. OTEL_SDK_DISABLED=true turns all of it off.
+// The package is configured by the standard environment variables:
 //
-// The page for Prometheus is there always, beside whatever is pushed: metrics of the program, of the Go runtime and of the process;
-// with OTEL_SDK_DISABLED the last two only. It shows exemplars to a reader that asks for OpenMetrics.
+//   - OTEL_TRACES_EXPORTER, OTEL_METRICS_EXPORTER and OTEL_LOGS_EXPORTER: otlp, console or none.
+//     Metrics also support prometheus, which listens on a separate port.
+//   - OTEL_EXPORTER_OTLP_*: endpoint, protocol, headers, certificate and timeout.
+//   - OTEL_TRACES_SAMPLER and OTEL_TRACES_SAMPLER_ARG.
+//   - OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES.
+//   - OTEL_BSP_* and OTEL_METRIC_EXPORT_INTERVAL.
+//   - OTEL_SDK_DISABLED=true, which disables the SDK.
+//
+// The defaults are chosen to minimize overhead and differ from the SDK's. The exporter is none, and
+// the sampler is parentbased_traceidratio with a ratio of 0.01.
+//
+// The Prometheus handler is always available, in addition to any exporter. It serves application,
+// Go runtime and process metrics, or only the last two if the SDK is disabled. It includes
+// exemplars if the scraper requests the OpenMetrics format.
 //
 // # Concurrency
 //
-// Everything is safe for concurrent use. A collector that does not answer never holds up who records: what does not fit the queue
-// is dropped, and Shutdown waits for no longer than ShutdownMax.
+// All functions and providers are safe for concurrent use. An unresponsive collector never blocks
+// instrumented code: data that does not fit in the queue is dropped, and Shutdown waits for at most
+// ShutdownTimeout.
 package telemetry

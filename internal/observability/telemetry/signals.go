@@ -21,13 +21,13 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 )
 
-// sampleRatio is the part of the traces that begin here which are kept, if the environment does not say.
+// sampleRatio is the default fraction of root spans that are sampled.
 const sampleRatio = 0.01
 
-// scope names what records logs through the bridge.
+// scope is the instrumentation scope of exported logs.
 const scope = "github.com/lockd/lockd"
 
-// The variables that name the exporters.
+// Environment variables that select the exporters.
 const (
 	tracesExporter  = "OTEL_TRACES_EXPORTER"
 	metricsExporter = "OTEL_METRICS_EXPORTER"
@@ -35,13 +35,13 @@ const (
 )
 
 func (t *Telemetry) setTraces(ctx context.Context, res *resource.Resource, o Options) error {
-	exporter, err := choose(ctx, o, tracesExporter, func(ctx context.Context) (sdktrace.SpanExporter, error) {
-		return autoexport.NewSpanExporter(ctx, autoexport.WithFallbackSpanExporter(none[sdktrace.SpanExporter]))
+	exporter, err := newExporter(ctx, o, tracesExporter, func(ctx context.Context) (sdktrace.SpanExporter, error) {
+		return autoexport.NewSpanExporter(ctx, autoexport.WithFallbackSpanExporter(noExporter[sdktrace.SpanExporter]))
 	}, func() (sdktrace.SpanExporter, error) { return stdouttrace.New(stdouttrace.WithWriter(os.Stderr)) })
 	if err != nil || exporter == nil || autoexport.IsNoneSpanExporter(exporter) {
 		return err
 	}
-	sampler, err := sampler()
+	sampler, err := defaultSampler()
 	options := []sdktrace.TracerProviderOption{sdktrace.WithResource(res), sdktrace.WithBatcher(exporter)}
 	if sampler != nil {
 		options = append(options, sdktrace.WithSampler(sampler))
@@ -52,21 +52,27 @@ func (t *Telemetry) setTraces(ctx context.Context, res *resource.Resource, o Opt
 	return err
 }
 
-// setMetrics makes one provider with two readers: the page's, and the exporter's if there is one.
-func (t *Telemetry) setMetrics(ctx context.Context, res *resource.Resource, o Options, registry *prometheus.Registry) error {
+// setMetrics creates a meter provider with a reader for the Prometheus handler, and a second reader
+// if an exporter is configured.
+func (t *Telemetry) setMetrics(
+	ctx context.Context,
+	res *resource.Resource,
+	o Options,
+	registry *prometheus.Registry,
+) error {
 	reader, err := otelprometheus.New(otelprometheus.WithRegisterer(registry), otelprometheus.WithoutScopeInfo())
 	if err != nil {
-		return fmt.Errorf("set up the page for Prometheus: %w", err)
+		return fmt.Errorf("create Prometheus exporter: %w", err)
 	}
 	options := []sdkmetric.Option{sdkmetric.WithResource(res), sdkmetric.WithReader(reader)}
-	pushed, err := choose(ctx, o, metricsExporter, func(ctx context.Context) (sdkmetric.Reader, error) {
-		return autoexport.NewMetricReader(ctx, autoexport.WithFallbackMetricReader(none[sdkmetric.Reader]))
+	pushReader, err := newExporter(ctx, o, metricsExporter, func(ctx context.Context) (sdkmetric.Reader, error) {
+		return autoexport.NewMetricReader(ctx, autoexport.WithFallbackMetricReader(noExporter[sdkmetric.Reader]))
 	}, func() (sdkmetric.Reader, error) {
 		exporter, err := stdoutmetric.New(stdoutmetric.WithWriter(os.Stderr))
 		return sdkmetric.NewPeriodicReader(exporter), err
 	})
-	if err == nil && pushed != nil && !autoexport.IsNoneMetricReader(pushed) {
-		options = append(options, sdkmetric.WithReader(pushed))
+	if err == nil && pushReader != nil && !autoexport.IsNoneMetricReader(pushReader) {
+		options = append(options, sdkmetric.WithReader(pushReader))
 	}
 	provider := sdkmetric.NewMeterProvider(options...)
 	t.MeterProvider = provider
@@ -74,44 +80,53 @@ func (t *Telemetry) setMetrics(ctx context.Context, res *resource.Resource, o Op
 	return err
 }
 
-// setLogs lets the logger write to the exporter too, if there is one.
+// setLogs makes the logger also write to the log exporter, if one is configured.
 func (t *Telemetry) setLogs(ctx context.Context, res *resource.Resource, o Options) error {
-	exporter, err := choose(ctx, o, logsExporter, func(ctx context.Context) (sdklog.Exporter, error) {
-		return autoexport.NewLogExporter(ctx, autoexport.WithFallbackLogExporter(none[sdklog.Exporter]))
+	exporter, err := newExporter(ctx, o, logsExporter, func(ctx context.Context) (sdklog.Exporter, error) {
+		return autoexport.NewLogExporter(ctx, autoexport.WithFallbackLogExporter(noExporter[sdklog.Exporter]))
 	}, nil)
 	if err != nil || exporter == nil || autoexport.IsNoneLogExporter(exporter) {
 		return err
 	}
-	provider := sdklog.NewLoggerProvider(sdklog.WithResource(res), sdklog.WithProcessor(sdklog.NewBatchProcessor(exporter)))
+	provider := sdklog.NewLoggerProvider(sdklog.WithResource(res),
+		sdklog.WithProcessor(sdklog.NewBatchProcessor(exporter)))
 	bridge := otelslog.NewHandler(scope, otelslog.WithLoggerProvider(provider), otelslog.WithVersion(o.Version))
-	local := LogHandler(o.logs())
-	t.Logger = slog.New(slog.NewMultiHandler(local, atLevelOf{bridge, local}))
+	local := LogHandler(o.logHandler())
+	t.Logger = slog.New(slog.NewMultiHandler(local, levelFilter{bridge, local}))
 	t.stop = append(t.stop, provider.Shutdown)
 	return nil
 }
 
-// choose makes the exporter that a variable names. A command writes to standard error what others write to standard output, and has no
-// page of its own.
-func choose[T any](ctx context.Context, o Options, variable string, named func(context.Context) (T, error), console func() (T, error)) (T, error) {
-	var nothing T
+// newExporter creates the exporter that an environment variable selects. If o.Command is set, the
+// console exporter writes to standard error instead of standard output, and the prometheus exporter
+// is disabled.
+func newExporter[T any](
+	ctx context.Context,
+	o Options,
+	variable string,
+	fromEnv func(context.Context) (T, error),
+	console func() (T, error),
+) (T, error) {
+	var zero T
 	switch value := os.Getenv(variable); {
 	case o.Command && value == "prometheus":
-		return nothing, nil
+		return zero, nil
 	case o.Command && value == "console":
 		return console()
 	case value == "otlp":
 		if err := checkProtocol(variable); err != nil {
-			return nothing, err
+			return zero, err
 		}
 	}
-	exporter, err := named(ctx)
+	exporter, err := fromEnv(ctx)
 	if err != nil {
-		return nothing, fmt.Errorf("%s=%q: %w", variable, os.Getenv(variable), err)
+		return zero, fmt.Errorf("%s=%q: %w", variable, os.Getenv(variable), err)
 	}
 	return exporter, nil
 }
 
-// checkProtocol names the variable with a protocol that cannot be spoken, which the error of the exporter does not.
+// checkProtocol validates the OTLP protocol of a signal. Unlike the exporter's own error, its error
+// names the offending variable.
 func checkProtocol(exporter string) error {
 	signal := strings.TrimSuffix(strings.TrimPrefix(exporter, "OTEL_"), "_EXPORTER")
 	for _, variable := range []string{"OTEL_EXPORTER_OTLP_" + signal + "_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"} {
@@ -121,37 +136,49 @@ func checkProtocol(exporter string) error {
 		case "grpc", "http/protobuf":
 			return nil
 		default:
-			return fmt.Errorf("%s is %q; known are grpc and http/protobuf", variable, value)
+			return fmt.Errorf("invalid %s %q (use grpc or http/protobuf)", variable, value)
 		}
 	}
 	return nil
 }
 
-// none is the exporter when the environment names none.
-func none[T any](context.Context) (T, error) {
-	var nothing T
-	return nothing, nil
+// noExporter is the fallback if the environment selects no exporter.
+func noExporter[T any](context.Context) (T, error) {
+	var zero T
+	return zero, nil
 }
 
-// sampler returns the sampler of this package if the environment names none, and nil if it names one, which the SDK then takes. The
-// SDK answers a mistake there by keeping every trace; here the sampler of this package stays, and the error tells it.
-func sampler() (sdktrace.Sampler, error) {
+// defaultSampler returns this package's sampler, or nil if the environment selects a valid sampler,
+// which the SDK then creates itself. If a setting is invalid, it returns this package's sampler and
+// an error, because the SDK would fall back to sampling every trace.
+func defaultSampler() (sdktrace.Sampler, error) {
 	const name, argument = "OTEL_TRACES_SAMPLER", "OTEL_TRACES_SAMPLER_ARG"
-	own := func(ratio float64) sdktrace.Sampler { return sdktrace.ParentBased(sdktrace.TraceIDRatioBased(ratio)) }
+	ratioSampler := func(ratio float64) sdktrace.Sampler {
+		return sdktrace.ParentBased(sdktrace.TraceIDRatioBased(ratio))
+	}
 	kind := strings.ToLower(strings.TrimSpace(os.Getenv(name)))
-	known := []string{"always_on", "always_off", "traceidratio", "parentbased_always_on", "parentbased_always_off", "parentbased_traceidratio"}
-	if kind != "" && !slices.Contains(known, kind) {
-		return own(sampleRatio), fmt.Errorf("%s is %q; known are %s", name, kind, strings.Join(known, ", "))
+	valid := []string{
+		"always_on",
+		"always_off",
+		"traceidratio",
+		"parentbased_always_on",
+		"parentbased_always_off",
+		"parentbased_traceidratio",
+	}
+	if kind != "" && !slices.Contains(valid, kind) {
+		return ratioSampler(sampleRatio), fmt.Errorf("invalid %s %q (use one of %s)",
+			name, kind, strings.Join(valid, ", "))
 	}
 	ratio := sampleRatio
-	if value := strings.TrimSpace(os.Getenv(argument)); value != "" && (kind == "" || strings.HasSuffix(kind, "traceidratio")) {
+	if value := strings.TrimSpace(os.Getenv(argument)); value != "" &&
+		(kind == "" || strings.HasSuffix(kind, "traceidratio")) {
 		var err error
 		if ratio, err = strconv.ParseFloat(value, 64); err != nil || !(ratio >= 0 && ratio <= 1) {
-			return own(sampleRatio), fmt.Errorf("%s is %q; it must be a number from 0 to 1", argument, value)
+			return ratioSampler(sampleRatio), fmt.Errorf("invalid %s %q (use a number from 0 to 1)", argument, value)
 		}
 	}
 	if kind != "" {
-		return nil, nil //nolint:nilnil // no sampler, no mistake: the SDK reads the environment itself
+		return nil, nil //nolint:nilnil // the SDK reads the sampler from the environment
 	}
-	return own(ratio), nil
+	return ratioSampler(ratio), nil
 }

@@ -22,91 +22,97 @@ import (
 	nooptrace "go.opentelemetry.io/otel/trace/noop"
 )
 
-// ShutdownMax is the longest that Shutdown takes.
+// ShutdownTimeout is the maximum duration of Shutdown.
 const ShutdownMax = 3 * time.Second
 
-// Options say whose telemetry it is.
+// Options configures Setup.
 type Options struct {
-	Service  string       // service.name, unless the environment gives one
+	Service  string       // service.name, unless the environment overrides it
 	Version  string       // service.version
-	Instance string       // service.instance.id: the node's name; empty: none
-	Logs     slog.Handler // where logs are written to, and which levels are logged at all; nil: no logs
-	// Command says that the program runs others for a short time, and that the environment may be meant for them: it opens no port for
-	// Prometheus, exports no logs, and "console" is standard error.
+	Instance string       // service.instance.id, such as the node name; optional
+	Logs     slog.Handler // log destination and level; nil disables logging
+	// Command indicates a short-lived CLI process, whose environment may be intended for its child
+	// processes. In that case, no Prometheus port is opened, no logs are exported, and the console
+	// exporter writes to standard error.
 	Command bool
 }
 
-// Telemetry is what Setup has made. Its fields are never nil.
+// Telemetry holds the providers that Setup created. Only Err may be nil.
 type Telemetry struct {
-	TracerProvider trace.TracerProvider // a no-op one without an exporter
+	TracerProvider trace.TracerProvider // a no-op if no exporter is configured
 	MeterProvider  metric.MeterProvider
-	Metrics        http.Handler // the page for Prometheus
-	Logger         *slog.Logger // writes to Options.Logs, with the ids of the span in the context, and to the log exporter
+	Metrics        http.Handler // serves metrics to Prometheus
+	Logger         *slog.Logger // writes to Options.Logs, with span IDs, and to the log exporter
 
-	// Problem names what the environment asks for and cannot have; nil: nothing. The program goes on without it, and tells it once.
+	// Err describes the settings in the environment that were invalid or could not be applied. The
+	// process should report it once and continue.
 	Problem error
 
 	stop []func(context.Context) error
 }
 
-// Setup makes providers as the environment asks for. It connects to nothing yet, and never fails: see Telemetry.Problem.
+// Setup creates the providers that the environment configures. It does not connect to a collector
+// yet and never fails; see Telemetry.Err.
 //
-// It also makes the SDK report its own failures, such as a collector that cannot be reached, to the Logger: the SDK has one place for
-// that in the whole process.
+// Setup also installs a process-wide error handler, which logs SDK errors such as an unreachable
+// collector.
 func Setup(ctx context.Context, o Options) *Telemetry {
 	t := &Telemetry{
 		TracerProvider: nooptrace.NewTracerProvider(),
 		MeterProvider:  noopmetric.NewMeterProvider(),
-		Logger:         slog.New(LogHandler(o.logs())),
+		Logger:         slog.New(LogHandler(o.logHandler())),
 	}
 	registry := newRegistry()
-	t.Metrics = page(registry)
-	disabled, err := disabled()
-	t.problem(err)
+	t.Metrics = newMetricsHandler(registry)
+	disabled, err := sdkDisabled()
+	t.addError(err)
 	if disabled {
 		return t
 	}
 	res, err := o.resource(ctx)
-	t.problem(err)
-	reportTo(t.Logger) // without the log exporter: it would be asked to send why it cannot send
+	t.addError(err)
+	logSDKErrors(t.Logger) // before setLogs, so that export errors are not exported
 	if !o.Command {
-		t.problem(t.setLogs(ctx, res, o))
+		t.addError(t.setLogs(ctx, res, o))
 	}
-	t.problem(t.setTraces(ctx, res, o))
-	t.problem(t.setMetrics(ctx, res, o, registry))
+	t.addError(t.setTraces(ctx, res, o))
+	t.addError(t.setMetrics(ctx, res, o, registry))
 	return t
 }
 
-// problem adds to what cannot be had. One mistake may spoil several signals, and is told once.
-func (t *Telemetry) problem(err error) {
+// addError appends err to t.Err. It skips duplicates, because one invalid setting can affect
+// several signals.
+func (t *Telemetry) addError(err error) {
 	if err != nil && (t.Problem == nil || !strings.Contains(t.Problem.Error(), err.Error())) {
 		t.Problem = errors.Join(t.Problem, err)
 	}
 }
 
-// Shutdown sends what is still queued and stops the exporters. It blocks for at most ShutdownMax, and less if ctx ends; use a context
-// that outlives the reason to stop. What could not be sent by then is lost, and the error says why.
+// Shutdown flushes queued data and stops the exporters. It blocks until ShutdownTimeout has elapsed
+// or ctx is done at the latest, so do not pass a context that is already canceled. Data that was
+// not sent by then is lost, and the error reports the cause.
 func (t *Telemetry) Shutdown(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, ShutdownMax)
 	defer cancel()
 	errs := make([]error, len(t.stop))
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, stop := range t.stop {
-		all.Go(func() { errs[i] = stop(ctx) })
+		wg.Go(func() { errs[i] = stop(ctx) })
 	}
-	all.Wait()
+	wg.Wait()
 	t.stop = nil
 	return errors.Join(errs...)
 }
 
-func (o *Options) logs() slog.Handler {
+func (o *Options) logHandler() slog.Handler {
 	if o.Logs == nil {
 		return slog.DiscardHandler
 	}
 	return o.Logs
 }
 
-// resource names the program; what the environment says stands above what o says. With an error it holds what could be read.
+// resource returns the resource that describes the process. The environment takes precedence over
+// o. On error, the resource contains the attributes that could be parsed.
 func (o *Options) resource(ctx context.Context) (*resource.Resource, error) {
 	attributes := []attribute.KeyValue{semconv.ServiceName(o.Service), semconv.ServiceVersion(o.Version)}
 	if o.Instance != "" {
@@ -120,18 +126,19 @@ func (o *Options) resource(ctx context.Context) (*resource.Resource, error) {
 	return res, err
 }
 
-// disabled reads OTEL_SDK_DISABLED. By the specification whatever is not "true" is false, and other words than "false" deserve a warning.
-func disabled() (bool, error) {
+// sdkDisabled parses OTEL_SDK_DISABLED. As the specification requires, an invalid value means false
+// and is reported.
+func sdkDisabled() (bool, error) {
 	value := strings.TrimSpace(os.Getenv("OTEL_SDK_DISABLED"))
 	off, err := strconv.ParseBool(value)
 	if err != nil && value != "" {
-		return false, fmt.Errorf("OTEL_SDK_DISABLED is %q, which is neither true nor false: taken for false", value)
+		return false, fmt.Errorf("invalid OTEL_SDK_DISABLED %q (use true or false); assuming false", value)
 	}
 	return off, nil
 }
 
-// reportTo makes the SDK log its own failures.
-func reportTo(logger *slog.Logger) {
+// logSDKErrors sends the SDK's internal errors to logger.
+func logSDKErrors(logger *slog.Logger) {
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
 		logger.Warn("telemetry failed", "error", err)
 	}))

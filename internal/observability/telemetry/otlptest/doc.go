@@ -1,5 +1,5 @@
-// Package otlptest is a receiver of OpenTelemetry's protocol (OTLP) for tests: a real gRPC server and a real HTTP server on loopback
-// that decode what exporters send and keep it.
+// Package otlptest provides an OpenTelemetry protocol (OTLP) receiver for tests. It runs a gRPC
+// server and an HTTP server on loopback, and stores the data that exporters send to them.
 //
-// A Receiver is safe for concurrent use, and stops with the test that started it.
+// A Receiver is safe for concurrent use. It stops when the test that started it ends.
 package otlptest

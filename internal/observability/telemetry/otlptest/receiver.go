@@ -24,13 +24,13 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// bodyMax bounds one request.
-const bodyMax = 16 << 20
+// maxBodyBytes is the maximum size of a request body.
+const maxBodyBytes = 16 << 20
 
-// Receiver keeps what was sent to it.
+// A Receiver stores the spans, metrics and logs that it receives.
 type Receiver struct {
-	GRPC string // address, host:port
-	HTTP string // address, http://host:port
+	GRPC string // gRPC address, as host:port
+	HTTP string // HTTP base URL, as http://host:port
 
 	mu      sync.Mutex
 	spans   []Span
@@ -38,31 +38,31 @@ type Receiver struct {
 	logs    []Log
 }
 
-// Span is one span as it arrived. Ids are in hexadecimal; Parent is empty for a root.
+// Span is a received span. IDs are hexadecimal, and Parent is empty for a root span.
 type Span struct {
 	Resource              map[string]string
-	Scope, Name, Kind     string // Kind: INTERNAL, SERVER, CLIENT, …
+	Scope, Name, Kind     string // Kind is INTERNAL, SERVER, CLIENT and so on
 	TraceID, ID, Parent   string
 	Start, End            time.Time
 	Attributes            map[string]string
 	Links                 []Link
 	Events                []string
-	Status, StatusMessage string // Status: UNSET, OK, ERROR
+	Status, StatusMessage string // Status is UNSET, OK or ERROR
 }
 
-// Link is a link of a span to another one.
+// Link is a link from one span to another.
 type Link struct {
 	TraceID, ID string
 	Attributes  map[string]string
 }
 
-// Metric is one metric as it arrived.
+// Metric is a received metric.
 type Metric struct {
 	Resource   map[string]string
 	Name, Unit string
 }
 
-// Log is one log record as it arrived.
+// Log is a received log record.
 type Log struct {
 	Resource    map[string]string
 	Text        string
@@ -70,7 +70,7 @@ type Log struct {
 	Attributes  map[string]string
 }
 
-// Start starts both servers.
+// Start starts a Receiver with a gRPC server and an HTTP server.
 func Start(tb testing.TB) *Receiver {
 	tb.Helper()
 	r := new(Receiver)
@@ -79,89 +79,98 @@ func Start(tb testing.TB) *Receiver {
 		tb.Fatal(err)
 	}
 	server := grpc.NewServer()
-	tracepb.RegisterTraceServiceServer(server, traces{r: r})
-	metricspb.RegisterMetricsServiceServer(server, metrics{r: r})
-	logspb.RegisterLogsServiceServer(server, logs{r: r})
+	tracepb.RegisterTraceServiceServer(server, traceService{r: r})
+	metricspb.RegisterMetricsServiceServer(server, metricsService{r: r})
+	logspb.RegisterLogsServiceServer(server, logsService{r: r})
 	var served sync.WaitGroup
 	served.Go(func() { _ = server.Serve(listener) })
-	web := httptest.NewServer(r.handler())
+	httpServer := httptest.NewServer(r.handler())
 	tb.Cleanup(func() {
 		server.Stop()
 		served.Wait()
-		web.Close()
+		httpServer.Close()
 	})
-	r.GRPC, r.HTTP = listener.Addr().String(), web.URL
+	r.GRPC, r.HTTP = listener.Addr().String(), httpServer.URL
 	return r
 }
 
-// Spans returns all spans that have arrived, in the order of their arrival.
-func (r *Receiver) Spans() []Span { return kept(r, &r.spans) }
+// Spans returns the received spans in order of arrival.
+func (r *Receiver) Spans() []Span { return lockedCopy(r, &r.spans) }
 
-// Metrics returns all metrics that have arrived.
-func (r *Receiver) Metrics() []Metric { return kept(r, &r.metrics) }
+// Metrics returns the received metrics.
+func (r *Receiver) Metrics() []Metric { return lockedCopy(r, &r.metrics) }
 
-// Logs returns all log records that have arrived.
-func (r *Receiver) Logs() []Log { return kept(r, &r.logs) }
+// Logs returns the received log records.
+func (r *Receiver) Logs() []Log { return lockedCopy(r, &r.logs) }
 
-func kept[T any](r *Receiver, list *[]T) []T {
+func lockedCopy[T any](r *Receiver, list *[]T) []T {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return append([]T(nil), *list...)
 }
 
-type traces struct {
+type traceService struct {
 	tracepb.UnimplementedTraceServiceServer
 	r *Receiver
 }
 
-func (t traces) Export(_ context.Context, m *tracepb.ExportTraceServiceRequest) (*tracepb.ExportTraceServiceResponse, error) {
-	t.r.addSpans(m)
+func (s traceService) Export(
+	_ context.Context,
+	m *tracepb.ExportTraceServiceRequest,
+) (*tracepb.ExportTraceServiceResponse, error) {
+	s.r.addSpans(m)
 	return &tracepb.ExportTraceServiceResponse{}, nil
 }
 
-type metrics struct {
+type metricsService struct {
 	metricspb.UnimplementedMetricsServiceServer
 	r *Receiver
 }
 
-func (t metrics) Export(_ context.Context, m *metricspb.ExportMetricsServiceRequest) (*metricspb.ExportMetricsServiceResponse, error) {
-	t.r.addMetrics(m)
+func (s metricsService) Export(
+	_ context.Context,
+	m *metricspb.ExportMetricsServiceRequest,
+) (*metricspb.ExportMetricsServiceResponse, error) {
+	s.r.addMetrics(m)
 	return &metricspb.ExportMetricsServiceResponse{}, nil
 }
 
-type logs struct {
+type logsService struct {
 	logspb.UnimplementedLogsServiceServer
 	r *Receiver
 }
 
-func (t logs) Export(_ context.Context, m *logspb.ExportLogsServiceRequest) (*logspb.ExportLogsServiceResponse, error) {
-	t.r.addLogs(m)
+func (s logsService) Export(
+	_ context.Context,
+	m *logspb.ExportLogsServiceRequest,
+) (*logspb.ExportLogsServiceResponse, error) {
+	s.r.addLogs(m)
 	return &logspb.ExportLogsServiceResponse{}, nil
 }
 
-// handler is OTLP over HTTP with protobuf, compressed or not.
+// handler serves OTLP/HTTP with protobuf encoding and optional gzip compression.
 func (r *Receiver) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST /v1/traces", post(r.addSpans))
-	mux.HandleFunc("POST /v1/metrics", post(r.addMetrics))
-	mux.HandleFunc("POST /v1/logs", post(r.addLogs))
+	mux.HandleFunc("POST /v1/traces", exportHandler(r.addSpans))
+	mux.HandleFunc("POST /v1/metrics", exportHandler(r.addMetrics))
+	mux.HandleFunc("POST /v1/logs", exportHandler(r.addLogs))
 	return mux
 }
 
-func post[M any, P interface {
+func exportHandler[M any, P interface {
 	*M
 	proto.Message
 }](add func(P),
 ) http.HandlerFunc {
-	return func(w http.ResponseWriter, q *http.Request) {
-		var body io.Reader = http.MaxBytesReader(w, q.Body, bodyMax)
-		if q.Header.Get("Content-Encoding") == "gzip" {
+	return func(w http.ResponseWriter, req *http.Request) {
+		var body io.Reader = http.MaxBytesReader(w, req.Body, maxBodyBytes)
+		if req.Header.Get("Content-Encoding") == "gzip" {
 			plain, err := gzip.NewReader(body)
 			if err != nil {
 				http.Error(w, err.Error(), http.StatusBadRequest)
 				return
 			}
-			body = io.LimitReader(plain, bodyMax)
+			body = io.LimitReader(plain, maxBodyBytes)
 		}
 		data, err := io.ReadAll(body)
 		message := P(new(M))
@@ -173,17 +182,18 @@ func post[M any, P interface {
 			return
 		}
 		add(message)
-		w.Header().Set("Content-Type", "application/x-protobuf") // and an empty body: an empty message
+		// An empty body is a valid response message.
+		w.Header().Set("Content-Type", "application/x-protobuf")
 	}
 }
 
 func (r *Receiver) addSpans(m *tracepb.ExportTraceServiceRequest) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, of := range m.GetResourceSpans() {
-		for _, scope := range of.GetScopeSpans() {
+	for _, res := range m.GetResourceSpans() {
+		for _, scope := range res.GetScopeSpans() {
 			for _, s := range scope.GetSpans() {
-				r.spans = append(r.spans, span(of.GetResource(), scope.GetScope().GetName(), s))
+				r.spans = append(r.spans, convertSpan(res.GetResource(), scope.GetScope().GetName(), s))
 			}
 		}
 	}
@@ -192,10 +202,11 @@ func (r *Receiver) addSpans(m *tracepb.ExportTraceServiceRequest) {
 func (r *Receiver) addMetrics(m *metricspb.ExportMetricsServiceRequest) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, of := range m.GetResourceMetrics() {
-		for _, scope := range of.GetScopeMetrics() {
-			for _, one := range scope.GetMetrics() {
-				r.metrics = append(r.metrics, Metric{Resource: resource(of.GetResource()), Name: one.GetName(), Unit: one.GetUnit()})
+	for _, res := range m.GetResourceMetrics() {
+		for _, scope := range res.GetScopeMetrics() {
+			for _, item := range scope.GetMetrics() {
+				r.metrics = append(r.metrics,
+					Metric{Resource: resourceAttributes(res.GetResource()), Name: item.GetName(), Unit: item.GetUnit()})
 			}
 		}
 	}
@@ -204,50 +215,75 @@ func (r *Receiver) addMetrics(m *metricspb.ExportMetricsServiceRequest) {
 func (r *Receiver) addLogs(m *logspb.ExportLogsServiceRequest) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, of := range m.GetResourceLogs() {
-		for _, scope := range of.GetScopeLogs() {
-			for _, one := range scope.GetLogRecords() {
+	for _, res := range m.GetResourceLogs() {
+		for _, scope := range res.GetScopeLogs() {
+			for _, item := range scope.GetLogRecords() {
 				r.logs = append(r.logs, Log{
-					Resource: resource(of.GetResource()), Text: one.GetBody().GetStringValue(), Attributes: attributes(one.GetAttributes()),
-					TraceID: hex.EncodeToString(one.GetTraceId()), ID: hex.EncodeToString(one.GetSpanId()),
+					Resource: resourceAttributes(
+						res.GetResource(),
+					),
+					Text:       item.GetBody().GetStringValue(),
+					Attributes: convertAttributes(item.GetAttributes()),
+					TraceID:    hex.EncodeToString(item.GetTraceId()),
+					ID:         hex.EncodeToString(item.GetSpanId()),
 				})
 			}
 		}
 	}
 }
 
-func span(of *resourcepb.Resource, scope string, s *spanpb.Span) Span {
-	got := Span{
-		Resource: resource(of), Scope: scope, Name: s.GetName(), Kind: s.GetKind().String()[len("SPAN_KIND_"):],
-		TraceID: hex.EncodeToString(s.GetTraceId()), ID: hex.EncodeToString(s.GetSpanId()), Parent: hex.EncodeToString(s.GetParentSpanId()),
-		Start: moment(s.GetStartTimeUnixNano()), End: moment(s.GetEndTimeUnixNano()), Attributes: attributes(s.GetAttributes()),
-		Status: s.GetStatus().GetCode().String()[len("STATUS_CODE_"):], StatusMessage: s.GetStatus().GetMessage(),
+func convertSpan(res *resourcepb.Resource, scope string, s *spanpb.Span) Span {
+	span := Span{
+		Resource: resourceAttributes(
+			res,
+		),
+		Scope: scope,
+		Name:  s.GetName(),
+		Kind:  s.GetKind().String()[len("SPAN_KIND_"):],
+		TraceID: hex.EncodeToString(
+			s.GetTraceId(),
+		),
+		ID:     hex.EncodeToString(s.GetSpanId()),
+		Parent: hex.EncodeToString(s.GetParentSpanId()),
+		Start: unixNano(
+			s.GetStartTimeUnixNano(),
+		),
+		End:           unixNano(s.GetEndTimeUnixNano()),
+		Attributes:    convertAttributes(s.GetAttributes()),
+		Status:        s.GetStatus().GetCode().String()[len("STATUS_CODE_"):],
+		StatusMessage: s.GetStatus().GetMessage(),
 	}
 	for _, l := range s.GetLinks() {
-		got.Links = append(got.Links, Link{
-			TraceID: hex.EncodeToString(l.GetTraceId()), ID: hex.EncodeToString(l.GetSpanId()), Attributes: attributes(l.GetAttributes()),
+		span.Links = append(span.Links, Link{
+			TraceID: hex.EncodeToString(
+				l.GetTraceId(),
+			),
+			ID:         hex.EncodeToString(l.GetSpanId()),
+			Attributes: convertAttributes(l.GetAttributes()),
 		})
 	}
 	for _, e := range s.GetEvents() {
-		got.Events = append(got.Events, e.GetName())
+		span.Events = append(span.Events, e.GetName())
 	}
-	return got
+	return span
 }
 
-func moment(nanoseconds uint64) time.Time { return time.Unix(0, int64(nanoseconds)) }
+func unixNano(nanoseconds uint64) time.Time { return time.Unix(0, int64(nanoseconds)) }
 
-func resource(of *resourcepb.Resource) map[string]string { return attributes(of.GetAttributes()) }
+func resourceAttributes(res *resourcepb.Resource) map[string]string {
+	return convertAttributes(res.GetAttributes())
+}
 
-func attributes(list []*commonpb.KeyValue) map[string]string {
+func convertAttributes(list []*commonpb.KeyValue) map[string]string {
 	m := make(map[string]string, len(list))
 	for _, a := range list {
-		m[a.GetKey()] = text(a.GetValue())
+		m[a.GetKey()] = formatValue(a.GetValue())
 	}
 	return m
 }
 
-// text returns a value as a person would write it.
-func text(v *commonpb.AnyValue) string {
+// formatValue converts an attribute value to a string.
+func formatValue(v *commonpb.AnyValue) string {
 	switch v := v.GetValue().(type) {
 	case *commonpb.AnyValue_StringValue:
 		return v.StringValue
@@ -257,8 +293,8 @@ func text(v *commonpb.AnyValue) string {
 		return strconv.FormatBool(v.BoolValue)
 	case *commonpb.AnyValue_ArrayValue:
 		var list []string
-		for _, one := range v.ArrayValue.GetValues() {
-			list = append(list, text(one))
+		for _, item := range v.ArrayValue.GetValues() {
+			list = append(list, formatValue(item))
 		}
 		return strings.Join(list, ",")
 	case *commonpb.AnyValue_DoubleValue:

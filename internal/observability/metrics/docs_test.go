@@ -32,34 +32,34 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// everything makes every instrument show itself, with every attribute it may have.
-func everything(t *testing.T, m *Metrics) {
+// recordAll records a value for every instrument, with every attribute that it can have.
+func recordAll(t *testing.T, m *Metrics) {
 	t.Helper()
 	failed := errors.New("failed")
-	f, n, r := m.ServerEvents(), m.LeaderEvents(), m.ReplicaEvents()
-	n.Began(1, 0)
+	serverEvents, leaderEvents, replicaEvents := m.ServerEvents(), m.LeaderEvents(), m.ReplicaEvents()
+	leaderEvents.Began(1, 0)
 	m.Applied(replica.Applied{Timings: []locktable.Timing{{Code: locktable.Granted}, {How: locktable.Expired}}})
 	m.Standing(raft.Standing{Term: 1, Leader: raft.PeerID{Node: 1}})
 	m.SlowWrite()
 	m.Snapshot(true, failed)
-	_ = m.Storage(failing{}).Write(nil)
-	n.Expired(1)
-	n.Round(1, failed)
-	n.Late(1)
-	n.Unfit()
-	n.Command(1, 1)
-	r.Flushed(1, 1)
-	r.Delayed(1)
-	r.BackedUp(1, failed)
-	f.Connections(1, 1)
-	f.Goodbye(wire.OutOfStep)
-	f.Request(server.Request{Type: wire.TypeAcquire, Code: wire.Overloaded})
-	f.Malformed(wire.TypeAcquire)
-	f.KeepAlives(1)
-	f.Forwarded(1)
-	f.NoQuorum(time.Second)
+	_ = m.Storage(fullStorage{}).Write(nil)
+	leaderEvents.Expired(1)
+	leaderEvents.Round(1, failed)
+	leaderEvents.Late(1)
+	leaderEvents.Unfit()
+	leaderEvents.Command(1, 1)
+	replicaEvents.Flushed(1, 1)
+	replicaEvents.Delayed(1)
+	replicaEvents.BackedUp(1, failed)
+	serverEvents.Connections(1, 1)
+	serverEvents.Goodbye(wire.OutOfStep)
+	serverEvents.Request(server.Request{Type: wire.TypeAcquire, Code: wire.Overloaded})
+	serverEvents.Malformed(wire.TypeAcquire)
+	serverEvents.KeepAlives(1)
+	serverEvents.Forwarded(1)
+	serverEvents.NoQuorum(time.Second)
 	stop, err := m.Observe(Observed{
-		Table: func(f func(*locktable.Table)) { f(locktable.NewTable()) },
+		Table: func(serverEvents func(*locktable.Table)) { serverEvents(locktable.NewTable()) },
 		Status: func(context.Context) (raft.Status, raft.Index, error) {
 			return raft.Status{Peers: []raft.PeerStatus{{ID: raft.PeerID{Node: 2}}}}, 0, nil
 		},
@@ -69,7 +69,7 @@ func everything(t *testing.T, m *Metrics) {
 		Gossip: new(membership.Gossip),
 		Relays: func() (uint64, uint64) { return 0, 0 },
 
-		Budgets:    func(show func(string, uint64, uint64)) { show("state", 0, 0) },
+		Budgets:    func(observe func(string, uint64, uint64)) { observe("state", 0, 0) },
 		Identities: func() []server.Identity { return []server.Identity{{May: access.Quota{Holds: 1}}} },
 	})
 	if err != nil {
@@ -78,7 +78,8 @@ func everything(t *testing.T, m *Metrics) {
 	t.Cleanup(func() { _ = stop() })
 }
 
-// sameMeter puts the instruments of other packages on the page of a meter.
+// sameMeter is a provider that always returns one meter, so that the instruments of other packages
+// appear in the same scrape.
 type sameMeter struct {
 	metric.MeterProvider
 	meter metric.Meter
@@ -93,13 +94,15 @@ func observeOptional(t *testing.T, provider metric.MeterProvider) {
 	template := &x509.Certificate{NotAfter: time.Now().Add(time.Hour)}
 	certificate, certificateErr := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	private, keyErr := x509.MarshalPKCS8PrivateKey(key)
-	both := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})...)
+	bundle := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})...)
 	file := filepath.Join(t.TempDir(), "node.pem")
-	if err := errors.Join(certificateErr, keyErr, os.WriteFile(file, both, 0o600)); err != nil {
+	if err := errors.Join(certificateErr, keyErr, os.WriteFile(file, bundle, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	store, err := certs.Open(certs.Options{Cert: file, Key: file})
-	if err := errors.Join(err, certs.Observe(provider, map[string]*certs.Store{"client": store}), new(audit.Log).Observe(provider)); err != nil {
+	if err := errors.Join(err, certs.Observe(provider, map[string]*certs.Store{"client": store}),
+		new(audit.Log).Observe(provider)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -110,14 +113,14 @@ var (
 	label    = regexp.MustCompile(`(\w+)="`)
 )
 
-// metricsTable is what the page for Prometheus tells of itself.
-func metricsTable(page string) string {
+// metricsTable converts a Prometheus scrape to a Markdown table of the metrics.
+func metricsTable(scrape string) string {
 	type entry struct {
 		kind, help string
 		labels     map[string]bool
 	}
 	all := make(map[string]*entry)
-	of := func(name string) *entry {
+	entryFor := func(name string) *entry {
 		for _, suffix := range []string{"_bucket", "_sum", "_count"} {
 			if e := all[strings.TrimSuffix(name, suffix)]; e != nil {
 				return e
@@ -128,22 +131,22 @@ func metricsTable(page string) string {
 		}
 		return all[name]
 	}
-	for line := range strings.Lines(page) {
+	for line := range strings.Lines(scrape) {
 		if m := helpLine.FindStringSubmatch(line); m != nil {
-			of(m[1]).help = m[2]
+			entryFor(m[1]).help = m[2]
 		} else if m := typeLine.FindStringSubmatch(line); m != nil {
-			of(m[1]).kind = m[2]
+			entryFor(m[1]).kind = m[2]
 		} else {
 			name, rest, _ := strings.Cut(line, "{")
 			for _, m := range label.FindAllStringSubmatch(rest, -1) {
 				if m[1] != "le" {
-					of(name).labels[m[1]] = true
+					entryFor(name).labels[m[1]] = true
 				}
 			}
 		}
 	}
 	var b strings.Builder
-	b.WriteString("| name | kind | labels | meaning |\n|---|---|---|---|\n")
+	b.WriteString("| Name | Type | Labels | Description |\n|---|---|---|---|\n")
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if e := all[name]; strings.HasPrefix(name, "lockd_") || strings.HasPrefix(name, "rpc_") {
 			labels := strings.Join(slices.Sorted(maps.Keys(e.labels)), ", ")
@@ -153,14 +156,15 @@ func metricsTable(page string) string {
 	return b.String()
 }
 
-// TestMetricsAreDocumented compares docs/monitoring.md with what a node shows, and writes it with REWRITE=1.
+// TestMetricsAreDocumented compares docs/monitoring.md with the exported metrics, and regenerates
+// the table if REWRITE=1 is set.
 func TestMetricsAreDocumented(t *testing.T) {
-	m, read := meters(t)
-	everything(t, m)
+	m, scrape := newTestMetrics(t)
+	recordAll(t, m)
 	observeOptional(t, sameMeter{meter: m.meter})
-	table := metricsTable(read())
-	if !strings.Contains(table, "`lockd_locks`") { // an instrument that panics leaves all of them out
-		t.Fatalf("the node shows no metrics:\n%s", table)
+	table := metricsTable(scrape())
+	if !strings.Contains(table, "`lockd_locks`") { // a panic in one callback drops all gauges
+		t.Fatalf("gauges are missing:\n%s", table)
 	}
 	docgen.Check(t, "../../../docs/monitoring.md", "metrics", table)
 }
