@@ -16,12 +16,13 @@ import (
 	"github.com/lockd/lockd/internal/security/tlsmux"
 )
 
-// ReloadAccess reads Config.AccessFile again. The new rules hold at once; after an error the old ones do.
+// ReloadAccess reloads the access rules from Config.AccessFile. The new rules take effect
+// immediately. If it returns an error, the previous rules remain in effect.
 func (s *Server) ReloadAccess() error {
 	if s.config.AccessFile == "" {
 		return nil
 	}
-	n, err := s.open()
+	n, err := s.openedNode()
 	if err != nil {
 		return err
 	}
@@ -31,32 +32,32 @@ func (s *Server) ReloadAccess() error {
 	if n.hasJoined() {
 		n.clients.AccessChanged()
 	}
-	n.log.Info("access rules read again", slog.String("rules", n.access.Rules().Sum()))
+	n.log.Info("access rules reloaded", slog.String("rules", n.access.Rules().Sum()))
 	return nil
 }
 
 // handler returns the handler of the HTTP port. With access rules, only a local request to a port
 // that trusts loopback is exempt from them. The API below /v1 applies the rules to every request.
 func (n *node) handler() http.Handler {
-	h := n.admin()
+	h := n.adminHandler()
 	if n.access != nil {
-		open, guarded, trusting := h, admin.Guard(h, n.authorize), n.trustsLoopback()
+		unguarded, guarded, trustLoopback := h, admin.Guard(h, n.authorize), n.trustsLoopback()
 		h = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if trusting && admin.FromHere(r) {
-				open.ServeHTTP(w, r)
+			if trustLoopback && admin.FromHere(r) {
+				unguarded.ServeHTTP(w, r)
 			} else {
 				guarded.ServeHTTP(w, r)
 			}
 		})
 	}
-	h = n.trackInsecureHTTP(n.auditHTTP(admin.Browsers(n.withAPI(h), n.isNamed)))
+	h = n.trackInsecureHTTP(n.auditHTTP(admin.Browsers(n.withAPI(h), n.isOwnHost)))
 	if n.config.NoLoopbackTrust {
 		h = admin.DistrustLoopback(h)
 	}
 	return tlsmux.Handler(h)
 }
 
-// rules returns the rules in force.
+// rules returns a function that returns the current access rules, or nil if the node has none.
 func (n *node) rules() func() *access.Rules {
 	if n.access == nil {
 		return nil
@@ -64,21 +65,22 @@ func (n *node) rules() func() *access.Rules {
 	return n.access.Rules
 }
 
-// rulesSum returns what tells the node's rules from those of others.
-func (n *node) rulesSum() string {
+// rulesChecksum returns the checksum of the access rules, which is used to detect nodes with
+// different rules.
+func (n *node) rulesChecksum() string {
 	if n.access == nil {
 		return "none"
 	}
 	return n.access.Rules().Sum()
 }
 
-// openAccess reads the rules, if there are any.
+// openAccess loads the access rules if Config.AccessFile is set.
 func (n *node) openAccess() (err error) {
 	if n.config.AccessFile == "" {
 		return nil
 	}
 	if n.access, err = access.Open(n.config.AccessFile); err != nil {
-		return fmt.Errorf("the access rules: %w", err)
+		return fmt.Errorf("load access rules: %w", err)
 	}
 	return nil
 }
@@ -102,41 +104,41 @@ func (n *node) httpTLS() *tls.Config {
 // admin commands require TLS instead of detecting it over an unauthenticated connection.
 func (n *node) reportedHTTP() string {
 	switch {
-	case n.http == nil:
+	case n.httpListener == nil:
 		return Off
 	case n.httpTLS() != nil:
-		return "https://" + n.listens().HTTP
+		return "https://" + n.listenAddresses().HTTP
 	}
-	return n.listens().HTTP
+	return n.listenAddresses().HTTP
 }
 
 // trustsLoopback reports whether the HTTP port listens only on loopback and trusts local requests.
 func (n *node) trustsLoopback() bool {
-	at, err := netip.ParseAddrPort(n.http.Addr().String())
-	return err == nil && at.Addr().Unmap().IsLoopback() && !n.config.NoLoopbackTrust
+	addr, err := netip.ParseAddrPort(n.httpListener.Addr().String())
+	return err == nil && addr.Addr().Unmap().IsLoopback() && !n.config.NoLoopbackTrust
 }
 
 // optionalCertificates returns a copy of c that also accepts clients without a certificate, such as
 // probes and clients with a credential. Only a transitional mode relaxes RequireAnyClientCert,
 // because the program's own verification callback may rely on it.
 func optionalCertificates(c *tls.Config, mode TLSMode) *tls.Config {
-	own := c.Clone()
-	if own.ClientAuth == tls.RequireAndVerifyClientCert {
-		own.ClientAuth = tls.VerifyClientCertIfGiven
+	relaxed := c.Clone()
+	if relaxed.ClientAuth == tls.RequireAndVerifyClientCert {
+		relaxed.ClientAuth = tls.VerifyClientCertIfGiven
 	}
-	if own.ClientAuth == tls.RequireAnyClientCert && mode.transitional() {
-		own.ClientAuth = tls.RequestClientCert
+	if relaxed.ClientAuth == tls.RequireAnyClientCert && mode.transitional() {
+		relaxed.ClientAuth = tls.RequestClientCert
 	}
-	if now := own.GetConfigForClient; now != nil {
-		own.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
-			c, err := now(h)
+	if getConfig := relaxed.GetConfigForClient; getConfig != nil {
+		relaxed.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
+			c, err := getConfig(h)
 			if c == nil || err != nil {
 				return c, err
 			}
 			return optionalCertificates(c, mode), nil
 		}
 	}
-	return own
+	return relaxed
 }
 
 // checkNode returns an error if the peer of a connection must not act as a node. With access rules,
@@ -144,19 +146,19 @@ func optionalCertificates(c *tls.Config, mode TLSMode) *tls.Config {
 func (n *node) checkNode(conn net.Conn) error {
 	if mux, ok := conn.(*tlsmux.Conn); ok {
 		mux.Untrack()
-		if secured := mux.TLS(); secured != nil {
-			conn = secured
+		if tlsConn := mux.TLS(); tlsConn != nil {
+			conn = tlsConn
 		} else if !n.config.acceptsPlaintextNodes() {
-			return errors.New("this node has access rules and accepts other nodes only by TLS")
+			return errors.New("this node has access rules and requires TLS from other nodes")
 		}
 	}
-	if _, secured := conn.(*tls.Conn); n.access != nil && (n.config.CheckNode == nil || !secured) {
-		return errors.New("this node has access rules and no certificates for nodes, so it cannot have other nodes beside it")
+	if _, isTLS := conn.(*tls.Conn); n.access != nil && (n.config.CheckNode == nil || !isTLS) {
+		return errors.New("this node has access rules but no node certificates, so it cannot accept other nodes")
 	}
 	return n.config.checkNode(conn)
 }
 
-// identify returns who sends an HTTP request.
+// identify authenticates an HTTP request by its bearer credential or client certificate.
 func (n *node) identify(r *http.Request) (*access.Identity, error) {
 	var p access.Proof
 	if credential, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
@@ -175,16 +177,19 @@ func certificateNames(r *http.Request) []string {
 	return server.NamesOf(r.TLS.VerifiedChains)
 }
 
-// authorize returns why whoever sends an HTTP request may not have an answer; known is false if he has not proved to be anybody. Nearly all is for who may
-// administer the node. For the metrics it is enough to see all locks: a program that collects them needs no right to change the cluster.
-func (n *node) authorize(r *http.Request) (known bool, err error) {
-	who, err := n.identify(r)
+// authorize returns an error if the caller may not use the requested admin endpoint. The result
+// authenticated is false if the caller is anonymous or its credential is invalid.
+//
+// Every endpoint requires the admin permission, except that permission to see all locks is
+// sufficient for /metrics. A metrics scraper therefore needs no permission to change the cluster.
+func (n *node) authorize(r *http.Request) (authenticated bool, err error) {
+	identity, err := n.identify(r)
 	if err != nil {
 		return false, err
 	}
-	_, sees := who.May(access.See, "")
-	if _, ok := who.May(access.Admin, ""); ok || sees && r.URL.Path == "/metrics" {
+	_, canSeeAll := identity.May(access.See, "")
+	if _, ok := identity.May(access.Admin, ""); ok || canSeeAll && r.URL.Path == "/metrics" {
 		return true, nil
 	}
-	return who.Name != access.Anonymous, errors.New(who.Refusal(access.Admin, ""))
+	return identity.Name != access.Anonymous, errors.New(identity.Refusal(access.Admin, ""))
 }

@@ -24,54 +24,61 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// registered finds where the HTTP port gets its paths.
-var registered = regexp.MustCompile(`(?:Handle|HandleFunc|Report)\((?:mux, )?"(?:[A-Z]+ )?(/[^"{]*)`)
+// routePattern matches the route registrations of the HTTP port in Go source.
+var routePattern = regexp.MustCompile(`(?:Handle|HandleFunc|Report)\((?:mux, )?"(?:[A-Z]+ )?(/[^"{]*)`)
 
-// TestPathsInTheTableOfRights: the manual tells of every path of the HTTP port which right it needs.
-func TestPathsInTheTableOfRights(t *testing.T) {
-	needs := docgen.Rights(t, "../docs/security.md", "paths")
-	own, err := filepath.Glob("*.go")
+// TestAllRoutesAreInPermissionTable checks that docs/security.md lists the required permission for
+// every path of the HTTP port.
+func TestAllRoutesAreInPermissionTable(t *testing.T) {
+	permissions := docgen.Rights(t, "../docs/security.md", "paths")
+	localFiles, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	port, err := filepath.Glob("../internal/frontend/admin/*.go")
+	adminFiles, err := filepath.Glob("../internal/frontend/admin/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
 	paths := 0
-	for _, file := range append(own, port...) {
+	for _, file := range append(localFiles, adminFiles...) {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, m := range registered.FindAllStringSubmatch(string(text), -1) {
-			if _, told := needs[m[1]]; !told && !strings.HasPrefix(m[1], "/v1/") && !strings.HasSuffix(file, "_test.go") {
-				t.Errorf("the table of docs/security.md lacks %s, of %s", m[1], file)
+		for _, m := range routePattern.FindAllStringSubmatch(string(text), -1) {
+			if _, listed := permissions[m[1]]; !listed && !strings.HasPrefix(m[1], "/v1/") &&
+				!strings.HasSuffix(file, "_test.go") {
+				t.Errorf("docs/security.md does not list path %s from %s", m[1], file)
 			}
 			paths++
 		}
 	}
-	if paths < len(needs)-1 {
-		t.Errorf("%d paths were found, and the table has %d", paths, len(needs))
+	if paths < len(permissions)-1 {
+		t.Errorf("found %d paths in the source, want about the %d in the table", paths, len(permissions))
 	}
 }
 
-// TestHTTPPortWithRules: once others reach the port, only probes and administrators get an answer, over TLS. Orders and refusals are audited.
+// TestHTTPPortWithRules checks that an HTTP port that is not restricted to loopback uses TLS and
+// serves only probes and administrators, and that admin commands and denials are audited.
 func TestHTTPPortWithRules(t *testing.T) {
 	rules := filepath.Join(t.TempDir(), "access.yaml")
 	hash := func(credential string) string { return access.HashOf([]byte(credential)).String() }
-	file := "identities:\n  oncall: { credentials: ['" + hash("on call") + "'], may: [{ admin: true }] }\n  robot: { certificates: [Lockd Test], may: [{ admin: true }] }\n  team: { credentials: ['" + hash("team") + "'], may: [{ hold: '' }] }\n" +
-		"  other: { credentials: ['" + hash("other") + "'], may: [{ hold: other/ }] }\n"
+	file := fmt.Sprintf(`identities:
+  oncall: { credentials: ['%s'], may: [{ admin: true }] }
+  robot: { certificates: [Lockd Test], may: [{ admin: true }] }
+  team: { credentials: ['%s'], may: [{ hold: '' }] }
+  other: { credentials: ['%s'], may: [{ hold: other/ }] }
+`, hash("on call"), hash("team"), hash("other"))
 	if err := os.WriteFile(rules, []byte(file), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	identity, authority := certify(t)
-	demanding := identity.Clone()
-	demanding.ClientAuth, demanding.ClientCAs = tls.RequireAndVerifyClientCert, authority
+	identity, authority := newSelfSignedCert(t)
+	serverTLS := identity.Clone()
+	serverTLS.ClientAuth, serverTLS.ClientCAs = tls.RequireAndVerifyClientCert, authority
 	var mu sync.Mutex
 	var audited []string
 	cluster := testcluster.Start(t, 1, testcluster.OpenHTTP, func(_ int, c *lockd.Config) {
-		c.DataDir, c.Memory, c.AccessFile, c.ClientTLS = "", true, rules, demanding
+		c.DataDir, c.Memory, c.AccessFile, c.ClientTLS = "", true, rules, serverTLS
 		c.Pprof, c.Metrics = true, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 		c.Audit = func(r lockd.AuditRecord) {
 			mu.Lock()
@@ -79,12 +86,14 @@ func TestHTTPPortWithRules(t *testing.T) {
 			audited = append(audited, r.Identity+" "+r.Request+" "+r.Outcome)
 		}
 	})
-	port := "https://" + cluster.Addresses(0).HTTP
-	browser := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: authority, MinVersion: tls.VersionTLS13}}}
+	baseURL := "https://" + cluster.Addresses(0).HTTP
+	browser := http.Client{
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: authority, MinVersion: tls.VersionTLS13}},
+	}
 	defer browser.CloseIdleConnections()
-	ask := func(method, path, credential string) (int, string) {
+	request := func(method, path, credential string) (int, string) {
 		t.Helper()
-		r, err := http.NewRequestWithContext(t.Context(), method, port+path, strings.NewReader("{}"))
+		r, err := http.NewRequestWithContext(t.Context(), method, baseURL+path, strings.NewReader("{}"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -92,88 +101,96 @@ func TestHTTPPortWithRules(t *testing.T) {
 		if credential != "" {
 			r.Header.Set("Authorization", "Bearer "+credential)
 		}
-		answer, err := browser.Do(r)
+		resp, err := browser.Do(r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		body, err := io.ReadAll(answer.Body)
-		if err := answer.Body.Close(); err != nil {
+		body, err := io.ReadAll(resp.Body)
+		if err := resp.Body.Close(); err != nil {
 			t.Fatal(err)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		return answer.StatusCode, string(body)
+		return resp.StatusCode, string(body)
 	}
-	for path, need := range docgen.Rights(t, "../docs/security.md", "paths") {
-		if strings.HasPrefix(path, "/v1/") { // it stands for others
+	for path, permission := range docgen.Rights(t, "../docs/security.md", "paths") {
+		if strings.HasPrefix(path, "/v1/") { // the API is checked below
 			continue
 		}
-		if need.Right == "none" {
+		if permission.Right == "none" {
 			if strings.HasSuffix(path, "/") {
 				path += "index.html"
 			}
 			for _, method := range []string{http.MethodGet, http.MethodHead} {
-				if status, _ := ask(method, path, ""); status != http.StatusOK {
-					t.Errorf("%s %s asks for a right: %d", method, path, status)
+				if status, _ := request(method, path, ""); status != http.StatusOK {
+					t.Errorf("%s %s without a credential: got status %d, want 200", method, path, status)
 				}
 			}
 			continue
 		}
-		for _, method := range []string{http.MethodGet, http.MethodPost} { // a path has one of them, and the other is refused to all in another way
+		// Each path supports only one of these methods.
+		for _, method := range []string{http.MethodGet, http.MethodPost} {
 			team := http.StatusForbidden
-			if need.Right == "see" && method == http.MethodGet {
+			if permission.Right == "see" && method == http.MethodGet {
 				team = http.StatusOK
 			}
 			for credential, want := range map[string]int{
-				"": http.StatusUnauthorized, "wrong": http.StatusUnauthorized, "team": team, "other": http.StatusForbidden,
+				"": http.StatusUnauthorized, "wrong": http.StatusUnauthorized,
+				"team": team, "other": http.StatusForbidden,
 			} {
-				if status, _ := ask(method, path, credential); status != want && (need.Right != "see" || method == http.MethodGet) {
-					t.Errorf("%s %s with credential %q: %d, want %d", method, path, credential, status, want)
+				if status, _ := request(method, path, credential); status != want &&
+					(permission.Right != "see" || method == http.MethodGet) {
+					t.Errorf("%s %s with credential %q: got status %d, want %d", method, path, credential, status, want)
 				}
 			}
-			status, text := ask(method, path, "on call")
-			if status == http.StatusUnauthorized || status == http.StatusForbidden || strings.Contains(text, "page not found") {
-				t.Errorf("%s %s by an administrator: %d %s", method, path, status, text)
+			status, text := request(method, path, "on call")
+			if status == http.StatusUnauthorized || status == http.StatusForbidden ||
+				strings.Contains(text, "page not found") {
+				t.Errorf("%s %s as administrator: got %d %s, want the request to be handled",
+					method, path, status, text)
 			}
 		}
 	}
-	certified := identity.Clone()
-	certified.RootCAs = authority
-	robot := http.Client{Transport: &http.Transport{TLSClientConfig: certified}}
+	robotTLS := identity.Clone()
+	robotTLS.RootCAs = authority
+	robot := http.Client{Transport: &http.Transport{TLSClientConfig: robotTLS}}
 	defer robot.CloseIdleConnections()
-	answer, err := robot.Get(port + "/status")
+	resp, err := robot.Get(baseURL + "/status")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _ = answer.Body.Close(); answer.StatusCode != http.StatusOK {
-		t.Errorf("an administrator with a certificate gets %s", answer.Status)
+	if _ = resp.Body.Close(); resp.StatusCode != http.StatusOK {
+		t.Errorf("GET /status with an admin certificate: got %s, want 200", resp.Status)
 	}
-	for credential, want := range map[string]int{"": http.StatusUnauthorized, "wrong": http.StatusUnauthorized, "team": http.StatusOK} {
-		if status, text := ask(http.MethodGet, "/v1/locks", credential); status != want {
-			t.Errorf("the API with credential %q: %d %s, want %d", credential, status, text, want)
+	for credential, want := range map[string]int{
+		"": http.StatusUnauthorized, "wrong": http.StatusUnauthorized, "team": http.StatusOK,
+	} {
+		if status, text := request(http.MethodGet, "/v1/locks", credential); status != want {
+			t.Errorf("GET /v1/locks with credential %q: got %d %s, want %d", credential, status, text, want)
 		}
 	}
-	if answer, err = robot.Get(port + "/v1/me"); err != nil {
+	if resp, err = robot.Get(baseURL + "/v1/me"); err != nil {
 		t.Fatal(err)
 	}
-	text, err := io.ReadAll(answer.Body)
-	if _ = answer.Body.Close(); err != nil || !strings.Contains(string(text), `"identity": "robot"`) {
-		t.Errorf("to the API somebody with a certificate is %s", text)
+	text, err := io.ReadAll(resp.Body)
+	if _ = resp.Body.Close(); err != nil || !strings.Contains(string(text), `"identity": "robot"`) {
+		t.Errorf("GET /v1/me with a certificate: got %s, want identity robot", text)
 	}
 	mu.Lock()
 	all := strings.Join(audited, "\n")
 	mu.Unlock()
 	for _, want := range []string{
-		"team GET /snapshot Forbidden", " POST /cluster/order Unauthorized", "oncall POST /doctor OK", "oncall GET /snapshot OK",
+		"team GET /snapshot Forbidden", " POST /cluster/order Unauthorized",
+		"oncall POST /doctor OK", "oncall GET /snapshot OK",
 	} {
 		if !strings.Contains(all, want) {
-			t.Errorf("%q is not audited:\n%s", want, all)
+			t.Errorf("audit log does not contain %q:\n%s", want, all)
 		}
 	}
 	// A snapshot contains secrets, so it is the only permitted read that is audited.
 	if strings.Contains(all, "GET /health") || strings.Count(all, "oncall GET") != 1 {
-		t.Errorf("reads are audited:\n%s", all)
+		t.Errorf("audit log contains permitted reads other than the snapshot:\n%s", all)
 	}
 
 	if err := os.WriteFile(rules, []byte("identities: {}"), 0o600); err != nil {
@@ -182,27 +199,39 @@ func TestHTTPPortWithRules(t *testing.T) {
 	if err := cluster.Server(0).ReloadAccess(); err != nil {
 		t.Fatal(err)
 	}
-	if status, _ := ask(http.MethodGet, "/status", "on call"); status != http.StatusUnauthorized {
-		t.Errorf("somebody who was removed still gets %d", status)
+	if status, _ := request(http.MethodGet, "/status", "on call"); status != http.StatusUnauthorized {
+		t.Errorf("removed identity: got status %d, want 401", status)
 	}
 }
 
-// TestClientsUnderRules: what a deadlock says to somebody, and how a wait ends that is not allowed any more.
-func TestClientsUnderRules(t *testing.T) {
+// TestAccessRulesApplyToDeadlocksAndWaiters checks that a deadlock error hides the locks that the
+// caller may not see, and that a wait is canceled when its permission is revoked.
+func TestAccessRulesApplyToDeadlocksAndWaiters(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "access.yaml")
-	allow := func(ofB string) {
+	allow := func(prefixesForB string) {
 		t.Helper()
-		text := fmt.Sprintf("identities:\n  a: { credentials: ['%v'], may: [{ hold: '' }] }\n  b: { credentials: ['%v'], may: [{ hold: [%s] }] }\n",
-			access.HashOf([]byte("a")), access.HashOf([]byte("b")), ofB)
+		text := fmt.Sprintf(`identities:
+  a: { credentials: ['%v'], may: [{ hold: '' }] }
+  b: { credentials: ['%v'], may: [{ hold: [%s] }] }
+`, access.HashOf([]byte("a")), access.HashOf([]byte("b")), prefixesForB)
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	allow("both/, own/")
-	server, endpoint, _, _ := runNode(t, lockd.Config{Memory: true, AccessFile: file, ListenClient: "127.0.0.1:0", ListenRaft: "127.0.0.1:0", ListenHTTP: lockd.Off})
+	server, endpoint, _, _ := runNode(
+		t,
+		lockd.Config{
+			Memory:       true,
+			AccessFile:   file,
+			ListenClient: "127.0.0.1:0",
+			ListenRaft:   "127.0.0.1:0",
+			ListenHTTP:   lockd.Off,
+		},
+	)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	as := func(credential string) *client.Client {
+	clientFor := func(credential string) *client.Client {
 		t.Helper()
 		c, err := client.New(client.Config{Endpoints: []string{endpoint}, Credential: []byte(credential)})
 		if err != nil {
@@ -211,7 +240,7 @@ func TestClientsUnderRules(t *testing.T) {
 		t.Cleanup(func() { _ = c.Close(context.WithoutCancel(ctx)) })
 		return c
 	}
-	a, other, b := as("a"), as("a"), as("b")
+	a, other, b := clientFor("a"), clientFor("a"), clientFor("b")
 	lock := func(c *client.Client, name string) *client.Lock {
 		t.Helper()
 		l, err := c.Lock(ctx, name)
@@ -220,73 +249,87 @@ func TestClientsUnderRules(t *testing.T) {
 		}
 		return l
 	}
-	wait := func(ctx context.Context, c *client.Client, name string) <-chan error { // until it is in the queue
+	// Returns once queued.
+	wait := func(ctx context.Context, c *client.Client, name string) <-chan error {
 		t.Helper()
-		ended := make(chan error, 1)
+		result := make(chan error, 1)
 		go func() {
 			_, err := c.Lock(ctx, name)
-			ended <- err
+			result <- err
 		}()
 		for {
 			if info, err := a.Get(ctx, name); err != nil {
 				t.Fatal(err)
 			} else if info.Waiting > 0 {
-				return ended
+				return result
 			}
 		}
 	}
-	for raised := false; !raised; { // before that, a request does not say under which hold it is made
+	for upgraded := false; !upgraded; { // older cluster versions do not record parent holds
 		status, err := a.Status(ctx, "")
 		if err != nil {
 			t.Fatal(err)
 		}
-		raised = status.ClusterVersion >= locktable.VersionMax
+		upgraded = status.ClusterVersion >= locktable.VersionMax
 	}
 	first, second, third := lock(a, "both/1"), lock(other, "secret"), lock(b, "both/2")
 	wait(second.Context(), other, "both/2")
 	wait(first.Context(), a, "secret")
 	_, err := b.Lock(third.Context(), "both/1")
-	if !errors.Is(err, client.ErrDeadlock) || !strings.Contains(err.Error(), "a lock that you may not see") || strings.Contains(err.Error(), "secret") {
-		t.Errorf("a deadlock: %v", err)
+	if !errors.Is(err, client.ErrDeadlock) || !strings.Contains(err.Error(), "a lock that you may not see") ||
+		strings.Contains(err.Error(), "secret") {
+		t.Errorf("got error %v, want a deadlock that hides the lock name", err)
 	}
 
-	refused := wait(ctx, b, "both/1")
+	waitErr := wait(ctx, b, "both/1")
 	allow("own/")
 	if err := server.ReloadAccess(); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-refused; !errors.Is(err, client.ErrForbidden) {
-		t.Errorf("a wait that is not allowed any more: %v", err)
+	if err := <-waitErr; !errors.Is(err, client.ErrForbidden) {
+		t.Errorf("wait after its permission was revoked: got %v, want ErrForbidden", err)
 	}
 	if err := first.Unlock(ctx); err != nil {
 		t.Fatal(err)
 	}
-	lock(other, "both/1") // b has left the queue
+	lock(other, "both/1") // succeeds only if b has left the queue
 }
 
-// TestCertificatesOfClients: a certificate says who a client is, and a credential goes before it.
-func TestCertificatesOfClients(t *testing.T) {
+// TestClientCertificateIdentity checks that a certificate authenticates a client, and that a
+// credential takes precedence over it.
+func TestClientCertificateIdentity(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "access.yaml")
-	text := "identities:\n  robot: { certificates: lockd test, may: { hold: jobs/ } }\n  reader: { credentials: '" + access.HashOf([]byte("read")).String() + "', may: { see: '' } }\n"
+	text := fmt.Sprintf(`identities:
+  robot: { certificates: lockd test, may: { hold: jobs/ } }
+  reader: { credentials: '%v', may: { see: '' } }
+`, access.HashOf([]byte("read")))
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	identity, authority := certify(t)
-	node, own := identity.Clone(), identity.Clone()
-	node.ClientAuth, node.ClientCAs, own.RootCAs = tls.VerifyClientCertIfGiven, authority, authority
+	identity, authority := newSelfSignedCert(t)
+	node, clientTLS := identity.Clone(), identity.Clone()
+	node.ClientAuth, node.ClientCAs, clientTLS.RootCAs = tls.VerifyClientCertIfGiven, authority, authority
 	_, endpoint, _, _ := runNode(t, lockd.Config{
-		Memory: true, AccessFile: file, ClientTLS: node, ListenClient: "127.0.0.1:0", ListenRaft: "127.0.0.1:0", ListenHTTP: lockd.Off,
+		Memory:       true,
+		AccessFile:   file,
+		ClientTLS:    node,
+		ListenClient: "127.0.0.1:0",
+		ListenRaft:   "127.0.0.1:0",
+		ListenHTTP:   lockd.Off,
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	for _, test := range []struct {
-		what string
+		name string
 		c    client.Config
 		want error
 	}{
-		{"a certificate", client.Config{TLS: own}, nil},
-		{"a certificate and a credential", client.Config{TLS: own, Credential: []byte("read")}, client.ErrForbidden},
-		{"neither", client.Config{TLS: &tls.Config{RootCAs: authority, MinVersion: tls.VersionTLS13}}, client.ErrUnauthenticated},
+		{"certificate", client.Config{TLS: clientTLS}, nil},
+		{"both", client.Config{TLS: clientTLS, Credential: []byte("read")}, client.ErrForbidden},
+		{
+			"neither", client.Config{TLS: &tls.Config{RootCAs: authority, MinVersion: tls.VersionTLS13}},
+			client.ErrUnauthenticated,
+		},
 	} {
 		test.c.Endpoints = []string{endpoint}
 		c, err := client.New(test.c)
@@ -294,7 +337,7 @@ func TestCertificatesOfClients(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := c.TryLock(ctx, "jobs/a"); !errors.Is(err, test.want) {
-			t.Errorf("%s: %v, want %v", test.what, err, test.want)
+			t.Errorf("%s: got error %v, want %v", test.name, err, test.want)
 		}
 		if err := c.Close(ctx); err != nil {
 			t.Error(err)
@@ -302,8 +345,9 @@ func TestCertificatesOfClients(t *testing.T) {
 	}
 }
 
-// TestClientThatSaysItIsANode gets no further than that: nodes pass on what no rule was asked about.
-func TestClientThatSaysItIsANode(t *testing.T) {
+// TestClientCannotImpersonateNode checks that a node with access rules rejects a client that claims
+// to be a node. Requests that nodes forward bypass the rules.
+func TestClientCannotImpersonateNode(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "access.yaml")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -312,13 +356,22 @@ func TestClientThatSaysItIsANode(t *testing.T) {
 		file string
 		want wire.Type
 	}{{file, wire.TypeGoodbye}, {"", wire.TypeWelcome}} {
-		node, endpoint, _, _ := runNode(t, lockd.Config{Memory: true, AccessFile: test.file, ListenClient: "127.0.0.1:0", ListenRaft: "127.0.0.1:0", ListenHTTP: lockd.Off})
+		node, endpoint, _, _ := runNode(
+			t,
+			lockd.Config{
+				Memory:       true,
+				AccessFile:   test.file,
+				ListenClient: "127.0.0.1:0",
+				ListenRaft:   "127.0.0.1:0",
+				ListenHTTP:   lockd.Off,
+			},
+		)
 		cluster := connect(t, dialTCP, endpoint).welcome.Cluster
 		conn, err := dialTCP(t.Context(), endpoint)
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := newRaw(t, conn)
+		c := newRawClient(t, conn)
 		hello := &wire.Hello{Magic: wire.Magic, VersionMin: 1, VersionMax: 1, Role: wire.RoleNode, Cluster: cluster}
 		member := statusOf(t, node).ID // any other ID is rejected even without rules
 		if _, err := fmt.Sscanf(member, "%d.%x", &hello.Node, &hello.Directory); err != nil {
@@ -328,7 +381,7 @@ func TestClientThatSaysItIsANode(t *testing.T) {
 			t.Fatal(err)
 		}
 		if m, err := c.read(10 * time.Second); err != nil || m.Type() != test.want {
-			t.Errorf("with the rules %q: %+v, %v; want %v", test.file, m, err, test.want)
+			t.Errorf("access file %q: got %+v, %v; want %v", test.file, m, err, test.want)
 		}
 		if err := conn.Close(); err != nil {
 			t.Error(err)
@@ -336,14 +389,20 @@ func TestClientThatSaysItIsANode(t *testing.T) {
 	}
 }
 
-// TestRulesNeedNodesThatProveIt: anybody could say that it is a node, and pass on what no rule allows.
-func TestRulesNeedNodesThatProveIt(t *testing.T) {
-	c := lockd.Config{Name: "n1", DataDir: t.TempDir(), AccessFile: "access.yaml", InitialCluster: []lockd.Member{{Name: "n1", Raft: "127.0.0.1:1"}, {Name: "n2", Raft: "127.0.0.1:2"}}}
-	if err := c.Validate(); err == nil || !strings.Contains(err.Error(), "AccessFile needs certificates of the nodes") {
-		t.Errorf("%v", err)
+// TestAccessRulesRequireNodeCertificates checks that a multi-node configuration with access rules
+// is invalid without CheckNode, because any client could then bypass the rules.
+func TestAccessRulesRequireNodeCertificates(t *testing.T) {
+	c := lockd.Config{
+		Name:           "n1",
+		DataDir:        t.TempDir(),
+		AccessFile:     "access.yaml",
+		InitialCluster: []lockd.Member{{Name: "n1", Raft: "127.0.0.1:1"}, {Name: "n2", Raft: "127.0.0.1:2"}},
+	}
+	if err := c.Validate(); err == nil || !strings.Contains(err.Error(), "AccessFile requires node certificates") {
+		t.Errorf("Validate() = %v, want an error about node certificates", err)
 	}
 	c.AccessFile = ""
 	if err := c.Validate(); err != nil {
-		t.Errorf("without rules: %v", err)
+		t.Errorf("Validate without access rules: %v", err)
 	}
 }

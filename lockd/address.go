@@ -5,27 +5,31 @@ import (
 	"net/netip"
 )
 
-// reachable returns an address at which others may connect to a port. One that listens on all interfaces is told by an address of this machine: the
-// first that is not for itself alone, if there is one. A cluster of several nodes needs better, which Config.Validate asks for.
-func reachable(listens net.Addr) string {
-	address := listens.String()
-	if !everywhere(address) {
+// dialableAddress returns an address at which other hosts can connect to a listener. If the
+// listener is bound to all interfaces, it picks one of the host's addresses, preferring one that is
+// not loopback. That guess is sufficient only for a single node, so Config.Validate requires
+// explicit advertised addresses in a larger cluster.
+func dialableAddress(listenAddr net.Addr) string {
+	address := listenAddr.String()
+	if !isWildcard(address) {
 		return address
 	}
-	own, _ := net.InterfaceAddrs() // without them only this machine itself can connect
+	addrs, _ := net.InterfaceAddrs() // on error, fall back to loopback
 	_, port, _ := net.SplitHostPort(address)
-	return net.JoinHostPort(bestAddress(own).String(), port)
+	return net.JoinHostPort(bestAddress(addrs).String(), port)
 }
 
-func bestAddress(own []net.Addr) netip.Addr {
+// bestAddress returns the first global unicast address in addrs, preferring IPv4. It returns
+// 127.0.0.1 if there is none.
+func bestAddress(addrs []net.Addr) netip.Addr {
 	best := netip.AddrFrom4([4]byte{127, 0, 0, 1})
-	for _, a := range own {
+	for _, a := range addrs {
 		prefix, err := netip.ParsePrefix(a.String())
 		if err != nil || !prefix.Addr().IsGlobalUnicast() {
 			continue
 		}
-		if at := prefix.Addr(); best.IsLoopback() || at.Is4() && !best.Is4() {
-			best = at
+		if ip := prefix.Addr(); best.IsLoopback() || ip.Is4() && !best.Is4() {
+			best = ip
 		}
 	}
 	return best

@@ -10,71 +10,76 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// awaitAddress lets time pass until every node has the same address for a node, and all have a leader and the same entries.
-func (w *wild) awaitAddress(name, address string) {
-	w.t.Helper()
-	var last string
+// awaitAddress waits until every node has a leader, has applied the same entries, and lists the
+// named node at address.
+func (sim *simCluster) awaitAddress(name, address string) {
+	sim.t.Helper()
+	var problems string
 	for range 300 {
 		time.Sleep(100 * time.Millisecond)
 		synctest.Wait()
-		last = ""
+		problems = ""
 		var applied []uint64
-		for _, n := range w.nodes {
-			s := w.status(n)
+		for _, n := range sim.nodes {
+			s := sim.status(n)
 			applied = append(applied, s.Applied)
-			for _, of := range s.Nodes {
-				if of.Name == name && of.Raft != address || s.Leader == "" || applied[0] != s.Applied {
-					last += fmt.Sprintf("%s, led by %q, at %d: %s at %s\n", n.config.Name, s.Leader, s.Applied, of.Name, of.Raft)
+			for _, member := range s.Nodes {
+				if member.Name == name && member.Raft != address || s.Leader == "" || applied[0] != s.Applied {
+					problems += fmt.Sprintf("%s (leader %q, applied %d) lists %s at %s\n",
+						n.config.Name, s.Leader, s.Applied, member.Name, member.Raft)
 				}
 			}
 		}
-		if last == "" {
+		if problems == "" {
 			return
 		}
 	}
-	w.t.Fatalf("after half a minute, want %s at %s everywhere:\n%s", name, address, last)
+	sim.t.Fatalf("timed out waiting for all nodes to list %s at %s:\n%s", name, address, problems)
 }
 
-// TestANodeMoves: a voter, and then the leader, come back at another address. The others learn it, with and without gossip.
-func TestANodeMoves(t *testing.T) {
-	listed := func(c *lockd.Config) {
+// TestRaftAddressChange restarts a follower and then the leader at new Raft addresses, and checks
+// that the other nodes learn them, both with and without gossip.
+func TestRaftAddressChange(t *testing.T) {
+	static := func(c *lockd.Config) {
 		c.Join, c.ListenGossip = nil, lockd.Off
 		for i := range 3 {
-			c.InitialCluster = append(c.InitialCluster, lockd.Member{Name: fmt.Sprintf("n%d", i+1), Raft: wildHost(i) + ":7401"})
+			c.InitialCluster = append(c.InitialCluster,
+				lockd.Member{Name: fmt.Sprintf("n%d", i+1), Raft: hostIP(i) + ":7401"})
 		}
 	}
-	for name, with := range map[string]func(c *lockd.Config){"gossip": expecting(3), "a list": listed} {
+	for name, option := range map[string]func(c *lockd.Config){"gossip": bootstrapExpect(3), "static": static} {
 		t.Run(name, func(t *testing.T) {
-			inWild(t, func(t *testing.T, w *wild) {
+			withSimCluster(t, func(t *testing.T, sim *simCluster) {
 				for range 3 {
-					w.run(w.add(with))
+					sim.run(sim.add(option))
 				}
-				w.await("n1 n2 n3", w.nodes...)
-				move := func(n *wildNode, host int) {
+				sim.await("n1 n2 n3", sim.nodes...)
+				move := func(n *simNode, host int) {
 					t.Helper()
 					n.crash()
-					n.config.ListenRaft = wildHost(host) + ":7501"
+					n.config.ListenRaft = hostIP(host) + ":7501"
 					n.config.AdvertiseRaft = n.config.ListenRaft
-					w.run(n)
+					sim.run(n)
 					time.Sleep(5 * time.Second)
-					w.awaitAddress(n.config.Name, n.config.ListenRaft)
-					w.await("n1 n2 n3", w.nodes...)
+					sim.awaitAddress(n.config.Name, n.config.ListenRaft)
+					sim.await("n1 n2 n3", sim.nodes...)
 				}
 				follower, leader := -1, -1
-				for i, n := range w.nodes {
-					if w.status(n).Role == "leader" {
+				for i, n := range sim.nodes {
+					if sim.status(n).Role == "leader" {
 						leader = i
 					} else {
 						follower = i
 					}
 				}
-				move(w.nodes[follower], follower)
-				move(w.nodes[leader], leader)
-				// Both are among those who decide: the third one is not needed.
-				w.nodes[3-follower-leader].crash()
+				move(sim.nodes[follower], follower)
+				move(sim.nodes[leader], leader)
+				// The two moved nodes must form a quorum without the third node.
+				sim.nodes[3-follower-leader].crash()
 				time.Sleep(5 * time.Second)
-				if s := w.status(w.nodes[follower]); s.Leader == "" || strings.HasPrefix(s.Leader, w.nodes[3-follower-leader].config.Name) {
-					t.Errorf("those who have moved are led by %q", s.Leader)
+				if s := sim.status(sim.nodes[follower]); s.Leader == "" ||
+					strings.HasPrefix(s.Leader, sim.nodes[3-follower-leader].config.Name) {
+					t.Errorf("got leader %q, want one of the moved nodes", s.Leader)
 				}
 			})
 		})

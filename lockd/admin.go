@@ -7,38 +7,40 @@ import (
 	"github.com/lockd/lockd/internal/frontend/admin"
 )
 
-// KeyOrder asks for a step of a rotation of the gossip keys; see membership.Gossip.
+// A KeyCommand is one step of a gossip key rotation. See [Server.RotateKeys].
 type KeyOrder struct {
 	Kind KeyOrderKind `json:"kind"`
-	Key  string       `json:"key"` // base64 to install; else the name of the key
+	// Key is the base64-encoded key for KeyInstall, and the key ID for the other kinds.
+	Key string `json:"key"`
 }
 
-// KeyOrderKind says what a KeyOrder asks for.
+// KeyCommandKind selects the step that a KeyCommand performs.
 type KeyOrderKind string
 
-// Kinds of orders about keys, in the order of a rotation.
+// The steps of a key rotation, in order.
 const (
 	KeyInstall KeyOrderKind = "install"
 	KeyUse     KeyOrderKind = "use"
 	KeyRemove  KeyOrderKind = "remove"
 )
 
-// JoinOrder asks a node without a cluster to join the one of the nodes at a gossip address; see Server.Join.
+// JoinRequest is the body of POST /cluster/join. See [Server.Join].
 type JoinOrder struct {
 	Seed string `json:"seed"`
 }
 
-// OrderDone says what an order has done.
+// CommandResult is the response to a successful admin command. Done is a human-readable description
+// of the change.
 type OrderDone struct {
 	Done string `json:"done"`
 }
 
-// admin is the HTTP port.
-func (n *node) admin() http.Handler {
+// adminHandler returns the handler of the admin endpoints on the HTTP port.
+func (n *node) adminHandler() http.Handler {
 	mux := admin.New(admin.Options{
 		Metrics: n.config.Metrics, Pprof: n.config.Pprof, Logger: n.log,
-		CatchUp: n.catchUp, Save: n.save, Warning: n.warning,
-		Ready:  func(ctx context.Context) error { return setErrorCode(ctx, n.ready(ctx)) },
+		CatchUp: n.catchUp, Save: n.writeSnapshot, Warning: n.warning,
+		Ready:  func(ctx context.Context) error { return setErrorCode(ctx, n.checkReady(ctx)) },
 		Status: func(ctx context.Context) (any, error) { return n.status(ctx) },
 	})
 	admin.Report(mux, "/gossip", func(context.Context) ([]GossipMember, error) { return n.gossipMembers(), nil })
@@ -47,24 +49,25 @@ func (n *node) admin() http.Handler {
 		return health, setErrorCode(ctx, err)
 	})
 	admin.Handle(mux, "/cluster/init", func(ctx context.Context, _ struct{}) (OrderDone, error) {
-		return OrderDone{"the cluster was created"}, setErrorCode(ctx, n.init(ctx))
+		return OrderDone{"cluster created"}, setErrorCode(ctx, n.initCluster(ctx))
 	})
-	admin.Handle(mux, "/cluster/join", func(ctx context.Context, o JoinOrder) (OrderDone, error) {
-		auditAdmin(ctx, AuditDetails{Node: o.Seed})
-		done, err := n.seekAt(ctx, o.Seed)
-		return OrderDone{done}, setErrorCode(ctx, err)
+	admin.Handle(mux, "/cluster/join", func(ctx context.Context, req JoinOrder) (OrderDone, error) {
+		auditAdmin(ctx, AuditDetails{Node: req.Seed})
+		result, err := n.joinSeed(ctx, req.Seed)
+		return OrderDone{result}, setErrorCode(ctx, err)
 	})
-	admin.Handle(mux, "/cluster/order", func(ctx context.Context, o Order) (OrderDone, error) {
-		auditAdmin(ctx, AuditDetails{Action: string(o.Kind), Node: o.Node, Force: o.Force})
-		done, err := n.order(ctx, o)
-		return OrderDone{done}, setErrorCode(ctx, err)
+	admin.Handle(mux, "/cluster/order", func(ctx context.Context, req Order) (OrderDone, error) {
+		auditAdmin(ctx, AuditDetails{Action: string(req.Kind), Node: req.Node, Force: req.Force})
+		result, err := n.execute(ctx, req)
+		return OrderDone{result}, setErrorCode(ctx, err)
 	})
 	admin.Handle(mux, "/cluster/end-wait", n.serveEndWait)
-	admin.Handle(mux, "/keyring", func(ctx context.Context, o KeyOrder) (OrderDone, error) {
-		auditAdmin(ctx, AuditDetails{Action: string(o.Kind)}) // without the key, which is a secret
-		return OrderDone{"all nodes have followed"}, setErrorCode(ctx, n.rotate(ctx, o))
+	admin.Handle(mux, "/keyring", func(ctx context.Context, req KeyOrder) (OrderDone, error) {
+		auditAdmin(ctx, AuditDetails{Action: string(req.Kind)}) // omit the key, which is a secret
+		return OrderDone{"keyring updated on all nodes"}, setErrorCode(ctx, n.rotateKeys(ctx, req))
 	})
-	// It changes nothing, but keeps the disk and the others busy.
-	admin.Handle(mux, "/doctor", func(ctx context.Context, _ struct{}) (*Checkup, error) { return n.check(ctx) })
+	// Diagnostics change no state, but they use POST because they put load on the disk and on
+	// peers.
+	admin.Handle(mux, "/doctor", func(ctx context.Context, _ struct{}) (*Checkup, error) { return n.diagnose(ctx) })
 	return withResponseHeader(mux)
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// openAPI makes the HTTP API, which asks this node for those who come over the HTTP port.
+// openAPI creates the HTTP API, which acts as an in-process client of this node on behalf of HTTP
+// callers.
 func (n *node) openAPI() {
 	o := httpapi.Options{
 		Ready: func() error {
@@ -24,12 +25,12 @@ func (n *node) openAPI() {
 			}
 			return errJoining
 		},
-		Address: n.advertised,
+		Address: n.advertisedClient,
 		Connect: func(ctx context.Context, from net.Addr, names []string) (net.Conn, error) {
 			return n.clients.Connect(ctx, from, names)
 		},
 		Timeline:  func(name string) ([]history.Minute, time.Duration) { return n.clients.Timeline(name) },
-		MayChange: admin.FromHere, Proof: n.proof, Cluster: n.clusterReport, Leases: n.leases,
+		MayChange: admin.FromHere, Proof: n.apiCertNames, Cluster: n.clusterReport, Leases: n.leases,
 		TracerProvider: n.config.TracerProvider,
 	}
 	if n.access != nil {
@@ -38,7 +39,7 @@ func (n *node) openAPI() {
 	n.api = httpapi.New(o)
 }
 
-// leases implements api.Options.Leases.
+// leases implements httpapi.Options.Leases.
 func (n *node) leases(ctx context.Context, name string, id session.ID) ([]httpapi.Lease, error) {
 	found, err := n.clients.Leases(ctx, name, id)
 	var leases []httpapi.Lease
@@ -51,19 +52,22 @@ func (n *node) leases(ctx context.Context, name string, id session.ID) ([]httpap
 	return leases, err
 }
 
-// proof returns the names in the certificate of an HTTP request. If the client port requires
-// certificates, the API also accepts a credential or a request from loopback instead.
-func (n *node) proof(r *http.Request) (names []string, err error) {
+// apiCertNames returns the names in the client certificate of an API request. If the client port
+// requires certificates, it returns an error unless the request has a certificate or a credential,
+// or comes from loopback.
+func (n *node) apiCertNames(r *http.Request) (names []string, err error) {
 	if n.isAuthenticated(r) || n.config.TLSMode.transitional() || !requiresCertificates(n.config.ClientTLS) {
 		return certificateNames(r), nil
 	}
 	if n.access == nil {
-		return nil, errors.New("the client port wants certificates, and without access rules this port has no TLS that could show one: ask from the node's own machine")
+		return nil, errors.New("client certificate required, but the HTTP port has no TLS without access rules: " +
+			"send the request from the node's own host")
 	}
-	return nil, errors.New("the client port wants certificates: show one, or a credential")
+	return nil, errors.New("client certificate or credential required")
 }
 
-// withAPI adds the API to what the HTTP port serves. It needs no guard: it asks for the rights of each request.
+// withAPI routes API requests to the API and all others to h. The API authorizes each request
+// itself, so it needs no admin check.
 func (n *node) withAPI(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, httpapi.Prefix) {
@@ -74,17 +78,25 @@ func (n *node) withAPI(h http.Handler) http.Handler {
 	})
 }
 
-// isNamed reports whether a browser may know the node by this name: it is the machine's, the node tells it to others, or its certificate proves it.
-func (n *node) isNamed(host string) bool {
-	own := []string{n.config.AdvertiseClient, n.config.AdvertiseRaft, n.config.ListenHTTP, n.config.ListenClient, n.advertised()}
-	for _, address := range own {
+// isOwnHost reports whether host is a valid name for this node in a browser request. Valid names
+// are the hosts of the listen and advertised addresses, the system's host name, and the names in
+// the node's certificate.
+func (n *node) isOwnHost(host string) bool {
+	addresses := []string{
+		n.config.AdvertiseClient,
+		n.config.AdvertiseRaft,
+		n.config.ListenHTTP,
+		n.config.ListenClient,
+		n.advertisedClient(),
+	}
+	for _, address := range addresses {
 		if name, _, err := net.SplitHostPort(address); err == nil && strings.EqualFold(name, host) {
 			return true
 		}
 	}
-	if machine, err := os.Hostname(); err == nil && strings.EqualFold(machine, host) {
+	if hostname, err := os.Hostname(); err == nil && strings.EqualFold(hostname, host) {
 		return true
 	}
-	c := certificateOf(n.config.ClientTLS)
+	c := serverCertificate(n.config.ClientTLS)
 	return c != nil && c.VerifyHostname(host) == nil
 }

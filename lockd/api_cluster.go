@@ -11,24 +11,27 @@ type clusterReport struct {
 	Status     any            `json:"status"` // NodeStatus, or publicStatus if Restricted
 	Gossip     []GossipMember `json:"gossip"`
 	Health     *ClusterHealth `json:"health"`               // null without a leader, or if Restricted
-	Restricted bool           `json:"restricted,omitempty"` // the caller lacks the admin right
+	Restricted bool           `json:"restricted,omitempty"` // the caller lacks the admin permission
 }
 
-// publicStatus is the part of NodeStatus that is also available without the admin right, from the
-// client port or /metrics. It lists its fields so that a new field of NodeStatus stays private.
+// publicStatus is the part of NodeStatus that is also available without the admin permission, from
+// the client port or /metrics. It lists its fields explicitly so that a new field of NodeStatus
+// stays private.
 type publicStatus struct {
-	Node           string       `json:"node"`
-	Version        string       `json:"version"`
-	Role           string       `json:"role"`
-	Term           uint64       `json:"term"`
-	Leader         string       `json:"leader"`
-	Nodes          []publicNode `json:"nodes"`
-	GrantsIn       int64        `json:"grants_in_ms,omitempty"`
-	Locks          int          `json:"locks"`
-	Sessions       int          `json:"sessions"`
-	Holds          *int         `json:"holds,omitempty"`   // only for a caller who may see all locks
-	Waiters        *int         `json:"waiters,omitempty"` // likewise
-	ClusterVersion uint64       `json:"cluster_version"`
+	Node     string       `json:"node"`
+	Version  string       `json:"version"`
+	Role     string       `json:"role"`
+	Term     uint64       `json:"term"`
+	Leader   string       `json:"leader"`
+	Nodes    []publicNode `json:"nodes"`
+	GrantsIn int64        `json:"grants_in_ms,omitempty"`
+	Locks    int          `json:"locks"`
+	Sessions int          `json:"sessions"`
+	// Set only if the caller may see all locks.
+	Holds *int `json:"holds,omitempty"`
+	// Set only if the caller may see all locks.
+	Waiters        *int   `json:"waiters,omitempty"`
+	ClusterVersion uint64 `json:"cluster_version"`
 }
 
 type publicNode struct {
@@ -37,30 +40,30 @@ type publicNode struct {
 	Voter  bool   `json:"voter"`
 }
 
-// clusterReport returns the cluster data that an identity may read, or all of it if who is nil.
-func (n *node) clusterReport(ctx context.Context, who *access.Identity) (any, error) {
+// clusterReport returns the cluster data that identity may read, or all of it if identity is nil.
+func (n *node) clusterReport(ctx context.Context, identity *access.Identity) (any, error) {
 	status, err := n.status(ctx)
 	if err != nil {
 		return nil, err
 	}
 	report := clusterReport{Status: status, Gossip: []GossipMember{}}
-	if who != nil && !who.Somewhere(access.Admin) {
-		report.Status, report.Restricted = publicStatusOf(&status, who), true
+	if identity != nil && !identity.Somewhere(access.Admin) {
+		report.Status, report.Restricted = newPublicStatus(&status, identity), true
 		return report, nil
 	}
 	report.Gossip = append(report.Gossip, n.gossipMembers()...)
-	if health, err := n.health(ctx); err == nil { // otherwise the status shows that there is no leader
+	if health, err := n.health(ctx); err == nil { // on error, Status shows that there is no leader
 		report.Health = health
 	}
 	return report, nil
 }
 
-func publicStatusOf(s *NodeStatus, who *access.Identity) publicStatus {
+func newPublicStatus(s *NodeStatus, identity *access.Identity) publicStatus {
 	p := publicStatus{
 		Node: s.Node, Version: s.Version, Role: s.Role, Term: s.Term, Leader: s.Leader, Nodes: []publicNode{},
 		GrantsIn: s.GrantsIn, Locks: s.Locks, Sessions: s.Sessions, ClusterVersion: s.ClusterVersion,
 	}
-	if _, all := who.May(access.See, ""); all {
+	if _, canSeeAll := identity.May(access.See, ""); canSeeAll {
 		p.Holds, p.Waiters = &s.Holds, &s.Waiters
 	}
 	for _, n := range s.Nodes {

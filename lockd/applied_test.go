@@ -11,26 +11,27 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// What each node tells of its log is told in order, without gaps, the same by all, also by one that was started again.
+// TestApplied checks that Config.Applied reports entries in order and without gaps, and that all
+// nodes report the same entries, including a node that was restarted.
 func TestApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var mu sync.Mutex // guards told
-		told := make([][]lockd.Entry, 3)
+		var mu sync.Mutex // guards reported
+		reported := make([][]lockd.Entry, 3)
 		c := testcluster.StartBubble(t, 3, func(i int, c *lockd.Config) {
 			c.Applied = func(e lockd.Entry) {
 				mu.Lock()
 				defer mu.Unlock()
 				e.Command = append([]byte(nil), e.Command...)
-				told[i] = append(told[i], e)
+				reported[i] = append(reported[i], e)
 			}
 		})
 		client := connect(t, c.Net.Host("client").Dial, c.Endpoints()[0])
-		life := client.open(1, time.Minute)
-		held := client.acquire(life, 1, "a", 0)
+		ref := client.open(1, time.Minute)
+		held := client.acquire(ref, 1, "a", 0)
 		c.Crash(2)
 		c.Run(2)
 		c.WaitReady()
-		client.acquire(life, 2, "b", 0)
+		client.acquire(ref, 2, "b", 0)
 		time.Sleep(time.Second)
 		synctest.Wait()
 
@@ -38,21 +39,22 @@ func TestApplied(t *testing.T) {
 		defer mu.Unlock()
 		byIndex := map[uint64]lockd.Entry{}
 		acquires := 0
-		for i, entries := range told {
+		for i, entries := range reported {
 			last := uint64(0)
 			for _, e := range entries {
 				if last > 0 && e.Index > last+1 {
-					t.Errorf("node %d tells entry %d after %d", i, e.Index, last)
+					t.Errorf("node %d reported entry %d after entry %d", i, e.Index, last)
 				}
 				last = e.Index
-				first, known := byIndex[e.Index]
-				if !known {
+				first, seen := byIndex[e.Index]
+				if !seen {
 					byIndex[e.Index] = e
 				}
-				if known && (e.Term != first.Term || e.Hash != first.Hash || e.Token != first.Token || string(e.Command) != string(first.Command)) {
-					t.Errorf("node %d tells %+v, another %+v", i, e, first)
+				if seen && (e.Term != first.Term || e.Hash != first.Hash || e.Token != first.Token ||
+					string(e.Command) != string(first.Command)) {
+					t.Errorf("node %d reported %+v, but another node reported %+v", i, e, first)
 				}
-				if len(e.Command) == 0 || known {
+				if len(e.Command) == 0 || seen {
 					continue
 				}
 				cmd, err := locktable.Decode(e.Command)
@@ -61,16 +63,16 @@ func TestApplied(t *testing.T) {
 				}
 				if a, ok := cmd.(*locktable.Acquire); ok {
 					if acquires++; a.Names[0] == "a" && e.Token != held.Token {
-						t.Errorf("after the grant of %d the last token is %d", held.Token, e.Token)
+						t.Errorf("granted token %d, but Entry.Token = %d", held.Token, e.Token)
 					}
 				}
 			}
 			if byIndex[last+1].Index != 0 {
-				t.Errorf("node %d tells nothing after entry %d", i, last)
+				t.Errorf("node %d reported no entries after %d", i, last)
 			}
 		}
 		if acquires != 2 {
-			t.Errorf("%d acquires are told, want 2", acquires)
+			t.Errorf("got %d acquire commands, want 2", acquires)
 		}
 	})
 }

@@ -43,8 +43,8 @@ type AuditDetails struct {
 // AuditOptions are the options of an audited protocol request; docs/security.md lists them.
 type AuditOptions = server.AuditOptions
 
-// audited passes a record from the client port to Config.Audit.
-func (n *node) audited(a server.Audited) {
+// auditClientRequest passes a record from the client port to Config.Audit.
+func (n *node) auditClientRequest(a server.Audited) {
 	r := AuditRecord{
 		Time: time.Now(), Identity: a.Who, Address: a.Address, Request: a.Type.String(), Lock: a.Name, Token: a.Token,
 		Outcome: a.Code.String(), Reason: a.Text, AuditDetails: &AuditDetails{Locks: a.Names, AuditOptions: a.Options},
@@ -62,22 +62,23 @@ func (n *node) auditHTTP(h http.Handler) http.Handler {
 		return h
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		answer, details := &answered{ResponseWriter: w, status: http.StatusOK}, &AuditDetails{}
-		command := r.Method == http.MethodPost && !strings.HasPrefix(r.URL.Path, httpapi.Prefix)
-		download := r.Method == http.MethodGet && r.URL.Path == "/snapshot"
+		recorder, details := &statusRecorder{ResponseWriter: w, status: http.StatusOK}, &AuditDetails{}
+		isCommand := r.Method == http.MethodPost && !strings.HasPrefix(r.URL.Path, httpapi.Prefix)
+		isDownload := r.Method == http.MethodGet && r.URL.Path == "/snapshot"
 		identity, outcome := n.identityName(r), "Aborted" // the rules can change during a download
-		// The handler of an interrupted download panics, and the caller has part of the secrets.
+		// Defer the record: the handler of an interrupted download panics, but the caller has
+		// already received some of the secrets in the snapshot.
 		defer func() {
-			denied := answer.status == http.StatusUnauthorized || answer.status == http.StatusForbidden
-			if denied || command || download {
+			denied := recorder.status == http.StatusUnauthorized || recorder.status == http.StatusForbidden
+			if denied || isCommand || isDownload {
 				n.config.Audit(AuditRecord{
 					Time: time.Now(), Identity: identity, Address: r.RemoteAddr,
 					Request: r.Method + " " + redactPath(r.URL.Path), Outcome: outcome, AuditDetails: details,
 				})
 			}
 		}()
-		h.ServeHTTP(answer, r.WithContext(context.WithValue(r.Context(), auditDetailsKey{}, details)))
-		outcome = http.StatusText(answer.status)
+		h.ServeHTTP(recorder, r.WithContext(context.WithValue(r.Context(), auditDetailsKey{}, details)))
+		outcome = http.StatusText(recorder.status)
 	})
 }
 
@@ -86,11 +87,11 @@ func (n *node) identityName(r *http.Request) string {
 	if n.access == nil {
 		return ""
 	}
-	who, err := n.identify(r)
+	identity, err := n.identify(r)
 	if err != nil {
 		return ""
 	}
-	return who.Name
+	return identity.Name
 }
 
 type auditDetailsKey struct{}
@@ -116,17 +117,17 @@ func redactPath(path string) string {
 	return hexadecimalID.ReplaceAllString(path, "REDACTED")
 }
 
-// answered notes the status of an answer.
-type answered struct {
+// statusRecorder records the status code of an HTTP response.
+type statusRecorder struct {
 	http.ResponseWriter
 	status int
 }
 
 // WriteHeader implements http.ResponseWriter.
-func (a *answered) WriteHeader(status int) {
-	a.status = status
-	a.ResponseWriter.WriteHeader(status)
+func (r *statusRecorder) WriteHeader(status int) {
+	r.status = status
+	r.ResponseWriter.WriteHeader(status)
 }
 
-// Unwrap lets deadlines be set.
-func (a *answered) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+// Unwrap returns the underlying writer, so that http.ResponseController can set deadlines.
+func (r *statusRecorder) Unwrap() http.ResponseWriter { return r.ResponseWriter }

@@ -27,6 +27,6 @@ func TestSnapshotDownloadsAreAudited(t *testing.T) {
 		t.Error("the panic that aborts the connection was swallowed")
 	}
 	if want := []string{"GET /snapshot: OK", "GET /snapshot: Aborted"}; !slices.Equal(got, want) {
-		t.Errorf("audit records: %q, want %q", got, want)
+		t.Errorf("got audit records %q, want %q", got, want)
 	}
 }

@@ -11,58 +11,71 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// TestPagesOfOthersMayNotUseANode: neither its old routes nor the API, whatever its port does with others.
-func TestPagesOfOthersMayNotUseANode(t *testing.T) {
+// TestCrossOriginRequestsAreRejected checks both the admin endpoints and the API.
+func TestCrossOriginRequestsAreRejected(t *testing.T) {
 	c := testcluster.Start(t, 1)
-	for _, route := range []string{"GET /status", "GET /metrics", "GET /snapshot", "POST /cluster/order", "GET /v1/locks", "POST /v1/locks/a"} {
+	for _, route := range []string{
+		"GET /status", "GET /metrics", "GET /snapshot", "POST /cluster/order", "GET /v1/locks", "POST /v1/locks/a",
+	} {
 		method, path, _ := strings.Cut(route, " ")
-		for _, from := range []struct{ host, origin string }{{"", "http://evil.example"}, {"evil.example", "http://evil.example"}} {
-			r, err := http.NewRequestWithContext(t.Context(), method, "http://"+c.Addresses(0).HTTP+path, strings.NewReader("{}"))
+		for _, from := range []struct{ host, origin string }{
+			{"", "http://evil.example"},
+			{"evil.example", "http://evil.example"},
+		} {
+			r, err := http.NewRequestWithContext(t.Context(), method, "http://"+c.Addresses(0).HTTP+path,
+				strings.NewReader("{}"))
 			if err != nil {
 				t.Fatal(err)
 			}
 			r.Host = from.host
 			r.Header.Set("Origin", from.origin)
 			r.Header.Set("Content-Type", "application/json")
-			answer, err := http.DefaultClient.Do(r)
+			resp, err := http.DefaultClient.Do(r)
 			if err != nil {
 				t.Fatal(err)
 			}
-			text, err := io.ReadAll(answer.Body)
-			if _ = answer.Body.Close(); err != nil || answer.StatusCode != http.StatusForbidden {
-				t.Errorf("%s from %+v: %s %s", route, from, answer.Status, text)
+			text, err := io.ReadAll(resp.Body)
+			if _ = resp.Body.Close(); err != nil || resp.StatusCode != http.StatusForbidden {
+				t.Errorf("%s from %+v: got %s %s, want 403", route, from, resp.Status, text)
 			}
 		}
 	}
 }
 
-// TestAPIWantsCertificatesToo where the client port does, but on the node's own machine.
-func TestAPIWantsCertificatesToo(t *testing.T) {
-	identity, authority := certify(t)
+// TestAPIRequiresCertificateForRemoteRequests checks that the API requires a certificate if the
+// client port does, except for requests from loopback.
+func TestAPIRequiresCertificateForRemoteRequests(t *testing.T) {
+	identity, authority := newSelfSignedCert(t)
 	identity.ClientAuth, identity.ClientCAs = tls.RequireAndVerifyClientCert, authority
 	server, _, _, _ := runNode(t, lockd.Config{
-		Memory: true, ClientTLS: identity, ListenClient: "127.0.0.1:0", ListenRaft: "127.0.0.1:0", ListenHTTP: "127.0.0.1:0",
+		Memory:       true,
+		ClientTLS:    identity,
+		ListenClient: "127.0.0.1:0",
+		ListenRaft:   "127.0.0.1:0",
+		ListenHTTP:   "127.0.0.1:0",
 	})
-	for proxy, want := range map[string]int{"": http.StatusOK, "192.0.2.1": http.StatusUnauthorized} {
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+server.Addresses().HTTP+"/v1/locks", nil)
+	for forwardedFor, want := range map[string]int{"": http.StatusOK, "192.0.2.1": http.StatusUnauthorized} {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+			"http://"+server.Addresses().HTTP+"/v1/locks", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if proxy != "" {
-			r.Header.Set("X-Forwarded-For", proxy)
+		if forwardedFor != "" {
+			r.Header.Set("X-Forwarded-For", forwardedFor)
 		}
-		answer, err := http.DefaultClient.Do(r)
+		resp, err := http.DefaultClient.Do(r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _ = answer.Body.Close(); answer.StatusCode != want {
-			t.Errorf("passed on for %q: %s, want %d", proxy, answer.Status, want)
+		if _ = resp.Body.Close(); resp.StatusCode != want {
+			t.Errorf("X-Forwarded-For %q: got %s, want %d", forwardedFor, resp.Status, want)
 		}
 	}
 }
 
-// TestOthersOnlyReadWithoutRules: who comes from another machine may look, and change nothing.
-func TestOthersOnlyReadWithoutRules(t *testing.T) {
+// TestRemoteAPIIsReadOnlyWithoutRules checks that remote callers can read but not write if the node
+// has no access rules.
+func TestRemoteAPIIsReadOnlyWithoutRules(t *testing.T) {
 	c := testcluster.Start(t, 1)
 	for _, test := range []struct {
 		route, from string
@@ -76,7 +89,8 @@ func TestOthersOnlyReadWithoutRules(t *testing.T) {
 		{"POST /v1/locks/a", "", http.StatusOK},
 	} {
 		method, path, _ := strings.Cut(test.route, " ")
-		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+c.Addresses(0).HTTP+path, strings.NewReader("{}"))
+		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+c.Addresses(0).HTTP+path,
+			strings.NewReader("{}"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -84,12 +98,12 @@ func TestOthersOnlyReadWithoutRules(t *testing.T) {
 		if test.from != "" {
 			r.Header.Set("X-Forwarded-For", test.from)
 		}
-		answer, err := http.DefaultClient.Do(r)
+		resp, err := http.DefaultClient.Do(r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _ = answer.Body.Close(); answer.StatusCode != test.want {
-			t.Errorf("%s from %q: %s, want %d", test.route, test.from, answer.Status, test.want)
+		if _ = resp.Body.Close(); resp.StatusCode != test.want {
+			t.Errorf("%s from %q: got %s, want %d", test.route, test.from, resp.Status, test.want)
 		}
 	}
 }

@@ -16,11 +16,12 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// TestStateBudget lets one application take leases that it never releases. It is refused by name and number over the leader and over
-// followers; what makes room, and what is there already, goes on. Each node warns once of each time that the state fills up.
+// TestStateBudget fills the state with leases, via the leader and via each follower. New leases
+// must then fail with an error that names the setting, while renewals, keepalives and releases
+// still succeed. Each node must log one warning each time that the state fills up.
 func TestStateBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var log bytes.Buffer // its handler takes turns
+		var log bytes.Buffer // the handler serializes writes
 		logger := slog.New(slog.NewTextHandler(&log, nil))
 		cluster := testcluster.StartBubble(t, 3, func(_ int, c *lockd.Config) { c.MaxState, c.Logger = 1<<20, logger })
 		for i, endpoint := range cluster.Endpoints() {
@@ -33,27 +34,29 @@ func TestStateBudget(t *testing.T) {
 			var leases []*client.Lease
 			for n := 0; err == nil; n++ {
 				var l *client.Lease
-				if l, err = c.TryLease(ctx, fmt.Sprintf("job/%d/%d", i, n), time.Hour, client.Value(make([]byte, 60<<10))); err == nil {
+				if l, err = c.TryLease(ctx, fmt.Sprintf("job/%d/%d", i, n), time.Hour,
+					client.Value(make([]byte, 60<<10))); err == nil {
 					leases = append(leases, l)
 				}
 			}
-			if !errors.Is(err, client.ErrStateFull) || !strings.Contains(err.Error(), "--max-state") || len(leases) == 0 {
-				t.Fatalf("over node %d: after %d leases: %v", i, len(leases), err)
+			if !errors.Is(err, client.ErrStateFull) || !strings.Contains(err.Error(), "--max-state") ||
+				len(leases) == 0 {
+				t.Fatalf("node %d: got %v after %d leases, want ErrStateFull", i, err, len(leases))
 			}
 			if err := leases[0].Renew(ctx, 2*time.Hour); err != nil {
-				t.Errorf("a lease is not renewed: %v", err)
+				t.Errorf("Renew with a full state: %v", err)
 			}
-			time.Sleep(30 * time.Second) // the session lives on
+			time.Sleep(30 * time.Second) // keepalives must still succeed
 			if err := held.Unlock(ctx); err != nil {
-				t.Errorf("a lock is not released: %v", err)
+				t.Errorf("Unlock with a full state: %v", err)
 			}
 			for _, l := range leases {
 				if err := l.Release(ctx); err != nil {
-					t.Errorf("a lease is not released: %v", err)
+					t.Errorf("Release with a full state: %v", err)
 				}
 			}
 			if l, err := c.TryLock(ctx, "afterwards"); err != nil {
-				t.Errorf("nothing is granted though there is room again: %v", err)
+				t.Errorf("TryLock after releasing the leases: %v", err)
 			} else if err := l.Unlock(ctx); err != nil {
 				t.Error(err)
 			}
@@ -64,14 +67,15 @@ func TestStateBudget(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			synctest.Wait()
 			if n := strings.Count(log.String(), "budget is nearly full"); n != 3*(i+1) {
-				t.Errorf("the state was filled %d times, and 3 nodes have warned %d times", i+1, n)
+				t.Errorf("after filling the state %d times: got %d warnings, want 3 per fill", i+1, n)
 			}
 		}
 	})
 }
 
-// An application that leaks is refused before the state is full, and the others go on.
-func TestLeakLeavesRoomForOthers(t *testing.T) {
+// TestLeakLeavesCapacityForOtherClients checks that a client that leaks locks is rejected before
+// the state is full, so that other clients can still acquire locks.
+func TestLeakLeavesCapacityForOtherClients(t *testing.T) {
 	for name, leak := range map[string]struct{ leases, newSessions bool }{
 		"locks of one session":    {},
 		"leases of one session":   {leases: true},
@@ -81,7 +85,9 @@ func TestLeakLeavesRoomForOthers(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cluster := testcluster.StartBubble(t, 1, func(_ int, c *lockd.Config) { c.MaxState = 1 << 20 })
 				connect := func() *client.Client {
-					c, err := client.New(client.Config{Endpoints: cluster.Endpoints(), Dial: cluster.Net.Host("app").Dial})
+					c, err := client.New(
+						client.Config{Endpoints: cluster.Endpoints(), Dial: cluster.Net.Host("app").Dial},
+					)
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -101,24 +107,24 @@ func TestLeakLeavesRoomForOthers(t *testing.T) {
 					}
 				}
 				if !errors.Is(err, client.ErrStateFull) {
-					t.Fatalf("the leak ends with %v", err)
+					t.Fatalf("leaking client: got %v, want ErrStateFull", err)
 				}
 				if _, err := early.HandOn(t.Context(), time.Hour); err != nil {
-					t.Errorf("a lease that only replaces another: %v", err)
+					t.Errorf("taking over an existing lease: %v", err)
 				}
 				other := connect()
 				if _, err := other.TryLock(t.Context(), "lock"); err != nil {
-					t.Errorf("another client's lock: %v", err)
+					t.Errorf("TryLock by another client: %v", err)
 				}
 				if _, err := other.TryLease(t.Context(), "lease", time.Hour); (err != nil) != leak.newSessions {
-					t.Errorf("another client's lease: %v", err)
+					t.Errorf("TryLease by another client: got %v, want an error only if many sessions leak", err)
 				}
 				err = nil
 				for n := 0; err == nil && n < 50; n++ {
 					_, err = other.TryLock(t.Context(), fmt.Sprint("lock/", n), value)
 				}
 				if !errors.Is(err, client.ErrStateFull) {
-					t.Errorf("beyond the reserve: %v", err)
+					t.Errorf("after exhausting the reserve: got %v, want ErrStateFull", err)
 				}
 			})
 		})

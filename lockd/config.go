@@ -28,9 +28,9 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Defaults of Config.
+// Default values for the fields of [Config].
 const (
-	DefaultName         = "lockd-1" // of a node that is a cluster of its own
+	DefaultName         = "lockd-1" // applies only to a single-node cluster
 	DefaultClusterName  = "lockd"
 	DefaultListenClient = "127.0.0.1:7400"
 	DefaultListenRaft   = "127.0.0.1:7401"
@@ -41,33 +41,48 @@ const (
 	DefaultDrainTimeout = 10 * time.Second
 	DefaultHeartbeat    = 60 * time.Millisecond
 	DefaultElection     = time.Second
-	DefaultWaitFor      = session.TTLMax // after a restore or a recovery: by then every session of the old cluster has ended
+	// DefaultWaitFor is the default embargo after a restore or recovery. It is long enough for
+	// every session of the old cluster to expire.
+	DefaultWaitFor = session.TTLMax
 )
 
-// Off as Config.ListenHTTP or Config.ListenGossip leaves that port out.
+// Off disables a port when it is used as Config.ListenHTTP or Config.ListenGossip.
 const Off = "off"
 
-// Limits of Config.
+// Limits that Config.Validate enforces.
 const (
-	nameMax    = 64 // bytes of the name of a node or a cluster
-	addressMax = raft.MaxAddressBytes
-	membersMax = raft.MaxVoters
-	tokenMax   = locktable.SeedMax
+	maxNameBytes      = 64 // bytes in a node or cluster name
+	maxAddressBytes   = raft.MaxAddressBytes
+	maxInitialMembers = raft.MaxVoters
+	maxTokenFloor     = locktable.SeedMax
 )
 
-// Member is one node of Config.InitialCluster.
+// A Member is an entry of Config.InitialCluster.
 type Member = nodestore.Member
 
-// Limits bound what clients and other nodes may ask of a node at one time. A zero field means its default.
+// Limits bounds the resources that clients and other nodes can use on a node. A zero field selects
+// the default.
 type Limits = server.Limits
 
-// Config says which node to run. The zero Config, but for DataDir or Memory, is a cluster of one node that listens on loopback.
+// Config configures a node. Either DataDir or Memory must be set. If all other fields are zero, the
+// node forms a single-node cluster that listens on loopback.
 type Config struct {
-	Name        string // of this node, unique in the cluster; DefaultName for a cluster of one
-	ClusterName string // DefaultClusterName
-	DataDir     string // where the node keeps what it must not forget; made with mode 0700 if it is missing
-	Memory      bool   // keep everything in memory instead of in DataDir; it is gone when the process ends
-	// Disk, with Memory, is what outlives the Server, so that the next one in this process goes on with it. Nil: nothing does.
+	// Name is the node's name, which must be unique in the cluster. It defaults to DefaultName for
+	// a single node and is required otherwise.
+	Name string
+
+	// ClusterName is the name of the cluster. It defaults to DefaultClusterName.
+	ClusterName string
+
+	// DataDir is the data directory. It is created with mode 0700 if it does not exist.
+	DataDir string
+
+	// Memory stores all data in memory instead of in DataDir. The data is lost when the process
+	// exits.
+	Memory bool
+
+	// Disk holds the data of a Memory node, so that a later Server in the same process can restart
+	// from it. If Disk is nil, the data is discarded when the Server stops.
 	Disk *MemoryDisk
 
 	// InitialCluster lists all nodes of a new cluster and must be the same on each of them. It is
@@ -80,60 +95,116 @@ type Config struct {
 	// admission, or until Server.Init creates one. With InitialCluster, the seeds are additional
 	// addresses.
 	Join []string
-	// BootstrapExpect, with Join, creates a cluster once exactly so many nodes that expect as many have found each other and all have
-	// promised. It has no effect where there is a cluster.
+
+	// BootstrapExpect is the number of nodes that form a new cluster via Join. The cluster is
+	// created once exactly that many nodes with the same BootstrapExpect have discovered each other
+	// and agreed to it. The field has no effect if a cluster already exists.
 	BootstrapExpect int
-	// NonVoter keeps the node a learner: it serves reads and forwards what clients ask, and counts for no majority.
+
+	// NonVoter keeps the node a learner. It serves reads and forwards client requests, but does not
+	// count toward the quorum.
 	NonVoter bool
-	// DeclaredSize is how many voters the cluster should have. With it, a leader replaces a voter that has been dead for ReplaceAfter by
-	// a healthy learner. 0: no node is ever replaced.
+
+	// DeclaredSize is the desired number of voters. If it is set, the leader replaces a voter that
+	// has been down for ReplaceAfter with a healthy learner. Zero disables replacement.
 	DeclaredSize int
-	ReplaceAfter time.Duration // default DefaultReplaceAfter
-	// LeaveOnTerminate removes the node from the cluster when it stops gracefully, if the others can go on without it.
+
+	// ReplaceAfter is how long a voter must be down before it is replaced. It defaults to
+	// DefaultReplaceAfter.
+	ReplaceAfter time.Duration
+
+	// LeaveOnTerminate removes the node from the cluster during a graceful shutdown, provided that
+	// the remaining nodes have a quorum.
 	LeaveOnTerminate bool
 
-	ListenClient, ListenRaft, ListenHTTP string // host:port; port 0 for any. ListenHTTP may be Off
-	// ListenGossip is a UDP and TCP port by which the nodes find each other and notice who is gone. Default: DefaultListenGossip with
-	// Join or BootstrapExpect, otherwise Off.
-	ListenGossip    string
-	AdvertiseGossip string             // where others reach it, an IP address and a port; default: where it listens
-	GossipKey       string             // base64 of 16, 24 or 32 bytes: the first key of an empty directory. Later ones come by rotation
-	GossipProfile   membership.Profile // default membership.Default
-	Zone            string             // where the node stands, for people
-	// AdvertiseClient and AdvertiseRaft are where others reach this node. Default: where it listens; for Raft, what
-	// InitialCluster says. A node that listens on all addresses needs them, unless it is alone: then it chooses one of its machine.
+	// ListenClient, ListenRaft and ListenHTTP are the listen addresses of the client, Raft and HTTP
+	// ports, in the form host:port. Port 0 selects a free port. ListenHTTP may be Off.
+	ListenClient, ListenRaft, ListenHTTP string
+
+	// ListenGossip is the UDP and TCP address for gossip, which nodes use for discovery and failure
+	// detection. It defaults to DefaultListenGossip if Join or BootstrapExpect is set, and to Off
+	// otherwise.
+	ListenGossip string
+
+	// AdvertiseGossip is the IP address and port at which other nodes reach the gossip port. It
+	// defaults to the listen address.
+	AdvertiseGossip string
+
+	// GossipKey is the initial gossip encryption key: 16, 24 or 32 bytes in base64. It applies only
+	// to an empty data directory. Use [Server.RotateKeys] to change the key later.
+	GossipKey string
+
+	// GossipProfile selects the gossip timing. It defaults to membership.Default.
+	GossipProfile membership.Profile
+
+	// Zone is an informational label for the node's location.
+	Zone string
+
+	// AdvertiseClient and AdvertiseRaft are the addresses at which clients and other nodes reach
+	// this node. They default to the listen addresses, except that AdvertiseRaft defaults to the
+	// node's entry in InitialCluster if there is one. They are required if the node listens on all
+	// interfaces, unless it is a single node, which then picks one of its host's addresses.
 	AdvertiseClient, AdvertiseRaft string
 
-	// Listen and Dial replace those of package net, for all ports.
+	// Listen and Dial, if non-nil, replace the functions of package net for all TCP ports.
 	Listen func(ctx context.Context, address string) (net.Listener, error)
 	Dial   func(ctx context.Context, address string) (net.Conn, error)
-	// ListenPacket replaces that of package net, for gossip.
+
+	// ListenPacket, if non-nil, replaces net.ListenPacket for gossip.
 	ListenPacket func(ctx context.Context, address string) (net.PacketConn, error)
 
-	ClientTLS *tls.Config // server side of the client port; nil: no TLS
-	RaftTLS   *tls.Config // both sides of the Raft port; nil: no TLS
-	PeerTLS   *tls.Config // client side of the client port, for node to node; needed with ClientTLS in a cluster of several
-	// CheckNode returns why whoever says on the client port that it is a node is none, by its certificate. Nil: it is believed.
+	// ClientTLS is the server TLS configuration of the client port. If it is nil, the port uses
+	// plaintext.
+	ClientTLS *tls.Config
+
+	// RaftTLS is the TLS configuration for both ends of Raft connections. If it is nil, they use
+	// plaintext.
+	RaftTLS *tls.Config
+
+	// PeerTLS is the client TLS configuration for connections to the client ports of other nodes.
+	// It is required if ClientTLS is set in a multi-node cluster.
+	PeerTLS *tls.Config
+
+	// CheckNode verifies the certificate of a peer that claims to be a node on the client port, and
+	// returns an error to reject it. If CheckNode is nil, the claim is not verified.
 	CheckNode func(tls.ConnectionState) error
+
 	// TLSMode relaxes the TLS settings above while TLS is enabled or disabled on a running cluster.
 	// Empty means TLSRequire.
 	TLSMode TLSMode
-	// AccessFile says who may do what; see docs/security.md. All nodes of a cluster want the same one. Server.ReloadAccess reads it again. Empty:
-	// everybody who reaches the node may do everything.
+
+	// AccessFile is the path of the access rules, which docs/security.md describes. All nodes of a
+	// cluster should use the same rules. [Server.ReloadAccess] reloads the file. If AccessFile is
+	// empty, every client that can reach the node has all permissions.
 	AccessFile string
+
 	// NoLoopbackTrust makes the HTTP port treat loopback requests like remote ones. Set it if a
 	// reverse proxy on this host forwards to the port. Admin requests then need AccessFile.
 	NoLoopbackTrust bool
 
-	Logger         *slog.Logger         // nil: nothing is logged
-	TracerProvider trace.TracerProvider // nil: no spans
-	MeterProvider  metric.MeterProvider // nil: no metrics
-	Metrics        http.Handler         // serves /metrics; nil: it is not there
-	Pprof          bool                 // serve /debug/pprof on the HTTP port
-	LockClasses    []string             // prefixes of names for wait and hold histograms; all other names are class "other"
+	// Logger receives the node's logs. If it is nil, they are discarded.
+	Logger *slog.Logger
 
-	// MaxClusterVersion keeps the cluster at this version or an older one, so that its nodes can go back to an earlier release. It has no
-	// effect on a cluster that has a newer one already. 0: the version is raised as soon as every member can apply the next one.
+	// TracerProvider creates the node's spans. If it is nil, tracing is disabled.
+	TracerProvider trace.TracerProvider
+
+	// MeterProvider creates the node's metrics. If it is nil, metrics are disabled.
+	MeterProvider metric.MeterProvider
+
+	// Metrics, if non-nil, serves /metrics on the HTTP port.
+	Metrics http.Handler
+
+	// Pprof enables /debug/pprof on the HTTP port.
+	Pprof bool
+
+	// LockClasses lists the lock name prefixes by which the wait and hold histograms are labeled.
+	// Names that match no prefix have the class "other".
+	LockClasses []string
+
+	// MaxClusterVersion prevents the cluster version from being raised above this value, so that
+	// the nodes can be rolled back to an earlier release. It has no effect if the cluster version
+	// is already higher. If it is zero, the version is raised as soon as every member supports the
+	// next one.
 	MaxClusterVersion uint64
 
 	// MaxState is the memory budget of the replicated state in bytes. The leader rejects requests
@@ -141,186 +212,232 @@ type Config struct {
 	// or less on a volume of up to 512 MiB if MinFree has its default value.
 	MaxState uint64
 
-	MinFree    uint64 // free bytes below which requests that add state are rejected; 0 means DefaultMinFreeFor(DataDir)
-	TokenFloor uint64 // the first token of a new incarnation, if the wall clock cannot be trusted; 0: from the clock
-	NoWait     bool   // after a restore: grant at once, as the old cluster is known to be dead
+	// MinFree is the free disk space, in bytes, below which requests that add state are rejected.
+	// It defaults to DefaultMinFreeFor(DataDir).
+	MinFree uint64
 
-	DrainTimeout    time.Duration // longest graceful stop
-	Heartbeat       time.Duration // of the leader
-	ElectionTimeout time.Duration // at least five heartbeats
-	// NoFailureHints leaves it to ElectionTimeout alone when a leader is gone: lost connections, its silence and the gossip bring no
-	// election forward. Fail-over then takes one to two ElectionTimeouts. It is for hosts that often stop for longer than seven
-	// heartbeats, as overcommitted virtual machines do, where a change of the leader costs more than the wait.
+	// TokenFloor is the first fencing token of a new cluster incarnation. Set it if the wall clock
+	// is unreliable. If it is zero, the first token is derived from the clock.
+	TokenFloor uint64
+
+	// NoWait skips the embargo after a restore, so that locks are granted immediately. Set it only
+	// if the old cluster is known to be stopped.
+	NoWait bool
+
+	// DrainTimeout is the maximum duration of a graceful shutdown. It defaults to
+	// DefaultDrainTimeout.
+	DrainTimeout time.Duration
+
+	// Heartbeat is the leader's heartbeat interval. It defaults to DefaultHeartbeat.
+	Heartbeat time.Duration
+
+	// ElectionTimeout is the Raft election timeout. It must be at least five times Heartbeat, and
+	// defaults to DefaultElection.
+	ElectionTimeout time.Duration
+
+	// NoFailureHints disables fast failover. Closed connections, missed heartbeats and gossip then
+	// do not trigger an early election, so failover takes one to two election timeouts. Set it on
+	// hosts that often pause for more than seven heartbeats, such as overcommitted virtual
+	// machines, where a leader change costs more than the pause.
 	NoFailureHints bool
-	Relay          Relay // when the leader reaches members by way of others; default RelayAuto
-	Limits         Limits
+
+	// Relay controls when the leader replicates the log via other members. It defaults to
+	// RelayAuto.
+	Relay Relay
+
+	// Limits bounds the resources that clients and other nodes can use.
+	Limits Limits
 
 	// LogRetention is the number of applied log entries kept for lagging nodes. A node that is
 	// further behind receives a snapshot. Zero or less means 100,000.
 	LogRetention int
 
-	// Ready is called once, when the node knows a leader and serves.
+	// Ready, if non-nil, is called once, when the node has a leader and is serving requests.
 	Ready func(Addresses)
 
-	// Audit is called with everything that a client of this node changes or is not allowed to do, from many goroutines. It must not block. Nil: nobody
-	// is told.
+	// Audit, if non-nil, is called for every change that a client of this node requests and for
+	// every denied request. It is called concurrently and must not block.
 	Audit func(AuditRecord)
 
-	// Applied is called with every entry that the node applies, in their order, in the goroutine that applies them: for audits. It must not
-	// block, and costs the hash of the state after each entry. After a start it may tell entries once more, and what a
-	// snapshot brought it never tells. Nil: nothing is told, and it costs nothing.
+	// Applied, if non-nil, is called for every log entry that the node applies, in order, on the
+	// goroutine that applies them. It is intended for auditing and must not block. Setting it makes
+	// the node compute the state hash after each entry.
+	//
+	// Entries may be reported again after a restart. Entries that the node receives as part of a
+	// snapshot are not reported.
 	Applied func(Entry)
 }
 
-// Entry is one entry of the log, and the state after it.
+// Entry describes an applied log entry and the resulting state.
 type Entry struct {
 	Index, Term uint64
-	Command     []byte   // as locktable.Decode reads it; empty for an entry that is no command; valid during the call
-	Hash        [16]byte // of the state after the entry, the same on every node
-	Token       uint64   // the last token that was granted up to here
+
+	// Command is the encoded command; see locktable.Decode. It is empty if the entry is not a
+	// command, and is valid only during the call to Config.Applied.
+	Command []byte
+
+	// Hash is the hash of the state after the entry. It is the same on every node.
+	Hash [16]byte
+
+	// Token is the highest fencing token that has been granted so far.
+	Token uint64
 }
 
-// Addresses are where a node listens; Gossip and HTTP are empty if they are off.
+// Addresses contains the listen addresses of a node. Gossip and HTTP are empty if those ports are
+// disabled.
 type Addresses struct {
 	Client, Raft, Gossip, HTTP string
 }
 
-// Validate reports everything that is wrong with c, one error for each, or nil. New calls it.
+// Validate checks the configuration and returns all problems as one joined error, or nil if there
+// are none. [New] calls Validate.
 func (c *Config) Validate() error {
-	f := c.filled()
+	cfg := c.withDefaults()
 	errs := []error{
-		checkName("Name", f.Name), checkName("ClusterName", f.ClusterName), f.checkStorage(), f.checkMembers(), metrics.CheckClasses(f.LockClasses),
+		checkName("Name", cfg.Name), checkName("ClusterName",
+			cfg.ClusterName), cfg.checkStorage(), cfg.checkMembers(), metrics.CheckClasses(cfg.LockClasses),
 	}
-	errs = append(errs, checkAddress("ListenClient", f.ListenClient), checkAddress("ListenRaft", f.ListenRaft), f.checkMembership())
-	if f.ListenHTTP != Off {
-		errs = append(errs, checkAddress("ListenHTTP", f.ListenHTTP))
+	errs = append(errs, checkAddress("ListenClient", cfg.ListenClient),
+		checkAddress("ListenRaft", cfg.ListenRaft), cfg.checkMembership())
+	if cfg.ListenHTTP != Off {
+		errs = append(errs, checkAddress("ListenHTTP", cfg.ListenHTTP))
 	}
-	if f.AdvertiseClient != "" {
-		errs = append(errs, checkAddress("AdvertiseClient", f.AdvertiseClient))
+	if cfg.AdvertiseClient != "" {
+		errs = append(errs, checkAddress("AdvertiseClient", cfg.AdvertiseClient))
 	}
-	if f.several() {
-		errs = append(errs, checkReachable("AdvertiseClient", f.AdvertiseClient, f.ListenClient))
+	if cfg.isMultiNode() {
+		errs = append(errs, checkAdvertised("AdvertiseClient", cfg.AdvertiseClient, cfg.ListenClient))
 	}
-	if f.AdvertiseRaft != "" {
-		errs = append(errs, checkAddress("AdvertiseRaft", f.AdvertiseRaft))
+	if cfg.AdvertiseRaft != "" {
+		errs = append(errs, checkAddress("AdvertiseRaft", cfg.AdvertiseRaft))
 	}
-	if f.ElectionTimeout < 5*f.Heartbeat {
-		errs = append(errs, fmt.Errorf("ElectionTimeout %v is less than five times Heartbeat %v", f.ElectionTimeout, f.Heartbeat))
+	if cfg.ElectionTimeout < 5*cfg.Heartbeat {
+		errs = append(errs, fmt.Errorf("ElectionTimeout %v must be at least five times Heartbeat %v",
+			cfg.ElectionTimeout, cfg.Heartbeat))
 	}
-	if f.Heartbeat < 0 || f.DrainTimeout < 0 {
-		errs = append(errs, errors.New("negative Heartbeat or DrainTimeout"))
+	if cfg.Heartbeat < 0 || cfg.DrainTimeout < 0 {
+		errs = append(errs, errors.New("Heartbeat and DrainTimeout must not be negative"))
 	}
-	if err := f.Relay.check(); err != nil {
+	if err := cfg.Relay.validate(); err != nil {
 		errs = append(errs, err)
 	}
-	if f.TokenFloor > tokenMax {
-		errs = append(errs, fmt.Errorf("TokenFloor %d is above %d", f.TokenFloor, uint64(tokenMax)))
+	if cfg.TokenFloor > maxTokenFloor {
+		errs = append(errs, fmt.Errorf("TokenFloor %d exceeds the maximum of %d",
+			cfg.TokenFloor, uint64(maxTokenFloor)))
 	}
-	if f.AccessFile != "" && f.CheckNode == nil && f.several() {
-		errs = append(errs, errors.New("AccessFile needs certificates of the nodes: without them, every client can say that it is a node, and do everything"))
+	if cfg.AccessFile != "" && cfg.CheckNode == nil && cfg.isMultiNode() {
+		errs = append(errs, errors.New("AccessFile requires node certificates: "+
+			"without them, any client can claim to be a node and bypass the access rules"))
 	}
-	errs = append(errs, f.checkTLSMode())
-	if f.ClientTLS != nil && f.PeerTLS == nil && f.several() {
-		errs = append(errs, errors.New("PeerTLS is needed with ClientTLS: the nodes talk to each other over the client port"))
+	errs = append(errs, cfg.checkTLSMode())
+	if cfg.ClientTLS != nil && cfg.PeerTLS == nil && cfg.isMultiNode() {
+		errs = append(
+			errs,
+			errors.New("PeerTLS is required with ClientTLS, because nodes connect to each other's client port"),
+		)
 	}
 	return errors.Join(errs...)
 }
 
-// filled returns c with every default set.
-func (c *Config) filled() Config {
-	f := *c
-	if f.Name == "" && len(f.InitialCluster) == 0 && !f.joins() {
-		f.Name = DefaultName
+// withDefaults returns a copy of c with defaults for all unset fields.
+func (c *Config) withDefaults() Config {
+	cfg := *c
+	if cfg.Name == "" && len(cfg.InitialCluster) == 0 && !cfg.discoversCluster() {
+		cfg.Name = DefaultName
 	}
-	f.ClusterName = cmp.Or(f.ClusterName, DefaultClusterName)
-	f.ListenClient = cmp.Or(f.ListenClient, DefaultListenClient)
-	f.ListenRaft = cmp.Or(f.ListenRaft, DefaultListenRaft)
-	f.ListenHTTP = cmp.Or(f.ListenHTTP, DefaultListenHTTP)
-	f.fillMembership()
-	f.MinFree = cmp.Or(f.MinFree, DefaultMinFreeFor(f.DataDir))
-	f.DrainTimeout = cmp.Or(f.DrainTimeout, DefaultDrainTimeout)
-	f.Heartbeat = cmp.Or(f.Heartbeat, DefaultHeartbeat)
-	f.ElectionTimeout = cmp.Or(f.ElectionTimeout, DefaultElection)
-	f.Logger = cmp.Or(f.Logger, slog.New(slog.DiscardHandler))
-	if f.Listen == nil {
-		f.Listen = func(ctx context.Context, address string) (net.Listener, error) {
+	cfg.ClusterName = cmp.Or(cfg.ClusterName, DefaultClusterName)
+	cfg.ListenClient = cmp.Or(cfg.ListenClient, DefaultListenClient)
+	cfg.ListenRaft = cmp.Or(cfg.ListenRaft, DefaultListenRaft)
+	cfg.ListenHTTP = cmp.Or(cfg.ListenHTTP, DefaultListenHTTP)
+	cfg.setMembershipDefaults()
+	cfg.MinFree = cmp.Or(cfg.MinFree, DefaultMinFreeFor(cfg.DataDir))
+	cfg.DrainTimeout = cmp.Or(cfg.DrainTimeout, DefaultDrainTimeout)
+	cfg.Heartbeat = cmp.Or(cfg.Heartbeat, DefaultHeartbeat)
+	cfg.ElectionTimeout = cmp.Or(cfg.ElectionTimeout, DefaultElection)
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	if cfg.Listen == nil {
+		cfg.Listen = func(ctx context.Context, address string) (net.Listener, error) {
 			return new(net.ListenConfig).Listen(ctx, "tcp", address)
 		}
 	}
-	if f.Dial == nil {
-		f.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+	if cfg.Dial == nil {
+		cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		}
 	}
-	f.InitialCluster = slices.Clone(f.InitialCluster)
-	slices.SortFunc(f.InitialCluster, func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
-	return f
+	cfg.InitialCluster = slices.Clone(cfg.InitialCluster)
+	slices.SortFunc(cfg.InitialCluster, func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
+	return cfg
 }
 
 func (c *Config) checkStorage() error {
 	switch {
 	case c.Memory && c.DataDir != "":
-		return errors.New("DataDir and Memory exclude each other")
+		return errors.New("DataDir and Memory are mutually exclusive")
 	case !c.Memory && c.DataDir == "":
-		return errors.New("DataDir is missing; set Memory for a node that keeps nothing")
+		return errors.New("DataDir is required; set Memory to run without persistent storage")
 	case c.Disk != nil && !c.Memory:
-		return errors.New("without Memory there is no use for Disk")
+		return errors.New("Disk requires Memory")
 	}
 	return nil
 }
 
-// checkMembers checks the list, which is sorted.
+// checkMembers validates InitialCluster, which must be sorted by name.
 func (c *Config) checkMembers() error {
-	list := c.InitialCluster
-	if len(list) == 0 {
+	members := c.InitialCluster
+	if len(members) == 0 {
 		return nil
 	}
-	if len(list) > membersMax {
-		return fmt.Errorf("InitialCluster has %d nodes; %d are the most", len(list), membersMax)
+	if len(members) > maxInitialMembers {
+		return fmt.Errorf("InitialCluster has %d nodes; the maximum is %d", len(members), maxInitialMembers)
 	}
-	addresses := make(map[string]string, len(list))
-	for i, m := range list {
-		if err := errors.Join(checkName("InitialCluster: name", m.Name), checkAddress("InitialCluster: "+m.Name, m.Raft)); err != nil {
+	addresses := make(map[string]string, len(members))
+	for i, m := range members {
+		if err := errors.Join(checkName("InitialCluster: name", m.Name),
+			checkAddress("InitialCluster: "+m.Name, m.Raft)); err != nil {
 			return err
 		}
-		if i > 0 && list[i-1].Name == m.Name {
-			return fmt.Errorf("InitialCluster names %q twice", m.Name)
+		if i > 0 && members[i-1].Name == m.Name {
+			return fmt.Errorf("InitialCluster lists %q twice", m.Name)
 		}
 		if other, ok := addresses[m.Raft]; ok {
-			return fmt.Errorf("InitialCluster gives %q and %q the same address %s", other, m.Name, m.Raft)
+			return fmt.Errorf("InitialCluster lists %q and %q with the same address %s", other, m.Name, m.Raft)
 		}
 		addresses[m.Raft] = m.Name
 	}
-	if !slices.ContainsFunc(list, func(m Member) bool { return m.Name == c.Name }) {
-		return fmt.Errorf("the name of this node, %q, is not in InitialCluster", c.Name)
+	if !slices.ContainsFunc(members, func(m Member) bool { return m.Name == c.Name }) {
+		return fmt.Errorf("node name %q is not in InitialCluster", c.Name)
 	}
 	return nil
 }
 
-func checkName(what, name string) error {
+func checkName(field, name string) error {
 	switch {
 	case name == "":
-		return fmt.Errorf("%s is missing", what)
-	case len(name) > nameMax:
-		return fmt.Errorf("%s %q has %d bytes; %d are the most", what, name, len(name), nameMax)
-	case !utf8.ValidString(name) || strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsGraphic(r) || unicode.IsSpace(r) || r == '=' || r == ',' }):
-		return fmt.Errorf("%s %q holds a space, a comma, an equals sign or what cannot be printed", what, name)
+		return fmt.Errorf("%s is required", field)
+	case len(name) > maxNameBytes:
+		return fmt.Errorf("%s %q has %d bytes; the maximum is %d", field, name, len(name), maxNameBytes)
+	case !utf8.ValidString(name) ||
+		strings.ContainsFunc(name,
+			func(r rune) bool { return !unicode.IsGraphic(r) || unicode.IsSpace(r) || r == '=' || r == ',' }):
+		return fmt.Errorf("%s %q must not contain spaces, commas, equals signs or unprintable characters", field, name)
 	}
 	return nil
 }
 
-func checkAddress(what, address string) error {
+func checkAddress(field, address string) error {
 	if _, port, err := net.SplitHostPort(address); err != nil || port == "" {
-		return fmt.Errorf("%s %q is not host:port", what, address)
+		return fmt.Errorf("%s %q is not host:port", field, address)
 	}
-	if len(address) > addressMax {
-		return fmt.Errorf("%s has %d bytes; %d are the most", what, len(address), addressMax)
+	if len(address) > maxAddressBytes {
+		return fmt.Errorf("%s has %d bytes; the maximum is %d", field, len(address), maxAddressBytes)
 	}
 	return nil
 }
 
-// everywhere reports whether an address listens on all interfaces, so that it does not tell where to connect to.
-func everywhere(address string) bool {
+// isWildcard reports whether the host of address is empty or unspecified. Such an address listens
+// on all interfaces and cannot be advertised.
+func isWildcard(address string) bool {
 	host, _, _ := net.SplitHostPort(address)
 	ip, err := netip.ParseAddr(host)
 	return host == "" || err == nil && ip.IsUnspecified()

@@ -14,14 +14,15 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// joins reports whether a node with an empty directory looks for a cluster, instead of being one.
-func (c *Config) joins() bool {
+// discoversCluster reports whether a node with an empty data directory searches for a cluster via
+// seeds instead of creating one.
+func (c *Config) discoversCluster() bool {
 	return len(c.InitialCluster) == 0 && (len(c.Join) > 0 || c.BootstrapExpect > 0)
 }
 
-// finder returns a Finder for the configured list and seeds. gossip may be nil.
-func (c *Config) finder(gossip *membership.Gossip) *bootstrap.Finder {
-	f := bootstrap.NewFinder(c.wanted(), gossip)
+// newFinder returns a Finder for the configured members and seeds. gossip may be nil.
+func (c *Config) newFinder(gossip *membership.Gossip) *bootstrap.Finder {
+	f := bootstrap.NewFinder(c.identityConfig(), gossip)
 	for _, text := range c.Join {
 		if seed, err := membership.ParseSeed(text); err == nil { // Validate reports the error.
 			f.AddSeed(seed)
@@ -30,10 +31,11 @@ func (c *Config) finder(gossip *membership.Gossip) *bootstrap.Finder {
 	return f
 }
 
-// several reports whether there are, or may be, other nodes.
-func (c *Config) several() bool { return len(c.InitialCluster) > 1 || c.joins() }
+// isMultiNode reports whether the configuration implies that the cluster has or will have other
+// nodes.
+func (c *Config) isMultiNode() bool { return len(c.InitialCluster) > 1 || c.discoversCluster() }
 
-func (c *Config) fillMembership() {
+func (c *Config) setMembershipDefaults() {
 	c.ReplaceAfter = cmp.Or(c.ReplaceAfter, DefaultReplaceAfter)
 	if c.ListenGossip == "" {
 		c.ListenGossip = Off
@@ -52,56 +54,67 @@ func (c *Config) checkMembership() error {
 	var errs []error
 	for _, s := range c.Join {
 		if _, err := membership.ParseSeed(s); err != nil {
-			errs = append(errs, fmt.Errorf("in Join: %w", err))
+			errs = append(errs, fmt.Errorf("Join: %w", err))
 		}
 	}
 	if c.BootstrapExpect != 0 && (c.BootstrapExpect < 1 || c.BootstrapExpect > raft.MaxVoters) {
-		errs = append(errs, fmt.Errorf("BootstrapExpect %d is not between 1 and %d", c.BootstrapExpect, raft.MaxVoters))
+		errs = append(errs, fmt.Errorf("BootstrapExpect %d must be between 1 and %d",
+			c.BootstrapExpect, raft.MaxVoters))
 	}
 	if c.BootstrapExpect > 0 && len(c.InitialCluster) > 0 {
-		errs = append(errs, errors.New("BootstrapExpect and InitialCluster exclude each other: the list already names the nodes"))
+		errs = append(errs, errors.New("BootstrapExpect and InitialCluster are mutually exclusive"))
 	}
 	if c.DeclaredSize < 0 || c.DeclaredSize > raft.MaxVoters || c.ReplaceAfter < 0 {
-		errs = append(errs, fmt.Errorf("DeclaredSize %d is not between 0 and %d, or ReplaceAfter %v is negative", c.DeclaredSize, raft.MaxVoters, c.ReplaceAfter))
+		errs = append(
+			errs,
+			fmt.Errorf(
+				"DeclaredSize %d must be between 0 and %d, and ReplaceAfter %v must not be negative",
+				c.DeclaredSize,
+				raft.MaxVoters,
+				c.ReplaceAfter,
+			),
+		)
 	}
 	errs = append(errs, c.checkGossip())
-	if c.joins() {
-		errs = append(errs, checkReachable("AdvertiseRaft", c.AdvertiseRaft, c.ListenRaft))
+	if c.discoversCluster() {
+		errs = append(errs, checkAdvertised("AdvertiseRaft", c.AdvertiseRaft, c.ListenRaft))
 	}
 	return errors.Join(errs...)
 }
 
-// checkReachable refuses an address at which nobody can connect.
-func checkReachable(name, advertised, listens string) error {
+// checkAdvertised returns an error if a port would be advertised with a wildcard address.
+func checkAdvertised(field, advertised, listenAddr string) error {
 	switch {
-	case advertised != "" && everywhere(advertised):
-		return fmt.Errorf("%s %q is no address at which anybody can connect", name, advertised)
-	case advertised == "" && everywhere(listens):
-		return needed(name, listens)
+	case advertised != "" && isWildcard(advertised):
+		return fmt.Errorf("%s %q is a wildcard address and cannot be dialed", field, advertised)
+	case advertised == "" && isWildcard(listenAddr):
+		return advertiseRequiredError(field, listenAddr)
 	}
 	return nil
 }
 
-// needed asks for Config.AdvertiseClient, AdvertiseRaft or AdvertiseGossip.
-func needed(name, listens string) error {
-	port := strings.ToLower(strings.TrimPrefix(name, "Advertise"))
-	return fmt.Errorf("%s is needed: nobody can connect to %q, where this node listens. Say where others reach it: --advertise-%s ADDRESS:PORT", name, listens, port)
+// advertiseRequiredError returns the error for a missing AdvertiseClient, AdvertiseRaft or
+// AdvertiseGossip.
+func advertiseRequiredError(field, listenAddr string) error {
+	port := strings.ToLower(strings.TrimPrefix(field, "Advertise"))
+	return fmt.Errorf("%s is required because the listen address %q is a wildcard; set --advertise-%s ADDRESS:PORT",
+		field, listenAddr, port)
 }
 
 func (c *Config) checkGossip() error {
 	if c.ListenGossip == Off {
-		if c.joins() {
-			return errors.New("ListenGossip is off: without gossip a node finds no cluster to join")
+		if c.discoversCluster() {
+			return errors.New("ListenGossip is off, but gossip is required to discover a cluster")
 		}
 		return nil
 	}
 	errs := []error{checkAddress("ListenGossip", c.ListenGossip), c.GossipProfile.Validate()}
 	if c.AdvertiseGossip != "" {
 		if _, err := netip.ParseAddrPort(c.AdvertiseGossip); err != nil {
-			errs = append(errs, fmt.Errorf("AdvertiseGossip %q is not an IP address and a port", c.AdvertiseGossip))
+			errs = append(errs, fmt.Errorf("AdvertiseGossip %q must be an IP address and a port", c.AdvertiseGossip))
 		}
-	} else if everywhere(c.ListenGossip) {
-		errs = append(errs, needed("AdvertiseGossip", c.ListenGossip))
+	} else if isWildcard(c.ListenGossip) {
+		errs = append(errs, advertiseRequiredError("AdvertiseGossip", c.ListenGossip))
 	}
 	if c.GossipKey != "" {
 		if _, err := membership.ParseKey(c.GossipKey); err != nil {

@@ -1,37 +1,42 @@
-// Package lockd is a node of the lock service, to be run as a daemon (cmd/lockd) or inside another program.
+// Package lockd implements a node of the lockd distributed lock service. The lockd command runs a
+// node as a daemon, and other programs can embed one.
 //
-// A node without a list of members is a cluster of its own:
+// By default, a node forms a single-node cluster:
 //
 //	server, err := lockd.New(lockd.Config{DataDir: "/var/lib/lockd"})
-//	if err != nil { … }
+//	if err != nil {
+//		return err
+//	}
 //	defer server.Close()
-//	err = server.Run(ctx) // until ctx ends: then it hands over, tells its clients and stops
+//	return server.Run(ctx) // shuts down gracefully when ctx is done
 //
-// The nodes of a larger cluster are given the same Config.InitialCluster and a Config.Name each, or find each other by gossip: Config.Join.
-// Clients (package client/go) talk to any of them.
+// To form a larger cluster, set a unique Config.Name on each node. Then either list all nodes in
+// Config.InitialCluster, or set Config.Join so that the nodes discover each other via gossip.
+// Clients, such as package client/go, can connect to any node.
 //
-// # Parts
+// # Components
 //
-// This package has the configuration, makes the parts of a node, connects them and starts their goroutines:
+// This package defines the configuration, and creates, connects and runs the components of a node:
 //
-//	internal/storage/nodestore    who the node is, and its data directory
-//	internal/cluster/bootstrap    the way into its cluster
-//	internal/frontend/server       the client port: requests, events, forwarding to the leader
-//	internal/replication/leader       what only the leader does: cluster time, KeepAlives, expiry of sessions
-//	internal/replication/replica      the lock table, driven by the log, and its snapshots
-//	internal/storage/checkpoint   the state on disk
-//	internal/cluster      the care of the cluster: who belongs to it, and who votes
-//	internal/cluster/peers        what the nodes tell and ask each other
-//	internal/replication/budget       when there is no room for more
-//	internal/frontend/admin        the HTTP port
-//	internal/frontend/httpapi          locks over it
-//	internal/security/access       who may do what
-//	internal/observability/metrics      the instruments
-//	raft                  the log, over raft/tcp and raft/wal
-//	membership            gossip, and advice for the leader on who should vote
+//	internal/storage/nodestore      node identity and data directory
+//	internal/storage/checkpoint     on-disk copy of the lock table
+//	internal/cluster/bootstrap      cluster discovery and creation
+//	internal/cluster                membership changes and autopilot
+//	internal/cluster/peers          peer RPCs and the node directory
+//	internal/replication/leader     cluster time, keepalives and session expiry
+//	internal/replication/replica    applies the log to the lock table; snapshots
+//	internal/replication/budget     memory and disk budgets
+//	internal/frontend/server        client port: requests, events and forwarding
+//	internal/frontend/admin         admin endpoints of the HTTP port
+//	internal/frontend/httpapi       HTTP API for locks
+//	internal/security/access        access rules
+//	internal/observability/metrics  metrics
+//	raft                            consensus, with raft/tcp and raft/wal
+//	membership                      gossip and the autopilot policy
 //
 // # Concurrency
 //
-// All methods of a Server are safe for concurrent use. New only checks the configuration. Run listens, opens the data directory, starts every
-// goroutine, and ends them all before it returns.
+// All methods of [Server] are safe for concurrent use. [New] only validates the configuration.
+// [Server.Run] opens the ports and the data directory and starts all goroutines, and it stops them
+// before it returns.
 package lockd

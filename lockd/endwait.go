@@ -17,7 +17,7 @@ import (
 //
 // The caller must ensure that no client still relies on a lock or lease of the old cluster.
 func (s *Server) EndWait(ctx context.Context) (string, error) {
-	n, err := s.current()
+	n, err := s.runningNode()
 	if err != nil {
 		return "", err
 	}
@@ -29,30 +29,31 @@ func (n *node) endWait(ctx context.Context) (string, error) {
 		return "", err
 	}
 	// Check here too, because a leader that runs an older release cannot explain the failure.
-	var left time.Duration
+	var remaining time.Duration
 	var err error
-	n.state.View(func(t *locktable.Table) { left, err = t.EmbargoLeft(), leader.CheckEndWait(t) })
+	n.state.View(func(t *locktable.Table) { remaining, err = t.EmbargoLeft(), leader.CheckEndWait(t) })
 	switch {
 	case err != nil:
 		return "", err
-	case left == 0:
+	case remaining == 0:
 		return cluster.NoWait, nil
 	}
-	return n.order(ctx, Order{Kind: OrderEndWait})
+	return n.execute(ctx, Order{Kind: OrderEndWait})
 }
 
 // serveEndWait handles POST /cluster/end-wait.
 func (n *node) serveEndWait(ctx context.Context, _ struct{}) (OrderDone, error) {
 	auditAdmin(ctx, AuditDetails{Action: string(OrderEndWait)})
-	done, err := n.endWait(ctx)
-	return OrderDone{done}, setErrorCode(ctx, err)
+	result, err := n.endWait(ctx)
+	return OrderDone{result}, setErrorCode(ctx, err)
 }
 
 // applyRestoreSettings handles Config.NoWait and Config.TokenFloor on a node of an existing
 // cluster, and logs a warning about a setting that has no effect.
 //
 // NoWait ends the wait only on the node that was restored or recovered. On any other node, the
-// setting may be left from an earlier restore, and must not override the operator's current choice.
+// setting may be left over from an earlier restore, and must not override the operator's current
+// choice.
 func (n *node) applyRestoreSettings(ctx context.Context) {
 	if !n.config.NoWait && n.config.TokenFloor == 0 {
 		return
@@ -62,46 +63,49 @@ func (n *node) applyRestoreSettings(ctx context.Context) {
 		return // the node is stopping
 	}
 	var token uint64
-	var left time.Duration
-	var creator bool
+	var remaining time.Duration
+	var isCreator bool
 	n.state.View(func(t *locktable.Table) {
-		token, left, creator = t.Counter(), t.EmbargoLeft(), incarnation.CreatedBy(t, &n.id)
+		token, remaining, isCreator = t.Counter(), t.EmbargoLeft(), incarnation.CreatedBy(t, &n.id)
 	})
 	if token < n.config.TokenFloor {
-		n.log.Warn("--token-floor has no effect on an existing cluster; to raise the tokens, restore a snapshot with it",
-			slog.Uint64("token_floor", n.config.TokenFloor), slog.Uint64("newest_token", token))
+		n.log.Warn(
+			"--token-floor has no effect on an existing cluster; to raise the tokens, restore a snapshot with it",
+			slog.Uint64("token_floor", n.config.TokenFloor),
+			slog.Uint64("newest_token", token),
+		)
 	}
 	switch {
 	case !n.config.NoWait:
-	case left == 0:
+	case remaining == 0:
 		n.log.Warn("--no-wait is set and no wait remains; remove it, or it ends the wait when this node is restored")
-	case !creator:
+	case !isCreator:
 		n.log.Warn("--no-wait applies only to the node that was restored; to end the wait, run lockd cluster end-wait",
-			slog.Duration("remaining", left))
+			slog.Duration("remaining", remaining))
 	default:
 		n.endWaitAtStart(ctx)
 	}
 }
 
-// endWaitAtStart retries endWait until it succeeds or ctx is done. The cluster version may be
-// raised only after the start.
+// endWaitAtStart retries endWait until it succeeds or ctx is done. Retries are needed because the
+// leader may raise the cluster version only some time after startup.
 func (n *node) endWaitAtStart(ctx context.Context) {
 	retry := time.NewTicker(time.Second)
 	defer retry.Stop()
-	for logged := ""; ; {
-		done, err := n.endWait(ctx)
+	for lastLogged := ""; ; {
+		result, err := n.endWait(ctx)
 		if err == nil {
-			n.log.Warn("--no-wait has ended the wait after the restore", slog.String("result", done))
+			n.log.Warn("--no-wait has ended the wait after the restore", slog.String("result", result))
 			if n.config.Audit != nil {
 				n.config.Audit(AuditRecord{
-					Time: time.Now(), Address: n.address, Request: "serve --no-wait", Outcome: "OK",
+					Time: time.Now(), Address: n.raftAddress, Request: "serve --no-wait", Outcome: "OK",
 					AuditDetails: &AuditDetails{Action: string(OrderEndWait)},
 				})
 			}
 			return
 		}
-		if ctx.Err() == nil && err.Error() != logged {
-			logged = err.Error()
+		if ctx.Err() == nil && err.Error() != lastLogged {
+			lastLogged = err.Error()
 			n.log.Warn("--no-wait cannot end the wait after the restore yet; retrying", slog.Any("error", err))
 		}
 		select {

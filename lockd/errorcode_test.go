@@ -15,7 +15,7 @@ import (
 // checks that the body alone identifies the error, which the CLIs of old releases rely on.
 func checkErrorCode(t *testing.T, c *testcluster.Cluster, path string, want lockd.ErrorCode) {
 	t.Helper()
-	resp, err := httpOf(t, c, http.MethodGet, path, "")
+	resp, err := requestN3(t, c, http.MethodGet, path, "")
 	if err != nil {
 		t.Fatalf("GET %s: %v", path, err)
 	}
@@ -32,9 +32,9 @@ func checkErrorCode(t *testing.T, c *testcluster.Cluster, path string, want lock
 func TestErrorCodeOfRemovedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3, testcluster.BubbleHTTP)
-		mustOrder(t, c.Server(0), lockd.OrderTransfer, "n1")
-		mustOrder(t, c.Server(0), lockd.OrderDemote, "n3")
-		mustOrder(t, c.Server(0), lockd.OrderRemove, "n3")
+		mustExecute(t, c.Server(0), lockd.OrderTransfer, "n1")
+		mustExecute(t, c.Server(0), lockd.OrderDemote, "n3")
+		mustExecute(t, c.Server(0), lockd.OrderRemove, "n3")
 
 		// The node has not detected its removal yet, so the code comes from the leader.
 		_, err := c.Server(2).Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: "n2"})
@@ -58,11 +58,11 @@ func TestErrorCodeWithoutQuorum(t *testing.T) {
 }
 
 func TestErrorCodeOfUnreachableSeed(t *testing.T) {
-	inWild(t, func(t *testing.T, w *wild) {
-		n := w.add(unaided(0))
-		w.run(n)
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		n := sim.add(seededWith(0))
+		sim.run(n)
 		time.Sleep(3 * time.Second)
-		_, err := w.joinAt(n, 8)
+		_, err := sim.joinAt(n, 8)
 		if got := lockd.ErrorCodeOf(err); got != lockd.CodeSeedUnreachable {
 			t.Errorf("ErrorCodeOf(%v) = %q, want %q", err, got, lockd.CodeSeedUnreachable)
 		}
@@ -70,14 +70,14 @@ func TestErrorCodeOfUnreachableSeed(t *testing.T) {
 }
 
 func TestErrorCodeOfTLSMismatch(t *testing.T) {
-	inWild(t, func(t *testing.T, w *wild) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		p := newPKI(t)
-		w.startThree(p.stage(lockd.TLSRequire))
-		member, joining := w.nodes[2], w.add()
-		w.restartWith(member, p.stage(noTLS))
-		w.run(joining)
+		sim.startThree(p.stage(lockd.TLSRequire))
+		member, joining := sim.nodes[2], sim.add()
+		sim.restartWith(member, p.stage(noTLS))
+		sim.run(joining)
 		time.Sleep(4 * time.Second)
-		if s := w.status(joining); s.WaitsCode != lockd.CodeTLSMismatch {
+		if s := sim.status(joining); s.WaitsCode != lockd.CodeTLSMismatch {
 			t.Errorf("got WaitsCode %q for %q, want %q", s.WaitsCode, s.Waits, lockd.CodeTLSMismatch)
 		}
 		_, err := member.server.Health(t.Context())

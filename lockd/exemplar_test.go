@@ -16,8 +16,9 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// TestMetricsShowTheTraceOfARequest: from a bucket on /metrics one gets to the trace of a request that fell into it, of a command or of a read.
-func TestMetricsShowTheTraceOfARequest(t *testing.T) {
+// TestMetricsHaveTraceExemplars checks that the request histogram on /metrics links to the traces
+// of both commands and queries.
+func TestMetricsHaveTraceExemplars(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	tracer := sdk.NewTracerProvider(sdk.WithSpanProcessor(spans))
 	meter := telemetry.Setup(t.Context(), telemetry.Options{Service: "lockd"})
@@ -32,7 +33,8 @@ func TestMetricsShowTheTraceOfARequest(t *testing.T) {
 	if _, err := cl.Get(t.Context(), "lock"); err != nil {
 		t.Fatal(err)
 	}
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+c.Addresses(0).HTTP+"/metrics", nil)
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+		"http://"+c.Addresses(0).HTTP+"/metrics", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,18 +44,19 @@ func TestMetricsShowTheTraceOfARequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = response.Body.Close() }()
-	page, err := io.ReadAll(response.Body)
+	body, err := io.ReadAll(response.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	of := map[string]string{}
+	spanNames := map[string]string{}
 	for _, s := range spans.Ended() {
-		of[s.SpanContext().TraceID().String()] = s.Name()
+		spanNames[s.SpanContext().TraceID().String()] = s.Name()
 	}
 	for _, method := range []string{"lockd.v1.Lock/Acquire", "lockd.v1.Lock/Get"} {
-		shown := regexp.MustCompile(`rpc_server_call_duration_seconds_bucket\{.*rpc_method="` + method + `".*trace_id="(\w+)"`).FindSubmatch(page)
-		if shown == nil || of[string(shown[1])] != method {
-			t.Errorf("%s: the page shows the trace %s", method, shown)
+		pattern := `rpc_server_call_duration_seconds_bucket\{.*rpc_method="` + method + `".*trace_id="(\w+)"`
+		match := regexp.MustCompile(pattern).FindSubmatch(body)
+		if match == nil || spanNames[string(match[1])] != method {
+			t.Errorf("%s: got exemplar %s, want a trace of that method", method, match)
 		}
 	}
 }
@@ -66,7 +69,7 @@ func dialClient(t *testing.T, endpoints ...string) *client.Client {
 	}
 	t.Cleanup(func() {
 		ctx, cancel := context.WithCancel(context.Background())
-		cancel() // the nodes are gone: nothing can be given back
+		cancel() // the nodes have stopped, so Close must not wait for them
 		_ = c.Close(ctx)
 	})
 	return c

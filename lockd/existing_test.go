@@ -15,33 +15,34 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// saveAndStop saves a snapshot, crashes all nodes and empties their disks. It returns the file.
-func (w *wild) saveAndStop() string {
-	w.t.Helper()
-	file, err := os.Create(filepath.Join(w.t.TempDir(), "lockd.snap"))
+// saveAndStop saves a snapshot, crashes all nodes and wipes their disks. It returns the snapshot's
+// path.
+func (sim *simCluster) saveAndStop() string {
+	sim.t.Helper()
+	file, err := os.Create(filepath.Join(sim.t.TempDir(), "lockd.snap"))
 	if err != nil {
-		w.t.Fatal(err)
+		sim.t.Fatal(err)
 	}
-	if err := errors.Join(w.nodes[0].server.SaveSnapshot(w.t.Context(), file), file.Close()); err != nil {
-		w.t.Fatal(err)
+	if err := errors.Join(sim.nodes[0].server.SaveSnapshot(sim.t.Context(), file), file.Close()); err != nil {
+		sim.t.Fatal(err)
 	}
-	for _, n := range w.nodes {
+	for _, n := range sim.nodes {
 		n.crash()
 		n.config.Disk = &lockd.MemoryDisk{}
 	}
 	return file.Name()
 }
 
-// restore gives a stopped node a restored data directory. list may be nil.
-func (w *wild) restore(n *wildNode, snapshot string, list []lockd.Member) {
-	w.t.Helper()
-	n.config.Memory, n.config.Disk, n.config.DataDir = false, nil, filepath.Join(w.t.TempDir(), "data")
-	_, err := lockd.Restore(w.t.Context(), lockd.RestoreOptions{
+// restore creates a data directory from a snapshot for a stopped node. list may be nil.
+func (sim *simCluster) restore(n *simNode, snapshot string, list []lockd.Member) {
+	sim.t.Helper()
+	n.config.Memory, n.config.Disk, n.config.DataDir = false, nil, filepath.Join(sim.t.TempDir(), "data")
+	_, err := lockd.Restore(sim.t.Context(), lockd.RestoreOptions{
 		Snapshot: snapshot, Name: n.config.Name, DataDir: n.config.DataDir, InitialCluster: list, NoWait: true,
 		TokenFloor: n.config.TokenFloor,
 	})
 	if err != nil {
-		w.t.Fatal(err)
+		sim.t.Fatal(err)
 	}
 }
 
@@ -50,35 +51,35 @@ func TestTwoRestoredNodesCreateNoCluster(t *testing.T) {
 		topology func(*lockd.Config)
 		withList bool
 	}{
-		"gossip":            {topology: expecting(3)},
-		"static":            {topology: listing(3)},
-		"restored for list": {topology: listing(3), withList: true},
+		"gossip":            {topology: bootstrapExpect(3)},
+		"static":            {topology: staticCluster(3)},
+		"restored for list": {topology: staticCluster(3), withList: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withTrio(t, test.topology, func(t *testing.T, w *wild) {
-				old, snapshot := w.clusters()[0], w.saveAndStop()
-				for _, n := range w.nodes[:2] {
+			withThreeNodes(t, test.topology, func(t *testing.T, sim *simCluster) {
+				old, snapshot := sim.clusters()[0], sim.saveAndStop()
+				for _, n := range sim.nodes[:2] {
 					var list []lockd.Member
 					if test.withList {
 						list = n.config.InitialCluster
 					}
-					w.restore(n, snapshot, list)
+					sim.restore(n, snapshot, list)
 				}
-				for _, n := range w.nodes {
-					w.run(n)
+				for _, n := range sim.nodes {
+					sim.run(n)
 				}
-				w.wantWaiting(w.nodes[0], "only one node may be restored")
-				if got := w.clusters(); len(got) > 0 {
+				sim.wantWaiting(sim.nodes[0], "only one node may be restored")
+				if got := sim.clusters(); len(got) > 0 {
 					t.Fatalf("clusters = %v, want none", got)
 				}
-				if !w.status(w.nodes[0]).RestoreBlocked || w.nodes[0].server.Init(t.Context()) == nil {
+				if !sim.status(sim.nodes[0]).RestoreBlocked || sim.nodes[0].server.Init(t.Context()) == nil {
 					t.Error("the blocked node must report its state and reject Init")
 				}
-				second := w.nodes[1]
+				second := sim.nodes[1]
 				second.config.Memory, second.config.DataDir = true, ""
-				w.wipe(second)
-				w.await("n1 n2 n3", w.nodes...)
-				if w.clusters()[0] == old {
+				sim.wipe(second)
+				sim.await("n1 n2 n3", sim.nodes...)
+				if sim.clusters()[0] == old {
 					t.Errorf("the restored cluster has the ID of the old one, %s", old)
 				}
 			})
@@ -98,83 +99,87 @@ func blockRaftPorts(c *lockd.Config) {
 }
 
 func TestRestoredNodeWaitsForARunningCluster(t *testing.T) {
-	for name, option := range map[string]func(*lockd.Config){"reachable": expecting(3), "gossip only": blockRaftPorts} {
+	for name, option := range map[string]func(*lockd.Config){
+		"reachable":   bootstrapExpect(3),
+		"gossip only": blockRaftPorts,
+	} {
 		t.Run(name, func(t *testing.T) {
-			withTrio(t, expecting(3), func(_ *testing.T, w *wild) {
-				snapshot := w.saveAndStop()
-				for _, n := range w.nodes {
-					w.run(n)
+			withThreeNodes(t, bootstrapExpect(3), func(_ *testing.T, sim *simCluster) {
+				snapshot := sim.saveAndStop()
+				for _, n := range sim.nodes {
+					sim.run(n)
 				}
-				w.await("n1 n2 n3", w.nodes...)
-				restored := w.add(option)
-				w.restore(restored, snapshot, nil)
-				w.run(restored)
-				w.wantWaiting(restored, "only one node may be restored")
-				for _, n := range w.nodes[:3] {
+				sim.await("n1 n2 n3", sim.nodes...)
+				restored := sim.add(option)
+				sim.restore(restored, snapshot, nil)
+				sim.run(restored)
+				sim.wantWaiting(restored, "only one node may be restored")
+				for _, n := range sim.nodes[:3] {
 					n.crash()
 				}
-				w.await("n4", restored)
+				sim.await("n4", restored)
 			})
 		})
 	}
 }
 
-// A member that has just stopped still looks responsive to the leader.
+// A member that has just stopped still appears responsive to the leader.
 func TestImmediateReplacementAtAnotherAddress(t *testing.T) {
-	withTrio(t, expecting(3), func(_ *testing.T, w *wild) {
-		w.order(w.nodes[0], lockd.OrderTransfer, "n1")
-		w.nodes[2].crash()
-		replacement := w.add(func(c *lockd.Config) { c.Name, c.Join = "n3", []string{wildHost(0)} })
-		w.run(replacement)
-		w.await("n1 n2 n3", w.nodes[0], w.nodes[1], replacement)
+	withThreeNodes(t, bootstrapExpect(3), func(_ *testing.T, sim *simCluster) {
+		sim.execute(sim.nodes[0], lockd.OrderTransfer, "n1")
+		sim.nodes[2].crash()
+		replacement := sim.add(func(c *lockd.Config) { c.Name, c.Join = "n3", []string{hostIP(0)} })
+		sim.run(replacement)
+		sim.await("n1 n2 n3", sim.nodes[0], sim.nodes[1], replacement)
 	})
 }
 
 func TestUnconfiguredNodeYieldsToAClusterWithAnotherName(t *testing.T) {
 	for name, partitioned := range map[string]bool{"connected": false, "partitioned": true} {
 		t.Run(name, func(t *testing.T) {
-			withTrio(t, func(c *lockd.Config) { listing(3)(c); c.ClusterName = "prod" }, func(t *testing.T, w *wild) {
-				n := w.nodes[2]
-				n.crash()
-				n.config.InitialCluster, n.config.ClusterName = nil, ""
-				n.config.Ready = func(lockd.Addresses) {
-					if !partitioned {
-						t.Error("the node served before it stopped")
+			withThreeNodes(t, func(c *lockd.Config) { staticCluster(3)(c); c.ClusterName = "prod" },
+				func(t *testing.T, sim *simCluster) {
+					n := sim.nodes[2]
+					n.crash()
+					n.config.InitialCluster, n.config.ClusterName = nil, ""
+					n.config.Ready = func(lockd.Addresses) {
+						if !partitioned {
+							t.Error("the node served before it stopped")
+						}
 					}
-				}
-				if partitioned {
-					w.startPartitioned(2, 20*time.Second)
-				} else {
-					w.wipe(n)
-				}
-				_ = w.wantExit(n, "expects a member")
-			})
+					if partitioned {
+						sim.startPartitioned(2, 20*time.Second)
+					} else {
+						sim.wipe(n)
+					}
+					_ = sim.wantExit(n, "expects a member")
+				})
 		})
 	}
 }
 
 // A seed that does not respond delays the probes of the other seeds, but not gossip.
 func TestSlowSeedDoesNotBindToAClusterWithoutLeader(t *testing.T) {
-	withTrio(t, expecting(3), func(_ *testing.T, w *wild) {
-		w.nodes[1].crash()
-		w.nodes[2].crash()
+	withThreeNodes(t, bootstrapExpect(3), func(_ *testing.T, sim *simCluster) {
+		sim.nodes[1].crash()
+		sim.nodes[2].crash()
 		time.Sleep(5 * time.Second)
-		w.net.Cut(wildHost(3), wildHost(1))
-		w.net.Cut(wildHost(3), wildHost(2))
-		n := w.add(expecting(3))
-		w.run(n)
-		w.wantWaiting(n, "start a majority")
+		sim.net.Cut(hostIP(3), hostIP(1))
+		sim.net.Cut(hostIP(3), hostIP(2))
+		n := sim.add(bootstrapExpect(3))
+		sim.run(n)
+		sim.wantWaiting(n, "start a majority")
 	})
 }
 
-// aliasOf returns an address that leads to the gossip port of node i, as a port mapping does.
-func aliasOf(i int) string { return wildHost(i) + ":17402" }
+// aliasOf returns an address that is mapped to the gossip port of node i, as by NAT.
+func aliasOf(i int) string { return hostIP(i) + ":17402" }
 
 func TestMappedGossipPortIsNoMismatch(t *testing.T) {
-	inWild(t, func(t *testing.T, w *wild) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		secure := newPKI(t).stage("")
 		for range 3 {
-			w.run(w.add(secure, expecting(3), func(c *lockd.Config) {
+			sim.run(sim.add(secure, bootstrapExpect(3), func(c *lockd.Config) {
 				dial := c.Dial
 				c.Join = []string{aliasOf(0), aliasOf(1), aliasOf(2)}
 				c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -182,25 +187,25 @@ func TestMappedGossipPortIsNoMismatch(t *testing.T) {
 				}
 			}))
 		}
-		w.await("n1 n2 n3", w.nodes...)
-		w.wantNoMismatch()
+		sim.await("n1 n2 n3", sim.nodes...)
+		sim.wantNoMismatch()
 	})
 }
 
 func TestNodeWithARaftSeedGossips(t *testing.T) {
-	inWild(t, func(t *testing.T, w *wild) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		secure := newPKI(t).stage("")
-		w.startThree(secure)
-		w.run(w.add(secure, func(c *lockd.Config) { c.Join = []string{wildHost(0) + ":7401"} }))
-		w.await("n1 n2 n3 n4", w.nodes...)
-		w.wantNoMismatch()
-		if members, err := w.nodes[3].server.GossipMembers(); err != nil || len(members) != 4 {
+		sim.startThree(secure)
+		sim.run(sim.add(secure, func(c *lockd.Config) { c.Join = []string{hostIP(0) + ":7401"} }))
+		sim.await("n1 n2 n3 n4", sim.nodes...)
+		sim.wantNoMismatch()
+		if members, err := sim.nodes[3].server.GossipMembers(); err != nil || len(members) != 4 {
 			t.Errorf("gossip members = %+v, %v; want 4", members, err)
 		}
 	})
 }
 
-// gossipWatcher counts the writes of a gossip label, which starts a gossip stream.
+// gossipWatcher counts gossip streams by detecting the label that starts each one.
 type gossipWatcher struct {
 	net.Conn
 	streams *atomic.Int64
@@ -215,11 +220,11 @@ func (c gossipWatcher) Write(b []byte) (int, error) {
 }
 
 func TestGossipStopsDialingARaftSeed(t *testing.T) {
-	withTrio(t, listing(3), func(t *testing.T, w *wild) {
+	withThreeNodes(t, staticCluster(3), func(t *testing.T, sim *simCluster) {
 		var streams atomic.Int64
-		n := w.add(func(c *lockd.Config) {
+		n := sim.add(func(c *lockd.Config) {
 			dial := c.Dial
-			c.Join = []string{wildHost(0) + ":7401"}
+			c.Join = []string{hostIP(0) + ":7401"}
 			c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 				conn, err := dial(ctx, address)
 				if err != nil {
@@ -230,34 +235,37 @@ func TestGossipStopsDialingARaftSeed(t *testing.T) {
 		})
 		for _, start := range []string{"first start", "restart"} {
 			n.crash()
-			w.run(n)
-			w.await("n1 n2 n3 n4", w.nodes...)
+			sim.run(n)
+			sim.await("n1 n2 n3 n4", sim.nodes...)
 			time.Sleep(2 * time.Second)
 			before := streams.Load()
 			time.Sleep(5 * time.Second)
 			if after := streams.Load(); before == 0 || after != before {
-				t.Errorf("%s: gossip streams went from %d to %d, want some at first and none later", start, before, after)
+				t.Errorf("%s: gossip streams went from %d to %d, want some at first and none later",
+					start, before, after)
 			}
-			w.wantNoMismatch()
+			sim.wantNoMismatch()
 		}
 	})
 }
 
 func TestGossipPortOfAnotherClusterDoesNotBlockBootstrap(t *testing.T) {
-	inWild(t, func(t *testing.T, w *wild) {
-		other := wildHost(0) + ":7502"
-		w.run(w.add(func(c *lockd.Config) { c.ClusterName, c.ListenGossip, c.Join = "other", other, []string{other} }))
-		n := w.add(newPKI(t).stage(""), expecting(1), func(c *lockd.Config) { c.Join = []string{other} })
-		w.run(n)
-		w.await("n2", n)
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		other := hostIP(0) + ":7502"
+		sim.run(
+			sim.add(func(c *lockd.Config) { c.ClusterName, c.ListenGossip, c.Join = "other", other, []string{other} }),
+		)
+		n := sim.add(newPKI(t).stage(""), bootstrapExpect(1), func(c *lockd.Config) { c.Join = []string{other} })
+		sim.run(n)
+		sim.await("n2", n)
 	})
 }
 
-func (w *wild) wantNoMismatch() {
-	w.t.Helper()
-	for _, n := range w.nodes {
-		if got := w.status(n).Mismatches; len(got) > 0 {
-			w.t.Errorf("%s reports mismatches: %v", n.config.Name, got)
+func (sim *simCluster) wantNoMismatch() {
+	sim.t.Helper()
+	for _, n := range sim.nodes {
+		if got := sim.status(n).Mismatches; len(got) > 0 {
+			sim.t.Errorf("%s reports mismatches: %v", n.config.Name, got)
 		}
 	}
 }

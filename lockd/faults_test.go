@@ -15,11 +15,13 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// beyond is more than any disk has free.
-const beyond = 1 << 60
+// hugeMinFree exceeds the free space of any disk, so a node with this MinFree treats its disk as
+// full.
+const hugeMinFree = 1 << 60
 
-// running runs one node on loopback until the test ends or stop is called, and returns where it serves clients.
-func running(t *testing.T, c lockd.Config) (client string, stop func() error) {
+// startNode runs a node on loopback until the test ends or stop is called. It returns the client
+// address.
+func startNode(t *testing.T, c lockd.Config) (client string, stop func() error) {
 	t.Helper()
 	ready := make(chan lockd.Addresses, 1)
 	c.ListenClient, c.ListenRaft, c.ListenHTTP = "127.0.0.1:0", "127.0.0.1:0", lockd.Off
@@ -29,8 +31,8 @@ func running(t *testing.T, c lockd.Config) (client string, stop func() error) {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
-	ran := make(chan error, 1)
-	go func() { ran <- s.Run(ctx) }()
+	runErr := make(chan error, 1)
+	go func() { runErr <- s.Run(ctx) }()
 	stopped := false
 	stop = func() error {
 		if stopped {
@@ -38,7 +40,7 @@ func running(t *testing.T, c lockd.Config) (client string, stop func() error) {
 		}
 		stopped = true
 		cancel()
-		return <-ran
+		return <-runErr
 	}
 	t.Cleanup(func() {
 		if err := stop(); err != nil {
@@ -48,73 +50,77 @@ func running(t *testing.T, c lockd.Config) (client string, stop func() error) {
 	select {
 	case a := <-ready:
 		return a.Client, stop
-	case err := <-ran:
-		ran <- nil
-		t.Fatalf("the node has stopped: %v", err)
+	case err := <-runErr:
+		runErr <- nil
+		t.Fatalf("node stopped before it was ready: %v", err)
 		return "", stop
 	}
 }
 
-// failure wants a refusal by the node.
-func (c *raw) failure(request func(id uint64) wire.Message) *wire.Failure {
+// expectFailure sends a request and fails the test unless the node rejects it.
+func (c *rawClient) expectFailure(request func(id uint64) wire.Message) *wire.Failure {
 	c.t.Helper()
-	m, err := c.ask(request)
+	m, err := c.roundTrip(request)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	f, ok := m.(*wire.Failure)
 	if !ok {
-		c.t.Fatalf("the answer is %+v, want a Failure", m)
+		c.t.Fatalf("got response %+v, want a Failure", m)
 	}
 	return f
 }
 
-func acquiring(life wire.Life, seq uint64, name string) func(id uint64) wire.Message {
+func acquireRequest(ref wire.Life, seq uint64, name string) func(id uint64) wire.Message {
 	return func(id uint64) wire.Message {
 		return &wire.Acquire{
-			ID: id, Request: wire.Request{Life: life, Seq: seq, Acked: seq - 1}, Names: []string{name}, Mode: wire.Exclusive, Owner: seq,
+			ID:      id,
+			Request: wire.Request{Life: ref, Seq: seq, Acked: seq - 1},
+			Names:   []string{name},
+			Mode:    wire.Exclusive,
+			Owner:   seq,
 		}
 	}
 }
 
-// Below the mark only what grows the state is refused.
-func TestFullDiskRefusesGrowthAlone(t *testing.T) {
+func TestFullDiskRejectsOnlyGrowth(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	address, stop := running(t, lockd.Config{DataDir: dir})
+	address, stop := startNode(t, lockd.Config{DataDir: dir})
 	c := connect(t, dialTCP, address)
-	life := c.open(1, time.Minute)
-	held := c.acquire(life, 1, "a", 0)
+	ref := c.open(1, time.Minute)
+	held := c.acquire(ref, 1, "a", 0)
 	if err := stop(); err != nil {
 		t.Fatal(err)
 	}
 
-	address, _ = running(t, lockd.Config{DataDir: dir, MinFree: beyond})
+	address, _ = startNode(t, lockd.Config{DataDir: dir, MinFree: hugeMinFree})
 	c = connect(t, dialTCP, address)
-	refused := c.failure(acquiring(life, 2, "b"))
-	if refused.Code != wire.DiskFull || !refused.Known || !strings.Contains(refused.Text, "lockd-1") {
-		t.Errorf("Acquire on a full disk got %+v, want DiskFull, that it had no effect, and whose disk it is", refused)
+	failure := c.expectFailure(acquireRequest(ref, 2, "b"))
+	if failure.Code != wire.DiskFull || !failure.Known || !strings.Contains(failure.Text, "lockd-1") {
+		t.Errorf("Acquire on a full disk: got %+v, want a definite DiskFull that names the node", failure)
 	}
-	if answer := c.keepAlive(life); answer.Verdict != 1 {
-		t.Errorf("a KeepAlive got verdict %d, want renewed", answer.Verdict)
+	if resp := c.keepAlive(ref); resp.Verdict != 1 {
+		t.Errorf("KeepAlive: got status %d, want renewed", resp.Verdict)
 	}
 	if got := c.get("a"); !got.Found || got.Lock.Holders[0].Token != held.Token {
-		t.Errorf("Get tells %+v, want the holder with token %d", got, held.Token)
+		t.Errorf("Get: got %+v, want a holder with token %d", got, held.Token)
 	}
-	if code := c.release(life, 2, "a", held.Token); code != wire.OK {
-		t.Errorf("Release on a full disk: %v", code)
+	if code := c.release(ref, 2, "a", held.Token); code != wire.OK {
+		t.Errorf("Release on a full disk: got %v, want OK", code)
 	}
 }
 
-// A leader with room goes by the disks of the others: without them nothing is stored safely.
-func TestLeaderHeedsTheDisksOfTheVoters(t *testing.T) {
+// A leader with free space must reject growth if the disks of a majority are full, because it needs
+// them to commit.
+func TestLeaderRejectsGrowthIfMajorityIsFull(t *testing.T) {
 	c := testcluster.Start(t, 3, func(i int, c *lockd.Config) {
 		if i > 0 {
-			c.MinFree = beyond
+			c.MinFree = hugeMinFree
 		}
 	})
-	client := connect(t, dialTCP, c.Endpoints()[0]) // the one that has room
+	client := connect(t, dialTCP, c.Endpoints()[0]) // the only node with free space
 	for n := uint64(1); ; n++ {
-		m, err := client.ask(func(id uint64) wire.Message {
+		m, err := client.roundTrip(func(id uint64) wire.Message {
 			return &wire.Open{ID: id, Session: wire.ID{byte(n), byte(n >> 8), 1}, TTL: time.Minute}
 		})
 		if err != nil {
@@ -122,21 +128,22 @@ func TestLeaderHeedsTheDisksOfTheVoters(t *testing.T) {
 		}
 		if f, ok := m.(*wire.Failure); ok {
 			if f.Code != wire.DiskFull {
-				t.Errorf("Open got %+v, want DiskFull", f)
+				t.Errorf("Open: got %+v, want DiskFull", f)
 			}
 			return
 		}
 		if n > 1<<16 {
-			t.Fatal("nothing is refused although two of three disks are full")
+			t.Fatal("no request was rejected although two of three disks are full")
 		}
 	}
 }
 
-// One full disk of three stops nobody, whether its node leads or a client is connected to it.
-func TestOneFullDiskStopsNobody(t *testing.T) {
+// One full disk out of three must not cause rejections, even if that node is the leader or serves
+// the client.
+func TestOneFullDiskIsTolerated(t *testing.T) {
 	c := testcluster.Start(t, 3, func(i int, c *lockd.Config) {
 		if i == 0 {
-			c.MinFree = beyond
+			c.MinFree = hugeMinFree
 		}
 	})
 	if _, err := c.Server(1).Order(t.Context(), lockd.Order{Kind: lockd.OrderTransfer, Node: c.Name(0)}); err != nil {
@@ -144,10 +151,10 @@ func TestOneFullDiskStopsNobody(t *testing.T) {
 	}
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for i, at := range c.Endpoints() {
-		client := connect(t, dialTCP, at)
+	for i, endpoint := range c.Endpoints() {
+		client := connect(t, dialTCP, endpoint)
 		for tries := 0; ; tries++ {
-			m, err := client.ask(func(id uint64) wire.Message {
+			m, err := client.roundTrip(func(id uint64) wire.Message {
 				return &wire.Open{ID: id, Session: wire.ID{byte(i + 1), 2}, TTL: time.Minute}
 			})
 			if err != nil {
@@ -157,42 +164,44 @@ func TestOneFullDiskStopsNobody(t *testing.T) {
 				break
 			}
 			if tries == 1000 {
-				t.Fatalf("node %d: %+v", i+1, m)
+				t.Fatalf("Open via node %d: got %+v, want a Reply", i+1, m)
 			}
 			<-tick.C
 		}
 	}
 }
 
-func TestDamagedLogIsRefusedWithWhatHelps(t *testing.T) {
+func TestCorruptLogErrorSuggestsRestore(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	address, stop := running(t, lockd.Config{DataDir: dir})
+	address, stop := startNode(t, lockd.Config{DataDir: dir})
 	c := connect(t, dialTCP, address)
-	life := c.open(1, time.Minute)
+	ref := c.open(1, time.Minute)
 	for seq := range uint64(20) {
-		c.acquire(life, seq+1, string(rune('a'+seq)), 0)
+		c.acquire(ref, seq+1, string(rune('a'+seq)), 0)
 	}
 	if err := stop(); err != nil {
 		t.Fatal(err)
 	}
-	spoil(t, filepath.Join(dir, "log"))
-	s, err := lockd.New(lockd.Config{DataDir: dir, ListenClient: "127.0.0.1:0", ListenRaft: "127.0.0.1:0", ListenHTTP: lockd.Off})
+	corruptLog(t, filepath.Join(dir, "log"))
+	s, err := lockd.New(
+		lockd.Config{DataDir: dir, ListenClient: "127.0.0.1:0", ListenRaft: "127.0.0.1:0", ListenHTTP: lockd.Off},
+	)
 	if err != nil {
 		t.Fatal(err)
 	}
 	err = s.Run(t.Context())
 	if !errors.Is(err, wal.ErrRetired) {
-		t.Fatalf("a node with a damaged log: %v, want ErrRetired", err)
+		t.Fatalf("Run with a corrupt log: got %v, want ErrRetired", err)
 	}
 	for _, want := range []string{"lockd snapshot restore " + dir + " --replace", "--data-dir " + dir} {
 		if !strings.Contains(err.Error(), want) {
-			t.Errorf("the error does not name %q:\n%v", want, err)
+			t.Errorf("error does not contain %q:\n%v", want, err)
 		}
 	}
 }
 
-// spoil changes a byte of the first record of a log of several batches.
-func spoil(t *testing.T, dir string) {
+// corruptLog flips a byte in the first record of the log in dir.
+func corruptLog(t *testing.T, dir string) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 	if err != nil || len(files) == 0 {
@@ -209,8 +218,8 @@ func spoil(t *testing.T, dir string) {
 	}
 }
 
-// A copy of a data directory is the same voter twice: the second process must not run.
-func TestCopyOfADataDirectoryIsRefused(t *testing.T) {
+// Two processes with copies of one data directory would be the same voter, so the second must stop.
+func TestClonedDataDirectoryIsRejected(t *testing.T) {
 	original := filepath.Join(t.TempDir(), "data")
 	var config lockd.Config
 	c := testcluster.Start(t, 3, func(i int, c *lockd.Config) {
@@ -234,6 +243,6 @@ func TestCopyOfADataDirectoryIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := second.Run(t.Context()); !errors.Is(err, lockd.ErrClone) {
-		t.Errorf("the copy has ended with %v, want ErrClone", err)
+		t.Errorf("Run with a copied directory: got %v, want ErrClone", err)
 	}
 }

@@ -16,10 +16,11 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// keyringName is the file of a data directory with the gossip keys.
+// keyringName is the name of the gossip keyring file in the data directory.
 const keyringName = "gossip.keyring"
 
-// openGossip makes the node's part in the gossip ready; it begins with the node's run.
+// openGossip opens the gossip port and creates n.gossip, unless gossip is disabled. It does not
+// start gossiping.
 func (n *node) openGossip(ctx context.Context) error {
 	c := n.config
 	if c.ListenGossip == Off {
@@ -35,24 +36,38 @@ func (n *node) openGossip(ctx context.Context) error {
 	}
 	o := membership.Options{
 		Self: membership.Meta{
-			Peer: membership.Peer{Node: uint64(n.id.ID), Incarnation: n.id.Incarnation}, Name: n.id.Name, Client: n.advertised(),
-			Zone: c.Zone, Build: shortVersion(), FormatMin: locktable.CommandVersion, FormatMax: locktable.VersionMax, NonVoter: c.NonVoter,
-			Expect: uint8(c.BootstrapExpect),
+			Peer: membership.Peer{
+				Node:        uint64(n.id.ID),
+				Incarnation: n.id.Incarnation,
+			},
+			Name:      n.id.Name,
+			Client:    n.advertisedClient(),
+			Zone:      c.Zone,
+			Build:     shortVersion(),
+			FormatMin: locktable.CommandVersion,
+			FormatMax: locktable.VersionMax,
+			NonVoter:  c.NonVoter,
+			Expect:    uint8(c.BootstrapExpect),
 		},
-		ClusterName: c.ClusterName, Packets: packets, Streams: streams, Dial: c.Dial, Keyring: ring, Profile: c.GossipProfile,
-		Logger: n.log,
-		Events: membership.Events{Suspect: n.suspect},
+		ClusterName: c.ClusterName,
+		Packets:     packets,
+		Streams:     streams,
+		Dial:        c.Dial,
+		Keyring:     ring,
+		Profile:     c.GossipProfile,
+		Logger:      n.log,
+		Events:      membership.Events{Suspect: n.onSuspect},
 	}
 	for _, s := range c.Join {
 		seed, err := membership.ParseSeed(s)
 		if err != nil {
-			return err // Validate has seen it
+			return err // already checked by Validate
 		}
 		o.Seeds = append(o.Seeds, seed)
 	}
 	if c.AdvertiseGossip != "" {
 		if o.Advertise, err = netip.ParseAddrPort(c.AdvertiseGossip); err != nil {
-			return err // Validate has seen it
+			return err // already checked by Validate
 		}
 	}
 	if n.gossip, err = membership.New(o); err != nil {
@@ -61,20 +76,21 @@ func (n *node) openGossip(ctx context.Context) error {
 	return nil
 }
 
-// listenGossip opens the socket and the listener at one port. A port that is drawn for one may be taken for the other, so it is drawn
-// again a few times.
+// listenGossip opens a TCP listener and a UDP socket on the same port. If the configured port is 0,
+// the port chosen for TCP may be in use for UDP, so it retries a few times.
 func (c *Config) listenGossip(ctx context.Context) (packets net.PacketConn, streams net.Listener, err error) {
 	host, port, err := net.SplitHostPort(c.ListenGossip)
 	if err != nil {
 		return nil, nil, err
 	}
-	const draws = 10
-	for range draws {
+	const maxAttempts = 10
+	for range maxAttempts {
 		if streams, err = c.Listen(ctx, c.ListenGossip); err != nil {
 			return nil, nil, err
 		}
-		at := netip.MustParseAddrPort(streams.Addr().String()) // a listener's address is one
-		packets, err = c.ListenPacket(ctx, net.JoinHostPort(host, strconv.Itoa(int(at.Port()))))
+		// A listener's address is always valid.
+		addr := netip.MustParseAddrPort(streams.Addr().String())
+		packets, err = c.ListenPacket(ctx, net.JoinHostPort(host, strconv.Itoa(int(addr.Port()))))
 		if err == nil {
 			return packets, streams, nil
 		}
@@ -86,31 +102,33 @@ func (c *Config) listenGossip(ctx context.Context) (packets net.PacketConn, stre
 	return nil, nil, err
 }
 
-// keyring returns the keys of the node; nil if it gossips in the clear.
+// keyring returns the node's gossip keyring, or nil if gossip is not encrypted.
 func (c *Config) keyring() (*membership.Keyring, error) {
-	var first membership.Key
+	var initialKey membership.Key
 	if c.GossipKey != "" {
 		var err error
-		if first, err = membership.ParseKey(c.GossipKey); err != nil {
+		if initialKey, err = membership.ParseKey(c.GossipKey); err != nil {
 			return nil, err
 		}
 	}
 	if c.Memory {
-		if first == nil {
+		if initialKey == nil {
 			return nil, nil //nolint:nilnil // no key, no ring
 		}
-		return membership.NewKeyring(first)
+		return membership.NewKeyring(initialKey)
 	}
-	ring, err := membership.OpenKeyring(filepath.Join(c.DataDir, keyringName), first)
+	ring, err := membership.OpenKeyring(filepath.Join(c.DataDir, keyringName), initialKey)
 	if errors.Is(err, fs.ErrNotExist) {
-		c.Logger.Warn("gossip is not encrypted: whoever reaches the port can pretend to be a node; see \"lockd keyring\"")
+		c.Logger.Warn("gossip is not encrypted, so any host that can reach the port can impersonate a node; " +
+			"see \"lockd keyring\"")
 		return nil, nil //nolint:nilnil // no key, no ring
 	}
 	return ring, err
 }
 
-// suspect passes a doubt on to raft, which decides for itself. A node that cannot keep up with its own probes doubts everybody.
-func (n *node) suspect(m membership.Member) {
+// onSuspect passes a gossip suspicion to Raft as a failure hint. It drops the suspicion if this
+// node is behind on its own probes, because an overloaded node suspects healthy members too.
+func (n *node) onSuspect(m membership.Member) {
 	if n.hasJoined() && n.gossip.Health() == 0 {
 		n.raft.Suspect(peers.IDOf(m.Peer))
 	}
@@ -128,17 +146,18 @@ func (n *node) skipRaftSeeds(c raft.Config) {
 	n.gossip.SetRaftAddresses(addresses)
 }
 
-// shortVersion fits the metadata.
+// shortVersion returns the build version, truncated to fit in the gossip metadata.
 func shortVersion() string {
-	const most = 31
+	const maxLen = 31
 	v := version()
-	return v[:min(len(v), most)]
+	return v[:min(len(v), maxLen)]
 }
 
-var errNoGossip = errors.New("this node does not gossip: start it with a gossip port")
+var errNoGossip = errors.New("gossip is disabled on this node; start it with a gossip port")
 
-// rotate follows an order about the gossip keys. All nodes of the configuration must be there.
-func (n *node) rotate(ctx context.Context, o KeyOrder) error {
+// rotateKeys executes a key rotation step. Every member of the Raft configuration must be
+// reachable.
+func (n *node) rotateKeys(ctx context.Context, cmd KeyOrder) error {
 	if n.gossip == nil {
 		return errNoGossip
 	}
@@ -149,21 +168,21 @@ func (n *node) rotate(ctx context.Context, o KeyOrder) error {
 			return err
 		}
 	}
-	if o.Kind == KeyInstall {
-		k, err := membership.ParseKey(o.Key)
+	if cmd.Kind == KeyInstall {
+		k, err := membership.ParseKey(cmd.Key)
 		if err != nil {
 			return err
 		}
 		return n.gossip.InstallKey(ctx, k, required)
 	}
-	id, err := membership.ParseKeyID(o.Key)
+	id, err := membership.ParseKeyID(cmd.Key)
 	switch {
 	case err != nil:
 		return err
-	case o.Kind == KeyUse:
+	case cmd.Kind == KeyUse:
 		return n.gossip.UseKey(ctx, id, required)
-	case o.Kind == KeyRemove:
+	case cmd.Kind == KeyRemove:
 		return n.gossip.RemoveKey(ctx, id, required)
 	}
-	return fmt.Errorf("the order %q is not known", o.Kind)
+	return fmt.Errorf("unknown keyring command %q", cmd.Kind)
 }

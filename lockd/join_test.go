@@ -9,109 +9,118 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// unaided is a node that knows nobody, and creates nothing by itself.
-func unaided(i int) func(*lockd.Config) {
-	return func(c *lockd.Config) { c.Join = []string{wildHost(i)} }
+// seededWith returns an option that makes node i the only seed. A node that is its own seed
+// discovers no other nodes.
+func seededWith(i int) func(*lockd.Config) {
+	return func(c *lockd.Config) { c.Join = []string{hostIP(i)} }
 }
 
-// joinAt lets a node join at the address of another one.
-func (w *wild) joinAt(n *wildNode, i int) (string, error) {
-	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), 30*time.Second)
+// joinAt calls Join on n with the gossip address of node i.
+func (sim *simCluster) joinAt(n *simNode, i int) (string, error) {
+	sim.t.Helper()
+	ctx, cancel := context.WithTimeout(sim.t.Context(), 30*time.Second)
 	defer cancel()
-	return n.server.Join(ctx, wildHost(i)+":7402")
+	return n.server.Join(ctx, hostIP(i)+":7402")
 }
 
-func says(t *testing.T, what string, err error, parts ...string) {
+func wantError(t *testing.T, op string, err error, parts ...string) {
 	t.Helper()
 	for _, p := range parts {
 		if err == nil || !strings.Contains(err.Error(), p) {
-			t.Errorf("%s: %v; want %q", what, err, p)
+			t.Errorf("%s: got error %v, want it to contain %q", op, err, p)
 		}
 	}
 }
 
-// TestJoinAtOneAddress lets a node that waits join the cluster of one living node, and says why where it cannot.
-func TestJoinAtOneAddress(t *testing.T) {
-	inWild(t, func(t *testing.T, w *wild) {
+// TestJoin checks that Join adds a waiting node to a cluster, and that it explains each failure.
+func TestJoin(t *testing.T) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		for i := range 4 {
-			w.run(w.add(unaided(i)))
+			sim.run(sim.add(seededWith(i)))
 		}
 		time.Sleep(3 * time.Second)
-		first, second, idle := w.nodes[0], w.nodes[1], w.nodes[2]
-		_, err := w.joinAt(second, 0)
-		says(t, "before there is a cluster", err, "has no cluster either", "lockd cluster init")
+		first, second, idle := sim.nodes[0], sim.nodes[1], sim.nodes[2]
+		_, err := sim.joinAt(second, 0)
+		wantError(t, "seed without a cluster", err, "has no cluster either", "lockd cluster init")
 		if err := first.server.Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		w.await("n1 n2", first, second) // it had met the other one
-		_, err = w.joinAt(idle, 8)
-		says(t, "nobody is there", err, "no node is met there", wildHost(8)+":7402")
-		_, err = w.joinAt(idle, 2)
-		says(t, "itself", err, "this node itself")
+		sim.await("n1 n2", first, second) // n2 joins because the failed Join connected it to n1
+		_, err = sim.joinAt(idle, 8)
+		wantError(t, "unreachable seed", err, "no node is met there", hostIP(8)+":7402")
+		_, err = sim.joinAt(idle, 2)
+		wantError(t, "own address", err, "this node itself")
 		_, err = idle.server.Join(t.Context(), "a b")
-		says(t, "no address", err, "host:port")
-		if s := w.status(idle); s.Cluster != "" || !strings.Contains(s.Waits, "no cluster was found") {
-			t.Errorf("who has no cluster yet: %+v", s)
+		wantError(t, "invalid address", err, "host:port")
+		if s := sim.status(idle); s.Cluster != "" || !strings.Contains(s.Waits, "no cluster was found") {
+			t.Errorf("got status %+v, want a node that waits for a cluster", s)
 		}
-		done, err := w.joinAt(idle, 1)
-		if err != nil || !strings.HasPrefix(done, "n3 is let into the cluster "+w.status(first).Cluster) {
-			t.Fatalf("%q, %v", done, err)
+		result, err := sim.joinAt(idle, 1)
+		if err != nil || !strings.HasPrefix(result, "n3 is now a member of cluster "+sim.status(first).Cluster) {
+			t.Fatalf("Join = %q, %v; want a new membership", result, err)
 		}
 		for i := range 2 {
-			if done, err = w.joinAt(idle, i); err != nil || done != "n3 is in the cluster "+w.status(first).Cluster+" already" {
-				t.Errorf("again: %q, %v", done, err)
+			if result, err = sim.joinAt(idle, i); err != nil ||
+				result != "n3 is already a member of cluster "+sim.status(first).Cluster {
+				t.Errorf("repeated Join = %q, %v; want an existing membership", result, err)
 			}
 		}
-		w.await("n1 n2 n3", first, second, idle)
+		sim.await("n1 n2 n3", first, second, idle)
 
-		other := w.nodes[3]
+		other := sim.nodes[3]
 		if err := other.server.Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Second) // its gossip tells of the new cluster a moment after Init has returned
-		_, err = w.joinAt(idle, 3)
-		says(t, "a member of one at another", err, "belongs to cluster", w.status(first).Cluster, w.status(other).Cluster)
+		time.Sleep(time.Second) // gossip announces the new cluster shortly after Init returns
+		_, err = sim.joinAt(idle, 3)
+		wantError(t, "seed in another cluster", err, "belongs to cluster", sim.status(first).Cluster,
+			sim.status(other).Cluster)
 		if _, err := first.server.Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: "n3"}); err != nil {
 			t.Fatal(err)
 		}
-		w.await("n1 n2", first, second)
-		time.Sleep(time.Second) // the leader's next look at its cluster
-		_, err = w.joinAt(idle, 0)
-		says(t, "who was removed", err, "belongs to cluster "+w.status(first).Cluster, "it was removed", "empty data directory")
+		sim.await("n1 n2", first, second)
+		time.Sleep(time.Second) // wait for the next autopilot iteration
+		_, err = sim.joinAt(idle, 0)
+		wantError(t, "removed node", err, "belongs to cluster "+sim.status(first).Cluster,
+			"it was removed", "empty data directory")
 	})
 }
 
-// TestANodeThatIsNotLetInSaysWhy: its leader does not reach it where it says that it is.
-func TestANodeThatIsNotLetInSaysWhy(t *testing.T) {
-	inWild(t, func(t *testing.T, w *wild) {
-		w.run(w.add(expecting(1)))
-		w.await("n1", w.nodes[0])
-		lost := w.add(unaided(0), func(c *lockd.Config) { c.AdvertiseRaft = wildHost(8) + ":7401" })
-		w.run(lost)
+// TestUnadmittedNodeReportsReason starts a node that the leader cannot reach at its advertised
+// address.
+func TestUnadmittedNodeReportsReason(t *testing.T) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		sim.run(sim.add(bootstrapExpect(1)))
+		sim.await("n1", sim.nodes[0])
+		unreachable := sim.add(seededWith(0), func(c *lockd.Config) { c.AdvertiseRaft = hostIP(8) + ":7401" })
+		sim.run(unreachable)
 		time.Sleep(5 * time.Second)
-		_, err := lost.server.Health(t.Context())
-		says(t, "a node that is not let in", err, "has not been admitted yet", "reach its Raft port, "+wildHost(8)+":7401")
+		_, err := unreachable.server.Health(t.Context())
+		wantError(t, "unadmitted node", err, "has not been admitted yet", "reach its Raft port, "+hostIP(8)+":7401")
 	})
 }
 
-// TestForeignersCannotJoin are those with another key or another name of the cluster.
-func TestForeignersCannotJoin(t *testing.T) {
-	inWild(t, func(t *testing.T, w *wild) {
+// TestJoinRejectsMismatchedNodes covers nodes with a different gossip key or cluster name, and a
+// node without gossip.
+func TestJoinRejectsMismatchedNodes(t *testing.T) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		key := strings.Repeat("A", 43) + "="
-		w.run(w.add(unaided(0), func(c *lockd.Config) { c.GossipKey = key }))
-		w.run(w.add(unaided(1), func(c *lockd.Config) { c.GossipKey = "B" + key[1:] }))
-		w.run(w.add(unaided(2), func(c *lockd.Config) { c.GossipKey, c.ClusterName = key, "other" }))
-		w.run(w.add(unaided(3)))
-		w.run(w.add(unaided(4), func(c *lockd.Config) { c.InitialCluster, c.Join, c.ListenGossip = nil, nil, lockd.Off }))
+		sim.run(sim.add(seededWith(0), func(c *lockd.Config) { c.GossipKey = key }))
+		sim.run(sim.add(seededWith(1), func(c *lockd.Config) { c.GossipKey = "B" + key[1:] }))
+		sim.run(sim.add(seededWith(2), func(c *lockd.Config) { c.GossipKey, c.ClusterName = key, "other" }))
+		sim.run(sim.add(seededWith(3)))
+		sim.run(sim.add(seededWith(4),
+			func(c *lockd.Config) { c.InitialCluster, c.Join, c.ListenGossip = nil, nil, lockd.Off }))
 		time.Sleep(3 * time.Second)
-		if err := w.nodes[0].server.Init(t.Context()); err != nil {
+		if err := sim.nodes[0].server.Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		for i, why := range map[int]string{1: "different gossip key", 2: `cluster name "other"`, 3: "no gossip key", 4: "does not gossip"} {
-			_, err := w.joinAt(w.nodes[i], 0)
-			says(t, w.nodes[i].config.Name, err, why)
+		for i, want := range map[int]string{
+			1: "different gossip key", 2: `cluster name "other"`, 3: "no gossip key", 4: "gossip is disabled",
+		} {
+			_, err := sim.joinAt(sim.nodes[i], 0)
+			wantError(t, sim.nodes[i].config.Name, err, want)
 		}
-		w.await("n1", w.nodes[0])
+		sim.await("n1", sim.nodes[0])
 	})
 }

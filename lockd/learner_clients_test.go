@@ -14,115 +14,123 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// dialer counts the connections of clients: those that stand, by their addresses, and all that were made.
-type dialer struct {
+// countingDialer counts the connections that clients make.
+type countingDialer struct {
 	dial func(ctx context.Context, address string) (net.Conn, error)
 
-	mu    sync.Mutex // guards all below
-	stand map[string]int
-	dials int // in all
+	mu    sync.Mutex // guards the fields below
+	open  map[string]int
+	dials int // connections made since the last takeDials
 }
 
-func (d *dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
+func (d *countingDialer) Dial(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := d.dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}
 	d.count(address, 1)
-	return &counted{Conn: conn, closed: sync.OnceFunc(func() { d.count(address, -1) })}, nil
+	return &countedConn{Conn: conn, onClose: sync.OnceFunc(func() { d.count(address, -1) })}, nil
 }
 
-func (d *dialer) count(address string, by int) {
+func (d *countingDialer) count(address string, delta int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.stand[address] += by
-	d.dials += max(by, 0)
+	d.open[address] += delta
+	d.dials += max(delta, 0)
 }
 
-// made returns how many there were since the last call.
-func (d *dialer) made() (n int) {
+// takeDials returns the number of connections made since the last call.
+func (d *countingDialer) takeDials() (n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	n, d.dials = d.dials, 0
 	return n
 }
 
-// at returns how many stand to each of the nodes.
-func (d *dialer) at(nodes ...*wildNode) (list []int) {
+// openConns returns the number of open connections to each node.
+func (d *countingDialer) openConns(nodes ...*simNode) (list []int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, n := range nodes {
-		list = append(list, d.stand[n.config.ListenClient])
+		list = append(list, d.open[n.config.ListenClient])
 	}
 	return list
 }
 
-type counted struct {
+type countedConn struct {
 	net.Conn
-	closed func()
+	onClose func()
 }
 
-func (c *counted) Close() error {
-	c.closed()
+func (c *countedConn) Close() error {
+	c.onClose()
 	return c.Conn.Close()
 }
 
 const (
-	clients = 40
-	back    = 90 * time.Second // until they are, after a learner is
+	numClients    = 40
+	rebalanceTime = 90 * time.Second // time for clients to return to a learner that has recovered
 )
 
-// carried is a cluster of three voters and two learners, and clients that prefer learners and hold a lock each.
-type carried struct {
-	*wild
-	learners []*wildNode
-	leader   *wildNode
-	dialer   *dialer
+// learnerFixture is a cluster of three voters and two learners, with clients that prefer learners
+// and hold one lock each.
+type learnerFixture struct {
+	*simCluster
+	learners []*simNode
+	leader   *simNode
+	dialer   *countingDialer
 	locks    []*client.Lock
 }
 
-func inCarried(t *testing.T, f func(t *testing.T, c *carried)) {
+func withLearners(t *testing.T, f func(t *testing.T, c *learnerFixture)) {
 	t.Helper()
-	inWild(t, func(t *testing.T, w *wild) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		for range 3 {
-			w.run(w.add(expecting(3)))
+			sim.run(sim.add(bootstrapExpect(3)))
 		}
-		w.await("n1 n2 n3", w.nodes...)
+		sim.await("n1 n2 n3", sim.nodes...)
 		for range 2 {
-			w.run(w.add(func(c *lockd.Config) { c.NonVoter = true }))
+			sim.run(sim.add(func(c *lockd.Config) { c.NonVoter = true }))
 		}
-		w.await("n1 n2 n3 (n4) (n5)", w.nodes...)
-		leads := func(n *wildNode) bool { return w.status(n).Leader == n.config.Name }
-		c := &carried{
-			wild: w, learners: w.nodes[3:], leader: w.nodes[slices.IndexFunc(w.nodes, leads)],
-			dialer: &dialer{dial: w.net.Host("clients").Dial, stand: map[string]int{}},
+		sim.await("n1 n2 n3 (n4) (n5)", sim.nodes...)
+		isLeader := func(n *simNode) bool { return sim.status(n).Leader == n.config.Name }
+		c := &learnerFixture{
+			simCluster: sim, learners: sim.nodes[3:], leader: sim.nodes[slices.IndexFunc(sim.nodes, isLeader)],
+			dialer: &countingDialer{dial: sim.net.Host("clients").Dial, open: map[string]int{}},
 		}
-		for i := range clients {
-			cl := c.client(w.nodes[i%len(w.nodes)])
-			defer func() { _ = cl.Close(t.Context()) }() // what it holds ends with the cluster
+		for i := range numClients {
+			cl := c.client(sim.nodes[i%len(sim.nodes)])
+			defer func() { _ = cl.Close(t.Context()) }() // the lock need not be released
 			l, err := cl.Lock(t.Context(), fmt.Sprint("held/", i))
 			if err != nil {
 				t.Fatal(err)
 			}
 			c.locks = append(c.locks, l)
 		}
-		c.shared(0)
+		c.checkBalanced(0)
 		f(t, c)
 	})
 }
 
-// client returns a client that knows one node.
-func (c *carried) client(knows *wildNode) *client.Client {
+// client returns a client with a single initial endpoint.
+func (c *learnerFixture) client(endpoint *simNode) *client.Client {
 	c.t.Helper()
-	cl, err := client.New(client.Config{Endpoints: []string{knows.config.ListenClient}, Dial: c.dialer.Dial, Prefer: client.PreferLearners})
+	cl, err := client.New(
+		client.Config{
+			Endpoints: []string{endpoint.config.ListenClient},
+			Dial:      c.dialer.Dial,
+			Prefer:    client.PreferLearners,
+		},
+	)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	return cl
 }
 
-// after lets time pass, in which no lock may be lost, and returns how many clients each node has.
-func (c *carried) after(d time.Duration, nodes ...*wildNode) []int {
+// connsAfter sleeps for d, checks that no lock was lost, and returns the number of connections to
+// each node.
+func (c *learnerFixture) connsAfter(d time.Duration, nodes ...*simNode) []int {
 	c.t.Helper()
 	time.Sleep(d)
 	synctest.Wait()
@@ -131,100 +139,104 @@ func (c *carried) after(d time.Duration, nodes ...*wildNode) []int {
 			c.t.Fatalf("%s: %v", l.Name(), err)
 		}
 	}
-	return c.dialer.at(nodes...)
+	return c.dialer.openConns(nodes...)
 }
 
-// shared looks whether each learner has its share of the clients after a while.
-func (c *carried) shared(after time.Duration) {
+// checkBalanced checks that the clients are spread over both learners after a delay.
+func (c *learnerFixture) checkBalanced(delay time.Duration) {
 	c.t.Helper()
-	if at := c.after(after, c.learners...); at[0]+at[1] != clients || min(at[0], at[1]) < clients/6 {
-		c.t.Errorf("the learners have %v of %d clients", at, clients)
+	if conns := c.connsAfter(delay, c.learners...); conns[0]+conns[1] != numClients ||
+		min(conns[0], conns[1]) < numClients/6 {
+		c.t.Errorf("learners have %v connections, want %d spread over both", conns, numClients)
 	}
 }
 
-// TestLearnersCarryClients stops one learner, then the other one, and starts them again: no lock is lost, the leader never has a client, and each
-// learner gets its share back.
-func TestLearnersCarryClients(t *testing.T) {
-	inCarried(t, func(t *testing.T, c *carried) {
+// TestClientsRebalanceAcrossLearners stops both learners in turn and restarts them. No lock may be
+// lost, no client may connect to the leader, and each learner must regain its share of the clients.
+func TestClientsRebalanceAcrossLearners(t *testing.T) {
+	withLearners(t, func(t *testing.T, c *learnerFixture) {
 		first, second := c.learners[0], c.learners[1]
 		first.crash()
-		if at := c.after(30*time.Second, second, c.leader); !slices.Equal(at, []int{clients, 0}) {
-			t.Errorf("the other learner and the leader have %v", at)
+		if conns := c.connsAfter(30*time.Second, second, c.leader); !slices.Equal(conns, []int{numClients, 0}) {
+			t.Errorf("remaining learner and leader have %v connections, want all on the learner", conns)
 		}
 		second.crash()
-		if at := c.after(30*time.Second, c.leader); at[0] != 0 {
-			t.Errorf("without learners the leader has %v", at)
+		if conns := c.connsAfter(30*time.Second, c.leader); conns[0] != 0 {
+			t.Errorf("without learners, the leader has %v connections, want 0", conns)
 		}
 		c.run(first)
-		if at := c.after(back, first); at[0] != clients {
-			t.Errorf("the first learner that is back has %v", at)
+		if conns := c.connsAfter(rebalanceTime, first); conns[0] != numClients {
+			t.Errorf("restarted learner has %v connections, want all clients", conns)
 		}
 		c.run(second)
-		c.shared(back)
+		c.checkBalanced(rebalanceTime)
 	})
 }
 
-// TestLearnersServeReadsAndWatches also of clients that know a voter only.
+// TestLearnersServeReadsAndWatches checks that reads and watches go to a learner even if the
+// client's only endpoint is a voter.
 func TestLearnersServeReadsAndWatches(t *testing.T) {
-	inCarried(t, func(t *testing.T, c *carried) {
-		learned := func(what string, more int) {
+	withLearners(t, func(t *testing.T, c *learnerFixture) {
+		checkOnLearners := func(stage string, extra int) {
 			t.Helper()
-			if at := c.after(0, c.learners...); at[0]+at[1] != clients+more {
-				t.Errorf("%s: the learners have %v", what, at)
+			if conns := c.connsAfter(0, c.learners...); conns[0]+conns[1] != numClients+extra {
+				t.Errorf("%s: learners have %v connections, want all clients", stage, conns)
 			}
 		}
 		for _, n := range c.nodes[:3] {
-			reads, watches := c.client(n), c.client(n)
-			if _, err := reads.Get(t.Context(), "held/0"); err != nil {
+			reader, watcher := c.client(n), c.client(n)
+			if _, err := reader.Get(t.Context(), "held/0"); err != nil {
 				t.Error(err)
 			}
-			learned("a read", 1)
-			for e, err := range watches.Watch(t.Context(), "held/0", client.Current()) {
+			checkOnLearners("after Get", 1)
+			for e, err := range watcher.Watch(t.Context(), "held/0", client.Current()) {
 				if err != nil {
 					t.Fatal(err)
 				}
 				if e.Kind == client.EventCurrent {
-					learned("a watch", 2)
+					checkOnLearners("during Watch", 2)
 					break
 				}
 			}
-			for _, cl := range []*client.Client{reads, watches} {
+			for _, cl := range []*client.Client{reader, watcher} {
 				if err := cl.Close(t.Context()); err != nil {
 					t.Error(err)
 				}
 			}
-			learned("neither", 0)
+			checkOnLearners("after Close", 0)
 		}
 	})
 }
 
-// TestClientsLeaveALearnerThatIsCutOff from the other nodes, though it takes connections, and come back when it is not.
-func TestClientsLeaveALearnerThatIsCutOff(t *testing.T) {
-	inCarried(t, func(t *testing.T, c *carried) {
+// TestClientsLeavePartitionedLearner checks that clients leave a learner that accepts connections
+// but cannot reach the voters, and that they return when the partition heals.
+func TestClientsLeavePartitionedLearner(t *testing.T) {
+	withLearners(t, func(t *testing.T, c *learnerFixture) {
 		for i := range 3 {
-			c.net.Cut(wildHost(3), wildHost(i))
+			c.net.Cut(hostIP(3), hostIP(i))
 		}
-		if at := c.after(time.Minute, c.learners...); !slices.Equal(at, []int{0, clients}) {
-			t.Errorf("the learner that is cut off and the other one have %v", at)
+		if conns := c.connsAfter(time.Minute, c.learners...); !slices.Equal(conns, []int{0, numClients}) {
+			t.Errorf("partitioned and healthy learner have %v connections, want all on the healthy one", conns)
 		}
 		for i := range 3 {
-			c.net.Heal(wildHost(3), wildHost(i))
+			c.net.Heal(hostIP(3), hostIP(i))
 		}
-		c.shared(back)
+		c.checkBalanced(rebalanceTime)
 	})
 }
 
-// TestClientsGiveUpOnALearner that hears the leader but cannot reach it. They try it again, more and more seldom.
-func TestClientsGiveUpOnALearner(t *testing.T) {
-	inCarried(t, func(t *testing.T, c *carried) {
+// TestClientsBackOffFromBrokenLearner uses a learner that receives from the leader but cannot send
+// to it. Clients must retry that learner with increasing backoff.
+func TestClientsBackOffFromBrokenLearner(t *testing.T) {
+	withLearners(t, func(t *testing.T, c *learnerFixture) {
 		for i := range 3 {
-			c.net.CutOneWay(wildHost(3), wildHost(i))
+			c.net.CutOneWay(hostIP(3), hostIP(i))
 		}
-		c.after(time.Minute)
-		c.dialer.made()
-		c.after(2 * time.Minute)
-		if n := c.dialer.made(); n > 3*clients {
-			t.Errorf("%d clients connect %d times in 2 minutes", clients, n)
+		c.connsAfter(time.Minute)
+		c.dialer.takeDials()
+		c.connsAfter(2 * time.Minute)
+		if n := c.dialer.takeDials(); n > 3*numClients {
+			t.Errorf("%d clients dialed %d times in 2 minutes, want at most 3 times each", numClients, n)
 		}
 	})
 }

@@ -16,62 +16,97 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// TestLimitsAreDocumented compares docs/limits.md with the code.
+// TestLimitsAreDocumented compares the tables in docs/limits.md with the code, and regenerates them
+// if REWRITE=1 is set.
 func TestLimitsAreDocumented(t *testing.T) {
-	table := func(head string, rows [][]any) string {
+	table := func(header string, rows [][]any) string {
 		var b strings.Builder
-		b.WriteString(head)
+		b.WriteString(header)
 		for _, r := range rows {
 			for _, cell := range r {
-				fmt.Fprintf(&b, "| %s ", shown(cell))
+				fmt.Fprintf(&b, "| %s ", formatCell(cell))
 			}
 			b.WriteString("|\n")
 		}
 		return b.String()
 	}
 	l := server.DefaultLimits()
-	docgen.Check(t, "../docs/limits.md", "node", table("| of a node | default | setting | beyond it |\n|---|---|---|---|\n", [][]any{
-		{"memory of locks, sessions and waits", "40 % of what the process may take", "`--max-state`", wire.StateFull},
-		{"free disk", shown(size(DefaultMinFree)) + ", or less on a [small volume](#small-volumes)", "`--min-free`", wire.DiskFull},
-		{"connections of clients", l.Connections, "`--max-connections`; at most what the limit of open files leaves", wire.Overloaded},
-		{"unanswered requests of one connection", l.InFlight, "`--max-in-flight`", wire.Overloaded},
-		{"bytes that wait for one client to read", size(l.QueueBytes), "`--max-queue`", wire.TooSlow},
-		{"bytes of commands without an answer, of all connections", size(l.PendingBytes), "", wire.Overloaded},
-		{"bytes of unread answers and unfinished frames, of all clients", size(l.BufferBytes), "", wire.TooSlow},
-		{"sessions and leases named on one connection", l.Lives, "", wire.Overloaded},
-		{"connections that watch locks, one watch each", l.Watchers, "", wire.Overloaded},
-		{"requests that wait for a lock over HTTP; half of them for one caller", httpapi.WaitsMost, "", "status 503"},
-		{"watches over HTTP; half of them for one caller", httpapi.WatchesMost, "", "status 503"},
-	}))
-	docgen.Check(t, "../docs/limits.md", "request", table("| of a request | limit | beyond it |\n|---|---|---|\n", [][]any{
-		{"name, in bytes", locktable.NameMax, wire.Malformed},
-		{"names of one request", locktable.NamesMax, wire.Malformed},
-		{"value", size(locktable.ValueMax), wire.Malformed},
-		{"metadata", size(session.MetadataMax), wire.Malformed},
-		{"slots of a lock", locktable.SlotsMax, wire.Code(locktable.Invalid)},
-		{"TTL of a session", fmt.Sprintf("%s to %s", shown(session.TTLMin), shown(session.TTLMax)), wire.Code(locktable.Invalid)},
-		{"TTL of a lease", fmt.Sprintf("%s to %s", shown(locktable.LeaseMin), shown(locktable.LeaseMax)), wire.Code(locktable.Invalid)},
-		{"lock-delay", locktable.DelayMax, wire.Code(locktable.Invalid)},
-		{"wait, if it has a limit", locktable.WaitMax, wire.Code(locktable.Invalid)},
-		{"tokens checked at once", wire.TokensMax, wire.Malformed},
-	}))
-	docgen.Check(t, "../docs/limits.md", "state", table("| of the state | limit | beyond it |\n|---|---|---|\n", [][]any{
-		{"holds of one session, leases that it acquired counted", locktable.HoldsMax, wire.Code(locktable.TooManyHolds)},
-		{"waits of one session", locktable.WaitsMax, wire.Code(locktable.TooManyWaits)},
-		{"waiters of one lock", locktable.WaitersMax, wire.Code(locktable.TooManyWaiters)},
-		{"holds and waits of one session on one name", locktable.RecordsPerNameMax, wire.Code(locktable.TooManyHere)},
-		{"voters of a cluster", raft.MaxVoters, "the change is refused"},
-		{"members of a cluster", raft.MaxPeers, "nobody is let in"},
-	}))
+	docgen.Check(t, "../docs/limits.md", "node",
+		table("| Node limit | Default | Setting | When exceeded |\n|---|---|---|---|\n", [][]any{
+			{
+				"Memory for locks, sessions and waiters",
+				"40% of the process memory limit",
+				"`--max-state`",
+				wire.StateFull,
+			},
+			{
+				"Minimum free disk space",
+				formatCell(byteSize(DefaultMinFree)) + ", or less on a [small volume](#small-volumes)",
+				"`--min-free`",
+				wire.DiskFull,
+			},
+			{
+				"Client connections",
+				l.Connections,
+				"`--max-connections`, capped by the open file limit",
+				wire.Overloaded,
+			},
+			{"In-flight requests per connection", l.InFlight, "`--max-in-flight`", wire.Overloaded},
+			{"Send queue per client", byteSize(l.QueueBytes), "`--max-queue`", wire.TooSlow},
+			{"Pending commands, across all connections", byteSize(l.PendingBytes), "", wire.Overloaded},
+			{"Unread responses and partial frames, across all clients", byteSize(l.BufferBytes), "", wire.TooSlow},
+			{"Sessions and leases per connection", l.Lives, "", wire.Overloaded},
+			{"Watching connections (one watch each)", l.Watchers, "", wire.Overloaded},
+			{"Waiting HTTP requests (half of this per caller)", httpapi.WaitsMost, "", "HTTP 503"},
+			{"HTTP watches (half of this per caller)", httpapi.WatchesMost, "", "HTTP 503"},
+		}))
+	docgen.Check(t, "../docs/limits.md", "request",
+		table("| Request limit | Value | When exceeded |\n|---|---|---|\n", [][]any{
+			{"Lock name length in bytes", locktable.NameMax, wire.Malformed},
+			{"Lock names per request", locktable.NamesMax, wire.Malformed},
+			{"Value size", byteSize(locktable.ValueMax), wire.Malformed},
+			{"Metadata size", byteSize(session.MetadataMax), wire.Malformed},
+			{"Slots per lock", locktable.SlotsMax, wire.Code(locktable.Invalid)},
+			{
+				"Session TTL",
+				fmt.Sprintf("%s to %s", formatCell(session.TTLMin), formatCell(session.TTLMax)),
+				wire.Code(locktable.Invalid),
+			},
+			{
+				"Lease TTL",
+				fmt.Sprintf("%s to %s", formatCell(locktable.LeaseMin), formatCell(locktable.LeaseMax)),
+				wire.Code(locktable.Invalid),
+			},
+			{"Lock-delay", locktable.DelayMax, wire.Code(locktable.Invalid)},
+			{"Wait timeout, unless unlimited", locktable.WaitMax, wire.Code(locktable.Invalid)},
+			{"Tokens per check", wire.TokensMax, wire.Malformed},
+		}))
+	docgen.Check(t, "../docs/limits.md", "state",
+		table("| State limit | Value | When exceeded |\n|---|---|---|\n", [][]any{
+			{
+				"Holds per session, including leases that it acquired",
+				locktable.HoldsMax,
+				wire.Code(locktable.TooManyHolds),
+			},
+			{"Waiting requests per session", locktable.WaitsMax, wire.Code(locktable.TooManyWaits)},
+			{"Waiters per lock", locktable.WaitersMax, wire.Code(locktable.TooManyWaiters)},
+			{
+				"Holds and waiting requests per session and lock name",
+				locktable.RecordsPerNameMax,
+				wire.Code(locktable.TooManyHere),
+			},
+			{"Voters per cluster", raft.MaxVoters, "The change is rejected"},
+			{"Members per cluster", raft.MaxPeers, "New nodes are not admitted"},
+		}))
 }
 
-// size is a number of bytes.
-type size uint64
+// byteSize is a table cell that is formatted in KiB or MiB.
+type byteSize uint64
 
-// shown returns a cell as people read it.
-func shown(cell any) string {
+// formatCell formats a table cell for the manual.
+func formatCell(cell any) string {
 	switch v := cell.(type) {
-	case size:
+	case byteSize:
 		if v >= 1<<20 {
 			return fmt.Sprintf("%d MiB", v>>20)
 		}
@@ -93,16 +128,17 @@ func shown(cell any) string {
 	return fmt.Sprint(cell)
 }
 
-// TestClientsFollowTheFileLimit: a node that may open few files takes few clients, so that its log and its state can open theirs.
-func TestClientsFollowTheFileLimit(t *testing.T) {
+// TestConnectionLimitFitsFileLimit checks that a low open file limit reduces the number of client
+// connections, so that descriptors remain for the log and the checkpoint.
+func TestConnectionLimitFitsFileLimit(t *testing.T) {
 	c := Config{Limits: Limits{Connections: 5000}, Logger: slog.New(slog.DiscardHandler)}
 	for _, test := range []struct {
-		files uint64
-		least int
-		most  int
+		files   uint64
+		wantMin int
+		wantMax int
 	}{{0, 5000, 5000}, {1 << 40, 5000, 5000}, {4096, 3000, 3500}, {1024, 400, 500}, {300, 90, 140}, {10, 1, 1}} {
-		if got := c.limits(test.files).Connections; got < test.least || got > test.most {
-			t.Errorf("%d files: %d clients, want %d to %d", test.files, got, test.least, test.most)
+		if got := c.limits(test.files).Connections; got < test.wantMin || got > test.wantMax {
+			t.Errorf("file limit %d: got %d connections, want %d to %d", test.files, got, test.wantMin, test.wantMax)
 		}
 	}
 }

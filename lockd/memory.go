@@ -2,8 +2,9 @@ package lockd
 
 import "github.com/lockd/lockd/internal/storage/nodestore"
 
-// MemoryDisk is what a node in memory leaves to the next one with the same Config.Disk: its disk, for as long as this process
-// lives. The zero value is an empty one. One Server uses it at a time.
+// MemoryDisk holds the data of an in-memory node, so that a later Server with the same Config.Disk
+// can restart from it. The data lasts until the process exits. The zero value is an empty disk. A
+// MemoryDisk must not be used by two Servers at the same time.
 type MemoryDisk struct {
-	home nodestore.Memory
+	store nodestore.Memory
 }

@@ -19,8 +19,8 @@ type Restored = recovery.Restored
 // cluster has the snapshot's leases and higher tokens, but none of its sessions or their locks.
 //
 // Restore works offline, on one node. Start that node afterward with its usual configuration, and
-// then the others with empty directories. If the snapshot were restored on every node, a node that
-// is restored a second time could vote twice.
+// then the other nodes with empty directories. If the snapshot were restored on every node, a
+// node that is restored a second time could vote twice.
 //
 // Restore needs write access only to DataDir. After a crash, call it again; no node starts from a
 // partly restored directory.
@@ -30,26 +30,35 @@ func Restore(ctx context.Context, o RestoreOptions) (_ Restored, err error) {
 			err = fmt.Errorf("lockd: restore: %w", err)
 		}
 	}()
-	c := Config{Name: o.Name, ClusterName: o.ClusterName, DataDir: o.DataDir, InitialCluster: o.InitialCluster, TokenFloor: o.TokenFloor, Logger: o.Logger}
+	c := Config{
+		Name:           o.Name,
+		ClusterName:    o.ClusterName,
+		DataDir:        o.DataDir,
+		InitialCluster: o.InitialCluster,
+		TokenFloor:     o.TokenFloor,
+		Logger:         o.Logger,
+	}
 	if err := errors.Join(c.Validate(), recovery.CheckWait(o.WaitFor)); err != nil {
 		return Restored{}, err
 	}
-	c = c.filled()
+	c = c.withDefaults()
 	o.Name, o.ClusterName, o.InitialCluster, o.Logger = c.Name, c.ClusterName, c.InitialCluster, c.Logger
 	return recovery.Restore(ctx, o)
 }
 
-// RecoverOptions say with which node's data a cluster that has lost its majority for good begins anew.
+// RecoverOptions specify the surviving node from which [Recover] rebuilds a cluster that has
+// permanently lost its quorum.
 type RecoverOptions = recovery.RecoverOptions
 
-// Recovery tells what a node has of its cluster, and what becomes of it.
+// Recovery is the result of [Recover]. It describes the surviving node's data and the new cluster.
 type Recovery = recovery.Recovery
 
 var (
-	// ErrNoRecovery is wrapped by the reasons for which a data directory cannot, or need not, begin a cluster anew.
+	// ErrNoRecovery is wrapped by the error of [Recover] if the data directory cannot be recovered
+	// or does not need to be.
 	ErrNoRecovery = recovery.ErrNoRecovery
-	// ErrUnplaced is wrapped by the error of a start with a data directory in which a recovery or a
-	// restore was interrupted.
+	// ErrInterrupted is wrapped by the error of [Server.Run] if a restore or recovery of the data
+	// directory was interrupted.
 	ErrUnplaced = recovery.ErrUnplaced
 )
 
@@ -59,26 +68,26 @@ var (
 // leases and values are kept, all sessions and their locks end, tokens continue above the old ones,
 // and nothing is granted during a wait.
 //
-// Start the node with its usual configuration, and then the others with empty directories. The new
-// cluster has its own ID, so it admits no node that still has old data.
+// Start the node with its usual configuration, and then the other nodes with empty directories. The
+// new cluster has its own ID, so it admits no node that still has old data.
 //
 // Recover needs write access only to DataDir, memory for the whole state, and disk space for a copy
 // of it. The old files are kept; see Recovery.Before. After a crash, either the old node is intact,
 // or no node starts in the directory until another call has completed the recovery.
 func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
-	done, err := recovery.Recover(ctx, o)
+	result, err := recovery.Recover(ctx, o)
 	if err != nil {
 		err = fmt.Errorf("lockd: recover: %w", err)
 	}
-	return done, err
+	return result, err
 }
 
-// SnapshotInfo is what a snapshot says of itself.
+// SnapshotInfo describes the contents of a snapshot.
 type SnapshotInfo = recovery.SnapshotInfo
 
 // Inspect verifies a whole snapshot and describes it. It needs memory for the whole state. Path may
 // also be the data directory of a stopped node.
 func Inspect(path string) (SnapshotInfo, error) { return recovery.Inspect(path) }
 
-// InspectFrom is Inspect for a file that is open, or a pipe.
+// InspectFrom is like [Inspect], but reads from an open file or a pipe.
 func InspectFrom(f *os.File) (SnapshotInfo, error) { return recovery.InspectFrom(f) }

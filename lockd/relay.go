@@ -9,43 +9,46 @@ import (
 	"github.com/lockd/lockd/raft/relay"
 )
 
-// Relay says when the leader reaches members by way of others.
+// Relay controls when the leader replicates the log via other members instead of directly.
 type Relay string
 
-// The values of Relay.
+// Relay modes.
 const (
-	RelayAuto Relay = "auto" // learners, in clusters of at least seven members
-	RelayOn   Relay = "on"   // all members, voters too
+	RelayAuto Relay = "auto" // relay to learners if the cluster has at least seven members
+	RelayOn   Relay = "on"   // relay to all members, including voters
 	RelayOff  Relay = "off"
 )
 
-func (r Relay) check() error {
+func (r Relay) validate() error {
 	switch r {
 	case "", RelayAuto, RelayOn, RelayOff:
 		return nil
 	}
-	return fmt.Errorf("Relay %q is none of auto, on and off", string(r))
+	return fmt.Errorf("Relay %q must be auto, on or off", string(r))
 }
 
-// relayRule tells which members are reached directly. Commits wait for voters, and nodes of the first release, which keep a cluster at
-// its first version, do not know relayed messages.
-type relayRule struct {
-	when   Relay
-	known  atomic.Bool // to every member
-	config atomic.Pointer[raft.Config]
+// relayPolicy decides which members the leader must contact directly. Voters are contacted directly
+// unless the mode is RelayOn, because commits wait for them. Nothing is relayed at the first
+// cluster version, because nodes of the first release do not support relayed messages.
+type relayPolicy struct {
+	mode      Relay
+	supported atomic.Bool // every member supports relayed messages
+	config    atomic.Pointer[raft.Config]
 }
 
-func (r *relayRule) applied(t *locktable.Table) { r.known.Store(t.Version() > locktable.VersionFirst) }
+func (r *relayPolicy) updateVersion(t *locktable.Table) {
+	r.supported.Store(t.Version() > locktable.VersionFirst)
+}
 
-func (r *relayRule) direct(id raft.PeerID) bool {
+func (r *relayPolicy) isDirect(id raft.PeerID) bool {
 	c := r.config.Load()
-	return c == nil || !r.known.Load() || r.when != RelayOn && c.IsVoter(id)
+	return c == nil || !r.supported.Load() || r.mode != RelayOn && c.IsVoter(id)
 }
 
-// options returns those of the transport that relays.
-func (r *relayRule) options(self raft.PeerID, seed uint64, c *Config) relay.Options {
-	o := relay.Options{Self: self, Seed: seed, Heartbeat: c.Heartbeat, Direct: r.direct}
-	switch r.when {
+// options returns the options of the relay transport.
+func (r *relayPolicy) options(self raft.PeerID, seed uint64, c *Config) relay.Options {
+	o := relay.Options{Self: self, Seed: seed, Heartbeat: c.Heartbeat, Direct: r.isDirect}
+	switch r.mode {
 	case "", RelayAuto:
 	case RelayOn:
 		o.Fewest = 1

@@ -19,14 +19,14 @@ import (
 	"github.com/lockd/lockd/membership"
 )
 
-// mustOrder executes a cluster command through a node and returns its result.
-func mustOrder(t *testing.T, s *lockd.Server, kind lockd.OrderKind, node string) string {
+// mustExecute executes a cluster command via a node and returns its result.
+func mustExecute(t *testing.T, s *lockd.Server, kind lockd.OrderKind, node string) string {
 	t.Helper()
-	done, err := s.Order(t.Context(), lockd.Order{Kind: kind, Node: node})
+	result, err := s.Order(t.Context(), lockd.Order{Kind: kind, Node: node})
 	if err != nil {
 		t.Fatalf("%s %s: %v", kind, node, err)
 	}
-	return done
+	return result
 }
 
 // statusOf returns the status of a node.
@@ -39,8 +39,8 @@ func statusOf(t *testing.T, s *lockd.Server) lockd.NodeStatus {
 	return status
 }
 
-// clientOf returns a client that is closed with the test.
-func clientOf(t *testing.T, c *testcluster.Cluster, endpoints ...string) *client.Client {
+// newAppClient returns a client that is closed when the test ends.
+func newAppClient(t *testing.T, c *testcluster.Cluster, endpoints ...string) *client.Client {
 	t.Helper()
 	cl, err := client.New(client.Config{Endpoints: endpoints, Dial: c.Net.Host("app").Dial})
 	if err != nil {
@@ -50,8 +50,8 @@ func clientOf(t *testing.T, c *testcluster.Cluster, endpoints ...string) *client
 	return cl
 }
 
-// httpOf sends a request to the HTTP port of n3.
-func httpOf(t *testing.T, c *testcluster.Cluster, method, path, body string) (*http.Response, error) {
+// requestN3 sends a request to the HTTP port of n3.
+func requestN3(t *testing.T, c *testcluster.Cluster, method, path, body string) (*http.Response, error) {
 	t.Helper()
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return c.Net.Host("app").Dial(ctx, c.Addresses(2).HTTP)
@@ -67,7 +67,7 @@ func httpOf(t *testing.T, c *testcluster.Cluster, method, path, body string) (*h
 // wantRemovedResponse checks that an HTTP request fails with status 503 and names the removal.
 func wantRemovedResponse(t *testing.T, c *testcluster.Cluster, method, path, body string) {
 	t.Helper()
-	response, err := httpOf(t, c, method, path, body)
+	response, err := requestN3(t, c, method, path, body)
 	if err != nil {
 		t.Errorf("%s %s: %v", method, path, err)
 		return
@@ -81,15 +81,15 @@ func wantRemovedResponse(t *testing.T, c *testcluster.Cluster, method, path, bod
 
 func TestRemovedNodeServesNothing(t *testing.T) {
 	type cluster = *testcluster.Cluster
-	remove := func(t *testing.T, c cluster) { t.Helper(); mustOrder(t, c.Server(0), lockd.OrderRemove, "n3") }
+	remove := func(t *testing.T, c cluster) { t.Helper(); mustExecute(t, c.Server(0), lockd.OrderRemove, "n3") }
 	for name, removeN3 := range map[string]func(*testing.T, cluster){
 		"voter": remove,
 		"learner": func(t *testing.T, c cluster) {
-			mustOrder(t, c.Server(0), lockd.OrderDemote, "n3")
+			mustExecute(t, c.Server(0), lockd.OrderDemote, "n3")
 			remove(t, c)
 		},
 		"leader": func(t *testing.T, c cluster) {
-			mustOrder(t, c.Server(0), lockd.OrderTransfer, "n3")
+			mustExecute(t, c.Server(0), lockd.OrderTransfer, "n3")
 			remove(t, c)
 		},
 		"down": func(t *testing.T, c cluster) {
@@ -109,7 +109,7 @@ func TestRemovedNodeServesNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := testcluster.StartBubble(t, 3, testcluster.BubbleHTTP)
-				mustOrder(t, c.Server(0), lockd.OrderTransfer, "n1")
+				mustExecute(t, c.Server(0), lockd.OrderTransfer, "n1")
 				removeN3(t, c)
 				time.Sleep(4 * time.Second)
 				term := statusOf(t, c.Server(0)).Term
@@ -130,21 +130,21 @@ func checkRemoved(t *testing.T, c *testcluster.Cluster) {
 		t.Errorf("Status.Removed = %q", s.Removed)
 	}
 	_, err := c.Server(2).Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: "n2"})
-	says(t, "a cluster command", err, lockd.Removed)
+	wantError(t, "a cluster command", err, lockd.Removed)
 	_, err = c.Server(2).Health(t.Context())
-	says(t, "a health request", err, lockd.Removed)
+	wantError(t, "a health request", err, lockd.Removed)
 	for _, path := range []string{"/ready", "/v1/cluster", "/v1/locks", "/v1/top"} {
 		wantRemovedResponse(t, c, http.MethodGet, path, "")
 	}
 
 	// Both clients start at the removed node.
-	lease, err := clientOf(t, c, c.Endpoints()[2]).TryLease(t.Context(), "new", time.Minute)
+	lease, err := newAppClient(t, c, c.Endpoints()[2]).TryLease(t.Context(), "new", time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(time.Second) // every member applies the grant
 	synctest.Wait()
-	got, err := clientOf(t, c, c.Endpoints()[2], c.Endpoints()[1]).Get(t.Context(), "new", client.Stale())
+	got, err := newAppClient(t, c, c.Endpoints()[2], c.Endpoints()[1]).Get(t.Context(), "new", client.Stale())
 	if err != nil || len(got.Holders) != 1 || got.Holders[0].Token != lease.Ref().Token {
 		t.Errorf("stale read = %+v, %v; want the lease that was granted after the removal", got, err)
 	}
@@ -154,16 +154,16 @@ func checkRemoved(t *testing.T, c *testcluster.Cluster) {
 func TestLeaderRejectsCommandsOfRemovedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
-		mustOrder(t, c.Server(0), lockd.OrderTransfer, "n1")
-		mustOrder(t, c.Server(0), lockd.OrderDemote, "n3")
-		mustOrder(t, c.Server(0), lockd.OrderRemove, "n3")
+		mustExecute(t, c.Server(0), lockd.OrderTransfer, "n1")
+		mustExecute(t, c.Server(0), lockd.OrderDemote, "n3")
+		mustExecute(t, c.Server(0), lockd.OrderRemove, "n3")
 		if leader := statusOf(t, c.Server(2)).Leader; leader != "n1" {
 			t.Fatalf("the leader of n3 is %q, want n1", leader)
 		}
 		_, err := c.Server(2).Order(t.Context(), lockd.Order{Kind: lockd.OrderRemove, Node: "n2"})
-		says(t, "a cluster command", err, lockd.Removed)
+		wantError(t, "a cluster command", err, lockd.Removed)
 		_, err = c.Server(2).Health(t.Context())
-		says(t, "a health request", err, lockd.Removed)
+		wantError(t, "a health request", err, lockd.Removed)
 		if nodes := statusOf(t, c.Server(0)).Nodes; len(nodes) != 2 {
 			t.Errorf("members = %+v, want n1 and n2", nodes)
 		}
@@ -173,11 +173,11 @@ func TestLeaderRejectsCommandsOfRemovedNode(t *testing.T) {
 func TestRemovalEndsHTTPWaitsAndWatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3, testcluster.BubbleHTTP)
-		lock, err := clientOf(t, c, c.Endpoints()[2]).Lock(t.Context(), "held")
+		lock, err := newAppClient(t, c, c.Endpoints()[2]).Lock(t.Context(), "held")
 		if err != nil {
 			t.Fatal(err)
 		}
-		watch, err := httpOf(t, c, http.MethodGet, "/v1/watch?prefix=h", "")
+		watch, err := requestN3(t, c, http.MethodGet, "/v1/watch?prefix=h", "")
 		if err != nil || watch.StatusCode != http.StatusOK {
 			t.Fatalf("watch: %+v, %v", watch, err)
 		}
@@ -193,7 +193,7 @@ func TestRemovalEndsHTTPWaitsAndWatches(t *testing.T) {
 			ended <- struct{}{}
 		}()
 		time.Sleep(time.Second)
-		mustOrder(t, c.Server(0), lockd.OrderRemove, "n3")
+		mustExecute(t, c.Server(0), lockd.OrderRemove, "n3")
 		time.Sleep(3 * time.Second)
 		if len(ended) != 2 {
 			t.Errorf("%d of 2 requests have ended", len(ended))
@@ -217,21 +217,22 @@ func TestNodeWithoutQuorumIsNotRemoved(t *testing.T) {
 	})
 }
 
-func TestRemovedNodeTakesNoPartInKeyRotation(t *testing.T) {
-	inWild(t, func(t *testing.T, w *wild) {
+func TestKeyRotationExcludesRemovedNode(t *testing.T) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		for range 3 {
-			w.run(w.add(expecting(3), func(c *lockd.Config) { c.GossipKey = strings.Repeat("A", 43) + "=" }))
+			sim.run(sim.add(bootstrapExpect(3), func(c *lockd.Config) { c.GossipKey = strings.Repeat("A", 43) + "=" }))
 		}
-		w.await("n1 n2 n3", w.nodes...)
-		mustOrder(t, w.nodes[0].server, lockd.OrderRemove, "n3")
+		sim.await("n1 n2 n3", sim.nodes...)
+		mustExecute(t, sim.nodes[0].server, lockd.OrderRemove, "n3")
 		time.Sleep(4 * time.Second)
 		install := lockd.KeyOrder{Kind: lockd.KeyInstall, Key: strings.Repeat("B", 42) + "A="}
-		says(t, "a rotation on the removed node", w.nodes[2].server.RotateKeys(t.Context(), install), lockd.Removed)
-		if err := w.nodes[0].server.RotateKeys(t.Context(), install); err != nil {
+		wantError(t, "a rotation on the removed node", sim.nodes[2].server.RotateKeys(t.Context(), install),
+			lockd.Removed)
+		if err := sim.nodes[0].server.RotateKeys(t.Context(), install); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Second)
-		members, err := w.nodes[0].server.GossipMembers()
+		members, err := sim.nodes[0].server.GossipMembers()
 		var keys []string
 		for _, m := range members {
 			keys = append(keys, fmt.Sprint(m.Name, ":", len(m.Keys)))
@@ -242,89 +243,92 @@ func TestRemovedNodeTakesNoPartInKeyRotation(t *testing.T) {
 	})
 }
 
-// None of the members that the old directory lists is left, so only gossip leads to the cluster.
+// All members that the old directory lists have been removed, so the node can find the cluster only
+// via gossip.
 func TestOldDirectoryReturnsAfterItsReplacement(t *testing.T) {
-	inWild(t, func(t *testing.T, w *wild) {
-		first := w.add(expecting(1))
-		old := w.add(func(c *lockd.Config) { c.NonVoter = true })
-		w.run(first)
-		w.run(old)
-		w.await("n1 (n2)", first, old)
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		first := sim.add(bootstrapExpect(1))
+		old := sim.add(func(c *lockd.Config) { c.NonVoter = true })
+		sim.run(first)
+		sim.run(old)
+		sim.await("n1 (n2)", first, old)
 		old.crash()
-		mustOrder(t, first.server, lockd.OrderRemove, "n2")
-		replacement := w.add(func(c *lockd.Config) { c.Name = "n2" })
-		w.run(replacement)
-		w.await("n1 n2", first, replacement)
-		mustOrder(t, first.server, lockd.OrderRemove, "n1")
-		w.await("n2", replacement)
+		mustExecute(t, first.server, lockd.OrderRemove, "n2")
+		replacement := sim.add(func(c *lockd.Config) { c.Name = "n2" })
+		sim.run(replacement)
+		sim.await("n1 n2", first, replacement)
+		mustExecute(t, first.server, lockd.OrderRemove, "n1")
+		sim.await("n2", replacement)
 		first.crash()
 
-		old.config.Join = []string{wildHost(2)}
-		w.run(old)
+		old.config.Join = []string{hostIP(2)}
+		sim.run(old)
 		time.Sleep(10 * time.Second)
-		if s := w.status(old); s.Removed == "" {
+		if s := sim.status(old); s.Removed == "" {
 			t.Errorf("the old node does not report its removal: %+v", s)
 		}
-		if s := w.status(replacement); s.Role != "leader" || len(s.Nodes) != 1 {
+		if s := sim.status(replacement); s.Role != "leader" || len(s.Nodes) != 1 {
 			t.Errorf("the replacement is not the only member: %+v", s)
 		}
 	})
 }
 
 // withSpare starts three voters and the learner n4, and returns the ID of n3.
-func withSpare(t *testing.T, w *wild) (dead string) {
+func withSpare(t *testing.T, sim *simCluster) (dead string) {
 	t.Helper()
 	for range 3 {
-		w.run(w.add(expecting(3)))
+		sim.run(sim.add(bootstrapExpect(3)))
 	}
-	w.await("n1 n2 n3", w.nodes...)
-	mustOrder(t, w.nodes[0].server, lockd.OrderTransfer, "n1")
-	dead = w.status(w.nodes[2]).ID
-	w.run(w.add(func(c *lockd.Config) { c.NonVoter = true }))
-	w.await("n1 n2 n3 (n4)", w.nodes[0])
+	sim.await("n1 n2 n3", sim.nodes...)
+	mustExecute(t, sim.nodes[0].server, lockd.OrderTransfer, "n1")
+	dead = sim.status(sim.nodes[2]).ID
+	sim.run(sim.add(func(c *lockd.Config) { c.NonVoter = true }))
+	sim.await("n1 n2 n3 (n4)", sim.nodes[0])
 	return dead
 }
 
-func TestPromotionTakesTheSeatOfDeadVoter(t *testing.T) {
-	inWild(t, func(t *testing.T, w *wild) {
-		dead := withSpare(t, w)
-		w.nodes[2].crash()
+func TestPromotionDemotesDeadVoter(t *testing.T) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		dead := withSpare(t, sim)
+		sim.nodes[2].crash()
 		time.Sleep(2 * time.Second)
-		if done := mustOrder(t, w.nodes[1].server, lockd.OrderPromote, "n4"); !strings.Contains(done, "remove "+dead) {
-			t.Errorf("result = %q, want the command that removes n3", done)
+		if result := mustExecute(t, sim.nodes[1].server, lockd.OrderPromote,
+			"n4"); !strings.Contains(result, "remove "+dead) {
+			t.Errorf("result = %q, want the command that removes n3", result)
 		}
-		if shape := w.shape(w.nodes[0]); shape != "n1 n2 (n3) n4" {
-			t.Errorf("members = %s, want n3 demoted", shape)
+		if members := sim.members(sim.nodes[0]); members != "n1 n2 (n3) n4" {
+			t.Errorf("members = %s, want n3 demoted", members)
 		}
-		if done := mustOrder(t, w.nodes[0].server, lockd.OrderRemove, "n3"); strings.Contains(done, "Warning") {
-			t.Errorf("removing the dead learner: %q", done)
+		if result := mustExecute(t, sim.nodes[0].server, lockd.OrderRemove, "n3"); strings.Contains(result, "Warning") {
+			t.Errorf("removing the dead learner: %q", result)
 		}
-		if done := mustOrder(t, w.nodes[0].server, lockd.OrderDemote, "n4"); !strings.Contains(done, "from 1 to 0") {
-			t.Errorf("demoting one of three voters: %q, want a warning", done)
+		if result := mustExecute(t, sim.nodes[0].server, lockd.OrderDemote,
+			"n4"); !strings.Contains(result, "from 1 to 0") {
+			t.Errorf("demoting one of three voters: %q, want a warning", result)
 		}
 	})
 }
 
 func TestDeadLearnerIsNotPromoted(t *testing.T) {
-	inWild(t, func(t *testing.T, w *wild) {
-		withSpare(t, w)
-		w.nodes[3].crash()
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		withSpare(t, sim)
+		sim.nodes[3].crash()
 		time.Sleep(2 * time.Second)
-		_, err := w.nodes[0].server.Order(t.Context(), lockd.Order{Kind: lockd.OrderPromote, Node: "n4"})
-		says(t, "promoting a dead learner", err, membership.ErrQuorum.Error(), "n4 is unreachable")
+		_, err := sim.nodes[0].server.Order(t.Context(), lockd.Order{Kind: lockd.OrderPromote, Node: "n4"})
+		wantError(t, "promoting a dead learner", err, membership.ErrQuorum.Error(), "n4 is unreachable")
 	})
 }
 
-// A removed node must report a request as not executed. A client that has to assume otherwise takes
+// A removed node must report a request as not executed. Otherwise the client would misinterpret
 // "not held" from the next node as the result of its own first attempt.
 func TestClientThatStartsAtRemovedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
-		mustOrder(t, c.Server(0), lockd.OrderRemove, "n3")
+		mustExecute(t, c.Server(0), lockd.OrderRemove, "n3")
 		time.Sleep(4 * time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		err := clientOf(t, c, c.Endpoints()[2]).Break(ctx, "free", 1, client.BreakOptions{})
+		err := newAppClient(t, c, c.Endpoints()[2]).Break(ctx, "free", 1, client.BreakOptions{})
 		if !errors.Is(err, client.ErrNotHeld) {
 			t.Errorf("Break of a free lock = %v, want ErrNotHeld", err)
 		}
@@ -336,9 +340,9 @@ func TestClientThatStartsAtRemovedNode(t *testing.T) {
 func TestUncommittedRemovalIsOverwrittenAtSameIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 5)
-		mustOrder(t, c.Server(0), lockd.OrderTransfer, "n1")
-		mustOrder(t, c.Server(0), lockd.OrderDemote, "n4")
-		mustOrder(t, c.Server(0), lockd.OrderDemote, "n5")
+		mustExecute(t, c.Server(0), lockd.OrderTransfer, "n1")
+		mustExecute(t, c.Server(0), lockd.OrderDemote, "n4")
+		mustExecute(t, c.Server(0), lockd.OrderDemote, "n5")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		clientAt := func(node int) *client.Client {
@@ -369,24 +373,24 @@ func TestUncommittedRemovalIsOverwrittenAtSameIndex(t *testing.T) {
 		for _, other := range others {
 			c.Net.Cut("n1", other)
 		}
-		brief, stop := context.WithTimeout(ctx, 100*time.Millisecond)
+		shortCtx, stop := context.WithTimeout(ctx, 100*time.Millisecond)
 		defer stop()
 		for range entries {
-			go func() { _ = appendEntry(brief, first) }()
+			go func() { _ = appendEntry(shortCtx, first) }()
 		}
 		time.Sleep(50 * time.Millisecond)
-		_, _ = c.Server(0).Order(brief, lockd.Order{Kind: lockd.OrderRemove, Node: "n4"})
+		_, _ = c.Server(0).Order(shortCtx, lockd.Order{Kind: lockd.OrderRemove, Node: "n4"})
 
 		// The next leader appends as many entries and the removal of n5.
 		time.Sleep(3 * time.Second)
-		mustOrder(t, c.Server(1), lockd.OrderTransfer, "n2")
+		mustExecute(t, c.Server(1), lockd.OrderTransfer, "n2")
 		time.Sleep(100 * time.Millisecond)
 		for statusOf(t, c.Server(1)).Commit < last && ctx.Err() == nil {
 			_ = appendEntry(ctx, second)
 		}
-		mustOrder(t, c.Server(1), lockd.OrderRemove, "n5")
-		if at := statusOf(t, c.Server(1)).Commit; at != last+1 {
-			t.Fatalf("the second removal has index %d, want %d", at, last+1)
+		mustExecute(t, c.Server(1), lockd.OrderRemove, "n5")
+		if index := statusOf(t, c.Server(1)).Commit; index != last+1 {
+			t.Fatalf("the second removal has index %d, want %d", index, last+1)
 		}
 
 		c.Net.Reset("n1") // drops the delayed appends, so that a single one replaces the log
@@ -394,7 +398,7 @@ func TestUncommittedRemovalIsOverwrittenAtSameIndex(t *testing.T) {
 			c.Net.Heal("n1", other)
 		}
 		time.Sleep(3 * time.Second)
-		mustOrder(t, c.Server(1), lockd.OrderTransfer, "n1")
+		mustExecute(t, c.Server(1), lockd.OrderTransfer, "n1")
 		if err := appendEntry(ctx, clientAt(3)); !errors.Is(err, client.ErrNotHeld) {
 			t.Errorf("a request through n4 = %v, want ErrNotHeld from the leader", err)
 		}

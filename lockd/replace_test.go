@@ -14,72 +14,75 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// listing configures a node with a list of the first n hosts, and without gossip.
-func listing(n int) func(*lockd.Config) {
+// staticCluster returns an option that sets InitialCluster to the first n hosts and disables
+// gossip.
+func staticCluster(n int) func(*lockd.Config) {
 	return func(c *lockd.Config) {
 		c.Join, c.ListenGossip, c.InitialCluster = nil, "", nil
 		for i := range n {
-			c.InitialCluster = append(c.InitialCluster, lockd.Member{Name: fmt.Sprintf("n%d", i+1), Raft: wildHost(i) + ":7401"})
+			c.InitialCluster = append(c.InitialCluster,
+				lockd.Member{Name: fmt.Sprintf("n%d", i+1), Raft: hostIP(i) + ":7401"})
 		}
 	}
 }
 
-var topologies = map[string]func(*lockd.Config){"static": listing(3), "gossip": expecting(3)}
+var topologies = map[string]func(*lockd.Config){"static": staticCluster(3), "gossip": bootstrapExpect(3)}
 
-// withTrio runs f against a running cluster of three nodes.
-func withTrio(t *testing.T, topology func(*lockd.Config), f func(t *testing.T, w *wild)) {
+// withThreeNodes runs f against a running cluster of three nodes.
+func withThreeNodes(t *testing.T, topology func(*lockd.Config), f func(t *testing.T, sim *simCluster)) {
 	t.Helper()
-	inWild(t, func(t *testing.T, w *wild) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		for range 3 {
-			w.run(w.add(topology, func(c *lockd.Config) {
+			sim.run(sim.add(topology, func(c *lockd.Config) {
 				if c.Join != nil {
-					c.Join = []string{wildHost(0), wildHost(1), wildHost(2)}
+					c.Join = []string{hostIP(0), hostIP(1), hostIP(2)}
 				}
 			}))
 		}
-		w.await("n1 n2 n3", w.nodes...)
+		sim.await("n1 n2 n3", sim.nodes...)
 		time.Sleep(5 * time.Second)
-		f(t, w)
+		f(t, sim)
 	})
 }
 
 // wipe crashes a node and starts it with an empty disk.
-func (w *wild) wipe(n *wildNode) {
+func (sim *simCluster) wipe(n *simNode) {
 	n.crash()
 	n.config.Disk = &lockd.MemoryDisk{}
-	w.run(n)
+	sim.run(n)
 }
 
-func (w *wild) order(via *wildNode, kind lockd.OrderKind, node string) {
-	w.t.Helper()
-	if _, err := via.server.Order(w.t.Context(), lockd.Order{Kind: kind, Node: node}); err != nil {
-		w.t.Fatal(err)
+func (sim *simCluster) execute(via *simNode, kind lockd.OrderKind, node string) {
+	sim.t.Helper()
+	if _, err := via.server.Order(sim.t.Context(), lockd.Order{Kind: kind, Node: node}); err != nil {
+		sim.t.Fatal(err)
 	}
 }
 
-// wantWaiting checks that a node has no cluster after a while, and that its status names the reason.
-func (w *wild) wantWaiting(n *wildNode, reason string) {
-	w.t.Helper()
+// wantWaiting checks that a node still has no cluster after 20 seconds, and that its status
+// contains the reason.
+func (sim *simCluster) wantWaiting(n *simNode, reason string) {
+	sim.t.Helper()
 	time.Sleep(20 * time.Second)
 	synctest.Wait()
-	if s := w.status(n); s.Cluster != "" || !strings.Contains(s.Waits, reason) {
-		w.t.Fatalf("%s is in cluster %q and waits for %q, want no cluster and %q", s.Node, s.Cluster, s.Waits, reason)
+	if s := sim.status(n); s.Cluster != "" || !strings.Contains(s.Waits, reason) {
+		sim.t.Fatalf("%s is in cluster %q and waits for %q, want no cluster and %q", s.Node, s.Cluster, s.Waits, reason)
 	}
 }
 
-// wantExit checks that a node stops by itself with an error that contains text, and returns the error.
-func (w *wild) wantExit(n *wildNode, text string) error {
-	w.t.Helper()
+// wantExit checks that a node fails with an error that contains text, and returns the error.
+func (sim *simCluster) wantExit(n *simNode, text string) error {
+	sim.t.Helper()
 	select {
-	case err := <-n.ended:
+	case err := <-n.runErr:
 		n.stop()
 		n.stop = nil
 		if err == nil || !strings.Contains(err.Error(), text) {
-			w.t.Fatalf("%s stopped with %v, want %q", n.config.Name, err, text)
+			sim.t.Fatalf("%s stopped with %v, want %q", n.config.Name, err, text)
 		}
 		return err
 	case <-time.After(20 * time.Second):
-		w.t.Fatalf("%s is still running in cluster %q", n.config.Name, w.status(n).Cluster)
+		sim.t.Fatalf("%s is still running in cluster %q", n.config.Name, sim.status(n).Cluster)
 		return nil
 	}
 }
@@ -87,18 +90,18 @@ func (w *wild) wantExit(n *wildNode, text string) error {
 func TestWipedNodesReplaceTheirPredecessors(t *testing.T) {
 	for name, topology := range topologies {
 		t.Run(name, func(t *testing.T) {
-			withTrio(t, topology, func(t *testing.T, w *wild) {
-				cluster := w.clusters()
-				for _, n := range w.nodes {
-					w.wipe(n)
+			withThreeNodes(t, topology, func(t *testing.T, sim *simCluster) {
+				cluster := sim.clusters()
+				for _, n := range sim.nodes {
+					sim.wipe(n)
 					time.Sleep(7 * time.Second)
-					w.wipe(n) // The second loss hits the learner.
-					w.await("n1 n2 n3", w.nodes...)
+					sim.wipe(n) // the second wipe occurs while the node is a learner
+					sim.await("n1 n2 n3", sim.nodes...)
 					n.crash()
-					w.run(n)
-					w.await("n1 n2 n3", w.nodes...)
+					sim.run(n)
+					sim.await("n1 n2 n3", sim.nodes...)
 				}
-				if got := w.clusters(); !slices.Equal(got, cluster) {
+				if got := sim.clusters(); !slices.Equal(got, cluster) {
 					t.Errorf("clusters = %v, want %v", got, cluster)
 				}
 			})
@@ -106,96 +109,97 @@ func TestWipedNodesReplaceTheirPredecessors(t *testing.T) {
 	}
 }
 
-func TestNewNameTakesTheVoteOfADeadNode(t *testing.T) {
+func TestNewNodeReplacesDeadVoter(t *testing.T) {
 	for name, test := range map[string]struct{ cluster, added func(*lockd.Config) }{
-		"list":         {listing(3), listing(4)},
-		"default port": {listing(3), func(*lockd.Config) {}},
-		"Raft port":    {listing(3), func(c *lockd.Config) { c.Join = []string{wildHost(1) + ":7401"} }},
-		"gossip":       {expecting(3), expecting(3)},
+		"list":         {staticCluster(3), staticCluster(4)},
+		"default port": {staticCluster(3), func(*lockd.Config) {}},
+		"Raft port":    {staticCluster(3), func(c *lockd.Config) { c.Join = []string{hostIP(1) + ":7401"} }},
+		"gossip":       {bootstrapExpect(3), bootstrapExpect(3)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withTrio(t, test.cluster, func(_ *testing.T, w *wild) {
-				w.nodes[2].crash()
-				added := w.add(test.added)
-				w.run(added)
-				w.await("n1 n2 (n3) n4", w.nodes[:2]...)
-				w.order(added, lockd.OrderRemove, "n3")
-				w.await("n1 n2 n4", w.nodes[0], w.nodes[1], added)
+			withThreeNodes(t, test.cluster, func(_ *testing.T, sim *simCluster) {
+				sim.nodes[2].crash()
+				added := sim.add(test.added)
+				sim.run(added)
+				sim.await("n1 n2 (n3) n4", sim.nodes[:2]...)
+				sim.execute(added, lockd.OrderRemove, "n3")
+				sim.await("n1 n2 n4", sim.nodes[0], sim.nodes[1], added)
 			})
 		})
 	}
 }
 
-func TestListMayGrowAfterBootstrap(t *testing.T) {
-	withTrio(t, listing(3), func(_ *testing.T, w *wild) {
-		w.run(w.add(listing(4), func(c *lockd.Config) { c.NonVoter = true }))
+func TestInitialClusterMayGrowAfterBootstrap(t *testing.T) {
+	withThreeNodes(t, staticCluster(3), func(_ *testing.T, sim *simCluster) {
+		sim.run(sim.add(staticCluster(4), func(c *lockd.Config) { c.NonVoter = true }))
 		time.Sleep(30 * time.Second)
-		w.nodes[0].crash()
-		listing(4)(&w.nodes[0].config)
-		w.run(w.nodes[0])
-		w.await("n1 n2 n3 (n4)", w.nodes...)
+		sim.nodes[0].crash()
+		staticCluster(4)(&sim.nodes[0].config)
+		sim.run(sim.nodes[0])
+		sim.await("n1 n2 n3 (n4)", sim.nodes...)
 	})
 }
 
 func TestRunningMemberIsNotReplaced(t *testing.T) {
-	withTrio(t, listing(3), func(_ *testing.T, w *wild) {
-		twin := w.add(listing(3), func(c *lockd.Config) { c.Name, c.InitialCluster[2].Raft = "n3", c.ListenRaft })
-		original := w.status(w.nodes[2]).ID
-		w.run(twin)
+	withThreeNodes(t, staticCluster(3), func(_ *testing.T, sim *simCluster) {
+		duplicate := sim.add(staticCluster(3),
+			func(c *lockd.Config) { c.Name, c.InitialCluster[2].Raft = "n3", c.ListenRaft })
+		original := sim.status(sim.nodes[2]).ID
+		sim.run(duplicate)
 		time.Sleep(time.Minute)
-		if nodes := w.status(w.nodes[0]).Nodes; len(nodes) != 3 ||
+		if nodes := sim.status(sim.nodes[0]).Nodes; len(nodes) != 3 ||
 			!slices.ContainsFunc(nodes, func(n lockd.NodeState) bool { return n.ID == original }) {
-			w.t.Fatalf("members = %+v, want the original three", nodes)
+			sim.t.Fatalf("members = %+v, want the original three", nodes)
 		}
-		w.nodes[2].crash()
-		w.await("n1 n2 n3", w.nodes[0], w.nodes[1], twin)
+		sim.nodes[2].crash()
+		sim.await("n1 n2 n3", sim.nodes[0], sim.nodes[1], duplicate)
 	})
 }
 
 func TestEmptyListedNodesFindTheMovedCluster(t *testing.T) {
 	both := func(c *lockd.Config) {
-		listing(3)(c)
-		c.Join, c.ListenGossip = []string{wildHost(0), wildHost(3)}, strings.Replace(c.ListenRaft, ":7401", ":7402", 1)
+		staticCluster(3)(c)
+		c.Join, c.ListenGossip = []string{hostIP(0), hostIP(3)}, strings.Replace(c.ListenRaft, ":7401", ":7402", 1)
 	}
-	inWild(t, func(t *testing.T, w *wild) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		for range 3 {
-			w.run(w.add(both))
+			sim.run(sim.add(both))
 		}
-		w.await("n1 n2 n3", w.nodes...)
-		moved := w.add()
-		w.run(moved)
-		w.await("n1 n2 n3 n4", w.nodes...)
-		w.order(moved, lockd.OrderTransfer, "n4")
-		for _, n := range w.nodes[:3] {
-			w.order(moved, lockd.OrderRemove, n.config.Name)
+		sim.await("n1 n2 n3", sim.nodes...)
+		moved := sim.add()
+		sim.run(moved)
+		sim.await("n1 n2 n3 n4", sim.nodes...)
+		sim.execute(moved, lockd.OrderTransfer, "n4")
+		for _, n := range sim.nodes[:3] {
+			sim.execute(moved, lockd.OrderRemove, n.config.Name)
 			n.crash()
 		}
-		for _, n := range w.nodes[:3] {
-			w.wipe(n)
+		for _, n := range sim.nodes[:3] {
+			sim.wipe(n)
 		}
-		w.await("n1 n2 n3 n4", w.nodes...)
+		sim.await("n1 n2 n3 n4", sim.nodes...)
 	})
 }
 
 func TestEmptyNodesWaitForAClusterWithoutLeader(t *testing.T) {
 	for name, topology := range topologies {
 		t.Run(name, func(t *testing.T) {
-			withTrio(t, topology, func(t *testing.T, w *wild) {
-				old := w.clusters()[0]
-				w.nodes[0].crash()
-				w.nodes[1].crash()
+			withThreeNodes(t, topology, func(t *testing.T, sim *simCluster) {
+				old := sim.clusters()[0]
+				sim.nodes[0].crash()
+				sim.nodes[1].crash()
 				time.Sleep(5 * time.Second)
-				w.wipe(w.nodes[0])
-				w.wipe(w.nodes[1])
-				w.wantWaiting(w.nodes[0], "start a majority")
-				for _, n := range w.nodes {
+				sim.wipe(sim.nodes[0])
+				sim.wipe(sim.nodes[1])
+				sim.wantWaiting(sim.nodes[0], "start a majority")
+				for _, n := range sim.nodes {
 					n.crash()
 				}
-				for _, n := range w.nodes {
-					w.wipe(n)
+				for _, n := range sim.nodes {
+					sim.wipe(n)
 				}
-				w.await("n1 n2 n3", w.nodes...)
-				if w.clusters()[0] == old {
+				sim.await("n1 n2 n3", sim.nodes...)
+				if sim.clusters()[0] == old {
 					t.Errorf("the new cluster has the ID of the old one, %s", old)
 				}
 			})
@@ -206,61 +210,61 @@ func TestEmptyNodesWaitForAClusterWithoutLeader(t *testing.T) {
 func TestUnconfiguredNodeCreatesNoSecondCluster(t *testing.T) {
 	for name, partitioned := range map[string]bool{"connected": false, "partitioned": true} {
 		t.Run(name, func(t *testing.T) {
-			withTrio(t, listing(3), func(t *testing.T, w *wild) {
-				n := w.nodes[2]
+			withThreeNodes(t, staticCluster(3), func(t *testing.T, sim *simCluster) {
+				n := sim.nodes[2]
 				n.crash()
-				listing(0)(&n.config)
+				staticCluster(0)(&n.config)
 				n.config.Ready = func(lockd.Addresses) {
 					if !partitioned {
 						t.Error("the node served before it stopped")
 					}
 				}
 				if partitioned {
-					w.startPartitioned(2, 20*time.Second)
+					sim.startPartitioned(2, 20*time.Second)
 				} else {
-					w.wipe(n)
+					sim.wipe(n)
 				}
-				if err := w.wantExit(n, "add --join"); !errors.Is(err, lockd.ErrWiped) {
+				if err := sim.wantExit(n, "add --join"); !errors.Is(err, lockd.ErrWiped) {
 					t.Errorf("error = %v, want ErrWiped", err)
 				}
-				w.order(w.nodes[0], lockd.OrderRemove, "n3")
-				w.run(n)
-				_ = w.wantExit(n, "waiting to join")
+				sim.execute(sim.nodes[0], lockd.OrderRemove, "n3")
+				sim.run(n)
+				_ = sim.wantExit(n, "waiting to join")
 				n.config.Ready = nil
-				listing(3)(&n.config)
-				w.run(n)
-				w.await("n1 n2 n3", w.nodes...)
+				staticCluster(3)(&n.config)
+				sim.run(n)
+				sim.await("n1 n2 n3", sim.nodes...)
 			})
 		})
 	}
 }
 
 // startPartitioned wipes node i, and isolates it from the other nodes for a while.
-func (w *wild) startPartitioned(i int, d time.Duration) {
-	for j := range w.nodes {
+func (sim *simCluster) startPartitioned(i int, d time.Duration) {
+	for j := range sim.nodes {
 		if j != i {
-			w.net.Cut(wildHost(i), wildHost(j))
-			defer w.net.Heal(wildHost(i), wildHost(j))
+			sim.net.Cut(hostIP(i), hostIP(j))
+			defer sim.net.Heal(hostIP(i), hostIP(j))
 		}
 	}
-	w.wipe(w.nodes[i])
+	sim.wipe(sim.nodes[i])
 	time.Sleep(d)
 	synctest.Wait()
 }
 
 func TestOlderSingleNodeReportsAConflict(t *testing.T) {
-	withTrio(t, listing(3), func(t *testing.T, w *wild) {
-		n, cluster := w.nodes[2], w.clusters()[0]
+	withThreeNodes(t, staticCluster(3), func(t *testing.T, sim *simCluster) {
+		n, cluster := sim.nodes[2], sim.clusters()[0]
 		n.crash()
-		listing(0)(&n.config)
-		w.startPartitioned(2, 2*time.Minute)
+		staticCluster(0)(&n.config)
+		sim.startPartitioned(2, 2*time.Minute)
 		time.Sleep(20 * time.Second)
-		if got := w.status(n).Conflict; !strings.Contains(got, cluster) {
+		if got := sim.status(n).Conflict; !strings.Contains(got, cluster) {
 			t.Errorf("conflict = %q, want cluster %s", got, cluster)
 		}
-		w.order(w.nodes[0], lockd.OrderRemove, "n3")
+		sim.execute(sim.nodes[0], lockd.OrderRemove, "n3")
 		time.Sleep(20 * time.Second)
-		if got := w.status(n).Conflict; got != "" {
+		if got := sim.status(n).Conflict; got != "" {
 			t.Errorf("conflict after the removal = %q", got)
 		}
 	})
@@ -271,33 +275,34 @@ func gossipKey(b byte) func(*lockd.Config) {
 }
 
 func TestRaftPortAdmissionRequiresTheGossipKey(t *testing.T) {
-	withTrio(t, func(c *lockd.Config) { expecting(3)(c); gossipKey(1)(c) }, func(_ *testing.T, w *wild) {
-		n := w.add(gossipKey(2))
-		w.run(n)
-		w.wantWaiting(n, "gossip key")
-		n.crash()
-		gossipKey(1)(&n.config)
-		n.config.Join = []string{wildHost(0) + ":7401"}
-		w.run(n)
-		w.await("n1 n2 n3 n4", w.nodes...)
-	})
+	withThreeNodes(t, func(c *lockd.Config) { bootstrapExpect(3)(c); gossipKey(1)(c) },
+		func(_ *testing.T, sim *simCluster) {
+			n := sim.add(gossipKey(2))
+			sim.run(n)
+			sim.wantWaiting(n, "gossip key")
+			n.crash()
+			gossipKey(1)(&n.config)
+			n.config.Join = []string{hostIP(0) + ":7401"}
+			sim.run(n)
+			sim.await("n1 n2 n3 n4", sim.nodes...)
+		})
 }
 
 func TestIntroducingAGossipKeyEvictsNoVoter(t *testing.T) {
 	sized := func(c *lockd.Config) { c.BootstrapExpect, c.DeclaredSize, c.ReplaceAfter = 3, 3, 10*time.Second }
-	withTrio(t, sized, func(t *testing.T, w *wild) {
-		w.order(w.nodes[0], lockd.OrderTransfer, "n1")
-		w.run(w.add(sized))
-		w.await("n1 n2 n3 (n4)", w.nodes...)
-		n := w.nodes[2]
-		n.stop() // A graceful stop leaves gossip.
-		if err := <-n.ended; err != nil && !errors.Is(err, context.Canceled) {
+	withThreeNodes(t, sized, func(t *testing.T, sim *simCluster) {
+		sim.execute(sim.nodes[0], lockd.OrderTransfer, "n1")
+		sim.run(sim.add(sized))
+		sim.await("n1 n2 n3 (n4)", sim.nodes...)
+		n := sim.nodes[2]
+		n.stop() // a graceful stop also leaves gossip
+		if err := <-n.runErr; err != nil && !errors.Is(err, context.Canceled) {
 			t.Fatal(err)
 		}
 		gossipKey(1)(&n.config)
-		w.run(n)
+		sim.run(n)
 		time.Sleep(time.Minute)
-		w.await("n1 n2 n3 (n4)", w.nodes...)
+		sim.await("n1 n2 n3 (n4)", sim.nodes...)
 		if h, err := n.server.Health(t.Context()); err != nil || h.Healthy != 3 {
 			t.Errorf("health = %+v, %v; want 3 healthy voters", h, err)
 		}
@@ -305,13 +310,13 @@ func TestIntroducingAGossipKeyEvictsNoVoter(t *testing.T) {
 }
 
 func TestJoinAcceptsARaftAddress(t *testing.T) {
-	withTrio(t, listing(3), func(t *testing.T, w *wild) {
-		n := w.add(func(c *lockd.Config) { c.Join = []string{wildHost(9)} })
-		w.run(n)
-		w.wantWaiting(n, "no cluster was found")
-		if _, err := n.server.Join(t.Context(), wildHost(0)+":7401"); err != nil {
+	withThreeNodes(t, staticCluster(3), func(t *testing.T, sim *simCluster) {
+		n := sim.add(func(c *lockd.Config) { c.Join = []string{hostIP(9)} })
+		sim.run(n)
+		sim.wantWaiting(n, "no cluster was found")
+		if _, err := n.server.Join(t.Context(), hostIP(0)+":7401"); err != nil {
 			t.Fatal(err)
 		}
-		w.await("n1 n2 n3 n4", w.nodes...)
+		sim.await("n1 n2 n3 n4", sim.nodes...)
 	})
 }

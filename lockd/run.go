@@ -15,123 +15,137 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// parts are goroutines that end together. One that ends before it is told to ends the node.
-type parts struct {
+// taskGroup runs goroutines that are stopped together. A task that returns an error, or returns
+// before its context is done, stops the node.
+type taskGroup struct {
 	wg   sync.WaitGroup
 	fail context.CancelCauseFunc
 }
 
-func (p *parts) run(ctx context.Context, what string, f func(ctx context.Context) error) {
-	p.wg.Go(func() {
+func (g *taskGroup) start(ctx context.Context, name string, f func(ctx context.Context) error) {
+	g.wg.Go(func() {
 		err := f(ctx)
 		switch {
 		case err != nil:
-			p.fail(fmt.Errorf("%s: %w", what, err))
+			g.fail(fmt.Errorf("%s: %w", name, err))
 		case ctx.Err() == nil:
-			p.fail(fmt.Errorf("%s has ended by itself", what))
+			g.fail(fmt.Errorf("%s stopped unexpectedly", name))
 		}
 	})
 }
 
-// run is the life of the node. It returns nil when ctx has ended and the node has stopped gracefully.
-func (n *node) run(ctx, life context.Context) (err error) {
+// run starts the node and blocks until it has stopped. Canceling ctx starts a graceful shutdown,
+// after which run returns nil. Canceling nodeCtx stops the node immediately.
+func (n *node) run(ctx, nodeCtx context.Context) (err error) {
 	defer func() {
-		n.fail(nil) // nothing outlives it
+		n.fail(nil) // cancel all remaining goroutines
 		err = errors.Join(err, n.close())
 	}()
 	if err := n.open(ctx); err != nil {
 		return err
 	}
-	serving := &parts{fail: n.fail}
-	defer serving.wg.Wait()
-	serve, stop := context.WithCancel(life)
+	tasks := &taskGroup{fail: n.fail}
+	defer tasks.wg.Wait()
+	serveCtx, stop := context.WithCancel(nodeCtx)
 	defer stop()
-	if n.http != nil {
-		serving.run(serve, "the HTTP port", func(ctx context.Context) error { return admin.Serve(ctx, n.http, n.httpTLS(), n.handler(), n.log) })
-		serving.run(serve, "the HTTP API", n.api.Run)
+	if n.httpListener != nil {
+		tasks.start(serveCtx, "HTTP server", func(ctx context.Context) error {
+			return admin.Serve(ctx, n.httpListener, n.httpTLS(), n.handler(), n.log)
+		})
+		tasks.start(serveCtx, "HTTP API", n.api.Run)
 	}
 	if n.gossip != nil {
-		serving.run(serve, "gossip", n.gossip.Run)
+		tasks.start(serveCtx, "gossip", n.gossip.Run)
 	}
-	joining, cancel := context.WithCancelCause(life)
+	joinCtx, cancel := context.WithCancelCause(nodeCtx)
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })()
-	switch err := n.join(joining); {
+	switch err := n.join(joinCtx); {
 	case err == nil:
-		return n.serve(ctx, life, serve, serving, stop)
-	case life.Err() != nil:
-		return context.Cause(life)
+		return n.serve(ctx, nodeCtx, serveCtx, tasks, stop)
+	case nodeCtx.Err() != nil:
+		return context.Cause(nodeCtx)
 	case ctx.Err() != nil:
-		n.log.Info("stopped before the cluster was complete", slog.Any("error", err))
+		n.log.Info("stopped before joining a cluster", slog.Any("error", err))
 		return nil
 	default:
 		return err
 	}
 }
 
-// serve runs until ctx or the life of the node ends, and then stops what runs in the order in which it depends on each other.
-func (n *node) serve(ctx, life, serve context.Context, serving *parts, stop context.CancelFunc) error {
-	unobserve, err := n.observe()
+// serve starts the remaining tasks and blocks until ctx or nodeCtx is done. It then stops the
+// components in dependency order.
+func (n *node) serve(ctx, nodeCtx, serveCtx context.Context, tasks *taskGroup, stop context.CancelFunc) error {
+	unregister, err := n.registerGauges()
 	if err != nil {
 		return errors.Join(err, n.raft.Close())
 	}
-	keeping := &parts{fail: n.fail}
-	keep, stopKeeping := context.WithCancel(context.WithoutCancel(life))
-	defer stopKeeping()
-	keeping.run(keep, "the state", n.state.Run)
-	serving.run(serve, "the leader's work", n.leader.Run)
-	serving.run(serve, "the client port", n.clients.Run)
-	serving.run(serve, "the directory of nodes", func(ctx context.Context) error {
+	storageTasks := &taskGroup{fail: n.fail}
+	storageCtx, stopStorage := context.WithCancel(context.WithoutCancel(nodeCtx))
+	defer stopStorage()
+	storageTasks.start(storageCtx, "replica", n.state.Run)
+	tasks.start(serveCtx, "leader loop", n.leader.Run)
+	tasks.start(serveCtx, "client port", n.clients.Run)
+	tasks.start(serveCtx, "node directory", func(ctx context.Context) error {
 		return n.directory.Run(ctx, n.transport, n.clients.Announce)
 	})
-	serving.run(serve, "the watch of the disk", func(ctx context.Context) error { return n.disk.Run(ctx, n.raft.Node) })
-	serving.run(serve, "the watch of the budgets", func(ctx context.Context) error { return n.budget.Watch(ctx, n.clients, n.log) })
-	serving.run(serve, "the watch of the cluster", n.followRole)
-	serving.run(serve, "the watch for a leader", n.cluster.TellNoLeader)
-	serving.run(serve, "the membership check", func(ctx context.Context) error {
-		return n.cluster.WatchRemoval(ctx, n.removalChanged)
+	tasks.start(serveCtx, "disk monitor", func(ctx context.Context) error { return n.disk.Run(ctx, n.raft.Node) })
+	tasks.start(serveCtx, "budget monitor",
+		func(ctx context.Context) error { return n.budget.Watch(ctx, n.clients, n.log) })
+	tasks.start(serveCtx, "role monitor", n.followRole)
+	tasks.start(serveCtx, "leader monitor", n.cluster.TellNoLeader)
+	tasks.start(serveCtx, "removal monitor", func(ctx context.Context) error {
+		return n.cluster.WatchRemoval(ctx, n.onRemovalChange)
 	})
-	if n.isReached() {
-		serving.run(serve, "the watch of the address", n.cluster.AnnounceAddress)
+	if n.expectsPeers() {
+		tasks.start(serveCtx, "address announcer", n.cluster.AnnounceAddress)
 	}
 	if n.gossip != nil {
-		serving.run(serve, "the gossip check", n.cluster.JoinLeaderGossip)
+		tasks.start(serveCtx, "gossip monitor", n.cluster.JoinLeaderGossip)
 	}
-	serving.run(serve, "the care of the cluster", n.cluster.Autopilot)
-	serving.run(serve, "membership", n.monitor.Run)
-	serving.run(serve, "the cluster version", n.cluster.RaiseVersion)
-	serving.wg.Go(func() { n.awaitReady(serve) })
-	serving.wg.Go(func() { n.applyRestoreSettings(serve) })
-	serving.wg.Go(func() { n.awaitFailure(serve) })
+	tasks.start(serveCtx, "autopilot", n.cluster.Autopilot)
+	tasks.start(serveCtx, "membership", n.monitor.Run)
+	tasks.start(serveCtx, "cluster version upgrade", n.cluster.RaiseVersion)
+	tasks.wg.Go(func() { n.awaitReady(serveCtx) })
+	tasks.wg.Go(func() { n.applyRestoreSettings(serveCtx) })
+	tasks.wg.Go(func() { n.awaitFailure(serveCtx) })
 
 	select {
-	case <-life.Done():
+	case <-nodeCtx.Done():
 	case <-ctx.Done():
-		n.retire(life)
+		n.drain(nodeCtx)
 	}
-	err = errors.Join(context.Cause(life), unobserve())
+	err = errors.Join(context.Cause(nodeCtx), unregister())
 	stop()
-	serving.wg.Wait()
-	closed := n.raft.Close() // before the store: nothing may be sent or applied once it is closed
-	stopKeeping()
-	keeping.wg.Wait()
+	tasks.wg.Wait()
+	// Close Raft before the store, because no message may be sent or entry applied after the store
+	// is closed.
+	closeErr := n.raft.Close()
+	stopStorage()
+	storageTasks.wg.Wait()
 	if err == nil {
-		err = errors.Join(context.Cause(life), closed)
+		err = errors.Join(context.Cause(nodeCtx), closeErr)
 	}
 	n.log.Info("stopped", slog.Bool("gracefully", err == nil))
 	return err
 }
 
-// observe shows the node's gauges until the function that it returns is called.
-func (n *node) observe() (stop func() error, err error) {
-	o := metrics.Observed{Table: n.state.View, Status: n.raft.Status, Name: n.directory.Name, Gossip: n.gossip, Most: n.budget.Most()}
+// registerGauges exports the node's gauges until stop is called.
+func (n *node) registerGauges() (stop func() error, err error) {
+	o := metrics.Observed{
+		Table:  n.state.View,
+		Status: n.raft.Status,
+		Name:   n.directory.Name,
+		Gossip: n.gossip,
+		Most:   n.budget.Most(),
+	}
 	o.Relays = func() (relayed, missed uint64) {
 		s := n.relays.Stats()
 		return s.Relayed, s.Missed
 	}
-	o.Budgets = func(show func(name string, used, limit uint64)) {
+	o.Budgets = func(observe func(name string, used, limit uint64)) {
 		for _, b := range n.budget.All(n.clients) {
-			show(b.Name, b.Used, b.Limit)
+			observe(b.Name, b.Used, b.Limit)
 		}
 	}
 	o.Identities, o.Removal = n.clients.Identities, n.cluster.Removal
@@ -142,9 +156,9 @@ func (n *node) observe() (stop func() error, err error) {
 	return n.metrics.Observe(o)
 }
 
-// removalChanged stops serving clients when the node has been removed, and resumes if removal is
+// onRemovalChange stops serving clients when the node has been removed, and resumes if removal is
 // nil.
-func (n *node) removalChanged(removal error) {
+func (n *node) onRemovalChange(removal error) {
 	n.clients.SetRemoved(removal)
 	if removal != nil {
 		n.api.Interrupt(removal)
@@ -153,36 +167,38 @@ func (n *node) removalChanged(removal error) {
 }
 
 // followRole logs changes of the node's role, except for repeated pre-votes, and passes each new
-// configuration to the parts that depend on it.
+// configuration to the components that depend on it.
 //
 // A leader can overwrite an uncommitted configuration with another one at the same index. The
-// configuration is therefore also compared in each new term, and so before this node leads.
+// configuration is therefore also compared in each new term, which happens before this node can
+// become the leader.
 func (n *node) followRole(ctx context.Context) error {
 	var last, logged raft.Standing
 	var config raft.Config
 	for {
-		at, changed := n.role.Get()
-		told := raft.Standing{Role: at.Role, Term: at.Term, Leader: at.Leader}
-		if told != logged && at.Role != raft.PreCandidate {
-			logged = told
-			n.log.Info("role changed", slog.String("role", at.Role.String()), slog.Uint64("term", uint64(at.Term)),
-				slog.String("leader", n.directory.Name(at.Leader)))
+		state, changed := n.role.Get()
+		current := raft.Standing{Role: state.Role, Term: state.Term, Leader: state.Leader}
+		if current != logged && state.Role != raft.PreCandidate {
+			logged = current
+			n.log.Info("role changed", slog.String("role", state.Role.String()),
+				slog.Uint64("term", uint64(state.Term)),
+				slog.String("leader", n.directory.Name(state.Leader)))
 		}
-		if at.Config != last.Config || at.Term != last.Term {
+		if state.Config != last.Config || state.Term != last.Term {
 			s, _, err := n.raft.Status(ctx)
 			if err == nil && !bytes.Equal(s.Config.AppendBinary(nil), config.AppendBinary(nil)) {
 				config = s.Config
 				n.directory.SetConfig(s.Config)
 				n.clients.SetMembers(s.Config)
 				n.clients.Announce() // clients stop dialing a removed node
-				n.relayRule.config.Store(&s.Config)
+				n.relayPolicy.config.Store(&s.Config)
 				n.skipRaftSeeds(s.Config)
 				if err := n.participant.Admit(s.Config); err != nil {
 					return err
 				}
 			}
 		}
-		last = at
+		last = state
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -191,44 +207,45 @@ func (n *node) followRole(ctx context.Context) error {
 	}
 }
 
-// retire hands over and lets the clients go, within the time there is for it.
-func (n *node) retire(life context.Context) {
+// drain transfers leadership and disconnects the clients gracefully, within Config.DrainTimeout.
+func (n *node) drain(nodeCtx context.Context) {
 	n.log.Info("stopping")
-	ctx, cancel := context.WithTimeoutCause(life, n.config.DrainTimeout, errDrainTimeout)
+	ctx, cancel := context.WithTimeoutCause(nodeCtx, n.config.DrainTimeout, errDrainTimeout)
 	defer cancel()
 	if n.config.LeaveOnTerminate {
 		n.leave(ctx)
 	}
-	if err := n.handOver(ctx); err != nil {
-		n.log.Warn("nobody has taken over leadership yet", slog.Any("error", err))
+	if err := n.transferLeadership(ctx); err != nil {
+		n.log.Warn("leadership transfer did not complete", slog.Any("error", err))
 	}
 	n.api.Close(ctx)
 	if err := n.clients.Drain(ctx); err != nil {
-		n.log.Warn("not every client has gone in peace", slog.Any("error", err))
+		n.log.Warn("not all clients disconnected gracefully", slog.Any("error", err))
 	}
 }
 
-// leave removes the node from the cluster for good, if the others have a majority without it.
+// leave permanently removes the node from the cluster if the remaining nodes have a quorum.
 func (n *node) leave(ctx context.Context) {
-	if n.leads() {
-		if err := n.handOver(ctx); err != nil {
-			n.log.Warn("nobody has taken over leadership yet", slog.Any("error", err))
+	if n.isLeader() {
+		if err := n.transferLeadership(ctx); err != nil {
+			n.log.Warn("leadership transfer did not complete", slog.Any("error", err))
 		}
 	}
-	done, err := n.cluster.Order(ctx, peers.Order{Kind: peers.OrderRemove, Node: n.id.Peer().String()})
+	result, err := n.cluster.Order(ctx, peers.Order{Kind: peers.OrderRemove, Node: n.id.Peer().String()})
 	if err != nil {
-		n.log.Warn("this node stays in the configuration of the cluster", slog.Any("error", err))
+		n.log.Warn("failed to leave the cluster; this node remains a member", slog.Any("error", err))
 		return
 	}
-	n.log.Info("this node has left the cluster", slog.String("done", done))
+	n.log.Info("left the cluster", slog.String("done", result))
 }
 
-var errDrainTimeout = errors.New("the time for a graceful stop is over")
+var errDrainTimeout = errors.New("drain timeout exceeded")
 
-// handOver gives leadership to another node and lets that begin, so that clients miss a round trip instead of an election. Where all
-// nodes stop at once there is nobody to wait for.
-func (n *node) handOver(ctx context.Context) error {
-	if !n.leads() || n.alone(ctx) {
+// transferLeadership transfers leadership to another voter and waits briefly for the new leader, so
+// that clients are delayed by a round trip instead of an election. The waits are bounded because
+// all nodes may be stopping at the same time.
+func (n *node) transferLeadership(ctx context.Context) error {
+	if !n.isLeader() || n.isSoleVoter(ctx) {
 		return nil
 	}
 	err := n.raft.Transfer(ctx, raft.PeerID{})
@@ -241,24 +258,26 @@ func (n *node) handOver(ctx context.Context) error {
 	return err
 }
 
-// alone reports whether nobody else votes.
-func (n *node) alone(ctx context.Context) bool {
+// isSoleVoter reports whether the cluster has only one voter.
+func (n *node) isSoleVoter(ctx context.Context) bool {
 	s, _, err := n.raft.Status(ctx)
 	return err == nil && len(s.Config.Voters) == 1
 }
 
-// awaitReady tells when the node serves: it knows a leader, and has applied what that had committed.
+// awaitReady calls Config.Ready once the node has a leader and has applied the entries that the
+// leader had committed.
 func (n *node) awaitReady(ctx context.Context) {
 	if _, err := n.raft.Read(ctx); err != nil {
-		return // awaitFailure tells why
+		return // awaitFailure reports the error
 	}
-	_ = n.role.Await(ctx, n.config.ElectionTimeout, func(s raft.Standing) bool { return !s.Leader.IsZero() }) // /ready says so by then
+	// Wait for the role update, so that /ready succeeds by the time that the callback runs.
+	_ = n.role.Await(ctx, n.config.ElectionTimeout, func(s raft.Standing) bool { return !s.Leader.IsZero() })
 	if n.config.Ready != nil {
-		n.config.Ready(n.listens())
+		n.config.Ready(n.listenAddresses())
 	}
 }
 
-// awaitFailure ends the node with its raft.
+// awaitFailure stops the node if Raft fails.
 func (n *node) awaitFailure(ctx context.Context) {
 	select {
 	case <-ctx.Done():

@@ -7,88 +7,95 @@ import (
 	"sync"
 )
 
-// Errors of a Server.
+// Errors returned by the methods of [Server].
 var (
-	// ErrClosed is returned by Run after Close.
-	ErrClosed = errors.New("the node was closed")
-	// ErrNotRunning is returned by the methods that ask a node that has not begun to run, or has ended.
-	ErrNotRunning = errors.New("lockd: the node does not run")
+	// ErrClosed is wrapped by the error that [Server.Run] returns after a call to [Server.Close].
+	ErrClosed = errors.New("server closed")
+	// ErrNotRunning is returned by methods that require a running node if the node has not started
+	// yet or has stopped.
+	ErrNotRunning = errors.New("lockd: node is not running")
 )
 
-// Server is one node of a cluster.
+// A Server is one node of a cluster. Create it with [New] and start it with [Server.Run].
 type Server struct {
 	config Config
 
-	mu   sync.Mutex // guards the fields below
-	used bool
-	end  context.CancelCauseFunc // ends the run at once; nil before it
-	done chan struct{}           // closed when the run has ended; nil before it
-	node *node                   // nil before and after the run
+	mu     sync.Mutex // guards the fields below
+	used   bool
+	cancel context.CancelCauseFunc // stops the node immediately; nil before Run
+	done   chan struct{}           // closed when Run returns; nil before Run
+	node   *node                   // non-nil only during Run
 }
 
-// New checks the configuration. It neither listens nor opens the data directory: Run does.
+// New validates the configuration and returns a Server. It does not open any ports or the data
+// directory; [Server.Run] does that.
 func New(c Config) (*Server, error) {
 	if err := c.Validate(); err != nil {
 		return nil, fmt.Errorf("lockd: %w", err)
 	}
-	return &Server{config: c.filled()}, nil
+	return &Server{config: c.withDefaults()}, nil
 }
 
-// Run runs the node until ctx ends, and then stops it gracefully: it hands over its leadership, answers what is under way, tells
-// its clients to go elsewhere and makes its state durable, all within Config.DrainTimeout. It returns nil then. Any other end is an
-// error that says what helps. The first start of a cluster blocks until all its nodes have been started. Run is called once.
+// Run runs the node until ctx is done, and then shuts it down gracefully and returns nil. A
+// graceful shutdown transfers leadership, completes in-flight requests, notifies clients to
+// reconnect to another node, and flushes the state to disk, all within Config.DrainTimeout.
+//
+// If the node stops for any other reason, Run returns an error, which suggests a remedy where
+// possible. On the first start of a cluster, the node does not serve until all initial nodes have
+// started. Run may be called only once.
 func (s *Server) Run(ctx context.Context) error {
-	// What runs must outlive ctx by the graceful stop.
-	life, end := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer end(nil)
-	n, err := s.begin(end)
+	// The components must keep running during the graceful shutdown, after ctx is done.
+	nodeCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancel(nil)
+	n, err := s.startRun(cancel)
 	if err != nil {
 		return err
 	}
-	defer s.over()
-	if err := n.run(ctx, life); err != nil {
-		return fmt.Errorf("lockd: %w", n.explain(err))
+	defer s.finishRun()
+	if err := n.run(ctx, nodeCtx); err != nil {
+		return fmt.Errorf("lockd: %w", n.withAdvice(err))
 	}
 	return nil
 }
 
-func (s *Server) begin(end context.CancelCauseFunc) (*node, error) {
+func (s *Server) startRun(cancel context.CancelCauseFunc) (*node, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.used && s.end == nil: // Close was quicker
+	case s.used && s.cancel == nil: // Close was called before Run
 		return nil, fmt.Errorf("lockd: %w", ErrClosed)
 	case s.used:
-		return nil, errors.New("lockd: a Server runs once")
+		return nil, errors.New("lockd: Run called more than once")
 	}
 	s.used = true
-	s.node, s.end, s.done = newNode(&s.config, end), end, make(chan struct{})
+	s.node, s.cancel, s.done = newNode(&s.config, cancel), cancel, make(chan struct{})
 	return s.node, nil
 }
 
-func (s *Server) over() {
+func (s *Server) finishRun() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.node = nil
 	close(s.done)
 }
 
-// Close stops the node at once, as a crash would: nothing is handed over, nobody is told. Run then returns ErrClosed. It also cuts
-// short a graceful stop. Close returns when Run has, and never fails.
+// Close stops the node immediately, as a crash would, without transferring leadership or notifying
+// clients. It also aborts a graceful shutdown. [Server.Run] then returns an error that wraps
+// [ErrClosed]. Close waits for Run to return, and always returns nil.
 func (s *Server) Close() error {
 	s.mu.Lock()
 	s.used = true
-	end, done := s.end, s.done
+	cancel, done := s.cancel, s.done
 	s.mu.Unlock()
-	if end != nil {
-		end(ErrClosed)
+	if cancel != nil {
+		cancel(ErrClosed)
 		<-done
 	}
 	return nil
 }
 
-// current returns the node that runs.
-func (s *Server) current() (*node, error) {
+// runningNode returns the node, or ErrNotRunning if Run is not in progress.
+func (s *Server) runningNode() (*node, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.node == nil {
@@ -97,43 +104,47 @@ func (s *Server) current() (*node, error) {
 	return s.node, nil
 }
 
-// open returns the node that runs, once it listens.
-func (s *Server) open() (*node, error) {
-	n, err := s.current()
+// openedNode is like runningNode, but also returns ErrNotRunning if the node is not listening yet.
+func (s *Server) openedNode() (*node, error) {
+	n, err := s.runningNode()
 	if err == nil && !n.hasOpened() {
 		err = ErrNotRunning
 	}
 	return n, err
 }
 
-// Addresses returns where the node listens; they are empty until it does.
+// Addresses returns the node's listen addresses. They are empty until the node is listening.
 func (s *Server) Addresses() Addresses {
-	n, err := s.current()
+	n, err := s.runningNode()
 	if err != nil {
 		return Addresses{}
 	}
-	return n.listens()
+	return n.listenAddresses()
 }
 
-// Status describes the node as it is. It blocks for a turn of its loop at most.
+// Status returns the current status of the node. It blocks for at most one iteration of the Raft
+// loop.
 func (s *Server) Status(ctx context.Context) (NodeStatus, error) {
-	n, err := s.current()
+	n, err := s.runningNode()
 	if err != nil {
 		return NodeStatus{}, err
 	}
 	return n.status(ctx)
 }
 
-// HandOver gives leadership to another node, if this one has it, so that clients miss a round trip instead of an election. It blocks
-// until the other one leads. An error, such as the cause of ctx, says that nobody has taken over so far; this node may lead on then.
-// In a cluster of one node nothing happens.
+// TransferLeadership transfers leadership to another node and waits until that node is the leader.
+// Clients are then delayed by a round trip instead of an election. It does nothing if this node is
+// not the leader or is the only voter.
+//
+// An error, such as the cause of ctx, means that the transfer has not completed. This node may then
+// still be the leader.
 func (s *Server) HandOver(ctx context.Context) error {
-	n, err := s.current()
+	n, err := s.runningNode()
 	if err != nil {
 		return err
 	}
 	if !n.hasJoined() {
 		return errJoining
 	}
-	return n.handOver(ctx)
+	return n.transferLeadership(ctx)
 }

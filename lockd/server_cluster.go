@@ -12,42 +12,45 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Init creates a cluster of this node alone; every other node that it gossips with joins it. The node must have been started with
-// Config.Join and have found no cluster, and all nodes that it sees must agree. Init returns when the
-// cluster is created, or why it is not; nothing has changed then.
+// Init creates a cluster with this node as its only member. The nodes that it has discovered via
+// gossip then join that cluster. The node must have been started with Config.Join and must not have
+// found a cluster, and all discovered nodes must agree.
+//
+// Init returns once the cluster exists. If it returns an error, nothing has changed.
 func (s *Server) Init(ctx context.Context) error {
-	n, err := s.current()
+	n, err := s.runningNode()
 	if err != nil {
 		return err
 	}
-	return n.init(ctx)
+	return n.initCluster(ctx)
 }
 
-func (n *node) init(ctx context.Context) error {
-	if n.hasJoined() || !n.config.joins() {
+func (n *node) initCluster(ctx context.Context) error {
+	if n.hasJoined() || !n.config.discoversCluster() {
 		return bootstrap.ErrHasCluster
 	}
 	return n.initRequests.Create(ctx, n.joined)
 }
 
-// NobodyMet is a substring of the error that Join returns if no node responds at the address. New
-// code should compare [ErrorCodeOf] with [CodeSeedUnreachable] instead.
+// SeedUnreachableText is a substring of the error that [Server.Join] returns if no node responds at
+// the address. New code should compare [ErrorCodeOf] with [CodeSeedUnreachable] instead.
 const NobodyMet = peers.LegacySeedUnreachable
 
-// Join looks for a cluster at a gossip or Raft address, in the format of membership.ParseSeed. It
-// returns when this node has been admitted, or with the reason why it has not. The node must have
-// been started with Config.Join or Config.BootstrapExpect and have no cluster yet; if it is already
-// in that cluster, Join reports that without an error. Unlike Config.Join, the address is not used
-// again after a restart.
+// Join searches for a cluster at a gossip or Raft address, in the format of membership.ParseSeed.
+// It blocks until this node has been admitted and returns a description of the result.
+//
+// The node must have been started with Config.Join or Config.BootstrapExpect and must not have a
+// cluster yet. If it is already a member of that cluster, Join reports that without an error.
+// Unlike Config.Join, the address is not used again after a restart.
 func (s *Server) Join(ctx context.Context, seed string) (string, error) {
-	n, err := s.open()
+	n, err := s.openedNode()
 	if err != nil {
 		return "", err
 	}
-	return n.seekAt(ctx, seed)
+	return n.joinSeed(ctx, seed)
 }
 
-func (n *node) seekAt(ctx context.Context, text string) (string, error) {
+func (n *node) joinSeed(ctx context.Context, text string) (string, error) {
 	seed, err := membership.ParseSeed(text)
 	if err != nil {
 		return "", err
@@ -55,30 +58,32 @@ func (n *node) seekAt(ctx context.Context, text string) (string, error) {
 	if n.gossip == nil {
 		return "", errNoGossip
 	}
-	already := n.hasJoined()
-	if err := n.waits.get(); !already && errors.Is(err, bootstrap.ErrRestoreBlocked) {
+	wasJoined := n.hasJoined()
+	if err := n.bootstrapErr.get(); !wasJoined && errors.Is(err, bootstrap.ErrRestoreBlocked) {
 		return "", err
 	}
 	n.finder.AddSeed(seed)
 	gossipErr := n.gossip.Join(ctx, seed)
-	if gossipErr != nil && (already || !n.joinsWithin(ctx, raftSeedTimeout)) {
+	if gossipErr != nil && (wasJoined || !n.joinsWithin(ctx, raftSeedTimeout)) {
 		return "", peers.WithCode(CodeSeedUnreachable, fmt.Errorf(NobodyMet+": %w", gossipErr))
 	}
-	if already {
-		return n.cluster.Admission(ctx, "in the cluster %x already")
+	if wasJoined {
+		return n.cluster.Admission(ctx, "already a member of cluster %x")
 	}
 	if clusters, _ := bootstrap.ClustersOf(n.gossip.Members()); len(clusters) == 0 && gossipErr == nil {
-		return "", errors.New("the node there has no cluster either; they know each other now: \"lockd cluster init\" on one of them founds one")
+		return "", errors.New("the node at that address has no cluster either; the nodes are now connected, " +
+			"so run \"lockd cluster init\" on one of them to create a cluster")
 	}
 	select {
 	case <-n.joined:
 	case <-ctx.Done():
-		return "", errors.Join(context.Cause(ctx), n.waits.get())
+		return "", errors.Join(context.Cause(ctx), n.bootstrapErr.get())
 	}
-	if err := n.role.Wait(ctx, func(at raft.Standing) bool { return at.Config > 0 }); err != nil {
-		return "", fmt.Errorf("the cluster %x is found, and its leader has not let this node in yet: %w", n.id.Cluster(), err)
+	if err := n.role.Wait(ctx, func(state raft.Standing) bool { return state.Config > 0 }); err != nil {
+		return "", fmt.Errorf("found cluster %x, but its leader has not admitted this node yet: %w",
+			n.id.Cluster(), err)
 	}
-	return n.cluster.Admission(ctx, "let into the cluster %x")
+	return n.cluster.Admission(ctx, "now a member of cluster %x")
 }
 
 // raftSeedTimeout is how long Join waits for a cluster to be found at an address that is not a
@@ -97,59 +102,61 @@ func (n *node) joinsWithin(ctx context.Context, timeout time.Duration) bool {
 	}
 }
 
-// Order asks for a change of the cluster.
+// A ClusterCommand is an admin command that changes cluster membership or leadership. See
+// [Server.Execute].
 type Order = peers.Order
 
-// OrderKind says what an Order asks for.
+// CommandKind selects the operation of a ClusterCommand.
 type OrderKind = peers.OrderKind
 
-// Kinds of orders.
+// Kinds of cluster commands.
 const (
-	OrderRemove   = peers.OrderRemove   // take a node out of the cluster
-	OrderPromote  = peers.OrderPromote  // make a learner a voter
-	OrderDemote   = peers.OrderDemote   // make a voter a learner
-	OrderTransfer = peers.OrderTransfer // make a voter the leader; without a name, any
-	OrderEndWait  = peers.OrderEndWait  // end the wait after a restore or recovery; see [Server.EndWait]
+	OrderRemove   = peers.OrderRemove   // remove a node from the cluster
+	OrderPromote  = peers.OrderPromote  // promote a learner to voter
+	OrderDemote   = peers.OrderDemote   // demote a voter to learner
+	OrderTransfer = peers.OrderTransfer // transfer leadership to the named voter, or to any voter
+	OrderEndWait  = peers.OrderEndWait  // end the wait after a restore; see [Server.EndWait]
 )
 
-// ErrNode is wrapped by the error of an order that names no node of the cluster, or two.
+// ErrNode is wrapped by the error of a cluster command whose node name is unknown or ambiguous.
 var ErrNode = peers.ErrNode
 
-// Order changes the cluster, through its leader, and says what was done. The error wraps membership.ErrQuorum when the change would
-// leave too few healthy voters, or ErrNode when there is no such node. After an error of the network or of ctx it may have been done.
-func (s *Server) Order(ctx context.Context, o Order) (string, error) {
-	n, err := s.current()
+// Execute runs a cluster command on the leader and returns a description of the result. The error
+// wraps membership.ErrQuorum if the change would leave too few healthy voters, or [ErrNode] if the
+// node does not exist. After a network or context error, the command may still have been applied.
+func (s *Server) Order(ctx context.Context, cmd Order) (string, error) {
+	n, err := s.runningNode()
 	if err != nil {
 		return "", err
 	}
-	return n.order(ctx, o)
+	return n.execute(ctx, cmd)
 }
 
-// Removed is the prefix of the error message of a node that was removed from its cluster. New code
-// should compare [ErrorCodeOf] with [CodeRemoved] instead.
+// RemovedText is the prefix of the error message of a node that was removed from its cluster. New
+// code should compare [ErrorCodeOf] with [CodeRemoved] instead.
 const Removed = peers.LegacyRemoved
 
-// ClusterHealth is what the leader knows of the nodes of its cluster.
+// ClusterHealth is the leader's report on the health of all members.
 type ClusterHealth = peers.ClusterHealth
 
-// ServerHealth is one node, as the leader sees it.
+// ServerHealth is the health of one member, as observed by the leader.
 type ServerHealth = peers.ServerHealth
 
-// Health tells how the nodes of the cluster are, as the leader sees them, which is asked. It waits up to two seconds for the
-// report of a leader, and then fails.
+// Health requests the cluster health report from the leader. It returns an error if no leader
+// provides a report within two seconds.
 func (s *Server) Health(ctx context.Context) (*ClusterHealth, error) {
-	n, err := s.current()
+	n, err := s.runningNode()
 	if err != nil {
 		return nil, err
 	}
 	return n.health(ctx)
 }
 
-func (n *node) order(ctx context.Context, o Order) (string, error) {
+func (n *node) execute(ctx context.Context, cmd Order) (string, error) {
 	if !n.hasJoined() {
 		return "", errJoining
 	}
-	return n.cluster.Order(ctx, o)
+	return n.cluster.Order(ctx, cmd)
 }
 
 func (n *node) health(ctx context.Context) (*ClusterHealth, error) {
@@ -159,43 +166,46 @@ func (n *node) health(ctx context.Context) (*ClusterHealth, error) {
 	return n.cluster.Health(ctx)
 }
 
-// GossipMember is a node as this one sees it by gossip.
+// GossipMember describes a node that is known via gossip.
 type GossipMember struct {
 	Name     string    `json:"name"`
 	ID       string    `json:"id"`
-	Cluster  string    `json:"cluster"` // empty: it has none yet
-	Gossip   string    `json:"gossip"`  // addresses
+	Cluster  string    `json:"cluster"` // cluster ID; empty if the node has no cluster yet
+	Gossip   string    `json:"gossip"`  // address of the gossip port
 	Raft     string    `json:"raft"`
 	Client   string    `json:"client"`
 	Status   string    `json:"status"` // alive, failed or left
-	Since    time.Time `json:"since"`  // of the status
+	Since    time.Time `json:"since"`  // time of the last status change
 	Zone     string    `json:"zone,omitempty"`
 	Build    string    `json:"build,omitempty"`
-	Joining  bool      `json:"joining,omitempty"`   // it asks to be let into the cluster
-	NonVoter bool      `json:"non_voter,omitempty"` // it wants to stay a learner
-	Key      string    `json:"key,omitempty"`       // that it encrypts with
-	Keys     []string  `json:"keys,omitempty"`      // that it can decrypt with
+	Joining  bool      `json:"joining,omitempty"`   // the node is requesting admission
+	NonVoter bool      `json:"non_voter,omitempty"` // the node is configured to stay a learner
+	Key      string    `json:"key,omitempty"`       // ID of the key used for encryption
+	Keys     []string  `json:"keys,omitempty"`      // IDs of all keys accepted for decryption
 }
 
-// GossipMembers returns the nodes that this one knows by gossip, itself too; none if it does not gossip. It fails before the node
-// listens.
+// GossipMembers returns the nodes that are known via gossip, including this one. The list is empty
+// if gossip is disabled. It returns [ErrNotRunning] if the node is not listening yet.
 func (s *Server) GossipMembers() ([]GossipMember, error) {
-	n, err := s.open()
+	n, err := s.openedNode()
 	if err != nil {
 		return nil, err
 	}
 	return n.gossipMembers(), nil
 }
 
-// RotateKeys takes a step of a rotation of the gossip keys on all nodes: install a new one, use it, remove the old one. It returns when
-// all have followed. The error wraps membership.ErrMembersMissing when a node of the cluster is not there, or goes before it has followed,
-// and membership.ErrKeyOrder when a step before it is missing: nothing has changed then. After any error the same order again is safe.
-func (s *Server) RotateKeys(ctx context.Context, o KeyOrder) error {
-	n, err := s.open()
+// RotateKeys performs one step of a gossip key rotation on all nodes, and returns when all have
+// completed it. A rotation has three steps: install the new key, use it, and remove the old key.
+//
+// The error wraps membership.ErrMembersMissing if a member is unreachable or fails during the step.
+// It wraps membership.ErrKeyOrder if an earlier step was skipped, in which case nothing has
+// changed. The command is safe to retry after any error.
+func (s *Server) RotateKeys(ctx context.Context, cmd KeyOrder) error {
+	n, err := s.openedNode()
 	if err != nil {
 		return err
 	}
-	return n.rotate(ctx, o)
+	return n.rotateKeys(ctx, cmd)
 }
 
 func (n *node) gossipMembers() []GossipMember {
@@ -205,8 +215,17 @@ func (n *node) gossipMembers() []GossipMember {
 	var list []GossipMember
 	for _, m := range n.gossip.Members() {
 		g := GossipMember{
-			Name: m.Name, ID: peers.IDOf(m.Peer).String(), Gossip: m.Address.String(), Raft: m.Raft, Client: m.Client, Status: m.Status.String(),
-			Since: m.Since, Zone: m.Zone, Build: m.Build, Joining: m.Joining, NonVoter: m.NonVoter,
+			Name:     m.Name,
+			ID:       peers.IDOf(m.Peer).String(),
+			Gossip:   m.Address.String(),
+			Raft:     m.Raft,
+			Client:   m.Client,
+			Status:   m.Status.String(),
+			Since:    m.Since,
+			Zone:     m.Zone,
+			Build:    m.Build,
+			Joining:  m.Joining,
+			NonVoter: m.NonVoter,
 		}
 		if m.Cluster != (membership.ClusterID{}) {
 			g.Cluster = m.Cluster.String()

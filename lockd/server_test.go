@@ -22,70 +22,75 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
-// A lock goes from one session to another, over different nodes; all nodes tell the same.
-func exercise(t *testing.T, dial func(context.Context, string) (net.Conn, error), endpoints []string) {
+// checkLockHandoff passes a lock between two sessions on different nodes, and checks that all nodes
+// report the same state.
+func checkLockHandoff(t *testing.T, dial func(context.Context, string) (net.Conn, error), endpoints []string) {
 	t.Helper()
 	first, last := connect(t, dial, endpoints[0]), connect(t, dial, endpoints[len(endpoints)-1])
 	a, b := first.open(1, 10*time.Second), last.open(2, 10*time.Second)
 	held := first.acquire(a, 1, "jobs/nightly", 0)
 	if held.Code != wire.Granted || held.Token == 0 {
-		t.Fatalf("the first Acquire got %+v, want a grant with a token", held)
+		t.Fatalf("first Acquire: got %+v, want a grant with a token", held)
 	}
 	if got := last.acquire(b, 1, "jobs/nightly", 0); got.Code != wire.Held {
-		t.Fatalf("a try for a held lock got %v, want held", got.Code)
+		t.Fatalf("Acquire of a held lock without waiting: got %v, want Held", got.Code)
 	}
 	if got := last.acquire(b, 2, "jobs/nightly", wire.Forever); got.Code != wire.Queued {
-		t.Fatalf("a wait for a held lock got %v, want queued", got.Code)
+		t.Fatalf("Acquire of a held lock with waiting: got %v, want Queued", got.Code)
 	}
 	for i, address := range endpoints {
 		c := connect(t, dial, address)
-		if got := c.get("jobs/nightly"); !got.Found || len(got.Lock.Holders) != 1 || got.Lock.Holders[0].Token != held.Token || got.Lock.Queue != 1 {
-			t.Errorf("node %d tells %+v, want one holder with token %d and one waiter", i, got.Lock, held.Token)
+		if got := c.get("jobs/nightly"); !got.Found || len(got.Lock.Holders) != 1 ||
+			got.Lock.Holders[0].Token != held.Token || got.Lock.Queue != 1 {
+			t.Errorf("Get via node %d: got %+v, want one holder with token %d and one waiter", i, got.Lock, held.Token)
 		}
 	}
-	if answer := first.keepAlive(a); answer.Verdict != 1 {
-		t.Errorf("a KeepAlive was answered with verdict %d, want renewed", answer.Verdict)
+	if resp := first.keepAlive(a); resp.Verdict != 1 {
+		t.Errorf("KeepAlive via the first node: got status %d, want renewed", resp.Verdict)
 	}
-	if answer := last.keepAlive(b); answer.Verdict != 1 {
-		t.Errorf("a KeepAlive over the last node was answered with verdict %d, want renewed", answer.Verdict)
+	if resp := last.keepAlive(b); resp.Verdict != 1 {
+		t.Errorf("KeepAlive via the last node: got status %d, want renewed", resp.Verdict)
 	}
 	if code := first.release(a, 2, "jobs/nightly", held.Token); code != wire.OK {
-		t.Fatalf("Release: %v", code)
+		t.Fatalf("Release: got %v, want OK", code)
 	}
-	over, _ := last.push(10*time.Second, func(m wire.Message) bool { _, ok := m.(*wire.WaitOver); return ok }).(*wire.WaitOver)
-	if over.Outcome.Code != wire.Granted || over.Outcome.Token <= held.Token {
-		t.Errorf("the wait ended with %+v, want a grant with a token above %d", over.Outcome, held.Token)
+	waitOver, _ := last.awaitEvent(10*time.Second,
+		func(m wire.Message) bool { _, ok := m.(*wire.WaitOver); return ok }).(*wire.WaitOver)
+	if waitOver.Outcome.Code != wire.Granted || waitOver.Outcome.Token <= held.Token {
+		t.Errorf("got wait outcome %+v, want a grant with a token above %d", waitOver.Outcome, held.Token)
 	}
 }
 
-func TestSingleNodeNeedsNoList(t *testing.T) {
+func TestSingleNodeServes(t *testing.T) {
 	c := testcluster.Start(t, 1)
-	exercise(t, dialTCP, c.Endpoints())
+	checkLockHandoff(t, dialTCP, c.Endpoints())
 }
 
-func TestThreeNodesServeAlike(t *testing.T) {
+func TestThreeNodesServe(t *testing.T) {
 	c := testcluster.Start(t, 3)
 	for i := range 3 {
 		if got, want := c.Server(i).Addresses(), c.Addresses(i); got != want {
-			t.Errorf("node %d listens at %+v, not %+v", i, got, want)
+			t.Errorf("node %d: Addresses() = %+v, want %+v", i, got, want)
 		}
 	}
-	exercise(t, dialTCP, c.Endpoints())
+	checkLockHandoff(t, dialTCP, c.Endpoints())
 }
 
-func TestThreeNodesServeInABubble(t *testing.T) {
+func TestThreeNodesServeOnFakeNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
-		exercise(t, c.Net.Host("client").Dial, c.Endpoints())
+		checkLockHandoff(t, c.Net.Host("client").Dial, c.Endpoints())
 	})
 }
 
-// With relays the nodes serve as they do without, and the leader says by whom it reaches them.
-func TestNodesServeByWayOfOthers(t *testing.T) {
+// TestRelayedReplication checks that a cluster with relays serves requests, and that the health
+// report shows the relay.
+func TestRelayedReplication(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 5, func(_ int, c *lockd.Config) { c.Relay = lockd.RelayOn })
-		time.Sleep(5 * time.Second) // until all know relays, and the autopilot has taken a turn
-		exercise(t, c.Net.Host("client").Dial, c.Endpoints())
+		// Wait for the cluster version upgrade and an autopilot iteration.
+		time.Sleep(5 * time.Second)
+		checkLockHandoff(t, c.Net.Host("client").Dial, c.Endpoints())
 		h, err := c.Server(0).Health(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -97,15 +102,15 @@ func TestNodesServeByWayOfOthers(t *testing.T) {
 			}
 		}
 		if len(relays) != 1 {
-			t.Errorf("the leader reaches others by way of %v, want one of them for three", relays)
+			t.Errorf("got relays %v, want one", relays)
 		}
 	})
 }
 
-// A node that was removed hears nothing of it, and says so in its log: once, and not how it asks for votes all the time.
-func TestARemovedNodeSaysSo(t *testing.T) {
+// A removed node must log its removal once, and must not log each of its repeated pre-votes.
+func TestRemovalIsLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var log bytes.Buffer // its handler takes turns
+		var log bytes.Buffer // the handler serializes writes
 		c := testcluster.StartBubble(t, 3, func(i int, c *lockd.Config) {
 			if i == 2 {
 				c.Logger = slog.New(slog.NewTextHandler(&log, nil))
@@ -118,19 +123,19 @@ func TestARemovedNodeSaysSo(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
 		if n := strings.Count(log.String(), "this node was removed from its cluster"); n != 1 {
-			t.Errorf("it says %d times that it was removed, want once:\n%s", n, &log)
+			t.Errorf("removal was logged %d times, want once:\n%s", n, &log)
 		}
 		if n := strings.Count(log.String(), "role changed"); n > 10 {
-			t.Errorf("it tells of %d changes of its role", n)
+			t.Errorf("got %d logged role changes, want at most 10", n)
 		}
 	})
 }
 
-// A node that is cut off for a while tells that it has no leader, and that it has one again. One that finds its leader while it asks the
-// others why it has none tells nothing.
-func TestANodeThatWasCutOffSaysSo(t *testing.T) {
+// A partitioned node must log the loss and the return of its leader. It must log neither if the
+// leader returns while the node is still diagnosing the loss.
+func TestLeaderLossIsLogged(t *testing.T) {
 	for _, test := range []struct {
-		until time.Duration // from the start of the node, which looks for its leader every ten seconds
+		until time.Duration // since the start; the node checks for a leader every 10 s
 		want  []string
 	}{
 		{until: time.Minute, want: []string{"no leader", "a leader again"}},
@@ -138,7 +143,7 @@ func TestANodeThatWasCutOffSaysSo(t *testing.T) {
 		{until: 21 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var log bytes.Buffer // its handler takes turns
+			var log bytes.Buffer // the handler serializes writes
 			heal := time.After(test.until)
 			c := testcluster.StartBubble(t, 3, func(i int, c *lockd.Config) {
 				if i == 2 {
@@ -154,27 +159,27 @@ func TestANodeThatWasCutOffSaysSo(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 			synctest.Wait()
-			var told []string
+			var messages []string
 			for line := range strings.Lines(log.String()) {
-				if _, said, ok := strings.Cut(line, `msg="this node has `); ok {
-					said, _, _ = strings.Cut(said, `"`)
-					told = append(told, said)
+				if _, msg, ok := strings.Cut(line, `msg="this node has `); ok {
+					msg, _, _ = strings.Cut(msg, `"`)
+					messages = append(messages, msg)
 				}
 			}
-			if !slices.Equal(told, test.want) {
-				t.Errorf("cut off until %v, it has %q, want %q:\n%s", test.until, told, test.want, &log)
+			if !slices.Equal(messages, test.want) {
+				t.Errorf("partitioned until %v: got log messages %q, want %q:\n%s",
+					test.until, messages, test.want, &log)
 			}
 		})
 	}
 }
 
-// What was granted is there after all nodes have crashed at once.
 func TestGrantsSurviveACrashOfAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
 		client := connect(t, c.Net.Host("client").Dial, c.Endpoints()[1])
-		life := client.open(1, time.Minute)
-		held := client.acquire(life, 1, "a", 0)
+		ref := client.open(1, time.Minute)
+		held := client.acquire(ref, 1, "a", 0)
 		for i := range 3 {
 			c.Crash(i)
 		}
@@ -182,60 +187,64 @@ func TestGrantsSurviveACrashOfAllNodes(t *testing.T) {
 			c.Run(i)
 		}
 		c.WaitReady()
-		again := connect(t, c.Net.Host("client").Dial, c.Endpoints()[2])
-		if got := again.get("a"); !got.Found || got.Lock.Holders[0].Token != held.Token {
-			t.Fatalf("after the crash the lock is %+v, want its holder with token %d", got, held.Token)
+		reconnected := connect(t, c.Net.Host("client").Dial, c.Endpoints()[2])
+		if got := reconnected.get("a"); !got.Found || got.Lock.Holders[0].Token != held.Token {
+			t.Fatalf("after the crash: got lock %+v, want a holder with token %d", got, held.Token)
 		}
-		if answer := again.keepAlive(life); answer.Verdict != 1 {
-			t.Errorf("the session's KeepAlive is answered with %d, want renewed: each leader gives a full TTL", answer.Verdict)
+		if resp := reconnected.keepAlive(ref); resp.Verdict != 1 {
+			t.Errorf("KeepAlive: got status %d, want renewed, because a new leader restarts the TTL", resp.Verdict)
 		}
-		if again.welcome.Cluster != client.welcome.Cluster || again.welcome.Incarnation != client.welcome.Incarnation {
-			t.Error("the cluster has another name after a crash")
+		if reconnected.welcome.Cluster != client.welcome.Cluster ||
+			reconnected.welcome.Incarnation != client.welcome.Incarnation {
+			t.Error("cluster ID or incarnation changed after the crash")
 		}
 	})
 }
 
-// A silent client's lock goes on within its TTL and a second, and not before its TTL.
-func TestSilentSessionExpires(t *testing.T) {
+// The lock of a client that stops sending keepalives must pass to the next waiter shortly after the
+// TTL, and not earlier.
+func TestSessionExpiresWithoutKeepalives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const ttl = 5 * time.Second
 		c := testcluster.StartBubble(t, 3)
 		dial := c.Net.Host("client").Dial
-		silent, waits := connect(t, dial, c.Endpoints()[0]), connect(t, dial, c.Endpoints()[1])
-		a, b := silent.open(1, ttl), waits.open(2, time.Minute)
+		silent, waiter := connect(t, dial, c.Endpoints()[0]), connect(t, dial, c.Endpoints()[1])
+		a, b := silent.open(1, ttl), waiter.open(2, time.Minute)
 		opened := time.Now()
 		silent.acquire(a, 1, "x", 0)
-		waits.acquire(b, 1, "x", wire.Forever)
-		over, _ := waits.push(ttl+2*time.Second, func(m wire.Message) bool { _, ok := m.(*wire.WaitOver); return ok }).(*wire.WaitOver)
-		if took := time.Since(opened); took < ttl-100*time.Millisecond || took > ttl+300*time.Millisecond {
-			t.Errorf("the lock went on after %v, want the TTL of %v and at most 300 ms", took, ttl)
+		waiter.acquire(b, 1, "x", wire.Forever)
+		waitOver, _ := waiter.awaitEvent(ttl+2*time.Second,
+			func(m wire.Message) bool { _, ok := m.(*wire.WaitOver); return ok }).(*wire.WaitOver)
+		if elapsed := time.Since(opened); elapsed < ttl-100*time.Millisecond || elapsed > ttl+300*time.Millisecond {
+			t.Errorf("lock was granted after %v, want the TTL of %v plus at most 300ms", elapsed, ttl)
 		}
-		if over.Outcome.Code != wire.Granted || over.Outcome.Previous.How != wire.Expired {
-			t.Errorf("the wait ended with %+v, want a grant after an expired hold", over.Outcome)
+		if waitOver.Outcome.Code != wire.Granted || waitOver.Outcome.Previous.How != wire.Expired {
+			t.Errorf("got wait outcome %+v, want a grant after an expired hold", waitOver.Outcome)
 		}
 	})
 }
 
-// A leader that is stopped hands over first; who waits does not notice.
+// A leader must transfer leadership before it stops, so that clients do not wait for an election.
 func TestGracefulStopOfTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
 		leader := leaderOf(t, c)
 		client := connect(t, c.Net.Host("client").Dial, c.Endpoints()[(leader+1)%3])
-		life := client.open(1, time.Minute)
+		ref := client.open(1, time.Minute)
 		before := time.Now()
 		c.Stop(leader)
-		if got := client.acquire(life, 1, "a", 0); got.Code != wire.Granted {
-			t.Errorf("Acquire after the leader has gone: %v", got.Code)
+		if got := client.acquire(ref, 1, "a", 0); got.Code != wire.Granted {
+			t.Errorf("Acquire after the leader stopped: got %v, want Granted", got.Code)
 		}
-		if took := time.Since(before); took > 700*time.Millisecond {
-			t.Errorf("it took %v to stop the leader and be served by the next one; it was to hand over", took)
+		if elapsed := time.Since(before); elapsed > 700*time.Millisecond {
+			t.Errorf("stopping the leader and acquiring a lock took %v, want at most 700ms", elapsed)
 		}
 	})
 }
 
-// TestHandOver asks nodes to give leadership away: the leader does, at once, and the others have none to give.
-func TestHandOver(t *testing.T) {
+// TestTransferLeadership checks that the leader transfers leadership quickly, and that the call has
+// no effect on followers.
+func TestTransferLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
 		leader := leaderOf(t, c)
@@ -243,44 +252,45 @@ func TestHandOver(t *testing.T) {
 		for i := range 3 {
 			if i != leader {
 				if err := c.Server(i).HandOver(t.Context()); err != nil {
-					t.Errorf("%s, a follower: %v", c.Name(i), err)
+					t.Errorf("transfer on follower %s: %v", c.Name(i), err)
 				}
 			}
 		}
 		if got := leaderOf(t, c); got != leader {
-			t.Fatalf("%s leads after followers were asked to hand over", c.Name(got))
+			t.Fatalf("leader changed to %s after calls on followers", c.Name(got))
 		}
 		if err := c.Server(leader).HandOver(t.Context()); err != nil {
 			t.Error(err)
 		}
 		if got := leaderOf(t, c); got == leader {
-			t.Errorf("%s leads still", c.Name(got))
+			t.Errorf("%s is still the leader", c.Name(got))
 		}
-		if took := time.Since(before); took > 300*time.Millisecond {
-			t.Errorf("it took %v, as long as an election", took)
+		if elapsed := time.Since(before); elapsed > 300*time.Millisecond {
+			t.Errorf("transfer took %v, want at most 300ms", elapsed)
 		}
-		alone := testcluster.StartBubble(t, 1)
-		if err := alone.Server(0).HandOver(t.Context()); err != nil {
-			t.Errorf("a cluster of one: %v", err)
+		single := testcluster.StartBubble(t, 1)
+		if err := single.Server(0).HandOver(t.Context()); err != nil {
+			t.Errorf("transfer on a single node: %v", err)
 		}
 		server, err := lockd.New(lockd.Config{Memory: true})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := server.HandOver(t.Context()); !errors.Is(err, lockd.ErrNotRunning) {
-			t.Errorf("a node that does not run: %v", err)
+			t.Errorf("transfer before Run: got %v, want ErrNotRunning", err)
 		}
 	})
 }
 
-func TestClientsAreToldGoodbye(t *testing.T) {
+func TestGracefulStopSendsGoodbye(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 1)
 		client := connect(t, c.Net.Host("client").Dial, c.Endpoints()[0])
 		c.Stop(0)
-		bye, _ := client.push(time.Second, func(m wire.Message) bool { _, ok := m.(*wire.Goodbye); return ok }).(*wire.Goodbye)
+		bye, _ := client.awaitEvent(time.Second,
+			func(m wire.Message) bool { _, ok := m.(*wire.Goodbye); return ok }).(*wire.Goodbye)
 		if bye.Code != wire.ShuttingDown {
-			t.Errorf("the last word was %v, want that it is shutting down", bye.Code)
+			t.Errorf("got Goodbye code %v, want ShuttingDown", bye.Code)
 		}
 	})
 }
@@ -296,46 +306,56 @@ func leaderOf(t *testing.T, c *testcluster.Cluster) int {
 			return i
 		}
 	}
-	t.Fatal("nobody leads")
+	t.Fatal("cluster has no leader")
 	return 0
 }
 
-func TestCloseEndsARunAtOnce(t *testing.T) {
+func TestCloseStopsRunImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := lockd.New(lockd.Config{
-			Name: "n1", Memory: true, ListenHTTP: lockd.Off, Listen: nowhere, InitialCluster: []lockd.Member{{Name: "n1", Raft: "n1:1"}, {Name: "n2", Raft: "n2:1"}},
-			ListenClient: "n1:2", ListenRaft: "n1:1",
-			Dial: func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() },
+			Name:           "n1",
+			Memory:         true,
+			ListenHTTP:     lockd.Off,
+			Listen:         listenIdle,
+			InitialCluster: []lockd.Member{{Name: "n1", Raft: "n1:1"}, {Name: "n2", Raft: "n2:1"}},
+			ListenClient:   "n1:2",
+			ListenRaft:     "n1:1",
+			Dial: func(ctx context.Context, _ string) (net.Conn, error) {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			},
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		ran := make(chan error, 1)
-		go func() { ran <- s.Run(t.Context()) }()
-		time.Sleep(time.Second) // it waits for n2
+		runErr := make(chan error, 1)
+		go func() { runErr <- s.Run(t.Context()) }()
+		time.Sleep(time.Second) // the node is now waiting for n2
 		if err := s.Close(); err != nil {
 			t.Errorf("Close: %v", err)
 		}
-		if err := <-ran; !errors.Is(err, lockd.ErrClosed) {
+		if err := <-runErr; !errors.Is(err, lockd.ErrClosed) {
 			t.Errorf("Run returned %v, want ErrClosed", err)
 		}
 		if err := s.Close(); err != nil {
-			t.Errorf("a second Close: %v", err)
+			t.Errorf("second Close: %v", err)
 		}
 		if err := s.Run(t.Context()); err == nil {
-			t.Error("a Server runs twice")
+			t.Error("second Run succeeded, want an error")
 		}
 	})
 }
 
-// silence is a listener that nobody reaches.
-type silence struct{ closed chan struct{} }
+// idleListener is a listener that never accepts a connection.
+type idleListener struct{ closed chan struct{} }
 
-func nowhere(context.Context, string) (net.Listener, error) { return silence{make(chan struct{})}, nil }
+func listenIdle(context.Context, string) (net.Listener, error) {
+	return idleListener{make(chan struct{})}, nil
+}
 
-func (s silence) Accept() (net.Conn, error) { <-s.closed; return nil, net.ErrClosed }
+func (s idleListener) Accept() (net.Conn, error) { <-s.closed; return nil, net.ErrClosed }
 
-func (s silence) Close() error {
+func (s idleListener) Close() error {
 	select {
 	case <-s.closed:
 	default:
@@ -344,17 +364,25 @@ func (s silence) Close() error {
 	return nil
 }
 
-func (silence) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
+func (idleListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
 
-func TestSecondDaemonIsRefused(t *testing.T) {
+func TestDataDirectoryInUseIsRejected(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.DataDir = dir })
-	second, err := lockd.New(lockd.Config{Name: "n1", DataDir: dir, ListenClient: "127.0.0.1:0", ListenRaft: "127.0.0.1:0", ListenHTTP: lockd.Off})
+	second, err := lockd.New(
+		lockd.Config{
+			Name:         "n1",
+			DataDir:      dir,
+			ListenClient: "127.0.0.1:0",
+			ListenRaft:   "127.0.0.1:0",
+			ListenHTTP:   lockd.Off,
+		},
+	)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := second.Run(t.Context()); !errors.Is(err, lockd.ErrDataDirInUse) {
-		t.Errorf("a second process on one data directory got %v, want ErrDataDirInUse", err)
+		t.Errorf("Run on a data directory in use: got %v, want ErrDataDirInUse", err)
 	}
 }
 
@@ -365,23 +393,23 @@ func TestSnapshotIsSaved(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.HasPrefix(b.Bytes(), []byte("lockdsnp")) {
-		t.Errorf("the snapshot begins with %q", b.Bytes()[:min(8, b.Len())])
+		t.Errorf("snapshot starts with %q, want lockdsnp", b.Bytes()[:min(8, b.Len())])
 	}
 }
 
-// A leader that falls silent without a word, its connections open: the other two serve again within a few election timeouts, and
-// renew what was opened before.
-func TestSilentLeaderIsReplaced(t *testing.T) {
+// If the leader stops responding while its connections stay open, the other nodes must resume
+// service within a few election timeouts and renew the existing sessions.
+func TestUnresponsiveLeaderIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
 		leader := leaderOf(t, c)
 		dial := c.Net.Host("client").Dial
-		var clients []*raw
-		var lives []wire.Life
+		var clients []*rawClient
+		var refs []wire.Life
 		for i := range 3 {
 			if i != leader {
 				client := connect(t, dial, c.Endpoints()[i])
-				clients, lives = append(clients, client), append(lives, client.open(uint64(i+1), time.Minute))
+				clients, refs = append(clients, client), append(refs, client.open(uint64(i+1), time.Minute))
 			}
 		}
 		for i := range 3 {
@@ -389,24 +417,24 @@ func TestSilentLeaderIsReplaced(t *testing.T) {
 				c.Net.Cut(c.Name(leader), c.Name(i))
 			}
 		}
-		cut := time.Now()
+		partitionedAt := time.Now()
 		for i, client := range clients {
-			client.renews(lives[i], 500*time.Millisecond)
-			t.Logf("KeepAlive answered after %v", time.Since(cut))
+			client.renewWithRetry(refs[i], 500*time.Millisecond)
+			t.Logf("KeepAlive succeeded after %v", time.Since(partitionedAt))
 		}
 		for i, client := range clients {
-			if got := client.acquire(lives[i], 1, c.Name(i), 0); got.Code != wire.Granted {
-				t.Errorf("Acquire: %v", got.Code)
+			if got := client.acquire(refs[i], 1, c.Name(i), 0); got.Code != wire.Granted {
+				t.Errorf("Acquire: got %v, want Granted", got.Code)
 			}
-			t.Logf("Acquire answered after %v", time.Since(cut))
+			t.Logf("Acquire returned after %v", time.Since(partitionedAt))
 		}
-		if took := time.Since(cut); took > 3*time.Second {
-			t.Errorf("it took %v to renew and to grant again", took)
+		if elapsed := time.Since(partitionedAt); elapsed > 3*time.Second {
+			t.Errorf("failover took %v, want at most 3s", elapsed)
 		}
 	})
 }
 
-// Close may come before the goroutine that is to call Run.
+// Close may be called before the goroutine that calls Run has started.
 func TestCloseBeforeRun(t *testing.T) {
 	s, err := lockd.New(lockd.Config{Memory: true})
 	if err != nil {
@@ -416,6 +444,6 @@ func TestCloseBeforeRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := s.Run(t.Context()); !errors.Is(err, lockd.ErrClosed) {
-		t.Errorf("Run after Close: %v", err)
+		t.Errorf("Run after Close: got %v, want ErrClosed", err)
 	}
 }

@@ -13,8 +13,8 @@ import (
 var ErrStale = errors.New("the node cannot confirm that its state is current")
 
 const (
-	catchUpTimeout   = 4 * time.Second // covers a leader election
-	diagnosisTimeout = time.Second     // for finding the reason that there is no leader
+	catchUpTimeout   = 4 * time.Second // long enough for a leader election
+	diagnosisTimeout = time.Second     // limits the diagnosis of a missing leader
 )
 
 // SaveSnapshot writes the state to w, in the format that [Restore] reads. The snapshot includes
@@ -23,24 +23,24 @@ const (
 //
 // The call may take seconds and does not block other requests. After an error, discard the output.
 func (s *Server) SaveSnapshot(ctx context.Context, w io.Writer) error {
-	n, err := s.current()
+	n, err := s.runningNode()
 	if err != nil {
 		return err
 	}
 	if err := n.catchUp(ctx); err != nil {
 		return err
 	}
-	return n.save(ctx, w)
+	return n.writeSnapshot(ctx, w)
 }
 
 // SaveStaleSnapshot is like [Server.SaveSnapshot], but writes the local state without contacting
 // the leader. It works without a quorum, and the snapshot may lack any number of changes.
 func (s *Server) SaveStaleSnapshot(ctx context.Context, w io.Writer) error {
-	n, err := s.current()
+	n, err := s.runningNode()
 	if err != nil {
 		return err
 	}
-	return n.save(ctx, w)
+	return n.writeSnapshot(ctx, w)
 }
 
 // catchUp waits until the node has applied every entry that was committed before the call.
@@ -51,18 +51,18 @@ func (n *node) catchUp(ctx context.Context) error {
 	if err := n.cluster.Removal(); err != nil {
 		return fmt.Errorf("%w: %w", ErrStale, err)
 	}
-	limited, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	waitCtx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	index, err := n.raft.Read(limited)
+	index, err := n.raft.Read(waitCtx)
 	if err == nil {
-		err = n.state.Wait(limited, index) // Read returns once the entries are queued for the state
+		err = n.state.Wait(waitCtx, index) // Read returns before the entries are applied
 	}
 	switch {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case limited.Err() == nil:
+	case waitCtx.Err() == nil:
 		return err
 	case !n.role.Now().Leader.IsZero():
 		return fmt.Errorf("%w: it has not caught up with a confirmed leader within %v", ErrStale, catchUpTimeout)

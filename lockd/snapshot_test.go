@@ -43,8 +43,8 @@ func snapshotIndex(t *testing.T, snapshot *bytes.Buffer) uint64 {
 	return uint64(head.Index)
 }
 
-// startLedByFirst starts three nodes in a bubble and makes n1 the leader.
-func startLedByFirst(t *testing.T) *testcluster.Cluster {
+// startWithLeaderN1 starts three nodes in a bubble and makes n1 the leader.
+func startWithLeaderN1(t *testing.T) *testcluster.Cluster {
 	t.Helper()
 	c := testcluster.StartBubble(t, 3)
 	if _, err := c.Server(0).Order(t.Context(), lockd.Order{Kind: lockd.OrderTransfer, Node: "n1"}); err != nil {
@@ -63,7 +63,7 @@ func TestSaveSnapshotFailsOnStaleNode(t *testing.T) {
 	}{{"deposed leader", 0, false}, {"partitioned follower", 2, false}, {"removed node", 2, true}} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := startLedByFirst(t)
+				c := startWithLeaderN1(t)
 				name := c.Name(test.node)
 				if test.removed {
 					remove := lockd.Order{Kind: lockd.OrderRemove, Node: name}
@@ -95,7 +95,7 @@ func TestSaveSnapshotFailsOnStaleNode(t *testing.T) {
 
 func TestSaveSnapshotWaitsForLaggingNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startLedByFirst(t)
+		c := startWithLeaderN1(t)
 		c.Net.Delay("n1", "n3", 100*time.Millisecond)
 		acknowledged := leaseVia(t, c, 0, "a")
 		var b bytes.Buffer

@@ -13,27 +13,28 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-var errJoining = errors.New("the cluster is not complete: nodes are missing that it cannot begin without")
+var errJoining = errors.New("node has not joined a cluster yet: waiting for other nodes")
 
-// reason is why a node has no cluster yet, as its search has found last.
-type reason struct {
+// lastError stores the most recent error. It is safe for concurrent use.
+type lastError struct {
 	mu  sync.Mutex // guards err
 	err error
 }
 
-func (r *reason) set(err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.err = err
+func (e *lastError) set(err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.err = err
 }
 
-func (r *reason) get() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.err
+func (e *lastError) get() error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.err
 }
 
-// hasOpened reports whether what the node gossips with, and where it listens, can be read.
+// hasOpened reports whether open has completed, after which the listeners and n.gossip are safe to
+// read.
 func (n *node) hasOpened() bool {
 	select {
 	case <-n.opened:
@@ -52,10 +53,10 @@ func (n *node) hasJoined() bool {
 	}
 }
 
-// ready returns why the node cannot serve.
-func (n *node) ready(ctx context.Context) error {
+// checkReady returns nil if the node can serve requests, and otherwise the reason why it cannot.
+func (n *node) checkReady(ctx context.Context) error {
 	if !n.hasJoined() {
-		return errors.Join(errJoining, n.whyJoining())
+		return errors.Join(errJoining, n.joinError())
 	}
 	if n.role.Now().Leader.IsZero() {
 		if err := n.monitor.Rejection(); err != nil {
@@ -64,42 +65,46 @@ func (n *node) ready(ctx context.Context) error {
 		return n.cluster.NoLeader(ctx)
 	}
 	if _, err := n.raft.Read(ctx); err != nil {
-		return fmt.Errorf("the leader does not confirm that it leads: %w", err)
+		return fmt.Errorf("leader did not confirm its leadership: %w", err)
 	}
 	return nil
 }
 
-// NodeStatus is what a node knows of itself and its cluster, as /status tells it.
+// NodeStatus describes a node and its view of the cluster. It is the response of /status.
 type NodeStatus struct {
-	Node        string      `json:"node"`
-	ID          string      `json:"id"` // of the peer: node and incarnation of its data directory
-	Cluster     string      `json:"cluster"`
-	Incarnation string      `json:"incarnation"`
-	Version     string      `json:"version"`
-	Started     time.Time   `json:"started"`
-	Role        string      `json:"role"` // leader, follower, candidate or learner
-	Term        uint64      `json:"term"`
-	Leader      string      `json:"leader"`              // name; empty: none is known
-	LeaderID    string      `json:"leader_id,omitempty"` // distinguishes members with the same name
-	Nodes       []NodeState `json:"nodes"`
-	Applied     uint64      `json:"applied"`
-	Commit      uint64      `json:"commit"`
-	Clock       string      `json:"cluster_time"`
-	GrantsIn    int64       `json:"grants_in_ms,omitempty"` // after a restore: for how long nothing is granted yet
-	Locks       int         `json:"locks"`
-	Holds       int         `json:"holds"`
-	Waiters     int         `json:"waiters"`
-	Sessions    int         `json:"sessions"`
-	Disk        DiskState   `json:"disk"`
-	// State is how much memory locks, sessions and waits take, and how much they may take on this node.
+	Node        string    `json:"node"`
+	ID          string    `json:"id"` // peer ID: node ID and data directory incarnation
+	Cluster     string    `json:"cluster"`
+	Incarnation string    `json:"incarnation"`
+	Version     string    `json:"version"`
+	Started     time.Time `json:"started"`
+	Role        string    `json:"role"` // leader, follower, candidate or learner
+	Term        uint64    `json:"term"`
+	// Leader's name; empty if there is no leader.
+	Leader   string      `json:"leader"`
+	LeaderID string      `json:"leader_id,omitempty"` // distinguishes members with the same name
+	Nodes    []NodeState `json:"nodes"`
+	Applied  uint64      `json:"applied"`
+	Commit   uint64      `json:"commit"`
+	Clock    string      `json:"cluster_time"`
+	GrantsIn int64       `json:"grants_in_ms,omitempty"` // remaining embargo after a restore
+	Locks    int         `json:"locks"`
+	Holds    int         `json:"holds"`
+	Waiters  int         `json:"waiters"`
+	Sessions int         `json:"sessions"`
+	Disk     DiskState   `json:"disk"`
+	// State is the memory usage of locks, sessions and waiters, and its limit on this node.
 	State StateSize `json:"state"`
-	// Budgets tell how full the node is. What would go beyond one is refused, or has to wait.
+	// Budgets lists the node's resource usage. A request that would exceed a budget is rejected or
+	// delayed.
 	Budgets []Budget `json:"budgets,omitempty"`
-	// ClusterVersion says how the nodes apply entries. It is raised once every member can apply the next one; HeldBackBy names those that
-	// cannot, and why, as long as this build knows a newer one.
+	// ClusterVersion is the version of the rules by which the nodes apply entries. It is raised
+	// once every member supports the next version. If this build supports a newer version,
+	// HeldBackBy lists the members that block the upgrade, with the reasons.
 	ClusterVersion uint64   `json:"cluster_version"`
 	HeldBackBy     []string `json:"cluster_version_held_back_by,omitempty"`
-	Waits          string   `json:"waits_for,omitempty"` // of a node without a cluster: why it has none yet
+	// Waits is the reason why the node has not joined a cluster yet.
+	Waits string `json:"waits_for,omitempty"`
 	// WaitsCode is the error code of Waits, if it has one.
 	WaitsCode ErrorCode `json:"waits_for_code,omitempty"`
 	// Removed is set if the node was removed from its cluster. The other fields then describe the
@@ -124,46 +129,47 @@ type NodeStatus struct {
 	Conflict string `json:"conflict,omitempty"`
 }
 
-// NodeState is one node of the cluster as another one sees it.
+// NodeState describes a cluster member, as observed by the reporting node.
 type NodeState struct {
 	Name   string `json:"name"`
 	ID     string `json:"id"`
-	Client string `json:"client"` // address; empty: not known yet
+	Client string `json:"client"` // address of the client port; empty if not yet known
 	Raft   string `json:"raft"`
 	Voter  bool   `json:"voter"`
-	// Match is the last entry that this node is known to have, told by a leader only.
+	// Match is the index of the last entry known to be replicated to the member. Only the leader
+	// sets it.
 	Match uint64 `json:"match,omitempty"`
 }
 
-// StateSize is the memory of the replicated state.
+// StateSize is the memory usage of the replicated state and its limit, in bytes.
 type StateSize struct {
 	Bytes uint64 `json:"bytes"`
 	Max   uint64 `json:"max_bytes"`
 }
 
-// Budget is how much a node has of something, in bytes or by number, and how much it may have: state, connections, handshakes, buffers,
-// commands or keepalives.
+// A Budget is a node's usage and limit for one resource, in bytes or as a count. The resources are
+// state, connections, handshakes, buffers, commands and keepalives.
 type Budget = budget.Budget
 
-// DiskState is the file system of the data directory. Everything is zero for a node in memory.
+// DiskState describes the file system of the data directory. It is zero for an in-memory node.
 type DiskState struct {
 	Free uint64 `json:"free_bytes"`
-	Mark uint64 `json:"mark_bytes"` // below this what grows the state is refused
+	Mark uint64 `json:"mark_bytes"` // value of Config.MinFree
 	Full bool   `json:"full"`
 }
 
-// status describes the node.
+// status implements Server.Status.
 func (n *node) status(ctx context.Context) (NodeStatus, error) {
 	s := NodeStatus{Node: n.config.Name, Version: version(), Started: n.started, Role: "starting"}
 	s.TLS, s.Mismatches = n.tlsStatus(), n.mismatches()
 	if n.hasOpened() {
-		s.Client = n.advertised()
+		s.Client = n.advertisedClient()
 	}
 	if !n.hasJoined() {
 		for _, m := range n.config.InitialCluster {
 			s.InitialCluster = append(s.InitialCluster, m.Name)
 		}
-		if err := n.whyJoining(); err != nil {
+		if err := n.joinError(); err != nil {
 			s.Waits, s.RestoreBlocked = err.Error(), errors.Is(err, bootstrap.ErrRestoreBlocked)
 			s.WaitsCode = ErrorCodeOf(err)
 		}
@@ -173,15 +179,21 @@ func (n *node) status(ctx context.Context) (NodeStatus, error) {
 	if err := n.monitor.Conflict(); err != nil {
 		s.Conflict = err.Error()
 	}
-	at, applied, err := n.raft.Status(ctx)
+	raftStatus, applied, err := n.raft.Status(ctx)
 	if err != nil {
 		return NodeStatus{}, err
 	}
-	if !at.Leader.IsZero() {
-		s.LeaderID = at.Leader.String()
+	if !raftStatus.Leader.IsZero() {
+		s.LeaderID = raftStatus.Leader.String()
 	}
-	s.Role, s.Term, s.Leader = role(at), uint64(at.Term), n.directory.Name(at.Leader)
-	s.Applied, s.Commit, s.Nodes, s.Disk = uint64(applied), uint64(at.Commit), n.nodeStates(at), n.diskState()
+	s.Role, s.Term, s.Leader = roleName(raftStatus), uint64(raftStatus.Term), n.directory.Name(raftStatus.Leader)
+	s.Applied, s.Commit, s.Nodes, s.Disk = uint64(
+		applied,
+	), uint64(
+		raftStatus.Commit,
+	), n.nodeStates(
+		raftStatus,
+	), n.diskState()
 	if err := n.cluster.Removal(); err != nil {
 		s.Removed = err.Error()
 	}
@@ -205,23 +217,29 @@ func (n *node) diskState() DiskState {
 	return DiskState{Free: n.disk.Left(), Mark: n.config.MinFree, Full: n.disk.Grow() != nil}
 }
 
-func role(s raft.Status) string {
+func roleName(s raft.Status) string {
 	if !s.Config.IsVoter(s.ID) {
 		return "learner"
 	}
 	return s.Role.String()
 }
 
-func (n *node) nodeStates(at raft.Status) []NodeState {
-	match := make(map[raft.PeerID]raft.Index, len(at.Peers))
-	for _, p := range at.Peers {
+func (n *node) nodeStates(raftStatus raft.Status) []NodeState {
+	match := make(map[raft.PeerID]raft.Index, len(raftStatus.Peers))
+	for _, p := range raftStatus.Peers {
 		match[p.ID] = p.Match
 	}
 	var list []NodeState
-	for _, p := range at.Config.Peers() {
-		s := NodeState{Name: n.directory.Name(p.ID), ID: p.ID.String(), Raft: p.Address, Voter: at.Config.IsVoter(p.ID), Match: uint64(match[p.ID])}
-		if known, ok := n.directory.Lookup(p.ID.Node); ok {
-			s.Client = known.Address
+	for _, p := range raftStatus.Config.Peers() {
+		s := NodeState{
+			Name:  n.directory.Name(p.ID),
+			ID:    p.ID.String(),
+			Raft:  p.Address,
+			Voter: raftStatus.Config.IsVoter(p.ID),
+			Match: uint64(match[p.ID]),
+		}
+		if info, ok := n.directory.Lookup(p.ID.Node); ok {
+			s.Client = info.Address
 		}
 		list = append(list, s)
 	}

@@ -39,8 +39,8 @@ func (m TLSMode) acceptsPlaintext() bool { return m == TLSAllow || m == TLSPrefe
 // TLSStatus describes a node in a TLSMode other than TLSRequire.
 type TLSStatus struct {
 	Mode TLSMode `json:"mode"`
-	// InsecureClients lists the clients since the node's start that TLSRequire would reject, newest
-	// first. It has at most 64 entries.
+	// InsecureClients lists the clients that TLSRequire would have rejected since the node started,
+	// newest first. It has at most 64 entries.
 	InsecureClients []InsecureClient `json:"insecure_clients"`
 }
 
@@ -92,13 +92,13 @@ func (n *node) applyTLSMode() {
 	}
 	wrap := func(l net.Listener) net.Listener {
 		return &tlsmux.Listener{
-			Listener: l, TLS: optionalCertificates(n.config.ClientTLS, mode), Clients: &n.insecure,
+			Listener: l, TLS: optionalCertificates(n.config.ClientTLS, mode), Clients: &n.insecureClients,
 			AcceptPlaintext: mode.acceptsPlaintext(), TrackCertificates: requiresCertificates(n.config.ClientTLS),
 		}
 	}
-	n.client = wrap(n.client)
-	if n.http != nil && n.httpUsesTLS() && mode.acceptsPlaintext() {
-		n.http = wrap(n.http)
+	n.clientListener = wrap(n.clientListener)
+	if n.httpListener != nil && n.httpUsesTLS() && mode.acceptsPlaintext() {
+		n.httpListener = wrap(n.httpListener)
 	}
 }
 
@@ -108,14 +108,14 @@ func (n *node) trackInsecureHTTP(h http.Handler) http.Handler {
 	if !n.config.TLSMode.transitional() {
 		return h
 	}
-	usesTLS, wantsCertificates := n.httpUsesTLS(), requiresCertificates(n.config.ClientTLS)
+	usesTLS, needsCertificates := n.httpUsesTLS(), requiresCertificates(n.config.ClientTLS)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.URL.Path == "/health" || r.URL.Path == "/ready":
 		case usesTLS && r.TLS == nil:
-			n.insecure.TrackHTTP(r.RemoteAddr, tlsmux.LacksTLS)
-		case wantsCertificates && strings.HasPrefix(r.URL.Path, httpapi.Prefix) && !n.isAuthenticated(r):
-			n.insecure.TrackHTTP(r.RemoteAddr, tlsmux.LacksCertificate)
+			n.insecureClients.TrackHTTP(r.RemoteAddr, tlsmux.LacksTLS)
+		case needsCertificates && strings.HasPrefix(r.URL.Path, httpapi.Prefix) && !n.isAuthenticated(r):
+			n.insecureClients.TrackHTTP(r.RemoteAddr, tlsmux.LacksCertificate)
 		}
 		h.ServeHTTP(w, r)
 	})
@@ -123,7 +123,7 @@ func (n *node) trackInsecureHTTP(h http.Handler) http.Handler {
 
 // requiresCertificates reports whether a server configuration requires client certificates.
 func requiresCertificates(c *tls.Config) bool {
-	c = inForce(c)
+	c = currentTLSConfig(c)
 	return c != nil && (c.ClientAuth == tls.RequireAnyClientCert || c.ClientAuth == tls.RequireAndVerifyClientCert)
 }
 
@@ -139,5 +139,5 @@ func (n *node) tlsStatus() *TLSStatus {
 	if !n.config.TLSMode.transitional() {
 		return nil
 	}
-	return &TLSStatus{Mode: n.config.TLSMode, InsecureClients: n.insecure.List()}
+	return &TLSStatus{Mode: n.config.TLSMode, InsecureClients: n.insecureClients.List()}
 }

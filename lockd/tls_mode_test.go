@@ -92,32 +92,32 @@ func (p *pki) stage(mode lockd.TLSMode) func(*lockd.Config) {
 }
 
 // startThree starts a cluster of three nodes with HTTP ports.
-func (w *wild) startThree(with ...func(*lockd.Config)) {
-	w.t.Helper()
+func (sim *simCluster) startThree(options ...func(*lockd.Config)) {
+	sim.t.Helper()
 	for i := range 3 {
-		w.run(w.add(append(with, func(c *lockd.Config) {
-			c.BootstrapExpect, c.ListenHTTP = 3, wildHost(i)+":7403"
-			c.Join = []string{wildHost(0), wildHost(1), wildHost(2)}
+		sim.run(sim.add(append(options, func(c *lockd.Config) {
+			c.BootstrapExpect, c.ListenHTTP = 3, hostIP(i)+":7403"
+			c.Join = []string{hostIP(0), hostIP(1), hostIP(2)}
 		})...))
 	}
-	w.await("n1 n2 n3", w.nodes...)
+	sim.await("n1 n2 n3", sim.nodes...)
 }
 
 // restartWith stops a node gracefully and starts it with a changed configuration.
-func (w *wild) restartWith(n *wildNode, change func(*lockd.Config)) {
-	w.t.Helper()
+func (sim *simCluster) restartWith(n *simNode, change func(*lockd.Config)) {
+	sim.t.Helper()
 	n.stop()
-	if err := <-n.ended; err != nil {
-		w.t.Fatal(err)
+	if err := <-n.runErr; err != nil {
+		sim.t.Fatal(err)
 	}
 	change(&n.config)
-	w.run(n)
+	sim.run(n)
 }
 
 // dialFrom returns a dial function for a client host. A nil config means plaintext.
-func (w *wild) dialFrom(host string, config *tls.Config) func(context.Context, string) (net.Conn, error) {
+func (sim *simCluster) dialFrom(host string, config *tls.Config) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := w.net.Host(host).Dial(ctx, address)
+		conn, err := sim.net.Host(host).Dial(ctx, address)
 		if err != nil || config == nil {
 			return conn, err
 		}
@@ -126,16 +126,16 @@ func (w *wild) dialFrom(host string, config *tls.Config) func(context.Context, s
 }
 
 // httpGet requests a path from a node's HTTP port. The status is 0 if the request fails.
-func (w *wild) httpGet(n *wildNode, path string, config *tls.Config) (status int, body string) {
-	w.t.Helper()
-	dial := w.dialFrom("browser", config)
+func (sim *simCluster) httpGet(n *simNode, path string, config *tls.Config) (status int, body string) {
+	sim.t.Helper()
+	dial := sim.dialFrom("browser", config)
 	browser := http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
 	}}
-	request, err := http.NewRequestWithContext(w.t.Context(), http.MethodGet, "http://"+n.config.ListenHTTP+path, nil)
+	request, err := http.NewRequestWithContext(sim.t.Context(), http.MethodGet, "http://"+n.config.ListenHTTP+path, nil)
 	if err != nil {
-		w.t.Fatal(err)
+		sim.t.Fatal(err)
 	}
 	response, err := browser.Do(request)
 	if err != nil {
@@ -146,19 +146,19 @@ func (w *wild) httpGet(n *wildNode, path string, config *tls.Config) (status int
 	return response.StatusCode, string(text)
 }
 
-// greets reports whether a node accepts a Hello with a role on its client port.
-func (w *wild) greets(n *wildNode, role wire.Role, config *tls.Config, cluster wire.ID) bool {
-	w.t.Helper()
-	conn, err := w.dialFrom("app", config)(w.t.Context(), n.config.ListenClient)
+// acceptsHello reports whether a node accepts a Hello with the given role on its client port.
+func (sim *simCluster) acceptsHello(n *simNode, role wire.Role, config *tls.Config, cluster wire.ID) bool {
+	sim.t.Helper()
+	conn, err := sim.dialFrom("app", config)(sim.t.Context(), n.config.ListenClient)
 	if err != nil {
-		w.t.Fatal(err)
+		sim.t.Fatal(err)
 	}
 	defer func() { _ = conn.Close() }()
-	c := newRaw(w.t, conn)
-	member := w.status(w.nodes[1]).ID // a node must name a member of the cluster
+	c := newRawClient(sim.t, conn)
+	member := sim.status(sim.nodes[1]).ID // a node must name a member of the cluster
 	hello := &wire.Hello{Magic: wire.Magic, VersionMin: 1, VersionMax: 1, Role: role, Cluster: cluster}
 	if _, err := fmt.Sscanf(member, "%d.%x", &hello.Node, &hello.Directory); err != nil {
-		w.t.Fatal(err)
+		sim.t.Fatal(err)
 	}
 	if c.send(hello) != nil {
 		return false
@@ -168,18 +168,18 @@ func (w *wild) greets(n *wildNode, role wire.Role, config *tls.Config, cluster w
 }
 
 func TestTLSIsEnabledAndDisabledByRollingRestarts(t *testing.T) {
-	inWild(t, func(t *testing.T, w *wild) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		p := newPKI(t)
-		w.startThree()
+		sim.startThree()
 		// The holder has one session throughout and switches protocol at its next reconnection.
 		protocol := make(chan *tls.Config, 1)
 		protocol <- nil
 		holder, err := client.New(client.Config{
-			Endpoints: []string{w.nodes[0].config.ListenClient},
+			Endpoints: []string{sim.nodes[0].config.ListenClient},
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {
 				config := <-protocol
 				protocol <- config
-				return w.dialFrom("holder", config)(ctx, address)
+				return sim.dialFrom("holder", config)(ctx, address)
 			},
 		})
 		p.must(err)
@@ -199,15 +199,15 @@ func TestTLSIsEnabledAndDisabledByRollingRestarts(t *testing.T) {
 		} {
 			<-protocol
 			protocol <- step.client
-			for i, n := range w.nodes {
-				w.restartWith(n, p.stage(step.mode))
-				w.await("n1 n2 n3", w.nodes...)
+			for i, n := range sim.nodes {
+				sim.restartWith(n, p.stage(step.mode))
+				sim.await("n1 n2 n3", sim.nodes...)
 				// A write through each node checks forwarding between different stages.
-				for j, via := range w.nodes {
-					c := connect(t, w.dialFrom("app", step.client), via.config.ListenClient)
+				for j, via := range sim.nodes {
+					c := connect(t, sim.dialFrom("app", step.client), via.config.ListenClient)
 					c.open(uint64(100*round+10*i+j+1), time.Second)
 					p.must(c.conn.Close())
-					if got := w.status(via).Mismatches; len(got) > 0 {
+					if got := sim.status(via).Mismatches; len(got) > 0 {
 						t.Errorf("%s at %s: %s reports %q", n.config.Name, step.mode, via.config.Name, got)
 					}
 				}
@@ -232,19 +232,21 @@ func TestTLSModesAdmitAndReportClients(t *testing.T) {
 		{lockd.TLSRequire, false, false, nil},
 	} {
 		t.Run(string(test.mode), func(t *testing.T) {
-			inWild(t, func(t *testing.T, w *wild) {
+			withSimCluster(t, func(t *testing.T, sim *simCluster) {
 				p := newPKI(t)
-				w.startThree(p.stage(test.mode))
-				for _, n := range w.nodes { // the leader also has connections from nodes, which are not clients
-					greets := func(config *tls.Config) bool { return w.greets(n, wire.RoleClient, config, wire.ID{}) }
-					got := []bool{greets(nil), greets(p.anonymous), greets(p.app)}
+				sim.startThree(p.stage(test.mode))
+				for _, n := range sim.nodes { // the leader also has connections from nodes, which are not clients
+					acceptsHello := func(config *tls.Config) bool {
+						return sim.acceptsHello(n, wire.RoleClient, config, wire.ID{})
+					}
+					got := []bool{acceptsHello(nil), acceptsHello(p.anonymous), acceptsHello(p.app)}
 					if want := []bool{test.plaintext, test.anonymous, true}; !cmp.Equal(got, want) {
 						t.Errorf("accepts plaintext, TLS, mutual TLS: %v, want %v", got, want)
 					}
-					if status, body := w.httpGet(n, "/v1/locks", nil); (status == http.StatusOK) != test.anonymous {
+					if status, body := sim.httpGet(n, "/v1/locks", nil); (status == http.StatusOK) != test.anonymous {
 						t.Errorf("API request without a certificate: %d %s", status, body)
 					}
-					if diff := cmp.Diff(test.insecure, insecureClients(w.status(n))); diff != "" {
+					if diff := cmp.Diff(test.insecure, insecureClients(sim.status(n))); diff != "" {
 						t.Errorf("insecure clients of %s (-want +got):\n%s", n.config.Name, diff)
 					}
 				}
@@ -264,94 +266,106 @@ func insecureClients(s lockd.NodeStatus) (list []string) {
 }
 
 func TestAccessRulesRejectPlaintextNodes(t *testing.T) {
-	inWild(t, func(t *testing.T, w *wild) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		p := newPKI(t)
 		rules := p.file("access.yaml", []byte("identities:\n  app: { certificates: [app], may: [{ admin: true }] }\n"))
-		w.startThree(p.stage(lockd.TLSPrefer), func(c *lockd.Config) { c.AccessFile = rules })
-		n := w.nodes[0]
-		cluster := connect(t, w.dialFrom("app", nil), n.config.ListenClient).welcome.Cluster
-		greets := func(config *tls.Config) bool { return w.greets(n, wire.RoleNode, config, cluster) }
-		got := []bool{greets(nil), greets(p.anonymous), greets(p.app), greets(n.config.PeerTLS)}
+		sim.startThree(p.stage(lockd.TLSPrefer), func(c *lockd.Config) { c.AccessFile = rules })
+		n := sim.nodes[0]
+		cluster := connect(t, sim.dialFrom("app", nil), n.config.ListenClient).welcome.Cluster
+		acceptsHello := func(config *tls.Config) bool { return sim.acceptsHello(n, wire.RoleNode, config, cluster) }
+		got := []bool{acceptsHello(nil), acceptsHello(p.anonymous), acceptsHello(p.app), acceptsHello(n.config.PeerTLS)}
 		if want := []bool{false, false, false, true}; !cmp.Equal(got, want) {
 			t.Errorf("accepts a node by plaintext, TLS, client certificate, node certificate: %v, want %v", got, want)
 		}
 
 		// The HTTP port accepts both protocols and identifies clients by their certificates.
 		for config, want := range map[*tls.Config]int{nil: 401, p.anonymous: 401, p.app: 200} {
-			if status, body := w.httpGet(n, "/status", config); status != want {
+			if status, body := sim.httpGet(n, "/status", config); status != want {
 				t.Errorf("/status: %d %s, want %d", status, body, want)
 			}
 		}
 		want := []string{"app client tls", "browser http tls"}
-		if got := insecureClients(w.status(n)); !cmp.Equal(got, want) {
+		if got := insecureClients(sim.status(n)); !cmp.Equal(got, want) {
 			t.Errorf("insecure clients: %q, want %q", got, want)
 		}
 
 		// The Raft port rejects a node that dials in plaintext.
-		plain := w.nodes[2]
-		w.restartWith(plain, func(c *lockd.Config) { c.AccessFile, c.TLSMode = "", lockd.TLSAllow })
+		plain := sim.nodes[2]
+		sim.restartWith(plain, func(c *lockd.Config) { c.AccessFile, c.TLSMode = "", lockd.TLSAllow })
 		time.Sleep(3 * time.Second)
-		wantMismatch(w, plain, "the peer requires TLS")
+		wantMismatch(sim, plain, "the peer requires TLS")
 	})
 }
 
 func TestHTTPPortKeepsRequireAnyClientCert(t *testing.T) {
-	inWild(t, func(t *testing.T, w *wild) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		p := newPKI(t)
 		pair, err := tls.LoadX509KeyPair(filepath.Join(p.dir, "node.pem"), filepath.Join(p.dir, "node.key"))
 		p.must(err)
 		rules := p.file("access.yaml", []byte("anonymous: { may: [{ admin: true }] }\n"))
-		w.startThree(p.stage(lockd.TLSRequire), func(c *lockd.Config) {
+		sim.startThree(p.stage(lockd.TLSRequire), func(c *lockd.Config) {
 			c.AccessFile = rules
 			c.ClientTLS = &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAnyClientCert}
 		})
 		for config, want := range map[*tls.Config]int{p.anonymous: 0, p.app: http.StatusOK} {
-			if status, body := w.httpGet(w.nodes[0], "/status", config); status != want {
+			if status, body := sim.httpGet(sim.nodes[0], "/status", config); status != want {
 				t.Errorf("/status: %d %s, want %d", status, body, want)
 			}
 		}
 	})
 }
 
-func wantMismatch(w *wild, n *wildNode, want string) {
-	w.t.Helper()
-	if got := strings.Join(w.status(n).Mismatches, "\n"); !strings.Contains(got, want) {
-		w.t.Errorf("%s reports the mismatches %q, want %q", n.config.Name, got, want)
+func wantMismatch(sim *simCluster, n *simNode, want string) {
+	sim.t.Helper()
+	if got := strings.Join(sim.status(n).Mismatches, "\n"); !strings.Contains(got, want) {
+		sim.t.Errorf("%s reports the mismatches %q, want %q", n.config.Name, got, want)
 	}
 }
 
 func TestMismatchesAreNamedOnBothSides(t *testing.T) {
 	const key = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
 	for _, test := range []struct {
-		name       string
-		from, to   lockd.TLSMode
-		otherCA    bool
-		gossipKey  string
-		own, other string
+		name                string
+		from, to            lockd.TLSMode
+		otherCA             bool
+		gossipKey           string
+		wantLocal, wantPeer string
 	}{
-		{name: "TLS", from: noTLS, to: lockd.TLSRequire, own: "peer does not use TLS", other: "peer requires TLS"},
-		{name: "plaintext", from: lockd.TLSRequire, to: noTLS, own: "the peer requires TLS", other: "does not use TLS"},
-		{name: "skip", from: lockd.TLSAllow, to: lockd.TLSRequire, own: "without TLS", other: "peer requires TLS"},
-		{name: "CA", otherCA: true, own: "unknown CA", other: "unknown CA"},
-		{name: "gossip key", from: noTLS, to: noTLS, gossipKey: key, own: "uses gossip key", other: "no gossip key"},
+		{
+			name: "TLS", from: noTLS, to: lockd.TLSRequire,
+			wantLocal: "peer does not use TLS", wantPeer: "peer requires TLS",
+		},
+		{
+			name: "plaintext", from: lockd.TLSRequire, to: noTLS,
+			wantLocal: "the peer requires TLS", wantPeer: "does not use TLS",
+		},
+		{
+			name: "skip", from: lockd.TLSAllow, to: lockd.TLSRequire,
+			wantLocal: "without TLS", wantPeer: "peer requires TLS",
+		},
+		{name: "CA", otherCA: true, wantLocal: "unknown CA", wantPeer: "unknown CA"},
+		{
+			name: "gossip key", from: noTLS, to: noTLS, gossipKey: key,
+			wantLocal: "uses gossip key", wantPeer: "no gossip key",
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			inWild(t, func(t *testing.T, w *wild) {
+			withSimCluster(t, func(t *testing.T, sim *simCluster) {
 				p := newPKI(t)
-				w.startThree(p.stage(test.from))
+				sim.startThree(p.stage(test.from))
 				if test.otherCA {
 					p = newPKI(t)
 				}
-				n := w.nodes[2]
-				w.restartWith(n, func(c *lockd.Config) { p.stage(test.to)(c); c.GossipKey = test.gossipKey })
+				n := sim.nodes[2]
+				sim.restartWith(n, func(c *lockd.Config) { p.stage(test.to)(c); c.GossipKey = test.gossipKey })
 				time.Sleep(4 * time.Second)
-				wantMismatch(w, n, test.own)
-				wantMismatch(w, w.nodes[0], test.other)
-				status, body := w.httpGet(n, "/ready", nil)
+				wantMismatch(sim, n, test.wantLocal)
+				wantMismatch(sim, sim.nodes[0], test.wantPeer)
+				status, body := sim.httpGet(n, "/ready", nil)
 				ready := test.gossipKey != "" // Raft does not depend on gossip
-				named := strings.Contains(body, test.own) && !strings.Contains(body, "nodes are down")
-				if (status == http.StatusOK) != ready || !named {
-					t.Errorf("/ready: %d %s, want ready = %t and %q", status, body, ready, test.own)
+				hasReason := strings.Contains(body, test.wantLocal) && !strings.Contains(body, "nodes are down")
+				if (status == http.StatusOK) != ready || !hasReason {
+					t.Errorf("/ready: %d %s, want ready = %t and %q", status, body, ready, test.wantLocal)
 				}
 			})
 		})
@@ -359,15 +373,15 @@ func TestMismatchesAreNamedOnBothSides(t *testing.T) {
 }
 
 func TestJoiningNodeNamesMismatches(t *testing.T) {
-	inWild(t, func(t *testing.T, w *wild) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		p := newPKI(t)
-		w.startThree(p.stage(lockd.TLSRequire))
-		plaintext, otherName := w.add(), w.add(func(c *lockd.Config) { c.ClusterName = "other" })
-		w.run(plaintext)
-		w.run(otherName)
+		sim.startThree(p.stage(lockd.TLSRequire))
+		plaintext, otherName := sim.add(), sim.add(func(c *lockd.Config) { c.ClusterName = "other" })
+		sim.run(plaintext)
+		sim.run(otherName)
 		time.Sleep(4 * time.Second)
-		for n, want := range map[*wildNode]string{plaintext: "TLS mismatch", otherName: "cluster name"} {
-			if got := w.status(n).Waits; !strings.Contains(got, want) {
+		for n, want := range map[*simNode]string{plaintext: "TLS mismatch", otherName: "cluster name"} {
+			if got := sim.status(n).Waits; !strings.Contains(got, want) {
 				t.Errorf("%s waits for %q, want %q", n.config.Name, got, want)
 			}
 		}
@@ -386,22 +400,22 @@ func TestProtectedSingleNodeAdmitsNoUnauthenticatedNode(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWild(t, func(t *testing.T, w *wild) {
-				single := w.add(func(c *lockd.Config) {
+			withSimCluster(t, func(t *testing.T, sim *simCluster) {
+				single := sim.add(func(c *lockd.Config) {
 					c.Join, c.BootstrapExpect, c.ListenGossip = nil, 0, lockd.Off
 					protect(newPKI(t), c)
 				})
-				w.run(single)
-				w.await("n1", single)
-				joiner := w.add(func(c *lockd.Config) {
-					c.Join, c.ListenHTTP = []string{single.config.ListenRaft}, wildHost(1)+":7403"
+				sim.run(single)
+				sim.await("n1", single)
+				joiner := sim.add(func(c *lockd.Config) {
+					c.Join, c.ListenHTTP = []string{single.config.ListenRaft}, hostIP(1)+":7403"
 				})
-				w.run(joiner)
+				sim.run(joiner)
 				time.Sleep(10 * time.Second)
-				if got := w.status(single).Nodes; len(got) != 1 {
+				if got := sim.status(single).Nodes; len(got) != 1 {
 					t.Errorf("members: %+v, want only n1", got)
 				}
-				if _, got := w.httpGet(joiner, "/ready", nil); !strings.Contains(got, "--tls-ca") {
+				if _, got := sim.httpGet(joiner, "/ready", nil); !strings.Contains(got, "--tls-ca") {
 					t.Errorf("/ready of the new node: %q, want advice about --tls-ca", got)
 				}
 			})
@@ -416,6 +430,6 @@ func TestInvalidTLSModes(t *testing.T) {
 		"combined with AccessFile":       {TLSMode: lockd.TLSAllow, ClientTLS: &tls.Config{}, AccessFile: "a"},
 	} {
 		c.Memory = true
-		says(t, "Validate", c.Validate(), want)
+		wantError(t, "Validate", c.Validate(), want)
 	}
 }

@@ -17,8 +17,9 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// certify returns a certificate for loopback that is its own authority, good for both sides of a connection.
-func certify(t *testing.T) (*tls.Config, *x509.CertPool) {
+// newSelfSignedCert returns a configuration with a self-signed certificate for loopback, and a pool
+// that trusts it. The certificate is valid for both servers and clients.
+func newSelfSignedCert(t *testing.T) (*tls.Config, *x509.CertPool) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -26,10 +27,17 @@ func certify(t *testing.T) (*tls.Config, *x509.CertPool) {
 	}
 	now := time.Now()
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "lockd test"}, NotBefore: now.Add(-time.Hour), NotAfter: now.Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,
-		KeyUsage:    x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		SerialNumber: big.NewInt(
+			1,
+		),
+		Subject:               pkix.Name{CommonName: "lockd test"},
+		NotBefore:             now.Add(-time.Hour),
+		NotAfter:              now.Add(time.Hour),
+		IPAddresses:           []net.IP{net.IPv4(127, 0, 0, 1)},
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
+		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
@@ -41,18 +49,22 @@ func certify(t *testing.T) (*tls.Config, *x509.CertPool) {
 	}
 	pool := x509.NewCertPool()
 	pool.AddCert(leaf)
-	return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}, MinVersion: tls.VersionTLS13}, pool
+	return &tls.Config{
+		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
+		MinVersion:   tls.VersionTLS13,
+	}, pool
 }
 
-// Every port speaks TLS, both sides certified: clients, forwarding between nodes, and Raft.
+// TestTLSOnEveryPort uses mutual TLS for clients, for forwarding between nodes, and for Raft.
 func TestTLSOnEveryPort(t *testing.T) {
-	identity, authority := certify(t)
+	identity, authority := newSelfSignedCert(t)
 	mutual := identity.Clone()
 	mutual.ClientAuth, mutual.ClientCAs, mutual.RootCAs = tls.RequireAndVerifyClientCert, authority, authority
 	dialer := identity.Clone()
 	dialer.RootCAs = authority
-	c := testcluster.Start(t, 3, func(_ int, c *lockd.Config) { c.ClientTLS, c.RaftTLS, c.PeerTLS = mutual, mutual, dialer })
-	exercise(t, func(ctx context.Context, address string) (net.Conn, error) {
+	c := testcluster.Start(t, 3,
+		func(_ int, c *lockd.Config) { c.ClientTLS, c.RaftTLS, c.PeerTLS = mutual, mutual, dialer })
+	checkLockHandoff(t, func(ctx context.Context, address string) (net.Conn, error) {
 		return (&tls.Dialer{Config: dialer}).DialContext(ctx, "tcp", address)
 	}, c.Endpoints())
 
@@ -61,7 +73,7 @@ func TestTLSOnEveryPort(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = conn.Close() }()
-	if err := newRaw(t, conn).hello(); err == nil {
-		t.Error("a client without TLS was welcomed")
+	if err := newRawClient(t, conn).hello(); err == nil {
+		t.Error("handshake without TLS succeeded")
 	}
 }

@@ -13,8 +13,8 @@ import (
 // exist yet: a quarter of its volume, at least 24 MiB and at most [DefaultMinFree].
 func DefaultMinFreeFor(dataDir string) uint64 { return checkpoint.LimitsFor(dataDir).MinFree }
 
-// volume returns the limits that scale with the data volume.
-func (c *Config) volume() checkpoint.VolumeLimits { return checkpoint.LimitsFor(c.DataDir) }
+// volumeLimits returns the limits that scale with the size of the data volume.
+func (c *Config) volumeLimits() checkpoint.VolumeLimits { return checkpoint.LimitsFor(c.DataDir) }
 
 // maxState returns the state budget in bytes.
 func (c *Config) maxState() uint64 {

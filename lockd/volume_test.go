@@ -13,8 +13,8 @@ import (
 )
 
 func TestFullDiskIsReportedByReadyNode(t *testing.T) {
-	c := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.MinFree = beyond })
-	if disk := statusOf(t, c.Server(0)).Disk; !disk.Full || disk.Mark != beyond {
+	c := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.MinFree = hugeMinFree })
+	if disk := statusOf(t, c.Server(0)).Disk; !disk.Full || disk.Mark != hugeMinFree {
 		t.Errorf("disk = %+v, want it full at the configured threshold", disk)
 	}
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+c.Addresses(0).HTTP+"/ready", nil)

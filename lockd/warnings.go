@@ -28,9 +28,9 @@ func (n *node) mismatchError() error {
 	return nil
 }
 
-// whyJoining returns why the node has no cluster yet, or nil if no reason is known.
-func (n *node) whyJoining() error {
-	err := n.waits.get()
+// joinError returns the reason why the node has no cluster yet, or nil if no reason is known.
+func (n *node) joinError() error {
+	err := n.bootstrapErr.get()
 	for _, m := range n.mismatches() {
 		if err == nil || !strings.Contains(err.Error(), m) {
 			err = errors.Join(err, errors.New(m))

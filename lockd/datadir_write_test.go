@@ -51,9 +51,9 @@ func TestWriteDataDirectory(t *testing.T) {
 	}
 
 	server, crash, _ := w.start(withAccessRules(t, oldConfig(dir)), "third")
-	awaitKept(t, dir)
+	awaitBackup(t, dir)
 	w.fillQueues("log/") // exists only as log entries
-	state := look(t, server, w.client, w.names)
+	state := readState(t, server, w.client, w.names)
 	state.Leases, state.Scenarios = w.leases, w.scenarios
 	crash()
 
@@ -65,7 +65,7 @@ func TestWriteDataDirectory(t *testing.T) {
 	writeNew(t, path+".tar.gz", pack(t, dir))
 }
 
-// dirWriter fills a node with every kind of state, and records what it created.
+// dirWriter fills a node with every kind of state, and records the names that it used.
 type dirWriter struct {
 	t         *testing.T
 	client    *client.Client
@@ -168,10 +168,10 @@ func (w *dirWriter) fillHolds() {
 	w.must(released.Unlock(ctx))
 	_, err = c.Campaign(ctx, "election", []byte("the leader"))
 	w.must(err)
-	several := []string{"several/a", "several/b"}
-	_, err = c.LockAll(ctx, several)
+	names := []string{"several/a", "several/b"}
+	_, err = c.LockAll(ctx, names)
 	w.must(err)
-	w.queue(func(ctx context.Context, opts []client.Option) { _, _ = c.LockAll(ctx, several, opts...) })
+	w.queue(func(ctx context.Context, opts []client.Option) { _, _ = c.LockAll(ctx, names, opts...) })
 	w.track("election", "several/a", "several/b")
 
 	w.lease("lease/shared", client.Shared())
@@ -222,8 +222,8 @@ func (w *dirWriter) fillQueues(prefix string) {
 	w.must(outgoing.Nominate(ctx, info.Waiters[1]))
 }
 
-// awaitKept waits until the node has kept a copy of its checkpoint.
-func awaitKept(t *testing.T, dir string) {
+// awaitBackup waits until the node has written a backup copy of its checkpoint.
+func awaitBackup(t *testing.T, dir string) {
 	t.Helper()
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
@@ -234,16 +234,16 @@ func awaitKept(t *testing.T, dir string) {
 		select {
 		case <-tick.C:
 		case <-t.Context().Done():
-			t.Fatal("no copy was kept")
+			t.Fatal("no checkpoint backup was written")
 		}
 	}
 }
 
 func writeNew(t *testing.T, path string, b []byte) {
 	t.Helper()
-	const most = 200 << 10
-	if len(b) > most {
-		t.Fatalf("%s would have %d bytes, more than %d", path, len(b), most)
+	const maxBytes = 200 << 10
+	if len(b) > maxBytes {
+		t.Fatalf("%s would have %d bytes, more than %d", path, len(b), maxBytes)
 	}
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
 	if err != nil {

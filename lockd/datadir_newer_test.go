@@ -19,8 +19,8 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// unpackOne unpacks one of the old data directories.
-func unpackOne(t *testing.T) (dir string) {
+// unpackAnyRelease unpacks one of the stored data directories and returns its path.
+func unpackAnyRelease(t *testing.T) (dir string) {
 	t.Helper()
 	archives, err := filepath.Glob(filepath.Join(oldDirs, "*.tar.gz"))
 	if err != nil || len(archives) == 0 {
@@ -31,8 +31,8 @@ func unpackOne(t *testing.T) (dir string) {
 	return dir
 }
 
-// refusal runs a node that must end by itself, and returns why.
-func refusal(t *testing.T, dir string) string {
+// runUntilError runs a node that is expected to fail, and returns the error message.
+func runUntilError(t *testing.T, dir string) string {
 	t.Helper()
 	server, err := lockd.New(oldConfig(dir))
 	if err != nil {
@@ -40,13 +40,13 @@ func refusal(t *testing.T, dir string) string {
 	}
 	err = server.Run(t.Context())
 	if err == nil || t.Context().Err() != nil {
-		t.Fatalf("it ends with %v", err)
+		t.Fatalf("Run = %v, want the node to fail", err)
 	}
 	return err.Error()
 }
 
-// contents returns the files of a directory.
-func contents(t *testing.T, dir string) map[string]string {
+// readFiles returns the contents of all files under dir, by path.
+func readFiles(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -63,55 +63,56 @@ func contents(t *testing.T, dir string) map[string]string {
 	return files
 }
 
-// TestLaterDataDirectoryIsRefused starts a node with the data directory of a later lockd, which says some things in another way: it says
-// so, and changes nothing.
-func TestLaterDataDirectoryIsRefused(t *testing.T) {
+// TestNewerDataDirectoryIsRejected checks that a node rejects a data directory with a newer format
+// and leaves it unchanged.
+func TestNewerDataDirectoryIsRejected(t *testing.T) {
 	for name, change := range map[string][2]string{
-		"the same shape":  {`"format": 1`, `"format": 2`},
-		"another shape":   {`"format": 1`, `"format": 2, "more": [1]`},
-		"another meaning": {`"format": 1,`, `"format": 2, "members": "by reference",`},
+		"same fields":        {`"format": 1`, `"format": 2`},
+		"new field":          {`"format": 1`, `"format": 2, "more": [1]`},
+		"changed field type": {`"format": 1,`, `"format": 2, "members": "by reference",`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := unpackOne(t)
+			dir := unpackAnyRelease(t)
 			path := filepath.Join(dir, "node.json")
 			b, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
 			}
-			later := strings.Replace(strings.Replace(string(b), `"members": null,`, "", 1), change[0], change[1], 1)
-			if later == string(b) {
-				t.Fatalf("nothing to change in %s", b)
+			newer := strings.Replace(strings.Replace(string(b), `"members": null,`, "", 1), change[0], change[1], 1)
+			if newer == string(b) {
+				t.Fatalf("no text to replace in %s", b)
 			}
-			if err := os.WriteFile(path, []byte(later), 0o600); err != nil {
+			if err := os.WriteFile(path, []byte(newer), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			before := contents(t, dir)
-			if why := refusal(t, dir); !strings.Contains(why, "has format 2, this build knows 1: start it with the lockd that wrote it") {
-				t.Errorf("it says %q", why)
+			before := readFiles(t, dir)
+			const want = "has format 2, but this build supports format 1: use the lockd version that wrote it"
+			if msg := runUntilError(t, dir); !strings.Contains(msg, want) {
+				t.Errorf("got error %q, want it to contain %q", msg, want)
 			}
-			if diff := cmp.Diff(before, contents(t, dir)); diff != "" {
+			if diff := cmp.Diff(before, readFiles(t, dir)); diff != "" {
 				t.Errorf("the directory was changed (-before +after):\n%s", diff)
 			}
 		})
 	}
 }
 
-// TestCommandOfALaterVersionStopsTheNode finds one in the log, which the cluster has decided: to pass over it would make this node another
-// one than those that know it.
-func TestCommandOfALaterVersionStopsTheNode(t *testing.T) {
-	dir := unpackOne(t)
+// TestNewerCommandStopsNode checks that a node stops at a committed command from a newer version.
+// Skipping the command would make its state diverge from that of the nodes that apply it.
+func TestNewerCommandStopsNode(t *testing.T) {
+	dir := unpackAnyRelease(t)
 	index := appendCommand(t, dir, []byte{locktable.CommandVersion + 1, 1, 0, 0, 0, 0, 0, 0, 0, 0})
 	for range 2 {
-		why := refusal(t, dir)
-		for _, part := range []string{fmt.Sprint("entry ", index), "version 2", "A later version of lockd wrote this"} {
-			if !strings.Contains(why, part) {
-				t.Errorf("it says %q, without %q", why, part)
+		msg := runUntilError(t, dir)
+		for _, part := range []string{fmt.Sprint("entry ", index), "version 2", "written by a newer version of lockd"} {
+			if !strings.Contains(msg, part) {
+				t.Errorf("got error %q, want it to contain %q", msg, part)
 			}
 		}
 	}
 }
 
-// appendCommand puts a command behind the log of a node that is down.
+// appendCommand appends a command to the log of a stopped node.
 func appendCommand(t *testing.T, dir string, command []byte) raft.Index {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(dir, "node.json"))

@@ -35,8 +35,8 @@ const oldGossipKey = "bG9ja2QgdGVzdCBrZXksIDMyIGJ5dGVzIGxvbmcuLi4="
 
 const oldCredential = "credential of the data directory test"
 
-// kept describes the contents of a data directory.
-type kept struct {
+// storedState describes the contents of a data directory.
+type storedState struct {
 	Cluster  string
 	Node     string // peer ID
 	Locks    []client.LockInfo
@@ -74,24 +74,25 @@ func oldConfig(dir string) lockd.Config {
 	}
 }
 
-// runNode runs a node until it is crashed, or stopped gracefully.
+// runNode starts a node and waits until it is ready. The returned functions crash it or stop it
+// gracefully.
 func runNode(t *testing.T, c lockd.Config) (server *lockd.Server, endpoint string, crash, stop func()) {
 	t.Helper()
-	ready, ended := make(chan lockd.Addresses, 1), make(chan error, 1)
+	ready, runErr := make(chan lockd.Addresses, 1), make(chan error, 1)
 	c.Ready = func(a lockd.Addresses) { ready <- a }
 	server, err := lockd.New(c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
-	go func() { ended <- server.Run(ctx) }()
+	go func() { runErr <- server.Run(ctx) }()
 	crash = func() {
 		_ = server.Close()
 		cancel()
 	}
 	stop = func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-runErr; err != nil {
 			t.Error(err)
 		}
 	}
@@ -99,20 +100,20 @@ func runNode(t *testing.T, c lockd.Config) (server *lockd.Server, endpoint strin
 	select {
 	case a := <-ready:
 		return server, a.Client, crash, stop
-	case err := <-ended:
+	case err := <-runErr:
 		t.Fatal(err)
 		return nil, "", nil, nil
 	}
 }
 
-// look returns the state of a cluster, without the values that change over time.
-func look(t *testing.T, server *lockd.Server, c *client.Client, names []string) (k kept) {
+// readState returns the state of a cluster, without the values that change over time.
+func readState(t *testing.T, server *lockd.Server, c *client.Client, names []string) (state storedState) {
 	t.Helper()
 	s, err := server.Status(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.Cluster, k.Node = s.Cluster, s.ID
+	state.Cluster, state.Node = s.Cluster, s.ID
 	for _, name := range names {
 		info, err := c.Get(t.Context(), name)
 		if err != nil {
@@ -129,18 +130,18 @@ func look(t *testing.T, server *lockd.Server, c *client.Client, names []string) 
 		for i := range info.Waiters {
 			info.Waiters[i].Since, info.Waiters[i].Left = 0, 0
 		}
-		k.Locks = append(k.Locks, info)
-		k.Newest = max(k.Newest, info.Newest)
+		state.Locks = append(state.Locks, info)
+		state.Newest = max(state.Newest, info.Newest)
 	}
 	for info, err := range c.Sessions(t.Context()) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		k.Sessions = append(k.Sessions, info.ID)
+		state.Sessions = append(state.Sessions, info.ID)
 	}
-	slices.SortFunc(k.Sessions, func(a, b client.SessionID) int { return bytes.Compare(a[:], b[:]) })
-	k.Accounts = accounts(t, c, server.Addresses().Client)
-	return k
+	slices.SortFunc(state.Sessions, func(a, b client.SessionID) int { return bytes.Compare(a[:], b[:]) })
+	state.Accounts = accounts(t, c, server.Addresses().Client)
+	return state
 }
 
 // accounts returns the replicated usage of each identity that has any.
@@ -169,7 +170,7 @@ func TestOldDataDirectories(t *testing.T) {
 	for _, release := range releases.All(t) {
 		t.Run(release.Version, func(t *testing.T) {
 			archive := filepath.Join(oldDirs, release.DataDir+".tar.gz")
-			var want kept
+			var want storedState
 			b, err := os.ReadFile(strings.TrimSuffix(archive, ".tar.gz") + ".json")
 			if err == nil {
 				err = json.Unmarshal(b, &want)
@@ -180,21 +181,21 @@ func TestOldDataDirectories(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "data")
 			unpack(t, archive, dir)
 			checkSnapshot(t, dir, release.ClusterVersion)
-			for range 2 { // as the release wrote it, and as this build left it
-				openOld(t, dir, want)
+			for range 2 { // first as the release wrote it, then as this build left it
+				checkStoredState(t, dir, want)
 			}
 			dir = filepath.Join(t.TempDir(), "data")
 			unpack(t, archive, dir)
 			tables, err := filepath.Glob(filepath.Join(dir, "state", "sm-*", "*.sst"))
 			if err != nil || len(tables) == 0 {
-				t.Fatalf("the tables of the checkpoint: %v, %v", tables, err)
+				t.Fatalf("got checkpoint tables %v, %v; want at least one", tables, err)
 			}
-			for _, path := range tables { // the node must recover from the snapshot and the log
+			for _, path := range tables { // force recovery from the snapshot and the log
 				if err := os.Remove(path); err != nil {
 					t.Fatal(err)
 				}
 			}
-			openOld(t, dir, want)
+			checkStoredState(t, dir, want)
 		})
 	}
 }
@@ -277,8 +278,8 @@ func checkHandover(t *testing.T, table *locktable.Table, name string) {
 	}
 }
 
-// openOld starts a node on dir and compares its state with want.
-func openOld(t *testing.T, dir string, want kept) {
+// checkStoredState starts a node on dir and compares its state with want.
+func checkStoredState(t *testing.T, dir string, want storedState) {
 	t.Helper()
 	config, clientConfig := oldConfig(dir), client.Config{}
 	if want.Accounts != nil {
@@ -295,15 +296,16 @@ func openOld(t *testing.T, dir string, want kept) {
 	for _, l := range want.Locks {
 		names = append(names, l.Name)
 	}
-	got := look(t, server, c, names)
+	got := readState(t, server, c, names)
 	got.Leases, got.Scenarios = want.Leases, want.Scenarios
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("state differs (-stored +opened):\n%s", diff)
 	}
 	for _, l := range want.Locks {
 		for _, h := range l.Holders {
-			if check, err := c.CheckToken(t.Context(), l.Name, h.Token); err != nil || check.Validity != client.TokenValid {
-				t.Errorf("token %d of %s: %+v, %v", h.Token, l.Name, check, err)
+			if check, err := c.CheckToken(t.Context(), l.Name, h.Token); err != nil ||
+				check.Validity != client.TokenValid {
+				t.Errorf("token %d of %s: got %+v, %v; want valid", h.Token, l.Name, check, err)
 			}
 		}
 	}
@@ -312,15 +314,15 @@ func openOld(t *testing.T, dir string, want kept) {
 			t.Errorf("renew %v: %v", ref, err)
 		}
 	}
-	if members := server.Addresses(); members.Gossip == "" {
-		t.Error("it does not gossip")
+	if addresses := server.Addresses(); addresses.Gossip == "" {
+		t.Error("gossip is not running")
 	}
 	lock, err := c.Lock(t.Context(), "new")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if lock.Token() <= want.Newest {
-		t.Errorf("token %d is not above %d, which was granted before", lock.Token(), want.Newest)
+		t.Errorf("got token %d, want more than the stored maximum %d", lock.Token(), want.Newest)
 	}
 	for _, prefix := range want.Scenarios {
 		checkParent(t, c, prefix)

@@ -1,0 +1,118 @@
+package lockd_test
+
+import (
+	"context"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockd/lockd/lockd"
+)
+
+// blockDial returns an option that makes dials to address hang while enabled is set.
+func blockDial(address string, enabled *atomic.Bool) func(*lockd.Config) {
+	return func(c *lockd.Config) {
+		dial := c.Dial
+		c.Dial = func(ctx context.Context, to string) (net.Conn, error) {
+			if to == address && enabled.Load() {
+				<-ctx.Done()
+				return nil, context.Cause(ctx)
+			}
+			return dial(ctx, to)
+		}
+	}
+}
+
+// A participant that was down when its bootstrap was aborted must join the cluster that was created
+// afterward.
+func TestAbortedBootstrapReleasesParticipant(t *testing.T) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		var blockThird, blockCoordinator atomic.Bool
+		coordinator, participant, third := sim.add(blockDial(hostIP(2)+":7401",
+			&blockThird)), sim.add(blockDial(hostIP(0)+":7401", &blockCoordinator)), sim.add()
+		for _, n := range sim.nodes {
+			sim.run(n)
+		}
+		time.Sleep(5 * time.Second)
+		blockThird.Store(true)
+		if err := coordinator.server.Init(t.Context()); err == nil ||
+			!strings.Contains(err.Error(), "requires every node") {
+			t.Fatalf("Init with an unreachable node: got %v, want an error that all nodes are required", err)
+		}
+		participant.crash()
+		blockThird.Store(false)
+		time.Sleep(15 * time.Second) // until gossip detects the crash
+		if err := coordinator.server.Init(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		sim.await("n1 n3", coordinator, third)
+		blockCoordinator.Store(true) // n2 discovers the cluster before it can query the coordinator
+		sim.run(participant)
+		time.Sleep(10 * time.Second)
+		blockCoordinator.Store(false)
+		sim.await("n1 n2 n3", sim.nodes...)
+	})
+}
+
+// A coordinator that crashes during a bootstrap and restarts at another address must still release
+// the participants.
+func TestCoordinatorChangesAddress(t *testing.T) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		var blockThird atomic.Bool
+		coordinator := sim.add(blockDial(hostIP(2)+":7401", &blockThird))
+		sim.add()
+		sim.add()
+		for _, n := range sim.nodes {
+			sim.run(n)
+		}
+		time.Sleep(5 * time.Second)
+		blockThird.Store(true)
+		initErr := make(chan error, 1)
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() { initErr <- coordinator.server.Init(ctx) }()
+		time.Sleep(500 * time.Millisecond) // n2 is prepared, n3 is not
+		coordinator.crash()
+		cancel()
+		if err := <-initErr; err == nil {
+			t.Fatal("Init succeeded on a crashed node")
+		}
+		blockThird.Store(false)
+		coordinator.config.ListenRaft = hostIP(0) + ":7501"
+		for range 2 { // on the second start, the bootstrap is no longer stored
+			sim.run(coordinator)
+			time.Sleep(5 * time.Second)
+			coordinator.crash()
+		}
+		sim.run(coordinator)
+		time.Sleep(15 * time.Second)
+		if err := coordinator.server.Init(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		sim.await("n1 n2 n3", sim.nodes...)
+	})
+}
+
+// A node that has just started has not discovered any other node yet. An Init at that moment must
+// not create a second cluster.
+func TestInitWaitsForSeeds(t *testing.T) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		sim.run(sim.add())
+		time.Sleep(5 * time.Second)
+		if err := sim.nodes[0].server.Init(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		sim.await("n1", sim.nodes...)
+		sim.net.Delay(hostIP(0), hostIP(1), 100*time.Millisecond)
+		late := sim.add()
+		sim.run(late)
+		synctest.Wait() // the first request to a seed is now in flight
+		if err := late.server.Init(t.Context()); err == nil ||
+			!strings.Contains(err.Error(), "already belongs to a cluster") {
+			t.Errorf("Init on a new node: got %v, want an error that the cluster exists", err)
+		}
+		sim.await("n1 n2", sim.nodes...)
+	})
+}

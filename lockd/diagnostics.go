@@ -1,0 +1,154 @@
+package lockd
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"net"
+	"time"
+
+	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/frontend/admin"
+	"github.com/lockd/lockd/internal/platform/host"
+	"github.com/lockd/lockd/internal/storage/incarnation"
+	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/raft"
+)
+
+// Diagnostics describes a node's host and its connectivity to the other nodes. It is the input of
+// "lockd doctor".
+type Checkup struct {
+	Node     string        `json:"node"`
+	Version  string        `json:"version"`
+	Listens  Addresses     `json:"listens"`
+	Election time.Duration `json:"election_timeout_ns"`
+	Joined   bool          `json:"joined"` // the node has joined a cluster
+	Host     Host          `json:"host"`
+	Peers    []PeerCheck   `json:"peers"` // sorted by name
+	Budgets  []Budget      `json:"budgets,omitempty"`
+	Rules    string        `json:"access_rules"` // checksum of the access rules, or "none"
+	// CertificateFrom and CertificateUntil are the validity period of the client port's
+	// certificate. They are zero if the port has no certificate.
+	CertificateFrom  time.Time `json:"certificate_from,omitzero"`
+	CertificateUntil time.Time `json:"certificate_until,omitzero"`
+}
+
+// PeerCheck is the result of probing the ports of another node. An empty error field means that the
+// port responded, or that the node does not advertise it.
+type PeerCheck = peers.PeerCheck
+
+// ClockCheck compares the clock of another node with the local clock.
+type ClockCheck = peers.ClockCheck
+
+// Host describes the machine on which the process runs. Values that the operating system does not
+// report are zero.
+type Host = host.Host
+
+// ClockSync is the kernel's clock synchronization status.
+type ClockSync = host.ClockSync
+
+// DiskCheck is the result of a write test on a file system.
+type DiskCheck = host.DiskCheck
+
+// CheckHost inspects the host and measures disk latency. It writes 100 small records to a temporary
+// file in dir, or in the nearest existing ancestor of dir, and then removes the file. Its duration
+// depends on the disk. It returns early if ctx is done.
+func CheckHost(ctx context.Context, dir string) Host {
+	h := host.Check(ctx, dir)
+	if _, err := locktable.TokenSeed(h.Time, incarnation.BuiltAt(), time.Time{}, 0); err != nil {
+		h.ClockError = err.Error()
+	}
+	return h
+}
+
+// MemoryLimit returns the number of bytes that the process may use, based on GOMEMLIMIT, its
+// resource limits, its cgroup and the host's memory.
+func MemoryLimit() uint64 { return host.MemoryLimit() }
+
+// nodeInfo returns the clock readings and versions that this node reports to its peers.
+func (n *node) nodeInfo() *peers.Reading {
+	now := time.Now()
+	r := &peers.Reading{
+		Wall:    now,
+		Up:      now.Sub(n.started),
+		Version: version(),
+		Peer:    n.self,
+		Applies: locktable.VersionMax,
+		Hold:    n.config.MaxClusterVersion,
+		Rules:   n.rulesChecksum(),
+	}
+	n.state.View(func(t *locktable.Table) { r.Cluster = t.Version() })
+	return r
+}
+
+// Diagnose inspects the host and probes every other node, which takes a few seconds. It writes a
+// small temporary file to the data directory and changes no state.
+func (s *Server) Check(ctx context.Context) (*Checkup, error) {
+	n, err := s.openedNode()
+	if err != nil {
+		return nil, err
+	}
+	return n.diagnose(ctx)
+}
+
+const diagnosticsTimeout = 20 * time.Second
+
+func (n *node) diagnose(ctx context.Context) (*Checkup, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, diagnosticsTimeout, admin.ErrNoAnswer)
+	defer cancel()
+	c := &Checkup{
+		Node:     n.config.Name,
+		Version:  version(),
+		Listens:  n.listenAddresses(),
+		Election: n.config.ElectionTimeout,
+		Joined:   n.hasJoined(),
+		Rules:    n.rulesChecksum(),
+	}
+	if cert := serverCertificate(n.config.ClientTLS); cert != nil {
+		c.CertificateFrom, c.CertificateUntil = cert.NotBefore, cert.NotAfter
+	}
+	if c.Joined {
+		c.Budgets = n.budget.All(n.clients)
+	}
+	checker := peers.Checker{Self: n.self, Directory: n.directory, Dial: n.config.Dial, Gossip: n.gossip}
+	var members raft.Config
+	if c.Joined {
+		s, _, err := n.raft.Status(ctx)
+		if err != nil {
+			return nil, err
+		}
+		members, checker.Transport = s.Config, n.transport
+	}
+	c.Peers = checker.Check(ctx, members)
+	// Test the disk last, because its load would distort the clock measurements.
+	c.Host = CheckHost(ctx, n.config.DataDir)
+	if c.Host.Disk.Path != "" {
+		c.Host.Disk.Mark = n.config.MinFree
+	}
+	return c, nil
+}
+
+// currentTLSConfig returns the configuration that a server with config c would use for a new
+// connection.
+func currentTLSConfig(c *tls.Config) *tls.Config {
+	if c == nil || c.GetConfigForClient == nil {
+		return c
+	}
+	conn, other := net.Pipe() // GetConfigForClient may inspect the connection
+	defer func() { _ = errors.Join(conn.Close(), other.Close()) }()
+	if current, err := c.GetConfigForClient(&tls.ClientHelloInfo{Conn: conn}); err == nil && current != nil {
+		return current
+	}
+	return c
+}
+
+// serverCertificate returns the current certificate of a server with config c, or nil if it has
+// none.
+func serverCertificate(c *tls.Config) *x509.Certificate {
+	c = currentTLSConfig(c)
+	if c == nil || len(c.Certificates) == 0 {
+		return nil
+	}
+	return c.Certificates[0].Leaf
+}

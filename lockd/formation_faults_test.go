@@ -1,0 +1,241 @@
+package lockd_test
+
+import (
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/membership"
+)
+
+// maybeInjectFault injects a fault at random, with a higher probability while a bootstrap is in
+// progress.
+func (r *race) maybeInjectFault(result *raceResult) {
+	chance := r.faultRate
+	inProgress, allJoined := false, true
+	for _, n := range r.raceNodes[:numRaceNodes] {
+		s := n.config.Disk.BootstrapState()
+		inProgress = inProgress || s.Prepared != ""
+		allJoined = allJoined && s.Cluster != ""
+	}
+	if inProgress {
+		chance *= 4
+	}
+	if allJoined || r.rng.Float64() >= chance {
+		return
+	}
+	if r.injectFault() {
+		result.contended = true
+	}
+}
+
+// injectFault picks a random fault and injects it if it is currently allowed. It reports whether it
+// did.
+func (r *race) injectFault() bool {
+	const maxDuration = 4 * time.Second
+	n := r.raceNodes[r.rng.IntN(numRaceNodes)]
+	other := r.raceNodes[r.rng.IntN(numRaceNodes)]
+	switch kind := r.rng.IntN(8); {
+	case kind < 3: // crashes are biased toward the coordinator
+		for _, candidate := range r.raceNodes[:numRaceNodes] {
+			if candidate.config.Disk.BootstrapState().IsCoordinator && r.rng.IntN(2) == 0 {
+				n = candidate
+			}
+		}
+		if !n.up || !r.mayCrash(n) {
+			return false
+		}
+		n.crash(r.randDuration(maxDuration), false)
+		r.count("crash")
+	case kind == 3:
+		if !n.up || !r.mayCrash(n) || !r.mayWipe(n) {
+			return false
+		}
+		r.wipesLeft--
+		n.crash(r.randDuration(maxDuration), true)
+		r.count("wipe")
+	case kind == 4:
+		sideMask := r.rng.Uint64()
+		until := time.Now().Add(r.randDuration(maxDuration))
+		for i := range numRaceNodes {
+			for j := range i {
+				if sideMask>>i&1 != sideMask>>j&1 {
+					r.cut(i, j, until, r.net.Cut)
+				}
+			}
+		}
+		r.count("partition")
+	case kind == 5:
+		r.cut(n.i, other.i, time.Now().Add(r.randDuration(maxDuration)), r.net.Cut)
+		r.count("link cut")
+	case kind == 6:
+		r.cut(n.i, other.i, time.Now().Add(r.randDuration(maxDuration)), r.net.CutOneWay)
+		r.count("one-way cut")
+	default:
+		if n.i != other.i {
+			r.net.Delay(hostIP(n.i), hostIP(other.i), r.randDuration(raceDelay))
+		}
+		r.count("delay")
+	}
+	return true
+}
+
+// mayCrash reports whether n may be crashed. If two operators call Init, their nodes must stay up
+// until both have a cluster.
+func (r *race) mayCrash(n *raceNode) bool {
+	return r.callerMayFail || !slices.Contains(r.callers, n.i) || r.callersJoined()
+}
+
+func (r *race) callersJoined() bool {
+	return !slices.ContainsFunc(r.callers,
+		func(i int) bool { return r.raceNodes[i].config.Disk.BootstrapState().Cluster == "" })
+}
+
+// mayWipe reports whether n may lose its disk. A node that coordinates a bootstrap or has a cluster
+// may not, and neither may a node whose stored state others could already depend on.
+func (r *race) mayWipe(n *raceNode) bool {
+	s := n.config.Disk.BootstrapState()
+	switch {
+	case r.wipesLeft == 0 || n.coordinator || s.IsCoordinator || s.Cluster != "" || slices.Contains(r.callers, n.i):
+		return false
+	case r.method == byList:
+		return slices.ContainsFunc(r.raceNodes[:numRaceNodes], func(n *raceNode) bool { return !n.everStarted })
+	case r.method == byInit:
+		return r.countOf("init call") == 0
+	}
+	return true
+}
+
+// cut disconnects two nodes until the given time. It never separates two nodes on which Init may
+// still create a cluster.
+func (r *race) cut(i, j int, until time.Time, cutLink func(a, b string)) {
+	both := slices.Contains(r.callers, i) && slices.Contains(r.callers, j)
+	if i == j || both && !r.callersJoined() {
+		return
+	}
+	r.logf("cut n%d from n%d until %s", i+1, j+1, until.Format("04:05.000"))
+	r.cuts[pair(i, j)] = until
+	cutLink(hostIP(i), hostIP(j))
+}
+
+// repair ends all faults and corrects misconfigured nodes, as an operator would.
+func (r *race) repair(result *raceResult) {
+	r.logf("repairing all faults")
+	r.bridgeSwitchAt = time.Time{}
+	r.healAndStartAll(result)
+	for _, n := range r.raceNodes {
+		if n.fixConfig != nil {
+			n.crash(0, false)
+			n.fixConfig(&n.config)
+			r.healAndStartAll(result)
+		}
+	}
+	// BootstrapExpect requires an exact number of nodes, so stop the surplus nodes until a cluster
+	// exists.
+	if r.expect == 0 || r.expect == numRaceNodes {
+		return
+	}
+	for deadline := time.Now().Add(raceSettle); time.Now().Before(deadline) &&
+		(r.anyPrepared() || !r.allDiscovered()) && !r.hasCluster(); r.tick() {
+		r.step(result) // let pending bootstraps and discovery finish first
+	}
+	if r.hasCluster() {
+		return
+	}
+	surplus := numRaceNodes - r.expect
+	for _, n := range r.raceNodes[:numRaceNodes] {
+		if surplus > 0 {
+			surplus--
+			n.crash(time.Hour, false)
+		}
+	}
+	for deadline := time.Now().Add(raceSettle); time.Now().Before(deadline) && !r.hasCluster(); r.tick() {
+		r.step(result)
+	}
+	r.healAndStartAll(result)
+}
+
+func (r *race) hasCluster() bool {
+	return slices.ContainsFunc(r.raceNodes,
+		func(n *raceNode) bool { return n.config.Disk.BootstrapState().Cluster != "" })
+}
+
+func (r *race) anyPrepared() bool {
+	return slices.ContainsFunc(r.raceNodes,
+		func(n *raceNode) bool { return n.config.Disk.BootstrapState().Prepared != "" })
+}
+
+// allDiscovered reports whether every node sees all other nodes as alive in gossip.
+func (r *race) allDiscovered() bool {
+	for _, n := range r.raceNodes[:numRaceNodes] {
+		alive := 0
+		if s := n.running(); s != nil {
+			members, _ := s.GossipMembers() // empty until the node is listening
+			for _, m := range members {
+				if m.Status == membership.Alive.String() {
+					alive++
+				}
+			}
+		}
+		if alive < numRaceNodes {
+			return false
+		}
+	}
+	return true
+}
+
+// healAndStartAll heals the network and starts all stopped nodes.
+func (r *race) healAndStartAll(result *raceResult) {
+	for p := range r.cuts {
+		r.heal(p)
+	}
+	for _, n := range r.raceNodes {
+		if !n.up {
+			n.startAt = time.Now()
+		}
+	}
+	for slices.ContainsFunc(r.raceNodes, func(n *raceNode) bool { return !n.up }) {
+		r.step(result)
+		r.tick()
+	}
+}
+
+const bridgeNode = 2 // index of the node that switches sides; see setUpBridge
+
+// setUpBridge partitions the network so that the first three nodes can only reach each other.
+// Later, switchBridge crashes the third node and restarts it on the side of the other two, ideally
+// after the first two have created a cluster but before the third has learned of it. Its prepared
+// state must then prevent a second bootstrap.
+func (r *race) setUpBridge(startSpread time.Duration) {
+	r.faultRate = 0
+	r.bridgeSwitchAt = time.Now().Add(startSpread/2 + r.randDuration(3*time.Second))
+	for i := range numRaceNodes {
+		for j := range i {
+			if j <= bridgeNode && bridgeNode < i {
+				r.cut(i, j, r.bridgeSwitchAt.Add(time.Minute), r.net.Cut)
+			}
+		}
+	}
+}
+
+func (r *race) switchBridge(result *raceResult) {
+	n := r.raceNodes[bridgeNode]
+	createdWithoutBridge := n.config.Disk.BootstrapState().Cluster == "" &&
+		slices.ContainsFunc(r.raceNodes[:bridgeNode],
+			func(n *raceNode) bool { return n.config.Disk.BootstrapState().Cluster != "" })
+	if r.bridgeSwitchAt.IsZero() || time.Now().Before(r.bridgeSwitchAt) && !createdWithoutBridge || !n.up {
+		return
+	}
+	r.bridgeSwitchAt = time.Time{}
+	for i := range numRaceNodes {
+		switch {
+		case i < bridgeNode:
+			r.cut(i, bridgeNode, time.Now().Add(time.Minute), r.net.Cut)
+		case i > bridgeNode:
+			r.heal(pair(i, bridgeNode))
+		}
+	}
+	n.crash(r.randDuration(time.Second), false)
+	r.count("crash")
+	r.count("partition")
+	result.contended = true
+}

@@ -1,0 +1,613 @@
+package lockd_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/membership"
+)
+
+const (
+	numRaceNodes = 5                     // nodes that must form one cluster
+	raceTick     = 20 * time.Millisecond // interval between disk checks and fault injections
+	// raceSettle is the time allowed after the faults end for all nodes to become voters. It covers
+	// discovery, admission and autopilot's 10 s stabilization period.
+	raceSettle = 90 * time.Second
+	raceDelay  = 100 * time.Millisecond // maximum network delay
+)
+
+// Bootstrap methods.
+const (
+	byList   = "list"
+	byInit   = "init"
+	byExpect = "expect"
+)
+
+// race is one randomized cluster formation in a synctest bubble. A seed determines its crashes,
+// partitions and misconfigurations. The faults stay within the documented guarantees: lockd cannot
+// prevent two operators from creating separate clusters on the two sides of a partition.
+type race struct {
+	*simCluster
+	rng           *rand.Rand
+	method        string
+	expect        int
+	callers       []int // nodes on which an operator calls Init
+	callerMayFail bool  // there is only one caller, so it may be crashed and partitioned
+	raceNodes     []*raceNode
+	cuts          map[[2]int]time.Time
+	wipesLeft     int
+
+	mu             sync.Mutex // guards the state that operators and loggers write
+	log            []string
+	incarnations   map[string]string // node names by the cluster incarnation that they served
+	counts         map[string]int64
+	violated       bool
+	faultRate      float64 // probability of a fault per tick
+	bridged        bool    // see setUpBridge
+	bridgeSwitchAt time.Time
+}
+
+// raceNode is a node in a race.
+type raceNode struct {
+	*simNode
+	r           *race
+	i           int
+	startAt     time.Time
+	up          bool
+	everStarted bool          // the node has been started at least once
+	coordinator bool          // other nodes may be prepared for its bootstrap
+	crashDone   chan struct{} // closed when a pending crash has completed
+	misconfig   string        // description of the wrong setting, if any
+	key         string
+	fixConfig   func(*lockd.Config) // corrects the setting; if nil, the node must never join
+}
+
+// raceResult summarizes a race.
+type raceResult struct {
+	method        string
+	contended     bool // bootstraps overlapped, or a fault was injected during formation
+	concurrent    bool // two nodes coordinated bootstraps concurrently
+	counts        map[string]int64
+	formationTime time.Duration // from the end of the faults until all nodes were voters
+}
+
+// raceSeeds returns the number of races and the first seed. LOCKD_FORMING or LOCKD_SEEDS overrides
+// the default number, and LOCKD_SEED the first seed.
+func raceSeeds(t *testing.T, defaultCount int) (n, first uint64) {
+	t.Helper()
+	envUint := func(name string, fallback uint64) uint64 {
+		text, ok := os.LookupEnv(name)
+		if !ok {
+			return fallback
+		}
+		n, err := strconv.ParseUint(text, 10, 32)
+		if err != nil {
+			t.Fatalf("invalid number in %s=%q", name, text)
+		}
+		return n
+	}
+	return max(1, envUint("LOCKD_FORMING", envUint("LOCKD_SEEDS", uint64(defaultCount)))), envUint("LOCKD_SEED", 1)
+}
+
+// TestFormingRaces checks that five nodes form exactly one cluster under any interleaving of
+// starts, crashes, partitions and Init calls.
+func TestFormingRaces(t *testing.T) {
+	defaultCount := 12
+	if testing.Short() {
+		defaultCount = 3
+	}
+	n, first := raceSeeds(t, defaultCount)
+	n = min(n, 100_000)
+	var total int64
+	counts, methods := map[string]int64{}, map[string]int64{}
+	var worst time.Duration
+	for seed := first; seed < first+n; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			total++
+			result := runRace(t, seed)
+			worst = max(worst, result.formationTime)
+			methods[result.method]++
+			if result.contended {
+				methods[result.method+", raced"]++
+			}
+			if result.concurrent {
+				methods["concurrent bootstraps"]++
+			}
+			for event, k := range result.counts {
+				counts[event] += k
+			}
+		})
+	}
+	t.Logf("%d races: %v; faults: %v; longest time from repair to five voters: %v", total, methods, counts, worst)
+	if total >= 100 {
+		for _, method := range []string{byList, byInit, byExpect} {
+			if 2*methods[method+", raced"] < methods[method] {
+				t.Errorf("%d races used method %s, but only %d were contended; want at least half",
+					methods[method], method, methods[method+", raced"])
+			}
+		}
+		if 20*methods["concurrent bootstraps"] < total {
+			t.Errorf("bootstraps were concurrent in %d of %d races, want at least 5%%",
+				methods["concurrent bootstraps"], total)
+		}
+	}
+}
+
+func runRace(t *testing.T, seed uint64) (result raceResult) {
+	t.Helper()
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		r := newRace(t, sim, seed)
+		defer r.cleanup()
+		result = r.run()
+	})
+	return result
+}
+
+func newRace(t *testing.T, sim *simCluster, seed uint64) *race {
+	t.Helper()
+	r := &race{
+		simCluster: sim, rng: rand.New(rand.NewPCG(seed,
+			6)), cuts: map[[2]int]time.Time{}, incarnations: map[string]string{}, counts: map[string]int64{},
+	}
+	r.faultRate = []float64{0.003, 0.01, 0.04}[r.rng.IntN(3)]
+	r.method = []string{byList, byInit, byExpect, byExpect}[r.rng.IntN(4)]
+	r.createNodes()
+	now := time.Now()
+	startSpread := []time.Duration{1, 50 * time.Millisecond, time.Second, 4 * time.Second}[r.rng.IntN(4)]
+	order := r.rng.Perm(len(r.raceNodes))
+	for _, i := range order {
+		r.raceNodes[i].startAt = now.Add(r.randDuration(startSpread))
+	}
+	for i := range r.raceNodes {
+		for j := range i {
+			r.net.Delay(hostIP(i), hostIP(j), r.randDuration(raceDelay))
+		}
+	}
+	if r.bridged {
+		r.setUpBridge(startSpread)
+	}
+	r.logf("method %s, expect %d, callers %v, starts within %v", r.method, r.expect, r.callers, startSpread)
+	return r
+}
+
+func (r *race) randDuration(d time.Duration) time.Duration {
+	return time.Duration(r.rng.Int64N(int64(d) + 1))
+}
+
+// createNodes creates the nodes with a random configuration.
+func (r *race) createNodes() {
+	key := membership.NewKey().String()
+	r.expect = 0
+	switch r.method {
+	case byExpect:
+		r.expect = 3 + r.rng.IntN(3) // a majority, so any two sets of this size overlap
+		r.bridged = r.expect == 3 && r.rng.IntN(3) > 0
+		if r.expect == numRaceNodes && r.rng.IntN(3) == 0 {
+			r.callers, r.callerMayFail = []int{r.rng.IntN(numRaceNodes)}, true
+		}
+	case byInit:
+		r.callers = r.rng.Perm(numRaceNodes)[:1+r.rng.IntN(2)]
+		r.callerMayFail = len(r.callers) == 1
+	}
+	if r.expect == 0 || r.expect == numRaceNodes {
+		r.wipesLeft = 1
+	}
+	var list []lockd.Member
+	for i := range numRaceNodes {
+		list = append(list, lockd.Member{Name: fmt.Sprintf("n%d", i+1), Raft: hostIP(i) + ":7401"})
+	}
+	for i := range numRaceNodes {
+		r.raceNodes = append(r.raceNodes, r.newNode(i, key, func(c *lockd.Config) {
+			c.Join, c.BootstrapExpect = r.seeds(i), r.expect
+			if r.method == byList {
+				c.InitialCluster = list
+			}
+		}))
+	}
+	if r.rng.IntN(3) == 0 {
+		r.addMisconfiguration(key)
+	}
+}
+
+// seeds returns the seeds of node i: one of the first two nodes, all Init callers, and a random
+// selection of the rest. The callers are required because a node must be able to discover every
+// node that may create a cluster.
+func (r *race) seeds(i int) []string {
+	indexes := append([]int{r.rng.IntN(2)}, r.callers...)
+	if i < 2 {
+		indexes = append(indexes, 1-i)
+	}
+	if r.bridged {
+		indexes = append(indexes, bridgeNode)
+	}
+	for j := range numRaceNodes {
+		if r.rng.IntN(3) == 0 || r.bridged && i == bridgeNode {
+			indexes = append(indexes, j)
+		}
+	}
+	slices.Sort(indexes)
+	var list []string
+	for _, j := range slices.Compact(indexes) {
+		list = append(list, hostIP(j))
+	}
+	return list
+}
+
+func (r *race) newNode(i int, key string, options ...func(*lockd.Config)) *raceNode {
+	n := r.add(append([]func(*lockd.Config){func(c *lockd.Config) {
+		c.GossipKey, c.ListenGossip = key, hostIP(i)+":7402"
+		c.Logger = slog.New(&raceLog{r: r, Handler: slog.DiscardHandler, nodeName: c.Name})
+	}}, options...)...)
+	return &raceNode{simNode: n, r: r, i: i, key: key}
+}
+
+// addMisconfiguration adds a node with a wrong setting, or gives one of the five nodes a wrong
+// setting until the repair.
+func (r *race) addMisconfiguration(key string) {
+	i := len(r.raceNodes)
+	withSeeds := func(c *lockd.Config) {
+		c.BootstrapExpect, c.Join = r.expect, []string{hostIP(0), hostIP(1), hostIP(2)}
+	}
+	switch kind := r.rng.IntN(3); {
+	case kind == 0:
+		r.raceNodes = append(r.raceNodes, r.newNode(i, membership.NewKey().String(), withSeeds))
+		r.raceNodes[i].misconfig = "another key"
+	case kind == 1:
+		r.raceNodes = append(r.raceNodes,
+			r.newNode(i, key, withSeeds, func(c *lockd.Config) { c.ClusterName = "another" }))
+		r.raceNodes[i].misconfig = "another cluster name"
+	case r.method == byExpect:
+		n := r.raceNodes[r.rng.IntN(numRaceNodes)]
+		n.misconfig, n.config.BootstrapExpect = "another number", r.expect+1
+		n.fixConfig = func(c *lockd.Config) { c.BootstrapExpect = r.expect }
+	default:
+		return
+	}
+	for _, n := range r.raceNodes {
+		if n.misconfig != "" {
+			r.counts[n.misconfig]++
+		}
+	}
+}
+
+// raceLog is a slog.Handler that appends a node's messages to the log of the race.
+type raceLog struct {
+	slog.Handler
+	r        *race
+	nodeName string
+}
+
+// Enabled implements slog.Handler.
+func (h *raceLog) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelInfo }
+
+// WithAttrs implements slog.Handler.
+func (h *raceLog) WithAttrs([]slog.Attr) slog.Handler { return h }
+
+// Handle implements slog.Handler.
+func (h *raceLog) Handle(_ context.Context, l slog.Record) error {
+	text := l.Message
+	l.Attrs(func(a slog.Attr) bool {
+		text += fmt.Sprintf(" %s=%v", a.Key, a.Value)
+		return true
+	})
+	h.r.logf("%s: %s", h.nodeName, text)
+	return nil
+}
+
+func (r *race) logf(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.log = append(r.log, fmt.Sprintf("%s ", time.Now().Format("04:05.000"))+fmt.Sprintf(format, args...))
+}
+
+func (r *race) count(event string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.counts[event]++
+}
+
+func (r *race) countOf(event string) int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.counts[event]
+}
+
+// logContains reports whether one line of the log contains all parts.
+func (r *race) logContains(parts ...string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.ContainsFunc(r.log, func(line string) bool {
+		return !slices.ContainsFunc(parts, func(p string) bool { return !strings.Contains(line, p) })
+	})
+}
+
+// cleanup waits for pending crashes, and prints the log if the test has failed.
+func (r *race) cleanup() {
+	for _, n := range r.raceNodes {
+		n.awaitCrash()
+	}
+	if r.t.Failed() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.t.Log(strings.Join(r.log, "\n"))
+	}
+}
+
+// run injects faults for a random period, repairs them, and verifies the resulting cluster.
+func (r *race) run() (result raceResult) {
+	ctx, stop := context.WithCancel(r.t.Context())
+	var operators sync.WaitGroup
+	first := r.randDuration(5 * time.Second)
+	for _, i := range r.callers {
+		wait, retryInterval := first+r.randDuration(
+			300*time.Millisecond,
+		), 50*time.Millisecond+r.randDuration(
+			2*time.Second,
+		)
+		operators.Go(func() { r.operate(ctx, r.raceNodes[i], wait, retryInterval) })
+	}
+	faultPeriod := 3*time.Second + r.randDuration(9*time.Second)
+	for deadline := time.Now().Add(faultPeriod); time.Now().Before(deadline); r.tick() {
+		r.step(&result)
+		r.maybeInjectFault(&result)
+	}
+	r.repair(&result)
+	healed := time.Now()
+	r.await(&result)
+	result.formationTime = time.Since(healed)
+	stop()
+	operators.Wait()
+	r.verify()
+	result.method, result.counts = r.method, maps.Clone(r.counts)
+	return result
+}
+
+// operate calls Init on a node until a cluster exists.
+func (r *race) operate(ctx context.Context, n *raceNode, wait, retryInterval time.Duration) {
+	for pause := wait; ; pause = retryInterval {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+		s := n.running()
+		if s == nil {
+			continue
+		}
+		r.count("init call")
+		err := s.Init(ctx)
+		r.logf("Init on %s: %v", n.config.Name, err)
+		if err == nil || strings.Contains(err.Error(), "already belongs to a cluster") {
+			return
+		}
+	}
+}
+
+// running returns the node's server, or nil if the node is down.
+func (n *raceNode) running() *lockd.Server {
+	n.r.mu.Lock()
+	defer n.r.mu.Unlock()
+	if !n.up {
+		return nil
+	}
+	return n.server
+}
+
+func (n *raceNode) start() {
+	n.r.logf("start %s", n.config.Name)
+	n.r.mu.Lock()
+	defer n.r.mu.Unlock()
+	n.r.simCluster.run(n.simNode)
+	n.up, n.everStarted = true, true
+}
+
+// crash stops the node as if its process had been killed. Nothing that it does while it shuts down
+// reaches its disk or the network.
+func (n *raceNode) crash(down time.Duration, wipe bool) {
+	n.r.logf("crash %s for %v, wiped: %v", n.config.Name, down, wipe)
+	n.r.observe(n)
+	n.r.mu.Lock()
+	n.up = false
+	n.r.mu.Unlock()
+	undo := n.config.Disk.Crash()
+	for j := range n.r.raceNodes {
+		if j != n.i {
+			n.r.net.Cut(hostIP(n.i), hostIP(j))
+		}
+	}
+	crashDone := make(chan struct{})
+	n.crashDone = crashDone
+	n.startAt = time.Now().Add(down)
+	go func() {
+		defer close(crashDone)
+		n.simNode.crash()
+		undo()
+		n.r.net.Reset(hostIP(n.i))
+	}()
+	if wipe {
+		n.coordinator = false
+		n.config.Disk = &lockd.MemoryDisk{}
+	}
+}
+
+// awaitCrash waits for a pending crash to complete, and then reconnects the node.
+func (n *raceNode) awaitCrash() {
+	if n.crashDone == nil {
+		return
+	}
+	<-n.crashDone
+	n.crashDone = nil
+	for j := range n.r.raceNodes {
+		if _, cut := n.r.cuts[pair(n.i, j)]; j != n.i && !cut && n.r.raceNodes[j].crashDone == nil {
+			n.r.net.Heal(hostIP(n.i), hostIP(j))
+		}
+	}
+}
+
+func pair(i, j int) [2]int { return [2]int{min(i, j), max(i, j)} }
+
+// tick advances the fake clock by raceTick.
+func (r *race) tick() {
+	time.Sleep(raceTick)
+	synctest.Wait()
+}
+
+// step starts the nodes and heals the links that are due, and then checks all disks.
+func (r *race) step(result *raceResult) {
+	now := time.Now()
+	for _, n := range r.raceNodes {
+		if n.up || now.Before(n.startAt) {
+			continue
+		}
+		select {
+		case <-n.crashDone:
+		default:
+			if n.crashDone != nil {
+				continue
+			}
+		}
+		n.awaitCrash()
+		n.start()
+	}
+	for p, until := range r.cuts {
+		if now.After(until) {
+			r.heal(p)
+		}
+	}
+	r.switchBridge(result)
+	r.checkDisks(result)
+}
+
+func (r *race) heal(p [2]int) {
+	delete(r.cuts, p)
+	if r.raceNodes[p[0]].crashDone == nil && r.raceNodes[p[1]].crashDone == nil {
+		r.net.Heal(hostIP(p[0]), hostIP(p[1]))
+	}
+}
+
+// checkDisks verifies that the disks contain at most one cluster. Any number of bootstraps may be
+// in progress.
+func (r *race) checkDisks(result *raceResult) {
+	clusters, coordinators := map[string]string{}, 0
+	for _, n := range r.raceNodes {
+		s := n.config.Disk.BootstrapState()
+		if s.Cluster != "" {
+			clusters[s.Cluster] += " " + n.config.Name
+		}
+		if s.IsCoordinator && s.Cluster == "" {
+			coordinators++
+			n.coordinator = true
+		}
+	}
+	if len(clusters) > 1 && !r.violated {
+		r.violated = true
+		r.t.Errorf("got clusters %v, want at most one", clusters)
+		r.logf("two clusters: %v", clusters)
+	}
+	result.concurrent = result.concurrent || coordinators > 1
+	result.contended = result.contended || coordinators > 1
+}
+
+// observe returns a node's status, and verifies that all nodes have served the same cluster
+// incarnation.
+func (r *race) observe(n *raceNode) lockd.NodeStatus {
+	s := n.running()
+	if s == nil {
+		return lockd.NodeStatus{}
+	}
+	status, err := s.Status(r.t.Context())
+	if err != nil {
+		return lockd.NodeStatus{}
+	}
+	if strings.Trim(status.Incarnation, "0") != "" {
+		r.incarnations[status.Incarnation] += " " + n.config.Name
+		if len(r.incarnations) > 1 && !r.violated {
+			r.violated = true
+			r.t.Errorf("got cluster incarnations %v, want at most one", r.incarnations)
+		}
+	}
+	return status
+}
+
+// await waits until all nodes are voters of one cluster and agree on its leader.
+func (r *race) await(result *raceResult) {
+	r.t.Helper()
+	var missing []string
+	for deadline := time.Now().Add(raceSettle); time.Now().Before(deadline); {
+		for range 10 {
+			r.tick()
+			r.step(result)
+		}
+		missing = nil
+		leaders := map[string]bool{}
+		for _, n := range r.raceNodes[:numRaceNodes] {
+			s := r.observe(n)
+			voter := slices.ContainsFunc(s.Nodes,
+				func(member lockd.NodeState) bool { return member.ID == s.ID && member.Voter })
+			leaders[s.Leader+" of "+s.Cluster] = true
+			// A leader is reported by ID until its name is known.
+			if !voter || s.Leader == "" || len(leaders) > 1 {
+				missing = append(missing,
+					fmt.Sprintf("%s has role %s, cluster %q, leader %q", n.config.Name, s.Role, s.Cluster, s.Leader))
+			}
+		}
+		if missing == nil {
+			return
+		}
+	}
+	r.t.Errorf("cluster is incomplete %v after the repair: %s", raceSettle, strings.Join(missing, "; "))
+}
+
+// verify acquires a lock via each member, and checks that misconfigured nodes did not join.
+func (r *race) verify() {
+	r.t.Helper()
+	if r.t.Failed() {
+		return
+	}
+	for _, n := range r.raceNodes[:numRaceNodes] {
+		if err := r.lockVia(n); err != nil {
+			r.t.Errorf("lock via %s: %v", n.config.Name, err)
+		}
+	}
+	for _, n := range r.raceNodes[numRaceNodes:] {
+		if s := n.config.Disk.BootstrapState(); s.Cluster != "" {
+			r.t.Errorf("node with %s joined cluster %s", n.misconfig, s.Cluster)
+		}
+		if !r.logContains("gossip join rejected", strings.TrimPrefix(n.misconfig, "another ")) {
+			r.t.Errorf("no log message explains why the node with %s was rejected", n.misconfig)
+		}
+	}
+}
+
+func (r *race) lockVia(n *raceNode) (err error) {
+	ctx, cancel := context.WithTimeout(r.t.Context(), 30*time.Second)
+	defer cancel()
+	c, err := client.New(client.Config{
+		Endpoints: []string{n.config.ListenClient}, Dial: r.net.Host("client").Dial, Identity: "client",
+		Suspended: func() time.Duration { return 0 },
+	})
+	if err != nil {
+		return err
+	}
+	l, err := c.TryLock(ctx, "through/"+n.config.Name)
+	if err == nil {
+		err = l.Unlock(ctx)
+	}
+	if closeErr := c.Close(ctx); err == nil {
+		err = closeErr
+	}
+	return err
+}
