@@ -16,65 +16,76 @@ import (
 	"gonum.org/v1/plot/vg/vgsvg"
 )
 
-// Picture is a set of panels.
+// Picture is a titled grid of panels.
 type Picture struct {
-	Title   string
-	Columns int // panels beside each other; 0: two
+	Title string
+	// Columns is the number of panels per row. Zero means 2.
+	Columns int
 	Panels  []Panel
 }
 
-// Panel is one chart.
+// Panel is a single line chart.
 type Panel struct {
 	Title  string
 	X, Y   Axis
 	Series []Series
 }
 
-// Axis is an axis of a panel.
+// Axis describes one axis of a panel.
 type Axis struct {
-	Label string // what it shows, with the unit
-	Log   bool   // all values are above zero
+	Label string // quantity and unit
+	Log   bool   // logarithmic scale; all values must be positive
 }
 
-// Series is a line. The same name has the same colour in all panels of a picture.
+// Series is one line in a panel. Series with the same name have the same color in every panel of a
+// picture.
 type Series struct {
 	Name string
-	X, Y []float64 // as many of each
+	X, Y []float64 // coordinates; must have equal length
 }
 
 const (
 	panelWidth  = 9 * vg.Centimeter
 	panelHeight = 6 * vg.Centimeter
 	gap         = 5 * vg.Millimeter
-	heading     = 8 * vg.Millimeter
+	titleHeight = 8 * vg.Millimeter
 )
 
-// Write writes the picture.
+// Write renders p as SVG and writes it to w.
 func (p Picture) Write(w io.Writer) error {
 	columns := min(cmp.Or(p.Columns, 2), len(p.Panels))
 	if columns < 1 {
 		return fmt.Errorf("chart %q has no panels", p.Title)
 	}
 	rows := (len(p.Panels) + columns - 1) / columns
-	colours := map[string]int{}
+	colors := map[string]int{}
 	plots := make([][]*plot.Plot, rows)
 	for i := range plots {
 		plots[i] = make([]*plot.Plot, columns)
 	}
 	for i, panel := range p.Panels {
-		drawn, err := panel.plot(colours)
+		panelPlot, err := panel.plot(colors)
 		if err != nil {
 			return fmt.Errorf("chart %q, panel %q: %w", p.Title, panel.Title, err)
 		}
-		plots[i/columns][i%columns] = drawn
+		plots[i/columns][i%columns] = panelPlot
 	}
-	svg := vgsvg.New(panelWidth*vg.Length(columns), panelHeight*vg.Length(rows)+heading)
+	svg := vgsvg.New(panelWidth*vg.Length(columns), panelHeight*vg.Length(rows)+titleHeight)
 	canvas := draw.New(svg)
-	title := blank().Title.TextStyle
+	title := newPlot().Title.TextStyle
 	title.XAlign, title.YAlign = draw.XCenter, draw.YTop
 	canvas.FillText(title, vg.Point{X: canvas.Center().X, Y: canvas.Max.Y - gap/2}, p.Title)
-	canvas.Max.Y -= heading
-	tiles := draw.Tiles{Rows: rows, Cols: columns, PadX: gap, PadY: gap, PadLeft: gap, PadRight: gap, PadBottom: gap, PadTop: gap}
+	canvas.Max.Y -= titleHeight
+	tiles := draw.Tiles{
+		Rows:      rows,
+		Cols:      columns,
+		PadX:      gap,
+		PadY:      gap,
+		PadLeft:   gap,
+		PadRight:  gap,
+		PadBottom: gap,
+		PadTop:    gap,
+	}
 	for i, row := range plot.Align(plots, tiles, canvas) {
 		for j, c := range row {
 			if plots[i][j] != nil {
@@ -86,35 +97,43 @@ func (p Picture) Write(w io.Writer) error {
 	if _, err := svg.WriteTo(&b); err != nil {
 		return err
 	}
-	_, err := w.Write(bytes.ReplaceAll(b.Bytes(), []byte("font-family:"+face), []byte("font-family:"+face+",Arial,sans-serif")))
+	_, err := w.Write(bytes.ReplaceAll(b.Bytes(), []byte("font-family:"+fontFamily),
+		[]byte("font-family:"+fontFamily+",Arial,sans-serif")))
 	return err
 }
 
-const face = "Liberation Sans" // as package vgsvg calls it; few browsers have it
+// fontFamily is the font name that package vgsvg emits. Few browsers have this font, so Write
+// appends fallbacks.
+const fontFamily = "Liberation Sans"
 
-// blank returns a plot with nothing in it.
-func blank() *plot.Plot {
+// newPlot returns an empty plot with the fonts set.
+func newPlot() *plot.Plot {
 	p := plot.New()
-	const small = 9
+	const fontSize = 9
 	for _, style := range []*text.Style{
-		&p.Title.TextStyle, &p.X.Label.TextStyle, &p.Y.Label.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label, &p.Legend.TextStyle,
+		&p.Title.TextStyle,
+		&p.X.Label.TextStyle,
+		&p.Y.Label.TextStyle,
+		&p.X.Tick.Label,
+		&p.Y.Tick.Label,
+		&p.Legend.TextStyle,
 	} {
-		style.Font = font.Font{Typeface: "Liberation", Variant: "Sans", Size: small}
+		style.Font = font.Font{Typeface: "Liberation", Variant: "Sans", Size: fontSize}
 	}
 	p.Title.TextStyle.Font.Size += 2
 	return p
 }
 
-func (p Panel) plot(colours map[string]int) (*plot.Plot, error) {
-	drawn := blank()
-	drawn.Title.Text, drawn.X.Label.Text, drawn.Y.Label.Text = p.Title, p.X.Label, p.Y.Label
-	drawn.Legend.Top, drawn.Legend.Left, drawn.Legend.Padding = true, true, 2*vg.Millimeter
-	p.X.scale(&drawn.X)
-	p.Y.scale(&drawn.Y)
-	drawn.Add(plotter.NewGrid())
+func (p Panel) plot(colors map[string]int) (*plot.Plot, error) {
+	plt := newPlot()
+	plt.Title.Text, plt.X.Label.Text, plt.Y.Label.Text = p.Title, p.X.Label, p.Y.Label
+	plt.Legend.Top, plt.Legend.Left, plt.Legend.Padding = true, true, 2*vg.Millimeter
+	p.X.applyScale(&plt.X)
+	p.Y.applyScale(&plt.Y)
+	plt.Add(plotter.NewGrid())
 	for _, s := range p.Series {
-		if _, known := colours[s.Name]; !known {
-			colours[s.Name] = len(colours)
+		if _, ok := colors[s.Name]; !ok {
+			colors[s.Name] = len(colors)
 		}
 		points := make(plotter.XYs, len(s.X))
 		for i := range s.X {
@@ -124,14 +143,14 @@ func (p Panel) plot(colours map[string]int) (*plot.Plot, error) {
 		if err != nil {
 			return nil, fmt.Errorf("series %q: %w", s.Name, err)
 		}
-		line.Color, line.Width = plotutil.Color(colours[s.Name]), vg.Points(1.5)
-		drawn.Add(line)
-		drawn.Legend.Add(s.Name, line)
+		line.Color, line.Width = plotutil.Color(colors[s.Name]), vg.Points(1.5)
+		plt.Add(line)
+		plt.Legend.Add(s.Name, line)
 	}
-	return drawn, nil
+	return plt, nil
 }
 
-func (a Axis) scale(axis *plot.Axis) {
+func (a Axis) applyScale(axis *plot.Axis) {
 	if a.Log {
 		axis.Scale, axis.Tick.Marker = plot.LogScale{}, plot.LogTicks{Prec: -1}
 	}

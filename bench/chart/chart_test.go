@@ -16,20 +16,22 @@ func TestPicture(t *testing.T) {
 		Series: []chart.Series{{"lockd", x, []float64{1, 2, 3, 3}}, {"a <b>", x, []float64{3, 4, 5, 60}}},
 	}
 	var svg strings.Builder
-	if err := (chart.Picture{Title: "What it costs", Panels: []chart.Panel{panel, panel, panel}}).Write(&svg); err != nil {
+	if err := (chart.Picture{Title: "Benchmark results", Panels: []chart.Panel{panel, panel, panel}}).Write(
+		&svg,
+	); err != nil {
 		t.Fatal(err)
 	}
-	for _, text := range []string{"What it costs", "Grants", "clients", "lockd", "a &lt;b&gt;"} {
+	for _, text := range []string{"Benchmark results", "Grants", "clients", "lockd", "a &lt;b&gt;"} {
 		if !strings.Contains(svg.String(), text) {
-			t.Errorf("the picture has no %q", text)
+			t.Errorf("SVG does not contain %q", text)
 		}
 	}
-	if dir := os.Getenv("CHART_DIR"); dir != "" { // to look at
+	if dir := os.Getenv("CHART_DIR"); dir != "" { // save the SVG for manual inspection
 		if err := os.WriteFile(filepath.Join(dir, "chart.svg"), []byte(svg.String()), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if err := (chart.Picture{}).Write(&svg); err == nil {
-		t.Error("a picture without panels is drawn")
+		t.Error("Write succeeded for a picture without panels, want error")
 	}
 }

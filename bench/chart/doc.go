@@ -1,2 +1,2 @@
-// Package chart draws what the benchmarks have measured: lines in panels beside each other, as SVG.
+// Package chart renders benchmark results as a grid of line charts in SVG format.
 package chart

@@ -12,10 +12,10 @@ import (
 	"github.com/lockd/lockd/bench/internal/rig"
 )
 
-// TestMain lets the test binary be its own child process.
+// TestMain lets the test binary act as the child process that runs a measurement.
 func TestMain(m *testing.M) {
 	if os.Getenv(childEnv) != "" {
-		if err := child(context.Background(), os.Stdin, os.Stdout); err != nil {
+		if err := childMain(context.Background(), os.Stdin, os.Stdout); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -24,58 +24,73 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// Every system must apply every command once, in one order, on all three nodes; measure fails otherwise.
+// measure returns an error unless all three nodes apply every command exactly once and in the same
+// order.
 func TestEverySystemAppliesAllCommandsOnAllNodes(t *testing.T) {
 	for _, s := range systems {
 		t.Run(s.name, func(t *testing.T) {
 			out, err := measure(t.Context(), spec{
-				System: s.name, Proposers: 8, Warmup: 20 * time.Millisecond, Window: 200 * time.Millisecond, Dir: t.TempDir(),
+				System:    s.name,
+				Proposers: 8,
+				Warmup:    20 * time.Millisecond,
+				Window:    200 * time.Millisecond,
+				Dir:       t.TempDir(),
 			})
 			if err != nil {
 				t.Fatal(err)
 			}
 			if out.Proposals == 0 || out.Applied < out.Proposals {
-				t.Errorf("%d proposals ended in the window, %d commands were applied", out.Proposals, out.Applied)
+				t.Errorf("got %d proposals and %d applied commands, want 0 < proposals <= applied",
+					out.Proposals, out.Applied)
 			}
 			if out.P50 <= 0 || out.P99 < out.P50 || out.CPU <= 0 {
-				t.Errorf("p50 %v, p99 %v, CPU %v", out.P50, out.P99, out.CPU)
+				t.Errorf("got p50 %v, p99 %v, CPU %v; want 0 < p50 <= p99 and CPU > 0", out.P50, out.P99, out.CPU)
 			}
 		})
 	}
 }
 
-func TestNodesThatDifferAreFound(t *testing.T) {
+func TestDetectsDivergedNodes(t *testing.T) {
 	var c command
-	machines := [nodes]*machine{{}, {}, {}}
+	machines := [numNodes]*machine{{}, {}, {}}
 	for i, m := range machines {
 		for k := range 2 {
-			c.set(1, uint64(k+i/2)) // the third node got others
+			c.set(1, uint64(k+i/2)) // the third node applies different commands
 			m.add(c[:])
 		}
 	}
-	if _, err := agree(t.Context(), machines, 2); err == nil || !strings.Contains(err.Error(), "nodes 1 and 3 differ") {
-		t.Errorf("agree says %v", err)
+	if _, err := waitConverged(t.Context(), machines, 2); err == nil ||
+		!strings.Contains(err.Error(), "nodes 1 and 3 differ") {
+		t.Errorf("got error %v, want a mismatch between nodes 1 and 3", err)
 	}
-	if _, err := agree(t.Context(), machines, 1); err == nil || !strings.Contains(err.Error(), "applied 2 commands of 1") {
-		t.Errorf("agree says %v", err)
+	if _, err := waitConverged(t.Context(), machines, 1); err == nil ||
+		!strings.Contains(err.Error(), "applied 2 commands, want 1") {
+		t.Errorf("got error %v, want an error about excess commands", err)
 	}
 }
 
-// A whole comparison, with child processes.
-func TestComparisonLeavesNothingBehind(t *testing.T) {
+// This test runs a complete comparison, including the child processes.
+func TestComparisonRotatesOrderAndCleansUp(t *testing.T) {
 	dir := t.TempDir()
-	if err := rig.RefuseMemory(dir); err != nil {
-		dir = "." // on disk, surely
+	if err := rig.CheckOnDisk(dir); err != nil {
+		dir = "." // assume that the source directory is on disk
 	}
 	before, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	picked, err := pick("etcd,lockd")
+	selected, err := parseSystems("etcd,lockd")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := plan{systems: picked, proposers: []int{1, 4}, rounds: 2, warmup: 20 * time.Millisecond, window: 100 * time.Millisecond, dir: dir}
+	p := plan{
+		systems:   selected,
+		proposers: []int{1, 4},
+		rounds:    2,
+		warmup:    20 * time.Millisecond,
+		window:    100 * time.Millisecond,
+		dir:       dir,
+	}
 	var progress, table bytes.Buffer
 	all, err := p.run(t.Context(), &progress)
 	if err != nil {
@@ -86,17 +101,17 @@ func TestComparisonLeavesNothingBehind(t *testing.T) {
 		order += m.System[:1]
 	}
 	if order != "elellele" {
-		t.Errorf("order of measurements: %s", order)
+		t.Errorf("measurement order = %s, want elellele", order)
 	}
 	report{Rounds: 2, Measurements: all}.print(&table)
 	if rows := strings.Count(table.String(), "\n| "); rows != 1+4 {
-		t.Errorf("%d rows in\n%s", rows, table.String())
+		t.Errorf("got %d table rows, want 5:\n%s", rows, table.String())
 	}
 	after, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(after) != len(before) {
-		t.Errorf("left behind: %v", after)
+		t.Errorf("directory contains leftover files: %v", after)
 	}
 }

@@ -16,33 +16,34 @@ import (
 	"github.com/lockd/lockd/bench/internal/rig"
 )
 
-// childEnv marks a process that makes one measurement: the spec comes on its standard input, the outcome leaves on its
-// standard output.
+// childEnv is set in the environment of a child process that runs one measurement. The child reads
+// a spec from standard input and writes a result to standard output, both as JSON.
 const childEnv = "LOCKD_BENCH_CHILD"
 
-// plan is a comparison to be made.
+// plan holds the parameters of a comparison.
 type plan struct {
-	systems     []system
-	proposers   []int
-	rounds      int
-	warmup      time.Duration
-	window      time.Duration
-	patience    time.Duration // to wait for a quiet machine before each measurement
+	systems   []system
+	proposers []int
+	rounds    int
+	warmup    time.Duration
+	window    time.Duration
+	// idleTimeout is the maximum time to wait for an idle machine before each measurement.
+	idleTimeout time.Duration
 	dir         string
 	profileDir  string
 	profileKind string
 }
 
-// measurement is one cell of one round.
+// measurement is the result for one system and proposer count in one round.
 type measurement struct {
 	Round     int
 	System    string
 	Proposers int
-	Tries     int // more than one when a leader was lost, say
-	outcome
+	Tries     int // number of attempts, including retries
+	result
 }
 
-// run makes all measurements, interleaved; progress goes to w.
+// run performs all measurements, interleaving the systems, and writes progress to w.
 func (p plan) run(ctx context.Context, w io.Writer) ([]measurement, error) {
 	var all []measurement
 	for round := range p.rounds {
@@ -53,7 +54,8 @@ func (p plan) run(ctx context.Context, w io.Writer) ([]measurement, error) {
 				if err != nil {
 					return all, fmt.Errorf("round %d, %s with %d proposers: %w", round+1, s.name, n, err)
 				}
-				fmt.Fprintf(w, "round %d  %-16s %5d proposers  %8.0f/s  p50 %7.3f ms  p99 %7.3f ms  %6.2f CPU s/100k  others %.1f CPUs\n",
+				fmt.Fprintf(w, "round %d %-16s %5d proposers %8.0f/s p50 %7.3f ms p99 %7.3f ms "+
+					"%6.2f CPU s/100k background %.1f CPUs\n",
 					round+1, s.name, n, m.Rate(), millis(m.P50), millis(m.P99), m.CPUPer100k(), m.Others)
 				all = append(all, m)
 			}
@@ -62,14 +64,15 @@ func (p plan) run(ctx context.Context, w io.Writer) ([]measurement, error) {
 	return all, nil
 }
 
-// measure tries a measurement up to three times: a shared machine may cost a system its leader.
+// measure attempts a measurement up to three times, because load on a shared machine can cause a
+// cluster to lose its leader.
 func (p plan) measure(ctx context.Context, round int, s system, proposers int) (measurement, error) {
-	const tries = 3
+	const maxAttempts = 3
 	var errs []error
-	for try := range tries {
+	for attempt := range maxAttempts {
 		out, err := p.spawn(ctx, round, s, proposers)
 		if err == nil {
-			return measurement{round + 1, s.name, proposers, try + 1, out}, nil
+			return measurement{round + 1, s.name, proposers, attempt + 1, out}, nil
 		}
 		errs = append(errs, err)
 		if ctx.Err() != nil {
@@ -79,18 +82,18 @@ func (p plan) measure(ctx context.Context, round int, s system, proposers int) (
 	return measurement{}, errors.Join(errs...)
 }
 
-// spawn measures in a child process, in a directory that is removed afterwards.
-func (p plan) spawn(ctx context.Context, round int, s system, proposers int) (out outcome, err error) {
+// spawn runs one measurement in a child process, using a temporary data directory.
+func (p plan) spawn(ctx context.Context, round int, s system, proposers int) (out result, err error) {
 	dir, err := os.MkdirTemp(p.dir, "lockd-bench-")
 	if err != nil {
-		return outcome{}, err
+		return result{}, err
 	}
 	defer func() {
 		err = errors.Join(err, os.RemoveAll(dir))
-		syscall.Sync() // what one system has left to write must not slow the next
+		syscall.Sync() // flush pending writes so that they do not slow the next system
 	}()
-	if err := rig.RefuseMemory(dir); err != nil {
-		return outcome{}, err
+	if err := rig.CheckOnDisk(dir); err != nil {
+		return result{}, err
 	}
 	job := spec{System: s.name, Proposers: proposers, Warmup: p.warmup, Window: p.window, Dir: dir}
 	if p.profileDir != "" && s.name == systems[0].name {
@@ -99,47 +102,47 @@ func (p plan) spawn(ctx context.Context, round int, s system, proposers int) (ou
 	}
 	input, err := json.Marshal(job)
 	if err != nil {
-		return outcome{}, err
+		return result{}, err
 	}
-	if err := rig.AwaitQuiet(ctx, p.patience); err != nil {
-		return outcome{}, err
+	if err := rig.WaitIdle(ctx, p.idleTimeout); err != nil {
+		return result{}, err
 	}
 	return runChild(ctx, input, p.warmup+p.window+time.Minute)
 }
 
-func runChild(ctx context.Context, input []byte, limit time.Duration) (out outcome, err error) {
-	program, err := os.Executable()
+func runChild(ctx context.Context, input []byte, timeout time.Duration) (out result, err error) {
+	executable, err := os.Executable()
 	if err != nil {
-		return outcome{}, err
+		return result{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, program)
+	cmd := exec.CommandContext(ctx, executable)
 	cmd.Env = append(os.Environ(), childEnv+"=1")
 	cmd.Stdin = bytes.NewReader(input)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Run(); err != nil {
-		const most = 4 << 10
-		said := stderr.Bytes()
-		return outcome{}, fmt.Errorf("%w: %s", err, bytes.TrimSpace(said[max(0, len(said)-most):]))
+		const maxStderr = 4 << 10
+		output := stderr.Bytes()
+		return result{}, fmt.Errorf("%w: %s", err, bytes.TrimSpace(output[max(0, len(output)-maxStderr):]))
 	}
 	err = json.Unmarshal(stdout.Bytes(), &out)
 	return out, err
 }
 
-// child is the other side of runChild.
-func child(ctx context.Context, in io.Reader, out io.Writer) error {
+// childMain runs in the child process. It reads a spec from in and writes the result to out.
+func childMain(ctx context.Context, in io.Reader, out io.Writer) error {
 	var s spec
 	if err := json.NewDecoder(in).Decode(&s); err != nil {
-		return fmt.Errorf("read the order: %w", err)
+		return fmt.Errorf("decode spec: %w", err)
 	}
-	o, err := measure(ctx, s)
+	res, err := measure(ctx, s)
 	if err != nil {
 		return err
 	}
-	return json.NewEncoder(out).Encode(o)
+	return json.NewEncoder(out).Encode(res)
 }
 
 func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

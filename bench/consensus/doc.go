@@ -1,12 +1,14 @@
-// Command consensus compares the Raft library of lockd with other consensus libraries for Go, side by side.
+// Command consensus benchmarks lockd's Raft library against other Go consensus libraries.
 //
-// Every measurement runs in a child process of its own: three nodes of one system over loopback TCP with all fsyncs on,
-// and proposers in a closed loop on the leader, so that CPU and memory are that system's own. A round measures every
-// system once for each number of proposers, in an order that rotates from round to round; ratios are of pairs from the
-// same round. After each measurement all three state machines must have applied the same commands in the same order,
-// each exactly once.
+// Each measurement runs in a separate child process, so that CPU and memory usage can be attributed
+// to a single system. The process runs three nodes over loopback TCP with fsync enabled. Proposers
+// submit commands to the leader in a closed loop.
+//
+// A round measures every system once per proposer count. The order of the systems rotates between
+// rounds, and ratios compare results from the same round. After each measurement, the command
+// verifies that all three state machines applied the same commands in the same order, exactly once.
 //
 //	go run ./consensus -rounds 5 -seconds 3 -json result.json
 //
-// The adapters are as fast as the libraries' public interfaces allow: each gets the batching that it can do.
+// Each adapter uses all the batching that the library's public API supports.
 package main

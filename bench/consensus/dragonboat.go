@@ -21,19 +21,21 @@ const (
 	dragonboatTimeout = 10 * time.Second
 )
 
-// dragonboatCluster is github.com/lni/dragonboat with its own transport and its log in Pebble: one shard on three hosts.
+// dragonboatCluster runs one github.com/lni/dragonboat shard on three hosts, using the library's
+// transport and its Pebble log store.
 type dragonboatCluster struct {
 	hosts   []*dragonboat.NodeHost
 	leader  *dragonboat.NodeHost
 	session *client.Session
 }
 
-// silenceDragonboat is once for a process: the library takes a logger factory only once.
+// silenceDragonboat disables the library's logging. The logger factory can be set only once per
+// process.
 var silenceDragonboat = sync.OnceFunc(func() {
 	logger.SetLoggerFactory(func(string) logger.ILogger { return silentDragonboat{} })
 })
 
-func startDragonboat(ctx context.Context, s setup) (cluster, error) {
+func startDragonboat(ctx context.Context, s clusterConfig) (cluster, error) {
 	silenceDragonboat()
 	c := &dragonboatCluster{}
 	err := c.start(s)
@@ -46,7 +48,7 @@ func startDragonboat(ctx context.Context, s setup) (cluster, error) {
 	return c, nil
 }
 
-func (c *dragonboatCluster) start(s setup) error {
+func (c *dragonboatCluster) start(s clusterConfig) error {
 	addresses, err := freeAddresses()
 	if err != nil {
 		return err
@@ -56,14 +58,23 @@ func (c *dragonboatCluster) start(s setup) error {
 		members[uint64(i+1)] = a
 	}
 	for i, a := range addresses {
-		host, err := dragonboat.NewNodeHost(config.NodeHostConfig{NodeHostDir: s.nodeDir(i), RaftAddress: a, RTTMillisecond: 100})
+		host, err := dragonboat.NewNodeHost(
+			config.NodeHostConfig{NodeHostDir: s.nodeDir(i), RaftAddress: a, RTTMillisecond: 100},
+		)
 		if err != nil {
 			return fmt.Errorf("node %d: %w", i+1, err)
 		}
 		c.hosts = append(c.hosts, host)
 		create := func(uint64, uint64) statemachine.IConcurrentStateMachine { return dragonboatMachine{s.machines[i]} }
 		err = host.StartConcurrentReplica(members, false, create, config.Config{
-			ReplicaID: uint64(i + 1), ShardID: dragonboatShard, ElectionRTT: 10, HeartbeatRTT: 1, CheckQuorum: true, PreVote: true,
+			ReplicaID: uint64(
+				i + 1,
+			),
+			ShardID:      dragonboatShard,
+			ElectionRTT:  10,
+			HeartbeatRTT: 1,
+			CheckQuorum:  true,
+			PreVote:      true,
 		})
 		if err != nil {
 			return fmt.Errorf("node %d: %w", i+1, err)
@@ -72,8 +83,9 @@ func (c *dragonboatCluster) start(s setup) error {
 	return nil
 }
 
-// freeAddresses picks ports that are free now; the library cannot listen at a port of the system's choice.
-func freeAddresses() (addresses [nodes]string, err error) {
+// freeAddresses returns loopback addresses that are currently unused. Dragonboat cannot listen on
+// port 0.
+func freeAddresses() (addresses [numNodes]string, err error) {
 	for i := range addresses {
 		l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:0")
 		if err != nil {
@@ -103,7 +115,8 @@ func (c *dragonboatCluster) propose(_ context.Context, _ int, command []byte) er
 	res := <-r.ResultC()
 	r.Release()
 	if !res.Completed() {
-		return fmt.Errorf("not completed: timeout %v, rejected %v, dropped %v, terminated %v", res.Timeout(), res.Rejected(),
+		return fmt.Errorf("proposal failed: timeout %v, rejected %v, dropped %v, terminated %v",
+			res.Timeout(), res.Rejected(),
 			res.Dropped(), res.Terminated())
 	}
 	return nil
@@ -116,7 +129,8 @@ func (c *dragonboatCluster) close() error {
 	return nil
 }
 
-// dragonboatMachine is the kind of state machine that gets whole batches.
+// dragonboatMachine implements statemachine.IConcurrentStateMachine, which receives entries in
+// batches.
 type dragonboatMachine struct{ *machine }
 
 func (m dragonboatMachine) Update(entries []statemachine.Entry) ([]statemachine.Entry, error) {
@@ -140,7 +154,7 @@ func (dragonboatMachine) RecoverFromSnapshot(io.Reader, []statemachine.SnapshotF
 	return errNoSnapshots
 }
 
-// silentDragonboat is a logger that only speaks up to panic.
+// silentDragonboat is a logger that discards everything except panics.
 type silentDragonboat struct{}
 
 func (silentDragonboat) SetLevel(logger.LogLevel)  {}

@@ -12,37 +12,38 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// Settings of an etcd server.
+// These settings match the etcd server's configuration.
 const (
 	etcdTick          = 100 * time.Millisecond
 	etcdElectionTicks = 10
 	etcdMaxMessage    = 512 << 10
 	etcdMaxInflight   = 512
 
-	// etcdKeep is how many applied entries stay in memory for followers that lag behind; they are dropped when there
-	// are twice as many.
-	etcdKeep = 50_000
+	// etcdRetainedEntries is the number of applied entries kept in memory for slow followers. The
+	// log is compacted when it reaches twice this size.
+	etcdRetainedEntries = 50_000
 )
 
 // etcdDriver runs one etcd-io/raft node.
 type etcdDriver interface {
 	propose(ctx context.Context, data []byte) error
-	// receive takes messages of a peer, or of a node's own storage.
+	// receive delivers messages from a peer or from the node's local storage.
 	receive(ms []*pb.Message)
-	leads() bool
+	isLeader() bool
 	err() error
 	close()
 }
 
-// etcdCluster is the library go.etcd.io/raft with a log and a network of ours.
+// etcdCluster runs go.etcd.io/raft. The library provides no log or transport, so this package
+// implements them.
 type etcdCluster struct {
-	parts   [nodes]*etcdParts
+	parts   [numNodes]*etcdParts
 	drivers []etcdDriver
 	leader  etcdDriver
-	waiting *etcdWaiters
+	waiters *etcdWaiters
 }
 
-// etcdParts are what a driver needs.
+// etcdParts holds the components of one node that a driver uses.
 type etcdParts struct {
 	id      uint64
 	log     *etcdLog
@@ -51,9 +52,11 @@ type etcdParts struct {
 	machine *etcdMachine
 }
 
-func startEtcd(newDriver func(*etcdParts, *raft.Config) (etcdDriver, error)) func(context.Context, setup) (cluster, error) {
-	return func(ctx context.Context, s setup) (cluster, error) {
-		c := &etcdCluster{waiting: newEtcdWaiters(s.proposers)}
+func startEtcd(
+	newDriver func(*etcdParts, *raft.Config) (etcdDriver, error),
+) func(context.Context, clusterConfig) (cluster, error) {
+	return func(ctx context.Context, s clusterConfig) (cluster, error) {
+		c := &etcdCluster{waiters: newEtcdWaiters(s.proposers)}
 		err := c.start(s, newDriver)
 		if err == nil {
 			err = poll(ctx, "leader", c.findLeader)
@@ -65,9 +68,9 @@ func startEtcd(newDriver func(*etcdParts, *raft.Config) (etcdDriver, error)) fun
 	}
 }
 
-func (c *etcdCluster) start(s setup, newDriver func(*etcdParts, *raft.Config) (etcdDriver, error)) error {
-	var addresses [nodes]string
-	for i := range nodes {
+func (c *etcdCluster) start(s clusterConfig, newDriver func(*etcdParts, *raft.Config) (etcdDriver, error)) error {
+	var addresses [numNodes]string
+	for i := range numNodes {
 		l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:0")
 		if err != nil {
 			return err
@@ -79,14 +82,14 @@ func (c *etcdCluster) start(s setup, newDriver func(*etcdParts, *raft.Config) (e
 		addresses[i] = l.Addr().String()
 		c.parts[i] = &etcdParts{
 			id: uint64(i + 1), log: log, memory: raft.NewMemoryStorage(), network: newEtcdNetwork(uint64(i+1), l),
-			machine: &etcdMachine{machine: s.machines[i], waiting: c.waiting},
+			machine: &etcdMachine{machine: s.machines[i], waiters: c.waiters},
 		}
 	}
 	for _, p := range c.parts {
-		first := &pb.Snapshot{Metadata: &pb.SnapshotMetadata{
+		snapshot := &pb.Snapshot{Metadata: &pb.SnapshotMetadata{
 			Index: new(uint64(1)), Term: new(uint64(1)), ConfState: &pb.ConfState{Voters: []uint64{1, 2, 3}},
 		}}
-		if err := p.memory.ApplySnapshot(first); err != nil {
+		if err := p.memory.ApplySnapshot(snapshot); err != nil {
 			return err
 		}
 		p.machine.memory = p.memory
@@ -109,7 +112,7 @@ func (c *etcdCluster) findLeader() (bool, error) {
 		if err := d.err(); err != nil {
 			return false, err
 		}
-		if d.leads() {
+		if d.isLeader() {
 			c.leader = d
 			return true, nil
 		}
@@ -121,14 +124,14 @@ func (c *etcdCluster) propose(ctx context.Context, proposer int, command []byte)
 	if err := c.leader.propose(ctx, append([]byte(nil), command...)); err != nil {
 		return err
 	}
-	const patience = 10 * time.Second
-	timer := c.waiting.timers[proposer]
-	timer.Reset(patience)
+	const timeout = 10 * time.Second
+	timer := c.waiters.timers[proposer]
+	timer.Reset(timeout)
 	select {
-	case <-c.waiting.done[proposer]:
+	case <-c.waiters.done[proposer]:
 		return nil
 	case <-timer.C:
-		return fmt.Errorf("no answer in %v", patience)
+		return fmt.Errorf("proposal timed out after %v", timeout)
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -153,7 +156,8 @@ func (c *etcdCluster) close() error {
 	return errors.Join(errs...)
 }
 
-// etcdWaiters are the proposers; each has one proposal under way, so that nothing needs to be looked up.
+// etcdWaiters holds a completion channel and a timer for each proposer. A proposer has at most one
+// proposal in flight, so its index identifies the proposal.
 type etcdWaiters struct {
 	done   []chan struct{}
 	timers []*time.Timer
@@ -168,15 +172,15 @@ func newEtcdWaiters(n int) *etcdWaiters {
 	return w
 }
 
-// etcdMachine applies entries on one node; on the leader it answers the proposers.
+// etcdMachine applies entries on one node. On the leader, it also notifies the proposers.
 type etcdMachine struct {
 	*machine
-	memory  *raft.MemoryStorage
-	waiting *etcdWaiters
-	kept    uint64 // the memory begins here
+	memory    *raft.MemoryStorage
+	waiters   *etcdWaiters
+	compacted uint64 // index of the last compaction
 }
 
-func (m *etcdMachine) apply(entries []*pb.Entry, leader bool) error {
+func (m *etcdMachine) apply(entries []*pb.Entry, isLeader bool) error {
 	m.mu.Lock()
 	for _, e := range entries {
 		if e.GetType() == pb.EntryNormal && len(e.GetData()) > 0 {
@@ -184,48 +188,48 @@ func (m *etcdMachine) apply(entries []*pb.Entry, leader bool) error {
 		}
 	}
 	m.mu.Unlock()
-	if leader {
+	if isLeader {
 		for _, e := range entries {
 			if len(e.GetData()) > 0 {
-				nudge(m.waiting.done[proposerOf(e.GetData())])
+				notify(m.waiters.done[proposerOf(e.GetData())])
 			}
 		}
 	}
 	applied := entries[len(entries)-1].GetIndex()
-	if applied < m.kept+2*etcdKeep {
+	if applied < m.compacted+2*etcdRetainedEntries {
 		return nil
 	}
-	m.kept = applied - etcdKeep
-	return m.memory.Compact(m.kept)
+	m.compacted = applied - etcdRetainedEntries
+	return m.memory.Compact(m.compacted)
 }
 
-// closing is the end of a driver: the first reason counts.
-type closing struct {
-	stop chan struct{}
-	once sync.Once
-	mu   sync.Mutex // guards the field below
-	why  error
+// stopper signals a driver to stop and records the first cause.
+type stopper struct {
+	stop  chan struct{}
+	once  sync.Once
+	mu    sync.Mutex // guards cause
+	cause error
 }
 
-func newClosing() *closing { return &closing{stop: make(chan struct{})} }
+func newStopper() *stopper { return &stopper{stop: make(chan struct{})} }
 
-// end stops the driver; a nil error is a deliberate end.
-func (c *closing) end(err error) {
+// shutdown stops the driver. A nil err indicates a normal shutdown.
+func (c *stopper) shutdown(err error) {
 	c.once.Do(func() {
 		c.mu.Lock()
-		c.why = err
+		c.cause = err
 		c.mu.Unlock()
 		close(c.stop)
 	})
 }
 
-func (c *closing) err() error {
+func (c *stopper) err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.why
+	return c.cause
 }
 
-// silentRaft is a raft.Logger that only speaks up to panic.
+// silentRaft is a raft.Logger that discards everything except fatal errors and panics.
 type silentRaft struct{}
 
 func (silentRaft) Debug(...any)            {}

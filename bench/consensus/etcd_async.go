@@ -11,14 +11,15 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// etcdAsync drives a raft.RawNode with asynchronous storage writes: one loop takes all that has come in at once, the
-// proposals as one message; one goroutine writes to the log with one flush for all that waits; another one applies.
+// etcdAsync drives a raft.RawNode with asynchronous storage writes. The main loop drains the inbox
+// and submits all pending proposals as one message. A second goroutine writes to the log with one
+// fsync per batch, and a third applies committed entries.
 type etcdAsync struct {
 	*etcdParts
-	*closing
+	*stopper
 	node    *raft.RawNode
 	leading atomic.Bool
-	in      *etcdInbox
+	inbox   *etcdInbox
 	appends *mailbox[*pb.Message]
 	applies *mailbox[*pb.Message]
 	wg      sync.WaitGroup
@@ -31,23 +32,23 @@ func newEtcdAsync(p *etcdParts, config *raft.Config) (etcdDriver, error) {
 		return nil, err
 	}
 	d := &etcdAsync{
-		etcdParts: p, closing: newClosing(), node: node, in: newEtcdInbox(),
+		etcdParts: p, stopper: newStopper(), node: node, inbox: newEtcdInbox(),
 		appends: newMailbox[*pb.Message](), applies: newMailbox[*pb.Message](),
 	}
 	d.wg.Go(d.loop)
-	d.wg.Go(func() { d.storage(d.appends, d.persist) })
-	d.wg.Go(func() { d.storage(d.applies, d.applyAll) })
+	d.wg.Go(func() { d.runWorker(d.appends, d.persist) })
+	d.wg.Go(func() { d.runWorker(d.applies, d.applyAll) })
 	return d, nil
 }
 
 func (d *etcdAsync) propose(_ context.Context, data []byte) error {
-	d.in.propose(data)
+	d.inbox.propose(data)
 	return nil
 }
 
-func (d *etcdAsync) receive(ms []*pb.Message) { d.in.receive(ms) }
+func (d *etcdAsync) receive(ms []*pb.Message) { d.inbox.receive(ms) }
 
-func (d *etcdAsync) leads() bool { return d.leading.Load() }
+func (d *etcdAsync) isLeader() bool { return d.leading.Load() }
 
 func (d *etcdAsync) loop() {
 	tick := time.NewTicker(etcdTick)
@@ -56,19 +57,19 @@ func (d *etcdAsync) loop() {
 		select {
 		case <-tick.C:
 			d.node.Tick()
-		case <-d.in.wake:
+		case <-d.inbox.wake:
 		case <-d.stop:
 			return
 		}
-		if err := d.turn(); err != nil {
-			d.end(err)
+		if err := d.processInbox(); err != nil {
+			d.shutdown(err)
 			return
 		}
 	}
 }
 
-func (d *etcdAsync) turn() error {
-	messages, proposals := d.in.take()
+func (d *etcdAsync) processInbox() error {
+	messages, proposals := d.inbox.drain()
 	for _, m := range messages {
 		if err := d.node.Step(m); err != nil && !errors.Is(err, raft.ErrStepPeerNotFound) {
 			return err
@@ -87,12 +88,12 @@ func (d *etcdAsync) turn() error {
 		}
 	}
 	for d.node.HasReady() {
-		d.ready(d.node.Ready())
+		d.handleReady(d.node.Ready())
 	}
 	return nil
 }
 
-func (d *etcdAsync) ready(rd raft.Ready) {
+func (d *etcdAsync) handleReady(rd raft.Ready) {
 	if rd.SoftState != nil {
 		d.leading.Store(rd.RaftState == raft.StateLeader)
 	}
@@ -110,53 +111,55 @@ func (d *etcdAsync) ready(rd raft.Ready) {
 	d.network.send(peers)
 }
 
-// storage does one of the two kinds of work on the node's state, in order and as much at once as waits.
-func (d *etcdAsync) storage(box *mailbox[*pb.Message], work func([]*pb.Message) error) {
+// runWorker is the loop of the append and apply goroutines. It passes the queued messages to work
+// in batches, in order.
+func (d *etcdAsync) runWorker(box *mailbox[*pb.Message], work func([]*pb.Message) error) {
 	for {
 		select {
 		case <-box.wake:
 		case <-d.stop:
 			return
 		}
-		ms := box.take()
+		ms := box.drain()
 		if len(ms) == 0 {
 			continue
 		}
 		if err := work(ms); err != nil {
-			d.end(err)
+			d.shutdown(err)
 			return
 		}
 		d.respond(ms)
 	}
 }
 
-// respond delivers what was to wait for the work on ms.
+// respond delivers the responses attached to ms. It must be called after ms has been processed.
 func (d *etcdAsync) respond(ms []*pb.Message) {
-	var own, peers []*pb.Message
+	var local, peers []*pb.Message
 	for _, m := range ms {
 		for _, r := range m.GetResponses() {
 			if r.GetTo() == d.id {
-				own = append(own, r)
+				local = append(local, r)
 			} else {
 				peers = append(peers, r)
 			}
 		}
 	}
 	d.network.send(peers)
-	d.in.receive(own)
+	d.inbox.receive(local)
 }
 
 func (d *etcdAsync) persist(ms []*pb.Message) error {
-	var hard *pb.HardState
+	var hardState *pb.HardState
 	var entries []*pb.Entry
 	flush := false
 	for _, m := range ms {
 		if m.Term != nil {
-			hard = &pb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
+			hardState = &pb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 		}
-		if len(m.GetEntries()) > 0 && len(entries) > 0 && m.GetEntries()[0].GetIndex() <= entries[len(entries)-1].GetIndex() {
-			// What overwrites entries of the same batch: those go first.
-			if err := d.write(hard, entries, true); err != nil {
+		if len(m.GetEntries()) > 0 && len(entries) > 0 &&
+			m.GetEntries()[0].GetIndex() <= entries[len(entries)-1].GetIndex() {
+			// This message overwrites entries in the current batch, so write the batch first.
+			if err := d.write(hardState, entries, true); err != nil {
 				return err
 			}
 			entries = nil
@@ -164,20 +167,20 @@ func (d *etcdAsync) persist(ms []*pb.Message) error {
 		entries = append(entries, m.GetEntries()...)
 		flush = flush || len(m.GetResponses()) > 0
 	}
-	return d.write(hard, entries, flush)
+	return d.write(hardState, entries, flush)
 }
 
-func (d *etcdAsync) write(hard *pb.HardState, entries []*pb.Entry, flush bool) error {
-	if err := d.log.save(hard, entries, flush); err != nil {
+func (d *etcdAsync) write(hardState *pb.HardState, entries []*pb.Entry, flush bool) error {
+	if err := d.log.save(hardState, entries, flush); err != nil {
 		return err
 	}
 	return d.memory.Append(entries)
 }
 
 func (d *etcdAsync) applyAll(ms []*pb.Message) error {
-	leads := d.leading.Load()
+	isLeader := d.leading.Load()
 	for _, m := range ms {
-		if err := d.machine.apply(m.GetEntries(), leads); err != nil {
+		if err := d.machine.apply(m.GetEntries(), isLeader); err != nil {
 			return err
 		}
 	}
@@ -185,16 +188,16 @@ func (d *etcdAsync) applyAll(ms []*pb.Message) error {
 }
 
 func (d *etcdAsync) close() {
-	d.end(nil)
+	d.shutdown(nil)
 	d.wg.Wait()
 }
 
-// mailbox is a queue that is taken whole.
+// mailbox is an unbounded queue that is drained in batches.
 type mailbox[T any] struct {
-	wake chan struct{} // has room for one
+	wake chan struct{} // capacity 1
 
-	mu   sync.Mutex // guards the field below
-	list []T
+	mu    sync.Mutex // guards items
+	items []T
 }
 
 func newMailbox[T any]() *mailbox[T] { return &mailbox[T]{wake: make(chan struct{}, 1)} }
@@ -204,35 +207,35 @@ func (b *mailbox[T]) put(items ...T) {
 		return
 	}
 	b.mu.Lock()
-	b.list = append(b.list, items...)
+	b.items = append(b.items, items...)
 	b.mu.Unlock()
-	nudge(b.wake)
+	notify(b.wake)
 }
 
-func (b *mailbox[T]) take() []T {
+func (b *mailbox[T]) drain() []T {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	list := b.list
-	b.list = nil
-	return list
+	items := b.items
+	b.items = nil
+	return items
 }
 
 func (b *mailbox[T]) len() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return len(b.list)
+	return len(b.items)
 }
 
-func nudge(c chan struct{}) {
+func notify(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
 	}
 }
 
-// etcdInbox is what comes in for a loop.
+// etcdInbox queues incoming messages and proposals for the main loop.
 type etcdInbox struct {
-	wake chan struct{} // has room for one
+	wake chan struct{} // capacity 1
 
 	mu        sync.Mutex // guards the fields below
 	messages  []*pb.Message
@@ -245,17 +248,17 @@ func (b *etcdInbox) receive(ms []*pb.Message) {
 	b.mu.Lock()
 	b.messages = append(b.messages, ms...)
 	b.mu.Unlock()
-	nudge(b.wake)
+	notify(b.wake)
 }
 
 func (b *etcdInbox) propose(data []byte) {
 	b.mu.Lock()
 	b.proposals = append(b.proposals, data)
 	b.mu.Unlock()
-	nudge(b.wake)
+	notify(b.wake)
 }
 
-func (b *etcdInbox) take() (messages []*pb.Message, proposals [][]byte) {
+func (b *etcdInbox) drain() (messages []*pb.Message, proposals [][]byte) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	messages, proposals = b.messages, b.proposals

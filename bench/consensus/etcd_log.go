@@ -16,18 +16,20 @@ import (
 
 const (
 	etcdSegmentBytes = 16 << 20
-	etcdSegments     = 3         // used in turn: more than etcdKeep entries
-	etcdRecordHead   = 4 + 4 + 1 // length, sum, kind
+	// etcdSegments is the number of segment files, which are reused in rotation. Together they hold
+	// more than etcdRetainedEntries entries.
+	etcdSegments         = 3
+	etcdRecordHeaderSize = 4 + 4 + 1 // length, checksum, kind
 
-	etcdRecordHard  = 1
-	etcdRecordEntry = 2
+	etcdRecordHardState = 1
+	etcdRecordEntry     = 2
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// etcdLog is a plain log: records of protobuf with sums, one write and one fdatasync for each save, in segments that
-// are filled with zeros ahead of their use and then used again, as raft/wal does it for our own system. It is never
-// read back.
+// etcdLog is a minimal write-ahead log of checksummed protobuf records. Each save performs one
+// write and at most one fdatasync. As in raft/wal, segments are zero-filled in advance and reused.
+// The log is never read.
 type etcdLog struct {
 	dir    string
 	used   []*os.File // oldest first
@@ -53,14 +55,14 @@ func openEtcdLog(dir string) (*etcdLog, error) {
 	return l, l.roll()
 }
 
-// prepare makes the segments, one ahead of its use.
+// prepare creates and zero-fills the segment files, staying one segment ahead of the writer.
 func (l *etcdLog) prepare() {
 	zeros := make([]byte, 1<<20)
 	for n := range etcdSegments {
 		var s preparedSegment
 		s.file, s.err = os.Create(filepath.Join(l.dir, fmt.Sprintf("%08d.log", n+1)))
-		for at := int64(0); at < etcdSegmentBytes && s.err == nil; at += int64(len(zeros)) {
-			if _, s.err = s.file.WriteAt(zeros, at); s.err == nil {
+		for offset := int64(0); offset < etcdSegmentBytes && s.err == nil; offset += int64(len(zeros)) {
+			if _, s.err = s.file.WriteAt(zeros, offset); s.err == nil {
 				s.err = syscall.Fdatasync(int(s.file.Fd()))
 			}
 		}
@@ -75,7 +77,7 @@ func (l *etcdLog) prepare() {
 	}
 }
 
-// roll goes on in the next segment.
+// roll switches to the next segment.
 func (l *etcdLog) roll() error {
 	if l.file != nil {
 		l.used = append(l.used, l.file)
@@ -90,15 +92,15 @@ func (l *etcdLog) roll() error {
 	return s.err
 }
 
-// save appends records, and makes them durable if flush is set.
-func (l *etcdLog) save(hard *pb.HardState, entries []*pb.Entry, flush bool) error {
+// save appends records to the log and syncs them if flush is set.
+func (l *etcdLog) save(hardState *pb.HardState, entries []*pb.Entry, flush bool) error {
 	l.buf = l.buf[:0]
 	var err error
-	if hard != nil {
-		err = l.record(etcdRecordHard, hard)
+	if hardState != nil {
+		err = l.appendRecord(etcdRecordHardState, hardState)
 	}
 	for _, e := range entries {
-		err = errors.Join(err, l.record(etcdRecordEntry, e))
+		err = errors.Join(err, l.appendRecord(etcdRecordEntry, e))
 	}
 	if err != nil || len(l.buf) == 0 {
 		return err
@@ -118,15 +120,15 @@ func (l *etcdLog) save(hard *pb.HardState, entries []*pb.Entry, flush bool) erro
 	return syscall.Fdatasync(int(l.file.Fd()))
 }
 
-func (l *etcdLog) record(kind byte, m proto.Message) error {
+func (l *etcdLog) appendRecord(kind byte, m proto.Message) error {
 	start := len(l.buf)
-	b, err := proto.MarshalOptions{}.MarshalAppend(append(l.buf, make([]byte, etcdRecordHead)...), m)
+	b, err := proto.MarshalOptions{}.MarshalAppend(append(l.buf, make([]byte, etcdRecordHeaderSize)...), m)
 	if err != nil {
 		return err
 	}
 	rec := b[start:]
 	rec[8] = kind
-	binary.LittleEndian.PutUint32(rec, uint32(len(rec)-etcdRecordHead))
+	binary.LittleEndian.PutUint32(rec, uint32(len(rec)-etcdRecordHeaderSize))
 	binary.LittleEndian.PutUint32(rec[4:], crc32.Checksum(rec[8:], castagnoli))
 	l.buf = b
 	return nil

@@ -15,36 +15,38 @@ import (
 )
 
 const (
-	etcdFrameMax    = 16 << 20
+	etcdMaxFrame    = 16 << 20
 	etcdReadBuffer  = 64 << 10
-	etcdQueueMax    = 4096
-	etcdWriteBuffer = 1 << 20 // kept between writes
+	etcdMaxQueue    = 4096
+	etcdWriteBuffer = 1 << 20 // largest buffer retained between writes
 )
 
-// etcdNetwork carries messages over one connection for each direction of each pair of nodes: a frame is the length of a
-// message (4 bytes) and its protobuf encoding. All that waits for a peer goes out in one write.
+// etcdNetwork is a TCP transport with one connection per direction between each pair of nodes. A
+// frame consists of a 4-byte length and a protobuf-encoded message. All messages queued for a peer
+// are sent in one write.
 type etcdNetwork struct {
 	id       uint64
 	listener net.Listener
-	lanes    [nodes]*mailbox[*pb.Message]
+	queues   [numNodes]*mailbox[*pb.Message]
 	stop     chan struct{}
 	wg       sync.WaitGroup
 
-	mu    sync.Mutex // guards the fields below
-	conns []net.Conn
-	over  bool
+	mu     sync.Mutex // guards the fields below
+	conns  []net.Conn
+	closed bool
 }
 
 func newEtcdNetwork(id uint64, l net.Listener) *etcdNetwork {
 	return &etcdNetwork{id: id, listener: l, stop: make(chan struct{})}
 }
 
-// start dials the other nodes and delivers what they send, as much at once as has arrived.
-func (n *etcdNetwork) start(addresses [nodes]string, deliver func([]*pb.Message)) {
+// start dials the other nodes, accepts their connections, and passes received messages to deliver
+// in batches.
+func (n *etcdNetwork) start(addresses [numNodes]string, deliver func([]*pb.Message)) {
 	for i, address := range addresses {
 		if uint64(i+1) != n.id {
-			n.lanes[i] = newMailbox[*pb.Message]()
-			n.wg.Go(func() { n.lane(address, n.lanes[i]) })
+			n.queues[i] = newMailbox[*pb.Message]()
+			n.wg.Go(func() { n.writeLoop(address, n.queues[i]) })
 		}
 	}
 	n.wg.Go(func() {
@@ -54,17 +56,18 @@ func (n *etcdNetwork) start(addresses [nodes]string, deliver func([]*pb.Message)
 				return
 			}
 			if n.register(conn) {
-				n.wg.Go(func() { n.read(conn, deliver) })
+				n.wg.Go(func() { n.readLoop(conn, deliver) })
 			}
 		}
 	})
 }
 
-// register keeps a connection to be closed at the end.
+// register tracks conn so that close can close it. If the network is already closed, register
+// closes conn and returns false.
 func (n *etcdNetwork) register(conn net.Conn) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.over {
+	if n.closed {
 		_ = conn.Close()
 		return false
 	}
@@ -72,22 +75,22 @@ func (n *etcdNetwork) register(conn net.Conn) bool {
 	return true
 }
 
-// send queues messages for their peers. What a peer does not take is dropped.
+// send queues messages for their destinations. It drops messages for a peer whose queue is full.
 func (n *etcdNetwork) send(ms []*pb.Message) {
 	for len(ms) > 0 {
 		k := 1
 		for k < len(ms) && ms[k].GetTo() == ms[0].GetTo() {
 			k++
 		}
-		lane := n.lanes[ms[0].GetTo()-1]
-		if lane.len() < etcdQueueMax {
-			lane.put(ms[:k]...)
+		queue := n.queues[ms[0].GetTo()-1]
+		if queue.len() < etcdMaxQueue {
+			queue.put(ms[:k]...)
 		}
 		ms = ms[k:]
 	}
 }
 
-func (n *etcdNetwork) lane(address string, box *mailbox[*pb.Message]) {
+func (n *etcdNetwork) writeLoop(address string, box *mailbox[*pb.Message]) {
 	conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(context.Background(), "tcp", address)
 	if err != nil || !n.register(conn) {
 		return
@@ -100,7 +103,7 @@ func (n *etcdNetwork) lane(address string, box *mailbox[*pb.Message]) {
 			return
 		}
 		buf = buf[:0]
-		for _, m := range box.take() {
+		for _, m := range box.drain() {
 			if buf, err = appendEtcdFrame(buf, m); err != nil {
 				panic(fmt.Sprintf("encode %v: %v", m, err))
 			}
@@ -123,17 +126,17 @@ func appendEtcdFrame(b []byte, m *pb.Message) ([]byte, error) {
 	return b, err
 }
 
-func (n *etcdNetwork) read(conn net.Conn, deliver func([]*pb.Message)) {
+func (n *etcdNetwork) readLoop(conn net.Conn, deliver func([]*pb.Message)) {
 	r := bufio.NewReaderSize(conn, etcdReadBuffer)
 	var batch []*pb.Message
 	var body []byte
 	for {
-		var head [4]byte
-		if _, err := io.ReadFull(r, head[:]); err != nil {
+		var header [4]byte
+		if _, err := io.ReadFull(r, header[:]); err != nil {
 			return
 		}
-		size := binary.LittleEndian.Uint32(head[:])
-		if size > etcdFrameMax {
+		size := binary.LittleEndian.Uint32(header[:])
+		if size > etcdMaxFrame {
 			return
 		}
 		if uint32(cap(body)) < size {
@@ -150,17 +153,17 @@ func (n *etcdNetwork) read(conn net.Conn, deliver func([]*pb.Message)) {
 		batch = append(batch, m)
 		if next, err := r.Peek(min(4, r.Buffered())); err == nil && len(next) == 4 &&
 			r.Buffered() >= 4+int(binary.LittleEndian.Uint32(next)) {
-			continue // another whole message is here already
+			continue // another complete message is already buffered
 		}
 		deliver(batch)
 		batch = nil
 	}
 }
 
-// close ends all connections and returns when nothing is delivered any more.
+// close closes all connections and waits until no more messages can be delivered.
 func (n *etcdNetwork) close() {
 	n.mu.Lock()
-	n.over = true
+	n.closed = true
 	_ = n.listener.Close()
 	for _, c := range n.conns {
 		_ = c.Close()

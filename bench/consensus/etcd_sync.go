@@ -10,11 +10,12 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// etcdSync drives a raft.Node the way an etcd server does: one loop takes a Ready, hands what is committed to another
-// goroutine, sends before it persists if it leads and afterwards if it follows.
+// etcdSync drives a raft.Node in the same way as an etcd server. One loop handles each Ready and
+// passes committed entries to an apply goroutine. The leader sends messages before persisting
+// entries, and followers send them afterward.
 type etcdSync struct {
 	*etcdParts
-	*closing
+	*stopper
 	node    raft.Node
 	leading atomic.Bool
 	apply   chan []*pb.Entry
@@ -22,10 +23,15 @@ type etcdSync struct {
 }
 
 func newEtcdSync(p *etcdParts, config *raft.Config) (etcdDriver, error) {
-	const ahead = 128 // batches that may wait to be applied
-	d := &etcdSync{etcdParts: p, closing: newClosing(), node: raft.RestartNode(config), apply: make(chan []*pb.Entry, ahead)}
+	const maxPending = 128 // batches waiting to be applied
+	d := &etcdSync{
+		etcdParts: p,
+		stopper:   newStopper(),
+		node:      raft.RestartNode(config),
+		apply:     make(chan []*pb.Entry, maxPending),
+	}
 	d.wg.Go(d.loop)
-	d.wg.Go(d.applier)
+	d.wg.Go(d.applyLoop)
 	return d, nil
 }
 
@@ -33,11 +39,11 @@ func (d *etcdSync) propose(ctx context.Context, data []byte) error { return d.no
 
 func (d *etcdSync) receive(ms []*pb.Message) {
 	for _, m := range ms {
-		_ = d.node.Step(context.Background(), m) // the errors are those of a node that stops
+		_ = d.node.Step(context.Background(), m) // fails only if the node is stopping
 	}
 }
 
-func (d *etcdSync) leads() bool { return d.leading.Load() }
+func (d *etcdSync) isLeader() bool { return d.leading.Load() }
 
 func (d *etcdSync) loop() {
 	defer d.node.Stop()
@@ -49,8 +55,8 @@ func (d *etcdSync) loop() {
 		case <-tick.C:
 			d.node.Tick()
 		case rd := <-d.node.Ready():
-			if err := d.ready(rd); err != nil {
-				d.end(err)
+			if err := d.handleReady(rd); err != nil {
+				d.shutdown(err)
 				return
 			}
 			d.node.Advance()
@@ -60,15 +66,15 @@ func (d *etcdSync) loop() {
 	}
 }
 
-func (d *etcdSync) ready(rd raft.Ready) error {
+func (d *etcdSync) handleReady(rd raft.Ready) error {
 	if rd.SoftState != nil {
 		d.leading.Store(rd.RaftState == raft.StateLeader)
 	}
-	leads := d.leading.Load()
+	isLeader := d.leading.Load()
 	if len(rd.CommittedEntries) > 0 {
 		d.apply <- rd.CommittedEntries
 	}
-	if leads {
+	if isLeader {
 		d.network.send(rd.Messages)
 	}
 	if err := d.log.save(rd.HardState, rd.Entries, rd.MustSync); err != nil {
@@ -77,21 +83,21 @@ func (d *etcdSync) ready(rd raft.Ready) error {
 	if err := d.memory.Append(rd.Entries); err != nil {
 		return err
 	}
-	if !leads {
+	if !isLeader {
 		d.network.send(rd.Messages)
 	}
 	return nil
 }
 
-func (d *etcdSync) applier() {
+func (d *etcdSync) applyLoop() {
 	for entries := range d.apply {
 		if err := d.machine.apply(entries, d.leading.Load()); err != nil {
-			d.end(err)
+			d.shutdown(err)
 		}
 	}
 }
 
 func (d *etcdSync) close() {
-	d.end(nil)
+	d.shutdown(nil)
 	d.wg.Wait()
 }

@@ -19,16 +19,18 @@ const (
 	hashicorpPool    = 3
 )
 
-// hashicorpCluster is github.com/hashicorp/raft with its own TCP transport and github.com/hashicorp/raft-wal.
+// hashicorpCluster runs github.com/hashicorp/raft with the library's TCP transport and
+// github.com/hashicorp/raft-wal.
 type hashicorpCluster struct {
-	nodes  []*raft.Raft
-	closes []func() error
-	leader *raft.Raft
+	nodes   []*raft.Raft
+	closers []func() error
+	leader  *raft.Raft
 }
 
-// startHashicorp uses the library's defaults, or lets it form large batches.
-func startHashicorp(tuned bool) func(context.Context, setup) (cluster, error) {
-	return func(ctx context.Context, s setup) (cluster, error) {
+// startHashicorp returns a function that starts a cluster. The cluster uses large batches if tuned
+// is set, and the library's defaults otherwise.
+func startHashicorp(tuned bool) func(context.Context, clusterConfig) (cluster, error) {
+	return func(ctx context.Context, s clusterConfig) (cluster, error) {
 		c := &hashicorpCluster{}
 		err := c.start(s, tuned)
 		if err == nil {
@@ -41,15 +43,15 @@ func startHashicorp(tuned bool) func(context.Context, setup) (cluster, error) {
 	}
 }
 
-func (c *hashicorpCluster) start(s setup, tuned bool) error {
-	var transports [nodes]*raft.NetworkTransport
+func (c *hashicorpCluster) start(s clusterConfig, tuned bool) error {
+	var transports [numNodes]*raft.NetworkTransport
 	var config raft.Configuration
-	for i := range nodes {
+	for i := range numNodes {
 		t, err := raft.NewTCPTransport("127.0.0.1:0", nil, hashicorpPool, hashicorpTimeout, io.Discard)
 		if err != nil {
 			return err
 		}
-		c.closes = append(c.closes, t.Close)
+		c.closers = append(c.closers, t.Close)
 		transports[i] = t
 		config.Servers = append(config.Servers, raft.Server{ID: hashicorpID(i), Address: t.LocalAddr()})
 	}
@@ -58,16 +60,16 @@ func (c *hashicorpCluster) start(s setup, tuned bool) error {
 		if err != nil {
 			return err
 		}
-		c.closes = append(c.closes, log.Close)
+		c.closers = append(c.closers, log.Close)
 		conf := raft.DefaultConfig()
 		conf.LocalID = hashicorpID(i)
 		conf.Logger = hclog.NewNullLogger()
-		cached := 512 // as in Consul
+		cacheSize := 512 // same as Consul
 		if tuned {
 			conf.BatchApplyCh, conf.MaxAppendEntries = true, hashicorpBatch
-			cached = 8 * hashicorpBatch
+			cacheSize = 8 * hashicorpBatch
 		}
-		cache, err := raft.NewLogCache(cached, log)
+		cache, err := raft.NewLogCache(cacheSize, log)
 		if err != nil {
 			return err
 		}
@@ -112,13 +114,13 @@ func (c *hashicorpCluster) close() error {
 	for _, n := range c.nodes {
 		errs = append(errs, n.Shutdown().Error())
 	}
-	for _, f := range c.closes {
+	for _, f := range c.closers {
 		errs = append(errs, f())
 	}
 	return errors.Join(errs...)
 }
 
-// hashicorpMachine is a raft.BatchingFSM.
+// hashicorpMachine implements raft.BatchingFSM.
 type hashicorpMachine struct{ *machine }
 
 func (m hashicorpMachine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }

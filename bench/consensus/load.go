@@ -12,9 +12,9 @@ import (
 	"github.com/lockd/lockd/bench/internal/rig"
 )
 
-var errNoSnapshots = errors.New("a benchmark takes no snapshots")
+var errNoSnapshots = errors.New("snapshots are not supported in the benchmark")
 
-// spec says what a child process measures.
+// spec describes the measurement that a child process runs.
 type spec struct {
 	System    string
 	Proposers int
@@ -24,56 +24,57 @@ type spec struct {
 	Profile   profile
 }
 
-// outcome is what it found.
-type outcome struct {
-	Proposals  uint64        // that ended in the window
-	Window     time.Duration // measured
-	P50, P99   time.Duration // of one proposal
-	CPU        time.Duration // user and system, of the whole process, in the window
-	Allocs     float64       // per proposal, on the whole process
-	AllocBytes float64       // per proposal
+// result holds the statistics of one measurement.
+type result struct {
+	Proposals  uint64        // proposals completed during the window
+	Window     time.Duration // length of the measurement window
+	P50, P99   time.Duration // proposal latency
+	CPU        time.Duration // user and system time of the process during the window
+	Allocs     float64       // process-wide allocations per proposal
+	AllocBytes float64       // bytes allocated per proposal
 	PeakRSS    int64         // bytes
-	Others     float64       // CPUs that the rest of the machine used in the window, its kernel threads included
-	Applied    uint64        // by each node, the warm-up included
+	Others     float64       // average CPUs used by other processes and kernel threads
+	Applied    uint64        // commands applied by each node, including warm-up
 }
 
-// Rate is in proposals per second.
-func (o outcome) Rate() float64 { return float64(o.Proposals) / o.Window.Seconds() }
+// Rate returns the throughput in proposals per second.
+func (o result) Rate() float64 { return float64(o.Proposals) / o.Window.Seconds() }
 
-// CPUPer100k is in seconds.
-func (o outcome) CPUPer100k() float64 { return o.CPU.Seconds() / float64(o.Proposals) * 1e5 }
+// CPUPer100k returns the CPU seconds used per 100,000 proposals.
+func (o result) CPUPer100k() float64 { return o.CPU.Seconds() / float64(o.Proposals) * 1e5 }
 
-// measure runs one system in this process.
-func measure(ctx context.Context, s spec) (out outcome, err error) {
+// measure benchmarks one system in the current process.
+func measure(ctx context.Context, s spec) (out result, err error) {
 	sys, err := systemByName(s.System)
 	if err != nil {
-		return outcome{}, err
+		return result{}, err
 	}
-	setting := setup{dir: s.Dir, proposers: s.Proposers}
-	for i := range setting.machines {
-		setting.machines[i] = &machine{}
+	cfg := clusterConfig{dir: s.Dir, proposers: s.Proposers}
+	for i := range cfg.machines {
+		cfg.machines[i] = &machine{}
 	}
-	c, err := sys.start(ctx, setting)
+	c, err := sys.start(ctx, cfg)
 	if err != nil {
-		return outcome{}, fmt.Errorf("start %s: %w", sys.name, err)
+		return result{}, fmt.Errorf("start %s: %w", sys.name, err)
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
 	load := newLoad(c, s)
 	if out, err = load.run(ctx, s); err != nil {
-		return outcome{}, err
+		return result{}, err
 	}
-	out.Applied, err = agree(ctx, setting.machines, load.proposed())
+	out.Applied, err = waitConverged(ctx, cfg.machines, load.proposed())
 	return out, err
 }
 
-// agree waits until every node has applied all commands, and checks that they did so in the same order.
-func agree(ctx context.Context, machines [nodes]*machine, want uint64) (uint64, error) {
-	err := poll(ctx, "state of the three nodes", func() (bool, error) {
-		first := machines[0].seen()
+// waitConverged waits until every node has applied want commands, and verifies that all nodes
+// applied them in the same order.
+func waitConverged(ctx context.Context, machines [numNodes]*machine, want uint64) (uint64, error) {
+	err := poll(ctx, "all nodes to apply all commands", func() (bool, error) {
+		first := machines[0].state()
 		for i, m := range machines {
-			t := m.seen()
+			t := m.state()
 			if t.Commands > want {
-				return false, fmt.Errorf("node %d has applied %d commands of %d", i+1, t.Commands, want)
+				return false, fmt.Errorf("node %d applied %d commands, want %d", i+1, t.Commands, want)
 			}
 			if t.Commands < want {
 				return false, nil
@@ -86,17 +87,18 @@ func agree(ctx context.Context, machines [nodes]*machine, want uint64) (uint64, 
 	})
 	if err != nil {
 		for _, m := range machines {
-			err = fmt.Errorf("%w; %+v", err, m.seen())
+			err = fmt.Errorf("%w; %+v", err, m.state())
 		}
 		return 0, fmt.Errorf("%w; want %d commands", err, want)
 	}
 	return want, nil
 }
 
-// poll calls f until it says true.
-func poll(ctx context.Context, what string, f func() (bool, error)) error {
-	const patience = 20 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// poll calls f until it returns true or an error, for at most 20 seconds. The description is used
+// in the timeout error.
+func poll(ctx context.Context, description string, f func() (bool, error)) error {
+	const timeout = 20 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -107,31 +109,36 @@ func poll(ctx context.Context, what string, f func() (bool, error)) error {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return fmt.Errorf("wait for %s: %w", what, ctx.Err())
+			return fmt.Errorf("wait for %s: %w", description, ctx.Err())
 		}
 	}
 }
 
-// load is a closed loop of proposers.
+// load runs proposers in a closed loop.
 type load struct {
-	cluster   cluster
-	begin     time.Time
-	from, to  time.Duration // the window, since begin
-	proposers []proposer
+	cluster                cluster
+	start                  time.Time
+	windowStart, windowEnd time.Duration // measurement window, relative to start
+	proposers              []proposer
 }
 
-// proposer sends one command after the other.
+// proposer submits commands sequentially.
 type proposer struct {
-	number  int
-	command command
-	sent    uint64
-	nanos   []uint32 // how long the proposals took that ended in the window
+	id        int
+	command   command
+	sent      uint64
+	latencies []uint32 // latencies in nanoseconds of the proposals completed during the window
 }
 
 func newLoad(c cluster, s spec) *load {
-	l := &load{cluster: c, from: s.Warmup, to: s.Warmup + s.Window, proposers: make([]proposer, s.Proposers)}
+	l := &load{
+		cluster:     c,
+		windowStart: s.Warmup,
+		windowEnd:   s.Warmup + s.Window,
+		proposers:   make([]proposer, s.Proposers),
+	}
 	for i := range l.proposers {
-		l.proposers[i].number = i
+		l.proposers[i].id = i
 	}
 	return l
 }
@@ -143,79 +150,86 @@ func (l *load) proposed() (n uint64) {
 	return n
 }
 
-// run proposes until the window is over.
-func (l *load) run(ctx context.Context, s spec) (outcome, error) {
+// run submits proposals until the measurement window ends.
+func (l *load) run(ctx context.Context, s spec) (result, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup
-	l.begin = time.Now()
+	l.start = time.Now()
 	for i := range l.proposers {
 		p := &l.proposers[i]
 		wg.Go(func() {
 			if err := l.propose(ctx, p); err != nil {
-				cancel(fmt.Errorf("proposer %d, command %d: %w", p.number, p.sent, err))
+				cancel(fmt.Errorf("proposer %d, command %d: %w", p.id, p.sent, err))
 			}
 		})
 	}
-	out, err := l.watch(ctx, s.Profile)
+	out, err := l.measureUsage(ctx, s.Profile)
 	wg.Wait()
 	if err = errors.Join(err, context.Cause(ctx)); err != nil {
-		return outcome{}, err
+		return result{}, err
 	}
-	l.latencies(&out)
+	l.summarize(&out)
 	return out, nil
 }
 
 func (l *load) propose(ctx context.Context, p *proposer) error {
-	for began := time.Since(l.begin); ; {
-		p.command.set(p.number, p.sent)
-		if err := l.cluster.propose(ctx, p.number, p.command[:]); err != nil {
+	for start := time.Since(l.start); ; {
+		p.command.set(p.id, p.sent)
+		if err := l.cluster.propose(ctx, p.id, p.command[:]); err != nil {
 			return err
 		}
 		p.sent++
-		ended := time.Since(l.begin)
-		if ended >= l.to {
+		end := time.Since(l.start)
+		if end >= l.windowEnd {
 			return nil
 		}
-		if ended >= l.from {
-			p.nanos = append(p.nanos, uint32(min(ended-began, math.MaxUint32)))
+		if end >= l.windowStart {
+			p.latencies = append(p.latencies, uint32(min(end-start, math.MaxUint32)))
 		}
-		began = ended
+		start = end
 	}
 }
 
-// watch takes what the process has used at both ends of the window.
-func (l *load) watch(ctx context.Context, profile profile) (out outcome, err error) {
-	if err := rig.Sleep(ctx, time.Until(l.begin.Add(l.from))); err != nil {
-		return out, nil //nolint:nilerr // the cause is with the context
+// measureUsage samples resource usage at the start and end of the window and returns the
+// difference.
+func (l *load) measureUsage(ctx context.Context, profile profile) (out result, err error) {
+	if err := rig.Sleep(ctx, time.Until(l.start.Add(l.windowStart))); err != nil {
+		return out, nil //nolint:nilerr // run reports the context's cause
 	}
 	stop, err := profile.start()
 	if err != nil {
 		return out, err
 	}
-	before, err := used()
+	before, err := readUsage()
 	if err != nil {
 		return out, err
 	}
-	if err := rig.Sleep(ctx, time.Until(l.begin.Add(l.to))); err != nil {
+	if err := rig.Sleep(ctx, time.Until(l.start.Add(l.windowEnd))); err != nil {
 		return out, errors.Join(stop())
 	}
-	after, err := used()
+	after, err := readUsage()
 	if err != nil {
 		return out, err
 	}
-	out = outcome{
-		Window: l.to - l.from, CPU: after.cpu - before.cpu, PeakRSS: after.peak,
-		Allocs: float64(after.allocs - before.allocs), AllocBytes: float64(after.bytes - before.bytes),
-		Others: max(0, (after.machine-before.machine-after.cpu+before.cpu).Seconds()/(l.to-l.from).Seconds()),
+	out = result{
+		Window:     l.windowEnd - l.windowStart,
+		CPU:        after.cpu - before.cpu,
+		PeakRSS:    after.peakRSS,
+		Allocs:     float64(after.allocs - before.allocs),
+		AllocBytes: float64(after.bytes - before.bytes),
+		Others: max(
+			0,
+			(after.machineCPU-before.machineCPU-after.cpu+before.cpu).Seconds()/(l.windowEnd-l.windowStart).Seconds(),
+		),
 	}
 	return out, stop()
 }
 
-func (l *load) latencies(out *outcome) {
+func (l *load) summarize(out *result) {
 	var all []uint32
 	for i := range l.proposers {
-		all = append(all, l.proposers[i].nanos...)
+		all = append(all, l.proposers[i].latencies...)
 	}
 	out.Proposals = uint64(len(all))
 	if len(all) == 0 {

@@ -12,13 +12,13 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-// lockdCluster is our own system.
+// lockdCluster runs lockd's Raft library.
 type lockdCluster struct {
 	nodes  []*raft.Node
 	leader *raft.Node
 }
 
-func startLockd(ctx context.Context, s setup) (cluster, error) {
+func startLockd(ctx context.Context, s clusterConfig) (cluster, error) {
 	c := &lockdCluster{}
 	err := c.start(s)
 	if err == nil {
@@ -30,10 +30,10 @@ func startLockd(ctx context.Context, s setup) (cluster, error) {
 	return c, nil
 }
 
-func (c *lockdCluster) start(s setup) error {
+func (c *lockdCluster) start(s clusterConfig) error {
 	var config raft.Config
-	var listeners [nodes]net.Listener
-	for i := range nodes {
+	var listeners [numNodes]net.Listener
+	for i := range numNodes {
 		l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:0")
 		if err != nil {
 			return err
@@ -109,11 +109,11 @@ func (c *lockdCluster) close() error {
 	return errors.Join(errs...)
 }
 
-// lockdMachine is the state machine that raft drives. It says that each state is durable at once, so that the log is
-// compacted and its segments are used again, as in a node that has run for a while.
+// lockdMachine adapts machine to package raft. It reports every applied state as durable
+// immediately, so that the log is compacted and its segments are reused as on a long-running node.
 type lockdMachine struct {
 	*machine
-	mark raft.Mark // guarded by machine.mu
+	meta raft.Mark // guarded by machine.mu
 }
 
 func (m *lockdMachine) Apply(b raft.Batch) {
@@ -124,13 +124,13 @@ func (m *lockdMachine) Apply(b raft.Batch) {
 			m.add(e.Data())
 		}
 	}
-	m.mark = raft.Mark{Position: b.Entries[len(b.Entries)-1].Position(), Config: b.Config}
+	m.meta = raft.Mark{Position: b.Entries[len(b.Entries)-1].Position(), Config: b.Config}
 }
 
 func (m *lockdMachine) Mark() raft.Mark {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.mark
+	return m.meta
 }
 
 func (*lockdMachine) Snapshot() (raft.Snapshot, error) { return nil, errNoSnapshots }

@@ -8,36 +8,37 @@ import (
 // commandBytes is the size of every command.
 const commandBytes = 128
 
-// tally is all that the state machines do: they count the commands and chain a digest of their order.
-type tally struct {
+// summary is the entire state of a state machine: the number of applied commands and a digest that
+// depends on their order.
+type summary struct {
 	Commands uint64
 	Digest   uint64
 }
 
-func (t *tally) add(command []byte) {
-	const prime = 1099511628211 // of FNV-1a
+func (t *summary) add(command []byte) {
+	const prime = 1099511628211 // FNV-1a 64-bit prime
 	t.Commands++
 	t.Digest = (t.Digest ^ binary.LittleEndian.Uint64(command)) * prime
 }
 
-// machine is the state of one node. Its system holds mu for each batch of commands that it applies.
+// machine is the state machine of one node. Adapters hold mu while they apply a batch of commands.
 type machine struct {
-	mu sync.Mutex // guards the field below
-	tally
+	mu sync.Mutex // guards summary
+	summary
 }
 
-func (m *machine) seen() tally {
+func (m *machine) state() summary {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.tally
+	return m.summary
 }
 
-// command is what proposers send: who, which one, and filler.
+// command is a proposal payload: the proposer's ID and a sequence number, followed by padding.
 type command [commandBytes]byte
 
 func (c *command) set(proposer int, seq uint64) {
 	binary.LittleEndian.PutUint64(c[:], uint64(proposer)<<40|seq)
 }
 
-// proposerOf tells whose command it is.
+// proposerOf returns the ID of the proposer that sent command c.
 func proposerOf(c []byte) int { return int(binary.LittleEndian.Uint64(c) >> 40) }

@@ -19,7 +19,7 @@ func main() {
 	defer stop()
 	run := compare
 	if os.Getenv(childEnv) != "" {
-		run = func(ctx context.Context, _ []string) error { return child(ctx, os.Stdin, os.Stdout) }
+		run = func(ctx context.Context, _ []string) error { return childMain(ctx, os.Stdin, os.Stdout) }
 	}
 	if err := run(ctx, os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
@@ -28,28 +28,28 @@ func main() {
 	}
 }
 
-// compare runs a comparison and prints it.
+// compare parses the flags, runs the comparison, and prints the report.
 func compare(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	var p plan
-	names := flags.String("systems", "", "systems to compare, with commas; default all")
-	proposers := flags.String("proposers", "1,64,1024", "numbers of proposers, with commas")
-	flags.IntVar(&p.rounds, "rounds", 3, "how often every cell is measured")
-	flags.DurationVar(&p.warmup, "warmup", time.Second, "load before the measured window")
-	seconds := flags.Float64("seconds", 3, "length of the measured window")
-	flags.DurationVar(&p.patience, "patience", 0, "how long to wait for an idle machine before each measurement")
-	flags.StringVar(&p.dir, "dir", "", "where data lies while it is needed; default the directory for temporary files")
-	jsonFile := flags.String("json", "", "write everything measured to this file")
-	flags.StringVar(&p.profileDir, "profile", "", "write profiles of our own system to this directory")
-	flags.StringVar(&p.profileKind, "profilekind", "cpu", "cpu, block, mutex, allocs or trace")
+	names := flags.String("systems", "", "comma-separated systems to compare (default all)")
+	proposers := flags.String("proposers", "1,64,1024", "comma-separated proposer counts")
+	flags.IntVar(&p.rounds, "rounds", 3, "number of times to repeat each measurement")
+	flags.DurationVar(&p.warmup, "warmup", time.Second, "warm-up time before each measurement")
+	seconds := flags.Float64("seconds", 3, "length of the measurement window in seconds")
+	flags.DurationVar(&p.idleTimeout, "patience", 0, "maximum wait for an idle machine before each measurement")
+	flags.StringVar(&p.dir, "dir", "", "parent directory for node data (default: system temp directory)")
+	jsonFile := flags.String("json", "", "write all results to this file as JSON")
+	flags.StringVar(&p.profileDir, "profile", "", "write profiles of lockd to this directory")
+	flags.StringVar(&p.profileKind, "profilekind", "cpu", "profile type: cpu, block, mutex, allocs or trace")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	var err error
-	if p.systems, err = pick(*names); err != nil {
+	if p.systems, err = parseSystems(*names); err != nil {
 		return err
 	}
-	if p.proposers, err = numbers(*proposers); err != nil {
+	if p.proposers, err = parseCounts(*proposers); err != nil {
 		return err
 	}
 	p.window = time.Duration(*seconds * float64(time.Second))
@@ -58,7 +58,7 @@ func compare(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	host := rig.ThisHost(compared...)
+	host := rig.ThisHost(comparedModules...)
 	all, err := p.run(ctx, os.Stderr)
 	if err != nil {
 		return err
@@ -75,13 +75,13 @@ func compare(ctx context.Context, args []string) error {
 	return os.WriteFile(*jsonFile, append(b, '\n'), 0o644)
 }
 
-func numbers(list string) (ns []int, err error) {
+func parseCounts(list string) (counts []int, err error) {
 	for s := range strings.SplitSeq(list, ",") {
 		n, err := strconv.Atoi(s)
 		if err != nil || n < 1 || n > 1<<16 {
-			return nil, fmt.Errorf("%q is no number of proposers", s)
+			return nil, fmt.Errorf("invalid proposer count %q", s)
 		}
-		ns = append(ns, n)
+		counts = append(counts, n)
 	}
-	return ns, nil
+	return counts, nil
 }

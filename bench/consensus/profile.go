@@ -9,13 +9,13 @@ import (
 	"runtime/trace"
 )
 
-// profile says what is recorded during the window of a measurement.
+// profile selects the profile to record during the measurement window.
 type profile struct {
-	Kind string // cpu, block, mutex, allocs or trace; empty for nothing
+	Kind string // cpu, block, mutex, allocs or trace; empty disables profiling
 	File string
 }
 
-// start begins to record; what it returns ends it and writes the file.
+// start starts profiling. The returned function stops profiling and writes the file.
 func (p profile) start() (stop func() error, err error) {
 	if p.Kind == "" {
 		return func() error { return nil }, nil
@@ -38,12 +38,12 @@ func (p profile) start() (stop func() error, err error) {
 			return f.Close()
 		}
 	case "block", "mutex", "allocs":
-		const nanos = 10_000 // one sample for so much time blocked
-		runtime.SetBlockProfileRate(nanos)
+		const blockRate = 10_000 // nanoseconds of blocking per sample
+		runtime.SetBlockProfileRate(blockRate)
 		runtime.SetMutexProfileFraction(10)
 		stop = func() error { return errors.Join(pprof.Lookup(p.Kind).WriteTo(f, 0), f.Close()) }
 	default:
-		err = fmt.Errorf("no profile of kind %q: cpu, block, mutex, allocs, trace", p.Kind)
+		err = fmt.Errorf("unknown profile kind %q (want cpu, block, mutex, allocs or trace)", p.Kind)
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())

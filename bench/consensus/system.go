@@ -7,67 +7,68 @@ import (
 	"strings"
 )
 
-// nodes is the size of every cluster.
-const nodes = 3
+// numNodes is the size of every cluster.
+const numNodes = 3
 
-// cluster is three nodes of one system in this process, with a leader.
+// cluster is a three-node, in-process cluster that has elected a leader.
 type cluster interface {
-	// propose replicates a command and returns when the leader has applied it. It is safe for concurrent use by
-	// different proposers. The command is the caller's again when it returns.
+	// propose replicates command and returns once the leader has applied it. Different proposers
+	// may call it concurrently. The caller may reuse command after propose returns.
 	propose(ctx context.Context, proposer int, command []byte) error
 	close() error
 }
 
-// setup is what a system builds its cluster from.
-type setup struct {
+// clusterConfig holds the parameters for starting a cluster.
+type clusterConfig struct {
 	dir       string
 	proposers int
-	machines  [nodes]*machine
+	machines  [numNodes]*machine
 }
 
-// nodeDir is where node i keeps its data; its parent exists.
-func (s setup) nodeDir(i int) string { return filepath.Join(s.dir, fmt.Sprintf("node%d", i+1)) }
+// nodeDir returns the data directory of node i. Its parent directory already exists.
+func (s clusterConfig) nodeDir(i int) string { return filepath.Join(s.dir, fmt.Sprintf("node%d", i+1)) }
 
-// system is one of those compared.
+// system is a consensus library under test.
 type system struct {
-	name  string
-	about string
-	start func(ctx context.Context, s setup) (cluster, error)
+	name        string
+	description string
+	start       func(ctx context.Context, s clusterConfig) (cluster, error)
 }
 
-// systems are compared with the first of them.
+// systems lists all systems. The first is the baseline for ratios.
 var systems = []system{
 	{"lockd", "lockd/raft, raft/wal, raft/tcp", startLockd},
-	{"etcd", "go.etcd.io/raft/v3, Node; log and network of ours", startEtcd(newEtcdSync)},
-	{"etcd-async", "the same, RawNode with AsyncStorageWrites and group commit", startEtcd(newEtcdAsync)},
+	{"etcd", "go.etcd.io/raft/v3 Node, custom log and transport", startEtcd(newEtcdSync)},
+	{"etcd-async", "go.etcd.io/raft/v3 RawNode, AsyncStorageWrites, group commit", startEtcd(newEtcdAsync)},
 	{"hashicorp", "github.com/hashicorp/raft and raft-wal, defaults", startHashicorp(false)},
-	{"hashicorp-tuned", "the same, BatchApplyCh, MaxAppendEntries 1024, larger log cache", startHashicorp(true)},
-	{"dragonboat", "github.com/lni/dragonboat/v4, log in Pebble", startDragonboat},
+	{"hashicorp-tuned", "hashicorp with BatchApplyCh, MaxAppendEntries 1024, larger log cache", startHashicorp(true)},
+	{"dragonboat", "github.com/lni/dragonboat/v4, Pebble log store", startDragonboat},
 }
 
-// pick returns the systems of a list of names.
-func pick(names string) ([]system, error) {
+// parseSystems returns the systems in a comma-separated list of names, or all systems if the list
+// is empty.
+func parseSystems(names string) ([]system, error) {
 	if names == "" {
 		return systems, nil
 	}
-	var picked []system
+	var selected []system
 	for name := range strings.SplitSeq(names, ",") {
 		s, err := systemByName(name)
 		if err != nil {
 			return nil, err
 		}
-		picked = append(picked, s)
+		selected = append(selected, s)
 	}
-	return picked, nil
+	return selected, nil
 }
 
 func systemByName(name string) (system, error) {
-	var known []string
+	var available []string
 	for _, s := range systems {
 		if s.name == name {
 			return s, nil
 		}
-		known = append(known, s.name)
+		available = append(available, s.name)
 	}
-	return system{}, fmt.Errorf("no system %q; there are %s", name, strings.Join(known, ", "))
+	return system{}, fmt.Errorf("unknown system %q (available: %s)", name, strings.Join(available, ", "))
 }

@@ -1,26 +1,30 @@
-// Command failover measures how soon clients are served again after the leader of a lock service is lost.
+// Command failover measures how quickly a lock service resumes granting locks after its leader
+// fails.
 //
-// lockd, lockd without failure hints and etcd run side by side, three nodes each: the programs that the projects ship, as
-// processes on hosts of their own (network namespaces and a switch in this process, see internal/test/netlab), with their data on disk
-// and every fsync on. Clients use the service's usual Go client from one more host. A round takes one system, opens new sessions,
-// which all prefer the leader where the service has such a preference, and keeps them busy; then the leader is lost in one of three
-// ways:
+// It compares lockd, lockd without failure hints, and etcd. Each system runs as three processes of
+// its standard server binary, with data on disk and fsync enabled. Every node has its own network
+// namespace, connected through an in-process switch (see internal/test/netlab). The clients run on
+// a separate host and use the system's standard Go client.
 //
-//   - kill: its process is killed (SIGKILL); it is started again afterwards
-//   - stop: its process is stopped (SIGSTOP), its sockets stay open; it is continued afterwards
-//   - cut: nothing passes from or to its host; the network is healed afterwards
+// Each round opens new sessions to one system and puts them under load. Sessions connect to the
+// leader if the client supports that preference. The round then injects one of three faults:
 //
-// From that moment on every session begins a try for a lock that nobody has every 20 ms, whether or not earlier ones have ended, until
-// one is granted; and a lock that has been waited for since before is released by its holder. Measured is from the moment of the loss
-// to the first of these grants, to the first of each session, and to that of the waiter. The round ends when the node is back and all
-// nodes have applied what was committed, and every try has ended. Rounds are interleaved: each fault for each system,
-// one right after the other, in an order that rotates.
+//   - kill: the leader receives SIGKILL and is restarted afterward.
+//   - stop: the leader receives SIGSTOP, which leaves its sockets open, and is resumed afterward.
+//   - cut: the leader's host is partitioned from all others, and the partition is healed afterward.
 //
-// Every try has a time-out of its own, which is stated, and must end by it in a grant and its release. What it ends in else is
-// counted, and so is every sign that one of them took effect twice: see book.
+// After the fault, every session tries to acquire an unused lock every 20 ms, without waiting for
+// earlier attempts, until one succeeds. In addition, a holder releases a lock that already has a
+// waiter. The round measures the time from the fault to the first grant overall, to the first grant
+// in each session, and to the waiter's grant. It ends when the failed node has recovered, all nodes
+// have caught up, and all attempts have finished. The systems take turns for each fault, in
+// rotating order.
+//
+// Every attempt must be granted and released within a timeout that the report prints. The report
+// counts errors, timeouts, and evidence that a request took effect twice; see tracker.
 //
 //	go run ./failover -kills 50
 //	go run ./failover -kills 2 -systems lockd -faults stop -log DIR
 //
-// It needs root. Processes, namespaces and data are gone when it ends.
+// The command must run as root. It removes its processes, namespaces and data on exit.
 package main

@@ -16,51 +16,70 @@ import (
 )
 
 const (
-	etcdClient = 2379
-	etcdPeer   = 2380
+	etcdClientPort = 2379
+	etcdPeerPort   = 2380
 )
 
-// etcd is its server with its defaults, and the package that its users take locks with, on a client that probes its connections as
-// etcdctl does.
+// etcd runs the etcd server with default settings and locks through package concurrency. The client
+// uses the same keepalive settings as etcdctl.
 var etcd = system{
-	name: "etcd", about: "go.etcd.io/etcd/server/v3 and clientv3/concurrency, defaults; the client's keepalive as etcdctl's, 2 s and 6 s",
-	program: rig.Program{Name: "etcd", Package: "go.etcd.io/etcd/server/v3"},
-	prepare: func(string) error { return nil }, args: etcdArgs, look: lookAtEtcd, connect: connectEtcd,
+	name:        "etcd",
+	description: "go.etcd.io/etcd/server/v3 and clientv3/concurrency; defaults, with etcdctl's keepalives (2 s, 6 s)",
+	binary:      rig.Binary{Name: "etcd", Package: "go.etcd.io/etcd/server/v3"},
+	prepare:     func(string) error { return nil }, args: etcdArgs, status: etcdStatus, connect: connectEtcd,
 }
 
 func etcdArgs(c *cluster, i int) []string {
 	var cluster []string
 	for _, n := range c.nodes {
-		cluster = append(cluster, n.name+"=http://"+n.at(etcdPeer))
+		cluster = append(cluster, n.name+"=http://"+n.hostPort(etcdPeerPort))
 	}
 	n := c.nodes[i]
 	return []string{
-		"--name=" + n.name, "--data-dir=" + n.dir,
-		"--listen-client-urls=http://" + n.at(etcdClient), "--advertise-client-urls=http://" + n.at(etcdClient),
-		"--listen-peer-urls=http://" + n.at(etcdPeer), "--initial-advertise-peer-urls=http://" + n.at(etcdPeer),
-		"--initial-cluster=" + strings.Join(cluster, ","), "--initial-cluster-token=failover", "--log-level=warn",
+		"--name=" + n.name,
+		"--data-dir=" + n.dir,
+		"--listen-client-urls=http://" + n.hostPort(
+			etcdClientPort,
+		),
+		"--advertise-client-urls=http://" + n.hostPort(etcdClientPort),
+		"--listen-peer-urls=http://" + n.hostPort(
+			etcdPeerPort,
+		),
+		"--initial-advertise-peer-urls=http://" + n.hostPort(etcdPeerPort),
+		"--initial-cluster=" + strings.Join(cluster, ","),
+		"--initial-cluster-token=failover",
+		"--log-level=warn",
 	}
 }
 
-// dialEtcd makes a client without touching the network.
-func dialEtcd(d dial, endpoints []string) (*clientv3.Client, error) {
+// dialEtcd returns a client that connects lazily.
+func dialEtcd(d dialFunc, endpoints []string) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{
-		Endpoints: endpoints, Logger: zap.NewNop(), DialKeepAliveTime: 2 * time.Second, DialKeepAliveTimeout: 6 * time.Second,
-		DialOptions: []grpc.DialOption{grpc.WithContextDialer(d)},
+		Endpoints:            endpoints,
+		Logger:               zap.NewNop(),
+		DialKeepAliveTime:    2 * time.Second,
+		DialKeepAliveTimeout: 6 * time.Second,
+		DialOptions:          []grpc.DialOption{grpc.WithContextDialer(d)},
 	})
 }
 
-func lookAtEtcd(ctx context.Context, d dial, n *node) (v view, err error) {
-	c, err := dialEtcd(d, []string{n.at(etcdClient)})
+func etcdStatus(ctx context.Context, d dialFunc, n *node) (v nodeStatus, err error) {
+	c, err := dialEtcd(d, []string{n.hostPort(etcdClientPort)})
 	if err != nil {
 		return v, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	s, err := c.Status(ctx, n.at(etcdClient))
+	s, err := c.Status(ctx, n.hostPort(etcdClientPort))
 	if err != nil {
 		return v, err
 	}
-	return view{node: s.Header.MemberId, leader: s.Leader, term: s.RaftTerm, commit: s.RaftIndex, applied: s.RaftAppliedIndex}, nil
+	return nodeStatus{
+		node:    s.Header.MemberId,
+		leader:  s.Leader,
+		term:    s.RaftTerm,
+		commit:  s.RaftIndex,
+		applied: s.RaftAppliedIndex,
+	}, nil
 }
 
 type etcdSession struct {
@@ -68,7 +87,7 @@ type etcdSession struct {
 	session *concurrency.Session
 }
 
-func connectEtcd(ctx context.Context, d dial, endpoints []string) (session, error) {
+func connectEtcd(ctx context.Context, d dialFunc, endpoints []string) (session, error) {
 	c, err := dialEtcd(d, endpoints)
 	if err != nil {
 		return nil, err
@@ -86,15 +105,15 @@ func connectEtcd(ctx context.Context, d dial, endpoints []string) (session, erro
 
 func (s *etcdSession) lock(ctx context.Context, name string) (grant, error) {
 	m := concurrency.NewMutex(s.session, name)
-	return s.got(m, m.Lock(ctx))
+	return s.toGrant(m, m.Lock(ctx))
 }
 
-func (s *etcdSession) try(ctx context.Context, name string) (grant, error) {
+func (s *etcdSession) tryLock(ctx context.Context, name string) (grant, error) {
 	m := concurrency.NewMutex(s.session, name)
-	return s.got(m, m.TryLock(ctx))
+	return s.toGrant(m, m.TryLock(ctx))
 }
 
-func (s *etcdSession) got(m *concurrency.Mutex, err error) (grant, error) {
+func (s *etcdSession) toGrant(m *concurrency.Mutex, err error) (grant, error) {
 	if errors.Is(err, concurrency.ErrLocked) {
 		return grant{}, errHeld
 	}
@@ -104,8 +123,8 @@ func (s *etcdSession) got(m *concurrency.Mutex, err error) (grant, error) {
 	return grant{uint64(m.Header().Revision), m.Unlock}, nil
 }
 
-// held returns the names of the mutexes: their keys end in the lease.
-func (s *etcdSession) held(ctx context.Context, prefix string) (names []string, err error) {
+// heldLocks returns the names of the held mutexes. A mutex key has the form name/leaseID.
+func (s *etcdSession) heldLocks(ctx context.Context, prefix string) (names []string, err error) {
 	r, err := s.client.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly())
 	if err != nil {
 		return nil, err
@@ -114,7 +133,7 @@ func (s *etcdSession) held(ctx context.Context, prefix string) (names []string, 
 		key := string(kv.Key)
 		end := strings.LastIndexByte(key, '/')
 		if end < 0 {
-			return nil, fmt.Errorf("there is a key %q, which is no mutex", key)
+			return nil, fmt.Errorf("key %q is not a mutex key", key)
 		}
 		names = append(names, key[:end])
 	}

@@ -15,7 +15,7 @@ func milliseconds(list ...int) (d []time.Duration) {
 	return d
 }
 
-func TestQuantilesAreElements(t *testing.T) {
+func TestNearestRankQuantile(t *testing.T) {
 	hundred := make([]int, 100)
 	for i := range hundred {
 		hundred[i] = 100 - i
@@ -37,139 +37,184 @@ func TestQuantilesAreElements(t *testing.T) {
 		{hundred[50:], 0.99, "50"},
 		{hundred[50:], 0.9, "45"},
 	} {
-		if got := ms(milliseconds(c.list...), c.q); got != c.want {
-			t.Errorf("quantile %v of %v is %s, want %s", c.q, c.list, got, c.want)
+		if got := formatQuantile(milliseconds(c.list...), c.q); got != c.want {
+			t.Errorf("quantile %v of %v = %s, want %s", c.q, c.list, got, c.want)
 		}
 	}
 }
 
-// service grants what it is told to.
-type service struct {
-	tokens []uint64
-	err    error // of taking
-	unlock error
+// fakeService returns preconfigured tokens and errors.
+type fakeService struct {
+	tokens    []uint64
+	err       error // returned by tryLock
+	unlockErr error
 }
 
-func (s *service) try(context.Context, string) (grant, error) {
+func (s *fakeService) tryLock(context.Context, string) (grant, error) {
 	if s.err != nil {
 		return grant{}, s.err
 	}
 	token := s.tokens[0]
 	s.tokens = s.tokens[1:]
-	return grant{token, func(context.Context) error { return s.unlock }}, nil
+	return grant{token, func(context.Context) error { return s.unlockErr }}, nil
 }
 
-func TestBookFindsWhatWentWrong(t *testing.T) {
-	broken := errors.New("it broke\nat length")
+func TestTrackerClassifiesOutcomes(t *testing.T) {
+	errBroken := errors.New("broken pipe\nextra detail")
 	for _, c := range []struct {
-		name              string
-		turns             []service
-		left              []string
-		lost, late, twice int
-		why               string
+		name                           string
+		services                       []fakeService
+		leaked                         []string
+		failures, timeouts, violations int
+		problem                        string
 	}{
-		{name: "all is well", turns: []service{{tokens: []uint64{1}}, {tokens: []uint64{2}}}},
-		{name: "a token comes twice", turns: []service{{tokens: []uint64{2}}, {tokens: []uint64{2}}}, twice: 1, why: "token 2 after 2"},
-		{name: "a token goes back", turns: []service{{tokens: []uint64{2}}, {tokens: []uint64{1}}}, twice: 1, why: "token 1 after 2"},
-		{name: "a try fails", turns: []service{{err: broken}}, lost: 1, why: "1 × it broke"},
-		{name: "a release fails", turns: []service{{tokens: []uint64{2}, unlock: broken}}, lost: 1, why: "1 × it broke"},
-		{name: "a try takes too long", turns: []service{{err: errLate}}, late: 1},
-		{name: "held by nobody", turns: []service{{tokens: []uint64{1}}, {err: errHeld}}, twice: 1, why: "a was held"},
-		{name: "held by a try that failed", turns: []service{{err: broken}, {err: errHeld}}, lost: 1},
-		{name: "left behind", turns: []service{{tokens: []uint64{1}}}, left: []string{"a"}, twice: 1, why: "a was left behind"},
-		{name: "left behind by a try that failed", turns: []service{{err: broken}}, left: []string{"a"}, lost: 1},
+		{name: "success", services: []fakeService{{tokens: []uint64{1}}, {tokens: []uint64{2}}}},
+		{
+			name:       "duplicate token",
+			services:   []fakeService{{tokens: []uint64{2}}, {tokens: []uint64{2}}},
+			violations: 1,
+			problem:    "token 2 after 2",
+		},
+		{
+			name:       "decreasing token",
+			services:   []fakeService{{tokens: []uint64{2}}, {tokens: []uint64{1}}},
+			violations: 1,
+			problem:    "token 1 after 2",
+		},
+		{name: "acquire error", services: []fakeService{{err: errBroken}}, failures: 1, problem: "1 × broken pipe"},
+		{
+			name:     "release error",
+			services: []fakeService{{tokens: []uint64{2}, unlockErr: errBroken}},
+			failures: 1,
+			problem:  "1 × broken pipe",
+		},
+		{name: "timeout", services: []fakeService{{err: errTimeout}}, timeouts: 1},
+		{
+			name:       "held after release",
+			services:   []fakeService{{tokens: []uint64{1}}, {err: errHeld}},
+			violations: 1,
+			problem:    "a was held",
+		},
+		{name: "held after error", services: []fakeService{{err: errBroken}, {err: errHeld}}, failures: 1},
+		{
+			name:       "leaked lock",
+			services:   []fakeService{{tokens: []uint64{1}}},
+			leaked:     []string{"a"},
+			violations: 1,
+			problem:    "a was leaked",
+		},
+		{name: "leaked after error", services: []fakeService{{err: errBroken}}, leaked: []string{"a"}, failures: 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			b := newBook()
-			for i := range c.turns {
-				b.turn(t.Context(), c.turns[i].try, "a", nil)
+			tr := newTracker()
+			for i := range c.services {
+				tr.acquireRelease(t.Context(), c.services[i].tryLock, "a", nil)
 			}
-			b.left(c.left)
-			tries, lost, late, twice := b.counts()
-			if tries != len(c.turns) || lost != c.lost || late != c.late || twice != c.twice {
-				t.Errorf("%d tries, %d lost, %d late, %d twice; want %d, %d, %d, %d", tries, lost, late, twice, len(c.turns), c.lost, c.late, c.twice)
+			tr.recordLeaked(c.leaked)
+			attempts, failures, timeouts, violations := tr.counts()
+			if attempts != len(c.services) || failures != c.failures || timeouts != c.timeouts ||
+				violations != c.violations {
+				t.Errorf("got %d attempts, %d failures, %d timeouts, %d violations; want %d, %d, %d, %d",
+					attempts, failures, timeouts, violations, len(c.services), c.failures, c.timeouts, c.violations)
 			}
-			if why := strings.Join(b.reasons(), "\n"); !strings.Contains(why, c.why) || strings.Contains(why, "length") {
-				t.Errorf("the reasons are %q", why)
+			got := strings.Join(tr.problems(), "\n")
+			if !strings.Contains(got, c.problem) || strings.Contains(got, "detail") {
+				t.Errorf("problems = %q, want %q and only the first line of each error", got, c.problem)
 			}
 		})
 	}
 }
 
-func TestBookFindsTwoHolders(t *testing.T) {
-	b := newBook()
-	first, second, third := b.begin("a"), b.begin("a"), b.begin("a")
-	first.granted(1)
-	second.granted(2)
-	first.releases()
-	second.releases()
-	third.granted(3)
-	if _, _, _, twice := b.counts(); twice != 1 || !strings.Contains(b.twice[0], "try 2 while try 1") {
-		t.Errorf("%d signs of two holders: %v", twice, b.reasons())
+func TestTrackerDetectsConcurrentHolders(t *testing.T) {
+	tr := newTracker()
+	first, second, third := tr.newAttempt("a"), tr.newAttempt("a"), tr.newAttempt("a")
+	first.recordGrant(1)
+	second.recordGrant(2)
+	first.recordRelease()
+	second.recordRelease()
+	third.recordGrant(3)
+	if _, _, _, violations := tr.counts(); violations != 1 ||
+		!strings.Contains(tr.violations[0], "attempt 2 while attempt 1") {
+		t.Errorf("got %d violations, want 1 for concurrent holders: %v", violations, tr.problems())
 	}
 }
 
-func TestTimeOutsAreToldFromErrors(t *testing.T) {
-	b := newBook()
-	ctx, cancel := context.WithTimeoutCause(t.Context(), time.Nanosecond, errLate)
+func TestTrackerDistinguishesTimeoutsFromErrors(t *testing.T) {
+	tr := newTracker()
+	ctx, cancel := context.WithTimeoutCause(t.Context(), time.Nanosecond, errTimeout)
 	defer cancel()
 	<-ctx.Done()
-	b.begin("a").failed(late(ctx, errors.New("rpc error: deadline exceeded")))
-	b.begin("a").failed(late(t.Context(), errors.New("rpc error: unavailable")))
-	if _, lost, late, _ := b.counts(); lost != 1 || late != 1 {
-		t.Errorf("%d lost, %d late", lost, late)
+	tr.newAttempt("a").recordError(normalizeTimeout(ctx, errors.New("rpc error: deadline exceeded")))
+	tr.newAttempt("a").recordError(normalizeTimeout(t.Context(), errors.New("rpc error: unavailable")))
+	if _, failures, timeouts, _ := tr.counts(); failures != 1 || timeouts != 1 {
+		t.Errorf("got %d failures and %d timeouts, want 1 of each", failures, timeouts)
 	}
 }
 
 func TestReport(t *testing.T) {
-	at := func(first, waiter int, each ...int) result {
+	newResult := func(first, waiter int, each ...int) result {
 		d := milliseconds(first, waiter)
-		return result{First: d[0], Waiter: d[1], Each: milliseconds(each...)}
+		return result{First: d[0], Waiter: d[1], PerSession: milliseconds(each...)}
 	}
-	good := &cell{fault: faults[0], system: lockd, book: newBook(), results: []result{at(100, 400, 100, 110, 120, 130), at(200, 500, 200, 210, 220, 230)}}
-	slow := &cell{fault: faults[1], system: lockd, book: newBook(), results: []result{at(700, 700, 700, 700, 700, 700)}}
-	theirs := &cell{fault: faults[1], system: etcd, book: newBook(), results: []result{at(0, 0)}}
-	theirs.book.begin("a").failed(errors.New("unavailable"))
+	good := &scenario{
+		fault:   faults[0],
+		system:  lockd,
+		tracker: newTracker(),
+		results: []result{newResult(100, 400, 100, 110, 120, 130), newResult(200, 500, 200, 210, 220, 230)},
+	}
+	slow := &scenario{
+		fault:   faults[1],
+		system:  lockd,
+		tracker: newTracker(),
+		results: []result{newResult(700, 700, 700, 700, 700, 700)},
+	}
+	other := &scenario{fault: faults[1], system: etcd, tracker: newTracker(), results: []result{newResult(0, 0)}}
+	other.tracker.newAttempt("a").recordError(errors.New("unavailable"))
 	for _, c := range []struct {
-		cell *cell
+		cell *scenario
 		want string
 	}{
 		{good, "| kill -9 | lockd | **100** ✓ | 200 | 200 | 200 | 130 | 230 | 400 | 500 | 0 | 0 | 0 | 0 | 0 |"},
 		{slow, "| SIGSTOP | lockd | **700** ✗ | 700 | 700 | 700 | 700 | 700 | 700 | 700 | 0 | 0 | 0 | 0 | 0 |"},
-		{theirs, "| SIGSTOP | etcd | **-** | - | - | - | - | - | - | - | 1 | 1 | 0 | 0 | 0 |"},
+		{other, "| SIGSTOP | etcd | **-** | - | - | - | - | - | - | - | 1 | 1 | 0 | 0 | 0 |"},
 	} {
 		if got := c.cell.row(); got != c.want {
-			t.Errorf("the row is\n%s, want\n%s", got, c.want)
+			t.Errorf("got row\n%s\nwant\n%s", got, c.want)
 		}
 	}
-	r := report{cells: []*cell{good, slow, theirs}}
-	if err := r.verdict(); err != nil {
-		t.Errorf("the verdict on what went well: %v", err)
+	r := report{scenarios: []*scenario{good, slow, other}}
+	if err := r.check(); err != nil {
+		t.Errorf("check = %v, want nil", err)
 	}
-	for name, spoil := range map[string]func(c *cell){
-		"a lost try":       func(c *cell) { c.book.begin("a").failed(errors.New("lost")) },
-		"a late try":       func(c *cell) { c.book.begin("a").failed(errLate) },
-		"a leftover":       func(c *cell) { c.book.left([]string{"a"}) },
-		"an ended session": func(c *cell) { c.results[0].Ended = 1 },
-		"a missing grant":  func(c *cell) { c.results[0].Each = c.results[0].Each[1:] },
-		"a missing waiter": func(c *cell) { c.results[0].Waiter = 0 },
+	for name, mutate := range map[string]func(c *scenario){
+		"failed attempt":       func(c *scenario) { c.tracker.newAttempt("a").recordError(errors.New("lost")) },
+		"timeout":              func(c *scenario) { c.tracker.newAttempt("a").recordError(errTimeout) },
+		"leaked lock":          func(c *scenario) { c.tracker.recordLeaked([]string{"a"}) },
+		"lost session":         func(c *scenario) { c.results[0].LostSessions = 1 },
+		"missing grant":        func(c *scenario) { c.results[0].PerSession = c.results[0].PerSession[1:] },
+		"missing waiter grant": func(c *scenario) { c.results[0].Waiter = 0 },
 	} {
-		bad := &cell{fault: faults[0], system: lockd, book: newBook(), results: []result{at(100, 400, 100, 110, 120, 130)}}
-		spoil(bad)
-		if err := (report{cells: []*cell{good, bad}}).verdict(); err == nil {
-			t.Errorf("%s is not told", name)
+		bad := &scenario{
+			fault:   faults[0],
+			system:  lockd,
+			tracker: newTracker(),
+			results: []result{newResult(100, 400, 100, 110, 120, 130)},
+		}
+		mutate(bad)
+		if err := (report{scenarios: []*scenario{good, bad}}).check(); err == nil {
+			t.Errorf("%s: check = nil, want error", name)
 		}
 	}
 }
 
-func TestWrongFlagsAreRefused(t *testing.T) {
+func TestParseFlags(t *testing.T) {
 	for _, args := range [][]string{{"-systems", "etcd,none"}, {"-faults", "none"}, {"-kills", "0"}} {
 		if _, err := parse(args); err == nil {
-			t.Errorf("%v is accepted", args)
+			t.Errorf("parse(%v) succeeded, want error", args)
 		}
 	}
 	p, err := parse([]string{"-systems", "etcd,lockd", "-faults", "cut", "-kills", "3"})
 	if err != nil || len(p.systems) != 2 || p.systems[0].name != "etcd" || len(p.faults) != 1 || p.kills != 3 {
-		t.Errorf("%+v, %v", p, err)
+		t.Errorf("parse = %+v, %v; want systems etcd and lockd, 1 fault and 3 kills", p, err)
 	}
 }

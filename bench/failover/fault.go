@@ -9,69 +9,78 @@ import (
 	"github.com/lockd/lockd/internal/test/netlab"
 )
 
-// fault is a way to lose a leader. Both functions return when it has happened.
+// fault is a type of leader failure. Both inject and repair return after their action has taken
+// effect.
 type fault struct {
-	name, about string
-	goal        float64 // ms, of the median of lockd; 0: none
-	strike      func(c *cluster, n *node) error
-	mend        func(ctx context.Context, c *cluster, n *node) error
+	name, description string
+	target            float64 // target median failover time for lockd in ms; 0 means none
+	inject            func(c *cluster, n *node) error
+	repair            func(ctx context.Context, c *cluster, n *node) error
 }
 
 var faults = []fault{
-	{name: "kill", about: "kill -9", goal: 250, strike: kill, mend: restart},
-	{name: "stop", about: "SIGSTOP", goal: 600, strike: stop, mend: func(_ context.Context, _ *cluster, n *node) error {
-		return n.process.Signal(syscall.SIGCONT)
-	}},
-	{name: "cut", about: "network cut", goal: 600, strike: cut, mend: heal},
+	{name: "kill", description: "kill -9", target: 250, inject: kill, repair: restart},
+	{
+		name:        "stop",
+		description: "SIGSTOP",
+		target:      600,
+		inject:      stop,
+		repair: func(_ context.Context, _ *cluster, n *node) error {
+			return n.process.Signal(syscall.SIGCONT)
+		},
+	},
+	{name: "cut", description: "network cut", target: 600, inject: partition, repair: heal},
 }
 
 func kill(_ *cluster, n *node) error { return n.process.Kill() }
 
-func restart(ctx context.Context, c *cluster, n *node) error { return c.run(ctx, n) }
+func restart(ctx context.Context, c *cluster, n *node) error { return c.startNode(ctx, n) }
 
-// stop returns when every thread stands still: on a busy machine one may go on for some milliseconds, and answer clients.
+// stop sends SIGSTOP and waits until every thread has stopped. On a busy machine, a thread can keep
+// serving clients for several milliseconds after the signal.
 func stop(_ *cluster, n *node) error {
-	const patience, pause = time.Second, 100 * time.Microsecond
+	const timeout, interval = time.Second, 100 * time.Microsecond
 	if err := n.process.Signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
-	for end := time.Now().Add(patience); ; time.Sleep(pause) {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(interval) {
 		stopped, err := n.process.Stopped()
 		if err != nil || stopped {
 			return err
 		}
-		if time.Now().After(end) {
-			return errors.New("it does not stop")
+		if time.Now().After(deadline) {
+			return errors.New("process did not stop after SIGSTOP")
 		}
 	}
 }
 
-func cut(c *cluster, n *node) error {
-	c.around(n, netlab.Link{Cut: true})
+func partition(c *cluster, n *node) error {
+	c.setLinks(n, netlab.Link{Cut: true})
 	return nil
 }
 
-// heal fails if the cut has hit nothing.
+// heal removes the partition. It returns an error if the partition dropped no packets between n and
+// one of its peers.
 func heal(_ context.Context, c *cluster, n *node) error {
-	c.around(n, netlab.Link{})
+	c.setLinks(n, netlab.Link{})
 	for _, other := range c.nodes {
 		if other != n && c.lab.Between(n.host, other.host).Cut+c.lab.Between(other.host, n.host).Cut == 0 {
-			return errors.New("the cut has hit nothing between " + n.name + " and " + other.name)
+			return errors.New("partition dropped no packets between " + n.name + " and " + other.name)
 		}
 	}
 	return nil
 }
 
-// around changes the links of a node with the other nodes and with the clients, in both directions.
-func (c *cluster) around(n *node, k netlab.Link) {
-	hosts := []int{c.clients}
+// setLinks configures the links between n and the other nodes and clients, in both directions.
+func (c *cluster) setLinks(n *node, link netlab.Link) {
+	hosts := []int{c.clientHost}
 	for _, other := range c.nodes {
 		hosts = append(hosts, other.host)
 	}
 	for _, host := range hosts {
 		if host != n.host {
-			c.lab.Set(n.host, host, k)
-			c.lab.Set(host, n.host, k)
+			c.lab.Set(n.host, host, link)
+			c.lab.Set(host, n.host, link)
 		}
 	}
 }

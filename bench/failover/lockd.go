@@ -15,28 +15,32 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
-// The ports of a lockd node; each is alone on its host.
+// Every lockd node has its own host, so all nodes use the same ports.
 const (
-	lockdClient = 7400
-	lockdRaft   = 7401
-	lockdGossip = 7402
-	lockdHTTP   = 7403
+	lockdClientPort = 7400
+	lockdRaftPort   = 7401
+	lockdGossipPort = 7402
+	lockdHTTPPort   = 7403
 
-	gossipKey = "gossip.key"
+	gossipKeyFile = "gossip.key"
 )
 
-var lockdProgram = rig.Program{Name: "lockd", Package: "github.com/lockd/lockd/cmd/lockd", Module: "github.com/lockd/lockd"}
-
-// lockd is ours, with its defaults and encrypted gossip.
-var lockd = system{
-	name: "lockd", about: "cmd/lockd with encrypted gossip, and client/go; defaults",
-	program: lockdProgram, prepare: makeGossipKey, args: lockdArgs, look: lookAtLockd, connect: connectLockd,
+var lockdBinary = rig.Binary{
+	Name:    "lockd",
+	Package: "github.com/lockd/lockd/cmd/lockd",
+	Module:  "github.com/lockd/lockd",
 }
 
-// lockdWithoutHints waits for the election timeout.
+// lockd runs lockd with default settings and encrypted gossip.
+var lockd = system{
+	name: "lockd", description: "cmd/lockd with encrypted gossip, and client/go; defaults",
+	binary: lockdBinary, prepare: makeGossipKey, args: lockdArgs, status: lockdStatus, connect: connectLockd,
+}
+
+// lockdWithoutHints detects a failed leader only through the election timeout.
 var lockdWithoutHints = system{
-	name: "lockd, no hints", about: "the same with --no-failure-hints",
-	program: lockdProgram, prepare: makeGossipKey, look: lookAtLockd, connect: connectLockd,
+	name: "lockd, no hints", description: "lockd with --no-failure-hints",
+	binary: lockdBinary, prepare: makeGossipKey, status: lockdStatus, connect: connectLockd,
 	args: func(c *cluster, i int) []string { return append(lockdArgs(c, i), "--no-failure-hints") },
 }
 
@@ -44,52 +48,62 @@ func makeGossipKey(dir string) error {
 	const size = 32
 	key := make([]byte, size)
 	_, _ = rand.Read(key) // never fails
-	return os.WriteFile(filepath.Join(dir, gossipKey), []byte(base64.StdEncoding.EncodeToString(key)), 0o600)
+	return os.WriteFile(filepath.Join(dir, gossipKeyFile), []byte(base64.StdEncoding.EncodeToString(key)), 0o600)
 }
 
 func lockdArgs(c *cluster, i int) []string {
 	var cluster, seeds []string
 	for _, n := range c.nodes {
-		cluster = append(cluster, n.name+"="+n.at(lockdRaft))
-		seeds = append(seeds, n.at(lockdGossip))
+		cluster = append(cluster, n.name+"="+n.hostPort(lockdRaftPort))
+		seeds = append(seeds, n.hostPort(lockdGossipPort))
 	}
 	n := c.nodes[i]
 	return []string{
-		"serve", "--name=" + n.name, "--data-dir=" + n.dir,
-		"--listen-client=" + n.at(lockdClient), "--listen-raft=" + n.at(lockdRaft), "--listen-http=" + n.at(lockdHTTP),
+		"serve",
+		"--name=" + n.name,
+		"--data-dir=" + n.dir,
+		"--listen-client=" + n.hostPort(
+			lockdClientPort,
+		),
+		"--listen-raft=" + n.hostPort(lockdRaftPort),
+		"--listen-http=" + n.hostPort(lockdHTTPPort),
 		"--initial-cluster=" + strings.Join(cluster, ","),
-		"--join=" + strings.Join(seeds, ","), "--listen-gossip=" + n.at(lockdGossip), "--gossip-key-file=" + filepath.Join(c.dir, gossipKey),
+		"--join=" + strings.Join(seeds,
+			","),
+		"--listen-gossip=" + n.hostPort(lockdGossipPort),
+		"--gossip-key-file=" + filepath.Join(c.dir,
+			gossipKeyFile),
 	}
 }
 
-func lookAtLockd(ctx context.Context, d dial, n *node) (v view, err error) {
-	c, err := client.New(client.Config{Endpoints: []string{n.at(lockdClient)}, Dial: d})
+func lockdStatus(ctx context.Context, d dialFunc, n *node) (v nodeStatus, err error) {
+	c, err := client.New(client.Config{Endpoints: []string{n.hostPort(lockdClientPort)}, Dial: d})
 	if err != nil {
 		return v, err
 	}
 	defer func() { err = errors.Join(err, c.Close(ctx)) }()
-	s, err := c.Status(ctx, n.at(lockdClient))
+	s, err := c.Status(ctx, n.hostPort(lockdClientPort))
 	if err != nil {
 		return v, err
 	}
-	// Clients find the leader by its address, which the nodes tell each other in their first moments.
-	known, err := c.Nodes(ctx)
+	// Clients need the leader's address, and nodes exchange addresses shortly after startup.
+	nodes, err := c.Nodes(ctx)
 	if err != nil {
 		return v, err
 	}
-	if len(known) < size || slices.ContainsFunc(known, func(n client.Node) bool { return n.Address == "" }) {
-		return v, fmt.Errorf("it does not know the addresses of all nodes yet: %v", known)
+	if len(nodes) < clusterSize || slices.ContainsFunc(nodes, func(n client.Node) bool { return n.Address == "" }) {
+		return v, fmt.Errorf("some node addresses are not yet known: %v", nodes)
 	}
-	return view{node: s.Node, leader: s.Leader, term: s.Term, commit: s.Commit, applied: s.Applied}, nil
+	return nodeStatus{node: s.Node, leader: s.Leader, term: s.Term, commit: s.Commit, applied: s.Applied}, nil
 }
 
 type lockdSession struct {
-	client *client.Client
-	in     client.Option
-	life   context.Context //nolint:containedctx // it is the session's, which this struct stands for
+	client    *client.Client
+	inSession client.Option
+	ctx       context.Context //nolint:containedctx // tracks the lifetime of the session
 }
 
-func connectLockd(ctx context.Context, d dial, endpoints []string) (session, error) {
+func connectLockd(ctx context.Context, d dialFunc, endpoints []string) (session, error) {
 	c, err := client.New(client.Config{Endpoints: endpoints, Dial: d, TTL: ttl})
 	if err != nil {
 		return nil, err
@@ -102,15 +116,15 @@ func connectLockd(ctx context.Context, d dial, endpoints []string) (session, err
 }
 
 func (s *lockdSession) lock(ctx context.Context, name string) (grant, error) {
-	l, err := s.client.Lock(ctx, name, s.in)
+	l, err := s.client.Lock(ctx, name, s.inSession)
 	if err != nil {
 		return grant{}, err
 	}
 	return grant{l.Token(), l.Unlock}, nil
 }
 
-func (s *lockdSession) try(ctx context.Context, name string) (grant, error) {
-	l, err := s.client.TryLock(ctx, name, s.in)
+func (s *lockdSession) tryLock(ctx context.Context, name string) (grant, error) {
+	l, err := s.client.TryLock(ctx, name, s.inSession)
 	if errors.Is(err, client.ErrNotAcquired) {
 		return grant{}, errHeld
 	}
@@ -120,7 +134,7 @@ func (s *lockdSession) try(ctx context.Context, name string) (grant, error) {
 	return grant{l.Token(), l.Unlock}, nil
 }
 
-func (s *lockdSession) held(ctx context.Context, prefix string) (names []string, err error) {
+func (s *lockdSession) heldLocks(ctx context.Context, prefix string) (names []string, err error) {
 	for summary, err := range s.client.List(ctx, prefix) {
 		if err != nil {
 			return nil, err
@@ -130,6 +144,6 @@ func (s *lockdSession) held(ctx context.Context, prefix string) (names []string,
 	return names, nil
 }
 
-func (s *lockdSession) alive() bool { return s.life.Err() == nil }
+func (s *lockdSession) alive() bool { return s.ctx.Err() == nil }
 
 func (s *lockdSession) close(ctx context.Context) error { return s.client.Close(ctx) }

@@ -22,39 +22,40 @@ func main() {
 	}
 }
 
-// compare makes a comparison and prints it. It fails if lockd does not keep what it promises; a goal that is missed is only marked.
+// compare runs the comparison and prints the report. It returns an error if lockd violates a
+// guarantee. A missed latency target is only marked in the report.
 func compare(ctx context.Context, args []string) error {
 	p, err := parse(args)
 	if err != nil {
 		return err
 	}
-	host := rig.ThisHost(compared...)
-	cells, err := p.run(ctx, os.Stderr)
-	if len(cells) > 0 {
-		r := report{host: host, kills: p.kills, cells: cells}
+	host := rig.ThisHost(comparedModules...)
+	scenarios, err := p.run(ctx, os.Stderr)
+	if len(scenarios) > 0 {
+		r := report{host: host, kills: p.kills, scenarios: scenarios}
 		r.print(os.Stdout)
-		err = errors.Join(err, r.verdict())
+		err = errors.Join(err, r.check())
 	}
 	return err
 }
 
 func parse(args []string) (p plan, err error) {
 	flags := flag.NewFlagSet("failover", flag.ContinueOnError)
-	names := flags.String("systems", "", "systems to compare, with commas; default all")
-	picked := flags.String("faults", "", "kinds of loss, with commas: kill, stop, cut; default all")
-	flags.IntVar(&p.kills, "kills", 50, "how often the leader is lost, of each kind and for each system")
-	flags.StringVar(&p.dir, "dir", "", "where data lies while it is needed; default the directory for temporary files")
-	flags.StringVar(&p.logs, "log", "", "directory for what the nodes log; default: it is thrown away")
-	flags.Uint64Var(&p.seed, "seed", 1, "of the network")
+	systemNames := flags.String("systems", "", "comma-separated systems to compare (default all)")
+	faultNames := flags.String("faults", "", "comma-separated faults: kill, stop, cut (default all)")
+	flags.IntVar(&p.kills, "kills", 50, "number of leader failures per fault and system")
+	flags.StringVar(&p.dir, "dir", "", "parent directory for node data (default: system temp directory)")
+	flags.StringVar(&p.logDir, "log", "", "directory for node logs (default: discard logs)")
+	flags.Uint64Var(&p.seed, "seed", 1, "random seed for the simulated network")
 	if err := flags.Parse(args); err != nil {
 		return p, err
 	}
 	if p.kills < 1 {
-		return p, errors.New("the leader must be lost at least once")
+		return p, errors.New("-kills must be at least 1")
 	}
-	if p.systems, err = pick(*names, systems, func(s system) string { return s.name }); err != nil {
+	if p.systems, err = selectByName(*systemNames, systems, func(s system) string { return s.name }); err != nil {
 		return p, err
 	}
-	p.faults, err = pick(*picked, faults, func(f fault) string { return f.name })
+	p.faults, err = selectByName(*faultNames, faults, func(f fault) string { return f.name })
 	return p, err
 }

@@ -12,123 +12,127 @@ import (
 	"github.com/lockd/lockd/internal/test/netlab"
 )
 
-// plan is a comparison to be made.
+// plan holds the parameters of a comparison.
 type plan struct {
 	systems []system
 	faults  []fault
-	kills   int // of each kind, for each system
+	kills   int // leader failures per fault and system
 	dir     string
-	logs    string
+	logDir  string
 	seed    uint64
 }
 
-// cell is all rounds of one fault for one system.
-type cell struct {
+// scenario holds the results of all rounds for one fault and system.
+type scenario struct {
 	fault   fault
 	system  system
 	results []result
-	book    *book
+	tracker *tracker
 }
 
-// run makes all rounds, interleaved; progress goes to w.
-func (p plan) run(ctx context.Context, w io.Writer) (cells []*cell, err error) {
+// run builds and starts the clusters, runs all rounds, and writes progress to w.
+func (p plan) run(ctx context.Context, w io.Writer) (scenarios []*scenario, err error) {
 	bin, err := os.MkdirTemp(p.dir, "lockd-failover-bin-")
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(bin)) }()
 	fmt.Fprintln(w, "building the servers")
-	var programs []rig.Program
+	var binaries []rig.Binary
 	for _, s := range p.systems {
-		programs = append(programs, s.program)
+		binaries = append(binaries, s.binary)
 	}
-	files, err := rig.Build(ctx, bin, programs...)
+	paths, err := rig.Build(ctx, bin, binaries...)
 	if err != nil {
 		return nil, err
 	}
-	clients := size * len(p.systems)
-	lab, err := netlab.Open(clients+1, p.seed)
+	clientHost := clusterSize * len(p.systems)
+	lab, err := netlab.Open(clientHost+1, p.seed)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, lab.Close()) }()
 	clusters := make([]*cluster, len(p.systems))
 	for i, s := range p.systems {
-		c, err := startCluster(ctx, s, files[s.program.Name], p.dir, p.logs, lab, size*i, clients)
+		c, err := startCluster(ctx, s, paths[s.binary.Name], p.dir, p.logDir, lab, clusterSize*i, clientHost)
 		if err != nil {
 			return nil, fmt.Errorf("start %s: %w", s.name, err)
 		}
 		defer func() { err = errors.Join(err, c.close()) }()
 		clusters[i] = c
 	}
-	return p.rounds(ctx, w, clusters)
+	return p.runRounds(ctx, w, clusters)
 }
 
-// rounds makes the rounds. Tries of one system may still wait for their time-outs while the next one is measured: that costs nothing.
-func (p plan) rounds(ctx context.Context, w io.Writer, clusters []*cluster) (cells []*cell, err error) {
+// runRounds runs the rounds, interleaving the systems. Attempts against one system may still be
+// waiting to time out while the next system is measured, which uses no resources.
+func (p plan) runRounds(ctx context.Context, w io.Writer, clusters []*cluster) (scenarios []*scenario, err error) {
 	for _, f := range p.faults {
 		for _, s := range p.systems {
-			cells = append(cells, &cell{fault: f, system: s, book: newBook()})
+			scenarios = append(scenarios, &scenario{fault: f, system: s, tracker: newTracker()})
 		}
 	}
-	finishing := make([]chan error, len(clusters)) // the last round of each
-	for i := range finishing {
-		finishing[i] = make(chan error, 1)
-		finishing[i] <- nil
+	pending := make([]chan error, len(clusters)) // outcome of each cluster's latest round
+	for i := range pending {
+		pending[i] = make(chan error, 1)
+		pending[i] <- nil
 	}
 	for kill := range p.kills {
 		for i := range p.faults {
 			for k := range clusters {
-				which := (k + kill + i) % len(clusters)
-				if err = <-finishing[which]; err == nil {
-					c := cells[i*len(clusters)+which]
-					err = c.round(ctx, w, clusters[which], kill, finishing[which])
+				idx := (k + kill + i) % len(clusters)
+				if err = <-pending[idx]; err == nil {
+					sc := scenarios[i*len(clusters)+idx]
+					err = sc.runRound(ctx, w, clusters[idx], kill, pending[idx])
 				} else {
-					finishing[which] <- nil // it has been told
+					pending[idx] <- nil // the error is already in err
 				}
 				if err != nil {
-					return cells, errors.Join(err, all(finishing))
+					return scenarios, errors.Join(err, waitAll(pending))
 				}
 			}
 		}
 	}
-	return cells, all(finishing)
+	return scenarios, waitAll(pending)
 }
 
-func all(finishing []chan error) error {
+func waitAll(pending []chan error) error {
 	var errs []error
-	for _, f := range finishing {
+	for _, f := range pending {
 		errs = append(errs, <-f)
 	}
 	return errors.Join(errs...)
 }
 
-// round makes one round. What became of it goes to finished when every try has ended.
-func (c *cell) round(ctx context.Context, w io.Writer, on *cluster, kill int, finished chan<- error) error {
-	began := time.Now()
-	r := newRound(on, c.fault, c.book, fmt.Sprintf("failover/%s/%d/", c.fault.name, kill))
+// runRound runs one round. After all of its attempts have finished, it records the result and sends
+// the round's final error to finished.
+func (sc *scenario) runRound(ctx context.Context, w io.Writer, c *cluster, kill int, finished chan<- error) error {
+	start := time.Now()
+	r := newRound(c, sc.fault, sc.tracker, fmt.Sprintf("failover/%s/%d/", sc.fault.name, kill))
 	err := r.run(ctx)
-	took := time.Since(began)
+	elapsed := time.Since(start)
 	go func() {
 		res, err := r.finish(ctx)
 		if err != nil {
-			err = fmt.Errorf("round %d, %s of %s: %w", kill+1, c.fault.name, c.system.name, err)
+			err = fmt.Errorf("round %d, %s on %s: %w", kill+1, sc.fault.name, sc.system.name, err)
 		}
-		c.results = append(c.results, res)
-		fmt.Fprintf(w, "%3d %-4s %-15s first %4d ms, waiter %4d ms, all after %4d ms; back %4d ms; round %.1f s\n", kill+1, c.fault.name,
-			c.system.name, res.First.Milliseconds(), res.Waiter.Milliseconds(), slowest(res.Each).Milliseconds(), res.Back.Milliseconds(),
-			took.Seconds())
+		sc.results = append(sc.results, res)
+		fmt.Fprintf(w, "%3d %-4s %-15s first %4d ms, waiter %4d ms, all sessions %4d ms; "+
+			"recovery %4d ms; round %.1f s\n", kill+1, sc.fault.name,
+			sc.system.name, res.First.Milliseconds(), res.Waiter.Milliseconds(),
+			maxDuration(res.PerSession).Milliseconds(), res.Recovery.Milliseconds(),
+			elapsed.Seconds())
 		finished <- err
 	}()
 	if err != nil {
-		err = fmt.Errorf("round %d, %s of %s: %w", kill+1, c.fault.name, c.system.name, err)
+		err = fmt.Errorf("round %d, %s on %s: %w", kill+1, sc.fault.name, sc.system.name, err)
 	}
 	return err
 }
 
-func slowest(list []time.Duration) (most time.Duration) {
+func maxDuration(list []time.Duration) (longest time.Duration) {
 	for _, d := range list {
-		most = max(most, d)
+		longest = max(longest, d)
 	}
-	return most
+	return longest
 }

@@ -10,42 +10,44 @@ import (
 	"github.com/lockd/lockd/bench/internal/rig"
 )
 
-// compared are the modules whose versions a report names.
-var compared = []string{"go.etcd.io/etcd/client/v3"}
+// comparedModules lists the modules whose versions are included in the report.
+var comparedModules = []string{"go.etcd.io/etcd/client/v3"}
 
-// report is a finished comparison.
+// report holds the results of a comparison.
 type report struct {
-	host  rig.Host
-	kills int
-	cells []*cell
+	host      rig.Host
+	kills     int
+	scenarios []*scenario
 }
 
-// print writes a table in Markdown, and what went wrong.
+// print writes the report as a Markdown table, followed by any errors and violations.
 func (r report) print(w io.Writer) {
-	fmt.Fprintf(w, "%v; %d losses of each kind; a try has %v\n", r.host, r.kills, patience)
+	fmt.Fprintf(w, "%v; %d failures per fault; request timeout %v\n", r.host, r.kills, requestTimeout)
 	for module, version := range r.host.Modules {
 		fmt.Fprintf(w, "%s %s\n", module, version)
 	}
-	fmt.Fprint(w, "\n| the leader is lost by | system | first grant: p50 | p90 | p99 | worst | each session: p50 | p99 | waiter: p50 | p99 "+
-		"| tries | lost | late | twice | sessions lost |\n|---|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n")
-	for _, c := range r.cells {
-		fmt.Fprintln(w, c.row())
+	fmt.Fprint(w, "\n| fault | system | first grant: p50 | p90 | p99 | worst "+
+		"| per session: p50 | p99 | waiter: p50 | p99 "+
+		"| attempts | errors | timeouts | violations | sessions lost |\n"+
+		"|---|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n")
+	for _, sc := range r.scenarios {
+		fmt.Fprintln(w, sc.row())
 	}
-	for _, c := range r.cells {
-		for _, why := range c.book.reasons() {
-			fmt.Fprintf(w, "\n%s, %s: %s", c.fault.about, c.system.name, why)
+	for _, sc := range r.scenarios {
+		for _, problem := range sc.tracker.problems() {
+			fmt.Fprintf(w, "\n%s, %s: %s", sc.fault.description, sc.system.name, problem)
 		}
 	}
 	fmt.Fprintln(w)
 }
 
-// row is the line of one fault and system. Times are in ms.
-func (c *cell) row() string {
-	var first, each, waiter []time.Duration
-	ended := 0
-	for _, res := range c.results {
-		each = append(each, res.Each...)
-		ended += res.Ended
+// row formats the scenario as a table row. Times are in milliseconds.
+func (sc *scenario) row() string {
+	var first, perSession, waiter []time.Duration
+	lostSessions := 0
+	for _, res := range sc.results {
+		perSession = append(perSession, res.PerSession...)
+		lostSessions += res.LostSessions
 		if res.First > 0 {
 			first = append(first, res.First)
 		}
@@ -53,62 +55,79 @@ func (c *cell) row() string {
 			waiter = append(waiter, res.Waiter)
 		}
 	}
-	tries, lost, late, twice := c.book.counts()
-	return fmt.Sprintf("| %s | %s | **%s**%s | %s | %s | %s | %s | %s | %s | %s | %d | %d | %d | %d | %d |", c.fault.about, c.system.name,
-		ms(first, 0.5), c.mark(first), ms(first, 0.9), ms(first, 0.99), ms(first, 1), ms(each, 0.5), ms(each, 0.99), ms(waiter, 0.5),
-		ms(waiter, 0.99), tries, lost, late, twice, ended)
+	attempts, failures, timeouts, violations := sc.tracker.counts()
+	return fmt.Sprintf("| %s | %s | **%s**%s | %s | %s | %s | %s | %s | %s | %s | %d | %d | %d | %d | %d |",
+		sc.fault.description, sc.system.name,
+		formatQuantile(first, 0.5), sc.targetMark(first), formatQuantile(first, 0.9), formatQuantile(first, 0.99),
+		formatQuantile(first, 1), formatQuantile(perSession, 0.5), formatQuantile(perSession, 0.99),
+		formatQuantile(waiter, 0.5),
+		formatQuantile(waiter, 0.99), attempts, failures, timeouts, violations, lostSessions)
 }
 
-// mark tells whether the median of ours is what it has to be.
-func (c *cell) mark(first []time.Duration) string {
+// targetMark returns a mark that shows whether lockd's median met the fault's target. It returns an
+// empty string if no target applies.
+func (sc *scenario) targetMark(first []time.Duration) string {
 	switch {
-	case c.fault.goal == 0 || c.system.name != systems[0].name || len(first) == 0:
+	case sc.fault.target == 0 || sc.system.name != systems[0].name || len(first) == 0:
 		return ""
-	case quantile(first, 0.5) <= time.Duration(c.fault.goal)*time.Millisecond:
+	case quantile(first, 0.5) <= time.Duration(sc.fault.target)*time.Millisecond:
 		return " ✓"
 	default:
 		return " ✗"
 	}
 }
 
-// ms is a quantile in whole milliseconds.
-func ms(list []time.Duration, q float64) string {
+// formatQuantile formats quantile q of list in whole milliseconds, or returns "-" if list is empty.
+func formatQuantile(list []time.Duration, q float64) string {
 	if len(list) == 0 {
 		return "-"
 	}
 	return fmt.Sprint(quantile(list, q).Round(time.Millisecond).Milliseconds())
 }
 
-// quantile returns the least element that at least a share q of the list, which is not empty, does not exceed.
+// quantile returns quantile q of list, using the nearest-rank method. The list must not be empty.
 func quantile(list []time.Duration, q float64) time.Duration {
 	list = slices.Sorted(slices.Values(list))
-	const slack = 1e-9 // 0.9 of 50 are 45, whatever the product of floats says
-	rank := int(q*float64(len(list)) + 1 - slack)
+	const epsilon = 1e-9 // absorbs rounding error, so that 0.9 of 50 is rank 45
+	rank := int(q*float64(len(list)) + 1 - epsilon)
 	return list[min(max(rank, 1), len(list))-1]
 }
 
-// verdict fails if a try of ours was lost, late or took effect twice, if a session of it ended, or if a try of ours never was granted.
-func (r report) verdict() error {
+// check returns an error if lockd had a failed attempt, a timeout, a violation, a lost session or a
+// missing grant.
+func (r report) check() error {
 	var errs []error
-	for _, c := range r.cells {
-		if c.system.program != lockdProgram {
+	for _, sc := range r.scenarios {
+		if sc.system.binary != lockdBinary {
 			continue
 		}
-		_, lost, late, twice := c.book.counts()
-		ended, missing := 0, 0
-		for _, res := range c.results {
-			ended += res.Ended
-			missing += askers - len(res.Each)
+		_, failures, timeouts, violations := sc.tracker.counts()
+		lostSessions, missing := 0, 0
+		for _, res := range sc.results {
+			lostSessions += res.LostSessions
+			missing += loadSessions - len(res.PerSession)
 			if res.Waiter == 0 {
 				missing++
 			}
 		}
-		if c.system.name != systems[0].name { // without hints an election may well take longer than a try has
-			late, missing = 0, 0
+		// Without failure hints, an election can take longer than the request timeout.
+		if sc.system.name != systems[0].name {
+			timeouts, missing = 0, 0
 		}
-		if lost+late+twice+ended+missing > 0 {
-			errs = append(errs, fmt.Errorf("%s, %s: %d tries lost, %d late, %d signs of a second effect, %d sessions ended, %d grants missing",
-				c.fault.about, c.system.name, lost, late, twice, ended, missing))
+		if failures+timeouts+violations+lostSessions+missing > 0 {
+			errs = append(
+				errs,
+				fmt.Errorf(
+					"%s, %s: %d failed attempts, %d timeouts, %d violations, %d lost sessions, %d missing grants",
+					sc.fault.description,
+					sc.system.name,
+					failures,
+					timeouts,
+					violations,
+					lostSessions,
+					missing,
+				),
+			)
 		}
 	}
 	return errors.Join(errs...)

@@ -12,137 +12,153 @@ import (
 )
 
 const (
-	askers = 4                      // sessions that keep asking
-	pace   = 5 * time.Millisecond   // between two tries of one of them
-	warmup = 100 * time.Millisecond // of load before the loss, at least
-	jitter = 60 * time.Millisecond  // and up to so much more, so that the loss meets every moment between two heartbeats
+	loadSessions = 4                      // sessions that generate load
+	loadInterval = 5 * time.Millisecond   // pause between a session's attempts
+	warmup       = 100 * time.Millisecond // minimum duration of load before the fault
+	// jitter is the maximum random delay added to warmup. It spreads the faults over the heartbeat
+	// interval.
+	jitter = 60 * time.Millisecond
 )
 
-// result is one round of one system.
+// result holds the measurements of one round. Grant latencies are measured from the fault.
 type result struct {
-	First  time.Duration   // to the first grant of a try that began after the loss; 0: there was none
-	Each   []time.Duration // to that of each session; those that had none are left out
-	Waiter time.Duration   // to the grant of a lock that was waited for; 0: there was none
-	Ended  int             // sessions that ended though nobody closed them
-	Back   time.Duration   // from the mending until all nodes had caught up
+	First        time.Duration   // first grant to an attempt started after the fault; 0 if none
+	PerSession   []time.Duration // first such grant in each session that had one
+	Waiter       time.Duration   // grant to the queued waiter; 0 if none
+	LostSessions int             // sessions that ended unexpectedly
+	Recovery     time.Duration   // time from the repair until all nodes caught up
 }
 
-// round loses the leader once: run, then finish, whatever run returned.
+// round injects one leader failure. Callers must call run and then finish, even if run fails.
 type round struct {
-	c      *cluster
-	f      fault
-	b      *book
-	prefix string // of the names of locks, of this round alone
+	cluster *cluster
+	fault   fault
+	tracker *tracker
+	prefix  string // lock name prefix, unique to this round
 
-	sessions            []session // the askers, then a holder and a waiter
+	sessions            []session // the load sessions, followed by a holder and a waiter
 	load, probes, queue sync.WaitGroup
-	struck, enough      chan struct{} // closed when the leader is lost, and when no more tries are to begin
-	strike, stop        func()        // close them
-	at                  time.Time     // of the loss
-	granted             []time.Time   // of each asker, the first grant of a try after that; to be read when probes are done
-	waited              time.Time     // when the waiter was granted its lock; to be read when queue is done
-	back                time.Duration
+
+	faulted     chan struct{} // closed after the fault is injected
+	stopped     chan struct{} // closed to stop new attempts
+	markFaulted func()        // closes faulted; idempotent
+	stop        func()        // closes stopped; idempotent
+
+	faultTime   time.Time
+	firstGrants []time.Time // first grant per load session; read after probes.Wait
+	waiterGrant time.Time   // time of the waiter's grant; read after queue.Wait
+	recovery    time.Duration
 }
 
-func newRound(c *cluster, f fault, b *book, prefix string) *round {
-	r := &round{c: c, f: f, b: b, prefix: prefix, granted: make([]time.Time, askers), struck: make(chan struct{}), enough: make(chan struct{})}
-	r.strike, r.stop = sync.OnceFunc(func() { close(r.struck) }), sync.OnceFunc(func() { close(r.enough) })
+func newRound(c *cluster, f fault, tr *tracker, prefix string) *round {
+	r := &round{
+		cluster:     c,
+		fault:       f,
+		tracker:     tr,
+		prefix:      prefix,
+		firstGrants: make([]time.Time, loadSessions),
+		faulted:     make(chan struct{}),
+		stopped:     make(chan struct{}),
+	}
+	r.markFaulted, r.stop = sync.OnceFunc(func() { close(r.faulted) }), sync.OnceFunc(func() { close(r.stopped) })
 	return r
 }
 
-// run loses the leader and mends what it has done. It returns when all nodes have caught up.
+// run injects the fault, repairs it, and waits until all nodes have caught up.
 func (r *round) run(ctx context.Context) error {
-	leader, before, err := r.c.settled(ctx)
+	leader, oldTerm, err := r.cluster.waitStable(ctx)
 	if err != nil {
 		return err
 	}
-	if err := r.enter(ctx); err != nil {
+	if err := r.openSessions(ctx); err != nil {
 		return err
 	}
-	if err := r.lose(ctx, leader); err != nil {
+	if err := r.failLeader(ctx, leader); err != nil {
 		return err
 	}
-	mended := time.Now()
-	if err := r.f.mend(ctx, r.c, leader); err != nil {
-		return fmt.Errorf("mend: %w", err)
+	repairTime := time.Now()
+	if err := r.fault.repair(ctx, r.cluster, leader); err != nil {
+		return fmt.Errorf("repair fault: %w", err)
 	}
 	r.stop()
-	_, after, err := r.c.settled(ctx)
-	if err == nil && after <= before {
-		err = fmt.Errorf("the loss of the leader of term %d was not noticed", before)
+	_, newTerm, err := r.cluster.waitStable(ctx)
+	if err == nil && newTerm <= oldTerm {
+		err = fmt.Errorf("no election followed the failure of the leader of term %d", oldTerm)
 	}
-	r.back = time.Since(mended)
+	r.recovery = time.Since(repairTime)
 	return err
 }
 
-// finish returns what the round has found when every try has ended.
+// finish waits for all attempts to complete, closes the sessions, and returns the result.
 func (r *round) finish(ctx context.Context) (result, error) {
 	r.stop()
-	r.strike()
+	r.markFaulted()
 	r.probes.Wait()
 	r.queue.Wait()
 	r.load.Wait()
-	res := r.note()
-	return res, r.leave(ctx)
+	res := r.result()
+	return res, r.closeSessions(ctx)
 }
 
-// enter opens the sessions.
-func (r *round) enter(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// openSessions opens the load sessions, the holder and the waiter.
+func (r *round) openSessions(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	for range askers + 2 {
-		s, err := r.c.system.connect(ctx, r.c.dial(), r.c.endpoints())
+	for range loadSessions + 2 {
+		s, err := r.cluster.system.connect(ctx, r.cluster.dial(), r.cluster.endpoints())
 		if err != nil {
-			return fmt.Errorf("open a session: %w", err)
+			return fmt.Errorf("open session: %w", err)
 		}
 		r.sessions = append(r.sessions, s)
 	}
 	return nil
 }
 
-// leave looks what is left of the round, and closes the sessions.
-func (r *round) leave(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// closeSessions checks for leaked locks and closes the sessions.
+func (r *round) closeSessions(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var errs []error
 	if len(r.sessions) > 0 {
-		names, err := r.sessions[0].held(ctx, r.prefix)
-		r.b.left(names)
+		names, err := r.sessions[0].heldLocks(ctx, r.prefix)
+		r.tracker.recordLeaked(names)
 		errs = append(errs, err)
 	}
 	for _, s := range r.sessions {
 		if err := s.close(ctx); err != nil {
-			errs = append(errs, fmt.Errorf("close a session: %w", err))
+			errs = append(errs, fmt.Errorf("close session: %w", err))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// lose puts the sessions to work and loses the leader. It returns when they have been served again, or should have been.
-func (r *round) lose(ctx context.Context, leader *node) error {
-	for i, s := range r.sessions[:askers] {
-		r.load.Go(func() { r.ask(ctx, s, fmt.Sprintf("%s%d", r.prefix, i)) })
-		r.probes.Go(func() { r.granted[i] = r.probe(ctx, s, fmt.Sprintf("%sprobe-%d-", r.prefix, i)) })
+// failLeader starts the load and injects the fault. It returns when the sessions have received
+// grants again or have timed out.
+func (r *round) failLeader(ctx context.Context, leader *node) error {
+	for i, s := range r.sessions[:loadSessions] {
+		r.load.Go(func() { r.generateLoad(ctx, s, fmt.Sprintf("%s%d", r.prefix, i)) })
+		r.probes.Go(func() { r.firstGrants[i] = r.probe(ctx, s, fmt.Sprintf("%sprobe-%d-", r.prefix, i)) })
 	}
-	if err := r.wait(ctx, r.sessions[askers], r.sessions[askers+1]); err != nil {
+	if err := r.startWaiter(ctx, r.sessions[loadSessions], r.sessions[loadSessions+1]); err != nil {
 		return err
 	}
 	if err := rig.Sleep(ctx, warmup+rand.N(jitter)); err != nil {
 		return err
 	}
-	r.at = time.Now()
-	if err := r.f.strike(r.c, leader); err != nil {
-		return fmt.Errorf("strike: %w", err)
+	r.faultTime = time.Now()
+	if err := r.fault.inject(r.cluster, leader); err != nil {
+		return fmt.Errorf("inject fault: %w", err)
 	}
-	r.strike()
+	r.markFaulted()
 	r.probes.Wait()
-	r.await()
+	r.waitForQueue()
 	return context.Cause(ctx)
 }
 
-// await waits for the queue, though not for long: where its release was lost it stands until its time-out.
-func (r *round) await() {
-	const most = 1200 * time.Millisecond
+// waitForQueue waits briefly for the holder and the waiter to finish. The wait is bounded because a
+// lost release blocks the waiter until it times out.
+func (r *round) waitForQueue() {
+	const maxWait = 1200 * time.Millisecond
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -150,35 +166,35 @@ func (r *round) await() {
 	}()
 	select {
 	case <-done:
-	case <-time.After(most):
+	case <-time.After(maxWait):
 	}
 }
 
-// probe has a session begin tries for locks that nobody has, one after the other at a steady pace, whether or not earlier ones have
-// ended, from the loss of the leader until one of them is granted. It returns when that was, the zero time if the time-out of the first
-// has passed before.
+// probe waits for the fault and then tries to acquire a new lock at fixed intervals, without
+// waiting for earlier attempts. It returns the time of the first grant, or the zero time if there
+// is none within requestTimeout.
 func (r *round) probe(ctx context.Context, s session, prefix string) time.Time {
-	const every = 20 * time.Millisecond
-	<-r.struck
+	const interval = 20 * time.Millisecond
+	<-r.faulted
 	granted := make(chan time.Time, 1)
-	ticker, end := time.NewTicker(every), time.After(patience)
+	ticker, timeout := time.NewTicker(interval), time.After(requestTimeout)
 	defer ticker.Stop()
 	for i := 0; ; i++ {
 		r.load.Go(func() {
-			if at := r.b.turn(ctx, s.try, fmt.Sprint(prefix, i), nil); !at.IsZero() {
+			if grantedAt := r.tracker.acquireRelease(ctx, s.tryLock, fmt.Sprint(prefix, i), nil); !grantedAt.IsZero() {
 				select {
-				case granted <- at:
+				case granted <- grantedAt:
 				default:
 				}
 			}
 		})
 		select {
-		case at := <-granted:
-			return at
+		case grantedAt := <-granted:
+			return grantedAt
 		case <-ticker.C:
-		case <-end:
+		case <-timeout:
 			return time.Time{}
-		case <-r.enough:
+		case <-r.stopped:
 			return time.Time{}
 		case <-ctx.Done():
 			return time.Time{}
@@ -186,64 +202,64 @@ func (r *round) probe(ctx context.Context, s session, prefix string) time.Time {
 	}
 }
 
-// ask has a session take a lock and release it, again and again, until it is enough.
-func (r *round) ask(ctx context.Context, s session, name string) {
+// generateLoad repeatedly acquires and releases a lock until the round is stopped.
+func (r *round) generateLoad(ctx context.Context, s session, name string) {
 	for {
-		r.b.turn(ctx, s.try, name, nil)
+		r.tracker.acquireRelease(ctx, s.tryLock, name, nil)
 		select {
-		case <-r.enough:
+		case <-r.stopped:
 			return
 		case <-ctx.Done():
 			return
-		case <-time.After(pace):
+		case <-time.After(loadInterval):
 		}
 	}
 }
 
-// wait has one session hold a lock until the leader is lost, and another one wait for it.
-func (r *round) wait(ctx context.Context, holder, waiter session) error {
+// startWaiter makes holder acquire a lock and keep it until the fault, and queues waiter behind it.
+func (r *round) startWaiter(ctx context.Context, holder, waiter session) error {
 	name := r.prefix + "queue"
 	held, failed := make(chan struct{}), make(chan struct{})
 	r.queue.Go(func() {
-		take := func(ctx context.Context, name string) (grant, error) {
+		acquire := func(ctx context.Context, name string) (grant, error) {
 			g, err := holder.lock(ctx, name)
 			if err == nil {
 				close(held)
 			}
 			return g, err
 		}
-		if r.b.turn(ctx, take, name, r.struck).IsZero() {
+		if r.tracker.acquireRelease(ctx, acquire, name, r.faulted).IsZero() {
 			close(failed)
 		}
 	})
 	select {
 	case <-held:
 	case <-failed:
-		return errors.New("the lock that is to be waited for was not granted")
+		return errors.New("holder failed to acquire the contended lock")
 	}
-	r.queue.Go(func() { r.waited = r.b.turn(ctx, waiter.lock, name, nil) })
+	r.queue.Go(func() { r.waiterGrant = r.tracker.acquireRelease(ctx, waiter.lock, name, nil) })
 	return nil
 }
 
-// note works out what was measured.
-func (r *round) note() (res result) {
-	res.Back = r.back
-	for _, at := range r.granted {
-		if at.IsZero() {
+// result computes the measurements of the round.
+func (r *round) result() (res result) {
+	res.Recovery = r.recovery
+	for _, grantedAt := range r.firstGrants {
+		if grantedAt.IsZero() {
 			continue
 		}
-		took := at.Sub(r.at)
-		res.Each = append(res.Each, took)
-		if res.First == 0 || took < res.First {
-			res.First = took
+		latency := grantedAt.Sub(r.faultTime)
+		res.PerSession = append(res.PerSession, latency)
+		if res.First == 0 || latency < res.First {
+			res.First = latency
 		}
 	}
-	if !r.waited.IsZero() {
-		res.Waiter = r.waited.Sub(r.at)
+	if !r.waiterGrant.IsZero() {
+		res.Waiter = r.waiterGrant.Sub(r.faultTime)
 	}
 	for _, s := range r.sessions {
 		if !s.alive() {
-			res.Ended++
+			res.LostSessions++
 		}
 	}
 	return res

@@ -12,76 +12,77 @@ import (
 	"github.com/lockd/lockd/bench/internal/rig"
 )
 
-// ttl is that of all sessions.
+// ttl is the TTL of every session.
 const ttl = 15 * time.Second
 
-// dial opens connections from the clients' host.
-type dial func(ctx context.Context, address string) (net.Conn, error)
+// dialFunc opens a connection from the client host.
+type dialFunc func(ctx context.Context, address string) (net.Conn, error)
 
-// system is one of the services compared.
+// system is a lock service under test.
 type system struct {
-	name    string
-	about   string
-	program rig.Program
-	// prepare writes what the nodes need besides their arguments, once, into the directory of the cluster.
+	name        string
+	description string
+	binary      rig.Binary
+	// prepare writes any files that the nodes need to the cluster's directory. It is called once.
 	prepare func(dir string) error
-	// args are those of the server on node i.
+	// args returns the command-line arguments for node i.
 	args func(c *cluster, i int) []string
-	// look asks a node how it is.
-	look func(ctx context.Context, d dial, n *node) (view, error)
-	// connect opens a session on a connection of its own.
-	connect func(ctx context.Context, d dial, endpoints []string) (session, error)
+	// status queries the Raft status of a node.
+	status func(ctx context.Context, d dialFunc, n *node) (nodeStatus, error)
+	// connect opens a session on a new connection.
+	connect func(ctx context.Context, d dialFunc, endpoints []string) (session, error)
 }
 
-// view is how a node sees its cluster.
-type view struct {
-	node, leader    uint64 // leader 0: none is known
+// nodeStatus is the Raft status that a node reports.
+type nodeStatus struct {
+	node, leader    uint64 // node IDs; leader is 0 if unknown
 	term            uint64
 	commit, applied uint64
 }
 
-// errHeld says that a try was refused as somebody holds the lock.
+// errHeld is returned by tryLock if the lock is already held.
 var errHeld = errors.New("held")
 
-// session is one client of a service. Its methods are safe for concurrent use with different names.
+// session is a client session. Its methods may be called concurrently for different lock names.
 type session interface {
-	// lock waits for a lock.
+	// lock acquires a lock, blocking until it is available.
 	lock(ctx context.Context, name string) (grant, error)
-	// try takes a lock if it is free, and fails with errHeld if it is not.
-	try(ctx context.Context, name string) (grant, error)
-	// held returns the names below a prefix that are held.
-	held(ctx context.Context, prefix string) ([]string, error)
-	// alive tells whether the session has lived up to now.
+	// tryLock acquires a lock without waiting. It returns errHeld if the lock is held.
+	tryLock(ctx context.Context, name string) (grant, error)
+	// heldLocks returns the names of the held locks that start with prefix.
+	heldLocks(ctx context.Context, prefix string) ([]string, error)
+	// alive reports whether the session is still active.
 	alive() bool
-	// close ends the session and its connection.
+	// close closes the session and its connection.
 	close(ctx context.Context) error
 }
 
-// grant is a lock that was got.
+// grant is an acquired lock.
 type grant struct {
-	token  uint64 // rises from grant to grant of one name
+	token  uint64 // fencing token; increases with each grant of a lock
 	unlock func(context.Context) error
 }
 
-// systems are compared with the first of them.
+// systems lists all systems. The first is the one that targets apply to.
 var systems = []system{lockd, lockdWithoutHints, etcd}
 
-// pick returns the elements of a list with the names given, with commas; all if there are none.
-func pick[T any](names string, all []T, name func(T) string) ([]T, error) {
+// selectByName returns the elements of all that are named in a comma-separated list, or all
+// elements if the list is empty.
+func selectByName[T any](names string, all []T, name func(T) string) ([]T, error) {
 	if names == "" {
 		return all, nil
 	}
-	var picked []T
+	var selected []T
 	for want := range strings.SplitSeq(names, ",") {
-		i := slices.IndexFunc(all, func(one T) bool { return name(one) == want })
+		i := slices.IndexFunc(all, func(v T) bool { return name(v) == want })
 		if i < 0 {
-			var known []string
-			for _, one := range all {
-				known = append(known, name(one))
+			var available []string
+			for _, v := range all {
+				available = append(available, name(v))
 			}
-			return nil, fmt.Errorf("there is no %q; there are %s", want, strings.Join(known, ", "))
+			return nil, fmt.Errorf("unknown name %q (available: %s)", want, strings.Join(available, ", "))
 		}
-		picked = append(picked, all[i])
+		selected = append(selected, all[i])
 	}
-	return picked, nil
+	return selected, nil
 }

@@ -18,54 +18,61 @@ import (
 type node struct {
 	name               string
 	dir                string
-	client, peer, http string // addresses
+	client, peer, http string // listen addresses
 	process            *rig.Process
 }
 
-// cluster is a running service.
+// cluster is a running cluster of one system.
 type cluster struct {
 	system  system
-	program string
+	binary  string
 	dir     string // removed by close
 	nodes   []*node
-	apart   bool // each process has a scheduling group of its own
+	isolate bool // run each process in its own scheduling group
 }
 
-// build compiles the servers into dir, or finds them, and returns the programs by the names of their systems.
-func build(ctx context.Context, picked []system, dir string) (map[string]string, error) {
-	var programs []rig.Program
-	found := map[string]string{}
-	for _, s := range picked {
+// buildServers builds each system's server into dir, or locates it in PATH. It returns the paths of
+// the binaries, keyed by system name.
+func buildServers(ctx context.Context, selected []system, dir string) (map[string]string, error) {
+	var binaries []rig.Binary
+	paths := map[string]string{}
+	for _, s := range selected {
 		if s.installed == "" {
-			programs = append(programs, rig.Program{Name: s.name, Package: s.program, Module: s.module})
+			binaries = append(binaries, rig.Binary{Name: s.name, Package: s.pkg, Module: s.module})
 			continue
 		}
 		path, err := exec.LookPath(s.installed)
 		if err != nil {
-			return nil, fmt.Errorf("%s has to be installed first: %w", s.name, err)
+			return nil, fmt.Errorf("%s is not installed: %w", s.name, err)
 		}
-		found[s.name] = path
+		paths[s.name] = path
 	}
-	built, err := rig.Build(ctx, dir, programs...)
-	maps.Copy(found, built)
-	return found, err
+	built, err := rig.Build(ctx, dir, binaries...)
+	maps.Copy(paths, built)
+	return paths, err
 }
 
 func nodeName(i int) string { return fmt.Sprint("n", i+1) }
 
-// startCluster starts a fresh cluster and returns when it has a leader that all nodes know.
-func startCluster(ctx context.Context, s system, program, parent string, size int, apart bool) (_ *cluster, err error) {
+// startCluster starts a new cluster and waits until all nodes recognize a leader.
+func startCluster(
+	ctx context.Context,
+	s system,
+	binary, parent string,
+	size int,
+	isolate bool,
+) (_ *cluster, err error) {
 	dir, err := os.MkdirTemp(parent, "lockd-bench-")
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{system: s, program: program, dir: dir, nodes: make([]*node, size), apart: apart}
+	c := &cluster{system: s, binary: binary, dir: dir, nodes: make([]*node, size), isolate: isolate}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.close())
 		}
 	}()
-	if err := rig.RefuseMemory(dir); err != nil {
+	if err := rig.CheckOnDisk(dir); err != nil {
 		return nil, err
 	}
 	addresses, err := rig.FreeAddresses(ctx, 3*size)
@@ -83,71 +90,72 @@ func startCluster(ctx context.Context, s system, program, parent string, size in
 	return c, c.start(ctx)
 }
 
-// start starts the nodes that do not run, and returns when all serve.
+// start starts the nodes that are not running and waits until all nodes are ready.
 func (c *cluster) start(ctx context.Context) error {
 	for i, n := range c.nodes {
 		if n.process != nil {
 			continue
 		}
-		p, err := rig.Launch(exec.CommandContext(ctx, c.program, c.system.args(c.nodes, i)...), c.apart)
+		p, err := rig.Launch(exec.CommandContext(ctx, c.binary, c.system.args(c.nodes, i)...), c.isolate)
 		if err != nil {
 			return fmt.Errorf("start %s: %w", n.name, err)
 		}
 		n.process = p
 	}
-	_, err := c.leader(ctx)
+	_, err := c.waitLeader(ctx)
 	return err
 }
 
-// leader waits until every node serves and exactly one of them leads.
-func (c *cluster) leader(ctx context.Context) (*node, error) {
-	const patience, pause = time.Minute, 20 * time.Millisecond
-	ctx, cancel := context.WithTimeoutCause(ctx, patience, errors.New("no leader that all nodes know"))
+// waitLeader waits until every node is ready and exactly one is the leader, and returns the leader.
+func (c *cluster) waitLeader(ctx context.Context) (*node, error) {
+	const timeout, interval = time.Minute, 20 * time.Millisecond
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errors.New("nodes did not agree on a leader"))
 	defer cancel()
 	for {
-		leader, err := c.look(ctx)
+		leader, err := c.findLeader(ctx)
 		if leader != nil {
 			return leader, nil
 		}
-		if dead := c.alive(); dead != nil {
-			return nil, dead
+		if exitErr := c.checkAlive(); exitErr != nil {
+			return nil, exitErr
 		}
-		if e := rig.Sleep(ctx, pause); e != nil {
-			return nil, fmt.Errorf("wait for %s: %w; last: %w", c.system.name, e, err)
+		if e := rig.Sleep(ctx, interval); e != nil {
+			return nil, fmt.Errorf("wait for %s: %w; last error: %w", c.system.name, e, err)
 		}
 	}
 }
 
-// look returns the leader if all nodes serve.
-func (c *cluster) look(ctx context.Context) (leader *node, err error) {
-	const patience = time.Second
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// findLeader returns the leader. It returns an error unless all nodes are ready and exactly one is
+// the leader.
+func (c *cluster) findLeader(ctx context.Context) (leader *node, err error) {
+	const timeout = time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for _, n := range c.nodes {
-		leads, err := c.system.leads(ctx, n, len(c.nodes))
+		isLeader, err := c.system.isLeader(ctx, n, len(c.nodes))
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", n.name, err)
 		}
-		if leads && leader != nil {
-			return nil, fmt.Errorf("%s and %s lead", leader.name, n.name)
+		if isLeader && leader != nil {
+			return nil, fmt.Errorf("both %s and %s claim to be the leader", leader.name, n.name)
 		}
-		if leads {
+		if isLeader {
 			leader = n
 		}
 	}
 	if leader == nil {
-		return nil, errors.New("nobody leads")
+		return nil, errors.New("no leader")
 	}
 	return leader, nil
 }
 
-// alive fails when a node has ended that nobody killed.
-func (c *cluster) alive() error {
+// checkAlive returns an error if a node has exited unexpectedly.
+func (c *cluster) checkAlive() error {
 	for _, n := range c.nodes {
 		if n.process == nil {
 			continue
 		}
-		if err := n.process.Alive(); err != nil {
+		if err := n.process.CheckAlive(); err != nil {
 			return fmt.Errorf("%s: %w", n.name, err)
 		}
 	}
@@ -161,7 +169,7 @@ func (c *cluster) pids() (pids []int) {
 	return pids
 }
 
-// addresses are those for clients, and those where the nodes serve profiles.
+// addresses returns the client and pprof addresses of the nodes.
 func (c *cluster) addresses() (client, pprof []string) {
 	for _, n := range c.nodes {
 		client = append(client, n.client)
@@ -172,20 +180,20 @@ func (c *cluster) addresses() (client, pprof []string) {
 	return client, pprof
 }
 
-// kill ends nodes by SIGKILL, all at once.
-func kill(victims ...*node) error {
+// killNodes sends SIGKILL to all the nodes and then waits for them to exit.
+func killNodes(nodes ...*node) error {
 	var errs []error
-	for _, n := range victims {
+	for _, n := range nodes {
 		errs = append(errs, n.process.Signal(syscall.SIGKILL))
 	}
-	for _, n := range victims {
+	for _, n := range nodes {
 		<-n.process.Done()
 		n.process = nil
 	}
 	return errors.Join(errs...)
 }
 
-// close ends the nodes and removes their data.
+// close kills the nodes and removes their data.
 func (c *cluster) close() error {
 	var errs []error
 	for _, n := range c.nodes {
@@ -194,6 +202,6 @@ func (c *cluster) close() error {
 		}
 	}
 	errs = append(errs, os.RemoveAll(c.dir))
-	syscall.Sync() // what one system has left to write must not slow the next
+	syscall.Sync() // flush pending writes so that they do not slow the next system
 	return errors.Join(errs...)
 }

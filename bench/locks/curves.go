@@ -6,139 +6,146 @@ import (
 	"time"
 )
 
-// curve is how figures grow with one thing.
+// curve describes how a set of metrics scales with one parameter.
 type curve struct {
-	name  string
-	of    string // what grows
-	axis  string // the same in a word or two
-	at    []int  // how much of it
-	short []int  // the same of a quick run
-	both  int    // above it lockd alone is measured: the other one takes too long; 0: no bound
-	size  func(x int) int
-	run   func(ctx context.Context, c *cluster, s scale, o order, x int) (figures, error)
-	lines []line
+	name        string
+	description string // parameter description for the table header
+	axis        string // short parameter description for the chart axis
+	xs          []int  // parameter values to measure
+	quickXs     []int  // parameter values for a quick run
+	// maxCompared is the largest parameter value at which systems other than lockd are measured,
+	// because they are too slow beyond it. A quick run also skips them at this value. Zero means no
+	// limit.
+	maxCompared int
+	size        func(x int) int
+	run         func(ctx context.Context, c *cluster, s scale, j job, x int) (metrics, error)
+	lines       []line
 }
 
-// line is one figure of a curve.
+// line describes one metric of a curve.
 type line struct {
-	key    string
-	what   string
-	digits int
-	least  float64 // below it the figure is noise, and says nothing of how it grows
-	cost   bool    // it must not grow faster than what it is measured against
-	excuse string  // why it may all the same
+	key        string
+	label      string
+	digits     int
+	noiseFloor float64 // smaller values are excluded from the exponent as noise
+	isCost     bool    // the metric must grow at most linearly with the parameter
+	exemption  string  // if set, the reason that superlinear growth is acceptable
 }
 
 var (
 	growthFull  = scale{Warmup: time.Second, Window: 4 * time.Second, Settle: 3 * time.Second, Idle: 10 * time.Second}
-	growthShort = scale{Warmup: 300 * time.Millisecond, Window: time.Second, Settle: time.Second, Idle: 3 * time.Second}
+	growthQuick = scale{Warmup: 300 * time.Millisecond, Window: time.Second, Settle: time.Second, Idle: 3 * time.Second}
 )
 
 const (
-	growthLimit = 15 * time.Minute // of the whole run
-	growthTrial = 6 * time.Minute
+	growthTimeout      = 15 * time.Minute // timeout for the whole run
+	growthTrialTimeout = 6 * time.Minute
 )
 
-// pairLines are the figures of clients in a closed loop.
+// pairLines are the metrics of clients that acquire and release locks in a closed loop.
 var pairLines = []line{
-	{key: "rate", what: "pairs/s"},
-	{key: "p50", what: "p50 of a pair, ms", digits: 2, cost: true},
-	{key: "p99", what: "p99 of a pair, ms", digits: 2, cost: true},
-	{key: "cpu", what: "server CPU s/1,000 pairs", digits: 3, cost: true},
+	{key: "rate", label: "pairs/s"},
+	{key: "p50", label: "pair latency p50, ms", digits: 2, isCost: true},
+	{key: "p99", label: "pair latency p99, ms", digits: 2, isCost: true},
+	{key: "cpu", label: "server CPU s/1,000 pairs", digits: 3, isCost: true},
 }
 
-// curves are measured in this order.
+// curves lists the curves in measurement order.
 var curves = []curve{
 	{
-		name: "clients", of: "clients, own sessions and connections", axis: "clients",
-		at: []int{1, 4, 16, 64, 256}, short: []int{1, 4, 16, 64},
-		run: func(ctx context.Context, _ *cluster, _ scale, o order, x int) (figures, error) {
-			o.Clients = x
-			return pairsOf(ctx, o)
+		name: "clients", description: "clients, one session and connection each", axis: "clients",
+		xs: []int{1, 4, 16, 64, 256}, quickXs: []int{1, 4, 16, 64},
+		run: func(ctx context.Context, _ *cluster, _ scale, j job, x int) (metrics, error) {
+			j.Clients = x
+			return measurePairs(ctx, j)
 		},
 		lines: pairLines,
 	},
 	{
-		name: "held", of: "locks held", axis: "locks held", both: 100_000, // of the other one in a quick run less
-		at: []int{1_000, 10_000, 100_000, million}, short: []int{1_000, 10_000, 100_000},
-		run: heldCurve,
+		name: "held", description: "locks held", axis: "locks held", maxCompared: 100_000,
+		xs: []int{1_000, 10_000, 100_000, million}, quickXs: []int{1_000, 10_000, 100_000},
+		run: measureHeldPoint,
 		lines: []line{
-			{key: "memory", what: "memory of a node, MB", digits: 1, least: 5, cost: true},
-			{key: "bytes", what: "bytes for each"},
-			{key: "p50", what: "p50 of a pair, ms", digits: 2, cost: true},
-			{key: "cpu", what: "server CPU s/1,000 pairs", digits: 3, cost: true},
-			{key: "restart", what: "restart of all nodes, s", digits: 2, cost: true},
+			{key: "memory", label: "memory per node, MB", digits: 1, noiseFloor: 5, isCost: true},
+			{key: "bytes", label: "bytes per lock"},
+			{key: "p50", label: "pair latency p50, ms", digits: 2, isCost: true},
+			{key: "cpu", label: "server CPU s/1,000 pairs", digits: 3, isCost: true},
+			{key: "restart", label: "cluster restart, s", digits: 2, isCost: true},
 		},
 	},
 	{
-		name: "sessions", of: "idle sessions, TTL 10 s, own connections", axis: "idle sessions",
-		at: []int{100, 1_000, 10_000}, short: []int{100, 1_000},
-		run: func(ctx context.Context, c *cluster, s scale, o order, x int) (figures, error) {
+		name: "sessions", description: "idle sessions, TTL 10 s, one connection each", axis: "idle sessions",
+		xs: []int{100, 1_000, 10_000}, quickXs: []int{100, 1_000},
+		run: func(ctx context.Context, c *cluster, s scale, j job, x int) (metrics, error) {
 			s.Sessions = x
-			return idleTrial(ctx, c, s, o)
+			return idleTrial(ctx, c, s, j)
 		},
 		lines: []line{
-			{key: "idle", what: "server CPU, %", digits: 1, cost: true},
-			{key: "idle-lost", what: "sessions lost"},
+			{key: "idle", label: "server CPU, %", digits: 1, isCost: true},
+			{key: "idle-lost", label: "sessions lost"},
 		},
 	},
 	{
-		name: "values", of: "bytes of value of each lock, 8 clients", axis: "bytes of value",
-		at: []int{0, 128, 4 << 10, 64 << 10}, short: []int{0, 128, 4 << 10, 64 << 10},
-		run: func(ctx context.Context, _ *cluster, _ scale, o order, x int) (figures, error) {
-			o.Clients, o.Value = 8, x
-			return pairsOf(ctx, o)
+		name: "values", description: "value size in bytes, 8 clients", axis: "value size, bytes",
+		xs: []int{0, 128, 4 << 10, 64 << 10}, quickXs: []int{0, 128, 4 << 10, 64 << 10},
+		run: func(ctx context.Context, _ *cluster, _ scale, j job, x int) (metrics, error) {
+			j.Clients, j.ValueSize = 8, x
+			return measurePairs(ctx, j)
 		},
 		lines: pairLines,
 	},
 	{
-		name: "nodes", of: "nodes, 64 clients", axis: "nodes",
-		at: []int{3, 5}, short: []int{3, 5}, size: func(x int) int { return x },
-		run: func(ctx context.Context, _ *cluster, _ scale, o order, x int) (figures, error) {
-			o.Clients = 64
-			return pairsOf(ctx, o)
+		name: "nodes", description: "nodes, 64 clients", axis: "nodes",
+		xs: []int{3, 5}, quickXs: []int{3, 5}, size: func(x int) int { return x },
+		run: func(ctx context.Context, _ *cluster, _ scale, j job, x int) (metrics, error) {
+			j.Clients = 64
+			return measurePairs(ctx, j)
 		},
 		lines: []line{
-			{key: "rate", what: "pairs/s"},
-			{key: "p50", what: "p50 of a pair, ms", digits: 2, cost: true, excuse: sameMachine},
-			{key: "p99", what: "p99 of a pair, ms", digits: 2, cost: true, excuse: sameMachine},
-			{key: "cpu", what: "server CPU s/1,000 pairs", digits: 3, cost: true, excuse: followers},
+			{key: "rate", label: "pairs/s"},
+			{key: "p50", label: "pair latency p50, ms", digits: 2, isCost: true, exemption: sharedCPUExemption},
+			{key: "p99", label: "pair latency p99, ms", digits: 2, isCost: true, exemption: sharedCPUExemption},
+			{key: "cpu", label: "server CPU s/1,000 pairs", digits: 3, isCost: true, exemption: followersExemption},
 		},
 	},
 }
 
 const (
-	followers   = "a pair costs the leader and each follower its share: of 3 nodes 2 follow, of 5 there are 4, which alone is an exponent of up to 1.36"
-	sameMachine = "all nodes share the CPUs of one machine, so what more of them cost is time that everybody waits: see the CPU"
+	followersExemption = "every follower adds to the cost of a pair, and the increase from 2 to 4 " +
+		"followers alone yields an exponent of up to 1.36"
+	sharedCPUExemption = "all nodes share one machine, so the CPU cost of additional nodes increases latency"
 )
 
-// heldCurve holds locks, and meanwhile has other clients make pairs.
-func heldCurve(ctx context.Context, c *cluster, s scale, o order, x int) (figures, error) {
+// measureHeldPoint measures acquire-release pairs while x other locks are held.
+func measureHeldPoint(ctx context.Context, c *cluster, s scale, j job, x int) (metrics, error) {
 	s.Locks = x
-	return whileHeld(ctx, c, s, o, func(found figures) error {
-		o.Clients = 8
-		meanwhile, err := pairsOf(ctx, o)
+	return measureHeld(ctx, c, s, j, func(m metrics) error {
+		j.Clients = 8
+		pairs, err := measurePairs(ctx, j)
 		if err != nil {
 			return err
 		}
-		found["memory"] = found["bytes"] * float64(x) / 1e6
-		found["p50"], found["cpu"] = meanwhile["p50"], meanwhile["cpu"]
+		m["memory"] = m["bytes"] * float64(x) / 1e6
+		m["p50"], m["cpu"] = pairs["p50"], pairs["cpu"]
 		return nil
 	})
 }
 
-// points are the trials of all curves.
-func points(short bool) (all []trial) {
+// growthTrials returns one trial for each point of each curve.
+func growthTrials(quick bool) (all []trial) {
 	for i := range curves {
 		c := &curves[i]
-		for _, x := range c.measured(short) {
-			t := trial{name: c.point(x), run: func(ctx context.Context, cl *cluster, s scale, o order) (figures, error) {
-				return c.run(ctx, cl, s, o, x)
-			}}
+		for _, x := range c.values(quick) {
+			t := trial{
+				name: c.trialName(x),
+				run: func(ctx context.Context, cl *cluster, s scale, j job) (metrics, error) {
+					return c.run(ctx, cl, s, j, x)
+				},
+			}
 			if c.size != nil {
 				t.size = c.size(x)
 			}
-			if c.both > 0 && (x > c.both || short && x == c.both) {
+			if c.maxCompared > 0 && (x > c.maxCompared || quick && x == c.maxCompared) {
 				t.only = lockd.name
 			}
 			all = append(all, t)
@@ -147,12 +154,12 @@ func points(short bool) (all []trial) {
 	return all
 }
 
-func (c *curve) measured(short bool) []int {
-	if short {
-		return c.short
+func (c *curve) values(quick bool) []int {
+	if quick {
+		return c.quickXs
 	}
-	return c.at
+	return c.xs
 }
 
-// point is the name of the trial of one point.
-func (c *curve) point(x int) string { return fmt.Sprintf("%s/%d", c.name, x) }
+// trialName returns the name of the trial for parameter value x.
+func (c *curve) trialName(x int) string { return fmt.Sprintf("%s/%d", c.name, x) }

@@ -1,18 +1,26 @@
-// Command locks compares lock services, side by side: lockd and etcd, three nodes each, and on request Redlock, which is no consensus:
-// -systems lockd,etcd,redlock -trials pairs1,pairs64 needs a redis-server that is installed.
+// Command locks benchmarks lockd against etcd, using three nodes each. It can also measure Redlock,
+// which does not use consensus and requires redis-server to be installed.
 //
-// Every node is a process of its own on loopback, with all fsyncs on and its data in a temporary directory; the clients
-// are in a further process and use the service's usual Go client, each with a session and a connection of its own. A
-// trial measures some rows of the table on a fresh cluster; a round makes every trial once for each system, one right
-// after the other, and the next round turns the order around. Ratios are of pairs from the same round.
+// Each node is a separate process on loopback, with fsync enabled and its data in a temporary
+// directory. The clients run in another process and use the system's standard Go client, with one
+// session and connection per client.
+//
+// A "pair" in the results is one acquire followed by its release.
+//
+// A trial measures a group of metrics on a new cluster. A round runs every trial once per system,
+// back to back, and the order of the systems rotates between rounds. Ratios compare results from
+// the same round.
 //
 //	go run ./locks -quick
 //	go run ./locks -rounds 5 -json result.json
+//	go run ./locks -systems lockd,etcd,redlock -trials pairs1,pairs64
 //	go run ./locks -growth ../docs/growth.svg
 //
-// Variables such as LOCKD_TLS_CERT count for our nodes and, as for the program lockd, LOCKD_CACERT and LOCKD_CREDENTIAL_FILE for their clients. So
-// two ways to run the same build can be compared: lockd-earlier is then a script that sets one variable more, and runs it.
+// The lockd nodes inherit environment variables such as LOCKD_TLS_CERT, and their clients honor
+// LOCKD_CACERT and LOCKD_CREDENTIAL_FILE, like the lockd command. To compare two configurations of
+// the same build, select the system "earlier" and make lockd-earlier a script that sets an
+// additional variable and runs lockd.
 //
-// The nodes are the programs that the projects ship, built here: cmd/lockd, and etcd's own main package from the module
-// that go.mod names. Every process ends with this one, and nothing is left on disk.
+// The servers are built from cmd/lockd and from etcd's main package at the version in go.mod. On
+// exit, the command stops all its processes and removes their data.
 package main

@@ -12,24 +12,25 @@ import (
 	"go.uber.org/zap"
 )
 
-// etcd is its server with its defaults, and the package that its users take locks with.
+// etcd runs the etcd server with default settings and locks through package concurrency.
 var etcd = system{
-	name:    "etcd",
-	about:   "go.etcd.io/etcd/server/v3 and clientv3/concurrency, defaults",
-	program: "go.etcd.io/etcd/server/v3",
-	args:    etcdArgs,
-	pprof:   func(n *node) string { return n.client },
-	leads:   etcdLeads,
-	connect: connectEtcd,
+	name:        "etcd",
+	description: "go.etcd.io/etcd/server/v3 and clientv3/concurrency, defaults",
+	pkg:         "go.etcd.io/etcd/server/v3",
+	args:        etcdArgs,
+	pprof:       func(n *node) string { return n.client },
+	isLeader:    etcdIsLeader,
+	connect:     connectEtcd,
 }
 
-func etcdArgs(all []*node, i int) []string {
-	const quota = 8 << 30 // of the database: a million locks and their history do not fit the default of 2 GiB
+func etcdArgs(nodes []*node, i int) []string {
+	// A million locks and their history exceed the default database quota of 2 GiB.
+	const quota = 8 << 30
 	var cluster []string
-	for _, n := range all {
+	for _, n := range nodes {
 		cluster = append(cluster, n.name+"=http://"+n.peer)
 	}
-	n := all[i]
+	n := nodes[i]
 	return []string{
 		"--name=" + n.name, "--data-dir=" + n.dir,
 		"--listen-client-urls=http://" + n.client, "--advertise-client-urls=http://" + n.client,
@@ -39,12 +40,12 @@ func etcdArgs(all []*node, i int) []string {
 	}
 }
 
-// dialEtcd makes a client without touching the network.
+// dialEtcd returns a client that connects lazily.
 func dialEtcd(endpoints []string) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
 }
 
-func etcdLeads(ctx context.Context, n *node, _ int) (leads bool, err error) {
+func etcdIsLeader(ctx context.Context, n *node, _ int) (isLeader bool, err error) {
 	c, err := dialEtcd([]string{n.client})
 	if err != nil {
 		return false, err
@@ -55,7 +56,7 @@ func etcdLeads(ctx context.Context, n *node, _ int) (leads bool, err error) {
 		return false, err
 	}
 	if s.Leader == 0 {
-		return false, errors.New("no leader is known")
+		return false, errors.New("node has no leader")
 	}
 	return s.Leader == s.Header.MemberId, nil
 }
@@ -81,7 +82,7 @@ func connectEtcd(ctx context.Context, endpoints []string, ttl time.Duration) (se
 	return &etcdSession{c, s}, nil
 }
 
-// lock sets the value, if there is one, by one more write: a mutex has none.
+// lock stores a non-empty value with an additional write, because etcd mutexes have no value.
 func (s *etcdSession) lock(ctx context.Context, name string, value []byte) (func(context.Context) error, error) {
 	m := concurrency.NewMutex(s.session, name)
 	if err := m.Lock(ctx); err != nil {
@@ -95,7 +96,7 @@ func (s *etcdSession) lock(ctx context.Context, name string, value []byte) (func
 	return m.Unlock, nil
 }
 
-func (s *etcdSession) free(ctx context.Context, name string) (bool, error) {
+func (s *etcdSession) isFree(ctx context.Context, name string) (bool, error) {
 	m := concurrency.NewMutex(s.session, name)
 	err := m.TryLock(ctx)
 	if errors.Is(err, concurrency.ErrLocked) {

@@ -10,64 +10,72 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
-// learners are the nodes of their trial that do not vote.
-const learners = 5
+// numLearners is the number of non-voting nodes in the learners trial.
+const numLearners = 5
 
-// carried is lockd, with clients that learners carry.
-var carried = func() system {
+// lockdViaLearners is lockd with clients that prefer to connect to learners.
+var lockdViaLearners = func() system {
 	s := lockd
-	s.name, s.about, s.connect = "carried", "cmd/lockd and client/go, defaults, but for clients that prefer learners", connectLockd(client.PreferLearners)
+	s.name = "carried"
+	s.description = "cmd/lockd and client/go, with clients that prefer learners"
+	s.connect = connectLockd(client.PreferLearners)
 	return s
 }()
 
-// learnersTrial measures what sessions that only live cost the leader, first over learners and then connected to it. What it uses without any is
-// taken off.
-func learnersTrial(ctx context.Context, c *cluster, s scale, o order) (figures, error) {
-	leader, err := c.leader(ctx)
+// learnersTrial measures the leader CPU used by idle sessions, first when they connect to learners
+// and then when they connect to the leader. It subtracts the leader's CPU usage without sessions.
+func learnersTrial(ctx context.Context, c *cluster, s scale, j job) (metrics, error) {
+	leader, err := c.waitLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	carriers, err := demote(ctx, c, leader)
+	learnerAddrs, err := demoteToLearners(ctx, c, leader)
 	if err != nil {
 		return nil, err
 	}
-	o.Servers = []int{leader.process.PID()}
-	none := s
-	none.Sessions = 0
-	base, err := idleTrial(ctx, c, none, o)
+	j.ServerPIDs = []int{leader.process.PID()}
+	noSessions := s
+	noSessions.Sessions = 0
+	base, err := idleTrial(ctx, c, noSessions, j)
 	if err != nil {
 		return nil, err
 	}
-	o.System, o.Endpoints = carried.name, carriers
-	over, err := idleTrial(ctx, c, s, o)
+	j.System, j.Endpoints = lockdViaLearners.name, learnerAddrs
+	viaLearners, err := idleTrial(ctx, c, s, j)
 	if err != nil {
 		return nil, err
 	}
-	if err := rig.Sleep(ctx, idleTTL); err != nil { // until those sessions have ended
+	if err := rig.Sleep(ctx, idleTTL); err != nil { // let those sessions expire
 		return nil, err
 	}
-	o.System, o.Endpoints = lockd.name, []string{leader.client}
-	led, err := idleTrial(ctx, c, s, o)
+	j.System, j.Endpoints = lockd.name, []string{leader.client}
+	direct, err := idleTrial(ctx, c, s, j)
 	if err != nil {
 		return nil, err
 	}
-	if now, err := c.leader(ctx); err != nil || now != leader {
-		return nil, errors.Join(errors.New("another node leads by now"), err)
+	if current, err := c.waitLeader(ctx); err != nil || current != leader {
+		return nil, errors.Join(errors.New("leader changed during the trial"), err)
 	}
-	if lost := over["idle-lost"] + led["idle-lost"]; lost > 0 {
+	if lost := viaLearners["idle-lost"] + direct["idle-lost"]; lost > 0 {
 		return nil, fmt.Errorf("%v sessions were lost", lost)
 	}
-	cost := func(f figures) float64 { return f["idle"] - base["idle"] }
-	return figures{"leader-base": base["idle"], "leader-over": cost(over), "leader-led": cost(led), "leader-share": cost(over) / cost(led)}, nil
+	cost := func(m metrics) float64 { return m["idle"] - base["idle"] }
+	return metrics{
+		"leader-base":  base["idle"],
+		"leader-over":  cost(viaLearners),
+		"leader-led":   cost(direct),
+		"leader-share": cost(viaLearners) / cost(direct),
+	}, nil
 }
 
-// demote makes learners of some nodes that do not lead, and returns their addresses for clients.
-func demote(ctx context.Context, c *cluster, leader *node) (addresses []string, err error) {
+// demoteToLearners demotes numLearners followers and returns their client addresses.
+func demoteToLearners(ctx context.Context, c *cluster, leader *node) (addresses []string, err error) {
 	for _, n := range c.nodes {
-		if n == leader || len(addresses) == learners {
+		if n == leader || len(addresses) == numLearners {
 			continue
 		}
-		out, err := exec.CommandContext(ctx, c.program, "cluster", "demote", n.name, "--http", leader.http).CombinedOutput()
+		out, err := exec.CommandContext(ctx, c.binary, "cluster", "demote", n.name, "--http",
+			leader.http).CombinedOutput()
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("demote %s: %s", n.name, out), err)
 		}

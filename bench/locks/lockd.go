@@ -15,31 +15,32 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
-// lockd is ours, with its defaults.
+// lockd runs lockd with default settings.
 var lockd = system{
-	name:    "lockd",
-	about:   "cmd/lockd and client/go, defaults",
-	program: "github.com/lockd/lockd/cmd/lockd",
-	module:  "github.com/lockd/lockd",
-	args:    lockdArgs,
-	pprof:   func(n *node) string { return n.http },
-	leads:   lockdLeads,
-	connect: connectLockd(client.PreferLeader),
+	name:        "lockd",
+	description: "cmd/lockd and client/go, defaults",
+	pkg:         "github.com/lockd/lockd/cmd/lockd",
+	module:      "github.com/lockd/lockd",
+	args:        lockdArgs,
+	pprof:       func(n *node) string { return n.http },
+	isLeader:    lockdIsLeader,
+	connect:     connectLockd(client.PreferLeader),
 }
 
-// earlier is another build of lockd, to see what a change costs: the program lockd-earlier.
-var earlier = func() system {
+// lockdEarlier runs the lockd-earlier binary from PATH, to compare the current build with another.
+var lockdEarlier = func() system {
 	s := lockd
-	s.name, s.about, s.program, s.module, s.installed = "earlier", "lockd-earlier, defaults, with the client of today", "", "", "lockd-earlier"
+	s.name, s.description = "earlier", "lockd-earlier with defaults and the current client"
+	s.pkg, s.module, s.installed = "", "", "lockd-earlier"
 	return s
 }()
 
-func lockdArgs(all []*node, i int) []string {
+func lockdArgs(nodes []*node, i int) []string {
 	var cluster []string
-	for _, n := range all {
+	for _, n := range nodes {
 		cluster = append(cluster, n.name+"="+n.peer)
 	}
-	n := all[i]
+	n := nodes[i]
 	return []string{
 		"serve", "--name=" + n.name, "--data-dir=" + n.dir,
 		"--listen-client=" + n.client, "--listen-raft=" + n.peer, "--listen-http=" + n.http,
@@ -47,17 +48,18 @@ func lockdArgs(all []*node, i int) []string {
 	}
 }
 
-// newClient returns a client that trusts whom LOCKD_CACERT names, and has the credential of LOCKD_CREDENTIAL_FILE, as the program lockd does.
+// newClient returns a lockd client. Like the lockd command, it reads CA certificates from the file
+// in LOCKD_CACERT and a credential from the file in LOCKD_CREDENTIAL_FILE.
 func newClient(endpoints []string, ttl time.Duration, prefer client.Preference) (*client.Client, error) {
 	config := client.Config{Endpoints: endpoints, TTL: ttl, Prefer: prefer}
 	if file := os.Getenv("LOCKD_CACERT"); file != "" {
-		authority, err := os.ReadFile(file)
+		caPEM, err := os.ReadFile(file)
 		if err != nil {
 			return nil, err
 		}
 		config.TLS = &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: x509.NewCertPool()}
-		if !config.TLS.RootCAs.AppendCertsFromPEM(authority) {
-			return nil, fmt.Errorf("%s holds no certificate", file)
+		if !config.TLS.RootCAs.AppendCertsFromPEM(caPEM) {
+			return nil, fmt.Errorf("no certificates found in %s", file)
 		}
 	}
 	if file := os.Getenv("LOCKD_CREDENTIAL_FILE"); file != "" {
@@ -70,7 +72,7 @@ func newClient(endpoints []string, ttl time.Duration, prefer client.Preference) 
 	return client.New(config)
 }
 
-func lockdLeads(ctx context.Context, n *node, size int) (leads bool, err error) {
+func lockdIsLeader(ctx context.Context, n *node, size int) (isLeader bool, err error) {
 	c, err := newClient([]string{n.client}, 0, client.PreferLeader)
 	if err != nil {
 		return false, err
@@ -81,23 +83,23 @@ func lockdLeads(ctx context.Context, n *node, size int) (leads bool, err error) 
 		return false, err
 	}
 	if s.Leader == 0 {
-		return false, errors.New("no leader is known")
+		return false, errors.New("node has no leader")
 	}
-	// Clients find the leader by its address, which the nodes tell each other in their first moments.
-	known, err := c.Nodes(ctx)
+	// Clients need the leader's address, and nodes exchange addresses shortly after startup.
+	nodes, err := c.Nodes(ctx)
 	if err != nil {
 		return false, err
 	}
-	if len(known) < size || slices.ContainsFunc(known, func(n client.Node) bool { return n.Address == "" }) {
-		return false, fmt.Errorf("it does not know the addresses of all nodes yet: %v", known)
+	if len(nodes) < size || slices.ContainsFunc(nodes, func(n client.Node) bool { return n.Address == "" }) {
+		return false, fmt.Errorf("some node addresses are not yet known: %v", nodes)
 	}
 	return s.Leader == s.Node, nil
 }
 
 type lockdSession struct {
-	client *client.Client
-	in     client.Option
-	life   context.Context //nolint:containedctx // it is the session's, which this struct stands for
+	client    *client.Client
+	inSession client.Option
+	ctx       context.Context //nolint:containedctx // tracks the lifetime of the session
 }
 
 func connectLockd(prefer client.Preference) func(context.Context, []string, time.Duration) (session, error) {
@@ -115,15 +117,15 @@ func connectLockd(prefer client.Preference) func(context.Context, []string, time
 }
 
 func (s *lockdSession) lock(ctx context.Context, name string, value []byte) (func(context.Context) error, error) {
-	l, err := s.client.Lock(ctx, name, s.in, client.Value(value))
+	l, err := s.client.Lock(ctx, name, s.inSession, client.Value(value))
 	if err != nil {
 		return nil, err
 	}
 	return l.Unlock, nil
 }
 
-func (s *lockdSession) free(ctx context.Context, name string) (bool, error) {
-	l, err := s.client.TryLock(ctx, name, s.in)
+func (s *lockdSession) isFree(ctx context.Context, name string) (bool, error) {
+	l, err := s.client.TryLock(ctx, name, s.inSession)
 	if errors.Is(err, client.ErrNotAcquired) {
 		return false, nil
 	}
@@ -133,6 +135,6 @@ func (s *lockdSession) free(ctx context.Context, name string) (bool, error) {
 	return true, l.Unlock(ctx)
 }
 
-func (s *lockdSession) alive() bool { return s.life.Err() == nil }
+func (s *lockdSession) alive() bool { return s.ctx.Err() == nil }
 
 func (s *lockdSession) close(ctx context.Context) error { return s.client.Close(ctx) }

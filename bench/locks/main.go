@@ -19,29 +19,29 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	do := compare
+	run := compare
 	if os.Getenv(childEnv) != "" {
-		do = func(ctx context.Context, _ []string) error { return serveOrder(ctx, os.Stdin, os.Stdout) }
+		run = func(ctx context.Context, _ []string) error { return workerMain(ctx, os.Stdin, os.Stdout) }
 	}
-	if err := do(ctx, os.Args[1:]); err != nil {
+	if err := run(ctx, os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "locks:", err)
 		stop()
 		os.Exit(1)
 	}
 }
 
-var errFailed = errors.New("not every trial could be made")
+var errFailed = errors.New("some trials failed")
 
-// compare makes a comparison and prints it.
+// compare parses the flags, runs the comparison, and prints the report.
 func compare(ctx context.Context, args []string) error {
 	p, files, err := parse(args)
 	if err != nil {
 		return err
 	}
 	if files.growth != "" {
-		return grow(ctx, p, files.growth)
+		return runGrowth(ctx, p, files.growth)
 	}
-	r := report{Host: rig.ThisHost(compared...), Rounds: p.rounds, Scale: p.scale}
+	r := report{Host: rig.ThisHost(comparedModules...), Rounds: p.rounds, Scale: p.scale}
 	if r.Measurements, err = p.run(ctx, os.Stderr); err != nil {
 		return err
 	}
@@ -62,92 +62,114 @@ func compare(ctx context.Context, args []string) error {
 }
 
 var (
-	full  = scale{Warmup: time.Second, Window: 5 * time.Second, Settle: 3 * time.Second, Idle: 10 * time.Second, Sessions: 10_000, Locks: 100_000, Kills: 3, Holders: 16}
-	short = scale{Warmup: 500 * time.Millisecond, Window: 2 * time.Second, Settle: time.Second, Idle: 4 * time.Second, Sessions: 500, Locks: 10_000, Kills: 1, Holders: 8}
+	fullScale = scale{
+		Warmup:   time.Second,
+		Window:   5 * time.Second,
+		Settle:   3 * time.Second,
+		Idle:     10 * time.Second,
+		Sessions: 10_000,
+		Locks:    100_000,
+		Kills:    3,
+		Holders:  16,
+	}
+	quickScale = scale{
+		Warmup:   500 * time.Millisecond,
+		Window:   2 * time.Second,
+		Settle:   time.Second,
+		Idle:     4 * time.Second,
+		Sessions: 500,
+		Locks:    10_000,
+		Kills:    1,
+		Holders:  8,
+	}
 )
 
 const (
-	million  = 1_000_000
-	fewTrial = 5 * time.Minute
-	bigTrial = time.Hour
+	million         = 1_000_000
+	trialTimeout    = 5 * time.Minute
+	bigTrialTimeout = time.Hour
 )
 
-// files are what is written besides tables; empty names are not.
-type files struct{ json, growth string }
+// outputFiles holds the paths of optional output files. An empty path disables that output.
+type outputFiles struct{ json, growth string }
 
-func parse(args []string) (p plan, out files, err error) {
+func parse(args []string) (p plan, out outputFiles, err error) {
 	flags := flag.NewFlagSet("locks", flag.ContinueOnError)
-	names := flags.String("systems", "", "systems to compare, with commas, redlock and earlier (the program lockd-earlier) among them; default lockd,etcd")
-	picked := flags.String("trials", "", "trials to make, with commas; default all")
-	quick := flags.Bool("quick", false, "one small round, about a minute")
-	big := flags.Bool("big", false, "a million held locks")
-	flags.IntVar(&p.rounds, "rounds", 5, "how often every trial is made")
-	window := flags.Duration("window", 0, "length of the measured windows of load")
-	sessions := flags.Int("sessions", 0, "sessions that only live")
-	locks := flags.Int("locks", 0, "locks that are held")
-	flags.DurationVar(&p.patience, "patience", 0, "how long to wait for an idle machine before each trial")
-	flags.BoolVar(&p.apart, "apart", false, "give each process a scheduling group of its own, as systemd and containers do")
-	flags.StringVar(&p.dir, "dir", "", "where data lies while it is needed; default the directory for temporary files")
-	flags.StringVar(&out.json, "json", "", "write everything measured to this file")
-	flags.StringVar(&out.growth, "growth", "", "measure instead how cost grows, in a quarter of an hour, and draw it into this file")
-	flags.StringVar(&p.profile.Dir, "profile", "", "write profiles of our own nodes and their clients to this directory")
-	flags.StringVar(&p.profile.Kind, "profilekind", "cpu", "cpu, allocs, block, mutex or goroutine")
+	systemNames := flags.String("systems", "", "comma-separated systems to compare (default lockd,etcd); "+
+		"also available: redlock, and earlier, which runs the lockd-earlier binary")
+	trialNames := flags.String("trials", "", "comma-separated trials to run (default all)")
+	quick := flags.Bool("quick", false, "run one small round (about a minute)")
+	big := flags.Bool("big", false, "hold one million locks in the held trial")
+	flags.IntVar(&p.rounds, "rounds", 5, "number of times to repeat each trial")
+	window := flags.Duration("window", 0, "length of the measurement window")
+	sessions := flags.Int("sessions", 0, "number of idle sessions")
+	locks := flags.Int("locks", 0, "number of held locks")
+	flags.DurationVar(&p.idleTimeout, "patience", 0, "maximum wait for an idle machine before each trial")
+	flags.BoolVar(&p.isolate, "apart", false,
+		"run each process in its own scheduling group, as systemd and containers do")
+	flags.StringVar(&p.dir, "dir", "", "parent directory for node data (default: system temp directory)")
+	flags.StringVar(&out.json, "json", "", "write all results to this file as JSON")
+	flags.StringVar(&out.growth, "growth", "",
+		"measure scalability instead (up to 15 minutes) and write charts to this SVG file")
+	flags.StringVar(&p.profile.Dir, "profile", "", "write profiles of the lockd nodes and clients to this directory")
+	flags.StringVar(&p.profile.Kind, "profilekind", "cpu", "profile type: cpu, allocs, block, mutex or goroutine")
 	if err := flags.Parse(args); err != nil {
 		return p, out, err
 	}
 	if out.growth != "" {
-		p.asGrowth(*quick)
-		p.systems, err = pick(*names)
+		p.configureGrowth(*quick)
+		p.systems, err = parseSystems(*systemNames)
 		return p, out, err
 	}
-	p.scale, p.limit = full, fewTrial
+	p.scale, p.timeout = fullScale, trialTimeout
 	if *quick {
-		p.scale, p.rounds = short, 1
+		p.scale, p.rounds = quickScale, 1
 	}
 	if *big {
-		p.scale.Locks, p.limit = million, bigTrial
+		p.scale.Locks, p.timeout = million, bigTrialTimeout
 	}
-	p.scale.Window = or(*window, p.scale.Window)
-	p.scale.Sessions = or(*sessions, p.scale.Sessions)
-	p.scale.Locks = or(*locks, p.scale.Locks)
+	p.scale.Window = orDefault(*window, p.scale.Window)
+	p.scale.Sessions = orDefault(*sessions, p.scale.Sessions)
+	p.scale.Locks = orDefault(*locks, p.scale.Locks)
 	if p.rounds < 1 || p.scale.Window < time.Second || p.scale.Sessions < 1 || p.scale.Locks < 1 {
-		return p, out, errors.New("there must be a round, a session, a lock, and a second of load")
+		return p, out, errors.New("-rounds, -sessions and -locks must be positive, and -window must be at least 1s")
 	}
 	if err := p.profile.prepare(); err != nil {
 		return p, out, err
 	}
-	if p.trials, err = pickTrials(*picked); err != nil {
+	if p.trials, err = parseTrials(*trialNames); err != nil {
 		return p, out, err
 	}
-	p.systems, err = pick(*names)
+	p.systems, err = parseSystems(*systemNames)
 	return p, out, err
 }
 
-// or is what was asked for, or else what is usual.
-func or[T comparable](asked, usual T) T {
+// orDefault returns value, or fallback if value is zero.
+func orDefault[T comparable](value, fallback T) T {
 	var zero T
-	if asked != zero {
-		return asked
+	if value != zero {
+		return value
 	}
-	return usual
+	return fallback
 }
 
-// pickTrials returns the trials of a list of names.
-func pickTrials(names string) ([]trial, error) {
+// parseTrials returns the trials in a comma-separated list of names, or all trials if the list is
+// empty.
+func parseTrials(names string) ([]trial, error) {
 	if names == "" {
 		return trials, nil
 	}
-	var picked []trial
+	var selected []trial
 	for name := range strings.SplitSeq(names, ",") {
 		i := slices.IndexFunc(trials, func(t trial) bool { return t.name == name })
 		if i < 0 {
-			var known []string
+			var available []string
 			for _, t := range trials {
-				known = append(known, t.name)
+				available = append(available, t.name)
 			}
-			return nil, fmt.Errorf("no trial %q; there are %s", name, strings.Join(known, ", "))
+			return nil, fmt.Errorf("unknown trial %q (available: %s)", name, strings.Join(available, ", "))
 		}
-		picked = append(picked, trials[i])
+		selected = append(selected, trials[i])
 	}
-	return picked, nil
+	return selected, nil
 }

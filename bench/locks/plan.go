@@ -15,29 +15,30 @@ import (
 	"github.com/lockd/lockd/bench/internal/rig"
 )
 
-// plan is a comparison to be made.
+// plan holds the parameters of a comparison.
 type plan struct {
-	systems  []system
-	trials   []trial
-	rounds   int
-	scale    scale
-	patience time.Duration // to wait for a quiet machine before each trial
-	limit    time.Duration // of one trial
-	dir      string
-	profile  profile
-	apart    bool // each process has a scheduling group of its own
+	systems     []system
+	trials      []trial
+	rounds      int
+	scale       scale
+	idleTimeout time.Duration // maximum wait for an idle machine before each trial
+	timeout     time.Duration // timeout for each trial
+	dir         string
+	profile     profile
+	isolate     bool // run each process in its own scheduling group
 }
 
-// measurement is one trial of one system in one round.
+// measurement is the result of one trial for one system in one round.
 type measurement struct {
 	Round   int
 	Trial   string
 	System  string
-	Figures figures
-	Failed  []string // why earlier tries of it failed; with no figures, all of them
+	Figures metrics
+	Failed  []string // errors of failed attempts; Figures is nil if all attempts failed
 }
 
-// run makes all trials, interleaved; progress goes to w. What fails is told and left out.
+// run runs all trials, interleaving the systems, and writes progress to w. A failed trial yields a
+// measurement without figures and does not stop the run.
 func (p plan) run(ctx context.Context, w io.Writer) ([]measurement, error) {
 	bin, err := os.MkdirTemp(p.dir, "lockd-bench-bin-")
 	if err != nil {
@@ -45,7 +46,7 @@ func (p plan) run(ctx context.Context, w io.Writer) ([]measurement, error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(bin)) }()
 	fmt.Fprintln(w, "building the servers")
-	programs, err := build(ctx, p.systems, bin)
+	binaries, err := buildServers(ctx, p.systems, bin)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +58,7 @@ func (p plan) run(ctx context.Context, w io.Writer) ([]measurement, error) {
 				if t.only != "" && t.only != s.name {
 					continue
 				}
-				m := p.measure(ctx, round+1, t, s, programs[s.name])
+				m := p.measure(ctx, round+1, t, s, binaries[s.name])
 				if ctx.Err() != nil {
 					return all, context.Cause(ctx)
 				}
@@ -69,12 +70,13 @@ func (p plan) run(ctx context.Context, w io.Writer) ([]measurement, error) {
 	return all, err
 }
 
-// measure tries a trial twice: a busy machine may cost a system its leader at the wrong moment.
-func (p plan) measure(ctx context.Context, round int, t trial, s system, program string) measurement {
-	const tries = 2
+// measure attempts a trial up to twice, because load on a shared machine can cause a cluster to
+// lose its leader.
+func (p plan) measure(ctx context.Context, round int, t trial, s system, binary string) measurement {
+	const maxAttempts = 2
 	m := measurement{Round: round, Trial: t.name, System: s.name}
-	for range tries {
-		f, err := p.once(ctx, round, t, s, program)
+	for range maxAttempts {
+		f, err := p.runTrial(ctx, round, t, s, binary)
 		if err == nil {
 			m.Figures = f
 			break
@@ -87,27 +89,34 @@ func (p plan) measure(ctx context.Context, round int, t trial, s system, program
 	return m
 }
 
-// once makes a trial on a cluster of its own.
-func (p plan) once(ctx context.Context, round int, t trial, s system, program string) (_ figures, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, p.limit, fmt.Errorf("trial not done within %v", p.limit))
+// runTrial runs a trial on a new cluster.
+func (p plan) runTrial(ctx context.Context, round int, t trial, s system, binary string) (_ metrics, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, p.timeout, fmt.Errorf("trial timed out after %v", p.timeout))
 	defer cancel()
-	if err := rig.AwaitQuiet(ctx, p.patience); err != nil {
+	if err := rig.WaitIdle(ctx, p.idleTimeout); err != nil {
 		return nil, err
 	}
-	c, err := startCluster(ctx, s, program, p.dir, cmp.Or(t.size, nodes), p.apart)
+	c, err := startCluster(ctx, s, binary, p.dir, cmp.Or(t.size, defaultClusterSize), p.isolate)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
-	o := order{System: s.name, TTL: 15 * time.Second, Warmup: p.scale.Warmup, Window: p.scale.Window, Servers: c.pids(), Apart: p.apart}
-	o.Endpoints, o.Pprof = c.addresses()
-	if p.profile.Dir != "" && s.name == systems[0].name {
-		o.Profile = p.profile
-		o.Profile.Name = fmt.Sprintf("%s-%d", t.name, round)
+	j := job{
+		System:     s.name,
+		TTL:        15 * time.Second,
+		Warmup:     p.scale.Warmup,
+		Window:     p.scale.Window,
+		ServerPIDs: c.pids(),
+		Isolate:    p.isolate,
 	}
-	f, err := t.run(ctx, c, p.scale, o)
-	if dead := c.alive(); dead != nil {
-		err = errors.Join(err, dead)
+	j.Endpoints, j.Pprof = c.addresses()
+	if p.profile.Dir != "" && s.name == systems[0].name {
+		j.Profile = p.profile
+		j.Profile.Name = fmt.Sprintf("%s-%d", t.name, round)
+	}
+	f, err := t.run(ctx, c, p.scale, j)
+	if exitErr := c.checkAlive(); exitErr != nil {
+		err = errors.Join(err, exitErr)
 	}
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w (%w)", context.Cause(ctx), err)
@@ -115,15 +124,15 @@ func (p plan) once(ctx context.Context, round int, t trial, s system, program st
 	return f, err
 }
 
-// String is a line of progress.
+// String formats m for the progress output.
 func (m measurement) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "round %d  %-9s %-6s", m.Round, m.Trial, m.System)
 	for _, key := range slices.Sorted(maps.Keys(m.Figures)) {
 		fmt.Fprintf(&b, "  %s %.4g", key, m.Figures[key])
 	}
-	for _, why := range m.Failed {
-		fmt.Fprintf(&b, "\n    failed: %s", why)
+	for _, msg := range m.Failed {
+		fmt.Fprintf(&b, "\n    failed: %s", msg)
 	}
 	return b.String()
 }

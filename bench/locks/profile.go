@@ -14,14 +14,16 @@ import (
 	"time"
 )
 
-// profile says what is recorded during the window of a trial. The zero value records nothing.
+// profile selects the profile to record during a trial's measurement window. The zero value
+// disables profiling.
 type profile struct {
 	Kind string // cpu, allocs, block, mutex, goroutine
 	Dir  string
-	Name string // what its files' names begin with
+	Name string // file name prefix
 }
 
-// record begins to record; what it returns waits for the end. Files are there for each node and for the clients.
+// record starts profiling each node and the current process. The returned function waits until all
+// profiles have been written.
 func (p profile) record(ctx context.Context, nodes []string, window time.Duration) (wait func() error) {
 	if p.Dir == "" {
 		return func() error { return nil }
@@ -31,7 +33,7 @@ func (p profile) record(ctx context.Context, nodes []string, window time.Duratio
 	for i, address := range nodes {
 		wg.Go(func() { errs[i] = p.fetch(ctx, address, p.file(fmt.Sprint("n", i+1)), window) })
 	}
-	stop, err := p.own()
+	stop, err := p.startLocal()
 	errs[len(nodes)] = err
 	return func() error {
 		if stop != nil {
@@ -42,22 +44,23 @@ func (p profile) record(ctx context.Context, nodes []string, window time.Duratio
 	}
 }
 
-func (p profile) file(whose string) string {
-	return filepath.Join(p.Dir, fmt.Sprintf("%s-%s.%s", p.Name, whose, p.Kind))
+func (p profile) file(process string) string {
+	return filepath.Join(p.Dir, fmt.Sprintf("%s-%s.%s", p.Name, process, p.Kind))
 }
 
-// fetch has a node record itself.
+// fetch downloads a profile from a node's pprof endpoint.
 func (p profile) fetch(ctx context.Context, address, file string, window time.Duration) error {
 	kind := p.Kind
 	if kind == "cpu" {
 		kind = "profile"
 	}
-	return get(ctx, fmt.Sprintf("http://%s/debug/pprof/%s?seconds=%d", address, kind, max(1, int(window/time.Second))), file)
+	return download(ctx, fmt.Sprintf("http://%s/debug/pprof/%s?seconds=%d",
+		address, kind, max(1, int(window/time.Second))), file)
 }
 
-// get writes what an address says to a file; none is made of the empty name.
-func get(ctx context.Context, address, file string) (err error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+// download fetches url and writes the response body to file. It discards the body if file is empty.
+func download(ctx context.Context, url, file string) (err error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
 	}
@@ -67,7 +70,7 @@ func get(ctx context.Context, address, file string) (err error) {
 	}
 	defer func() { err = errors.Join(err, response.Body.Close()) }()
 	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s", address, response.Status)
+		return fmt.Errorf("%s: %s", url, response.Status)
 	}
 	out := io.Discard
 	if file != "" {
@@ -82,22 +85,22 @@ func get(ctx context.Context, address, file string) (err error) {
 	return err
 }
 
-// heaps has each node tell what its memory holds.
-func (p profile) heaps(ctx context.Context, nodes []string) error {
+// fetchHeaps downloads a heap profile from each node.
+func (p profile) fetchHeaps(ctx context.Context, nodes []string) error {
 	if p.Dir == "" {
 		return nil
 	}
 	p.Kind = "heap"
 	for i, address := range nodes {
-		if err := get(ctx, "http://"+address+"/debug/pprof/heap", p.file(fmt.Sprint("n", i+1))); err != nil {
+		if err := download(ctx, "http://"+address+"/debug/pprof/heap", p.file(fmt.Sprint("n", i+1))); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// own records this process, the clients.
-func (p profile) own() (stop func() error, err error) {
+// startLocal starts profiling the current process, which runs the clients.
+func (p profile) startLocal() (stop func() error, err error) {
 	f, err := os.Create(p.file("clients"))
 	if err != nil {
 		return nil, err
@@ -111,19 +114,19 @@ func (p profile) own() (stop func() error, err error) {
 			return f.Close()
 		}, nil
 	}
-	const nanos = 10_000 // one sample for so much time blocked
-	runtime.SetBlockProfileRate(nanos)
+	const blockRate = 10_000 // nanoseconds of blocking per sample
+	runtime.SetBlockProfileRate(blockRate)
 	runtime.SetMutexProfileFraction(10)
 	return func() error { return errors.Join(pprof.Lookup(p.Kind).WriteTo(f, 0), f.Close()) }, nil
 }
 
-// prepare checks what is asked for, and makes the directory.
+// prepare validates the profile kind and creates the output directory.
 func (p profile) prepare() error {
 	if p.Dir == "" {
 		return nil
 	}
 	if p.Kind != "cpu" && pprof.Lookup(p.Kind) == nil {
-		return fmt.Errorf("no profile of kind %q", p.Kind)
+		return fmt.Errorf("unknown profile kind %q", p.Kind)
 	}
 	return os.MkdirAll(p.Dir, 0o755)
 }

@@ -13,22 +13,23 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// redlock is what many use in place of consensus: a majority of Redis servers that do not know of each other, each of which syncs every write.
-// It knows no sessions and no leader; the first server stands for one.
+// redlock is a common alternative to consensus. A client locks a majority of independent Redis
+// servers, which are configured here to fsync every write. Redlock has no sessions or leader, so
+// the benchmark treats the first server as the leader.
 var redlock = system{
-	name:      "redlock",
-	about:     "redis-server, appendfsync always, and go-redsync/redsync/v4 over go-redis/v9, defaults",
-	installed: "redis-server",
-	args:      redisArgs,
-	leads:     redisLeads,
-	connect:   connectRedlock,
+	name:        "redlock",
+	description: "redis-server, appendfsync always, and go-redsync/redsync/v4 over go-redis/v9, defaults",
+	installed:   "redis-server",
+	args:        redisArgs,
+	isLeader:    redisIsLeader,
+	connect:     connectRedlock,
 }
 
-func redisArgs(all []*node, i int) []string {
-	n := all[i]
+func redisArgs(nodes []*node, i int) []string {
+	n := nodes[i]
 	host, port, err := net.SplitHostPort(n.client)
 	if err != nil {
-		panic(err) // the address is our own
+		panic(err) // the benchmark generated this address
 	}
 	return []string{
 		"--bind", host, "--port", port, "--dir", n.dir, "--save", "",
@@ -36,7 +37,7 @@ func redisArgs(all []*node, i int) []string {
 	}
 }
 
-func redisLeads(ctx context.Context, n *node, _ int) (leads bool, err error) {
+func redisIsLeader(ctx context.Context, n *node, _ int) (isLeader bool, err error) {
 	c := redis.NewClient(&redis.Options{Addr: n.client})
 	defer func() { err = errors.Join(err, c.Close()) }()
 	return n.name == nodeName(0), c.Ping(ctx).Err()
@@ -63,16 +64,16 @@ func connectRedlock(ctx context.Context, endpoints []string, ttl time.Duration) 
 	return s, nil
 }
 
-// lock shows no value: the value of such a lock says who may release it.
+// lock ignores the value, because Redlock uses a lock's value to identify its owner.
 func (s *redlockSession) lock(ctx context.Context, name string, _ []byte) (func(context.Context) error, error) {
 	m := s.locks.NewMutex(name, s.expiry)
 	if err := m.LockContext(ctx); err != nil {
 		return nil, err
 	}
-	return unlock(m), nil
+	return unlockFunc(m), nil
 }
 
-func (s *redlockSession) free(ctx context.Context, name string) (bool, error) {
+func (s *redlockSession) isFree(ctx context.Context, name string) (bool, error) {
 	m := s.locks.NewMutex(name, s.expiry)
 	err := m.TryLockContext(ctx)
 	if taken := new(redsync.ErrTaken); errors.As(err, &taken) {
@@ -81,20 +82,20 @@ func (s *redlockSession) free(ctx context.Context, name string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return true, unlock(m)(ctx)
+	return true, unlockFunc(m)(ctx)
 }
 
-func unlock(m *redsync.Mutex) func(context.Context) error {
+func unlockFunc(m *redsync.Mutex) func(context.Context) error {
 	return func(ctx context.Context) error {
 		ok, err := m.UnlockContext(ctx)
 		if err == nil && !ok {
-			err = errors.New("redlock: the lock was not held any more")
+			err = errors.New("redlock: lock is no longer held")
 		}
 		return err
 	}
 }
 
-// alive is always true: there is nothing that could end.
+// alive always returns true, because Redlock has no sessions.
 func (s *redlockSession) alive() bool { return true }
 
 func (s *redlockSession) close(context.Context) error {

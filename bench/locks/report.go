@@ -9,7 +9,7 @@ import (
 	"github.com/lockd/lockd/bench/internal/rig"
 )
 
-// report is a finished comparison.
+// report holds the results of a comparison.
 type report struct {
 	Host         rig.Host
 	Rounds       int
@@ -17,147 +17,150 @@ type report struct {
 	Measurements []measurement
 }
 
-// compared are the modules whose versions a report names.
-var compared = []string{"go.etcd.io/etcd/client/v3", "github.com/go-redsync/redsync/v4"}
+// comparedModules lists the modules whose versions are included in the report.
+var comparedModules = []string{"go.etcd.io/etcd/client/v3", "github.com/go-redsync/redsync/v4"}
 
-// row is a line of the table.
+// row describes one row of the report table.
 type row struct {
-	key    string // of the figure
-	what   string
-	goal   string
-	more   bool    // is better
-	least  float64 // or most: what the goal asks for; 0 for none
-	digits int
+	key            string // key in metrics
+	label          string
+	goal           string
+	higherIsBetter bool
+	threshold      float64 // value needed to meet the goal; 0 means none
+	digits         int
 }
 
 func rows(s scale) []row {
 	const none = ""
 	return []row{
 		{"rate1", "pairs/s, 1 client", "≥ 1,500", true, 1500, 0},
-		{"p50-1", "p50 of a pair there, ms", none, false, 0, 2},
-		{"p99-1", "p99 of a pair there, ms", none, false, 0, 2},
+		{"p50-1", "pair latency p50, 1 client, ms", none, false, 0, 2},
+		{"p99-1", "pair latency p99, 1 client, ms", none, false, 0, 2},
 		{"rate64", "pairs/s, 64 clients", "≥ 12,000, goal 20,000", true, 12000, 0},
-		{"p50-64", "p50 of a pair there, ms", none, false, 0, 2},
-		{"p99-64", "p99 of a pair there, ms", "≤ 10", false, 10, 2},
-		{"cpu64", "server CPU s per 1,000 pairs there", "≤ 0.10, goal 0.05", false, 0.10, 3},
-		{"switches64", "context switches of the servers for a pair there", none, false, 0, 2},
-		{"clients64", "client CPU s per 1,000 pairs there", none, false, 0, 3},
-		{"others64", "CPUs that others used meanwhile", none, false, 0, 1},
-		{"hand-overs16", "hand-overs/s of one lock, 16 waiters", "≥ 1,800, goal 2,500", true, 1800, 0},
-		{"fairness16", "fairness there: most grants / fewest", "≤ 1.02", false, 1.02, 2},
-		{"hand-overs100", "hand-overs/s of one lock, 100 waiters", "≥ 1,800, goal 2,500", true, 1800, 0},
-		{"fairness100", "fairness there", "≤ 1.02", false, 1.02, 2},
+		{"p50-64", "pair latency p50, 64 clients, ms", none, false, 0, 2},
+		{"p99-64", "pair latency p99, 64 clients, ms", "≤ 10", false, 10, 2},
+		{"cpu64", "server CPU s per 1,000 pairs, 64 clients", "≤ 0.10, goal 0.05", false, 0.10, 3},
+		{"switches64", "server context switches per pair, 64 clients", none, false, 0, 2},
+		{"clients64", "client CPU s per 1,000 pairs, 64 clients", none, false, 0, 3},
+		{"others64", "CPUs used by background load, 64 clients", none, false, 0, 1},
+		{"hand-overs16", "handovers/s of one lock, 16 waiters", "≥ 1,800, goal 2,500", true, 1800, 0},
+		{"fairness16", "fairness (max/min grants), 16 waiters", "≤ 1.02", false, 1.02, 2},
+		{"hand-overs100", "handovers/s of one lock, 100 waiters", "≥ 1,800, goal 2,500", true, 1800, 0},
+		{"fairness100", "fairness (max/min grants), 100 waiters", "≤ 1.02", false, 1.02, 2},
 		{"idle", fmt.Sprintf("idle server CPU %%, %d sessions", s.Sessions), "≤ 10 at 10,000", false, 10, 1},
-		{"idle-lost", "sessions lost meanwhile", "0", false, 0.5, 0},
-		{"leader-led", fmt.Sprintf("CPU %% that %d idle sessions cost the leader", s.Sessions), none, false, 0, 1},
-		{"leader-over", fmt.Sprintf("the same over %d learners", learners), none, false, 0, 1},
-		{"leader-share", "the second as a part of the first", "≤ 0.10", false, 0.10, 3},
-		{"bytes", fmt.Sprintf("bytes per held lock, %d of them", s.Locks), "≤ 600, goal 350", false, 600, 0},
-		{"restart", "restart of all with them → a grant, s", "≤ 5 at 1,000,000", false, 5, 2},
-		{"leader", "kill -9 of the leader → a grant, ms", "≤ 250", false, 250, 0},
-		{"leader-worst", "the worst of them, ms", none, false, 0, 0},
-		{"lost", "tries lost in that", "0", false, 0.5, 0},
-		{"holder", "kill -9 of a holder, TTL 5 s → the next, ms", "≤ 5,300", false, 5300, 0},
-		{"holder-worst", "the worst of them, ms", "≤ 5,300", false, 5300, 0},
+		{"idle-lost", "idle sessions lost", "0", false, 0.5, 0},
+		{"leader-led", fmt.Sprintf("leader CPU %%, %d idle sessions on the leader", s.Sessions), none, false, 0, 1},
+		{"leader-over", fmt.Sprintf("leader CPU %%, same sessions via %d learners", numLearners), none, false, 0, 1},
+		{"leader-share", "leader CPU ratio, via learners / direct", "≤ 0.10", false, 0.10, 3},
+		{"bytes", fmt.Sprintf("bytes per held lock, %d locks", s.Locks), "≤ 600, goal 350", false, 600, 0},
+		{"restart", "cluster restart with held locks → first grant, s", "≤ 5 at 1,000,000", false, 5, 2},
+		{"leader", "kill -9 of the leader → first grant, ms", "≤ 250", false, 250, 0},
+		{"leader-worst", "kill -9 of the leader, worst case, ms", none, false, 0, 0},
+		{"lost", "failed attempts during failover", "0", false, 0.5, 0},
+		{"holder", "kill -9 of a holder, TTL 5 s → next grant, ms", "≤ 5,300", false, 5300, 0},
+		{"holder-worst", "kill -9 of a holder, worst case, ms", "≤ 5,300", false, 5300, 0},
 	}
 }
 
-// of returns a figure of a system by rounds. A round in which the trial failed has none.
-func (r report) of(system, key string) (byRound map[int]float64) {
+// valuesByRound returns a system's values for one metric, keyed by round. Rounds in which the trial
+// failed are omitted.
+func (r report) valuesByRound(system, key string) (byRound map[int]float64) {
 	byRound = map[int]float64{}
 	for _, m := range r.Measurements {
-		if f, ok := m.Figures[key]; ok && m.System == system {
-			byRound[m.Round] = f
+		if v, ok := m.Figures[key]; ok && m.System == system {
+			byRound[m.Round] = v
 		}
 	}
 	return byRound
 }
 
-// print writes a table in Markdown, and what failed.
-func (r report) print(w io.Writer, picked []system) {
+// print writes the report as a Markdown table, followed by any failures.
+func (r report) print(w io.Writer, selected []system) {
 	fmt.Fprintf(w, "%v; %d rounds of %v\n", r.Host, r.Rounds, r.Scale.Window)
 	for module, version := range r.Host.Modules {
 		fmt.Fprintf(w, "%s %s\n", module, version)
 	}
-	fmt.Fprint(w, "\n| what | goal |")
-	for _, s := range picked {
+	fmt.Fprint(w, "\n| metric | goal |")
+	for _, s := range selected {
 		fmt.Fprintf(w, " %s | worst to best |", s.name)
 	}
-	fmt.Fprint(w, " ours: × better |\n|---|---|", strings.Repeat("---|---|", len(picked)), "---|\n")
+	fmt.Fprint(w, " lockd advantage |\n|---|---|", strings.Repeat("---|---|", len(selected)), "---|\n")
 	for _, row := range rows(r.Scale) {
-		r.printRow(w, row, picked)
+		r.printRow(w, row, selected)
 	}
 	for _, m := range r.Measurements {
-		for _, why := range m.Failed {
-			fmt.Fprintf(w, "\nround %d, %s of %s failed: %s\n", m.Round, m.Trial, m.System, why)
+		for _, msg := range m.Failed {
+			fmt.Fprintf(w, "\nround %d, trial %s on %s failed: %s\n", m.Round, m.Trial, m.System, msg)
 		}
 	}
 }
 
-func (r report) printRow(w io.Writer, row row, picked []system) {
+func (r report) printRow(w io.Writer, row row, selected []system) {
 	var cells strings.Builder
 	measured := false
-	for _, s := range picked {
-		var list []float64
-		for _, f := range r.of(s.name, row.key) {
-			list = append(list, f)
+	for _, s := range selected {
+		var values []float64
+		for _, v := range r.valuesByRound(s.name, row.key) {
+			values = append(values, v)
 		}
-		if len(list) == 0 {
+		if len(values) == 0 {
 			fmt.Fprint(&cells, " - | |")
 			continue
 		}
 		measured = true
-		slices.Sort(list)
-		if !row.more {
-			slices.Reverse(list)
+		slices.Sort(values)
+		if !row.higherIsBetter {
+			slices.Reverse(values)
 		}
 		mark := ""
 		if s.name == systems[0].name {
-			mark = row.mark(rig.Median(list))
+			mark = row.targetMark(rig.Median(values))
 		}
-		fmt.Fprintf(&cells, " **%.*f**%s | %.*f to %.*f |", row.digits, rig.Median(list), mark, row.digits, list[0], row.digits, list[len(list)-1])
+		fmt.Fprintf(&cells, " **%.*f**%s | %.*f to %.*f |",
+			row.digits, rig.Median(values), mark, row.digits, values[0], row.digits, values[len(values)-1])
 	}
 	if measured {
-		fmt.Fprintf(w, "| %s | %s |%s %s |\n", row.what, row.goal, &cells, r.ratios(row, picked))
+		fmt.Fprintf(w, "| %s | %s |%s %s |\n", row.label, row.goal, &cells, r.ratios(row, selected))
 	}
 }
 
-// mark tells whether a figure of ours is what it has to be.
-func (r row) mark(figure float64) string {
+// targetMark returns a mark that shows whether value meets the row's threshold, or an empty string
+// if the row has none.
+func (r row) targetMark(value float64) string {
 	switch {
-	case r.least == 0:
+	case r.threshold == 0:
 		return ""
-	case figure == r.least, (figure > r.least) == r.more:
+	case value == r.threshold, (value > r.threshold) == r.higherIsBetter:
 		return " ✓"
 	default:
 		return " ✗"
 	}
 }
 
-// ratios tells how many times better ours is than each of the others.
-func (r report) ratios(row row, picked []system) string {
-	if picked[0].name != systems[0].name {
+// ratios formats the factor by which lockd outperforms each of the other systems.
+func (r report) ratios(row row, selected []system) string {
+	if selected[0].name != systems[0].name {
 		return ""
 	}
-	var list []string
-	for _, other := range picked[1:] {
-		list = append(list, r.ratio(row, other))
+	var values []string
+	for _, other := range selected[1:] {
+		values = append(values, r.ratio(row, other))
 	}
-	return strings.Join(list, ", ")
+	return strings.Join(values, ", ")
 }
 
 func (r report) ratio(row row, other system) string {
-	ours, theirs := r.of(systems[0].name, row.key), r.of(other.name, row.key)
+	lockdValues, otherValues := r.valuesByRound(systems[0].name, row.key), r.valuesByRound(other.name, row.key)
 	var a, b []float64
 	for round := range r.Rounds + 1 {
-		x, has := ours[round]
-		y, both := theirs[round]
-		if has && both && x > 0 && y > 0 {
+		x, okX := lockdValues[round]
+		y, okY := otherValues[round]
+		if okX && okY && x > 0 && y > 0 {
 			a, b = append(a, x), append(b, y)
 		}
 	}
 	if len(a) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%.2f", rig.Ahead(a, b, row.more))
+	return fmt.Sprintf("%.2f", rig.MedianAdvantage(a, b, row.higherIsBetter))
 }

@@ -8,68 +8,71 @@ import (
 	"time"
 )
 
-// nodes is the usual size of a cluster.
-const nodes = 3
+// defaultClusterSize is the number of nodes in a cluster, unless the trial overrides it.
+const defaultClusterSize = 3
 
-// system is one of the services compared.
+// system is a lock service under test.
 type system struct {
-	name      string
-	about     string
-	program   string // the package of its server
-	module    string // whose versions of dependencies it is built with; default those of this module
-	installed string // or the program of its server, which is found and not built
+	name        string
+	description string
+	pkg         string // import path of the server's main package
+	module      string // module to build in; empty means the current module
+	installed   string // if set, an executable in PATH to use instead of building
 
-	// args are those of the server on node i.
-	args func(all []*node, i int) []string
-	// pprof is the address where a node serves profiles of itself; nil: it has none.
+	// args returns the command-line arguments for node i.
+	args func(nodes []*node, i int) []string
+	// pprof returns a node's pprof address. It is nil if the system does not support pprof.
 	pprof func(n *node) string
-	// leads tells whether a node of a cluster of that size leads; an error, that it does not serve yet.
-	leads func(ctx context.Context, n *node, size int) (bool, error)
-	// connect opens a session on a connection of its own.
+	// isLeader reports whether n is the leader of a cluster with size nodes. It returns an error if
+	// the node is not ready.
+	isLeader func(ctx context.Context, n *node, size int) (bool, error)
+	// connect opens a session on a new connection.
 	connect func(ctx context.Context, endpoints []string, ttl time.Duration) (session, error)
 }
 
-// session is one client of a service. Its methods are safe for concurrent use with different names.
+// session is a client session. Its methods may be called concurrently for different lock names.
 type session interface {
-	// lock waits for a lock, and shows a value with it. The lock is released by what is returned.
+	// lock blocks until it acquires the lock with the given value, and returns a function that
+	// releases it.
 	lock(ctx context.Context, name string, value []byte) (unlock func(context.Context) error, err error)
-	// free tells, by trying to take it, whether nobody holds a lock.
-	free(ctx context.Context, name string) (bool, error)
-	// alive tells whether the session has lived up to now.
+	// isFree reports whether a lock is free by trying to acquire and release it.
+	isFree(ctx context.Context, name string) (bool, error)
+	// alive reports whether the session is still active.
 	alive() bool
-	// close ends the session and its connection.
+	// close closes the session and its connection.
 	close(ctx context.Context) error
 }
 
-// systems are compared with the first of them.
+// systems lists the systems that are compared by default. The first is the baseline for ratios.
 var systems = []system{lockd, etcd}
 
-// others are compared when they are asked for.
-var others = []system{redlock, earlier, carried}
+// optionalSystems are measured only if they are selected by name.
+var optionalSystems = []system{redlock, lockdEarlier, lockdViaLearners}
 
-// pick returns the systems of a list of names.
-func pick(names string) ([]system, error) {
+// parseSystems returns the systems in a comma-separated list of names, or the default systems if
+// the list is empty.
+func parseSystems(names string) ([]system, error) {
 	if names == "" {
 		return systems, nil
 	}
-	var picked []system
+	var selected []system
 	for name := range strings.SplitSeq(names, ",") {
 		s, err := systemByName(name)
 		if err != nil {
 			return nil, err
 		}
-		picked = append(picked, s)
+		selected = append(selected, s)
 	}
-	return picked, nil
+	return selected, nil
 }
 
 func systemByName(name string) (system, error) {
-	var known []string
-	for _, s := range slices.Concat(systems, others) {
+	var available []string
+	for _, s := range slices.Concat(systems, optionalSystems) {
 		if s.name == name {
 			return s, nil
 		}
-		known = append(known, s.name)
+		available = append(available, s.name)
 	}
-	return system{}, fmt.Errorf("no system %q; there are %s", name, strings.Join(known, ", "))
+	return system{}, fmt.Errorf("unknown system %q (available: %s)", name, strings.Join(available, ", "))
 }

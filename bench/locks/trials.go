@@ -11,238 +11,256 @@ import (
 	"github.com/lockd/lockd/bench/internal/rig"
 )
 
-// scale says how much is measured.
+// scale holds the durations and sizes of the trials.
 type scale struct {
 	Warmup   time.Duration
-	Window   time.Duration // of load
-	Settle   time.Duration // after a forced collection of garbage
-	Idle     time.Duration // window of sessions that only live
-	Sessions int           // of those
-	Locks    int           // held
-	Kills    int           // of leaders, in each trial
-	Holders  int           // that die at once, in each trial
+	Window   time.Duration // measurement window under load
+	Settle   time.Duration // wait after a forced garbage collection
+	Idle     time.Duration // measurement window for idle sessions
+	Sessions int           // number of idle sessions
+	Locks    int           // number of held locks
+	Kills    int           // leader kills per trial
+	Holders  int           // holders killed simultaneously per trial
 }
 
-// figures are what a trial found, by the keys of rows.
-type figures map[string]float64
+// metrics holds the results of a trial, keyed by row.key.
+type metrics map[string]float64
 
-// trial measures some rows on a fresh cluster.
+// trial measures a group of metrics on a new cluster.
 type trial struct {
 	name string
-	run  func(ctx context.Context, c *cluster, s scale, o order) (figures, error)
-	size int    // nodes of the cluster; 0: the usual
-	only string // the one system that is measured; empty: all
+	run  func(ctx context.Context, c *cluster, s scale, j job) (metrics, error)
+	size int    // number of nodes; 0 means defaultClusterSize
+	only string // if set, the only system that the trial applies to
 }
 
-// trials are made in this order in each round.
+// trials lists the trials in the order in which each round runs them.
 var trials = []trial{
 	{name: "pairs1", run: pairsTrial(1)},
 	{name: "pairs64", run: pairsTrial(64)},
 	{name: "queue16", run: queueTrial(16)},
 	{name: "queue100", run: queueTrial(100)},
 	{name: "idle", run: idleTrial},
-	{name: "learners", run: learnersTrial, size: nodes + learners, only: lockd.name},
+	{name: "learners", run: learnersTrial, size: defaultClusterSize + numLearners, only: lockd.name},
 	{name: "held", run: heldTrial},
 	{name: "leader", run: leaderTrial},
 	{name: "holder", run: holderTrial},
 }
 
-func pairsTrial(clients int) func(context.Context, *cluster, scale, order) (figures, error) {
-	return func(ctx context.Context, _ *cluster, _ scale, o order) (figures, error) {
-		o.Clients = clients
-		found, err := pairsOf(ctx, o)
-		at := func(name string) string { return fmt.Sprint(name, clients) }
-		return figures{
-			at("rate"): found["rate"], at("p50-"): found["p50"], at("p99-"): found["p99"],
-			at("cpu"): found["cpu"], at("clients"): found["own"], at("others"): found["others"], at("switches"): found["switches"],
+func pairsTrial(clients int) func(context.Context, *cluster, scale, job) (metrics, error) {
+	return func(ctx context.Context, _ *cluster, _ scale, j job) (metrics, error) {
+		j.Clients = clients
+		m, err := measurePairs(ctx, j)
+		key := func(name string) string { return fmt.Sprint(name, clients) }
+		return metrics{
+			key("rate"): m["rate"], key("p50-"): m["p50"], key("p99-"): m["p99"],
+			key("cpu"): m["cpu"], key("clients"): m["own"], key("others"): m["others"], key("switches"): m["switches"],
 		}, err
 	}
 }
 
-// pairsOf measures a closed loop of clients with locks of their own.
-func pairsOf(ctx context.Context, o order) (figures, error) {
-	o.Work = "pairs"
-	f, err := run(ctx, o)
+// measurePairs measures clients that acquire and release uncontended locks in a closed loop.
+func measurePairs(ctx context.Context, j job) (metrics, error) {
+	j.Workload = "pairs"
+	st, err := runJob(ctx, j)
 	if err != nil {
 		return nil, err
 	}
-	pairs := total(f.Grants)
-	return figures{
-		"rate": pairs / f.Window.Seconds(), "p50": millis(f.P50), "p99": millis(f.P99),
-		"cpu": f.CPU.Seconds() / pairs * 1000, "own": f.Own.Seconds() / pairs * 1000, "others": f.Others.Seconds() / f.Window.Seconds(), "switches": float64(f.Switches) / pairs,
+	pairs := total(st.Grants)
+	return metrics{
+		"rate":     pairs / st.Window.Seconds(),
+		"p50":      millis(st.P50),
+		"p99":      millis(st.P99),
+		"cpu":      st.ServerCPU.Seconds() / pairs * 1000,
+		"own":      st.ClientCPU.Seconds() / pairs * 1000,
+		"others":   st.OtherCPU.Seconds() / st.Window.Seconds(),
+		"switches": float64(st.Switches) / pairs,
 	}, nil
 }
 
-func queueTrial(clients int) func(context.Context, *cluster, scale, order) (figures, error) {
-	return func(ctx context.Context, _ *cluster, s scale, o order) (figures, error) {
-		o.Work, o.Clients = "queue", clients
-		f, err := run(ctx, o)
+func queueTrial(clients int) func(context.Context, *cluster, scale, job) (metrics, error) {
+	return func(ctx context.Context, _ *cluster, s scale, j job) (metrics, error) {
+		j.Workload, j.Clients = "queue", clients
+		st, err := runJob(ctx, j)
 		if err != nil {
 			return nil, err
 		}
-		return figures{
-			fmt.Sprint("hand-overs", clients): total(f.Grants) / f.Window.Seconds(),
-			fmt.Sprint("fairness", clients):   fairness(f.Grants),
+		return metrics{
+			fmt.Sprint("hand-overs", clients): total(st.Grants) / st.Window.Seconds(),
+			fmt.Sprint("fairness", clients):   fairness(st.Grants),
 		}, nil
 	}
 }
 
-// fairness is how often the luckiest client got the lock for each time of the unluckiest. The window cuts a turn: of
-// clients that get it in strict turns some have one grant more than others, and that is taken off.
+// fairness returns the ratio of the highest to the lowest number of grants per client. Even with
+// strict round-robin grants, the window can end mid-rotation, so one grant is subtracted from the
+// highest count.
 func fairness(grants []uint64) float64 {
-	most, least := float64(slices.Max(grants)), float64(slices.Min(grants))
-	return max(1, (most-1)/max(least, 1))
+	highest, lowest := float64(slices.Max(grants)), float64(slices.Min(grants))
+	return max(1, (highest-1)/max(lowest, 1))
 }
 
 const idleTTL = 10 * time.Second
 
-func idleTrial(ctx context.Context, _ *cluster, s scale, o order) (figures, error) {
-	o.Work, o.Clients, o.TTL = "idle", s.Sessions, idleTTL
-	o.Warmup, o.Window = 4*s.Warmup, s.Idle // connecting leaves work behind
-	f, err := run(ctx, o)
+func idleTrial(ctx context.Context, _ *cluster, s scale, j job) (metrics, error) {
+	j.Workload, j.Clients, j.TTL = "idle", s.Sessions, idleTTL
+	j.Warmup, j.Window = 4*s.Warmup, s.Idle // let the work caused by connecting finish
+	st, err := runJob(ctx, j)
 	if err != nil {
 		return nil, err
 	}
-	return figures{"idle": f.CPU.Seconds() / f.Window.Seconds() * 100, "idle-lost": float64(f.Lost)}, nil
+	return metrics{
+		"idle":      st.ServerCPU.Seconds() / st.Window.Seconds() * 100,
+		"idle-lost": float64(st.LostSessions),
+	}, nil
 }
 
-// heldTrial measures the memory of held locks, and then kills all nodes and starts them again.
-func heldTrial(ctx context.Context, c *cluster, s scale, o order) (figures, error) {
-	return whileHeld(ctx, c, s, o, func(figures) error { return nil })
+// heldTrial measures the memory used per held lock, and then the time to restart the cluster after
+// all nodes are killed.
+func heldTrial(ctx context.Context, c *cluster, s scale, j job) (metrics, error) {
+	return measureHeld(ctx, c, s, j, func(metrics) error { return nil })
 }
 
-// whileHeld does that, and calls during between the two, for further figures.
-func whileHeld(ctx context.Context, c *cluster, s scale, o order, during func(figures) error) (_ figures, err error) {
-	o.Work, o.Clients, o.Locks, o.TTL, o.Warmup = "hold", 64, s.Locks, 5*time.Minute, s.Settle
-	holders, f, err := employ(ctx, o)
+// measureHeld implements heldTrial. It calls beforeRestart while the locks are held, so that the
+// caller can add metrics.
+func measureHeld(
+	ctx context.Context,
+	c *cluster,
+	s scale,
+	j job,
+	beforeRestart func(metrics) error,
+) (_ metrics, err error) {
+	j.Workload, j.Clients, j.Locks, j.TTL, j.Warmup = "hold", 64, s.Locks, 5*time.Minute, s.Settle
+	holders, st, err := startWorker(ctx, j)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, holders.dismiss()) }()
+	defer func() { err = errors.Join(err, holders.kill()) }()
 	var bytes []float64
-	for _, n := range f.Growth {
-		bytes = append(bytes, float64(n)/float64(f.Held))
+	for _, n := range st.RSSGrowth {
+		bytes = append(bytes, float64(n)/float64(st.HeldLocks))
 	}
-	found := figures{"bytes": rig.Median(bytes)}
-	if err := during(found); err != nil {
+	m := metrics{"bytes": rig.Median(bytes)}
+	if err := beforeRestart(m); err != nil {
 		return nil, err
 	}
-	if err := kill(c.nodes...); err != nil {
+	if err := killNodes(c.nodes...); err != nil {
 		return nil, err
 	}
-	began := time.Now()
-	o.Work, o.TTL = "probe", 15*time.Second
-	prober, _, err := employ(ctx, o)
+	start := time.Now()
+	j.Workload, j.TTL = "probe", 15*time.Second
+	prober, _, err := startWorker(ctx, j)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, prober.dismiss()) }()
+	defer func() { err = errors.Join(err, prober.kill()) }()
 	if err := c.start(ctx); err != nil {
 		return nil, err
 	}
-	if f, err = prober.next(); err != nil {
+	if st, err = prober.next(); err != nil {
 		return nil, err
 	}
-	found["restart"] = f.Tries[0].Granted.Sub(began).Seconds()
-	return found, nil
+	m["restart"] = st.Attempts[0].Granted.Sub(start).Seconds()
+	return m, nil
 }
 
-// leaderTrial kills leaders while clients ask for locks at a steady pace.
-func leaderTrial(ctx context.Context, c *cluster, s scale, o order) (_ figures, err error) {
-	const apart, recovers = 700 * time.Millisecond, 4 * time.Second
-	o.Work, o.Clients = "ask", 8
-	askers, _, err := employ(ctx, o)
+// leaderTrial repeatedly kills the leader while clients acquire locks at a fixed rate.
+func leaderTrial(ctx context.Context, c *cluster, s scale, j job) (_ metrics, err error) {
+	const killDelay, recoveryTime = 700 * time.Millisecond, 4 * time.Second
+	j.Workload, j.Clients = "open-loop", 8
+	clients, _, err := startWorker(ctx, j)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, askers.dismiss()) }()
+	defer func() { err = errors.Join(err, clients.kill()) }()
 	var kills []time.Time
 	for range s.Kills {
-		leader, err := c.leader(ctx)
+		leader, err := c.waitLeader(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if err := rig.Sleep(ctx, apart+rand.N(apart)); err != nil {
+		if err := rig.Sleep(ctx, killDelay+rand.N(killDelay)); err != nil {
 			return nil, err
 		}
 		kills = append(kills, time.Now())
-		if err := kill(leader); err != nil {
+		if err := killNodes(leader); err != nil {
 			return nil, err
 		}
-		if err := rig.Sleep(ctx, recovers); err != nil {
+		if err := rig.Sleep(ctx, recoveryTime); err != nil {
 			return nil, err
 		}
 		if err := c.start(ctx); err != nil {
 			return nil, err
 		}
 	}
-	f, err := askers.finish()
+	st, err := clients.finish()
 	if err != nil {
 		return nil, err
 	}
-	return recovery(kills, f.Tries)
+	return failoverMetrics(kills, st.Attempts)
 }
 
-// recovery is how long it took from each kill to the first grant to somebody who asked after it, and how many tries
-// were lost, in all and by their errors.
-func recovery(kills []time.Time, tries []try) (figures, error) {
+// failoverMetrics computes the time from each kill to the first grant of an attempt that started
+// after the kill. It also counts failed attempts, in total and by error.
+func failoverMetrics(kills []time.Time, attempts []attempt) (metrics, error) {
 	var waits []float64
 	for _, killed := range kills {
 		var first time.Time
-		for _, t := range tries {
-			if t.Began.After(killed) && !t.Granted.IsZero() && (first.IsZero() || t.Granted.Before(first)) {
-				first = t.Granted
+		for _, a := range attempts {
+			if a.Start.After(killed) && !a.Granted.IsZero() && (first.IsZero() || a.Granted.Before(first)) {
+				first = a.Granted
 			}
 		}
 		if first.IsZero() {
-			return nil, errors.New("nothing was granted after a kill")
+			return nil, errors.New("no lock was granted after a leader kill")
 		}
 		waits = append(waits, millis(first.Sub(killed)))
 	}
-	f := figures{"leader": rig.Median(waits), "leader-worst": slices.Max(waits), "lost": 0}
-	for _, t := range tries {
-		if t.Error != "" {
-			f["lost"]++
-			f["lost: "+t.Error]++
+	m := metrics{"leader": rig.Median(waits), "leader-worst": slices.Max(waits), "lost": 0}
+	for _, a := range attempts {
+		if a.Error != "" {
+			m["lost"]++
+			m["lost: "+a.Error]++
 		}
 	}
-	return f, nil
+	return m, nil
 }
 
-// holderTrial kills clients that hold locks for which others wait.
-func holderTrial(ctx context.Context, _ *cluster, s scale, o order) (_ figures, err error) {
-	o.Clients, o.TTL = s.Holders, 5*time.Second
-	o.Work = "keep"
-	keepers, _, err := employ(ctx, o)
+// holderTrial kills clients that hold contended locks and measures the time until the waiters are
+// granted the locks.
+func holderTrial(ctx context.Context, _ *cluster, s scale, j job) (_ metrics, err error) {
+	j.Clients, j.TTL = s.Holders, 5*time.Second
+	j.Workload = "holders"
+	holders, _, err := startWorker(ctx, j)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, keepers.dismiss()) }()
-	o.Work, o.TTL = "await", 15*time.Second
-	waiters, _, err := employ(ctx, o)
+	defer func() { err = errors.Join(err, holders.kill()) }()
+	j.Workload, j.TTL = "waiters", 15*time.Second
+	waiters, _, err := startWorker(ctx, j)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, waiters.dismiss()) }()
-	if err := rig.Sleep(ctx, rand.N(2*time.Second)); err != nil { // anywhere between two renewals
+	defer func() { err = errors.Join(err, waiters.kill()) }()
+	if err := rig.Sleep(ctx, rand.N(2*time.Second)); err != nil { // random point between renewals
 		return nil, err
 	}
 	killed := time.Now()
-	if err := keepers.dismiss(); err != nil {
+	if err := holders.kill(); err != nil {
 		return nil, err
 	}
-	f, err := waiters.next()
+	st, err := waiters.next()
 	if err != nil {
 		return nil, err
 	}
 	var waits []float64
-	for _, t := range f.Tries {
-		if t.Granted.Before(killed) {
-			return nil, errors.New("a lock was granted while its holder lived")
+	for _, a := range st.Attempts {
+		if a.Granted.Before(killed) {
+			return nil, errors.New("lock was granted while its holder was still alive")
 		}
-		waits = append(waits, millis(t.Granted.Sub(killed)))
+		waits = append(waits, millis(a.Granted.Sub(killed)))
 	}
-	return figures{"holder": rig.Median(waits), "holder-worst": slices.Max(waits)}, nil
+	return metrics{"holder": rig.Median(waits), "holder-worst": slices.Max(waits)}, nil
 }
 
 func total(counts []uint64) (sum float64) {

@@ -22,10 +22,11 @@ import (
 	"github.com/lockd/lockd/raft/wal"
 )
 
-var cluster = [16]byte{'r', 'e', 'l', 'a', 'y'}
+var clusterID = [16]byte{'r', 'e', 'l', 'a', 'y'}
 
-// child runs the members of a job. The process of the leader measures and ends; the other one ends with its parent.
-func child(ctx context.Context) error {
+// childMain runs the members assigned to this process by the job in childEnv. The leader process
+// takes the measurement and exits. The other process runs until its parent stops it.
+func childMain(ctx context.Context) error {
 	var j job
 	if err := json.Unmarshal([]byte(os.Getenv(childEnv)), &j); err != nil {
 		return err
@@ -35,16 +36,16 @@ func child(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	all := slices.Concat(j.Config.Voters, j.Config.Learners)
-	var wires wires
+	peers := slices.Concat(j.Config.Voters, j.Config.Learners)
+	var conns connTracker
 	for i := j.First; i <= j.Last; i++ {
-		node, err := startNode(filepath.Join(dir, fmt.Sprint(i)), all[i], &j, &wires)
+		node, err := startNode(filepath.Join(dir, fmt.Sprint(i)), peers[i], &j, &conns)
 		if err != nil {
 			return fmt.Errorf("member %d: %w", i+1, err)
 		}
 		defer func() { _ = node.Close() }()
 		if i == 0 {
-			r, err := lead(ctx, node, &j, &wires)
+			r, err := measureLeader(ctx, node, &j, &conns)
 			if err != nil {
 				return err
 			}
@@ -55,8 +56,8 @@ func child(ctx context.Context) error {
 	return nil
 }
 
-func startNode(dir string, self raft.Peer, j *job, wires *wires) (*raft.Node, error) {
-	network, err := tcp.New(tcp.Options{Cluster: cluster, Self: self.ID, Listen: self.Address, Dial: wires.dial})
+func startNode(dir string, self raft.Peer, j *job, conns *connTracker) (*raft.Node, error) {
+	network, err := tcp.New(tcp.Options{Cluster: clusterID, Self: self.ID, Listen: self.Address, Dial: conns.dial})
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +68,9 @@ func startNode(dir string, self raft.Peer, j *job, wires *wires) (*raft.Node, er
 	if err != nil {
 		return nil, errors.Join(err, network.Close())
 	}
-	log, err := wal.Create(wal.Options{FS: disk, Identity: wal.Identity{Cluster: cluster, Peer: self.ID}, SegmentBytes: 4 << 20})
+	log, err := wal.Create(
+		wal.Options{FS: disk, Identity: wal.Identity{Cluster: clusterID, Peer: self.ID}, SegmentBytes: 4 << 20},
+	)
 	if err != nil {
 		return nil, errors.Join(err, network.Close())
 	}
@@ -80,13 +83,16 @@ func startNode(dir string, self raft.Peer, j *job, wires *wires) (*raft.Node, er
 	}
 	core := raft.Options{ID: self.ID, Seed: uint64(self.ID.Node)}
 	if self.ID != j.Config.Voters[0].ID {
-		core.ElectionTimeout = 20 * time.Second // so that the first member leads
+		core.ElectionTimeout = 20 * time.Second // let the first member win the election
 	}
-	return raft.Start(raft.NodeOptions{Core: core, Storage: log, Transport: relay.New(network, o), Machine: &nothing{}})
+	return raft.Start(
+		raft.NodeOptions{Core: core, Storage: log, Transport: relay.New(network, o), Machine: &nopMachine{}},
+	)
 }
 
-// lead measures while this process leads. It has no result if others were there first and elected one of them.
-func lead(ctx context.Context, node *raft.Node, j *job, wires *wires) (result, error) {
+// measureLeader waits for node to become the leader and then takes the measurement. It returns a
+// zero result if another node was elected first.
+func measureLeader(ctx context.Context, node *raft.Node, j *job, conns *connTracker) (result, error) {
 	for {
 		s, _, err := node.Status(ctx)
 		if err != nil {
@@ -100,69 +106,82 @@ func lead(ctx context.Context, node *raft.Node, j *job, wires *wires) (result, e
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	if _, err := load(ctx, node, j.Proposers, time.Second); err != nil { // until all have connected and caught up
+	// Warm up until all members have connected and caught up.
+	if _, err := runLoad(ctx, node, j.Proposers, time.Second); err != nil {
 		return result{}, err
 	}
-	cpu, bytes := cpuTime(), wires.sent()
-	took, err := load(ctx, node, j.Proposers, j.Window)
+	cpu, bytes := cpuTime(), conns.bytesSent()
+	latencies, err := runLoad(ctx, node, j.Proposers, j.Window)
 	if err != nil {
 		return result{}, err
 	}
-	slices.Sort(took)
-	return result{Entries: len(took), CPU: cpuTime() - cpu, Bytes: wires.sent() - bytes, P50: took[len(took)/2]}, nil
+	slices.Sort(latencies)
+	return result{
+		Entries: len(latencies),
+		CPU:     cpuTime() - cpu,
+		Bytes:   conns.bytesSent() - bytes,
+		P50:     latencies[len(latencies)/2],
+	}, nil
 }
 
-// load proposes for a while and returns how long each commit took.
-func load(ctx context.Context, node *raft.Node, proposers int, window time.Duration) (all []time.Duration, err error) {
+// runLoad submits proposals for the duration of window and returns the commit latencies.
+func runLoad(
+	ctx context.Context,
+	node *raft.Node,
+	proposers int,
+	window time.Duration,
+) (latencies []time.Duration, err error) {
 	var wg sync.WaitGroup
-	var mu sync.Mutex // guards the results
-	end := time.Now().Add(window)
+	var mu sync.Mutex // guards latencies and err
+	deadline := time.Now().Add(window)
 	for range proposers {
 		wg.Go(func() {
 			data := make([]byte, 100)
-			for time.Now().Before(end) {
-				began := time.Now()
-				_, failed := node.Propose(ctx, raft.Proposal{Data: data})
+			for time.Now().Before(deadline) {
+				start := time.Now()
+				_, proposeErr := node.Propose(ctx, raft.Proposal{Data: data})
 				mu.Lock()
-				all, err = append(all, time.Since(began)), errors.Join(err, failed)
+				latencies, err = append(latencies, time.Since(start)), errors.Join(err, proposeErr)
 				mu.Unlock()
-				if failed != nil {
+				if proposeErr != nil {
 					return
 				}
 			}
 		})
 	}
 	wg.Wait()
-	return all, err
+	return latencies, err
 }
 
 func cpuTime() time.Duration {
 	var r syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &r) // cannot fail for oneself
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &r) // cannot fail for RUSAGE_SELF
 	return time.Duration(r.Utime.Nano() + r.Stime.Nano())
 }
 
-// wires are the connections that this process has dialed. A node sends on no others.
-type wires struct {
-	mu  sync.Mutex // guards the field below
-	all []*net.TCPConn
+// connTracker records the connections that this process dials. Nodes send only on connections that
+// they dialed.
+type connTracker struct {
+	mu    sync.Mutex // guards conns
+	conns []*net.TCPConn
 }
 
-func (w *wires) dial(ctx context.Context, address string) (net.Conn, error) {
+func (w *connTracker) dial(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		w.mu.Lock()
-		w.all = append(w.all, tcp)
+		w.conns = append(w.conns, tcp)
 		w.mu.Unlock()
 	}
 	return conn, err
 }
 
-// sent asks the kernel how many bytes have been acknowledged on the connections that are open.
-func (w *wires) sent() (bytes uint64) {
+// bytesSent returns the number of bytes acknowledged on the open connections, according to
+// TCP_INFO.
+func (w *connTracker) bytesSent() (bytes uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, conn := range w.all {
+	for _, conn := range w.conns {
 		raw, err := conn.SyscallConn()
 		if err != nil {
 			continue
@@ -176,25 +195,26 @@ func (w *wires) sent() (bytes uint64) {
 	return bytes
 }
 
-// nothing is a state machine without a state; what it has applied counts as durable, so that the log is compacted.
-type nothing struct {
-	mu   sync.Mutex // guards the field below
-	mark raft.Mark
+// nopMachine is a stateless state machine. It reports applied entries as durable so that the log is
+// compacted.
+type nopMachine struct {
+	mu   sync.Mutex // guards meta
+	meta raft.Mark
 }
 
-func (m *nothing) Apply(b raft.Batch) {
+func (m *nopMachine) Apply(b raft.Batch) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.mark = raft.Mark{Position: b.Entries[len(b.Entries)-1].Position(), Config: b.Config}
+	m.meta = raft.Mark{Position: b.Entries[len(b.Entries)-1].Position(), Config: b.Config}
 }
 
-func (m *nothing) Mark() raft.Mark {
+func (m *nopMachine) Mark() raft.Mark {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.mark
+	return m.meta
 }
 
-func (*nothing) Snapshot() (raft.Snapshot, error) { return nil, errors.ErrUnsupported }
-func (*nothing) Restore(raft.Mark, io.Reader) (raft.Installation, error) {
+func (*nopMachine) Snapshot() (raft.Snapshot, error) { return nil, errors.ErrUnsupported }
+func (*nopMachine) Restore(raft.Mark, io.Reader) (raft.Installation, error) {
 	return nil, errors.ErrUnsupported
 }

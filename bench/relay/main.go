@@ -1,7 +1,10 @@
-// Command relay compares a leader that reaches its members by package raft/relay with one that sends to each of them.
+// Command relay compares a leader that replicates through package raft/relay with a leader that
+// sends directly to every member.
 //
-// Three voters and a growing number of learners run in two processes, the leader alone in one of them: its CPU time and the bytes that it
-// sends are its own. Both ways are measured in turn in each round; ratios are medians of pairs from the same round.
+// The cluster has three voters and a varying number of learners. The leader runs in its own
+// process, so that CPU time and bytes sent can be attributed to it, and the other members share a
+// second process. Each round measures both modes. The reported ratios are medians of the per-round
+// ratios.
 //
 //	go run ./relay -members 5,10,20,33,50 -rounds 3 -seconds 3 -svg ../docs/relay.svg
 package main
@@ -23,25 +26,25 @@ import (
 )
 
 const (
-	childEnv = "LOCKD_BENCH_RELAY" // its value is a job
+	childEnv = "LOCKD_BENCH_RELAY" // holds a JSON-encoded job
 	voters   = 3
 )
 
-// job is what a child process does.
+// job describes the work of a child process.
 type job struct {
 	Config      raft.Config
-	First, Last int  // members that run in it; the first one leads
-	Relay       bool // else everything is sent directly
+	First, Last int  // inclusive range of members to run; member 0 is the leader
+	Relay       bool // use relays instead of sending directly
 	Proposers   int
 	Window      time.Duration
 }
 
-// result is what the leader's process has measured.
+// result holds the statistics measured in the leader process.
 type result struct {
 	Entries int
 	CPU     time.Duration
 	Bytes   uint64
-	P50     time.Duration // of a commit
+	P50     time.Duration // median commit latency
 }
 
 func main() {
@@ -49,7 +52,7 @@ func main() {
 	defer stop()
 	run := compare
 	if os.Getenv(childEnv) != "" {
-		run = child
+		run = childMain
 	}
 	if err := run(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "relay:", err)
@@ -59,48 +62,61 @@ func main() {
 }
 
 func compare(ctx context.Context) error {
-	members := flag.String("members", "5,10,20,33,50", "sizes of the cluster, with commas")
-	rounds := flag.Int("rounds", 3, "how often every cell is measured")
-	proposers := flag.Int("proposers", 16, "proposals at a time")
-	seconds := flag.Float64("seconds", 3, "length of the measured window")
-	svg := flag.String("svg", "", "draw the figures into this file")
+	members := flag.String("members", "5,10,20,33,50", "comma-separated cluster sizes")
+	rounds := flag.Int("rounds", 3, "number of times to repeat each measurement")
+	proposers := flag.Int("proposers", 16, "number of concurrent proposers")
+	seconds := flag.Float64("seconds", 3, "length of the measurement window in seconds")
+	svg := flag.String("svg", "", "write charts of the results to this SVG file")
 	flag.Parse()
-	curves := newCurves()
-	fmt.Println("| members | CPU of the leader for an entry | bytes for an entry | latency of a commit |\n|---|---|---|---|")
+	plot := newResultChart()
+	fmt.Println("| members | leader CPU per entry | bytes per entry | commit latency |\n|---|---|---|---|")
 	for size := range strings.SplitSeq(*members, ",") {
 		n, err := strconv.Atoi(size)
 		if err != nil || n < voters || n > raft.MaxPeers {
-			return fmt.Errorf("%q is no number of members from %d to %d", size, voters, raft.MaxPeers)
+			return fmt.Errorf("invalid cluster size %q (want %d to %d)", size, voters, raft.MaxPeers)
 		}
-		var by, direct [3][]float64
+		var relayed, direct [3][]float64
 		for range *rounds {
-			for relay, figures := range map[bool]*[3][]float64{false: &direct, true: &by} {
+			for relay, values := range map[bool]*[3][]float64{false: &direct, true: &relayed} {
 				var r result
 				for err = nil; err == nil && r.Entries == 0; {
-					r, err = measure(ctx, n, job{Relay: relay, Proposers: *proposers, Window: time.Duration(*seconds * float64(time.Second))})
+					r, err = measure(
+						ctx,
+						n,
+						job{
+							Relay:     relay,
+							Proposers: *proposers,
+							Window:    time.Duration(*seconds * float64(time.Second)),
+						},
+					)
 				}
 				if err != nil {
 					return fmt.Errorf("%d members: %w", n, err)
 				}
 				entries := float64(r.Entries)
-				for i, f := range []float64{r.CPU.Seconds() * 1e6 / entries, float64(r.Bytes) / entries, r.P50.Seconds() * 1e3} {
-					figures[i] = append(figures[i], f)
+				for i, f := range []float64{
+					r.CPU.Seconds() * 1e6 / entries,
+					float64(r.Bytes) / entries,
+					r.P50.Seconds() * 1e3,
+				} {
+					values[i] = append(values[i], f)
 				}
 			}
 		}
-		curves.add(n, &by, &direct)
+		plot.add(n, &relayed, &direct)
 		cell := func(i int, unit string) string {
-			return fmt.Sprintf("%.2f × (%.3g : %.3g %s)", 1/rig.Ahead(by[i], direct[i], false), rig.Median(by[i]), rig.Median(direct[i]), unit)
+			return fmt.Sprintf("%.2f × (%.3g : %.3g %s)", 1/rig.MedianAdvantage(relayed[i], direct[i], false),
+				rig.Median(relayed[i]), rig.Median(direct[i]), unit)
 		}
 		fmt.Printf("| %d | %s | %s | %s |\n", n, cell(0, "µs"), cell(1, "B"), cell(2, "ms"))
 	}
 	if *svg == "" {
 		return nil
 	}
-	return curves.draw(*svg)
+	return plot.writeFile(*svg)
 }
 
-// measure runs a cluster of n members in two processes.
+// measure benchmarks a cluster of n members, split across two processes.
 func measure(ctx context.Context, n int, j job) (result, error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -116,18 +132,18 @@ func measure(ctx context.Context, n int, j job) (result, error) {
 			j.Config.Learners = append(j.Config.Learners, p)
 		}
 	}
-	others, leads := j, j
-	others.First, others.Last, leads.Last = 1, n-1, 0
-	rest, err := start(ctx, others)
+	followersJob, leaderJob := j, j
+	followersJob.First, followersJob.Last, leaderJob.Last = 1, n-1, 0
+	followers, err := childCommand(ctx, followersJob)
 	if err != nil {
 		return result{}, err
 	}
-	rest.Stderr = os.Stderr
-	if err := rest.Start(); err != nil {
+	followers.Stderr = os.Stderr
+	if err := followers.Start(); err != nil {
 		return result{}, err
 	}
-	defer func() { stop(); _ = rest.Wait() }()
-	leader, err := start(ctx, leads)
+	defer func() { stop(); _ = followers.Wait() }()
+	leader, err := childCommand(ctx, leaderJob)
 	if err != nil {
 		return result{}, err
 	}
@@ -143,7 +159,7 @@ func measure(ctx context.Context, n int, j job) (result, error) {
 	return r, nil
 }
 
-func start(ctx context.Context, j job) (*exec.Cmd, error) {
+func childCommand(ctx context.Context, j job) (*exec.Cmd, error) {
 	b, err := json.Marshal(j)
 	if err != nil {
 		return nil, err

@@ -8,38 +8,40 @@ import (
 	"strings"
 )
 
-// Program is a server to be built: a main package.
-type Program struct {
-	Name    string // of the file
+// Binary describes a server executable to build.
+type Binary struct {
+	Name    string // file name of the executable
 	Package string
-	Module  string // whose versions of dependencies it is built with; default those of this module
+	// Module is the module whose dependency versions are used for the build. If empty, the current
+	// module is used.
+	Module string
 }
 
-// Build compiles programs into dir and returns their files by their names.
-func Build(ctx context.Context, dir string, programs ...Program) (map[string]string, error) {
+// Build compiles the binaries into dir and returns their paths, keyed by name.
+func Build(ctx context.Context, dir string, binaries ...Binary) (map[string]string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
 	}
-	files := map[string]string{}
-	for _, p := range programs {
-		if files[p.Name] != "" {
+	paths := map[string]string{}
+	for _, p := range binaries {
+		if paths[p.Name] != "" {
 			continue
 		}
-		files[p.Name] = filepath.Join(dir, p.Name)
-		where := ""
+		paths[p.Name] = filepath.Join(dir, p.Name)
+		moduleDir := ""
 		if p.Module != "" {
 			out, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", p.Module).Output()
 			if err != nil {
 				return nil, fmt.Errorf("find %s: %w", p.Module, err)
 			}
-			where = strings.TrimSpace(string(out))
+			moduleDir = strings.TrimSpace(string(out))
 		}
-		cmd := exec.CommandContext(ctx, "go", "build", "-o", files[p.Name], p.Package)
-		cmd.Dir = where
+		cmd := exec.CommandContext(ctx, "go", "build", "-o", paths[p.Name], p.Package)
+		cmd.Dir = moduleDir
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("build %s: %w: %s", p.Package, err, out)
 		}
 	}
-	return files, nil
+	return paths, nil
 }

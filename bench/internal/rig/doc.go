@@ -1,3 +1,3 @@
-// Package rig is what the benchmarks have in common: what machine they run on, how busy it is, how servers are built and
-// started, and how rounds of several systems are compared.
+// Package rig provides helpers shared by the benchmarks. It describes the host, measures resource
+// usage, builds and starts servers, and compares results across rounds.
 package rig

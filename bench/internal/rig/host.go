@@ -10,20 +10,26 @@ import (
 	"time"
 )
 
-// Host is where a comparison was made, and of what.
+// Host describes the machine and software versions used for a benchmark run.
 type Host struct {
 	Time    time.Time
 	CPUs    int
 	Model   string
 	Kernel  string
 	Go      string
-	Load    string            // averages of the run queue over 1, 5 and 15 minutes, before
-	Modules map[string]string // versions of the modules compared
+	Load    string            // 1-, 5- and 15-minute load averages before the run
+	Modules map[string]string // versions of the compared modules, by module path
 }
 
-// ThisHost describes the machine, and names the versions of the modules compared that this program was built with.
-func ThisHost(compared ...string) Host {
-	h := Host{Time: time.Now().UTC().Truncate(time.Second), CPUs: runtime.NumCPU(), Go: runtime.Version(), Modules: map[string]string{}}
+// ThisHost describes the current machine. It includes the versions of the given modules that are
+// linked into this binary.
+func ThisHost(modules ...string) Host {
+	h := Host{
+		Time:    time.Now().UTC().Truncate(time.Second),
+		CPUs:    runtime.NumCPU(),
+		Go:      runtime.Version(),
+		Modules: map[string]string{},
+	}
 	h.Kernel = firstLine("/proc/sys/kernel/osrelease")
 	h.Load = strings.Join(strings.Fields(firstLine("/proc/loadavg"))[:3], " ")
 	if b, err := os.ReadFile("/proc/cpuinfo"); err == nil {
@@ -36,7 +42,7 @@ func ThisHost(compared ...string) Host {
 	}
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, m := range info.Deps {
-			if slices.Contains(compared, m.Path) {
+			if slices.Contains(modules, m.Path) {
 				h.Modules[m.Path] = m.Version
 			}
 		}
@@ -44,9 +50,10 @@ func ThisHost(compared ...string) Host {
 	return h
 }
 
-// String is one line for the head of a table.
+// String returns a one-line summary for a report header.
 func (h Host) String() string {
-	return fmt.Sprintf("%s; %d CPUs, %s; kernel %s; %s; load before: %s", h.Time.Format(time.RFC3339), h.CPUs, h.Model, h.Kernel, h.Go, h.Load)
+	return fmt.Sprintf("%s; %d CPUs, %s; kernel %s; %s; initial load average: %s",
+		h.Time.Format(time.RFC3339), h.CPUs, h.Model, h.Kernel, h.Go, h.Load)
 }
 
 func firstLine(file string) string {

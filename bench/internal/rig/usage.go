@@ -12,11 +12,11 @@ import (
 	"time"
 )
 
-// tick is the unit in which Linux counts CPU time in /proc.
+// tick is the unit of the CPU times in /proc.
 const tick = 10 * time.Millisecond
 
-// MachineTime returns how long the CPUs of the machine have been busy: the first line of /proc/stat counts user, nice,
-// system, idle, iowait, irq, softirq and steal.
+// MachineTime returns the total time that the machine's CPUs have been busy. It parses the first
+// line of /proc/stat, whose columns are user, nice, system, idle, iowait, irq, softirq and steal.
 func MachineTime() (time.Duration, error) {
 	const file, columns, idle, iowait = "/proc/stat", 8, 3, 4
 	b, err := os.ReadFile(file)
@@ -41,9 +41,9 @@ func MachineTime() (time.Duration, error) {
 	return time.Duration(sum) * tick, nil
 }
 
-// ProcessTime returns the CPU time, user and system, that the processes have used so far.
+// ProcessTime returns the total user and system CPU time of the given processes.
 func ProcessTime(pids ...int) (time.Duration, error) {
-	const utime, stime = 11, 12 // counted from the field behind the name
+	const utime, stime = 11, 12 // field indexes, counted after the command name
 	var sum int64
 	for _, pid := range pids {
 		file := fmt.Sprintf("/proc/%d/stat", pid)
@@ -51,10 +51,10 @@ func ProcessTime(pids ...int) (time.Duration, error) {
 		if err != nil {
 			return 0, err
 		}
-		// The name stands in parentheses and may hold anything, parentheses too.
+		// The command name is in parentheses and may itself contain spaces and parentheses.
 		fields := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:]))
 		if len(fields) <= stime {
-			return 0, fmt.Errorf("%s: %d fields", file, len(fields))
+			return 0, fmt.Errorf("%s: too few fields (%d)", file, len(fields))
 		}
 		for _, f := range fields[utime : stime+1] {
 			n, err := strconv.ParseInt(f, 10, 64)
@@ -67,8 +67,8 @@ func ProcessTime(pids ...int) (time.Duration, error) {
 	return time.Duration(sum) * tick, nil
 }
 
-// Resident returns the bytes of memory that a process has in RAM.
-func Resident(pid int) (int64, error) {
+// RSS returns the resident set size of a process in bytes.
+func RSS(pid int) (int64, error) {
 	file := fmt.Sprintf("/proc/%d/status", pid)
 	b, err := os.ReadFile(file)
 	if err != nil {
@@ -83,29 +83,29 @@ func Resident(pid int) (int64, error) {
 			return kib << 10, nil
 		}
 	}
-	return 0, fmt.Errorf("%s: no VmRSS; has process %d ended?", file, pid)
+	return 0, fmt.Errorf("%s: no VmRSS line; process %d may have exited", file, pid)
 }
 
-// AwaitQuiet returns when the machine has been nearly idle for a moment, or when patience ends.
-func AwaitQuiet(ctx context.Context, patience time.Duration) error {
-	const moment, busy = 300 * time.Millisecond, 0.2 // of one CPU
-	for end := time.Now().Add(patience); time.Now().Before(end); {
+// WaitIdle waits until the machine is nearly idle. It returns nil if the timeout expires first.
+func WaitIdle(ctx context.Context, timeout time.Duration) error {
+	const interval, threshold = 300 * time.Millisecond, 0.2 // threshold is a fraction of one CPU
+	for deadline := time.Now().Add(timeout); time.Now().Before(deadline); {
 		before, err := MachineTime()
 		if err != nil {
 			return err
 		}
-		if err := Sleep(ctx, moment); err != nil {
+		if err := Sleep(ctx, interval); err != nil {
 			return err
 		}
 		after, err := MachineTime()
-		if err != nil || (after-before).Seconds() < busy*moment.Seconds() {
+		if err != nil || (after-before).Seconds() < threshold*interval.Seconds() {
 			return err
 		}
 	}
 	return nil
 }
 
-// Sleep waits for d, or until ctx ends.
+// Sleep waits until d has elapsed or ctx is done.
 func Sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -117,21 +117,22 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// RefuseMemory fails for a file system in memory, where a flush costs nothing.
-func RefuseMemory(dir string) error {
+// CheckOnDisk returns an error if dir is on an in-memory file system, where fsync is a no-op.
+func CheckOnDisk(dir string) error {
 	const tmpfs, ramfs = 0x01021994, 0x858458f6
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
 		return fmt.Errorf("statfs %s: %w", dir, err)
 	}
 	if s.Type == tmpfs || s.Type == ramfs {
-		return fmt.Errorf("%s is in memory, where a flush costs nothing: use -dir", dir)
+		return fmt.Errorf("%s is on an in-memory file system, where fsync is a no-op; use -dir", dir)
 	}
 	return nil
 }
 
-// Switches returns how often the threads of the processes have given up a CPU or were taken from it. Threads that have ended are not in it.
-func Switches(pids ...int) (sum int64, err error) {
+// ContextSwitches returns the total number of voluntary and involuntary context switches of the
+// given processes. Threads that have exited are not counted.
+func ContextSwitches(pids ...int) (sum int64, err error) {
 	for _, pid := range pids {
 		files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid))
 		if err != nil {
@@ -140,7 +141,7 @@ func Switches(pids ...int) (sum int64, err error) {
 		for _, file := range files {
 			b, err := os.ReadFile(file)
 			if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
-				continue // the thread has ended
+				continue // the thread has exited
 			}
 			if err != nil {
 				return 0, err

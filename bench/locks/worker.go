@@ -1,0 +1,169 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"time"
+
+	"github.com/lockd/lockd/bench/internal/rig"
+)
+
+// childEnv is set in the environment of a worker process, which runs the clients. The worker reads
+// a job from standard input and writes its stats to standard output, both as JSON. Closing standard
+// input signals the worker to stop.
+const childEnv = "LOCKD_BENCH_CLIENTS"
+
+// job describes the workload that a worker process runs.
+type job struct {
+	System     string
+	Workload   string // key in workloads
+	Endpoints  []string
+	Pprof      []string // pprof addresses of the nodes
+	ServerPIDs []int    // PIDs of the nodes
+	Clients    int      // number of sessions, each with its own connection
+	Locks      int      // total number of locks for the hold and probe workloads
+	ValueSize  int      // size of each lock's value in bytes
+	TTL        time.Duration
+	Warmup     time.Duration
+	Window     time.Duration // length of the measurement window
+	Profile    profile
+	Isolate    bool // run each process in its own scheduling group
+}
+
+// stats holds a worker's measurements. Each workload sets only the relevant fields. CPU times and
+// counts cover the measurement window.
+type stats struct {
+	Window       time.Duration // actual length of the window
+	ServerCPU    time.Duration
+	ClientCPU    time.Duration
+	OtherCPU     time.Duration // CPU time of all other processes
+	Switches     int64         // context switches in the servers
+	P50, P99     time.Duration // latency of an acquire-release pair
+	Grants       []uint64      // grants per client
+	Attempts     []attempt
+	LostSessions int
+	HeldLocks    int
+	RSSGrowth    []int64 // increase in each server's RSS, in bytes
+}
+
+// attempt records one attempt to acquire a lock. It uses wall-clock times, because they are
+// compared with times from another process.
+type attempt struct {
+	Start, Granted time.Time
+	Error          string // empty on success
+}
+
+// workload is the function that a worker runs. It calls ready once, when its clients have started.
+// A workload without a fixed duration runs until stop is closed.
+type workload func(ctx context.Context, j job, ready func(stats) error, stop <-chan struct{}) (stats, error)
+
+var workloads = map[string]workload{
+	"pairs":     runPairs,
+	"queue":     runQueue,
+	"idle":      runIdle,
+	"hold":      runHold,
+	"holders":   runHolders,
+	"waiters":   runWaiters,
+	"open-loop": runOpenLoop,
+	"probe":     runProbe,
+}
+
+// worker is a running process that hosts clients.
+type worker struct {
+	process *rig.Process
+	in      io.Closer
+	out     *json.Decoder
+}
+
+// startWorker starts a worker process and waits until it is ready. It returns the worker and its
+// initial stats.
+func startWorker(ctx context.Context, j job) (_ *worker, initial stats, err error) {
+	executable, err := os.Executable()
+	if err != nil {
+		return nil, initial, err
+	}
+	cmd := exec.CommandContext(ctx, executable)
+	cmd.Env = append(os.Environ(), childEnv+"=1")
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		return nil, initial, err
+	}
+	outRead, outWrite := io.Pipe()
+	cmd.Stdout = outWrite
+	p, err := rig.Launch(cmd, j.Isolate)
+	if err != nil {
+		return nil, initial, err
+	}
+	go func() {
+		<-p.Done()
+		_ = outWrite.Close() // never fails
+	}()
+	w := &worker{p, in, json.NewDecoder(outRead)}
+	if err := json.NewEncoder(in).Encode(j); err != nil {
+		return nil, initial, errors.Join(err, w.kill())
+	}
+	if initial, err = w.next(); err != nil {
+		return nil, initial, errors.Join(err, w.kill())
+	}
+	return w, initial, nil
+}
+
+// next waits for the worker's next stats and returns them.
+func (w *worker) next() (st stats, err error) {
+	if err := w.out.Decode(&st); err != nil {
+		<-w.process.Done()
+		return st, fmt.Errorf("worker: %w", errors.Join(err, w.process.CheckAlive()))
+	}
+	return st, nil
+}
+
+// finish signals the worker to stop and returns its final stats.
+func (w *worker) finish() (stats, error) {
+	err := w.in.Close()
+	st, e := w.next()
+	return st, errors.Join(err, e)
+}
+
+// kill terminates the worker immediately.
+func (w *worker) kill() error { return w.process.Kill() }
+
+// runJob runs a job to completion in a new worker.
+func runJob(ctx context.Context, j job) (stats, error) {
+	w, _, err := startWorker(ctx, j)
+	if err != nil {
+		return stats{}, err
+	}
+	st, err := w.next()
+	return st, errors.Join(err, w.kill())
+}
+
+// workerMain is the entry point of a worker process.
+func workerMain(ctx context.Context, in io.Reader, out io.Writer) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	input := json.NewDecoder(in)
+	var j job
+	if err := input.Decode(&j); err != nil {
+		return fmt.Errorf("decode job: %w", err)
+	}
+	stop := make(chan struct{})
+	go func() {
+		defer close(stop)
+		_, _ = io.Copy(io.Discard, in) // stop on EOF or any error
+	}()
+	run, ok := workloads[j.Workload]
+	if !ok {
+		return fmt.Errorf("unknown workload %q", j.Workload)
+	}
+	output := json.NewEncoder(out)
+	st, err := run(ctx, j, func(st stats) error { return output.Encode(st) }, stop)
+	if err != nil {
+		return fmt.Errorf("%s: %w", j.Workload, err)
+	}
+	return output.Encode(st)
+}

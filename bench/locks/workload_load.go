@@ -1,0 +1,240 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockd/lockd/bench/internal/rig"
+)
+
+// connectAll opens the job's sessions, rotating the endpoint list for each session. If pinned is
+// set, each session uses only its first endpoint.
+func connectAll(ctx context.Context, j job, pinned bool) ([]session, error) {
+	const concurrency = 32
+	s, err := systemByName(j.System)
+	if err != nil {
+		return nil, err
+	}
+	sessions := make([]session, j.Clients)
+	err = inParallel(ctx, concurrency, len(sessions), func(ctx context.Context, i int) (err error) {
+		first := i % len(j.Endpoints)
+		endpoints := slices.Concat(j.Endpoints[first:], j.Endpoints[:first])
+		if pinned {
+			endpoints = endpoints[:1]
+		}
+		sessions[i], err = s.connect(ctx, endpoints, j.TTL)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("connect: %w", err)
+	}
+	return sessions, nil
+}
+
+// inParallel calls f for each i in [0, n), with at most concurrency calls in flight. It stops at
+// the first error.
+func inParallel(ctx context.Context, concurrency, n int, f func(ctx context.Context, i int) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var wg sync.WaitGroup
+	var next atomic.Int64
+	for range min(concurrency, n) {
+		wg.Go(func() {
+			for i := int(next.Add(1)) - 1; i < n && ctx.Err() == nil; i = int(next.Add(1)) - 1 {
+				if err := f(ctx, i); err != nil {
+					cancel(fmt.Errorf("item %d: %w", i, err))
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return context.Cause(ctx)
+}
+
+// closeAll closes the sessions, with a timeout in case the cluster has been killed.
+func closeAll(ctx context.Context, sessions []session) error {
+	const concurrency, timeout = 64, 20 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return inParallel(ctx, concurrency, len(sessions),
+		func(ctx context.Context, i int) error { return sessions[i].close(ctx) })
+}
+
+// runPairs measures the rate at which clients acquire and release uncontended locks.
+func runPairs(ctx context.Context, j job, ready func(stats) error, _ <-chan struct{}) (stats, error) {
+	return closedLoop(ctx, j, ready, func(i int) string { return fmt.Sprintf("pairs/%010d", i) },
+		func() error { return nil })
+}
+
+// runQueue measures the handover rate of a single contended lock and verifies mutual exclusion.
+func runQueue(ctx context.Context, j job, ready func(stats) error, _ <-chan struct{}) (stats, error) {
+	var holders atomic.Int32
+	return closedLoop(ctx, j, ready, func(int) string { return "queue/one" }, func() error {
+		defer holders.Add(-1)
+		if n := holders.Add(1); n != 1 {
+			return fmt.Errorf("%d clients hold the lock concurrently", n)
+		}
+		return nil
+	})
+}
+
+// loop runs clients that acquire and release locks in a closed loop.
+type loop struct {
+	sessions  []session
+	value     []byte
+	name      func(runClient int) string
+	whileHeld func() error // called while a lock is held
+
+	start                  time.Time
+	windowStart, windowEnd time.Duration // measurement window, relative to start
+	latencies              [][]time.Duration
+}
+
+func closedLoop(
+	ctx context.Context, j job, ready func(stats) error, name func(int) string, whileHeld func() error,
+) (st stats, err error) {
+	sessions, err := connectAll(ctx, j, false)
+	if err != nil {
+		return st, err
+	}
+	l := &loop{
+		sessions: sessions, value: make([]byte,
+			j.ValueSize), name: name, whileHeld: whileHeld, windowStart: j.Warmup, windowEnd: j.Warmup + j.Window,
+		latencies: make([][]time.Duration, len(sessions)),
+	}
+	if err := ready(st); err != nil {
+		return st, err
+	}
+	if st, err = l.run(ctx, j); err != nil {
+		return st, err
+	}
+	return st, closeAll(ctx, sessions)
+}
+
+// run runs all clients until the measurement window ends.
+func (l *loop) run(ctx context.Context, j job) (st stats, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var wg sync.WaitGroup
+	l.start = time.Now()
+	for i := range l.sessions {
+		wg.Go(func() {
+			if err := l.runClient(ctx, i); err != nil {
+				cancel(fmt.Errorf("client %d: %w", i, err))
+			}
+		})
+	}
+	st, err = measureUsage(ctx, j, l.start.Add(l.windowStart), l.start.Add(l.windowEnd))
+	wg.Wait()
+	if err = errors.Join(err, context.Cause(ctx)); err != nil {
+		return st, err
+	}
+	var all []time.Duration
+	for _, latencies := range l.latencies {
+		st.Grants = append(st.Grants, uint64(len(latencies)))
+		all = append(all, latencies...)
+	}
+	if len(all) == 0 {
+		return st, errors.New("no acquire-release pair completed during the window")
+	}
+	slices.Sort(all)
+	st.P50, st.P99 = all[len(all)/2], all[len(all)*99/100]
+	return st, nil
+}
+
+func (l *loop) runClient(ctx context.Context, i int) error {
+	name := l.name(i)
+	for {
+		start := time.Since(l.start)
+		unlock, err := l.sessions[i].lock(ctx, name, l.value)
+		if err != nil {
+			return fmt.Errorf("lock: %w", err)
+		}
+		err = l.whileHeld()
+		if e := unlock(ctx); e != nil {
+			err = errors.Join(err, fmt.Errorf("unlock: %w", e))
+		}
+		if err != nil {
+			return err
+		}
+		end := time.Since(l.start)
+		if end >= l.windowEnd {
+			return nil
+		}
+		if end >= l.windowStart {
+			l.latencies[i] = append(l.latencies[i], end-start)
+		}
+	}
+}
+
+// measureUsage measures resource usage between from and to, and records any requested profiles.
+func measureUsage(ctx context.Context, j job, from, to time.Time) (st stats, err error) {
+	if err := rig.Sleep(ctx, time.Until(from)); err != nil {
+		return st, nil // the caller reports the context's cause
+	}
+	wait := j.Profile.record(ctx, j.Pprof, j.Window)
+	defer func() { err = errors.Join(err, wait()) }()
+	before, err := readUsage(j.ServerPIDs)
+	if err != nil {
+		return st, err
+	}
+	start := time.Now()
+	if err := rig.Sleep(ctx, time.Until(to)); err != nil {
+		return st, nil
+	}
+	st.Window = time.Since(start)
+	after, err := readUsage(j.ServerPIDs)
+	st.Switches = after.switches - before.switches
+	st.ServerCPU, st.ClientCPU, st.OtherCPU = after.servers-before.servers, after.clients-before.clients, max(0,
+		after.others-before.others)
+	return st, err
+}
+
+// usage holds cumulative CPU times and context switches.
+type usage struct {
+	servers, clients, others time.Duration
+	switches                 int64 // context switches in the servers
+}
+
+// readUsage returns the cumulative usage of the servers, of this process, and of the rest of the
+// machine.
+func readUsage(servers []int) (u usage, err error) {
+	if u.servers, err = rig.ProcessTime(servers...); err != nil {
+		return u, err
+	}
+	if u.clients, err = rig.ProcessTime(os.Getpid()); err != nil {
+		return u, err
+	}
+	if u.switches, err = rig.ContextSwitches(servers...); err != nil {
+		return u, err
+	}
+	all, err := rig.MachineTime()
+	u.others = all - u.clients - u.servers
+	return u, err
+}
+
+// runIdle measures the servers' CPU usage for idle sessions and counts the sessions that are lost.
+// It leaves the sessions open, so they end when the worker exits.
+func runIdle(ctx context.Context, j job, ready func(stats) error, _ <-chan struct{}) (st stats, err error) {
+	sessions, err := connectAll(ctx, j, true)
+	if err != nil {
+		return st, err
+	}
+	if err := ready(st); err != nil {
+		return st, err
+	}
+	from := time.Now().Add(j.Warmup)
+	st, err = measureUsage(ctx, j, from, from.Add(j.Window))
+	for _, s := range sessions {
+		if !s.alive() {
+			st.LostSessions++
+		}
+	}
+	return st, errors.Join(err, context.Cause(ctx))
+}
