@@ -1,3 +1,4 @@
-// Package integrations is a module of its own for what joins lockd with other systems: packages for operating systems, Kubernetes,
-// Prometheus and Grafana, databases. Their libraries stay out of the main module, and so out of every program that imports lockd.
+// Package integrations is the root of a module that tests lockd with other systems, such as
+// Kubernetes, Prometheus, Grafana and databases. It is a separate module so that programs that
+// import lockd do not depend on those systems' libraries.
 package integrations

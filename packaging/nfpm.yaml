@@ -1,4 +1,5 @@
-# The deb and the rpm. cmd/release runs nfpm in a directory with the files of one platform, and sets the variables.
+# nfpm configuration for the deb and rpm packages. cmd/release sets the variables and runs nfpm in a
+# directory that contains the files for one platform.
 name: lockd
 version: ${VERSION}
 arch: ${GOARCH}
@@ -7,8 +8,8 @@ maintainer: The lockd maintainers
 license: Apache-2.0
 description: |-
   distributed lock and leader-election service
-  lockd grants named locks, leases and leaderships, each with a fencing token.
-  One program is the daemon and the command line.
+  lockd provides named locks, leases and leader election with fencing tokens.
+  A single binary contains both the server and the command-line client.
 
 contents:
   - {src: lockd, dst: /usr/bin/lockd}
@@ -36,7 +37,7 @@ scripts:
 deb:
   predepends: [passwd]
 rpm:
-  buildhost: localhost # the default is the name of the machine, which would change the bytes
+  buildhost: localhost # the default is the host name, which would break reproducibility
 overrides:
   deb:
     depends: [procps]

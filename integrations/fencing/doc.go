@@ -1,4 +1,6 @@
-// Package fencing tests the examples of docs/fencing.md, as they stand on that page. There is no Go to import.
+// Package fencing tests the examples in docs/fencing.md, using the code exactly as it appears on
+// that page. The package contains only tests.
 //
-// The tests run on Linux, with PostgreSQL, sqlite3, curl, flock and Python 3.11. Object storage is a mock, and also MinIO if minio is on the PATH.
+// The tests require Linux, PostgreSQL, sqlite3, curl, flock and Python 3.11. The object storage
+// tests use a mock, and also MinIO if minio is in PATH.
 package fencing

@@ -33,33 +33,33 @@ func updateFile(ctx context.Context, token uint64, change func([]byte) []byte) e
 }
 
 func TestFiles(t *testing.T) {
-	need(t, "flock")
+	requirePrograms(t, "flock")
 	s, script := shell{t: t, dir: t.TempDir()}, example(t, "flock")
 	t.Chdir(s.dir)
 	check.OK(t, os.WriteFile("report", nil, 0o600))
-	ways := []update{
+	updaters := []updateFunc{
 		func(token uint64, change func([]byte) []byte) error { return s.update(script, token, change) },
 		func(token uint64, change func([]byte) []byte) error { return updateFile(t.Context(), token, change) },
 	}
-	testHolders(t, ways...)
+	testHolders(t, updaters...)
 
-	// The shell is paused within a step, and Go must find the fence file locked.
-	ended, cancel := context.WithCancel(t.Context())
+	// While the shell script is inside a fenced step, the Go code must block on the fence file.
+	canceledCtx, cancel := context.WithCancel(t.Context())
 	cancel()
-	var beside error
-	function, _, _ := strings.Cut(script, "draft=")
-	check.OK(t, s.update(function+"fenced change report", 2*firstToken, func(data []byte) []byte {
-		beside = updateFile(ended, 2*firstToken+1, increment)
+	var concurrentErr error
+	fencedFunc, _, _ := strings.Cut(script, "draft=")
+	check.OK(t, s.update(fencedFunc+"fenced change report", 2*firstToken, func(data []byte) []byte {
+		concurrentErr = updateFile(canceledCtx, 2*firstToken+1, increment)
 		return data
 	}))
-	if !errors.Is(beside, context.Canceled) {
-		t.Errorf("beside a step of the shell: %v", beside)
+	if !errors.Is(concurrentErr, context.Canceled) {
+		t.Errorf("update during the script's fenced step: got %v, want context.Canceled", concurrentErr)
 	}
 
-	for i, u := range ways {
-		check.OK(t, os.WriteFile("report.fence", []byte("damaged\n"), 0o600))
+	for i, u := range updaters {
+		check.OK(t, os.WriteFile("report.fence", []byte("corrupt\n"), 0o600))
 		if u(firstToken, increment) == nil {
-			t.Errorf("way %d has passed a damaged fence", i)
+			t.Errorf("updater %d accepted a corrupt fence file", i)
 		}
 	}
 }

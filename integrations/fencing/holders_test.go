@@ -15,19 +15,22 @@ import (
 	"github.com/lockd/lockd/integrations/internal/check"
 )
 
-// firstToken is as large as real tokens. The next one has another digit, which a comparison of text would get wrong.
+// firstToken has the magnitude of a real token. Its successor has one more digit, which exposes
+// code that compares tokens as strings.
 const firstToken = 999_999_999_999_999
 
-// An update reads a number under a token, and writes what change makes of it. A refusal is a guard.ErrStale.
-type update func(token uint64, change func([]byte) []byte) error
+// An updateFunc reads a value using a fencing token and writes back the result of change. It
+// returns guard.ErrStale if the token is rejected.
+type updateFunc func(token uint64, change func([]byte) []byte) error
 
 func increment(data []byte) []byte {
-	n, _ := strconv.Atoi(string(data)) // empty is 0
+	n, _ := strconv.Atoi(string(data)) // empty data counts as 0
 	return fmt.Append(nil, n+1)
 }
 
-// pauseAfterRead begins an increment. The result lets it write.
-func pauseAfterRead(t *testing.T, u update, token uint64) func() error {
+// pauseAfterRead starts an increment and pauses it after the read. The returned function resumes
+// the increment and returns its error.
+func pauseAfterRead(t *testing.T, u updateFunc, token uint64) func() error {
 	t.Helper()
 	read, resume, done := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	go func() {
@@ -39,7 +42,7 @@ func pauseAfterRead(t *testing.T, u update, token uint64) func() error {
 	}()
 	select {
 	case err := <-done:
-		t.Fatalf("token %d has not read: %v", token, err)
+		t.Fatalf("update with token %d returned before reading: %v", token, err)
 	case <-read:
 	}
 	write := sync.OnceValue(func() error { close(resume); return <-done })
@@ -47,51 +50,52 @@ func pauseAfterRead(t *testing.T, u update, token uint64) func() error {
 	return write
 }
 
-func wantStale(t *testing.T, what string, err error) {
+func wantStale(t *testing.T, name string, err error) {
 	t.Helper()
 	if !errors.Is(err, guard.ErrStale) {
-		t.Errorf("%s: got %v, want a refusal", what, err)
+		t.Errorf("%s: got %v, want guard.ErrStale", name, err)
 	}
 }
 
-// testHolders requires that no accepted write is lost, and that no refused one lands. Holders take turns among the ways to update.
-func testHolders(t *testing.T, ways ...update) {
+// testHolders verifies that no accepted write is lost and no rejected write takes effect.
+// Successive holders use the updaters in round-robin order.
+func testHolders(t *testing.T, updaters ...updateFunc) {
 	t.Helper()
 	var accepted atomic.Int64
 	token := uint64(firstToken)
-	for i, old := range ways {
-		next := ways[(i+1)%len(ways)]
+	for i, old := range updaters {
+		next := updaters[(i+1)%len(updaters)]
 		oldWrite := pauseAfterRead(t, old, token)
 		nextWrite := pauseAfterRead(t, next, token+1)
-		wantStale(t, "a write after the next holder has read", oldWrite())
+		wantStale(t, "write after the next holder's read", oldWrite())
 		check.OK(t, nextWrite())
-		wantStale(t, "an update after the next holder has written", old(token, increment))
+		wantStale(t, "update after the next holder's write", old(token, increment))
 		check.OK(t, next(token+1, increment))
 		accepted.Add(2)
 		token += 2
 	}
 
-	const crowd = 8
-	var all sync.WaitGroup
-	for i := range crowd {
-		all.Go(func() {
-			if err := ways[i%len(ways)](token+uint64(i), increment); err != nil {
-				wantStale(t, "one of many holders", err)
+	const concurrency = 8
+	var wg sync.WaitGroup
+	for i := range concurrency {
+		wg.Go(func() {
+			if err := updaters[i%len(updaters)](token+uint64(i), increment); err != nil {
+				wantStale(t, "concurrent update", err)
 			} else {
 				accepted.Add(1)
 			}
 		})
 	}
-	all.Wait()
-	check.OK(t, ways[0](token+crowd, func(data []byte) []byte {
+	wg.Wait()
+	check.OK(t, updaters[0](token+concurrency, func(data []byte) []byte {
 		if string(data) != strconv.FormatInt(accepted.Load(), 10) {
-			t.Errorf("the number is %q after %d accepted increments", data, accepted.Load())
+			t.Errorf("got counter %q, want %d (the number of accepted increments)", data, accepted.Load())
 		}
 		return data
 	}))
 }
 
-// update runs an example that calls "change FILE".
+// update runs an example script. It defines the script's "change FILE" command to call change.
 func (s shell) update(script string, token uint64, change func([]byte) []byte) error {
 	cmd := s.command(token, `change() { echo "=$(cat "$1")"; read -r new; printf %s "$new" > "$1"; }`+"\n"+script)
 	var stderr strings.Builder

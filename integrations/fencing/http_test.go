@@ -23,13 +23,14 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// Closing an httptest.Server closes the connections of the default transport, which can fail the request of a parallel test.
+	// Closing an httptest.Server also closes the default transport's idle connections, which can
+	// fail a request in a parallel test.
 	http.DefaultClient.Transport = new(http.Transport)
 	m.Run()
 }
 
 func startGoService(t *testing.T) string {
-	var value []byte // only the middleware keeps its users apart
+	var value []byte // no mutex: the middleware must serialize access
 	accounts := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut {
 			value, _ = io.ReadAll(r.Body)
@@ -49,7 +50,7 @@ func TestGoService(t *testing.T) { testService(t, startGoService(t)) }
 func TestPythonService(t *testing.T) {
 	t.Parallel()
 	_, err := check.Output(exec.CommandContext(t.Context(), "python3", "-c", "import wsgiref.types"))
-	skipOn(t, err)
+	skipOnError(t, err)
 	dir := t.TempDir()
 	check.OK(t, os.WriteFile(filepath.Join(dir, "example.py"), []byte(example(t, "def fenced")), 0o600))
 	cmd := exec.CommandContext(t.Context(), "python3", "testdata/serve.py")
@@ -73,7 +74,12 @@ func testService(t *testing.T, url string) {
 		request.Header.Set(guard.TokenHeader, token)
 		return fetch(request)
 	}
-	for token, want := range map[string]string{"": "status 428", "-1": "status 400", "²": "status 400", "99999999999999999999": "status 400"} {
+	for token, want := range map[string]string{
+		"":                     "status 428",
+		"-1":                   "status 400",
+		"²":                    "status 400",
+		"99999999999999999999": "status 400",
+	} {
 		if _, err := call(http.MethodGet, token, nil); fmt.Sprint(err) != want {
 			t.Errorf("token %q: got %v, want %s", token, err, want)
 		}
@@ -103,7 +109,7 @@ func fetch(request *http.Request) ([]byte, error) {
 	return nil, fmt.Errorf("status %d", response.StatusCode)
 }
 
-func TestHolderSendsItsToken(t *testing.T) {
+func TestDelayedRequestIsRejected(t *testing.T) {
 	t.Parallel()
 	ctx, url := t.Context(), startGoService(t)
 	cluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Memory, c.DataDir = true, "" })
@@ -125,5 +131,5 @@ func TestHolderSendsItsToken(t *testing.T) {
 		check.OK(t, err)
 		sent = append(sent, request)
 	}
-	wantStale(t, "the first holder's request, delayed", send(sent[0]))
+	wantStale(t, "delayed request from the first holder", send(sent[0]))
 }

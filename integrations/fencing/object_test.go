@@ -21,17 +21,19 @@ import (
 	"github.com/lockd/lockd/integrations/internal/check"
 )
 
-const curlConfig = "aws-sigv4 = \"aws:amz:us-east-1:s3\"\nuser = \"test:test-password\"\nheader = \"x-amz-content-sha256: UNSIGNED-PAYLOAD\"\n"
+const curlConfig = "aws-sigv4 = \"aws:amz:us-east-1:s3\"\n" +
+	"user = \"test:test-password\"\n" +
+	"header = \"x-amz-content-sha256: UNSIGNED-PAYLOAD\"\n"
 
-// bucket follows S3's rules for conditional writes. As there, an ETag is the MD5 of the content.
-type bucket struct {
+// mockBucket implements S3's conditional writes. As in S3, an ETag is the MD5 hash of the content.
+type mockBucket struct {
 	mu      sync.Mutex
 	objects map[string][]byte
 }
 
 func etag(data []byte) string { return fmt.Sprintf(`"%x"`, md5.Sum(data)) }
 
-func (b *bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (b *mockBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -53,28 +55,31 @@ func (b *bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func TestObjectsInMock(t *testing.T) {
+func TestMockObjectStore(t *testing.T) {
 	t.Parallel()
-	server := httptest.NewServer(&bucket{objects: map[string][]byte{}})
+	server := httptest.NewServer(&mockBucket{objects: map[string][]byte{}})
 	t.Cleanup(server.Close)
 	testObjects(t, server.URL)
 }
 
-func TestObjectsInMinIO(t *testing.T) {
+func TestMinIO(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("minio"); err != nil {
-		t.Skipf("only the mock is tested: %v", err)
+		t.Skipf("MinIO is not installed: %v", err)
 	}
-	free := httptest.NewServer(nil)
-	free.Close()
-	url := free.URL + "/bucket"
+	placeholder := httptest.NewServer(nil)
+	placeholder.Close()
+	url := placeholder.URL + "/bucket"
 	s := curlShell(t, url)
-	s.env = append(s.env, "MINIO_ROOT_USER=test", "MINIO_ROOT_PASSWORD=test-password", "MINIO_UPDATE=off", "MINIO_BROWSER=off")
-	serve(t, s.command(0, "exec minio server --quiet --address "+free.Listener.Addr().String()+" data"), func() error {
-		return s.command(0, `curl -f -K s3.conf -X PUT "$URL"`).Run()
-	})
-	// The Go side of the test does not sign.
-	const policy = `{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:*","Resource":["arn:aws:s3:::bucket","arn:aws:s3:::bucket/*"]}]}`
+	s.env = append(s.env, "MINIO_ROOT_USER=test", "MINIO_ROOT_PASSWORD=test-password",
+		"MINIO_UPDATE=off", "MINIO_BROWSER=off")
+	startServer(t, s.command(0, "exec minio server --quiet --address "+placeholder.Listener.Addr().String()+" data"),
+		func() error {
+			return s.command(0, `curl -f -K s3.conf -X PUT "$URL"`).Run()
+		})
+	// Allow anonymous access, because the Go test code does not sign its requests.
+	const policy = `{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":"*",` +
+		`"Action":"s3:*","Resource":["arn:aws:s3:::bucket","arn:aws:s3:::bucket/*"]}]}`
 	_, err := check.Output(s.command(0, `curl -fsS -K s3.conf -X PUT -d '`+policy+`' "$URL?policy="`))
 	check.OK(t, err)
 	testObjects(t, url)
@@ -88,7 +93,7 @@ func curlShell(t *testing.T, url string) shell {
 	return s
 }
 
-func updateObject(ctx context.Context, url string, signAndSend func(*http.Request) (*http.Response, error)) update {
+func updateObject(ctx context.Context, url string, signAndSend func(*http.Request) (*http.Response, error)) updateFunc {
 	return func(token uint64, change func([]byte) []byte) error {
 		object := guard.Object{URL: url, Do: signAndSend}
 		data, err := object.Read(ctx, token) // raises the fence; a missing object is empty
@@ -99,45 +104,45 @@ func updateObject(ctx context.Context, url string, signAndSend func(*http.Reques
 	}
 }
 
-func testObjects(t *testing.T, bucket string) {
-	testOvertakenPut(t, bucket+"/overtaken")
-	testHolders(t, updateObject(t.Context(), bucket+"/go", nil))
+func testObjects(t *testing.T, bucketURL string) {
+	testRacingPut(t, bucketURL+"/overtaken")
+	testHolders(t, updateObject(t.Context(), bucketURL+"/go", nil))
 
 	if check.Run(t, "curl", "-w", "%header{etag}", "file:///dev/null") != "" {
-		skipOn(t, errors.New("curl is older than 7.84"))
+		skipOnError(t, errors.New("curl is older than 7.84"))
 	}
-	url, create, script := bucket+"/both", example(t, "If-None-Match"), example(t, "If-Match")
+	url, create, script := bucketURL+"/both", example(t, "If-None-Match"), example(t, "If-Match")
 	_, err := check.Output(curlShell(t, url).command(0, create))
 	check.OK(t, err)
 	testHolders(t, updateObject(t.Context(), url, nil), func(token uint64, change func([]byte) []byte) error {
 		return curlShell(t, url).update(script, token, change)
 	})
 	if _, err := check.Output(curlShell(t, url).command(0, create)); !strings.Contains(fmt.Sprint(err), "412") {
-		t.Errorf("creating the object again: %v", err)
+		t.Errorf("creating an existing object: got %v, want status 412", err)
 	}
 }
 
-// testOvertakenPut lets another holder act between the check of a token and its PUT.
-func testOvertakenPut(t *testing.T, url string) {
+// testRacingPut runs another holder's operation between a token check and the following PUT.
+func testRacingPut(t *testing.T, url string) {
 	ctx, direct := t.Context(), guard.Object{URL: url}
-	overtakenBy := func(other func()) guard.Object {
-		other = sync.OnceFunc(other)
+	racingWith := func(rival func()) guard.Object {
+		rival = sync.OnceFunc(rival)
 		return guard.Object{URL: url, Do: func(r *http.Request) (*http.Response, error) {
 			if r.Method == http.MethodPut {
-				other()
+				rival()
 			}
 			return http.DefaultClient.Do(r)
 		}}
 	}
-	for _, token := range []uint64{1, 2} { // the first finds no object
-		wantStale(t, "a PUT after the next holder has read", overtakenBy(func() {
+	for _, token := range []uint64{1, 2} { // the object does not exist yet for token 1
+		wantStale(t, "PUT after the next holder's read", racingWith(func() {
 			_, err := direct.Read(ctx, token+1)
 			check.OK(t, err)
 		}).Write(ctx, token, []byte("late")))
 	}
 	const last = "the old holder's\r\nlast write\x00\xff"
-	data, err := overtakenBy(func() { check.OK(t, direct.Write(ctx, 3, []byte(last))) }).Read(ctx, 4)
+	data, err := racingWith(func() { check.OK(t, direct.Write(ctx, 3, []byte(last))) }).Read(ctx, 4)
 	if err != nil || string(data) != last {
-		t.Errorf("the next holder has read %q, %v", data, err)
+		t.Errorf("next holder's Read = %q, %v; want the old holder's last write", data, err)
 	}
 }

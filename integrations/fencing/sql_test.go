@@ -18,9 +18,9 @@ import (
 
 type database struct {
 	shell
-	program  string // runs the SQL on its standard input, and prints only rows
-	bind     string // format of the line that gives a parameter its value
-	transfer string // the example that runs transfer.sql
+	program  string // command that reads SQL from stdin and prints only rows
+	bind     string // format string for the statement that binds a parameter
+	transfer string // example script that runs transfer.sql
 }
 
 func TestPostgreSQL(t *testing.T) {
@@ -30,40 +30,43 @@ func TestPostgreSQL(t *testing.T) {
 
 func TestSQLite(t *testing.T) {
 	t.Parallel()
-	need(t, "sqlite3")
+	requirePrograms(t, "sqlite3")
 	const program = "sqlite3 -init /dev/null -bail -cmd '.timeout 60000' bank.db"
 	testSQL(t, database{shell{t: t, dir: t.TempDir()}, program, ".parameter set :%s %v", example(t, "sqlite3 ")})
 }
 
 func testSQL(t *testing.T, db database) {
-	_, err := db.query(`CREATE TABLE account (id INT PRIMARY KEY, balance INT); INSERT INTO account VALUES (7, 0) RETURNING id;`+
-		example(t, "ALTER TABLE")+example(t, "CREATE TABLE"), nil)
+	_, err := db.query(
+		`CREATE TABLE account (id INT PRIMARY KEY, balance INT); INSERT INTO account VALUES (7, 0) RETURNING id;`+
+			example(t, "ALTER TABLE")+example(t, "CREATE TABLE"),
+		nil,
+	)
 	check.OK(t, err)
 	read, write := example(t, "SET fence = :token"), example(t, ":balance")
-	row := func(token uint64, change func([]byte) []byte) error {
+	updateRow := func(token uint64, change func([]byte) []byte) error {
 		balance, err := db.query(read, map[string]any{"token": token})
 		if err == nil {
 			_, err = db.query(write, map[string]any{"token": token, "balance": string(change([]byte(balance)))})
 		}
 		return err
 	}
-	testHolders(t, row)
-	testReaders(t, db, row)
+	testHolders(t, updateRow)
+	testReaders(t, db, updateRow)
 	testTransactions(t, db)
 }
 
-func testReaders(t *testing.T, db database, row update) {
+func testReaders(t *testing.T, db database, updateRow updateFunc) {
 	const floor uint64 = 2 * firstToken
 	read := func(floor, token uint64) error {
 		_, err := db.query(example(t, ":floor"), map[string]any{"floor": floor, "token": token})
 		return err
 	}
-	write := pauseAfterRead(t, row, floor-1)
+	write := pauseAfterRead(t, updateRow, floor-1)
 	check.OK(t, read(floor, floor+1))
 	check.OK(t, read(floor, floor))
-	wantStale(t, "a writer after the next reader", write())
-	check.OK(t, row(floor+2, increment))
-	wantStale(t, "a reader after the next writer", read(floor, floor+1))
+	wantStale(t, "write after the next reader", write())
+	check.OK(t, updateRow(floor+2, increment))
+	wantStale(t, "read after the next writer", read(floor, floor+1))
 }
 
 func testTransactions(t *testing.T, db database) {
@@ -74,17 +77,24 @@ func testTransactions(t *testing.T, db database) {
 		token   uint64
 		stale   bool
 		balance int
-	}{{firstToken, false, 90}, {firstToken + 1, false, 80}, {firstToken, true, 80}, {firstToken, true, 80}, {firstToken + 1, false, 70}} {
-		_, refusal := check.Output(db.command(step.token, db.transfer))
+	}{
+		{firstToken, false, 90},
+		{firstToken + 1, false, 80},
+		{firstToken, true, 80},
+		{firstToken, true, 80},
+		{firstToken + 1, false, 70},
+	} {
+		_, transferErr := check.Output(db.command(step.token, db.transfer))
 		balance, err := db.query("SELECT balance FROM account;", nil)
 		check.OK(t, err)
-		if strings.Contains(fmt.Sprint(refusal), "stale_token") != step.stale || balance != strconv.Itoa(step.balance) {
-			t.Errorf("%+v: balance %s, error %v", step, balance, refusal)
+		if strings.Contains(fmt.Sprint(transferErr), "stale_token") != step.stale ||
+			balance != strconv.Itoa(step.balance) {
+			t.Errorf("step %+v: got balance %s, error %v", step, balance, transferErr)
 		}
 	}
 }
 
-// query returns the rows. No row is a refusal.
+// query runs sql and returns the resulting rows. It returns guard.ErrStale if there are none.
 func (db database) query(sql string, parameters map[string]any) (string, error) {
 	var input strings.Builder
 	for name, value := range parameters {
@@ -99,9 +109,9 @@ func (db database) query(sql string, parameters map[string]any) (string, error) 
 	return strings.TrimSpace(rows), err
 }
 
-// startPostgreSQL starts a server that listens only on a socket in its own directory.
+// startPostgreSQL starts a server that listens only on a Unix socket in a temporary directory.
 func startPostgreSQL(t *testing.T) shell {
-	need(t, "psql", "initdb")
+	requirePrograms(t, "psql", "initdb")
 	initdb, err := exec.LookPath("initdb")
 	check.OK(t, err)
 	initdb, err = filepath.EvalSymlinks(initdb)
@@ -109,18 +119,18 @@ func startPostgreSQL(t *testing.T) shell {
 	dir, err := os.MkdirTemp("", "postgres") //nolint:usetesting // another user cannot enter t.TempDir
 	check.OK(t, err)
 	t.Cleanup(func() { check.OK(t, os.RemoveAll(dir)) })
-	var process syscall.SysProcAttr
-	if os.Geteuid() == 0 { // PostgreSQL does not run as root
-		const nobody = 65534
-		process.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
-		check.OK(t, os.Chown(dir, nobody, nobody))
+	var procAttr syscall.SysProcAttr
+	if os.Geteuid() == 0 { // PostgreSQL cannot run as root
+		const unprivilegedID = 65534
+		procAttr.Credential = &syscall.Credential{Uid: unprivilegedID, Gid: unprivilegedID}
+		check.OK(t, os.Chown(dir, unprivilegedID, unprivilegedID))
 	}
 	s := shell{t, dir, []string{"PGHOST=" + dir, "PGUSER=postgres", "PGDATA=data", "BIN=" + filepath.Dir(initdb)}}
 	create := s.command(0, `"$BIN/initdb" --no-sync --auth=trust --username=postgres`)
 	server := s.command(0, `exec "$BIN/postgres" -F -h '' -k "$PGHOST"`)
-	create.SysProcAttr, server.SysProcAttr = &process, &process
+	create.SysProcAttr, server.SysProcAttr = &procAttr, &procAttr
 	_, err = check.Output(create)
 	check.OK(t, err)
-	serve(t, server, func() error { return s.command(0, "psql -c 'SELECT 1'").Run() })
+	startServer(t, server, func() error { return s.command(0, "psql -c 'SELECT 1'").Run() })
 	return s
 }

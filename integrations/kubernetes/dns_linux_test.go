@@ -10,37 +10,38 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// dns answers for headless services: a pod's name has its address, and a service's name has those of all its pods.
-type dns struct {
+// dnsServer resolves the names of headless services. A pod name resolves to the pod's address, and
+// a service name resolves to the addresses of all its pods.
+type dnsServer struct {
 	mu   sync.Mutex // guards pods
 	pods map[string]netip.Addr
 }
 
-func (d *dns) add(name string, address netip.Addr) {
+func (d *dnsServer) add(name string, address netip.Addr) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.pods[name] = address
 }
 
-func (d *dns) remove(address netip.Addr) {
+func (d *dnsServer) remove(address netip.Addr) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	maps.DeleteFunc(d.pods, func(_ string, a netip.Addr) bool { return a == address })
 }
 
-func (d *dns) lookup(name string) (found []netip.Addr) {
+func (d *dnsServer) lookup(name string) (addrs []netip.Addr) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for pod, address := range d.pods {
 		if _, service, _ := strings.Cut(pod, "."); name == pod || name == service {
-			found = append(found, address)
+			addrs = append(addrs, address)
 		}
 	}
-	return found
+	return addrs
 }
 
-// serve returns when conn is closed.
-func (d *dns) serve(conn net.PacketConn) {
+// serve handles DNS queries until conn is closed.
+func (d *dnsServer) serve(conn net.PacketConn) {
 	buffer := make([]byte, 1500)
 	for {
 		n, from, err := conn.ReadFrom(buffer)
@@ -57,12 +58,16 @@ func (d *dns) serve(conn net.PacketConn) {
 			m.RCode = dnsmessage.RCodeSuccess
 			if q.Type == dnsmessage.TypeA {
 				m.Answers = append(m.Answers, dnsmessage.Resource{
-					Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class}, Body: &dnsmessage.AResource{A: address.As4()},
+					Header: dnsmessage.ResourceHeader{
+						Name:  q.Name,
+						Class: q.Class,
+					},
+					Body: &dnsmessage.AResource{A: address.As4()},
 				})
 			}
 		}
-		if answer, err := m.Pack(); err == nil {
-			_, _ = conn.WriteTo(answer, from) // the resolver asks again
+		if response, err := m.Pack(); err == nil {
+			_, _ = conn.WriteTo(response, from) // the resolver retries on failure
 		}
 	}
 }

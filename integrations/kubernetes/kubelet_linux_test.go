@@ -21,21 +21,21 @@ import (
 )
 
 const (
-	namespace = "shop"
-	domain    = "cluster.local."
-	hosts     = 24 // host 0 is for DNS and the test's client; each pod takes the next one
-	patience  = 3 * time.Minute
+	namespace   = "shop"
+	domain      = "cluster.local."
+	numHosts    = 24 // host 0 runs DNS and the test client; each new pod takes the next host
+	waitTimeout = 3 * time.Minute
 )
 
-// kubelet runs pods. Its methods are for the goroutine of the test.
+// kubelet runs pods. Its methods must be called from the test goroutine.
 type kubelet struct {
 	t       *testing.T
 	lab     *netlab.Lab
-	dns     *dns
-	images  map[string]string            // directories with the programs
-	secrets map[string]map[string]string // by name and key
-	claims  map[string]string            // directories
-	stdout  *os.File                     // of all pods, in the order of their writes
+	dns     *dnsServer
+	images  map[string]string            // image name to directory of binaries
+	secrets map[string]map[string]string // secret name to key to value
+	claims  map[string]string            // claim name to volume directory
+	stdout  *os.File                     // shared by all pods, to preserve the order of writes
 	pods    map[string]*pod
 	started int
 }
@@ -45,12 +45,12 @@ type pod struct {
 	host      int
 	container container
 	cmd       *exec.Cmd
-	ended     chan struct{}
+	exited    chan struct{}
 }
 
 func newKubelet(t *testing.T, images map[string]string) *kubelet {
 	k := &kubelet{
-		t: t, lab: netlab.New(t, hosts, 1), dns: &dns{pods: map[string]netip.Addr{}}, images: images,
+		t: t, lab: netlab.New(t, numHosts, 1), dns: &dnsServer{pods: map[string]netip.Addr{}}, images: images,
 		claims: map[string]string{}, pods: map[string]*pod{}, stdout: logFile(t, "standard output"),
 	}
 	var conn net.PacketConn
@@ -58,16 +58,16 @@ func newKubelet(t *testing.T, images map[string]string) *kubelet {
 		conn, err = net.ListenPacket("udp4", k.lab.Addr(0).String()+":53")
 		return err
 	}))
-	var serving sync.WaitGroup
-	serving.Go(func() { k.dns.serve(conn) })
+	var wg sync.WaitGroup
+	wg.Go(func() { k.dns.serve(conn) })
 	t.Cleanup(func() {
 		_ = conn.Close()
-		serving.Wait()
+		wg.Wait()
 	})
 	return k
 }
 
-// logFile returns a file that is printed if the test fails.
+// logFile returns a temporary file whose contents are logged if the test fails.
 func logFile(t *testing.T, title string) *os.File {
 	f, err := os.OpenFile(filepath.Join(t.TempDir(), "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	check.OK(t, err)
@@ -80,21 +80,26 @@ func logFile(t *testing.T, title string) *os.File {
 	return f
 }
 
-// run starts a pod at an address that no pod has had before.
+// run starts a pod with a previously unused IP address.
 func (k *kubelet) run(name string, spec core.PodSpec) {
 	k.started++
-	p := &pod{spec: spec, host: k.started, ended: make(chan struct{})}
+	p := &pod{spec: spec, host: k.started, exited: make(chan struct{})}
 	address, c := k.lab.Addr(p.host), spec.Containers[0]
 	p.container = k.newContainer(spec)
-	fields := map[string]string{"metadata.name": name, "metadata.namespace": namespace, "status.podIP": address.String()}
+	fields := map[string]string{
+		"metadata.name":      name,
+		"metadata.namespace": namespace,
+		"status.podIP":       address.String(),
+	}
 	references := []string{"$$", "$"}
-	for _, v := range c.Env { // a variable can refer to earlier ones only
+	for _, v := range c.Env { // a variable can reference only earlier variables
 		value := strings.NewReplacer(references...).Replace(v.Value)
 		if v.ValueFrom != nil {
 			value = fields[v.ValueFrom.FieldRef.FieldPath]
 		}
 		references = append(references, "$("+v.Name+")", value)
-		p.container.Env = slices.Insert(p.container.Env, 0, v.Name+"="+value) // the first of a name counts
+		// Prepend, because the first occurrence of a name takes precedence.
+		p.container.Env = slices.Insert(p.container.Env, 0, v.Name+"="+value)
 	}
 	if c.Command == nil {
 		c.Command = []string{"lockd"} // the image's entry point
@@ -107,10 +112,10 @@ func (k *kubelet) run(name string, spec core.PodSpec) {
 	p.cmd.Stdout, p.cmd.Stderr = k.stdout, logFile(k.t, name+" at "+address.String())
 	check.OK(k.t, k.lab.In(p.host, p.cmd.Start))
 	go func() {
-		_ = p.cmd.Wait() // ProcessState tells
-		close(p.ended)
+		_ = p.cmd.Wait() // the exit status is in ProcessState
+		close(p.exited)
 	}()
-	k.t.Cleanup(func() { <-p.ended })
+	k.t.Cleanup(func() { <-p.exited })
 	k.pods[name] = p
 	if spec.Subdomain != "" {
 		k.dns.add(strings.Join([]string{name, spec.Subdomain, namespace, "svc", domain}, "."), address)
@@ -120,10 +125,16 @@ func (k *kubelet) run(name string, spec core.PodSpec) {
 func (k *kubelet) newContainer(spec core.PodSpec) container {
 	image, security := k.images[spec.Containers[0].Image], spec.SecurityContext
 	c := container{
-		Root: k.t.TempDir(), Mounts: map[string]string{"/usr/bin": image, "/app": image},
-		User: int(*security.RunAsUser), Group: int(*security.RunAsGroup), Env: []string{"PATH=/usr/bin", "LOCKD_DATA_DIR=/var/lib/lockd"},
+		Root:   k.t.TempDir(),
+		Mounts: map[string]string{"/usr/bin": image, "/app": image},
+		User: int(
+			*security.RunAsUser,
+		),
+		Group: int(*security.RunAsGroup),
+		Env:   []string{"PATH=/usr/bin", "LOCKD_DATA_DIR=/var/lib/lockd"},
 	}
-	resolver := fmt.Sprintf("nameserver %s\nsearch %s.svc.%s svc.%[3]s %[3]s\noptions ndots:5\n", k.lab.Addr(0), namespace, domain)
+	resolver := fmt.Sprintf("nameserver %s\nsearch %s.svc.%s svc.%[3]s %[3]s\noptions ndots:5\n",
+		k.lab.Addr(0), namespace, domain)
 	for path, text := range map[string]string{"/etc/resolv.conf": resolver, os.DevNull: ""} {
 		check.OK(k.t, os.MkdirAll(c.Root+filepath.Dir(path), 0o755))
 		check.OK(k.t, os.WriteFile(c.Root+path, []byte(text), 0o644))
@@ -143,7 +154,8 @@ func (k *kubelet) newContainer(spec core.PodSpec) container {
 	return c
 }
 
-// volume returns a directory that belongs to root. A pod can use it only as a member of the group.
+// volume returns the directory that backs v. It is owned by root, so a pod needs membership in
+// group to use it.
 func (k *kubelet) volume(v core.Volume, group int) string {
 	if claim := v.PersistentVolumeClaim; claim != nil && k.claims[claim.ClaimName] != "" {
 		return k.claims[claim.ClaimName]
@@ -161,19 +173,20 @@ func (k *kubelet) volume(v core.Volume, group int) string {
 	return dir
 }
 
-// stop ends a pod within its grace period, and returns its exit code. From then on packets to its address get no answer.
+// stop signals a pod, waits up to its grace period for it to exit, and returns the exit code.
+// Afterward, packets to the pod's address are dropped.
 func (k *kubelet) stop(name string, signal syscall.Signal) int {
 	k.t.Helper()
 	p := k.pods[name]
 	check.OK(k.t, p.cmd.Process.Signal(signal))
 	select {
-	case <-p.ended:
+	case <-p.exited:
 	case <-time.After(time.Duration(*p.spec.TerminationGracePeriodSeconds) * time.Second):
-		k.t.Fatalf("%s has outlived its grace period", name)
+		k.t.Fatalf("%s did not exit within its grace period", name)
 	}
 	delete(k.pods, name)
 	k.dns.remove(k.lab.Addr(p.host))
-	for other := range hosts {
+	for other := range numHosts {
 		if other != p.host {
 			k.lab.Set(other, p.host, netlab.Link{Cut: true})
 		}
@@ -181,7 +194,7 @@ func (k *kubelet) stop(name string, signal syscall.Signal) int {
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// exec is kubectl exec.
+// exec runs a command in a pod, like kubectl exec.
 func (k *kubelet) exec(name, stdin string, args ...string) (out string, err error) {
 	p := k.pods[name]
 	cmd := p.container.command(k.t.Context(), args...)
@@ -193,21 +206,21 @@ func (k *kubelet) exec(name, stdin string, args ...string) (out string, err erro
 	return out, err
 }
 
-// await returns when the condition holds. No pod may end meanwhile.
-func (k *kubelet) await(condition func() error) {
+// waitFor polls until condition returns nil. It fails the test on timeout or if any pod exits.
+func (k *kubelet) waitFor(condition func() error) {
 	k.t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(waitTimeout)
 	for err := condition(); err != nil; err = condition() {
 		for name, p := range k.pods {
 			select {
-			case <-p.ended:
-				k.t.Fatalf("%s has ended: %v", name, p.cmd.ProcessState)
+			case <-p.exited:
+				k.t.Fatalf("%s exited unexpectedly: %v", name, p.cmd.ProcessState)
 			default:
 			}
 		}
 		select {
 		case <-deadline:
-			k.t.Fatalf("after %v: %v", patience, err)
+			k.t.Fatalf("timed out after %v: %v", waitTimeout, err)
 		case <-time.After(250 * time.Millisecond):
 		}
 	}
@@ -218,13 +231,13 @@ func (k *kubelet) probe(name string, p *core.Probe) error {
 	return err
 }
 
-func (k *kubelet) awaitAlive(name string) {
+func (k *kubelet) waitAlive(name string) {
 	k.t.Helper()
 	c := k.pods[name].spec.Containers[0]
-	k.await(func() error { return k.probe(name, c.StartupProbe) })
-	k.await(func() error { return k.probe(name, c.LivenessProbe) })
+	k.waitFor(func() error { return k.probe(name, c.StartupProbe) })
+	k.waitFor(func() error { return k.probe(name, c.LivenessProbe) })
 }
 
-func (k *kubelet) ready(name string) error {
+func (k *kubelet) checkReady(name string) error {
 	return k.probe(name, k.pods[name].spec.Containers[0].ReadinessProbe)
 }

@@ -19,24 +19,24 @@ import (
 	"github.com/lockd/lockd/internal/cluster/peers"
 )
 
-// cluster plays the controller of lockd's StatefulSet, and its operator.
+// cluster simulates the StatefulSet controller and the commands of a human operator.
 type cluster struct {
 	*kubelet
 	*manifests
-	flags []string // for each command of the operator
+	flags []string // added to every lockd command
 }
 
-func (c *cluster) names() (names []string) {
-	for i := range *c.set.Spec.Replicas {
-		names = append(names, fmt.Sprintf("%s-%d", c.set.Name, i))
+func (c *cluster) podNames() (podNames []string) {
+	for i := range *c.statefulSet.Spec.Replicas {
+		podNames = append(podNames, fmt.Sprintf("%s-%d", c.statefulSet.Name, i))
 	}
-	return names
+	return podNames
 }
 
 func (c *cluster) create(name string) {
-	spec := c.set.Spec.Template.Spec.DeepCopy()
-	spec.Subdomain = c.set.Spec.ServiceName
-	for _, claim := range c.set.Spec.VolumeClaimTemplates {
+	spec := c.statefulSet.Spec.Template.Spec.DeepCopy()
+	spec.Subdomain = c.statefulSet.Spec.ServiceName
+	for _, claim := range c.statefulSet.Spec.VolumeClaimTemplates {
 		v := core.Volume{Name: claim.Name}
 		v.PersistentVolumeClaim = &core.PersistentVolumeClaimVolumeSource{ClaimName: claim.Name + "-" + name}
 		spec.Volumes = append(spec.Volumes, v)
@@ -44,16 +44,16 @@ func (c *cluster) create(name string) {
 	c.run(name, *spec)
 }
 
-// reconcile creates the missing pods at once, and waits until all pods are ready.
+// reconcile creates all missing pods in parallel and waits until every pod is ready.
 func (c *cluster) reconcile() {
 	c.t.Helper()
-	for _, name := range c.names() {
+	for _, name := range c.podNames() {
 		if c.pods[name] == nil {
 			c.create(name)
 		}
 	}
-	for _, name := range c.names() {
-		c.await(func() error { return c.ready(name) })
+	for _, name := range c.podNames() {
+		c.waitFor(func() error { return c.checkReady(name) })
 	}
 }
 
@@ -62,12 +62,13 @@ func (c *cluster) evict(name string) {
 	equal(c.t, "exit code of "+name, c.stop(name, syscall.SIGTERM), 0)
 }
 
-// rollOut scales the set, and then replaces its old pods from the last to the first. It ignores the delays of probes.
+// rollOut scales the StatefulSet and then replaces the old pods in descending order. It ignores
+// probe delays.
 func (c *cluster) rollOut(next *manifests, evict func(name string)) {
 	c.t.Helper()
-	old := c.names()
+	old := c.podNames()
 	c.manifests = next
-	kept := min(len(old), len(c.names()))
+	kept := min(len(old), len(c.podNames()))
 	for _, name := range old[kept:] {
 		c.evict(name)
 	}
@@ -78,48 +79,50 @@ func (c *cluster) rollOut(next *manifests, evict func(name string)) {
 	}
 }
 
-func (c *cluster) try(pod, command string) (string, error) {
+func (c *cluster) runLockd(pod, command string) (string, error) {
 	return c.exec(pod, "", slices.Concat([]string{"lockd", "--timeout=1m"}, c.flags, strings.Fields(command))...)
 }
 
-// lockd runs a command in a pod.
-func (c *cluster) lockd(pod, command string) string {
+// mustLockd runs a lockd command in a pod and returns its output. It fails the test on error.
+func (c *cluster) mustLockd(pod, command string) string {
 	c.t.Helper()
-	out, err := c.try(pod, command)
+	out, err := c.runLockd(pod, command)
 	check.OK(c.t, err)
 	return out
 }
 
-// awaitHealthy waits until each pod is a healthy voter, and the cluster has no other member. A member still looks healthy for a
-// second after its death, so the caller names the ids of those that must be gone.
-func (c *cluster) awaitHealthy(gone ...string) (h peers.ClusterHealth) {
+// waitHealthy waits until every pod is a healthy voter and the cluster has no other members. A dead
+// member still appears healthy for a second, so removedIDs lists the members that must no longer be
+// present.
+func (c *cluster) waitHealthy(removedIDs ...string) (h peers.ClusterHealth) {
 	c.t.Helper()
-	c.await(func() error {
-		out, err := c.try(c.names()[0], "cluster health -o json")
+	c.waitFor(func() error {
+		out, err := c.runLockd(c.podNames()[0], "cluster health -o json")
 		if err != nil {
 			return err
 		}
 		check.OK(c.t, json.Unmarshal([]byte(out), &h))
-		if slices.ContainsFunc(h.Servers, func(s peers.ServerHealth) bool { return slices.Contains(gone, s.ID) }) {
-			return fmt.Errorf("want no member with an id of %v: %s", gone, out)
+		if slices.ContainsFunc(h.Servers,
+			func(s peers.ServerHealth) bool { return slices.Contains(removedIDs, s.ID) }) {
+			return fmt.Errorf("one of members %v is still present: %s", removedIDs, out)
 		}
-		if n := len(c.names()); h.Healthy != n || len(h.Servers) != n {
-			return fmt.Errorf("want %d voters: %s", n, out)
+		if n := len(c.podNames()); h.Healthy != n || len(h.Servers) != n {
+			return fmt.Errorf("want %d healthy voters, got %s", n, out)
 		}
 		return nil
 	})
 	return h
 }
 
-// handovers counts how often the other pods were handed leadership.
+// handovers returns the number of leadership transfers received by all pods other than except.
 func (c *cluster) handovers(except string) (sum int) {
 	counter := regexp.MustCompile(`lockd_raft_elections_won_total\{lockd_cause="transfer"\} (\d+)`)
-	for _, name := range slices.DeleteFunc(c.names(), func(n string) bool { return n == except }) {
-		c.await(func() error {
+	for _, name := range slices.DeleteFunc(c.podNames(), func(n string) bool { return n == except }) {
+		c.waitFor(func() error {
 			text, err := c.metrics(name)
 			match := counter.FindSubmatch(text)
 			if match == nil {
-				return fmt.Errorf("%s shows no elections: %w", name, err)
+				return fmt.Errorf("%s has no election metric: %w", name, err)
 			}
 			n, err := strconv.Atoi(string(match[1]))
 			sum += n
@@ -131,11 +134,11 @@ func (c *cluster) handovers(except string) (sum int) {
 
 func (c *cluster) metrics(name string) ([]byte, error) {
 	dial := c.lab.Dial(c.pods[name].host)
-	forwarded := http.Client{Timeout: patience, Transport: &http.Transport{
+	httpClient := http.Client{Timeout: waitTimeout, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
 	}}
-	response, err := forwarded.Get("http://127.0.0.1:7403/metrics")
+	response, err := httpClient.Get("http://127.0.0.1:7403/metrics")
 	if err != nil {
 		return nil, err
 	}
@@ -143,12 +146,12 @@ func (c *cluster) metrics(name string) ([]byte, error) {
 	return io.ReadAll(response.Body)
 }
 
-// dial connects from another namespace.
+// dial connects to address like a client in another Kubernetes namespace.
 func (c *cluster) dial(ctx context.Context, address string) (net.Conn, error) {
 	host, port, _ := strings.Cut(address, ":")
-	found := c.dns.lookup(host + "." + domain)
-	if len(found) == 0 {
+	addrs := c.dns.lookup(host + "." + domain)
+	if len(addrs) == 0 {
 		return nil, &net.DNSError{Name: host, Err: "no such host", IsNotFound: true}
 	}
-	return c.lab.Dial(0)(ctx, net.JoinHostPort(found[0].String(), port))
+	return c.lab.Dial(0)(ctx, net.JoinHostPort(addrs[0].String(), port))
 }

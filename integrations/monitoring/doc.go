@@ -1,5 +1,7 @@
-// Package monitoring generates and tests packaging/monitoring.
+// Package monitoring generates and tests the files in packaging/monitoring.
 //
-// Its source is the table of metrics in docs/monitoring.md, which a test of internal/observability/metrics keeps equal to what a node shows. The
-// dashboard is generated from the table with REWRITE=1, and every query of a rule or a panel is checked against it.
+// The source of truth is the metrics table in docs/monitoring.md, which a test in
+// internal/observability/metrics keeps in sync with the metrics that a node exports. Running the
+// tests with REWRITE=1 generates the dashboard from that table. The tests also validate every alert
+// and panel query against it.
 package monitoring

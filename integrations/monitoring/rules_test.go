@@ -21,17 +21,17 @@ type rule struct {
 func readRules(t *testing.T) (rules []rule) {
 	t.Helper()
 	var file struct{ Groups []struct{ Rules []rule } }
-	check.OK(t, yaml.Unmarshal([]byte(check.Read(t, dir+"rules.yaml")), &file))
+	check.OK(t, yaml.Unmarshal([]byte(check.Read(t, monitoringDir+"rules.yaml")), &file))
 	for _, g := range file.Groups {
 		rules = append(rules, g.Rules...)
 	}
 	return rules
 }
 
-func TestRulesNameMetricsOfTheTable(t *testing.T) {
-	all := readTable(t)
+func TestRulesUseDocumentedMetrics(t *testing.T) {
+	metrics := readTable(t)
 	for _, r := range readRules(t) {
-		if err := all.checkQuery(r.Expr); err != nil {
+		if err := metrics.checkQuery(r.Expr); err != nil {
 			t.Errorf("%s: %v", r.Alert, err)
 		}
 	}
@@ -44,16 +44,24 @@ func TestAlerts(t *testing.T) {
 			t.Errorf("%s has no test in %s", r.Alert, alertTests)
 		}
 	}
-	check.Run(t, "promtool", "check", "config", dir+"prometheus.yaml")
+	check.Run(t, "promtool", "check", "config", monitoringDir+"prometheus.yaml")
 	check.Run(t, "promtool", "test", "rules", alertTests)
 }
 
 func TestAlertTableIsGenerated(t *testing.T) {
 	var b strings.Builder
-	b.WriteString("| alert | severity | after | meaning | what to do |\n|---|---|---|---|---|\n")
+	b.WriteString("| Alert | Severity | For | Meaning | Action |\n|---|---|---|---|---|\n")
 	for _, r := range readRules(t) {
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", r.Alert, r.Labels["severity"], r.For, r.Annotations["summary"], r.Annotations["description"])
+		fmt.Fprintf(
+			&b,
+			"| `%s` | %s | %s | %s | %s |\n",
+			r.Alert,
+			r.Labels["severity"],
+			r.For,
+			r.Annotations["summary"],
+			r.Annotations["description"],
+		)
 	}
-	docgen.Check(t, manual, "alerts", b.String())
-	docgen.Check(t, manual, "prometheus", "```yaml\n"+check.Read(t, dir+"prometheus.yaml")+"```\n")
+	docgen.Check(t, docFile, "alerts", b.String())
+	docgen.Check(t, docFile, "prometheus", "```yaml\n"+check.Read(t, monitoringDir+"prometheus.yaml")+"```\n")
 }

@@ -11,29 +11,37 @@ import (
 )
 
 const (
-	manual = "../../docs/monitoring.md"
-	dir    = "../../packaging/monitoring/"
+	docFile       = "../../docs/monitoring.md"
+	monitoringDir = "../../packaging/monitoring/"
 )
 
 type metric struct {
-	name, kind, meaning string
-	labels              []string
+	name, kind, description string
+	labels                  []string
 }
 
-type table []metric
+type metricTable []metric
 
-func readTable(t *testing.T) (all table) {
+func readTable(t *testing.T) (metrics metricTable) {
 	t.Helper()
 	row := regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (counter|gauge|histogram) \\| (.+?) \\| (.+) \\|$")
-	for _, cells := range row.FindAllStringSubmatch(check.Read(t, manual), -1) {
-		all = append(all, metric{name: cells[1], kind: cells[2], labels: identifier.FindAllString(cells[3], -1), meaning: cells[4]})
+	for _, cells := range row.FindAllStringSubmatch(check.Read(t, docFile), -1) {
+		metrics = append(
+			metrics,
+			metric{
+				name:        cells[1],
+				kind:        cells[2],
+				labels:      identifier.FindAllString(cells[3], -1),
+				description: cells[4],
+			},
+		)
 	}
-	return all
+	return metrics
 }
 
-// labelsOf returns the labels of a series, and whether Prometheus gets such a series.
-func (all table) labelsOf(series string) ([]string, bool) {
-	for _, m := range all {
+// seriesLabels returns the labels of a series and reports whether the series exists.
+func (metrics metricTable) seriesLabels(series string) ([]string, bool) {
+	for _, m := range metrics {
 		switch histogram := m.kind == "histogram"; {
 		case histogram && series == m.name+"_bucket":
 			return append([]string{"le"}, m.labels...), true
@@ -51,37 +59,39 @@ var (
 	operation  = regexp.MustCompile(`\w+ *\(|\b(and|or|unless|bool|offset)\b`)
 )
 
-// checkQuery refuses a metric that is not in the table, and a label that no metric of the query has. The syntax is left to promtool.
-func (all table) checkQuery(query string) error {
+// checkQuery returns an error if query uses an undocumented metric, or a label that none of its
+// metrics has. It does not check the syntax, which promtool validates.
+func (metrics metricTable) checkQuery(query string) error {
 	text := literal.ReplaceAllString(query, "")
-	known := []string{"job", "instance"}
-	for _, name := range identifier.FindAllString(operation.ReplaceAllString(labelList.ReplaceAllString(text, " "), " "), -1) {
-		labels, ok := all.labelsOf(name)
+	validLabels := []string{"job", "instance"}
+	for _, name := range identifier.FindAllString(operation.ReplaceAllString(labelList.ReplaceAllString(text, " "),
+		" "), -1) {
+		labels, ok := metrics.seriesLabels(name)
 		if !ok {
-			return fmt.Errorf("there is no metric %s: %s", name, query)
+			return fmt.Errorf("unknown metric %s: %s", name, query)
 		}
-		known = append(known, labels...)
+		validLabels = append(validLabels, labels...)
 	}
 	for _, list := range labelList.FindAllStringSubmatch(text, -1) {
 		for _, label := range identifier.FindAllString(list[1]+list[2], -1) {
-			if !slices.Contains(known, label) {
-				return fmt.Errorf("there is no label %s: %s", label, query)
+			if !slices.Contains(validLabels, label) {
+				return fmt.Errorf("unknown label %s: %s", label, query)
 			}
 		}
 	}
 	return nil
 }
 
-func TestUnknownNamesAreRefused(t *testing.T) {
-	all := readTable(t)
+func TestCheckQueryRejectsUnknownNames(t *testing.T) {
+	metrics := readTable(t)
 	for query, want := range map[string]string{
-		`up unless on (job) lokd_locks`:               "no metric lokd_locks:",
-		`rate(lockd_locks_count[5m])`:                 "no metric lockd_locks_count:",
-		`rate(lockd_raft_fsync_duration_seconds[5m])`: "no metric lockd_raft_fsync_duration_seconds:",
-		`sum by (job, lockd_cause) (lockd_locks)`:     "no label lockd_cause:",
-		`lockd_budget_used{budget="state"}`:           "no label budget:",
+		`up unless on (job) lokd_locks`:               "unknown metric lokd_locks:",
+		`rate(lockd_locks_count[5m])`:                 "unknown metric lockd_locks_count:",
+		`rate(lockd_raft_fsync_duration_seconds[5m])`: "unknown metric lockd_raft_fsync_duration_seconds:",
+		`sum by (job, lockd_cause) (lockd_locks)`:     "unknown label lockd_cause:",
+		`lockd_budget_used{budget="state"}`:           "unknown label budget:",
 	} {
-		if err := all.checkQuery(query); !strings.Contains(fmt.Sprint(err), want) {
+		if err := metrics.checkQuery(query); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", query, err, want)
 		}
 	}

@@ -34,7 +34,7 @@ metadata:
   labels: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true # the pods must find each other before they are ready
+  publishNotReadyAddresses: true # pods must discover each other before they can become ready
   selector: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
   ports:
     - {name: client, port: 7400}
@@ -47,7 +47,7 @@ metadata:
 spec:
   serviceName: lockd
   replicas: 3
-  podManagementPolicy: Parallel # no pod is ready without the others
+  podManagementPolicy: Parallel # a pod cannot become ready without a quorum
   updateStrategy: {type: RollingUpdate}
   selector:
     matchLabels: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
@@ -56,8 +56,9 @@ spec:
       labels: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
     spec:
       automountServiceAccountToken: false
-      enableServiceLinks: false # their variables can begin with LOCKD_
-      terminationGracePeriodSeconds: 30 # on TERM lockd hands leadership over and lets its clients go, within 10 s
+      enableServiceLinks: false # service link variables could collide with LOCKD_* settings
+      # On SIGTERM, lockd transfers leadership and drains its clients within 10 s.
+      terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -69,7 +70,7 @@ spec:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
-          minDomains: 3 # a machine for each pod
+          minDomains: 3 # one Kubernetes node per pod
           labelSelector:
             matchLabels: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
         - topologyKey: topology.kubernetes.io/zone
@@ -86,9 +87,9 @@ spec:
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: LOCKD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            # Addresses are reused, so the clusters of two namespaces can meet. Their names keep them apart.
+            # Pod IPs are reused across namespaces. A unique name keeps separate clusters from merging.
             - {name: LOCKD_CLUSTER_NAME, value: "lockd.$(POD_NAMESPACE)"}
-            # The volume belongs to root. lockd can keep a directory within it private.
+            # The volume is owned by root, so use a subdirectory whose permissions lockd can restrict.
             - {name: LOCKD_DATA_DIR, value: /var/lib/lockd/data}
             - {name: LOCKD_LISTEN_CLIENT, value: ":7400"}
             - {name: LOCKD_LISTEN_RAFT, value: ":7401"}
@@ -98,7 +99,7 @@ spec:
             - {name: LOCKD_ADVERTISE_RAFT, value: "$(LOCKD_NAME).lockd.$(POD_NAMESPACE).svc:7401"}
             - {name: LOCKD_JOIN, value: "lockd.$(POD_NAMESPACE).svc:7402"}
             - {name: LOCKD_BOOTSTRAP_EXPECT, value: "3"}
-            # A pod with a new volume is a new member. It takes the vote of the lost one.
+            # A pod with a new volume joins as a new member and replaces the lost voter.
             - {name: LOCKD_DECLARED_SIZE, value: "3"}
             - {name: LOCKD_REPLACE_AFTER, value: 1m}
           ports:
@@ -106,7 +107,7 @@ spec:
             - {name: raft, containerPort: 7401}
             - {name: gossip, containerPort: 7402}
             - {name: gossip-udp, containerPort: 7402, protocol: UDP}
-          startupProbe: # a node first reads its disk
+          startupProbe: # allows time to load the state from disk
             exec: {command: [lockd, health]}
             periodSeconds: 2
             timeoutSeconds: 5
@@ -117,8 +118,8 @@ spec:
             timeoutSeconds: 5
           readinessProbe:
             exec: {command: [lockd, health, --ready]}
-            # DNS caches must forget the old address of a pod before the next one stops.
-            # Some versions of Kubernetes ignore minReadySeconds for parallel pods.
+            # Let a pod's old address expire from DNS caches before the next pod is stopped.
+            # Some Kubernetes versions ignore minReadySeconds with Parallel pod management.
             initialDelaySeconds: 30
             periodSeconds: 5
             timeoutSeconds: 5

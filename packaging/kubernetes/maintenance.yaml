@@ -1,4 +1,5 @@
-# Mounts the volume of lockd-0 while the cluster is stopped, for "lockd snapshot restore" and "lockd cluster recover".
+# This pod mounts lockd-0's volume while the cluster is stopped, so that you can run
+# "lockd snapshot restore" or "lockd cluster recover".
 apiVersion: v1
 kind: Pod
 metadata: {name: lockd-maintenance}
@@ -14,10 +15,11 @@ spec:
   containers:
     - name: lockd
       image: lockd:dev
-      args: [serve, --dev] # keeps the pod alive and leaves the volume alone; the image has no sleep
+      # The image has no sleep command. A dev server keeps the pod running without using the volume.
+      args: [serve, --dev]
       env:
         - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-        - {name: LOCKD_DATA_DIR, value: ""} # --dev refuses one that the image sets
+        - {name: LOCKD_DATA_DIR, value: ""} # clear the image's default, which conflicts with --dev
         - {name: LOCKD_NAME, value: lockd-0}
         - {name: LOCKD_CLUSTER_NAME, value: lockd.$(POD_NAMESPACE)}
       securityContext:

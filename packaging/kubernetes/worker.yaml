@@ -13,7 +13,7 @@ spec:
       securityContext: {runAsUser: 65532, runAsGroup: 65532}
       containers:
         - name: scheduler
-          image: scheduler:dev # your program, and /usr/bin/lockd
+          image: scheduler:dev # must contain your application and /usr/bin/lockd
           command: [lockd, elect, scheduler, --value, $(POD_NAME), --, /app/scheduler]
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}

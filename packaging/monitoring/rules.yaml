@@ -1,4 +1,4 @@
-# Alerts for lockd. Each cluster is one job, with "lockd" in its name.
+# Prometheus alerting rules for lockd. Scrape each cluster as a separate job with "lockd" in its name.
 groups:
   - name: lockd
     rules:
@@ -7,16 +7,16 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No node that Prometheus reaches is the leader.
-          description: Without a leader nothing is granted. Start the nodes that are down, with their disks.
+          summary: No scraped node is the leader.
+          description: The cluster cannot grant locks without a leader. Restart the failed nodes with their existing data.
 
       - alert: LockdNotScraped
         expr: absent(up{job=~".*lockd.*"})
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Prometheus knows no node of lockd.
-          description: Check that the nodes exist, and that the name of their job contains `lockd`.
+          summary: Prometheus has no lockd targets.
+          description: Check that the nodes exist, and that their job name contains `lockd`.
 
       - alert: LockdNodeDown
         expr: up{job=~".*lockd.*"} == 0
@@ -26,32 +26,32 @@ groups:
           summary: Prometheus cannot scrape a node.
           description: Start the node, or check its HTTP port.
 
-      # A pod that cannot be scheduled is no target, so it is never down.
+      # A pod that cannot be scheduled is not a scrape target, so LockdNodeDown does not detect it.
       - alert: LockdMemberMissing
         expr: max by (job) (count by (job, instance) (lockd_raft_follower_lag)) + 1 > count by (job) (up)
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: The cluster has more members than Prometheus has targets.
-          description: Find the member with `lockd cluster status`. Start it, scrape it or remove it.
+          description: Identify the member with `lockd cluster status`, then start it, add it as a target, or remove it.
 
-      # A node that still joins, or hangs, shows no gauges of Raft.
+      # A node that is still joining or is hung exports no Raft gauges.
       - alert: LockdNodeCutOff
         expr: (up == 1 unless on (job, instance) lockd_raft_has_leader == 1) and on (job) lockd_raft_is_leader == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The cluster has a leader, but a node does not know it.
-          description: Run `lockd health --ready` on the node to see why.
+          summary: The cluster has a leader, but one node is not in contact with it.
+          description: Run `lockd health --ready` on the node to find the cause.
 
-      # The handovers of a rolling restart do not count.
+      # Leadership transfers, such as those during a rolling restart, are excluded.
       - alert: LockdFrequentElections
         expr: sum by (job) (increase(lockd_raft_elections_won_total{lockd_cause!="transfer"}[15m])) > 3.5
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: The leader was lost more than three times in 15 minutes.
-          description: Run `lockd doctor`. Look for CPU limits, slow disks and lost packets.
+          summary: The cluster lost its leader more than three times in 15 minutes.
+          description: Run `lockd doctor`. Check for CPU throttling, slow disks and packet loss.
 
       - alert: LockdFollowerBehind
         expr: max by (job, lockd_node_name) (lockd_raft_follower_lag) > 1000
@@ -66,16 +66,16 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: More than 1 % of the writes to the log take over 100 ms.
-          description: Every grant waits for the disk. Give the node an SSD of its own.
+          summary: The p99 latency of log writes exceeds 100 ms.
+          description: Disk latency delays every grant. Use a dedicated SSD for the node.
 
       - alert: LockdLowDiskSpace
         expr: lockd_disk_free_bytes < 5 * lockd_state_size_bytes + 2^30 unless lockd_disk_free_bytes > 0.4 * (lockd_disk_size_bytes < 2^31)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Less disk space is free than five times the state plus 1 GiB, or than 40 % of a volume under 2 GiB.
-          description: Make room. Below `--min-free` the node does not lead.
+          summary: Free disk space is below five times the state size plus 1 GiB, or below 40% on a volume smaller than 2 GiB.
+          description: Free up disk space. A node with less than `--min-free` cannot be the leader.
 
       - alert: LockdDiskFull
         expr: lockd_disk_full == 1
@@ -83,7 +83,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A node has too little disk space to accept new locks.
-          description: Free some space, enlarge the volume, or lower `--min-free`.
+          description: Free up disk space, enlarge the volume, or lower `--min-free`.
 
       - alert: LockdNodeRemoved
         expr: lockd_raft_removed == 1
@@ -98,41 +98,41 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A node uses more than 80 % of a budget.
-          description: Run `lockd status NODE` to see who takes most.
+          summary: A node uses more than 80% of a budget.
+          description: Run `lockd status NODE` to identify the top consumers.
 
       - alert: LockdQuotaNearlyFull
         expr: max by (job, lockd_identity, lockd_quota) (lockd_identity_used / lockd_identity_limit) > 0.9
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: An identity uses more than 90 % of a quota.
-          description: Run `lockd access usage`. Look for a leak, or raise the quota.
+          summary: An identity uses more than 90% of a quota.
+          description: Run `lockd access usage`. Check for a leak, or raise the quota.
 
       - alert: LockdFull
         expr: sum by (job, error_type) (rate(rpc_server_call_duration_seconds_count{rpc_system_name="lockd", error_type=~"DISK_FULL|STATE_FULL"}[5m])) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The cluster refuses requests because disks or memory are full.
-          description: Make room on the disks, release locks, or raise `--max-state`.
+          summary: The cluster is rejecting requests because its disk or state size limit has been reached.
+          description: Free up disk space, release locks, or raise `--max-state`.
 
       - alert: LockdOverloaded
         expr: rate(lockd_overloaded_total[5m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: A node keeps turning requests or connections away.
-          description: Run `lockd status NODE` to see which budget is full.
+          summary: A node is continuously rejecting requests or connections due to overload.
+          description: Run `lockd status NODE` to see which budget is exhausted.
 
-      # Leases may be left to expire, so a lost hold is no reason for an alert.
+      # Clients may let leases expire intentionally, so alert on expired sessions rather than lost holds.
       - alert: LockdSessionsExpiring
         expr: sum by (job) (rate(lockd_session_expired_total[5m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Sessions keep expiring.
-          description: Clients crash or are cut off. `lockd history NAME` shows who lost a lock.
+          summary: Sessions are expiring continuously.
+          description: Clients are crashing or losing connectivity. `lockd history NAME` shows which holders lost a lock.
 
       - alert: LockdCertificateExpiring
         expr: min by (job, instance) (lockd_tls_cert_expiry_seconds) < 7 * 86400
@@ -140,12 +140,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A certificate expires within seven days.
-          description: Replace its file. The node needs no restart.
+          description: Replace the certificate file. No restart is required.
 
       - alert: LockdAuditRecordsLost
         expr: increase(lockd_audit_lost_total[15m]) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Records of the audit log were lost.
-          description: Check whether its disk is full or slow.
+          summary: Audit log records were lost.
+          description: Check whether the audit log's disk is full or slow.

@@ -1,5 +1,6 @@
 #!/bin/sh
-# The data and the user who owns them stay, even on a purge: they may be the last copy of the cluster's state.
+# Keep the data directory and the lockd user, even on purge. The directory may hold the last copy of
+# the cluster's state.
 set -e
 
 if [ -d /run/systemd/system ]; then

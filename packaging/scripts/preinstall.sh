@@ -1,5 +1,5 @@
 #!/bin/sh
-# Creates the user before the package manager unpacks the files that belong to it.
+# Create the lockd user and group before the package manager unpacks files that they own.
 set -e
 
 getent group lockd >/dev/null || groupadd --system lockd

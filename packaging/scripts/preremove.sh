@@ -1,5 +1,6 @@
 #!/bin/sh
-# Stops the node on removal, but not on an upgrade. dpkg passes "remove"; rpm passes the number of versions that stay.
+# Stop the service on removal, but not on upgrade. On removal, dpkg passes "remove" and rpm passes 0
+# (the number of versions that remain installed).
 set -e
 
 [ "$1" = remove ] || [ "$1" = 0 ] || exit 0

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# image.sh PREFIX unpacks PREFIX.oci.tar and runs it as its configuration says. install.sh runs it in namespaces of its own.
+# image.sh PREFIX unpacks PREFIX.oci.tar and runs the image according to its configuration.
+# install.sh runs this script in isolated namespaces.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/checks.sh"
 
@@ -18,7 +19,7 @@ container=(env "${variables[@]}" "$(command -v chroot)" --userspec="$(setting .U
 lockd() { "${container[@]}" lockd "$@"; }
 
 if "${container[@]}" "${health[@]}"; then
-	fail 'the health check passes without a node'
+	fail 'the health check passed with no node running'
 fi
 start_node "${container[@]}" "${arguments[@]}"
 "${container[@]}" "${health[@]}"

@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
-# Builds a release of the last commit for this machine, installs lockd and its clients in every documented way, and takes a lock with
-# each. Every step begins in an empty directory. It needs root on Debian; docs/install.md lists the programs and explains --short.
+# Builds a release of HEAD for the host platform, installs lockd and its clients with every
+# documented method, and acquires a lock with each installation. Every step starts in an empty
+# directory. The script must run as root on Debian. docs/install.md lists the required programs and
+# explains --short.
 #
 #   install.sh [--short] [STEP...]
 # shellcheck source-path=SCRIPTDIR
@@ -16,7 +18,7 @@ steps=(deb rpm image go_install pip_path pip_git npm_path npm_git)
 [[ $short ]] || steps+=(reproducible)
 (($# == 0)) || steps=("$@")
 
-((EUID == 0)) || fail 'this test makes namespaces and mounts file systems: run it as root'
+((EUID == 0)) || fail 'this test creates namespaces and mounts file systems: run it as root'
 for program in dpkg git go ip jq mandoc npm rpm skopeo umoci unshare; do
 	command -v "$program" >/dev/null || fail "$program is missing: see docs/install.md"
 done
@@ -29,8 +31,8 @@ arch=$(go env GOHOSTARCH)
 tmp=$(mktemp -d)
 trap 'rm -rf --one-file-system "$tmp"' EXIT
 
-# The repository gets the files of the last commit, but not its history, which may be shallow.
-# When pip clones a shallow repository, git 2.39 forks without end.
+# Create a repository with the files of HEAD but without its history, which may be shallow.
+# When pip clones a shallow repository, git 2.39 forks endlessly.
 remote=$tmp/lockd.git
 git init --quiet --initial-branch=main "$remote"
 git -C "$checkout" archive HEAD | tar -x -C "$remote"
@@ -40,12 +42,13 @@ commit=$(git -C "$remote" rev-parse HEAD)
 files=$tmp/build/lockd_${VERSION}_linux_$arch
 PATH=$tmp/archive:$PATH
 
-# release VERSION builds into the current directory.
+# release VERSION builds a release into the current directory.
 release() {
 	make -C "$checkout" release VERSION="$1" PLATFORMS="linux/$arch" OUT="$PWD" RELEASEFLAGS="-repository $remote ${short:+-quick}"
 }
 
-# isolated SCRIPT ARGUMENT... gives a script its own loopback, mounts and processes. They all end with it.
+# isolated SCRIPT ARGUMENT... runs a script in new network, mount and PID namespaces, which are
+# destroyed when it exits.
 isolated() {
 	unshare --net --pid --kill-child --mount-proc sh -c 'ip link set lo up && "$@"' - "$here/$1" "${@:2}"
 }
@@ -86,21 +89,23 @@ step_rpm() { test_package rpm; }
 
 step_image() { isolated image.sh "$files"; }
 
-# lockd comes from git, and its dependencies from the module cache of this machine, which gets no copy of lockd.
+# Fetch lockd from git and its dependencies from the host's module cache. lockd itself is not
+# added to that cache.
 step_go_install() {
 	local module=github.com/lockd/lockd downloads
 	downloads=$(go env GOMODCACHE)/cache/download
 	go mod graph -C "$checkout" >/dev/null # downloads every go.mod
+	# The build flags match the release build, so that its cached objects are reused.
 	GOBIN=$PWD GOMODCACHE=$PWD/modules GOPROXY=file://$downloads GOSUMDB=off GOPRIVATE=$module GIT_ALLOW_PROTOCOL=file \
 		GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=url.file://$remote.insteadOf GIT_CONFIG_VALUE_0=https://$module \
-		go install ${short:+-n} -trimpath -gcflags=all=-dwarf=false "$module/cmd/lockd@latest" # these flags reuse the build of the release
+		go install ${short:+-n} -trimpath -gcflags=all=-dwarf=false "$module/cmd/lockd@latest"
 	if [[ ! $short ]]; then
 		expect "lockd v* commit ${commit:0:12}*" ./lockd version
 		PATH=$PWD:$PATH isolated job.sh
 	fi
 }
 
-# Debian's packages stand in for the index, from which pip would take setuptools and msgpack.
+# Use Debian's setuptools and msgpack packages instead of downloading them from PyPI.
 test_pip() {
 	/usr/bin/python3 -m venv --without-pip --system-site-packages venv
 	venv/bin/python -m pip install --no-index --no-build-isolation --no-cache-dir "$1"
@@ -134,10 +139,10 @@ step_npm_path() {
 }
 
 for step in build archive "${steps[@]}"; do
-	declare -F "step_$step" >/dev/null || fail "there is no step $step"
+	declare -F "step_$step" >/dev/null || fail "unknown step $step"
 	mkdir "$tmp/$step"
 	start=$SECONDS
-	# A step runs in a subshell and not in a condition, where bash would ignore its errors.
+	# Run the step in a plain subshell. In a condition, bash would ignore set -e.
 	(
 		exec 3>&2 &>"$tmp/log"
 		trap '(($? == 0)) || tail -n 60 "$tmp/log" >&3' EXIT

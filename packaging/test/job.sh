@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# job.sh [CLIENT...] starts the lockd on the PATH and takes a lock: with that lockd, or with a client that prints its token.
-# install.sh runs it in namespaces of its own.
+# job.sh [CLIENT...] starts the lockd found in PATH and acquires a lock. It uses the CLIENT command,
+# which must print the fencing token, or the lockd CLI if no command is given.
+# install.sh runs this script in isolated namespaces.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/checks.sh"
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# package.sh SYSTEM OLD NEW installs the deb or rpm OLD, upgrades it to NEW and removes it, in an overlay on the Debian system in
-# the directory SYSTEM. install.sh runs it in namespaces of its own.
+# package.sh SYSTEM OLD NEW installs the deb or rpm package OLD, upgrades it to NEW, and removes it.
+# It works in an overlay on top of the Debian root file system in the directory SYSTEM.
+# install.sh runs this script in isolated namespaces.
 # shellcheck source-path=SCRIPTDIR
 source "$(dirname "$0")/checks.sh"
 system=$1 old=$2 new=$3 root=$PWD/system
@@ -15,17 +16,17 @@ mount -t tmpfs tmpfs "$root/run"
 mount -t tmpfs tmpfs "$root/dev"
 mknod -m 666 "$root/dev/null" c 1 3
 
-inside() { chroot "$root" "$@"; }
+in_chroot() { chroot "$root" "$@"; }
 lockd() { chroot --userspec=nobody "$root" lockd "$@"; }
 
-# systemd does not run here. This stand-in records what the scripts of the package ask of it.
+# systemd is not running in the chroot. A stub systemctl logs the calls from the package scripts.
 mkdir -p "$root/run/systemd/system"
 printf '#!/bin/sh\necho "$*" >>/run/systemctl.log\n' >"$root/usr/sbin/systemctl"
 chmod +x "$root/usr/sbin/systemctl"
 
 unit_setting() { sed -n "s/^$1=-\?//p" "$root/usr/lib/systemd/system/lockd.service"; }
 
-# start_service starts the node with the user, the variables and the command of the installed unit.
+# start_service starts the node with the user, environment and command from the installed unit.
 start_service() {
 	start_node chroot --userspec="$(unit_setting User):$(unit_setting Group)" "$root" \
 		sh -aec "$(unit_setting Environment); . $(unit_setting EnvironmentFile); exec $(unit_setting ExecStart)"
@@ -34,17 +35,17 @@ start_service() {
 if [[ $new == *.deb ]]; then
 	install_package() {
 		cp "$1" "$root/run/lockd.deb"
-		inside dpkg --no-triggers --refuse-downgrade --path-include='*' --install /run/lockd.deb
+		in_chroot dpkg --no-triggers --refuse-downgrade --path-include='*' --install /run/lockd.deb
 	}
-	verify_package() { inside dpkg --verify lockd; }
+	verify_package() { in_chroot dpkg --verify lockd; }
 	remove_package() {
-		inside dpkg --no-triggers --remove lockd
+		in_chroot dpkg --no-triggers --remove lockd
 		grep -q upgraded "$root/etc/lockd/lockd.env"
-		inside dpkg --no-triggers --purge lockd
+		in_chroot dpkg --no-triggers --purge lockd
 		[[ ! -e $root/etc/lockd ]]
 	}
 else
-	rpm() { command rpm --root "$root" --nodeps "$@"; } # rpm does not know what dpkg has installed
+	rpm() { command rpm --root "$root" --nodeps "$@"; } # rpm cannot see dependencies installed by dpkg
 	install_package() { rpm --upgrade --replacepkgs "$1"; }
 	verify_package() { rpm --verify lockd; }
 	remove_package() {
@@ -56,9 +57,9 @@ fi
 install_package "$old"
 expect '' verify_package
 expect 'root:root:755 root:lockd:750 root:lockd:640 lockd:lockd:750 ' \
-	inside stat --printf '%U:%G:%a ' /usr/bin/lockd /etc/lockd /etc/lockd/lockd.env /var/lib/lockd
-expect '.TH LOCKD-LOCK *' inside zcat /usr/share/man/man1/lockd-lock.1.gz
-expect '*_lockd lockd' inside bash -c '. /usr/share/bash-completion/completions/lockd; complete -p lockd'
+	in_chroot stat --printf '%U:%G:%a ' /usr/bin/lockd /etc/lockd /etc/lockd/lockd.env /var/lib/lockd
+expect '.TH LOCKD-LOCK *' in_chroot zcat /usr/share/man/man1/lockd-lock.1.gz
+expect '*_lockd lockd' in_chroot bash -c '. /usr/share/bash-completion/completions/lockd; complete -p lockd'
 echo LOCKD_NAME=upgraded >>"$root/etc/lockd/lockd.env"
 start_service
 run_under_lock
@@ -66,7 +67,7 @@ lockd lease acquire kept --ttl 1h
 
 install_package "$new"
 expect '!(*@(start|stop|enable|disable)*)' cat "$root/run/systemctl.log"
-run_under_lock # the new command with the old node
+run_under_lock # new CLI against the old server
 stop_node
 start_service
 expect "*upgraded*lockd/v$VERSION\"*" lockd status -o json
@@ -77,7 +78,7 @@ remove_package
 expect '*stop lockd.service*disable lockd.service*' cat "$root/run/systemctl.log"
 expect '' find layers/upper/usr -name '*lockd*'
 
-install_package "$new" # the data have outlived the package
+install_package "$new" # the data must survive removal of the package
 echo LOCKD_NAME=upgraded >>"$root/etc/lockd/lockd.env"
 start_service
 expect '*"token"*' lockd show kept -o json

@@ -1,4 +1,4 @@
-"""Serves one value behind the guard of docs/fencing.md, and prints its URL."""
+"""Serve one value behind the fencing middleware from docs/fencing.md and print its URL."""
 
 from socketserver import ThreadingMixIn
 from wsgiref.simple_server import WSGIServer, make_server

@@ -12,19 +12,21 @@ import (
 	"github.com/lockd/lockd/internal/test/docgen"
 )
 
-// Command prepares to run a program of the PATH. Without the program it skips the test, or fails it if CI=true.
+// Command returns a command that runs a program found in PATH. If the program is missing, Command
+// skips the test, or fails it if CI=true.
 func Command(t testing.TB, program string, args ...string) *exec.Cmd {
 	t.Helper()
 	if _, err := exec.LookPath(program); err != nil {
 		if os.Getenv("CI") == "true" {
 			t.Fatal(err)
 		}
-		t.Skipf("%s is not on the PATH", program)
+		t.Skipf("%s not found in PATH", program)
 	}
 	return exec.CommandContext(t.Context(), program, args...)
 }
 
-// Output runs a command and returns its standard output. An error includes all that the command printed.
+// Output runs cmd and returns its standard output. On failure, the error includes both standard
+// output and standard error.
 func Output(cmd *exec.Cmd) (string, error) {
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
@@ -35,7 +37,8 @@ func Output(cmd *exec.Cmd) (string, error) {
 	return string(out), err
 }
 
-// Run runs a Command that must succeed, and returns its standard output.
+// Run runs a program as described for Command and returns its standard output. It fails the test if
+// the program fails.
 func Run(t testing.TB, program string, args ...string) string {
 	t.Helper()
 	out, err := Output(Command(t, program, args...))
@@ -43,7 +46,7 @@ func Run(t testing.TB, program string, args ...string) string {
 	return out
 }
 
-// OK ends the test if there is an error.
+// OK fails the test immediately if err is not nil.
 func OK(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
@@ -51,7 +54,7 @@ func OK(t testing.TB, err error) {
 	}
 }
 
-// Read returns the text of a file.
+// Read returns the contents of file. It fails the test on error.
 func Read(t testing.TB, file string) string {
 	t.Helper()
 	data, err := os.ReadFile(file)
@@ -59,7 +62,8 @@ func Read(t testing.TB, file string) string {
 	return string(data)
 }
 
-// Generated requires that a file has the text, or writes it with REWRITE=1.
+// Generated verifies that the contents of file equal text. With REWRITE=1, it updates the file
+// first.
 func Generated(t testing.TB, file, text string) {
 	t.Helper()
 	if docgen.Rewrite() {

@@ -1,2 +1,2 @@
-// Package check has what the tests of this module share: they run installed programs, and compare generated files.
+// Package check provides test helpers for running external programs and verifying generated files.
 package check

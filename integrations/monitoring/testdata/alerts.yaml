@@ -1,8 +1,9 @@
-# For "promtool test rules". A series has one value a minute. Each alert is silent in one minute, and fires in the next.
+# Unit tests for "promtool test rules". Each series has one sample per minute. Each test checks that
+# an alert is not firing at one evaluation time and is firing one minute later.
 rule_files: [../../../packaging/monitoring/rules.yaml]
 evaluation_interval: 1m
 tests:
-  - name: the leader of another cluster does not count
+  - name: another cluster's leader is ignored
     interval: 1m
     input_series:
       - {series: 'up{job="lockd", instance="a"}', values: 1x30}
@@ -23,7 +24,7 @@ tests:
       - {eval_time: 5m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdNoLeader", alertstate="firing"})'}
       - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{job="lockd"}', value: 1}]}
 
-  - name: the last target is gone
+  - name: the last target disappears
     interval: 1m
     input_series:
       - {series: 'up{job="lockd", instance="a"}', values: 1x4 stale}
@@ -32,7 +33,7 @@ tests:
       - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdNotScraped", alertstate="firing"})'}
       - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{}', value: 1}]}
 
-  - name: a restart is no outage
+  - name: a brief restart does not fire
     interval: 1m
     input_series:
       - {series: 'up{job="lockd", instance="a"}', values: 1x4 0x25}
@@ -42,7 +43,7 @@ tests:
       - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdNodeDown", alertstate="firing"})'}
       - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
 
-  - name: a pod is gone
+  - name: a pod disappears
     interval: 1m
     input_series:
       - {series: 'up{job="lockd", instance="a"}', values: 1x30}
@@ -67,7 +68,7 @@ tests:
       - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdNodeCutOff", alertstate="firing"})'}
       - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="b"}', value: 1}]}
 
-  - name: elections add up over nodes, without handovers
+  - name: elections are summed across nodes, excluding transfers
     interval: 1m
     input_series:
       - {series: 'lockd_raft_elections_won_total{job="lockd", instance="a", lockd_cause="transfer"}', values: 0+1x30}
@@ -77,7 +78,7 @@ tests:
       - {eval_time: 21m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdFrequentElections", alertstate="firing"})'}
       - {eval_time: 22m, expr: *firing, exp_samples: [{labels: '{job="lockd"}', value: 1}]}
 
-  - name: the lag outlasts a change of leader
+  - name: follower lag persists across a leader change
     interval: 1m
     input_series:
       - {series: 'lockd_raft_follower_lag{job="lockd", instance="a", lockd_node_name="c"}', values: 900x4 2000 2000 stale}
@@ -154,7 +155,7 @@ tests:
       - {eval_time: 19m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdQuotaNearlyFull", alertstate="firing"})'}
       - {eval_time: 20m, expr: *firing, exp_samples: [{labels: '{job="lockd", lockd_identity="shop", lockd_quota="holds"}', value: 1}]}
 
-  - name: mistakes of clients do not count
+  - name: client errors are ignored
     interval: 1m
     input_series:
       - {series: 'rpc_server_call_duration_seconds_count{job="lockd", instance="a", rpc_system_name="lockd", error_type="FORBIDDEN"}', values: 0+9x30}
@@ -163,7 +164,7 @@ tests:
       - {eval_time: 5m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdFull", alertstate="firing"})'}
       - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{job="lockd", error_type="STATE_FULL"}', value: 1}]}
 
-  - name: a burst passes
+  - name: a single burst of overload does not fire
     interval: 1m
     input_series:
       - {series: 'lockd_overloaded_total{job="lockd", instance="a"}', values: 1+1x30}
@@ -172,7 +173,7 @@ tests:
       - {eval_time: 10m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdOverloaded", alertstate="firing"})'}
       - {eval_time: 11m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
 
-  - name: one crash passes
+  - name: a single client crash does not fire
     interval: 1m
     input_series:
       - {series: 'lockd_session_expired_total{job="lockd", instance="a"}', values: 1+1x30}

@@ -14,17 +14,18 @@ import (
 	"time"
 )
 
-// file is an entry of an archive. It takes no mode, owner or time from the machine.
+// file is an archive entry. For reproducibility, its mode, owner and time do not come from the
+// host.
 type file struct {
-	name  string // with slashes; that of a directory ends in one
+	name  string // slash-separated; a trailing slash denotes a directory
 	mode  int64
-	owner int // user and group
+	owner int // user and group ID
 	data  []byte
 }
 
 func regularFile(name string, data []byte) file { return file{name: name, mode: 0o644, data: data} }
 
-// readFiles reads the files of root/dir, sorted. Their names begin with dir.
+// readFiles reads the files in root/dir in sorted order. The returned names are relative to root.
 func readFiles(root, dir string) ([]file, error) {
 	entries, err := os.ReadDir(filepath.Join(root, dir))
 	if err != nil {
@@ -41,7 +42,7 @@ func readFiles(root, dir string) ([]file, error) {
 	return files, nil
 }
 
-// writeFiles writes files below root, with their modes whatever the umask is.
+// writeFiles writes files under root and sets their modes regardless of the umask.
 func writeFiles(root string, files ...file) error {
 	for _, f := range files {
 		name := filepath.Join(root, f.name)
@@ -61,7 +62,14 @@ func writeFiles(root string, files ...file) error {
 func writeTar(w io.Writer, files []file, modified time.Time) error {
 	archive := tar.NewWriter(w)
 	for _, f := range files {
-		header := &tar.Header{Name: f.name, Mode: f.mode, Uid: f.owner, Gid: f.owner, Size: int64(len(f.data)), ModTime: modified}
+		header := &tar.Header{
+			Name:    f.name,
+			Mode:    f.mode,
+			Uid:     f.owner,
+			Gid:     f.owner,
+			Size:    int64(len(f.data)),
+			ModTime: modified,
+		}
 		if err := archive.WriteHeader(header); err != nil {
 			return err
 		}

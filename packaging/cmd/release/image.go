@@ -19,10 +19,10 @@ const (
 	layerType    = "application/vnd.oci.image.layer.v1.tar+gzip"
 )
 
-// object is a JSON object. Its keys are written in sorted order.
+// object is a JSON object. Its keys are encoded in sorted order.
 type object = map[string]any
 
-// image is a container image with one layer and no base.
+// image is a single-layer container image without a base image.
 type image struct {
 	source        source
 	platform      platform
@@ -53,31 +53,35 @@ func (i image) writeOCI(w io.Writer) error {
 	entry["annotations"] = object{"org.opencontainers.image.ref.name": i.name()}
 	return i.write(w, manifest,
 		regularFile("oci-layout", encode(object{"imageLayoutVersion": "1.0.0"})),
-		regularFile("index.json", encode(object{"schemaVersion": 2, "mediaType": indexType, "manifests": []object{entry}})))
+		regularFile("index.json",
+			encode(object{"schemaVersion": 2, "mediaType": indexType, "manifests": []object{entry}})))
 }
 
-// writeDocker writes the format of "docker save". Not every Docker loads the OCI layout, and tools may drop the health check from it.
+// writeDocker writes a tar archive in the "docker save" format. Some Docker versions cannot load
+// the OCI layout, and tools may drop the health check from an OCI image.
 func (i image) writeDocker(w io.Writer) error {
 	manifest := []object{{"Config": i.config.name, "RepoTags": []string{i.name()}, "Layers": []string{i.layer.name}}}
 	return i.write(w, regularFile("manifest.json", encode(manifest)))
 }
 
-func (i image) write(w io.Writer, more ...file) error {
-	return writeTar(w, append([]file{directory("blobs/"), directory("blobs/sha256/"), i.config, i.layer}, more...), i.source.time)
+func (i image) write(w io.Writer, extra ...file) error {
+	return writeTar(w, append([]file{directory("blobs/"), directory("blobs/sha256/"), i.config, i.layer}, extra...),
+		i.source.time)
 }
 
 func (i image) name() string { return "lockd:" + i.source.version }
 
-func imageRoot(program, licenses []byte) []file {
+func imageRoot(executable, licenses []byte) []file {
 	return []file{
 		regularFile("LICENSES", licenses),
 		directory("etc/"),
 		regularFile("etc/group", fmt.Appendf(nil, "lockd:x:%d:\n", imageUser)),
-		regularFile("etc/passwd", fmt.Appendf(nil, "lockd:x:%d:%d:lockd:%s:/sbin/nologin\n", imageUser, imageUser, dataDir)),
+		regularFile("etc/passwd",
+			fmt.Appendf(nil, "lockd:x:%d:%d:lockd:%s:/sbin/nologin\n", imageUser, imageUser, dataDir)),
 		{name: "tmp/", mode: 0o1777},
 		directory("usr/"),
 		directory("usr/bin/"),
-		{name: "usr/bin/lockd", mode: 0o755, data: program},
+		{name: "usr/bin/lockd", mode: 0o755, data: executable},
 		directory("var/"),
 		directory("var/lib/"),
 		{name: dataDir[1:] + "/", mode: 0o750, owner: imageUser},
@@ -86,15 +90,28 @@ func imageRoot(program, licenses []byte) []file {
 
 func containerConfig(s source) object {
 	return object{
-		"User":         fmt.Sprintf("%d:%d", imageUser, imageUser),
-		"Entrypoint":   []string{"lockd"},
-		"Cmd":          []string{"serve"},
-		"Env":          []string{"PATH=/usr/bin", "LOCKD_DATA_DIR=" + dataDir},
-		"Volumes":      object{dataDir: object{}},
-		"ExposedPorts": object{"7400/tcp": object{}, "7401/tcp": object{}, "7402/tcp": object{}, "7402/udp": object{}, "7403/tcp": object{}},
+		"User":       fmt.Sprintf("%d:%d", imageUser, imageUser),
+		"Entrypoint": []string{"lockd"},
+		"Cmd":        []string{"serve"},
+		"Env":        []string{"PATH=/usr/bin", "LOCKD_DATA_DIR=" + dataDir},
+		"Volumes":    object{dataDir: object{}},
+		"ExposedPorts": object{
+			"7400/tcp": object{},
+			"7401/tcp": object{},
+			"7402/tcp": object{},
+			"7402/udp": object{},
+			"7403/tcp": object{},
+		},
 		"Healthcheck": object{
-			"Test": []string{"CMD", "lockd", "health"}, "Interval": 10 * time.Second, "Timeout": 10 * time.Second, "Retries": 3,
-			"StartPeriod": 5 * time.Minute, // a node first reads its disk
+			"Test": []string{
+				"CMD",
+				"lockd",
+				"health",
+			},
+			"Interval":    10 * time.Second,
+			"Timeout":     10 * time.Second,
+			"Retries":     3,
+			"StartPeriod": 5 * time.Minute, // allow time to load the state from disk
 		},
 		"Labels": object{
 			"org.opencontainers.image.title":    "lockd",

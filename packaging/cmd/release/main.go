@@ -1,7 +1,9 @@
-// Command release builds the files of a release from the last commit of a repository: archives, SBOMs, packages, images and checksums.
-// "make release" runs it, and docs/install.md describes what it makes.
+// Command release builds the release artifacts from a repository's HEAD commit: archives, SBOMs,
+// packages, container images and checksums. It is run by "make release", and docs/install.md
+// describes the artifacts.
 //
-// The bytes depend only on the commit, the version, and the version of Go.
+// The build is reproducible: the output depends only on the commit, the release version and the Go
+// version.
 package main
 
 import (
@@ -17,7 +19,8 @@ import (
 	"syscall"
 )
 
-const allPlatforms = "linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64 freebsd/amd64 freebsd/arm64"
+const allPlatforms = "linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 " +
+	"windows/amd64 windows/arm64 freebsd/amd64 freebsd/arm64"
 
 type platform struct {
 	OS   string `json:"os"`
@@ -26,7 +29,7 @@ type platform struct {
 
 type options struct {
 	repository, out, nfpm string
-	version               string // without "v"
+	version               string // without the "v" prefix
 	platforms             []platform
 	quick                 bool
 }
@@ -40,12 +43,12 @@ func main() {
 
 func run() error {
 	var o options
-	flag.StringVar(&o.repository, "repository", ".", "the git repository")
-	flag.StringVar(&o.out, "out", "bin/release", "the directory for the files")
-	flag.StringVar(&o.nfpm, "nfpm", "bin/nfpm", "the path of nfpm")
-	flag.BoolVar(&o.quick, "quick", false, "for tests: share the build cache with ordinary builds; the result is not reproducible")
-	version := flag.String("version", "", "the version, such as 1.2.3 or 1.2.3-rc.1")
-	platforms := flag.String("platforms", "", "some of "+allPlatforms+" (default all)")
+	flag.StringVar(&o.repository, "repository", ".", "path to the git repository")
+	flag.StringVar(&o.out, "out", "bin/release", "output directory")
+	flag.StringVar(&o.nfpm, "nfpm", "bin/nfpm", "path to the nfpm binary")
+	flag.BoolVar(&o.quick, "quick", false, "reuse the regular build cache (for tests; the output is not reproducible)")
+	version := flag.String("version", "", "release version, such as 1.2.3 or 1.2.3-rc.1")
+	platforms := flag.String("platforms", "", "platforms to build, from "+allPlatforms+" (default all)")
 	flag.Parse()
 
 	var errVersion, errPlatforms error
@@ -59,29 +62,30 @@ func run() error {
 	return makeRelease(ctx, o, os.Stderr)
 }
 
-// versionPattern allows what Go, deb, rpm and image tags all accept.
+// versionPattern matches versions that are valid for Go modules, deb, rpm and image tags.
 var versionPattern = regexp.MustCompile(`^[vV]?((0|[1-9]\d*)(\.(0|[1-9]\d*)){2}(-[[:alnum:]]+(\.[[:alnum:]]+)*)?)$`)
 
 func parseVersion(text string) (string, error) {
 	m := versionPattern.FindStringSubmatch(strings.TrimSpace(text))
 	if m == nil {
-		return "", fmt.Errorf("%q is not a version: write VERSION=1.2.3 or VERSION=1.2.3-rc.1", text)
+		return "", fmt.Errorf("invalid version %q (use e.g. VERSION=1.2.3 or VERSION=1.2.3-rc.1)", text)
 	}
 	return m[1], nil
 }
 
 func parsePlatforms(text string) ([]platform, error) {
-	names, known := strings.Fields(strings.ToLower(strings.ReplaceAll(text, ",", " "))), strings.Fields(allPlatforms)
+	names, supported := strings.Fields(strings.ToLower(strings.ReplaceAll(text, ",",
+		" "))), strings.Fields(allPlatforms)
 	if len(names) == 0 {
-		names = known
+		names = supported
 	}
 	var platforms []platform
 	for _, name := range names {
-		if !slices.Contains(known, name) {
+		if !slices.Contains(supported, name) {
 			return nil, fmt.Errorf("unknown platform %q: choose from %s", name, allPlatforms)
 		}
-		system, arch, _ := strings.Cut(name, "/")
-		platforms = append(platforms, platform{system, arch})
+		goos, arch, _ := strings.Cut(name, "/")
+		platforms = append(platforms, platform{goos, arch})
 	}
 	return platforms, nil
 }

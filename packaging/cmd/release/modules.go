@@ -13,12 +13,15 @@ import (
 	"strings"
 )
 
-// writeSBOM lists the modules that the linker put into a program, in the format CycloneDX 1.5.
+// writeSBOM writes a CycloneDX 1.5 SBOM that lists the modules linked into b.
 func writeSBOM(w io.Writer, s source, b binary) error {
-	program := component("application", b.info.Main.Path, b.info.Main.Version)
-	program["hashes"] = []object{{"alg": "SHA-256", "content": fmt.Sprintf("%x", sha256.Sum256(b.data))}}
-	program["licenses"] = []object{{"expression": "Apache-2.0"}}
-	program["properties"] = []object{{"name": "commit", "value": s.commit}, {"name": "platform", "value": b.OS + "/" + b.Arch}}
+	app := component("application", b.info.Main.Path, b.info.Main.Version)
+	app["hashes"] = []object{{"alg": "SHA-256", "content": fmt.Sprintf("%x", sha256.Sum256(b.data))}}
+	app["licenses"] = []object{{"expression": "Apache-2.0"}}
+	app["properties"] = []object{
+		{"name": "commit", "value": s.commit},
+		{"name": "platform", "value": b.OS + "/" + b.Arch},
+	}
 
 	components := []object{component("library", "stdlib", strings.TrimPrefix(b.info.GoVersion, "go"))}
 	for _, m := range b.info.Deps {
@@ -33,9 +36,9 @@ func writeSBOM(w io.Writer, s source, b binary) error {
 	}
 	_, err := w.Write(encode(object{
 		"bomFormat": "CycloneDX", "specVersion": "1.5", "version": 1,
-		"metadata":     object{"timestamp": s.time, "component": program},
+		"metadata":     object{"timestamp": s.time, "component": app},
 		"components":   components,
-		"dependencies": []object{{"ref": program["bom-ref"], "dependsOn": refs}},
+		"dependencies": []object{{"ref": app["bom-ref"], "dependsOn": refs}},
 	}))
 	return err
 }
@@ -45,7 +48,8 @@ func component(kind, module, version string) object {
 	return object{"type": kind, "name": module, "version": version, "purl": purl, "bom-ref": purl}
 }
 
-// licenses returns the licenses and notices of everything in a program. Most of them require that a binary comes with their text.
+// licenses returns the license and notice texts of all modules in b. Most licenses require their
+// text to be distributed with the binary.
 func (s source) licenses(ctx context.Context, b binary) ([]byte, error) {
 	args := []string{"list", "-m", "-f", "{{.Path}} {{.Dir}}", b.info.Main.Path}
 	for _, m := range b.info.Deps {
@@ -59,14 +63,15 @@ func (s source) licenses(ctx context.Context, b binary) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Some distributions move Go's LICENSE out of its root. This directory has the same text.
+	// Some distributions move Go's LICENSE file out of GOROOT. This directory has an identical
+	// copy.
 	modules += "\nGo " + filepath.Join(goRoot, "src/vendor/golang.org/x/sys")
 	var all []byte
 	for line := range strings.SplitSeq(modules, "\n") {
 		module, dir, _ := strings.Cut(line, " ")
 		text, err := readLicenses(module, dir)
 		if err != nil {
-			return nil, fmt.Errorf("read the license of %s: %w", module, err)
+			return nil, fmt.Errorf("read license of %s: %w", module, err)
 		}
 		all = append(all, text...)
 	}

@@ -23,7 +23,7 @@ func TestParseVersion(t *testing.T) {
 		"": "", "1.2": "", "01.2.3": "", "1.2.3+build": "", "1.2.3-a/b": "",
 	} {
 		if got, err := parseVersion(text); got != want || (err != nil) != (want == "") {
-			t.Errorf("%q: got %q, %v", text, got, err)
+			t.Errorf("parseVersion(%q) = %q, %v; want %q", text, got, err, want)
 		}
 	}
 }
@@ -31,7 +31,7 @@ func TestParseVersion(t *testing.T) {
 func TestParsePlatforms(t *testing.T) {
 	for text, want := range map[string]int{"": 8, "Linux/amd64, darwin/arm64": 2, "linux": 0} {
 		if got, err := parsePlatforms(text); len(got) != want || (err != nil) != (want == 0) {
-			t.Errorf("%q: got %v, %v", text, got, err)
+			t.Errorf("parsePlatforms(%q) = %v, %v; want %d platforms", text, got, err, want)
 		}
 	}
 }
@@ -42,12 +42,13 @@ func TestZip(t *testing.T) {
 	archive, err := zip.NewReader(bytes.NewReader(out.Bytes()), int64(out.Len()))
 	check(t, err)
 	if got, err := fs.ReadFile(archive, "lockd.exe"); string(got) != "MZ" || archive.File[0].Modified.Unix() != 1e9 {
-		t.Errorf("got %q of %v, %v", got, archive.File[0].Modified, err)
+		t.Errorf("got contents %q, time %v, error %v; want \"MZ\" and Unix time 1e9",
+			got, archive.File[0].Modified, err)
 	}
 }
 
 func TestPackingIsReproducible(t *testing.T) {
-	o := smallProject(t)
+	o := newStubProject(t)
 	checksums := func() string {
 		o.out = t.TempDir()
 		check(t, makeRelease(t.Context(), o, io.Discard))
@@ -60,15 +61,18 @@ func TestPackingIsReproducible(t *testing.T) {
 	t.Setenv("TZ", "Asia/Tokyo")
 	check(t, writeFiles(o.repository, regularFile("LICENSE", []byte("not committed"))))
 	if second := checksums(); first != second || strings.Count(first, "\n") != 6 {
-		t.Errorf("want the same six files, got\n%s\nand\n%s", first, second)
+		t.Errorf("got different checksums, or not six files:\n%s\nand\n%s", first, second)
 	}
 }
 
-func TestVersionMustFitTheRepository(t *testing.T) {
-	o := smallProject(t)
+func TestReleaseRejectsConflictingVersion(t *testing.T) {
+	o := newStubProject(t)
 	git(t, o.repository, "tag", "v1.0.0")
 	git(t, o.repository, "commit", "--allow-empty", "--message=second")
-	for version, want := range map[string]string{"1.0.0": "the tag of another commit", "2.0.0": "does not accept v2.0.0"} {
+	for version, want := range map[string]string{
+		"1.0.0": "already points to another commit",
+		"2.0.0": "v2.0.0 is not a valid version",
+	} {
 		o.version = version
 		if err := makeRelease(t.Context(), o, io.Discard); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", version, err, want)
@@ -76,8 +80,9 @@ func TestVersionMustFitTheRepository(t *testing.T) {
 	}
 }
 
-// smallProgram stands in for lockd, which takes a minute to compile. The line directive keeps its directory out of a quick build.
-const smallProgram = `//line /main.go:1
+// stubProgram replaces lockd, which takes a minute to compile. The line directive keeps the source
+// directory out of the binary in a quick build.
+const stubProgram = `//line /main.go:1
 package main
 
 import "os"
@@ -88,21 +93,22 @@ func main() {
 }
 `
 
-// smallProject returns the options to release a repository with the real packaging files and smallProgram.
-func smallProject(t *testing.T) options {
+// newStubProject creates a repository with the real packaging files and stubProgram, and returns
+// the options for releasing it.
+func newStubProject(t *testing.T) options {
 	t.Helper()
 	o := options{
 		repository: t.TempDir(), out: t.TempDir(), nfpm: "../../../bin/nfpm", version: "1.2.3",
 		platforms: []platform{{"linux", runtime.GOARCH}}, quick: true,
 	}
 	if _, err := os.Stat(o.nfpm); err != nil && os.Getenv("CI") != "true" {
-		t.Skip("nfpm is missing: make bin/nfpm")
+		t.Skip("nfpm not found; run make bin/nfpm")
 	}
 	check(t, os.CopyFS(filepath.Join(o.repository, "packaging"), os.DirFS("../..")))
 	check(t, writeFiles(o.repository,
 		regularFile("go.mod", []byte("module example.org/lockd\n\ngo 1.26.0\n")),
 		regularFile("LICENSE", []byte("a license")),
-		regularFile("cmd/lockd/main.go", []byte(smallProgram))))
+		regularFile("cmd/lockd/main.go", []byte(stubProgram))))
 	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
 	git(t, o.repository, "init")
 	git(t, o.repository, "add", ".")
@@ -112,7 +118,8 @@ func smallProject(t *testing.T) options {
 
 func git(t *testing.T, dir string, args ...string) {
 	t.Helper()
-	_, err := output(t.Context(), dir, nil, "git", append([]string{"-c", "user.name=test", "-c", "user.email=test@example.org"}, args...)...)
+	_, err := output(t.Context(), dir, nil, "git",
+		append([]string{"-c", "user.name=test", "-c", "user.email=test@example.org"}, args...)...)
 	check(t, err)
 }
 

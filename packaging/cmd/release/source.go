@@ -13,13 +13,15 @@ import (
 	"time"
 )
 
-// source is a clean checkout in which the version is a tag. From the tag the Go tool writes version, commit and time into the program.
+// source is a clean checkout tagged with the release version. The go command uses the tag to embed
+// the version, commit and time in the binary.
 type source struct {
 	dir, version, commit string
-	time                 time.Time // of the commit, and so of every file in the release
+	time                 time.Time // commit time; used as the timestamp of every released file
 }
 
-// checkOut copies the last commit of a repository into dir. It does not change the repository.
+// checkOut clones the repository's HEAD commit into dir and tags the clone with version. It does
+// not modify the original repository.
 func checkOut(ctx context.Context, repository, dir, version string) (source, error) {
 	head, err := output(ctx, repository, nil, "git", "log", "-1", "--no-show-signature", "--format=%H %ct")
 	if err != nil {
@@ -28,15 +30,17 @@ func checkOut(ctx context.Context, repository, dir, version string) (source, err
 	s := source{dir: dir, version: version}
 	var seconds int64
 	if _, err := fmt.Sscan(head, &s.commit, &seconds); err != nil {
-		return source{}, fmt.Errorf("read the last commit from %q: %w", head, err)
+		return source{}, fmt.Errorf("parse HEAD commit %q: %w", head, err)
 	}
 	s.time = time.Unix(seconds, 0).UTC()
-	tagged, err := output(ctx, repository, nil, "git", "rev-list", "-1", "--ignore-missing", "refs/tags/v"+version, "--")
+	tagged, err := output(ctx, repository, nil, "git", "rev-list", "-1", "--ignore-missing",
+		"refs/tags/v"+version, "--")
 	if err != nil {
 		return source{}, err
 	}
 	if tagged != "" && tagged != s.commit {
-		return source{}, fmt.Errorf("v%s is the tag of another commit: check it out, or choose a new version", version)
+		return source{}, fmt.Errorf("tag v%s already points to another commit: check it out, or choose a new version",
+			version)
 	}
 	for _, args := range [][]string{
 		{"clone", "--shared", "--no-tags", "--no-checkout", "--config=core.autocrlf=false", ".", dir},
@@ -50,7 +54,7 @@ func checkOut(ctx context.Context, repository, dir, version string) (source, err
 	return s, nil
 }
 
-// binary is lockd, compiled for one platform.
+// binary is a lockd executable for one platform.
 type binary struct {
 	platform
 	path string
@@ -58,7 +62,7 @@ type binary struct {
 	info *buildinfo.BuildInfo
 }
 
-// compile builds lockd in a directory of its own below dir.
+// compile builds lockd for p in a platform-specific subdirectory of dir.
 func (s source) compile(ctx context.Context, p platform, dir string, quick bool) (b binary, err error) {
 	b = binary{platform: p, path: filepath.Join(dir, p.OS+"_"+p.Arch, "lockd")}
 	if p.OS == "windows" {
@@ -66,7 +70,8 @@ func (s source) compile(ctx context.Context, p platform, dir string, quick bool)
 	}
 	args := []string{"build", "-buildvcs=true", "-o", b.path}
 	if quick {
-		// Without -trimpath the dependencies come from the ordinary build cache, but the build id would depend on the directory.
+		// Omit -trimpath so that dependencies come from the regular build cache. The build ID would
+		// then depend on the directory, so set it explicitly.
 		args = append(args, "-ldflags=-s -w -buildid=quick", "-gcflags=./...=-N -l -dwarf=false")
 	} else {
 		args = append(args, "-ldflags=-s -w", "-trimpath", "-gcflags=all=-dwarf=false")
@@ -78,15 +83,16 @@ func (s source) compile(ctx context.Context, p platform, dir string, quick bool)
 		return b, err
 	}
 	if b.info, err = buildinfo.Read(bytes.NewReader(b.data)); err != nil {
-		return b, fmt.Errorf("read the build information of %s: %w", b.path, err)
+		return b, fmt.Errorf("read build info from %s: %w", b.path, err)
 	}
 	if m := b.info.Main; m.Version != "v"+s.version {
-		return b, fmt.Errorf("the Go tool does not accept v%s as a version of the module %s: it recorded %s", s.version, m.Path, m.Version)
+		return b, fmt.Errorf("v%s is not a valid version for module %s: the go command recorded %s",
+			s.version, m.Path, m.Version)
 	}
 	return b, nil
 }
 
-// goTool runs the Go tool without those settings of the user that would change the program.
+// goTool runs the go command, overriding any user settings that would affect the binary.
 func (s source) goTool(ctx context.Context, p platform, args ...string) (string, error) {
 	return output(ctx, s.dir, []string{
 		"GOOS=" + p.OS, "GOARCH=" + p.Arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0",
@@ -94,7 +100,8 @@ func (s source) goTool(ctx context.Context, p platform, args ...string) (string,
 	}, "go", args...)
 }
 
-// output runs a program with additional variables, and returns what it prints, trimmed.
+// output runs a program with additional environment variables and returns its trimmed standard
+// output.
 func output(ctx context.Context, dir string, env []string, program string, args ...string) (string, error) {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, program, args...)

@@ -1,39 +1,42 @@
 image:
   repository: lockd
-  tag: "" # empty: the appVersion of the chart
-  pullSecrets: [] # names of Secrets
+  tag: "" # defaults to the chart's appVersion
+  pullSecrets: [] # names of image pull Secrets
 
-# 3, 5 or 7; 1 to try it out. Read "Change the size" in docs/kubernetes.md before you change it in a running cluster.
+# Number of lockd nodes: 3, 5 or 7, or 1 for evaluation.
+# To resize a running cluster, follow the procedure in docs/kubernetes.md.
 replicas: 3
 
-# Lets several pods run on one machine. The loss of that machine can then stop the cluster.
+# Allow multiple lockd pods on one Kubernetes node. If that node fails, the cluster can lose quorum.
 shareMachines: false
 
 storage:
   size: 10Gi
-  className: "" # empty: the default class. Every grant waits for this disk.
+  className: "" # empty uses the default StorageClass; disk latency affects every grant
 
-# There is no CPU limit, because a throttled leader is replaced.
+# No CPU limit is set, because throttling the leader can trigger an election.
 resources:
   requests: {cpu: "1", memory: 1Gi}
   limits: {memory: 1Gi}
 
-# Settings of docs/configuration.md, named as in its YAML file. For example: {log_format: json, lock_classes: [jobs/, shop/]}
+# Server settings, using the YAML keys from docs/configuration.md.
+# Example: {log_format: json, lock_classes: [jobs/, shop/]}
 settings: {}
 
-# More environment variables, as in a pod. For example: [{name: OTEL_TRACES_EXPORTER, value: otlp}]
+# Additional environment variables, in the format of a container's env field.
+# Example: [{name: OTEL_TRACES_EXPORTER, value: otlp}]
 env: []
 
-# Names of Secrets that you have created.
+# Names of existing Secrets.
 secrets:
-  tls: "" # with tls.crt, tls.key and ca.crt
-  gossip: "" # with gossip.key
-  access: "" # with access.yaml; needs tls
+  tls: "" # must contain tls.crt, tls.key and ca.crt
+  gossip: "" # must contain gossip.key
+  access: "" # must contain access.yaml; requires secrets.tls
 
-# Who may connect, as in the "from" of a NetworkPolicy. An empty list means nobody.
+# Allowed ingress sources, in the format of a NetworkPolicy "from" field. An empty list denies all.
 allow:
-  clients: [{podSelector: {}}] # all pods of this namespace
-  http: [] # metrics, snapshots and the page; while the list is empty, the port listens on loopback
+  clients: [{podSelector: {}}] # all pods in this namespace
+  http: [] # metrics, snapshots and the web UI; if empty, the port listens only on loopback
 
 podAnnotations: {}
 nodeSelector: {}

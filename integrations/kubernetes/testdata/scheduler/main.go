@@ -1,4 +1,5 @@
-// Scheduler stands for the program of which only one replica may run. It prints when it starts and stops.
+// Scheduler is a sample workload of which only one replica may be active. It prints a line when it
+// starts and when it stops.
 package main
 
 import (

@@ -1,11 +1,11 @@
 {{- define "lockd.name" -}}
 {{- $name := ternary .Release.Name (printf "%s-lockd" .Release.Name) (contains "lockd" .Release.Name) -}}
 {{- if not (regexMatch "^[a-z][-a-z0-9]*$" $name) -}}
-{{- fail (printf "choose another release name: %q must begin with a letter and have no dot" $name) -}}
+{{- fail (printf "invalid release name: %q must start with a letter and contain no dots" $name) -}}
 {{- end -}}
 {{- $address := printf "%s-0.%s.%s.svc:7400" $name $name .Release.Namespace -}}
 {{- if gt (len $address) 80 -}}
-{{- fail (printf "choose a shorter release name or namespace: the address %s has more than the 80 characters that lockd allows" $address) -}}
+{{- fail (printf "address %s exceeds lockd's limit of 80 characters: use a shorter release name or namespace" $address) -}}
 {{- end -}}
 {{- $name -}}
 {{- end -}}
@@ -14,7 +14,7 @@
 {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: {{ quote .Release.Name }}}
 {{- end -}}
 
-{{/* The settings become flags: lockd refuses a misspelled flag, but cannot notice a misspelled variable. */}}
+{{/* Settings are passed as flags, because lockd rejects unknown flags but ignores unknown variables. */}}
 {{- define "lockd.flags" -}}
 {{- range $key, $value := .Values.settings }}
 {{- if kindIs "slice" $value }}{{ $value = join "," $value }}{{ else if not (kindIs "string" $value) }}{{ $value = toJson $value }}{{ end }}

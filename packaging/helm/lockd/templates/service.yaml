@@ -5,7 +5,7 @@ metadata:
   labels: {{ include "lockd.labels" . }}
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true # the pods must find each other before they are ready
+  publishNotReadyAddresses: true # pods must discover each other before they can become ready
   selector: {{ include "lockd.labels" . }}
   ports:
     - {name: client, port: 7400}

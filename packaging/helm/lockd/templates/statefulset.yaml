@@ -3,7 +3,7 @@
 {{- $domain := printf "%s.$(POD_NAMESPACE).svc" $name -}}
 {{- $secrets := .Values.secrets -}}
 {{- if and $secrets.access (not $secrets.tls) -}}
-{{- fail "secrets.access needs secrets.tls: without certificates any client could claim to be a node" -}}
+{{- fail "secrets.access requires secrets.tls: without certificates, any client could impersonate a node" -}}
 {{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -13,7 +13,7 @@ metadata:
 spec:
   serviceName: {{ $name }}
   replicas: {{ .Values.replicas }}
-  podManagementPolicy: Parallel # no pod is ready without the others
+  podManagementPolicy: Parallel # a pod cannot become ready without a quorum
   updateStrategy: {type: RollingUpdate}
   selector:
     matchLabels: {{ $labels }}
@@ -25,8 +25,9 @@ spec:
       {{- end }}
     spec:
       automountServiceAccountToken: false
-      enableServiceLinks: false # their variables can begin with LOCKD_
-      terminationGracePeriodSeconds: 30 # on TERM lockd hands leadership over and lets its clients go, within 10 s
+      enableServiceLinks: false # service link variables could collide with LOCKD_* settings
+      # On SIGTERM, lockd transfers leadership and drains its clients within 10 s.
+      terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -41,7 +42,7 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           {{- else }}
           whenUnsatisfiable: DoNotSchedule
-          minDomains: {{ .Values.replicas }} # a machine for each pod
+          minDomains: {{ .Values.replicas }} # one Kubernetes node per pod
           {{- end }}
           labelSelector:
             matchLabels: {{ $labels }}
@@ -71,9 +72,9 @@ spec:
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: LOCKD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            # Addresses are reused, so the clusters of two namespaces can meet. Their names keep them apart.
+            # Pod IPs are reused across namespaces. A unique name keeps separate clusters from merging.
             - {name: LOCKD_CLUSTER_NAME, value: "{{ $name }}.$(POD_NAMESPACE)"}
-            # The volume belongs to root. lockd can keep a directory within it private.
+            # The volume is owned by root, so use a subdirectory whose permissions lockd can restrict.
             - {name: LOCKD_DATA_DIR, value: /var/lib/lockd/data}
             - {name: LOCKD_LISTEN_CLIENT, value: ":7400"}
             - {name: LOCKD_LISTEN_RAFT, value: ":7401"}
@@ -83,14 +84,14 @@ spec:
             - {name: LOCKD_ADVERTISE_RAFT, value: "$(LOCKD_NAME).{{ $domain }}:7401"}
             - {name: LOCKD_JOIN, value: "{{ $domain }}:7402"}
             - {name: LOCKD_BOOTSTRAP_EXPECT, value: "{{ .Values.replicas }}"}
-            # A pod with a new volume is a new member. It takes the vote of the lost one.
+            # A pod with a new volume joins as a new member and replaces the lost voter.
             - {name: LOCKD_DECLARED_SIZE, value: "{{ .Values.replicas }}"}
             - {name: LOCKD_REPLACE_AFTER, value: 1m}
             {{- if $secrets.tls }}
             - {name: LOCKD_TLS_CERT, value: /etc/lockd/tls/tls.crt}
             - {name: LOCKD_TLS_KEY, value: /etc/lockd/tls/tls.key}
             - {name: LOCKD_TLS_CA, value: /etc/lockd/tls/ca.crt}
-            # For commands that you run with kubectl exec.
+            # Client settings for commands run with kubectl exec.
             - {name: LOCKD_CACERT, value: /etc/lockd/tls/ca.crt}
             - {name: LOCKD_SERVER_NAME, value: "$(LOCKD_NAME).{{ $domain }}"}
             {{- end }}
@@ -109,7 +110,7 @@ spec:
             {{- if .Values.allow.http }}
             - {name: http, containerPort: 7403}
             {{- end }}
-          startupProbe: # a node first reads its disk
+          startupProbe: # allows time to load the state from disk
             exec: {command: [lockd, health]}
             periodSeconds: 2
             timeoutSeconds: 5
@@ -120,8 +121,8 @@ spec:
             timeoutSeconds: 5
           readinessProbe:
             exec: {command: [lockd, health, --ready]}
-            # DNS caches must forget the old address of a pod before the next one stops.
-            # Some versions of Kubernetes ignore minReadySeconds for parallel pods.
+            # Let a pod's old address expire from DNS caches before the next pod is stopped.
+            # Some Kubernetes versions ignore minReadySeconds with Parallel pod management.
             initialDelaySeconds: 30
             periodSeconds: 5
             timeoutSeconds: 5
