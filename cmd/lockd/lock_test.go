@@ -129,7 +129,7 @@ func TestLockTellsWhatIsWrong(t *testing.T) {
 		t.Errorf("no node: code %d, %s", code, errs)
 	}
 	_, errs, code = runProcess(t, endpoint, "lock", "taken", "--slots", "3", "--try", "--", "true")
-	if code != exit.Failure || !strings.Contains(errs, "another kind") || !strings.Contains(errs, "lockd show") {
+	if code != exit.Failure || !strings.Contains(errs, "different kind") || !strings.Contains(errs, "lockd show") {
 		t.Errorf("another kind: code %d, %s", code, errs)
 	}
 }

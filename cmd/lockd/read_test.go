@@ -43,7 +43,7 @@ func TestLeaseFromTheShell(t *testing.T) {
 	shape(t, taken, "lease", "name", "reference", "token", "ttl_ms", "valid_until", "previous")
 	lease(exit.Failure, "renew", ref)
 	_, errs = lease(exit.Failure, "release", ref)
-	if !strings.Contains(errs, "no such hold (any more)") || !strings.Contains(errs, "lockd show") {
+	if !strings.Contains(errs, "hold not found or already ended") || !strings.Contains(errs, "lockd show") {
 		t.Error(errs)
 	}
 	out, _ = lease(0, "acquire", "other", "-o", "json", "-q")

@@ -23,7 +23,7 @@ func TestClusterRecover(t *testing.T) {
 			dir = c.DataDir
 		}
 	})
-	if _, errs, code := runProcess(t, "", "cluster", "recover", "--data-dir", dir, "--yes"); code != exit.Failure || !strings.Contains(errs, "another lockd process runs with it") {
+	if _, errs, code := runProcess(t, "", "cluster", "recover", "--data-dir", dir, "--yes"); code != exit.Failure || !strings.Contains(errs, "in use by another lockd process") {
 		t.Errorf("of a node that runs: code %d, %s", code, errs)
 	}
 	ref, errs, code := runProcess(t, c.Addresses(2).Client, "lease", "acquire", "kept", "--ttl", "5h", "-q")

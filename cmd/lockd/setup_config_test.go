@@ -54,7 +54,7 @@ func TestRestoreAndRecoverAcceptSetupConfig(t *testing.T) {
 		t.Errorf("the node is not in the unit's data directory: %v", err)
 	}
 	_, errs, _ := runHere(t, "cluster", "recover", "--config", "lockd.yaml")
-	if !strings.Contains(errs, "restored already") {
+	if !strings.Contains(errs, "already been recovered or restored") {
 		t.Errorf("recover did not read the restored node: %s", errs)
 	}
 }
