@@ -8,8 +8,9 @@ import (
 	"github.com/lockd/lockd/internal/test/testdisk"
 )
 
-// TestDiskField15FsyncStall lets the leader's disk hang for ten seconds, twice the TTL of many sessions: none is lost.
-func TestDiskField15FsyncStall(t *testing.T) {
+// TestDiskFsyncStallKeepsSessions freezes the leader's disk for ten seconds, which is twice the
+// session TTL. No session may expire.
+func TestDiskFsyncStallKeepsSessions(t *testing.T) {
 	const ttl = 5 * time.Second
 	var disks []*testdisk.Disk
 	var dirs []string
@@ -18,15 +19,15 @@ func TestDiskField15FsyncStall(t *testing.T) {
 		disks, dirs = append(disks, d), append(dirs, d.Dir)
 	}
 	cluster := testcluster.StartProcesses(t, 3, dirs...)
-	c := open(t, cluster.Endpoints(), ttl)
+	c := newClient(t, cluster.Endpoints(), ttl)
 	held := holdMany(t, c, 200, ttl)
-	stalled := leader(t, c, cluster)
-	over := time.NewTimer(10 * time.Second)
-	defer over.Stop()
+	stalled := leaderProcess(t, c, cluster)
+	stallTimer := time.NewTimer(10 * time.Second)
+	defer stallTimer.Stop()
 	disks[stalled].Freeze(t)
-	during := lock(t, c, "during") // by another leader
-	<-over.C
+	duringStall := mustLock(t, c, "during") // granted by a new leader
+	<-stallTimer.C
 	disks[stalled].Thaw(t)
-	allHeld(t, c, held)
-	unlock(t, during)
+	checkAllHeld(t, c, held)
+	mustUnlock(t, duringStall)
 }

@@ -1,3 +1,4 @@
-// Package acceptance has the tests of what users of lock services suffer from: whole servers and whole clients, on fake time in a
-// testing/synctest bubble wherever that can be. The package has no code of its own.
+// Package acceptance tests complete servers and clients against failures that are known from other
+// lock services, and under random workloads and faults. Where possible, the tests run on fake time
+// in a testing/synctest bubble. The package contains only tests.
 package acceptance

@@ -11,35 +11,39 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-// TestField02BlackHole cuts the holder off from all nodes, without a word to either side, at any moment of its session: it knows of
-// the loss no later than its ValidUntil, and before the next holder is granted the lock.
-func TestField02BlackHole(t *testing.T) {
-	n := runs(t, 300)
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+// TestPitfallPartitionedHolderDetectsLoss silently drops all traffic between the holder and the
+// nodes, starting at a random time. The holder must detect the loss of its lock no later than
+// ValidUntil, and before the lock is granted to the next waiter.
+func TestPitfallPartitionedHolderDetectsLoss(t *testing.T) {
+	n := runCount(t, 300)
+	runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		holder, next := dialFrom(t, c, "holder", 2*time.Second), dialFrom(t, c, "next", 2*time.Second)
-		random := rand.New(rand.NewPCG(2, 2))
-		least := time.Hour
+		rng := rand.New(rand.NewPCG(2, 2))
+		minMargin := time.Hour
 		for range n {
-			l := lock(t, holder, "shop")
-			lost := ended(l)
-			waiter := begin(t.Context(), next, "shop")
-			time.Sleep(time.Duration(random.Int64N(int64(3 * time.Second))))
-			until := l.ValidUntil()
-			cut(c, "holder", false)
+			l := mustLock(t, holder, "shop")
+			lost := endTime(l)
+			waiter := lockAsync(t.Context(), next, "shop")
+			time.Sleep(time.Duration(rng.Int64N(int64(3 * time.Second))))
+			validUntil := l.ValidUntil()
+			isolateHost(c, "holder")
 			granted := waiter.wait(t)
-			until = maxTime(until, l.ValidUntil())
-			at := <-lost
-			if at.After(until) || !at.Before(waiter.at) || !errors.Is(l.Err(), client.ErrLockLost) {
-				t.Fatalf("lost at %v, valid until %v, granted again at %v: %v", at, until, waiter.at, l.Err())
+			validUntil = maxTime(validUntil, l.ValidUntil())
+			lostAt := <-lost
+			if lostAt.After(validUntil) || !lostAt.Before(waiter.returnedAt) ||
+				!errors.Is(l.Err(), client.ErrLockLost) {
+				t.Fatalf("lost at %v with %v; want ErrLockLost by %v and before the next grant at %v",
+					lostAt, l.Err(), validUntil, waiter.returnedAt)
 			}
-			least = min(least, waiter.at.Sub(at))
+			minMargin = min(minMargin, waiter.returnedAt.Sub(lostAt))
 			if granted.Previous().How != client.HowExpired || granted.Token() <= l.Token() {
-				t.Fatalf("token %d after %d, whose hold %v", granted.Token(), l.Token(), granted.Previous().How)
+				t.Fatalf("got token %d after %d, previous hold %v; want a higher token and an expired hold",
+					granted.Token(), l.Token(), granted.Previous().How)
 			}
-			unlock(t, granted)
-			cut(c, "holder", true)
+			mustUnlock(t, granted)
+			healHost(c, "holder")
 		}
-		t.Logf("%d black holes; from the loss to the next grant %v at least", n, least)
+		t.Logf("%d partitions; minimum time from the loss to the next grant: %v", n, minMargin)
 	})
 }
 
@@ -50,71 +54,73 @@ func maxTime(a, b time.Time) time.Time {
 	return b
 }
 
-// TestField11Suspend lets the client's machine sleep for twice its TTL while its monotonic clock stands still: the lock is lost when
-// it wakes up, without an answer from anybody.
-func TestField11Suspend(t *testing.T) {
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		var slept atomic.Int64
+// TestPitfallSuspendedClientLosesLock suspends the client's machine for twice its TTL, during which
+// its monotonic clock stops. On resume, the client must report the lock as lost without contacting
+// a node.
+func TestPitfallSuspendedClientLosesLock(t *testing.T) {
+	runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		var suspended atomic.Int64
 		cl := dialFrom(t, c, "laptop", 5*time.Second, func(cfg *client.Config) {
-			cfg.Suspended = func() time.Duration { return time.Duration(slept.Load()) }
+			cfg.Suspended = func() time.Duration { return time.Duration(suspended.Load()) }
 		})
-		l := lock(t, cl, "draft")
-		cut(c, "laptop", false) // nobody will tell
-		slept.Store(int64(10 * time.Second))
+		l := mustLock(t, cl, "draft")
+		isolateHost(c, "laptop") // no node can report the loss
+		suspended.Store(int64(10 * time.Second))
 		if err := l.Err(); !errors.Is(err, client.ErrLockLost) {
-			t.Errorf("after a sleep of 10s: %v", err)
+			t.Errorf("after a 10s suspend: got %v, want ErrLockLost", err)
 		}
 		<-l.Context().Done()
-		cut(c, "laptop", true)
-		again := lock(t, cl, "draft")
-		if again.Token() <= l.Token() {
-			t.Errorf("token %d after %d", again.Token(), l.Token())
+		healHost(c, "laptop")
+		reacquired := mustLock(t, cl, "draft")
+		if reacquired.Token() <= l.Token() {
+			t.Errorf("got token %d, want one above %d", reacquired.Token(), l.Token())
 		}
-		unlock(t, again)
+		mustUnlock(t, reacquired)
 	})
 }
 
-// TestField17LateSuccess delivers confirmations of KeepAlives when the validity they speak of is long over: nothing held before comes back.
-func TestField17LateSuccess(t *testing.T) {
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+// TestPitfallLateKeepAliveDoesNotReviveLock delays keepalive responses until the validity that they
+// confirm has passed. The lost lock must stay lost.
+func TestPitfallLateKeepAliveDoesNotReviveLock(t *testing.T) {
+	runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		cl := dialFrom(t, c, "far", 3*time.Second)
-		l := lock(t, cl, "moon")
-		lost := ended(l)
+		l := mustLock(t, cl, "moon")
+		lost := endTime(l)
 		for i := range 3 {
 			c.Net.Delay(c.Name(i), "far", 4*time.Second)
 		}
-		at := <-lost
-		if at.After(l.ValidUntil()) {
-			t.Errorf("lost at %v, valid until %v", at, l.ValidUntil())
+		lostAt := <-lost
+		if lostAt.After(l.ValidUntil()) {
+			t.Errorf("lost at %v, want no later than %v", lostAt, l.ValidUntil())
 		}
 		for range 20 {
-			time.Sleep(time.Second) // the confirmations arrive
+			time.Sleep(time.Second) // the delayed responses arrive
 			if err := l.Err(); !errors.Is(err, client.ErrLockLost) {
-				t.Fatalf("the lock came back: %v", err)
+				t.Fatalf("after a late response: got %v, want ErrLockLost", err)
 			}
 		}
 		for i := range 3 {
 			c.Net.Delay(c.Name(i), "far", 0)
 		}
-		unlock(t, lock(t, cl, "moon"))
+		mustUnlock(t, mustLock(t, cl, "moon"))
 	})
 }
 
-// TestField03OneNodeOutOfReach takes each node in turn away from a client with a short TTL, without a word to either side: the session
-// goes on over another one.
-func TestField03OneNodeOutOfReach(t *testing.T) {
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+// TestPitfallUnreachableNodeKeepsSession silently drops the traffic between a client with a short
+// TTL and each node in turn. The session must continue on another node.
+func TestPitfallUnreachableNodeKeepsSession(t *testing.T) {
+	runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		cl := dialFrom(t, c, "holder", 2*time.Second)
-		l := lock(t, cl, "shop")
+		l := mustLock(t, cl, "shop")
 		for round := range 9 {
-			away := c.Name(round % 3)
-			c.Net.Cut("holder", away)
+			unreachable := c.Name(round % 3)
+			c.Net.Cut("holder", unreachable)
 			time.Sleep(10 * time.Second)
-			c.Net.Heal("holder", away)
+			c.Net.Heal("holder", unreachable)
 			if err := l.Err(); err != nil {
-				t.Fatalf("lost while %s was out of reach: %v", away, err)
+				t.Fatalf("lock lost while %s was unreachable: %v", unreachable, err)
 			}
 		}
-		unlock(t, l)
+		mustUnlock(t, l)
 	})
 }

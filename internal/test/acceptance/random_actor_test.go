@@ -14,12 +14,12 @@ import (
 
 // actor is one goroutine of the workload.
 type actor struct {
-	*world
+	*workload
 	*appHost
-	rand    *rand.Rand
-	parent  *claim          // The hold under which the actor runs, or nil.
-	session *client.Session // Nil selects the default session.
-	focus   string          // A name that the actor prefers, or empty.
+	rand          *rand.Rand
+	parent        *claim          // The hold under which the actor runs, or nil.
+	session       *client.Session // Nil selects the default session.
+	preferredName string          // A name that the actor prefers, or empty.
 }
 
 type operation func(a *actor, ctx context.Context)
@@ -36,14 +36,14 @@ func acquisitions() []choice[operation] {
 
 func operations() []choice[operation] {
 	return append(acquisitions(), []choice[operation]{
-		{"lease of several names", 1, (*actor).leaseSeveral},
+		{"lease of several names", 1, (*actor).leaseMultipleNames},
 		{"take offered lease", 3, (*actor).takeOffer},
 		{"HTTP lease", 3, (*actor).httpLease},
 		{"own session", 1, (*actor).useSession},
 		{"break", 4, (*actor).breakHold},
 		{"set slots", 1, (*actor).setSlots},
 		{"burst", 1, (*actor).burst},
-		{"crowd", 1, (*actor).crowd},
+		{"crowd", 1, (*actor).fillSemaphore},
 		{"read", 4, (*actor).read},
 		{"HTTP read", 1, (*actor).httpRead},
 	}...)
@@ -66,11 +66,11 @@ func (a *actor) fork() *actor {
 
 func (a *actor) chance(feature string) bool { return a.swarm.chance(a.rand, feature) }
 
-// call returns the context for one request. It sometimes starts a fault first, because faults
-// between requests find little.
-func (a *actor) call(ctx context.Context) (context.Context, context.CancelFunc) {
+// requestContext returns the context for one request. It sometimes starts a fault first, because
+// faults between requests rarely expose bugs.
+func (a *actor) requestContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	if a.chance("fault during a request") && a.rand.IntN(8) == 0 {
-		a.disturb(ctx, a.rand, a.host)
+		a.startRandomClientFault(ctx, a.rand, a.host)
 	}
 	limit := oneOf(a.rand, 10*time.Millisecond, time.Second, 2*time.Second, 2*time.Second)
 	return context.WithTimeout(ctx, upTo(a.rand, limit))
@@ -80,14 +80,14 @@ func (a *actor) call(ctx context.Context) (context.Context, context.CancelFunc) 
 func (a *actor) do(
 	ctx context.Context, action string, verb access.Verb, names []string, f func(context.Context) error,
 ) error {
-	ctx, cancel := a.call(ctx)
+	ctx, cancel := a.requestContext(ctx)
 	defer cancel()
 	err := f(ctx)
 	a.trace("client: %s: %s %v: error %v", a.host, action, names, err)
 	switch {
 	case verb == "":
 	case err == nil:
-		a.requireRight(a.role, verb, action, names...)
+		a.requirePermission(a.role, verb, action, names...)
 	case errors.Is(err, client.ErrForbidden):
 		a.count("forbidden")
 		if a.allowed(a.role, verb, names...) {
@@ -100,10 +100,10 @@ func (a *actor) do(
 	return err
 }
 
-// pickName returns a lock name, usually one on which the actor has the given right.
+// pickName returns a lock name, usually one on which the actor has the given permission.
 func (a *actor) pickName(verb access.Verb) string {
-	if a.focus != "" && a.rand.IntN(4) > 0 {
-		return a.focus
+	if a.preferredName != "" && a.rand.IntN(4) > 0 {
+		return a.preferredName
 	}
 	name := oneOf(a.rand, a.names...)
 	for range 3 {
@@ -114,18 +114,18 @@ func (a *actor) pickName(verb access.Verb) string {
 	return name
 }
 
-// request describes an acquisition in any interface.
+// request describes an acquisition, independently of the API that sends it.
 type request struct {
-	names    []string
-	mode     client.Mode
-	limit    int // Slots of a semaphore.
-	count    int // Slots requested; 0 means one.
-	priority int
-	value    string
-	try      bool
-	lease    bool
-	atLeast  time.Duration
-	floor    uint64 // The granted token must be higher.
+	names      []string
+	mode       client.Mode
+	limit      int // Slots of a semaphore.
+	count      int // Slots requested; 0 means one.
+	priority   int
+	value      string
+	try        bool
+	lease      bool
+	minHold    time.Duration
+	tokenFloor uint64 // The granted token must be higher.
 }
 
 // newRequest returns a random request for one name.
@@ -137,8 +137,8 @@ func (a *actor) newRequest() request {
 		if a.chance("slot count") {
 			q.count = 1 + a.rand.IntN(q.limit)
 		}
-		if q.names[0] == crowdName {
-			q.limit = 2 * crowdSize
+		if q.names[0] == largeSemaphore {
+			q.limit = 2 * largeSemaphoreHolders
 		}
 	case a.chance("shared"):
 		q.mode = client.ModeShared
@@ -149,7 +149,7 @@ func (a *actor) newRequest() request {
 	if a.chance("initial value") {
 		q.value = fmt.Sprint("v", a.rand.IntN(100))
 	}
-	q.floor = a.oracle.newestToken()
+	q.tokenFloor = a.oracle.newestToken()
 	return q
 }
 
@@ -163,7 +163,7 @@ func (a *actor) addNames(q *request) {
 	}
 }
 
-// options returns the Go client's options for a request, with further random ones.
+// options returns the Go client's options for a request, plus some random ones.
 func (a *actor) options(q request) []client.Option {
 	options := []client.Option{client.Priority(q.priority), client.Value([]byte(q.value))}
 	add := func(use bool, option client.Option) {
@@ -202,7 +202,7 @@ func (a *actor) acquire(ctx context.Context, q request, f func(context.Context, 
 		a.count("deadlock")
 		for _, step := range deadlock.Cycle {
 			if step.Name != "" {
-				a.requireRight(a.role, access.See, "a deadlock report", step.Name)
+				a.requirePermission(a.role, access.See, "a deadlock report", step.Name)
 			}
 		}
 	}
@@ -243,18 +243,19 @@ func (a *actor) claim(q request, hold goHold, slot int) *claim {
 	return c
 }
 
-// keep holds a claim for a random time. If the hold has been broken, it often continues for as long
-// as the client allows, like a job that would not have finished by itself.
-func (a *actor) keep(ctx context.Context, c *claim) {
+// holdClaim holds a claim for a random time. If the hold has been broken, it often continues for as
+// long as the client allows, like a job that would not have finished by itself.
+func (a *actor) holdClaim(ctx context.Context, c *claim) {
 	ctx = context.WithoutCancel(ctx)
 	pause(ctx, upTo(a.rand, time.Second/oneOf[time.Duration](a.rand, 1, 5, 5, 50)))
 	if a.oracle.grantOf(c.token).broken && a.rand.IntN(4) > 0 {
-		a.outstay(ctx, c)
+		a.awaitBreakEnd(ctx, c)
 	}
 }
 
-// outstay waits until the client ends a broken hold, or until that is overdue.
-func (a *actor) outstay(ctx context.Context, c *claim) {
+// awaitBreakEnd waits until the client ends a broken hold, or until the deadline for doing so has
+// passed.
+func (a *actor) awaitBreakEnd(ctx context.Context, c *claim) {
 	deadline := time.Now().Add(max(c.ttl, maxGrace) + time.Second)
 	for c.hold.Err() == nil && time.Now().Before(deadline) {
 		pause(ctx, auditPeriod)

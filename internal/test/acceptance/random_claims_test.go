@@ -17,7 +17,7 @@ const (
 	timerSlack = 2 * time.Millisecond
 )
 
-// validity is the part that locks, leases and HTTP leases have in common. Once Err has returned an
+// validity is the interface shared by locks, leases and HTTP leases. Once Err has returned an
 // error, it never returns nil again.
 type validity interface {
 	Err() error
@@ -41,19 +41,19 @@ func (g *graceAware) Err() error {
 	return err
 }
 
-// claim is a hold as a client sees it.
+// claim is a hold from the client's point of view.
 type claim struct {
 	request
 	hold   validity
-	done   <-chan struct{} // Of the hold's context; nil if it has none.
+	done   <-chan struct{} // Done channel of the hold's context, or nil.
 	host   string
 	token  uint64
 	slot   int           // Lowest slot number of the first name, or -1.
-	ttl    time.Duration // How long the claim may outlive break --now.
+	ttl    time.Duration // Maximum validity after break --now.
 	parent *claim        // The hold under whose context it was requested.
 
 	// The fields below are guarded by oracle.mu.
-	ended      time.Time // When an audit first found it invalid.
+	ended      time.Time // Time of the first audit that found it invalid.
 	finalUntil time.Time // ValidUntil at that audit.
 }
 
@@ -87,13 +87,13 @@ func (o *oracle) register(c *claim) {
 	o.w.trace("client: %v starts", c)
 	reentered := c.root() != c
 	o.w.countIf(reentered, "re-entry")
-	if c.token <= c.floor && !reentered {
-		o.w.fail("token order", c.names[0], "%v was requested after a client had received token %d", c, c.floor)
+	if c.token <= c.tokenFloor && !reentered {
+		o.w.fail("token order", c.names[0], "%v was requested after a client had received token %d", c, c.tokenFloor)
 	}
 	o.newest = max(o.newest, c.token)
 	o.claims = append(o.claims, c)
-	if c.atLeast > 0 {
-		o.minimums = append(o.minimums, c)
+	if c.minHold > 0 {
+		o.minHoldClaims = append(o.minHoldClaims, c)
 	}
 	o.checkGrant(c)
 	if c.hold.Err() != nil {
@@ -116,11 +116,11 @@ func (o *oracle) validClaims(name string) (valid []*claim) {
 	return valid
 }
 
-// disown stops monitoring a lease whose holder passes the reference to another program.
+// disown stops monitoring a lease whose holder passes the reference to another client.
 func (o *oracle) disown(c *claim) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.w.trace("client: %v is passed on", c)
+	o.w.trace("client: %v is offered to other clients", c)
 	o.claims = slices.DeleteFunc(o.claims, func(other *claim) bool { return other == c })
 }
 
@@ -184,11 +184,11 @@ func (o *oracle) checkLive(c *claim) {
 	if g == nil || g.ended.IsZero() || g.brokenNow && time.Since(g.ended) <= c.ttl {
 		return
 	}
-	how := g.how.String()
+	reason := g.endReason.String()
 	if g.brokenNow {
-		how = "broken with --now"
+		reason = "broken with --now"
 	}
-	o.w.fail("valid after "+how, c.names[0], "%v (TTL %v) is valid %v after the log ended it",
+	o.w.fail("valid after "+reason, c.names[0], "%v (TTL %v) is valid %v after the log ended it",
 		c, c.ttl, time.Since(g.ended))
 }
 
@@ -219,7 +219,7 @@ func (o *oracle) checkOverlap(name string, valid []*claim) {
 func (o *oracle) checkPair(name string, a, b *claim) {
 	switch {
 	case a.mode != b.mode || a.mode == client.ModeExclusive:
-		o.w.fail("two holders", name, "%v and %v are valid at once", a, b)
+		o.w.fail("two holders", name, "%v and %v are valid at the same time", a, b)
 	case a.mode == client.ModeShared:
 		o.w.count("readers together")
 	case a.slot >= 0 && a.slot == b.slot && a.names[0] == b.names[0]:
@@ -234,7 +234,7 @@ func (o *oracle) checkPair(name string, a, b *claim) {
 func (o *oracle) checkMinimumHolds() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, c := range o.minimums {
+	for _, c := range o.minHoldClaims {
 		g := o.grants[c.token]
 		if g == nil || g.broken || g.handover || c.mode == client.ModeSlot {
 			continue
@@ -249,9 +249,9 @@ func (o *oracle) checkMinimumHolds() {
 				(next.mode != client.ModeShared || g.mode != client.ModeShared)
 			// Cluster time stops without a leader, and an entry can be applied long after its
 			// timestamp. The hold was too short only if both clocks agree.
-			if elapsed := max(next.clock-g.clock, next.began.Sub(g.began)); conflicts && elapsed < c.atLeast {
+			if elapsed := max(next.clock-g.clock, next.startTime.Sub(g.startTime)); conflicts && elapsed < c.minHold {
 				o.w.fail("minimum hold", c.names[0], "token %d was granted %v after %v, whose minimum is %v",
-					next.token, elapsed, c, c.atLeast)
+					next.token, elapsed, c, c.minHold)
 			}
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/lockd/lockd/client/go"
 )
 
-// watchEvent is an event in any interface.
+// watchEvent is an event from either the Go client or the HTTP API.
 type watchEvent struct {
 	kind     string
 	name     string
@@ -25,7 +25,7 @@ func (e watchEvent) String() string {
 	return fmt.Sprintf("%d.%d (%s %s, token %d)", e.revision.Index, int64(e.revision.Place), e.name, e.kind, e.token)
 }
 
-// holderSet is the set of holds that a sequence of events leaves.
+// holderSet is the set of holds that remain after a sequence of events.
 type holderSet map[string]bool
 
 func (s holderSet) apply(e watchEvent) {
@@ -46,21 +46,21 @@ type watchCheck struct {
 	current bool // The watch starts with the current state.
 
 	// The fields below are guarded by oracle.mu.
-	began      time.Time    // When the watch took effect; zero before.
+	startTime  time.Time    // Zero until the watch has taken effect.
 	received   []watchEvent // Not checked yet.
-	positioned bool         // next is known.
-	next       int          // Position in oracle.events from which events are due.
+	positioned bool         // Whether next has been set.
+	next       int          // Index of the first undelivered event in oracle.events.
 	state      holderSet    // Non-nil during a resync.
 	stopped    bool         // The watch has ended with an error.
 	observing  bool         // Observe has reported at least once.
 	leader     uint64       // Token that Observe reported last.
 }
 
-func (c *watchCheck) begin() {
+func (c *watchCheck) markStarted() {
 	c.oracle.mu.Lock()
 	defer c.oracle.mu.Unlock()
-	if c.began.IsZero() {
-		c.began = time.Now()
+	if c.startTime.IsZero() {
+		c.startTime = time.Now()
 	}
 }
 
@@ -70,7 +70,7 @@ func (c *watchCheck) receive(e watchEvent) {
 	c.received = append(c.received, e)
 }
 
-func (c *watchCheck) observed(token uint64) {
+func (c *watchCheck) recordLeader(token uint64) {
 	c.oracle.mu.Lock()
 	defer c.oracle.mu.Unlock()
 	c.observing, c.leader = true, token
@@ -86,19 +86,19 @@ func (c *watchCheck) matches(name string) bool {
 	return name == c.name || c.prefix && strings.HasPrefix(name, c.name)
 }
 
-// after returns the position of the first logged event after a revision.
-func (c *watchCheck) after(r client.Revision) int {
+// indexAfter returns the position of the first logged event after a revision.
+func (c *watchCheck) indexAfter(r client.Revision) int {
 	return sort.Search(len(c.oracle.events), func(i int) bool {
-		at := c.oracle.events[i].revision
-		return cmp.Or(cmp.Compare(at.Index, r.Index), cmp.Compare(at.Place, r.Place)) > 0
+		rev := c.oracle.events[i].revision
+		return cmp.Or(cmp.Compare(rev.Index, r.Index), cmp.Compare(rev.Place, r.Place)) > 0
 	})
 }
 
-// due returns the position of the next event that the watcher must receive, or the end of the log.
-// A new watcher may also receive older events from a lagging node.
-func (c *watchCheck) due() int {
+// nextExpected returns the position of the next event that the watcher must receive, or the end of
+// the log. A new watcher may also receive older events from a lagging node.
+func (c *watchCheck) nextExpected() int {
 	events, i := c.oracle.events, c.next
-	for i < len(events) && (!c.matches(events[i].name) || !c.positioned && !events[i].at.After(c.began)) {
+	for i < len(events) && (!c.matches(events[i].name) || !c.positioned && !events[i].appliedAt.After(c.startTime)) {
 		i++
 	}
 	return i
@@ -127,13 +127,14 @@ func (c *watchCheck) check() {
 func (c *watchCheck) checkEvent(e watchEvent) {
 	w, events := c.oracle.w, c.oracle.events
 	e.revision.Incarnation = [16]byte{}
-	i, due := c.after(e.revision)-1, c.due()
+	i, expected := c.indexAfter(e.revision)-1, c.nextExpected()
 	switch {
 	case i < 0 || events[i].watchEvent != e:
 		w.fail("watch event", e.name, "%s received %v, which is not in the log", c.label, e)
-	case i > due:
-		w.fail("watch gap", events[due].name, "%s skipped %v and received %v", c.label, events[due].watchEvent, e)
-	case c.positioned && i < due:
+	case i > expected:
+		w.fail("watch gap", events[expected].name, "%s skipped %v and received %v",
+			c.label, events[expected].watchEvent, e)
+	case c.positioned && i < expected:
 		w.fail("watch repeat", e.name, "%s received %v again", c.label, e)
 	}
 	c.positioned, c.next = true, i+1
@@ -141,7 +142,7 @@ func (c *watchCheck) checkEvent(e watchEvent) {
 
 // checkState compares the holders that a resync delivered with the log at its final revision.
 func (c *watchCheck) checkState(end watchEvent) {
-	c.positioned, c.next = true, c.after(end.revision)
+	c.positioned, c.next = true, c.indexAfter(end.revision)
 	want := holderSet{}
 	for _, e := range c.oracle.events[:c.next] {
 		if c.matches(e.name) {
@@ -155,21 +156,22 @@ func (c *watchCheck) checkState(end watchEvent) {
 	c.state = nil
 }
 
-// behind describes what the watcher lacks once nothing is held, or returns the empty string.
-func (c *watchCheck) behind() string {
+// describeLag describes the events that the watcher has not received yet. It returns the empty
+// string if the watcher is up to date. It must be called only when no lock is held.
+func (c *watchCheck) describeLag() string {
 	c.oracle.mu.Lock()
 	defer c.oracle.mu.Unlock()
-	switch due := c.due(); {
+	switch expected := c.nextExpected(); {
 	case c.stopped, c.observing && c.leader == 0:
 		return ""
 	case c.observing:
 		return fmt.Sprintf("%s still reports token %d as the leader of %s", c.label, c.leader, c.name)
-	case c.began.IsZero():
+	case c.startTime.IsZero():
 		return c.label + " never started"
 	case c.state != nil || len(c.received) > 0:
 		return c.label + " did not complete its resync"
-	case due < len(c.oracle.events):
-		return fmt.Sprintf("%s received neither %v nor a resync", c.label, c.oracle.events[due].watchEvent)
+	case expected < len(c.oracle.events):
+		return fmt.Sprintf("%s received neither %v nor a resync", c.label, c.oracle.events[expected].watchEvent)
 	}
 	return ""
 }

@@ -9,69 +9,69 @@ import (
 
 // A clientFault starts a network fault between a host and all nodes. It returns a function that
 // must run before the host's links are healed.
-type clientFault func(w *world, host string) (end func())
+type clientFault func(w *workload, host string) (end func())
 
 var clientFaults = []choice[clientFault]{
-	{"lost responses", 2, func(w *world, host string) func() {
+	{"lost responses", 2, func(w *workload, host string) func() {
 		w.eachNode(func(node string) { w.cluster.Net.CutOneWay(node, host) })
 		return func() { w.cluster.Net.Reset(host) }
 	}},
-	{"disconnect", 1, func(w *world, host string) func() {
+	{"disconnect", 1, func(w *workload, host string) func() {
 		w.eachNode(func(node string) { w.cluster.Net.Cut(node, host) })
 		w.cluster.Net.Reset(host)
 		return func() {}
 	}},
-	{"stalled connections", 1, func(w *world, host string) func() {
+	{"stalled connections", 1, func(w *workload, host string) func() {
 		w.eachNode(func(node string) { w.cluster.Net.Cut(node, host) })
 		return func() {}
 	}},
-	{"connection reset", 1, func(w *world, host string) func() {
+	{"connection reset", 1, func(w *workload, host string) func() {
 		w.cluster.Net.Reset(host)
 		return func() {}
 	}},
-	{"slow client", 1, func(w *world, host string) func() {
+	{"slow client", 1, func(w *workload, host string) func() {
 		w.eachNode(func(node string) { w.cluster.Net.Delay(node, host, 120*time.Millisecond) })
 		return func() { w.eachNode(func(node string) { w.cluster.Net.Delay(node, host, hostLatency) }) }
 	}},
 }
 
 // A nodeFault starts a fault of one node and returns the function that ends it.
-type nodeFault func(ctx context.Context, w *world, node int) (end func())
+type nodeFault func(ctx context.Context, w *workload, node int) (end func())
 
 var nodeFaults = []choice[nodeFault]{
-	{"crash", 2, func(_ context.Context, w *world, node int) func() {
+	{"crash", 2, func(_ context.Context, w *workload, node int) func() {
 		w.cluster.Crash(node)
 		return func() { w.cluster.Run(node) }
 	}},
-	{"isolated node", 2, func(_ context.Context, w *world, node int) func() {
+	{"isolated node", 2, func(_ context.Context, w *workload, node int) func() {
 		return w.partition(node, w.nodeNames())
 	}},
-	{"hung node", 2, func(_ context.Context, w *world, node int) func() {
+	{"hung node", 2, func(_ context.Context, w *workload, node int) func() {
 		peers := append(w.nodeNames(), w.pinned.host)
 		for _, h := range w.hosts {
 			peers = append(peers, h.host)
 		}
 		return w.partition(node, peers)
 	}},
-	{"restart", 2, func(_ context.Context, w *world, node int) func() {
+	{"restart", 2, func(_ context.Context, w *workload, node int) func() {
 		w.cluster.Stop(node)
 		return func() { w.cluster.Run(node) }
 	}},
-	{"one link down", 1, func(_ context.Context, w *world, node int) func() {
+	{"one link down", 1, func(_ context.Context, w *workload, node int) func() {
 		return w.partition(node, []string{w.cluster.Name((node + 1) % nodeCount)})
 	}},
-	{"slow node", 1, func(_ context.Context, w *world, node int) func() {
+	{"slow node", 1, func(_ context.Context, w *workload, node int) func() {
 		name := w.cluster.Name(node)
 		w.eachNode(func(peer string) { w.cluster.Net.Delay(name, peer, 100*time.Millisecond) })
 		return func() { w.eachNode(func(peer string) { w.cluster.Net.Delay(name, peer, 0) }) }
 	}},
-	{"leadership transfer", 1, func(ctx context.Context, w *world, _ int) func() {
+	{"leadership transfer", 1, func(ctx context.Context, w *workload, _ int) func() {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		_ = w.cluster.Server(w.leaderOr(ctx, 0)).HandOver(ctx) // It fails if the followers lag.
 		return func() {}
 	}},
-	{"power failure", 1, func(_ context.Context, w *world, _ int) func() {
+	{"power failure", 1, func(_ context.Context, w *workload, _ int) func() {
 		for node := range nodeCount {
 			w.cluster.Crash(node)
 		}
@@ -82,15 +82,16 @@ var nodeFaults = []choice[nodeFault]{
 	}},
 }
 
-// lastingFaults is the number of leading nodeFaults that keep one node out of the cluster.
+// lastingFaults is the number of entries at the start of nodeFaults that keep one node out of the
+// cluster.
 const lastingFaults = 4
 
-func (w *world) nodeNames() (names []string) {
+func (w *workload) nodeNames() (names []string) {
 	w.eachNode(func(node string) { names = append(names, node) })
 	return names
 }
 
-func (w *world) eachNode(f func(node string)) {
+func (w *workload) eachNode(f func(node string)) {
 	for i := range nodeCount {
 		f(w.cluster.Name(i))
 	}
@@ -98,7 +99,7 @@ func (w *world) eachNode(f func(node string)) {
 
 // partition cuts a node off from its peers. Depending on the seed, the data in flight either
 // arrives after the partition or is lost with the node's connections.
-func (w *world) partition(node int, peers []string) (heal func()) {
+func (w *workload) partition(node int, peers []string) (heal func()) {
 	name := w.cluster.Name(node)
 	for _, peer := range peers {
 		w.cluster.Net.Cut(name, peer)
@@ -114,7 +115,7 @@ func (w *world) partition(node int, peers []string) (heal func()) {
 }
 
 // leaderOr returns the leader, or fallback if there is none. All nodes must be running.
-func (w *world) leaderOr(ctx context.Context, fallback int) int {
+func (w *workload) leaderOr(ctx context.Context, fallback int) int {
 	for node := range nodeCount {
 		if status, err := w.cluster.Server(node).Status(ctx); err == nil && status.Role == "leader" {
 			return node
@@ -123,14 +124,19 @@ func (w *world) leaderOr(ctx context.Context, fallback int) int {
 	return fallback
 }
 
-// disturb starts a client fault, which ends in the background. Most faults are shorter than a
-// session's validity, so that the session has to recover from them.
-func (w *world) disturb(ctx context.Context, r *rand.Rand, host string) {
+// startRandomClientFault starts a client fault, which ends in the background. Most faults are
+// shorter than a session's validity, so that the session has to recover from them.
+func (w *workload) startRandomClientFault(ctx context.Context, r *rand.Rand, host string) {
 	duration := upTo(r, oneOf(r, 300*time.Millisecond, 700*time.Millisecond, 700*time.Millisecond, 3*time.Second))
 	w.startClientFault(ctx, choose(w.swarm, r, clientFaults), host, duration)
 }
 
-func (w *world) startClientFault(ctx context.Context, fault choice[clientFault], host string, duration time.Duration) {
+func (w *workload) startClientFault(
+	ctx context.Context,
+	fault choice[clientFault],
+	host string,
+	duration time.Duration,
+) {
 	w.trace("fault: %s at %s for %v", fault.name, host, duration)
 	w.count("fault: " + fault.name)
 	end := fault.value(w, host)
@@ -141,7 +147,7 @@ func (w *world) startClientFault(ctx context.Context, fault choice[clientFault],
 	})
 }
 
-func (w *world) startNodeFault(ctx context.Context, fault choice[nodeFault], node int) (end func()) {
+func (w *workload) startNodeFault(ctx context.Context, fault choice[nodeFault], node int) (end func()) {
 	w.trace("fault: %s of n%d", fault.name, node+1)
 	w.count("fault: " + fault.name)
 	undo := fault.value(ctx, w, node)
@@ -153,13 +159,13 @@ func (w *world) startNodeFault(ctx context.Context, fault choice[nodeFault], nod
 
 // injectFaults injects faults until shortly before the workload ends. It leaves one node out of the
 // cluster and returns the function that brings that node back.
-func (w *world) injectFaults(ctx context.Context, end time.Time) (recoverLast func()) {
+func (w *workload) injectFaults(ctx context.Context, end time.Time) (recoverLast func()) {
 	var clients sync.WaitGroup
 	clients.Go(func() {
 		r, hosts := w.swarm.stream("client faults"), append([]*appHost{w.pinned}, w.hosts...)
 		for pause(ctx, upTo(r, 600*time.Millisecond)) && time.Now().Before(end) {
 			if w.swarm.chance(r, "random client faults") {
-				w.disturb(ctx, r, oneOf(r, hosts...).host)
+				w.startRandomClientFault(ctx, r, oneOf(r, hosts...).host)
 			}
 		}
 	})

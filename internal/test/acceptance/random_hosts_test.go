@@ -17,7 +17,7 @@ import (
 
 const (
 	anyNode     = -1
-	hostLatency = time.Millisecond // One way, between a host and a node.
+	hostLatency = time.Millisecond // One-way latency between a host and a node.
 )
 
 // appHost is a machine with one Go client and one HTTP client.
@@ -31,7 +31,7 @@ type appHost struct {
 	http   *http.Client
 }
 
-func (w *world) newHost(t *testing.T, host string, role *role, node int) *appHost {
+func (w *workload) newHost(t *testing.T, host string, role *role, node int) *appHost {
 	t.Helper()
 	r := w.swarm.stream(host)
 	h := &appHost{host: host, role: role, node: node, ttl: oneOf(r, time.Second, 2*time.Second, 3*time.Second)}
@@ -66,14 +66,14 @@ func (w *world) newHost(t *testing.T, host string, role *role, node int) *appHos
 	return h
 }
 
-func (w *world) credential(r *role) []byte {
+func (w *workload) credential(r *role) []byte {
 	if !w.secured {
 		return nil
 	}
 	return []byte(r.name)
 }
 
-// tappedConn counts the frames that a client sends, and the resets that cost it a response.
+// tappedConn counts the frames that a client sends, and the connection resets that drop a response.
 type tappedConn struct {
 	net.Conn
 	recorder *recorder

@@ -161,7 +161,7 @@ func (a *actor) post(ctx context.Context, q httpRequest) (*httpGrant, *claim) {
 	return g, c
 }
 
-// httpLease acquires, renews and releases a lease. It may repeat the request or reuse its ID.
+// httpLease acquires, renews and releases a lease. It may resend the request or reuse its ID.
 func (a *actor) httpLease(ctx context.Context) {
 	id := ""
 	if raw := a.newID(); a.rand.IntN(4) > 0 {
@@ -181,7 +181,7 @@ func (a *actor) httpLease(ctx context.Context) {
 	if id != "" && !retried {
 		grants = append(grants, a.reuseID(ctx, q, c, id)...)
 	}
-	a.keep(ctx, c)
+	a.holdClaim(ctx, c)
 	if a.chance("renewal") {
 		renewal := httpGrant{sent: time.Now()}
 		err := a.do(ctx, "HTTP renew", access.Hold, q.names, func(ctx context.Context) error {
@@ -189,7 +189,7 @@ func (a *actor) httpLease(ctx context.Context) {
 		})
 		if err == nil {
 			g.hold.set(renewal.validUntil())
-			a.keep(ctx, c)
+			a.holdClaim(ctx, c)
 		}
 	}
 	for _, g := range grants {
@@ -215,9 +215,9 @@ func (a *actor) reuseID(ctx context.Context, q httpRequest, first *claim, id str
 	}
 	if a.chance("reuse ID") {
 		other := a.fork()
-		other.focus = q.names[0]
+		other.preferredName = q.names[0]
 		different := other.newHTTPRequest(id)
-		different.reused, different.floor = true, q.floor
+		different.reused, different.tokenFloor = true, q.tokenFloor
 		a.count("HTTP id reused")
 		if g, _ := a.post(ctx, different); g != nil {
 			grants = append(grants, g)
@@ -243,7 +243,7 @@ func (a *actor) httpRead(ctx context.Context) {
 	method, body, verb := http.MethodGet, any(nil), access.See
 	switch path {
 	case "/v1/me", "/v1/cluster":
-		verb = "" // They are not about a lock.
+		verb = "" // These paths do not refer to a lock.
 	case "/v1/top", "/v1/sessions":
 		name = ""
 	case "/v1/tokens:check":
@@ -254,6 +254,6 @@ func (a *actor) httpRead(ctx context.Context) {
 		return a.exchange(ctx, method, path, body, &lock)
 	})
 	for _, entry := range append(lock.Holders, lock.Waiters...) {
-		a.requireRight(a.role, access.See, "HTTP "+path, entry.Names...)
+		a.requirePermission(a.role, access.See, "HTTP "+path, entry.Names...)
 	}
 }

@@ -16,12 +16,12 @@ import (
 const (
 	maxLeaseTTL = 2 * time.Second
 
-	crowdName      = "a/crowded-sem"
-	crowdSize      = 18
-	crowdValueSize = 64 << 10 // The values of a crowd exceed the size of a frame.
+	largeSemaphore        = "a/crowded-sem"
+	largeSemaphoreHolders = 18
+	largeValueSize        = 64 << 10 // Large enough that the values overflow a frame.
 )
 
-// leaseOffer is a lease that its holder has stopped using and passed on by reference.
+// leaseOffer is a reference to a lease that its holder no longer uses and offers to other actors.
 type leaseOffer struct {
 	request
 	ref client.LeaseRef
@@ -60,14 +60,14 @@ func (a *actor) useLease(ctx context.Context, q request, l *client.Lease) {
 	}
 	c := a.claim(q, l, slot)
 	a.runChildren(l.Context(), c)
-	a.keep(ctx, c)
+	a.holdClaim(ctx, c)
 	handle := l
 	byReference := a.chance("by reference")
 	if byReference {
 		handle = a.client.Lease(l.Ref())
 	}
 	if a.chance("renewal") && a.renew(ctx, q, handle) {
-		a.keep(ctx, c)
+		a.holdClaim(ctx, c)
 	}
 	switch {
 	case a.chance("takeover"):
@@ -94,15 +94,15 @@ func (a *actor) renew(ctx context.Context, q request, l *client.Lease) bool {
 
 // takeOver replaces a lease with a new one. It retries once if the outcome is unknown.
 func (a *actor) takeOver(ctx context.Context, q request, old *client.Lease) {
-	q.floor = a.oracle.newestToken()
+	q.tokenFloor = a.oracle.newestToken()
 	var next *client.Lease
-	handOn := func(ctx context.Context) (err error) {
+	takeOver := func(ctx context.Context) (err error) {
 		next, err = old.HandOn(ctx, a.leaseTTL())
 		return err
 	}
-	err := a.do(ctx, "take over", access.Hold, q.names, handOn)
+	err := a.do(ctx, "take over", access.Hold, q.names, takeOver)
 	if e, ok := errors.AsType[*client.Error](err); ok && !e.Known {
-		err = a.do(ctx, "take over again", access.Hold, q.names, handOn)
+		err = a.do(ctx, "take over again", access.Hold, q.names, takeOver)
 	}
 	if err != nil {
 		return
@@ -114,17 +114,19 @@ func (a *actor) takeOver(ctx context.Context, q request, old *client.Lease) {
 	a.useLease(ctx, q, next)
 }
 
-// crowd fills a semaphore with more data than one response can list, and then uses that semaphore.
-// It is expensive, so few runs have one.
-func (a *actor) crowd(ctx context.Context) {
-	if a.swarm.stream("crowds").IntN(6) > 0 || !a.allowed(a.role, access.Hold, crowdName) || a.crowdDone.Swap(true) {
+// fillSemaphore fills a semaphore with more data than one response can list, and then uses that
+// semaphore. It is expensive, so only a few runs do it.
+func (a *actor) fillSemaphore(ctx context.Context) {
+	if a.swarm.stream("crowds").IntN(6) > 0 || !a.allowed(a.role, access.Hold, largeSemaphore) ||
+		a.fillDone.Swap(true) {
 		return
 	}
-	value := client.Value(make([]byte, crowdValueSize))
-	limit, cancel := context.WithTimeout(ctx, time.Second)
+	value := client.Value(make([]byte, largeValueSize))
+	callCtx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	for range crowdSize {
-		if _, err := a.client.TryLease(limit, crowdName, 2*maxLeaseTTL, client.Slots(2*crowdSize), value); err != nil {
+	for range largeSemaphoreHolders {
+		if _, err := a.client.TryLease(callCtx, largeSemaphore, 2*maxLeaseTTL,
+			client.Slots(2*largeSemaphoreHolders), value); err != nil {
 			return
 		}
 	}
@@ -132,7 +134,7 @@ func (a *actor) crowd(ctx context.Context) {
 	var users sync.WaitGroup
 	for range 4 {
 		user := a.fork()
-		user.focus = crowdName
+		user.preferredName = largeSemaphore
 		users.Go(func() { oneOf(user.rand, user.httpLease, user.httpLease, user.lease)(ctx) })
 	}
 	users.Wait()
@@ -146,7 +148,7 @@ func (a *actor) offer(o leaseOffer) {
 	}
 }
 
-// takeOffer renews, takes over or releases a lease that another actor passed on.
+// takeOffer renews, takes over or releases a lease that another actor offered.
 func (a *actor) takeOffer(ctx context.Context) {
 	var o leaseOffer
 	for more := true; more && (o.names == nil || !a.oracle.grantOf(o.ref.Token).ended.IsZero()); {
@@ -159,7 +161,7 @@ func (a *actor) takeOffer(ctx context.Context) {
 	if o.names == nil {
 		return
 	}
-	o.ref.Name, o.floor = oneOf(a.rand, o.names...), 0
+	o.ref.Name, o.tokenFloor = oneOf(a.rand, o.names...), 0
 	l := a.client.Lease(o.ref)
 	switch a.rand.IntN(4) {
 	case 0:
@@ -175,7 +177,7 @@ func (a *actor) takeOffer(ctx context.Context) {
 
 // leaseSeveral acquires a lease on several names and offers it. The Go client has no such call, so
 // it uses the protocol directly, as the Python client does.
-func (a *actor) leaseSeveral(ctx context.Context) {
+func (a *actor) leaseMultipleNames(ctx context.Context) {
 	q := a.newRequest()
 	q.lease = true
 	a.addNames(&q)

@@ -19,12 +19,12 @@ func (a *actor) lock(ctx context.Context) {
 		a.addNames(&q)
 	}
 	if a.chance("minimum hold") && a.rand.IntN(2) == 0 {
-		q.atLeast = upTo(a.rand, time.Second)
+		q.minHold = upTo(a.rand, time.Second)
 	}
 	var l *client.Lock
 	acquired := a.acquire(ctx, q, func(ctx context.Context, options ...client.Option) (err error) {
-		if q.atLeast > 0 {
-			options = append(options, client.AtLeast(q.atLeast))
+		if q.minHold > 0 {
+			options = append(options, client.AtLeast(q.minHold))
 		}
 		switch {
 		case len(q.names) > 1 && q.try:
@@ -44,7 +44,7 @@ func (a *actor) lock(ctx context.Context) {
 	}
 }
 
-// useLock does what a holder can do with a lock, which may include handing it over.
+// useLock exercises the operations of a held lock, which may include handing it over.
 func (a *actor) useLock(ctx context.Context, q request, l *client.Lock) {
 	c := a.claim(q, l, l.Slot())
 	if a.chance("set value") {
@@ -53,7 +53,7 @@ func (a *actor) useLock(ctx context.Context, q request, l *client.Lock) {
 		})
 	}
 	a.runChildren(l.Context(), c)
-	a.keep(ctx, c)
+	a.holdClaim(ctx, c)
 	if q.mode != client.ModeExclusive || c.root() != c || a.oracle.queued(l.Name()) == 0 || a.rand.IntN(3) == 0 {
 		return
 	}
@@ -81,7 +81,7 @@ func (a *actor) runChildren(ctx context.Context, parent *claim) {
 	var children sync.WaitGroup
 	for range 1 + a.rand.IntN(3) {
 		child := a.fork()
-		child.parent, child.focus = parent, focus
+		child.parent, child.preferredName = parent, focus
 		children.Go(func() { choose(a.swarm, child.rand, acquisitions()).value(child, ctx) })
 	}
 	children.Wait()
@@ -89,20 +89,20 @@ func (a *actor) runChildren(ctx context.Context, parent *claim) {
 
 func (a *actor) lockAtLeast(ctx context.Context) {
 	q := a.newRequest()
-	q.atLeast = time.Second + upTo(a.rand, 500*time.Millisecond)
+	q.minHold = time.Second + upTo(a.rand, 500*time.Millisecond)
 	acquire := a.client.LockAtLeast
 	if q.try {
 		acquire = a.client.TryLockAtLeast
 	}
 	var l *client.PeriodLock
 	acquired := a.acquire(ctx, q, func(ctx context.Context, options ...client.Option) (err error) {
-		l, err = acquire(ctx, q.names[0], q.atLeast, options...)
+		l, err = acquire(ctx, q.names[0], q.minHold, options...)
 		return err
 	})
 	if acquired {
 		c := a.claim(q, l, -1)
 		a.runChildren(l.Context(), c)
-		a.keep(ctx, c)
+		a.holdClaim(ctx, c)
 		a.release(ctx, q, l.Unlock)
 	}
 }
@@ -132,7 +132,8 @@ func (a *actor) elect(ctx context.Context) {
 	})
 }
 
-// useSession acquires in a new session, and closes it regardless of what it holds or waits for.
+// useSession starts an acquisition in a new session, and closes the session without waiting for the
+// acquisition to finish.
 func (a *actor) useSession(ctx context.Context) {
 	child := a.fork()
 	err := a.do(ctx, "open session", "", []string{""}, func(ctx context.Context) (err error) {
@@ -158,14 +159,14 @@ func (a *actor) breakHold(ctx context.Context) {
 	}
 	victim := oneOf(a.rand, live...)
 	if a.chance("fault at the victim") {
-		a.disturb(ctx, a.rand, victim.host)
+		a.startRandomClientFault(ctx, a.rand, victim.host)
 	}
 	options := a.breakOptions()
 	if a.chance("HTTP break") {
 		a.httpBreak(ctx, name, victim.token, options)
 		return
 	}
-	// Break also returns nil if a retry finds the hold gone, so the oracle checks the rights.
+	// Break also returns nil if a retry finds the hold gone, so the oracle checks the permissions.
 	_ = a.do(ctx, "break", "", []string{name}, func(ctx context.Context) error {
 		return a.client.Break(ctx, name, victim.token, options)
 	})
@@ -187,8 +188,8 @@ func (a *actor) setSlots(ctx context.Context) {
 	}
 }
 
-// burst requests many locks at once while an operator breaks all of them. It is expensive, so few
-// runs have one.
+// burst requests many locks concurrently while an operator breaks all of them. It is expensive, so
+// only a few runs do it.
 func (a *actor) burst(ctx context.Context) {
 	if a.client.Session().ID() == (client.SessionID{}) || !a.allowed(a.role, access.Hold, "a/") {
 		return
@@ -207,14 +208,14 @@ func (a *actor) burst(ctx context.Context) {
 		// Lost responses let the revocations overtake the grants.
 		a.startClientFault(ctx, clientFaults[0], a.host, 100*time.Millisecond+upTo(a.rand, 300*time.Millisecond))
 	} else {
-		a.disturb(ctx, a.rand, a.host)
+		a.startRandomClientFault(ctx, a.rand, a.host)
 	}
-	var all sync.WaitGroup
-	defer all.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	for i := range names {
 		names[i] = fmt.Sprintf("a/burst/%02d", i)
 		holder := a.fork()
-		all.Go(func() { holder.holdInBurst(ctx, names[i]) })
+		wg.Go(func() { holder.holdInBurst(ctx, names[i]) })
 	}
 	pause(ctx, 10*time.Millisecond+upTo(a.rand, 50*time.Millisecond))
 	options, breaks := operator.breakOptions(), 0
@@ -232,10 +233,10 @@ func (a *actor) burst(ctx context.Context) {
 }
 
 func (a *actor) holdInBurst(ctx context.Context, name string) {
-	q := request{names: []string{name}, mode: client.ModeExclusive, floor: a.oracle.newestToken()}
-	limit, cancel := context.WithTimeout(ctx, 2*time.Second)
+	q := request{names: []string{name}, mode: client.ModeExclusive, tokenFloor: a.oracle.newestToken()}
+	callCtx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	l, err := a.client.Lock(limit, name)
+	l, err := a.client.Lock(callCtx, name)
 	if err != nil {
 		a.trace("client: %s: acquire %s: error %v", a.host, name, err)
 		return
@@ -243,7 +244,7 @@ func (a *actor) holdInBurst(ctx context.Context, name string) {
 	c := a.claim(q, l, -1)
 	pause(ctx, 100*time.Millisecond)
 	if a.oracle.grantOf(c.token).broken {
-		a.outstay(ctx, c)
+		a.awaitBreakEnd(ctx, c)
 	}
-	_ = l.Unlock(limit) // It continues in the background after the limit.
+	_ = l.Unlock(callCtx) // It continues in the background after a timeout.
 }

@@ -20,26 +20,26 @@ import (
 // Every response takes hostLatency to reach a client, and fake time advances only when all
 // goroutines are blocked. The oracle therefore has each entry before any client sees its effect.
 type oracle struct {
-	w *world
+	w *workload
 
 	mu       sync.Mutex // guards the fields below
 	table    *locktable.Table
 	hashes   map[uint64][16]byte // State hash by log index.
 	position [nodeCount]uint64   // Last index applied by each node.
 	events   []logEvent
-	grants   map[uint64]*grant // By token.
+	grants   map[uint64]*grant // Keyed by token.
 	maxSlots map[string]int    // Highest limit that each semaphore has had.
 
-	claims   []*claim // Claims that are valid or ended recently.
-	minimums []*claim // Claims with a minimum hold time.
-	newest   uint64   // Highest token returned to any client.
-	watchers []*watchCheck
+	claims        []*claim // Claims that are valid or ended recently.
+	minHoldClaims []*claim // Claims with a minimum hold time.
+	newest        uint64   // Highest token returned to any client.
+	watchers      []*watchCheck
 }
 
 // logEvent is an event as watchers must receive it.
 type logEvent struct {
 	watchEvent
-	at time.Time // When the first node applied it.
+	appliedAt time.Time // Time at which the first node applied it.
 }
 
 // grant is a hold according to the log.
@@ -51,16 +51,16 @@ type grant struct {
 	lease     client.LeaseID // Zero for a session lock.
 	limits    map[string]int // Slots of each name at the time of the grant.
 	clock     time.Duration  // Cluster time of the grant.
-	began     time.Time
+	startTime time.Time
 	ended     time.Time // Zero while it is held.
-	how       client.How
+	endReason client.How
 	broken    bool // A break of either kind was applied.
 	brokenNow bool
 	successor uint64 // Token of the lease that took this one over.
 	handover  bool   // The holder nominated a successor.
 }
 
-func newOracle(w *world) *oracle {
+func newOracle(w *workload) *oracle {
 	return &oracle{
 		w: w, hashes: map[uint64][16]byte{}, grants: map[uint64]*grant{}, maxSlots: map[string]int{},
 	}
@@ -75,7 +75,7 @@ func (o *oracle) applied(node int, e lockd.Entry) {
 		o.w.trace("fault: n%d skipped from index %d to %d with a snapshot", node+1, last, e.Index)
 	}
 	o.position[node] = e.Index
-	if hash, known := o.hashes[e.Index]; known {
+	if hash, seen := o.hashes[e.Index]; seen {
 		if hash != e.Hash {
 			o.w.fail("divergence", "", "n%d has a different state at index %d", node+1, e.Index)
 		}
@@ -126,7 +126,7 @@ func (o *oracle) recordCommand(command locktable.Command, reply locktable.Reply)
 			g.broken, g.brokenNow = true, g.brokenNow || c.Now
 			// The workload puts the breaker's host in the reason.
 			o.w.trace("log: %s breaks %v token %d, now %t, grace %v", c.Reason, g.names, c.Token, c.Now, c.Grace)
-			o.w.requireRight(roleOf(c.Reason), access.Break, fmt.Sprint("break of ", g.names), g.names...)
+			o.w.requirePermission(roleOf(c.Reason), access.Break, fmt.Sprint("break of ", g.names), g.names...)
 			o.w.countIf(c.Now, "break now")
 			o.w.countIf(!c.Now, "graceful break")
 		}
@@ -147,22 +147,22 @@ func (o *oracle) recordCommand(command locktable.Command, reply locktable.Reply)
 	}
 }
 
-func (o *oracle) recordEvent(e *locktable.Event, at client.Revision) {
+func (o *oracle) recordEvent(e *locktable.Event, rev client.Revision) {
 	kind := client.EventKind(e.Kind)
 	o.events = append(o.events, logEvent{
-		watchEvent{kind: kind.String(), name: e.Name, token: e.Token, revision: at}, time.Now(),
+		watchEvent{kind: kind.String(), name: e.Name, token: e.Token, revision: rev}, time.Now(),
 	})
 	metadata, _ := wire.DecodeMetadata(e.Metadata) // Slot changes have none.
 	host := metadata.Identity
-	o.w.trace("log %d.%d: %s %v token %d, %v, %s", at.Index, at.Place, e.Name, kind, e.Token, e.Mode, host)
+	o.w.trace("log %d.%d: %s %v token %d, %v, %s", rev.Index, rev.Place, e.Name, kind, e.Token, e.Mode, host)
 	switch e.Kind {
 	case locktable.HoldBegan:
-		o.w.requireRight(roleOf(host), access.Hold, "a grant", e.Name)
+		o.w.requirePermission(roleOf(host), access.Hold, "a grant", e.Name)
 		o.recordGrant(e, host)
 	case locktable.HoldEnded:
 		o.recordEnd(e)
 	case locktable.WaitBegan:
-		o.w.requireRight(roleOf(host), access.Hold, "a wait", e.Name)
+		o.w.requirePermission(roleOf(host), access.Hold, "a wait", e.Name)
 	case locktable.WaitFailed:
 		o.w.countIf(e.Code == locktable.TimedOut, "wait timed out")
 	case locktable.ValueSet:
@@ -176,7 +176,14 @@ func (o *oracle) recordEvent(e *locktable.Event, at client.Revision) {
 func (o *oracle) recordGrant(e *locktable.Event, host string) {
 	g := o.grants[e.Token]
 	if g == nil {
-		g = &grant{token: e.Token, host: host, mode: e.Mode, limits: map[string]int{}, clock: e.At, began: time.Now()}
+		g = &grant{
+			token:     e.Token,
+			host:      host,
+			mode:      e.Mode,
+			limits:    map[string]int{},
+			clock:     e.At,
+			startTime: time.Now(),
+		}
 		o.grants[e.Token] = g
 	}
 	g.names = append(slices.Clip(g.names), e.Name)
@@ -201,7 +208,7 @@ func (o *oracle) recordEnd(e *locktable.Event) {
 	if !g.ended.IsZero() {
 		return
 	}
-	g.ended, g.how = time.Now(), e.How
+	g.ended, g.endReason = time.Now(), e.How
 	o.w.count("ended: " + e.How.String())
 	for _, c := range o.claims {
 		if c.token == e.Token && c.hold.Err() == nil {
@@ -237,8 +244,9 @@ func (o *oracle) grantOf(token uint64) grant {
 	return *cmp.Or(o.grants[token], &grant{})
 }
 
-// leftovers describes a lock that is still held or awaited, if there is one.
-func (o *oracle) leftovers() string {
+// describeLeftover describes a lock that is still held or awaited. It returns the empty string if
+// there is none.
+func (o *oracle) describeLeftover() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, name := range o.table.Names("") {

@@ -24,7 +24,7 @@ var readOperations = []readOperation{
 	{"check tokens", false, (*actor).checkTokens},
 	{"why", false, func(a *actor, ctx context.Context, name string) error {
 		why, err := a.client.Why(ctx, name)
-		a.requireRight(a.role, access.See, "why", why.Elsewhere...)
+		a.requirePermission(a.role, access.See, "why", why.Elsewhere...)
 		a.checkVisible(why.Lock)
 		return err
 	}},
@@ -46,7 +46,7 @@ var readOperations = []readOperation{
 			client.Stale(), client.AfterName(name), client.HeldBy(a.host), client.HeldFor(time.Second))
 		locks, err := collect(a.client.List(ctx, name[:2], option))
 		for _, l := range locks {
-			a.requireRight(a.role, access.See, "list", l.Name)
+			a.requirePermission(a.role, access.See, "list", l.Name)
 		}
 		return err
 	}},
@@ -157,18 +157,19 @@ func (a *actor) checkTokens(ctx context.Context, name string) error {
 // checkVisible checks that a lock's description reveals no forbidden name or lease secret.
 func (a *actor) checkVisible(info client.LockInfo) {
 	for _, w := range info.Waiters {
-		a.requireRight(a.role, access.See, "reading a waiter", w.Names...)
+		a.requirePermission(a.role, access.See, "reading a waiter", w.Names...)
 	}
 	for _, h := range info.Holders {
-		a.requireRight(a.role, access.See, "reading a holder", h.Names...)
+		a.requirePermission(a.role, access.See, "reading a holder", h.Names...)
 		if g := a.oracle.grantOf(h.Token); h.Lease != (client.LeaseID{}) && h.Lease == g.lease {
-			a.requireRight(a.role, access.Break, fmt.Sprint("reading the lease secret of ", g.names), g.names...)
+			a.requirePermission(a.role, access.Break, fmt.Sprint("reading the lease secret of ", g.names), g.names...)
 		}
 	}
 }
 
-// listLeftovers describes a lock that a client still sees as held or awaited, if there is one.
-func (h *appHost) listLeftovers(ctx context.Context) string {
+// describeListedLeftover describes a lock that List still reports as held or awaited. It returns
+// the empty string if there is none.
+func (h *appHost) describeListedLeftover(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	locks, err := collect(h.client.List(ctx, ""))

@@ -28,13 +28,13 @@ type recorder struct {
 
 // traceLine is formatted only if it is printed, so its arguments must be immutable.
 type traceLine struct {
-	at     time.Duration
-	format string
-	args   []any
+	elapsed time.Duration
+	format  string
+	args    []any
 }
 
 func (l traceLine) String() string {
-	return fmt.Sprintf("%8.3fs %s", l.at.Seconds(), fmt.Sprintf(l.format, l.args...))
+	return fmt.Sprintf("%8.3fs %s", l.elapsed.Seconds(), fmt.Sprintf(l.format, l.args...))
 }
 
 type failure struct {
@@ -81,16 +81,16 @@ func (r *recorder) report(t *testing.T) {
 		}
 		lines, name, limit = lines[:r.failures[0].line+1], r.failures[0].name, traceLines
 	}
-	var shown []string
+	var selected []string
 	for _, l := range lines {
 		if text := l.String(); strings.Contains(text, name) || strings.HasPrefix(l.format, "fault:") {
-			shown = append(shown, text)
+			selected = append(selected, text)
 		}
 	}
-	t.Logf("trace:\n%s", strings.Join(shown[max(len(shown)-limit, 0):], "\n"))
+	t.Logf("trace:\n%s", strings.Join(selected[max(len(selected)-limit, 0):], "\n"))
 }
 
-// coverage counts what took effect in a batch of seeds. It is safe for concurrent use.
+// coverage counts the effects that occurred in a batch of seeds. It is safe for concurrent use.
 type coverage struct {
 	mu     sync.Mutex // guards counts
 	counts map[string]int

@@ -11,7 +11,7 @@ import (
 	"github.com/lockd/lockd/internal/security/access"
 )
 
-// swarm is a seed. It gives every feature its own weight, often zero, so that each run stresses a
+// swarm is a seed. It assigns every feature its own weight, often zero, so that each run stresses a
 // different combination (Groce et al., "Swarm Testing", ISSTA 2012).
 type swarm uint64
 
@@ -92,7 +92,8 @@ func roleOf(host string) *role {
 	return roles[i]
 }
 
-// allows reports whether the role has a right on a name or prefix. Every right includes See.
+// allows reports whether the role has a permission on a name or prefix. Every permission implies
+// See.
 func (r *role) allows(verb access.Verb, name string) bool {
 	for granted, prefix := range r.prefixes {
 		if (granted == verb || verb == access.See) && strings.HasPrefix(name, prefix) {
@@ -114,13 +115,14 @@ func accessRules() []byte {
 	return file
 }
 
-// allowed reports whether a role has a right on all of the names in this run.
-func (w *world) allowed(r *role, verb access.Verb, names ...string) bool {
+// allowed reports whether a role has a permission on all of the names in this run.
+func (w *workload) allowed(r *role, verb access.Verb, names ...string) bool {
 	return !w.secured || !slices.ContainsFunc(names, func(name string) bool { return !r.allows(verb, name) })
 }
 
-// requireRight fails the run if a role did something for which it lacks the right on any name.
-func (w *world) requireRight(r *role, verb access.Verb, action string, names ...string) {
+// requirePermission is called after an action has succeeded. It fails the run if the role lacks the
+// permission on any of the names.
+func (w *workload) requirePermission(r *role, verb access.Verb, action string, names ...string) {
 	for _, name := range names {
 		if !w.allowed(r, verb, name) {
 			w.fail("access", name, "%s succeeded for %s, which may not %s %q", action, r.name, verb, name)

@@ -29,7 +29,7 @@ const (
 )
 
 // TestRandomWorkload runs real nodes, Go clients and HTTP callers on fake time while the network
-// and the nodes fail. It compares what the clients observe with the replicated log.
+// and the nodes fail. It compares the clients' observations with the replicated log.
 //
 // A seed selects the mix of operations, options and faults. It does not fix the goroutine schedule,
 // so a rare failure may need several runs to recur. LOCKD_SEED is the first seed and LOCKD_SEEDS is
@@ -63,15 +63,15 @@ func TestRandomWorkload(t *testing.T) {
 						t.Logf("replay: make soak SUITE=random SEED=%d SEEDS=1", seed)
 					}
 				})
-				synctest.Test(t, func(t *testing.T) { newWorld(t, swarm(seed), rules, &total).run(t) })
+				synctest.Test(t, func(t *testing.T) { newWorkload(t, swarm(seed), rules, &total).run(t) })
 			})
 		}
 	})
 	total.check(t, first, seeds)
 }
 
-// world is one run: a cluster, its clients and the state of the checks.
-type world struct {
+// workload is the state of one run: a cluster, its clients and the checks.
+type workload struct {
 	*recorder
 	swarm   swarm
 	cluster *testcluster.Cluster
@@ -91,15 +91,15 @@ type world struct {
 	httpNodes []int
 
 	offers     chan leaseOffer // Leases that their holders have passed on by reference.
-	burstDone  atomic.Bool     // The run has had its burst.
-	crowdDone  atomic.Bool     // The run has had its crowd.
+	burstDone  atomic.Bool     // An actor has called burst.
+	fillDone   atomic.Bool     // An actor has called fillSemaphore.
 	background sync.WaitGroup  // Goroutines that end client network faults.
 }
 
-func newWorld(t *testing.T, s swarm, rules string, total *coverage) *world {
+func newWorkload(t *testing.T, s swarm, rules string, total *coverage) *workload {
 	t.Helper()
 	r := s.stream("world")
-	w := &world{
+	w := &workload{
 		recorder: &recorder{start: time.Now(), coverage: total}, swarm: s, secured: r.IntN(3) > 0,
 		names: s.lockNames(), offers: make(chan leaseOffer, 4),
 		legacy: r.IntN(6) == 0,
@@ -136,7 +136,7 @@ func newWorld(t *testing.T, s swarm, rules string, total *coverage) *world {
 }
 
 // run executes the workload, ends all faults and checks the final state.
-func (w *world) run(t *testing.T) {
+func (w *workload) run(t *testing.T) {
 	t.Helper()
 	var observers, workers sync.WaitGroup
 	defer observers.Wait()
@@ -153,7 +153,7 @@ func (w *world) run(t *testing.T) {
 	end := time.Now().Add(workloadTime)
 	for _, h := range w.hosts {
 		for i := range 2 {
-			a := &actor{world: w, appHost: h, rand: w.swarm.stream(fmt.Sprint(h.host, "/", i))}
+			a := &actor{workload: w, appHost: h, rand: w.swarm.stream(fmt.Sprint(h.host, "/", i))}
 			workers.Go(func() { a.work(ctx, end) })
 		}
 	}
@@ -161,20 +161,21 @@ func (w *world) run(t *testing.T) {
 	workers.Wait()
 	w.background.Wait()
 
-	// One node may stay away until the log is idle. No later entry can then hide a stale watch.
-	w.eventually(ctx, "leftover", w.oracle.leftovers)
+	// One node stays out of the cluster until the log is idle, so that no later entry can hide a
+	// stale watch.
+	w.eventually(ctx, "leftover", w.oracle.describeLeftover)
 	pause(ctx, time.Second)
 	recoverLast()
-	w.eventually(ctx, "leftover", w.oracle.leftovers)
+	w.eventually(ctx, "leftover", w.oracle.describeLeftover)
 	for _, watcher := range watchers {
-		w.eventually(ctx, "watch behind", watcher.behind)
+		w.eventually(ctx, "watch behind", watcher.describeLag)
 	}
-	w.eventually(ctx, "leftover", func() string { return w.hosts[0].listLeftovers(ctx) })
+	w.eventually(ctx, "leftover", func() string { return w.hosts[0].describeListedLeftover(ctx) })
 	w.oracle.checkMinimumHolds()
 }
 
 // eventually fails the run unless problem returns the empty string within settleTime.
-func (w *world) eventually(ctx context.Context, kind string, problem func() string) {
+func (w *workload) eventually(ctx context.Context, kind string, problem func() string) {
 	for deadline := time.Now().Add(settleTime); ; pause(ctx, 2*auditPeriod) {
 		text := problem()
 		if text == "" || w.hasFailed(kind) {

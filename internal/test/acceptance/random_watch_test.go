@@ -19,12 +19,12 @@ import (
 
 // startWatchers starts watchers that run until ctx ends. Two run on hosts of the workload.
 // A third runs on the pinned host.
-func (w *world) startWatchers(ctx context.Context, running *sync.WaitGroup) (checks []*watchCheck) {
+func (w *workload) startWatchers(ctx context.Context, running *sync.WaitGroup) (checks []*watchCheck) {
 	r := w.swarm.stream("watchers")
 	hosts := []*appHost{oneOf(r, w.hosts...), oneOf(r, w.hosts...), w.pinned}
 	for i, h := range hosts {
-		a := &actor{world: w, appHost: h, rand: w.swarm.stream(fmt.Sprint("watcher ", i))}
-		followers := map[string]func(context.Context, *watchCheck){
+		a := &actor{workload: w, appHost: h, rand: w.swarm.stream(fmt.Sprint("watcher ", i))}
+		watchFuncs := map[string]func(context.Context, *watchCheck){
 			"Go watch": a.watch, "HTTP watch": a.watchHTTP, "Observe": a.observe,
 		}
 		kind := oneOf(r, "Go watch", "Go watch", "Go watch", "HTTP watch", "HTTP watch", "Observe")
@@ -38,7 +38,7 @@ func (w *world) startWatchers(ctx context.Context, running *sync.WaitGroup) (che
 		delay := upTo(r, 2*time.Second)
 		running.Go(func() {
 			if pause(ctx, delay) {
-				followers[kind](ctx, c)
+				watchFuncs[kind](ctx, c)
 			}
 		})
 		checks = append(checks, c)
@@ -61,8 +61,8 @@ func (a *actor) watchFailed(ctx context.Context, c *watchCheck, err error) {
 // watch follows a Go watch. It sometimes stops and resumes after the last revision.
 func (a *actor) watch(ctx context.Context, c *watchCheck) {
 	common := []client.WatchOption{client.OnBegun(func() {
-		a.requireRight(a.role, access.Watch, "watch", c.name)
-		c.begin()
+		a.requirePermission(a.role, access.Watch, "watch", c.name)
+		c.markStarted()
 	})}
 	if c.prefix {
 		common = append(common, client.Prefix())
@@ -97,10 +97,10 @@ func (a *actor) observe(ctx context.Context, c *watchCheck) {
 			a.watchFailed(ctx, c, err)
 			return
 		}
-		a.requireRight(a.role, access.Watch, "observe", c.name)
+		a.requirePermission(a.role, access.Watch, "observe", c.name)
 		a.countIf(leader.Token != 0, "leader observed")
 		a.trace("%s: leader of %s is token %d", c.label, c.name, leader.Token)
-		c.observed(leader.Token)
+		c.recordLeader(leader.Token)
 	}
 }
 
@@ -124,7 +124,7 @@ func (a *actor) watchHTTP(ctx context.Context, c *watchCheck) {
 			return
 		}
 		if err == nil {
-			a.requireRight(a.role, access.Watch, "HTTP watch", c.name)
+			a.requirePermission(a.role, access.Watch, "HTTP watch", c.name)
 			a.countIf(lastID != "", "HTTP watch resumed")
 			a.trace("%s connects with Last-Event-ID %q", c.label, lastID)
 			lastID = a.readStream(bufio.NewReader(resp.Body), c, lastID)
@@ -147,7 +147,7 @@ func (a *actor) readStream(stream *bufio.Reader, c *watchCheck, lastID string) s
 			fields[field] = strings.TrimPrefix(value, " ")
 			continue
 		}
-		c.begin()
+		c.markStarted()
 		if id, ok := fields["id"]; ok {
 			lastID = id
 		}

@@ -13,12 +13,13 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// TestField09RestoredTokensRise restores a backup of three nodes to three new ones: every new token is above every token the old
-// cluster ever granted, also above those granted after the backup, and a holder of the old cluster hears that it holds nothing.
-func TestField09RestoredTokensRise(t *testing.T) {
+// TestPitfallTokensIncreaseAfterRestore restores a backup to a new three-node cluster. Every new
+// token must be higher than all tokens of the old cluster, including those granted after the
+// backup. Renewing a lease that the backup does not contain must fail with ErrNotHeld.
+func TestPitfallTokensIncreaseAfterRestore(t *testing.T) {
 	old := testcluster.Start(t, 3)
-	holder := open(t, old.Endpoints(), 15*time.Second)
-	lock(t, holder, "before")
+	holder := newClient(t, old.Endpoints(), 15*time.Second)
+	mustLock(t, holder, "before")
 	path := filepath.Join(t.TempDir(), "lockd.snap")
 	backup, err := os.Create(path)
 	if err == nil {
@@ -29,9 +30,9 @@ func TestField09RestoredTokensRise(t *testing.T) {
 	}
 	var highest uint64
 	for range 100 {
-		l := lock(t, holder, "after")
+		l := mustLock(t, holder, "after")
 		highest = l.Token()
-		unlock(t, l)
+		mustUnlock(t, l)
 	}
 	lease, err := holder.AcquireLease(t.Context(), "leased after the backup", time.Hour)
 	if err != nil {
@@ -50,19 +51,19 @@ func TestField09RestoredTokensRise(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	c := open(t, restored.Endpoints(), 15*time.Second)
+	c := newClient(t, restored.Endpoints(), 15*time.Second)
 	for _, name := range []string{"before", "after", "new"} {
-		l := lock(t, c, name) // nobody of the old cluster holds it
+		l := mustLock(t, c, name) // holds from the old cluster must not block it
 		if l.Token() <= highest {
-			t.Errorf("%s: token %d, the old cluster granted %d", name, l.Token(), highest)
+			t.Errorf("%s: got token %d, want one above the old cluster's %d", name, l.Token(), highest)
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), callTimeout)
 	defer cancel()
 	if err := c.Lease(lease.Ref()).Renew(ctx, time.Hour); !errors.Is(err, client.ErrNotHeld) {
-		t.Errorf("a lease that the backup does not know was renewed: %v", err)
+		t.Errorf("Renew of a lease granted after the backup: got %v, want ErrNotHeld", err)
 	}
 }
 
-// patience is how long a call may take; a test that is stuck says so.
-const patience = 30 * time.Second
+// callTimeout limits a call, so that a stuck test fails instead of hanging.
+const callTimeout = 30 * time.Second

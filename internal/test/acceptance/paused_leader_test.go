@@ -12,8 +12,8 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-// leader returns which node leads.
-func leader(t *testing.T, c *client.Client, p *testcluster.Processes) int {
+// leaderProcess returns the index of the leader's process.
+func leaderProcess(t *testing.T, c *client.Client, p *testcluster.Processes) int {
 	t.Helper()
 	nodes, err := c.Nodes(t.Context())
 	if err != nil {
@@ -26,11 +26,11 @@ func leader(t *testing.T, c *client.Client, p *testcluster.Processes) int {
 			}
 		}
 	}
-	t.Fatalf("nobody leads: %+v", nodes)
+	t.Fatalf("no leader among %+v", nodes)
 	return 0
 }
 
-func open(t *testing.T, endpoints []string, ttl time.Duration) *client.Client {
+func newClient(t *testing.T, endpoints []string, ttl time.Duration) *client.Client {
 	t.Helper()
 	c, err := client.New(client.Config{Endpoints: endpoints, TTL: ttl})
 	if err != nil {
@@ -44,14 +44,14 @@ func open(t *testing.T, endpoints []string, ttl time.Duration) *client.Client {
 	return c
 }
 
-// holdMany takes a lock in each of many sessions.
+// holdMany opens the given number of sessions and acquires one lock in each.
 func holdMany(t *testing.T, c *client.Client, sessions int, ttl time.Duration) []*client.Lock {
 	t.Helper()
 	held := make([]*client.Lock, sessions)
 	var wg sync.WaitGroup
-	for part := range 16 {
+	for worker := range 16 {
 		wg.Go(func() {
-			for i := part; i < sessions; i += 16 {
+			for i := worker; i < sessions; i += 16 {
 				s, err := c.NewSession(t.Context(), client.SessionConfig{TTL: ttl})
 				if err == nil {
 					held[i], err = c.Lock(t.Context(), fmt.Sprint("many/", i), client.InSession(s))
@@ -70,8 +70,8 @@ func holdMany(t *testing.T, c *client.Client, sessions int, ttl time.Duration) [
 	return held
 }
 
-// allHeld requires that no lock was lost, by its holder and by the cluster.
-func allHeld(t *testing.T, c *client.Client, held []*client.Lock) {
+// checkAllHeld verifies that both the client and the cluster still consider every lock held.
+func checkAllHeld(t *testing.T, c *client.Client, held []*client.Lock) {
 	t.Helper()
 	lost := 0
 	for _, l := range held {
@@ -81,38 +81,39 @@ func allHeld(t *testing.T, c *client.Client, held []*client.Lock) {
 		}
 		if l.Err() != nil || check.Validity != client.TokenValid {
 			if lost++; lost <= 5 {
-				t.Errorf("%s: %v, its token is %v", l.Name(), l.Err(), check.Validity)
+				t.Errorf("%s: got error %v and a %v token, want a valid hold", l.Name(), l.Err(), check.Validity)
 			}
 		}
 	}
 	t.Logf("%d of %d sessions lost", lost, len(held))
 }
 
-// TestField03LeaderPaused stops the leader's process for longer than the TTL of many sessions that renew at the other nodes: none is
-// lost. When it goes on it does not serve what it knew before.
-func TestField03LeaderPaused(t *testing.T) {
+// TestPitfallPausedLeaderKeepsSessions suspends the leader's process for longer than the TTL of
+// many sessions, which send their keepalives to the other nodes. No session may expire, and the old
+// leader must not serve stale reads when it resumes.
+func TestPitfallPausedLeaderKeepsSessions(t *testing.T) {
 	const ttl = 6 * time.Second
 	sessions := testcluster.EnvInt(t, "LOCKD_SESSIONS", 200)
 	pause := time.Duration(testcluster.EnvInt(t, "LOCKD_PAUSE", 8)) * time.Second
 	cluster := testcluster.StartProcesses(t, 3)
-	old := leader(t, open(t, cluster.Endpoints(), ttl), cluster)
-	var others []string
+	oldLeader := leaderProcess(t, newClient(t, cluster.Endpoints(), ttl), cluster)
+	var followers []string
 	for i, address := range cluster.Endpoints() {
-		if i != old {
-			others = append(others, address)
+		if i != oldLeader {
+			followers = append(followers, address)
 		}
 	}
-	c := open(t, others, ttl)
+	c := newClient(t, followers, ttl)
 	held := holdMany(t, c, sessions, ttl)
-	cluster.Signal(old, syscall.SIGSTOP)
-	over := time.NewTimer(pause)
-	defer over.Stop()
-	during := lock(t, c, "during")
-	<-over.C
-	cluster.Signal(old, syscall.SIGCONT)
-	info, err := open(t, cluster.Endpoints()[old:old+1], ttl).Get(t.Context(), "during")
-	if err != nil || info.Newest != during.Token() {
-		t.Errorf("the node that was stopped answers %+v, %v; token %d was granted", info, err, during.Token())
+	cluster.Signal(oldLeader, syscall.SIGSTOP)
+	pauseTimer := time.NewTimer(pause)
+	defer pauseTimer.Stop()
+	duringPause := mustLock(t, c, "during")
+	<-pauseTimer.C
+	cluster.Signal(oldLeader, syscall.SIGCONT)
+	info, err := newClient(t, cluster.Endpoints()[oldLeader:oldLeader+1], ttl).Get(t.Context(), "during")
+	if err != nil || info.Newest != duringPause.Token() {
+		t.Errorf("Get on the resumed node = %+v, %v; want newest token %d", info, err, duringPause.Token())
 	}
-	allHeld(t, c, held)
+	checkAllHeld(t, c, held)
 }
