@@ -10,18 +10,18 @@ import (
 	"testing"
 )
 
-// fastLink omits debug information, which takes much of the time of a link.
+// fastLink omits debug information, which accounts for much of the link time.
 const fastLink = "-ldflags=-w"
 
-// oldPrograms maps a commit to the path of its binary.
-var oldPrograms = struct {
+// oldBinaries maps a commit to the path of its binary.
+var oldBinaries = struct {
 	sync.Mutex
 	paths map[string]string
 }{paths: map[string]string{}}
 
-// needHistory skips the test if git or the commit is unavailable, as in a source archive or a
+// requireCommit skips the test if git or the commit is unavailable, as in a source archive or a
 // shallow clone. In CI the test fails instead.
-func needHistory(t *testing.T, commit string) {
+func requireCommit(t *testing.T, commit string) {
 	t.Helper()
 	err := exec.CommandContext(t.Context(), "git", "cat-file", "-e", commit+"^{commit}").Run()
 	if err != nil && os.Getenv("CI") != "true" {
@@ -29,26 +29,26 @@ func needHistory(t *testing.T, commit string) {
 	}
 }
 
-// programAt returns the path of the lockd binary of a commit. It is built once per test run.
-func programAt(t *testing.T, commit string) string {
+// binaryAt returns the path of the lockd binary of a commit. It is built once per test run.
+func binaryAt(t *testing.T, commit string) string {
 	t.Helper()
-	oldPrograms.Lock()
-	defer oldPrograms.Unlock()
-	if path, ok := oldPrograms.paths[commit]; ok {
+	oldBinaries.Lock()
+	defer oldBinaries.Unlock()
+	if path, ok := oldBinaries.paths[commit]; ok {
 		return path
 	}
 	path, err := buildCommit(t.Context(), commit)
 	if err != nil {
 		t.Fatalf("build %s (a shallow clone needs git fetch --unshallow): %v", commit, err)
 	}
-	oldPrograms.paths[commit] = path
+	oldBinaries.paths[commit] = path
 	return path
 }
 
 // buildCommit builds the binary of a commit next to the current one. With -trimpath, the build
 // cache does not depend on the directory, so later runs and other clones only link.
 func buildCommit(ctx context.Context, commit string) (string, error) {
-	dir, err := os.MkdirTemp(filepath.Dir(program), "old-")
+	dir, err := os.MkdirTemp(filepath.Dir(currentBinary), "old-")
 	if err != nil {
 		return "", err
 	}

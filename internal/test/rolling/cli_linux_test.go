@@ -26,7 +26,8 @@ type pairing struct{ cli, server binary }
 
 func (p pairing) String() string { return "cli=" + p.cli.Version + ",server=" + p.server.Version }
 
-// A scenario is a sequence of command lines. It states no expected results: the releases do.
+// A scenario is a sequence of command lines. The behavior of the released binaries defines its
+// expected results.
 type scenario struct {
 	name  string
 	run   func(*shell)
@@ -40,49 +41,53 @@ type scenario struct {
 
 // A correction is an intended difference between the CLI of a release and the current one.
 type correction struct {
-	release string
-	step    string // regular expression; empty for every step
-	field   string
-	was     string // regular expression for the part of the value that changes
-	now     string
-	reason  string
+	release     string
+	step        string // regular expression; empty for every step
+	field       string
+	pattern     string // regular expression for the part of the value to replace
+	replacement string
+	reason      string
 }
 
 const zeroID = "00000000000000000000000000000000"
 
 var corrections = []correction{
 	{
-		release: "0.2.0", field: "$LOCKD_SESSION", was: zeroID, now: ownSession,
+		release: "0.2.0", field: "$LOCKD_SESSION", pattern: zeroID, replacement: ownSession,
 		reason: "0.2.0 never set the session ID",
 	},
 	{
 		release: "0.2.0", step: `^lockd session show \$SESSION$`, field: "exit",
-		was: "exit status 1", now: "exit status 0", reason: "0.2.0 never set the session ID",
+		pattern: "exit status 1", replacement: "exit status 0", reason: "0.2.0 never set the session ID",
 	},
 	{
-		release: "0.1.0", step: "^lockd lock a --ttl 1ms", field: "exit", was: "exit status 1", now: "exit status 2",
-		reason: "a TTL out of range is a usage error, as 0.2.0 already reports it",
+		release:     "0.1.0",
+		step:        "^lockd lock a --ttl 1ms",
+		field:       "exit",
+		pattern:     "exit status 1",
+		replacement: "exit status 2",
+		reason:      "a TTL out of range is a usage error, as 0.2.0 already reports it",
 	},
 	{
 		release: "0.2.0", step: `^lockd watch .* \| object( \(run 2\))?$`, field: "json0.revision",
-		was: "[0-9a-f]{32}", now: zeroID,
+		pattern: "[0-9a-f]{32}", replacement: zeroID,
 		reason: "resuming from an event before \"current\" skipped the remaining state",
 	},
 	{
 		release: "0.2.0", step: `^lockd watch .* \| line( \(run 2\))?$`, field: "stdout",
-		was: "[0-9a-f]{32}-", now: zeroID + "-", reason: "LOCKD_EVENT_REVISION is the same revision",
+		pattern: "[0-9a-f]{32}-", replacement: zeroID + "-", reason: "LOCKD_EVENT_REVISION is the same revision",
 	},
 }
 
 // corrected returns the transcript of a release with its corrections applied.
-func corrected(t *testing.T, release string, old transcript) transcript {
+func applyCorrections(t *testing.T, release string, old transcript) transcript {
 	t.Helper()
 	old = slices.Clone(old)
 	for _, c := range corrections {
-		step, was := regexp.MustCompile(c.step), regexp.MustCompile(c.was)
+		step, pattern := regexp.MustCompile(c.step), regexp.MustCompile(c.pattern)
 		for i, r := range old {
-			if c.release == release && r.field == c.field && step.MatchString(r.step) && was.MatchString(r.value) {
-				old[i].value = was.ReplaceAllLiteralString(r.value, c.now)
+			if c.release == release && r.field == c.field && step.MatchString(r.step) && pattern.MatchString(r.value) {
+				old[i].value = pattern.ReplaceAllLiteralString(r.value, c.replacement)
 				t.Logf("%s: %s must be %s: %s", r.step, r.field, old[i].value, c.reason)
 			}
 		}
@@ -102,10 +107,10 @@ func TestReleasedCLI(t *testing.T) {
 	}
 	var released []binary
 	for _, r := range releases.All(t) {
-		needHistory(t, r.Commit)
-		released = append(released, binary{r, programAt(t, r.Commit)})
+		requireCommit(t, r.Commit)
+		released = append(released, binary{r, binaryAt(t, r.Commit)})
 	}
-	// The pairings of one scenario already use the CPUs, so only idle scenarios overlap with others.
+	// The pairings of one scenario saturate the CPUs, so only idle scenarios run concurrently.
 	var busy sync.Mutex
 	var group sync.WaitGroup
 	baselines := make([]map[string]transcript, len(scenarios))
@@ -138,7 +143,7 @@ func TestReleasedCLI(t *testing.T) {
 // compare runs the scenario in every pairing and reports differences from the releases. It returns
 // the transcript of each release.
 func (sc scenario) compare(t *testing.T, released []binary) map[string]transcript {
-	current := binary{releases.Release{Version: "current", ClusterVersion: locktable.VersionMax}, program}
+	current := binary{releases.Release{Version: "current", ClusterVersion: locktable.VersionMax}, currentBinary}
 	if sc.since != "" {
 		released = released[slices.IndexFunc(released, func(b binary) bool { return b.Version == sc.since }):]
 	}
@@ -161,7 +166,7 @@ func (sc scenario) compare(t *testing.T, released []binary) map[string]transcrip
 	for _, old := range released {
 		baseline := transcripts[pairing{old, old}]
 		baselines[old.Version] = baseline
-		want := map[binary]transcript{old: baseline, current: corrected(t, old.Version, baseline)}
+		want := map[binary]transcript{old: baseline, current: applyCorrections(t, old.Version, baseline)}
 		for _, p := range []pairing{{current, current}, {old, current}, {current, old}} {
 			if found := transcripts[p].differences(want[p.cli]); len(found) > 0 {
 				t.Errorf("%v differs from %s:\n%s", p, old.Version, strings.Join(found, "\n"))

@@ -1,5 +1,5 @@
-// Package rolling restarts, replaces and upgrades the nodes of a cluster one after the other, as an operator would, with the lockd
-// program and its own commands, while clients work. Its tests demand that no request fails and that who holds a lock
-// never sees it in doubt. It also compares the command line with that of each release. The package
+// Package rolling tests rolling restarts, replacements and upgrades. It runs real lockd processes
+// under client load and operates them with the lockd CLI. No request may fail, and no holder may
+// lose its lock. The package also compares the behavior of the CLI with that of each release. It
 // contains only tests.
 package rolling

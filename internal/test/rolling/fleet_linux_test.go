@@ -23,11 +23,11 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// patience is how long one step of an operator may take: what takes longer is stuck.
-const patience = time.Minute
+// stepTimeout is the maximum duration of one operator step.
+const stepTimeout = time.Minute
 
-// program is the lockd of this source, built once.
-var program string
+// currentBinary is the path of the lockd binary that TestMain builds from the working tree.
+var currentBinary string
 
 func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
 
@@ -35,8 +35,8 @@ func buildAndRun(m *testing.M) int {
 	dir, err := os.MkdirTemp("", "lockd-rolling-")
 	if err == nil {
 		defer func() { _ = os.RemoveAll(dir) }()
-		program = filepath.Join(dir, "lockd")
-		err = build(context.Background(), ".", program)
+		currentBinary = filepath.Join(dir, "lockd")
+		err = build(context.Background(), ".", currentBinary)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -45,7 +45,7 @@ func buildAndRun(m *testing.M) int {
 	return m.Run()
 }
 
-// build builds the program of the module that a directory is in.
+// build builds the lockd binary of the module that contains dir and writes it to path.
 func build(ctx context.Context, dir, path string) error {
 	// Without version stamps, this build reports the same build name as the releases.
 	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", fastLink, "-o", path,
@@ -57,33 +57,35 @@ func build(ctx context.Context, dir, path string) error {
 	return nil
 }
 
-// fleet is the machines of one cluster, those that were taken away too. Its methods are for the test's goroutine.
+// A fleet is the set of machines of one cluster, including those that were removed from it. Its
+// methods must be called from the test's goroutine.
 type fleet struct {
 	t        testing.TB
 	dir      string
-	key      string // file with the gossip key; empty: nobody gossips
+	keyFile  string // path of the gossip key; empty if gossip is disabled
 	machines []*machine
 }
 
-// machine is one node: its address, its directory, and the process while it runs.
+// A machine is the address, data directory and process of one node.
 type machine struct {
-	name, host, dir, log string
-	program              string
-	flags                []string
+	name, host, dir, logFile string
+	binaryPath               string
+	flags                    []string
 
-	cmd   *exec.Cmd // nil while it is down
-	ended chan struct{}
-	end   error // set before ended is closed
+	cmd     *exec.Cmd // nil while the node is stopped
+	exited  chan struct{}
+	exitErr error // set before exited is closed
 }
 
 func (m *machine) address(port string) string { return net.JoinHostPort(m.host, port) }
-func (m *machine) client() string             { return m.address("7400") }
-func (m *machine) http() string               { return m.address("7403") }
+func (m *machine) clientAddr() string         { return m.address("7400") }
+func (m *machine) httpAddr() string           { return m.address("7403") }
 
-// newFleet prepares n machines that found a cluster by finding each other, or by a list if there is no gossip.
+// newFleet prepares n machines without starting them. With gossip, the nodes discover each other
+// via --join. Otherwise they use --initial-cluster.
 func newFleet(t testing.TB, n int, gossip bool) *fleet {
 	t.Helper()
-	runtime.LockOSThread() // the processes die with the thread that started them
+	runtime.LockOSThread() // Pdeathsig kills a child when its parent thread exits
 	f := &fleet{t: t, dir: t.TempDir()}
 	t.Cleanup(func() {
 		for _, m := range f.machines {
@@ -91,15 +93,15 @@ func newFleet(t testing.TB, n int, gossip bool) *fleet {
 				f.kill(m)
 			}
 			if t.Failed() {
-				t.Logf("%s at %s wrote last:\n%s", m.name, m.host, tail(m.log))
+				t.Logf("end of the log of %s at %s:\n%s", m.name, m.host, logTail(m.logFile))
 			}
 		}
 		runtime.UnlockOSThread()
 	})
 	if gossip {
-		f.key = filepath.Join(f.dir, "gossip.key")
+		f.keyFile = filepath.Join(f.dir, "gossip.key")
 		key := f.must(f.run("keyring", "generate"))
-		if err := os.WriteFile(f.key, []byte(key), 0o600); err != nil {
+		if err := os.WriteFile(f.keyFile, []byte(key), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -111,7 +113,13 @@ func newFleet(t testing.TB, n int, gossip bool) *fleet {
 	}
 	flags := []string{"--initial-cluster", strings.Join(list, ",")}
 	if gossip {
-		flags = []string{"--join", strings.Join(seeds, ","), "--bootstrap-expect", fmt.Sprint(n), "--leave-on-terminate=false"}
+		flags = []string{
+			"--join",
+			strings.Join(seeds, ","),
+			"--bootstrap-expect",
+			fmt.Sprint(n),
+			"--leave-on-terminate=false",
+		}
 	}
 	for _, m := range f.machines {
 		m.flags = append(m.flags, flags...)
@@ -119,41 +127,53 @@ func newFleet(t testing.TB, n int, gossip bool) *fleet {
 	return f
 }
 
-// found starts all machines and returns when all serve.
-func (f *fleet) found() {
+// bootstrap starts all machines and waits until the cluster is healthy.
+func (f *fleet) bootstrap() {
 	f.t.Helper()
 	for _, m := range f.machines {
 		f.start(m)
 	}
 	for _, m := range f.machines {
-		f.awaitWell(m)
+		f.awaitHealthy(m)
 	}
 }
 
-// add makes a machine, which is down.
+// add adds a machine to the fleet without starting it.
 func (f *fleet) add(name string, flags ...string) *machine {
 	f.t.Helper()
 	m := &machine{
-		name: name, host: f.loopback(), dir: filepath.Join(f.dir, name), log: filepath.Join(f.dir, name+".log"), program: program,
+		name: name, host: f.reserveLoopback(), dir: filepath.Join(f.dir,
+			name), logFile: filepath.Join(f.dir, name+".log"), binaryPath: currentBinary,
 	}
 	m.flags = []string{
-		"--name", m.name, "--data-dir", m.dir, "--min-free", "32MiB", "--listen-client", m.client(), "--listen-raft", m.address("7401"),
-		"--listen-http", m.http(),
+		"--name",
+		m.name,
+		"--data-dir",
+		m.dir,
+		"--min-free",
+		"32MiB",
+		"--listen-client",
+		m.clientAddr(),
+		"--listen-raft",
+		m.address("7401"),
+		"--listen-http",
+		m.httpAddr(),
 	}
-	if f.key != "" {
-		m.flags = append(m.flags, "--listen-gossip", m.address("7402"), "--gossip-key-file", f.key)
+	if f.keyFile != "" {
+		m.flags = append(m.flags, "--listen-gossip", m.address("7402"), "--gossip-key-file", f.keyFile)
 	}
 	m.flags = append(m.flags, flags...)
 	f.machines = append(f.machines, m)
 	return m
 }
 
-// loopback returns an address that is this test's own, as long as all tests draw theirs this way: it holds a port there.
-func (f *fleet) loopback() string {
+// reserveLoopback returns a random loopback address that no other test uses. Tests reserve an
+// address by listening on its port 7399 until they end.
+func (f *fleet) reserveLoopback() string {
 	f.t.Helper()
-	const draws = 100
+	const maxAttempts = 100
 	var err error
-	for range draws {
+	for range maxAttempts {
 		host := fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254))
 		var l net.Listener
 		if l, err = new(net.ListenConfig).Listen(f.t.Context(), "tcp", net.JoinHostPort(host, "7399")); err == nil {
@@ -168,37 +188,38 @@ func (f *fleet) loopback() string {
 // start starts the node of a machine.
 func (f *fleet) start(m *machine) {
 	f.t.Helper()
-	log, err := os.OpenFile(m.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := os.OpenFile(m.logFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	m.cmd = exec.CommandContext(context.WithoutCancel(f.t.Context()), m.program, append([]string{"serve"}, m.flags...)...)
+	m.cmd = exec.CommandContext(context.WithoutCancel(f.t.Context()), m.binaryPath,
+		append([]string{"serve"}, m.flags...)...)
 	m.cmd.Stdout, m.cmd.Stderr = log, log
 	m.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := errors.Join(m.cmd.Start(), log.Close()); err != nil {
 		f.t.Fatal(err)
 	}
-	ended := make(chan struct{})
-	m.ended = ended
+	exited := make(chan struct{})
+	m.exited = exited
 	go func(cmd *exec.Cmd) {
-		m.end = cmd.Wait()
-		close(ended)
+		m.exitErr = cmd.Wait()
+		close(exited)
 	}(m.cmd)
 }
 
-// terminate stops a node gracefully, and requires that it ends well.
+// terminate stops a node with SIGTERM and checks that it exits with status 0.
 func (f *fleet) terminate(m *machine) {
 	f.t.Helper()
 	f.signal(m, syscall.SIGTERM)
-	if err := f.awaitEnd(m); err != nil {
-		f.t.Errorf("%s ends with %v after SIGTERM", m.name, err)
+	if err := f.awaitExit(m); err != nil {
+		f.t.Errorf("%s exited with %v after SIGTERM, want status 0", m.name, err)
 	}
 }
 
 func (f *fleet) kill(m *machine) {
 	f.t.Helper()
 	f.signal(m, syscall.SIGKILL)
-	_ = f.awaitEnd(m)
+	_ = f.awaitExit(m)
 }
 
 func (f *fleet) signal(m *machine, s syscall.Signal) {
@@ -208,31 +229,32 @@ func (f *fleet) signal(m *machine, s syscall.Signal) {
 	}
 }
 
-func (f *fleet) awaitEnd(m *machine) error {
+func (f *fleet) awaitExit(m *machine) error {
 	f.t.Helper()
-	limit := time.NewTimer(patience)
-	defer limit.Stop()
+	timer := time.NewTimer(stepTimeout)
+	defer timer.Stop()
 	select {
-	case <-m.ended:
+	case <-m.exited:
 		m.cmd = nil
-		return m.end
-	case <-limit.C:
-		f.t.Fatalf("%s does not end", m.name)
+		return m.exitErr
+	case <-timer.C:
+		f.t.Fatalf("timed out waiting for %s to exit", m.name)
 		return nil
 	}
 }
 
-// run runs lockd as an operator does, and returns what it says.
+// run runs the current lockd CLI and returns its standard output.
 func (f *fleet) run(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(f.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(f.t.Context(), stepTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, program, args...)
-	var out, bad bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &bad
+	cmd := exec.CommandContext(ctx, currentBinary, args...)
+	var stdout, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := cmd.Run(); err != nil {
-		return out.String(), fmt.Errorf("lockd %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(bad.String()))
+		return stdout.String(), fmt.Errorf("lockd %s: %w: %s",
+			strings.Join(args, " "), err, strings.TrimSpace(stderr.String()))
 	}
-	return out.String(), nil
+	return stdout.String(), nil
 }
 
 func (f *fleet) must(out string, err error) string {
@@ -243,32 +265,33 @@ func (f *fleet) must(out string, err error) string {
 	return out
 }
 
-// await repeats a question until it finds nothing amiss.
-func (f *fleet) await(what string, ask func() error) {
+// await polls check until it returns nil. It fails the test after stepTimeout.
+func (f *fleet) await(condition string, check func() error) {
 	f.t.Helper()
-	limit := time.NewTimer(patience)
-	defer limit.Stop()
-	again := time.NewTicker(100 * time.Millisecond)
-	defer again.Stop()
+	timer := time.NewTimer(stepTimeout)
+	defer timer.Stop()
+	ticker := time.NewTicker(100 * time.Millisecond)
+	defer ticker.Stop()
 	for {
-		err := ask()
+		err := check()
 		if err == nil {
 			return
 		}
 		select {
-		case <-again.C:
-		case <-limit.C:
-			f.t.Fatalf("%s: not after %v: %v", what, patience, err)
+		case <-ticker.C:
+		case <-timer.C:
+			f.t.Fatalf("wait for %q: timed out after %v: %v", condition, stepTimeout, err)
 		}
 	}
 }
 
-// awaitWell waits as docs/operations.md says: until the node says that it is ready, and the cluster that all its nodes are well.
-func (f *fleet) awaitWell(m *machine) {
+// awaitHealthy waits until the node is ready and reports all nodes as healthy, as
+// docs/operations.md prescribes between restarts.
+func (f *fleet) awaitHealthy(m *machine) {
 	f.t.Helper()
 	f.awaitReady(m)
-	f.await("lockd cluster health by "+m.name, func() error {
-		_, err := f.run("cluster", "health", "--http", m.http())
+	f.await("lockd cluster health succeeds on "+m.name, func() error {
+		_, err := f.run("cluster", "health", "--http", m.httpAddr())
 		return err
 	})
 }
@@ -277,38 +300,40 @@ func (f *fleet) awaitReady(m *machine) {
 	f.t.Helper()
 	f.await(m.name+" is ready", func() error {
 		select {
-		case <-m.ended:
-			f.t.Fatalf("%s has ended: %v\n%s", m.name, m.end, tail(m.log))
+		case <-m.exited:
+			f.t.Fatalf("%s exited: %v\n%s", m.name, m.exitErr, logTail(m.logFile))
 		default:
 		}
 		return f.get(m, "/ready", nil)
 	})
 }
 
-// get asks a node's HTTP port.
-func (f *fleet) get(m *machine, path string, into any) error {
+// get sends a GET request to a node's HTTP port and decodes the response into result, unless result
+// is nil.
+func (f *fleet) get(m *machine, path string, result any) error {
 	ctx, cancel := context.WithTimeout(f.t.Context(), 5*time.Second)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.http()+path, http.NoBody)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.httpAddr()+path, http.NoBody)
 	if err != nil {
 		return err
 	}
-	response, err := http.DefaultClient.Do(request)
+	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = response.Body.Close() }()
-	b, err := io.ReadAll(response.Body)
-	if err == nil && response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %s", response.Status, bytes.TrimSpace(b))
+	defer func() { _ = resp.Body.Close() }()
+	b, err := io.ReadAll(resp.Body)
+	if err == nil && resp.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s", resp.Status, bytes.TrimSpace(b))
 	}
-	if err != nil || into == nil {
+	if err != nil || result == nil {
 		return err
 	}
-	return json.Unmarshal(b, into)
+	return json.Unmarshal(b, result)
 }
 
-// awaitVoters waits until exactly these machines vote, as each of them knows.
+// awaitVoters waits until each of the given machines reports that they are the only members and
+// that all of them are voters.
 func (f *fleet) awaitVoters(voters ...*machine) {
 	f.t.Helper()
 	var want []string
@@ -317,7 +342,7 @@ func (f *fleet) awaitVoters(voters ...*machine) {
 	}
 	slices.Sort(want)
 	for _, m := range voters {
-		f.await(fmt.Sprintf("%s knows that %v vote", m.name, want), func() error {
+		f.await(fmt.Sprintf("%s reports the voters %v", m.name, want), func() error {
 			var s lockd.NodeStatus
 			if err := f.get(m, "/status", &s); err != nil {
 				return err
@@ -332,44 +357,45 @@ func (f *fleet) awaitVoters(voters ...*machine) {
 			}
 			slices.Sort(got)
 			if !slices.Equal(got, want) {
-				return fmt.Errorf("it knows %v", got)
+				return fmt.Errorf("got members %v", got)
 			}
 			return nil
 		})
 	}
 }
 
-// leader returns who leads.
-func (f *fleet) leader(of []*machine) *machine {
+// leader waits until the first of the machines reports one of them as the leader, and returns that
+// leader.
+func (f *fleet) leader(machines []*machine) *machine {
 	f.t.Helper()
-	var found *machine
-	f.await("a leader", func() error {
+	var leader *machine
+	f.await("a leader is elected", func() error {
 		var s lockd.NodeStatus
-		if err := f.get(of[0], "/status", &s); err != nil {
+		if err := f.get(machines[0], "/status", &s); err != nil {
 			return err
 		}
-		i := slices.IndexFunc(of, func(m *machine) bool { return m.name == s.Leader })
+		i := slices.IndexFunc(machines, func(m *machine) bool { return m.name == s.Leader })
 		if i < 0 {
-			return fmt.Errorf("%q leads", s.Leader)
+			return fmt.Errorf("got leader %q", s.Leader)
 		}
-		found = of[i]
+		leader = machines[i]
 		return nil
 	})
-	return found
+	return leader
 }
 
-func clientsOf(machines []*machine) (list []string) {
+func clientAddrs(machines []*machine) (list []string) {
 	for _, m := range machines {
-		list = append(list, m.client())
+		list = append(list, m.clientAddr())
 	}
 	return list
 }
 
-func tail(path string) string {
+func logTail(path string) string {
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return err.Error()
 	}
-	const most = 4000
-	return string(b[max(0, len(b)-most):])
+	const maxBytes = 4000
+	return string(b[max(0, len(b)-maxBytes):])
 }

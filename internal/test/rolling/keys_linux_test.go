@@ -21,63 +21,68 @@ import (
 	"github.com/lockd/lockd/membership"
 )
 
-// TestKeys changes the gossip key of five nodes under load, by the commands of an operator, each given at another node. Nobody takes
-// another node for dead, no leader changes, and no request fails. A node that then comes with the old key alone is refused.
-func TestKeys(t *testing.T) {
-	n := max(rounds(t), 1)
+// TestKeysRotateUnderLoad rotates the gossip key of five nodes under load, running each step on a
+// different node. No member may be declared dead, the leader must not change, and no request may
+// fail. Afterward, a node that has only the old key must be rejected.
+func TestKeysRotateUnderLoad(t *testing.T) {
+	n := max(soakRounds(t), 1)
 	f := newFleet(t, 5, true)
-	f.found()
+	f.bootstrap()
 	f.awaitMembers(f.machines, f.machines...)
-	before := f.counts()
-	l := startLoad(t, clientsOf(f.machines))
-	see := f.watchMembers()
-	l.more()
-	old := f.keyFile()
-	var ring []byte
+	before := f.failureCounters()
+	l := startLoad(t, clientAddrs(f.machines))
+	stopMonitor := f.monitorMembers()
+	l.awaitProgress()
+	old := f.readKey()
+	var keyring []byte
 	for round := range n {
-		at := func(step int) *machine { return f.machines[(round+step)%len(f.machines)] }
+		nodeForStep := func(step int) *machine { return f.machines[(round+step)%len(f.machines)] }
 		if round == n-1 {
-			ring = f.ringOf(f.machines[4])
+			keyring = f.readKeyring(f.machines[4])
 		}
-		old = f.keyFile()
+		old = f.readKey()
 		next := f.newKey()
-		f.order(at(0), next.String(), "install")
-		l.more()
-		f.order(at(1), "", "use", next.ID().String())
-		l.more()
-		f.order(at(2), "", "remove", old.ID().String())
-		l.more()
+		f.mustRunKeyring(nodeForStep(0), next.String(), "install")
+		l.awaitProgress()
+		f.mustRunKeyring(nodeForStep(1), "", "use", next.ID().String())
+		l.awaitProgress()
+		f.mustRunKeyring(nodeForStep(2), "", "remove", old.ID().String())
+		l.awaitProgress()
 		f.writeKey(next)
-		f.onlyKey(next, at(3))
+		f.checkOnlyKey(next, nodeForStep(3))
 	}
-	for _, text := range see() {
+	for _, text := range stopMonitor() {
 		t.Error(text)
 	}
-	for name, count := range f.counts() {
-		// Beside other tests a leader can stall and be replaced, so only the long form, which runs alone, counts elections.
-		if count != before[name] && (rounds(t) > 0 || name != "lockd_raft_elections_won_total") {
-			t.Errorf("%s rose from %v to %v", name, before[name], count)
+	for name, count := range f.failureCounters() {
+		// When other tests run concurrently, a stalled leader can be replaced. Elections are
+		// therefore checked only in the soak suite, which runs alone.
+		if count != before[name] && (soakRounds(t) > 0 || name != "lockd_raft_elections_won_total") {
+			t.Errorf("%s changed from %v to %v, want no change", name, before[name], count)
 		}
 	}
-	f.strangerIsRefused(old)
-	f.oldRingIsRefused(f.machines[4], ring)
-	l.more()
+	f.checkOldKeyCannotJoin(old)
+	f.checkOldKeyringIsRejected(f.machines[4], keyring)
+	l.awaitProgress()
 	requests := l.finish()
 	t.Logf("%d rotations, %d requests", n, requests)
 }
 
-// TestKeysInterrupted lets a node be down at each step of a rotation, and stops one in the middle of each. The step is refused or says
-// who has not followed, nobody is locked out, and the same step again, with all nodes, is followed. The short form stops one in the
-// middle of the second step only: each time it takes seconds until the others know.
-func TestKeysInterrupted(t *testing.T) {
-	long := rounds(t) > 0
-	if !long {
+// TestKeysInterruptedRotation runs each step of a key rotation while one node is stopped, and again
+// while one node is suspended. The step must fail and name that node, no node may be locked out,
+// and a retry with all nodes running must succeed.
+//
+// Detecting a suspended node takes seconds, so outside the soak suite a node is suspended only
+// during the second step.
+func TestKeysInterruptedRotation(t *testing.T) {
+	soak := soakRounds(t) > 0
+	if !soak {
 		t.Parallel()
 	}
 	f := newFleet(t, 3, true)
-	f.found()
+	f.bootstrap()
 	f.awaitMembers(f.machines, f.machines...)
-	old, next := f.keyFile(), f.newKey()
+	old, next := f.readKey(), f.newKey()
 	down, hung := f.machines[2], f.machines[1]
 	for _, step := range []struct {
 		stdin string
@@ -89,50 +94,53 @@ func TestKeysInterrupted(t *testing.T) {
 	} {
 		f.terminate(down)
 		f.awaitStatus(f.machines[0], down, "left")
-		f.refused(step.stdin, step.args, down.name)
+		f.checkKeyringFails(step.stdin, step.args, down.name)
 		f.start(down)
-		f.awaitWell(down)
+		f.awaitHealthy(down)
 		f.awaitMembers(f.machines, f.machines...)
 
-		if long || step.args[0] == "use" {
+		if soak || step.args[0] == "use" {
 			f.signal(hung, syscall.SIGSTOP)
-			f.refused(step.stdin, step.args, hung.name) // by the time it is taken for dead, at the latest
+			// The command fails at the latest when the node is declared dead.
+			f.checkKeyringFails(step.stdin, step.args, hung.name)
 			f.signal(hung, syscall.SIGCONT)
-			f.awaitWell(hung)
+			f.awaitHealthy(hung)
 			f.awaitMembers(f.machines, f.machines...)
 		}
 
-		f.order(f.machines[0], step.stdin, step.args...)
+		f.mustRunKeyring(f.machines[0], step.stdin, step.args...)
 		if step.args[0] == "install" {
-			f.writeKey(next) // from here on a node starts with either
+			f.writeKey(next) // nodes can now start with either key
 		}
 	}
-	f.onlyKey(next, f.machines[1])
-	f.oldKeyFileIsRefused(down, old)
+	f.checkOnlyKey(next, f.machines[1])
+	f.checkOldKeyFileIsRejected(down, old)
 }
 
-// order gives an order about keys at a node; all must follow.
-func (f *fleet) order(at *machine, stdin string, args ...string) {
+// mustRunKeyring runs a "lockd keyring" command on a node and fails the test if it does not
+// succeed.
+func (f *fleet) mustRunKeyring(m *machine, stdin string, args ...string) {
 	f.t.Helper()
-	if err := f.keyring(at, stdin, args...); err != nil {
+	if err := f.runKeyring(m, stdin, args...); err != nil {
 		f.t.Fatal(err)
 	}
 }
 
-// refused gives an order that must fail and name a node.
-func (f *fleet) refused(stdin string, args []string, name string) {
+// checkKeyringFails runs a "lockd keyring" command and checks that it fails with an error that
+// names the given node.
+func (f *fleet) checkKeyringFails(stdin string, args []string, name string) {
 	f.t.Helper()
-	err := f.keyring(f.machines[0], stdin, args...)
+	err := f.runKeyring(f.machines[0], stdin, args...)
 	if err == nil || !strings.Contains(err.Error(), name) {
-		f.t.Errorf("without %s: %v", name, err)
+		f.t.Errorf("keyring command: got %v, want an error that names %s", err, name)
 	}
 }
 
-func (f *fleet) keyring(at *machine, stdin string, args ...string) error {
-	ctx, cancel := context.WithTimeout(f.t.Context(), patience)
+func (f *fleet) runKeyring(m *machine, stdin string, args ...string) error {
+	ctx, cancel := context.WithTimeout(f.t.Context(), stepTimeout)
 	defer cancel()
-	args = slices.Concat([]string{"keyring"}, args, []string{"--http", at.http()})
-	cmd := exec.CommandContext(ctx, program, args...)
+	args = slices.Concat([]string{"keyring"}, args, []string{"--http", m.httpAddr()})
+	cmd := exec.CommandContext(ctx, currentBinary, args...)
 	cmd.Stdin = strings.NewReader(stdin)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("lockd %s: %w: %s", strings.Join(args, " "), err, out)
@@ -149,10 +157,10 @@ func (f *fleet) newKey() membership.Key {
 	return key
 }
 
-// keyFile is the key that nodes are started with, and writeKey puts another one there.
-func (f *fleet) keyFile() membership.Key {
+// readKey returns the key in the file that nodes are started with.
+func (f *fleet) readKey() membership.Key {
 	f.t.Helper()
-	text, err := os.ReadFile(f.key)
+	text, err := os.ReadFile(f.keyFile)
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -165,33 +173,33 @@ func (f *fleet) keyFile() membership.Key {
 
 func (f *fleet) writeKey(key membership.Key) {
 	f.t.Helper()
-	if err := os.WriteFile(f.key, []byte(key.String()), 0o600); err != nil {
+	if err := os.WriteFile(f.keyFile, []byte(key.String()), 0o600); err != nil {
 		f.t.Fatal(err)
 	}
 }
 
-const ringFile = "gossip.keyring"
+const keyringFile = "gossip.keyring"
 
-func (f *fleet) ringOf(m *machine) []byte {
+func (f *fleet) readKeyring(m *machine) []byte {
 	f.t.Helper()
-	ring, err := os.ReadFile(filepath.Join(m.dir, ringFile))
+	keyring, err := os.ReadFile(filepath.Join(m.dir, keyringFile))
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	return ring
+	return keyring
 }
 
-func (f *fleet) writeRing(m *machine, ring []byte) {
+func (f *fleet) writeKeyring(m *machine, keyring []byte) {
 	f.t.Helper()
-	if err := os.WriteFile(filepath.Join(m.dir, ringFile), ring, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(m.dir, keyringFile), keyring, 0o600); err != nil {
 		f.t.Fatal(err)
 	}
 }
 
-// keysOf returns the keys of a machine, as another one has heard of them.
-func (f *fleet) keysOf(by, m *machine) (keys []string) {
+// keysOf returns the IDs of m's keys as reported by observer.
+func (f *fleet) keysOf(observer, m *machine) (keys []string) {
 	f.t.Helper()
-	for _, g := range f.membersBy(by) {
+	for _, g := range f.gossipMembers(observer) {
 		if g.Name == m.name {
 			keys = g.Keys
 		}
@@ -199,8 +207,9 @@ func (f *fleet) keysOf(by, m *machine) (keys []string) {
 	return keys
 }
 
-// onlyKey requires that each node has this key alone, now, and waits until another node has heard so of all.
-func (f *fleet) onlyKey(key membership.Key, by *machine) {
+// checkOnlyKey checks that key is the only key of each node, and waits until observer reports the
+// same for all nodes.
+func (f *fleet) checkOnlyKey(key membership.Key, observer *machine) {
 	f.t.Helper()
 	want := []string{key.ID().String()}
 	for _, m := range f.machines {
@@ -209,8 +218,8 @@ func (f *fleet) onlyKey(key membership.Key, by *machine) {
 		}
 	}
 	for _, m := range f.machines {
-		f.await(by.name+" hears of the keys of "+m.name, func() error {
-			if keys := f.keysOf(by, m); !slices.Equal(keys, want) {
+		f.await(observer.name+" reports the new keys of "+m.name, func() error {
+			if keys := f.keysOf(observer, m); !slices.Equal(keys, want) {
 				return fmt.Errorf("%v", keys)
 			}
 			return nil
@@ -218,7 +227,7 @@ func (f *fleet) onlyKey(key membership.Key, by *machine) {
 	}
 }
 
-func (f *fleet) membersBy(m *machine) (members []lockd.GossipMember) {
+func (f *fleet) gossipMembers(m *machine) (members []lockd.GossipMember) {
 	f.t.Helper()
 	if err := f.get(m, "/gossip", &members); err != nil {
 		f.t.Fatal(err)
@@ -226,26 +235,26 @@ func (f *fleet) membersBy(m *machine) (members []lockd.GossipMember) {
 	return members
 }
 
-// statuses returns how a machine sees others.
-func (f *fleet) statuses(by *machine) (map[string]string, error) {
+// statuses returns the gossip status of each member, by name, as reported by observer.
+func (f *fleet) statuses(observer *machine) (map[string]string, error) {
 	var members []lockd.GossipMember
-	err := f.get(by, "/gossip", &members)
-	seen := map[string]string{}
+	err := f.get(observer, "/gossip", &members)
+	statuses := map[string]string{}
 	for _, g := range members {
-		seen[g.Name] = g.Status
+		statuses[g.Name] = g.Status
 	}
-	return seen, err
+	return statuses, err
 }
 
-// awaitMembers waits until some machines see exactly these as alive.
-func (f *fleet) awaitMembers(by []*machine, alive ...*machine) {
+// awaitMembers waits until every observer reports all of the given machines as alive.
+func (f *fleet) awaitMembers(observers []*machine, alive ...*machine) {
 	f.t.Helper()
-	for _, m := range by {
-		f.await(m.name+" sees all members", func() error {
-			seen, err := f.statuses(m)
+	for _, m := range observers {
+		f.await(m.name+" reports all members as alive", func() error {
+			statuses, err := f.statuses(m)
 			for _, other := range alive {
-				if seen[other.name] != "alive" {
-					return errors.Join(err, fmt.Errorf("it sees %v", seen))
+				if statuses[other.name] != "alive" {
+					return errors.Join(err, fmt.Errorf("got statuses %v", statuses))
 				}
 			}
 			return err
@@ -253,33 +262,36 @@ func (f *fleet) awaitMembers(by []*machine, alive ...*machine) {
 	}
 }
 
-func (f *fleet) awaitStatus(by, m *machine, status string) {
+func (f *fleet) awaitStatus(observer, m *machine, status string) {
 	f.t.Helper()
-	f.await(by.name+" sees that "+m.name+" is "+status, func() error {
-		seen, err := f.statuses(by)
-		if seen[m.name] != status {
-			return errors.Join(err, fmt.Errorf("it sees %v", seen))
+	f.await(observer.name+" reports that "+m.name+" is "+status, func() error {
+		statuses, err := f.statuses(observer)
+		if statuses[m.name] != status {
+			return errors.Join(err, fmt.Errorf("got statuses %v", statuses))
 		}
 		return err
 	})
 }
 
-// watchMembers looks at the members that each node sees until the returned function is called, which tells who was missing.
-func (f *fleet) watchMembers() (missing func() []string) {
+// monitorMembers polls the member list of each node until stop is called. stop returns a message
+// for each time that a member was not reported as alive.
+func (f *fleet) monitorMembers() (stop func() []string) {
 	ctx, cancel := context.WithCancel(f.t.Context())
-	found := make(chan []string, 1)
+	result := make(chan []string, 1)
 	go func() {
-		var list []string
+		var problems []string
 		tick := time.NewTicker(50 * time.Millisecond)
 		defer tick.Stop()
-		looks := 0
+		polls := 0
 		for ctx.Err() == nil {
-			for _, by := range f.machines {
-				seen, err := f.statuses(by)
-				looks++
+			for _, observer := range f.machines {
+				statuses, err := f.statuses(observer)
+				polls++
 				for _, m := range f.machines {
-					if err != nil || seen[m.name] != "alive" {
-						list = append(list, fmt.Sprintf("%s sees %s as %q: %v", by.name, m.name, seen[m.name], err))
+					if err != nil || statuses[m.name] != "alive" {
+						problems = append(problems,
+							fmt.Sprintf("%s reports %s as %q, want alive (error: %v)",
+								observer.name, m.name, statuses[m.name], err))
 					}
 				}
 			}
@@ -288,143 +300,156 @@ func (f *fleet) watchMembers() (missing func() []string) {
 			case <-ctx.Done():
 			}
 		}
-		if looks == 0 {
-			list = append(list, "nobody has looked at the members")
+		if polls == 0 {
+			problems = append(problems, "the member lists were never polled")
 		}
-		found <- list
+		result <- problems
 	}()
 	return func() []string {
 		cancel()
-		return <-found
+		return <-result
 	}
 }
 
-// counts adds up what must not rise while nothing is wrong: members that were taken for dead, and elections.
-func (f *fleet) counts() map[string]float64 {
+// failureCounters returns the cluster-wide totals of the metrics that stay constant in a healthy
+// cluster: gossip failures, gossip suspicions and elections.
+func (f *fleet) failureCounters() map[string]float64 {
 	f.t.Helper()
-	sum := map[string]float64{"lockd_gossip_failures_total": 0, "lockd_gossip_suspicions_total": 0, "lockd_raft_elections_won_total": 0}
-	told := map[string]int{}
+	totals := map[string]float64{
+		"lockd_gossip_failures_total":    0,
+		"lockd_gossip_suspicions_total":  0,
+		"lockd_raft_elections_won_total": 0,
+	}
+	samples := map[string]int{}
 	for _, m := range f.machines {
-		for line := range strings.Lines(f.page(m, "/metrics")) {
+		for line := range strings.Lines(f.getText(m, "/metrics")) {
 			name, _, _ := strings.Cut(strings.Fields(line)[0], "{")
-			if _, ok := sum[name]; !ok {
+			if _, ok := totals[name]; !ok {
 				continue
 			}
 			n, err := strconv.ParseFloat(strings.TrimSpace(line[strings.LastIndexByte(line, ' ')+1:]), 64)
 			if err != nil {
 				f.t.Fatal(err)
 			}
-			sum[name] += n
-			told[name]++
+			totals[name] += n
+			samples[name]++
 		}
 	}
-	for name := range sum {
-		if told[name] < len(f.machines) {
-			f.t.Errorf("not all nodes tell of %s", name)
+	for name := range totals {
+		if samples[name] < len(f.machines) {
+			f.t.Errorf("metric %s is missing on some nodes", name)
 		}
 	}
-	return sum
+	return totals
 }
 
-func (f *fleet) page(m *machine, path string) string {
+func (f *fleet) getText(m *machine, path string) string {
 	f.t.Helper()
-	ctx, cancel := context.WithTimeout(f.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(f.t.Context(), stepTimeout)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.http()+path, http.NoBody)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.httpAddr()+path, http.NoBody)
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	answer, err := http.DefaultClient.Do(request)
+	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	defer func() { _ = answer.Body.Close() }()
-	var page bytes.Buffer
-	if _, err := page.ReadFrom(answer.Body); err != nil {
+	defer func() { _ = resp.Body.Close() }()
+	var body bytes.Buffer
+	if _, err := body.ReadFrom(resp.Body); err != nil {
 		f.t.Fatal(err)
 	}
-	return page.String()
+	return body.String()
 }
 
-// awaitLog waits until a node has logged a line, after an offset, in which all of the words are.
-func (f *fleet) awaitLog(m *machine, after int64, words ...string) {
+// awaitLog waits until a node's log contains, after the given offset, a line with all of the
+// substrings.
+func (f *fleet) awaitLog(m *machine, offset int64, substrings ...string) {
 	f.t.Helper()
-	f.await(fmt.Sprintf("%s logs %q", m.name, words), func() error {
-		log, err := os.Open(m.log)
+	f.await(fmt.Sprintf("%s logs %q", m.name, substrings), func() error {
+		log, err := os.Open(m.logFile)
 		if err != nil {
 			return err
 		}
 		defer func() { _ = log.Close() }()
-		if _, err := log.Seek(after, 0); err != nil {
+		if _, err := log.Seek(offset, 0); err != nil {
 			return err
 		}
 		for lines := bufio.NewScanner(log); lines.Scan(); {
-			if !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(lines.Text(), w) }) {
+			if !slices.ContainsFunc(substrings, func(w string) bool { return !strings.Contains(lines.Text(), w) }) {
 				return nil
 			}
 		}
-		return errors.New("it does not")
+		return errors.New("no matching line")
 	})
 }
 
-func (f *fleet) logged(m *machine) int64 {
+func (f *fleet) logSize(m *machine) int64 {
 	f.t.Helper()
-	info, err := os.Stat(m.log)
+	info, err := os.Stat(m.logFile)
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	return info.Size()
 }
 
-// strangerIsRefused starts a new node with an old key: both sides say why it is no member.
-func (f *fleet) strangerIsRefused(old membership.Key) {
+// checkOldKeyCannotJoin starts a new node with an old key. The node must not become a member, and
+// both it and its seed must log the reason.
+func (f *fleet) checkOldKeyCannotJoin(old membership.Key) {
 	f.t.Helper()
-	present, living := slices.Clone(f.machines), f.machines[0]
-	at := f.logged(living)
+	members, seed := slices.Clone(f.machines), f.machines[0]
+	offset := f.logSize(seed)
 	path := filepath.Join(f.dir, "old.key")
 	if err := os.WriteFile(path, []byte(old.String()), 0o600); err != nil {
 		f.t.Fatal(err)
 	}
-	m := f.add("late", "--join", living.address("7402"), "--gossip-key-file", path)
+	m := f.add("late", "--join", seed.address("7402"), "--gossip-key-file", path)
 	f.start(m)
-	f.awaitLog(m, 0, living.address("7402"), "other gossip keys", old.ID().String())
-	f.awaitLog(living, at, "not a member", "other gossip keys")
-	for _, by := range present {
-		if seen, err := f.statuses(by); err != nil || seen[m.name] != "" {
-			f.t.Errorf("%s sees who has the old key as %q: %v", by.name, seen[m.name], err)
+	f.awaitLog(m, 0, seed.address("7402"), "different gossip key", old.ID().String())
+	f.awaitLog(seed, offset, "gossip join rejected", "different gossip key")
+	for _, observer := range members {
+		if statuses, err := f.statuses(observer); err != nil || statuses[m.name] != "" {
+			f.t.Errorf("%s reports the node with the old key as %q (error: %v), want no such member",
+				observer.name, statuses[m.name], err)
 		}
 	}
 	f.kill(m)
-	f.machines = present
+	f.machines = members
 }
 
-// oldRingIsRefused starts a node with the ring of before the rotation. It votes, as it did, but is no member, and both sides say why; with
-// the file given to all nodes and the ring put aside it is one again.
-func (f *fleet) oldRingIsRefused(m *machine, ring []byte) {
+// checkOldKeyringIsRejected restarts a node with its keyring from before the rotation. The node
+// remains a voter but must not rejoin gossip, and both sides must log the reason. It must rejoin
+// once its current keyring is restored.
+func (f *fleet) checkOldKeyringIsRejected(m *machine, keyring []byte) {
 	f.t.Helper()
 	others := slices.DeleteFunc(slices.Clone(f.machines), func(o *machine) bool { return o == m })
-	good := f.ringOf(m)
+	current := f.readKeyring(m)
 	f.terminate(m)
-	f.writeRing(m, ring)
-	at, there := f.logged(m), f.logged(others[1]) // which the stranger has not asked
-	f.startWithoutKey(m)
+	f.writeKeyring(m, keyring)
+	// Use others[1], because the log of others[0] already has such lines from
+	// checkOldKeyCannotJoin.
+	offset, peerOffset := f.logSize(m), f.logSize(others[1])
+	f.startWithoutKeyFile(m)
 	f.awaitReady(m)
-	f.awaitLog(m, at, "other gossip keys")
-	f.awaitLog(others[1], there, "not a member", "other gossip keys")
-	for _, by := range others {
-		if seen, err := f.statuses(by); err != nil || seen[m.name] == "alive" {
-			f.t.Errorf("%s sees who has the old ring as %q: %v", by.name, seen[m.name], err)
+	f.awaitLog(m, offset, "different gossip key")
+	f.awaitLog(others[1], peerOffset, "gossip join rejected", "different gossip key")
+	for _, observer := range others {
+		if statuses, err := f.statuses(observer); err != nil || statuses[m.name] == "alive" {
+			f.t.Errorf("%s reports the node with the old keyring as %q (error: %v), want it not alive",
+				observer.name, statuses[m.name], err)
 		}
 	}
 	f.terminate(m)
-	f.writeRing(m, good)
+	f.writeKeyring(m, current)
 	f.start(m)
-	f.awaitWell(m)
+	f.awaitHealthy(m)
 	f.awaitMembers(others, f.machines...)
 }
 
-// startWithoutKey starts a node that has a ring without the file of the first key.
-func (f *fleet) startWithoutKey(m *machine) {
+// startWithoutKeyFile starts a node without --gossip-key-file, so that it uses only its stored
+// keyring.
+func (f *fleet) startWithoutKeyFile(m *machine) {
 	f.t.Helper()
 	flags := m.flags
 	i := slices.Index(flags, "--gossip-key-file")
@@ -433,19 +458,20 @@ func (f *fleet) startWithoutKey(m *machine) {
 	m.flags = flags
 }
 
-// oldKeyFileIsRefused starts a node that has followed with the file of before: it does not start, and says what to do.
-func (f *fleet) oldKeyFileIsRefused(m *machine, old membership.Key) {
+// checkOldKeyFileIsRejected restarts a node with the key file from before the rotation. The node
+// must exit and log the remedy.
+func (f *fleet) checkOldKeyFileIsRejected(m *machine, old membership.Key) {
 	f.t.Helper()
 	f.terminate(m)
-	now := f.keyFile()
+	current := f.readKey()
 	f.writeKey(old)
-	at := f.logged(m)
+	offset := f.logSize(m)
 	f.start(m)
-	if err := f.awaitEnd(m); err == nil {
-		f.t.Error("a node started with a key that is not in its ring, and ended well")
+	if err := f.awaitExit(m); err == nil {
+		f.t.Error("a node whose key file is not in its keyring exited with status 0, want an error")
 	}
-	f.awaitLog(m, at, old.ID().String(), "lockd keyring")
-	f.writeKey(now)
+	f.awaitLog(m, offset, old.ID().String(), "lockd keyring")
+	f.writeKey(current)
 	f.start(m)
-	f.awaitWell(m)
+	f.awaitHealthy(m)
 }

@@ -16,94 +16,107 @@ import (
 )
 
 const (
-	sessionTTL = 10 * time.Second
-	timeout    = 10 * time.Second
-	pace       = 4 * time.Millisecond
-	between    = 200 // requests between two steps of the operator
+	sessionTTL      = 10 * time.Second
+	requestTimeout  = 10 * time.Second
+	requestInterval = 4 * time.Millisecond
+	requestsPerStep = 200 // minimum number of requests between operator steps
 )
 
-// load is clients at work: each request is counted, and none may fail.
+// A load is a set of clients that send requests continuously. It counts the requests and records
+// every failure.
 type load struct {
 	t         testing.TB
 	endpoints []string
-	ttl       time.Duration // of sessions
-	timeout   time.Duration // of each request
+	ttl       time.Duration // session TTL
+	timeout   time.Duration // timeout of each request
 	options   []func(*client.Config)
-	end       context.CancelFunc
-	all       sync.WaitGroup
+	cancel    context.CancelFunc
+	wg        sync.WaitGroup
 	clients   []*client.Client
 	holders   []*holder
 
-	mu      sync.Mutex // guards the fields below
-	places  map[string]*place
-	done    map[string]int64
-	slowest map[string]time.Duration
-	failed  []string
-	total   int64
-	reached chan struct{} // closed when the total is at the goal
-	goal    int64
+	mu         sync.Mutex // guards the fields below
+	sections   map[string]*criticalSection
+	counts     map[string]int64
+	maxLatency map[string]time.Duration
+	failures   []string
+	total      int64
+	reached    chan struct{} // closed when total reaches goal
+	goal       int64
 }
 
-// place is an exclusive lock as its holders see it.
-type place struct {
-	held   atomic.Bool
-	newest atomic.Uint64
+// A criticalSection tracks the holder and the latest token of an exclusive lock.
+type criticalSection struct {
+	held      atomic.Bool
+	lastToken atomic.Uint64
 }
 
-// holder holds something from the beginning to the end.
+// A holder is a lock that is held for the entire test.
 type holder struct {
-	what    string
-	name    string
-	lock    *client.Lock
-	token   uint64
-	session client.SessionID
-	lost    <-chan struct{}
-	lowest  atomic.Int64 // the validity that was left at the worst moment, in ns
+	kind        string
+	name        string
+	lock        *client.Lock
+	token       uint64
+	session     client.SessionID
+	lost        <-chan struct{}
+	minValidity atomic.Int64 // minimum remaining validity observed, in nanoseconds
 }
 
-// startLoad starts clients that use these endpoints. The options modify each client's configuration.
+// startLoad starts clients that use the given endpoints. The options modify each client's
+// configuration.
 func startLoad(t testing.TB, endpoints []string, options ...func(*client.Config)) *load {
 	t.Helper()
-	return startLoadWith(t, endpoints, sessionTTL, timeout, options...)
+	return startLoadWithTimeouts(t, endpoints, sessionTTL, requestTimeout, options...)
 }
 
-// startLoadWith is startLoad with sessions and requests that end sooner or later.
-func startLoadWith(t testing.TB, endpoints []string, ttl, timeout time.Duration, options ...func(*client.Config)) *load {
+// startLoadWithTimeouts is like startLoad, with the given session TTL and request timeout.
+func startLoadWithTimeouts(
+	t testing.TB,
+	endpoints []string,
+	ttl, timeout time.Duration,
+	options ...func(*client.Config),
+) *load {
 	t.Helper()
 	l := &load{
-		t: t, endpoints: endpoints, ttl: ttl, timeout: timeout, places: map[string]*place{}, done: map[string]int64{}, slowest: map[string]time.Duration{},
-		options: options,
+		t:          t,
+		endpoints:  endpoints,
+		ttl:        ttl,
+		timeout:    timeout,
+		sections:   map[string]*criticalSection{},
+		counts:     map[string]int64{},
+		maxLatency: map[string]time.Duration{},
+		options:    options,
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	l.end = cancel
+	l.cancel = cancel
 	t.Cleanup(l.stop)
-	l.hold()
+	l.acquireHolders()
 	for _, h := range l.holders {
-		l.all.Go(func() { l.watch(ctx, h) })
+		l.wg.Go(func() { l.monitor(ctx, h) })
 	}
 	for i := range 3 {
-		a, b := l.client(), l.client()
-		own, other := fmt.Sprintf("own/%d", i), fmt.Sprintf("shared/%d", i%2)
-		l.repeat(ctx, func() { l.pair(ctx, a, own) })
-		l.repeat(ctx, func() { l.pair(ctx, a, "crowd") })
-		l.repeat(ctx, func() { l.pair(ctx, b, "crowd") })
-		l.repeat(ctx, func() { l.try(ctx, b, other) })
-		l.repeat(ctx, func() { l.both(ctx, a) })
+		a, b := l.newClient(), l.newClient()
+		private, shared := fmt.Sprintf("own/%d", i), fmt.Sprintf("shared/%d", i%2)
+		l.repeat(ctx, func() { l.lockAndUnlock(ctx, a, private) })
+		l.repeat(ctx, func() { l.lockAndUnlock(ctx, a, "contended") })
+		l.repeat(ctx, func() { l.lockAndUnlock(ctx, b, "contended") })
+		l.repeat(ctx, func() { l.tryLock(ctx, b, shared) })
+		l.repeat(ctx, func() { l.lockBoth(ctx, a) })
 	}
-	c := l.client()
-	l.repeat(ctx, func() { l.leases(ctx, c, "lease/short") })
+	c := l.newClient()
+	l.repeat(ctx, func() { l.cycleLease(ctx, c, "lease/short") })
 	for range 2 {
-		candidate := l.client()
-		l.repeat(ctx, func() { l.lead(ctx, candidate) })
+		candidate := l.newClient()
+		l.repeat(ctx, func() { l.campaign(ctx, candidate) })
 	}
 	for range 2 {
-		reader := l.client()
+		reader := l.newClient()
 		l.repeat(ctx, func() { l.read(ctx, reader) })
 	}
 	return l
 }
 
-func (l *load) client() *client.Client {
+func (l *load) newClient() *client.Client {
 	l.t.Helper()
 	config := client.Config{Endpoints: l.endpoints, TTL: l.ttl}
 	for _, option := range l.options {
@@ -117,10 +130,11 @@ func (l *load) client() *client.Client {
 	return c
 }
 
-// repeat does work again and again until ctx ends, at a pace that leaves the machine room for others.
+// repeat calls work in a new goroutine until ctx is canceled. It limits the rate to leave CPU time
+// for other tests.
 func (l *load) repeat(ctx context.Context, work func()) {
-	l.all.Go(func() {
-		tick := time.NewTicker(pace)
+	l.wg.Go(func() {
+		tick := time.NewTicker(requestInterval)
 		defer tick.Stop()
 		for ctx.Err() == nil {
 			work()
@@ -132,24 +146,27 @@ func (l *load) repeat(ctx context.Context, work func()) {
 	})
 }
 
-// request makes one request, which must succeed within the time-out. The end of the test does not cut it short.
-func (l *load) request(ctx context.Context, what string, f func(ctx context.Context) error) bool {
+// request runs one request, records the result and reports whether it succeeded within the timeout.
+// Canceling ctx does not interrupt the request.
+func (l *load) request(ctx context.Context, op string, f func(ctx context.Context) error) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.timeout)
 	defer cancel()
-	began := time.Now()
+	start := time.Now()
 	err := f(ctx)
-	took := time.Since(began)
+	latency := time.Since(start)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.done[what]++
-	l.slowest[what] = max(l.slowest[what], took)
+	l.counts[op]++
+	l.maxLatency[op] = max(l.maxLatency[op], latency)
 	l.total++
 	if l.reached != nil && l.total >= l.goal {
 		close(l.reached)
 		l.reached = nil
 	}
 	if err != nil {
-		l.failed = append(l.failed, fmt.Sprintf("%s %s: %v, after %v", began.UTC().Format("15:04:05.000"), what, err, took.Round(time.Millisecond)))
+		l.failures = append(l.failures,
+			fmt.Sprintf("%s %s: %v (after %v)",
+				start.UTC().Format("15:04:05.000"), op, err, latency.Round(time.Millisecond)))
 	}
 	return err == nil
 }
@@ -157,64 +174,67 @@ func (l *load) request(ctx context.Context, what string, f func(ctx context.Cont
 func (l *load) fail(format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.failed = append(l.failed, time.Now().UTC().Format("15:04:05.000 ")+fmt.Sprintf(format, args...))
+	l.failures = append(l.failures, time.Now().UTC().Format("15:04:05.000 ")+fmt.Sprintf(format, args...))
 }
 
-// within is what a holder of an exclusive lock does: it finds nobody else there, and its token is the newest.
-func (l *load) within(lock *client.Lock, names ...string) (leave func()) {
-	var entered []*place
+// enter enters the critical section of each name. It records a failure if a section is occupied or
+// the lock's token is not the highest so far. The returned function checks that the lock is still
+// held and leaves the sections.
+func (l *load) enter(lock *client.Lock, names ...string) (exit func()) {
+	var entered []*criticalSection
 	for _, name := range names {
-		p := l.place(name)
-		if !p.held.CompareAndSwap(false, true) {
-			l.fail("two hold %s at once", name)
+		section := l.section(name)
+		if !section.held.CompareAndSwap(false, true) {
+			l.fail("%s has two holders", name)
 			continue
 		}
-		if before := p.newest.Swap(lock.Token()); before >= lock.Token() {
-			l.fail("token %d of %s comes after %d", lock.Token(), name, before)
+		if previous := section.lastToken.Swap(lock.Token()); previous >= lock.Token() {
+			l.fail("token %d of %s is not above the previous token %d", lock.Token(), name, previous)
 		}
-		entered = append(entered, p)
+		entered = append(entered, section)
 	}
 	return func() {
 		if err := lock.Err(); err != nil {
 			l.fail("%v was lost: %v", names, err)
 		}
-		for _, p := range entered {
-			p.held.Store(false)
+		for _, section := range entered {
+			section.held.Store(false)
 		}
 	}
 }
 
-func (l *load) place(name string) *place {
+func (l *load) section(name string) *criticalSection {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	p := l.places[name]
-	if p == nil {
-		p = &place{}
-		l.places[name] = p
+	section := l.sections[name]
+	if section == nil {
+		section = &criticalSection{}
+		l.sections[name] = section
 	}
-	return p
+	return section
 }
 
-func (l *load) pair(ctx context.Context, c *client.Client, name string) {
+func (l *load) lockAndUnlock(ctx context.Context, c *client.Client, name string) {
 	var lock *client.Lock
 	if !l.request(ctx, "lock", func(ctx context.Context) (err error) { lock, err = c.Lock(ctx, name); return err }) {
 		return
 	}
-	l.within(lock, name)()
+	l.enter(lock, name)()
 	l.request(ctx, "unlock", lock.Unlock)
 }
 
-func (l *load) both(ctx context.Context, c *client.Client) {
+func (l *load) lockBoth(ctx context.Context, c *client.Client) {
 	var lock *client.Lock
 	names := []string{"both/a", "both/b"}
-	if !l.request(ctx, "lock both", func(ctx context.Context) (err error) { lock, err = c.LockAll(ctx, names); return err }) {
+	if !l.request(ctx, "lock both",
+		func(ctx context.Context) (err error) { lock, err = c.LockAll(ctx, names); return err }) {
 		return
 	}
-	l.within(lock, names...)()
+	l.enter(lock, names...)()
 	l.request(ctx, "unlock", lock.Unlock)
 }
 
-func (l *load) try(ctx context.Context, c *client.Client, name string) {
+func (l *load) tryLock(ctx context.Context, c *client.Client, name string) {
 	var lock *client.Lock
 	l.request(ctx, "try", func(ctx context.Context) (err error) {
 		lock, err = c.TryLock(ctx, name)
@@ -224,54 +244,58 @@ func (l *load) try(ctx context.Context, c *client.Client, name string) {
 		return err
 	})
 	if lock != nil {
-		l.within(lock, name)()
+		l.enter(lock, name)()
 		l.request(ctx, "unlock", lock.Unlock)
 	}
 }
 
-func (l *load) leases(ctx context.Context, c *client.Client, name string) {
+func (l *load) cycleLease(ctx context.Context, c *client.Client, name string) {
 	var lease *client.Lease
-	if !l.request(ctx, "lease", func(ctx context.Context) (err error) { lease, err = c.AcquireLease(ctx, name, time.Minute); return err }) {
+	if !l.request(ctx, "lease",
+		func(ctx context.Context) (err error) { lease, err = c.AcquireLease(ctx, name, time.Minute); return err }) {
 		return
 	}
 	l.request(ctx, "renew lease", func(ctx context.Context) error { return lease.Renew(ctx, 2*time.Minute) })
 	l.request(ctx, "release lease", lease.Release)
 }
 
-func (l *load) lead(ctx context.Context, c *client.Client) {
-	var won *client.Leadership
-	if !l.request(ctx, "campaign", func(ctx context.Context) (err error) { won, err = c.Campaign(ctx, "election", []byte("a")); return err }) {
+func (l *load) campaign(ctx context.Context, c *client.Client) {
+	var leadership *client.Leadership
+	if !l.request(ctx, "campaign", func(ctx context.Context) (err error) {
+		leadership, err = c.Campaign(ctx, "election", []byte("a"))
+		return err
+	}) {
 		return
 	}
-	leave := l.within(won.Lock, "election")
-	l.request(ctx, "proclaim", func(ctx context.Context) error { return won.Proclaim(ctx, []byte("b")) })
-	leave()
-	l.request(ctx, "resign", won.Resign)
+	exit := l.enter(leadership.Lock, "election")
+	l.request(ctx, "proclaim", func(ctx context.Context) error { return leadership.Proclaim(ctx, []byte("b")) })
+	exit()
+	l.request(ctx, "resign", leadership.Resign)
 }
 
 func (l *load) read(ctx context.Context, c *client.Client) {
 	h := l.holders[int(time.Now().UnixNano())%len(l.holders)]
-	ask := func(what string, f func(ctx context.Context) error) {
+	send := func(op string, f func(ctx context.Context) error) {
 		if ctx.Err() == nil {
-			l.request(ctx, what, f)
+			l.request(ctx, op, f)
 		}
 	}
-	ask("check token", func(ctx context.Context) error {
+	send("check token", func(ctx context.Context) error {
 		check, err := c.CheckToken(ctx, h.name, h.token)
 		if err == nil && check.Validity != client.TokenValid {
-			err = fmt.Errorf("the token %d of %s, which is held, is %v", h.token, h.name, check.Validity)
+			err = fmt.Errorf("token %d of the held lock %s is %v, want valid", h.token, h.name, check.Validity)
 		}
 		return err
 	})
-	ask("get", func(ctx context.Context) error {
+	send("get", func(ctx context.Context) error {
 		info, err := c.Get(ctx, h.name)
 		if err == nil && len(info.Holders) == 0 {
-			err = fmt.Errorf("%s, which is held, has no holder", h.name)
+			err = fmt.Errorf("the held lock %s has no holders", h.name)
 		}
 		return err
 	})
-	ask("stale get", func(ctx context.Context) error { _, err := c.Get(ctx, h.name, client.Stale()); return err })
-	ask("list", func(ctx context.Context) error {
+	send("stale get", func(ctx context.Context) error { _, err := c.Get(ctx, h.name, client.Stale()); return err })
+	send("list", func(ctx context.Context) error {
 		n := 0
 		for _, err := range c.List(ctx, "held/") {
 			if err != nil {
@@ -280,87 +304,97 @@ func (l *load) read(ctx context.Context, c *client.Client) {
 			n++
 		}
 		if n != len(l.holders) {
-			return fmt.Errorf("%d of %d held locks are listed", n, len(l.holders))
+			return fmt.Errorf("List returned %d locks, want %d", n, len(l.holders))
 		}
 		return nil
 	})
 }
 
-// hold takes a lock of each kind, to be held throughout.
-func (l *load) hold() {
+// acquireHolders acquires one lock of each kind, to be held for the entire test.
+func (l *load) acquireHolders() {
 	l.t.Helper()
 	ctx := l.t.Context()
-	c := l.client()
-	keep := func(what, name string, take func() (*client.Lock, error)) {
-		lock, err := take()
+	c := l.newClient()
+	add := func(kind, name string, acquire func() (*client.Lock, error)) {
+		lock, err := acquire()
 		if err != nil {
 			l.t.Fatal(err)
 		}
-		h := &holder{what: what, name: name, lock: lock, token: lock.Token(), session: lock.Session().ID(), lost: lock.Context().Done()}
-		h.lowest.Store(int64(l.ttl))
+		h := &holder{
+			kind:    kind,
+			name:    name,
+			lock:    lock,
+			token:   lock.Token(),
+			session: lock.Session().ID(),
+			lost:    lock.Context().Done(),
+		}
+		h.minValidity.Store(int64(l.ttl))
 		l.holders = append(l.holders, h)
 	}
-	keep("exclusive", "held/exclusive", func() (*client.Lock, error) { return c.Lock(ctx, "held/exclusive") })
-	keep("shared", "held/shared", func() (*client.Lock, error) { return c.Lock(ctx, "held/shared", client.Shared()) })
-	keep("slot", "held/slots", func() (*client.Lock, error) { return c.Lock(ctx, "held/slots", client.Slots(3)) })
-	other := l.client()
-	keep("leader", "held/election", func() (*client.Lock, error) {
-		won, err := other.Campaign(ctx, "held/election", []byte("me"))
+	add("exclusive", "held/exclusive", func() (*client.Lock, error) { return c.Lock(ctx, "held/exclusive") })
+	add("shared", "held/shared", func() (*client.Lock, error) { return c.Lock(ctx, "held/shared", client.Shared()) })
+	add("slot", "held/slots", func() (*client.Lock, error) { return c.Lock(ctx, "held/slots", client.Slots(3)) })
+	other := l.newClient()
+	add("leader", "held/election", func() (*client.Lock, error) {
+		leadership, err := other.Campaign(ctx, "held/election", []byte("me"))
 		if err != nil {
 			return nil, err
 		}
-		return won.Lock, nil
+		return leadership.Lock, nil
 	})
-	keep("several", "held/several/a", func() (*client.Lock, error) { return other.LockAll(ctx, []string{"held/several/a"}) })
+	add("LockAll", "held/all/a",
+		func() (*client.Lock, error) { return other.LockAll(ctx, []string{"held/all/a"}) })
 }
 
-// watch looks at what a holder sees until ctx ends.
-func (l *load) watch(ctx context.Context, h *holder) {
+// monitor records the loss of a holder's lock and its minimum remaining validity until ctx is
+// canceled.
+func (l *load) monitor(ctx context.Context, h *holder) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
 		select {
 		case <-h.lost:
-			l.fail("the %s lock %s was lost: %v", h.what, h.name, context.Cause(h.lock.Context()))
+			l.fail("the %s lock %s was lost: %v", h.kind, h.name, context.Cause(h.lock.Context()))
 			return
 		case <-ctx.Done():
-			if h.lock.Context().Err() == nil { // else the loss is still to be reported
+			if h.lock.Context().Err() == nil { // otherwise the first case must report the loss
 				return
 			}
 		case <-tick.C:
-			h.lowest.Store(min(h.lowest.Load(), int64(time.Until(h.lock.ValidUntil()))))
+			h.minValidity.Store(min(h.minValidity.Load(), int64(time.Until(h.lock.ValidUntil()))))
 		}
 	}
 }
 
-// more waits until the clients have had more answers: so many as there should be between two steps of the operator, at least.
-func (l *load) more() {
+// awaitProgress waits until the clients have completed another requestsPerStep requests.
+func (l *load) awaitProgress() {
 	l.t.Helper()
 	l.mu.Lock()
 	reached := make(chan struct{})
-	l.reached, l.goal = reached, l.total+between
+	l.reached, l.goal = reached, l.total+requestsPerStep
 	l.mu.Unlock()
-	limit := time.NewTimer(patience)
-	defer limit.Stop()
+	timer := time.NewTimer(stepTimeout)
+	defer timer.Stop()
 	select {
 	case <-reached:
-	case <-limit.C:
-		l.t.Fatalf("less than %d requests in %v", between, patience)
+	case <-timer.C:
+		l.t.Fatalf("fewer than %d requests completed in %v", requestsPerStep, stepTimeout)
 	}
 }
 
-// stop ends the work, and returns when nobody is under way any more.
+// stop stops the clients and waits for their in-flight requests.
 func (l *load) stop() {
-	l.end()
-	l.all.Wait()
+	l.cancel()
+	l.wg.Wait()
 }
 
-// finish ends the work and demands that nothing failed, and that what was held is held, by the same session and token.
+// finish stops the load and returns the number of requests. It fails the test if any request
+// failed, or if a holder no longer has its original session and token.
 func (l *load) finish() (requests int64) {
 	l.t.Helper()
 	l.stop()
 	for _, h := range l.holders {
-		l.check(h)
+		l.checkHolder(h)
 		l.request(l.t.Context(), "unlock", h.lock.Unlock)
 	}
 	for _, c := range l.clients {
@@ -368,26 +402,29 @@ func (l *load) finish() (requests int64) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.failed) > 0 {
-		l.t.Errorf("%d of %d requests failed:\n%s", len(l.failed), l.total, strings.Join(l.failed[:min(len(l.failed), 40)], "\n"))
+	if len(l.failures) > 0 {
+		l.t.Errorf("%d of %d requests failed:\n%s",
+			len(l.failures), l.total, strings.Join(l.failures[:min(len(l.failures), 40)], "\n"))
 	}
-	for _, what := range slices.Sorted(maps.Keys(l.done)) {
-		l.t.Logf("%-14s %7d, the slowest %v", what, l.done[what], l.slowest[what].Round(time.Millisecond))
+	for _, op := range slices.Sorted(maps.Keys(l.counts)) {
+		l.t.Logf("%-14s %7d requests, maximum latency %v", op, l.counts[op], l.maxLatency[op].Round(time.Millisecond))
 	}
 	for _, h := range l.holders {
-		l.t.Logf("%-14s always %v of validity left", h.what, time.Duration(h.lowest.Load()).Round(time.Millisecond))
+		l.t.Logf("%-14s minimum remaining validity %v",
+			h.kind, time.Duration(h.minValidity.Load()).Round(time.Millisecond))
 	}
 	return l.total
 }
 
-// check looks at what was held throughout, as its holder and as the cluster sees it.
-func (l *load) check(h *holder) {
+// checkHolder verifies that both the client and the cluster still consider h's lock held.
+func (l *load) checkHolder(h *holder) {
 	l.t.Helper()
 	if err := h.lock.Err(); err != nil {
-		l.fail("the %s lock %s is lost: %v", h.what, h.name, err)
+		l.fail("the %s lock %s is no longer held: %v", h.kind, h.name, err)
 	}
-	if now := h.lock.Session().ID(); now != h.session || h.lock.Token() != h.token {
-		l.fail("%s is held by session %v with token %d, not %v with %d", h.name, now, h.lock.Token(), h.session, h.token)
+	if session := h.lock.Session().ID(); session != h.session || h.lock.Token() != h.token {
+		l.fail("%s is held by session %v with token %d, want %v with %d",
+			h.name, session, h.lock.Token(), h.session, h.token)
 	}
 	l.request(l.t.Context(), "check token", func(ctx context.Context) error {
 		check, err := l.clients[0].CheckToken(ctx, h.name, h.token)

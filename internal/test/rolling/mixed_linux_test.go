@@ -15,8 +15,8 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// gossips reports whether a program knows gossip.
-func gossips(t *testing.T, path string) bool {
+// supportsGossip reports whether the binary at path supports gossip.
+func supportsGossip(t *testing.T, path string) bool {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), path, "help", "serve").CombinedOutput()
 	if err != nil {
@@ -25,55 +25,55 @@ func gossips(t *testing.T, path string) bool {
 	return bytes.Contains(out, []byte("--bootstrap-expect"))
 }
 
-// TestMixed upgrades a cluster under load, rolls it back and upgrades it again, so that old and new
-// nodes follow old and new leaders and serve old and new clients. LOCKD_OLD is the commit to start
-// from, or "releases" for every release.
-func TestMixed(t *testing.T) {
+// TestMixedVersionUpgrade upgrades a cluster under load, rolls it back and upgrades it again, so
+// that old and new nodes follow old and new leaders and serve old and new clients. LOCKD_OLD is the
+// commit to start from, or "releases" for every release.
+func TestMixedVersionUpgrade(t *testing.T) {
 	commit := os.Getenv("LOCKD_OLD")
 	if commit == "" {
-		t.Skip("upgrades real processes for a minute; run make upgrade")
+		t.Skip("upgrades real processes for a minute; run make soak SUITE=upgrade")
 	}
-	from := []releases.Release{{Version: commit, Commit: commit}}
+	oldReleases := []releases.Release{{Version: commit, Commit: commit}}
 	if commit == "releases" {
-		from = releases.All(t)
+		oldReleases = releases.All(t)
 	}
-	for _, release := range from {
+	for _, release := range oldReleases {
 		t.Run(release.Version, func(t *testing.T) {
 			t.Parallel()
-			testMixed(t, release)
+			testUpgradeFrom(t, release)
 		})
 	}
 }
 
-func testMixed(t *testing.T, release releases.Release) {
-	old := programAt(t, release.Commit)
+func testUpgradeFrom(t *testing.T, release releases.Release) {
+	old := binaryAt(t, release.Commit)
 	size := 5
 	if testing.Short() {
 		size = 3
 	}
-	x := &mix{fleet: newFleet(t, size, gossips(t, old)), old: old}
-	for _, m := range x.machines {
-		m.program = old
-		x.start(m)
+	mf := &mixedFleet{fleet: newFleet(t, size, supportsGossip(t, old)), oldBinary: old}
+	for _, m := range mf.machines {
+		m.binaryPath = old
+		mf.start(m)
 	}
-	for _, m := range x.machines {
-		x.awaitReady(m)
+	for _, m := range mf.machines {
+		mf.awaitReady(m)
 	}
-	x.load = startLoad(t, clientsOf(x.machines))
+	mf.load = startLoad(t, clientAddrs(mf.machines))
 	if release.ClusterVersion >= locktable.VersionSteering {
-		x.awaitVersion(x.leader(x.machines), release.ClusterVersion)
-		x.load.addVersion3()
+		mf.awaitVersion(mf.leader(mf.machines), release.ClusterVersion)
+		mf.load.addVersion3Clients()
 	}
-	x.load.more()
+	mf.load.awaitProgress()
 
-	x.changeFollower(program)
-	x.lead(x.on(old)[0])
-	for len(x.on(old)) > 1 {
-		x.change(x.on(old)[0], program)
+	mf.restartFollowerWith(currentBinary)
+	mf.transferLeadership(mf.machinesRunning(old)[0])
+	for len(mf.machinesRunning(old)) > 1 {
+		mf.restartWith(mf.machinesRunning(old)[0], currentBinary)
 	}
-	x.lead(x.on(program)[0])
-	last := x.on(old)[0]
-	version := x.awaitHeldBack(last)
+	mf.transferLeadership(mf.machinesRunning(currentBinary)[0])
+	last := mf.machinesRunning(old)[0]
+	version := mf.awaitHeldBack(last)
 	if release.ClusterVersion != 0 && version != release.ClusterVersion {
 		t.Fatalf("cluster version = %d, want %d", version, release.ClusterVersion)
 	}
@@ -81,94 +81,94 @@ func testMixed(t *testing.T, release releases.Release) {
 	// One node with --max-cluster-version keeps the rollback possible; see docs/upgrade.md.
 	flags := last.flags
 	last.flags = append(slices.Clone(flags), "--max-cluster-version", fmt.Sprint(version))
-	x.change(last, program)
+	mf.restartWith(last, currentBinary)
 	last.flags = flags
-	if now := x.awaitHeldBack(last); now != version {
-		t.Fatalf("cluster version = %d despite --max-cluster-version %d", now, version)
+	if got := mf.awaitHeldBack(last); got != version {
+		t.Fatalf("cluster version = %d despite --max-cluster-version %d", got, version)
 	}
-	x.changeFollower(old)
-	for len(x.on(program)) > 0 {
-		x.change(x.on(program)[0], old)
+	mf.restartFollowerWith(old)
+	for len(mf.machinesRunning(currentBinary)) > 0 {
+		mf.restartWith(mf.machinesRunning(currentBinary)[0], old)
 	}
-	for len(x.on(old)) > 0 {
-		x.change(x.on(old)[0], program)
+	for len(mf.machinesRunning(old)) > 0 {
+		mf.restartWith(mf.machinesRunning(old)[0], currentBinary)
 	}
-	for _, m := range x.machines {
-		x.awaitVersion(m, locktable.VersionMax)
+	for _, m := range mf.machines {
+		mf.awaitVersion(m, locktable.VersionMax)
 	}
-	x.tooLate()
-	for _, m := range x.machines {
-		x.awaitWell(m)
+	mf.checkLateRollbackFails()
+	for _, m := range mf.machines {
+		mf.awaitHealthy(m)
 	}
-	requests := x.load.finish()
-	t.Logf("%d restarts with another binary, %d requests", x.changes, requests)
+	requests := mf.load.finish()
+	t.Logf("%d restarts with another binary, %d requests", mf.restarts, requests)
 }
 
-// mix is a fleet of two programs.
-type mix struct {
+// A mixedFleet is a fleet under load whose nodes run either an old binary or the current one.
+type mixedFleet struct {
 	*fleet
-	old     string
-	load    *load
-	changes int
+	oldBinary string
+	load      *load
+	restarts  int
 }
 
-// on returns the machines that run a program.
-func (x *mix) on(program string) (list []*machine) {
-	for _, m := range x.machines {
-		if m.program == program {
+// machinesRunning returns the machines that run the binary at path.
+func (mf *mixedFleet) machinesRunning(path string) (list []*machine) {
+	for _, m := range mf.machines {
+		if m.binaryPath == path {
 			list = append(list, m)
 		}
 	}
 	return list
 }
 
-// change restarts a node with another program.
-func (x *mix) change(m *machine, to string) {
-	x.t.Helper()
-	x.terminate(m)
-	m.program = to
-	x.start(m)
-	x.awaitReady(m)
-	x.load.more()
-	oldClient(x.t, x.old, m)
-	x.changes++
+// restartWith restarts a node with the binary at path, and checks that it serves the old CLI.
+func (mf *mixedFleet) restartWith(m *machine, path string) {
+	mf.t.Helper()
+	mf.terminate(m)
+	m.binaryPath = path
+	mf.start(m)
+	mf.awaitReady(m)
+	mf.load.awaitProgress()
+	checkOldClient(mf.t, mf.oldBinary, m)
+	mf.restarts++
 }
 
-// changeFollower changes a node that does not lead, and does not run the program yet.
-func (x *mix) changeFollower(to string) {
-	x.t.Helper()
-	leader := x.leader(x.machines)
-	i := slices.IndexFunc(x.machines, func(m *machine) bool { return m != leader && m.program != to })
-	x.change(x.machines[i], to)
+// restartFollowerWith calls restartWith on a follower that does not run that binary yet.
+func (mf *mixedFleet) restartFollowerWith(path string) {
+	mf.t.Helper()
+	leader := mf.leader(mf.machines)
+	i := slices.IndexFunc(mf.machines, func(m *machine) bool { return m != leader && m.binaryPath != path })
+	mf.restartWith(mf.machines[i], path)
 }
 
-// lead lets a node lead the others, and be asked for a while.
-func (x *mix) lead(m *machine) {
-	x.t.Helper()
-	if leader := x.leader(x.machines); leader != m {
-		x.must(x.run("cluster", "transfer", m.name, "--http", leader.http()))
+// transferLeadership makes m the leader and waits until it has served some of the load.
+func (mf *mixedFleet) transferLeadership(m *machine) {
+	mf.t.Helper()
+	if leader := mf.leader(mf.machines); leader != m {
+		mf.must(mf.run("cluster", "transfer", m.name, "--http", leader.httpAddr()))
 	}
-	x.await(m.name+" leads", func() error {
-		if leader := x.leader(x.machines); leader != m {
-			return fmt.Errorf("%s leads", leader.name)
+	mf.await(m.name+" is the leader", func() error {
+		if leader := mf.leader(mf.machines); leader != m {
+			return fmt.Errorf("the leader is %s", leader.name)
 		}
 		return nil
 	})
-	x.load.more()
+	mf.load.awaitProgress()
 }
 
 // awaitHeldBack waits until the leader, which must run the new binary, reports m as the only node
 // that holds the cluster version back. It returns that version.
-func (x *mix) awaitHeldBack(m *machine) uint64 {
-	x.t.Helper()
+func (mf *mixedFleet) awaitHeldBack(m *machine) uint64 {
+	mf.t.Helper()
 	var s lockd.NodeStatus
-	x.await(m.name+" holds the cluster version back", func() error {
+	mf.await(m.name+" holds the cluster version back", func() error {
 		s = lockd.NodeStatus{}
-		if err := x.get(x.leader(x.machines), "/status", &s); err != nil {
+		if err := mf.get(mf.leader(mf.machines), "/status", &s); err != nil {
 			return err
 		}
 		if len(s.HeldBackBy) != 1 || !strings.HasPrefix(s.HeldBackBy[0], m.name+": ") {
-			return fmt.Errorf("version %d, held back by %q", s.ClusterVersion, s.HeldBackBy)
+			return fmt.Errorf("got version %d, held back by %q", s.ClusterVersion, s.HeldBackBy)
 		}
 		return nil
 	})
@@ -181,43 +181,44 @@ func (f *fleet) awaitVersion(m *machine, version uint64) {
 		var s lockd.NodeStatus
 		err := f.get(m, "/status", &s)
 		if err == nil && s.ClusterVersion != version {
-			err = fmt.Errorf("it has version %d, held back by %q", s.ClusterVersion, s.HeldBackBy)
+			err = fmt.Errorf("got version %d, held back by %q", s.ClusterVersion, s.HeldBackBy)
 		}
 		return err
 	})
 }
 
-// tooLate starts the old program on a node of a cluster that has a version it does not know. It must end, or never be ready, and the new
-// program goes on where it was.
-func (x *mix) tooLate() {
-	x.t.Helper()
-	m := x.machines[0]
-	x.terminate(m)
-	m.program = x.old
-	x.start(m)
-	x.load.more()
+// checkLateRollbackFails starts the old binary on one node after the cluster version has been
+// raised beyond what that binary supports. The node must exit or stay unready, and must recover
+// when it is restarted with the current binary.
+func (mf *mixedFleet) checkLateRollbackFails() {
+	mf.t.Helper()
+	m := mf.machines[0]
+	mf.terminate(m)
+	m.binaryPath = mf.oldBinary
+	mf.start(m)
+	mf.load.awaitProgress()
 	select {
-	case <-m.ended:
-		x.t.Logf("the old program ends: %v\n%s", m.end, tail(m.log))
+	case <-m.exited:
+		mf.t.Logf("the old binary exited: %v\n%s", m.exitErr, logTail(m.logFile))
 		m.cmd = nil
 	default:
-		if err := x.get(m, "/ready", nil); err == nil {
-			x.t.Errorf("%s is ready with a program that does not know the cluster version", m.name)
+		if err := mf.get(m, "/ready", nil); err == nil {
+			mf.t.Errorf("%s is ready with a binary that does not support the cluster version", m.name)
 		}
-		x.kill(m)
+		mf.kill(m)
 	}
-	m.program = program
-	x.start(m)
-	x.awaitReady(m)
+	m.binaryPath = currentBinary
+	mf.start(m)
+	mf.awaitReady(m)
 }
 
-// oldClient takes a lock by the old program, at the node that was changed.
-func oldClient(t testing.TB, old string, m *machine) {
+// checkOldClient acquires a lock on m with the old CLI.
+func checkOldClient(t testing.TB, oldBinary string, m *machine) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	ctx, cancel := context.WithTimeout(t.Context(), requestTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, old, "--endpoints", m.client(), "lock", "by-the-old", "--", "true")
+	cmd := exec.CommandContext(ctx, oldBinary, "--endpoints", m.clientAddr(), "lock", "old-client", "--", "true")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("the old program takes a lock of %s: %v: %s", m.name, err, out)
+		t.Errorf("lock with the old CLI on %s: %v: %s", m.name, err, out)
 	}
 }

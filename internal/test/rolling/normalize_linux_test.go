@@ -32,20 +32,21 @@ func (s *shell) recordOutput(step, out string) {
 	}
 }
 
-// prose lists the JSON fields that contain messages for humans, which may be reworded.
-var prose = []string{"done", "text", "quorum", "state", "autopilot_why"}
+// proseFields lists the JSON fields that contain messages for humans, which may be reworded.
+var proseFields = []string{"done", "text", "quorum", "state", "autopilot_why"}
 
 func (s *shell) recordJSON(step, path string, v any) {
 	name := path[strings.LastIndex(path, ".")+1:]
-	if slices.Contains(prose, name) || slices.Contains(s.ignored, name) {
+	if slices.Contains(proseFields, name) || slices.Contains(s.ignored, name) {
 		s.record(step, path, fmt.Sprintf("<%T>", v))
 		return
 	}
 	switch v := v.(type) {
 	case map[string]any:
 		s.record(step, path, "<object>")
-		// Only a new leader reports a reason, and a slow machine can take longer than that to get here.
-		if v["autopilot"] == "nothing" && time.Since(s.began) >= membership.DefaultPolicy().Stable {
+		// Only a new leader reports a reason. On a slow machine, the leader may no longer be new by
+		// now.
+		if v["autopilot"] == "nothing" && time.Since(s.startTime) >= membership.DefaultPolicy().Stable {
 			v["autopilot_why"] = ""
 		}
 		for _, name := range slices.Sorted(maps.Keys(v)) {
@@ -59,7 +60,7 @@ func (s *shell) recordJSON(step, path string, v any) {
 	case string:
 		s.record(step, path, strconv.Quote(v))
 	case json.Number:
-		s.record(step, path, s.number(name, v))
+		s.record(step, path, s.normalizeNumber(name, v))
 	default:
 		s.record(step, path, fmt.Sprint(v))
 	}
@@ -72,8 +73,8 @@ const precision = 5 * time.Minute
 // maxWaiters is the most requests that a scenario queues on one lock at a time.
 const maxWaiters = 2
 
-// number normalizes the value of a numeric JSON field.
-func (s *shell) number(name string, v json.Number) string {
+// normalizeNumber returns the value to record for a numeric JSON field.
+func (s *shell) normalizeNumber(name string, v json.Number) string {
 	n, err := v.Int64()
 	switch {
 	case err != nil:
@@ -86,7 +87,7 @@ func (s *shell) number(name string, v json.Number) string {
 	case strings.HasSuffix(name, "_ms") && name != "ttl_ms" && name != "grace_ms":
 		d := time.Duration(n) * time.Millisecond
 		future := slices.Contains([]string{"left_ms", "wait_ms", "expected_ms"}, name)
-		limit := time.Since(s.began)
+		limit := time.Since(s.startTime)
 		if name == "waited_ms" { // lockd top adds up the waits of all requests
 			limit *= maxWaiters
 		}
@@ -113,11 +114,11 @@ var (
 // record adds a result. It replaces paths, addresses, process IDs and times with their meaning.
 func (s *shell) record(step, field, value string) {
 	value = timestamp.ReplaceAllStringFunc(value, func(text string) string {
-		at, err := time.Parse(time.RFC3339, text)
+		parsed, err := time.Parse(time.RFC3339, text)
 		if err != nil {
 			return text
 		}
-		return fmt.Sprintf("<now + %v>", time.Until(at).Round(precision))
+		return fmt.Sprintf("<now + %v>", time.Until(parsed).Round(precision))
 	})
 	value = revision.ReplaceAllString(value, "$1-<log index>")
 	value = strings.ReplaceAll(value, s.dir, "<dir>")

@@ -15,31 +15,32 @@ import (
 )
 
 const (
-	// servingWithin is how soon a cluster serves once the node has been started that makes a quorum; make soak SUITE=outage requires it.
-	servingWithin = 5 * time.Second
-	// longTTL is of sessions that must outlive the time in which nobody serves.
+	// maxRecoveryTime is the maximum time from the start of the node that completes a quorum to the
+	// first grant. Only make soak SUITE=outage enforces it.
+	maxRecoveryTime = 5 * time.Second
+	// longTTL is a session TTL that outlasts an outage.
 	longTTL = time.Minute
 )
 
-// TestOutage stops all five nodes at once, by SIGTERM or SIGKILL, and starts them in any order, at once or one after the other. A quorum
-// serves without the others; everything that was held is held, by the same tokens and by sessions that live, and no request of a client
-// with patience fails.
+// TestOutage stops all five nodes simultaneously, with SIGTERM or SIGKILL, and starts them in
+// random order, either together or one at a time. A quorum must serve without the remaining nodes.
+// All holds must keep their tokens and sessions, and no request with a long timeout may fail.
 func TestOutage(t *testing.T) {
-	n, seed := rounds(t), uint64(1)
+	n, seed := soakRounds(t), uint64(1)
 	if text := os.Getenv("LOCKD_SEED"); text != "" {
 		var err error
 		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatalf("LOCKD_SEED=%q is not a number", text)
+			t.Fatalf("LOCKD_SEED = %q, want an unsigned integer", text)
 		}
 	}
-	long := n > 0
-	if !long {
-		t.Parallel() // no time is demanded
+	soak := n > 0
+	if !soak {
+		t.Parallel() // the recovery time is not checked
 		n = 2
 	}
 	f := newFleet(t, 5, true)
-	f.found()
-	s := keepThings(t, clientsOf(f.machines))
+	f.bootstrap()
+	s := startOutageLoad(t, clientAddrs(f.machines))
 	var slowest time.Duration
 	for round := range n {
 		order := rand.New(rand.NewPCG(seed, uint64(round))).Perm(len(f.machines))
@@ -47,51 +48,52 @@ func TestOutage(t *testing.T) {
 		if round%2 == 1 {
 			signal = syscall.SIGKILL
 		}
-		if long && round%4 >= 2 {
+		if soak && round%4 >= 2 {
 			gap = 2 * time.Second
 		}
 		f.stopAll(signal)
-		took := f.startAll(t, order, gap)
-		slowest = max(slowest, took)
+		elapsed := f.startAll(t, order, gap)
+		slowest = max(slowest, elapsed)
 		for _, m := range f.machines {
-			f.awaitWell(m)
+			f.awaitHealthy(m)
 		}
 		s.check(t)
-		t.Logf("seed %d, round %d: %v of all, started in the order %v, %v between: served %v after the third start",
-			seed, round, signal, order, gap, took.Round(time.Millisecond))
-		if long && took > servingWithin {
-			t.Errorf("served %v after the start that made a quorum; %v is the most", took, servingWithin)
+		t.Logf("seed %d, round %d: signal %q, start order %v, gap %v: first grant %v after the third start",
+			seed, round, signal, order, gap, elapsed.Round(time.Millisecond))
+		if soak && elapsed > maxRecoveryTime {
+			t.Errorf("first grant %v after a quorum was started, want at most %v", elapsed, maxRecoveryTime)
 		}
 	}
 	requests := s.finish(t)
-	t.Logf("%d times all nodes down, %d requests; served at the latest %v after the start that made a quorum", n, requests, slowest.Round(time.Millisecond))
+	t.Logf("%d outages, %d requests, maximum recovery time %v", n, requests, slowest.Round(time.Millisecond))
 }
 
-// stopAll ends all nodes, all at once.
+// stopAll sends a signal to all nodes and waits for them to exit.
 func (f *fleet) stopAll(signal syscall.Signal) {
 	f.t.Helper()
 	for _, m := range f.machines {
 		f.signal(m, signal)
 	}
 	for _, m := range f.machines {
-		if err := f.awaitEnd(m); err != nil && signal == syscall.SIGTERM {
-			f.t.Errorf("%s ends with %v after SIGTERM", m.name, err)
+		if err := f.awaitExit(m); err != nil && signal == syscall.SIGTERM {
+			f.t.Errorf("%s exited with %v after SIGTERM, want status 0", m.name, err)
 		}
 	}
 }
 
-// startAll starts all nodes in an order, with a gap between them, and returns how long after the start that made a quorum the first lock
-// was granted. With a gap it has to be granted by that quorum alone: the others are not started before.
-func (f *fleet) startAll(t *testing.T, order []int, gap time.Duration) (took time.Duration) {
+// startAll starts all nodes in the given order, waiting for gap between starts. It returns the time
+// from the start of the node that completes a quorum to the first grant. If gap is positive, the
+// remaining nodes start only after that grant.
+func (f *fleet) startAll(t *testing.T, order []int, gap time.Duration) (elapsed time.Duration) {
 	t.Helper()
 	quorum := len(order)/2 + 1
-	var began time.Time
+	var start time.Time
 	for _, i := range order[:quorum] {
-		if !began.IsZero() && gap > 0 {
+		if !start.IsZero() && gap > 0 {
 			pause := time.NewTimer(gap)
 			<-pause.C
 		}
-		began = time.Now()
+		start = time.Now()
 		f.start(f.machines[i])
 	}
 	if gap == 0 {
@@ -99,49 +101,55 @@ func (f *fleet) startAll(t *testing.T, order []int, gap time.Duration) (took tim
 			f.start(f.machines[i])
 		}
 	}
-	c, err := client.New(client.Config{Endpoints: clientsOf(f.machines), TTL: longTTL})
+	c, err := client.New(client.Config{Endpoints: clientAddrs(f.machines), TTL: longTTL})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 	defer cancel()
 	lock, err := c.Lock(ctx, "first")
-	took = time.Since(began)
+	elapsed = time.Since(start)
 	if err == nil {
 		err = errors.Join(lock.Unlock(ctx), c.Close(ctx))
 	}
 	if err != nil {
-		t.Fatalf("after the start of all, %v later: %v", took, err)
+		t.Fatalf("first lock after the outage failed after %v: %v", elapsed, err)
 	}
 	if gap > 0 {
 		for _, i := range order[quorum:] {
 			f.start(f.machines[i])
 		}
 	}
-	return took
+	return elapsed
 }
 
-// things are what clients keep while nobody serves.
-type things struct {
-	reader *client.Client
-	locks  []*client.Lock
-	leases []*client.Lease
-	ids    map[client.SessionID]bool
-	load   *load // its requests have patience for an outage
+// An outageLoad holds locks and leases that must survive an outage.
+type outageLoad struct {
+	reader   *client.Client
+	locks    []*client.Lock
+	leases   []*client.Lease
+	sessions map[client.SessionID]bool
+	load     *load // uses timeouts that outlast an outage
 }
 
-// keepThings takes locks and leases, and lets clients take turns beside them.
-func keepThings(t *testing.T, endpoints []string) *things {
+// startOutageLoad acquires the locks and leases, and starts clients that compete for other locks.
+func startOutageLoad(t *testing.T, endpoints []string) *outageLoad {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	s := &things{ids: map[client.SessionID]bool{}, load: &load{
-		t: t, endpoints: endpoints, places: map[string]*place{}, done: map[string]int64{}, slowest: map[string]time.Duration{}, end: cancel,
-		ttl: longTTL, timeout: longTTL,
+	s := &outageLoad{sessions: map[client.SessionID]bool{}, load: &load{
+		t:          t,
+		endpoints:  endpoints,
+		sections:   map[string]*criticalSection{},
+		counts:     map[string]int64{},
+		maxLatency: map[string]time.Duration{},
+		cancel:     cancel,
+		ttl:        longTTL,
+		timeout:    longTTL,
 	}}
 	t.Cleanup(s.load.stop)
-	s.reader = s.load.client()
+	s.reader = s.load.newClient()
 	for i := range 4 {
-		c := s.load.client()
+		c := s.load.newClient()
 		for k := range 5 {
 			name := fmt.Sprintf("kept/%d/%d", i, k)
 			lock, err := c.Lock(ctx, name)
@@ -149,50 +157,51 @@ func keepThings(t *testing.T, endpoints []string) *things {
 				t.Fatal(err)
 			}
 			s.locks = append(s.locks, lock)
-			s.ids[lock.Session().ID()] = true
+			s.sessions[lock.Session().ID()] = true
 		}
 		lease, err := c.AcquireLease(ctx, fmt.Sprintf("lease/%d", i), time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
 		s.leases = append(s.leases, lease)
-		s.load.repeat(ctx, func() { s.load.pair(ctx, c, fmt.Sprint("turn/", i%2)) })
+		s.load.repeat(ctx, func() { s.load.lockAndUnlock(ctx, c, fmt.Sprint("contended/", i%2)) })
 	}
 	return s
 }
 
-// check asks the cluster for everything that is kept, and its holders.
-func (s *things) check(t *testing.T) {
+// check verifies that the clients and the cluster still have all locks, leases and sessions.
+func (s *outageLoad) check(t *testing.T) {
 	t.Helper()
-	kept := func(name string, token uint64, err error) {
+	checkHeld := func(name string, token uint64, err error) {
 		t.Helper()
-		check, e := s.reader.CheckToken(t.Context(), name, token)
-		if e != nil {
-			t.Fatal(e)
+		check, checkErr := s.reader.CheckToken(t.Context(), name, token)
+		if checkErr != nil {
+			t.Fatal(checkErr)
 		}
 		if err != nil || check.Validity != client.TokenValid || check.Newest != token {
-			t.Errorf("%s: %v for its holder, the token %d is %v, the newest is %d", name, err, token, check.Validity, check.Newest)
+			t.Errorf("%s: holder error %v, token %d is %v, newest token %d; want a valid, newest token",
+				name, err, token, check.Validity, check.Newest)
 		}
 	}
 	for _, l := range s.locks {
-		kept(l.Name(), l.Token(), l.Err())
+		checkHeld(l.Name(), l.Token(), l.Err())
 	}
 	for _, l := range s.leases {
-		kept(l.Ref().Name, l.Token(), nil)
+		checkHeld(l.Ref().Name, l.Token(), nil)
 	}
-	for id := range s.ids {
+	for id := range s.sessions {
 		if _, err := s.reader.SessionInfo(t.Context(), id); err != nil {
 			t.Errorf("session %v: %v", id, err)
 		}
 	}
 }
 
-// finish ends the turns; none may have failed.
-func (s *things) finish(t *testing.T) int64 {
+// finish stops the load, checks that no request failed, and returns the number of requests.
+func (s *outageLoad) finish(t *testing.T) int64 {
 	t.Helper()
 	s.load.stop()
 	s.check(t)
-	for _, text := range s.load.failed {
+	for _, text := range s.load.failures {
 		t.Error(text)
 	}
 	for _, c := range s.load.clients {

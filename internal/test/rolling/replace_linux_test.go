@@ -14,7 +14,7 @@ import (
 type successorFunc func(f *fleet, dead *machine, survivors []*machine) *machine
 
 // sameFlags reuses the dead node's machine with an empty data directory.
-func sameFlags(f *fleet, dead *machine, _ []*machine) *machine {
+func reuseMachine(f *fleet, dead *machine, _ []*machine) *machine {
 	if err := os.RemoveAll(dead.dir); err != nil {
 		f.t.Fatal(err)
 	}
@@ -22,7 +22,7 @@ func sameFlags(f *fleet, dead *machine, _ []*machine) *machine {
 }
 
 // extendedList adds a machine whose --initial-cluster is the original list and its own entry.
-func extendedList(f *fleet, dead *machine, _ []*machine) *machine {
+func extendInitialCluster(f *fleet, dead *machine, _ []*machine) *machine {
 	m := f.add("n4")
 	list := dead.flags[slices.Index(dead.flags, "--initial-cluster")+1]
 	m.flags = append(m.flags, "--initial-cluster", list+","+m.name+"="+m.address("7401"))
@@ -45,14 +45,14 @@ func joinFlags(m, seed *machine) []string {
 // successor.
 func forEachReplacement(t *testing.T, test func(t *testing.T, r replacement)) {
 	t.Helper()
-	if rounds(t) == 0 {
-		t.Skip("each new node is a learner for ten seconds: make soak SUITE=rolling")
+	if soakRounds(t) == 0 {
+		t.Skip("each new node is a learner for ten seconds; run make soak SUITE=rolling")
 	}
 	for role, victim := range map[string]func(*fleet, []*machine) *machine{
 		"follower": (*fleet).follower, "leader": (*fleet).leader,
 	} {
 		for kind, successor := range map[string]successorFunc{
-			"same-flags": sameFlags, "extended-list": extendedList, "join": joinRaftAddress,
+			"same-flags": reuseMachine, "extended-list": extendInitialCluster, "join": joinRaftAddress,
 		} {
 			t.Run(role+"/"+kind, func(t *testing.T) {
 				t.Parallel()
@@ -69,10 +69,10 @@ func TestReplaceDeadNode(t *testing.T) {
 	forEachReplacement(t, func(t *testing.T, r replacement) {
 		t.Helper()
 		f := newFleet(t, 3, false)
-		f.found()
-		x := &mix{fleet: f, load: startLoad(t, clientsOf(f.machines))}
-		r.run(x)
-		t.Logf("%d requests", x.load.finish())
+		f.bootstrap()
+		mf := &mixedFleet{fleet: f, load: startLoad(t, clientAddrs(f.machines))}
+		r.run(mf)
+		t.Logf("%d requests", mf.load.finish())
 	})
 }
 
@@ -84,47 +84,47 @@ type replacement struct {
 
 // run replaces one of three nodes and returns the new node, which it makes the leader. It drops the
 // dead machine from the fleet.
-func (r replacement) run(x *mix) *machine {
-	x.t.Helper()
-	x.load.more()
-	dead := r.victim(x.fleet, x.machines)
-	survivors := slices.DeleteFunc(slices.Clone(x.machines), func(m *machine) bool { return m == dead })
-	before := x.processes(survivors)
-	x.kill(dead)
-	x.load.more()
+func (r replacement) run(mf *mixedFleet) *machine {
+	mf.t.Helper()
+	mf.load.awaitProgress()
+	dead := r.victim(mf.fleet, mf.machines)
+	survivors := slices.DeleteFunc(slices.Clone(mf.machines), func(m *machine) bool { return m == dead })
+	before := mf.processes(survivors)
+	mf.kill(dead)
+	mf.load.awaitProgress()
 
-	next := r.successor(x.fleet, dead, survivors)
-	x.machines = append(slices.Clone(survivors), next)
+	next := r.successor(mf.fleet, dead, survivors)
+	mf.machines = append(slices.Clone(survivors), next)
 	started := time.Now()
-	x.start(next)
-	x.awaitReady(next)
-	x.awaitPromotion(next)
-	x.t.Logf("%s is a voter %v after its start", next.name, time.Since(started).Round(100*time.Millisecond))
-	x.load.more()
+	mf.start(next)
+	mf.awaitReady(next)
+	mf.awaitPromotion(next)
+	mf.t.Logf("%s is a voter %v after its start", next.name, time.Since(started).Round(100*time.Millisecond))
+	mf.load.awaitProgress()
 	if next.name != dead.name {
-		x.must(x.run("cluster", "remove", dead.name, "--http", survivors[0].http()))
+		mf.must(mf.run("cluster", "remove", dead.name, "--http", survivors[0].httpAddr()))
 	}
-	x.awaitHealthyVoters()
-	x.lead(next)
-	x.awaitHealthyVoters()
+	mf.awaitHealthyVoters()
+	mf.transferLeadership(next)
+	mf.awaitHealthyVoters()
 
-	if after := x.processes(survivors); !slices.Equal(after, before) {
-		x.t.Errorf("surviving processes = %q, want %q", after, before)
+	if after := mf.processes(survivors); !slices.Equal(after, before) {
+		mf.t.Errorf("surviving processes = %q, want %q", after, before)
 	}
 	return next
 }
 
 // follower returns one of the machines that is not the leader.
-func (f *fleet) follower(of []*machine) *machine {
+func (f *fleet) follower(machines []*machine) *machine {
 	f.t.Helper()
-	leader := f.leader(of)
-	return of[slices.IndexFunc(of, func(m *machine) bool { return m != leader })]
+	leader := f.leader(machines)
+	return machines[slices.IndexFunc(machines, func(m *machine) bool { return m != leader })]
 }
 
 // processes returns the process ID and the reported start time of each machine's running node.
-func (f *fleet) processes(of []*machine) (list []string) {
+func (f *fleet) processes(machines []*machine) (list []string) {
 	f.t.Helper()
-	for _, m := range of {
+	for _, m := range machines {
 		var s lockd.NodeStatus
 		if err := f.get(m, "/status", &s); err != nil {
 			f.t.Fatalf("get the status of %s: %v", m.name, err)
@@ -156,6 +156,6 @@ func (f *fleet) awaitHealthyVoters() {
 	f.t.Helper()
 	f.awaitVoters(f.machines...)
 	for _, m := range f.machines {
-		f.awaitWell(m)
+		f.awaitHealthy(m)
 	}
 }

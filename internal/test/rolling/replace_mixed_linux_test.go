@@ -11,8 +11,8 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// fixedListRelease returns release 0.2.0, the last one whose --initial-cluster list must stay
-// the same for the life of a data directory.
+// fixedListRelease returns release 0.2.0, the last one whose --initial-cluster list cannot change
+// for an existing data directory.
 func fixedListRelease(t *testing.T) releases.Release {
 	t.Helper()
 	all := releases.All(t)
@@ -20,7 +20,7 @@ func fixedListRelease(t *testing.T) releases.Release {
 	if i < 0 {
 		t.Fatal("release 0.2.0 is not listed")
 	}
-	needHistory(t, all[i].Commit)
+	requireCommit(t, all[i].Commit)
 	return all[i]
 }
 
@@ -31,57 +31,58 @@ func TestReplaceDeadNodeAfterUpgrade(t *testing.T) {
 	forEachReplacement(t, func(t *testing.T, r replacement) {
 		t.Helper()
 		release := fixedListRelease(t)
-		x := &mix{fleet: newFleet(t, 3, false), old: programAt(t, release.Commit)}
-		for _, m := range x.machines {
-			m.program = x.old
+		mf := &mixedFleet{fleet: newFleet(t, 3, false), oldBinary: binaryAt(t, release.Commit)}
+		for _, m := range mf.machines {
+			m.binaryPath = mf.oldBinary
 		}
-		x.found()
-		x.awaitVersion(x.leader(x.machines), release.ClusterVersion)
-		x.load = startLoad(t, clientsOf(x.machines))
-		for _, m := range x.machines {
+		mf.bootstrap()
+		mf.awaitVersion(mf.leader(mf.machines), release.ClusterVersion)
+		mf.load = startLoad(t, clientAddrs(mf.machines))
+		for _, m := range mf.machines {
 			m.flags = append(m.flags, "--max-cluster-version", fmt.Sprint(release.ClusterVersion))
-			x.change(m, program)
+			mf.restartWith(m, currentBinary)
 		}
-		x.awaitHealthyVoters()
+		mf.awaitHealthyVoters()
 
-		next := r.run(x)
-		usual := next.flags
-		x.rollBack(next)
+		next := r.run(mf)
+		originalFlags := next.flags
+		mf.rollBack(next)
 
-		next.flags = usual
-		for _, m := range x.machines {
+		next.flags = originalFlags
+		for _, m := range mf.machines {
 			m.flags = withoutFlag(m.flags, "--max-cluster-version")
-			x.change(m, program)
+			mf.restartWith(m, currentBinary)
 		}
-		for _, m := range x.machines {
-			x.awaitVersion(m, locktable.VersionMax)
+		for _, m := range mf.machines {
+			mf.awaitVersion(m, locktable.VersionMax)
 		}
-		x.awaitHealthyVoters()
-		t.Logf("%d requests", x.load.finish())
+		mf.awaitHealthyVoters()
+		t.Logf("%d requests", mf.load.finish())
 	})
 }
 
 // rollBack restarts all nodes with 0.2.0. That release opens the directory of a node that has
 // joined a running cluster only without --initial-cluster.
-func (x *mix) rollBack(joined *machine) {
-	x.t.Helper()
+func (mf *mixedFleet) rollBack(joined *machine) {
+	mf.t.Helper()
 	if slices.Contains(joined.flags, "--initial-cluster") {
-		x.terminate(joined)
-		joined.program = x.old
-		x.start(joined)
-		if err := x.awaitEnd(joined); err == nil || !strings.Contains(tail(joined.log), "belongs to another node") {
-			x.t.Fatalf("0.2.0 with --initial-cluster exited with %v, want a rejected data directory", err)
+		mf.terminate(joined)
+		joined.binaryPath = mf.oldBinary
+		mf.start(joined)
+		if err := mf.awaitExit(joined); err == nil ||
+			!strings.Contains(logTail(joined.logFile), "belongs to another node") {
+			mf.t.Fatalf("0.2.0 with --initial-cluster exited with %v, want a rejected data directory", err)
 		}
-		joined.flags = append(withoutFlag(joined.flags, "--initial-cluster"), joinFlags(joined, x.machines[0])...)
-		x.start(joined)
-		x.awaitWell(joined)
+		joined.flags = append(withoutFlag(joined.flags, "--initial-cluster"), joinFlags(joined, mf.machines[0])...)
+		mf.start(joined)
+		mf.awaitHealthy(joined)
 	}
-	for len(x.on(program)) > 0 {
-		x.change(x.on(program)[0], x.old)
+	for len(mf.machinesRunning(currentBinary)) > 0 {
+		mf.restartWith(mf.machinesRunning(currentBinary)[0], mf.oldBinary)
 	}
-	for _, m := range x.machines {
-		x.awaitHealthyVoters()
-		x.lead(m)
+	for _, m := range mf.machines {
+		mf.awaitHealthyVoters()
+		mf.transferLeadership(m)
 	}
 }
 
@@ -98,25 +99,25 @@ func withoutFlag(flags []string, name string) []string {
 // listed node, which creates the cluster, runs one build and the other nodes run the other.
 func TestMixedBootstrap(t *testing.T) {
 	if os.Getenv("LOCKD_OLD") == "" {
-		t.Skip("builds release 0.2.0; run make upgrade")
+		t.Skip("builds release 0.2.0; run make soak SUITE=upgrade")
 	}
 	release := fixedListRelease(t)
-	old := programAt(t, release.Commit)
-	for name, programs := range map[string][]string{
-		"old-first": {old, program, program},
-		"new-first": {program, old, old},
+	old := binaryAt(t, release.Commit)
+	for name, binaries := range map[string][]string{
+		"old-first": {old, currentBinary, currentBinary},
+		"new-first": {currentBinary, old, old},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := newFleet(t, len(programs), false)
+			f := newFleet(t, len(binaries), false)
 			for i, m := range f.machines {
-				m.program = programs[i]
+				m.binaryPath = binaries[i]
 			}
-			f.found()
+			f.bootstrap()
 			f.awaitVoters(f.machines...)
 			for _, m := range f.machines {
 				f.awaitVersion(m, release.ClusterVersion)
-				f.must(f.run("lock", "-e", m.client(), "mixed", "--", "true"))
+				f.must(f.run("lock", "-e", m.clientAddr(), "mixed", "--", "true"))
 			}
 		})
 	}

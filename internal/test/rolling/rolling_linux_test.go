@@ -14,8 +14,9 @@ import (
 	"github.com/lockd/lockd/client/go"
 )
 
-// rounds returns how often the long form is to be done; 0: only the short form, once.
-func rounds(t *testing.T) int {
+// soakRounds returns the number of rounds set by LOCKD_ROLLING. It returns 0 outside the soak
+// suites, where tests run a shorter variant or are skipped.
+func soakRounds(t *testing.T) int {
 	t.Helper()
 	text := os.Getenv("LOCKD_ROLLING")
 	if text == "" {
@@ -23,31 +24,31 @@ func rounds(t *testing.T) int {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 1 {
-		t.Fatalf("LOCKD_ROLLING=%q is not a number of rounds", text)
+		t.Fatalf("LOCKD_ROLLING = %q, want a positive integer", text)
 	}
 	return n
 }
 
-// TestRestart restarts the nodes one after the other under load, as an upgrade does, once by SIGTERM and once by SIGKILL. No request
-// fails, and what is held stays held.
-func TestRestart(t *testing.T) {
+// TestRestartUnderLoad restarts one node at a time under load, as an upgrade does, first with
+// SIGTERM and then with SIGKILL. No request may fail and no lock may be lost.
+func TestRestartUnderLoad(t *testing.T) {
 	t.Parallel()
-	n, nodes := rounds(t), 5
+	n, nodes := soakRounds(t), 5
 	if n == 0 {
 		n, nodes = 1, 3
 	}
 	f := newFleet(t, nodes, true)
-	f.found()
-	l := startLoad(t, clientsOf(f.machines))
-	l.more()
+	f.bootstrap()
+	l := startLoad(t, clientAddrs(f.machines))
+	l.awaitProgress()
 	for range n {
 		for _, stop := range []func(*machine){f.terminate, f.kill} {
 			for _, m := range f.machines {
 				stop(m)
-				l.more() // by the others
+				l.awaitProgress() // served by the remaining nodes
 				f.start(m)
-				f.awaitWell(m)
-				l.more()
+				f.awaitHealthy(m)
+				l.awaitProgress()
 			}
 		}
 	}
@@ -55,56 +56,59 @@ func TestRestart(t *testing.T) {
 	t.Logf("%d restarts of %d nodes, %d requests", 2*n*nodes, nodes, requests)
 }
 
-// TestReplace replaces every machine of the beginning by a new one with an address of its own: it joins by one living address, and once
-// it votes the old one leaves, by its own stop or by an order. Clients that were told the first addresses only go along.
-func TestReplace(t *testing.T) {
-	n, nodes := rounds(t), 5
+// TestReplaceAllNodes replaces every original machine with a new one at a different address. Each
+// new node joins via one running member. Once it is a voter, the old node leaves, either on SIGTERM
+// or by "lockd cluster remove". Clients that were configured with only the original addresses must
+// keep working.
+func TestReplaceAllNodes(t *testing.T) {
+	n, nodes := soakRounds(t), 5
 	if n == 0 {
-		t.Skip("a new node proves itself for ten seconds before it votes: make soak SUITE=rolling")
+		t.Skip("each new node is a learner for ten seconds; run make soak SUITE=rolling")
 	}
 	f := newFleet(t, nodes, true)
 	for _, m := range f.machines {
 		m.flags = append(m.flags, "--leave-on-terminate")
 	}
-	f.found()
-	first := f.machines[:nodes:nodes]
-	l := startLoad(t, clientsOf(first))
-	l.more()
-	present, replaced := first, 0
+	f.bootstrap()
+	original := f.machines[:nodes:nodes]
+	l := startLoad(t, clientAddrs(original))
+	l.awaitProgress()
+	members, replaced := original, 0
 	for range n {
 		for i := range nodes {
-			old, living := present[i], present[(i+1)%nodes]
-			next := f.add(fmt.Sprintf("n%d", len(f.machines)+1), "--join", living.address("7402"), "--leave-on-terminate")
+			old, seed := members[i], members[(i+1)%nodes]
+			next := f.add(fmt.Sprintf("n%d", len(f.machines)+1), "--join", seed.address("7402"), "--leave-on-terminate")
 			f.start(next)
 			f.awaitReady(next)
-			f.awaitVoters(append(slices.Clone(present), next)...)
-			f.awaitWell(next)
-			l.more()
+			f.awaitVoters(append(slices.Clone(members), next)...)
+			f.awaitHealthy(next)
+			l.awaitProgress()
 			if i%2 == 0 {
 				f.terminate(old)
 			} else {
-				f.must(f.run("cluster", "remove", old.name, "--http", old.http()))
-				l.more() // while the old one runs on
+				f.must(f.run("cluster", "remove", old.name, "--http", old.httpAddr()))
+				l.awaitProgress() // while the removed node is still running
 				f.terminate(old)
 			}
-			present = slices.Clone(present)
-			present[i] = next
-			f.awaitVoters(present...)
-			f.awaitWell(next)
-			l.more()
+			members = slices.Clone(members)
+			members[i] = next
+			f.awaitVoters(members...)
+			f.awaitHealthy(next)
+			l.awaitProgress()
 			replaced++
 		}
 	}
-	late(t, first[0], present[0])
+	checkNewClients(t, original[0], members[0])
 	requests := l.finish()
 	t.Logf("%d machines replaced, %d requests", replaced, requests)
 }
 
-// late requires that a client which is told an address where nobody is any more says so, and that one which is told a new one works.
-func late(t *testing.T, gone, there *machine) {
+// checkNewClients creates two clients with one endpoint each. The client of the current member must
+// work. The client of the removed node must fail with an error that names the address.
+func checkNewClients(t *testing.T, removed, member *machine) {
 	t.Helper()
-	for _, m := range []*machine{gone, there} {
-		c, err := client.New(client.Config{Endpoints: []string{m.client()}})
+	for _, m := range []*machine{removed, member} {
+		c, err := client.New(client.Config{Endpoints: []string{m.clientAddr()}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -112,17 +116,17 @@ func late(t *testing.T, gone, there *machine) {
 		lock, err := c.Lock(ctx, "late")
 		cancel()
 		switch {
-		case m == there && err != nil:
-			t.Errorf("a new client with the address of %s: %v", m.name, err)
-		case m == there:
+		case m == member && err != nil:
+			t.Errorf("Lock via %s: %v", m.name, err)
+		case m == member:
 			if err := lock.Unlock(t.Context()); err != nil {
 				t.Error(err)
 			}
-		case !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), m.client()):
-			t.Errorf("a new client with the address of %s, which is gone: %v; it does not tell that nobody is at %s", m.name, err, m.client())
+		case !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), m.clientAddr()):
+			t.Errorf("Lock via the removed node %s: got %v, want ErrUnavailable naming %s", m.name, err, m.clientAddr())
 		}
 		ctx, cancel = context.WithTimeout(t.Context(), time.Second)
-		if err := c.Close(ctx); m == there && err != nil {
+		if err := c.Close(ctx); m == member && err != nil {
 			t.Error(err)
 		}
 		cancel()

@@ -24,20 +24,20 @@ func (s *shell) gossipFlags(m *machine) []string {
 func nodeScenario(s *shell) {
 	m := s.machines[0]
 	s.serve(m, append(s.gossipFlags(m), "--bootstrap-expect", "1")...)
-	s.until("lockd cluster health")
+	s.retryUntilSuccess("lockd cluster health")
 	s.run("lockd lease acquire kept --ttl 2h")
 	s.run("lockd status -o json", "agent", "cluster_version", "budgets")
 	s.run("lockd cluster status -o json", "wrong") // findings depend on the load of the machine
 	s.run(`sh -c 'lockd doctor -o json | grep -o "check.: .quorum" | sort -u'`)
 	s.run("lockd cluster health -o json")
 	s.run("lockd cluster members -o json")
-	s.exitCodes("lockd keyring generate", "lockd doctor --unknown")
+	s.recordExitCodes("lockd keyring generate", "lockd doctor --unknown")
 
 	s.write("new.key", "YW5vdGhlciB0ZXN0IGtleSwgMzIgYnl0ZXMgbG9uZy4=\n")
 	first := identifier.FindString(s.run("lockd keyring list -o json"))
 	s.run("lockd keyring install -o json <new.key")
 	s.set("FIRST", first)
-	s.exitCodes(
+	s.recordExitCodes(
 		"lockd keyring remove $FIRST", "lockd keyring use 0123456789abcdef",
 		"lockd keyring use e8a0b66bd74f9575", "lockd keyring remove $FIRST", // the ID of new.key
 	)
@@ -46,7 +46,7 @@ func nodeScenario(s *shell) {
 	s.run("lockd snapshot save saved.snap -o json", "bytes")
 	s.run("lockd snapshot inspect saved.snap -o json", "bytes")
 	s.run("lockd snapshot restore saved.snap --name n1 --data-dir restored -o json", "bytes")
-	s.exitCodes(
+	s.recordExitCodes(
 		"lockd snapshot restore saved.snap --name n1 --data-dir restored", "lockd snapshot inspect new.key",
 		"lockd cluster recover --data-dir n1 --yes",
 	)
@@ -58,33 +58,33 @@ func membershipScenario(s *shell) {
 	first, second := s.machines[0], s.add("n2")
 	second.flags = append(second.flags, "--non-voter") // otherwise autopilot promotes it in a slow run
 	for _, m := range s.machines {
-		m.program = s.server.path
+		m.binaryPath = s.server.path
 		m.flags = append(append(m.flags, s.gossipFlags(m)...), "--join", m.address("7398"))
 		s.fleet.start(m)
 		s.await(m.name+" is alive", func() error { return s.get(m, "/health", nil) })
 	}
 	s.set("SEED", first.address("7402"))
-	s.set("SECOND", second.http())
+	s.set("SECOND", second.httpAddr())
 	s.run("lockd cluster init -o json")
 	s.awaitReady(first)
-	s.exitCodes("lockd cluster demote n1")
+	s.recordExitCodes("lockd cluster demote n1")
 	s.run("lockd cluster join $SEED --http $SECOND -o json")
 	s.awaitReady(second)
-	s.exitCodes(
+	s.recordExitCodes(
 		"lockd cluster init", "lockd cluster promote unknown", "lockd cluster demote unknown",
 		"lockd cluster transfer unknown", "lockd cluster remove unknown",
 	)
 	// A change is rejected until the leader has received a heartbeat response from the other node.
-	s.until("lockd cluster promote n2")
-	s.until("lockd cluster members -o json | grep -w voter") // either node may be the leader
-	s.until("lockd cluster transfer n2")
-	s.until("lockd cluster transfer n1")
-	s.until("lockd cluster demote n2")
+	s.retryUntilSuccess("lockd cluster promote n2")
+	s.retryUntilSuccess("lockd cluster members -o json | grep -w voter") // either node may be the leader
+	s.retryUntilSuccess("lockd cluster transfer n2")
+	s.retryUntilSuccess("lockd cluster transfer n1")
+	s.retryUntilSuccess("lockd cluster demote n2")
 	s.awaitStored(first, second) // recover reports the voters in the log on disk
 	s.run("lockd cluster members -o json", "gossip")
 	s.kill(second)
 	s.run("lockd cluster remove n2 -o json")
-	s.exitCodes("lockd cluster recover --data-dir n2")
+	s.recordExitCodes("lockd cluster recover --data-dir n2")
 	s.run("lockd cluster recover --data-dir n2 --yes -o json", "term", "bytes")
 }
 

@@ -34,7 +34,7 @@ var scenarios = []scenario{
 func usageScenario(s *shell) {
 	s.serveInMemory()
 	s.write("not-executable", "")
-	s.exitCodes(
+	s.recordExitCodes(
 		"lockd help", "lockd help lock", "lockd lock --help", "lockd unknown", "lockd ls --unknown", "lockd ls -o xml",
 		"lockd completion bash", "lockd completion zsh", "lockd completion fish", "lockd completion unknown",
 		"lockd lock", "lockd lock a b -- true", "lockd lock a --", "lockd lock a -c true -- true",
@@ -65,7 +65,7 @@ func lockScenario(s *shell) {
 	s.run("lockd check-token job $TOKEN -o json")
 	s.run("lockd check-token job $((TOKEN - 1)) -o json")
 	s.run("lockd session list -o json")
-	s.exitCodes(
+	s.recordExitCodes(
 		"lockd session show $SESSION", "lockd session show 0123456789abcdef0123456789abcdef",
 		"lockd show job", "lockd ls", "lockd session list", "lockd status",
 	)
@@ -80,7 +80,7 @@ func lockScenario(s *shell) {
 	s.run("lockd ls j -o json")
 	s.run("env LOCKD_OUTPUT=json lockd ls other --stale")
 	first.finish()
-	second.granted()
+	second.awaitGrant()
 	s.run("lockd show job --stale -o json")
 	s.set("HOLDER", s.sessionOf("job", s.variable("TOKEN")))
 	s.run("lockd session show $HOLDER -o json")
@@ -100,7 +100,7 @@ func modesScenario(s *shell) {
 	for _, name := range []string{"config", "gpu", "a", "'ü ber/x'"} {
 		s.run("lockd show -o json " + name)
 	}
-	s.exitCodes(
+	s.recordExitCodes(
 		"lockd lock config -n -- true", "lockd lock gpu --slots 2 -n -- true", "lockd lock gpu --slots 3 -n -- true",
 		"lockd lock --all a c -n -- true", "lockd lock outer -- lockd lock outer -n -- true",
 		"lockd lock outer -- lockd lock outer -w 50ms -- true",
@@ -120,11 +120,11 @@ func signalsScenario(s *shell) {
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGUSR1} {
 		p := s.start(`lockd lock job -c 'trap "exit 11" TERM; trap "exit 12" INT; trap "exit 13" HUP; ` +
 			`trap "exit 14" USR1; echo ready; while :; do sleep 0.05; done'`)
-		p.line()
+		p.readLine()
 		p.stop(sig)
 	}
 	s.hold("lockd lock job").stop(syscall.SIGTERM)
-	s.exitCodes(`lockd lock job -c 'kill -KILL $$'`)
+	s.recordExitCodes(`lockd lock job -c 'kill -KILL $$'`)
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
 		holder := s.start("lockd lock job --ttl 10m -o json")
 		holder.recordObject()
@@ -146,16 +146,16 @@ func signalsScenario(s *shell) {
 func lossScenario(s *shell) {
 	s.serveInMemory()
 	killed := s.start("lockd lock delayed --ttl 10m --grace 3s --lock-delay 1m")
-	killed.line()
+	killed.readLine()
 	killed.stop(syscall.SIGKILL)
 	s.awaitLock("delayed", "is in its lock-delay", func(l client.LockInfo) bool {
 		return len(l.Holders) == 1 && l.Holders[0].Ended != client.HowUnknown
 	})
 	s.run("lockd show delayed -o json", "left_ms")
-	s.exitCodes("lockd lock delayed -n -- true")
+	s.recordExitCodes("lockd lock delayed -n -- true")
 
 	holders := []*process{s.hold("lockd lock job"), s.hold("lockd elect leader --once"), s.start("lockd lock plain")}
-	holders[2].line()
+	holders[2].readLine()
 	s.kill(s.machines[0])
 	s.serveInMemory()
 	for _, p := range holders {
@@ -170,7 +170,7 @@ func electScenario(s *shell) {
 	first := s.hold("lockd elect scheduler --value one:80 --ttl 10m")
 	s.run("lockd leader scheduler")
 	s.run("lockd leader scheduler -o json")
-	s.exitCodes("lockd elect scheduler --try -- true", "lockd elect scheduler -w 50ms -E 9 -- true")
+	s.recordExitCodes("lockd elect scheduler --try -- true", "lockd elect scheduler -w 50ms -E 9 -- true")
 	second := s.start("lockd elect scheduler --ttl 10m -o json")
 	s.awaitWaiters("scheduler", 1)
 	first.finish()
@@ -188,13 +188,13 @@ func leaseScenario(s *shell) {
 	s.run("lockd lease show $OLD -o json")
 	s.run("lockd lease acquire backup --try")
 	s.run("lockd lease acquire backup --wait 50ms -E 9")
-	s.exitCodes("lockd lock backup -n -- true", "lockd lease renew $OLD", "lockd lease show $OLD")
+	s.recordExitCodes("lockd lock backup -n -- true", "lockd lease renew $OLD", "lockd lease show $OLD")
 	s.run("lockd lease renew $OLD --ttl 3h -o json")
 	s.set("NEW", s.run("lockd lease take $OLD --ttl 4h"))
 	s.run("lockd show backup -o json")
-	s.exitCodes("lockd lease renew $OLD", "lockd lease show $OLD", "lockd lease release $OLD")
+	s.recordExitCodes("lockd lease renew $OLD", "lockd lease show $OLD", "lockd lease release $OLD")
 	s.run("lockd lease release $NEW")
-	s.exitCodes("lockd lease release $NEW", "lockd lease take $NEW")
+	s.recordExitCodes("lockd lease release $NEW", "lockd lease take $NEW")
 	s.run("lockd lease acquire gpu --slots 2 -o json")
 	s.set("SHARED", s.run("lockd lease acquire config --shared"))
 	s.run("lockd lease take $SHARED -o json")
@@ -207,16 +207,16 @@ func followUpScenario(s *shell) {
 	s.serveInMemory()
 	first := s.start(`lockd lock job -c '(lockd lock job -- true; echo $? >result) >/dev/null 2>&1 & ` +
 		`read line; exit 0'`)
-	s.until(`test -s result || lockd show job -o json | grep -q waited_ms`)
+	s.retryUntilSuccess(`test -s result || lockd show job -o json | grep -q waited_ms`)
 	first.finish()
-	s.until("test -s result")
+	s.retryUntilSuccess("test -s result")
 	s.run("cat result")
 }
 
 // parentScenario sends TERM from the command to its parent, which must forward it.
 func parentScenario(s *shell) {
 	s.serveInMemory()
-	s.exitCodes(
+	s.recordExitCodes(
 		`lockd lock job -c 'kill -TERM $PPID; exec sleep 20'`, `lockd elect job -c 'kill -TERM $PPID; exec sleep 20'`,
 	)
 }
@@ -235,18 +235,18 @@ func queuesScenario(s *shell) {
 	s.run("lockd ls --older-than 1h -o json")
 	s.run("lockd top --once -o json")
 	holder.finish()
-	high.granted().finish()
-	low.granted().finish()
+	high.awaitGrant().finish()
+	low.awaitGrant().finish()
 	s.run("lockd history job -o json")
 
 	two := s.hold("lockd lock gpu --slots 3 --take 2")
 	one := s.hold("lockd lock gpu --slots 3")
 	s.run("lockd slots gpu 5 -o json")
 	s.run("lockd show gpu -o json")
-	s.exitCodes("lockd slots gpu reset", "lockd slots gpu x", "lockd lock gpu --priority 101 -- true")
+	s.recordExitCodes("lockd slots gpu reset", "lockd slots gpu x", "lockd lock gpu --priority 101 -- true")
 	two.finish()
 	one.finish()
-	s.exitCodes(
+	s.recordExitCodes(
 		"lockd history unused --at 02:00", "lockd lock self -- lockd lock self -- true",
 		"lockd lock self -c 'lockd lock self -- true; exit $?'",
 	)
@@ -254,10 +254,10 @@ func queuesScenario(s *shell) {
 
 func breakScenario(s *shell) {
 	s.serveInMemory()
-	s.exitCodes("lockd break job", "lockd break")
+	s.recordExitCodes("lockd break job", "lockd break")
 	for _, line := range []string{"lockd lock job", "lockd elect job --once"} {
 		holder := s.hold(line)
-		s.exitCodes("lockd break job --token 1")
+		s.recordExitCodes("lockd break job --token 1")
 		s.run("lockd break job --reason stuck --grace 10m -o json")
 		holder.wait()
 	}
@@ -290,7 +290,7 @@ func watchScenario(s *shell) {
 	events.stop(syscall.SIGINT)
 	command.stop(syscall.SIGKILL) // its exit code after TERM depends on whether the command still runs
 	leaders.stop(syscall.SIGTERM)
-	s.exitCodes("lockd watch job --after x")
+	s.recordExitCodes("lockd watch job --after x")
 }
 
 func scriptsScenario(s *shell) {
@@ -299,7 +299,7 @@ func scriptsScenario(s *shell) {
 	s.run("lockd lock job -w 1m -- echo released")
 	s.run(`lockd lock job --until-last -c '(sleep 0.1; lockd check-token job $LOCKD_TOKEN) &'`)
 	s.run(`lockd lock mail --at-least 10m -c 'echo $LOCKD_LOCK; lockd check-token mail $LOCKD_TOKEN; exit 3'`)
-	s.exitCodes(
+	s.recordExitCodes(
 		"lockd lock mail --at-least 10m -n -- true", "lockd lock mail --at-least 1ms -- true",
 		"lockd lock job --for 1 -- true", "lockd man pages", "test -s pages/lockd-lock.1",
 		"lockd health", "lockd health --ready", "lockd health --http $CLOSED --timeout 100ms",
@@ -314,10 +314,10 @@ func accessScenario(s *shell) {
 	s.serveInMemory("--access-file", filepath.Join(s.dir, "access.yaml"))
 	s.run("lockd access check --access-file access.yaml billing hold billing/a -o json")
 	s.run("lockd access check --access-file access.yaml billing break billing/a -o json")
-	s.exitCodes("lockd lock billing/a -- true", "lockd ls")
+	s.recordExitCodes("lockd lock billing/a -- true", "lockd ls")
 	s.set("LOCKD_CREDENTIAL_FILE", "billing.credential")
 	holder := s.hold("lockd lock billing/a")
 	s.run("lockd access usage -o json", "connections", "requests_per_second")
-	s.exitCodes("lockd lock other -- true", "lockd lock billing/b -- true", "lockd break billing/a")
+	s.recordExitCodes("lockd lock other -- true", "lockd lock billing/b -- true", "lockd break billing/a")
 	holder.finish()
 }

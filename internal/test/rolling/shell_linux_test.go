@@ -27,15 +27,15 @@ import (
 type shell struct {
 	*fleet
 	pairing
-	version  uint64 // cluster version that serve waits for
-	term     uint64 // of the last node that serve started
-	began    time.Time
-	env      []string
-	identity *regexp.Regexp // matches a default client identity, host:pid
-	pids     []string       // of the recorded processes, in order
-	repeats  map[string]int // by command line
-	ignored  []string       // JSON fields of the current step, of which only the type is recorded
-	results  transcript
+	version   uint64 // cluster version that serve waits for
+	term      uint64 // Raft term of the node that serve started last
+	startTime time.Time
+	env       []string
+	identity  *regexp.Regexp // matches a default client identity, host:pid
+	pids      []string       // IDs of the recorded processes, in order
+	runCounts map[string]int // number of runs of each command line
+	ignored   []string       // JSON fields of the current step whose values are not recorded
+	results   transcript
 }
 
 // newShell returns a shell whose lockd command is the CLI of p. Its commands go to node n1, which
@@ -47,8 +47,8 @@ func newShell(t *testing.T, p pairing) *shell {
 		t.Fatal(err)
 	}
 	s := &shell{
-		fleet: newFleet(t, 0, false), pairing: p, version: p.server.ClusterVersion, began: time.Now(),
-		repeats: map[string]int{}, identity: regexp.MustCompile(`\b` + regexp.QuoteMeta(host) + `:\d+`),
+		fleet: newFleet(t, 0, false), pairing: p, version: p.server.ClusterVersion, startTime: time.Now(),
+		runCounts: map[string]int{}, identity: regexp.MustCompile(`\b` + regexp.QuoteMeta(host) + `:\d+`),
 	}
 	if err := os.Symlink(p.cli.path, filepath.Join(s.dir, "lockd")); err != nil {
 		t.Fatal(err)
@@ -56,8 +56,8 @@ func newShell(t *testing.T, p pairing) *shell {
 	m := s.add("n1")
 	s.env = []string{
 		"PATH=" + s.dir + ":" + os.Getenv("PATH"), "HOME=" + s.dir, "LOCKD_TIMEOUT=1m",
-		"LOCKD_ENDPOINTS=" + m.client(), "LOCKD_HTTP=" + m.http(),
-		"NODE=" + m.client(), "CLOSED=" + m.address("7398"),
+		"LOCKD_ENDPOINTS=" + m.clientAddr(), "LOCKD_HTTP=" + m.httpAddr(),
+		"NODE=" + m.clientAddr(), "CLOSED=" + m.address("7398"),
 		// A command that saves its environment, prints its token and runs until its input ends.
 		`HOLD=env -0 >env.$LOCKD_TOKEN; echo $LOCKD_TOKEN; read line; exit 0`,
 	}
@@ -67,7 +67,7 @@ func newShell(t *testing.T, p pairing) *shell {
 // serve starts a node with additional flags and waits until it has cluster version s.version.
 func (s *shell) serve(m *machine, flags ...string) {
 	s.t.Helper()
-	m.program, m.flags = s.server.path, append(m.flags, flags...)
+	m.binaryPath, m.flags = s.server.path, append(m.flags, flags...)
 	s.fleet.start(m)
 	s.awaitReady(m)
 	if s.version > 1 { // 0.1.0 does not report its version
@@ -83,8 +83,8 @@ func (s *shell) serveInMemory(flags ...string) {
 	s.t.Helper()
 	m := s.machines[0]
 	m.flags = []string{
-		"--dev", "--name", m.name, "--listen-client", m.client(), "--listen-raft", m.address("7401"),
-		"--listen-http", m.http(),
+		"--dev", "--name", m.name, "--listen-client", m.clientAddr(), "--listen-raft", m.address("7401"),
+		"--listen-http", m.httpAddr(),
 	}
 	s.serve(m, flags...)
 }
@@ -112,15 +112,15 @@ func (s *shell) variable(name string) (value string) {
 
 // step returns a unique name for one run of a command line.
 func (s *shell) step(line string) string {
-	if s.repeats[line]++; s.repeats[line] > 1 {
-		return fmt.Sprintf("%s (run %d)", line, s.repeats[line])
+	if s.runCounts[line]++; s.runCounts[line] > 1 {
+		return fmt.Sprintf("%s (run %d)", line, s.runCounts[line])
 	}
 	return line
 }
 
-// command prepares a simple shell command. The process has the ID of the command, not of a shell.
+// command prepares a simple shell command. The shell execs it, so the process ID is the command's.
 func (s *shell) command(line string) *exec.Cmd {
-	ctx, cancel := context.WithTimeout(s.t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), 2*stepTimeout)
 	s.t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", "exec "+line)
 	cmd.Dir, cmd.Env = s.dir, s.env
@@ -158,16 +158,16 @@ func (s *shell) start(line string) *process {
 	s.pids = append(s.pids, strconv.Itoa(p.cmd.Process.Pid))
 	s.t.Cleanup(func() {
 		if p.cmd.ProcessState == nil {
-			_ = p.cmd.Wait() // the end of the test's context kills it
+			_ = p.cmd.Wait() // killed when the test's context is canceled
 		}
-		if text := tail(stderr.Name()); s.t.Failed() && text != "" {
+		if text := logTail(stderr.Name()); s.t.Failed() && text != "" {
 			s.t.Logf("%s: %s", p.step, text)
 		}
 	})
 	return p
 }
 
-// run runs a command and records its exit code and output, which it returns. Of the JSON fields
+// run runs a command and records its exit code and output, which it returns. For the JSON fields
 // named by ignored, only the type is recorded.
 func (s *shell) run(line string, ignored ...string) string {
 	s.t.Helper()
@@ -180,16 +180,16 @@ func (s *shell) run(line string, ignored ...string) string {
 	return out
 }
 
-// exitCodes runs commands whose output is for humans, and records only their exit codes.
-func (s *shell) exitCodes(lines ...string) {
+// recordExitCodes runs commands whose output is for humans, and records only their exit codes.
+func (s *shell) recordExitCodes(lines ...string) {
 	s.t.Helper()
 	for _, line := range lines {
 		s.start(line).finish()
 	}
 }
 
-// until repeats a command until it succeeds. It records nothing.
-func (s *shell) until(line string) {
+// retryUntilSuccess retries a command until it succeeds. It records nothing.
+func (s *shell) retryUntilSuccess(line string) {
 	s.t.Helper()
 	s.await(line, func() error {
 		if out, err := s.command("sh -c '" + line + "'").CombinedOutput(); err != nil {
@@ -200,18 +200,18 @@ func (s *shell) until(line string) {
 }
 
 // awaitLock waits until a lock meets a condition. It polls without starting a process.
-func (s *shell) awaitLock(name, what string, met func(client.LockInfo) bool) {
+func (s *shell) awaitLock(name, description string, condition func(client.LockInfo) bool) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), stepTimeout)
 	defer cancel()
-	c, err := client.New(client.Config{Endpoints: clientsOf(s.machines)})
+	c, err := client.New(client.Config{Endpoints: clientAddrs(s.machines)})
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	defer func() { _ = c.Close(ctx) }() // it has no session to end
-	s.await(name+" "+what, func() error {
+	s.await(name+" "+description, func() error {
 		l, err := c.Get(ctx, name)
-		if err == nil && !met(l) {
+		if err == nil && !condition(l) {
 			err = fmt.Errorf("the lock is %+v", l)
 		}
 		return err
@@ -227,17 +227,17 @@ func (s *shell) awaitWaiters(name string, n int) {
 // hold starts a lock or elect command line with $HOLD as its command, and waits for the grant.
 func (s *shell) hold(line string) *process {
 	s.t.Helper()
-	return s.start(line + ` -c "$HOLD"`).granted()
+	return s.start(line + ` -c "$HOLD"`).awaitGrant()
 }
 
 // ownSession replaces the value of LOCKD_SESSION if show reports it as the holder's session.
 const ownSession = "<session of the holder>"
 
-// granted waits until $HOLD runs, records its environment and sets $TOKEN and $SESSION from it.
-func (p *process) granted() *process {
+// awaitGrant waits until $HOLD runs, records its environment and sets $TOKEN and $SESSION from it.
+func (p *process) awaitGrant() *process {
 	s := p.s
 	s.t.Helper()
-	b, err := os.ReadFile(filepath.Join(s.dir, "env."+p.line()))
+	b, err := os.ReadFile(filepath.Join(s.dir, "env."+p.readLine()))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -283,7 +283,7 @@ func (s *shell) sessionOf(name, token string) string {
 }
 
 // line returns the next line of output.
-func (p *process) line() string {
+func (p *process) readLine() string {
 	p.s.t.Helper()
 	line, err := p.stdout.ReadString('\n')
 	if err != nil {
@@ -295,15 +295,15 @@ func (p *process) line() string {
 // recordLine records the next line of output.
 func (p *process) recordLine() {
 	p.s.t.Helper()
-	p.s.recordOutput(p.s.step(p.step+" | line"), p.line())
+	p.s.recordOutput(p.s.step(p.step+" | line"), p.readLine())
 }
 
 // recordObject records the next JSON object of the output, which may span lines.
 func (p *process) recordObject() {
 	p.s.t.Helper()
-	text := p.line()
+	text := p.readLine()
 	for !json.Valid([]byte(text)) {
-		text += p.line()
+		text += p.readLine()
 	}
 	p.s.recordOutput(p.s.step(p.step+" | object"), text)
 }

@@ -28,8 +28,8 @@ var identifier = regexp.MustCompile(`\b\d+\.[0-9a-f]{12,16}\b|\b[0-9a-f]{12,}\b`
 // differences describes the results of old that are missing or different in t. Additional results
 // in t are allowed.
 //
-// Identifiers are compared by relation. Two places must have the same identifier in t exactly if
-// they have the same identifier in old, and tokens must be in the same order.
+// Identifiers are random, so only their relationships are compared. Two identifiers must be equal
+// in t if and only if they are equal in old, and tokens must be in the same order.
 func (t transcript) differences(old transcript) []string {
 	values := map[[2]string]string{}
 	for _, r := range t {
@@ -67,17 +67,17 @@ func (r renaming) matches(old, value string) bool {
 
 // add records that from is renamed to to, and reports whether that agrees with all earlier pairs.
 func (r renaming) add(from, to string) bool {
-	if known, ok := r[from]; ok {
-		return known == to
+	if previous, ok := r[from]; ok {
+		return previous == to
 	}
 	if strings.Trim(from, "0") == "" || strings.Trim(to, "0") == "" {
-		return from == to // zeros are not random
+		return from == to // an all-zero ID is not random
 	}
 	if slices.Contains(slices.Collect(maps.Values(r)), to) {
 		return false
 	}
 	for otherFrom, otherTo := range r {
-		if order(from, otherFrom)*order(to, otherTo) < 0 {
+		if compareTokens(from, otherFrom)*compareTokens(to, otherTo) < 0 {
 			return false
 		}
 	}
@@ -85,8 +85,8 @@ func (r renaming) add(from, to string) bool {
 	return true
 }
 
-// order compares two tokens. It returns 0 if either identifier is not a token.
-func order(a, b string) int {
+// compareTokens compares two tokens. It returns 0 if either identifier is not a token.
+func compareTokens(a, b string) int {
 	x, errA := strconv.ParseUint(a, 10, 64)
 	y, errB := strconv.ParseUint(b, 10, 64)
 	if errA != nil || errB != nil {
@@ -98,15 +98,15 @@ func order(a, b string) int {
 func TestTranscriptDifferences(t *testing.T) {
 	const a, b = "aaaaaaaaaaaaaaaa", "bbbbbbbbbbbbbbbb"
 	const low, high = "100000000000001", "100000000000002"
-	of := func(values string) (all transcript) {
+	parse := func(values string) (all transcript) {
 		for i, v := range strings.Fields(values) {
 			all = append(all, result{"step", fmt.Sprint(i), v})
 		}
 		return all
 	}
 	for _, c := range []struct {
-		name, old, now string
-		want           int
+		name, old, current string
+		want               int
 	}{
 		{"renamed", a + " " + a, b + " " + b, 0},
 		{"added", "1", "1 2", 0},
@@ -118,7 +118,7 @@ func TestTranscriptDifferences(t *testing.T) {
 		{"zeros", a, "0000000000000000", 1},
 		{"reordered", low + " " + high, high + " " + low, 1},
 	} {
-		if got := of(c.now).differences(of(c.old)); len(got) != c.want {
+		if got := parse(c.current).differences(parse(c.old)); len(got) != c.want {
 			t.Errorf("%s: differences = %q, want %d", c.name, got, c.want)
 		}
 	}

@@ -8,26 +8,27 @@ import (
 	"github.com/lockd/lockd/client/go"
 )
 
-// addVersion3 adds clients that use priorities, slot numbers, breaks and lease takeovers. The
-// cluster must have version 3 or later.
-func (l *load) addVersion3() {
+// addVersion3Clients adds clients that use priorities, slot numbers, breaks and lease takeovers.
+// The cluster must have version 3 or later.
+func (l *load) addVersion3Clients() {
 	ctx, cancel := context.WithCancel(l.t.Context())
-	end := l.end
-	l.end = func() {
+	cancelOthers := l.cancel
+	l.cancel = func() {
 		cancel()
-		end()
+		cancelOthers()
 	}
 	for i := range 3 {
-		c := l.client()
-		l.repeat(ctx, func() { l.slot(ctx, c, i) })
+		c := l.newClient()
+		l.repeat(ctx, func() { l.lockSlot(ctx, c, i) })
 	}
-	c := l.client()
+	c := l.newClient()
 	l.repeat(ctx, func() { l.breakHold(ctx, c) })
 	l.repeat(ctx, func() { l.takeOver(ctx, c) })
 }
 
-// slot acquires one of two slots with a priority, and checks that no other holder has its number.
-func (l *load) slot(ctx context.Context, c *client.Client, priority int) {
+// lockSlot acquires one of two slots with a priority, and checks that no other holder has the same
+// slot number.
+func (l *load) lockSlot(ctx context.Context, c *client.Client, priority int) {
 	const slots = 2
 	var lock *client.Lock
 	if !l.request(ctx, "lock slot", func(ctx context.Context) (err error) {
@@ -37,9 +38,9 @@ func (l *load) slot(ctx context.Context, c *client.Client, priority int) {
 		return
 	}
 	if lock.Slot() < 0 || lock.Slot() >= slots {
-		l.fail("got slot %d of %d", lock.Slot(), slots)
+		l.fail("got slot %d, want one below %d", lock.Slot(), slots)
 	}
-	l.within(lock, fmt.Sprintf("numbered slot %d", lock.Slot()))()
+	l.enter(lock, fmt.Sprintf("numbered slot %d", lock.Slot()))()
 	l.request(ctx, "unlock", lock.Unlock)
 }
 
@@ -89,7 +90,7 @@ func (l *load) takeOver(ctx context.Context, c *client.Client) {
 			return err
 		}
 		if second.Token() <= first.Token() {
-			l.fail("token %d of a takeover follows %d", second.Token(), first.Token())
+			l.fail("takeover: got token %d, want one above %d", second.Token(), first.Token())
 		}
 		return second.Release(ctx)
 	})
