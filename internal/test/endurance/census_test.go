@@ -16,43 +16,46 @@ import (
 )
 
 const (
-	module  = "github.com/lockd/lockd/"
-	inBytes = " in bytes" // ends the name of what is counted so
+	modulePrefix = "github.com/lockd/lockd/"
+	bytesSuffix  = " in bytes" // marks the counts of byte slices
 )
 
-// census is how much there is of everything, by where it is: entries of every map, slice and channel of ours that can be reached, by the field that
-// holds them, and goroutines by the function that they run. It asks no code for what it holds, so what nobody thought of counts too.
+// A census maps a name to a count. It counts the elements of every reachable map, slice and channel
+// by the struct field that holds them, and goroutines by the function that they run. It uses
+// reflection, so it also covers containers that no metric reports.
 type census map[string]int
 
-// collector takes a census of what can be reached from some roots. What it walks through must stand still.
+// A collector takes a census of the values that are reachable from a set of roots. The values must
+// not be modified concurrently.
 type collector struct {
-	found census
-	bytes census // of the arrays behind slices and pointers
-	seen  map[place]bool
+	counts census
+	bytes  census // sizes of the arrays behind slices and pointers
+	seen   map[visitKey]bool
 }
 
-// place is something that is not walked through twice.
-type place struct {
-	at  unsafe.Pointer
+// A visitKey identifies a value, so that the collector visits it only once.
+type visitKey struct {
+	ptr unsafe.Pointer
 	len int
-	of  reflect.Type
+	typ reflect.Type
 }
 
-// count counts everything that can be reached from the roots.
-func count(roots ...any) (found, bytes census) {
-	c := collector{census{}, census{}, map[place]bool{}}
+// takeCensus returns the element counts and byte sizes of all containers that are reachable from
+// roots.
+func takeCensus(roots ...any) (counts, bytes census) {
+	c := collector{census{}, census{}, map[visitKey]bool{}}
 	for _, r := range roots {
 		c.walk(reflect.ValueOf(r), "root")
 	}
-	return c.found, c.bytes
+	return c.counts, c.bytes
 }
 
 func (c *collector) walk(v reflect.Value, path string) {
 	switch v.Kind() {
 	case reflect.Pointer:
-		if !v.IsNil() && c.first(v.UnsafePointer(), 0, v.Type()) {
+		if !v.IsNil() && c.markVisited(v.UnsafePointer(), 0, v.Type()) {
 			if v.Type().Elem().Kind() == reflect.Array {
-				c.found[path] += v.Elem().Len()
+				c.counts[path] += v.Elem().Len()
 				c.bytes[path] += int(v.Type().Elem().Size())
 			}
 			c.walk(v.Elem(), path)
@@ -62,38 +65,38 @@ func (c *collector) walk(v reflect.Value, path string) {
 			c.walk(v.Elem(), path)
 		}
 	case reflect.Struct:
-		c.fields(v)
+		c.walkFields(v)
 	case reflect.Map:
-		if v.IsNil() || !c.first(v.UnsafePointer(), 0, v.Type()) {
+		if v.IsNil() || !c.markVisited(v.UnsafePointer(), 0, v.Type()) {
 			return
 		}
-		c.found[path] += v.Len()
+		c.counts[path] += v.Len()
 		for it := v.MapRange(); it.Next(); {
 			c.walk(it.Key(), path+"[key]")
 			c.walk(it.Value(), path+"[]")
 		}
 	case reflect.Slice:
-		if v.Len() == 0 || !c.first(v.UnsafePointer(), v.Len(), v.Type()) {
+		if v.Len() == 0 || !c.markVisited(v.UnsafePointer(), v.Len(), v.Type()) {
 			return
 		}
 		if v.Type().Elem().Kind() == reflect.Uint8 {
-			path += inBytes
+			path += bytesSuffix
 		}
-		c.found[path] += v.Len()
+		c.counts[path] += v.Len()
 		c.bytes[path] += v.Cap() * int(v.Type().Elem().Size())
-		c.elements(v, path)
+		c.walkElements(v, path)
 	case reflect.Array:
-		c.elements(v, path)
+		c.walkElements(v, path)
 	case reflect.Chan:
-		if !v.IsNil() && c.first(v.UnsafePointer(), 0, v.Type()) {
-			c.found[path] += v.Len()
+		if !v.IsNil() && c.markVisited(v.UnsafePointer(), 0, v.Type()) {
+			c.counts[path] += v.Len()
 		}
-	default: // leads nowhere
+	default: // other kinds are not traversed
 	}
 }
 
-func (c *collector) elements(v reflect.Value, path string) {
-	if !holds(v.Type().Elem()) {
+func (c *collector) walkElements(v reflect.Value, path string) {
+	if !mayReferenceValues(v.Type().Elem()) {
 		return
 	}
 	for i := range v.Len() {
@@ -101,13 +104,14 @@ func (c *collector) elements(v reflect.Value, path string) {
 	}
 }
 
-// fields walks through structs of ours, and of contexts, whose children are registered with them.
-func (c *collector) fields(v reflect.Value) {
+// walkFields traverses lockd's own structs, anonymous structs, atomic pointers and contexts.
+// Contexts are included because they reference their children.
+func (c *collector) walkFields(v reflect.Value) {
 	t := v.Type()
 	switch p := t.PkgPath(); {
-	case p == "" || p == "context" || strings.HasPrefix(p, module):
+	case p == "" || p == "context" || strings.HasPrefix(p, modulePrefix):
 	case p == "sync/atomic" && strings.HasPrefix(t.Name(), "Pointer["):
-		c.atomic(v)
+		c.walkAtomicPointer(v)
 		return
 	default:
 		return
@@ -117,16 +121,17 @@ func (c *collector) fields(v reflect.Value) {
 	}
 }
 
-// atomic walks to what an atomic.Pointer points at, whose first field is [0]*T.
-func (c *collector) atomic(v reflect.Value) {
-	of := v.Type().Field(0).Type.Elem()
-	if at := v.FieldByName("v").UnsafePointer(); at != nil && c.first(at, 0, of) {
-		c.walk(reflect.NewAt(of.Elem(), at).Elem(), v.Type().String())
+// walkAtomicPointer follows an atomic.Pointer[T]. It gets T from the first field, whose type is
+// [0]*T.
+func (c *collector) walkAtomicPointer(v reflect.Value) {
+	typ := v.Type().Field(0).Type.Elem()
+	if ptr := v.FieldByName("v").UnsafePointer(); ptr != nil && c.markVisited(ptr, 0, typ) {
+		c.walk(reflect.NewAt(typ.Elem(), ptr).Elem(), v.Type().String())
 	}
 }
 
-func (c *collector) first(at unsafe.Pointer, n int, of reflect.Type) bool {
-	p := place{at, n, of}
+func (c *collector) markVisited(ptr unsafe.Pointer, n int, typ reflect.Type) bool {
+	p := visitKey{ptr, n, typ}
 	if c.seen[p] {
 		return false
 	}
@@ -134,35 +139,37 @@ func (c *collector) first(at unsafe.Pointer, n int, of reflect.Type) bool {
 	return true
 }
 
-// holds reports whether a value of a type may lead to others.
-func holds(t reflect.Type) bool {
+// mayReferenceValues reports whether a value of type t can refer to other values.
+func mayReferenceValues(t reflect.Type) bool {
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Interface, reflect.Struct, reflect.Map, reflect.Slice, reflect.Chan:
 		return true
 	case reflect.Array:
-		return holds(t.Elem())
+		return mayReferenceValues(t.Elem())
 	default:
 		return false
 	}
 }
 
-// goroutines counts the goroutines of this process by the first function of ours that they run.
-func goroutines(t *testing.T) census {
+// countGoroutines counts the goroutines of this process by the outermost lockd function on their
+// stacks.
+func countGoroutines(t *testing.T) census {
 	t.Helper()
 	var b bytes.Buffer
 	if err := pprof.Lookup("goroutine").WriteTo(&b, 1); err != nil {
 		t.Fatal(err)
 	}
-	found, err := byFunction(b.String())
+	counts, err := parseGoroutineProfile(b.String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return found
+	return counts
 }
 
-// byFunction reads a goroutine profile in its readable form: blocks of "count @ addresses" and a line for each frame, innermost first.
-func byFunction(profile string) (census, error) {
-	found := census{}
+// parseGoroutineProfile parses a goroutine profile in text format. Each block of the profile has a
+// "count @ addresses" line, followed by one line per frame, innermost first.
+func parseGoroutineProfile(profile string) (census, error) {
+	counts := census{}
 	total := 0
 	for block := range strings.SplitSeq(profile, "\n\n") {
 		head, frames, _ := strings.Cut(strings.TrimSpace(block), "\n")
@@ -177,25 +184,26 @@ func byFunction(profile string) (census, error) {
 		if !ok || err != nil {
 			continue
 		}
-		name := "of others"
+		name := "outside lockd"
 		for line := range strings.Lines(frames) {
 			fields := strings.Fields(line)
-			if len(fields) > 2 && fields[0] == "#" && strings.HasPrefix(fields[2], module) {
+			if len(fields) > 2 && fields[0] == "#" && strings.HasPrefix(fields[2], modulePrefix) {
 				name, _, _ = strings.Cut(fields[2], "+")
-				name = strings.TrimPrefix(name, module)
+				name = strings.TrimPrefix(name, modulePrefix)
 			}
 		}
-		found["goroutine "+name] += n
+		counts["goroutine "+name] += n
 		total -= n
 	}
 	if total != 0 {
-		return nil, fmt.Errorf("%d goroutines of the profile are not counted", total)
+		return nil, fmt.Errorf("%d goroutines of the profile were not counted", total)
 	}
-	return found, nil
+	return counts, nil
 }
 
-// heap returns the bytes that live, after everything else was collected. What pools keep goes with the second collection.
-func heap() int {
+// liveHeap returns the size of the live heap in bytes. It runs the garbage collector twice, because
+// a sync.Pool keeps its items through one collection.
+func liveHeap() int {
 	runtime.GC()
 	runtime.GC()
 	var m runtime.MemStats
@@ -203,43 +211,45 @@ func heap() int {
 	return int(m.HeapAlloc)
 }
 
-// course is how often something was there, at one census after the other.
-type course struct {
+// A series is the sequence of counts of one name in successive censuses.
+type series struct {
 	name   string
 	values []float64
 }
 
-// courses is what was counted over time, by name. It grows by a number for each name and look, so that it is no growth itself.
-type courses map[string][]float64
+// A seriesSet maps each name to its counts over time. It stores only one number per name and
+// census, so that its own growth does not look like a leak.
+type seriesSet map[string][]float64
 
-// note adds a census.
-func (c courses) note(found census) {
-	looks := 0
+// add appends a census. A name that is missing from a census has a count of zero.
+func (c seriesSet) add(counts census) {
+	samples := 0
 	for _, values := range c {
-		looks = len(values)
+		samples = len(values)
 		break
 	}
-	for name := range found {
+	for name := range counts {
 		if c[name] == nil {
-			c[name] = make([]float64, looks)
+			c[name] = make([]float64, samples)
 		}
 	}
 	for name, values := range c {
-		c[name] = append(values, float64(found[name]))
+		c[name] = append(values, float64(counts[name]))
 	}
 }
 
-// from returns what was counted from one census on.
-func (c courses) from(first int) (list []course) {
+// since returns all series, sorted by name, starting at the census with index first.
+func (c seriesSet) since(first int) (list []series) {
 	for _, name := range slices.Sorted(maps.Keys(c)) {
-		list = append(list, course{name, c[name][first:]})
+		list = append(list, series{name, c[name][first:]})
 	}
 	return list
 }
 
-// rise returns by how much a line through the values rises from the first to the last: its slope is the median of the slopes between all pairs
-// (Theil and Sen), so that no single value decides.
-func (c course) rise() float64 {
+// increase returns the increase of the trend line from the first sample to the last. The slope is
+// the median of the slopes between all pairs of samples (the Theil-Sen estimator), so a single
+// outlier has no effect.
+func (c series) increase() float64 {
 	var slopes []float64
 	for i, a := range c.values {
 		for j, b := range c.values[i+1:] {
@@ -253,7 +263,7 @@ func (c course) rise() float64 {
 	return slopes[len(slopes)/2] * float64(len(c.values)-1)
 }
 
-func (c course) mean() float64 {
+func (c series) mean() float64 {
 	sum := 0.0
 	for _, v := range c.values {
 		sum += v
@@ -261,32 +271,36 @@ func (c course) mean() float64 {
 	return sum / math.Max(1, float64(len(c.values)))
 }
 
-// Bounds of what is no growth.
+// An increase within these limits is not reported as growth.
 const (
-	slack        = 8.0      // things
-	byteSlack    = 16 << 10 // bytes of a kind
-	heapSlack    = 3 << 20  // the entries of a message share its bytes, up to 1 MiB, until the log of each node has dropped the last of them
-	fraction     = 0.03     // of the mean
-	heapFraction = 0.10
+	countSlack = 8.0      // elements
+	byteSlack  = 16 << 10 // bytes in the byte slices of one field
+	// heapSlack allows for log entries that share the buffer of their message, up to 1 MiB, until
+	// each node's log has dropped the last of them.
+	heapSlack         = 3 << 20
+	relativeSlack     = 0.03 // relative to the mean
+	relativeHeapSlack = 0.10
 )
 
-// grows reports whether the line through the values rises by more than is by chance, and, of what is counted, the least of the last third is
-// above the most of the first: what only swings, as a list that is tidied up now and then, is not taken for growth.
-func (c course) grows() bool {
-	if c.name == heapName {
-		return c.rise() > math.Max(heapSlack, heapFraction*c.mean())
+// isGrowing reports whether the trend line increases by more than noise would explain. Except for
+// the heap size, the minimum of the last third of the samples must also exceed the maximum of the
+// first third. This excludes counts that merely oscillate, such as the length of a list that is
+// periodically compacted.
+func (c series) isGrowing() bool {
+	if c.name == heapSeries {
+		return c.increase() > math.Max(heapSlack, relativeHeapSlack*c.mean())
 	}
 	third := max(1, len(c.values)/3)
 	first, last := c.values[:third], c.values[len(c.values)-third:]
-	least := slack
-	if strings.HasSuffix(c.name, inBytes) {
-		least = byteSlack
+	slack := countSlack
+	if strings.HasSuffix(c.name, bytesSuffix) {
+		slack = byteSlack
 	}
-	return c.rise() > math.Max(least, fraction*c.mean()) && slices.Min(last) > slices.Max(first)
+	return c.increase() > math.Max(slack, relativeSlack*c.mean()) && slices.Min(last) > slices.Max(first)
 }
 
-// String shows the first values and the last.
-func (c course) String() string {
-	return fmt.Sprintf("%s: from %.0f to %.0f, least %.0f, most %.0f, rise %.1f",
-		c.name, c.values[0], c.values[len(c.values)-1], slices.Min(c.values), slices.Max(c.values), c.rise())
+// String summarizes the series.
+func (c series) String() string {
+	return fmt.Sprintf("%s: first %.0f, last %.0f, min %.0f, max %.0f, increase %.1f",
+		c.name, c.values[0], c.values[len(c.values)-1], slices.Min(c.values), slices.Max(c.values), c.increase())
 }

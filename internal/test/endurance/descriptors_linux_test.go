@@ -15,55 +15,60 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-// TestDescriptorsComeBack runs nodes with real files and sockets in this process, and gives each several lives: they are stopped and crashed,
-// leadership is handed over, clients and readers of the HTTP port come and go. Then there are no more descriptors, mapped files and
-// goroutines than after the first round.
-func TestDescriptorsComeBack(t *testing.T) {
+// TestRestartsDoNotLeakDescriptors runs nodes with real files and sockets in the test process. It
+// repeatedly transfers the leadership and stops or crashes each node, while clients connect to the
+// client and HTTP ports. The numbers of file descriptors, memory mappings and goroutines must
+// return to their values after the first round.
+func TestRestartsDoNotLeakDescriptors(t *testing.T) {
 	c := testcluster.Start(t, 3)
-	n := rounds(t, "LOCKD_RESTARTS", 4)
+	n := envCount(t, "LOCKD_RESTARTS", 4)
 	round := func() {
 		for i := range 3 {
-			visit(t, c)
+			exerciseCluster(t, c)
 			if err := c.Server(i).HandOver(t.Context()); err != nil {
-				t.Logf("hand over from %s: %v", c.Name(i), err) // on a busy machine nobody may answer in time
+				t.Logf("transfer leadership from %s: %v", c.Name(i), err) // it can time out on a busy machine
 			}
 			if i%2 == 0 {
 				c.Stop(i)
 			} else {
 				c.Crash(i)
 			}
-			visit(t, c)
+			exerciseCluster(t, c)
 			c.Run(i)
 			c.WaitReady()
 		}
-		visit(t, c)
+		exerciseCluster(t, c)
 	}
 	round()
-	before := held(t)
-	before["descriptor of N.sst"] += 3 * n // each start leaves a table, until the store is compacted
-	before["mapping of N.sst"] += 3 * n
-	const reserve = 32 // descriptors that a store keeps for bad times, once there were enough
-	before["descriptor of state"] += 3 * reserve
+	baseline := countResources(t)
+	// Each start adds a table file, which remains until the store is compacted.
+	baseline["descriptor of N.sst"] += 3 * n
+	baseline["mapping of N.sst"] += 3 * n
+	// A store reserves this many descriptors, once they are available, in case the process runs
+	// out.
+	const reserve = 32
+	baseline["descriptor of state"] += 3 * reserve
 	for range n {
 		round()
 	}
-	slack := max(2, n) // a third of the lives that each kind could have leaked in
-	grown := comeBack(t, before, slack)
-	t.Logf("%d lives of nodes; %v", 3*n, before)
+	slack := max(2, n) // one leak per restart would add 3*n
+	grown := awaitBaseline(t, baseline, slack)
+	t.Logf("%d restarts; baseline: %v", 3*n, baseline)
 	if grown != "" {
-		t.Errorf("after %d lives of nodes there is more than %d above what there was before: %s", 3*n, slack, grown)
+		t.Errorf("after %d restarts, these counts exceed the baseline by more than %d: %s", 3*n, slack, grown)
 	}
 }
 
-// visit is what clients do while nodes come and go.
-func visit(t *testing.T, c *testcluster.Cluster) {
+// exerciseCluster uses the cluster with a new client, and requests the status of each running node
+// via HTTP.
+func exerciseCluster(t *testing.T, c *testcluster.Cluster) {
 	t.Helper()
 	cl, err := client.New(client.Config{Endpoints: c.Endpoints(), TTL: 10 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range 3 {
-		l, err := cl.Lock(t.Context(), fmt.Sprint("visit/", i))
+		l, err := cl.Lock(t.Context(), fmt.Sprint("exercise/", i))
 		if err == nil && i > 0 {
 			err = l.Unlock(t.Context())
 		}
@@ -71,7 +76,7 @@ func visit(t *testing.T, c *testcluster.Cluster) {
 			t.Fatal(err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), operationTimeout)
 	defer cancel()
 	if err := cl.Close(ctx); err != nil {
 		t.Fatal(err)
@@ -81,29 +86,31 @@ func visit(t *testing.T, c *testcluster.Cluster) {
 		if !c.Running(i) {
 			continue
 		}
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+c.Addresses(i).HTTP+"/status", nil)
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+c.Addresses(i).HTTP+"/status", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		answer, err := transport.RoundTrip(request)
+		resp, err := transport.RoundTrip(req)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = answer.Body.Close()
+		_ = resp.Body.Close()
 	}
 }
 
-// held counts what this process holds of the system: descriptors and mappings by the kind of file, and goroutines by what they run.
-func held(t *testing.T) census {
+// countResources counts the file descriptors and memory mappings of this process by kind of file,
+// and its goroutines by function.
+func countResources(t *testing.T) census {
 	t.Helper()
-	found := goroutines(t)
+	counts := countGoroutines(t)
 	fds, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, fd := range fds {
-		if target, err := os.Readlink(filepath.Join("/proc/self/fd", fd.Name())); err == nil { // it may be that of the directory
-			found["descriptor of "+family(target)]++
+		// Readlink fails for the descriptor that ReadDir itself used.
+		if target, err := os.Readlink(filepath.Join("/proc/self/fd", fd.Name())); err == nil {
+			counts["descriptor of "+fileKind(target)]++
 		}
 	}
 	maps, err := os.ReadFile("/proc/self/maps")
@@ -112,39 +119,41 @@ func held(t *testing.T) census {
 	}
 	const columns = 6
 	for line := range strings.Lines(string(maps)) {
-		if fields := strings.Fields(line); len(fields) >= columns && strings.HasPrefix(fields[columns-1], os.TempDir()) {
-			found["mapping of "+family(fields[columns-1])]++
+		if fields := strings.Fields(line); len(fields) >= columns &&
+			strings.HasPrefix(fields[columns-1], os.TempDir()) {
+			counts["mapping of "+fileKind(fields[columns-1])]++
 		}
 	}
-	return found
+	return counts
 }
 
 var digits = regexp.MustCompile(`[0-9a-f]*[0-9][0-9a-f]*`)
 
-// family is a file without what tells it from others of its kind.
-func family(target string) string {
+// fileKind returns the base name of a file with each number replaced by "N".
+func fileKind(target string) string {
 	if strings.HasPrefix(target, "/") {
 		target = filepath.Base(target)
 	}
 	return digits.ReplaceAllString(target, "N")
 }
 
-// comeBack waits until nothing is there more often than before, but for a slack, and returns what still is.
-func comeBack(t *testing.T, before census, slack int) (grown string) {
+// awaitBaseline waits until no resource count exceeds its baseline by more than slack. On timeout,
+// it returns a description of the counts that still do.
+func awaitBaseline(t *testing.T, baseline census, slack int) (grown string) {
 	t.Helper()
-	again := time.NewTicker(100 * time.Millisecond)
-	defer again.Stop()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ticker := time.NewTicker(100 * time.Millisecond)
+	defer ticker.Stop()
+	ctx, cancel := context.WithTimeout(t.Context(), operationTimeout)
 	defer cancel()
 	for {
 		grown = ""
-		for name, n := range held(t) {
-			if n > before[name]+slack {
-				grown += fmt.Sprintf("\n%s: %d, and %d before", name, n, before[name])
+		for name, n := range countResources(t) {
+			if n > baseline[name]+slack {
+				grown += fmt.Sprintf("\n%s: got %d, baseline %d", name, n, baseline[name])
 			}
 		}
 		select {
-		case <-again.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return grown
 		}

@@ -1,3 +1,4 @@
-// Package endurance has the tests of the whole service against the end of its processes and its disks, with real nodes, real clients,
-// real kills and power cuts, and of what it gathers over a day of leaders that come and go. The package has no code of its own.
+// Package endurance tests the whole service with real nodes and clients under process kills, power
+// failures, disk faults and resource starvation. It also checks for resource leaks over many leader
+// changes. The package contains only tests.
 package endurance

@@ -14,31 +14,36 @@ import (
 	"github.com/lockd/lockd/internal/test/testdisk"
 )
 
-// group makes a control group of version 1 with limits, and returns its directory and how to run a program in it.
-func group(t *testing.T, controller string, limits map[string]string) (dir string, command func(context.Context, string, ...string) *exec.Cmd) {
+// newCgroup creates a version 1 cgroup with the given limits. It returns the cgroup's directory and
+// a function that runs a command in it.
+func newCgroup(
+	t *testing.T,
+	controller string,
+	limits map[string]string,
+) (dir string, command func(context.Context, string, ...string) *exec.Cmd) {
 	t.Helper()
 	text, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		t.Fatal(err)
 	}
-	mine := ""
+	parent := ""
 	for line := range strings.Lines(string(text)) {
 		if f := strings.SplitN(strings.TrimSpace(line), ":", 3); len(f) == 3 && f[1] == controller {
-			mine = f[2]
+			parent = f[2]
 		}
 	}
-	dir = filepath.Join("/sys/fs/cgroup", controller, mine, fmt.Sprintf("lockd-%d-%s", os.Getpid(), t.Name()))
+	dir = filepath.Join("/sys/fs/cgroup", controller, parent, fmt.Sprintf("lockd-%d-%s", os.Getpid(), t.Name()))
 	if err := os.Mkdir(dir, 0o755); err != nil {
-		t.Fatalf("make a control group: %v", err)
+		t.Fatalf("create cgroup: %v", err)
 	}
-	t.Cleanup(func() { // after the nodes have ended
+	t.Cleanup(func() { // runs after the nodes have exited
 		if err := os.Remove(dir); err != nil {
-			t.Errorf("remove the control group: %v", err)
+			t.Errorf("remove cgroup: %v", err)
 		}
 	})
 	for name, limit := range limits {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(limit), 0o600); err != nil {
-			t.Fatalf("limit %s: %v", name, err)
+			t.Fatalf("set %s: %v", name, err)
 		}
 	}
 	return dir, func(ctx context.Context, name string, args ...string) *exec.Cmd {
@@ -47,21 +52,24 @@ func group(t *testing.T, controller string, limits map[string]string) (dir strin
 	}
 }
 
-// TestHostSlowCPU gives one node five percent of a processor: it may fall behind, and the others may not wait for it.
+// TestHostSlowCPU limits one node to 5% of a CPU. That node may fall behind, but it must not block
+// the other nodes.
 func TestHostSlowCPU(t *testing.T) {
 	testdisk.Need(t)
-	dir, slow := group(t, "cpu", map[string]string{"cpu.cfs_period_us": "100000", "cpu.cfs_quota_us": "5000"})
-	survive(t, testcluster.Place{Command: slow}, func() bool { return !strings.Contains(read(t, dir, "cpu.stat"), "nr_throttled 0\n") })
+	dir, slow := newCgroup(t, "cpu", map[string]string{"cpu.cfs_period_us": "100000", "cpu.cfs_quota_us": "5000"})
+	testConstrainedHost(t, testcluster.Place{Command: slow},
+		func() bool { return !strings.Contains(readCgroupFile(t, dir, "cpu.stat"), "nr_throttled 0\n") })
 }
 
-// TestHostSmallMemory gives one node 64 MiB, its page cache included.
+// TestHostSmallMemory limits one node to 48 MiB of memory, including its page cache.
 func TestHostSmallMemory(t *testing.T) {
 	testdisk.Need(t)
-	dir, small := group(t, "memory", map[string]string{"memory.limit_in_bytes": "48M"})
-	survive(t, testcluster.Place{Command: small}, func() bool { return read(t, dir, "memory.failcnt") != "0\n" })
+	dir, small := newCgroup(t, "memory", map[string]string{"memory.limit_in_bytes": "48M"})
+	testConstrainedHost(t, testcluster.Place{Command: small},
+		func() bool { return readCgroupFile(t, dir, "memory.failcnt") != "0\n" })
 }
 
-func read(t *testing.T, dir, name string) string {
+func readCgroupFile(t *testing.T, dir, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(dir, name))
 	if err != nil {
@@ -70,65 +78,68 @@ func read(t *testing.T, dir, name string) string {
 	return string(text)
 }
 
-// survive runs three nodes, the last of them on a bad host, under load until the host has shown that it is bad, kills that one and starts it again.
-func survive(t *testing.T, bad testcluster.Place, shown func() bool) {
+// testConstrainedHost runs three nodes under load, with the last one on a resource-limited host.
+// Once limitHit returns true, it kills and restarts that node.
+func testConstrainedHost(t *testing.T, constrained testcluster.Place, limitHit func() bool) {
 	t.Helper()
-	cluster, agree := start(t, testcluster.Place{}, testcluster.Place{}, bad)
-	l := newLedger()
+	cluster, checkAgreement := startAudited(t, testcluster.Place{}, testcluster.Place{}, constrained)
+	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
-	stop := l.load(t, cluster.Endpoints(), workers)
+	stop := l.startWorkers(t, cluster.Endpoints(), workers)
 	defer stop()
-	<-l.next()
-	<-l.next()
-	for end := time.Now().Add(time.Minute); !shown(); <-l.next() {
+	<-l.nextRound()
+	<-l.nextRound()
+	for end := time.Now().Add(time.Minute); !limitHit(); <-l.nextRound() {
 		if time.Now().After(end) {
-			t.Fatal("the host was good for a minute")
+			t.Fatal("the resource limit was not reached within a minute")
 		}
 	}
 	if !cluster.Running(2) {
-		t.Errorf("the node has ended:\n%s", cluster.Log(2))
+		t.Errorf("the node exited unexpectedly:\n%s", cluster.Log(2))
 	}
 	cluster.Kill(2)
 	cluster.Run(2)
 	cluster.WaitReady()
-	<-l.next()
+	<-l.nextRound()
 	stop()
-	if !caughtUp(t, cluster, 2) {
-		t.Errorf("the node has ended:\n%s", cluster.Log(2))
+	if !awaitCatchUp(t, cluster, 2) {
+		t.Errorf("the node exited unexpectedly:\n%s", cluster.Log(2))
 	}
 	l.check(t.Context(), t, reader)
-	agree()
+	checkAgreement()
 }
 
-// TestHostOtherUptime starts every node again on a host whose clocks since boot show something else, hours and days forth and back: nothing
-// that was stored is compared with them. A lease of an hour is still held.
-func TestHostOtherUptime(t *testing.T) {
+// TestHostUptimeChangesAcrossRestarts restarts every node with its boot and monotonic clocks
+// shifted by hours or days in either direction. No stored value may depend on these clocks, so
+// leases with a TTL of one hour must still be held.
+func TestHostUptimeChangesAcrossRestarts(t *testing.T) {
 	testdisk.Need(t)
-	uptime := 0
+	starts := 0
 	command := func(ctx context.Context, name string, args ...string) *exec.Cmd {
-		uptime++
-		shift := fmt.Sprint([]int{0, 1_000_000, 30_000, 5_000_000, 10}[uptime%5])
+		starts++
+		shift := fmt.Sprint([]int{0, 1_000_000, 30_000, 5_000_000, 10}[starts%5])
 		return exec.CommandContext(ctx, "unshare",
-			append([]string{"--time", "--boottime", shift, "--monotonic", shift, "--fork", "--kill-child", "--", name}, args...)...)
+			append([]string{"--time", "--boottime", shift, "--monotonic", shift, "--fork", "--kill-child", "--", name},
+				args...)...)
 	}
 	var first, second float64
-	for _, up := range []*float64{&first, &second} {
+	for _, uptime := range []*float64{&first, &second} {
 		out, err := command(t.Context(), "cat", "/proc/uptime").Output()
-		if _, scan := fmt.Sscan(string(out), up); err != nil || scan != nil {
-			t.Fatalf("%q: %v, %v", out, err, scan)
+		if _, scanErr := fmt.Sscan(string(out), uptime); err != nil || scanErr != nil {
+			t.Fatalf("%q: %v, %v", out, err, scanErr)
 		}
 	}
 	if first-second < 900_000 {
-		t.Fatalf("two hosts are up for %.0f and %.0f seconds", first, second)
+		t.Fatalf("got uptimes of %.0fs and %.0fs, want a difference of at least 900,000s", first, second)
 	}
-	place := testcluster.Place{Command: command}
-	cluster, agree := start(t, place, place, place)
-	l := newLedger()
+	host := testcluster.Place{Command: command}
+	cluster, checkAgreement := startAudited(t, host, host, host)
+	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
-	stop := l.load(t, cluster.Endpoints(), workers)
+	stop := l.startWorkers(t, cluster.Endpoints(), workers)
 	defer stop()
 	for range 3 {
-		<-l.next()
+		<-l.nextRound()
 		cluster.Kill(0, 1, 2)
 		for i := range 3 {
 			cluster.Run(i)
@@ -136,8 +147,8 @@ func TestHostOtherUptime(t *testing.T) {
 		cluster.WaitReady()
 		l.check(t.Context(), t, reader)
 	}
-	<-l.next()
+	<-l.nextRound()
 	stop()
 	l.check(t.Context(), t, reader)
-	agree()
+	checkAgreement()
 }

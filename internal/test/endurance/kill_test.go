@@ -8,36 +8,37 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-func TestMain(m *testing.M) { testcluster.Main(m, audited, busy) }
+func TestMain(m *testing.M) { testcluster.Main(m, configureAudit, configureBusy) }
 
-// workers take locks at the same time.
+// workers is the number of concurrent clients in a load.
 const workers = 8
 
-// rounds returns how often to do it; an environment variable asks for more than the few that every run takes.
-func rounds(t *testing.T, variable string, few int) int {
+// envCount returns the positive integer in an environment variable, or fallback if the variable is
+// not set.
+func envCount(t *testing.T, variable string, fallback int) int {
 	t.Helper()
 	text := os.Getenv(variable)
 	if text == "" {
-		return few
+		return fallback
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 1 {
-		t.Fatalf("%s=%q is not a number of rounds", variable, text)
+		t.Fatalf("%s = %q, want a positive integer", variable, text)
 	}
 	return n
 }
 
-// TestKillAll ends all three nodes with SIGKILL at one moment under load, again and again: every hold, lease and token that was
-// acknowledged is there afterwards (invariants 2 and 5).
+// TestKillAll repeatedly kills all three nodes simultaneously with SIGKILL, under load. Every
+// acknowledged hold and lease must survive, and tokens must keep increasing.
 func TestKillAll(t *testing.T) {
 	cluster := testcluster.StartProcesses(t, 3)
-	l := newLedger()
+	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
-	stop := l.load(t, cluster.Endpoints(), workers)
+	stop := l.startWorkers(t, cluster.Endpoints(), workers)
 	defer stop()
-	n := rounds(t, "LOCKD_KILLS", 3)
+	n := envCount(t, "LOCKD_KILLS", 3)
 	for range n {
-		<-l.next()
+		<-l.nextRound()
 		cluster.Kill(0, 1, 2)
 		for i := range 3 {
 			cluster.Run(i)
@@ -45,7 +46,7 @@ func TestKillAll(t *testing.T) {
 		cluster.WaitReady()
 		l.check(t.Context(), t, reader)
 	}
-	<-l.next() // the workers go on
+	<-l.nextRound() // the workers must resume
 	stop()
 	l.check(t.Context(), t, reader)
 	t.Logf("%d kills of all nodes, %d grants acknowledged", n, l.grants)

@@ -2,4 +2,5 @@
 
 package endurance
 
-const walks = true
+// censusEnabled reports whether the leak test may traverse live data structures.
+const censusEnabled = true

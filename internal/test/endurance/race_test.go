@@ -2,6 +2,7 @@
 
 package endurance
 
-// walks: nobody writes while the tables are walked, for the whole bubble sleeps; but the detector knows no order between the walk and what a timer
-// wakes after it, and would report every table.
-const walks = false
+// censusEnabled is false under the race detector. All goroutines in the bubble are blocked during a
+// census, so there is no actual race. However, the detector sees no happens-before edge between the
+// census and the goroutines that timers wake afterward, and would report every container.
+const censusEnabled = false

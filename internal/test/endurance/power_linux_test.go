@@ -7,10 +7,13 @@ import (
 	"github.com/lockd/lockd/internal/test/testdisk"
 )
 
-// TestDiskPowerCutOfAll takes the power from three real file systems at once under load: every hold, lease and token that was
-// acknowledged before is there afterwards (invariant 5). What is acknowledged while the power goes does not count: with real power
-// nobody would hear it, and a flush under way when ext4 is shut down may find its transaction gone and call that a success.
-func TestDiskPowerCutOfAll(t *testing.T) {
+// TestDiskPowerCutOnAllNodes simulates a simultaneous power failure of three real file systems
+// under load. Every hold, lease and token that was acknowledged before the failure must survive.
+//
+// Acknowledgments during the failure are ignored. In a real power failure they would not reach a
+// client, and an fsync that is in flight when ext4 shuts down can report success for a discarded
+// transaction.
+func TestDiskPowerCutOnAllNodes(t *testing.T) {
 	var disks []*testdisk.Disk
 	var dirs []string
 	for range 3 {
@@ -18,14 +21,14 @@ func TestDiskPowerCutOfAll(t *testing.T) {
 		disks, dirs = append(disks, d), append(dirs, d.Dir)
 	}
 	cluster := testcluster.StartProcesses(t, 3, dirs...)
-	l := newLedger()
+	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())
-	stop := l.load(t, cluster.Endpoints(), workers)
+	stop := l.startWorkers(t, cluster.Endpoints(), workers)
 	defer stop()
-	n := rounds(t, "LOCKD_POWER_CUTS", 3)
+	n := envCount(t, "LOCKD_POWER_CUTS", 3)
 	for range n {
-		<-l.next()
-		l.stop()
+		<-l.nextRound()
+		l.pauseRecording()
 		for _, d := range disks {
 			d.CutPower(t)
 		}
@@ -37,7 +40,7 @@ func TestDiskPowerCutOfAll(t *testing.T) {
 		cluster.WaitReady()
 		l.check(t.Context(), t, reader)
 	}
-	<-l.next()
+	<-l.nextRound()
 	stop()
 	l.check(t.Context(), t, reader)
 	t.Logf("%d power cuts of all nodes, %d grants acknowledged", n, l.grants)

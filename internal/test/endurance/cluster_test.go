@@ -1,0 +1,153 @@
+package endurance
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/internal/test/checker"
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
+)
+
+// auditDirEnv is the environment variable that names the directory in which each node records the
+// entries that it applies.
+const auditDirEnv = "LOCKD_AUDIT_DIR"
+
+// configureAudit makes a node record its applied entries if auditDirEnv is set.
+func configureAudit(c *lockd.Config) error {
+	dir := os.Getenv(auditDirEnv)
+	if dir == "" {
+		return nil
+	}
+	a, err := checker.OpenAuditor(filepath.Join(dir, c.Name), c.Name)
+	if err == nil {
+		c.Applied = a.Applied
+	}
+	return err
+}
+
+// startAudited starts one node for each of the hosts. The nodes record the entries that they apply.
+// checkAgreement verifies that all nodes applied the same entry at each index and reached the same
+// state.
+func startAudited(t *testing.T, hosts ...testcluster.Place) (c *testcluster.Processes, checkAgreement func()) {
+	t.Helper()
+	dir := t.TempDir()
+	for i := range hosts {
+		command := hosts[i].Command
+		if command == nil {
+			command = exec.CommandContext
+		}
+		hosts[i].Command = func(ctx context.Context, name string, args ...string) *exec.Cmd {
+			cmd := command(ctx, name, args...)
+			cmd.Env = append(os.Environ(), auditDirEnv+"="+dir)
+			return cmd
+		}
+	}
+	return testcluster.StartAt(t, hosts), func() {
+		t.Helper()
+		files, err := filepath.Glob(filepath.Join(dir, "*"))
+		if err != nil || len(files) < 2 {
+			t.Fatalf("got %d audit files and error %v, want at least 2 files", len(files), err)
+		}
+		first := map[uint64]checker.Entry{}
+		compared := 0
+		for _, file := range files {
+			a, err := checker.ReadAudit(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, e := range a.Entries {
+				want, seen := first[e.Index]
+				if !seen {
+					first[e.Index] = e
+					continue
+				}
+				compared++
+				if want.Term != e.Term || want.Hash != e.Hash || !bytes.Equal(want.Command, e.Command) {
+					t.Fatalf("%s diverges at entry %d: terms %d and %d, hashes %x and %x",
+						a.Node, e.Index, want.Term, e.Term, want.Hash, e.Hash)
+				}
+			}
+		}
+		if compared < grantsPerRound {
+			t.Fatalf("compared only %d entries, want at least one round of grants", compared)
+		}
+		t.Logf("%d entries and %d further applications of them, all with the same state", len(first), compared)
+	}
+}
+
+// fetchStatus returns the status of node i.
+func fetchStatus(ctx context.Context, c *testcluster.Processes, i int) (s lockd.NodeStatus, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet,
+		fmt.Sprintf("http://%s/status", c.Addresses(i).HTTP), nil)
+	if err != nil {
+		return s, err
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return s, err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	return s, json.NewDecoder(resp.Body).Decode(&s)
+}
+
+// waitUntil polls condition until it returns true. After 20 seconds, it fails the test with
+// message.
+func waitUntil(t *testing.T, message string, condition func() bool) {
+	t.Helper()
+	timer, tick := time.NewTimer(20*time.Second), time.NewTicker(20*time.Millisecond)
+	defer timer.Stop()
+	defer tick.Stop()
+	for !condition() {
+		select {
+		case <-tick.C:
+		case <-timer.C:
+			t.Fatal(message)
+		}
+	}
+}
+
+// awaitLeader waits until one of three nodes is the leader and returns its index.
+func awaitLeader(t *testing.T, c *testcluster.Processes) (leader int) {
+	t.Helper()
+	waitUntil(t, "timed out waiting for a leader", func() bool {
+		for leader = range 3 {
+			if s, err := fetchStatus(t.Context(), c, leader); err == nil && s.Role == "leader" {
+				return true
+			}
+		}
+		return false
+	})
+	return leader
+}
+
+// awaitCatchUp waits until node i has applied all entries that the other nodes had applied at the
+// time of the call. It returns false if the node exits first.
+func awaitCatchUp(t *testing.T, c *testcluster.Processes, i int) bool {
+	t.Helper()
+	target := uint64(0)
+	for other := range 3 {
+		if s, err := fetchStatus(t.Context(), c, other); err == nil && other != i {
+			target = max(target, s.Applied)
+		}
+	}
+	running := true
+	waitUntil(t, "timed out waiting for the node to catch up", func() bool {
+		if running = c.Running(i); !running {
+			return true
+		}
+		s, err := fetchStatus(t.Context(), c, i)
+		return err == nil && target > 0 && s.Applied >= target
+	})
+	return running
+}

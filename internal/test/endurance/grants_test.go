@@ -1,0 +1,193 @@
+package endurance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+)
+
+// grantsPerRound is the minimum number of acknowledged grants in each round of a test.
+const grantsPerRound = 400
+
+// A grantLog generates load and records the grants that the cluster has acknowledged.
+type grantLog struct {
+	mu      sync.Mutex // guards the fields below
+	held    map[string]uint64
+	leases  map[string]client.LeaseRef
+	newest  uint64 // highest acknowledged token
+	grants  int
+	paused  bool          // new grants are not recorded
+	reached chan struct{} // closed when grants reaches goal
+	goal    int
+}
+
+func newGrantLog() *grantLog {
+	return &grantLog{held: map[string]uint64{}, leases: map[string]client.LeaseRef{}}
+}
+
+// nextRound resumes recording and returns a channel that is closed after another grantsPerRound
+// grants.
+func (l *grantLog) nextRound() <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.paused, l.goal, l.reached = false, l.grants+grantsPerRound, make(chan struct{})
+	return l.reached
+}
+
+// pauseRecording ignores all grants until the next call of nextRound.
+func (l *grantLog) pauseRecording() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.paused = true
+}
+
+func (l *grantLog) newestToken() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.newest
+}
+
+// recordGrant checks that token is above floor, which is the highest token at the time of the
+// request. Unless recording is paused, it counts the grant and calls record with mu held.
+func (l *grantLog) recordGrant(floor, token uint64, record func()) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if token <= floor {
+		return fmt.Errorf("got token %d, want one above %d, which was acknowledged before the request", token, floor)
+	}
+	if l.paused {
+		return nil
+	}
+	record()
+	l.newest = max(l.newest, token)
+	if l.grants++; l.grants == l.goal {
+		close(l.reached)
+	}
+	return nil
+}
+
+func (l *grantLog) forget(name string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.held, name)
+}
+
+// runWorker acquires locks and leases with unique names until ctx is canceled. It releases every
+// third lock.
+func (l *grantLog) runWorker(ctx context.Context, c *client.Client, worker string) error {
+	for n := 0; ctx.Err() == nil; n++ {
+		name := fmt.Sprintf("%s/%d", worker, n)
+		switch err := l.step(ctx, c, name, n); {
+		case err == nil || ctx.Err() != nil:
+		case errors.Is(err, client.ErrDiskFull): // back off and continue
+			backoff := time.NewTimer(100 * time.Millisecond)
+			select {
+			case <-backoff.C:
+			case <-ctx.Done():
+			}
+		default:
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+func (l *grantLog) step(ctx context.Context, c *client.Client, name string, n int) error {
+	floor := l.newestToken()
+	if n%5 == 4 {
+		lease, err := c.AcquireLease(ctx, name, time.Hour)
+		if err != nil {
+			return err
+		}
+		return l.recordGrant(floor, lease.Token(), func() { l.leases[name] = lease.Ref() })
+	}
+	lock, err := c.Lock(ctx, name)
+	if err != nil {
+		return err
+	}
+	if err := l.recordGrant(floor, lock.Token(), func() { l.held[name] = lock.Token() }); err != nil || n%3 != 0 {
+		return err
+	}
+	l.forget(name) // the state is unknown until Unlock returns
+	return lock.Unlock(ctx)
+}
+
+// check verifies that the cluster still has every acknowledged hold and lease.
+func (l *grantLog) check(ctx context.Context, t *testing.T, c *client.Client) {
+	t.Helper()
+	l.mu.Lock()
+	var want []client.NamedToken
+	for _, name := range slices.Sorted(maps.Keys(l.held)) {
+		want = append(want, client.NamedToken{Name: name, Token: l.held[name]})
+	}
+	for _, name := range slices.Sorted(maps.Keys(l.leases)) {
+		want = append(want, client.NamedToken{Name: name, Token: l.leases[name].Token})
+	}
+	l.mu.Unlock()
+	if len(want) == 0 {
+		t.Fatal("no grants were acknowledged")
+	}
+	lost := 0
+	for batch := range slices.Chunk(want, 1000) {
+		checks, err := c.CheckTokens(ctx, batch)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, check := range checks {
+			// A worker may have released the lock during the query.
+			if check.Validity != client.TokenValid && l.isHeld(batch[i]) {
+				lost++
+				t.Errorf("%s: acknowledged token %d is %v, want valid", batch[i].Name, batch[i].Token, check.Validity)
+			}
+		}
+	}
+	t.Logf("checked %d acknowledged holds and leases, %d lost", len(want), lost)
+}
+
+func (l *grantLog) isHeld(n client.NamedToken) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.held[n.Name] == n.Token || l.leases[n.Name].Token == n.Token
+}
+
+// startWorkers runs the given number of workers, each with its own client, until stop is called.
+func (l *grantLog) startWorkers(t *testing.T, endpoints []string, workers int) (stop func()) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	for w := range workers {
+		c := newClient(t, endpoints)
+		wg.Go(func() {
+			if err := l.runWorker(ctx, c, fmt.Sprint("w", w)); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	return sync.OnceFunc(func() {
+		cancel()
+		wg.Wait()
+	})
+}
+
+// newClient returns a client whose session TTL outlasts every outage in these tests.
+func newClient(t *testing.T, endpoints []string) *client.Client {
+	t.Helper()
+	c, err := client.New(client.Config{Endpoints: endpoints, TTL: 10 * time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(t.Context()),
+			5*time.Second, errors.New("the cluster is unavailable"))
+		defer cancel()
+		_ = c.Close(ctx) // the nodes may have stopped already
+	})
+	return c
+}
