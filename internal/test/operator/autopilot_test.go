@@ -7,55 +7,56 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// detectionTime is how long a leader may take to detect that a node has failed or is back.
+// detectionTime is the maximum time for a leader to detect that a node has failed or recovered.
 const detectionTime = 5 * time.Second
 
 // checkAutopilot checks one change of the configuration. It skips changes by the operator.
-func (w *world) checkAutopilot(before, after view) {
+func (h *harness) checkAutopilot(before, after view) {
 	change := describe(before.nodes) + " -> " + describe(after.nodes)
 	for _, old := range before.nodes {
-		now, member := after.find(old.ID)
-		if !member && w.removed[old.ID] {
+		current, member := after.find(old.ID)
+		if !member && h.removed[old.ID] {
 			return
 		}
-		if m := w.machineOf(old.ID); m != nil && m.reachable() && time.Since(m.changed) > detectionTime &&
-			(!member || old.Voter && !now.Voter) {
-			w.fail("healthy node evicted", "%s: %s", m, change)
+		if m := h.machineOf(old.ID); m != nil && m.reachable() && time.Since(m.changedAt) > detectionTime &&
+			(!member || old.Voter && !current.Voter) {
+			h.fail("healthy node evicted", "%s: %s", m, change)
 		}
 	}
 	if len(before.nodes) == 0 {
 		return
 	}
-	// A larger quorum next to a dead voter makes the cluster depend on the new voter as well.
-	isDead := func(n lockd.NodeState) bool { return time.Since(w.lastHealthy[n.ID]) > detectionTime }
+	// While a voter is dead, a larger quorum makes the cluster depend on the new voter as well.
+	isDead := func(n lockd.NodeState) bool { return time.Since(h.lastHealthy[n.ID]) > detectionTime }
 	if after.quorum() > before.quorum() && slices.ContainsFunc(votersOf(after.nodes), isDead) {
-		w.fail("fault tolerance lowered", "the quorum grew while a voter is dead: %s", change)
+		h.fail("fault tolerance lowered", "the quorum grew while a voter is dead: %s", change)
 	}
-	undetected := func(m *machine) bool { return time.Since(m.changed) <= detectionTime }
-	if w.margin(after) < w.margin(before) && !slices.ContainsFunc(w.machines, undetected) {
-		w.fail("fault tolerance lowered", "from %d to %d: %s", w.margin(before), w.margin(after), change)
+	undetected := func(m *machine) bool { return time.Since(m.changedAt) <= detectionTime }
+	if h.faultTolerance(after) < h.faultTolerance(before) && !slices.ContainsFunc(h.machines, undetected) {
+		h.fail("fault tolerance lowered", "from %d to %d: %s",
+			h.faultTolerance(before), h.faultTolerance(after), change)
 	}
 }
 
 func (v view) quorum() int { return len(votersOf(v.nodes))/2 + 1 }
 
 // machineOf returns the machine whose disk belongs to a node, or nil.
-func (w *world) machineOf(id string) *machine {
-	if i := slices.IndexFunc(w.machines, func(m *machine) bool { return m.disk.id == id }); i >= 0 {
-		return w.machines[i]
+func (h *harness) machineOf(id string) *machine {
+	if i := slices.IndexFunc(h.machines, func(m *machine) bool { return m.disk.id == id }); i >= 0 {
+		return h.machines[i]
 	}
 	return nil
 }
 
-// healthyVoters counts the voters that run and are connected.
-func (w *world) healthyVoters(v view) (n int) {
+// healthyVoters counts the voters that are running and connected.
+func (h *harness) healthyVoters(v view) (n int) {
 	for _, voter := range votersOf(v.nodes) {
-		if m := w.machineOf(voter.ID); m != nil && m.reachable() {
+		if m := h.machineOf(voter.ID); m != nil && m.reachable() {
 			n++
 		}
 	}
 	return n
 }
 
-// margin returns how many more voters may fail before the quorum is lost.
-func (w *world) margin(v view) int { return w.healthyVoters(v) - v.quorum() }
+// faultTolerance returns the number of additional voters that can fail without a loss of quorum.
+func (h *harness) faultTolerance(v view) int { return h.healthyVoters(v) - v.quorum() }

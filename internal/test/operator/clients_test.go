@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	anchorLock   = "anchor" // A lease that is held from the start, and so is in every backup.
+	anchorLock   = "anchor" // Held from the start, so it is in every backup.
 	workerLock   = "job"    // The lock for which the workers compete.
 	sessionTTL   = 4 * time.Second
 	leaseTTL     = 24 * time.Hour
@@ -25,9 +25,9 @@ const (
 // clients is the state that all clients share. It is safe for concurrent use.
 type clients struct {
 	mu        sync.Mutex // Guards the fields below.
-	endpoints []string   // The operator's list.
+	endpoints []string   // The endpoints that new clients are configured with.
 	tls       *tls.Config
-	highest   uint64       // The highest token that was acknowledged.
+	maxToken  uint64       // The highest token that was acknowledged.
 	holder    *client.Lock // The latest grant of workerLock.
 	leases    int          // The number of lease names that were used.
 }
@@ -35,154 +35,161 @@ type clients struct {
 func (c *clients) highestToken() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.highest
+	return c.maxToken
 }
 
-// publishEndpoints updates the operator's list. A retired machine stays in it while it runs.
-func (w *world) publishEndpoints() {
+// publishEndpoints updates the endpoints for new clients. A retired machine stays in the list while
+// it runs.
+func (h *harness) publishEndpoints() {
 	var list []string
-	for _, m := range w.machines {
+	for _, m := range h.machines {
 		if !m.retired || m.node != nil {
 			list = append(list, m.endpoint())
 		}
 	}
-	w.clients.mu.Lock()
-	defer w.clients.mu.Unlock()
-	w.clients.endpoints = list
+	h.clients.mu.Lock()
+	defer h.clients.mu.Unlock()
+	h.clients.endpoints = list
 }
 
-// withClient runs f with a new client. If only is not empty, the client reaches no other endpoint.
-func (w *world) withClient(only string, timeout time.Duration, f func(context.Context, *client.Client) error) error {
-	w.clients.mu.Lock()
-	config := client.Config{Endpoints: w.clients.endpoints, TLS: w.clients.tls, TTL: sessionTTL, Identity: "app"}
-	w.clients.mu.Unlock()
-	if only != "" {
-		config.Endpoints = []string{only}
+// withClient runs f with a new client. If onlyEndpoint is not empty, the client can reach no
+// other endpoint.
+func (h *harness) withClient(
+	onlyEndpoint string,
+	timeout time.Duration,
+	f func(context.Context, *client.Client) error,
+) error {
+	h.clients.mu.Lock()
+	config := client.Config{Endpoints: h.clients.endpoints, TLS: h.clients.tls, TTL: sessionTTL, Identity: "app"}
+	h.clients.mu.Unlock()
+	if onlyEndpoint != "" {
+		config.Endpoints = []string{onlyEndpoint}
 	}
 	config.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-		if only != "" && address != only {
+		if onlyEndpoint != "" && address != onlyEndpoint {
 			return nil, syscall.ECONNREFUSED
 		}
-		return w.net.Host("app").Dial(ctx, address)
+		return h.net.Host("app").Dial(ctx, address)
 	}
 	c, err := client.New(config)
 	if err != nil {
 		return err
 	}
 	defer func() {
-		ctx, cancel := context.WithTimeout(w.t.Context(), probeTimeout/10)
+		ctx, cancel := context.WithTimeout(h.t.Context(), probeTimeout/10)
 		defer cancel()
 		_ = c.Close(ctx) // Close fails if the node is unavailable. The session then expires.
 	}()
-	ctx, cancel := context.WithTimeout(w.t.Context(), timeout)
+	ctx, cancel := context.WithTimeout(h.t.Context(), timeout)
 	defer cancel()
 	return f(ctx, c)
 }
 
-// checkToken records a grant. Floor is the highest token from before the request was sent.
-func (w *world) checkToken(name string, token, floor uint64) {
+// checkToken records a grant and checks that its token is above floor, which is the highest token
+// that was acknowledged before the request was sent.
+func (h *harness) checkToken(name string, token, floor uint64) {
 	if token <= floor {
-		w.fail("token decreased", "%s was granted with token %d after token %d", name, token, floor)
+		h.fail("token decreased", "%s was granted with token %d after token %d", name, token, floor)
 	}
-	w.clients.mu.Lock()
-	defer w.clients.mu.Unlock()
-	w.clients.highest = max(w.clients.highest, token)
+	h.clients.mu.Lock()
+	defer h.clients.mu.Unlock()
+	h.clients.maxToken = max(h.clients.maxToken, token)
 }
 
-func (w *world) acquireAnchor() {
+func (h *harness) acquireAnchor() {
 	var err error
-	w.await(func() {
-		err = w.withClient("", serveTimeout, func(ctx context.Context, c *client.Client) error {
+	h.await(func() {
+		err = h.withClient("", serveTimeout, func(ctx context.Context, c *client.Client) error {
 			_, err := c.AcquireLease(ctx, anchorLock, leaseTTL)
 			return err
 		})
 	})
 	if err != nil {
-		w.abort("unavailable", "the new cluster does not serve: %v", err)
+		h.abort("unavailable", "the new cluster does not serve requests: %v", err)
 	}
-	w.acked = append(w.acked, anchorLock)
+	h.acked = append(h.acked, anchorLock)
 }
 
 // acquireNew acquires a lease that has not been used before and returns its name.
-func (w *world) acquireNew(ctx context.Context, c *client.Client) (string, error) {
-	w.clients.mu.Lock()
-	w.clients.leases++
-	name, floor := fmt.Sprint("lease/", w.clients.leases), w.clients.highest
-	w.clients.mu.Unlock()
+func (h *harness) acquireNew(ctx context.Context, c *client.Client) (string, error) {
+	h.clients.mu.Lock()
+	h.clients.leases++
+	name, floor := fmt.Sprint("lease/", h.clients.leases), h.clients.maxToken
+	h.clients.mu.Unlock()
 	lease, err := c.AcquireLease(ctx, name, leaseTTL)
 	if err != nil {
 		return "", err
 	}
-	w.checkToken(name, lease.Token(), floor)
+	h.checkToken(name, lease.Token(), floor)
 	return name, nil
 }
 
-// check verifies that no endpoint grants a held lock, and that the cluster serves.
-func (w *world) check() {
-	w.publishEndpoints()
-	w.probeEndpoints()
+// check verifies that no endpoint grants a held lock, and that the cluster serves requests.
+func (h *harness) check() {
+	h.publishEndpoints()
+	h.probeEndpoints()
 	var name string
 	var err error
-	w.await(func() {
-		err = w.withClient("", serveTimeout, func(ctx context.Context, c *client.Client) (err error) {
-			name, err = w.acquireNew(ctx, c)
+	h.await(func() {
+		err = h.withClient("", serveTimeout, func(ctx context.Context, c *client.Client) (err error) {
+			name, err = h.acquireNew(ctx, c)
 			return err
 		})
 	})
 	if err != nil {
-		w.abort("unavailable", "no grant for %v with a healthy majority: %v", serveTimeout, err)
+		h.abort("unavailable", "no grant for %v with a healthy majority: %v", serveTimeout, err)
 	}
-	w.acked = append(w.acked, name)
+	h.acked = append(h.acked, name)
 }
 
 // probeEndpoints requests the anchor lease and a new lease through each running node. Every member
 // of a settled cluster must respond.
-func (w *world) probeEndpoints() {
-	machines := w.running()
+func (h *harness) probeEndpoints() {
+	machines := h.running()
 	names, errs := make([]string, len(machines)), make([]error, len(machines))
 	timeout := probeTimeout
-	if w.settled {
+	if h.settled {
 		timeout *= 5
 	}
-	w.await(func() {
+	h.await(func() {
 		var probes sync.WaitGroup
 		for i, m := range machines {
-			probes.Go(func() { names[i], errs[i] = w.probe(m.endpoint(), timeout) })
+			probes.Go(func() { names[i], errs[i] = h.probe(m.endpoint(), timeout) })
 		}
 		probes.Wait()
 	})
 	for i, m := range machines {
 		if errs[i] == nil {
-			w.acked = append(w.acked, names[i])
-		} else if w.settled && !m.retired {
-			w.fail("unavailable", "%s does not serve: %v", m, errs[i])
+			h.acked = append(h.acked, names[i])
+		} else if h.settled && !m.retired {
+			h.fail("unavailable", "%s does not serve requests: %v", m, errs[i])
 		}
 	}
 }
 
-func (w *world) probe(endpoint string, timeout time.Duration) (name string, err error) {
-	err = w.withClient(endpoint, timeout, func(ctx context.Context, c *client.Client) error {
+func (h *harness) probe(endpoint string, timeout time.Duration) (name string, err error) {
+	err = h.withClient(endpoint, timeout, func(ctx context.Context, c *client.Client) error {
 		lease, err := c.TryLease(ctx, anchorLock, leaseTTL)
 		if err == nil {
-			w.fail("conflicting grant", "%s granted the anchor lease again, with token %d", endpoint, lease.Token())
+			h.fail("conflicting grant", "%s granted the anchor lease again, with token %d", endpoint, lease.Token())
 		} else if !errors.Is(err, client.ErrNotAcquired) {
 			return err
 		}
-		name, err = w.acquireNew(ctx, c)
+		name, err = h.acquireNew(ctx, c)
 		return err
 	})
 	return name, err
 }
 
 // startWorkers starts two clients that compete for a lock during all procedures.
-func (w *world) startWorkers() (stop func()) {
-	running, cancel := context.WithCancel(w.t.Context())
+func (h *harness) startWorkers() (stop func()) {
+	running, cancel := context.WithCancel(h.t.Context())
 	var workers sync.WaitGroup
 	for range 2 {
 		workers.Go(func() {
 			for running.Err() == nil {
-				_ = w.withClient("", 3*sessionTTL, w.work) // Errors are expected during outages.
-				wait(running, time.Second)
+				_ = h.withClient("", 3*sessionTTL, h.work) // Errors are expected during outages.
+				sleepContext(running, time.Second)
 			}
 		})
 	}
@@ -193,23 +200,23 @@ func (w *world) startWorkers() (stop func()) {
 }
 
 // work acquires workerLock and holds it until ctx ends or the lock is lost.
-func (w *world) work(ctx context.Context, c *client.Client) error {
-	floor := w.clients.highestToken()
+func (h *harness) work(ctx context.Context, c *client.Client) error {
+	floor := h.clients.highestToken()
 	lock, err := c.Lock(ctx, workerLock)
 	if err != nil {
 		return err
 	}
-	w.clients.mu.Lock()
-	previous := w.clients.holder
-	w.clients.holder = lock
-	w.clients.mu.Unlock()
+	h.clients.mu.Lock()
+	previous := h.clients.holder
+	h.clients.holder = lock
+	h.clients.mu.Unlock()
 	if previous != nil {
 		floor = max(floor, previous.Token())
 		if previous.Err() == nil && lock.Err() == nil {
-			w.fail("conflicting grant", "tokens %d and %d hold the same lock", previous.Token(), lock.Token())
+			h.fail("conflicting grant", "tokens %d and %d hold the same lock", previous.Token(), lock.Token())
 		}
 	}
-	w.checkToken(workerLock, lock.Token(), floor)
+	h.checkToken(workerLock, lock.Token(), floor)
 	select {
 	case <-ctx.Done():
 	case <-lock.Context().Done():
@@ -217,7 +224,7 @@ func (w *world) work(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
-func wait(ctx context.Context, d time.Duration) {
+func sleepContext(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(d):

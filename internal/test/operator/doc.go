@@ -5,7 +5,7 @@
 // procedures must keep working. The test checks four invariants:
 //
 //   - No endpoint grants a lock that is held, and tokens never decrease.
-//   - The cluster serves while a majority of its machines has not failed.
+//   - The cluster serves requests while a majority of its machines is healthy.
 //   - Autopilot never lowers fault tolerance, and never removes or demotes a healthy node.
 //   - A successful backup contains every grant that was acknowledged before the backup started.
 //

@@ -29,8 +29,8 @@ func (v view) find(id string) (lockd.NodeState, bool) {
 	return lockd.NodeState{}, false
 }
 
-func (w *world) isMember(m *machine) bool {
-	_, ok := w.view.find(m.disk.id)
+func (h *harness) isMember(m *machine) bool {
+	_, ok := h.view.find(m.disk.id)
 	return ok
 }
 
@@ -54,17 +54,17 @@ func describe(nodes []lockd.NodeState) string {
 	return strings.Join(list, " ")
 }
 
-// sleep lets fake time pass and observes the cluster meanwhile.
-func (w *world) sleep(d time.Duration) {
+// sleep advances fake time by d while observing the cluster.
+func (h *harness) sleep(d time.Duration) {
 	for ; d > 0; d -= observePeriod {
 		time.Sleep(min(d, observePeriod))
 		synctest.Wait()
-		w.observe()
+		h.observe()
 	}
 }
 
-// await runs a blocking call and observes the cluster meanwhile. The call must not change w.
-func (w *world) await(call func()) {
+// await runs a blocking call while observing the cluster. The call must not modify h.
+func (h *harness) await(call func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -78,35 +78,35 @@ func (w *world) await(call func()) {
 			return
 		case <-tick.C:
 			synctest.Wait()
-			w.observe()
+			h.observe()
 		}
 	}
 }
 
 // observe updates the status of every node and checks any change of the configuration.
-func (w *world) observe() {
-	for _, m := range w.running() {
+func (h *harness) observe() {
+	for _, m := range h.running() {
 		if exited, err := m.node.Exited(); exited {
-			w.handleExit(m, err)
+			h.handleExit(m, err)
 		} else {
-			w.readStatus(m)
+			h.readStatus(m)
 		}
 	}
-	w.view.leader = nil
-	for _, m := range w.running() {
-		if w.isLeader(m) {
-			w.observeLeader(m)
+	h.view.leader = nil
+	for _, m := range h.running() {
+		if h.isLeader(m) {
+			h.observeLeader(m)
 		}
 	}
-	for _, m := range w.running() {
-		if w.view.leader != nil && m.status.Cluster == w.view.cluster && m.status.Applied >= w.view.commit {
-			m.disk.acked = len(w.acked)
+	for _, m := range h.running() {
+		if h.view.leader != nil && m.status.Cluster == h.view.cluster && m.status.Applied >= h.view.commit {
+			m.disk.acked = len(h.acked)
 		}
 	}
 }
 
-func (w *world) readStatus(m *machine) {
-	m.status, _ = m.node.Status(w.t.Context()) // The status is empty while the node starts or exits.
+func (h *harness) readStatus(m *machine) {
+	m.status, _ = m.node.Status(h.t.Context()) // The status is empty while the node starts or exits.
 	if m.status.ID == "" {
 		return
 	}
@@ -115,47 +115,48 @@ func (w *world) readStatus(m *machine) {
 	m.disk.admitted = m.disk.admitted || member
 	m.disk.soleVoter = self.Voter && len(votersOf(m.status.Nodes)) == 1
 	if !m.isolated {
-		w.lastHealthy[m.disk.id] = time.Now()
+		h.lastHealthy[m.disk.id] = time.Now()
 	}
 }
 
 // isLeader reports whether a machine is the latest leader of the operator's cluster.
-func (w *world) isLeader(m *machine) bool {
+func (h *harness) isLeader(m *machine) bool {
 	s := m.status
-	return s.Role == "leader" && !m.isolated && m.disk.generation == w.generation && s.Term >= w.view.term &&
-		(w.view.cluster == "" || s.Cluster == w.view.cluster)
+	return s.Role == "leader" && !m.isolated && m.disk.generation == h.generation && s.Term >= h.view.term &&
+		(h.view.cluster == "" || s.Cluster == h.view.cluster)
 }
 
-func (w *world) observeLeader(m *machine) {
-	// A joint configuration lasts one round trip, and the status does not mark it. Read past it.
-	for last := describe(w.view.nodes); last != describe(m.status.Nodes); w.readStatus(m) {
+func (h *harness) observeLeader(m *machine) {
+	// A joint configuration lasts one round trip and is not marked in the status, so poll until the
+	// configuration is stable.
+	for last := describe(h.view.nodes); last != describe(m.status.Nodes); h.readStatus(m) {
 		last = describe(m.status.Nodes)
-		time.Sleep(5*w.latency + time.Microsecond)
+		time.Sleep(5*h.latency + time.Microsecond)
 		synctest.Wait()
 	}
-	if !w.isLeader(m) {
+	if !h.isLeader(m) {
 		return
 	}
-	s, before := m.status, w.view
-	w.view = view{cluster: s.Cluster, term: s.Term, commit: max(before.commit, s.Commit), nodes: s.Nodes, leader: m}
+	s, before := m.status, h.view
+	h.view = view{cluster: s.Cluster, term: s.Term, commit: max(before.commit, s.Commit), nodes: s.Nodes, leader: m}
 	if describe(before.nodes) != describe(s.Nodes) {
-		w.trace("    leader %s has members %s", m, describe(s.Nodes))
-		w.checkAutopilot(before, w.view)
+		h.trace("    leader %s has members %s", m, describe(s.Nodes))
+		h.checkAutopilot(before, h.view)
 	}
 }
 
-// handleExit handles a node that exited by itself. Only the released manual has flags with which a
+// handleExit handles a node that exited by itself. Only the 0.2.0 manual has flags with which a
 // wiped node may exit. The operator then follows the error's advice and uses --join.
-func (w *world) handleExit(m *machine, err error) {
-	w.trace("%s exited: %v", m, err)
+func (h *harness) handleExit(m *machine, err error) {
+	h.trace("%s exited: %v", m, err)
 	m.node = nil
-	w.touch(m)
-	if !w.released || !errors.Is(err, lockd.ErrWiped) {
-		w.fail("unexpected exit", "%s: %v", m, err)
-		w.t.FailNow()
+	h.markChanged(m)
+	if !h.oldManual || !errors.Is(err, lockd.ErrWiped) {
+		h.fail("unexpected exit", "%s: %v", m, err)
+		h.t.FailNow()
 	}
 	if !m.retired {
-		m.disk = w.newDisk(false)
-		w.configure(m, false)
+		m.disk = h.newDisk(false)
+		h.configure(m, false)
 	}
 }

@@ -71,45 +71,45 @@ func runSeed(t *testing.T, seed uint64, completed *sync.Map) {
 	start := time.Now().Add(24 * time.Hour)
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(start))
-		w := &world{
+		h := &harness{
 			t: t, rand: rand.New(rand.NewPCG(seed, 0)), net: fakenet.New(), root: t.TempDir(),
 			report: &report{t: t, start: start, verbose: os.Getenv("LOCKD_TRACE") != "", failed: map[string]bool{}},
 			failed: map[int]bool{}, removed: map[string]bool{}, lastHealthy: map[string]time.Time{},
 		}
-		defer w.print()
+		defer h.print()
 		defer time.Sleep(time.Minute) // Let memberlist's last probes time out.
-		defer w.crashAll()
-		w.deploy()
-		defer w.startWorkers()()
-		w.runSteps(seed, completed)
+		defer h.crashAll()
+		h.deploy()
+		defer h.startWorkers()()
+		h.runSteps(seed, completed)
 	})
 }
 
-// world is the state of one seed. Only the goroutine of the test uses it, except for report and
+// harness is the state of one seed. Only the test's goroutine uses it, except for report and
 // clients.
-type world struct {
+type harness struct {
 	*report
 	deployment
-	t       *testing.T
-	rand    *rand.Rand
-	net     *fakenet.Network
-	root    string // The parent of all data directories and backups.
-	names   int    // The number of calls of newName.
-	clients clients
+	t         *testing.T
+	rand      *rand.Rand
+	net       *fakenet.Network
+	root      string // The parent of all data directories and backups.
+	nameCount int    // The number of calls of newName.
+	clients   clients
 
 	machines []*machine // Every machine that was ever used.
-	oldDisks []*disk    // Data directories that were lost or moved aside.
+	oldDisks []*disk    // Data directories that were replaced by wipe.
 	backups  []backup
 	acked    []string // The leases that the cluster must contain.
 
 	generation  int                  // The number of restores and recoveries so far.
 	view        view                 // The latest configuration that a leader reported.
 	removed     map[string]bool      // The IDs of the nodes that the operator removed.
-	returned    string               // The ID of the last member that came back during its replacement.
-	lastHealthy map[string]time.Time // When each node, by ID, last ran and was connected.
+	returnedID  string               // The last member that restarted during its replacement.
+	lastHealthy map[string]time.Time // The last time each node ID was running and connected.
 
-	// At most tolerance seats may fail between two calls of settle. They are always a minority, so
-	// the cluster must serve however often and in whatever way they fail.
+	// tolerance is the maximum number of seats that may fail between two calls of settle. They are
+	// always a minority, so the cluster must serve requests no matter how or how often they fail.
 	tolerance int
 	failed    map[int]bool
 	settled   bool // No machine has changed since settle.
@@ -119,85 +119,85 @@ type world struct {
 type procedure struct {
 	name   string
 	weight int
-	run    func(*world) bool // It returns false if the procedure does not apply now.
-	next   []string          // Procedures that are risky after this one, and so follow it more often.
+	run    func(*harness) bool // It returns false if the procedure does not apply now.
+	next   []string            // Risky follow-up procedures, which are chosen more often.
 }
 
 func procedures() []procedure {
-	const loseDisk, bringBack = "lose a disk", "bring back an old directory"
+	const loseDisk, startOldDisk = "lose a disk", "start an old directory"
 	const reuse, backUp = "reuse retired machines", "back up"
 	return []procedure{
-		{"restart", 2, (*world).restart, nil},
-		{"stop", 2, (*world).stopOne, nil},
-		{"isolate", 2, (*world).isolateOne, []string{backUp}},
-		{"transfer leadership", 1, (*world).transfer, nil},
-		{"power outage", 2, (*world).powerOutage, nil},
-		{loseDisk, 4, (*world).loseDisk, []string{loseDisk, bringBack}},
-		{bringBack, 3, (*world).bringBack, nil},
-		{"add", 2, (*world).add, nil},
-		{"remove", 3, (*world).remove, []string{backUp}},
-		{"replace", 3, (*world).replace, []string{loseDisk, bringBack}},
-		{"move", 2, (*world).move, []string{reuse}},
-		{reuse, 2, (*world).reuseRetired, nil},
-		{backUp, 3, (*world).backUpAny, nil},
-		{"restore", 2, (*world).restore, []string{bringBack}},
-		{"recover", 2, (*world).recoverCluster, []string{loseDisk}},
-		{"enable a gossip key", 1, (*world).enableGossipKey, nil},
-		{"enable TLS", 1, (*world).enableTLS, nil},
+		{"restart", 2, (*harness).restart, nil},
+		{"stop", 2, (*harness).stopOne, nil},
+		{"isolate", 2, (*harness).isolateOne, []string{backUp}},
+		{"transfer leadership", 1, (*harness).transfer, nil},
+		{"power outage", 2, (*harness).powerOutage, nil},
+		{loseDisk, 4, (*harness).loseDisk, []string{loseDisk, startOldDisk}},
+		{startOldDisk, 3, (*harness).startOldDisk, nil},
+		{"add", 2, (*harness).add, nil},
+		{"remove", 3, (*harness).remove, []string{backUp}},
+		{"replace", 3, (*harness).replace, []string{loseDisk, startOldDisk}},
+		{"move", 2, (*harness).move, []string{reuse}},
+		{reuse, 2, (*harness).reuseRetired, nil},
+		{backUp, 3, (*harness).backUpAny, nil},
+		{"restore", 2, (*harness).restore, []string{startOldDisk}},
+		{"recover", 2, (*harness).recoverCluster, []string{loseDisk}},
+		{"enable a gossip key", 1, (*harness).enableGossipKey, nil},
+		{"enable TLS", 1, (*harness).enableTLS, nil},
 	}
 }
 
 // runSteps runs random procedures. Each seed has its own weights, so some seeds repeat a few
 // procedures many times.
-func (w *world) runSteps(seed uint64, completed *sync.Map) {
+func (h *harness) runSteps(seed uint64, completed *sync.Map) {
 	var choices []procedure
 	for _, p := range procedures() {
-		for range p.weight * oneOf(w.rand, 1, 1, 4) {
+		for range p.weight * oneOf(h.rand, 1, 1, 4) {
 			choices = append(choices, p)
 		}
 	}
 	var p procedure
 	for step := range uint64(stepsPerSeed) {
 		// Retries depend on the schedule. A stream per step keeps them from changing later steps.
-		w.rand = rand.New(rand.NewPCG(seed, step+1))
-		p = w.runStep(choices, p.next)
-		w.check()
+		h.rand = rand.New(rand.NewPCG(seed, step+1))
+		p = h.runStep(choices, p.next)
+		h.check()
 		completed.Store(p.name, true)
-		w.trace("-- step %d done: %s", step+1, p.name)
-		if w.chance(4) {
-			w.settle()
+		h.trace("-- step %d done: %s", step+1, p.name)
+		if h.chance(4) {
+			h.settle()
 		} else {
-			w.pause()
+			h.pause()
 		}
 	}
-	w.settle()
-	w.check()
+	h.settle()
+	h.check()
 }
 
 // runStep runs one procedure that applies now. It often selects one of the preferred ones.
-func (w *world) runStep(choices []procedure, preferred []string) procedure {
-	p := oneOf(w.rand, choices...)
-	if len(preferred) > 0 && w.chance(2) {
-		name := oneOf(w.rand, preferred...)
+func (h *harness) runStep(choices []procedure, preferred []string) procedure {
+	p := oneOf(h.rand, choices...)
+	if len(preferred) > 0 && h.chance(2) {
+		name := oneOf(h.rand, preferred...)
 		p = choices[slices.IndexFunc(choices, func(p procedure) bool { return p.name == name })]
 	}
-	for !p.run(w) {
-		p = oneOf(w.rand, choices...)
+	for !p.run(h) {
+		p = oneOf(h.rand, choices...)
 	}
 	return p
 }
 
-// pause lets autopilot work for a random time. The durations cluster around its deadlines.
-func (w *world) pause() {
-	base := oneOf(w.rand, 0, 0, 2*time.Second, stableTime-time.Second, stableTime+2*time.Second, replaceAfter)
-	w.sleep(base + w.upTo(2*time.Second))
+// pause lets autopilot work for a random time. The durations are concentrated near its deadlines.
+func (h *harness) pause() {
+	base := oneOf(h.rand, 0, 0, 2*time.Second, stableTime-time.Second, stableTime+2*time.Second, replaceAfter)
+	h.sleep(base + h.upTo(2*time.Second))
 }
 
 // chance returns true once in n calls on average.
-func (w *world) chance(n int) bool { return w.rand.IntN(n) == 0 }
+func (h *harness) chance(n int) bool { return h.rand.IntN(n) == 0 }
 
-func (w *world) upTo(d time.Duration) time.Duration {
-	return time.Millisecond + time.Duration(w.rand.Int64N(int64(d))).Truncate(time.Millisecond)
+func (h *harness) upTo(d time.Duration) time.Duration {
+	return time.Millisecond + time.Duration(h.rand.Int64N(int64(d))).Truncate(time.Millisecond)
 }
 
 func oneOf[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
@@ -248,13 +248,13 @@ func (r *report) print() {
 
 // abort reports a failure after which the seed cannot continue. It probes the endpoints first,
 // because a second cluster is a likely cause.
-func (w *world) abort(kind, format string, args ...any) {
-	w.fail(kind, format, args...)
-	for _, m := range w.running() {
+func (h *harness) abort(kind, format string, args ...any) {
+	h.fail(kind, format, args...)
+	for _, m := range h.running() {
 		s := m.status
-		w.trace("%s: %s in cluster %.8s, leader %q, members %s %s",
+		h.trace("%s: %s in cluster %.8s, leader %q, members %s %s",
 			m, s.Role, s.Cluster, s.Leader, describe(s.Nodes), s.Waits)
 	}
-	w.probeEndpoints()
-	w.t.FailNow()
+	h.probeEndpoints()
+	h.t.FailNow()
 }

@@ -19,28 +19,28 @@ const (
 
 // enableTLS enables TLS with three rolling restarts. The clients switch to TLS after the first.
 // Handshakes double the cost of a seed, so the procedure is usually skipped.
-func (w *world) enableTLS() bool {
-	if w.tls != tlsOff || w.released || !w.chance(3) {
+func (h *harness) enableTLS() bool {
+	if h.tls != tlsOff || h.oldManual || !h.chance(3) {
 		return false
 	}
-	w.settle()
-	for w.tls < tlsRequire {
-		w.tls++
-		w.rollingRestart("enable TLS", func(m *machine) { m.flags.tls = w.tls })
-		config := testcluster.BubbleTLS(w.t)
-		w.clients.mu.Lock()
-		w.clients.tls = config
-		w.clients.mu.Unlock()
+	h.settle()
+	for h.tls < tlsRequire {
+		h.tls++
+		h.rollingRestart("enable TLS", func(m *machine) { m.flags.tls = h.tls })
+		config := testcluster.BubbleTLS(h.t)
+		h.clients.mu.Lock()
+		h.clients.tls = config
+		h.clients.mu.Unlock()
 	}
 	return true
 }
 
 // applyTLS adds the TLS settings of a machine to c.
-func (w *world) applyTLS(c *lockd.Config, m *machine) {
+func (h *harness) applyTLS(c *lockd.Config, m *machine) {
 	if m.flags.tls == tlsOff {
 		return
 	}
-	config := testcluster.BubbleTLS(w.t)
+	config := testcluster.BubbleTLS(h.t)
 	config.ClientAuth = tls.RequireAnyClientCert
 	c.ClientTLS, c.RaftTLS, c.PeerTLS = config, config, config
 	c.TLSMode = map[tlsStage]lockd.TLSMode{
