@@ -14,34 +14,35 @@ import (
 	"github.com/lockd/lockd/internal/security/tlsmux"
 )
 
-// accept serves connections until the listener is closed. That there are too few descriptors passes.
+// accept serves incoming connections until the listener is closed. Other errors, such as running
+// out of file descriptors, are treated as temporary.
 func (s *Server) accept(ctx context.Context) error {
-	pause := linkPauseMin
+	backoff := minBackoff
 	for {
-		c, err := s.o.Listener.Accept()
+		c, err := s.opts.Listener.Accept()
 		switch {
 		case err == nil:
-			pause = linkPauseMin
-			s.take(ctx, c)
+			backoff = minBackoff
+			s.startConn(ctx, c)
 		case ctx.Err() != nil:
-			return nil //nolint:nilerr // the listener was closed for that
+			return nil //nolint:nilerr // canceling ctx closes the listener
 		case s.draining.Load():
 			<-ctx.Done()
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			return err
 		default:
-			s.o.Logger.Warn("a connection could not be accepted", "error", err)
-			if !rest(ctx, pause) {
+			s.opts.Logger.Warn("failed to accept connection", "error", err)
+			if !sleep(ctx, backoff) {
 				return nil
 			}
-			pause = min(2*pause, time.Second)
+			backoff = min(2*backoff, time.Second)
 		}
 	}
 }
 
-// rest waits, and reports false if ctx has ended.
-func rest(ctx context.Context, d time.Duration) bool {
+// sleep waits for d. It returns false if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -52,13 +53,14 @@ func rest(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// take serves a connection once there is a place for it. Those behind it wait in the listener, in their order.
-func (s *Server) take(ctx context.Context, c net.Conn) {
-	if _, within := c.(*inside); s.o.TLS != nil && !within {
-		c = tls.Server(&hasBegun{Conn: c}, s.o.TLS)
+// startConn waits for an admission slot, and then serves c in a new goroutine. While it waits,
+// newer connections stay in the listener's backlog.
+func (s *Server) startConn(ctx context.Context, c net.Conn) {
+	if _, inProcess := c.(*inProcessConn); s.opts.TLS != nil && !inProcess {
+		c = tls.Server(&peekConn{Conn: c}, s.opts.TLS)
 	}
 	stream := conn.NewStream(c, s.workers, &s.clientLimits, s.buffers)
-	if !s.enter(ctx, stream) {
+	if !s.waitForSlot(ctx, stream) {
 		stream.Close()
 		return
 	}
@@ -68,23 +70,24 @@ func (s *Server) take(ctx context.Context, c net.Conn) {
 	if s.draining.Load() {
 		stream.Shutdown(conn.NewCloseError(wire.ShuttingDown, "the node is shutting down"))
 	}
-	s.count()
-	s.wg.Go(func() { s.serve(ctx, stream) })
+	s.reportConnections()
+	s.wg.Go(func() { s.serveConn(ctx, stream) })
 }
 
-// enter waits until there is a place for a connection. It reports false if ctx has ended.
-func (s *Server) enter(ctx context.Context, stream *conn.Stream) bool {
+// waitForSlot blocks until the connection is admitted. It returns false if ctx is done first.
+func (s *Server) waitForSlot(ctx context.Context, stream *conn.Stream) bool {
 	for {
-		replaced, wait := s.admission.Enter(stream, time.Now())
-		if replaced != nil {
-			replaced.Abort(conn.NewCloseError(wire.TooSlow, "no Hello within "+admission.HelloGrace.String()+", while others waited to say theirs"))
+		evicted, wait := s.admission.Enter(stream, time.Now())
+		if evicted != nil {
+			evicted.Abort(conn.NewCloseError(wire.TooSlow,
+				"no Hello within "+admission.HelloGrace.String()+", and newer connections are waiting"))
 		}
 		if wait <= 0 {
 			return true
 		}
 		timer := time.NewTimer(wait)
 		select {
-		case <-s.freed:
+		case <-s.slotFreed:
 		case <-timer.C:
 		case <-ctx.Done():
 		}
@@ -95,35 +98,35 @@ func (s *Server) enter(ctx context.Context, stream *conn.Stream) bool {
 	}
 }
 
-// serve greets a connection, serves it and sees it out.
-func (s *Server) serve(ctx context.Context, stream *conn.Stream) {
-	err := s.welcome(ctx, stream)
-	var p *conn.CloseError
+// serveConn runs a connection from its handshake until it is closed.
+func (s *Server) serveConn(ctx context.Context, stream *conn.Stream) {
+	err := s.handleConn(ctx, stream)
+	var closeErr *conn.CloseError
 	switch {
-	case errors.As(err, &p):
+	case errors.As(err, &closeErr):
 	case errors.Is(err, wire.ErrOutOfStep):
-		p = conn.NewCloseError(wire.OutOfStep, err.Error())
+		closeErr = conn.NewCloseError(wire.OutOfStep, err.Error())
 	}
 	switch {
-	case p != nil:
-		stream.Shutdown(p)
+	case closeErr != nil:
+		stream.Shutdown(closeErr)
 	case !errors.Is(err, conn.ErrClosing):
 		stream.Close()
 	}
-	if p = stream.CloseReason(); p != nil {
-		err = p
-		s.goodbye(p.Code)
+	if closeErr = stream.CloseReason(); closeErr != nil {
+		err = closeErr
+		s.reportGoodbye(closeErr.Code)
 	}
-	s.o.Logger.Debug("a connection is over", "peer", stream.NetConn().RemoteAddr().String(), "reason", err)
+	s.opts.Logger.Debug("connection closed", "peer", stream.NetConn().RemoteAddr().String(), "reason", err)
 	stream.Linger()
-	s.forget(stream)
-	s.count()
-	s.calm()
+	s.removeStream(stream)
+	s.reportConnections()
+	s.notifyDrain()
 }
 
-func (s *Server) forget(stream *conn.Stream) {
+func (s *Server) removeStream(stream *conn.Stream) {
 	s.admission.Leave(stream)
-	signal(s.freed)
+	signal(s.slotFreed)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.streams, stream)
@@ -133,7 +136,7 @@ func (s *Server) forget(stream *conn.Stream) {
 func limitSendBuffer(c net.Conn) {
 	const sendBufferBytes = 256 << 10
 	c = conn.Unwrap(c)
-	if wrapper, ok := c.(*hasBegun); ok {
+	if wrapper, ok := c.(*peekConn); ok {
 		c = wrapper.Conn
 	}
 	if socket, ok := c.(interface{ SetWriteBuffer(bytes int) error }); ok {
@@ -141,65 +144,67 @@ func limitSendBuffer(c net.Conn) {
 	}
 }
 
-// hasBegun is a connection beneath TLS. It knows whether its peer has begun to speak.
-type hasBegun struct {
+// peekConn is a connection that can wait for its first byte without consuming it.
+type peekConn struct {
 	net.Conn
-	first []byte
+	peeked []byte
 }
 
-// await blocks until the first byte is there, or the deadline of the connection.
-func (c *hasBegun) await() error {
+// peek blocks until the first byte arrives or the read deadline expires.
+func (c *peekConn) peek() error {
 	b := make([]byte, 1)
 	n, err := c.Conn.Read(b)
-	c.first = b[:n]
+	c.peeked = b[:n]
 	return err
 }
 
 // Read implements [io.Reader].
-func (c *hasBegun) Read(p []byte) (int, error) {
-	if len(c.first) == 0 {
-		return c.Conn.Read(p)
+func (c *peekConn) Read(closeErr []byte) (int, error) {
+	if len(c.peeked) == 0 {
+		return c.Conn.Read(closeErr)
 	}
-	n := copy(p, c.first)
-	c.first = c.first[n:]
+	n := copy(closeErr, c.peeked)
+	c.peeked = c.peeked[n:]
 	return n, nil
 }
 
-// secure performs the TLS handshake, if the connection uses TLS.
-func (s *Server) secure(ctx context.Context, stream *conn.Stream) error {
+// startTLS performs the TLS handshake, if the connection uses TLS.
+func (s *Server) startTLS(ctx context.Context, stream *conn.Stream) error {
 	switch c := stream.NetConn().(type) {
 	case *tlsmux.Conn:
-		secured, err := c.Detect()
-		if secured != nil {
-			err = s.handshake(ctx, stream, secured)
+		tlsConn, err := c.Detect()
+		if tlsConn != nil {
+			err = s.handshakeTLS(ctx, stream, tlsConn)
 		}
 		if err == nil {
 			c.Track()
 		}
 		return err
 	case *tls.Conn:
-		if raw, ok := c.NetConn().(*hasBegun); ok {
-			if err := raw.await(); err != nil {
+		if raw, ok := c.NetConn().(*peekConn); ok {
+			if err := raw.peek(); err != nil {
 				return err
 			}
-			return s.handshake(ctx, stream, c)
+			return s.handshakeTLS(ctx, stream, c)
 		}
 	}
 	return nil
 }
 
-// handshake runs a TLS handshake whose first byte has arrived. The number of concurrent handshakes
-// is limited to about one second of work, and the others wait in arrival order. Without the limit,
-// all clients of a burst would time out.
-func (s *Server) handshake(ctx context.Context, stream *conn.Stream, secured *tls.Conn) error {
+// handshakeTLS runs a TLS handshake whose first byte has arrived. The number of concurrent
+// handshakes is limited to about one second of work, and additional ones wait in arrival order.
+// Without the limit, all clients of a burst would time out.
+func (s *Server) handshakeTLS(ctx context.Context, stream *conn.Stream, tlsConn *tls.Conn) error {
 	select {
 	case s.handshakes <- struct{}{}:
-		leave := sync.OnceFunc(func() { <-s.handshakes })
-		defer leave()
-		defer time.AfterFunc(admission.HelloGrace, leave).Stop() // a peer that is slow keeps nobody else waiting
+		release := sync.OnceFunc(func() { <-s.handshakes })
+		defer release()
+		// Release the semaphore early if the peer is slow, so that it cannot block other
+		// handshakes.
+		defer time.AfterFunc(admission.HelloGrace, release).Stop()
 	case <-stream.Done():
 		return conn.ErrClosing
 	}
-	_ = stream.NetConn().SetDeadline(time.Now().Add(s.o.Limits.HelloTimeout)) // of a closed connection: reading tells
-	return secured.HandshakeContext(ctx)
+	_ = stream.NetConn().SetDeadline(time.Now().Add(s.opts.Limits.HelloTimeout))
+	return tlsConn.HandshakeContext(ctx)
 }

@@ -14,28 +14,31 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// visitor is who a client is, by the rules of this node.
-type visitor struct {
-	proof access.Proof                    // as it was shown in the beginning
-	rules *access.Rules                   // by which who was found; nil: none are in force. It belongs to the goroutine that reads
-	who   atomic.Pointer[access.Identity] // nil: no rules are in force
+// principal holds a client's credentials, and its identity under this node's access rules.
+type principal struct {
+	auth access.Proof // credentials from the handshake
+	// rules are the access rules under which the identity was resolved, or nil if access control is
+	// off. Only the connection's reader uses this field.
+	rules    *access.Rules
+	identity atomic.Pointer[access.Identity] // nil if access control is off
 }
 
-// prove notes what a client has shown to be known.
-func (v *visitor) prove(stream *conn.Stream, hello *wire.Hello) {
+// setAuthInfo records the credential and the certificate names that the client presented.
+func (p *principal) setAuthInfo(stream *conn.Stream, hello *wire.Hello) {
 	if len(hello.Credential) > 0 {
 		hash := access.HashOf(hello.Credential)
-		v.proof.Credential = &hash
+		p.auth.Credential = &hash
 	}
 	switch c := stream.NetConn().(type) {
 	case interface{ ConnectionState() tls.ConnectionState }:
-		v.proof.Names = NamesOf(c.ConnectionState().VerifiedChains)
-	case *inside:
-		v.proof.Names = c.names
+		p.auth.Names = NamesOf(c.ConnectionState().VerifiedChains)
+	case *inProcessConn:
+		p.auth.Names = c.certNames
 	}
 }
 
-// NamesOf returns the names in a certificate that was verified, the most telling first.
+// CertNames returns the names in the leaf certificate of the first verified chain, in order of
+// precedence: URIs, DNS names, email addresses and the common name.
 func NamesOf(verified [][]*x509.Certificate) (names []string) {
 	if len(verified) == 0 || len(verified[0]) == 0 {
 		return nil
@@ -51,168 +54,177 @@ func NamesOf(verified [][]*x509.Certificate) (names []string) {
 	return names
 }
 
-// identify returns who the client is by the rules in force; rules is nil if there are none.
-func (v *visitor) identify(s *Server) (rules *access.Rules, err error) {
-	if s.o.Access == nil {
+// identify updates the client's identity if the access rules have changed. It returns the current
+// rules, or nil if access control is off.
+func (p *principal) identify(s *Server) (rules *access.Rules, err error) {
+	if s.opts.Access == nil {
 		return nil, nil
 	}
-	if rules = s.o.Access(); rules != v.rules {
-		who, err := rules.Identify(v.proof)
+	if rules = s.opts.Access(); rules != p.rules {
+		identity, err := rules.Identify(p.auth)
 		if err != nil {
 			return nil, err
 		}
-		v.who.Store(who)
-		v.rules = rules
+		p.identity.Store(identity)
+		p.rules = rules
 	}
 	return rules, nil
 }
 
-// namesIn returns the lock names or prefixes in a request whose first name is first.
-func namesIn(m wire.Message, first string) []string {
+// requestNames returns the lock names or prefixes in m. The caller passes the first of them.
+func requestNames(m wire.Message, firstName string) []string {
 	if names := requestTypes[m.Type()].names; names != nil {
 		return names(m)
 	}
-	return []string{first}
+	return []string{firstName}
 }
 
-// allows checks the names in a request against the rules, and returns a rejection or nil. First is
-// the first name in the request. The other names of a hold are checked by authorize.
-func (c *client) allows(m wire.Message, first string) *verdict {
+// checkAccess checks the names in a request against the access rules, and returns a rejection or
+// nil. If the request refers to a hold, authorize checks the hold's other names.
+func (c *client) checkAccess(m wire.Message, firstName string) *result {
 	rules, err := c.identify(c.server)
 	if err != nil {
-		return refusal(wire.Unauthenticated, 0, err.Error())
+		return rejection(wire.Unauthenticated, 0, err.Error())
 	}
 	if rules == nil {
 		return nil
 	}
-	need := requestTypes[m.Type()].permission
-	if need.scope == noLocks {
+	perm := requestTypes[m.Type()].permission
+	if perm.scope == noLocks {
 		return nil
 	}
-	if need.verb == "" { // fail closed if the type has no row
-		need.verb = access.Admin
+	if perm.verb == "" { // fail closed if the type has no row
+		perm.verb = access.Admin
 	}
-	who := c.who.Load()
-	names := namesIn(m, first)
-	if need.scope == anyLock || len(names) == 0 {
-		if !who.Somewhere(need.verb) {
-			return forbidden(who, need.verb, "")
+	identity := c.identity.Load()
+	names := requestNames(m, firstName)
+	if perm.scope == anyLock || len(names) == 0 {
+		if !identity.Somewhere(perm.verb) {
+			return accessDenied(identity, perm.verb, "")
 		}
 		names = nil
 	}
 	for _, name := range names {
-		if _, ok := who.May(need.verb, name); !ok {
-			return forbidden(who, need.verb, name)
+		if _, ok := identity.May(perm.verb, name); !ok {
+			return accessDenied(identity, perm.verb, name)
 		}
 	}
 	if open, ok := m.(*wire.Open); ok && open.Session != open.Session.Private() {
-		return refusal(wire.Forbidden, 0, "others could read the id of this session, and use it; update the client")
+		return rejection(wire.Forbidden, 0,
+			"session ID is not private, so other clients could use the session; update the client")
 	}
 	return nil
 }
 
-// forbidden is the verdict on what no rule allows. It tells what is allowed, so that a wrong name shows.
-func forbidden(who *access.Identity, v access.Verb, name string) *verdict {
+// accessDenied returns the rejection for a request that no rule allows. The message lists the
+// identity's permissions, which helps to spot a mistyped name.
+func accessDenied(identity *access.Identity, verb access.Verb, name string) *result {
 	code := wire.Forbidden
-	if who.Name == access.Anonymous {
+	if identity.Name == access.Anonymous {
 		code = wire.Unauthenticated
 	}
-	return refusal(code, 0, who.Refusal(v, name))
+	return rejection(code, 0, identity.Refusal(verb, name))
 }
 
-// AccessChanged tells that Options.Access returns other rules than before. They hold for every request from here on, on open connections too.
+// AccessChanged must be called when Options.Access starts to return new rules. The rules apply to
+// all later requests, including those on open connections.
 func (s *Server) AccessChanged() {
 	s.mu.Lock()
 	clients := slices.Collect(maps.Keys(s.clients))
 	s.mu.Unlock()
 	for _, c := range clients {
-		c.obey()
+		c.recheckAccess()
 	}
 }
 
-// obey ends the connection of a client whom the rules do not know any more, or who watches or waits for what they do not allow any more. Whoever waits asks
-// again over the next connection, is refused, and cancels its wait.
-func (c *client) obey() {
-	who, err := c.server.o.Access().Identify(c.proof)
+// recheckAccess closes the connection if the current rules no longer recognize the client, or no
+// longer allow its watch or one of its waits. A waiting client then retries on a new connection, is
+// rejected, and cancels its wait.
+func (c *client) recheckAccess() {
+	identity, err := c.server.opts.Access().Identify(c.auth)
 	if err != nil {
 		c.Shutdown(conn.NewCloseError(wire.Unauthenticated, err.Error()))
 		return
 	}
-	c.who.Store(who) // also of a client that asks for nothing and is told of its leases
-	c.server.quotas.Reassign(&c.quota, who)
+	// Update the identity now, because even an idle client receives lease events.
+	c.identity.Store(identity)
+	c.server.quotas.Reassign(&c.quota, identity)
 	if w := c.watcher.Load(); w != nil {
-		if _, ok := who.May(access.Watch, w.Name()); !ok {
-			c.Shutdown(conn.NewCloseError(wire.Forbidden, fmt.Sprintf("%s may not watch %q any more", who.Name, w.Name())))
+		if _, ok := identity.May(access.Watch, w.Name()); !ok {
+			c.Shutdown(conn.NewCloseError(wire.Forbidden,
+				fmt.Sprintf("%s is no longer allowed to watch %q", identity.Name, w.Name())))
 		}
 	}
-	if name, ok := c.waitsAgainst(who); ok {
-		c.Shutdown(conn.NewCloseError(wire.Forbidden, fmt.Sprintf("%s may not hold %q any more", who.Name, name)))
+	if name, ok := c.forbiddenWait(identity); ok {
+		c.Shutdown(conn.NewCloseError(wire.Forbidden,
+			fmt.Sprintf("%s is no longer allowed to hold %q", identity.Name, name)))
 	}
 }
 
-// waitsAgainst returns a lock that a session of the client waits for, and may not hold.
-func (c *client) waitsAgainst(who *access.Identity) (forbidden string, found bool) {
+// forbiddenWait returns a lock that the identity may not hold, but that one of the client's
+// sessions is waiting for.
+func (c *client) forbiddenWait(identity *access.Identity) (lock string, found bool) {
 	sessions := c.server.subscriptions.sessions(c)
-	c.server.o.State.View(func(t *locktable.Table) {
+	c.server.opts.State.View(func(t *locktable.Table) {
 		for _, id := range sessions {
 			for name := range t.WaitsOf(id) {
-				if _, ok := who.May(access.Hold, name); !ok {
-					forbidden, found = name, true
+				if _, ok := identity.May(access.Hold, name); !ok {
+					lock, found = name, true
 					return
 				}
 			}
 		}
 	})
-	return forbidden, found
+	return lock, found
 }
 
-// sees reports whether the client may know of a lock.
-func (c *client) sees(name string) bool {
-	who := c.who.Load()
-	return who == nil || maySee(who, name)
+// canSee reports whether the client has permission to see the named lock.
+func (c *client) canSee(name string) bool {
+	identity := c.identity.Load()
+	return identity == nil || maySee(identity, name)
 }
 
-func maySee(who *access.Identity, name string) bool {
-	_, ok := who.May(access.See, name)
+func maySee(identity *access.Identity, name string) bool {
+	_, ok := identity.May(access.See, name)
 	return ok
 }
 
-// hideCycle leaves the steps of a deadlock, and takes out of them what the client may not know.
-func (c *client) hideCycle(cycle []wire.Waits) {
+// redactCycle clears the name and metadata of each deadlock step whose lock the client may not see.
+func (c *client) redactCycle(cycle []wire.Waits) {
 	for i := range cycle {
-		if !c.sees(cycle[i].Name) {
+		if !c.canSee(cycle[i].Name) {
 			cycle[i].Name, cycle[i].Metadata = "", nil
 		}
 	}
 }
 
-// seesAll reports whether who asks may read of every lock.
-func (q *query) seesAll() bool { return q.who == nil || maySee(q.who, "") }
+// canSeeAll reports whether the caller has permission to see every lock.
+func (q *query) canSeeAll() bool { return q.identity == nil || maySee(q.identity, "") }
 
-// seen returns those of the names that who asks may know.
-func (q *query) seen(names []string) []string {
-	if q.who == nil {
+// visibleNames returns the subset of names that the caller may see.
+func (q *query) visibleNames(names []string) []string {
+	if q.identity == nil {
 		return names
 	}
-	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !maySee(q.who, name) })
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !maySee(q.identity, name) })
 }
 
-// hide removes the names that the caller may not see from a lock's holders and waiters. A lease ID
-// allows releasing the lease, so it is replaced by its fingerprint unless the caller may break
-// every name of the lease.
-func (q *query) hide(l *wire.Lock) {
-	if q.who == nil {
+// redactLock removes the names that the caller may not see from a lock's holders and waiters. A
+// lease ID allows releasing the lease, so it is replaced by its fingerprint unless the caller may
+// break every name of the lease.
+func (q *query) redactLock(l *wire.Lock) {
+	if q.identity == nil {
 		return
 	}
 	for i := range l.Holders {
 		h := &l.Holders[i]
-		breaks := mayAll(q.who, access.Break, h.Names...)
-		h.Names = q.seen(h.Names)
-		if !breaks && h.Lease != (wire.ID{}) {
+		mayBreak := mayAll(q.identity, access.Break, h.Names...)
+		h.Names = q.visibleNames(h.Names)
+		if !mayBreak && h.Lease != (wire.ID{}) {
 			h.Lease = h.Lease.Fingerprint()
 		}
 	}
 	for i := range l.Waiters {
-		l.Waiters[i].Names = q.seen(l.Waiters[i].Names)
+		l.Waiters[i].Names = q.visibleNames(l.Waiters[i].Names)
 	}
 }

@@ -12,161 +12,165 @@ import (
 	"github.com/lockd/lockd/internal/test/frames"
 )
 
-func placesFor(clients int) func(*server.Options) {
+func withConnLimit(clients int) func(*server.Options) {
 	return func(o *server.Options) { o.Limits.Connections = clients }
 }
 
-// A leader whose places are all taken by clients still serves the other nodes, and through them the clients of those.
-func TestClientsKeepNoNodeOut(t *testing.T) {
+// TestFullLeaderAcceptsNodes checks that a leader at its client limit still accepts links from
+// other nodes, so that their clients are served.
+func TestFullLeaderAcceptsNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const most = 8
-		w := newWorld(t, 2, placesFor(most))
-		w.net.Cut("n1", "n2")
-		for range most {
-			w.connect(0)
+		const maxClients = 8
+		cluster := newTestCluster(t, 2, withConnLimit(maxClients))
+		cluster.net.Cut("n1", "n2")
+		for range maxClients {
+			cluster.connect(0)
 		}
-		for range 100 { // they say nothing
-			w.dial(0)
+		for range 100 { // these never send a Hello
+			cluster.dial(0)
 		}
-		w.net.Reset("n2") // its link to the leader has to be made anew
-		synctest.Wait()   // otherwise n2 can forward a request before it detects the reset
-		w.net.Heal("n1", "n2")
-		c := w.connect(1)
-		life := c.open(1)
-		c.want(c.acquire(life, 1, 0, "a"), wire.Granted)
+		cluster.net.Reset("n2") // forces n2 to reconnect to the leader
+		synctest.Wait()         // otherwise n2 can forward a request before it detects the reset
+		cluster.net.Heal("n1", "n2")
+		c := cluster.connect(1)
+		ref := c.openSession(1)
+		c.call(c.newAcquire(ref, 1, 0, "a"), wire.Granted)
 	})
 }
 
-// visit connects as one that will have no session.
-func (w *world) visit() *client {
-	w.t.Helper()
-	c, h := w.dial(0), hello()
+// connectReadOnly connects to the first node as a client that needs no session.
+func (cluster *testCluster) connectReadOnly() *testClient {
+	cluster.t.Helper()
+	c, h := cluster.dial(0), hello()
 	h.Visitor = true
 	c.send(h)
-	next[*wire.Welcome](c)
+	expect[*wire.Welcome](c)
 	return c
 }
 
-// Beyond the limit a client is told so at once, so that it goes to another node. Who only looks is served. A guest takes the place of a client
-// that has left.
-func TestClientsBeyondTheLimit(t *testing.T) {
+// TestConnectionLimit checks that clients beyond the limit are rejected immediately, that read-only
+// clients are still served, and that a read-only client is promoted when a slot becomes free.
+func TestConnectionLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const most, guests = 3, 32
-		w := newWorld(t, 1, placesFor(most))
-		clients := []*client{w.connect(0), w.connect(0), w.connect(0)}
-		life := clients[0].open(1)
-		clients[0].want(clients[0].acquire(life, 1, 0, "a"), wire.Granted)
+		const maxClients, maxReadOnly = 3, 32
+		cluster := newTestCluster(t, 1, withConnLimit(maxClients))
+		clients := []*testClient{cluster.connect(0), cluster.connect(0), cluster.connect(0)}
+		ref := clients[0].openSession(1)
+		clients[0].call(clients[0].newAcquire(ref, 1, 0, "a"), wire.Granted)
 
-		operator := w.visit()
-		operator.send(&wire.List{ID: operator.next(), Most: 10})
-		if r := next[*wire.ListReply](operator); len(r.Locks) != 1 {
-			t.Errorf("the operator sees %+v", r.Locks)
+		operator := cluster.connectReadOnly()
+		operator.send(&wire.List{ID: operator.nextID(), Most: 10})
+		if r := expect[*wire.ListReply](operator); len(r.Locks) != 1 {
+			t.Errorf("got locks %+v, want 1 lock", r.Locks)
 		}
-		other := w.visit()
-		other.send(&wire.Open{ID: other.next(), Session: wire.ID{2}, TTL: time.Second})
-		if f := other.failure(); f.Code != wire.Overloaded || !f.Known || f.Text == "" {
-			t.Errorf("%+v", f)
+		other := cluster.connectReadOnly()
+		other.send(&wire.Open{ID: other.nextID(), Session: wire.ID{2}, TTL: time.Second})
+		if f := other.expectFailure(); f.Code != wire.Overloaded || !f.Known || f.Text == "" {
+			t.Errorf("got %+v, want a definite Overloaded", f)
 		}
-		other.over(wire.Overloaded)
-		late := w.visit()
-		late.send(&wire.KeepAlive{Life: life, Number: 1})
-		late.over(wire.Overloaded)
+		other.expectGoodbye(wire.Overloaded)
+		late := cluster.connectReadOnly()
+		late.send(&wire.KeepAlive{Life: ref, Number: 1})
+		late.expectGoodbye(wire.Overloaded)
 
-		time.Sleep(2 * time.Second) // until they have been seen out
-		for range guests - 1 {
-			w.visit()
+		time.Sleep(2 * time.Second) // wait for the rejected connections to close
+		for range maxReadOnly - 1 {
+			cluster.connectReadOnly()
 		}
-		for _, visitor := range []bool{true, false} {
-			refused, h := w.dial(0), hello()
-			h.Visitor = visitor
-			refused.send(h)
-			refused.over(wire.Overloaded)
+		for _, readOnly := range []bool{true, false} {
+			rejected, h := cluster.dial(0), hello()
+			h.Visitor = readOnly
+			rejected.send(h)
+			rejected.expectGoodbye(wire.Overloaded)
 		}
 
 		if err := clients[2].conn.Close(); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		operator.open(3)
-		operator.quiet(time.Minute) // it is no guest any more, who has to go when he is idle
-		operator.open(4)
+		operator.openSession(3)
+		operator.expectSilence(time.Minute) // the read-only idle timeout no longer applies
+		operator.openSession(4)
 	})
 }
 
-// A guest that asks for nothing makes room for the next one.
-func TestIdleGuestsLeave(t *testing.T) {
+func TestIdleReadOnlyConnectionIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, placesFor(1))
-		w.connect(0)
+		cluster := newTestCluster(t, 1, withConnLimit(1))
+		cluster.connect(0)
 		for range 40 {
-			c := w.visit()
-			began := time.Now()
-			c.over(wire.TooSlow)
-			if took := time.Since(began); took > 6*time.Second {
-				t.Errorf("a guest that does nothing is closed after %v", took)
+			c := cluster.connectReadOnly()
+			start := time.Now()
+			c.expectGoodbye(wire.TooSlow)
+			if took := time.Since(start); took > 6*time.Second {
+				t.Errorf("idle read-only connection closed after %v, want at most 6s", took)
 			}
 		}
 	})
 }
 
-// Of one node the newest connections count: the others may be lost without a word.
+// TestNewerLinksReplaceOlderOnes covers old connections of a node that failed without being closed.
 func TestNewerLinksReplaceOlderOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1)
-		links := []*client{w.asNode(), w.asNode(), w.asNode()}
-		links[0].over(wire.OutOfStep)
+		cluster := newTestCluster(t, 1)
+		links := []*testClient{cluster.connectPeer(), cluster.connectPeer(), cluster.connectPeer()}
+		links[0].expectGoodbye(wire.OutOfStep)
 		for _, l := range links[1:] {
 			l.send(&wire.Forward{Batch: 1, Commands: []wire.Command{{}}})
-			next[*wire.Forwarded](l)
+			expect[*wire.Forwarded](l)
 		}
 	})
 }
 
-// While nobody else wants a place, a Hello may take its time; when many come that say nothing, they go in the order in which they came.
-func TestSilentConnectionsMakeRoom(t *testing.T) {
+// TestSilentConnectionsAreEvicted checks that a slow Hello is tolerated while slots are free, and
+// that connections without a Hello are evicted when they are not.
+func TestSilentConnectionsAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, placesFor(8))
-		patient := w.dial(0)
+		cluster := newTestCluster(t, 1, withConnLimit(8))
+		slow := cluster.dial(0)
 		time.Sleep(4 * time.Second)
-		patient.send(hello())
-		next[*wire.Welcome](patient)
-		began := time.Now()
+		slow.send(hello())
+		expect[*wire.Welcome](slow)
+		start := time.Now()
 		for range 100 {
-			w.dial(0)
+			cluster.dial(0)
 		}
-		c := w.connect(0)
-		c.open(1)
-		if took := time.Since(began); took > time.Second {
-			t.Errorf("behind 100 silent connections a client is served after %v", took)
+		c := cluster.connect(0)
+		c.openSession(1)
+		if took := time.Since(start); took > time.Second {
+			t.Errorf("client was served after %v behind 100 silent connections, want at most 1s", took)
 		}
 	})
 }
 
-// Connections that never begin with TLS take no turn from those that do.
-func TestTurnsOfTLS(t *testing.T) {
-	certificate := certificateOf(t)
+// TestSilentConnectionsDoNotDelayTLS checks that connections that never start a TLS handshake do
+// not count toward the limit on concurrent handshakes.
+func TestSilentConnectionsDoNotDelayTLS(t *testing.T) {
+	certificate := testCertificate(t)
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, func(o *server.Options) { o.TLS = &tls.Config{Certificates: []tls.Certificate{certificate}} })
+		cluster := newTestCluster(t, 1, func(o *server.Options) {
+			o.TLS = &tls.Config{Certificates: []tls.Certificate{certificate}}
+		})
 		for range 600 {
-			w.dial(0)
+			cluster.dial(0)
 		}
-		began := time.Now()
+		start := time.Now()
 		for i := range 20 {
-			c := w.dial(0)
-			secured := tls.Client(c.conn, &tls.Config{InsecureSkipVerify: true})
-			c.conn, c.in, c.out = secured, wire.NewReader(secured, wire.FrameMax), frames.NewWriter(secured)
+			c := cluster.dial(0)
+			tlsConn := tls.Client(c.conn, &tls.Config{InsecureSkipVerify: true})
+			c.conn, c.in, c.out = tlsConn, wire.NewReader(tlsConn, wire.FrameMax), frames.NewWriter(tlsConn)
 			c.send(hello())
-			next[*wire.Welcome](c)
-			c.open(byte(i + 1))
+			expect[*wire.Welcome](c)
+			c.openSession(byte(i + 1))
 		}
-		if took := time.Since(began); took > 0 {
-			t.Errorf("they had to wait for %v", took)
+		if took := time.Since(start); took > 0 {
+			t.Errorf("handshakes waited for %v, want no delay", took)
 		}
 	})
 }
 
-// certificateOf borrows the certificate of a server for tests.
-func certificateOf(t *testing.T) tls.Certificate {
+// testCertificate returns the certificate of package httptest.
+func testCertificate(t *testing.T) tls.Certificate {
 	t.Helper()
 	s := httptest.NewTLSServer(nil)
 	defer s.Close()

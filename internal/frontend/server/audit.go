@@ -8,8 +8,8 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// Audited describes a change that a client requested, or a request that the access rules rejected.
-// It never contains a lease ID, a session ID or a credential.
+// AuditRecord describes a change that a client requested, or a request that the access rules
+// rejected. It never contains a lease ID, a session ID or a credential.
 type Audited struct {
 	Who     string // name of the identity; empty without access rules
 	Address string // network address of the client
@@ -25,27 +25,27 @@ type Audited struct {
 
 // audit adds the client's identity and address to a record and emits it.
 func (c *client) audit(a Audited) {
-	if who := c.who.Load(); who != nil {
-		a.Who = who.Name
+	if identity := c.identity.Load(); identity != nil {
+		a.Who = identity.Name
 	}
 	a.Address = c.NetConn().RemoteAddr().String()
-	c.server.o.Events.Audit(a)
+	c.server.opts.Events.Audit(a)
 }
 
-// auditRecord returns the record of a request, without its outcome. First is the first name in the
-// request, and held lists the names of the hold that the request refers to, if there is one.
-func auditRecord(m wire.Message, first string, held []string) *Audited {
-	a := &Audited{Type: m.Type(), Name: first, Names: held, Options: auditOptions(m)}
-	if held == nil {
-		names := namesIn(m, first)
+// newAuditRecord returns the record of a request, without its outcome. If the request refers to a
+// hold, holdNames lists the locks of that hold.
+func newAuditRecord(m wire.Message, firstName string, holdNames []string) *Audited {
+	a := &Audited{Type: m.Type(), Name: firstName, Names: holdNames, Options: auditOptions(m)}
+	if holdNames == nil {
+		names := requestNames(m, firstName)
 		names = names[:min(len(names), locktable.NamesMax)] // a denied CheckTokens can have 500 KiB of names
 		a.Names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "" })
 		if len(a.Names) > 0 {
 			a.Name = a.Names[0]
 		}
 	}
-	if o, cmd := toCommand(m); cmd != nil {
-		a.Token, a.Trace = o.token, o.trace
+	if info, cmd := toCommand(m); cmd != nil {
+		a.Token, a.Trace = info.token, info.trace
 	} else if q, ok := toQuery(m); ok {
 		a.Trace = q.trace
 	}
@@ -53,46 +53,46 @@ func auditRecord(m wire.Message, first string, held []string) *Audited {
 }
 
 // auditOutcome completes a record and emits it. It does nothing if the record is nil.
-func (c *client) auditOutcome(record *Audited, v *verdict) {
+func (c *client) auditOutcome(record *Audited, res *result) {
 	if record == nil {
 		return
 	}
 	a := *record
-	a.Code, a.Text = v.outcome.Code, v.text
-	if v.outcome.Token != 0 {
-		if a.Token != v.outcome.Token {
+	a.Code, a.Text = res.outcome.Code, res.text
+	if res.outcome.Token != 0 {
+		if a.Token != res.outcome.Token {
 			a.Options.RequestToken = a.Token
 		}
-		a.Token = v.outcome.Token
+		a.Token = res.outcome.Token
 	}
 	c.audit(a)
 }
 
 // auditCommand emits the outcome of a command. A queued Acquire gets a second record from
 // auditWait.
-func (c *client) auditCommand(cmd *command, v *verdict) {
-	if cmd.order.audit == nil {
+func (c *client) auditCommand(cmd *command, res *result) {
+	if cmd.info.audit == nil {
 		return
 	}
-	cmd.order.audit.Trace = cmd.order.trace // set by this node if the client sent none
-	result := *v
-	if cmd.order.reason != "" {
-		result.text = cmd.order.reason
+	cmd.info.audit.Trace = cmd.info.trace // set by this node if the client sent none
+	audited := *res
+	if cmd.info.reason != "" {
+		audited.text = cmd.info.reason
 	}
-	c.auditOutcome(cmd.order.audit, &result)
+	c.auditOutcome(cmd.info.audit, &audited)
 }
 
-// denies rejects a request that the rules do not allow for the names in it, and reports whether it
-// did. The id is the request ID, and first is the first name in the request.
-func (c *client) denies(m wire.Message, id uint64, first string) bool {
-	v := c.allows(m, first)
-	if v == nil {
+// rejectIfDenied rejects request id if the access rules do not allow it, and reports whether the
+// request was rejected.
+func (c *client) rejectIfDenied(m wire.Message, id uint64, firstName string) bool {
+	res := c.checkAccess(m, firstName)
+	if res == nil {
 		return false
 	}
-	if c.server.o.Events.Audit != nil {
-		c.auditOutcome(auditRecord(m, first, nil), v)
+	if c.server.opts.Events.Audit != nil {
+		c.auditOutcome(newAuditRecord(m, firstName, nil), res)
 	}
-	c.refuse(m.Type(), id, v)
+	c.reject(m.Type(), id, res)
 	return true
 }
 

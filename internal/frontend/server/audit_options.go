@@ -5,8 +5,9 @@ import "github.com/lockd/lockd/internal/protocol/wire"
 // AuditOptions are the options of an audited request. A field is zero if the request did not set
 // it. Values and metadata are omitted because they can contain application secrets.
 type AuditOptions struct {
-	Session      uint64 `json:"session_index,omitempty"` // log index at which the session was opened
-	RequestToken uint64 `json:"request_token,omitempty"` // token in the request, if the outcome has another
+	Session uint64 `json:"session_index,omitempty"` // log index at which the session was opened
+	// RequestToken is the token in the request, if it differs from the token in the outcome.
+	RequestToken uint64 `json:"request_token,omitempty"`
 
 	Mode      string `json:"mode,omitempty"`
 	Slots     uint32 `json:"slots,omitempty"` // number of slots of the lock

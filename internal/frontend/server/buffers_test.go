@@ -11,88 +11,91 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// large makes a lock about which there is a megabyte to tell.
-func (w *world) large(name string) {
-	w.t.Helper()
-	c := w.connect(0)
+// createLargeLock creates a lock whose Get response is about 1 MB.
+func (cluster *testCluster) createLargeLock(name string) {
+	cluster.t.Helper()
+	c := cluster.connect(0)
 	for i := range 16 {
-		life := c.open(byte(100 + i))
-		m := c.acquire(life, 1, 0, name)
+		ref := c.openSession(byte(100 + i))
+		m := c.newAcquire(ref, 1, 0, name)
 		m.Mode, m.Value = locktypes.Shared, make([]byte, 64<<10)
-		c.want(m, wire.Granted)
+		c.call(m, wire.Granted)
 	}
 }
 
-func get1MB(c *client) *wire.Get { return &wire.Get{ID: c.next(), Name: "large", Most: 100} }
+func get1MB(c *testClient) *wire.Get { return &wire.Get{ID: c.nextID(), Name: "large", Most: 100} }
 
-// Clients that ask for much and read nothing are closed when others need the memory: those wait for a moment, and all the rest for nothing.
-func TestUnreadAnswersMakeRoom(t *testing.T) {
+// TestUnreadResponsesAreEvicted checks that clients that do not read large responses are
+// disconnected when others need the memory. Large responses wait briefly, and small ones not at
+// all.
+func TestUnreadResponsesAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, func(o *server.Options) { o.Limits.BufferBytes = 4 << 20 })
-		w.large("large")
-		const lazy = 40
-		var asked []*client
-		for range lazy {
-			c := w.connect(0)
+		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.BufferBytes = 4 << 20 })
+		cluster.createLargeLock("large")
+		const numStalled = 40
+		var stalled []*testClient
+		for range numStalled {
+			c := cluster.connect(0)
 			c.send(get1MB(c), get1MB(c))
-			asked = append(asked, c)
+			stalled = append(stalled, c)
 		}
 		synctest.Wait()
-		began := time.Now()
-		c := w.connect(0)
-		life := c.open(1)
-		c.want(c.acquire(life, 1, 0, "a"), wire.Granted)
-		c.send(&wire.Get{ID: c.next(), Name: "a", Most: 1})
-		next[*wire.LockReply](c)
-		if took := time.Since(began); took > 0 {
-			t.Errorf("what needs no memory took %v", took)
+		start := time.Now()
+		c := cluster.connect(0)
+		ref := c.openSession(1)
+		c.call(c.newAcquire(ref, 1, 0, "a"), wire.Granted)
+		c.send(&wire.Get{ID: c.nextID(), Name: "a", Most: 1})
+		expect[*wire.LockReply](c)
+		if took := time.Since(start); took > 0 {
+			t.Errorf("small requests took %v, want no delay", took)
 		}
 		c.send(get1MB(c))
-		if r := next[*wire.LockReply](c); len(r.Lock.Holders) < 14 {
-			t.Errorf("%d holders", len(r.Lock.Holders))
+		if r := expect[*wire.LockReply](c); len(r.Lock.Holders) < 14 {
+			t.Errorf("got %d holders, want at least 14", len(r.Lock.Holders))
 		}
-		if took := time.Since(began); took > 8*time.Second {
-			t.Errorf("behind %d clients that read nothing an answer takes %v", lazy, took)
+		if took := time.Since(start); took > 8*time.Second {
+			t.Errorf("large response behind %d stalled clients took %v, want at most 8s", numStalled, took)
 		}
 		time.Sleep(15 * time.Second)
-		for _, c := range asked {
-			for c.read() != nil { // what was in the network; then the connection is over
+		for _, c := range stalled {
+			for c.read() != nil { // drain until the server closes the connection
 			}
 		}
 	})
 }
 
-// Frames that do not come whole share one piece of memory, and keep nobody from sending commands. Those that would wait for it are refused.
-func TestUnfinishedFramesMakeRoom(t *testing.T) {
+// TestPartialFramesDoNotBlockCommands checks that partially received frames share the buffer budget
+// without delaying commands, and that frames that wait too long for memory are rejected.
+func TestPartialFramesDoNotBlockCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, func(o *server.Options) { o.Limits.BufferBytes = 4 << 20 })
-		half := frame(wire.TypeCheckTokens, make([]byte, wire.FrameMax-1)...)[:wire.FrameMax-100]
-		var stalled []*client
+		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.BufferBytes = 4 << 20 })
+		partial := frame(wire.TypeCheckTokens, make([]byte, wire.FrameMax-1)...)[:wire.FrameMax-100]
+		var stalled []*testClient
 		for range 40 {
-			c := w.connect(0)
+			c := cluster.connect(0)
 			stalled = append(stalled, c)
-			go func() { _, _ = c.conn.Write(half) }()
+			go func() { _, _ = c.conn.Write(partial) }()
 		}
 		synctest.Wait()
-		c := w.connect(0)
-		life := c.open(1)
-		began := time.Now()
+		c := cluster.connect(0)
+		ref := c.openSession(1)
+		start := time.Now()
 		for i := range uint64(20) {
-			m := c.acquire(life, i+1, 0, fmt.Sprint("a", i))
+			m := c.newAcquire(ref, i+1, 0, fmt.Sprint("a", i))
 			m.Value = make([]byte, 64<<10)
-			c.want(m, wire.Granted)
+			c.call(m, wire.Granted)
 		}
-		if took := time.Since(began); took > 0 {
-			t.Errorf("beside 40 frames that do not come whole 20 commands took %v", took)
+		if took := time.Since(start); took > 0 {
+			t.Errorf("20 commands took %v with 40 partial frames pending, want no delay", took)
 		}
 		codes := map[wire.Code]int{}
 		for _, s := range stalled {
-			if bye, ok := s.read().(*wire.Goodbye); ok {
-				codes[bye.Code]++
+			if goodbye, ok := s.read().(*wire.Goodbye); ok {
+				codes[goodbye.Code]++
 			}
 		}
 		if codes[wire.Overloaded] < 20 || codes[wire.TooSlow] < 3 {
-			t.Errorf("they are told %v", codes)
+			t.Errorf("got Goodbye codes %v, want at least 20 Overloaded and 3 TooSlow", codes)
 		}
 	})
 }

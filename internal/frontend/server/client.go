@@ -15,60 +15,67 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// client is the connection of a client.
+// client is the server's side of a client connection. Its reader is the goroutine that runs
+// serveClient.
 type client struct {
 	*conn.Stream
-	visitor
+	principal
 	server   *Server
 	inFlight atomic.Int32
-	guest    bool // beyond the limit of clients, or of its identity: it may only read; used by the reader alone
-	closing  bool // rejectRemoved has scheduled the Goodbye; used only by the reader
+	// readOnly is set if the connection was admitted beyond the connection limit of the node or of
+	// its identity. Only the reader uses this field.
+	readOnly bool
+	// closing is set once rejectRemoved has scheduled the Goodbye. Only the reader uses this field.
+	closing bool
 
-	flow   fairqueue.Flow[*command] // commands that wait in the fair queue
-	quota  quota.Conn               // counts the connection toward its identity's limit
-	topics map[topic]subscription   // guarded by the subscriptions
-	leases int                      // of topics; guarded by the subscriptions
-	gone   bool                     // guarded by the subscriptions
+	flow  fairqueue.Flow[*command] // commands waiting in the fair queue
+	quota quota.Conn               // counts the connection toward its identity's limit
+	// The next three fields are guarded by subscriptions.mu.
+	topics       map[topic]subscription
+	leases       int  // number of topics that are leases
+	unsubscribed bool // no new subscriptions are accepted
 
-	newestBreak atomic.Uint64 // highest token of a session hold whose break was queued; see noteBreak
+	// newestBreak is the highest token of a session hold whose break was queued. See noteBreak.
+	newestBreak atomic.Uint64
 
-	reads, views *turns // made by the reader when they are first needed
+	linearizableReads, staleReads *queryQueue // created by the reader on first use
 
-	watcher atomic.Pointer[watch.Watcher] // nil: the client does not watch
-	over    atomic.Bool                   // nobody watches here any more
+	watcher     atomic.Pointer[watch.Watcher] // nil if the client has no watch
+	watchClosed atomic.Bool                   // set by unwatch
 }
 
-var errGoodbye = errors.New("server: the peer said goodbye")
+var errGoodbye = errors.New("server: peer sent Goodbye")
 
-// noPlace is what clients beyond the limit are told.
-const noPlace = "the node has as many connections as it may; try again in a second, or another node"
+// connLimitText is the error text for a client that exceeds the node's connection limit.
+const connLimitText = "node has reached its connection limit; retry in a second or use another node"
 
 // serveClient serves a client until its connection ends. A removed node sends a Welcome too,
 // because its node list lets a client with no other endpoint reach the cluster.
-func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wire.Hello, guest bool) error {
+func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wire.Hello, readOnly bool) error {
 	limitSendBuffer(stream.NetConn())
-	c := &client{Stream: stream, server: s, guest: guest}
-	c.prove(stream, hello)
+	c := &client{Stream: stream, server: s, readOnly: readOnly}
+	c.setAuthInfo(stream, hello)
 	if _, err := c.identify(s); err != nil {
-		if s.o.Events.Audit != nil {
+		if s.opts.Events.Audit != nil {
 			c.audit(Audited{Type: hello.Type(), Code: wire.Unauthenticated, Text: err.Error()})
 		}
 		return conn.NewCloseError(wire.Unauthenticated, err.Error())
 	}
 	defer s.quotas.Disconnect(&c.quota)
-	if who := c.who.Load(); !s.quotas.Connect(&c.quota, who) {
-		if c.guest = guest || hello.Visitor && s.admission.Demote(stream); !c.guest {
-			text := fmt.Sprintf("%s has %d connections to this node, as many as it may", who.Name, who.AtMost.Connections)
+	if identity := c.identity.Load(); !s.quotas.Connect(&c.quota, identity) {
+		if c.readOnly = readOnly || hello.Visitor && s.admission.Demote(stream); !c.readOnly {
+			text := fmt.Sprintf("%s has reached its quota of %d connections to this node",
+				identity.Name, identity.AtMost.Connections)
 			return conn.NewCloseError(wire.Overloaded, text)
 		}
 	}
-	if c.guest {
-		stream.SetIdleTimeout(guestIdle)
+	if c.readOnly {
+		stream.SetIdleTimeout(readOnlyIdleTimeout)
 	}
 	clock := s.clock()
 	s.mu.Lock()
-	err := stream.Send(s.welcoming(hello, clock), true)
-	s.clients[c] = struct{}{} // from here on it is told of changes
+	err := stream.Send(s.newWelcomeLocked(hello, clock), true)
+	s.clients[c] = struct{}{} // from now on, the client receives node list updates
 	s.mu.Unlock()
 	defer c.close()
 	for err == nil {
@@ -76,122 +83,126 @@ func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wi
 		if m, err = stream.Read(); err == nil {
 			err = c.handle(ctx, m)
 		} else {
-			err = c.wrong(err)
+			err = c.handleReadError(err)
 		}
 	}
 	return err
 }
 
-// close forgets the connection, and reports its sessions if the client has closed it and has no other one here. Those with a grace want it to
-// count in any case.
+// close unregisters the connection and reports its sessions to the leader as disconnected. A
+// session with a grace period is always reported. Any other session is reported only if the client
+// closed the connection and the session has no other connection to this node.
 func (c *client) close() {
-	byClient := c.CloseReason() == nil && !c.server.draining.Load()
+	closedByClient := c.CloseReason() == nil && !c.server.draining.Load()
 	c.server.mu.Lock()
 	delete(c.server.clients, c)
 	c.server.mu.Unlock()
 	c.unwatch()
-	parted, others := c.server.subscriptions.close(c)
-	if !byClient {
-		parted, others = nil, append(others, parted...)
+	disconnected, others := c.server.subscriptions.unsubscribeAll(c)
+	if !closedByClient {
+		disconnected, others = nil, append(others, disconnected...)
 	}
-	if len(parted)+len(others) == 0 {
+	if len(disconnected)+len(others) == 0 {
 		return
 	}
-	c.server.o.State.View(func(t *locktable.Table) {
-		for _, life := range others {
-			if terms, _, ok := t.Session(life); !ok || terms.Grace > 0 { // what is not applied here yet may have one
-				parted = append(parted, life)
+	c.server.opts.State.View(func(t *locktable.Table) {
+		for _, ref := range others {
+			// A session that this node has not applied yet may have a grace period.
+			if params, _, ok := t.Session(ref); !ok || params.Grace > 0 {
+				disconnected = append(disconnected, ref)
 			}
 		}
 	})
-	c.server.keepAlives.part(parted)
+	c.server.keepAlives.reportDisconnected(disconnected)
 }
 
-// wrong answers a frame that was wrong in itself; any other error ends the connection.
-func (c *client) wrong(err error) error {
-	var body *wire.BodyError
-	if !errors.As(err, &body) {
+// handleReadError handles a frame with a malformed body, which does not end the connection unless
+// its type is reserved for nodes. Any other error is returned unchanged.
+func (c *client) handleReadError(err error) error {
+	var bodyErr *wire.BodyError
+	if !errors.As(err, &bodyErr) {
 		return err
 	}
-	c.server.malformed(body.Type)
+	c.server.reportMalformed(bodyErr.Type)
 	switch {
-	case betweenNodes(body.Type):
-		return foreign(body.Type)
-	case body.IsRequest():
-		c.refuse(body.Type, body.ID, refusal(wire.Malformed, 0, err.Error()))
-	case body.Type == wire.TypeKeepAlive:
-		c.refuse(body.Type, 0, refusal(wire.Malformed, 0, err.Error()))
+	case isNodeMessage(bodyErr.Type):
+		return nodeOnlyError(bodyErr.Type)
+	case bodyErr.IsRequest():
+		c.reject(bodyErr.Type, bodyErr.ID, rejection(wire.Malformed, 0, err.Error()))
+	case bodyErr.Type == wire.TypeKeepAlive:
+		c.reject(bodyErr.Type, 0, rejection(wire.Malformed, 0, err.Error()))
 	}
 	return nil
 }
 
-// betweenNodes reports whether a type is of those that nodes send each other.
-func betweenNodes(t wire.Type) bool { return t >= wire.TypeDigest && t < wire.TypeReply }
+// isNodeMessage reports whether messages of type t are reserved for connections between nodes.
+func isNodeMessage(t wire.Type) bool { return t >= wire.TypeDigest && t < wire.TypeReply }
 
-func foreign(t wire.Type) error {
-	return conn.NewCloseError(wire.Unsupported, fmt.Sprintf("%s comes from nodes only", t))
+func nodeOnlyError(t wire.Type) error {
+	return conn.NewCloseError(wire.Unsupported, fmt.Sprintf("only nodes may send %s", t))
 }
 
-// handle does what a message asks for. An error ends the connection.
+// handle processes one message from the client. An error ends the connection.
 func (c *client) handle(ctx context.Context, m wire.Message) error {
 	if removed := c.server.removed.Load(); removed != nil && m.Type() != wire.TypeStatus {
 		return c.rejectRemoved(m, removed)
 	}
-	if c.guest && !allowedForGuests(m.Type()) {
-		if !c.server.quotas.Connect(&c.quota, c.who.Load()) || !c.server.admission.Promote(c.Stream) {
-			return c.turnAway(m)
+	if c.readOnly && !allowedReadOnly(m.Type()) {
+		if !c.server.quotas.Connect(&c.quota, c.identity.Load()) || !c.server.admission.Promote(c.Stream) {
+			return c.rejectReadOnly(m)
 		}
-		c.guest = false
-		c.SetIdleTimeout(c.server.o.Limits.IdleTimeout)
+		c.readOnly = false
+		c.SetIdleTimeout(c.server.opts.Limits.IdleTimeout)
 	}
 	switch m := m.(type) {
 	case *wire.KeepAlive:
 		switch {
-		case c.denies(m, 0, ""):
+		case c.rejectIfDenied(m, 0, ""):
 		case !c.subscribe(topic{session: m.Life.ID}, m.Life.Index):
-			c.refuse(m.Type(), 0, c.namesTooMuch())
-		case !c.server.keepAlives.take(c, m):
-			c.refuse(m.Type(), 0, refusal(wire.Overloaded, patience, "too many KeepAlives wait for the leader"))
+			c.reject(m.Type(), 0, c.subscriptionLimitError())
+		case !c.server.keepAlives.add(c, m):
+			const text = "too many keepalives are waiting for the leader"
+			c.reject(m.Type(), 0, rejection(wire.Overloaded, overloadRetryAfter, text))
 		}
 		return nil
 	case *wire.Hello:
-		return conn.NewCloseError(wire.OutOfStep, "a second Hello")
+		return conn.NewCloseError(wire.OutOfStep, "duplicate Hello")
 	case *wire.Goodbye:
 		return errGoodbye
 	case *wire.Unknown:
 		if m.IsRequest() {
-			c.refuse(m.Kind, m.ID, refusal(wire.Unsupported, 0, fmt.Sprintf("this node does not know type %s", m.Kind)))
+			c.reject(m.Kind, m.ID, rejection(wire.Unsupported, 0, fmt.Sprintf("unsupported request type %s", m.Kind)))
 			return nil
 		}
 	}
-	if betweenNodes(m.Type()) {
-		return foreign(m.Type())
+	if isNodeMessage(m.Type()) {
+		return nodeOnlyError(m.Type())
 	}
-	if o, cmd := toCommand(m); cmd != nil {
+	if info, cmd := toCommand(m); cmd != nil {
 		var ok bool
-		if o.audit, ok = c.authorize(ctx, m, &o); ok {
-			c.order(ctx, m.Type(), o, cmd)
+		if info.audit, ok = c.authorize(ctx, m, &info); ok {
+			c.handleCommand(ctx, m.Type(), info, cmd)
 		}
-	} else if q, ok := toQuery(m); ok && !c.denies(m, q.id, q.name) {
-		q.who = c.who.Load()
-		c.query(ctx, q)
+	} else if q, ok := toQuery(m); ok && !c.rejectIfDenied(m, q.id, q.name) {
+		q.identity = c.identity.Load()
+		c.handleQuery(ctx, q)
 	}
-	return nil // what a client does not send is passed over, as what is not known
+	return nil // unknown and server-to-client messages are ignored
 }
 
-// turnAway ends the connection of a guest that sent more than a read. A request gets a response
-// first.
-func (c *client) turnAway(m wire.Message) error {
+// rejectReadOnly ends a read-only connection that sent a message it is not allowed to send. If the
+// message is a request, it gets a response first.
+func (c *client) rejectReadOnly(m wire.Message) error {
 	if id, ok := requestID(m); ok {
-		c.refuse(m.Type(), id, refusal(wire.Overloaded, patience, noPlace))
+		c.reject(m.Type(), id, rejection(wire.Overloaded, overloadRetryAfter, connLimitText))
 	}
-	return conn.NewCloseError(wire.Overloaded, noPlace)
+	return conn.NewCloseError(wire.Overloaded, connLimitText)
 }
 
 // requestID returns the ID of a command or query, and false for any other message.
 func requestID(m wire.Message) (id uint64, ok bool) {
-	if o, cmd := toCommand(m); cmd != nil {
-		return o.id, true
+	if info, cmd := toCommand(m); cmd != nil {
+		return info.id, true
 	}
 	if q, ok := toQuery(m); ok {
 		return q.id, true
@@ -199,140 +210,149 @@ func requestID(m wire.Message) (id uint64, ok bool) {
 	return 0, false
 }
 
-// admit counts a request among those under way, or says why it is refused.
-func (c *client) admit() *verdict {
+// startRequest counts a request as in flight, or returns a rejection.
+func (c *client) startRequest() *result {
 	if c.server.draining.Load() {
-		return refusal(wire.ShuttingDown, 0, "the node is shutting down")
+		return rejection(wire.ShuttingDown, 0, "the node is shutting down")
 	}
-	if int(c.inFlight.Add(1)) > c.server.o.Limits.InFlight {
+	if int(c.inFlight.Add(1)) > c.server.opts.Limits.InFlight {
 		c.inFlight.Add(-1)
-		return refusal(wire.Overloaded, patience, fmt.Sprintf("%d requests of this connection wait for an answer", c.server.o.Limits.InFlight))
+		return rejection(wire.Overloaded, overloadRetryAfter,
+			fmt.Sprintf("connection has reached its limit of %d requests in flight", c.server.opts.Limits.InFlight))
 	}
-	c.server.busy.Add(1)
+	c.server.inFlight.Add(1)
 	return nil
 }
 
-// leaves counts a request as answered, so that the client may send another one.
-func (c *client) leaves(r Request, arrived time.Time) {
+// endRequest frees the in-flight slot of a request, and reports the request to Events.Request.
+func (c *client) endRequest(r Request, arrived time.Time) {
 	c.inFlight.Add(-1)
-	if c.server.o.Events.Request != nil {
+	if c.server.opts.Events.Request != nil {
 		r.Took = time.Since(arrived)
-		c.server.o.Events.Request(r)
+		c.server.opts.Events.Request(r)
 	}
 }
 
-// answered counts a request as over, behind its answer: Drain closes the connection when there are none.
-func (s *Server) answered() {
-	s.busy.Add(-1)
-	s.calm()
+// requestDone marks a request as complete. It must be called after the response is queued, because
+// Drain closes all connections as soon as no requests remain.
+func (s *Server) requestDone() {
+	s.inFlight.Add(-1)
+	s.notifyDrain()
 }
 
-func (c *client) namesTooMuch() *verdict {
-	return refusal(wire.Overloaded, patience, fmt.Sprintf("this connection has named %d sessions; use another one for more", c.server.o.Limits.Lives))
+func (c *client) subscriptionLimitError() *result {
+	limit := c.server.opts.Limits.Lives
+	text := fmt.Sprintf("connection has reached its limit of %d sessions; use another connection", limit)
+	return rejection(wire.Overloaded, overloadRetryAfter, text)
 }
 
-// refuse answers a request that was not admitted. A KeepAlive, which has no id, is answered under 0.
-func (c *client) refuse(t wire.Type, id uint64, v *verdict) {
-	if c.server.o.Events.Request != nil {
-		c.server.o.Events.Request(Request{Type: t, Code: v.outcome.Code})
+// reject responds to a request that was not admitted. A KeepAlive has no request ID, so its failure
+// uses ID 0.
+func (c *client) reject(t wire.Type, id uint64, res *result) {
+	if c.server.opts.Events.Request != nil {
+		c.server.opts.Events.Request(Request{Type: t, Code: res.outcome.Code})
 	}
-	c.send(v.failure(id))
-	if who := c.who.Load(); who != nil {
-		time.Sleep(c.server.quotas.RecordRejection(who)) // nothing is read meanwhile
+	c.send(res.failure(id))
+	if identity := c.identity.Load(); identity != nil {
+		// Sleeping in the reader throttles a client that ignores backoff.
+		time.Sleep(c.server.quotas.RecordRejection(identity))
 	}
 }
 
-// order passes a command on, after its session was named: whatever it brings about is told.
-func (c *client) order(ctx context.Context, t wire.Type, o order, change locktable.Command) {
-	identity, v := c.withinRate(t)
-	if v == nil {
-		if v = c.admit(); v != nil && identity != "" {
-			c.server.quotas.EndCommand(identity)
+// handleCommand validates a command and adds it to the fair queue. It subscribes the connection
+// first, so that the client receives every event that the command causes.
+func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInfo, tableCmd locktable.Command) {
+	quotaName, res := c.checkRate(t)
+	if res == nil {
+		if res = c.startRequest(); res != nil && quotaName != "" {
+			c.server.quotas.EndCommand(quotaName)
 		}
 	}
-	if v != nil {
-		c.refuse(t, o.id, v)
+	if res != nil {
+		c.reject(t, info.id, res)
 		return
 	}
-	cmd := &command{asker: c, order: o, kind: t, arrived: time.Now(), identity: identity}
-	c.onBehalf(change)
-	tooNew := c.server.fit(change)
-	cmd.entry.Data = locktable.Encode(change)
-	c.server.begin(ctx, cmd)
-	if v = c.server.accepts(cmd); v == nil {
-		v = tooNew
+	cmd := &command{origin: c, info: info, kind: t, arrived: time.Now(), identity: quotaName}
+	c.setAccount(tableCmd)
+	versionErr := c.server.checkVersion(tableCmd)
+	cmd.proposal.Data = locktable.Encode(tableCmd)
+	c.server.startCommandSpan(ctx, cmd)
+	if res = c.server.admitCommand(cmd); res == nil {
+		res = versionErr
 	}
-	if err := locktable.Validate(change); v == nil && err != nil {
-		v = refusal(wire.Invalid, 0, err.Error())
+	if err := locktable.Validate(tableCmd); res == nil && err != nil {
+		res = rejection(wire.Invalid, 0, err.Error())
 	}
-	if v != nil {
-		c.server.finish(cmd, v)
+	if res != nil {
+		c.server.finish(cmd, res)
 		return
 	}
-	if o.topic != (topic{}) && !c.subscribe(o.topic, o.index) && o.topic.token == 0 {
-		c.server.finish(cmd, c.namesTooMuch())
+	if info.topic != (topic{}) && !c.subscribe(info.topic, info.index) && info.topic.token == 0 {
+		c.server.finish(cmd, c.subscriptionLimitError())
 		return
 	}
-	cmd.entered = true
-	c.server.commands.Push(cmd.identity, &c.flow, cmd, len(cmd.entry.Data))
+	cmd.queued = true
+	c.server.commands.Push(cmd.identity, &c.flow, cmd, len(cmd.proposal.Data))
 }
 
-func (c *client) front() *Server { return c.server }
+func (c *client) owner() *Server { return c.server }
 
-// answer implements asker. What the answer names is listened for before it is sent.
-func (c *client) answer(cmd *command, v *verdict) {
+// respond implements commandOrigin. It updates the subscriptions before it sends the response.
+func (c *client) respond(cmd *command, res *result) {
 	if cmd.identity != "" {
 		c.server.quotas.EndCommand(cmd.identity)
 	}
-	c.leaves(Request{Type: cmd.kind, Code: v.outcome.Code, Name: cmd.order.name, Span: cmd.span}, cmd.arrived)
-	c.auditCommand(cmd, v)
-	if v.outcome.Code == wire.Invalid && v.text == "" { // the lock table has found it
-		v = refusal(wire.Invalid, 0, "seq, target or name: another request of the session has it")
+	c.endRequest(Request{Type: cmd.kind, Code: res.outcome.Code, Name: cmd.info.name, Span: cmd.span}, cmd.arrived)
+	c.auditCommand(cmd, res)
+	if res.outcome.Code == wire.Invalid && res.text == "" { // rejected by the lock table
+		res = rejection(wire.Invalid, 0, "seq, target or name: conflicts with another request of the session")
 	}
-	if v.outcome.Code.Failed() || v.outcome.Code == wire.Invalid { // only a Failure has a text
-		c.send(v.failure(cmd.order.id))
+	// Only a Failure can carry a text.
+	if res.outcome.Code.Failed() || res.outcome.Code == wire.Invalid {
+		c.send(res.failure(cmd.info.id))
 	} else {
-		c.hear(cmd, v)
-		c.hideCycle(v.outcome.Cycle)
-		c.sendReply(cmd, &wire.Reply{ID: cmd.order.id, Index: v.index, Clock: v.clock, Outcome: v.outcome})
+		c.updateSubscriptions(cmd, res)
+		c.redactCycle(res.outcome.Cycle)
+		c.sendReply(cmd, &wire.Reply{ID: cmd.info.id, Index: res.index, Clock: res.clock, Outcome: res.outcome})
 	}
-	c.server.answered()
+	c.server.requestDone()
 }
 
-// sendReply queues the response to a command that the log has decided.
+// sendReply queues the response to a command that was applied.
 func (c *client) sendReply(cmd *command, r *wire.Reply) {
 	granted := r.Outcome.Code == wire.Granted || r.Outcome.Code == wire.Reentered
 	if cmd.kind == wire.TypeAcquire && granted && r.Outcome.Deadline == 0 {
-		c.sendGrant(cmd.order.topic.session, r)
+		c.sendGrant(cmd.info.topic.session, r)
 		return
 	}
 	c.send(r)
 }
 
-// hear begins, or ends, to listen for what an outcome names.
-func (c *client) hear(cmd *command, v *verdict) {
+// updateSubscriptions subscribes or unsubscribes the connection according to a command's outcome.
+func (c *client) updateSubscriptions(cmd *command, res *result) {
 	switch {
-	case v.outcome.Code == wire.SessionUnknown:
-		c.server.subscriptions.unsubscribe(c, cmd.order.topic)
-	case cmd.kind == wire.TypeOpen && v.outcome.Code == wire.OK:
-		c.subscribe(cmd.order.topic, v.index)
-	case cmd.kind == wire.TypeReleaseLease || cmd.kind == wire.TypeRenewLease && v.outcome.Code == wire.Gone:
-		c.server.subscriptions.unsubscribe(c, cmd.order.topic)
-	case v.outcome.Code == wire.Granted && v.outcome.Deadline != 0:
-		c.subscribe(topic{token: v.outcome.Token}, 0)
+	case res.outcome.Code == wire.SessionUnknown:
+		c.server.subscriptions.unsubscribe(c, cmd.info.topic)
+	case cmd.kind == wire.TypeOpen && res.outcome.Code == wire.OK:
+		c.subscribe(cmd.info.topic, res.index)
+	case cmd.kind == wire.TypeReleaseLease || cmd.kind == wire.TypeRenewLease && res.outcome.Code == wire.Gone:
+		c.server.subscriptions.unsubscribe(c, cmd.info.topic)
+	case res.outcome.Code == wire.Granted && res.outcome.Deadline != 0:
+		c.subscribe(topic{token: res.outcome.Token}, 0)
 	}
 }
 
-// tell queues an event of a session. Events and answers to KeepAlives share the urgent queue, so they keep their order.
-func (c *client) tell(event wire.Message) {
+// sendUrgent adds a message to the urgent queue. Session events and keepalive responses both use
+// that queue, which preserves their order.
+func (c *client) sendUrgent(event wire.Message) {
 	if err := c.Send(event, true); err != nil {
-		c.server.o.Logger.Error("an event does not fit a message", "type", event.Type().String(), "error", err)
+		c.server.opts.Logger.Error("failed to encode event", "type", event.Type().String(), "error", err)
 	}
 }
 
-// send queues an answer.
+// send adds a response to the bulk queue.
 func (c *client) send(m wire.Message) {
 	if err := c.Send(m, false); err != nil {
-		c.server.o.Logger.Error("an answer does not fit a message", "type", m.Type().String(), "error", err)
+		c.server.opts.Logger.Error("failed to encode response", "type", m.Type().String(), "error", err)
 	}
 }

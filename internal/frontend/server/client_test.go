@@ -15,75 +15,94 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// Everything that a command can be answered, on the leader and over another node.
+// TestCommands runs the session, lock and lease commands on the leader and via a follower.
 func TestCommands(t *testing.T) {
-	for place := range 2 {
-		t.Run(fmt.Sprintf("node %d", place+1), func(t *testing.T) {
+	for node := range 2 {
+		t.Run(fmt.Sprintf("node %d", node+1), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 2)
-				c := w.connect(place)
-				life := c.open(1)
-				again := c.open(1)
-				if again != life {
-					t.Errorf("opened again: %v, want %v", again, life)
+				cluster := newTestCluster(t, 2)
+				c := cluster.connect(node)
+				ref := c.openSession(1)
+				reopened := c.openSession(1)
+				if reopened != ref {
+					t.Errorf("second Open returned %v, want %v", reopened, ref)
 				}
-				granted := c.want(c.acquire(life, 1, 0, "a"), wire.Granted)
+				granted := c.call(c.newAcquire(ref, 1, 0, "a"), wire.Granted)
 				if granted.Token <= 1000 || granted.Floor != granted.Token {
-					t.Errorf("%+v", granted)
+					t.Errorf("got %+v, want a token above 1000 that equals the floor", granted)
 				}
-				c.want(c.acquire(life, 2, 0, "a"), wire.Held)
-				c.want(c.acquire(life, 3, wire.Forever, "a"), wire.Queued)
-				c.send(&wire.Cancel{ID: c.next(), Request: wire.Request{Life: life, Seq: 4}, Target: 3, Name: "a"})
-				if over := next[*wire.WaitOver](c); over.Life != life || over.Seq != 3 || over.Outcome.Code != wire.Cancelled {
-					t.Errorf("%+v", over)
+				c.call(c.newAcquire(ref, 2, 0, "a"), wire.Held)
+				c.call(c.newAcquire(ref, 3, wire.Forever, "a"), wire.Queued)
+				c.send(&wire.Cancel{ID: c.nextID(), Request: wire.Request{Life: ref, Seq: 4}, Target: 3, Name: "a"})
+				if event := expect[*wire.WaitOver](c); event.Life != ref || event.Seq != 3 ||
+					event.Outcome.Code != wire.Cancelled {
+					t.Errorf("got %+v, want the cancellation of wait 3", event)
 				}
-				if o := c.reply(); o.Code != wire.Cancelled {
-					t.Errorf("%+v", o)
+				if o := c.expectReply(); o.Code != wire.Cancelled {
+					t.Errorf("got %+v, want Cancelled", o)
 				}
-				c.want(&wire.SetValue{ID: c.next(), Request: wire.Request{Life: life, Seq: 5}, Name: "a", Token: granted.Token}, wire.OK)
-				c.want(c.release(life, 6, "a", granted.Token), wire.OK)
+				c.call(&wire.SetValue{
+					ID:      c.nextID(),
+					Request: wire.Request{Life: ref, Seq: 5},
+					Name:    "a",
+					Token:   granted.Token,
+				}, wire.OK)
+				c.call(c.newRelease(ref, 6, "a", granted.Token), wire.OK)
 
-				lease := c.acquire(life, 7, 0, "l")
+				lease := c.newAcquire(ref, 7, 0, "l")
 				lease.Lease, lease.LeaseTTL = wire.ID{7}, time.Hour
-				held := c.want(lease, wire.Granted)
-				c.want(&wire.RenewLease{ID: c.next(), Name: "l", Lease: wire.ID{7}, Token: held.Token, TTL: time.Hour}, wire.OK)
-				c.send(&wire.TakeLease{ID: c.next(), Name: "l", Lease: wire.ID{7}, Token: held.Token, NewLease: wire.ID{8}, TTL: time.Hour})
-				if over := next[*wire.Revoked](c); over.Token != held.Token || over.Name != "l" || over.Life != (wire.Life{}) || over.How != 5 {
-					t.Errorf("%+v", over)
+				held := c.call(lease, wire.Granted)
+				c.call(&wire.RenewLease{
+					ID: c.nextID(), Name: "l", Lease: wire.ID{7}, Token: held.Token, TTL: time.Hour,
+				}, wire.OK)
+				c.send(&wire.TakeLease{
+					ID:       c.nextID(),
+					Name:     "l",
+					Lease:    wire.ID{7},
+					Token:    held.Token,
+					NewLease: wire.ID{8},
+					TTL:      time.Hour,
+				})
+				if event := expect[*wire.Revoked](c); event.Token != held.Token ||
+					event.Name != "l" || event.Life != (wire.Life{}) || event.How != 5 {
+					t.Errorf("got %+v, want the handover of the lease", event)
 				}
-				taken := c.reply()
+				taken := c.expectReply()
 				if taken.Code != wire.Granted || taken.Token <= held.Token {
-					t.Errorf("%+v", taken)
+					t.Errorf("got %+v, want a grant with a higher token", taken)
 				}
-				c.want(&wire.RenewLease{ID: c.next(), Name: "l", Lease: wire.ID{7}, Token: held.Token, TTL: time.Hour}, wire.Gone)
-				c.want(&wire.ReleaseLease{ID: c.next(), Name: "l", Lease: wire.ID{8}, Token: taken.Token}, wire.OK)
-				c.send(&wire.Close{ID: c.next(), Life: life})
-				if ended := next[*wire.SessionEnded](c); ended.Life != life || ended.How != 2 {
-					t.Errorf("%+v", ended)
+				c.call(&wire.RenewLease{
+					ID: c.nextID(), Name: "l", Lease: wire.ID{7}, Token: held.Token, TTL: time.Hour,
+				}, wire.Gone)
+				c.call(&wire.ReleaseLease{ID: c.nextID(), Name: "l", Lease: wire.ID{8}, Token: taken.Token}, wire.OK)
+				c.send(&wire.Close{ID: c.nextID(), Life: ref})
+				if ended := expect[*wire.SessionEnded](c); ended.Life != ref || ended.How != 2 {
+					t.Errorf("got %+v, want the end of the closed session", ended)
 				}
-				if o := c.reply(); o.Code != wire.OK {
-					t.Errorf("%+v", o)
+				if o := c.expectReply(); o.Code != wire.OK {
+					t.Errorf("got %+v, want OK", o)
 				}
 			})
 		})
 	}
 }
 
-// Every limit and every wrong request has an answer of its own, and the connection goes on.
-func TestWrongCommands(t *testing.T) {
+// TestInvalidCommands checks that each invalid command gets a specific response, and that the
+// connection stays open.
+func TestInvalidCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2)
-		c, other := w.connect(1), w.connect(1)
-		life, stranger := c.open(1), other.open(2)
-		granted := c.want(c.acquire(life, 1, 0, "a"), wire.Granted)
-		foreign := other.want(other.acquire(stranger, 1, 0, "b"), wire.Granted)
+		cluster := newTestCluster(t, 2)
+		c, other := cluster.connect(1), cluster.connect(1)
+		ref, otherRef := c.openSession(1), other.openSession(2)
+		granted := c.call(c.newAcquire(ref, 1, 0, "a"), wire.Granted)
+		otherGrant := other.call(other.newAcquire(otherRef, 1, 0, "b"), wire.Granted)
 		slots := func(limit uint32) *wire.Acquire {
-			m := c.acquire(life, 50, 0, "s")
+			m := c.newAcquire(ref, 50, 0, "s")
 			m.Mode, m.Limit = locktypes.Slot, limit
 			return m
 		}
 		with := func(change func(m *wire.Acquire)) wire.Message {
-			m := c.acquire(life, 60, 0, "x")
+			m := c.newAcquire(ref, 60, 0, "x")
 			change(m)
 			return m
 		}
@@ -91,67 +110,150 @@ func TestWrongCommands(t *testing.T) {
 			name  string
 			m     func() wire.Message
 			code  wire.Code
-			field string // that an invalid one is about
+			field string // field that an Invalid failure must name
 		}{
-			{"TTL too short", func() wire.Message { return &wire.Open{ID: c.next(), Session: wire.ID{3}, TTL: time.Millisecond} }, wire.Invalid, "ttl"},
-			{"TTL too long", func() wire.Message { return &wire.Open{ID: c.next(), Session: wire.ID{3}, TTL: time.Hour} }, wire.Invalid, "ttl"},
+			{
+				"TTL too short",
+				func() wire.Message { return &wire.Open{ID: c.nextID(), Session: wire.ID{3}, TTL: time.Millisecond} },
+				wire.Invalid,
+				"ttl",
+			},
+			{
+				"TTL too long",
+				func() wire.Message { return &wire.Open{ID: c.nextID(), Session: wire.ID{3}, TTL: time.Hour} },
+				wire.Invalid,
+				"ttl",
+			},
 			{"grace above TTL", func() wire.Message {
-				return &wire.Open{ID: c.next(), Session: wire.ID{3}, TTL: time.Second, Grace: time.Minute}
+				return &wire.Open{ID: c.nextID(), Session: wire.ID{3}, TTL: time.Second, Grace: time.Minute}
 			}, wire.Invalid, "grace"},
-			{"control character", func() wire.Message { return c.acquire(life, 10, 0, "a\n") }, wire.Invalid, "names[0]"},
-			{"no name", func() wire.Message { return c.acquire(life, 11, 0) }, wire.Invalid, "names"},
-			{"a name twice", func() wire.Message { return c.acquire(life, 12, 0, "x", "x") }, wire.Invalid, "names[1]"},
-			{"lock-delay too long", func() wire.Message { return with(func(m *wire.Acquire) { m.Delay = time.Hour }) }, wire.Invalid, "delay"},
-			{"wait too long", func() wire.Message { return with(func(m *wire.Acquire) { m.Wait = 40 * 24 * time.Hour }) }, wire.Invalid, "wait"},
+			{
+				"control character",
+				func() wire.Message { return c.newAcquire(ref, 10, 0, "a\n") },
+				wire.Invalid,
+				"names[0]",
+			},
+			{"no name", func() wire.Message { return c.newAcquire(ref, 11, 0) }, wire.Invalid, "names"},
+			{
+				"duplicate name",
+				func() wire.Message { return c.newAcquire(ref, 12, 0, "x", "x") },
+				wire.Invalid,
+				"names[1]",
+			},
+			{
+				"lock-delay too long",
+				func() wire.Message { return with(func(m *wire.Acquire) { m.Delay = time.Hour }) },
+				wire.Invalid,
+				"delay",
+			},
+			{
+				"wait too long",
+				func() wire.Message { return with(func(m *wire.Acquire) { m.Wait = 40 * 24 * time.Hour }) },
+				wire.Invalid,
+				"wait",
+			},
 			{"lease too short", func() wire.Message {
 				return with(func(m *wire.Acquire) { m.Lease, m.LeaseTTL = wire.ID{1}, time.Millisecond })
 			}, wire.Invalid, "lease_ttl"},
-			{"no mode", func() wire.Message { return with(func(m *wire.Acquire) { m.Mode = 9 }) }, wire.Invalid, "mode"},
+			{
+				"unknown mode",
+				func() wire.Message { return with(func(m *wire.Acquire) { m.Mode = 9 }) },
+				wire.Invalid,
+				"mode",
+			},
 			{"no slots", func() wire.Message { return slots(0) }, wire.Invalid, "limit"},
-			{"another kind", func() wire.Message { m := slots(3); m.Names = []string{"a"}; m.Request.Seq = 51; return m }, wire.WrongKind, ""},
-			{"held by the owner", func() wire.Message { m := c.acquire(life, 13, 0, "a"); m.Owner = 1; return m }, wire.AlreadyHeld, ""},
-			{"release by a non-holder", func() wire.Message { return c.release(life, 14, "b", foreign.Token) }, wire.NotHeld, ""},
-			{"token of another lock", func() wire.Message { return c.release(life, 15, "b", granted.Token) }, wire.NotHeld, ""},
-			{"token of nothing", func() wire.Message { return c.release(life, 16, "nothing", 1) }, wire.NotHeld, ""},
-			{"seq too far", func() wire.Message { return c.acquire(life, 2000, 0, "x") }, wire.WindowFull, ""},
-			{"acked", func() wire.Message { m := c.acquire(stranger, 2, 0, "y"); m.Request.Acked = 1; return m }, wire.Granted, ""},
-			{"seq acknowledged", func() wire.Message { return c.acquire(stranger, 1, 0, "b") }, wire.StaleSeq, ""},
-			{"unknown life", func() wire.Message { return c.acquire(wire.Life{ID: wire.ID{1}, Index: 1 << 40}, 1, 0, "x") }, wire.SessionUnknown, ""},
-			{"life that never was", func() wire.Message { return &wire.Close{ID: c.next(), Life: wire.Life{ID: wire.ID{9}}} }, wire.SessionUnknown, ""},
-			{"no such lease", func() wire.Message { return &wire.ReleaseLease{ID: c.next(), Name: "a", Token: 1} }, wire.Gone, ""},
+			{
+				"wrong kind of lock",
+				func() wire.Message { m := slots(3); m.Names = []string{"a"}; m.Request.Seq = 51; return m },
+				wire.WrongKind,
+				"",
+			},
+			{
+				"already held by the owner",
+				func() wire.Message { m := c.newAcquire(ref, 13, 0, "a"); m.Owner = 1; return m },
+				wire.AlreadyHeld,
+				"",
+			},
+			{
+				"release by a non-holder",
+				func() wire.Message { return c.newRelease(ref, 14, "b", otherGrant.Token) },
+				wire.NotHeld,
+				"",
+			},
+			{
+				"token of another lock",
+				func() wire.Message { return c.newRelease(ref, 15, "b", granted.Token) },
+				wire.NotHeld,
+				"",
+			},
+			{"nonexistent lock", func() wire.Message { return c.newRelease(ref, 16, "nothing", 1) }, wire.NotHeld, ""},
+			{
+				"seq beyond the window",
+				func() wire.Message { return c.newAcquire(ref, 2000, 0, "x") },
+				wire.WindowFull,
+				"",
+			},
+			{
+				"acked",
+				func() wire.Message { m := c.newAcquire(otherRef, 2, 0, "y"); m.Request.Acked = 1; return m },
+				wire.Granted,
+				"",
+			},
+			{"seq acknowledged", func() wire.Message { return c.newAcquire(otherRef, 1, 0, "b") }, wire.StaleSeq, ""},
+			{
+				"unknown session index",
+				func() wire.Message { return c.newAcquire(wire.Life{ID: wire.ID{1}, Index: 1 << 40}, 1, 0, "x") },
+				wire.SessionUnknown,
+				"",
+			},
+			{
+				"unknown session ID",
+				func() wire.Message { return &wire.Close{ID: c.nextID(), Life: wire.Life{ID: wire.ID{9}}} },
+				wire.SessionUnknown,
+				"",
+			},
+			{
+				"no such lease",
+				func() wire.Message { return &wire.ReleaseLease{ID: c.nextID(), Name: "a", Token: 1} },
+				wire.Gone,
+				"",
+			},
 		}
 		for _, test := range tests {
 			m := test.m()
 			c.send(m)
 			if test.code == wire.Invalid {
-				if f := c.failure(); f.Code != wire.Invalid || !f.Known || !strings.Contains(f.Text, test.field+": ") {
-					t.Errorf("%s: %+v, want a text about %s", test.name, f, test.field)
+				if f := c.expectFailure(); f.Code != wire.Invalid || !f.Known ||
+					!strings.Contains(f.Text, test.field+": ") {
+					t.Errorf("%s: got %+v, want Invalid for field %s", test.name, f, test.field)
 				}
 				continue
 			}
-			if got := c.reply(); got.Code != test.code {
-				t.Errorf("%s: %v, want %v", test.name, got.Code, test.code)
+			if got := c.expectReply(); got.Code != test.code {
+				t.Errorf("%s: got %v, want %v", test.name, got.Code, test.code)
 			}
 		}
 	})
 }
 
-// What is beyond the bounds of the protocol cannot be written by this package; the bytes are made by hand.
-func TestBeyondTheProtocol(t *testing.T) {
+// TestFramesExceedingProtocolLimits builds its frames by hand, because package wire cannot encode
+// values that exceed the limits.
+func TestFramesExceedingProtocolLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1)
-		c := w.connect(0)
+		cluster := newTestCluster(t, 1)
+		c := cluster.connect(0)
 		get := func(name string) []byte {
 			b := append([]byte{0x95, 0x07, 0xc0, 0xc2, 0xda, byte(len(name) >> 8), byte(len(name))}, name...)
 			return frame(wire.TypeGet, append(b, 1)...)
 		}
 		for name, b := range map[string][]byte{
-			"long name": get(strings.Repeat("n", 513)), "not UTF-8": get("\xff\xfe"),
-			"many tokens": frame(wire.TypeCheckTokens, append([]byte{0x93, 7, 0xc0, 0xdc, 0x03, 0xe9}, bytes.Repeat([]byte{0x92, 0xa1, 'a', 1}, 1001)...)...),
+			"long name": get(strings.Repeat("n", 513)), "invalid UTF-8": get("\xff\xfe"),
+			"too many tokens": frame(wire.TypeCheckTokens,
+				append([]byte{0x93, 7, 0xc0, 0xdc, 0x03, 0xe9}, bytes.Repeat([]byte{0x92, 0xa1, 'a', 1}, 1001)...)...),
 		} {
-			c.raw(b)
-			if f := next[*wire.Failure](c); f.Code != wire.Malformed || f.ID != 7 || !f.Known || f.Text == "" {
-				t.Errorf("%s: %+v", name, f)
+			c.sendRaw(b)
+			if f := expect[*wire.Failure](c); f.Code != wire.Malformed || f.ID != 7 || !f.Known || f.Text == "" {
+				t.Errorf("%s: got %+v, want a definite Malformed for request 7", name, f)
 			}
 		}
 	})
@@ -159,219 +261,225 @@ func TestBeyondTheProtocol(t *testing.T) {
 
 func TestExpiredSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2)
-		c := w.connect(1)
-		life := c.open(1)
-		w.expire(life)
-		if e := next[*wire.SessionEnded](c); e.Life != life || e.How != locktypes.How(3) {
-			t.Errorf("%+v", e)
+		cluster := newTestCluster(t, 2)
+		c := cluster.connect(1)
+		ref := c.openSession(1)
+		cluster.expire(ref)
+		if e := expect[*wire.SessionEnded](c); e.Life != ref || e.How != locktypes.How(3) {
+			t.Errorf("got %+v, want the expiry of the session", e)
 		}
-		c.want(c.acquire(life, 1, 0, "a"), wire.SessionUnknown)
-		c.send(&wire.KeepAlive{Life: life, Number: 1})
-		if a := next[*wire.KeepAliveAnswer](c); a.Verdict != wire.Ended || a.Number != 1 || a.Life != life {
-			t.Errorf("%+v", a)
+		c.call(c.newAcquire(ref, 1, 0, "a"), wire.SessionUnknown)
+		c.send(&wire.KeepAlive{Life: ref, Number: 1})
+		if a := expect[*wire.KeepAliveAnswer](c); a.Verdict != wire.Ended || a.Number != 1 || a.Life != ref {
+			t.Errorf("got %+v, want Ended for keepalive 1", a)
 		}
 	})
 }
 
-func TestInFlightBound(t *testing.T) {
+func TestInFlightLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, func(o *server.Options) { o.Limits.InFlight = 8 })
-		c := w.connect(0)
-		life := c.open(1)
-		w.set(func() { w.nodes[0].stuck = true })
+		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.InFlight = 8 })
+		c := cluster.connect(0)
+		ref := c.openSession(1)
+		cluster.update(func() { cluster.nodes[0].blockCommits = true })
 		for i := range 8 {
-			c.send(c.acquire(life, uint64(i+1), 0, fmt.Sprint("n", i)))
+			c.send(c.newAcquire(ref, uint64(i+1), 0, fmt.Sprint("n", i)))
 		}
-		c.send(c.acquire(life, 9, 0, "n9"))
-		if f := c.failure(); f.Code != wire.Overloaded || !f.Known || f.Wait <= 0 || f.Text == "" {
-			t.Errorf("%+v", f)
+		c.send(c.newAcquire(ref, 9, 0, "n9"))
+		if f := c.expectFailure(); f.Code != wire.Overloaded || !f.Known || f.Wait <= 0 || f.Text == "" {
+			t.Errorf("got %+v, want a definite Overloaded with a retry delay", f)
 		}
-		w.set(func() { w.nodes[0].stuck = false })
+		cluster.update(func() { cluster.nodes[0].blockCommits = false })
 		for range 8 {
-			if r := next[*wire.Reply](c); r.Outcome.Code != wire.Granted {
-				t.Errorf("%+v", r)
+			if r := expect[*wire.Reply](c); r.Outcome.Code != wire.Granted {
+				t.Errorf("got %+v, want Granted", r)
 			}
 		}
-		c.want(c.acquire(life, 9, 0, "n9"), wire.Granted)
+		c.call(c.newAcquire(ref, 9, 0, "n9"), wire.Granted)
 	})
 }
 
-func TestPendingBytesBound(t *testing.T) {
+func TestPendingBytesLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, func(o *server.Options) { o.Limits.PendingBytes = 100 << 10 })
-		c, other := w.connect(0), w.connect(0)
-		life := c.open(1)
-		w.set(func() { w.nodes[0].stuck = true })
-		m := c.acquire(life, 1, 0, "a")
+		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.PendingBytes = 100 << 10 })
+		c, other := cluster.connect(0), cluster.connect(0)
+		ref := c.openSession(1)
+		cluster.update(func() { cluster.nodes[0].blockCommits = true })
+		m := c.newAcquire(ref, 1, 0, "a")
 		m.Value = make([]byte, 60<<10)
 		c.send(m)
 		synctest.Wait()
-		again := *m
-		other.id = again.ID
-		other.send(&again)
-		if f := other.failure(); f.Code != wire.Overloaded || !f.Known || f.Wait <= 0 {
-			t.Errorf("%+v", f)
+		retry := *m
+		other.id = retry.ID
+		other.send(&retry)
+		if f := other.expectFailure(); f.Code != wire.Overloaded || !f.Known || f.Wait <= 0 {
+			t.Errorf("got %+v, want a definite Overloaded with a retry delay", f)
 		}
-		w.set(func() { w.nodes[0].stuck = false })
-		if o := c.reply(); o.Code != wire.Granted {
-			t.Errorf("%+v", o)
+		cluster.update(func() { cluster.nodes[0].blockCommits = false })
+		if o := c.expectReply(); o.Code != wire.Granted {
+			t.Errorf("got %+v, want Granted", o)
 		}
-		again.ID = other.next()
-		other.want(&again, wire.Granted)
+		retry.ID = other.nextID()
+		other.call(&retry, wire.Granted)
 	})
 }
 
-func TestLivesBound(t *testing.T) {
+func TestSessionsPerConnectionLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, func(o *server.Options) { o.Limits.Lives = 2 })
-		c := w.connect(0)
-		a, b := c.open(1), c.open(2)
-		c.send(&wire.Open{ID: c.next(), Session: wire.ID{3}, TTL: time.Second})
-		if f := c.failure(); f.Code != wire.Overloaded || !f.Known {
-			t.Errorf("%+v", f)
+		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.Lives = 2 })
+		c := cluster.connect(0)
+		a, b := c.openSession(1), c.openSession(2)
+		c.send(&wire.Open{ID: c.nextID(), Session: wire.ID{3}, TTL: time.Second})
+		if f := c.expectFailure(); f.Code != wire.Overloaded || !f.Known {
+			t.Errorf("got %+v, want a definite Overloaded", f)
 		}
 		c.send(&wire.KeepAlive{Life: wire.Life{ID: wire.ID{3}, Index: 9}, Number: 1})
-		if f := next[*wire.Failure](c); f.Code != wire.Overloaded || f.ID != 0 {
-			t.Errorf("%+v", f)
+		if f := expect[*wire.Failure](c); f.Code != wire.Overloaded || f.ID != 0 {
+			t.Errorf("got %+v, want Overloaded with ID 0", f)
 		}
-		w.expire(a)
-		next[*wire.SessionEnded](c)
-		c.open(3)
-		c.want(c.acquire(b, 1, 0, "a"), wire.Granted)
+		cluster.expire(a)
+		expect[*wire.SessionEnded](c)
+		c.openSession(3)
+		c.call(c.newAcquire(b, 1, 0, "a"), wire.Granted)
 	})
 }
 
-// Below the disk mark what grows the state is refused, on the node and on the leader; releases and reads go on, and who asks again is answered
-// as before: nobody else can tell him that he holds the lock, or keep his place.
+// TestDiskFull checks that commands that grow the state are rejected if the follower or the leader
+// is low on disk space. Releases, reads and retries of applied commands must still succeed.
 func TestDiskFull(t *testing.T) {
-	for _, full := range []int{0, 1} {
-		t.Run(fmt.Sprintf("node %d", full+1), func(t *testing.T) {
+	for _, fullNode := range []int{0, 1} {
+		t.Run(fmt.Sprintf("node %d", fullNode+1), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 2)
-				c := w.connect(1)
-				life := c.open(1)
-				granted := c.want(c.acquire(life, 1, 0, "a"), wire.Granted)
-				w.set(func() { w.nodes[full].full = errors.New("3 MiB are left on the disk") })
+				cluster := newTestCluster(t, 2)
+				c := cluster.connect(1)
+				ref := c.openSession(1)
+				granted := c.call(c.newAcquire(ref, 1, 0, "a"), wire.Granted)
+				cluster.update(func() { cluster.nodes[fullNode].growthErr = errors.New("low disk space") })
 				for _, m := range []wire.Message{
-					&wire.Open{ID: 91, Session: wire.ID{3}, TTL: time.Second}, &wire.SetValue{ID: 91, Request: wire.Request{Life: life, Seq: 9}, Name: "a"},
-					&wire.Acquire{ID: 91, Request: wire.Request{Life: life, Seq: 9}, Names: []string{"b"}, Mode: locktypes.Shared},
+					&wire.Open{ID: 91, Session: wire.ID{3}, TTL: time.Second},
+					&wire.SetValue{ID: 91, Request: wire.Request{Life: ref, Seq: 9}, Name: "a"},
+					&wire.Acquire{
+						ID: 91, Request: wire.Request{Life: ref, Seq: 9}, Names: []string{"b"}, Mode: locktypes.Shared,
+					},
 					&wire.TakeLease{ID: 91, Name: "a", Token: 1, NewLease: wire.ID{1}, TTL: time.Hour},
 				} {
 					c.send(m)
 					c.id = 91
-					if f := c.failure(); f.Code != wire.DiskFull || !f.Known || f.Wait <= 0 || f.Text == "" {
-						t.Errorf("%s: %+v", m.Type(), f)
+					if f := c.expectFailure(); f.Code != wire.DiskFull || !f.Known || f.Wait <= 0 || f.Text == "" {
+						t.Errorf("%s: got %+v, want a definite DiskFull with a retry delay", m.Type(), f)
 					}
 				}
-				if again := c.want(c.acquire(life, 1, 0, "a"), wire.Granted); again.Token != granted.Token {
-					t.Errorf("granted %+v, and then %+v", granted, again)
+				if retry := c.call(c.newAcquire(ref, 1, 0, "a"), wire.Granted); retry.Token != granted.Token {
+					t.Errorf("got grant %+v, but the retry returned %+v", granted, retry)
 				}
-				c.send(&wire.Get{ID: c.next(), Name: "a", Most: 1})
-				if r := next[*wire.LockReply](c); !r.Found {
-					t.Errorf("%+v", r)
+				c.send(&wire.Get{ID: c.nextID(), Name: "a", Most: 1})
+				if r := expect[*wire.LockReply](c); !r.Found {
+					t.Errorf("got %+v, want the lock", r)
 				}
-				c.want(&wire.RenewLease{ID: c.next(), Name: "a", TTL: time.Second}, wire.Gone)
-				c.want(c.release(life, 2, "a", granted.Token), wire.OK)
-				c.want(&wire.Cancel{ID: c.next(), Request: wire.Request{Life: life, Seq: 4}, Target: 3, Name: "a"}, wire.Cancelled)
-				w.set(func() { w.nodes[full].full = nil })
-				c.want(c.acquire(life, 5, 0, "b"), wire.Granted)
+				c.call(&wire.RenewLease{ID: c.nextID(), Name: "a", TTL: time.Second}, wire.Gone)
+				c.call(c.newRelease(ref, 2, "a", granted.Token), wire.OK)
+				c.call(&wire.Cancel{ID: c.nextID(), Request: wire.Request{Life: ref, Seq: 4}, Target: 3, Name: "a"},
+					wire.Cancelled)
+				cluster.update(func() { cluster.nodes[fullNode].growthErr = nil })
+				c.call(c.newAcquire(ref, 5, 0, "b"), wire.Granted)
 			})
 		})
 	}
 }
 
-// A client that reads nothing is closed, and costs no more than its queue until then.
-func TestReaderThatNeverReads(t *testing.T) {
+// TestClientThatNeverReadsIsClosed also checks that the server stops reading from such a client.
+func TestClientThatNeverReadsIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slow atomic.Int64
-		w := newWorld(t, 1, func(o *server.Options) {
+		cluster := newTestCluster(t, 1, func(o *server.Options) {
 			o.Events.Goodbye = func(c wire.Code) {
 				if c == wire.TooSlow {
 					slow.Add(1)
 				}
 			}
 		})
-		good := w.connect(0)
-		life := good.open(1)
-		m := good.acquire(life, 1, 0, "a")
+		good := cluster.connect(0)
+		ref := good.openSession(1)
+		m := good.newAcquire(ref, 1, 0, "a")
 		m.Value = make([]byte, 64<<10)
-		good.want(m, wire.Granted)
+		good.call(m, wire.Granted)
 
-		c := w.connect(0)
-		asked := make(chan int)
+		c := cluster.connect(0)
+		sent := make(chan int)
 		go func() {
 			n := 0
 			for ; ; n++ {
-				if c.out.Write(&wire.Get{ID: uint64(n), Stale: true, Name: "a", Most: 1}) != nil || c.out.Flush() != nil {
+				if c.out.Write(&wire.Get{ID: uint64(n), Stale: true, Name: "a", Most: 1}) != nil ||
+					c.out.Flush() != nil {
 					break
 				}
 			}
-			asked <- n
+			sent <- n
 		}()
-		began := time.Now()
-		n := <-asked
-		if took := time.Since(began); took < 10*time.Second || took > 21*time.Second {
-			t.Errorf("closed after %v", took)
+		start := time.Now()
+		n := <-sent
+		if took := time.Since(start); took < 10*time.Second || took > 21*time.Second {
+			t.Errorf("connection closed after %v, want 10s to 21s", took)
 		}
 		synctest.Wait()
 		if slow.Load() != 1 {
-			t.Errorf("%d connections were closed as too slow", slow.Load())
+			t.Errorf("%d connections were closed as too slow, want 1", slow.Load())
 		}
 		if n > 20_000 {
-			t.Errorf("%d requests were taken of a client that reads nothing", n)
+			t.Errorf("server accepted %d requests from a client that never reads, want at most 20000", n)
 		}
-		good.want(good.acquire(life, 2, 0, "b"), wire.Granted)
+		good.call(good.newAcquire(ref, 2, 0, "b"), wire.Granted)
 	})
 }
 
-// A client that reads late, but in time, misses nothing: meanwhile the node reads no more from it.
-func TestSlowReaderGetsEverything(t *testing.T) {
+// TestSlowReaderGetsAllResponses checks that backpressure loses no responses.
+func TestSlowReaderGetsAllResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, func(o *server.Options) { o.Limits.QueueBytes = 1 << 20 })
-		c := w.connect(0)
-		life := c.open(1)
-		m := c.acquire(life, 1, 0, "a")
+		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.QueueBytes = 1 << 20 })
+		c := cluster.connect(0)
+		ref := c.openSession(1)
+		m := c.newAcquire(ref, 1, 0, "a")
 		m.Value = make([]byte, 60<<10)
-		c.want(m, wire.Granted)
-		const asked = 100
-		for i := range asked {
+		c.call(m, wire.Granted)
+		const numRequests = 100
+		for i := range numRequests {
 			c.send(&wire.Get{ID: uint64(i), Stale: true, Name: "a", Most: 1})
 		}
 		time.Sleep(5 * time.Second)
-		for i := range asked {
-			if r := next[*wire.LockReply](c); r.ID != uint64(i) || len(r.Lock.Holders) != 1 {
-				t.Fatalf("answer %d: %+v", i, r)
+		for i := range numRequests {
+			if r := expect[*wire.LockReply](c); r.ID != uint64(i) || len(r.Lock.Holders) != 1 {
+				t.Fatalf("response %d: got %+v, want the matching ID and 1 holder", i, r)
 			}
 		}
 	})
 }
 
-// Events pile up for a client that reads nothing, however little it asks for.
-func TestEventsThatNobodyReads(t *testing.T) {
+// TestUnreadEventsCloseConnection checks that the queue limit also applies to events, which
+// backpressure cannot slow down.
+func TestUnreadEventsCloseConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, func(o *server.Options) { o.Limits.QueueBytes = 16 << 10 })
-		c := w.connect(0)
-		var lives []wire.Life
+		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.QueueBytes = 16 << 10 })
+		c := cluster.connect(0)
+		var refs []wire.Life
 		for i := range 5000 {
-			c.send(&wire.Open{ID: c.next(), Session: wire.ID{byte(i), byte(i >> 8), 1}, TTL: time.Minute})
-			lives = append(lives, wire.Life{ID: wire.ID{byte(i), byte(i >> 8), 1}, Index: next[*wire.Reply](c).Index})
+			c.send(&wire.Open{ID: c.nextID(), Session: wire.ID{byte(i), byte(i >> 8), 1}, TTL: time.Minute})
+			refs = append(refs, wire.Life{ID: wire.ID{byte(i), byte(i >> 8), 1}, Index: expect[*wire.Reply](c).Index})
 		}
-		w.expire(lives...)
+		cluster.expire(refs...)
 		synctest.Wait()
 		events := 0
 		m := c.read()
 		for ; m != nil; m = c.read() {
 			if g, ok := m.(*wire.Goodbye); ok {
 				if g.Code != wire.TooSlow {
-					t.Errorf("%+v", g)
+					t.Errorf("got %+v, want TooSlow", g)
 				}
 				break
 			}
 			events++
 		}
-		if m == nil || events == len(lives) {
-			t.Errorf("%d events came, and then %v", events, m)
+		if m == nil || events == len(refs) {
+			t.Errorf("got %d events followed by %v, want a Goodbye before the last event", events, m)
 		}
 	})
 }

@@ -14,171 +14,181 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Pauses that a refusal asks for.
+// Retry delays that rejections recommend to the client.
 const (
-	patience     = 50 * time.Millisecond // when too much is waiting
-	leaderless   = 25 * time.Millisecond // when another leader is to be expected
-	diskPatience = time.Second           // when the disk is nearly full
+	overloadRetryAfter = 50 * time.Millisecond
+	noLeaderRetryAfter = 25 * time.Millisecond
+	diskFullRetryAfter = time.Second
 )
 
-// command is a command on its way to the log.
+// command is a state-changing request that is in flight to the Raft log.
 type command struct {
-	asker    asker
-	order    order
-	kind     wire.Type
-	entry    leader.Proposal // on its way into the log, on the leader
-	arrived  time.Time
-	entered  bool       // the fair queue counts it
-	identity string     // the one for whose requests per second it counts; "": none
-	rests    time.Time  // it is not offered to the leader before
-	span     trace.Span // of the request; nil if there is none
-	batch    uint64     // of a Forward that it came by
-	place    uint64     // in it
+	origin     commandOrigin
+	info       commandInfo
+	kind       wire.Type
+	proposal   leader.Proposal // holds the encoded command; submitted if this node is the leader
+	arrived    time.Time
+	queued     bool       // the command was added to the fair queue
+	identity   string     // identity whose rate limit applies; empty if there is none
+	retryAt    time.Time  // earliest time for the next attempt to reach the leader
+	span       trace.Span // nil if tracing is off
+	batch      uint64     // number of the Forward batch, if another node sent the command
+	batchIndex uint64     // position in that batch
 }
 
-// asker is whoever a command came from.
-type asker interface {
-	// answer takes the verdict, once for every command. It does not block.
-	answer(cmd *command, v *verdict)
-	front() *Server
+// commandOrigin is the client or peer from which a command was received.
+type commandOrigin interface {
+	// respond sends the result of a command. It is called once per command, and does not block.
+	respond(cmd *command, res *result)
+	owner() *Server
 }
 
-// verdict is what became of a command: an outcome of the log, or a failure.
-type verdict struct {
+// result is the outcome of an applied command, or the failure of a request.
+type result struct {
 	index   uint64
 	clock   time.Duration
-	outcome wire.Outcome // a code from 100 on is a failure
+	outcome wire.Outcome // codes of 100 and above are failures
 
-	known bool // of a failure: it had no effect and will have none
-	wait  time.Duration
-	text  string
+	definite   bool // the request failed, and is guaranteed to have no effect
+	retryAfter time.Duration
+	text       string
 }
 
-// refusal is the verdict on a request that had no effect and will have none.
-func refusal(code wire.Code, wait time.Duration, text string) *verdict {
-	return &verdict{outcome: wire.Outcome{Code: code}, known: true, wait: wait, text: text}
+// rejection returns the result of a request that failed and is guaranteed to have no effect.
+func rejection(code wire.Code, retryAfter time.Duration, text string) *result {
+	return &result{outcome: wire.Outcome{Code: code}, definite: true, retryAfter: retryAfter, text: text}
 }
 
-func (v *verdict) failure(id uint64) *wire.Failure {
-	return &wire.Failure{ID: id, Code: v.outcome.Code, Known: v.known, Wait: v.wait, Text: wire.TruncateText(v.text)}
+func (res *result) failure(id uint64) *wire.Failure {
+	return &wire.Failure{
+		ID:    id,
+		Code:  res.outcome.Code,
+		Known: res.definite,
+		Wait:  res.retryAfter,
+		Text:  wire.TruncateText(res.text),
+	}
 }
 
-// accepts counts a command among what is pending, and says why if it is not to be passed on.
-func (s *Server) accepts(cmd *command) *verdict {
-	waiting := s.pending.Add(int64(len(cmd.entry.Data)))
+// admitCommand checks a command against the size and capacity limits, and returns a rejection or
+// nil. It counts the command as pending in either case, so the caller must always call finish.
+func (s *Server) admitCommand(cmd *command) *result {
+	pendingBytes := s.pendingBytes.Add(int64(len(cmd.proposal.Data)))
 	switch {
-	case len(cmd.entry.Data) > wire.CommandMax:
-		text := fmt.Sprintf("the command has %d bytes, at most %d are allowed", len(cmd.entry.Data), wire.CommandMax)
-		return refusal(wire.TooLarge, 0, text)
-	case waiting > int64(s.o.Limits.PendingBytes):
-		return refusal(wire.Overloaded, patience, fmt.Sprintf("commands of %d bytes wait for an answer", waiting))
-	case cmd.order.grows && s.o.Grow != nil:
-		err := s.o.Grow(cmd.entry.Data)
+	case len(cmd.proposal.Data) > wire.CommandMax:
+		text := fmt.Sprintf("command size %d exceeds the maximum of %d bytes", len(cmd.proposal.Data), wire.CommandMax)
+		return rejection(wire.TooLarge, 0, text)
+	case pendingBytes > int64(s.opts.Limits.PendingBytes):
+		return rejection(wire.Overloaded, overloadRetryAfter,
+			fmt.Sprintf("too many commands in flight (%d bytes)", pendingBytes))
+	case cmd.info.grows && s.opts.Grow != nil:
+		err := s.opts.Grow(cmd.proposal.Data)
 		_, full := errors.AsType[StateFullError](err)
 		switch {
-		case err == nil || s.repeats(cmd):
+		case err == nil || s.isDuplicate(cmd):
 		case full:
-			return refusal(wire.StateFull, 0, err.Error())
+			return rejection(wire.StateFull, 0, err.Error())
 		default:
-			return refusal(wire.DiskFull, diskPatience, err.Error())
+			return rejection(wire.DiskFull, diskFullRetryAfter, err.Error())
 		}
 	}
 	return nil
 }
 
-// repeats reports whether the state has the answer to a command already. Only that can tell a client whose connection broke that it holds a
-// lock, or keep its place in a queue.
-func (s *Server) repeats(cmd *command) (again bool) {
-	decoded, err := locktable.Decode(cmd.entry.Data)
+// isDuplicate reports whether the lock table has already stored the result of cmd. A full node must
+// accept such a retry: it is the only way for a client that lost its connection to learn that it
+// holds a lock, or to keep its queue position.
+func (s *Server) isDuplicate(cmd *command) (duplicate bool) {
+	decoded, err := locktable.Decode(cmd.proposal.Data)
 	if err == nil {
-		s.o.State.View(func(t *locktable.Table) { again = t.Repeats(decoded) })
+		s.opts.State.View(func(t *locktable.Table) { duplicate = t.Repeats(decoded) })
 	}
-	return again
+	return duplicate
 }
 
-// finish gives a command its verdict.
-func (s *Server) finish(cmd *command, v *verdict) {
-	s.pending.Add(-int64(len(cmd.entry.Data)))
-	if cmd.entered {
-		s.commands.Done(len(cmd.entry.Data))
+// finish releases the resources of a command and sends its result.
+func (s *Server) finish(cmd *command, res *result) {
+	s.pendingBytes.Add(-int64(len(cmd.proposal.Data)))
+	if cmd.queued {
+		s.commands.Done(len(cmd.proposal.Data))
 	}
-	if c, ok := cmd.asker.(*client); ok {
-		v = c.overQuota(cmd, v)
+	if c, ok := cmd.origin.(*client); ok {
+		res = c.translateQuotaCode(cmd, res)
 	}
-	endSpan(cmd.span, v)
-	cmd.asker.answer(cmd, v)
+	endSpan(cmd.span, res)
+	cmd.origin.respond(cmd, res)
 }
 
-// propose brings a command into the log, on the leader. It does not block.
+// propose submits a command to the local leader. It does not block.
 func (s *Server) propose(cmd *command) {
-	cmd.entry.Then = cmd
-	if err := s.o.LocalLeader.Submit(&cmd.entry); err != nil {
-		s.undecided(cmd, err)
+	cmd.proposal.Then = cmd
+	if err := s.opts.LocalLeader.Submit(&cmd.proposal); err != nil {
+		s.handleProposeError(cmd, err)
 	}
 }
 
-// Decided tells that the command has come through the log, or is stuck in it.
-func (cmd *command) Decided() { cmd.asker.front().workers.Submit(cmd) }
+// Decided is called when the proposal of the command has been applied or has failed.
+func (cmd *command) Decided() { cmd.origin.owner().workers.Submit(cmd) }
 
 // Run implements [conn.Task]. It responds to a command whose proposal has completed.
-func (cmd *command) Run(ctx context.Context) { cmd.asker.front().settle(ctx, cmd) }
+func (cmd *command) Run(ctx context.Context) { cmd.origin.owner().finishProposal(ctx, cmd) }
 
-// settle tells what became of a command that was proposed.
-func (s *Server) settle(ctx context.Context, cmd *command) {
-	r, err := cmd.entry.Result()
+// finishProposal responds to a command whose proposal has completed.
+func (s *Server) finishProposal(ctx context.Context, cmd *command) {
+	r, err := cmd.proposal.Result()
 	if err != nil {
-		s.undecided(cmd, err)
+		s.handleProposeError(cmd, err)
 		return
 	}
 	s.traceResult(ctx, cmd, r)
-	s.finish(cmd, s.decided(r))
+	s.finish(cmd, s.appliedResult(r))
 }
 
-// undecided deals with a command that the log did not decide. One of a client that was not taken since somebody else leads waits for
-// that one; one that another node sent here has been sent once, and is not sent on.
-func (s *Server) undecided(cmd *command, err error) {
-	if _, own := cmd.asker.(*client); own && !errors.Is(err, raft.ErrUnknown) && leadsNot(err) {
-		s.routes.again(cmd)
+// handleProposeError handles a failed proposal. If this node is not the leader, a command from a
+// local client is retried with the new leader. A command from a peer fails instead, because
+// commands are forwarded at most once.
+func (s *Server) handleProposeError(cmd *command, err error) {
+	if _, local := cmd.origin.(*client); local && !errors.Is(err, raft.ErrUnknown) && isNotLeader(err) {
+		s.forwarder.retry(cmd)
 		return
 	}
-	s.finish(cmd, failed(err))
+	s.finish(cmd, errorResult(err))
 }
 
-// decided is the verdict of the log.
-func (s *Server) decided(r leader.Result) *verdict {
+// appliedResult returns the result of a command that was applied.
+func (s *Server) appliedResult(r leader.Result) *result {
 	reply := r.Outcome.Reply
-	v := &verdict{index: reply.Index, clock: s.clock(), outcome: outcomeOf(reply)}
-	v.outcome.Cycle = cycleOf(r.Outcome.Cycle)
-	return v
+	res := &result{index: reply.Index, clock: s.clock(), outcome: toWireOutcome(reply)}
+	res.outcome.Cycle = toWireCycle(r.Outcome.Cycle)
+	return res
 }
 
-// leadsNot reports whether a command was not taken because this node does not lead, or not any more.
-func leadsNot(err error) bool {
-	var other *raft.NotLeaderError
-	return errors.As(err, &other) || errors.Is(err, raft.ErrTermOver) || errors.Is(err, raft.ErrTransferring) ||
+// isNotLeader reports whether err means that this node cannot currently act as the leader.
+func isNotLeader(err error) bool {
+	var notLeader *raft.NotLeaderError
+	return errors.As(err, &notLeader) || errors.Is(err, raft.ErrTermOver) || errors.Is(err, raft.ErrTransferring) ||
 		errors.Is(err, raft.ErrNoState)
 }
 
-// failed is the verdict on a command that the log did not decide as far as this node knows.
-func failed(err error) *verdict {
+// errorResult converts the error of a proposal to a result.
+func errorResult(err error) *result {
 	switch {
 	case errors.Is(err, raft.ErrUnknown):
-		return interrupted(err.Error())
-	case leadsNot(err):
-		return refusal(wire.NoLeader, leaderless, "leadership has just changed")
+		return unknownOutcome(err.Error())
+	case isNotLeader(err):
+		return rejection(wire.NoLeader, noLeaderRetryAfter, "leadership has just changed")
 	case errors.Is(err, raft.ErrBusy), errors.Is(err, raft.ErrShortage):
-		return refusal(wire.Overloaded, patience, err.Error())
+		return rejection(wire.Overloaded, overloadRetryAfter, err.Error())
 	case errors.Is(err, raft.ErrTooLarge):
-		return refusal(wire.TooLarge, 0, err.Error())
+		return rejection(wire.TooLarge, 0, err.Error())
 	case errors.Is(err, raft.ErrDiskFull):
-		return refusal(wire.DiskFull, diskPatience, err.Error())
+		return rejection(wire.DiskFull, diskFullRetryAfter, err.Error())
 	case errors.Is(err, raft.ErrClosed):
-		return refusal(wire.ShuttingDown, 0, "the node is shutting down")
+		return rejection(wire.ShuttingDown, 0, "the node is shutting down")
 	}
-	return interrupted(err.Error())
+	return unknownOutcome(err.Error())
 }
 
-// interrupted is the verdict on a command of which nobody knows whether it takes effect.
-func interrupted(text string) *verdict {
-	return &verdict{outcome: wire.Outcome{Code: wire.Interrupted}, wait: leaderless, text: text}
+// unknownOutcome returns the result of a command that may or may not take effect.
+func unknownOutcome(text string) *result {
+	return &result{outcome: wire.Outcome{Code: wire.Interrupted}, retryAfter: noLeaderRetryAfter, text: text}
 }

@@ -1,11 +1,12 @@
-// Package server is the client-facing server of a node. It serves the client port, for clients and for the other nodes, and is itself a client
-// of the node that leads.
+// Package server implements the client port of a node. It serves clients and other nodes, and
+// forwards commands and keepalives to the leader.
 //
-//	s, err := server.New(server.Options{Listener: l, State: replica, Raft: node, LocalLeader: leader, …})
+//	s, err := server.New(server.Options{Listener: l, State: replica, Raft: node, ...})
 //	go s.Run(ctx)
 //
-// A Server is told of applied entries (Applied), of a snapshot that has replaced the state (Installed), of changes of the role (Standing), and
-// of the leader's answers to KeepAlives (Answers).
+// The node notifies the server of applied entries ([Server.Applied]), installed snapshots
+// ([Server.Installed]), leader changes ([Server.SetSoftState]) and the local leader's keepalive
+// responses ([Server.DeliverKeepAlives]).
 //
 // # Subpackages
 //
@@ -15,49 +16,59 @@
 //   - quota enforces the request rate and the connection limit of each identity.
 //   - watch delivers lock events to watchers.
 //
-// # The way of a request
+// # Request handling
 //
 // The table in requests.go describes every request type.
 //
-//   - A command goes into the log if this node leads. Otherwise it goes to the leader, in a Forward over the one connection that the node has
-//     to it. It is sent once: when that connection breaks, the outcome is unknown, and the client repeats the command. Commands wait while
-//     there is no leader.
-//   - KeepAlives are collected and go to the leader together, as a Digest. The leader collects those of its own clients too.
-//   - A linearizable read asks for a read index, once for all reads that wait on the connection, and is answered from the state when this node
-//     has applied that index. A stale read is answered from the state at once.
+//   - A command is proposed directly if this node is the leader. Otherwise it is sent in a Forward
+//     message over the link, the node's single connection to the leader. A command is forwarded at
+//     most once. If the link fails, the outcome is unknown and the client retries. Commands wait
+//     while there is no leader.
+//   - Keepalives are batched and sent to the leader in a Digest message. The leader batches the
+//     keepalives of its own clients too.
+//   - A linearizable read obtains a read index, waits until this node has applied it, and then
+//     reads the local state. The pending reads of a connection share one read index. A stale read
+//     uses the local state immediately.
 //
-// # Order
+// # Ordering
 //
-// A connection subscribes to the events of a session before its command is passed on, so it misses nothing that the command causes. It gets
-// the events of a session in the order of the log: they are queued as entries are applied, and the answer to a KeepAlive when its read index
-// is. Both go into the connection's urgent queue, which overtakes the answers to requests.
+// A connection subscribes to a session's events before its command is submitted, so it receives
+// every event that the command causes. Events are queued in log order as entries are applied, and a
+// keepalive response is queued once its read index is applied. Both use the connection's urgent
+// queue, which is written before the responses to requests.
 //
-// Grants of session holds use the urgent queue too, so that a revocation cannot overtake them. A new
-// subscription is first sent the session's breaks and recent revocations; see revocations.go.
+// Grants of session holds use the urgent queue too, so that a revocation cannot overtake them. A
+// new subscription is first sent the session's breaks and recent revocations; see revocations.go.
 //
-// A snapshot that replaces the state skips events. The server then closes the connections that have named a session, and their clients ask again.
-// Those who watch are told the state.
+// Installing a snapshot skips events. The server therefore closes all connections that have
+// subscriptions, and their clients reconnect and retry. Watchers receive the current state instead.
 //
-// # Watching
+// # Watches
 //
-// Package watch keeps the recent events and delivers them. Watching connections have their own
+// Package watch keeps the recent events and delivers them. Watching connections use a separate
 // worker, so they delay neither the application of entries nor other clients.
 //
 // # Limits
 //
-// [Limits] bound the connections, the unanswered requests, the bytes of their commands, the sessions named on a connection, and how long a
-// client may take to send and to read. A request beyond them is refused; a client that is too slow is closed. All clients share one budget of
-// memory for frames that have not arrived whole and answers that are not read. A client that keeps others waiting for it is closed too.
-// Connections take turns when their commands go to the log. Other nodes are counted apart, so that clients cannot keep them out.
+// [Limits] bounds the number of connections, the requests in flight, the size of their commands,
+// the subscriptions per connection, and the time that a client may take to send or read. The server
+// rejects requests that exceed a limit, and disconnects clients that are too slow.
 //
-// A connection that sends nonsense is closed only if it is not known where the next frame begins. Otherwise that one frame is refused.
+// All clients share one memory budget for partially received frames and unread responses. A stalled
+// client is disconnected when other clients need its memory. Commands are scheduled round-robin
+// across connections. Connections from other nodes have a separate limit, so that clients cannot
+// lock them out.
+//
+// Invalid input closes a client connection only if the start of the next frame is unknown.
+// Otherwise the server rejects just the invalid frame.
 //
 // # Concurrency
 //
-// All methods are safe for concurrent use. Each connection has a goroutine that reads. A few workers, shared by all connections, pass on the
-// outcomes of commands and write what the sockets take at once. A connection has further goroutines only while it waits for a full socket or
-// for a read index.
+// All methods are safe for concurrent use. Each connection has one reader goroutine. A few shared
+// workers send the results of commands and perform non-blocking writes. A connection has additional
+// goroutines only while it waits for a full socket or a read index.
 //
-// Locks are taken in this order: Server, subscriptions or watches, routes, link, stream, workers. The lock that keeps KeepAlives in order comes before
-// those of whom they are handed to. None is held across I/O or a wait.
+// The lock order is: Server, subscriptions or watch hub, forwarder, link, stream, workers. The
+// flushMu of keepAliveBatcher is acquired before the mutexes of the components that receive its
+// batches. No mutex is held during I/O or while waiting.
 package server

@@ -12,64 +12,65 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// welcome greets a connection and serves it, as what its Hello says it is. It returns why that is over.
-func (s *Server) welcome(ctx context.Context, stream *conn.Stream) error {
-	hello, err := s.greet(ctx, stream)
+// handleConn performs the handshake, and serves the connection as a client or a node depending on
+// its Hello. It returns the reason why the connection ended.
+func (s *Server) handleConn(ctx context.Context, stream *conn.Stream) error {
+	hello, err := s.readHello(ctx, stream)
 	if err != nil {
 		return err
 	}
 	switch hello.Role {
 	case wire.RoleClient:
-		guest, ok := s.admission.Client(stream, hello.Visitor)
+		readOnly, ok := s.admission.Client(stream, hello.Visitor)
 		if !ok {
-			return conn.NewCloseError(wire.Overloaded, noPlace)
+			return conn.NewCloseError(wire.Overloaded, connLimitText)
 		}
-		return s.serveClient(ctx, stream, hello, guest)
+		return s.serveClient(ctx, stream, hello, readOnly)
 	case wire.RoleNode:
-		if s.o.CheckNode != nil {
-			if err := s.o.CheckNode(stream.NetConn()); err != nil {
+		if s.opts.CheckNode != nil {
+			if err := s.opts.CheckNode(stream.NetConn()); err != nil {
 				return conn.NewCloseError(wire.Forbidden, err.Error())
 			}
 		}
-		return s.welcomeNode(stream, hello)
+		return s.admitPeer(stream, hello)
 	}
-	return conn.NewCloseError(wire.Unsupported, fmt.Sprintf("a node knows no role %d", hello.Role))
+	return conn.NewCloseError(wire.Unsupported, fmt.Sprintf("unsupported role %d", hello.Role))
 }
 
-// welcomeNode serves another node, which has a place however many clients there are.
-func (s *Server) welcomeNode(stream *conn.Stream, hello *wire.Hello) error {
-	listed := slices.ContainsFunc(s.o.nodes(), func(n wire.Node) bool { return n.ID == hello.Node })
-	replaced, ok := s.admission.Node(stream, hello.Node, listed)
+// admitPeer admits and serves a connection from another node. The client limit does not apply.
+func (s *Server) admitPeer(stream *conn.Stream, hello *wire.Hello) error {
+	listed := slices.ContainsFunc(s.opts.nodes(), func(n wire.Node) bool { return n.ID == hello.Node })
+	evicted, ok := s.admission.Node(stream, hello.Node, listed)
 	if !ok {
-		return conn.NewCloseError(wire.Overloaded, "too many connections of nodes that this one does not know yet; try again in a second")
+		return conn.NewCloseError(wire.Overloaded, "too many connections from unknown nodes; retry in a second")
 	}
-	if replaced != nil {
-		replaced.Shutdown(conn.NewCloseError(wire.OutOfStep, "newer connections of the same node have taken the place of this one"))
+	if evicted != nil {
+		evicted.Shutdown(conn.NewCloseError(wire.OutOfStep, "replaced by a newer connection from the same node"))
 	}
 	return s.servePeer(stream, hello)
 }
 
-// greet reads the Hello and checks it. Nothing that comes before it, and nothing that is not one, can be trusted.
-func (s *Server) greet(ctx context.Context, stream *conn.Stream) (*wire.Hello, error) {
-	_ = stream.NetConn().SetDeadline(time.Now().Add(s.o.Limits.HelloTimeout)) // of a closed connection: reading tells
+// readHello reads and validates the first message of a connection, which must be a Hello.
+func (s *Server) readHello(ctx context.Context, stream *conn.Stream) (*wire.Hello, error) {
+	_ = stream.NetConn().SetDeadline(time.Now().Add(s.opts.Limits.HelloTimeout))
 	var m wire.Message
-	err := s.secure(ctx, stream)
+	err := s.startTLS(ctx, stream)
 	if err == nil {
 		m, err = stream.ReadHandshake()
 	}
-	var body *wire.BodyError
+	var bodyErr *wire.BodyError
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return nil, conn.NewCloseError(wire.TooSlow, "no Hello within "+s.o.Limits.HelloTimeout.String())
-	case errors.As(err, &body):
-		s.malformed(body.Type)
+		return nil, conn.NewCloseError(wire.TooSlow, "no Hello within "+s.opts.Limits.HelloTimeout.String())
+	case errors.As(err, &bodyErr):
+		s.reportMalformed(bodyErr.Type)
 		return nil, conn.NewCloseError(wire.Malformed, err.Error())
 	case err != nil:
 		return nil, err
 	}
 	hello, ok := m.(*wire.Hello)
 	if !ok || hello.Magic != wire.Magic {
-		return nil, conn.NewCloseError(wire.OutOfStep, "the first message is not a Hello of lockd")
+		return nil, conn.NewCloseError(wire.OutOfStep, "first message is not a lockd Hello")
 	}
 	if _, err := hello.Version(); err != nil {
 		return nil, conn.NewCloseError(wire.VersionMismatch, err.Error())
@@ -83,36 +84,39 @@ func (s *Server) greet(ctx context.Context, stream *conn.Stream) (*wire.Hello, e
 	return hello, nil
 }
 
-// checkCluster refuses who means another cluster. What this node does not know of itself yet it holds against nobody. Another node is
-// asked for the cluster only: one that is behind knows another incarnation.
+// checkCluster rejects a Hello that is meant for another cluster or incarnation. An ID that this
+// node does not know yet is not checked. Neither is the incarnation of another node, because a
+// lagging node may still have the previous one.
 func (s *Server) checkCluster(hello *wire.Hello) error {
-	cluster, incarnation := s.o.Cluster()
-	none := wire.ID{}
+	cluster, incarnation := s.opts.Cluster()
+	zero := wire.ID{}
 	switch {
-	case hello.Cluster != none && cluster != none && hello.Cluster != cluster:
-		return conn.NewCloseError(wire.WrongCluster, fmt.Sprintf("this node belongs to cluster %s, not to %s", wire.ID(cluster), hello.Cluster))
-	case hello.Role == wire.RoleNode && hello.Cluster == none:
-		return conn.NewCloseError(wire.WrongCluster, "a node must name its cluster")
+	case hello.Cluster != zero && cluster != zero && hello.Cluster != cluster:
+		return conn.NewCloseError(wire.WrongCluster,
+			fmt.Sprintf("this node belongs to cluster %s, not to %s", wire.ID(cluster), hello.Cluster))
+	case hello.Role == wire.RoleNode && hello.Cluster == zero:
+		return conn.NewCloseError(wire.WrongCluster, "Hello from a node must include the cluster ID")
 	case hello.Role == wire.RoleNode:
 		return nil
-	case hello.Incarnation != none && incarnation != none && hello.Incarnation != incarnation:
-		return conn.NewCloseError(wire.WrongCluster, "this is another incarnation of the cluster: it was restored, and all sessions have ended")
+	case hello.Incarnation != zero && incarnation != zero && hello.Incarnation != incarnation:
+		return conn.NewCloseError(wire.WrongCluster,
+			"cluster incarnation has changed: the cluster was restored, and all sessions have ended")
 	}
 	return nil
 }
 
-// welcoming returns the answer to a Hello that was checked. The caller holds mu.
-func (s *Server) welcoming(hello *wire.Hello, clock time.Duration) *wire.Welcome {
-	cluster, incarnation := s.o.Cluster()
-	version, _ := hello.Version() // greet has seen that there is one
+// newWelcomeLocked returns the response to a validated Hello.
+func (s *Server) newWelcomeLocked(hello *wire.Hello, clock time.Duration) *wire.Welcome {
+	cluster, incarnation := s.opts.Cluster()
+	version, _ := hello.Version() // already checked by readHello
 	return &wire.Welcome{
-		Version: version, Cluster: cluster, Incarnation: incarnation, Node: s.self(), Boot: s.o.Boot,
-		Clock: clock, Limits: limitsOf(&s.o.Limits), Leader: uint64(s.leader.Node), Nodes: s.o.nodes(),
+		Version: version, Cluster: cluster, Incarnation: incarnation, Node: s.nodeID(), Boot: s.opts.Boot,
+		Clock: clock, Limits: toWireLimits(&s.opts.Limits), Leader: uint64(s.leader.Node), Nodes: s.opts.nodes(),
 	}
 }
 
-func (s *Server) malformed(t wire.Type) {
-	if s.o.Events.Malformed != nil {
-		s.o.Events.Malformed(t)
+func (s *Server) reportMalformed(t wire.Type) {
+	if s.opts.Events.Malformed != nil {
+		s.opts.Events.Malformed(t)
 	}
 }

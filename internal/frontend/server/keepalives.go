@@ -9,196 +9,206 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Bounds of what is kept about KeepAlives. Beyond them they are forgotten, and come again.
+// Limits on the keepalive state. Excess keepalives are dropped, and clients send new ones.
 const (
-	pendingMost = 1 << 16        // sessions with one that is not sent to the leader
-	repeatsMost = 20             // of one session in that time; whoever sends more is slowed down
-	openMost    = 1 << 17        // sent and not answered
-	batchesMost = 4096           // of those
-	batchLife   = session.TTLMax // an answer that comes later renews nothing
-	partedMost  = wire.DigestMax // sessions whose connection has closed
-	holdingMost = 1 << 17        // answers that wait for an entry to be applied
+	maxPendingKeepAlives  = 1 << 16        // sessions with an unsent keepalive
+	maxKeepAliveRepeats   = 20             // per session and batch, before the client is throttled
+	maxInFlightKeepAlives = 1 << 17        // keepalives that await a response
+	maxKeepAliveBatches   = 4096           // batches that await a response
+	maxKeepAliveBatchAge  = session.TTLMax // a later response could not renew a session
+	maxDisconnected       = wire.DigestMax // disconnected sessions not yet reported
+	maxDelayedResponses   = 1 << 17        // responses waiting for their read index
 )
 
-// keepAlives collects the KeepAlives of clients, sends them to the leader together, and passes on its answers. The first one after a while
-// goes out at once, those of up to 100 ms together after it. On the leader it is the same, so that a quorum round serves many
-// there too.
-type keepAlives struct {
-	server *Server
-	timer  *time.Timer   // flushes what is pending
-	watch  *time.Timer   // looks for KeepAlives that no round confirms
-	wake   chan struct{} // has room for one: held has something
+// keepAliveBatcher sends the keepalives of clients to the leader in batches, and delivers the
+// responses. The first keepalive after an idle period is sent immediately. Later ones are collected
+// for up to keepAliveBatchInterval. The leader batches the keepalives of its own clients too, so
+// that one quorum round confirms many.
+type keepAliveBatcher struct {
+	server      *Server
+	flushTimer  *time.Timer   // calls flush
+	quorumTimer *time.Timer   // calls checkQuorum
+	wake        chan struct{} // signals new entries in delayed; capacity 1
 
-	handing sync.Mutex // keeps in order what is handed on; taken before mu, and before the locks of those it is handed to
+	// flushMu keeps batches in order. It is acquired before mu, and before the mutexes of the link
+	// and the local leader.
+	flushMu sync.Mutex
 
-	mu      sync.Mutex // guards the fields below
-	pending map[wire.Life]newestKeepAlive
-	since   time.Time      // when the first of pending arrived
-	parted  []session.Life // whose connection has closed
-	flushed time.Time
-	armed   bool // the timer is set
+	mu             sync.Mutex // guards the fields below
+	pending        map[wire.Life]pendingKeepAlive
+	pendingSince   time.Time      // arrival time of the oldest pending keepalive
+	disconnected   []session.Life // sessions to report as disconnected
+	lastFlush      time.Time
+	flushScheduled bool // flushTimer is running
 
-	last        uint64 // batch
-	confirmed   uint64 // the last batch that a round has confirmed
-	batches     map[uint64]*batch
-	order       []uint64  // of batches, those that are over among them
-	open        int       // KeepAlives in batches
-	unconfirmed time.Time // when the first KeepAlive arrived that no round has confirmed; zero if all are
+	lastBatch        uint64 // number of the latest batch
+	lastConfirmed    uint64 // number of the latest batch that a quorum round confirmed
+	batches          map[uint64]*keepAliveBatch
+	batchOrder       []uint64  // batch numbers, oldest first; may include completed batches
+	inFlight         int       // number of keepalives in batches
+	unconfirmedSince time.Time // arrival time of the oldest unconfirmed keepalive, or zero
 
-	held    []held
-	holding int // answers in held
-	stopped bool
+	delayed    []responseBatch
+	numDelayed int // number of responses in delayed
+	stopped    bool
 }
 
-// newestKeepAlive is the newest KeepAlive of a session.
-type newestKeepAlive struct {
+// pendingKeepAlive is the newest keepalive of a session.
+type pendingKeepAlive struct {
 	number  uint64
-	from    *client
-	repeats int // since one was sent to the leader
+	client  *client
+	repeats int // additional keepalives received since the last flush
 }
 
-// batch is what went to the leader together: KeepAlives of this node's clients, or those that another node sent.
-type batch struct {
-	to          *link // nil: this node led
-	first, sent time.Time
-	keepAlives  map[wire.Life]newestKeepAlive
+// keepAliveBatch is a set of keepalives that were sent to the leader together. They are either from
+// local clients, or from one Digest of another node.
+type keepAliveBatch struct {
+	link                 *link // nil if this node was the leader
+	firstArrival, sentAt time.Time
+	keepAlives           map[wire.Life]pendingKeepAlive
 
-	from   *peer // another node's
-	number uint64
-	left   int // of them
+	// The remaining fields are set only for a Digest of another node.
+	peer      *peer
+	peerBatch uint64 // batch number assigned by the peer
+	remaining int    // keepalives without a response
 }
 
-func (k *keepAlives) init(s *Server) {
+func (k *keepAliveBatcher) init(s *Server) {
 	k.server, k.wake = s, make(chan struct{}, 1)
-	k.pending, k.batches = make(map[wire.Life]newestKeepAlive), make(map[uint64]*batch)
-	k.timer, k.watch = time.AfterFunc(time.Hour, k.flush), time.AfterFunc(time.Hour, k.look)
-	k.timer.Stop()
-	k.watch.Stop()
+	k.pending, k.batches = make(map[wire.Life]pendingKeepAlive), make(map[uint64]*keepAliveBatch)
+	k.flushTimer, k.quorumTimer = time.AfterFunc(time.Hour, k.flush), time.AfterFunc(time.Hour, k.checkQuorum)
+	k.flushTimer.Stop()
+	k.quorumTimer.Stop()
 }
 
-func (k *keepAlives) stop() {
+func (k *keepAliveBatcher) stop() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.stopped = true
-	k.timer.Stop()
-	k.watch.Stop()
+	k.flushTimer.Stop()
+	k.quorumTimer.Stop()
 }
 
-// take takes in a KeepAlive of a client. Of each session the one with the highest number counts. It reports false if there is no room.
-func (k *keepAlives) take(c *client, ka *wire.KeepAlive) bool {
+// add queues a keepalive from a client. Only the highest-numbered keepalive of each session is
+// kept. It returns false if too many sessions have a pending keepalive.
+func (k *keepAliveBatcher) add(c *client, ka *wire.KeepAlive) bool {
 	now := time.Now()
 	k.mu.Lock()
-	known, again := k.pending[ka.Life]
-	if again {
-		known.repeats++
-		k.pending[ka.Life] = known
+	prev, exists := k.pending[ka.Life]
+	if exists {
+		prev.repeats++
+		k.pending[ka.Life] = prev
 	}
-	if known.repeats > repeatsMost {
-		defer time.Sleep(time.Millisecond) // when mu is free; nothing is read from this client meanwhile
+	if prev.repeats > maxKeepAliveRepeats {
+		defer time.Sleep(time.Millisecond) // throttles the reader, after mu is released
 	}
-	full := !again && len(k.pending) >= pendingMost
-	if k.stopped || again && known.number >= ka.Number || full {
+	full := !exists && len(k.pending) >= maxPendingKeepAlives
+	if k.stopped || exists && prev.number >= ka.Number || full {
 		k.mu.Unlock()
 		return !full
 	}
-	if len(k.parted) > 0 {
-		k.parted = slices.DeleteFunc(k.parted, func(l session.Life) bool { return l == ka.Life })
+	if len(k.disconnected) > 0 {
+		k.disconnected = slices.DeleteFunc(k.disconnected, func(l session.Life) bool { return l == ka.Life })
 	}
 	if len(k.pending) == 0 {
-		k.since = now
+		k.pendingSince = now
 	}
-	k.pending[ka.Life] = newestKeepAlive{number: ka.Number, from: c, repeats: known.repeats}
-	if k.unconfirmed.IsZero() {
-		k.unconfirmed = now
-		k.watch.Reset(quorumWait)
+	k.pending[ka.Life] = pendingKeepAlive{number: ka.Number, client: c, repeats: prev.repeats}
+	if k.unconfirmedSince.IsZero() {
+		k.unconfirmedSince = now
+		k.quorumTimer.Reset(noQuorumTimeout)
 	}
-	due := k.due(now)
+	flushNow := k.scheduleLocked(now)
 	k.mu.Unlock()
-	if due {
+	if flushNow {
 		k.flush()
 	}
 	return true
 }
 
-// part reports sessions whose connection has closed, after the KeepAlives that came over it.
-func (k *keepAlives) part(lives []session.Life) {
+// reportDisconnected queues a report that the connections of sessions have closed. The report is
+// sent after the pending keepalives of those sessions.
+func (k *keepAliveBatcher) reportDisconnected(refs []session.Life) {
 	k.mu.Lock()
-	k.parted = append(k.parted, lives[:min(len(lives), partedMost-len(k.parted))]...)
-	due := len(k.parted) > 0 && !k.stopped && k.due(time.Now())
+	k.disconnected = append(k.disconnected, refs[:min(len(refs), maxDisconnected-len(k.disconnected))]...)
+	flushNow := len(k.disconnected) > 0 && !k.stopped && k.scheduleLocked(time.Now())
 	k.mu.Unlock()
-	if due {
+	if flushNow {
 		k.flush()
 	}
 }
 
-// due reports whether what is pending is to be sent now; if not, the timer sends it. The caller holds mu.
+// scheduleLocked reports whether the caller must flush now. If not, it starts the flush timer.
 //
-// Nodes with the same time of day send at the same moments, so that one quorum round of the leader serves the clients of all.
-func (k *keepAlives) due(now time.Time) bool {
-	wait := digestEvery - now.Sub(k.flushed)
-	if wait > 0 && !k.armed {
-		wait = min(wait, digestEvery-time.Duration(now.UnixNano())%digestEvery)
-		k.armed = true
-		k.timer.Reset(wait)
+// The timer is aligned with the wall clock. Nodes with synchronized clocks therefore send their
+// batches simultaneously, and one quorum round on the leader confirms all of them.
+func (k *keepAliveBatcher) scheduleLocked(now time.Time) bool {
+	wait := keepAliveBatchInterval - now.Sub(k.lastFlush)
+	if wait > 0 && !k.flushScheduled {
+		wait = min(wait, keepAliveBatchInterval-time.Duration(now.UnixNano())%keepAliveBatchInterval)
+		k.flushScheduled = true
+		k.flushTimer.Reset(wait)
 	}
 	return wait <= 0
 }
 
-// resume sends what could not be sent before, now that there may be a way.
-func (k *keepAlives) resume() {
+// resume retries pending keepalives and reports, because the leader may have become reachable.
+func (k *keepAliveBatcher) resume() {
 	k.mu.Lock()
-	due := len(k.pending)+len(k.parted) > 0 && !k.stopped && k.due(time.Now())
+	flushNow := len(k.pending)+len(k.disconnected) > 0 && !k.stopped && k.scheduleLocked(time.Now())
 	k.mu.Unlock()
-	if due {
+	if flushNow {
 		k.flush()
 	}
 }
 
-// flush sends what is pending to the leader. While there is no way to one it stays.
-func (k *keepAlives) flush() {
-	k.handing.Lock()
-	defer k.handing.Unlock()
-	self, to := k.server.routes.way()
+// flush sends the pending keepalives and reports to the leader. They remain pending if the leader
+// is unreachable.
+func (k *keepAliveBatcher) flush() {
+	k.flushMu.Lock()
+	defer k.flushMu.Unlock()
+	local, l := k.server.forwarder.route()
 	k.mu.Lock()
-	k.armed = false
-	if k.stopped || !self && to == nil {
+	k.flushScheduled = false
+	if k.stopped || !local && l == nil {
 		k.mu.Unlock()
 		return
 	}
-	digests, parted := k.cut(time.Now(), to)
+	digests, disconnected := k.takePendingLocked(time.Now(), l)
 	k.mu.Unlock()
 	for _, m := range digests {
-		if k.server.o.Events.KeepAlives != nil {
-			k.server.o.Events.KeepAlives(len(m.KeepAlives))
+		if k.server.opts.Events.KeepAlives != nil {
+			k.server.opts.Events.KeepAlives(len(m.KeepAlives))
 		}
-		if self {
-			k.server.o.LocalLeader.KeepAlive(keepAlivesOf(m.KeepAlives, m.Batch, k.server.self()))
+		if local {
+			k.server.opts.LocalLeader.KeepAlive(toSessionKeepAlives(m.KeepAlives, m.Batch, k.server.nodeID()))
 		} else {
-			k.hand(to, m)
+			k.sendToLeader(l, m)
 		}
 	}
 	switch {
-	case len(parted) == 0:
-	case self:
-		k.server.o.LocalLeader.Disconnected(k.server.self(), parted)
+	case len(disconnected) == 0:
+	case local:
+		k.server.opts.LocalLeader.Disconnected(k.server.nodeID(), disconnected)
 	default:
-		k.hand(to, &wire.Disconnected{Lives: parted})
+		k.sendToLeader(l, &wire.Disconnected{Lives: disconnected})
 	}
 }
 
-func (k *keepAlives) hand(to *link, m wire.Message) {
-	if err := to.Send(m, true); err != nil {
-		k.server.o.Logger.Error("KeepAlives do not fit a message", "error", err)
+func (k *keepAliveBatcher) sendToLeader(l *link, m wire.Message) {
+	if err := l.Send(m, true); err != nil {
+		k.server.opts.Logger.Error("failed to encode keepalives", "error", err)
 	}
 	if m.Type() == wire.TypeDigest {
-		to.mu.Lock()
-		to.expect()
-		to.mu.Unlock()
+		l.mu.Lock()
+		l.expectResponseLocked()
+		l.mu.Unlock()
 	}
 }
 
-// keepAlivesOf returns KeepAlives as the Keeper takes them in, from the batch of this node's number, which a node has passed on.
-func keepAlivesOf(list []wire.KeepAlive, batch, node uint64) []session.KeepAlive {
+// toSessionKeepAlives converts keepalives for the session keeper. The batch is the number that this
+// node assigned, and node is the ID of the node that received them from the clients.
+func toSessionKeepAlives(list []wire.KeepAlive, batch, node uint64) []session.KeepAlive {
 	kas := make([]session.KeepAlive, len(list))
 	for i := range list {
 		kas[i] = session.KeepAlive{Life: list[i].Life, Number: list[i].Number, From: batch, Node: node}
@@ -206,57 +216,69 @@ func keepAlivesOf(list []wire.KeepAlive, batch, node uint64) []session.KeepAlive
 	return kas
 }
 
-// cut takes out what is pending, in batches no larger than a Digest; the caller holds mu. No KeepAlive has an age: this node's clock may have
-// leapt while it waited, and a leader of an older build takes the age off the session's time.
-func (k *keepAlives) cut(now time.Time, to *link) (digests []*wire.Digest, parted []session.Life) {
-	if len(k.pending)+len(k.parted) == 0 {
+// takePendingLocked removes the pending keepalives and reports, and splits the keepalives into
+// Digest messages.
+//
+// It leaves the Age of each keepalive zero. The local clock may have jumped while the keepalive was
+// pending, and older leaders subtract the age from the session's TTL.
+func (k *keepAliveBatcher) takePendingLocked(now time.Time, l *link) (digests []*wire.Digest, refs []session.Life) {
+	if len(k.pending)+len(k.disconnected) == 0 {
 		return nil, nil
 	}
-	parted, k.parted, k.flushed = k.parted, nil, now
+	refs, k.disconnected, k.lastFlush = k.disconnected, nil, now
 	var m *wire.Digest
-	var open *batch
-	for life, newest := range k.pending {
+	var batch *keepAliveBatch
+	for ref, newest := range k.pending {
 		if m == nil || len(m.KeepAlives) == wire.DigestMax {
 			size := min(len(k.pending), wire.DigestMax)
-			open = &batch{to: to, first: k.since, sent: now, keepAlives: make(map[wire.Life]newestKeepAlive, size)}
-			m = &wire.Digest{Batch: k.add(open), KeepAlives: make([]wire.KeepAlive, 0, size)}
+			batch = &keepAliveBatch{
+				link:         l,
+				firstArrival: k.pendingSince,
+				sentAt:       now,
+				keepAlives:   make(map[wire.Life]pendingKeepAlive, size),
+			}
+			m = &wire.Digest{Batch: k.addBatchLocked(batch), KeepAlives: make([]wire.KeepAlive, 0, size)}
 			digests = append(digests, m)
 		}
-		open.keepAlives[life] = newest
-		k.open++
-		m.KeepAlives = append(m.KeepAlives, wire.KeepAlive{Life: life, Number: newest.number})
+		batch.keepAlives[ref] = newest
+		k.inFlight++
+		m.KeepAlives = append(m.KeepAlives, wire.KeepAlive{Life: ref, Number: newest.number})
 	}
 	clear(k.pending)
-	return digests, parted
+	return digests, refs
 }
 
-// add numbers a batch and keeps it, as long as there is room for its answers; the caller holds mu.
-func (k *keepAlives) add(added *batch) (number uint64) {
-	for len(k.order) > 0 {
-		old := k.batches[k.order[0]]
-		if old != nil && len(k.order) < batchesMost && k.open < openMost && added.sent.Sub(old.sent) < batchLife {
+// addBatchLocked stores a batch and returns its number. It first discards the oldest batches if
+// they have expired or a limit is reached.
+func (k *keepAliveBatcher) addBatchLocked(batch *keepAliveBatch) (number uint64) {
+	for len(k.batchOrder) > 0 {
+		oldest := k.batches[k.batchOrder[0]]
+		if oldest != nil && len(k.batchOrder) < maxKeepAliveBatches && k.inFlight < maxInFlightKeepAlives &&
+			batch.sentAt.Sub(oldest.sentAt) < maxKeepAliveBatchAge {
 			break
 		}
-		if old != nil {
-			k.open -= len(old.keepAlives) + old.left
-			delete(k.batches, k.order[0])
+		if oldest != nil {
+			k.inFlight -= len(oldest.keepAlives) + oldest.remaining
+			delete(k.batches, k.batchOrder[0])
 		}
-		k.order = k.order[1:]
+		k.batchOrder = k.batchOrder[1:]
 	}
-	k.last++
-	k.batches[k.last] = added
-	k.order = append(k.order, k.last)
-	return k.last
+	k.lastBatch++
+	k.batches[k.lastBatch] = batch
+	k.batchOrder = append(k.batchOrder, k.lastBatch)
+	return k.lastBatch
 }
 
-// relay takes in the KeepAlives of another node, if this one leads.
-func (k *keepAlives) relay(p *peer, m *wire.Digest) {
-	if self, _ := k.server.routes.way(); !self || len(m.KeepAlives) == 0 {
-		return // they come again
+// relay passes the keepalives from another node to the local leader. It drops them if this node is
+// not the leader.
+func (k *keepAliveBatcher) relay(p *peer, m *wire.Digest) {
+	if local, _ := k.server.forwarder.route(); !local || len(m.KeepAlives) == 0 {
+		return // the clients will send new keepalives
 	}
 	k.mu.Lock()
-	number := k.add(&batch{from: p, sent: time.Now(), number: m.Batch, left: len(m.KeepAlives)})
-	k.open += len(m.KeepAlives)
+	batch := &keepAliveBatch{peer: p, sentAt: time.Now(), peerBatch: m.Batch, remaining: len(m.KeepAlives)}
+	number := k.addBatchLocked(batch)
+	k.inFlight += len(m.KeepAlives)
 	k.mu.Unlock()
-	k.server.o.LocalLeader.KeepAlive(keepAlivesOf(m.KeepAlives, number, p.node))
+	k.server.opts.LocalLeader.KeepAlive(toSessionKeepAlives(m.KeepAlives, number, p.node))
 }

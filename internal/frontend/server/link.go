@@ -12,73 +12,91 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// forwardBytes is how many bytes of commands go into one Forward, but for a last one: less than a frame with all around them.
-const forwardBytes = 512 << 10
+// maxForwardBytes is the size of commands at which a Forward message is complete. The last command
+// may exceed it, but the message still fits in a frame.
+const maxForwardBytes = 512 << 10
 
-// link is this node's connection to the leader. It takes commands, which go out in as few messages as the connection makes of them.
+// link is this node's connection to the leader. Commands that are queued while the connection is
+// busy are batched into one Forward message.
 type link struct {
 	*conn.Stream
-	server *Server
-	peer   raft.PeerID
-	unctx  func() bool // lets go of the ctx that the connection ends with
+	server        *Server
+	peer          raft.PeerID
+	stopAfterFunc func() bool // unregisters the callback that closes the link when ctx is done
 
-	mu      sync.Mutex // guards the fields below; taken before that of the stream
-	queue   []*command // taken, and not yet sent
-	sent    map[uint64]*forward
-	last    uint64 // batch
-	retired *time.Timer
-	failed  bool
+	mu          sync.Mutex // guards the fields below; acquired before the stream's mutex
+	queue       []*command // commands that have not been sent yet
+	sent        map[uint64]*forwardBatch
+	lastBatch   uint64 // number of the latest batch
+	retireTimer *time.Timer
+	failed      bool
 
-	asked   time.Time   // when something was sent that is to be answered, and nothing has come since; zero: nothing was
-	probed  time.Time   // when the leader was asked for a sign of life, and nothing has come since
-	look    *time.Timer // calls check
-	looking bool        // it is set
+	// waitingSince is the start of the current wait for a message from the leader. It is zero if no
+	// response is expected.
+	waitingSince time.Time
+	// probedAt is the time of the unanswered liveness probe, or zero if there is none.
+	probedAt       time.Time
+	checkTimer     *time.Timer // calls checkLiveness
+	checkScheduled bool        // checkTimer is running
 }
 
-// forward is a batch that was sent.
-type forward struct {
-	commands []*command // nil where answered
-	left     int
+// forwardBatch holds the commands of a Forward message that was sent.
+type forwardBatch struct {
+	commands  []*command // an element is nil once its result has arrived
+	remaining int
 }
 
-// dialLink connects to the node that leads.
+// dialLink connects to the leader's client port.
 func (s *Server) dialLink(ctx context.Context, leader raft.PeerID) (*link, error) {
 	address := ""
-	for _, n := range s.o.nodes() {
+	for _, n := range s.opts.nodes() {
 		if n.ID == uint64(leader.Node) {
 			address = n.Address
 		}
 	}
 	if address == "" {
-		return nil, errors.New("the address of its client port is not known yet")
+		return nil, errors.New("client address of the leader is not known yet")
 	}
-	dialing, cancel := context.WithTimeout(ctx, linkTimeout)
+	dialCtx, cancel := context.WithTimeout(ctx, linkTimeout)
 	defer cancel()
-	c, err := s.o.Dial(dialing, address)
+	c, err := s.opts.Dial(dialCtx, address)
 	if err != nil {
 		return nil, err
 	}
-	l := &link{Stream: conn.NewStream(c, s.workers, &s.nodeLimits, nil), server: s, peer: leader, sent: make(map[uint64]*forward)}
-	l.SetFill(l.frame)
+	l := &link{
+		Stream: conn.NewStream(c, s.workers, &s.nodeLimits, nil),
+		server: s,
+		peer:   leader,
+		sent:   make(map[uint64]*forwardBatch),
+	}
+	l.SetFill(l.appendForward)
 	l.DisableBackpressure()
-	l.look = time.AfterFunc(time.Hour, l.check)
-	l.look.Stop()
-	l.unctx = context.AfterFunc(ctx, l.Close)
-	if err := l.greet(); err != nil {
-		l.unctx()
+	l.checkTimer = time.AfterFunc(time.Hour, l.checkLiveness)
+	l.checkTimer.Stop()
+	l.stopAfterFunc = context.AfterFunc(ctx, l.Close)
+	if err := l.handshake(); err != nil {
+		l.stopAfterFunc()
 		l.Close()
 		return nil, err
 	}
 	return l, nil
 }
 
-// greet sends the Hello and reads the Welcome.
-func (l *link) greet() error {
-	_ = l.NetConn().SetDeadline(time.Now().Add(linkTimeout)) // of a closed connection: writing tells
-	cluster, incarnation := l.server.o.Cluster()
+// handshake sends the Hello and validates the Welcome.
+func (l *link) handshake() error {
+	_ = l.NetConn().SetDeadline(time.Now().Add(linkTimeout))
+	cluster, incarnation := l.server.opts.Cluster()
 	hello, err := wire.Append(nil, &wire.Hello{
-		Magic: wire.Magic, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax, Role: wire.RoleNode, Cluster: cluster,
-		Incarnation: incarnation, Agent: l.server.o.Agent, Node: uint64(l.server.o.Peer.Node), Directory: l.server.o.Peer.Incarnation, Boot: l.server.o.Boot,
+		Magic:       wire.Magic,
+		VersionMin:  wire.VersionMin,
+		VersionMax:  wire.VersionMax,
+		Role:        wire.RoleNode,
+		Cluster:     cluster,
+		Incarnation: incarnation,
+		Agent:       l.server.opts.Agent,
+		Node:        uint64(l.server.opts.Peer.Node),
+		Directory:   l.server.opts.Peer.Incarnation,
+		Boot:        l.server.opts.Boot,
 	})
 	if err != nil {
 		return err
@@ -94,19 +112,19 @@ func (l *link) greet() error {
 	switch m := m.(type) {
 	case *wire.Welcome:
 		if m.Node != uint64(l.peer.Node) || m.Cluster != cluster {
-			return fmt.Errorf("node %d of cluster %s is there", m.Node, m.Cluster)
+			return fmt.Errorf("connected to the wrong node: node %d of cluster %s", m.Node, m.Cluster)
 		}
 	case *wire.Goodbye:
 		return conn.NewCloseError(m.Code, m.Text)
 	default:
-		return fmt.Errorf("it answers with %s", m.Type())
+		return fmt.Errorf("unexpected %s in response to Hello", m.Type())
 	}
 	l.EndHandshake()
 	return l.NetConn().SetDeadline(time.Time{})
 }
 
-// take takes a command, to be sent once. It reports false if the link is down.
-func (l *link) take(cmd *command) bool {
+// enqueue queues a command to be sent once. It returns false if the link has failed.
+func (l *link) enqueue(cmd *command) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.failed {
@@ -117,19 +135,20 @@ func (l *link) take(cmd *command) bool {
 	return true
 }
 
-// frame appends the next Forward. Each command is in one of them.
-func (l *link) frame(b []byte) []byte {
+// appendForward is the stream's fill callback. It appends one Forward message with the next queued
+// commands.
+func (l *link) appendForward(b []byte) []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n, size := 0, 0
-	for n < len(l.queue) && n < wire.ForwardMax && size < forwardBytes {
-		size += len(l.queue[n].entry.Data)
+	for n < len(l.queue) && n < wire.ForwardMax && size < maxForwardBytes {
+		size += len(l.queue[n].proposal.Data)
 		n++
 	}
 	if n == 0 {
 		return b
 	}
-	batch := &forward{commands: l.queue[:n:n], left: n}
+	batch := &forwardBatch{commands: l.queue[:n:n], remaining: n}
 	if l.queue = l.queue[n:]; len(l.queue) == 0 {
 		l.queue = nil
 	} else {
@@ -137,177 +156,183 @@ func (l *link) frame(b []byte) []byte {
 	}
 	m := &wire.Forward{Commands: make([]wire.Command, n)}
 	for i, cmd := range batch.commands {
-		m.Commands[i] = wire.Command{Trace: cmd.order.trace, Data: cmd.entry.Data}
+		m.Commands[i] = wire.Command{Trace: cmd.info.trace, Data: cmd.proposal.Data}
 	}
-	l.last++
-	m.Batch = l.last
+	l.lastBatch++
+	m.Batch = l.lastBatch
 	l.sent[m.Batch] = batch
-	l.expect()
-	if l.server.o.Events.Forwarded != nil {
-		l.server.o.Events.Forwarded(n)
+	l.expectResponseLocked()
+	if l.server.opts.Events.Forwarded != nil {
+		l.server.opts.Events.Forwarded(n)
 	}
 	framed, err := wire.Append(b, m)
 	if err != nil {
-		l.server.o.Logger.Error("commands do not fit a message", "commands", n, "error", err)
-		l.Close() // which answers them
+		l.server.opts.Logger.Error("failed to encode forwarded commands", "commands", n, "error", err)
+		l.Close() // closing the link fails the commands
 		return b
 	}
 	return framed
 }
 
-// serve passes on what the leader answers, until the connection is over.
+// serve handles messages from the leader until the connection ends.
 func (l *link) serve() error {
-	defer l.unctx()
+	defer l.stopAfterFunc()
 	defer l.Close()
 	for {
 		m, err := l.Read()
 		if err != nil {
 			return err
 		}
-		l.heard()
+		l.recordActivity()
 		switch m := m.(type) {
 		case *wire.Forwarded:
-			l.forwarded(m)
+			l.handleForwarded(m)
 		case *wire.DigestAnswer:
-			l.server.keepAlives.answered(l, m)
+			l.server.keepAlives.handleResponse(l, m)
 		case *wire.Goodbye:
 			return conn.NewCloseError(m.Code, m.Text)
 		}
 	}
 }
 
-// forwarded answers commands. What was answered before, and what was never asked, is passed over.
-func (l *link) forwarded(m *wire.Forwarded) {
+// handleForwarded completes commands with their results. It ignores duplicate and unexpected
+// results.
+func (l *link) handleForwarded(m *wire.Forwarded) {
 	for i := range m.Results {
-		if cmd := l.answeredAt(m.Batch, m.Results[i].Place); cmd != nil {
-			l.server.finish(cmd, verdictOn(&m.Results[i], m.Clock))
+		if cmd := l.takeCommand(m.Batch, m.Results[i].Place); cmd != nil {
+			l.server.finish(cmd, fromWireResult(&m.Results[i], m.Clock))
 		}
 	}
 }
 
-func verdictOn(r *wire.Result, clock time.Duration) *verdict {
-	v := &verdict{index: r.Index, clock: clock, outcome: r.Outcome, known: r.Known}
+func fromWireResult(r *wire.Result, clock time.Duration) *result {
+	res := &result{index: r.Index, clock: clock, outcome: r.Outcome, definite: r.Known}
 	switch code := r.Outcome.Code; {
 	case !code.Failed():
 	case code == wire.DiskFull:
-		v.wait, v.text = diskPatience, "the leader's disk is nearly full"
+		res.retryAfter, res.text = diskFullRetryAfter, "the leader's disk is nearly full"
 	case code == wire.StateFull:
-		v.text = "locks, sessions and waits leave the leader no memory for this request (--max-state); release what is not needed"
+		res.text = "the leader has reached its memory limit for locks, sessions and waits (--max-state); " +
+			"release unused locks and sessions"
 	case code == wire.Overloaded:
-		v.wait, v.text = patience, "too much is waiting for the leader"
+		res.retryAfter, res.text = overloadRetryAfter, "the leader is overloaded"
 	default:
-		v.wait, v.text = leaderless, "the leader says: "+code.String()
+		res.retryAfter, res.text = noLeaderRetryAfter, "request failed on the leader: "+code.String()
 	}
-	return v
+	return res
 }
 
-func (l *link) answeredAt(batch, place uint64) *command {
+func (l *link) takeCommand(batch, index uint64) *command {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	sent := l.sent[batch]
-	if sent == nil || place >= uint64(len(sent.commands)) || sent.commands[place] == nil {
+	if sent == nil || index >= uint64(len(sent.commands)) || sent.commands[index] == nil {
 		return nil
 	}
-	cmd := sent.commands[place]
-	sent.commands[place] = nil
-	if sent.left--; sent.left == 0 {
+	cmd := sent.commands[index]
+	sent.commands[index] = nil
+	if sent.remaining--; sent.remaining == 0 {
 		delete(l.sent, batch)
-		if l.retired != nil && len(l.sent) == 0 {
+		if l.retireTimer != nil && len(l.sent) == 0 {
 			l.Close()
 		}
 	}
 	return cmd
 }
 
-// expect notes that the leader has been asked something; the caller holds mu.
-func (l *link) expect() {
-	if !l.asked.IsZero() || l.failed {
+// expectResponseLocked starts the liveness check after a request was sent to the leader.
+func (l *link) expectResponseLocked() {
+	if !l.waitingSince.IsZero() || l.failed {
 		return
 	}
-	l.asked = time.Now()
-	if !l.looking {
-		l.lookIn(linkSilence)
+	l.waitingSince = time.Now()
+	if !l.checkScheduled {
+		l.scheduleCheckLocked(linkProbeTimeout)
 	}
 }
 
-// lookIn lets check look after some time; the caller holds mu.
-func (l *link) lookIn(d time.Duration) {
-	l.looking = true
-	l.look.Reset(d)
+// scheduleCheckLocked arranges for checkLiveness to run after d.
+func (l *link) scheduleCheckLocked(d time.Duration) {
+	l.checkScheduled = true
+	l.checkTimer.Reset(d)
 }
 
-// heard notes that something has come.
-func (l *link) heard() {
+// recordActivity resets the liveness check after a message from the leader.
+func (l *link) recordActivity() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.asked, l.probed = time.Time{}, time.Time{}
+	l.waitingSince, l.probedAt = time.Time{}, time.Time{}
 	if len(l.sent) > 0 {
-		l.expect()
+		l.expectResponseLocked()
 	}
 }
 
-// check gives up a connection that the network has forgotten, as firewalls do: what is written vanishes, and neither side is told. A
-// leader that is slow to decide is not silent: it refuses an empty command at once.
-func (l *link) check() {
+// checkLiveness closes a link whose traffic is silently dropped, for example by a firewall. After a
+// period of silence it sends an empty command as a probe. A leader rejects that command immediately
+// even if its commits are slow, so a slow leader is not mistaken for a dead link.
+func (l *link) checkLiveness() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.looking = false
+	l.checkScheduled = false
 	now := time.Now()
 	switch {
-	case l.failed || l.asked.IsZero():
-	case now.Sub(l.asked) < linkSilence:
-		l.lookIn(linkSilence - now.Sub(l.asked))
-	case l.probed.IsZero():
-		l.probed = now
-		l.last++
-		_ = l.Send(&wire.Forward{Batch: l.last, Commands: make([]wire.Command, 1)}, true) // it fits
-		l.lookIn(linkSilence)
-	case now.Sub(l.probed) < linkSilence:
-		l.lookIn(linkSilence - now.Sub(l.probed))
+	case l.failed || l.waitingSince.IsZero():
+	case now.Sub(l.waitingSince) < linkProbeTimeout:
+		l.scheduleCheckLocked(linkProbeTimeout - now.Sub(l.waitingSince))
+	case l.probedAt.IsZero():
+		l.probedAt = now
+		l.lastBatch++
+		// Encoding the probe cannot fail.
+		_ = l.Send(&wire.Forward{Batch: l.lastBatch, Commands: make([]wire.Command, 1)}, true)
+		l.scheduleCheckLocked(linkProbeTimeout)
+	case now.Sub(l.probedAt) < linkProbeTimeout:
+		l.scheduleCheckLocked(linkProbeTimeout - now.Sub(l.probedAt))
 	default:
-		l.Abort(conn.NewCloseError(wire.TooSlow, "the leader was silent for "+(2*linkSilence).String()))
+		l.Abort(conn.NewCloseError(wire.TooSlow, "no response from the leader for "+(2*linkProbeTimeout).String()))
 	}
 }
 
-// retire ends a link to a node that leads no more, once it has answered, or after some time.
+// retire closes the link to a former leader once all results have arrived, or after
+// retiredLinkTimeout.
 func (l *link) retire() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case l.retired != nil:
+	case l.retireTimer != nil:
 	case len(l.sent) == 0 && len(l.queue) == 0:
 		l.Close()
 	default:
-		l.retired = time.AfterFunc(linkRetired, l.Close)
+		l.retireTimer = time.AfterFunc(retiredLinkTimeout, l.Close)
 	}
 }
 
-// recall takes a retired link into service again.
-func (l *link) recall() {
+// reinstate cancels the retirement of a link whose node is the leader again.
+func (l *link) reinstate() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.retired != nil && l.retired.Stop() {
-		l.retired = nil
+	if l.retireTimer != nil && l.retireTimer.Stop() {
+		l.retireTimer = nil
 	}
 }
 
-// fail answers what the link leaves unanswered. What was not sent may go another way; of the rest nobody knows.
+// fail handles the outstanding commands of a closed link. Unsent commands are retried. Sent
+// commands fail with an unknown outcome.
 func (l *link) fail() {
 	l.mu.Lock()
 	unsent, sent := l.queue, l.sent
 	l.queue, l.sent, l.failed = nil, nil, true
-	l.look.Stop()
-	if l.retired != nil {
-		l.retired.Stop()
+	l.checkTimer.Stop()
+	if l.retireTimer != nil {
+		l.retireTimer.Stop()
 	}
 	l.mu.Unlock()
 	for _, cmd := range unsent {
-		l.server.routes.again(cmd)
+		l.server.forwarder.retry(cmd)
 	}
 	for _, batch := range sent {
 		for _, cmd := range batch.commands {
 			if cmd != nil {
-				l.server.finish(cmd, interrupted("the connection to the leader broke"))
+				l.server.finish(cmd, unknownOutcome("lost the connection to the leader"))
 			}
 		}
 	}

@@ -6,137 +6,140 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// replyBytes is what an answer may have besides the frame around it, and overhead what a struct has at most besides the bytes of its
-// strings.
+// Sizes for estimating whether a response fits in a frame.
 const (
-	replyBytes = wire.FrameMax - 8<<10
-	overhead   = 160
-	perString  = 5
-	perNumber  = 5
+	maxResponseBytes = wire.FrameMax - 8<<10 // maximum size of the entries in a response
+	structOverhead   = 160                   // maximum encoded size of a struct, excluding its strings
+	stringOverhead   = 5                     // maximum size of a string header
+	slotNumberSize   = 5                     // maximum encoded size of a slot number
 )
 
-// budget counts down the bytes of an answer.
-type budget int
+// sizeBudget is the number of bytes that remain available in a response.
+type sizeBudget int
 
-// spend reports whether there is room for a struct with these lengths of strings, and takes it.
-func (b *budget) spend(lengths ...int) bool {
-	size := overhead
+// reserve deducts the size of a struct whose strings have the given lengths. It returns false, and
+// deducts nothing, if the struct does not fit.
+func (b *sizeBudget) reserve(lengths ...int) bool {
+	size := structOverhead
 	for _, n := range lengths {
-		size += n + perString
+		size += n + stringOverhead
 	}
 	if size > int(*b) {
 		return false
 	}
-	*b -= budget(size)
+	*b -= sizeBudget(size)
 	return true
 }
 
-func lengthOf(names []string) (n int) {
+func namesSize(names []string) (n int) {
 	for _, name := range names {
-		n += len(name) + perString
+		n += len(name) + stringOverhead
 	}
 	return n
 }
 
-func checkTokens(t *locktable.Table, ask *wire.CheckTokens) []locktypes.Check {
-	checks := make([]locktypes.Check, len(ask.Tokens))
-	for i, token := range ask.Tokens {
+func checkTokens(t *locktable.Table, req *wire.CheckTokens) []locktypes.Check {
+	checks := make([]locktypes.Check, len(req.Tokens))
+	for i, token := range req.Tokens {
 		checks[i] = t.CheckToken(token.Name, token.Token)
 	}
 	return checks
 }
 
-// getLock returns a lock with as many of its holders, and then of its waiters, as fit in a response.
-// If the request has a lease ID, the holders are only the valid leases with that ID.
-func getLock(t *locktable.Table, ask *wire.Get) (lock wire.Lock, found bool) {
-	v, found := t.Lock(ask.Name, int(min(ask.Most, wire.MostMax)))
+// getLock returns a lock with as many of its holders, and then of its waiters, as fit in a
+// response. If the request has a lease ID, the holders are only the valid leases with that ID.
+func getLock(t *locktable.Table, req *wire.Get) (lock wire.Lock, found bool) {
+	v, found := t.Lock(req.Name, int(min(req.Most, wire.MostMax)))
 	if !found {
 		return wire.Lock{}, false
 	}
 	lock = wire.Lock{
-		Name: v.Name, Limit: v.Limit, Held: uint64(max(v.Held, 0)), Queue: uint64(max(v.Queue, 0)), Floor: v.Floor, Newest: v.Newest,
-		Last: v.Last, Fixed: v.Fixed,
+		Name: v.Name, Limit: v.Limit, Held: uint64(max(v.Held, 0)), Queue: uint64(max(v.Queue, 0)),
+		Floor: v.Floor, Newest: v.Newest, Last: v.Last, Fixed: v.Fixed,
 	}
-	if ask.Lease != (wire.ID{}) {
+	if req.Lease != (wire.ID{}) {
 		v.Holders = nil
-		for _, l := range t.LeasesByID(ask.Name, ask.Lease) {
+		for _, l := range t.LeasesByID(req.Name, req.Lease) {
 			v.Holders = append(v.Holders, l.Holder)
 		}
 	}
-	room := budget(replyBytes)
-	v.Holders = v.Holders[:min(len(v.Holders), int(min(ask.Most, wire.MostMax)))] // the table tells an only holder unasked
+	budget := sizeBudget(maxResponseBytes)
+	// The table returns a sole holder even if the limit is 0.
+	v.Holders = v.Holders[:min(len(v.Holders), int(min(req.Most, wire.MostMax)))]
 	for _, h := range v.Holders {
-		shown := holderOf(h)
-		if !room.spend(lengthOf(h.Names), len(h.Value), len(h.Metadata), len(shown.BrokenBy), len(shown.Reason), perNumber*len(shown.Slots)) {
+		holder := toWireHolder(h)
+		if !budget.reserve(namesSize(h.Names), len(h.Value), len(h.Metadata), len(holder.BrokenBy),
+			len(holder.Reason), slotNumberSize*len(holder.Slots)) {
 			return lock, true
 		}
-		lock.Holders = append(lock.Holders, shown)
+		lock.Holders = append(lock.Holders, holder)
 	}
 	for _, w := range v.Waiters {
-		if !room.spend(lengthOf(w.Names), len(w.Value), len(w.Metadata)) {
+		if !budget.reserve(namesSize(w.Names), len(w.Value), len(w.Metadata)) {
 			break
 		}
-		lock.Waiters = append(lock.Waiters, waiterOf(w))
+		lock.Waiters = append(lock.Waiters, toWireWaiter(w))
 	}
 	return lock, true
 }
 
-// listLocks returns the locks behind a name, in the order of their names.
-func listLocks(t *locktable.Table, ask *wire.List) (locks []wire.Summary, more bool) {
-	room := budget(replyBytes)
-	for _, name := range t.NamesAfter(ask.Prefix, ask.After, most(ask.Most)+1) {
-		if len(locks) >= most(ask.Most) || !room.spend(len(name)) {
+// listLocks returns a page of locks sorted by name, starting after req.After.
+func listLocks(t *locktable.Table, req *wire.List) (locks []wire.Summary, more bool) {
+	budget := sizeBudget(maxResponseBytes)
+	for _, name := range t.NamesAfter(req.Prefix, req.After, pageLimit(req.Most)+1) {
+		if len(locks) >= pageLimit(req.Most) || !budget.reserve(len(name)) {
 			return locks, true
 		}
 		if v, ok := t.Lock(name, 0); ok {
-			locks = append(locks, summaryOf(v))
+			locks = append(locks, toWireSummary(v))
 		}
 	}
 	return locks, false
 }
 
-// lifeOf returns the life that is asked for. Its id finds it, and so does the public id by which others know it.
-func lifeOf(t *locktable.Table, asked wire.Life) wire.Life {
-	if index, public := asked.ID.PublicIndex(); public {
-		if at, ok := t.LifeAt(index); ok && at.Shown().ID == asked.ID {
-			return at
+// resolveSession returns the ref of the session that a query refers to. The query may use the
+// session's private or public ID, and may omit the index.
+func resolveSession(t *locktable.Table, ref wire.Life) wire.Life {
+	if index, public := ref.ID.PublicIndex(); public {
+		if found, ok := t.LifeAt(index); ok && found.Shown().ID == ref.ID {
+			return found
 		}
-	} else if asked.Index == 0 {
-		asked, _ = t.LifeOf(asked.ID)
+	} else if ref.Index == 0 {
+		ref, _ = t.LifeOf(ref.ID)
 	}
-	return asked
+	return ref
 }
 
-// getSession returns a session, or none.
-func getSession(t *locktable.Table, ask *wire.GetSession) []wire.Session {
-	terms, metadata, ok := t.Session(lifeOf(t, ask.Life))
+// getSession returns a slice with the requested session, or nil if the session does not exist.
+func getSession(t *locktable.Table, req *wire.GetSession) []wire.Session {
+	params, metadata, ok := t.Session(resolveSession(t, req.Life))
 	if !ok {
 		return nil
 	}
-	return []wire.Session{sessionOf(terms, metadata)}
+	return []wire.Session{toWireSession(params, metadata)}
 }
 
-// listSessions returns the sessions that were opened behind an index.
-func listSessions(t *locktable.Table, ask *wire.ListSessions) (sessions []wire.Session, more bool) {
-	room := budget(replyBytes)
-	for terms := range t.LivesAfter(ask.After) {
-		_, metadata, ok := t.Session(terms.Life)
+// listSessions returns a page of the sessions that were opened after log index req.After.
+func listSessions(t *locktable.Table, req *wire.ListSessions) (sessions []wire.Session, more bool) {
+	budget := sizeBudget(maxResponseBytes)
+	for params := range t.LivesAfter(req.After) {
+		_, metadata, ok := t.Session(params.Life)
 		if !ok {
 			continue
 		}
-		if len(sessions) >= most(ask.Most) || !room.spend(len(metadata)) {
+		if len(sessions) >= pageLimit(req.Most) || !budget.reserve(len(metadata)) {
 			return sessions, true
 		}
-		sessions = append(sessions, sessionOf(terms, metadata))
+		sessions = append(sessions, toWireSession(params, metadata))
 	}
 	return sessions, false
 }
 
-// most returns how many entries of a list are told to who asks for so many. Who asks for none would ask for ever: he gets as many as
-// there may be.
-func most(asked uint64) int {
-	if asked == 0 || asked > wire.MostMax {
+// pageLimit returns the page size for a requested limit. Zero selects the maximum, because a client
+// could never finish paging through empty pages.
+func pageLimit(requested uint64) int {
+	if requested == 0 || requested > wire.MostMax {
 		return wire.MostMax
 	}
-	return int(asked)
+	return int(requested)
 }

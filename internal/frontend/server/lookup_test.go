@@ -10,8 +10,8 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// TestLockFitsItsAnswer, however much is to be told of its holders.
-func TestLockFitsItsAnswer(t *testing.T) {
+// TestLockResponseFitsInFrame uses locks whose holders have the largest possible descriptions.
+func TestLockResponseFitsInFrame(t *testing.T) {
 	table, index := locktable.NewTable(), uint64(0)
 	apply := func(cmd locktable.Command) locktable.Reply {
 		t.Helper()
@@ -25,21 +25,27 @@ func TestLockFitsItsAnswer(t *testing.T) {
 	apply(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax})
 	for i := range uint64(wire.MostMax) {
 		id := session.ID{1: byte(i >> 8), 2: byte(i), 3: 1}
-		life := session.Life{ID: id, Index: apply(&locktable.Open{ID: id, TTL: time.Minute}).Index}
+		ref := session.Life{ID: id, Index: apply(&locktable.Open{ID: id, TTL: time.Minute}).Index}
 		for seq, a := range []locktable.Acquire{
 			{Names: []string{"broken"}, Mode: locktable.Shared},
 			{Names: []string{"slots"}, Mode: locktable.Slot, Limit: locktable.SlotsMax, Count: locktable.CountMax},
 		} {
-			a.Request = locktable.Request{Session: life, Seq: uint64(seq + 1)}
+			a.Request = locktable.Request{Session: ref, Seq: uint64(seq + 1)}
 			if token := apply(&a).Token; a.Mode == locktable.Shared {
-				apply(&locktable.Break{Name: "broken", Token: token, By: strings.Repeat("b", locktable.ByMax), Reason: strings.Repeat("r", locktable.ReasonMax)})
+				apply(&locktable.Break{
+					Name:   "broken",
+					Token:  token,
+					By:     strings.Repeat("b", locktable.ByMax),
+					Reason: strings.Repeat("r", locktable.ReasonMax),
+				})
 			}
 		}
 	}
 	for _, name := range []string{"broken", "slots"} {
 		lock, _ := getLock(table, &wire.Get{Name: name, Most: wire.MostMax})
 		if _, err := wire.Append(nil, &wire.LockReply{Lock: lock}); err != nil || len(lock.Holders) < 100 {
-			t.Errorf("%s: %d holders of %d: %v", name, len(lock.Holders), lock.Held, err)
+			t.Errorf("%s: got %d of %d holders and encoding error %v, want at least 100 and no error",
+				name, len(lock.Holders), lock.Held, err)
 		}
 	}
 }

@@ -24,13 +24,13 @@ type members struct {
 	links  map[*conn.Stream]raft.PeerID
 }
 
-// includes reports whether a node may have a link. The caller holds mu.
-func (m *members) includes(id raft.PeerID) bool {
+// includesLocked reports whether a node may have a link.
+func (m *members) includesLocked(id raft.PeerID) bool {
 	return len(m.config.Voters) == 0 || m.config.Contains(id)
 }
 
-func notMember() *conn.CloseError {
-	return conn.NewCloseError(wire.Forbidden, "the sender is not a member of this cluster")
+func notMemberError() *conn.CloseError {
+	return conn.NewCloseError(wire.Forbidden, "sender is not a member of this cluster")
 }
 
 // add registers the link of another node, or returns an error if that node is not a member.
@@ -38,8 +38,8 @@ func (m *members) add(stream *conn.Stream, hello *wire.Hello) error {
 	id := raft.PeerID{Node: raft.NodeID(hello.Node), Incarnation: hello.Directory}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.includes(id) {
-		return notMember()
+	if !m.includesLocked(id) {
+		return notMemberError()
 	}
 	if m.links == nil {
 		m.links = make(map[*conn.Stream]raft.PeerID)
@@ -59,8 +59,8 @@ func (m *members) remove(stream *conn.Stream) {
 func (m *members) evict(stream *conn.Stream) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if id, open := m.links[stream]; open && !m.includes(id) {
-		stream.Shutdown(notMember())
+	if id, open := m.links[stream]; open && !m.includesLocked(id) {
+		stream.Shutdown(notMemberError())
 	}
 }
 
@@ -72,7 +72,7 @@ func (s *Server) SetMembers(c raft.Config) {
 	defer m.mu.Unlock()
 	m.config = c
 	for stream, id := range m.links {
-		if !m.includes(id) {
+		if !m.includesLocked(id) {
 			time.AfterFunc(removedLinkGrace, func() { m.evict(stream) })
 		}
 	}
@@ -97,7 +97,8 @@ func (s *Server) SetRemoved(reason error) {
 }
 
 // rejectRemoved handles a message on a removed node. A request fails explicitly before the
-// connection closes, because the client would otherwise have to assume that it was executed.
+// connection closes, because the client would otherwise have to assume that it may have been
+// executed.
 func (c *client) rejectRemoved(m wire.Message, goodbye *conn.CloseError) error {
 	if !c.closing {
 		c.closing = true
@@ -107,7 +108,7 @@ func (c *client) rejectRemoved(m wire.Message, goodbye *conn.CloseError) error {
 		return errGoodbye
 	}
 	if id, ok := requestID(m); ok {
-		c.refuse(m.Type(), id, refusal(goodbye.Code, 0, goodbye.Text))
+		c.reject(m.Type(), id, rejection(goodbye.Code, 0, goodbye.Text))
 	}
 	return nil
 }

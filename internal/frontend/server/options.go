@@ -19,98 +19,124 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// State is the lock table as this node has applied it.
+// State is this node's replica of the lock table.
 type State interface {
-	// View gives f the table, which no entry changes meanwhile.
+	// View calls f with the table. No entry is applied during the call.
 	View(f func(t *locktable.Table))
 	// Wait blocks until the entry is applied and [Server.Applied] has been called for it.
 	Wait(ctx context.Context, index raft.Index) error
 	AppliedIndex() raft.Index
 }
 
-// Raft is this node as a member of the cluster.
+// Raft is the part of the local Raft node that the server uses.
 type Raft interface {
 	Read(ctx context.Context) (raft.Index, error)
 	Status(ctx context.Context) (raft.Status, raft.Index, error)
 }
 
-// LocalLeader is what this node does while it leads. It may call [Server.Answers] from any goroutine.
+// LocalLeader performs the leader's tasks while this node is the leader. It may call
+// [Server.DeliverKeepAlives] from any goroutine.
 type LocalLeader interface {
-	Submit(o *leader.Proposal) error
+	Submit(p *leader.Proposal) error
 	KeepAlive(kas []session.KeepAlive)
-	Disconnected(node uint64, lives []session.Life)
-	// Clock returns the cluster time as the leader counts it; leads is false on all other nodes.
-	Clock() (clock time.Duration, leads bool)
+	Disconnected(node uint64, refs []session.Life)
+	// Clock returns the current cluster time. If this node is not the leader, isLeader is false.
+	Clock() (clock time.Duration, isLeader bool)
 }
 
-// Options are what a Server is made of.
+// Options configures a [Server].
 type Options struct {
-	// Listener accepts connections of clients and of other nodes. Run closes it.
+	// Listener accepts connections from clients and other nodes. Run closes it.
 	Listener net.Listener
-	// TLS is spoken on them. Nil: none is.
+	// TLS configures TLS for accepted connections. If nil, the server does not add TLS.
 	TLS *tls.Config
-	// Dial connects to the client port of another node, with TLS if there is any.
+	// Dial connects to the client port of another node, using TLS if it is configured.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 
-	// Cluster returns the ids of the cluster and of its incarnation; zero while they are not known.
+	// Cluster returns the cluster ID and the incarnation. They are zero until they are known.
 	Cluster func() (cluster, incarnation [16]byte)
 	Self    wire.Node
 	Peer    raft.PeerID
-	Boot    uint64 // drawn at the start of this node
-	Agent   string // name and version of this program
+	Boot    uint64 // random ID generated when the node starts
+	Agent   string // name and version of the binary
 	HTTP    string // see wire.StatusReply.HTTP
 
 	State       State
 	Raft        Raft
 	LocalLeader LocalLeader
 
-	// Nodes returns where the nodes of the cluster serve clients. Nil: Self alone. Whoever changes it calls [Server.Announce].
+	// Nodes returns the client addresses of the cluster's nodes. If nil, only Self is advertised.
+	// Call [Server.Announce] when the list changes.
 	Nodes func() []wire.Node
-	// HeldBackBy returns the nodes for which the cluster version is not raised, and why, but for those that do not answer. Nil: none.
+	// UpgradeBlockers optionally describes the nodes that prevent a cluster version upgrade, with
+	// the reason for each. It omits unreachable nodes.
 	HeldBackBy func() []string
-	// VersionHeldBy returns all of them: if there are none, the version is raised in a moment. Nil: it is not known.
+	// IncompatibleMembers optionally describes all nodes that prevent a cluster version upgrade. An
+	// empty result means that the upgrade is imminent.
 	VersionHeldBy func() []string
-	// Budgets returns how full the node is, and who takes most of it. It blocks for a second at most. Nil: nobody is told.
+	// Budgets optionally returns the usage and the top consumers of the node's budgets. It must not
+	// block for more than a second.
 	Budgets func(ctx context.Context) []wire.Budget
-	// Grow returns why an encoded command that makes the state grow is refused now. Nil: none ever is.
+	// CheckGrowth is called with each encoded command that can grow the state, and returns an error
+	// to reject it. If nil, all such commands are accepted.
 	Grow func(command []byte) error
 
-	// Access returns the rules for clients; whoever changes them calls [Server.AccessChanged]. Nil: everybody may do everything.
+	// Access returns the current access rules. If nil, access control is off. Call
+	// [Server.AccessChanged] when the rules change.
 	Access func() *access.Rules
 
-	// CheckNode returns why whoever says that it is a node is none. Nil: it is believed.
+	// CheckNode authenticates a connection that claims to be from another node. If nil, the claim
+	// is not verified.
 	CheckNode func(net.Conn) error
 
 	Limits Limits
 	Logger *slog.Logger
-	Tracer trace.Tracer // nil: no spans
+	Tracer trace.Tracer // nil disables tracing
 	Events Events
 }
 
-// StateFullError is what Options.Grow returns when the state takes as much memory as it may: how much that is, and what helps.
+// StateFullError is returned by Options.CheckGrowth when the state has reached its memory limit.
+// Its text states the limit and the remedy.
 type StateFullError string
 
 func (e StateFullError) Error() string { return string(e) }
 
-// Limits bound what peers can make a Server do. A zero field means its default.
+// Limits bounds the resources that clients can use on a node. A zero field selects the default.
 type Limits struct {
-	Connections  int           // of clients; DefaultConnections. Nodes always have a place, and a few are kept for those who only read
-	InFlight     int           // unanswered requests of one connection; default 1,024
-	Lives        int           // sessions and leases named on one connection; default 65,536
-	Watchers     int           // connections that watch locks; default 16,384
-	QueueBytes   int           // that wait for one connection's peer to read, beyond which it is closed; default 4 MiB
-	PendingBytes int           // of commands of all connections that are not answered; default 128 MiB
-	BufferBytes  int           // of all clients: answers that are not read, and frames that have not come whole; default 64 MiB
-	HelloTimeout time.Duration // from the connection to the end of its Hello; default 5 s
-	BodyTimeout  time.Duration // from the first bytes of a frame to its last; default 10 s
-	WriteTimeout time.Duration // for a peer that does not read; default 10 s
-	IdleTimeout  time.Duration // without a frame; 0: for ever
+	// Connections is the maximum number of client connections. The default is 20,000. Other nodes
+	// and a few read-only clients are admitted beyond this limit.
+	Connections int
+	// InFlight is the maximum number of requests in flight per connection. The default is 1,024.
+	InFlight int
+	// Lives is the maximum number of sessions and leases that one connection may use. The default
+	// is 65,536.
+	Lives int
+	// Watchers is the maximum number of connections with a watch. The default is 16,384.
+	Watchers int
+	// QueueBytes is the maximum size of a connection's unread output. A connection that exceeds it
+	// is closed. The default is 4 MiB.
+	QueueBytes int
+	// PendingBytes is the maximum total size of the commands in flight. The default is 128 MiB.
+	PendingBytes int
+	// BufferBytes is the memory that all clients share for unread responses and partially received
+	// frames. The default is 64 MiB.
+	BufferBytes int
+	// HelloTimeout is the maximum time from accepting a connection to the end of its Hello. The
+	// default is 5 seconds.
+	HelloTimeout time.Duration
+	// BodyTimeout is the maximum time from the first to the last byte of a frame. The default is 10
+	// seconds.
+	BodyTimeout time.Duration
+	// WriteTimeout is the maximum time that a peer may block a write. The default is 10 seconds.
+	WriteTimeout time.Duration
+	// IdleTimeout is the maximum time between incoming frames. Zero means no limit.
+	IdleTimeout time.Duration
 }
 
-// DefaultConnections is that of Limits.Connections.
+// DefaultConnections is the default for Limits.Connections.
 const DefaultConnections = 20_000
 
-// DefaultLimits returns those that hold where nothing is configured.
+// DefaultLimits returns the limits that apply if none are configured.
 func DefaultLimits() Limits { return Limits{}.withDefaults() }
 
 func (l Limits) withDefaults() Limits {
@@ -127,70 +153,83 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
-// Times that are not configured.
+// Timing parameters and limits that are not configurable.
 const (
-	digestEvery  = 100 * time.Millisecond // the longest time for which KeepAlives are collected
-	leaderWait   = 2 * time.Second        // how long a request waits for a leader
-	retryEvery   = 10 * time.Millisecond  // how often a command that no leader took is offered again
-	confirmEvery = 3 * time.Second        // how often those who watch hear that they miss nothing
-	quorumWait   = time.Second            // without a confirmed round, after which clients are told
-	linkTimeout  = time.Second            // for a connection to the leader, and for its Welcome
-	linkPauseMin = 20 * time.Millisecond  // between two attempts
-	linkPauseMax = 320 * time.Millisecond
-	// linkSilence is how long the leader may be silent while it is asked something, and then once more when it is asked for a sign of life.
-	linkSilence = 500 * time.Millisecond
-	// linkRetired is how long the answers of a former leader are waited for. One that lives gives them at once; what one that was
-	// stopped or cut off was sent has to be repeated, and until the client is told it waits.
-	linkRetired = 50 * time.Millisecond
-	guestIdle   = 5 * time.Second // without a request, after which a guest is closed
+	// keepAliveBatchInterval is the maximum time for which keepalives are collected.
+	keepAliveBatchInterval = 100 * time.Millisecond
+	// leaderTimeout is how long a request waits for a leader.
+	leaderTimeout = 2 * time.Second
+	// retryInterval is the time between attempts to pass a command to the leader.
+	retryInterval = 10 * time.Millisecond
+	// progressInterval is the time between progress notifications to watchers.
+	progressInterval = 3 * time.Second
+	// noQuorumTimeout is how long keepalives may be unconfirmed before clients are notified.
+	noQuorumTimeout = time.Second
+	// linkTimeout limits dialing the leader, and separately the wait for its Welcome.
+	linkTimeout = time.Second
+	// minBackoff and maxLinkBackoff bound the delay between attempts to dial the leader.
+	minBackoff     = 20 * time.Millisecond
+	maxLinkBackoff = 320 * time.Millisecond
+	// linkProbeTimeout is how long a link waits for a response before it sends a probe, and how
+	// long it then waits for the response to the probe.
+	linkProbeTimeout = 500 * time.Millisecond
+	// retiredLinkTimeout is how long to wait for results from a former leader. It is short because
+	// a healthy node responds immediately, whereas the clients of a stopped or partitioned node
+	// cannot retry until the timeout expires.
+	retiredLinkTimeout = 50 * time.Millisecond
+	// readOnlyIdleTimeout is the idle timeout of read-only connections.
+	readOnlyIdleTimeout = 5 * time.Second
 
-	handshakesMost = 256 // of TLS, at one time
+	// maxHandshakes is the maximum number of concurrent TLS handshakes.
+	maxHandshakes = 256
 )
 
-// Events tell what happens at a Server. Nil functions are left out. They are called from many goroutines and must not block.
+// Events holds optional callbacks for observing a [Server]. They are called concurrently, and must
+// not block.
 type Events struct {
-	// Connections: how many there are now, of clients and of nodes, those without a Hello counted as clients'.
+	// Connections is called when the number of connections changes. Connections that have not sent
+	// a Hello yet count as clients.
 	Connections func(clients, nodes int)
-	// Goodbye: a connection was refused, or closed by this side, with this code.
+	// Goodbye is called when the server rejects or closes a connection.
 	Goodbye func(wire.Code)
-	// Request: a client's request was answered.
+	// Request is called when a client request completes.
 	Request func(Request)
-	// Audit: a client has changed something, or was not allowed to do what it asked for.
+	// Audit is called when a client requests a change or is denied access.
 	Audit func(Audited)
-	// Malformed: the body of a frame was not of the shape of its type.
+	// Malformed is called when the body of a frame does not match its type.
 	Malformed func(wire.Type)
-	// KeepAlives: so many were sent to the leader together.
+	// KeepAlives is called with the size of each keepalive batch that is sent to the leader.
 	KeepAlives func(count int)
-	// Forwarded: so many commands were sent to the leader together.
+	// Forwarded is called with the size of each command batch that is sent to the leader.
 	Forwarded func(count int)
-	// NoQuorum: there was no confirmed round for this long.
+	// NoQuorum is called with the time for which keepalives have been unconfirmed.
 	NoQuorum func(time.Duration)
 }
 
-// Request is one request of a client, answered.
+// Request describes a completed client request.
 type Request struct {
 	Type wire.Type
-	Code wire.Code     // outcome or failure; OK for a read
-	Name string        // the first lock that it names, if any
-	Took time.Duration // from its arrival to its answer, not yet written
-	Span trace.Span    // nil if there is none
+	Code wire.Code     // outcome or failure code; OK for a successful read
+	Name string        // first lock name in the request, if any
+	Took time.Duration // time from arrival to response, excluding the write
+	Span trace.Span    // nil if tracing is off
 }
 
 func (o *Options) validate() error {
 	switch {
 	case o.Listener == nil:
-		return errors.New("server: Options.Listener is missing")
+		return errors.New("server: Options.Listener is required")
 	case o.Dial == nil || o.Cluster == nil:
-		return errors.New("server: Options.Dial or Options.Cluster is missing")
+		return errors.New("server: Options.Dial and Options.Cluster are required")
 	case o.State == nil || o.Raft == nil || o.LocalLeader == nil:
-		return errors.New("server: Options.State, Options.Raft or Options.LocalLeader is missing")
+		return errors.New("server: Options.State, Options.Raft and Options.LocalLeader are required")
 	case o.Peer.IsZero():
-		return errors.New("server: Options.Peer is missing")
+		return errors.New("server: Options.Peer is required")
 	}
 	return nil
 }
 
-// nodes returns the nodes as clients are told, at most as many as fit the message.
+// nodes returns the node list to advertise, truncated to the limit of the protocol.
 func (o *Options) nodes() []wire.Node {
 	if o.Nodes != nil {
 		if nodes := o.Nodes(); len(nodes) > 0 {

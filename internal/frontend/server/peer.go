@@ -10,23 +10,23 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// peer is the connection of another node, which takes this one for the leader.
+// peer is a connection from another node that considers this node the leader.
 type peer struct {
 	*conn.Stream
 	server *Server
 	node   uint64
 
-	mu      sync.Mutex // guards the fields below
-	results []result   // of commands, not yet written
+	mu      sync.Mutex        // guards the fields below
+	results []forwardedResult // results that have not been written yet
 }
 
-// result is the result of one command of a Forward.
-type result struct {
+// forwardedResult is the result of one command in a Forward message.
+type forwardedResult struct {
 	batch uint64
 	wire.Result
 }
 
-// servePeer serves another node until its connection is over.
+// servePeer serves another node until its connection ends.
 func (s *Server) servePeer(stream *conn.Stream, hello *wire.Hello) error {
 	if err := s.members.add(stream, hello); err != nil {
 		return err
@@ -34,11 +34,11 @@ func (s *Server) servePeer(stream *conn.Stream, hello *wire.Hello) error {
 	defer s.members.remove(stream)
 	stream.Reconfigure(&s.nodeLimits, nil)
 	p := &peer{Stream: stream, server: s, node: hello.Node}
-	stream.SetFill(p.frames)
-	s.count()
+	stream.SetFill(p.appendResults)
+	s.reportConnections()
 	clock := s.clock()
 	s.mu.Lock()
-	welcome := s.welcoming(hello, clock)
+	welcome := s.newWelcomeLocked(hello, clock)
 	s.mu.Unlock()
 	err := stream.Send(welcome, true)
 	for err == nil {
@@ -47,13 +47,14 @@ func (s *Server) servePeer(stream *conn.Stream, hello *wire.Hello) error {
 			err = p.handle(m)
 		}
 	}
-	return p.wrong(err)
+	return p.handleReadError(err)
 }
 
-// wrong ends the connection also for what is wrong with one frame only: whatever was in it would never be answered.
-func (p *peer) wrong(err error) error {
-	if body, ok := err.(*wire.BodyError); ok { //nolint:errorlint // as the Reader returns it
-		p.server.malformed(body.Type)
+// handleReadError converts a malformed frame into a fatal error, because the commands in that frame
+// would never get a response. Any other error is returned unchanged.
+func (p *peer) handleReadError(err error) error {
+	if bodyErr, ok := err.(*wire.BodyError); ok { //nolint:errorlint // wire.Reader does not wrap this error
+		p.server.reportMalformed(bodyErr.Type)
 		return conn.NewCloseError(wire.Malformed, err.Error())
 	}
 	return err
@@ -64,70 +65,79 @@ func (p *peer) handle(m wire.Message) error {
 	case *wire.Digest:
 		p.server.keepAlives.relay(p, m)
 	case *wire.Disconnected:
-		p.server.o.LocalLeader.Disconnected(p.node, m.Lives)
+		p.server.opts.LocalLeader.Disconnected(p.node, m.Lives)
 	case *wire.Forward:
-		p.forward(m)
+		p.handleForward(m)
 	case *wire.Goodbye:
 		return errGoodbye
 	case *wire.Hello:
-		return conn.NewCloseError(wire.OutOfStep, "a second Hello")
-	case *wire.Unknown: // of a later version, which means nothing to this one
+		return conn.NewCloseError(wire.OutOfStep, "duplicate Hello")
+	case *wire.Unknown: // ignore messages from newer versions
 	default:
-		return conn.NewCloseError(wire.Unsupported, fmt.Sprintf("%s comes from clients only", m.Type()))
+		return conn.NewCloseError(wire.Unsupported, fmt.Sprintf("only clients may send %s", m.Type()))
 	}
 	return nil
 }
 
-// forward proposes the commands of a batch, those that may enter the log.
-func (p *peer) forward(m *wire.Forward) {
+// handleForward validates and proposes the commands of a batch.
+func (p *peer) handleForward(m *wire.Forward) {
 	for i := range m.Commands {
-		cmd := &command{asker: p, arrived: time.Now(), batch: m.Batch, place: uint64(i), order: order{trace: m.Commands[i].Trace}}
-		cmd.entry.Data = m.Commands[i].Data
-		p.server.busy.Add(1)
-		v := p.check(cmd)
-		if v == nil && p.server.draining.Load() {
-			v = refusal(wire.ShuttingDown, 0, "")
+		cmd := &command{
+			origin:     p,
+			arrived:    time.Now(),
+			batch:      m.Batch,
+			batchIndex: uint64(i),
+			info:       commandInfo{trace: m.Commands[i].Trace},
 		}
-		if accepted := p.server.accepts(cmd); v == nil {
-			v = accepted
+		cmd.proposal.Data = m.Commands[i].Data
+		p.server.inFlight.Add(1)
+		res := p.validate(cmd)
+		if res == nil && p.server.draining.Load() {
+			res = rejection(wire.ShuttingDown, 0, "")
 		}
-		if v != nil {
-			p.server.finish(cmd, v)
+		if limitErr := p.server.admitCommand(cmd); res == nil {
+			res = limitErr
+		}
+		if res != nil {
+			p.server.finish(cmd, res)
 			continue
 		}
 		p.server.propose(cmd)
 	}
 }
 
-// check decodes a command before it may enter the log: bytes that no state machine can read would stop every node.
-func (p *peer) check(cmd *command) *verdict {
-	decoded, err := locktable.Decode(cmd.entry.Data)
+// validate checks a forwarded command before it is proposed. An entry that cannot be decoded would
+// stop every node.
+func (p *peer) validate(cmd *command) *result {
+	decoded, err := locktable.Decode(cmd.proposal.Data)
 	if err != nil {
-		return refusal(wire.Malformed, 0, err.Error())
+		return rejection(wire.Malformed, 0, err.Error())
 	}
 	var ok bool
-	if cmd.order.grows, ok = forwardable(decoded); !ok {
-		return refusal(wire.Unsupported, 0, "only the leader decides this")
+	if cmd.info.grows, ok = forwardable(decoded); !ok {
+		return rejection(wire.Unsupported, 0, "only the leader may propose this command")
 	}
-	if locktable.Validate(decoded) != nil { // nodes of older builds send it on
-		return refusal(wire.Invalid, 0, "")
+	if locktable.Validate(decoded) != nil { // older nodes forward invalid commands
+		return rejection(wire.Invalid, 0, "")
 	}
 	return nil
 }
 
-func (p *peer) front() *Server { return p.server }
+func (p *peer) owner() *Server { return p.server }
 
-// answer implements asker.
-func (p *peer) answer(cmd *command, v *verdict) {
+// respond implements commandOrigin.
+func (p *peer) respond(cmd *command, res *result) {
+	r := wire.Result{Place: cmd.batchIndex, Index: res.index, Known: res.definite, Outcome: res.outcome}
 	p.mu.Lock()
-	p.results = append(p.results, result{cmd.batch, wire.Result{Place: cmd.place, Index: v.index, Known: v.known, Outcome: v.outcome}})
+	p.results = append(p.results, forwardedResult{cmd.batch, r})
 	p.mu.Unlock()
 	p.Wake()
-	p.server.answered()
+	p.server.requestDone()
 }
 
-// frames appends what is to be answered, in one Forwarded for results of the same batch that are next to each other.
-func (p *peer) frames(b []byte) []byte {
+// appendResults is the stream's fill callback. It combines consecutive results of the same batch
+// into one Forwarded message.
+func (p *peer) appendResults(b []byte) []byte {
 	p.mu.Lock()
 	results := p.results
 	p.results = nil
@@ -135,12 +145,12 @@ func (p *peer) frames(b []byte) []byte {
 	clock := p.server.clock()
 	for len(results) > 0 {
 		var m *wire.Forwarded
-		m, results = forwardedOf(results)
+		m, results = nextForwarded(results)
 		m.Clock = clock
 		framed, err := wire.Append(b, m)
 		if err != nil {
-			p.server.o.Logger.Error("results do not fit a message", "error", err)
-			p.Close() // the other node tells its clients that nobody knows
+			p.server.opts.Logger.Error("failed to encode results of forwarded commands", "error", err)
+			p.Close() // the peer then fails its commands with an unknown outcome
 			return b
 		}
 		b = framed
@@ -148,16 +158,17 @@ func (p *peer) frames(b []byte) []byte {
 	return b
 }
 
-// forwardedOf returns an answer with the first results, as many as are of the same batch and fit it, and the others.
-func forwardedOf(results []result) (m *wire.Forwarded, rest []result) {
+// nextForwarded returns a message with the leading results that belong to one batch and fit in one
+// frame. It also returns the remaining results.
+func nextForwarded(results []forwardedResult) (m *wire.Forwarded, rest []forwardedResult) {
 	m = &wire.Forwarded{Batch: results[0].batch}
-	room, n := budget(replyBytes), 0
+	budget, n := sizeBudget(maxResponseBytes), 0
 	for ; n < len(results) && n < wire.ForwardMax && results[n].batch == m.Batch; n++ {
-		cycle := 0
+		cycleSize := 0
 		for _, step := range results[n].Outcome.Cycle {
-			cycle += overhead + len(step.Name) + len(step.Metadata)
+			cycleSize += structOverhead + len(step.Name) + len(step.Metadata)
 		}
-		if !room.spend(cycle) {
+		if !budget.reserve(cycleSize) {
 			break
 		}
 		m.Results = append(m.Results, results[n].Result)

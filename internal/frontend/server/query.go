@@ -15,66 +15,67 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// query is a request that changes nothing.
+// query is a read-only request.
 type query struct {
-	id      uint64
-	trace   wire.TraceContext
-	name    string // of the lock that it is about, if it is about one
-	stale   bool   // it is answered from what this node has applied
-	asked   wire.Message
-	who     *access.Identity // nil: no rules are in force
-	arrived time.Time
-	span    trace.Span
+	id       uint64
+	trace    wire.TraceContext
+	name     string // lock name, if the query refers to a single lock
+	stale    bool   // read the local state without a read index
+	request  wire.Message
+	identity *access.Identity // nil if access control is off
+	arrived  time.Time
+	span     trace.Span
 }
 
-// turns are queries of one connection that are answered one after the other, so that no more than one answer at a time is larger
-// than what the client has room for. Their goroutine exists only while there are any.
-type turns struct {
+// queryQueue serves queries of one connection sequentially, so that at most one response at a time
+// can exceed the connection's output limit. It runs a goroutine only while it has queries.
+type queryQueue struct {
 	mu      sync.Mutex // guards the fields below
 	queue   []*query
 	running bool
 }
 
-// query lets a query wait for its turn: those that need the leader do not hold up those that do not.
-func (c *client) query(ctx context.Context, q *query) {
-	identity, v := c.withinRate(q.asked.Type())
-	if identity != "" {
-		c.server.quotas.EndQuery(identity)
+// handleQuery admits a query and queues it. Stale reads have a separate queue, so that they do not
+// wait behind reads that need the leader.
+func (c *client) handleQuery(ctx context.Context, q *query) {
+	quotaName, res := c.checkRate(q.request.Type())
+	if quotaName != "" {
+		c.server.quotas.EndQuery(quotaName)
 	}
-	if v == nil {
-		v = c.admit()
+	if res == nil {
+		res = c.startRequest()
 	}
-	if v != nil {
-		c.refuse(q.asked.Type(), q.id, v)
+	if res != nil {
+		c.reject(q.request.Type(), q.id, res)
 		return
 	}
 	q.arrived = time.Now()
-	q.span = c.server.startSpan(ctx, q.asked.Type(), q.trace, q.name)
-	t := &c.reads
+	q.span = c.server.startSpan(ctx, q.request.Type(), q.trace, q.name)
+	queue := &c.linearizableReads
 	if q.stale {
-		t = &c.views
+		queue = &c.staleReads
 	}
-	if *t == nil {
-		*t = &turns{}
+	if *queue == nil {
+		*queue = &queryQueue{}
 	}
-	(*t).add(q, func(queries []*query) { c.serveQueries(ctx, queries) }, &c.server.wg)
+	(*queue).add(q, func(queries []*query) { c.serveQueries(ctx, queries) }, &c.server.wg)
 }
 
-func (t *turns) add(q *query, serve func([]*query), wg *sync.WaitGroup) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.queue = append(t.queue, q)
-	if t.running {
+func (qq *queryQueue) add(q *query, serve func([]*query), wg *sync.WaitGroup) {
+	qq.mu.Lock()
+	defer qq.mu.Unlock()
+	qq.queue = append(qq.queue, q)
+	if qq.running {
 		return
 	}
-	t.running = true
+	qq.running = true
 	wg.Go(func() {
 		for {
-			t.mu.Lock()
-			queries := t.queue
-			t.queue = nil
-			t.running = len(queries) > 0
-			t.mu.Unlock()
+			qq.mu.Lock()
+			queries := qq.queue
+			qq.queue = nil
+			qq.running = len(queries) > 0
+			qq.mu.Unlock()
 			if len(queries) == 0 {
 				return
 			}
@@ -83,42 +84,43 @@ func (t *turns) add(q *query, serve func([]*query), wg *sync.WaitGroup) {
 	})
 }
 
-// serveQueries answers queries, all of them stale or none, after one look at where the log is.
+// serveQueries responds to a batch of queries that are either all stale or all linearizable.
+// Linearizable queries share one read index.
 func (c *client) serveQueries(ctx context.Context, queries []*query) {
-	var refused *verdict
+	var batchErr *result
 	if !queries[0].stale {
-		refused = c.server.readIndex(ctx)
+		batchErr = c.server.waitReadIndex(ctx)
 	}
 	for _, q := range queries {
 		if err := c.WaitWritable(); err != nil {
-			refused = refusal(wire.ShuttingDown, 0, "the connection is being closed")
+			batchErr = rejection(wire.ShuttingDown, 0, "connection is closing")
 		}
-		v := refused
+		res := batchErr
 		var m wire.Message
-		ask, watches := q.asked.(*wire.Watch)
+		req, isWatch := q.request.(*wire.Watch)
 		switch {
-		case v != nil:
-		case watches:
-			m, v = c.watch(ask)
+		case res != nil:
+		case isWatch:
+			m, res = c.startWatch(req)
 		default:
-			m, v = c.server.view(ctx, q)
+			m, res = c.server.execute(ctx, q)
 		}
-		if v != nil {
-			m = v.failure(q.id)
+		if res != nil {
+			m = res.failure(q.id)
 		} else {
-			v = &verdict{outcome: wire.Outcome{Code: wire.OK}}
+			res = &result{outcome: wire.Outcome{Code: wire.OK}}
 		}
-		endSpan(q.span, v)
-		c.leaves(Request{Type: q.asked.Type(), Code: v.outcome.Code, Name: q.name, Span: q.span}, q.arrived)
+		endSpan(q.span, res)
+		c.endRequest(Request{Type: q.request.Type(), Code: res.outcome.Code, Name: q.name, Span: q.span}, q.arrived)
 		if minSize(m) < largeResponseBytes {
 			c.send(m)
 		} else {
 			c.server.buffers.Admit(c.Stream, func() { c.send(m) })
 		}
-		if watches && v.outcome.Code == wire.OK {
-			c.Wake() // behind the answer
+		if isWatch && res.outcome.Code == wire.OK {
+			c.Wake() // start the events after the response
 		}
-		c.server.answered()
+		c.server.requestDone()
 	}
 }
 
@@ -147,144 +149,156 @@ func minSize(m wire.Message) (n int) {
 	return n
 }
 
-// readIndex waits until this node has applied all that was answered anywhere before.
-func (s *Server) readIndex(ctx context.Context) *verdict {
-	ctx, cancel := context.WithTimeout(ctx, leaderWait)
+// waitReadIndex blocks until this node has applied every entry that was committed before the call.
+// It returns a rejection if that fails.
+func (s *Server) waitReadIndex(ctx context.Context) *result {
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
-	began := time.Now()
-	index, err := s.o.Raft.Read(ctx)
+	start := time.Now()
+	index, err := s.opts.Raft.Read(ctx)
 	if err == nil {
-		err = s.o.State.Wait(ctx, index) // Raft counts what it has handed over
+		err = s.opts.State.Wait(ctx, index) // Raft may return before the entries are applied
 	}
 	switch {
 	case err == nil:
-		s.fresh.note(began)
+		s.freshness.advance(start)
 		return nil
 	case errors.Is(err, raft.ErrClosed), errors.Is(err, context.Canceled):
-		return refusal(wire.ShuttingDown, 0, "the node is shutting down")
+		return rejection(wire.ShuttingDown, 0, "the node is shutting down")
 	case errors.Is(err, context.DeadlineExceeded):
-		return refusal(wire.NoLeader, leaderless, "no leader has confirmed the read within "+leaderWait.String())
+		return rejection(wire.NoLeader, noLeaderRetryAfter,
+			"read not confirmed by a leader within "+leaderTimeout.String())
 	}
-	return refusal(wire.NoLeader, leaderless, err.Error())
+	return rejection(wire.NoLeader, noLeaderRetryAfter, err.Error())
 }
 
-// view answers a query from the state.
-func (s *Server) view(ctx context.Context, q *query) (m wire.Message, v *verdict) {
-	if ask, ok := q.asked.(*wire.Status); ok {
-		m, v = s.status(ctx, ask, q.seesAll())
+// execute runs a query against the local state.
+func (s *Server) execute(ctx context.Context, q *query) (m wire.Message, res *result) {
+	if req, ok := q.request.(*wire.Status); ok {
+		m, res = s.status(ctx, req, q.canSeeAll())
 		if status, ok := m.(*wire.StatusReply); ok {
-			status.Identities = q.tellIdentities(s.Identities(), q.seesAll())
+			status.Identities = q.visibleIdentities(s.Identities(), q.canSeeAll())
 		}
-		return m, v
+		return m, res
 	}
 	var age time.Duration
 	if q.stale {
-		age = s.age(ctx)
+		age = s.stateAge(ctx)
 	}
-	s.o.State.View(func(t *locktable.Table) {
+	s.opts.State.View(func(t *locktable.Table) {
 		index, _ := t.Index()
-		clock := s.clockOf(t)
-		switch ask := q.asked.(type) {
+		clock := s.clockInView(t)
+		switch req := q.request.(type) {
 		case *wire.CheckTokens:
-			m = &wire.TokensReply{ID: q.id, Index: index, Clock: clock, Checks: checkTokens(t, ask)}
+			m = &wire.TokensReply{ID: q.id, Index: index, Clock: clock, Checks: checkTokens(t, req)}
 		case *wire.Get:
-			lock, found := getLock(t, ask)
-			q.hide(&lock)
+			lock, found := getLock(t, req)
+			q.redactLock(&lock)
 			reply := &wire.LockReply{ID: q.id, Index: index, Clock: clock, Age: age, Found: found, Lock: lock}
-			if ask.Mode != 0 {
-				reply.Why = wire.Why(t.Why(&locktable.Acquire{Names: []string{ask.Name}, Mode: ask.Mode, Limit: ask.Limit}))
-				reply.Why.Elsewhere = q.seen(reply.Why.Elsewhere)
-				reply.Forecast = s.past.forecast(t, ask)
+			if req.Mode != 0 {
+				acquire := &locktable.Acquire{Names: []string{req.Name}, Mode: req.Mode, Limit: req.Limit}
+				reply.Why = wire.Why(t.Why(acquire))
+				reply.Why.Elsewhere = q.visibleNames(reply.Why.Elsewhere)
+				reply.Forecast = s.history.forecast(t, req)
 			}
 			m = reply
 		case *wire.List:
-			reply := &wire.ListReply{ID: q.id, Index: index, Clock: clock, Age: age, Selected: ask.Select}
-			if ask.Select {
-				s.past.selectLocks(t, clock, ask, reply)
+			reply := &wire.ListReply{ID: q.id, Index: index, Clock: clock, Age: age, Selected: req.Select}
+			if req.Select {
+				s.history.listFiltered(t, clock, req, reply)
 			} else {
-				reply.Locks, reply.More = listLocks(t, ask)
+				reply.Locks, reply.More = listLocks(t, req)
 			}
 			m = reply
 		case *wire.GetSession:
-			m = &wire.SessionReply{ID: q.id, Index: index, Clock: clock, Age: age, Sessions: getSession(t, ask)}
+			m = &wire.SessionReply{ID: q.id, Index: index, Clock: clock, Age: age, Sessions: getSession(t, req)}
 		case *wire.ListSessions:
-			sessions, more := listSessions(t, ask)
+			sessions, more := listSessions(t, req)
 			m = &wire.SessionReply{ID: q.id, Index: index, Clock: clock, Age: age, More: more, Sessions: sessions}
 		case *wire.History:
-			m = s.past.holds(t, ask)
+			m = s.history.holds(t, req)
 		case *wire.Top:
-			m = s.past.top(t, ask)
+			m = s.history.top(t, req)
 		}
 	})
 	return m, nil
 }
 
-// status tells how this node is, by its own knowledge.
-func (s *Server) status(ctx context.Context, ask *wire.Status, users bool) (wire.Message, *verdict) {
-	ctx, cancel := context.WithTimeout(ctx, leaderWait)
+// status returns the node's local view of its status. The top consumers of the budgets are included
+// only if withConsumers is true.
+func (s *Server) status(ctx context.Context, req *wire.Status, withConsumers bool) (wire.Message, *result) {
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
-	status, _, err := s.o.Raft.Status(ctx)
+	status, _, err := s.opts.Raft.Status(ctx)
 	if err != nil {
-		return nil, refusal(wire.ShuttingDown, leaderless, err.Error())
+		return nil, rejection(wire.ShuttingDown, noLeaderRetryAfter, err.Error())
 	}
 	m := &wire.StatusReply{
-		ID: ask.ID, Node: s.self(), Leader: uint64(status.Leader.Node), Term: uint64(status.Term), Commit: uint64(status.Commit),
-		Agent: s.o.Agent, HTTP: s.o.HTTP, Removed: s.removed.Load() != nil,
+		ID:      req.ID,
+		Node:    s.nodeID(),
+		Leader:  uint64(status.Leader.Node),
+		Term:    uint64(status.Term),
+		Commit:  uint64(status.Commit),
+		Agent:   s.opts.Agent,
+		HTTP:    s.opts.HTTP,
+		Removed: s.removed.Load() != nil,
 	}
-	if s.o.HeldBackBy != nil {
-		const most = 64 // of the message
-		m.HeldBackBy = s.o.HeldBackBy()
-		m.HeldBackBy = m.HeldBackBy[:min(len(m.HeldBackBy), most)]
+	if s.opts.HeldBackBy != nil {
+		const maxBlockers = 64 // limit of the protocol
+		m.HeldBackBy = s.opts.HeldBackBy()
+		m.HeldBackBy = m.HeldBackBy[:min(len(m.HeldBackBy), maxBlockers)]
 	}
-	if s.o.Budgets != nil {
-		m.Budgets = s.o.Budgets(ctx)
+	if s.opts.Budgets != nil {
+		m.Budgets = s.opts.Budgets(ctx)
 	}
-	if !users {
+	if !withConsumers {
 		for i := range m.Budgets {
 			m.Budgets[i].Users = nil
 		}
 	}
-	s.o.State.View(func(t *locktable.Table) {
-		locks, living, _ := t.Len()
+	s.opts.State.View(func(t *locktable.Table) {
+		locks, sessions, _ := t.Len()
 		m.Index, _ = t.Index()
 		m.ClusterVersion, m.GrantsIn = t.Version(), t.EmbargoLeft()
-		m.Clock, m.Locks, m.Sessions = s.clockOf(t), uint64(locks), uint64(living)
+		m.Clock, m.Locks, m.Sessions = s.clockInView(t), uint64(locks), uint64(sessions)
 	})
 	return m, nil
 }
 
-// freshness knows how old the applied state may be: there was a moment at which nothing was committed that it lacks.
+// freshness tracks the latest time at which the applied state was known to include all committed
+// entries.
 type freshness struct {
-	began   time.Time
-	known   atomic.Int64 // that moment, since began; zero: there was none
-	probing atomic.Bool
+	epoch      time.Time
+	latest     atomic.Int64 // that time as an offset from epoch; 0 if there is none yet
+	refreshing atomic.Bool
 }
 
-// note tells that the state holds all that was committed at this time.
-func (s *freshness) note(at time.Time) {
-	since := int64(at.Sub(s.began))
+// advance records that the state includes all entries that were committed at time t.
+func (f *freshness) advance(t time.Time) {
+	offset := int64(t.Sub(f.epoch))
 	for {
-		known := s.known.Load()
-		if since <= known || s.known.CompareAndSwap(known, since) {
+		latest := f.latest.Load()
+		if offset <= latest || f.latest.CompareAndSwap(latest, offset) {
 			return
 		}
 	}
 }
 
-// ageMost is how old a state may be told to be before it is looked after.
-const ageMost = 100 * time.Millisecond
+// refreshAge is the age of the state above which a stale read triggers a refresh.
+const refreshAge = 100 * time.Millisecond
 
-// age returns how old the state may be, the longest time there is if nobody knows. If that is much, it makes sure that the next one
-// who asks hears less.
-func (s *Server) age(ctx context.Context) time.Duration {
+// stateAge returns an upper bound for the age of the applied state, or [wire.Forever] if it is
+// unknown. If the age exceeds refreshAge, stateAge requests a read index in the background, so that
+// later reads get a tighter bound.
+func (s *Server) stateAge(ctx context.Context) time.Duration {
 	age := wire.Forever
-	if known := s.fresh.known.Load(); known > 0 {
-		age = max(0, time.Since(s.fresh.began)-time.Duration(known))
+	if latest := s.freshness.latest.Load(); latest > 0 {
+		age = max(0, time.Since(s.freshness.epoch)-time.Duration(latest))
 	}
-	if age > ageMost && s.fresh.probing.CompareAndSwap(false, true) {
+	if age > refreshAge && s.freshness.refreshing.CompareAndSwap(false, true) {
 		s.wg.Go(func() {
-			defer s.fresh.probing.Store(false)
-			_ = s.readIndex(ctx) // it may fail: then the state goes on ageing
+			defer s.freshness.refreshing.Store(false)
+			_ = s.waitReadIndex(ctx) // on failure, the age keeps growing
 		})
 	}
 	return age

@@ -11,180 +11,202 @@ import (
 )
 
 func TestReads(t *testing.T) {
-	for place := range 2 {
-		t.Run(fmt.Sprintf("node %d", place+1), func(t *testing.T) {
+	for node := range 2 {
+		t.Run(fmt.Sprintf("node %d", node+1), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, 2)
-				c := w.connect(place)
-				life := c.openWith(1, 20*time.Second, 3*time.Second)
-				c.open(2)
-				m := c.acquire(life, 1, 0, "jobs/a")
+				cluster := newTestCluster(t, 2)
+				c := cluster.connect(node)
+				ref := c.openSessionWith(1, 20*time.Second, 3*time.Second)
+				c.openSession(2)
+				m := c.newAcquire(ref, 1, 0, "jobs/a")
 				m.Value, m.Metadata = []byte("v"), []byte("m")
-				held := c.want(m, wire.Granted)
-				c.want(c.acquire(life, 2, wire.Forever, "jobs/a"), wire.Queued)
-				c.want(c.acquire(life, 3, 0, "jobs/b"), wire.Granted)
-				c.want(c.acquire(life, 4, 0, "other"), wire.Granted)
+				grant := c.call(m, wire.Granted)
+				c.call(c.newAcquire(ref, 2, wire.Forever, "jobs/a"), wire.Queued)
+				c.call(c.newAcquire(ref, 3, 0, "jobs/b"), wire.Granted)
+				c.call(c.newAcquire(ref, 4, 0, "other"), wire.Granted)
 
-				c.send(&wire.CheckTokens{ID: c.next(), Tokens: []wire.Token{
-					{Name: "jobs/a", Token: held.Token}, {Name: "jobs/a", Token: held.Token - 1}, {Name: "nothing", Token: 1},
+				c.send(&wire.CheckTokens{ID: c.nextID(), Tokens: []wire.Token{
+					{
+						Name:  "jobs/a",
+						Token: grant.Token,
+					},
+					{Name: "jobs/a", Token: grant.Token - 1},
+					{Name: "nothing", Token: 1},
 				}})
-				checks := next[*wire.TokensReply](c)
+				checks := expect[*wire.TokensReply](c)
 				want := fmt.Sprint([]locktypes.Check{
-					{Validity: locktypes.Valid, Newest: held.Token, Floor: held.Token},
-					{Validity: locktypes.Stale, Newest: held.Token, Floor: held.Token},
+					{Validity: locktypes.Valid, Newest: grant.Token, Floor: grant.Token},
+					{Validity: locktypes.Stale, Newest: grant.Token, Floor: grant.Token},
 					{Validity: locktypes.Free},
 				})
 				if fmt.Sprint(checks.Checks) != want || checks.Index == 0 {
-					t.Errorf("%+v, want %v", checks, want)
+					t.Errorf("got %+v, want %v", checks, want)
 				}
 
-				c.send(&wire.Get{ID: c.next(), Name: "jobs/a", Most: 10})
-				lock := next[*wire.LockReply](c)
-				if !lock.Found || lock.Lock.Held != 1 || lock.Lock.Queue != 1 || len(lock.Lock.Holders) != 1 || len(lock.Lock.Waiters) != 1 ||
-					lock.Lock.Holders[0].Life != life || string(lock.Lock.Holders[0].Value) != "v" || lock.Lock.Waiters[0].Seq != 2 || lock.Age != 0 {
-					t.Errorf("%+v", lock)
+				c.send(&wire.Get{ID: c.nextID(), Name: "jobs/a", Most: 10})
+				lock := expect[*wire.LockReply](c)
+				if !lock.Found || lock.Lock.Held != 1 || lock.Lock.Queue != 1 ||
+					len(lock.Lock.Holders) != 1 || len(lock.Lock.Waiters) != 1 ||
+					lock.Lock.Holders[0].Life != ref || string(lock.Lock.Holders[0].Value) != "v" ||
+					lock.Lock.Waiters[0].Seq != 2 || lock.Age != 0 {
+					t.Errorf("got %+v, want the lock with its holder and waiter", lock)
 				}
-				c.send(&wire.Get{ID: c.next(), Name: "jobs/a"})
-				if lock := next[*wire.LockReply](c); len(lock.Lock.Holders)+len(lock.Lock.Waiters) != 0 || lock.Lock.Held != 1 {
-					t.Errorf("%+v", lock)
+				c.send(&wire.Get{ID: c.nextID(), Name: "jobs/a"})
+				if lock := expect[*wire.LockReply](c); len(lock.Lock.Holders)+len(lock.Lock.Waiters) != 0 ||
+					lock.Lock.Held != 1 {
+					t.Errorf("got %+v, want counts without holders or waiters", lock)
 				}
-				c.send(&wire.Get{ID: c.next(), Name: "nothing", Most: 10})
-				if lock := next[*wire.LockReply](c); lock.Found {
-					t.Errorf("%+v", lock)
+				c.send(&wire.Get{ID: c.nextID(), Name: "nothing", Most: 10})
+				if lock := expect[*wire.LockReply](c); lock.Found {
+					t.Errorf("got %+v, want no lock", lock)
 				}
 
-				c.send(&wire.List{ID: c.next(), Prefix: "jobs/", Most: 1})
-				first := next[*wire.ListReply](c)
-				c.send(&wire.List{ID: c.next(), Prefix: "jobs/", After: "jobs/a", Most: 1})
-				second := next[*wire.ListReply](c)
-				if len(first.Locks) != 1 || first.Locks[0].Name != "jobs/a" || !first.More || first.Locks[0].Queue != 1 ||
+				c.send(&wire.List{ID: c.nextID(), Prefix: "jobs/", Most: 1})
+				first := expect[*wire.ListReply](c)
+				c.send(&wire.List{ID: c.nextID(), Prefix: "jobs/", After: "jobs/a", Most: 1})
+				second := expect[*wire.ListReply](c)
+				if len(first.Locks) != 1 || first.Locks[0].Name != "jobs/a" || !first.More ||
+					first.Locks[0].Queue != 1 ||
 					len(second.Locks) != 1 || second.Locks[0].Name != "jobs/b" || second.More {
-					t.Errorf("%+v, %+v", first, second)
+					t.Errorf("got pages %+v and %+v, want jobs/a and jobs/b", first, second)
 				}
 
-				c.send(&wire.GetSession{ID: c.next(), Life: wire.Life{ID: life.ID}})
-				one := next[*wire.SessionReply](c)
-				if len(one.Sessions) != 1 || one.Sessions[0].Life != life || one.Sessions[0].Grace != 3*time.Second {
-					t.Errorf("%+v", one)
+				c.send(&wire.GetSession{ID: c.nextID(), Life: wire.Life{ID: ref.ID}})
+				found := expect[*wire.SessionReply](c)
+				if len(found.Sessions) != 1 || found.Sessions[0].Life != ref ||
+					found.Sessions[0].Grace != 3*time.Second {
+					t.Errorf("got %+v, want the first session", found)
 				}
-				c.send(&wire.GetSession{ID: c.next(), Life: wire.Life{ID: life.ID, Index: 1 << 50}})
-				if none := next[*wire.SessionReply](c); len(none.Sessions) != 0 {
-					t.Errorf("%+v", none)
+				c.send(&wire.GetSession{ID: c.nextID(), Life: wire.Life{ID: ref.ID, Index: 1 << 50}})
+				if missing := expect[*wire.SessionReply](c); len(missing.Sessions) != 0 {
+					t.Errorf("got %+v, want no session", missing)
 				}
-				c.send(&wire.ListSessions{ID: c.next(), Most: 1})
-				some := next[*wire.SessionReply](c)
-				c.send(&wire.ListSessions{ID: c.next(), After: life.Index, Most: 5})
-				rest := next[*wire.SessionReply](c)
-				if len(some.Sessions) != 1 || some.Sessions[0].Life != life || !some.More || len(rest.Sessions) != 1 || rest.More {
-					t.Errorf("%+v, %+v", some, rest)
+				c.send(&wire.ListSessions{ID: c.nextID(), Most: 1})
+				firstPage := expect[*wire.SessionReply](c)
+				c.send(&wire.ListSessions{ID: c.nextID(), After: ref.Index, Most: 5})
+				secondPage := expect[*wire.SessionReply](c)
+				if len(firstPage.Sessions) != 1 || firstPage.Sessions[0].Life != ref ||
+					!firstPage.More || len(secondPage.Sessions) != 1 || secondPage.More {
+					t.Errorf("got pages %+v and %+v, want one session each", firstPage, secondPage)
 				}
 
-				c.send(&wire.Status{ID: c.next()})
-				s := next[*wire.StatusReply](c)
-				if s.Node != uint64(place+1) || s.Leader != 1 || s.Locks != 3 || s.Sessions != 2 || s.Commit != s.Index || s.Agent != "test/1" {
-					t.Errorf("%+v", s)
+				c.send(&wire.Status{ID: c.nextID()})
+				s := expect[*wire.StatusReply](c)
+				if s.Node != uint64(node+1) || s.Leader != 1 || s.Locks != 3 || s.Sessions != 2 ||
+					s.Commit != s.Index || s.Agent != "test/1" {
+					t.Errorf("got %+v, want 3 locks, 2 sessions and leader 1", s)
 				}
 			})
 		})
 	}
 }
 
-// A linearizable read waits for what was answered before; a stale one tells how old it may be, and does not wait for a leader.
+// TestStaleReads checks that a stale read reports its age and needs no leader, whereas a
+// linearizable read waits for earlier commands.
 func TestStaleReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2)
-		c, other := w.connect(1), w.connect(0)
-		life := other.open(1)
+		cluster := newTestCluster(t, 2)
+		c, other := cluster.connect(1), cluster.connect(0)
+		ref := other.openSession(1)
 		stale := func() *wire.LockReply {
 			t.Helper()
-			c.send(&wire.Get{ID: c.next(), Stale: true, Name: "a", Most: 1})
-			return next[*wire.LockReply](c)
+			c.send(&wire.Get{ID: c.nextID(), Stale: true, Name: "a", Most: 1})
+			return expect[*wire.LockReply](c)
 		}
 		if r := stale(); r.Age != wire.Forever || r.Found {
-			t.Errorf("of a node that never asked: %+v", r)
+			t.Errorf("before the first read index: got %+v, want an unknown age", r)
 		}
-		synctest.Wait() // it has asked now
+		synctest.Wait() // the background refresh completes
 		time.Sleep(50 * time.Millisecond)
 		if r := stale(); r.Age != 50*time.Millisecond {
-			t.Errorf("%+v", r)
+			t.Errorf("got %+v, want age 50ms", r)
 		}
-		w.set(func() { w.nodes[1].held = true })
-		other.want(other.acquire(life, 1, 0, "a"), wire.Granted)
+		cluster.update(func() { cluster.nodes[1].paused = true })
+		other.call(other.newAcquire(ref, 1, 0, "a"), wire.Granted)
 		if r := stale(); r.Found {
-			t.Errorf("%+v", r)
+			t.Errorf("got %+v, want no lock on the lagging node", r)
 		}
-		c.send(&wire.Get{ID: c.next(), Name: "a", Most: 1})
-		c.quiet(time.Second)
-		w.set(func() { w.nodes[1].held = false })
-		if r := next[*wire.LockReply](c); !r.Found || r.Age != 0 {
-			t.Errorf("%+v", r)
+		c.send(&wire.Get{ID: c.nextID(), Name: "a", Most: 1})
+		c.expectSilence(time.Second)
+		cluster.update(func() { cluster.nodes[1].paused = false })
+		if r := expect[*wire.LockReply](c); !r.Found || r.Age != 0 {
+			t.Errorf("got %+v, want the lock with age 0", r)
 		}
-		w.lead(-1)
-		c.send(&wire.Get{ID: c.next(), Name: "a", Most: 1})
-		if r := stale(); !r.Found || r.Age != time.Second { // when the read began that took a second
-			t.Errorf("without a leader: %+v", r)
+		cluster.setLeader(-1)
+		c.send(&wire.Get{ID: c.nextID(), Name: "a", Most: 1})
+		// The last confirmed read started 1s ago.
+		if r := stale(); !r.Found || r.Age != time.Second {
+			t.Errorf("without a leader: got %+v, want the lock with age 1s", r)
 		}
 		time.Sleep(time.Minute)
-		next[*wire.Failure](c) // of the one that needs a leader
+		expect[*wire.Failure](c) // the linearizable read fails
 		if r := stale(); !r.Found || r.Age != time.Minute+time.Second {
-			t.Errorf("without a leader: %+v", r)
+			t.Errorf("without a leader: got %+v, want the lock with age 1m1s", r)
 		}
 	})
 }
 
-// A read is answered from a state that has come as far as the log had, or not at all.
-func TestReadsWaitForTheState(t *testing.T) {
+// TestReadsWaitForAppliedIndex checks that a linearizable read fails rather than use a state that
+// is behind its read index.
+func TestReadsWaitForAppliedIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2)
-		c, other := w.connect(1), w.connect(0)
-		life := other.open(1)
-		w.set(func() { w.nodes[1].held, w.nodes[1].hasty = true, true })
-		other.want(other.acquire(life, 1, 0, "a"), wire.Granted)
-		c.send(&wire.Get{ID: c.next(), Name: "a", Most: 1})
-		c.quiet(time.Second)
-		w.set(func() { w.nodes[1].held = false })
-		if r := next[*wire.LockReply](c); !r.Found {
-			t.Errorf("%+v", r)
+		cluster := newTestCluster(t, 2)
+		c, other := cluster.connect(1), cluster.connect(0)
+		ref := other.openSession(1)
+		cluster.update(func() { cluster.nodes[1].paused, cluster.nodes[1].readsEarly = true, true })
+		other.call(other.newAcquire(ref, 1, 0, "a"), wire.Granted)
+		c.send(&wire.Get{ID: c.nextID(), Name: "a", Most: 1})
+		c.expectSilence(time.Second)
+		cluster.update(func() { cluster.nodes[1].paused = false })
+		if r := expect[*wire.LockReply](c); !r.Found {
+			t.Errorf("got %+v, want the lock", r)
 		}
-		w.set(func() { w.nodes[1].held = true })
-		other.want(other.acquire(life, 2, 0, "b"), wire.Granted)
-		c.send(&wire.Get{ID: c.next(), Name: "b", Most: 1})
-		if f := c.failure(); f.Code != wire.NoLeader || !f.Known {
-			t.Errorf("%+v", f)
+		cluster.update(func() { cluster.nodes[1].paused = true })
+		other.call(other.newAcquire(ref, 2, 0, "b"), wire.Granted)
+		c.send(&wire.Get{ID: c.nextID(), Name: "b", Most: 1})
+		if f := c.expectFailure(); f.Code != wire.NoLeader || !f.Known {
+			t.Errorf("got %+v, want a definite NoLeader", f)
 		}
 	})
 }
 
-// What does not fit a frame is left out, and counted.
-func TestRepliesFitAFrame(t *testing.T) {
+// TestResponsesAreTruncatedToFrame checks that entries that do not fit in a frame are omitted, but
+// still included in the totals.
+func TestResponsesAreTruncatedToFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1)
-		c := w.connect(0)
-		var lives []wire.Life
+		cluster := newTestCluster(t, 1)
+		c := cluster.connect(0)
+		var refs []wire.Life
 		for i := range 300 {
-			c.send(&wire.Open{ID: c.next(), Session: wire.ID{byte(i), byte(i >> 8), 1}, TTL: time.Minute, Metadata: make([]byte, 4096)})
-			lives = append(lives, wire.Life{ID: wire.ID{byte(i), byte(i >> 8), 1}, Index: next[*wire.Reply](c).Index})
+			c.send(&wire.Open{
+				ID:       c.nextID(),
+				Session:  wire.ID{byte(i), byte(i >> 8), 1},
+				TTL:      time.Minute,
+				Metadata: make([]byte, 4096),
+			})
+			refs = append(refs, wire.Life{ID: wire.ID{byte(i), byte(i >> 8), 1}, Index: expect[*wire.Reply](c).Index})
 		}
 		for i := range 20 {
-			m := c.acquire(lives[i], 1, 0, "a")
+			m := c.newAcquire(refs[i], 1, 0, "a")
 			m.Mode, m.Value, m.Metadata = locktypes.Shared, make([]byte, 64<<10), make([]byte, 4096)
-			c.want(m, wire.Granted)
+			c.call(m, wire.Granted)
 		}
-		c.want(c.acquire(lives[50], 1, wire.Forever, "a"), wire.Queued)
-		c.send(&wire.Get{ID: c.next(), Name: "a", Most: 1000})
-		r := next[*wire.LockReply](c)
+		c.call(c.newAcquire(refs[50], 1, wire.Forever, "a"), wire.Queued)
+		c.send(&wire.Get{ID: c.nextID(), Name: "a", Most: 1000})
+		r := expect[*wire.LockReply](c)
 		if r.Lock.Held != 20 || r.Lock.Queue != 1 || len(r.Lock.Holders) < 14 || len(r.Lock.Holders) == 20 {
-			t.Errorf("%d holders of %d, %d waiters", len(r.Lock.Holders), r.Lock.Held, r.Lock.Queue)
+			t.Errorf("got %d of %d holders and %d waiters, want 14 to 19 of 20, and 1",
+				len(r.Lock.Holders), r.Lock.Held, r.Lock.Queue)
 		}
 		total, after := 0, uint64(0)
-		for more, pieces := true, 0; more; pieces++ {
-			c.send(&wire.ListSessions{ID: c.next(), After: after, Most: 1000})
-			list := next[*wire.SessionReply](c)
+		for more := true; more; {
+			c.send(&wire.ListSessions{ID: c.nextID(), After: after, Most: 1000})
+			list := expect[*wire.SessionReply](c)
 			total += len(list.Sessions)
 			after, more = list.Sessions[len(list.Sessions)-1].Life.Index, list.More
 		}
-		if total != len(lives) {
-			t.Errorf("%d sessions were told of, want %d", total, len(lives))
+		if total != len(refs) {
+			t.Errorf("listed %d sessions, want %d", total, len(refs))
 		}
 	})
 }

@@ -11,99 +11,111 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// sessionPatience is when to ask again for a session that is one too many.
-const sessionPatience = time.Second
+// sessionQuotaRetryAfter is the retry delay for an Open that exceeds the session quota.
+const sessionQuotaRetryAfter = time.Second
 
-// withinRate lets a request pass that is not above the rate of its identity, and returns the one that it counts for until it is answered: "" if there is none.
-func (c *client) withinRate(t wire.Type) (name string, v *verdict) {
-	who := c.who.Load()
-	if who == nil {
+// checkRate checks a request against the rate limit of the client's identity. It returns either a
+// rejection, or the name under which the request counts as in flight. The name is empty if access
+// control is off.
+func (c *client) checkRate(t wire.Type) (name string, res *result) {
+	identity := c.identity.Load()
+	if identity == nil {
 		return "", nil
 	}
-	if wait := c.server.quotas.Admit(who, requestTypes[t].urgent); wait > 0 {
-		return "", refusal(wire.Overloaded, wait, fmt.Sprintf("%s makes %d requests per second, as many as it may", who.Name, who.AtMost.Requests))
+	if retryAfter := c.server.quotas.Admit(identity, requestTypes[t].urgent); retryAfter > 0 {
+		return "", rejection(wire.Overloaded, retryAfter,
+			fmt.Sprintf("%s has reached its quota of %d requests per second", identity.Name, identity.AtMost.Requests))
 	}
-	return who.Name, nil
+	return identity.Name, nil
 }
 
-// onBehalf tells the lock table whose a command is, and what he may have, once all nodes can apply that.
-func (c *client) onBehalf(cmd locktable.Command) {
-	if who := c.who.Load(); who != nil && c.server.version.Load() >= locktable.VersionAccounts {
-		most := who.AtMost
-		locktable.SetAccount(cmd, &locktable.Account{Name: who.Name, Sessions: most.Sessions, Holds: most.Holds, Waits: most.Waits})
+// setAccount attaches the client's identity and quotas to a command, if the cluster version
+// supports them.
+func (c *client) setAccount(cmd locktable.Command) {
+	if identity := c.identity.Load(); identity != nil && c.server.version.Load() >= locktable.VersionAccounts {
+		limit := identity.AtMost
+		locktable.SetAccount(cmd,
+			&locktable.Account{Name: identity.Name, Sessions: limit.Sessions, Holds: limit.Holds, Waits: limit.Waits})
 	}
 }
 
-// overQuota puts into words that the lock table has refused a command because of a quota: clients do not know the codes. Other verdicts stay as they are.
-func (c *client) overQuota(cmd *command, v *verdict) *verdict {
-	code := locktable.Code(v.outcome.Code)
+// translateQuotaCode converts the lock table's quota codes, which are not part of the protocol,
+// into rejections. It returns other results unchanged.
+func (c *client) translateQuotaCode(cmd *command, res *result) *result {
+	code := locktable.Code(res.outcome.Code)
 	if code < locktable.SessionQuota || code > locktable.WaitQuota {
-		return v
+		return res
 	}
-	if cmd.kind == wire.TypeCancel { // it was refused what it gives up
-		told := *v
-		told.outcome.Code = wire.Cancelled
-		return &told
+	if cmd.kind == wire.TypeCancel { // the request to be canceled was rejected by a quota
+		canceled := *res
+		canceled.outcome.Code = wire.Cancelled
+		return &canceled
 	}
-	name, most := "the identity", access.Quota{} // of who repeats on a node without rules what another one has refused
-	if who := c.who.Load(); who != nil {
-		name, most = who.Name, who.AtMost
+	// The defaults apply if this node has no access rules, and the client retries a request that
+	// was rejected via another node.
+	name, limit := "the identity", access.Quota{}
+	if identity := c.identity.Load(); identity != nil {
+		name, limit = identity.Name, identity.AtMost
 	}
-	text := func(of string, most uint32) string {
-		if most == 0 {
-			return fmt.Sprintf("%s has as many %s as it may", name, of)
+	text := func(resource string, limit uint32) string {
+		if limit == 0 {
+			return fmt.Sprintf("%s has reached its quota of %s", name, resource)
 		}
-		return fmt.Sprintf("%s has as many %s as it may: %d", name, of, most)
+		return fmt.Sprintf("%s has reached its quota of %d %s", name, limit, resource)
 	}
 	switch code {
-	case locktable.SessionQuota: // one that a program has lost, or left behind, is over in a moment
-		return refusal(wire.Overloaded, sessionPatience, text("sessions", most.Sessions))
+	case locktable.SessionQuota: // retryable, because abandoned sessions expire soon
+		return rejection(wire.Overloaded, sessionQuotaRetryAfter, text("sessions", limit.Sessions))
 	case locktable.WaitQuota:
-		return refusal(wire.Forbidden, 0, text("requests that wait", most.Waits))
+		return rejection(wire.Forbidden, 0, text("waiting requests", limit.Waits))
 	default:
-		return refusal(wire.Forbidden, 0, text("locks, held or waited for,", most.Holds))
+		return rejection(wire.Forbidden, 0, text("held or requested locks", limit.Holds))
 	}
 }
 
-// Identity is what somebody has, and what he may have at a time; 0 is without limit.
+// IdentityUsage holds the current usage and the quotas of an identity. A zero quota means
+// unlimited.
 type Identity struct {
 	Name string
 	Has  access.Quota
 	May  access.Quota
 }
 
-// Identities returns what everybody has whom the rules name, or who had something before they changed. It is empty without rules.
+// Identities returns the usage of every identity in the access rules, and of removed identities
+// that still have an account in the lock table. It returns nil if access control is off.
 func (s *Server) Identities() (all []Identity) {
-	if s.o.Access == nil {
+	if s.opts.Access == nil {
 		return nil
 	}
-	rules := s.o.Access()
-	has := make(map[string]access.Quota)
+	rules := s.opts.Access()
+	used := make(map[string]access.Quota)
 	for _, name := range rules.Identities() {
-		has[name] = access.Quota{}
+		used[name] = access.Quota{}
 	}
-	s.o.State.View(func(t *locktable.Table) {
+	s.opts.State.View(func(t *locktable.Table) {
 		for a := range t.Accounts() {
-			has[a.Name] = access.Quota{Sessions: uint32(a.Sessions), Holds: uint32(a.Holds), Waits: uint32(a.Waits)}
+			used[a.Name] = access.Quota{Sessions: uint32(a.Sessions), Holds: uint32(a.Holds), Waits: uint32(a.Waits)}
 		}
 	})
-	for _, name := range slices.Sorted(maps.Keys(has)) {
-		i := Identity{Name: name, Has: has[name]}
-		i.Has.Requests, i.Has.Connections = s.quotas.Usage(name)
-		if who := rules.Identity(name); who != nil {
-			i.May = who.AtMost
+	for _, name := range slices.Sorted(maps.Keys(used)) {
+		usage := Identity{Name: name, Has: used[name]}
+		usage.Has.Requests, usage.Has.Connections = s.quotas.Usage(name)
+		if identity := rules.Identity(name); identity != nil {
+			usage.May = identity.AtMost
 		}
-		all = append(all, i)
+		all = append(all, usage)
 	}
 	return all
 }
 
-// tellIdentities returns what a client is told of them: all if it may see all locks, else what it has itself.
-func (q *query) tellIdentities(all []Identity, everybody bool) (told []wire.Identity) {
-	for _, i := range all {
-		if everybody || q.who != nil && i.Name == q.who.Name {
-			told = append(told, wire.Identity{Name: i.Name, Has: wire.Quota(i.Has), May: wire.Quota(i.May)})
+// visibleIdentities returns the usage that the caller may see: that of all identities if seeAll is
+// true, and otherwise only its own.
+func (q *query) visibleIdentities(all []Identity, seeAll bool) (visible []wire.Identity) {
+	for _, usage := range all {
+		if seeAll || q.identity != nil && usage.Name == q.identity.Name {
+			visible = append(visible,
+				wire.Identity{Name: usage.Name, Has: wire.Quota(usage.Has), May: wire.Quota(usage.May)})
 		}
 	}
-	return told[:min(len(told), wire.MostMax)]
+	return visible[:min(len(visible), wire.MostMax)]
 }

@@ -18,39 +18,33 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// limited returns a world of two nodes with the same rules, in which quotas count.
-func limited(t *testing.T, text string) *world {
+// newQuotaCluster returns a two-node cluster with the given access rules, at a cluster version that
+// supports quotas.
+func newQuotaCluster(t *testing.T, text string) *testCluster {
 	t.Helper()
 	rules, err := access.Parse([]byte(text))
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := newWorld(t, 2, func(o *server.Options) { o.Access = func() *access.Rules { return rules } })
-	w.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}))
-	return w
+	cluster := newTestCluster(t, 2, func(o *server.Options) { o.Access = func() *access.Rules { return rules } })
+	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}))
+	return cluster
 }
 
-// asOn connects to a node with a credential.
-func (w *world) asOn(place int, credential string) *client {
-	w.t.Helper()
-	c := w.dial(place)
+// connectToNodeAs connects to the given node with a credential.
+func (cluster *testCluster) connectToNodeAs(node int, credential string) *testClient {
+	cluster.t.Helper()
+	c := cluster.dial(node)
 	h := hello()
 	h.Credential = []byte(credential)
 	c.send(h)
-	next[*wire.Welcome](c)
+	expect[*wire.Welcome](c)
 	return c
 }
 
-// openPrivately opens a session with an id that no other client is shown.
-func (c *client) openPrivately(id byte) wire.Life {
-	c.t.Helper()
-	m := &wire.Open{ID: c.next(), Session: wire.ID{15: id}.Private(), TTL: time.Minute}
-	c.send(m)
-	return wire.Life{ID: m.Session, Index: next[*wire.Reply](c).Index}
-}
-
-// outcome sends a request, and returns what became of it in words.
-func (c *client) outcome(m wire.Message) string {
+// outcomeText sends a request, and returns the name of its outcome code or the text of its failure.
+// It returns "" for a Status response.
+func (c *testClient) outcomeText(m wire.Message) string {
 	c.t.Helper()
 	c.send(m)
 	for {
@@ -62,128 +56,143 @@ func (c *client) outcome(m wire.Message) string {
 		case *wire.StatusReply:
 			return ""
 		case nil:
-			c.t.Fatal("the connection is over")
+			c.t.Fatal("connection closed unexpectedly")
 		}
 	}
 }
 
-// TestQuotas: what somebody may have counts over all nodes, and does not concern others.
+// TestQuotas checks that quotas apply across all nodes, and separately to each identity.
 func TestQuotas(t *testing.T) {
-	w := limited(t, `identities:
-  billing: { credentials: ['`+hashOf("billing")+`'], may: [{ hold: [a, b, c] }], at_most: { sessions: 2, holds: 3, waits: 1 } }
+	cluster := newQuotaCluster(t, `identities:
+  billing:
+    credentials: ['`+hashOf("billing")+`']
+    may: [{ hold: [a, b, c] }]
+    at_most: { sessions: 2, holds: 3, waits: 1 }
   mail: { credentials: ['`+hashOf("mail")+`'], may: [{ see: '', hold: '' }] }
 `)
-	lives := map[*client]wire.Life{}
-	open := func(c *client, id byte) string {
-		m := &wire.Open{ID: c.next(), Session: wire.ID{15: id}.Private(), TTL: time.Minute}
+	refs := map[*testClient]wire.Life{}
+	open := func(c *testClient, id byte) string {
+		m := &wire.Open{ID: c.nextID(), Session: wire.ID{15: id}.Private(), TTL: time.Minute}
 		c.send(m)
 		for {
 			switch r := c.read().(type) {
 			case *wire.Reply:
-				lives[c] = wire.Life{ID: m.Session, Index: r.Index}
+				refs[c] = wire.Life{ID: m.Session, Index: r.Index}
 				return r.Outcome.Code.String()
 			case *wire.Failure:
 				return r.Text
 			case nil:
-				t.Fatal("the connection is over")
+				t.Fatal("connection closed unexpectedly")
 			}
 		}
 	}
-	seqs := map[*client]uint64{}
-	acquire := func(c *client, name string) string {
+	seqs := map[*testClient]uint64{}
+	acquire := func(c *testClient, name string) string {
 		seqs[c]++
-		return c.outcome(&wire.Acquire{
-			ID: c.next(), Request: wire.Request{Life: lives[c], Seq: seqs[c]}, Names: []string{name}, Mode: locktypes.Exclusive, Wait: wire.Forever, Owner: seqs[c],
+		return c.outcomeText(&wire.Acquire{
+			ID:      c.nextID(),
+			Request: wire.Request{Life: refs[c], Seq: seqs[c]},
+			Names:   []string{name},
+			Mode:    locktypes.Exclusive,
+			Wait:    wire.Forever,
+			Owner:   seqs[c],
 		})
 	}
-	one, other, third, mail := w.asOn(0, "billing"), w.asOn(1, "billing"), w.asOn(1, "billing"), w.asOn(1, "mail")
+	billing1, billing2, billing3, mail := cluster.connectToNodeAs(0, "billing"), cluster.connectToNodeAs(1,
+		"billing"), cluster.connectToNodeAs(1, "billing"), cluster.connectToNodeAs(1, "mail")
 	for _, step := range []struct{ got, want string }{
-		{open(one, 1), "ok"},
-		{open(other, 2), "ok"},
-		{open(third, 3), "billing has as many sessions as it may: 2"},
+		{open(billing1, 1), "ok"},
+		{open(billing2, 2), "ok"},
+		{open(billing3, 3), "billing has reached its quota of 2 sessions"},
 		{open(mail, 4), "ok"},
-		{acquire(one, "a"), "granted"},
-		{acquire(other, "a"), "queued"},
-		{acquire(one, "a"), "billing has as many requests that wait as it may: 1"},
-		{acquire(one, "b"), "granted"},
-		{acquire(other, "c"), "billing has as many locks, held or waited for, as it may: 3"},
+		{acquire(billing1, "a"), "granted"},
+		{acquire(billing2, "a"), "queued"},
+		{acquire(billing1, "a"), "billing has reached its quota of 1 waiting requests"},
+		{acquire(billing1, "b"), "granted"},
+		{acquire(billing2, "c"), "billing has reached its quota of 3 held or requested locks"},
 		{acquire(mail, "a"), "queued"},
 		{acquire(mail, "c"), "granted"},
 	} {
 		if step.got != step.want {
-			t.Errorf("%q, want %q", step.got, step.want)
+			t.Errorf("got %q, want %q", step.got, step.want)
 		}
 	}
-	told := func(c *client) (all []string) {
-		c.send(&wire.Status{ID: c.next()})
-		for _, i := range next[*wire.StatusReply](c).Identities {
+	identities := func(c *testClient) (all []string) {
+		c.send(&wire.Status{ID: c.nextID()})
+		for _, i := range expect[*wire.StatusReply](c).Identities {
 			all = append(all, i.Name)
-			if i.Name == "billing" && (i.Has.Sessions != 2 || i.Has.Holds != 2 || i.Has.Waits != 1 || i.May.Holds != 3) {
-				t.Errorf("billing has %+v of %+v", i.Has, i.May)
+			if i.Name == "billing" &&
+				(i.Has.Sessions != 2 || i.Has.Holds != 2 || i.Has.Waits != 1 || i.May.Holds != 3) {
+				t.Errorf("billing: got usage %+v and quota %+v, want 2 sessions, 2 of 3 holds and 1 wait", i.Has, i.May)
 			}
 		}
 		return all
 	}
-	if own, all := told(one), told(mail); !slices.Equal(own, []string{"billing"}) || !slices.Equal(all, []string{"anonymous", "billing", "mail"}) {
-		t.Errorf("billing is told of %q, who may see everything of %q", own, all)
+	if own, all := identities(billing1), identities(mail); !slices.Equal(own, []string{"billing"}) ||
+		!slices.Equal(all, []string{"anonymous", "billing", "mail"}) {
+		t.Errorf("billing sees identities %q and mail sees %q, want only billing and all three", own, all)
 	}
 }
 
-// TestConnectionsOfAnIdentity: who has as many as he may is told so, and may come again when one has ended.
-func TestConnectionsOfAnIdentity(t *testing.T) {
+// TestConnectionQuota checks that the quota applies per node, and that closing a connection frees
+// its slot.
+func TestConnectionQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := limited(t, "anonymous: { at_most: { connections: 2 } }")
-		first := w.connect(0)
-		w.connect(0)
-		w.connect(1)
-		third := w.dial(0)
+		cluster := newQuotaCluster(t, "anonymous: { at_most: { connections: 2 } }")
+		first := cluster.connect(0)
+		cluster.connect(0)
+		cluster.connect(1)
+		third := cluster.dial(0)
 		third.send(hello())
-		if bye := next[*wire.Goodbye](third); bye.Code != wire.Overloaded || !strings.Contains(bye.Text, "anonymous has 2 connections to this node") {
-			t.Errorf("%+v", bye)
+		if goodbye := expect[*wire.Goodbye](third); goodbye.Code != wire.Overloaded ||
+			!strings.Contains(goodbye.Text, "anonymous has reached its quota of 2 connections to this node") {
+			t.Errorf("got %+v, want Overloaded because of the connection quota", goodbye)
 		}
 		_ = first.conn.Close()
 		synctest.Wait()
-		w.connect(0)
+		cluster.connect(0)
 	})
 }
 
-// TestVisitorsOfAnIdentity: whoever wants to look is let in beyond the bound, and may do no more than that.
-func TestVisitorsOfAnIdentity(t *testing.T) {
+// TestConnectionQuotaAdmitsReadOnlyClients checks that such clients are admitted beyond the quota,
+// but cannot open a session until a slot is free.
+func TestConnectionQuotaAdmitsReadOnlyClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := limited(t, "anonymous: { may: { hold: '' }, at_most: { connections: 1 } }")
-		visit := func() *client {
-			c := w.dial(0)
+		cluster := newQuotaCluster(t, "anonymous: { may: { hold: '' }, at_most: { connections: 1 } }")
+		connectReadOnly := func() *testClient {
+			c := cluster.dial(0)
 			h := hello()
 			h.Visitor = true
 			c.send(h)
-			next[*wire.Welcome](c)
+			expect[*wire.Welcome](c)
 			return c
 		}
-		open := func(c *client) *wire.Open {
-			return &wire.Open{ID: c.next(), Session: wire.ID{1}.Private(), TTL: time.Minute}
+		open := func(c *testClient) *wire.Open {
+			return &wire.Open{ID: c.nextID(), Session: wire.ID{1}.Private(), TTL: time.Minute}
 		}
-		first, second, third := w.connect(0), visit(), visit()
-		for _, c := range []*client{second, third} {
-			if got := c.outcome(&wire.Status{ID: c.next()}); got != "" {
-				t.Errorf("a visitor asks for the status: %s", got)
+		first, second, third := cluster.connect(0), connectReadOnly(), connectReadOnly()
+		for _, c := range []*testClient{second, third} {
+			if got := c.outcomeText(&wire.Status{ID: c.nextID()}); got != "" {
+				t.Errorf("Status on a read-only connection failed: %s", got)
 			}
 		}
 		second.send(open(second))
-		if f := second.failure(); f.Code != wire.Overloaded {
-			t.Errorf("%+v", f)
+		if f := second.expectFailure(); f.Code != wire.Overloaded {
+			t.Errorf("got %+v, want Overloaded", f)
 		}
-		second.over(wire.Overloaded)
+		second.expectGoodbye(wire.Overloaded)
 		_ = first.conn.Close()
 		synctest.Wait()
-		third.want(open(third), wire.OK)
-		fourth := w.dial(0)
+		third.call(open(third), wire.OK)
+		fourth := cluster.dial(0)
 		fourth.send(hello())
-		fourth.over(wire.Overloaded)
+		fourth.expectGoodbye(wire.Overloaded)
 	})
 }
 
-// TestConnectionsWhenRulesChange: a connection counts for who has it by the present rules.
-func TestConnectionsWhenRulesChange(t *testing.T) {
+// TestConnectionQuotaAfterRuleChange checks that a connection counts toward its identity under the
+// current rules.
+func TestConnectionQuotaAfterRuleChange(t *testing.T) {
 	parse := func(text string) *access.Rules {
 		rules, err := access.Parse([]byte("identities:\n" + text))
 		if err != nil {
@@ -194,106 +203,113 @@ func TestConnectionsWhenRulesChange(t *testing.T) {
 	mine, others := "credentials: ['"+hashOf("mine")+"']", "credentials: ['"+hashOf("others")+"']"
 	var rules atomic.Pointer[access.Rules]
 	rules.Store(parse("  all: { " + mine + " }"))
-	w := newWorld(t, 1, func(o *server.Options) { o.Access = rules.Load })
-	first := w.asOn(0, "mine")
-	rules.Store(parse("  me: { " + mine + ", at_most: { connections: 1 } }\n  all: { " + others + ", at_most: { connections: 1 } }"))
-	w.nodes[0].front.AccessChanged()
-	w.asOn(0, "others")
-	second := w.dial(0)
+	cluster := newTestCluster(t, 1, func(o *server.Options) { o.Access = rules.Load })
+	first := cluster.connectToNodeAs(0, "mine")
+	rules.Store(parse("  me: { " + mine + ", at_most: { connections: 1 } }\n" +
+		"  all: { " + others + ", at_most: { connections: 1 } }"))
+	cluster.nodes[0].srv.AccessChanged()
+	cluster.connectToNodeAs(0, "others")
+	second := cluster.dial(0)
 	h := hello()
 	h.Credential = []byte("mine")
 	second.send(h)
-	second.over(wire.Overloaded)
-	if got := first.outcome(&wire.Status{ID: 1}); got != "" {
-		t.Error(got)
+	second.expectGoodbye(wire.Overloaded)
+	if got := first.outcomeText(&wire.Status{ID: 1}); got != "" {
+		t.Errorf("Status on the existing connection failed: %s", got)
 	}
 }
 
-// TestRequestsPerSecond: however many connections an identity has to however many nodes, its requests come at the rate that it may have. Who gives a lock back
-// need not wait.
-func TestRequestsPerSecond(t *testing.T) {
+// TestRateLimit checks that the rate limit covers all connections and nodes together, and that
+// releases may exceed it.
+func TestRateLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := limited(t, "anonymous: { may: [{ hold: '' }], at_most: { requests_per_second: 50 } }")
+		cluster := newQuotaCluster(t, "anonymous: { may: [{ hold: '' }], at_most: { requests_per_second: 50 } }")
 		const seconds, perSecond = 10, 50
-		passed, until := make(chan int), time.Now().Add(seconds*time.Second)
-		for place := range 2 {
+		admitted, deadline := make(chan int), time.Now().Add(seconds*time.Second)
+		for node := range 2 {
 			for range 5 {
-				c := w.connect(place)
+				c := cluster.connect(node)
 				go func() {
 					n := 0
-					for n <= 2*perSecond*seconds && time.Now().Before(until) {
-						c.send(&wire.SetValue{ID: c.next(), Name: "a", Token: 1})
+					for n <= 2*perSecond*seconds && time.Now().Before(deadline) {
+						c.send(&wire.SetValue{ID: c.nextID(), Name: "a", Token: 1})
 						switch m := c.read().(type) {
 						case *wire.Reply:
 							n++
 						case *wire.Failure:
-							if m.Code != wire.Overloaded || m.Wait <= 0 || !strings.Contains(m.Text, "50 requests per second") {
-								t.Errorf("%+v", m)
+							if m.Code != wire.Overloaded || m.Wait <= 0 ||
+								!strings.Contains(m.Text, "50 requests per second") {
+								t.Errorf("got %+v, want Overloaded with a retry delay", m)
 							}
 							time.Sleep(m.Wait)
 						}
 					}
-					passed <- n
+					admitted <- n
 				}()
 			}
 		}
 		total := 0
 		for range 10 {
-			total += <-passed
+			total += <-admitted
 		}
-		if most := perSecond * (seconds + 1); total < perSecond*seconds*9/10 || total > most+10 {
-			t.Errorf("%d requests were let pass in %d seconds, want up to %d", total, seconds, most)
+		if limit := perSecond * (seconds + 1); total < perSecond*seconds*9/10 || total > limit+10 {
+			t.Errorf("%d requests were admitted in %d seconds, want about %d", total, seconds, limit)
 		}
-		c := w.connect(0)
-		for n := 0; !strings.Contains(c.outcome(&wire.SetValue{ID: c.next(), Name: "a", Token: 1}), "as many as it may"); n++ {
+		c := cluster.connect(0)
+		for n := 0; !strings.Contains(c.outcomeText(&wire.SetValue{ID: c.nextID(), Name: "a", Token: 1}),
+			"has reached its quota"); n++ {
 			if n > perSecond {
-				t.Fatal("all that comes at once is let pass")
+				t.Fatal("burst of requests was not rate limited")
 			}
 		}
-		if got := c.outcome(&wire.Release{ID: c.next(), Name: "a", Token: 1}); got != "session unknown" {
-			t.Errorf("a release: %s", got)
+		if got := c.outcomeText(&wire.Release{ID: c.nextID(), Name: "a", Token: 1}); got != "session unknown" {
+			t.Errorf("Release: got %q, want it to pass the rate limit", got)
 		}
 	})
 }
 
-// TestRepeatOfWhatAQuotaRefused: clients do not know the codes of the lock table for it, from whichever node they hear of it, and neither do those who read
-// traces. Who gives up such a request is told that it is over.
-func TestRepeatOfWhatAQuotaRefused(t *testing.T) {
+// TestQuotaCodesAreTranslated checks that the lock table's quota codes reach neither clients nor
+// traces, even if a request is retried via a node without access rules. Canceling such a request
+// must succeed.
+func TestQuotaCodesAreTranslated(t *testing.T) {
 	exporter := tracetest.NewInMemoryExporter()
 	provider := sdk.NewTracerProvider(sdk.WithSyncer(exporter))
 	rules, err := access.Parse([]byte("anonymous: { may: [{ hold: '' }], at_most: { holds: 1 } }"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := newWorld(t, 2, func(o *server.Options) {
+	cluster := newTestCluster(t, 2, func(o *server.Options) {
 		o.Tracer = provider.Tracer("lockd")
 		if o.Self.ID == 1 { // the other node has no rules
 			o.Access = func() *access.Rules { return rules }
 		}
 	})
-	w.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}))
-	with, without := w.connect(0), w.connect(1)
-	life := with.openPrivately(1)
-	with.want(with.acquire(life, 1, 0, "a"), wire.Granted)
-	for _, c := range []*client{with, without} {
-		c.send(c.acquire(life, 2, 0, "b"))
-		if f := c.failure(); f.Code != wire.Forbidden || !f.Known || !strings.Contains(f.Text, "as it may") {
-			t.Errorf("%+v", f)
+	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}))
+	withRules, withoutRules := cluster.connect(0), cluster.connect(1)
+	ref := withRules.openPrivate(1)
+	withRules.call(withRules.newAcquire(ref, 1, 0, "a"), wire.Granted)
+	for _, c := range []*testClient{withRules, withoutRules} {
+		c.send(c.newAcquire(ref, 2, 0, "b"))
+		if f := c.expectFailure(); f.Code != wire.Forbidden || !f.Known ||
+			!strings.Contains(f.Text, "has reached its quota") {
+			t.Errorf("got %+v, want a definite Forbidden because of the quota", f)
 		}
 	}
-	with.want(&wire.Cancel{ID: with.next(), Request: wire.Request{Life: life, Seq: 3}, Target: 2, Name: "b"}, wire.Cancelled)
+	withRules.call(&wire.Cancel{ID: withRules.nextID(), Request: wire.Request{Life: ref, Seq: 3}, Target: 2, Name: "b"},
+		wire.Cancelled)
 	for _, s := range exporter.GetSpans() {
 		for _, a := range s.Attributes {
 			if text := a.Value.String(); strings.HasPrefix(text, "code ") {
-				t.Errorf("%s: %s is %q", s.Name, a.Key, text)
+				t.Errorf("span %s: attribute %s is %q, want a named code", s.Name, a.Key, text)
 			}
 		}
 	}
 }
 
-// TestRateOfWhoHasJustCome: whoever has asked for nothing yet need not wait, and when a rate is set while many requests are under way, none is told to wait until all of
-// them would have had their time.
-func TestRateOfWhoHasJustCome(t *testing.T) {
+// TestRateLimitSetWithRequestsInFlight checks that the retry delay stays short if a rate limit is
+// introduced while many requests are in flight, and that the first request on another node is
+// admitted.
+func TestRateLimitSetWithRequestsInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		parse := func(text string) *access.Rules {
 			rules, err := access.Parse([]byte(text))
@@ -304,54 +320,55 @@ func TestRateOfWhoHasJustCome(t *testing.T) {
 		}
 		var rules atomic.Pointer[access.Rules]
 		rules.Store(parse("anonymous: { may: { hold: '' } }"))
-		w := newWorld(t, 2, func(o *server.Options) { o.Access = rules.Load })
-		w.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}))
-		c := w.connect(0)
-		w.set(func() { w.nodes[0].stuck = true })
+		cluster := newTestCluster(t, 2, func(o *server.Options) { o.Access = rules.Load })
+		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}))
+		c := cluster.connect(0)
+		cluster.update(func() { cluster.nodes[0].blockCommits = true })
 		for range 500 {
-			c.send(&wire.SetValue{ID: c.next(), Name: "a", Token: 1})
+			c.send(&wire.SetValue{ID: c.nextID(), Name: "a", Token: 1})
 		}
 		synctest.Wait()
 		rules.Store(parse("anonymous: { may: { hold: '' }, at_most: { requests_per_second: 10 } }"))
-		c.send(&wire.Release{ID: c.next(), Name: "a", Token: 1})
-		if f := c.failure(); f.Code != wire.Overloaded || f.Wait > 4*time.Second {
-			t.Errorf("%+v", f)
+		c.send(&wire.Release{ID: c.nextID(), Name: "a", Token: 1})
+		if f := c.expectFailure(); f.Code != wire.Overloaded || f.Wait > 4*time.Second {
+			t.Errorf("got %+v, want Overloaded with a retry delay of at most 4s", f)
 		}
-		if got := w.connect(1).outcome(&wire.Status{ID: 1}); got != "" {
-			t.Errorf("the first request on a node: %s", got)
+		if got := cluster.connect(1).outcomeText(&wire.Status{ID: 1}); got != "" {
+			t.Errorf("first request on another node failed: %s", got)
 		}
-		w.set(func() { w.nodes[0].stuck = false })
+		cluster.update(func() { cluster.nodes[0].blockCommits = false })
 	})
 }
 
-// TestFloodsAreSlowedDown: whoever does not wait as he is told, or says again and again that he is alive, is read slowly, so that he keeps the node from
-// nothing else. The times are those of the bubble.
-func TestFloodsAreSlowedDown(t *testing.T) {
+// TestFloodsAreThrottled checks that the server reads slowly from a client that ignores backoff or
+// floods it with keepalives. The durations are in virtual time.
+func TestFloodsAreThrottled(t *testing.T) {
 	const flood = 10_000
+	const rateLimited = "anonymous: { may: { hold: '' }, at_most: { requests_per_second: 10 } }"
 	for _, test := range []struct {
-		name  string
-		rules string
-		send  func(life wire.Life, n uint64) wire.Message
-		least time.Duration
+		name        string
+		rules       string
+		send        func(ref wire.Life, n uint64) wire.Message
+		minDuration time.Duration
 	}{
-		{"refused requests", "anonymous: { may: { hold: '' }, at_most: { requests_per_second: 10 } }", func(life wire.Life, n uint64) wire.Message {
-			return &wire.SetValue{ID: 1000 + n, Request: wire.Request{Life: life, Seq: n}, Name: "a", Token: 1}
+		{"rate-limited requests", rateLimited, func(ref wire.Life, n uint64) wire.Message {
+			return &wire.SetValue{ID: 1000 + n, Request: wire.Request{Life: ref, Seq: n}, Name: "a", Token: 1}
 		}, 8 * time.Second},
 		{"forbidden requests", "anonymous: { may: { hold: b } }", func(_ wire.Life, n uint64) wire.Message {
 			return &wire.Get{ID: 1000 + n, Name: "a"}
 		}, 8 * time.Second},
-		{"KeepAlives", "anonymous: { may: { hold: '' } }", func(life wire.Life, n uint64) wire.Message {
-			return &wire.KeepAlive{Life: life, Number: n}
+		{"KeepAlives", "anonymous: { may: { hold: '' } }", func(ref wire.Life, n uint64) wire.Message {
+			return &wire.KeepAlive{Life: ref, Number: n}
 		}, 5 * time.Second},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := limited(t, test.rules)
-				c, began := w.connect(0), time.Now()
-				life := c.openPrivately(1)
+				cluster := newQuotaCluster(t, test.rules)
+				c, start := cluster.connect(0), time.Now()
+				ref := c.openPrivate(1)
 				go func() {
 					for n := range uint64(flood) {
-						c.send(test.send(life, n+1))
+						c.send(test.send(ref, n+1))
 					}
 					c.send(&wire.Status{ID: 1})
 				}()
@@ -363,14 +380,14 @@ func TestFloodsAreSlowedDown(t *testing.T) {
 							continue
 						}
 					case nil:
-						t.Fatal("the connection is over")
+						t.Fatal("connection closed unexpectedly")
 					default:
 						continue
 					}
 					break
 				}
-				if took := time.Since(began); took < test.least {
-					t.Errorf("%d messages are read within %v", flood, took)
+				if took := time.Since(start); took < test.minDuration {
+					t.Errorf("%d messages were read in only %v, want them throttled", flood, took)
 				}
 			})
 		})

@@ -15,8 +15,8 @@ type requestType struct {
 	// urgent marks requests that release or renew locks. They may exceed the rate limit for a
 	// while.
 	urgent bool
-	// allowGuests marks requests that a guest connection may send.
-	allowGuests bool
+	// allowReadOnly marks requests that a read-only connection may send.
+	allowReadOnly bool
 	// noHold is the outcome if the hold does not exist. It is required for the scope wholeHold.
 	noHold wire.Code
 
@@ -35,7 +35,7 @@ type requestType struct {
 // command to the leader, and the leader accepts no other command from them.
 type commandType struct {
 	// convert returns the server's view of the request, and the lock table command.
-	convert func(wire.Message) (order, locktable.Command)
+	convert func(wire.Message) (commandInfo, locktable.Command)
 	// match reports whether cmd is of the type that convert returns, and if so, whether it can grow
 	// the state. Commands that can are rejected when the node is low on memory or disk space.
 	match func(cmd locktable.Command) (grows, ok bool)
@@ -68,8 +68,8 @@ var requestTypes = [256]requestType{
 	wire.TypeOpen: {
 		method:     "lockd.v1.Session/Open",
 		permission: permission{access.Hold, anyLock},
-		command: newCommandType(alwaysGrows, func(m *wire.Open) (order, *locktable.Open) {
-			return order{id: m.ID, trace: m.Trace, topic: topic{session: m.Session}},
+		command: newCommandType(alwaysGrows, func(m *wire.Open) (commandInfo, *locktable.Open) {
+			return commandInfo{id: m.ID, trace: m.Trace, topic: topic{session: m.Session}},
 				&locktable.Open{ID: m.Session, TTL: m.TTL, Grace: m.Grace, Metadata: m.Metadata}
 		}),
 		audit: adapt(func(m *wire.Open) AuditOptions {
@@ -80,8 +80,8 @@ var requestTypes = [256]requestType{
 		method:     "lockd.v1.Session/Close",
 		permission: permission{scope: noLocks},
 		urgent:     true,
-		command: newCommandType(neverGrows, func(m *wire.Close) (order, *locktable.Close) {
-			return order{id: m.ID, trace: m.Trace, topic: topic{session: m.Life.ID}, index: m.Life.Index},
+		command: newCommandType(neverGrows, func(m *wire.Close) (commandInfo, *locktable.Close) {
+			return commandInfo{id: m.ID, trace: m.Trace, topic: topic{session: m.Life.ID}, index: m.Life.Index},
 				&locktable.Close{Session: m.Life}
 		}),
 		audit: adapt(func(m *wire.Close) AuditOptions { return AuditOptions{Session: m.Life.Index} }),
@@ -90,13 +90,13 @@ var requestTypes = [256]requestType{
 		method:     "lockd.v1.Lock/Acquire",
 		permission: permission{access.Hold, namedLocks},
 		names:      adapt(func(m *wire.Acquire) []string { return m.Names }),
-		command: newCommandType(alwaysGrows, func(m *wire.Acquire) (order, *locktable.Acquire) {
-			o := ofSession(m.ID, m.Trace, &m.Request, "")
+		command: newCommandType(alwaysGrows, func(m *wire.Acquire) (commandInfo, *locktable.Acquire) {
+			info := sessionCommandInfo(m.ID, m.Trace, &m.Request, "")
 			if len(m.Names) > 0 {
-				o.name = m.Names[0]
+				info.name = m.Names[0]
 			}
-			return o, &locktable.Acquire{
-				Request: requestOf(&m.Request), Names: m.Names, Mode: m.Mode, Limit: m.Limit, Wait: m.Wait,
+			return info, &locktable.Acquire{
+				Request: toTableRequest(&m.Request), Names: m.Names, Mode: m.Mode, Limit: m.Limit, Wait: m.Wait,
 				Owner: m.Owner, Reentrant: m.Reentrant, Delay: m.Delay, LeaseID: m.Lease, LeaseTTL: m.LeaseTTL,
 				Value: m.Value, Metadata: m.Metadata, Priority: m.Priority, Count: m.Count, Parent: m.Parent,
 				MinHold: m.MinHold,
@@ -108,10 +108,10 @@ var requestTypes = [256]requestType{
 		method:     "lockd.v1.Lock/Release",
 		permission: permission{scope: noLocks},
 		urgent:     true,
-		command: newCommandType(neverGrows, func(m *wire.Release) (order, *locktable.Release) {
-			o := ofSession(m.ID, m.Trace, &m.Request, m.Name)
-			o.token = m.Token
-			return o, &locktable.Release{Request: requestOf(&m.Request), Name: m.Name, Token: m.Token}
+		command: newCommandType(neverGrows, func(m *wire.Release) (commandInfo, *locktable.Release) {
+			info := sessionCommandInfo(m.ID, m.Trace, &m.Request, m.Name)
+			info.token = m.Token
+			return info, &locktable.Release{Request: toTableRequest(&m.Request), Name: m.Name, Token: m.Token}
 		}),
 		audit: adapt(func(m *wire.Release) AuditOptions { return AuditOptions{Session: m.Request.Life.Index} }),
 	},
@@ -119,9 +119,9 @@ var requestTypes = [256]requestType{
 		method:     "lockd.v1.Lock/Cancel",
 		permission: permission{scope: noLocks},
 		urgent:     true,
-		command: newCommandType(neverGrows, func(m *wire.Cancel) (order, *locktable.Cancel) {
-			return ofSession(m.ID, m.Trace, &m.Request, m.Name),
-				&locktable.Cancel{Request: requestOf(&m.Request), Target: m.Target, Name: m.Name}
+		command: newCommandType(neverGrows, func(m *wire.Cancel) (commandInfo, *locktable.Cancel) {
+			return sessionCommandInfo(m.ID, m.Trace, &m.Request, m.Name),
+				&locktable.Cancel{Request: toTableRequest(&m.Request), Target: m.Target, Name: m.Name}
 		}),
 		audit: adapt(func(m *wire.Cancel) AuditOptions { return AuditOptions{Session: m.Request.Life.Index} }),
 	},
@@ -129,11 +129,11 @@ var requestTypes = [256]requestType{
 		method:     "lockd.v1.Lock/SetValue",
 		permission: permission{access.Hold, wholeHold},
 		noHold:     wire.NotHeld,
-		command: newCommandType(alwaysGrows, func(m *wire.SetValue) (order, *locktable.SetValue) {
-			o := ofSession(m.ID, m.Trace, &m.Request, m.Name)
-			o.token = m.Token
-			return o, &locktable.SetValue{
-				Request: requestOf(&m.Request), Name: m.Name, Token: m.Token, LeaseID: m.Lease, Value: m.Value,
+		command: newCommandType(alwaysGrows, func(m *wire.SetValue) (commandInfo, *locktable.SetValue) {
+			info := sessionCommandInfo(m.ID, m.Trace, &m.Request, m.Name)
+			info.token = m.Token
+			return info, &locktable.SetValue{
+				Request: toTableRequest(&m.Request), Name: m.Name, Token: m.Token, LeaseID: m.Lease, Value: m.Value,
 			}
 		}),
 		audit: adapt(func(m *wire.SetValue) AuditOptions {
@@ -145,8 +145,8 @@ var requestTypes = [256]requestType{
 		permission: permission{access.Hold, wholeHold},
 		urgent:     true,
 		noHold:     wire.Gone,
-		command: newCommandType(neverGrows, func(m *wire.RenewLease) (order, *locktable.RenewLease) {
-			return order{id: m.ID, trace: m.Trace, topic: topic{token: m.Token}, name: m.Name, token: m.Token},
+		command: newCommandType(neverGrows, func(m *wire.RenewLease) (commandInfo, *locktable.RenewLease) {
+			return commandInfo{id: m.ID, trace: m.Trace, topic: topic{token: m.Token}, name: m.Name, token: m.Token},
 				&locktable.RenewLease{Name: m.Name, ID: m.Lease, Token: m.Token, TTL: m.TTL}
 		}),
 		audit: adapt(func(m *wire.RenewLease) AuditOptions {
@@ -154,12 +154,12 @@ var requestTypes = [256]requestType{
 		}),
 	},
 	wire.TypeReleaseLease: {
-		method:      "lockd.v1.Lease/Release",
-		permission:  permission{scope: noLocks},
-		urgent:      true,
-		allowGuests: true, // so that an abandoned lease can be released on a full node
-		command: newCommandType(neverGrows, func(m *wire.ReleaseLease) (order, *locktable.ReleaseLease) {
-			return order{id: m.ID, trace: m.Trace, topic: topic{token: m.Token}, name: m.Name, token: m.Token},
+		method:        "lockd.v1.Lease/Release",
+		permission:    permission{scope: noLocks},
+		urgent:        true,
+		allowReadOnly: true, // so that an abandoned lease can be released on a full node
+		command: newCommandType(neverGrows, func(m *wire.ReleaseLease) (commandInfo, *locktable.ReleaseLease) {
+			return commandInfo{id: m.ID, trace: m.Trace, topic: topic{token: m.Token}, name: m.Name, token: m.Token},
 				&locktable.ReleaseLease{Name: m.Name, ID: m.Lease, Token: m.Token}
 		}),
 		audit: func(wire.Message) AuditOptions { return AuditOptions{Lease: true} },
@@ -168,8 +168,8 @@ var requestTypes = [256]requestType{
 		method:     "lockd.v1.Lease/Take",
 		permission: permission{access.Hold, wholeHold},
 		noHold:     wire.Gone,
-		command: newCommandType(alwaysGrows, func(m *wire.TakeLease) (order, *locktable.TakeLease) {
-			return order{id: m.ID, trace: m.Trace, name: m.Name, token: m.Token}, &locktable.TakeLease{
+		command: newCommandType(alwaysGrows, func(m *wire.TakeLease) (commandInfo, *locktable.TakeLease) {
+			return commandInfo{id: m.ID, trace: m.Trace, name: m.Name, token: m.Token}, &locktable.TakeLease{
 				Name: m.Name, ID: m.Lease, Token: m.Token, NewID: m.NewLease, TTL: m.TTL, Metadata: m.Metadata,
 			}
 		}),
@@ -181,8 +181,8 @@ var requestTypes = [256]requestType{
 		method:     "lockd.v1.Lock/Break",
 		permission: permission{access.Break, wholeHold},
 		noHold:     wire.Gone,
-		command: newCommandType(neverGrows, func(m *wire.Break) (order, *locktable.Break) {
-			return order{id: m.ID, trace: m.Trace, name: m.Name, token: m.Token, reason: m.Reason},
+		command: newCommandType(neverGrows, func(m *wire.Break) (commandInfo, *locktable.Break) {
+			return commandInfo{id: m.ID, trace: m.Trace, name: m.Name, token: m.Token, reason: m.Reason},
 				&locktable.Break{Name: m.Name, Token: m.Token, By: m.By, Reason: m.Reason, Grace: m.Grace, Now: m.Now}
 		}),
 		audit: adapt(breakOptions),
@@ -192,8 +192,9 @@ var requestTypes = [256]requestType{
 		permission: permission{access.Break, namedLocks},
 		command: newCommandType(
 			func(c *locktable.SetSlots) bool { return c.Limit > 0 }, // resetting the limit frees memory
-			func(m *wire.SetSlots) (order, *locktable.SetSlots) {
-				return order{id: m.ID, trace: m.Trace, name: m.Name}, &locktable.SetSlots{Name: m.Name, Limit: m.Limit}
+			func(m *wire.SetSlots) (commandInfo, *locktable.SetSlots) {
+				return commandInfo{id: m.ID, trace: m.Trace, name: m.Name},
+					&locktable.SetSlots{Name: m.Name, Limit: m.Limit}
 			}),
 		audit: adapt(func(m *wire.SetSlots) AuditOptions { return AuditOptions{Slots: m.Limit} }),
 	},
@@ -201,11 +202,12 @@ var requestTypes = [256]requestType{
 		method:     "lockd.v1.Lock/Nominate",
 		permission: permission{access.Hold, wholeHold},
 		noHold:     wire.NotHeld,
-		command: newCommandType(neverGrows, func(m *wire.Nominate) (order, *locktable.Nominate) {
-			o := ofSession(m.ID, m.Trace, &m.Request, m.Name)
-			o.token = m.Token
-			return o, &locktable.Nominate{
-				Request: requestOf(&m.Request), Name: m.Name, Token: m.Token, Successor: m.Successor, Waiter: m.Waiter,
+		command: newCommandType(neverGrows, func(m *wire.Nominate) (commandInfo, *locktable.Nominate) {
+			info := sessionCommandInfo(m.ID, m.Trace, &m.Request, m.Name)
+			info.token = m.Token
+			return info, &locktable.Nominate{
+				Request: toTableRequest(&m.Request), Name: m.Name, Token: m.Token,
+				Successor: m.Successor, Waiter: m.Waiter,
 			}
 		}),
 		audit: adapt(func(m *wire.Nominate) AuditOptions {
@@ -215,17 +217,17 @@ var requestTypes = [256]requestType{
 	wire.TypeReady: {
 		method:     "lockd.v1.Lock/Ready",
 		permission: permission{access.Hold, anyLock},
-		command: newCommandType(neverGrows, func(m *wire.Ready) (order, *locktable.Ready) {
-			return ofSession(m.ID, m.Trace, &m.Request, ""),
-				&locktable.Ready{Request: requestOf(&m.Request), Target: m.Target}
+		command: newCommandType(neverGrows, func(m *wire.Ready) (commandInfo, *locktable.Ready) {
+			return sessionCommandInfo(m.ID, m.Trace, &m.Request, ""),
+				&locktable.Ready{Request: toTableRequest(&m.Request), Target: m.Target}
 		}),
 		audit: adapt(func(m *wire.Ready) AuditOptions { return AuditOptions{Session: m.Request.Life.Index} }),
 	},
 
 	wire.TypeCheckTokens: {
-		method:      "lockd.v1.Lock/CheckTokens",
-		permission:  permission{access.See, namedLocks},
-		allowGuests: true,
+		method:        "lockd.v1.Lock/CheckTokens",
+		permission:    permission{access.See, namedLocks},
+		allowReadOnly: true,
 		names: adapt(func(m *wire.CheckTokens) []string {
 			names := make([]string, 0, len(m.Tokens))
 			for _, t := range m.Tokens {
@@ -236,53 +238,55 @@ var requestTypes = [256]requestType{
 		query: adapt(func(m *wire.CheckTokens) *query { return &query{id: m.ID, trace: m.Trace} }),
 	},
 	wire.TypeGet: {
-		method:      "lockd.v1.Lock/Get",
-		permission:  permission{access.See, namedLocks},
-		allowGuests: true,
+		method:        "lockd.v1.Lock/Get",
+		permission:    permission{access.See, namedLocks},
+		allowReadOnly: true,
 		query: adapt(func(m *wire.Get) *query {
 			return &query{id: m.ID, trace: m.Trace, name: m.Name, stale: m.Stale}
 		}),
 	},
 	wire.TypeList: {
-		method:      "lockd.v1.Lock/List",
-		permission:  permission{access.See, namedLocks},
-		allowGuests: true,
-		names:       adapt(func(m *wire.List) []string { return []string{m.Prefix} }),
-		query:       adapt(func(m *wire.List) *query { return &query{id: m.ID, trace: m.Trace, stale: m.Stale} }),
+		method:        "lockd.v1.Lock/List",
+		permission:    permission{access.See, namedLocks},
+		allowReadOnly: true,
+		names:         adapt(func(m *wire.List) []string { return []string{m.Prefix} }),
+		query:         adapt(func(m *wire.List) *query { return &query{id: m.ID, trace: m.Trace, stale: m.Stale} }),
 	},
 	wire.TypeGetSession: {
-		method:      "lockd.v1.Session/Get",
-		permission:  permission{access.See, namedLocks},
-		allowGuests: true,
-		query:       adapt(func(m *wire.GetSession) *query { return &query{id: m.ID, trace: m.Trace, stale: m.Stale} }),
+		method:        "lockd.v1.Session/Get",
+		permission:    permission{access.See, namedLocks},
+		allowReadOnly: true,
+		query: adapt(func(m *wire.GetSession) *query {
+			return &query{id: m.ID, trace: m.Trace, stale: m.Stale}
+		}),
 	},
 	wire.TypeListSessions: {
-		method:      "lockd.v1.Session/List",
-		permission:  permission{access.See, namedLocks},
-		allowGuests: true,
+		method:        "lockd.v1.Session/List",
+		permission:    permission{access.See, namedLocks},
+		allowReadOnly: true,
 		query: adapt(func(m *wire.ListSessions) *query {
 			return &query{id: m.ID, trace: m.Trace, stale: m.Stale}
 		}),
 	},
 	wire.TypeStatus: {
-		method:      "lockd.v1.Node/Status",
-		permission:  permission{scope: noLocks},
-		allowGuests: true,
-		query:       adapt(func(m *wire.Status) *query { return &query{id: m.ID, trace: m.Trace, stale: true} }),
+		method:        "lockd.v1.Node/Status",
+		permission:    permission{scope: noLocks},
+		allowReadOnly: true,
+		query:         adapt(func(m *wire.Status) *query { return &query{id: m.ID, trace: m.Trace, stale: true} }),
 	},
 	wire.TypeHistory: {
-		method:      "lockd.v1.Lock/History",
-		permission:  permission{access.See, namedLocks},
-		allowGuests: true,
+		method:        "lockd.v1.Lock/History",
+		permission:    permission{access.See, namedLocks},
+		allowReadOnly: true,
 		query: adapt(func(m *wire.History) *query {
 			return &query{id: m.ID, trace: m.Trace, name: m.Name, stale: true}
 		}),
 	},
 	wire.TypeTop: {
-		method:      "lockd.v1.Lock/Top",
-		permission:  permission{access.See, namedLocks},
-		allowGuests: true,
-		query:       adapt(func(m *wire.Top) *query { return &query{id: m.ID, trace: m.Trace, stale: true} }),
+		method:        "lockd.v1.Lock/Top",
+		permission:    permission{access.See, namedLocks},
+		allowReadOnly: true,
+		query:         adapt(func(m *wire.Top) *query { return &query{id: m.ID, trace: m.Trace, stale: true} }),
 	},
 	wire.TypeWatch: {
 		method:     "lockd.v1.Lock/Watch",
@@ -298,12 +302,15 @@ func adapt[M wire.Message, R any](f func(M) R) func(wire.Message) R {
 }
 
 // newCommandType returns the description of a request of type M that becomes a command of type C.
-func newCommandType[M wire.Message, C locktable.Command](grows func(C) bool, convert func(M) (order, C)) *commandType {
+func newCommandType[M wire.Message, C locktable.Command](
+	grows func(C) bool,
+	convert func(M) (commandInfo, C),
+) *commandType {
 	return &commandType{
-		convert: func(m wire.Message) (order, locktable.Command) {
-			o, cmd := convert(m.(M)) //nolint:errcheck // the row determines the type
-			o.grows = grows(cmd)
-			return o, cmd
+		convert: func(m wire.Message) (commandInfo, locktable.Command) {
+			info, cmd := convert(m.(M)) //nolint:errcheck // the row determines the type
+			info.grows = grows(cmd)
+			return info, cmd
 		},
 		match: func(cmd locktable.Command) (bool, bool) {
 			c, ok := cmd.(C)
@@ -320,11 +327,11 @@ func neverGrows[C locktable.Command](C) bool { return false }
 func Method(t wire.Type) string { return requestTypes[t].method }
 
 // toCommand converts a request to a lock table command. The command is nil if m is not a command.
-func toCommand(m wire.Message) (order, locktable.Command) {
+func toCommand(m wire.Message) (commandInfo, locktable.Command) {
 	if c := requestTypes[m.Type()].command; c != nil {
 		return c.convert(m)
 	}
-	return order{}, nil
+	return commandInfo{}, nil
 }
 
 // toQuery converts a request to a query. If m is not a query, ok is false.
@@ -334,7 +341,7 @@ func toQuery(m wire.Message) (q *query, ok bool) {
 		return nil, false
 	}
 	q = convert(m)
-	q.asked = m
+	q.request = m
 	return q, true
 }
 
@@ -351,9 +358,9 @@ func forwardable(cmd locktable.Command) (grows, ok bool) {
 	return false, false
 }
 
-// allowedForGuests reports whether a guest connection may send a message of type t. Messages that
-// are not in requestTypes are treated in the same way on every connection.
-func allowedForGuests(t wire.Type) bool {
+// allowedReadOnly reports whether a read-only connection may send a message of type t. Messages
+// that are not in requestTypes are treated in the same way on every connection.
+func allowedReadOnly(t wire.Type) bool {
 	rt := &requestTypes[t]
-	return rt.allowGuests || rt.permission == permission{}
+	return rt.allowReadOnly || rt.permission == permission{}
 }

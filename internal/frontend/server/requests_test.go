@@ -55,7 +55,7 @@ func TestEveryRequestIsRegistered(t *testing.T) {
 					t.Error("command has no audit options")
 				}
 			}
-			if record := auditRecord(m, "", nil); record.Type != typ {
+			if record := newAuditRecord(m, "", nil); record.Type != typ {
 				t.Errorf("audit record has type %v, want %v", record.Type, typ)
 			}
 		})
@@ -73,7 +73,8 @@ func TestLeaderCommandsAreNotForwardable(t *testing.T) {
 	}
 }
 
-// Resetting the number of slots frees memory, so a full leader must accept it from a follower too.
+// TestForwardedSlotResetDoesNotGrow checks that a full leader accepts a forwarded reset of the slot
+// limit, which frees memory.
 func TestForwardedSlotResetDoesNotGrow(t *testing.T) {
 	for limit, want := range map[uint32]bool{0: false, 3: true} {
 		if grows, ok := forwardable(&locktable.SetSlots{Name: "a", Limit: limit}); !ok || grows != want {

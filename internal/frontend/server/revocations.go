@@ -47,61 +47,61 @@ func (l *localRevocations) record(a replica.Applied) {
 
 func (l *localRevocations) prune(t *locktable.Table) {
 	for len(l.order) > 0 {
-		life := l.order[0]
-		list := l.bySession[life]
+		ref := l.order[0]
+		list := l.bySession[ref]
 		if !list[0].Expired(t.Clock()) {
 			return
 		}
-		l.order, l.bySession[life] = l.order[1:], list[1:]
+		l.order, l.bySession[ref] = l.order[1:], list[1:]
 		if len(list) == 1 {
-			delete(l.bySession, life)
+			delete(l.bySession, ref)
 		}
 	}
 }
 
-// breaksOf returns the messages for the recent revocations and the pending breaks of a session. A
-// nonzero token selects one hold. The caller holds mu.
-func (s *subscriptions) breaksOf(t *locktable.Table, id wire.ID, token uint64) (messages []*wire.Revoked) {
+// breaksLocked returns the messages for the recent revocations and the pending breaks of a session.
+// A nonzero token selects one hold.
+func (s *subscriptions) breaksLocked(t *locktable.Table, id wire.ID, token uint64) (messages []*wire.Revoked) {
 	index, _ := t.Index()
-	revoked := func(r locktable.Revocation) {
+	addRevocation := func(r locktable.Revocation) {
 		if token == 0 || r.Token == token {
 			messages = append(messages, &wire.Revoked{
 				Life: r.Session, Name: r.Name, Token: r.Token, How: locktable.Broken, Index: r.Index, Clock: t.Clock(),
 			})
 		}
 	}
-	if life, ok := t.LifeOf(id); ok {
-		for _, r := range s.local.bySession[life] {
-			revoked(r)
+	if ref, ok := t.LifeOf(id); ok {
+		for _, r := range s.local.bySession[ref] {
+			addRevocation(r)
 		}
 	}
 	for r := range t.Revocations(id) {
-		revoked(r)
+		addRevocation(r)
 	}
 	if token == 0 {
 		for b := range t.BrokenOf(id) {
-			messages = append(messages, breaking(b.Session, b.Name, b.Token, b.BreakMark, index, t.Clock()))
+			messages = append(messages, pendingBreakEvent(b.Session, b.Name, b.Token, b.BreakMark, index, t.Clock()))
 		}
 	} else if b, ok := t.BrokenHold(token); ok {
-		messages = append(messages, breaking(b.Session, b.Name, b.Token, b.BreakMark, index, t.Clock()))
+		messages = append(messages, pendingBreakEvent(b.Session, b.Name, b.Token, b.BreakMark, index, t.Clock()))
 	}
 	return messages
 }
 
-// tellBreaks sends a new subscriber the breaks of a session, which the client may have missed on
+// syncBreaks sends a new subscriber the breaks of a session, which the client may have missed on
 // another connection, and marks the subscription as synced.
-func (c *client) tellBreaks(id wire.ID) {
+func (c *client) syncBreaks(id wire.ID) {
 	s := c.server.subscriptions
-	c.server.o.State.View(func(t *locktable.Table) {
+	c.server.opts.State.View(func(t *locktable.Table) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		sub, ok := c.topics[topic{session: id}]
 		if !ok {
 			return
 		}
-		for _, m := range s.breaksOf(t, id, 0) {
+		for _, m := range s.breaksLocked(t, id, 0) {
 			c.noteBreak(m.Token)
-			c.tell(m)
+			c.sendUrgent(m)
 		}
 		sub.synced = true
 		c.topics[topic{session: id}] = sub
@@ -123,12 +123,12 @@ func (s *subscriptions) synced(c *client, id wire.ID) bool {
 // The response uses the urgent queue so that a later revocation cannot overtake it.
 func (c *client) sendGrant(id wire.ID, r *wire.Reply) {
 	c.resendBreak(id, r.Outcome.Token)
-	c.tell(r)
+	c.sendUrgent(r)
 	c.resendBreak(id, r.Outcome.Token)
 }
 
-// noteBreak must be called before the break of a session hold is queued. The caller holds the mutex
-// of the subscriptions.
+// noteBreak must be called before the break of a session hold is queued. The caller must hold
+// subscriptions.mu.
 func (c *client) noteBreak(token uint64) { c.newestBreak.Store(max(c.newestBreak.Load(), token)) }
 
 // resendBreak sends the break of a hold again, if there is one. Tokens increase, so a new grant
@@ -138,11 +138,11 @@ func (c *client) resendBreak(id wire.ID, token uint64) {
 		return
 	}
 	s := c.server.subscriptions
-	c.server.o.State.View(func(t *locktable.Table) {
+	c.server.opts.State.View(func(t *locktable.Table) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		for _, m := range s.breaksOf(t, id, token) {
-			c.tell(m)
+		for _, m := range s.breaksLocked(t, id, token) {
+			c.sendUrgent(m)
 		}
 	})
 }

@@ -18,36 +18,36 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// Server is the client-facing server of a node. See the package's documentation for how it is driven.
+// Server serves the client port of a node. The package documentation describes its inputs.
 type Server struct {
-	o             Options
+	opts          Options
 	clientLimits  conn.Limits
 	nodeLimits    conn.Limits // for connections between nodes
 	subscriptions *subscriptions
 	watches       *watch.Hub
 	commands      *fairqueue.Queue[*command]
-	routes        routes
-	keepAlives    keepAlives
+	forwarder     forwarder
+	keepAlives    keepAliveBatcher
 	workers       *conn.Workers
 	watchWorkers  *conn.Workers // separate from workers, so that watchers cannot delay other clients
-	fresh         freshness
+	freshness     freshness
 	admission     *admission.Controller[*conn.Stream]
 	buffers       *conn.Budget
-	past          past
+	history       lockHistory
 	quotas        quota.Tracker
 	members       members
 
-	wg         sync.WaitGroup // of everything that Run has started
-	handshakes chan struct{}  // has room for those of TLS that go on at one time
-	applied    atomic.Uint64  // index up to which events were passed on
-	pending    atomic.Int64   // bytes of commands that are not answered
-	busy       atomic.Int64   // requests that are not answered
-	version    atomic.Uint64  // of the cluster, as it is applied here
-	draining   atomic.Bool
-	removed    atomic.Pointer[conn.CloseError] // see SetRemoved; written with mu held
-	inside     chan *inside                    // connections from within the process
-	freed      chan struct{}                   // has room for one: a connection has given its place back
-	quiet      chan struct{}                   // has room for one: a request was answered, or a connection closed, while draining
+	wg            sync.WaitGroup // tracks all goroutines that Run starts
+	handshakes    chan struct{}  // semaphore for concurrent TLS handshakes
+	applied       atomic.Uint64  // index of the last entry whose events were published
+	pendingBytes  atomic.Int64   // total size of the commands in flight
+	inFlight      atomic.Int64   // number of requests in flight
+	version       atomic.Uint64  // applied cluster version
+	draining      atomic.Bool
+	removed       atomic.Pointer[conn.CloseError] // see SetRemoved; written with mu held
+	inProcess     chan *inProcessConn             // connections from DialInProcess
+	slotFreed     chan struct{}                   // signals a free admission slot; capacity 1
+	drainProgress chan struct{}                   // signals progress to Drain; capacity 1
 
 	mu      sync.Mutex // guards the fields below
 	streams map[*conn.Stream]struct{}
@@ -55,69 +55,72 @@ type Server struct {
 	leader  raft.PeerID
 }
 
-// New returns a Server. It serves nobody until Run, but what it is told meanwhile counts.
-func New(o Options) (*Server, error) {
-	if err := o.validate(); err != nil {
+// New returns a server. It accepts no connections until [Server.Run] is called, but it already
+// processes notifications such as [Server.Applied].
+func New(opts Options) (*Server, error) {
+	if err := opts.validate(); err != nil {
 		return nil, err
 	}
-	o.Limits = o.Limits.withDefaults()
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
+	opts.Limits = opts.Limits.withDefaults()
+	if opts.Logger == nil {
+		opts.Logger = slog.New(slog.DiscardHandler)
 	}
 	limits := conn.Limits{
-		QueueBytes:   o.Limits.QueueBytes,
-		BodyTimeout:  o.Limits.BodyTimeout,
-		WriteTimeout: o.Limits.WriteTimeout,
-		IdleTimeout:  o.Limits.IdleTimeout,
+		QueueBytes:   opts.Limits.QueueBytes,
+		BodyTimeout:  opts.Limits.BodyTimeout,
+		WriteTimeout: opts.Limits.WriteTimeout,
+		IdleTimeout:  opts.Limits.IdleTimeout,
 	}
 	s := &Server{
-		o:             o,
+		opts:          opts,
 		clientLimits:  limits,
 		nodeLimits:    limits,
-		subscriptions: newSubscriptions(o.Limits.Lives),
+		subscriptions: newSubscriptions(opts.Limits.Lives),
 		workers:       conn.NewWorkers(),
 		watchWorkers:  conn.NewWorkers(),
-		admission:     admission.NewController[*conn.Stream](o.Limits.Connections),
-		buffers:       conn.NewBudget(o.Limits.BufferBytes),
-		handshakes:    make(chan struct{}, handshakesMost),
-		inside:        make(chan *inside),
-		freed:         make(chan struct{}, 1),
-		quiet:         make(chan struct{}, 1),
+		admission:     admission.NewController[*conn.Stream](opts.Limits.Connections),
+		buffers:       conn.NewBudget(opts.Limits.BufferBytes),
+		handshakes:    make(chan struct{}, maxHandshakes),
+		inProcess:     make(chan *inProcessConn),
+		slotFreed:     make(chan struct{}, 1),
+		drainProgress: make(chan struct{}, 1),
 		streams:       make(map[*conn.Stream]struct{}),
 		clients:       make(map[*client]struct{}),
 	}
-	s.nodeLimits.IdleTimeout, s.nodeLimits.QueueBytes = 0, max(o.Limits.QueueBytes, 16*wire.FrameMax)
-	s.watches = watch.NewHub(o.Limits.Watchers, o.State.View, s.clock)
-	s.commands = fairqueue.New(s.routes.submit)
-	s.routes.init(s)
+	s.nodeLimits.IdleTimeout, s.nodeLimits.QueueBytes = 0, max(opts.Limits.QueueBytes, 16*wire.FrameMax)
+	s.watches = watch.NewHub(opts.Limits.Watchers, opts.State.View, s.clock)
+	s.commands = fairqueue.New(s.forwarder.submit)
+	s.forwarder.init(s)
 	s.keepAlives.init(s)
-	s.fresh.began = time.Now().Add(-time.Nanosecond) // so that no later moment is zero
+	// Set the epoch in the past, so that every later offset is nonzero.
+	s.freshness.epoch = time.Now().Add(-time.Nanosecond)
 	return s, nil
 }
 
-// Run accepts and serves connections until ctx ends; then it closes all of them and returns when nothing of it runs any more. It
-// returns an error only if the listener fails. It can run once.
+// Run accepts and serves connections until ctx is done. It then closes all connections and waits
+// for its goroutines to exit. It returns an error only if the listener fails. Run may be called
+// only once.
 func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	s.applied.Store(max(s.applied.Load(), uint64(s.o.State.AppliedIndex())))
-	s.noteVersion()
+	s.applied.Store(max(s.applied.Load(), uint64(s.opts.State.AppliedIndex())))
+	s.loadVersion()
 	s.watches.SkipTo(s.applied.Load())
-	s.wg.Go(func() { s.routes.run(ctx) })
+	s.wg.Go(func() { s.forwarder.run(ctx) })
 	s.wg.Go(func() { s.keepAlives.run(ctx) })
 	s.wg.Go(func() { s.buffers.Run(ctx) })
 	s.wg.Go(func() { s.watches.Run(ctx) })
 	s.wg.Go(func() { s.watchWorkers.Run(ctx) })
-	s.wg.Go(func() { s.confirmWatches(ctx) })
-	s.wg.Go(func() { s.acceptInside(ctx) })
+	s.wg.Go(func() { s.sendWatchProgress(ctx) })
+	s.wg.Go(func() { s.acceptInProcess(ctx) })
 	for range conn.WorkerCount() {
 		s.wg.Go(func() { s.workers.Run(ctx) })
 	}
-	unlisten := context.AfterFunc(ctx, func() { _ = s.o.Listener.Close() }) // accept tells
+	stopAfterFunc := context.AfterFunc(ctx, func() { _ = s.opts.Listener.Close() })
 	err := s.accept(ctx)
-	unlisten()
-	_ = s.o.Listener.Close() // it may be closed
+	stopAfterFunc()
+	_ = s.opts.Listener.Close() // may already be closed
 	cancel()
-	s.stop()
+	s.closeStreams()
 	s.commands.Stop()
 	s.workers.Stop()
 	s.watchWorkers.Stop()
@@ -126,26 +129,29 @@ func (s *Server) Run(ctx context.Context) error {
 	return err
 }
 
-// self returns the id of this node.
-func (s *Server) self() uint64 { return uint64(s.o.Peer.Node) }
+// nodeID returns the ID of this node.
+func (s *Server) nodeID() uint64 { return uint64(s.opts.Peer.Node) }
 
-// stop closes every connection.
-func (s *Server) stop() {
+// closeStreams closes every connection.
+func (s *Server) closeStreams() {
 	s.draining.Store(true)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for stream := range s.streams {
 		stream.Close()
-		_ = conn.Unwrap(stream.NetConn()).Close() // also when its last frame has been written
+		// Close has no effect on a stream that has already written its Goodbye.
+		_ = conn.Unwrap(stream.NetConn()).Close()
 	}
 }
 
-// Drain ends service: new connections and requests are refused, what is under way is finished, as long as ctx lasts, and then everybody
-// is told goodbye. It returns when all connections are closed, or with the cause of ctx. Run goes on until its own ctx ends.
+// Drain shuts the server down gracefully. It rejects new connections and requests, waits for the
+// requests in flight, and then sends a Goodbye on every connection. It returns nil once all
+// connections are closed, or the cause of ctx if that is done first. Run continues until its own
+// context is done.
 func (s *Server) Drain(ctx context.Context) error {
 	s.draining.Store(true)
-	_ = s.o.Listener.Close() // accept waits for the end of its ctx from here on
-	err := s.await(ctx, func() bool { return s.busy.Load() == 0 })
+	_ = s.opts.Listener.Close() // accept now blocks until its context is done
+	err := s.waitUntil(ctx, func() bool { return s.inFlight.Load() == 0 })
 	s.mu.Lock()
 	for stream := range s.streams {
 		stream.Shutdown(conn.NewCloseError(wire.ShuttingDown, "the node is shutting down"))
@@ -154,17 +160,17 @@ func (s *Server) Drain(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.await(ctx, func() bool {
+	return s.waitUntil(ctx, func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		return len(s.streams) == 0
 	})
 }
 
-func (s *Server) await(ctx context.Context, done func() bool) error {
+func (s *Server) waitUntil(ctx context.Context, done func() bool) error {
 	for !done() {
 		select {
-		case <-s.quiet:
+		case <-s.drainProgress:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -172,22 +178,22 @@ func (s *Server) await(ctx context.Context, done func() bool) error {
 	return nil
 }
 
-// calm tells Drain to look again.
-func (s *Server) calm() {
+// notifyDrain makes Drain check its condition again.
+func (s *Server) notifyDrain() {
 	if s.draining.Load() {
-		signal(s.quiet)
+		signal(s.drainProgress)
 	}
 }
 
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
-	default: // it is on its way
+	default: // a signal is already pending
 	}
 }
 
-// Applied passes on what an entry did to those who named its session, or watch its locks. It is called for every entry in the order of the log, and does
-// not block.
+// Applied publishes the effects and events of a log entry to subscribers and watchers. It must be
+// called for every entry, in log order. It does not block.
 func (s *Server) Applied(a replica.Applied) {
 	if len(a.Effects) > 0 {
 		s.subscriptions.publish(a)
@@ -196,7 +202,7 @@ func (s *Server) Applied(a replica.Applied) {
 	if a.Account != "" {
 		s.quotas.RecordApplied(a.Account)
 	}
-	s.past.applied(a)
+	s.history.record(a)
 	s.watches.Publish(uint64(a.Index), a.Table.Clock(), a.Events)
 	s.applied.Store(uint64(a.Index))
 }
@@ -207,50 +213,51 @@ func (s *Server) Applied(a replica.Applied) {
 // the events from a comparison of the two states.
 func (s *Server) Installed() {
 	s.eachClient(func(c *client) {
-		if s.subscriptions.names(c) {
-			c.Shutdown(conn.NewCloseError(wire.OutOfStep, "this node was behind, and does not know what has happened to the session meanwhile"))
+		if s.subscriptions.hasTopics(c) {
+			c.Shutdown(conn.NewCloseError(wire.OutOfStep,
+				"node installed a snapshot and may have missed events of the session"))
 		}
 	})
-	s.noteVersion()
+	s.loadVersion()
 	// State.AppliedIndex advances only after Installed returns, so the index comes from the table.
 	var index uint64
-	s.o.State.View(func(t *locktable.Table) { index, _ = t.Index() })
-	s.past.forget()
+	s.opts.State.View(func(t *locktable.Table) { index, _ = t.Index() })
+	s.history.reset()
 	s.watches.Reset(index)
 	s.applied.Store(index)
 }
 
-// noteVersion looks for the cluster version in the state, which only ever rises.
-func (s *Server) noteVersion() {
-	s.o.State.View(func(t *locktable.Table) { s.version.Store(max(s.version.Load(), t.Version())) })
+// loadVersion reads the cluster version from the state. The version never decreases.
+func (s *Server) loadVersion() {
+	s.opts.State.View(func(t *locktable.Table) { s.version.Store(max(s.version.Load(), t.Version())) })
 }
 
-// Standing tells who leads. Calls come one after another.
-func (s *Server) Standing(standing raft.Standing) {
-	leader := standing.Leader
-	if standing.Role == raft.Leader {
-		leader = s.o.Peer
+// SetSoftState reports the current Raft role and leader. It must not be called concurrently.
+func (s *Server) Standing(state raft.Standing) {
+	leader := state.Leader
+	if state.Role == raft.Leader {
+		leader = s.opts.Peer
 	}
 	s.mu.Lock()
 	changed := s.leader != leader
 	s.leader = leader
 	s.mu.Unlock()
-	s.routes.lead(leader)
+	s.forwarder.setLeader(leader)
 	if !leader.IsZero() {
-		s.past.begin(standing.Term)
+		s.history.start(state.Term)
 	}
 	if changed {
 		s.Announce()
 	}
 }
 
-// Announce tells clients who leads and which nodes there are, after either has changed.
+// Announce sends the current leader and node list to all clients.
 func (s *Server) Announce() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	frame, err := wire.Append(nil, &wire.Nodes{Leader: uint64(s.leader.Node), Nodes: s.o.nodes()})
+	frame, err := wire.Append(nil, &wire.Nodes{Leader: uint64(s.leader.Node), Nodes: s.opts.nodes()})
 	if err != nil {
-		s.o.Logger.Error("the list of nodes does not fit a message", "error", err)
+		s.opts.Logger.Error("failed to encode node list", "error", err)
 		return
 	}
 	for c := range s.clients {
@@ -258,48 +265,50 @@ func (s *Server) Announce() {
 	}
 }
 
-func (s *Server) eachClient(do func(*client)) {
+func (s *Server) eachClient(f func(*client)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.clients {
-		do(c)
+		f(c)
 	}
 }
 
-// clock returns cluster time: as the leader counts it, or else as it is applied here.
+// clock returns the current cluster time on the leader, and the last applied cluster time on other
+// nodes.
 func (s *Server) clock() time.Duration {
-	if clock, leads := s.o.LocalLeader.Clock(); leads {
+	if clock, isLeader := s.opts.LocalLeader.Clock(); isLeader {
 		return clock
 	}
 	return s.appliedClock()
 }
 
-// appliedClock returns cluster time as it is applied here.
+// appliedClock returns the cluster time of the last applied entry.
 func (s *Server) appliedClock() (clock time.Duration) {
-	s.o.State.View(func(t *locktable.Table) { clock = t.Clock() })
+	s.opts.State.View(func(t *locktable.Table) { clock = t.Clock() })
 	return clock
 }
 
-// clockOf is clock for who looks at the table: what it holds is told apart from how long ago that was.
-func (s *Server) clockOf(t *locktable.Table) time.Duration {
-	if clock, leads := s.o.LocalLeader.Clock(); leads {
+// clockInView is like clock, for callers that are already within State.View.
+func (s *Server) clockInView(t *locktable.Table) time.Duration {
+	if clock, isLeader := s.opts.LocalLeader.Clock(); isLeader {
 		return clock
 	}
 	return t.Clock()
 }
 
-// count tells how many connections there are, in the order in which that changes.
-func (s *Server) count() {
+// reportConnections reports the number of connections. It holds mu during the callback, so that the
+// reports arrive in order.
+func (s *Server) reportConnections() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.o.Events.Connections != nil {
+	if s.opts.Events.Connections != nil {
 		nodes := s.admission.Nodes()
-		s.o.Events.Connections(len(s.streams)-nodes, nodes)
+		s.opts.Events.Connections(len(s.streams)-nodes, nodes)
 	}
 }
 
-func (s *Server) goodbye(code wire.Code) {
-	if s.o.Events.Goodbye != nil {
-		s.o.Events.Goodbye(code)
+func (s *Server) reportGoodbye(code wire.Code) {
+	if s.opts.Events.Goodbye != nil {
+		s.opts.Events.Goodbye(code)
 	}
 }

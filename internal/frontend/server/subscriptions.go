@@ -10,33 +10,36 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// leasesMost is how many leases a connection can name: nobody may rely on being told of more, or of any.
-const leasesMost = 1024
+// maxLeaseTopics is the maximum number of leases to which one connection is subscribed. Lease
+// events are best effort, so exceeding the limit is not an error.
+const maxLeaseTopics = 1024
 
-// topic is something that connections are told of: a session, by its id, as its index is not known when an Open is passed on, or
-// a lease, by its token.
+// topic is a session or a lease whose events a connection can subscribe to. A lease is identified
+// by its token. A session is identified by its ID alone, because its index is not known yet when
+// the Open is submitted.
 type topic struct {
 	session wire.ID
 	token   uint64
 }
 
-// subscriptions knows which connections named what. A connection is in it before its command is passed on: whatever that brings about
-// is applied here later.
+// subscriptions maps topics to the connections that receive their events. A connection subscribes
+// before its command is submitted, so it cannot miss the events of that command.
 type subscriptions struct {
-	most int // topics of one connection
+	maxTopics int // limit per connection
 
-	mu      sync.Mutex // guards the fields below, and topics of every client
+	mu      sync.Mutex // guards the fields below, and the topics of every client
 	clients map[topic]subscribers
 	local   localRevocations
 }
 
 // subscription is the state of one topic on one connection.
 type subscription struct {
-	index  uint64 // of the session's life; zero if it is unknown
+	index  uint64 // index of the session ref; 0 if it is unknown
 	synced bool   // the earlier breaks of the session have been sent
 }
 
-// subscribers are the connections that named a topic: hardly ever more than one.
+// subscribers is the set of connections that are subscribed to a topic. It is optimized for the
+// common case of one connection.
 type subscribers struct {
 	first *client
 	more  []*client
@@ -65,33 +68,34 @@ func (s subscribers) without(c *client) subscribers {
 	return kept
 }
 
-func newSubscriptions(most int) *subscriptions {
-	return &subscriptions{most: most, clients: make(map[topic]subscribers)}
+func newSubscriptions(maxTopics int) *subscriptions {
+	return &subscriptions{maxTopics: maxTopics, clients: make(map[topic]subscribers)}
 }
 
-// subscribe notes that the connection named a topic, and the index of the life if it is known. It reports false if the connection has
-// named as many as it may.
+// subscribe subscribes the connection to a topic. The index is that of the session ref, or 0 if it
+// is unknown. It returns false if the connection is closed or has reached its limit.
 func (c *client) subscribe(t topic, index uint64) bool {
-	named, fresh := c.server.subscriptions.add(c, t, index)
-	if fresh && t.session != (wire.ID{}) {
-		c.tellBreaks(t.session)
+	subscribed, isNew := c.server.subscriptions.add(c, t, index)
+	if isNew && t.session != (wire.ID{}) {
+		c.syncBreaks(t.session)
 	}
-	return named
+	return subscribed
 }
 
-// add notes that the connection named a topic, and reports whether that is new.
-func (s *subscriptions) add(c *client, t topic, index uint64) (named, fresh bool) {
+// add subscribes c to a topic. It reports whether c is now subscribed, and whether the subscription
+// is new.
+func (s *subscriptions) add(c *client, t topic, index uint64) (subscribed, isNew bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	known, ok := c.topics[t]
+	sub, ok := c.topics[t]
 	if ok {
-		if index != 0 && index != known.index {
-			known.index = index
-			c.topics[t] = known
+		if index != 0 && index != sub.index {
+			sub.index = index
+			c.topics[t] = sub
 		}
 		return true, false
 	}
-	if c.gone || len(c.topics) >= s.most || t.token != 0 && c.leases >= leasesMost {
+	if c.unsubscribed || len(c.topics) >= s.maxTopics || t.token != 0 && c.leases >= maxLeaseTopics {
 		return false, false
 	}
 	if t.token != 0 {
@@ -101,71 +105,72 @@ func (s *subscriptions) add(c *client, t topic, index uint64) (named, fresh bool
 		c.topics = make(map[topic]subscription, 1)
 	}
 	c.topics[t] = subscription{index: index}
-	l := s.clients[t]
-	if l.first == nil {
-		l.first = c
+	subs := s.clients[t]
+	if subs.first == nil {
+		subs.first = c
 	} else {
-		l.more = append(l.more, c)
+		subs.more = append(subs.more, c)
 	}
-	s.clients[t] = l
+	s.clients[t] = subs
 	return true, true
 }
 
-// unsubscribe forgets that the connection named a topic.
+// unsubscribe ends the subscription of c to a topic, if there is one.
 func (s *subscriptions) unsubscribe(c *client, t topic) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.drop(c, t)
+	s.unsubscribeLocked(c, t)
 }
 
-// drop forgets that the connection named a topic; the caller holds mu.
-func (s *subscriptions) drop(c *client, t topic) {
+// unsubscribeLocked is like unsubscribe, but the caller holds mu.
+func (s *subscriptions) unsubscribeLocked(c *client, t topic) {
 	if _, ok := c.topics[t]; !ok {
 		return
 	}
 	delete(c.topics, t)
-	s.remove(c, t)
+	s.removeSubscriberLocked(c, t)
 	if t.token != 0 {
 		c.leases--
 	}
 }
 
-// remove takes a connection out of a topic; the caller holds mu.
-func (s *subscriptions) remove(c *client, t topic) {
-	if l := s.clients[t].without(c); l.first != nil {
-		s.clients[t] = l
+// removeSubscriberLocked removes c from the subscribers of a topic. It does not update c.topics.
+func (s *subscriptions) removeSubscriberLocked(c *client, t topic) {
+	if subs := s.clients[t].without(c); subs.first != nil {
+		s.clients[t] = subs
 	} else {
 		delete(s.clients, t)
 	}
 }
 
-// close forgets a connection, and returns the lives that were named on it, those apart that other connections have named too.
-func (s *subscriptions) close(c *client) (alone, shared []session.Life) {
+// unsubscribeAll ends all subscriptions of a closed connection, and returns its sessions. They are
+// split by whether another connection is still subscribed to them.
+func (s *subscriptions) unsubscribeAll(c *client) (exclusive, shared []session.Life) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for t, sub := range c.topics {
-		s.remove(c, t)
-		life := session.Life{ID: t.session, Index: sub.index}
-		switch _, others := s.clients[t]; {
+		s.removeSubscriberLocked(c, t)
+		ref := session.Life{ID: t.session, Index: sub.index}
+		switch _, hasOthers := s.clients[t]; {
 		case sub.index == 0:
-		case others:
-			shared = append(shared, life)
+		case hasOthers:
+			shared = append(shared, ref)
 		default:
-			alone = append(alone, life)
+			exclusive = append(exclusive, ref)
 		}
 	}
-	c.topics, c.gone = nil, true
-	return alone, shared
+	c.topics, c.unsubscribed = nil, true
+	return exclusive, shared
 }
 
-// names reports whether the connection has named anything.
-func (s *subscriptions) names(c *client) bool {
+// hasTopics reports whether c has any subscriptions.
+func (s *subscriptions) hasTopics(c *client) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(c.topics) > 0
 }
 
-// sessions returns the sessions that the connection has named.
+// sessions returns the IDs of the sessions to which c is subscribed.
 func (s *subscriptions) sessions(c *client) (ids []wire.ID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -177,7 +182,8 @@ func (s *subscriptions) sessions(c *client) (ids []wire.ID) {
 	return ids
 }
 
-// publish passes on what an entry did. It is called for every entry, in the order of the log.
+// publish sends the effects of an entry to their subscribers. Entries must be published in log
+// order.
 func (s *subscriptions) publish(applied replica.Applied) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -187,57 +193,62 @@ func (s *subscriptions) publish(applied replica.Applied) {
 	}
 	for i := range applied.Effects {
 		e := &applied.Effects[i]
-		t, told := topicOf(e)
-		l := s.clients[t]
-		if !told || l.first == nil {
+		t, ok := effectTopic(e)
+		subs := s.clients[t]
+		if !ok || subs.first == nil {
 			continue
 		}
-		if e.Kind != locktable.Revoked || e.How != locktable.Released { // who released a lease knows
-			event := eventOf(applied, e)
-			l.each(func(c *client) {
+		// Releasing a lease produces no event, because the holder requested it.
+		if e.Kind != locktable.Revoked || e.How != locktable.Released {
+			event := effectEvent(applied, e)
+			subs.each(func(c *client) {
 				if t.token == 0 && event.Type() == wire.TypeRevoked {
 					c.noteBreak(e.Token)
 				}
-				if t.token == 0 || c.sees(e.Name) { // anybody can guess a token
-					c.tell(event)
+				if t.token == 0 || c.canSee(e.Name) { // tokens are guessable, so check access
+					c.sendUrgent(event)
 				}
 			})
 		}
-		if e.Kind == locktable.WaitOver && l.first.server.o.Events.Audit != nil {
-			l.first.auditWait(applied, e)
+		if e.Kind == locktable.WaitOver && subs.first.server.opts.Events.Audit != nil {
+			subs.first.auditWait(applied, e)
 		}
 		if e.Kind == locktable.Ended {
-			l.each(func(c *client) { s.ended(c, t, e.Session.Index) })
+			subs.each(func(c *client) { s.endSessionLocked(c, t, e.Session.Index) })
 		}
 	}
-	for i := range applied.Effects { // of a lease with several names each was told
-		if t, told := topicOf(&applied.Effects[i]); told && t.token != 0 && applied.Effects[i].Kind == locktable.Revoked {
-			s.clients[t].each(func(c *client) { s.drop(c, t) })
+	// Unsubscribe from ended leases in a second pass, because each name has a separate effect.
+	for i := range applied.Effects {
+		if t, ok := effectTopic(&applied.Effects[i]); ok && t.token != 0 &&
+			applied.Effects[i].Kind == locktable.Revoked {
+			s.clients[t].each(func(c *client) { s.unsubscribeLocked(c, t) })
 		}
 	}
 }
 
-// breaking returns the message for a pending break. A client that does not support grace periods
-// treats it as the end of the hold.
-func breaking(
-	life session.Life, name string, token uint64, b locktable.BreakMark, index uint64, clock time.Duration,
+// pendingBreakEvent returns the message for a pending break. A client that does not support grace
+// periods treats it as the end of the hold.
+func pendingBreakEvent(
+	ref session.Life, name string, token uint64, b locktable.BreakMark, index uint64, clock time.Duration,
 ) *wire.Revoked {
 	return &wire.Revoked{
-		Life: life, Name: name, Token: token, How: locktable.Broken, Index: index, Clock: clock,
+		Life: ref, Name: name, Token: token, How: locktable.Broken, Index: index, Clock: clock,
 		Pending: true, Grace: max(b.At+b.Grace-clock, 0), By: b.By, Reason: b.Reason,
 	}
 }
 
-// ended forgets a session that has ended, unless another life of its id was named since.
-func (s *subscriptions) ended(c *client, t topic, index uint64) {
-	if known := c.topics[t].index; known == index || known == 0 {
+// endSessionLocked unsubscribes c from a session that has ended, unless c has since used the same
+// session ID with another index.
+func (s *subscriptions) endSessionLocked(c *client, t topic, index uint64) {
+	if current := c.topics[t].index; current == index || current == 0 {
 		delete(c.topics, t)
-		s.remove(c, t)
+		s.removeSubscriberLocked(c, t)
 	}
 }
 
-// topicOf returns whom an effect concerns; told is false if it is nothing to clients.
-func topicOf(e *locktable.Effect) (t topic, told bool) {
+// effectTopic returns the topic of an effect. If clients are not notified of the effect, ok is
+// false.
+func effectTopic(e *locktable.Effect) (t topic, ok bool) {
 	switch e.Kind {
 	case locktable.Revoked, locktable.Breaking:
 		if e.Session == (session.Life{}) {
@@ -250,22 +261,22 @@ func topicOf(e *locktable.Effect) (t topic, told bool) {
 	return topic{session: e.Session.ID}, true
 }
 
-// eventOf returns the message about an effect that has a topic.
-func eventOf(applied replica.Applied, e *locktable.Effect) wire.Message {
-	life, index, clock := e.Session, uint64(applied.Index), applied.Table.Clock()
+// effectEvent returns the message for an effect that has a topic.
+func effectEvent(applied replica.Applied, e *locktable.Effect) wire.Message {
+	ref, index, clock := e.Session, uint64(applied.Index), applied.Table.Clock()
 	switch e.Kind {
 	case locktable.WaitOver:
-		return &wire.WaitOver{Life: life, Seq: e.Seq, Index: index, Clock: clock, Outcome: outcomeOf(e.Reply)}
+		return &wire.WaitOver{Life: ref, Seq: e.Seq, Index: index, Clock: clock, Outcome: toWireOutcome(e.Reply)}
 	case locktable.Revoked:
-		return &wire.Revoked{Life: life, Name: e.Name, Token: e.Token, How: e.How, Index: index, Clock: clock}
+		return &wire.Revoked{Life: ref, Name: e.Name, Token: e.Token, How: e.How, Index: index, Clock: clock}
 	case locktable.Breaking:
 		b, _ := applied.Table.BreakOf(e.Name, e.Token)
-		return breaking(life, e.Name, e.Token, b, index, clock)
+		return pendingBreakEvent(ref, e.Name, e.Token, b, index, clock)
 	case locktable.Nominated:
-		return &wire.Nominated{Life: life, Seq: e.Seq, Name: e.Name, Index: index, Clock: clock}
+		return &wire.Nominated{Life: ref, Seq: e.Seq, Name: e.Name, Index: index, Clock: clock}
 	case locktable.SuccessorReady:
-		return &wire.SuccessorReady{Life: life, Name: e.Name, Token: e.Token, Index: index, Clock: clock}
+		return &wire.SuccessorReady{Life: ref, Name: e.Name, Token: e.Token, Index: index, Clock: clock}
 	default:
-		return &wire.SessionEnded{Life: life, How: e.How, Index: index, Clock: clock}
+		return &wire.SessionEnded{Life: ref, How: e.How, Index: index, Clock: clock}
 	}
 }

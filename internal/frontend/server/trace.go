@@ -12,15 +12,15 @@ import (
 	"github.com/lockd/lockd/internal/replication/leader"
 )
 
-// Lengths of the parts of a trace context on the wire: trace id, span id, flags.
+// An encoded trace context consists of the trace ID, the span ID and one byte of flags.
 const (
 	traceIDBytes = 16
 	spanIDBytes  = 8
 	traceBytes   = traceIDBytes + spanIDBytes + 1
 )
 
-// spanContext returns what a trace context of the wire says.
-func spanContext(t wire.TraceContext) trace.SpanContext {
+// decodeTrace decodes a trace context. The result is invalid if t has the wrong length.
+func decodeTrace(t wire.TraceContext) trace.SpanContext {
 	if len(t) != traceBytes {
 		return trace.SpanContext{}
 	}
@@ -30,8 +30,8 @@ func spanContext(t wire.TraceContext) trace.SpanContext {
 	})
 }
 
-// wireTrace returns a span's context as it travels.
-func wireTrace(sc trace.SpanContext) wire.TraceContext {
+// encodeTrace encodes a span context. It returns nil if sc is invalid.
+func encodeTrace(sc trace.SpanContext) wire.TraceContext {
 	if !sc.IsValid() {
 		return nil
 	}
@@ -41,15 +41,16 @@ func wireTrace(sc trace.SpanContext) wire.TraceContext {
 	return append(t, byte(sc.TraceFlags()))
 }
 
-// startSpan begins the span of a request, as a child of the client's. Without a tracer there is none.
-func (s *Server) startSpan(ctx context.Context, kind wire.Type, from wire.TraceContext, name string) trace.Span {
-	if s.o.Tracer == nil {
+// startSpan starts the span of a request as a child of the client's span. It returns nil if tracing
+// is off.
+func (s *Server) startSpan(ctx context.Context, kind wire.Type, parent wire.TraceContext, name string) trace.Span {
+	if s.opts.Tracer == nil {
 		return nil
 	}
-	ctx = trace.ContextWithRemoteSpanContext(ctx, spanContext(from))
-	_, span := s.o.Tracer.Start(ctx, Method(kind), trace.WithSpanKind(trace.SpanKindServer))
+	ctx = trace.ContextWithRemoteSpanContext(ctx, decodeTrace(parent))
+	_, span := s.opts.Tracer.Start(ctx, Method(kind), trace.WithSpanKind(trace.SpanKindServer))
 	if span.IsRecording() {
-		span.SetAttributes(attribute.Int64("lockd.node", int64(s.o.Peer.Node)))
+		span.SetAttributes(attribute.Int64("lockd.node", int64(s.opts.Peer.Node)))
 		if name != "" {
 			span.SetAttributes(attribute.String("lockd.lock.name", name))
 		}
@@ -57,54 +58,57 @@ func (s *Server) startSpan(ctx context.Context, kind wire.Type, from wire.TraceC
 	return span
 }
 
-// begin begins the span of a command, which carries its context on.
-func (s *Server) begin(ctx context.Context, cmd *command) {
-	cmd.span = s.startSpan(ctx, cmd.kind, cmd.order.trace, cmd.order.name)
+// startCommandSpan starts the span of a command, and makes it the parent of the leader's spans.
+func (s *Server) startCommandSpan(ctx context.Context, cmd *command) {
+	cmd.span = s.startSpan(ctx, cmd.kind, cmd.info.trace, cmd.info.name)
 	if cmd.span != nil {
-		if own := wireTrace(cmd.span.SpanContext()); own != nil {
-			cmd.order.trace = own
+		if encoded := encodeTrace(cmd.span.SpanContext()); encoded != nil {
+			cmd.info.trace = encoded
 		}
 	}
 }
 
-// endSpan ends the span of a request with its verdict.
-func endSpan(span trace.Span, v *verdict) {
+// endSpan records the result of a request and ends its span.
+func endSpan(span trace.Span, res *result) {
 	if span == nil {
 		return
 	}
 	if span.IsRecording() {
-		code := v.outcome.Code
+		code := res.outcome.Code
 		span.SetAttributes(attribute.String("lockd.outcome", code.String()))
-		if v.index != 0 {
-			span.SetAttributes(attribute.Int64("lockd.index", int64(v.index)))
+		if res.index != 0 {
+			span.SetAttributes(attribute.Int64("lockd.index", int64(res.index)))
 		}
 		if code == wire.Granted {
-			span.SetAttributes(attribute.Int64("lockd.token", int64(v.outcome.Token)))
+			span.SetAttributes(attribute.Int64("lockd.token", int64(res.outcome.Token)))
 		}
 		if code.Failed() {
-			span.SetStatus(codes.Error, v.text)
+			span.SetStatus(codes.Error, res.text)
 		}
 	}
 	span.End()
 }
 
-// traceResult tells, on the leader, what a command spent its time with: the log, and the state machine.
+// traceResult records the leader's spans for replicating and applying a command.
 func (s *Server) traceResult(ctx context.Context, cmd *command, r leader.Result) {
-	if s.o.Tracer == nil || len(cmd.order.trace) == 0 {
+	if s.opts.Tracer == nil || len(cmd.info.trace) == 0 {
 		return
 	}
-	ctx = trace.ContextWithRemoteSpanContext(ctx, spanContext(cmd.order.trace))
-	ctx, propose := s.o.Tracer.Start(ctx, "raft.propose", trace.WithTimestamp(cmd.entry.Stamped))
+	ctx = trace.ContextWithRemoteSpanContext(ctx, decodeTrace(cmd.info.trace))
+	ctx, propose := s.opts.Tracer.Start(ctx, "raft.propose", trace.WithTimestamp(cmd.proposal.Stamped))
 	defer propose.End()
 	if !propose.IsRecording() {
 		return
 	}
-	propose.SetAttributes(attribute.Int64("raft.index", int64(r.At.Index)), attribute.Int64("raft.term", int64(r.At.Term)),
-		attribute.Int64("lockd.node", int64(s.o.Peer.Node)))
-	part := func(name string, from, to time.Time) {
-		_, span := s.o.Tracer.Start(ctx, name, trace.WithTimestamp(from))
+	propose.SetAttributes(
+		attribute.Int64("raft.index", int64(r.At.Index)),
+		attribute.Int64("raft.term", int64(r.At.Term)),
+		attribute.Int64("lockd.node", int64(s.opts.Peer.Node)),
+	)
+	addSpan := func(name string, from, to time.Time) {
+		_, span := s.opts.Tracer.Start(ctx, name, trace.WithTimestamp(from))
 		span.End(trace.WithTimestamp(to))
 	}
-	part("raft.replicate", cmd.entry.Stamped, r.Outcome.Began)
-	part("fsm.apply", r.Outcome.Began, r.Outcome.Ended)
+	addSpan("raft.replicate", cmd.proposal.Stamped, r.Outcome.Began)
+	addSpan("fsm.apply", r.Outcome.Began, r.Outcome.Ended)
 }

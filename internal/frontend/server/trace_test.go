@@ -16,7 +16,8 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// One command can be followed from the client's span over the node that it asked, and the leader, into the log and the state.
+// TestTraces checks that the spans of a command form one trace from the client, via a follower and
+// the leader, to the log and the state machine.
 func TestTraces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		exporter := tracetest.NewInMemoryExporter()
@@ -26,20 +27,20 @@ func TestTraces(t *testing.T) {
 				t.Error(err)
 			}
 		}()
-		w := newWorld(t, 2, func(o *server.Options) { o.Tracer = provider.Tracer("lockd") })
-		c := w.connect(1)
-		life := c.open(1)
+		cluster := newTestCluster(t, 2, func(o *server.Options) { o.Tracer = provider.Tracer("lockd") })
+		c := cluster.connect(1)
+		ref := c.openSession(1)
 		exporter.Reset()
-		m := c.acquire(life, 1, 0, "jobs/a")
+		m := c.newAcquire(ref, 1, 0, "jobs/a")
 		m.Trace = make(wire.TraceContext, 25)
 		for i := range m.Trace {
 			m.Trace[i] = byte(i + 1)
 		}
 		m.Trace[24] = 1
-		c.want(m, wire.Granted)
-		get := &wire.Get{ID: c.next(), Trace: m.Trace, Name: "jobs/a"}
+		c.call(m, wire.Granted)
+		get := &wire.Get{ID: c.nextID(), Trace: m.Trace, Name: "jobs/a"}
 		c.send(get)
-		next[*wire.LockReply](c)
+		expect[*wire.LockReply](c)
 		synctest.Wait()
 
 		spans := exporter.GetSpans()
@@ -47,70 +48,74 @@ func TestTraces(t *testing.T) {
 			t.Helper()
 			i := slices.IndexFunc(spans, func(s tracetest.SpanStub) bool { return s.Name == name })
 			if i < 0 {
-				t.Fatalf("no span %s among %d", name, len(spans))
+				t.Fatalf("span %s not found among %d spans", name, len(spans))
 			}
 			if id := spans[i].SpanContext.TraceID(); id != trace.TraceID(m.Trace[:16]) {
-				t.Errorf("%s is of trace %v", name, id)
+				t.Errorf("span %s has trace ID %v, want the client's", name, id)
 			}
 			return spans[i]
 		}
-		server, read := find("lockd.v1.Lock/Acquire"), find("lockd.v1.Lock/Get")
-		for _, s := range []tracetest.SpanStub{server, read} {
-			if s.Parent.SpanID() != trace.SpanID(m.Trace[16:24]) || s.SpanKind != trace.SpanKindServer || !s.Parent.IsRemote() {
-				t.Errorf("%+v", s)
+		acquire, read := find("lockd.v1.Lock/Acquire"), find("lockd.v1.Lock/Get")
+		for _, s := range []tracetest.SpanStub{acquire, read} {
+			if s.Parent.SpanID() != trace.SpanID(m.Trace[16:24]) || s.SpanKind != trace.SpanKindServer ||
+				!s.Parent.IsRemote() {
+				t.Errorf("got %+v, want a server span under the client's span", s)
 			}
 		}
 		propose := find("raft.propose")
-		if propose.Parent.SpanID() != server.SpanContext.SpanID() {
-			t.Errorf("raft.propose is a child of %v", propose.Parent.SpanID())
+		if propose.Parent.SpanID() != acquire.SpanContext.SpanID() {
+			t.Errorf("raft.propose has parent %v, want the request's span", propose.Parent.SpanID())
 		}
 		for _, name := range []string{"raft.replicate", "fsm.apply"} {
-			if s := find(name); s.Parent.SpanID() != propose.SpanContext.SpanID() || s.EndTime.Sub(s.StartTime) > time.Second {
-				t.Errorf("%+v", s)
+			if s := find(name); s.Parent.SpanID() != propose.SpanContext.SpanID() ||
+				s.EndTime.Sub(s.StartTime) > time.Second {
+				t.Errorf("got %+v, want a short child span of raft.propose", s)
 			}
 		}
 		attributes := map[string]string{}
-		for _, a := range server.Attributes {
+		for _, a := range acquire.Attributes {
 			attributes[string(a.Key)] = a.Value.String()
 		}
-		if attributes["lockd.lock.name"] != "jobs/a" || attributes["lockd.outcome"] != "granted" || attributes["lockd.token"] == "" {
-			t.Errorf("%v", attributes)
+		if attributes["lockd.lock.name"] != "jobs/a" || attributes["lockd.outcome"] != "granted" ||
+			attributes["lockd.token"] == "" {
+			t.Errorf("got attributes %v, want the lock name, outcome and token", attributes)
 		}
 	})
 }
 
-// A node without a tracer passes the client's context on.
-func TestTraceIsPassedOn(t *testing.T) {
+// TestTraceIsPropagatedWithoutTracer checks that a follower without a tracer forwards the client's
+// trace context.
+func TestTraceIsPropagatedWithoutTracer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		exporter := tracetest.NewInMemoryExporter()
 		provider := sdk.NewTracerProvider(sdk.WithSyncer(exporter))
-		w := newWorld(t, 2, func(o *server.Options) {
+		cluster := newTestCluster(t, 2, func(o *server.Options) {
 			if o.Peer == peerID(0) {
 				o.Tracer = provider.Tracer("lockd")
 			}
 		})
-		c := w.connect(1)
-		life := c.open(1)
+		c := cluster.connect(1)
+		ref := c.openSession(1)
 		exporter.Reset()
-		m := c.acquire(life, 1, 0, "a")
+		m := c.newAcquire(ref, 1, 0, "a")
 		m.Trace = append(wire.TraceContext{9}, make([]byte, 24)...)
 		m.Trace[23], m.Trace[24] = 7, 1
-		c.want(m, wire.Granted)
+		c.call(m, wire.Granted)
 		synctest.Wait()
 		for _, s := range exporter.GetSpans() {
 			if s.Name == "raft.propose" && s.Parent.SpanID() == trace.SpanID(m.Trace[16:24]) {
 				return
 			}
 		}
-		t.Errorf("%+v", exporter.GetSpans())
+		t.Errorf("got %+v, want raft.propose under the client's span", exporter.GetSpans())
 	})
 }
 
-// TestRequestsHaveNames: a span or a metric of a request without one says nothing.
-func TestRequestsHaveNames(t *testing.T) {
+// TestRequestsHaveMethodNames checks that every request type has a name for spans and metrics.
+func TestRequestsHaveMethodNames(t *testing.T) {
 	for kind := wire.TypeOpen; kind <= wire.TypeWatch; kind++ {
-		if known := !strings.HasPrefix(kind.String(), "type 0x"); known != (server.Method(kind) != "") {
-			t.Errorf("%s is called %q", kind, server.Method(kind))
+		if defined := !strings.HasPrefix(kind.String(), "type 0x"); defined != (server.Method(kind) != "") {
+			t.Errorf("Method(%s) = %q, want a name exactly for defined request types", kind, server.Method(kind))
 		}
 	}
 }

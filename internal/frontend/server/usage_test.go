@@ -9,38 +9,41 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// TestFills: what clients keep a node busy with is counted while they do, and against the limits that it has.
-func TestFills(t *testing.T) {
+// TestUsage checks that the reported usage follows the load, and includes the configured limits.
+func TestUsage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, func(o *server.Options) {
+		cluster := newTestCluster(t, 1, func(o *server.Options) {
 			o.Limits.Connections, o.Limits.BufferBytes, o.Limits.PendingBytes = 10, 4<<20, 1<<20
 		})
-		f := w.nodes[0].front
-		if got := f.Fills(); got.Connections != (server.Fill{Limit: 10}) || got.Buffers != (server.Fill{Limit: 4 << 20}) || got.Commands != (server.Fill{Limit: 1 << 20}) {
-			t.Errorf("of nobody: %+v", got)
+		srv := cluster.nodes[0].srv
+		if got := srv.Fills(); got.Connections != (server.Fill{Limit: 10}) ||
+			got.Buffers != (server.Fill{Limit: 4 << 20}) || got.Commands != (server.Fill{Limit: 1 << 20}) {
+			t.Errorf("idle server: got %+v, want no usage and the configured limits", got)
 		}
-		c, stalled := w.connect(0), w.connect(0)
-		life := c.open(1)
+		c, stalled := cluster.connect(0), cluster.connect(0)
+		ref := c.openSession(1)
 		go func() {
 			_, _ = stalled.conn.Write(frame(wire.TypeCheckTokens, make([]byte, wire.FrameMax-1)...)[:wire.FrameMax-100])
 		}()
-		w.set(func() { w.nodes[0].held = true })
-		m := c.acquire(life, 1, 0, "a")
+		cluster.update(func() { cluster.nodes[0].paused = true })
+		m := c.newAcquire(ref, 1, 0, "a")
 		m.Value = make([]byte, 60<<10)
 		c.send(m)
 		synctest.Wait()
-		got := f.Fills()
-		if got.Connections.Used != 2 || got.Buffers.Used < wire.FrameMax*9/10 || got.Commands.Used < 60<<10 || got.Commands.Used > 61<<10 {
-			t.Errorf("%+v", got)
+		got := srv.Fills()
+		if got.Connections.Used != 2 || got.Buffers.Used < wire.FrameMax*9/10 ||
+			got.Commands.Used < 60<<10 || got.Commands.Used > 61<<10 {
+			t.Errorf("got %+v, want 2 connections, one partial frame and one command", got)
 		}
-		if hosts, connections := f.Hosts(3); !slices.Equal(hosts, []string{"client"}) || !slices.Equal(connections, []int{2}) {
-			t.Errorf("%v have %v", hosts, connections)
+		if hosts, connections := srv.Hosts(3); !slices.Equal(hosts, []string{"client"}) ||
+			!slices.Equal(connections, []int{2}) {
+			t.Errorf("got hosts %v with %v connections, want [client] with [2]", hosts, connections)
 		}
-		w.set(func() { w.nodes[0].held = false })
-		c.want(m, wire.Granted)
-		synctest.Wait() // it was sent twice
-		if got := f.Fills().Commands.Used; got != 0 {
-			t.Errorf("afterwards %d bytes of commands", got)
+		cluster.update(func() { cluster.nodes[0].paused = false })
+		c.call(m, wire.Granted)
+		synctest.Wait() // the command was sent twice
+		if got := srv.Fills().Commands.Used; got != 0 {
+			t.Errorf("got %d bytes of commands in flight after completion, want 0", got)
 		}
 	})
 }

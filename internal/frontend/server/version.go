@@ -8,8 +8,9 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// fit refuses a command that needs a newer cluster version: nodes of older builds could not apply it. What a request can do without is left out.
-func (s *Server) fit(cmd locktable.Command) *verdict {
+// checkVersion rejects a command that needs a newer cluster version, because older nodes could not
+// apply it. It first removes optional fields from an Acquire if that makes the command compatible.
+func (s *Server) checkVersion(cmd locktable.Command) *result {
 	version := s.version.Load()
 	if locktable.Needs(cmd) <= version {
 		return nil
@@ -23,13 +24,14 @@ func (s *Server) fit(cmd locktable.Command) *verdict {
 			return nil
 		}
 	}
-	text := fmt.Sprintf("this needs cluster version %d, and the cluster has version %d", locktable.Needs(cmd), version)
-	if s.o.VersionHeldBy == nil {
-		return refusal(wire.Unsupported, 0, text)
+	text := fmt.Sprintf("request requires cluster version %d, but the cluster is at version %d",
+		locktable.Needs(cmd), version)
+	if s.opts.VersionHeldBy == nil {
+		return rejection(wire.Unsupported, 0, text)
 	}
-	by := s.o.VersionHeldBy()
-	if len(by) == 0 { // it is raised in a moment
-		return refusal(wire.Overloaded, patience, text)
+	blockers := s.opts.VersionHeldBy()
+	if len(blockers) == 0 { // the upgrade is imminent, so the client should retry
+		return rejection(wire.Overloaded, overloadRetryAfter, text)
 	}
-	return refusal(wire.Unsupported, 0, text+", held back by "+strings.Join(by, "; "))
+	return rejection(wire.Unsupported, 0, text+"; the upgrade is blocked by "+strings.Join(blockers, "; "))
 }

@@ -7,34 +7,35 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// watch lets a client be told what happens from now on, or has happened behind a revision. It is woken when it has been answered.
-func (c *client) watch(ask *wire.Watch) (wire.Message, *verdict) {
+// startWatch registers a watch that starts now, or after the revision in req. The caller must wake
+// the stream after it has queued the response.
+func (c *client) startWatch(req *wire.Watch) (wire.Message, *result) {
 	s := c.server
 	switch {
 	case c.watcher.Load() != nil:
-		return nil, refusal(wire.TooLarge, 0, "a connection has one watch at most: use another connection for the next")
-	case ask.Name == "" && !ask.Prefix:
-		return nil, refusal(wire.Invalid, 0, "name: it is empty")
+		return nil, rejection(wire.TooLarge, 0, "only one watch per connection is allowed; use another connection")
+	case req.Name == "" && !req.Prefix:
+		return nil, rejection(wire.Invalid, 0, "name: must not be empty")
 	}
-	_, incarnation := s.o.Cluster()
-	w, index := s.watches.Add(ask, incarnation, c.Wake)
+	_, incarnation := s.opts.Cluster()
+	w, index := s.watches.Add(req, incarnation, c.Wake)
 	if w == nil {
-		text := fmt.Sprintf("%d connections watch locks, as many as this node serves; ask another node", s.o.Limits.Watchers)
-		return nil, refusal(wire.Overloaded, patience, text)
+		text := fmt.Sprintf("node has reached its limit of %d watches; use another node", s.opts.Limits.Watchers)
+		return nil, rejection(wire.Overloaded, overloadRetryAfter, text)
 	}
-	c.SetFill(c.told)
+	c.SetFill(c.appendWatchEvents)
 	c.SetWorkers(s.watchWorkers)
-	if c.watcher.Store(w); c.over.Load() { // unwatch may have come too early
+	if c.watcher.Store(w); c.watchClosed.Load() { // unwatch may have run before the Store
 		s.watches.Remove(w)
 	}
-	if s.o.Access != nil {
-		c.obey() // the rules may have changed since the request was let through
+	if s.opts.Access != nil {
+		c.recheckAccess() // the rules may have changed since the request was authorized
 	}
-	return &wire.Reply{ID: ask.ID, Index: index, Clock: s.watches.Clock(), Outcome: wire.Outcome{Code: wire.OK}}, nil
+	return &wire.Reply{ID: req.ID, Index: index, Clock: s.watches.Clock(), Outcome: wire.Outcome{Code: wire.OK}}, nil
 }
 
-// told appends what a watcher is to be told next.
-func (c *client) told(b []byte) []byte {
+// appendWatchEvents is the stream's fill callback. It appends the watcher's next messages.
+func (c *client) appendWatchEvents(b []byte) []byte {
 	w := c.watcher.Load()
 	b, more := w.AppendFrames(b)
 	c.SetRetained(w.Buffered())
@@ -44,25 +45,25 @@ func (c *client) told(b []byte) []byte {
 	return b
 }
 
-// unwatch ends the watch of a connection that is over, if it has one.
+// unwatch removes the watch of a closed connection, if it has one.
 func (c *client) unwatch() {
-	c.over.Store(true)
+	c.watchClosed.Store(true)
 	if w := c.watcher.Load(); w != nil {
 		c.server.watches.Remove(w)
 	}
 }
 
-// confirmWatches lets those who watch hear every now and then that they miss nothing, as long as the leader confirms it to this node. Who hears
-// nothing looks for another node.
-func (s *Server) confirmWatches(ctx context.Context) {
+// sendWatchProgress periodically sends progress notifications to watchers, provided that the leader
+// confirms a read index. A client that stops receiving them switches to another node.
+func (s *Server) sendWatchProgress(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.watches.Added():
 		}
-		for s.watches.Len() > 0 && rest(ctx, confirmEvery) {
-			if s.readIndex(ctx) == nil {
+		for s.watches.Len() > 0 && sleep(ctx, progressInterval) {
+			if s.waitReadIndex(ctx) == nil {
 				s.watches.RequestProgress()
 			}
 		}

@@ -13,143 +13,153 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// watch begins a watch, and returns behind which index.
-func (c *client) watch(ask *wire.Watch) uint64 {
+// watch starts a watch, and returns the log index after which its events start.
+func (c *testClient) watch(req *wire.Watch) uint64 {
 	c.t.Helper()
-	ask.ID = c.next()
-	c.send(ask)
-	r := next[*wire.Reply](c)
+	req.ID = c.nextID()
+	c.send(req)
+	r := expect[*wire.Reply](c)
 	if r.ID != c.id || r.Outcome.Code != wire.OK {
-		c.t.Fatalf("watch: %+v", r)
+		c.t.Fatalf("Watch: got %+v, want OK", r)
 	}
 	return r.Index
 }
 
 func TestWatchLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, func(o *server.Options) { o.Limits.Watchers = 2 })
-		refused := func(c *client, ask *wire.Watch, code wire.Code, text string) {
+		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.Watchers = 2 })
+		expectRejected := func(c *testClient, req *wire.Watch, code wire.Code, text string) {
 			t.Helper()
-			ask.ID = c.next()
-			c.send(ask)
-			if f := c.failure(); f.Code != code || !strings.Contains(f.Text, text) {
-				t.Errorf("%v %q, want %v %q", f.Code, f.Text, code, text)
+			req.ID = c.nextID()
+			c.send(req)
+			if f := c.expectFailure(); f.Code != code || !strings.Contains(f.Text, text) {
+				t.Errorf("got %v %q, want %v %q", f.Code, f.Text, code, text)
 			}
 		}
-		first, second, third := w.connect(0), w.connect(0), w.connect(0)
-		refused(first, &wire.Watch{}, wire.Invalid, "name")
+		first, second, third := cluster.connect(0), cluster.connect(0), cluster.connect(0)
+		expectRejected(first, &wire.Watch{}, wire.Invalid, "name")
 		first.watch(&wire.Watch{Name: "a"})
-		refused(first, &wire.Watch{Name: "b"}, wire.TooLarge, "one watch at most")
+		expectRejected(first, &wire.Watch{Name: "b"}, wire.TooLarge, "only one watch per connection")
 		second.watch(&wire.Watch{Prefix: true})
-		refused(third, &wire.Watch{Name: "b"}, wire.Overloaded, "2 connections watch")
+		expectRejected(third, &wire.Watch{Name: "b"}, wire.Overloaded, "limit of 2 watches")
 		if err := second.conn.Close(); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		third.watch(&wire.Watch{Name: "b"}) // the place is free again
+		third.watch(&wire.Watch{Name: "b"}) // the slot is free again
 	})
 }
 
-// TestWatchIsConfirmed as long as the node hears from a leader, and not when it does not: what it misses it does not know.
-func TestWatchIsConfirmed(t *testing.T) {
+// TestWatchProgressNeedsLeader checks that progress notifications stop without a leader, because
+// the node might then be missing events.
+func TestWatchProgressNeedsLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2)
-		holder, c := w.connect(0), w.connect(1)
-		holder.want(holder.acquire(holder.open(1), 1, 0, "b"), wire.Granted)
-		heard := w.clock()
-		began := c.watch(&wire.Watch{Name: "a"})
+		cluster := newTestCluster(t, 2)
+		holder, c := cluster.connect(0), cluster.connect(1)
+		holder.call(holder.newAcquire(holder.openSession(1), 1, 0, "b"), wire.Granted)
+		lastEvent := cluster.clock()
+		startIndex := c.watch(&wire.Watch{Name: "a"})
 		time.Sleep(7 * time.Second)
-		for _, late := range []time.Duration{heard + 3*time.Second, heard + 6*time.Second} { // though no entry tells the time
-			if m := next[*wire.Changed](c); m.Kind != wire.AllTold || m.Index != began || (m.Clock-late).Abs() > time.Second {
-				t.Errorf("%+v, want the time to be %v", m, late)
+		// The clock advances without entries.
+		for _, wantClock := range []time.Duration{lastEvent + 3*time.Second, lastEvent + 6*time.Second} {
+			if m := expect[*wire.Changed](c); m.Kind != wire.AllTold || m.Index != startIndex ||
+				(m.Clock-wantClock).Abs() > time.Second {
+				t.Errorf("got %+v, want a progress notification at time %v", m, wantClock)
 			}
 		}
-		w.lead(-1)
-		next[*wire.Nodes](c)
-		c.quiet(20 * time.Second)
+		cluster.setLeader(-1)
+		expect[*wire.Nodes](c)
+		c.expectSilence(20 * time.Second)
 	})
 }
 
-// TestWatchAfterASnapshot has the state of a node replaced: it tells that it does not know what has happened, and how the locks are now.
-func TestWatchAfterASnapshot(t *testing.T) {
+// TestWatchResyncsAfterSnapshot checks that a watcher receives a Resync and the current state after
+// its node installs a snapshot.
+func TestWatchResyncsAfterSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2)
-		holder, watcher := w.connect(0), w.connect(1)
+		cluster := newTestCluster(t, 2)
+		holder, watcher := cluster.connect(0), cluster.connect(1)
 		watcher.watch(&wire.Watch{Name: "jobs/", Prefix: true})
-		life := holder.open(1)
-		w.set(func() { w.nodes[1].held = true })
-		granted := holder.want(holder.acquire(life, 1, 0, "jobs/a"), wire.Granted)
-		w.nodes[1].install(w.nodes[0])
-		w.set(func() { w.nodes[1].held = false })
-		if m := next[*wire.Resync](watcher); m.Reason != wire.Behind {
-			t.Errorf("%+v", m)
+		ref := holder.openSession(1)
+		cluster.update(func() { cluster.nodes[1].paused = true })
+		granted := holder.call(holder.newAcquire(ref, 1, 0, "jobs/a"), wire.Granted)
+		cluster.nodes[1].installSnapshot(cluster.nodes[0])
+		cluster.update(func() { cluster.nodes[1].paused = false })
+		if m := expect[*wire.Resync](watcher); m.Reason != wire.Behind {
+			t.Errorf("got %+v, want reason Behind", m)
 		}
-		if m := next[*wire.Changed](watcher); m.Kind != locktypes.HoldBegan || m.Place != 0 || m.Token != granted.Token || m.Life != life {
-			t.Errorf("the state: %+v", m)
+		if m := expect[*wire.Changed](watcher); m.Kind != locktypes.HoldBegan || m.Place != 0 ||
+			m.Token != granted.Token || m.Life != ref {
+			t.Errorf("got %+v, want the hold as part of the state", m)
 		}
-		if m := next[*wire.Changed](watcher); m.Kind != wire.AllTold {
-			t.Errorf("the end of the state: %+v", m)
+		if m := expect[*wire.Changed](watcher); m.Kind != wire.AllTold {
+			t.Errorf("got %+v, want the end of the state", m)
 		}
-		holder.want(holder.release(life, 2, "jobs/a", granted.Token), wire.OK)
-		if m := next[*wire.Changed](watcher); m.Kind != locktypes.HoldEnded || m.How != locktypes.Released || m.Place != 1 {
-			t.Errorf("after that: %+v", m)
+		holder.call(holder.newRelease(ref, 2, "jobs/a", granted.Token), wire.OK)
+		if m := expect[*wire.Changed](watcher); m.Kind != locktypes.HoldEnded ||
+			m.How != locktypes.Released || m.Place != 1 {
+			t.Errorf("got %+v, want the release event", m)
 		}
 	})
 }
 
-// TestSlowWatcher reads nothing while thousands of events happen: others are served meanwhile, and it is told how things are when it reads again.
-func TestSlowWatcher(t *testing.T) {
+// TestSlowWatcherResyncs checks that a watcher that stops reading does not block other clients, and
+// is resynced when it reads again.
+func TestSlowWatcherResyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, func(o *server.Options) { o.Limits.WriteTimeout = time.Hour })
-		holder, slow := w.connect(0), w.connect(0)
+		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.WriteTimeout = time.Hour })
+		holder, slow := cluster.connect(0), cluster.connect(0)
 		slow.watch(&wire.Watch{Prefix: true})
-		life := holder.open(1)
+		ref := holder.openSession(1)
 		const rounds = 300
 		var last wire.Outcome
 		for i := range uint64(rounds) {
-			m := holder.acquire(life, 2*i+1, 0, "a")
+			m := holder.newAcquire(ref, 2*i+1, 0, "a")
 			m.Request.Acked, m.Value = 2*i, make([]byte, 60<<10)
-			last = holder.want(m, wire.Granted)
-			r := holder.release(life, 2*i+2, "a", last.Token)
+			last = holder.call(m, wire.Granted)
+			r := holder.newRelease(ref, 2*i+2, "a", last.Token)
 			r.Request.Acked = 2*i + 1
-			holder.want(r, wire.OK)
+			holder.call(r, wire.OK)
 		}
-		var heard []string
+		var reasons []string
 		for {
 			switch m := slow.read().(type) {
 			case *wire.Resync:
-				heard = append(heard, m.Reason.String())
+				reasons = append(reasons, m.Reason.String())
 				continue
 			case *wire.Changed:
 				if m.Kind != wire.AllTold {
 					continue
 				}
 			default:
-				t.Fatalf("%T", m)
+				t.Fatalf("got %T, want Resync or Changed", m)
 			}
 			break
 		}
-		if fmt.Sprint(heard) != "[too far behind]" {
-			t.Errorf("heard %q", heard)
+		if fmt.Sprint(reasons) != "[too far behind]" {
+			t.Errorf("got resync reasons %q, want one for being too far behind", reasons)
 		}
 	})
 }
 
-// TestStatesThatNobodyReads take no more memory than answers that nobody reads: those who have asked for them are closed.
-func TestStatesThatNobodyReads(t *testing.T) {
+// TestUnreadWatchStateIsEvicted checks that the unsent state of watchers counts toward the buffer
+// budget, so that stalled watchers are disconnected.
+func TestUnreadWatchStateIsEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, func(o *server.Options) { o.Limits.BufferBytes, o.Limits.WriteTimeout = 4<<20, time.Hour })
-		w.large("large")
-		const lazy = 20
-		var asked []*client
-		for range lazy {
-			c := w.connect(0)
+		cluster := newTestCluster(t, 1, func(o *server.Options) {
+			o.Limits.BufferBytes, o.Limits.WriteTimeout = 4<<20, time.Hour
+		})
+		cluster.createLargeLock("large")
+		const numStalled = 20
+		var stalled []*testClient
+		for range numStalled {
+			c := cluster.connect(0)
 			c.watch(&wire.Watch{Name: "large", State: true})
-			asked = append(asked, c)
+			stalled = append(stalled, c)
 		}
 		time.Sleep(5 * time.Second)
 		served := 0
-		for _, c := range asked {
+		for _, c := range stalled {
 			for m := c.read(); m != nil; m = c.read() {
 				if changed, ok := m.(*wire.Changed); ok && changed.Kind == wire.AllTold {
 					served++
@@ -158,7 +168,7 @@ func TestStatesThatNobodyReads(t *testing.T) {
 			}
 		}
 		if served < 1 || served > 4 {
-			t.Errorf("%d of %d megabytes were kept", served, lazy)
+			t.Errorf("%d of %d stalled watchers were served, want 1 to 4", served, numStalled)
 		}
 	})
 }
@@ -167,31 +177,31 @@ func TestStatesThatNobodyReads(t *testing.T) {
 // replaces the table, calls Installed, and only then advances the applied index. No entry follows.
 func TestWatchResyncsToSnapshotIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2)
-		holder, watcher, resumed := w.connect(0), w.connect(1), w.connect(1)
-		life := holder.open(1)
+		cluster := newTestCluster(t, 2)
+		holder, watcher, resumed := cluster.connect(0), cluster.connect(1), cluster.connect(1)
+		ref := holder.openSession(1)
 		synctest.Wait()
 		before := watcher.watch(&wire.Watch{Name: "a"})
-		leader, follower := w.nodes[0], w.nodes[1]
-		w.set(func() { follower.held = true })
-		granted := holder.want(holder.acquire(life, 1, 0, "a"), wire.Granted)
+		leader, follower := cluster.nodes[0], cluster.nodes[1]
+		cluster.update(func() { follower.paused = true })
+		granted := holder.call(holder.newAcquire(ref, 1, 0, "a"), wire.Granted)
 		index := leader.AppliedIndex()
 
 		follower.tableMu.Lock()
 		follower.table = leader.table
 		follower.tableMu.Unlock()
-		follower.front.Installed()
-		w.set(func() { follower.applied = index })
+		follower.srv.Installed()
+		cluster.update(func() { follower.applied = index })
 
 		resumed.watch(&wire.Watch{Name: "a", Index: before, Place: math.MaxUint64})
-		for _, c := range []*client{watcher, resumed} {
-			if m := next[*wire.Resync](c); m.Index != uint64(index) {
+		for _, c := range []*testClient{watcher, resumed} {
+			if m := expect[*wire.Resync](c); m.Index != uint64(index) {
 				t.Errorf("resync at index %d, want %d", m.Index, index)
 			}
-			if m := next[*wire.Changed](c); m.Token != granted.Token {
+			if m := expect[*wire.Changed](c); m.Token != granted.Token {
 				t.Errorf("state = %+v, want token %d", m, granted.Token)
 			}
-			if m := next[*wire.Changed](c); m.Kind != wire.AllTold || m.Index != uint64(index) {
+			if m := expect[*wire.Changed](c); m.Kind != wire.AllTold || m.Index != uint64(index) {
 				t.Errorf("end of state = %+v, want index %d", m, index)
 			}
 		}

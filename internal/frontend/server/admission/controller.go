@@ -16,7 +16,7 @@ const (
 	minPending = 16
 	maxPending = 1024
 
-	maxGuests       = 32 // read-only clients beyond the client limit
+	maxReadOnly     = 32 // read-only clients beyond the client limit
 	maxConnsPerNode = 2  // connections from one node; an additional one evicts the oldest
 	maxUnlisted     = 16 // connections from nodes that are not in the node list yet
 )
@@ -25,7 +25,7 @@ const (
 func pendingSlots(n int) int { return min(max(n/16, minPending), maxPending) }
 
 // MaxClients returns the highest client limit that fits in the given number of file descriptors.
-func MaxClients(files int) int { return max(1, files-maxGuests-pendingSlots(files)) }
+func MaxClients(files int) int { return max(1, files-maxReadOnly-pendingSlots(files)) }
 
 // Controller assigns slots to connections. C identifies a connection, and its zero value means no
 // connection. A Controller is safe for concurrent use.
@@ -46,7 +46,7 @@ type role uint8
 const (
 	rolePending role = iota
 	roleClient
-	roleGuest
+	roleReadOnly
 	roleNode
 )
 
@@ -70,10 +70,9 @@ func NewController[C comparable](maxClients int) *Controller[C] {
 func (c *Controller[C]) Enter(conn C, now time.Time) (evicted C, retryAfter time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.count[rolePending]+c.count[roleClient]+c.count[roleGuest] >= c.maxClients+maxGuests+pendingSlots(
-		c.maxClients,
-	) {
-		// Clients and guests alone cannot reach the total, so the list is not empty.
+	used := c.count[rolePending] + c.count[roleClient] + c.count[roleReadOnly]
+	if used >= c.maxClients+maxReadOnly+pendingSlots(c.maxClients) {
+		// Regular and read-only clients alone cannot reach the total, so the list is not empty.
 		oldest, _ := c.pending.Front().Value.(C)
 		if retryAfter = HelloGrace - now.Sub(c.slots[oldest].accepted); retryAfter > 0 {
 			return evicted, retryAfter
@@ -87,27 +86,27 @@ func (c *Controller[C]) Enter(conn C, now time.Time) (evicted C, retryAfter time
 }
 
 // Client admits a pending connection as a client. If the client limit is reached and readOnly is
-// true, it admits the connection as a guest instead. If no slot is available, ok is false.
-func (c *Controller[C]) Client(conn C, readOnly bool) (guest, ok bool) {
+// true, it admits the connection as read-only instead. If no slot is available, ok is false.
+func (c *Controller[C]) Client(conn C, readOnly bool) (asReadOnly, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case c.count[roleClient] < c.maxClients:
 		return false, c.setRoleLocked(conn, roleClient)
-	case readOnly && c.count[roleGuest] < maxGuests:
-		return true, c.setRoleLocked(conn, roleGuest)
+	case readOnly && c.count[roleReadOnly] < maxReadOnly:
+		return true, c.setRoleLocked(conn, roleReadOnly)
 	}
 	return false, false
 }
 
-// Demote turns a client into a guest, and reports whether a guest slot was available.
+// Demote makes a client read-only, and reports whether a read-only slot was available.
 func (c *Controller[C]) Demote(conn C) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.count[roleGuest] < maxGuests && c.setRoleLocked(conn, roleGuest)
+	return c.count[roleReadOnly] < maxReadOnly && c.setRoleLocked(conn, roleReadOnly)
 }
 
-// Promote turns a guest into a client, and reports whether a client slot was available.
+// Promote makes a read-only client a regular one, and reports whether a slot was available.
 func (c *Controller[C]) Promote(conn C) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -141,7 +140,7 @@ func (c *Controller[C]) Nodes() int {
 	return c.count[roleNode]
 }
 
-// Clients returns the number of client connections, excluding guests.
+// Clients returns the number of client connections, excluding read-only ones.
 func (c *Controller[C]) Clients() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()

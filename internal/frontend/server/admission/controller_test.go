@@ -15,7 +15,7 @@ func TestMaxClientsLeavesSpareDescriptors(t *testing.T) {
 }
 
 func TestOldestPendingConnectionIsEvictedAfterGrace(t *testing.T) {
-	const total = 1 + maxGuests + minPending
+	const total = 1 + maxReadOnly + minPending
 	c, start := NewController[int](1), time.Unix(1, 0)
 	for conn := 1; conn <= total; conn++ {
 		c.Enter(conn, start)
@@ -31,27 +31,27 @@ func TestOldestPendingConnectionIsEvictedAfterGrace(t *testing.T) {
 	}
 }
 
-func TestGuestsAndNodesAreAdmittedBeyondClientLimit(t *testing.T) {
-	const client, guest, node = 1, 2, 3
+func TestReadOnlyClientsAndNodesAreAdmittedBeyondClientLimit(t *testing.T) {
+	const client, readOnly, node = 1, 2, 3
 	c := NewController[int](1)
-	for _, conn := range []int{client, guest, node} {
+	for _, conn := range []int{client, readOnly, node} {
 		c.Enter(conn, time.Unix(1, 0))
 	}
 	c.Client(client, false)
-	if _, ok := c.Client(guest, false); ok {
+	if _, ok := c.Client(readOnly, false); ok {
 		t.Error("second client was admitted with a limit of 1")
 	}
-	if isGuest, ok := c.Client(guest, true); !isGuest || !ok {
-		t.Errorf("read-only client: got guest = %t, ok = %t, want both true", isGuest, ok)
+	if asReadOnly, ok := c.Client(readOnly, true); !asReadOnly || !ok {
+		t.Errorf("read-only client: got asReadOnly = %t, ok = %t, want both true", asReadOnly, ok)
 	}
 	if _, ok := c.Node(node, 7, true); !ok {
 		t.Error("listed node was rejected")
 	}
-	if c.Promote(guest) {
-		t.Error("guest was promoted without a free slot")
+	if c.Promote(readOnly) {
+		t.Error("read-only client was promoted without a free slot")
 	}
 	c.Leave(client)
-	if !c.Promote(guest) {
-		t.Error("guest was not promoted after the client left")
+	if !c.Promote(readOnly) {
+		t.Error("read-only client was not promoted after the client left")
 	}
 }

@@ -314,13 +314,8 @@ func TestWatchersTrackState(t *testing.T) {
 					continue
 				}
 				if want := endOfEntry(l.index()); c.rev != want || c.resyncing {
-					t.Errorf(
-						"%v: ended at %v with resyncing = %t, want %v and false",
-						c.pattern,
-						c.rev,
-						c.resyncing,
-						want,
-					)
+					t.Errorf("%v: ended at %v with resyncing = %t, want %v and false",
+						c.pattern, c.rev, c.resyncing, want)
 				}
 				resyncs += c.resyncs
 			}

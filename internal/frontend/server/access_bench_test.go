@@ -1,0 +1,43 @@
+package server
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// BenchmarkAccessRules measures the cost of access checks and quotas for one Acquire and Release.
+// Only the identity's last rule matches.
+func BenchmarkAccessRules(b *testing.B) {
+	for _, rules := range []int{1, 100} {
+		b.Run(fmt.Sprint("rules=", rules), func(b *testing.B) {
+			text := "anonymous: { may: [" + strings.Repeat("{ hold: others/ }, ", rules-1) + "{ hold: jobs/ }] }"
+			parsed, err := access.Parse([]byte(text))
+			if err != nil {
+				b.Fatal(err)
+			}
+			c := &client{server: &Server{opts: Options{Access: func() *access.Rules { return parsed }}}}
+			c.server.version.Store(locktable.VersionMax)
+			check := func(m wire.Message, cmd locktable.Command) {
+				if c.checkAccess(m, "jobs/nightly") != nil {
+					b.Fatal("request was rejected")
+				}
+				name, _ := c.checkRate(m.Type())
+				c.setAccount(cmd)
+				c.server.quotas.RecordApplied(name)
+				c.server.quotas.EndCommand(name)
+			}
+			acquire, acquireCmd := &wire.Acquire{Names: []string{"jobs/nightly"}}, &locktable.Acquire{}
+			release, releaseCmd := &wire.Release{Name: "jobs/nightly"}, &locktable.Release{}
+			b.ReportAllocs()
+			for b.Loop() {
+				check(acquire, acquireCmd)
+				check(release, releaseCmd)
+			}
+		})
+	}
+}

@@ -1,0 +1,125 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// authorize checks a command against the access rules and prepares its audit record, which is nil
+// if auditing is off. If ok is false, the response has been sent and the command must be dropped.
+//
+// A command identifies a hold by its token and one of its names, but affects all of its names. If
+// this node has not applied the grant yet, authorize blocks until it has caught up with the leader.
+func (c *client) authorize(ctx context.Context, m wire.Message, info *commandInfo) (record *Audited, ok bool) {
+	if c.rejectIfDenied(m, info.id, info.name) {
+		return nil, false
+	}
+	perm, identity := requestTypes[m.Type()].permission, c.identity.Load()
+	restricted := perm.scope == wholeHold && identity != nil && !mayAll(identity, perm.verb, "")
+	auditing := c.server.opts.Events.Audit != nil
+	var hold holdLookup
+	if info.token != 0 && (restricted || auditing) {
+		hold = c.server.lookupHold(info.name, info.token)
+	}
+	var res *result
+	if hold.future && (restricted || m.Type() == wire.TypeBreak) {
+		if res = c.server.waitReadIndex(ctx); res == nil {
+			hold = c.server.lookupHold(info.name, info.token)
+		}
+	}
+	if auditing {
+		record = newAuditRecord(m, info.name, hold.names)
+	}
+	switch {
+	case res != nil:
+	case restricted && hold.future:
+		// The token could be granted before the command is applied, so it must not be forwarded.
+		c.respondNoHold(m.Type(), info.id, hold, record)
+		return nil, false
+	case restricted:
+		res = checkHoldNames(identity, perm.verb, hold.names)
+	}
+	if res != nil {
+		c.auditOutcome(record, res)
+		c.reject(m.Type(), info.id, res)
+	}
+	return record, res == nil
+}
+
+// holdLookup is the result of looking up a hold in the state that this node has applied.
+type holdLookup struct {
+	names  []string // all names of the hold; nil if it does not exist
+	future bool     // the token is higher than any granted so far
+	newest uint64   // token of the lock's newest holder; set only if future is true
+	index  uint64   // last applied log index
+}
+
+// lookupHold finds a hold by name and token. Tokens only increase, so the result is valid for every
+// later state unless future is set: a hold keeps its names, and never returns once it ends.
+func (s *Server) lookupHold(name string, token uint64) (h holdLookup) {
+	s.opts.State.View(func(t *locktable.Table) {
+		h.index, _ = t.Index()
+		h.names = t.HoldNames(name, token)
+		if h.future = token > t.Counter(); h.future {
+			h.newest = t.NewestHolder(name)
+		}
+	})
+	return h
+}
+
+// respondNoHold sends the response that the lock table would return for a nonexistent hold.
+func (c *client) respondNoHold(t wire.Type, id uint64, hold holdLookup, record *Audited) {
+	outcome := wire.Outcome{Code: requestTypes[t].noHold}
+	c.auditOutcome(record, &result{outcome: outcome})
+	if t == wire.TypeBreak {
+		outcome.Token = hold.newest
+	}
+	if c.server.opts.Events.Request != nil {
+		c.server.opts.Events.Request(Request{Type: t, Code: outcome.Code})
+	}
+	c.send(&wire.Reply{ID: id, Index: hold.index, Clock: c.server.clock(), Outcome: outcome})
+}
+
+// checkHoldNames returns a rejection unless the identity has the permission on every name of a
+// hold. The message includes a name only if the identity may see it.
+func checkHoldNames(identity *access.Identity, verb access.Verb, names []string) *result {
+	i := slices.IndexFunc(names, func(name string) bool { return !mayAll(identity, verb, name) })
+	if i < 0 {
+		return nil
+	}
+	res := accessDenied(identity, verb, names[i])
+	if maySee(identity, names[i]) {
+		res.text = "the hold includes other locks: " + res.text
+	} else {
+		res.text = fmt.Sprintf("the hold includes another lock that %s may not see or %s", identity.Name, verb)
+	}
+	return res
+}
+
+// mayAll reports whether the identity has the permission on all of the names.
+func mayAll(identity *access.Identity, verb access.Verb, names ...string) bool {
+	for _, name := range names {
+		if _, ok := identity.May(verb, name); !ok {
+			return false
+		}
+	}
+	return true
+}
+
+// Leases returns the valid leases on a lock that have this ID, oldest first. The read is
+// linearizable, and waits for a leader until ctx ends. It bypasses the access rules, so the caller
+// must check them.
+func (s *Server) Leases(ctx context.Context, name string, id wire.ID) (leases []locktable.Lease, err error) {
+	for res := s.waitReadIndex(ctx); res != nil; res = s.waitReadIndex(ctx) {
+		if res.outcome.Code != wire.NoLeader || !sleep(ctx, res.retryAfter) {
+			return nil, fmt.Errorf("look up lease: %s", res.text)
+		}
+	}
+	s.opts.State.View(func(t *locktable.Table) { leases = t.LeasesByID(name, id) })
+	return leases, nil
+}

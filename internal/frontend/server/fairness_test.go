@@ -1,0 +1,130 @@
+package server_test
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+)
+
+// proposalIndex returns the number of commands that the leader received before the first one that
+// contains name. The fake log does not preserve that order.
+func (cluster *testCluster) proposalIndex(name string) int {
+	return withLock(cluster, func() int {
+		return slices.IndexFunc(cluster.nodes[0].proposals, func(data []byte) bool {
+			return bytes.Contains(data, []byte(name))
+		})
+	})
+}
+
+// commandsAhead sends an Acquire while commits are blocked, and then unblocks them. It returns the
+// number of other commands that the leader received before that Acquire.
+func (cluster *testCluster) commandsAhead(light *testClient, ref wire.Life) int {
+	cluster.t.Helper()
+	synctest.Wait()
+	committed := withLock(cluster, func() int { return len(cluster.entries) })
+	light.send(light.newAcquire(ref, 1, 0, "light"))
+	synctest.Wait()
+	cluster.update(func() { cluster.nodes[0].blockCommits = false })
+	if o := light.expectReply(); o.Code != wire.Granted {
+		cluster.t.Errorf("got %+v, want Granted", o)
+	}
+	return cluster.proposalIndex("light") - committed
+}
+
+// TestConnectionsAreScheduledFairly checks that a connection with a large backlog delays other
+// connections by only a small part of it.
+func TestConnectionsAreScheduledFairly(t *testing.T) {
+	for node := range 2 {
+		t.Run(fmt.Sprintf("node %d", node+1), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cluster := newTestCluster(t, 2)
+				greedy, light := cluster.connect(node), cluster.connect(node)
+				ref, other := greedy.openSession(1), light.openSession(2)
+				cluster.update(func() { cluster.nodes[0].blockCommits = true })
+				const backlog = 1000
+				for i := range uint64(backlog) {
+					m := greedy.newAcquire(ref, i+1, 0, fmt.Sprint("greedy", i))
+					m.Value = make([]byte, 60<<10)
+					greedy.send(m)
+				}
+				if ahead := cluster.commandsAhead(light, other); ahead < 0 || ahead > backlog/5 {
+					t.Errorf("%d of %d backlogged commands went first, want at most 20%%", ahead, backlog)
+				}
+				for range backlog {
+					if r := expect[*wire.Reply](greedy); r.Outcome.Code != wire.Granted {
+						t.Fatalf("got %+v, want Granted", r)
+					}
+				}
+			})
+		})
+	}
+}
+
+// TestIdentitiesAreScheduledFairly checks that an identity cannot increase its share by opening
+// more connections.
+func TestIdentitiesAreScheduledFairly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rules := "identities: { greedy: { credentials: ['" + hashOf("greedy") + "'], may: { hold: g } } }\n" +
+			"anonymous: { may: { hold: l } }"
+		cluster := newQuotaCluster(t, rules)
+		const connections, perConnection = 20, 50
+		light := cluster.connect(0)
+		other := light.openPrivate(99)
+		var greedy []*testClient
+		var refs []wire.Life
+		for i := range byte(connections) {
+			greedy = append(greedy, cluster.connectToNodeAs(0, "greedy"))
+			refs = append(refs, greedy[i].openPrivate(i+1))
+		}
+		cluster.update(func() { cluster.nodes[0].blockCommits = true })
+		for i, c := range greedy {
+			for n := range uint64(perConnection) {
+				m := c.newAcquire(refs[i], n+1, 0, fmt.Sprint("greedy", i, "/", n))
+				m.Value = make([]byte, 60<<10)
+				c.send(m)
+			}
+		}
+		// Only the 2 MiB that are already in flight may go first.
+		if ahead := cluster.commandsAhead(light, other); ahead < 0 || ahead > 40 {
+			t.Errorf("%d of %d backlogged commands went first, want at most 40", ahead, connections*perConnection)
+		}
+	})
+}
+
+// TestQueuedCommandsFail checks that commands in the fair queue complete when there is no leader,
+// and when the node stops.
+func TestQueuedCommandsFail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 2)
+		c := cluster.connect(1)
+		ref := c.openSession(1)
+		cluster.setLeader(-1)
+		sendBacklog := func(first uint64) {
+			for i := range uint64(200) {
+				m := c.newAcquire(ref, first+i, 0, fmt.Sprint("a", i))
+				m.Value = make([]byte, 60<<10)
+				c.send(m)
+			}
+		}
+		sendBacklog(1)
+		start := time.Now()
+		for range 200 {
+			if f := expect[*wire.Failure](c); f.Code != wire.NoLeader || !f.Known {
+				t.Fatalf("got %+v, want a definite NoLeader", f)
+			}
+		}
+		if took := time.Since(start); took > 3*time.Second {
+			t.Errorf("last command failed after %v, want at most 3s", took)
+		}
+		sendBacklog(201)
+		synctest.Wait()
+		go func() { _ = cluster.nodes[1].stop() }()
+		for c.read() != nil { // drain until the server closes the connection
+		}
+	})
+}

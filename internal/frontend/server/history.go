@@ -1,0 +1,193 @@
+package server
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/replication/history"
+	"github.com/lockd/lockd/internal/replication/replica"
+	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/raft"
+)
+
+// lockHistory holds the recent holds and wait statistics of locks. Its methods that read the lock
+// table must be called within State.View, which therefore precedes mu in the lock order.
+type lockHistory struct {
+	startTerm atomic.Uint64 // first term in which this node saw a leader; 0 until then
+
+	mu  sync.Mutex // guards log
+	log history.Log
+}
+
+// start begins recording at the given term, unless recording has already started. Entries of
+// earlier terms predate the start of this node, so their wall-clock times are unknown.
+func (lh *lockHistory) start(term raft.Term) { lh.startTerm.CompareAndSwap(0, uint64(term)) }
+
+// record adds the events of an applied entry.
+func (lh *lockHistory) record(a replica.Applied) {
+	if startTerm := lh.startTerm.Load(); startTerm == 0 || uint64(a.Term) < startTerm {
+		return
+	}
+	lh.mu.Lock()
+	defer lh.mu.Unlock()
+	lh.log.Count(a.Table, a.Events)
+	if lh.log.Needs(a.Events) {
+		lh.log.Apply(time.Now(), a.Table, a.Events)
+	}
+}
+
+// reset discards the history after a snapshot has skipped entries.
+func (lh *lockHistory) reset() {
+	lh.mu.Lock()
+	defer lh.mu.Unlock()
+	lh.log = history.Log{}
+}
+
+// ageLocked returns the wall-clock time that has elapsed since the given cluster time, or 0 if it
+// is unknown.
+func (lh *lockHistory) ageLocked(now time.Time, clusterTime time.Duration) time.Duration {
+	if !lh.log.Begun() {
+		return 0
+	}
+	return max(now.Sub(lh.log.TimeOf(clusterTime)), 0)
+}
+
+// holds returns the recent and current holds of a lock.
+func (lh *lockHistory) holds(t *locktable.Table, req *wire.History) *wire.HistoryReply {
+	lh.mu.Lock()
+	defer lh.mu.Unlock()
+	now := time.Now()
+	r := &wire.HistoryReply{ID: req.ID}
+	r.Index, _ = t.Index()
+	if !lh.log.Begun() {
+		return r
+	}
+	ended, from := lh.log.Holds(req.Name)
+	r.Reach = lh.ageLocked(now, from)
+	for _, h := range ended {
+		r.Holds = append(r.Holds, wire.PastHold{
+			Token:    h.Token,
+			Life:     h.Session.Shown(),
+			Mode:     h.Mode,
+			Began:    lh.ageLocked(now, h.Since),
+			Over:     lh.ageLocked(now, h.Ended),
+			Ended:    h.How,
+			Metadata: h.Metadata,
+		})
+	}
+	budget := sizeBudget(maxResponseBytes - history.HoldsMost*(structOverhead+wire.MetadataMax))
+	v, _ := t.Lock(req.Name, wire.MostMax-history.HoldsMost)
+	for _, h := range v.Holders {
+		if h.Ended == locktable.NotEnded && budget.reserve(len(h.Metadata)) {
+			r.Holds = append(r.Holds, wire.PastHold{
+				Token:    h.Token,
+				Life:     h.Session.Shown(),
+				Mode:     h.Mode,
+				Began:    lh.ageLocked(now, h.Since),
+				Metadata: h.Metadata,
+			})
+		}
+	}
+	return r
+}
+
+// top returns the locks with the highest total wait time.
+func (lh *lockHistory) top(t *locktable.Table, req *wire.Top) *wire.TopReply {
+	lh.mu.Lock()
+	defer lh.mu.Unlock()
+	now := time.Now()
+	r := &wire.TopReply{ID: req.ID}
+	r.Index, _ = t.Index()
+	if !lh.log.Begun() {
+		return r
+	}
+	top, window := lh.log.Top(now, pageLimit(req.Most))
+	r.Window = window
+	budget := sizeBudget(maxResponseBytes)
+	for _, w := range top {
+		c := wire.Contention{Name: w.Name, Waited: w.Waited, Longest: w.Longest, Granted: uint64(w.Granted)}
+		v, _ := t.Lock(w.Name, 1)
+		c.Queue, c.Held = uint64(v.Queue), uint64(v.Held)
+		if len(v.Waiters) > 0 {
+			c.Longest = max(c.Longest, lh.ageLocked(now, v.Waiters[0].Since))
+		}
+		if len(v.Holders) > 0 && v.Holders[0].Ended == locktable.NotEnded {
+			c.Since, c.Metadata = lh.ageLocked(now, v.Holders[0].Since), v.Holders[0].Metadata
+		}
+		if !budget.reserve(len(c.Name), len(c.Metadata)) {
+			break
+		}
+		r.Locks = append(r.Locks, c)
+	}
+	return r
+}
+
+// Timeline returns per-minute statistics for up to the last hour, as observed by this node. An
+// empty name selects all locks. The result last is the elapsed part of the final minute.
+func (s *Server) Timeline(name string) (minutes []history.Minute, last time.Duration) {
+	const maxHolders = 100
+	s.opts.State.View(func(t *locktable.Table) {
+		var holders []time.Duration
+		if name != "" {
+			v, _ := t.Lock(name, maxHolders)
+			for _, h := range v.Holders {
+				if h.Ended == locktable.NotEnded {
+					holders = append(holders, h.Since)
+				}
+			}
+		}
+		s.history.mu.Lock()
+		defer s.history.mu.Unlock()
+		if s.history.log.Begun() {
+			minutes, last = s.history.log.Timeline(time.Now(), name, holders)
+		}
+	})
+	return minutes, last
+}
+
+// maxForecastHolders is the number of holders that forecast examines.
+const maxForecastHolders = 100
+
+// forecast estimates the wait of the acquire request that req describes. It returns only the queue
+// position for a shared lock, because shared holds overlap and their future number is unknown.
+func (lh *lockHistory) forecast(t *locktable.Table, req *wire.Get) (f wire.Forecast) {
+	ahead := t.Ahead(req.Name, resolveSession(t, req.Life))
+	f.Ahead = uint64(ahead)
+	v, _ := t.Lock(req.Name, maxForecastHolders)
+	if req.Mode == locktable.Shared || (v.Limit == 0) != (req.Limit == 0) {
+		return f
+	}
+	lh.mu.Lock()
+	defer lh.mu.Unlock()
+	if !lh.log.Begun() {
+		return f
+	}
+	now := time.Now()
+	var recent, held []time.Duration
+	ended, _ := lh.log.Holds(req.Name)
+	for _, h := range ended {
+		if h.Mode == req.Mode {
+			recent = append(recent, h.Ended-h.Since)
+		}
+	}
+	for _, h := range v.Holders {
+		if h.Mode != req.Mode || h.Ended != locktable.NotEnded {
+			return f
+		}
+		for range max(len(h.Slots), 1) {
+			held = append(held, lh.ageLocked(now, h.Since))
+		}
+	}
+	for _, w := range v.Waiters[:min(len(v.Waiters), ahead)] {
+		if w.Mode != req.Mode {
+			return f
+		}
+	}
+	if slots := max(int(v.Limit), 1); len(recent) >= history.ExpectLeast && len(held) == slots {
+		f.Wait, _ = history.Expect(recent, held, slots, ahead)
+		f.Holds = uint64(len(recent))
+	}
+	return f
+}

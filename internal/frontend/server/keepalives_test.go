@@ -1,0 +1,298 @@
+package server_test
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/session"
+)
+
+// leaderBatches returns the keepalive batches that the first node received as the leader.
+func (cluster *testCluster) leaderBatches() [][]session.KeepAlive {
+	return withLock(cluster, func() [][]session.KeepAlive { return cluster.nodes[0].keepAliveBatches })
+}
+
+// disconnectReports returns the reports of disconnected sessions that the first node received.
+func (cluster *testCluster) disconnectReports() [][]session.Life {
+	return withLock(cluster, func() [][]session.Life { return cluster.nodes[0].disconnected })
+}
+
+// TestResponseConfirmsOnlyItsKeepAlive checks that a keepalive that arrives while a batch is in
+// flight is not confirmed by the response to that batch.
+func TestResponseConfirmsOnlyItsKeepAlive(t *testing.T) {
+	for node := range 2 {
+		t.Run(fmt.Sprintf("node %d", node+1), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cluster := newTestCluster(t, 2)
+				c := cluster.connect(node)
+				ref := c.openSession(1)
+				cluster.update(func() { cluster.nodes[0].ignoreKeepAlives = true })
+				c.send(&wire.KeepAlive{Life: ref, Number: 1})
+				synctest.Wait()
+				c.send(&wire.KeepAlive{Life: ref, Number: 2})
+				synctest.Wait()
+				first := cluster.leaderBatches()
+				if len(first) != 1 || len(first[0]) != 1 || first[0][0].Number != 1 {
+					t.Fatalf("leader received %+v, want one batch with keepalive 1", first)
+				}
+				cluster.nodes[0].confirmKeepAlives(first[0])
+				if a := expect[*wire.KeepAliveAnswer](c); a.Number != 1 || a.Verdict != wire.Renewed {
+					t.Errorf("got %+v, want Renewed for keepalive 1", a)
+				}
+				c.expectSilence(500 * time.Millisecond)
+				all := cluster.leaderBatches()
+				if len(all) != 2 || len(all[1]) != 1 || all[1][0].Number != 2 {
+					t.Fatalf("leader received %+v, want a second batch with keepalive 2", all)
+				}
+				wrong := all[1][0]
+				wrong.Number = 3 // never sent by the client
+				cluster.nodes[0].confirmKeepAlives([]session.KeepAlive{wrong, all[1][0]})
+				if a := expect[*wire.KeepAliveAnswer](c); a.Number != 2 {
+					t.Errorf("got %+v, want the response to keepalive 2", a)
+				}
+				cluster.nodes[0].confirmKeepAlives(all[1]) // duplicate response
+				c.expectSilence(500 * time.Millisecond)
+			})
+		})
+	}
+}
+
+// TestKeepAliveBatching checks that the first keepalive is sent immediately, and that the next
+// batch has the newest keepalive of each session. Ages must not be forwarded, because the local
+// clock may have jumped.
+func TestKeepAliveBatching(t *testing.T) {
+	for node := range 2 {
+		t.Run(fmt.Sprintf("node %d", node+1), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var sizes []int
+				cluster := newTestCluster(t, 2, func(o *server.Options) {
+					o.Events.KeepAlives = func(n int) { sizes = append(sizes, n) }
+				})
+				c := cluster.connect(node)
+				var refs []wire.Life
+				for i := range 50 {
+					refs = append(refs, c.openSession(byte(i+1)))
+				}
+				for number := range uint64(2) {
+					for _, ref := range refs {
+						c.send(&wire.KeepAlive{Life: ref, Number: number + 1, Age: 30 * time.Millisecond})
+						time.Sleep(time.Millisecond / 2)
+					}
+				}
+				confirmed := map[wire.Life]uint64{}
+				for range 51 {
+					a := expect[*wire.KeepAliveAnswer](c)
+					confirmed[a.Life] = a.Number
+					// Only for the batch of 50.
+					if want := time.Duration(a.Number-1) * 100 * time.Millisecond; a.Cycle != want {
+						t.Errorf("keepalive %d: got cycle %v, want %v", a.Number, a.Cycle, want)
+					}
+				}
+				c.expectSilence(time.Second)
+				if fmt.Sprint(sizes) != "[1 50]" {
+					t.Errorf("got batch sizes %v, want [1 50]", sizes)
+				}
+				for _, ref := range refs {
+					if confirmed[ref] != 2 {
+						t.Errorf("%v: got confirmation of keepalive %d, want 2", ref, confirmed[ref])
+					}
+				}
+				for _, ka := range cluster.leaderBatches()[1] {
+					if ka.Age != 0 {
+						t.Errorf("got age %v, want 0", ka.Age)
+					}
+				}
+			})
+		})
+	}
+}
+
+// TestNodesSendKeepAlivesTogether checks that all nodes flush their batches at the same times,
+// regardless of when the keepalives arrive.
+func TestNodesSendKeepAlivesTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const nodes = 3
+		var mu sync.Mutex // guards sent
+		sent := map[time.Duration]int{}
+		start := time.Now()
+		cluster := newTestCluster(t, nodes, func(o *server.Options) {
+			o.Events.KeepAlives = func(int) {
+				mu.Lock()
+				defer mu.Unlock()
+				sent[time.Since(start)]++
+			}
+		})
+		send := make([]func(number uint64), nodes)
+		for node := range send {
+			c := cluster.connect(node)
+			ref := c.openSession(byte(node + 1))
+			send[node] = func(number uint64) { c.send(&wire.KeepAlive{Life: ref, Number: number}) }
+		}
+		for number := range uint64(50) { // about one second
+			for _, f := range send {
+				f(number + 1)
+				time.Sleep(7 * time.Millisecond)
+			}
+		}
+		together := 0
+		for _, n := range sent {
+			if n == nodes {
+				together++
+			}
+		}
+		if together < 9 {
+			t.Errorf("want at least 9 simultaneous flushes by all %d nodes, got %v", nodes, sent)
+		}
+	})
+}
+
+// TestKeepAlivesWaitForLeader checks that only the newest keepalive of a session is sent once a
+// leader is elected.
+func TestKeepAlivesWaitForLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 2)
+		c := cluster.connect(1)
+		ref := c.openSession(1)
+		cluster.setLeader(-1)
+		c.send(&wire.KeepAlive{Life: ref, Number: 1})
+		time.Sleep(300 * time.Millisecond)
+		c.send(&wire.KeepAlive{Life: ref, Number: 2})
+		time.Sleep(300 * time.Millisecond)
+		cluster.setLeader(0)
+		if a := expect[*wire.KeepAliveAnswer](c); a.Number != 2 {
+			t.Errorf("got %+v, want the response to keepalive 2", a)
+		}
+		c.expectSilence(time.Second)
+		if batches := cluster.leaderBatches(); len(batches) != 1 || len(batches[0]) != 1 {
+			t.Errorf("got %+v, want one batch with one keepalive", batches)
+		}
+	})
+}
+
+// TestNoQuorum checks that clients with a session are notified every second while keepalives are
+// unconfirmed, and that the notifications stop afterward.
+func TestNoQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 2)
+		c, sessionless := cluster.connect(1), cluster.connect(1)
+		ref := c.openSession(1)
+		cluster.update(func() { cluster.nodes[0].ignoreKeepAlives = true })
+		start := time.Now()
+		c.send(&wire.KeepAlive{Life: ref, Number: 1})
+		for i := range 2 {
+			m := expect[*wire.NoQuorum](c)
+			if took := time.Since(start); took != time.Duration(i+1)*time.Second || m.Since != took {
+				t.Errorf("after %v: got %+v, want one NoQuorum per second", took, m)
+			}
+		}
+		cluster.update(func() { cluster.nodes[0].ignoreKeepAlives = false })
+		c.send(&wire.KeepAlive{Life: ref, Number: 2})
+		expect[*wire.KeepAliveAnswer](c)
+		c.expectSilence(3 * time.Second)
+		sessionless.expectSilence(time.Second)
+	})
+}
+
+// TestDisconnectIsReportedAfterKeepAlives checks that the leader receives a connection's pending
+// keepalives before the report that the connection has closed.
+func TestDisconnectIsReportedAfterKeepAlives(t *testing.T) {
+	for node := range 2 {
+		t.Run(fmt.Sprintf("node %d", node+1), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cluster := newTestCluster(t, 2)
+				c, other := cluster.connect(node), cluster.connect(node)
+				noGrace := c.openSession(1)
+				withGrace := c.openSessionWith(2, 10*time.Second, 2*time.Second)
+				// Starts the batch interval.
+				other.send(&wire.KeepAlive{Life: other.openSession(3), Number: 1})
+				expect[*wire.KeepAliveAnswer](other)
+				c.send(&wire.KeepAlive{Life: withGrace, Number: 1})
+				synctest.Wait()
+				if err := c.conn.Close(); err != nil {
+					t.Fatal(err)
+				}
+				synctest.Wait()
+				if p := withLock(cluster, func() int { return len(cluster.nodes[0].disconnected) }); p != 0 {
+					t.Error("disconnect was reported before the pending keepalive")
+				}
+				time.Sleep(time.Second)
+				batches, reports := cluster.leaderBatches(), cluster.disconnectReports()
+				if len(batches) != 2 || batches[1][0].Life.Index != withGrace.Index {
+					t.Errorf("leader received %+v, want a second batch with the pending keepalive", batches)
+				}
+				if len(reports) != 1 || len(reports[0]) != 2 || !slices.Contains(reports[0], noGrace) ||
+					!slices.Contains(reports[0], withGrace) {
+					t.Errorf("got disconnect reports %+v, want one with both sessions", reports)
+				}
+			})
+		})
+	}
+}
+
+// TestDrainReportsOnlySessionsWithGrace checks that other sessions are not reported when the node
+// closes the connection, because their clients need time to find another node.
+func TestDrainReportsOnlySessionsWithGrace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 2)
+		c := cluster.connect(1)
+		c.openSession(1)
+		withGrace := c.openSessionWith(2, 10*time.Second, 2*time.Second)
+		if err := cluster.nodes[1].srv.Drain(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if p := cluster.disconnectReports(); len(p) != 1 ||
+			len(p[0]) != 1 || p[0][0] != withGrace {
+			t.Errorf("got disconnect reports %+v, want only the session with a grace period", p)
+		}
+	})
+}
+
+func TestDisconnectIsReportedAfterLastConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 2)
+		first, second := cluster.connect(1), cluster.connect(1)
+		ref := first.openSession(1)
+		second.send(&wire.KeepAlive{Life: ref, Number: 1})
+		expect[*wire.KeepAliveAnswer](second)
+		for closed, c := range []*testClient{first, second} {
+			if p := cluster.disconnectReports(); len(p) != 0 {
+				t.Errorf("got disconnect reports %+v after closing %d of 2 connections, want none", p, closed)
+			}
+			_ = c.conn.Close()
+			time.Sleep(time.Second)
+		}
+		if p := cluster.disconnectReports(); len(p) != 1 ||
+			len(p[0]) != 1 || p[0][0] != ref {
+			t.Errorf("got disconnect reports %+v, want one for the session", p)
+		}
+	})
+}
+
+// TestReconnectCancelsDisconnectReport checks that a keepalive on a new connection cancels a report
+// that has not been sent yet.
+func TestReconnectCancelsDisconnectReport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 2)
+		c, reconnected := cluster.connect(1), cluster.connect(1)
+		ref := c.openSessionWith(1, 10*time.Second, 2*time.Second)
+		c.send(&wire.KeepAlive{Life: ref, Number: 1})
+		expect[*wire.KeepAliveAnswer](c)
+		if err := c.conn.Close(); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		reconnected.send(&wire.KeepAlive{Life: ref, Number: 2})
+		expect[*wire.KeepAliveAnswer](reconnected)
+		time.Sleep(time.Second)
+		if p := cluster.disconnectReports(); len(p) != 0 {
+			t.Errorf("got disconnect reports %+v, want none", p)
+		}
+	})
+}
