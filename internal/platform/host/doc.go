@@ -1,2 +1,3 @@
-// Package host finds out what the machine allows a process, and how well it does: for "lockd doctor" and for the limits of a node.
+// Package host reports the resource limits, clock state and disk latency of the local machine. It
+// is used by "lockd doctor" and to choose a node's default limits.
 package host

@@ -17,126 +17,139 @@ import (
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 )
 
-// Host is what a process finds out about the machine that it runs on. What the system does not tell is zero.
+// Host describes the machine that a process runs on. Values that the operating system does not
+// report are zero.
 type Host struct {
-	Time       time.Time `json:"time"`
-	ClockError string    `json:"clock_error,omitempty"` // why no token could begin with this time, as after a restore
+	Time time.Time `json:"time"`
+	// ClockError explains why Time cannot seed fencing tokens, as a restore requires. It is empty
+	// if the time is usable.
+	ClockError string    `json:"clock_error,omitempty"`
 	Sync       ClockSync `json:"clock_sync"`
 
-	Files     uint64 `json:"files_max"` // that the process may have open
+	Files     uint64 `json:"files_max"` // limit on open files
 	FilesOpen uint64 `json:"files_open"`
 
 	Processors int     `json:"processors"`
 	Parallel   int     `json:"gomaxprocs"`
-	Quota      float64 `json:"cpu_quota"` // processors that the control group may use; 0: all
-	Throttled  uint64  `json:"throttled"` // how often it had to wait for that
+	Quota      float64 `json:"cpu_quota"` // cgroup CPU limit, in CPUs; 0 means unlimited
+	Throttled  uint64  `json:"throttled"` // number of times the cgroup was throttled
 
 	Disk DiskCheck `json:"disk"`
 }
 
-// ClockSync is what the kernel knows of the service that sets its clock.
+// ClockSync is the kernel's view of clock synchronization, for example by NTP.
 type ClockSync struct {
 	Known  bool  `json:"known"`
 	Synced bool  `json:"synced"`
 	Error  int64 `json:"max_error_ms"`
 }
 
-// DiskCheck is how a file system has done.
+// DiskCheck is the result of a disk latency test.
 type DiskCheck struct {
-	Path    string        `json:"path"` // of the directory that was tried; empty: none was
-	Kind    string        `json:"kind"` // of a file system that is not fit for a log, as far as that is known: tmpfs, nfs …
-	Free    uint64        `json:"free_bytes"`
-	Mark    uint64        `json:"mark_bytes"` // below this what grows the state is refused
-	Records int           `json:"records"`    // that were written and made durable one by one
-	P50     time.Duration `json:"p50_ns"`     // of them
-	P99     time.Duration `json:"p99_ns"`
-	Max     time.Duration `json:"max_ns"`
-	Error   string        `json:"error,omitempty"`
+	// Path is the directory that was tested. It is empty if the test was skipped.
+	Path string `json:"path"`
+	// Kind names the file system if it is known to be unsuitable for the log, such as "tmpfs" or
+	// "nfs". Otherwise it is empty.
+	Kind string `json:"kind"`
+	Free uint64 `json:"free_bytes"`
+	// Mark is the minimum free space. Below it, a node rejects requests that add state.
+	Mark uint64 `json:"mark_bytes"`
+	// Records is the number of records that were written and synced individually.
+	Records int `json:"records"`
+	// P50, P99 and Max are the latencies of writing and syncing one record.
+	P50   time.Duration `json:"p50_ns"`
+	P99   time.Duration `json:"p99_ns"`
+	Max   time.Duration `json:"max_ns"`
+	Error string        `json:"error,omitempty"`
 }
 
-// Check looks at the machine, and writes a hundred small records to a file of its own in dir, or in the nearest directory above
-// it that is there. The file is gone afterwards. It takes as long as the disk does, and ends early with ctx.
+// Check inspects the machine and, unless dir is empty, measures disk latency. It writes 100 small
+// records to a temporary file in dir, or in its nearest existing ancestor, and then removes the
+// file. Canceling ctx stops the measurement early.
 func Check(ctx context.Context, dir string) Host {
 	h := Host{Time: time.Now(), Processors: runtime.NumCPU(), Parallel: runtime.GOMAXPROCS(0)}
-	h.system()
+	h.readSystemInfo()
 	if dir == "" {
 		return h
 	}
-	h.Disk.Path = existing(dir)
-	var errFree error
-	if h.Disk.Free, errFree = checkpoint.FreeSpace(h.Disk.Path); errors.Is(errFree, errors.ErrUnsupported) {
-		errFree = nil
+	h.Disk.Path = nearestExistingDir(dir)
+	var freeErr error
+	if h.Disk.Free, freeErr = checkpoint.FreeSpace(h.Disk.Path); errors.Is(freeErr, errors.ErrUnsupported) {
+		freeErr = nil
 	}
-	h.Disk.Kind = fileSystem(h.Disk.Path)
-	if err := errors.Join(errFree, h.Disk.try(ctx)); err != nil {
+	h.Disk.Kind = unsuitableFileSystem(h.Disk.Path)
+	if err := errors.Join(freeErr, h.Disk.measureLatency(ctx)); err != nil {
 		h.Disk.Error = err.Error()
 	}
 	return h
 }
 
-// existing returns dir, or the nearest directory above it that is there.
-func existing(dir string) string {
+// nearestExistingDir returns dir if it exists, and otherwise its nearest existing ancestor.
+func nearestExistingDir(dir string) string {
 	dir = filepath.Clean(dir)
 	for {
 		info, err := os.Stat(dir)
-		up := filepath.Dir(dir)
-		if err == nil && info.IsDir() || up == dir {
+		parent := filepath.Dir(dir)
+		if err == nil && info.IsDir() || parent == dir {
 			return dir
 		}
-		dir = up
+		dir = parent
 	}
 }
 
-// How the disk is tried: as the log uses it, which overwrites space that it has already.
+// The latency test imitates the log, which overwrites preallocated space with small records.
 const (
-	tryRecords = 100
-	tryBytes   = 512
+	probeRecords    = 100
+	probeRecordSize = 512
 )
 
-// try measures how long small records take to become durable.
-func (d *DiskCheck) try(ctx context.Context) (err error) {
+// measureLatency measures how long it takes to write and sync small records.
+func (d *DiskCheck) measureLatency(ctx context.Context) (err error) {
 	f, err := os.CreateTemp(d.Path, ".lockd-doctor-*")
 	if err != nil {
 		return err
 	}
-	// It has no name while it is used, where the system can do that: a data directory that is otherwise empty must stay so.
+	// Unlink the file immediately if the system allows it, because an empty data directory must
+	// stay empty.
 	_ = os.Remove(f.Name())
 	defer func() {
 		err = errors.Join(err, f.Close())
 		_ = os.Remove(f.Name())
 	}()
-	if _, err := f.Write(make([]byte, tryRecords*tryBytes)); err != nil {
+	if _, err := f.Write(make([]byte, probeRecords*probeRecordSize)); err != nil {
 		return err
 	}
 	if err := f.Sync(); err != nil {
 		return err
 	}
-	record := make([]byte, tryBytes)
-	var took []time.Duration
-	for i := range tryRecords {
+	record := make([]byte, probeRecordSize)
+	var latencies []time.Duration
+	for i := range probeRecords {
 		if ctx.Err() != nil {
-			return fmt.Errorf("%w, after %d of %d records", context.Cause(ctx), i, tryRecords)
+			return fmt.Errorf("%w after %d of %d records", context.Cause(ctx), i, probeRecords)
 		}
 		record[0] = byte(i)
-		begin := time.Now()
-		if _, err := f.WriteAt(record, int64(i*tryBytes)); err != nil {
+		start := time.Now()
+		if _, err := f.WriteAt(record, int64(i*probeRecordSize)); err != nil {
 			return err
 		}
 		if err := syncData(f); err != nil {
 			return err
 		}
-		took = append(took, time.Since(begin))
+		latencies = append(latencies, time.Since(start))
 	}
-	slices.Sort(took)
-	d.Records, d.P50, d.P99, d.Max = len(took), took[len(took)/2], took[len(took)*99/100-1], took[len(took)-1]
+	slices.Sort(latencies)
+	n := len(latencies)
+	d.Records, d.P50, d.P99, d.Max = n, latencies[n/2], latencies[n*99/100-1], latencies[n-1]
 	return nil
 }
 
-// MemoryLimit returns how much memory the process may take, as far as GOMEMLIMIT, its resource limits, its control group and the machine tell.
+// MemoryLimit returns the memory available to the process, in bytes. It is the minimum of
+// GOMEMLIMIT, the resource limits, the cgroup limit and the physical memory.
 func MemoryLimit() uint64 {
 	limit := uint64(math.MaxInt64)
-	for _, from := range []memlimit.Provider{memlimit.FromCgroup, memlimit.FromSystem} {
-		if found, err := from(); err == nil && found > 0 {
+	for _, provider := range []memlimit.Provider{memlimit.FromCgroup, memlimit.FromSystem} {
+		if found, err := provider(); err == nil && found > 0 {
 			limit = min(limit, found)
 		}
 	}

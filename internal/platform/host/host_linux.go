@@ -10,20 +10,20 @@ import (
 	"time"
 )
 
-// system asks the kernel.
-func (h *Host) system() {
+// readSystemInfo fills in the file limits, clock state and CPU quota.
+func (h *Host) readSystemInfo() {
 	h.Files = FilesMax()
-	if open, err := os.ReadDir("/proc/self/fd"); err == nil {
-		h.FilesOpen = uint64(len(open))
+	if entries, err := os.ReadDir("/proc/self/fd"); err == nil {
+		h.FilesOpen = uint64(len(entries))
 	}
 	h.Sync = clockSync()
-	own, err := os.ReadFile("/proc/self/cgroup")
+	cgroups, err := os.ReadFile("/proc/self/cgroup")
 	if err == nil {
-		h.Quota, h.Throttled = quota("/sys/fs/cgroup", string(own))
+		h.Quota, h.Throttled = cpuQuota("/sys/fs/cgroup", string(cgroups))
 	}
 }
 
-// FilesMax returns how many files the process may have open, 0 if nobody knows.
+// MaxOpenFiles returns the process's limit on open files, or 0 if it is unknown.
 func FilesMax() uint64 {
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
@@ -32,8 +32,9 @@ func FilesMax() uint64 {
 	return limit.Cur
 }
 
-// processLimit returns how much memory the resource limits of the process allow. They count what is reserved, not what is used, and Go keeps what
-// it has collected reserved: only half of it can be in use.
+// processLimit returns the usable memory under the process's resource limits. The limits apply to
+// reserved memory, and Go keeps garbage-collected memory reserved, so only half of a limit is
+// usable.
 func processLimit() uint64 {
 	limit := uint64(math.MaxInt64)
 	for _, resource := range []int{syscall.RLIMIT_DATA, syscall.RLIMIT_AS} {
@@ -45,21 +46,26 @@ func processLimit() uint64 {
 	return limit
 }
 
-// clockSync only reads: no mode is set.
+// clockSync returns the kernel's clock state. Adjtimex changes nothing when no mode is set.
 func clockSync() ClockSync {
 	const unsynced = 0x40 // STA_UNSYNC
 	var t syscall.Timex
 	if _, err := syscall.Adjtimex(&t); err != nil {
 		return ClockSync{}
 	}
-	return ClockSync{Known: true, Synced: t.Status&unsynced == 0, Error: (time.Duration(t.Maxerror) * time.Microsecond).Milliseconds()}
+	return ClockSync{
+		Known:  true,
+		Synced: t.Status&unsynced == 0,
+		Error:  (time.Duration(t.Maxerror) * time.Microsecond).Milliseconds(),
+	}
 }
 
-// quota returns the least that the control groups of the process allow (version 2 of the interface), and how often the process has
-// waited for that.
-func quota(root, own string) (processors float64, throttled uint64) {
+// cpuQuota returns the lowest CPU limit of the process's cgroup (v2) and its ancestors, and the
+// number of times that cgroup was throttled. root is the cgroup mount point, and cgroups is the
+// content of /proc/self/cgroup.
+func cpuQuota(root, cgroups string) (processors float64, throttled uint64) {
 	var path string
-	for line := range strings.Lines(own) {
+	for line := range strings.Lines(cgroups) {
 		if rest, ok := strings.CutPrefix(strings.TrimSpace(line), "0::"); ok {
 			path = rest
 		}
@@ -68,7 +74,7 @@ func quota(root, own string) (processors float64, throttled uint64) {
 		if text, err := os.ReadFile(filepath.Join(root, path, "cpu.max")); err == nil {
 			if q := parseQuota(string(text)); q > 0 && (processors == 0 || q < processors) {
 				processors = q
-				throttled = throttles(filepath.Join(root, path, "cpu.stat"))
+				throttled = readThrottleCount(filepath.Join(root, path, "cpu.stat"))
 			}
 		}
 		if path == "/" {
@@ -80,7 +86,7 @@ func quota(root, own string) (processors float64, throttled uint64) {
 func parseQuota(text string) float64 {
 	var quota, period float64
 	if f := strings.Fields(text); len(f) == 2 {
-		quota, _ = strconv.ParseFloat(f[0], 64) // "max" is no number
+		quota, _ = strconv.ParseFloat(f[0], 64) // "max" yields 0
 		period, _ = strconv.ParseFloat(f[1], 64)
 	}
 	if period <= 0 {
@@ -89,7 +95,7 @@ func parseQuota(text string) float64 {
 	return quota / period
 }
 
-func throttles(file string) (n uint64) {
+func readThrottleCount(file string) (n uint64) {
 	text, _ := os.ReadFile(file)
 	for line := range strings.Lines(string(text)) {
 		if v, ok := strings.CutPrefix(strings.TrimSpace(line), "nr_throttled "); ok {
@@ -99,13 +105,14 @@ func throttles(file string) (n uint64) {
 	return n
 }
 
-// fileSystem names a file system to which a log should not be written.
-func fileSystem(dir string) string {
+// unsuitableFileSystem returns the name of dir's file system if it is unsuitable for the log, and
+// "" otherwise.
+func unsuitableFileSystem(dir string) string {
 	var s syscall.Statfs_t
 	if syscall.Statfs(dir, &s) != nil {
 		return ""
 	}
-	switch uint32(s.Type) { //nolint:gosec // numbers of 32 bits
+	switch uint32(s.Type) { //nolint:gosec // magic numbers have 32 bits
 	case 0x01021994:
 		return "tmpfs"
 	case 0x858458f6:

@@ -7,13 +7,13 @@ import (
 	"os"
 )
 
-func (*Host) system() {}
+func (*Host) readSystemInfo() {}
 
-// FilesMax returns how many files the process may have open, 0 if nobody knows.
+// MaxOpenFiles returns 0, because the limit on open files is unknown on this system.
 func FilesMax() uint64 { return 0 }
 
 func processLimit() uint64 { return math.MaxInt64 }
 
-func fileSystem(string) string { return "" }
+func unsuitableFileSystem(string) string { return "" }
 
 func syncData(f *os.File) error { return f.Sync() }

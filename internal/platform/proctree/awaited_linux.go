@@ -11,19 +11,24 @@ import (
 )
 
 // pollTime is how long a parent must poll without doing other work before it counts as waiting.
-const pollTime = 2 * time.Second
+const minPollDuration = 2 * time.Second
 
 // Ancestors observes the ancestors of the calling process. The zero value is ready to use.
 type Ancestors struct {
-	last map[int]sample // by process ID
+	last map[int]sample // keyed by PID
 }
 
 // sample is the state of an ancestor during one call of Awaited.
 type sample struct {
-	hidden       bool      // it slept, and the kernel did not reveal where
-	work         string    // counters that reads, writes, forks and memory growth change
-	sleeps       int       // how often its main thread has gone to sleep
-	pollingSince time.Time // since then it has woken up between all samples and done no work
+	// hidden is true if the process was asleep and its wait channel was unavailable.
+	hidden bool
+	// work holds counters that change on reads, writes, forks and memory growth.
+	work string
+	// sleeps is the number of voluntary context switches of the main thread.
+	sleeps int
+	// pollingSince is the start of the period in which the process woke up between every two
+	// samples but did no work.
+	pollingSince time.Time
 }
 
 // Awaited reports, for each of the given number of enclosing trees, innermost first, whether the
@@ -84,7 +89,8 @@ func (a *Ancestors) observe(p process, blockedIn string) (now, before sample) {
 	const minSleeps = 2 // between two samples
 	before = a.last[p.pid]
 	now = sample{
-		hidden: !p.running && strings.Trim(blockedIn, "0") == "", work: p.faults + p.read("io"), pollingSince: time.Now(),
+		hidden: !p.running && strings.Trim(blockedIn,
+			"0") == "", work: p.faults + p.read("io"), pollingSince: time.Now(),
 	}
 	_, count, _ := strings.Cut(p.read("status"), "\nvoluntary_ctxt_switches:")
 	count, _, _ = strings.Cut(count, "\n")
@@ -103,28 +109,31 @@ func (a *Ancestors) observe(p process, blockedIn string) (now, before sample) {
 func (a *Ancestors) waitsFor(parent, child process) bool {
 	blockedIn := parent.waitChannels()
 	now, before := a.observe(parent, blockedIn)
-	in := func(functions ...string) bool {
+	blockedInAny := func(functions ...string) bool {
 		return slices.ContainsFunc(functions, func(f string) bool { return strings.Contains(blockedIn, f) })
 	}
 	switch {
 	case parent.running:
 		return false
-	case now.hidden: // any kernel hides it for a moment when a process falls asleep or wakes up
+	// Every kernel briefly hides the wait channel when a process falls asleep or wakes up, so
+	// require two samples.
+	case now.hidden:
 		return before.hidden && !child.ignoresInterrupt()
-	case in("pipe_read", "pipe_wait", "poll", "select") && (captures(parent, child, 1) || captures(parent, child, 2)):
+	case blockedInAny("pipe_read", "pipe_wait", "poll", "select") &&
+		(capturesOutput(parent, child, 1) || capturesOutput(parent, child, 2)):
 		return true
-	case in("do_wait", "sigsuspend"):
-		return onlyObstacle(parent, child)
-	case in("ep_poll", "epoll"): // an event loop; a detached child has its own session
-		return child.session == parent.session && onlyObstacle(parent, child)
-	case in("nanosleep", "select") && time.Since(now.pollingSince) >= pollTime:
-		return child.session == parent.session && onlyObstacle(parent, child)
+	case blockedInAny("do_wait", "sigsuspend"):
+		return isOnlyBlocker(parent, child)
+	case blockedInAny("ep_poll", "epoll"): // an event loop; a detached child has its own session
+		return child.session == parent.session && isOnlyBlocker(parent, child)
+	case blockedInAny("nanosleep", "select") && time.Since(now.pollingSince) >= minPollDuration:
+		return child.session == parent.session && isOnlyBlocker(parent, child)
 	}
 	return false
 }
 
 // captures reports whether parent reads what child writes to a descriptor, as in $(child).
-func captures(parent, child process, descriptor int) bool {
+func capturesOutput(parent, child process, descriptor int) bool {
 	out := child.file(descriptor)
 	if out == parent.file(1) || out == parent.file(2) {
 		return false // inherited
@@ -135,12 +144,12 @@ func captures(parent, child process, descriptor int) bool {
 	return strings.HasPrefix(out, "pipe:") && slices.Contains(parent.files(), out)
 }
 
-// onlyObstacle reports whether a parent that waits for some child must be waiting for this one.
-// That is so if each other child is a later stage of the same pipeline, or is a background job
-// while this child is not.
-func onlyObstacle(parent, child process) bool {
+// isOnlyBlocker reports whether a parent that waits for some child must be waiting for this one.
+// That is the case if every other child is a later stage of the same pipeline, or is a background
+// job while this child is not.
+func isOnlyBlocker(parent, child process) bool {
 	foreground := !child.ignoresInterrupt()
-	others := slices.DeleteFunc(below(parent.pid), func(p process) bool {
+	others := slices.DeleteFunc(descendantsOf(parent.pid), func(p process) bool {
 		return p.parent != parent.pid || p.pid == child.pid || foreground && p.ignoresInterrupt()
 	})
 	for out := child.file(1); strings.HasPrefix(out, "pipe:"); {

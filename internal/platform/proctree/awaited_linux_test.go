@@ -8,18 +8,18 @@ import (
 )
 
 // TestIsCommand checks a guardian before and after it marks its command. The test runs in a child
-// process, because beGuardian changes the process permanently.
+// process, because becomeGuardian changes the process permanently.
 func TestIsCommand(t *testing.T) {
-	const asGuardian = "PROCTREE_GUARDIAN"
-	if os.Getenv(asGuardian) == "" {
+	const guardianEnv = "PROCTREE_GUARDIAN"
+	if os.Getenv(guardianEnv) == "" {
 		cmd := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^"+t.Name()+"$")
-		cmd.Env = append(os.Environ(), asGuardian+"=1")
+		cmd.Env = append(os.Environ(), guardianEnv+"=1")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
 		return
 	}
-	beGuardian()
+	becomeGuardian()
 	startGroupLeader := func() process {
 		cmd := exec.CommandContext(t.Context(), "sleep", "100")
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

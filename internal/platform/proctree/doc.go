@@ -1,10 +1,11 @@
-// Package proctree runs a command so that all that it started can be ended: also what runs in a session of its own, and also when the
-// program that runs the command is killed.
+// Package proctree runs a command so that the command and all its descendants can be terminated.
+// This includes descendants in other sessions, and it works even if the calling process is killed.
 //
-// Between that program and the command stands a guardian: the program, started again. It is the parent that the system gives to every
-// orphan below it (on Linux, a subreaper), so nothing that the command starts gets away from it. It is told until when the command may
-// run, and kills everything at that time, when it is told to, and when the connection to the program ends.
+// The calling process, or supervisor, re-executes its own binary as a guardian, which starts the
+// command. On Linux the guardian is a subreaper: it adopts every orphaned descendant, so none can
+// escape. The guardian kills the whole tree when its deadline passes, when the supervisor requests
+// it, or when the connection to the supervisor closes.
 //
-// Other systems have no such parents: there the guardian ends the process group of the command. Windows has no guardian: the command
-// alone is killed.
+// Other Unix systems have no subreapers, so there the guardian kills the command's process group.
+// On Windows there is no guardian, and only the command itself is killed.
 package proctree

@@ -6,43 +6,53 @@ import (
 	"time"
 )
 
-// Command is a program to run with the standard streams of this one.
+// Command describes a program to run. It inherits the standard streams of the calling process.
 type Command struct {
-	Path     string
-	Args     []string // with the name of the program as the first of them
-	Env      []string
-	Terminal *os.File // the standard input or output, if that is a terminal that the command is to have
+	Path string
+	Args []string // includes the program name as Args[0]
+	Env  []string
+	// Terminal is standard input or output, if that is a terminal on which the command should run
+	// in the foreground. Otherwise it is nil.
+	Terminal *os.File
 
 	// UntilLast declares that the caller waits for all descendants, not only for the command. See
 	// Ancestors.Awaited.
 	UntilLast bool
 
-	// Deadline is when everything is killed, unless Tree.KillIn changes it; zero: none. It holds even if this program is stopped
-	// before Start returns.
+	// Deadline is the time at which the tree is killed, unless Tree.KillIn changes it. The zero
+	// value means no deadline. It applies even if the calling process is suspended before Start
+	// returns.
 	Deadline time.Time
 }
 
-// What is a kind of Event.
+// EventKind identifies the type of an Event.
 type What string
 
-// The kinds of events.
+// The event kinds. Their values are sent over the connection to the guardian.
 const (
-	Stopped   What = "stopped"   // a signal stopped the command; it goes on later
-	Heard     What = "heard"     // the command's parent received a signal; see Tree.Relay
-	Broadcast What = "broadcast" // the process group that has the terminal received a signal
-	Forbidden What = "forbidden" // the system does not let a process be ended
-	Ended     What = "ended"     // the command has ended; what it started may still run, until the events end
+	// Stopped means that a signal suspended the command.
+	Stopped What = "stopped"
+	// ParentSignaled means that the command's parent received a signal. See Tree.Relay.
+	Heard What = "heard"
+	// GroupSignaled means that the terminal's foreground process group received a signal.
+	Broadcast What = "broadcast"
+	// KillDenied means that the guardian lacks permission to signal a process.
+	Forbidden What = "forbidden"
+	// Exited means that the command exited. Its descendants may run until the event channel is
+	// closed.
+	Ended What = "ended"
 )
 
-// Event is something that happened to a command.
+// Event reports a change in the state of a command.
 type Event struct {
 	What   What
-	Code   int            // of Ended, as a shell tells it
-	Signal syscall.Signal // of Heard and Broadcast
-	Left   int            // of Ended: how many processes still run
-	PID    int            // of one of them, or of the one that is Forbidden
-	Name   string         // of its program
+	Code   int            // Exited: exit code, as a shell reports it
+	Signal syscall.Signal // ParentSignaled and GroupSignaled: the signal
+	Left   int            // Exited: number of descendants still running
+	PID    int            // Exited: one such descendant; KillDenied: the process
+	Name   string         // name of the process PID
 }
 
-// signalled is what a shell adds to the number of the signal that ended a command.
-const signalled = 128
+// signalExitBase is added to a signal's number to form the exit code of a command that the signal
+// killed, as in a shell.
+const signalExitBase = 128

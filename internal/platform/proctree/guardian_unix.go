@@ -15,88 +15,107 @@ import (
 	"time"
 )
 
-// guardianName is the name by which the program is started to be a guardian.
+// guardianName is the value of os.Args[0] that makes the binary run as a guardian.
 const guardianName = "(guardian)"
 
 const (
-	guardianArgs = 5 // number of arguments before those of the command, including the name
+	guardianArgs = 5 // index in os.Args of the command's first argument
 	listenerArgs = 3
 	noTerminal   = -1
 	signalBuffer = 100
 )
 
-// A guardian never comes to main. Packages are made ready in the order of their paths, so most of what the program needs, and a guardian
-// does not, is left out.
+// init runs a guardian or a listener and exits without reaching main. Packages are initialized in
+// import path order, so this also skips most of the initialization that only the main program
+// needs.
 func init() { //nolint:gochecknoinits // see above
 	if len(os.Args) > guardianArgs && os.Args[0] == guardianName {
-		os.Exit(guard(os.Args[1:guardianArgs], os.Args[guardianArgs:])) //nolint:forbidigo // likewise
+		os.Exit(runGuardian(os.Args[1:guardianArgs], os.Args[guardianArgs:])) //nolint:forbidigo // see above
 	}
 	if len(os.Args) == listenerArgs && os.Args[0] == listenerName {
-		os.Exit(runListener(os.Args[1], os.Args[2])) //nolint:forbidigo // likewise
+		os.Exit(runListener(os.Args[1], os.Args[2])) //nolint:forbidigo // see above
 	}
 }
 
-// guardian is the parent of a command.
+// guardian is the state of the process that starts a command and supervises its descendants.
 type guardian struct {
-	program *os.File // the connection to it
-	alone   bool     // the program was killed
-	signals chan os.Signal
+	supervisor *os.File // connection to the supervisor
+	orphaned   bool     // the supervisor has exited
+	signals    chan os.Signal
 
-	command int  // its pid, and the number of its process group
-	inside  bool // the guardian is in that group too
-	running bool // the command has not been reaped
+	command int  // PID and process group ID of the command
+	inGroup bool // the guardian has joined that process group
+	running bool // the command has not been reaped yet
 
-	listener   int                 // pid of the listener, 0 if there is none
-	broadcasts chan syscall.Signal // signals that the listener reports
+	listener   int                 // PID of the listener; 0 if there is none
+	broadcasts chan syscall.Signal // signals reported by the listener
 
-	heard map[syscall.Signal]time.Time // when somebody sent a signal to the group, or to all processes
-	sent  map[syscall.Signal]time.Time // when the guardian sent one to its own group, and will hear it
-	due   chan syscall.Signal          // signals to be sent
+	// receivedAt records when another process last sent each signal to the group or to all
+	// processes.
+	receivedAt map[syscall.Signal]time.Time
+	// sentAt records when the guardian last sent each signal to the group, so that it can ignore
+	// the echo.
+	sentAt  map[syscall.Signal]time.Time
+	pending chan syscall.Signal // signals that are ready to be forwarded
 
-	end       *Event      // of the command, until it is told
-	settled   *time.Timer // when it is told though something still runs
-	stopping  bool        // everything was asked to end
-	killing   bool        // there is no way back
-	kill      *time.Timer // when everything is killed, for the first time or once more
-	pause     time.Duration
-	forbidden map[int]bool // the pids of which that was told
+	exitEvent   *Event      // the command's exit, until it is reported
+	exitTimer   *time.Timer // reports the exit even if descendants remain
+	stopping    bool        // the tree has been sent SIGTERM or SIGKILL
+	killing     bool        // the tree is being killed; never reset
+	killTimer   *time.Timer // fires at the deadline, then for each retry
+	killBackoff time.Duration
+	denied      map[int]bool // PIDs already reported as KillDenied
 }
 
 const (
-	settleTime = 100 * time.Millisecond // for what ends together with the command
-	otherTime  = 30 * time.Millisecond  // for a signal that is sent to all processes, one after another
-	echoTime   = 500 * time.Millisecond // within which a signal is the one that was sent before
-	maxPause   = time.Second            // between attempts to kill
+	// exitReportDelay lets descendants that exit together with the command finish before the exit
+	// is reported.
+	exitReportDelay = 100 * time.Millisecond
+	// forwardDelay lets a signal that is sent to every process in turn reach the guardian before it
+	// forwards the supervisor's copy.
+	forwardDelay = 30 * time.Millisecond
+	// duplicateWindow is the period within which a repeated signal counts as the same signal.
+	duplicateWindow = 500 * time.Millisecond
+	// maxKillBackoff is the longest interval between attempts to kill the tree.
+	maxKillBackoff = time.Second
 )
 
-// order is what the program wants done.
-type order struct {
-	what string
-	n    int64
+// request is a message from the supervisor to the guardian.
+type request struct {
+	op  string
+	arg int64
 }
 
-// guard runs a command to its end, and returns the exit code of the guardian, which means nothing.
-func guard(given, args []string) int {
-	connection, _ := strconv.Atoi(given[0]) // startGuardian wrote both
-	terminal, _ := strconv.Atoi(given[1])
-	syscall.CloseOnExec(connection)
+// runGuardian runs the command in args to completion. params holds the connection's descriptor, the
+// terminal's descriptor and the command's path. The result is the guardian's exit code, which the
+// supervisor ignores.
+func runGuardian(params, args []string) int {
+	connFD, _ := strconv.Atoi(params[0]) // startGuardian formatted both numbers
+	terminal, _ := strconv.Atoi(params[1])
+	syscall.CloseOnExec(connFD)
 	g := &guardian{
-		program: os.NewFile(uintptr(connection), "program"), signals: make(chan os.Signal, signalBuffer),
-		broadcasts: make(chan syscall.Signal, signalBuffer),
-		heard:      map[syscall.Signal]time.Time{}, sent: map[syscall.Signal]time.Time{}, due: make(chan syscall.Signal, 100),
-		settled: time.NewTimer(0), kill: time.NewTimer(0), pause: time.Millisecond, forbidden: map[int]bool{},
+		supervisor:  os.NewFile(uintptr(connFD), "supervisor"),
+		signals:     make(chan os.Signal, signalBuffer),
+		broadcasts:  make(chan syscall.Signal, signalBuffer),
+		receivedAt:  map[syscall.Signal]time.Time{},
+		sentAt:      map[syscall.Signal]time.Time{},
+		pending:     make(chan syscall.Signal, 100),
+		exitTimer:   time.NewTimer(0),
+		killTimer:   time.NewTimer(0),
+		killBackoff: time.Millisecond,
+		denied:      map[int]bool{},
 	}
-	g.settled.Stop()
-	g.kill.Stop()
-	beGuardian()
+	g.exitTimer.Stop()
+	g.killTimer.Stop()
+	becomeGuardian()
 	signal.Notify(g.signals, syscall.SIGCHLD)
 	notifyForwarded(g.signals)
-	var failed syscall.Errno
+	var errno syscall.Errno
 	var err error
-	if g.command, err = execute(given[2], args, terminal); err != nil && !errors.As(err, &failed) {
-		failed = syscall.EINVAL
+	if g.command, err = startCommand(params[2], args, terminal); err != nil && !errors.As(err, &errno) {
+		errno = syscall.EINVAL
 	}
-	fmt.Fprintf(g.program, startedLine, g.command, failed)
+	fmt.Fprintf(g.supervisor, startedFormat, g.command, errno)
 	if err != nil {
 		return 1
 	}
@@ -113,7 +132,8 @@ func guard(given, args []string) int {
 // ignored, as under nohup(1), stays ignored so that the command inherits that.
 func notifyForwarded(c chan<- os.Signal) {
 	for _, s := range []os.Signal{
-		syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH,
+		syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM,
+		syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH,
 	} {
 		if !signal.Ignored(s) {
 			signal.Notify(c, s)
@@ -121,14 +141,14 @@ func notifyForwarded(c chan<- os.Signal) {
 	}
 }
 
-// execute starts the command as the leader of a process group. A file that the system cannot execute and that is text is a script for
-// the shell, as execvp(3) has it.
-func execute(path string, args []string, terminal int) (int, error) {
+// startCommand starts the command as the leader of a new process group. Like execvp(3), it runs a
+// text file that the kernel cannot execute as a shell script.
+func startCommand(path string, args []string, terminal int) (int, error) {
 	attr := &syscall.ProcAttr{
 		Env: os.Environ(), Files: []uintptr{0, 1, 2},
 		Sys: &syscall.SysProcAttr{Setpgid: true, Foreground: terminal != noTerminal, Ctty: max(terminal, 0)},
 	}
-	dieWithParent(attr.Sys)
+	killOnParentExit(attr.Sys)
 	pid, err := syscall.ForkExec(path, args, attr)
 	if errors.Is(err, syscall.ENOEXEC) && isText(path) {
 		const shell = "/bin/sh"
@@ -137,223 +157,231 @@ func execute(path string, args []string, terminal int) (int, error) {
 	return pid, err
 }
 
-// isText reports whether a file begins as one without zero bytes does.
+// isText reports whether the first 512 bytes of a file contain no NUL byte.
 func isText(path string) bool {
 	f, err := os.Open(path)
 	if err != nil {
 		return false
 	}
 	defer func() { _ = f.Close() }()
-	begin := make([]byte, 512)
-	n, err := io.ReadFull(f, begin)
-	return (err == nil || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)) && !bytes.Contains(begin[:n], []byte{0})
+	head := make([]byte, 512)
+	n, err := io.ReadFull(f, head)
+	return (err == nil || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)) &&
+		!bytes.Contains(head[:n], []byte{0})
 }
 
-// run returns when nothing of the command runs any more, or what does is to be left alone.
+// run is the guardian's event loop. It returns when the whole tree has exited or the supervisor
+// detaches from it.
 func (g *guardian) run() {
-	orders := make(chan order)
-	go listen(g.program, orders)
+	requests := make(chan request)
+	go readRequests(g.supervisor, requests)
 	for {
 		select {
-		case o, ok := <-orders:
+		case req, ok := <-requests:
 			switch {
 			case !ok:
-				orders, g.alone = nil, true
+				requests, g.orphaned = nil, true
 				g.killAll()
-			case o.what == orderLeave:
+			case req.op == opLeave:
 				return
 			default:
-				g.obey(o)
+				g.handleRequest(req)
 			}
 		case s := <-g.signals:
 			if number, _ := s.(syscall.Signal); number != syscall.SIGCHLD {
-				g.hear(number, g.inside)
+				g.reportSignal(number, g.inGroup)
 			} else if g.reap() {
 				return
 			}
 		case s := <-g.broadcasts:
-			g.hear(s, true)
-		case s := <-g.due:
-			g.handOn(s)
-		case <-g.settled.C:
-			g.tellEnd(g.descendants())
-		case <-g.kill.C:
+			g.reportSignal(s, true)
+		case s := <-g.pending:
+			g.forward(s)
+		case <-g.exitTimer.C:
+			g.reportExit(g.descendants())
+		case <-g.killTimer.C:
 			g.killAll()
 		}
 	}
 }
 
-// listen reads orders until the program has closed the connection or was killed.
-func listen(program io.Reader, orders chan<- order) {
-	defer close(orders)
-	for said := bufio.NewReader(program); ; {
-		var o order
-		if _, err := fmt.Fscanf(said, orderLine, &o.what, &o.n); err != nil {
+// readRequests sends the supervisor's requests to a channel, and closes the channel when the
+// connection closes.
+func readRequests(supervisor io.Reader, requests chan<- request) {
+	defer close(requests)
+	for r := bufio.NewReader(supervisor); ; {
+		var req request
+		if _, err := fmt.Fscanf(r, requestFormat, &req.op, &req.arg); err != nil {
 			return
 		}
-		orders <- o
+		requests <- req
 	}
 }
 
-func (g *guardian) obey(o order) {
-	switch o.what {
-	case orderSignal:
-		time.AfterFunc(otherTime, func() { g.due <- syscall.Signal(o.n) })
-	case orderRelay:
-		delete(g.heard, syscall.Signal(o.n))
-		g.handOn(syscall.Signal(o.n))
-	case orderStop:
+func (g *guardian) handleRequest(req request) {
+	switch req.op {
+	case opSignal:
+		time.AfterFunc(forwardDelay, func() { g.pending <- syscall.Signal(req.arg) })
+	case opRelay:
+		delete(g.receivedAt, syscall.Signal(req.arg))
+		g.forward(syscall.Signal(req.arg))
+	case opStop:
 		g.stopping = true
 		g.signalAll(syscall.SIGTERM)
 		g.signalAll(syscall.SIGCONT)
 		if !g.running {
 			g.killAll()
 		}
-	case orderKill:
+	case opKill:
 		g.killAll()
-	case orderKillIn:
+	case opKillIn:
 		if !g.killing {
-			g.kill.Reset(time.Duration(o.n)*time.Millisecond - systemClock())
+			g.killTimer.Reset(time.Duration(req.arg)*time.Millisecond - systemClock())
 		}
 		if p, ok := readProcess(g.command); ok && g.running {
-			g.signal(p, 0) // so that it is known in time if the command cannot be killed
+			// Send the null signal to detect a lack of permission before the deadline.
+			g.signal(p, 0)
 		}
 	}
 }
 
-// handOn sends the command a signal that the program got, unless it was sent to the command as well.
-func (g *guardian) handOn(s syscall.Signal) {
-	if time.Since(g.heard[s]) < echoTime {
+// forward sends the command a signal that the supervisor received, unless the sender signaled the
+// command too.
+func (g *guardian) forward(s syscall.Signal) {
+	if time.Since(g.receivedAt[s]) < duplicateWindow {
 		return
 	}
 	if g.running {
 		g.signalGroup(s)
 	} else {
-		g.signalAll(s) // who is left may be anywhere
+		g.signalAll(s) // the remaining processes may be in any group
 	}
 }
 
-// signalAll signals everything once.
+// signalAll sends s to every process in the tree exactly once.
 func (g *guardian) signalAll(s syscall.Signal) {
-	together := g.signalGroup(s)
+	groupSignaled := g.signalGroup(s)
 	for _, p := range g.descendants() {
-		if !together || p.group != g.command {
+		if !groupSignaled || p.group != g.command {
 			g.signal(p, s)
 		}
 	}
 }
 
-// signalGroup signals the process group of the command, unless its number may have been given to others: when the command has been reaped
-// and the guardian is not in it.
+// signalGroup sends s to the command's process group and reports whether it did. It does nothing if
+// the group ID may have been reused, which is possible once the command is reaped, unless the
+// guardian is in the group.
 func (g *guardian) signalGroup(s syscall.Signal) bool {
-	if !g.inside && !g.running {
+	if !g.inGroup && !g.running {
 		return false
 	}
-	if g.inside || g.listener != 0 {
-		g.sent[s] = time.Now()
+	if g.inGroup || g.listener != 0 {
+		g.sentAt[s] = time.Now()
 	}
 	_ = syscall.Kill(-g.command, s)
 	return true
 }
 
-// signal signals one process, and tells once if that is forbidden.
+// signal sends s to one process. A permission error is reported once per process.
 func (g *guardian) signal(p process, s syscall.Signal) {
-	if !errors.Is(p.signal(s), syscall.EPERM) || g.forbidden[p.pid] {
+	if !errors.Is(p.signal(s), syscall.EPERM) || g.denied[p.pid] {
 		return
 	}
-	g.forbidden[p.pid] = true
-	if g.alone {
-		fmt.Fprintf(os.Stderr, "lockd: it was killed, and process %d (%s) of its command cannot be: another user runs it\n", p.pid, p.name)
+	g.denied[p.pid] = true
+	if g.orphaned {
+		fmt.Fprintf(os.Stderr, "lockd: supervisor was killed; cannot kill process %d (%s): it runs as another user\n",
+			p.pid, p.name)
 		return
 	}
-	g.tell(Event{What: Forbidden, PID: p.pid, Name: p.name})
+	g.sendEvent(Event{What: Forbidden, PID: p.pid, Name: p.name})
 }
 
-// killAll kills the process group at one blow, also what is being started in it, then everything else, and comes again until nothing is
-// left.
+// killAll kills the tree and schedules a retry with backoff. It first kills the process group with
+// a single call, which also covers processes that are being forked, and then the other descendants.
 func (g *guardian) killAll() {
 	g.stopping, g.killing = true, true
-	if g.inside || g.running {
+	if g.inGroup || g.running {
 		g.leaveGroup()
 		_ = syscall.Kill(-g.command, syscall.SIGKILL)
 	}
 	for _, p := range g.descendants() {
 		g.signal(p, syscall.SIGKILL)
 	}
-	g.kill.Reset(g.pause)
-	g.pause = min(2*g.pause, maxPause)
+	g.killTimer.Reset(g.killBackoff)
+	g.killBackoff = min(2*g.killBackoff, maxKillBackoff)
 }
 
 func (g *guardian) leaveGroup() {
-	if g.inside {
-		_ = syscall.Setpgid(0, 0) // anybody but the leader of a session may do that
-		g.inside = false
+	if g.inGroup {
+		_ = syscall.Setpgid(0, 0) // fails only for a session leader
+		g.inGroup = false
 	}
 }
 
-// hear reports a signal that the guardian did not send itself. If broadcast is true, the signal was
-// received by a member of the command's process group.
-func (g *guardian) hear(s syscall.Signal, broadcast bool) {
-	if broadcast && time.Since(g.sent[s]) < echoTime {
-		delete(g.sent, s)
+// reportSignal reports a signal that the guardian did not send itself. If broadcast is true, the
+// signal was received by a member of the command's process group.
+func (g *guardian) reportSignal(s syscall.Signal, broadcast bool) {
+	if broadcast && time.Since(g.sentAt[s]) < duplicateWindow {
+		delete(g.sentAt, s)
 		return
 	}
-	g.heard[s] = time.Now()
+	g.receivedAt[s] = time.Now()
 	if broadcast {
-		g.tell(Event{What: Broadcast, Signal: s})
+		g.sendEvent(Event{What: Broadcast, Signal: s})
 	} else {
-		g.tell(Event{What: Heard, Signal: s})
+		g.sendEvent(Event{What: Heard, Signal: s})
 	}
 }
 
-// reap takes note of what has ended or was stopped, and reports whether nothing is left to be done.
-func (g *guardian) reap() (over bool) {
+// reap handles children that have exited or stopped, and reports whether the guardian can exit.
+func (g *guardian) reap() (done bool) {
 	for {
 		var status syscall.WaitStatus
 		pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG|syscall.WUNTRACED, nil)
 		switch {
 		case errors.Is(err, syscall.EINTR):
-		case err != nil: // no child is left
-			return g.childless()
+		case err != nil: // no children remain
+			return g.handleNoChildren()
 		case pid == 0:
 			return false
 		case pid == g.listener && !status.Stopped():
 			g.listener = 0
 		case pid != g.command:
 		case status.Stopped():
-			g.tell(Event{What: Stopped})
+			g.sendEvent(Event{What: Stopped})
 		default:
-			g.commandEnded(status)
+			g.handleCommandExit(status)
 		}
 	}
 }
 
-func (g *guardian) commandEnded(status syscall.WaitStatus) {
+func (g *guardian) handleCommandExit(status syscall.WaitStatus) {
 	g.running = false
 	g.replaceListener()
-	g.end = &Event{What: Ended, Code: status.ExitStatus()}
+	g.exitEvent = &Event{What: Ended, Code: status.ExitStatus()}
 	if status.Signaled() {
-		g.end.Code = signalled + int(status.Signal())
+		g.exitEvent.Code = signalExitBase + int(status.Signal())
 	}
-	g.settled.Reset(settleTime)
+	g.exitTimer.Reset(exitReportDelay)
 	if g.stopping {
 		g.killAll()
 	}
 }
 
-// tellEnd tells that the command has ended, and what it has left running.
-func (g *guardian) tellEnd(left []process) {
-	if g.end == nil {
+// reportExit sends the pending Exited event, if any, with the processes that are still running.
+func (g *guardian) reportExit(remaining []process) {
+	if g.exitEvent == nil {
 		return
 	}
-	if len(left) > 0 {
-		g.end.Left, g.end.PID, g.end.Name = len(left), left[0].pid, left[0].name
+	if len(remaining) > 0 {
+		g.exitEvent.Left, g.exitEvent.PID, g.exitEvent.Name = len(remaining), remaining[0].pid, remaining[0].name
 	}
-	g.tell(*g.end)
-	g.end = nil
+	g.sendEvent(*g.exitEvent)
+	g.exitEvent = nil
 }
 
-// tell tells the program something, unless it was killed.
-func (g *guardian) tell(e Event) {
-	fmt.Fprintf(g.program, eventLine, e.What, e.Code, e.Signal, e.Left, e.PID, e.Name)
+// sendEvent sends an event to the supervisor. It ignores errors, because the supervisor may have
+// been killed.
+func (g *guardian) sendEvent(e Event) {
+	fmt.Fprintf(g.supervisor, eventFormat, e.What, e.Code, e.Signal, e.Left, e.PID, e.Name)
 }

@@ -11,21 +11,20 @@ import (
 	"syscall"
 )
 
-// listenerName is the name under which the program is started as a listener.
+// listenerName is the value of os.Args[0] that makes the binary run as a listener.
 //
-// A listener is a member of the process group of a command that has the terminal, and reports the
-// signals that the group receives, such as Ctrl-C. The guardian cannot do that itself while the
-// command runs: as a member, it could not distinguish them from signals sent to the command's
-// parent.
+// A listener joins the process group of a command that runs on a terminal, and reports the signals
+// that the group receives, such as Ctrl-C. The guardian cannot do that itself while the command
+// runs: as a member, it could not distinguish them from signals sent to the command's parent.
 const listenerName = "(listener)"
 
 // runListener joins a process group and writes one byte per signal to the guardian. It returns the
 // listener's exit code when the guardian closes the connection.
-func runListener(connection, group string) int {
-	fd, _ := strconv.Atoi(connection) // startListener formatted both numbers
+func runListener(connFD, group string) int {
+	fd, _ := strconv.Atoi(connFD) // startListener formatted both numbers
 	pgid, _ := strconv.Atoi(group)
 	guardian := os.NewFile(uintptr(fd), "guardian")
-	nameProcess("lock-listener")
+	setProcessName("lock-listener")
 	signals := make(chan os.Signal, signalBuffer)
 	notifyForwarded(signals)
 	signal.Ignore(syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
@@ -45,27 +44,27 @@ func runListener(connection, group string) int {
 // startListener starts a listener for the command's process group. If that fails, the terminal's
 // signals still reach the command, but they are not reported.
 func (g *guardian) startListener() {
-	program, err := thisProgram()
+	binary, err := executablePath()
 	if err != nil {
 		return
 	}
-	ours, theirs, err := connection()
+	local, remote, err := socketPair()
 	if err != nil {
 		return
 	}
 	attr := &syscall.ProcAttr{Env: os.Environ(), Sys: &syscall.SysProcAttr{}}
-	dieWithParent(attr.Sys)
-	args := []string{listenerName, strconv.Itoa(theirs), strconv.Itoa(g.command)}
-	g.listener, err = syscall.ForkExec(program, args, attr)
-	_ = syscall.Close(theirs)
+	killOnParentExit(attr.Sys)
+	args := []string{listenerName, strconv.Itoa(remote), strconv.Itoa(g.command)}
+	g.listener, err = syscall.ForkExec(binary, args, attr)
+	_ = syscall.Close(remote)
 	if err != nil {
-		_ = ours.Close()
+		_ = local.Close()
 		return
 	}
 	go func() {
-		defer func() { _ = ours.Close() }()
+		defer func() { _ = local.Close() }()
 		for number := make([]byte, 1); ; {
-			if _, err := ours.Read(number); err != nil {
+			if _, err := local.Read(number); err != nil {
 				return
 			}
 			g.broadcasts <- syscall.Signal(number[0])
@@ -73,14 +72,14 @@ func (g *guardian) startListener() {
 	}()
 }
 
-// replaceListener ends the listener after the command has exited, so that it does not count as a
-// leftover process. The guardian takes its place in the process group.
+// replaceListener kills the listener after the command has exited, so that it does not count as a
+// leftover process. The guardian joins the process group instead.
 func (g *guardian) replaceListener() {
 	if g.listener == 0 {
 		return
 	}
 	signal.Ignore(syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
-	g.inside = !g.killing && syscall.Setpgid(0, g.command) == nil
+	g.inGroup = !g.killing && syscall.Setpgid(0, g.command) == nil
 	_ = syscall.Kill(g.listener, syscall.SIGKILL)
 	for {
 		if _, err := syscall.Wait4(g.listener, nil, 0, nil); !errors.Is(err, syscall.EINTR) {

@@ -10,98 +10,103 @@ import (
 	"time"
 )
 
-// Running is a process that this program has not started, with what belongs to it: what runs below it, and on Linux also what has lost its
-// parents, if it was started with a certain variable in its environment. There is no guardian: nothing is ended when this program is killed.
+// Running is an existing process that the caller did not start, together with its descendants. On
+// Linux it also includes orphans that have a given environment variable. There is no guardian, so
+// the processes keep running if the caller is killed.
 type Running struct {
-	Events <-chan Event // Ended when the process has, closed when nothing that belongs to it runs any more
+	// Events receives an Exited event when the process exits, and is closed when all its
+	// descendants have exited too.
+	Events <-chan Event
 
-	pid      atomic.Int64 // 0 when it has ended: its number may be given to another
-	variable string
-	kill     *time.Timer
+	pid       atomic.Int64 // 0 after exit, because the PID may be reused
+	variable  string
+	killTimer *time.Timer
 }
 
-// lookTime is how often it is looked whether somebody is left: nobody tells of the end of what others have started.
-const lookTime = 200 * time.Millisecond
+// pollInterval is how often Watch checks for remaining processes. Polling is necessary because the
+// kernel only reports the exit of a child.
+const pollInterval = 200 * time.Millisecond
 
-// Watch returns the process that has a pid. The variable is NAME=value; the caller tells when the process has ended.
-func Watch(pid int, variable string, ended <-chan struct{}) *Running {
+// Watch tracks the process pid and its descendants. variable, in the form NAME=value, identifies
+// orphaned descendants. The caller must close exited when the process exits.
+func Watch(pid int, variable string, exited <-chan struct{}) *Running {
 	events := make(chan Event)
 	r := &Running{Events: events, variable: variable}
 	r.pid.Store(int64(pid))
-	r.kill = time.AfterFunc(time.Hour, r.Kill)
-	r.kill.Stop()
+	r.killTimer = time.AfterFunc(time.Hour, r.Kill)
+	r.killTimer.Stop()
 	go func() {
 		defer close(events)
-		defer r.kill.Stop()
-		<-ended
+		defer r.killTimer.Stop()
+		<-exited
 		r.pid.Store(0)
-		left := r.all()
-		e := Event{What: Ended, Left: len(left)}
-		if len(left) > 0 {
-			e.PID, e.Name = left[0].pid, left[0].name
+		remaining := r.processes()
+		e := Event{What: Ended, Left: len(remaining)}
+		if len(remaining) > 0 {
+			e.PID, e.Name = remaining[0].pid, remaining[0].name
 		}
 		events <- e
-		for ; len(left) > 0; left = r.all() {
-			time.Sleep(lookTime)
+		for ; len(remaining) > 0; remaining = r.processes() {
+			time.Sleep(pollInterval)
 		}
 	}()
 	return r
 }
 
-// all returns what runs, but not this program.
-func (r *Running) all() []process {
-	found := withVariable(r.variable)
+// processes returns the tracked processes that are running, excluding the calling process.
+func (r *Running) processes() []process {
+	found := findByEnv(r.variable)
 	if pid := int(r.pid.Load()); pid != 0 {
 		if p, ok := readProcess(pid); ok {
 			found = append(found, p)
 		}
-		found = append(found, below(pid)...)
+		found = append(found, descendantsOf(pid)...)
 	}
 	seen := map[int]bool{os.Getpid(): true}
 	return slices.DeleteFunc(found, func(p process) bool {
-		again := seen[p.pid]
+		duplicate := seen[p.pid]
 		seen[p.pid] = true
-		return again
+		return duplicate
 	})
 }
 
-// Signal signals the process, or when it has ended all that is left of it.
+// Signal sends s to the process or, if it has exited, to all its remaining descendants.
 func (r *Running) Signal(s syscall.Signal) {
 	pid := int(r.pid.Load())
-	for _, p := range r.all() {
+	for _, p := range r.processes() {
 		if pid == 0 || p.pid == pid {
-			_ = p.signal(s) // it may have ended
+			_ = p.signal(s) // it may have exited
 		}
 	}
 }
 
-// Stop asks everything to end, also what is stopped.
+// Stop sends SIGTERM to all processes, and resumes those that are suspended.
 func (r *Running) Stop() {
-	for _, p := range r.all() {
+	for _, p := range r.processes() {
 		_ = p.signal(syscall.SIGTERM)
 		_ = p.signal(syscall.SIGCONT)
 	}
 }
 
-// Kill ends everything. All of it is stopped first, so that nothing new is started meanwhile.
+// Kill kills all processes. It suspends them first, so that they cannot start new ones.
 func (r *Running) Kill() {
 	stopped := map[int]bool{}
-	for news := true; news; {
-		news = false
-		for _, p := range r.all() {
+	for foundNew := true; foundNew; {
+		foundNew = false
+		for _, p := range r.processes() {
 			if !stopped[p.pid] {
-				stopped[p.pid], news = true, true
+				stopped[p.pid], foundNew = true, true
 				_ = p.signal(syscall.SIGSTOP)
 			}
 		}
 	}
-	for _, p := range r.all() {
+	for _, p := range r.processes() {
 		_ = p.signal(syscall.SIGKILL)
 	}
 }
 
-// KillIn ends everything after a time, unless it is called again before that.
-func (r *Running) KillIn(d time.Duration) { r.kill.Reset(d) }
+// KillIn calls Kill after d. It replaces the deadline of any earlier call.
+func (r *Running) KillIn(d time.Duration) { r.killTimer.Reset(d) }
 
-// Leave lets everything go on: KillIn is forgotten, and no more events are to be read.
-func (r *Running) Leave() { r.kill.Stop() }
+// Leave cancels KillIn and lets the processes keep running. The caller must stop reading Events.
+func (r *Running) Leave() { r.killTimer.Stop() }

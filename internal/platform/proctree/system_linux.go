@@ -10,66 +10,70 @@ import (
 	"unsafe"
 )
 
-// thisProgram returns a path of the running program, also when its file was replaced since it was started.
-func thisProgram() (string, error) { return "/proc/self/exe", nil }
+// executablePath returns a path to the running binary. It works even if the file has been replaced.
+func executablePath() (string, error) { return "/proc/self/exe", nil }
 
-// adoptOrphans makes the system give this process the children of its descendants that have ended, see prctl(2).
+// adoptOrphans makes this process a subreaper, which becomes the parent of its orphaned
+// descendants. See prctl(2).
 func adoptOrphans() {
 	const setChildSubreaper = 36
 	_, _, _ = syscall.RawSyscall(syscall.SYS_PRCTL, setChildSubreaper, 1, 0)
 }
 
-// guardianProcessName differs from the program's name, so that killall(1) and pkill(1) do not kill
-// both at once.
+// guardianProcessName differs from the supervisor's name, so that killall(1) and pkill(1) do not
+// kill both processes.
 const guardianProcessName = "lock-guardian"
 
-// nameProcess sets the name that ps(1) shows for this process.
-func nameProcess(name string) { _ = os.WriteFile("/proc/self/comm", []byte(name), 0) }
+// setProcessName sets the name that ps(1) shows for this process.
+func setProcessName(name string) { _ = os.WriteFile("/proc/self/comm", []byte(name), 0) }
 
-// beGuardian makes this process the parent of all orphans below it.
-func beGuardian() {
+// becomeGuardian makes this process a subreaper and identifies it as a guardian in /proc.
+func becomeGuardian() {
 	adoptOrphans()
-	nameProcess(guardianProcessName)
+	setProcessName(guardianProcessName)
 	markProcess(os.Getpid())
-	// The first FindProcess probes the kernel with a child that shares this process's memory and runs its signal handlers. That must be
-	// over before the guardian joins the command's process group: there both would catch one Ctrl-C, and it would count as two.
+	// The first call to FindProcess probes the kernel with a child that shares this process's
+	// memory and signal handlers. Do that before the guardian joins the command's process group,
+	// where both processes would catch a Ctrl-C and count it twice.
 	if self, err := os.FindProcess(os.Getpid()); err == nil {
 		_ = self.Release()
 	}
 }
 
-// dieWithParent makes the kernel kill a child when the thread that started it ends: for a guardian, the one that lives as long as it does.
-func dieWithParent(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGKILL }
+// killOnParentExit makes the kernel kill a child when the thread that started it exits. In a
+// guardian, that thread lasts as long as the process.
+func killOnParentExit(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGKILL }
 
-// wakeWithoutParent makes the kernel continue a child that is stopped when its parent dies.
-func wakeWithoutParent(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGCONT }
+// resumeOnParentExit makes the kernel resume a suspended child when its parent exits.
+func resumeOnParentExit(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGCONT }
 
-// process is one that runs.
+// process is a snapshot of a live process.
 type process struct {
 	pid, parent, group, session int
-	name, started               string
-	running                     bool   // it is runnable or in uninterruptible sleep
-	faults                      string // its page fault count, which every fork changes
+	name, startTime             string
+	running                     bool   // runnable or in uninterruptible sleep
+	faults                      string // page fault count, which changes on every fork
 	ignored                     uint64 // bit n-1 is set if signal n is ignored
 }
 
-// readProcess reads what the kernel tells of a process, see proc_pid_stat(5).
+// readProcess parses /proc/PID/stat; see proc_pid_stat(5). It returns false for a missing or zombie
+// process.
 func readProcess(pid int) (p process, ok bool) {
 	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		return p, false
 	}
-	_, named, _ := strings.Cut(string(stat), "(")
-	end := strings.LastIndexByte(named, ')') // a name may hold one too
+	_, rest, _ := strings.Cut(string(stat), "(")
+	end := strings.LastIndexByte(rest, ')') // the name may contain parentheses
 	if end < 0 {
 		return p, false
 	}
-	const parent, group, session, faults, started, ignored = 1, 2, 3, 7, 19, 30
-	fields := strings.Fields(named[end+1:])
+	const parent, group, session, faults, startTime, ignored = 1, 2, 3, 7, 19, 30
+	fields := strings.Fields(rest[end+1:])
 	if len(fields) <= ignored || fields[0] == "Z" {
 		return p, false
 	}
-	p = process{pid: pid, name: named[:end], started: fields[started], faults: fields[faults]}
+	p = process{pid: pid, name: rest[:end], startTime: fields[startTime], faults: fields[faults]}
 	p.running = fields[0] == "R" || fields[0] == "D"
 	p.parent, _ = strconv.Atoi(fields[parent])
 	p.group, _ = strconv.Atoi(fields[group])
@@ -78,18 +82,18 @@ func readProcess(pid int) (p process, ok bool) {
 	return p, true
 }
 
-// descendants returns what runs below this process, parents before their children.
-func descendants() []process { return below(os.Getpid()) }
+// descendants returns the descendants of this process, parents before children.
+func descendants() []process { return descendantsOf(os.Getpid()) }
 
-// below returns what runs below a process, parents before their children.
-func below(pid int) []process {
-	names, err := os.ReadDir("/proc")
+// descendantsOf returns the descendants of a process, parents before children.
+func descendantsOf(pid int) []process {
+	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil
 	}
 	children := map[int][]process{}
-	for _, name := range names {
-		pid, err := strconv.Atoi(name.Name())
+	for _, entry := range entries {
+		pid, err := strconv.Atoi(entry.Name())
 		if err != nil {
 			continue
 		}
@@ -104,19 +108,20 @@ func below(pid int) []process {
 	return found
 }
 
-// withVariable returns the processes of this user that were started with a variable, NAME=value, in their environment.
-func withVariable(variable string) []process {
-	names, err := os.ReadDir("/proc")
+// findByEnv returns the current user's processes whose initial environment contains variable, in
+// the form NAME=value.
+func findByEnv(variable string) []process {
+	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil
 	}
 	var found []process
-	for _, name := range names {
-		pid, err := strconv.Atoi(name.Name())
+	for _, entry := range entries {
+		pid, err := strconv.Atoi(entry.Name())
 		if err != nil {
 			continue
 		}
-		environment, err := os.ReadFile("/proc/" + name.Name() + "/environ")
+		environment, err := os.ReadFile("/proc/" + entry.Name() + "/environ")
 		if err != nil || !strings.Contains("\x00"+string(environment), "\x00"+variable+"\x00") {
 			continue
 		}
@@ -127,14 +132,14 @@ func withVariable(variable string) []process {
 	return found
 }
 
-// signal signals the process, and none that got its number since.
+// signal sends s to the process. It does nothing if the PID has been reused.
 func (p process) signal(s syscall.Signal) error {
 	handle, err := os.FindProcess(p.pid)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = handle.Release() }()
-	if now, ok := readProcess(p.pid); !ok || now.started != p.started {
+	if current, ok := readProcess(p.pid); !ok || current.startTime != p.startTime {
 		return nil
 	}
 	return handle.Signal(s)
@@ -142,17 +147,18 @@ func (p process) signal(s syscall.Signal) error {
 
 func (g *guardian) descendants() []process { return descendants() }
 
-// childless is called when the guardian has no children, and so nobody has: orphans would be its children.
-func (g *guardian) childless() (over bool) {
-	g.tellEnd(nil)
+// handleNoChildren reports the command's exit and returns true. A subreaper without children has no
+// descendants either.
+func (g *guardian) handleNoChildren() (done bool) {
+	g.reportExit(nil)
 	return true
 }
 
-// endOrphans kills everything below this process, and returns when it has ended.
-func endOrphans(int) {
-	for pause := time.Millisecond; ; pause = min(2*pause, maxPause) {
+// killOrphans kills all descendants of this process and waits for them to exit.
+func killOrphans(int) {
+	for backoff := time.Millisecond; ; backoff = min(2*backoff, maxKillBackoff) {
 		for _, p := range descendants() {
-			_ = p.signal(syscall.SIGKILL) // what is forbidden is waited for
+			_ = p.signal(syscall.SIGKILL) // without permission, just wait for it
 		}
 		for {
 			pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil)
@@ -163,11 +169,12 @@ func endOrphans(int) {
 				break
 			}
 		}
-		time.Sleep(pause)
+		time.Sleep(backoff)
 	}
 }
 
-// systemClock reads a clock that the program shares with its guardian, so that a deadline does not move when the guardian reads it late.
+// systemClock reads a monotonic clock that the supervisor and the guardian share, so that a
+// deadline stays the same even if the guardian receives it late.
 func systemClock() time.Duration {
 	const clockMonotonic = 1
 	var now syscall.Timespec

@@ -8,17 +8,18 @@ import (
 	"time"
 )
 
-func thisProgram() (string, error) { return os.Executable() }
+func executablePath() (string, error) { return os.Executable() }
 
-// Orphans go to the first process of the system here, and nobody hears of the end of its parent.
-func adoptOrphans()                          {}
-func nameProcess(string)                     {}
-func markProcess(int)                        {}
-func beGuardian()                            {}
-func dieWithParent(*syscall.SysProcAttr)     {}
-func wakeWithoutParent(*syscall.SysProcAttr) {}
+// The following functions do nothing, because this system has no subreapers, parent-death signals
+// or /proc.
+func adoptOrphans()                           {}
+func setProcessName(string)                   {}
+func markProcess(int)                         {}
+func becomeGuardian()                         {}
+func killOnParentExit(*syscall.SysProcAttr)   {}
+func resumeOnParentExit(*syscall.SysProcAttr) {}
 
-// process is the command, or with a negative number its process group.
+// process is the command or, if pid is negative, its process group.
 type process struct {
 	pid, group int
 	name       string
@@ -28,7 +29,8 @@ func readProcess(pid int) (process, bool) { return process{pid: pid, group: pid}
 
 func (p process) signal(s syscall.Signal) error { return syscall.Kill(p.pid, s) }
 
-// descendants returns the command, and after its end its process group if somebody is left there.
+// descendants returns the command while it runs, and afterward its process group if that is not
+// empty.
 func (g *guardian) descendants() []process {
 	if g.running {
 		return []process{{pid: g.command, group: g.command}}
@@ -40,19 +42,21 @@ func (g *guardian) descendants() []process {
 	return []process{{pid: -g.command, group: g.command}}
 }
 
-// childless is called when the command has ended. What it left in its group is not waited for.
-func (g *guardian) childless() (over bool) {
-	left := g.descendants()
-	g.tellEnd(left)
-	return g.killing || len(left) == 0
+// handleNoChildren reports the command's exit and returns whether the guardian can exit. It does
+// not wait for the remaining members of the process group.
+func (g *guardian) handleNoChildren() (done bool) {
+	remaining := g.descendants()
+	g.reportExit(remaining)
+	return g.killing || len(remaining) == 0
 }
 
-// endOrphans kills the process group of a command without a guardian.
-func endOrphans(group int) { _ = syscall.Kill(-group, syscall.SIGKILL) }
+// killOrphans kills the process group of a command whose guardian has died.
+func killOrphans(group int) { _ = syscall.Kill(-group, syscall.SIGKILL) }
 
-// What is not a child is not known here.
-func below(int) []process           { return nil }
-func withVariable(string) []process { return nil }
+// descendantsOf and findByEnv return nil, because processes cannot be listed on this system.
+func descendantsOf(int) []process { return nil }
+func findByEnv(string) []process  { return nil }
 
-// systemClock stands still: package syscall has no monotonic clock here. A deadline then counts from when the guardian reads it.
+// systemClock always returns 0, because package syscall has no monotonic clock on this system. A
+// deadline is therefore relative to the time at which the guardian receives it.
 func systemClock() time.Duration { return 0 }

@@ -8,25 +8,26 @@ import (
 	"time"
 )
 
-// Tree is a running command. What it started is not known here.
+// Tree is a running command. Its descendants are not tracked on this system.
 type Tree struct {
-	Events <-chan Event // closed when the command has ended
+	Events <-chan Event // closed when the command exits
 	PID    int
 
-	process *os.Process
-	kill    *time.Timer
+	process   *os.Process
+	killTimer *time.Timer
 }
 
-// Start starts a command. The error of one that cannot be executed is a syscall.Errno.
+// Start starts a command. If the command cannot be executed, the error wraps a syscall.Errno.
 func Start(c Command) (*Tree, error) {
-	process, err := os.StartProcess(c.Path, c.Args, &os.ProcAttr{Env: c.Env, Files: []*os.File{os.Stdin, os.Stdout, os.Stderr}})
+	process, err := os.StartProcess(c.Path, c.Args,
+		&os.ProcAttr{Env: c.Env, Files: []*os.File{os.Stdin, os.Stdout, os.Stderr}})
 	if err != nil {
 		return nil, err
 	}
 	events := make(chan Event)
 	t := &Tree{Events: events, PID: process.Pid, process: process}
-	t.kill = time.AfterFunc(time.Hour, t.Kill)
-	t.kill.Stop()
+	t.killTimer = time.AfterFunc(time.Hour, t.Kill)
+	t.killTimer.Stop()
 	if !c.Deadline.IsZero() {
 		t.KillIn(time.Until(c.Deadline))
 	}
@@ -36,26 +37,26 @@ func Start(c Command) (*Tree, error) {
 		if state, err := process.Wait(); err == nil {
 			e.Code = state.ExitCode()
 		}
-		t.kill.Stop()
+		t.killTimer.Stop()
 		events <- e
 	}()
 	return t, nil
 }
 
-// Signal does nothing: a console sends its interrupts to the command itself.
+// Signal does nothing, because the console sends interrupts directly to the command.
 func (t *Tree) Signal(syscall.Signal) {}
 
-// Relay does nothing: there are no Heard events on this system.
+// Relay does nothing, because there are no ParentSignaled events on this system.
 func (t *Tree) Relay(syscall.Signal) {}
 
-// Stop kills the command: there is no gentler way.
+// Stop kills the command, because this system has no graceful termination signal.
 func (t *Tree) Stop() { t.Kill() }
 
-// Kill ends the command.
+// Kill kills the command.
 func (t *Tree) Kill() { _ = t.process.Kill() }
 
-// KillIn ends the command after a time, unless it is called again before that.
-func (t *Tree) KillIn(d time.Duration) { t.kill.Reset(d) }
+// KillIn calls Kill after d. It replaces the deadline of any earlier call.
+func (t *Tree) KillIn(d time.Duration) { t.killTimer.Reset(d) }
 
 // Leave does nothing.
 func (t *Tree) Leave() {}

@@ -23,14 +23,15 @@ import (
 	"github.com/lockd/lockd/internal/platform/proctree"
 )
 
-const patience = 30 * time.Second
+const testTimeout = 30 * time.Second
 
-// asProgram, in the environment, makes the test binary a program that runs a shell script as a tree, tells its events and ends as it does.
-// TERM makes it kill the tree.
-const asProgram = "PROCTREE_SCRIPT"
+// scriptEnv names an environment variable that turns the test binary into a supervisor. The
+// supervisor runs the variable's value as a shell script, prints the events and exits with the
+// script's code. SIGTERM makes it kill the tree.
+const scriptEnv = "PROCTREE_SCRIPT"
 
 func TestMain(m *testing.M) {
-	text := os.Getenv(asProgram)
+	text := os.Getenv(scriptEnv)
 	if text == "" {
 		os.Exit(m.Run())
 	}
@@ -54,266 +55,284 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// pipe is a named pipe. The lines end when no process has it open any more.
-func pipe(t *testing.T) (name string, lines <-chan string) {
+// newPipe creates a named pipe and returns its lines. The channel is closed when the last writer
+// closes the pipe.
+func newPipe(t *testing.T) (name string, lines <-chan string) {
 	t.Helper()
 	name = filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(name, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	said := make(chan string, 100)
+	ch := make(chan string, 100)
 	go func() {
-		defer close(said)
-		f, err := os.Open(name) // waits for a writer
+		defer close(ch)
+		f, err := os.Open(name) // blocks until there is a writer
 		if err != nil {
 			return
 		}
 		defer func() { _ = f.Close() }()
 		for s := bufio.NewScanner(f); s.Scan(); {
-			said <- s.Text()
+			ch <- s.Text()
 		}
 	}()
-	return name, said
+	return name, ch
 }
 
-// opened is the first line of a script that tells the test something on descriptor 3, which all that it starts inherit.
-const opened = `exec 3>"$PIPE"; `
+// openPipe is a script prefix that opens the pipe as descriptor 3. All descendants inherit it.
+const openPipe = `exec 3>"$PIPE"; `
 
-// run runs a shell script.
-func run(t *testing.T, script string) (*proctree.Tree, <-chan string) {
+// startScript starts a shell script as a tree and returns the lines that it writes to descriptor 3.
+func startScript(t *testing.T, script string) (*proctree.Tree, <-chan string) {
 	t.Helper()
-	name, lines := pipe(t)
-	tree, err := proctree.Start(proctree.Command{Path: "/bin/sh", Args: []string{"sh", "-c", opened + script}, Env: append(os.Environ(), "PIPE="+name)})
+	name, lines := newPipe(t)
+	tree, err := proctree.Start(proctree.Command{
+		Path: "/bin/sh",
+		Args: []string{"sh", "-c", openPipe + script},
+		Env:  append(os.Environ(), "PIPE="+name),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return tree, lines
 }
 
-func next[T any](t *testing.T, from <-chan T) (got T) {
+func receive[T any](t *testing.T, ch <-chan T) (got T) {
 	t.Helper()
 	select {
-	case got = <-from:
-	case <-time.After(patience):
-		t.Fatal("nothing comes")
+	case got = <-ch:
+	case <-time.After(testTimeout):
+		t.Fatal("timed out waiting to receive from the channel")
 	}
 	return got
 }
 
-// gone waits until no process of a script lives.
-func gone(t *testing.T, lines <-chan string) {
+// waitForExit waits until every process of a script has exited and thereby closed the pipe.
+func waitForExit(t *testing.T, lines <-chan string) {
 	t.Helper()
-	var said []string
-	limit := time.After(patience)
+	var output []string
+	timeout := time.After(testTimeout)
 	for {
 		select {
 		case line, ok := <-lines:
 			if !ok {
 				return
 			}
-			said = append(said, line)
-		case <-limit:
-			t.Fatalf("something still lives, and says %q", said)
+			output = append(output, line)
+		case <-timeout:
+			t.Fatalf("timed out waiting for the processes to exit; output: %q", output)
 		}
 	}
 }
 
-// long is a loop that outlasts every test, but not the day on which one fails.
-const long = `i=0; while [ $((i+=1)) -lt 2000 ]; do sleep 0.05; done`
+// longLoop outlasts every test, but is bounded so that a failed test does not leak a process.
+const longLoop = `i=0; while [ $((i+=1)) -lt 2000 ]; do sleep 0.05; done`
 
-// stubborn ignores all that can be ignored, says "ready" and goes on.
-const stubborn = `trap "" TERM HUP INT; echo ready >&3; ` + long
+// ignoreSignals is a script that ignores termination signals, prints "ready" and keeps running.
+const ignoreSignals = `trap "" TERM HUP INT; echo ready >&3; ` + longLoop
 
-// shapes are ways in which a command may get away from those who look for its process group only. Each says "ready" once.
-var shapes = map[string]string{
-	"alone":                          stubborn,
-	"in the background":              `sh -c '` + stubborn + `' & sleep 100`,
-	"in a session of its own":        `setsid sh -c '` + stubborn + `' & sleep 100`,
-	"an orphan":                      `(setsid sh -c '` + stubborn + `' &) ; sleep 100`,
-	"stopped":                        `sh -c 'echo ready >&3; kill -STOP $$' & sleep 100`,
-	"its whole group stopped":        `echo ready >&3; kill -STOP 0`,
-	"its whole group stopped late":   `echo ready >&3; sleep 0.2; kill -STOP 0`,
-	"always starting another":        `setsid sh -c 'echo ready >&3; i=0; while [ $((i+=1)) -lt 2000 ]; do (sleep 10 &); done' & sleep 100`,
-	"after the end of the first one": `setsid sh -c '` + stubborn + `' &`,
+// escapeScripts are commands that could survive a signal to their process group. Each prints
+// "ready" once.
+var escapeScripts = map[string]string{
+	"alone":               ignoreSignals,
+	"background job":      `sh -c '` + ignoreSignals + `' & sleep 100`,
+	"new session":         `setsid sh -c '` + ignoreSignals + `' & sleep 100`,
+	"an orphan":           `(setsid sh -c '` + ignoreSignals + `' &) ; sleep 100`,
+	"stopped":             `sh -c 'echo ready >&3; kill -STOP $$' & sleep 100`,
+	"group stopped":       `echo ready >&3; kill -STOP 0`,
+	"group stopped later": `echo ready >&3; sleep 0.2; kill -STOP 0`,
+	"forking continuously": `setsid sh -c 'echo ready >&3; ` +
+		`i=0; while [ $((i+=1)) -lt 2000 ]; do (sleep 10 &); done' & sleep 100`,
+	"outlives the command": `setsid sh -c '` + ignoreSignals + `' &`,
 }
 
-// TestKill ends everything, whatever it made of itself.
+// TestKill checks that Kill terminates every descendant.
 func TestKill(t *testing.T) {
-	for shape, script := range shapes {
-		t.Run(shape, func(t *testing.T) {
-			tree, lines := run(t, script)
-			next(t, lines)
+	for scenario, script := range escapeScripts {
+		t.Run(scenario, func(t *testing.T) {
+			tree, lines := startScript(t, script)
+			receive(t, lines)
 			tree.Kill()
-			gone(t, lines)
-			for range tree.Events { // up to the end
+			waitForExit(t, lines)
+			for range tree.Events { // drain the events
 			}
 		})
 	}
 }
 
-// TestProgramKilled: nothing goes on when the program that ran the command is killed.
-func TestProgramKilled(t *testing.T) {
-	for shape, script := range shapes {
-		if shape == "after the end of the first one" {
-			continue // the program ends then
+// TestSupervisorKilled checks that the tree is killed when its supervisor is.
+func TestSupervisorKilled(t *testing.T) {
+	for scenario, script := range escapeScripts {
+		if scenario == "outlives the command" {
+			continue // the supervisor would exit by itself
 		}
-		t.Run(shape, func(t *testing.T) {
-			name, lines := pipe(t)
-			program := exec.CommandContext(t.Context(), os.Args[0])
-			program.Env = append(os.Environ(), asProgram+"="+opened+script, "PIPE="+name)
-			if err := program.Start(); err != nil {
+		t.Run(scenario, func(t *testing.T) {
+			name, lines := newPipe(t)
+			supervisor := exec.CommandContext(t.Context(), os.Args[0])
+			supervisor.Env = append(os.Environ(), scriptEnv+"="+openPipe+script, "PIPE="+name)
+			if err := supervisor.Start(); err != nil {
 				t.Fatal(err)
 			}
-			next(t, lines)
-			if err := program.Process.Kill(); err != nil {
+			receive(t, lines)
+			if err := supervisor.Process.Kill(); err != nil {
 				t.Fatal(err)
 			}
-			gone(t, lines)
-			_ = program.Wait() // it was killed
+			waitForExit(t, lines)
+			_ = supervisor.Wait() // the error only reports the signal
 		})
 	}
 }
 
-// TestGuardianKilled: then the program itself kills everything.
+// TestGuardianKilled checks that the supervisor kills the tree if the guardian is killed.
 func TestGuardianKilled(t *testing.T) {
-	tree, lines := run(t, `echo $PPID >&3; setsid sh -c '`+stubborn+`' & sleep 100`)
-	guardian, err := strconv.Atoi(next(t, lines))
+	tree, lines := startScript(t, `echo $PPID >&3; setsid sh -c '`+ignoreSignals+`' & sleep 100`)
+	guardian, err := strconv.Atoi(receive(t, lines))
 	if err != nil {
 		t.Fatal(err)
 	}
-	next(t, lines)
+	receive(t, lines)
 	if err := syscall.Kill(guardian, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	gone(t, lines)
-	if e := next(t, tree.Events); e.What != proctree.Ended || e.Code != 128+9 {
-		t.Errorf("%+v", e)
+	waitForExit(t, lines)
+	if e := receive(t, tree.Events); e.What != proctree.Ended || e.Code != 128+9 {
+		t.Errorf("got event %+v, want an exit by SIGKILL", e)
 	}
 }
 
-// TestKillIn: the last call counts.
+// TestKillIn checks that a later call replaces the deadline.
 func TestKillIn(t *testing.T) {
-	tree, lines := run(t, stubborn)
-	next(t, lines)
+	tree, lines := startScript(t, ignoreSignals)
+	receive(t, lines)
 	tree.KillIn(time.Hour)
 	tree.KillIn(time.Millisecond)
-	gone(t, lines)
-	if e := next(t, tree.Events); e.Code != 128+9 {
-		t.Errorf("%+v", e)
+	waitForExit(t, lines)
+	if e := receive(t, tree.Events); e.Code != 128+9 {
+		t.Errorf("got event %+v, want an exit by SIGKILL", e)
 	}
 }
 
-// The deadline needs no order after the start: the program may be stopped before it can give one.
+// TestDeadline checks that Command.Deadline applies without any request after Start, because the
+// supervisor may be suspended before it can send one.
 func TestDeadline(t *testing.T) {
-	tree, err := proctree.Start(proctree.Command{Path: "/bin/sh", Args: []string{"sh", "-c", "sleep 10"}, Env: os.Environ(), Deadline: time.Now()})
+	tree, err := proctree.Start(proctree.Command{
+		Path:     "/bin/sh",
+		Args:     []string{"sh", "-c", "sleep 10"},
+		Env:      os.Environ(),
+		Deadline: time.Now(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if e := next(t, tree.Events); e.Code != 128+9 {
-		t.Errorf("%+v", e)
+	if e := receive(t, tree.Events); e.Code != 128+9 {
+		t.Errorf("got event %+v, want an exit by SIGKILL", e)
 	}
 }
 
-// TestStop asks everything to end, wherever it runs, and kills what is left when the command has ended.
+// TestStop checks that Stop sends SIGTERM to descendants in every session, and kills the remaining
+// ones once the command exits.
 func TestStop(t *testing.T) {
-	tree, lines := run(t, `trap 'echo first >&3' TERM; trap 'exit 4' USR1
-		setsid sh -c 'trap "echo second >&3" TERM; echo ready >&3; `+long+`' &
-		sh -c '`+stubborn+`' & `+long)
-	next(t, lines)
-	next(t, lines)
+	tree, lines := startScript(t, `trap 'echo first >&3' TERM; trap 'exit 4' USR1
+		setsid sh -c 'trap "echo second >&3" TERM; echo ready >&3; `+longLoop+`' &
+		sh -c '`+ignoreSignals+`' & `+longLoop)
+	receive(t, lines)
+	receive(t, lines)
 	tree.Stop()
-	if said := map[string]bool{next(t, lines): true, next(t, lines): true}; !said["first"] || !said["second"] {
-		t.Errorf("TERM reached %v", said)
+	if got := map[string]bool{receive(t, lines): true, receive(t, lines): true}; !got["first"] || !got["second"] {
+		t.Errorf("SIGTERM reached %v, want first and second", got)
 	}
 	if err := syscall.Kill(tree.PID, syscall.SIGUSR1); err != nil {
 		t.Fatal(err)
 	}
-	gone(t, lines)
-	if e := next(t, tree.Events); e.What != proctree.Ended || e.Code != 4 {
-		t.Errorf("%+v", e)
+	waitForExit(t, lines)
+	if e := receive(t, tree.Events); e.What != proctree.Ended || e.Code != 4 {
+		t.Errorf("got event %+v, want exit code 4", e)
 	}
 }
 
-// TestSignals: one that the program sends reaches the whole group and is not told, one that somebody sends to all processes is.
+// TestSignals checks that a signal from the supervisor reaches the whole group without an event,
+// and that an external signal to the guardian is reported.
 func TestSignals(t *testing.T) {
-	tree, lines := run(t, `trap 'echo one >&3' USR1; trap 'exit 6' USR2; echo $PPID >&3
-		sh -c 'trap "echo two >&3" USR1; trap exit USR2; echo ready >&3; `+long+`' & `+long)
-	guardian, err := strconv.Atoi(next(t, lines))
+	tree, lines := startScript(t, `trap 'echo one >&3' USR1; trap 'exit 6' USR2; echo $PPID >&3
+		sh -c 'trap "echo two >&3" USR1; trap exit USR2; echo ready >&3; `+longLoop+`' & `+longLoop)
+	guardian, err := strconv.Atoi(receive(t, lines))
 	if err != nil {
 		t.Fatal(err)
 	}
-	next(t, lines)
+	receive(t, lines)
 	tree.Signal(syscall.SIGUSR1)
-	got := map[string]bool{next(t, lines): true, next(t, lines): true}
+	got := map[string]bool{receive(t, lines): true, receive(t, lines): true}
 	if !got["one"] || !got["two"] {
-		t.Error(got)
+		t.Errorf("SIGUSR1 reached %v, want one and two", got)
 	}
 	if err := syscall.Kill(guardian, syscall.SIGUSR2); err != nil { // systemd signals every process
 		t.Fatal(err)
 	}
-	if e := next(t, tree.Events); e.What != proctree.Heard || e.Signal != syscall.SIGUSR2 {
-		t.Errorf("%+v", e)
+	if e := receive(t, tree.Events); e.What != proctree.Heard || e.Signal != syscall.SIGUSR2 {
+		t.Errorf("got event %+v, want ParentSignaled with SIGUSR2", e)
 	}
 	if err := syscall.Kill(-tree.PID, syscall.SIGUSR2); err != nil {
 		t.Fatal(err)
 	}
-	if e := next(t, tree.Events); e.What != proctree.Ended || e.Code != 6 {
-		t.Errorf("%+v", e)
+	if e := receive(t, tree.Events); e.What != proctree.Ended || e.Code != 6 {
+		t.Errorf("got event %+v, want exit code 6", e)
 	}
-	gone(t, lines)
+	waitForExit(t, lines)
 }
 
-// TestLeft tells what still runs after the command, which then is waited for or left alone.
-func TestLeft(t *testing.T) {
+// TestRemainingProcesses checks that the exit event reports descendants that are still running, and
+// that they keep running with or without Leave.
+func TestRemainingProcesses(t *testing.T) {
 	for _, leave := range []bool{false, true} {
 		gate := filepath.Join(t.TempDir(), "gate")
 		if err := syscall.Mkfifo(gate, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		tree, lines := run(t, `sh -c 'read line <"$0"; echo "$line" >&3' "`+gate+`" & echo ready >&3`)
-		next(t, lines)
-		e := next(t, tree.Events)
+		tree, lines := startScript(t, `sh -c 'read line <"$0"; echo "$line" >&3' "`+gate+`" & echo ready >&3`)
+		receive(t, lines)
+		e := receive(t, tree.Events)
 		if diff := cmp.Diff(proctree.Event{What: proctree.Ended, Left: 1, PID: e.PID, Name: "sh"}, e); diff != "" {
 			t.Error(diff)
 		}
 		if leave {
 			tree.Leave()
-			next(t, tree.Events)
+			receive(t, tree.Events)
 		}
 		if err := os.WriteFile(gate, []byte("go\n"), 0); err != nil {
 			t.Fatal(err)
 		}
-		if line := next(t, lines); line != "go" {
-			t.Errorf("it says %q", line)
+		if line := receive(t, lines); line != "go" {
+			t.Errorf("got output %q, want go", line)
 		}
-		gone(t, lines)
-		next(t, tree.Events)
+		waitForExit(t, lines)
+		receive(t, tree.Events)
 	}
 }
 
-// TestInheritedFiles: what a shell has opened for the command, as for <(...), is there under its number.
+// TestInheritedFiles checks that descriptors opened for the command, as by <(...), keep their
+// numbers.
 func TestInheritedFiles(t *testing.T) {
 	read, write, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	program := exec.CommandContext(t.Context(), os.Args[0])
-	program.Env = append(os.Environ(), asProgram+"=echo through >&5; for f in /proc/self/fd/*; do echo ${f##*/} >&5; done")
-	program.ExtraFiles = []*os.File{nil, nil, write}
-	if err := program.Run(); err != nil {
+	supervisor := exec.CommandContext(t.Context(), os.Args[0])
+	supervisor.Env = append(os.Environ(),
+		scriptEnv+"=echo through >&5; for f in /proc/self/fd/*; do echo ${f##*/} >&5; done")
+	supervisor.ExtraFiles = []*os.File{nil, nil, write}
+	if err := supervisor.Run(); err != nil {
 		t.Error(err)
 	}
 	_ = write.Close()
-	said, err := io.ReadAll(read)
-	if err != nil || !strings.HasPrefix(string(said), "through\n") {
-		t.Errorf("%q, %v", said, err)
+	output, err := io.ReadAll(read)
+	if err != nil || !strings.HasPrefix(string(output), "through\n") {
+		t.Errorf("read descriptor 5: got %q, %v; want prefix %q", output, err, "through\n")
 	}
-	if runtime.GOOS == "linux" && strings.Contains(string(said), "\n6\n") {
-		t.Errorf("the command inherits what is not for it: %q", said)
+	if runtime.GOOS == "linux" && strings.Contains(string(output), "\n6\n") {
+		t.Errorf("command inherited unexpected descriptor 6: %q", output)
 	}
 }
 
-func TestCommandsThatCannotBeExecuted(t *testing.T) {
+func TestStartErrors(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		file := filepath.Join(dir, name)
@@ -330,27 +349,31 @@ func TestCommandsThatCannotBeExecuted(t *testing.T) {
 		{dir, syscall.EACCES},
 		{write("binary", "\x7fELF\x00\x01"), syscall.ENOEXEC},
 	} {
-		if _, err := proctree.Start(proctree.Command{Path: test.path, Args: []string{"x"}}); !errors.Is(err, test.want) {
-			t.Errorf("%s: %v, want %v", test.path, err, test.want)
+		if _, err := proctree.Start(proctree.Command{Path: test.path, Args: []string{"x"}}); !errors.Is(err,
+			test.want) {
+			t.Errorf("Start(%s) = %v, want %v", test.path, err, test.want)
 		}
 	}
-	tree, err := proctree.Start(proctree.Command{Path: write("script", `[ "$1" = "a b" ] && exit 8`), Args: []string{"script", "a b"}})
+	script := write("script", `[ "$1" = "a b" ] && exit 8`)
+	tree, err := proctree.Start(proctree.Command{Path: script, Args: []string{"script", "a b"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if e := next(t, tree.Events); e.Code != 8 {
-		t.Errorf("a script without #! ends with %+v", e)
+	if e := receive(t, tree.Events); e.Code != 8 {
+		t.Errorf("script without #!: got %+v, want exit code 8", e)
 	}
 }
 
-// TestWatch: a process that runs already can be ended with what it started, also with what has lost its parents, and is over when that is.
+// TestWatch checks that an existing process can be killed with its descendants, including orphans,
+// and that the event channel is closed once they have all exited.
 func TestWatch(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		t.Skip("only Linux tells of processes that are no children")
+		t.Skip("listing processes requires Linux")
 	}
 	for _, kill := range []bool{true, false} {
-		name, lines := pipe(t)
-		script := exec.CommandContext(t.Context(), "/bin/sh", "-c", opened+`(setsid sh -c 'echo ready >&3; read go <"$PIPE.gate"' &); `+stubborn)
+		name, lines := newPipe(t)
+		script := exec.CommandContext(t.Context(), "/bin/sh", "-c",
+			openPipe+`(setsid sh -c 'echo ready >&3; read go <"$PIPE.gate"' &); `+ignoreSignals)
 		script.Env = append(os.Environ(), "PIPE="+name, "MARK="+name)
 		if err := syscall.Mkfifo(name+".gate", 0o600); err != nil {
 			t.Fatal(err)
@@ -358,31 +381,31 @@ func TestWatch(t *testing.T) {
 		if err := script.Start(); err != nil {
 			t.Fatal(err)
 		}
-		ended := make(chan struct{})
+		exited := make(chan struct{})
 		go func() {
-			defer close(ended)
-			_ = script.Wait() // it is killed
+			defer close(exited)
+			_ = script.Wait() // the error only reports the signal
 		}()
-		next(t, lines)
-		next(t, lines)
-		running := proctree.Watch(script.Process.Pid, "MARK="+name, ended)
+		receive(t, lines)
+		receive(t, lines)
+		running := proctree.Watch(script.Process.Pid, "MARK="+name, exited)
 		if kill {
 			running.KillIn(0)
-			gone(t, lines)
-			next(t, running.Events)
-			next(t, running.Events)
+			waitForExit(t, lines)
+			receive(t, running.Events)
+			receive(t, running.Events)
 			continue
 		}
 		if err := script.Process.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		if e := next(t, running.Events); e.What != proctree.Ended || e.Left == 0 {
-			t.Errorf("%+v", e)
+		if e := receive(t, running.Events); e.What != proctree.Ended || e.Left == 0 {
+			t.Errorf("got event %+v, want an exit with remaining processes", e)
 		}
 		if err := os.WriteFile(name+".gate", []byte("go\n"), 0); err != nil {
 			t.Fatal(err)
 		}
-		gone(t, lines)
-		next(t, running.Events)
+		waitForExit(t, lines)
+		receive(t, running.Events)
 	}
 }

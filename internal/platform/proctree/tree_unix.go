@@ -13,169 +13,196 @@ import (
 	"time"
 )
 
-// Tree is a running command with all that it started.
+// Tree is a running command and its descendants.
 type Tree struct {
-	Events <-chan Event // to be read until it is closed: when nothing of the command runs any more, or after Leave
-	PID    int          // of the command, and the number of its process group
+	// Events must be read until it is closed, which happens when the whole tree has exited or after
+	// Leave.
+	Events <-chan Event
+	// PID is the process ID and process group ID of the command.
+	PID int
 
-	guardian *os.Process
-	orders   *os.File
-	ending   sync.Once
+	guardian      *os.Process
+	conn          *os.File
+	keepAwakeOnce sync.Once
 }
 
-// What the program and its guardian tell each other, a line each.
+// The supervisor and the guardian exchange one line per message.
 const (
-	startedLine = "started %d %d\n"     // the pid of the command, or the number of the error
-	eventLine   = "%s %d %d %d %d %q\n" // the fields of an Event
-	orderLine   = "%s %d\n"             // an order, and its signal or its time in milliseconds of systemClock
+	startedFormat = "started %d %d\n"     // the command's PID and an errno
+	eventFormat   = "%s %d %d %d %d %q\n" // the fields of an Event
+	// requestFormat holds an operation and its argument, which is a signal number or a systemClock
+	// time in milliseconds.
+	requestFormat = "%s %d\n"
 
-	orderSignal = "signal"
-	orderRelay  = "relay"
-	orderStop   = "stop"
-	orderKill   = "kill"
-	orderKillIn = "kill-in"
-	orderLeave  = "leave"
+	opSignal = "signal"
+	opRelay  = "relay"
+	opStop   = "stop"
+	opKill   = "kill"
+	opKillIn = "kill-in"
+	opLeave  = "leave"
 )
 
-// Start starts a command under a guardian. The error of a command that cannot be executed is a syscall.Errno.
+// Start starts a command under a guardian. If the command cannot be executed, the error is a
+// syscall.Errno.
 func Start(c Command) (*Tree, error) {
 	t, err := startGuardian(c)
 	if err != nil {
-		return nil, fmt.Errorf("start a guardian: %w", err)
+		return nil, fmt.Errorf("start guardian: %w", err)
 	}
-	said := bufio.NewReader(t.orders)
-	var failed syscall.Errno
-	if _, err := fmt.Fscanf(said, startedLine, &t.PID, &failed); err != nil || failed != 0 {
-		_ = t.orders.Close()
+	r := bufio.NewReader(t.conn)
+	var errno syscall.Errno
+	if _, err := fmt.Fscanf(r, startedFormat, &t.PID, &errno); err != nil || errno != 0 {
+		_ = t.conn.Close()
 		state, _ := t.guardian.Wait()
-		if failed != 0 {
-			return nil, failed
+		if errno != 0 {
+			return nil, errno
 		}
-		return nil, fmt.Errorf("start a guardian: it ended: %v", state)
+		return nil, fmt.Errorf("start guardian: process exited: %v", state)
 	}
 	events := make(chan Event)
 	t.Events = events
-	go t.watch(said, events)
+	go t.readEvents(r, events)
 	return t, nil
 }
 
 func startGuardian(c Command) (*Tree, error) {
-	program, err := thisProgram()
+	binary, err := executablePath()
 	if err != nil {
 		return nil, err
 	}
-	ours, theirs, err := connection()
+	local, remote, err := socketPair()
 	if err != nil {
 		return nil, err
 	}
-	t := &Tree{orders: ours}
+	t := &Tree{conn: local}
 	if !c.Deadline.IsZero() {
 		t.KillIn(time.Until(c.Deadline))
 	}
-	adoptOrphans() // should the guardian be killed, they are ours
-	attr := &os.ProcAttr{Env: c.Env, Files: []*os.File{os.Stdin, os.Stdout, os.Stderr}, Sys: &syscall.SysProcAttr{Setpgid: true}}
-	wakeWithoutParent(attr.Sys)
+	adoptOrphans() // in case the guardian is killed
+	attr := &os.ProcAttr{
+		Env:   c.Env,
+		Files: []*os.File{os.Stdin, os.Stdout, os.Stderr},
+		Sys:   &syscall.SysProcAttr{Setpgid: true},
+	}
+	resumeOnParentExit(attr.Sys)
 	terminal := noTerminal
 	if c.Terminal != nil {
 		terminal = int(c.Terminal.Fd())
 	}
-	args := []string{guardianName, strconv.Itoa(theirs), strconv.Itoa(terminal), c.Path, strconv.FormatBool(c.UntilLast)}
-	t.guardian, err = os.StartProcess(program, append(args, c.Args...), attr)
-	_ = syscall.Close(theirs)
+	args := []string{
+		guardianName,
+		strconv.Itoa(remote),
+		strconv.Itoa(terminal),
+		c.Path,
+		strconv.FormatBool(c.UntilLast),
+	}
+	t.guardian, err = os.StartProcess(binary, append(args, c.Args...), attr)
+	_ = syscall.Close(remote)
 	if err != nil {
-		_ = ours.Close()
+		_ = local.Close()
 		return nil, err
 	}
 	return t, nil
 }
 
-// connection returns two ends of a connection. Theirs is inherited by the next program that is started, under the same number: the
-// numbers below it may be files that somebody has opened for the command.
-func connection() (ours *os.File, theirs int, err error) {
+// socketPair returns both ends of a new connection. The next child process inherits the remote end
+// under the same descriptor number, because lower numbers may be files that were opened for the
+// command.
+func socketPair() (local *os.File, remote int, err error) {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
-	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err != nil {
 		return nil, 0, err
 	}
-	syscall.CloseOnExec(ends[0])
-	err = syscall.SetNonblock(ends[0], true) // for time limits
-	return os.NewFile(uintptr(ends[0]), "guardian"), ends[1], err
+	syscall.CloseOnExec(fds[0])
+	err = syscall.SetNonblock(fds[0], true) // required for deadlines
+	return os.NewFile(uintptr(fds[0]), "guardian"), fds[1], err
 }
 
-// watch passes on what the guardian tells.
-func (t *Tree) watch(said *bufio.Reader, events chan<- Event) {
+// readEvents forwards the guardian's events until the guardian exits.
+func (t *Tree) readEvents(r *bufio.Reader, events chan<- Event) {
 	defer close(events)
-	var ended bool
+	var exited bool
 	for {
 		var e Event
-		if _, err := fmt.Fscanf(said, eventLine, &e.What, &e.Code, &e.Signal, &e.Left, &e.PID, &e.Name); err != nil {
+		if _, err := fmt.Fscanf(r, eventFormat, &e.What, &e.Code, &e.Signal, &e.Left, &e.PID, &e.Name); err != nil {
 			break
 		}
-		ended = ended || e.What == Ended
+		exited = exited || e.What == Ended
 		events <- e
 	}
 	_, _ = t.guardian.Wait()
-	if !ended { // it was killed, and the command with it. What the command started is ours now
-		endOrphans(t.PID)
-		events <- Event{What: Ended, Code: signalled + int(syscall.SIGKILL)}
+	// The guardian was killed, and the command with it. This process has adopted the command's
+	// descendants.
+	if !exited {
+		killOrphans(t.PID)
+		events <- Event{What: Ended, Code: signalExitBase + int(syscall.SIGKILL)}
 	}
-	_ = t.orders.Close()
+	_ = t.conn.Close()
 }
 
-// Signal sends a signal to the process group of the command, unless whoever sent it to this program has sent it there too.
-func (t *Tree) Signal(s syscall.Signal) { t.order(orderSignal, int(s)) }
+// Signal forwards a signal to the command's process group, unless the sender has signaled that
+// group too.
+func (t *Tree) Signal(s syscall.Signal) { t.sendRequest(opSignal, int(s)) }
 
-// Relay sends the signal of a Heard event to the process group of the command. Call it if this
-// program did not receive the signal too, which means that the sender addressed only the command's
-// parent, as in "kill $PPID".
-func (t *Tree) Relay(s syscall.Signal) { t.order(orderRelay, int(s)) }
+// Relay sends the signal of a ParentSignaled event to the command's process group. Call it if the
+// supervisor did not receive the signal too, which means that the sender addressed only the
+// command's parent, as in "kill $PPID".
+func (t *Tree) Relay(s syscall.Signal) { t.sendRequest(opRelay, int(s)) }
 
-// Stop asks everything to end, also what is stopped.
+// Stop sends SIGTERM to every process in the tree, and resumes those that are suspended.
 func (t *Tree) Stop() {
-	t.order(orderStop, 0)
-	t.ending.Do(t.stayAwake)
+	t.sendRequest(opStop, 0)
+	t.keepAwakeOnce.Do(t.keepGuardianAwake)
 }
 
-// Kill ends everything.
+// Kill kills every process in the tree.
 func (t *Tree) Kill() {
-	t.order(orderKill, 0)
-	t.ending.Do(t.stayAwake)
+	t.sendRequest(opKill, 0)
+	t.keepAwakeOnce.Do(t.keepGuardianAwake)
 }
 
-// stayAwake continues the guardian until it has ended: the command can stop its process group at any time, and the guardian with it.
-func (t *Tree) stayAwake() {
+// keepGuardianAwake sends SIGCONT to the guardian until it exits. The command can suspend its
+// process group at any time, and the guardian may be a member.
+func (t *Tree) keepGuardianAwake() {
 	go func() {
 		for t.guardian.Signal(syscall.SIGCONT) == nil {
-			time.Sleep(wakeTime)
+			time.Sleep(resumeInterval)
 		}
 	}()
 }
 
-// KillIn ends everything after a time, unless it is called again before that. So everything ends too when this program hangs or is stopped.
+// KillIn makes the guardian kill the tree after d, even if the calling process hangs or is
+// suspended. It replaces the deadline of any earlier call.
 func (t *Tree) KillIn(d time.Duration) {
-	// It writes once and never waits: a guardian that is stopped with the command does not read. A short write deadline would not do,
-	// because it can pass before the write begins.
-	if raw, err := t.orders.SyscallConn(); err == nil {
+	// Use a single non-blocking write, because a guardian that is suspended with the command does
+	// not read. A short write deadline would not work, because it can expire before the write
+	// starts.
+	if raw, err := t.conn.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
-			_, _ = syscall.Write(int(fd), fmt.Appendf(nil, orderLine, orderKillIn, (systemClock()+max(d, 0)).Milliseconds()))
+			_, _ = syscall.Write(int(fd),
+				fmt.Appendf(nil, requestFormat, opKillIn, (systemClock()+max(d, 0)).Milliseconds()))
 		})
 	}
 }
 
-// Leave lets what the command has left behind go on without a guardian.
-func (t *Tree) Leave() { t.order(orderLeave, 0) }
+// Leave stops the guardian and lets the command's remaining descendants keep running.
+func (t *Tree) Leave() { t.sendRequest(opLeave, 0) }
 
 const (
-	answerTime = time.Second
-	wakeTime   = 50 * time.Millisecond // less than what a command is killed before its time
+	writeTimeout = time.Second
+	// resumeInterval is shorter than the safety margin by which a command is killed before its lock
+	// expires.
+	resumeInterval = 50 * time.Millisecond
 )
 
-// order tells the guardian what to do. One that does not listen is killed, and watch does the rest.
-func (t *Tree) order(what string, n int) {
+// sendRequest sends a request to the guardian. If the write times out, it kills the guardian, and
+// readEvents then kills the tree.
+func (t *Tree) sendRequest(op string, arg int) {
 	_ = t.guardian.Signal(syscall.SIGCONT)
-	_ = t.orders.SetWriteDeadline(time.Now().Add(answerTime))
-	if _, err := fmt.Fprintf(t.orders, orderLine, what, n); errors.Is(err, os.ErrDeadlineExceeded) {
+	_ = t.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
+	if _, err := fmt.Fprintf(t.conn, requestFormat, op, arg); errors.Is(err, os.ErrDeadlineExceeded) {
 		_ = t.guardian.Kill()
 	}
 }

@@ -1,6 +1,8 @@
-// Package socket reads and writes TCP connections with fewer wake-ups of threads than package net needs.
+// Package socket reads from and writes to TCP connections with fewer thread wakeups than package
+// net.
 //
-// A [Writer] never waits, so the goroutine that has a message can send it itself. On Linux the system calls also bypass Go's scheduler,
-// which is safe as they cannot block. The scheduler would wake its monitor thread for them, and that one would hand the processor to yet
-// another thread whenever the kernel runs the receiver of a message before the sender's call has returned.
+// A [Writer] never blocks, so the goroutine that produces a message can send it directly. On Linux
+// the system calls also bypass the Go scheduler, which is safe because they cannot block. A regular
+// system call wakes the runtime's monitor thread, which hands the processor to another thread
+// whenever the kernel runs the receiver before the sender's call returns.
 package socket

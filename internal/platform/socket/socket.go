@@ -8,18 +8,19 @@ import (
 	"syscall"
 )
 
-// call is a read or a write in progress.
-type call struct {
-	raw syscall.RawConn
-	try func(fd uintptr) (done bool) // made once: a closure for each call would be allocated
+// operation is the state of a read or write in progress.
+type operation struct {
+	raw     syscall.RawConn
+	attempt func(fd uintptr) (done bool) // reused, to avoid allocating a closure per call
 
-	b   []byte
+	buf []byte
 	n   int
 	err error
 }
 
-// rawOf returns nil unless c is a TCP connection itself. One that is wrapped, as by TLS, must not be bypassed.
-func rawOf(c net.Conn) syscall.RawConn {
+// rawConn returns the raw connection of a *net.TCPConn, and nil for any other type. Wrappers such
+// as TLS must not be bypassed.
+func rawConn(c net.Conn) syscall.RawConn {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok || !supported {
 		return nil
@@ -31,10 +32,10 @@ func rawOf(c net.Conn) syscall.RawConn {
 	return raw
 }
 
-// do makes the system call, and reports false if the socket is not ready for it.
-func (c *call) do(f func(fd uintptr, b []byte) (int, error), fd uintptr) bool {
+// do calls f, retrying on EINTR, and stores the result. It returns false if the call would block.
+func (c *operation) do(f func(fd uintptr, b []byte) (int, error), fd uintptr) bool {
 	for {
-		n, err := f(fd, c.b)
+		n, err := f(fd, c.buf)
 		switch {
 		case errors.Is(err, syscall.EINTR):
 		case errors.Is(err, syscall.EAGAIN):
@@ -47,28 +48,30 @@ func (c *call) do(f func(fd uintptr, b []byte) (int, error), fd uintptr) bool {
 	}
 }
 
-// Writer writes to a connection without waiting. One goroutine uses it at a time, and none writes to the connection meanwhile.
-type Writer struct{ call }
+// Writer writes to a connection without blocking. It must not be used concurrently, or at the same
+// time as other writes to the connection.
+type Writer struct{ operation }
 
-// NewWriter returns nil if there is no way to write to c without waiting.
+// NewWriter returns a Writer for c, or nil if c does not support non-blocking writes.
 func NewWriter(c net.Conn) *Writer {
-	raw := rawOf(c)
+	raw := rawConn(c)
 	if raw == nil {
 		return nil
 	}
-	w := &Writer{call{raw: raw}}
-	w.try = func(fd uintptr) bool {
+	w := &Writer{operation{raw: raw}}
+	w.attempt = func(fd uintptr) bool {
 		w.do(write, fd)
 		return true
 	}
 	return w
 }
 
-// TryWrite writes as much of b as the socket has room for. A full socket is no error; a write deadline that has passed is one.
+// TryWrite writes as much of b as fits in the socket's send buffer. A full buffer is not an error,
+// but an expired write deadline is.
 func (w *Writer) TryWrite(b []byte) (int, error) {
-	w.b = b
-	err := w.raw.Write(w.try)
-	w.b = nil
+	w.buf = b
+	err := w.raw.Write(w.attempt)
+	w.buf = nil
 	if err != nil {
 		return 0, err
 	}
@@ -76,31 +79,39 @@ func (w *Writer) TryWrite(b []byte) (int, error) {
 }
 
 type reader struct {
-	call
+	operation
 
 	conn net.Conn
 }
 
-// NewReader returns a reader that behaves like c, deadlines included. One goroutine uses it at a time.
+// NewReader returns a reader that behaves like c, including its deadlines. The reader is not safe
+// for concurrent use.
 func NewReader(c net.Conn) io.Reader {
-	raw := rawOf(c)
+	raw := rawConn(c)
 	if raw == nil {
 		return c
 	}
-	r := &reader{call{raw: raw}, c}
-	r.try = func(fd uintptr) bool { return r.do(read, fd) }
+	r := &reader{operation{raw: raw}, c}
+	r.attempt = func(fd uintptr) bool { return r.do(read, fd) }
 	return r
 }
 
 func (r *reader) Read(b []byte) (int, error) {
-	r.b = b
-	err := r.raw.Read(r.try)
-	r.b = nil
+	r.buf = b
+	err := r.raw.Read(r.attempt)
+	r.buf = nil
 	switch {
 	case err != nil:
-		return r.conn.Read(b) // closed, or past its deadline: it fails in its own words
+		// The connection is closed or its deadline has passed. Let it return its usual error.
+		return r.conn.Read(b)
 	case r.err != nil:
-		return 0, &net.OpError{Op: "read", Net: "tcp", Source: r.conn.LocalAddr(), Addr: r.conn.RemoteAddr(), Err: os.NewSyscallError("read", r.err)}
+		return 0, &net.OpError{
+			Op:     "read",
+			Net:    "tcp",
+			Source: r.conn.LocalAddr(),
+			Addr:   r.conn.RemoteAddr(),
+			Err:    os.NewSyscallError("read", r.err),
+		}
 	case r.n == 0 && len(b) > 0:
 		return 0, io.EOF
 	}

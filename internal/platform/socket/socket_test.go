@@ -23,56 +23,57 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func connect(t *testing.T) (near net.Conn, far *net.TCPConn) {
+func connect(t *testing.T) (client net.Conn, server *net.TCPConn) {
 	t.Helper()
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	must(t, err)
 	defer func() { _ = listener.Close() }()
-	near, err = new(net.Dialer).DialContext(t.Context(), "tcp", listener.Addr().String())
+	client, err = new(net.Dialer).DialContext(t.Context(), "tcp", listener.Addr().String())
 	must(t, err)
-	far, err = listener.AcceptTCP()
+	server, err = listener.AcceptTCP()
 	must(t, err)
-	t.Cleanup(func() { _, _ = near.Close(), far.Close() })
-	return near, far
+	t.Cleanup(func() { _, _ = client.Close(), server.Close() })
+	return client, server
 }
 
-func TestWriterFillsTheSocketWithoutWaiting(t *testing.T) {
-	near, far := connect(t)
-	w, piece := socket.NewWriter(near), make([]byte, 100_001)
+func TestTryWriteDoesNotBlock(t *testing.T) {
+	client, server := connect(t)
+	w, chunk := socket.NewWriter(client), make([]byte, 100_001)
 	var sent []byte
 	for {
-		_, _ = rand.Read(piece)
-		n, err := w.TryWrite(piece)
+		_, _ = rand.Read(chunk)
+		n, err := w.TryWrite(chunk)
 		if must(t, err); n == 0 {
 			break
 		}
-		sent = append(sent, piece[:n]...)
+		sent = append(sent, chunk[:n]...)
 	}
-	must(t, near.Close())
-	if got, err := io.ReadAll(socket.NewReader(far)); err != nil || len(got) == 0 || !bytes.Equal(got, sent) {
-		t.Errorf("%d bytes were written, and %d others read: %v", len(sent), len(got), err)
+	must(t, client.Close())
+	if got, err := io.ReadAll(socket.NewReader(server)); err != nil || len(got) == 0 || !bytes.Equal(got, sent) {
+		t.Errorf("wrote %d bytes, but read %d bytes that differ (error: %v)", len(sent), len(got), err)
 	}
 }
 
-func TestReaderFailsLikeTheConnection(t *testing.T) {
-	near, far := connect(t)
-	r := socket.NewReader(near)
-	after := func(cause, want error) {
+func TestReaderErrors(t *testing.T) {
+	client, server := connect(t)
+	r := socket.NewReader(client)
+	checkReadError := func(setupErr, want error) {
 		t.Helper()
-		must(t, cause)
+		must(t, setupErr)
 		if n, err := r.Read(make([]byte, 1)); n != 0 || !errors.Is(err, want) {
-			t.Errorf("read %d bytes and %v, want %v", n, err, want)
+			t.Errorf("Read() = %d, %v; want 0, %v", n, err, want)
 		}
 	}
-	after(near.SetDeadline(time.Now().Add(time.Millisecond)), os.ErrDeadlineExceeded)
-	after(errors.Join(near.SetDeadline(time.Time{}), far.SetLinger(0), far.Close()), syscall.ECONNRESET)
-	after(near.Close(), net.ErrClosed)
+	checkReadError(client.SetDeadline(time.Now().Add(time.Millisecond)), os.ErrDeadlineExceeded)
+	checkReadError(errors.Join(client.SetDeadline(time.Time{}), server.SetLinger(0), server.Close()),
+		syscall.ECONNRESET)
+	checkReadError(client.Close(), net.ErrClosed)
 }
 
 func TestWrapperIsNotBypassed(t *testing.T) {
-	_, far := connect(t)
-	wrapped := struct{ *net.TCPConn }{far}
+	_, server := connect(t)
+	wrapped := struct{ *net.TCPConn }{server}
 	if socket.NewWriter(wrapped) != nil || socket.NewReader(wrapped) != io.Reader(wrapped) {
-		t.Error("the socket beneath the wrapper is used")
+		t.Error("NewWriter or NewReader bypassed the wrapper")
 	}
 }

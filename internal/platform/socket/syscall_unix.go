@@ -6,7 +6,8 @@ import "syscall"
 
 const supported = true
 
-// The race detector learns only from these calls that a write comes before the read of its bytes.
+// read and write use package syscall, whose annotations let the race detector order a write before
+// the read of its bytes.
 
 func read(fd uintptr, b []byte) (int, error) { return syscall.Read(int(fd), b) }
 

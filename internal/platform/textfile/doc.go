@@ -1,2 +1,3 @@
-// Package textfile reads the small text files that people and their tools write for lockd: settings, keys, certificates, lists.
+// Package textfile reads small user-supplied text files, such as settings, keys, certificates and
+// address lists.
 package textfile

@@ -10,11 +10,12 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// Max is the most bytes that a file may have.
+// MaxSize is the maximum file size in bytes.
 const Max = 1 << 20
 
-// Read returns what a file holds, in UTF-8 and without a byte-order mark: some editors put one there, and some shells write UTF-16.
-// Without a mark the bytes stay as they are.
+// Read returns the content of a file. If the file starts with a byte order mark, as some editors
+// and shells write, Read removes the mark and converts UTF-16 to UTF-8. Other files are returned
+// unchanged.
 func Read(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
