@@ -17,41 +17,41 @@ import (
 	"time"
 )
 
-// node is one lockd serve.
+// node is one "lockd serve" process.
 type node struct {
-	name                 string
-	client, raft, health string    // addresses
-	process              *exec.Cmd // nil: it does not run
+	name               string
+	client, raft, http string    // listen addresses
+	cmd                *exec.Cmd // nil while the node is down
 }
 
-// cluster is three of them on loopback.
+// cluster is a set of nodes on the loopback interface.
 type cluster struct {
-	program, dir string
-	nodes        []*node
+	binary, dir string
+	nodes       []*node
 }
 
-// newCluster picks free ports for size nodes.
-func newCluster(program, dir string, size int) (*cluster, error) {
+// newCluster returns a cluster of size nodes on free ports. It does not start them.
+func newCluster(binary, dir string, size int) (*cluster, error) {
 	addresses, err := freeAddresses(3 * size)
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{program: program, dir: dir}
+	c := &cluster{binary: binary, dir: dir}
 	for i := range size {
 		a := addresses[3*i:]
-		c.nodes = append(c.nodes, &node{name: fmt.Sprintf("n%d", i+1), client: a[0], raft: a[1], health: a[2]})
+		c.nodes = append(c.nodes, &node{name: fmt.Sprintf("n%d", i+1), client: a[0], raft: a[1], http: a[2]})
 	}
 	return c, nil
 }
 
-// freeAddresses finds ports below those that the system gives to outgoing connections, so that nobody takes one while its node is
-// down.
+// freeAddresses returns n unused loopback addresses. The ports are below the ephemeral range, so an
+// outgoing connection cannot take one while its node is down.
 func freeAddresses(n int) ([]string, error) {
-	const from, span, tries = 20000, 10000, 100
+	const minPort, numPorts, maxAttempts = 20000, 10000, 100
 	var addresses []string
-	for range tries {
-		address := fmt.Sprintf("127.0.0.1:%d", from+rand.IntN(span))
-		l, err := net.Listen("tcp", address) //nolint:noctx // ends at once
+	for range maxAttempts {
+		address := fmt.Sprintf("127.0.0.1:%d", minPort+rand.IntN(numPorts))
+		l, err := net.Listen("tcp", address) //nolint:noctx // does not block
 		if err != nil || slices.Contains(addresses, address) {
 			continue
 		}
@@ -73,8 +73,8 @@ func (c *cluster) endpoints() []string {
 	return all
 }
 
-// start runs a node; its log goes to a file beside its data.
-func (c *cluster) start(n *node) error {
+// startNode starts a node. Its log is appended to a file next to its data directory.
+func (c *cluster) startNode(n *node) error {
 	log, err := os.OpenFile(filepath.Join(c.dir, n.name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
@@ -83,87 +83,91 @@ func (c *cluster) start(n *node) error {
 	for _, m := range c.nodes {
 		members = append(members, m.name+"="+m.raft)
 	}
-	cmd := exec.Command(c.program, "serve", "--name", n.name, "--data-dir", filepath.Join(c.dir, n.name), //nolint:noctx // ended by kill or stop
-		"--listen-client", n.client, "--listen-raft", n.raft, "--listen-http", n.health, "--initial-cluster", strings.Join(members, ","))
+	cmd := exec.Command(c.binary, "serve", //nolint:noctx // terminated by killNode or stop
+		"--name", n.name, "--data-dir", filepath.Join(c.dir, n.name),
+		"--listen-client", n.client, "--listen-raft", n.raft, "--listen-http", n.http,
+		"--initial-cluster", strings.Join(members, ","))
 	cmd.Stderr = log
-	if err := errors.Join(start(cmd, syscall.SIGTERM), log.Close()); err != nil {
+	if err := errors.Join(startChild(cmd, syscall.SIGTERM), log.Close()); err != nil {
 		return err
 	}
-	n.process = cmd
+	n.cmd = cmd
 	return nil
 }
 
-// start starts a process that does not outlive this one.
-func start(cmd *exec.Cmd, atEnd syscall.Signal) error {
-	cmd.SysProcAttr = attached(atEnd)
+// startChild starts cmd so that it receives deathSignal when this process exits.
+func startChild(cmd *exec.Cmd, deathSignal syscall.Signal) error {
+	cmd.SysProcAttr = childProcAttr(deathSignal)
 	started := make(chan error)
 	go func() {
-		runtime.LockOSThread() // for good: for the kernel the parent of a process is the thread that started it
+		// The kernel sends the signal when the thread that started the child exits, so this
+		// goroutine keeps its thread forever.
+		runtime.LockOSThread()
 		started <- cmd.Start()
 		select {}
 	}()
 	return <-started
 }
 
-// kill ends a node as kill -9 does.
-func (c *cluster) kill(n *node) error {
-	cmd := n.process
-	n.process = nil
+// killNode kills a node with SIGKILL and waits for it to exit.
+func (c *cluster) killNode(n *node) error {
+	cmd := n.cmd
+	n.cmd = nil
 	if err := cmd.Process.Kill(); err != nil {
 		return err
 	}
-	_ = cmd.Wait() // it was killed
+	_ = cmd.Wait() // the error only reports the signal
 	return nil
 }
 
-// stop ends all nodes politely.
+// stop shuts down all running nodes gracefully.
 func (c *cluster) stop() error {
 	var errs []error
 	for _, n := range c.nodes {
-		if n.process != nil {
-			errs = append(errs, n.process.Process.Signal(syscall.SIGTERM))
+		if n.cmd != nil {
+			errs = append(errs, n.cmd.Process.Signal(syscall.SIGTERM))
 		}
 	}
 	for _, n := range c.nodes {
-		if n.process == nil {
+		if n.cmd == nil {
 			continue
 		}
-		if err := n.process.Wait(); err != nil {
-			errs = append(errs, fmt.Errorf("node %s: %w\n%s", n.name, err, c.log(n)))
+		if err := n.cmd.Wait(); err != nil {
+			errs = append(errs, fmt.Errorf("node %s: %w\n%s", n.name, err, c.logTail(n)))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// log returns the end of what a node has logged.
-func (c *cluster) log(n *node) string {
-	const most = 2000
+// logTail returns the end of a node's log, for error messages.
+func (c *cluster) logTail(n *node) string {
+	const maxBytes = 2000
 	text, err := os.ReadFile(filepath.Join(c.dir, n.name+".log"))
 	if err != nil {
 		return err.Error()
 	}
-	return string(text[max(0, len(text)-most):])
+	return string(text[max(0, len(text)-maxBytes):])
 }
 
-// ready waits until a node serves.
-func (c *cluster) ready(ctx context.Context, n *node) error {
+// waitReady polls a node's readiness endpoint until it succeeds.
+func (c *cluster) waitReady(ctx context.Context, n *node) error {
 	poll := time.NewTicker(10 * time.Millisecond)
 	defer poll.Stop()
 	for {
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.health+"/ready", nil)
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.http+"/ready", nil)
 		if err != nil {
 			return err
 		}
-		if answer, err := http.DefaultClient.Do(request); err == nil {
-			_ = answer.Body.Close() // the status says it
-			if answer.StatusCode == http.StatusOK {
+		if response, err := http.DefaultClient.Do(request); err == nil {
+			_ = response.Body.Close() // only the status code matters
+			if response.StatusCode == http.StatusOK {
 				return nil
 			}
 		}
 		select {
 		case <-poll.C:
 		case <-ctx.Done():
-			return fmt.Errorf("node %s does not serve: %w\n%s", n.name, ctx.Err(), c.log(n))
+			return fmt.Errorf("node %s did not become ready: %w\n%s", n.name, ctx.Err(), c.logTail(n))
 		}
 	}
 }

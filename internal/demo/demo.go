@@ -17,38 +17,38 @@ import (
 
 const (
 	lockName = "demo/job"
-	limit    = time.Minute // of the whole demonstration
+	timeout  = time.Minute // limits the whole demo
 )
 
-// demonstration is what is shown.
-type demonstration struct {
+// demo holds the state of a running demo.
+type demo struct {
 	*cluster
 	out     io.Writer
 	client  *client.Client
 	workers []*worker
 }
 
-func (d *demonstration) say(format string, args ...any) { fmt.Fprintf(d.out, format+"\n", args...) }
+func (d *demo) printLine(format string, args ...any) { fmt.Fprintf(d.out, format+"\n", args...) }
 
-// worker is a lockd lock with a command.
+// worker is a "lockd lock" process that runs a command under the lock.
 type worker struct {
-	name    string
-	process *exec.Cmd
-	tokens  chan uint64 // of the grant
+	name   string
+	cmd    *exec.Cmd
+	tokens chan uint64 // receives the fencing token; closed on exit
 }
 
-// show shows everything, and returns an error if anything is not as promised.
-func (d *demonstration) show(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// run performs each step of the demo. It returns an error if the cluster violates a guarantee.
+func (d *demo) run(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if err := d.begin(ctx); err != nil {
+	if err := d.startCluster(ctx); err != nil {
 		return err
 	}
 	if d.client, err = client.New(client.Config{Endpoints: d.endpoints(), Identity: "demo"}); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.client.Close(context.WithoutCancel(ctx))) }()
-	token, err := d.contend(ctx)
+	token, err := d.startWorkers(ctx)
 	if err != nil {
 		return err
 	}
@@ -58,40 +58,43 @@ func (d *demonstration) show(ctx context.Context) (err error) {
 	return d.killLeader(ctx, token)
 }
 
-// begin starts the nodes and tells where they are.
-func (d *demonstration) begin(ctx context.Context) error {
-	began := time.Now()
+// startCluster starts the nodes, and prints their addresses and some commands to try.
+func (d *demo) startCluster(ctx context.Context) error {
+	start := time.Now()
 	for _, n := range d.nodes {
-		if err := d.start(n); err != nil {
+		if err := d.startNode(n); err != nil {
 			return err
 		}
 	}
 	for _, n := range d.nodes {
-		if err := d.ready(ctx, n); err != nil {
+		if err := d.waitReady(ctx, n); err != nil {
 			return err
 		}
 	}
-	d.say("Three nodes serve after %d ms, with their data in %s.", time.Since(began).Milliseconds(), d.dir)
+	d.printLine("Started a three-node cluster in %d ms (data in %s).", time.Since(start).Milliseconds(), d.dir)
 	for _, n := range d.nodes {
-		d.say("  %s  clients %s  nodes %s  http://%s", n.name, n.client, n.raft, n.health)
+		d.printLine("  %s  client %s  raft %s  http://%s", n.name, n.client, n.raft, n.http)
 	}
-	d.say("\nTry, in another terminal:\n  export LOCKD_ENDPOINTS=%s", strings.Join(d.endpoints(), ","))
-	d.say("  %s status", d.program)
-	d.say("  %s lock %s -v -- sh -c 'echo my token: $LOCKD_TOKEN'", d.program, lockName)
-	d.say("  %s show %s", d.program, lockName)
+	d.printLine("\nTry these commands in another terminal:\n  export LOCKD_ENDPOINTS=%s",
+		strings.Join(d.endpoints(), ","))
+	d.printLine("  %s status", d.binary)
+	d.printLine("  %s lock %s -v -- sh -c 'echo my token: $LOCKD_TOKEN'", d.binary, lockName)
+	d.printLine("  %s show %s", d.binary, lockName)
 	return nil
 }
 
-// work starts a worker. If it dies, others get its lock three seconds after the cluster last heard of it.
-func (d *demonstration) work(name string) (*worker, error) {
+// startWorker starts a worker. If the worker dies, its lock is released three seconds after its
+// last keepalive.
+func (d *demo) startWorker(name string) (*worker, error) {
 	w := &worker{name: name, tokens: make(chan uint64, 1)}
-	w.process = exec.Command(d.program, "lock", lockName, "-e", strings.Join(d.endpoints(), ","), "--ttl", "3s", //nolint:noctx // ended by end
+	w.cmd = exec.Command(d.binary, "lock", lockName, //nolint:noctx // terminated by stopWorkers
+		"-e", strings.Join(d.endpoints(), ","), "--ttl", "3s",
 		"--value", name, "--", "sh", "-c", "echo $LOCKD_TOKEN; exec sleep 600")
-	out, err := w.process.StdoutPipe()
+	out, err := w.cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
-	if err := start(w.process, syscall.SIGKILL); err != nil {
+	if err := startChild(w.cmd, syscall.SIGKILL); err != nil {
 		return nil, err
 	}
 	go func() {
@@ -106,32 +109,32 @@ func (d *demonstration) work(name string) (*worker, error) {
 	return w, nil
 }
 
-// token waits until a worker holds the lock.
-func (w *worker) token(ctx context.Context) (uint64, error) {
+// waitForLock waits until the worker holds the lock, and returns its fencing token.
+func (w *worker) waitForLock(ctx context.Context) (uint64, error) {
 	select {
 	case token, ok := <-w.tokens:
 		if !ok {
-			return 0, fmt.Errorf("%s has ended without the lock", w.name)
+			return 0, fmt.Errorf("%s exited without acquiring the lock", w.name)
 		}
 		return token, nil
 	case <-ctx.Done():
-		return 0, fmt.Errorf("%s does not get the lock: %w", w.name, ctx.Err())
+		return 0, fmt.Errorf("wait for %s to acquire the lock: %w", w.name, ctx.Err())
 	}
 }
 
-// contend lets two workers ask for the same lock.
-func (d *demonstration) contend(ctx context.Context) (uint64, error) {
-	d.say("\nTwo workers run `lockd lock %s -- COMMAND`.", lockName)
-	first, err := d.work("worker 1")
+// startWorkers starts two workers that request the same lock, and returns the holder's token.
+func (d *demo) startWorkers(ctx context.Context) (uint64, error) {
+	d.printLine("\nStarting two workers that both run `lockd lock %s -- COMMAND`.", lockName)
+	first, err := d.startWorker("worker 1")
 	if err != nil {
 		return 0, err
 	}
-	token, err := first.token(ctx)
+	token, err := first.waitForLock(ctx)
 	if err != nil {
 		return 0, err
 	}
-	d.say("  %s holds the lock with token %d; its command runs.", first.name, token)
-	if _, err := d.work("worker 2"); err != nil {
+	d.printLine("  %s acquired the lock with fencing token %d and is running its command.", first.name, token)
+	if _, err := d.startWorker("worker 2"); err != nil {
 		return 0, err
 	}
 	poll := time.NewTicker(10 * time.Millisecond)
@@ -142,109 +145,113 @@ func (d *demonstration) contend(ctx context.Context) (uint64, error) {
 			return 0, err
 		}
 		if info.Held == 1 && info.Waiting == 1 {
-			d.say("  worker 2 waits in the queue; its command has not started.")
+			d.printLine("  worker 2 is waiting in the queue; its command has not started.")
 			return token, nil
 		}
 		select {
 		case <-poll.C:
 		case <-ctx.Done():
-			return 0, fmt.Errorf("%d hold, %d wait: %w", info.Held, info.Waiting, ctx.Err())
+			return 0, fmt.Errorf("got %d holders and %d waiters, want 1 of each: %w",
+				info.Held, info.Waiting, ctx.Err())
 		}
 	}
 }
 
-// killWorker kills the holder, and sees the lock change hands.
-func (d *demonstration) killWorker(ctx context.Context, token uint64) (uint64, error) {
+// killWorker kills the holder, waits for the other worker to acquire the lock, and returns the new
+// token.
+func (d *demo) killWorker(ctx context.Context, token uint64) (uint64, error) {
 	first, second := d.workers[0], d.workers[1]
-	d.say("\nkill -9 of %s, which holds the lock.", first.name)
-	killed := time.Now()
-	if err := first.process.Process.Kill(); err != nil {
+	d.printLine("\nKilling %s, the lock holder (kill -9).", first.name)
+	killedAt := time.Now()
+	if err := first.cmd.Process.Kill(); err != nil {
 		return 0, err
 	}
-	next, err := second.token(ctx)
+	next, err := second.waitForLock(ctx)
 	if err != nil {
 		return 0, err
 	}
-	d.say("  %s holds it %d ms later, with token %d.", second.name, time.Since(killed).Milliseconds(), next)
+	d.printLine("  %s acquired the lock %d ms later with fencing token %d.",
+		second.name, time.Since(killedAt).Milliseconds(), next)
 	if next <= token {
-		return 0, fmt.Errorf("token %d after token %d", next, token)
+		return 0, fmt.Errorf("new token %d is not greater than old token %d", next, token)
 	}
-	if err := d.expect(ctx, token, client.TokenStale); err != nil {
+	if err := d.checkToken(ctx, token, client.TokenStale); err != nil {
 		return 0, err
 	}
-	d.say("  The token has risen: a resource that checks it refuses what %s\n  may still have on its way.", first.name)
+	d.printLine("  The new token is higher, so a resource that checks tokens will reject\n"+
+		"  any late write from %s.", first.name)
 	return next, nil
 }
 
-// expect asks the cluster what a token is worth.
-func (d *demonstration) expect(ctx context.Context, token uint64, want client.Validity) error {
+// checkToken returns an error unless the cluster reports the expected validity for token.
+func (d *demo) checkToken(ctx context.Context, token uint64, want client.Validity) error {
 	check, err := d.client.CheckToken(ctx, lockName, token)
 	if err != nil {
 		return err
 	}
 	if check.Validity != want {
-		return fmt.Errorf("token %d is %v, not %v", token, check.Validity, want)
+		return fmt.Errorf("token %d is %v, want %v", token, check.Validity, want)
 	}
 	return nil
 }
 
-// killLeader kills the node that leads, sees the holder keep its lock and the node come back.
-func (d *demonstration) killLeader(ctx context.Context, token uint64) error {
-	leader, err := d.leader(ctx, nil)
+// killLeader kills and restarts the leader, and verifies that worker 2 keeps its lock throughout.
+func (d *demo) killLeader(ctx context.Context, token uint64) error {
+	leader, err := d.waitForLeader(ctx, nil)
 	if err != nil {
 		return err
 	}
-	d.say("\nkill -9 of %s, which leads the cluster.", leader.name)
-	killed := time.Now()
-	if err := d.kill(leader); err != nil {
+	d.printLine("\nKilling %s, the cluster leader (kill -9).", leader.name)
+	killedAt := time.Now()
+	if err := d.killNode(leader); err != nil {
 		return err
 	}
 	l, err := d.client.Lock(ctx, "demo/other")
 	if err != nil {
 		return err
 	}
-	took := time.Since(killed)
+	elapsed := time.Since(killedAt)
 	if err := l.Unlock(ctx); err != nil {
 		return err
 	}
-	next, err := d.leader(ctx, leader)
+	next, err := d.waitForLeader(ctx, leader)
 	if err != nil {
 		return err
 	}
-	d.say("  %s leads; the next lock was granted %d ms after the kill.", next.name, took.Milliseconds())
-	if err := d.keeps(ctx, token); err != nil {
+	d.printLine("  %s is the new leader. It granted a lock %d ms after the kill.", next.name, elapsed.Milliseconds())
+	if err := d.checkStillHeld(ctx, token); err != nil {
 		return err
 	}
-	d.say("\n%s comes back.", leader.name)
-	if err := d.start(leader); err != nil {
+	d.printLine("\nRestarting %s.", leader.name)
+	if err := d.startNode(leader); err != nil {
 		return err
 	}
-	if err := d.ready(ctx, leader); err != nil {
+	if err := d.waitReady(ctx, leader); err != nil {
 		return err
 	}
-	if err := d.keeps(ctx, token); err != nil {
+	if err := d.checkStillHeld(ctx, token); err != nil {
 		return err
 	}
-	d.say("  It has caught up. Nothing that was granted is lost.")
+	d.printLine("  The restarted node has caught up. No locks were lost.")
 	return nil
 }
 
-// keeps checks that worker 2 still holds the lock and runs its command.
-func (d *demonstration) keeps(ctx context.Context, token uint64) error {
-	if err := d.expect(ctx, token, client.TokenValid); err != nil {
+// checkStillHeld verifies that worker 2 still holds the lock and that its command is running.
+func (d *demo) checkStillHeld(ctx context.Context, token uint64) error {
+	if err := d.checkToken(ctx, token, client.TokenValid); err != nil {
 		return err
 	}
 	select {
 	case <-d.workers[1].tokens:
-		return errors.New("worker 2 has ended")
+		return errors.New("worker 2 exited unexpectedly")
 	default:
 	}
-	d.say("  worker 2 still holds it, token %d, and its command still runs.", token)
+	d.printLine("  worker 2 still holds its lock (token %d) and its command is still running.", token)
 	return nil
 }
 
-// leader waits for a leader other than the one that was killed.
-func (d *demonstration) leader(ctx context.Context, killed *node) (*node, error) {
+// waitForLeader waits until a node other than killed is the leader. killed may be nil.
+func (d *demo) waitForLeader(ctx context.Context, killed *node) (*node, error) {
 	poll := time.NewTicker(10 * time.Millisecond)
 	defer poll.Stop()
 	for {
@@ -252,9 +259,9 @@ func (d *demonstration) leader(ctx context.Context, killed *node) (*node, error)
 		if err != nil {
 			return nil, err
 		}
-		for _, told := range nodes {
+		for _, member := range nodes {
 			for _, n := range d.nodes {
-				if told.Leader && told.Name == n.name && n != killed {
+				if member.Leader && member.Name == n.name && n != killed {
 					return n, nil
 				}
 			}
@@ -262,17 +269,18 @@ func (d *demonstration) leader(ctx context.Context, killed *node) (*node, error)
 		select {
 		case <-poll.C:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("no leader: %w", ctx.Err())
+			return nil, fmt.Errorf("wait for a leader: %w", ctx.Err())
 		}
 	}
 }
 
-// end ends the workers: a TERM goes through lockd lock to the command.
-func (d *demonstration) end() {
+// stopWorkers sends SIGTERM to the workers, which forward it to their commands, and waits for them
+// to exit.
+func (d *demo) stopWorkers() {
 	for _, w := range d.workers {
-		_ = w.process.Process.Signal(syscall.SIGTERM) // it may have been killed
-		for range w.tokens {                          // until its output ends
+		_ = w.cmd.Process.Signal(syscall.SIGTERM) // fails if it was killed earlier
+		for range w.tokens {                      // wait for its output to close
 		}
-		_ = w.process.Wait()
+		_ = w.cmd.Wait()
 	}
 }

@@ -1,5 +1,6 @@
-// Command demo shows lockd at work: three nodes on loopback, two workers that contend for a lock, and what happens when a worker and then
-// the leader of the cluster are killed.
+// Command demo runs a three-node lockd cluster on loopback, with two workers that compete for a
+// lock. It kills the worker that holds the lock and then the cluster's leader, and shows how the
+// cluster recovers.
 //
 //	go run ./internal/demo [-once] [-lockd FILE] [-dir DIRECTORY]
 package main
@@ -22,19 +23,19 @@ func main() {
 	defer stop()
 	if err := run(ctx, os.Args[1:], os.Stdout); err != nil {
 		if ctx.Err() != nil {
-			return // somebody has seen enough
+			return // interrupted by the user
 		}
 		fmt.Fprintln(os.Stderr, "demo:", err)
 		os.Exit(1)
 	}
 }
 
-// run is main with what it depends on as arguments.
+// run parses the flags, runs the demo and shuts the cluster down.
 func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	flags := flag.NewFlagSet("demo", flag.ContinueOnError)
-	once := flags.Bool("once", false, "end after the demonstration instead of waiting for Ctrl-C")
-	program := flags.String("lockd", "", "the program (default: build it from the source)")
-	dir := flags.String("dir", "", "where the nodes keep their data (default: a directory that is removed at the end)")
+	once := flags.Bool("once", false, "exit after the demo instead of waiting for Ctrl-C")
+	binary := flags.String("lockd", "", "path of the lockd binary (default: build it from source)")
+	dir := flags.String("dir", "", "data directory for the nodes (default: a temporary directory)")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -44,25 +45,25 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(*dir)) }()
 	}
-	if *program == "" {
-		*program = filepath.Join(*dir, "lockd")
-		build := exec.CommandContext(ctx, "go", "build", "-o", *program, "github.com/lockd/lockd/cmd/lockd")
+	if *binary == "" {
+		*binary = filepath.Join(*dir, "lockd")
+		build := exec.CommandContext(ctx, "go", "build", "-o", *binary, "github.com/lockd/lockd/cmd/lockd")
 		build.Stderr = os.Stderr
 		if err := build.Run(); err != nil {
 			return fmt.Errorf("build lockd: %w", err)
 		}
 	}
-	c, err := newCluster(*program, *dir, 3)
+	c, err := newCluster(*binary, *dir, 3)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.stop()) }()
-	d := &demonstration{cluster: c, out: out}
-	defer d.end()
-	if err := d.show(ctx); err != nil || *once {
+	d := &demo{cluster: c, out: out}
+	defer d.stopWorkers()
+	if err := d.run(ctx); err != nil || *once {
 		return err
 	}
-	d.say("\nThe nodes go on running; Ctrl-C ends them.")
+	d.printLine("\nThe cluster is still running. Press Ctrl-C to stop it.")
 	<-ctx.Done()
 	return nil
 }

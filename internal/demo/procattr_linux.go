@@ -2,7 +2,8 @@ package main
 
 import "syscall"
 
-// attached makes a process end when this one does, however it does.
-func attached(s syscall.Signal) *syscall.SysProcAttr {
+// childProcAttr returns attributes that make the kernel send s to a child process when this process
+// exits, even if it is killed.
+func childProcAttr(s syscall.Signal) *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: s}
 }

@@ -4,5 +4,5 @@ package main
 
 import "syscall"
 
-// attached does nothing here: a process goes on when this one is killed.
-func attached(syscall.Signal) *syscall.SysProcAttr { return nil }
+// childProcAttr returns nil. On this system, child processes keep running if the demo is killed.
+func childProcAttr(syscall.Signal) *syscall.SysProcAttr { return nil }
