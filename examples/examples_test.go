@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestExamplesHandleTerm checks every example that acquires something. Without a handler, TERM ends the
-// process and its locks stay taken for a full TTL.
+// TestExamplesHandleTerm checks that every example that acquires a lock handles SIGTERM. Without a
+// handler, the signal kills the process and its locks stay held for a full TTL.
 func TestExamplesHandleTerm(t *testing.T) {
 	acquires := regexp.MustCompile(`(?i)\.\w*(lock|lease|campaign|election)\(`)
 	files, err := filepath.Glob("*/main.*")

@@ -1,4 +1,5 @@
-// Elect keeps one active worker among replicas: start it several times, and kill the one that leads.
+// Elect uses leader election to keep one replica active. Start it several times, then kill the
+// leader.
 //
 //	go run ./examples/elect -endpoints 127.0.0.1:7400 -name worker-a
 package main
@@ -18,7 +19,7 @@ import (
 )
 
 func main() {
-	endpoints := flag.String("endpoints", "127.0.0.1:7400", "client addresses of the cluster, separated by commas")
+	endpoints := flag.String("endpoints", "127.0.0.1:7400", "comma-separated client addresses of the cluster")
 	name := flag.String("name", "worker", "name of this replica")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -29,7 +30,8 @@ func main() {
 	}
 }
 
-// run campaigns until ctx ends. While it leads it works; when it no longer may, it stops at once and campaigns again.
+// run campaigns until ctx is canceled. The replica works while it is the leader. If it loses
+// leadership, it stops working immediately and campaigns again.
 func run(ctx context.Context, endpoints []string, name string, out io.Writer) error {
 	c, err := client.New(client.Config{Endpoints: endpoints, Identity: name, TTL: 5 * time.Second})
 	if err != nil {
@@ -39,29 +41,30 @@ func run(ctx context.Context, endpoints []string, name string, out io.Writer) er
 
 	err = c.RunElection(ctx, "scheduler", client.Callbacks{
 		Lead: func(ctx context.Context, l *client.Leadership) error {
-			fmt.Fprintf(out, "%s leads, term %d\n", name, l.Token())
+			fmt.Fprintf(out, "%s is the leader, term %d\n", name, l.Token())
 			if err := l.Proclaim(ctx, []byte(name+".example.org:8080")); err != nil {
 				return err
 			}
 			work(ctx, l.Token())
 			return context.Cause(ctx)
 		},
-		Lost: func(cause error) { fmt.Fprintf(out, "%s leads no more: %v\n", name, cause) },
+		Lost: func(cause error) { fmt.Fprintf(out, "%s lost leadership: %v\n", name, cause) },
 	})
 	if ctx.Err() != nil {
-		return nil // asked to stop; the leadership was given back
+		return nil // interrupted; RunElection has resigned
 	}
 	return err
 }
 
-// work stands for your scheduler. It returns when ctx ends: from then on another replica may lead.
+// work is a placeholder for your scheduler. It must return when ctx is canceled, because another
+// replica may then become the leader.
 func work(ctx context.Context, term uint64) {
-	every := time.NewTicker(time.Second)
-	defer every.Stop()
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
 	for {
 		select {
-		case <-every.C:
-			fmt.Println("scheduling, each write with term", term)
+		case <-ticker.C:
+			fmt.Println("scheduling with term", term)
 		case <-ctx.Done():
 			return
 		}

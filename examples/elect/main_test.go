@@ -11,45 +11,46 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-// lines passes on each line that is written.
-type lines chan string
+// lineWriter sends each line that is written to a channel.
+type lineWriter chan string
 
-func (l lines) Write(b []byte) (int, error) {
+func (l lineWriter) Write(b []byte) (int, error) {
 	for line := range strings.Lines(string(b)) {
 		l <- strings.TrimSpace(line)
 	}
 	return len(b), nil
 }
 
-// TestElect stops the leader of three replicas again and again: another one leads, with a higher term.
+// TestElect stops the leader of three replicas repeatedly, and checks that each successor has a
+// higher term.
 func TestElect(t *testing.T) {
 	cluster := testcluster.Start(t, 3)
-	said := make(lines, 100)
-	stops := map[string]context.CancelFunc{}
+	output := make(lineWriter, 100)
+	cancels := map[string]context.CancelFunc{}
 	var wg sync.WaitGroup
 	for i := range 3 {
 		name := fmt.Sprint("worker-", i)
-		ctx, stop := context.WithCancel(t.Context())
-		stops[name] = stop
+		ctx, cancel := context.WithCancel(t.Context())
+		cancels[name] = cancel
 		wg.Go(func() {
-			if err := run(ctx, cluster.Endpoints(), name, io.MultiWriter(said, t.Output())); err != nil {
+			if err := run(ctx, cluster.Endpoints(), name, io.MultiWriter(output, t.Output())); err != nil {
 				t.Error(err)
 			}
 		})
 	}
-	var newest uint64
-	for led := 0; led < 3; {
+	var lastTerm uint64
+	for elected := 0; elected < 3; {
 		var name string
 		var term uint64
-		if n, _ := fmt.Sscanf(<-said, "%s leads, term %d", &name, &term); n != 2 {
+		if n, _ := fmt.Sscanf(<-output, "%s is the leader, term %d", &name, &term); n != 2 {
 			continue
 		}
-		if term <= newest {
-			t.Errorf("term %d after %d", term, newest)
+		if term <= lastTerm {
+			t.Errorf("got term %d, want more than %d", term, lastTerm)
 		}
-		newest = term
-		led++
-		stops[name]()
+		lastTerm = term
+		elected++
+		cancels[name]()
 	}
 	wg.Wait()
 }

@@ -1,4 +1,4 @@
-// Embedded runs a lockd node inside a program of its own, and takes a lock from it.
+// Embedded runs a lockd node in its own process and acquires a lock from it.
 //
 //	go run ./examples/embedded
 package main
@@ -26,35 +26,35 @@ func main() {
 
 func run(ctx context.Context, config lockd.Config, out io.Writer) error {
 	ready := make(chan lockd.Addresses, 1)
-	config.Ready = func(a lockd.Addresses) { ready <- a }
+	config.Ready = func(addrs lockd.Addresses) { ready <- addrs }
 	server, err := lockd.New(config)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	ended := make(chan error, 1)
-	go func() { ended <- server.Run(ctx) }()
+	done := make(chan error, 1)
+	go func() { done <- server.Run(ctx) }()
 	select {
-	case a := <-ready:
-		err = use(ctx, a.Client, out)
-	case err = <-ended:
+	case addrs := <-ready:
+		err = acquireLock(ctx, addrs.Client, out)
+	case err = <-done:
 		cancel()
 		return err
 	}
-	cancel() // a graceful stop
-	if e := <-ended; err == nil {
-		err = e
+	cancel() // shut the node down gracefully
+	if runErr := <-done; err == nil {
+		err = runErr
 	}
 	return err
 }
 
-func use(ctx context.Context, address string, out io.Writer) error {
+func acquireLock(ctx context.Context, address string, out io.Writer) error {
 	c, err := client.New(client.Config{Endpoints: []string{address}})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
-	return c.WithLock(ctx, "one", func(_ context.Context, l *client.Lock) error {
+	return c.WithLock(ctx, "example", func(_ context.Context, l *client.Lock) error {
 		_, err := fmt.Fprintf(out, "holding %s with token %d\n", l.Name(), l.Token())
 		return err
 	})

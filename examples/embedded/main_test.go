@@ -14,7 +14,7 @@ func TestEmbedded(t *testing.T) {
 	if err := run(t.Context(), config, &out); err != nil {
 		t.Fatal(err)
 	}
-	if !strings.HasPrefix(out.String(), "holding one with token ") {
-		t.Errorf("got %q", out.String())
+	if !strings.HasPrefix(out.String(), "holding example with token ") {
+		t.Errorf("got output %q, want the lock name and token", out.String())
 	}
 }

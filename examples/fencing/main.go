@@ -1,5 +1,5 @@
-// Fencing shows why a lock alone is not enough, and what is: a holder is stopped, its lock goes to somebody else, it wakes up and
-// writes. The store refuses the write, because it has seen a newer token.
+// Fencing shows how fencing tokens protect a resource. A holder pauses, loses its lock to another
+// client, and then tries to write. The store rejects the write because it has seen a newer token.
 //
 //	go run ./examples/fencing -endpoints 127.0.0.1:7400
 package main
@@ -21,7 +21,7 @@ import (
 )
 
 func main() {
-	endpoints := flag.String("endpoints", "127.0.0.1:7400", "client addresses of the cluster, separated by commas")
+	endpoints := flag.String("endpoints", "127.0.0.1:7400", "comma-separated client addresses of the cluster")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -31,11 +31,12 @@ func main() {
 	}
 }
 
-// Store is a resource that checks tokens: it remembers the highest floor it has seen and refuses what is below.
+// Store is a resource that checks fencing tokens. It records the highest token floor for each key
+// and rejects tokens below it.
 type Store struct {
 	gate guard.Gate
 
-	mu   sync.Mutex // guards data, and makes one step of check and write
+	mu   sync.Mutex // guards data and makes the check and the write atomic
 	data map[string]string
 }
 
@@ -53,8 +54,8 @@ func (s *Store) Put(key, value string, floor, token uint64) error {
 	return nil
 }
 
-// run plays both holders. The first one is told apart from a dead one by nobody: its session is closed behind its back here, as it
-// would have expired during a long pause.
+// run acts as both holders. It closes the first holder's session to simulate its expiry during a
+// long pause, which the cluster cannot distinguish from a crash.
 func run(ctx context.Context, endpoints []string, out io.Writer) error {
 	c, err := client.New(client.Config{Endpoints: endpoints})
 	if err != nil {
@@ -71,26 +72,28 @@ func run(ctx context.Context, endpoints []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "first holder: token %d, write: %v\n", first.Token(), store.Put("ledger", "first", first.Floor(), first.Token()))
+	fmt.Fprintf(out, "first holder: token %d, write: %v\n",
+		first.Token(), store.Put("ledger", "first", first.Floor(), first.Token()))
 
-	if err := session.Close(ctx); err != nil { // the pause
+	if err := session.Close(ctx); err != nil { // simulate the expiry
 		return err
 	}
 	second, err := c.Lock(ctx, "ledger")
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "second holder: token %d, write: %v\n", second.Token(), store.Put("ledger", "second", second.Floor(), second.Token()))
+	fmt.Fprintf(out, "second holder: token %d, write: %v\n",
+		second.Token(), store.Put("ledger", "second", second.Floor(), second.Token()))
 
-	late := store.Put("ledger", "too late", first.Floor(), first.Token())
-	fmt.Fprintf(out, "first holder again: %v\n", late)
-	if !errors.Is(late, guard.ErrStale) {
-		return errors.New("the store took the write of a holder that was overtaken")
+	lateErr := store.Put("ledger", "too late", first.Floor(), first.Token())
+	fmt.Fprintf(out, "first holder again: %v\n", lateErr)
+	if !errors.Is(lateErr, guard.ErrStale) {
+		return errors.New("store accepted a write with a stale token")
 	}
 	check, err := c.CheckToken(ctx, "ledger", first.Token())
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "the cluster says: %v, the newest token is %d\n", check.Validity, check.Newest)
+	fmt.Fprintf(out, "first token is %v; the newest token is %d\n", check.Validity, check.Newest)
 	return second.Unlock(ctx)
 }

@@ -8,14 +8,15 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-// TestFencing fails if the store takes the late write; run itself says so.
+// TestFencing checks that the first token becomes stale. run returns an error if the store accepts
+// the late write.
 func TestFencing(t *testing.T) {
 	cluster := testcluster.Start(t, 3)
 	var out bytes.Buffer
 	if err := run(t.Context(), cluster.Endpoints(), &out); err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(out.String(), "the cluster says: stale") {
-		t.Errorf("got:\n%s", out.String())
+	if !strings.Contains(out.String(), "first token is stale") {
+		t.Errorf("output does not report a stale token:\n%s", out.String())
 	}
 }

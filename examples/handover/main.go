@@ -1,6 +1,7 @@
-// Handover replaces a running program by its next release without a moment in which nobody works, and none in which both do.
+// Handover upgrades a running worker to a new release without a gap or an overlap in its work.
 //
-// Start it, and start it again: the new one loads what it needs while the old one still works, and takes over when it is ready.
+// Start it twice. The new release warms up while the old one is still working, and takes over the
+// lock when it is ready.
 //
 //	go run ./examples/handover -release 1 &
 //	go run ./examples/handover -release 2
@@ -21,8 +22,8 @@ import (
 )
 
 func main() {
-	endpoints := flag.String("endpoints", "127.0.0.1:7400", "client addresses of the cluster, separated by commas")
-	release := flag.Int("release", 1, "a higher one takes over from a lower one")
+	endpoints := flag.String("endpoints", "127.0.0.1:7400", "comma-separated client addresses of the cluster")
+	release := flag.Int("release", 1, "release number; a higher release takes over from a lower one")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -32,10 +33,10 @@ func main() {
 	}
 }
 
-// patience is how long the old release waits for the new one to be ready.
-const patience = time.Minute
+// handoverTimeout is how long the old release waits for the new one to be ready.
+const handoverTimeout = time.Minute
 
-// run works until a higher release takes over, or ctx ends.
+// run works until a higher release takes over or ctx is canceled.
 func run(ctx context.Context, endpoints []string, release int, out io.Writer) error {
 	c, err := client.New(client.Config{Endpoints: endpoints, Identity: fmt.Sprint("release ", release)})
 	if err != nil {
@@ -44,25 +45,25 @@ func run(ctx context.Context, endpoints []string, release int, out io.Writer) er
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 
 	l, err := c.Lock(ctx, "worker", client.Priority(release), client.Prepare(func(context.Context) {
-		fmt.Fprintf(out, "release %d: the one before is about to leave; loading\n", release)
+		fmt.Fprintf(out, "release %d is preparing to take over\n", release)
 	}))
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "release %d works, token %d\n", release, l.Token())
+	fmt.Fprintf(out, "release %d is working with token %d\n", release, l.Token())
 
 	for ctx.Err() == nil && l.Err() == nil {
 		info, err := c.Get(ctx, "worker", client.Most(1))
 		if err == nil && len(info.Waiters) > 0 && info.Waiters[0].Priority > release {
-			fmt.Fprintf(out, "release %d hands over to %s\n", release, info.Waiters[0].Identity)
-			return l.HandOver(ctx, info.Waiters[0], patience)
+			fmt.Fprintf(out, "release %d is handing over to %s\n", release, info.Waiters[0].Identity)
+			return l.HandOver(ctx, info.Waiters[0], handoverTimeout)
 		}
 		work(l.Context())
 	}
 	return l.Unlock(context.WithoutCancel(ctx))
 }
 
-// work does one piece of work. It ends with ctx, the context of the lock.
+// work does one unit of work. It returns early if ctx, the lock's context, is canceled.
 func work(ctx context.Context) {
 	select {
 	case <-ctx.Done():

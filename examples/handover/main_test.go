@@ -9,47 +9,47 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-// lines passes on each line that is written.
-type lines chan string
+// lineWriter sends each write to a channel as one line.
+type lineWriter chan string
 
-func (l lines) Write(b []byte) (int, error) {
+func (l lineWriter) Write(b []byte) (int, error) {
 	l <- strings.TrimSpace(string(b))
 	return len(b), nil
 }
 
-// TestHandOver replaces release 1 by release 2, which has prepared by then.
+// TestHandOver checks that release 2 prepares and then takes over from release 1.
 func TestHandOver(t *testing.T) {
 	cluster := testcluster.Start(t, 1)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	said, ended := make(lines, 10), make(chan error, 2)
+	output, done := make(lineWriter, 10), make(chan error, 2)
 	expect := func(want string) {
 		t.Helper()
-		if got := <-said; !strings.HasPrefix(got, want) {
-			t.Errorf("%q, want %q", got, want)
+		if got := <-output; !strings.HasPrefix(got, want) {
+			t.Errorf("got output %q, want prefix %q", got, want)
 		}
 	}
 	for release := range 2 {
 		go func() {
-			if err := run(ctx, cluster.Endpoints(), 1+release, said); err != nil {
+			if err := run(ctx, cluster.Endpoints(), 1+release, output); err != nil {
 				err = fmt.Errorf("release %d: %w", 1+release, err)
-				ended <- err
+				done <- err
 				return
 			}
-			ended <- nil
+			done <- nil
 		}()
 		if release == 0 {
-			expect("release 1 works, token ")
+			expect("release 1 is working with token ")
 		}
 	}
-	expect("release 1 hands over to release 2")
-	expect("release 2: the one before is about to leave; loading")
-	expect("release 2 works, token ")
-	if err := <-ended; err != nil {
+	expect("release 1 is handing over to release 2")
+	expect("release 2 is preparing to take over")
+	expect("release 2 is working with token ")
+	if err := <-done; err != nil {
 		t.Error(err)
 	}
 	stop()
-	if err := <-ended; err != nil {
+	if err := <-done; err != nil {
 		t.Error(err)
 	}
 }

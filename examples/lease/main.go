@@ -1,5 +1,5 @@
-// Lease hands a hold from one process to another: a job that cannot keep a connection takes a lease, writes its reference to a file,
-// and ends; a later process goes on with it.
+// Lease passes a lock from one process to another. The first process acquires a lease, prints its
+// reference and exits. A later process uses the reference to take the lease over.
 //
 //	go run ./examples/lease -endpoints 127.0.0.1:7400 begin > lease.txt
 //	go run ./examples/lease -endpoints 127.0.0.1:7400 finish "$(cat lease.txt)"
@@ -21,7 +21,7 @@ import (
 )
 
 func main() {
-	endpoints := flag.String("endpoints", "127.0.0.1:7400", "client addresses of the cluster, separated by commas")
+	endpoints := flag.String("endpoints", "127.0.0.1:7400", "comma-separated client addresses of the cluster")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -39,15 +39,16 @@ func run(ctx context.Context, endpoints, args []string, out io.Writer) error {
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 	switch {
 	case len(args) == 1 && args[0] == "begin":
-		return begin(ctx, c, out)
+		return beginJob(ctx, c, out)
 	case len(args) == 2 && args[0] == "finish":
-		return finish(ctx, c, args[1], out)
+		return finishJob(ctx, c, args[1], out)
 	}
-	return errors.New("want: begin, or finish REFERENCE")
+	return errors.New("usage: lease begin | lease finish REFERENCE")
 }
 
-// begin takes the lease and leaves it behind. Nobody else gets the name before ten minutes are over.
-func begin(ctx context.Context, c *client.Client, out io.Writer) error {
+// beginJob acquires the lease and prints its reference. The lock stays held for ten minutes, even
+// after this process exits.
+func beginJob(ctx context.Context, c *client.Client, out io.Writer) error {
 	lease, err := c.AcquireLease(ctx, "import/2026", 10*time.Minute)
 	if err != nil {
 		return err
@@ -56,8 +57,9 @@ func begin(ctx context.Context, c *client.Client, out io.Writer) error {
 	return err
 }
 
-// finish takes the lease over: from here on the reference of the first process is worth nothing, even if it still runs.
-func finish(ctx context.Context, c *client.Client, reference string, out io.Writer) error {
+// finishJob takes the lease over and releases it. The takeover invalidates the old reference, even
+// if the first process is still running.
+func finishJob(ctx context.Context, c *client.Client, reference string, out io.Writer) error {
 	ref, err := client.ParseLeaseRef(strings.TrimSpace(reference))
 	if err != nil {
 		return err
@@ -66,7 +68,7 @@ func finish(ctx context.Context, c *client.Client, reference string, out io.Writ
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "finishing with token %d, above %d\n", lease.Token(), ref.Token)
+	fmt.Fprintf(out, "finishing with token %d (previous token %d)\n", lease.Token(), ref.Token)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second) // release even after a signal
 	defer cancel()
 	return lease.Release(ctx)

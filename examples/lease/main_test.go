@@ -10,7 +10,8 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-// TestLease ends the first client before the second one begins: the lease is still there, and can be finished once.
+// TestLease checks that a lease outlives the client that acquired it, and that it can be taken over
+// only once.
 func TestLease(t *testing.T) {
 	cluster := testcluster.Start(t, 3)
 	var reference bytes.Buffer
@@ -22,13 +23,13 @@ func TestLease(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !strings.HasPrefix(out.String(), "finishing with token ") {
-		t.Errorf("got %q", out.String())
+		t.Errorf("got output %q, want the new token", out.String())
 	}
 	err := run(t.Context(), cluster.Endpoints(), []string{"finish", reference.String()}, &out)
 	if !errors.Is(err, client.ErrNotHeld) {
-		t.Errorf("finished twice: %v", err)
+		t.Errorf("second finish: got error %v, want ErrNotHeld", err)
 	}
 	if err := run(t.Context(), cluster.Endpoints(), []string{"finish", "nonsense"}, &out); err == nil {
-		t.Error("took nonsense for a reference")
+		t.Error("finish accepted an invalid reference")
 	}
 }

@@ -1,4 +1,4 @@
-// Mutex runs a piece of work under a lock, so that of all the processes that try only one does it at a time.
+// Mutex runs a task under a lock, so that only one process runs it at a time.
 //
 //	go run ./examples/mutex -endpoints 127.0.0.1:7400
 package main
@@ -17,18 +17,23 @@ import (
 )
 
 func main() {
-	endpoints := flag.String("endpoints", "127.0.0.1:7400", "client addresses of the cluster, separated by commas")
+	endpoints := flag.String("endpoints", "127.0.0.1:7400", "comma-separated client addresses of the cluster")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, strings.Split(*endpoints, ","), os.Stdout, settle); err != nil {
+	if err := run(ctx, strings.Split(*endpoints, ","), os.Stdout, settleOrders); err != nil {
 		fmt.Fprintln(os.Stderr, "mutex:", err)
 		os.Exit(1)
 	}
 }
 
-// run does the work once, under the lock. It waits for its turn as long as ctx lasts.
-func run(ctx context.Context, endpoints []string, out io.Writer, work func(ctx context.Context, token uint64) error) error {
+// run waits for the lock until ctx is canceled, and calls work while it holds the lock.
+func run(
+	ctx context.Context,
+	endpoints []string,
+	out io.Writer,
+	work func(ctx context.Context, token uint64) error,
+) error {
 	c, err := client.New(client.Config{Endpoints: endpoints})
 	if err != nil {
 		return err
@@ -37,15 +42,16 @@ func run(ctx context.Context, endpoints []string, out io.Writer, work func(ctx c
 
 	return c.WithLock(ctx, "orders/settle", func(ctx context.Context, l *client.Lock) error {
 		fmt.Fprintf(out, "holding %s with token %d\n", l.Name(), l.Token())
-		if how := l.Previous().How; how == client.HowExpired {
-			fmt.Fprintln(out, "the last holder died: what it left may be half done")
+		if reason := l.Previous().How; reason == client.HowExpired {
+			fmt.Fprintln(out, "the previous holder expired; its work may be incomplete")
 		}
-		return work(ctx, l.Token()) // ctx ends, with its cause, the moment the lock may be lost
+		return work(ctx, l.Token()) // ctx is canceled as soon as the lock may be lost
 	})
 }
 
-// settle stands for your work. It stops when ctx ends, and gives the token to whatever it writes to.
-func settle(ctx context.Context, token uint64) error {
-	fmt.Println("settling orders, each write with token", token)
+// settleOrders is a placeholder for your work. It should stop when ctx is canceled, and send the
+// fencing token with every write.
+func settleOrders(ctx context.Context, token uint64) error {
+	fmt.Println("settling orders with token", token)
 	return context.Cause(ctx)
 }

@@ -10,18 +10,19 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-// TestMutex lets eight of them work at once: never two at a time, and each with a token of its own.
+// TestMutex runs eight clients concurrently, and checks that they never overlap and that each gets
+// a distinct token.
 func TestMutex(t *testing.T) {
 	cluster := testcluster.Start(t, 3)
 	var (
 		mu     sync.Mutex
-		inside int
+		active int
 		tokens = map[uint64]bool{}
 	)
 	work := func(ctx context.Context, token uint64) error {
 		mu.Lock()
-		inside++
-		alone := inside == 1
+		active++
+		exclusive := active == 1
 		tokens[token] = true
 		mu.Unlock()
 		for range 3 {
@@ -31,9 +32,9 @@ func TestMutex(t *testing.T) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		inside--
-		if !alone {
-			return errors.New("not alone")
+		active--
+		if !exclusive {
+			return errors.New("two clients held the lock at the same time")
 		}
 		return nil
 	}
@@ -47,6 +48,6 @@ func TestMutex(t *testing.T) {
 	}
 	wg.Wait()
 	if len(tokens) != 8 {
-		t.Errorf("%d tokens for 8 grants", len(tokens))
+		t.Errorf("got %d distinct tokens, want 8", len(tokens))
 	}
 }

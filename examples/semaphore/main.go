@@ -1,4 +1,4 @@
-// Semaphore lets no more than three processes at a time use a license, a database, a slow printer.
+// Semaphore limits a shared resource, such as a pool of licenses, to three processes at a time.
 //
 //	go run ./examples/semaphore -endpoints 127.0.0.1:7400
 package main
@@ -19,7 +19,7 @@ import (
 )
 
 func main() {
-	endpoints := flag.String("endpoints", "127.0.0.1:7400", "client addresses of the cluster, separated by commas")
+	endpoints := flag.String("endpoints", "127.0.0.1:7400", "comma-separated client addresses of the cluster")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -29,8 +29,9 @@ func main() {
 	}
 }
 
-// run uses one of three slots, and gives up when none becomes free within half a minute.
-func run(ctx context.Context, endpoints []string, out io.Writer, use func(context.Context) error) error {
+// run acquires one of three slots and calls work. It fails if no slot becomes free within 30
+// seconds.
+func run(ctx context.Context, endpoints []string, out io.Writer, work func(context.Context) error) error {
 	c, err := client.New(client.Config{Endpoints: endpoints})
 	if err != nil {
 		return err
@@ -38,16 +39,16 @@ func run(ctx context.Context, endpoints []string, out io.Writer, use func(contex
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 
 	err = c.WithLock(ctx, "licenses/render", func(ctx context.Context, slot *client.Lock) error {
-		fmt.Fprintf(out, "got a license, %d wait for one\n", slot.Behind())
-		return use(ctx) // ctx ends on a signal and when the slot may be lost
+		fmt.Fprintf(out, "acquired a license, %d waiting\n", slot.Behind())
+		return work(ctx) // ctx is canceled on a signal or if the slot may be lost
 	}, client.Slots(3), client.MaxWait(30*time.Second))
 	if errors.Is(err, client.ErrNotAcquired) {
-		return errors.New("all three licenses have been in use for half a minute")
+		return errors.New("no license became available within 30s")
 	}
 	return err
 }
 
-// render stands for your work.
+// render is a placeholder for your work.
 func render(ctx context.Context) error {
 	fmt.Println("rendering")
 	return context.Cause(ctx)

@@ -9,19 +9,20 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-// TestSemaphore lets three in before any may leave, which needs three slots; the other three come after them.
+// TestSemaphore runs six clients and checks that exactly three hold a slot concurrently. The first
+// holders block until all three slots are taken.
 func TestSemaphore(t *testing.T) {
 	cluster := testcluster.Start(t, 3)
 	var (
-		mu           sync.Mutex
-		inside, most int
-		full         = make(chan struct{})
+		mu                sync.Mutex
+		active, maxActive int
+		full              = make(chan struct{})
 	)
-	use := func(ctx context.Context) error {
+	work := func(ctx context.Context) error {
 		mu.Lock()
-		inside++
-		most = max(most, inside)
-		if inside == 3 && most == 3 {
+		active++
+		maxActive = max(maxActive, active)
+		if active == 3 && maxActive == 3 {
 			select {
 			case <-full:
 			default:
@@ -36,19 +37,19 @@ func TestSemaphore(t *testing.T) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		inside--
+		active--
 		return nil
 	}
 	var wg sync.WaitGroup
 	for range 6 {
 		wg.Go(func() {
-			if err := run(t.Context(), cluster.Endpoints(), io.Discard, use); err != nil {
+			if err := run(t.Context(), cluster.Endpoints(), io.Discard, work); err != nil {
 				t.Error(err)
 			}
 		})
 	}
 	wg.Wait()
-	if most != 3 {
-		t.Errorf("%d inside at once, not 3", most)
+	if maxActive != 3 {
+		t.Errorf("got at most %d concurrent holders, want 3", maxActive)
 	}
 }

@@ -1,4 +1,5 @@
-// Watch keeps a table of who works on which job, without asking again and again: it is told the state first, and then every change.
+// Watch maintains a table of running jobs and their workers without polling. It receives the
+// current state first, and then every change.
 //
 //	go run ./examples/watch -endpoints 127.0.0.1:7400 -prefix jobs/
 package main
@@ -17,8 +18,8 @@ import (
 )
 
 func main() {
-	endpoints := flag.String("endpoints", "127.0.0.1:7400", "client addresses of the cluster, separated by commas")
-	prefix := flag.String("prefix", "jobs/", "what the names of the locks begin with")
+	endpoints := flag.String("endpoints", "127.0.0.1:7400", "comma-separated client addresses of the cluster")
+	prefix := flag.String("prefix", "jobs/", "prefix of the lock names to watch")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -28,7 +29,8 @@ func main() {
 	}
 }
 
-// run prints how many jobs are being worked on, and who has begun or ended one, until ctx ends.
+// run prints each job that starts or finishes, and the number of running jobs, until ctx is
+// canceled.
 func run(ctx context.Context, endpoints []string, prefix string, out io.Writer) error {
 	c, err := client.New(client.Config{Endpoints: endpoints})
 	if err != nil {
@@ -36,32 +38,34 @@ func run(ctx context.Context, endpoints []string, prefix string, out io.Writer) 
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 
-	workers := map[string]string{} // by job
-	known := false                 // all of them
+	workers := map[string]string{} // holder identity by lock name
+	synced := false                // whether workers is complete
 	for e, err := range c.Watch(ctx, prefix, client.Prefix(), client.Current()) {
 		if ctx.Err() != nil {
-			return nil // asked to stop
+			return nil // interrupted
 		}
 		if err != nil {
 			return err
 		}
 		switch e.Kind {
-		case client.EventResync: // what follows is the state: at the beginning, and when so much was missed that nobody knows it any more
+		// The full state follows. This happens at the start, and after the watcher has fallen too
+		// far behind.
+		case client.EventResync:
 			clear(workers)
-			known = false
+			synced = false
 		case client.EventCurrent:
-			known = true
-			fmt.Fprintf(out, "%d jobs at work\n", len(workers))
+			synced = true
+			fmt.Fprintf(out, "%d jobs running\n", len(workers))
 			continue
 		case client.EventGranted:
 			workers[e.Name] = e.Identity
 		case client.EventEnded:
 			delete(workers, e.Name)
-		default: // who waits is of no interest here
+		default: // ignore events about waiters
 			continue
 		}
-		if known {
-			fmt.Fprintf(out, "%s %s: %s; %d jobs at work\n", e.Name, e.Kind, e.Identity, len(workers))
+		if synced {
+			fmt.Fprintf(out, "%s %s: %s; %d jobs running\n", e.Name, e.Kind, e.Identity, len(workers))
 		}
 	}
 	return nil

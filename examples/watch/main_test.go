@@ -9,15 +9,15 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
-// lines passes on each line that is written.
-type lines chan string
+// lineWriter sends each write to a channel as one line.
+type lineWriter chan string
 
-func (l lines) Write(b []byte) (int, error) {
+func (l lineWriter) Write(b []byte) (int, error) {
 	l <- strings.TrimSpace(string(b))
 	return len(b), nil
 }
 
-// TestWatch begins with a job at work, and sees another one begin and end.
+// TestWatch starts with one running job, and checks that a second job's start and end are reported.
 func TestWatch(t *testing.T) {
 	cluster := testcluster.Start(t, 1)
 	c, err := client.New(client.Config{Endpoints: cluster.Endpoints(), Identity: "w"})
@@ -29,24 +29,24 @@ func TestWatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
-	said, done := make(lines, 10), make(chan error, 1)
-	go func() { done <- run(ctx, cluster.Endpoints(), "jobs/", said) }()
+	output, done := make(lineWriter, 10), make(chan error, 1)
+	go func() { done <- run(ctx, cluster.Endpoints(), "jobs/", output) }()
 	expect := func(want string) {
 		t.Helper()
-		if got := <-said; got != want {
-			t.Errorf("%q, want %q", got, want)
+		if got := <-output; got != want {
+			t.Errorf("got output %q, want %q", got, want)
 		}
 	}
-	expect("1 jobs at work")
+	expect("1 jobs running")
 	l, err := c.Lock(t.Context(), "jobs/b")
 	if err != nil {
 		t.Fatal(err)
 	}
-	expect("jobs/b granted: w; 2 jobs at work")
+	expect("jobs/b granted: w; 2 jobs running")
 	if err := l.Unlock(t.Context()); err != nil {
 		t.Error(err)
 	}
-	expect("jobs/b ended: w; 1 jobs at work")
+	expect("jobs/b ended: w; 1 jobs running")
 	stop()
 	if err := <-done; err != nil {
 		t.Error(err)
