@@ -13,22 +13,29 @@ import (
 	"github.com/lockd/lockd/internal/test/testdisk"
 )
 
-// minimum of one scenario of scenarioLength: it is in proportion for a shorter one.
+// The minimum activity of a scenario of scenarioLength. It is scaled down for shorter scenarios.
 const (
-	leastOperations = 2500
-	leastGrants     = 800
-	leastWrites     = 100
+	minOperations = 2500
+	minGrants     = 800
+	minWrites     = 100
 )
 
-// kindsOfWork must all be in a scenario, at least so often.
-func kindsOfWork() map[checker.Kind]int64 {
+// minOperationsByKind returns the minimum number of operations of each kind in a scenario.
+func minOperationsByKind() map[checker.Kind]int64 {
 	return map[checker.Kind]int64{
-		checker.Acquire: 800, checker.Release: 600, checker.Renew: 10, checker.HandOn: 10, checker.SetValue: 20, checker.Query: 50, checker.Write: leastWrites,
+		checker.Acquire:  800,
+		checker.Release:  600,
+		checker.Renew:    10,
+		checker.HandOn:   10,
+		checker.SetValue: 20,
+		checker.Query:    50,
+		checker.Write:    minWrites,
 	}
 }
 
-// judge decides whether what was recorded in a directory can be. Options says what is demanded of the processes that recorded it.
-func judge(dir string, options func(processes []string) checker.Options) (*checker.Verdict, error) {
+// checkHistory runs the checker on the histories and audit files in dir. The options function
+// receives the names of the recording processes and returns the checker's options.
+func checkHistory(dir string, options func(processes []string) checker.Options) (*checker.Verdict, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "history-*"))
 	if err != nil {
 		return nil, err
@@ -54,39 +61,45 @@ func judge(dir string, options func(processes []string) checker.Options) (*check
 	return checker.Check(h, audits, o)
 }
 
-// options returns what a scenario has to show.
-func (p plan) options(processes []string, hits map[kind]int64) checker.Options {
-	everybody, leaders := p.clocksBeyond()
-	if !everybody { // a leader whose clock is fast ends everybody's session early
+// checkerOptions returns the requirements that a scenario with this plan must meet.
+func (p plan) checkerOptions(processes []string, hits map[faultKind]int64) checker.Options {
+	driftExceeded, leaderSkewed := p.clockViolations()
+	// Either no process or every process counts as skewed, because a leader with a fast clock
+	// expires all sessions early.
+	if !driftExceeded {
 		processes = nil
 	}
-	part := func(n int64) int64 { return n * int64(p.length) / int64(scenarioLength) / slower }
-	least := map[checker.Kind]int64{}
-	for k, n := range kindsOfWork() {
-		least[k] = part(n)
+	scale := func(n int64) int64 { return n * int64(p.length) / int64(scenarioLength) / raceSlowdown }
+	minByKind := map[checker.Kind]int64{}
+	for k, n := range minOperationsByKind() {
+		minByKind[k] = scale(n)
 	}
 	faults := map[string]int64{}
 	for k := range p.counts() {
-		if hits[k] > 0 { // func scenario checks faults without hits
+		if hits[k] > 0 { // runScenario checks for faults without hits
 			faults[string(k)] = hits[k]
 		}
 	}
 	return checker.Options{
 		Minimum: checker.Minimum{
-			Operations: part(leastOperations), Grants: part(leastGrants), Writes: part(leastWrites), Searched: 1, Kinds: least,
+			Operations: scale(minOperations),
+			Grants:     scale(minGrants),
+			Writes:     scale(minWrites),
+			Searched:   1,
+			Kinds:      minByKind,
 		},
-		Faults: faults, Skewed: processes, LeadersSkewed: leaders,
+		Faults: faults, Skewed: processes, LeadersSkewed: leaderSkewed,
 	}
 }
 
-// check judges a scenario.
-func check(dir string, p plan, hits map[kind]int64) (*checker.Verdict, error) {
-	return judge(dir, func(processes []string) checker.Options { return p.options(processes, hits) })
+// checkScenario runs the checker on the recorded files of a scenario.
+func checkScenario(dir string, p plan, hits map[faultKind]int64) (*checker.Verdict, error) {
+	return checkHistory(dir, func(processes []string) checker.Options { return p.checkerOptions(processes, hits) })
 }
 
-// logs looks for what no process may ever say.
-func (a *arena) logs() error {
-	files, err := filepath.Glob(filepath.Join(a.dir, "*.log"))
+// checkLogs searches the process logs for panics, fatal errors and data races.
+func (tb *testbed) checkLogs() error {
+	files, err := filepath.Glob(filepath.Join(tb.dir, "*.log"))
 	if err != nil {
 		return err
 	}
@@ -96,8 +109,8 @@ func (a *arena) logs() error {
 		if err != nil {
 			return err
 		}
-		for _, word := range []string{"panic:", "fatal error:", "DATA RACE", "unexpected fault address"} {
-			if i := strings.Index(string(text), word); i >= 0 {
+		for _, marker := range []string{"panic:", "fatal error:", "DATA RACE", "unexpected fault address"} {
+			if i := strings.Index(string(text), marker); i >= 0 {
 				errs = append(errs, fmt.Errorf("%s: %.2000s", name, text[i:]))
 			}
 		}
@@ -105,8 +118,8 @@ func (a *arena) logs() error {
 	return errors.Join(errs...)
 }
 
-// mounted tells which of the disks still are.
-func mounted(disks []*testdisk.Disk) error {
+// checkUnmounted returns an error if any of the disks is still mounted.
+func checkUnmounted(disks []*testdisk.Disk) error {
 	text, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {
 		return err
@@ -114,35 +127,35 @@ func mounted(disks []*testdisk.Disk) error {
 	for line := range strings.Lines(string(text)) {
 		fields := strings.Fields(line)
 		if len(fields) > 1 && slices.ContainsFunc(disks, func(d *testdisk.Disk) bool { return d.Dir == fields[1] }) {
-			return fmt.Errorf("left behind: %s", line)
+			return fmt.Errorf("leaked mount: %s", line)
 		}
 	}
 	return nil
 }
 
-// namespaces tells of network namespaces that are still open here.
-func namespaces() error {
+// checkNoNamespaces returns an error if this process still has a network namespace open.
+func checkNoNamespaces() error {
 	files, err := filepath.Glob("/proc/self/fd/*")
 	if err != nil {
 		return err
 	}
 	for _, name := range files {
-		if to, err := os.Readlink(name); err == nil && strings.HasPrefix(to, "net:") {
-			return fmt.Errorf("left behind: %s", to)
+		if target, err := os.Readlink(name); err == nil && strings.HasPrefix(target, "net:") {
+			return fmt.Errorf("leaked network namespace: %s", target)
 		}
 	}
 	return nil
 }
 
-// children tells of processes that were started here and have not ended.
-func children() error {
+// checkNoChildren returns an error if this process still has child processes.
+func checkNoChildren() error {
 	files, err := filepath.Glob("/proc/self/task/*/children")
 	if err != nil {
 		return err
 	}
 	for _, name := range files {
 		if text, err := os.ReadFile(name); err == nil && len(strings.TrimSpace(string(text))) > 0 {
-			return fmt.Errorf("left behind: processes %s", text)
+			return fmt.Errorf("leaked child processes: %s", text)
 		}
 	}
 	return nil

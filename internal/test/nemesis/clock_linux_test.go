@@ -13,32 +13,33 @@ import (
 	"github.com/lockd/lockd/internal/test/clockskew"
 )
 
-// clockLine reaches the clocks of a process, see serveClock. It survives neither the process nor another attach.
-type clockLine struct {
+// clockControl is a connection that sets the clocks of a child process; see serveClock. It is valid
+// until the process exits or attach is called again.
+type clockControl struct {
 	conn  net.Conn
 	child *os.File
 }
 
-// attach gives a process that is about to be started a line of its own.
-func (c *clockLine) attach(cmd *exec.Cmd) error {
+// attach creates a new connection to cmd, which must not have been started.
+func (c *clockControl) attach(cmd *exec.Cmd) error {
 	c.close()
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return fmt.Errorf("line to the clocks of a process: %w", err)
+		return fmt.Errorf("create clock control socket: %w", err)
 	}
-	ours := os.NewFile(uintptr(pair[0]), "clock")
+	local := os.NewFile(uintptr(pair[0]), "clock")
 	c.child = os.NewFile(uintptr(pair[1]), "clock")
-	if c.conn, err = net.FileConn(ours); err != nil {
+	if c.conn, err = net.FileConn(local); err != nil {
 		return err
 	}
-	cmd.ExtraFiles = []*os.File{c.child} // clockFile
+	cmd.ExtraFiles = []*os.File{c.child} // becomes descriptor clockFD
 	cmd.Env = append(cmd.Environ(), clockEnv+"=1")
-	return ours.Close()
+	return local.Close()
 }
 
-// set changes the clocks, and returns when they have changed.
-func (c *clockLine) set(k clockskew.Clock) error {
-	line, err := json.Marshal(k)
+// set changes the child's clocks and waits for its acknowledgment.
+func (c *clockControl) set(clock clockskew.Clock) error {
+	line, err := json.Marshal(clock)
 	if err != nil {
 		return err
 	}
@@ -52,10 +53,10 @@ func (c *clockLine) set(k clockskew.Clock) error {
 	return err
 }
 
-func (c *clockLine) close() {
+func (c *clockControl) close() {
 	if c.conn != nil {
 		_ = c.conn.Close()
 		_ = c.child.Close()
 	}
-	*c = clockLine{}
+	*c = clockControl{}
 }

@@ -9,76 +9,86 @@ import (
 	"time"
 )
 
-// TestNemesisControl stops processes of clients while one of them stands between the read and the write of a counter, until somebody else has
-// been granted its lock and has written. A register that takes every write must lose some, or nothing that the scenarios say of fencing means
-// anything; one that checks the tokens refuses each of them and loses none.
+// TestNemesisControl verifies that the workload can detect lost updates. It pauses a worker between
+// the read and the write of a counter until another client has acquired the lock and written.
+// Without fencing, updates must be lost; otherwise the scenarios would prove nothing about fencing.
+// With fencing, every late write must be rejected and no update lost.
 func TestNemesisControl(t *testing.T) {
-	need(t)
-	const overtaken = 3
+	requireNemesis(t)
+	const lateWrites = 3
 	for _, fenced := range []bool{false, true} {
 		t.Run(fmt.Sprint("fenced=", fenced), func(t *testing.T) {
-			a := newArena(t, keep(t), 1, fenced, func(c *workerConfig) {
-				c.Only, c.Group, c.Clients, c.TTL = "counter", 0, 2, time.Second
-				c.Careless, c.Think, c.Epoch = true, 10*time.Millisecond, time.Hour
+			tb := newTestbed(t, artifactDir(t), 1, fenced, func(c *workerConfig) {
+				c.OnlyJob, c.Group, c.Clients, c.TTL = "counter", 0, 2, time.Second
+				c.SkipLockCheck, c.ThinkTime, c.Epoch = true, 10*time.Millisecond, time.Hour
 			})
-			ctx, cancel := context.WithTimeoutCause(t.Context(), 2*time.Minute, errors.New("no holder was overtaken for too long"))
+			ctx, cancel := context.WithTimeoutCause(t.Context(), 2*time.Minute,
+				errors.New("timed out provoking a late write"))
 			defer cancel()
-			seen := a.registers.watch()
-			for n := 0; n < overtaken; {
-				late, err := a.overtake(ctx, a.workers[n%workerCount], seen)
+			requests := tb.registers.watch()
+			for n := 0; n < lateWrites; {
+				late, err := tb.provokeLateWrite(ctx, tb.workers[n%workerCount], requests)
 				if err != nil {
 					t.Fatal(err)
 				}
 				if late == nil {
-					continue // it was quicker than the signal
+					continue // the worker wrote before it was paused
 				}
 				if late.stale != fenced {
-					t.Errorf("the write of the overtaken holder: %+v", *late)
+					t.Errorf("late write = %+v, want it rejected exactly if the register is fenced", *late)
 				}
 				n++
 			}
-			for _, w := range a.workers {
+			for _, w := range tb.workers {
 				w.kill()
 			}
-			writes, lost, stale := a.registers.lost()
-			t.Logf("%d holders overtaken, %d writes, %d lost, %d accesses refused", overtaken, writes, lost, stale)
-			if want := int64(overtaken); !fenced && lost < want || fenced && (lost != 0 || stale < want) {
-				t.Errorf("%d writes were lost and %d accesses refused", lost, stale)
+			writes, lost, stale := tb.registers.stats()
+			t.Logf("%d late writes, %d writes, %d lost, %d stale requests rejected", lateWrites, writes, lost, stale)
+			if want := int64(lateWrites); !fenced && lost < want || fenced && (lost != 0 || stale < want) {
+				t.Errorf("lost %d writes and rejected %d requests; want losses if unfenced and rejections if fenced",
+					lost, stale)
 			}
 		})
 	}
 }
 
-// overtake stops a worker when it has read a counter, and lets it go on when another holder has written it. It returns the write that then
-// comes late; nil if it came before the worker was stopped.
-func (a *arena) overtake(ctx context.Context, w *crew, seen <-chan sighting) (*sighting, error) {
-	host := a.lab.Addr(w.host).String()
-	next := func(is func(sighting) bool) (sighting, error) {
+// provokeLateWrite pauses a worker after it has read a counter, and resumes it after another holder
+// has written that counter. It returns the worker's late write, or nil if the worker wrote before
+// it was paused.
+func (tb *testbed) provokeLateWrite(
+	ctx context.Context,
+	w *workerProcess,
+	requests <-chan observedRequest,
+) (*observedRequest, error) {
+	host := tb.lab.Addr(w.host).String()
+	next := func(match func(observedRequest) bool) (observedRequest, error) {
 		for {
 			select {
-			case s := <-seen:
-				if is(s) {
-					return s, nil
+			case req := <-requests:
+				if match(req) {
+					return req, nil
 				}
 			case <-ctx.Done():
-				return sighting{}, context.Cause(ctx)
+				return observedRequest{}, context.Cause(ctx)
 			}
 		}
 	}
-	read, err := next(func(s sighting) bool { return s.host == host && !s.Write && !s.stale })
+	read, err := next(func(req observedRequest) bool { return req.host == host && !req.Write && !req.stale })
 	if err != nil {
 		return nil, err
 	}
 	w.signal(syscall.SIGSTOP)
 	defer w.signal(syscall.SIGCONT)
-	own := func(s sighting) bool {
-		return s.host == host && s.Write && s.Name == read.Name && s.Token == read.Token
+	isOwnWrite := func(req observedRequest) bool {
+		return req.host == host && req.Write && req.Name == read.Name && req.Token == read.Token
 	}
-	first, err := next(func(s sighting) bool { return own(s) || s.Write && s.Name == read.Name && s.Token > read.Token })
-	if err != nil || own(first) {
+	first, err := next(func(req observedRequest) bool {
+		return isOwnWrite(req) || req.Write && req.Name == read.Name && req.Token > read.Token
+	})
+	if err != nil || isOwnWrite(first) {
 		return nil, err
 	}
 	w.signal(syscall.SIGCONT)
-	late, err := next(own)
+	late, err := next(isOwnWrite)
 	return &late, err
 }

@@ -1,26 +1,34 @@
-// Package nemesis runs a whole cluster under every fault that can be made here: five node processes and their clients' processes, each on
-// a host and a disk of its own, while the network fails, processes are killed and stopped, disks hang, fill up and lose power, and
-// clocks jump and drift, several at once. What clients saw and nodes did is recorded and checked by internal/test/checker. The package has no
-// code for others.
+// Package nemesis tests a real cluster under concurrent faults. Five node processes and several
+// client processes run on separate hosts, and each node has its own disk. The test disrupts the
+// network, kills and pauses processes, makes disks hang, fill up and lose power, and skews clocks.
+// Clients and nodes record their operations, and internal/test/checker verifies them. The package
+// exports nothing.
 //
-// # A scenario
+// # Scenarios
 //
-// A seed draws a plan of some 45 seconds ([newPlan]): which kinds of fault, when and for how long. The clients (worker.go, jobs.go)
-// lock, share, campaign and count meanwhile, on names that change every few seconds, so that each name's history stays short. Then
-// everything is healed, and the cluster must come back to life within stated bounds: every node serves, every client is granted one more
-// lock, every queue is empty. The histories and the audits of the nodes are then checked. A violation fails the scenario, and so do a
-// verdict that was not reached, too little traffic, many faults that hit nothing, a process that ended by itself, and anything left behind.
+// [newPlan] derives a 45-second plan from a seed: the kind, start time and duration of each fault.
+// While the plan runs, the clients (worker.go, jobs.go) acquire locks, run elections and increment
+// counters. They switch to new lock names every few seconds, which keeps the history of each name
+// short. After the last fault is healed, the cluster must recover within fixed timeouts: every node
+// is ready, every client acquires one more lock, and every queue drains. Finally the checker
+// verifies the clients' histories and the nodes' audit files.
 //
-// The seed repeats the plan, not the run: processes and packets have a timing of their own.
+// A scenario fails on a violation, an inconclusive check, too little traffic, too many faults
+// without effect, an unexpected process exit or a leaked resource.
+//
+// A seed reproduces the plan but not the exact run, because the timing of processes and packets
+// varies.
 //
 // # Partitions
 //
-// TestHostPartition cuts a minority off in five ways, for a minute each if it is asked to, and nothing else happens. Its clients hold locks
-// and wait for them as those of the majority do. The history shows that the minority decides nothing, that what its clients hold ends for them
-// before anybody else is granted it, that the majority goes on without losing a session, and that everybody is served again by itself.
+// TestHostPartition isolates a minority of the nodes in five different ways, with no other faults.
+// Clients on both sides hold and wait for locks. The history must show that the minority commits
+// nothing, that its clients give up their holds before the locks are granted again, that the
+// majority continues without losing a session, and that all clients recover without intervention.
 //
-// # The control
+// # Control experiment
 //
-// The same clients with a resource that checks no tokens, while one of them is stopped for longer than its session lives, must lose
-// updates: otherwise the test is blind. With tokens checked none may be lost.
+// TestNemesisControl pauses a client for longer than its session TTL. With a resource that ignores
+// fencing tokens, updates must be lost, which proves that the test can detect them. With a resource
+// that checks tokens, none may be lost.
 package nemesis

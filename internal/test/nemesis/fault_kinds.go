@@ -5,118 +5,130 @@ import (
 	"time"
 )
 
-// kind names a kind of fault.
-type kind string
+// faultKind identifies a type of fault.
+type faultKind string
 
-// lane is a set of kinds of which one is in force at a time; faults of different lanes meet.
-type lane int
+// category is a group of fault kinds. Only one fault per category is active at a time, but faults
+// of different categories overlap.
+type category int
 
 const (
-	quality lane = iota // how links pass packets
-	cuts                // which links pass none
-	nodes               // processes and disks of nodes
-	others              // clients, and everybody's clocks
-	lanes
+	linkFaults           category = iota // degraded links
+	partitionFaults                      // cut links
+	nodeFaults                           // node processes and disks
+	clientAndClockFaults                 // client processes and all clocks
+	numCategories
 )
 
-// kindInfo says what a kind of fault is like.
+// kindInfo describes a fault kind.
 type kindInfo struct {
-	kind          kind
-	lane          lane
-	least, most   time.Duration // how long it lasts
-	beyond        bool          // it breaks the assumption about clock rates: beliefs about validity are not demanded to be true
-	leadersSkewed bool          // nor is when sessions expire
+	kind                     faultKind
+	category                 category
+	minDuration, maxDuration time.Duration
+	// exceedsDrift is true if the fault violates the assumed bound on clock drift, so validity
+	// deadlines are not checked.
+	exceedsDrift bool
+	// skewsLeader is true if the fault may disturb the leader's clock, so session expiry times are
+	// not checked.
+	skewsLeader bool
 }
 
 const (
-	loss      kind = "loss"
-	delay     kind = "delay"
-	duplicate kind = "duplicate"
-	reorder   kind = "reorder"
-	corrupt   kind = "corrupt"
-	bandwidth kind = "bandwidth"
-	reset     kind = "reset"
+	loss      faultKind = "loss"
+	delay     faultKind = "delay"
+	duplicate faultKind = "duplicate"
+	reorder   faultKind = "reorder"
+	corrupt   faultKind = "corrupt"
+	bandwidth faultKind = "bandwidth"
+	reset     faultKind = "reset"
 
-	split     kind = "split"
-	oneWay    kind = "one-way cut"
-	isolation kind = "isolated node"
-	partial   kind = "bridge partition"
-	clientCut kind = "isolated client"
-	halfOpen  kind = "half-open"
+	split     faultKind = "split"
+	oneWay    faultKind = "one-way cut"
+	isolation faultKind = "isolated node"
+	bridge    faultKind = "bridge partition"
+	clientCut faultKind = "isolated client"
+	halfOpen  faultKind = "half-open"
 
-	killNode     kind = "kill of a node"
-	killLeader   kind = "kill of the leader"
-	killMinority kind = "kill of a minority"
-	killAll      kind = "kill of all nodes"
-	stopNode     kind = "stop of a node"
-	stopLeader   kind = "stop of the leader"
-	slowDisk     kind = "slow disk"
-	hungDisk     kind = "hung disk"
-	fullDisk     kind = "full disk"
-	powerCut     kind = "power cut"
-	powerCutAll  kind = "power cut of all nodes"
+	killNode     faultKind = "kill node"
+	killLeader   faultKind = "kill leader"
+	killMinority faultKind = "kill minority"
+	killAll      faultKind = "kill all nodes"
+	pauseNode    faultKind = "pause node"
+	pauseLeader  faultKind = "pause leader"
+	slowDisk     faultKind = "slow disk"
+	hungDisk     faultKind = "hung disk"
+	fullDisk     faultKind = "full disk"
+	powerCut     faultKind = "power cut"
+	powerCutAll  faultKind = "power cut on all nodes"
 
-	stopHolder  kind = "stop of a holder"
-	killHolder  kind = "kill of a holder"
-	wallNode    kind = "wall jump of a node"
-	wallClient  kind = "wall jump of a client"
-	jumpNode    kind = "monotonic jump of a node"
-	jumpClient  kind = "monotonic jump of a client"
-	driftNode   kind = "drift of a node"
-	driftClient kind = "drift of a client"
-	driftBeyond kind = "drift of the leader beyond 1 %"
+	pauseHolder    faultKind = "pause holder"
+	killHolder     faultKind = "kill holder"
+	nodeWallJump   faultKind = "node wall clock jump"
+	clientWallJump faultKind = "client wall clock jump"
+	nodeMonoJump   faultKind = "node monotonic clock jump"
+	clientMonoJump faultKind = "client monotonic clock jump"
+	nodeDrift      faultKind = "node clock drift"
+	clientDrift    faultKind = "client clock drift"
+	excessiveDrift faultKind = "leader clock drift above 1%"
 )
 
-// kinds is the table of all of them.
-func kinds() []kindInfo {
+// allKinds returns every fault kind.
+func allKinds() []kindInfo {
 	const s = time.Second
 	return []kindInfo{
-		{kind: loss, lane: quality, least: 3 * s, most: 7 * s},
-		{kind: delay, lane: quality, least: 3 * s, most: 7 * s},
-		{kind: duplicate, lane: quality, least: 3 * s, most: 6 * s},
-		{kind: reorder, lane: quality, least: 3 * s, most: 6 * s},
-		{kind: corrupt, lane: quality, least: 3 * s, most: 6 * s},
-		{kind: bandwidth, lane: quality, least: 3 * s, most: 7 * s},
-		{kind: reset, lane: quality, least: 2 * s, most: 4 * s},
+		{kind: loss, category: linkFaults, minDuration: 3 * s, maxDuration: 7 * s},
+		{kind: delay, category: linkFaults, minDuration: 3 * s, maxDuration: 7 * s},
+		{kind: duplicate, category: linkFaults, minDuration: 3 * s, maxDuration: 6 * s},
+		{kind: reorder, category: linkFaults, minDuration: 3 * s, maxDuration: 6 * s},
+		{kind: corrupt, category: linkFaults, minDuration: 3 * s, maxDuration: 6 * s},
+		{kind: bandwidth, category: linkFaults, minDuration: 3 * s, maxDuration: 7 * s},
+		{kind: reset, category: linkFaults, minDuration: 2 * s, maxDuration: 4 * s},
 
-		{kind: split, lane: cuts, least: 2 * s, most: 6 * s},
-		{kind: oneWay, lane: cuts, least: 2 * s, most: 6 * s},
-		{kind: isolation, lane: cuts, least: 2 * s, most: 6 * s},
-		{kind: partial, lane: cuts, least: 2 * s, most: 6 * s},
-		{kind: clientCut, lane: cuts, least: 2 * s, most: 6 * s},
-		{kind: halfOpen, lane: cuts, least: 2 * s, most: 4 * s},
+		{kind: split, category: partitionFaults, minDuration: 2 * s, maxDuration: 6 * s},
+		{kind: oneWay, category: partitionFaults, minDuration: 2 * s, maxDuration: 6 * s},
+		{kind: isolation, category: partitionFaults, minDuration: 2 * s, maxDuration: 6 * s},
+		{kind: bridge, category: partitionFaults, minDuration: 2 * s, maxDuration: 6 * s},
+		{kind: clientCut, category: partitionFaults, minDuration: 2 * s, maxDuration: 6 * s},
+		{kind: halfOpen, category: partitionFaults, minDuration: 2 * s, maxDuration: 4 * s},
 
-		{kind: killNode, lane: nodes, least: s / 2, most: 3 * s},
-		{kind: killLeader, lane: nodes, least: s / 2, most: 3 * s},
-		{kind: killMinority, lane: nodes, least: s / 2, most: 3 * s},
-		{kind: killAll, lane: nodes, least: s / 2, most: 2 * s},
-		{kind: stopNode, lane: nodes, least: s, most: 5 * s},
-		{kind: stopLeader, lane: nodes, least: s, most: 5 * s},
-		{kind: slowDisk, lane: nodes, least: 3 * s, most: 6 * s},
-		{kind: hungDisk, lane: nodes, least: 2 * s, most: 5 * s},
-		{kind: fullDisk, lane: nodes, least: 3 * s, most: 6 * s},
-		{kind: powerCut, lane: nodes, least: s / 2, most: 2 * s},
-		{kind: powerCutAll, lane: nodes, least: s / 2, most: s},
+		{kind: killNode, category: nodeFaults, minDuration: s / 2, maxDuration: 3 * s},
+		{kind: killLeader, category: nodeFaults, minDuration: s / 2, maxDuration: 3 * s},
+		{kind: killMinority, category: nodeFaults, minDuration: s / 2, maxDuration: 3 * s},
+		{kind: killAll, category: nodeFaults, minDuration: s / 2, maxDuration: 2 * s},
+		{kind: pauseNode, category: nodeFaults, minDuration: s, maxDuration: 5 * s},
+		{kind: pauseLeader, category: nodeFaults, minDuration: s, maxDuration: 5 * s},
+		{kind: slowDisk, category: nodeFaults, minDuration: 3 * s, maxDuration: 6 * s},
+		{kind: hungDisk, category: nodeFaults, minDuration: 2 * s, maxDuration: 5 * s},
+		{kind: fullDisk, category: nodeFaults, minDuration: 3 * s, maxDuration: 6 * s},
+		{kind: powerCut, category: nodeFaults, minDuration: s / 2, maxDuration: 2 * s},
+		{kind: powerCutAll, category: nodeFaults, minDuration: s / 2, maxDuration: s},
 
-		{kind: stopHolder, lane: others, least: 4 * s, most: 6 * s},
-		{kind: killHolder, lane: others, least: s / 2, most: 2 * s},
-		{kind: wallNode, lane: others, least: 2 * s, most: 5 * s},
-		{kind: wallClient, lane: others, least: 2 * s, most: 5 * s},
-		{kind: jumpNode, lane: others, least: 4 * s, most: 5 * s, leadersSkewed: true},
-		{kind: jumpClient, lane: others, least: 2 * s, most: 4 * s},
-		{kind: driftNode, lane: others, least: 4 * s, most: 8 * s},
-		{kind: driftClient, lane: others, least: 4 * s, most: 8 * s},
-		{kind: driftBeyond, lane: others, least: 4 * s, most: 8 * s, beyond: true, leadersSkewed: true},
+		{kind: pauseHolder, category: clientAndClockFaults, minDuration: 4 * s, maxDuration: 6 * s},
+		{kind: killHolder, category: clientAndClockFaults, minDuration: s / 2, maxDuration: 2 * s},
+		{kind: nodeWallJump, category: clientAndClockFaults, minDuration: 2 * s, maxDuration: 5 * s},
+		{kind: clientWallJump, category: clientAndClockFaults, minDuration: 2 * s, maxDuration: 5 * s},
+		{kind: nodeMonoJump, category: clientAndClockFaults, minDuration: 4 * s, maxDuration: 5 * s, skewsLeader: true},
+		{kind: clientMonoJump, category: clientAndClockFaults, minDuration: 2 * s, maxDuration: 4 * s},
+		{kind: nodeDrift, category: clientAndClockFaults, minDuration: 4 * s, maxDuration: 8 * s},
+		{kind: clientDrift, category: clientAndClockFaults, minDuration: 4 * s, maxDuration: 8 * s},
+		{
+			kind:         excessiveDrift,
+			category:     clientAndClockFaults,
+			minDuration:  4 * s,
+			maxDuration:  8 * s,
+			exceedsDrift: true,
+			skewsLeader:  true,
+		},
 	}
 }
 
-// of returns the kinds of a lane.
-func (l lane) of() []kindInfo {
-	return slices.DeleteFunc(kinds(), func(k kindInfo) bool { return k.lane != l })
+// kinds returns the fault kinds of a category.
+func (c category) kinds() []kindInfo {
+	return slices.DeleteFunc(allKinds(), func(k kindInfo) bool { return k.category != c })
 }
 
-// info returns what is said of a kind.
-func (k kind) info() kindInfo {
-	all := kinds()
+// info returns the description of a fault kind.
+func (k faultKind) info() kindInfo {
+	all := allKinds()
 	return all[slices.IndexFunc(all, func(i kindInfo) bool { return i.kind == k })]
 }

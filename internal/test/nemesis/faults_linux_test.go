@@ -8,108 +8,110 @@ import (
 	"github.com/lockd/lockd/internal/test/clockskew"
 )
 
-// inject lets a fault happen. The function that it returns heals it, and tells what it has hit.
-func (a *arena) inject(f fault) (heal func() int64, err error) {
+// inject starts a fault. The returned function heals the fault and returns its hit count: the
+// number of packets, processes or writes that it affected.
+func (tb *testbed) inject(f fault) (heal func() int64, err error) {
 	switch f.kind {
 	case loss, delay, duplicate, reorder, corrupt, bandwidth:
-		return a.degrade(f)
+		return tb.degradeLinks(f)
 	case reset:
-		return a.resetAll(f)
-	case split, oneWay, isolation, partial, clientCut:
-		return a.sever(f)
+		return tb.resetConnections(f)
+	case split, oneWay, isolation, bridge, clientCut:
+		return tb.partition(f)
 	case halfOpen:
-		return a.killBehindACut(f)
+		return tb.isolateAndKill(f)
 	case killNode, killLeader, killMinority, killAll:
-		return a.crash(f)
-	case stopNode, stopLeader:
-		return a.freeze(f)
+		return tb.crashNodes(f)
+	case pauseNode, pauseLeader:
+		return tb.suspendNode(f)
 	case slowDisk:
-		return a.brake(f)
+		return tb.slowDownDisk(f)
 	case hungDisk:
-		return a.hang(f)
+		return tb.hangDisk(f)
 	case fullDisk:
-		return a.fill(f)
+		return tb.fillDisk(f)
 	case powerCut, powerCutAll:
-		return a.blackout(f)
-	case stopHolder:
-		return a.stopWorker(f)
+		return tb.cutPower(f)
+	case pauseHolder:
+		return tb.pauseWorker(f)
 	case killHolder:
-		return a.killWorker(f)
-	case wallNode, jumpNode, driftNode, driftBeyond:
-		return a.skewNode(f)
-	case wallClient, jumpClient, driftClient:
-		return a.skewWorker(f)
+		return tb.killWorker(f)
+	case nodeWallJump, nodeMonoJump, nodeDrift, excessiveDrift:
+		return tb.skewNode(f)
+	case clientWallJump, clientMonoJump, clientDrift:
+		return tb.skewWorker(f)
 	}
-	return nil, fmt.Errorf("nobody injects %s", f.kind)
+	return nil, fmt.Errorf("unknown fault kind %q", f.kind)
 }
 
-// skew returns the clock of a fault.
+// skew returns the clock settings for a clock fault.
 func (f fault) skew() clockskew.Clock {
-	sign := 1 - 2*int64(f.pick>>20&1)
+	sign := 1 - 2*int64(f.seed>>20&1)
 	switch f.kind {
-	case wallNode, wallClient:
+	case nodeWallJump, clientWallJump:
 		return clockskew.Clock{Wall: time.Duration(sign * int64(72*time.Hour))}
-	case jumpNode, jumpClient:
-		return clockskew.Clock{Jump: time.Duration(1 + f.size*float64(time.Hour))}
-	case driftBeyond:
-		return clockskew.Clock{Drift: sign * int64(30_000+f.size*100_000)}
-	default: // together less than 1 %
-		return clockskew.Clock{Drift: sign * int64(1000+f.size*3500)}
+	case nodeMonoJump, clientMonoJump:
+		return clockskew.Clock{Jump: time.Duration(1 + f.severity*float64(time.Hour))}
+	case excessiveDrift:
+		return clockskew.Clock{Drift: sign * int64(30_000+f.severity*100_000)}
+	default: // the drifts of two processes add up to less than 1%
+		return clockskew.Clock{Drift: sign * int64(1000+f.severity*3500)}
 	}
 }
 
-func (a *arena) skewNode(f fault) (func() int64, error) {
-	one, err := a.free(f)
-	if f.kind == driftBeyond || f.pick%2 == 0 {
-		one, err = a.leader()
+func (tb *testbed) skewNode(f fault) (func() int64, error) {
+	node, err := tb.pickNode(f)
+	if f.kind == excessiveDrift || f.seed%2 == 0 {
+		node, err = tb.findLeader()
 	}
 	if err != nil {
 		return nil, err
 	}
-	line := &a.clocks[one]
-	pid := a.cluster.PID(one)
-	if err := line.set(f.skew()); err != nil {
-		return nil, fmt.Errorf("clock of node %d: %w", one+1, err)
+	clock := &tb.clocks[node]
+	pid := tb.cluster.PID(node)
+	if err := clock.set(f.skew()); err != nil {
+		return nil, fmt.Errorf("set clock of node %d: %w", node+1, err)
 	}
 	return func() int64 {
-		// A process that was started again has a right clock, one that is stopped gets it when it goes on.
-		if !a.taken[one] && a.serves(one) && a.cluster.PID(one) == pid {
-			if err := line.set(clockskew.Clock{}); err != nil {
-				a.t.Errorf("clock of node %d: %v", one+1, err)
+		// A restarted process has a correct clock. A paused process cannot respond, so its clock is
+		// reset later.
+		if !tb.claimed[node] && tb.isReady(node) && tb.cluster.PID(node) == pid {
+			if err := clock.set(clockskew.Clock{}); err != nil {
+				tb.t.Errorf("reset clock of node %d: %v", node+1, err)
 			}
 		} else {
-			a.crooked = append(a.crooked, crooked{one, pid})
+			tb.skewedNodes = append(tb.skewedNodes, skewedNode{node, pid})
 		}
 		return 1
 	}, nil
 }
 
-// crooked is a node whose clock could not be set right when it should have been.
-type crooked struct{ node, pid int }
+// skewedNode is a node process whose clock could not be reset when its fault ended.
+type skewedNode struct{ node, pid int }
 
-// straighten sets the clocks that are left, once nobody is stopped any more.
-func (a *arena) straighten() error {
+// resetSkewedClocks resets the clocks of skewedNodes. No node may be paused.
+func (tb *testbed) resetSkewedClocks() error {
 	var errs []error
-	for _, c := range a.crooked {
-		if a.cluster.Running(c.node) && a.cluster.PID(c.node) == c.pid {
-			errs = append(errs, a.clocks[c.node].set(clockskew.Clock{}))
+	for _, c := range tb.skewedNodes {
+		if tb.cluster.Running(c.node) && tb.cluster.PID(c.node) == c.pid {
+			errs = append(errs, tb.clocks[c.node].set(clockskew.Clock{}))
 		}
 	}
-	a.crooked = nil
+	tb.skewedNodes = nil
 	return errors.Join(errs...)
 }
 
-func (a *arena) skewWorker(f fault) (func() int64, error) {
-	w, err := a.idle(f)
+func (tb *testbed) skewWorker(f fault) (func() int64, error) {
+	w, err := tb.pickWorker(f)
 	if err != nil {
 		return nil, err
 	}
 	if err := w.clock.set(f.skew()); err != nil {
-		return nil, fmt.Errorf("clock of worker %s: %w", w.config.Name, err)
+		return nil, fmt.Errorf("set clock of worker %s: %w", w.config.Name, err)
 	}
-	return func() int64 { // only this lane stops or kills workers
+	return func() int64 { // no concurrent fault pauses or kills workers
 		if err := w.clock.set(clockskew.Clock{}); err != nil {
-			a.t.Errorf("clock of worker %s: %v", w.config.Name, err)
+			tb.t.Errorf("reset clock of worker %s: %v", w.config.Name, err)
 		}
 		return 1
 	}, nil

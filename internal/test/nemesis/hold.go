@@ -8,18 +8,19 @@ import (
 	"github.com/lockd/lockd/internal/test/checker"
 )
 
-// releaseLimit is how long a job waits until its release is confirmed; the library goes on in the background.
-const releaseLimit = 3 * time.Second
+// requestTimeout limits the wait for a release, renewal, takeover or proclamation. The client
+// library continues a release in the background.
+const requestTimeout = 3 * time.Second
 
-// acquisition is Client.Lock and its kind.
-type acquisition func(ctx context.Context, name string, opts ...client.Option) (*client.Lock, error)
+// acquireFunc has the signature of Client.Lock.
+type acquireFunc func(ctx context.Context, name string, opts ...client.Option) (*client.Lock, error)
 
-// hold is what an actor has been granted.
+// hold is a lock or lease that an actor has acquired.
 type hold struct {
 	checker.Hold
 	keys         []string
 	token, floor uint64
-	context      context.Context //nolint:containedctx // the hold's own: it ends with it
+	ctx          context.Context //nolint:containedctx // canceled when the hold ends
 	leased       bool
 	unlock       func(context.Context) error
 }
@@ -28,57 +29,62 @@ func (h *hold) operation(k checker.Kind) checker.Operation {
 	return checker.Operation{Kind: k, Keys: h.keys, Token: h.token, Lease: h.leased}
 }
 
-// acquire asks for a lock, and records it.
-func (a *actor) acquire(ctx context.Context, o checker.Operation, acquire acquisition, opts ...client.Option) (*hold, error) {
-	o.Kind = checker.Acquire
-	p := a.recorder.Begin(o)
-	l, err := acquire(ctx, o.Keys[0], opts...)
+// acquire requests a lock and records the operation.
+func (a *actor) acquire(
+	ctx context.Context,
+	op checker.Operation,
+	acquire acquireFunc,
+	opts ...client.Option,
+) (*hold, error) {
+	op.Kind = checker.Acquire
+	pending := a.recorder.Begin(op)
+	l, err := acquire(ctx, op.Keys[0], opts...)
 	if err != nil {
-		p.Done(err)
+		pending.Done(err)
 		return nil, err
 	}
-	h := &hold{Hold: l, keys: o.Keys, token: l.Token(), floor: l.Floor(), context: l.Context(), unlock: l.Unlock}
-	a.granted(p, h)
+	h := &hold{Hold: l, keys: op.Keys, token: l.Token(), floor: l.Floor(), ctx: l.Context(), unlock: l.Unlock}
+	a.recordGrant(pending, h)
 	return h, nil
 }
 
-// granted records a grant. No clock jumps meanwhile.
-func (a *actor) granted(p *checker.Pending, h *hold) {
-	a.clocks.RLock()
-	defer a.clocks.RUnlock()
+// recordGrant records a grant. The clocks cannot jump during the call.
+func (a *actor) recordGrant(pending *checker.Pending, h *hold) {
+	a.clockMu.RLock()
+	defer a.clockMu.RUnlock()
 	a.holds.Store(h, nil)
-	p.Granted(h, nil)
+	pending.Granted(h, nil)
 }
 
-// believes records until when a hold is believed to last.
-func (a *actor) believes(h *hold) {
-	a.clocks.RLock()
-	defer a.clocks.RUnlock()
-	if h.context.Err() == nil {
+// recordValidity records the current validity deadline of a hold.
+func (a *actor) recordValidity(h *hold) {
+	a.clockMu.RLock()
+	defer a.clockMu.RUnlock()
+	if h.ctx.Err() == nil {
 		a.recorder.Believes(h, h.keys...)
 	}
 }
 
-// keep holds for d, or until it is lost.
-func (a *actor) keep(ctx context.Context, h *hold, d time.Duration) {
+// holdFor keeps a hold for d or until it is lost.
+func (a *actor) holdFor(ctx context.Context, h *hold, d time.Duration) {
 	const step = 300 * time.Millisecond
-	for d > 0 && ctx.Err() == nil && h.context.Err() == nil {
-		pause(h.context, min(d, step))
+	for d > 0 && ctx.Err() == nil && h.ctx.Err() == nil {
+		sleep(h.ctx, min(d, step))
 		d -= step
-		a.believes(h)
+		a.recordValidity(h)
 	}
-	if h.context.Err() != nil {
+	if h.ctx.Err() != nil {
 		a.recorder.Note(h.operation(checker.Lost))
 	}
 }
 
-// release gives a hold back, and records it.
+// release releases a hold and records the operation.
 func (a *actor) release(ctx context.Context, h *hold) error {
-	ctx, cancel := context.WithTimeout(ctx, releaseLimit)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	defer a.holds.Delete(h)
-	p := a.recorder.Begin(h.operation(checker.Release))
+	pending := a.recorder.Begin(h.operation(checker.Release))
 	err := h.unlock(ctx)
-	p.Done(err)
+	pending.Done(err)
 	return err
 }

@@ -13,23 +13,23 @@ import (
 )
 
 const (
-	perFamily = 3 // names of each kind of work and group in an epoch
-	slotLimit = 3
+	keysPerFamily = 3 // lock names per job type, group and epoch
+	slotLimit     = 3
 )
 
-// actor is one client of a worker, for one goroutine.
+// actor is one client of a worker. It is used by a single goroutine.
 type actor struct {
 	*worker
 	client   *client.Client
-	register register
-	dice     *rand.Rand
+	register registerClient
+	rng      *rand.Rand
 }
 
-// job is one kind of work.
+// job is one type of client activity. Jobs are chosen at random in proportion to their weights.
 type job struct {
 	name   string
 	weight int
-	do     func(*actor, context.Context)
+	run    func(*actor, context.Context)
 }
 
 func jobs() []job {
@@ -46,187 +46,200 @@ func jobs() []job {
 	}
 }
 
-// occupation is the job of clients that hold what they get for long. It is done where nothing else is.
-const occupation = "occupy"
+// longHoldJob is the name of the job that holds locks for a long time. It runs only if
+// workerConfig.OnlyJob selects it.
+const longHoldJob = "longhold"
 
-// mine returns the jobs that the worker is to do.
-func (a *actor) mine() []job {
+// enabledJobs returns the jobs that the worker is configured to run.
+func (a *actor) enabledJobs() []job {
 	all := jobs()
-	if a.config.Only == "" {
+	if a.config.OnlyJob == "" {
 		return all
 	}
-	all = append(all, job{occupation, 1, (*actor).occupy})
-	return slices.DeleteFunc(all, func(j job) bool { return j.name != a.config.Only })
+	all = append(all, job{longHoldJob, 1, (*actor).longHold})
+	return slices.DeleteFunc(all, func(j job) bool { return j.name != a.config.OnlyJob })
 }
 
-// step does one job, and then nothing for a moment.
+// step runs one random job and then sleeps briefly.
 func (a *actor) step(ctx context.Context) {
-	all := a.mine()
-	sum := 0
+	all := a.enabledJobs()
+	totalWeight := 0
 	for _, j := range all {
-		sum += j.weight
+		totalWeight += j.weight
 	}
-	n := a.dice.IntN(sum)
+	n := a.rng.IntN(totalWeight)
 	i := slices.IndexFunc(all, func(j job) bool {
 		n -= j.weight
 		return n < 0
 	})
-	all[i].do(a, ctx)
-	pause(ctx, time.Duration(a.dice.ExpFloat64()*float64(4*time.Millisecond)))
+	all[i].run(a, ctx)
+	sleep(ctx, time.Duration(a.rng.ExpFloat64()*float64(4*time.Millisecond)))
 }
 
-// last wants one more lock, which must be granted: everything has been healed.
-func (a *actor) last(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, finalLimit, errors.New("no grant although everything has been healed"))
+// acquireFinalLock acquires and releases one more lock. It must succeed, because all faults have
+// been healed.
+func (a *actor) acquireFinalLock(ctx context.Context) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, finalLockTimeout,
+		errors.New("lock not granted after all faults were healed"))
 	defer cancel()
-	h, err := a.acquire(ctx, checker.Operation{Keys: []string{fmt.Sprintf("last/g%d", a.config.Group)}, Mode: checker.Exclusive}, a.client.Lock)
+	key := fmt.Sprintf("last/g%d", a.config.Group)
+	h, err := a.acquire(ctx, checker.Operation{Keys: []string{key}, Mode: checker.Exclusive}, a.client.Lock)
 	if err != nil {
-		return fmt.Errorf("the last lock: %w", err)
+		return fmt.Errorf("acquire final lock: %w", err)
 	}
 	return a.release(ctx, h)
 }
 
-// key draws a name of the present epoch.
-func (a *actor) key(family string) string { return a.keyNumber(family, a.dice.IntN(perFamily)) }
+// randomKey returns a random lock name of the current epoch.
+func (a *actor) randomKey(family string) string { return a.keyName(family, a.rng.IntN(keysPerFamily)) }
 
-func (a *actor) keyNumber(family string, n int) string {
+func (a *actor) keyName(family string, n int) string {
 	return fmt.Sprintf("e%d/g%d/%s/%d", (checker.Now()-a.config.Start)/int64(a.config.Epoch), a.config.Group, family, n)
 }
 
-// patience draws for how long a job waits for its lock: some give up soon, so that waits are cancelled.
-func (a *actor) patience() time.Duration {
-	if a.dice.IntN(5) == 0 {
-		return time.Duration(a.dice.Int64N(int64(100 * time.Millisecond)))
+// randomTimeout returns how long a job waits for its lock. Some timeouts are short, to exercise
+// cancellation.
+func (a *actor) randomTimeout() time.Duration {
+	if a.rng.IntN(5) == 0 {
+		return time.Duration(a.rng.Int64N(int64(100 * time.Millisecond)))
 	}
-	return 2*time.Second + time.Duration(a.dice.Int64N(int64(6*time.Second)))
+	return 2*time.Second + time.Duration(a.rng.Int64N(int64(6*time.Second)))
 }
 
-// busy draws for how long a lock is held: mostly a moment, now and then for long.
-func (a *actor) busy() time.Duration {
-	if a.dice.IntN(60) == 0 {
-		return time.Duration(a.dice.Int64N(int64(2 * time.Second)))
+// randomHoldTime returns how long to hold a lock: usually a few milliseconds, occasionally up to
+// two seconds.
+func (a *actor) randomHoldTime() time.Duration {
+	if a.rng.IntN(60) == 0 {
+		return time.Duration(a.rng.Int64N(int64(2 * time.Second)))
 	}
-	return time.Duration(a.dice.ExpFloat64() * float64(3*time.Millisecond))
+	return time.Duration(a.rng.ExpFloat64() * float64(3*time.Millisecond))
 }
 
 func (a *actor) lock(ctx context.Context) {
-	a.under(ctx, checker.Operation{Keys: []string{a.key("lock")}, Mode: checker.Exclusive}, a.client.Lock)
+	a.holdBriefly(ctx, checker.Operation{Keys: []string{a.randomKey("lock")}, Mode: checker.Exclusive}, a.client.Lock)
 }
 
 func (a *actor) try(ctx context.Context) {
-	a.under(ctx, checker.Operation{Keys: []string{a.key("lock")}, Mode: checker.Exclusive, Try: true}, a.client.TryLock)
+	a.holdBriefly(ctx, checker.Operation{Keys: []string{a.randomKey("lock")}, Mode: checker.Exclusive, Try: true},
+		a.client.TryLock)
 }
 
 func (a *actor) shared(ctx context.Context) {
-	if keys := []string{a.key("shared")}; a.dice.IntN(3) == 0 {
-		a.under(ctx, checker.Operation{Keys: keys, Mode: checker.Exclusive}, a.client.Lock)
+	if keys := []string{a.randomKey("shared")}; a.rng.IntN(3) == 0 {
+		a.holdBriefly(ctx, checker.Operation{Keys: keys, Mode: checker.Exclusive}, a.client.Lock)
 	} else {
-		a.under(ctx, checker.Operation{Keys: keys, Mode: checker.Shared}, a.client.Lock, client.Shared())
+		a.holdBriefly(ctx, checker.Operation{Keys: keys, Mode: checker.Shared}, a.client.Lock, client.Shared())
 	}
 }
 
 func (a *actor) slots(ctx context.Context) {
-	a.under(ctx, checker.Operation{Keys: []string{a.key("slots")}, Mode: checker.Slot, Limit: slotLimit}, a.client.Lock, client.Slots(slotLimit))
+	a.holdBriefly(ctx, checker.Operation{Keys: []string{a.randomKey("slots")}, Mode: checker.Slot, Limit: slotLimit},
+		a.client.Lock, client.Slots(slotLimit))
 }
 
-// multi takes some of the names that others take one at a time.
+// multi acquires one or two locks from a small set, so that single and multi-lock requests
+// conflict.
 func (a *actor) multi(ctx context.Context) {
-	if a.dice.IntN(3) == 0 {
-		a.under(ctx, checker.Operation{Keys: []string{a.key("multi")}, Mode: checker.Exclusive}, a.client.Lock)
+	if a.rng.IntN(3) == 0 {
+		a.holdBriefly(ctx, checker.Operation{Keys: []string{a.randomKey("multi")}, Mode: checker.Exclusive},
+			a.client.Lock)
 		return
 	}
 	var keys []string
-	for _, n := range a.dice.Perm(perFamily)[:2] {
-		keys = append(keys, a.keyNumber("multi", n))
+	for _, n := range a.rng.Perm(keysPerFamily)[:2] {
+		keys = append(keys, a.keyName("multi", n))
 	}
-	a.under(ctx, checker.Operation{Keys: keys, Mode: checker.Exclusive}, func(ctx context.Context, _ string, opts ...client.Option) (*client.Lock, error) {
-		return a.client.LockAll(ctx, keys, opts...)
-	})
+	a.holdBriefly(ctx, checker.Operation{Keys: keys, Mode: checker.Exclusive},
+		func(ctx context.Context, _ string, opts ...client.Option) (*client.Lock, error) {
+			return a.client.LockAll(ctx, keys, opts...)
+		})
 }
 
-// under acquires, holds for a moment, and releases.
-func (a *actor) under(ctx context.Context, o checker.Operation, acquire acquisition, opts ...client.Option) {
-	waiting, cancel := context.WithTimeout(ctx, a.patience())
+// holdBriefly acquires a lock, holds it for a random time and releases it.
+func (a *actor) holdBriefly(ctx context.Context, op checker.Operation, acquire acquireFunc, opts ...client.Option) {
+	waitCtx, cancel := context.WithTimeout(ctx, a.randomTimeout())
 	defer cancel()
-	h, err := a.acquire(waiting, o, acquire, opts...)
+	h, err := a.acquire(waitCtx, op, acquire, opts...)
 	if err != nil {
-		return // it is recorded
+		return // the error is in the history
 	}
-	a.keep(ctx, h, a.busy())
-	_ = a.release(ctx, h) // it is recorded
+	a.holdFor(ctx, h, a.randomHoldTime())
+	_ = a.release(ctx, h) // the error is in the history
 }
 
 func (a *actor) query(ctx context.Context) {
-	key := a.key([]string{"lock", "shared", "multi", "election"}[a.dice.IntN(4)])
-	ctx, cancel := context.WithTimeout(ctx, a.patience())
+	key := a.randomKey([]string{"lock", "shared", "multi", "election"}[a.rng.IntN(4)])
+	ctx, cancel := context.WithTimeout(ctx, a.randomTimeout())
 	defer cancel()
-	p := a.recorder.Begin(checker.Operation{Kind: checker.Query, Keys: []string{key}})
+	pending := a.recorder.Begin(checker.Operation{Kind: checker.Query, Keys: []string{key}})
 	info, err := a.client.Get(ctx, key, client.Most(1000))
 	switch {
 	case errors.Is(err, client.ErrNotFound):
-		p.End(checker.OK, "", nil)
+		pending.End(checker.OK, "", nil)
 	case err != nil:
-		p.Done(err)
+		pending.Done(err)
 	default:
-		p.End(checker.OK, "", func(o *checker.Operation) {
-			o.Index = info.Index
+		pending.End(checker.OK, "", func(op *checker.Operation) {
+			op.Index = info.Index
 			for _, h := range info.Holders {
 				if h.Ended == client.HowUnknown {
-					o.Token = max(o.Token, h.Token)
+					op.Token = max(op.Token, h.Token)
 				}
 			}
 		})
 	}
 }
 
-// counter adds one to a register, under a lock whose token the register checks.
+// counter increments a register under a lock, using the lock's fencing token.
 func (a *actor) counter(ctx context.Context) {
-	key := a.key("counter")
-	waiting, cancel := context.WithTimeout(ctx, a.patience())
+	key := a.randomKey("counter")
+	waitCtx, cancel := context.WithTimeout(ctx, a.randomTimeout())
 	defer cancel()
-	h, err := a.acquire(waiting, checker.Operation{Keys: []string{key}, Mode: checker.Exclusive}, a.client.Lock)
+	h, err := a.acquire(waitCtx, checker.Operation{Keys: []string{key}, Mode: checker.Exclusive}, a.client.Lock)
 	if err != nil {
 		return
 	}
 	a.increment(ctx, h, key)
-	_ = a.release(ctx, h) // it is recorded
+	_ = a.release(ctx, h) // the error is in the history
 }
 
-// occupied is how many names occupy takes in turn.
-const occupied = 6
+// longHoldKeys is the number of lock names that longHold chooses from.
+const longHoldKeys = 6
 
-// occupy counts under a lock when it is granted, and again after it has been held for long, whether it is still held or not.
-func (a *actor) occupy(ctx context.Context) {
-	most := a.config.Hold
-	key := a.keyNumber(occupation, a.dice.IntN(occupied))
-	waiting, cancel := context.WithTimeout(ctx, most+time.Duration(a.dice.Int64N(int64(most))))
+// longHold acquires a lock and increments its counter. After a long time it increments the counter
+// again, even if the lock has been lost.
+func (a *actor) longHold(ctx context.Context) {
+	maxHold := a.config.MaxHold
+	key := a.keyName(longHoldJob, a.rng.IntN(longHoldKeys))
+	waitCtx, cancel := context.WithTimeout(ctx, maxHold+time.Duration(a.rng.Int64N(int64(maxHold))))
 	defer cancel()
-	h, err := a.acquire(waiting, checker.Operation{Keys: []string{key}, Mode: checker.Exclusive}, a.client.Lock)
+	h, err := a.acquire(waitCtx, checker.Operation{Keys: []string{key}, Mode: checker.Exclusive}, a.client.Lock)
 	if err != nil {
-		return // it is recorded
+		return // the error is in the history
 	}
 	a.increment(ctx, h, key)
-	a.keep(ctx, h, time.Duration(a.dice.Int64N(int64(most))))
+	a.holdFor(ctx, h, time.Duration(a.rng.Int64N(int64(maxHold))))
 	a.increment(ctx, h, key)
-	_ = a.release(ctx, h) // it is recorded
+	_ = a.release(ctx, h) // the error is in the history
 }
 
-// increment reads, thinks and writes. What it was not told it does not do again.
+// increment reads a register, sleeps, and writes the value plus one. It never retries a write whose
+// outcome is unknown.
 func (a *actor) increment(ctx context.Context, h *hold, key string) {
-	req := access{Name: key, Floor: h.floor, Token: h.token}
-	p := a.recorder.Begin(checker.Operation{Kind: checker.Write, Keys: []string{key}, Token: h.token})
+	req := registerRequest{Name: key, Floor: h.floor, Token: h.token}
+	pending := a.recorder.Begin(checker.Operation{Kind: checker.Write, Keys: []string{key}, Token: h.token})
 	read, err := a.register.do(ctx, req)
 	if err != nil || read.Stale {
-		p.End(checker.Refused, fmt.Sprintf("not read: %v, stale %t", err, read.Stale), nil)
+		pending.End(checker.Refused, fmt.Sprintf("read failed: %v, stale %t", err, read.Stale), nil)
 		return
 	}
-	think := a.config.Think
-	if a.dice.IntN(10) == 0 {
-		think *= 20
+	thinkTime := a.config.ThinkTime
+	if a.rng.IntN(10) == 0 {
+		thinkTime *= 20
 	}
-	pause(ctx, think)
-	if careless := a.config.Careless || a.dice.IntN(2) == 0; !careless && h.context.Err() != nil {
-		p.End(checker.Refused, "the lock is lost", nil)
+	sleep(ctx, thinkTime)
+	if skipCheck := a.config.SkipLockCheck || a.rng.IntN(2) == 0; !skipCheck && h.ctx.Err() != nil {
+		pending.End(checker.Refused, "lock lost", nil)
 		return
 	}
 	req.Write, req.Value = true, read.Value+1
@@ -238,11 +251,11 @@ func (a *actor) increment(ctx context.Context, h *hold, key string) {
 	case written.Stale:
 		outcome, reason = checker.Refused, "stale"
 	}
-	p.End(outcome, reason, func(o *checker.Operation) { o.Before, o.Order = read.Value, written.Order })
+	pending.End(outcome, reason, func(op *checker.Operation) { op.Before, op.Order = read.Value, written.Order })
 }
 
-// pause waits, for d or until ctx ends.
-func pause(ctx context.Context, d time.Duration) {
+// sleep waits for d or until ctx is canceled.
+func sleep(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

@@ -12,17 +12,17 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// auditEnv names the file in which a node writes what it applies.
+// auditEnv names the environment variable with the path of a node's audit file.
 const auditEnv = "LOCKD_TEST_AUDIT"
 
-// relayEnv says when a node reaches others by way of each other.
+// relayEnv names the environment variable with a node's Config.Relay.
 const relayEnv = "LOCKD_TEST_RELAY"
 
-// TestMain runs the tests, or the worker or the node that this process was started as.
+// TestMain runs the tests or, in a child process, a worker or a node.
 func TestMain(m *testing.M) {
 	text, ok := os.LookupEnv(workerEnv)
 	if !ok {
-		testcluster.Main(m, audited)
+		testcluster.Main(m, configureNode)
 		return
 	}
 	if err := runWorker(context.Background(), text, os.Stdin, os.Stdout); err != nil {
@@ -31,8 +31,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// audited lets a node write down what it applies, and be told how its clocks go.
-func audited(c *lockd.Config) error {
+// configureNode makes a node record the entries that it applies, and lets the test skew its clocks.
+func configureNode(c *lockd.Config) error {
 	auditor, err := checker.OpenAuditor(os.Getenv(auditEnv), c.Name)
 	if err != nil {
 		return err

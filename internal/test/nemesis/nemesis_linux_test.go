@@ -14,78 +14,81 @@ import (
 	"github.com/lockd/lockd/internal/test/netlab"
 )
 
-// sum is what all scenarios have done together.
-type sum struct {
+// totals accumulates the statistics of all scenarios.
+type totals struct {
 	scenarios  int64
 	operations int64
 	grants     int64
 	unknown    int64
-	kinds      map[kind]int64
+	hits       map[faultKind]int64
 }
 
-// need skips a test that has not been asked for, and ends one that was asked for in a binary that can't.
-func need(t *testing.T) {
+// requireNemesis skips the test unless LOCKD_NEMESIS is set. It fails the test if the binary cannot
+// skew clocks.
+func requireNemesis(t *testing.T) {
 	t.Helper()
 	if os.Getenv("LOCKD_NEMESIS") == "" {
 		t.Skip("LOCKD_NEMESIS is not set: run make soak SUITE=nemesis")
 	}
 	netlab.Need(t)
 	if !clockskew.Enabled {
-		t.Fatal("this binary has only the machine's clock: make soak SUITE=nemesis builds it with the tag clockskew and an overlay")
+		t.Fatal("clock faults need the clockskew tag and overlay: run make soak SUITE=nemesis")
 	}
 }
 
-// asked returns for how long scenarios are to be begun, and the first seed.
-func asked(t *testing.T) (length time.Duration, seed uint64) {
+// settingsFromEnv returns the total run time and the first seed.
+func settingsFromEnv(t *testing.T) (length time.Duration, seed uint64) {
 	t.Helper()
 	length, seed = scenarioLength, 1
 	var err error
 	if text := os.Getenv("LOCKD_NEMESIS"); text != "" {
 		if length, err = time.ParseDuration(text); err != nil || length < 10*time.Second {
-			t.Fatalf("LOCKD_NEMESIS=%q is no duration of at least 10s", text)
+			t.Fatalf("invalid LOCKD_NEMESIS=%q: want a duration of at least 10s", text)
 		}
 	}
 	if text := os.Getenv("LOCKD_SEED"); text != "" {
 		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatalf("LOCKD_SEED=%q is no number", text)
+			t.Fatalf("invalid LOCKD_SEED=%q: want an unsigned integer", text)
 		}
 	}
 	return length, seed
 }
 
-// TestNemesis runs scenarios, one seed after the other, for as long as LOCKD_NEMESIS says; shorter than one scenario: one that is as short.
+// TestNemesis runs scenarios with consecutive seeds for the duration in LOCKD_NEMESIS. If that is
+// less than scenarioLength, it runs one shortened scenario.
 func TestNemesis(t *testing.T) {
-	need(t)
-	length, first := asked(t)
-	all := sum{kinds: map[kind]int64{}}
-	begun := time.Now()
-	for seed := first; !t.Failed() && (seed == first || time.Since(begun)+scenarioLength <= length); seed++ {
+	requireNemesis(t)
+	length, firstSeed := settingsFromEnv(t)
+	total := totals{hits: map[faultKind]int64{}}
+	start := time.Now()
+	for seed := firstSeed; !t.Failed() && (seed == firstSeed || time.Since(start)+scenarioLength <= length); seed++ {
 		p := newPlan(seed, min(length, scenarioLength))
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { scenario(t, p, &all) })
-		if err := errors.Join(children(), namespaces()); err != nil {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { runScenario(t, p, &total) })
+		if err := errors.Join(checkNoChildren(), checkNoNamespaces()); err != nil {
 			t.Error(err)
 		}
 	}
-	if all.scenarios >= 2*block-1 || all.scenarios == block && first%block == 1 {
-		for _, k := range kinds() {
-			if all.kinds[k.kind] == 0 {
-				t.Errorf("%s: it has hit nothing", k.kind)
+	if total.scenarios >= 2*blockSize-1 || total.scenarios == blockSize && firstSeed%blockSize == 1 {
+		for _, k := range allKinds() {
+			if total.hits[k.kind] == 0 {
+				t.Errorf("fault kind %q had no effect in any scenario", k.kind)
 			}
 		}
 	}
-	t.Logf("%d scenarios, %d operations, %d of them with an unknown outcome, %d grants; faults: %v", all.scenarios, all.operations, all.unknown, all.grants, all.kinds)
+	t.Logf("%d scenarios, %d operations (%d with unknown outcome), %d grants; fault hits: %v",
+		total.scenarios, total.operations, total.unknown, total.grants, total.hits)
 }
 
-// keep returns a directory that stays when the test fails.
-func keep(t *testing.T) string {
+// artifactDir returns a temporary directory that is kept if the test fails.
+func artifactDir(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "lockd-nemesis-") //nolint:usetesting // it stays when the test fails
+	dir, err := os.MkdirTemp("", "lockd-nemesis-") //nolint:usetesting // must outlive a failed test
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("kept: %s", dir)
+			t.Logf("artifacts kept in %s", dir)
 		} else if err := os.RemoveAll(dir); err != nil {
 			t.Error(err)
 		}
@@ -93,16 +96,16 @@ func keep(t *testing.T) string {
 	return dir
 }
 
-// scenario is one plan on a new cluster.
-func scenario(t *testing.T, p plan, all *sum) {
-	dir := keep(t)
-	var a *arena
-	t.Cleanup(func() { // after all that the arena leaves to be done
+// runScenario runs one plan on a new cluster and checks the result.
+func runScenario(t *testing.T, p plan, total *totals) {
+	dir := artifactDir(t)
+	var tb *testbed
+	t.Cleanup(func() { // runs after the testbed's cleanups
 		if t.Failed() {
 			t.Logf("replay: make soak SUITE=nemesis TIME=%v SEED=%d\n%s", p.length, p.seed, p)
 		}
-		if a != nil {
-			if err := mounted(a.disks); err != nil {
+		if tb != nil {
+			if err := checkUnmounted(tb.disks); err != nil {
 				t.Error(err)
 			}
 		}
@@ -110,70 +113,73 @@ func scenario(t *testing.T, p plan, all *sum) {
 	if err := os.WriteFile(filepath.Join(dir, "plan"), []byte(p.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	a = newArena(t, dir, p.seed, true, nil)
-	a.event("begin")
-	c := a.follow(p)
-	recovered := a.recover()
-	if err := errors.Join(recovered, a.logs()); err != nil {
+	tb = newTestbed(t, dir, p.seed, true, nil)
+	tb.logEvent("begin")
+	run := tb.runPlan(p)
+	recoveryErr := tb.checkRecovery()
+	if err := errors.Join(recoveryErr, tb.checkLogs()); err != nil {
 		t.Error(err)
 	}
-	// One fault can mask another: a node that is cut off writes nothing to its hanging disk. A whole block of scenarios needs hits of every kind.
-	for _, f := range c.dull {
-		t.Logf("%s: it has hit nothing", f)
+	// One fault can mask another: an isolated node writes nothing to its hung disk. Hits of every
+	// kind are therefore required only over a whole block of scenarios.
+	for _, f := range run.ineffective {
+		t.Logf("fault had no effect: %s", f)
 	}
-	if len(c.dull) > len(p.faults)/3 {
-		t.Errorf("%d of %d faults have hit nothing", len(c.dull), len(p.faults))
+	if len(run.ineffective) > len(p.faults)/3 {
+		t.Errorf("%d of %d faults had no effect, want at most a third", len(run.ineffective), len(p.faults))
 	}
-	if recovered != nil {
-		return // what is recorded has no end
+	if recoveryErr != nil {
+		return // the histories are incomplete
 	}
-	v, err := check(dir, p, c.hits)
+	result, err := checkScenario(dir, p, run.hits)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := v.Err(); err != nil {
+	if err := result.Err(); err != nil {
 		t.Error(err)
 	}
-	a.report(v, c, all)
+	tb.report(result, run, total)
 }
 
-// TestNemesisAgain judges once more what is kept in the directory that LOCKD_NEMESIS_DIR names, of the scenario LOCKD_SEED.
-func TestNemesisAgain(t *testing.T) {
+// TestNemesisRecheck runs the checker again on the artifacts in LOCKD_NEMESIS_DIR. LOCKD_SEED must
+// be the scenario's seed.
+func TestNemesisRecheck(t *testing.T) {
 	dir := os.Getenv("LOCKD_NEMESIS_DIR")
 	if dir == "" {
-		t.Skip("LOCKD_NEMESIS_DIR is not set: there is nothing to judge again")
+		t.Skip("LOCKD_NEMESIS_DIR is not set")
 	}
-	length, seed := asked(t)
+	length, seed := settingsFromEnv(t)
 	p := newPlan(seed, min(length, scenarioLength))
-	hits := map[kind]int64{}
+	hits := map[faultKind]int64{}
 	for k := range p.counts() {
-		hits[k] = 1 // what a fault has hit is known to the run alone
+		hits[k] = 1 // the real hit counts are not recorded
 	}
-	v, err := check(dir, p, hits)
+	result, err := checkScenario(dir, p, hits)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := v.Err(); err != nil {
+	if err := result.Err(); err != nil {
 		t.Error(err)
 	}
 }
 
-// report adds a scenario to the sum.
-func (a *arena) report(v *checker.Verdict, c *course, all *sum) {
-	a.t.Helper()
-	writes, lost, stale := a.registers.lost()
+// report checks for lost updates, logs the scenario's statistics and adds them to the totals.
+func (tb *testbed) report(result *checker.Verdict, run *planRunner, total *totals) {
+	tb.t.Helper()
+	writes, lost, stale := tb.registers.stats()
 	if lost != 0 {
-		a.t.Errorf("%d of %d writes of the counters are lost", lost, writes)
+		tb.t.Errorf("lost %d of %d counter writes, want 0", lost, writes)
 	}
-	all.scenarios++
-	all.operations += v.Operations
-	all.grants += v.Grants
-	all.unknown += v.Unknown
-	for k, n := range c.hits {
-		all.kinds[k] += n
+	total.scenarios++
+	total.operations += result.Operations
+	total.grants += result.Grants
+	total.unknown += result.Unknown
+	for k, n := range run.hits {
+		total.hits[k] += n
 	}
-	a.t.Logf("%v: %d operations, %d unknown (%d happened), %d grants, %d writes, %d stale accesses refused; %d entries, %d answers compared, "+
-		"%d expiries, %d locks searched, %d too long; faults hit %v",
-		time.Since(a.begin).Round(time.Second), v.Operations, v.Unknown, v.Happened, v.Grants, writes, stale, v.Entries, v.Answers, v.Expiries,
-		v.Searched, v.TooLong, c.hits)
+	tb.t.Logf("%v: %d operations, %d unknown (%d applied), %d grants, %d writes, %d stale requests rejected; "+
+		"%d entries, %d responses compared, %d expiries, %d locks searched, %d searches too long; fault hits: %v",
+		time.Since(tb.startTime).Round(time.Second), result.Operations, result.Unknown,
+		result.Happened, result.Grants, writes, stale, result.Entries, result.Answers, result.Expiries,
+		result.Searched, result.TooLong, run.hits)
 }

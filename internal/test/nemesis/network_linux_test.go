@@ -10,64 +10,69 @@ import (
 // link is one direction between two hosts.
 type link struct{ from, to int }
 
-// disturbance is a fault of the network while it is in force.
-type disturbance struct {
+// networkFault is an active fault on a set of links.
+type networkFault struct {
 	links  []link
 	change func(*netlab.Link)
 }
 
-// network puts together what several faults do to the same links.
+// network combines the effects of concurrent faults on the same links.
 type network struct {
-	lab   *netlab.Lab
-	hosts int
-	now   map[link]netlab.Link
-	all   []*disturbance
+	lab     *netlab.Lab
+	hosts   int
+	applied map[link]netlab.Link
+	active  []*networkFault
 }
 
 func newNetwork(lab *netlab.Lab, hosts int) *network {
-	return &network{lab: lab, hosts: hosts, now: map[link]netlab.Link{}}
+	return &network{lab: lab, hosts: hosts, applied: map[link]netlab.Link{}}
 }
 
-// disturb begins a fault. The function that it returns ends it and counts the packets that it hit, by what count says of each link.
-func (n *network) disturb(links []link, count func(netlab.Stats) int64, change func(*netlab.Link)) (heal func() int64) {
-	d := &disturbance{links, change}
-	sum := func() (all int64) {
+// addFault applies change to the links. The returned function heals the fault and returns the
+// number of packets that it affected, according to the counter that count selects.
+func (n *network) addFault(
+	links []link,
+	count func(netlab.Stats) int64,
+	change func(*netlab.Link),
+) (heal func() int64) {
+	nf := &networkFault{links, change}
+	total := func() (packets int64) {
 		for _, l := range links {
-			all += count(n.lab.Between(l.from, l.to))
+			packets += count(n.lab.Between(l.from, l.to))
 		}
-		return all
+		return packets
 	}
-	before := sum()
-	n.all = append(n.all, d)
-	n.refresh()
+	before := total()
+	n.active = append(n.active, nf)
+	n.apply()
 	return func() int64 {
-		n.all = slices.DeleteFunc(n.all, func(o *disturbance) bool { return o == d })
-		n.refresh()
-		return sum() - before
+		n.active = slices.DeleteFunc(n.active, func(other *networkFault) bool { return other == nf })
+		n.apply()
+		return total() - before
 	}
 }
 
-func (n *network) refresh() {
+func (n *network) apply() {
 	next := map[link]netlab.Link{}
-	for _, d := range n.all {
-		for _, l := range d.links {
-			k := next[l]
-			d.change(&k)
-			next[l] = k
+	for _, nf := range n.active {
+		for _, l := range nf.links {
+			config := next[l]
+			nf.change(&config)
+			next[l] = config
 		}
 	}
 	for from := range n.hosts {
 		for to := range n.hosts {
-			if l := (link{from, to}); from != to && n.now[l] != next[l] {
+			if l := (link{from, to}); from != to && n.applied[l] != next[l] {
 				n.lab.Set(from, to, next[l])
 			}
 		}
 	}
-	n.now = next
+	n.applied = next
 }
 
-// between returns both directions between two sets of hosts, which have none in common.
-func between(a, b []int) []link {
+// linksBetween returns the links in both directions between two disjoint sets of hosts.
+func linksBetween(a, b []int) []link {
 	var links []link
 	for _, x := range a {
 		for _, y := range b {
@@ -77,122 +82,130 @@ func between(a, b []int) []link {
 	return links
 }
 
-// among returns both directions between all of some hosts.
-func among(hosts []int) []link {
+// linksAmong returns the links in both directions between all pairs of hosts.
+func linksAmong(hosts []int) []link {
 	var links []link
 	for i, x := range hosts {
-		links = append(links, between([]int{x}, hosts[i+1:])...)
+		links = append(links, linksBetween([]int{x}, hosts[i+1:])...)
 	}
 	return links
 }
 
-// without returns the hosts but some.
-func without(hosts []int, some ...int) []int {
-	return slices.DeleteFunc(slices.Clone(hosts), func(h int) bool { return slices.Contains(some, h) })
+// without returns a copy of hosts without the excluded ones.
+func without(hosts []int, excluded ...int) []int {
+	return slices.DeleteFunc(slices.Clone(hosts), func(h int) bool { return slices.Contains(excluded, h) })
 }
 
 func cutPackets(s netlab.Stats) int64 { return s.Cut }
 
-func (a *arena) cut(links []link) func() int64 {
-	return a.network.disturb(links, cutPackets, func(k *netlab.Link) { k.Cut = true })
+func (tb *testbed) cutLinks(links []link) func() int64 {
+	return tb.network.addFault(links, cutPackets, func(config *netlab.Link) { config.Cut = true })
 }
 
-// scope draws which links a fault of quality hits: all, those of one node, or what one node sends.
-func (a *arena) scope(f fault) []link {
-	one := int(f.pick>>8) % clusterSize
-	around := between([]int{one}, without(a.exposed(), one))
-	switch f.pick % 3 {
+// pickLinks selects the links to degrade: all links, all links of one node, or that node's outgoing
+// links.
+func (tb *testbed) pickLinks(f fault) []link {
+	target := int(f.seed>>8) % clusterSize
+	nodeLinks := linksBetween([]int{target}, without(tb.faultableHosts(), target))
+	switch f.seed % 3 {
 	case 0:
-		return among(a.exposed())
+		return linksAmong(tb.faultableHosts())
 	case 1:
-		return around
+		return nodeLinks
 	default:
-		return slices.DeleteFunc(around, func(l link) bool { return l.from != one })
+		return slices.DeleteFunc(nodeLinks, func(l link) bool { return l.from != target })
 	}
 }
 
-// degrade makes links pass packets badly.
-func (a *arena) degrade(f fault) (func() int64, error) {
-	links := a.scope(f)
-	disturb := func(count func(netlab.Stats) int64, change func(*netlab.Link)) (func() int64, error) {
-		return a.network.disturb(links, count, change), nil
+// degradeLinks injects packet loss, delay, duplication, reordering, corruption or a bandwidth
+// limit.
+func (tb *testbed) degradeLinks(f fault) (func() int64, error) {
+	links := tb.pickLinks(f)
+	inject := func(count func(netlab.Stats) int64, change func(*netlab.Link)) (func() int64, error) {
+		return tb.network.addFault(links, count, change), nil
 	}
-	share := func(least, most float64) float64 { return least + f.size*(most-least) }
+	scale := func(lo, hi float64) float64 { return lo + f.severity*(hi-lo) }
 	switch f.kind {
 	case loss:
-		return disturb(func(s netlab.Stats) int64 { return s.Lost }, func(k *netlab.Link) { k.Loss = share(0.02, 0.25) })
+		return inject(func(s netlab.Stats) int64 { return s.Lost },
+			func(config *netlab.Link) { config.Loss = scale(0.02, 0.25) })
 	case delay:
-		return disturb(func(s netlab.Stats) int64 { return s.Delayed }, func(k *netlab.Link) {
-			k.Delay = time.Duration(share(float64(2*time.Millisecond), float64(80*time.Millisecond)))
-			k.Jitter = k.Delay / 2
+		return inject(func(s netlab.Stats) int64 { return s.Delayed }, func(config *netlab.Link) {
+			config.Delay = time.Duration(scale(float64(2*time.Millisecond), float64(80*time.Millisecond)))
+			config.Jitter = config.Delay / 2
 		})
 	case duplicate:
-		return disturb(func(s netlab.Stats) int64 { return s.Doubled }, func(k *netlab.Link) { k.Duplicate = share(0.05, 0.5) })
+		return inject(func(s netlab.Stats) int64 { return s.Doubled },
+			func(config *netlab.Link) { config.Duplicate = scale(0.05, 0.5) })
 	case reorder:
-		return disturb(func(s netlab.Stats) int64 { return s.Reordered }, func(k *netlab.Link) { k.Reorder = share(0.02, 0.3) })
+		return inject(func(s netlab.Stats) int64 { return s.Reordered },
+			func(config *netlab.Link) { config.Reorder = scale(0.02, 0.3) })
 	case corrupt:
-		return disturb(func(s netlab.Stats) int64 { return s.Corrupted }, func(k *netlab.Link) { k.Corrupt = share(0.01, 0.1) })
+		return inject(func(s netlab.Stats) int64 { return s.Corrupted },
+			func(config *netlab.Link) { config.Corrupt = scale(0.01, 0.1) })
 	default: // bandwidth
-		return disturb(func(s netlab.Stats) int64 { return s.Delayed }, func(k *netlab.Link) { k.Rate = int64(share(200_000, 20_000)) })
+		return inject(func(s netlab.Stats) int64 { return s.Delayed },
+			func(config *netlab.Link) { config.Rate = int64(scale(200_000, 20_000)) })
 	}
 }
 
-// resetAll ends all connections of one host, a node's or a worker's, with all others.
-func (a *arena) resetAll(f fault) (func() int64, error) {
-	all := a.exposed()
-	for n := range all {
-		one := all[(f.pick+uint64(n))%uint64(len(all))]
-		before := a.lab.Stats().Resets
-		for _, other := range without(all, one) {
-			a.lab.Reset(one, other)
+// resetConnections resets all TCP connections of one node or worker.
+func (tb *testbed) resetConnections(f fault) (func() int64, error) {
+	hosts := tb.faultableHosts()
+	for n := range hosts {
+		target := hosts[(f.seed+uint64(n))%uint64(len(hosts))]
+		before := tb.lab.Stats().Resets
+		for _, other := range without(hosts, target) {
+			tb.lab.Reset(target, other)
 		}
-		if hits := a.lab.Stats().Resets - before; hits > 0 {
+		if hits := tb.lab.Stats().Resets - before; hits > 0 {
 			return func() int64 { return hits }, nil
 		}
 	}
-	return nil, errNobody
+	return nil, errNoTarget
 }
 
-// sever cuts links.
-func (a *arena) sever(f fault) (func() int64, error) {
-	members := a.order(f)
-	one := members[0]
-	if leader, err := a.leader(); err == nil && f.pick%3 == 0 {
-		one = leader
+// partition cuts a set of links that depends on the fault's kind.
+func (tb *testbed) partition(f fault) (func() int64, error) {
+	members := tb.shuffledNodes(f)
+	target := members[0]
+	if leader, err := tb.findLeader(); err == nil && f.seed%3 == 0 {
+		target = leader
 	}
 	switch f.kind {
-	case split: // the workers fall to the sides by the bits of pick
+	case split: // bits of the seed assign each worker to a side
 		sides := [2][]int{members[:2], members[2:]}
-		for i, w := range a.workerHosts() {
-			side := f.pick >> (10 + i) & 1
+		for i, w := range tb.workerHosts() {
+			side := f.seed >> (10 + i) & 1
 			sides[side] = append(slices.Clone(sides[side]), w)
 		}
-		return a.cut(between(sides[0], sides[1])), nil
+		return tb.cutLinks(linksBetween(sides[0], sides[1])), nil
 	case oneWay:
-		links := between([]int{one}, without(a.exposed(), one))
-		if f.pick>>9&1 == 0 {
-			links = between([]int{one}, without(members, one))
+		links := linksBetween([]int{target}, without(tb.faultableHosts(), target))
+		if f.seed>>9&1 == 0 {
+			links = linksBetween([]int{target}, without(members, target))
 		}
-		sends := f.pick>>10&1 == 0
-		return a.cut(slices.DeleteFunc(links, func(l link) bool { return (l.from == one) != sends })), nil
+		outgoing := f.seed>>10&1 == 0
+		return tb.cutLinks(slices.DeleteFunc(links, func(l link) bool { return (l.from == target) != outgoing })), nil
 	case isolation:
-		return a.cut(between([]int{one}, without(a.exposed(), one))), nil
-	case partial: // the last of them reaches both sides
-		return a.cut(between(members[:2], members[2:4])), nil
+		return tb.cutLinks(linksBetween([]int{target}, without(tb.faultableHosts(), target))), nil
+	case bridge: // the remaining nodes reach both sides
+		return tb.cutLinks(linksBetween(members[:2], members[2:4])), nil
 	default: // clientCut
-		w := a.workerHosts()[f.pick%workerCount]
-		return a.cut(between([]int{w}, members)), nil
+		w := tb.workerHosts()[f.seed%workerCount]
+		return tb.cutLinks(linksBetween([]int{w}, members)), nil
 	}
 }
 
-// killBehindACut leaves its peers and clients with connections that nobody ends.
-func (a *arena) killBehindACut(f fault) (func() int64, error) {
-	one, err := a.free(f)
+// isolateAndKill kills a node behind a cut, which leaves its peers and clients with half-open
+// connections.
+func (tb *testbed) isolateAndKill(f fault) (func() int64, error) {
+	target, err := tb.pickNode(f)
 	if err != nil {
 		return nil, err
 	}
-	heal := a.cut(between([]int{one}, without(a.exposed(), one)))
-	restart := a.kill(one)
+	heal := tb.cutLinks(linksBetween([]int{target}, without(tb.faultableHosts(), target)))
+	restart := tb.kill(target)
 	return func() int64 {
 		hits := heal()
 		restart()

@@ -21,281 +21,289 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// errNobody: there is nobody whom a fault could hit now. It is tried again a little later.
-var errNobody = errors.New("there is nobody whom it could hit")
+// errNoTarget means that a fault has no eligible target at the moment. The runner retries it later.
+var errNoTarget = errors.New("no eligible target for the fault")
 
-// order returns the nodes in an order that the fault draws.
-func (a *arena) order(f fault) []int {
-	return rand.New(rand.NewPCG(f.pick, 0)).Perm(clusterSize)
+// shuffledNodes returns all nodes in a random order that the fault's seed determines.
+func (tb *testbed) shuffledNodes(f fault) []int {
+	return rand.New(rand.NewPCG(f.seed, 0)).Perm(clusterSize)
 }
 
-// free draws a node that serves and that no other fault has taken.
-func (a *arena) free(f fault) (int, error) {
-	for _, i := range a.order(f) {
-		if !a.taken[i] && a.serves(i) {
+// pickNode returns a random node that is ready and not claimed by another fault.
+func (tb *testbed) pickNode(f fault) (int, error) {
+	for _, i := range tb.shuffledNodes(f) {
+		if !tb.claimed[i] && tb.isReady(i) {
 			return i, nil
 		}
 	}
-	return 0, errNobody
+	return 0, errNoTarget
 }
 
-// serves reports whether a node runs and has said that it serves.
-func (a *arena) serves(i int) bool {
-	if !a.cluster.Running(i) {
+// isReady reports whether a node is running and has reported that it is ready.
+func (tb *testbed) isReady(i int) bool {
+	if !tb.cluster.Running(i) {
 		return false
 	}
 	select {
-	case <-a.cluster.Ready(i):
+	case <-tb.cluster.Ready(i):
 		return true
 	default:
 		return false
 	}
 }
 
-// leader returns the node that leads in the highest term, if no fault has taken it.
-func (a *arena) leader() (int, error) {
+// findLeader returns the leader with the highest term, unless a fault has claimed it.
+func (tb *testbed) findLeader() (int, error) {
 	best, term := -1, uint64(0)
-	for i, s := range a.statuses() {
+	for i, s := range tb.statuses() {
 		if s.Role == "leader" && s.Term > term {
 			best, term = i, s.Term
 		}
 	}
-	if best < 0 || a.taken[best] {
-		return 0, errNobody
+	if best < 0 || tb.claimed[best] {
+		return 0, errNoTarget
 	}
 	return best, nil
 }
 
-// statuses asks all nodes that are not taken how they are; the zero status is of one that does not answer.
-func (a *arena) statuses() [clusterSize]lockd.NodeStatus {
-	var all [clusterSize]lockd.NodeStatus
-	for i := range all {
-		if a.taken[i] || !a.serves(i) {
+// statuses queries the status of every node. The status is zero for a node that is claimed, not
+// ready or unresponsive.
+func (tb *testbed) statuses() [clusterSize]lockd.NodeStatus {
+	var statuses [clusterSize]lockd.NodeStatus
+	for i := range statuses {
+		if tb.claimed[i] || !tb.isReady(i) {
 			continue
 		}
-		if err := a.status(i, &all[i]); err != nil {
-			all[i] = lockd.NodeStatus{}
+		if err := tb.fetchStatus(i, &statuses[i]); err != nil {
+			statuses[i] = lockd.NodeStatus{}
 		}
 	}
-	return all
+	return statuses
 }
 
-func (a *arena) status(i int, s *lockd.NodeStatus) error {
-	ctx, cancel := context.WithTimeout(a.t.Context(), time.Second)
+func (tb *testbed) fetchStatus(i int, s *lockd.NodeStatus) error {
+	ctx, cancel := context.WithTimeout(tb.t.Context(), time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+a.cluster.Addresses(i).HTTP+"/status", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+tb.cluster.Addresses(i).HTTP+"/status", nil)
 	if err != nil {
 		return err
 	}
-	reply, err := a.http.Do(req)
+	resp, err := tb.http.Do(req)
 	if err != nil {
 		return err
 	}
-	body, err := io.ReadAll(reply.Body)
-	if err = errors.Join(err, reply.Body.Close()); err != nil {
+	body, err := io.ReadAll(resp.Body)
+	if err = errors.Join(err, resp.Body.Close()); err != nil {
 		return err
 	}
 	return json.Unmarshal(body, s)
 }
 
-// take keeps other faults away from nodes until give.
-func (a *arena) take(nodes ...int) {
+// claim protects nodes from other faults until unclaim is called.
+func (tb *testbed) claim(nodes ...int) {
 	for _, i := range nodes {
-		a.taken[i] = true
+		tb.claimed[i] = true
 	}
 }
 
-func (a *arena) give(nodes ...int) {
+func (tb *testbed) unclaim(nodes ...int) {
 	for _, i := range nodes {
-		a.taken[i] = false
+		tb.claimed[i] = false
 	}
 }
 
-// kill ends nodes at once. The function that it returns starts them again.
-func (a *arena) kill(list ...int) (restart func() int64) {
-	a.take(list...)
-	a.cluster.Kill(list...)
+// kill kills nodes simultaneously. The returned function restarts them.
+func (tb *testbed) kill(targets ...int) (restart func() int64) {
+	tb.claim(targets...)
+	tb.cluster.Kill(targets...)
 	return func() int64 {
-		for _, i := range list {
-			a.cluster.Run(i)
+		for _, i := range targets {
+			tb.cluster.Run(i)
 		}
-		a.give(list...)
-		return int64(len(list))
+		tb.unclaim(targets...)
+		return int64(len(targets))
 	}
 }
 
-// target draws a node, the leader for a kind that is about leaders.
-func (a *arena) target(f fault) (int, error) {
-	if f.kind == killLeader || f.kind == stopLeader || (f.kind == hungDisk || f.kind == slowDisk) && f.pick%2 == 0 {
-		return a.leader()
+// pickTarget returns the leader if the fault is aimed at it, and a random node otherwise.
+func (tb *testbed) pickTarget(f fault) (int, error) {
+	if f.kind == killLeader || f.kind == pauseLeader || (f.kind == hungDisk || f.kind == slowDisk) && f.seed%2 == 0 {
+		return tb.findLeader()
 	}
-	return a.free(f)
+	return tb.pickNode(f)
 }
 
-// crash kills one node or several.
-func (a *arena) crash(f fault) (func() int64, error) {
-	want := map[kind]int{killMinority: clusterSize / 2, killAll: clusterSize}[f.kind]
+// crashNodes kills one or more nodes.
+func (tb *testbed) crashNodes(f fault) (func() int64, error) {
+	want := map[faultKind]int{killMinority: clusterSize / 2, killAll: clusterSize}[f.kind]
 	if want == 0 {
-		one, err := a.target(f)
+		node, err := tb.pickTarget(f)
 		if err != nil {
 			return nil, err
 		}
-		return a.kill(one), nil
+		return tb.kill(node), nil
 	}
-	list := slices.DeleteFunc(a.order(f), func(i int) bool { return a.taken[i] || !a.cluster.Running(i) })
-	if len(list) < min(want, clusterSize-1) { // one may be down already
-		return nil, errNobody
+	targets := slices.DeleteFunc(tb.shuffledNodes(f),
+		func(i int) bool { return tb.claimed[i] || !tb.cluster.Running(i) })
+	if len(targets) < min(want, clusterSize-1) { // one node may already be down
+		return nil, errNoTarget
 	}
-	return a.kill(list[:min(want, len(list))]...), nil
+	return tb.kill(targets[:min(want, len(targets))]...), nil
 }
 
-// freeze stops a node's process.
-func (a *arena) freeze(f fault) (func() int64, error) {
-	one, err := a.target(f)
+// suspendNode pauses a node with SIGSTOP.
+func (tb *testbed) suspendNode(f fault) (func() int64, error) {
+	node, err := tb.pickTarget(f)
 	if err != nil {
 		return nil, err
 	}
-	a.take(one)
-	a.cluster.Signal(one, syscall.SIGSTOP)
+	tb.claim(node)
+	tb.cluster.Signal(node, syscall.SIGSTOP)
 	return func() int64 {
-		stopped := a.cluster.Running(one) && strings.Contains(states(a.cluster.PID(one)), "T")
-		a.cluster.Signal(one, syscall.SIGCONT)
-		a.give(one)
-		return count(stopped)
+		stopped := tb.cluster.Running(node) && strings.Contains(threadStates(tb.cluster.PID(node)), "T")
+		tb.cluster.Signal(node, syscall.SIGCONT)
+		tb.unclaim(node)
+		return hitCount(stopped)
 	}, nil
 }
 
-func count(hit bool) int64 {
+func hitCount(hit bool) int64 {
 	if hit {
 		return 1
 	}
 	return 0
 }
 
-// states returns the states of a process's threads, a letter for each: R runs, S sleeps, D waits for a disk, T is stopped.
-func states(pid int) string {
+// threadStates returns one letter per thread of a process: R for running, S for sleeping, D for
+// waiting on disk and T for stopped.
+func threadStates(pid int) string {
 	tasks, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 	if err != nil {
 		return ""
 	}
-	var all strings.Builder
+	var states strings.Builder
 	for _, task := range tasks {
 		text, err := os.ReadFile(task)
 		if err != nil {
 			continue
 		}
 		_, rest, _ := strings.Cut(string(text), ") ")
-		all.WriteString(rest[:min(1, len(rest))])
+		states.WriteString(rest[:min(1, len(rest))])
 	}
-	return all.String()
+	return states.String()
 }
 
-// blackout takes the power from one node or all. The processes are stopped before: a flush that is under way when the file system
-// goes may be told that it has succeeded, which with real power nobody would hear.
-func (a *arena) blackout(f fault) (func() int64, error) {
-	var list []int
+// cutPower simulates power loss on one or all nodes. It pauses the processes first, because an
+// fsync in flight may report success when the file system shuts down. After real power loss, no
+// process would see that result.
+func (tb *testbed) cutPower(f fault) (func() int64, error) {
+	var targets []int
 	if f.kind == powerCutAll {
-		list = slices.DeleteFunc(a.order(f), func(i int) bool { return a.taken[i] || !a.cluster.Running(i) })
-		if len(list) < clusterSize-1 {
-			return nil, errNobody
+		targets = slices.DeleteFunc(tb.shuffledNodes(f),
+			func(i int) bool { return tb.claimed[i] || !tb.cluster.Running(i) })
+		if len(targets) < clusterSize-1 {
+			return nil, errNoTarget
 		}
 	} else {
-		one, err := a.free(f)
+		node, err := tb.pickNode(f)
 		if err != nil {
 			return nil, err
 		}
-		list = []int{one}
+		targets = []int{node}
 	}
-	for _, i := range list {
-		a.cluster.Signal(i, syscall.SIGSTOP)
+	for _, i := range targets {
+		tb.cluster.Signal(i, syscall.SIGSTOP)
 	}
-	for _, i := range list {
-		if err := a.await("stop of "+strconv.Itoa(i), 5*time.Second, func() bool { return strings.Trim(states(a.cluster.PID(i)), "TD") == "" }); err != nil {
+	for _, i := range targets {
+		if err := tb.waitFor("SIGSTOP takes effect on node "+strconv.Itoa(i), 5*time.Second,
+			func() bool { return strings.Trim(threadStates(tb.cluster.PID(i)), "TD") == "" }); err != nil {
 			return nil, err
 		}
 	}
-	for _, i := range list {
-		a.disks[i].CutPower(a.t)
+	for _, i := range targets {
+		tb.disks[i].CutPower(tb.t)
 	}
-	restart := a.kill(list...)
-	for _, i := range list {
-		a.disks[i].Restart(a.t)
+	restart := tb.kill(targets...)
+	for _, i := range targets {
+		tb.disks[i].Restart(tb.t)
 	}
 	return restart, nil
 }
 
-// hang lets a node's disk stand still.
-func (a *arena) hang(f fault) (func() int64, error) {
-	one, err := a.target(f)
+// hangDisk blocks all writes to a node's disk.
+func (tb *testbed) hangDisk(f fault) (func() int64, error) {
+	node, err := tb.pickTarget(f)
 	if err != nil {
 		return nil, err
 	}
-	a.take(one)
-	a.disks[one].Freeze(a.t)
+	tb.claim(node)
+	tb.disks[node].Freeze(tb.t)
 	return func() int64 {
-		waits := a.hangs(one)
-		a.disks[one].Thaw(a.t)
-		a.give(one)
-		return count(waits)
+		blocked := tb.waitBlockedOnDisk(node)
+		tb.disks[node].Thaw(tb.t)
+		tb.unclaim(node)
+		return hitCount(blocked)
 	}, nil
 }
 
-// hungMost is how much longer a disk hangs for a node that is cut off and has had nothing to write.
-const hungMost = 10 * time.Second
+// maxExtraHang is how much longer a disk stays hung if its node has not written yet, for example
+// because it is isolated.
+const maxExtraHang = 10 * time.Second
 
-// hangs waits until a node waits for its disk, and reports whether it does.
-func (a *arena) hangs(one int) bool {
-	look := time.NewTicker(20 * time.Millisecond)
-	defer look.Stop()
-	for begun := time.Now(); a.cluster.Running(one); <-look.C {
-		if strings.Contains(states(a.cluster.PID(one)), "D") {
+// waitBlockedOnDisk waits until a node is blocked on its disk, and reports whether that happened.
+func (tb *testbed) waitBlockedOnDisk(node int) bool {
+	ticker := time.NewTicker(20 * time.Millisecond)
+	defer ticker.Stop()
+	for start := time.Now(); tb.cluster.Running(node); <-ticker.C {
+		if strings.Contains(threadStates(tb.cluster.PID(node)), "D") {
 			return true
 		}
-		if time.Since(begun) > hungMost {
+		if time.Since(start) > maxExtraHang {
 			return false
 		}
 	}
 	return false
 }
 
-// fill takes all room from a node's disk, or nearly all.
-func (a *arena) fill(f fault) (func() int64, error) {
-	one, err := a.free(f)
+// fillDisk allocates all or nearly all of the free space on a node's disk.
+func (tb *testbed) fillDisk(f fault) (func() int64, error) {
+	node, err := tb.pickNode(f)
 	if err != nil {
 		return nil, err
 	}
-	a.take(one)
-	ballast, err := os.Create(filepath.Join(a.disks[one].Dir, "ballast"))
+	tb.claim(node)
+	filler, err := os.Create(filepath.Join(tb.disks[node].Dir, "filler"))
 	if err != nil {
 		return nil, err
 	}
-	left := int64(0)
-	if f.size < 0.5 {
-		left = 16 << 20 // less than what the node wants to be free
+	leaveFree := int64(0)
+	if f.severity < 0.5 {
+		leaveFree = 16 << 20 // below the node's minimum free space
 	}
-	full, err := occupy(ballast, left)
+	full, err := growFile(filler, leaveFree)
 	if err != nil {
 		return nil, err
 	}
 	return func() int64 {
-		// A power cut must not bring it back.
-		if err := errors.Join(os.Remove(ballast.Name()), unix.Syncfs(int(ballast.Fd())), ballast.Close()); err != nil {
-			a.t.Errorf("make room again: %v", err)
+		// Sync the removal, so that a later power cut does not restore the file.
+		if err := errors.Join(os.Remove(filler.Name()), unix.Syncfs(int(filler.Fd())), filler.Close()); err != nil {
+			tb.t.Errorf("free disk space: %v", err)
 		}
-		a.give(one)
-		return count(full)
+		tb.unclaim(node)
+		return hitCount(full)
 	}, nil
 }
 
-// occupy grows a file until only so many bytes are free.
-func occupy(f *os.File, left int64) (full bool, err error) {
+// growFile extends a file until only leaveFree bytes of the file system are free. It reports
+// whether it allocated anything.
+func growFile(f *os.File, leaveFree int64) (full bool, err error) {
 	size := int64(0)
 	for step := int64(64 << 20); step >= 4096; {
 		var s unix.Statfs_t
 		if err := unix.Fstatfs(int(f.Fd()), &s); err != nil {
 			return false, err
 		}
-		if free := int64(s.Bavail) * s.Bsize; free-step < left {
+		if free := int64(s.Bavail) * s.Bsize; free-step < leaveFree {
 			step /= 2
 			continue
 		}
@@ -303,7 +311,7 @@ func occupy(f *os.File, left int64) (full bool, err error) {
 		case errors.Is(err, unix.ENOSPC):
 			step /= 2
 		case err != nil:
-			return false, fmt.Errorf("fill a disk: %w", err)
+			return false, fmt.Errorf("fill disk: %w", err)
 		default:
 			size += step
 		}
@@ -311,23 +319,23 @@ func occupy(f *os.File, left int64) (full bool, err error) {
 	return size > 0, nil
 }
 
-// brake lets a node's disk take few writes a second.
-func (a *arena) brake(f fault) (func() int64, error) {
-	one, err := a.target(f)
+// slowDownDisk limits the writes per second to a node's disk.
+func (tb *testbed) slowDownDisk(f fault) (func() int64, error) {
+	node, err := tb.pickTarget(f)
 	if err != nil {
 		return nil, err
 	}
-	a.take(one)
-	slow, err := a.throttle(a.disks[one].Dir, a.cluster.PID(one), 10+int(f.size*40))
+	tb.claim(node)
+	throttle, err := tb.throttleDisk(tb.disks[node].Dir, tb.cluster.PID(node), 10+int(f.severity*40))
 	if err != nil {
 		return nil, err
 	}
 	return func() int64 {
-		hits, err := slow.end()
+		hits, err := throttle.remove()
 		if err != nil {
-			a.t.Errorf("slow disk: %v", err)
+			tb.t.Errorf("remove disk throttle: %v", err)
 		}
-		a.give(one)
+		tb.unclaim(node)
 		return hits
 	}, nil
 }

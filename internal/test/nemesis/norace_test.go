@@ -2,4 +2,4 @@
 
 package nemesis
 
-const slower = 1
+const raceSlowdown = 1

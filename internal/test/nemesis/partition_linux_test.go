@@ -16,162 +16,175 @@ import (
 )
 
 const (
-	shortCut     = 6 * time.Second  // each, if no longer one is asked for
-	longCut      = 20 * time.Second // from here on the clients that are cut off have sessions as long as in the scenarios
-	steadyTTL    = 5 * time.Second  // of clients that are never cut off: an election and a new connection fit into it
-	contendLimit = time.Minute      // until locks are held and waited for on both sides
+	// minPartitionTime is the default and minimum duration of each partition.
+	minPartitionTime = 6 * time.Second
+	// longPartitionTime is the duration from which the isolated clients use the regular sessionTTL.
+	longPartitionTime = 20 * time.Second
+	// majorityTTL is the session TTL of clients that are never isolated. It allows for an election
+	// and a reconnect.
+	majorityTTL = 5 * time.Second
+	// contentionTimeout limits the wait for lock contention between the two sides.
+	contentionTimeout = time.Minute
 )
 
-// severance is a way to cut a minority off: some nodes, and the first worker with them.
-type severance struct {
-	name       string
-	nodes      int
-	leads      bool // the leader is among them
-	mute, deaf bool // nothing that they send is heard; they hear nothing
+// partitionCase describes one way to isolate a minority, which consists of some nodes and the first
+// worker.
+type partitionCase struct {
+	name                    string
+	nodes                   int
+	includesLeader          bool // the minority includes the leader
+	cutOutbound, cutInbound bool // directions that are cut, as seen from the minority
 }
 
-// severances are the cuts of TestHostPartition.
-func severances() []severance {
-	return []severance{
-		{name: "two with the leader, and three", nodes: 2, leads: true, mute: true, deaf: true},
-		{name: "two, and three with the leader", nodes: 2, mute: true, deaf: true},
-		{name: "a leader that nobody hears", nodes: 1, leads: true, mute: true},
-		{name: "a leader that hears nobody", nodes: 1, leads: true, deaf: true},
-		{name: "two that hear nobody", nodes: 2, deaf: true},
+// partitionCases returns the cases of TestHostPartition.
+func partitionCases() []partitionCase {
+	return []partitionCase{
+		{name: "two nodes including the leader", nodes: 2, includesLeader: true, cutOutbound: true, cutInbound: true},
+		{name: "two followers", nodes: 2, cutOutbound: true, cutInbound: true},
+		{name: "leader with outbound links cut", nodes: 1, includesLeader: true, cutOutbound: true},
+		{name: "leader with inbound links cut", nodes: 1, includesLeader: true, cutInbound: true},
+		{name: "two followers with inbound links cut", nodes: 2, cutInbound: true},
 	}
 }
 
-// partitions is the course of TestHostPartition.
-type partitions struct {
-	*arena
-	reader *client.Client // from the host that is never cut off
-	last   time.Duration  // of each cut
-	done   []checker.Partition
-	hits   map[string]int64 // packets, by the severance
+// partitionTest is the state of TestHostPartition.
+type partitionTest struct {
+	*testbed
+	reader    *client.Client // runs on controlHost
+	duration  time.Duration  // length of each partition
+	completed []checker.Partition
+	hits      map[string]int64 // dropped packets by case name
 }
 
-// TestHostPartition cuts minorities off one after the other, both ways and one way, for LOCKD_PARTITION each, while clients on both sides
-// hold locks and wait for them. Nobody helps: the minority may grant nothing, what its clients hold has to end for them before somebody else
-// gets it, the others have to go on, and whoever was cut off has to find back.
+// TestHostPartition isolates a series of minorities, in one or both directions, for LOCKD_PARTITION
+// each. Clients on both sides hold and wait for locks. The minority must grant nothing, and its
+// clients must abandon their holds before the locks are granted again. The majority must make
+// progress, and the minority must rejoin without intervention.
 func TestHostPartition(t *testing.T) {
 	netlab.Need(t)
-	last := shortCut
+	duration := minPartitionTime
 	if text := os.Getenv("LOCKD_PARTITION"); text != "" {
 		var err error
-		if last, err = time.ParseDuration(text); err != nil || last < shortCut {
-			t.Fatalf("LOCKD_PARTITION=%q is no duration of at least %v", text, shortCut)
+		if duration, err = time.ParseDuration(text); err != nil || duration < minPartitionTime {
+			t.Fatalf("invalid LOCKD_PARTITION=%q: want a duration of at least %v", text, minPartitionTime)
 		}
 	}
-	dir := keep(t)
-	p := &partitions{last: last, hits: map[string]int64{}}
-	t.Cleanup(func() { // after all that the arena leaves to be done
-		if p.arena == nil {
+	dir := artifactDir(t)
+	p := &partitionTest{duration: duration, hits: map[string]int64{}}
+	t.Cleanup(func() { // runs after the testbed's cleanups
+		if p.testbed == nil {
 			return
 		}
-		if err := errors.Join(mounted(p.disks), children(), namespaces()); err != nil {
+		if err := errors.Join(checkUnmounted(p.disks), checkNoChildren(), checkNoNamespaces()); err != nil {
 			t.Error(err)
 		}
 	})
-	p.arena = newArena(t, dir, 1, true, func(c *workerConfig) { occupying(c, last) })
+	p.testbed = newTestbed(t, dir, 1, true, func(c *workerConfig) { configureLongHolds(c, duration) })
 	var err error
-	if p.reader, err = client.New(client.Config{Endpoints: p.cluster.Endpoints(), Dial: p.lab.Dial(resource)}); err != nil {
+	p.reader, err = client.New(client.Config{Endpoints: p.cluster.Endpoints(), Dial: p.lab.Dial(controlHost)})
+	if err != nil {
 		t.Fatal(err)
 	}
 	pids := p.pids()
-	for _, s := range severances() {
-		if err := p.apart(s); err != nil {
-			t.Fatalf("%s: %v", s.name, err)
+	for _, tc := range partitionCases() {
+		if err := p.runCase(tc); err != nil {
+			t.Fatalf("%s: %v", tc.name, err)
 		}
 	}
 	if after := p.pids(); !slices.Equal(pids, after) {
-		t.Errorf("the nodes were processes %v, and are %v", pids, after)
+		t.Errorf("node PIDs changed from %v to %v, want no restarts", pids, after)
 	}
-	if err := errors.Join(p.reader.Close(t.Context()), p.recover(), p.logs()); err != nil {
+	if err := errors.Join(p.reader.Close(t.Context()), p.checkRecovery(), p.checkLogs()); err != nil {
 		t.Fatal(err)
 	}
-	p.verdict()
+	p.checkResults()
 }
 
-// occupying makes a worker's clients hold for long. Those that will be cut off have sessions so short that they end within the cut.
-func occupying(c *workerConfig, last time.Duration) {
-	c.Only, c.Group, c.TTL = occupation, 0, steadyTTL
-	short := 1500 * time.Millisecond
-	if last >= longCut {
-		short = ttl
+// configureLongHolds makes a worker's clients hold locks for a long time. The worker that will be
+// isolated gets a TTL that expires during the partition.
+func configureLongHolds(c *workerConfig, duration time.Duration) {
+	c.OnlyJob, c.Group, c.TTL = longHoldJob, 0, majorityTTL
+	minorityTTL := 1500 * time.Millisecond
+	if duration >= longPartitionTime {
+		minorityTTL = sessionTTL
 	}
-	c.Hold, c.Epoch, c.Clients = 3*short, 10*short, 4
+	c.MaxHold, c.Epoch, c.Clients = 3*minorityTTL, 10*minorityTTL, 4
 	if c.Name == "w1" {
-		c.TTL, c.Clients = short, 2*occupied
+		c.TTL, c.Clients = minorityTTL, 2*longHoldKeys
 	}
 }
 
-func (p *partitions) pids() []int {
-	var list []int
+func (p *partitionTest) pids() []int {
+	var pids []int
 	for i := range clusterSize {
-		list = append(list, p.cluster.PID(i))
+		pids = append(pids, p.cluster.PID(i))
 	}
-	return list
+	return pids
 }
 
-// minority returns the nodes to be cut off: the leader if it is to be among them, and others from the first on.
-func (p *partitions) minority(s severance) ([]int, error) {
-	leader, err := p.leader()
+// minority returns the nodes to isolate: the leader if the case includes it, and the
+// lowest-numbered followers.
+func (p *partitionTest) minority(tc partitionCase) ([]int, error) {
+	leader, err := p.findLeader()
 	if err != nil {
 		return nil, err
 	}
-	var list []int
-	if s.leads {
-		list = append(list, leader)
+	var nodes []int
+	if tc.includesLeader {
+		nodes = append(nodes, leader)
 	}
 	for i := range clusterSize {
-		if len(list) < s.nodes && i != leader {
-			list = append(list, i)
+		if len(nodes) < tc.nodes && i != leader {
+			nodes = append(nodes, i)
 		}
 	}
-	return list, nil
+	return nodes, nil
 }
 
-// apart cuts a minority off for a while, and waits until all nodes agree again.
-func (p *partitions) apart(s severance) error {
-	if err := p.converge(); err != nil {
+// runCase isolates a minority, heals the partition and waits for the nodes to converge.
+func (p *partitionTest) runCase(tc partitionCase) error {
+	if err := p.waitConverged(); err != nil {
 		return err
 	}
-	if err := p.await("locks are held and waited for on both sides", contendLimit, p.contended); err != nil {
+	if err := p.waitFor("both sides hold and wait for locks", contentionTimeout, p.isContended); err != nil {
 		return err
 	}
-	nodes, err := p.minority(s)
+	nodes, err := p.minority(tc)
 	if err != nil {
 		return err
 	}
-	away := append(slices.Clone(nodes), p.workers[0].host)
-	links := between(away, without(p.exposed(), away...))
+	isolated := append(slices.Clone(nodes), p.workers[0].host)
+	links := linksBetween(isolated, without(p.faultableHosts(), isolated...))
 	links = slices.DeleteFunc(links, func(l link) bool {
-		leaves := slices.Contains(away, l.from)
-		return leaves && !s.mute || !leaves && !s.deaf
+		outbound := slices.Contains(isolated, l.from)
+		return outbound && !tc.cutOutbound || !outbound && !tc.cutInbound
 	})
-	part := checker.Partition{Processes: []string{p.workers[0].config.Name}, Heard: !s.deaf}
+	part := checker.Partition{Processes: []string{p.workers[0].config.Name}, Heard: !tc.cutInbound}
 	for _, i := range nodes {
 		part.Nodes = append(part.Nodes, fmt.Sprintf("n%d", i+1))
 	}
-	heal := p.cut(links)
+	heal := p.cutLinks(links)
 	part.From = checker.Now()
-	p.event("cut off %v: %s", part.Nodes, s.name)
-	pause(p.t.Context(), p.last)
+	p.logEvent("isolate %v: %s", part.Nodes, tc.name)
+	sleep(p.t.Context(), p.duration)
 	part.To = checker.Now()
-	p.hits[s.name] = heal()
-	p.event("healed: %d packets", p.hits[s.name])
-	p.done = append(p.done, part)
-	begun := time.Now()
-	err = p.converge()
-	p.t.Logf("%s: %v cut off, %d packets lost; all nodes agree again after %v", s.name, part.Nodes, p.hits[s.name], time.Since(begun).Round(time.Millisecond))
+	p.hits[tc.name] = heal()
+	p.logEvent("healed after dropping %d packets", p.hits[tc.name])
+	p.completed = append(p.completed, part)
+	start := time.Now()
+	err = p.waitConverged()
+	p.t.Logf("%s: isolated %v, dropped %d packets, converged after %v",
+		tc.name, part.Nodes, p.hits[tc.name], time.Since(start).Round(time.Millisecond))
 	return err
 }
 
-// contended reports whether clients that will be cut off hold two locks at least for which others wait, and wait for one themselves.
-func (p *partitions) contended() bool {
+// isContended reports whether the clients that will be isolated hold at least two locks that other
+// clients wait for, and wait for at least one lock themselves.
+func (p *partitionTest) isContended() bool {
 	ctx, cancel := context.WithTimeout(p.t.Context(), time.Second)
 	defer cancel()
-	mine := func(who client.Person) bool { return strings.HasPrefix(who.Identity, p.workers[0].config.Name+"/") }
+	prefix := p.workers[0].config.Name + "/"
+	inMinority := func(info client.Person) bool { return strings.HasPrefix(info.Identity, prefix) }
 	held, waited := 0, 0
 	for l, err := range p.reader.List(ctx, "") {
 		if err != nil {
@@ -179,50 +192,53 @@ func (p *partitions) contended() bool {
 		}
 		info, err := p.reader.Get(ctx, l.Name, client.Most(1000))
 		if err != nil {
-			continue // it has gone meanwhile
+			continue // the lock is no longer in use
 		}
-		own := func(w client.Waiter) bool { return mine(w.Person) }
-		if slices.ContainsFunc(info.Waiters, own) {
+		isMinorityWaiter := func(w client.Waiter) bool { return inMinority(w.Person) }
+		if slices.ContainsFunc(info.Waiters, isMinorityWaiter) {
 			waited++
 		}
-		if slices.ContainsFunc(info.Holders, func(h client.Holder) bool { return mine(h.Person) }) &&
-			slices.ContainsFunc(info.Waiters, func(w client.Waiter) bool { return !own(w) }) {
+		if slices.ContainsFunc(info.Holders, func(h client.Holder) bool { return inMinority(h.Person) }) &&
+			slices.ContainsFunc(info.Waiters, func(w client.Waiter) bool { return !isMinorityWaiter(w) }) {
 			held++
 		}
 	}
 	return held >= 2 && waited >= 1
 }
 
-// verdict decides whether what was recorded can be, and shows what is demanded.
-func (p *partitions) verdict() {
+// checkResults verifies the recorded histories and logs their statistics.
+func (p *partitionTest) checkResults() {
 	t := p.t
 	t.Helper()
-	rounds := int64(len(p.done))
-	v, err := judge(p.dir, func([]string) checker.Options {
+	rounds := int64(len(p.completed))
+	result, err := checkHistory(p.dir, func([]string) checker.Options {
 		return checker.Options{
 			Minimum: checker.Minimum{
 				Operations: 40 * rounds, Grants: 12 * rounds, Writes: 12 * rounds, Searched: 1, HandOvers: rounds / 2,
 				Kinds: map[checker.Kind]int64{checker.Acquire: 20 * rounds, checker.Release: 12 * rounds},
 			},
-			Faults: p.hits, Partitions: p.done, Served: finalLimit,
+			Faults: p.hits, Partitions: p.completed, Served: finalLockTimeout,
 		}
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := v.Err(); err != nil {
+	if err := result.Err(); err != nil {
 		t.Error(err)
 	}
-	writes, lost, stale := p.registers.lost()
+	writes, lost, stale := p.registers.stats()
 	if lost != 0 {
-		t.Errorf("%d of %d writes of the counters are lost", lost, writes)
+		t.Errorf("lost %d of %d counter writes, want 0", lost, writes)
 	}
-	for i, part := range v.Partitions {
-		s := severances()[i]
-		t.Logf("%s: the minority's clients asked %d times, were granted %d late and %d by the majority, lost %d holds by their validity, %d of which were handed "+
-			"over, the soonest %v later; the majority's were granted %d; all were served %v after the healing", s.name, part.Tried, part.Late, part.News, part.Lost,
+	for i, part := range result.Partitions {
+		tc := partitionCases()[i]
+		t.Logf("%s: minority: %d acquires, %d late grants, %d grants by the majority, %d expired holds "+
+			"(%d granted again, the first after %v); majority: %d grants; all served %v after healing",
+			tc.name, part.Tried, part.Late, part.News, part.Lost,
 			part.HandOvers, part.Soonest.Round(time.Millisecond), part.Grants, part.Served.Round(time.Millisecond))
 	}
-	t.Logf("%d operations, %d unknown, %d grants, %d writes, %d stale accesses refused; %d entries, %d expiries, %d locks searched, %d too long",
-		v.Operations, v.Unknown, v.Grants, writes, stale, v.Entries, v.Expiries, v.Searched, v.TooLong)
+	t.Logf("%d operations, %d unknown, %d grants, %d writes, %d stale requests rejected; "+
+		"%d entries, %d expiries, %d locks searched, %d searches too long",
+		result.Operations, result.Unknown, result.Grants, writes, stale, result.Entries,
+		result.Expiries, result.Searched, result.TooLong)
 }

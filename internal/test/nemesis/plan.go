@@ -9,104 +9,115 @@ import (
 	"time"
 )
 
-// scenarioLength is how long faults happen in one scenario, if no shorter one is asked for.
+// scenarioLength is the default duration of a scenario's fault phase.
 const scenarioLength = 45 * time.Second
 
-// block is how many scenarios in a row, from one with number 1 modulo block on, have every kind of fault between them.
-const block = 3
+// blockSize is the number of consecutive scenarios that together include every fault kind. The
+// first block starts at seed 1.
+const blockSize = 3
 
-// fault is one fault of a plan. Whom it hits is known when it is injected, as it depends on who runs and who leads then.
+// fault is one entry of a plan. Its target is chosen at injection time, because it depends on which
+// nodes are running and which one is the leader.
 type fault struct {
-	kind kind
-	at   time.Duration // since the beginning
-	last time.Duration // how long
-	pick uint64        // draws whom it hits
-	size float64       // how bad it is, from 0 to 1
+	kind     faultKind
+	start    time.Duration // offset from the start of the scenario
+	duration time.Duration
+	seed     uint64  // selects the target
+	severity float64 // from 0 to 1
 }
 
-// plan is what happens in a scenario.
+// plan is the fault schedule of a scenario.
 type plan struct {
 	seed   uint64
 	length time.Duration
-	faults []fault // by at
+	faults []fault // sorted by start time
 }
 
-// newPlan draws a plan: the same for the same seed and length.
+// newPlan generates a plan. The same seed and length always produce the same plan.
 func newPlan(seed uint64, length time.Duration) plan {
 	p := plan{seed: seed, length: length}
-	dice := rand.New(rand.NewPCG(seed, 1))
-	for l := range lanes {
-		p.faults = append(p.faults, l.draw(seed, length, dice)...)
+	rng := rand.New(rand.NewPCG(seed, 1))
+	for c := range numCategories {
+		p.faults = append(p.faults, c.schedule(seed, length, rng)...)
 	}
-	slices.SortStableFunc(p.faults, func(a, b fault) int { return cmp.Compare(a.at, b.at) })
+	slices.SortStableFunc(p.faults, func(a, b fault) int { return cmp.Compare(a.start, b.start) })
 	return p
 }
 
-// draw fills a lane: first with what the scenario was dealt, then with any kinds that keep the clocks as the guarantees assume them.
-func (l lane) draw(seed uint64, length time.Duration, dice *rand.Rand) []fault {
+// schedule generates a category's sequence of faults. It starts with the kinds that are assigned to
+// the scenario, and continues with random kinds that do not violate the clock assumptions.
+func (c category) schedule(seed uint64, length time.Duration, rng *rand.Rand) []fault {
 	var faults []fault
-	dealt := l.deal(seed)
-	rest := slices.DeleteFunc(l.of(), func(k kindInfo) bool { return k.beyond || k.leadersSkewed })
-	between := func(least, most time.Duration) time.Duration {
-		return least + time.Duration(dice.Int64N(int64(most-least)))
+	assigned := c.assignedKinds(seed)
+	safeKinds := slices.DeleteFunc(c.kinds(), func(k kindInfo) bool { return k.exceedsDrift || k.skewsLeader })
+	randomDuration := func(lo, hi time.Duration) time.Duration {
+		return lo + time.Duration(rng.Int64N(int64(hi-lo)))
 	}
-	for at := between(time.Second, 3*time.Second); ; {
+	for start := randomDuration(time.Second, 3*time.Second); ; {
 		var k kindInfo
-		if len(dealt) > 0 {
-			k, dealt = dealt[0], dealt[1:]
+		if len(assigned) > 0 {
+			k, assigned = assigned[0], assigned[1:]
 		} else {
-			k = rest[dice.IntN(len(rest))]
+			k = safeKinds[rng.IntN(len(safeKinds))]
 		}
-		f := fault{kind: k.kind, at: at, last: between(k.least, k.most), pick: dice.Uint64(), size: dice.Float64()}
-		if f.at+f.last > length {
+		f := fault{
+			kind:     k.kind,
+			start:    start,
+			duration: randomDuration(k.minDuration, k.maxDuration),
+			seed:     rng.Uint64(),
+			severity: rng.Float64(),
+		}
+		if f.start+f.duration > length {
 			return faults
 		}
 		faults = append(faults, f)
-		at += f.last + between(time.Second/2, 2*time.Second)
+		start += f.duration + randomDuration(time.Second/2, 2*time.Second)
 	}
 }
 
-// deal returns the part of a lane's kinds that falls to a scenario, in an order drawn for its block.
-func (l lane) deal(seed uint64) []kindInfo {
-	deck := l.of()
-	shuffle := rand.New(rand.NewPCG((seed+block-1)/block, uint64(l)+2))
-	shuffle.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
-	var dealt []kindInfo
-	for i := int((seed + block - 1) % block); i < len(deck); i += block {
-		dealt = append(dealt, deck[i])
+// assignedKinds returns the scenario's share of a category's kinds. The kinds are shuffled once per
+// block and distributed among its scenarios.
+func (c category) assignedKinds(seed uint64) []kindInfo {
+	kinds := c.kinds()
+	rng := rand.New(rand.NewPCG((seed+blockSize-1)/blockSize, uint64(c)+2))
+	rng.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
+	var assigned []kindInfo
+	for i := int((seed + blockSize - 1) % blockSize); i < len(kinds); i += blockSize {
+		assigned = append(assigned, kinds[i])
 	}
-	return dealt
+	return assigned
 }
 
-// counts returns how often each kind is planned.
-func (p plan) counts() map[kind]int {
-	n := map[kind]int{}
+// counts returns the number of faults of each kind.
+func (p plan) counts() map[faultKind]int {
+	n := map[faultKind]int{}
 	for _, f := range p.faults {
 		n[f.kind]++
 	}
 	return n
 }
 
-// clocksBeyond reports whether the plan breaks the assumption about clock rates, and whether it disturbs the leader's count of time.
-func (p plan) clocksBeyond() (everybody, leaders bool) {
+// clockViolations reports whether the plan exceeds the assumed bound on clock drift, and whether it
+// may disturb the leader's clock.
+func (p plan) clockViolations() (driftExceeded, leaderSkewed bool) {
 	for _, f := range p.faults {
-		everybody = everybody || f.kind.info().beyond
-		leaders = leaders || f.kind.info().leadersSkewed
+		driftExceeded = driftExceeded || f.kind.info().exceedsDrift
+		leaderSkewed = leaderSkewed || f.kind.info().skewsLeader
 	}
-	return everybody, leaders
+	return driftExceeded, leaderSkewed
 }
 
-// String returns the plan, a line for each fault.
+// String returns the plan with one line per fault.
 func (p plan) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "plan of seed %d, %v:\n", p.seed, p.length)
+	fmt.Fprintf(&b, "plan for seed %d, %v:\n", p.seed, p.length)
 	for _, f := range p.faults {
 		fmt.Fprintf(&b, "%s\n", f)
 	}
 	return b.String()
 }
 
-// String returns the fault in a line.
+// String returns a one-line description of the fault.
 func (f fault) String() string {
-	return fmt.Sprintf("%6.1fs +%.1fs %s (%.2f)", f.at.Seconds(), f.last.Seconds(), f.kind, f.size)
+	return fmt.Sprintf("%6.1fs +%.1fs %s (%.2f)", f.start.Seconds(), f.duration.Seconds(), f.kind, f.severity)
 }

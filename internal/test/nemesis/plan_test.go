@@ -5,81 +5,85 @@ import (
 	"time"
 )
 
-func TestPlanOfASeedIsTheSame(t *testing.T) {
-	other := 0
+func TestPlanIsDeterministic(t *testing.T) {
+	different := 0
 	for seed := range uint64(50) {
 		p := newPlan(seed, scenarioLength)
 		if again := newPlan(seed, scenarioLength); p.String() != again.String() {
-			t.Errorf("seed %d: \n%s\nand\n%s", seed, p, again)
+			t.Errorf("seed %d produced different plans:\n%s\nand\n%s", seed, p, again)
 		}
 		if next := newPlan(seed+1, scenarioLength); next.faults[0] != p.faults[0] {
-			other++
+			different++
 		}
 	}
-	if other < 45 {
-		t.Errorf("only %d of 50 plans differ from the next one", other)
+	if different < 45 {
+		t.Errorf("%d of 50 plans differ from the next seed's, want at least 45", different)
 	}
 }
 
-func TestPlansHaveEveryKind(t *testing.T) {
-	for first := uint64(1); first < 300; first += block {
-		counts := map[kind]int{}
-		for seed := first; seed < first+block; seed++ {
+func TestBlockCoversAllKinds(t *testing.T) {
+	for first := uint64(1); first < 300; first += blockSize {
+		counts := map[faultKind]int{}
+		for seed := first; seed < first+blockSize; seed++ {
 			for k, n := range newPlan(seed, scenarioLength).counts() {
 				counts[k] += n
 			}
 		}
-		for _, k := range kinds() {
+		for _, k := range allKinds() {
 			if counts[k.kind] == 0 {
-				t.Errorf("seeds %d to %d: no %s", first, first+block-1, k.kind)
+				t.Errorf("seeds %d to %d contain no %q fault", first, first+blockSize-1, k.kind)
 			}
 		}
 	}
 }
 
-func TestPlanKeepsLanesApart(t *testing.T) {
+func TestPlanOverlapsOnlyAcrossCategories(t *testing.T) {
 	for seed := range uint64(200) {
-		var free [lanes]time.Duration
-		meet := 0
-		var all time.Duration
+		var categoryEnd [numCategories]time.Duration
+		overlaps := 0
+		var latestEnd time.Duration
 		p := newPlan(seed, scenarioLength)
 		for _, f := range p.faults {
-			l := f.kind.info().lane
-			if f.at < free[l] {
-				t.Errorf("seed %d: %s begins before the fault ahead of it has ended", seed, f)
+			c := f.kind.info().category
+			if f.start < categoryEnd[c] {
+				t.Errorf("seed %d: %s overlaps the previous fault of its category", seed, f)
 			}
-			if f.at < all {
-				meet++
+			if f.start < latestEnd {
+				overlaps++
 			}
-			if free[l] = f.at + f.last; free[l] > p.length {
+			if categoryEnd[c] = f.start + f.duration; categoryEnd[c] > p.length {
 				t.Errorf("seed %d: %s ends after the plan", seed, f)
 			}
-			all = max(all, free[l])
+			latestEnd = max(latestEnd, categoryEnd[c])
 		}
-		if meet < 10 {
-			t.Errorf("seed %d: only %d faults meet others", seed, meet)
+		if overlaps < 10 {
+			t.Errorf("seed %d: got %d overlapping faults, want at least 10", seed, overlaps)
 		}
 	}
 }
 
-// TestPlanTellsOfClocks: what is not demanded of a scenario follows from its plan, and most demand everything.
-func TestPlanTellsOfClocks(t *testing.T) {
-	all, clean := 0, 0
+// TestPlanClockViolations checks that clockViolations matches the plan's faults, and that enough
+// scenarios keep the clock assumptions.
+func TestPlanClockViolations(t *testing.T) {
+	withinDrift, leaderUnskewed := 0, 0
 	for seed := uint64(1); seed <= 300; seed++ {
 		p := newPlan(seed, scenarioLength)
 		counts := p.counts()
-		everybody, leaders := p.clocksBeyond()
-		if everybody != (counts[driftBeyond] > 0) || leaders != (counts[driftBeyond]+counts[jumpNode] > 0) {
-			t.Errorf("seed %d: %t, %t\n%s", seed, everybody, leaders, p)
+		driftExceeded, leaderSkewed := p.clockViolations()
+		if driftExceeded != (counts[excessiveDrift] > 0) ||
+			leaderSkewed != (counts[excessiveDrift]+counts[nodeMonoJump] > 0) {
+			t.Errorf("seed %d: clockViolations() = %t, %t, which does not match the plan:\n%s",
+				seed, driftExceeded, leaderSkewed, p)
 		}
-		if !everybody {
-			all++
+		if !driftExceeded {
+			withinDrift++
 		}
-		if !leaders {
-			clean++
+		if !leaderSkewed {
+			leaderUnskewed++
 		}
 	}
-	if all != 200 || clean < 100 {
-		t.Errorf("of 300 scenarios %d demand that nobody believes wrongly, want 200, and %d that sessions expire in time, want 100 at least", all, clean)
+	if withinDrift != 200 || leaderUnskewed < 100 {
+		t.Errorf("of 300 plans, %d keep the drift bound and %d keep the leader's clock; want 200 and at least 100",
+			withinDrift, leaderUnskewed)
 	}
 }

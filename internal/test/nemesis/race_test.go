@@ -2,5 +2,5 @@
 
 package nemesis
 
-// slower is how much less is done in the same time under the race detector, at most.
-const slower = 5
+// raceSlowdown is the maximum factor by which the race detector reduces throughput.
+const raceSlowdown = 5

@@ -12,133 +12,141 @@ import (
 )
 
 const (
-	startLimit    = 30 * time.Second // until a node that was started serves
-	convergeLimit = 15 * time.Second // until all nodes have applied what was committed
-	workLimit     = 20 * time.Second // for what the clients do to come to an end; then they have finalLimit and closeLimit
-	emptyLimit    = 15 * time.Second // until nothing is held or waited for: dead sessions and forgotten leases have ended by then
+	startTimeout    = 30 * time.Second // time for a restarted node to become ready
+	convergeTimeout = 15 * time.Second // time for all nodes to apply the committed entries
+	// jobTimeout is the time for clients to finish their current jobs. finalLockTimeout and
+	// closeTimeout apply after it.
+	jobTimeout = 20 * time.Second
+	// drainTimeout is the time for all locks and sessions to disappear, including the sessions of
+	// killed workers and abandoned leases.
+	drainTimeout = 15 * time.Second
 )
 
-// recover demands that the cluster, healed, comes back to life, and then ends it.
-func (a *arena) recover() error {
-	err := a.straighten()
+// checkRecovery verifies that the cluster recovers after all faults are healed, and then shuts it
+// down.
+func (tb *testbed) checkRecovery() error {
+	err := tb.resetSkewedClocks()
 	for i := range clusterSize {
-		if !a.cluster.Running(i) {
-			err = errors.Join(err, fmt.Errorf("node %d has ended by itself", i+1))
+		if !tb.cluster.Running(i) {
+			err = errors.Join(err, fmt.Errorf("node %d exited unexpectedly", i+1))
 		}
 	}
 	if err != nil {
 		return err
 	}
-	a.event("healed")
-	if err := a.await("all nodes serve", startLimit, a.allServe); err != nil {
+	tb.logEvent("healed")
+	if err := tb.waitFor("all nodes are ready", startTimeout, tb.allReady); err != nil {
 		return err
 	}
-	if err := a.converge(); err != nil {
+	if err := tb.waitConverged(); err != nil {
 		return err
 	}
-	a.event("converged")
-	if err := a.finishWorkers(); err != nil {
+	tb.logEvent("converged")
+	if err := tb.finishWorkers(); err != nil {
 		return err
 	}
-	a.event("workers have finished")
-	if err := a.nothingLeft(); err != nil {
+	tb.logEvent("workers finished")
+	if err := tb.waitDrained(); err != nil {
 		return err
 	}
-	a.event("nothing is left")
+	tb.logEvent("cluster drained")
 	for i := range clusterSize {
-		if end := a.cluster.Stop(i); end != nil {
-			err = errors.Join(err, fmt.Errorf("node %d did not stop well: %w", i+1, end))
+		if stopErr := tb.cluster.Stop(i); stopErr != nil {
+			err = errors.Join(err, fmt.Errorf("stop node %d: %w", i+1, stopErr))
 		}
 	}
 	return err
 }
 
-func (a *arena) allServe() bool {
+func (tb *testbed) allReady() bool {
 	for i := range clusterSize {
-		if !a.serves(i) {
+		if !tb.isReady(i) {
 			return false
 		}
 	}
 	return true
 }
 
-// converge waits until every node has applied what one of them knew to be committed, and knows the same leader.
-func (a *arena) converge() error {
-	goal := uint64(0)
-	for _, s := range a.statuses() {
-		goal = max(goal, s.Commit)
+// waitConverged waits until all nodes agree on the leader and have applied the highest commit index
+// that any node reported at the start of the call.
+func (tb *testbed) waitConverged() error {
+	commitIndex := uint64(0)
+	for _, s := range tb.statuses() {
+		commitIndex = max(commitIndex, s.Commit)
 	}
-	if goal == 0 {
-		return errors.New("no node tells how it is")
+	if commitIndex == 0 {
+		return errors.New("no node reported its status")
 	}
-	last := ""
-	err := a.await("all nodes have applied the same and follow one leader", convergeLimit, func() bool {
-		all := a.statuses()
-		good := true
-		last = ""
-		for _, s := range all {
-			good = good && s.Applied >= goal && s.Leader != "" && s.Leader == all[0].Leader
-			last += fmt.Sprintf("\n%s: %s in term %d, leader %q, applied %d of %d, want %d", s.Node, s.Role, s.Term, s.Leader, s.Applied, s.Commit, goal)
+	details := ""
+	err := tb.waitFor("all nodes have caught up and agree on the leader", convergeTimeout, func() bool {
+		statuses := tb.statuses()
+		converged := true
+		details = ""
+		for _, s := range statuses {
+			converged = converged && s.Applied >= commitIndex && s.Leader != "" && s.Leader == statuses[0].Leader
+			details += fmt.Sprintf("\n%s: %s in term %d, leader %q, applied %d of %d, want %d",
+				s.Node, s.Role, s.Term, s.Leader, s.Applied, s.Commit, commitIndex)
 		}
-		return good
+		return converged
 	})
 	if err != nil {
-		return fmt.Errorf("%w%s", err, last)
+		return fmt.Errorf("%w%s", err, details)
 	}
 	return nil
 }
 
-// finishWorkers lets every client be granted one more lock and close its session.
-func (a *arena) finishWorkers() error {
+// finishWorkers makes every client acquire one more lock and close its session, and waits for the
+// workers to exit.
+func (tb *testbed) finishWorkers() error {
 	var errs []error
-	for _, w := range a.workers {
+	for _, w := range tb.workers {
 		if _, err := io.WriteString(w.stdin, "finish\n"); err != nil {
 			errs = append(errs, fmt.Errorf("worker %s: %w", w.config.Name, err))
 		}
 	}
-	limit := time.NewTimer(workLimit + finalLimit + closeLimit)
-	defer limit.Stop()
+	timeout := time.NewTimer(jobTimeout + finalLockTimeout + closeTimeout)
+	defer timeout.Stop()
 	expired := make(chan time.Time)
 	go func() {
-		<-limit.C
+		<-timeout.C
 		close(expired)
 	}()
-	for _, w := range a.workers {
-		errs = append(errs, w.finish(expired))
+	for _, w := range tb.workers {
+		errs = append(errs, w.wait(expired))
 	}
 	return errors.Join(errs...)
 }
 
-// nothingLeft waits until the cluster has no lock, no waiter and no session.
-func (a *arena) nothingLeft() error {
-	c, err := client.New(client.Config{Endpoints: a.cluster.Endpoints(), Dial: a.lab.Dial(resource)})
+// waitDrained waits until the cluster has no locks, waiters or sessions.
+func (tb *testbed) waitDrained() error {
+	c, err := client.New(client.Config{Endpoints: tb.cluster.Endpoints(), Dial: tb.lab.Dial(controlHost)})
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(a.t.Context(), 2*emptyLimit)
+	ctx, cancel := context.WithTimeout(tb.t.Context(), 2*drainTimeout)
 	defer cancel()
 	defer func() { _ = c.Close(ctx) }()
-	var left []string
-	err = a.await("every queue is empty and every session has ended", emptyLimit, func() bool {
-		left = nil
-		for l, bad := range c.List(ctx, "") {
-			if bad != nil {
-				left = append(left, bad.Error())
+	var remaining []string
+	err = tb.waitFor("all locks and sessions are gone", drainTimeout, func() bool {
+		remaining = nil
+		for l, listErr := range c.List(ctx, "") {
+			if listErr != nil {
+				remaining = append(remaining, listErr.Error())
 				break
 			}
-			left = append(left, fmt.Sprintf("%+v", l))
+			remaining = append(remaining, fmt.Sprintf("%+v", l))
 		}
-		for s, bad := range c.Sessions(ctx) {
-			if bad != nil {
-				left = append(left, bad.Error())
+		for s, listErr := range c.Sessions(ctx) {
+			if listErr != nil {
+				remaining = append(remaining, listErr.Error())
 				break
 			}
-			left = append(left, fmt.Sprintf("session of %s", s.Identity))
+			remaining = append(remaining, fmt.Sprintf("session of %s", s.Identity))
 		}
-		return len(left) == 0
+		return len(remaining) == 0
 	})
 	if err != nil {
-		return fmt.Errorf("%w: %s", err, strings.Join(left, "\n"))
+		return fmt.Errorf("%w: %s", err, strings.Join(remaining, "\n"))
 	}
 	return nil
 }

@@ -13,49 +13,50 @@ import (
 	"github.com/lockd/lockd/client/go/guard"
 )
 
-// registerLimit bounds one exchange with a register.
-const registerLimit = 10 * time.Second
+// registerTimeout limits one round trip to the register server.
+const registerTimeout = 10 * time.Second
 
-// access is a request to a register, one JSON text in a line.
-type access struct {
+// registerRequest is a read or write of a register. It is sent as one line of JSON.
+type registerRequest struct {
 	Name         string
 	Write        bool
-	Value        uint64 // to be written
-	Floor, Token uint64 // of the lock that it is done under
+	Value        uint64 // value to write
+	Floor, Token uint64 // from the lock that protects the request
 }
 
-// answer is what a register says: the value that it has now.
-type answer struct {
+// registerResponse holds the register's value after a request.
+type registerResponse struct {
 	Value uint64
-	Order uint64 // of a write: its place among all writes of the name, from 1
-	Stale bool   // it was refused, as its token is too old
+	Order uint64 // number of writes to the register so far
+	Stale bool   // the request was rejected for a stale token
 }
 
-// registers is the resource that the counters protect: numbers by name, kept by a server of this process. A fenced one checks the token
-// of every access, reads too: a holder that has read must know that no older holder writes afterwards.
-type registers struct {
+// registerServer stores named counters. It is the resource that the locks protect, and runs in the
+// test process. If fenced, it checks the token of every request. That includes reads, because after
+// a holder has read a value, no earlier holder may write it.
+type registerServer struct {
 	fenced bool
 	gate   guard.Gate
 
 	mu      sync.Mutex // guards the fields below
-	values  map[string]answer
+	values  map[string]registerResponse
 	stale   int64
-	watcher chan<- sighting // nil: nobody watches
+	watcher chan<- observedRequest // nil unless watch was called
 }
 
-// sighting is one access, as the server saw it.
-type sighting struct {
-	access
-	host  string // that it came from
-	stale bool   // it was refused
+// observedRequest is a request that the server has handled.
+type observedRequest struct {
+	registerRequest
+	host  string // client's address
+	stale bool   // the request was rejected
 }
 
-func newRegisters(fenced bool) *registers {
-	return &registers{fenced: fenced, values: map[string]answer{}}
+func newRegisterServer(fenced bool) *registerServer {
+	return &registerServer{fenced: fenced, values: map[string]registerResponse{}}
 }
 
-// serve answers everybody who connects, until the listener is closed.
-func (r *registers) serve(l net.Listener) {
+// serve handles connections until the listener is closed.
+func (r *registerServer) serve(l net.Listener) {
 	var connections sync.WaitGroup
 	defer connections.Wait()
 	for {
@@ -63,59 +64,60 @@ func (r *registers) serve(l net.Listener) {
 		if err != nil {
 			return
 		}
-		connections.Go(func() { r.converse(c) })
+		connections.Go(func() { r.serveConn(c) })
 	}
 }
 
-// converse answers one connection until it is closed, says nonsense, or says nothing for a while.
-func (r *registers) converse(c net.Conn) {
+// serveConn handles requests until the connection is closed, sends invalid JSON or times out.
+func (r *registerServer) serveConn(c net.Conn) {
 	defer func() { _ = c.Close() }()
-	in, out := json.NewDecoder(bufio.NewReader(c)), json.NewEncoder(c)
+	decoder, encoder := json.NewDecoder(bufio.NewReader(c)), json.NewEncoder(c)
 	host, _, _ := net.SplitHostPort(c.RemoteAddr().String())
 	for {
-		_ = c.SetDeadline(time.Now().Add(registerLimit))
-		var a access
-		if err := in.Decode(&a); err != nil {
+		_ = c.SetDeadline(time.Now().Add(registerTimeout))
+		var req registerRequest
+		if err := decoder.Decode(&req); err != nil {
 			return
 		}
-		if err := out.Encode(r.do(host, a)); err != nil {
+		if err := encoder.Encode(r.handle(host, req)); err != nil {
 			return
 		}
 	}
 }
 
-func (r *registers) do(host string, a access) answer {
+func (r *registerServer) handle(host string, req registerRequest) registerResponse {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now := r.values[a.Name]
+	resp := r.values[req.Name]
 	switch {
-	case r.fenced && r.gate.Admit(a.Name, a.Floor, a.Token) != nil:
+	case r.fenced && r.gate.Admit(req.Name, req.Floor, req.Token) != nil:
 		r.stale++
-		now.Stale = true
-	case a.Write:
-		now = answer{Value: a.Value, Order: now.Order + 1}
-		r.values[a.Name] = now
+		resp.Stale = true
+	case req.Write:
+		resp = registerResponse{Value: req.Value, Order: resp.Order + 1}
+		r.values[req.Name] = resp
 	}
 	if r.watcher != nil {
 		select {
-		case r.watcher <- sighting{a, host, now.Stale}:
-		default: // it is too slow, and does not want all of them
+		case r.watcher <- observedRequest{req, host, resp.Stale}:
+		default: // drop the event if the watcher is slow
 		}
 	}
-	return now
+	return resp
 }
 
-// watch returns a channel of what happens from now on.
-func (r *registers) watch() <-chan sighting {
-	seen := make(chan sighting, 256)
+// watch returns a channel that receives subsequent requests.
+func (r *registerServer) watch() <-chan observedRequest {
+	requests := make(chan observedRequest, 256)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.watcher = seen
-	return seen
+	r.watcher = requests
+	return requests
 }
 
-// lost returns how many accepted writes left no trace, as each adds one to what it has read, and how many accesses were refused.
-func (r *registers) lost() (writes, lost, stale int64) {
+// stats returns the numbers of accepted writes, lost updates and rejected requests. Every write
+// adds one to the value that it read, so the lost updates are the writes minus the values.
+func (r *registerServer) stats() (writes, lost, stale int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, v := range r.values {
@@ -125,43 +127,43 @@ func (r *registers) lost() (writes, lost, stale int64) {
 	return writes, lost, r.stale
 }
 
-// register is a client's connection to the registers. It is for one goroutine.
-type register struct {
+// registerClient is a connection to the register server. It is not safe for concurrent use.
+type registerClient struct {
 	address string
-	conn    net.Conn // nil: none
-	in      *json.Decoder
+	conn    net.Conn // nil if not connected
+	decoder *json.Decoder
 }
 
-// do asks once. After an error nobody knows whether it was done.
-func (r *register) do(ctx context.Context, a access) (answer, error) {
-	var reply answer
+// do sends a request without retrying. After an error, the request's outcome is unknown.
+func (r *registerClient) do(ctx context.Context, req registerRequest) (registerResponse, error) {
+	var resp registerResponse
 	err := r.connect(ctx)
 	if err == nil {
-		err = errors.Join(r.conn.SetDeadline(time.Now().Add(registerLimit)), json.NewEncoder(r.conn).Encode(a))
+		err = errors.Join(r.conn.SetDeadline(time.Now().Add(registerTimeout)), json.NewEncoder(r.conn).Encode(req))
 	}
 	if err == nil {
-		err = r.in.Decode(&reply)
+		err = r.decoder.Decode(&resp)
 	}
 	if err != nil {
 		r.close()
-		return reply, fmt.Errorf("register %s: %w", a.Name, err)
+		return resp, fmt.Errorf("register %s: %w", req.Name, err)
 	}
-	return reply, nil
+	return resp, nil
 }
 
-func (r *register) connect(ctx context.Context) error {
+func (r *registerClient) connect(ctx context.Context) error {
 	if r.conn != nil {
 		return nil
 	}
-	conn, err := (&net.Dialer{Timeout: registerLimit}).DialContext(ctx, "tcp", r.address)
+	conn, err := (&net.Dialer{Timeout: registerTimeout}).DialContext(ctx, "tcp", r.address)
 	if err != nil {
 		return err
 	}
-	r.conn, r.in = conn, json.NewDecoder(bufio.NewReader(conn))
+	r.conn, r.decoder = conn, json.NewDecoder(bufio.NewReader(conn))
 	return nil
 }
 
-func (r *register) close() {
+func (r *registerClient) close() {
 	if r.conn != nil {
 		_ = r.conn.Close()
 		r.conn = nil

@@ -5,10 +5,11 @@ import (
 	"testing"
 )
 
-// TestRegisterRefusesTheOvertaken: a holder that has read, and was overtaken, must not write; nor may one whose successor has only read.
-func TestRegisterRefusesTheOvertaken(t *testing.T) {
+// TestRegisterRejectsStaleWrite checks that a fenced register rejects a former holder's write, even
+// if the new holder has only read so far.
+func TestRegisterRejectsStaleWrite(t *testing.T) {
 	for _, fenced := range []bool{false, true} {
-		registers := newRegisters(fenced)
+		server := newRegisterServer(fenced)
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -16,40 +17,40 @@ func TestRegisterRefusesTheOvertaken(t *testing.T) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			registers.serve(l)
+			server.serve(l)
 		}()
-		old, young := register{address: l.Addr().String()}, register{address: l.Addr().String()}
-		do := func(r *register, a access) answer {
+		former, current := registerClient{address: l.Addr().String()}, registerClient{address: l.Addr().String()}
+		do := func(r *registerClient, req registerRequest) registerResponse {
 			t.Helper()
-			reply, err := r.do(t.Context(), a)
+			resp, err := r.do(t.Context(), req)
 			if err != nil {
 				t.Fatal(err)
 			}
-			return reply
+			return resp
 		}
-		add := func(r *register, token uint64, read answer) answer {
+		increment := func(r *registerClient, token uint64, read registerResponse) registerResponse {
 			t.Helper()
-			return do(r, access{Name: "x", Write: true, Value: read.Value + 1, Floor: token, Token: token})
+			return do(r, registerRequest{Name: "x", Write: true, Value: read.Value + 1, Floor: token, Token: token})
 		}
-		first := do(&old, access{Name: "x", Floor: 5, Token: 5})
-		second := do(&young, access{Name: "x", Floor: 6, Token: 6})
-		late := add(&old, 5, first)
+		first := do(&former, registerRequest{Name: "x", Floor: 5, Token: 5})
+		second := do(&current, registerRequest{Name: "x", Floor: 6, Token: 6})
+		late := increment(&former, 5, first)
 		if late.Stale != fenced {
-			t.Errorf("fenced %t: the write of the overtaken holder: %+v", fenced, late)
+			t.Errorf("fenced=%t: former holder's write = %+v, want it rejected exactly if fenced", fenced, late)
 		}
-		if good := add(&young, 6, second); good.Stale || good.Value != 1 {
-			t.Errorf("fenced %t: the write of the holder: %+v", fenced, good)
+		if resp := increment(&current, 6, second); resp.Stale || resp.Value != 1 {
+			t.Errorf("fenced=%t: current holder's write = %+v, want value 1", fenced, resp)
 		}
-		writes, lost, stale := registers.lost()
+		writes, lost, stale := server.stats()
 		want := [3]int64{2, 1, 0}
 		if fenced {
 			want = [3]int64{1, 0, 1}
 		}
 		if got := [3]int64{writes, lost, stale}; got != want {
-			t.Errorf("fenced %t: writes, lost and stale are %v, want %v", fenced, got, want)
+			t.Errorf("fenced=%t: got writes, lost, stale = %v, want %v", fenced, got, want)
 		}
-		old.close()
-		young.close()
+		former.close()
+		current.close()
 		if err := l.Close(); err != nil {
 			t.Error(err)
 		}

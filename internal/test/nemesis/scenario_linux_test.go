@@ -7,77 +7,78 @@ import (
 	"time"
 )
 
-// step is something that the course of a scenario does at a time.
+// step is a scheduled injection or healing of a fault.
 type step struct {
 	at    time.Duration
 	fault fault
-	heal  func() int64 // nil: the fault is to be injected
+	heal  func() int64 // nil if the step injects the fault
 }
 
-// course is a plan while it happens, in one goroutine.
-type course struct {
-	*arena
-	steps []step // by at
-	hits  map[kind]int64
-	dull  []fault // that hit nothing
+// planRunner executes a plan in a single goroutine.
+type planRunner struct {
+	*testbed
+	steps       []step // sorted by time
+	hits        map[faultKind]int64
+	ineffective []fault // faults that had no hits
 }
 
-// follow injects and heals what the plan says. It returns when everything has been healed.
-func (a *arena) follow(p plan) *course {
-	a.t.Helper()
-	c := &course{arena: a, hits: map[kind]int64{}}
+// runPlan injects and heals the plan's faults on schedule. It returns when all are healed.
+func (tb *testbed) runPlan(p plan) *planRunner {
+	tb.t.Helper()
+	r := &planRunner{testbed: tb, hits: map[faultKind]int64{}}
 	for _, f := range p.faults {
-		c.steps = append(c.steps, step{at: f.at, fault: f})
+		r.steps = append(r.steps, step{at: f.start, fault: f})
 	}
-	begun := time.Now()
+	start := time.Now()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for len(c.steps) > 0 {
-		next := c.steps[0]
-		timer.Reset(next.at - time.Since(begun))
+	for len(r.steps) > 0 {
+		next := r.steps[0]
+		timer.Reset(next.at - time.Since(start))
 		select {
 		case <-timer.C:
-		case <-a.t.Context().Done():
-			return c
+		case <-tb.t.Context().Done():
+			return r
 		}
-		c.steps = c.steps[1:]
+		r.steps = r.steps[1:]
 		if next.heal == nil {
-			c.injectNow(next)
+			r.injectNow(next)
 		} else {
-			c.healNow(next)
+			r.healNow(next)
 		}
 	}
-	return c
+	return r
 }
 
-// injectNow lets a fault begin, or puts it off while there is nobody whom it could hit.
-func (c *course) injectNow(s step) {
-	c.t.Helper()
-	heal, err := c.inject(s.fault)
-	const later = 200 * time.Millisecond
+// injectNow injects a fault, or reschedules it if it has no eligible target yet.
+func (r *planRunner) injectNow(s step) {
+	r.t.Helper()
+	heal, err := r.inject(s.fault)
+	const retryDelay = 200 * time.Millisecond
 	switch {
-	case errors.Is(err, errNobody) && s.at < s.fault.at+10*time.Second:
-		s.at += later
-		c.add(s)
+	case errors.Is(err, errNoTarget) && s.at < s.fault.start+10*time.Second:
+		s.at += retryDelay
+		r.schedule(s)
 	case err != nil:
-		c.t.Fatalf("%s: %v", s.fault, err)
+		r.t.Fatalf("%s: %v", s.fault, err)
 	default:
-		c.event("inject %s", s.fault)
-		c.add(step{at: s.at + s.fault.last, fault: s.fault, heal: heal})
+		r.logEvent("inject %s", s.fault)
+		r.schedule(step{at: s.at + s.fault.duration, fault: s.fault, heal: heal})
 	}
 }
 
-func (c *course) healNow(s step) {
+func (r *planRunner) healNow(s step) {
 	hits := s.heal()
-	c.event("heal %s: it hit %d", s.fault, hits)
-	c.hits[s.fault.kind] += hits
+	r.logEvent("heal %s: %d hits", s.fault, hits)
+	r.hits[s.fault.kind] += hits
 	if hits == 0 {
-		c.dull = append(c.dull, s.fault)
+		r.ineffective = append(r.ineffective, s.fault)
 	}
 }
 
-// add puts a step where it belongs by its time, behind those of the same time.
-func (c *course) add(s step) {
-	i, _ := slices.BinarySearchFunc(c.steps, s.at, func(o step, at time.Duration) int { return cmp.Or(cmp.Compare(o.at, at), -1) })
-	c.steps = slices.Insert(c.steps, i, s)
+// schedule inserts a step after all steps with the same or an earlier time.
+func (r *planRunner) schedule(s step) {
+	i, _ := slices.BinarySearchFunc(r.steps, s.at,
+		func(other step, at time.Duration) int { return cmp.Or(cmp.Compare(other.at, at), -1) })
+	r.steps = slices.Insert(r.steps, i, s)
 }

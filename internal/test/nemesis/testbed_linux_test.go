@@ -20,153 +20,172 @@ import (
 )
 
 const (
-	workerCount = 3
-	clients     = 6 // of each worker
-	ttl         = 3 * time.Second
-	epoch       = 2 * time.Second
+	workerCount      = 3
+	clientsPerWorker = 6
+	sessionTTL       = 3 * time.Second
+	epochLength      = 2 * time.Second
 
-	resource = clusterSize + workerCount // host of the registers and of this process's own requests, which no fault touches
-	hosts    = resource + 1
+	// controlHost runs the register server and sends the test's own requests. Faults never affect
+	// it.
+	controlHost = clusterSize + workerCount
+	hostCount   = controlHost + 1
 
-	diskSize = 700 // megabytes of each node
+	diskSizeMB = 700 // per node
 )
 
-// arena is a cluster with its clients, each process on a host of its own.
-type arena struct {
-	t         testing.TB
-	dir       string // of everything that is kept of a failure
-	log       *os.File
-	begin     time.Time
-	lab       *netlab.Lab
-	network   *network
-	disks     []*testdisk.Disk
-	cluster   *testcluster.Processes
-	clocks    [clusterSize]clockLine
-	taken     [clusterSize]bool // by a fault
-	crooked   []crooked
-	registers *registers
-	workers   []*crew
-	http      *http.Client
+// testbed is a cluster and its workers, with each process on its own host.
+type testbed struct {
+	t           testing.TB
+	dir         string // holds the logs and histories; kept on failure
+	log         *os.File
+	startTime   time.Time
+	lab         *netlab.Lab
+	network     *network
+	disks       []*testdisk.Disk
+	cluster     *testcluster.Processes
+	clocks      [clusterSize]clockControl
+	claimed     [clusterSize]bool // nodes that an active fault has claimed
+	skewedNodes []skewedNode
+	registers   *registerServer
+	workers     []*workerProcess
+	http        *http.Client
 }
 
-// newArena starts everything. Change, if not nil, changes what the workers are told.
-func newArena(t testing.TB, dir string, seed uint64, fenced bool, change func(*workerConfig)) *arena {
+// newTestbed starts the nodes, the register server and the workers. If configure is not nil, it can
+// modify each worker's configuration.
+func newTestbed(t testing.TB, dir string, seed uint64, fenced bool, configure func(*workerConfig)) *testbed {
 	t.Helper()
-	a := &arena{t: t, dir: dir, begin: time.Now(), lab: netlab.New(t, hosts, seed), registers: newRegisters(fenced)}
-	a.network = newNetwork(a.lab, hosts)
-	a.http = &http.Client{Transport: &http.Transport{
+	tb := &testbed{
+		t:         t,
+		dir:       dir,
+		startTime: time.Now(),
+		lab:       netlab.New(t, hostCount, seed),
+		registers: newRegisterServer(fenced),
+	}
+	tb.network = newNetwork(tb.lab, hostCount)
+	tb.http = &http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-			return a.lab.Dial(resource)(ctx, address)
+			return tb.lab.Dial(controlHost)(ctx, address)
 		},
 		DisableKeepAlives: true,
 	}}
 	var err error
-	if a.log, err = os.Create(filepath.Join(dir, "events")); err != nil {
+	if tb.log, err = os.Create(filepath.Join(dir, "events")); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = a.log.Close() })
-	a.startNodes(seed%2 == 0)
-	address := a.serveRegisters()
+	t.Cleanup(func() { _ = tb.log.Close() })
+	tb.startNodes(seed%2 == 0)
+	address := tb.serveRegisters()
 	start := checker.Now()
-	for i, host := range a.workerHosts() {
+	for i, host := range tb.workerHosts() {
 		config := workerConfig{
-			Name: fmt.Sprintf("w%d", i+1), Endpoints: a.cluster.Endpoints(), Register: address, Clients: clients, Group: i % 2,
-			Seed: seed<<8 + uint64(i), Start: start, TTL: ttl, Epoch: epoch, Think: 2 * time.Millisecond,
+			Name:      fmt.Sprintf("w%d", i+1),
+			Endpoints: tb.cluster.Endpoints(),
+			Register:  address,
+			Clients:   clientsPerWorker,
+			Group:     i % 2,
+			Seed:      seed<<8 + uint64(i),
+			Start:     start,
+			TTL:       sessionTTL,
+			Epoch:     epochLength,
+			ThinkTime: 2 * time.Millisecond,
 		}
-		if change != nil {
-			change(&config)
+		if configure != nil {
+			configure(&config)
 		}
-		a.workers = append(a.workers, a.newCrew(host, config))
+		tb.workers = append(tb.workers, tb.startWorker(host, config))
 	}
-	return a
+	return tb
 }
 
-// startNodes starts the nodes; with relays the leader reaches them by way of each other.
-func (a *arena) startNodes(relays bool) {
-	a.t.Helper()
-	var places []testcluster.Place
+// startNodes starts the nodes. If relays is true, the leader replicates via relays.
+func (tb *testbed) startNodes(relays bool) {
+	tb.t.Helper()
+	var placements []testcluster.Place
 	for i := range clusterSize {
-		disk := testdisk.Ext4(a.t, diskSize)
-		a.disks = append(a.disks, disk)
-		places = append(places, testcluster.Place{
-			Dir: disk.Dir, Host: a.lab.Addr(i).String(), Log: filepath.Join(a.dir, fmt.Sprintf("n%d.log", i+1)),
+		disk := testdisk.Ext4(tb.t, diskSizeMB)
+		tb.disks = append(tb.disks, disk)
+		placements = append(placements, testcluster.Place{
+			Dir: disk.Dir, Host: tb.lab.Addr(i).String(), Log: filepath.Join(tb.dir, fmt.Sprintf("n%d.log", i+1)),
 			Command: func(ctx context.Context, name string, args ...string) *exec.Cmd {
-				cmd := a.lab.Command(ctx, i, name, args...)
-				cmd.Env = append(cmd.Environ(), auditEnv+"="+auditFile(a.dir, i))
+				cmd := tb.lab.Command(ctx, i, name, args...)
+				cmd.Env = append(cmd.Environ(), auditEnv+"="+auditFile(tb.dir, i))
 				if relays {
 					cmd.Env = append(cmd.Env, relayEnv+"="+string(lockd.RelayOn))
 				}
-				if err := a.clocks[i].attach(cmd); err != nil {
-					a.t.Fatal(err)
+				if err := tb.clocks[i].attach(cmd); err != nil {
+					tb.t.Fatal(err)
 				}
 				return cmd
 			},
 		})
 	}
-	a.t.Cleanup(func() {
-		for i := range a.clocks {
-			a.clocks[i].close()
+	tb.t.Cleanup(func() {
+		for i := range tb.clocks {
+			tb.clocks[i].close()
 		}
 	})
-	a.cluster = testcluster.StartAt(a.t, places)
+	tb.cluster = testcluster.StartAt(tb.t, placements)
 }
 
-// auditFile is where node i writes what it applies.
+// auditFile returns the path of the file in which node i records the entries that it applies.
 func auditFile(dir string, i int) string { return filepath.Join(dir, fmt.Sprintf("audit-n%d", i+1)) }
 
-func (a *arena) serveRegisters() string {
-	a.t.Helper()
-	address := net.JoinHostPort(a.lab.Addr(resource).String(), "7000")
-	l, err := a.lab.Listen(resource, address)
+func (tb *testbed) serveRegisters() string {
+	tb.t.Helper()
+	address := net.JoinHostPort(tb.lab.Addr(controlHost).String(), "7000")
+	l, err := tb.lab.Listen(controlHost, address)
 	if err != nil {
-		a.t.Fatal(err)
+		tb.t.Fatal(err)
 	}
-	served := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(served)
-		a.registers.serve(l)
+		defer close(done)
+		tb.registers.serve(l)
 	}()
-	a.t.Cleanup(func() {
+	tb.t.Cleanup(func() {
 		_ = l.Close()
-		<-served // who is connected is gone by now, or is given up soon
+		<-done // clients have disconnected or will time out soon
 	})
 	return address
 }
 
 // workerHosts returns the hosts of the workers.
-func (a *arena) workerHosts() []int {
-	var list []int
+func (tb *testbed) workerHosts() []int {
+	var hosts []int
 	for i := range workerCount {
-		list = append(list, clusterSize+i)
+		hosts = append(hosts, clusterSize+i)
 	}
-	return list
+	return hosts
 }
 
-// exposed returns the hosts that faults of the network touch.
-func (a *arena) exposed() []int {
-	var list []int
-	for i := range resource {
-		list = append(list, i)
+// faultableHosts returns the hosts that network faults may affect.
+func (tb *testbed) faultableHosts() []int {
+	var hosts []int
+	for i := range controlHost {
+		hosts = append(hosts, i)
 	}
-	return list
+	return hosts
 }
 
-// event writes down what happens.
-func (a *arena) event(format string, args ...any) {
-	_, _ = fmt.Fprintf(a.log, "%8.3fs %d "+format+"\n", append([]any{time.Since(a.begin).Seconds(), checker.Now()}, args...)...)
+// logEvent appends a line to the scenario's event log.
+func (tb *testbed) logEvent(format string, args ...any) {
+	_, _ = fmt.Fprintf(tb.log, "%8.3fs %d "+format+"\n",
+		append([]any{time.Since(tb.startTime).Seconds(), checker.Now()}, args...)...)
 }
 
-// await asks again and again until it is so.
-func (a *arena) await(what string, limit time.Duration, is func() bool) error {
-	ctx, cancel := context.WithTimeoutCause(a.t.Context(), limit, errors.New("it takes too long"))
+// waitFor polls cond until it is true or the timeout expires. description names the condition in
+// the error.
+func (tb *testbed) waitFor(description string, timeout time.Duration, cond func() bool) error {
+	ctx, cancel := context.WithTimeoutCause(tb.t.Context(), timeout, errors.New("timed out"))
 	defer cancel()
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
-	for !is() {
+	for !cond() {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
-			return fmt.Errorf("%s: not within %v", what, limit)
+			return fmt.Errorf("timed out after %v waiting until %s", timeout, description)
 		}
 	}
 	return nil

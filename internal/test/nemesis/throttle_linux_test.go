@@ -12,42 +12,43 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// throttled is a process whose writes to one device are slow: a control group of the kernel's blkio controller, version 1.
-type throttled struct{ group, device string }
+// diskThrottle is a cgroup v1 blkio group that limits one process's writes to one device.
+type diskThrottle struct{ group, device string }
 
-const blkio = "/sys/fs/cgroup/blkio"
+const blkioRoot = "/sys/fs/cgroup/blkio"
 
-// throttle bounds the writes a second of a process to the device of a directory.
-func (a *arena) throttle(dir string, pid, writes int) (*throttled, error) {
+// throttleDisk limits the writes per second of a process to the device that holds dir.
+func (tb *testbed) throttleDisk(dir string, pid, writesPerSecond int) (*diskThrottle, error) {
 	var stat unix.Stat_t
 	if err := unix.Stat(dir, &stat); err != nil {
 		return nil, err
 	}
-	t := &throttled{
-		group:  filepath.Join(blkio, fmt.Sprintf("lockd-nemesis-%d-%d", os.Getpid(), pid)),
+	t := &diskThrottle{
+		group:  filepath.Join(blkioRoot, fmt.Sprintf("lockd-nemesis-%d-%d", os.Getpid(), pid)),
 		device: fmt.Sprintf("%d:%d", unix.Major(stat.Dev), unix.Minor(stat.Dev)),
 	}
 	if err := os.Mkdir(t.group, 0o755); err != nil {
-		return nil, fmt.Errorf("slow disk: %w", err)
+		return nil, fmt.Errorf("create blkio cgroup: %w", err)
 	}
-	end := sync.OnceFunc(func() { _, _ = t.end() }) // of a test that has failed
-	a.t.Cleanup(end)
+	cleanup := sync.OnceFunc(func() { _, _ = t.remove() }) // in case the test fails
+	tb.t.Cleanup(cleanup)
 	err := errors.Join(
-		t.write(t.group, "blkio.throttle.write_iops_device", t.device+" "+strconv.Itoa(writes)),
+		t.write(t.group, "blkio.throttle.write_iops_device", t.device+" "+strconv.Itoa(writesPerSecond)),
 		t.write(t.group, "cgroup.procs", strconv.Itoa(pid)),
 	)
 	return t, err
 }
 
-func (t *throttled) write(group, file, text string) error {
+func (t *diskThrottle) write(group, file, text string) error {
 	return os.WriteFile(filepath.Join(group, file), []byte(text), 0o600)
 }
 
-// end lets the process write again as it likes, and returns how many writes were bounded.
-func (t *throttled) end() (int64, error) {
+// remove lifts the limit, deletes the cgroup and returns the number of writes that were subject to
+// it.
+func (t *diskThrottle) remove() (int64, error) {
 	text, err := os.ReadFile(filepath.Join(t.group, "blkio.throttle.io_serviced"))
 	if errors.Is(err, os.ErrNotExist) {
-		return 0, nil // it has ended before
+		return 0, nil // already removed
 	}
 	hits := int64(0)
 	for line := range strings.Lines(string(text)) {
@@ -55,11 +56,11 @@ func (t *throttled) end() (int64, error) {
 			hits, err = strconv.ParseInt(fields[2], 10, 64)
 		}
 	}
-	processes, bad := os.ReadFile(filepath.Join(t.group, "cgroup.procs"))
-	err = errors.Join(err, bad)
+	processes, opErr := os.ReadFile(filepath.Join(t.group, "cgroup.procs"))
+	err = errors.Join(err, opErr)
 	for pid := range strings.FieldsSeq(string(processes)) {
-		if bad := t.write(blkio, "cgroup.procs", pid); !errors.Is(bad, unix.ESRCH) {
-			err = errors.Join(err, bad)
+		if opErr := t.write(blkioRoot, "cgroup.procs", pid); !errors.Is(opErr, unix.ESRCH) {
+			err = errors.Join(err, opErr)
 		}
 	}
 	return hits, errors.Join(err, os.Remove(t.group))

@@ -20,42 +20,48 @@ import (
 )
 
 const (
-	// finalLimit is how long after the healing everybody must have been granted one more lock.
-	finalLimit = 30 * time.Second
-	// closeLimit is how long the close of a session may take by then.
-	closeLimit = 15 * time.Second
+	// finalLockTimeout is the time in which every client must acquire one more lock after all
+	// faults are healed.
+	finalLockTimeout = 30 * time.Second
+	// closeTimeout is the time in which it must then close its session.
+	closeTimeout = 15 * time.Second
 )
 
-// workerConfig is what a worker's process is told.
+// workerConfig is the configuration that is passed to a worker process.
 type workerConfig struct {
 	Name      string
-	History   string   // file that it records to
-	Endpoints []string // of the nodes
-	Register  string   // address of the registers
+	History   string   // path of the history file
+	Endpoints []string // client addresses of the nodes
+	Register  string   // address of the register server
 	Clients   int
-	Group     int // its clients share names with those of workers of the same group
+	Group     int // workers in the same group use the same lock names
 	Seed      uint64
-	Start     int64         // of the scenario, in history.Now
-	TTL       time.Duration // of its sessions
-	Epoch     time.Duration // after which all work on new names
-	Only      string        // the one job that it does; empty: all of them
-	Think     time.Duration // between the read and the write of a counter
-	Hold      time.Duration // the most that occupy holds a lock
-	Careless  bool          // always, and not only now and then, write to the register without looking whether the lock is still held
+	Start     int64         // start of the scenario, from checker.Now
+	TTL       time.Duration // session TTL
+	Epoch     time.Duration // interval at which clients switch to new lock names
+	OnlyJob   string        // the only job to run; empty runs the regular mix
+	ThinkTime time.Duration // delay between a counter's read and write
+	MaxHold   time.Duration // maximum hold time of the longHold job
+	// SkipLockCheck makes clients always write to the register without checking that they still
+	// hold the lock. By default they skip the check half of the time.
+	SkipLockCheck bool
 }
 
-// worker is a process of clients.
+// worker is a process that runs several clients.
 type worker struct {
 	config   workerConfig
 	recorder *checker.Recorder
 	draining atomic.Bool
 
-	clocks sync.RWMutex // held for writing while the clocks jump, for reading while a belief about the future is written down
-	holds  sync.Map     // of *hold: what is believed to be held
+	// clockMu is locked for writing while the clocks change, and for reading while a validity
+	// deadline is recorded.
+	clockMu sync.RWMutex
+	holds   sync.Map // set of the current *hold values
 }
 
-// runWorker runs the clients until a line on stdin tells it to finish, or stdin is closed: a test that dies takes its workers along.
-// It says "ready" at first and in the end that all is done, or why not.
+// runWorker runs the clients until it reads a line from in. It prints "ready" at the start and
+// "done" after a clean finish. The process exits when in is closed, so that workers do not outlive
+// a crashed test.
 func runWorker(ctx context.Context, text string, in io.Reader, out io.Writer) error {
 	var config workerConfig
 	if err := json.Unmarshal([]byte(text), &config); err != nil {
@@ -70,7 +76,7 @@ func runWorker(ctx context.Context, text string, in io.Reader, out io.Writer) er
 	if _, err := fmt.Fprintln(out, "ready"); err != nil {
 		return err
 	}
-	go w.obey(in)
+	go w.watchStdin(in)
 	if err := errors.Join(w.run(ctx), w.recorder.Err(), file.Close()); err != nil {
 		return err
 	}
@@ -78,31 +84,32 @@ func runWorker(ctx context.Context, text string, in io.Reader, out io.Writer) er
 	return err
 }
 
-// obey waits for the word to finish, and ends the process with its stdin.
-func (w *worker) obey(in io.Reader) {
+// watchStdin starts draining when it reads a line, and exits the process at EOF.
+func (w *worker) watchStdin(in io.Reader) {
 	lines := bufio.NewScanner(in)
 	for lines.Scan() {
 		w.draining.Store(true)
 	}
-	os.Exit(1) //nolint:forbidigo // nobody is left to tell anything
+	os.Exit(1) //nolint:forbidigo // the test process has exited
 }
 
 func (w *worker) run(ctx context.Context) error {
 	errs := make([]error, w.config.Clients)
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for i := range errs {
-		all.Go(func() {
-			if err := w.client(ctx, i); err != nil {
+		wg.Go(func() {
+			if err := w.runClient(ctx, i); err != nil {
 				errs[i] = fmt.Errorf("client %d: %w", i, err)
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 	return errors.Join(errs...)
 }
 
-// client works until the worker is to finish, then wants one more lock and gives back everything.
-func (w *worker) client(ctx context.Context, i int) (err error) {
+// runClient runs jobs until the worker drains. It then acquires one more lock and closes its
+// session.
+func (w *worker) runClient(ctx context.Context, i int) (err error) {
 	c, err := client.New(client.Config{
 		Endpoints: w.config.Endpoints, TTL: w.config.TTL, Identity: fmt.Sprintf("%s/%d", w.config.Name, i),
 		Dial: w.recorder.Dial(func(ctx context.Context, address string) (net.Conn, error) {
@@ -113,29 +120,29 @@ func (w *worker) client(ctx context.Context, i int) (err error) {
 		return err
 	}
 	defer func() {
-		closing, cancel := context.WithTimeout(ctx, closeLimit)
+		closeCtx, cancel := context.WithTimeout(ctx, closeTimeout)
 		defer cancel()
-		if bad := c.Close(closing); bad != nil {
-			err = errors.Join(err, fmt.Errorf("close: %w", bad))
+		if closeErr := c.Close(closeCtx); closeErr != nil {
+			err = errors.Join(err, fmt.Errorf("close: %w", closeErr))
 		}
 	}()
 	a := &actor{
-		worker: w, client: c, register: register{address: w.config.Register},
-		dice: rand.New(rand.NewPCG(w.config.Seed, uint64(i))),
+		worker: w, client: c, register: registerClient{address: w.config.Register},
+		rng: rand.New(rand.NewPCG(w.config.Seed, uint64(i))),
 	}
 	defer a.register.close()
 	for ctx.Err() == nil && !w.draining.Load() {
 		a.step(ctx)
 	}
-	return a.last(ctx)
+	return a.acquireFinalLock(ctx)
 }
 
-// serveClock lets the test change the clocks of this process. Before they jump everything that is held counts as lost: what was
-// written down as valid until some time is not believed that long.
+// serveClock lets the test skew this process's clocks. Before a monotonic jump it records every
+// hold as lost, because the validity deadlines that were recorded earlier no longer apply.
 func (w *worker) serveClock() {
 	_ = serveClock(func(c clockskew.Clock) {
-		w.clocks.Lock()
-		defer w.clocks.Unlock()
+		w.clockMu.Lock()
+		defer w.clockMu.Unlock()
 		if c.Jump != 0 {
 			w.holds.Range(func(key, _ any) bool {
 				if h, ok := key.(*hold); ok {
@@ -148,17 +155,18 @@ func (w *worker) serveClock() {
 	})
 }
 
-// clockEnv says that a process's clocks are told how to go over its file clockFile.
+// If the environment variable clockEnv is set, the process accepts clock changes on descriptor
+// clockFD.
 const (
-	clockEnv  = "LOCKD_TEST_CLOCK"
-	clockFile = 3
+	clockEnv = "LOCKD_TEST_CLOCK"
+	clockFD  = 3
 )
 
-// serveClock sets the clocks as the other end of clockFile says, until it is closed.
+// serveClock applies clock changes from clockFD until it is closed.
 func serveClock(set func(clockskew.Clock)) error {
 	if os.Getenv(clockEnv) == "" {
 		return nil
 	}
-	file := os.NewFile(clockFile, "clock")
+	file := os.NewFile(clockFD, "clock")
 	return clockskew.Serve(file, file, set)
 }

@@ -15,54 +15,55 @@ import (
 	"time"
 )
 
-// workerEnv has the configuration of a worker, for a test binary that is to be one.
+// workerEnv names the environment variable that makes the test binary run as a worker. Its value is
+// a JSON-encoded workerConfig.
 const workerEnv = "LOCKD_TEST_WORKER"
 
-// crew is one worker through all its lives.
-type crew struct {
-	arena  *arena
-	host   int
-	config workerConfig // of the present life
-	lives  int
-	log    *os.File
+// workerProcess controls a worker across restarts.
+type workerProcess struct {
+	testbed *testbed
+	host    int
+	config  workerConfig // updated on each start
+	starts  int
+	log     *os.File
 
-	cmd     *exec.Cmd
-	stdin   io.WriteCloser
-	clock   clockLine
-	stopped bool
-	ended   chan struct{}
-	said    string // its last line; set before ended is closed
-	end     error  // how it ended; set before ended is closed
+	cmd      *exec.Cmd
+	stdin    io.WriteCloser
+	clock    clockControl
+	paused   bool
+	exited   chan struct{}
+	lastLine string // last line of output; set before exited is closed
+	exitErr  error  // result of Wait; set before exited is closed
 }
 
-func (a *arena) newCrew(host int, config workerConfig) *crew {
-	w := &crew{arena: a, host: host, config: config}
+func (tb *testbed) startWorker(host int, config workerConfig) *workerProcess {
+	w := &workerProcess{testbed: tb, host: host, config: config}
 	var err error
-	if w.log, err = os.Create(filepath.Join(a.dir, config.Name+".log")); err != nil {
-		a.t.Fatal(err)
+	if w.log, err = os.Create(filepath.Join(tb.dir, config.Name+".log")); err != nil {
+		tb.t.Fatal(err)
 	}
-	a.t.Cleanup(w.kill)
-	w.run()
+	tb.t.Cleanup(w.kill)
+	w.start()
 	return w
 }
 
-// run starts a life, under a name of its own, and returns when it has begun.
-func (w *crew) run() {
-	a := w.arena
-	a.t.Helper()
-	w.lives++
+// start starts a new process. Each process gets a unique name and history file.
+func (w *workerProcess) start() {
+	tb := w.testbed
+	tb.t.Helper()
+	w.starts++
 	base, _, _ := strings.Cut(w.config.Name, ".")
-	w.config.Name = fmt.Sprintf("%s.%d", base, w.lives)
-	w.config.History = filepath.Join(a.dir, "history-"+w.config.Name)
+	w.config.Name = fmt.Sprintf("%s.%d", base, w.starts)
+	w.config.History = filepath.Join(tb.dir, "history-"+w.config.Name)
 	text, err := json.Marshal(w.config)
 	if err != nil {
-		a.t.Fatal(err)
+		tb.t.Fatal(err)
 	}
-	w.cmd = a.lab.Command(context.WithoutCancel(a.t.Context()), w.host, os.Args[0])
+	w.cmd = tb.lab.Command(context.WithoutCancel(tb.t.Context()), w.host, os.Args[0])
 	w.cmd.Env = append(os.Environ(), workerEnv+"="+string(text))
 	w.cmd.Stderr = w.log
 	if err := w.clock.attach(w.cmd); err != nil {
-		a.t.Fatal(err)
+		tb.t.Fatal(err)
 	}
 	out, err := w.cmd.StdoutPipe()
 	if err == nil {
@@ -72,96 +73,97 @@ func (w *crew) run() {
 		err = w.cmd.Start()
 	}
 	if err != nil {
-		a.t.Fatal(err)
+		tb.t.Fatal(err)
 	}
-	w.ended = make(chan struct{})
-	go w.watch(w.cmd, out, w.ended)
+	w.exited = make(chan struct{})
+	go w.watch(w.cmd, out, w.exited)
 }
 
-func (w *crew) watch(cmd *exec.Cmd, out io.Reader, ended chan struct{}) {
+func (w *workerProcess) watch(cmd *exec.Cmd, out io.Reader, exited chan struct{}) {
 	lines := bufio.NewScanner(out)
-	said := ""
+	lastLine := ""
 	for lines.Scan() {
-		said = lines.Text()
+		lastLine = lines.Text()
 	}
-	w.said, w.end = said, cmd.Wait()
-	close(ended)
+	w.lastLine, w.exitErr = lastLine, cmd.Wait()
+	close(exited)
 }
 
-func (w *crew) running() bool {
+func (w *workerProcess) running() bool {
 	select {
-	case <-w.ended:
+	case <-w.exited:
 		return false
 	default:
 		return w.cmd != nil
 	}
 }
 
-func (w *crew) signal(s syscall.Signal) {
+func (w *workerProcess) signal(s syscall.Signal) {
 	if err := w.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		w.arena.t.Errorf("worker %s: %v", w.config.Name, err)
+		w.testbed.t.Errorf("worker %s: %v", w.config.Name, err)
 	}
-	w.stopped = s == syscall.SIGSTOP
+	w.paused = s == syscall.SIGSTOP
 }
 
-func (w *crew) kill() {
+func (w *workerProcess) kill() {
 	if w.cmd == nil {
 		return
 	}
 	w.signal(syscall.SIGKILL)
-	<-w.ended
+	<-w.exited
 	w.cmd = nil
 	w.clock.close()
 }
 
-// finish lets the worker do its last, and returns what went wrong.
-func (w *crew) finish(limit <-chan time.Time) error {
+// wait waits for the worker to exit, and returns an error unless it finished cleanly.
+func (w *workerProcess) wait(timeout <-chan time.Time) error {
 	select {
-	case <-w.ended:
-	case <-limit:
-		w.signal(syscall.SIGQUIT) // its log tells where it hangs
-		return fmt.Errorf("worker %s does not finish", w.config.Name)
+	case <-w.exited:
+	case <-timeout:
+		w.signal(syscall.SIGQUIT) // dump its goroutines to the log
+		return fmt.Errorf("worker %s did not finish in time", w.config.Name)
 	}
-	if w.end != nil || w.said != "done" {
-		return fmt.Errorf("worker %s: %w; its last word was %q", w.config.Name, errors.Join(w.end, errors.New("it did not finish well")), w.said)
+	if w.exitErr != nil || w.lastLine != "done" {
+		return fmt.Errorf("worker %s: %w; last output: %q",
+			w.config.Name, errors.Join(w.exitErr, errors.New("unclean exit")), w.lastLine)
 	}
 	return nil
 }
 
-// idle draws a worker that runs and is not stopped.
-func (a *arena) idle(f fault) (*crew, error) {
-	for n := range a.workers {
-		w := a.workers[(f.pick+uint64(n))%uint64(len(a.workers))]
-		if w.running() && !w.stopped {
+// pickWorker returns a random worker that is running and not paused.
+func (tb *testbed) pickWorker(f fault) (*workerProcess, error) {
+	for n := range tb.workers {
+		w := tb.workers[(f.seed+uint64(n))%uint64(len(tb.workers))]
+		if w.running() && !w.paused {
 			return w, nil
 		}
 	}
-	return nil, errNobody
+	return nil, errNoTarget
 }
 
-// stopWorker stops a process of clients for longer than their sessions live.
-func (a *arena) stopWorker(f fault) (func() int64, error) {
-	w, err := a.idle(f)
+// pauseWorker pauses a worker for longer than its session TTL.
+func (tb *testbed) pauseWorker(f fault) (func() int64, error) {
+	w, err := tb.pickWorker(f)
 	if err != nil {
 		return nil, err
 	}
 	w.signal(syscall.SIGSTOP)
 	return func() int64 {
-		stopped := w.running() && strings.Contains(states(w.cmd.Process.Pid), "T")
+		stopped := w.running() && strings.Contains(threadStates(w.cmd.Process.Pid), "T")
 		w.signal(syscall.SIGCONT)
-		return count(stopped)
+		return hitCount(stopped)
 	}, nil
 }
 
-// killWorker ends a process of clients; the next one is another.
-func (a *arena) killWorker(f fault) (func() int64, error) {
-	w, err := a.idle(f)
+// killWorker kills a worker. Healing the fault starts a new process in its place.
+func (tb *testbed) killWorker(f fault) (func() int64, error) {
+	w, err := tb.pickWorker(f)
 	if err != nil {
 		return nil, err
 	}
 	w.kill()
 	return func() int64 {
-		w.run()
+		w.start()
 		return 1
 	}, nil
 }
