@@ -1,10 +1,12 @@
-// Package netlab gives tests hosts of their own on one machine, and a network between them that fails as it is told to.
+// Package netlab provides isolated hosts on one machine, connected by a network that injects
+// faults.
 //
-// A host is a network namespace with a loopback and one TUN device. The packets of all hosts pass through a switch in this process,
-// which delays, loses, doubles, reorders, damages and cuts them, for each direction between two hosts on its own and by a seed. It
-// needs root and nothing of the kernel but namespaces and TUN. No route leads out of a host, and none into it: all labs use the same
-// addresses and never meet.
+// A host is a network namespace with a loopback device and a TUN device. All packets pass through a
+// switch in the test process, which can delay, drop, duplicate, reorder and corrupt them. Faults
+// are configured per direction and are driven by a seed. The package requires root and kernel
+// support for namespaces and TUN. A lab has no route to or from the outside, so all labs can use
+// the same addresses.
 //
-// Namespaces have no name and devices belong to an open file, so the kernel removes both with the process that made them, however
-// it ends. What runs in a host when its test ends is killed.
+// Namespaces are anonymous and devices are tied to an open file, so the kernel removes both when
+// the test process exits, even if it is killed. Processes in a host are killed when the test ends.
 package netlab

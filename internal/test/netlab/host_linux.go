@@ -14,13 +14,15 @@ import (
 
 const (
 	device = "lan"
-	// mtu makes bulk transfers cheap, and still leaves them packets enough for faults to hit.
+	// mtu is large enough for fast bulk transfers, and small enough that they have many packets for
+	// faults to affect.
 	mtu = 9000
-	// sendQueue is how many packets may wait in a host for the switch. What is more is lost, as on any device.
-	sendQueue = 2000
+	// txQueueLen is the number of packets that a host queues for the switch. Further packets are
+	// dropped.
+	txQueueLen = 2000
 )
 
-// host is one network namespace. Its device lives as long as tun is open.
+// host is a network namespace. Its TUN device exists as long as tun is open.
 type host struct {
 	address   netip.Addr
 	namespace *os.File
@@ -29,9 +31,9 @@ type host struct {
 
 func newHost(address netip.Addr) (*host, error) {
 	h := &host{address: address}
-	err := onThread(func() error {
+	err := runOnLockedThread(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-			return fmt.Errorf("make a network namespace: %w", err)
+			return fmt.Errorf("create network namespace: %w", err)
 		}
 		var err error
 		if h.namespace, err = openNamespace(); err != nil {
@@ -45,9 +47,10 @@ func newHost(address netip.Addr) (*host, error) {
 	return h, nil
 }
 
-// in calls f on a thread of the host: what f makes of sockets and processes belongs there.
-func (h *host) in(f func() error) error {
-	return onThread(func() error {
+// runIn calls f on a thread in the host's namespace. Sockets and processes that f creates belong to
+// the host.
+func (h *host) runIn(f func() error) error {
+	return runOnLockedThread(func() error {
 		if err := unix.Setns(int(h.namespace.Fd()), unix.CLONE_NEWNET); err != nil {
 			return fmt.Errorf("enter host %v: %w", h.address, err)
 		}
@@ -55,23 +58,24 @@ func (h *host) in(f func() error) error {
 	})
 }
 
-// onThread calls f, which may change its thread's namespace. A thread that finds no way back ends with its goroutine.
-func onThread(f func() error) error {
+// runOnLockedThread calls f, which may change its thread's namespace, and then restores the
+// namespace. If that fails, the thread stays locked and exits with its goroutine.
+func runOnLockedThread(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
-		home, err := openNamespace()
+		original, err := openNamespace()
 		if err != nil {
 			runtime.UnlockOSThread()
 			done <- err
 			return
 		}
 		err = f()
-		back := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET)
-		if back == nil {
+		restoreErr := unix.Setns(int(original.Fd()), unix.CLONE_NEWNET)
+		if restoreErr == nil {
 			runtime.UnlockOSThread()
 		}
-		done <- errors.Join(err, back, home.Close())
+		done <- errors.Join(err, restoreErr, original.Close())
 	}()
 	return <-done
 }
@@ -81,10 +85,11 @@ func openNamespace() (*os.File, error) {
 	return os.OpenFile("/proc/thread-self/ns/net", os.O_RDONLY|syscall.O_CLOEXEC, 0)
 }
 
-// configure makes the device and gives it its address, in the namespace of the calling thread.
+// configure creates the TUN device in the calling thread's namespace and assigns its address.
 func (h *host) configure() error {
-	// No address of version 6, so that nothing is sent that nobody asked for.
-	if err := os.WriteFile("/proc/sys/net/ipv6/conf/all/disable_ipv6", []byte("1"), 0o644); err != nil && !errors.Is(err, os.ErrNotExist) {
+	// Disable IPv6, so that the kernel sends no unsolicited packets.
+	if err := os.WriteFile("/proc/sys/net/ipv6/conf/all/disable_ipv6", []byte("1"), 0o644); err != nil &&
+		!errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
@@ -97,29 +102,31 @@ func (h *host) configure() error {
 		err = unix.IoctlIfreq(fd, unix.TUNSETIFF, request)
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("make the TUN device: %w", err), unix.Close(fd))
+		return errors.Join(fmt.Errorf("create TUN device: %w", err), unix.Close(fd))
 	}
-	h.tun = os.NewFile(uintptr(fd), "tun "+h.address.String()) // only now: before TUNSETIFF it cannot be polled
+	// The descriptor cannot be polled before TUNSETIFF, so wrap it only now.
+	h.tun = os.NewFile(uintptr(fd), "tun "+h.address.String())
 	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}
-	return errors.Join(h.setUp(socket), unix.Close(socket))
+	return errors.Join(h.configureInterfaces(socket), unix.Close(socket))
 }
 
-func (h *host) setUp(socket int) error {
+func (h *host) configureInterfaces(socket int) error {
 	address, netmask := h.address.As4(), [4]byte{255, 255, 255, 0}
+	bringUp := func(r *unix.Ifreq) error { r.SetUint16(unix.IFF_UP | unix.IFF_RUNNING); return nil }
 	for _, step := range []struct {
-		what, device string
-		request      uint
-		set          func(*unix.Ifreq) error
+		setting, device string
+		request         uint
+		set             func(*unix.Ifreq) error
 	}{
 		{"address", device, unix.SIOCSIFADDR, func(r *unix.Ifreq) error { return r.SetInet4Addr(address[:]) }},
 		{"netmask", device, unix.SIOCSIFNETMASK, func(r *unix.Ifreq) error { return r.SetInet4Addr(netmask[:]) }},
 		{"MTU", device, unix.SIOCSIFMTU, func(r *unix.Ifreq) error { r.SetUint32(mtu); return nil }},
-		{"queue", device, unix.SIOCSIFTXQLEN, func(r *unix.Ifreq) error { r.SetUint32(sendQueue); return nil }},
-		{"flags", device, unix.SIOCSIFFLAGS, func(r *unix.Ifreq) error { r.SetUint16(unix.IFF_UP | unix.IFF_RUNNING); return nil }},
-		{"flags", "lo", unix.SIOCSIFFLAGS, func(r *unix.Ifreq) error { r.SetUint16(unix.IFF_UP | unix.IFF_RUNNING); return nil }},
+		{"queue", device, unix.SIOCSIFTXQLEN, func(r *unix.Ifreq) error { r.SetUint32(txQueueLen); return nil }},
+		{"flags", device, unix.SIOCSIFFLAGS, bringUp},
+		{"flags", "lo", unix.SIOCSIFFLAGS, bringUp},
 	} {
 		request, err := unix.NewIfreq(step.device)
 		if err == nil {
@@ -129,45 +136,49 @@ func (h *host) setUp(socket int) error {
 			err = unix.IoctlIfreq(socket, step.request, request)
 		}
 		if err != nil {
-			return fmt.Errorf("set the %s of %s in host %v: %w", step.what, step.device, h.address, err)
+			return fmt.Errorf("set %s of %s in host %v: %w", step.setting, step.device, h.address, err)
 		}
 	}
 	return nil
 }
 
-// path names the namespace for other processes, as long as this one has it open.
-func (h *host) path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), h.namespace.Fd()) }
+// namespacePath returns a path by which other processes can enter the namespace while this process
+// has it open.
+func (h *host) namespacePath() string {
+	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), h.namespace.Fd())
+}
 
-// processes returns what runs in the host.
+// processes returns the PIDs of the other processes in the host.
 func (h *host) processes() ([]int, error) {
-	mine, err := h.namespace.Stat()
+	hostNS, err := h.namespace.Stat()
 	if err != nil {
 		return nil, err
 	}
-	all, err := os.ReadDir("/proc")
+	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil, err
 	}
 	var found []int
-	for _, entry := range all {
+	for _, entry := range entries {
 		pid, err := strconv.Atoi(entry.Name())
 		if err != nil || pid == os.Getpid() {
 			continue
 		}
-		// One that ended meanwhile is none of its processes.
-		if theirs, err := os.Stat(fmt.Sprintf("/proc/%d/ns/net", pid)); err == nil && os.SameFile(mine, theirs) {
+		// Stat fails if the process has exited.
+		if processNS, err := os.Stat(fmt.Sprintf("/proc/%d/ns/net", pid)); err == nil &&
+			os.SameFile(hostNS, processNS) {
 			found = append(found, pid)
 		}
 	}
 	return found, nil
 }
 
-// kill ends what runs in the host.
-func (h *host) kill() error {
+// killProcesses kills all processes in the host.
+func (h *host) killProcesses() error {
 	pids, err := h.processes()
 	for _, pid := range pids {
-		if e := unix.Kill(pid, unix.SIGKILL); e != nil && !errors.Is(e, unix.ESRCH) {
-			err = errors.Join(err, fmt.Errorf("kill %d in host %v: %w", pid, h.address, e))
+		if killErr := unix.Kill(pid, unix.SIGKILL); killErr != nil && !errors.Is(killErr, unix.ESRCH) {
+			err = errors.Join(err, fmt.Errorf("kill %d in host %v: %w", pid, h.address, killErr))
 		}
 	}
 	return err

@@ -15,30 +15,31 @@ import (
 	"time"
 )
 
-// mostHosts is what the addresses of one lab are enough for.
-const mostHosts = 250
+// maxHosts is limited by the lab's /24 subnet.
+const maxHosts = 250
 
-// Lab is a set of hosts and the switch between them. Its methods are safe for concurrent use.
+// Lab is a set of hosts and the switch that connects them. It is safe for concurrent use.
 type Lab struct {
 	hosts  []*host
-	links  [][]*link // by source and destination; nil on the diagonal
+	links  [][]*link // indexed by source and destination; nil on the diagonal
 	closed chan struct{}
 	loops  sync.WaitGroup
 
-	mu   sync.Mutex // guards the fields below
-	ends []context.CancelFunc
-	errs []error // of the switch
+	mu      sync.Mutex // guards the fields below
+	cancels []context.CancelFunc
+	errs    []error // errors of the switch
 }
 
-// Need skips a test that has not been asked for by LOCKD_ROOT=1. With CI=true it is always asked for.
+// RequireRoot skips the test unless LOCKD_ROOT=1 or CI=true is set.
 func Need(t testing.TB) {
 	t.Helper()
 	if os.Getenv("LOCKD_ROOT") != "1" && os.Getenv("CI") != "true" {
-		t.Skip("LOCKD_ROOT=1 is not set: this test makes network namespaces, which needs root")
+		t.Skip("creating network namespaces requires root; set LOCKD_ROOT=1")
 	}
 }
 
-// New opens a lab for a test, which fails if it cannot be made or its switch fails; it is closed when the test ends.
+// New is like Open, but closes the lab when the test ends. It fails the test if the lab cannot be
+// created or its switch fails.
 func New(t testing.TB, n int, seed uint64) *Lab {
 	t.Helper()
 	Need(t)
@@ -48,23 +49,23 @@ func New(t testing.TB, n int, seed uint64) *Lab {
 	}
 	t.Cleanup(func() {
 		if err := l.Close(); err != nil {
-			t.Errorf("remove the network lab: %v", err)
+			t.Errorf("close network lab: %v", err)
 		}
 	})
 	return l
 }
 
-// Open makes n hosts, 0 to n-1, each of which reaches each other at once. The seed draws which packets the faults hit. The lab has to be
-// closed.
+// Open creates n fully connected hosts, numbered from 0. The seed determines which packets the
+// faults affect. The caller must close the lab.
 func Open(n int, seed uint64) (*Lab, error) {
-	if n < 1 || n > mostHosts {
-		return nil, fmt.Errorf("a network lab has 1 to %d hosts, not %d", mostHosts, n)
+	if n < 1 || n > maxHosts {
+		return nil, fmt.Errorf("network lab supports 1 to %d hosts, got %d", maxHosts, n)
 	}
 	l := &Lab{closed: make(chan struct{})}
 	for i := range n {
 		h, err := newHost(netip.AddrFrom4([4]byte{198, 18, 0, byte(i + 1)}))
 		if err != nil {
-			return nil, errors.Join(fmt.Errorf("make a network lab: %w", err), l.Close())
+			return nil, errors.Join(fmt.Errorf("create network lab: %w", err), l.Close())
 		}
 		l.hosts = append(l.hosts, h)
 	}
@@ -72,12 +73,12 @@ func Open(n int, seed uint64) (*Lab, error) {
 		l.links = append(l.links, make([]*link, n))
 		for to := range n {
 			if from != to {
-				l.links[from][to] = newLink(rand.New(rand.NewPCG(seed, uint64(from*mostHosts+to))), l.writer(to))
+				l.links[from][to] = newLink(rand.New(rand.NewPCG(seed, uint64(from*maxHosts+to))), l.writer(to))
 			}
 		}
 	}
 	for from := range n {
-		l.loops.Go(func() { l.read(from) })
+		l.loops.Go(func() { l.readLoop(from) })
 		for to := range n {
 			if from != to {
 				l.loops.Go(func() { l.links[from][to].run(l.closed) })
@@ -94,8 +95,8 @@ func (l *Lab) writer(to int) func([]byte) error {
 	}
 }
 
-// read is the switch's port for one host, until that is closed.
-func (l *Lab) read(from int) {
+// readLoop forwards the packets that a host sends until its device is closed.
+func (l *Lab) readLoop(from int) {
 	buffer := make([]byte, mtu)
 	for {
 		n, err := l.hosts[from].tun.Read(buffer)
@@ -109,12 +110,13 @@ func (l *Lab) read(from int) {
 			return
 		}
 		if to, ok := l.destination(buffer[:n]); ok && to != from {
-			l.links[from][to].pass(buffer[:n], time.Now())
+			l.links[from][to].forward(buffer[:n], time.Now())
 		}
 	}
 }
 
-// destination returns the host that a packet is for. Nobody else is there to take it.
+// destination returns the index of a packet's destination host, or false if the lab has no such
+// host.
 func (l *Lab) destination(packet []byte) (int, bool) {
 	if !isIPv4(packet) {
 		return 0, false
@@ -125,16 +127,17 @@ func (l *Lab) destination(packet []byte) (int, bool) {
 	return int(i), i >= 0 && i < int64(len(l.hosts))
 }
 
-// Close ends what runs in the hosts and removes them. It returns what has gone wrong with the switch, too; it is called once.
+// Close kills the processes in the hosts and removes the hosts. Its result includes any errors of
+// the switch. It must be called only once.
 func (l *Lab) Close() error {
 	l.mu.Lock()
-	for _, end := range l.ends { // also those that have not entered their host yet
-		end()
+	for _, cancel := range l.cancels { // covers commands that have not entered their host yet
+		cancel()
 	}
 	l.mu.Unlock()
 	var err error
 	for _, h := range l.hosts {
-		err = errors.Join(err, h.kill())
+		err = errors.Join(err, h.killProcesses())
 	}
 	close(l.closed)
 	for _, h := range l.hosts {
@@ -147,48 +150,54 @@ func (l *Lab) Close() error {
 // Addr returns the address of host i.
 func (l *Lab) Addr(i int) netip.Addr { return l.hosts[i].address }
 
-// In calls f on a thread of host i: the sockets that f makes, and the processes that it starts, belong there. It returns f's error.
-func (l *Lab) In(i int, f func() error) error { return l.hosts[i].in(f) }
+// RunIn calls f on a thread in host i and returns its error. Sockets and processes that f creates
+// belong to the host.
+func (l *Lab) In(i int, f func() error) error { return l.hosts[i].runIn(f) }
 
-// Command prepares a process in host i, as exec.CommandContext does; its process id is that of the named program. It is killed when
-// the lab is closed. One that is to end also when this process is killed has to look at its stdin, or to ask for a Pdeathsig.
+// Command is like exec.CommandContext, but runs the program in host i. The command's PID is that of
+// the named program. Closing the lab kills the command. To exit when the test process is killed,
+// the program must watch its stdin or use Pdeathsig.
 func (l *Lab) Command(ctx context.Context, i int, name string, args ...string) *exec.Cmd {
-	ctx, end := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(ctx)
 	l.mu.Lock()
-	l.ends = append(l.ends, end)
+	l.cancels = append(l.cancels, cancel)
 	l.mu.Unlock()
-	return exec.CommandContext(ctx, "nsenter", append([]string{"--net=" + l.hosts[i].path(), "--", name}, args...)...)
+	return exec.CommandContext(ctx, "nsenter",
+		append([]string{"--net=" + l.hosts[i].namespacePath(), "--", name}, args...)...)
 }
 
-// Dial returns a function that opens TCP connections from host i to an address and port in numbers, for goroutines of this process.
+// Dial returns a function that opens TCP connections from host i. Addresses must be numeric.
 func (l *Lab) Dial(i int) func(ctx context.Context, address string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (conn net.Conn, err error) {
 		if _, err := netip.ParseAddrPort(address); err != nil {
 			return nil, fmt.Errorf("dial from host %d: %w", i, err)
 		}
-		inside := l.In(i, func() error {
+		dialErr := l.In(i, func() error {
 			conn, err = new(net.Dialer).DialContext(ctx, "tcp4", address)
 			return err
 		})
-		return conn, inside
+		return conn, dialErr
 	}
 }
 
 // Listen listens for TCP connections in host i.
 func (l *Lab) Listen(i int, address string) (listener net.Listener, err error) {
 	err = l.In(i, func() (err error) {
-		listener, err = new(net.ListenConfig).Listen(context.Background(), "tcp4", address) //nolint:forbidigo // it ends by its Close
+		ctx := context.Background() //nolint:forbidigo // the caller closes the listener
+		listener, err = new(net.ListenConfig).Listen(ctx, "tcp4", address)
 		return err
 	})
 	return listener, err
 }
 
-// Set changes one direction. What is under way already arrives when it would have, unless the link is cut.
-func (l *Lab) Set(from, to int, k Link) {
-	l.links[from][to].set(func(is *Link) { *is = k })
+// Set configures one direction between two hosts. Packets in flight keep their arrival times,
+// unless the link is cut.
+func (l *Lab) Set(from, to int, config Link) {
+	l.links[from][to].update(func(c *Link) { *c = config })
 }
 
-// Split cuts both directions between hosts of different sides, and changes nothing else.
+// Split cuts both directions between hosts on different sides. It leaves the links' other settings
+// unchanged.
 func (l *Lab) Split(sides ...[]int) {
 	for i, side := range sides {
 		for j, other := range sides {
@@ -197,14 +206,14 @@ func (l *Lab) Split(sides ...[]int) {
 			}
 			for _, from := range side {
 				for _, to := range other {
-					l.links[from][to].set(func(is *Link) { is.Cut = true })
+					l.links[from][to].update(func(c *Link) { c.Cut = true })
 				}
 			}
 		}
 	}
 }
 
-// Heal makes all links pass everything, as at the start.
+// Heal removes all faults from all links.
 func (l *Lab) Heal() {
 	for from := range l.hosts {
 		for to := range l.hosts {
@@ -215,24 +224,25 @@ func (l *Lab) Heal() {
 	}
 }
 
-// Between returns what has happened on one direction.
-func (l *Lab) Between(from, to int) Stats { return l.links[from][to].count() }
+// LinkStats returns the counters of one direction between two hosts.
+func (l *Lab) Between(from, to int) Stats { return l.links[from][to].readStats() }
 
-// Stats returns what has happened on all links: a fault that hit nothing is seen.
+// Stats returns the sum of the counters of all links. Tests use it to verify that a fault had an
+// effect.
 func (l *Lab) Stats() Stats {
-	var sum Stats
+	var total Stats
 	for from := range l.hosts {
 		for to := range l.hosts {
 			if from != to {
-				sum.add(l.Between(from, to))
+				total.add(l.Between(from, to))
 			}
 		}
 	}
-	return sum
+	return total
 }
 
-// Reset ends all TCP connections between two hosts by a RST to each side, whatever the links do. A connection with bytes under way may
-// keep one side: it is then half open.
+// Reset terminates all TCP connections between two hosts by sending an RST to each side, bypassing
+// link faults. A connection with data in flight may be left half-open.
 func (l *Lab) Reset(a, b int) {
-	reset(l.hosts[a].address, l.hosts[b].address, l.links[a][b], l.links[b][a])
+	resetConnections(l.hosts[a].address, l.hosts[b].address, l.links[a][b], l.links[b][a])
 }

@@ -26,11 +26,11 @@ import (
 
 const port = 7000
 
-func at(lab *netlab.Lab, i int) string { return fmt.Sprintf("%v:%d", lab.Addr(i), port) }
+func hostAddr(lab *netlab.Lab, i int) string { return fmt.Sprintf("%v:%d", lab.Addr(i), port) }
 
 func listen(t testing.TB, lab *netlab.Lab, i int) net.Listener {
 	t.Helper()
-	l, err := lab.Listen(i, at(lab, i))
+	l, err := lab.Listen(i, hostAddr(lab, i))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func listen(t testing.TB, lab *netlab.Lab, i int) net.Listener {
 
 func dial(t testing.TB, lab *netlab.Lab, from, to int) net.Conn {
 	t.Helper()
-	c, err := lab.Dial(from)(t.Context(), at(lab, to))
+	c, err := lab.Dial(from)(t.Context(), hostAddr(lab, to))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,20 +49,20 @@ func dial(t testing.TB, lab *netlab.Lab, from, to int) net.Conn {
 }
 
 // connect returns both ends of a connection from host 0 to host 1.
-func connect(t testing.TB, lab *netlab.Lab) (here, there net.Conn) {
+func connect(t testing.TB, lab *netlab.Lab) (client, server net.Conn) {
 	t.Helper()
 	l := listen(t, lab, 1)
-	here = dial(t, lab, 0, 1)
-	there, err := l.Accept()
+	client = dial(t, lab, 0, 1)
+	server, err := l.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = there.Close() })
-	return here, there
+	t.Cleanup(func() { _ = server.Close() })
+	return client, server
 }
 
-// socket is one for datagrams, with room for all that a test sends.
-func socket(t *testing.T, lab *netlab.Lab, i int) *net.UDPConn {
+// listenUDP returns a UDP socket in host i whose buffer can hold all of a test's datagrams.
+func listenUDP(t *testing.T, lab *netlab.Lab, i int) *net.UDPConn {
 	t.Helper()
 	var c *net.UDPConn
 	err := lab.In(i, func() (err error) {
@@ -77,18 +77,21 @@ func socket(t *testing.T, lab *netlab.Lab, i int) *net.UDPConn {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var inner error
-	err = raw.Control(func(fd uintptr) { inner = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 64<<20) })
-	if err := errors.Join(err, inner); err != nil {
+	var sockoptErr error
+	err = raw.Control(func(fd uintptr) {
+		sockoptErr = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 64<<20)
+	})
+	if err := errors.Join(err, sockoptErr); err != nil {
 		t.Fatal(err)
 	}
 	return c
 }
 
-// send sends one datagram with a number.
+// send sends a datagram that contains the number n.
 func send(t *testing.T, lab *netlab.Lab, c *net.UDPConn, to int, n uint32) {
 	t.Helper()
-	if _, err := c.WriteTo(binary.BigEndian.AppendUint32(nil, n), net.UDPAddrFromAddrPort(netip.AddrPortFrom(lab.Addr(to), port))); err != nil {
+	if _, err := c.WriteTo(binary.BigEndian.AppendUint32(nil, n),
+		net.UDPAddrFromAddrPort(netip.AddrPortFrom(lab.Addr(to), port))); err != nil {
 		t.Error(err)
 	}
 }
@@ -102,89 +105,91 @@ func receive(t *testing.T, c *net.UDPConn) uint32 {
 	return binary.BigEndian.Uint32(b[:])
 }
 
-// exchange sends n datagrams from host 0 to host 1 and returns the numbers of those that came, in their order.
+// exchange sends n datagrams from host 0 to host 1 and returns the numbers received, in order of
+// arrival.
 func exchange(t *testing.T, lab *netlab.Lab, n int) []uint32 {
 	t.Helper()
-	const end = 1 << 31
-	source, target := socket(t, lab, 0), socket(t, lab, 1)
+	const endMarker = 1 << 31
+	source, target := listenUDP(t, lab, 0), listenUDP(t, lab, 1)
 	done, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
 		for i := range n {
 			send(t, lab, source, 1, uint32(i))
 		}
-		for { // until one of them comes through
+		for { // repeat the end marker until one arrives
 			select {
 			case <-done:
 				return
 			default:
-				send(t, lab, source, 1, end)
+				send(t, lab, source, 1, endMarker)
 			}
 		}
 	}()
-	var came []uint32
+	var received []uint32
 	for {
 		i := receive(t, target)
-		if i == end {
+		if i == endMarker {
 			close(done)
 			<-stopped
-			return came
+			return received
 		}
-		came = append(came, i)
+		received = append(received, i)
 	}
 }
 
-// eventually waits for a condition that has no channel.
-func eventually(t *testing.T, what string, holds func() bool) {
+// eventually polls cond until it is true, and fails the test with message after a timeout.
+func eventually(t *testing.T, message string, cond func() bool) {
 	t.Helper()
-	limit, tick := time.NewTimer(20*time.Second), time.NewTicker(time.Millisecond)
-	defer limit.Stop()
+	timeout, tick := time.NewTimer(20*time.Second), time.NewTicker(time.Millisecond)
+	defer timeout.Stop()
 	defer tick.Stop()
-	for !holds() {
+	for !cond() {
 		select {
 		case <-tick.C:
-		case <-limit.C:
-			t.Fatal(what)
+		case <-timeout.C:
+			t.Fatal(message)
 		}
 	}
 }
 
-func TestEachHostReachesEachOther(t *testing.T) {
+func TestHostsAreFullyConnected(t *testing.T) {
 	lab := netlab.New(t, 4, 1)
 	for to := range 4 {
 		l := listen(t, lab, to)
-		for from := range 4 { // itself too
+		for from := range 4 { // including the host itself
 			c := dial(t, lab, from, to)
 			peer, err := l.Accept()
 			if err != nil {
 				t.Fatal(err)
 			}
 			if got, err := netip.ParseAddrPort(peer.RemoteAddr().String()); err != nil || got.Addr() != lab.Addr(from) {
-				t.Errorf("host %d is seen as %v: %v", from, got, err)
+				t.Errorf("connection from host %d has remote address %v (error: %v), want the host's address",
+					from, got, err)
 			}
 			_, _ = peer.Close(), c.Close()
 		}
 	}
 }
 
-func TestNothingLeadsOutOrIn(t *testing.T) {
+func TestLabIsIsolated(t *testing.T) {
 	lab := netlab.New(t, 2, 1)
 	listen(t, lab, 1)
 	if _, err := lab.Dial(0)(t.Context(), "192.0.2.1:80"); !errors.Is(err, syscall.ENETUNREACH) {
-		t.Errorf("a host has a route outside: %v", err)
+		t.Errorf("dial outside the lab: got error %v, want ENETUNREACH", err)
 	}
-	nobody, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := lab.Dial(0)(nobody, "198.18.0.77:80"); err == nil {
-		t.Error("a host answers that is not there")
+	if _, err := lab.Dial(0)(ctx, "198.18.0.77:80"); err == nil {
+		t.Error("dial to a nonexistent host succeeded")
 	}
-	own, err := os.Readlink("/proc/self/ns/net")
+	namespace, err := os.Readlink("/proc/self/ns/net")
 	if err != nil {
 		t.Fatal(err)
 	}
 	routes, err := os.ReadFile("/proc/net/route")
 	if err != nil || strings.Contains(string(routes), "\tC612") || strings.Contains(string(routes), "000012C6") {
-		t.Errorf("%s has a route to the hosts: %v\n%s", own, err, routes)
+		t.Errorf("namespace %s must have no route to the lab (error: %v):\n%s", namespace, err, routes)
 	}
 }
 
@@ -202,35 +207,35 @@ func TestLoopbackIsUp(t *testing.T) {
 	_ = c.Close()
 }
 
-func TestLabsDoNotMeet(t *testing.T) {
+func TestLabsAreIndependent(t *testing.T) {
 	a, b := netlab.New(t, 2, 1), netlab.New(t, 2, 1)
 	listen(t, a, 1)
-	if _, err := b.Dial(0)(t.Context(), at(b, 1)); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Fatalf("a host of one lab is reached from the other: %v", err)
+	if _, err := b.Dial(0)(t.Context(), hostAddr(b, 1)); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Fatalf("dial to an address that listens only in the other lab: got error %v, want ECONNREFUSED", err)
 	}
 }
 
 func TestCutOneWay(t *testing.T) {
 	lab := netlab.New(t, 2, 1)
-	zero, one := socket(t, lab, 0), socket(t, lab, 1)
+	conn0, conn1 := listenUDP(t, lab, 0), listenUDP(t, lab, 1)
 	lab.Set(1, 0, netlab.Link{Cut: true})
 	for i := range uint32(50) {
-		send(t, lab, one, 0, i)
-		send(t, lab, zero, 1, i)
+		send(t, lab, conn1, 0, i)
+		send(t, lab, conn0, 1, i)
 	}
 	for i := range uint32(50) {
-		if got := receive(t, one); got != i {
-			t.Fatalf("datagram %d came the open way, not %d", got, i)
+		if got := receive(t, conn1); got != i {
+			t.Fatalf("open direction: got datagram %d, want %d", got, i)
 		}
 	}
-	eventually(t, "nothing was cut", func() bool { return lab.Between(1, 0).Cut == 50 })
+	eventually(t, "the cut link did not drop 50 packets", func() bool { return lab.Between(1, 0).Cut == 50 })
 	lab.Heal()
-	send(t, lab, one, 0, 99)
-	if i := receive(t, zero); i != 99 {
-		t.Errorf("datagram %d came the cut way", i)
+	send(t, lab, conn1, 0, 99)
+	if i := receive(t, conn0); i != 99 {
+		t.Errorf("after Heal: got datagram %d, want 99", i)
 	}
 	if s := lab.Between(1, 0); s.Passed != 1 {
-		t.Errorf("%+v", s)
+		t.Errorf("got stats %+v, want 1 delivered packet", s)
 	}
 }
 
@@ -238,9 +243,9 @@ func TestSplitAndHeal(t *testing.T) {
 	lab := netlab.New(t, 5, 1)
 	var sockets []*net.UDPConn
 	for i := range 5 {
-		sockets = append(sockets, socket(t, lab, i))
+		sockets = append(sockets, listenUDP(t, lab, i))
 	}
-	all := func(round uint32) {
+	sendAll := func(round uint32) {
 		for from := range 5 {
 			for to := range 5 {
 				if from != to {
@@ -249,11 +254,12 @@ func TestSplitAndHeal(t *testing.T) {
 			}
 		}
 	}
-	lab.Split([]int{0, 1}, []int{2, 3}) // 4 sees everybody
-	all(1)
-	eventually(t, "the sides are not apart", func() bool { return lab.Stats().Cut == 8 && lab.Stats().Passed == 12 })
+	lab.Split([]int{0, 1}, []int{2, 3}) // host 4 reaches both sides
+	sendAll(1)
+	eventually(t, "the split did not drop 8 packets and deliver 12",
+		func() bool { return lab.Stats().Cut == 8 && lab.Stats().Passed == 12 })
 	lab.Heal()
-	all(2)
+	sendAll(2)
 	for to, want := range [][]uint32{{101, 104}, {100, 104}, {103, 104}, {102, 104}, {100, 101, 102, 103}} {
 		got := make([]uint32, 0, 8)
 		for range len(want) + 4 {
@@ -274,68 +280,70 @@ func TestSplitAndHeal(t *testing.T) {
 func TestLoss(t *testing.T) {
 	lab := netlab.New(t, 2, 1)
 	lab.Set(0, 1, netlab.Link{Loss: 0.3})
-	if came := exchange(t, lab, 1000); len(came) < 600 || len(came) > 800 || !slices.IsSorted(came) {
-		t.Errorf("%d of 1000 came: %v", len(came), came)
+	if received := exchange(t, lab, 1000); len(received) < 600 || len(received) > 800 || !slices.IsSorted(received) {
+		t.Errorf("received %d of 1000 datagrams, want 600 to 800 in order: %v", len(received), received)
 	}
 	if s := lab.Between(0, 1); s.Lost < 200 {
-		t.Errorf("%+v", s)
+		t.Errorf("got stats %+v, want at least 200 lost packets", s)
 	}
 }
 
 func TestDuplicate(t *testing.T) {
 	lab := netlab.New(t, 2, 1)
 	lab.Set(0, 1, netlab.Link{Duplicate: 0.3})
-	came := exchange(t, lab, 1000)
-	if once := len(slices.Compact(slices.Clone(came))); once != 1000 || len(came) < 1200 || len(came) > 1400 {
-		t.Errorf("%d of 1000 came, %d with their doubles", once, len(came))
+	received := exchange(t, lab, 1000)
+	if distinct := len(slices.Compact(slices.Clone(received))); distinct != 1000 ||
+		len(received) < 1200 || len(received) > 1400 {
+		t.Errorf("received %d distinct datagrams and %d in total, want 1000 and 1200 to 1400", distinct, len(received))
 	}
 }
 
 func TestReorder(t *testing.T) {
 	lab := netlab.New(t, 2, 1)
 	lab.Set(0, 1, netlab.Link{Reorder: 0.1})
-	source, target := socket(t, lab, 0), socket(t, lab, 1)
-	came, back := make([]uint32, 1000), 0
-	for i := range came {
+	source, target := listenUDP(t, lab, 0), listenUDP(t, lab, 1)
+	received, inversions := make([]uint32, 1000), 0
+	for i := range received {
 		send(t, lab, source, 1, uint32(i))
 	}
-	for i := range came { // none is lost
-		if came[i] = receive(t, target); i > 0 && came[i] < came[i-1] {
-			back++
+	for i := range received { // no datagram is lost
+		if received[i] = receive(t, target); i > 0 && received[i] < received[i-1] {
+			inversions++
 		}
 	}
-	if back < 5 {
-		t.Errorf("%d steps back in %v", back, came)
+	if inversions < 5 {
+		t.Errorf("got %d inversions, want at least 5: %v", inversions, received)
 	}
 }
 
-// A packet that is delayed waits alone: those of another link pass it, to the same host or not.
-func TestDelayIsOfOneLink(t *testing.T) {
+// TestDelayAffectsOneLink checks that a delayed packet does not hold up other links, even those
+// with the same source or destination.
+func TestDelayAffectsOneLink(t *testing.T) {
 	lab := netlab.New(t, 3, 1)
 	lab.Set(0, 2, netlab.Link{Delay: 300 * time.Millisecond})
-	slow, fast, target := socket(t, lab, 0), socket(t, lab, 1), socket(t, lab, 2)
+	slow, fast, target := listenUDP(t, lab, 0), listenUDP(t, lab, 1), listenUDP(t, lab, 2)
 	send(t, lab, slow, 2, 1)
-	eventually(t, "the first was not delayed", func() bool { return lab.Between(0, 2).Delayed == 1 })
+	eventually(t, "the first datagram was not delayed", func() bool { return lab.Between(0, 2).Delayed == 1 })
 	send(t, lab, slow, 1, 2)
 	if receive(t, fast) != 2 {
-		t.Error("another destination did not get its own")
+		t.Error("host 1 did not receive datagram 2")
 	}
 	send(t, lab, fast, 2, 3)
 	if first, second := receive(t, target), receive(t, target); first != 3 || second != 1 {
-		t.Errorf("%d came before %d", first, second)
+		t.Errorf("received datagrams %d and %d, want 3 and 1", first, second)
 	}
 }
 
-// transfer sends bytes over a connection and returns what came.
-func transfer(t testing.TB, here, there net.Conn, size int64) (sent, came []byte) {
+// transfer sends size bytes over a connection and returns the hashes of the sent and received data.
+func transfer(t testing.TB, client, server net.Conn, size int64) (sent, received []byte) {
 	t.Helper()
 	want, got := sha256.New(), sha256.New()
 	done := make(chan error, 1)
 	go func() {
-		_, err := io.Copy(io.MultiWriter(here, want), io.LimitReader(&counter{}, size))
+		_, err := io.Copy(io.MultiWriter(client, want), io.LimitReader(&counterReader{}, size))
 		done <- err
 	}()
-	if _, err := io.CopyN(got, there, size); err != nil {
+	if _, err := io.CopyN(got, server, size); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-done; err != nil {
@@ -344,10 +352,10 @@ func transfer(t testing.TB, here, there net.Conn, size int64) (sent, came []byte
 	return want.Sum(nil), got.Sum(nil)
 }
 
-// counter is a stream of bytes that differ.
-type counter struct{ n uint64 }
+// counterReader yields consecutive 64-bit integers.
+type counterReader struct{ n uint64 }
 
-func (c *counter) Read(b []byte) (int, error) {
+func (c *counterReader) Read(b []byte) (int, error) {
 	i := 0
 	for ; i+8 <= len(b); i += 8 {
 		binary.BigEndian.PutUint64(b[i:], c.n)
@@ -356,29 +364,30 @@ func (c *counter) Read(b []byte) (int, error) {
 	return i, nil
 }
 
-// TCP delivers the right bytes whatever happens below, and what is damaged is seen by its checksum.
-func TestTransferOverABadLink(t *testing.T) {
+// TestTransferOverFaultyLink checks that TCP delivers the data intact despite link faults, and that
+// its checksum detects the corruption.
+func TestTransferOverFaultyLink(t *testing.T) {
 	lab := netlab.New(t, 2, 1)
-	here, there := connect(t, lab)
+	client, server := connect(t, lab)
 	lab.Set(0, 1, netlab.Link{Corrupt: 0.05, Duplicate: 0.05, Reorder: 0.05, Loss: 0.01})
-	if sent, came := transfer(t, here, there, 2<<20); !bytes.Equal(sent, came) {
-		t.Error("other bytes came than were sent")
+	if sent, received := transfer(t, client, server, 2<<20); !bytes.Equal(sent, received) {
+		t.Error("received data differs from sent data")
 	}
 	if s := lab.Between(0, 1); s.Corrupted == 0 || s.Doubled == 0 || s.Reordered == 0 || s.Lost == 0 {
-		t.Errorf("a fault hit nothing: %+v", s)
+		t.Errorf("got stats %+v, want every fault to affect a packet", s)
 	}
 	lab.Heal()
 	out, err := lab.Command(t.Context(), 1, "cat", "/proc/net/snmp").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(string(out), "InCsumErrors") || errorsOfTCP(t, out) == 0 {
-		t.Errorf("no wrong checksum was seen:\n%s", out)
+	if !strings.Contains(string(out), "InCsumErrors") || tcpChecksumErrors(t, out) == 0 {
+		t.Errorf("the receiver counted no checksum errors:\n%s", out)
 	}
 }
 
-// errorsOfTCP returns InCsumErrors, the last number of the second line of Tcp.
-func errorsOfTCP(t *testing.T, snmp []byte) (n int) {
+// tcpChecksumErrors returns InCsumErrors, the last TCP counter in /proc/net/snmp.
+func tcpChecksumErrors(t *testing.T, snmp []byte) (n int) {
 	t.Helper()
 	for line := range strings.Lines(string(snmp)) {
 		if f := strings.Fields(line); f[0] == "Tcp:" && f[1] != "RtoAlgorithm" {
@@ -392,23 +401,24 @@ func errorsOfTCP(t *testing.T, snmp []byte) (n int) {
 
 func TestRate(t *testing.T) {
 	lab := netlab.New(t, 2, 1)
-	here, there := connect(t, lab)
+	client, server := connect(t, lab)
 	lab.Set(0, 1, netlab.Link{Rate: 4 << 20})
 	start := time.Now()
-	if sent, came := transfer(t, here, there, 1<<20); !bytes.Equal(sent, came) {
-		t.Error("other bytes came than were sent")
+	if sent, received := transfer(t, client, server, 1<<20); !bytes.Equal(sent, received) {
+		t.Error("received data differs from sent data")
 	}
-	if took := time.Since(start); took < 240*time.Millisecond { // the law of the link, not of the machine
-		t.Errorf("1 MiB passed in %v at 4 MiB/s", took)
+	// The bound does not depend on the machine.
+	if elapsed := time.Since(start); elapsed < 240*time.Millisecond {
+		t.Errorf("1 MiB at 4 MiB/s took %v, want at least 240ms", elapsed)
 	}
 	if s := lab.Between(0, 1); s.Delayed == 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("got stats %+v, want delayed packets", s)
 	}
 }
 
 func TestReset(t *testing.T) {
 	lab := netlab.New(t, 3, 1)
-	here, there := connect(t, lab)
+	client, server := connect(t, lab)
 	l := listen(t, lab, 2)
 	other := dial(t, lab, 0, 2)
 	peer, err := l.Accept()
@@ -416,30 +426,32 @@ func TestReset(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = peer.Close() }()
-	if sent, came := transfer(t, here, there, 1<<16); !bytes.Equal(sent, came) {
-		t.Fatal("other bytes came than were sent")
+	if sent, received := transfer(t, client, server, 1<<16); !bytes.Equal(sent, received) {
+		t.Fatal("received data differs from sent data")
 	}
 	lab.Reset(1, 0)
-	for who, c := range map[string]net.Conn{"the side that dialed": here, "the side that listened": there} {
+	for side, c := range map[string]net.Conn{"client": client, "server": server} {
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("%s: %v", who, err)
+			t.Errorf("%s: Read() = %v, want ECONNRESET", side, err)
 		}
 	}
-	if sent, came := transfer(t, other, peer, 1<<16); !bytes.Equal(sent, came) {
-		t.Error("the connection between others was hit")
+	if sent, received := transfer(t, other, peer, 1<<16); !bytes.Equal(sent, received) {
+		t.Error("Reset affected a connection to another host")
 	}
 	if n := lab.Stats().Resets; n != 1 {
-		t.Errorf("%d connections were reset", n)
+		t.Errorf("reset %d connections, want 1", n)
 	}
 }
 
-// A process whose host is cut off and that is killed leaves the other side half open: nobody tells it.
+// TestHalfOpen checks that killing a process behind a cut link leaves its peer with a half-open
+// connection.
 func TestHalfOpen(t *testing.T) {
 	lab := netlab.New(t, 2, 1)
 	l := listen(t, lab, 0)
 	ctx, kill := context.WithCancel(t.Context())
 	defer kill()
-	cmd := lab.Command(ctx, 1, "bash", "-c", fmt.Sprintf("exec 3<>/dev/tcp/%v/%d; echo hello >&3; exec cat <&3", lab.Addr(0), port))
+	cmd := lab.Command(ctx, 1, "bash", "-c",
+		fmt.Sprintf("exec 3<>/dev/tcp/%v/%d; echo hello >&3; exec cat <&3", lab.Addr(0), port))
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -453,106 +465,107 @@ func TestHalfOpen(t *testing.T) {
 	}
 	lab.Split([]int{0}, []int{1})
 	kill()
-	_ = cmd.Wait() // it was killed
-	eventually(t, "the end was not cut", func() bool { return lab.Between(1, 0).Cut > 0 })
+	_ = cmd.Wait() // the error only reports the signal
+	eventually(t, "the cut link did not drop the closing segment", func() bool { return lab.Between(1, 0).Cut > 0 })
 	if err := c.SetReadDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("the other side knows of the end: %v", err)
+		t.Errorf("Read() = %v, want a timeout", err)
 	}
 }
 
-// namespaces returns those that threads of this process are in.
-func namespaces(t *testing.T) []string {
+// threadNamespaces returns the distinct network namespaces of this process's threads.
+func threadNamespaces(t *testing.T) []string {
 	t.Helper()
 	links, err := filepath.Glob("/proc/self/task/*/ns/net")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var all []string
+	var names []string
 	for _, link := range links {
-		if name, err := os.Readlink(link); err == nil { // a thread may have ended
-			all = append(all, name)
+		if name, err := os.Readlink(link); err == nil { // a thread may have exited
+			names = append(names, name)
 		}
 	}
-	slices.Sort(all)
-	return slices.Compact(all)
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
-// open returns what this process has open of a lab.
-func open(t *testing.T) []string {
+// openLabFiles returns the namespaces and TUN devices that this process has open.
+func openLabFiles(t *testing.T) []string {
 	t.Helper()
 	entries, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var all []string
+	var names []string
 	for _, e := range entries {
-		if name, err := os.Readlink("/proc/self/fd/" + e.Name()); err == nil && (strings.HasPrefix(name, "net:") || strings.HasPrefix(name, "/dev/net/tun")) {
-			all = append(all, name)
+		if name, err := os.Readlink("/proc/self/fd/" + e.Name()); err == nil &&
+			(strings.HasPrefix(name, "net:") || strings.HasPrefix(name, "/dev/net/tun")) {
+			names = append(names, name)
 		}
 	}
-	return all
+	return names
 }
 
-func TestNothingIsLeft(t *testing.T) {
+func TestCloseReleasesResources(t *testing.T) {
 	netlab.Need(t)
-	var left *exec.Cmd
+	var cmd *exec.Cmd
 	t.Run("lab", func(t *testing.T) {
 		lab := netlab.New(t, 3, 1)
-		left = lab.Command(context.WithoutCancel(t.Context()), 1, "sleep", "1000")
-		if err := left.Start(); err != nil {
+		cmd = lab.Command(context.WithoutCancel(t.Context()), 1, "sleep", "1000")
+		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		here, there := connect(t, lab)
-		if sent, came := transfer(t, here, there, 1<<16); !bytes.Equal(sent, came) {
-			t.Error("other bytes came than were sent")
+		client, server := connect(t, lab)
+		if sent, received := transfer(t, client, server, 1<<16); !bytes.Equal(sent, received) {
+			t.Error("received data differs from sent data")
 		}
-		if len(open(t)) != 6 {
-			t.Errorf("three hosts are %v", open(t))
+		if len(openLabFiles(t)) != 6 {
+			t.Errorf("got open files %v, want two for each of three hosts", openLabFiles(t))
 		}
 	})
-	if err := left.Wait(); err == nil || err.Error() != "signal: killed" {
-		t.Errorf("what ran in a host: %v", err)
+	if err := cmd.Wait(); err == nil || err.Error() != "signal: killed" {
+		t.Errorf("process in the closed lab exited with %v, want it killed", err)
 	}
-	if all := open(t); len(all) > 0 {
-		t.Errorf("still open: %v", all)
+	if names := openLabFiles(t); len(names) > 0 {
+		t.Errorf("files are still open after Close: %v", names)
 	}
-	if all := namespaces(t); len(all) != 1 {
-		t.Errorf("threads are in %v", all)
+	if names := threadNamespaces(t); len(names) != 1 {
+		t.Errorf("threads are in namespaces %v, want only one", names)
 	}
 }
 
 func BenchmarkTransfer(b *testing.B) {
 	lab := netlab.New(b, 2, 1)
-	here, there := connect(b, lab)
+	client, server := connect(b, lab)
 	const chunk = 1 << 20
 	b.SetBytes(chunk)
-	go func() { // until the test closes it
-		for _, err := here.Write(make([]byte, chunk)); err == nil; {
-			_, err = here.Write(make([]byte, chunk))
+	go func() { // write until the connection is closed
+		for _, err := client.Write(make([]byte, chunk)); err == nil; {
+			_, err = client.Write(make([]byte, chunk))
 		}
 	}()
-	into := make([]byte, chunk)
+	buf := make([]byte, chunk)
 	for b.Loop() {
-		if _, err := io.ReadFull(there, into); err != nil {
+		if _, err := io.ReadFull(server, buf); err != nil {
 			b.Fatal(err)
 		}
 	}
 }
 
-// BenchmarkRoundTrip is one small message there and one back.
+// BenchmarkRoundTrip measures the round trip of a small message.
 func BenchmarkRoundTrip(b *testing.B) {
 	lab := netlab.New(b, 2, 1)
-	here, there := connect(b, lab)
-	go func() { _, _ = io.Copy(there, there) }()
+	client, server := connect(b, lab)
+	go func() { _, _ = io.Copy(server, server) }()
 	message := make([]byte, 64)
 	for b.Loop() {
-		if _, err := here.Write(message); err != nil {
+		if _, err := client.Write(message); err != nil {
 			b.Fatal(err)
 		}
-		if _, err := io.ReadFull(here, message); err != nil {
+		if _, err := io.ReadFull(client, message); err != nil {
 			b.Fatal(err)
 		}
 	}

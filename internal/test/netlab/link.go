@@ -9,38 +9,43 @@ import (
 )
 
 const (
-	// heldBack is how long at most a reordered packet is kept while others pass it.
-	heldBack = 20 * time.Millisecond
-	// mostBehind bounds what waits for a link with a Rate, as the buffer of a router does.
-	mostBehind = 500 * time.Millisecond
-	// mostQueued bounds the bytes that wait in one link.
-	mostQueued = 4 << 20
+	// maxReorderDelay is the longest time for which a reordered packet is held back.
+	maxReorderDelay = 20 * time.Millisecond
+	// maxBacklog limits the queuing delay on a link with a Rate, like a router's buffer.
+	maxBacklog = 500 * time.Millisecond
+	// maxQueuedBytes limits the size of a link's queue.
+	maxQueuedBytes = 4 << 20
 )
 
-// Link is what one direction between two hosts does to packets. The zero Link passes them all at once.
+// Link configures the faults of one direction between two hosts. The zero value delivers every
+// packet immediately.
 type Link struct {
-	Delay     time.Duration // of each packet
-	Jitter    time.Duration // up to so much more, drawn for each packet; their order is kept
-	Loss      float64       // probability, for each packet, that it is lost
-	Duplicate float64       // that it arrives twice
-	Reorder   float64       // that it is held back for up to 20 ms while later ones pass
-	Corrupt   float64       // that one bit behind its IP header is flipped, which the checksum of TCP or UDP finds
-	Rate      int64         // bytes a second; 0: no limit. What would wait for more than half a second is dropped.
-	Cut       bool          // nothing passes, and what is under way is lost
+	Delay     time.Duration // latency added to each packet
+	Jitter    time.Duration // maximum random extra latency; preserves order
+	Loss      float64       // probability that a packet is dropped
+	Duplicate float64       // probability that a packet is delivered twice
+	Reorder   float64       // probability that a packet is held back for up to 20 ms
+	// Corrupt is the probability that one bit of the IP payload is flipped. The TCP or UDP checksum
+	// detects that.
+	Corrupt float64
+	// Rate is the bandwidth in bytes per second; 0 means unlimited. Packets that would be queued
+	// for more than 500 ms are dropped.
+	Rate int64
+	Cut  bool // drops all packets, including those in flight
 }
 
-// Stats counts packets.
+// Stats holds the packet counters of one or more links.
 type Stats struct {
-	Passed, Bytes int64 // what went out to its destination
-	Cut           int64 // not passed, as the link was cut
-	Lost          int64 // not passed, by Loss
-	Overflowed    int64 // not passed, as too much was waiting
-	Refused       int64 // not taken by the destination's device
+	Passed, Bytes int64 // packets and bytes sent to the destination
+	Cut           int64 // dropped because the link was cut
+	Lost          int64 // dropped because of Link.Loss
+	Overflowed    int64 // dropped because the queue was full
+	Refused       int64 // rejected by the destination's device
 	Doubled       int64
 	Reordered     int64
 	Corrupted     int64
-	Delayed       int64 // passed later than they came, by Delay, Jitter or Rate
-	Resets        int64 // TCP connections that Reset has ended
+	Delayed       int64 // queued before delivery
+	Resets        int64 // TCP connections terminated by Lab.Reset
 }
 
 func (s *Stats) add(o Stats) {
@@ -57,140 +62,141 @@ func (s *Stats) add(o Stats) {
 	s.Resets += o.Resets
 }
 
-// link is one direction between two hosts.
+// link is the state of one direction between two hosts.
 type link struct {
-	write func(packet []byte) error // to the destination's device
-	wake  chan struct{}             // something is due sooner than run knows; holds one
+	write func(packet []byte) error // writes to the destination's device
+	wake  chan struct{}             // notifies run that the queue has a new head
 
-	mu     sync.Mutex // guards the fields below
-	is     Link
-	dice   *rand.Rand
-	stats  Stats
-	queue  []waiting // by time
-	queued int       // bytes in queue
-	free   time.Time // when all that came before has been sent at Rate
-	newest time.Time // no packet that keeps the order is due before
-	flows  map[flow]position
+	mu           sync.Mutex // guards the fields below
+	config       Link
+	rng          *rand.Rand
+	stats        Stats
+	queue        []queuedPacket // sorted by delivery time
+	queuedBytes  int            // total size of the packets in queue
+	busyUntil    time.Time      // when all earlier packets will have been sent at Rate
+	lastDelivery time.Time      // delivery time of the last in-order packet
+	flows        map[flow]flowState
 }
 
-// waiting is a packet under way.
-type waiting struct {
-	at     time.Time
-	packet []byte
+// queuedPacket is a packet in flight.
+type queuedPacket struct {
+	deliverAt time.Time
+	packet    []byte
 }
 
-func newLink(dice *rand.Rand, write func([]byte) error) *link {
-	return &link{write: write, wake: make(chan struct{}, 1), dice: dice, flows: map[flow]position{}}
+func newLink(rng *rand.Rand, write func([]byte) error) *link {
+	return &link{write: write, wake: make(chan struct{}, 1), rng: rng, flows: map[flow]flowState{}}
 }
 
-func (l *link) set(change func(*Link)) {
+func (l *link) update(change func(*Link)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	change(&l.is)
-	l.free, l.newest = time.Time{}, time.Time{} // what comes from now on does not wait for what came before
+	change(&l.config)
+	l.busyUntil, l.lastDelivery = time.Time{}, time.Time{} // new packets do not wait for earlier ones
 }
 
-func (l *link) count() Stats {
+func (l *link) readStats() Stats {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.stats
 }
 
-// pass takes a packet from its source; it may change it, and does not keep it.
-func (l *link) pass(packet []byte, now time.Time) {
-	for range l.enter(packet, now) {
+// forward handles a packet from the source host. It may modify the packet, but does not retain it.
+func (l *link) forward(packet []byte, now time.Time) {
+	for range l.applyFaults(packet, now) {
 		l.send(packet)
 	}
 }
 
-// enter returns how many copies of a packet are to be sent at once. The others have been lost, or are waiting.
-func (l *link) enter(packet []byte, now time.Time) (atOnce int) {
+// applyFaults applies the link's faults to a packet and returns the number of copies to send
+// immediately. Other copies are dropped or queued.
+func (l *link) applyFaults(packet []byte, now time.Time) (immediate int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.follow(packet)
+	l.trackFlow(packet)
 	switch {
-	case l.is.Cut:
+	case l.config.Cut:
 		l.stats.Cut++
 		return 0
-	case l.roll(l.is.Loss):
+	case l.chance(l.config.Loss):
 		l.stats.Lost++
 		return 0
 	}
-	if l.roll(l.is.Corrupt) && l.damage(packet) {
+	if l.chance(l.config.Corrupt) && l.corrupt(packet) {
 		l.stats.Corrupted++
 	}
 	copies := 1
-	if l.roll(l.is.Duplicate) {
+	if l.chance(l.config.Duplicate) {
 		l.stats.Doubled++
 		copies++
 	}
 	for range copies {
-		at, ok := l.due(len(packet), now)
+		deliverAt, ok := l.schedule(len(packet), now)
 		switch {
 		case !ok:
 			l.stats.Overflowed++
-		case at.After(now):
+		case deliverAt.After(now):
 			l.stats.Delayed++
-			l.wait(waiting{at, slices.Clone(packet)})
+			l.enqueue(queuedPacket{deliverAt, slices.Clone(packet)})
 		default:
-			l.passed(packet)
-			atOnce++
+			l.countDelivered(packet)
+			immediate++
 		}
 	}
-	return atOnce
+	return immediate
 }
 
-func (l *link) roll(p float64) bool { return p > 0 && l.dice.Float64() < p }
+func (l *link) chance(p float64) bool { return p > 0 && l.rng.Float64() < p }
 
-// damage flips a bit behind the IP header, and reports whether there was one.
-func (l *link) damage(packet []byte) bool {
-	header := headerBytes(packet)
+// corrupt flips a random bit of the IP payload. It returns false if the payload is empty.
+func (l *link) corrupt(packet []byte) bool {
+	header := ipHeaderLen(packet)
 	if len(packet) <= header {
 		return false
 	}
-	packet[header+l.dice.IntN(len(packet)-header)] ^= 1 << l.dice.IntN(8)
+	packet[header+l.rng.IntN(len(packet)-header)] ^= 1 << l.rng.IntN(8)
 	return true
 }
 
-// due returns when a packet is to be sent, and whether there is room until then.
-func (l *link) due(size int, now time.Time) (time.Time, bool) {
-	if l.queued+size > mostQueued {
+// schedule returns the delivery time of a packet, or false if the queue is full.
+func (l *link) schedule(size int, now time.Time) (time.Time, bool) {
+	if l.queuedBytes+size > maxQueuedBytes {
 		return now, false
 	}
-	at := now
-	if l.is.Rate > 0 {
-		if l.free.Before(now) {
-			l.free = now
+	deliverAt := now
+	if l.config.Rate > 0 {
+		if l.busyUntil.Before(now) {
+			l.busyUntil = now
 		}
-		if l.free.Sub(now) > mostBehind {
+		if l.busyUntil.Sub(now) > maxBacklog {
 			return now, false
 		}
-		l.free = l.free.Add(time.Duration(float64(size) / float64(l.is.Rate) * float64(time.Second)))
-		at = l.free
+		l.busyUntil = l.busyUntil.Add(time.Duration(float64(size) / float64(l.config.Rate) * float64(time.Second)))
+		deliverAt = l.busyUntil
 	}
-	at = at.Add(l.is.Delay)
-	if l.is.Jitter > 0 {
-		at = at.Add(time.Duration(l.dice.Int64N(int64(l.is.Jitter))))
+	deliverAt = deliverAt.Add(l.config.Delay)
+	if l.config.Jitter > 0 {
+		deliverAt = deliverAt.Add(time.Duration(l.rng.Int64N(int64(l.config.Jitter))))
 	}
-	if l.roll(l.is.Reorder) {
+	if l.chance(l.config.Reorder) {
 		l.stats.Reordered++
-		return at.Add(time.Duration(1 + l.dice.Int64N(int64(heldBack)))), true
+		return deliverAt.Add(time.Duration(1 + l.rng.Int64N(int64(maxReorderDelay)))), true
 	}
-	if at.Before(l.newest) {
-		at = l.newest
+	if deliverAt.Before(l.lastDelivery) {
+		deliverAt = l.lastDelivery
 	}
-	l.newest = at
-	return at, true
+	l.lastDelivery = deliverAt
+	return deliverAt, true
 }
 
-// wait keeps a packet until it is due, behind those that are due at the same time.
-func (l *link) wait(w waiting) {
+// enqueue inserts a packet after all packets with the same or an earlier delivery time.
+func (l *link) enqueue(p queuedPacket) {
 	i := len(l.queue)
-	for i > 0 && l.queue[i-1].at.After(w.at) {
+	for i > 0 && l.queue[i-1].deliverAt.After(p.deliverAt) {
 		i--
 	}
-	l.queue = slices.Insert(l.queue, i, w)
-	l.queued += len(w.packet)
+	l.queue = slices.Insert(l.queue, i, p)
+	l.queuedBytes += len(p.packet)
 	if i > 0 {
 		return
 	}
@@ -200,7 +206,7 @@ func (l *link) wait(w waiting) {
 	}
 }
 
-func (l *link) passed(packet []byte) {
+func (l *link) countDelivered(packet []byte) {
 	l.stats.Passed++
 	l.stats.Bytes += int64(len(packet))
 }
@@ -213,12 +219,12 @@ func (l *link) send(packet []byte) {
 	}
 }
 
-// run sends what has waited, until closed.
+// run delivers queued packets until closed is closed.
 func (l *link) run(closed <-chan struct{}) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		packet, next := l.leave(time.Now())
+		packet, next := l.dequeue(time.Now())
 		if packet != nil {
 			l.send(packet)
 			continue
@@ -233,20 +239,21 @@ func (l *link) run(closed <-chan struct{}) {
 	}
 }
 
-// leave takes a packet that is due out of the queue. If there is none, it says when to look again.
-func (l *link) leave(now time.Time) (packet []byte, next time.Duration) {
+// dequeue removes and returns the next packet that is due. If there is none, it returns the time to
+// wait before the next call.
+func (l *link) dequeue(now time.Time) (packet []byte, next time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for len(l.queue) > 0 {
 		first := l.queue[0]
-		if wait := first.at.Sub(now); wait > 0 {
+		if wait := first.deliverAt.Sub(now); wait > 0 {
 			return nil, wait
 		}
 		l.queue[0].packet = nil
 		l.queue = l.queue[1:]
-		l.queued -= len(first.packet)
-		if !l.is.Cut {
-			l.passed(first.packet)
+		l.queuedBytes -= len(first.packet)
+		if !l.config.Cut {
+			l.countDelivered(first.packet)
 			return first.packet, 0
 		}
 		l.stats.Cut++
@@ -255,11 +262,11 @@ func (l *link) leave(now time.Time) (packet []byte, next time.Duration) {
 	return nil, time.Hour
 }
 
-// headerBytes returns the length of the packet's IP header.
-func headerBytes(packet []byte) int { return int(packet[0]&0x0f) * 4 }
+// ipHeaderLen returns the length of a packet's IP header in bytes.
+func ipHeaderLen(packet []byte) int { return int(packet[0]&0x0f) * 4 }
 
-// isIPv4 reports whether a packet has a whole header of IP version 4.
+// isIPv4 reports whether a packet has a complete IPv4 header with valid lengths.
 func isIPv4(packet []byte) bool {
-	return len(packet) >= 20 && packet[0]>>4 == 4 && headerBytes(packet) >= 20 && headerBytes(packet) <= len(packet) &&
+	return len(packet) >= 20 && packet[0]>>4 == 4 && ipHeaderLen(packet) >= 20 && ipHeaderLen(packet) <= len(packet) &&
 		int(binary.BigEndian.Uint16(packet[2:])) <= len(packet)
 }

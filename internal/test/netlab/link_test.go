@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// packet is one of IP version 4 with a number behind its header.
-func packet(n, size int) []byte {
+// newPacket returns an IPv4 packet whose payload starts with the number n.
+func newPacket(n, size int) []byte {
 	p := make([]byte, max(size, 24))
 	p[0] = 4<<4 | 5
 	binary.BigEndian.PutUint16(p[2:], uint16(len(p)))
@@ -18,216 +18,217 @@ func packet(n, size int) []byte {
 	return p
 }
 
-func number(p []byte) int { return int(binary.BigEndian.Uint32(p[20:])) }
+func packetNumber(p []byte) int { return int(binary.BigEndian.Uint32(p[20:])) }
 
-// wire is a link that nothing runs but the test, in the test's time.
-type wire struct {
+// testLink drives a link synchronously on fake time.
+type testLink struct {
 	*link
-	now  time.Time
-	came []int
+	now       time.Time
+	delivered []int
 }
 
-func newWire(seed uint64, is Link) *wire {
-	w := &wire{now: time.Unix(1000, 0)}
-	w.link = newLink(rand.New(rand.NewPCG(seed, 1)), func(p []byte) error {
-		w.came = append(w.came, number(p))
+func newTestLink(seed uint64, config Link) *testLink {
+	l := &testLink{now: time.Unix(1000, 0)}
+	l.link = newLink(rand.New(rand.NewPCG(seed, 1)), func(p []byte) error {
+		l.delivered = append(l.delivered, packetNumber(p))
 		return nil
 	})
-	w.is = is
-	return w
+	l.config = config
+	return l
 }
 
-// after lets time pass, and sends what becomes due.
-func (w *wire) after(d time.Duration) {
-	w.now = w.now.Add(d)
+// advance advances the time by d and delivers the packets that are due.
+func (l *testLink) advance(d time.Duration) {
+	l.now = l.now.Add(d)
 	for {
-		p, _ := w.leave(w.now)
+		p, _ := l.dequeue(l.now)
 		if p == nil {
 			return
 		}
-		w.send(p)
+		l.send(p)
 	}
 }
 
-func (w *wire) passAll(n int) {
+func (l *testLink) forwardPackets(n int) {
 	for i := range n {
-		w.pass(packet(i, 0), w.now)
+		l.forward(newPacket(i, 0), l.now)
 	}
 }
 
-func TestLinkPassesAtOnce(t *testing.T) {
-	w := newWire(1, Link{})
-	w.passAll(3)
-	if !slices.Equal(w.came, []int{0, 1, 2}) || w.stats.Passed != 3 || w.stats.Bytes != 72 {
-		t.Fatalf("%v came, %+v", w.came, w.stats)
+func TestLinkDeliversImmediately(t *testing.T) {
+	l := newTestLink(1, Link{})
+	l.forwardPackets(3)
+	if !slices.Equal(l.delivered, []int{0, 1, 2}) || l.stats.Passed != 3 || l.stats.Bytes != 72 {
+		t.Fatalf("delivered %v with stats %+v, want [0 1 2] and 72 bytes", l.delivered, l.stats)
 	}
 }
 
 func TestLinkDelays(t *testing.T) {
-	w := newWire(1, Link{Delay: time.Second})
-	w.passAll(2)
-	w.after(time.Second - 1)
-	if len(w.came) > 0 {
-		t.Fatalf("%v came too early", w.came)
+	l := newTestLink(1, Link{Delay: time.Second})
+	l.forwardPackets(2)
+	l.advance(time.Second - 1)
+	if len(l.delivered) > 0 {
+		t.Fatalf("delivered %v before the delay elapsed", l.delivered)
 	}
-	w.after(1)
-	if len(w.came) != 2 || w.stats.Delayed != 2 {
-		t.Fatalf("%v came, %+v", w.came, w.stats)
+	l.advance(1)
+	if len(l.delivered) != 2 || l.stats.Delayed != 2 {
+		t.Fatalf("delivered %v with stats %+v, want 2 delayed packets", l.delivered, l.stats)
 	}
 }
 
-func TestLinkTellsWhenToLookAgain(t *testing.T) {
-	w := newWire(1, Link{Delay: time.Second})
-	w.passAll(1)
+func TestLinkReportsNextDelivery(t *testing.T) {
+	l := newTestLink(1, Link{Delay: time.Second})
+	l.forwardPackets(1)
 	select {
-	case <-w.wake:
+	case <-l.wake:
 	default:
-		t.Fatal("nobody was woken")
+		t.Fatal("queuing a packet did not signal the wake channel")
 	}
-	if p, next := w.leave(w.now); p != nil || next != time.Second {
-		t.Fatalf("%v, look again in %v", p, next)
+	if p, next := l.dequeue(l.now); p != nil || next != time.Second {
+		t.Fatalf("dequeue() = %v, %v; want nil, 1s", p, next)
 	}
 }
 
-func TestJitterKeepsTheOrder(t *testing.T) {
-	w := newWire(1, Link{Jitter: time.Second})
+func TestJitterPreservesOrder(t *testing.T) {
+	l := newTestLink(1, Link{Jitter: time.Second})
 	for i := range 100 {
-		w.pass(packet(i, 0), w.now)
-		w.after(time.Millisecond)
+		l.forward(newPacket(i, 0), l.now)
+		l.advance(time.Millisecond)
 	}
-	early := len(w.came)
-	w.after(time.Second)
-	if len(w.came) != 100 || early > 50 || !slices.IsSorted(w.came) {
-		t.Fatalf("%d came early, then %v", early, w.came)
+	early := len(l.delivered)
+	l.advance(time.Second)
+	if len(l.delivered) != 100 || early > 50 || !slices.IsSorted(l.delivered) {
+		t.Fatalf("delivered %d packets early and %v in total, want at most 50 early and 100 in order",
+			early, l.delivered)
 	}
 }
 
-func TestReorderedPacketsArePassed(t *testing.T) {
-	w := newWire(1, Link{Reorder: 0.1})
-	w.passAll(100)
-	w.after(heldBack)
-	held := int(w.stats.Reordered)
-	if held < 3 || held > 25 || len(w.came) != 100 || slices.IsSorted(w.came) {
-		t.Fatalf("%d were held back: %v", held, w.came)
+func TestReorderedPacketsAreDelivered(t *testing.T) {
+	l := newTestLink(1, Link{Reorder: 0.1})
+	l.forwardPackets(100)
+	l.advance(maxReorderDelay)
+	held := int(l.stats.Reordered)
+	if held < 3 || held > 25 || len(l.delivered) != 100 || slices.IsSorted(l.delivered) {
+		t.Fatalf("reordered %d packets and delivered %v, want 3 to 25 of 100 reordered", held, l.delivered)
 	}
-	if rest := w.came[:100-held]; !slices.IsSorted(rest) {
-		t.Fatalf("the others changed their order: %v", rest)
+	if rest := l.delivered[:100-held]; !slices.IsSorted(rest) {
+		t.Fatalf("packets that were not held back are out of order: %v", rest)
 	}
 }
 
 func TestRateSpacesPackets(t *testing.T) {
-	w := newWire(1, Link{Rate: 1000})
+	l := newTestLink(1, Link{Rate: 1000})
 	for i := range 4 {
-		w.pass(packet(i, 100), w.now) // 100 ms each
+		l.forward(newPacket(i, 100), l.now) // 100 ms each
 	}
 	for i := range 4 {
-		w.after(100 * time.Millisecond)
-		if len(w.came) != i+1 {
-			t.Fatalf("%v came in %d00 ms", w.came, i+1)
+		l.advance(100 * time.Millisecond)
+		if len(l.delivered) != i+1 {
+			t.Fatalf("delivered %v after %d00 ms, want one packet per 100 ms", l.delivered, i+1)
 		}
 	}
-	w.passAll(100) // 24 bytes each: 41 ms of waiting in 2 s of line
-	if w.stats.Overflowed == 0 || w.stats.Overflowed+int64(len(w.queue)) != 100 {
-		t.Fatalf("%d wait, %+v", len(w.queue), w.stats)
+	l.forwardPackets(100) // 2.4s of traffic, which exceeds maxBacklog
+	if l.stats.Overflowed == 0 || l.stats.Overflowed+int64(len(l.queue)) != 100 {
+		t.Fatalf("queued %d packets with stats %+v, want the rest of 100 to overflow", len(l.queue), l.stats)
 	}
 }
 
 func TestQueueIsBounded(t *testing.T) {
-	w := newWire(1, Link{Delay: time.Hour})
+	l := newTestLink(1, Link{Delay: time.Hour})
 	const size = 8192
-	for i := range mostQueued/size + 7 {
-		w.pass(packet(i, size), w.now)
+	for i := range maxQueuedBytes/size + 7 {
+		l.forward(newPacket(i, size), l.now)
 	}
-	if w.stats.Overflowed != 7 || w.queued != mostQueued {
-		t.Fatalf("%d bytes wait, %+v", w.queued, w.stats)
+	if l.stats.Overflowed != 7 || l.queuedBytes != maxQueuedBytes {
+		t.Fatalf("queued %d bytes with stats %+v, want a full queue and 7 overflows", l.queuedBytes, l.stats)
 	}
-	w.after(time.Hour)
-	if w.queued != 0 || w.queue != nil {
-		t.Fatalf("%d bytes still wait", w.queued)
-	}
-}
-
-func TestCutLosesWhatIsUnderWay(t *testing.T) {
-	w := newWire(1, Link{Delay: time.Second})
-	w.passAll(3)
-	w.set(func(is *Link) { is.Cut = true })
-	w.after(time.Second)
-	w.passAll(1)
-	if len(w.came) != 0 || w.stats.Cut != 4 {
-		t.Fatalf("%v came, %+v", w.came, w.stats)
+	l.advance(time.Hour)
+	if l.queuedBytes != 0 || l.queue != nil {
+		t.Fatalf("%d bytes are still queued, want 0", l.queuedBytes)
 	}
 }
 
-func TestHealedLinkDoesNotWaitForItsPast(t *testing.T) {
-	w := newWire(1, Link{Delay: time.Hour})
-	w.passAll(1)
-	w.set(func(is *Link) { *is = Link{} })
-	w.pass(packet(1, 0), w.now)
-	if !slices.Equal(w.came, []int{1}) {
-		t.Fatalf("%v came", w.came)
+func TestCutDropsPacketsInFlight(t *testing.T) {
+	l := newTestLink(1, Link{Delay: time.Second})
+	l.forwardPackets(3)
+	l.update(func(c *Link) { c.Cut = true })
+	l.advance(time.Second)
+	l.forwardPackets(1)
+	if len(l.delivered) != 0 || l.stats.Cut != 4 {
+		t.Fatalf("delivered %v with stats %+v, want all 4 packets cut", l.delivered, l.stats)
 	}
 }
 
-func TestCorruptFlipsOneBitBehindTheHeader(t *testing.T) {
-	l := newWire(1, Link{Corrupt: 1}).link
+func TestHealedLinkBypassesQueue(t *testing.T) {
+	l := newTestLink(1, Link{Delay: time.Hour})
+	l.forwardPackets(1)
+	l.update(func(c *Link) { *c = Link{} })
+	l.forward(newPacket(1, 0), l.now)
+	if !slices.Equal(l.delivered, []int{1}) {
+		t.Fatalf("delivered %v, want [1]", l.delivered)
+	}
+}
+
+func TestCorruptFlipsOnePayloadBit(t *testing.T) {
+	l := newTestLink(1, Link{Corrupt: 1}).link
 	for range 100 {
-		was := packet(7, 40)
-		is := slices.Clone(was)
+		original := newPacket(7, 40)
+		corrupted := slices.Clone(original)
 		l.write = func([]byte) error { return nil }
-		l.pass(is, time.Unix(1000, 0))
+		l.forward(corrupted, time.Unix(1000, 0))
 		flipped := 0
-		for i := range was {
-			for x := was[i] ^ is[i]; x != 0; x &= x - 1 {
+		for i := range original {
+			for x := original[i] ^ corrupted[i]; x != 0; x &= x - 1 {
 				flipped++
 			}
 		}
-		if flipped != 1 || !bytes.Equal(was[:20], is[:20]) {
-			t.Fatalf("%d bits: %x", flipped, is)
+		if flipped != 1 || !bytes.Equal(original[:20], corrupted[:20]) {
+			t.Fatalf("flipped %d bits in %x, want 1 bit in the payload", flipped, corrupted)
 		}
 	}
 	if l.stats.Corrupted != 100 {
-		t.Fatalf("%+v", l.stats)
+		t.Fatalf("got stats %+v, want 100 corrupted packets", l.stats)
 	}
 }
 
-// The seed alone decides which packets the faults hit.
+// TestSameSeedSameFaults checks that the seed determines which packets are affected.
 func TestSameSeedSameFaults(t *testing.T) {
-	run := func(seed uint64) *wire {
-		w := newWire(seed, Link{Loss: 0.2, Duplicate: 0.2, Reorder: 0.2, Jitter: time.Second})
+	run := func(seed uint64) *testLink {
+		l := newTestLink(seed, Link{Loss: 0.2, Duplicate: 0.2, Reorder: 0.2, Jitter: time.Second})
 		for i := range 200 {
-			w.pass(packet(i, 0), w.now)
-			w.after(10 * time.Millisecond)
+			l.forward(newPacket(i, 0), l.now)
+			l.advance(10 * time.Millisecond)
 		}
-		w.after(2 * time.Second)
-		return w
+		l.advance(2 * time.Second)
+		return l
 	}
 	a, b, c := run(1), run(1), run(2)
-	if !slices.Equal(a.came, b.came) || a.stats != b.stats {
-		t.Errorf("one seed, two runs: %v and %v", a.came, b.came)
+	if !slices.Equal(a.delivered, b.delivered) || a.stats != b.stats {
+		t.Errorf("runs with the same seed differ: %v and %v", a.delivered, b.delivered)
 	}
-	if slices.Equal(a.came, c.came) {
-		t.Error("two seeds, one run")
+	if slices.Equal(a.delivered, c.delivered) {
+		t.Error("runs with different seeds are identical")
 	}
 }
 
-// Packets that no host would send are nobody's, and never a panic.
-func TestPacketsThatAreNone(t *testing.T) {
-	long, short := packet(1, 24), packet(1, 24)
-	long[0], short[0] = 4<<4|15, 4<<4|1
-	claims := packet(1, 24)
-	binary.BigEndian.PutUint16(claims[2:], 2000)
-	six := packet(1, 24)
-	six[0] = 6 << 4
-	for _, p := range [][]byte{nil, {0x45}, packet(1, 24)[:19], long, short, claims, six} {
+// TestMalformedPackets checks that malformed packets are ignored and do not cause a panic.
+func TestMalformedPackets(t *testing.T) {
+	longHeader, shortHeader := newPacket(1, 24), newPacket(1, 24)
+	longHeader[0], shortHeader[0] = 4<<4|15, 4<<4|1
+	badLength := newPacket(1, 24)
+	binary.BigEndian.PutUint16(badLength[2:], 2000)
+	ipv6 := newPacket(1, 24)
+	ipv6[0] = 6 << 4
+	for _, p := range [][]byte{nil, {0x45}, newPacket(1, 24)[:19], longHeader, shortHeader, badLength, ipv6} {
 		if isIPv4(p) {
-			t.Errorf("%x is taken for a packet", p)
+			t.Errorf("isIPv4(%x) = true, want false", p)
 		}
 	}
-	tcp := packet(1, 24)
+	tcp := newPacket(1, 24)
 	tcp[9] = protocolTCP
-	w := newWire(1, Link{})
-	w.pass(tcp, w.now)
-	if len(w.flows) != 0 {
-		t.Error("four bytes of TCP are taken for a connection")
+	l := newTestLink(1, Link{})
+	l.forward(tcp, l.now)
+	if len(l.flows) != 0 {
+		t.Error("a truncated TCP segment was tracked as a flow")
 	}
 }

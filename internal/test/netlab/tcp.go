@@ -6,8 +6,9 @@ import (
 	"net/netip"
 )
 
-// mostFlows bounds the connections that a link knows. Later ones cannot be reset.
-const mostFlows = 1 << 16
+// maxFlows limits the number of connections that a link tracks. Additional connections cannot be
+// reset.
+const maxFlows = 1 << 16
 
 const (
 	protocolTCP = 6
@@ -18,20 +19,20 @@ const (
 	flagACK = 0x10
 )
 
-// flow is one direction of a TCP connection, within its link.
+// flow identifies one direction of a TCP connection on a link by its ports.
 type flow struct{ from, to uint16 }
 
-func (f flow) back() flow { return flow{f.to, f.from} }
+func (f flow) reverse() flow { return flow{f.to, f.from} }
 
-// position is where the sender of a flow stands.
-type position struct {
-	next uint32 // behind everything that it has sent
-	ack  uint32 // what it expects of the other side, as far as it has said so
+// flowState holds the sequence numbers of a flow's sender.
+type flowState struct {
+	next uint32 // sequence number after the last byte sent
+	ack  uint32 // last acknowledgment number sent
 }
 
-// follow notes where a TCP connection stands; the caller holds mu.
-func (l *link) follow(packet []byte) {
-	segment := packet[headerBytes(packet):]
+// trackFlow updates the state of a TCP packet's flow. The caller must hold l.mu.
+func (l *link) trackFlow(packet []byte) {
+	segment := packet[ipHeaderLen(packet):]
 	if packet[9] != protocolTCP || len(segment) < 20 {
 		return
 	}
@@ -41,15 +42,15 @@ func (l *link) follow(packet []byte) {
 		delete(l.flows, f)
 		return
 	}
-	p, known := l.flows[f]
-	if !known && len(l.flows) >= mostFlows {
+	p, tracked := l.flows[f]
+	if !tracked && len(l.flows) >= maxFlows {
 		return
 	}
 	next := binary.BigEndian.Uint32(segment[4:]) + uint32(max(0, len(segment)-int(segment[12]>>4)*4))
 	if flags&flagSYN != 0 {
 		next++
 	}
-	if !known || flags&flagSYN != 0 || int32(next-p.next) > 0 {
+	if !tracked || flags&flagSYN != 0 || int32(next-p.next) > 0 {
 		p.next = next
 	}
 	if flags&flagACK != 0 {
@@ -58,45 +59,47 @@ func (l *link) follow(packet []byte) {
 	l.flows[f] = p
 }
 
-// takeFlows returns the connections that the link knows, and forgets them.
-func (l *link) takeFlows() map[flow]position {
+// takeFlows removes and returns the tracked flows.
+func (l *link) takeFlows() map[flow]flowState {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	known := maps.Clone(l.flows)
+	flows := maps.Clone(l.flows)
 	clear(l.flows)
-	return known
+	return flows
 }
 
-// reset ends all connections between two hosts, as each of them sees it, and returns how many there were. A receiver believes a reset
-// at the very byte that it expects next (RFC 5961, 3.2): what it last asked for, or what follows the last byte that it was sent.
-func reset(a, b netip.Addr, there, back *link) {
+// resetConnections sends RST segments to both ends of every connection between hosts a and b, and
+// counts the connections in the stats of aToB. A receiver accepts an RST only with the exact
+// sequence number that it expects (RFC 5961, section 3.2), so two candidates are sent: its last
+// acknowledgment, and the number after the last byte sent to it.
+func resetConnections(a, b netip.Addr, aToB, bToA *link) {
 	connections := int64(0)
-	forth, home := there.takeFlows(), back.takeFlows()
-	for f, p := range forth {
-		q, known := home[f.back()]
-		if !known {
+	flowsFromA, flowsFromB := aToB.takeFlows(), bToA.takeFlows()
+	for f, p := range flowsFromA {
+		q, ok := flowsFromB[f.reverse()]
+		if !ok {
 			continue
 		}
 		connections++
 		for _, seq := range []uint32{q.ack, p.next} {
-			there.send(resetSegment(a, b, f, seq))
+			aToB.send(resetSegment(a, b, f, seq))
 		}
 		for _, seq := range []uint32{p.ack, q.next} {
-			back.send(resetSegment(b, a, f.back(), seq))
+			bToA.send(resetSegment(b, a, f.reverse(), seq))
 		}
 	}
-	there.mu.Lock()
-	there.stats.Resets += connections
-	there.mu.Unlock()
+	aToB.mu.Lock()
+	aToB.stats.Resets += connections
+	aToB.mu.Unlock()
 }
 
-// resetSegment is a packet from one host to another that ends a connection.
+// resetSegment returns an IP packet that contains a TCP RST segment.
 func resetSegment(from, to netip.Addr, f flow, seq uint32) []byte {
 	const ip, tcp = 20, 20
 	packet := make([]byte, ip+tcp)
 	packet[0] = 4<<4 | ip/4
 	binary.BigEndian.PutUint16(packet[2:], ip+tcp)
-	packet[8], packet[9] = 64, protocolTCP // lifetime
+	packet[8], packet[9] = 64, protocolTCP // TTL and protocol
 	source, target := from.As4(), to.As4()
 	copy(packet[12:], source[:])
 	copy(packet[16:], target[:])
@@ -107,11 +110,12 @@ func resetSegment(from, to netip.Addr, f flow, seq uint32) []byte {
 	binary.BigEndian.PutUint16(segment[2:], f.to)
 	binary.BigEndian.PutUint32(segment[4:], seq)
 	segment[12], segment[13] = tcp/4<<4, flagRST
-	binary.BigEndian.PutUint16(segment[16:], checksum(packet[12:], protocolTCP+tcp)) // the addresses are part of its sum
+	// The TCP checksum covers a pseudo-header with the addresses, protocol and length.
+	binary.BigEndian.PutUint16(segment[16:], checksum(packet[12:], protocolTCP+tcp))
 	return packet
 }
 
-// checksum is that of the Internet protocols (RFC 1071) over an even number of bytes.
+// checksum returns the Internet checksum (RFC 1071) of b, whose length must be even.
 func checksum(b []byte, sum uint32) uint16 {
 	for i := 0; i < len(b); i += 2 {
 		sum += uint32(binary.BigEndian.Uint16(b[i:]))
