@@ -19,7 +19,7 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-// Config says which node to run.
+// Config describes a node's identity and network.
 type Config struct {
 	nodestore.Wanted
 	TokenFloor uint64
@@ -28,94 +28,104 @@ type Config struct {
 	Dial       func(ctx context.Context, address string) (net.Conn, error)
 }
 
-func (c *Config) advertise(listens net.Addr) string {
+func (c *Config) advertiseAddr(listenAddr net.Addr) string {
 	for _, m := range c.Members {
 		if m.Name == c.Name {
 			return m.Raft
 		}
 	}
-	return listens.String()
+	return listenAddr.String()
 }
 
-// Node is a node without its service: a home, its state, and raft.
+// Node is a node that consists only of storage, the replicated state and Raft.
 type Node struct {
 	config  Config
-	home    nodestore.Store
+	storage nodestore.Store
 	Store   checkpoint.Store
 	State   *replica.Replica
 	Founded *bootstrap.Result
 	Raft    *raft.Node
 	stop    context.CancelFunc
-	ran     chan error
+	runErr  chan error
 }
 
-// Open opens the home.
-func (b *Node) Open(c Config, h nodestore.Store) (err error) {
-	b.config, b.home = c, h
-	id, err := nodestore.Identify(h, b.config.Wanted)
+// Open loads or creates the node's identity and opens its state in storage.
+func (n *Node) Open(c Config, storage nodestore.Store) (err error) {
+	n.config, n.storage = c, storage
+	id, err := nodestore.Identify(storage, n.config.Wanted)
 	if err != nil {
 		return err
 	}
-	if b.Store, err = h.OpenCheckpoint(id, slog.New(slog.DiscardHandler)); err != nil {
+	if n.Store, err = storage.OpenCheckpoint(id, slog.New(slog.DiscardHandler)); err != nil {
 		return err
 	}
-	b.State, err = replica.Open(replica.Options{Store: b.Store, FlushEvery: 10 * time.Millisecond})
-	b.Founded = &bootstrap.Result{Identity: id}
+	n.State, err = replica.Open(replica.Options{Store: n.Store, FlushEvery: 10 * time.Millisecond})
+	n.Founded = &bootstrap.Result{Identity: id}
 	return err
 }
 
-// Start brings the node into its cluster.
-func (b *Node) Start(ctx context.Context) (err error) {
-	id := b.Founded.Identity
-	b.Founded, err = bootstrap.Run(ctx, bootstrap.Options{
-		Participant: bootstrap.NewParticipant(b.home, &id, nil, nil), State: b.State, Logger: slog.New(slog.DiscardHandler), Transport: tcp.Options{Dial: b.config.Dial},
-		Listen: b.config.Listen, ListenRaft: b.config.ListenRaft, Advertise: b.config.advertise, Client: b.config.Name + ":7400",
-		Finder: bootstrap.NewFinder(b.config.Wanted, nil), TokenFloor: b.config.TokenFloor, Waits: func(error) {},
+// Start creates or joins the cluster, and then starts Raft.
+func (n *Node) Start(ctx context.Context) (err error) {
+	id := n.Founded.Identity
+	n.Founded, err = bootstrap.Run(ctx, bootstrap.Options{
+		Participant: bootstrap.NewParticipant(n.storage, &id, nil,
+			nil),
+		State:      n.State,
+		Logger:     slog.New(slog.DiscardHandler),
+		Transport:  tcp.Options{Dial: n.config.Dial},
+		Listen:     n.config.Listen,
+		ListenRaft: n.config.ListenRaft,
+		Advertise:  n.config.advertiseAddr,
+		Client:     n.config.Name + ":7400",
+		Finder:     bootstrap.NewFinder(n.config.Wanted, nil),
+		TokenFloor: n.config.TokenFloor,
+		Waits:      func(error) {},
 	})
 	if err != nil {
 		return err
 	}
-	b.Raft, err = raft.Start(raft.NodeOptions{
-		Core:    raft.Options{ID: b.Founded.Identity.Peer(), Seed: b.Founded.Identity.Incarnation},
-		Storage: b.Founded.Log, Transport: b.Founded.Transport, Machine: b.State,
+	n.Raft, err = raft.Start(raft.NodeOptions{
+		Core:    raft.Options{ID: n.Founded.Identity.Peer(), Seed: n.Founded.Identity.Incarnation},
+		Storage: n.Founded.Log, Transport: n.Founded.Transport, Machine: n.State,
 	})
 	if err != nil {
-		return errors.Join(err, b.Founded.Close())
+		return errors.Join(err, n.Founded.Close())
 	}
-	var running context.Context
-	running, b.stop = context.WithCancel(context.WithoutCancel(ctx))
-	b.ran = make(chan error, 1)
-	go func() { b.ran <- b.State.Run(running) }()
+	var runCtx context.Context
+	runCtx, n.stop = context.WithCancel(context.WithoutCancel(ctx))
+	n.runErr = make(chan error, 1)
+	go func() { n.runErr <- n.State.Run(runCtx) }()
 	return nil
 }
 
-// Close ends what there is of it.
-func (b *Node) Close(t testing.TB) {
+// Close stops the node and closes its storage. It also works if Start failed or was not called.
+func (n *Node) Close(t testing.TB) {
 	t.Helper()
-	if b.Raft != nil {
-		if err := b.Raft.Close(); err != nil {
-			t.Errorf("close %s: %v", b.config.Name, err)
+	if n.Raft != nil {
+		if err := n.Raft.Close(); err != nil {
+			t.Errorf("%s: close Raft: %v", n.config.Name, err)
 		}
-		b.stop()
-		if err := <-b.ran; err != nil {
-			t.Errorf("state of %s: %v", b.config.Name, err)
-		}
-	}
-	if b.Store != nil {
-		if err := b.Store.Close(); err != nil {
-			t.Errorf("close the store of %s: %v", b.config.Name, err)
+		n.stop()
+		if err := <-n.runErr; err != nil {
+			t.Errorf("%s: run replica: %v", n.config.Name, err)
 		}
 	}
-	if err := b.home.Close(); err != nil {
-		t.Errorf("leave the home of %s: %v", b.config.Name, err)
+	if n.Store != nil {
+		if err := n.Store.Close(); err != nil {
+			t.Errorf("%s: close checkpoint store: %v", n.config.Name, err)
+		}
+	}
+	if err := n.storage.Close(); err != nil {
+		t.Errorf("%s: close node store: %v", n.config.Name, err)
 	}
 }
 
-// Do proposes a command where there is a leader, until it is answered. The commands of the tests may be repeated.
+// Propose proposes cmd on each node in turn until a leader applies it, and returns the reply. The
+// command may be applied more than once.
 func Do(t testing.TB, nodes []*Node, cmd locktable.Command) locktable.Reply {
 	t.Helper()
-	pause := time.NewTicker(20 * time.Millisecond)
-	defer pause.Stop()
+	ticker := time.NewTicker(20 * time.Millisecond)
+	defer ticker.Stop()
 	for {
 		for _, n := range nodes {
 			if n.Raft == nil {
@@ -127,21 +137,21 @@ func Do(t testing.TB, nodes []*Node, cmd locktable.Command) locktable.Reply {
 			}
 		}
 		select {
-		case <-pause.C:
+		case <-ticker.C:
 		case <-t.Context().Done():
 			t.Fatal(context.Cause(t.Context()))
 		}
 	}
 }
 
-// Trio is three nodes in a bubble, with disks that outlive them.
+// Trio is a three-node cluster for a synctest bubble. Its in-memory disks survive node restarts.
 type Trio struct {
 	Net   *fakenet.Network
 	Homes [3]*nodestore.Memory
 	List  []nodestore.Member
 }
 
-// NewTrio returns three nodes that have not been started.
+// NewTrio returns a Trio whose nodes are not started.
 func NewTrio() *Trio {
 	c := &Trio{Net: fakenet.New()}
 	for i := range c.Homes {
@@ -152,7 +162,7 @@ func NewTrio() *Trio {
 	return c
 }
 
-// Config returns that of a node.
+// Config returns the configuration of node i.
 func (c *Trio) Config(i int) Config {
 	host := c.Net.Host(c.List[i].Name)
 	return Config{
@@ -162,27 +172,28 @@ func (c *Trio) Config(i int) Config {
 	}
 }
 
-// Node starts a node and returns at once; what becomes of it comes later.
-func (c *Trio) Node(ctx context.Context, t *testing.T, i int, change ...func(*Config)) (*Node, <-chan error) {
+// StartNode opens node i and starts it in the background. The channel receives the result of
+// Node.Start.
+func (c *Trio) Node(ctx context.Context, t *testing.T, i int, options ...func(*Config)) (*Node, <-chan error) {
 	t.Helper()
 	config := c.Config(i)
-	for _, f := range change {
+	for _, f := range options {
 		f(&config)
 	}
 	h, err := c.Homes[i].Open()
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &Node{}
-	if err := b.Open(config, h); err != nil {
+	n := &Node{}
+	if err := n.Open(config, h); err != nil {
 		t.Fatal(err)
 	}
 	done := make(chan error, 1)
-	go func() { done <- b.Start(ctx) }()
-	return b, done
+	go func() { done <- n.Start(ctx) }()
+	return n, done
 }
 
-// MustStart waits until nodes have started.
+// MustStart waits for the results of Trio.StartNode, and fails the test on an error.
 func MustStart(t *testing.T, done ...<-chan error) {
 	t.Helper()
 	for _, d := range done {
@@ -192,7 +203,7 @@ func MustStart(t *testing.T, done ...<-chan error) {
 	}
 }
 
-// CloseAll closes nodes.
+// CloseAll closes the given nodes.
 func CloseAll(t *testing.T, nodes ...*Node) {
 	t.Helper()
 	for _, n := range nodes {
@@ -200,7 +211,7 @@ func CloseAll(t *testing.T, nodes ...*Node) {
 	}
 }
 
-// Found starts a whole cluster.
+// StartAll starts all three nodes and waits until they have formed a cluster.
 func (c *Trio) Found(t *testing.T) []*Node {
 	t.Helper()
 	nodes := make([]*Node, 3)
@@ -212,15 +223,16 @@ func (c *Trio) Found(t *testing.T) []*Node {
 	return nodes
 }
 
-// OnDisk is a cluster of one node on a real disk, with all it needs of the system on loopback.
+// OnDisk opens a single node that stores its data in dir and uses the loopback network. It does not
+// start the node.
 func OnDisk(t *testing.T, dir string) *Node {
 	t.Helper()
 	d, err := nodestore.OpenDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &Node{}
-	if err := b.Open(Config{
+	n := &Node{}
+	if err := n.Open(Config{
 		Wanted: nodestore.Wanted{Name: "n1", ClusterName: "lockd"}, ListenRaft: "127.0.0.1:0",
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
@@ -231,14 +243,14 @@ func OnDisk(t *testing.T, dir string) *Node {
 	}, d); err != nil {
 		t.Fatal(err)
 	}
-	return b
+	return n
 }
 
-// MustStart is Start for a node that must be able to.
-func (b *Node) MustStart(t *testing.T) *Node {
+// MustStart is like Start, but fails the test on an error. It returns the node.
+func (n *Node) MustStart(t *testing.T) *Node {
 	t.Helper()
-	if err := b.Start(t.Context()); err != nil {
+	if err := n.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	return b
+	return n
 }

@@ -1,2 +1,3 @@
-// Package barenode runs nodes without their service, for tests of how clusters begin: what a node keeps, its state, and raft.
+// Package barenode runs nodes that have storage, replicated state and Raft, but no client service.
+// It is for tests of cluster bootstrap and recovery.
 package barenode

@@ -8,21 +8,25 @@ import (
 	"time"
 )
 
-// Clock says how the clocks of a process go.
+// Clock describes how the clocks of a process deviate from the system's.
 type Clock struct {
-	Wall  time.Duration // the wall clock is this much ahead of the machine's
-	Jump  time.Duration // the monotonic clock goes ahead by this, now and for good
-	Drift int64         // parts per million by which both clocks go faster than the machine's, from now on; below 0: slower
+	// Wall is the offset of the wall clock.
+	Wall time.Duration
+	// Jump advances the monotonic clock. Jumps accumulate and cannot be undone.
+	Jump time.Duration
+	// Drift is the rate error of both clocks, in parts per million. A negative value slows them
+	// down.
+	Drift int64
 }
 
-// Serve calls set, mostly Set, with what each line of r says, a Clock in JSON, and then answers on w with an empty line. It blocks until r
-// ends.
+// Serve reads one JSON-encoded Clock per line from r, passes it to set, and acknowledges it with an
+// empty line on w. set is usually [Set]. Serve returns when r reaches EOF.
 func Serve(r io.Reader, w io.Writer, set func(Clock)) error {
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {
 		var c Clock
 		if err := json.Unmarshal(lines.Bytes(), &c); err != nil {
-			return fmt.Errorf("line of a clock: %w", err)
+			return fmt.Errorf("decode clock: %w", err)
 		}
 		set(c)
 		if _, err := io.WriteString(w, "\n"); err != nil {

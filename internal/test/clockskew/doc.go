@@ -1,19 +1,22 @@
-// Package clockskew lets a test move the clocks of its own process, and of no other: jumps of the wall clock and of the monotonic
-// one, and drift of both. Everything in the process sees them, timers included, as the clock of package runtime itself is changed.
+// Package clockskew lets a test skew the clocks of its own process. It supports jumps and drift of
+// both the wall clock and the monotonic clock. Because it patches package runtime, the skew affects
+// everything in the process, including timers.
 //
 // # Usage
 //
-// The package's command writes three files of the Go distribution with a few changed lines, and an overlay file that has the
-// compiler take them; the tag clockskew makes Set work:
+// The command in cmd writes patched copies of three runtime files, and an overlay file that makes
+// the compiler use them. The clockskew build tag enables Set:
 //
 //	overlay=$(go run ./internal/test/clockskew/cmd DIR)
 //	go test -overlay=$overlay -tags=clockskew ./internal/test/nemesis
 //
-// Without the tag Enabled is false and Set does nothing. The lines are looked for as they stand in the distribution in use: when they
-// are not there, as after a new Go version, nothing is written and the error says which one is missing.
+// Without the tag, Enabled is false and Set does nothing. The patches match exact text in the
+// installed Go distribution. If a new Go version changes that text, no overlay is produced and the
+// error names the missing text.
 //
-// # What stays as it is
+// # Limitations
 //
-// The system calls: CLOCK_MONOTONIC and CLOCK_BOOTTIME read through golang.org/x/sys/unix are those of the machine, and so is the
-// length of a wait inside the kernel. A timer fires once the changed clock has passed its time and the scheduler looks.
+// System calls are not affected. CLOCK_MONOTONIC and CLOCK_BOOTTIME, when read via
+// golang.org/x/sys/unix, return the system's time, and waits in the kernel keep their length. A
+// timer fires when the scheduler next checks it after the skewed clock has passed its deadline.
 package clockskew

@@ -8,11 +8,11 @@ import (
 	"strings"
 )
 
-// change replaces a text that stands exactly once in a file of package runtime.
-type change struct{ file, old, new string }
+// patch replaces text that must occur exactly once in a file of package runtime.
+type patch struct{ file, old, new string }
 
-// changes put lockdMono and lockdNow between the machine's clocks and everybody who asks for the time.
-var changes = []change{
+// patches route all clock reads through lockdMono and lockdNow.
+var patches = []patch{
 	{
 		"time_nofake.go",
 		"func nanotime() int64 {\n\treturn nanotime1()\n}\n",
@@ -21,15 +21,22 @@ var changes = []change{
 	{
 		"timeasm.go",
 		"//go:linkname time_now time.now\nfunc time_now() (sec int64, nsec int32, mono int64)\n",
-		"//go:linkname time_now time.now\n//go:nosplit\nfunc time_now() (sec int64, nsec int32, mono int64) { return lockdNow() }\n\n" +
+		"//go:linkname time_now time.now\n//go:nosplit\n" +
+			"func time_now() (sec int64, nsec int32, mono int64) { return lockdNow() }\n\n" +
 			"func lockdMachineNow() (sec int64, nsec int32, mono int64)\n",
 	},
-	{"time_linux_amd64.s", "TEXT time·now<ABIInternal>(SB),NOSPLIT,$16-24\n", "TEXT ·lockdMachineNow<ABIInternal>(SB),NOSPLIT,$16-24\n"},
+	{
+		"time_linux_amd64.s",
+		"TEXT time·now<ABIInternal>(SB),NOSPLIT,$16-24\n",
+		"TEXT ·lockdMachineNow<ABIInternal>(SB),NOSPLIT,$16-24\n",
+	},
 }
 
-// addition is a new file of package runtime. Its struct is that of Set. Whoever reads the clock may stand in a signal handler or on a
-// stack that can't grow: nothing here may be split, allocate or wait. A product overflows after 100 days at a drift of 1,000,000.
-const addition = `//go:build !faketime
+// clockSource is a file that the overlay adds to package runtime. Its lockdState must match the
+// state type in set.go. The clock may be read in a signal handler or on a stack that cannot grow,
+// so this code must not split the stack, allocate or block. The drift computation overflows after
+// 100 days at 1,000,000 ppm.
+const clockSource = `//go:build !faketime
 
 package runtime
 
@@ -41,13 +48,13 @@ import (
 //go:linkname lockdClock
 var lockdClock unsafe.Pointer
 
-type lockdState struct{ base, offset, drifted, before, drift, wall int64 }
+type lockdState struct{ base, offset, drifted, prevDrift, drift, wall int64 }
 
 //go:nosplit
-func (s *lockdState) gained(mono int64) int64 {
+func (s *lockdState) totalDrift(mono int64) int64 {
 	drift := s.drift
 	if mono < s.base {
-		drift = s.before
+		drift = s.prevDrift
 	}
 	return s.drifted + (mono-s.base)/1000*drift/1000
 }
@@ -58,12 +65,12 @@ func lockdMono() int64 {
 		s := (*lockdState)(atomic.Loadp(unsafe.Pointer(&lockdClock)))
 		mono := nanotime1()
 		if s != (*lockdState)(atomic.Loadp(unsafe.Pointer(&lockdClock))) {
-			continue // the thread may have stood still between the two: that time belongs to the state before
+			continue // the state changed between the two reads, so mono may not belong to s
 		}
 		if s == nil {
 			return mono
 		}
-		return mono + s.offset + s.gained(mono)
+		return mono + s.offset + s.totalDrift(mono)
 	}
 }
 
@@ -80,20 +87,21 @@ func lockdNow() (sec int64, nsec int32, mono int64) {
 	if s == nil {
 		return sec, nsec, mono
 	}
-	gained := s.gained(mono)
-	ahead := s.wall + gained + int64(nsec)
-	sec += ahead / 1e9
-	ahead %= 1e9
-	if ahead < 0 {
-		ahead += 1e9
+	totalDrift := s.totalDrift(mono)
+	wallOffset := s.wall + totalDrift + int64(nsec)
+	sec += wallOffset / 1e9
+	wallOffset %= 1e9
+	if wallOffset < 0 {
+		wallOffset += 1e9
 		sec--
 	}
-	return sec, int32(ahead), mono + s.offset + gained
+	return sec, int32(wallOffset), mono + s.offset + totalDrift
 }
 `
 
-// Overlay writes into dir what "go build -overlay" needs to let the clocks of a program built with the distribution at goroot be
-// changed, and returns the overlay file. The error names a text that is not, or not only once, where it has to be.
+// Overlay writes patched runtime files for the Go distribution at goroot into dir, and returns the
+// path of the overlay file for "go build -overlay". It fails if the text of a patch does not occur
+// exactly once.
 func Overlay(goroot, dir string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -102,32 +110,32 @@ func Overlay(goroot, dir string) (string, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
-	runtime := filepath.Join(goroot, "src", "runtime")
+	runtimeDir := filepath.Join(goroot, "src", "runtime")
 	replace := map[string]string{}
 	write := func(name, text string) error {
-		to := filepath.Join(dir, name)
-		replace[filepath.Join(runtime, name)] = to
-		return os.WriteFile(to, []byte(text), 0o644)
+		path := filepath.Join(dir, name)
+		replace[filepath.Join(runtimeDir, name)] = path
+		return os.WriteFile(path, []byte(text), 0o644)
 	}
-	for _, c := range changes {
-		text, err := os.ReadFile(filepath.Join(runtime, c.file))
+	for _, c := range patches {
+		text, err := os.ReadFile(filepath.Join(runtimeDir, c.file))
 		if err != nil {
 			return "", err
 		}
 		if n := strings.Count(string(text), c.old); n != 1 {
-			return "", fmt.Errorf("%s: stands %d times instead of once: %q", filepath.Join(runtime, c.file), n, c.old)
+			return "", fmt.Errorf("%s: found %d occurrences of %q, want 1", filepath.Join(runtimeDir, c.file), n, c.old)
 		}
 		if err := write(c.file, strings.Replace(string(text), c.old, c.new, 1)); err != nil {
 			return "", err
 		}
 	}
-	if err := write("lockd_clock.go", addition); err != nil {
+	if err := write("lockd_clock.go", clockSource); err != nil {
 		return "", err
 	}
-	list, err := json.MarshalIndent(map[string]any{"Replace": replace}, "", "\t")
+	data, err := json.MarshalIndent(map[string]any{"Replace": replace}, "", "\t")
 	if err != nil {
 		return "", err
 	}
 	overlay := filepath.Join(dir, "overlay.json")
-	return overlay, os.WriteFile(overlay, list, 0o644)
+	return overlay, os.WriteFile(overlay, data, 0o644)
 }

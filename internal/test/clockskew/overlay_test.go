@@ -20,35 +20,37 @@ func goroot(t *testing.T) string {
 	return strings.TrimSpace(string(out))
 }
 
-// TestSkewed runs the tests of this package that move the clock, in a binary with the changed runtime.
+// TestSkewed runs the tests in skewed_test.go in a binary that has the patched runtime.
 func TestSkewed(t *testing.T) {
 	if clockskew.Enabled {
-		t.Skip("this is that binary")
+		t.Skip("already running with the patched runtime")
 	}
 	if testing.Short() {
-		t.Skip("-short: it builds package runtime")
+		t.Skip("skipping in short mode: rebuilds package runtime")
 	}
 	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
-		t.Skipf("the clock of %s/%s is read by other files of the distribution", runtime.GOOS, runtime.GOARCH)
+		t.Skipf("the overlay does not support %s/%s", runtime.GOOS, runtime.GOARCH)
 	}
 	overlay, err := clockskew.Overlay(goroot(t), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, err := exec.CommandContext(t.Context(), "go", "test", "-count=1", "-v", "-timeout=24h", "-overlay="+overlay, "-tags=clockskew", ".").CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), "go", "test", "-count=1", "-v", "-timeout=24h",
+		"-overlay="+overlay, "-tags=clockskew", ".").CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "--- PASS: TestDrift") {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
 
-// TestOverlayOfAnotherDistribution looks for every text that is to be changed in a file without it, and with it twice.
-func TestOverlayOfAnotherDistribution(t *testing.T) {
+// TestOverlayRejectsChangedRuntime checks that Overlay fails if the text of a patch is missing or
+// occurs twice.
+func TestOverlayRejectsChangedRuntime(t *testing.T) {
 	names := []string{"time_nofake.go", "timeasm.go", "time_linux_amd64.s"}
 	root := goroot(t)
-	for _, damaged := range names {
+	for _, modified := range names {
 		for _, copies := range []int{0, 2} {
-			other := t.TempDir()
-			if err := os.MkdirAll(filepath.Join(other, "src", "runtime"), 0o755); err != nil {
+			fakeRoot := t.TempDir()
+			if err := os.MkdirAll(filepath.Join(fakeRoot, "src", "runtime"), 0o755); err != nil {
 				t.Fatal(err)
 			}
 			for _, name := range names {
@@ -56,19 +58,21 @@ func TestOverlayOfAnotherDistribution(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if name == damaged {
+				if name == modified {
 					text = []byte(strings.Repeat(string(text), copies))
 				}
-				if err := os.WriteFile(filepath.Join(other, "src", "runtime", name), text, 0o644); err != nil {
+				if err := os.WriteFile(filepath.Join(fakeRoot, "src", "runtime", name), text, 0o644); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if _, err := clockskew.Overlay(other, t.TempDir()); err == nil || !strings.Contains(err.Error(), damaged) {
-				t.Errorf("%s, %d times its text: %v", damaged, copies, err)
+			if _, err := clockskew.Overlay(fakeRoot, t.TempDir()); err == nil ||
+				!strings.Contains(err.Error(), modified) {
+				t.Errorf("%s with %d copies of its content: got error %v, want one that names the file",
+					modified, copies, err)
 			}
 		}
 	}
 	if _, err := clockskew.Overlay(t.TempDir(), t.TempDir()); err == nil {
-		t.Error("an overlay was made of nothing")
+		t.Error("Overlay succeeded with an empty GOROOT")
 	}
 }

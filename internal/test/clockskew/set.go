@@ -10,43 +10,45 @@ import (
 	"unsafe"
 )
 
-// Enabled reports whether Set does anything.
+// Enabled reports whether the binary was built with the clockskew tag.
 const Enabled = true
 
-// state is the runtime's struct of the same fields, see overlay.go.
+// state must match lockdState in overlay.go.
 type state struct {
-	base    int64 // drift counts from here on, before until here
-	offset  int64 // of the monotonic clock
-	drifted int64 // of both clocks, at base
-	before  int64
-	drift   int64
-	wall    int64 // offset of the wall clock
+	base      int64 // system time at which drift replaces prevDrift
+	offset    int64 // offset of the monotonic clock
+	drifted   int64 // drift accumulated by both clocks at base
+	prevDrift int64
+	drift     int64
+	wall      int64 // offset of the wall clock
 }
 
-// ahead is how long after Set a drift begins: a thread that reads the old state meanwhile then sees the same time, so no clock steps back.
-const ahead = int64(10 * time.Millisecond)
+// driftDelay is how long after Set a new drift takes effect. Until then the old and new states
+// yield the same time, so the clock cannot step back for a thread that still uses the old state.
+const driftDelay = int64(10 * time.Millisecond)
 
-func (s *state) gained(at int64) int64 { return s.drifted + (at-s.base)/1000*s.drift/1000 }
+func (s *state) totalDrift(mono int64) int64 { return s.drifted + (mono-s.base)/1000*s.drift/1000 }
 
 //go:linkname runtimeClock runtime.lockdClock
 var runtimeClock unsafe.Pointer
 
-//go:linkname machineTime runtime.nanotime1
-func machineTime() int64
+//go:linkname systemTime runtime.nanotime1
+func systemTime() int64
 
-var setting sync.Mutex // one Set at a time
+var setMu sync.Mutex // serializes calls to Set
 
-// Set changes the clocks of this process. It waits until the drift of the Set before it has begun, and is safe for concurrent use.
+// Set skews the clocks of this process. It blocks until the drift of the previous call has taken
+// effect. It is safe for concurrent use.
 func Set(c Clock) {
-	setting.Lock()
-	defer setting.Unlock()
+	setMu.Lock()
+	defer setMu.Unlock()
 	old := (*state)(atomic.LoadPointer(&runtimeClock))
-	for old != nil && machineTime() < old.base {
+	for old != nil && systemTime() < old.base {
 		runtime.Gosched()
 	}
-	next := &state{base: machineTime() + ahead, drift: c.Drift, wall: int64(c.Wall), offset: int64(c.Jump)}
+	next := &state{base: systemTime() + driftDelay, drift: c.Drift, wall: int64(c.Wall), offset: int64(c.Jump)}
 	if old != nil {
-		next.drifted, next.before = old.gained(next.base), old.drift
+		next.drifted, next.prevDrift = old.totalDrift(next.base), old.drift
 		next.offset += old.offset
 	}
 	atomic.StorePointer(&runtimeClock, unsafe.Pointer(next))

@@ -2,8 +2,8 @@
 
 package clockskew
 
-// Enabled reports whether Set does anything.
+// Enabled reports whether the binary was built with the clockskew tag.
 const Enabled = false
 
-// Set changes nothing in a binary that was built without the tag clockskew.
+// Set does nothing without the clockskew build tag.
 func Set(Clock) {}

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// Blocks returns the content of each fenced code block of a language in a document, in order. It
-// fails the test if there is none.
+// Blocks returns the contents of a document's fenced code blocks in the given language, in order.
+// It fails the test if there are none.
 func Blocks(t testing.TB, file, language string) []string {
 	t.Helper()
 	text, err := os.ReadFile(file)

@@ -1,7 +1,8 @@
-// Package docgen keeps the manual equal to what the code says.
+// Package docgen keeps the documentation consistent with the code.
 //
-// A part stands in a document between the lines "<!-- generated: NAME -->" and "<!-- end -->". The test that calls Check compares it with
-// the text made from the code; with REWRITE=1 in the environment it writes that text into the document instead.
+// A generated section of a document lies between the lines "<!-- generated: NAME -->" and "<!-- end
+// -->". [Check] compares it with text generated from the code, or updates it if REWRITE=1 is set in
+// the environment.
 //
-// Rights reads what people have written, so that tests can try whether it is so.
+// [Blocks] and [Permissions] parse the other parts of a document, so that tests can verify them.
 package docgen

@@ -7,20 +7,24 @@ import (
 	"testing"
 )
 
-// Need is what the access rules must allow.
+// Requirement is the permission that an operation needs.
 type Need struct {
-	Right string // a verb of the rules, or none
-	About string // which locks, as "for all locks"; empty: those that are named
+	Right string // a verb of the access rules, or "none"
+	// Scope describes the locks that the permission must cover, such as "for all locks". It is
+	// empty for the locks that the request names.
+	About string
 }
 
-// Rights reads the column of a table that lists what needs the right in the first column of its row. A cell is "A, B; for all locks: C".
+// Permissions parses one column of the permissions table in file, and returns the requirement of
+// each operation that the column lists. The first column of a row names the permission. A cell has
+// the form "A, B; for all locks: C".
 func Rights(t testing.TB, file, column string) map[string]Need {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	needs, at := make(map[string]Need), -1
+	required, columnIndex := make(map[string]Need), -1
 	for line := range strings.Lines(string(text)) {
 		cells := strings.Split(strings.Trim(strings.TrimSpace(line), "|"), "|")
 		for i := range cells {
@@ -28,25 +32,25 @@ func Rights(t testing.TB, file, column string) map[string]Need {
 		}
 		switch {
 		case !strings.HasPrefix(line, "|"):
-			at = -1
+			columnIndex = -1
 		case cells[0] == "right":
-			at = slices.Index(cells, column)
-		case at > 0 && !strings.HasPrefix(cells[0], "---"):
-			for part := range strings.SplitSeq(cells[at], "; ") {
-				about, list, found := strings.Cut(part, ": ")
+			columnIndex = slices.Index(cells, column)
+		case columnIndex > 0 && !strings.HasPrefix(cells[0], "---"):
+			for part := range strings.SplitSeq(cells[columnIndex], "; ") {
+				scope, list, found := strings.Cut(part, ": ")
 				if !found {
-					about, list = "", part
+					scope, list = "", part
 				}
-				for one := range strings.SplitSeq(list, ", ") {
-					if one != "" {
-						needs[one] = Need{cells[0], about}
+				for op := range strings.SplitSeq(list, ", ") {
+					if op != "" {
+						required[op] = Need{cells[0], scope}
 					}
 				}
 			}
 		}
 	}
-	if len(needs) == 0 {
-		t.Fatalf("%s has no table of rights with the column %q", file, column)
+	if len(required) == 0 {
+		t.Fatalf("%s has no permissions table with column %q", file, column)
 	}
-	return needs
+	return required
 }

@@ -6,34 +6,35 @@ import (
 	"testing"
 )
 
-// Rewrite reports whether generated texts are to be written instead of compared.
+// Rewrite reports whether generated sections should be updated instead of compared.
 func Rewrite() bool { return os.Getenv("REWRITE") != "" }
 
-// Check requires that the generated part of a document says what the code says, or writes it with REWRITE=1. The texts are compared as the
-// functions return them, so that a part may hold what differs from run to run.
-func Check(t testing.TB, file, part, want string, steady ...func(string) string) {
+// Check fails the test if a generated section of file differs from want. With REWRITE=1 it updates
+// the section instead. The normalize functions are applied to both texts before the comparison, to
+// remove details that vary between runs.
+func Check(t testing.TB, file, section, want string, normalize ...func(string) string) {
 	t.Helper()
 	data, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	begin, end := "<!-- generated: "+part+" -->\n\n", "\n<!-- end -->"
-	before, rest, found := strings.Cut(string(data), begin)
-	have, after, closed := strings.Cut(rest, end)
+	startMarker, endMarker := "<!-- generated: "+section+" -->\n\n", "\n<!-- end -->"
+	before, rest, found := strings.Cut(string(data), startMarker)
+	current, after, closed := strings.Cut(rest, endMarker)
 	if !found || !closed {
-		t.Fatalf("%s has no place for %s", file, part)
+		t.Fatalf("%s has no generated section %q", file, section)
 	}
 	if Rewrite() {
-		if err := os.WriteFile(file, []byte(before+begin+want+end+after), 0o644); err != nil {
+		if err := os.WriteFile(file, []byte(before+startMarker+want+endMarker+after), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		return
 	}
-	says, should := have, want
-	for _, f := range steady {
-		says, should = f(says), f(should)
+	normalizedGot, normalizedWant := current, want
+	for _, f := range normalize {
+		normalizedGot, normalizedWant = f(normalizedGot), f(normalizedWant)
 	}
-	if says != should {
-		t.Errorf("%s does not say what the code says; run the test with REWRITE=1. It would write\n%s", file, want)
+	if normalizedGot != normalizedWant {
+		t.Errorf("%s is out of date; run the test with REWRITE=1. Expected content:\n%s", file, want)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/lockd/lockd/internal/test/docgen"
 )
 
-// recorder takes the failures of Check instead of the test.
+// recorder counts the failures that Check reports, without failing the test.
 type recorder struct {
 	testing.TB
 	failures int
@@ -24,18 +24,18 @@ func TestCheck(t *testing.T) {
 	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	failures := func(want string, steady ...func(string) string) int {
+	countFailures := func(want string, normalize ...func(string) string) int {
 		r := &recorder{TB: t}
-		docgen.Check(r, file, "limits", want, steady...)
+		docgen.Check(r, file, "limits", want, normalize...)
 		return r.failures
 	}
-	number := func(s string) string { return strings.TrimRight(s, "0123456789\n") }
-	if failures("old 1\n") != 0 || failures("new\n") != 1 || failures("old 2\n", number) != 0 {
-		t.Error("an equal text differs, or another one does not")
+	trimNumber := func(s string) string { return strings.TrimRight(s, "0123456789\n") }
+	if countFailures("old 1\n") != 0 || countFailures("new\n") != 1 || countFailures("old 2\n", trimNumber) != 0 {
+		t.Error("Check must fail exactly when the normalized texts differ")
 	}
 	t.Setenv("REWRITE", "1")
 	docgen.Check(t, file, "limits", "new\n")
 	if got, err := os.ReadFile(file); err != nil || string(got) != strings.Replace(text, "old 1", "new", 1) {
-		t.Errorf("written was %q, %v", got, err)
+		t.Errorf("after rewrite, file = %q, %v; want the new section", got, err)
 	}
 }

@@ -1,8 +1,11 @@
-// Package faultfs gives tests a directory that fails call by call: the third flush of the log says EIO, a write ends at byte 100, a read
-// brings a flipped bit, every flush takes 200 ms, no file can be made.
+// Package faultfs provides a directory that injects faults into individual system calls. For
+// example, a test can fail the third fsync of the log with EIO, tear a write at byte 100, flip a
+// bit on read, delay every fsync by 200 ms, or fail file creation.
 //
-// It is a FUSE file system of this process, mounted over nothing and backed by an ordinary directory. It needs root and /dev/fuse, and
-// runs with LOCKD_ROOT=1 as package testdisk does. What real file systems do on their own (power cuts, no space, a hung device) is there.
+// The directory is a FUSE file system that the test process serves from an ordinary backing
+// directory. It requires root, /dev/fuse and LOCKD_ROOT=1. For faults of real file systems, such as
+// power loss, a full disk or a hung device, see package testdisk.
 //
-// Only other processes may map its files: a page that this one waits for can stop it as a whole, the file system included.
+// The test process must not mmap these files. A page fault can block the whole process, including
+// the file system that would serve it.
 package faultfs

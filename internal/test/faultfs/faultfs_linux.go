@@ -14,118 +14,123 @@ import (
 	"github.com/lockd/lockd/internal/test/testdisk"
 )
 
-// patience is how long those who worked in a directory may take to let go of it.
-const patience = 20 * time.Second
+// unmountTimeout is how long cleanup waits for all files in the directory to be closed.
+const unmountTimeout = 20 * time.Second
 
-// Call is what a program asks of a file.
+// Call identifies a file system operation.
 type Call int
 
-// The calls that a Fault can hit. Pages that a program has written by a mapping come as writes.
+// The operations that a Fault can affect. Writeback of a memory mapping counts as Write.
 const (
 	Write Call = iota
 	Sync
 	Read
-	Rename // the file is the new name
-	Create // a file is made: with EMFILE as if the process had no descriptor left
+	Rename // Fault.File matches the new name
+	Create // use EMFILE to simulate running out of descriptors
 )
 
-// Fault says which calls fail, and how. It must have one of Error, Delay and Flip. The kernel may make several calls of one write: if only
-// a later one of them fails the program is told of a short write, and goes on with the rest.
+// Fault describes which calls fail and how. At least one of Error, Delay and Flip must be set.
+//
+// The kernel may split one write into several calls. If one after the first fails, the process sees
+// a short write and continues with the rest.
 type Fault struct {
 	Call  Call
-	File  string // pattern of path.Match for the path below Dir; empty: every file
-	After int    // so many calls pass first
-	Times int    // so many calls are hit; 0: all from there on
+	File  string // path.Match pattern relative to FS.Dir; empty matches every file
+	After int    // number of matching calls to let through first
+	Times int    // number of calls to affect; 0 means unlimited
 
-	Error syscall.Errno // what the call says
-	Torn  int           // of Write, with Error: so many bytes are written before
-	Delay time.Duration // what the call takes, besides what it would
-	Flip  int64         // of Read: one bit of the byte at this place in the file is another one; 0: none
+	Error syscall.Errno // error to return
+	Torn  int           // Write with Error: bytes to write before failing
+	Delay time.Duration // added latency
+	Flip  int64         // Read: file offset at which to flip a bit; 0 means none
 }
 
-// Injected is a Fault in force.
+// Injected is an active Fault.
 type Injected struct {
-	fault Fault
-	first chan struct{} // closed at the first hit
+	fault    Fault
+	firstHit chan struct{} // closed on the first hit
 
-	seen, hits int // guarded by the FS
+	seen, hits int // guarded by FS.mu
 }
 
-// Hit returns a channel that is closed when the fault has hit its first call.
-func (i *Injected) Hit() <-chan struct{} { return i.first }
+// Hit returns a channel that is closed when the fault first affects a call.
+func (i *Injected) Hit() <-chan struct{} { return i.firstHit }
 
-// FS is a directory that fails as it is told to. Its methods are safe for concurrent use.
+// FS is a mounted file system that injects faults. It is safe for concurrent use.
 type FS struct {
 	Dir string
 
-	mu     sync.Mutex // guards the field below
+	mu     sync.Mutex // guards faults
 	faults []*Injected
 }
 
-// Mount shows an ordinary directory at Dir, until the test ends. Who works there has to end before.
-func Mount(t testing.TB, under string) *FS {
+// Mount exposes backingDir at FS.Dir until the test ends. Processes that use the directory must
+// exit before then.
+func Mount(t testing.TB, backingDir string) *FS {
 	t.Helper()
 	testdisk.Need(t)
 	var s syscall.Stat_t
-	if err := syscall.Stat(under, &s); err != nil {
+	if err := syscall.Stat(backingDir, &s); err != nil {
 		t.Fatal(err)
 	}
 	f := &FS{Dir: t.TempDir()}
-	data := &fs.LoopbackRoot{Path: under, Dev: s.Dev}
+	data := &fs.LoopbackRoot{Path: backingDir, Dev: s.Dev}
 	root := &node{LoopbackNode: fs.LoopbackNode{RootData: data}, fs: f}
 	data.RootNode = root
-	server, err := fs.Mount(f.Dir, root, &fs.Options{MountOptions: fuse.MountOptions{DirectMount: true, FsName: "faultfs", MaxWrite: 1 << 20}})
+	server, err := fs.Mount(f.Dir, root,
+		&fs.Options{MountOptions: fuse.MountOptions{DirectMount: true, FsName: "faultfs", MaxWrite: 1 << 20}})
 	if err != nil {
-		t.Fatalf("mount over FUSE: %v", err)
+		t.Fatalf("mount FUSE file system: %v", err)
 	}
 	t.Cleanup(func() {
 		f.Heal()
-		// Lazily: the kernel closes the files of a process that was killed some time after it has gone.
+		// Unmount lazily, because the kernel closes a killed process's files with a delay.
 		if err := unix.Unmount(f.Dir, unix.MNT_DETACH); err != nil {
 			t.Errorf("unmount: %v", err)
 			return
 		}
-		ended := make(chan struct{})
+		done := make(chan struct{})
 		go func() {
 			server.Wait()
-			close(ended)
+			close(done)
 		}()
-		limit := time.NewTimer(patience)
-		defer limit.Stop()
+		timeout := time.NewTimer(unmountTimeout)
+		defer timeout.Stop()
 		select {
-		case <-ended:
-		case <-limit.C:
-			t.Errorf("somebody still works in %s, %v after the test", f.Dir, patience)
+		case <-done:
+		case <-timeout.C:
+			t.Errorf("%s is still in use %v after the test ended", f.Dir, unmountTimeout)
 		}
 	})
 	return f
 }
 
-// Inject puts a fault in force, until Heal. If several meet a call, the first of them does.
+// Inject activates a fault until Heal is called. If several faults match a call, the earliest one
+// applies.
 func (f *FS) Inject(fault Fault) *Injected {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	i := &Injected{fault: fault, first: make(chan struct{})}
+	i := &Injected{fault: fault, firstHit: make(chan struct{})}
 	f.faults = append(f.faults, i)
 	return i
 }
 
-// Heal takes all faults away.
+// Heal removes all faults.
 func (f *FS) Heal() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.faults = nil
 }
 
-// Hits returns how many calls a fault has hit.
+// Hits returns the number of calls that a fault has affected.
 func (f *FS) Hits(i *Injected) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return i.hits
 }
 
-// meet returns the fault that a call meets, the zero Fault if there is none.
-func (f *FS) meet(call Call, file string) Fault {
+// match returns the fault that applies to a call, or the zero Fault if there is none.
+func (f *FS) match(call Call, file string) Fault {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, i := range f.faults {
@@ -139,14 +144,15 @@ func (f *FS) meet(call Call, file string) Fault {
 			continue
 		}
 		if i.hits++; i.hits == 1 {
-			close(i.first)
+			close(i.firstHit)
 		}
 		return i.fault
 	}
 	return Fault{}
 }
 
-// wait takes the fault's time. It does not end early: the signals with which a Go program interrupts itself are no reason to.
+// wait sleeps for the fault's delay. It ignores interrupts, because Go programs signal themselves
+// routinely.
 func (f Fault) wait() {
 	if f.Delay > 0 {
 		<-time.NewTimer(f.Delay).C

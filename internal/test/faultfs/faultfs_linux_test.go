@@ -18,11 +18,11 @@ import (
 	"github.com/lockd/lockd/internal/test/testdisk"
 )
 
-func mount(t *testing.T) (f *faultfs.FS, under string) {
+func mount(t *testing.T) (f *faultfs.FS, backingDir string) {
 	t.Helper()
 	testdisk.Need(t)
-	under = t.TempDir()
-	return faultfs.Mount(t, under), under
+	backingDir = t.TempDir()
+	return faultfs.Mount(t, backingDir), backingDir
 }
 
 func create(t *testing.T, f *faultfs.FS, name string) *os.File {
@@ -50,24 +50,24 @@ func TestDiskFUSESyncFails(t *testing.T) {
 	must(t, file.Sync())
 	must(t, other.Sync())
 	if err := file.Sync(); !errors.Is(err, syscall.EIO) {
-		t.Errorf("the second flush: %v", err)
+		t.Errorf("second Sync() = %v, want EIO", err)
 	}
 	<-fault.Hit()
-	must(t, file.Sync()) // it is over
+	must(t, file.Sync()) // the fault applies only once
 	if n := f.Hits(fault); n != 1 {
-		t.Errorf("%d hits", n)
+		t.Errorf("Hits() = %d, want 1", n)
 	}
 }
 
 func TestDiskFUSETornWrite(t *testing.T) {
-	f, under := mount(t)
+	f, backingDir := mount(t)
 	file := create(t, f, "a")
 	f.Inject(faultfs.Fault{Call: faultfs.Write, Error: syscall.ENOSPC, Torn: 100})
 	if _, err := file.Write(make([]byte, 4096)); !errors.Is(err, syscall.ENOSPC) {
-		t.Errorf("a write: %v", err)
+		t.Errorf("Write() = %v, want ENOSPC", err)
 	}
-	if s, err := os.Stat(filepath.Join(under, "a")); err != nil || s.Size() != 100 {
-		t.Errorf("%v, %v", s, err)
+	if s, err := os.Stat(filepath.Join(backingDir, "a")); err != nil || s.Size() != 100 {
+		t.Errorf("Stat() = %v, %v; want size 100", s, err)
 	}
 	f.Heal()
 	if _, err := file.Write(make([]byte, 4096)); err != nil {
@@ -76,15 +76,15 @@ func TestDiskFUSETornWrite(t *testing.T) {
 }
 
 func TestDiskFUSEReadFlipsABit(t *testing.T) {
-	f, under := mount(t)
-	must(t, os.WriteFile(filepath.Join(under, "a"), []byte("0123456789"), 0o600))
+	f, backingDir := mount(t)
+	must(t, os.WriteFile(filepath.Join(backingDir, "a"), []byte("0123456789"), 0o600))
 	f.Inject(faultfs.Fault{Call: faultfs.Read, Flip: 3})
 	if b, err := os.ReadFile(filepath.Join(f.Dir, "a")); err != nil || string(b) != "0122456789" {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("ReadFile() = %q, %v; want a flipped bit at offset 3", b, err)
 	}
 	f.Heal()
 	if b, err := os.ReadFile(filepath.Join(f.Dir, "a")); err != nil || string(b) != "0123456789" {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("after Heal: ReadFile() = %q, %v; want the original data", b, err)
 	}
 	f.Inject(faultfs.Fault{Call: faultfs.Read, Error: syscall.EIO})
 	if _, err := os.ReadFile(filepath.Join(f.Dir, "a")); !errors.Is(err, syscall.EIO) {
@@ -110,17 +110,18 @@ func TestDiskFUSEDelay(t *testing.T) {
 	f.Inject(faultfs.Fault{Call: faultfs.Sync, Delay: 100 * time.Millisecond})
 	start := time.Now()
 	must(t, file.Sync())
-	if took := time.Since(start); took < 100*time.Millisecond {
-		t.Errorf("it took %v", took)
+	if elapsed := time.Since(start); elapsed < 100*time.Millisecond {
+		t.Errorf("Sync took %v, want at least 100ms", elapsed)
 	}
 }
 
-// mapper is set for a process of the test that writes to a file by a mapping: the process that serves the file must not, as a page that it
-// waits for stops it as a whole.
-const mapper = "LOCKD_FAULTFS_MAP"
+// mmapEnv names a file that the test binary writes through a memory mapping instead of running
+// tests. This needs a separate process, because a page fault could deadlock the process that serves
+// the file.
+const mmapEnv = "LOCKD_FAULTFS_MAP"
 
 func TestMain(m *testing.M) {
-	path := os.Getenv(mapper)
+	path := os.Getenv(mmapEnv)
 	if path == "" {
 		os.Exit(m.Run())
 	}
@@ -129,7 +130,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// mapAndWrite writes once at its start, and once more when there is something on stdin.
+// mapAndWrite writes through a mapping immediately, and again after it reads a byte from stdin.
 func mapAndWrite(path string) error {
 	file, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -151,13 +152,14 @@ func mapAndWrite(path string) error {
 	return unix.Msync(m, unix.MS_SYNC)
 }
 
-// A mapping is written by the kernel, which must come here for it and not go to the backing file.
+// TestDiskFUSEMapping checks that writeback of a mapping passes through the file system, and does
+// not go directly to the backing file.
 func TestDiskFUSEMapping(t *testing.T) {
-	f, under := mount(t)
+	f, backingDir := mount(t)
 	file := create(t, f, "a")
 	must(t, file.Truncate(4096))
 	cmd := exec.CommandContext(t.Context(), os.Args[0])
-	cmd.Env = append(os.Environ(), mapper+"="+file.Name())
+	cmd.Env = append(os.Environ(), mmapEnv+"="+file.Name())
 	in, err := cmd.StdinPipe()
 	must(t, err)
 	out, err := cmd.StdoutPipe()
@@ -165,30 +167,32 @@ func TestDiskFUSEMapping(t *testing.T) {
 	must(t, cmd.Start())
 	lines := bufio.NewScanner(out)
 	if !lines.Scan() || lines.Text() != "written" {
-		t.Fatalf("without a fault: %q", lines.Text())
+		t.Fatalf("without a fault: child printed %q, want written", lines.Text())
 	}
 	fault := f.Inject(faultfs.Fault{Call: faultfs.Write, Error: syscall.EIO})
 	_, err = in.Write([]byte{0})
 	must(t, err)
 	if !lines.Scan() || lines.Text() != syscall.EIO.Error() || f.Hits(fault) == 0 {
-		t.Errorf("with a fault: %q, %d hits", lines.Text(), f.Hits(fault))
+		t.Errorf("with a fault: child printed %q after %d hits, want EIO and at least one hit",
+			lines.Text(), f.Hits(fault))
 	}
 	must(t, cmd.Wait())
-	if b, err := os.ReadFile(filepath.Join(under, "a")); err != nil || !bytes.HasPrefix(b, []byte("first")) {
-		t.Errorf("%q, %v", b[:5], err)
+	if b, err := os.ReadFile(filepath.Join(backingDir, "a")); err != nil || !bytes.HasPrefix(b, []byte("first")) {
+		t.Errorf("backing file starts with %q, %v; want first", b[:5], err)
 	}
 }
 
-// A write that the kernel makes several calls of is short when a later one fails. os.File writes the rest once more, and hears of nothing.
+// TestDiskFUSEShortWrite checks that a large write is short if one of its later calls fails.
+// os.File retries the rest and reports no error.
 func TestDiskFUSEShortWrite(t *testing.T) {
-	f, under := mount(t)
+	f, backingDir := mount(t)
 	file := create(t, f, "a")
 	fault := f.Inject(faultfs.Fault{Call: faultfs.Write, After: 1, Times: 1, Error: syscall.EIO})
 	data := bytes.Repeat([]byte("0123456789abcdef"), 4<<20/16)
 	if n, err := file.Write(data); err != nil || n != len(data) || f.Hits(fault) != 1 {
-		t.Errorf("%d bytes, %v, %d hits", n, err, f.Hits(fault))
+		t.Errorf("Write() = %d, %v with %d hits; want a complete write with 1 hit", n, err, f.Hits(fault))
 	}
-	if b, err := os.ReadFile(filepath.Join(under, "a")); err != nil || !bytes.Equal(b, data) {
-		t.Errorf("%d bytes are there: %v", len(b), err)
+	if b, err := os.ReadFile(filepath.Join(backingDir, "a")); err != nil || !bytes.Equal(b, data) {
+		t.Errorf("backing file has %d bytes that differ from the data (error: %v)", len(b), err)
 	}
 }

@@ -9,19 +9,19 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// node is a file or a directory.
+// node is a file or directory in an FS.
 type node struct {
 	fs.LoopbackNode
 
 	fs *FS
 }
 
-// WrapChild makes what is found below a node of ours.
+// WrapChild wraps child inodes, so that faults apply to the whole tree.
 func (n *node) WrapChild(context.Context, fs.InodeEmbedder) fs.InodeEmbedder {
 	return &node{LoopbackNode: fs.LoopbackNode{RootData: n.RootData}, fs: n.fs}
 }
 
-// Open gives the file a handle that can fail.
+// Open opens the file and returns a handle that injects faults.
 func (n *node) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint32, syscall.Errno) {
 	inner, flags, errno := n.LoopbackNode.Open(ctx, flags)
 	if errno != 0 {
@@ -31,9 +31,14 @@ func (n *node) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint32, s
 	return h, flags, errno
 }
 
-// Create gives the new file a handle that can fail.
-func (n *node) Create(ctx context.Context, name string, flags, mode uint32, out *fuse.EntryOut) (*fs.Inode, fs.FileHandle, uint32, syscall.Errno) {
-	fault := n.fs.meet(Create, path.Join(n.Path(n.Root()), name))
+// Create applies any Create fault, then creates the file and returns a handle that injects faults.
+func (n *node) Create(
+	ctx context.Context,
+	name string,
+	flags, mode uint32,
+	out *fuse.EntryOut,
+) (*fs.Inode, fs.FileHandle, uint32, syscall.Errno) {
+	fault := n.fs.match(Create, path.Join(n.Path(n.Root()), name))
 	fault.wait()
 	if fault.Error != 0 {
 		return nil, nil, 0, fault.Error
@@ -46,10 +51,16 @@ func (n *node) Create(ctx context.Context, name string, flags, mode uint32, out 
 	return child, h, flags, errno
 }
 
-// Rename fails if it is told to.
-func (n *node) Rename(ctx context.Context, name string, parent fs.InodeEmbedder, newName string, flags uint32) syscall.Errno {
-	to := parent.EmbeddedInode()
-	fault := n.fs.meet(Rename, path.Join(to.Path(to.Root()), newName))
+// Rename applies any Rename fault, then renames the file.
+func (n *node) Rename(
+	ctx context.Context,
+	name string,
+	parent fs.InodeEmbedder,
+	newName string,
+	flags uint32,
+) syscall.Errno {
+	newParent := parent.EmbeddedInode()
+	fault := n.fs.match(Rename, path.Join(newParent.Path(newParent.Root()), newName))
 	fault.wait()
 	if fault.Error != 0 {
 		return fault.Error
@@ -73,27 +84,28 @@ func newHandle(inner fs.FileHandle, f *FS, inode *fs.Inode) (*handle, syscall.Er
 	return &handle{LoopbackFile: file, fs: f, inode: inode}, 0
 }
 
-// meet returns the fault of a call, after the time that it takes. A file that was renamed has its new name.
-func (h *handle) meet(call Call) Fault {
-	fault := h.fs.meet(call, h.inode.Path(h.inode.Root()))
+// nextFault returns the fault that applies to a call, after sleeping for its delay. It matches the
+// file's current name, which may have changed since the file was opened.
+func (h *handle) nextFault(call Call) Fault {
+	fault := h.fs.match(call, h.inode.Path(h.inode.Root()))
 	fault.wait()
 	return fault
 }
 
-// PassthroughFd refuses to let the kernel go straight to the backing file, where no fault would be met.
+// PassthroughFd disables FUSE passthrough, which would bypass fault injection.
 func (h *handle) PassthroughFd() (int, bool) { return -1, false }
 
-// Fsync flushes, or fails.
+// Fsync applies any Sync fault, then syncs the file.
 func (h *handle) Fsync(ctx context.Context, flags uint32) syscall.Errno {
-	if fault := h.meet(Sync); fault.Error != 0 {
+	if fault := h.nextFault(Sync); fault.Error != 0 {
 		return fault.Error
 	}
 	return h.LoopbackFile.Fsync(ctx, flags)
 }
 
-// Write writes all, or a part of it and fails.
+// Write writes data. If a fault with an error applies, it writes only Fault.Torn bytes and fails.
 func (h *handle) Write(ctx context.Context, data []byte, off int64) (uint32, syscall.Errno) {
-	fault := h.meet(Write)
+	fault := h.nextFault(Write)
 	if fault.Error == 0 {
 		return h.LoopbackFile.Write(ctx, data, off)
 	}
@@ -105,9 +117,9 @@ func (h *handle) Write(ctx context.Context, data []byte, off int64) (uint32, sys
 	return 0, fault.Error
 }
 
-// Read reads what is there, or something else, or fails.
+// Read reads from the file. A fault can fail the read or flip a bit in the result.
 func (h *handle) Read(ctx context.Context, buf []byte, off int64) (fuse.ReadResult, syscall.Errno) {
-	fault := h.meet(Read)
+	fault := h.nextFault(Read)
 	if fault.Error != 0 {
 		return nil, fault.Error
 	}

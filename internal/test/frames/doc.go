@@ -1,2 +1,3 @@
-// Package frames lets tests write messages of the protocol to a connection. A node and the client have queues of their own for that.
+// Package frames lets tests write protocol messages to a connection. The server and the client use
+// their own send queues instead.
 package frames

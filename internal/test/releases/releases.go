@@ -1,7 +1,7 @@
 package releases
 
 import (
-	_ "embed" // for the list
+	_ "embed" // for go:embed
 	"fmt"
 	"strings"
 	"testing"

@@ -56,7 +56,7 @@ func BubbleTLS(t testing.TB) *tls.Config {
 		Certificates:           []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: private}},
 		CurvePreferences:       []tls.CurveID{tls.X25519},
 		SessionTicketsDisabled: true,
-		InsecureSkipVerify:     true, // The in-memory network guarantees the peer's address.
+		InsecureSkipVerify:     true, // the in-memory network guarantees the peer's address
 	}
 }
 

@@ -15,65 +15,71 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// patience is how long a node may take to serve; a test that is stuck says so instead of running into its own limit.
-const patience = time.Minute
+// nodeTimeout is how long a node may take to start or stop. It makes a stuck test fail with a clear
+// message before the test binary times out.
+const nodeTimeout = time.Minute
 
-// Cluster is a set of nodes. Its methods are for one goroutine.
+// Cluster is a set of nodes that run in the test process. It is not safe for concurrent use.
 type Cluster struct {
-	Net *fakenet.Network // in a bubble: where node i is the host with its name; else nil
+	// Net is the in-memory network of a cluster from StartBubble, and nil otherwise. Each node is
+	// the host with the node's name.
+	Net *fakenet.Network
 
 	t     testing.TB
 	nodes []*node
 }
 
-// node is one place in the cluster, through all its lives.
+// node is the state of a cluster member that persists across restarts.
 type node struct {
 	config lockd.Config
 
 	mu        sync.Mutex // guards listeners
 	listeners map[string]net.Listener
 
-	server *Instance // nil while it is down
+	server *Instance // nil while the node is down
 	ready  chan lockd.Addresses
 }
 
-// Start runs n nodes and returns when all of them serve. The functions change the configuration of each.
-func Start(t testing.TB, n int, with ...func(i int, c *lockd.Config)) *Cluster {
+// Start runs n nodes on loopback and waits until all are ready. Each option can modify the
+// configuration of each node.
+func Start(t testing.TB, n int, options ...func(i int, c *lockd.Config)) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t}
 	for i := range n {
 		nd := &node{listeners: map[string]net.Listener{}}
 		nd.config = lockd.Config{
 			Name: fmt.Sprintf("n%d", i+1), DataDir: filepath.Join(t.TempDir(), "data"), Listen: nd.listen,
-			ListenClient: nd.reserve(t), ListenRaft: nd.reserve(t), ListenHTTP: nd.reserve(t),
+			ListenClient: nd.reservePort(t), ListenRaft: nd.reservePort(t), ListenHTTP: nd.reservePort(t),
 			Logger: slog.New(slog.DiscardHandler),
 		}
 		c.nodes = append(c.nodes, nd)
 	}
-	c.start(with)
+	c.start(options)
 	return c
 }
 
-// StartBubble runs n nodes inside a testing/synctest bubble, over a network in memory, with disks in memory that outlive their nodes.
-// Node i is the host Name(i). Clients dial by Net.Host(anything else).Dial.
-func StartBubble(t testing.TB, n int, with ...func(i int, c *lockd.Config)) *Cluster {
+// StartBubble is like Start, but for a testing/synctest bubble. The network is in memory, and so
+// are the disks, which survive node restarts. Node i runs on the host Name(i). Clients dial with
+// Net.Host(name).Dial, using any other name.
+func StartBubble(t testing.TB, n int, options ...func(i int, c *lockd.Config)) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t, Net: fakenet.New()}
 	for i := range n {
 		name := fmt.Sprintf("n%d", i+1)
 		nd := &node{config: HostConfig(c.Net, name)}
 		nd.config.Name, nd.config.Memory, nd.config.Disk = name, true, &lockd.MemoryDisk{}
-		nd.config.TokenFloor = 1 << 30 // A bubble's clock starts in 2000, too early to derive tokens from.
+		// A bubble's clock starts in 2000, which is too early to derive tokens from.
+		nd.config.TokenFloor = 1 << 30
 		c.nodes = append(c.nodes, nd)
 	}
-	c.start(with)
-	// A new cluster serves a moment before its followers have connected to the leader, and before it has raised its version. On fake
-	// time a whole test can fit into that moment.
+	c.start(options)
+	// A new cluster is ready shortly before its followers connect to the leader and before it
+	// raises its cluster version. On fake time, a whole test could run in that window.
 	time.Sleep(5 * time.Second)
 	return c
 }
 
-func (c *Cluster) start(with []func(i int, c *lockd.Config)) {
+func (c *Cluster) start(options []func(i int, c *lockd.Config)) {
 	c.t.Helper()
 	var members []lockd.Member
 	for _, n := range c.nodes {
@@ -83,7 +89,7 @@ func (c *Cluster) start(with []func(i int, c *lockd.Config)) {
 		if len(c.nodes) > 1 {
 			n.config.InitialCluster = members
 		}
-		for _, f := range with {
+		for _, f := range options {
 			f(i, &n.config)
 		}
 	}
@@ -94,9 +100,10 @@ func (c *Cluster) start(with []func(i int, c *lockd.Config)) {
 	c.WaitReady()
 }
 
-// reserve listens on a free port, so that nobody else takes it before the node starts. A connection to the port stays open until the test
-// ends: the system then gives the port to nobody else while the node is down.
-func (n *node) reserve(t testing.TB) string {
+// reservePort listens on a free port, so that no other process takes it before the node starts. It
+// also keeps a connection to the port open until the test ends, which prevents the system from
+// reassigning the port while the node is down.
+func (n *node) reservePort(t testing.TB) string {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -116,7 +123,7 @@ func (n *node) reserve(t testing.TB) string {
 	return address
 }
 
-// listen is the node's Config.Listen: at its first start the port is there already.
+// listen implements Config.Listen. On the node's first start it returns the reserved listener.
 func (n *node) listen(ctx context.Context, address string) (net.Listener, error) {
 	n.mu.Lock()
 	l := n.listeners[address]
@@ -128,7 +135,7 @@ func (n *node) listen(ctx context.Context, address string) (net.Listener, error)
 	return new(net.ListenConfig).Listen(ctx, "tcp", address)
 }
 
-// Run starts node i, which is down. WaitReady tells when it serves.
+// Run starts node i, which must be down. Use WaitReady to wait until it is ready.
 func (c *Cluster) Run(i int) {
 	c.t.Helper()
 	n := c.nodes[i]
@@ -138,11 +145,11 @@ func (c *Cluster) Run(i int) {
 	n.server = Launch(c.t, config)
 }
 
-// WaitReady returns when all nodes that run serve.
+// WaitReady waits until all running nodes are ready.
 func (c *Cluster) WaitReady() {
 	c.t.Helper()
-	limit := time.NewTimer(patience)
-	defer limit.Stop()
+	timeout := time.NewTimer(nodeTimeout)
+	defer timeout.Stop()
 	for _, n := range c.nodes {
 		if n.server == nil {
 			continue
@@ -151,14 +158,14 @@ func (c *Cluster) WaitReady() {
 		case a := <-n.ready:
 			n.ready <- a
 		case <-n.server.done:
-			c.t.Fatalf("node %s has stopped: %v", n.config.Name, n.server.err)
-		case <-limit.C:
-			c.t.Fatalf("node %s does not serve after %v", n.config.Name, patience)
+			c.t.Fatalf("node %s exited: %v", n.config.Name, n.server.err)
+		case <-timeout.C:
+			c.t.Fatalf("node %s is not ready after %v", n.config.Name, nodeTimeout)
 		}
 	}
 }
 
-// Stop ends node i gracefully.
+// Stop shuts node i down gracefully.
 func (c *Cluster) Stop(i int) {
 	c.t.Helper()
 	n := c.nodes[i]
@@ -168,7 +175,7 @@ func (c *Cluster) Stop(i int) {
 	n.server = nil
 }
 
-// Crash ends node i as a crash of its process would.
+// Crash stops node i abruptly, as if its process had crashed.
 func (c *Cluster) Crash(i int) {
 	c.t.Helper()
 	n := c.nodes[i]
@@ -179,10 +186,10 @@ func (c *Cluster) Crash(i int) {
 // Name returns the name of node i.
 func (c *Cluster) Name(i int) string { return c.nodes[i].config.Name }
 
-// Running reports whether node i runs.
+// Running reports whether node i is running.
 func (c *Cluster) Running(i int) bool { return c.nodes[i].server != nil }
 
-// Addresses returns where node i listens, whether it runs or not.
+// Addresses returns the listen addresses of node i, even if it is down.
 func (c *Cluster) Addresses(i int) lockd.Addresses {
 	n := c.nodes[i].config
 	return lockd.Addresses{Client: n.ListenClient, Raft: n.ListenRaft, HTTP: n.ListenHTTP}
@@ -190,14 +197,14 @@ func (c *Cluster) Addresses(i int) lockd.Addresses {
 
 // Endpoints returns the client addresses of all nodes.
 func (c *Cluster) Endpoints() []string {
-	var list []string
+	var endpoints []string
 	for i := range c.nodes {
-		list = append(list, c.Addresses(i).Client)
+		endpoints = append(endpoints, c.Addresses(i).Client)
 	}
-	return list
+	return endpoints
 }
 
-// Server returns node i, nil if it is down.
+// Server returns the server of node i, or nil if the node is down.
 func (c *Cluster) Server(i int) *lockd.Server {
 	if !c.Running(i) {
 		return nil

@@ -1,3 +1,4 @@
-// Package testcluster runs clusters of lockd nodes inside a test: real servers over loopback, with their data in the test's
-// directory. They listen on ports of their own and end with the test.
+// Package testcluster runs lockd clusters for tests. Nodes run either in the test process ([Start],
+// [StartBubble]) or as child processes ([StartProcesses]). They use their own addresses and
+// temporary directories, and are stopped when the test ends.
 package testcluster

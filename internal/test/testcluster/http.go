@@ -7,19 +7,20 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// OpenHTTP makes a node believe that other machines reach its HTTP port, so that access rules count there. It is for Start.
+// OpenHTTP is an option for Start that makes the HTTP port appear to be reachable from other
+// machines, so that the node enforces access rules on it.
 func OpenHTTP(_ int, c *lockd.Config) {
-	listen, port := c.Listen, c.ListenHTTP
+	listen, httpAddr := c.Listen, c.ListenHTTP
 	c.Listen = func(ctx context.Context, address string) (net.Listener, error) {
 		l, err := listen(ctx, address)
-		if err == nil && address == port {
-			l = everywhere{l}
+		if err == nil && address == httpAddr {
+			l = wildcardListener{l}
 		}
 		return l, err
 	}
 }
 
-// everywhere is a listener on loopback that says it listens on all addresses.
-type everywhere struct{ net.Listener }
+// wildcardListener is a loopback listener that reports the wildcard address.
+type wildcardListener struct{ net.Listener }
 
-func (everywhere) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4zero} }
+func (wildcardListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4zero} }

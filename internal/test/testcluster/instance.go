@@ -29,7 +29,7 @@ type Instance struct {
 
 	cancel context.CancelFunc
 	done   chan struct{}
-	err    error // The result of Run. It is set before done is closed.
+	err    error // result of Run; set before done is closed
 }
 
 // Launch starts a node in the background. The caller must call Stop or Crash.
@@ -61,18 +61,18 @@ func (in *Instance) Exited() (bool, error) {
 // Stop shuts the node down gracefully and returns the error with which it exited.
 func (in *Instance) Stop() error {
 	in.cancel()
-	limit := time.NewTimer(patience)
-	defer limit.Stop()
+	timeout := time.NewTimer(nodeTimeout)
+	defer timeout.Stop()
 	select {
 	case <-in.done:
 		return in.err
-	case <-limit.C:
+	case <-timeout.C:
 		return errors.New("timed out waiting for the node to stop")
 	}
 }
 
 // Crash stops the node as a crash of its process would.
 func (in *Instance) Crash() {
-	_ = in.Close() // Close never fails.
-	_ = in.Stop()  // The error only reports the crash.
+	_ = in.Close() // Close never fails
+	_ = in.Stop()  // the error only reports the crash
 }

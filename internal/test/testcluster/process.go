@@ -25,39 +25,41 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// nodeEnv holds the configuration of a node, for a test binary that is to be one.
+// nodeEnv names the environment variable that makes the test binary run as a node. Its value is a
+// JSON-encoded processConfig.
 const nodeEnv = "LOCKD_TEST_NODE"
 
-// minFree lets nodes live on the small disks of tests.
+// minFree is a free space threshold that is low enough for small test disks.
 const minFree = 32 << 20
 
-// processConfig is what a node's process is told.
+// processConfig is the configuration that is passed to a node process.
 type processConfig struct {
 	Name, Dir, Client, Raft, HTTP string
 	Members                       []lockd.Member
 }
 
-// Main runs the tests, or the node that this process was started as. A package that starts processes calls it from TestMain. The
-// functions change the configuration of a node, in its process.
-func Main(m *testing.M, with ...func(*lockd.Config) error) {
+// Main runs the tests or, in a child process, a node. A package that starts node processes must
+// call it from TestMain. The options modify the node's configuration in the child process.
+func Main(m *testing.M, options ...func(*lockd.Config) error) {
 	text, ok := os.LookupEnv(nodeEnv)
 	if !ok {
 		os.Exit(m.Run())
 	}
-	if err := runNode(text, with); err != nil {
+	if err := runNode(text, options); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 	os.Exit(0)
 }
 
-// runNode says "ready" on stdout when the node serves, and ends with SIGTERM or when stdin is closed: a test that dies takes its nodes along.
-func runNode(text string, with []func(*lockd.Config) error) error {
+// runNode runs a node and prints "ready" when it is ready. It stops on SIGTERM, and exits when
+// stdin is closed so that nodes do not outlive a crashed test.
+func runNode(text string, options []func(*lockd.Config) error) error {
 	var p processConfig
 	if err := json.Unmarshal([]byte(text), &p); err != nil {
 		return err
 	}
-	runtime.GOMAXPROCS(runtime.NumCPU() + 2) // a flush to the disk holds a processor
+	runtime.GOMAXPROCS(runtime.NumCPU() + 2) // an fsync occupies a processor
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	go func() {
@@ -65,11 +67,17 @@ func runNode(text string, with []func(*lockd.Config) error) error {
 		os.Exit(1)
 	}()
 	config := lockd.Config{
-		Name: p.Name, DataDir: p.Dir, MinFree: minFree, InitialCluster: p.Members, ListenClient: p.Client, ListenRaft: p.Raft, ListenHTTP: p.HTTP,
-		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
-		Ready:  func(lockd.Addresses) { fmt.Println("ready") },
+		Name:           p.Name,
+		DataDir:        p.Dir,
+		MinFree:        minFree,
+		InitialCluster: p.Members,
+		ListenClient:   p.Client,
+		ListenRaft:     p.Raft,
+		ListenHTTP:     p.HTTP,
+		Logger:         slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		Ready:          func(lockd.Addresses) { fmt.Println("ready") },
 	}
-	for _, f := range with {
+	for _, f := range options {
 		if err := f(&config); err != nil {
 			return err
 		}
@@ -81,35 +89,42 @@ func runNode(text string, with []func(*lockd.Config) error) error {
 	return server.Run(ctx)
 }
 
-// Processes is a cluster of processes, each of them this test binary. Its methods are for one goroutine.
+// Processes is a cluster whose nodes are child processes of the test binary. It is not safe for
+// concurrent use.
 type Processes struct {
 	t     testing.TB
 	nodes []*process
 }
 
 type process struct {
-	config processConfig
-	place  Place
-	cmd    *exec.Cmd // nil while it is down
-	stdin  io.Closer
-	ready  chan struct{} // closed by the child's word, or by its end
-	err    error         // of a child that ended before it was ready; set before ready is closed
-	ended  chan struct{}
-	end    error // how the child ended; set before ended is closed
-	log    *os.File
+	config    processConfig
+	placement Place
+	cmd       *exec.Cmd // nil while the node is down
+	stdin     io.Closer
+	ready     chan struct{} // closed when the child is ready or has exited
+	// startErr is set before ready is closed if the child exited during startup.
+	startErr error
+	exited   chan struct{}
+	exitErr  error // result of Wait; set before exited is closed
+	log      *os.File
 }
 
-// Place is where a node of Processes lives. The zero Place is on loopback, with the data in the test's directory.
+// Placement describes where a node process runs. The zero value uses loopback and a temporary
+// directory.
 type Place struct {
-	Dir  string // the data goes into a directory of it
-	Host string // address of the host, whose ports 7400, 7401 and 7403 are free; empty: one of loopback that nobody else has
-	Log  string // file that the node logs to, through all its lives
-	// Command prepares to run a program at the place, as exec.CommandContext does, which is the default. It may give it more environment,
-	// beginning with os.Environ, and files.
+	// Dir is the parent of the data directory.
+	Dir string
+	// Host is the node's IP address, on which ports 7400, 7401 and 7403 must be free. The default
+	// is an unused loopback address.
+	Host string
+	// Log is the path of the log file, which is appended to across restarts.
+	Log string
+	// Command creates the node's command. The default is exec.CommandContext. It may pass extra
+	// files, and add variables to the environment of os.Environ.
 	Command func(ctx context.Context, name string, args ...string) *exec.Cmd
 }
 
-func (p Place) filled(t testing.TB) Place {
+func (p Place) withDefaults(t testing.TB) Place {
 	t.Helper()
 	if p.Dir == "" {
 		p.Dir = t.TempDir()
@@ -118,7 +133,7 @@ func (p Place) filled(t testing.TB) Place {
 		p.Log = filepath.Join(t.TempDir(), "log")
 	}
 	if p.Host == "" {
-		p.Host = loopback(t)
+		p.Host = reserveLoopback(t)
 	}
 	if p.Command == nil {
 		p.Command = exec.CommandContext
@@ -128,30 +143,32 @@ func (p Place) filled(t testing.TB) Place {
 
 func (p Place) address(port string) string { return net.JoinHostPort(p.Host, port) }
 
-// StartProcesses runs n nodes on loopback and returns when all of them serve. Node i keeps its data in dirs[i], or in the test's directory if
-// there are none. The package's TestMain must call Main.
+// StartProcesses runs n node processes on loopback and waits until all are ready. Node i stores its
+// data under dirs[i] if that is given, and otherwise in a temporary directory. The package's
+// TestMain must call Main.
 func StartProcesses(t testing.TB, n int, dirs ...string) *Processes {
 	t.Helper()
-	places := make([]Place, n)
+	placements := make([]Place, n)
 	for i, dir := range dirs {
-		places[i].Dir = dir
+		placements[i].Dir = dir
 	}
-	return StartAt(t, places)
+	return StartAt(t, placements)
 }
 
-// StartAt runs a node at each place and returns when all of them serve. The package's TestMain must call Main.
-func StartAt(t testing.TB, places []Place) *Processes {
+// StartAt runs one node process per placement and waits until all are ready. The package's TestMain
+// must call Main.
+func StartAt(t testing.TB, placements []Place) *Processes {
 	t.Helper()
 	c := &Processes{t: t}
 	var members []lockd.Member
-	for i, place := range places {
-		place = place.filled(t)
-		p := &process{place: place, config: processConfig{
-			Name: fmt.Sprintf("n%d", i+1), Dir: filepath.Join(place.Dir, "data"),
-			Client: place.address("7400"), Raft: place.address("7401"), HTTP: place.address("7403"),
+	for i, placement := range placements {
+		placement = placement.withDefaults(t)
+		p := &process{placement: placement, config: processConfig{
+			Name: fmt.Sprintf("n%d", i+1), Dir: filepath.Join(placement.Dir, "data"),
+			Client: placement.address("7400"), Raft: placement.address("7401"), HTTP: placement.address("7403"),
 		}}
 		var err error
-		if p.log, err = os.OpenFile(place.Log, os.O_CREATE|os.O_APPEND|os.O_RDWR, 0o600); err != nil {
+		if p.log, err = os.OpenFile(placement.Log, os.O_CREATE|os.O_APPEND|os.O_RDWR, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		members = append(members, lockd.Member{Name: p.config.Name, Raft: p.config.Raft})
@@ -166,13 +183,14 @@ func StartAt(t testing.TB, places []Place) *Processes {
 	return c
 }
 
-// loopback returns an address that is the test's own: it holds a port there that no node listens on. A port that was only free a moment ago
-// may be another's when a node starts, and again when it is started anew. All of 127.0.0.0/8 is there on Linux, without setting anything up.
-func loopback(t testing.TB) string {
+// reserveLoopback returns a loopback address for the test's exclusive use, which it claims by
+// listening on a port that nodes do not use. Picking free ports instead would race with other tests
+// on every start and restart. On Linux, all of 127.0.0.0/8 is available without setup.
+func reserveLoopback(t testing.TB) string {
 	t.Helper()
-	const tries = 100
+	const maxAttempts = 100
 	var err error
-	for range tries {
+	for range maxAttempts {
 		host := fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254))
 		var l net.Listener
 		if l, err = new(net.ListenConfig).Listen(t.Context(), "tcp", net.JoinHostPort(host, "7399")); err == nil {
@@ -184,7 +202,7 @@ func loopback(t testing.TB) string {
 	return ""
 }
 
-// Run starts node i, which is down.
+// Run starts node i, which must be down.
 func (c *Processes) Run(i int) {
 	c.t.Helper()
 	p := c.nodes[i]
@@ -192,7 +210,7 @@ func (c *Processes) Run(i int) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	p.cmd = p.place.Command(context.WithoutCancel(c.t.Context()), os.Args[0])
+	p.cmd = p.placement.Command(context.WithoutCancel(c.t.Context()), os.Args[0])
 	p.cmd.Env = append(p.cmd.Environ(), nodeEnv+"="+string(text))
 	p.cmd.Stderr = p.log
 	out, err := p.cmd.StdoutPipe()
@@ -205,95 +223,99 @@ func (c *Processes) Run(i int) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	p.ready, p.ended, p.err = make(chan struct{}), make(chan struct{}), nil
-	go p.watch(p.cmd, out, p.ready, p.ended)
+	p.ready, p.exited, p.startErr = make(chan struct{}), make(chan struct{}), nil
+	go p.watch(p.cmd, out, p.ready, p.exited)
 }
 
-// watch waits for the child's word and for its end.
-func (p *process) watch(cmd *exec.Cmd, out io.Reader, ready, ended chan struct{}) {
+// watch waits for the child to print "ready", and then for it to exit.
+func (p *process) watch(cmd *exec.Cmd, out io.Reader, ready, exited chan struct{}) {
 	line, err := bufio.NewReader(out).ReadString('\n')
 	if err != nil || strings.TrimSpace(line) != "ready" {
-		p.err = errors.New("it ended before it was ready")
+		p.startErr = errors.New("process exited before it was ready")
 	}
 	close(ready)
 	_, _ = io.Copy(io.Discard, out)
-	p.end = cmd.Wait()
-	close(ended)
+	p.exitErr = cmd.Wait()
+	close(exited)
 }
 
-// WaitReady returns when all nodes that run serve.
+// WaitReady waits until all running nodes are ready.
 func (c *Processes) WaitReady() {
 	c.t.Helper()
-	limit := time.NewTimer(patience)
-	defer limit.Stop()
+	timeout := time.NewTimer(nodeTimeout)
+	defer timeout.Stop()
 	for i, p := range c.nodes {
 		if p.cmd == nil {
 			continue
 		}
 		select {
 		case <-p.ready:
-			if p.err != nil {
-				c.t.Fatalf("node %s: %v\n%s", p.config.Name, p.err, c.Log(i))
+			if p.startErr != nil {
+				c.t.Fatalf("node %s: %v\n%s", p.config.Name, p.startErr, c.Log(i))
 			}
-		case <-limit.C:
-			c.t.Fatalf("node %s does not serve after %v\n%s", p.config.Name, patience, c.Log(i))
+		case <-timeout.C:
+			c.t.Fatalf("node %s is not ready after %v\n%s", p.config.Name, nodeTimeout, c.Log(i))
 		}
 	}
 }
 
-// Kill ends nodes with SIGKILL, all at once, and returns when they are gone.
+// Kill sends SIGKILL to all the given nodes, and then waits for them to exit.
 func (c *Processes) Kill(nodes ...int) {
 	c.t.Helper()
 	for _, i := range nodes {
 		c.Signal(i, syscall.SIGKILL)
 	}
 	for _, i := range nodes {
-		<-c.nodes[i].ended
+		<-c.nodes[i].exited
 		c.nodes[i].cmd = nil
 	}
 }
 
-// Stop ends node i gracefully, and returns how its process ended. One that does not end is killed.
+// Stop shuts node i down gracefully and returns its exit error. It kills a node that does not exit
+// in time.
 func (c *Processes) Stop(i int) error {
 	c.t.Helper()
 	p := c.nodes[i]
 	c.Signal(i, syscall.SIGTERM)
-	limit := time.NewTimer(patience)
-	defer limit.Stop()
+	timeout := time.NewTimer(nodeTimeout)
+	defer timeout.Stop()
 	select {
-	case <-p.ended:
+	case <-p.exited:
 		p.cmd = nil
-		return p.end
-	case <-limit.C:
+		return p.exitErr
+	case <-timeout.C:
 		c.Kill(i)
-		return fmt.Errorf("it did not end within %v after SIGTERM", patience)
+		return fmt.Errorf("process did not exit within %v of SIGTERM", nodeTimeout)
 	}
 }
 
-// Running reports whether node i runs. One that has ended by itself does not.
+// Running reports whether node i has been started and has not exited.
 func (c *Processes) Running(i int) bool {
 	p := c.nodes[i]
 	if p.cmd == nil {
 		return false
 	}
 	select {
-	case <-p.ended:
+	case <-p.exited:
 		return false
 	default:
 		return true
 	}
 }
 
-// Ready returns a channel that is closed when node i, which runs, serves or has ended.
+// Ready returns a channel that is closed when node i is ready or has exited. The node must have
+// been started.
 func (c *Processes) Ready(i int) <-chan struct{} { return c.nodes[i].ready }
 
-// Ended returns a channel that is closed when node i, which runs, has ended, by itself or not. Stop then returns how.
-func (c *Processes) Ended(i int) <-chan struct{} { return c.nodes[i].ended }
+// Exited returns a channel that is closed when node i exits for any reason. Stop then returns its
+// exit error. The node must have been started.
+func (c *Processes) Ended(i int) <-chan struct{} { return c.nodes[i].exited }
 
-// PID returns the process id of node i, which runs.
+// PID returns the process ID of node i, which must be running.
 func (c *Processes) PID(i int) int { return c.nodes[i].cmd.Process.Pid }
 
-// Signal sends a signal to node i, if it has not ended by itself: SIGSTOP and SIGCONT stop it and let it go on.
+// Signal sends a signal to node i, unless it has already exited. Use SIGSTOP and SIGCONT to pause
+// and resume a node.
 func (c *Processes) Signal(i int, s syscall.Signal) {
 	c.t.Helper()
 	if err := c.nodes[i].cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
@@ -301,7 +323,7 @@ func (c *Processes) Signal(i int, s syscall.Signal) {
 	}
 }
 
-// Addresses returns where node i listens.
+// Addresses returns the listen addresses of node i.
 func (c *Processes) Addresses(i int) lockd.Addresses {
 	p := c.nodes[i].config
 	return lockd.Addresses{Client: p.Client, Raft: p.Raft, HTTP: p.HTTP}
@@ -309,21 +331,21 @@ func (c *Processes) Addresses(i int) lockd.Addresses {
 
 // Endpoints returns the client addresses of all nodes.
 func (c *Processes) Endpoints() []string {
-	var list []string
+	var endpoints []string
 	for i := range c.nodes {
-		list = append(list, c.Addresses(i).Client)
+		endpoints = append(endpoints, c.Addresses(i).Client)
 	}
-	return list
+	return endpoints
 }
 
-// Log returns the last lines that node i wrote.
+// Log returns the end of node i's log.
 func (c *Processes) Log(i int) string {
 	b, err := os.ReadFile(c.nodes[i].log.Name())
 	if err != nil {
 		return err.Error()
 	}
-	const most = 4000
-	return string(b[max(0, len(b)-most):])
+	const maxBytes = 4000
+	return string(b[max(0, len(b)-maxBytes):])
 }
 
 func (c *Processes) close() {

@@ -15,50 +15,59 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Disk is a small file system, mounted at Dir until the test ends. Its faults may come and go while processes work on it:
+// Disk is a small file system that is mounted at Dir until the test ends. Faults can be injected
+// and removed while it is in use:
 //
-//   - Fill and Free: it is full, and has room again.
-//   - Slow and Fast: it takes so many writes a second, and as many as it can.
-//   - Freeze and Thaw: it hangs, and goes on.
-//   - CutPower and Restart: what was not flushed is gone, all that follows fails; it is mounted again. Who uses it has to end between the two.
+//   - Fill and Free make it full and free the space again.
+//   - Slow and Fast set and remove a limit on writes per second.
+//   - Freeze and Thaw block and unblock writes.
+//   - CutPower discards unsynced data and fails all further I/O until Restart. Every user of the
+//     disk must exit between the two calls.
 //
-// Each has an end that the test forgets at its own end, so that a test that fails leaves nothing behind. Slow, Freeze and CutPower
-// are those of an ext4.
+// Faults are undone when the test ends, even if it fails. Slow, Freeze and CutPower require ext4.
 type Disk struct {
 	Dir string
 
 	image, options string
 }
 
-// Need skips a test that has not been asked for.
+// RequireRoot skips the test unless LOCKD_ROOT=1 is set.
 func Need(t testing.TB) {
 	t.Helper()
 	if os.Getenv("LOCKD_ROOT") != "1" {
-		t.Skip("LOCKD_ROOT=1 is not set: this test mounts file systems, which needs root")
+		t.Skip("mounting file systems requires root; set LOCKD_ROOT=1")
 	}
 }
 
-// Ext4 makes an ext4 in a file. Options are those of mount, beside loop.
+// Ext4 creates an ext4 file system in a file and mounts it with the loop option and the given mount
+// options.
 func Ext4(t testing.TB, megabytes int64, options ...string) *Disk {
 	t.Helper()
 	Need(t)
-	return ext4(t, t.TempDir(), megabytes, 0, options)
+	return newExt4(t, t.TempDir(), megabytes, 0, options)
 }
 
-// Thin makes an ext4 that has been promised more than there is: its blocks are in memory, and come into being when they are first
-// written. When under is filled, every such write fails later, in the kernel: the next flush of its file says so, once, and the one
-// after that succeeds, with the bytes lost.
-func Thin(t testing.TB, megabytes int64, size string) (disk, under *Disk) {
+// Thin creates a thinly provisioned ext4 file system. Its blocks are allocated on first write from
+// backing, a tmpfs of the given size. Once backing is full, such writes fail asynchronously in the
+// kernel: the file's next fsync returns an error, and the one after that succeeds although the data
+// is lost.
+func Thin(t testing.TB, megabytes int64, size string) (disk, backing *Disk) {
 	t.Helper()
-	under = Tmpfs(t, size)
-	const own = 16 // the file system's own blocks: without them it would give up as a whole
-	return ext4(t, under.Dir, megabytes, own, nil, "-N", "1024", "-J", "size=4,location=8M", "-E", "nodiscard,lazy_itable_init=1"), under
+	backing = Tmpfs(t, size)
+	// Preallocate the metadata. A failed metadata write would shut down the whole file system.
+	const metadataMB = 16
+	return newExt4(t, backing.Dir, megabytes, metadataMB, nil, "-N", "1024", "-J",
+		"size=4,location=8M", "-E", "nodiscard,lazy_itable_init=1"), backing
 }
 
-// ext4 makes one in a file under a directory, the first megabytes of which are there from the start.
-func ext4(t testing.TB, under string, megabytes, there int64, options []string, how ...string) *Disk {
+// newExt4 creates and mounts an ext4 image in dir, and preallocates its first preallocMB megabytes.
+func newExt4(t testing.TB, dir string, megabytes, preallocMB int64, options []string, mkfsArgs ...string) *Disk {
 	t.Helper()
-	d := &Disk{Dir: t.TempDir(), image: filepath.Join(under, "image"), options: strings.Join(append([]string{"loop"}, options...), ",")}
+	d := &Disk{
+		Dir:     t.TempDir(),
+		image:   filepath.Join(dir, "image"),
+		options: strings.Join(append([]string{"loop"}, options...), ","),
+	}
 	f, err := os.Create(d.image)
 	if err != nil {
 		t.Fatal(err)
@@ -66,36 +75,38 @@ func ext4(t testing.TB, under string, megabytes, there int64, options []string, 
 	if err := errors.Join(f.Truncate(megabytes<<20), f.Close()); err != nil {
 		t.Fatal(err)
 	}
-	command(t, "mkfs.ext4", append(how, "-q", "-m", "0", d.image)...)
-	if there > 0 {
-		command(t, "fallocate", "--keep-size", "--length", fmt.Sprint(there<<20), d.image)
+	mustRun(t, "mkfs.ext4", append(mkfsArgs, "-q", "-m", "0", d.image)...)
+	if preallocMB > 0 {
+		mustRun(t, "fallocate", "--keep-size", "--length", fmt.Sprint(preallocMB<<20), d.image)
 	}
 	d.mount(t)
-	d.unmountLater(t)
+	d.unmountOnCleanup(t)
 	return d
 }
 
-// Tmpfs makes a file system in memory of the size that mount understands.
+// Tmpfs mounts an in-memory file system. size uses the syntax of mount(8), such as "4m".
 func Tmpfs(t testing.TB, size string) *Disk {
 	t.Helper()
 	Need(t)
 	d := &Disk{Dir: t.TempDir()}
-	command(t, "mount", "-t", "tmpfs", "-o", "size="+size, "tmpfs", d.Dir)
-	d.unmountLater(t)
+	mustRun(t, "mount", "-t", "tmpfs", "-o", "size="+size, "tmpfs", d.Dir)
+	d.unmountOnCleanup(t)
 	return d
 }
 
-// unmountLater is lazy: a test that has failed may have left files open.
-func (d *Disk) unmountLater(t testing.TB) {
-	t.Cleanup(func() { command(t, "umount", "-l", d.Dir) })
+// unmountOnCleanup unmounts the disk lazily when the test ends, because a failed test may leave
+// files open.
+func (d *Disk) unmountOnCleanup(t testing.TB) {
+	t.Cleanup(func() { mustRun(t, "umount", "-l", d.Dir) })
 }
 
 func (d *Disk) mount(t testing.TB) {
 	t.Helper()
-	command(t, "mount", "-o", d.options, d.image, d.Dir)
+	mustRun(t, "mount", "-o", d.options, d.image, d.Dir)
 }
 
-// CutPower makes an ext4 forget what has not reached its device, the journal included. Everything on it fails from here on.
+// CutPower simulates power loss on ext4. Data that has not reached the device is lost, including
+// the journal, and all further I/O fails.
 func (d *Disk) CutPower(t testing.TB) {
 	t.Helper()
 	const shutdown = 0x8004587d // EXT4_IOC_SHUTDOWN
@@ -103,49 +114,50 @@ func (d *Disk) CutPower(t testing.TB) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	withoutFlush := uint32(2)
-	_, _, errno := syscall.Syscall(syscall.SYS_IOCTL, dir.Fd(), shutdown, uintptr(unsafe.Pointer(&withoutFlush)))
+	noLogFlush := uint32(2)
+	_, _, errno := syscall.Syscall(syscall.SYS_IOCTL, dir.Fd(), shutdown, uintptr(unsafe.Pointer(&noLogFlush)))
 	if err := dir.Close(); errno != 0 || err != nil {
-		t.Fatalf("shut the file system down: %v, %v", errno, err)
+		t.Fatalf("shut down file system: ioctl: %v, close: %v", errno, err)
 	}
 }
 
-// Restart mounts the file system again, as a start after a power cut does. Nobody may use it meanwhile.
+// Restart remounts the file system, as a reboot after power loss would. The disk must not be in
+// use.
 func (d *Disk) Restart(t testing.TB) {
 	t.Helper()
-	command(t, "umount", d.Dir)
+	mustRun(t, "umount", d.Dir)
 	d.mount(t)
 }
 
-func command(t testing.TB, name string, args ...string) {
+func mustRun(t testing.TB, name string, args ...string) {
 	t.Helper()
 	if out, err := exec.CommandContext(context.WithoutCancel(t.Context()), name, args...).CombinedOutput(); err != nil {
 		t.Fatalf("%s %s: %v: %s", name, strings.Join(args, " "), err, out)
 	}
 }
 
-// Freeze lets everybody who writes to the file system wait until Thaw, as a disk that hangs does.
+// Freeze blocks all writes until Thaw, like a hung disk.
 func (d *Disk) Freeze(t testing.TB) {
 	t.Helper()
-	t.Cleanup(func() { // of a test that has failed: nothing that is frozen can be unmounted
+	t.Cleanup(func() { // a frozen file system cannot be unmounted
 		_ = exec.CommandContext(context.WithoutCancel(t.Context()), "fsfreeze", "--unfreeze", d.Dir).Run()
 	})
-	command(t, "fsfreeze", "--freeze", d.Dir)
+	mustRun(t, "fsfreeze", "--freeze", d.Dir)
 }
 
 // Thaw undoes Freeze.
 func (d *Disk) Thaw(t testing.TB) {
 	t.Helper()
-	command(t, "fsfreeze", "--unfreeze", d.Dir)
+	mustRun(t, "fsfreeze", "--unfreeze", d.Dir)
 }
 
-// ballast is the file that Fill makes in a disk.
-const ballast = "ballast"
+// fillerFile is the name of the file that Fill creates.
+const fillerFile = "ballast"
 
-// Fill leaves no room on the disk until Free: who writes gets ENOSPC.
+// Fill allocates all free space, so that writes fail with ENOSPC until Free is called.
 func (d *Disk) Fill(t testing.TB) {
 	t.Helper()
-	f, err := os.OpenFile(filepath.Join(d.Dir, ballast), os.O_CREATE|os.O_WRONLY, 0o600)
+	f, err := os.OpenFile(filepath.Join(d.Dir, fillerFile), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,12 +166,12 @@ func (d *Disk) Fill(t testing.TB) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for part := int64(1 << 40); part > 0; { // halved until the last byte
-		switch err := unix.Fallocate(int(f.Fd()), 0, end, part); {
+	for chunk := int64(1 << 40); chunk > 0; { // halve the chunk until no byte is left
+		switch err := unix.Fallocate(int(f.Fd()), 0, end, chunk); {
 		case err == nil:
-			end += part
+			end += chunk
 		case errors.Is(err, unix.ENOSPC), errors.Is(err, unix.EFBIG):
-			part /= 2
+			chunk /= 2
 		case !errors.Is(err, unix.EINTR):
 			t.Fatalf("fill %s: %v", d.Dir, err)
 		}
@@ -169,20 +181,20 @@ func (d *Disk) Fill(t testing.TB) {
 // Free undoes Fill.
 func (d *Disk) Free(t testing.TB) {
 	t.Helper()
-	if err := os.Remove(filepath.Join(d.Dir, ballast)); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := os.Remove(filepath.Join(d.Dir, fillerFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		t.Fatal(err)
 	}
 }
 
-// Slow lets the device take so many writes a second, until Fast. A flush is one or two of them. It needs the controller blkio of
-// cgroup v1, in which everybody who writes is where this process is.
-func (d *Disk) Slow(t testing.TB, writesASecond int) {
+// Slow limits the device to writesPerSecond until Fast is called. An fsync takes one or two writes.
+// Slow requires the cgroup v1 blkio controller, and affects only processes in the caller's cgroup.
+func (d *Disk) Slow(t testing.TB, writesPerSecond int) {
 	t.Helper()
-	if writesASecond < 1 {
-		t.Fatalf("%d writes a second: Freeze stops a disk", writesASecond)
+	if writesPerSecond < 1 {
+		t.Fatalf("invalid limit of %d writes per second; use Freeze to block writes", writesPerSecond)
 	}
 	t.Cleanup(func() { d.throttle(t, 0) })
-	d.throttle(t, writesASecond)
+	d.throttle(t, writesPerSecond)
 }
 
 // Fast undoes Slow.
@@ -191,32 +203,32 @@ func (d *Disk) Fast(t testing.TB) {
 	d.throttle(t, 0)
 }
 
-// throttle limits the writes to the disk's device; 0 takes the limit away.
-func (d *Disk) throttle(t testing.TB, writesASecond int) {
+// throttle limits the device's writes per second. Zero removes the limit.
+func (d *Disk) throttle(t testing.TB, writesPerSecond int) {
 	t.Helper()
 	var s unix.Stat_t
 	if err := unix.Stat(d.Dir, &s); err != nil {
 		t.Fatal(err)
 	}
-	limit := fmt.Sprintf("%d:%d %d", unix.Major(s.Dev), unix.Minor(s.Dev), writesASecond)
-	control := filepath.Join("/sys/fs/cgroup/blkio", cgroup(t, "blkio"), "blkio.throttle.write_iops_device")
+	limit := fmt.Sprintf("%d:%d %d", unix.Major(s.Dev), unix.Minor(s.Dev), writesPerSecond)
+	control := filepath.Join("/sys/fs/cgroup/blkio", cgroupPath(t, "blkio"), "blkio.throttle.write_iops_device")
 	if err := os.WriteFile(control, []byte(limit), 0o600); err != nil {
-		t.Fatalf("limit the writes to %s: %v", d.Dir, err)
+		t.Fatalf("throttle writes to %s: %v", d.Dir, err)
 	}
 }
 
-// cgroup returns where this process is in the hierarchy of a controller of cgroup v1.
-func cgroup(t testing.TB, controller string) string {
+// cgroupPath returns the path of this process's cgroup for a cgroup v1 controller.
+func cgroupPath(t testing.TB, controller string) string {
 	t.Helper()
 	text, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for line := range strings.Lines(string(text)) { // 7:blkio:/path
+	for line := range strings.Lines(string(text)) { // for example, "7:blkio:/path"
 		if f := strings.SplitN(strings.TrimSpace(line), ":", 3); len(f) == 3 && f[1] == controller {
 			return f[2]
 		}
 	}
-	t.Fatalf("no controller %s of cgroup v1 here:\n%s", controller, text)
+	t.Fatalf("cgroup v1 controller %s not found in:\n%s", controller, text)
 	return ""
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/lockd/lockd/internal/test/testdisk"
 )
 
-// write writes a block and flushes it.
-func write(t *testing.T, f *os.File) error {
+// writeBlock writes and syncs one block.
+func writeBlock(t *testing.T, f *os.File) error {
 	t.Helper()
 	if _, err := f.Write(make([]byte, 4096)); err != nil {
 		return err
@@ -35,13 +35,13 @@ func TestDiskFillAndFree(t *testing.T) {
 	for name, d := range map[string]*testdisk.Disk{"ext4": testdisk.Ext4(t, 16), "tmpfs": testdisk.Tmpfs(t, "4m")} {
 		f := create(t, d)
 		d.Fill(t)
-		d.Fill(t) // there is nothing left to take
-		if err := write(t, f); !errors.Is(err, syscall.ENOSPC) {
-			t.Errorf("%s: a full disk: %v", name, err)
+		d.Fill(t) // Fill is idempotent
+		if err := writeBlock(t, f); !errors.Is(err, syscall.ENOSPC) {
+			t.Errorf("%s: write after Fill = %v, want ENOSPC", name, err)
 		}
 		d.Free(t)
-		if err := write(t, f); err != nil {
-			t.Errorf("%s: there is room again: %v", name, err)
+		if err := writeBlock(t, f); err != nil {
+			t.Errorf("%s: write after Free: %v", name, err)
 		}
 	}
 }
@@ -52,66 +52,69 @@ func TestDiskSlowAndFast(t *testing.T) {
 	d.Slow(t, 10)
 	start := time.Now()
 	for range 4 {
-		if err := write(t, f); err != nil {
+		if err := writeBlock(t, f); err != nil {
 			t.Fatal(err)
 		}
 	}
-	// The law of the disk, not of the machine: four flushes are four writes at least, and the first may be free.
-	if took := time.Since(start); took < 250*time.Millisecond {
-		t.Errorf("four writes took %v with ten a second", took)
+	// The lower bound does not depend on the machine: four syncs need at least four writes, and
+	// only the first can be immediate.
+	if elapsed := time.Since(start); elapsed < 250*time.Millisecond {
+		t.Errorf("four writes at 10 per second took %v, want at least 250ms", elapsed)
 	}
 	d.Fast(t)
-	for range 200 { // with ten a second the test runs into its limit
-		if err := write(t, f); err != nil {
+	for range 200 { // would take 20s if the limit remained
+		if err := writeBlock(t, f); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-func TestDiskPowerCutLosesWhatWasNotFlushed(t *testing.T) {
+func TestDiskPowerCutLosesUnsyncedData(t *testing.T) {
 	d := testdisk.Ext4(t, 16)
 	f := create(t, d)
-	if err := write(t, f); err != nil {
+	if err := writeBlock(t, f); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := f.Write(make([]byte, 4096)); err != nil {
 		t.Fatal(err)
 	}
 	d.CutPower(t)
-	for range 2 { // and it stays
+	for range 2 { // the error is permanent
 		if err := f.Sync(); !errors.Is(err, syscall.EIO) {
-			t.Errorf("a flush without power: %v", err)
+			t.Errorf("Sync after CutPower = %v, want EIO", err)
 		}
 	}
 	_ = f.Close()
 	d.Restart(t)
 	if s, err := os.Stat(f.Name()); err != nil || s.Size() != 4096 {
-		t.Errorf("%v: %v", s, err)
+		t.Errorf("after Restart: Stat() = %v, %v; want size 4096", s, err)
 	}
 }
 
-// A flush fails once and then succeeds, and the bytes are gone: what a failed flush has lost stays lost.
-func TestDiskThatForgetsItsError(t *testing.T) {
-	d, under := testdisk.Thin(t, 64, "32m")
+// TestDiskThinReportsErrorOnce checks that fsync on a thin disk fails once and then succeeds,
+// although the data is lost.
+func TestDiskThinReportsErrorOnce(t *testing.T) {
+	d, backing := testdisk.Thin(t, 64, "32m")
 	f := create(t, d)
-	if err := write(t, f); err != nil {
+	if err := writeBlock(t, f); err != nil {
 		t.Fatal(err)
 	}
-	under.Fill(t)
-	failed, after := 0, 0
-	for range 200 { // some blocks are there already
-		switch err := write(t, f); {
+	backing.Fill(t)
+	failed, succeededLater := 0, 0
+	for range 200 { // some blocks are already allocated
+		switch err := writeBlock(t, f); {
 		case err == nil && failed > 0:
-			after++
+			succeededLater++
 		case err != nil:
 			failed++
 		}
 	}
 	if failed == 0 || f.Sync() != nil {
-		t.Errorf("%d flushes failed, %d succeeded after the first of them; the last: %v", failed, after, f.Sync())
+		t.Errorf("got %d failed syncs, %d later successes and final Sync() = %v; want a failure, then success",
+			failed, succeededLater, f.Sync())
 	}
-	under.Free(t)
-	if err := write(t, f); err != nil {
-		t.Errorf("there is room again: %v", err)
+	backing.Free(t)
+	if err := writeBlock(t, f); err != nil {
+		t.Errorf("write after Free: %v", err)
 	}
 }

@@ -1,3 +1,4 @@
-// Package testdisk gives tests real file systems that lose power or run full. It needs root, loop devices and mkfs.ext4: its tests
-// run with LOCKD_ROOT=1 (make soak SUITE=disk), and then fail if the setup fails.
+// Package testdisk provides real file systems that can lose power, fill up, slow down or hang. It
+// requires root, loop devices and mkfs.ext4. Tests that use it are skipped unless LOCKD_ROOT=1 is
+// set, as by "make soak SUITE=disk". With that set, a setup error fails the test.
 package testdisk

@@ -1,5 +1,5 @@
-// Cmd writes the overlay with which the clocks of a test can be moved into a directory, and prints the name of the file for
-// "go build -overlay".
+// Cmd writes the clockskew build overlay to a directory and prints the path to pass to "go build
+// -overlay".
 //
 //	go run ./internal/test/clockskew/cmd DIR
 package main
@@ -25,7 +25,7 @@ func main() {
 
 func run(ctx context.Context, args []string, out io.Writer) error {
 	if len(args) != 1 {
-		return errors.New("say the directory to write to, and nothing else")
+		return errors.New("expected one argument: the output directory")
 	}
 	goroot, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
