@@ -9,28 +9,36 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Account says on whose behalf a command comes, and how much of each kind he may have at a time, 0 being without limit. What there is already does
-// not go when a limit falls. It needs cluster version 4.
+// Account identifies the caller of a command and carries the caller's quotas. A quota of 0 means
+// unlimited. Lowering a quota does not end existing sessions, holds or waits. Accounts require
+// cluster version 4.
 type Account struct {
-	Name     string // 1 to AccountMax bytes
+	// Name is the caller's identity, 1 to MaxAccountLen bytes long.
+	Name string
+	// Sessions is the maximum number of live sessions.
 	Sessions uint32
-	Holds    uint32 // of his sessions, and leases; what he waits for counts too, as it may be granted
-	Waits    uint32
+	// Holds is the maximum number of session holds and leases. Waits count toward it too, because
+	// they may be granted.
+	Holds uint32
+	// Waits is the maximum number of queued requests.
+	Waits uint32
 }
 
-// SetAccount says on whose behalf a client's command comes.
+// SetAccount attributes a client's command to an account.
 func SetAccount(cmd Command, a *Account) { cmd.header().For = a }
 
-// AccountUsage is what somebody has.
+// AccountUsage is the current number of sessions, holds and waits of an account.
 type AccountUsage struct {
 	Name                   string
 	Sessions, Holds, Waits int
 }
 
-// account counts what the living sessions of an Account have, and its leases. It exists while that is anything. All of it follows from the records.
+// account tracks the usage of an Account, which consists of its live sessions, their holds and
+// waits, and its leases. It is removed when the usage drops to zero. It is derived from the records
+// and is not stored.
 type account struct{ AccountUsage }
 
-// Accounts iterates over who has anything, by name.
+// Accounts iterates over the accounts with nonzero usage, sorted by name.
 func (t *Table) Accounts() iter.Seq[AccountUsage] {
 	return func(yield func(AccountUsage) bool) {
 		for _, name := range slices.Sorted(maps.Keys(t.accounts)) {
@@ -41,16 +49,17 @@ func (t *Table) Accounts() iter.Seq[AccountUsage] {
 	}
 }
 
-// accountNamed returns the account of this name; one that has nothing is in the Table once it is counted.
-func (t *Table) accountNamed(name string) *account {
+// accountByName returns the named account, or a new one if there is none. A new account is added to
+// the table by the first call to addUsage.
+func (t *Table) accountByName(name string) *account {
 	if a := t.accounts[name]; a != nil {
 		return a
 	}
 	return &account{AccountUsage{Name: name}}
 }
 
-// count changes what an account has; a nil one has nothing.
-func (t *Table) count(a *account, sessions, holds, waits int) {
+// addUsage adds the deltas to the usage of a. It does nothing if a is nil.
+func (t *Table) addUsage(a *account, sessions, holds, waits int) {
 	if a == nil {
 		return
 	}
@@ -63,47 +72,55 @@ func (t *Table) count(a *account, sessions, holds, waits int) {
 	}
 }
 
-// countOf changes what the account of a session has. What the dead have counts no more, though its records are still there.
-func (t *Table) countOf(c *client, holds, waits int) {
+// addSessionUsage adds the deltas to the usage of the session's account. It ignores an ended
+// session, whose usage was subtracted when it ended even though its records may remain.
+func (t *Table) addSessionUsage(c *clientSession, holds, waits int) {
 	if c.Alive() {
-		t.count(c.Held.account, 0, holds, waits)
+		t.addUsage(c.Held.account, 0, holds, waits)
 	}
 }
 
-// leaveAccount takes a session out of its account.
-func (t *Table) leaveAccount(c *client) {
-	t.count(c.Held.account, -1, -c.Held.holds, -c.Held.queued)
+// leaveAccount subtracts a session and its holds and waits from the usage of its account.
+func (t *Table) leaveAccount(c *clientSession) {
+	t.addUsage(c.Held.account, -1, -c.Held.holds, -c.Held.queued)
 }
 
-// belongs gives a session to who uses it: it may have been opened before there were accounts, or before the rules changed who somebody is. It reports false
-// if he may not have all that comes with it: else somebody with two accounts could fill one again and again by way of the other.
-func (t *Table) belongs(c *client, to *Account) bool {
-	of := c.Held.account
-	if to == nil || of != nil && of.Name == to.Name {
+// assignAccount moves a session to the account of its current caller. The session may have been
+// opened before accounts existed, or before a change of the access rules altered the caller's
+// identity.
+//
+// assignAccount returns false if a move from another account would exceed the new account's quotas.
+// Without that check, a client with two accounts could bypass the quotas of one by repeatedly
+// acquiring through the other.
+func (t *Table) assignAccount(c *clientSession, to *Account) bool {
+	from := c.Held.account
+	if to == nil || from != nil && from.Name == to.Name {
 		return true
 	}
-	if of != nil && !to.fits(t.accountNamed(to.Name), c.Held.holds, c.Held.queued) {
+	if from != nil && !to.allows(t.accountByName(to.Name), c.Held.holds, c.Held.queued) {
 		return false
 	}
 	t.leaveAccount(c)
-	c.Held.account = t.accountNamed(to.Name)
-	t.count(c.Held.account, 1, c.Held.holds, c.Held.queued)
+	c.Held.account = t.accountByName(to.Name)
+	t.addUsage(c.Held.account, 1, c.Held.holds, c.Held.queued)
 	t.touch(&c.Held)
 	return true
 }
 
-// fits reports whether somebody who has this may have one more session, with so many holds and waits.
-func (a *Account) fits(has *account, holds, waits int) bool {
-	within := func(n int, most uint32) bool { return most == 0 || n <= int(most) }
-	return within(has.Sessions+1, a.Sessions) && within(has.Holds+has.Waits+holds+waits, a.Holds) && within(has.Waits+waits, a.Waits)
+// allows reports whether the quotas permit one more session with the given numbers of holds and
+// waits, in addition to the current usage.
+func (a *Account) allows(usage *account, holds, waits int) bool {
+	within := func(n int, quota uint32) bool { return quota == 0 || n <= int(quota) }
+	return within(usage.Sessions+1, a.Sessions) && within(usage.Holds+usage.Waits+holds+waits, a.Holds) &&
+		within(usage.Waits+waits, a.Waits)
 }
 
-// holdsAsMany reports whether an account has all the holds that it may have. One that does not exist has none.
-func (a *account) holdsAsMany(limit *Account) bool {
-	return a != nil && limit != nil && limit.Holds > 0 && a.Holds+a.Waits >= int(limit.Holds)
+// atHoldQuota reports whether the account has reached its hold quota. A nil account has no usage.
+func (a *account) atHoldQuota(quotas *Account) bool {
+	return a != nil && quotas != nil && quotas.Holds > 0 && a.Holds+a.Waits >= int(quotas.Holds)
 }
 
-// appendAccount writes an Account before the kind of its command.
+// appendAccount appends the encoding of an Account, which precedes the kind of its command.
 func appendAccount(b []byte, a *Account) []byte {
 	b = session.AppendBytes(b, a.Name)
 	b = binary.AppendUvarint(b, uint64(a.Sessions))
@@ -111,7 +128,8 @@ func appendAccount(b []byte, a *Account) []byte {
 	return binary.AppendUvarint(b, uint64(a.Waits))
 }
 
-// account reads what appendAccount has written. Commands of one account often follow each other, and share its name.
+// account decodes the output of appendAccount into a. Consecutive commands often have the same
+// account, so it reuses a.Name if possible to avoid an allocation.
 func (r *reader) account(a *Account) {
 	if name := r.Bytes(AccountMax); string(name) != a.Name {
 		a.Name = string(name)

@@ -7,68 +7,72 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// markOf returns a number that tells a request from others that a client may send under the same seq by mistake. It is never 0. Cluster
-// version 1 has none.
-func (t *Table) markOf(k kind, number uint64, names ...string) uint32 {
+// requestFingerprint returns a hash that distinguishes a request from a different one that a client
+// sends with the same sequence number by mistake. The result is nonzero, except at cluster version
+// 1, which has no fingerprints.
+func (t *Table) requestFingerprint(k kind, number uint64, names ...string) uint32 {
 	if t.version == VersionFirst {
 		return 0
 	}
 	h := number<<8 | uint64(k)
 	for _, name := range names {
-		h = (h ^ uint64(len(name))) * markPrime
+		h = (h ^ uint64(len(name))) * fingerprintMultiplier
 		for ; len(name) >= 8; name = name[8:] {
-			eight := uint64(name[0]) | uint64(name[1])<<8 | uint64(name[2])<<16 | uint64(name[3])<<24 | uint64(name[4])<<32 |
-				uint64(name[5])<<40 | uint64(name[6])<<48 | uint64(name[7])<<56
-			h = bits.RotateLeft64(h^eight, 29) * markPrime
+			word := uint64(name[0]) | uint64(name[1])<<8 | uint64(name[2])<<16 | uint64(name[3])<<24 |
+				uint64(name[4])<<32 | uint64(name[5])<<40 | uint64(name[6])<<48 | uint64(name[7])<<56
+			h = bits.RotateLeft64(h^word, 29) * fingerprintMultiplier
 		}
 		for i := range len(name) {
-			h = (h ^ uint64(name[i])) * markPrime
+			h = (h ^ uint64(name[i])) * fingerprintMultiplier
 		}
 	}
 	return uint32(h>>32) | 1
 }
 
-// markPrime spreads what it multiplies over all bits.
-const markPrime = 0x9e3779b97f4a7c15
+// fingerprintMultiplier is the odd constant that mixes the input bits of a fingerprint.
+const fingerprintMultiplier = 0x9e3779b97f4a7c15
 
-// request judges a request of a session before it runs. If it does not run, the reply says why, or repeats what was answered.
-func (t *Table) request(q *Request, mark uint32) (c *client, reply Reply, run bool) {
-	t.mark = mark
-	c = t.sessions.Find(q.Session)
+// startRequest finds the session of a request, processes the request's acknowledgments and checks
+// its sequence number. If run is false, the caller must return reply, which is an error or the
+// result of an earlier attempt.
+func (t *Table) startRequest(req *Request, fingerprint uint32) (c *clientSession, reply Reply, run bool) {
+	t.fingerprint = fingerprint
+	c = t.sessions.Find(req.Session)
 	if c == nil {
 		return nil, Reply{Code: SessionUnknown}, false
 	}
-	acknowledged := c.Acknowledge(q.Acked)
-	for _, seq := range q.Seen {
+	acknowledged := c.Acknowledge(req.Acked)
+	for _, seq := range req.Seen {
 		if w := c.Held.bySeq[seq]; w != nil && w.outcome.Code != 0 {
 			t.dropWait(w)
 		}
 	}
-	reply, run = t.judge(c, q.Seq, mark)
+	reply, run = t.checkSeq(c, req.Seq, fingerprint)
 	if acknowledged && !run {
 		t.touch(&c.Held)
 	}
 	return c, reply, run
 }
 
-// judge says whether a request runs. A repeat of a wait attaches to the wait: it is told the outcome, or where it stands. Without a mark it
-// is taken for a repeat, whatever it was.
-func (t *Table) judge(c *client, seq uint64, mark uint32) (reply Reply, run bool) {
-	stored, verdict := c.Judge(seq)
-	if verdict == session.Repeat {
-		var before uint32
-		if reply, before = loadReply(stored); mark != 0 && before != 0 && mark != before {
+// checkSeq reports whether the request with this sequence number must be executed. A retry of a
+// queued request returns the outcome or the current queue position of the wait. A reused sequence
+// number is treated as a retry unless both requests have fingerprints and these differ.
+func (t *Table) checkSeq(c *clientSession, seq uint64, fingerprint uint32) (reply Reply, run bool) {
+	stored, status := c.Judge(seq)
+	if status == session.Repeat {
+		var original uint32
+		if reply, original = decodeResult(stored); fingerprint != 0 && original != 0 && fingerprint != original {
 			return Reply{Code: Invalid}, false
 		}
 	}
 	if w := c.Held.bySeq[seq]; w != nil {
-		return t.progress(w), false
+		return t.waitStatus(w), false
 	}
-	switch verdict {
+	switch status {
 	case session.Fresh:
 		return Reply{}, true
 	case session.Repeat:
-		// A wait that is gone was seen: nobody asks for its outcome any more.
+		// If a queued request has no wait record, the client has acknowledged its outcome.
 		if reply.Code != Queued {
 			return reply, false
 		}
@@ -79,66 +83,68 @@ func (t *Table) judge(c *client, seq uint64, mark uint32) (reply Reply, run bool
 	return Reply{Code: Stale}, false
 }
 
-// progress returns the outcome of a wait, or its place.
-func (t *Table) progress(w *wait) Reply {
+// waitStatus returns the outcome of a wait, or a Queued reply with its queue position.
+func (t *Table) waitStatus(w *wait) Reply {
 	for i := 0; i < len(w.locks); i++ {
-		t.settle(w.locks[i])
+		t.cleanUp(w.locks[i])
 	}
 	if w.outcome.Code != 0 {
 		return w.outcome
 	}
-	return Reply{Code: Queued, Index: w.index(), Ahead: t.position(w)}
+	return Reply{Code: Queued, Index: w.index(), Ahead: t.waitersAhead(w)}
 }
 
-// keep stores the result of a request that ran.
-func (t *Table) keep(c *client, seq uint64, r Reply) Reply {
+// saveReply stores the reply to an executed request in the session's request window, and returns
+// it.
+func (t *Table) saveReply(c *clientSession, seq uint64, r Reply) Reply {
 	r.Index = t.index
-	c.Keep(seq, storeReply(&r, t.mark))
-	t.grown(session.ResultMax + 4)
+	c.Keep(seq, encodeResult(&r, t.fingerprint))
+	t.addDirtyBytes(session.ResultMax + 4)
 	t.touch(&c.Held)
 	return r
 }
 
 func (t *Table) acquire(a *Acquire) Reply {
 	if a.Parent > t.counter {
-		a.Parent = 0 // it is of another cluster
+		a.Parent = 0 // The token was issued by a different cluster.
 	}
-	c, reply, run := t.request(&a.Request, t.markOf(kindAcquire, uint64(a.Mode), a.Names...))
+	c, reply, run := t.startRequest(&a.Request, t.requestFingerprint(kindAcquire, uint64(a.Mode), a.Names...))
 	if !run {
 		return t.withSlot(reply, a.Names[0])
 	}
-	if !t.belongs(c, a.For) {
-		return t.keep(c, a.Seq, Reply{Code: HoldQuota})
+	if !t.assignAccount(c, a.For) {
+		return t.saveReply(c, a.Seq, Reply{Code: HoldQuota})
 	}
-	t.find(a.Names)
-	if reply, refused := t.refuse(c, a); refused {
-		return t.keep(c, a.Seq, reply)
+	t.findLocks(a.Names)
+	if reply, done := t.checkAcquire(c, a); done {
+		return t.saveReply(c, a.Seq, reply)
 	}
 	admitted := t.clock >= t.embargo && t.admitsAll(a)
-	if admitted && t.duplicate(t.found, a.LeaseID) {
-		return t.keep(c, a.Seq, Reply{Code: AlreadyHeld})
+	if admitted && t.leaseIDInUse(t.found, a.LeaseID) {
+		return t.saveReply(c, a.Seq, Reply{Code: AlreadyHeld})
 	}
 	if !admitted {
-		if reply, refused := t.cannotWait(c, a); refused {
-			return t.keep(c, a.Seq, reply)
+		if reply, done := t.checkWait(c, a); done {
+			return t.saveReply(c, a.Seq, reply)
 		}
-		if t.cycle = t.closesCycle(c, a); t.cycle != nil {
-			return t.keep(c, a.Seq, Reply{Code: Deadlock})
+		if t.cycle = t.findCycle(c, a); t.cycle != nil {
+			return t.saveReply(c, a.Seq, Reply{Code: Deadlock})
 		}
 	}
 	for i, name := range a.Names {
-		t.found[i] = t.lockNamed(name, a.Limit)
+		t.found[i] = t.getOrCreateLock(name, a.Limit)
 	}
 	if !admitted {
-		return t.keep(c, a.Seq, t.enqueue(c, a, t.found))
+		return t.saveReply(c, a.Seq, t.enqueue(c, a, t.found))
 	}
-	x := newExtra(t.found, a.Delay, a.LeaseID, a.LeaseTTL, slices.Clone(a.Value), slices.Clone(a.Metadata), newSteering(a.Count, a.Parent))
+	x := newHoldExtra(t.found, a.Delay, a.LeaseID, a.LeaseTTL, slices.Clone(a.Value),
+		slices.Clone(a.Metadata), newHoldDetails(a.Count, a.Parent))
 	x = t.withMinimum(x, c, a.MinHold)
-	t.waited(t.found[0].name, 0, Granted)
-	return t.keep(c, a.Seq, t.grant(c, a.Owner, a.Mode, t.found, x))
+	t.recordWaitTime(t.found[0].name, 0, Granted)
+	return t.saveReply(c, a.Seq, t.grant(c, a.Owner, a.Mode, t.found, x))
 }
 
-// withSlot completes a repeated answer: the number of a slot is not kept with it.
+// withSlot adds the slot number to a replayed reply, because stored replies do not include it.
 func (t *Table) withSlot(r Reply, name string) Reply {
 	if l := t.locks[name]; l != nil && r.Code == Granted {
 		if h := l.holder(r.Token); h != nil {
@@ -148,12 +154,13 @@ func (t *Table) withSlot(r Reply, name string) Reply {
 	return r
 }
 
-// find settles the names and puts their locks into t.found, nil for those that do not exist.
-func (t *Table) find(names []string) {
-	if t.anyGone() || t.left.len() > 0 {
+// findLocks cleans up the named locks and stores them in t.found. The element for a lock that does
+// not exist is nil.
+func (t *Table) findLocks(names []string) {
+	if t.hasObsolete() || t.deferred.len() > 0 {
 		for _, name := range names {
 			if l := t.locks[name]; l != nil {
-				t.settle(l)
+				t.cleanUp(l)
 			}
 		}
 	}
@@ -163,23 +170,26 @@ func (t *Table) find(names []string) {
 	}
 }
 
-// refuse answers what neither a grant nor a wait can help: another kind of lock, an owner that is here already, a limit.
-func (t *Table) refuse(c *client, a *Acquire) (Reply, bool) {
+// checkAcquire handles the requests that can be neither granted nor queued: those for the wrong
+// kind of lock, by an owner that already holds or waits for the lock, or beyond a limit. It also
+// handles reentrant requests. It returns true if the reply is final.
+func (t *Table) checkAcquire(c *clientSession, a *Acquire) (Reply, bool) {
 	for _, l := range t.found {
 		if l == nil {
 			continue
 		}
-		if !l.is(a.Limit) {
-			if t.version > VersionFirst || t.exists(l) { // what the dead have left there is of another kind
+		if !l.matchesKind(a.Limit) {
+			// Version 1 changes the kind of a lock that contains only obsolete records.
+			if t.version > VersionFirst || t.inUse(l) {
 				return Reply{Code: WrongKind}, true
 			}
-			t.share(l)
+			t.ensureShared(l)
 			l.limit = a.Limit
 			t.touch(l.shared)
 		}
-		n, h, w := l.partOf(c, a.Owner)
+		n, h, w := l.sessionRecords(c, a.Owner)
 		if a.Mode != Slot && h != nil {
-			if a.Reentrant && h.mode == a.Mode && len(h.more().rest) == 0 {
+			if a.Reentrant && h.mode == a.Mode && len(h.extras().rest) == 0 {
 				h.levels++
 				h.extra = t.withMinimum(h.extra, c, a.MinHold)
 				t.touch(h)
@@ -197,14 +207,15 @@ func (t *Table) refuse(c *client, a *Acquire) (Reply, bool) {
 	if c.Held.holds+c.Held.waits+c.Held.leases >= HoldsMax {
 		return Reply{Code: TooManyHolds}, true
 	}
-	if c.Held.account.holdsAsMany(a.For) {
+	if c.Held.account.atHoldQuota(a.For) {
 		return Reply{Code: HoldQuota}, true
 	}
 	return Reply{}, false
 }
 
-// exists reports whether anything in the lock counts. If not, only the records of the dead are left, and the lock is begun anew.
-func (t *Table) exists(l *lock) bool {
+// inUse reports whether the lock has a fixed number of slots, a blocking hold or an active waiter.
+// Otherwise it contains only obsolete records and is treated as nonexistent.
+func (t *Table) inUse(l *lock) bool {
 	if l.fixed {
 		return true
 	}
@@ -217,21 +228,22 @@ func (t *Table) exists(l *lock) bool {
 		}
 	}
 	for w := range l.shared.queue.all {
-		if t.waiting(w) {
+		if t.isWaiting(w) {
 			return true
 		}
 	}
 	return false
 }
 
-// cannotWait answers a request that is not granted now and cannot be queued.
-func (t *Table) cannotWait(c *client, a *Acquire) (Reply, bool) {
+// checkWait returns a rejection and true if a request that cannot be granted immediately cannot be
+// queued either.
+func (t *Table) checkWait(c *clientSession, a *Acquire) (Reply, bool) {
 	if a.Wait == 0 {
 		r := Reply{Code: Held}
 		if t.clock < t.embargo {
 			r.Code = Embargo
 		} else if l := t.found[0]; l != nil {
-			r.Ahead = t.queued(l)
+			r.Ahead = t.queueLen(l)
 		}
 		return r, true
 	}
@@ -249,10 +261,10 @@ func (t *Table) cannotWait(c *client, a *Acquire) (Reply, bool) {
 	return Reply{}, false
 }
 
-// admitsAll reports whether all of t.found would grant a request that comes now.
+// admitsAll reports whether every lock in t.found can grant the new request immediately.
 func (t *Table) admitsAll(a *Acquire) bool {
 	for _, l := range t.found {
-		if l != nil && !t.admits(l, a, placeOf(a.Priority, t.index)) {
+		if l != nil && !t.admits(l, a, makePosition(a.Priority, t.index)) {
 			return false
 		}
 	}

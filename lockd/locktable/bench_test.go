@@ -10,20 +10,23 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// pairs applies acquire and release of one session over some names, as encoded entries.
-type pairs struct {
+// pairBench applies encoded acquire and release commands of one session to a table.
+type pairBench struct {
 	b     *testing.B
 	table *locktable.Table
 	index uint64
-	life  session.Life
+	ref   session.Life
 	seq   uint64
 }
 
-func newPairs(b *testing.B, held int) *pairs {
+func newPairBench(b *testing.B, held int) *pairBench {
 	b.Helper()
-	p := &pairs{b: b, table: locktable.NewTable()}
+	p := &pairBench{b: b, table: locktable.NewTable()}
 	p.apply(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}))
-	p.life = session.Life{ID: session.ID{1}, Index: p.apply(locktable.Encode(&locktable.Open{ID: session.ID{1}, TTL: time.Minute})).Index}
+	p.ref = session.Life{
+		ID:    session.ID{1},
+		Index: p.apply(locktable.Encode(&locktable.Open{ID: session.ID{1}, TTL: time.Minute})).Index,
+	}
 	for i := range held {
 		p.apply(p.acquire(fmt.Sprintf("held/%011d", i)))
 		if p.table.Full() {
@@ -34,7 +37,7 @@ func newPairs(b *testing.B, held int) *pairs {
 	return p
 }
 
-func (p *pairs) apply(data []byte) locktable.Reply {
+func (p *pairBench) apply(data []byte) locktable.Reply {
 	p.index++
 	applied, err := p.table.Apply(p.index, 1, data)
 	if err != nil {
@@ -43,19 +46,19 @@ func (p *pairs) apply(data []byte) locktable.Reply {
 	return applied.Reply
 }
 
-func (p *pairs) request() locktable.Request {
+func (p *pairBench) request() locktable.Request {
 	p.seq++
-	return locktable.Request{Session: p.life, Seq: p.seq, Acked: p.seq - 1}
+	return locktable.Request{Session: p.ref, Seq: p.seq, Acked: p.seq - 1}
 }
 
-func (p *pairs) acquire(name string) []byte {
+func (p *pairBench) acquire(name string) []byte {
 	return locktable.Encode(&locktable.Acquire{
 		Request: p.request(), Names: []string{name}, Mode: locktable.Exclusive, Wait: locktable.Forever, Owner: p.seq,
 	})
 }
 
-// encode returns the entries of n pairs that will be applied next, whose tokens begin after token.
-func (p *pairs) encode(n int, token uint64) [][]byte {
+// encode returns the entries for the next n acquire-release pairs. Their tokens start at token+1.
+func (p *pairBench) encode(n int, token uint64) [][]byte {
 	entries := make([][]byte, 0, 2*n)
 	for i := range n {
 		name := fmt.Sprintf("jobs/%011d", i%1000)
@@ -65,9 +68,9 @@ func (p *pairs) encode(n int, token uint64) [][]byte {
 	return entries
 }
 
-// benchmarkPairs measures Apply of a pair; each is what happens between two entries.
-func benchmarkPairs(b *testing.B, each func(*locktable.Table)) {
-	p := newPairs(b, 10_000)
+// benchmarkPairs measures Apply for an acquire-release pair. It calls afterEntry after every entry.
+func benchmarkPairs(b *testing.B, afterEntry func(*locktable.Table)) {
+	p := newPairBench(b, 10_000)
 	const chunk = 1 << 14
 	b.ReportAllocs()
 	b.ResetTimer()
@@ -80,12 +83,13 @@ func benchmarkPairs(b *testing.B, each func(*locktable.Table)) {
 			if code := p.apply(data).Code; code != locktable.Granted && code != locktable.OK {
 				b.Fatal(code)
 			}
-			each(p.table)
+			afterEntry(p.table)
 		}
 	}
 }
 
-// BenchmarkApplyPair applies acquire and release of a free lock, encoded; the checkpoint takes its changes as they fill a set.
+// BenchmarkApplyPair measures acquiring and releasing a free lock, including decoding and cutting
+// the change set whenever it is full.
 func BenchmarkApplyPair(b *testing.B) {
 	benchmarkPairs(b, func(t *locktable.Table) {
 		if t.Full() {
@@ -94,7 +98,8 @@ func BenchmarkApplyPair(b *testing.B) {
 	})
 }
 
-// BenchmarkApplyPairHashed does the same and asks for the hash every 1,000 entries: the difference is what the hash costs.
+// BenchmarkApplyPairHashed is like BenchmarkApplyPair but computes the hash every 1,000 entries.
+// The difference between the two is the cost of hashing.
 func BenchmarkApplyPairHashed(b *testing.B) {
 	n := 0
 	benchmarkPairs(b, func(t *locktable.Table) {
@@ -107,7 +112,7 @@ func BenchmarkApplyPairHashed(b *testing.B) {
 	})
 }
 
-// BenchmarkApplyPairHashedEach asks for the hash after every entry, as a simulator does.
+// BenchmarkApplyPairHashedEach computes the hash after every entry, as a simulator does.
 func BenchmarkApplyPairHashedEach(b *testing.B) {
 	benchmarkPairs(b, func(t *locktable.Table) {
 		if t.Full() {
@@ -117,40 +122,42 @@ func BenchmarkApplyPairHashedEach(b *testing.B) {
 	})
 }
 
-// BenchmarkHandOver releases a lock with 100 waiters; the one that gets it waits again. One iteration is a release, a grant and a wait.
+// BenchmarkHandOver measures passing a lock around among 100 waiters. Each iteration releases the
+// lock, grants it to the next waiter and queues the previous holder again.
 func BenchmarkHandOver(b *testing.B) {
-	r := newRun(b)
-	var lives []session.Life
+	fx := newFixture(b)
+	var sessions []session.Life
 	for range 101 {
-		l := r.open()
-		lives = append(lives, l)
-		r.acquire(l, locktable.Exclusive, locktable.Forever, "x")
+		ref := fx.open()
+		sessions = append(sessions, ref)
+		fx.acquire(ref, locktable.Exclusive, locktable.Forever, "x")
 	}
 	b.ReportAllocs()
 	b.ResetTimer()
 	for i := range b.N {
-		l := lives[i%len(lives)]
-		q := r.request(l)
-		q.Seen = []uint64{q.Seq - 1}
-		applied := r.apply(&locktable.Release{Request: q, Name: "x", Token: uint64(i + 1)})
+		ref := sessions[i%len(sessions)]
+		req := fx.request(ref)
+		req.Seen = []uint64{req.Seq - 1}
+		applied := fx.apply(&locktable.Release{Request: req, Name: "x", Token: uint64(i + 1)})
 		if applied.Reply.Code != locktable.OK || len(applied.Effects) != 3 {
 			b.Fatal(applied.Reply, applied.Effects)
 		}
-		r.want(r.acquire(l, locktable.Exclusive, locktable.Forever, "x").Code, locktable.Queued)
-		if r.table.Full() {
-			r.table.Cut()
+		fx.expect(fx.acquire(ref, locktable.Exclusive, locktable.Forever, "x").Code, locktable.Queued)
+		if fx.table.Full() {
+			fx.table.Cut()
 		}
 	}
 }
 
-// BenchmarkHeldLockBytes reports the live heap of one held lock among a million, with names of 16 bytes.
+// BenchmarkHeldLockBytes reports the heap usage per lock for a million held locks with 16-byte
+// names.
 func BenchmarkHeldLockBytes(b *testing.B) {
 	const locks = 1_000_000
 	for range b.N {
 		var before, after runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&before)
-		p := newPairs(b, locks)
+		p := newPairBench(b, locks)
 		runtime.GC()
 		runtime.ReadMemStats(&after)
 		b.ReportMetric(float64(after.HeapAlloc-before.HeapAlloc)/locks, "B/lock")
@@ -158,36 +165,37 @@ func BenchmarkHeldLockBytes(b *testing.B) {
 	}
 }
 
-// BenchmarkLoad rebuilds a Table of a million held locks from its records.
+// BenchmarkLoad measures rebuilding a Table with a million held locks from its records.
 func BenchmarkLoad(b *testing.B) {
-	all := newPairs(b, 1_000_000).table.All()
+	all := newPairBench(b, 1_000_000).table.All()
 	b.ResetTimer()
 	for range b.N {
-		l, err := locktable.NewLoader(all.Index, all.Term, all.Meta)
+		ref, err := locktable.NewLoader(all.Index, all.Term, all.Meta)
 		if err != nil {
 			b.Fatal(err)
 		}
 		for _, r := range all.Records {
-			if err := l.Add(r); err != nil {
+			if err := ref.Add(r); err != nil {
 				b.Fatal(err)
 			}
 		}
-		if _, err := l.Done(all.Hash, all.Count); err != nil {
+		if _, err := ref.Done(all.Hash, all.Count); err != nil {
 			b.Fatal(err)
 		}
 	}
 }
 
-// BenchmarkUsage finds who takes most of a million locks, in steps as a node does: longest is the longest time that an entry waits for.
+// BenchmarkUsage measures an incremental usage scan of a million locks, as a node performs it. It
+// also reports the longest call to Read, which is the longest time that an entry would be delayed.
 func BenchmarkUsage(b *testing.B) {
-	p := newPairs(b, 1_000_000)
+	p := newPairBench(b, 1_000_000)
 	var longest time.Duration
 	for b.Loop() {
 		u := locktable.NewUsage(func([]byte) string { return "" })
 		for more := true; more; {
-			began := time.Now()
+			start := time.Now()
 			more = u.Read(p.table, 1000)
-			longest = max(longest, time.Since(began))
+			longest = max(longest, time.Since(start))
 		}
 	}
 	b.ReportMetric(float64(longest.Microseconds()), "longest-µs")

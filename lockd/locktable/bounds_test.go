@@ -10,7 +10,7 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// names returns n names that begin with prefix, the last bytes of which count up from first.
+// names returns n names that consist of prefix and a number, counting up from first.
 func names(prefix string, first, n int) []string {
 	list := make([]string, n)
 	for i := range list {
@@ -19,215 +19,236 @@ func names(prefix string, first, n int) []string {
 	return list
 }
 
-// A session dies with many waits for many names each: every wait is one record, and leaves a lock with nothing in it behind for
-// each of its names but the first.
-func TestDeadWaitsForManyNamesAreCollectedInSteps(t *testing.T) {
-	r := newRun(t)
-	holder, dead := r.open(), r.open()
+// A session with many multi-lock waits expires. Each wait is one record, but removing it leaves all
+// but one of its locks empty. Removing those locks must not exceed the entry limits.
+func TestExpiredMultiLockWaitsAreRemovedIncrementally(t *testing.T) {
+	fx := newFixture(t)
+	holder, expired := fx.open(), fx.open()
 	const waits = 600
 	for i := range waits {
 		held := fmt.Sprint("held/", i/locktable.RecordsPerNameMax)
 		if i%locktable.RecordsPerNameMax == 0 {
-			r.want(r.acquire(holder, locktable.Exclusive, 0, held).Code, locktable.Granted)
+			fx.expect(fx.acquire(holder, locktable.Exclusive, 0, held).Code, locktable.Granted)
 		}
-		wanted := append(names("free/", i*locktable.NamesMax, locktable.NamesMax-1), held)
-		r.want(r.acquire(dead, locktable.Exclusive, locktable.Forever, wanted...).Code, locktable.Queued)
-		r.table.Cut()
+		requested := append(names("free/", i*locktable.NamesMax, locktable.NamesMax-1), held)
+		fx.expect(fx.acquire(expired, locktable.Exclusive, locktable.Forever, requested...).Code, locktable.Queued)
+		fx.table.Cut()
 	}
-	r.apply(&locktable.Expire{Term: 1, Lives: []session.Life{dead}})
-	r.changed()
-	r.tickAll()
-	if locks, _, _ := r.table.Len(); locks != (waits+locktable.RecordsPerNameMax-1)/locktable.RecordsPerNameMax {
-		t.Fatalf("%d locks are left", locks)
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{expired}})
+	fx.checkEntryLimits()
+	fx.tickAll()
+	if locks, _, _ := fx.table.Len(); locks != (waits+locktable.RecordsPerNameMax-1)/locktable.RecordsPerNameMax {
+		t.Fatalf("got %d locks, want only the holder's", locks)
 	}
 }
 
-// Each wait of the dead leaves many locks behind in which somebody else is next, who waits for one more.
-func TestDeadWaitersBeforeOthers(t *testing.T) {
-	r := newRun(t)
-	holder, dead, next := r.open(), r.open(), r.open()
+// Removing each wait of an expired session frees many locks whose next waiter is still blocked on
+// another lock. Scanning these locks must not exceed the entry limits.
+func TestExpiredWaitersAheadOfBlockedWaiters(t *testing.T) {
+	fx := newFixture(t)
+	holder, expired, next := fx.open(), fx.open(), fx.open()
 	const waits = 200
 	for i := range waits {
 		held := fmt.Sprint("held/", i/locktable.RecordsPerNameMax)
 		if i%locktable.RecordsPerNameMax == 0 {
-			r.want(r.acquire(holder, locktable.Exclusive, 0, held).Code, locktable.Granted)
+			fx.expect(fx.acquire(holder, locktable.Exclusive, 0, held).Code, locktable.Granted)
 		}
-		wanted := append(names("free/", i*locktable.NamesMax, locktable.NamesMax-1), held)
-		r.want(r.acquire(dead, locktable.Exclusive, locktable.Forever, wanted...).Code, locktable.Queued)
-		r.want(r.acquire(next, locktable.Exclusive, locktable.Forever, wanted...).Code, locktable.Queued)
-		r.table.Cut()
+		requested := append(names("free/", i*locktable.NamesMax, locktable.NamesMax-1), held)
+		fx.expect(fx.acquire(expired, locktable.Exclusive, locktable.Forever, requested...).Code, locktable.Queued)
+		fx.expect(fx.acquire(next, locktable.Exclusive, locktable.Forever, requested...).Code, locktable.Queued)
+		fx.table.Cut()
 	}
-	r.apply(&locktable.Expire{Term: 1, Lives: []session.Life{dead}})
-	r.changed()
-	r.tickAll()
-	if _, left := r.table.Totals(); left != waits {
-		t.Fatalf("%d waits are left", left)
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{expired}})
+	fx.checkEntryLimits()
+	fx.tickAll()
+	if _, got := fx.table.Totals(); got != waits {
+		t.Fatalf("got %d waits, want %d", got, waits)
 	}
 }
 
-// One request names one lock of each of many dead holds, and each of those has many more, whose bad end is to be remembered.
-func TestRequestMeetsManyDeadHoldsOfManyNames(t *testing.T) {
-	r := newReleasedRun(t)
-	dead, next := r.open(), r.open()
-	for i := range 1 << 16 / locktable.NamesMax { // as many as are remembered at most
-		r.want(r.acquire(dead, locktable.Exclusive, 0, names("old/", i*locktable.NamesMax, locktable.NamesMax)...).Code, locktable.Granted)
-		r.table.Cut()
+// A request names one lock from each of many expired holds. Each of those holds has many other
+// locks, all of which need a tombstone.
+func TestAcquireOverManyExpiredMultiLockHolds(t *testing.T) {
+	fx := newV1Fixture(t)
+	expired, next := fx.open(), fx.open()
+	for i := range 1 << 16 / locktable.NamesMax { // Fill the table with tombstones.
+		batch := names("old/", i*locktable.NamesMax, locktable.NamesMax)
+		fx.expect(fx.acquire(expired, locktable.Exclusive, 0, batch...).Code, locktable.Granted)
+		fx.table.Cut()
 	}
-	r.apply(&locktable.Expire{Term: 1, Lives: []session.Life{dead}})
-	r.changed()
-	r.tickAll()
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{expired}})
+	fx.checkEntryLimits()
+	fx.tickAll()
 
-	dead = r.open()
-	var wanted []string
+	expired = fx.open()
+	var requested []string
 	for i := range 600 {
 		all := names("new/", i*locktable.NamesMax, locktable.NamesMax)
-		r.want(r.acquire(dead, locktable.Exclusive, 0, all...).Code, locktable.Granted)
+		fx.expect(fx.acquire(expired, locktable.Exclusive, 0, all...).Code, locktable.Granted)
 		if i >= 600-locktable.NamesMax {
-			wanted = append(wanted, all[0])
+			requested = append(requested, all[0])
 		}
-		r.table.Cut()
+		fx.table.Cut()
 	}
-	r.apply(&locktable.Expire{Term: 1, Lives: []session.Life{dead}})
-	r.changed()
-	reply := r.acquire(next, locktable.Exclusive, 0, wanted...)
-	r.want(reply.Code, locktable.Granted)
-	r.changed()
-	r.tickAll()
-	if locks, _, _ := r.table.Len(); locks != locktable.NamesMax {
-		t.Fatalf("%d locks are left", locks)
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{expired}})
+	fx.checkEntryLimits()
+	reply := fx.acquire(next, locktable.Exclusive, 0, requested...)
+	fx.expect(reply.Code, locktable.Granted)
+	fx.checkEntryLimits()
+	fx.tickAll()
+	if locks, _, _ := fx.table.Len(); locks != locktable.NamesMax {
+		t.Fatalf("got %d locks, want %d", locks, locktable.NamesMax)
 	}
 }
 
-// The same for shared holds. The first session that dies fills what is remembered, from then on an old end is forgotten for each new one.
-func TestDeadReadersOfManyNamesAreCollectedInSteps(t *testing.T) {
-	r := newRun(t)
+// The shared holds of expired sessions are removed within the entry limits too. The first session
+// fills the table with tombstones, so each later tombstone evicts an old one.
+func TestExpiredMultiLockReadersAreRemovedIncrementally(t *testing.T) {
+	fx := newFixture(t)
 	for range 3 {
-		dead := r.open()
+		expired := fx.open()
 		for i := range 1 << 16 / locktable.NamesMax {
-			r.want(r.acquire(dead, locktable.Shared, 0, names("old/", i*locktable.NamesMax, locktable.NamesMax)...).Code, locktable.Granted)
-			r.table.Cut()
+			batch := names("old/", i*locktable.NamesMax, locktable.NamesMax)
+			fx.expect(fx.acquire(expired, locktable.Shared, 0, batch...).Code, locktable.Granted)
+			fx.table.Cut()
 		}
-		r.apply(&locktable.Expire{Term: 1, Lives: []session.Life{dead}})
-		r.changed()
-		r.tickAll()
+		fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{expired}})
+		fx.checkEntryLimits()
+		fx.tickAll()
 	}
 }
 
-// What is due grants many large values, and then the command writes as much as a command can.
+// An entry stays within the limits even if a deadline triggers many grants with large values and
+// the command itself has the maximum size.
 func TestLargestRequestAfterLargeGrants(t *testing.T) {
-	r := newRun(t)
-	s := r.open()
+	fx := newFixture(t)
+	s := fx.open()
 	lease := func(mode locktable.Mode, wait time.Duration, value int, names ...string) locktable.Command {
-		q := r.request(s)
+		req := fx.request(s)
 		return &locktable.Acquire{
-			Request: q, Names: names, Mode: mode, Wait: wait, Owner: q.Seq, LeaseID: session.ID{1}, LeaseTTL: time.Second,
-			Value: make([]byte, value), Metadata: make([]byte, session.MetadataMax),
+			Request:  req,
+			Names:    names,
+			Mode:     mode,
+			Wait:     wait,
+			Owner:    req.Seq,
+			LeaseID:  session.ID{1},
+			LeaseTTL: time.Second,
+			Value:    make([]byte, value),
+			Metadata: make([]byte, session.MetadataMax),
 		}
 	}
 	long := names(strings.Repeat("n", locktable.NameMax-3), 100, locktable.NamesMax)
 	for _, name := range long {
-		r.want(r.apply(lease(locktable.Exclusive, 0, 0, name)).Reply.Code, locktable.Granted)
+		fx.expect(fx.apply(lease(locktable.Exclusive, 0, 0, name)).Reply.Code, locktable.Granted)
 	}
-	r.clock = time.Second
-	r.tickAll() // and they are remembered
-	r.want(r.apply(lease(locktable.Exclusive, 0, 0, "x")).Reply.Code, locktable.Granted)
+	fx.clock = time.Second
+	fx.tickAll() // The expired leases leave tombstones.
+	fx.expect(fx.apply(lease(locktable.Exclusive, 0, 0, "x")).Reply.Code, locktable.Granted)
 	for range 10 {
-		r.want(r.apply(lease(locktable.Shared, locktable.Forever, locktable.ValueMax, "x")).Reply.Code, locktable.Queued)
+		fx.expect(fx.apply(lease(locktable.Shared, locktable.Forever, locktable.ValueMax, "x")).Reply.Code,
+			locktable.Queued)
 	}
-	r.table.Cut()
-	r.clock = 2 * time.Second
-	applied := r.apply(lease(locktable.Exclusive, 0, locktable.ValueMax, long...))
-	r.want(applied.Reply.Code, locktable.Granted)
-	if len(waitsOver(applied.Effects)) == 0 {
-		t.Fatal("nobody was granted before the command")
+	fx.table.Cut()
+	fx.clock = 2 * time.Second
+	applied := fx.apply(lease(locktable.Exclusive, 0, locktable.ValueMax, long...))
+	fx.expect(applied.Reply.Code, locktable.Granted)
+	if len(finishedWaits(applied.Effects)) == 0 {
+		t.Fatal("no waiter was granted before the command")
 	}
-	r.changed()
-	r.tickAll()
+	fx.checkEntryLimits()
+	fx.tickAll()
 }
 
-// A dead session still has its record on "y" when "x" comes free. A request that waits for both passes nobody who waits for "y" alone,
-// and is told how the dead hold ended.
-func TestGrantOverTheRecordsOfTheDead(t *testing.T) {
+// An expired session still has a record on "y" when "x" is released. A request for both locks must
+// not overtake an earlier waiter for "y", and its reply must report the expired hold.
+func TestGrantAfterObsoleteHoldKeepsQueueOrder(t *testing.T) {
 	for _, test := range []struct {
-		name   string
-		mode   locktable.Mode
-		before bool // somebody waits for y before
-		order  []int
+		name          string
+		mode          locktable.Mode
+		earlierWaiter bool // another request waits for y first
+		order         []int
 	}{
 		{"alone", locktable.Exclusive, false, []int{2}},
 		{"behind another", locktable.Shared, true, []int{1, 2}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			r := newRun(t)
-			holder, dead := r.open(), r.open()
-			waiters := []session.Life{1: r.open(), 2: r.open()}
+			fx := newFixture(t)
+			holder, expired := fx.open(), fx.open()
+			waiters := []session.Life{1: fx.open(), 2: fx.open()}
 			for _, name := range names("dead/", 0, 2*locktable.EntryRecordsMax) {
-				r.want(r.acquire(dead, locktable.Exclusive, 0, name).Code, locktable.Granted)
-				r.table.Cut()
+				fx.expect(fx.acquire(expired, locktable.Exclusive, 0, name).Code, locktable.Granted)
+				fx.table.Cut()
 			}
-			r.want(r.acquire(holder, locktable.Exclusive, 0, "x").Code, locktable.Granted)
-			x := r.table.Counter()
-			r.want(r.acquire(dead, locktable.Exclusive, 0, "y").Code, locktable.Granted)
-			last := locktable.Ending{How: locktable.Expired, Token: r.table.Counter()}
-			if test.before {
-				r.want(r.acquire(waiters[1], test.mode, locktable.Forever, "y").Code, locktable.Queued)
+			fx.expect(fx.acquire(holder, locktable.Exclusive, 0, "x").Code, locktable.Granted)
+			x := fx.table.Counter()
+			fx.expect(fx.acquire(expired, locktable.Exclusive, 0, "y").Code, locktable.Granted)
+			last := locktable.Ending{How: locktable.Expired, Token: fx.table.Counter()}
+			if test.earlierWaiter {
+				fx.expect(fx.acquire(waiters[1], test.mode, locktable.Forever, "y").Code, locktable.Queued)
 			}
-			r.want(r.acquire(waiters[2], test.mode, locktable.Forever, "x", "y").Code, locktable.Queued)
-			over := waitsOver(r.apply(&locktable.Expire{Term: 1, Lives: []session.Life{dead}}).Effects)
-			over = append(over, waitsOver(r.apply(&locktable.Release{Request: r.request(holder), Name: "x", Token: x}).Effects)...)
-			for r.table.Work().Left {
-				over = append(over, waitsOver(r.apply(&locktable.Tick{Term: 1}).Effects)...)
+			fx.expect(fx.acquire(waiters[2], test.mode, locktable.Forever, "x", "y").Code, locktable.Queued)
+			finished := finishedWaits(fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{expired}}).Effects)
+			release := &locktable.Release{Request: fx.request(holder), Name: "x", Token: x}
+			finished = append(finished, finishedWaits(fx.apply(release).Effects)...)
+			for fx.table.Work().Left {
+				finished = append(finished, finishedWaits(fx.apply(&locktable.Tick{Term: 1}).Effects)...)
 			}
-			if len(over) != len(test.order) {
-				t.Fatalf("%d waits are over: %+v", len(over), over)
+			if len(finished) != len(test.order) {
+				t.Fatalf("got %d finished waits, want %d: %+v", len(finished), len(test.order), finished)
 			}
-			for i, e := range over {
-				if e.Session != waiters[test.order[i]] || e.Reply.Code != locktable.Granted || e.Reply.Previous != last {
-					t.Errorf("wait %d that is over: %+v", i, e)
+			for i, e := range finished {
+				if e.Session != waiters[test.order[i]] || e.Reply.Code != locktable.Granted ||
+					e.Reply.Previous != last {
+					t.Errorf("finished wait %d = %+v, want a grant in queue order that reports the expired hold", i, e)
 				}
 			}
 		})
 	}
 }
 
-// Leases count for the session that acquired them, through a restart too, until they end.
-func TestLeasesCountForTheirSession(t *testing.T) {
-	r := newRun(t)
-	life := r.open()
+// A lease counts against the session that acquired it until the lease ends, even across a restart.
+func TestLeasesCountAgainstSession(t *testing.T) {
+	fx := newFixture(t)
+	ref := fx.open()
 	lease := func(name string, wait time.Duration) locktable.Reply {
-		return r.apply(&locktable.Acquire{
-			Request: r.request(life), Names: []string{name}, Mode: locktable.Exclusive, Wait: wait, LeaseID: session.ID{1}, LeaseTTL: time.Minute,
-			Delay: time.Second,
+		return fx.apply(&locktable.Acquire{
+			Request:  fx.request(ref),
+			Names:    []string{name},
+			Mode:     locktable.Exclusive,
+			Wait:     wait,
+			LeaseID:  session.ID{1},
+			LeaseTTL: time.Minute,
+			Delay:    time.Second,
 		}).Reply
 	}
-	count := func(want int) {
+	checkCount := func(want int) {
 		t.Helper()
-		if got := r.table.LeaseCount(life); got != want {
-			t.Fatalf("after entry %d %d leases count, not %d", r.index, got, want)
+		if got := fx.table.LeaseCount(ref); got != want {
+			t.Fatalf("entry %d: LeaseCount = %d, want %d", fx.index, got, want)
 		}
 	}
 	a, b := lease("a", 0).Token, lease("b", 0).Token
-	r.want(lease("a", time.Hour).Code, locktable.Queued)
+	fx.expect(lease("a", time.Hour).Code, locktable.Queued)
 	lease("c", 0)
-	count(3)
-	r.apply(&locktable.ReleaseLease{Name: "a", ID: session.ID{1}, Token: a}) // who waited gets it
-	count(3)
-	store := newStore()
-	store.last = r.table.All()
+	checkCount(3)
+	fx.apply(&locktable.ReleaseLease{Name: "a", ID: session.ID{1}, Token: a}) // grants the waiter
+	checkCount(3)
+	store := newMemStore()
+	store.last = fx.table.All()
 	for _, record := range store.last.Records {
 		store.records[string(record.Key)] = record.Value
 	}
-	r.table = store.load(t)
-	count(3)
-	r.apply(&locktable.TakeLease{Name: "b", ID: session.ID{1}, Token: b, NewID: session.ID{2}, TTL: time.Minute})
-	count(2)
+	fx.table = store.load(t)
+	checkCount(3)
+	fx.apply(&locktable.TakeLease{Name: "b", ID: session.ID{1}, Token: b, NewID: session.ID{2}, TTL: time.Minute})
+	checkCount(2)
 
-	r.table.CountLeases(life, locktable.HoldsMax-4) // a wait that was decided counts too
-	r.want(r.acquire(life, locktable.Exclusive, 0, "d").Code, locktable.Granted)
-	r.want(lease("e", 0).Code, locktable.TooManyHolds)
-	r.want(r.acquire(life, locktable.Exclusive, 0, "e").Code, locktable.TooManyHolds)
-	r.table.CountLeases(life, 4-locktable.HoldsMax)
-	r.clock = time.Minute
-	r.apply(&locktable.Tick{Term: 1})
-	count(0)
+	fx.table.AddLeaseCount(ref, locktable.HoldsMax-4) // The finished wait counts too.
+	fx.expect(fx.acquire(ref, locktable.Exclusive, 0, "d").Code, locktable.Granted)
+	fx.expect(lease("e", 0).Code, locktable.TooManyHolds)
+	fx.expect(fx.acquire(ref, locktable.Exclusive, 0, "e").Code, locktable.TooManyHolds)
+	fx.table.AddLeaseCount(ref, 4-locktable.HoldsMax)
+	fx.clock = time.Minute
+	fx.apply(&locktable.Tick{Term: 1})
+	checkCount(0)
 }

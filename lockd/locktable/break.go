@@ -1,6 +1,7 @@
 package locktable
 
 import (
+	"encoding/binary"
 	"iter"
 	"maps"
 	"slices"
@@ -9,60 +10,131 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// BreakMark says who breaks a hold.
+// Break forcibly ends the hold with the given token. It requires cluster version 3 and no session,
+// and it is safe to retry.
+//
+// The holder of a session hold is notified immediately and has the grace period to release the
+// lock. After that the leader proposes an [EndBroken]. A lease cannot be renewed beyond the grace
+// period, and ends when it expires.
+type Break struct {
+	Header
+	Name string
+	// Token is the token of the hold that the operator inspected. It prevents a later hold from
+	// being broken by mistake.
+	Token uint64
+	// By identifies the operator in at most MaxByLen bytes.
+	By string
+	// Reason explains the break in at most MaxReasonLen bytes.
+	Reason string
+	// Grace is how long the holder has to release the lock, at most MaxBreakGrace.
+	Grace time.Duration
+	// Now ends the hold in this entry, even though the holder may still assume that it holds the
+	// lock.
+	Now bool
+}
+
+// EndBroken ends a hold that was marked by a [Break]. The leader proposes it once the holder can no
+// longer assume that it holds the lock. It requires cluster version 3, and it is ignored if Term is
+// not the term of its entry.
+type EndBroken struct {
+	Header
+	Term  uint64
+	Name  string
+	Token uint64
+}
+
+const kindBreak kind = 16
+
+func (*Break) kind() kind             { return kindBreak }
+func (c *Break) apply(t *Table) Reply { return t.breakHold(c) }
+
+func (c *Break) appendTo(b []byte) []byte {
+	b = session.AppendBytes(b, c.Name)
+	b = binary.AppendUvarint(b, c.Token)
+	b = session.AppendBytes(session.AppendBytes(b, c.By), c.Reason)
+	return session.AppendBool(session.AppendDuration(b, c.Grace), c.Now)
+}
+
+func (c *Break) read(r *reader) {
+	c.Name, c.Token, c.By, c.Reason = r.name(), r.Uint64(), string(r.bytes()), string(r.bytes())
+	c.Grace, c.Now = r.Duration(), r.Bool()
+}
+
+const kindEndBroken kind = 17
+
+func (*EndBroken) kind() kind             { return kindEndBroken }
+func (c *EndBroken) apply(t *Table) Reply { return t.finishBreak(c) }
+
+func (c *EndBroken) appendTo(b []byte) []byte {
+	return binary.AppendUvarint(session.AppendBytes(binary.AppendUvarint(b, c.Term), c.Name), c.Token)
+}
+
+func (c *EndBroken) read(r *reader) { c.Term, c.Name, c.Token = r.Uint64(), r.name(), r.Uint64() }
+
+// BreakMark describes an operator's request to break a hold. By, Reason and Grace are copied from
+// the [Break] command.
 type BreakMark struct {
 	By, Reason string
 	Grace      time.Duration
-	At         time.Duration // cluster time at which it was asked for
+	At         time.Duration // cluster time of the request
 }
 
-// BrokenHold is a hold of a session that waits for its EndBroken.
+// BrokenHold describes a session hold that was marked by a [Break] and awaits an [EndBroken].
 type BrokenHold struct {
-	Name    string // the first of its names
+	Name    string // first name of the hold
 	Token   uint64
 	Session session.Life
-	TTL     time.Duration // of its session
+	TTL     time.Duration // TTL of the session
 	BreakMark
 }
 
-// Breaking iterates over the holds that wait for an EndBroken, in the order of their tokens.
+// Breaking iterates over the holds that await an [EndBroken], in token order.
 func (t *Table) Breaking() iter.Seq[BrokenHold] {
 	return func(yield func(BrokenHold) bool) {
 		for _, token := range slices.Sorted(maps.Keys(t.broken)) {
-			if !yield(t.broken[token].breaking()) {
+			if !yield(t.broken[token].brokenView()) {
 				return
 			}
 		}
 	}
 }
 
-func (h *hold) breaking() BrokenHold {
-	return BrokenHold{Name: h.lock.name, Token: h.token, Session: h.client.Life(), TTL: h.client.Terms().TTL, BreakMark: *h.steered().broken}
+func (h *hold) brokenView() BrokenHold {
+	return BrokenHold{
+		Name:      h.lock.name,
+		Token:     h.token,
+		Session:   h.session.Life(),
+		TTL:       h.session.Terms().TTL,
+		BreakMark: *h.details().broken,
+	}
 }
 
-// BrokenHold returns the hold of a token; ok is false if it does not wait for an EndBroken.
+// BrokenHold returns the hold with the given token. If that hold does not await an [EndBroken], ok
+// is false.
 func (t *Table) BrokenHold(token uint64) (b BrokenHold, ok bool) {
 	if h := t.broken[token]; h != nil {
-		return h.breaking(), true
+		return h.brokenView(), true
 	}
 	return BrokenHold{}, false
 }
 
-// BreakOf returns who breaks the hold of a name and token; ok is false if nobody does.
+// BreakOf returns the pending break of the hold with the given name and token. If there is none, ok
+// is false.
 func (t *Table) BreakOf(name string, token uint64) (b BreakMark, ok bool) {
 	l := t.locks[name]
 	if l == nil {
 		return BreakMark{}, false
 	}
 	h := l.holder(token)
-	if h == nil || h.steered().broken == nil {
+	if h == nil || h.details().broken == nil {
 		return BreakMark{}, false
 	}
-	return *h.steered().broken, true
+	return *h.details().broken, true
 }
 
-// BrokenOf iterates over the holds of a living session that wait for their EndBroken. It looks at those of the session, or at all that wait for one,
-// whichever are fewer: it is asked for each new connection.
+// BrokenOf iterates over the holds of a live session that await an [EndBroken]. Servers call it for
+// every new connection, so it scans either the session's holds or all broken holds, whichever are
+// fewer.
 func (t *Table) BrokenOf(id session.ID) iter.Seq[BrokenHold] {
 	return func(yield func(BrokenHold) bool) {
 		c := t.sessions.Named(id)
@@ -78,62 +150,64 @@ func (t *Table) BrokenOf(id session.ID) iter.Seq[BrokenHold] {
 			return
 		}
 		for h := c.Held.firstHold; h != nil; h = h.next {
-			if t.broken[h.token] != nil && !yield(h.breaking()) {
+			if t.broken[h.token] != nil && !yield(h.brokenView()) {
 				return
 			}
 		}
 	}
 }
 
-func (t *Table) breakHold(q *Break) Reply {
-	h := t.holderOf(q.Name, q.Token)
+func (t *Table) breakHold(cmd *Break) Reply {
+	h := t.findValidHold(cmd.Name, cmd.Token)
 	if h == nil {
 		r := Reply{Code: Gone}
-		if l := t.locks[q.Name]; l != nil {
+		if l := t.locks[cmd.Name]; l != nil {
 			r.Token = t.newestHolder(l)
 		}
 		return r
 	}
-	if q.Now && h.extra != nil {
+	if cmd.Now && h.extra != nil {
 		h.extra.delay = 0
 	}
-	if h.retained() { // there is no holder to wait for
-		h.steer().broken = &BreakMark{By: q.By, Reason: q.Reason, At: t.clock}
+	// A retained hold has no holder, so no grace period applies.
+	if h.retained() {
+		h.mutableDetails().broken = &BreakMark{By: cmd.By, Reason: cmd.Reason, At: t.clock}
 	}
-	if q.Now || h.retained() {
+	if cmd.Now || h.retained() {
 		t.endBroken(h)
-		return Reply{Code: OK, Token: q.Token}
+		return Reply{Code: OK, Token: cmd.Token}
 	}
-	s := h.steer()
-	if s.broken != nil && s.broken.At+s.broken.Grace <= t.clock+q.Grace {
-		return Reply{Code: OK, Token: q.Token} // it ends no sooner than it does anyway
+	s := h.mutableDetails()
+	if s.broken != nil && s.broken.At+s.broken.Grace <= t.clock+cmd.Grace {
+		return Reply{Code: OK, Token: cmd.Token} // An earlier break ends the hold at least as soon.
 	}
-	s.broken = &BreakMark{By: q.By, Reason: q.Reason, Grace: q.Grace, At: t.clock}
-	t.noteBroken(h)
+	s.broken = &BreakMark{By: cmd.By, Reason: cmd.Reason, Grace: cmd.Grace, At: t.clock}
+	t.indexBroken(h)
 	t.touch(h)
-	t.grown(len(q.By) + len(q.Reason))
+	t.addDirtyBytes(len(cmd.By) + len(cmd.Reason))
 	for l := range h.locks {
-		t.effect(Effect{Kind: Breaking, Session: h.life(), Name: l.name, Token: h.token})
+		t.addEffect(Effect{Kind: Breaking, Session: h.sessionRef(), Name: l.name, Token: h.token})
 	}
-	t.tellHold(BreakBegan, h, NotEnded, t.now)
-	return Reply{Code: OK, Token: q.Token}
+	t.emitHoldEvent(BreakBegan, h, NotEnded, t.now)
+	return Reply{Code: OK, Token: cmd.Token}
 }
 
-// holderOf returns the valid hold of a name and token, or nil.
-func (t *Table) holderOf(name string, token uint64) *hold {
-	l := t.named(name)
+// findValidHold returns the valid hold with the given name and token, or nil.
+func (t *Table) findValidHold(name string, token uint64) *hold {
+	l := t.findLock(name)
 	if l == nil {
 		return nil
 	}
-	if h := l.holder(token); h != nil && t.valid(h) {
+	if h := l.holder(token); h != nil && t.isValid(h) {
 		return h
 	}
 	return nil
 }
 
-// noteBroken lets the leader find a hold whose end it has to propose. A lease ends by itself.
-func (t *Table) noteBroken(h *hold) {
-	if h.client == nil || h.steered().broken == nil {
+// indexBroken adds a broken session hold to t.broken, so that the leader can find it and propose an
+// EndBroken. A broken lease is not indexed, because it expires by itself.
+func (t *Table) indexBroken(h *hold) {
+	if h.session == nil || h.details().broken == nil {
 		return
 	}
 	if t.broken == nil {
@@ -142,27 +216,28 @@ func (t *Table) noteBroken(h *hold) {
 	t.broken[h.token] = h
 }
 
-func (t *Table) finishBreak(q *EndBroken) Reply {
-	h := t.holderOf(q.Name, q.Token)
+func (t *Table) finishBreak(cmd *EndBroken) Reply {
+	h := t.findValidHold(cmd.Name, cmd.Token)
 	if h == nil || t.broken[h.token] == nil {
 		return Reply{Code: Gone}
 	}
 	t.endBroken(h)
-	return Reply{Code: OK, Token: q.Token}
+	return Reply{Code: OK, Token: cmd.Token}
 }
 
 // endBroken ends a broken hold that its holder has not released.
 func (t *Table) endBroken(h *hold) {
-	if h.client != nil {
-		t.revoked(h, Broken)
+	if h.session != nil {
+		t.notifyRevoked(h, Broken)
 		t.recordRevocation(h)
 	}
-	t.end(h, Broken, t.clock)
+	t.endHold(h, Broken, t.clock)
 	t.promoteFreed()
 }
 
-// refusesRenewal reports whether a lease may not be held for as long as this from now on, since somebody has broken it.
-func (t *Table) refusesRenewal(h *hold, ttl time.Duration) bool {
-	b := h.steered().broken
-	return b != nil && addUntil(t.clock, ttl) > addUntil(b.At, b.Grace)
+// renewalExceedsGrace reports whether the lease is being broken and a renewal for ttl would extend
+// it beyond the grace period.
+func (t *Table) renewalExceedsGrace(h *hold, ttl time.Duration) bool {
+	b := h.details().broken
+	return b != nil && addSaturating(t.clock, ttl) > addSaturating(b.At, b.Grace)
 }

@@ -9,30 +9,31 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// TestBrokenOf finds the broken holds of a session that has few holds or many, beside the broken ones of another.
+// TestBrokenOf checks that BrokenOf returns only the session's own broken holds, both for a session
+// with few holds and for one with many.
 func TestBrokenOf(t *testing.T) {
-	r := newRun(t)
-	few, many := r.open(), r.open()
+	fx := newFixture(t)
+	few, many := fx.open(), fx.open()
 	want := map[session.Life][]uint64{}
-	hold := func(life session.Life, n, broken int) {
+	hold := func(ref session.Life, n, broken int) {
 		for i := range n {
-			name := fmt.Sprint(life.Index, "/", i)
-			token := r.acquire(life, locktable.Exclusive, 0, name).Token
+			name := fmt.Sprint(ref.Index, "/", i)
+			token := fx.acquire(ref, locktable.Exclusive, 0, name).Token
 			if i < broken {
-				r.want(r.apply(&locktable.Break{Name: name, Token: token}).Reply.Code, locktable.OK)
-				want[life] = append(want[life], token)
+				fx.expect(fx.apply(&locktable.Break{Name: name, Token: token}).Reply.Code, locktable.OK)
+				want[ref] = append(want[ref], token)
 			}
 		}
 	}
 	hold(many, 50, 20)
 	hold(few, 3, 2)
-	for _, life := range []session.Life{few, many} {
+	for _, ref := range []session.Life{few, many} {
 		var got []uint64
-		for b := range r.table.BrokenOf(life.ID) {
+		for b := range fx.table.BrokenOf(ref.ID) {
 			got = append(got, b.Token)
 		}
-		if !slices.Equal(got, want[life]) {
-			t.Errorf("%v, want %v", got, want[life])
+		if !slices.Equal(got, want[ref]) {
+			t.Errorf("BrokenOf returned tokens %v, want %v", got, want[ref])
 		}
 	}
 }

@@ -6,100 +6,108 @@ import (
 	"strings"
 )
 
-// catalogPage is how many locks are on one page of a catalog at most, catalogFresh how many wait to be put on one.
+// Size limits of a catalog.
 const (
-	catalogPage  = 512
-	catalogFresh = 512
+	catalogPageSize   = 512 // maximum number of locks on a page
+	catalogBufferSize = 512 // number of buffered locks that triggers a flush
 )
 
-// catalog keeps the locks in the order of their names, on pages, so that a lock comes and goes without moving more than a page, and
-// a list can begin anywhere. It costs 8 to 16 bytes a lock, and next to nothing for one that goes soon: a lock waits, without an
-// order, among the fresh ones before it is put on a page. It is no part of the state: what decides never looks into it.
+// catalog is an index of the locks, sorted by name. It is divided into pages, so that an insertion
+// or removal moves at most one page of elements and a listing can start at any name. It uses 8 to
+// 16 bytes per lock.
+//
+// New locks are collected in an unsorted buffer before they are inserted into a page, which makes
+// short-lived locks nearly free. The catalog is not part of the replicated state and must not
+// affect the result of a command.
 type catalog struct {
-	pages [][]*lock // none is empty
-	fresh []*lock   // those that are gone are among them
+	pages  [][]*lock // no page is empty
+	buffer []*lock   // unsorted; may include removed locks
 }
 
-// add takes in a lock whose name is not there.
+// add adds a lock whose name is not yet in the catalog.
 func (c *catalog) add(l *lock) {
-	if c.fresh = append(c.fresh, l); len(c.fresh) < catalogFresh {
+	if c.buffer = append(c.buffer, l); len(c.buffer) < catalogBufferSize {
 		return
 	}
-	for i, l := range c.fresh {
-		if c.fresh[i] = nil; !l.gone {
+	for i, l := range c.buffer {
+		if c.buffer[i] = nil; !l.removed {
 			l.paged = true
 			c.insert(l)
 		}
 	}
-	c.fresh = c.fresh[:0]
+	c.buffer = c.buffer[:0]
 }
 
-// remove drops a lock that is gone.
+// remove removes a lock that was removed from the table. A buffered lock is dropped by the next
+// flush.
 func (c *catalog) remove(l *lock) {
 	if l.paged {
 		l.paged = false
-		c.takeOut(l)
+		c.removeFromPage(l)
 	}
 }
 
-// find returns where a name is, or would be.
-func (c *catalog) find(name string) (page, at int, found bool) {
+// find returns the page and offset at which name is stored or would be inserted.
+func (c *catalog) find(name string) (page, offset int, found bool) {
 	page = max(0, sort.Search(len(c.pages), func(i int) bool { return c.pages[i][0].name > name })-1)
 	if len(c.pages) == 0 {
 		return 0, 0, false
 	}
-	at, found = slices.BinarySearchFunc(c.pages[page], name, func(l *lock, name string) int { return strings.Compare(l.name, name) })
-	return page, at, found
+	offset, found = slices.BinarySearchFunc(c.pages[page], name,
+		func(l *lock, name string) int { return strings.Compare(l.name, name) })
+	return page, offset, found
 }
 
-// insert puts a lock on a page.
+// insert adds a lock to its page, splitting the page if it is full.
 func (c *catalog) insert(l *lock) {
-	page, at, _ := c.find(l.name)
+	page, offset, _ := c.find(l.name)
 	switch {
 	case len(c.pages) == 0:
 		c.pages = [][]*lock{{l}}
 		return
-	case len(c.pages[page]) == catalogPage && page == len(c.pages)-1 && at == catalogPage: // names that rise fill their pages
-		c.pages = append(c.pages, append(make([]*lock, 0, catalogPage), l))
+	// Start a new page instead of splitting, so that ascending names produce full pages.
+	case len(c.pages[page]) == catalogPageSize && page == len(c.pages)-1 && offset == catalogPageSize:
+		c.pages = append(c.pages, append(make([]*lock, 0, catalogPageSize), l))
 		return
-	case len(c.pages[page]) == catalogPage:
-		const half = catalogPage / 2
+	case len(c.pages[page]) == catalogPageSize:
+		const half = catalogPageSize / 2
 		full := c.pages[page]
-		c.pages = slices.Insert(c.pages, page+1, append(make([]*lock, 0, catalogPage), full[half:]...))
+		c.pages = slices.Insert(c.pages, page+1, append(make([]*lock, 0, catalogPageSize), full[half:]...))
 		clear(full[half:])
 		c.pages[page] = full[:half]
-		if at > half {
-			page, at = page+1, at-half
+		if offset > half {
+			page, offset = page+1, offset-half
 		}
 	}
-	c.pages[page] = slices.Insert(c.pages[page], at, l)
+	c.pages[page] = slices.Insert(c.pages[page], offset, l)
 }
 
-// takeOut takes a lock off its page.
-func (c *catalog) takeOut(l *lock) {
-	page, at, found := c.find(l.name)
+// removeFromPage removes a lock from its page, and merges the page with the next one if both are
+// sparse.
+func (c *catalog) removeFromPage(l *lock) {
+	page, offset, found := c.find(l.name)
 	if !found {
 		return
 	}
-	rest := slices.Delete(c.pages[page], at, at+1)
+	rest := slices.Delete(c.pages[page], offset, offset+1)
 	c.pages[page] = rest
-	if len(rest) > catalogPage/4 {
+	if len(rest) > catalogPageSize/4 {
 		return
 	}
 	next := page + 1
 	switch {
 	case len(rest) == 0:
 		c.pages = slices.Delete(c.pages, page, next)
-	case next < len(c.pages) && len(rest)+len(c.pages[next]) <= catalogPage/2:
+	case next < len(c.pages) && len(rest)+len(c.pages[next]) <= catalogPageSize/2:
 		c.pages[page] = append(rest, c.pages[next]...)
 		c.pages = slices.Delete(c.pages, next, next+1)
 	}
 }
 
-// fill takes in all locks of a table, in the order of their names, in the place of what was there.
-func (c *catalog) fill(all []*lock) {
+// reset replaces the contents of the catalog with all, which must be sorted by name.
+func (c *catalog) reset(all []*lock) {
 	*c = catalog{}
-	for page := range slices.Chunk(all, catalogPage) {
+	for page := range slices.Chunk(all, catalogPageSize) {
 		c.pages = append(c.pages, slices.Clone(page))
 	}
 	for _, l := range all {
@@ -109,26 +117,26 @@ func (c *catalog) fill(all []*lock) {
 
 func byName(a, b *lock) int { return strings.Compare(a.name, b.name) }
 
-// from iterates over the locks from a name on.
+// from iterates in order over the locks whose names are at least name.
 func (c *catalog) from(name string) func(yield func(*lock) bool) {
 	return func(yield func(*lock) bool) {
-		fresh := slices.DeleteFunc(slices.Clone(c.fresh), func(l *lock) bool { return l.gone || l.name < name })
-		slices.SortFunc(fresh, byName)
-		page, at, _ := c.find(name)
-		for ; page < len(c.pages); page, at = page+1, 0 {
-			for _, l := range c.pages[page][at:] {
-				for len(fresh) > 0 && fresh[0].name < l.name {
-					if !yield(fresh[0]) {
+		buffered := slices.DeleteFunc(slices.Clone(c.buffer), func(l *lock) bool { return l.removed || l.name < name })
+		slices.SortFunc(buffered, byName)
+		page, offset, _ := c.find(name)
+		for ; page < len(c.pages); page, offset = page+1, 0 {
+			for _, l := range c.pages[page][offset:] {
+				for len(buffered) > 0 && buffered[0].name < l.name {
+					if !yield(buffered[0]) {
 						return
 					}
-					fresh = fresh[1:]
+					buffered = buffered[1:]
 				}
 				if !yield(l) {
 					return
 				}
 			}
 		}
-		for _, l := range fresh {
+		for _, l := range buffered {
 			if !yield(l) {
 				return
 			}

@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// TestCatalogIsASortedList compares a catalog with a sorted slice, through additions and removals in several orders.
-func TestCatalogIsASortedList(t *testing.T) {
+// TestCatalogMatchesSortedSlice adds and removes locks in several orders and compares the catalog
+// with a sorted slice.
+func TestCatalogMatchesSortedSlice(t *testing.T) {
 	const names = 6000
 	orders := map[string]func(rng *rand.Rand) []int{
 		"rising": func(*rand.Rand) (list []int) {
@@ -37,55 +38,56 @@ func TestCatalogIsASortedList(t *testing.T) {
 		}
 		slices.Sort(want)
 		checkCatalog(t, name, &c, want)
-		if full := float64(names) / float64(len(c.pages)*catalogPage); name == "rising" && full < 0.9 || full < 0.4 {
-			t.Errorf("%s: pages are %.2f full", name, full)
+		if full := float64(names) / float64(len(c.pages)*catalogPageSize); name == "rising" && full < 0.9 ||
+			full < 0.4 {
+			t.Errorf("%s: page fill ratio is %.2f, want at least 0.4 (0.9 for rising names)", name, full)
 		}
 		for n, i := range order(rng) {
-			locks[i].gone = true
+			locks[i].removed = true
 			c.remove(locks[i])
-			c.remove(locks[i]) // is not there any more
-			at, _ := slices.BinarySearch(want, locks[i].name)
-			want = slices.Delete(want, at, at+1)
+			c.remove(locks[i]) // A second removal has no effect.
+			index, _ := slices.BinarySearch(want, locks[i].name)
+			want = slices.Delete(want, index, index+1)
 			if n%500 == 0 || len(want) < 3 {
 				checkCatalog(t, name, &c, want)
 			}
 		}
 		if len(c.pages) != 0 {
-			t.Errorf("%s: %d pages are left", name, len(c.pages))
+			t.Errorf("%s: got %d pages after removing all locks, want 0", name, len(c.pages))
 		}
 	}
 }
 
-func checkCatalog(t *testing.T, what string, c *catalog, want []string) {
+func checkCatalog(t *testing.T, label string, c *catalog, want []string) {
 	t.Helper()
 	for _, from := range []string{"", "02999x", "99999"} {
 		var got []string
 		for l := range c.from(from) {
 			got = append(got, l.name)
 		}
-		at, _ := slices.BinarySearch(want, from)
-		if !slices.Equal(got, want[at:]) {
-			t.Fatalf("%s: from %q: %d names, want %d", what, from, len(got), len(want)-at)
+		index, _ := slices.BinarySearch(want, from)
+		if !slices.Equal(got, want[index:]) {
+			t.Fatalf("%s: from(%q) returned %d names, want %d", label, from, len(got), len(want)-index)
 		}
 	}
-	var again catalog
+	var rebuilt catalog
 	var all []*lock
 	for l := range c.from("") {
 		all = append(all, l)
 	}
-	twins := make([]*lock, len(all))
+	copies := make([]*lock, len(all))
 	for i, l := range all {
-		twins[i] = &lock{name: l.name}
+		copies[i] = &lock{name: l.name}
 	}
-	again.fill(twins)
+	rebuilt.reset(copies)
 	n := 0
-	for l := range again.from("") {
+	for l := range rebuilt.from("") {
 		if l.name != want[n] {
-			t.Fatalf("%s: filled anew: %q in place %d", what, l.name, n)
+			t.Fatalf("%s: after reset, got unexpected name %q at index %d", label, l.name, n)
 		}
 		n++
 	}
 	if n != len(want) {
-		t.Fatalf("%s: filled anew with %d of %d", what, n, len(want))
+		t.Fatalf("%s: after reset, got %d names, want %d", label, n, len(want))
 	}
 }

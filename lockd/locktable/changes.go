@@ -9,85 +9,95 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// A set of changes is full before it outgrows one transaction of the checkpoint's store (about 1.2 MB), whatever one more entry adds.
+// Limits at which a change set is full. They ensure that the set still fits into one transaction of
+// the checkpoint store (about 1.2 MB) after one more entry of any size.
 const (
-	setRecordsMax = 2000
-	setBytesMax   = 500 << 10
+	maxChangeSetRecords = 2000
+	maxChangeSetBytes   = 500 << 10
 )
 
-// Record is one record of the state. Both slices are never changed.
+// Record is one key-value pair of the state. Neither slice may be modified.
 type Record struct {
 	Key   []byte
-	Value []byte // nil = the record is gone
+	Value []byte // nil if the record was deleted
 }
 
-// Changes is what changed between two entry boundaries: the records as they are at Index, and what goes with them into the same
-// transaction.
+// Changes contains the records that changed between two log entries, with their values as of Index,
+// and the metadata that must be written in the same transaction.
 type Changes struct {
-	Index, Term uint64 // the entry up to which the state is told
-	Meta        []byte // clock, counters and the like: the record of [MetaKey], to be written each time
-	Records     []Record
-	Hash        session.Hash // of the state at Index
-	Count       int          // how many records the state has, Meta not counted
+	// Index and Term identify the last entry that is included.
+	Index, Term uint64
+	// Meta is the value of the [MetaKey] record, which contains the clock and the counters. It must
+	// be written with every change set.
+	Meta    []byte
+	Records []Record
+	// Hash is the hash of the whole state at Index.
+	Hash session.Hash
+	// Count is the number of records in the whole state, excluding Meta.
+	Count int
 }
 
-// row is a record in memory: *holdings, *hold, *wait, *sharedState, *tombstone or *revocation.
+// row is the in-memory form of a record. It is a *holdings, *hold, *wait, *sharedState, *tombstone
+// or *revocation.
 type row interface {
 	state() *rowState
 	exists() bool
 	appendKey(b []byte) []byte
 	appendValue(b []byte) []byte
-	// size returns about how many bytes the record has encoded, never too few, and about how many it takes in memory.
+	// size returns an upper bound on the encoded size of the record and an estimate of its memory
+	// usage, both in bytes.
 	size() (encoded, memory int)
 }
 
-// rowState is what the bookkeeping of changes knows of one record.
+// rowState is the change tracking state of one record.
 type rowState struct {
-	hash    session.Hash // as it is in changes.sum, if summed
-	summed  bool
-	unsaved bool // in changes.set
-	unsums  bool // in changes.stale
-	saved   bool // was in a Cut and was not gone
-	memory  uint32
+	hash      session.Hash // the record's term in changeTracker.sum, if hashed is set
+	hashed    bool
+	dirty     bool // the record is in changeTracker.dirty
+	hashStale bool // the record is in changeTracker.stale
+	saved     bool // the record existed at the last Cut that included it
+	memory    uint32
 }
 
-// changes keeps the hash and the set of changed records. It is no part of the state: when Cut and Hash are called depends on the
-// node, so nothing here may be read by what decides.
+// changeTracker maintains the state hash and the set of changed records. Each node calls Cut and
+// Hash at different times, so the tracker is not part of the replicated state and must not affect
+// the result of a command.
 //
-// The hash of a record is taken when Cut or Hash asks, not at every change. A hold that came and went in between costs nothing.
-type changes struct {
+// Records are hashed lazily by Cut and Hash. A hold that starts and ends between two calls is never
+// hashed.
+type changeTracker struct {
 	sum     session.Hash
 	count   int
-	set     []row // changed since the last Cut
-	bytes   int   // about what they take, encoded
-	stale   []row // changed since they were summed
+	dirty   []row // records changed since the last Cut
+	bytes   int   // approximate encoded size of the dirty records
+	stale   []row // records changed since they were last hashed
 	scratch []byte
 }
 
-func (c *changes) touch(r row, size int) {
+func (c *changeTracker) touch(r row, size int) {
 	s := r.state()
-	if !s.unsums {
-		s.unsums = true
+	if !s.hashStale {
+		s.hashStale = true
 		c.stale = append(c.stale, r)
 	}
-	if !s.unsaved {
-		s.unsaved = true
-		c.set = append(c.set, r)
+	if !s.dirty {
+		s.dirty = true
+		c.dirty = append(c.dirty, r)
 		c.bytes += size
 	}
 }
 
-// settle brings sum and count up to date.
-func (c *changes) settle() {
+// updateHash brings sum and count up to date.
+func (c *changeTracker) updateHash() {
 	for i, r := range c.stale {
 		c.stale[i] = nil
 		s := r.state()
-		s.unsums = false
-		if s.summed {
+		s.hashStale = false
+		if s.hashed {
 			c.sum = c.sum.Minus(s.hash)
 			c.count--
 		}
-		if s.summed = r.exists(); s.summed {
+		if s.hashed = r.exists(); s.hashed {
 			c.scratch = r.appendValue(r.appendKey(c.scratch[:0]))
 			s.hash = session.Digest(c.scratch)
 			c.sum = c.sum.Plus(s.hash)
@@ -97,13 +107,14 @@ func (c *changes) settle() {
 	c.stale = c.stale[:0]
 }
 
-// cut returns the records that changed. One that came and went in between is not among them.
-func (c *changes) cut() []Record {
-	records := make([]Record, 0, len(c.set))
-	for i, r := range c.set {
-		c.set[i] = nil
+// cut returns the changed records and clears the dirty set. It omits records that were both created
+// and deleted since the last call.
+func (c *changeTracker) cut() []Record {
+	records := make([]Record, 0, len(c.dirty))
+	for i, r := range c.dirty {
+		c.dirty[i] = nil
 		s := r.state()
-		s.unsaved = false
+		s.dirty = false
 		exists := r.exists()
 		if exists {
 			records = append(records, encodeRow(r))
@@ -112,7 +123,7 @@ func (c *changes) cut() []Record {
 		}
 		s.saved = exists
 	}
-	c.set, c.bytes = c.set[:0], 0
+	c.dirty, c.bytes = c.dirty[:0], 0
 	return records
 }
 
@@ -124,23 +135,29 @@ func encodeRow(r row) Record {
 	return Record{Key: b[:n:n], Value: b[n:]}
 }
 
-// Full reports whether the changes should be cut before the next entry.
+// Full reports whether the caller should call [Table.Cut] before it applies the next entry.
 func (t *Table) Full() bool {
-	return len(t.changes.set) >= setRecordsMax || t.changes.bytes >= setBytesMax
+	return len(t.changes.dirty) >= maxChangeSetRecords || t.changes.bytes >= maxChangeSetBytes
 }
 
-// Cut closes the set of changed records at the last applied entry, and begins another.
+// Cut returns the changes since the previous call, up to the last applied entry, and starts a new
+// change set.
 func (t *Table) Cut() Changes {
-	t.changes.settle()
+	t.changes.updateHash()
 	return Changes{
-		Index: t.index, Term: t.term, Meta: t.appendMeta(nil), Records: t.changes.cut(), Hash: t.hash(), Count: t.changes.count,
+		Index:   t.index,
+		Term:    t.term,
+		Meta:    t.appendMeta(nil),
+		Records: t.changes.cut(),
+		Hash:    t.hash(),
+		Count:   t.changes.count,
 	}
 }
 
-// Hash returns the hash of the state at the last applied entry, and how many records it has. It costs the hashing of what changed
-// since it was asked last.
+// Hash returns the hash of the state at the last applied entry and the number of records in it. Its
+// cost is proportional to the size of the records that changed since they were last hashed.
 func (t *Table) Hash() (hash session.Hash, count int) {
-	t.changes.settle()
+	t.changes.updateHash()
 	return t.hash(), t.changes.count
 }
 
@@ -149,38 +166,42 @@ func (t *Table) hash() session.Hash {
 	return t.changes.sum.Plus(session.Digest(t.changes.scratch))
 }
 
-// touch notes that an entry changed a record, and counts it against the entry's budget. The budget counts every touch, even the
-// second of one record: what it counts must not depend on when the changes were cut.
+// touch marks a record as changed and charges it to the entry's budget. Every call is charged, even
+// if the record is already dirty, because the budget must not depend on when a node last called
+// Cut.
 func (t *Table) touch(r row) {
 	size, memory := r.size()
-	t.weigh(r, memory)
+	t.setMemory(r, memory)
 	t.changes.touch(r, size)
 	t.cost.Records++
 	t.cost.Bytes += size
 }
 
-// grown notes that a record grew after it was touched first, so that the set cannot outgrow its bound unseen.
-func (t *Table) grown(bytes int) { t.changes.bytes += bytes }
+// addDirtyBytes accounts for the growth of a record that may already be dirty, so that Full does
+// not underestimate the size of the change set.
+func (t *Table) addDirtyBytes(bytes int) { t.changes.bytes += bytes }
 
-// Keys of records: one byte for the kind, then what names the record.
+// A record key consists of one of these bytes, followed by the ID of the record. MetaKey is the key
+// of the record in [Changes.Meta] and has no ID.
 const (
-	MetaKey    byte = 'm'
-	keySession byte = 's' // opening index
-	keyHold    byte = 'h' // token
-	keyWait    byte = 'w' // opening index of the session, seq
-	keyLock    byte = 'l' // name
-	keyMemory  byte = 'e' // name
+	MetaKey      byte = 'm'
+	keySession   byte = 's' // index of the entry that opened the session
+	keyHold      byte = 'h' // token
+	keyWait      byte = 'w' // session index and sequence number
+	keyLock      byte = 'l' // lock name
+	keyTombstone byte = 'e' // lock name
 
-	keyRevocation byte = 'r' // index of the entry
+	keyRevocation byte = 'r' // index of the entry that ended the hold
 )
 
 func appendKey64(b []byte, kind byte, v uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, kind), v)
 }
 
-// All returns every record of the state, in the order of the keys: what a checkpoint that begins anew is to hold.
+// All returns every record of the state, sorted by key. It provides the contents of a new
+// checkpoint.
 func (t *Table) All() Changes {
-	t.changes.settle()
+	t.changes.updateHash()
 	all := Changes{Index: t.index, Term: t.term, Meta: t.appendMeta(nil), Hash: t.hash(), Count: t.changes.count}
 	add := func(r row) { all.Records = append(all.Records, encodeRow(r)) }
 	for c := range t.sessions.All() {
@@ -192,9 +213,9 @@ func (t *Table) All() Changes {
 			add(w)
 		}
 	}
-	for _, a := range t.alarms {
-		if a.hold != nil {
-			add(a.hold)
+	for _, d := range t.deadlines {
+		if d.hold != nil {
+			add(d.hold)
 		}
 	}
 	var shared []*sharedState
@@ -203,7 +224,7 @@ func (t *Table) All() Changes {
 			shared = append(shared, l.shared)
 		}
 	}
-	slices.SortFunc(shared, func(a, b *sharedState) int { return strings.Compare(a.lock.name, b.lock.name) })
+	slices.SortFunc(shared, func(d, b *sharedState) int { return strings.Compare(d.lock.name, b.lock.name) })
 	for _, s := range shared {
 		add(s)
 	}
@@ -213,6 +234,6 @@ func (t *Table) All() Changes {
 	for m := range t.tombstones.order.all {
 		add(m)
 	}
-	slices.SortFunc(all.Records, func(a, b Record) int { return bytes.Compare(a.Key, b.Key) })
+	slices.SortFunc(all.Records, func(d, b Record) int { return bytes.Compare(d.Key, b.Key) })
 	return all
 }

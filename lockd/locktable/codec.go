@@ -9,47 +9,52 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// A command begins with its version, its kind, and the leader's stamp in eight bytes, so that the leader can set it in place.
+// An encoded command starts with a version byte, a kind byte and the leader's timestamp. The
+// timestamp has a fixed size of 8 bytes, so that the leader can set it in place.
 const (
-	// CommandVersion is the version of commands that this build writes, and the only one that it can apply.
+	// CommandVersion is the version of the command encoding. This build reads and writes no other
+	// version.
 	CommandVersion = 1
 
-	stampAt = 2
-	bodyAt  = stampAt + 8
+	stampOffset = 2
+	bodyOffset  = stampOffset + 8
 )
 
-// kindFor marks a command that has an Account. The account follows the stamp, and is followed by
-// the actual kind and the body of the command.
-const kindFor kind = 21
+// kindWithAccount marks a command that has an Account. The account follows the timestamp, and is
+// followed by the actual kind and the body of the command.
+const kindWithAccount kind = 21
 
-// ErrCommand is what [Decode] and [Table.Apply] return for bytes that are no command of a version known here.
-var ErrCommand = errors.New("not a command")
+// ErrCommand is returned by [Decode] and [Table.Apply] if the data is malformed or has an
+// unsupported version.
+var ErrCommand = errors.New("malformed command")
 
-// Encode returns the bytes of a command, to be proposed.
+// Encode returns the encoding of cmd for the Raft log.
 func Encode(cmd Command) []byte {
-	b := make([]byte, bodyAt, 128)
+	b := make([]byte, bodyOffset, 128)
 	b[0], b[1] = CommandVersion, byte(cmd.kind())
 	head := cmd.header()
 	SetStamp(b, head.Stamp)
 	if a := head.For; a != nil {
-		b[1] = byte(kindFor)
+		b[1] = byte(kindWithAccount)
 		b = append(appendAccount(b, a), byte(cmd.kind()))
 	}
 	return cmd.appendTo(b)
 }
 
-// SetStamp sets the stamp in the bytes of a command. The leader calls it on what it proposes.
+// SetStamp sets the timestamp of an encoded command in place. The leader calls it on every command
+// that it proposes.
 func SetStamp(command []byte, stamp time.Duration) {
-	binary.BigEndian.PutUint64(command[stampAt:bodyAt], uint64(max(stamp, 0)))
+	binary.BigEndian.PutUint64(command[stampOffset:bodyOffset], uint64(max(stamp, 0)))
 }
 
-// Decode reads a command. Its strings are copies, its byte slices are parts of data. It allocates at most a constant and the
-// length of data times a small factor, whatever data says.
+// Decode decodes a command. Strings in the result are copies, but byte slices alias data. For any
+// input, Decode allocates at most a constant plus a small multiple of len(data).
 func Decode(data []byte) (Command, error) {
 	return new(decoder).decode(data, func(name []byte) string { return string(name) })
 }
 
-// decoder keeps one command of each hot kind, so that applying allocates none.
+// decoder holds a reusable value for each frequent kind of command, so that Apply does not allocate
+// to decode it.
 type decoder struct {
 	acquire Acquire
 	release Release
@@ -59,33 +64,33 @@ type decoder struct {
 	reader  reader
 }
 
-// body is a command that can be read.
-type body interface {
+// decodable is a command that can decode its own body.
+type decodable interface {
 	Command
 	read(r *reader)
 }
 
 func (d *decoder) decode(data []byte, intern func([]byte) string) (Command, error) {
-	if len(data) < bodyAt {
-		return nil, fmt.Errorf("%w: %d bytes", ErrCommand, len(data))
+	if len(data) < bodyOffset {
+		return nil, fmt.Errorf("%w: only %d bytes", ErrCommand, len(data))
 	}
 	if data[0] != CommandVersion {
-		return nil, fmt.Errorf("%w: version %d", ErrCommand, data[0])
+		return nil, fmt.Errorf("%w: unsupported version %d", ErrCommand, data[0])
 	}
-	stamp := binary.BigEndian.Uint64(data[stampAt:])
+	stamp := binary.BigEndian.Uint64(data[stampOffset:])
 	if stamp > uint64(Forever) {
-		return nil, fmt.Errorf("%w: kind %d: stamp %d", ErrCommand, data[1], stamp)
+		return nil, fmt.Errorf("%w: kind %d: timestamp %d is out of range", ErrCommand, data[1], stamp)
 	}
 	head := Header{Stamp: time.Duration(stamp)}
 	r := &d.reader
-	*r = reader{Cursor: session.NewCursor(data[bodyAt:]), intern: intern}
+	*r = reader{Cursor: session.NewCursor(data[bodyOffset:]), intern: intern}
 	k := kind(data[1])
-	if k == kindFor {
+	if k == kindWithAccount {
 		r.account(&d.account)
 		head.For, k = &d.account, kind(r.Byte())
 	}
 	if int(k) >= len(commandTypes) || commandTypes[k].target == nil {
-		return nil, fmt.Errorf("%w: kind %d", ErrCommand, k)
+		return nil, fmt.Errorf("%w: unknown kind %d", ErrCommand, k)
 	}
 	cmd := commandTypes[k].target(d)
 	cmd.read(r)
@@ -94,41 +99,42 @@ func (d *decoder) decode(data []byte, intern func([]byte) string) (Command, erro
 	}
 	*cmd.header() = head
 	switch extended := cmd.(type) {
-	case acquireMore:
+	case acquireWithOptions:
 		return extended.Acquire, nil
-	case acquireMin:
+	case acquireWithMinHold:
 		return extended.Acquire, nil
 	}
 	return cmd, nil
 }
 
-// reader reads the parts that commands share.
+// reader decodes the fields that are common to several commands.
 type reader struct {
 	session.Cursor
 	intern func([]byte) string
 }
 
-// lengthMax is how long any string of bytes in a command may be. What the command's own rules say is checked when it is applied.
-const lengthMax = 1 << 20
+// maxFieldLen is the maximum length of any byte string in an encoded command. The stricter limits
+// of individual fields are checked when the command is applied.
+const maxFieldLen = 1 << 20
 
-func (r *reader) bytes() []byte { return r.Bytes(lengthMax) }
+func (r *reader) bytes() []byte { return r.Bytes(maxFieldLen) }
 
 func (r *reader) name() string { return r.intern(r.bytes()) }
 
-func (r *reader) request(q *Request) {
-	q.Session, q.Seq, q.Acked = r.Life(), r.Uint64(), r.Uint64()
-	q.Seen = q.Seen[:0]
+func (r *reader) request(req *Request) {
+	req.Session, req.Seq, req.Acked = r.Life(), r.Uint64(), r.Uint64()
+	req.Seen = req.Seen[:0]
 	for range r.Uint(SeenMax) {
-		q.Seen = append(q.Seen, r.Uint64())
+		req.Seen = append(req.Seen, r.Uint64())
 	}
 }
 
-func appendRequest(b []byte, q *Request) []byte {
-	b = session.AppendLife(b, q.Session)
-	b = binary.AppendUvarint(b, q.Seq)
-	b = binary.AppendUvarint(b, q.Acked)
-	b = binary.AppendUvarint(b, uint64(len(q.Seen)))
-	for _, seq := range q.Seen {
+func appendRequest(b []byte, req *Request) []byte {
+	b = session.AppendLife(b, req.Session)
+	b = binary.AppendUvarint(b, req.Seq)
+	b = binary.AppendUvarint(b, req.Acked)
+	b = binary.AppendUvarint(b, uint64(len(req.Seen)))
+	for _, seq := range req.Seen {
 		b = binary.AppendUvarint(b, seq)
 	}
 	return b

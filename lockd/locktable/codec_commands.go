@@ -33,13 +33,13 @@ func (c *Close) appendTo(b []byte) []byte { return session.AppendLife(b, c.Sessi
 func (c *Close) read(r *reader)           { c.Session = r.Life() }
 
 const (
-	kindExpire       kind = 3
-	kindExpireWaiter kind = 14 // Expire with Waiters set
+	kindExpire        kind = 3
+	kindExpireWaiters kind = 14 // Expire with Waiters set
 )
 
 func (c *Expire) kind() kind {
 	if c.Waiters {
-		return kindExpireWaiter
+		return kindExpireWaiters
 	}
 	return kindExpire
 }
@@ -49,8 +49,8 @@ func (c *Expire) apply(t *Table) Reply { return t.expire(c) }
 func (c *Expire) appendTo(b []byte) []byte {
 	b = binary.AppendUvarint(b, c.Term)
 	b = binary.AppendUvarint(b, uint64(len(c.Lives)))
-	for _, l := range c.Lives {
-		b = session.AppendLife(b, l)
+	for _, ref := range c.Lives {
+		b = session.AppendLife(b, ref)
 	}
 	return b
 }
@@ -58,11 +58,11 @@ func (c *Expire) appendTo(b []byte) []byte {
 func (c *Expire) read(r *reader) {
 	c.Term = r.Uint64()
 	for range r.Uint(ExpireMax) {
-		l := r.Life()
+		ref := r.Life()
 		if r.Failed() {
 			return
 		}
-		c.Lives = append(c.Lives, l)
+		c.Lives = append(c.Lives, ref)
 	}
 }
 
@@ -112,17 +112,17 @@ func (c *Incarnate) read(r *reader) {
 }
 
 const (
-	kindAcquire     kind = 6
-	kindAcquireMore kind = 15 // Acquire with a priority, a count or a parent
-	kindAcquireMin  kind = 22 // Acquire with a minimum hold time
+	kindAcquire            kind = 6
+	kindAcquireWithOptions kind = 15 // Acquire with a priority, a count or a parent
+	kindAcquireWithMinHold kind = 22 // Acquire with a minimum hold time
 )
 
 func (c *Acquire) kind() kind {
 	if c.MinHold > 0 {
-		return kindAcquireMin
+		return kindAcquireWithMinHold
 	}
-	if c.hasMore() {
-		return kindAcquireMore
+	if c.hasOptions() {
+		return kindAcquireWithOptions
 	}
 	return kindAcquire
 }
@@ -145,7 +145,7 @@ func (c *Acquire) appendTo(b []byte) []byte {
 	b = session.AppendDuration(b, c.LeaseTTL)
 	b = session.AppendBytes(b, c.Value)
 	b = session.AppendBytes(b, c.Metadata)
-	if c.hasMore() || c.MinHold > 0 {
+	if c.hasOptions() || c.MinHold > 0 {
 		b = binary.AppendUvarint(append(b, c.Priority), uint64(c.Count))
 		b = binary.AppendUvarint(b, c.Parent)
 	}
@@ -155,24 +155,24 @@ func (c *Acquire) appendTo(b []byte) []byte {
 	return b
 }
 
-// hasMore reports whether the command needs cluster version 3.
-func (c *Acquire) hasMore() bool {
+// hasOptions reports whether the command uses a field that requires cluster version 3.
+func (c *Acquire) hasOptions() bool {
 	return c.Priority > 0 || c.Count > 0 || c.Parent > 0
 }
 
-// acquireMore reads an Acquire with what needs cluster version 3.
-type acquireMore struct{ *Acquire }
+// acquireWithOptions decodes an Acquire with a priority, a count or a parent.
+type acquireWithOptions struct{ *Acquire }
 
-func (c acquireMore) read(r *reader) {
+func (c acquireWithOptions) read(r *reader) {
 	c.Acquire.read(r)
 	c.Priority, c.Count, c.Parent = r.Byte(), uint32(r.Uint(SlotsMax)), r.Uint64()
 }
 
-// acquireMin decodes an Acquire with a minimum hold time.
-type acquireMin struct{ *Acquire }
+// acquireWithMinHold decodes an Acquire with a minimum hold time.
+type acquireWithMinHold struct{ *Acquire }
 
-func (c acquireMin) read(r *reader) {
-	acquireMore(c).read(r)
+func (c acquireWithMinHold) read(r *reader) {
+	acquireWithOptions(c).read(r)
 	c.MinHold = r.Duration()
 }
 

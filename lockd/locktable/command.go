@@ -20,109 +20,156 @@ type Command interface {
 	apply(t *Table) Reply
 }
 
-// Header starts every command: the cluster time the leader stamped on it when it proposed it. Clients and followers leave
-// it zero; the leader sets it in the bytes with [SetStamp].
+// Header contains the fields that are common to all commands.
 type Header struct {
+	// Stamp is the cluster time at which the leader proposed the command. Clients and followers
+	// leave it zero, and the leader sets it in the encoded command with [SetStamp].
 	Stamp time.Duration
-	For   *Account // on whose behalf a client's command comes; nil: nobody is told
+	// For is the account that a client's command is attributed to, or nil if there is none.
+	For *Account
 }
 
 func (h *Header) header() *Header { return h }
 
-// Request starts every command of a session. It makes the command exactly-once.
+// Request identifies a command within a session, so that the command takes effect exactly once even
+// if it is retried.
 type Request struct {
-	Session session.Life // the life the request belongs to
-	Seq     uint64       // number of this request within the life, from 1
-	Acked   uint64       // every seq at or below it has been answered to the client
-	Seen    []uint64     // waits whose outcome the client knows, so that their records can go; at most SeenMax
+	// Session is the session that sent the request.
+	Session session.Life
+	// Seq is the sequence number of the request within the session, starting at 1.
+	Seq uint64
+	// Acked acknowledges the replies to all requests up to and including this sequence number.
+	Acked uint64
+	// Seen lists the sequence numbers of up to MaxSeen waits whose outcomes the client has
+	// received. The table removes the records of these waits.
+	Seen []uint64
 }
 
-// Mode is how a lock is asked for.
+// Mode is the mode in which a lock is requested or held.
 type Mode = locktypes.Mode
 
-// The modes.
+// Lock modes.
 const (
 	Exclusive = locktypes.Exclusive
 	Shared    = locktypes.Shared
 	Slot      = locktypes.Slot
 )
 
-// Forever as Acquire.Wait waits without limit.
+// Forever is the value of [Acquire.Wait] that waits indefinitely.
 const Forever = locktypes.Forever
 
-// Open opens a session. Opening an id that lives answers with the index of its life and renews nothing.
+// Open opens a session. If a live session already has the ID, the reply contains the index of that
+// session, and its TTL is not renewed.
 type Open struct {
 	Header
-	ID       session.ID
-	TTL      time.Duration // session.TTLMin to session.TTLMax
-	Grace    time.Duration // release on disconnect after this time: 0 = off, else session.TTLMin to TTL
-	Metadata []byte        // at most session.MetadataMax
+	ID session.ID
+	// TTL is the session's time to live, from session.MinTTL to session.MaxTTL.
+	TTL time.Duration
+	// Grace is how long the session survives a disconnect, from session.MinTTL to TTL. If it is 0,
+	// a disconnect does not shorten the session.
+	Grace time.Duration
+	// Metadata describes the client in at most session.MaxMetadata bytes.
+	Metadata []byte
 }
 
-// Close ends a session at its client's wish. It needs no seq: closing a dead life answers SessionUnknown.
+// Close ends a session at the request of its client. It needs no sequence number, because a retry
+// returns SessionUnknown and has no effect.
 type Close struct {
 	Header
 	Session session.Life
 }
 
-// Expire ends sessions whose time ran out. The leader's Keeper decides it; it is ignored if Term is not the term of its
-// entry. Lives that are unknown are skipped.
+// Expire ends the sessions that the leader's [session.Keeper] has reported as expired. It skips
+// unknown sessions. The command is ignored if Term is not the term of its entry.
 type Expire struct {
 	Header
-	Term    uint64
-	Lives   []session.Life // at most ExpireMax
-	Waiters bool           // close those that wait and hold nothing, and end no others; from cluster version 2 on
+	Term uint64
+	// Lives lists the sessions to end, at most MaxExpireSessions.
+	Lives []session.Life
+	// Waiters restricts the command to sessions that have waits but no holds, and ends them as
+	// Closed. It may be set from cluster version 2 on.
+	Waiters bool
 }
 
-// Tick moves the cluster clock and goes on with what is left over: due deadlines, records of dead sessions, grants. It is
-// ignored if Term is not the term of its entry.
+// Tick advances the cluster clock and continues deferred work: it fires deadlines, grants waiters
+// and removes the records of ended sessions. It is ignored if Term is not the term of its entry.
 type Tick struct {
 	Header
 	Term uint64
 }
 
-// Incarnate begins an incarnation of the cluster: at its birth, after a restore, after a recovery. Every session there is
-// ends, leases stay, tokens start from Seed, and nothing is granted for Wait, or for the longest TTL among the sessions and at
-// least a minute if Wait is negative. The first incarnation of an empty table waits for nothing. A repeat of the incarnation
-// there is changes nothing. It is never in a log: the node that creates a cluster applies it, and the others get the state.
+// Incarnate starts an incarnation of the cluster when the cluster is created, restored or
+// recovered. It ends all sessions, keeps all leases and reseeds the token counter. Repeating the
+// current incarnation has no effect.
+//
+// Incarnate never appears in the log. The node that creates the cluster applies it, and the other
+// nodes receive the resulting state.
 type Incarnate struct {
 	Header
-	Incarnation [16]byte // not zero
-	Seed        uint64   // from TokenSeed, at most SeedMax
-	Wait        time.Duration
-	Exact       bool // else tokens start 2^42 above the old counter, if that is higher than Seed
+	// Incarnation is the ID of the new incarnation. It must not be zero.
+	Incarnation [16]byte
+	// Seed is the new value of the token counter, at most MaxSeed. See [TokenSeed].
+	Seed uint64
+	// Wait is the length of the embargo, during which no locks are granted. If it is negative, the
+	// embargo lasts for the longest session TTL, but at least MinEmbargo. The first incarnation of
+	// an empty table has no embargo.
+	Wait time.Duration
+	// Exact disables the safety gap. Without it, the counter is set to Seed or to 2^42 above its
+	// old value, whichever is higher. The counter never decreases.
+	Exact bool
 	// ResetEmbargo discards the remaining wait of an earlier incarnation. Otherwise the longer of
 	// the two waits applies.
 	ResetEmbargo bool
 }
 
-// Acquire asks for one lock or for several at once, all or nothing.
+// Acquire requests one or more locks atomically. Either all of them are granted or none is.
 type Acquire struct {
 	Header
 	Request
-	Names     []string // 1 to NamesMax distinct names
-	Mode      Mode
-	Limit     uint32        // of a Slot lock, 1 to SlotsMax; else 0
-	Wait      time.Duration // 0 = try, Forever, or the limit of the wait (at most WaitMax)
-	Owner     uint64        // who inside the session asks; owners contend like strangers
-	Reentrant bool          // if the owner holds the one name in this mode already, count up instead of refusing
-	Delay     time.Duration // lock-delay, 0 to DelayMax
-	LeaseID   session.ID    // drawn by the client, if the hold is to be a lease
-	LeaseTTL  time.Duration // 0 = the hold lives with the session; else a lease, LeaseMin to LeaseMax
-	Value     []byte        // at most ValueMax
-	Metadata  []byte        // at most session.MetadataMax
+	// Names lists 1 to MaxNames distinct lock names.
+	Names []string
+	Mode  Mode
+	// Limit is the number of slots of the lock, from 1 to MaxSlots. It must be 0 unless Mode is
+	// Slot.
+	Limit uint32
+	// Wait is how long the request may stay queued: at most MaxWait, or Forever. If it is 0, the
+	// request fails instead of being queued.
+	Wait time.Duration
+	// Owner identifies the requester within the session. Different owners contend for a lock in the
+	// same way as different sessions.
+	Owner uint64
+	// Reentrant increments the level of the existing hold, instead of failing, if the owner already
+	// holds the lock in this mode. It requires a single name.
+	Reentrant bool
+	// Delay is the lock-delay, from 0 to MaxLockDelay.
+	Delay time.Duration
+	// LeaseID is a random ID generated by the client. It is set only for a lease.
+	LeaseID session.ID
+	// LeaseTTL requests a lease with this TTL, from MinLeaseTTL to MaxLeaseTTL. If it is 0, the
+	// hold ends with the session.
+	LeaseTTL time.Duration
+	// Value is the initial value of the hold, at most MaxValueLen bytes.
+	Value []byte
+	// Metadata describes the requester in at most session.MaxMetadata bytes.
+	Metadata []byte
 
-	// The following needs cluster version 3.
-	Priority uint8  // who has a higher one stands before all with a lower one; at most PriorityMax
-	Count    uint32 // of a Slot lock: so many slots at once, at most Limit; 0 is 1
-	Parent   uint64 // token of the hold under which this is asked for, by whichever session: it is not released before this one is over. 0: none
+	// Priority, Count and Parent require cluster version 3.
+	//
+	// Priority is the queue priority, from 0 to MaxPriority. Higher priorities are granted first.
+	Priority uint8
+	// Count is the number of slots to acquire in Slot mode, at most Limit. Zero means 1.
+	Count uint32
+	// Parent is the token of a hold, in any session, that will not be released until this request
+	// and its hold have ended. It is used for deadlock detection. Zero means no parent.
+	Parent uint64
 
 	// MinHold is how long the names stay taken after the grant, even if the hold is released or its
 	// session ends sooner. Zero means no minimum. It requires cluster version 5 and a session hold.
 	MinHold time.Duration
 }
 
-// Release ends the hold with this token, or one level of a re-entered one. Name is any of its names.
+// Release ends the hold with the given token, or decrements its level if it was reentered. Name can
+// be any name of the hold.
 type Release struct {
 	Header
 	Request
@@ -130,9 +177,12 @@ type Release struct {
 	Token uint64
 }
 
-// Cancel ends the request Target of the same session, whatever became of it: a wait leaves its queues, a hold that Target made
-// is released, and a Target never seen will not run. The reply is Target's outcome: Granted means it was granted and its hold is
-// ended now. Name is a name that Target asked for.
+// Cancel undoes the request of the same session whose sequence number is Target. A queued request
+// is removed from its queues, a granted request has its hold released, and a request that has not
+// arrived yet will not be executed. Name must be one of the names in that request.
+//
+// The reply is the outcome of the target. Granted means that the target had been granted and that
+// its hold has now ended.
 type Cancel struct {
 	Header
 	Request
@@ -140,7 +190,8 @@ type Cancel struct {
 	Name   string
 }
 
-// SetValue replaces the value of a hold: an election's leader proclaims with it. A lease is named by its id also.
+// SetValue replaces the value of a hold. The leader of an election uses it to publish a value. If
+// the hold is a lease, LeaseID must be set as well.
 type SetValue struct {
 	Header
 	Request
@@ -150,7 +201,8 @@ type SetValue struct {
 	Value   []byte
 }
 
-// RenewLease moves the deadline of a lease to now + TTL, never back. It needs no session and may be repeated.
+// RenewLease extends the deadline of a lease to TTL from now. It never shortens the lease. It
+// requires no session and is safe to retry.
 type RenewLease struct {
 	Header
 	Name  string
@@ -159,7 +211,7 @@ type RenewLease struct {
 	TTL   time.Duration
 }
 
-// ReleaseLease ends a lease. It needs no session and may be repeated: the second answer is Gone.
+// ReleaseLease ends a lease. It requires no session and is safe to retry. A retry returns Gone.
 type ReleaseLease struct {
 	Header
 	Name  string
@@ -167,7 +219,8 @@ type ReleaseLease struct {
 	Token uint64
 }
 
-// TakeLease hands a lease on to whoever draws NewID: a grant with a new token. It needs no session and may be repeated.
+// TakeLease transfers a lease to a new holder, which generates NewID. The transfer is a grant with
+// a new token. It requires no session and is safe to retry.
 type TakeLease struct {
 	Header
 	Name     string

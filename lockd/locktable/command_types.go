@@ -10,46 +10,46 @@ type commandType struct {
 	// version is the cluster version that the command requires.
 	version uint64
 	// target returns the value to decode the command into.
-	target func(d *decoder) body
+	target func(d *decoder) decodable
 }
 
 // commandTypes describes every kind of command, in numeric order. The frequent commands are decoded
 // into a field of the decoder, so that Apply does not allocate for them.
 var commandTypes = [...]commandType{
-	kindOpen:         {VersionFirst, newCommand[Open]},
-	kindClose:        {VersionFirst, newCommand[Close]},
-	kindExpire:       {VersionFirst, newCommand[Expire]},
-	kindTick:         {VersionFirst, func(d *decoder) body { return &d.tick }},
-	kindIncarnate:    {VersionFirst, newCommand[Incarnate]},
-	kindAcquire:      {VersionFirst, func(d *decoder) body { return &d.acquire }},
-	kindRelease:      {VersionFirst, func(d *decoder) body { return &d.release }},
-	kindCancel:       {VersionFirst, func(d *decoder) body { return &d.cancel }},
-	kindSetValue:     {VersionFirst, newCommand[SetValue]},
-	kindRenewLease:   {VersionFirst, newCommand[RenewLease]},
-	kindReleaseLease: {VersionFirst, newCommand[ReleaseLease]},
-	kindTakeLease:    {VersionFirst, newCommand[TakeLease]},
-	kindUpgrade:      {VersionFirst, newCommand[Upgrade]},
-	kindExpireWaiter: {VersionFirst, func(*decoder) body { return &Expire{Waiters: true} }},
-	kindAcquireMore:  {VersionSteering, func(d *decoder) body { return acquireMore{&d.acquire} }},
-	kindBreak:        {VersionSteering, newCommand[Break]},
-	kindEndBroken:    {VersionSteering, newCommand[EndBroken]},
-	kindNominate:     {VersionSteering, newCommand[Nominate]},
-	kindReady:        {VersionSteering, newCommand[Ready]},
-	kindSetSlots:     {VersionSteering, newCommand[SetSlots]},
-	kindFor:          {}, // a prefix, not a command
-	kindAcquireMin:   {VersionMinHold, func(d *decoder) body { return acquireMin{&d.acquire} }},
-	kindEndEmbargo:   {VersionMinHold, newCommand[EndEmbargo]},
+	kindOpen:               {VersionFirst, newCommand[Open]},
+	kindClose:              {VersionFirst, newCommand[Close]},
+	kindExpire:             {VersionFirst, newCommand[Expire]},
+	kindTick:               {VersionFirst, func(d *decoder) decodable { return &d.tick }},
+	kindIncarnate:          {VersionFirst, newCommand[Incarnate]},
+	kindAcquire:            {VersionFirst, func(d *decoder) decodable { return &d.acquire }},
+	kindRelease:            {VersionFirst, func(d *decoder) decodable { return &d.release }},
+	kindCancel:             {VersionFirst, func(d *decoder) decodable { return &d.cancel }},
+	kindSetValue:           {VersionFirst, newCommand[SetValue]},
+	kindRenewLease:         {VersionFirst, newCommand[RenewLease]},
+	kindReleaseLease:       {VersionFirst, newCommand[ReleaseLease]},
+	kindTakeLease:          {VersionFirst, newCommand[TakeLease]},
+	kindUpgrade:            {VersionFirst, newCommand[Upgrade]},
+	kindExpireWaiters:      {VersionFirst, func(*decoder) decodable { return &Expire{Waiters: true} }},
+	kindAcquireWithOptions: {VersionSteering, func(d *decoder) decodable { return acquireWithOptions{&d.acquire} }},
+	kindBreak:              {VersionSteering, newCommand[Break]},
+	kindEndBroken:          {VersionSteering, newCommand[EndBroken]},
+	kindNominate:           {VersionSteering, newCommand[Nominate]},
+	kindReady:              {VersionSteering, newCommand[Ready]},
+	kindSetSlots:           {VersionSteering, newCommand[SetSlots]},
+	kindWithAccount:        {}, // a prefix, not a command
+	kindAcquireWithMinHold: {VersionMinHold, func(d *decoder) decodable { return acquireWithMinHold{&d.acquire} }},
+	kindEndEmbargo:         {VersionMinHold, newCommand[EndEmbargo]},
 }
 
 // newCommand allocates a command of type T.
 func newCommand[T any, P interface {
 	*T
-	body
-}](*decoder) body {
+	decodable
+}](*decoder) decodable {
 	return P(new(T))
 }
 
-// Needs returns the cluster version that cmd requires.
+// RequiredVersion returns the cluster version that cmd requires.
 func Needs(cmd Command) uint64 {
 	version := commandTypes[cmd.kind()].version
 	if cmd.header().For != nil {

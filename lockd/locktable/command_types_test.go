@@ -35,7 +35,7 @@ func TestEveryCommandIsRegistered(t *testing.T) {
 	}
 	for name, k := range kinds {
 		switch {
-		case k == kindFor:
+		case k == kindWithAccount:
 		case int(k) >= len(commandTypes) || commandTypes[k].target == nil:
 			t.Errorf("%s has no row in commandTypes", name)
 		case commandTypes[k].version < VersionFirst || commandTypes[k].version > VersionMax:
@@ -49,7 +49,7 @@ func TestCommandTypesMatchKinds(t *testing.T) {
 	for i, row := range commandTypes {
 		k := kind(i)
 		// The kind of an Acquire depends on its fields, which are still zero here.
-		if row.target == nil || k == kindAcquireMore || k == kindAcquireMin {
+		if row.target == nil || k == kindAcquireWithOptions || k == kindAcquireWithMinHold {
 			continue
 		}
 		if cmd := row.target(new(decoder)); cmd.kind() != k {

@@ -19,7 +19,7 @@ import (
 
 const (
 	// maxSearchSteps is the step count of the entry at which a search stops. The rest of
-	// EntryStepsMax is left for the command.
+	// MaxEntrySteps is reserved for the command.
 	maxSearchSteps = EntryStepsMax - 4*NamesMax
 
 	// maxParentScan is how many of a session's newest holds are checked to avoid a search.
@@ -30,12 +30,12 @@ const (
 type scope uint8
 
 const (
-	scopeHolders scope = iota // children of holds, and the last writer before a reader
+	scopeHolders scope = iota // children of holds, and the last writer ahead of a reader
 	scopeMulti                // also waiters for several locks
 	scopeWide                 // also waiters for several slots, which matter only for counting slots
 )
 
-// cycleSearch determines whether one request waits for itself.
+// cycleSearch determines whether a request depends on itself.
 type cycleSearch struct {
 	t       *Table
 	request *wait
@@ -43,16 +43,19 @@ type cycleSearch struct {
 
 	scope     scope
 	exhausted bool // the step budget is used up
-	slots     bool // a dependency on a lock with slots was followed
+	sawSlots  bool // the search followed a dependency on a semaphore
 	reached   map[node]bool
 	order     []dependency
-	visited   map[*lock]place // the place up to which a lock's holders and waiters were followed
-	stuck     *stuckSet       // restricts the search if not nil
+	// visited records for each lock the queue position up to which its holders and waiters were
+	// followed.
+	visited map[*lock]position
+	stuck   *stuckSet // restricts the search if not nil
 }
 
-// cycleAtLimit returns a cycle that one of the lock's waiters is on with the current number of
-// slots, or nil. A cycle can enter the queue only at a waiter with a parent or with other locks.
-func (t *Table) cycleAtLimit(l *lock) []Waits {
+// findLimitCycle returns a deadlock cycle that includes one of the lock's waiters with the current
+// number of slots, or nil. A cycle can enter the queue only at a waiter with a parent or with other
+// locks.
+func (t *Table) findLimitCycle(l *lock) []Waits {
 	if len(t.children) == 0 {
 		return nil
 	}
@@ -61,7 +64,7 @@ func (t *Table) cycleAtLimit(l *lock) []Waits {
 		if !s.spend(1) {
 			break
 		}
-		if !t.waiting(w) || w.more().parent == 0 && len(w.locks) == 1 {
+		if !t.isWaiting(w) || w.extras().parent == 0 && len(w.locks) == 1 {
 			continue
 		}
 		s.request = w
@@ -87,9 +90,9 @@ func (s *cycleSearch) find() []Waits {
 		s.stuck = nil
 		last := s.search()
 		if last < 0 && s.scope == scopeMulti {
-			break // waiters for several slots lead to no further node
+			break // Waiters for several slots lead to no further nodes.
 		}
-		if last >= 0 && s.slots {
+		if last >= 0 && s.sawSlots {
 			// A cycle through slots is a deadlock only if no other holder can free enough of them.
 			if s.stuck = s.findStuck(); s.stuck == nil {
 				continue
@@ -106,13 +109,13 @@ func (s *cycleSearch) find() []Waits {
 // search follows dependencies breadth first. It returns the index in s.order of the dependency that
 // leads back to the request, or -1.
 func (s *cycleSearch) search() int {
-	s.reached, s.order, s.visited, s.slots = map[node]bool{}, nil, map[*lock]place{}, false
+	s.reached, s.order, s.visited, s.sawSlots = map[node]bool{}, nil, map[*lock]position{}, false
 	found := -1
 	s.followWait(-1, s.request)
 	for i := 0; i < len(s.order) && !s.exhausted; i++ {
 		switch n := s.order[i].node; {
 		case n.wait == s.request:
-			if found = i; !s.slots || s.stuck != nil {
+			if found = i; !s.sawSlots || s.stuck != nil {
 				return found
 			}
 		case n.wait != nil:
@@ -140,15 +143,15 @@ func (s *cycleSearch) mayBeStuck(n node) bool {
 		return s.stuck.nodes[n]
 	case h != nil:
 		// Any client can release a lease, so its children do not block it.
-		return h.client != nil && h.client.Alive() && (len(s.t.children[h.token]) > 0 || s.isNewParent(h))
+		return h.session != nil && h.session.Alive() && (len(s.t.children[h.token]) > 0 || s.isNewParent(h))
 	default:
-		return n.wait == s.request || s.t.waiting(n.wait)
+		return n.wait == s.request || s.t.isWaiting(n.wait)
 	}
 }
 
 // isNewParent reports whether the request is about to become a child of h.
 func (s *cycleSearch) isNewParent(h *hold) bool {
-	return !s.queued && s.request.more().parent == h.token
+	return !s.queued && s.request.extras().parent == h.token
 }
 
 // childrenOf returns the holds and waits that must end before h is released.
@@ -156,7 +159,7 @@ func (s *cycleSearch) childrenOf(h *hold) []node {
 	if !s.spend(len(s.t.children[h.token])) {
 		return nil
 	}
-	children := s.t.children.of(h.token)
+	children := s.t.children.sorted(h.token)
 	if s.isNewParent(h) {
 		children = slices.Insert(children, 0, node{wait: s.request})
 	}
@@ -166,17 +169,17 @@ func (s *cycleSearch) childrenOf(h *hold) []node {
 // followWait reaches the nodes that block w.
 func (s *cycleSearch) followWait(from int, w *wait) {
 	for _, l := range w.locks {
-		if l == nil || !s.spend(1) || s.stuck != nil && !s.stuck.blocked[waitAt{w, l}] {
+		if l == nil || !s.spend(1) || s.stuck != nil && !s.stuck.blocked[waitOnLock{w, l}] {
 			continue
 		}
-		reach := func(n node) { s.reach(dependency{node: n, from: from, at: l}) }
-		s.slots = s.slots || w.mode == Slot
+		reach := func(n node) { s.reach(dependency{node: n, from: from, lock: l}) }
+		s.sawSlots = s.sawSlots || w.mode == Slot
 		if w.mode == Shared {
 			s.followReader(w, l, reach)
 		} else {
 			s.followWriter(w, l, reach)
 		}
-		if r := s.request; r.place < w.place && (w.mode != Shared || r.mode == Exclusive) && r.waitsFor(l) {
+		if r := s.request; r.pos < w.pos && (w.mode != Shared || r.mode == Exclusive) && r.waitsFor(l) {
 			reach(node{wait: r})
 		}
 	}
@@ -192,20 +195,20 @@ func (s *cycleSearch) followReader(w *wait, l *lock, reach func(node)) {
 	if h := l.shared.holders.first(); h != nil && h.mode == Exclusive {
 		reach(node{hold: h})
 	}
-	writer := l.shared.queue.writerBefore(w.place)
-	for writer != nil && !s.t.waiting(writer) && s.spend(1) {
-		writer = l.shared.queue.writerBefore(writer.place)
+	writer := l.shared.queue.writerBefore(w.pos)
+	for writer != nil && !s.t.isWaiting(writer) && s.spend(1) {
+		writer = l.shared.queue.writerBefore(writer.pos)
 	}
 	if writer != nil {
 		reach(node{wait: writer})
 	}
 }
 
-// followWriter reaches the holders of l and the waiters in scope ahead of an exclusive or slot
-// request, except for those that were followed before.
+// followWriter handles an exclusive or slot request. It reaches the holders of l and the waiters in
+// scope that are ahead of w, except for those that were already followed.
 func (s *cycleSearch) followWriter(w *wait, l *lock, reach func(node)) {
 	done, visited := s.visited[l]
-	s.visited[l] = max(done, w.place)
+	s.visited[l] = max(done, w.pos)
 	if !visited {
 		s.followHolders(l, reach)
 	}
@@ -213,8 +216,8 @@ func (s *cycleSearch) followWriter(w *wait, l *lock, reach func(node)) {
 		return
 	}
 	for waiters := range l.shared.queue.indexed(s.scope) {
-		for at, ahead := range waiters.beyond(done) {
-			if at >= w.place || !s.spend(1) {
+		for pos, ahead := range waiters.allAfter(done) {
+			if pos >= w.pos || !s.spend(1) {
 				break
 			}
 			reach(node{wait: ahead})
@@ -239,26 +242,26 @@ func (s *cycleSearch) followHolders(l *lock, reach func(node)) {
 		}
 		return
 	}
-	for _, token := range append(slices.Sorted(maps.Keys(s.t.children)), s.request.more().parent) {
+	for _, token := range append(slices.Sorted(maps.Keys(s.t.children)), s.request.extras().parent) {
 		if h := l.holder(token); h != nil {
 			reach(node{hold: h})
 		}
 	}
 }
 
-// indexed iterates over the lines of the queue's indexes that are in scope.
-func (q *queue) indexed(in scope) iter.Seq[*line[wait]] {
-	return func(yield func(*line[wait]) bool) {
+// indexed iterates over the waitIndex lists of the queue that are in scope.
+func (q *queue) indexed(sc scope) iter.Seq[*orderedList[wait]] {
+	return func(yield func(*orderedList[wait]) bool) {
 		for l := range q.levels {
-			if x := l.index; x != nil && (in >= scopeMulti && !yield(&x.multi) || in >= scopeWide && !yield(&x.wide)) {
+			if x := l.index; x != nil && (sc >= scopeMulti && !yield(&x.multi) || sc >= scopeWide && !yield(&x.wide)) {
 				return
 			}
 		}
 	}
 }
 
-// writerBefore returns the last exclusive waiter ahead of a place, or nil.
-func (q *queue) writerBefore(p place) (last *wait) {
+// writerBefore returns the last exclusive waiter ahead of position p, or nil.
+func (q *queue) writerBefore(p position) (last *wait) {
 	for l := range q.levels {
 		if w := l.writers.previous(p); w != nil {
 			last = w

@@ -5,14 +5,14 @@ import (
 	"slices"
 )
 
-// stuckSet contains the nodes that cannot proceed, whatever the other nodes do.
+// stuckSet contains the nodes that cannot proceed regardless of the progress of other nodes.
 type stuckSet struct {
 	nodes   map[node]bool
-	blocked map[waitAt]bool // the locks at which stuck nodes block a wait
+	blocked map[waitOnLock]bool // the locks on which a wait is blocked by stuck nodes
 }
 
-// waitAt identifies a wait in the queue of one of its locks.
-type waitAt struct {
+// waitOnLock identifies a wait in the queue of one of its locks.
+type waitOnLock struct {
 	wait *wait
 	lock *lock
 }
@@ -20,17 +20,17 @@ type waitAt struct {
 // findStuck returns the reached nodes that are stuck, or nil if the request is not one of them. It
 // starts with all holds stuck and removes those that can be released until nothing changes.
 func (s *cycleSearch) findStuck() *stuckSet {
-	set := &stuckSet{nodes: map[node]bool{}, blocked: map[waitAt]bool{}}
+	set := &stuckSet{nodes: map[node]bool{}, blocked: map[waitOnLock]bool{}}
 	var holds []*hold
 	var waits []*wait
-	for _, d := range slices.Backward(s.order) { // children tend to come before their parents
+	for _, d := range slices.Backward(s.order) { // This tends to visit children before parents.
 		if set.nodes[d.node] = true; d.hold != nil {
 			holds = append(holds, d.hold)
 		} else {
 			waits = append(waits, d.wait)
 		}
 	}
-	slices.SortFunc(waits, func(a, b *wait) int { return cmp.Compare(a.place, b.place) })
+	slices.SortFunc(waits, func(a, b *wait) int { return cmp.Compare(a.pos, b.pos) })
 	for {
 		s.markWaits(set, holds, waits)
 		if s.exhausted || !set.nodes[node{wait: s.request}] {
@@ -48,12 +48,12 @@ func (s *cycleSearch) findStuck() *stuckSet {
 	}
 }
 
-// markWaits determines which waits are stuck if exactly the given holds are. A wait depends only on
-// holds and on earlier waits, so one pass in queue order is enough.
+// markWaits determines which waits are stuck, assuming that exactly the given holds are stuck. A
+// wait depends only on holds and on earlier waits, so one pass in queue order is enough.
 func (s *cycleSearch) markWaits(set *stuckSet, holds []*hold, waits []*wait) {
 	tallies := map[*lock]tally{}
 	for _, h := range holds {
-		if !s.spend(1 + len(h.more().rest)) {
+		if !s.spend(1 + len(h.extras().rest)) {
 			return
 		}
 		for l := range h.locks {
@@ -69,7 +69,7 @@ func (s *cycleSearch) markWaits(set *stuckSet, holds []*hold, waits []*wait) {
 		stuck := false
 		for _, l := range w.locks {
 			blocked := l != nil && !tallies[l].admits(w.mode, l.limit, w.width())
-			set.blocked[waitAt{w, l}], stuck = blocked, stuck || blocked
+			set.blocked[waitOnLock{w, l}], stuck = blocked, stuck || blocked
 		}
 		if set.nodes[node{wait: w}] = stuck; !stuck {
 			continue

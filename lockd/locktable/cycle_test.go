@@ -7,14 +7,15 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// waitFor applies an Acquire that waits without a limit, in a new session.
-func (r *run) waitFor(a locktable.Acquire, want locktable.Code) locktable.Reply {
-	r.t.Helper()
-	a.Request, a.Wait = r.request(r.open()), locktable.Forever
-	reply := r.apply(&a).Reply
-	r.want(reply.Code, want)
-	if steps := r.table.Cost().Steps; steps > locktable.EntryStepsMax {
-		r.t.Fatalf("entry %d took %d steps", r.index, steps)
+// waitFor applies an Acquire without a timeout in a new session, and checks the reply code and the
+// step limit.
+func (fx *fixture) waitFor(a locktable.Acquire, want locktable.Code) locktable.Reply {
+	fx.t.Helper()
+	a.Request, a.Wait = fx.request(fx.open()), locktable.Forever
+	reply := fx.apply(&a).Reply
+	fx.expect(reply.Code, want)
+	if steps := fx.table.Cost().Steps; steps > locktable.EntryStepsMax {
+		fx.t.Fatalf("entry %d took %d steps, more than the maximum", fx.index, steps)
 	}
 	return reply
 }
@@ -36,23 +37,23 @@ func childOf(parent locktable.Reply, a locktable.Acquire) locktable.Acquire {
 	return a
 }
 
-func runAtVersion(t *testing.T, version uint64) *run {
+func newFixtureAtVersion(t *testing.T, version uint64) *fixture {
 	t.Helper()
-	r := newReleasedRun(t)
-	r.apply(&locktable.Upgrade{Term: 1, Version: version})
-	return r
+	fx := newV1Fixture(t)
+	fx.apply(&locktable.Upgrade{Term: 1, Version: version})
+	return fx
 }
 
 // closeCycle builds a cycle of two requests through the lock "a" and a queue of n waiters.
-func (r *run) closeCycle(holder, waiter locktable.Acquire, n int, want locktable.Code) locktable.Cost {
-	r.t.Helper()
-	a, b := r.waitFor(holder, locktable.Granted), r.waitFor(exclusiveOn("b"), locktable.Granted)
+func (fx *fixture) closeCycle(holder, waiter locktable.Acquire, n int, want locktable.Code) locktable.Cost {
+	fx.t.Helper()
+	a, b := fx.waitFor(holder, locktable.Granted), fx.waitFor(exclusiveOn("b"), locktable.Granted)
 	for range n {
-		r.waitFor(waiter, locktable.Queued)
+		fx.waitFor(waiter, locktable.Queued)
 	}
-	r.waitFor(childOf(a, exclusiveOn("b")), locktable.Queued)
-	r.waitFor(childOf(b, waiter), want)
-	return r.table.Cost()
+	fx.waitFor(childOf(a, exclusiveOn("b")), locktable.Queued)
+	fx.waitFor(childOf(b, waiter), want)
+	return fx.table.Cost()
 }
 
 func TestDeadlockIsFoundBehindAnyQueue(t *testing.T) {
@@ -64,8 +65,8 @@ func TestDeadlockIsFoundBehindAnyQueue(t *testing.T) {
 		"several slots": {slotsOn(3, 2, "a"), slotsOn(3, 2, "a")},
 	} {
 		t.Run(name, func(t *testing.T) {
-			few := newRun(t).closeCycle(c[0], c[1], 10, locktable.Deadlock)
-			many := newRun(t).closeCycle(c[0], c[1], 1000, locktable.Deadlock)
+			few := newFixture(t).closeCycle(c[0], c[1], 10, locktable.Deadlock)
+			many := newFixture(t).closeCycle(c[0], c[1], 1000, locktable.Deadlock)
 			if few.Steps == 0 || many.Steps != few.Steps {
 				t.Errorf("%d steps behind 10 waiters and %d behind 1000, want equal and nonzero", few.Steps, many.Steps)
 			}
@@ -73,13 +74,13 @@ func TestDeadlockIsFoundBehindAnyQueue(t *testing.T) {
 	}
 }
 
-// TestOldVersionsKeepTheirDeadlockSearch checks results that nodes of release 0.2.0 must agree
-// with: the search counts no steps, and it misses a deadlock on slots behind a long queue.
+// TestOldVersionsKeepTheirDeadlockSearch checks results that must match release 0.2.0. Its search
+// counts no steps, and it misses a deadlock on slots behind a long queue.
 func TestOldVersionsKeepTheirDeadlockSearch(t *testing.T) {
 	slot := slotsOn(1, 1, "a")
 	for _, version := range []uint64{locktable.VersionSteering, locktable.VersionAccounts} {
 		for n, want := range map[int]locktable.Code{100: locktable.Deadlock, 320: locktable.Queued} {
-			if cost := runAtVersion(t, version).closeCycle(slot, slot, n, want); cost.Steps != 0 {
+			if cost := newFixtureAtVersion(t, version).closeCycle(slot, slot, n, want); cost.Steps != 0 {
 				t.Errorf("version %d, %d waiters: %d steps, want 0", version, n, cost.Steps)
 			}
 		}
@@ -90,7 +91,7 @@ func TestOldVersionsKeepTheirDeadlockSearch(t *testing.T) {
 func TestDeadlockThroughOtherWaiters(t *testing.T) {
 	type requests = []locktable.Acquire
 	for name, c := range map[string]struct {
-		holder  locktable.Acquire // its child waits for "b", the parent of the request
+		holder  locktable.Acquire // has a child that waits for "b", the request's parent
 		waiters requests
 		request locktable.Acquire
 		want    locktable.Code
@@ -110,16 +111,16 @@ func TestDeadlockThroughOtherWaiters(t *testing.T) {
 	} {
 		for _, version := range []uint64{locktable.VersionAccounts, locktable.VersionMax} {
 			t.Run(fmt.Sprint(name, "/", version), func(t *testing.T) {
-				r := runAtVersion(t, version)
-				a, b := r.waitFor(c.holder, locktable.Granted), r.waitFor(exclusiveOn("b"), locktable.Granted)
+				fx := newFixtureAtVersion(t, version)
+				a, b := fx.waitFor(c.holder, locktable.Granted), fx.waitFor(exclusiveOn("b"), locktable.Granted)
 				if c.holder.Mode == locktable.Slot {
-					r.waitFor(c.holder, locktable.Granted)
+					fx.waitFor(c.holder, locktable.Granted)
 				}
 				for _, w := range c.waiters {
-					r.waitFor(w, locktable.Queued)
+					fx.waitFor(w, locktable.Queued)
 				}
-				r.waitFor(childOf(a, exclusiveOn("b")), locktable.Queued)
-				r.waitFor(childOf(b, c.request), c.want)
+				fx.waitFor(childOf(a, exclusiveOn("b")), locktable.Queued)
+				fx.waitFor(childOf(b, c.request), c.want)
 			})
 		}
 	}
@@ -127,16 +128,16 @@ func TestDeadlockThroughOtherWaiters(t *testing.T) {
 
 // TestDeadlockSearchStopsAtItsBudget searches a graph that is larger than one entry may visit.
 func TestDeadlockSearchStopsAtItsBudget(t *testing.T) {
-	r := newRun(t)
-	r.waitFor(exclusiveOn("a"), locktable.Granted)
-	parent := r.waitFor(exclusiveOn("b"), locktable.Granted)
-	r.waitFor(exclusiveOn("b"), locktable.Queued)
+	fx := newFixture(t)
+	fx.waitFor(exclusiveOn("a"), locktable.Granted)
+	parent := fx.waitFor(exclusiveOn("b"), locktable.Granted)
+	fx.waitFor(exclusiveOn("b"), locktable.Queued)
 	wide := exclusiveOn(append(names("n/", 0, locktable.NamesMax-1), "a")...)
 	for range 300 {
-		r.waitFor(wide, locktable.Queued)
+		fx.waitFor(wide, locktable.Queued)
 	}
-	r.waitFor(childOf(parent, exclusiveOn("a")), locktable.Queued)
-	if steps := r.table.Cost().Steps; steps < locktable.EntryStepsMax/2 {
+	fx.waitFor(childOf(parent, exclusiveOn("a")), locktable.Queued)
+	if steps := fx.table.Cost().Steps; steps < locktable.EntryStepsMax/2 {
 		t.Errorf("the search took %d steps, too few to reach its budget", steps)
 	}
 }

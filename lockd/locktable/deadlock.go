@@ -9,52 +9,56 @@ import (
 // This file detects requests that would wait forever.
 //
 // A request depends on the conflicting holders of its locks and on the conflicting waiters ahead of
-// it. A hold depends on its children: the holds and waits that name it as their parent. A request
-// is deadlocked if its dependencies lead back to it. With slots a cycle is not sufficient, because
-// any holder that can proceed may free a slot, so the search also determines which nodes are stuck.
+// it. A hold depends on its children, which are the holds and waits that name it as their parent. A
+// request is deadlocked if its dependencies lead back to it. With slots a cycle is not sufficient,
+// because any holder that can proceed may free a slot, so the search also determines which nodes
+// are stuck.
 //
 // The search in this file serves cluster versions 3 and 4 and must keep their results. It does not
-// add to Cost.Steps, which would change what else an entry has room for. Later versions use
-// cycle.go.
+// add to Cost.Steps, because that would change the budget that remains for the rest of the entry.
+// Later versions use cycle.go.
 
-// edgesMax limits the dependencies that a search follows. Beyond it, the request is queued.
-const edgesMax = 10_000
+// maxEdges is the maximum number of dependencies that a search follows. If the search exceeds it,
+// the request is queued.
+const maxEdges = 10_000
 
-// node is a wait or a hold.
+// node is a vertex of the dependency graph. Exactly one of its fields is set.
 type node struct {
 	wait *wait
 	hold *hold
 }
 
-// deadlocks is a search for what a request depends on.
-type deadlocks struct {
+// legacySearch is the deadlock search of cluster versions 3 and 4.
+type legacySearch struct {
 	t       *Table
 	request *wait
-	queued  bool // it stands in its queues; else it is about to
+	queued  bool // the request is already in its queues
 
-	edges   int
-	slots   bool // a dependency was on a slot
-	reached map[node]bool
-	order   []dependency
-	seen    map[*lock]seenPlaces
-	stuck   map[node]bool // nil: as good as all that were reached
+	edges    int
+	sawSlots bool // the search followed a dependency on a semaphore
+	reached  map[node]bool
+	order    []dependency
+	seen     map[*lock]visitedPositions
+	stuck    map[node]bool // restricts the search if not nil
 }
 
-// seenPlaces is up to where the dependencies of a lock are known already.
-type seenPlaces struct{ all, writers place }
+// visitedPositions records the queue positions up to which a search has followed all waiters of a
+// lock and its exclusive waiters.
+type visitedPositions struct{ all, writers position }
 
-// dependency is a node that something depends on.
+// dependency is a node together with the edge by which the search reached it.
 type dependency struct {
 	node
-	from int   // what depends on it, in order; -1: the request
-	at   *lock // where a wait depends on it; nil: a hold depends on its child
+	from int   // index of the dependent node in the search order; -1 for the request
+	lock *lock // lock on which the dependent wait is blocked; nil for the child of a hold
 }
 
-// closesCycle returns the cycle that queuing the request would close, or nil. Other requests can
+// findCycle returns the cycle that queuing the request would close, or nil. Other requests can
 // depend on a new one only if it has a parent or overtakes them.
-func (t *Table) closesCycle(c *client, a *Acquire) []Waits {
+func (t *Table) findCycle(c *clientSession, a *Acquire) []Waits {
 	if a.Parent == 0 && len(t.children) == 0 {
-		return nil // waits depend only on earlier waits and on holds, so a cycle needs a parent
+		// Waits depend only on earlier waits and on holds, so a cycle requires a parent.
+		return nil
 	}
 	if !t.overtakes(a.Priority) && t.parentUncontended(c, a.Parent) {
 		return nil
@@ -62,40 +66,41 @@ func (t *Table) closesCycle(c *client, a *Acquire) []Waits {
 	if t.version >= VersionMinHold {
 		return (&cycleSearch{t: t, request: t.pendingWait(c, a)}).find()
 	}
-	return (&deadlocks{t: t, request: t.pendingWait(c, a)}).find()
+	return (&legacySearch{t: t, request: t.pendingWait(c, a)}).find()
 }
 
 // overtakes reports whether a new request of this priority would be ahead of a waiter in t.found.
 func (t *Table) overtakes(priority uint8) bool {
 	return priority > 0 && slices.ContainsFunc(t.found, func(l *lock) bool {
-		return l != nil && l.shared != nil && l.shared.queue.after(placeOf(priority, t.index)) != nil
+		return l != nil && l.shared != nil && l.shared.queue.after(makePosition(priority, t.index)) != nil
 	})
 }
 
-// parentUncontended is nobodyWaitsFor with the limit and the step accounting of the cluster
-// version.
-func (t *Table) parentUncontended(c *client, parent uint64) bool {
+// parentUncontended calls ancestorsUncontended with the limit and the step accounting of the
+// cluster version.
+func (t *Table) parentUncontended(c *clientSession, parent uint64) bool {
 	if t.version < VersionMinHold {
-		uncontended, _ := t.nobodyWaitsFor(c, parent, EntryRecordsMax)
+		uncontended, _ := t.ancestorsUncontended(c, parent, EntryRecordsMax)
 		return uncontended
 	}
-	uncontended, steps := t.nobodyWaitsFor(c, parent, maxParentScan)
+	uncontended, steps := t.ancestorsUncontended(c, parent, maxParentScan)
 	t.cost.Steps += steps
 	return uncontended
 }
 
-// pendingWait returns the wait that the request would be for t.found, without queuing it.
-func (t *Table) pendingWait(c *client, a *Acquire) *wait {
+// pendingWait returns a wait for the request and the locks in t.found, without queuing it.
+func (t *Table) pendingWait(c *clientSession, a *Acquire) *wait {
 	return &wait{
-		place: placeOf(a.Priority, t.index), client: c, seq: a.Seq, owner: a.Owner, locks: t.found, mode: a.Mode,
-		count: a.Count, extra: newWaitExtra(waitExtra{parent: a.Parent}), meta: a.Metadata,
+		pos: makePosition(a.Priority, t.index), session: c, seq: a.Seq, owner: a.Owner, locks: t.found, mode: a.Mode,
+		count: a.Count, extra: newWaitExtra(waitExtra{parent: a.Parent}), metadata: a.Metadata,
 	}
 }
 
-// nobodyWaitsFor reports whether the session's hold with this token and all its ancestors have no
-// waiters and hold none of t.found. That is the usual case, and it rules out a cycle through the
-// parent. It checks at most limit of the newest holds, and returns the number of steps taken.
-func (t *Table) nobodyWaitsFor(c *client, token uint64, limit int) (uncontended bool, steps int) {
+// ancestorsUncontended reports whether the session's hold with this token and all its ancestors
+// have no waiters and hold none of t.found. That is the usual case, and it rules out a cycle
+// through the parent. It checks at most limit of the newest holds, and returns the number of steps
+// taken.
+func (t *Table) ancestorsUncontended(c *clientSession, token uint64, limit int) (uncontended bool, steps int) {
 	h := c.Held.lastHold
 	for n := 0; token != 0; n++ {
 		if h == nil || h.token < token || n == limit {
@@ -107,17 +112,17 @@ func (t *Table) nobodyWaitsFor(c *client, token uint64, limit int) (uncontended 
 					return false, steps
 				}
 			}
-			token = h.steered().parent
+			token = h.details().parent
 		}
 		h = h.prev
 	}
 	return true, steps
 }
 
-// find returns how the request waits for itself.
-func (d *deadlocks) find() []Waits {
+// find returns the cycle through the request, or nil.
+func (d *legacySearch) find() []Waits {
 	last := d.search()
-	if last >= 0 && d.slots {
+	if last >= 0 && d.sawSlots {
 		if !d.findStuck() {
 			return nil
 		}
@@ -129,17 +134,18 @@ func (d *deadlocks) find() []Waits {
 	return cycleThrough(d.request, d.order, last)
 }
 
-// search follows the dependencies until they lead back to the request, and returns the last one. It returns -1 if they do not, or there are too many.
-func (d *deadlocks) search() (found int) {
-	d.reached, d.order, d.seen, found = make(map[node]bool), nil, make(map[*lock]seenPlaces), -1
+// search follows dependencies breadth first. It returns the index in d.order of the dependency that
+// leads back to the request, or -1 if there is none or the search exceeds maxEdges.
+func (d *legacySearch) search() (found int) {
+	d.reached, d.order, d.seen, found = make(map[node]bool), nil, make(map[*lock]visitedPositions), -1
 	d.follow(-1, d.request)
 	for i := 0; i < len(d.order); i++ {
-		if d.edges > edgesMax {
+		if d.edges > maxEdges {
 			return -1
 		}
 		n := d.order[i].node
 		if n.wait == d.request {
-			if found = i; !d.slots || d.stuck != nil {
+			if found = i; !d.sawSlots || d.stuck != nil {
 				return found
 			}
 			continue
@@ -155,51 +161,52 @@ func (d *deadlocks) search() (found int) {
 	return found
 }
 
-func (d *deadlocks) reach(next dependency) {
+func (d *legacySearch) reach(next dependency) {
 	d.edges++
-	if d.reached[next.node] || d.stuck != nil && !d.stuck[next.node] || d.ends(next.node) {
+	if d.reached[next.node] || d.stuck != nil && !d.stuck[next.node] || d.isObsolete(next.node) {
 		return
 	}
 	d.reached[next.node] = true
 	d.order = append(d.order, next)
 }
 
-// ends reports whether a node is over, or ends by itself, though its record is still there: its session is dead, or its time is up.
-func (d *deadlocks) ends(n node) bool {
+// isObsolete reports whether the node blocks no request permanently even though its record still
+// exists, because its session has ended or its deadline has passed.
+func (d *legacySearch) isObsolete(n node) bool {
 	if n.hold != nil {
-		return !d.t.valid(n.hold)
+		return !d.t.isValid(n.hold)
 	}
-	return n.wait != d.request && !d.t.waiting(n.wait)
+	return n.wait != d.request && !d.t.isWaiting(n.wait)
 }
 
-// follow reaches whatever keeps a wait up.
-func (d *deadlocks) follow(from int, w *wait) {
+// follow reaches the nodes that block w.
+func (d *legacySearch) follow(from int, w *wait) {
 	for _, l := range w.locks {
 		if l == nil {
-			continue // nobody uses it
+			continue // The lock is not in use.
 		}
 		seen := d.seen[l]
-		if w.place <= seen.all || w.mode == Shared && w.place <= seen.writers {
+		if w.pos <= seen.all || w.mode == Shared && w.pos <= seen.writers {
 			continue
 		}
-		d.slots = d.slots || w.mode == Slot
+		d.sawSlots = d.sawSlots || w.mode == Slot
 		for n := range d.blockers(w, l) {
-			if d.reach(dependency{node: n, from: from, at: l}); d.edges > edgesMax {
+			if d.reach(dependency{node: n, from: from, lock: l}); d.edges > maxEdges {
 				return
 			}
 		}
 		if w.mode == Shared {
-			seen.writers = w.place
+			seen.writers = w.pos
 		} else {
-			seen.all = w.place
+			seen.all = w.pos
 		}
 		d.seen[l] = seen
 	}
 }
 
-// blockers iterates over the holds and waits that block w at one of its locks, with their widths.
-// It does not visit the readers ahead of a reader, because edgesMax would not limit that work.
-func (d *deadlocks) blockers(w *wait, l *lock) func(yield func(node, int) bool) {
+// blockers iterates over the holds and waits that block w on one of its locks, with their widths.
+// It does not visit the readers ahead of a reader, because maxEdges would not limit that work.
+func (d *legacySearch) blockers(w *wait, l *lock) func(yield func(node, int) bool) {
 	return func(yield func(node, int) bool) {
 		excludes := func(mode Mode) bool { return w.mode != Shared || mode == Exclusive }
 		if l.shared == nil {
@@ -208,22 +215,23 @@ func (d *deadlocks) blockers(w *wait, l *lock) func(yield func(node, int) bool) 
 		}
 		for h := range l.shared.holders.all {
 			if !excludes(h.mode) {
-				break // all holders are readers
+				break // All holders are readers.
 			}
 			if !yield(node{hold: h}, h.width()) {
 				return
 			}
 		}
-		if r := d.request; !d.queued && r != w && r.place < w.place && excludes(r.mode) && r.waitsFor(l) && !yield(node{wait: r}, r.width()) {
+		if r := d.request; !d.queued && r != w && r.pos < w.pos && excludes(r.mode) &&
+			r.waitsFor(l) && !yield(node{wait: r}, r.width()) {
 			return
 		}
 		for level := range l.shared.queue.levels {
-			conflicting := &level.line
+			conflicting := &level.orderedList
 			if w.mode == Shared {
 				conflicting = &level.writers
 			}
-			for before := range conflicting.all {
-				if before.place >= w.place || !yield(node{wait: before}, before.width()) {
+			for ahead := range conflicting.all {
+				if ahead.pos >= w.pos || !yield(node{wait: ahead}, ahead.width()) {
 					return
 				}
 			}
@@ -231,24 +239,26 @@ func (d *deadlocks) blockers(w *wait, l *lock) func(yield func(node, int) bool) 
 	}
 }
 
-// childrenOf returns what has to be over before a hold is released. A lease may be released by anybody.
-func (d *deadlocks) childrenOf(h *hold) []node {
-	if h.client == nil {
+// childrenOf returns the holds and waits that must end before h is released. It returns nil for a
+// lease, because any client can release a lease.
+func (d *legacySearch) childrenOf(h *hold) []node {
+	if h.session == nil {
 		return nil
 	}
-	if n := len(d.t.children[h.token]); n > edgesMax {
+	if n := len(d.t.children[h.token]); n > maxEdges {
 		d.edges += n
 		return nil
 	}
-	children := d.t.children.of(h.token)
-	if !d.queued && d.request.more().parent == h.token {
+	children := d.t.children.sorted(h.token)
+	if !d.queued && d.request.extras().parent == h.token {
 		children = append(children, node{wait: d.request})
 	}
 	return children
 }
 
-// findStuck works out who of those that were reached can go on, step by step, and reports whether the request cannot.
-func (d *deadlocks) findStuck() bool {
+// findStuck computes d.stuck and reports whether the request is stuck. It starts with all reached
+// nodes stuck and removes those that can proceed until nothing changes.
+func (d *legacySearch) findStuck() bool {
 	d.stuck = map[node]bool{{wait: d.request}: true}
 	for _, n := range d.order {
 		d.stuck[n.node] = true
@@ -256,12 +266,12 @@ func (d *deadlocks) findStuck() bool {
 	steps := 0
 	for changed := true; changed; {
 		changed = false
-		for _, next := range slices.Backward(d.order) { // what is reached last tends to depend on nothing
+		for _, next := range slices.Backward(d.order) { // Later nodes tend to have no dependencies.
 			n := next.node
-			if steps += len(d.order); steps > 10*edgesMax {
+			if steps += len(d.order); steps > 10*maxEdges {
 				return false
 			}
-			if d.stuck[n] && !d.stays(n) {
+			if d.stuck[n] && !d.remainsStuck(n) {
 				d.stuck[n], changed = false, true
 			}
 		}
@@ -269,8 +279,8 @@ func (d *deadlocks) findStuck() bool {
 	return d.stuck[node{wait: d.request}]
 }
 
-// stays reports whether a node is stuck as long as those are that count so.
-func (d *deadlocks) stays(n node) bool {
+// remainsStuck reports whether n is blocked by the nodes that are currently in d.stuck.
+func (d *legacySearch) remainsStuck(n node) bool {
 	if n.hold != nil {
 		for _, child := range d.childrenOf(n.hold) {
 			if d.stuck[child] {
@@ -300,40 +310,46 @@ func (d *deadlocks) stays(n node) bool {
 // cycleThrough returns the waits on the path from the request to order[last], in that order.
 func cycleThrough(request *wait, order []dependency, last int) (steps []Waits) {
 	for i := last; i >= 0; i = order[i].from {
-		at := order[i]
-		if at.at == nil {
+		dep := order[i]
+		if dep.lock == nil {
 			continue
 		}
 		w := request
-		if at.from >= 0 {
-			w = order[at.from].wait
+		if dep.from >= 0 {
+			w = order[dep.from].wait
 		}
-		steps = append(steps, Waits{Session: w.client.Life(), Owner: w.owner, Name: at.at.name, Metadata: metadataOf(w.meta, w.client)})
+		steps = append(steps, Waits{
+			Session:  w.session.Life(),
+			Owner:    w.owner,
+			Name:     dep.lock.name,
+			Metadata: effectiveMetadata(w.metadata, w.session),
+		})
 	}
 	slices.Reverse(steps)
 	return steps
 }
 
-// blockedByLimit returns a cycle that one of the lock's waiters is on with the current number of
-// slots, or nil.
-func (t *Table) blockedByLimit(l *lock) []Waits {
+// findCycleAfterResize returns a deadlock cycle that includes one of the lock's waiters with the
+// current number of slots, or nil. It selects the search by cluster version.
+func (t *Table) findCycleAfterResize(l *lock) []Waits {
 	if t.version >= VersionMinHold {
-		return t.cycleAtLimit(l)
+		return t.findLimitCycle(l)
 	}
 	edges := 0
 	for w := range l.shared.queue.all {
-		d := &deadlocks{t: t, request: w, queued: true, edges: edges}
+		d := &legacySearch{t: t, request: w, queued: true, edges: edges}
 		if cycle := d.find(); cycle != nil {
 			return cycle
 		}
-		if edges = d.edges; edges > edgesMax {
+		if edges = d.edges; edges > maxEdges {
 			return nil
 		}
 	}
 	return nil
 }
 
-// Waits is one step of a deadlock: who waits for what. Whoever is next in the list has it, or stands before him; after the last comes the first.
+// DeadlockStep describes one waiter in a deadlock cycle. The waiter in the next step holds the lock
+// Name or is ahead in its queue. The last step is followed by the first.
 type Waits struct {
 	Session  session.Life
 	Owner    uint64

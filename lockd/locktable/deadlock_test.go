@@ -6,23 +6,30 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// TestRequestUnderALockThatNobodyWaitsFor costs no search, however many wait before it.
-func TestRequestUnderALockThatNobodyWaitsFor(t *testing.T) {
-	r := newRun(t)
-	r.want(r.acquire(r.open(), locktable.Exclusive, 0, "hot").Code, locktable.Granted)
+// A request whose parent has no waiters needs no deadlock search, regardless of the length of the
+// queue that it joins.
+func TestUncontendedParentSkipsDeadlockSearch(t *testing.T) {
+	fx := newFixture(t)
+	fx.expect(fx.acquire(fx.open(), locktable.Exclusive, 0, "hot").Code, locktable.Granted)
 	for range 5000 {
-		r.want(r.acquire(r.open(), locktable.Exclusive, locktable.Forever, "hot").Code, locktable.Queued)
+		fx.expect(fx.acquire(fx.open(), locktable.Exclusive, locktable.Forever, "hot").Code, locktable.Queued)
 	}
-	life := r.open()
-	outer := r.acquire(life, locktable.Exclusive, 0, "outer")
-	ask := func(parent uint64) {
-		q := r.request(life)
-		r.want(r.apply(&locktable.Acquire{
-			Request: q, Names: []string{"hot"}, Mode: locktable.Exclusive, Wait: locktable.Forever, Owner: q.Seq, Parent: parent,
+	ref := fx.open()
+	outer := fx.acquire(ref, locktable.Exclusive, 0, "outer")
+	enqueue := func(parent uint64) {
+		req := fx.request(ref)
+		fx.expect(fx.apply(&locktable.Acquire{
+			Request: req,
+			Names:   []string{"hot"},
+			Mode:    locktable.Exclusive,
+			Wait:    locktable.Forever,
+			Owner:   req.Seq,
+			Parent:  parent,
 		}).Reply.Code, locktable.Queued)
 	}
-	plain, under := testing.AllocsPerRun(20, func() { ask(0) }), testing.AllocsPerRun(20, func() { ask(outer.Token) })
-	if under > plain+10 {
-		t.Errorf("%v allocations, without an outer lock %v", under, plain)
+	plain, nested := testing.AllocsPerRun(20, func() { enqueue(0) }), testing.AllocsPerRun(20,
+		func() { enqueue(outer.Token) })
+	if nested > plain+10 {
+		t.Errorf("got %v allocations with a parent, want at most 10 more than the %v without one", nested, plain)
 	}
 }

@@ -1,59 +1,93 @@
-// Package locktable is the replicated state of lockd: who holds which lock, who waits, and in which order.
+// Package locktable implements the replicated state of lockd: the holders of each lock and the
+// queues of its waiters.
 //
-// A [Table] is a deterministic state machine. It reads no clock, starts no goroutine and does no I/O: the same log entries in the same order
-// give the same state, replies and effects on every node. It owns the [session.Table] and the cluster clock, so that one entry decides
-// sessions, locks and time together.
+// A [Table] is a deterministic state machine. It reads no clock, starts no goroutines and performs
+// no I/O, so the same sequence of log entries produces the same state, replies and effects on every
+// node. It owns the [session.Table] and the cluster clock, so that one entry updates sessions,
+// locks and time atomically.
 //
 // # Usage
 //
-// One goroutine owns a Table, the one that applies committed entries:
+// A Table is owned by the goroutine that applies committed entries:
 //
-//	data := locktable.Encode(&locktable.Acquire{…})   // a client's request, encoded by the node that received it
-//	locktable.SetStamp(data, keeper.Stamp(now))       // the leader, just before it proposes
-//	…                                                 // Raft
-//	applied, err := table.Apply(index, term, data)    // every node, in the order of the log
-//	if err != nil { stop the node }                   // a command of an unknown version or shape
-//	for _, e := range applied.Effects { … }           // valid until the next Apply
-//	if table.Full() { changes := table.Cut() … }      // for the checkpoint, between two entries
+//	// On the node that received the client's request:
+//	data := locktable.Encode(&locktable.Acquire{...})
 //
-// Whoever proposes bytes that came over a network decodes them first ([Decode]): what does not decode must not enter the log. What decodes
-// but breaks a rule of its fields gets the reply [Invalid] from Apply.
+//	// On the leader, just before it proposes the entry:
+//	locktable.SetStamp(data, keeper.Stamp(now))
 //
-// The leader also drives a [session.Keeper]. The effects Opened and Ended go to it. The sessions that it reports as expired come back as
-// [Expire] commands, its ticks as [Tick] commands, both with its term. [Table.Work] tells it when the table needs a tick.
+//	// On every node, in log order:
+//	applied, err := table.Apply(index, term, data)
+//	if err != nil {
+//		// The command is malformed or unsupported. Stop the node.
+//	}
+//	for _, e := range applied.Effects {
+//		// Handle e. The slice is valid until the next call to Apply.
+//	}
+//	if table.Full() {
+//		changes := table.Cut() // Write these to the checkpoint.
+//	}
+//
+// Malformed commands must not enter the log, so data received from the network must be checked with
+// [Decode] before it is proposed. A well-formed command with an invalid field gets the reply
+// [Invalid].
+//
+// The leader also drives a [session.Keeper] and passes the [Opened] and [Ended] effects to it. The
+// leader proposes the Keeper's expirations as [Expire] commands and its ticks as [Tick] commands,
+// both with the leader's term. [Table.Work] reports when the table needs a tick.
 //
 // # Time
 //
-// Every command carries the cluster time at which the leader proposed it. Apply first moves the table's clock to that time, never back, and
-// from then on decides by the clock alone. Next it ends what is due (leases, lock-delays, limits of waits) in the order of deadline and
-// entry, as far as the entry's budget goes. Then it runs the command.
+// Every command carries the cluster time at which the leader proposed it. Apply first advances the
+// table's clock to that time. The clock never moves backward, and it is the only source of time for
+// the rest of the entry. Apply then fires the expired deadlines of leases, lock-delays and waits,
+// ordered by time and entry index, as far as the entry's budget allows. Finally it executes the
+// command.
 //
-// A session that has ended, and a wait or a lease whose time is up, gets no lock and has no valid token from that moment on. Its records may
-// stay for some more entries, and keep others out until they are removed. A command first removes those of the names that it is about.
+// Points in time, such as [Holder.Since], are cluster timestamps even though their type is
+// time.Duration. To get an elapsed time, subtract the timestamp from [Table.Clock].
+//
+// # Obsolete records
+//
+// A record becomes obsolete when its session ends or its deadline passes. From that moment an
+// obsolete wait is never granted, and the token of an obsolete hold is invalid. The record may
+// remain for a few more entries and blocks other requests until it is removed. A command first
+// removes the obsolete records of the locks that it names.
 //
 // # Bounded entries
 //
-// No entry changes more than [EntryRecordsMax] records or about [EntryBytesMax] bytes of them, or takes more than [EntryStepsMax] steps. The
-// rest (records of dead sessions, due deadlines, waiters of a lock that came free) is left to the next [Tick], of any leader. That it is left
-// is part of the state. [Table.Cost] returns what the last entry took; it depends on the state alone, as it decides what is left.
+// An entry changes at most [MaxEntryRecords] records with about [MaxEntryBytes] bytes, and takes at
+// most [MaxEntrySteps] steps. The remaining work of removing obsolete records, firing deadlines and
+// granting waiters is deferred to the next [Tick]. Deferred work is part of the replicated state,
+// so any leader can resume it. [Table.Cost] returns the cost of the last entry. The cost determines
+// which work is deferred, so it depends only on the replicated state.
 //
-// When a lock comes free, only the waiters are looked at that it did not admit before. So each wait is looked at once for each of its names,
-// however many wait beside it.
+// When a lock is freed, the table examines only the waiters that the lock did not admit before.
+// Each wait is therefore examined once for each of its names, regardless of the length of the
+// queue.
+//
+// # Slots
+//
+// Slots are numbered from 1 in [Reply.Slot] and in the stored records, where 0 means no slot. Only
+// [Holder.Slots] numbers them from 0.
 //
 // # Cluster versions
 //
-// The state holds the version by which all nodes apply entries; see version.go. Version 1 is that of the first release. It treats records that
-// are about to be removed as gone, and takes as many steps as that needs. What only version 1 needs is in released.go.
+// The state includes a cluster version, which selects the rules by which all nodes apply entries.
+// See [Upgrade]. Version 1 is the behavior of the first release, which skips obsolete records in
+// every check and does not limit the number of steps. The code that is specific to version 1 is in
+// compat_v1.go.
 //
 // # Records
 //
-// The state is a set of records: sessions, holds, waits, revocations and the shared state of locks.
-// [Table.Cut] returns the records that changed since the last Cut, encoded. A [Loader] builds a
-// Table from records. [Table.Hash] is the sum of the hashes of all records, the clock and the
-// counters: it is equal on all nodes at an equal index.
+// The state is a set of records: sessions, holds, waits, revocations, tombstones and the shared
+// state of locks. [Table.Cut] returns the encoded records that changed since the last Cut, and a
+// [Loader] builds a Table from records. [Table.Hash] sums the hashes of all records, the clock and
+// the counters. All nodes have the same hash at the same log index.
 //
 // # Concurrency
 //
-// A Table is not safe for concurrent use. What its methods return (views, records, changes) never changes afterwards, except
-// Applied.Effects.
+// A Table is not safe for concurrent use. The views, records and change sets that its methods
+// return are never modified afterward. The exception is [Applied], whose slices are reused by the
+// next call to Apply.
 package locktable

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// EndEmbargo ends the wait after a restore or recovery, so that locks are granted again. The leader
-// proposes it at an operator's request. It requires cluster version 5, and it is ignored if Term is
-// not the term of its entry. Without an embargo it has the effect of a [Tick].
+// EndEmbargo ends the embargo after a restore or recovery, so that locks are granted again. The
+// leader proposes it at an operator's request. It requires cluster version 5, and it is ignored if
+// Term is not the term of its entry. Without an embargo it has the effect of a [Tick].
 type EndEmbargo struct {
 	Header
 	Term uint64

@@ -6,50 +6,68 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// EventKind says what happened to a lock.
+// EventKind identifies the type of an [Event].
 type EventKind uint8
 
-// The events.
+// Event kinds.
 const (
-	HoldBegan  EventKind = 1 // it was granted
-	HoldEnded  EventKind = 2 // How tells how. Its lock-delay may keep the lock taken
-	WaitBegan  EventKind = 3 // a request stands in the queue
-	WaitFailed EventKind = 4 // a request left the queue. Code: TimedOut, Cancelled, AlreadyHeld or SessionUnknown
-	ValueSet   EventKind = 5 // the holder has replaced its value
-	BreakBegan EventKind = 6 // an operator breaks the hold, which has its grace to end
-	SlotsSet   EventKind = 7 // the number of slots has changed
+	// HoldStarted reports a grant.
+	HoldBegan EventKind = 1
+	// HoldEnded reports the end of a hold. The lock may remain unavailable during the hold's
+	// lock-delay.
+	HoldEnded EventKind = 2
+	// WaitStarted reports that a request was queued.
+	WaitBegan EventKind = 3
+	// WaitFailed reports that a request left the queue without a grant. Event.Code is TimedOut,
+	// Cancelled, AlreadyHeld or SessionUnknown.
+	WaitFailed EventKind = 4
+	// ValueSet reports that the holder replaced the value of its hold.
+	ValueSet EventKind = 5
+	// BreakStarted reports that an operator is breaking the hold and that its grace period has
+	// started.
+	BreakBegan EventKind = 6
+	// SlotsSet reports a change in the number of slots.
+	SlotsSet EventKind = 7
 )
 
-// Event is what happened to one lock, for whoever watches it. A hold or a wait of several names has one for each of them. What it refers to
-// never changes afterwards.
+// Event describes a change to one lock, for delivery to watchers. A hold or wait with several names
+// produces one event per name. The data that an Event references is never modified.
 type Event struct {
 	Kind     EventKind
 	Name     string
-	At       time.Duration // cluster time
+	At       time.Duration // cluster time of the event
 	Session  session.Life  // zero for a lease
 	Owner    uint64
 	Mode     Mode
-	Since    time.Duration // cluster time at which the hold or the wait began
-	Waited   time.Duration // HoldBegan: how long its request stood in the queue
-	Token    uint64        // of a hold
-	Seq      uint64        // of a wait: that of its Acquire
-	How      How           // HoldEnded
-	Code     Code          // WaitFailed
+	Since    time.Duration // cluster time at which the hold or wait started
+	Waited   time.Duration // time spent in the queue; set for HoldStarted
+	Token    uint64        // token of the hold; 0 for a wait
+	Seq      uint64        // sequence number of the queued Acquire; 0 for a hold
+	How      How           // end reason; set for HoldEnded
+	Code     Code          // outcome of the wait; set for WaitFailed
 	Value    []byte
-	Metadata []byte     // its own, or else its session's
-	Slots    uint32     // SlotsSet
-	Broken   *BreakMark // who breaks the hold, or has; nil: nobody
+	Metadata []byte     // metadata of the request, or of its session if it has none
+	Slots    uint32     // new number of slots; set for SlotsSet
+	Broken   *BreakMark // break of the hold; nil if there is none
 }
 
-// tellHold tells those who watch of what happened to a hold.
-func (t *Table) tellHold(kind EventKind, h *hold, how How, at time.Duration) {
-	x := h.more()
+// emitHoldEvent emits an event for each lock of a hold.
+func (t *Table) emitHoldEvent(kind EventKind, h *hold, reason How, at time.Duration) {
+	x := h.extras()
 	e := Event{
-		Kind: kind, At: at, Owner: h.owner, Mode: h.mode, Since: h.since, Token: h.token, How: how, Value: x.value, Metadata: x.metadata,
-		Broken: h.steered().broken,
+		Kind:     kind,
+		At:       at,
+		Owner:    h.owner,
+		Mode:     h.mode,
+		Since:    h.since,
+		Token:    h.token,
+		How:      reason,
+		Value:    x.value,
+		Metadata: x.metadata,
+		Broken:   h.details().broken,
 	}
-	if h.client != nil {
-		e.Session, e.Metadata = h.client.Life(), metadataOf(x.metadata, h.client)
+	if h.session != nil {
+		e.Session, e.Metadata = h.session.Life(), effectiveMetadata(x.metadata, h.session)
 	}
 	for l := range h.locks {
 		e.Name = l.name
@@ -57,15 +75,23 @@ func (t *Table) tellHold(kind EventKind, h *hold, how How, at time.Duration) {
 	}
 }
 
-func (t *Table) tellSlots(l *lock) {
+func (t *Table) emitSlotsEvent(l *lock) {
 	t.events = append(t.events, Event{Kind: SlotsSet, Name: l.name, At: t.now, Mode: Slot, Slots: l.limit})
 }
 
-// tellWait tells them of what happened to a request that waits, or did.
-func (t *Table) tellWait(kind EventKind, w *wait, code Code) {
+// emitWaitEvent emits an event for each lock of a wait.
+func (t *Table) emitWaitEvent(kind EventKind, w *wait, code Code) {
 	e := Event{
-		Kind: kind, At: t.now, Session: w.client.Life(), Owner: w.owner, Mode: w.mode, Since: w.since, Seq: w.seq, Code: code, Value: w.value,
-		Metadata: metadataOf(w.meta, w.client),
+		Kind:     kind,
+		At:       t.now,
+		Session:  w.session.Life(),
+		Owner:    w.owner,
+		Mode:     w.mode,
+		Since:    w.since,
+		Seq:      w.seq,
+		Code:     code,
+		Value:    w.value,
+		Metadata: effectiveMetadata(w.metadata, w.session),
 	}
 	for _, l := range w.locks {
 		e.Name = l.name

@@ -9,9 +9,9 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// watcher knows of every lock what its events have told.
+// watcher reconstructs the state of every lock from its events.
 type watcher struct {
-	holders map[string]map[uint64]string // by name and token, with the value
+	holders map[string]map[uint64]string // values by name and token
 	waiters map[string]map[request]bool
 }
 
@@ -24,13 +24,13 @@ func newWatcher() watcher {
 	return watcher{holders: map[string]map[uint64]string{}, waiters: map[string]map[request]bool{}}
 }
 
-func (w watcher) take(t *testing.T, events []locktable.Event) {
+func (w watcher) applyEvents(t *testing.T, events []locktable.Event) {
 	t.Helper()
 	for _, e := range events {
 		if w.holders[e.Name] == nil {
 			w.holders[e.Name], w.waiters[e.Name] = map[uint64]string{}, map[request]bool{}
 		}
-		holders, waiters, q := w.holders[e.Name], w.waiters[e.Name], request{e.Session, e.Seq}
+		holders, waiters, req := w.holders[e.Name], w.waiters[e.Name], request{e.Session, e.Seq}
 		_, held := holders[e.Token]
 		ok := true
 		switch e.Kind {
@@ -44,24 +44,24 @@ func (w watcher) take(t *testing.T, events []locktable.Event) {
 			ok = held && e.How != locktable.NotEnded
 			delete(holders, e.Token)
 		case locktable.WaitBegan:
-			ok = !waiters[q]
-			waiters[q] = true
+			ok = !waiters[req]
+			waiters[req] = true
 		case locktable.WaitFailed:
-			ok = waiters[q] && e.Code != 0
-			delete(waiters, q)
+			ok = waiters[req] && e.Code != 0
+			delete(waiters, req)
 		case locktable.BreakBegan, locktable.SlotsSet:
 		}
 		if !ok {
-			t.Errorf("%+v does not follow from what was told before", e)
+			t.Errorf("event %+v is inconsistent with the earlier events", e)
 		}
 	}
 }
 
-// compare tells where the table differs from what was told, of the locks that the last events were about.
+// compare checks that the reconstructed state matches the table for the locks in the last events.
 func (w watcher) compare(t *testing.T, table *locktable.Table, last []locktable.Event) {
 	t.Helper()
 	for _, e := range last {
-		name, told := e.Name, w.holders[e.Name]
+		name, fromEvents := e.Name, w.holders[e.Name]
 		v, _ := table.Lock(name, 1000)
 		holders, waiters := map[uint64]string{}, map[request]bool{}
 		for _, h := range v.Holders {
@@ -73,19 +73,21 @@ func (w watcher) compare(t *testing.T, table *locktable.Table, last []locktable.
 			waiters[request{x.Session, x.Seq}] = true
 		}
 		if v.Queue > len(v.Waiters) || v.Held > len(v.Holders) {
-			continue // more than a view has
+			continue // The view is truncated.
 		}
-		if !maps.Equal(told, holders) {
-			t.Errorf("%s: the events tell of the holds %v, the table of %v", name, told, holders)
+		if !maps.Equal(fromEvents, holders) {
+			t.Errorf("%s: holds from events = %v, want %v", name, fromEvents, holders)
 		}
 		if !maps.Equal(w.waiters[name], waiters) {
-			t.Errorf("%s: the events tell of %d waiters, the table of %d", name, len(w.waiters[name]), len(waiters))
+			t.Errorf("%s: waiters from events differ from the table: got %d, want %d",
+				name, len(w.waiters[name]), len(waiters))
 		}
 	}
 }
 
-// granted takes those out of the queues that an entry has granted: that they hold now is told, not that they wait no more.
-func (w watcher) granted(effects []locktable.Effect) {
+// removeGranted removes the waiters that an entry granted. A grant produces an event for the new
+// hold but none for the end of the wait.
+func (w watcher) removeGranted(effects []locktable.Effect) {
 	for _, e := range effects {
 		if e.Kind == locktable.WaitOver && e.Reply.Code == locktable.Granted {
 			for name := range w.waiters {
@@ -95,22 +97,30 @@ func (w watcher) granted(effects []locktable.Effect) {
 	}
 }
 
-// TestEventsOfADeadSession has the hold of a dead session end, and its lock go on, in one entry.
-func TestEventsOfADeadSession(t *testing.T) {
-	w := newWorld(t)
-	for _, line := range []string{"open A", "open B", "acquire A 1 x value=1", "acquire B 1 x,y", "acquire A 2 z slots=2"} {
-		w.line(line)
+// TestEventsOnSessionExpiry checks the events of an entry that ends the holds of an expired session
+// and grants the next waiter.
+func TestEventsOnSessionExpiry(t *testing.T) {
+	env := newScriptEnv(t)
+	for _, line := range []string{
+		"open A",
+		"open B",
+		"acquire A 1 x value=1",
+		"acquire B 1 x,y",
+		"acquire A 2 z slots=2",
+	} {
+		env.runLine(line)
 	}
-	applied := w.apply(w.command(parse("expire A")))
+	applied := env.apply(env.command(parse("expire A")))
 	var kinds []locktable.EventKind
 	for _, e := range applied.Events {
 		kinds = append(kinds, e.Kind)
 	}
 	want := []locktable.EventKind{locktable.HoldEnded, locktable.HoldEnded, locktable.HoldBegan, locktable.HoldBegan}
 	if !slices.Equal(kinds, want) {
-		t.Errorf("%v, want %v: %+v", kinds, want, applied.Events)
+		t.Errorf("event kinds = %v, want %v; events: %+v", kinds, want, applied.Events)
 	}
-	if e := applied.Events[0]; e.Name != "x" || e.How != locktable.Expired || string(e.Value) != "1" || e.Session != w.lives["A"] {
-		t.Errorf("the end of the first hold: %+v", e)
+	if e := applied.Events[0]; e.Name != "x" || e.How != locktable.Expired ||
+		string(e.Value) != "1" || e.Session != env.sessions["A"] {
+		t.Errorf("first event = %+v, want the expiry of A's hold on x with value 1", e)
 	}
 }

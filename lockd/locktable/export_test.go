@@ -2,13 +2,16 @@ package locktable
 
 import "github.com/lockd/lockd/session"
 
-// LeaseCount returns how many leases count for a session. CountLeases adds n to that number.
-func (t *Table) LeaseCount(life session.Life) int     { return t.sessions.Find(life).Held.leases }
-func (t *Table) CountLeases(life session.Life, n int) { t.sessions.Find(life).Held.leases += n }
+// LeaseCount returns the number of leases that count against a session.
+func (t *Table) LeaseCount(ref session.Life) int { return t.sessions.Find(ref).Held.leases }
 
-// Forgotten returns a waiter that every one of its locks admits, and that none of them has left to be looked at: nobody would ever grant it.
-func (t *Table) Forgotten() *Waiter {
-	if t.clock < t.embargo || t.unsettled() {
+// AddLeaseCount adds n to the number of leases that count against a session.
+func (t *Table) AddLeaseCount(ref session.Life, n int) { t.sessions.Find(ref).Held.leases += n }
+
+// StrandedWaiter returns a waiter that would never be granted, because all its locks admit it and
+// none of them has a deferred scan that includes it. It returns nil if there is no such waiter.
+func (t *Table) StrandedWaiter() *Waiter {
+	if t.clock < t.embargo || t.hasObsoleteV1() {
 		return nil
 	}
 	for _, l := range t.locks {
@@ -16,8 +19,8 @@ func (t *Table) Forgotten() *Waiter {
 			continue
 		}
 		for w := range l.shared.queue.all {
-			if t.waiting(w) && t.admitted(w, nil) {
-				v := viewWait(w)
+			if t.isWaiting(w) && t.admittedExcept(w, nil) {
+				v := waiterView(w)
 				return &v
 			}
 		}

@@ -12,37 +12,39 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// The stated bound of what decoding allocates: a constant, and a factor of the input. The constant covers what the runtime counts in
-// whole spans.
+// Decoding may allocate a constant plus a multiple of the input size. The constant covers the
+// runtime's accounting in whole spans.
 const (
-	fuzzAllocMax    = 256 << 10
+	fuzzAllocBase   = 256 << 10
 	fuzzAllocFactor = 16
 )
 
-// allocated returns how many bytes f allocates, about: the least of some runs, for the fuzzer itself allocates beside it.
+// allocated returns the approximate number of bytes that f allocates. It takes the minimum of
+// several runs, because the fuzzer allocates concurrently.
 func allocated(f func()) uint64 {
-	least := uint64(math.MaxUint64)
+	lowest := uint64(math.MaxUint64)
 	for range 5 {
 		sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 		metrics.Read(sample)
 		before := sample[0].Value.Uint64()
 		f()
 		metrics.Read(sample)
-		if least = min(least, sample[0].Value.Uint64()-before); least <= fuzzAllocMax {
+		if lowest = min(lowest, sample[0].Value.Uint64()-before); lowest <= fuzzAllocBase {
 			break
 		}
 	}
-	return least
+	return lowest
 }
 
 func checkAllocated(t *testing.T, input int, n uint64) {
 	t.Helper()
-	if n > fuzzAllocMax+uint64(fuzzAllocFactor*input) {
-		t.Fatalf("%d bytes of input made it allocate %d", input, n)
+	if n > fuzzAllocBase+uint64(fuzzAllocFactor*input) {
+		t.Fatalf("%d bytes of input allocated %d bytes, more than the bound", input, n)
 	}
 }
 
-// FuzzDecode: bytes from anywhere never panic, never allocate beyond the bound, and what decodes is what its encoding decodes to.
+// FuzzDecode checks that Decode never panics or exceeds its allocation bound, and that a decoded
+// command survives a round trip.
 func FuzzDecode(f *testing.F) {
 	for _, data := range goldenBytes(f, "commands.txt") {
 		f.Add(data)
@@ -58,57 +60,65 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		encoded := locktable.Encode(cmd)
-		again, err := locktable.Decode(encoded)
+		decoded, err := locktable.Decode(encoded)
 		if err != nil {
-			t.Fatalf("%+v does not decode again: %v", cmd, err)
+			t.Fatalf("decode the encoding of %+v: %v", cmd, err)
 		}
-		if twice := locktable.Encode(again); !bytes.Equal(twice, encoded) {
-			t.Fatalf("%x decodes to what encodes to %x", encoded, twice)
+		if reencoded := locktable.Encode(decoded); !bytes.Equal(reencoded, encoded) {
+			t.Fatalf("round trip changed the encoding from %x to %x", encoded, reencoded)
 		}
 	})
 }
 
-// FuzzApply: whatever decodes can be applied to a state with something of everything, and leaves a state that can be rebuilt. Only a
-// command that raises the version of the cluster above what this build knows is refused.
+// FuzzApply checks that any well-formed command can be applied to a populated table, and that the
+// resulting state can be rebuilt from its records. Only an upgrade to an unsupported cluster
+// version may fail.
 func FuzzApply(f *testing.F) {
 	for _, data := range goldenBytes(f, "commands.txt") {
 		f.Add(data, data)
 	}
 	f.Add(locktable.Encode(&locktable.Upgrade{Version: locktable.VersionMax + 1}), []byte(nil))
-	f.Fuzz(func(t *testing.T, one, two []byte) {
-		r := newRun(t)
-		s := r.open()
-		r.acquire(s, locktable.Exclusive, 0, "a", "jobs/nightly")
-		r.acquire(s, locktable.Exclusive, time.Minute, "a")
-		q := r.request(s)
-		r.apply(&locktable.Acquire{
-			Request: q, Names: []string{"l"}, Mode: locktable.Shared, LeaseID: session.ID{'L'}, LeaseTTL: time.Second, Delay: time.Second,
+	f.Fuzz(func(t *testing.T, first, second []byte) {
+		fx := newFixture(t)
+		s := fx.open()
+		fx.acquire(s, locktable.Exclusive, 0, "a", "jobs/nightly")
+		fx.acquire(s, locktable.Exclusive, time.Minute, "a")
+		req := fx.request(s)
+		fx.apply(&locktable.Acquire{
+			Request:  req,
+			Names:    []string{"l"},
+			Mode:     locktable.Shared,
+			LeaseID:  session.ID{'L'},
+			LeaseTTL: time.Second,
+			Delay:    time.Second,
 		})
-		for i, data := range [][]byte{one, two} {
-			if _, err := r.table.Apply(r.index+uint64(i)+1, 1, data); errors.Is(err, locktable.ErrVersion) {
+		for i, data := range [][]byte{first, second} {
+			if _, err := fx.table.Apply(fx.index+uint64(i)+1, 1, data); errors.Is(err, locktable.ErrVersion) {
 				return
 			} else if err != nil && !errors.Is(err, locktable.ErrCommand) {
 				t.Fatal(err)
 			}
 		}
-		store := newStore()
-		store.save(t, r.table)
+		store := newMemStore()
+		store.save(t, fx.table)
 	})
 }
 
-// FuzzLoad: records from anywhere, with the hash that fits them, never panic and never allocate beyond the bound.
+// FuzzLoad checks that loading arbitrary records with a matching hash never panics or exceeds the
+// allocation bound.
 func FuzzLoad(f *testing.F) {
-	all := stateOfEverything(f)
+	all := sampleState(f)
 	join := func(r locktable.Record) ([]byte, uint8) {
 		return append(bytes.Clone(r.Key), r.Value...), uint8(len(r.Key))
 	}
 	for i, r := range all.Records {
-		one, oneKey := join(r)
-		two, twoKey := join(all.Records[(i*7+3)%len(all.Records)])
-		f.Add(all.Meta, one, oneKey, two, twoKey)
+		first, firstKeyLen := join(r)
+		second, secondKeyLen := join(all.Records[(i*7+3)%len(all.Records)])
+		f.Add(all.Meta, first, firstKeyLen, second, secondKeyLen)
 	}
-	f.Add([]byte{48}, []byte("0"), uint8(1), []byte("0"), uint8(1)) // the record of a later version
-	f.Fuzz(func(t *testing.T, meta, one []byte, oneKey uint8, two []byte, twoKey uint8) {
+	// Meta record of a later version.
+	f.Add([]byte{48}, []byte("0"), uint8(1), []byte("0"), uint8(1))
+	f.Fuzz(func(t *testing.T, meta, first []byte, firstKeyLen uint8, second []byte, secondKeyLen uint8) {
 		var err error
 		load := func() {
 			var l *locktable.Loader
@@ -116,7 +126,7 @@ func FuzzLoad(f *testing.F) {
 				return
 			}
 			hash, count := session.Digest(append([]byte{locktable.MetaKey}, meta...)), 0
-			for _, r := range []locktable.Record{split(one, oneKey), split(two, twoKey)} {
+			for _, r := range []locktable.Record{split(first, firstKeyLen), split(second, secondKeyLen)} {
 				if err = l.Add(r); err != nil {
 					return
 				}
@@ -125,53 +135,70 @@ func FuzzLoad(f *testing.F) {
 			}
 			_, err = l.Done(hash, count)
 		}
-		checkAllocated(t, len(meta)+len(one)+len(two), allocated(load))
+		checkAllocated(t, len(meta)+len(first)+len(second), allocated(load))
 		if err != nil && !errors.Is(err, locktable.ErrDamaged) && !errors.Is(err, locktable.ErrVersion) {
 			t.Fatal(err)
 		}
 	})
 }
 
-// stateOfEverything returns the records of a state with something of everything.
-func stateOfEverything(t testing.TB) locktable.Changes {
+// sampleState returns the records of a state that contains every kind of record.
+func sampleState(t testing.TB) locktable.Changes {
 	t.Helper()
-	r := newRun(t)
-	s, u := r.open(), r.open()
-	r.acquire(s, locktable.Exclusive, 0, "plain")
-	r.acquire(s, locktable.Shared, 0, "a", "b")
-	r.acquire(u, locktable.Exclusive, time.Minute, "a")
-	r.acquire(u, locktable.Exclusive, time.Millisecond, "plain")
-	q := r.request(s)
-	r.apply(&locktable.Acquire{Request: q, Names: []string{"l"}, Mode: locktable.Exclusive, LeaseID: session.ID{1}, LeaseTTL: time.Hour, Value: []byte("v")})
+	fx := newFixture(t)
+	s, u := fx.open(), fx.open()
+	fx.acquire(s, locktable.Exclusive, 0, "plain")
+	fx.acquire(s, locktable.Shared, 0, "a", "b")
+	fx.acquire(u, locktable.Exclusive, time.Minute, "a")
+	fx.acquire(u, locktable.Exclusive, time.Millisecond, "plain")
+	req := fx.request(s)
+	fx.apply(&locktable.Acquire{
+		Request:  req,
+		Names:    []string{"l"},
+		Mode:     locktable.Exclusive,
+		LeaseID:  session.ID{1},
+		LeaseTTL: time.Hour,
+		Value:    []byte("v"),
+	})
 	for _, a := range []locktable.Acquire{
 		{Names: []string{"slots"}, LeaseID: session.ID{1}, LeaseTTL: time.Hour},
 		{Names: []string{"slots"}, Count: 3, LeaseID: session.ID{1}, LeaseTTL: time.Hour},
 		{Names: []string{"slots", "more"}, Count: 2, LeaseID: session.ID{1}, LeaseTTL: time.Hour, Parent: 1},
 		{Names: []string{"slots"}, Count: 9, Wait: time.Minute, Priority: 3},
 	} {
-		a.Request, a.Mode, a.Limit = r.request(s), locktable.Slot, 9
-		r.apply(&a)
+		a.Request, a.Mode, a.Limit = fx.request(s), locktable.Slot, 9
+		fx.apply(&a)
 	}
-	r.apply(&locktable.Break{Name: "plain", Token: 1, By: "ops", Grace: time.Hour})
-	r.apply(&locktable.SetSlots{Name: "slots", Limit: 8})
+	fx.apply(&locktable.Break{Name: "plain", Token: 1, By: "ops", Grace: time.Hour})
+	fx.apply(&locktable.SetSlots{Name: "slots", Limit: 8})
 	for _, name := range []string{"minimum", "minimum", "retained", "revoked"} {
-		q = r.request(u)
-		r.apply(&locktable.Acquire{
-			Request: q, Names: []string{name}, Mode: locktable.Exclusive, Owner: q.Seq, Wait: time.Hour, MinHold: time.Hour,
+		req = fx.request(u)
+		fx.apply(&locktable.Acquire{
+			Request: req,
+			Names:   []string{name},
+			Mode:    locktable.Exclusive,
+			Owner:   req.Seq,
+			Wait:    time.Hour,
+			MinHold: time.Hour,
 		})
 	}
-	r.apply(&locktable.Release{Request: r.request(u), Name: "retained", Token: r.table.Counter() - 1})
-	r.apply(&locktable.Break{Name: "revoked", Token: r.table.Counter(), Now: true})
-	d := r.open()
-	q = r.request(d)
-	r.apply(&locktable.Acquire{Request: q, Names: []string{"nobody's"}, Mode: locktable.Exclusive, Delay: time.Minute})
-	r.acquire(d, locktable.Exclusive, 0, "remembered")
-	r.clock = time.Second
-	r.apply(&locktable.Expire{Term: 1, Lives: []session.Life{d}})
-	return r.table.All()
+	fx.apply(&locktable.Release{Request: fx.request(u), Name: "retained", Token: fx.table.Counter() - 1})
+	fx.apply(&locktable.Break{Name: "revoked", Token: fx.table.Counter(), Now: true})
+	d := fx.open()
+	req = fx.request(d)
+	fx.apply(&locktable.Acquire{
+		Request: req,
+		Names:   []string{"delayed"},
+		Mode:    locktable.Exclusive,
+		Delay:   time.Minute,
+	})
+	fx.acquire(d, locktable.Exclusive, 0, "tombstone")
+	fx.clock = time.Second
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{d}})
+	return fx.table.All()
 }
 
-func split(b []byte, key uint8) locktable.Record {
-	n := min(len(b), int(key))
+func split(b []byte, keyLen uint8) locktable.Record {
+	n := min(len(b), int(keyLen))
 	return locktable.Record{Key: b[:n], Value: b[n:]}
 }

@@ -16,36 +16,38 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// TestGoldenCommands pins the bytes of every command. A change here is a new command version, or a cluster that cannot be upgraded.
+// TestGoldenCommands pins the encoding of every command. Changing an encoding without a new command
+// version breaks rolling upgrades.
 func TestGoldenCommands(t *testing.T) {
-	w := newWorld(t)
-	w.clock, w.term = 7*time.Second, 3
-	w.lives["S"] = session.Life{ID: id("session-of-S"), Index: 300}
+	env := newScriptEnv(t)
+	env.clock, env.term = 7*time.Second, 3
+	env.sessions["S"] = session.Life{ID: id("session-of-S"), Index: 300}
 	datadriven.RunTest(t, "testdata/golden/commands.txt", func(t *testing.T, d *datadriven.TestData) string {
-		w.t = t
-		cmd := w.command(parse(d.Input))
+		env.t = t
+		cmd := env.command(parse(d.Input))
 		data := locktable.Encode(cmd)
-		back, err := locktable.Decode(data)
+		decoded, err := locktable.Decode(data)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(cmd, back, cmpopts.EquateEmpty()); diff != "" {
-			t.Fatalf("decoded differently (-want +got):\n%s", diff)
+		if diff := cmp.Diff(cmd, decoded, cmpopts.EquateEmpty()); diff != "" {
+			t.Fatalf("round trip mismatch (-want +got):\n%s", diff)
 		}
-		locktable.SetStamp(data, w.clock)
+		locktable.SetStamp(data, env.clock)
 		return hex.EncodeToString(data) + "\n"
 	})
 }
 
-// TestGoldenRecords pins the bytes of every kind of record. A change here is a new record version, or a checkpoint that cannot be read.
+// TestGoldenRecords pins the encoding of every kind of record. Changing an encoding without a new
+// record version makes existing checkpoints unreadable.
 func TestGoldenRecords(t *testing.T) {
-	w := newWorld(t)
+	env := newScriptEnv(t)
 	datadriven.RunTest(t, "testdata/golden/records.txt", func(t *testing.T, d *datadriven.TestData) string {
-		w.t = t
+		env.t = t
 		for line := range strings.SplitSeq(d.Input, "\n") {
-			w.line(line)
+			env.runLine(line)
 		}
-		all := w.table.All()
+		all := env.table.All()
 		out := fmt.Sprintf("meta %x\nhash %s of %d\n", all.Meta, all.Hash, all.Count)
 		for _, r := range all.Records {
 			out += fmt.Sprintf("%c %x\n  %x\n", r.Key[0], r.Key[1:], r.Value)
@@ -54,7 +56,7 @@ func TestGoldenRecords(t *testing.T) {
 	})
 }
 
-// goldenBytes returns the lines of a golden file that are hexadecimal: the seeds of the fuzzers.
+// goldenBytes returns the decoded hexadecimal lines of a golden file. They seed the fuzz tests.
 func goldenBytes(t testing.TB, file string) (all [][]byte) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/golden/" + file)
@@ -67,7 +69,7 @@ func goldenBytes(t testing.TB, file string) (all [][]byte) {
 		}
 	}
 	if len(all) == 0 {
-		t.Fatalf("%s has no bytes", file)
+		t.Fatalf("%s contains no hexadecimal lines", file)
 	}
 	return all
 }

@@ -9,143 +9,152 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// TestCostDoesNotGrow applies each kind of entry to a state with n of everything, and to one with ten times as much: it must take as much.
+// TestCostDoesNotGrow checks that each kind of entry costs the same in a table that is ten times as
+// large.
 func TestCostDoesNotGrow(t *testing.T) {
-	few, many := newBusy(t, 100).costs(), newBusy(t, 1000).costs()
-	for i, of := range few {
-		if a, b := of.cost, many[i].cost; grown(a, b, 1) {
-			t.Errorf("%s: %+v, with ten times as much of everything %+v", of.entry, a, b)
+	few, many := newBusyTable(t, 100).costs(), newBusyTable(t, 1000).costs()
+	for i, m := range few {
+		if a, b := m.cost, many[i].cost; costExceeds(a, b, 1) {
+			t.Errorf("%s: cost grew from %+v to %+v in a table ten times as large", m.entry, a, b)
 		}
 	}
 }
 
-// TestCostGrowsWithNames: an entry for ten times as many names takes ten times as much at most.
+// TestCostGrowsWithNames checks that an entry with ten times as many names costs at most ten times
+// as much.
 func TestCostGrowsWithNames(t *testing.T) {
-	few, many := newBusy(t, 100), newBusy(t, 100)
+	few, many := newBusyTable(t, 100), newBusyTable(t, 100)
 	few.names, many.names = 6, 60
 	manyCosts := many.costs()
-	for i, of := range few.costs() {
-		if a, b := of.cost, manyCosts[i].cost; grown(a, b, 10) {
-			t.Errorf("%s: %+v, with ten times as many names %+v", of.entry, a, b)
+	for i, m := range few.costs() {
+		if a, b := m.cost, manyCosts[i].cost; costExceeds(a, b, 10) {
+			t.Errorf("%s: cost grew from %+v to %+v with ten times as many names", m.entry, a, b)
 		}
 	}
 }
 
-// A waiter whose time is over is no reason to look at all that wait beside it. The first release counts records as gone that are still there.
-func TestTimeOutCostsTheSameInVersionOne(t *testing.T) {
+// A timeout must not scan the other waiters, even at cluster version 1, which skips obsolete
+// records by scanning.
+func TestTimeoutCostDoesNotGrowInVersion1(t *testing.T) {
 	cost := func(n int) locktable.Cost {
-		r := newReleasedRun(t)
-		r.want(r.acquire(r.open(), locktable.Exclusive, 0, "written").Code, locktable.Granted)
-		r.want(r.acquire(r.open(), locktable.Shared, time.Second, "read", "written").Code, locktable.Queued)
+		fx := newV1Fixture(t)
+		fx.expect(fx.acquire(fx.open(), locktable.Exclusive, 0, "written").Code, locktable.Granted)
+		fx.expect(fx.acquire(fx.open(), locktable.Shared, time.Second, "read", "written").Code, locktable.Queued)
 		for range n {
-			r.want(r.acquire(r.open(), locktable.Shared, time.Hour, "read", "written").Code, locktable.Queued)
+			fx.expect(fx.acquire(fx.open(), locktable.Shared, time.Hour, "read", "written").Code, locktable.Queued)
 		}
-		r.clock = 2 * time.Second
-		r.apply(&locktable.Tick{Term: 1})
-		return r.table.Cost()
+		fx.clock = 2 * time.Second
+		fx.apply(&locktable.Tick{Term: 1})
+		return fx.table.Cost()
 	}
-	if few, many := cost(100), cost(1000); grown(few, many, 1) {
-		t.Errorf("beside 100 others %+v, beside 1000 %+v", few, many)
+	if few, many := cost(100), cost(1000); costExceeds(few, many, 1) {
+		t.Errorf("cost grew from %+v with 100 waiters to %+v with 1000", few, many)
 	}
 }
 
-func grown(a, b locktable.Cost, times int) bool {
-	more := func(a, b, most int) bool { return b > times*a+a/4+most }
-	return more(a.Records, b.Records, 4) || more(a.Bytes, b.Bytes, 200) || more(a.Steps, b.Steps, 8)
+func costExceeds(a, b locktable.Cost, factor int) bool {
+	exceeds := func(a, b, slack int) bool { return b > factor*a+a/4+slack }
+	return exceeds(a.Records, b.Records, 4) || exceeds(a.Bytes, b.Bytes, 200) || exceeds(a.Steps, b.Steps, 8)
 }
 
-// busy is a state with so many sessions, locks, holders and waiters.
-type busy struct {
-	*run
-	n     int
-	names int            // of each request that is measured
-	most  session.Life   // has n holds and n waits
-	hot   []session.Life // of n that wait for "hot", in their order
-	all   []measured
+// busyTable is a table with on the order of n sessions, locks, holders and waiters.
+type busyTable struct {
+	*fixture
+	n       int
+	names   int            // number of names in each measured request
+	largest session.Life   // session with n holds and many waits
+	hot     []session.Life // the n sessions that wait for "hot", in queue order
+	results []measurement
 }
 
-type measured struct {
+type measurement struct {
 	entry string
 	cost  locktable.Cost
 }
 
-func newBusy(t *testing.T, n int) *busy {
+func newBusyTable(t *testing.T, n int) *busyTable {
 	t.Helper()
-	b := &busy{run: newRun(t), n: n, names: 1}
-	b.most = b.open()
-	b.want(b.acquire(b.most, locktable.Exclusive, 0, "hot").Code, locktable.Granted)
-	b.want(b.acquire(b.most, locktable.Exclusive, 0, "written").Code, locktable.Granted)
+	b := &busyTable{fixture: newFixture(t), n: n, names: 1}
+	b.largest = b.open()
+	b.expect(b.acquire(b.largest, locktable.Exclusive, 0, "hot").Code, locktable.Granted)
+	b.expect(b.acquire(b.largest, locktable.Exclusive, 0, "written").Code, locktable.Granted)
 	for i := range n {
-		life := b.open()
-		b.hot = append(b.hot, life)
-		b.want(b.acquire(life, locktable.Exclusive, time.Hour, "hot").Code, locktable.Queued)
-		b.want(b.acquire(life, locktable.Shared, 0, "read").Code, locktable.Granted)
-		b.want(b.acquire(life, locktable.Shared, time.Hour, "read", "written").Code, locktable.Queued)
-		b.want(b.acquire(b.most, locktable.Exclusive, 0, fmt.Sprint("held/", i)).Code, locktable.Granted)
-		b.want(b.acquire(b.most, locktable.Exclusive, time.Hour, fmt.Sprint("held/", i), "hot").Code, map[bool]locktable.Code{
-			true: locktable.Queued, false: locktable.TooManyHere,
-		}[i < locktable.RecordsPerNameMax-1])
+		ref := b.open()
+		b.hot = append(b.hot, ref)
+		b.expect(b.acquire(ref, locktable.Exclusive, time.Hour, "hot").Code, locktable.Queued)
+		b.expect(b.acquire(ref, locktable.Shared, 0, "read").Code, locktable.Granted)
+		b.expect(b.acquire(ref, locktable.Shared, time.Hour, "read", "written").Code, locktable.Queued)
+		b.expect(b.acquire(b.largest, locktable.Exclusive, 0, fmt.Sprint("held/", i)).Code, locktable.Granted)
+		b.expect(b.acquire(b.largest, locktable.Exclusive, time.Hour, fmt.Sprint("held/", i), "hot").Code,
+			map[bool]locktable.Code{
+				true: locktable.Queued, false: locktable.TooManyHere,
+			}[i < locktable.RecordsPerNameMax-1])
 	}
 	return b
 }
 
-// measure applies an entry and notes what it took.
-func (b *busy) measure(entry string, cmd locktable.Command, code locktable.Code) locktable.Reply {
+// measure applies a command, checks its reply code and records its cost.
+func (b *busyTable) measure(entry string, cmd locktable.Command, code locktable.Code) locktable.Reply {
 	b.t.Helper()
 	reply := b.apply(cmd).Reply
 	if reply.Code != code {
-		b.t.Fatalf("%s: %s, not %s", entry, reply.Code, code)
+		b.t.Fatalf("%s: got %s, want %s", entry, reply.Code, code)
 	}
-	b.all = append(b.all, measured{entry, b.table.Cost()})
+	b.results = append(b.results, measurement{entry, b.table.Cost()})
 	return reply
 }
 
-func (b *busy) costs() []measured {
+func (b *busyTable) costs() []measurement {
 	b.t.Helper()
 	free := names("free/", 100, b.names)
-	leased := session.ID{7}
-	life := session.Life{ID: session.ID{9}}
-	life.Index = b.measure("open", &locktable.Open{ID: life.ID, TTL: time.Minute}, locktable.OK).Index
-	ask := func(mode locktable.Mode, wait time.Duration, names ...string) *locktable.Acquire {
-		q := b.request(life)
-		return &locktable.Acquire{Request: q, Names: names, Mode: mode, Wait: wait, Owner: q.Seq}
+	leaseID := session.ID{7}
+	ref := session.Life{ID: session.ID{9}}
+	ref.Index = b.measure("open", &locktable.Open{ID: ref.ID, TTL: time.Minute}, locktable.OK).Index
+	newAcquire := func(mode locktable.Mode, wait time.Duration, names ...string) *locktable.Acquire {
+		req := b.request(ref)
+		return &locktable.Acquire{Request: req, Names: names, Mode: mode, Wait: wait, Owner: req.Seq}
 	}
-	held := b.measure("acquire", ask(locktable.Exclusive, 0, free...), locktable.Granted)
-	b.measure("set a value", &locktable.SetValue{Request: b.request(life), Name: free[0], Token: held.Token, Value: []byte("x")}, locktable.OK)
-	b.measure("release", &locktable.Release{Request: b.request(life), Name: free[0], Token: held.Token}, locktable.OK)
-	b.measure("try", ask(locktable.Exclusive, 0, append(free, "hot")...), locktable.Held)
+	held := b.measure("acquire", newAcquire(locktable.Exclusive, 0, free...), locktable.Granted)
+	set := &locktable.SetValue{Request: b.request(ref), Name: free[0], Token: held.Token, Value: []byte("x")}
+	b.measure("set a value", set, locktable.OK)
+	b.measure("release", &locktable.Release{Request: b.request(ref), Name: free[0], Token: held.Token}, locktable.OK)
+	b.measure("try", newAcquire(locktable.Exclusive, 0, append(free, "hot")...), locktable.Held)
 
-	waiting := ask(locktable.Shared, time.Hour, append(free, "read", "written")...)
+	waiting := newAcquire(locktable.Shared, time.Hour, append(free, "read", "written")...)
 	b.measure("wait", waiting, locktable.Queued)
 	b.measure("wait again", waiting, locktable.Queued)
-	b.measure("cancel", &locktable.Cancel{Request: b.request(life), Target: waiting.Seq, Name: "read"}, locktable.Cancelled)
-	b.want(b.apply(ask(locktable.Shared, time.Second, append(free, "read", "written")...)).Reply.Code, locktable.Queued)
+	b.measure("cancel", &locktable.Cancel{Request: b.request(ref), Target: waiting.Seq, Name: "read"},
+		locktable.Cancelled)
+	b.expect(b.apply(newAcquire(locktable.Shared, time.Second, append(free, "read", "written")...)).Reply.Code,
+		locktable.Queued)
 	b.clock += 2 * time.Second
-	b.measure("the time of a wait is over", &locktable.Tick{Term: 1}, locktable.OK)
+	b.measure("time out a wait", &locktable.Tick{Term: 1}, locktable.OK)
 
-	lease := ask(locktable.Exclusive, 0, free...)
-	lease.LeaseID, lease.LeaseTTL = leased, time.Minute
+	lease := newAcquire(locktable.Exclusive, 0, free...)
+	lease.LeaseID, lease.LeaseTTL = leaseID, time.Minute
 	token := b.measure("acquire a lease", lease, locktable.Granted).Token
-	b.measure("renew a lease", &locktable.RenewLease{Name: free[0], ID: leased, Token: token, TTL: time.Hour}, locktable.OK)
-	take := &locktable.TakeLease{Name: free[0], ID: leased, Token: token, NewID: session.ID{8}, TTL: time.Minute}
-	token = b.measure("take a lease over", take, locktable.Granted).Token
-	b.measure("take it over again", take, locktable.Granted)
+	b.measure("renew a lease", &locktable.RenewLease{Name: free[0], ID: leaseID, Token: token, TTL: time.Hour},
+		locktable.OK)
+	take := &locktable.TakeLease{Name: free[0], ID: leaseID, Token: token, NewID: session.ID{8}, TTL: time.Minute}
+	token = b.measure("take over a lease", take, locktable.Granted).Token
+	b.measure("retry the takeover", take, locktable.Granted)
 	b.measure("release a lease", &locktable.ReleaseLease{Name: free[0], ID: take.NewID, Token: token}, locktable.OK)
-	lease = ask(locktable.Exclusive, 0, free...)
-	lease.LeaseID, lease.LeaseTTL = leased, time.Second
-	b.want(b.apply(lease).Reply.Code, locktable.Granted)
+	lease = newAcquire(locktable.Exclusive, 0, free...)
+	lease.LeaseID, lease.LeaseTTL = leaseID, time.Second
+	b.expect(b.apply(lease).Reply.Code, locktable.Granted)
 	b.clock += 2 * time.Second
-	b.measure("a lease runs out", &locktable.Tick{Term: 1}, locktable.OK)
+	b.measure("expire a lease", &locktable.Tick{Term: 1}, locktable.OK)
 
-	b.measure("hand over", &locktable.Release{Request: b.request(b.most), Name: "hot", Token: 1}, locktable.OK)
-	b.want(b.apply(ask(locktable.Exclusive, 0, free...)).Reply.Code, locktable.Granted)
+	b.measure("hand over", &locktable.Release{Request: b.request(b.largest), Name: "hot", Token: 1}, locktable.OK)
+	b.expect(b.apply(newAcquire(locktable.Exclusive, 0, free...)).Reply.Code, locktable.Granted)
 	b.measure("expire the holder", &locktable.Expire{Term: 1, Lives: []session.Life{b.hot[0]}}, locktable.OK)
-	b.measure("close a session", &locktable.Close{Session: life}, locktable.OK)
-	return b.all
+	b.measure("close a session", &locktable.Close{Session: ref}, locktable.OK)
+	return b.results
 }
 
-// TestCostWithPrioritiesDoesNotGrow measures requests that need a deadlock search: they overtake a
-// waiter or have a contended parent, and stand behind n waiters of their own priority.
+// TestCostWithPrioritiesDoesNotGrow measures requests that need a deadlock search because they
+// overtake a waiter or have a contended parent. Each is queued behind n waiters of its own
+// priority.
 func TestCostWithPrioritiesDoesNotGrow(t *testing.T) {
 	for name, c := range map[string]struct{ holder, waiter locktable.Acquire }{
 		"writers":                {exclusiveOn("hot"), exclusiveOn("hot")},
@@ -155,27 +164,27 @@ func TestCostWithPrioritiesDoesNotGrow(t *testing.T) {
 		"several slots":          {slotsOn(2, 2, "hot"), slotsOn(2, 2, "hot")},
 	} {
 		costs := func(n int) []locktable.Cost {
-			r := newRun(t)
-			parent := r.waitFor(exclusiveOn("parent"), locktable.Granted)
-			r.waitFor(exclusiveOn("parent"), locktable.Queued)
-			r.waitFor(childOf(parent, exclusiveOn("child")), locktable.Granted)
-			r.waitFor(c.holder, locktable.Granted)
+			fx := newFixture(t)
+			parent := fx.waitFor(exclusiveOn("parent"), locktable.Granted)
+			fx.waitFor(exclusiveOn("parent"), locktable.Queued)
+			fx.waitFor(childOf(parent, exclusiveOn("child")), locktable.Granted)
+			fx.waitFor(c.holder, locktable.Granted)
 			for i := 0; c.holder.Mode == locktable.Shared && i < n; i++ {
-				r.waitFor(c.holder, locktable.Granted)
+				fx.waitFor(c.holder, locktable.Granted)
 			}
-			r.waitFor(c.waiter, locktable.Queued)
+			fx.waitFor(c.waiter, locktable.Queued)
 			urgent := c.waiter
 			urgent.Priority = 1
 			for range n {
-				r.waitFor(urgent, locktable.Queued)
+				fx.waitFor(urgent, locktable.Queued)
 			}
-			plain := r.table.Cost()
-			r.waitFor(childOf(parent, urgent), locktable.Queued)
-			return []locktable.Cost{plain, r.table.Cost()}
+			plain := fx.table.Cost()
+			fx.waitFor(childOf(parent, urgent), locktable.Queued)
+			return []locktable.Cost{plain, fx.table.Cost()}
 		}
 		few, many := costs(100), costs(1000)
 		for i := range few {
-			if few[i].Steps == 0 || grown(few[i], many[i], 1) {
+			if few[i].Steps == 0 || costExceeds(few[i], many[i], 1) {
 				t.Errorf("%s, request %d: %+v behind 100 waiters, %+v behind 1000", name, i, few[i], many[i])
 			}
 		}

@@ -1,53 +1,111 @@
 package locktable
 
-import "slices"
+import (
+	"encoding/binary"
+	"slices"
 
-func (t *Table) nominate(q *Nominate) Reply {
-	c, reply, run := t.request(&q.Request, t.markOf(kindNominate, q.Token, q.Name))
+	"github.com/lockd/lockd/session"
+)
+
+// Nominate selects the waiter that gets the locks of an exclusive hold when the hold is released,
+// regardless of queue order. The waiter is notified so that it can prepare. A later Nominate
+// replaces the selection. The command requires cluster version 3.
+type Nominate struct {
+	Header
+	Request
+	Name  string
+	Token uint64
+	// Successor is the index of the waiter's session. Zero selects the first waiter for Name.
+	Successor uint64
+	// Waiter is the sequence number of the waiter's Acquire.
+	Waiter uint64
+}
+
+// Ready notifies the holder that the nominated waiter has prepared for the handover. It requires
+// cluster version 3.
+type Ready struct {
+	Header
+	Request
+	Target uint64 // sequence number of the waiter's Acquire
+}
+
+const kindNominate kind = 18
+
+func (*Nominate) kind() kind             { return kindNominate }
+func (c *Nominate) apply(t *Table) Reply { return t.nominate(c) }
+
+func (c *Nominate) appendTo(b []byte) []byte {
+	b = session.AppendBytes(appendRequest(b, &c.Request), c.Name)
+	b = binary.AppendUvarint(b, c.Token)
+	return binary.AppendUvarint(binary.AppendUvarint(b, c.Successor), c.Waiter)
+}
+
+func (c *Nominate) read(r *reader) {
+	r.request(&c.Request)
+	c.Name, c.Token, c.Successor, c.Waiter = r.name(), r.Uint64(), r.Uint64(), r.Uint64()
+}
+
+const kindReady kind = 19
+
+func (*Ready) kind() kind             { return kindReady }
+func (c *Ready) apply(t *Table) Reply { return t.ready(c) }
+
+func (c *Ready) appendTo(b []byte) []byte {
+	return binary.AppendUvarint(appendRequest(b, &c.Request), c.Target)
+}
+
+func (c *Ready) read(r *reader) {
+	r.request(&c.Request)
+	c.Target = r.Uint64()
+}
+
+func (t *Table) nominate(cmd *Nominate) Reply {
+	c, reply, run := t.startRequest(&cmd.Request, t.requestFingerprint(kindNominate, cmd.Token, cmd.Name))
 	if !run {
 		return reply
 	}
-	h := t.holdOf(c, q.Name, q.Token)
+	h := t.findSessionHold(c, cmd.Name, cmd.Token)
 	if h == nil {
-		return t.keep(c, q.Seq, Reply{Code: NotHeld})
+		return t.saveReply(c, cmd.Seq, Reply{Code: NotHeld})
 	}
 	if h.mode != Exclusive {
-		return t.keep(c, q.Seq, Reply{Code: Invalid})
+		return t.saveReply(c, cmd.Seq, Reply{Code: Invalid})
 	}
-	w := t.candidate(q)
+	w := t.findNominee(cmd)
 	if w == nil {
-		return t.keep(c, q.Seq, Reply{Code: Gone})
+		return t.saveReply(c, cmd.Seq, Reply{Code: Gone})
 	}
-	s := h.steer()
-	s.successor, s.waiter = w.client.Life().Index, w.seq
+	s := h.mutableDetails()
+	s.successor, s.successorSeq = w.session.Life().Index, w.seq
 	t.touch(h)
-	t.effect(Effect{Kind: Nominated, Session: w.client.Life(), Seq: w.seq, Name: q.Name})
-	return t.keep(c, q.Seq, Reply{Code: OK, Token: h.token})
+	t.addEffect(Effect{Kind: Nominated, Session: w.session.Life(), Seq: w.seq, Name: cmd.Name})
+	return t.saveReply(c, cmd.Seq, Reply{Code: OK, Token: h.token})
 }
 
-// candidate returns the waiter that is named, if it waits for the lock.
-func (t *Table) candidate(q *Nominate) *wait {
-	l := t.locks[q.Name]
+// findNominee returns the waiter that the command selects, or nil if it is not waiting for the
+// lock.
+func (t *Table) findNominee(cmd *Nominate) *wait {
+	l := t.locks[cmd.Name]
 	if l.shared == nil {
 		return nil
 	}
-	if q.Successor == 0 {
+	if cmd.Successor == 0 {
 		return l.shared.queue.first()
 	}
-	w := t.waitOf(q.Successor, q.Waiter)
+	w := t.findWait(cmd.Successor, cmd.Waiter)
 	if w == nil || !w.waitsFor(l) {
 		return nil
 	}
 	return w
 }
 
-// waitOf returns the undecided wait of a living session, or nil.
-func (t *Table) waitOf(opened, seq uint64) *wait {
-	c := t.sessions.At(opened)
+// findWait returns the active wait with the given session index and sequence number, or nil.
+func (t *Table) findWait(sessionIndex, seq uint64) *wait {
+	c := t.sessions.At(sessionIndex)
 	if c == nil {
 		return nil
 	}
-	if w := c.Held.bySeq[seq]; w != nil && t.waiting(w) {
+	if w := c.Held.bySeq[seq]; w != nil && t.isWaiting(w) {
 		return w
 	}
 	return nil
@@ -55,54 +113,56 @@ func (t *Table) waitOf(opened, seq uint64) *wait {
 
 func (w *wait) waitsFor(l *lock) bool { return slices.Contains(w.locks, l) }
 
-func (t *Table) ready(q *Ready) Reply {
-	c, reply, run := t.request(&q.Request, t.markOf(kindReady, q.Target, ""))
+func (t *Table) ready(cmd *Ready) Reply {
+	c, reply, run := t.startRequest(&cmd.Request, t.requestFingerprint(kindReady, cmd.Target, ""))
 	if !run {
 		return reply
 	}
-	w := t.waitOf(c.Life().Index, q.Target)
+	w := t.findWait(c.Life().Index, cmd.Target)
 	if w == nil {
-		return t.keep(c, q.Seq, Reply{Code: Gone})
+		return t.saveReply(c, cmd.Seq, Reply{Code: Gone})
 	}
 	for _, l := range w.locks {
 		h := l.shared.holders.first()
-		if h != nil && h.client != nil && h.client.Alive() && t.successorOf(h) == w {
-			t.effect(Effect{Kind: SuccessorReady, Session: h.client.Life(), Name: l.name, Token: h.token})
-			return t.keep(c, q.Seq, Reply{Code: OK, Token: h.token})
+		if h != nil && h.session != nil && h.session.Alive() && t.successorOf(h) == w {
+			t.addEffect(Effect{Kind: SuccessorReady, Session: h.session.Life(), Name: l.name, Token: h.token})
+			return t.saveReply(c, cmd.Seq, Reply{Code: OK, Token: h.token})
 		}
 	}
-	return t.keep(c, q.Seq, Reply{Code: Gone})
+	return t.saveReply(c, cmd.Seq, Reply{Code: Gone})
 }
 
-// successorOf returns the waiter that was nominated to have the locks of a hold next, if it still waits.
+// successorOf returns the nominated successor of a hold, or nil if there is none or it is no longer
+// waiting.
 func (t *Table) successorOf(h *hold) *wait {
-	s := h.steered()
+	s := h.details()
 	if s.successor == 0 {
 		return nil
 	}
-	return t.waitOf(s.successor, s.waiter)
+	return t.findWait(s.successor, s.successorSeq)
 }
 
-// handOver ends a hold and grants its locks to the waiter that was nominated, before all others. It reports false if that cannot have them now;
-// then the queue decides.
+// handOver ends a hold and grants its locks to the nominated successor, ahead of all other waiters.
+// If the successor cannot be granted immediately, handOver changes nothing and returns false, and
+// the normal queue order applies.
 func (t *Table) handOver(h *hold) bool {
 	w := t.successorOf(h)
 	if w == nil {
 		return false
 	}
-	passes := false
+	overlaps := false
 	for _, l := range w.locks {
 		switch s := l.shared; {
 		case l.holder(h.token) == h:
-			passes = true
-		case s.left != 0 && w.place >= s.shut || !s.admits(w):
+			overlaps = true
+		case s.deferredKey != 0 && w.pos >= s.scanFrom || !s.admits(w):
 			return false
 		}
 	}
-	if !passes || t.duplicate(w.locks, w.more().lease) {
+	if !overlaps || t.leaseIDInUse(w.locks, w.extras().lease) {
 		return false
 	}
-	t.end(h, HandedOn, t.clock)
+	t.endHold(h, HandedOn, t.clock)
 	t.grantWait(w)
 	t.promoteFreed()
 	return true

@@ -7,8 +7,8 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// lockNamed returns the lock of this name, a new one if there is none.
-func (t *Table) lockNamed(name string, limit uint32) *lock {
+// getOrCreateLock returns the named lock, creating it with the given limit if it does not exist.
+func (t *Table) getOrCreateLock(name string, limit uint32) *lock {
 	l := t.locks[name]
 	if l != nil {
 		return l
@@ -17,53 +17,79 @@ func (t *Table) lockNamed(name string, limit uint32) *lock {
 	t.locks[name] = l
 	t.catalog.add(l)
 	if last := t.takeTombstone(name); last.How != NotEnded {
-		t.share(l).last = last
+		t.ensureShared(l).last = last
 	}
 	return l
 }
 
-func (t *Table) share(l *lock) *sharedState {
+func (t *Table) ensureShared(l *lock) *sharedState {
 	if l.shared == nil {
 		sole := l.sole
-		l.share(t.counter)
+		l.ensureShared(t.counter)
 		t.touch(l.shared)
 		if sole != nil {
-			t.weighAgain(sole)
+			t.updateMemory(sole)
 		}
 	}
 	return l.shared
 }
 
-// newExtra returns what a hold has beyond the plain, nil if it has nothing. It keeps value and metadata.
-func newExtra(locks []*lock, delay time.Duration, lease session.ID, ttl time.Duration, value, metadata []byte, s *steering) *extra {
+// newHoldExtra returns the optional fields of a hold, or nil if none is set. It takes ownership of
+// value and metadata.
+func newHoldExtra(
+	locks []*lock,
+	delay time.Duration,
+	lease session.ID,
+	ttl time.Duration,
+	value, metadata []byte,
+	s *holdDetails,
+) *holdExtra {
 	if len(locks) == 1 && delay == 0 && ttl == 0 && len(value)+len(metadata) == 0 && s == nil {
 		return nil
 	}
-	return &extra{rest: slices.Clone(locks[1:]), delay: delay, lease: lease, ttl: ttl, value: value, metadata: metadata, steering: s}
+	return &holdExtra{
+		rest:     slices.Clone(locks[1:]),
+		delay:    delay,
+		lease:    lease,
+		ttl:      ttl,
+		value:    value,
+		metadata: metadata,
+		details:  s,
+	}
 }
 
-// grant makes a hold of locks that all admit it.
-func (t *Table) grant(c *client, owner uint64, mode Mode, locks []*lock, x *extra) Reply {
+// grant creates a hold on the given locks. The caller must have checked that all of them admit it.
+func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, x *holdExtra) Reply {
 	t.counter++
 	t.holds++
-	h := &hold{token: t.counter, index: t.index, client: c, owner: owner, lock: locks[0], extra: x, since: t.clock, levels: 1, mode: mode}
+	h := &hold{
+		token:   t.counter,
+		index:   t.index,
+		session: c,
+		owner:   owner,
+		lock:    locks[0],
+		extra:   x,
+		since:   t.clock,
+		levels:  1,
+		mode:    mode,
+	}
 	r := Reply{Code: Granted, Index: t.index, Token: h.token}
 	if x != nil && x.ttl > 0 {
-		h.client = nil
+		h.session = nil
 		if c != nil && t.version > VersionFirst {
 			x.acquirer = c.Life().Index
 			c.Held.leases++
 			x.account = c.Held.account
 		}
-		t.count(x.account, 0, 1, 0)
-		r.Deadline = addUntil(t.clock, x.ttl)
-		t.alarmHold(h, r.Deadline)
-		t.noteTakeover(h)
+		t.addUsage(x.account, 0, 1, 0)
+		r.Deadline = addSaturating(t.clock, x.ttl)
+		t.setHoldDeadline(h, r.Deadline)
+		t.indexTakeover(h)
 		t.leaseIDs.add(h, 1)
 	} else {
-		c.Held.chain(h)
-		t.countOf(c, 1, 0)
-		t.children.add(h.steered().parent, node{hold: h})
+		c.Held.linkHold(h)
+		t.addSessionUsage(c, 1, 0)
+		t.children.add(h.details().parent, node{hold: h})
 	}
 	if mode == Slot && t.version >= VersionSteering {
 		t.numberSlots(h)
@@ -71,17 +97,17 @@ func (t *Table) grant(c *client, owner uint64, mode Mode, locks []*lock, x *extr
 	}
 	for _, l := range locks {
 		if mode != Exclusive || l.sole != nil {
-			t.share(l)
+			t.ensureShared(l)
 		}
 		if s := l.shared; s != nil {
-			if last := t.lastEnding(s); worse(last.How, r.Previous.How) {
+			if last := t.lastEnding(s); moreSevere(last.How, r.Previous.How) {
 				r.Previous = last
 			}
 			if mode == Exclusive {
 				s.floor = h.token
 			}
 			s.newest = h.token
-			r.Behind = max(r.Behind, t.queued(l))
+			r.Behind = max(r.Behind, t.queueLen(l))
 			t.touch(s)
 		}
 		l.add(h)
@@ -91,31 +117,33 @@ func (t *Table) grant(c *client, owner uint64, mode Mode, locks []*lock, x *extr
 	}
 	r.Floor = t.floorOf(h, locks[0])
 	t.touch(h)
-	t.tellHold(HoldBegan, h, NotEnded, t.now)
-	t.changed(h)
+	t.emitHoldEvent(HoldBegan, h, NotEnded, t.now)
+	t.notifyChanged(h)
 	return r
 }
 
-// lastEnding returns how the lock's last hold ended, one of a dead session that is not collected yet included.
+// lastEnding returns how the lock's most recent hold ended. At cluster version 1 it also considers
+// the holds of ended sessions that have not been removed yet.
 func (t *Table) lastEnding(s *sharedState) Ending {
 	last := s.last
-	if !t.unsettled() {
+	if !t.hasObsoleteV1() {
 		return last
 	}
 	for h := range s.holders.all {
 		t.cost.Steps++
-		if h.client == nil || h.client.Alive() {
+		if h.session == nil || h.session.Alive() {
 			continue
 		}
-		if how, _ := t.endOf(h); !worse(last.How, how) {
-			last = Ending{How: how, Token: h.token}
+		if reason, _ := t.endOf(h); !moreSevere(last.How, reason) {
+			last = Ending{How: reason, Token: h.token}
 		}
 	}
 	return last
 }
 
-// floor returns the lowest token that was held when the lock was granted last: no hold with a lower one is left, neither of this lock nor of
-// one before of this name. With cluster version 1 only exclusive grants raise it.
+// floor returns the lowest token that was held at the time of the lock's last grant. No hold with a
+// lower token remains, either of this lock or of an earlier lock with the same name. At cluster
+// version 1, only exclusive grants raise the floor.
 func (l *lock) floor() uint64 {
 	if l.shared != nil {
 		return l.shared.floor
@@ -136,85 +164,86 @@ func (t *Table) floorOf(h *hold, l *lock) uint64 {
 	return floor
 }
 
-// worse reports whether a next holder has more to fear from a than from b.
-func worse(a, b How) bool {
-	order := [...]uint8{NotEnded: 0, Released: 1, HandedOn: 2, Closed: 3, Broken: 4, Expired: 5, Forgotten: 6}
-	return order[a] > order[b]
+// moreSevere reports whether end reason a poses a greater risk to the next holder than b.
+func moreSevere(a, b How) bool {
+	severity := [...]uint8{NotEnded: 0, Released: 1, HandedOn: 2, Closed: 3, Broken: 4, Expired: 5, Forgotten: 6}
+	return severity[a] > severity[b]
 }
 
-// queued returns how many wait in the lock's queue.
-func (t *Table) queued(l *lock) (n int) {
+// queueLen returns the number of waiters in the lock's queue.
+func (t *Table) queueLen(l *lock) (n int) {
 	if l.shared == nil {
 		return 0
 	}
-	if !t.unsettled() {
+	if !t.hasObsoleteV1() {
 		return l.shared.queue.len()
 	}
 	for w := range l.shared.queue.all {
-		if t.waiting(w) {
+		if t.isWaiting(w) {
 			n++
 		}
 	}
 	return n
 }
 
-// end ends a hold as of the cluster time at. A hold whose minimum has not passed is retained
-// instead. A hold that ended badly keeps its names, in the same mode, until its lock-delay is over.
-func (t *Table) end(h *hold, how How, at time.Duration) {
-	if t.mustRetain(h, how, at) {
-		t.retain(h, how)
+// endHold ends a hold as of the cluster time at. A hold whose minimum has not passed is retained
+// instead. A hold that ended abnormally keeps its names, in the same mode, until its lock-delay has
+// passed.
+func (t *Table) endHold(h *hold, reason How, at time.Duration) {
+	if t.mustRetain(h, reason, at) {
+		t.retain(h, reason)
 		return
 	}
-	x := h.more()
-	t.unalarm(&x.alarm)
-	ofNobody := x.nobody != NotEnded
-	until, delayed := addUntil(at, x.delay), x.delay > 0 && badly(how)
-	if h.steered().broken != nil && !badly(how) {
-		how = Broken // its holder has left as it was told to
+	x := h.extras()
+	t.cancelDeadline(&x.deadline)
+	inLockDelay := x.endReason != NotEnded
+	until, delayed := addSaturating(at, x.delay), x.delay > 0 && isAbnormal(reason)
+	if h.details().broken != nil && !isAbnormal(reason) {
+		reason = Broken // The holder released the lock in response to a break.
 	}
-	if !ofNobody {
-		t.tellHold(HoldEnded, h, how, at)
+	if !inLockDelay {
+		t.emitHoldEvent(HoldEnded, h, reason, at)
 	}
-	if h.client == nil && !ofNobody {
-		t.revoked(h, how)
+	if h.session == nil && !inLockDelay {
+		t.notifyRevoked(h, reason)
 	}
-	if !ofNobody && delayed && t.now < until {
-		t.leaveToNobody(h, how, until)
+	if !inLockDelay && delayed && t.now < until {
+		t.startLockDelay(h, reason, until)
 	} else {
-		t.drop(h, Ending{How: how, Token: h.token})
+		t.removeHold(h, Ending{How: reason, Token: h.token})
 	}
-	if !ofNobody {
-		t.held(h, at, how)
-		t.changed(h)
+	if !inLockDelay {
+		t.recordHoldTime(h, at, reason)
+		t.notifyChanged(h)
 	}
 }
 
-func (t *Table) leaveToNobody(h *hold, how How, until time.Duration) {
+func (t *Table) startLockDelay(h *hold, reason How, until time.Duration) {
 	for l := range h.locks {
 		if s := l.shared; s != nil {
-			s.leave(h)
-			s.last = Ending{How: how, Token: h.token}
+			s.unindexHold(h)
+			s.last = Ending{How: reason, Token: h.token}
 			t.touch(s)
 		}
 	}
-	if h.client != nil {
-		h.client.Held.unchain(h)
-		t.countOf(h.client, -1, 0)
+	if h.session != nil {
+		h.session.Held.unlinkHold(h)
+		t.addSessionUsage(h.session, -1, 0)
 	}
 	x := h.extra
-	t.uncount(h)
-	t.unsteer(h)
-	h.client, x.nobody, x.ttl, x.value, x.metadata = nil, how, 0, nil, nil
-	t.alarmHold(h, until)
+	t.unindexLease(h)
+	t.clearHolderState(h)
+	h.session, x.endReason, x.ttl, x.value, x.metadata = nil, reason, 0, nil, nil
+	t.setHoldDeadline(h, until)
 	t.touch(h)
 }
 
-// uncount removes a lease from the indexes and from the counts of its account and its session.
-func (t *Table) uncount(h *hold) {
+// unindexLease removes a lease from the indexes and from the counts of its account and its session.
+func (t *Table) unindexLease(h *hold) {
 	x := h.extra
 	delete(t.takenOver, x.takenFrom)
 	t.leaseIDs.add(h, -1)
-	t.count(x.account, 0, -1, 0)
+	t.addUsage(x.account, 0, -1, 0)
 	x.account = nil
 	if x.acquirer != 0 {
 		if c := t.sessions.At(x.acquirer); c != nil {
@@ -224,67 +253,68 @@ func (t *Table) uncount(h *hold) {
 	}
 }
 
-// drop takes a hold out of its locks.
-func (t *Table) drop(h *hold, ending Ending) {
+// removeHold removes a hold from its locks and its session.
+func (t *Table) removeHold(h *hold, ending Ending) {
 	if h.extra != nil {
-		t.uncount(h)
-		t.unsteer(h)
+		t.unindexLease(h)
+		t.clearHolderState(h)
 	}
-	h.gone = true
+	h.removed = true
 	t.holds--
 	t.touch(h)
 	for l := range h.locks {
 		if s := l.shared; s != nil {
-			t.free(l)
+			t.markFreed(l)
 			s.last = ending
 			t.touch(s)
 		}
 		l.remove(h)
 		if l.shared == nil {
-			t.vanish(l, ending)
+			t.removeLock(l, ending)
 		} else {
-			t.sweep(l)
+			t.removeIfEmpty(l)
 		}
 	}
-	if h.client != nil {
-		h.client.Held.unchain(h)
-		t.countOf(h.client, -1, 0)
+	if h.session != nil {
+		h.session.Held.unlinkHold(h)
+		t.addSessionUsage(h.session, -1, 0)
 	}
 }
 
-// life returns the session of a hold, zero for a lease.
-func (h *hold) life() session.Life {
-	if h.client == nil {
+// sessionRef returns the session of a hold, or the zero value for a lease.
+func (h *hold) sessionRef() session.Life {
+	if h.session == nil {
 		return session.Life{}
 	}
-	return h.client.Life()
+	return h.session.Life()
 }
 
-func (t *Table) revoked(h *hold, how How) {
+func (t *Table) notifyRevoked(h *hold, reason How) {
 	for l := range h.locks {
-		t.effect(Effect{Kind: Revoked, Session: h.life(), Name: l.name, Token: h.token, How: how})
+		t.addEffect(Effect{Kind: Revoked, Session: h.sessionRef(), Name: l.name, Token: h.token, How: reason})
 	}
 }
 
-// alarmHold sets the end of a hold's lease or lock-delay.
-func (t *Table) alarmHold(h *hold, at time.Duration) {
+// setHoldDeadline schedules the end of a hold's lease or lock-delay.
+func (t *Table) setHoldDeadline(h *hold, at time.Duration) {
 	x := h.extra
 	x.until = at
-	x.alarm = &alarm{at: at, index: h.index, token: h.token, hold: h}
-	t.alarms.add(x.alarm)
+	x.deadline = &deadline{at: at, index: h.index, token: h.token, hold: h}
+	t.deadlines.add(x.deadline)
 }
 
-func (t *Table) unalarm(a **alarm) {
-	if *a == nil { // of a hold without an extra, which all tables share
+func (t *Table) cancelDeadline(d **deadline) {
+	// Do not write to *d in this case. It may point into emptyHoldExtra, which all tables share.
+	if *d == nil {
 		return
 	}
-	if (*a).set {
-		t.alarms.remove(*a)
+	if (*d).inHeap {
+		t.deadlines.remove(*d)
 	}
-	*a = nil
+	*d = nil
 }
 
-func (h *holdings) chain(held *hold) {
+func (h *holdings) linkHold(held *hold) {
 	held.prev = h.lastHold
 	if held.prev == nil {
 		h.firstHold = held
@@ -295,7 +325,7 @@ func (h *holdings) chain(held *hold) {
 	h.holds++
 }
 
-func (h *holdings) unchain(held *hold) {
+func (h *holdings) unlinkHold(held *hold) {
 	if held.prev == nil {
 		h.firstHold = held.next
 	} else {

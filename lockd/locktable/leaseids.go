@@ -17,13 +17,13 @@ type leaseKey struct {
 // versions grant duplicates. The index is derived from the holds and is not stored.
 type leaseIDs map[leaseKey]int
 
-// indexed reports whether h belongs in leaseIDs. An exclusive lease does not, because it already
-// prevents every other grant.
-func (h *hold) indexed() bool { return h.mode != Exclusive && h.more().ttl > 0 }
+// needsLeaseIndex reports whether h belongs in leaseIDs. An exclusive lease does not, because it
+// already prevents every other grant.
+func (h *hold) needsLeaseIndex() bool { return h.mode != Exclusive && h.extras().ttl > 0 }
 
 // add adds delta to the count of each lock of h.
 func (ids leaseIDs) add(h *hold, delta int) {
-	if !h.indexed() {
+	if !h.needsLeaseIndex() {
 		return
 	}
 	for l := range h.locks {
@@ -34,9 +34,10 @@ func (ids leaseIDs) add(h *hold, delta int) {
 	}
 }
 
-// duplicate reports whether a grant of the locks must be rejected because one of them has a lease
-// with this ID. An expired lease counts until its expiry is processed. Locks may contain nil.
-func (t *Table) duplicate(locks []*lock, id session.ID) bool {
+// leaseIDInUse reports whether a grant of the locks must be rejected because one of them has a
+// lease with this ID. An expired lease counts until its expiry is processed. Elements of locks may
+// be nil.
+func (t *Table) leaseIDInUse(locks []*lock, id session.ID) bool {
 	if t.version < VersionMinHold || id == (session.ID{}) {
 		return false
 	}

@@ -15,27 +15,28 @@ func TestManyDuplicateLeasesAreRejectedInSteps(t *testing.T) {
 		{2 * locktable.EntryRecordsMax, 0},
 		{100, locktable.NamesMax - 1},
 	} {
-		r := newRun(t)
-		writer := r.open()
-		token := r.acquire(writer, locktable.Exclusive, 0, "x").Token
+		fx := newFixture(t)
+		writer := fx.open()
+		token := fx.acquire(writer, locktable.Exclusive, 0, "x").Token
 		for i := range test.copies {
-			r.want(r.apply(&locktable.Acquire{
-				Request: r.request(r.open()), Names: append(names("own/", i*test.extraNames, test.extraNames), "x"),
+			fx.expect(fx.apply(&locktable.Acquire{
+				Request: fx.request(fx.open()), Names: append(names("own/", i*test.extraNames, test.extraNames), "x"),
 				Mode: locktable.Shared, Wait: locktable.Forever, LeaseID: session.ID{1}, LeaseTTL: time.Hour,
 			}).Reply.Code, locktable.Queued)
 		}
-		r.want(r.acquire(r.open(), locktable.Shared, locktable.Forever, "x").Code, locktable.Queued)
-		r.table.Cut()
+		fx.expect(fx.acquire(fx.open(), locktable.Shared, locktable.Forever, "x").Code, locktable.Queued)
+		fx.table.Cut()
 
-		r.want(r.apply(&locktable.Release{Request: r.request(writer), Name: "x", Token: token}).Reply.Code, locktable.OK)
-		r.changed()
-		if r.tickAll() == 0 {
-			t.Errorf("%+v: one entry decided all waits", test)
+		fx.expect(fx.apply(&locktable.Release{Request: fx.request(writer), Name: "x", Token: token}).Reply.Code,
+			locktable.OK)
+		fx.checkEntryLimits()
+		if fx.tickAll() == 0 {
+			t.Errorf("%+v: one entry finished all waits, want several entries", test)
 		}
-		if holds, waits := r.table.Totals(); holds != 2 || waits != 0 {
+		if holds, waits := fx.table.Totals(); holds != 2 || waits != 0 {
 			t.Errorf("%+v: %d holds and %d waits, want 2 and 0", test, holds, waits)
 		}
-		if locks, _, _ := r.table.Len(); locks != 1+test.extraNames {
+		if locks, _, _ := fx.table.Len(); locks != 1+test.extraNames {
 			t.Errorf("%+v: %d locks, want %d", test, locks, 1+test.extraNames)
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Page after page, a list has the same names as the whole, while locks come and go between.
-func TestNamesComePageByPage(t *testing.T) {
+// Paging through the names returns the same result as a single call, and omits released locks.
+func TestNamesPagination(t *testing.T) {
 	table := locktable.NewTable()
 	index := uint64(0)
 	apply := func(cmd locktable.Command) locktable.Reply {
@@ -24,13 +24,18 @@ func TestNamesComePageByPage(t *testing.T) {
 		}
 		return applied.Reply
 	}
-	life := session.Life{ID: session.ID{1}, Index: 1}
-	apply(&locktable.Open{ID: life.ID, TTL: time.Minute})
-	request := func() locktable.Request { return locktable.Request{Session: life, Seq: index, Acked: index - 1} }
+	ref := session.Life{ID: session.ID{1}, Index: 1}
+	apply(&locktable.Open{ID: ref.ID, TTL: time.Minute})
+	request := func() locktable.Request { return locktable.Request{Session: ref, Seq: index, Acked: index - 1} }
 	var want []string
 	for i := range 3000 {
 		name := fmt.Sprintf("%c/%04d", 'a'+rune(i%3), i*7919%3000)
-		held := apply(&locktable.Acquire{Request: request(), Names: []string{name}, Mode: locktable.Exclusive, Owner: index})
+		held := apply(&locktable.Acquire{
+			Request: request(),
+			Names:   []string{name},
+			Mode:    locktable.Exclusive,
+			Owner:   index,
+		})
 		if i%4 == 0 {
 			apply(&locktable.Release{Request: request(), Name: name, Token: held.Token})
 			continue
@@ -39,7 +44,8 @@ func TestNamesComePageByPage(t *testing.T) {
 	}
 	slices.Sort(want)
 	for _, prefix := range []string{"", "a", "b/", "b/1", "c/2999", "d"} {
-		whole := slices.DeleteFunc(slices.Clone(want), func(name string) bool { return !strings.HasPrefix(name, prefix) })
+		matching := slices.DeleteFunc(slices.Clone(want),
+			func(name string) bool { return !strings.HasPrefix(name, prefix) })
 		var paged []string
 		for after := ""; ; after = paged[len(paged)-1] {
 			page := table.NamesAfter(prefix, after, 7)
@@ -48,68 +54,78 @@ func TestNamesComePageByPage(t *testing.T) {
 				break
 			}
 		}
-		if !slices.Equal(paged, whole) || !slices.Equal(table.Names(prefix), whole) {
-			t.Errorf("prefix %q: %d names page by page, %d at once, want %d", prefix, len(paged), len(table.Names(prefix)), len(whole))
+		if !slices.Equal(paged, matching) || !slices.Equal(table.Names(prefix), matching) {
+			t.Errorf("prefix %q: got %d names in pages and %d in one call, want %d",
+				prefix, len(paged), len(table.Names(prefix)), len(matching))
 		}
 	}
 }
 
-// Sessions come page by page too, and a page is as many allocations with ten times as many sessions.
-func TestSessionsComePageByPage(t *testing.T) {
+// Paging through the sessions returns all live sessions, and the allocations per page do not grow
+// with the number of sessions.
+func TestSessionsPagination(t *testing.T) {
 	page := func(n int) float64 {
-		r := newRun(t)
+		fx := newFixture(t)
 		var want, got []session.Life
 		for range n {
-			want = append(want, r.open())
+			want = append(want, fx.open())
 		}
-		for _, life := range want[n/4 : n/2] {
-			r.apply(&locktable.Close{Session: life})
+		for _, ref := range want[n/4 : n/2] {
+			fx.apply(&locktable.Close{Session: ref})
 		}
 		want = slices.Delete(want, n/4, n/2)
-		next := func(after uint64) (lives []session.Life) {
-			for terms := range r.table.LivesAfter(after) {
-				if lives = append(lives, terms.Life); len(lives) == 7 {
+		next := func(after uint64) (refs []session.Life) {
+			for params := range fx.table.LivesAfter(after) {
+				if refs = append(refs, params.Life); len(refs) == 7 {
 					break
 				}
 			}
-			return lives
+			return refs
 		}
-		for lives := next(0); len(lives) > 0; lives = next(lives[len(lives)-1].Index) {
-			got = append(got, lives...)
+		for refs := next(0); len(refs) > 0; refs = next(refs[len(refs)-1].Index) {
+			got = append(got, refs...)
 		}
 		if !slices.Equal(got, want) {
-			t.Fatalf("%d of %d sessions, or in another order", len(got), len(want))
+			t.Fatalf("got %d sessions, want %d in the order of opening", len(got), len(want))
 		}
-		if lives := next(math.MaxUint64); len(lives) > 0 {
-			t.Fatalf("%d sessions are behind all", len(lives))
+		if refs := next(math.MaxUint64); len(refs) > 0 {
+			t.Fatalf("got %d sessions after the maximum index, want 0", len(refs))
 		}
-		if life, ok := r.table.LifeOf(want[0].ID); !ok || life != want[0] {
-			t.Errorf("%v is found as %v", want[0], life)
+		if ref, ok := fx.table.LifeOf(want[0].ID); !ok || ref != want[0] {
+			t.Errorf("lookup of session %v by ID returned %v", want[0], ref)
 		}
 		return testing.AllocsPerRun(10, func() { next(want[n/3].Index) })
 	}
 	if few, many := page(100), page(1000); many > few {
-		t.Errorf("a page takes %v allocations with 100 sessions, and %v with 1,000", few, many)
+		t.Errorf("allocations per page grew from %v with 100 sessions to %v with 1,000", few, many)
 	}
 }
 
-// Holds and waits without metadata of their own show that of their session.
-func TestMetadataIsTheSessionsUnlessThereIsMore(t *testing.T) {
-	r := newRun(t)
+// Holds and waits without their own metadata report the metadata of their session.
+func TestMetadataDefaultsToSession(t *testing.T) {
+	fx := newFixture(t)
 	id := session.ID{7}
-	life := session.Life{ID: id, Index: r.apply(&locktable.Open{ID: id, TTL: time.Minute, Metadata: []byte("session")}).Reply.Index}
-	ask := func(wait time.Duration, metadata string) {
-		q := r.request(life)
-		r.apply(&locktable.Acquire{
-			Request: q, Names: []string{"x"}, Mode: locktable.Shared, Wait: wait, Owner: q.Seq, Metadata: []byte(metadata),
+	ref := session.Life{
+		ID:    id,
+		Index: fx.apply(&locktable.Open{ID: id, TTL: time.Minute, Metadata: []byte("session")}).Reply.Index,
+	}
+	acquire := func(wait time.Duration, metadata string) {
+		req := fx.request(ref)
+		fx.apply(&locktable.Acquire{
+			Request:  req,
+			Names:    []string{"x"},
+			Mode:     locktable.Shared,
+			Wait:     wait,
+			Owner:    req.Seq,
+			Metadata: []byte(metadata),
 		})
 	}
-	ask(0, "")
-	ask(0, "own")
-	r.acquire(r.open(), locktable.Exclusive, locktable.Forever, "x")
-	ask(locktable.Forever, "")
-	ask(locktable.Forever, "own")
-	v, _ := r.table.Lock("x", 10)
+	acquire(0, "")
+	acquire(0, "own")
+	fx.acquire(fx.open(), locktable.Exclusive, locktable.Forever, "x")
+	acquire(locktable.Forever, "")
+	acquire(locktable.Forever, "own")
+	v, _ := fx.table.Lock("x", 10)
 	var got []string
 	for _, h := range v.Holders {
 		got = append(got, string(h.Metadata))

@@ -13,10 +13,11 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// ErrDamaged is what a Loader returns for records that do not make a state.
-var ErrDamaged = errors.New("the records are damaged")
+// ErrCorrupt is returned by a [Loader] if the records do not form a valid state.
+var ErrDamaged = errors.New("corrupt lock table")
 
-// Loader builds a Table from the records of a checkpoint or a snapshot, given in any order.
+// Loader builds a Table from the records of a checkpoint or snapshot. The records can be added in
+// any order.
 type Loader struct {
 	table *Table
 	holds []loadedHold
@@ -25,20 +26,20 @@ type Loader struct {
 	revocations []*revocation
 }
 
-// loadedHold is a hold whose names are not resolved yet.
+// loadedHold is a decoded hold whose session and lock names have not been resolved yet.
 type loadedHold struct {
 	*hold
-	session uint64
-	names   []string
+	sessionIndex uint64
+	names        []string
 }
 
 type loadedWait struct {
 	*wait
-	session uint64
-	names   []string
+	sessionIndex uint64
+	names        []string
 }
 
-// NewLoader begins with what a checkpoint says of itself: its index, its term and its meta record.
+// NewLoader returns a Loader for the checkpoint with the given index, term and meta record.
 func NewLoader(index, term uint64, meta []byte) (*Loader, error) {
 	t := NewTable()
 	t.index, t.term = index, term
@@ -46,21 +47,22 @@ func NewLoader(index, term uint64, meta []byte) (*Loader, error) {
 		return nil, err
 	}
 	t.now = t.clock
-	t.sessions.LoadEndAll(t.forgot)
+	t.sessions.LoadEndAll(t.incarnationEnd)
 	return &Loader{table: t}, nil
 }
 
-// Expect makes room for so many records, as far as a claim is believed.
+// Expect preallocates memory for the given number of records. The number may be untrusted, so the
+// allocation is capped.
 func (l *Loader) Expect(records int) {
-	const believed = 1 << 20
-	records = min(records, believed)
+	const maxPrealloc = 1 << 20
+	records = min(records, maxPrealloc)
 	l.holds = slices.Grow(l.holds, records)
 	if len(l.table.locks) == 0 {
 		l.table.locks = make(map[string]*lock, records)
 	}
 }
 
-// Add takes a record. It keeps no part of it.
+// Add adds a record. It does not retain r.Key or r.Value.
 func (l *Loader) Add(r Record) error {
 	row, err := l.read(r)
 	if err != nil {
@@ -69,11 +71,12 @@ func (l *Loader) Add(r Record) error {
 	t := l.table
 	t.changes.scratch = append(append(t.changes.scratch[:0], r.Key...), r.Value...)
 	s := row.state()
-	s.hash, s.summed, s.saved = session.Digest(t.changes.scratch), true, true
+	s.hash, s.hashed, s.saved = session.Digest(t.changes.scratch), true, true
 	t.changes.sum = t.changes.sum.Plus(s.hash)
 	t.changes.count++
-	if r.Key[0] != keyHold && r.Key[0] != keyWait { // these know their locks later
-		t.weighAgain(row)
+	// The size of a hold or wait depends on its locks, which Done resolves.
+	if r.Key[0] != keyHold && r.Key[0] != keyWait {
+		t.updateMemory(row)
 	}
 	return nil
 }
@@ -94,13 +97,13 @@ func (l *Loader) read(r Record) (row, error) {
 		return l.readLock(string(key), c)
 	case keyRevocation:
 		return l.readRevocation(key, c)
-	case keyMemory:
-		return l.readMemory(string(key), c)
+	case keyTombstone:
+		return l.readTombstone(string(key), c)
 	}
 	return nil, session.ErrRange
 }
 
-func numbers(key []byte, n ...*uint64) error {
+func parseKey(key []byte, n ...*uint64) error {
 	if len(key) != 8*len(n) {
 		return session.ErrShort
 	}
@@ -110,20 +113,20 @@ func numbers(key []byte, n ...*uint64) error {
 	return nil
 }
 
-func version(c *session.Cursor) error {
+func readRecordVersion(c *session.Cursor) error {
 	if v := c.Byte(); v != recordVersion && !c.Failed() {
-		return fmt.Errorf("version %d is unknown", v)
+		return fmt.Errorf("unknown record version %d", v)
 	}
 	return nil
 }
 
 func (l *Loader) readSession(key, value []byte) (row, error) {
 	var index uint64
-	if err := numbers(key, &index); err != nil {
+	if err := parseKey(key, &index); err != nil {
 		return nil, err
 	}
 	name := ""
-	if len(value) > 0 && value[0] == sessionOwned {
+	if len(value) > 0 && value[0] == sessionWithAccount {
 		c := session.NewCursor(value[1:])
 		if name = string(c.Bytes(AccountMax)); name == "" {
 			return nil, session.ErrRange
@@ -135,20 +138,20 @@ func (l *Loader) readSession(key, value []byte) (row, error) {
 		return nil, err
 	}
 	if name != "" {
-		s.Held.account = l.table.accountNamed(name)
+		s.Held.account = l.table.accountByName(name)
 		if s.Alive() {
-			l.table.count(s.Held.account, 1, 0, 0)
+			l.table.addUsage(s.Held.account, 1, 0, 0)
 		}
 	}
 	if How(s.End().How) > Forgotten {
 		return nil, session.ErrRange
 	}
-	s.Held.client = s
+	s.Held.session = s
 	return &s.Held, nil
 }
 
-// readHow reads what was written as one byte.
-func readHow(c *session.Cursor) How { return How(c.Uint(uint64(Forgotten))) }
+// readEndReason decodes an end reason that was encoded as one byte.
+func readEndReason(c *session.Cursor) How { return How(c.Uint(uint64(Forgotten))) }
 
 func readNames(c *session.Cursor) []string {
 	n := int(c.Uint(NamesMax))
@@ -161,39 +164,40 @@ func readNames(c *session.Cursor) []string {
 
 func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 	h := &hold{}
-	if err := numbers(key, &h.token); err != nil {
+	if err := parseKey(key, &h.token); err != nil {
 		return nil, err
 	}
 	v := c.Byte()
-	if v < recordVersion || v > holdMinimum {
-		return nil, fmt.Errorf("version %d is unknown", v)
+	if v < recordVersion || v > holdWithMinimum {
+		return nil, fmt.Errorf("unknown record version %d", v)
 	}
 	loaded := loadedHold{hold: h}
 	h.mode, h.index = Mode(c.Byte()), c.Uint64()
-	loaded.session, h.owner, h.since = c.Uint64(), c.Uint64(), c.Duration()
+	loaded.sessionIndex, h.owner, h.since = c.Uint64(), c.Uint64(), c.Duration()
 	h.levels = uint32(c.Uint(math.MaxUint32))
 	loaded.names = readNames(&c)
 	if c.Bool() {
-		x := &extra{delay: c.Duration()}
+		x := &holdExtra{delay: c.Duration()}
 		c.Fixed(x.lease[:])
-		x.ttl, x.until, x.takenFrom, x.nobody = c.Duration(), c.Duration(), c.Uint64(), readHow(&c)
+		x.ttl, x.until, x.takenFrom, x.endReason = c.Duration(), c.Duration(), c.Uint64(), readEndReason(&c)
 		x.value, x.metadata = bytes.Clone(c.Bytes(ValueMax)), bytes.Clone(c.Bytes(session.MetadataMax))
-		if v >= holdCounted {
+		if v >= holdWithAcquirer {
 			x.acquirer = c.Uint64()
 		}
 		h.extra = x
 	}
-	if v >= holdSteered {
-		h.slot = uint32(c.Uint(slotLast))
-		s := readSteering(&c)
+	if v >= holdWithDetails {
+		h.slot = uint32(c.Uint(maxSlotNumber))
+		s := readHoldDetails(&c)
 		if !s.isZero() && h.extra != nil {
-			h.extra.steering = s
+			h.extra.details = s
 		}
-		if n := h.width() * len(loaded.names); h.slot == 0 && s.slots != nil || h.slot != 0 && max(len(s.slots), 1) != n || slices.Contains(s.slots, 0) {
+		if n := h.width() * len(loaded.names); h.slot == 0 && s.slots != nil ||
+			h.slot != 0 && max(len(s.slots), 1) != n || slices.Contains(s.slots, 0) {
 			return nil, session.ErrRange
 		}
 	}
-	if v >= holdOwned {
+	if v >= holdWithAccount {
 		if err := l.readHoldTail(h, v, &c); err != nil {
 			return nil, err
 		}
@@ -201,8 +205,8 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 	if err := c.Close(); err != nil {
 		return nil, err
 	}
-	alone := h.extra == nil || h.extra.ttl == 0 && h.extra.nobody == NotEnded
-	if len(loaded.names) == 0 || alone != (loaded.session != 0) {
+	needsSession := h.extra == nil || h.extra.ttl == 0 && h.extra.endReason == NotEnded
+	if len(loaded.names) == 0 || needsSession != (loaded.sessionIndex != 0) {
 		return nil, session.ErrRange
 	}
 	l.holds = append(l.holds, loaded)
@@ -211,20 +215,20 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 
 // readHoldTail reads the account and the minimum at the end of a hold record of version v.
 func (l *Loader) readHoldTail(h *hold, v byte, c *session.Cursor) error {
-	if h.extra == nil || h.extra.nobody != NotEnded {
+	if h.extra == nil || h.extra.endReason != NotEnded {
 		return session.ErrRange
 	}
 	lease := h.extra.ttl != 0
-	if name := string(c.Bytes(AccountMax)); name != "" || v == holdOwned {
+	if name := string(c.Bytes(AccountMax)); name != "" || v == holdWithAccount {
 		if name == "" || !lease {
 			return session.ErrRange
 		}
-		h.extra.account = l.table.accountNamed(name)
-		l.table.count(h.extra.account, 0, 1, 0)
+		h.extra.account = l.table.accountByName(name)
+		l.table.addUsage(h.extra.account, 0, 1, 0)
 	}
-	if v == holdMinimum {
-		s := h.steer()
-		s.minUntil, s.retainedAs = c.Duration(), readHow(c)
+	if v == holdWithMinimum {
+		s := h.mutableDetails()
+		s.minUntil, s.retainedAs = c.Duration(), readEndReason(c)
 		if lease != h.retained() || lease != (s.minUntil == 0) {
 			return session.ErrRange
 		}
@@ -232,20 +236,26 @@ func (l *Loader) readHoldTail(h *hold, v byte, c *session.Cursor) error {
 	return nil
 }
 
-// slotLast is the highest number that a slot can have: who wants more than there are gets them all the same.
-const slotLast = SlotsMax + CountMax
+// maxSlotNumber is the highest possible slot number. It exceeds MaxSlots because a request for more
+// slots than the limit can still be granted.
+const maxSlotNumber = SlotsMax + CountMax
 
-func readSteering(c *session.Cursor) *steering {
-	s := &steering{count: uint32(c.Uint(SlotsMax))}
+func readHoldDetails(c *session.Cursor) *holdDetails {
+	s := &holdDetails{count: uint32(c.Uint(SlotsMax))}
 	for range c.Uint(SlotsMax * NamesMax) {
 		if c.Failed() {
 			break
 		}
-		s.slots = append(s.slots, uint32(c.Uint(slotLast)))
+		s.slots = append(s.slots, uint32(c.Uint(maxSlotNumber)))
 	}
-	s.parent, s.successor, s.waiter = c.Uint64(), c.Uint64(), c.Uint64()
+	s.parent, s.successor, s.successorSeq = c.Uint64(), c.Uint64(), c.Uint64()
 	if c.Bool() {
-		s.broken = &BreakMark{By: string(c.Bytes(ByMax)), Reason: string(c.Bytes(ReasonMax)), Grace: c.Duration(), At: c.Duration()}
+		s.broken = &BreakMark{
+			By:     string(c.Bytes(ByMax)),
+			Reason: string(c.Bytes(ReasonMax)),
+			Grace:  c.Duration(),
+			At:     c.Duration(),
+		}
 	}
 	return s
 }
@@ -253,27 +263,29 @@ func readSteering(c *session.Cursor) *steering {
 func (l *Loader) readWait(key []byte, c session.Cursor) (row, error) {
 	w := &wait{}
 	loaded := loadedWait{wait: w}
-	if err := numbers(key, &loaded.session, &w.seq); err != nil {
+	if err := parseKey(key, &loaded.sessionIndex, &w.seq); err != nil {
 		return nil, err
 	}
 	v := c.Byte()
-	if v < recordVersion || v > waitMinimum {
-		return nil, fmt.Errorf("version %d is unknown", v)
+	if v < recordVersion || v > waitWithMinimum {
+		return nil, fmt.Errorf("unknown record version %d", v)
 	}
 	index, priority, x := c.Uint64(), uint8(0), waitExtra{}
-	if decided := c.Bool(); decided {
+	if finished := c.Bool(); finished {
 		w.outcome = readOutcome(&c)
 	} else {
-		w.mode, w.owner, w.since, w.until, w.delay = Mode(c.Byte()), c.Uint64(), c.Duration(), c.Duration(), c.Duration()
+		w.mode, w.owner = Mode(c.Byte()), c.Uint64()
+		w.since, w.until, w.delay = c.Duration(), c.Duration(), c.Duration()
 		c.Fixed(x.lease[:])
-		x.ttl, w.value, w.meta = c.Duration(), bytes.Clone(c.Bytes(ValueMax)), bytes.Clone(c.Bytes(session.MetadataMax))
+		x.ttl = c.Duration()
+		w.value, w.metadata = bytes.Clone(c.Bytes(ValueMax)), bytes.Clone(c.Bytes(session.MetadataMax))
 		if loaded.names = readNames(&c); len(loaded.names) == 0 && !c.Failed() {
 			return nil, session.ErrRange
 		}
-		if v >= waitSteered {
+		if v >= waitWithOptions {
 			priority, w.count, x.parent = uint8(c.Uint(PriorityMax)), uint32(c.Uint(SlotsMax)), c.Uint64()
 		}
-		if v == waitMinimum {
+		if v == waitWithMinimum {
 			if x.minHold = c.Duration(); x.ttl != 0 {
 				return nil, session.ErrRange
 			}
@@ -282,24 +294,34 @@ func (l *Loader) readWait(key []byte, c session.Cursor) (row, error) {
 	if err := c.Close(); err != nil {
 		return nil, err
 	}
-	w.place, w.extra = placeOf(priority, index), newWaitExtra(x)
+	w.pos, w.extra = makePosition(priority, index), newWaitExtra(x)
 	l.waits = append(l.waits, loaded)
 	return w, nil
 }
 
 func (l *Loader) readLock(name string, c session.Cursor) (row, error) {
-	var shut place
+	var scanFrom position
 	v := c.Byte()
 	switch v {
 	case recordVersion:
-	case sharedLeft, sharedFixed, sharedLapses:
-		shut = loadedPlace(c.Uint64())
+	case sharedDeferred, sharedFixed, sharedFixedUntilIdle:
+		scanFrom = decodePosition(c.Uint64())
 	default:
-		return nil, fmt.Errorf("version %d is unknown", v)
+		return nil, fmt.Errorf("unknown record version %d", v)
 	}
-	k := &lock{name: name, limit: uint32(c.Uint(SlotsMax)), fixed: v == sharedFixed, lapses: v == sharedLapses}
+	k := &lock{
+		name:           name,
+		limit:          uint32(c.Uint(SlotsMax)),
+		fixed:          v == sharedFixed,
+		fixedUntilIdle: v == sharedFixedUntilIdle,
+	}
 	k.shared = &sharedState{
-		lock: k, floor: c.Uint64(), newest: c.Uint64(), last: Ending{How: readHow(&c), Token: c.Uint64()}, left: c.Uint64(), shut: shut,
+		lock:        k,
+		floor:       c.Uint64(),
+		newest:      c.Uint64(),
+		last:        Ending{How: readEndReason(&c), Token: c.Uint64()},
+		deferredKey: c.Uint64(),
+		scanFrom:    scanFrom,
 	}
 	if err := c.Close(); err != nil {
 		return nil, err
@@ -311,11 +333,11 @@ func (l *Loader) readLock(name string, c session.Cursor) (row, error) {
 	return k.shared, nil
 }
 
-func (l *Loader) readMemory(name string, c session.Cursor) (row, error) {
-	if err := version(&c); err != nil {
+func (l *Loader) readTombstone(name string, c session.Cursor) (row, error) {
+	if err := readRecordVersion(&c); err != nil {
 		return nil, err
 	}
-	m := &tombstone{name: name, ending: Ending{How: readHow(&c), Token: c.Uint64()}, key: c.Uint64()}
+	m := &tombstone{name: name, ending: Ending{How: readEndReason(&c), Token: c.Uint64()}, key: c.Uint64()}
 	if err := c.Close(); err != nil {
 		return nil, err
 	}
@@ -326,49 +348,50 @@ func (l *Loader) readMemory(name string, c session.Cursor) (row, error) {
 	return m, nil
 }
 
-// Done returns the Table, if its hash and the number of its records are what the checkpoint says.
+// Done returns the loaded Table. It returns an error if the hash or the number of records differs
+// from the given values, which the checkpoint provides.
 func (l *Loader) Done(hash session.Hash, count int) (*Table, error) {
 	t := l.table
 	t.sessions.LoadDone()
 	if got, n := t.Hash(); got != hash || n != count {
-		return nil, fmt.Errorf("%w: hash %s of %d records, not %s of %d", ErrDamaged, got, n, hash, count)
+		return nil, fmt.Errorf("%w: got hash %s with %d records, expected %s with %d", ErrDamaged, got, n, hash, count)
 	}
 	slices.SortFunc(l.holds, func(a, b loadedHold) int { return cmp.Compare(a.token, b.token) })
 	for _, h := range l.holds {
-		if err := l.placeHold(h); err != nil {
+		if err := l.attachHold(h); err != nil {
 			return nil, fmt.Errorf("%w: hold %d: %w", ErrDamaged, h.token, err)
 		}
 	}
 	slices.SortFunc(l.waits, func(a, b loadedWait) int { return cmp.Compare(a.index(), b.index()) })
 	for _, w := range l.waits {
-		if err := l.placeWait(w); err != nil {
-			return nil, fmt.Errorf("%w: wait %d of session %d: %w", ErrDamaged, w.seq, w.session, err)
+		if err := l.attachWait(w); err != nil {
+			return nil, fmt.Errorf("%w: wait %d of session %d: %w", ErrDamaged, w.seq, w.sessionIndex, err)
 		}
 	}
-	if err := l.placeRevocations(); err != nil {
+	if err := l.attachRevocations(); err != nil {
 		return nil, err
 	}
 	return t, l.finish()
 }
 
 var (
-	errNoSession = errors.New("its session has no record")
-	errNoLock    = errors.New("its lock has no record")
+	errNoSession = errors.New("missing session record")
+	errNoLock    = errors.New("missing lock record")
 )
 
-func (l *Loader) placeHold(loaded loadedHold) error {
+func (l *Loader) attachHold(loaded loadedHold) error {
 	h, t := loaded.hold, l.table
-	if loaded.session != 0 {
-		if h.client = t.sessions.At(loaded.session); h.client == nil {
+	if loaded.sessionIndex != 0 {
+		if h.session = t.sessions.At(loaded.sessionIndex); h.session == nil {
 			return errNoSession
 		}
-		h.client.Held.chain(h)
-		t.countOf(h.client, 1, 0)
-		t.children.add(h.steered().parent, node{hold: h})
-		t.noteBroken(h)
+		h.session.Held.linkHold(h)
+		t.addSessionUsage(h.session, 1, 0)
+		t.children.add(h.details().parent, node{hold: h})
+		t.indexBroken(h)
 	} else {
-		t.alarmHold(h, h.extra.until)
-		t.noteTakeover(h)
+		t.setHoldDeadline(h, h.extra.until)
+		t.indexTakeover(h)
 		if c := t.sessions.At(h.extra.acquirer); c != nil {
 			c.Held.leases++
 		}
@@ -392,18 +415,18 @@ func (l *Loader) placeHold(loaded loadedHold) error {
 		k.add(h)
 	}
 	t.leaseIDs.add(h, 1)
-	t.weighAgain(h)
+	t.updateMemory(h)
 	t.holds++
 	return nil
 }
 
-func (l *Loader) placeWait(loaded loadedWait) error {
+func (l *Loader) attachWait(loaded loadedWait) error {
 	w := loaded.wait
-	if w.client = l.table.sessions.At(loaded.session); w.client == nil {
+	if w.session = l.table.sessions.At(loaded.sessionIndex); w.session == nil {
 		return errNoSession
 	}
-	w.client.Held.chainWait(w)
-	defer l.table.weighAgain(w)
+	w.session.Held.linkWait(w)
+	defer l.table.updateMemory(w)
 	if w.outcome.Code != 0 {
 		return nil
 	}
@@ -414,18 +437,18 @@ func (l *Loader) placeWait(loaded loadedWait) error {
 		}
 		w.locks = append(w.locks, k)
 	}
-	for _, k := range w.locks { // enqueue needs the complete list
+	for _, k := range w.locks { // enqueue requires the complete list of locks.
 		k.shared.enqueue(w)
 	}
-	w.client.Held.queued++
-	l.table.countOf(w.client, 0, 1)
-	l.table.children.add(w.more().parent, node{wait: w})
+	w.session.Held.queued++
+	l.table.addSessionUsage(w.session, 0, 1)
+	l.table.children.add(w.extras().parent, node{wait: w})
 	l.table.waits++
-	l.table.alarmWait(w)
+	l.table.setWaitDeadline(w)
 	return nil
 }
 
-// finish puts into order what has an order of its own.
+// finish builds the ordered indexes of the table.
 func (l *Loader) finish() error {
 	t := l.table
 	for c := range t.sessions.All() {
@@ -436,28 +459,28 @@ func (l *Loader) finish() error {
 		all = append(all, k)
 	}
 	slices.SortFunc(all, byName)
-	t.catalog.fill(all)
-	var left []*sharedState
+	t.catalog.reset(all)
+	var deferred []*sharedState
 	for _, k := range all {
-		if k.shared != nil && (k.shared.left != 0 || k.empty()) {
-			left = append(left, k.shared)
+		if k.shared != nil && (k.shared.deferredKey != 0 || k.empty()) {
+			deferred = append(deferred, k.shared)
 		}
 	}
-	slices.SortFunc(left, func(a, b *sharedState) int {
-		return cmp.Or(cmp.Compare(a.left, b.left), strings.Compare(a.lock.name, b.lock.name))
+	slices.SortFunc(deferred, func(a, b *sharedState) int {
+		return cmp.Or(cmp.Compare(a.deferredKey, b.deferredKey), strings.Compare(a.lock.name, b.lock.name))
 	})
-	for _, s := range left {
+	for _, s := range deferred {
 		if s.lock.empty() {
-			return fmt.Errorf("%w: lock %q: nothing is in it", ErrDamaged, s.lock.name)
+			return fmt.Errorf("%w: lock %q has no holders or waiters", ErrDamaged, s.lock.name)
 		}
-		t.left.push(s.left, s)
+		t.deferred.push(s.deferredKey, s)
 	}
-	kept := make([]*tombstone, 0, len(t.tombstones.byName))
+	stones := make([]*tombstone, 0, len(t.tombstones.byName))
 	for _, m := range t.tombstones.byName {
-		kept = append(kept, m)
+		stones = append(stones, m)
 	}
-	slices.SortFunc(kept, func(a, b *tombstone) int { return cmp.Compare(a.key, b.key) })
-	for _, m := range kept {
+	slices.SortFunc(stones, func(a, b *tombstone) int { return cmp.Compare(a.key, b.key) })
+	for _, m := range stones {
 		t.tombstones.order.push(m.key, m)
 	}
 	return nil

@@ -7,104 +7,125 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// lock is one name. It exists while it has a holder, a waiter or a lock-delay.
+// lock is the state of one lock name. It exists while it has a holder, a waiter, a lock-delay or a
+// fixed number of slots.
 //
-// Nearly all locks have one exclusive holder and nobody behind, so this is all that such a lock costs: what else there is to know
-// of it follows from its hold. A lock that ever had more has a sharedState.
+// Nearly all locks have one exclusive holder and no waiters. Such a lock needs only this struct,
+// because the rest of its state can be derived from its hold. Any other lock gets a sharedState and
+// keeps it until the lock is removed.
 type lock struct {
-	name   string
-	sole   *hold // the exclusive holder, if shared is nil
+	name string
+	// sole is the exclusive holder if shared is nil.
+	sole   *hold
 	shared *sharedState
-	limit  uint32 // of slots; 0 = read-write
-	fixed  bool   // limit was set by SetSlots: it does not follow the requests, and keeps the lock in existence
-	lapses bool   // it was, and counts until nobody uses the lock
-	gone   bool   // not in the Table any more
-	freed  bool   // in Table.freed
-	paged  bool   // on a page of the catalog
+	// limit is the number of slots, or 0 for a read-write lock.
+	limit uint32
+	// fixed indicates that SetSlots set limit. A fixed limit overrides the limits in requests and
+	// keeps the lock in existence.
+	fixed bool
+	// fixedUntilIdle indicates that a fixed limit was cleared but still applies until the lock is
+	// no longer in use.
+	fixedUntilIdle bool
+	removed        bool // the lock was removed from the Table
+	freed          bool // the lock is in Table.freed
+	paged          bool // the lock is on a page of the catalog
 }
 
-// sharedState is what a lock has beyond one exclusive holder: more holders, waiters, or a past. It is a record of its own.
+// sharedState is the state of a lock beyond a single exclusive holder: further holders, waiters,
+// and information about earlier holds. It is stored as a separate record.
 type sharedState struct {
 	lock    *lock
-	holders line[hold] // by token
+	holders orderedList[hold] // by token
 	queue   queue
-	members map[*client]*member
-	slots   *slots // nil: it is a read-write lock, or has no holder
+	members map[*clientSession]*member
+	slots   *slotSet // nil unless a slot has been granted
 
-	floor  uint64 // see lock.floor; the counter when the lock came to be, before the first grant
-	newest uint64 // token of the last grant
-	last   Ending // how the last hold that ended ended
-	left   uint64 // key in Table.left: waiters may be granted, but the entry had no room for it; 0 = no
-	shut   place  // while the lock is in Table.freed: the first waiter that it did not admit before
-	row    rowState
+	// floor is the result of lock.floor. Before the first grant, it is the value that the token
+	// counter had when the lock was created.
+	floor uint64
+	// newest is the token of the last grant.
+	newest uint64
+	// last describes how the most recently ended hold ended.
+	last Ending
+	// deferredKey is the lock's key in Table.deferred, or 0 if the lock has no deferred grants.
+	deferredKey uint64
+	// scanFrom is the position of the first waiter that the lock did not admit before it was freed.
+	// It is valid while the lock is in Table.freed or Table.deferred.
+	scanFrom position
+	row      rowState
 }
 
-// member is what one session has on a lock with shared state.
+// member lists the holds and waits of one session on a lock with shared state.
 type member struct {
 	holds []*hold
 	waits []*wait
 }
 
-// membersMin is how many holders and waiters there are before they are sorted by session. RecordsPerNameMax needs no counting below it.
-const membersMin = RecordsPerNameMax
+// memberIndexThreshold is the number of holders and waiters at which a lock starts to index them by
+// session. Below it, no session can have reached MaxRecordsPerName.
+const memberIndexThreshold = RecordsPerNameMax
 
-// holdings is what a session has. Both chains are in the order of creation.
+// holdings is the lock table's state for one session. Its holds and waits form two doubly linked
+// lists in the order of creation.
 type holdings struct {
-	client              *client
+	session             *clientSession
 	firstHold, lastHold *hold
 	firstWait, lastWait *wait
 	holds, waits        int
-	queued              int              // of waits: not decided yet
-	leases              int              // that it acquired and that are still held; they do not end with it
-	bySeq               map[uint64]*wait // decided ones too, until they are seen
-	revoked             []*revocation    // oldest first
-	account             *account         // nil: it belongs to nobody
-	gone                bool
+	queued              int              // number of waits without an outcome
+	leases              int              // number of current leases that the session acquired
+	bySeq               map[uint64]*wait // includes finished waits until they are acknowledged
+	revocations         []*revocation    // oldest first
+	account             *account         // nil if the session has no account
+	removed             bool
 	row                 rowState
 }
 
-type client = session.Session[holdings]
+// clientSession is a session together with its holds and waits, which are in the field Held.
+type clientSession = session.Session[holdings]
 
-// hold is one grant: who has one lock, or several, under one token.
+// hold is one grant of one or more locks under a single token.
 type hold struct {
-	token  uint64
-	index  uint64  // of the entry that granted it
-	client *client // nil = a lease, or nobody's hold: a lock-delay
-	owner  uint64
-	lock   *lock // the first
-	extra  *extra
-	since  time.Duration
-	levels uint32 // entered this many times and not left, at least 1
-	slot   uint32 // number of its first slot, counted from 1; 0: none, or not known
-	mode   Mode
-	gone   bool
+	token   uint64
+	index   uint64         // index of the entry that granted the hold
+	session *clientSession // nil for a lease, and for an ended hold during its lock-delay
+	owner   uint64
+	lock    *lock // first lock of the hold
+	extra   *holdExtra
+	since   time.Duration
+	levels  uint32 // reentrancy count, at least 1
+	slot    uint32 // first slot number, counted from 1; 0 if the hold has no numbered slots
+	mode    Mode
+	removed bool
 
-	prev, next *hold // of the session
+	prev, next *hold // links in the session's list of holds
 	row        rowState
 }
 
-// extra is what few holds have.
-type extra struct {
+// holdExtra contains the fields that most holds do not need.
+type holdExtra struct {
 	rest      []*lock // all locks after the first
 	delay     time.Duration
 	lease     session.ID
-	ttl       time.Duration // of the lease; 0 = no lease
-	until     time.Duration // end of the lease or of the lock-delay
-	takenFrom uint64        // token that a lease was taken over from
-	acquirer  uint64        // opening index of the session that a lease counts for; 0 = none
-	account   *account      // that a lease counts for
-	nobody    How           // how it ended, if only its lock-delay is left
+	ttl       time.Duration // TTL of the lease; 0 if the hold is not a lease
+	until     time.Duration // cluster time at which the lease or the lock-delay ends
+	takenFrom uint64        // token of the lease that this lease took over
+	acquirer  uint64        // index of the session that the lease counts against, or 0
+	account   *account      // account that the lease counts against
+	endReason How           // end reason if only the lock-delay remains, otherwise NotEnded
 	value     []byte
 	metadata  []byte
-	alarm     *alarm
-	steering  *steering
+	deadline  *deadline
+	details   *holdDetails
 }
 
-var noExtra extra
+var emptyHoldExtra holdExtra
 
-func (h *hold) more() *extra {
+// extras returns the optional fields of the hold, or their zero values if it has none. The result
+// must not be modified unless h.extra is set.
+func (h *hold) extras() *holdExtra {
 	if h.extra == nil {
-		return &noExtra
+		return &emptyHoldExtra
 	}
 	return h.extra
 }
@@ -114,49 +135,50 @@ func (h *hold) locks(yield func(*lock) bool) {
 	if !yield(h.lock) {
 		return
 	}
-	for _, l := range h.more().rest {
+	for _, l := range h.extras().rest {
 		if !yield(l) {
 			return
 		}
 	}
 }
 
-// wait is one request in the queues of its locks, and its outcome until a request names it as seen.
+// wait is a queued Acquire request. After the request leaves the queues of its locks, the wait
+// stores the outcome until the client acknowledges it in Request.Seen.
 type wait struct {
-	place   place
-	client  *client
-	seq     uint64
-	owner   uint64
-	locks   []*lock // nil once it is decided
-	since   time.Duration
-	until   time.Duration // Forever or the cluster time at which it gives up
-	mode    Mode
-	refused uint8  // which of locks refused it last
-	count   uint32 // of slots that it wants of each lock; 0 is 1
-	delay   time.Duration
-	extra   *waitExtra
-	value   []byte
-	meta    []byte
-	outcome Reply // Code 0 while it waits
-	alarm   *alarm
-	gone    bool
+	pos         position
+	session     *clientSession
+	seq         uint64
+	owner       uint64
+	locks       []*lock // nil once the wait has an outcome
+	since       time.Duration
+	until       time.Duration // cluster time at which the wait times out, or Forever
+	mode        Mode
+	lastBlocker uint8  // index in locks of the last lock that blocked the wait; version 1 only
+	count       uint32 // number of slots requested in each lock; 0 means 1
+	delay       time.Duration
+	extra       *waitExtra
+	value       []byte
+	metadata    []byte
+	outcome     Reply // Code is 0 while the request is queued
+	deadline    *deadline
+	removed     bool
 
-	prev, next *wait // of the session
+	prev, next *wait // links in the session's list of waits
 	row        rowState
 }
 
-// waitExtra is what few waits have.
+// waitExtra contains the fields that most waits do not need.
 type waitExtra struct {
 	lease   session.ID
-	ttl     time.Duration // of the lease; 0 = no lease
+	ttl     time.Duration // TTL of the requested lease; 0 if the request is not for a lease
 	parent  uint64        // see Acquire.Parent
 	minHold time.Duration // see Acquire.MinHold
 }
 
-var noWaitExtra waitExtra
+var emptyWaitExtra waitExtra
 
 func newWaitExtra(x waitExtra) *waitExtra {
-	if x == noWaitExtra {
+	if x == emptyWaitExtra {
 		return nil
 	}
 	y := new(waitExtra)
@@ -164,9 +186,11 @@ func newWaitExtra(x waitExtra) *waitExtra {
 	return y
 }
 
-func (w *wait) more() *waitExtra {
+// extras returns the optional fields of the wait, or their zero values if it has none. The result
+// must not be modified.
+func (w *wait) extras() *waitExtra {
 	if w.extra == nil {
-		return &noWaitExtra
+		return &emptyWaitExtra
 	}
 	return w.extra
 }
@@ -181,10 +205,10 @@ func (l *lock) add(h *hold) {
 	if h.mode == Slot {
 		s.takeSlots(h)
 	}
-	if h.client == nil {
+	if h.session == nil {
 		return
 	}
-	if m := s.memberOf(h.client); m != nil {
+	if m := s.memberForAdd(h.session); m != nil {
 		m.holds = append(m.holds, h)
 	}
 }
@@ -197,73 +221,76 @@ func (l *lock) remove(h *hold) {
 	}
 	s.holders.remove(h.token)
 	if h.mode == Slot {
-		s.giveSlots(h)
+		s.releaseSlots(h)
 	}
-	s.leave(h)
+	s.unindexHold(h)
 }
 
-// leave takes a hold out of its session's member: it ends, or goes on without a session.
-func (s *sharedState) leave(h *hold) {
-	if m := s.members[h.client]; m != nil && h.client != nil {
+// unindexHold removes a hold from the members index when the hold ends or is detached from its
+// session.
+func (s *sharedState) unindexHold(h *hold) {
+	if m := s.members[h.session]; m != nil && h.session != nil {
 		m.holds = without(m.holds, h)
-		s.dropEmpty(h.client, m)
+		s.removeMemberIfEmpty(h.session, m)
 	}
 }
 
 func (s *sharedState) enqueue(w *wait) {
 	s.queue.push(w)
-	if m := s.memberOf(w.client); m != nil {
+	if m := s.memberForAdd(w.session); m != nil {
 		m.waits = append(m.waits, w)
 	}
 }
 
 func (s *sharedState) dequeue(w *wait) {
 	s.queue.remove(w)
-	if m := s.members[w.client]; m != nil {
+	if m := s.members[w.session]; m != nil {
 		m.waits = without(m.waits, w)
-		s.dropEmpty(w.client, m)
+		s.removeMemberIfEmpty(w.session, m)
 	}
 }
 
-func (s *sharedState) dropEmpty(c *client, m *member) {
+func (s *sharedState) removeMemberIfEmpty(c *clientSession, m *member) {
 	if len(m.holds)+len(m.waits) == 0 {
 		delete(s.members, c)
 	}
 }
 
-func without[T comparable](list []T, gone T) []T {
+func without[T comparable](list []T, elem T) []T {
 	for i, x := range list {
-		if x == gone {
+		if x == elem {
 			return append(list[:i], list[i+1:]...)
 		}
 	}
 	return list
 }
 
-// memberOf returns the session's member to add to, or nil while there are too few to be sorted. The shared state that
-// grows to that size is sorted here, and the caller's addition, which is in its lines already, with it.
-func (s *sharedState) memberOf(c *client) *member {
+// memberForAdd returns the member to which the caller must add a new hold or wait, or nil if the
+// caller has nothing to add. The lock has no index below memberIndexThreshold. When it reaches that
+// size, memberForAdd builds the index from the holders and the queue, which already include the new
+// record.
+func (s *sharedState) memberForAdd(c *clientSession) *member {
 	if s.members == nil {
-		if s.holders.len()+s.queue.len() < membersMin {
+		if s.holders.len()+s.queue.len() < memberIndexThreshold {
 			return nil
 		}
-		s.members = make(map[*client]*member)
+		s.members = make(map[*clientSession]*member)
 		for h := range s.holders.all {
-			if h.client != nil {
-				m := s.part(h.client)
+			if h.session != nil {
+				m := s.getOrCreateMember(h.session)
 				m.holds = append(m.holds, h)
 			}
 		}
 		for w := range s.queue.all {
-			m := s.part(w.client)
+			m := s.getOrCreateMember(w.session)
 			m.waits = append(m.waits, w)
 		}
 		return nil
 	}
-	return s.part(c)
+	return s.getOrCreateMember(c)
 }
 
-func (s *sharedState) part(c *client) *member {
+func (s *sharedState) getOrCreateMember(c *clientSession) *member {
 	m := s.members[c]
 	if m == nil {
 		m = &member{}
@@ -272,14 +299,14 @@ func (s *sharedState) part(c *client) *member {
 	return m
 }
 
-// share gives the lock shared state, if it has none.
-func (l *lock) share(floor uint64) *sharedState {
+// ensureShared returns the lock's shared state, creating it if necessary.
+func (l *lock) ensureShared(floor uint64) *sharedState {
 	if l.shared == nil {
 		l.shared = &sharedState{lock: l, floor: floor, newest: floor}
 		if h := l.sole; h != nil {
 			l.shared.floor, l.shared.newest = h.token, h.token
-			if how := h.more().nobody; how != NotEnded {
-				l.shared.last = Ending{How: how, Token: h.token}
+			if reason := h.extras().endReason; reason != NotEnded {
+				l.shared.last = Ending{How: reason, Token: h.token}
 			}
 			l.sole = nil
 			l.add(h)
@@ -288,7 +315,7 @@ func (l *lock) share(floor uint64) *sharedState {
 	return l.shared
 }
 
-// holder returns the hold of this token, or nil.
+// holder returns the hold with the given token, or nil.
 func (l *lock) holder(token uint64) *hold {
 	if l.shared != nil {
 		return l.shared.holders.get(token)
@@ -299,15 +326,16 @@ func (l *lock) holder(token uint64) *hold {
 	return nil
 }
 
-// empty reports whether nothing keeps the lock in existence.
+// empty reports whether the lock has no holds, no waiters and no fixed limit.
 func (l *lock) empty() bool {
 	return l.sole == nil && !l.fixed && (l.shared == nil || l.shared.holders.len() == 0 && l.shared.queue.len() == 0)
 }
 
-// partOf returns how many records the session has here, and the hold or wait of this owner, if it has one.
-func (l *lock) partOf(s *client, owner uint64) (n int, h *hold, w *wait) {
+// sessionRecords returns the number of holds and waits that the session has on the lock, and the
+// hold and the wait of the given owner, if any.
+func (l *lock) sessionRecords(c *clientSession, owner uint64) (n int, h *hold, w *wait) {
 	count := func(x *hold) {
-		if x.client == s {
+		if x.session == c {
 			n++
 			if x.owner == owner {
 				h = x
@@ -322,7 +350,7 @@ func (l *lock) partOf(s *client, owner uint64) (n int, h *hold, w *wait) {
 	}
 	holds, waits := l.shared.holders.all, l.shared.queue.all
 	if l.shared.members != nil {
-		m := l.shared.members[s]
+		m := l.shared.members[c]
 		if m == nil {
 			return 0, nil, nil
 		}
@@ -332,7 +360,7 @@ func (l *lock) partOf(s *client, owner uint64) (n int, h *hold, w *wait) {
 		count(x)
 	}
 	for x := range waits {
-		if x.client == s {
+		if x.session == c {
 			n++
 			if x.owner == owner {
 				w = x

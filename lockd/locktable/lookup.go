@@ -46,9 +46,10 @@ func (t *Table) LeasesByID(name string, id session.ID) []Lease {
 	}
 	var leases []Lease
 	add := func(h *hold, last Ending) {
-		if h.more().lease == id && t.valid(h) {
+		if h.extras().lease == id && t.isValid(h) {
 			leases = append(leases, Lease{
-				Holder: t.viewHold(nil, l, h)[0], Count: h.width(), Limit: l.limit, AnyLimit: l.fixed || l.lapses,
+				Holder: t.appendHolder(nil, l, h)[0], Count: h.width(), Limit: l.limit, AnyLimit: l.fixed ||
+					l.fixedUntilIdle,
 				Last: last,
 			})
 		}

@@ -10,87 +10,88 @@ import "time"
 // of the hold reported. A break, a handover or a Cancel ends a hold regardless of its minimum.
 
 // withMinimum extends the minimum in x, which may be nil, to at least minHold from now. It also
-// copies the session's metadata, which a retained hold outlives. Copying it here charges the bytes
-// to the Acquire, which a full node can reject, and not to the Release.
-func (t *Table) withMinimum(x *extra, c *client, minHold time.Duration) *extra {
+// copies the session's metadata, because a retained hold outlives the session. Copying it here
+// charges the bytes to the Acquire, which a full node can reject, and not to the Release.
+func (t *Table) withMinimum(x *holdExtra, c *clientSession, minHold time.Duration) *holdExtra {
 	if minHold == 0 {
 		return x
 	}
 	if x == nil {
-		x = &extra{}
+		x = &holdExtra{}
 	}
-	if x.steering == nil {
-		x.steering = &steering{}
+	if x.details == nil {
+		x.details = &holdDetails{}
 	}
-	x.steering.minUntil = max(x.steering.minUntil, addUntil(t.clock, minHold))
-	x.metadata = metadataOf(x.metadata, c)
-	t.grown(len(x.metadata))
+	x.details.minUntil = max(x.details.minUntil, addSaturating(t.clock, minHold))
+	x.metadata = effectiveMetadata(x.metadata, c)
+	t.addDirtyBytes(len(x.metadata))
 	return x
 }
 
 // minimum returns the cluster time until which a session hold would be retained, or zero.
 func (h *hold) minimum() time.Duration {
-	if s := h.steered(); s.broken == nil {
+	if s := h.details(); s.broken == nil {
 		return s.minUntil
 	}
 	return 0
 }
 
 // retained reports whether h is a lease that only enforces the minimum of a former session hold.
-func (h *hold) retained() bool { return h.steered().retainedAs != NotEnded }
+func (h *hold) retained() bool { return h.details().retainedAs != NotEnded }
 
 // mustRetain reports whether a hold that ended at the given time has a minimum that outlasts both
 // the present and its lock-delay.
-func (t *Table) mustRetain(h *hold, how How, at time.Duration) bool {
+func (t *Table) mustRetain(h *hold, reason How, at time.Duration) bool {
 	until := h.minimum()
-	if until <= t.now || how == Broken || how == HandedOn {
+	if until <= t.now || reason == Broken || reason == HandedOn {
 		return false
 	}
-	return !badly(how) || addUntil(at, h.extra.delay) < until
+	return !isAbnormal(reason) || addSaturating(at, h.extra.delay) < until
 }
 
 // retain converts a session hold into a lease that expires when its minimum passes. The lease
 // counts against the quotas of the session and its account, like any lease the session acquired.
-func (t *Table) retain(h *hold, how How) {
-	c, x, until := h.client, h.extra, h.minimum()
+func (t *Table) retain(h *hold, reason How) {
+	c, x, until := h.session, h.extra, h.minimum()
 	for l := range h.locks {
 		if l.shared != nil {
-			l.shared.leave(h)
+			l.shared.unindexHold(h)
 		}
 	}
-	c.Held.unchain(h)
-	t.countOf(c, -1, 0)
-	t.unsteer(h)
-	h.client, h.levels = nil, 1
-	x.steering.retainedAs = how
+	c.Held.unlinkHold(h)
+	t.addSessionUsage(c, -1, 0)
+	t.clearHolderState(h)
+	h.session, h.levels = nil, 1
+	x.details.retainedAs = reason
 	x.lease, x.ttl = c.Life().ID.RetainedLease(h.token), until-h.since
-	if !badly(how) {
+	if !isAbnormal(reason) {
 		x.delay = 0
 	}
 	x.acquirer = c.Life().Index
 	c.Held.leases++
 	if a := c.Held.account; a != nil {
-		x.account = t.accountNamed(a.Name) // the account of a dead session may have been replaced
-		t.count(x.account, 0, 1, 0)
+		// The account of an ended session may have been replaced.
+		x.account = t.accountByName(a.Name)
+		t.addUsage(x.account, 0, 1, 0)
 	}
 	t.leaseIDs.add(h, 1)
-	t.alarmHold(h, until)
+	t.setHoldDeadline(h, until)
 	t.touch(h)
 }
 
 // dropMinimum lets the hold end without being retained.
 func (h *hold) dropMinimum() {
-	if h.steered().minUntil != 0 {
-		h.extra.steering.minUntil = 0
+	if h.details().minUntil != 0 {
+		h.extra.details.minUntil = 0
 	}
 }
 
-// takenUntil returns how long an invalid hold, whose end has not been processed yet, keeps its
-// names taken through its lock-delay or its minimum.
-func (t *Table) takenUntil(h *hold) time.Duration {
-	how, at := t.endOf(h)
-	if badly(how) && !h.retained() {
-		at = addUntil(at, h.more().delay)
+// blockedUntil returns the cluster time until which an invalid hold, whose end has not been
+// processed yet, blocks its locks because of its lock-delay or its minimum.
+func (t *Table) blockedUntil(h *hold) time.Duration {
+	reason, at := t.endOf(h)
+	if isAbnormal(reason) && !h.retained() {
+		at = addSaturating(at, h.extras().delay)
 	}
 	return max(at, h.minimum())
 }

@@ -5,14 +5,14 @@ import "github.com/lockd/lockd/session"
 // IsGracefulBreak reports whether data is an encoded [Break] without Now. For any other kind of
 // command it reads only the header, so the leader can call it for every proposal.
 func IsGracefulBreak(data []byte) bool {
-	if len(data) < bodyAt {
+	if len(data) < bodyOffset {
 		return false
 	}
 	k := kind(data[1])
-	if k == kindFor {
-		c := session.NewCursor(data[bodyAt:])
+	if k == kindWithAccount {
+		c := session.NewCursor(data[bodyOffset:])
 		c.Bytes(AccountMax)
-		for range 3 { // the quotas, see appendAccount
+		for range 3 { // Skip the quotas. See appendAccount.
 			c.Uint64()
 		}
 		k = kind(c.Byte())

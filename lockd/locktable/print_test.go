@@ -13,7 +13,7 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-func describe(r locktable.Reply) string {
+func formatReply(r locktable.Reply) string {
 	out := r.Code.String()
 	add := func(name string, v uint64) {
 		if v != 0 {
@@ -36,42 +36,42 @@ func describe(r locktable.Reply) string {
 	return out + fmt.Sprintf(" @%d", r.Index)
 }
 
-func (w *world) name(l session.Life) string {
-	for name, life := range w.lives {
-		if life == l {
+func (env *scriptEnv) sessionName(ref session.Life) string {
+	for name, other := range env.sessions {
+		if other == ref {
 			return name
 		}
 	}
-	if l == (session.Life{}) {
+	if ref == (session.Life{}) {
 		return "-"
 	}
-	return strings.TrimRight(string(l.ID[:]), "\x00")
+	return strings.TrimRight(string(ref.ID[:]), "\x00")
 }
 
-func (w *world) effect(e locktable.Effect) string {
+func (env *scriptEnv) formatEffect(e locktable.Effect) string {
 	switch e.Kind {
 	case locktable.Opened:
-		return "opened " + w.name(e.Session)
+		return "opened " + env.sessionName(e.Session)
 	case locktable.Ended:
-		return fmt.Sprintf("ended %s: %s", w.name(e.Session), e.How)
+		return fmt.Sprintf("ended %s: %s", env.sessionName(e.Session), e.How)
 	case locktable.WaitOver:
-		return fmt.Sprintf("wait %s %d is over: %s", w.name(e.Session), e.Seq, describe(e.Reply))
+		return fmt.Sprintf("wait %s %d ended: %s", env.sessionName(e.Session), e.Seq, formatReply(e.Reply))
 	case locktable.Revoked:
 		return fmt.Sprintf("revoked %s token=%d: %s", e.Name, e.Token, e.How)
 	case locktable.Breaking:
-		return fmt.Sprintf("breaking %s token=%d of %s", e.Name, e.Token, w.name(e.Session))
+		return fmt.Sprintf("breaking %s token=%d of %s", e.Name, e.Token, env.sessionName(e.Session))
 	case locktable.Nominated:
-		return fmt.Sprintf("nominated for %s: %s %d", e.Name, w.name(e.Session), e.Seq)
+		return fmt.Sprintf("nominated for %s: %s %d", e.Name, env.sessionName(e.Session), e.Seq)
 	case locktable.SuccessorReady:
-		return fmt.Sprintf("the successor for %s token=%d is ready: tell %s", e.Name, e.Token, w.name(e.Session))
+		return fmt.Sprintf("successor for %s token=%d is ready: notify %s", e.Name, e.Token, env.sessionName(e.Session))
 	case locktable.Changed:
 		return fmt.Sprintf("changed %s token=%d", e.Name, e.Token)
 	}
 	return fmt.Sprintf("effect %d", e.Kind)
 }
 
-func (w *world) show(name string) string {
-	v, ok := w.table.Lock(name, 100)
+func (env *scriptEnv) show(name string) string {
+	v, ok := env.table.Lock(name, 100)
 	if !ok {
 		return "show " + name + ": free"
 	}
@@ -83,11 +83,11 @@ func (w *world) show(name string) string {
 		}
 		switch {
 		case h.Ended != locktable.NotEnded:
-			out += fmt.Sprintf(" nobody: %s, until=%s", h.Ended, h.Until)
+			out += fmt.Sprintf(" lock-delay: %s, until=%s", h.Ended, h.Until)
 		case h.Until != 0:
 			out += fmt.Sprintf(" lease=%s until=%s", leaseName(h.Lease), h.Until)
 		default:
-			out += fmt.Sprintf(" %s owner=%d", w.name(h.Session), h.Owner)
+			out += fmt.Sprintf(" %s owner=%d", env.sessionName(h.Session), h.Owner)
 		}
 		if h.Levels > 1 {
 			out += fmt.Sprintf(" levels=%d", h.Levels)
@@ -100,7 +100,7 @@ func (w *world) show(name string) string {
 		}
 	}
 	for i, x := range v.Waiters {
-		out += fmt.Sprintf("\n    %d. %s %d %s", i+1, w.name(x.Session), x.Seq, modeName(x.Mode))
+		out += fmt.Sprintf("\n    %d. %s %d %s", i+1, env.sessionName(x.Session), x.Seq, modeName(x.Mode))
 		if len(x.Names) > 1 {
 			out += " names=" + strings.Join(x.Names, ",")
 		}
@@ -108,7 +108,7 @@ func (w *world) show(name string) string {
 	return out
 }
 
-// leaseName returns the name that a script gave to a lease, or the ID that the table derived.
+// leaseName returns the name of a lease in the script, or its ID if the table generated it.
 func leaseName(lease session.ID) string {
 	if name, _, padded := strings.Cut(string(lease[:]), "\x00\x00"); padded {
 		return name
@@ -120,26 +120,27 @@ func modeName(m locktable.Mode) string {
 	return [...]string{locktable.Exclusive: "exclusive", locktable.Shared: "shared", locktable.Slot: "slot"}[m]
 }
 
-// store is a checkpoint in memory: every record that was cut, and the meta record.
-type store struct {
+// memStore is an in-memory checkpoint. It contains all records that were cut, and the meta record.
+type memStore struct {
 	records map[string][]byte
 	last    locktable.Changes
 }
 
-func newStore() *store { return &store{records: make(map[string][]byte)} }
+func newMemStore() *memStore { return &memStore{records: make(map[string][]byte)} }
 
-// save cuts the changes of an entry, and checks them against the state as a whole and against a Table rebuilt from them.
-func (s *store) save(t *testing.T, table *locktable.Table) {
+// save cuts the changes of an entry, and checks that a Table rebuilt from the store matches the
+// original.
+func (s *memStore) save(t *testing.T, table *locktable.Table) {
 	t.Helper()
 	s.cut(t, table)
 	s.check(t, table)
 }
 
-func (s *store) cut(t *testing.T, table *locktable.Table) {
+func (s *memStore) cut(t *testing.T, table *locktable.Table) {
 	t.Helper()
 	c := table.Cut()
 	if c.Index == s.last.Index+1 && len(c.Records) > locktable.EntryRecordsMax {
-		t.Fatalf("entry %d changed %d records", c.Index, len(c.Records))
+		t.Fatalf("entry %d changed %d records, more than the maximum", c.Index, len(c.Records))
 	}
 	for _, r := range c.Records {
 		if r.Value == nil {
@@ -151,7 +152,7 @@ func (s *store) cut(t *testing.T, table *locktable.Table) {
 	s.last = c
 }
 
-func (s *store) check(t *testing.T, table *locktable.Table) {
+func (s *memStore) check(t *testing.T, table *locktable.Table) {
 	t.Helper()
 	rebuilt := s.load(t)
 	want, got := table.All(), rebuilt.All()
@@ -159,13 +160,13 @@ func (s *store) check(t *testing.T, table *locktable.Table) {
 		t.Fatalf("the state rebuilt at entry %d differs (-live +rebuilt):\n%s", want.Index, diff)
 	}
 	if want.Count != len(s.records) {
-		t.Fatalf("entry %d: the state has %d records, the store %d", want.Index, want.Count, len(s.records))
+		t.Fatalf("entry %d: the table has %d records, but the store has %d", want.Index, want.Count, len(s.records))
 	}
 }
 
-func (s *store) load(t *testing.T) *locktable.Table {
+func (s *memStore) load(t *testing.T) *locktable.Table {
 	t.Helper()
-	l, err := locktable.NewLoader(s.last.Index, s.last.Term, s.last.Meta)
+	loader, err := locktable.NewLoader(s.last.Index, s.last.Term, s.last.Meta)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -174,13 +175,13 @@ func (s *store) load(t *testing.T) *locktable.Table {
 		keys = append(keys, key)
 	}
 	slices.Sort(keys)
-	slices.Reverse(keys) // no order is promised: this is the one that is not natural
+	slices.Reverse(keys) // The Loader must accept any order, so avoid the natural one.
 	for _, key := range keys {
-		if err := l.Add(locktable.Record{Key: []byte(key), Value: bytes.Clone(s.records[key])}); err != nil {
+		if err := loader.Add(locktable.Record{Key: []byte(key), Value: bytes.Clone(s.records[key])}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	table, err := l.Done(s.last.Hash, s.last.Count)
+	table, err := loader.Done(s.last.Hash, s.last.Count)
 	if err != nil {
 		t.Fatal(err)
 	}

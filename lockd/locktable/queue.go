@@ -6,28 +6,28 @@ import (
 	"slices"
 )
 
-// queue is the line of a lock's waiters, by place: level after level of equal priority. What is asked of it costs no more than the logarithm of
-// its length, and the number of levels.
+// queue holds the waiters of a lock in position order, with one level per priority. The cost of a
+// query is at most logarithmic in the number of waiters and linear in the number of levels.
 type queue struct {
-	level                // of those without a priority, the last one
+	level                // priority 0, which is the last level
 	higher *higherLevels // nil for nearly all locks
 }
 
-// higherLevels are those with a priority, the highest first; none is empty.
+// higherLevels contains the non-empty levels above priority 0, highest priority first.
 type higherLevels []*level
 
-// level is the line of the waiters of one priority.
+// level holds the waiters of one priority.
 type level struct {
-	line[wait]
-	writers line[wait] // the exclusive ones among them
-	ranks   ranks      // nil while the line is short
-	index   *waitIndex // for deadlock detection; nil if the level is empty
+	orderedList[wait]
+	writers orderedList[wait] // the subset of exclusive waiters
+	widths  fenwickTree       // prefix sums of the waiters' widths; nil for a short list
+	index   *waitIndex        // for deadlock detection; nil if the level is empty
 }
 
-// ranksMin is up to how many items of a line are counted one by one.
-const ranksMin = 64
+// maxLinearScan is the maximum length of a level whose widths are summed without a Fenwick tree.
+const maxLinearScan = 64
 
-// levels iterates over all, the first waiters first.
+// levels iterates over the levels, highest priority first.
 func (q *queue) levels(yield func(*level) bool) {
 	if q.higher != nil {
 		for _, l := range *q.higher {
@@ -39,16 +39,16 @@ func (q *queue) levels(yield func(*level) bool) {
 	yield(&q.level)
 }
 
-// levelOf returns the level to which a place belongs, a new one if there is none.
-func (q *queue) levelOf(p place) *level {
+// levelOf returns the level for position p, creating it if necessary.
+func (q *queue) levelOf(p position) *level {
 	if priorityOf(p) == 0 {
 		return &q.level
 	}
 	if q.higher == nil {
 		q.higher = new(higherLevels)
 	}
-	i, found := slices.BinarySearchFunc(*q.higher, p, func(l *level, p place) int {
-		return int(priorityOf(p)) - int(priorityOf(l.last().place))
+	i, found := slices.BinarySearchFunc(*q.higher, p, func(l *level, p position) int {
+		return int(priorityOf(p)) - int(priorityOf(l.last().pos))
 	})
 	if !found {
 		*q.higher = slices.Insert(*q.higher, i, new(level))
@@ -56,10 +56,10 @@ func (q *queue) levelOf(p place) *level {
 	return (*q.higher)[i]
 }
 
-func (q *queue) push(w *wait) { q.levelOf(w.place).push(w) }
+func (q *queue) push(w *wait) { q.levelOf(w.pos).push(w) }
 
 func (q *queue) remove(w *wait) {
-	l := q.levelOf(w.place)
+	l := q.levelOf(w.pos)
 	l.remove(w)
 	if l.len() > 0 || l == &q.level {
 		return
@@ -77,22 +77,22 @@ func (q *queue) len() (n int) {
 	return n
 }
 
-func (q *queue) first() *wait { return q.from(0) }
+func (q *queue) first() *wait { return q.atOrAfter(0) }
 
-// from returns the first waiter at a place or behind it, or nil.
-func (q *queue) from(p place) *wait {
+// atOrAfter returns the first waiter at or behind position p, or nil.
+func (q *queue) atOrAfter(p position) *wait {
 	for l := range q.levels {
-		if w := l.from(p); w != nil {
+		if w := l.atOrAfter(p); w != nil {
 			return w
 		}
 	}
 	return nil
 }
 
-// after returns the first waiter behind a place, or nil.
-func (q *queue) after(p place) *wait { return q.from(p + 1) }
+// after returns the first waiter behind position p, or nil.
+func (q *queue) after(p position) *wait { return q.atOrAfter(p + 1) }
 
-// all iterates over a queue that does not change on the way.
+// all iterates over the waiters in order. The queue must not be modified during the iteration.
 func (q *queue) all(yield func(*wait) bool) {
 	for l := range q.levels {
 		for w := range l.all {
@@ -103,12 +103,12 @@ func (q *queue) all(yield func(*wait) bool) {
 	}
 }
 
-// beyond iterates over those behind a place, with their places.
-func (q *queue) beyond(p place) iter.Seq2[place, *wait] {
-	return func(yield func(place, *wait) bool) {
+// allAfter iterates over the waiters behind position p, with their positions.
+func (q *queue) allAfter(p position) iter.Seq2[position, *wait] {
+	return func(yield func(position, *wait) bool) {
 		for l := range q.levels {
-			for at, w := range l.beyond(p) {
-				if !yield(at, w) {
+			for pos, w := range l.allAfter(p) {
+				if !yield(pos, w) {
 					return
 				}
 			}
@@ -126,90 +126,92 @@ func (q *queue) firstWriter() *wait {
 	return nil
 }
 
-// before returns how much is wanted before a place: how many waiters there are, each counted as often as the slots that it wants.
-func (q *queue) before(p place) (n int) {
+// widthBefore returns the total width of the waiters ahead of position p. The width of a waiter is
+// the number of slots that it requests, or 1 for a read-write lock.
+func (q *queue) widthBefore(p position) (n int) {
 	for l := range q.levels {
-		n += l.before(p)
+		n += l.widthBefore(p)
 	}
 	return n
 }
 
-// behind returns the first waiter that does not get all it wants if there is so much for them, or nil.
-func (q *queue) behind(n int) *wait {
+// firstExceeding returns the first waiter at which the cumulative width exceeds n, or nil.
+func (q *queue) firstExceeding(n int) *wait {
 	for l := range q.levels {
-		if w := l.behind(n); w != nil {
+		if w := l.firstExceeding(n); w != nil {
 			return w
 		}
-		n -= l.before(noPlace)
+		n -= l.widthBefore(maxPosition)
 	}
 	return nil
 }
 
 func (q *level) push(w *wait) {
-	q.line.push(w.place, w)
+	q.orderedList.push(w.pos, w)
 	q.index = q.index.add(w)
 	if w.mode == Exclusive {
-		q.writers.push(w.place, w)
+		q.writers.push(w.pos, w)
 	}
-	if q.ranks != nil {
-		q.ranks.push(w.width())
-	} else if len(q.items) > ranksMin {
-		q.close()
-		q.rank()
+	if q.widths != nil {
+		q.widths.push(w.width())
+	} else if len(q.items) > maxLinearScan {
+		q.compact()
+		q.rebuildWidths()
 	}
 }
 
 func (q *level) remove(w *wait) {
-	at, closed := q.line.remove(w.place)
+	i, compacted := q.orderedList.remove(w.pos)
 	q.index = q.index.remove(w)
 	if w.mode == Exclusive {
-		q.writers.remove(w.place)
+		q.writers.remove(w.pos)
 	}
-	if closed {
-		q.rank()
-	} else if q.ranks != nil {
-		q.ranks.remove(at, w.width())
-		q.ranks = q.ranks[:len(q.items)] // gaps at the end are gone
+	if compacted {
+		q.rebuildWidths()
+	} else if q.widths != nil {
+		q.widths.remove(i, w.width())
+		q.widths = q.widths[:len(q.items)] // The list has dropped its trailing gaps.
 	}
 }
 
-// rank counts a line anew that has no gaps.
-func (q *level) rank() {
-	q.ranks = q.ranks[:0]
-	if len(q.items) <= ranksMin {
-		q.ranks = nil
+// rebuildWidths rebuilds the Fenwick tree. The list must have no gaps.
+func (q *level) rebuildWidths() {
+	q.widths = q.widths[:0]
+	if len(q.items) <= maxLinearScan {
+		q.widths = nil
 		return
 	}
 	for _, it := range q.items {
-		q.ranks.push(it.thing.width())
+		q.widths.push(it.value.width())
 	}
 }
 
-func (q *level) from(p place) *wait {
-	at := q.search(p)
-	if q.ranks == nil || at == len(q.items) || q.items[at].thing != nil {
-		return q.line.from(p)
+func (q *level) atOrAfter(p position) *wait {
+	i := q.search(p)
+	if q.widths == nil || i == len(q.items) || q.items[i].value != nil {
+		return q.orderedList.atOrAfter(p)
 	}
-	return q.items[q.ranks.at(q.ranks.before(at))].thing // however long the gap is
+	// Use the tree to skip a run of gaps in logarithmic time.
+	return q.items[q.widths.search(q.widths.sumBefore(i))].value
 }
 
-func (q *level) before(p place) (n int) {
-	at := q.search(p)
-	if q.ranks != nil {
-		return q.ranks.before(at)
+func (q *level) widthBefore(p position) (n int) {
+	end := q.search(p)
+	if q.widths != nil {
+		return q.widths.sumBefore(end)
 	}
-	for _, it := range q.items[q.head:at] {
-		if it.thing != nil {
-			n += it.thing.width()
+	for _, it := range q.items[q.head:end] {
+		if it.value != nil {
+			n += it.value.width()
 		}
 	}
 	return n
 }
 
-func (q *level) behind(n int) *wait {
-	if q.ranks != nil {
-		if at := q.ranks.at(n); at < len(q.items) {
-			return q.items[at].thing
+func (q *level) firstExceeding(n int) *wait {
+	if q.widths != nil {
+		if i := q.widths.search(n); i < len(q.items) {
+			return q.items[i].value
 		}
 		return nil
 	}
@@ -221,14 +223,14 @@ func (q *level) behind(n int) *wait {
 	return nil
 }
 
-// ranks counts what is wanted at the positions of a line. It is a Fenwick tree: element i has the sum of as many positions, up to i, as the
-// lowest bit of i+1 says.
-type ranks []int
+// fenwickTree maintains prefix sums over the indexes of an orderedList. Element i is the sum of the
+// lowestBit(i+1) values that end at index i.
+type fenwickTree []int
 
 func lowestBit(i int) int { return i & -i }
 
-// push adds a position with a thing that counts as so many.
-func (r *ranks) push(n int) {
+// push appends the value n.
+func (r *fenwickTree) push(n int) {
 	i := len(*r) + 1
 	for below := 1; below < lowestBit(i); below <<= 1 {
 		n += (*r)[i-below-1]
@@ -236,27 +238,27 @@ func (r *ranks) push(n int) {
 	*r = append(*r, n)
 }
 
-// remove empties a position.
-func (r ranks) remove(at, n int) {
-	for i := at + 1; i <= len(r); i += lowestBit(i) {
+// remove subtracts n from the value at index.
+func (r fenwickTree) remove(index, n int) {
+	for i := index + 1; i <= len(r); i += lowestBit(i) {
 		r[i-1] -= n
 	}
 }
 
-// before returns the sum before a position.
-func (r ranks) before(at int) (n int) {
-	for i := at; i > 0; i -= lowestBit(i) {
+// sumBefore returns the sum of the values before index.
+func (r fenwickTree) sumBefore(index int) (n int) {
+	for i := index; i > 0; i -= lowestBit(i) {
 		n += r[i-1]
 	}
 	return n
 }
 
-// at returns the first position up to which the sum, its own part included, is above n.
-func (r ranks) at(n int) (at int) {
+// search returns the first index at which the inclusive prefix sum exceeds n.
+func (r fenwickTree) search(n int) (index int) {
 	for step := 1 << bits.Len(uint(len(r))); step > 0; step >>= 1 {
-		if next := at + step; next <= len(r) && r[next-1] <= n {
-			at, n = next, n-r[next-1]
+		if next := index + step; next <= len(r) && r[next-1] <= n {
+			index, n = next, n-r[next-1]
 		}
 	}
-	return at
+	return index
 }

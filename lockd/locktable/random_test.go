@@ -15,184 +15,215 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// chaos draws commands of every kind over few names, sessions and tokens, so that they meet.
-type chaos struct {
-	rng   *rand.Rand
-	clock time.Duration
-	lives []session.Life
-	seqs  map[session.Life]uint64
-	token func() uint64
-	steer bool // with what needs cluster version 3
+// commandGen generates random commands of every kind. It uses few names, sessions and tokens, so
+// that the commands interact.
+type commandGen struct {
+	rng      *rand.Rand
+	clock    time.Duration
+	sessions []session.Life
+	seqs     map[session.Life]uint64
+	token    func() uint64
+	upgraded bool // also use features of cluster version 3 and later
 }
 
-func newChaos(seed uint64, table func() *locktable.Table) *chaos {
-	c := &chaos{rng: rand.New(rand.NewPCG(seed, 1)), seqs: make(map[session.Life]uint64)}
-	c.token = func() uint64 { return table().Counter() - min(table().Counter(), c.rng.Uint64N(12)) }
-	return c
+func newCommandGen(seed uint64, table func() *locktable.Table) *commandGen {
+	gen := &commandGen{rng: rand.New(rand.NewPCG(seed, 1)), seqs: make(map[session.Life]uint64)}
+	gen.token = func() uint64 { return table().Counter() - min(table().Counter(), gen.rng.Uint64N(12)) }
+	return gen
 }
 
-func (c *chaos) pick(n int) int { return c.rng.IntN(n) }
+func (gen *commandGen) pick(n int) int { return gen.rng.IntN(n) }
 
-func (c *chaos) names() []string {
+func (gen *commandGen) names() []string {
 	n := 1
-	if c.pick(4) == 0 {
-		n = 1 + c.pick(4)
+	if gen.pick(4) == 0 {
+		n = 1 + gen.pick(4)
 	}
 	var names []string
-	for _, i := range c.rng.Perm(8)[:n] {
+	for _, i := range gen.rng.Perm(8)[:n] {
 		names = append(names, fmt.Sprintf("n%d", i))
 	}
 	return names
 }
 
-func (c *chaos) id() session.ID { return session.ID{0: byte(1 + c.pick(6))} }
+func (gen *commandGen) id() session.ID { return session.ID{0: byte(1 + gen.pick(6))} }
 
-func (c *chaos) request() locktable.Request {
-	l := c.lives[c.pick(len(c.lives))]
-	if c.pick(8) > 0 {
-		l = c.lives[max(0, len(c.lives)-1-c.pick(6))]
+func (gen *commandGen) request() locktable.Request {
+	ref := gen.sessions[gen.pick(len(gen.sessions))]
+	if gen.pick(8) > 0 {
+		ref = gen.sessions[max(0, len(gen.sessions)-1-gen.pick(6))]
 	}
-	if c.pick(5) > 0 {
-		c.seqs[l]++
+	if gen.pick(5) > 0 {
+		gen.seqs[ref]++
 	}
-	q := locktable.Request{Session: l, Seq: max(c.seqs[l], 1)}
-	if c.pick(2) == 0 {
-		q.Acked = q.Seq - min(q.Seq, 1+c.rng.Uint64N(6))
+	req := locktable.Request{Session: ref, Seq: max(gen.seqs[ref], 1)}
+	if gen.pick(2) == 0 {
+		req.Acked = req.Seq - min(req.Seq, 1+gen.rng.Uint64N(6))
 	}
-	for range c.pick(3) {
-		q.Seen = append(q.Seen, q.Seq-min(q.Seq, c.rng.Uint64N(8)))
+	for range gen.pick(3) {
+		req.Seen = append(req.Seen, req.Seq-min(req.Seq, gen.rng.Uint64N(8)))
 	}
-	return q
+	return req
 }
 
-func (c *chaos) acquire() locktable.Command {
+func (gen *commandGen) acquire() locktable.Command {
 	a := &locktable.Acquire{
-		Request: c.request(), Names: c.names(), Mode: locktable.Exclusive, Owner: c.rng.Uint64N(4), Wait: locktable.Forever,
-		Value: make([]byte, c.pick(20)),
+		Request: gen.request(),
+		Names:   gen.names(),
+		Mode:    locktable.Exclusive,
+		Owner:   gen.rng.Uint64N(4),
+		Wait:    locktable.Forever,
+		Value:   make([]byte, gen.pick(20)),
 	}
-	switch c.pick(6) {
+	switch gen.pick(6) {
 	case 0, 1:
 		a.Mode = locktable.Shared
 	case 2:
 		a.Mode, a.Limit = locktable.Slot, 2
 	}
-	switch c.pick(3) {
+	switch gen.pick(3) {
 	case 0:
 		a.Wait = 0
 	case 1:
-		a.Wait = time.Duration(1+c.pick(10)) * time.Second
+		a.Wait = time.Duration(1+gen.pick(10)) * time.Second
 	}
-	a.Delay = time.Duration(max(c.pick(10)-5, 0)) * time.Second
-	a.Reentrant = len(a.Names) == 1 && c.pick(3) == 0
-	if c.pick(4) == 0 {
-		a.Reentrant, a.LeaseID, a.LeaseTTL = false, c.id(), time.Duration(1+c.pick(8))*time.Second
+	a.Delay = time.Duration(max(gen.pick(10)-5, 0)) * time.Second
+	a.Reentrant = len(a.Names) == 1 && gen.pick(3) == 0
+	if gen.pick(4) == 0 {
+		a.Reentrant, a.LeaseID, a.LeaseTTL = false, gen.id(), time.Duration(1+gen.pick(8))*time.Second
 	}
-	if c.steer {
-		a.Owner = 1 + c.rng.Uint64N(3)
-		a.Priority = uint8(max(c.pick(6)-3, 0))
+	if gen.upgraded {
+		a.Owner = 1 + gen.rng.Uint64N(3)
+		a.Priority = uint8(max(gen.pick(6)-3, 0))
 		if a.Mode == locktable.Slot {
-			a.Count = uint32(c.pick(3))
+			a.Count = uint32(gen.pick(3))
 		}
-		if c.pick(3) == 0 {
-			a.Parent = c.token()
+		if gen.pick(3) == 0 {
+			a.Parent = gen.token()
 		}
-		if a.LeaseTTL == 0 && c.pick(3) == 0 {
-			a.MinHold = time.Duration(1+c.pick(20)) * time.Second
+		if a.LeaseTTL == 0 && gen.pick(3) == 0 {
+			a.MinHold = time.Duration(1+gen.pick(20)) * time.Second
 		}
 	}
 	return a
 }
 
-// steering returns one of the commands that need cluster version 3.
-func (c *chaos) steering(name string) locktable.Command {
-	switch c.pick(8) {
+// v3Command returns a command that requires cluster version 3.
+func (gen *commandGen) v3Command(name string) locktable.Command {
+	switch gen.pick(8) {
 	case 0, 1:
 		return &locktable.Break{
-			Name: name, Token: c.token(), By: "ops", Reason: name, Grace: time.Duration(c.pick(20)) * time.Second, Now: c.pick(4) == 0,
+			Name:   name,
+			Token:  gen.token(),
+			By:     "ops",
+			Reason: name,
+			Grace:  time.Duration(gen.pick(20)) * time.Second,
+			Now:    gen.pick(4) == 0,
 		}
 	case 2, 3:
-		return &locktable.EndBroken{Term: 1, Name: name, Token: c.token()}
+		return &locktable.EndBroken{Term: 1, Name: name, Token: gen.token()}
 	case 4:
-		return &locktable.SetSlots{Name: name, Limit: uint32(c.pick(5))}
+		return &locktable.SetSlots{Name: name, Limit: uint32(gen.pick(5))}
 	case 5, 6:
-		n := &locktable.Nominate{Request: c.request(), Name: name, Token: c.token()}
-		if c.pick(2) == 0 {
-			of := c.request()
-			n.Successor, n.Waiter = of.Session.Index, of.Seq
+		n := &locktable.Nominate{Request: gen.request(), Name: name, Token: gen.token()}
+		if gen.pick(2) == 0 {
+			waiter := gen.request()
+			n.Successor, n.Waiter = waiter.Session.Index, waiter.Seq
 		}
 		return n
 	default:
-		q := c.request()
-		return &locktable.Ready{Request: q, Target: q.Seq - min(q.Seq, c.rng.Uint64N(6))}
+		req := gen.request()
+		return &locktable.Ready{Request: req, Target: req.Seq - min(req.Seq, gen.rng.Uint64N(6))}
 	}
 }
 
-func (c *chaos) command() locktable.Command {
-	c.clock += time.Duration(c.rng.ExpFloat64() * float64(400*time.Millisecond))
-	if len(c.lives) == 0 || c.pick(20) == 0 {
-		return &locktable.Open{ID: c.id(), TTL: time.Duration(1+c.pick(20)) * time.Second}
+func (gen *commandGen) command() locktable.Command {
+	gen.clock += time.Duration(gen.rng.ExpFloat64() * float64(400*time.Millisecond))
+	if len(gen.sessions) == 0 || gen.pick(20) == 0 {
+		return &locktable.Open{ID: gen.id(), TTL: time.Duration(1+gen.pick(20)) * time.Second}
 	}
-	name := fmt.Sprintf("n%d", c.pick(8))
-	if c.steer && c.pick(6) == 0 {
-		return c.steering(name)
+	name := fmt.Sprintf("n%d", gen.pick(8))
+	if gen.upgraded && gen.pick(6) == 0 {
+		return gen.v3Command(name)
 	}
-	switch k := c.pick(100); {
+	switch k := gen.pick(100); {
 	case k < 50:
-		return c.acquire()
+		return gen.acquire()
 	case k < 70:
-		return &locktable.Release{Request: c.request(), Name: name, Token: c.token()}
+		return &locktable.Release{Request: gen.request(), Name: name, Token: gen.token()}
 	case k < 80:
-		q := c.request()
-		return &locktable.Cancel{Request: q, Name: name, Target: q.Seq - min(q.Seq, c.rng.Uint64N(6))}
+		req := gen.request()
+		return &locktable.Cancel{Request: req, Name: name, Target: req.Seq - min(req.Seq, gen.rng.Uint64N(6))}
 	case k < 83:
-		return &locktable.SetValue{Request: c.request(), Name: name, Token: c.token(), LeaseID: c.id(), Value: make([]byte, c.pick(50))}
+		return &locktable.SetValue{
+			Request: gen.request(),
+			Name:    name,
+			Token:   gen.token(),
+			LeaseID: gen.id(),
+			Value:   make([]byte, gen.pick(50)),
+		}
 	case k < 87:
-		return &locktable.RenewLease{Name: name, ID: c.id(), Token: c.token(), TTL: time.Duration(1+c.pick(9)) * time.Second}
+		return &locktable.RenewLease{
+			Name:  name,
+			ID:    gen.id(),
+			Token: gen.token(),
+			TTL:   time.Duration(1+gen.pick(9)) * time.Second,
+		}
 	case k < 89:
-		return &locktable.ReleaseLease{Name: name, ID: c.id(), Token: c.token()}
+		return &locktable.ReleaseLease{Name: name, ID: gen.id(), Token: gen.token()}
 	case k < 92:
-		return &locktable.TakeLease{Name: name, ID: c.id(), Token: c.token(), NewID: c.id(), TTL: time.Duration(1+c.pick(9)) * time.Second}
+		return &locktable.TakeLease{
+			Name:  name,
+			ID:    gen.id(),
+			Token: gen.token(),
+			NewID: gen.id(),
+			TTL:   time.Duration(1+gen.pick(9)) * time.Second,
+		}
 	case k < 94:
-		return &locktable.Expire{Term: 1, Lives: []session.Life{c.request().Session, c.request().Session}}
+		return &locktable.Expire{Term: 1, Lives: []session.Life{gen.request().Session, gen.request().Session}}
 	case k < 95:
-		return &locktable.Close{Session: c.request().Session}
-	case k < 99 || c.pick(20) > 0:
+		return &locktable.Close{Session: gen.request().Session}
+	case k < 99 || gen.pick(20) > 0:
 		return &locktable.Tick{Term: 1}
 	}
-	return &locktable.Incarnate{Incarnation: [16]byte(c.id()), Wait: time.Duration(c.pick(5)-1) * time.Second}
+	return &locktable.Incarnate{Incarnation: [16]byte(gen.id()), Wait: time.Duration(gen.pick(5)-1) * time.Second}
 }
 
-// next returns the bytes of the next entry.
-func (c *chaos) next() []byte {
-	cmd := c.command()
-	if c.steer {
-		onBehalf(c.rng, cmd, 40)
+// next returns the next encoded entry.
+func (gen *commandGen) next() []byte {
+	cmd := gen.command()
+	if gen.upgraded {
+		setRandomAccount(gen.rng, cmd, 40)
 	}
 	data := locktable.Encode(cmd)
-	locktable.SetStamp(data, c.clock)
+	locktable.SetStamp(data, gen.clock)
 	return data
 }
 
-// onBehalf lets most commands come from somebody who may have less than so much of each kind. It needs cluster version 4.
-func onBehalf(rng *rand.Rand, cmd locktable.Command, most uint32) {
+// setRandomAccount attributes most commands to an account with random quotas below maxQuota. It
+// requires cluster version 4.
+func setRandomAccount(rng *rand.Rand, cmd locktable.Command, maxQuota uint32) {
 	if rng.IntN(3) > 0 {
 		locktable.SetAccount(cmd, &locktable.Account{
-			Name: []string{"billing", "mail"}[rng.IntN(2)], Sessions: rng.Uint32N(most), Holds: rng.Uint32N(most), Waits: rng.Uint32N(most),
+			Name:     []string{"billing", "mail"}[rng.IntN(2)],
+			Sessions: rng.Uint32N(maxQuota),
+			Holds:    rng.Uint32N(maxQuota),
+			Waits:    rng.Uint32N(maxQuota),
 		})
 	}
 }
 
-// TestRebuiltTableGoesOnAlike runs random histories on two Tables, one of which is rebuilt from its records again and again: both
-// must answer and do the same, entry by entry.
-func TestRebuiltTableGoesOnAlike(t *testing.T) {
+// TestRebuiltTableMatchesOriginal applies random commands to two tables, one of which is repeatedly
+// rebuilt from its records. Both must produce the same results for every entry.
+func TestRebuiltTableMatchesOriginal(t *testing.T) {
 	for seed := range uint64(400) {
 		live, rebuilt := locktable.NewTable(), locktable.NewTable()
-		store := newStore()
-		c := newChaos(seed, func() *locktable.Table { return live })
+		store := newMemStore()
+		gen := newCommandGen(seed, func() *locktable.Table { return live })
 		for index := uint64(1); index <= 200; index++ {
-			data := c.next()
+			data := gen.next()
 			if seed%4 > 0 && index == 1+20*(seed%3) {
-				data, c.steer = locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}), true
+				data, gen.upgraded = locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax}), true
 			}
 			want, err := live.Apply(index, 1, data)
 			if err != nil {
@@ -202,135 +233,147 @@ func TestRebuiltTableGoesOnAlike(t *testing.T) {
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
-			if diff := differ(want, got); diff != "" {
+			if diff := diffApplied(want, got); diff != "" {
 				t.Fatalf("seed %d, entry %d (-live +rebuilt):\n%s", seed, index, diff)
 			}
 			for _, e := range want.Effects {
 				if e.Kind == locktable.Opened {
-					c.lives = append(c.lives, e.Session)
+					gen.sessions = append(gen.sessions, e.Session)
 				}
 			}
 			checkLocks(t, live)
 			store.cut(t, rebuilt)
-			if c.pick(10) == 0 {
+			if gen.pick(10) == 0 {
 				rebuilt = store.load(t)
 			}
 			wantHash, _ := live.Hash()
 			if gotHash, _ := rebuilt.Hash(); gotHash != wantHash {
-				t.Fatalf("seed %d, entry %d: hash %s, rebuilt %s", seed, index, wantHash, gotHash)
+				t.Fatalf("seed %d, entry %d: hash is %s, but %s after rebuilding", seed, index, wantHash, gotHash)
 			}
 			if live.Size() != rebuilt.Size() {
-				t.Fatalf("seed %d, entry %d: %d bytes, rebuilt %d", seed, index, live.Size(), rebuilt.Size())
+				t.Fatalf("seed %d, entry %d: size is %d, but %d after rebuilding",
+					seed, index, live.Size(), rebuilt.Size())
 			}
-			if got, want := slices.Collect(rebuilt.Accounts()), slices.Collect(live.Accounts()); !slices.Equal(got, want) {
-				t.Fatalf("seed %d, entry %d: accounts %v, rebuilt %v", seed, index, want, got)
+			if got, want := slices.Collect(rebuilt.Accounts()), slices.Collect(live.Accounts()); !slices.Equal(got,
+				want) {
+				t.Fatalf("seed %d, entry %d: accounts are %v, but %v after rebuilding", seed, index, want, got)
 			}
 			holds, waits := live.Totals()
 			if h, w := rebuilt.Totals(); h != holds || w != waits {
-				t.Fatalf("seed %d, entry %d: %d holds and %d waits, rebuilt %d and %d", seed, index, holds, waits, h, w)
+				t.Fatalf("seed %d, entry %d: %d holds and %d waits, but %d and %d after rebuilding",
+					seed, index, holds, waits, h, w)
 			}
 		}
 		store.check(t, rebuilt)
 	}
 }
 
-// TestRebuiltTableTakesTheSameSteps does so with crowds, where entries leave work to the next ones: how much of it must not depend on when a
-// node was started.
-func TestRebuiltTableTakesTheSameSteps(t *testing.T) {
-	left := 0
+// TestRebuiltTableDefersSameWork repeats the comparison with bursts of commands, which cause
+// entries to defer work. The amount of deferred work must not depend on when a node restarted.
+func TestRebuiltTableDefersSameWork(t *testing.T) {
+	deferred := 0
 	for seed := range uint64(6) {
-		rebuilt, store := locktable.NewTable(), newStore()
+		rebuilt, store := locktable.NewTable(), newMemStore()
 		h := newHistory(t, seed)
-		h.names, h.sessions, h.crowds = 12, 200, true
-		h.each = func(data []byte, want locktable.Applied) {
+		h.numNames, h.numSessions, h.bursts = 12, 200, true
+		h.onEntry = func(data []byte, want locktable.Applied) {
 			got, err := rebuilt.Apply(h.index, h.term, data)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if diff := differ(want, got); diff != "" {
+			if diff := diffApplied(want, got); diff != "" {
 				t.Fatalf("seed %d, entry %d (-live +rebuilt):\n%s", seed, h.index, diff)
 			}
 			wantHash, _ := h.table.Hash()
-			if gotHash, _ := rebuilt.Hash(); gotHash != wantHash || rebuilt.Cost() != h.table.Cost() || rebuilt.Size() != h.table.Size() {
-				t.Fatalf("seed %d, entry %d: hash %s, %+v, rebuilt %s, %+v", seed, h.index, wantHash, h.table.Cost(), gotHash, rebuilt.Cost())
+			if gotHash, _ := rebuilt.Hash(); gotHash != wantHash || rebuilt.Cost() != h.table.Cost() ||
+				rebuilt.Size() != h.table.Size() {
+				t.Fatalf("seed %d, entry %d: hash %s and cost %+v, but %s and %+v after rebuilding",
+					seed, h.index, wantHash, h.table.Cost(), gotHash, rebuilt.Cost())
 			}
-			if got, want := slices.Collect(rebuilt.Accounts()), slices.Collect(h.table.Accounts()); !slices.Equal(got, want) {
-				t.Fatalf("seed %d, entry %d: accounts %v, rebuilt %v", seed, h.index, want, got)
+			if got, want := slices.Collect(rebuilt.Accounts()), slices.Collect(h.table.Accounts()); !slices.Equal(got,
+				want) {
+				t.Fatalf("seed %d, entry %d: accounts are %v, but %v after rebuilding", seed, h.index, want, got)
 			}
-			if cost := h.table.Cost(); h.table.Version() > locktable.VersionFirst && cost.Steps > locktable.EntryStepsMax {
-				t.Fatalf("seed %d, entry %d: %+v", seed, h.index, cost)
+			if cost := h.table.Cost(); h.table.Version() > locktable.VersionFirst &&
+				cost.Steps > locktable.EntryStepsMax {
+				t.Fatalf("seed %d, entry %d: cost %+v exceeds the maximum number of steps", seed, h.index, cost)
 			}
 			if store.cut(t, rebuilt); h.table.Work().Left {
-				left++
+				deferred++
 			}
-			if h.one(100) {
+			if h.oneIn(100) {
 				rebuilt = store.load(t)
 			}
-			if w := h.table.Forgotten(); h.index%20 == 0 && w != nil {
-				t.Fatalf("seed %d, entry %d: %+v is not granted, and nothing is left to be done", seed, h.index, w)
+			if w := h.table.StrandedWaiter(); h.index%20 == 0 && w != nil {
+				t.Fatalf("seed %d, entry %d: waiter %+v is grantable, but no grant is pending", seed, h.index, w)
 			}
 		}
 		for h.index < 3000 {
 			if h.table.Version() == locktable.VersionFirst && h.index >= 500*(seed%3) {
 				h.apply(&locktable.Upgrade{Term: h.term, Version: locktable.VersionMax})
 			}
-			if h.table.Version() >= locktable.VersionSteering && h.one(3) {
-				h.apply(h.steering())
+			if h.table.Version() >= locktable.VersionSteering && h.oneIn(3) {
+				h.apply(h.v3Command())
 			} else {
 				h.step()
 			}
 		}
 	}
-	if left < 100 {
-		t.Errorf("only %d entries left work to others", left)
+	if deferred < 100 {
+		t.Errorf("only %d entries deferred work, want at least 100", deferred)
 	}
 }
 
-// steering returns something that needs cluster version 3.
-func (h *history) steering() locktable.Command {
-	g := h.of()
-	name := g.ask.Names[h.rng.IntN(len(g.ask.Names))]
+// v3Command returns a command that uses features of cluster version 3 or later.
+func (h *history) v3Command() locktable.Command {
+	g := h.randomGrant()
+	name := g.acquire.Names[h.rng.IntN(len(g.acquire.Names))]
 	switch h.rng.IntN(12) {
 	case 0:
-		return &locktable.Break{Name: name, Token: g.token, By: "ops", Grace: h.seconds(20), Now: h.one(3)}
+		return &locktable.Break{Name: name, Token: g.token, By: "ops", Grace: h.seconds(20), Now: h.oneIn(3)}
 	case 1:
 		return &locktable.EndBroken{Term: h.term, Name: name, Token: g.token}
 	case 2, 3:
-		return &locktable.SetSlots{Name: fmt.Sprint("n", h.rng.IntN(h.names)/3*3), Limit: []uint32{0, 1, 2, 3, 40, 41, 100, 500}[h.rng.IntN(8)]}
+		return &locktable.SetSlots{
+			Name:  fmt.Sprint("n", h.rng.IntN(h.numNames)/3*3),
+			Limit: []uint32{0, 1, 2, 3, 40, 41, 100, 500}[h.rng.IntN(8)],
+		}
 	case 4:
-		n := &locktable.Nominate{Request: h.request(g.life), Name: name, Token: g.token}
-		if h.one(2) {
-			l := h.life()
-			n.Successor, n.Waiter = l.Index, h.seqs[l]-min(h.seqs[l], h.rng.Uint64N(4))
+		n := &locktable.Nominate{Request: h.request(g.session), Name: name, Token: g.token}
+		if h.oneIn(2) {
+			ref := h.randomSession()
+			n.Successor, n.Waiter = ref.Index, h.seqs[ref]-min(h.seqs[ref], h.rng.Uint64N(4))
 		}
 		return n
 	case 5:
-		return &locktable.Release{Request: h.request(g.life), Name: name, Token: g.token}
+		return &locktable.Release{Request: h.request(g.session), Name: name, Token: g.token}
 	default:
 		a := h.acquire()
 		a.Priority = uint8(max(0, h.rng.IntN(6)-2))
-		if a.Mode == locktable.Slot && a.Limit > 0 && h.one(2) {
+		if a.Mode == locktable.Slot && a.Limit > 0 && h.oneIn(2) {
 			a.Count = uint32(h.rng.IntN(int(min(a.Limit, 12))))
 		}
-		if h.one(3) {
-			a.Parent = h.of().token
+		if h.oneIn(3) {
+			a.Parent = h.randomGrant().token
 		}
-		if a.LeaseTTL == 0 && h.one(3) {
+		if a.LeaseTTL == 0 && h.oneIn(3) {
 			a.MinHold = h.seconds(20)
 		}
 		return a
 	}
 }
 
-// differ returns what differs. To look for that takes long, and nearly always there is nothing.
-func differ(want, got locktable.Applied) string {
+// diffApplied returns the difference between two results. They are nearly always equal, so it
+// avoids the slow cmp.Diff in that case.
+func diffApplied(want, got locktable.Applied) string {
 	if reflect.DeepEqual(want, got) {
 		return ""
 	}
 	return cmp.Diff(want, got, cmpopts.EquateEmpty())
 }
 
-// checkLocks: no two holders that exclude each other, and no lock that is free while its first waiter wants nothing else.
+// checkLocks checks that no lock has conflicting holders, and that no lock is free while its first
+// waiter needs no other lock.
 func checkLocks(t *testing.T, table *locktable.Table) {
 	t.Helper()
 	work := table.Work()
@@ -338,30 +381,32 @@ func checkLocks(t *testing.T, table *locktable.Table) {
 	for _, name := range table.Names("") {
 		v, ok := table.Lock(name, 100)
 		if !ok {
-			t.Fatalf("%s is listed and does not exist", name)
+			t.Fatalf("lock %s is listed but does not exist", name)
 		}
 		for _, h := range v.Holders {
 			if h.Mode == locktable.Exclusive && v.Held != 1 || (h.Mode == locktable.Slot) != (v.Limit > 0) {
-				t.Fatalf("the holders of %s: %+v", name, v.Holders)
+				t.Fatalf("lock %s has conflicting holders: %+v", name, v.Holders)
 			}
-			if got := table.CheckToken(name, h.Token).Validity == locktable.Valid; got != (h.Ended == locktable.NotEnded) {
-				t.Fatalf("token %d of %s is valid: %t, and its hold %s", h.Token, name, got, h.Ended)
+			if got := table.CheckToken(name,
+				h.Token).Validity == locktable.Valid; got != (h.Ended == locktable.NotEnded) {
+				t.Fatalf("token %d of %s: valid = %t, but the end reason is %s", h.Token, name, got, h.Ended)
 			}
 		}
-		if v.Limit > 0 && v.Held > int(v.Limit) && table.Version() < 3 { // from then on the number can fall
-			t.Fatalf("%s has %d holders", name, v.Held)
+		// From version 3 on, SetSlots can lower the limit below the number of holders.
+		if v.Limit > 0 && v.Held > int(v.Limit) && table.Version() < 3 {
+			t.Fatalf("lock %s has %d holders, more than its limit", name, v.Held)
 		}
 		numbers := make(map[uint32]bool)
 		for _, h := range v.Holders {
 			for _, n := range h.Slots {
 				if numbers[n] {
-					t.Fatalf("two have slot %d of %s: %+v", n, name, v.Holders)
+					t.Fatalf("slot %d of %s is held twice: %+v", n, name, v.Holders)
 				}
 				numbers[n] = true
 			}
 		}
 		if v.Held == 0 && len(v.Waiters) > 0 && len(v.Waiters[0].Names) == 1 && !work.Left && work.Clock >= embargo {
-			t.Fatalf("%s is free, and %+v waits", name, v.Waiters[0])
+			t.Fatalf("lock %s is free, but %+v is still waiting", name, v.Waiters[0])
 		}
 	}
 }

@@ -7,58 +7,58 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// recordVersion is the first byte of every record.
+// recordVersion is the original format version. The first byte of every record is its version.
 const recordVersion = 1
 
 func (h *holdings) state() *rowState { return &h.row }
-func (h *holdings) exists() bool     { return !h.gone }
+func (h *holdings) exists() bool     { return !h.removed }
 
 func (h *holdings) appendKey(b []byte) []byte {
-	return appendKey64(b, keySession, h.client.Life().Index)
+	return appendKey64(b, keySession, h.session.Life().Index)
 }
 
-// sessionOwned is the version of a session's record that begins with the name of its account. Then comes the record as it would be without.
-const sessionOwned = 2
+// sessionWithAccount is the version of a session record that consists of the account name followed
+// by a complete record of the original format.
+const sessionWithAccount = 2
 
 func (h *holdings) appendValue(b []byte) []byte {
 	if h.account != nil {
-		b = session.AppendBytes(append(b, sessionOwned), h.account.Name)
+		b = session.AppendBytes(append(b, sessionWithAccount), h.account.Name)
 	}
-	return h.client.AppendRecord(b)
+	return h.session.AppendRecord(b)
 }
 
 func (h *hold) state() *rowState          { return &h.row }
-func (h *hold) exists() bool              { return !h.gone }
+func (h *hold) exists() bool              { return !h.removed }
 func (h *hold) appendKey(b []byte) []byte { return appendKey64(b, keyHold, h.token) }
 
-// Versions of a hold's record after the first. The second one ends with the session that it counts for, if it has an extra. The third one has that
-// always, and then what came with cluster version 3. The fourth one has all that, and ends with the account of a lease.
+// Later versions of the hold record. Each one extends the previous version.
 const (
-	holdCounted = 2
-	holdSteered = 3
-	holdOwned   = 4
-	holdMinimum = 5 // like holdOwned, but the account may be empty and the minimum follows it
+	holdWithAcquirer = 2 // adds the acquiring session if the hold has a holdExtra
+	holdWithDetails  = 3 // adds the slot number and the fields of cluster version 3
+	holdWithAccount  = 4 // adds the account of a lease
+	holdWithMinimum  = 5 // adds the minimum, and allows an empty account
 )
 
 func (h *hold) appendValue(b []byte) []byte {
-	x := h.more()
+	x := h.extras()
 	version := byte(recordVersion)
 	if x.acquirer != 0 {
-		version = holdCounted
+		version = holdWithAcquirer
 	}
-	s := h.steered()
+	s := h.details()
 	if h.slot != 0 || !s.isZero() {
-		version = holdSteered
+		version = holdWithDetails
 	}
 	if x.account != nil {
-		version = holdOwned
+		version = holdWithAccount
 	}
 	if s.hasMinimum() {
-		version = holdMinimum
+		version = holdWithMinimum
 	}
 	b = append(b, version, byte(h.mode))
 	b = binary.AppendUvarint(b, h.index)
-	b = binary.AppendUvarint(b, sessionIndex(h.client))
+	b = binary.AppendUvarint(b, sessionIndex(h.session))
 	b = binary.AppendUvarint(b, h.owner)
 	b = session.AppendDuration(b, h.since)
 	b = binary.AppendUvarint(b, uint64(h.levels))
@@ -70,45 +70,45 @@ func (h *hold) appendValue(b []byte) []byte {
 	if h.extra != nil {
 		b = x.appendTo(b, version)
 	}
-	if version >= holdSteered {
+	if version >= holdWithDetails {
 		b = s.appendTo(binary.AppendUvarint(b, uint64(h.slot)))
 	}
-	if version >= holdOwned {
+	if version >= holdWithAccount {
 		name := ""
 		if x.account != nil {
 			name = x.account.Name
 		}
 		b = session.AppendBytes(b, name)
 	}
-	if version == holdMinimum {
+	if version == holdWithMinimum {
 		b = append(session.AppendDuration(b, s.minUntil), byte(s.retainedAs))
 	}
 	return b
 }
 
-func (x *extra) appendTo(b []byte, version byte) []byte {
+func (x *holdExtra) appendTo(b []byte, version byte) []byte {
 	b = session.AppendDuration(b, x.delay)
 	b = append(b, x.lease[:]...)
 	b = session.AppendDuration(b, x.ttl)
 	b = session.AppendDuration(b, x.until)
 	b = binary.AppendUvarint(b, x.takenFrom)
-	b = append(b, byte(x.nobody))
+	b = append(b, byte(x.endReason))
 	b = session.AppendBytes(b, x.value)
 	b = session.AppendBytes(b, x.metadata)
-	if version >= holdCounted {
+	if version >= holdWithAcquirer {
 		b = binary.AppendUvarint(b, x.acquirer)
 	}
 	return b
 }
 
-func (s *steering) appendTo(b []byte) []byte {
+func (s *holdDetails) appendTo(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(s.count))
 	b = binary.AppendUvarint(b, uint64(len(s.slots)))
 	for _, n := range s.slots {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
 	b = binary.AppendUvarint(b, s.parent)
-	b = binary.AppendUvarint(binary.AppendUvarint(b, s.successor), s.waiter)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, s.successor), s.successorSeq)
 	b = session.AppendBool(b, s.broken != nil)
 	if s.broken != nil {
 		b = session.AppendBytes(session.AppendBytes(b, s.broken.By), s.broken.Reason)
@@ -117,7 +117,7 @@ func (s *steering) appendTo(b []byte) []byte {
 	return b
 }
 
-func sessionIndex(c *client) uint64 {
+func sessionIndex(c *clientSession) uint64 {
 	if c == nil {
 		return 0
 	}
@@ -125,30 +125,32 @@ func sessionIndex(c *client) uint64 {
 }
 
 func (w *wait) state() *rowState { return &w.row }
-func (w *wait) exists() bool     { return !w.gone }
+func (w *wait) exists() bool     { return !w.removed }
 
 func (w *wait) appendKey(b []byte) []byte {
-	return binary.BigEndian.AppendUint64(appendKey64(b, keyWait, w.client.Life().Index), w.seq)
+	return binary.BigEndian.AppendUint64(appendKey64(b, keyWait, w.session.Life().Index), w.seq)
 }
 
-// waitSteered is the version of a wait's record that ends with what came with cluster version 3.
-const waitSteered = 2
+// waitWithOptions is the version of a wait record that adds the priority, count and parent of
+// cluster version 3.
+const waitWithOptions = 2
 
-// waitMinimum is the version that appends the minimum hold time to a waitSteered record.
-const waitMinimum = 3
+// waitWithMinimum is the version that adds the minimum hold time to a waitWithOptions record.
+const waitWithMinimum = 3
 
-// steered reports whether the record of the wait needs the fields of waitSteered.
-func (w *wait) steered() bool {
-	return w.outcome.Code == 0 && (priorityOf(w.place) > 0 || w.count > 0 || w.more().parent != 0 || w.more().minHold != 0)
+// hasOptions reports whether the record of the wait needs the fields of waitWithOptions.
+func (w *wait) hasOptions() bool {
+	return w.outcome.Code == 0 &&
+		(priorityOf(w.pos) > 0 || w.count > 0 || w.extras().parent != 0 || w.extras().minHold != 0)
 }
 
 func (w *wait) appendValue(b []byte) []byte {
-	x, steered := w.more(), w.steered()
+	x, hasOptions := w.extras(), w.hasOptions()
 	switch {
-	case steered && x.minHold != 0:
-		b = append(b, waitMinimum)
-	case steered:
-		b = append(b, waitSteered)
+	case hasOptions && x.minHold != 0:
+		b = append(b, waitWithMinimum)
+	case hasOptions:
+		b = append(b, waitWithOptions)
 	default:
 		b = append(b, recordVersion)
 	}
@@ -165,13 +167,13 @@ func (w *wait) appendValue(b []byte) []byte {
 	b = append(b, x.lease[:]...)
 	b = session.AppendDuration(b, x.ttl)
 	b = session.AppendBytes(b, w.value)
-	b = session.AppendBytes(b, w.meta)
+	b = session.AppendBytes(b, w.metadata)
 	b = binary.AppendUvarint(b, uint64(len(w.locks)))
 	for _, l := range w.locks {
 		b = session.AppendBytes(b, l.name)
 	}
-	if steered {
-		b = binary.AppendUvarint(append(b, priorityOf(w.place)), uint64(w.count))
+	if hasOptions {
+		b = binary.AppendUvarint(append(b, priorityOf(w.pos)), uint64(w.count))
 		b = binary.AppendUvarint(b, x.parent)
 	}
 	if x.minHold != 0 {
@@ -181,30 +183,30 @@ func (w *wait) appendValue(b []byte) []byte {
 }
 
 func (s *sharedState) state() *rowState { return &s.row }
-func (s *sharedState) exists() bool     { return !s.lock.gone }
+func (s *sharedState) exists() bool     { return !s.lock.removed }
 
 func (s *sharedState) appendKey(b []byte) []byte { return append(append(b, keyLock), s.lock.name...) }
 
-// Versions of a shared state's record after the first: the second one tells from where on its waiters are to be looked at, the others also
-// that the number of slots was set, for good or until nobody uses the lock.
+// Later versions of the sharedState record. All of them add scanFrom. The last two also encode the
+// lock's flag of the same name.
 const (
-	sharedLeft   = 2
-	sharedFixed  = 3
-	sharedLapses = 4
+	sharedDeferred       = 2
+	sharedFixed          = 3
+	sharedFixedUntilIdle = 4
 )
 
 func (s *sharedState) appendValue(b []byte) []byte {
-	shut := place(0)
-	if s.left != 0 {
-		shut = savedPlace(s.shut)
+	scanFrom := position(0)
+	if s.deferredKey != 0 {
+		scanFrom = encodePosition(s.scanFrom)
 	}
 	switch {
 	case s.lock.fixed:
-		b = binary.AppendUvarint(append(b, sharedFixed), shut)
-	case s.lock.lapses:
-		b = binary.AppendUvarint(append(b, sharedLapses), shut)
-	case shut != 0:
-		b = binary.AppendUvarint(append(b, sharedLeft), shut)
+		b = binary.AppendUvarint(append(b, sharedFixed), scanFrom)
+	case s.lock.fixedUntilIdle:
+		b = binary.AppendUvarint(append(b, sharedFixedUntilIdle), scanFrom)
+	case scanFrom != 0:
+		b = binary.AppendUvarint(append(b, sharedDeferred), scanFrom)
 	default:
 		b = append(b, recordVersion)
 	}
@@ -213,12 +215,12 @@ func (s *sharedState) appendValue(b []byte) []byte {
 	b = binary.AppendUvarint(b, s.newest)
 	b = append(b, byte(s.last.How))
 	b = binary.AppendUvarint(b, s.last.Token)
-	return binary.AppendUvarint(b, s.left)
+	return binary.AppendUvarint(b, s.deferredKey)
 }
 
 func (t *tombstone) state() *rowState          { return &t.row }
-func (t *tombstone) exists() bool              { return !t.gone }
-func (t *tombstone) appendKey(b []byte) []byte { return append(append(b, keyMemory), t.name...) }
+func (t *tombstone) exists() bool              { return !t.removed }
+func (t *tombstone) appendKey(b []byte) []byte { return append(append(b, keyTombstone), t.name...) }
 
 func (t *tombstone) appendValue(b []byte) []byte {
 	b = append(b, recordVersion, byte(t.ending.How))
@@ -226,8 +228,8 @@ func (t *tombstone) appendValue(b []byte) []byte {
 	return binary.AppendUvarint(b, t.key)
 }
 
-// appendOutcome writes what a repeat of the request is answered: at most session.ResultMax bytes. How many wait is read from the
-// state when it is asked for.
+// appendOutcome appends the part of a reply that is stored for retries, at most session.MaxResult
+// bytes. Queue lengths are not stored, because they are read from the current state.
 func appendOutcome(b []byte, r *Reply) []byte {
 	b = append(b, byte(r.Code), byte(r.Previous.How))
 	b = binary.AppendUvarint(b, r.Index)
@@ -244,17 +246,18 @@ func readOutcome(c *session.Cursor) (r Reply) {
 	return r
 }
 
-// storeReply returns the answer to a request as it is kept, with the mark of that request, if it has one.
-func storeReply(r *Reply, mark uint32) session.Result {
+// encodeResult returns the stored form of a reply, including the request's fingerprint if that is
+// nonzero.
+func encodeResult(r *Reply, fingerprint uint32) session.Result {
 	var b [session.ResultMax]byte
-	all := appendOutcome(b[:0], r)
-	if mark != 0 {
-		all = binary.BigEndian.AppendUint32(all, mark)
+	data := appendOutcome(b[:0], r)
+	if fingerprint != 0 {
+		data = binary.BigEndian.AppendUint32(data, fingerprint)
 	}
-	return session.NewResult(all)
+	return session.NewResult(data)
 }
 
-func loadReply(stored session.Result) (r Reply, mark uint32) {
+func decodeResult(stored session.Result) (r Reply, fingerprint uint32) {
 	c := session.NewCursor(stored.Bytes())
 	r = readOutcome(&c)
 	var b [4]byte
@@ -264,8 +267,8 @@ func loadReply(stored session.Result) (r Reply, mark uint32) {
 	return r, binary.BigEndian.Uint32(b[:])
 }
 
-// addUntil returns when a time that begins at from is over, Forever if that is beyond all time.
-func addUntil(from, length time.Duration) time.Duration {
+// addSaturating returns from+length, or Forever if the sum would exceed it.
+func addSaturating(from, length time.Duration) time.Duration {
 	if length >= Forever-from {
 		return Forever
 	}

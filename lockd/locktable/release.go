@@ -7,91 +7,95 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// named returns the lock of this name, settled, or nil.
-func (t *Table) named(name string) *lock {
+// findLock cleans up the named lock and returns it, or nil if it does not exist.
+func (t *Table) findLock(name string) *lock {
 	l := t.locks[name]
-	if l == nil || !t.anyGone() && t.left.len() == 0 {
+	if l == nil || !t.hasObsolete() && t.deferred.len() == 0 {
 		return l
 	}
-	t.settle(l)
+	t.cleanUp(l)
 	return t.locks[name]
 }
 
-// holdOf returns the session's hold of this name and token, or nil. The token alone is not enough: it may be another's.
-func (t *Table) holdOf(c *client, name string, token uint64) *hold {
-	l := t.named(name)
+// findSessionHold returns the session's hold with the given name and token, or nil. It checks the
+// session because the token may belong to another client.
+func (t *Table) findSessionHold(c *clientSession, name string, token uint64) *hold {
+	l := t.findLock(name)
 	if l == nil {
 		return nil
 	}
-	if h := l.holder(token); h != nil && h.client == c {
+	if h := l.holder(token); h != nil && h.session == c {
 		return h
 	}
 	return nil
 }
 
-func (t *Table) release(q *Release) Reply {
-	c, reply, run := t.request(&q.Request, t.markOf(kindRelease, q.Token, q.Name))
+func (t *Table) release(cmd *Release) Reply {
+	c, reply, run := t.startRequest(&cmd.Request, t.requestFingerprint(kindRelease, cmd.Token, cmd.Name))
 	if !run {
 		return reply
 	}
-	h := t.holdOf(c, q.Name, q.Token)
+	h := t.findSessionHold(c, cmd.Name, cmd.Token)
 	if h == nil {
-		return t.keep(c, q.Seq, Reply{Code: NotHeld})
+		return t.saveReply(c, cmd.Seq, Reply{Code: NotHeld})
 	}
 	if h.levels > 1 || !t.handOver(h) {
-		t.leaveLevel(h)
+		t.releaseLevel(h)
 	}
-	return t.keep(c, q.Seq, Reply{Code: OK, Token: q.Token})
+	return t.saveReply(c, cmd.Seq, Reply{Code: OK, Token: cmd.Token})
 }
 
-// leaveLevel leaves a hold that was entered several times, or ends it.
-func (t *Table) leaveLevel(h *hold) {
+// releaseLevel decrements the reentrancy count of a hold, and ends the hold if that was its last
+// level.
+func (t *Table) releaseLevel(h *hold) {
 	if h.levels > 1 {
 		h.levels--
 		t.touch(h)
 		return
 	}
-	t.end(h, Released, t.clock)
+	t.endHold(h, Released, t.clock)
 	t.promoteFreed()
 }
 
-// cancel ends what became of another request of the session. Cancel and grant are both entries, so one of them comes first.
-func (t *Table) cancel(q *Cancel) Reply {
-	c, reply, run := t.request(&q.Request, t.markOf(kindCancel, q.Target, q.Name))
+// cancel undoes another request of the session. The Cancel and the grant are both log entries, so
+// they cannot race.
+func (t *Table) cancel(cmd *Cancel) Reply {
+	c, reply, run := t.startRequest(&cmd.Request, t.requestFingerprint(kindCancel, cmd.Target, cmd.Name))
 	if !run {
 		return reply
 	}
-	if w := c.Held.bySeq[q.Target]; w != nil {
-		if w.outcome.Code == 0 && t.version > VersionFirst && !isOf(q.Name, slices.Values(w.locks)) {
-			return t.keep(c, q.Seq, Reply{Code: Invalid})
+	if w := c.Held.bySeq[cmd.Target]; w != nil {
+		if w.outcome.Code == 0 && t.version > VersionFirst && !containsName(cmd.Name, slices.Values(w.locks)) {
+			return t.saveReply(c, cmd.Seq, Reply{Code: Invalid})
 		}
-		reply = t.progress(w)
+		reply = t.waitStatus(w)
 		if reply.Code == Queued {
-			t.giveUp(w, Cancelled)
+			t.failWait(w, Cancelled)
 			t.promoteFreed()
 			reply = w.outcome
 		}
-	} else if reply, run = t.judge(c, q.Target, 0); run {
-		// Not seen yet: it overtook its target, which must not run when it comes.
-		mark := t.mark
-		t.mark = 0 // what the target will be is not known
-		reply = t.keep(c, q.Target, Reply{Code: Cancelled})
-		t.mark = mark
+	} else if reply, run = t.checkSeq(c, cmd.Target, 0); run {
+		// The Cancel overtook its target. Store a result for the target, so that the target is not
+		// executed when it arrives.
+		fingerprint := t.fingerprint
+		t.fingerprint = 0 // The target's fingerprint is unknown.
+		reply = t.saveReply(c, cmd.Target, Reply{Code: Cancelled})
+		t.fingerprint = fingerprint
 	}
 	granted := reply.Code == Reentered || reply.Code == Granted
-	if granted && t.version > VersionFirst && t.heldElsewhere(c, q.Name, reply.Token) {
-		return t.keep(c, q.Seq, Reply{Code: Invalid})
+	if granted && t.version > VersionFirst && t.nameMismatch(c, cmd.Name, reply.Token) {
+		return t.saveReply(c, cmd.Seq, Reply{Code: Invalid})
 	}
 	if reply.Code == Reentered {
-		reply = t.undoEntering(c, q, reply.Token)
+		reply = t.undoReentry(c, cmd, reply.Token)
 	}
 	if reply.Code == Granted {
-		t.undo(c, q.Name, reply.Token)
+		t.undoGrant(c, cmd.Name, reply.Token)
 	}
-	return t.keep(c, q.Seq, reply)
+	return t.saveReply(c, cmd.Seq, reply)
 }
 
-func isOf(name string, locks iter.Seq[*lock]) bool {
+func containsName(name string, locks iter.Seq[*lock]) bool {
 	for l := range locks {
 		if l.name == name {
 			return true
@@ -100,9 +104,9 @@ func isOf(name string, locks iter.Seq[*lock]) bool {
 	return false
 }
 
-// heldElsewhere reports whether the session has a hold with this token that does not include the
+// nameMismatch reports whether the session has a hold with this token that does not include the
 // name. It searches only the newest holds, and counts them as steps from cluster version 5 on.
-func (t *Table) heldElsewhere(c *client, name string, token uint64) bool {
+func (t *Table) nameMismatch(c *clientSession, name string, token uint64) bool {
 	held, n := c.Held.lastHold, 0
 	for ; held != nil && held.token > token && n < EntryRecordsMax; n++ {
 		held = held.prev
@@ -110,130 +114,134 @@ func (t *Table) heldElsewhere(c *client, name string, token uint64) bool {
 	if t.version >= VersionMinHold {
 		t.cost.Steps += n
 	}
-	return held != nil && held.token == token && !isOf(name, held.locks)
+	return held != nil && held.token == token && !containsName(name, held.locks)
 }
 
-// undo ends the hold that a cancelled request made, and no newer one. A lease it made goes by the token alone: nobody else was
-// told of it.
-func (t *Table) undo(c *client, name string, token uint64) {
-	l := t.named(name)
+// undoGrant ends the hold that a canceled request created, but never a newer hold. The token is
+// sufficient to identify a lease, because no other client has received the grant.
+func (t *Table) undoGrant(c *clientSession, name string, token uint64) {
+	l := t.findLock(name)
 	if l == nil {
 		return
 	}
 	h := l.holder(token)
-	if h != nil && t.valid(h) && (h.client == c || h.client == nil) {
+	if h != nil && t.isValid(h) && (h.session == c || h.session == nil) {
 		h.dropMinimum()
-		t.end(h, Released, t.clock)
+		t.endHold(h, Released, t.clock)
 		t.promoteFreed()
 	}
 }
 
-// undoEntering leaves the level that a cancelled request entered, once: from now on that request counts as cancelled.
-func (t *Table) undoEntering(c *client, q *Cancel, token uint64) Reply {
-	if h := t.holdOf(c, q.Name, token); h != nil {
-		t.leaveLevel(h)
+// undoReentry releases the level that a canceled reentrant request added. It replaces the request's
+// stored result with Cancelled, so that another Cancel does not release a second level.
+func (t *Table) undoReentry(c *clientSession, cmd *Cancel, token uint64) Reply {
+	if h := t.findSessionHold(c, cmd.Name, token); h != nil {
+		t.releaseLevel(h)
 	}
-	cancelled := Reply{Code: Cancelled, Index: t.index, Token: token}
-	c.Replace(q.Target, storeReply(&cancelled, 0))
-	return cancelled
+	reply := Reply{Code: Cancelled, Index: t.index, Token: token}
+	c.Replace(cmd.Target, encodeResult(&reply, 0))
+	return reply
 }
 
-func (t *Table) setValue(q *SetValue) Reply {
-	c, reply, run := t.request(&q.Request, t.markOf(kindSetValue, q.Token, q.Name))
+func (t *Table) setValue(cmd *SetValue) Reply {
+	c, reply, run := t.startRequest(&cmd.Request, t.requestFingerprint(kindSetValue, cmd.Token, cmd.Name))
 	if !run {
 		return reply
 	}
-	h := t.holdOf(c, q.Name, q.Token)
-	if h == nil && q.LeaseID != (session.ID{}) {
-		h = t.lease(q.Name, q.LeaseID, q.Token)
+	h := t.findSessionHold(c, cmd.Name, cmd.Token)
+	if h == nil && cmd.LeaseID != (session.ID{}) {
+		h = t.findLease(cmd.Name, cmd.LeaseID, cmd.Token)
 	}
 	if h == nil {
-		return t.keep(c, q.Seq, Reply{Code: NotHeld})
+		return t.saveReply(c, cmd.Seq, Reply{Code: NotHeld})
 	}
 	if h.extra == nil {
-		h.extra = &extra{}
+		h.extra = &holdExtra{}
 	}
-	h.extra.value = slices.Clone(q.Value)
+	h.extra.value = slices.Clone(cmd.Value)
 	t.touch(h)
-	t.grown(len(q.Value))
-	t.tellHold(ValueSet, h, NotEnded, t.now)
-	t.changed(h)
-	return t.keep(c, q.Seq, Reply{Code: OK, Token: h.token})
+	t.addDirtyBytes(len(cmd.Value))
+	t.emitHoldEvent(ValueSet, h, NotEnded, t.now)
+	t.notifyChanged(h)
+	return t.saveReply(c, cmd.Seq, Reply{Code: OK, Token: h.token})
 }
 
-// lease returns the valid lease of this name, id and token, or nil.
-func (t *Table) lease(name string, id session.ID, token uint64) *hold {
-	l := t.named(name)
+// findLease returns the valid lease with the given name, ID and token, or nil.
+func (t *Table) findLease(name string, id session.ID, token uint64) *hold {
+	l := t.findLock(name)
 	if l == nil {
 		return nil
 	}
 	h := l.holder(token)
-	if h == nil || h.client != nil || h.more().lease != id || !t.valid(h) {
+	if h == nil || h.session != nil || h.extras().lease != id || !t.isValid(h) {
 		return nil
 	}
 	return h
 }
 
-func (t *Table) renewLease(q *RenewLease) Reply {
-	h := t.lease(q.Name, q.ID, q.Token)
+func (t *Table) renewLease(cmd *RenewLease) Reply {
+	h := t.findLease(cmd.Name, cmd.ID, cmd.Token)
 	if h == nil {
 		return Reply{Code: Gone}
 	}
-	if t.refusesRenewal(h, q.TTL) {
+	if t.renewalExceedsGrace(h, cmd.TTL) {
 		return Reply{Code: BeingBroken, Token: h.token, Deadline: h.extra.until}
 	}
-	if until := addUntil(t.clock, q.TTL); until > h.extra.until {
+	if until := addSaturating(t.clock, cmd.TTL); until > h.extra.until {
 		h.extra.until = until
-		t.alarms.move(h.extra.alarm, until)
+		t.deadlines.move(h.extra.deadline, until)
 		t.touch(h)
 	}
 	return Reply{Code: OK, Token: h.token, Deadline: h.extra.until}
 }
 
-func (t *Table) releaseLease(q *ReleaseLease) Reply {
-	h := t.lease(q.Name, q.ID, q.Token)
+func (t *Table) releaseLease(cmd *ReleaseLease) Reply {
+	h := t.findLease(cmd.Name, cmd.ID, cmd.Token)
 	if h == nil {
 		return Reply{Code: Gone}
 	}
-	t.end(h, Released, t.clock)
+	t.endHold(h, Released, t.clock)
 	t.promoteFreed()
-	return Reply{Code: OK, Token: q.Token}
+	return Reply{Code: OK, Token: cmd.Token}
 }
 
-// takeLease hands a lease on. It is a grant that passes the queue, since the locks never come free.
-func (t *Table) takeLease(q *TakeLease) Reply {
-	old := t.lease(q.Name, q.ID, q.Token)
+// takeLease transfers a lease to a new holder. The grant bypasses the queue, because the locks are
+// never free.
+func (t *Table) takeLease(cmd *TakeLease) Reply {
+	old := t.findLease(cmd.Name, cmd.ID, cmd.Token)
 	if old == nil {
-		return t.takenBefore(q)
+		return t.replayTakeover(cmd)
 	}
 	if t.clock < t.embargo {
 		return Reply{Code: Embargo}
 	}
-	if old.steered().broken != nil {
+	if old.details().broken != nil {
 		return Reply{Code: BeingBroken, Token: old.token, Deadline: old.extra.until}
 	}
 	locks := slices.Collect(old.locks)
-	if t.duplicate(locks, q.NewID) {
+	if t.leaseIDInUse(locks, cmd.NewID) {
 		return Reply{Code: AlreadyHeld}
 	}
-	before := old.extra.account
-	if q.For != nil && (before == nil || before.Name != q.For.Name) && t.accounts[q.For.Name].holdsAsMany(q.For) {
+	oldAccount := old.extra.account
+	if cmd.For != nil && (oldAccount == nil || oldAccount.Name != cmd.For.Name) &&
+		t.accounts[cmd.For.Name].atHoldQuota(cmd.For) {
 		return Reply{Code: HoldQuota}
 	}
-	x := newExtra(locks, old.extra.delay, q.NewID, q.TTL, old.extra.value, slices.Clone(q.Metadata), newSteering(old.steered().count, 0))
+	x := newHoldExtra(locks, old.extra.delay, cmd.NewID, cmd.TTL, old.extra.value,
+		slices.Clone(cmd.Metadata), newHoldDetails(old.details().count, 0))
 	x.takenFrom = old.token
 	if t.version >= VersionMinHold {
 		x.inheritSlots(old)
 	}
-	t.unalarm(&old.extra.alarm)
-	t.uncount(old)
-	if x.account = before; q.For != nil {
-		x.account = t.accountNamed(q.For.Name)
+	t.cancelDeadline(&old.extra.deadline)
+	t.unindexLease(old)
+	if x.account = oldAccount; cmd.For != nil {
+		x.account = t.accountByName(cmd.For.Name)
 	}
-	t.revoked(old, HandedOn)
-	t.held(old, t.clock, HandedOn)
-	t.tellHold(HoldEnded, old, HandedOn, t.clock)
-	old.gone = true
+	t.notifyRevoked(old, HandedOn)
+	t.recordHoldTime(old, t.clock, HandedOn)
+	t.emitHoldEvent(HoldEnded, old, HandedOn, t.clock)
+	old.removed = true
 	t.holds--
 	t.touch(old)
 	for _, l := range locks {
@@ -247,25 +255,25 @@ func (t *Table) takeLease(q *TakeLease) Reply {
 	return r
 }
 
-// noteTakeover indexes a lease that resulted from a takeover, for takenBefore.
-func (t *Table) noteTakeover(h *hold) {
+// indexTakeover indexes a lease that resulted from a takeover, for replayTakeover.
+func (t *Table) indexTakeover(h *hold) {
 	if from := h.extra.takenFrom; from != 0 {
 		t.takenOver[from] = h
 	}
 }
 
-// takenBefore returns the reply to a retry of a takeover that succeeded, and Gone otherwise.
-func (t *Table) takenBefore(q *TakeLease) Reply {
-	l := t.locks[q.Name]
+// replayTakeover returns the reply to a retry of a takeover that succeeded, and Gone otherwise.
+func (t *Table) replayTakeover(cmd *TakeLease) Reply {
+	l := t.locks[cmd.Name]
 	if l == nil {
 		return Reply{Code: Gone}
 	}
-	h := t.takenOver[q.Token]
-	if h == nil || l.holder(h.token) != h || h.extra.lease != q.NewID || !t.valid(h) {
+	h := t.takenOver[cmd.Token]
+	if h == nil || l.holder(h.token) != h || h.extra.lease != cmd.NewID || !t.isValid(h) {
 		return Reply{Code: Gone}
 	}
 	return Reply{
 		Code: Granted, Index: h.index, Token: h.token, Floor: t.floorOf(h, l), Deadline: h.extra.until, Slot: h.slot,
-		Previous: Ending{How: HandedOn, Token: q.Token},
+		Previous: Ending{How: HandedOn, Token: cmd.Token},
 	}
 }

@@ -7,43 +7,75 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Code is the outcome of a command. The numbers are part of the stored state and never change their meaning.
+// Code is the outcome of a command. The numeric values are stored and must never change.
 type Code uint8
 
-// The outcomes.
+// Reply codes.
 const (
-	OK             Code = 1  // done
-	Granted        Code = 2  // the hold exists; Token, Floor and Previous are set
-	Reentered      Code = 3  // the owner's hold was entered once more; Token is its token
-	Queued         Code = 4  // the request waits; its outcome comes as an effect and to every repeat
-	Held           Code = 5  // a try was refused: a holder or an earlier waiter stands before it
-	TimedOut       Code = 6  // the wait's limit passed
-	Cancelled      Code = 7  // cancelled before any grant
-	NotHeld        Code = 8  // no such hold of this session: the token is not, or no longer, its own
-	Gone           Code = 9  // no such lease
-	AlreadyHeld    Code = 10 // the owner already holds or waits for the name, or the lease ID is in use
-	WrongKind      Code = 11 // the lock exists with another kind or limit
-	SessionUnknown Code = 12 // no such life of a session at this index
-	Stale          Code = 13 // the seq was answered and acknowledged before
-	WindowFull     Code = 14 // the seq is more than session.WindowMax above acked
-	Invalid        Code = 15 // the command breaks a rule of its fields
-	Embargo        Code = 16 // nothing is granted yet in this incarnation
-	TooManyHolds   Code = 17 // HoldsMax of the session
-	TooManyWaits   Code = 18 // WaitsMax of the session
-	TooManyWaiters Code = 19 // WaitersMax of the lock
-	TooManyHere    Code = 20 // RecordsPerNameMax of one session on one lock
-	Ignored        Code = 21 // decided in another term than that of its entry
-	Deadlock       Code = 22 // the request would wait for its own owner; Applied.Cycle tells how
-	BeingBroken    Code = 23 // the lease was broken by an operator, and is not renewed or handed on any more
-	SessionQuota   Code = 24 // its Account has all the sessions that it may have
-	HoldQuota      Code = 25 // the same of holds, waits included
-	WaitQuota      Code = 26 // the same of waits
+	// OK means that the command succeeded.
+	OK Code = 1
+	// Granted means that the hold was created. Token, Floor and Previous are set in the reply.
+	Granted Code = 2
+	// Reentered means that the level of the owner's existing hold was incremented. Token is the
+	// token of that hold.
+	Reentered Code = 3
+	// Queued means that the request is waiting. Its outcome is reported by a WaitEnded effect and
+	// returned to retries.
+	Queued Code = 4
+	// Held means that a request without a wait time was blocked by a holder or an earlier waiter.
+	Held Code = 5
+	// TimedOut means that the wait time elapsed.
+	TimedOut Code = 6
+	// Cancelled means that the request was canceled before it was granted.
+	Cancelled Code = 7
+	// NotHeld means that the session has no hold with this token.
+	NotHeld Code = 8
+	// Gone means that the lease, or another target of the command, does not exist.
+	Gone Code = 9
+	// AlreadyHeld means that the owner already holds or waits for the lock, or that the lease ID is
+	// in use.
+	AlreadyHeld Code = 10
+	// WrongKind means that the lock is in use with a different kind or number of slots.
+	WrongKind Code = 11
+	// SessionUnknown means that the session does not exist or has ended.
+	SessionUnknown Code = 12
+	// Stale means that the client has already acknowledged the reply to this sequence number.
+	Stale Code = 13
+	// WindowFull means that the sequence number is more than session.MaxWindow above the
+	// acknowledged one.
+	WindowFull Code = 14
+	// Invalid means that a field of the command is invalid.
+	Invalid Code = 15
+	// Embargo means that this incarnation of the cluster does not grant locks yet.
+	Embargo Code = 16
+	// TooManyHolds means that the session has reached MaxSessionHolds.
+	TooManyHolds Code = 17
+	// TooManyWaits means that the session has reached MaxSessionWaits.
+	TooManyWaits Code = 18
+	// TooManyWaiters means that the lock has reached MaxWaiters.
+	TooManyWaiters Code = 19
+	// TooManyHere means that the session has reached MaxRecordsPerName on this lock.
+	TooManyHere Code = 20
+	// Ignored means that the command had no effect, usually because the leader created it in a
+	// different term than that of its entry.
+	Ignored Code = 21
+	// Deadlock means that the command would cause a deadlock. Applied.Cycle describes it.
+	Deadlock Code = 22
+	// BeingBroken means that an operator is breaking the lease, which prevents the renewal or
+	// takeover.
+	BeingBroken Code = 23
+	// SessionQuota means that the account has reached its session quota.
+	SessionQuota Code = 24
+	// HoldQuota means that the account has reached its hold quota, which includes waits.
+	HoldQuota Code = 25
+	// WaitQuota means that the account has reached its wait quota.
+	WaitQuota Code = 26
 )
 
-// How tells how a hold ended.
+// EndReason is the reason that a hold or session ended.
 type How = locktypes.How
 
-// How a hold, or a session, ended. Broken is the place of the operator's break.
+// End reasons. Broken means that an operator broke the hold.
 const (
 	NotEnded  = locktypes.NotEnded
 	Released  = locktypes.Released
@@ -54,64 +86,104 @@ const (
 	Forgotten = locktypes.Forgotten
 )
 
-// Ending tells how the hold before a grant ended.
+// Ending describes how an earlier hold of a lock ended.
 type Ending = locktypes.Ending
 
-// Reply is the answer to one command. A repeat of the command is answered the same, but for Ahead and Behind, which tell how it was.
+// Reply is the result of one command. A retry gets the same reply, except for Ahead and Behind,
+// which describe the queues at one moment and are not stored.
 type Reply struct {
-	Code     Code
-	Index    uint64        // the entry at which it took effect; for a repeat, that of the first. For Open: the life's index
-	Token    uint64        // of the hold
-	Floor    uint64        // a gate rejects lower tokens; for several names the highest floor, from cluster version 5 on
-	Deadline time.Duration // of a lease, in cluster time
-	Slot     uint32        // Granted: number of its slot, from 1; of several the lowest, of several names that of the first. 0: it has none, or an older release granted it
-	Ahead    int           // Queued: waiters before this one, in the longest of its queues; of a lock of slots, how many slots they want. Held: waiters of the first name
-	Behind   int           // Granted: waiters behind, in all its queues
-	Previous Ending        // Granted: how the hold before ended; of several names the worst (Expired before Closed before Released)
+	Code Code
+	// Index is the index of the entry at which the command took effect. For a retry, it is the
+	// index of the first attempt. For Open, it is the index of the session.
+	Index uint64
+	// Token is the fencing token of the hold.
+	Token uint64
+	// Floor is the lowest token that a fenced resource should accept. From cluster version 5 on, it
+	// is the highest floor among the names of the hold.
+	Floor uint64
+	// Deadline is the cluster time at which a lease expires.
+	Deadline time.Duration
+	// Slot is the granted slot number, counted from 1. For several slots it is the lowest number,
+	// and for several names it refers to the first name. It is 0 if the hold has no slot or was
+	// granted before cluster version 3.
+	Slot uint32
+	// Ahead is the number of waiters ahead of a Queued request in the longest of its queues. For a
+	// semaphore, it is the number of slots that those waiters request. If Code is Held, it is the
+	// number of waiters for the first name.
+	Ahead int
+	// Behind is the number of waiters that remain after a grant, in the longest of the hold's
+	// queues.
+	Behind int
+	// Previous describes how the hold before a grant ended. For several names it is the most severe
+	// ending. For example, Expired takes precedence over Closed, and Closed over Released.
+	Previous Ending
 }
 
-// EffectKind says what an effect tells.
+// EffectKind identifies the type of an [Effect].
 type EffectKind uint8
 
-// The effects.
+// Effect kinds.
 const (
-	Opened         EffectKind = 1 // a session was opened: tell the Keeper
-	Ended          EffectKind = 2 // a session ended (How): tell the Keeper and the client
-	WaitOver       EffectKind = 3 // the wait (Session, Seq) is decided; Reply is its outcome (see Timing.Code)
-	Revoked        EffectKind = 4 // a lease ended (How), or a hold that its holder did not end, while the holder may be there to hear it
-	Changed        EffectKind = 5 // the holders of Name or their values changed
-	Breaking       EffectKind = 6 // an operator breaks a hold: tell its holder, and EndBroken has to follow. See Table.Breaking
-	Nominated      EffectKind = 7 // a waiter (Session, Seq) is to get a lock when its holder releases it: tell it to prepare
-	SuccessorReady EffectKind = 8 // it has prepared: tell the holder (Session, Token)
+	// Opened reports that a session was opened. The leader passes it to the Keeper.
+	Opened EffectKind = 1
+	// Ended reports that a session ended. The Keeper and the client must be notified.
+	Ended EffectKind = 2
+	// WaitEnded reports the outcome of a queued request. See Timing.Code for the possible codes.
+	WaitOver EffectKind = 3
+	// Revoked reports that a lease ended, or that a session hold was ended by a break. The holder
+	// may still be connected and should be notified.
+	Revoked EffectKind = 4
+	// Changed reports that the holders of a lock or their values changed.
+	Changed EffectKind = 5
+	// Breaking reports that an operator is breaking a hold. The holder must be notified, and the
+	// leader must end a session hold with EndBroken. See Table.Breaking.
+	Breaking EffectKind = 6
+	// Nominated reports that a waiter will get the lock when the holder releases it. The waiter
+	// should be notified so that it can prepare.
+	Nominated EffectKind = 7
+	// SuccessorReady reports that the nominated waiter has prepared. The holder should be notified.
+	SuccessorReady EffectKind = 8
 )
 
-// Effect is something an entry did beyond its reply, in the order in which it happened.
+// Effect is a consequence of an entry other than its reply. Effects are reported in the order in
+// which they occurred.
 type Effect struct {
-	Kind    EffectKind
-	Session session.Life // of all but Changed; zero for a lease
-	Seq     uint64       // WaitOver, Nominated
-	Name    string       // Changed, Revoked, Breaking: one effect for each name; Nominated, SuccessorReady
-	Token   uint64       // Revoked, Breaking, SuccessorReady; Changed: of the newest holder, 0 if none
-	How     How          // Ended, Revoked
-	Reply   Reply        // WaitOver
+	Kind EffectKind
+	// Session is the session concerned. It is zero for Changed and for a lease.
+	Session session.Life
+	// Seq is the sequence number of the queued request. It is set for WaitEnded and Nominated.
+	Seq uint64
+	// Name is the lock name. It is set for Nominated and SuccessorReady, and for Changed, Revoked
+	// and Breaking, which are reported once per name.
+	Name string
+	// Token is the token of the hold for Revoked, Breaking and SuccessorReady. For Changed, it is
+	// the token of the newest holder, or 0 if there is none.
+	Token uint64
+	// How is the end reason. It is set for Ended and Revoked.
+	How How
+	// Reply is the outcome of the wait. It is set for WaitEnded.
+	Reply Reply
 }
 
-// Timing tells how long a wait or a hold took that an entry ended, in cluster time. A request that was granted at once is a wait
-// that took nothing. What ended because its session did is told when its record is collected, holds only, and took until the session's
-// end. Exactly one of Code and How is set.
+// Timing is the duration, in cluster time, of a wait or hold that ended. Exactly one of Code and
+// How is set. An immediate grant is reported as a wait with zero duration.
+//
+// When a session ends, each of its holds is reported when its record is removed, with a duration
+// that stops at the end of the session. The session's waits are not reported.
 type Timing struct {
-	Name string // the first of its names
+	Name string // first name of the wait or hold
 	Took time.Duration
-	Code Code // of a wait: Granted, TimedOut, Cancelled or AlreadyHeld
-	How  How  // of a hold
+	Code Code // outcome of a wait: Granted, TimedOut, Cancelled or AlreadyHeld
+	How  How  // end reason of a hold
 }
 
-// Applied is what one entry did. Its slices are valid until the next Apply.
+// Applied is the result of applying one entry. Its slices are valid until the next call to
+// [Table.Apply].
 type Applied struct {
 	Reply   Reply
 	Effects []Effect
 	Timings []Timing
 	Events  []Event
-	Cycle   []Waits // of the reply Deadlock
-	Account string  // on whose behalf the command came; "": nobody was told
+	Cycle   []Waits // the cycle if the reply is Deadlock
+	Account string  // name of the command's account; empty if it has none
 }

@@ -11,12 +11,13 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// RevocationRetention is how long, in cluster time, a [Revocation] is kept while its session lives.
+// RevocationRetention is how long, in cluster time, a [Revocation] is kept while its session is
+// live.
 //
 // A node sends a session's revocations before it confirms a keepalive. One TTL after a revocation
 // was committed, the client has therefore either received it or lost its session. The retention is
-// much longer than the maximum TTL because it counts from the entry's stamp, and keepalives are
-// still confirmed between the stamp and the commit.
+// much longer than the maximum TTL because it counts from the entry's timestamp, and keepalives are
+// still confirmed between the timestamp and the commit.
 const RevocationRetention = 3 * session.TTLMax
 
 // revocationsPerEntry is the maximum number of expired revocations that one entry removes. An entry
@@ -26,9 +27,9 @@ const revocationsPerEntry = 8
 // Revocation records that a break ended a hold of a session that is still alive.
 type Revocation struct {
 	Session session.Life
-	Name    string // the first name of the hold
+	Name    string // first name of the hold
 	Token   uint64
-	Index   uint64        // the entry that ended the hold
+	Index   uint64        // index of the entry that ended the hold
 	At      time.Duration // cluster time of that entry
 }
 
@@ -38,8 +39,8 @@ func (r Revocation) Expired(clock time.Duration) bool { return clock-r.At >= Rev
 // revocation is the stored form of a Revocation.
 type revocation struct {
 	Revocation
-	gone bool
-	row  rowState
+	removed bool
+	row     rowState
 }
 
 // Revocations iterates over the unexpired revocations of a live session, oldest first. They are
@@ -50,7 +51,7 @@ func (t *Table) Revocations(id session.ID) iter.Seq[Revocation] {
 		if c == nil {
 			return
 		}
-		for _, r := range c.Held.revoked {
+		for _, r := range c.Held.revocations {
 			if !r.Expired(t.clock) && !yield(r.Revocation) {
 				return
 			}
@@ -64,19 +65,19 @@ func (t *Table) recordRevocation(h *hold) {
 		return
 	}
 	r := &revocation{Revocation: Revocation{
-		Session: h.client.Life(), Name: h.lock.name, Token: h.token, Index: t.index, At: t.clock,
+		Session: h.session.Life(), Name: h.lock.name, Token: h.token, Index: t.index, At: t.clock,
 	}}
-	t.addRevocation(h.client, r)
+	t.addRevocation(h.session, r)
 	t.touch(r)
 }
 
-func (t *Table) addRevocation(c *client, r *revocation) {
-	c.Held.revoked = append(c.Held.revoked, r)
+func (t *Table) addRevocation(c *clientSession, r *revocation) {
+	c.Held.revocations = append(c.Held.revocations, r)
 	t.revocations.push(r.Index, r)
 }
 
-// pruneRevocations removes expired revocations. They have no alarm, so they do not cause ticks in
-// an idle cluster.
+// pruneRevocations removes expired revocations. They are not in the deadline heap, so they do not
+// cause ticks in an idle cluster.
 func (t *Table) pruneRevocations() {
 	for range revocationsPerEntry {
 		r := t.revocations.first()
@@ -87,19 +88,19 @@ func (t *Table) pruneRevocations() {
 	}
 }
 
-func (t *Table) dropOldestRevocation(c *client) {
-	r := c.Held.revoked[0]
-	c.Held.revoked[0] = nil
-	if c.Held.revoked = c.Held.revoked[1:]; len(c.Held.revoked) == 0 {
-		c.Held.revoked = nil
+func (t *Table) dropOldestRevocation(c *clientSession) {
+	r := c.Held.revocations[0]
+	c.Held.revocations[0] = nil
+	if c.Held.revocations = c.Held.revocations[1:]; len(c.Held.revocations) == 0 {
+		c.Held.revocations = nil
 	}
 	t.revocations.remove(r.Index)
-	r.gone = true
+	r.removed = true
 	t.touch(r)
 }
 
 func (r *revocation) state() *rowState { return &r.row }
-func (r *revocation) exists() bool     { return !r.gone }
+func (r *revocation) exists() bool     { return !r.removed }
 
 func (r *revocation) appendKey(b []byte) []byte { return appendKey64(b, keyRevocation, r.Index) }
 
@@ -111,18 +112,18 @@ func (r *revocation) appendValue(b []byte) []byte {
 
 func (r *revocation) size() (encoded, memory int) {
 	encoded = 48 + len(r.Name)
-	if r.gone {
+	if r.removed {
 		return encoded, 0
 	}
-	return encoded, memoryOfRevocation + len(r.Name)
+	return encoded, revocationMemory + len(r.Name)
 }
 
 func (l *Loader) readRevocation(key []byte, c session.Cursor) (row, error) {
 	r := &revocation{}
-	if err := numbers(key, &r.Index); err != nil {
+	if err := parseKey(key, &r.Index); err != nil {
 		return nil, err
 	}
-	if err := version(&c); err != nil {
+	if err := readRecordVersion(&c); err != nil {
 		return nil, err
 	}
 	r.Session.Index, r.Token, r.At, r.Name = c.Uint64(), c.Uint64(), c.Duration(), string(c.Bytes(NameMax))
@@ -133,8 +134,8 @@ func (l *Loader) readRevocation(key []byte, c session.Cursor) (row, error) {
 	return r, nil
 }
 
-// placeRevocations attaches the loaded revocations to their sessions.
-func (l *Loader) placeRevocations() error {
+// attachRevocations attaches the loaded revocations to their sessions.
+func (l *Loader) attachRevocations() error {
 	slices.SortFunc(l.revocations, func(a, b *revocation) int { return cmp.Compare(a.Index, b.Index) })
 	var previous uint64
 	for _, r := range l.revocations {

@@ -11,8 +11,8 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// run drives one Table without scripts.
-type run struct {
+// fixture drives a Table directly, for tests that do not use scripts.
+type fixture struct {
 	t     testing.TB
 	table *locktable.Table
 	index uint64
@@ -20,262 +20,272 @@ type run struct {
 	seqs  map[session.Life]uint64
 }
 
-// newRun begins with the newest cluster version, newReleasedRun with the first one.
-func newRun(t testing.TB) *run {
+// newFixture returns a fixture at the newest cluster version.
+func newFixture(t testing.TB) *fixture {
 	t.Helper()
-	r := newReleasedRun(t)
-	r.apply(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax})
-	return r
+	fx := newV1Fixture(t)
+	fx.apply(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax})
+	return fx
 }
 
-func newReleasedRun(t testing.TB) *run {
+// newV1Fixture returns a fixture at cluster version 1.
+func newV1Fixture(t testing.TB) *fixture {
 	t.Helper()
-	return &run{t: t, table: locktable.NewTable(), seqs: make(map[session.Life]uint64)}
+	return &fixture{t: t, table: locktable.NewTable(), seqs: make(map[session.Life]uint64)}
 }
 
-func (r *run) apply(cmd locktable.Command) locktable.Applied {
-	r.t.Helper()
-	r.index++
+func (fx *fixture) apply(cmd locktable.Command) locktable.Applied {
+	fx.t.Helper()
+	fx.index++
 	data := locktable.Encode(cmd)
-	locktable.SetStamp(data, r.clock)
-	applied, err := r.table.Apply(r.index, 1, data)
+	locktable.SetStamp(data, fx.clock)
+	applied, err := fx.table.Apply(fx.index, 1, data)
 	if err != nil {
-		r.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
 	return applied
 }
 
-func (r *run) open() session.Life {
-	r.t.Helper()
+func (fx *fixture) open() session.Life {
+	fx.t.Helper()
 	var id session.ID
-	copy(id[:], fmt.Sprintf("%016d", r.index))
-	reply := r.apply(&locktable.Open{ID: id, TTL: 15 * time.Second}).Reply
+	copy(id[:], fmt.Sprintf("%016d", fx.index))
+	reply := fx.apply(&locktable.Open{ID: id, TTL: 15 * time.Second}).Reply
 	return session.Life{ID: id, Index: reply.Index}
 }
 
-func (r *run) request(l session.Life) locktable.Request {
-	r.seqs[l]++
-	return locktable.Request{Session: l, Seq: r.seqs[l], Acked: r.seqs[l] - 1}
+func (fx *fixture) request(ref session.Life) locktable.Request {
+	fx.seqs[ref]++
+	return locktable.Request{Session: ref, Seq: fx.seqs[ref], Acked: fx.seqs[ref] - 1}
 }
 
-func (r *run) acquire(l session.Life, mode locktable.Mode, wait time.Duration, names ...string) locktable.Reply {
-	r.t.Helper()
-	q := r.request(l)
-	return r.apply(&locktable.Acquire{Request: q, Names: names, Mode: mode, Wait: wait, Owner: q.Seq}).Reply
+func (fx *fixture) acquire(ref session.Life, mode locktable.Mode, wait time.Duration, names ...string) locktable.Reply {
+	fx.t.Helper()
+	req := fx.request(ref)
+	return fx.apply(&locktable.Acquire{Request: req, Names: names, Mode: mode, Wait: wait, Owner: req.Seq}).Reply
 }
 
-func (r *run) want(got, want locktable.Code) {
-	r.t.Helper()
+func (fx *fixture) expect(got, want locktable.Code) {
+	fx.t.Helper()
 	if got != want {
-		r.t.Fatalf("entry %d: %s, not %s", r.index, got, want)
+		fx.t.Fatalf("entry %d: got %s, want %s", fx.index, got, want)
 	}
 }
 
-// changed cuts the changes and returns how many records they are.
-func (r *run) changed() int {
-	r.t.Helper()
-	records, bytes := r.table.Cut().Records, 0
+// checkEntryLimits cuts the changes, checks them against the limits for one entry, and returns the
+// number of changed records.
+func (fx *fixture) checkEntryLimits() int {
+	fx.t.Helper()
+	records, bytes := fx.table.Cut().Records, 0
 	for _, record := range records {
 		bytes += len(record.Key) + len(record.Value)
 	}
-	cost := r.table.Cost()
-	if len(records) > locktable.EntryRecordsMax || bytes > locktable.EntryBytesMax || r.table.Version() > 1 && cost.Steps > locktable.EntryStepsMax {
-		r.t.Fatalf("entry %d changed %d records of %d bytes: %+v", r.index, len(records), bytes, cost)
+	cost := fx.table.Cost()
+	if len(records) > locktable.EntryRecordsMax || bytes > locktable.EntryBytesMax ||
+		fx.table.Version() > 1 && cost.Steps > locktable.EntryStepsMax {
+		fx.t.Fatalf("entry %d exceeds the limits: %d records, %d bytes, cost %+v", fx.index, len(records), bytes, cost)
 	}
 	return len(records)
 }
 
-// tickAll ticks until nothing is left and returns how many entries it took.
-func (r *run) tickAll() (n int) {
-	r.t.Helper()
-	for ; r.table.Work().Left; n++ {
-		r.apply(&locktable.Tick{Term: 1})
-		r.changed()
+// tickAll applies ticks until no deferred work remains, and returns their number.
+func (fx *fixture) tickAll() (n int) {
+	fx.t.Helper()
+	for ; fx.table.Work().Left; n++ {
+		fx.apply(&locktable.Tick{Term: 1})
+		fx.checkEntryLimits()
 	}
 	return n
 }
 
-func waitsOver(effects []locktable.Effect) (over []locktable.Effect) {
+func finishedWaits(effects []locktable.Effect) (finished []locktable.Effect) {
 	for _, e := range effects {
 		if e.Kind == locktable.WaitOver {
-			over = append(over, e)
+			finished = append(finished, e)
 		}
 	}
-	return over
+	return finished
 }
 
-// TestReleaseWakesOneOfManyWaiters: a release costs the same however many wait, and wakes one.
-func TestReleaseWakesOneOfManyWaiters(t *testing.T) {
+// A release grants exactly one waiter, and its cost does not depend on the length of the queue.
+func TestReleaseGrantsOneOfManyWaiters(t *testing.T) {
 	const waiters = 100_000
-	r := newRun(t)
-	holder := r.open()
-	r.want(r.acquire(holder, locktable.Exclusive, 0, "x").Code, locktable.Granted)
-	var life session.Life
-	var places []session.Life
+	fx := newFixture(t)
+	holder := fx.open()
+	fx.expect(fx.acquire(holder, locktable.Exclusive, 0, "x").Code, locktable.Granted)
+	var ref session.Life
+	var queue []session.Life
 	for i := range waiters {
 		if i%locktable.RecordsPerNameMax == 0 {
-			life = r.open()
+			ref = fx.open()
 		}
-		r.want(r.acquire(life, locktable.Exclusive, locktable.Forever, "x").Code, locktable.Queued)
-		places = append(places, life)
+		fx.expect(fx.acquire(ref, locktable.Exclusive, locktable.Forever, "x").Code, locktable.Queued)
+		queue = append(queue, ref)
 	}
-	r.table.Cut()
-	r.want(r.acquire(life, locktable.Exclusive, 0, "x").Code, locktable.Held)
-	r.changed()
+	fx.table.Cut()
+	fx.expect(fx.acquire(ref, locktable.Exclusive, 0, "x").Code, locktable.Held)
+	fx.checkEntryLimits()
 	for i := range 1000 {
-		applied := r.apply(&locktable.Release{Request: r.request(holder), Name: "x", Token: uint64(i + 1)})
-		r.want(applied.Reply.Code, locktable.OK)
-		over := waitsOver(applied.Effects)
-		if len(over) != 1 || over[0].Session != places[i] || len(applied.Effects) != 3 {
-			t.Fatalf("release %d had the effects %+v", i, applied.Effects)
+		applied := fx.apply(&locktable.Release{Request: fx.request(holder), Name: "x", Token: uint64(i + 1)})
+		fx.expect(applied.Reply.Code, locktable.OK)
+		finished := finishedWaits(applied.Effects)
+		if len(finished) != 1 || finished[0].Session != queue[i] || len(applied.Effects) != 3 {
+			t.Fatalf("release %d: got effects %+v, want 3 with one grant to the next waiter", i, applied.Effects)
 		}
-		// The hold that ended and the one that began, the wait, the lock, the releasing session. The dead hold is a record only if it was
-		// there at the cut before.
-		if n := r.changed(); n > 5 {
-			t.Fatalf("release %d changed %d records", i, n)
+		// The changed records are the old hold, the new hold, the wait, the lock and the releasing
+		// session. The old hold is included only if it existed at the previous cut.
+		if n := fx.checkEntryLimits(); n > 5 {
+			t.Fatalf("release %d changed %d records, want at most 5", i, n)
 		}
-		holder = over[0].Session
+		holder = finished[0].Session
 	}
 }
 
-// TestHugeSessionExpiresInSteps: no entry changes more records than an entry may, however much a session held.
-func TestHugeSessionExpiresInSteps(t *testing.T) {
+// The expiry of a session stays within the entry limits regardless of the number of its holds.
+func TestHugeSessionExpiresIncrementally(t *testing.T) {
 	const holds = 200_000
-	r := newRun(t)
-	big, other := r.open(), r.open()
+	fx := newFixture(t)
+	big, other := fx.open(), fx.open()
 	for i := range holds {
-		r.want(r.acquire(big, locktable.Exclusive, 0, fmt.Sprint("big/", i)).Code, locktable.Granted)
-		if r.table.Full() {
-			r.table.Cut()
+		fx.expect(fx.acquire(big, locktable.Exclusive, 0, fmt.Sprint("big/", i)).Code, locktable.Granted)
+		if fx.table.Full() {
+			fx.table.Cut()
 		}
 	}
-	r.table.Cut()
-	r.apply(&locktable.Expire{Term: 1, Lives: []session.Life{big}})
-	r.changed()
-	steps := 0
-	for ; r.table.Work().Left; steps++ {
-		r.apply(&locktable.Tick{Term: 1})
-		r.changed()
-		// Others go on between the steps, and find what the dead session held free.
-		name := fmt.Sprint("big/", holds-1-steps)
-		reply := r.acquire(other, locktable.Exclusive, 0, name)
-		r.want(reply.Code, locktable.Granted)
+	fx.table.Cut()
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Life{big}})
+	fx.checkEntryLimits()
+	ticks := 0
+	for ; fx.table.Work().Left; ticks++ {
+		fx.apply(&locktable.Tick{Term: 1})
+		fx.checkEntryLimits()
+		// Between ticks, other sessions can acquire the locks of the expired session.
+		name := fmt.Sprint("big/", holds-1-ticks)
+		reply := fx.acquire(other, locktable.Exclusive, 0, name)
+		fx.expect(reply.Code, locktable.Granted)
 		if reply.Previous.How != locktable.Expired {
-			t.Fatalf("%s: the hold before %s", name, reply.Previous.How)
+			t.Fatalf("%s: previous hold ended as %s, want expired", name, reply.Previous.How)
 		}
-		if n := r.changed(); n > 8 {
-			t.Fatalf("an acquire between the steps changed %d records", n)
+		if n := fx.checkEntryLimits(); n > 8 {
+			t.Fatalf("an acquire between ticks changed %d records, want at most 8", n)
 		}
 	}
-	locks, living, dead := r.table.Len()
-	if locks != steps || living != 1 || dead != 0 {
-		t.Fatalf("after %d steps: %d locks, %d living and %d dead sessions", steps, locks, living, dead)
+	locks, live, expired := fx.table.Len()
+	if locks != ticks || live != 1 || expired != 0 {
+		t.Fatalf("after %d ticks: got %d locks, %d live and %d ended sessions; want one lock per tick, 1 and 0",
+			ticks, locks, live, expired)
 	}
-	if steps < holds/locktable.EntryRecordsMax {
-		t.Fatalf("only %d steps", steps)
+	if ticks < holds/locktable.EntryRecordsMax {
+		t.Fatalf("the expiry took only %d ticks, too few to respect the entry limits", ticks)
 	}
 }
 
-// TestManyReadersComeForwardInStepsAndInOrder: readers that one release lets in are granted over several entries, first come, first served.
-func TestManyReadersComeForwardInStepsAndInOrder(t *testing.T) {
+// When one release admits many readers, they are granted in queue order over several entries.
+func TestManyReadersAreGrantedIncrementallyInOrder(t *testing.T) {
 	const readers = 5000
-	r := newRun(t)
-	writer, late := r.open(), r.open()
-	r.want(r.acquire(writer, locktable.Exclusive, 0, "x").Code, locktable.Granted)
+	fx := newFixture(t)
+	writer, late := fx.open(), fx.open()
+	fx.expect(fx.acquire(writer, locktable.Exclusive, 0, "x").Code, locktable.Granted)
 	var order []session.Life
-	var life session.Life
+	var ref session.Life
 	for i := range readers {
 		if i%locktable.RecordsPerNameMax == 0 {
-			life = r.open()
+			ref = fx.open()
 		}
-		r.want(r.acquire(life, locktable.Shared, locktable.Forever, "x").Code, locktable.Queued)
-		order = append(order, life)
+		fx.expect(fx.acquire(ref, locktable.Shared, locktable.Forever, "x").Code, locktable.Queued)
+		order = append(order, ref)
 	}
-	store := newStore()
-	all := r.table.All()
-	r.table.Cut()
+	store := newMemStore()
+	all := fx.table.All()
+	fx.table.Cut()
 	for _, record := range all.Records {
 		store.records[string(record.Key)] = record.Value
 	}
 	store.last = all
 	var granted []session.Life
-	note := func(effects []locktable.Effect) {
-		for _, e := range waitsOver(effects) {
+	collect := func(effects []locktable.Effect) {
+		for _, e := range finishedWaits(effects) {
 			granted = append(granted, e.Session)
 		}
-		store.cut(t, r.table)
+		store.cut(t, fx.table)
 	}
-	note(r.apply(&locktable.Release{Request: r.request(writer), Name: "x", Token: 1}).Effects)
-	// One that comes now does not pass those that may be granted but are not yet.
-	q := r.request(late)
-	applied := r.apply(&locktable.Acquire{Request: q, Names: []string{"x"}, Mode: locktable.Shared})
-	r.want(applied.Reply.Code, locktable.Held)
-	note(applied.Effects)
-	for r.table.Work().Left {
-		r.table = store.load(t) // what is left over is part of the state
-		note(r.apply(&locktable.Tick{Term: 1}).Effects)
+	collect(fx.apply(&locktable.Release{Request: fx.request(writer), Name: "x", Token: 1}).Effects)
+	// A new request must not overtake the waiters whose grants are deferred.
+	req := fx.request(late)
+	applied := fx.apply(&locktable.Acquire{Request: req, Names: []string{"x"}, Mode: locktable.Shared})
+	fx.expect(applied.Reply.Code, locktable.Held)
+	collect(applied.Effects)
+	for fx.table.Work().Left {
+		fx.table = store.load(t) // Deferred work must survive a restart.
+		collect(fx.apply(&locktable.Tick{Term: 1}).Effects)
 	}
 	if !slices.Equal(granted, order) {
-		t.Fatalf("%d of %d were granted, or in another order", len(granted), len(order))
+		t.Fatalf("got %d grants, want %d in queue order", len(granted), len(order))
 	}
 }
 
-// TestManyLeasesDueAtOnce: leases that end at one moment end over several entries.
-func TestManyLeasesDueAtOnce(t *testing.T) {
+// Leases with the same deadline are removed over several entries.
+func TestManyLeasesExpireTogether(t *testing.T) {
 	const leases = 20_000
-	r := newRun(t)
-	s := r.open()
+	fx := newFixture(t)
+	s := fx.open()
 	for i := range leases {
-		q := r.request(s)
+		req := fx.request(s)
 		a := &locktable.Acquire{
-			Request: q, Names: []string{fmt.Sprint("l/", i)}, Mode: locktable.Exclusive, Owner: 1, LeaseID: session.ID{1}, LeaseTTL: time.Minute,
+			Request:  req,
+			Names:    []string{fmt.Sprint("l/", i)},
+			Mode:     locktable.Exclusive,
+			Owner:    1,
+			LeaseID:  session.ID{1},
+			LeaseTTL: time.Minute,
 		}
-		r.want(r.apply(a).Reply.Code, locktable.Granted)
+		fx.expect(fx.apply(a).Reply.Code, locktable.Granted)
 	}
-	r.table.Cut()
-	r.clock = time.Minute
-	// What is due and not yet fired counts as fired.
+	fx.table.Cut()
+	fx.clock = time.Minute
+	// A lease is invalid after its deadline, even if the deadline has not fired yet.
 	last := fmt.Sprint("l/", leases-1)
-	r.want(r.apply(&locktable.RenewLease{Name: last, ID: session.ID{1}, Token: leases, TTL: time.Hour}).Reply.Code, locktable.Gone)
-	r.changed()
-	if c := r.table.CheckToken("l/9999", 10_000); c.Validity != locktable.Free {
-		t.Fatalf("a due lease is %s", c.Validity)
+	fx.expect(fx.apply(&locktable.RenewLease{Name: last, ID: session.ID{1}, Token: leases, TTL: time.Hour}).Reply.Code,
+		locktable.Gone)
+	fx.checkEntryLimits()
+	if c := fx.table.CheckToken("l/9999", 10_000); c.Validity != locktable.Free {
+		t.Fatalf("token of an expired lease is %s, want free", c.Validity)
 	}
-	r.want(r.acquire(s, locktable.Exclusive, 0, "l/9999").Code, locktable.Granted)
-	r.changed()
-	if n := r.tickAll(); n < leases/locktable.EntryRecordsMax {
-		t.Fatalf("only %d ticks", n)
+	fx.expect(fx.acquire(s, locktable.Exclusive, 0, "l/9999").Code, locktable.Granted)
+	fx.checkEntryLimits()
+	if n := fx.tickAll(); n < leases/locktable.EntryRecordsMax {
+		t.Fatalf("the expiry took only %d ticks, too few to respect the entry limits", n)
 	}
-	if locks, _, _ := r.table.Len(); locks != 1 {
-		t.Fatalf("%d locks are left", locks)
+	if locks, _, _ := fx.table.Len(); locks != 1 {
+		t.Fatalf("got %d locks, want 1", locks)
 	}
 }
 
 func TestManyNamesNeverDeadlock(t *testing.T) {
 	const names, clients = 10_000, 500
-	r := newRun(t)
+	fx := newFixture(t)
 	rng := rand.New(rand.NewPCG(1, 2))
 	type holding struct {
-		life session.Life
+		ref  session.Life
 		name string
 	}
 	held := make(map[uint64]holding)
 	first := make(map[session.Life]string)
 	for range clients {
-		s := r.open()
-		var wanted []string
+		s := fx.open()
+		var requested []string
 		for _, n := range rng.Perm(names)[:locktable.NamesMax] {
-			wanted = append(wanted, fmt.Sprint("n/", n))
+			requested = append(requested, fmt.Sprint("n/", n))
 		}
-		first[s] = wanted[0]
-		reply := r.acquire(s, locktable.Exclusive, locktable.Forever, wanted...)
+		first[s] = requested[0]
+		reply := fx.acquire(s, locktable.Exclusive, locktable.Forever, requested...)
 		if reply.Code == locktable.Granted {
-			held[reply.Token] = holding{s, wanted[0]}
+			held[reply.Token] = holding{s, requested[0]}
 		} else {
-			r.want(reply.Code, locktable.Queued)
+			fx.expect(reply.Code, locktable.Queued)
 		}
 	}
-	r.table.Cut()
+	fx.table.Cut()
 	done := 0
 	for len(held) > 0 {
 		tokens := make([]uint64, 0, len(held))
@@ -286,195 +296,215 @@ func TestManyNamesNeverDeadlock(t *testing.T) {
 		token := tokens[rng.IntN(len(tokens))]
 		h := held[token]
 		delete(held, token)
-		applied := r.apply(&locktable.Release{Request: r.request(h.life), Name: h.name, Token: token})
-		r.want(applied.Reply.Code, locktable.OK)
+		applied := fx.apply(&locktable.Release{Request: fx.request(h.ref), Name: h.name, Token: token})
+		fx.expect(applied.Reply.Code, locktable.OK)
 		done++
-		for _, e := range waitsOver(applied.Effects) {
+		for _, e := range finishedWaits(applied.Effects) {
 			held[e.Reply.Token] = holding{e.Session, first[e.Session]}
 		}
-		if r.changed(); r.table.Work().Left {
-			t.Fatalf("entry %d left something over", r.index)
+		if fx.checkEntryLimits(); fx.table.Work().Left {
+			t.Fatalf("entry %d deferred work, want none", fx.index)
 		}
 	}
-	if locks, _, _ := r.table.Len(); done != clients || locks != 0 {
-		t.Fatalf("%d of %d were granted; %d locks are left", done, clients, locks)
+	if locks, _, _ := fx.table.Len(); done != clients || locks != 0 {
+		t.Fatalf("%d of %d clients were granted and %d locks remain, want all granted and no locks",
+			done, clients, locks)
 	}
 }
 
-// A session dies that has far more than an entry takes away. Whoever comes meanwhile waits until it is his turn, and no longer.
-func TestWhoComesWhileTheDeadAreCollected(t *testing.T) {
-	r := newRun(t)
-	dead, next, last := r.open(), r.open(), r.open()
+// A session expires with far more records than one entry can remove. A request that arrives during
+// the cleanup keeps its queue position and is granted as soon as it reaches the front.
+func TestAcquireDuringSessionCleanup(t *testing.T) {
+	fx := newFixture(t)
+	expired, next, last := fx.open(), fx.open(), fx.open()
 	all := names("x/", 0, locktable.NamesMax)
 	for i := range 20 {
-		r.want(r.acquire(dead, locktable.Exclusive, 0, names("dead/", i*locktable.NamesMax, locktable.NamesMax)...).Code, locktable.Granted)
+		batch := names("dead/", i*locktable.NamesMax, locktable.NamesMax)
+		fx.expect(fx.acquire(expired, locktable.Exclusive, 0, batch...).Code, locktable.Granted)
 	}
-	r.want(r.acquire(dead, locktable.Exclusive, 0, all...).Code, locktable.Granted)
+	fx.expect(fx.acquire(expired, locktable.Exclusive, 0, all...).Code, locktable.Granted)
 	for range locktable.RecordsPerNameMax - 1 {
-		r.want(r.acquire(dead, locktable.Exclusive, locktable.Forever, all...).Code, locktable.Queued)
+		fx.expect(fx.acquire(expired, locktable.Exclusive, locktable.Forever, all...).Code, locktable.Queued)
 	}
-	r.want(r.acquire(next, locktable.Shared, locktable.Forever, all...).Code, locktable.Queued)
-	r.table.Cut()
-	var over []locktable.Effect
+	fx.expect(fx.acquire(next, locktable.Shared, locktable.Forever, all...).Code, locktable.Queued)
+	fx.table.Cut()
+	var finished []locktable.Effect
 	apply := func(cmd locktable.Command) {
-		over = append(over, waitsOver(r.apply(cmd).Effects)...)
-		r.changed()
+		finished = append(finished, finishedWaits(fx.apply(cmd).Effects)...)
+		fx.checkEntryLimits()
 	}
-	apply(&locktable.Expire{Term: 1, Lives: []session.Life{dead}})
-	apply(&locktable.Acquire{Request: r.request(last), Names: all, Mode: locktable.Exclusive, Wait: locktable.Forever})
-	for r.table.Work().Left {
+	apply(&locktable.Expire{Term: 1, Lives: []session.Life{expired}})
+	apply(&locktable.Acquire{Request: fx.request(last), Names: all, Mode: locktable.Exclusive, Wait: locktable.Forever})
+	for fx.table.Work().Left {
 		apply(&locktable.Tick{Term: 1})
 	}
-	if len(over) != 1 || over[0].Session != next || over[0].Reply.Code != locktable.Granted {
-		t.Fatalf("%d waits are over: %+v", len(over), over)
+	if len(finished) != 1 || finished[0].Session != next || finished[0].Reply.Code != locktable.Granted {
+		t.Fatalf("got %d finished waits, want one grant to the first live waiter: %+v", len(finished), finished)
 	}
-	r.want(r.apply(&locktable.Release{Request: r.request(next), Name: all[0], Token: over[0].Reply.Token}).Reply.Code, locktable.OK)
-	if held, waits := r.table.Totals(); held != 1 || waits != 0 {
-		t.Fatalf("%d hold and %d wait", held, waits)
+	release := &locktable.Release{Request: fx.request(next), Name: all[0], Token: finished[0].Reply.Token}
+	fx.expect(fx.apply(release).Reply.Code, locktable.OK)
+	if held, waits := fx.table.Totals(); held != 1 || waits != 0 {
+		t.Fatalf("got %d holds and %d waits, want 1 and 0", held, waits)
 	}
 }
 
-// Mass expiry: many sessions wait for one name and die in few entries, while others go on with it.
-func TestManyDeadWaitersCountAsGone(t *testing.T) {
-	r := newReleasedRun(t)
-	holder, next := r.open(), r.open()
-	r.want(r.acquire(holder, locktable.Exclusive, 0, "x").Code, locktable.Granted)
-	var dead []session.Life
+// Many sessions that wait for one lock expire within a few entries. Cluster version 1 must skip
+// their waits while the lock remains in use.
+func TestManyExpiredWaitersAreSkipped(t *testing.T) {
+	fx := newV1Fixture(t)
+	holder, next := fx.open(), fx.open()
+	fx.expect(fx.acquire(holder, locktable.Exclusive, 0, "x").Code, locktable.Granted)
+	var expired []session.Life
 	for range 4 * locktable.ExpireMax {
-		s := r.open()
-		r.want(r.acquire(s, locktable.Exclusive, locktable.Forever, "x").Code, locktable.Queued)
-		dead = append(dead, s)
+		s := fx.open()
+		fx.expect(fx.acquire(s, locktable.Exclusive, locktable.Forever, "x").Code, locktable.Queued)
+		expired = append(expired, s)
 	}
-	r.want(r.acquire(next, locktable.Exclusive, locktable.Forever, "x").Code, locktable.Queued)
-	r.table.Cut()
-	for part := range slices.Chunk(dead, locktable.ExpireMax) {
-		r.apply(&locktable.Expire{Term: 1, Lives: part})
-		r.changed()
+	fx.expect(fx.acquire(next, locktable.Exclusive, locktable.Forever, "x").Code, locktable.Queued)
+	fx.table.Cut()
+	for part := range slices.Chunk(expired, locktable.ExpireMax) {
+		fx.apply(&locktable.Expire{Term: 1, Lives: part})
+		fx.checkEntryLimits()
 	}
-	if v, _ := r.table.Lock("x", 10); v.Queue != 1 || len(v.Waiters) != 1 || v.Waiters[0].Session != next {
-		t.Fatalf("%d wait, and %+v is first", v.Queue, v.Waiters)
+	if v, _ := fx.table.Lock("x", 10); v.Queue != 1 || len(v.Waiters) != 1 || v.Waiters[0].Session != next {
+		t.Fatalf("got %d waiters (%+v), want only the live one", v.Queue, v.Waiters)
 	}
-	over := waitsOver(r.apply(&locktable.Release{Request: r.request(holder), Name: "x", Token: 1}).Effects)
-	if len(over) != 1 || over[0].Session != next {
-		t.Fatalf("the release had the effects %+v", over)
+	finished := finishedWaits(fx.apply(&locktable.Release{Request: fx.request(holder), Name: "x", Token: 1}).Effects)
+	if len(finished) != 1 || finished[0].Session != next {
+		t.Fatalf("release finished waits %+v, want only the live waiter", finished)
 	}
-	r.changed()
-	r.tickAll()
-	if _, living, dead := r.table.Len(); living != 2 || dead != 0 {
-		t.Fatalf("%d living and %d dead sessions", living, dead)
+	fx.checkEntryLimits()
+	fx.tickAll()
+	if _, live, expired := fx.table.Len(); live != 2 || expired != 0 {
+		t.Fatalf("got %d live and %d ended sessions, want 2 and 0", live, expired)
 	}
 }
 
-// The records of the dead on one name are more than one entry may remove, yet the lock is begun anew, as another kind.
-func TestLockOfTheDeadIsBegunAnew(t *testing.T) {
-	r := newReleasedRun(t)
-	next := r.open()
-	var dead []session.Life
+// A lock has more obsolete records than one entry can remove. Cluster version 1 must still allow it
+// to be acquired as a different kind of lock.
+func TestObsoleteLockCanChangeKind(t *testing.T) {
+	fx := newV1Fixture(t)
+	next := fx.open()
+	var expired []session.Life
 	for range 20 {
-		s := r.open()
-		dead = append(dead, s)
+		s := fx.open()
+		expired = append(expired, s)
 		for range locktable.RecordsPerNameMax {
-			q := r.request(s)
-			a := &locktable.Acquire{Request: q, Names: []string{"x"}, Mode: locktable.Slot, Limit: 5000, Owner: q.Seq}
-			r.want(r.apply(a).Reply.Code, locktable.Granted)
+			req := fx.request(s)
+			a := &locktable.Acquire{
+				Request: req,
+				Names:   []string{"x"},
+				Mode:    locktable.Slot,
+				Limit:   5000,
+				Owner:   req.Seq,
+			}
+			fx.expect(fx.apply(a).Reply.Code, locktable.Granted)
 		}
 	}
-	q := r.request(dead[0])
-	one := &locktable.Acquire{Request: q, Names: []string{"x"}, Mode: locktable.Slot, Limit: 5000, Owner: q.Seq}
-	r.want(r.apply(one).Reply.Code, locktable.TooManyHere)
-	r.want(r.acquire(next, locktable.Exclusive, 0, "x").Code, locktable.WrongKind)
-	r.table.Cut()
-	r.apply(&locktable.Expire{Term: 1, Lives: dead})
-	r.changed()
-	if _, ok := r.table.Lock("x", 1); ok {
-		t.Fatal("the lock exists")
+	req := fx.request(expired[0])
+	extra := &locktable.Acquire{Request: req, Names: []string{"x"}, Mode: locktable.Slot, Limit: 5000, Owner: req.Seq}
+	fx.expect(fx.apply(extra).Reply.Code, locktable.TooManyHere)
+	fx.expect(fx.acquire(next, locktable.Exclusive, 0, "x").Code, locktable.WrongKind)
+	fx.table.Cut()
+	fx.apply(&locktable.Expire{Term: 1, Lives: expired})
+	fx.checkEntryLimits()
+	if _, ok := fx.table.Lock("x", 1); ok {
+		t.Fatal("the lock exists after all its holders expired")
 	}
-	r.want(r.acquire(next, locktable.Exclusive, 0, "x").Code, locktable.Granted)
-	r.changed()
-	r.want(r.acquire(next, locktable.Shared, 0, "x").Code, locktable.Held)
-	r.tickAll()
-	v, ok := r.table.Lock("x", 5)
+	fx.expect(fx.acquire(next, locktable.Exclusive, 0, "x").Code, locktable.Granted)
+	fx.checkEntryLimits()
+	fx.expect(fx.acquire(next, locktable.Shared, 0, "x").Code, locktable.Held)
+	fx.tickAll()
+	v, ok := fx.table.Lock("x", 5)
 	if !ok || v.Held != 1 || v.Limit != 0 || v.Holders[0].Session != next {
-		t.Fatalf("the lock is %+v", v)
+		t.Fatalf("got lock %+v, want a read-write lock with only the new holder", v)
 	}
-	store := newStore()
-	all := r.table.All()
+	store := newMemStore()
+	all := fx.table.All()
 	for _, record := range all.Records {
 		store.records[string(record.Key)] = record.Value
 	}
 	store.last = all
-	store.check(t, r.table)
+	store.check(t, fx.table)
 }
 
-// Large values count: no entry writes more than its bytes, however few records they are.
-func TestGrantsOfLargeValuesAreSpread(t *testing.T) {
-	r := newRun(t)
-	writer, reader := r.open(), r.open()
-	r.want(r.acquire(writer, locktable.Exclusive, 0, "x").Code, locktable.Granted)
+// Grants with large values are spread over several entries to respect the byte limit, even if they
+// change few records.
+func TestGrantsWithLargeValuesRespectByteLimit(t *testing.T) {
+	fx := newFixture(t)
+	writer, reader := fx.open(), fx.open()
+	fx.expect(fx.acquire(writer, locktable.Exclusive, 0, "x").Code, locktable.Granted)
 	const readers = 40
 	for range readers {
-		q := r.request(reader)
+		req := fx.request(reader)
 		a := &locktable.Acquire{
-			Request: q, Names: []string{"x"}, Mode: locktable.Shared, Wait: locktable.Forever, Owner: q.Seq,
+			Request: req, Names: []string{"x"}, Mode: locktable.Shared, Wait: locktable.Forever, Owner: req.Seq,
 			Value: make([]byte, locktable.ValueMax),
 		}
-		r.want(r.apply(a).Reply.Code, locktable.Queued)
+		fx.expect(fx.apply(a).Reply.Code, locktable.Queued)
 	}
-	r.table.Cut()
-	r.apply(&locktable.Release{Request: r.request(writer), Name: "x", Token: 1})
+	fx.table.Cut()
+	fx.apply(&locktable.Release{Request: fx.request(writer), Name: "x", Token: 1})
 	entries := 0
 	for ; ; entries++ {
 		bytes := 0
-		for _, record := range r.table.Cut().Records {
+		for _, record := range fx.table.Cut().Records {
 			bytes += len(record.Key) + len(record.Value)
 		}
 		if bytes > locktable.EntryBytesMax {
-			t.Fatalf("an entry wrote %d bytes", bytes)
+			t.Fatalf("an entry wrote %d bytes, more than the maximum", bytes)
 		}
-		if !r.table.Work().Left {
+		if !fx.table.Work().Left {
 			break
 		}
-		r.apply(&locktable.Tick{Term: 1})
+		fx.apply(&locktable.Tick{Term: 1})
 	}
-	if v, _ := r.table.Lock("x", 1); v.Held != readers || entries < 2 {
-		t.Fatalf("%d readers came forward in %d entries", v.Held, entries)
+	if v, _ := fx.table.Lock("x", 1); v.Held != readers || entries < 2 {
+		t.Fatalf("%d readers were granted in %d ticks, want all readers and at least 2 ticks", v.Held, entries)
 	}
 }
 
-// A set of changes that is cut when it is full fits into one transaction of the checkpoint's store.
+// A change set that is cut as soon as it is full fits into one transaction of the checkpoint store.
 func TestFullSetFitsOneTransaction(t *testing.T) {
 	const transaction = 1_260_000
-	r := newRun(t)
+	fx := newFixture(t)
 	rng := rand.New(rand.NewPCG(3, 3))
-	var lives []session.Life
+	var sessions []session.Life
 	for range 50 {
-		lives = append(lives, r.open())
+		sessions = append(sessions, fx.open())
 	}
 	seqs := make(map[session.Life]uint64)
 	cuts := 0
 	for cuts < 40 {
-		l := lives[rng.IntN(len(lives))]
-		seqs[l] = seqs[l]%session.WindowMax + 1
-		q := locktable.Request{Session: l, Seq: seqs[l]} // nothing is acknowledged: results pile up, then come from memory
+		ref := sessions[rng.IntN(len(sessions))]
+		seqs[ref] = seqs[ref]%session.WindowMax + 1
+		// Acknowledge nothing, so that results accumulate and are later replayed.
+		req := locktable.Request{Session: ref, Seq: seqs[ref]}
 		value := make([]byte, rng.IntN(2)*rng.IntN(locktable.ValueMax))
 		name := fmt.Sprint("n/", rng.IntN(400))
 		if rng.IntN(3) > 0 {
-			r.apply(&locktable.Acquire{Request: q, Names: []string{name}, Mode: locktable.Exclusive, Value: value, Owner: q.Seq})
-		} else if v, ok := r.table.Lock(name, 1); ok {
-			q.Session = v.Holders[0].Session
-			r.apply(&locktable.SetValue{Request: q, Name: name, Token: v.Newest, Value: value})
+			fx.apply(&locktable.Acquire{
+				Request: req,
+				Names:   []string{name},
+				Mode:    locktable.Exclusive,
+				Value:   value,
+				Owner:   req.Seq,
+			})
+		} else if v, ok := fx.table.Lock(name, 1); ok {
+			req.Session = v.Holders[0].Session
+			fx.apply(&locktable.SetValue{Request: req, Name: name, Token: v.Newest, Value: value})
 		}
-		if !r.table.Full() {
+		if !fx.table.Full() {
 			continue
 		}
 		cuts++
 		bytes := 0
-		for _, record := range r.table.Cut().Records {
+		for _, record := range fx.table.Cut().Records {
 			bytes += len(record.Key) + len(record.Value)
 		}
 		if bytes > transaction {
-			t.Fatalf("a full set of changes has %d bytes", bytes)
+			t.Fatalf("a full change set has %d bytes, more than fit into a transaction", bytes)
 		}
-		lives[rng.IntN(len(lives))] = r.open()
+		sessions[rng.IntN(len(sessions))] = fx.open()
 	}
 }

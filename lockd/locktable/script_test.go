@@ -16,61 +16,96 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// TestScripts runs testdata/*.txt. Each line of a script is one log entry, or a question to the state; the answers are rewritten
-// with -rewrite. After every entry the state is rebuilt from the records that were cut and must be the same.
+// TestScripts runs the scripts in testdata/scripts. Each line is a log entry or a query. After
+// every entry, the test rebuilds the state from its records and compares it with the original. Run
+// with -rewrite to update the expected output.
 //
-//	time 5s                      cluster time from here on
-//	term 2                       term of the entries from here on
+// These lines are log entries. S and T are sessions, X and Y are locks, and L and M are lease IDs.
+// The number after a session is the sequence number of the request.
+//
 //	open S [ttl=15s] [grace=2s] [as=S2]
-//	close S · expire S,T [term=1] · tick [term=1] · incarnate [seed=N] [wait=1m]
-//	acquire S 1 X,Y [try|wait=5s] [shared|slots=3] [owner=7] [reentrant] [delay=5s] [lease=L:1m] [value=v] [acked=N] [seen=N,N]
-//	    [priority=5] [count=2] [parent=7] [min=1m]
-//	release S 2 X token=1 · cancel S 3 target=1 X · value S 4 X token=1 v
-//	renew L X token=1 ttl=1m · unlease L X token=1 · take L X token=1 new=M ttl=1m
-//	break X token=1 [by=me] [reason=why] [grace=30s] [now] · end-broken X token=1 [term=1] · slots X 5
-//	nominate S 5 X token=1 [T 2] · ready T 3 target=2
-//	any command with for=NAME:SESSIONS:HOLDS:WAITS   on behalf of an account, with what it may have, 0 being without limit
-//	accounts                     sessions, holds and waits of each
-//	revocations S · records      the revocations of a session; the number of records
-//	check X token=1 · show X · work · seed wall=2026 [build=2025] [saved=2025] [counter=N]
-//	acquire-many S 1 1000 m/     acquire m/0 … m/999 with the seqs from 1 on
-//	tick-all                     tick until nothing is left
-//	reload                       go on with the Table that was rebuilt
+//	close S
+//	expire S,T [term=1] [waiters]
+//	tick [term=1]
+//	upgrade 5 [term=1]
+//	incarnate ID [seed=N] [wait=1m] [exact] [reset]
+//	end-embargo [term=1]
+//	acquire S 1 X,Y [try|wait=5s] [shared|slots=3] [owner=7] [reentrant] [delay=5s]
+//	    [lease=L:1m] [value=v] [acked=N] [seen=N,N] [priority=5] [count=2] [parent=7] [min=1m]
+//	release S 2 X token=1
+//	cancel S 3 X target=1
+//	value S 4 X token=1 v [lease=L]
+//	renew L X token=1 ttl=1m
+//	unlease L X token=1
+//	take L X token=1 new=M ttl=1m
+//	break X token=1 [by=me] [reason=text] [grace=30s] [now]
+//	end-broken X token=1 [term=1]
+//	slots X 5
+//	nominate S 5 X token=1 [T 2]
+//	ready T 3 target=2
+//
+// Any of them accepts for=NAME:SESSIONS:HOLDS:WAITS, which sets the account and its quotas. A quota
+// of 0 means unlimited.
+//
+// The other lines control the test or print state:
+//
+//	time 5s                    set the cluster time of the following entries
+//	term 2                     set the term of the following entries
+//	acquire-many S 1 1000 m/   acquire m/0 to m/999, with sequence numbers from 1
+//	tick-all                   tick until no deferred work remains
+//	reload                     replace the table with one rebuilt from its records
+//	show X                     print the holders and waiters of a lock
+//	check X token=1            print the result of CheckToken
+//	explain X [options]        print the result of Explain for an acquire
+//	accounts                   print the sessions, holds and waits of each account
+//	revocations S              print the revocations of a session
+//	records                    print the number of records
+//	version                    print the cluster version
+//	work                       print the result of Work
+//	seed wall=DATE [build=DATE] [saved=DATE] [counter=N]
+//	                           print the result of TokenSeed
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
-		w := newWorld(t)
+		env := newScriptEnv(t)
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			w.t = t
+			env.t = t
 			var out strings.Builder
 			for line := range strings.SplitSeq(d.Input, "\n") {
-				fmt.Fprintf(&out, "%s\n", w.line(strings.TrimSpace(line)))
+				fmt.Fprintf(&out, "%s\n", env.runLine(strings.TrimSpace(line)))
 			}
 			return out.String()
 		})
 		if testing.Verbose() {
-			t.Log(filepath.Base(path), w.index, "entries")
+			t.Log(filepath.Base(path), env.index, "entries")
 		}
 	})
 }
 
-// effectsShown is how many effects of an entry a script shows.
-const effectsShown = 10
+// maxPrintedEffects is the maximum number of effects that a script prints for one entry.
+const maxPrintedEffects = 10
 
-// world is one Table, its checkpoint, and the names a script gives to things.
-type world struct {
-	t     *testing.T
-	table *locktable.Table
-	index uint64
-	term  uint64
-	clock time.Duration
-	lives map[string]session.Life
-	store *store
-	watch watcher
+// scriptEnv is the state of one script: a Table, its checkpoint and the sessions by name.
+type scriptEnv struct {
+	t        *testing.T
+	table    *locktable.Table
+	index    uint64
+	term     uint64
+	clock    time.Duration
+	sessions map[string]session.Life
+	store    *memStore
+	watch    watcher
 }
 
-func newWorld(t *testing.T) *world {
+func newScriptEnv(t *testing.T) *scriptEnv {
 	t.Helper()
-	return &world{t: t, table: locktable.NewTable(), term: 1, lives: make(map[string]session.Life), store: newStore(), watch: newWatcher()}
+	return &scriptEnv{
+		t:        t,
+		table:    locktable.NewTable(),
+		term:     1,
+		sessions: make(map[string]session.Life),
+		store:    newMemStore(),
+		watch:    newWatcher(),
+	}
 }
 
 func id(name string) (id session.ID) {
@@ -78,7 +113,7 @@ func id(name string) (id session.ID) {
 	return id
 }
 
-// args are the words of a line, and its key=value pairs.
+// args contains the positional words and the key=value pairs of a script line.
 type args struct {
 	words []string
 	pairs map[string]string
@@ -98,260 +133,293 @@ func parse(line string) args {
 
 func (a args) has(word string) bool { return slices.Contains(a.words, word) }
 
-func (w *world) number(s string) uint64 {
-	w.t.Helper()
+func (env *scriptEnv) number(s string) uint64 {
+	env.t.Helper()
 	if s == "" {
 		return 0
 	}
 	n, err := strconv.ParseUint(s, 10, 64)
 	if err != nil {
-		w.t.Fatal(err)
+		env.t.Fatal(err)
 	}
 	return n
 }
 
-func (w *world) duration(s string, otherwise time.Duration) time.Duration {
-	w.t.Helper()
+func (env *scriptEnv) duration(s string, fallback time.Duration) time.Duration {
+	env.t.Helper()
 	if s == "" {
-		return otherwise
+		return fallback
 	}
 	d, err := time.ParseDuration(s)
 	if err != nil {
-		w.t.Fatal(err)
+		env.t.Fatal(err)
 	}
 	return d
 }
 
-func (w *world) line(line string) string {
+func (env *scriptEnv) runLine(line string) string {
 	a := parse(line)
 	switch a.words[0] {
 	case "time":
-		w.clock = w.duration(a.words[1], 0)
+		env.clock = env.duration(a.words[1], 0)
 		return line
 	case "term":
-		w.term = w.number(a.words[1])
+		env.term = env.number(a.words[1])
 		return line
 	case "check":
-		c := w.table.CheckToken(a.words[1], w.number(a.pairs["token"]))
+		c := env.table.CheckToken(a.words[1], env.number(a.pairs["token"]))
 		return fmt.Sprintf("%s: %s newest=%d floor=%d", line, c.Validity, c.Newest, c.Floor)
 	case "show":
-		return w.show(a.words[1])
-	case "why":
-		c, _ := w.acquire(args{append([]string{"", "", ""}, a.words[1:]...), a.pairs}, locktable.Request{}).(*locktable.Acquire)
-		y := w.table.Why(c)
-		return fmt.Sprintf("%s: %s until=%s elsewhere=%s", line, y.Obstacle, y.Until, strings.Join(y.Elsewhere, ","))
+		return env.show(a.words[1])
+	case "explain":
+		c, _ := env.acquire(args{append([]string{"", "", ""}, a.words[1:]...), a.pairs},
+			locktable.Request{}).(*locktable.Acquire)
+		explanation := env.table.Why(c)
+		return fmt.Sprintf("%s: %s until=%s elsewhere=%s",
+			line, explanation.Obstacle, explanation.Until, strings.Join(explanation.Elsewhere, ","))
 	case "revocations":
-		for r := range w.table.Revocations(id(a.words[1])) {
+		for r := range env.table.Revocations(id(a.words[1])) {
 			line += fmt.Sprintf("\n    %s token=%d at=%s @%d", r.Name, r.Token, r.At, r.Index)
 		}
 		return line
 	case "records":
-		_, n := w.table.Hash()
+		_, n := env.table.Hash()
 		return fmt.Sprintf("records: %d", n)
 	case "accounts":
-		return strings.TrimSpace(fmt.Sprint("accounts: ", slices.Collect(w.table.Accounts())))
+		return strings.TrimSpace(fmt.Sprint("accounts: ", slices.Collect(env.table.Accounts())))
 	case "work":
-		k := w.table.Work()
-		return fmt.Sprintf("work: clock=%s left=%t pending=%t next=%s", k.Clock, k.Left, k.Pending, k.Next)
+		work := env.table.Work()
+		return fmt.Sprintf("work: clock=%s left=%t pending=%t next=%s", work.Clock, work.Left, work.Pending, work.Next)
 	case "version":
-		return fmt.Sprintf("version: %d", w.table.Version())
+		return fmt.Sprintf("version: %d", env.table.Version())
 	case "seed":
-		return line + ": " + w.seed(a)
+		return line + ": " + env.seed(a)
 	case "acquire-many":
-		return w.acquireMany(a)
+		return env.acquireMany(a)
 	case "tick-all":
 		for n := 0; ; n++ {
-			if !w.table.Work().Left {
+			if !env.table.Work().Left {
 				return fmt.Sprintf("%s: %d ticks", line, n)
 			}
-			w.apply(&locktable.Tick{Term: w.term})
+			env.apply(&locktable.Tick{Term: env.term})
 		}
 	case "reload":
-		w.table = w.store.load(w.t)
+		env.table = env.store.load(env.t)
 		return line
 	}
-	applied := w.apply(w.command(a))
-	out := fmt.Sprintf("%d %s: %s", w.index, line, describe(applied.Reply))
+	applied := env.apply(env.command(a))
+	out := fmt.Sprintf("%d %s: %s", env.index, line, formatReply(applied.Reply))
 	for _, step := range applied.Cycle {
-		out += fmt.Sprintf("\n    %s:%d waits for %s", w.name(step.Session), step.Owner, step.Name)
+		out += fmt.Sprintf("\n    %s:%d waits for %s", env.sessionName(step.Session), step.Owner, step.Name)
 	}
 	for i, e := range applied.Effects {
-		if i == effectsShown {
-			return fmt.Sprintf("%s\n    and %d effects more", out, len(applied.Effects)-i)
+		if i == maxPrintedEffects {
+			return fmt.Sprintf("%s\n    and %d more effects", out, len(applied.Effects)-i)
 		}
 		if e.Kind == locktable.Opened {
 			name := a.pairs["as"]
 			if name == "" {
 				name = a.words[1]
 			}
-			w.lives[name] = e.Session
+			env.sessions[name] = e.Session
 		}
-		out += "\n    " + w.effect(e)
+		out += "\n    " + env.formatEffect(e)
 	}
 	return out
 }
 
-// acquireMany acquires names that begin with a prefix, with seqs from one on.
-func (w *world) acquireMany(a args) string {
-	w.t.Helper()
-	q := locktable.Request{Session: w.life(a.words[1])}
-	first, n := w.number(a.words[2]), w.number(a.words[3])
+// acquireMany acquires a series of numbered locks with consecutive sequence numbers.
+func (env *scriptEnv) acquireMany(a args) string {
+	env.t.Helper()
+	req := locktable.Request{Session: env.session(a.words[1])}
+	first, n := env.number(a.words[2]), env.number(a.words[3])
 	for i := range n {
-		q.Seq, q.Acked = first+i, first+i-1
-		c := &locktable.Acquire{Request: q, Names: []string{fmt.Sprint(a.words[4], i)}, Mode: locktable.Exclusive, Owner: q.Seq}
-		w.index++
-		applied, err := w.table.Apply(w.index, w.term, locktable.Encode(c))
-		if err != nil || applied.Reply.Code != locktable.Granted {
-			w.t.Fatalf("acquire %s: %v %v", c.Names[0], applied.Reply.Code, err)
+		req.Seq, req.Acked = first+i, first+i-1
+		c := &locktable.Acquire{
+			Request: req,
+			Names:   []string{fmt.Sprint(a.words[4], i)},
+			Mode:    locktable.Exclusive,
+			Owner:   req.Seq,
 		}
-		w.watch.take(w.t, applied.Events)
+		env.index++
+		applied, err := env.table.Apply(env.index, env.term, locktable.Encode(c))
+		if err != nil || applied.Reply.Code != locktable.Granted {
+			env.t.Fatalf("acquire %s: got %v, %v; want granted", c.Names[0], applied.Reply.Code, err)
+		}
+		env.watch.applyEvents(env.t, applied.Events)
 	}
-	w.store.cut(w.t, w.table)
+	env.store.cut(env.t, env.table)
 	return fmt.Sprintf("%d granted", n)
 }
 
-func (w *world) apply(cmd locktable.Command) locktable.Applied {
-	w.t.Helper()
-	w.index++
+func (env *scriptEnv) apply(cmd locktable.Command) locktable.Applied {
+	env.t.Helper()
+	env.index++
 	data := locktable.Encode(cmd)
-	locktable.SetStamp(data, w.clock)
+	locktable.SetStamp(data, env.clock)
 	a, isAcquire := cmd.(*locktable.Acquire)
-	var why locktable.Obstacle
+	var obstacle locktable.Obstacle
 	if isAcquire {
-		why = w.table.Why(a).Obstacle
+		obstacle = env.table.Why(a).Obstacle
 	}
-	applied, err := w.table.Apply(w.index, w.term, data)
+	applied, err := env.table.Apply(env.index, env.term, data)
 	if err != nil {
-		w.t.Fatal(err)
+		env.t.Fatal(err)
 	}
-	if isAcquire && why == locktable.NoObstacle && len(a.Names) == 1 && (applied.Reply.Code == locktable.Queued || applied.Reply.Code == locktable.Held) {
-		w.t.Errorf("entry %d: nothing was in the way of a request for %s, and it is %v", w.index, a.Names[0], applied.Reply.Code)
+	if isAcquire && obstacle == locktable.NoObstacle && len(a.Names) == 1 &&
+		(applied.Reply.Code == locktable.Queued || applied.Reply.Code == locktable.Held) {
+		env.t.Errorf("entry %d: Explain reported no obstacle for %s, but the reply is %v",
+			env.index, a.Names[0], applied.Reply.Code)
 	}
-	w.watch.take(w.t, applied.Events)
-	w.watch.granted(applied.Effects)
-	if !w.table.Work().Left {
-		w.watch.compare(w.t, w.table, applied.Events)
+	env.watch.applyEvents(env.t, applied.Events)
+	env.watch.removeGranted(applied.Effects)
+	if !env.table.Work().Left {
+		env.watch.compare(env.t, env.table, applied.Events)
 	}
-	w.store.save(w.t, w.table)
+	env.store.save(env.t, env.table)
 	return applied
 }
 
-func (w *world) life(name string) session.Life {
-	w.t.Helper()
-	l, ok := w.lives[name]
+func (env *scriptEnv) session(name string) session.Life {
+	env.t.Helper()
+	l, ok := env.sessions[name]
 	if !ok {
-		w.t.Fatalf("session %q was not opened", name)
+		env.t.Fatalf("session %q was not opened", name)
 	}
 	return l
 }
 
-func (w *world) termOf(a args) uint64 {
+func (env *scriptEnv) termOf(a args) uint64 {
 	if s := a.pairs["term"]; s != "" {
-		return w.number(s)
+		return env.number(s)
 	}
-	return w.term
+	return env.term
 }
 
-func (w *world) command(a args) locktable.Command {
-	cmd := w.commandOf(a)
+func (env *scriptEnv) command(a args) locktable.Command {
+	cmd := env.parseCommand(a)
 	if limits := strings.Split(a.pairs["for"], ":"); len(limits) == 4 {
-		of := &locktable.Account{Name: limits[0]}
-		of.Sessions, of.Holds, of.Waits = uint32(w.number(limits[1])), uint32(w.number(limits[2])), uint32(w.number(limits[3]))
-		locktable.SetAccount(cmd, of)
+		account := &locktable.Account{Name: limits[0]}
+		account.Sessions = uint32(env.number(limits[1]))
+		account.Holds = uint32(env.number(limits[2]))
+		account.Waits = uint32(env.number(limits[3]))
+		locktable.SetAccount(cmd, account)
 	}
 	return cmd
 }
 
-func (w *world) commandOf(a args) locktable.Command {
+func (env *scriptEnv) parseCommand(a args) locktable.Command {
 	switch a.words[0] {
 	case "open":
-		return &locktable.Open{ID: id(a.words[1]), TTL: w.duration(a.pairs["ttl"], 15*time.Second), Grace: w.duration(a.pairs["grace"], 0)}
+		return &locktable.Open{
+			ID:    id(a.words[1]),
+			TTL:   env.duration(a.pairs["ttl"], 15*time.Second),
+			Grace: env.duration(a.pairs["grace"], 0),
+		}
 	case "close":
-		return &locktable.Close{Session: w.life(a.words[1])}
+		return &locktable.Close{Session: env.session(a.words[1])}
 	case "expire":
-		e := &locktable.Expire{Term: w.termOf(a), Waiters: a.has("waiters")}
+		e := &locktable.Expire{Term: env.termOf(a), Waiters: a.has("waiters")}
 		for name := range strings.SplitSeq(a.words[1], ",") {
-			e.Lives = append(e.Lives, w.life(name))
+			e.Lives = append(e.Lives, env.session(name))
 		}
 		return e
 	case "tick":
-		return &locktable.Tick{Term: w.termOf(a)}
+		return &locktable.Tick{Term: env.termOf(a)}
 	case "end-embargo":
-		return &locktable.EndEmbargo{Term: w.termOf(a)}
+		return &locktable.EndEmbargo{Term: env.termOf(a)}
 	case "upgrade":
-		return &locktable.Upgrade{Term: w.termOf(a), Version: w.number(a.words[1])}
+		return &locktable.Upgrade{Term: env.termOf(a), Version: env.number(a.words[1])}
 	case "incarnate":
 		return &locktable.Incarnate{
-			Incarnation: id(a.words[1]), Seed: w.number(a.pairs["seed"]), Wait: w.duration(a.pairs["wait"], -1), Exact: a.has("exact"),
+			Incarnation: id(a.words[1]), Seed: env.number(a.pairs["seed"]), Wait: env.duration(a.pairs["wait"],
+				-1), Exact: a.has("exact"),
 			ResetEmbargo: a.has("reset"),
 		}
 	case "renew":
-		return &locktable.RenewLease{ID: id(a.words[1]), Name: a.words[2], Token: w.number(a.pairs["token"]), TTL: w.duration(a.pairs["ttl"], 0)}
+		return &locktable.RenewLease{
+			ID:    id(a.words[1]),
+			Name:  a.words[2],
+			Token: env.number(a.pairs["token"]),
+			TTL:   env.duration(a.pairs["ttl"], 0),
+		}
 	case "unlease":
-		return &locktable.ReleaseLease{ID: id(a.words[1]), Name: a.words[2], Token: w.number(a.pairs["token"])}
+		return &locktable.ReleaseLease{ID: id(a.words[1]), Name: a.words[2], Token: env.number(a.pairs["token"])}
 	case "break":
 		return &locktable.Break{
-			Name: a.words[1], Token: w.number(a.pairs["token"]), By: a.pairs["by"], Reason: a.pairs["reason"],
-			Grace: w.duration(a.pairs["grace"], 0), Now: a.has("now"),
+			Name: a.words[1], Token: env.number(a.pairs["token"]), By: a.pairs["by"], Reason: a.pairs["reason"],
+			Grace: env.duration(a.pairs["grace"], 0), Now: a.has("now"),
 		}
 	case "end-broken":
-		return &locktable.EndBroken{Term: w.termOf(a), Name: a.words[1], Token: w.number(a.pairs["token"])}
+		return &locktable.EndBroken{Term: env.termOf(a), Name: a.words[1], Token: env.number(a.pairs["token"])}
 	case "slots":
-		return &locktable.SetSlots{Name: a.words[1], Limit: uint32(w.number(a.words[2]))}
+		return &locktable.SetSlots{Name: a.words[1], Limit: uint32(env.number(a.words[2]))}
 	case "take":
 		return &locktable.TakeLease{
-			ID: id(a.words[1]), Name: a.words[2], Token: w.number(a.pairs["token"]), NewID: id(a.pairs["new"]),
-			TTL: w.duration(a.pairs["ttl"], 0),
+			ID: id(a.words[1]), Name: a.words[2], Token: env.number(a.pairs["token"]), NewID: id(a.pairs["new"]),
+			TTL: env.duration(a.pairs["ttl"], 0),
 		}
 	}
-	return w.requestCommand(a)
+	return env.requestCommand(a)
 }
 
-func (w *world) requestCommand(a args) locktable.Command {
-	w.t.Helper()
-	q := locktable.Request{Session: w.life(a.words[1]), Seq: w.number(a.words[2]), Acked: w.number(a.pairs["acked"])}
+func (env *scriptEnv) requestCommand(a args) locktable.Command {
+	env.t.Helper()
+	req := locktable.Request{
+		Session: env.session(a.words[1]),
+		Seq:     env.number(a.words[2]),
+		Acked:   env.number(a.pairs["acked"]),
+	}
 	if seen := a.pairs["seen"]; seen != "" {
 		for s := range strings.SplitSeq(seen, ",") {
-			q.Seen = append(q.Seen, w.number(s))
+			req.Seen = append(req.Seen, env.number(s))
 		}
 	}
 	switch a.words[0] {
 	case "acquire":
-		return w.acquire(a, q)
+		return env.acquire(a, req)
 	case "release":
-		return &locktable.Release{Request: q, Name: a.words[3], Token: w.number(a.pairs["token"])}
+		return &locktable.Release{Request: req, Name: a.words[3], Token: env.number(a.pairs["token"])}
 	case "cancel":
-		return &locktable.Cancel{Request: q, Name: a.words[3], Target: w.number(a.pairs["target"])}
+		return &locktable.Cancel{Request: req, Name: a.words[3], Target: env.number(a.pairs["target"])}
 	case "nominate":
-		n := &locktable.Nominate{Request: q, Name: a.words[3], Token: w.number(a.pairs["token"])}
+		n := &locktable.Nominate{Request: req, Name: a.words[3], Token: env.number(a.pairs["token"])}
 		if len(a.words) > 5 {
-			n.Successor, n.Waiter = w.life(a.words[4]).Index, w.number(a.words[5])
+			n.Successor, n.Waiter = env.session(a.words[4]).Index, env.number(a.words[5])
 		}
 		return n
 	case "ready":
-		return &locktable.Ready{Request: q, Target: w.number(a.pairs["target"])}
+		return &locktable.Ready{Request: req, Target: env.number(a.pairs["target"])}
 	case "value":
-		v := &locktable.SetValue{Request: q, Name: a.words[3], Token: w.number(a.pairs["token"]), Value: []byte(a.words[4])}
+		v := &locktable.SetValue{
+			Request: req,
+			Name:    a.words[3],
+			Token:   env.number(a.pairs["token"]),
+			Value:   []byte(a.words[4]),
+		}
 		if l := a.pairs["lease"]; l != "" {
 			v.LeaseID = id(l)
 		}
 		return v
 	}
-	w.t.Fatalf("no such command: %q", a.words[0])
+	env.t.Fatalf("unknown command %q", a.words[0])
 	return nil
 }
 
-func (w *world) acquire(a args, q locktable.Request) locktable.Command {
+func (env *scriptEnv) acquire(a args, req locktable.Request) locktable.Command {
 	c := &locktable.Acquire{
-		Request: q, Names: strings.Split(a.words[3], ","), Mode: locktable.Exclusive, Wait: w.duration(a.pairs["wait"], locktable.Forever),
-		Owner: w.number(a.pairs["owner"]), Reentrant: a.has("reentrant"), Delay: w.duration(a.pairs["delay"], 0),
+		Request: req, Names: strings.Split(a.words[3],
+			","), Mode: locktable.Exclusive, Wait: env.duration(a.pairs["wait"], locktable.Forever),
+		Owner: env.number(a.pairs["owner"]), Reentrant: a.has("reentrant"), Delay: env.duration(a.pairs["delay"], 0),
 		Value: []byte(a.pairs["value"]),
 	}
 	if c.Owner == 0 {
-		c.Owner = q.Seq
+		c.Owner = req.Seq
 	}
-	c.Priority, c.Count, c.Parent = uint8(w.number(a.pairs["priority"])), uint32(w.number(a.pairs["count"])), w.number(a.pairs["parent"])
-	c.MinHold = w.duration(a.pairs["min"], 0)
+	c.Priority = uint8(env.number(a.pairs["priority"]))
+	c.Count = uint32(env.number(a.pairs["count"]))
+	c.Parent = env.number(a.pairs["parent"])
+	c.MinHold = env.duration(a.pairs["min"], 0)
 	if a.has("try") {
 		c.Wait = 0
 	}
@@ -359,32 +427,33 @@ func (w *world) acquire(a args, q locktable.Request) locktable.Command {
 		c.Mode = locktable.Shared
 	}
 	if slots := a.pairs["slots"]; slots != "" {
-		c.Mode, c.Limit = locktable.Slot, uint32(w.number(slots))
+		c.Mode, c.Limit = locktable.Slot, uint32(env.number(slots))
 	}
 	if lease := a.pairs["lease"]; lease != "" {
 		name, ttl, _ := strings.Cut(lease, ":")
-		c.LeaseID, c.LeaseTTL = id(name), w.duration(ttl, 0)
+		c.LeaseID, c.LeaseTTL = id(name), env.duration(ttl, 0)
 	}
 	return c
 }
 
-func (w *world) seed(a args) string {
+func (env *scriptEnv) seed(a args) string {
 	date := func(s string) (d time.Time) {
 		if s == "" {
 			return d
 		}
 		d, err := time.Parse("2006-01-02", s)
 		if err != nil {
-			w.t.Fatal(err)
+			env.t.Fatal(err)
 		}
 		return d
 	}
-	seed, err := locktable.TokenSeed(date(a.pairs["wall"]), date(a.pairs["build"]), date(a.pairs["saved"]), w.number(a.pairs["counter"]))
+	seed, err := locktable.TokenSeed(date(a.pairs["wall"]), date(a.pairs["build"]),
+		date(a.pairs["saved"]), env.number(a.pairs["counter"]))
 	if err != nil {
 		if !errors.Is(err, locktable.ErrWallClock) {
-			w.t.Fatal(err)
+			env.t.Fatal(err)
 		}
-		return "refused: " + err.Error()
+		return "error: " + err.Error()
 	}
 	return strconv.FormatUint(seed, 10)
 }

@@ -1,63 +1,64 @@
 package locktable
 
-// What a record takes in memory besides its names and values: its struct, its place in the maps and lines, and what the allocator adds.
-// TestSizeIsThatOfTheHeap compares them with the heap.
+// Estimated memory usage of each kind of record in bytes, excluding names and values. The estimates
+// include the struct, its entries in maps and lists, and allocator overhead. TestSizeMatchesHeap
+// compares them with the actual heap usage.
 const (
-	memoryOfSession    = 230 // besides its record
-	memoryOfHold       = 132
-	memoryOfExtra      = 176
-	memoryOfAlarm      = 64
-	memoryOfWait       = 430
-	memoryOfPlace      = 140 // of a wait, in the queue of one of its locks
-	memoryOfLock       = 110
-	memoryOfShared     = 290
-	memoryOfTombstone  = 170
-	memoryOfRevocation = 140
-	memoryOfLeaseID    = 56 // per name of a lease in leaseIDs
-	memoryOfSteering   = 112
-	memoryOfParent     = 230 // that it is known among the children of another hold
+	sessionMemory     = 230 // in addition to the encoded session record
+	holdMemory        = 132
+	holdExtraMemory   = 176
+	deadlineMemory    = 64
+	waitMemory        = 430
+	queueEntryMemory  = 140 // per queue that a wait is in
+	lockMemory        = 110
+	sharedStateMemory = 290
+	tombstoneMemory   = 170
+	revocationMemory  = 140
+	leaseIDMemory     = 56 // per name of a lease in leaseIDs
+	holdDetailsMemory = 112
+	childMemory       = 230 // per child in Table.children
 )
 
-// Size returns about how many bytes of memory the records of the state take. It follows from the records alone, and is the same on every
-// node.
+// Size returns the estimated memory usage of the state in bytes. It is computed from the records
+// alone, so it is the same on every node.
 func (t *Table) Size() int { return t.size }
 
-// weigh notes what a record takes in memory now.
-func (t *Table) weigh(r row, memory int) {
+// setMemory records the current memory usage of a record and updates the total.
+func (t *Table) setMemory(r row, memory int) {
 	s := r.state()
 	t.size += memory - int(s.memory)
 	s.memory = uint32(memory)
 }
 
-func (t *Table) weighAgain(r row) {
+func (t *Table) updateMemory(r row) {
 	_, memory := r.size()
-	t.weigh(r, memory)
+	t.setMemory(r, memory)
 }
 
 func (h *holdings) size() (encoded, memory int) {
-	encoded = h.client.RecordSize()
+	encoded = h.session.RecordSize()
 	if h.account != nil {
 		encoded += 2 + len(h.account.Name)
 	}
-	if h.gone {
+	if h.removed {
 		return encoded, 0
 	}
-	return encoded, memoryOfSession + encoded
+	return encoded, sessionMemory + encoded
 }
 
 func (h *hold) size() (encoded, memory int) {
-	encoded, memory = 140+len(h.lock.name), memoryOfHold+h.lock.memory()
+	encoded, memory = 140+len(h.lock.name), holdMemory+h.lock.memory()
 	if x := h.extra; x != nil {
 		encoded += len(x.value) + len(x.metadata)
-		memory += memoryOfExtra + len(x.value) + len(x.metadata)
+		memory += holdExtraMemory + len(x.value) + len(x.metadata)
 		if x.account != nil {
 			encoded += 96 + len(x.account.Name)
 		}
 		if x.until > 0 {
-			memory += memoryOfAlarm
+			memory += deadlineMemory
 		}
-		if h.indexed() {
-			memory += memoryOfLeaseID * (1 + len(x.rest))
+		if h.needsLeaseIndex() {
+			memory += leaseIDMemory * (1 + len(x.rest))
 		}
 		for _, l := range x.rest {
 			encoded += len(l.name) + 2
@@ -67,49 +68,51 @@ func (h *hold) size() (encoded, memory int) {
 	if h.slot != 0 {
 		encoded += 16
 	}
-	if s := h.steered(); !s.isZero() {
-		own := 5 * len(s.slots) // encoded; in memory 4 and what the allocator adds
+	if s := h.details(); !s.isZero() {
+		// A slot number uses up to 5 bytes encoded, and 4 bytes plus overhead in memory.
+		payload := 5 * len(s.slots)
 		if s.broken != nil {
-			own += 64 + len(s.broken.By) + len(s.broken.Reason)
+			payload += 64 + len(s.broken.By) + len(s.broken.Reason)
 		}
 		if s.hasMinimum() {
 			encoded += 16
 		}
-		encoded, memory = encoded+80+own, memory+memoryOfSteering+own
+		encoded, memory = encoded+80+payload, memory+holdDetailsMemory+payload
 		if s.parent != 0 {
-			memory += memoryOfParent
+			memory += childMemory
 		}
 	}
-	if h.gone {
+	if h.removed {
 		return encoded, 0
 	}
 	return encoded, memory
 }
 
-// memory returns what the lock adds to its hold. A lock with shared state counts with that.
+// memory returns the memory usage that the lock adds to its hold. It returns 0 for a lock with
+// shared state, which is counted with that record.
 func (l *lock) memory() int {
 	if l.shared != nil {
 		return 0
 	}
-	return memoryOfLock + len(l.name)
+	return lockMemory + len(l.name)
 }
 
 func (w *wait) size() (encoded, memory int) {
-	own := len(w.value) + len(w.meta)
-	encoded, memory = 160+own, memoryOfWait+own+memoryOfPlace*len(w.locks)
+	payload := len(w.value) + len(w.metadata)
+	encoded, memory = 160+payload, waitMemory+payload+queueEntryMemory*len(w.locks)
 	for _, l := range w.locks {
 		encoded += len(l.name) + 2
 	}
-	if w.steered() {
+	if w.hasOptions() {
 		encoded += 32
-		if w.more().minHold != 0 {
+		if w.extras().minHold != 0 {
 			encoded += 10
 		}
-		if w.more().parent != 0 {
-			memory += memoryOfParent
+		if w.extras().parent != 0 {
+			memory += childMemory
 		}
 	}
-	if w.gone {
+	if w.removed {
 		return encoded, 0
 	}
 	return encoded, memory
@@ -117,16 +120,16 @@ func (w *wait) size() (encoded, memory int) {
 
 func (s *sharedState) size() (encoded, memory int) {
 	encoded = 48 + len(s.lock.name)
-	if s.lock.gone {
+	if s.lock.removed {
 		return encoded, 0
 	}
-	return encoded, memoryOfShared + memoryOfLock + len(s.lock.name)
+	return encoded, sharedStateMemory + lockMemory + len(s.lock.name)
 }
 
 func (t *tombstone) size() (encoded, memory int) {
 	encoded = 32 + len(t.name)
-	if t.gone {
+	if t.removed {
 		return encoded, 0
 	}
-	return encoded, memoryOfTombstone + len(t.name)
+	return encoded, tombstoneMemory + len(t.name)
 }

@@ -1,21 +1,47 @@
 package locktable
 
 import (
+	"encoding/binary"
 	"math/bits"
 	"slices"
+
+	"github.com/lockd/lockd/session"
 )
 
-// slots knows which slots of a lock are taken, and by which numbers.
-type slots struct {
-	taken int      // also those without a number, which were granted before cluster version 3
-	used  []uint64 // a bit for each number
-	low   int      // no number is free in the elements before
+// SetSlots changes the number of slots of a semaphore, even while it is in use. The new number
+// overrides the limit in later requests. If it is lower than the number of slots in use, the lock
+// grants nothing until enough slots are released. The command requires cluster version 3 and no
+// session, and it is safe to retry.
+type SetSlots struct {
+	Header
+	Name string
+	// Limit is the new number of slots, from 1 to MaxSlots. Zero removes the override, so that the
+	// first request after the lock becomes idle determines the number again.
+	Limit uint32
 }
 
-// next returns the lowest numbers that are free, so many, counted from 1.
-func (s *slots) next(n int) []uint32 {
+const kindSetSlots kind = 20
+
+func (*SetSlots) kind() kind             { return kindSetSlots }
+func (c *SetSlots) apply(t *Table) Reply { return t.setSlots(c) }
+
+func (c *SetSlots) appendTo(b []byte) []byte {
+	return binary.AppendUvarint(session.AppendBytes(b, c.Name), uint64(c.Limit))
+}
+
+func (c *SetSlots) read(r *reader) { c.Name, c.Limit = r.name(), uint32(r.Uint(SlotsMax)) }
+
+// slotSet tracks the slots of a semaphore that are in use. Slots are numbered from 1.
+type slotSet struct {
+	taken     int      // includes the unnumbered slots granted before cluster version 3
+	used      []uint64 // bitmap of the slot numbers in use
+	firstFree int      // used[:firstFree] has no free numbers
+}
+
+// next returns the n lowest free slot numbers.
+func (s *slotSet) next(n int) []uint32 {
 	numbers := make([]uint32, 0, n)
-	for i := s.low; len(numbers) < n; i++ {
+	for i := s.firstFree; len(numbers) < n; i++ {
 		free := ^uint64(0)
 		if i < len(s.used) {
 			free = ^s.used[i]
@@ -27,7 +53,7 @@ func (s *slots) next(n int) []uint32 {
 	return numbers
 }
 
-func (s *slots) take(numbers []uint32) {
+func (s *slotSet) take(numbers []uint32) {
 	for _, n := range numbers {
 		i := int(n-1) / 64
 		for i >= len(s.used) {
@@ -35,20 +61,20 @@ func (s *slots) take(numbers []uint32) {
 		}
 		s.used[i] |= 1 << ((n - 1) % 64)
 	}
-	for s.low < len(s.used) && s.used[s.low] == ^uint64(0) {
-		s.low++
+	for s.firstFree < len(s.used) && s.used[s.firstFree] == ^uint64(0) {
+		s.firstFree++
 	}
 }
 
-func (s *slots) give(numbers []uint32) {
+func (s *slotSet) release(numbers []uint32) {
 	for _, n := range numbers {
 		i := int(n-1) / 64
 		s.used[i] &^= 1 << ((n - 1) % 64)
-		s.low = min(s.low, i)
+		s.firstFree = min(s.firstFree, i)
 	}
 }
 
-// taken returns how many holders the lock has; of a lock of slots, how many slots they have.
+// taken returns the number of slots in use for a semaphore, and the number of holders otherwise.
 func (s *sharedState) taken() int {
 	if s.lock.limit > 0 && s.slots != nil {
 		return s.slots.taken
@@ -56,40 +82,40 @@ func (s *sharedState) taken() int {
 	return s.holders.len()
 }
 
-// takeSlots notes the slots of a hold that comes to be, or is loaded.
+// takeSlots marks the slots of a new or loaded hold as used.
 func (s *sharedState) takeSlots(h *hold) {
 	if s.slots == nil {
-		s.slots = &slots{}
+		s.slots = &slotSet{}
 	}
 	s.slots.taken += h.width()
 	s.slots.take(h.slotsOf(s.lock))
 }
 
-func (s *sharedState) giveSlots(h *hold) {
+func (s *sharedState) releaseSlots(h *hold) {
 	s.slots.taken -= h.width()
-	s.slots.give(h.slotsOf(s.lock))
+	s.slots.release(h.slotsOf(s.lock))
 }
 
-// numberSlots gives a new hold the numbers that it inherited, or else the lowest free numbers of
-// each of its locks.
+// numberSlots assigns slot numbers to a new hold. It uses the inherited numbers if there are any,
+// and otherwise the lowest free numbers of each lock.
 func (t *Table) numberSlots(h *hold) {
-	all := h.steered().slots
+	all := h.details().slots
 	if all != nil {
-		h.steer().slots = nil
+		h.mutableDetails().slots = nil
 	} else {
-		all = t.freeSlots(h)
+		all = t.lowestFreeSlots(h)
 	}
 	h.slot = all[0]
 	if len(all) > 1 {
-		h.steer().slots = all
+		h.mutableDetails().slots = all
 	}
 }
 
-func (t *Table) freeSlots(h *hold) (all []uint32) {
+func (t *Table) lowestFreeSlots(h *hold) (all []uint32) {
 	for l := range h.locks {
-		s := t.share(l)
+		s := t.ensureShared(l)
 		if s.slots == nil {
-			s.slots = &slots{}
+			s.slots = &slotSet{}
 		}
 		all = append(all, s.slots.next(h.width())...)
 	}
@@ -97,24 +123,24 @@ func (t *Table) freeSlots(h *hold) (all []uint32) {
 }
 
 // inheritSlots passes the slot numbers of a lease, if it has any, to the hold that takes it over.
-func (x *extra) inheritSlots(old *hold) {
+func (x *holdExtra) inheritSlots(old *hold) {
 	if old.slot == 0 {
 		return
 	}
-	if x.steering == nil {
-		x.steering = &steering{}
+	if x.details == nil {
+		x.details = &holdDetails{}
 	}
 	for l := range old.locks {
-		x.steering.slots = append(x.steering.slots, old.slotsOf(l)...)
+		x.details.slots = append(x.details.slots, old.slotsOf(l)...)
 	}
 }
 
-// slotsOf returns the numbers that a hold has of one of its locks, counted from 1.
+// slotsOf returns the hold's slot numbers in lock l, counted from 1.
 func (h *hold) slotsOf(l *lock) []uint32 {
 	if h.slot == 0 {
 		return nil
 	}
-	all := h.steered().slots
+	all := h.details().slots
 	if all == nil {
 		return []uint32{h.slot}
 	}
@@ -125,38 +151,43 @@ func (h *hold) slotsOf(l *lock) []uint32 {
 	return all[i : i+h.width()]
 }
 
-// is reports whether the lock is of the kind that a request asks for. Of a lock whose number of slots was set, requests may name any.
-func (l *lock) is(limit uint32) bool { return l.limit == limit || (l.fixed || l.lapses) && limit > 0 }
+// matchesKind reports whether the lock is compatible with the limit in a request. If SetSlots has
+// set the number of slots, any positive limit is compatible.
+func (l *lock) matchesKind(limit uint32) bool {
+	return l.limit == limit || (l.fixed || l.fixedUntilIdle) && limit > 0
+}
 
-func (t *Table) setSlots(q *SetSlots) Reply {
-	l := t.named(q.Name)
+func (t *Table) setSlots(cmd *SetSlots) Reply {
+	l := t.findLock(cmd.Name)
 	switch {
-	case q.Limit == 0 && (l == nil || !l.fixed):
+	case cmd.Limit == 0 && (l == nil || !l.fixed):
 		return Reply{Code: Gone}
 	case l != nil && l.limit == 0:
 		return Reply{Code: WrongKind}
 	case l == nil:
-		l = t.lockNamed(q.Name, q.Limit)
+		l = t.getOrCreateLock(cmd.Name, cmd.Limit)
 	}
-	s := t.share(l)
-	before, fixed := l.limit, l.fixed
-	t.free(l)
-	if l.fixed = q.Limit > 0; l.fixed {
-		l.limit = q.Limit
+	s := t.ensureShared(l)
+	oldLimit, wasFixed := l.limit, l.fixed
+	t.markFreed(l)
+	if l.fixed = cmd.Limit > 0; l.fixed {
+		l.limit = cmd.Limit
 	}
-	if l.limit < before {
-		if t.cycle = t.blockedByLimit(l); t.cycle != nil {
-			l.limit, l.fixed = before, fixed
+	if l.limit < oldLimit {
+		if t.cycle = t.findCycleAfterResize(l); t.cycle != nil {
+			l.limit, l.fixed = oldLimit, wasFixed
 			t.promoteFreed()
 			return Reply{Code: Deadlock}
 		}
-		if s.left != 0 {
-			s.shut = 0 // the lock may not admit those any more who stand before those that are left
+		if s.deferredKey != 0 {
+			// Rescan the whole queue, because the lower limit may block waiters ahead of scanFrom
+			// that the lock admitted before.
+			s.scanFrom = 0
 		}
 	}
-	l.lapses = !l.fixed
+	l.fixedUntilIdle = !l.fixed
 	t.touch(s)
-	t.tellSlots(l)
+	t.emitSlotsEvent(l)
 	t.promoteFreed()
 	return Reply{Code: OK}
 }

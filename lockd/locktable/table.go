@@ -7,75 +7,83 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Table is the replicated state and the machine that moves it. See the package's documentation for how it is driven.
+// Table is the replicated state machine for sessions and locks. See the package documentation for
+// its usage.
 type Table struct {
-	index, term uint64        // of the last entry
-	clock       time.Duration // cluster time; only ever forwards
-	counter     uint64        // last token
-	version     uint64        // of the cluster; only ever up
-	incarnation [16]byte
-	embargo     time.Duration // nothing is granted before
-	forgot      session.End   // of the sessions that ended with the incarnation before
+	index, term    uint64        // last applied entry
+	clock          time.Duration // cluster time; never decreases
+	counter        uint64        // last token issued
+	version        uint64        // cluster version; never decreases
+	incarnation    [16]byte
+	embargo        time.Duration // cluster time before which no locks are granted
+	incarnationEnd session.End   // end record of the sessions of the previous incarnation
 
 	sessions    *session.Table[holdings]
-	opened      line[holdings] // the same sessions, by the index at which they were opened
+	opened      orderedList[holdings] // the same sessions, ordered by index
 	locks       map[string]*lock
-	catalog     catalog // the same locks in order
-	alarms      alarms
-	left        line[sharedState] // locks whose waiters may be granted, by sharedState.left
+	catalog     catalog // the same locks, ordered by name
+	deadlines   deadlineHeap
+	deferred    orderedList[sharedState] // locks with deferred grants, by deferredKey
 	tombstones  tombstones
-	broken      map[uint64]*hold // holds of sessions that wait for their EndBroken, by token
-	revocations line[revocation] // by index
-	takenOver   map[uint64]*hold // leases by the token that they were taken over from
+	broken      map[uint64]*hold        // session holds that await an EndBroken, by token
+	revocations orderedList[revocation] // by entry index
+	takenOver   map[uint64]*hold        // leases by the token that they took over
 	leaseIDs    leaseIDs
-	children    children
+	children    childIndex
 	accounts    map[string]*account
 	size        int // see Size
-	holds       int // in locks
-	waits       int // in queues
+	holds       int // number of holds, including lock-delays
+	waits       int // number of queued waits
 
-	// While an entry is applied:
-	now      time.Duration // what is due by it counts as fired: the clock, or the time of the alarm that is firing
-	freed    []*lock       // something left these; their waiters are to be looked at
-	unserved int           // of freed: looking at each may change its record
-	cost     Cost
-	ordinals uint64
-	effects  []Effect
-	timings  []Timing
-	events   []Event
-	found    []*lock // of the names of a request
-	mark     uint32  // of the request, see markOf
-	cycle    []Waits // of the reply Deadlock
-	decoder  decoder
-	known    func([]byte) string
+	// The following fields are valid only while an entry is being applied.
+	//
+	// now is the time up to which deadlines count as passed. It equals clock, except while a
+	// deadline is firing, when it is the time of that deadline.
+	now         time.Duration
+	freed       []*lock // locks that lost a hold or wait and must be scanned
+	unscanned   int     // number of freed locks whose scan may still change a record
+	cost        Cost
+	ordinals    uint64
+	effects     []Effect
+	timings     []Timing
+	events      []Event
+	found       []*lock // locks of the current Acquire; see findLocks
+	fingerprint uint32  // see requestFingerprint
+	cycle       []Waits // the cycle if the reply is Deadlock
+	decoder     decoder
+	intern      func([]byte) string
 
-	changes changes
+	changes changeTracker
 }
 
-// Cost is what an entry took.
+// Cost is the amount of work that an entry performed.
 type Cost struct {
-	Records int // changed, one that was changed twice counted twice
-	Bytes   int // about what they have
-	Steps   int // records that were looked at to decide, besides those of the command itself
+	Records int // number of record changes, including repeated changes of one record
+	Bytes   int // approximate encoded size of those changes
+	Steps   int // number of records examined, other than the command's own
 }
 
-// Cost returns what the last entry took.
+// Cost returns the cost of the last applied entry.
 func (t *Table) Cost() Cost { return t.cost }
 
-// What an entry may have changed for another unit of work to begin: of what is due, of what counts as gone at the names of the command, of
-// grants to waiters. Each leaves room for those after it. One unit, a hold of NamesMax names that ends and whose end is remembered for
-// each, and then the command itself fit between the last and EntryRecordsMax.
+// Budgets for the phases of an entry: firing deadlines, cleaning up the locks that the command
+// names, and granting waiters. A phase starts another unit of work only while the entry has changed
+// fewer records than its budget, so each phase leaves capacity for the later ones.
+//
+// The margin between the last budget and MaxEntryRecords fits the largest unit of work and the
+// command itself. The largest unit is the end of a hold with MaxNames names that leaves a tombstone
+// for each.
 const (
-	roomForDue    = EntryRecordsMax * 4 / 10
-	roomForName   = EntryRecordsMax * 5 / 10
-	roomForGrants = EntryRecordsMax * 6 / 10
-	roomForBytes  = EntryBytesMax - 4*ValueMax
+	deadlineBudget = EntryRecordsMax * 4 / 10
+	cleanupBudget  = EntryRecordsMax * 5 / 10
+	grantBudget    = EntryRecordsMax * 6 / 10
+	byteBudget     = EntryBytesMax - 4*ValueMax
 )
 
-// stepsPerRecord is how many steps an entry may take for each record that it may change.
+// stepsPerRecord converts a budget of records into a budget of steps.
 const stepsPerRecord = EntryStepsMax / EntryRecordsMax
 
-// NewTable returns the empty state, before the first entry.
+// NewTable returns an empty table to which no entry has been applied.
 func NewTable() *Table {
 	t := &Table{
 		version:    VersionFirst,
@@ -83,52 +91,57 @@ func NewTable() *Table {
 		locks:      make(map[string]*lock),
 		takenOver:  make(map[uint64]*hold),
 		leaseIDs:   make(leaseIDs),
-		children:   make(children),
+		children:   make(childIndex),
 		accounts:   make(map[string]*account),
 		tombstones: tombstones{byName: make(map[string]*tombstone)},
 	}
-	t.known = t.nameOf
+	t.intern = t.internName
 	return t
 }
 
-// nameOf returns the name as a string, the one of the lock if there is one.
-func (t *Table) nameOf(name []byte) string {
+// internName converts name to a string. If the lock exists, it returns the lock's string to avoid
+// an allocation.
+func (t *Table) internName(name []byte) string {
 	if l := t.locks[string(name)]; l != nil {
 		return l.name
 	}
 	return string(name)
 }
 
-// Apply applies one committed entry. Index rises with every call. An error means that the bytes are no command of a version known
-// here: the node must stop, for it cannot know the state any more. Everything else, a command that breaks a rule included, is a Reply.
+// Apply applies one committed entry. The index must increase with every call.
+//
+// Apply returns an error if data is malformed or requires a newer build. The node must then stop,
+// because it can no longer compute the replicated state. All other failures, including invalid
+// fields, are reported in the reply.
 func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 	if index <= t.index {
-		return Applied{}, fmt.Errorf("apply entry %d: entry %d is applied", index, t.index)
+		return Applied{}, fmt.Errorf("apply entry %d: entry %d is already applied", index, t.index)
 	}
-	cmd, err := t.decoder.decode(data, t.known)
+	cmd, err := t.decoder.decode(data, t.intern)
 	if err != nil {
 		return Applied{}, fmt.Errorf("apply entry %d: %w", index, err)
 	}
-	if up, ok := cmd.(*Upgrade); ok {
-		if err := checkVersion(up.Version); err != nil {
+	if upgrade, ok := cmd.(*Upgrade); ok {
+		if err := checkVersion(upgrade.Version); err != nil {
 			return Applied{}, fmt.Errorf("apply entry %d: %w", index, err)
 		}
 	}
 	t.index, t.term = index, term
-	if clear(t.effects); cap(t.effects) > effectsKept {
+	if clear(t.effects); cap(t.effects) > maxRetainedEffects {
 		t.effects = nil
 	}
-	if clear(t.events); cap(t.events) > effectsKept {
+	if clear(t.events); cap(t.events) > maxRetainedEffects {
 		t.events = nil
 	}
 	clear(t.timings)
-	t.effects, t.timings, t.events, t.cost, t.ordinals, t.cycle = t.effects[:0], t.timings[:0], t.events[:0], Cost{}, 0, nil
-	if decidedIn := termOf(cmd); decidedIn != 0 && decidedIn != term {
+	t.effects, t.timings, t.events = t.effects[:0], t.timings[:0], t.events[:0]
+	t.cost, t.ordinals, t.cycle = Cost{}, 0, nil
+	if leaderTerm := termOf(cmd); leaderTerm != 0 && leaderTerm != term {
 		return Applied{Reply: Reply{Code: Ignored, Index: index}}, nil
 	}
-	// The stamp only moves the clock; what follows is decided by the clock alone.
+	// The timestamp only advances the clock. The rest of the entry must use the clock.
 	t.clock = max(t.clock, cmd.header().Stamp)
-	t.fireDue()
+	t.fireDeadlines()
 	t.pruneRevocations()
 	reply := t.execute(cmd)
 	if reply.Index == 0 {
@@ -141,19 +154,22 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 	return applied, nil
 }
 
-// Skip notes a committed entry that is no command. Index rises with every call of Skip and Apply.
+// Skip advances the table past a committed entry that contains no command. The index must increase
+// with every call to Skip or Apply.
 func (t *Table) Skip(index, term uint64) error {
 	if index <= t.index {
-		return fmt.Errorf("skip entry %d: entry %d is applied", index, t.index)
+		return fmt.Errorf("skip entry %d: entry %d is already applied", index, t.index)
 	}
 	t.index, t.term = index, term
 	return nil
 }
 
-// effectsKept is more than any entry needs but the beginning of an incarnation, which ends every session.
-const effectsKept = 8 * EntryRecordsMax
+// maxRetainedEffects is the maximum capacity of an effect or event buffer that is reused. Only
+// Incarnate, which ends every session, can exceed it.
+const maxRetainedEffects = 8 * EntryRecordsMax
 
-// termOf returns the term in which the leader decided a command of its own, 0 for a client's.
+// termOf returns the term in which the leader created one of its own commands, or 0 for a client's
+// command.
 func termOf(cmd Command) uint64 {
 	switch c := cmd.(type) {
 	case *Expire:
@@ -179,83 +195,89 @@ func (t *Table) execute(cmd Command) Reply {
 	return cmd.apply(t)
 }
 
-// tick goes on with what is left over: grants first, then the records of the dead.
+// tick continues deferred work. It grants waiters first and then removes the records of ended
+// sessions.
 func (t *Table) tick() Reply {
-	for t.clock >= t.embargo && t.left.len() > 0 && t.hasRoom(roomForGrants) {
-		l := t.left.first().lock
-		t.free(l)
-		t.notLeft(l)
+	for t.clock >= t.embargo && t.deferred.len() > 0 && t.hasBudget(grantBudget) {
+		l := t.deferred.first().lock
+		t.markFreed(l)
+		t.clearDeferred(l)
 		t.promoteFreed()
 	}
-	t.collect()
+	t.collectEnded()
 	return Reply{Code: OK}
 }
 
-// Work tells the Keeper what cluster time has to do in this state.
+// Work returns the table's deferred work and next deadline, from which the leader's
+// [session.Keeper] schedules ticks.
 func (t *Table) Work() session.Work {
 	w := session.Work{Clock: t.clock, Left: t.sessions.Dead() != nil}
-	if first := t.alarms.first(); first != nil {
+	if first := t.deadlines.first(); first != nil {
 		w.Pending, w.Next = true, first.at
 		w.Left = w.Left || first.at <= t.clock
 	}
 	switch {
 	case t.clock >= t.embargo:
-		w.Left = w.Left || t.left.len() > 0
+		w.Left = w.Left || t.deferred.len() > 0
 	case !w.Pending || t.embargo < w.Next:
 		w.Pending, w.Next = true, t.embargo
 	}
 	return w
 }
 
-// hasRoom reports whether the entry has changed less than this many records, and not too many bytes, in as many steps as this allows.
-func (t *Table) hasRoom(records int) bool {
+// hasBudget reports whether the entry is still below the given number of changed records, the
+// corresponding number of steps and byteBudget. Cluster version 1 does not limit steps or reserve
+// records for freed locks.
+func (t *Table) hasBudget(records int) bool {
 	c := &t.cost
-	if t.version > VersionFirst && (c.Records+t.unserved >= records || c.Steps >= stepsPerRecord*records) {
+	if t.version > VersionFirst && (c.Records+t.unscanned >= records || c.Steps >= stepsPerRecord*records) {
 		return false
 	}
-	return c.Records < records && c.Bytes < roomForBytes
+	return c.Records < records && c.Bytes < byteBudget
 }
 
-// ordinal returns a number above all before it, in this entry and in all earlier ones.
-func (t *Table) ordinal() uint64 {
+// nextOrdinal returns a number that is greater than all previous results, in this entry and in
+// earlier ones.
+func (t *Table) nextOrdinal() uint64 {
 	t.ordinals++
 	return t.index<<ordinalBits | t.ordinals
 }
 
-// ordinalBits is enough for what one entry may touch.
+// ordinalBits is wide enough to number all records that one entry can change.
 const ordinalBits = 12
 
-func (t *Table) effect(e Effect) { t.effects = append(t.effects, e) }
+func (t *Table) addEffect(e Effect) { t.effects = append(t.effects, e) }
 
-// waited notes how long a wait took, held how long a hold did, until a time that is not before its begin.
-func (t *Table) waited(name string, took time.Duration, code Code) {
+// recordWaitTime reports the duration of a wait in the entry's timings.
+func (t *Table) recordWaitTime(name string, took time.Duration, code Code) {
 	t.timings = append(t.timings, Timing{Name: name, Took: max(took, 0), Code: code})
 }
 
-func (t *Table) held(h *hold, until time.Duration, how How) {
-	t.timings = append(t.timings, Timing{Name: h.lock.name, Took: max(until-h.since, 0), How: how})
+// recordHoldTime reports the duration of a hold that ended at the cluster time until.
+func (t *Table) recordHoldTime(h *hold, until time.Duration, reason How) {
+	t.timings = append(t.timings, Timing{Name: h.lock.name, Took: max(until-h.since, 0), How: reason})
 }
 
-// changed tells the watchers of every name of a hold.
-func (t *Table) changed(h *hold) {
+// notifyChanged adds a Changed effect for each lock of a hold.
+func (t *Table) notifyChanged(h *hold) {
 	for l := range h.locks {
-		t.effect(Effect{Kind: Changed, Name: l.name, Token: t.newestHolder(l)})
+		t.addEffect(Effect{Kind: Changed, Name: l.name, Token: t.newestHolder(l)})
 	}
 }
 
-// newestHolder returns the token of the lock's newest valid hold, 0 if it has none.
+// newestHolder returns the token of the lock's newest valid hold, or 0 if there is none.
 func (t *Table) newestHolder(l *lock) uint64 {
 	if l.shared == nil {
-		if l.sole != nil && t.valid(l.sole) {
+		if l.sole != nil && t.isValid(l.sole) {
 			return l.sole.token
 		}
 		return 0
 	}
 	h := l.shared.holders.last()
-	for n := 0; h != nil && !t.valid(h) && (n < RecordsPerNameMax || t.version == VersionFirst); n++ {
+	for n := 0; h != nil && !t.isValid(h) && (n < RecordsPerNameMax || t.version == VersionFirst); n++ {
 		h = l.shared.holders.previous(h.token)
 	}
-	if h == nil || !t.valid(h) {
+	if h == nil || !t.isValid(h) {
 		return 0
 	}
 	return h.token

@@ -1,50 +1,51 @@
 package locktable
 
-// tombstonesMax is how many tombstones are kept.
-const tombstonesMax = 1 << 16
+// maxTombstones is the maximum number of tombstones. Beyond it, the oldest is evicted.
+const maxTombstones = 1 << 16
 
-// tombstone keeps how the last hold of a lock that exists no more ended, if it was not released: the next holder has to know that there may
-// be something to recover.
+// tombstone records that the last hold of a removed lock ended abnormally. The ending is reported
+// to the next holder, which may have to recover unfinished work.
 type tombstone struct {
-	name   string
-	key    uint64 // the lowest is removed first
-	ending Ending
-	gone   bool
-	row    rowState
+	name    string
+	key     uint64 // the tombstone with the lowest key is evicted first
+	ending  Ending
+	removed bool
+	row     rowState
 }
 
 type tombstones struct {
 	byName map[string]*tombstone
-	order  line[tombstone] // by key
+	order  orderedList[tombstone] // by key
 }
 
-// addTombstone keeps the ending of a name that has no tombstone.
+// addTombstone adds a tombstone for a name, which must not already have one.
 func (t *Table) addTombstone(name string, e Ending) {
-	if t.tombstones.order.len() >= tombstonesMax {
+	if t.tombstones.order.len() >= maxTombstones {
 		t.removeTombstone(t.tombstones.order.first())
 	}
-	m := &tombstone{name: name, key: t.ordinal(), ending: e}
-	t.tombstones.byName[name] = m
-	t.tombstones.order.push(m.key, m)
-	t.touch(m)
+	stone := &tombstone{name: name, key: t.nextOrdinal(), ending: e}
+	t.tombstones.byName[name] = stone
+	t.tombstones.order.push(stone.key, stone)
+	t.touch(stone)
 }
 
-// takeTombstone returns the ending kept for a name, and removes it.
+// takeTombstone removes the tombstone for a name and returns its ending. It returns the zero value
+// if there is no tombstone.
 func (t *Table) takeTombstone(name string) Ending {
 	if len(t.tombstones.byName) == 0 {
 		return Ending{}
 	}
-	m := t.tombstones.byName[name]
-	if m == nil {
+	stone := t.tombstones.byName[name]
+	if stone == nil {
 		return Ending{}
 	}
-	t.removeTombstone(m)
-	return m.ending
+	t.removeTombstone(stone)
+	return stone.ending
 }
 
-func (t *Table) removeTombstone(m *tombstone) {
-	m.gone = true
-	delete(t.tombstones.byName, m.name)
-	t.tombstones.order.remove(m.key)
-	t.touch(m)
+func (t *Table) removeTombstone(stone *tombstone) {
+	stone.removed = true
+	delete(t.tombstones.byName, stone.name)
+	t.tombstones.order.remove(stone.key)
+	t.touch(stone)
 }

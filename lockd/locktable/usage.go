@@ -8,72 +8,84 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Usage sums up who takes the memory that [Table.Size] tells. It reads the Table in steps, so that entries can be applied in between:
+// Usage breaks down the memory usage reported by [Table.Size] by name prefix, session and host. It
+// reads the Table incrementally, so that entries can be applied between calls:
 //
 //	u := NewUsage(hostOf)
-//	for more := true; more; { view(func(t *Table) { more = u.Read(t, 10_000) }) }
+//	for more := true; more; {
+//		view(func(t *Table) { more = u.Read(t, 10_000) })
+//	}
 //
-// What changes meanwhile is counted as it is when it is read. Of a large Table it looks at a sample, and tells what that stands for.
+// Each record is counted as it is at the time it is read. For a large Table, Usage samples the
+// records and extrapolates.
 type Usage struct {
-	lock         *lock  // that was read last
-	token, place uint64 // of the last of its holds and waits that were read
-	begun        bool   // what the lock itself takes has been read
-	opened       uint64 // index of the session that was read last, after all locks
+	lock         *lock  // last lock read
+	token, pos   uint64 // last hold and last wait read in that lock
+	lockRead     bool   // the lock's own record has been read
+	sessionIndex uint64 // index of the last session read; sessions follow the locks
 
-	every, seen int // of the records that are seen one in so many is looked at, and stands for the others
-	hostOf      func(metadata []byte) string
-	prefixes    map[string]int
-	sessions    map[session.Life]int
-	hosts       map[string]int
+	interval, visited int // one in every interval visited records is sampled
+	hostOf            func(metadata []byte) string
+	prefixes          map[string]int
+	sessions          map[session.Life]int
+	hosts             map[string]int
 }
 
-// sampleMost is how many records are looked at: who has a hundredth of the state has a hundredth of them, give or take a twentieth of that.
-const sampleMost = 1 << 15
+// maxSamples is the maximum number of sampled records. It is enough to measure a 1% share of the
+// state with a relative error of about 5%.
+const maxSamples = 1 << 15
 
-// NewUsage returns a Usage that has read nothing. The function finds the host in the metadata of sessions, holds and waits, "" if there is
-// none.
+// NewUsage returns an empty Usage. The function hostOf extracts the host name from the metadata of
+// a session, hold or wait, and returns "" if there is none.
 func NewUsage(hostOf func(metadata []byte) string) *Usage {
-	return &Usage{hostOf: hostOf, prefixes: make(map[string]int), sessions: make(map[session.Life]int), hosts: make(map[string]int)}
+	return &Usage{
+		hostOf:   hostOf,
+		prefixes: make(map[string]int),
+		sessions: make(map[session.Life]int),
+		hosts:    make(map[string]int),
+	}
 }
 
-// Read reads on from where it ended, so many records, and reports whether there are more.
+// Read reads up to the given number of records, continuing after the previous call. It reports
+// whether more records remain.
 func (u *Usage) Read(t *Table, records int) (more bool) {
 	after := ""
-	if u.every == 0 {
-		living, dead := t.sessions.Len()
-		u.every = 1 + (t.holds+t.waits+living+dead)/sampleMost
+	if u.interval == 0 {
+		live, ended := t.sessions.Len()
+		u.interval = 1 + (t.holds+t.waits+live+ended)/maxSamples
 	} else if u.lock != nil {
 		after = u.lock.name
 	}
 	for l := range t.catalog.from(after) {
 		if l != u.lock {
-			u.lock, u.token, u.place, u.begun = l, 0, 0, false
+			u.lock, u.token, u.pos, u.lockRead = l, 0, 0, false
 		}
-		if records = u.read(t, l, records); records <= 0 {
+		if records = u.readLock(t, l, records); records <= 0 {
 			return true
 		}
 	}
-	for index, s := range t.opened.beyond(u.opened) {
+	for index, s := range t.opened.allAfter(u.sessionIndex) {
 		if records--; records < 0 {
 			return true
 		}
-		u.opened = index
-		if u.samples() {
-			u.add(&s.row, s.client, s.client.Metadata())
+		u.sessionIndex = index
+		if u.sampleNext() {
+			u.add(&s.row, s.session, s.session.Metadata())
 		}
 	}
 	return false
 }
 
-// samples reports whether the record that is seen now is to be looked at. To look at one takes ten times as long as to see it.
-func (u *Usage) samples() bool {
-	u.seen++
-	return u.seen%u.every == 0
+// sampleNext reports whether the next record belongs to the sample. Measuring a record takes about
+// ten times as long as skipping it.
+func (u *Usage) sampleNext() bool {
+	u.visited++
+	return u.visited%u.interval == 0
 }
 
-// read reads what belongs to a lock and was not read yet, and returns how many records of those to read are left. What has many names counts
-// for the first.
-func (u *Usage) read(t *Table, l *lock, records int) (left int) {
+// readLock reads up to the given number of unread records of a lock, and returns the unused part of
+// that number. A hold or wait with several names is attributed to its first name.
+func (u *Usage) readLock(t *Table, l *lock, records int) (remaining int) {
 	if l.shared == nil {
 		if l.sole.token > u.token {
 			u.token = l.sole.token
@@ -82,14 +94,14 @@ func (u *Usage) read(t *Table, l *lock, records int) (left int) {
 		}
 		return records
 	}
-	if !u.begun {
-		u.begun = true
+	if !u.lockRead {
+		u.lockRead = true
 		records--
-		if u.samples() {
-			u.addNamed(l, &l.shared.row, nil, nil)
+		if u.sampleNext() {
+			u.addLockRecord(l, &l.shared.row, nil, nil)
 		}
 	}
-	for token, h := range l.shared.holders.beyond(u.token) {
+	for token, h := range l.shared.holders.allAfter(u.token) {
 		if records <= 0 {
 			return 0
 		}
@@ -97,51 +109,52 @@ func (u *Usage) read(t *Table, l *lock, records int) (left int) {
 		records--
 		u.addHold(t, l, h)
 	}
-	for place, w := range l.shared.queue.beyond(u.place) {
+	for pos, w := range l.shared.queue.allAfter(u.pos) {
 		if records <= 0 {
 			return 0
 		}
-		u.place = place
+		u.pos = pos
 		records--
-		if u.samples() && w.locks[0] == l {
-			u.addNamed(l, &w.row, w.client, w.meta)
+		if u.sampleNext() && w.locks[0] == l {
+			u.addLockRecord(l, &w.row, w.session, w.metadata)
 		}
 	}
 	return records
 }
 
 func (u *Usage) addHold(t *Table, l *lock, h *hold) {
-	if !u.samples() || h.lock != l {
+	if !u.sampleNext() || h.lock != l {
 		return
 	}
-	of, x := h.client, h.more()
-	if of == nil {
-		of = t.sessions.At(x.acquirer)
+	c, x := h.session, h.extras()
+	if c == nil {
+		c = t.sessions.At(x.acquirer)
 	}
-	u.addNamed(l, &h.row, of, x.metadata)
+	u.addLockRecord(l, &h.row, c, x.metadata)
 }
 
-// addNamed adds a record of a lock.
-func (u *Usage) addNamed(l *lock, row *rowState, of *client, metadata []byte) {
-	u.prefixes[prefixOf(l.name)] += int(row.memory) * u.every
-	if len(metadata) == 0 && of != nil {
-		metadata = of.Metadata()
+// addLockRecord attributes a record to the prefix of its lock, and to its session and host.
+func (u *Usage) addLockRecord(l *lock, row *rowState, c *clientSession, metadata []byte) {
+	u.prefixes[prefixOf(l.name)] += int(row.memory) * u.interval
+	if len(metadata) == 0 && c != nil {
+		metadata = c.Metadata()
 	}
-	u.add(row, of, metadata)
+	u.add(row, c, metadata)
 }
 
-// add adds a record to what its session and its host take.
-func (u *Usage) add(row *rowState, of *client, metadata []byte) {
-	bytes := int(row.memory) * u.every
-	if of != nil {
-		u.sessions[of.Life()] += bytes
+// add attributes a record to its session and host.
+func (u *Usage) add(row *rowState, c *clientSession, metadata []byte) {
+	bytes := int(row.memory) * u.interval
+	if c != nil {
+		u.sessions[c.Life()] += bytes
 	}
 	if host := u.hostOf(metadata); host != "" {
 		u.hosts[host] += bytes
 	}
 }
 
-// prefixOf returns what names like this one begin with: up to the first separator, or without the number at the end.
+// prefixOf returns the name up to and including its first separator. If there is no separator, it
+// returns the name without its numeric suffix.
 func prefixOf(name string) string {
 	if i := strings.IndexAny(name, "/:."); i >= 0 {
 		return name[:i+1]
@@ -149,31 +162,34 @@ func prefixOf(name string) string {
 	return strings.TrimRight(name, "0123456789-_")
 }
 
-// Prefixes returns the beginnings of names that take most, at most so many, and what each takes.
-func (u *Usage) Prefixes(most int) ([]string, []int) {
-	return largest(u.prefixes, most, strings.Compare)
+// Prefixes returns up to limit name prefixes with the highest memory usage, in descending order,
+// and the usage of each in bytes.
+func (u *Usage) Prefixes(limit int) ([]string, []int) {
+	return largest(u.prefixes, limit, strings.Compare)
 }
 
-// Sessions does so for sessions, with the leases that they acquired.
-func (u *Usage) Sessions(most int) ([]session.Life, []int) {
-	return largest(u.sessions, most, byIndex)
+// Sessions is like [Usage.Prefixes] for sessions. The usage of a session includes the leases that
+// it acquired.
+func (u *Usage) Sessions(limit int) ([]session.Life, []int) {
+	return largest(u.sessions, limit, byIndex)
 }
 
-// Hosts does so for hosts, with the leases of programs that have ended.
-func (u *Usage) Hosts(most int) ([]string, []int) {
-	return largest(u.hosts, most, strings.Compare)
+// Hosts is like [Usage.Prefixes] for hosts. The usage of a host includes the leases of clients that
+// have exited.
+func (u *Usage) Hosts(limit int) ([]string, []int) {
+	return largest(u.hosts, limit, strings.Compare)
 }
 
 func byIndex(a, b session.Life) int { return cmp.Compare(a.Index, b.Index) }
 
-func largest[K comparable](all map[K]int, most int, compare func(a, b K) int) (keys []K, bytes []int) {
-	for k := range all {
+func largest[K comparable](usage map[K]int, limit int, compare func(a, b K) int) (keys []K, bytes []int) {
+	for k := range usage {
 		keys = append(keys, k)
 	}
-	slices.SortFunc(keys, func(a, b K) int { return cmp.Or(cmp.Compare(all[b], all[a]), compare(a, b)) })
-	keys = keys[:min(len(keys), most)]
+	slices.SortFunc(keys, func(a, b K) int { return cmp.Or(cmp.Compare(usage[b], usage[a]), compare(a, b)) })
+	keys = keys[:min(len(keys), limit)]
 	for _, k := range keys {
-		bytes = append(bytes, all[k])
+		bytes = append(bytes, usage[k])
 	}
 	return keys, bytes
 }

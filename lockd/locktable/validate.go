@@ -19,7 +19,7 @@ import (
 // [Table.Apply] runs the same checks, except those that are newer than the table's cluster version,
 // and replies [Invalid] if one fails. It can also reply Invalid for reasons that depend on the
 // state, such as a reused sequence number. Validate does not check the cluster version (see
-// [Needs]), the command's [Account], or the limits of the encoding (see [Decode]).
+// [RequiredVersion]), the command's [Account], or the limits of the encoding (see [Decode]).
 func Validate(cmd Command) error { return cmd.validate(VersionMax) }
 
 // randomIDHint is the remedy for a session or lease ID that is zero or already in use.
@@ -172,7 +172,7 @@ func validateNames(names []string) error {
 	return nil
 }
 
-// validateName checks that name is 1 to NameMax bytes of UTF-8 without control characters.
+// validateName checks that name is 1 to MaxNameLen bytes of UTF-8 without control characters.
 func validateName(name string) error {
 	switch {
 	case name == "":

@@ -65,11 +65,8 @@ func TestValidate(t *testing.T) {
 		}
 		for version := locktable.Needs(tt.cmd); version <= locktable.VersionMax; version++ {
 			table := locktable.NewTable()
-			if _, err := table.Apply(
-				1,
-				1,
-				locktable.Encode(&locktable.Upgrade{Term: 1, Version: version}),
-			); err != nil {
+			upgrade := locktable.Encode(&locktable.Upgrade{Term: 1, Version: version})
+			if _, err := table.Apply(1, 1, upgrade); err != nil {
 				t.Fatal(err)
 			}
 			applied, err := table.Apply(2, 1, locktable.Encode(tt.cmd))

@@ -8,22 +8,35 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// The cluster version is part of the replicated state. It says how the nodes apply entries, so that they agree while some of them run an
-// older build. A change of what an entry does gets a new version, and is asked for with [Table.Version]; the old behaviour stays beside it.
-// The version is not one of each command, as a leader could then write what others cannot apply.
+// Cluster versions. The cluster version is part of the replicated state and selects the rules by
+// which nodes apply entries, so that they agree even while some of them run an older build.
+//
+// Any change to the effect of an entry requires a new version. The code must check [Table.Version]
+// and keep the old behavior for older versions. The version belongs to the state and not to
+// individual commands, because a leader could otherwise propose commands that other nodes cannot
+// apply.
 const (
-	VersionFirst    = 1 // of every state that begins, and of those that were written before there were cluster versions
-	VersionSteering = 3 // adds what is in steer.go
-	VersionAccounts = 4 // adds what is in account.go
-	VersionMinHold  = 5 // adds minimum hold times, records of revoked holds, unique lease IDs and EndEmbargo
-	VersionMax      = 5 // the newest that this build applies
+	// VersionFirst is the version of a new table, and of state that was written before cluster
+	// versions existed.
+	VersionFirst = 1
+	// VersionBreak adds Break, EndBroken, Nominate, Ready, SetSlots, slot numbers, and the
+	// Priority, Count and Parent fields of Acquire.
+	VersionSteering = 3
+	// VersionAccounts adds accounts and quotas.
+	VersionAccounts = 4
+	// VersionMinHold adds minimum hold times, records of revoked holds, unique lease IDs and
+	// EndEmbargo.
+	VersionMinHold = 5
+	// MaxVersion is the newest version that this build supports.
+	VersionMax = 5
 )
 
-// ErrVersion is wrapped by the error for a cluster version above [VersionMax].
-var ErrVersion = errors.New("a newer build of lockd is needed")
+// ErrVersion is wrapped by the error for a cluster version above [MaxVersion].
+var ErrVersion = errors.New("a newer build of lockd is required")
 
-// Upgrade raises the cluster version. The leader proposes it once every member of the cluster can apply that version. It is ignored if
-// Term is not the term of its entry; a version that the cluster has reached changes nothing.
+// Upgrade raises the cluster version. The leader proposes it once every member supports that
+// version. It has no effect if the cluster has already reached the version, and it is ignored if
+// Term is not the term of its entry.
 type Upgrade struct {
 	Header
 	Term    uint64
@@ -45,8 +58,10 @@ func (c *Upgrade) read(r *reader) { c.Term, c.Version = r.Uint64(), r.Uint64() }
 func (t *Table) Version() uint64 { return t.version }
 
 func (t *Table) upgrade(c *Upgrade) Reply {
-	if t.unsettled() {
-		return Reply{Code: Ignored} // some waiters were refused for what is about to be removed
+	if t.hasObsoleteV1() {
+		// Version 1 may have passed over waiters because of obsolete records, so these must be
+		// removed before the upgrade.
+		return Reply{Code: Ignored}
 	}
 	t.version = max(t.version, c.Version)
 	return Reply{Code: OK}
@@ -54,49 +69,50 @@ func (t *Table) upgrade(c *Upgrade) Reply {
 
 func checkVersion(v uint64) error {
 	if v > VersionMax {
-		return fmt.Errorf("the cluster has version %d, this build applies versions up to %d: %w", v, VersionMax, ErrVersion)
+		return fmt.Errorf("cluster version %d exceeds the maximum supported version %d: %w", v, VersionMax, ErrVersion)
 	}
 	return nil
 }
 
-// Versions of the meta record. The second one tells the cluster version; the first one is written as long as that is [VersionFirst], so
-// that the builds which know no other can open the state again.
+// Versions of the meta record. The second adds the cluster version. The first is written as long as
+// the cluster version is [VersionFirst], so that builds without cluster versions can still load the
+// state.
 const (
-	metaFirst    = 1
-	metaVersions = 2
+	metaOriginal    = 1
+	metaWithVersion = 2
 )
 
 func (t *Table) appendMeta(b []byte) []byte {
 	if t.version == VersionFirst {
-		b = append(b, metaFirst)
+		b = append(b, metaOriginal)
 	} else {
-		b = binary.AppendUvarint(append(b, metaVersions), t.version)
+		b = binary.AppendUvarint(append(b, metaWithVersion), t.version)
 	}
 	b = session.AppendDuration(b, t.clock)
 	b = binary.AppendUvarint(b, t.counter)
 	b = append(b, t.incarnation[:]...)
 	b = session.AppendDuration(b, t.embargo)
-	b = append(b, t.forgot.How)
-	b = binary.AppendUvarint(b, t.forgot.Index)
-	return session.AppendDuration(b, t.forgot.Clock)
+	b = append(b, t.incarnationEnd.How)
+	b = binary.AppendUvarint(b, t.incarnationEnd.Index)
+	return session.AppendDuration(b, t.incarnationEnd.Clock)
 }
 
 func (t *Table) readMeta(meta []byte) error {
 	c := session.NewCursor(meta)
 	switch v := c.Byte(); v {
-	case metaFirst:
-	case metaVersions:
+	case metaOriginal:
+	case metaWithVersion:
 		t.version = c.Uint64()
 		if err := checkVersion(t.version); err != nil {
-			return err // a later version may have put more behind it
+			return err // Stop here, because a later version may have added fields.
 		}
 	default:
-		return fmt.Errorf("%w: the record of the cluster has version %d", ErrVersion, v)
+		return fmt.Errorf("%w: unknown meta record version %d", ErrVersion, v)
 	}
 	t.clock, t.counter = c.Duration(), c.Uint64()
 	c.Fixed(t.incarnation[:])
 	t.embargo = c.Duration()
-	t.forgot = session.End{How: uint8(readHow(&c)), Index: c.Uint64(), Clock: c.Duration()}
+	t.incarnationEnd = session.End{How: uint8(readEndReason(&c)), Index: c.Uint64(), Clock: c.Duration()}
 	if err := c.Close(); err != nil {
 		return fmt.Errorf("%w: meta: %w", ErrDamaged, err)
 	}

@@ -7,17 +7,22 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// TestNewerClusterVersion applies and loads what only a later build can: the error says so, and is not one of damaged records.
+// TestNewerClusterVersion checks that applying or loading an unsupported cluster version returns
+// ErrVersion and not ErrCorrupt.
 func TestNewerClusterVersion(t *testing.T) {
 	table := locktable.NewTable()
-	if _, err := table.Apply(1, 1, locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax + 1})); !errors.Is(err, locktable.ErrVersion) {
-		t.Errorf("apply: %v", err)
+	if _, err := table.Apply(1, 1,
+		locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMax + 1})); !errors.Is(err,
+		locktable.ErrVersion) {
+		t.Errorf("Apply returned %v, want ErrVersion", err)
 	}
 	if index, _ := table.Index(); index != 0 {
-		t.Errorf("entry %d counts as applied", index)
+		t.Errorf("index = %d after the failed upgrade, want 0", index)
 	}
-	meta := []byte{2, locktable.VersionMax + 1, 0xff, 0xff} // what follows, only the later build knows
-	if _, err := locktable.NewLoader(1, 1, meta); !errors.Is(err, locktable.ErrVersion) || errors.Is(err, locktable.ErrDamaged) {
-		t.Errorf("load: %v", err)
+	// The trailing bytes have an unknown format.
+	meta := []byte{2, locktable.VersionMax + 1, 0xff, 0xff}
+	if _, err := locktable.NewLoader(1, 1, meta); !errors.Is(err, locktable.ErrVersion) ||
+		errors.Is(err, locktable.ErrDamaged) {
+		t.Errorf("NewLoader returned %v, want only ErrVersion", err)
 	}
 }

@@ -10,61 +10,76 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// Validity says what a token is worth.
+// Validity classifies a fencing token.
 type Validity = locktypes.Validity
 
-// What CheckToken answers.
+// Results of [Table.CheckToken]. A Valid token belongs to a current holder. StaleToken means that
+// the lock has other holders, and Free means that it has none.
 const (
 	Valid = locktypes.Valid
 	Past  = locktypes.Stale
 	Free  = locktypes.Free
 )
 
-// Check is the answer of CheckToken.
+// Check is the result of [Table.CheckToken].
 type Check = locktypes.Check
 
-// Holder is a hold as readers see it.
+// Holder is a read-only view of a hold.
 type Holder struct {
-	Token    uint64
-	Session  session.Life // zero for a lease and for nobody
-	Owner    uint64
-	Mode     Mode
-	Since    time.Duration // cluster time
-	Levels   int
-	Names    []string
-	Lease    session.ID
-	Until    time.Duration // end of the lease, or of the lock-delay of a hold that has ended; 0 = the session's
-	Ended    How           // not NotEnded: nobody's, only its lock-delay runs
-	Value    []byte
-	Metadata []byte     // its own, or else its session's
-	Slots    []uint32   // numbers of its slots of this lock, from 0; none if it was granted before cluster version 3
-	Broken   *BreakMark // nil: nobody has broken it
+	Token uint64
+	// Session is the holder's session. It is zero for a lease and during a lock-delay.
+	Session session.Life
+	Owner   uint64
+	Mode    Mode
+	// Since is the cluster time of the grant. It is a timestamp, not an elapsed time.
+	Since  time.Duration
+	Levels int
+	Names  []string
+	Lease  session.ID
+	// Until is the cluster time at which the lease or the lock-delay ends. It is 0 for a hold that
+	// lasts as long as its session.
+	Until time.Duration
+	// Ended is the end reason if only the lock-delay of the hold remains, and NotEnded otherwise.
+	Ended How
+	Value []byte
+	// Metadata is the metadata of the hold, or that of its session if the hold has none.
+	Metadata []byte
+	// Slots lists the hold's slot numbers in this lock. They count from 0, unlike Reply.Slot, which
+	// counts from 1. Slots is empty if the hold was granted before cluster version 3.
+	Slots []uint32
+	// Broken describes the pending break, or is nil if there is none.
+	Broken *BreakMark
 }
 
-// Waiter is a wait as readers see it.
+// Waiter is a read-only view of a queued request.
 type Waiter struct {
-	Session  session.Life
-	Seq      uint64
-	Owner    uint64
-	Mode     Mode
-	Since    time.Duration // cluster time
-	Until    time.Duration // cluster time, or Forever
-	Names    []string
-	Value    []byte
-	Metadata []byte // the same
+	Session session.Life
+	Seq     uint64
+	Owner   uint64
+	Mode    Mode
+	// Since is the cluster time at which the request was queued. It is a timestamp, not an elapsed
+	// time.
+	Since time.Duration
+	// Until is the cluster time at which the request times out, or Forever.
+	Until time.Duration
+	Names []string
+	Value []byte
+	// Metadata is the metadata of the request, or that of its session if the request has none.
+	Metadata []byte
 	Priority uint8
-	Count    int // of slots that it wants; 1 if it wants none
+	// Count is the number of slots requested. It is 1 for a read-write lock.
+	Count int
 }
 
-// View is one lock at the last applied entry. Nothing in it changes afterwards.
+// View is an immutable description of one lock as of the last applied entry.
 type View struct {
 	Name    string
-	Limit   uint32   // of slots; 0 = read-write
+	Limit   uint32   // number of slots; 0 for a read-write lock
 	Fixed   bool     // Limit was set by SetSlots
-	Holders []Holder // in the order of their tokens, at most as many as were asked for
-	Waiters []Waiter // in their order, likewise
-	Held    int      // how many hold it, nobody's holds counted
-	Queue   int      // how many wait
+	Holders []Holder // in token order, truncated to the requested limit
+	Waiters []Waiter // in queue order, truncated to the requested limit
+	Held    int      // total number of holds, including those in their lock-delay
+	Queue   int      // total number of waiters
 	Floor   uint64
 	Newest  uint64
 	Last    Ending
@@ -79,95 +94,103 @@ func (t *Table) Clock() time.Duration { return t.clock }
 // Counter returns the last token that was granted.
 func (t *Table) Counter() uint64 { return t.counter }
 
-// Incarnation returns the cluster's incarnation, and until when it grants nothing.
+// Incarnation returns the ID of the cluster's incarnation and the cluster time at which its embargo
+// ends.
 func (t *Table) Incarnation() (incarnation [16]byte, embargo time.Duration) {
 	return t.incarnation, t.embargo
 }
 
-// Lives iterates over the living sessions in the order in which they were opened, for [session.Keeper.Start].
+// LiveSessions iterates over the live sessions in the order in which they were opened. It provides
+// the input for [session.Keeper.Start].
 func (t *Table) Lives() iter.Seq[session.Terms] { return t.LivesAfter(0) }
 
-// LivesAfter iterates over those that were opened after an entry. It looks at no others.
+// LiveSessionsAfter iterates over the live sessions that were opened after the given log index. It
+// does not scan earlier sessions.
 func (t *Table) LivesAfter(index uint64) iter.Seq[session.Terms] {
 	return func(yield func(session.Terms) bool) {
 		if index == math.MaxUint64 {
 			return
 		}
-		for s := t.opened.from(index + 1); s != nil; s = t.opened.after(s.client.Life().Index) {
-			if s.client.Alive() && !yield(s.client.Terms()) {
+		for s := t.opened.atOrAfter(index + 1); s != nil; s = t.opened.after(s.session.Life().Index) {
+			if s.session.Alive() && !yield(s.session.Terms()) {
 				return
 			}
 		}
 	}
 }
 
-// LifeOf returns the life of the living session that has this id.
-func (t *Table) LifeOf(id session.ID) (life session.Life, ok bool) {
+// SessionByID returns the live session with the given ID. If there is none, ok is false.
+func (t *Table) LifeOf(id session.ID) (ref session.Life, ok bool) {
 	if c := t.sessions.Named(id); c != nil {
 		return c.Life(), true
 	}
 	return session.Life{}, false
 }
 
-// LifeAt returns the life that was opened by this entry.
-func (t *Table) LifeAt(index uint64) (life session.Life, ok bool) {
+// SessionAt returns the live session that was opened at the given log index. If there is none, ok
+// is false.
+func (t *Table) LifeAt(index uint64) (ref session.Life, ok bool) {
 	if c := t.sessions.At(index); c != nil && c.Alive() {
 		return c.Life(), true
 	}
 	return session.Life{}, false
 }
 
-// Session returns the terms and the metadata of a life; ok is false if it is unknown or dead.
-func (t *Table) Session(life session.Life) (terms session.Terms, metadata []byte, ok bool) {
-	c := t.sessions.Find(life)
+// Session returns the parameters and the metadata of a session. If the session is unknown or has
+// ended, ok is false.
+func (t *Table) Session(ref session.Life) (params session.Terms, metadata []byte, ok bool) {
+	c := t.sessions.Find(ref)
 	if c == nil {
 		return session.Terms{}, nil, false
 	}
 	return c.Terms(), c.Metadata(), true
 }
 
-// SessionTotal returns how many holds, waits and leases a session has; 0 if it is unknown.
-func (t *Table) SessionTotal(life session.Life) int {
-	c := t.sessions.Find(life)
+// SessionTotal returns the total number of holds, waits and leases of a session, or 0 if the
+// session is unknown.
+func (t *Table) SessionTotal(ref session.Life) int {
+	c := t.sessions.Find(ref)
 	if c == nil {
 		return 0
 	}
 	return c.Held.holds + c.Held.waits + c.Held.leases
 }
 
-// Repeats reports whether a command was applied before, so that it is answered as it was then and makes nothing grow. Of a TakeLease it is not
-// known.
+// IsDuplicate reports whether cmd is a retry of an Open, Acquire or SetValue that was already
+// applied. Such a retry returns the earlier result and does not grow the state. IsDuplicate returns
+// false for all other commands, including TakeLease.
 func (t *Table) Repeats(cmd Command) bool {
-	var q *Request
+	var req *Request
 	switch c := cmd.(type) {
 	case *Open:
 		return t.sessions.Named(c.ID) != nil
 	case *Acquire:
-		q = &c.Request
+		req = &c.Request
 	case *SetValue:
-		q = &c.Request
+		req = &c.Request
 	default:
 		return false
 	}
-	c := t.sessions.Find(q.Session)
+	c := t.sessions.Find(req.Session)
 	if c == nil {
 		return false
 	}
-	_, verdict := c.Judge(q.Seq)
-	return verdict == session.Repeat || c.Held.bySeq[q.Seq] != nil
+	_, status := c.Judge(req.Seq)
+	return status == session.Repeat || c.Held.bySeq[req.Seq] != nil
 }
 
-// Len returns how many locks, alive sessions and dead sessions with records there are.
-func (t *Table) Len() (locks, living, dead int) {
-	living, dead = t.sessions.Len()
-	return len(t.locks), living, dead
+// Len returns the numbers of locks, of live sessions, and of ended sessions that still have
+// records.
+func (t *Table) Len() (locks, live, ended int) {
+	live, ended = t.sessions.Len()
+	return len(t.locks), live, ended
 }
 
-// Totals returns how many holds and how many waits there are; those of the dead count until their records are collected, and those of
-// nobody until their lock-delay is over.
+// Totals returns the numbers of holds and of queued waits. Those of ended sessions count until
+// their records are removed, and an ended hold counts until its lock-delay has passed.
 func (t *Table) Totals() (holds, waits int) { return t.holds, t.waits }
 
-// CheckToken says what a token of a name is worth.
+// CheckToken reports whether a fencing token is valid for the named lock.
 func (t *Table) CheckToken(name string, token uint64) Check {
 	l := t.locks[name]
 	if l == nil {
@@ -179,7 +202,7 @@ func (t *Table) CheckToken(name string, token uint64) Check {
 	} else {
 		check.Newest = l.sole.token
 	}
-	if h := l.holder(token); h != nil && t.valid(h) {
+	if h := l.holder(token); h != nil && t.isValid(h) {
 		check.Validity = Valid
 	} else if t.newestHolder(l) != 0 {
 		check.Validity = Past
@@ -187,54 +210,71 @@ func (t *Table) CheckToken(name string, token uint64) Check {
 	return check
 }
 
-// Lock returns the lock of this name with the first most of its holders and of its waiters; ok tells whether it exists.
-func (t *Table) Lock(name string, most int) (v View, ok bool) {
+// Lock returns a view of the named lock with up to limit holders and up to limit waiters. If the
+// lock does not exist, ok is false.
+func (t *Table) Lock(name string, limit int) (v View, ok bool) {
 	l := t.locks[name]
-	if l == nil || !t.exists(l) {
+	if l == nil || !t.inUse(l) {
 		return View{}, false
 	}
-	v = View{Name: name, Limit: l.limit, Fixed: l.fixed, Floor: l.floor(), Held: t.holdersOf(l), Queue: t.queued(l)}
+	v = View{
+		Name:  name,
+		Limit: l.limit,
+		Fixed: l.fixed,
+		Floor: l.floor(),
+		Held:  t.countHolders(l),
+		Queue: t.queueLen(l),
+	}
 	if l.shared == nil {
 		v.Newest = l.sole.token
-		v.Holders = t.viewHold(v.Holders, l, l.sole)
+		v.Holders = t.appendHolder(v.Holders, l, l.sole)
 	} else {
 		v.Newest, v.Last = l.shared.newest, l.shared.last
 		for h := range l.shared.holders.all {
-			if len(v.Holders) >= most {
+			if len(v.Holders) >= limit {
 				break
 			}
-			v.Holders = t.viewHold(v.Holders, l, h)
+			v.Holders = t.appendHolder(v.Holders, l, h)
 		}
 		for w := range l.shared.queue.all {
-			if len(v.Waiters) >= most {
+			if len(v.Waiters) >= limit {
 				break
 			}
-			if t.waiting(w) {
-				v.Waiters = append(v.Waiters, viewWait(w))
+			if t.isWaiting(w) {
+				v.Waiters = append(v.Waiters, waiterView(w))
 			}
 		}
 	}
 	return v, true
 }
 
-func (t *Table) viewHold(list []Holder, l *lock, h *hold) []Holder {
+func (t *Table) appendHolder(list []Holder, l *lock, h *hold) []Holder {
 	if !t.blocks(h) {
 		return list
 	}
-	x := h.more()
+	x := h.extras()
 	v := Holder{
-		Token: h.token, Owner: h.owner, Mode: h.mode, Since: h.since, Levels: int(h.levels), Lease: x.lease, Until: x.until,
-		Ended: x.nobody, Value: x.value, Metadata: x.metadata, Broken: h.steered().broken,
+		Token:    h.token,
+		Owner:    h.owner,
+		Mode:     h.mode,
+		Since:    h.since,
+		Levels:   int(h.levels),
+		Lease:    x.lease,
+		Until:    x.until,
+		Ended:    x.endReason,
+		Value:    x.value,
+		Metadata: x.metadata,
+		Broken:   h.details().broken,
 	}
 	for _, n := range h.slotsOf(l) {
 		v.Slots = append(v.Slots, n-1)
 	}
-	if h.client != nil {
-		v.Session, v.Metadata = h.client.Life(), metadataOf(x.metadata, h.client)
+	if h.session != nil {
+		v.Session, v.Metadata = h.session.Life(), effectiveMetadata(x.metadata, h.session)
 	}
-	if !t.valid(h) && x.nobody == NotEnded {
-		how, _ := t.endOf(h)
-		v.Session, v.Ended, v.Until, v.Value, v.Metadata = session.Life{}, how, t.takenUntil(h), nil, nil
+	if !t.isValid(h) && x.endReason == NotEnded {
+		reason, _ := t.endOf(h)
+		v.Session, v.Ended, v.Until, v.Value, v.Metadata = session.Life{}, reason, t.blockedUntil(h), nil, nil
 	}
 	for l := range h.locks {
 		v.Names = append(v.Names, l.name)
@@ -242,18 +282,26 @@ func (t *Table) viewHold(list []Holder, l *lock, h *hold) []Holder {
 	return append(list, v)
 }
 
-// metadataOf is that of a hold or a wait: its session's, if it has none of its own.
-func metadataOf(own []byte, c *client) []byte {
+// effectiveMetadata returns the metadata of a hold or wait, or that of its session if own is empty.
+func effectiveMetadata(own []byte, c *clientSession) []byte {
 	if len(own) > 0 {
 		return own
 	}
 	return c.Metadata()
 }
 
-func viewWait(w *wait) Waiter {
+func waiterView(w *wait) Waiter {
 	v := Waiter{
-		Session: w.client.Life(), Seq: w.seq, Owner: w.owner, Mode: w.mode, Since: w.since, Until: w.until, Value: w.value,
-		Metadata: metadataOf(w.meta, w.client), Priority: priorityOf(w.place), Count: w.width(),
+		Session:  w.session.Life(),
+		Seq:      w.seq,
+		Owner:    w.owner,
+		Mode:     w.mode,
+		Since:    w.since,
+		Until:    w.until,
+		Value:    w.value,
+		Metadata: effectiveMetadata(w.metadata, w.session),
+		Priority: priorityOf(w.pos),
+		Count:    w.width(),
 	}
 	for _, l := range w.locks {
 		v.Names = append(v.Names, l.name)
@@ -261,30 +309,31 @@ func viewWait(w *wait) Waiter {
 	return v
 }
 
-// Names returns all names that begin with prefix, in their order.
+// Names returns the sorted names of all locks with the given prefix.
 func (t *Table) Names(prefix string) []string { return t.NamesAfter(prefix, "", len(t.locks)) }
 
-// NamesAfter returns the first names that begin with prefix and come after another one, in their order, at most so many. It looks at
-// no more locks than it returns, but for those of dead sessions.
-func (t *Table) NamesAfter(prefix, after string, most int) []string {
+// NamesAfter returns up to limit lock names that have the given prefix and sort after the name
+// after, in order. It examines only the locks that it returns and locks that contain only obsolete
+// records.
+func (t *Table) NamesAfter(prefix, after string, limit int) []string {
 	var names []string
 	for l := range t.catalog.from(max(prefix, after)) {
-		if len(names) >= most || !strings.HasPrefix(l.name, prefix) {
+		if len(names) >= limit || !strings.HasPrefix(l.name, prefix) {
 			break
 		}
-		if l.name != after && t.exists(l) {
+		if l.name != after && t.inUse(l) {
 			names = append(names, l.name)
 		}
 	}
 	return names
 }
 
-// holdersOf counts the holds that keep others out.
-func (t *Table) holdersOf(l *lock) (n int) {
+// countHolders returns the number of holds that block other requests for the lock.
+func (t *Table) countHolders(l *lock) (n int) {
 	switch {
 	case l.shared == nil:
-		return t.holders(l).holders
-	case !t.unsettled():
+		return t.tallyHolders(l).holders
+	case !t.hasObsoleteV1():
 		return l.shared.holders.len()
 	}
 	for h := range l.shared.holders.all {
@@ -295,9 +344,10 @@ func (t *Table) holdersOf(l *lock) (n int) {
 	return n
 }
 
-// Wait returns the outcome of a wait of a living session, Queued while it is undecided; ok tells whether it is known.
-func (t *Table) Wait(life session.Life, seq uint64) (r Reply, ok bool) {
-	c := t.sessions.Find(life)
+// Wait returns the outcome of a live session's queued request, or a Queued reply if the request is
+// still waiting. If there is no such request, ok is false.
+func (t *Table) Wait(ref session.Life, seq uint64) (r Reply, ok bool) {
+	c := t.sessions.Find(ref)
 	if c == nil {
 		return Reply{}, false
 	}
@@ -308,5 +358,5 @@ func (t *Table) Wait(life session.Life, seq uint64) (r Reply, ok bool) {
 	case w.outcome.Code != 0:
 		return w.outcome, true
 	}
-	return Reply{Code: Queued, Index: w.index(), Ahead: t.position(w)}, true
+	return Reply{Code: Queued, Index: w.index(), Ahead: t.waitersAhead(w)}, true
 }

@@ -7,122 +7,127 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// enqueue puts a request into the queues of all its locks.
-func (t *Table) enqueue(c *client, a *Acquire, locks []*lock) Reply {
+// enqueue adds a request to the queues of all its locks.
+func (t *Table) enqueue(c *clientSession, a *Acquire, locks []*lock) Reply {
 	w := &wait{
-		place: placeOf(a.Priority, t.index), client: c, seq: a.Seq, owner: a.Owner, locks: slices.Clone(locks), since: t.clock,
-		until: addUntil(t.clock, a.Wait), mode: a.Mode, delay: a.Delay,
-		value: slices.Clone(a.Value), meta: slices.Clone(a.Metadata), count: a.Count,
+		pos: makePosition(a.Priority,
+			t.index), session: c, seq: a.Seq, owner: a.Owner, locks: slices.Clone(locks), since: t.clock,
+		until: addSaturating(t.clock, a.Wait), mode: a.Mode, delay: a.Delay,
+		value: slices.Clone(a.Value), metadata: slices.Clone(a.Metadata), count: a.Count,
 		extra: newWaitExtra(waitExtra{lease: a.LeaseID, ttl: a.LeaseTTL, parent: a.Parent, minHold: a.MinHold}),
 	}
 	if a.MinHold > 0 {
-		w.meta = metadataOf(w.meta, c) // see withMinimum
+		w.metadata = effectiveMetadata(w.metadata, c) // See withMinimum.
 	}
 	r := Reply{Code: Queued, Index: t.index}
 	for _, l := range locks {
-		s := t.share(l)
+		s := t.ensureShared(l)
 		if t.clock < t.embargo {
-			t.free(l)
+			t.markFreed(l)
 		}
 		s.enqueue(w)
-		if w.place < s.shut && (l.freed || s.left != 0) { // it has overtaken those who are looked at next
-			s.shut = w.place
+		// If the request is ahead of the start of a pending scan, extend the scan to include it.
+		if w.pos < s.scanFrom && (l.freed || s.deferredKey != 0) {
+			s.scanFrom = w.pos
 			t.touch(s)
 		}
 	}
-	r.Ahead = t.position(w)
+	r.Ahead = t.waitersAhead(w)
 	t.children.add(a.Parent, node{wait: w})
-	c.Held.chainWait(w)
+	c.Held.linkWait(w)
 	c.Held.queued++
-	t.countOf(c, 0, 1)
+	t.addSessionUsage(c, 0, 1)
 	t.waits++
-	t.alarmWait(w)
+	t.setWaitDeadline(w)
 	t.touch(w)
-	t.tellWait(WaitBegan, w, 0)
+	t.emitWaitEvent(WaitBegan, w, 0)
 	t.promoteFreed()
 	return r
 }
 
-func (t *Table) alarmWait(w *wait) {
+func (t *Table) setWaitDeadline(w *wait) {
 	if w.until != Forever {
-		w.alarm = &alarm{at: w.until, index: w.index(), wait: w}
-		t.alarms.add(w.alarm)
+		w.deadline = &deadline{at: w.until, index: w.index(), wait: w}
+		t.deadlines.add(w.deadline)
 	}
 }
 
-// grantWait grants a wait whose locks all admit it.
+// grantWait grants a wait. The caller must have checked that all its locks admit it.
 func (t *Table) grantWait(w *wait) {
 	locks := w.locks
-	x := newExtra(locks, w.delay, w.more().lease, w.more().ttl, w.value, w.meta, newSteering(w.count, w.more().parent))
-	x = t.withMinimum(x, w.client, w.more().minHold)
+	x := newHoldExtra(locks, w.delay, w.extras().lease, w.extras().ttl, w.value, w.metadata,
+		newHoldDetails(w.count, w.extras().parent))
+	x = t.withMinimum(x, w.session, w.extras().minHold)
 	t.leaveQueues(w)
-	r := t.grant(w.client, w.owner, w.mode, locks, x)
-	for i := range locks { // its events are the last ones
+	r := t.grant(w.session, w.owner, w.mode, locks, x)
+	for i := range locks { // The grant emitted the most recent events.
 		t.events[len(t.events)-1-i].Waited = t.now - w.since
 	}
-	t.decide(w, r)
+	t.finishWait(w, r)
 }
 
-// giveUp ends a wait without a grant, and lets those behind it come forward.
-func (t *Table) giveUp(w *wait, code Code) {
-	t.tellWait(WaitFailed, w, code)
+// failWait ends a wait without a grant. The caller must call promoteFreed to grant the waiters
+// behind it.
+func (t *Table) failWait(w *wait, code Code) {
+	t.emitWaitEvent(WaitFailed, w, code)
 	t.withdraw(w)
-	t.decide(w, Reply{Code: code, Index: t.index})
+	t.finishWait(w, Reply{Code: code, Index: t.index})
 }
 
-// withdraw takes a wait out of its queues that is not granted.
+// withdraw removes a wait that is not being granted from its queues, and marks its locks as freed.
 func (t *Table) withdraw(w *wait) {
 	for _, l := range w.locks {
-		t.free(l)
+		t.markFreed(l)
 	}
 	t.leaveQueues(w)
-	t.sweep(w.locks...)
+	t.removeIfEmpty(w.locks...)
 }
 
 func (t *Table) leaveQueues(w *wait) {
-	t.unalarm(&w.alarm)
+	t.cancelDeadline(&w.deadline)
 	t.waits--
-	w.client.Held.queued--
-	t.countOf(w.client, 0, -1)
-	t.children.remove(w.more().parent, node{wait: w})
+	w.session.Held.queued--
+	t.addSessionUsage(w.session, 0, -1)
+	t.children.remove(w.extras().parent, node{wait: w})
 	for _, l := range w.locks {
 		l.shared.dequeue(w)
 	}
 }
 
-// decide stores the outcome of a wait in its record, where it stays until a request names it as seen.
-func (t *Table) decide(w *wait, r Reply) {
-	t.effect(Effect{Kind: WaitOver, Session: w.client.Life(), Seq: w.seq, Reply: r})
-	t.waited(w.locks[0].name, t.now-w.since, r.Code)
-	r.Behind, r.Slot = 0, 0 // not stored
-	w.outcome, w.locks, w.value, w.meta = r, nil, nil, nil
+// finishWait stores the outcome of a wait in its record, where it remains until the client
+// acknowledges it in Request.Seen.
+func (t *Table) finishWait(w *wait, r Reply) {
+	t.addEffect(Effect{Kind: WaitOver, Session: w.session.Life(), Seq: w.seq, Reply: r})
+	t.recordWaitTime(w.locks[0].name, t.now-w.since, r.Code)
+	r.Behind, r.Slot = 0, 0 // These fields are not stored.
+	w.outcome, w.locks, w.value, w.metadata = r, nil, nil, nil
 	t.touch(w)
 }
 
-// dropWait forgets a wait: its outcome was seen, or its session is dead.
+// dropWait deletes the record of a wait whose outcome was acknowledged or whose session has ended.
 func (t *Table) dropWait(w *wait) {
 	if w.outcome.Code == 0 {
-		t.tellWait(WaitFailed, w, SessionUnknown)
+		t.emitWaitEvent(WaitFailed, w, SessionUnknown)
 		t.withdraw(w)
 	}
-	w.gone = true
-	w.client.Held.unchainWait(w)
+	w.removed = true
+	w.session.Held.unlinkWait(w)
 	t.touch(w)
 }
 
-// position returns how many waiters stand before the wait, in the longest of its queues.
-func (t *Table) position(w *wait) (n int) {
+// waitersAhead returns the total width of the waiters ahead of w in the longest of its queues.
+func (t *Table) waitersAhead(w *wait) (n int) {
 	for _, l := range w.locks {
-		if t.unsettled() {
-			n = max(n, t.standingAmongGone(l, w).ahead)
+		if t.hasObsoleteV1() {
+			n = max(n, t.tallyAheadV1(l, w).ahead)
 		} else {
-			n = max(n, l.shared.queue.before(w.place))
+			n = max(n, l.shared.queue.widthBefore(w.pos))
 		}
 	}
 	return n
 }
 
-func (h *holdings) chainWait(w *wait) {
+func (h *holdings) linkWait(w *wait) {
 	w.prev = h.lastWait
 	if w.prev == nil {
 		h.firstWait = w
@@ -137,7 +142,7 @@ func (h *holdings) chainWait(w *wait) {
 	h.bySeq[w.seq] = w
 }
 
-func (h *holdings) unchainWait(w *wait) {
+func (h *holdings) unlinkWait(w *wait) {
 	if w.prev == nil {
 		h.firstWait = w.next
 	} else {
@@ -153,7 +158,7 @@ func (h *holdings) unchainWait(w *wait) {
 	delete(h.bySeq, w.seq)
 }
 
-// WaitsOf iterates over the names of the locks that a living session waits for.
+// WaitsOf iterates over the names of the locks for which a live session is waiting.
 func (t *Table) WaitsOf(id session.ID) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		c := t.sessions.Named(id)

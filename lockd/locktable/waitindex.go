@@ -4,8 +4,8 @@ package locktable
 // search, so that the search does not have to visit the others. It is derived from the queue and is
 // not stored. A nil index is empty.
 type waitIndex struct {
-	multi line[wait] // waiters for several locks
-	wide  line[wait] // waiters for several slots of one lock
+	multi orderedList[wait] // waiters for several locks
+	wide  orderedList[wait] // waiters for several slots of one lock
 }
 
 // add returns the index with w added, if w belongs in it. w.locks must be complete.
@@ -17,9 +17,9 @@ func (x *waitIndex) add(w *wait) *waitIndex {
 		x = new(waitIndex)
 	}
 	if len(w.locks) > 1 {
-		x.multi.push(w.place, w)
+		x.multi.push(w.pos, w)
 	} else {
-		x.wide.push(w.place, w)
+		x.wide.push(w.pos, w)
 	}
 	return x
 }
@@ -29,8 +29,8 @@ func (x *waitIndex) remove(w *wait) *waitIndex {
 	if x == nil {
 		return nil
 	}
-	x.multi.remove(w.place)
-	x.wide.remove(w.place)
+	x.multi.remove(w.pos)
+	x.wide.remove(w.pos)
 	if x.multi.len()+x.wide.len() == 0 {
 		return nil
 	}

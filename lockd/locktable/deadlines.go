@@ -1,0 +1,190 @@
+package locktable
+
+import (
+	"cmp"
+	"time"
+)
+
+// deadline is the cluster time at which a lease expires, a lock-delay ends or a wait times out.
+// Exactly one of hold and wait is set.
+type deadline struct {
+	at        time.Duration
+	index     uint64 // index of the entry that created the hold or wait
+	token     uint64 // token of the hold; 0 for a wait
+	hold      *hold
+	wait      *wait
+	heapIndex int
+	inHeap    bool
+}
+
+func (d *deadline) compare(other *deadline) int {
+	return cmp.Or(cmp.Compare(d.at, other.at), cmp.Compare(d.index, other.index), cmp.Compare(d.token, other.token))
+}
+
+func (d *deadline) before(other *deadline) bool { return d.compare(other) < 0 }
+
+// deadlineHeap is a binary min-heap ordered by (at, index, token). The order is total, so a Table
+// that was rebuilt from its records fires the deadlines in the same order as the original.
+type deadlineHeap []*deadline
+
+func (h deadlineHeap) first() *deadline {
+	if len(h) == 0 {
+		return nil
+	}
+	return h[0]
+}
+
+func (h *deadlineHeap) add(d *deadline) {
+	d.heapIndex, d.inHeap = len(*h), true
+	*h = append(*h, d)
+	h.up(d.heapIndex)
+}
+
+func (h *deadlineHeap) remove(d *deadline) {
+	d.inHeap = false
+	s := *h
+	i, last := d.heapIndex, len(s)-1
+	s[i] = s[last]
+	s[i].heapIndex = i
+	s[last] = nil
+	*h = s[:last]
+	if i < last {
+		h.fix(i)
+	}
+}
+
+// move changes the time of a deadline that is in the heap.
+func (h *deadlineHeap) move(d *deadline, at time.Duration) {
+	d.at = at
+	h.fix(d.heapIndex)
+}
+
+func (h *deadlineHeap) fix(i int) {
+	if !h.down(i) {
+		h.up(i)
+	}
+}
+
+func (h *deadlineHeap) up(i int) {
+	s := *h
+	for i > 0 && s[i].before(s[(i-1)/2]) {
+		s.swap(i, (i-1)/2)
+		i = (i - 1) / 2
+	}
+}
+
+func (h *deadlineHeap) down(i int) (moved bool) {
+	s := *h
+	for {
+		child := 2*i + 1
+		if child >= len(s) {
+			return moved
+		}
+		if child+1 < len(s) && s[child+1].before(s[child]) {
+			child++
+		}
+		if !s[child].before(s[i]) {
+			return moved
+		}
+		s.swap(i, child)
+		i, moved = child, true
+	}
+}
+
+func (h deadlineHeap) swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].heapIndex, h[j].heapIndex = i, j
+}
+
+// fireDeadlines fires the deadlines that have passed, in heap order, as far as the entry's budget
+// allows. Each deadline is processed as of its own time. A waiter whose lock was freed before its
+// timeout is therefore granted even if both deadlines fire in the same entry.
+func (t *Table) fireDeadlines() {
+	for d := t.deadlines.first(); d != nil && d.at <= t.clock && t.hasBudget(deadlineBudget); d = t.deadlines.first() {
+		t.fire(d)
+	}
+	t.now = t.clock
+}
+
+func (t *Table) fire(d *deadline) {
+	t.now = max(t.now, d.at)
+	t.deadlines.remove(d) // Remove it first, so that hasObsolete does not count it.
+	if d.hold != nil {
+		t.expireHold(d.hold)
+	} else {
+		t.dropObsoleteWait(d.wait)
+	}
+	t.promoteFreed()
+}
+
+// expireHold ends a lease or a lock-delay whose deadline has passed.
+func (t *Table) expireHold(h *hold) {
+	reason := h.extra.endReason
+	if reason == NotEnded {
+		reason, _ = t.endOf(h)
+	}
+	if h.retained() {
+		h.extra.delay = 0 // The lock-delay started when the session ended and has elapsed.
+	}
+	t.endHold(h, reason, h.extra.until)
+}
+
+// dropObsoleteWait removes a wait from its queues because it timed out or its session has ended.
+func (t *Table) dropObsoleteWait(w *wait) {
+	if w.session.Alive() {
+		t.failWait(w, TimedOut)
+	} else {
+		t.dropWait(w)
+	}
+}
+
+// cleanUp prepares a lock for a command by removing its obsolete records and making its deferred
+// grants, as far as the entry's budget allows.
+func (t *Table) cleanUp(l *lock) {
+	first := t.deadlines.first()
+	due, ended := first != nil && first.at <= t.clock, t.sessions.Dead() != nil
+	switch {
+	case t.version == VersionFirst:
+		t.removeObsoleteV1(l, due, ended)
+	case due || ended:
+		t.removeObsolete(l)
+	}
+	if s := l.shared; s != nil && s.deferredKey != 0 && t.clock >= t.embargo && t.hasBudget(cleanupBudget) {
+		t.markFreed(l)
+		t.clearDeferred(l)
+		t.promoteFreed()
+	}
+}
+
+func (t *Table) removeObsolete(l *lock) {
+	end := func(h *hold) {
+		t.cost.Steps++
+		if d := h.extras().deadline; d != nil && d.at <= t.clock {
+			t.expireHold(h)
+		} else {
+			t.endIfOrphaned(h)
+		}
+	}
+	if l.sole != nil && t.hasBudget(cleanupBudget) {
+		end(l.sole)
+	}
+	if s := l.shared; s != nil {
+		for h := s.holders.first(); h != nil && t.hasBudget(cleanupBudget); h = s.holders.after(h.token) {
+			end(h)
+		}
+		for w := s.queue.first(); w != nil && t.hasBudget(cleanupBudget); w = s.queue.after(w.pos) {
+			if t.cost.Steps++; !t.isWaiting(w) {
+				t.dropObsoleteWait(w)
+			}
+		}
+	}
+	t.promoteFreed()
+}
+
+// endIfOrphaned ends a hold if its session has ended.
+func (t *Table) endIfOrphaned(h *hold) {
+	if h.session != nil && !h.session.Alive() {
+		reason, at := t.endOf(h)
+		t.endHold(h, reason, at)
+	}
+}

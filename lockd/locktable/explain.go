@@ -1,0 +1,101 @@
+package locktable
+
+import (
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+)
+
+// Obstacle is the reason that a request cannot be granted.
+type Obstacle = locktypes.Obstacle
+
+// Obstacles. See [Table.Explain].
+const (
+	NoObstacle    = locktypes.NoObstacle
+	NoGrants      = locktypes.NoGrants
+	OtherKind     = locktypes.OtherKind
+	HeldByOthers  = locktypes.HeldByOthers
+	DelayedByLoss = locktypes.DelayedByLoss
+	OthersFirst   = locktypes.OthersFirst
+)
+
+// Explanation describes why a new request cannot be granted immediately.
+type Why struct {
+	Obstacle Obstacle
+	// Until is the cluster time by which the obstacle will end, or 0 if that is unknown.
+	Until time.Duration
+	// Elsewhere lists the other locks that the first conflicting waiter is blocked on. It is set
+	// for WaitersAhead.
+	Elsewhere []string
+}
+
+// Explain reports what would prevent the request from being granted its first name now. It does not
+// modify the table.
+func (t *Table) Why(a *Acquire) Why {
+	l := t.locks[a.Names[0]]
+	pos := makePosition(a.Priority, t.index+1)
+	switch {
+	case t.clock < t.embargo:
+		return Why{Obstacle: NoGrants, Until: t.embargo}
+	case l == nil || !t.inUse(l):
+		return Why{Obstacle: NoObstacle}
+	case !l.matchesKind(a.Limit):
+		return Why{Obstacle: OtherKind}
+	case t.admits(l, a, pos):
+		return Why{Obstacle: NoObstacle}
+	case !t.tallyHolders(l).admits(a.Mode, l.limit, int(max(a.Count, 1))):
+		return t.explainHolders(l)
+	}
+	return Why{Obstacle: OthersFirst, Elsewhere: t.otherBlockingLocks(l, a.Mode, pos)}
+}
+
+// explainHolders reports whether the lock is blocked by a valid hold or only by the lock-delay of a
+// lost hold, and until when.
+func (t *Table) explainHolders(l *lock) Why {
+	result := Why{Obstacle: DelayedByLoss}
+	visit := func(h *hold) {
+		if !t.blocks(h) {
+			return
+		}
+		x := h.extras()
+		until := x.until // end of the lease or lock-delay
+		if t.isValid(h) {
+			result.Obstacle = HeldByOthers
+		} else if x.endReason == NotEnded {
+			until = t.blockedUntil(h)
+		}
+		if h.session != nil && t.isValid(h) {
+			until = Forever // The hold lasts as long as its session.
+		}
+		result.Until = max(result.Until, until)
+	}
+	if l.shared == nil {
+		visit(l.sole)
+	} else {
+		for h := range l.shared.holders.all {
+			visit(h)
+		}
+	}
+	if result.Until == Forever {
+		result.Until = 0
+	}
+	return result
+}
+
+// otherBlockingLocks returns the names of the other locks that block the first waiter that
+// conflicts with a request at position pos.
+func (t *Table) otherBlockingLocks(l *lock, mode Mode, pos position) (names []string) {
+	w := l.shared.queue.first()
+	if mode == Shared {
+		w = l.shared.queue.firstWriter()
+	}
+	if w == nil || w.pos > pos {
+		return nil
+	}
+	for _, other := range w.locks {
+		if other != l && !other.shared.admits(w) {
+			names = append(names, other.name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,117 @@
+package locktable
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+	"testing"
+)
+
+// TestOrderedListMatchesSortedSlice performs random insertions and removals and compares the list
+// with a sorted slice.
+func TestOrderedListMatchesSortedSlice(t *testing.T) {
+	for seed := range uint64(200) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		var l orderedList[uint64]
+		var want []uint64
+		key := uint64(0)
+		for range 400 {
+			if rng.IntN(100) < 45+int(seed%20) {
+				key += 1 + rng.Uint64N(3)
+				k := key
+				l.push(k, &k)
+				want = append(want, k)
+			} else {
+				k := rng.Uint64N(key + 2)
+				if rng.IntN(2) == 0 && len(want) > 0 {
+					k = want[0]
+				}
+				l.remove(k)
+				want = slices.DeleteFunc(want, func(w uint64) bool { return w == k })
+			}
+			checkList(t, &l, want, rng.Uint64N(key+2))
+		}
+	}
+}
+
+// TestQueueMatchesSortedSlice does the same for short and long queues.
+func TestQueueMatchesSortedSlice(t *testing.T) {
+	for seed := range uint64(60) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		var q queue
+		var want []*wait
+		for step := range uint64(1500) {
+			if rng.IntN(100) < 40+int(seed) || len(want) == 0 {
+				w := &wait{pos: makePosition(0, 1+step), mode: Mode(1 + rng.IntN(2))}
+				q.push(w)
+				want = append(want, w)
+			} else {
+				i := rng.IntN(len(want))
+				if rng.IntN(3) == 0 {
+					i = len(want) - 1
+				}
+				q.remove(want[i])
+				want = slices.Delete(want, i, i+1)
+			}
+			checkQueue(t, &q, want, makePosition(0, rng.Uint64N(step+3)))
+		}
+	}
+}
+
+func checkQueue(t *testing.T, q *queue, want []*wait, p position) {
+	t.Helper()
+	at := func(i int) *wait {
+		if i < 0 || i >= len(want) {
+			return nil
+		}
+		return want[i]
+	}
+	i, _ := slices.BinarySearchFunc(want, p, func(w *wait, p position) int { return cmp.Compare(w.pos, p) })
+	writers := slices.DeleteFunc(slices.Clone(want), func(w *wait) bool { return w.mode != Exclusive })
+	if q.len() != len(want) || q.widthBefore(p) != i || q.atOrAfter(p) != at(i) ||
+		q.firstExceeding(i) != at(i) || q.first() != at(0) ||
+		!slices.Equal(slices.Collect(q.writers.all), writers) {
+		t.Fatalf("position %d among %d waiters: widthBefore = %d, atOrAfter = %+v, firstExceeding = %+v; "+
+			"want index %d, waiter %+v", p, len(want), q.widthBefore(p),
+			q.atOrAfter(p), q.firstExceeding(i), i, at(i))
+	}
+}
+
+func checkList(t *testing.T, l *orderedList[uint64], want []uint64, k uint64) {
+	t.Helper()
+	var got []uint64
+	for x := range l.all {
+		got = append(got, *x)
+	}
+	if !slices.Equal(got, want) || l.len() != len(want) {
+		t.Fatalf("got length %d and values %v, want %v", l.len(), got, want)
+	}
+	value := func(x *uint64) uint64 {
+		if x == nil {
+			return 0
+		}
+		return *x
+	}
+	i, found := slices.BinarySearch(want, k)
+	at := func(i int) uint64 {
+		if i < 0 || i >= len(want) {
+			return 0
+		}
+		return want[i]
+	}
+	after := i
+	if found {
+		after++
+	}
+	for name, pair := range map[string][2]uint64{
+		"first":    {value(l.first()), at(0)},
+		"last":     {value(l.last()), at(len(want) - 1)},
+		"after":    {value(l.after(k)), at(after)},
+		"previous": {value(l.previous(k)), at(i - 1)},
+		"get":      {value(l.get(k)), map[bool]uint64{true: k}[found]},
+	} {
+		if pair[0] != pair[1] {
+			t.Fatalf("%s(%d) = %d, want %d in %v", name, k, pair[0], pair[1], want)
+		}
+	}
+}

@@ -1,0 +1,148 @@
+package locktable
+
+import (
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/session"
+)
+
+func (t *Table) open(cmd *Open) Reply {
+	if cmd.For != nil && cmd.For.Sessions > 0 && t.sessions.Named(cmd.ID) == nil &&
+		t.accountByName(cmd.For.Name).Sessions >= int(cmd.For.Sessions) {
+		return Reply{Code: SessionQuota}
+	}
+	c, created := t.sessions.Open(t.index, cmd.ID, cmd.TTL, cmd.Grace, slices.Clone(cmd.Metadata))
+	if created {
+		c.Held.session = c
+		t.opened.push(t.index, &c.Held)
+		t.assignAccount(c, cmd.For)
+		t.touch(&c.Held)
+		t.addEffect(Effect{Kind: Opened, Session: c.Life()})
+	}
+	return Reply{Code: OK, Index: c.Life().Index}
+}
+
+func (t *Table) closeSession(cmd *Close) Reply {
+	c := t.sessions.Find(cmd.Session)
+	if c == nil {
+		return Reply{Code: SessionUnknown}
+	}
+	t.endSession(c, Closed)
+	t.collectEnded()
+	return Reply{Code: OK}
+}
+
+func (t *Table) expire(cmd *Expire) Reply {
+	reason := Expired
+	if cmd.Waiters {
+		reason = Closed
+	}
+	for _, ref := range cmd.Lives {
+		if c := t.sessions.Find(ref); c != nil && (!cmd.Waiters || c.Held.onlyWaits()) {
+			t.endSession(c, reason)
+		}
+	}
+	t.collectEnded()
+	return Reply{Code: OK}
+}
+
+// onlyWaits reports whether the session has queued requests but no holds. Ending such a session
+// does not take a lock from any client.
+func (h *holdings) onlyWaits() bool { return h.queued > 0 && h.holds == 0 }
+
+// OnlyWaits reports whether the session is live and has queued requests but no holds.
+func (t *Table) OnlyWaits(ref session.Life) bool {
+	c := t.sessions.Find(ref)
+	return c != nil && c.Held.onlyWaits()
+}
+
+// endSession marks a session as ended. Its holds and waits become obsolete immediately, and
+// collectEnded removes their records.
+func (t *Table) endSession(c *clientSession, reason How) {
+	t.leaveAccount(c)
+	t.sessions.End(c, session.End{How: uint8(reason), Index: t.index, Clock: t.clock})
+	t.touch(&c.Held)
+	t.addEffect(Effect{Kind: Ended, Session: c.Life(), How: reason})
+}
+
+// collectEnded removes the records of ended sessions, as far as the entry's budget allows. It
+// processes sessions in the order in which they ended, and each session's records in the order of
+// their creation. Grants are batched, so that a lock is not scanned again for every removed record.
+func (t *Table) collectEnded() {
+	for t.hasBudget(cleanupBudget) {
+		c := t.sessions.Dead()
+		if c == nil {
+			break
+		}
+		h, w := c.Held.firstHold, c.Held.firstWait
+		switch {
+		case h != nil && (w == nil || h.index <= w.index()):
+			t.endIfOrphaned(h)
+		case w != nil:
+			t.dropWait(w)
+		case len(c.Held.revocations) > 0:
+			t.dropOldestRevocation(c)
+		default:
+			c.Held.removed = true
+			t.touch(&c.Held)
+			t.opened.remove(c.Life().Index)
+			t.sessions.Forget()
+		}
+		t.promoteBatchV1()
+	}
+	t.promoteFreed()
+}
+
+// endOf returns the end reason and end time of a hold that is no longer valid.
+func (t *Table) endOf(h *hold) (How, time.Duration) {
+	if h.session != nil {
+		e := h.session.End()
+		return How(e.How), e.Clock
+	}
+	if h.retained() {
+		return h.details().retainedAs, h.extra.until
+	}
+	if h.details().broken != nil {
+		return Broken, h.extra.until // The lease expired because the break prevented its renewal.
+	}
+	return Expired, h.extras().until
+}
+
+// incarnate starts an incarnation of the cluster. Repeating the current one changes nothing.
+func (t *Table) incarnate(cmd *Incarnate) Reply {
+	if cmd.Incarnation == t.incarnation {
+		return Reply{Code: OK, Token: t.counter}
+	}
+	first := t.counter == 0 && t.incarnation == [16]byte{}
+	seed := max(cmd.Seed, t.counter)
+	if !first && !cmd.Exact {
+		seed = max(seed, t.counter+tokenGap)
+	}
+	if seed > SeedMax {
+		return Reply{Code: Invalid}
+	}
+	if !first {
+		wait := cmd.Wait
+		if wait < 0 {
+			wait = EmbargoMin
+			for params := range t.sessions.Lives() {
+				wait = max(wait, params.TTL)
+			}
+		}
+		if cmd.ResetEmbargo {
+			t.embargo = 0
+		}
+		t.embargo = max(t.embargo, addSaturating(t.clock, wait))
+	}
+	t.counter, t.incarnation = seed, cmd.Incarnation
+	t.incarnationEnd = session.End{How: uint8(Forgotten), Index: t.index, Clock: t.clock}
+	for params := range t.sessions.Lives() {
+		t.addEffect(Effect{Kind: Ended, Session: params.Life, How: Forgotten})
+	}
+	for c := range t.sessions.Living() {
+		t.leaveAccount(c)
+	}
+	t.sessions.EndAll(t.incarnationEnd)
+	return Reply{Code: OK, Token: t.counter}
+}
