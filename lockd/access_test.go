@@ -30,7 +30,7 @@ var routePattern = regexp.MustCompile(`(?:Handle|HandleFunc|Report)\((?:mux, )?"
 // TestAllRoutesAreInPermissionTable checks that docs/security.md lists the required permission for
 // every path of the HTTP port.
 func TestAllRoutesAreInPermissionTable(t *testing.T) {
-	permissions := docgen.Rights(t, "../docs/security.md", "paths")
+	permissions := docgen.Rights(t, "../docs/security.md", "Paths")
 	localFiles, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)
@@ -114,7 +114,7 @@ func TestHTTPPortWithRules(t *testing.T) {
 		}
 		return resp.StatusCode, string(body)
 	}
-	for path, permission := range docgen.Rights(t, "../docs/security.md", "paths") {
+	for path, permission := range docgen.Rights(t, "../docs/security.md", "Paths") {
 		if strings.HasPrefix(path, "/v1/") { // the API is checked below
 			continue
 		}

@@ -90,7 +90,7 @@ func withoutSettings(c *cli.Command) string {
 }
 
 // shown finds commands in a page: in scripts, but for lines that install files named lockd, and in sentences.
-var shown = regexp.MustCompile("(?s)\n```(?:sh|cron)\n(?:install[^\n]*\n)*(.*?)```|`(lockd [^`\n]*)`")
+var shown = regexp.MustCompile("(?s)\n *```(?:sh|cron)\n(?:install[^\n]*\n)*(.*?)```|`(lockd [^`\n]*)`")
 
 // TestManualHasCommands: every command that a page names is one, with flags that exist.
 func TestManualHasCommands(t *testing.T) {

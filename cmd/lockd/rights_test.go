@@ -30,7 +30,7 @@ import (
 // TestCommandsInTheTableOfRights: the manual tells of every command which right it needs, and of no other.
 func TestCommandsInTheTableOfRights(t *testing.T) {
 	var told, there []string
-	for command := range docgen.Rights(t, docs("security.md"), "commands") {
+	for command := range docgen.Rights(t, docs("security.md"), "Commands") {
 		command, _, _ = strings.Cut(command, " --")
 		told = append(told, command)
 	}
@@ -54,7 +54,7 @@ func TestCommandsInTheTableOfRights(t *testing.T) {
 // TestRightsOfCommands: each command that asks a cluster works with the right that the manual names, and is refused without it.
 func TestRightsOfCommands(t *testing.T) {
 	runsManyCommands(t)
-	needs := docgen.Rights(t, docs("security.md"), "commands")
+	needs := docgen.Rights(t, docs("security.md"), "Commands")
 	maps.DeleteFunc(needs, func(_ string, need docgen.Need) bool { return need.About == "without a cluster" })
 	with, without := func(command string) string { return "with:" + command }, func(command string) string { return "without:" + command }
 	rules := "identities:\n" + identity("holder", "hold: ''")

@@ -122,7 +122,7 @@ func requestsForHold(id uint64, ref wire.Life, seq uint64, name string, token ui
 // TestPermissionsMatchDocs checks that each request needs exactly the permission that the security
 // documentation lists for it.
 func TestPermissionsMatchDocs(t *testing.T) {
-	documented := docgen.Rights(t, "../../../docs/security.md", "requests")
+	documented := docgen.Rights(t, "../../../docs/security.md", "Requests")
 	var rules strings.Builder
 	rules.WriteString("identities:\n")
 	verbs := []string{"see", "watch", "hold", "break"}

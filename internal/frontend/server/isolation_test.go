@@ -178,7 +178,7 @@ func (seen *collector) watch(c *testClient, req *wire.Watch) {
 // none succeeds.
 func (seen *collector) tryAll(c *testClient, held map[string]uint64) {
 	c.t.Helper()
-	documented := docgen.Rights(c.t, "../../../docs/security.md", "requests")
+	documented := docgen.Rights(c.t, "../../../docs/security.md", "Requests")
 	for id := range seen.ids {
 		for index := range seen.numbers {
 			if index > 100 { // too high to be the log index of a session in this test

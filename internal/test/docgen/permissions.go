@@ -33,7 +33,7 @@ func Rights(t testing.TB, file, column string) map[string]Need {
 		switch {
 		case !strings.HasPrefix(line, "|"):
 			columnIndex = -1
-		case cells[0] == "right":
+		case cells[0] == "Permission":
 			columnIndex = slices.Index(cells, column)
 		case columnIndex > 0 && !strings.HasPrefix(cells[0], "---"):
 			for part := range strings.SplitSeq(cells[columnIndex], "; ") {
